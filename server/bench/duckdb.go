@@ -36,7 +36,7 @@ type duckDB struct {
 
 // startDuckDB installs DuckDB on first use, into the user's cache directory, and starts it with a thread per processor.
 func startDuckDB(ctx context.Context, progress Progress) (*duckDB, error) {
-	python, err := installDuckDB(ctx, progress)
+	python, err := installFromPyPI(ctx, "duckdb", duckVersion, progress)
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "DuckDB %s, which the answers are compared with: %w", duckVersion, err).
 			WithHint("It needs python3 with venv (apt-get install python3-venv) and PyPI.")
@@ -54,23 +54,24 @@ func startDuckDB(ctx context.Context, progress Progress) (*duckDB, error) {
 	return d, d.cmd.Start()
 }
 
-func installDuckDB(ctx context.Context, progress Progress) (python string, err error) {
+// installFromPyPI installs a package on first use, into a virtual environment of its own in the user's cache directory.
+func installFromPyPI(ctx context.Context, name, version string, progress Progress) (python string, err error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
-	venv := filepath.Join(cache, "miracledb-bench", "duckdb-"+duckVersion)
+	venv := filepath.Join(cache, "miracledb-bench", name+"-"+version)
 	python = filepath.Join(venv, "bin", "python")
-	if exec.CommandContext(ctx, python, "-c", "import duckdb").Run() == nil {
+	if exec.CommandContext(ctx, python, "-c", "import importlib.metadata, sys; importlib.metadata.version(sys.argv[1])", name).Run() == nil {
 		return python, nil
 	}
-	progress("installing DuckDB "+duckVersion, 0, 0)
+	progress("installing "+name+" "+version, 0, 0)
 	if err := os.MkdirAll(filepath.Dir(venv), 0o755); err != nil {
 		return "", err
 	}
 	for _, args := range [][]string{
 		{"python3", "-m", "venv", venv},
-		{python, "-m", "pip", "install", "-q", "--disable-pip-version-check", "duckdb==" + duckVersion},
+		{python, "-m", "pip", "install", "-q", "--disable-pip-version-check", name + "==" + version},
 	} {
 		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
 			return "", fmt.Errorf("%s: %w %s", strings.Join(args, " "), err, bytes.TrimSpace(out))

@@ -16,7 +16,7 @@ import (
 )
 
 func newBench() *cobra.Command {
-	return parent("bench", "Run a benchmark beside its peer", newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery())
+	return parent("bench", "Run a benchmark beside its peer", newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTPCH())
 }
 
 func newBenchFlights() *cobra.Command {
