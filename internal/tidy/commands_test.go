@@ -22,6 +22,8 @@ import (
 //   - in a ```console block, a line "$ command" (lines that end in \ or begin with "> " go on) must exit with 0 and, where
 //     output is shown, print it: "..." stands for anything, alone on a line for any number of lines;
 //   - a ```sh block is a script that must exit with 0;
+//   - on a page with a ```sql block that shows rows ("--> 1 | a | NULL"), each ```sql block runs in a psql session of its
+//     own, in UTC, and must print the rows that it shows;
 //   - <!-- test: skip reason --> just before a block leaves it out.
 //
 // Default ports, bin/miracledb and /tmp are the test's own.
@@ -40,8 +42,9 @@ func TestCommands(t *testing.T) {
 			continue
 		}
 		var found []block
-		for _, b := range blocks(t, page) {
-			if b.skip == "" && (b.lang == "console" || b.lang == "sh") {
+		all := blocks(t, page)
+		for _, b := range all {
+			if b.skip == "" && (b.lang == "console" || b.lang == "sh" || b.lang == "sql" && slices.ContainsFunc(all, showsRows)) {
 				found = append(found, b)
 			}
 		}
@@ -58,6 +61,10 @@ func runPage(t *testing.T, bin string, found []block) {
 	for _, b := range found {
 		if b.lang == "sh" {
 			r.run(t, b.file, command{line: b.line, text: "set -e\n" + b.text})
+			continue
+		}
+		if b.lang == "sql" {
+			r.run(t, b.file, example(b))
 			continue
 		}
 		cmds, err := session(b)
