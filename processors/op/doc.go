@@ -1,10 +1,13 @@
 // Package op holds the operators of circuits.
 //
 //	Map, Filter, Union       no state
+//	Expand                   no state: any number of rows for each row
 //	Join                     inner, left, right, full, semi and anti; equal keys and a condition
 //	Aggregate                counts, sums, extremes, folds per group; DISTINCT and FILTER
 //	Multiplicity             DISTINCT, UNION, INTERSECT, EXCEPT: a function of how often a row stands in each input
 //	TopK                     the first rows of each group in an order: LIMIT, DISTINCT ON, row_number() <= k
+//	AsOf                     each left row with the next right row of its key in an order
+//	Regroup                  any function of a group, run again for the groups, or the parts of them, that a tick touches
 //	Constant                 rows that are there from the first tick on
 //	Recompute                a whole query again each tick, and the difference
 //

@@ -134,9 +134,7 @@ func (j *Join) Schema() *arrow.Schema { return j.outSchema }
 func (j *Join) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	j.out, j.rows = nil, 0
 	defer func() {
-		for _, b := range j.out {
-			b.Release()
-		}
+		releaseAll(j.out)
 		j.out = nil
 	}()
 	j.left.begin()
@@ -405,7 +403,12 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 	}
 	j.out = append(j.out, processors.Batch{Rows: rec, Weights: weights})
 	j.rows += int(rec.NumRows())
-	return limit.Check("the number of rows that a join of a materialized view makes from one change", int64(j.rows), maxJoinRows)
+	return CheckJoinRows(j.rows)
+}
+
+// CheckJoinRows fails when one operator has made too many rows in one tick.
+func CheckJoinRows(n int) error {
+	return limit.Check("the number of rows that a join of a materialized view makes from one change", int64(n), maxJoinRows)
 }
 
 // Size implements processors.Stateful.

@@ -2,11 +2,14 @@ package op
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
 
 	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -14,211 +17,232 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// Ranking says how rows of equal order are counted.
+type Ranking uint8
+
+// The rankings are SQL's functions of these names.
+const (
+	RowNumber Ranking = iota
+	Rank
+	DenseRank
+)
+
+func (r Ranking) String() string { return [...]string{"row_number", "rank", "dense_rank"}[r] }
+
 // TopKSpec describes a TopK.
 type TopKSpec struct {
-	// Keys name the group, in normal form; none: one group.
-	Keys []int
-	// Order is a binary column whose bytes order the rows; each value must be no prefix of another (row.AppendKey).
+	// Keys, Order and Show are a SortedInput's Keys, Order and Columns.
+	Keys  []int
 	Order int
-	// Show are the columns put out.
-	Show []int
-	// Offset rows of each group are skipped, then Limit are put out.
+	Show  []int
+	// Offset rows of each group are skipped, then those of a rank up to Limit are put out.
 	Offset, Limit int64
+	Ranking       Ranking
+	// Numbered puts the rank out as a last column of int64.
+	Numbered bool
+	// AppendOnly promises that no row is retracted, so only the rows put out are kept. It needs Offset 0.
+	AppendOnly bool
 }
 
-// TopK puts out the first rows of each group. Rows of equal order stand in the order of their bytes, so the answer does not
-// depend on history. All rows are kept; a tick costs offset + limit rows per touched group.
+// TopK puts out the first rows of each group. A tick costs offset + limit rows per touched group.
 type TopK struct {
-	spec     TopKSpec
-	schema   *arrow.Schema
-	keyCodec *state.Codec
-	rowCodec *state.Codec
-
-	groups  state.Table
-	roots   []uint32 // by group
-	emitted []place  // by group: what was put out, as appendEntry writes it
-	rows    state.Ordered
+	sortedGroups
+	spec    TopKSpec
+	schema  *arrow.Schema
+	emitted []place // by group: what was put out; for each entry its uvarint length, itself and its uvarint count
 	bytes   state.Arena
 
-	touchedIn []uint32
-	tick      uint32
-	touched   []uint32
+	old, now  leaders
+	lost, won []ranked
+	list      []byte
+}
 
-	keys, encoded state.Rows
-	ids           []uint32
-	scratch       []byte
+// ranked is an entry that stands count times in the output; rank is 0 where it is not put out.
+type ranked struct {
+	entry       []byte
+	count, rank int64
+}
+
+// leaders collects the first rows of a group from its entries in order.
+type leaders struct {
+	list             []ranked
+	skip, rows, rank int64
+}
+
+// add takes the next entry, and reports whether a later one can still be among the first.
+func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
+	skipped := min(l.skip, count)
+	if l.skip, count = l.skip-skipped, count-skipped; count == 0 {
+		return true
+	}
+	switch {
+	case spec.Ranking == RowNumber:
+		l.rank, count = l.rows+1, min(count, spec.Limit-l.rows)
+	case len(l.list) > 0 && bytes.Equal(orderOf(entry), orderOf(l.list[len(l.list)-1].entry)):
+	case spec.Ranking == Rank:
+		l.rank = l.rows + 1
+	default:
+		l.rank++
+	}
+	switch {
+	case l.rank > spec.Limit:
+		return false
+	case !spec.Numbered:
+		l.list = append(l.list, ranked{entry, count, 0})
+	case spec.Ranking != RowNumber:
+		l.list = append(l.list, ranked{entry, count, l.rank})
+	default:
+		for i := range count {
+			l.list = append(l.list, ranked{entry, 1, l.rank + i})
+		}
+	}
+	l.rows += count
+	return spec.Ranking != RowNumber || l.rows < spec.Limit
 }
 
 // NewTopK makes a TopK over input columns of schema.
 func NewTopK(schema *arrow.Schema, spec TopKSpec) (*TopK, error) {
-	t := &TopK{spec: spec, schema: pick(schema, spec.Show)}
-	var err error
-	if t.keyCodec, err = state.NewKeyCodec(pick(schema, spec.Keys), 0); err == nil {
-		t.rowCodec, err = state.NewCodec(t.schema, 0)
+	fields := pick(schema, spec.Show).Fields()
+	if spec.Numbered {
+		fields = append(fields, arrow.Field{Name: "rank", Type: arrow.PrimitiveTypes.Int64})
 	}
-	return t, err
+	t := &TopK{spec: spec, schema: arrow.NewSchema(fields, nil)}
+	return t, t.init(SortedInput{Schema: schema, Keys: spec.Keys, Order: spec.Order, Columns: spec.Show})
 }
 
 // Schema is the output's columns.
 func (t *TopK) Schema() *arrow.Schema { return t.schema }
 
 // Step implements processors.Operator.
-func (t *TopK) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	t.tick++
-	t.touched = t.touched[:0]
-	b := in[0]
-	for from := 0; from < b.Len(); from += chunkRows {
-		t.add(b, from, min(chunkRows, b.Len()-from))
-	}
-	var out changeList
-	for _, g := range t.touched {
-		t.diff(g, &out)
-		if t.roots[g] == 0 && t.emitted[g].ref == 0 {
-			t.groups.Delete(g)
+func (t *TopK) Step(_ context.Context, _ delta.Position, batches []processors.Batch) (processors.Batch, error) {
+	in := t.inputs[0]
+	t.stage(batches)
+	t.emitted = extend(t.emitted, t.groups.IDs())
+	t.lost, t.won = nil, make([]ranked, 0, len(t.touched))
+	for slot, g := range t.touched {
+		t.load(g)
+		t.now = leaders{list: t.now.list[:0], skip: t.spec.Offset}
+		if t.spec.AppendOnly {
+			t.merge(in.changes(slot))
+		} else {
+			in.apply(g, in.changes(slot))
+			in.rows.Ascend(in.roots[g], func(n uint32, count int64) bool { return t.now.add(&t.spec, in.entry(n), count) })
+		}
+		if t.diff() {
+			t.store(g)
 		}
 	}
-	return out.batch(t.schema, t.rowCodec), nil
+	out := t.batch()
+	t.lost, t.won = nil, nil
+	t.settle(!t.spec.AppendOnly)
+	return out, nil
 }
 
-// add puts rows into their groups. A row's key is its order, its bytes, and the length of its order.
-func (t *TopK) add(b processors.Batch, from, n int) {
-	t.keyCodec.Encode(columns(b.Rows, t.spec.Keys), from, from+n, &t.keys)
-	t.rowCodec.Encode(columns(b.Rows, t.spec.Show), from, from+n, &t.encoded)
-	t.ids = extend(t.ids[:0], n)
-	t.groups.Upsert(&t.keys, t.ids)
-	m := t.groups.IDs()
-	t.roots, t.emitted, t.touchedIn = extend(t.roots, m), extend(t.emitted, m), extend(t.touchedIn, m)
-	order := b.Rows.Column(t.spec.Order)
-	for i, g := range t.ids {
-		o := stringAt(order, from+i)
-		t.scratch = append(append(t.scratch[:0], o...), t.encoded.Row(i)...)
-		t.scratch = binary.BigEndian.AppendUint32(t.scratch, uint32(len(o)))
-		t.roots[g] = t.rows.Add(t.roots[g], t.scratch, b.Weight(from+i))
-		if t.touchedIn[g] != t.tick {
-			t.touchedIn[g] = t.tick
-			t.touched = append(t.touched, g)
+// load reads what was put out for a group into old.
+func (t *TopK) load(g uint32) {
+	t.old = leaders{list: t.old.list[:0]}
+	e := t.emitted[g]
+	if e.ref == 0 {
+		return
+	}
+	for b := append(t.inputs[0].scratch.take(int(e.length)), t.bytes.At(e.ref, int(e.length))...); len(b) > 0; {
+		length, n := binary.Uvarint(b)
+		end := n + int(length)
+		count, m := binary.Uvarint(b[end:])
+		t.old.add(&t.spec, b[n:end], int64(count))
+		b = b[end+m:]
+	}
+}
+
+// store keeps now as what was put out for a group.
+func (t *TopK) store(g uint32) {
+	if e := t.emitted[g]; e.ref != 0 {
+		t.bytes.Remove(e.ref, int(e.length))
+	}
+	t.emitted[g], t.list = place{}, t.list[:0]
+	for _, r := range t.now.list {
+		t.list = append(binary.AppendUvarint(t.list, uint64(len(r.entry))), r.entry...)
+		t.list = binary.AppendUvarint(t.list, uint64(r.count))
+	}
+	if len(t.list) > 0 {
+		t.emitted[g] = place{t.bytes.Add(t.list), uint32(len(t.list))}
+	}
+}
+
+// merge fills now from old and the inserted entries.
+func (t *TopK) merge(inserted []change) {
+	for old, more := t.old.list, true; more && len(old)+len(inserted) > 0; {
+		var next ranked
+		if len(inserted) == 0 || len(old) > 0 && bytes.Compare(old[0].entry, inserted[0].entry) <= 0 {
+			next, old = old[0], old[1:]
+		} else {
+			next.entry = inserted[0].entry
+		}
+		if len(inserted) > 0 && bytes.Equal(next.entry, inserted[0].entry) {
+			next.count, inserted = next.count+inserted[0].weight, inserted[1:]
+		}
+		more = t.now.add(&t.spec, next.entry, next.count)
+	}
+}
+
+// diff adds the difference of old and now to lost and won, and reports whether there is one.
+func (t *TopK) diff() (changed bool) {
+	for old, now := t.old.list, t.now.list; len(old)+len(now) > 0; {
+		order := len(now) - len(old) // right when one of them is empty
+		if len(old) > 0 && len(now) > 0 {
+			order = cmp.Or(bytes.Compare(old[0].entry, now[0].entry), cmp.Compare(old[0].rank, now[0].rank))
+		}
+		var r ranked
+		if order >= 0 {
+			r, now = now[0], now[1:]
+		}
+		if order <= 0 {
+			r, old = ranked{old[0].entry, r.count - old[0].count, old[0].rank}, old[1:]
+		}
+		if r.count < 0 {
+			t.lost, changed = append(t.lost, r), true
+		} else if r.count > 0 {
+			t.won, changed = append(t.won, r), true
 		}
 	}
+	return changed
 }
 
-// changeList collects encoded rows with weights: retractions and insertions.
-type changeList struct {
-	lost, won   [][]byte
-	minus, plus []int64
-}
-
-func (c *changeList) add(row []byte, w int64) {
-	switch {
-	case w < 0:
-		c.lost, c.minus = append(c.lost, row), append(c.minus, w)
-	case w > 0:
-		c.won, c.plus = append(c.won, row), append(c.plus, w)
-	}
-}
-
-func (c *changeList) batch(schema *arrow.Schema, codec *state.Codec) processors.Batch {
-	rows := append(c.lost, c.won...)
-	if len(rows) == 0 {
+// batch makes the output: retractions, then insertions.
+func (t *TopK) batch() processors.Batch {
+	n := len(t.lost) + len(t.won)
+	if n == 0 {
 		return processors.Batch{}
 	}
-	cols := codec.Decode(len(rows), func(i int) []byte { return rows[i] })
-	return processors.Batch{Rows: newRecord(schema, cols, len(rows)), Weights: append(c.minus, c.plus...)}
-}
-
-// appendEntry and readEntry hold one emitted row: uvarint length, row key, uvarint count.
-func appendEntry(dst, key []byte, count int64) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(key)))
-	return binary.AppendUvarint(append(dst, key...), uint64(count))
-}
-
-func readEntry(b []byte) (key []byte, count int64, rest []byte) {
-	l, n := binary.Uvarint(b)
-	key = b[n : n+int(l)]
-	c, m := binary.Uvarint(b[n+int(l):])
-	return key, int64(c), b[n+int(l)+m:]
-}
-
-// rowOf cuts the row's bytes out of a key.
-func rowOf(key []byte) []byte {
-	n := len(key) - 4
-	return key[binary.BigEndian.Uint32(key[n:]):n]
-}
-
-// diff compares the group's first rows with those put out before: both are in order, so it is a merge.
-func (t *TopK) diff(g uint32, out *changeList) {
-	now := t.first(t.roots[g])
-	var old []byte
-	if e := t.emitted[g]; e.ref != 0 {
-		old = append(old, t.bytes.At(e.ref, int(e.length))...)
-		t.bytes.Remove(e.ref, int(e.length))
-		t.emitted[g] = place{}
-	}
-	if len(now) > 0 {
-		t.emitted[g] = place{t.bytes.Add(now), uint32(len(now))}
-	}
-	for len(old) > 0 || len(now) > 0 {
-		var oldKey, newKey, oldRest, newRest []byte
-		var oldCount, newCount int64
-		c := 0
-		if len(old) > 0 {
-			oldKey, oldCount, oldRest = readEntry(old)
-		} else {
-			c = 1
-		}
-		if len(now) > 0 {
-			newKey, newCount, newRest = readEntry(now)
-		} else {
-			c = -1
-		}
-		if c == 0 {
-			c = bytes.Compare(oldKey, newKey)
-		}
-		switch {
-		case c < 0:
-			out.add(rowOf(oldKey), -oldCount)
-			old = oldRest
-		case c > 0:
-			out.add(rowOf(newKey), newCount)
-			now = newRest
-		default:
-			out.add(rowOf(newKey), newCount-oldCount)
-			old, now = oldRest, newRest
+	rows, weights, ranks := make([][]byte, 0, n), make([]int64, 0, n), make([]int64, 0, n)
+	for _, list := range [][]ranked{t.lost, t.won} {
+		for _, r := range list {
+			rows, weights, ranks = append(rows, rowOf(r.entry)), append(weights, r.count), append(ranks, r.rank)
 		}
 	}
-}
-
-// first is the rows at root within offset and limit.
-func (t *TopK) first(root uint32) []byte {
-	var list []byte
-	skip, left := t.spec.Offset, t.spec.Limit
-	if left <= 0 {
-		return nil
+	cols := t.inputs[0].rowCodec.DecodeRows(rows)
+	if t.spec.Numbered {
+		b := array.NewInt64Builder(memory.DefaultAllocator)
+		defer b.Release()
+		b.AppendValues(ranks, nil)
+		cols = append(cols, b.NewArray())
 	}
-	t.rows.Ascend(root, func(n uint32, count int64) bool {
-		s := min(skip, count)
-		skip -= s
-		if c := min(count-s, left); c > 0 {
-			t.scratch = t.rows.AppendKey(t.scratch[:0], n)
-			list = appendEntry(list, t.scratch, c)
-			left -= c
-		}
-		return left > 0
-	})
-	return list
+	return processors.Batch{Rows: newRecord(t.schema, cols, n), Weights: weights}
 }
 
-// Size implements processors.Stateful.
+// Size implements processors.Stateful; over an append-only input the entries are the groups.
 func (t *TopK) Size() (int, limit.Bytes) {
-	return t.rows.Len(), limit.Bytes(t.groups.Memory() + t.rows.Memory() + t.bytes.Memory() + int64(cap(t.roots))*4 + int64(cap(t.emitted))*8)
+	entries, memory := t.sortedGroups.Size()
+	return max(entries, t.groups.Len()), memory + limit.Bytes(t.bytes.Memory()+int64(cap(t.emitted))*8)
 }
 
 // Checkpoint implements processors.Stateful.
 func (t *TopK) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
 	t.groups.Checkpoint(w)
-	state.WriteWords(w, t.roots)
+	state.WriteWords(w, t.inputs[0].roots)
 	writePlaces(w, t.emitted)
-	t.rows.Checkpoint(w)
+	t.inputs[0].rows.Checkpoint(w)
 	t.bytes.Checkpoint(w)
 	return w.Close()
 }
@@ -227,24 +251,18 @@ func (t *TopK) Checkpoint(out io.Writer) error {
 func (t *TopK) Restore(in io.Reader) error {
 	r := state.NewReader(in)
 	t.groups.Restore(r)
-	t.roots = state.ReadWords[uint32](r, maxWords)
+	t.inputs[0].roots = state.ReadWords[uint32](r, maxWords)
 	t.emitted = readPlaces(r)
-	t.rows.Restore(r)
+	t.inputs[0].rows.Restore(r)
 	t.bytes.Restore(r)
-	n := t.groups.IDs()
-	if len(t.roots) != n || len(t.emitted) != n {
+	t.restored(r)
+	if len(t.emitted) != t.groups.IDs() {
 		r.Fail("a top-k's parts have different lengths")
-	}
-	for _, root := range t.roots {
-		if !t.rows.Valid(root) {
-			r.Fail("a top-k's rows are outside their set")
-		}
 	}
 	for _, p := range t.emitted {
 		if p.ref != 0 && !t.bytes.Valid(p.ref, int(p.length)) {
 			r.Fail("a top-k's row is outside its arena")
 		}
 	}
-	t.touchedIn, t.tick = make([]uint32, n), 0
 	return r.Close()
 }

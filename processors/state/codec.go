@@ -279,8 +279,33 @@ func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
 	}
 }
 
-// Decode builds the columns of n rows; row gives the bytes of row i and must give the same each time.
+// Nulls is the row whose columns are all null.
+func (c *Codec) Nulls() []byte {
+	row := make([]byte, c.fixedSize+len(c.varying))
+	for i := range c.fields {
+		bitutil.SetBit(row[c.prefix:], i)
+	}
+	return row
+}
+
+// Decode builds the columns of n rows; row gives the bytes of row i, which must stay valid until Decode returns.
 func (c *Codec) Decode(n int, row func(i int) []byte) []arrow.Array {
+	rows := make([][]byte, n)
+	for i := range rows {
+		rows[i] = row(i)
+	}
+	return c.DecodeRows(rows)
+}
+
+// DecodeRows builds the columns of rows.
+func (c *Codec) DecodeRows(rows [][]byte) []arrow.Array {
+	n := len(rows)
+	nullable := make([]byte, (len(c.fields)+7)/8)
+	for _, r := range rows {
+		for i := range nullable {
+			nullable[i] |= r[c.prefix+i]
+		}
+	}
 	cols := make([]arrow.Array, len(c.fields))
 	cursors := make([]int, 0)
 	if len(c.varying) > 0 {
@@ -292,12 +317,16 @@ func (c *Codec) Decode(n int, row func(i int) []byte) []arrow.Array {
 	for i := range c.fields {
 		f := &c.fields[i]
 		t := c.schema.Field(i).Type
-		valid, nulls := c.decodeNulls(i, n, row)
+		var valid *memory.Buffer
+		nulls := 0
+		if bitutil.BitIsSet(nullable, i) {
+			valid, nulls = c.decodeNulls(i, rows)
+		}
 		if f.width > 0 {
-			cols[i] = makeArray(t, n, nulls, valid, memory.NewBufferBytes(f.decode(n, row)))
+			cols[i] = makeArray(t, n, nulls, valid, memory.NewBufferBytes(f.decode(rows)))
 			continue
 		}
-		ends, bytes := decodeVarying(n, row, cursors)
+		ends, bytes := decodeVarying(rows, cursors)
 		cols[i] = makeArray(t, n, nulls, valid, ends, bytes)
 	}
 	return cols
@@ -309,12 +338,13 @@ func makeArray(t arrow.DataType, n, nulls int, buffers ...*memory.Buffer) arrow.
 	return array.MakeFromData(d)
 }
 
-func (c *Codec) decodeNulls(i, n int, row func(int) []byte) (*memory.Buffer, int) {
+func (c *Codec) decodeNulls(i int, rows [][]byte) (*memory.Buffer, int) {
+	n := len(rows)
 	at, bit := c.prefix+i/8, byte(1)<<(i%8)
 	var bits []byte
 	nulls := 0
 	for j := range n {
-		if row(j)[at]&bit != 0 {
+		if rows[j][at]&bit != 0 {
 			if bits == nil {
 				bits = make([]byte, (n+7)/8)
 				for k := range bits {
@@ -331,11 +361,12 @@ func (c *Codec) decodeNulls(i, n int, row func(int) []byte) (*memory.Buffer, int
 	return memory.NewBufferBytes(bits), nulls
 }
 
-func (f *field) decode(n int, row func(int) []byte) []byte {
+func (f *field) decode(rows [][]byte) []byte {
+	n := len(rows)
 	if f.bool {
 		b := make([]byte, (n+7)/8)
 		for i := range n {
-			if row(i)[f.at] != 0 {
+			if rows[i][f.at] != 0 {
 				bitutil.SetBit(b, i)
 			}
 		}
@@ -345,28 +376,35 @@ func (f *field) decode(n int, row func(int) []byte) []byte {
 	b := make([]byte, n*w)
 	if w == 8 {
 		for i := range n {
-			binary.LittleEndian.PutUint64(b[i*8:], binary.LittleEndian.Uint64(row(i)[f.at:]))
+			binary.LittleEndian.PutUint64(b[i*8:], binary.LittleEndian.Uint64(rows[i][f.at:]))
 		}
 		return b
 	}
 	for i := range n {
-		copy(b[i*w:(i+1)*w], row(i)[f.at:f.at+w])
+		copy(b[i*w:(i+1)*w], rows[i][f.at:f.at+w])
 	}
 	return b
 }
 
-func decodeVarying(n int, row func(int) []byte, cursors []int) (ends, data *memory.Buffer) {
-	offsets := make([]int32, n+1)
-	bytes := make([]byte, 0, n*8)
-	for i := range n {
-		b := row(i)[cursors[i]:]
-		l, k := uint64(b[0]), 1
+// decodeVarying reads the lengths first, so that the bytes are allocated once.
+func decodeVarying(rows [][]byte, cursors []int) (ends, data *memory.Buffer) {
+	offsets := make([]int32, len(rows)+1)
+	size := 0
+	for i, r := range rows {
+		l, k := uint64(r[cursors[i]]), 1
 		if l >= 0x80 {
-			l, k = binary.Uvarint(b)
+			l, k = binary.Uvarint(r[cursors[i]:])
 		}
-		bytes = append(bytes, b[k:k+int(l)]...)
-		cursors[i] += k + int(l)
-		offsets[i+1] = int32(len(bytes))
+		cursors[i] += k
+		size += int(l)
+		offsets[i+1] = int32(size)
+	}
+	if size > math.MaxInt32 {
+		panic(full("bytes of a column in one tick"))
+	}
+	bytes := make([]byte, size)
+	for i, r := range rows {
+		cursors[i] += copy(bytes[offsets[i]:offsets[i+1]], r[cursors[i]:])
 	}
 	return memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(offsets)), memory.NewBufferBytes(bytes)
 }

@@ -205,6 +205,9 @@ func (o *Ordered) Last(root uint32, dst []byte) (key []byte, ok bool) {
 	return dst, ok
 }
 
+// KeyLen is the length of the key of node n.
+func (o *Ordered) KeyLen(n uint32) int { return int(o.nodes[n].length) }
+
 // AppendKey appends the key of node n.
 func (o *Ordered) AppendKey(dst []byte, n uint32) []byte {
 	x := &o.nodes[n]
@@ -229,6 +232,26 @@ func (o *Ordered) Ascend(t uint32, f func(n uint32, count int64) bool) bool {
 		return false
 	}
 	return o.Ascend(o.nodes[t].right, f)
+}
+
+// AscendFrom is Ascend over the keys at or above key.
+func (o *Ordered) AscendFrom(t uint32, key []byte, f func(n uint32, count int64) bool) bool {
+	for prefix := prefixOf(key); t != 0; t = o.nodes[t].right {
+		if x := &o.nodes[t]; o.compare(prefix, key, t) <= 0 {
+			return o.AscendFrom(x.left, key, f) && (x.count <= 0 || f(t, x.count)) && o.Ascend(x.right, f)
+		}
+	}
+	return true
+}
+
+// DescendBelow calls f for the nodes of positive count below key, the greatest first, until it gives false.
+func (o *Ordered) DescendBelow(t uint32, key []byte, f func(n uint32, count int64) bool) bool {
+	for prefix := prefixOf(key); t != 0; t = o.nodes[t].left {
+		if x := &o.nodes[t]; o.compare(prefix, key, t) > 0 {
+			return o.DescendBelow(x.right, key, f) && (x.count <= 0 || f(t, x.count)) && o.descend(x.left, f)
+		}
+	}
+	return true
 }
 
 func (o *Ordered) descend(t uint32, f func(n uint32, count int64) bool) bool {

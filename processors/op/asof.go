@@ -1,0 +1,110 @@
+package op
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+)
+
+// AsOf joins each left row with the first right row of its group that follows it in the order, or with nulls. The orders of
+// both inputs are comparable, and no left order equals a right one. A change costs a search and the rows whose partner changes.
+type AsOf struct {
+	sortedGroups
+	schema *arrow.Schema
+	nulls  []byte // the right row of a left row without a partner
+
+	lefts, rights [][]byte
+	weights       []int64
+}
+
+// NewAsOf makes an AsOf.
+func NewAsOf(left, right SortedInput) (*AsOf, error) {
+	fields := slices.Concat(pick(left.Schema, left.Columns).Fields(), pick(right.Schema, right.Columns).Fields())
+	for i := range fields {
+		fields[i].Nullable = true
+	}
+	a := &AsOf{schema: arrow.NewSchema(fields, nil)}
+	if err := a.init(left, right); err != nil {
+		return nil, err
+	}
+	a.nulls = a.inputs[1].rowCodec.Nulls()
+	return a, nil
+}
+
+// Schema is the output's columns: the left ones, then the right ones.
+func (a *AsOf) Schema() *arrow.Schema { return a.schema }
+
+// Step implements processors.Operator.
+func (a *AsOf) Step(_ context.Context, _ delta.Position, in []processors.Batch) (out processors.Batch, _ error) {
+	left, right := a.inputs[0], a.inputs[1]
+	a.stage(in)
+	for slot, g := range a.touched {
+		a.changeRight(g, right.changes(slot))
+		changes := left.changes(slot)
+		for _, c := range changes {
+			a.put(c.entry, a.partner(g, c.entry), c.weight)
+		}
+		left.apply(g, changes)
+	}
+	if n := len(a.weights); n > 0 {
+		cols := append(left.rowCodec.DecodeRows(a.lefts), right.rowCodec.DecodeRows(a.rights)...)
+		out = processors.Batch{Rows: newRecord(a.schema, cols, n), Weights: a.weights}
+	}
+	a.lefts, a.rights, a.weights = nil, nil, nil
+	a.settle(true)
+	return out, nil
+}
+
+// changeRight applies changes of the right side. Each concerns the left rows between it and the right entry, old or new, before it.
+func (a *AsOf) changeRight(g uint32, changes []change) {
+	left, right := a.inputs[0], a.inputs[1]
+	if left.roots[g] == 0 {
+		right.apply(g, changes)
+		return
+	}
+	old := make([][]byte, len(changes))
+	for i, c := range changes {
+		old[i] = a.partner(g, c.entry)
+	}
+	right.apply(g, changes)
+	var from []byte
+	for i, c := range changes {
+		right.rows.DescendBelow(right.roots[g], c.entry, func(n uint32, _ int64) bool {
+			if entry := right.entry(n); bytes.Compare(entry, from) > 0 {
+				from = entry
+			}
+			return false
+		})
+		if now := a.partner(g, c.entry); !bytes.Equal(now, old[i]) {
+			left.rows.AscendFrom(left.roots[g], from, func(n uint32, count int64) bool {
+				entry := left.entry(n)
+				if bytes.Compare(entry, c.entry) > 0 {
+					return false
+				}
+				a.put(entry, old[i], -count)
+				a.put(entry, now, count)
+				return true
+			})
+		}
+		from = c.entry
+	}
+}
+
+// partner is the first right row at or after an entry.
+func (a *AsOf) partner(g uint32, entry []byte) []byte {
+	right, row := a.inputs[1], a.nulls
+	right.rows.AscendFrom(right.roots[g], entry, func(n uint32, _ int64) bool {
+		row = rowOf(right.entry(n))
+		return false
+	})
+	return row
+}
+
+func (a *AsOf) put(leftEntry, rightRow []byte, weight int64) {
+	a.lefts, a.rights, a.weights = append(a.lefts, rowOf(leftEntry)), append(a.rights, rightRow), append(a.weights, weight)
+}

@@ -1,0 +1,232 @@
+package op
+
+import (
+	"bytes"
+	"encoding/binary"
+	"io"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// SortedInput describes an input whose rows an operator keeps by group and in order.
+type SortedInput struct {
+	Schema *arrow.Schema
+	// Keys name the group, in normal form and of the same Arrow types in all inputs. Nulls are equal. None: one group.
+	Keys []int
+	// Order is a binary column whose bytes order the rows; no value is a prefix of another (row.AppendKey). Rows of equal
+	// order stand in the order of their bytes, so no answer depends on history.
+	Order int
+	// Columns are kept.
+	Columns []int
+}
+
+// sortedGroups keeps the rows of several inputs in common groups. A tick is stage, then changes and apply for each touched
+// group, then settle. Between stage and apply an operator sees both the old rows and what changes.
+type sortedGroups struct {
+	groups  state.Table
+	inputs  []*sortedRows
+	touched []uint32
+	slots   []uint32 // by group: its index in touched plus 1, or 0
+
+	keys, encoded state.Rows
+	ids           []uint32
+}
+
+// sortedRows is one input of sortedGroups. An entry is a row's order, its bytes, and the length of its order in 4 bytes.
+type sortedRows struct {
+	SortedInput
+	keyCodec, rowCodec *state.Codec
+	roots              []uint32 // by group
+	rows               state.Ordered
+
+	arrived, staged []change // the tick's changes as they came, and by slot
+	starts          []int    // by slot: where its changes begin in staged
+	scratch         scratch
+}
+
+// change is an entry with a weight.
+type change struct {
+	entry  []byte
+	weight int64
+	slot   uint32
+}
+
+func orderOf(entry []byte) []byte { return entry[:binary.BigEndian.Uint32(entry[len(entry)-4:])] }
+
+func rowOf(entry []byte) []byte { return entry[len(orderOf(entry)) : len(entry)-4] }
+
+func (s *sortedGroups) init(inputs ...SortedInput) (err error) {
+	for _, in := range inputs {
+		r := &sortedRows{SortedInput: in}
+		if r.keyCodec, err = state.NewKeyCodec(pick(in.Schema, in.Keys), 0); err != nil {
+			return err
+		}
+		if r.rowCodec, err = state.NewCodec(pick(in.Schema, in.Columns), 0); err != nil {
+			return err
+		}
+		s.inputs = append(s.inputs, r)
+	}
+	return nil
+}
+
+// stage finds the touched groups and gathers the changes of each.
+func (s *sortedGroups) stage(in []processors.Batch) {
+	for i, b := range in {
+		for from := 0; from < b.Len(); from += chunkRows {
+			s.stageChunk(s.inputs[i], b, from, min(from+chunkRows, b.Len()))
+		}
+	}
+	for _, r := range s.inputs {
+		r.roots = extend(r.roots, s.groups.IDs())
+		r.starts, r.staged = extend(r.starts[:0], len(s.touched)+1), extend(r.staged[:0], len(r.arrived))
+		clear(r.starts)
+		for _, c := range r.arrived {
+			r.starts[c.slot]++
+		}
+		for slot := range s.touched {
+			r.starts[slot+1] += r.starts[slot]
+		}
+		for _, c := range slices.Backward(r.arrived) {
+			r.starts[c.slot]--
+			r.staged[r.starts[c.slot]] = c
+		}
+	}
+}
+
+func (s *sortedGroups) stageChunk(r *sortedRows, b processors.Batch, from, to int) {
+	r.keyCodec.Encode(columns(b.Rows, r.Keys), from, to, &s.keys)
+	r.rowCodec.Encode(columns(b.Rows, r.Columns), from, to, &s.encoded)
+	s.ids = extend(s.ids[:0], to-from)
+	s.groups.Upsert(&s.keys, s.ids)
+	s.slots = extend(s.slots, s.groups.IDs())
+	orders := b.Rows.Column(r.Order)
+	for i, g := range s.ids {
+		if s.slots[g] == 0 {
+			s.touched = append(s.touched, g)
+			s.slots[g] = uint32(len(s.touched))
+		}
+		order, row := stringAt(orders, from+i), s.encoded.Row(i)
+		entry := append(append(r.scratch.take(len(order)+len(row)+4), order...), row...)
+		r.arrived = append(r.arrived, change{binary.BigEndian.AppendUint32(entry, uint32(len(order))), b.Weight(from + i), s.slots[g] - 1})
+	}
+}
+
+// changes gives the changes of touched[slot] in order, equal entries added up. It may be called once for a slot.
+func (r *sortedRows) changes(slot int) []change {
+	list := r.staged[r.starts[slot]:r.starts[slot+1]]
+	slices.SortFunc(list, func(a, b change) int { return bytes.Compare(a.entry, b.entry) })
+	out := list[:0]
+	for _, c := range list {
+		if last := len(out) - 1; last >= 0 && bytes.Equal(out[last].entry, c.entry) {
+			c.weight, out = c.weight+out[last].weight, out[:last]
+		}
+		if c.weight != 0 {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+func (r *sortedRows) apply(g uint32, changes []change) {
+	for _, c := range changes {
+		r.roots[g] = r.rows.Add(r.roots[g], c.entry, c.weight)
+	}
+}
+
+// entry copies the entry of a node; the copy is valid until settle.
+func (r *sortedRows) entry(node uint32) []byte {
+	return r.rows.AppendKey(r.scratch.take(r.rows.KeyLen(node)), node)
+}
+
+// settle ends a tick. With sweep it forgets the groups that have no rows.
+func (s *sortedGroups) settle(sweep bool) {
+	for _, g := range s.touched {
+		s.slots[g] = 0
+		if sweep && !slices.ContainsFunc(s.inputs, func(r *sortedRows) bool { return r.roots[g] != 0 }) {
+			s.groups.Delete(g)
+		}
+	}
+	s.touched = s.touched[:0]
+	for _, r := range s.inputs {
+		r.arrived = r.arrived[:0]
+		if !r.scratch.reset() {
+			r.arrived, r.staged = nil, nil
+		}
+	}
+}
+
+// Size implements processors.Stateful.
+func (s *sortedGroups) Size() (int, limit.Bytes) {
+	entries, memory := 0, s.groups.Memory()+int64(cap(s.slots))*4
+	for _, r := range s.inputs {
+		entries, memory = entries+r.rows.Len(), memory+r.rows.Memory()+int64(cap(r.roots))*4
+	}
+	return entries, limit.Bytes(memory)
+}
+
+// Checkpoint implements processors.Stateful.
+func (s *sortedGroups) Checkpoint(out io.Writer) error {
+	w := state.NewWriter(out)
+	s.groups.Checkpoint(w)
+	for _, r := range s.inputs {
+		state.WriteWords(w, r.roots)
+		r.rows.Checkpoint(w)
+	}
+	return w.Close()
+}
+
+// Restore implements processors.Stateful.
+func (s *sortedGroups) Restore(in io.Reader) error {
+	r := state.NewReader(in)
+	s.groups.Restore(r)
+	for _, input := range s.inputs {
+		input.roots = state.ReadWords[uint32](r, maxWords)
+		input.rows.Restore(r)
+	}
+	s.restored(r)
+	return r.Close()
+}
+
+// restored checks what was read, and drops what a failed tick has staged.
+func (s *sortedGroups) restored(r *state.Reader) {
+	s.settle(false)
+	for _, input := range s.inputs {
+		if len(input.roots) != s.groups.IDs() || slices.ContainsFunc(input.roots, func(root uint32) bool { return !input.rows.Valid(root) }) {
+			r.Fail("a group's rows are outside their set")
+		}
+	}
+}
+
+// scratch gives out bytes that stay in place until reset.
+type scratch struct{ block []byte }
+
+// scratchKept is the largest block that is kept for the next tick: a backfill's memory is given back.
+const scratchKept = 32 << 20
+
+// take gives an empty slice with room for n bytes.
+func (s *scratch) take(n int) []byte {
+	if cap(s.block)-len(s.block) < n {
+		s.block = make([]byte, 0, max(n, min(2*cap(s.block), 2*scratchKept), 1<<10))
+	}
+	at := len(s.block)
+	s.block = s.block[:at+n]
+	return s.block[at : at : at+n]
+}
+
+// reset frees all bytes, and reports whether their memory is kept.
+func (s *scratch) reset() bool {
+	if s.block = s.block[:0]; cap(s.block) > scratchKept {
+		s.block = nil
+	}
+	return s.block != nil
+}
+
+// decodeRows makes a record of encoded rows.
+func decodeRows(codec *state.Codec, rows [][]byte) arrow.Record {
+	return newRecord(codec.Schema(), codec.DecodeRows(rows), len(rows))
+}
