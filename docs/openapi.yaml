@@ -636,7 +636,7 @@ components:
       additionalProperties: false
       properties:
         class:
-          description: "how it is kept: incremental, or recompute"
+          description: "how it is kept: incremental, recompute by group, or recompute"
           type: string
         id:
           type: string

@@ -17,7 +17,7 @@ const rateWindow = 10 * time.Second
 
 // Flow is what a materialized view does.
 type Flow struct {
-	Class   string  `json:"class,omitempty" doc:"how it is kept: incremental, or recompute"`
+	Class   string  `json:"class,omitempty" doc:"how it is kept: incremental, recompute by group, or recompute"`
 	Rate    float64 `json:"rate" doc:"records, or changed rows, a second over the last ten"`
 	Entries int     `json:"state_entries,omitempty" doc:"what the circuit remembers"`
 	State   int64   `json:"state_bytes,omitempty"`

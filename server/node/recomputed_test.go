@@ -13,8 +13,9 @@ import (
 func TestRecomputedViewsOverKill(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	s := nodetest.StartOn(t, dir)
-	const ranked = "SELECT id, v, row_number() OVER (ORDER BY v) AS r FROM t"
-	views := [][2]string{{"ranked", ranked}, {"counted", "SELECT count(*) AS n, sum(v) AS s FROM ranked"}, {"large", "SELECT * FROM counted WHERE n > 2"}}
+	const ranked = "WITH RECURSIVE c AS (SELECT id, v, 1 AS r FROM t UNION ALL SELECT id, v, r + 1 FROM c WHERE r < 2) SELECT * FROM c"
+	views := [][2]string{{"ranked", ranked}, {"running", "SELECT id, sum(v) OVER (PARTITION BY v % 3 ORDER BY id) FROM t"},
+		{"counted", "SELECT count(*) AS n, sum(v) AS s FROM ranked"}, {"large", "SELECT * FROM counted WHERE n > 2"}}
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 1), (2, 2)")
 	for _, v := range views {

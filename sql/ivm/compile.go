@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -18,12 +19,18 @@ import (
 
 // compile compiles an operator; need are the columns of it that are wanted.
 func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
-	switch n := n.(type) {
+	if err := checkRecords(n, need); err != nil {
+		return nil, err
+	}
+	switch n := plan.Unnest(n).(type) {
 	case *plan.Scan:
 		return c.scan(n, need)
 	case *plan.Values:
 		return c.values(n)
 	case *plan.Filter:
+		if s, err := c.topRanks(n, need); s != nil || err != nil {
+			return s, err
+		}
 		return c.filter(n, need)
 	case *plan.Project:
 		return c.projection(n, need)
@@ -52,13 +59,25 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 	case *plan.CTEScan:
 		return c.cte(n)
 	case *plan.Window:
-		return nil, unsupported("window functions")
+		return c.over(n, need)
 	case *plan.ProjectSet:
-		return nil, unsupported("set-returning functions")
+		return c.projectSet(n, need)
 	case *plan.Function:
-		return nil, unsupported("functions in FROM")
+		return c.function(n, need)
+	case *plan.NearestJoin:
+		return c.nearest(n, need)
 	}
 	return nil, unsupported("operator %T", n)
+}
+
+// checkRecords refuses to put a record on a wire, where it would be only its text.
+func checkRecords(n plan.Node, need map[int]bool) error {
+	for i := range need {
+		if t := n.Columns()[i].Type; strings.HasPrefix(t.String(), "record") {
+			return unsupported("a value of type %s that passes from one operator to the next", t)
+		}
+	}
+	return nil
 }
 
 // columnsOf adds the columns of expressions to a copy of set.

@@ -17,7 +17,13 @@ func describe(e expr.Expr) string {
 	case nil:
 		return "nothing"
 	case *expr.Column:
-		return fmt.Sprintf("$%d", e.Index)
+		return fmt.Sprintf("%s$%d", strings.Repeat("outer ", e.Depth), e.Index)
+	case *expr.Subquery: // describeNode writes its plan
+		name := fmt.Sprintf("subquery %d", e.Kind)
+		for _, f := range e.Ops {
+			name += " " + f.Name
+		}
+		return args(name, e.Left...)
 	case *expr.Const:
 		if e.Value.IsNull() {
 			return "null::" + e.Typ.String()
@@ -58,7 +64,7 @@ func describeAll(es []expr.Expr) string {
 	return strings.Join(texts, ", ")
 }
 
-// describeNode writes a plan wholly, for a recomputed view.
+// describeNode writes a plan wholly, for what the row executor runs.
 func describeNode(n plan.Node) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s", strings.TrimPrefix(fmt.Sprintf("%T", n), "*plan."))
@@ -74,11 +80,18 @@ func describeNode(n plan.Node) string {
 	case *plan.Aggregate:
 		fmt.Fprintf(&b, " %v", n.Sets)
 		for _, c := range n.Calls {
-			fmt.Fprintf(&b, " %s distinct %v", c.Func.Name, c.Distinct)
+			fmt.Fprintf(&b, " %s/%d distinct %v filter %v%s", c.Func.Name, len(c.Args), c.Distinct, c.Filter != nil, describeDirections(c.OrderBy))
 		}
+	case *plan.Sort:
+		b.WriteString(describeDirections(n.Keys))
+	case *plan.Limit:
+		fmt.Fprintf(&b, " offset %v ties %v", n.Offset != nil, n.WithTies)
+	case *plan.Function:
+		fmt.Fprintf(&b, " %v", n.OutputTypes())
 	case *plan.Window:
 		for _, c := range n.Calls {
 			fmt.Fprintf(&b, " %s frame %d %d %d %d", c.Func.Name, c.Frame.Mode, c.Frame.Start.Kind, c.Frame.End.Kind, c.Frame.Exclude)
+			fmt.Fprintf(&b, " arguments %d ignore nulls %v%s", len(c.Args), c.IgnoreNulls, describeDirections(c.OrderBy))
 		}
 	}
 	if es := plan.Exprs(n); len(es) > 0 {
@@ -92,6 +105,16 @@ func describeNode(n plan.Node) string {
 		fmt.Fprintf(&b, "(%s)", strings.Join(parts, "; "))
 	}
 	return b.String()
+}
+
+func describeDirections(keys []plan.SortKey) (text string) {
+	for _, k := range keys {
+		text += map[bool]string{false: " asc", true: " desc"}[k.Desc]
+		if k.NullsFirst {
+			text += " nulls first"
+		}
+	}
+	return text
 }
 
 // inputsOf are the operators below n, the queries of its common table expressions and of its subqueries among them.

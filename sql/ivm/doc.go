@@ -1,8 +1,9 @@
 // Package ivm turns the plan of a materialized view into a circuit.
 //
-// No query is refused. A plan whose operators all have an incremental form becomes a circuit of them (Incremental); any
-// other is run as a whole again after each change of its relations, by a function that the caller gives, and compared with
-// its last result (Recompute). Program says which and why, and Explain shows the operators with the size of their state.
+// No query is refused. A plan whose operators all have an incremental form becomes a circuit of them (Incremental). Window
+// functions over whole partitions and subqueries that are no joins are run by the row executor for the groups that a tick
+// touches (ByGroup). Any other plan is run as a whole again after each change of its relations, by a function that the caller
+// gives, and compared with its last result (Recompute). Program says which and why, and Explain shows the operators.
 //
 // On the way down each operator asks its inputs only for the columns that it needs, and cheap functions of one side of a
 // join (date_trunc, time_bucket, extract...) are computed below it, so that the join keeps hours and not instants. Keys go
@@ -11,5 +12,5 @@
 // What an answer may depend on beside the rows is fixed: the time zone is UTC. Queries that call now() or another function
 // of the moment or of the session are recomputed with every tick.
 //
-// The package deliberately does not know where deltas come from, and it executes no plan itself.
+// The package deliberately does not know where deltas come from, and it reads no store.
 package ivm

@@ -25,13 +25,11 @@ type Class uint8
 const (
 	Incremental Class = iota // by deltas through operators
 	Recompute                // by running the query again and comparing
+	ByGroup                  // by deltas, but some operator recomputes each group that a tick touches
 )
 
 func (c Class) String() string {
-	if c == Recompute {
-		return "recompute"
-	}
-	return "incremental"
+	return [...]string{"incremental", "recompute", "recompute by group"}[c]
 }
 
 // Query runs a plan over the state of its relations at exactly a Position and calls yield with each row, which yield does
@@ -127,7 +125,11 @@ func compileIncremental(node plan.Node, o Options) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Program{Circuit: g, graph: g, Inputs: c.inputs, Output: node.Columns(), Schema: out.schema, Key: s.key}, nil
+	p := &Program{Circuit: g, graph: g, Inputs: c.inputs, Output: node.Columns(), Schema: out.schema, Key: s.key}
+	if len(c.regrouped) > 0 {
+		p.Class, p.Reason = ByGroup, strings.Join(c.regrouped, "; ")
+	}
+	return p, nil
 }
 
 // compileRecompute makes the circuit that runs the plan as a whole.

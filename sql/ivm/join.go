@@ -2,7 +2,6 @@ package ivm
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -93,7 +92,7 @@ func partsOf(n *plan.Join) joinParts {
 
 func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	if n.Lateral {
-		return nil, unsupported("LATERAL")
+		return c.lateral(n, need)
 	}
 	p := partsOf(n)
 	width := len(n.Left.Columns())
@@ -101,14 +100,7 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	if p.cond != nil {
 		kept = columnsOf(need, p.cond)
 	}
-	leftNeed, rightNeed := map[int]bool{}, map[int]bool{}
-	for i := range kept {
-		if i < width {
-			leftNeed[i] = true
-		} else {
-			rightNeed[i-width] = true
-		}
-	}
+	leftNeed, rightNeed := sidesOf(kept, width)
 	l, leftKeys, err := c.joinSide(n.Left, columnsOf(leftNeed, p.left...), p.left, p.normal)
 	if err != nil {
 		return nil, err
@@ -121,15 +113,9 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	spec := op.JoinSpec{Kind: kind, LeftKeys: leftKeys, RightKeys: rightKeys}
 	out := &stream{at: map[int]int{}}
 	pair := &stream{at: map[int]int{}} // the columns that the condition sees
-	keep := func(s *stream, cols map[int]bool, shift int, places *[]int) {
-		for _, i := range slices.Sorted(maps.Keys(cols)) {
-			*places = append(*places, s.at[i])
-			pair.at[i+shift] = len(pair.types)
-			pair.types = append(pair.types, s.types[s.at[i]])
-		}
-	}
-	keep(l, leftNeed, 0, &spec.LeftColumns)
-	keep(r, rightNeed, width, &spec.RightColumns)
+	pair.carry(l, sortedColumns(leftNeed), 0)
+	pair.carry(r, sortedColumns(rightNeed), width)
+	spec.LeftColumns, spec.RightColumns = l.places(sortedColumns(leftNeed)), r.places(sortedColumns(rightNeed))
 	label := fmt.Sprintf("%s join on %v = %v keep %v, %v", kind, leftKeys, rightKeys, spec.LeftColumns, spec.RightColumns)
 	if p.cond != nil {
 		cond := pair.local(p.cond)

@@ -198,7 +198,7 @@ func testPlans() map[string]testPlan {
 	add("join with values", join(plan.Left, l, v, []string{"k"}, nil))
 	inner := aggregate(l, []expr.Expr{name(l, "k"), name(l, "b")}, agg("max", name(l, "v")))
 	add("aggregate of an aggregate", aggregate(inner, []expr.Expr{at(inner, 1)}, agg("avg", at(inner, 2)), agg("min", at(inner, 2))))
-	ps["window"] = testPlan{window(l), Recompute}
+	ps["window"] = testPlan{window(l), ByGroup}
 	return ps
 }
 

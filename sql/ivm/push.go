@@ -41,6 +41,9 @@ func pushFunctions(n plan.Node) plan.Node {
 func pushAggregate(n *plan.Aggregate) plan.Node {
 	a := *n
 	for {
+		if plan.HasSubquery(&a) || plan.HasSubquery(a.Input) { // the columns that subqueries read must stay in their places
+			return &a
+		}
 		p, ok := a.Input.(*plan.Project)
 		if !ok {
 			break

@@ -35,6 +35,8 @@ type compiler struct {
 	graph    circuit.Graph
 	inputs   []Input
 	bindings map[*plan.Binding]*stream
+	// regrouped names what is recomputed by whole groups.
+	regrouped []string
 }
 
 // local rewrites a plan operator's expression to the stream's columns.

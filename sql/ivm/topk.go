@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -11,8 +12,8 @@ import (
 
 // limit is a top-k of one group; without an order the rows stand in that of their bytes.
 func (c *compiler) limit(n *plan.Limit) (*stream, error) {
-	if n.WithTies {
-		return nil, unsupported("FETCH FIRST WITH TIES")
+	if n.WithTies && n.Offset != nil {
+		return nil, unsupported("FETCH FIRST WITH TIES after an OFFSET")
 	}
 	count, err := bound(n.Count, math.MaxInt64)
 	if err != nil {
@@ -35,7 +36,11 @@ func (c *compiler) limit(n *plan.Limit) (*stream, error) {
 	if s, ok := input.(*plan.Sort); ok {
 		input, keys = s.Input, s.Keys
 	}
-	return c.top(input, nil, keys, offset, count)
+	spec := op.TopKSpec{Offset: offset, Limit: count}
+	if n.WithTies {
+		spec.Ranking = op.Rank
+	}
+	return c.top(input, allColumns(input), nil, keys, spec)
 }
 
 // bound is the value of LIMIT or OFFSET; null and none are otherwise.
@@ -60,45 +65,40 @@ func (c *compiler) distinctOn(n *plan.Distinct) (*stream, error) {
 	if s, ok := input.(*plan.Sort); ok {
 		input, keys = s.Input, s.Keys
 	}
-	return c.top(input, n.On, keys, 0, 1)
+	return c.top(input, allColumns(input), n.On, keys, op.TopKSpec{Limit: 1})
 }
 
-func (c *compiler) top(input plan.Node, groups []expr.Expr, keys []plan.SortKey, offset, count int64) (*stream, error) {
-	in, err := c.compile(input, allColumns(input))
+// top gives the needed columns of the first rows of each group. A rank that is put out follows the input's columns.
+func (c *compiler) top(input plan.Node, need map[int]bool, groups []expr.Expr, keys []plan.SortKey, spec op.TopKSpec) (*stream, error) {
+	in, err := c.compile(input, columnsOf(columnsOf(need, groups...), orderExprs(keys)...))
 	if err != nil {
 		return nil, err
 	}
-	key := in.key
-	order := keyColumn{}
-	for _, k := range keys {
-		order.exprs = append(order.exprs, in.local(k.Expr))
-		order.desc, order.first = append(order.desc, k.Desc), append(order.first, k.NullsFirst)
-	}
-	local := make([]expr.Expr, len(groups))
-	for i, g := range groups {
-		local[i] = in.local(g)
-	}
-	s, _, places, err := c.extend(in, nil, []keyColumn{order})
+	s, sorted, err := c.sorted(in, nil, keys, sortedColumns(need))
 	if err != nil {
 		return nil, err
 	}
-	s, _, groupKeys, err := c.normal(s, local)
+	if s, spec.Keys, err = c.groupedBy(s, groups); err != nil {
+		return nil, err
+	}
+	spec.Order, spec.Show, spec.AppendOnly = sorted.Order, sorted.Columns, in.appendOnly && spec.Offset == 0
+	t, err := op.NewTopK(s.schema, spec)
 	if err != nil {
 		return nil, err
 	}
-	cols := input.Columns()
-	show := make([]int, len(cols))
-	out := &stream{at: map[int]int{}, key: key}
-	for i := range cols {
-		show[i] = in.at[i]
-		out.at[i] = i
-		out.types = append(out.types, in.types[in.at[i]])
+	out := &stream{at: map[int]int{}, key: in.key, schema: t.Schema()}
+	out.carry(in, sortedColumns(need), 0)
+	order := orderColumn(in, keys)
+	label := fmt.Sprintf("top %d offset %d by %s in groups %v of %v", spec.Limit, spec.Offset, &order, spec.Keys, spec.Show)
+	if spec.Numbered {
+		out.at[len(input.Columns())], out.types = len(out.types), append(out.types, row.T(row.Int8))
+		label += " with " + spec.Ranking.String()
+	} else if spec.Ranking != op.RowNumber {
+		label += " by " + spec.Ranking.String()
 	}
-	t, err := op.NewTopK(s.schema, op.TopKSpec{Keys: groupKeys, Order: places[0], Show: show, Offset: offset, Limit: count})
-	if err != nil {
-		return nil, err
+	if spec.AppendOnly {
+		label += ", append-only"
 	}
-	out.schema = t.Schema()
-	out.wire = c.graph.Add(t, fmt.Sprintf("top %d offset %d by %s in groups %v of %v", count, offset, &order, groupKeys, show), s.wire)
+	out.wire = c.graph.Add(t, label, s.wire)
 	return out, nil
 }

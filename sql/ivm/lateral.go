@@ -1,0 +1,201 @@
+package ivm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// sidesOf divides columns of a joined row into those of the left side, which has width columns, and those of the right.
+func sidesOf(cols map[int]bool, width int) (left, right map[int]bool) {
+	left, right = map[int]bool{}, map[int]bool{}
+	for i := range cols {
+		if i < width {
+			left[i] = true
+		} else {
+			right[i-width] = true
+		}
+	}
+	return left, right
+}
+
+// function compiles functions in FROM whose arguments are the same for all rows.
+func (c *compiler) function(n *plan.Function, need map[int]bool) (*stream, error) {
+	return c.lateral(&plan.Join{Output: n.Output, Left: &plan.Values{Rows: [][]expr.Expr{{}}}, Right: n, Lateral: true}, need)
+}
+
+func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, error) {
+	p, part := &subplan{}, *n
+	part.Exprs = slices.Clone(n.Exprs)
+	for i, e := range part.Exprs {
+		if _, plain := e.(*expr.Column); plain && !need[i] {
+			part.Exprs[i] = &expr.Const{Typ: e.Type()}
+		}
+	}
+	read := columnsOf(nil, part.Exprs...)
+	part.Input = p.input(n.Input.Columns(), read)
+	out, err := p.prepare(&part, need)
+	if err != nil {
+		return nil, err
+	}
+	return out, c.expandRows(out, p, n.Input, read)
+}
+
+// expandRows wires out to the stateless operator that runs p over each row of input.
+func (c *compiler) expandRows(out *stream, p *subplan, input plan.Node, read map[int]bool) error {
+	in, err := c.compile(input, read)
+	if err != nil {
+		return err
+	}
+	var exprs []expr.Expr
+	for _, at := range in.places(p.inputs[0].read) {
+		exprs = append(exprs, in.column(at))
+	}
+	if in, err = c.project(in, exprs, make([]string, len(exprs))); err != nil {
+		return err
+	}
+	out.appendOnly = in.appendOnly
+	out.wire = c.graph.Add(&op.Expand{F: p.run}, "expand each row: "+p.label, in.wire)
+	return nil
+}
+
+// lateral compiles a join whose right side depends on the left row. The parts of the right side that do not are circuits of their
+// own; the rest is run again for the keys that a tick touches. A right side that reads no relation needs no state.
+func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
+	if plan.HasSubquery(n) {
+		return nil, unsupported("a subquery in the condition of a lateral join")
+	}
+	read, _ := sidesOf(plan.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
+	p, join := &subplan{}, *n
+	join.Left = p.input(n.Left.Columns(), read)
+	var parts []plan.Independent
+	var ok bool
+	join.Right, ok = plan.ReplaceIndependent(n.Right, func(part plan.Independent) plan.Node {
+		parts = append(parts, part)
+		return p.input(part.Query.Columns(), part.Read)
+	})
+	if !ok {
+		return nil, unsupported("WITH in a correlated query")
+	}
+	out, err := p.prepare(&join, need)
+	if err != nil {
+		return nil, err
+	}
+	if len(parts) == 0 {
+		return out, c.expandRows(out, p, n.Left, read)
+	}
+	keys, err := commonKeys(parts)
+	if err != nil {
+		return nil, err
+	}
+	spec := op.RegroupSpec{F: p.run, Output: out.schema, Margin: op.WholeGroup}
+	var wires []circuit.Wire
+	for i, part := range append([]plan.Independent{{Query: n.Left, Read: read}}, parts...) {
+		s, in, err := c.sortedSide(part.Query, part.Read, keys[i], slices.Repeat([]bool{true}, len(keys[i])), nil)
+		if err != nil {
+			return nil, err
+		}
+		spec.Inputs, wires = append(spec.Inputs, in), append(wires, s.wire)
+	}
+	return out, c.regroup(out, spec, "a subquery", p, wires...)
+}
+
+// commonKeys finds the values of the left row by which all parts are read. It gives them over the left row, then over each part.
+func commonKeys(parts []plan.Independent) ([][]expr.Expr, error) {
+	keys := make([][]expr.Expr, 1+len(parts))
+	for _, left := range parts[0].LeftKeys {
+		equal := []expr.Expr{left}
+		for _, part := range parts {
+			if at := slices.IndexFunc(part.LeftKeys, func(e expr.Expr) bool { return expr.Equal(e, left) }); at >= 0 {
+				if _, ok := keyType(left.Type(), part.Keys[at].Type()); ok {
+					equal = append(equal, part.Keys[at])
+				}
+			}
+		}
+		if t, _ := keyType(left.Type(), left.Type()); len(equal) == len(keys) {
+			for i, e := range equal {
+				keys[i] = append(keys[i], widened(e, t))
+			}
+		}
+	}
+	// One group of all rows would be searched row by row, where the whole query can use the relations' indexes.
+	if len(keys[0]) == 0 && len(parts) > 1 {
+		return nil, unsupported("a subquery whose relations are not all read by one key")
+	}
+	return keys, nil
+}
+
+// sortedSide compiles an input of a join that keeps its rows in order.
+func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, normal []bool, order []plan.SortKey) (*stream, op.SortedInput, error) {
+	s, places, err := c.joinSide(n, columnsOf(columnsOf(kept, keys...), orderExprs(order)...), keys, normal)
+	if err != nil {
+		return nil, op.SortedInput{}, err
+	}
+	return c.sorted(s, places, order, sortedColumns(kept))
+}
+
+// regroup wires out to a Regroup, and notes for the view's class what is recomputed by whole groups.
+func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
+	r, err := op.NewRegroup(spec)
+	if err != nil {
+		return err
+	}
+	label := fmt.Sprintf("recompute %d rows around changes", spec.Margin)
+	if spec.Margin == op.WholeGroup {
+		label = "recompute affected groups"
+		if len(spec.Inputs[0].Keys) == 0 {
+			what += " (all rows are one group)"
+		}
+		if !slices.Contains(c.regrouped, what) {
+			c.regrouped = append(c.regrouped, what)
+		}
+	}
+	out.wire = c.graph.Add(r, fmt.Sprintf("%s %s: %s", label, describeInputs(spec.Inputs...), p.label), wires...)
+	return nil
+}
+
+// nearest compiles an as-of join. Both sides are ordered by time and then by a constant, which puts a left row before the right
+// rows of its time, or behind them when those do not match.
+func (c *compiler) nearest(n *plan.NearestJoin, need map[int]bool) (*stream, error) {
+	p := partsOf(&n.Join)
+	if p.cond != nil {
+		return nil, unsupported("an as-of join by keys of different types")
+	}
+	order := func(time expr.Expr, tie int64) []plan.SortKey {
+		return []plan.SortKey{{Expr: time, Desc: n.Order[0].Desc}, {Expr: &expr.Const{Value: row.NewInt(tie), Typ: row.T(row.Int2)}}}
+	}
+	leftOrder := order(n.Time, -1)
+	if n.Strict {
+		leftOrder = order(n.Time, 1)
+	}
+	leftNeed, rightNeed := sidesOf(need, len(n.Left.Columns()))
+	l, left, err := c.sortedSide(n.Left, leftNeed, p.left, p.normal, leftOrder)
+	if err != nil {
+		return nil, err
+	}
+	r, right, err := c.sortedSide(n.Right, rightNeed, p.right, p.normal, append(order(n.Order[0].Expr, 0), n.Order[1:]...))
+	if err != nil {
+		return nil, err
+	}
+	join, err := op.NewAsOf(left, right)
+	if err != nil {
+		return nil, err
+	}
+	out := &stream{at: map[int]int{}, schema: join.Schema(), key: l.key}
+	out.carry(l, sortedColumns(leftNeed), 0)
+	out.carry(r, sortedColumns(rightNeed), len(n.Left.Columns()))
+	out.wire = c.graph.Add(join, "as-of join "+describeInputs(left, right), l.wire, r.wire)
+	return out, nil
+}
+
+// carry appends columns of an input's plan operator, which stand shift places further in this one.
+func (s *stream) carry(in *stream, cols []int, shift int) {
+	for _, col := range cols {
+		s.at[col+shift], s.types = len(s.types), append(s.types, in.types[in.at[col]])
+	}
+}

@@ -1,0 +1,149 @@
+package ivm
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// over compiles window functions. The calls over the last call's window get one operator, above those of the other windows.
+func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
+	if plan.HasSubquery(n) {
+		return nil, unsupported("a subquery in a window function")
+	}
+	width := len(n.Input.Columns())
+	_, wanted := sidesOf(need, width)
+	if len(wanted) == 0 {
+		return c.compile(n.Input, need)
+	}
+	last := &n.Calls[slices.Max(sortedColumns(wanted))]
+	// The part reads a row of n's shape, in which its own calls are still missing, and adds those behind it.
+	part, read := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Cols)}}, columnsOf(need)
+	shown, places := columnsOf(need), map[int]int{}
+	var names []string
+	for _, i := range sortedColumns(wanted) {
+		if call := n.Calls[i]; describeWindow(&call) == describeWindow(last) {
+			delete(read, width+i)
+			delete(shown, width+i)
+			places[width+i], shown[len(part.Cols)] = len(part.Cols), true
+			call.PartitionBy = nil // it gets one partition at a time
+			part.Calls, part.Cols, names = append(part.Calls, call), append(part.Cols, n.Cols[width+i]), append(names, call.Func.Name)
+		}
+	}
+	read = columnsOf(read, plan.Exprs(part)...)
+	p := &subplan{}
+	part.Input = p.input(n.Cols, read)
+	out, err := p.prepare(part, shown)
+	if err != nil {
+		return nil, err
+	}
+	for col, at := range places {
+		out.at[col] = out.at[at]
+	}
+	s, err := c.over(n, columnsOf(read, last.PartitionBy...))
+	if err != nil {
+		return nil, err
+	}
+	s, keys, err := c.groupedBy(s, last.PartitionBy)
+	if err != nil {
+		return nil, err
+	}
+	s, in, err := c.sorted(s, keys, last.OrderBy, sortedColumns(read))
+	if err != nil {
+		return nil, err
+	}
+	out.key = s.key
+	spec := op.RegroupSpec{Inputs: []op.SortedInput{in}, F: p.run, Output: out.schema, Margin: margin(part.Calls)}
+	return out, c.regroup(out, spec, strings.Join(names, ", ")+" over a window", p, s.wire)
+}
+
+func describeWindow(call *plan.WindowCall) string {
+	return describeAll(call.PartitionBy) + "; " + describeAll(orderExprs(call.OrderBy)) + describeDirections(call.OrderBy)
+}
+
+// margin is how many rows before a row plus how many after it the calls read, or op.WholeGroup.
+func margin(calls []plan.WindowCall) int64 {
+	var first, last int64
+	for i := range calls {
+		for _, b := range reach(&calls[i]) {
+			rows, ok := distance(b)
+			if !ok {
+				return op.WholeGroup
+			}
+			first, last = min(first, rows), max(last, rows)
+		}
+	}
+	return last - first
+}
+
+// reach gives the ends, in rows, of what a call reads.
+func reach(call *plan.WindowCall) []plan.Bound {
+	switch name := call.Func.Name; {
+	case (name == "lag" || name == "lead") && !call.IgnoreNulls:
+		b := plan.Bound{Kind: plan.Following, Offset: &expr.Const{Value: row.NewInt(1), Typ: row.T(row.Int4)}}
+		if name == "lag" {
+			b.Kind = plan.Preceding
+		}
+		if len(call.Args) > 1 {
+			b.Offset = call.Args[1]
+		}
+		return []plan.Bound{b}
+	case call.Frame.Mode == plan.Rows && (call.Func.Kind == expr.AggregateFunc || name == "first_value" || name == "last_value" || name == "nth_value"):
+		return []plan.Bound{call.Frame.Start, call.Frame.End}
+	}
+	return []plan.Bound{{Kind: plan.UnboundedPreceding}}
+}
+
+// distance is how many rows after the current one a bound lies, if that is a constant of 32 bits.
+func distance(b plan.Bound) (rows int64, ok bool) {
+	if b.Offset == nil {
+		return 0, b.Kind == plan.CurrentRow
+	}
+	v, err := constantOf(b.Offset)
+	if rows = v.Int(); b.Kind == plan.Preceding {
+		rows = -rows
+	}
+	return rows, err == nil && rows == int64(int32(rows))
+}
+
+var rankings = map[string]op.Ranking{"row_number": op.RowNumber, "rank": op.Rank, "dense_rank": op.DenseRank}
+
+// topRanks compiles a filter that bounds the rank of the window below it as a top-k. It gives nil for other filters.
+func (c *compiler) topRanks(n *plan.Filter, need map[int]bool) (*stream, error) {
+	w, ok := n.Input.(*plan.Window)
+	if !ok || len(w.Calls) != 1 {
+		return nil, nil
+	}
+	call, width := &w.Calls[0], len(w.Input.Columns())
+	ranking, ok := rankings[call.Func.Name]
+	conds := []expr.Expr{n.Cond}
+	if and, several := n.Cond.(*expr.And); several {
+		conds = slices.Clone(and.Args)
+	}
+	for i, cond := range conds {
+		name, other := plan.ComparedWith(cond, &expr.Column{Index: width, Typ: call.Typ})
+		most, fixed := other.(*expr.Const)
+		if !ok || !fixed || name[0] == '>' || most.Value.Kind() != row.KindInt {
+			continue
+		}
+		spec := op.TopKSpec{Limit: max(most.Value.Int(), 0), Ranking: ranking}
+		if name == "<" {
+			spec.Limit--
+		}
+		if name != "=" || spec.Limit == 1 {
+			conds = slices.Delete(conds, i, i+1)
+		}
+		kept, rank := sidesOf(columnsOf(need, conds...), width)
+		spec.Numbered = len(rank) > 0
+		s, err := c.top(w.Input, kept, call.PartitionBy, call.OrderBy, spec)
+		if err != nil || len(conds) == 0 {
+			return s, err
+		}
+		return c.where(s, s.local(&expr.And{Args: conds}))
+	}
+	return nil, nil
+}

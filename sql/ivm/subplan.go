@@ -1,0 +1,204 @@
+package ivm
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// subplan is a part of a view's plan that the row executor runs over rows which an operator hands it. Scans of made-up
+// relations stand for the operator's inputs, and the subplan is the executor's Source for them.
+type subplan struct {
+	inputs   []*subplanInput
+	prepared *exec.Prepared
+	output   *row.Schema
+	shown    []int // the plan's columns that are put out
+	label    string
+}
+
+type subplanInput struct {
+	types []row.Type
+	read  []int     // the columns that the operator hands over; the others are NULL
+	group []row.Row // the rows of the group that is being computed
+}
+
+func sortedColumns(set map[int]bool) []int { return slices.Sorted(maps.Keys(set)) }
+
+// input adds an input with the given columns and gives the scan that stands for it.
+func (p *subplan) input(cols []plan.Column, read map[int]bool) plan.Node {
+	rel := &catalog.Relation{ID: delta.RelationID(len(p.inputs)), Name: "input", Kind: catalog.Stream}
+	for _, c := range cols {
+		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type})
+	}
+	scan := &plan.Scan{Output: plan.Output{Cols: cols}, Relation: rel}
+	p.inputs = append(p.inputs, &subplanInput{types: scan.OutputTypes(), read: sortedColumns(read)})
+	return scan
+}
+
+// prepare compiles the plan over the inputs. It gives the stream of the needed columns, which has no wire yet.
+func (p *subplan) prepare(n plan.Node, need map[int]bool) (_ *stream, err error) {
+	if err := checkFunctions(n); err != nil {
+		return nil, err
+	}
+	out := &stream{at: map[int]int{}}
+	p.shown, p.output = sortedColumns(need), &row.Schema{}
+	for i, col := range p.shown {
+		c := n.Columns()[col]
+		out.at[col], out.types = i, append(out.types, c.Type)
+		p.output.Columns = append(p.output.Columns, row.Column{Name: c.Name, Type: c.Type})
+	}
+	out.schema = row.ArrowSchema(p.output)
+	p.label = fmt.Sprintf("%s columns %v of", describeNode(n), p.shown)
+	for _, in := range p.inputs {
+		p.label += fmt.Sprint(" ", in.read)
+	}
+	p.prepared, err = exec.Prepare(n)
+	return out, err
+}
+
+// run is the op.GroupFunc.
+func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, error) {
+	rows := make([][]row.Row, len(groups))
+	for i, in := range p.inputs {
+		rows[i] = in.rowsOf(groups[i].Rows)
+		defer func() { in.group = nil }()
+	}
+	b := row.NewBuilder(nil, p.output)
+	defer b.Release()
+	from := make([]int, len(groups))
+	for g := range groups[0].Ends {
+		for i, in := range p.inputs {
+			end := groups[i].Ends[g]
+			in.group, from[i] = rows[i][from[i]:end:end], end
+		}
+		if len(p.inputs[0].group) == 0 {
+			continue
+		}
+		if err := p.runGroup(ctx, b); err != nil {
+			return nil, err
+		}
+	}
+	return b.NewRecord(), nil
+}
+
+func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
+	result, err := p.prepared.Run(ctx, p, &expr.Ctx{Location: time.UTC}, exec.Options{})
+	if err != nil {
+		return err
+	}
+	defer result.Close()
+	for {
+		rows, err := result.Next()
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		for _, r := range rows {
+			for i, col := range p.shown {
+				row.Append(b.Column(i), p.output.Columns[i].Type, r[col])
+			}
+			b.RowDone()
+		}
+		if err := op.CheckJoinRows(b.Len()); err != nil {
+			return err
+		}
+	}
+}
+
+// rowsOf gives a record's rows; their texts refer to the record's memory.
+func (in *subplanInput) rowsOf(rec arrow.Record) []row.Row {
+	width := len(in.types)
+	rows := make([]row.Row, rec.NumRows())
+	values := make([]row.Value, len(rows)*width)
+	for i := range rows {
+		rows[i], values = values[:width:width], values[width:]
+		for k, col := range in.read {
+			rows[i][col] = row.PeekArrow(rec.Column(k), i, in.types[col])
+		}
+	}
+	return rows
+}
+
+// Get implements exec.Source.
+func (p *subplan) Get(context.Context, *catalog.Relation, []row.Value, []int, plan.LockStrength) (row.Row, bool, error) {
+	return nil, false, errs.New(errs.Internal, "an operator's input has no key to read by")
+}
+
+// Scan implements exec.Source.
+func (p *subplan) Scan(_ context.Context, r *exec.ScanRequest) (exec.Iterator, error) {
+	return &groupRows{p.inputs[r.Relation.ID].group}, nil
+}
+
+// groupRows yields its rows as one batch.
+type groupRows struct{ rows []row.Row }
+
+func (g *groupRows) Next() (rows []row.Row, _ error) {
+	rows, g.rows = g.rows, nil
+	return rows, nil
+}
+
+func (*groupRows) Close() error { return nil }
+
+// sorted describes a stream as the input of an operator that keeps the plan's columns kept, by the wire's columns keys and in an
+// order over the plan's columns. The stream that it gives has the order's column.
+func (c *compiler) sorted(s *stream, keys []int, order []plan.SortKey, kept []int) (*stream, op.SortedInput, error) {
+	by := orderColumn(s, order)
+	s, _, places, err := c.extend(s, nil, []keyColumn{by})
+	if err != nil {
+		return nil, op.SortedInput{}, err
+	}
+	return s, op.SortedInput{Schema: s.schema, Keys: keys, Order: places[0], Columns: s.places(kept)}, nil
+}
+
+func orderColumn(s *stream, order []plan.SortKey) (by keyColumn) {
+	for _, k := range order {
+		by.exprs, by.desc, by.first = append(by.exprs, s.local(k.Expr)), append(by.desc, k.Desc), append(by.first, k.NullsFirst)
+	}
+	return by
+}
+
+// places gives where columns of the plan operator stand on the wire.
+func (s *stream) places(cols []int) []int {
+	out := make([]int, len(cols))
+	for i, col := range cols {
+		out[i] = s.at[col]
+	}
+	return out
+}
+
+// groupedBy adds the normal forms of expressions over the plan's columns, and gives their places.
+func (c *compiler) groupedBy(s *stream, groups []expr.Expr) (*stream, []int, error) {
+	local := make([]expr.Expr, len(groups))
+	for i, g := range groups {
+		local[i] = s.local(g)
+	}
+	s, _, keys, err := c.normal(s, local)
+	return s, keys, err
+}
+
+func describeInputs(inputs ...op.SortedInput) string {
+	texts := make([]string, len(inputs))
+	for i, in := range inputs {
+		texts[i] = fmt.Sprintf("by %v in order $%d keep %v", in.Keys, in.Order, in.Columns)
+	}
+	return strings.Join(texts, ", ")
+}
+
+func orderExprs(keys []plan.SortKey) []expr.Expr { return plan.Exprs(&plan.Sort{Keys: keys}) }
