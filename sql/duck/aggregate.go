@@ -146,6 +146,12 @@ func (t *translator) aggregateOver(f *expr.Func, args []value, es []expr.Expr, c
 			return value{sql: fmt.Sprintf("string_agg(%s, %s%s)%s", args[0].sql, args[1].sql, c.order, c.suffix), typ: typ}
 		}
 	}
+	if (name == "first" || name == "last") && orderable(args[0]) && orderable(args[1]) {
+		// Structs compare field by field with NULL greatest, which is our rule for rows of one time.
+		v, extreme := args[0], map[string]string{"first": "min", "last": "max"}[name]
+		v.sql = "(" + c.over(extreme, fmt.Sprintf("CASE WHEN %[1]s IS NOT NULL THEN {'t': %[1]s, 'v': %s} END", args[1].sql, v.sql)) + ").v"
+		return v
+	}
 	if (name == "min" || name == "max") && len(args) == 1 && orderable(args[0]) {
 		v := args[0]
 		v.sql = c.over(name, v.sql)

@@ -488,8 +488,8 @@ func (p *percentile) Result(*Ctx) (row.Value, error) {
 		if f.IsNull() {
 			return row.Null, nil
 		}
-		if !(f.Float() >= 0 && f.Float() <= 1) {
-			return row.Null, errs.SQL(codes.NumericValueOutOfRange, "percentile value %g is not between 0 and 1", f.Float())
+		if err := CheckFraction(f.Float()); err != nil {
+			return row.Null, err
 		}
 		if !p.continuous {
 			return sorted[max(int(math.Ceil(f.Float()*float64(len(sorted))))-1, 0)], nil

@@ -10,7 +10,7 @@ import (
 // NullsToo reports whether f, an aggregate, takes rows with NULL arguments; the others skip them.
 func (f *Func) NullsToo() bool {
 	switch f.Name {
-	case "array_agg", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg", "string_agg", "percentile_cont", "percentile_disc", "mode":
+	case "array_agg", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg", "string_agg", "percentile_cont", "percentile_disc", "mode", "first", "last":
 		return true
 	}
 	return false

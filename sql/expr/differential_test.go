@@ -90,6 +90,7 @@ var skipped = map[string]string{
 	"transaction_timestamp": "clock", "statement_timestamp": "clock", "version": "ours", "pg_backend_pid": "ours", "txid_current": "ours",
 	"hashint2": "other hash", "hashint4": "other hash", "hashint8": "other hash", "hashtext": "other hash", "hashint4extended": "other hash",
 	"hashint8extended": "other hash", "hashtextextended": "other hash", "pg_column_size": "other storage", "time_bucket": "ours",
+	"approx_percentile": "ours", "distinct_count": "ours",
 	"pg_sleep": "sleeps", "pg_notify": "session", "current_query": "session", "set_config": "session", "current_setting": "session",
 	"to_regclass": "catalog", "to_regtype": "catalog", "to_regproc": "catalog", "to_regnamespace": "catalog", "to_regrole": "catalog",
 	"pg_char_to_encoding": "encodings", "pg_jit_available": "ours", "pg_my_temp_schema": "ours", "format_type": "row's own test", "getdatabaseencoding": "", "repeat": "large", "make_interval": "overflows in PostgreSQL", "lpad": "large", "rpad": "large", "factorial": "large", "array_fill": "large",

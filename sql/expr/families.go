@@ -18,4 +18,5 @@ var families = [][]def{
 	aggregates,
 	windows,
 	extensionFuncs,
+	downsampling,
 }

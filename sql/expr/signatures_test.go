@@ -132,4 +132,5 @@ func TestSignatures(t *testing.T) {
 }
 
 // ours are the functions that PostgreSQL does not have.
-var ours = map[string]bool{"time_bucket": true}
+var ours = map[string]bool{"time_bucket": true, "downsample": true, "first": true, "last": true, "approx_percentile": true,
+	"approx_count_distinct": true, "percentile_agg": true, "exact_percentile_agg": true, "hyperloglog": true, "rollup": true, "distinct_count": true}

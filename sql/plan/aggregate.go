@@ -40,6 +40,10 @@ func (c *calling) withinGroup() (expr.Expr, error) {
 		c.locs = append(c.locs, location(c.fc.AggOrder[i].GetSortBy().GetNode()))
 	}
 	switch c.name {
+	case "approx_percentile":
+		if direct == 1 && len(order) == 1 && !order[0].Desc && c.fc.Over == nil {
+			return c.percentileWithinGroup()
+		}
 	case "rank", "dense_rank", "percent_rank", "cume_dist":
 		return nil, c.errorf(codes.FeatureNotSupported, "hypothetical-set aggregate %s is not supported", c.name)
 	}
@@ -92,6 +96,9 @@ func (c *calling) finish(call *AggregateCall) (expr.Expr, error) {
 	}
 	var err error
 	if call.Filter, err = c.filter(); err != nil {
+		return nil, err
+	}
+	if err := c.checkTiered(call); err != nil {
 		return nil, err
 	}
 	ref := &aggregateRef{call: call, pos: c.a.pos(c.fc.Location), level: levelOf(call)}

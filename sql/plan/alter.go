@@ -345,15 +345,17 @@ var fixedOptions = []string{"append_only", "topic", "format", "partitions", "eve
 func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	list := c.Def.GetList().GetItems()
 	reset := c.Subtype == pg.AlterTableType_AT_ResetRelOptions
+	unset := map[string]string{}
 	for _, n := range list {
 		if name := n.GetDefElem().GetDefname(); slices.Contains(fixedOptions, name) {
 			return errs.SQL(codes.FeatureNotSupported, "parameter %q cannot be changed", name).WithHint("It is given when the relation is created.")
 		} else if reset {
 			delete(x.rel.Options, name)
+			unset[name] = ""
 		}
 	}
 	if reset {
-		return nil
+		return putInForce(x.rel, unset)
 	}
 	set, err := x.a.optionsOf(list, x.rel.Kind)
 	if err != nil {
@@ -364,6 +366,9 @@ func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	}
 	for k, v := range set {
 		x.rel.Options[k] = v
+	}
+	if err := putInForce(x.rel, set); err != nil {
+		return err
 	}
 	return eventTime(x.rel)
 }

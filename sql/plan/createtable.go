@@ -142,6 +142,9 @@ func (a *analyzer) complete(rel *catalog.Relation) error {
 		rel.Key = []int{len(rel.Columns)}
 		rel.Columns = append(rel.Columns, rowID)
 	}
+	if err := putInForce(rel, rel.Options); err != nil {
+		return err
+	}
 	return eventTime(rel)
 }
 

@@ -97,7 +97,10 @@ func (a *analyzer) createMaterializedView(n *pg.CreateTableAsStmt) (Statement, e
 	if err != nil {
 		return nil, err
 	}
-	if HasSecured(q) {
+	if err := putInForce(rel, rel.Options); err != nil {
+		return nil, err
+	}
+	if q = storePartials(rel, q); HasSecured(q) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would follow a table of which policies hide rows from you", rel.Name).
 			WithHint("Make a view, or have a role make it that sees all rows.")
 	}

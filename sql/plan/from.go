@@ -119,6 +119,9 @@ func (a *analyzer) source(n *pg.Node, l *queryLevel, around *scope) (*source, er
 	case *pg.Node_RangeSubselect:
 		return a.rangeSubselect(t.RangeSubselect, l, around)
 	case *pg.Node_RangeFunction:
+		if windowCall(t.RangeFunction) != nil {
+			return a.timeWindow(t.RangeFunction, l, around)
+		}
 		return a.rangeFunction(t.RangeFunction, l, around)
 	case *pg.Node_JoinExpr:
 		return a.join(t.JoinExpr, l, around)
@@ -212,7 +215,7 @@ func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*sou
 		}
 		it.columns = namedColumns(n.Columns())
 		for i := range it.columns {
-			it.columns[i].own = true
+			it.columns[i].own, it.columns[i].unlisted = true, r.Columns[i].Hidden
 		}
 		return a.item(n, it.of(wants), rv.Alias, l)
 	}

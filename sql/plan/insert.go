@@ -245,7 +245,7 @@ func (a *analyzer) insertSource(out *Insert, n *pg.InsertStmt, given []targetCol
 	}
 	out.Columns, out.Source = indexesOf(given[:len(cols)]), q
 	if changed {
-		out.Source = &Project{Output{someColumns(out.Table, out.Columns)}, q, exprs}
+		out.Source = &Project{Output: Output{someColumns(out.Table, out.Columns)}, Input: q, Exprs: exprs}
 	}
 	return nil
 }

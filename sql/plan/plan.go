@@ -100,6 +100,11 @@ type Project struct {
 	Output
 	Input Node
 	Exprs []expr.Expr
+
+	// The analyzer's notes, which do not hold after Optimize: the partial states behind columns, over the input, and that the
+	// last two columns are the bounds of a time window.
+	partials map[int]*partial
+	bounds   bool
 }
 
 // JoinKind is the kind of a Join.
@@ -137,6 +142,8 @@ type Aggregate struct {
 	// Sets are the grouping sets as lists of indexes into Groups; nil: one set of all.
 	Sets  [][]int
 	Calls []AggregateCall
+	// Panes says that another Aggregate merges the results, so a group may be given as several rows.
+	Panes bool
 }
 
 // AggregateCall is one aggregate.
@@ -150,6 +157,8 @@ type AggregateCall struct {
 	Direct []expr.Expr
 	Star   bool // count(*)
 	Typ    row.Type
+	// Growing says that the arguments are partial states, and that each is only ever replaced by one that includes it.
+	Growing bool
 }
 
 // Window adds one column per call to its input's columns.

@@ -76,6 +76,9 @@ func (a *analyzer) expandView(r *catalog.Relation) (Node, error) {
 	if err != nil {
 		return nil, inView(r, err)
 	}
+	if r.Kind == catalog.MaterializedView {
+		n = WithPartials(n)
+	}
 	return a.named(n, r)
 }
 

@@ -177,7 +177,7 @@ func (a *analyzer) multiAssign(src *multiSource, s *scope, r *catalog.Relation, 
 	}
 	c := cols[i]
 	// Each column asks the subquery for its own column of the one row.
-	one := &Project{Output{[]Column{c}}, src.query, []expr.Expr{&expr.Column{Index: i, Typ: c.Type, Name: c.Name}}}
+	one := &Project{Output: Output{[]Column{c}}, Input: src.query, Exprs: []expr.Expr{&expr.Column{Index: i, Typ: c.Type, Name: c.Name}}}
 	e := &expr.Subquery{Kind: expr.Scalar, Plan: one, Correlated: Outer(one), Typ: c.Type}
 	return a.assign(e, &r.Columns[column], loc)
 }

@@ -147,11 +147,18 @@ func (a *analyzer) renamedQuery(v, old, next *catalog.Relation) (string, error) 
 		renamed[u.at] = was
 		t.column(u.at, was, next.Columns[u.column].Name)
 	}
+	moved := func(n *pg.RangeVar) bool {
+		return n != nil && n.Schemaname == old.Schema && n.Relname == old.Name && (old.Schema != next.Schema || old.Name != next.Name)
+	}
 	eachMessage(sel.ProtoReflect(), func(m protoreflect.Message) {
 		switch n := m.Interface().(type) {
 		case *pg.RangeVar:
-			if n.Schemaname == old.Schema && n.Relname == old.Name && (old.Schema != next.Schema || old.Name != next.Name) {
+			if moved(n) {
 				t.relation(n, old, next)
+			}
+		case *pg.RangeFunction:
+			if moved(windowRelation(n)) {
+				t.window(n, old, next)
 			}
 		case *pg.ResTarget: // what stands around the query knows the column by its old name
 			if ref := n.Val.GetColumnRef(); ref != nil && n.Name == "" {
@@ -177,6 +184,25 @@ func (t *textEdits) relation(n *pg.RangeVar, old, next *catalog.Relation) {
 		name += " " + quoteName(old.Name)
 	}
 	t.replace(first.Start, last.End, name)
+}
+
+// window gives the relation of a time window its new name. The old name becomes the alias behind the call's parenthesis.
+func (t *textEdits) window(n *pg.RangeFunction, old, next *catalog.Relation) {
+	rv := windowRelation(n)
+	t.relation(&pg.RangeVar{Location: rv.Location, Alias: &pg.Alias{}}, old, next)
+	depth := 0
+	for _, k := range t.tokens {
+		switch {
+		case n.Alias != nil || k.Start < windowCall(n).Location:
+		case k.Token == pg.Token_ASCII_40:
+			depth++
+		case k.Token == pg.Token_ASCII_41:
+			if depth--; depth == 0 {
+				t.replace(k.End, k.End, " "+quoteName(old.Name))
+				return
+			}
+		}
+	}
 }
 
 // eachMessage visits a tree from the top.

@@ -64,6 +64,12 @@ func (w *nameWalker) walk(m protoreflect.Message, hidden []string) {
 	case *pg.RangeVar:
 		w.name(t, hidden)
 		return
+	case *pg.RangeFunction:
+		if rv := windowRelation(t); rv != nil {
+			if w.name(rv, hidden); w.write && rv.Schemaname != "" {
+				windowCall(t).Args[0].GetColumnRef().Fields = []*pg.Node{pg.MakeStrNode(rv.Schemaname), pg.MakeStrNode(rv.Relname)}
+			}
+		}
 	case *pg.LockingClause: // OF names aliases
 		return
 	case *pg.SelectStmt:

@@ -34,7 +34,7 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 	if !ok {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
 	}
-	return ivm.Compile(plan.Optimize(sel.Query), ivm.Options{View: rel.ID, Recompute: query})
+	return ivm.Compile(plan.Optimize(plan.WithPartials(sel.Query)), ivm.Options{View: rel.ID, Recompute: query})
 }
 
 // viewKey finds the columns that name a view's rows.

@@ -62,6 +62,8 @@ type Column struct {
 	Owns []delta.RelationID `json:"owns,omitempty"`
 	// ACL are the grants on the column alone.
 	ACL ACL `json:"acl,omitzero"`
+	// Partial is set for a downsampled column of a materialized view.
+	Partial *Partial `json:"partial,omitempty"`
 }
 
 // Index is a secondary index; the primary key's is not listed.
@@ -208,6 +210,7 @@ type Relation struct {
 	Sequence *SequenceInfo `json:"sequence,omitempty"`
 	Access
 	Security
+	Timing
 }
 
 // Class is what its rights are called after.

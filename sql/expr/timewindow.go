@@ -1,0 +1,50 @@
+package expr
+
+import "github.com/miracledb/miracledb/internal/row"
+
+// The planner writes hop and session with these functions. SQL cannot name them. Their lengths are positive microseconds, and
+// their times are finite.
+var (
+	// HopStarts gives the starts of the windows that hold a time, earliest first: (time, slide, size).
+	HopStarts = (&def{"hop_starts(anyelement,int8,int8) anyelement", 0, setFunc{set: hopStarts}}).parse()
+	// SessionStart is an aggregate over rising times that gives the start of the last session: (time, gap).
+	SessionStart = (&def{"session_start(anyelement,int8) anyelement", 0, aggregate(func([]row.Type, row.Type) Accumulator { return &sessionStart{} })}).parse()
+)
+
+// FirstHop is the start of the earliest window that ends after t.
+func FirstHop(t, slide, size int64) int64 {
+	over := (t%slide - size%slide - bucketOrigin%slide) % slide
+	if over < 0 {
+		over += slide
+	}
+	return t - size - over + slide
+}
+
+func hopStarts(_ *Ctx, args []row.Value) ([]row.Row, error) {
+	t, slide, size := args[0].Int(), args[1].Int(), args[2].Int()
+	var rows []row.Row
+	first := FirstHop(t, slide, size)
+	for start := first; start <= t && start >= first; start += slide {
+		v, err := timestamp(start)
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, row.Row{v})
+	}
+	return rows, nil
+}
+
+type sessionStart struct {
+	start row.Value
+	last  int64
+}
+
+func (s *sessionStart) Add(_ *Ctx, args []row.Value) error {
+	if s.start.IsNull() || uint64(args[0].Int()-s.last) >= uint64(args[1].Int()) {
+		s.start = args[0]
+	}
+	s.last = args[0].Int()
+	return nil
+}
+
+func (s *sessionStart) Result(*Ctx) (row.Value, error) { return s.start, nil }

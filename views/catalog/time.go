@@ -1,0 +1,48 @@
+package catalog
+
+import (
+	"slices"
+	"time"
+)
+
+// Timing holds the options retention and emit as they are in force. Relation.Options holds their text. A definition that an
+// earlier release stored has the text alone, which has no effect until ALTER ... SET gives it again.
+type Timing struct {
+	// Retention is how long a stream keeps a row, or a tier a bucket; 0: for ever.
+	Retention time.Duration `json:"retention,omitempty"`
+	// Expired is the instant, in Unix microseconds, up to which an earlier Retention has removed rows. They do not come back.
+	Expired int64 `json:"expired,omitempty"`
+	// Final is emit = 'on_window_close'.
+	Final bool `json:"final,omitempty"`
+}
+
+// Expires reports whether the relation loses, or has lost, rows by age.
+func (t Timing) Expires() bool { return t.Retention > 0 || t.Expired != 0 }
+
+// Horizon is the instant, in Unix microseconds, up to which rows have expired at now. It has a meaning only if Expires.
+func (t Timing) Horizon(now time.Time) int64 {
+	if t.Retention == 0 {
+		return t.Expired
+	}
+	horizon := now.Add(-t.Retention).UnixMicro()
+	if t.Expired != 0 {
+		return max(horizon, t.Expired)
+	}
+	return horizon
+}
+
+// Partial says where a tier keeps the partial state behind one of its columns, so that a coarser tier can merge it.
+type Partial struct {
+	// Method names the state: mean, sum, count, min, max, first, last, percentiles, approx_percentile or approx_count_distinct.
+	Method string `json:"method"`
+	// Columns hold the state. They are hidden columns, or the column itself.
+	Columns []int `json:"columns"`
+	// Growing is set when no value ever leaves the state: the tiers stand on a stream.
+	Growing bool `json:"growing,omitempty"`
+}
+
+// EventTime is the place of the column that the option event_time names; -1: none.
+func (r *Relation) EventTime() int {
+	name := r.Options["event_time"]
+	return slices.IndexFunc(r.Columns, func(c Column) bool { return name != "" && c.Name == name })
+}
