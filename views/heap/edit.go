@@ -1,0 +1,151 @@
+package heap
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Edit is the change of one key of a view.
+type Edit struct {
+	Key []byte
+	// Row is the key's new row; nil deletes it.
+	Row []byte
+	// Weight is set instead of Row in a relation without a key: it is added to the multiplicity of the row Key.
+	Weight int64
+}
+
+// Edit writes edits of a relation.
+func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
+	for _, e := range edits {
+		switch {
+		case e.Weight != 0:
+			_, _, err = b.AddWeight(rel, e.Key, e.Key, e.Weight)
+		case e.Row == nil:
+			_, _, err = b.Delete(rel, e.Key)
+		default:
+			_, _, err = b.Set(rel, e.Key, e.Row)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// metaStage, followed by a relation, marks rows that are staged.
+var metaStage = []byte{spaceMeta, 'g'}
+
+func metaKey(name []byte, rel delta.RelationID) []byte {
+	return binary.BigEndian.AppendUint32(bytes.Clone(name), uint32(rel))
+}
+
+// Stage writes rows of a relation that has no definition yet, beside the store's batches and from any goroutine. Each key stands in
+// edits once. The rows count as inserted at since, which is the same in every call. Adopt or Unstage ends the staging.
+func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) error {
+	out := s.db.NewBatch()
+	defer func() { _ = out.Close() }()
+	stats := s.Stats(rel)
+	var full, undo []byte
+	for _, e := range edits {
+		full, undo = appendKey(full[:0], spaceRow, rel, e.Key), appendUndoKey(undo[:0], rel, since, e.Key)
+		old, found, err := s.get(nil, full)
+		if err != nil {
+			return err
+		}
+		value, rows, err := e.over(old)
+		if err != nil {
+			return err
+		}
+		stats.Rows += rows
+		if found {
+			stats.Bytes -= int64(len(e.Key) + len(old))
+		}
+		if value == nil {
+			err = out.Delete(full, nil)
+		} else {
+			stats.Bytes += int64(len(e.Key) + len(value))
+			err = errors.Join(out.Set(full, value, nil), out.Set(undo, []byte{0}, nil))
+		}
+		if err != nil {
+			return wrap("stage", err)
+		}
+	}
+	// The mark is part of every write, so the batch that removes it cannot reach the disk before any of them.
+	err := errors.Join(out.Set(metaKey(metaStage, rel), nil, nil), out.Set(metaKey(metaStats, rel), stats.append(nil), nil))
+	if err == nil {
+		err = s.db.Apply(out, pebble.NoSync)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.stats[rel] = stats
+	return wrap("stage", err)
+}
+
+// over gives the value that an edit leaves in the place of old, and the number of rows that it adds. nil is no value.
+func (e Edit) over(old []byte) (value []byte, rows int64, err error) {
+	if e.Weight == 0 {
+		if old != nil {
+			rows--
+		}
+		if e.Row != nil {
+			rows++
+		}
+		return e.Row, rows, nil
+	}
+	var weight int64
+	if old != nil {
+		weight, _, err = SplitWeight(old)
+	}
+	if weight += e.Weight; weight != 0 {
+		value = append(binary.AppendVarint(nil, weight), e.Key...)
+	}
+	return value, e.Weight, err
+}
+
+// Adopt makes a relation's staged rows ordinary ones when the batch commits.
+func (b *Batch) Adopt(rel delta.RelationID) error {
+	b.undone[rel] = struct{}{}
+	return b.fail(b.b.Delete(metaKey(metaStage, rel), nil))
+}
+
+// Unstage removes a relation's staged rows. Its id may be used again.
+func (s *Store) Unstage(rel delta.RelationID) error {
+	out := s.db.NewBatch()
+	defer func() { _ = out.Close() }()
+	err := errors.Join(out.Delete(metaKey(metaStage, rel), nil), out.Delete(metaKey(metaStats, rel), nil))
+	for _, space := range []byte{spaceRow, spaceUndo} {
+		lo, hi := bounds(space, rel, nil, nil)
+		err = errors.Join(err, out.DeleteRange(lo, hi, nil))
+	}
+	if err == nil {
+		err = s.db.Apply(out, pebble.NoSync)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.mu.stats, rel)
+	return wrap("unstage", err)
+}
+
+// UnstageAll removes the staged rows that a crash has left.
+func (s *Store) UnstageAll() error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaStage, UpperBound: []byte{spaceMeta, metaStage[1] + 1}})
+	if err != nil {
+		return wrap("unstage", err)
+	}
+	defer it.Close()
+	for it.First(); it.Valid(); it.Next() {
+		rel, err := relationOf(it.Key()[1:])
+		if err == nil {
+			err = s.Unstage(rel)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return wrap("unstage", it.Error())
+}
