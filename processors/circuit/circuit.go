@@ -22,12 +22,14 @@ type Graph struct {
 }
 
 type node struct {
-	operator processors.Operator // nil: an input
-	relation delta.RelationID    // of an input
-	columns  []int               // of an input: those it takes, nil for all
-	inputs   []Wire
-	readers  int
-	label    string
+	operator  processors.Operator // nil: an input
+	relation  delta.RelationID    // of an input
+	columns   []int               // of an input: those it takes, nil for all
+	inputs    []Wire
+	readers   int
+	label     string
+	rows      int64 // put out in all ticks
+	inherited bool  // its state comes from another circuit
 }
 
 // Input adds the changes of a relation, with the given columns of it in that order (nil: all); label names it for EXPLAIN.
@@ -114,6 +116,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 			if wires[i], err = n.input(inputs); err != nil {
 				return delta.Delta{}, err
 			}
+			n.rows += int64(wires[i].Len())
 			continue
 		}
 		in := make([]processors.Batch, len(n.inputs))
@@ -123,6 +126,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 		if wires[i], err = n.operator.Step(ctx, to, in); err != nil {
 			return delta.Delta{}, err
 		}
+		n.rows += int64(wires[i].Len())
 		for _, w := range n.inputs {
 			if left[w]--; left[w] == 0 {
 				wires[w].Release()
@@ -170,17 +174,19 @@ func (n *node) input(inputs map[delta.RelationID]delta.Delta) (processors.Batch,
 
 // Node describes one node for EXPLAIN.
 type Node struct {
-	Label   string
-	Inputs  []Wire
-	Entries int         // of a stateful operator
-	Memory  limit.Bytes // 0 for an operator without state
+	Label     string
+	Inputs    []Wire
+	Entries   int         // of a stateful operator
+	Memory    limit.Bytes // 0 for an operator without state
+	Rows      int64       // put out in all ticks since the circuit was opened
+	Inherited bool        // see Inherit
 }
 
 // Nodes describes the circuit: the output is the last node's.
 func (c *Circuit) Nodes() []Node {
 	out := make([]Node, len(c.nodes))
 	for i, n := range c.nodes {
-		out[i] = Node{Label: n.label, Inputs: n.inputs}
+		out[i] = Node{Label: n.label, Inputs: n.inputs, Rows: n.rows, Inherited: n.inherited}
 		if s, ok := n.operator.(processors.Stateful); ok {
 			out[i].Entries, out[i].Memory = s.Size()
 		}

@@ -126,6 +126,20 @@ func (a *Aggregate) Schema() *arrow.Schema { return a.schema }
 
 // Step implements processors.Operator.
 func (a *Aggregate) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	if err := a.Load(in); err != nil {
+		return processors.Batch{}, err
+	}
+	out, err := a.emit()
+	for _, d := range a.distinct {
+		if d != nil {
+			d.sweep()
+		}
+	}
+	return out, err
+}
+
+// Load implements processors.Loader.
+func (a *Aggregate) Load(in []processors.Batch) error {
 	a.tick++
 	a.touched = a.touched[:0]
 	if !a.started && len(a.spec.Keys) == 0 {
@@ -141,16 +155,10 @@ func (a *Aggregate) Step(_ context.Context, _ delta.Position, in []processors.Ba
 			weights = b.Weights[from : from+n]
 		}
 		if err := a.update(b.Rows, from, n, weights); err != nil {
-			return processors.Batch{}, err
+			return err
 		}
 	}
-	out, err := a.emit()
-	for _, d := range a.distinct {
-		if d != nil {
-			d.sweep()
-		}
-	}
-	return out, err
+	return nil
 }
 
 // resolve puts the groups of rows [from, from+n) into ids; rec is nil for the one group without keys.

@@ -75,6 +75,12 @@ func (m *Multiplicity) Schema() *arrow.Schema { return m.schema }
 
 // Step implements processors.Operator.
 func (m *Multiplicity) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	err := m.Load(in)
+	return m.emit(), err
+}
+
+// Load implements processors.Loader.
+func (m *Multiplicity) Load(in []processors.Batch) error {
 	m.tick++
 	m.touched = m.touched[:0]
 	for i, b := range in {
@@ -82,7 +88,7 @@ func (m *Multiplicity) Step(_ context.Context, _ delta.Position, in []processors
 			m.add(i, b, from, min(chunkRows, b.Len()-from))
 		}
 	}
-	return m.emit(), nil
+	return nil
 }
 
 func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {

@@ -33,6 +33,9 @@ func describe(e expr.Expr) string {
 		if e.Func.IsOperator() && len(e.Args) == 2 {
 			return "(" + describe(e.Args[0]) + " " + e.Func.Name + " " + describe(e.Args[1]) + ")"
 		}
+		if e.VariadicArray {
+			return args(e.Func.Name+" variadic", e.Args...)
+		}
 		return args(e.Func.Name, e.Args...)
 	case *expr.Cast:
 		return args("cast "+e.To.String(), e.Arg)
@@ -50,6 +53,10 @@ func describe(e expr.Expr) string {
 		return args(fmt.Sprintf("greatest %v", !e.Least), e.Args...)
 	case *expr.AnyAll:
 		return args(fmt.Sprintf("%s any %v", e.Op.Name, !e.All), e.Left, e.Array)
+	case *expr.Record:
+		return args(fmt.Sprintf("record %q", e.Names), e.Fields...)
+	case *expr.Subscript:
+		return args(fmt.Sprintf("subscript [%s : %s] slice %v", describeAll(e.Lower), describeAll(e.Upper), e.Slice), e.Arg)
 	case *expr.Field:
 		return args(fmt.Sprintf("field %d", e.Index), e.Arg)
 	}

@@ -67,6 +67,8 @@ type Program struct {
 	// Key are output columns whose values name a row: at most one row of the view has given values, nulls being equal.
 	// nil: none is known, and equal rows count.
 	Key []int
+	// Unbounded warns of each part of the state that grows without bound, and says what would bound it.
+	Unbounded []string
 
 	graph *circuit.Circuit
 }
@@ -197,36 +199,4 @@ func (p *Program) State() (entries int, memory limit.Bytes) {
 		entries, memory = entries+n.Entries, memory+n.Memory
 	}
 	return entries, memory
-}
-
-// Explain is the Program as text: its class, then the operators from the output down, with the entries and memory of their
-// state.
-func Explain(p *Program) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "Circuit (%s", p.Class)
-	if p.Reason != "" {
-		fmt.Fprintf(&b, ": %s", p.Reason)
-	}
-	b.WriteString(")\n")
-	nodes := p.graph.Nodes()
-	shown := map[circuit.Wire]bool{}
-	var show func(w circuit.Wire, depth int)
-	show = func(w circuit.Wire, depth int) {
-		n := nodes[w]
-		fmt.Fprintf(&b, "%s-> #%d %s", strings.Repeat("  ", depth+1), w, n.Label)
-		if n.Memory > 0 {
-			fmt.Fprintf(&b, "  [state: %d entries, %s]", n.Entries, n.Memory)
-		}
-		if shown[w] && len(n.Inputs) > 0 {
-			b.WriteString("  (shared, see above)\n")
-			return
-		}
-		b.WriteString("\n")
-		shown[w] = true
-		for _, in := range n.Inputs {
-			show(in, depth+1)
-		}
-	}
-	show(circuit.Wire(len(nodes)-1), 0)
-	return b.String()
 }

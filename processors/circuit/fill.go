@@ -1,0 +1,207 @@
+package circuit
+
+import (
+	"context"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// Source yields all rows of a relation in pieces that have the given columns (nil: all). yield borrows them.
+type Source func(relation delta.RelationID, columns []int, yield func(processors.Batch) error) error
+
+// Fill brings a new circuit to a Position, from the rows that its inputs have there, and yields the view's rows in pieces, which yield borrows.
+//
+// Operators are filled one after the other, and each gets its last input first. A row goes on to the next operator only when no later
+// piece can retract it. So no expression sees a result of half the rows, on which it might fail, such as a sum that is still zero.
+func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yield func(processors.Batch) error) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = full(r)
+		}
+		c.position, c.broken = at, err
+	}()
+	f := &filler{Circuit: c, at: at, read: read, yield: yield, wanted: c.wanted(), done: make([]bool, len(c.nodes)), held: map[Wire]*sum{}}
+	return f.complete(ctx, c.output)
+}
+
+// Unread lists the relations that Fill reads, once for each time. Relations that only inherited state depends on are not among them.
+func (c *Circuit) Unread() (ids []delta.RelationID) {
+	for i, wanted := range c.wanted() {
+		if n := &c.nodes[i]; wanted && n.operator == nil {
+			ids = append(ids, n.relation)
+		}
+	}
+	return ids
+}
+
+// wanted marks the nodes whose whole output Fill needs.
+func (c *Circuit) wanted() []bool {
+	wanted := make([]bool, len(c.nodes))
+	wanted[c.output] = true
+	for i, n := range slices.Backward(c.nodes) {
+		for _, w := range n.inputs {
+			wanted[w] = wanted[w] || wanted[i] && !n.inherited
+		}
+	}
+	return wanted
+}
+
+// filler is one run of Fill.
+type filler struct {
+	*Circuit
+	at           delta.Position
+	read         Source
+	yield        func(processors.Batch) error
+	wanted, done []bool
+	// held is the output of operators that is not final yet.
+	held map[Wire]*sum
+}
+
+// complete gives the whole output of a node to its readers.
+func (f *filler) complete(ctx context.Context, w Wire) error {
+	if f.done[w] {
+		return nil
+	}
+	defer func() { f.done[w] = true }()
+	n := &f.nodes[w]
+	push := func(b processors.Batch) error { return f.push(ctx, w, b) }
+	if n.operator == nil {
+		return f.read(n.relation, n.columns, push)
+	}
+	if !n.inherited {
+		for _, in := range slices.Backward(n.inputs) {
+			if err := f.complete(ctx, in); err != nil {
+				return err
+			}
+		}
+		// Constants and aggregates without groups have an output without any input.
+		if err := f.feed(ctx, w, make([]processors.Batch, len(n.inputs))); err != nil {
+			return err
+		}
+	}
+	if _, loaded := n.operator.(processors.Loader); loaded || n.inherited {
+		return n.operator.(processors.Replayer).Replay(push)
+	}
+	if held := f.held[w]; held != nil {
+		delete(f.held, w)
+		return held.each(push)
+	}
+	return nil
+}
+
+// push gives one piece of a node's output to its readers.
+func (f *filler) push(ctx context.Context, w Wire, b processors.Batch) error {
+	if err := context.Cause(ctx); err != nil || b.Len() == 0 {
+		return err
+	}
+	if w == f.output {
+		return f.yield(b)
+	}
+	for i := w + 1; int(i) < len(f.nodes); i++ {
+		n := &f.nodes[i]
+		if !f.wanted[i] || n.inherited || !slices.Contains(n.inputs, w) {
+			continue
+		}
+		in := make([]processors.Batch, len(n.inputs))
+		for k := range in {
+			if n.inputs[k] == w {
+				in[k] = b
+			}
+		}
+		if err := f.feed(ctx, i, in); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// feed gives an operator one piece of input.
+func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error {
+	operator := f.nodes[w].operator
+	if l, ok := operator.(processors.Loader); ok {
+		return l.Load(in)
+	}
+	out, err := operator.Step(ctx, f.at, in)
+	if err != nil {
+		return err
+	}
+	defer out.Release()
+	if out.Len() == 0 || f.held[w] == nil && f.final(w) {
+		return f.push(ctx, w, out)
+	}
+	if f.held[w] == nil {
+		codec, err := state.NewCodec(out.Rows.Schema(), 0)
+		if err != nil {
+			return err
+		}
+		f.held[w] = &sum{schema: out.Rows.Schema(), codec: codec}
+	}
+	f.held[w].add(out)
+	return nil
+}
+
+// final reports whether the input that an operator still awaits cannot retract its output.
+func (f *filler) final(w Wire) bool {
+	n := &f.nodes[w]
+	_, stateful := n.operator.(processors.Stateful)
+	m, _ := n.operator.(processors.Monotone)
+	for k, in := range n.inputs {
+		if stateful && !f.done[in] && (m == nil || !m.Monotone(k)) {
+			return false
+		}
+	}
+	return true
+}
+
+// sumRows is how many rows a sum encodes or decodes at a time.
+const sumRows = 4096
+
+// sum adds up batches.
+type sum struct {
+	schema  *arrow.Schema
+	codec   *state.Codec
+	rows    state.Table
+	weights []int64 // by row
+	encoded state.Rows
+}
+
+func (s *sum) add(b processors.Batch) {
+	for from := 0; from < b.Len(); from += sumRows {
+		ids := make([]uint32, min(sumRows, b.Len()-from))
+		s.codec.Encode(b.Rows.Columns(), from, from+len(ids), &s.encoded)
+		s.rows.Upsert(&s.encoded, ids)
+		s.weights = append(s.weights, make([]int64, max(0, s.rows.IDs()-len(s.weights)))...)
+		for i, id := range ids {
+			s.weights[id] += b.Weight(from + i)
+		}
+		for _, id := range ids {
+			if s.weights[id] == 0 && s.rows.Has(id) {
+				s.rows.Delete(id)
+			}
+		}
+	}
+}
+
+func (s *sum) each(yield func(processors.Batch) error) error {
+	for from := 0; from < len(s.weights); from += sumRows {
+		var ids []uint32
+		var b processors.Batch
+		for i, w := range s.weights[from:min(from+sumRows, len(s.weights))] {
+			if w != 0 {
+				ids, b.Weights = append(ids, uint32(from+i)), append(b.Weights, w)
+			}
+		}
+		b.Rows = newRecord(s.schema, s.codec.Decode(len(ids), func(i int) []byte { return s.rows.Key(ids[i]) }), len(ids))
+		err := yield(b)
+		b.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+package circuit
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/processors"
+)
+
+// Inherit copies into a new circuit the state of every sub-plan that old has too. old is not changed. Fill follows, at the Position of old.
+func (c *Circuit) Inherit(old *Circuit) error {
+	if old.broken != nil {
+		return nil
+	}
+	theirs := old.signatures()
+	for i, signature := range c.signatures() {
+		to, ok := c.nodes[i].operator.(processors.Replayer)
+		at := slices.Index(theirs, signature)
+		if !ok || at < 0 || signature == (xxh3.Uint128{}) {
+			continue
+		}
+		if err := copyState(to, old.nodes[at].operator.(processors.Replayer)); err != nil {
+			return fmt.Errorf("taking over the state of %s: %w", c.nodes[i].label, err)
+		}
+		c.nodes[i].inherited = true
+	}
+	return nil
+}
+
+// signatures gives each node a hash of the sub-plan that ends in it. It is zero when that sub-plan has state which cannot be replayed.
+func (c *Circuit) signatures() []xxh3.Uint128 {
+	out := make([]xxh3.Uint128, len(c.nodes))
+	for i, n := range c.nodes {
+		_, stateful := n.operator.(processors.Stateful)
+		r, ok := n.operator.(processors.Replayer)
+		var inputs []xxh3.Uint128
+		for _, w := range n.inputs {
+			inputs = append(inputs, out[w])
+		}
+		if (!stateful || ok && r.Replays()) && !slices.Contains(inputs, xxh3.Uint128{}) {
+			out[i] = xxh3.HashString128(fmt.Sprintf("%T %q %d %v %v", n.operator, n.label, n.relation, n.columns, inputs))
+		}
+	}
+	return out
+}
+
+// copyState restores one operator from the checkpoint of another, without holding the checkpoint in memory.
+func copyState(to, from processors.Stateful) error {
+	next, stop := iter.Pull(func(yield func([]byte) bool) {
+		w := bufio.NewWriterSize(yielder(yield), 64<<10)
+		if from.Checkpoint(w) == nil { // else Restore fails on what is missing
+			_ = w.Flush()
+		}
+	})
+	defer stop()
+	return to.Restore(&puller{next: next})
+}
+
+// yielder and puller are the two ends of a pipe between coroutines.
+type (
+	yielder func([]byte) bool
+	puller  struct {
+		next func() ([]byte, bool)
+		rest []byte
+	}
+)
+
+func (y yielder) Write(b []byte) (int, error) {
+	if !y(b) {
+		return 0, io.ErrClosedPipe
+	}
+	return len(b), nil
+}
+
+func (p *puller) Read(b []byte) (int, error) {
+	if len(p.rest) == 0 {
+		var ok bool
+		if p.rest, ok = p.next(); !ok {
+			return 0, io.EOF
+		}
+	}
+	n := copy(b, p.rest)
+	p.rest = p.rest[n:]
+	return n, nil
+}

@@ -1,0 +1,129 @@
+package op
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+var (
+	_ processors.Loader   = (*Aggregate)(nil)
+	_ processors.Loader   = (*Multiplicity)(nil)
+	_ processors.Replayer = (*Join)(nil)
+	_ processors.Monotone = (*Join)(nil)
+)
+
+// inChunks calls fn with the ids below n for which has is true, at most chunkRows at a time.
+func inChunks(n int, has func(id uint32) bool, fn func(ids []uint32) error) error {
+	var ids []uint32
+	for id := range uint32(n) {
+		if has(id) {
+			ids = append(ids, id)
+		}
+		if len(ids) == chunkRows || len(ids) > 0 && int(id) == n-1 {
+			if err := fn(ids); err != nil {
+				return err
+			}
+			ids = ids[:0]
+		}
+	}
+	return nil
+}
+
+// lend yields a batch and releases it.
+func lend(b processors.Batch, yield func(processors.Batch) error) error {
+	defer b.Release()
+	return yield(b)
+}
+
+// Replays implements processors.Replayer.
+func (a *Aggregate) Replays() bool { return true }
+
+// Replay implements processors.Replayer. It forgets what was put out for some groups, and puts them out again.
+func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
+	return inChunks(a.groups.IDs(), a.groups.Has, func(groups []uint32) error {
+		for _, g := range groups {
+			if e := a.emitted[g]; e.ref != 0 {
+				a.bytes.Remove(e.ref, int(e.length))
+				a.emitted[g] = place{}
+			}
+		}
+		for i := range a.slabs { // a restored operator has not set them yet
+			a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
+		}
+		a.touched = append(a.touched[:0], groups...)
+		out, err := a.emit()
+		if err != nil {
+			return err
+		}
+		return lend(out, yield)
+	})
+}
+
+// Replays implements processors.Replayer.
+func (m *Multiplicity) Replays() bool { return true }
+
+// Replay implements processors.Replayer.
+func (m *Multiplicity) Replay(yield func(processors.Batch) error) error {
+	return inChunks(m.rows.IDs(), m.rows.Has, func(ids []uint32) error {
+		for _, id := range ids {
+			m.counts[int(id)*(m.spec.Inputs+1)+m.spec.Inputs] = 0
+		}
+		m.touched = append(m.touched[:0], ids...)
+		return lend(m.emit(), yield)
+	})
+}
+
+// Monotone implements processors.Monotone.
+func (j *Join) Monotone(input int) bool {
+	return j.Replays() || input == 0 && (j.spec.Kind == Left || j.spec.Kind == Anti)
+}
+
+// Replays implements processors.Replayer. Outer and anti joins put out rows with a null key, which they do not keep.
+func (j *Join) Replays() bool { return j.spec.Kind == Inner || j.spec.Kind == Semi }
+
+// Replay implements processors.Replayer.
+func (j *Join) Replay(yield func(processors.Batch) error) error {
+	l, r := &j.left, &j.right
+	var left, right []uint32
+	var weights []int64
+	flush := func() (err error) {
+		cols := l.rowCodec.Decode(len(left), func(i int) []byte { return l.rows.Row(left[i]) })
+		if !j.pairless() {
+			cols = append(cols, r.rowCodec.Decode(len(right), func(i int) []byte { return r.rows.Row(right[i]) })...)
+		}
+		out := processors.Batch{Rows: newRecord(j.outSchema, cols, len(left)), Weights: weights}
+		left, right, weights = left[:0], right[:0], nil
+		if j.spec.Cond != nil && !j.pairless() {
+			defer out.Release()
+			if out, err = (&Filter{Keep: j.spec.Cond}).Step(context.Background(), delta.Position{}, []processors.Batch{out}); err != nil {
+				return err
+			}
+		}
+		return lend(out, yield)
+	}
+	shown := func(e uint32) bool { return l.rows.Weight(e) != 0 && (!j.pairless() || l.rows.Degree(e) > 0) }
+	return inChunks(l.rows.Entries(), shown, func(entries []uint32) error {
+		keys := l.keyCodec.Decode(len(entries), func(i int) []byte { return l.rows.Key(entries[i]) })
+		l.keyCodec.Encode(keys, 0, len(entries), &l.keyRows)
+		l.ids = extend(l.ids[:0], len(entries))
+		r.rows.Lookup(&l.keyRows, l.ids)
+		for i, e := range entries {
+			if j.pairless() {
+				left, weights = append(left, e), append(weights, l.rows.Weight(e))
+			} else if l.ids[i] != state.None {
+				for p := r.rows.First(l.ids[i]); p != state.None; p = r.rows.Next(p) {
+					left, right, weights = append(left, e), append(right, p), append(weights, l.rows.Weight(e)*r.rows.Weight(p))
+				}
+			}
+			if len(left) >= chunkRows || i == len(entries)-1 {
+				if err := flush(); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}

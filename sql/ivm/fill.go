@@ -1,0 +1,28 @@
+package ivm
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+)
+
+// Inherit copies into a new Program the state of the sub-plans that old has too. Fill follows, at the Position of old.
+func (p *Program) Inherit(old *Program) error { return p.graph.Inherit(old.graph) }
+
+// Unread lists the relations that Fill reads, once for each time.
+func (p *Program) Unread() []delta.RelationID {
+	if p.Class == Recompute {
+		return nil
+	}
+	return p.graph.Unread()
+}
+
+// Fill computes a new Program from all rows of its inputs: see circuit.Circuit.Fill.
+func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+	if p.Class == Recompute { // its query reads the relations itself
+		read = func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }
+	}
+	return p.graph.Fill(ctx, at, read, yield)
+}
