@@ -98,6 +98,8 @@ type analyzer struct {
 	undecided error
 	// stars are the columns that each * of a view's query stands for, by its place; nil for other statements.
 	stars map[int32]string
+	// lastName is the place of the relation name that FROM had last.
+	lastName int32
 	// uses are the columns that a view's query names; nil: nobody asks.
 	uses *[]use
 	// working are the recursive queries whose second term is being checked.

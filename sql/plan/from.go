@@ -176,6 +176,7 @@ func rename(it *item, alias *pg.Alias) error {
 }
 
 func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*source, error) {
+	a.lastName = rv.Location
 	alias := ""
 	if rv.Alias != nil {
 		alias = rv.Alias.Aliasname

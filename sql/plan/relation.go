@@ -47,13 +47,13 @@ const maxViews = 100
 // maxExpanded bounds the views that one statement reads: views that name others twice double them at each level.
 const maxExpanded = 4000
 
-// unfilled reports whether a materialized view is read by the transaction that makes it: its query stands in for it.
+// unfilled reports whether a materialized view is read by the transaction that makes or replaces it: its query stands in for it.
 func (a *analyzer) unfilled(r *catalog.Relation) bool {
 	if r.Kind != catalog.MaterializedView || a.o.Before == nil || a.stars != nil {
 		return false
 	}
-	_, ok := a.o.Before.ByID(r.ID)
-	return !ok
+	before, ok := a.o.Before.ByID(r.ID)
+	return !ok || before.Query != r.Query
 }
 
 // expandView checks a view's query and gives it the view's column names.

@@ -24,8 +24,20 @@ func (a *analyzer) queryText(query *pg.Node) (string, []delta.RelationID, error)
 	}
 	w := &nameWalker{a: a}
 	w.walk(query.ProtoReflect(), nil)
+	scan, err := pg.Scan(a.st.Source[:to])
+	if err != nil {
+		return "", nil, errs.SQL(codes.Syntax, "%v", err)
+	}
 	for loc, columns := range a.stars {
-		w.edits = append(w.edits, edit{int(loc), a.starEnd(int(loc)), columns})
+		if loc >= 0 {
+			w.edits = append(w.edits, edit{int(loc), a.starEnd(int(loc)), columns})
+			continue
+		}
+		i := sort.Search(len(scan.Tokens), func(i int) bool { return scan.Tokens[i].Start >= -loc }) - 1
+		for i > 0 && scan.Tokens[i].Token != pg.Token_TABLE {
+			i--
+		}
+		w.edits = append(w.edits, edit{int(scan.Tokens[i].Start), int(scan.Tokens[i].End), "SELECT " + columns + " FROM"})
 	}
 	sort.Slice(w.edits, func(i, j int) bool { return w.edits[i].from < w.edits[j].from })
 	src := a.st.Source
@@ -267,6 +279,9 @@ func (a *analyzer) noteStar(s *scope, items []*item, loc int32) {
 				list = append(list, starName(s, it, &it.columns[i]))
 			}
 		}
+	}
+	if loc < 0 { // TABLE name has no * in its text: it is noted by the negated place of its name
+		loc = -a.lastName
 	}
 	a.stars[loc] = strings.Join(list, ", ")
 }
