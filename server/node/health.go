@@ -31,8 +31,12 @@ const (
 
 // flow tells what a materialized view does.
 func (n *Node) flow(id delta.RelationID) (doorhttp.Flow, bool) {
-	f, ok := n.Runner.Flow(id)
-	return doorhttp.Flow{Class: f.Class, Rate: f.Rate, Entries: f.Entries, State: int64(f.Memory)}, ok
+	for _, f := range n.Runner.Status() {
+		if f.Relation.ID == id {
+			return doorhttp.Flow{Class: f.Class, Rate: f.Rate, Entries: f.Entries, State: int64(f.Memory)}, true
+		}
+	}
+	return doorhttp.Flow{}, false
 }
 
 // backupFor makes a backup for a client, and remembers it.

@@ -83,7 +83,7 @@ func (f *follower) removeOthers(keep string) error {
 		return err
 	}
 	for _, n := range names {
-		if n != keep {
+		if n != keep && n != scratchName {
 			err = errors.Join(err, f.o.FS.RemoveAll(f.o.FS.PathJoin(f.o.Dir, n)))
 		}
 	}
@@ -133,11 +133,7 @@ func (f *follower) restore(m *manifest, dir string) error {
 		case err == nil:
 			v.synced = true
 		case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
-			again, err := f.open(v.rel)
-			if err != nil {
-				return err
-			}
-			*v = *again
+			f.open(v, v.rel)
 		default:
 			return err
 		}

@@ -12,8 +12,9 @@
 // past it. Changes of tables that the heap has already come from its undo records, never from its newest rows.
 //
 // A checkpoint (checkpoint.go) flushes the stores, writes every circuit's state at one Position and moves the log's pin.
-// A circuit without a checkpoint, be it new or damaged, is synchronised: it computes its whole result at one Position and
-// the difference to what the heap holds is applied.
+// A circuit without state is computed from its inputs in pieces (compute.go), and what its result differs from the heap's rows is
+// applied as a change (difference.go). For a new or replaced view this happens before the commit, beside the follower (backfill.go).
+// Views that do not read each other are stepped side by side (circuits.go).
 //
 // The log's cleaner asks here which row a record of a table's topic changed (compaction.go).
 //

@@ -1,75 +1,165 @@
 package runner
 
 import (
+	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/version"
 )
 
-// flowWindow is the time over which a view's rate is told.
-const flowWindow = 10 * time.Second
+const (
+	// flowWindow is the time over which rates are told, and markEvery how often counts are noted for them.
+	flowWindow = 10 * time.Second
+	markEvery  = time.Second
+	// statusPatience is how long a reader of the status waits for a busy follower before it takes the last one.
+	statusPatience = 250 * time.Millisecond
+)
 
-// flow counts what a view emits.
+// flow counts what a view reads and emits.
 type flow struct {
-	changes atomic.Int64
-	// What follows is guarded by Runner.told.
-	marks   []flowMark // about one a second while there are ticks, the oldest at or before the window
-	entries int
-	memory  limit.Bytes
-	class   string
+	// read and total are the progress of the view's computation from its inputs. Any goroutine reads them.
+	read, total atomic.Int64
+	changes     int64
+	// marks has one entry a second while there are ticks, each made before its tick.
+	marks []flowMark
 }
 
 type flowMark struct {
 	at      time.Time
 	changes int64
+	nodes   []circuit.Node
 }
 
-// note marks the count, and what the circuit holds.
-func (f *flow) note(now time.Time, v *view) {
-	f.marks = append(f.marks, flowMark{now, f.changes.Load()})
-	for len(f.marks) > 1 && now.Sub(f.marks[1].at) >= flowWindow {
-		f.marks = f.marks[1:]
+// status is what the follower tells other goroutines of its views, whose circuits they must not touch.
+type status struct {
+	views  atomic.Pointer[[]described]
+	stale  atomic.Bool // the views have changed since
+	marked time.Time
+}
+
+// described is one view at one moment.
+type described struct {
+	version.Status
+	program *ivm.Program
+	flow    *flow
+	marks   []flowMark
+	now     flowMark
+}
+
+func (v *view) mark(now time.Time) flowMark {
+	m := flowMark{at: now, changes: v.flow.changes}
+	if v.synced && v.broken == nil {
+		m.nodes = v.program.Nodes()
 	}
-	if v.program != nil {
-		f.entries, f.memory = v.program.State()
-		f.class = v.program.Class.String()
+	return m
+}
+
+// mark notes the views' counts before a tick, at most once a second.
+func (f *follower) mark() {
+	now := f.o.Clock.Now()
+	due := now.Sub(f.status.marked) >= markEvery
+	for _, v := range f.views {
+		if due || len(v.flow.marks) == 0 {
+			v.flow.marks = append(within(v.flow.marks, now), v.mark(now))
+		}
+	}
+	if due {
+		f.status.marked = now
+		f.describe()
 	}
 }
 
-// rate is how many changes there were a second of late.
-func (f *flow) rate(now time.Time) float64 {
-	i := len(f.marks) - 1
-	for i > 0 && now.Sub(f.marks[i].at) < flowWindow {
-		i--
+// within gives the marks of the window that ends now.
+func within(marks []flowMark, now time.Time) []flowMark {
+	for len(marks) > 0 && now.Sub(marks[0].at) > flowWindow {
+		marks = marks[1:]
 	}
+	return marks
+}
+
+// describe publishes the status of views and backfills.
+func (f *follower) describe() {
+	var list []described
+	add := func(v *view, d described) {
+		d.Relation, d.flow, d.program = v.rel, v.flow, v.program
+		if p := v.program; p != nil {
+			d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
+		}
+		for _, n := range d.now.nodes {
+			d.Entries, d.Memory = d.Entries+n.Entries, d.Memory+n.Memory
+		}
+		list = append(list, d)
+	}
+	now := f.o.Clock.Now()
+	for _, v := range f.views {
+		add(v, described{Status: version.Status{Backfilling: !v.synced && v.broken == nil, Broken: v.broken}, marks: v.flow.marks, now: v.mark(now)})
+	}
+	for _, b := range f.backfills {
+		add(b.view, described{Status: version.Status{Backfilling: true}})
+	}
+	f.status.views.Store(&list)
+	f.status.stale.Store(false)
+}
+
+// rates gives the rows per second of the view and of each of its operators.
+func (d *described) rates(now time.Time) (view float64, nodes []float64) {
+	nodes = make([]float64, len(d.now.nodes))
+	marks := within(d.marks, now)
+	if len(marks) == 0 {
+		return 0, nodes
+	}
+	seconds := max(now.Sub(marks[0].at), time.Second).Seconds()
+	for i, n := range d.now.nodes {
+		if marks[0].nodes != nil {
+			n.Rows -= marks[0].nodes[i].Rows
+		}
+		nodes[i] = float64(n.Rows) / seconds
+	}
+	return float64(d.now.changes-marks[0].changes) / seconds, nodes
+}
+
+// described gives the newest status that can be had without a long wait.
+func (r *Runner) described() []described {
+	s := &r.follower.status
+	if s.stale.Load() {
+		ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+		defer cancel()
+		if r.do(ctx, func(context.Context) error { r.follower.describe(); return nil }) != nil {
+			s.stale.Store(false) // the next reader does not wait for the same tick again
+		}
+	}
+	return *s.views.Load()
+}
+
+// Status tells what the materialized views are doing. A view that is being replaced has two entries, the serving one first.
+func (r *Runner) Status() (list []version.Status) {
+	for _, d := range r.described() {
+		d.Rate, _ = d.rates(r.o.Clock.Now())
+		d.Read, d.Total = d.flow.read.Load(), d.flow.total.Load()
+		list = append(list, d.Status)
+	}
+	return list
+}
+
+// Explain tells how a view is kept; ok is false when it is not at work.
+func (r *Runner) Explain(id delta.RelationID) (text string, ok bool) {
+	list := r.described()
+	i := slices.IndexFunc(list, func(d described) bool { return d.Relation.ID == id })
 	if i < 0 {
-		return 0
+		return "", false
 	}
-	from := f.marks[i]
-	if now.Sub(f.marks[len(f.marks)-1].at) > flowWindow+explainEvery {
-		return 0 // a tick within the window would have left a mark
+	d := &list[i]
+	switch {
+	case d.Broken != nil:
+		return "stopped: " + d.Broken.Error(), true
+	case d.Backfilling:
+		return "backfilling", true
 	}
-	return float64(f.changes.Load()-from.changes) / max(now.Sub(from.at), time.Second).Seconds()
-}
-
-// Flow is what a materialized view does.
-type Flow struct {
-	Class   string // ivm.Class: incremental or recompute
-	Changes int64  // rows added and taken away since the server's start
-	Rate    float64
-	Entries int // of the circuit's state
-	Memory  limit.Bytes
-}
-
-// Flow tells what a view does; ok is false when it is not at work.
-func (r *Runner) Flow(id delta.RelationID) (_ Flow, ok bool) {
-	r.told.Lock()
-	defer r.told.Unlock()
-	f := r.told.flows[id]
-	if f == nil {
-		return Flow{}, false
-	}
-	return Flow{f.class, f.changes.Load(), f.rate(r.o.Clock.Now()), f.entries, f.memory}, true
+	_, rates := d.rates(r.o.Clock.Now())
+	return ivm.ExplainAt(d.program, d.now.nodes, rates), true
 }

@@ -15,7 +15,6 @@ const partRows = 32 << 10
 
 // parts takes the tables whose changes are too many for memory through columnar store and circuits, some rows at a time. The last ones of
 // each table stay in the tick's deltas, which are taken afterwards as those of any tick: only then stores and circuits are at its end.
-// Views that are computed anew see none of it: loosen has made them begin again.
 func (f *follower) parts(ctx context.Context, t *tick, b *heap.Batch) error {
 	if len(t.large) == 0 {
 		return nil

@@ -68,12 +68,10 @@ type Runner struct {
 	end      log.Position // the log's end at Open: recovery is over once a version at it is published
 	past     past
 
-	told struct {
-		sync.Mutex
-		at    time.Time
-		texts map[delta.RelationID]string
-		flows map[delta.RelationID]*flow
-	}
+	// tasks run in the follower's goroutine between ticks, until stopped is closed.
+	tasks   chan func(context.Context)
+	stopped chan struct{}
+
 	mu struct {
 		sync.Mutex
 		applied log.Position
@@ -91,7 +89,7 @@ func Open(o Options) (*Runner, error) {
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}
-	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
+	if err := errors.Join(o.FS.MkdirAll(o.Dir, 0o755), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, scratchName)), o.Views.UnstageAll()); err != nil {
 		return nil, err
 	}
 	r := &Runner{o: o, end: o.Log.End()}
@@ -100,6 +98,7 @@ func Open(o Options) (*Runner, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.tasks, r.stopped = make(chan func(context.Context)), make(chan struct{})
 	start := log.Position{}
 	cuts := []log.Position{o.Tables.Position(), o.Views.Position()}
 	cuts = append(cuts, o.Columnar.Positions()...)
@@ -129,15 +128,12 @@ func Open(o Options) (*Runner, error) {
 	r.follower = &follower{o: &r.o, pos: start, together: together, catalog: o.Catalog.Current(), history: r.past.floor,
 		changed: map[delta.RelationID]log.Position{}}
 	for _, rel := range o.Catalog.Current().Relations() {
-		if rel.Kind != catalog.MaterializedView {
-			continue
+		if rel.Kind == catalog.MaterializedView {
+			r.follower.views = append(r.follower.views, r.follower.open(new(view), rel))
 		}
-		v, err := r.follower.open(rel)
-		if err != nil {
-			return nil, err
-		}
-		r.follower.views = append(r.follower.views, v)
 	}
+	r.follower.arrange()
+	r.follower.describe()
 	if m != nil {
 		if err := r.follower.restore(m, dir); err != nil {
 			return nil, err
@@ -202,6 +198,8 @@ func (r *Runner) Run(ctx context.Context) error {
 	}()
 	err := r.follow(ctx, ticks)
 	cancel(err)
+	r.follower.close()
+	close(r.stopped)
 	for t := range ticks {
 		t.release()
 	}
@@ -273,6 +271,8 @@ func (r *Runner) follow(ctx context.Context, ticks <-chan *tick) error {
 				replaying = false
 				due = due || r.o.Clock.Now().Sub(began) > longReplay
 			}
+		case task := <-r.tasks:
+			task(ctx)
 		case <-timer.C:
 			r.past.note(r.o.Clock.Now(), r.follower.pos, r.o.Window)
 			due = true
@@ -300,44 +300,22 @@ func (r *Runner) step(ctx context.Context, t *tick) error {
 	if t.tables == nil || t.to.Less(r.end) {
 		return nil
 	}
-	r.describe()
 	tables := t.tables
 	t.tables = nil // the version owns it now
 	return r.follower.publish(tables)
 }
 
-// explainEvery bounds how often the sizes of circuits' states are read for EXPLAIN.
-const explainEvery = time.Second
-
-// describe keeps what EXPLAIN tells of views: circuits belong to the follower's goroutine.
-func (r *Runner) describe() {
-	now := r.o.Clock.Now()
-	r.told.Lock()
-	defer r.told.Unlock()
-	if now.Sub(r.told.at) < explainEvery && len(r.told.texts) == len(r.follower.views) {
-		return
+// do runs a task in the follower's goroutine, between two ticks. The task gets the context of Run; ctx bounds the wait for its turn.
+func (r *Runner) do(ctx context.Context, task func(running context.Context) error) error {
+	done := make(chan error, 1)
+	select {
+	case r.tasks <- func(running context.Context) { done <- task(running) }:
+		return <-done
+	case <-r.stopped:
+		return errs.New(errs.Unavailable, "the views have stopped")
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
-	r.told.at = now
-	r.told.texts = make(map[delta.RelationID]string, len(r.follower.views))
-	r.told.flows = make(map[delta.RelationID]*flow, len(r.follower.views))
-	for _, v := range r.follower.views {
-		v.flow.note(now, v)
-		r.told.flows[v.rel.ID] = v.flow
-		switch {
-		case v.broken != nil:
-			r.told.texts[v.rel.ID] = "stopped: " + v.broken.Error()
-		default:
-			r.told.texts[v.rel.ID] = ivm.Explain(v.program)
-		}
-	}
-}
-
-// Explain tells how a view is kept; ok is false when it is not at work.
-func (r *Runner) Explain(id delta.RelationID) (text string, ok bool) {
-	r.told.Lock()
-	defer r.told.Unlock()
-	text, ok = r.told.texts[id]
-	return text, ok
 }
 
 // Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
@@ -388,7 +366,7 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 
 // Close writes a last checkpoint, so that the next start replays nothing. Run has returned.
 func (r *Runner) Close() error {
-	if r.follower.pos.Less(r.end) || r.mu.err != nil && !errs.Is(r.mu.err, errs.Canceled) && r.mu.err != context.Canceled {
+	if r.follower.torn || r.follower.pos.Less(r.end) || r.mu.err != nil && !errs.Is(r.mu.err, errs.Canceled) && r.mu.err != context.Canceled {
 		return nil // recovery did not finish, or a fault: what is on disk is right as it is
 	}
 	return r.follower.checkpoint()

@@ -226,4 +226,5 @@ var catalogFuncs = []def{
 	{"setval(regclass,int8) int8", volatile, described("setval")},
 	{"setval(regclass,int8,bool) int8", volatile, described("setval")},
 	{"shobj_description(oid,name) text", stable, described("shobj_description")},
+	{"verify_view(regclass) bool", volatile, described("verify_view")},
 }

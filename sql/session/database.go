@@ -46,8 +46,8 @@ type Options struct {
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// WaitApplied waits until the tables' heap has applied p.
 	WaitApplied func(ctx context.Context, p log.Position) error
-	// Circuit tells how a view is maintained, for EXPLAIN; ok is false when it is not running.
-	Circuit func(id delta.RelationID) (text string, ok bool)
+	// Circuits keeps the materialized views current.
+	Circuits Circuits
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
 	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values; 0: an eighth of the

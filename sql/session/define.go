@@ -160,6 +160,14 @@ func (s *Session) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 	if err := refersToItsKind(rel); err != nil {
 		return nil, false, err
 	}
+	if rel.Kind == catalog.MaterializedView {
+		if err := followable(s.snapshot(), rel); err != nil {
+			return nil, false, err
+		}
+		if rel.Key, err = viewKey(c.Query); err != nil {
+			return nil, false, err
+		}
+	}
 	old, exists := s.snapshot().Lookup(rel.Schema, rel.Name)
 	switch {
 	case exists && c.IfNotExists:
@@ -189,15 +197,7 @@ func (s *Session) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		return nil, false, err
 	}
 	if rel.Kind == catalog.MaterializedView {
-		if err := followable(s.snapshot(), rel); err != nil {
-			return nil, false, err
-		}
-		if rel.Key, err = viewKey(c.Query); err != nil {
-			return nil, false, err
-		}
-		if err := s.tryView(ctx, rel); err != nil {
-			return nil, false, err
-		}
+		return rel, true, d.addView(ctx, rel)
 	}
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream || d.temporary {
 		return rel, true, d.add(&catalog.Record{ID: rel.ID, Relation: rel})
@@ -207,7 +207,7 @@ func (s *Session) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 
 // number gives ids to a relation's constraints and indexes that have none.
 func (d *definer) number(rel *catalog.Relation) {
-	if rel.Keyed() && rel.KeyID == 0 {
+	if rel.Keyed() && rel.KeyID == 0 && rel.Kind != catalog.MaterializedView {
 		rel.KeyID = d.id()
 	}
 	for i := range rel.Indexes {

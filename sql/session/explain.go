@@ -101,10 +101,10 @@ func (s *Session) reads(r *route, c choice) string {
 func (s *Session) circuits(r *route) []string {
 	var lines []string
 	for _, rel := range r.relations {
-		if rel.Kind != catalog.MaterializedView || s.db.o.Circuit == nil {
+		if rel.Kind != catalog.MaterializedView {
 			continue
 		}
-		if text, ok := s.db.o.Circuit(rel.ID); ok {
+		if text, ok := s.db.o.Circuits.Explain(rel.ID); ok {
 			lines = append(lines, "Materialized view "+rel.Name+":")
 			lines = append(lines, indent(strings.Split(strings.TrimRight(text, "\n"), "\n"))...)
 		}

@@ -52,6 +52,9 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 		return row.NewText(""), true, s.notify(args[0].Str(), args[1].Str())
 	case "pg_listening_channels":
 		return s.listeningChannels(), true, nil
+	case "verify_view":
+		v, err := s.verifyView(relationID(args[0].Int()))
+		return v, true, err
 	case "pg_export_snapshot":
 		id, err := s.exportSnapshot()
 		return row.NewText(id), true, err

@@ -11,13 +11,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// replace makes room for rel in the place of old, a view of its kind. A view keeps its id. A materialized view gets a new one: its
-// rows may be kept in another way, and it must stand behind what it reads. The views that name it read the new one then.
+// replace makes room for rel in the place of old, a view of its kind, whose owner, grants and comments it keeps.
 //
-// A materialized view is computed from what its query meant when it was made: nothing that one reads is replaced.
+// A materialized view keeps its id when its rows keep their columns and key, so its subscribers and the views that read it see an
+// ordinary change. Otherwise it gets a new id, and the views that name it read the new one. A plain view is not replaced while a
+// materialized one reads it.
 func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error {
+	if !d.s.who().Owns(&old.Access) {
+		return denied("must be owner of %s %s", old.Kind, old.Name)
+	}
 	if err := checkReplaced(old, rel); err != nil {
 		return err
+	}
+	rel.Access, rel.Comment, rel.Columns = old.Access, old.Comment, slices.Clone(rel.Columns)
+	for i, c := range old.Columns[:min(len(old.Columns), len(rel.Columns))] {
+		rel.Columns[i].ACL, rel.Columns[i].Comment = c.ACL, c.Comment
 	}
 	if rel.Kind == catalog.View {
 		rel.ID = old.ID
@@ -29,7 +37,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if reads(snap, rel, old.ID, map[delta.RelationID]bool{}) {
 		return errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", old.Name)
 	}
-	if m := followerOf(snap, old.ID, map[delta.RelationID]bool{}); m != nil {
+	if m := followerOf(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot replace %s %q because materialized view %q reads it", old.Kind, old.Name, m.Name).
 			WithHint("Drop materialized view %q first, and make it again afterwards.", m.Name)
 	}
@@ -39,7 +47,11 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err := d.s.tx.LockRelation(ctx, old.ID, d.s.lockTimeout()); err != nil {
 		return err
 	}
-	rel.ID = d.id()
+	if slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) && holdsKey(old, rel.Key) {
+		rel.ID, rel.Key = old.ID, old.Key
+		return nil
+	}
+	rel.ID, rel.Replaces = d.id(), old.ID
 	if err := d.add(&catalog.Record{ID: old.ID, Dropped: true}); err != nil {
 		return err
 	}
@@ -49,6 +61,29 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		next.DependsOn[slices.Index(next.DependsOn, old.ID)] = rel.ID
 		if err := d.add(&catalog.Record{ID: v.ID, Relation: next}); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// holdsKey reports whether rows that are unique in the columns key (nil: in none) can be stored under the key of a view.
+func holdsKey(view *catalog.Relation, key []int) bool {
+	return !view.Keyed() || len(key) > 0 && !slices.ContainsFunc(key, func(c int) bool { return !slices.Contains(view.Key, c) })
+}
+
+// checkFollowers fails when a materialized view that reads rel cannot follow rel's new definition.
+func checkFollowers(snap *catalog.Snapshot, rel *catalog.Relation) error {
+	for _, v := range snap.Dependents(rel.ID) {
+		if v.Kind != catalog.MaterializedView {
+			continue
+		}
+		p, err := CompileView(v, snap, neverRun)
+		if err == nil && !holdsKey(v, p.Key) {
+			err = errs.New(errs.Invalid, "its rows are stored by a key that the new query does not keep unique")
+		}
+		if err != nil {
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot replace materialized view %q because materialized view %q reads it", rel.Name, v.Name).
+				WithDetail("%v", err).WithHint("Drop materialized view %q first, and make it again afterwards.", v.Name)
 		}
 	}
 	return nil

@@ -375,7 +375,7 @@ func following(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
 		if err := v.Broken[rel.ID]; err != nil {
 			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err).
-				WithHint("Drop it, or mend the data and create it again.")
+				WithHint("Mend the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
 		}
 	}
 	return nil

@@ -289,6 +289,12 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	own := s.takeTemporary()
 	defined := tx.Records()
+	filled, err := s.backfill(ctx, defined)
+	defer filled.release()
+	if err != nil {
+		s.endTx(false)
+		return err
+	}
 	undo, err := s.commitRoles(ctx)
 	if err != nil {
 		s.endTx(false)

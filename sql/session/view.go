@@ -39,21 +39,34 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 
 // viewKey finds the columns that name a view's rows.
 func viewKey(query plan.Node) ([]int, error) {
-	// Only the shape is asked for here: the query itself is never run by this program.
-	p, err := ivm.Compile(plan.Optimize(query), ivm.Options{Recompute: func(context.Context, plan.Node, log.Position, func(row.Row) error) error {
-		return errs.New(errs.Internal, "a view's program was run that was compiled for its shape")
-	}})
+	p, err := ivm.Compile(plan.Optimize(query), ivm.Options{Recompute: neverRun})
 	if err != nil {
 		return nil, err
 	}
 	return p.Key, nil
 }
 
+// neverRun is the ivm.Query of a program that is compiled for its shape.
+func neverRun(context.Context, plan.Node, log.Position, func(row.Row) error) error {
+	return errs.New(errs.Internal, "a view's program was run that was compiled for its shape")
+}
+
+// addView defines a materialized view, new or in the place of another.
+func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
+	if err := d.s.tryView(ctx, rel); err != nil {
+		return err
+	}
+	if err := d.add(&catalog.Record{ID: rel.ID, Relation: rel}); err != nil {
+		return err
+	}
+	return checkFollowers(d.s.snapshot(), rel)
+}
+
 // triedRows bounds the rows over which a new view's query is tried before the view is made.
 const triedRows = 100_000
 
 // tryView runs a new materialized view's query once, so that CREATE fails where its rows cannot be computed (1/0), as in
-// PostgreSQL. Over more than triedRows rows it does not: the view is then made, and reading it gives the error.
+// PostgreSQL. Over more than triedRows rows it does not: the backfill finds the error at the commit.
 func (s *Session) tryView(ctx context.Context, rel *catalog.Relation) error {
 	rows := int64(0)
 	for _, id := range rel.DependsOn {

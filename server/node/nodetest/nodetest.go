@@ -216,6 +216,7 @@ func serve(dir string) int {
 	if b := os.Getenv(brokersEnv); b != "" {
 		c.Brokers, c.Kafka = strings.Split(b, ","), node.Address{}
 	}
+	spill(&c)
 	n, err := node.Open(c, slog.New(slog.NewTextHandler(os.Stderr, nil)))
 	if err != nil {
 		slog.Error("opening", "error", err)

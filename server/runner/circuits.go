@@ -1,0 +1,177 @@
+package runner
+
+import (
+	"context"
+	"runtime"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// parallelRows is the number of rows from which work is worth a goroutine of its own.
+const parallelRows = 512
+
+// circuits steps the views with the deltas of t, and adds the views' own deltas to those. to is t.to, or t.from when t is a part of a tick
+// and more follows. b is nil when the heap of views has the tick already.
+func (f *follower) circuits(ctx context.Context, t *tick, to log.Position, b *heap.Batch) error {
+	for _, level := range f.levels {
+		for _, v := range f.stepLevel(ctx, level, t, to, b != nil) {
+			if err := f.take(ctx, v, t, b); err != nil {
+				return err
+			}
+		}
+		for _, v := range level {
+			if to == t.to && b != nil && f.present(t) {
+				if err := f.finish(ctx, v, t, b); err != nil {
+					return err
+				}
+			} else if v.due(t.to) && v.recomputed() && v.work(t.deltas) > 0 {
+				f.open(v, v.rel) // a query cannot read half a tick: it is computed at the tick's end
+			}
+		}
+	}
+	for _, fill := range f.backfills {
+		fill.enqueue(t.deltas, to)
+	}
+	return nil
+}
+
+// stepLevel steps the incremental views of one level, side by side where they have much to do. It gives the views that it has stepped.
+func (f *follower) stepLevel(ctx context.Context, level []*view, t *tick, to log.Position, write bool) (stepped []*view) {
+	var busy []*view
+	for _, v := range level {
+		work := v.work(t.deltas)
+		if !v.due(t.to) || v.recomputed() || work == 0 && to != t.to {
+			continue
+		}
+		if stepped = append(stepped, v); work >= parallelRows && len(level) > 1 {
+			busy = append(busy, v)
+		} else {
+			v.step(ctx, t.deltas, to, write)
+		}
+	}
+	if len(busy) == 0 {
+		return stepped
+	}
+	share(t.deltas)
+	var g errgroup.Group
+	g.SetLimit(runtime.GOMAXPROCS(0))
+	for _, v := range busy {
+		g.Go(func() error {
+			v.step(ctx, t.deltas, to, write)
+			return nil
+		})
+	}
+	_ = g.Wait() // each view keeps its own error
+	return stepped
+}
+
+// share makes deltas safe for several goroutines: an Arrow array counts its nulls, and writes the count down, when it is first asked.
+func share(deltas map[delta.RelationID]delta.Delta) {
+	for _, d := range deltas {
+		if d.Rows == nil {
+			continue
+		}
+		for _, c := range d.Rows.Columns() {
+			c.NullN()
+		}
+	}
+}
+
+// take passes on the result of a view's step.
+func (f *follower) take(ctx context.Context, v *view, t *tick, b *heap.Batch) error {
+	d := v.out
+	v.out = delta.Delta{}
+	switch {
+	case v.failed != nil:
+		return f.fail(ctx, v, v.failed)
+	case v.pending != nil:
+		defer d.Release()
+		return f.fail(ctx, v, v.pending.add(d, 1))
+	}
+	return f.emit(v, d, t, b)
+}
+
+// emit writes a change of a view, which v.edits has encoded, and gives it to t for the views that read it.
+func (f *follower) emit(v *view, d delta.Delta, t *tick, b *heap.Batch) error {
+	if d.Len() == 0 {
+		d.Release()
+		return nil
+	}
+	d.Relation, d.From, d.To = v.rel.ID, t.from, t.to
+	t.deltas[v.rel.ID], f.changed[v.rel.ID] = d, t.to
+	v.flow.changes += int64(d.Len())
+	if b == nil {
+		return nil
+	}
+	return b.Edit(v.rel.ID, v.edits)
+}
+
+// finish does the work of a view that needs the state at the end of the tick: it computes a view without state, runs the query of a
+// recomputed one, and writes what a new circuit's result differs from the stored rows.
+func (f *follower) finish(ctx context.Context, v *view, t *tick, b *heap.Batch) (err error) {
+	switch {
+	case v.broken != nil:
+	case !v.synced:
+		f.describe()
+		if err = f.read(t, b, func(r *reading) { v.failed = v.compare(ctx, r) }); err == nil {
+			f.computed(v, t)
+			err = f.fail(ctx, v, v.failed)
+		}
+	case v.due(t.to) && v.recomputed():
+		err = f.read(t, b, func(r *reading) {
+			v.reading = r
+			v.step(ctx, t.deltas, t.to, true)
+			v.reading = nil
+		})
+		if err == nil {
+			err = f.take(ctx, v, t, b)
+		}
+	}
+	if err != nil || v.pending == nil {
+		return err
+	}
+	pending := v.pending
+	v.pending = nil
+	defer pending.close()
+	return pending.pieces(func(piece delta.Delta, last bool) error {
+		if v.encode(piece); last {
+			return f.emit(v, piece, t, b)
+		}
+		part := &tick{from: t.from, to: t.to, catalog: t.catalog, deltas: map[delta.RelationID]delta.Delta{}}
+		defer part.release()
+		if err := f.emit(v, piece, part, b); err != nil {
+			return err
+		}
+		return f.circuits(ctx, part, t.from, b)
+	})
+}
+
+// computed notes that a view was computed from its inputs. The rows that it read bring the next checkpoint nearer, since a start
+// without one reads them again.
+func (f *follower) computed(v *view, t *tick) {
+	f.changed[v.rel.ID] = t.to
+	f.records += v.flow.read.Load()
+}
+
+// fail stops a view from following: a fault of its query on its data, such as a division by zero, must not stop the other views. It gives
+// back the errors that concern all views.
+func (f *follower) fail(ctx context.Context, v *view, err error) error {
+	if err == nil || ctx.Err() != nil || errs.Is(err, errs.Corrupt) {
+		return err
+	}
+	f.breaks(v, err)
+	return nil
+}
+
+func (f *follower) breaks(v *view, err error) {
+	v.pending.close()
+	v.broken, v.pending = err, nil
+	if f.o.Broken != nil {
+		f.o.Broken(v.rel, err)
+	}
+}

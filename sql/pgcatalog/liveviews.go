@@ -1,0 +1,75 @@
+package pgcatalog
+
+import (
+	"strings"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// liveViewsColumns defines miracledb_views as columns.txt defines PostgreSQL's relations.
+const liveViewsColumns = `9001 pg_catalog.miracledb_views v
+ schema name
+ name name
+ state text
+ progress double precision
+ backfill_rows bigint
+ backfill_total bigint
+ lag interval
+ class text
+ reason text
+ rows bigint
+ rows_per_second double precision
+ state_entries bigint
+ state_bytes bigint
+ warning text
+ error text
+`
+
+// LiveViews is a Session that knows what materialized views are doing, and how far they are behind the log.
+type LiveViews interface {
+	LiveViews() (_ []version.Status, lag time.Duration)
+}
+
+// miracledbViews has a row for each materialized view of the database that the role may read, and for each that is being filled.
+func miracledbViews(c *scan) {
+	s, ok := c.session.(LiveViews)
+	if !ok {
+		return
+	}
+	list, lag := s.LiveViews()
+	var all []fields
+	byName := map[[2]string]fields{}
+	for _, v := range list {
+		rel, who := v.Relation, c.session.Who()
+		if rel.Database != c.snapshot.Within() || who.HeldOn(rel, &rel.Access, catalog.Select) == 0 {
+			continue
+		}
+		name := [2]string{rel.Schema, rel.Name}
+		f, serving := byName[name]
+		if !serving {
+			rows, _ := c.session.Stats(rel.ID)
+			f = fields{"schema": text(rel.Schema), "name": text(rel.Name), "state": text("live"), "class": some(v.Class), "reason": some(v.Reason),
+				"lag": row.NewInterval(0, 0, lag.Microseconds()), "rows": num(rows), "rows_per_second": row.NewFloat(v.Rate),
+				"state_entries": num(v.Entries), "state_bytes": num(v.Memory), "warning": some(strings.Join(v.Unbounded, "\n"))}
+			all, byName[name] = append(all, f), f
+		}
+		f["backfill_rows"], f["backfill_total"], f["progress"] = num(v.Read), num(v.Total), row.NewFloat(1)
+		if v.Backfilling {
+			f["progress"] = row.NewFloat(min(1, float64(v.Read)/float64(max(1, v.Total))))
+		}
+		switch {
+		case v.Broken != nil:
+			f["state"], f["error"], f["lag"] = text("stopped"), text(v.Broken.Error()), row.Null
+		case serving:
+			f["state"] = text("replacing")
+		case v.Backfilling:
+			f["state"], f["lag"] = text("backfilling"), row.Null
+		}
+	}
+	for _, f := range all {
+		c.add(f)
+	}
+}

@@ -1,0 +1,128 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Circuits keeps the materialized views current. server/runner implements it.
+type Circuits interface {
+	// Explain tells how a view is maintained; ok is false when it is not running.
+	Explain(id delta.RelationID) (text string, ok bool)
+	// Status tells what each view is doing.
+	Status() []version.Status
+	// Backfill computes a view of the catalog snap before its definition is committed, with what it can reuse of the view old. release is
+	// called after the commit, and after an error too.
+	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
+	// Verify computes a view anew and counts the rows that the view lacks, and that it has too many.
+	Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error)
+}
+
+// backfills are the release functions of a commit's backfills.
+type backfills []func()
+
+func (b backfills) release() {
+	for _, release := range b {
+		release()
+	}
+}
+
+// backfill computes the materialized views that a transaction is about to commit, while all other views keep following. It leaves out
+// a view whose inputs the same transaction defines: the runner computes that one when it applies the commit.
+func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (started backfills, err error) {
+	for _, r := range defined {
+		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView {
+			continue
+		}
+		snap, committed := s.snapshot(), s.db.o.Catalog.Current().In(s.database)
+		redefined := func(id delta.RelationID) bool {
+			input, ok := snap.ByID(id)
+			return !ok || input.Kind != catalog.View && snap.Version(id) != committed.Version(id)
+		}
+		rel, ok := snap.ByID(r.ID)
+		if !ok || rel.Version != r.Version || slices.ContainsFunc(rel.DependsOn, redefined) {
+			continue
+		}
+		old, ok := committed.Lookup(rel.Schema, rel.Name)
+		if !ok {
+			old = rel
+		}
+		watched, done := s.watch(ctx, s.activity().Query)
+		release, err := s.db.o.Circuits.Backfill(watched, rel, snap, old.ID)
+		started = append(started, release)
+		// The backfill does not see the transaction's own rows, which may mend what the query fails on.
+		if watched.Err() == nil && slices.ContainsFunc(rel.DependsOn, s.tx.Changed) {
+			err = nil
+		}
+		err = s.reason(watched, err)
+		if done(); err != nil {
+			return started, err
+		}
+	}
+	return started, nil
+}
+
+// LiveViews implements pgcatalog.LiveViews.
+func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
+	o := &e.s.db.o
+	list = o.Circuits.Status()
+	held, err := o.Versions.Acquire(e.s.statementContext(), log.Position{})
+	if err != nil {
+		return list, 0 // the server is stopping
+	}
+	defer func() { _ = held.Release() }()
+	for i := range list {
+		if v := &list[i]; v.Broken == nil && !v.Backfilling {
+			v.Broken = held.Value.Broken[v.Relation.ID] // a view that it reads has stopped
+		}
+	}
+	if appended, ok := e.s.timeOf(held.Value.At); ok {
+		lag = max(0, o.Clock.Now().Sub(appended))
+	}
+	return list, lag
+}
+
+// verifyView is verify_view(regclass). It compares the newest committed rows.
+func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
+	rel, ok := s.snapshot().ByID(id)
+	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {
+		return row.Null, errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)
+	}
+	if rel.Kind != catalog.MaterializedView {
+		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a materialized view", rel.Name)
+	}
+	// Planning checks the rights to read the view.
+	if _, _, err := s.prepareNested("TABLE "+sql.Quote(rel.Schema)+"."+sql.Quote(rel.Name), nil); err != nil {
+		return row.Null, err
+	}
+	ctx := s.statementContext()
+	held, err := s.acquire(ctx, false)
+	if err != nil {
+		return row.Null, err
+	}
+	defer func() { err = errors.Join(err, held.Release()) }()
+	committed, ok := held.Value.Catalog.ByID(id)
+	if !ok {
+		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has no committed rows to verify", rel.Name)
+	}
+	if err := following(held.Value, []*catalog.Relation{committed}); err != nil {
+		return row.Null, err
+	}
+	missing, extra, err := s.db.o.Circuits.Verify(ctx, held.Value, committed)
+	if err == nil && missing+extra > 0 {
+		s.warn(codes.Warning, "materialized view %q differs from its query at position %v: %d rows are missing, %d are extra", rel.Name, held.Value.At, missing, extra)
+	}
+	return row.NewBool(missing+extra == 0), err
+}

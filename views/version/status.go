@@ -1,0 +1,25 @@
+package version
+
+import (
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Status is what a materialized view is doing.
+type Status struct {
+	// Relation is the view's definition. That of a backfill is not committed yet.
+	Relation *catalog.Relation
+	// Class is the ivm.Class, and Reason what keeps the view from being incremental.
+	Class, Reason string
+	// Backfilling is set while the view is computed from its inputs. It has read Read of about Total rows for that.
+	Backfilling bool
+	Read, Total int64
+	// Broken is why the view has stopped following.
+	Broken error
+	// Rate is the rows added and taken away per second, over the last ten seconds.
+	Rate float64
+	// Entries and Memory are the size of the circuit's state, Unbounded the warnings of state that grows without bound.
+	Entries   int
+	Memory    limit.Bytes
+	Unbounded []string
+}
