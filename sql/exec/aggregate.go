@@ -85,26 +85,30 @@ func (call *aggCall) start() aggState {
 	return s
 }
 
-// add takes one input row; bytes is what the state keeps of it.
-func (call *aggCall) add(ectx *expr.Ctx, s *aggState, r row.Row) (bytes int64, err error) {
+// collects reports whether the accumulator keeps all its arguments.
+func (call *aggCall) collects() bool { return call.nulls && len(call.args) > 0 }
+
+// arguments evaluates the arguments over an input row; ok is false when the row does not count, and after an error.
+func (call *aggCall) arguments(ectx *expr.Ctx, r row.Row) (args []row.Value, ok bool, err error) {
 	if call.filter != nil {
 		if ok, err := call.filter(ectx, r); err != nil || !ok {
-			return 0, err
+			return nil, false, err
 		}
 	}
-	if len(call.args) == 0 {
-		return 0, s.acc.Add(ectx, nil)
-	}
-	args := make([]row.Value, len(call.args))
+	args = make([]row.Value, len(call.args))
 	for i, e := range call.args {
-		v, err := e(ectx, r)
-		if err != nil {
-			return 0, err
+		if args[i], err = e(ectx, r); err != nil || args[i].IsNull() && !call.nulls {
+			return nil, false, err
 		}
-		if v.IsNull() && !call.nulls {
-			return 0, nil
-		}
-		args[i] = v
+	}
+	return args, true, nil
+}
+
+// add takes one input row; bytes is what the state keeps of it.
+func (call *aggCall) add(ectx *expr.Ctx, s *aggState, r row.Row) (bytes int64, err error) {
+	args, ok, err := call.arguments(ectx, r)
+	if !ok {
+		return 0, err
 	}
 	if s.seen != nil {
 		if _, fresh := s.seen.put(args); !fresh {
@@ -120,8 +124,8 @@ func (call *aggCall) add(ectx *expr.Ctx, s *aggState, r row.Row) (bytes int64, e
 		s.list = append(s.list, keyed{keys, args, len(s.list)})
 		return bytes + row.Row(args).Bytes() + row.Row(keys).Bytes(), nil
 	}
-	if call.nulls {
-		bytes += row.Row(args).Bytes() // collecting aggregates keep their arguments
+	if call.collects() {
+		bytes += row.Row(args).Bytes()
 	}
 	return bytes, s.acc.Add(ectx, args)
 }
@@ -188,54 +192,47 @@ type grouping struct {
 	states [][]aggState
 	// last is the entry of the row before: rows often come in runs.
 	last int
+	mem  reservation
+	// overflow is nil until memory is full. level is how often the rows were partitioned on disk.
+	overflow *groupOverflow
+	level    int
 }
 
 func (op *aggregateOp) open(x *execution) (cursor, error) {
-	in, err := op.input.open(x)
-	if err != nil {
-		return nil, err
-	}
-	defer in.close()
-	mem := &reservation{s: x.shared}
-	groupings := op.groupings()
+	groupings := op.groupings(x)
 	key := make(row.Row, len(op.groups))
-	for {
-		rows, err := in.next()
-		if err != nil {
-			mem.release()
-			return nil, err
-		}
-		if len(rows) == 0 {
-			break
-		}
-		if err := x.check(); err != nil {
-			mem.release()
-			return nil, err
-		}
-		for _, r := range rows {
-			for i, g := range op.groups {
-				if key[i], err = g(x.ectx, r); err != nil {
-					mem.release()
-					return nil, err
-				}
-			}
-			for _, g := range groupings {
-				if err := op.addRow(x, g, key, r, mem); err != nil {
-					mem.release()
-					return nil, err
-				}
+	err := eachRow(x, op.input, func(r row.Row) (err error) {
+		for i, g := range op.groups {
+			if key[i], err = g(x.ectx, r); err != nil {
+				return err
 			}
 		}
-	}
-	out, err := op.results(x, groupings)
+		for _, g := range groupings {
+			if err := op.addRow(x, g, key, r); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 	if err != nil {
-		mem.release()
 		return nil, err
 	}
-	return &listCursor{out, mem}, nil
+	releaseUnread := func() {
+		for _, g := range groupings {
+			g.release()
+		}
+	}
+	return &sequenceCursor{release: releaseUnread, following: func() (cursor, error) {
+		if len(groupings) == 0 {
+			return nil, nil
+		}
+		g := groupings[0]
+		groupings = groupings[1:]
+		return op.results(x, g)
+	}}, nil
 }
 
-func (op *aggregateOp) groupings() []*grouping {
+func (op *aggregateOp) groupings(x *execution) []*grouping {
 	sets := op.sets
 	if sets == nil {
 		all := make([]int, len(op.groups))
@@ -246,20 +243,33 @@ func (op *aggregateOp) groupings() []*grouping {
 	}
 	out := make([]*grouping, len(sets))
 	for i, set := range sets {
-		g := &grouping{set: set, last: -1, mask: 1<<len(op.groups) - 1}
-		types := make([]row.Type, len(set))
-		for j, at := range set {
-			types[j] = op.types[at]
-			g.mask &^= 1 << (len(op.groups) - 1 - at)
-		}
-		g.table = newTable(types)
-		if len(set) == 0 { // one group, also of no rows
-			g.table.put(row.Row{})
-			g.states = append(g.states, op.start())
-		}
-		out[i] = g
+		out[i] = op.newGrouping(x, set)
 	}
 	return out
+}
+
+func (op *aggregateOp) newGrouping(x *execution, set []int) *grouping {
+	g := &grouping{set: set, last: -1, mask: 1<<len(op.groups) - 1, mem: reservation{s: x.shared}}
+	types := make([]row.Type, len(set))
+	for j, at := range set {
+		types[j] = op.types[at]
+		g.mask &^= 1 << (len(op.groups) - 1 - at)
+	}
+	g.table = newTable(types)
+	if len(set) == 0 { // one group, also of no rows
+		g.table.put(row.Row{})
+		g.states = append(g.states, op.start())
+	}
+	return g
+}
+
+// release gives up the groups in memory.
+func (g *grouping) release() {
+	g.table, g.states = nil, nil
+	g.mem.release()
+	if g.overflow != nil {
+		g.overflow.closeDeferred()
+	}
 }
 
 func (op *aggregateOp) start() []aggState {
@@ -270,7 +280,7 @@ func (op *aggregateOp) start() []aggState {
 	return states
 }
 
-func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row, mem *reservation) error {
+func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row) error {
 	entry := 0
 	if len(g.set) > 0 {
 		key := all
@@ -283,51 +293,71 @@ func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row,
 		if g.last >= 0 && g.table.equal(g.table.keys[g.last], key) {
 			entry = g.last
 		} else if entry = g.table.find(key); entry < 0 {
+			if g.overflow != nil {
+				return g.overflow.addRow(g.table.hash(key), all, r)
+			}
 			entry, _ = g.table.put(append(row.Row(nil), key...))
 			g.states = append(g.states, op.start())
-			if err := mem.hold(key.Bytes() + op.stateBytes + 48); err != nil {
-				return err
-			}
+			g.mem.grow(key.Bytes() + op.stateBytes + 48)
 		}
 		g.last = entry
 	}
 	states := g.states[entry]
 	for i, call := range op.calls {
-		n, err := call.add(x.ectx, &states[i], r)
-		if err == nil && n > 0 {
-			err = mem.hold(n)
+		var n int64
+		var err error
+		if g.overflow != nil && g.overflow.deferred[i] != nil {
+			err = g.overflow.deferred[i].add(x, entry, &states[i], r)
+		} else {
+			n, err = call.add(x.ectx, &states[i], r)
 		}
 		if err != nil {
 			return err
 		}
+		g.mem.grow(n)
+	}
+	if g.overflow == nil && g.mem.full() {
+		return op.startOverflow(x, g)
 	}
 	return nil
 }
 
-func (op *aggregateOp) results(x *execution, groupings []*grouping) ([]row.Row, error) {
-	width := len(op.groups) + len(op.calls)
-	if op.sets != nil {
-		width++
+// results yields a row for each group, and lets go of a group's states once it has.
+func (op *aggregateOp) results(x *execution, g *grouping) (cursor, error) {
+	entry := 0
+	inMemory := &rowCursor{release: g.release, read: func() (row.Row, bool, error) {
+		if entry >= len(g.states) {
+			return nil, false, nil
+		}
+		r, err := op.result(x, g, entry)
+		g.states[entry] = nil
+		entry++
+		return r, err == nil, err
+	}}
+	if g.overflow == nil {
+		return inMemory, nil
 	}
-	var out []row.Row
-	for _, g := range groupings {
-		for entry, states := range g.states {
-			r := make(row.Row, width)
-			for i, at := range g.set {
-				r[at] = g.table.keys[entry][i]
+	return op.withOverflow(x, g, inMemory), g.overflow.sort()
+}
+
+func (op *aggregateOp) result(x *execution, g *grouping, entry int) (r row.Row, err error) {
+	r = make(row.Row, len(op.groups)+len(op.calls))
+	for i, at := range g.set {
+		r[at] = g.table.keys[entry][i]
+	}
+	for i, call := range op.calls {
+		state := &g.states[entry][i]
+		if g.overflow != nil && g.overflow.deferred[i] != nil {
+			if err := g.overflow.deferred[i].replay(x, entry, state); err != nil {
+				return nil, err
 			}
-			for i, call := range op.calls {
-				v, err := call.result(x.ectx, &states[i])
-				if err != nil {
-					return nil, err
-				}
-				r[len(op.groups)+i] = v
-			}
-			if op.sets != nil {
-				r[width-1] = row.NewInt(g.mask)
-			}
-			out = append(out, r)
+		}
+		if r[len(op.groups)+i], err = call.result(x.ectx, state); err != nil {
+			return nil, err
 		}
 	}
-	return out, nil
+	if op.sets != nil {
+		r = append(r, row.NewInt(g.mask))
+	}
+	return r, nil
 }

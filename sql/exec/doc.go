@@ -11,8 +11,12 @@
 // Rows are never changed once made, so operators pass them on and keep them. A batch (the slice of rows) belongs to the
 // operator that made it until it is asked for the next.
 //
-// What operators hold is counted against MemoryBudget: beyond it a statement ends with 53200 instead of taking the
-// server's memory.
+// What operators hold is counted against MemoryBudget. Beyond it they write rows to temporary files (spill.go): sorts, DISTINCT,
+// INTERSECT, EXCEPT and windows through an external merge sort (sorter.go), joins and aggregates in hash partitions
+// (joinspill.go, aggregatespill.go). One window partition, one aggregate's result and a recursive query cannot spill: they
+// end with 53200.
+//
+// A Delegated leaf (delegated.go) takes its rows from another executor.
 //
 // The package deliberately knows no transaction, no lock table and no storage format: a Source brings rows, and locks
 // those it is asked to lock. It writes nothing.

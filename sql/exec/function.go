@@ -58,10 +58,11 @@ type functionOp struct {
 	calls      []*setCall
 	ordinality bool
 	width      int
+	series     bool // see isIntegerSeries
 }
 
 func (c *compiler) function(n *plan.Function) (operator, error) {
-	op := &functionOp{ordinality: n.Ordinality, width: len(n.Cols)}
+	op := &functionOp{ordinality: n.Ordinality, width: len(n.Cols), series: isIntegerSeries(n)}
 	for _, e := range n.Calls {
 		call, err := c.setCall(e)
 		if err != nil {
@@ -73,6 +74,9 @@ func (c *compiler) function(n *plan.Function) (operator, error) {
 }
 
 func (op *functionOp) open(x *execution) (cursor, error) {
+	if op.series && x.spill.Dir != "" { // a run that may not spill keeps the function's limit of rows
+		return openIntegerSeries(x, op.calls[0])
+	}
 	lists := make([][]row.Row, len(op.calls))
 	longest := 0
 	for i, call := range op.calls {

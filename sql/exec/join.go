@@ -19,6 +19,8 @@ type joinOp struct {
 	leftWidth, rightWidth int
 	// lookup, when not nil, reads the right side's rows of one left row by key: for few left rows over a large table.
 	lookup *lookupPlan
+	// level is how often the two sides were partitioned on disk.
+	level int
 }
 
 // unhashed is an equality of the two sides that cannot be hashed (date = timestamp).
@@ -80,6 +82,7 @@ func (c *compiler) join(n *plan.Join) (operator, error) {
 		op.lookup, err = c.lookupPlan(n, leftKeys, rightKeys)
 	}
 	if right, ok := op.right.(*scanOp); ok && op.lookup != nil {
+		right.read.Lookup = !right.read.Few
 		right.read.Few = true // as few as the left side's rows
 	}
 	return op, err
@@ -98,6 +101,9 @@ type lookupPlan struct {
 
 func (c *compiler) lookupPlan(n *plan.Join, leftKeys, rightKeys []expr.Expr) (*lookupPlan, error) {
 	node := n.Right
+	if d, ok := node.(*Delegated); ok {
+		node = d.Node
+	}
 	var cond expr.Expr
 	if f, ok := node.(*plan.Filter); ok {
 		node, cond = f.Input, f.Cond
@@ -138,12 +144,33 @@ func (op *joinOp) open(x *execution) (cursor, error) {
 			return c, err
 		}
 	}
-	if err := c.build(); err != nil {
+	right, err := op.right.open(x)
+	if err != nil {
+		c.close()
+		return nil, err
+	}
+	rows, ended, err := readWhileRoom(right, &c.mem, op.entryBytes())
+	if !ended {
+		right = &prefixed{rows: rows, cursor: right}
+		if len(op.rightKeys) > 0 && op.level < joinLevels {
+			return op.partitioned(x, c.left, right, &c.mem)
+		}
+		c.mem.release() // the first block counts these rows again
+		return op.inBlocks(x, c.left, right)
+	}
+	right.close()
+	if c.rows = rows; err == nil {
+		err = c.build()
+	}
+	if err != nil {
 		c.close()
 		return nil, err
 	}
 	return c, nil
 }
+
+// entryBytes is what a right row takes in the hash table.
+func (op *joinOp) entryBytes() int { return (80 + row.ValueBytes) * len(op.rightKeys) }
 
 type joinCursor struct {
 	op   *joinOp
@@ -163,6 +190,8 @@ type joinCursor struct {
 	chains  [][]int32 // entry of table → rows
 	matched []bool    // right rows that found a left row (right and full joins)
 	scratch row.Row
+	// blocks is set when rows is only one block of the right side.
+	blocks *blockMatches
 
 	tail bool // the left side is done, unmatched right rows are being sent
 	at   int
@@ -196,27 +225,21 @@ type prefixed struct {
 
 func (p *prefixed) next() ([]row.Row, error) {
 	if len(p.rows) > 0 {
-		rows := p.rows
-		p.rows = nil
+		rows := p.rows[:min(len(p.rows), batchRows)]
+		p.rows = p.rows[len(rows):]
 		return rows, nil
 	}
+	p.rows = nil
 	return p.cursor.next()
 }
 
-// build reads the right side.
+// build indexes the right rows.
 func (c *joinCursor) build() error {
-	var err error
-	if c.rows, err = drain(c.x, c.op.right, &c.mem); err != nil {
-		return err
-	}
 	if c.op.kind == plan.Right || c.op.kind == plan.Full {
 		c.matched = make([]bool, len(c.rows))
 	}
 	if len(c.op.rightKeys) == 0 {
 		return nil
-	}
-	if err := c.mem.hold(int64(len(c.rows)) * int64(80+row.ValueBytes*len(c.op.rightKeys))); err != nil {
-		return err
 	}
 	c.table = newTable(c.op.keyTypes)
 	for i, r := range c.rows {
@@ -327,6 +350,11 @@ func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
 	}
 	if err := c.candidates(l, try); err != nil {
 		return nil, err
+	}
+	if c.blocks != nil {
+		if found = c.blocks.note(found); !c.blocks.last {
+			return out, nil
+		}
 	}
 	switch c.op.kind {
 	case plan.Semi:

@@ -25,6 +25,8 @@ type Read struct {
 	Few  bool
 	// Index names the index or key by which it finds rows, "": it reads all.
 	Index string
+	// Lookup says that a join reads it by key when the other side has few rows, and whole otherwise.
+	Lookup bool
 }
 
 // Reads are the places where the plan, subqueries included, reads relations.
@@ -96,6 +98,8 @@ func (c *compiler) compile(node plan.Node) (operator, error) {
 		return c.lockRows(n)
 	case *plan.Secured:
 		return c.compile(n.Input)
+	case *Delegated:
+		return &delegatedOp{n, c}, nil
 	case *plan.Given:
 		return &givenOp{n.Leaf}, nil
 	case *plan.CTEScan:
@@ -257,12 +261,6 @@ func sortExprs(keys []plan.SortKey) []expr.Expr {
 	return out
 }
 
-// subplanRows are the kept rows of a subplan that runs once.
-type subplanRows struct {
-	rows []row.Row
-	mem  reservation
-}
-
 // runSubplan is expr.Ctx.Run.
 func (s *shared) runSubplan(ectx *expr.Ctx, p expr.Subplan, emit func(row.Row) (bool, error)) error {
 	sub, ok := s.plans[p]
@@ -270,27 +268,21 @@ func (s *shared) runSubplan(ectx *expr.Ctx, p expr.Subplan, emit func(row.Row) (
 		return errs.SQL(codes.Internal, "a subquery was not prepared")
 	}
 	x := &execution{shared: s, ectx: ectx}
+	op := sub.op
 	if sub.once {
-		kept := s.results[sub]
-		if kept == nil {
-			kept = &subplanRows{mem: reservation{s: s}}
-			var err error
-			if kept.rows, err = drain(x, sub.op, &kept.mem); err != nil {
+		if s.results[sub] == nil {
+			kept, err := spoolOf(x, sub.op)
+			if err != nil {
 				return err
 			}
 			if s.results == nil {
-				s.results = map[*subplan]*subplanRows{}
+				s.results = map[*subplan]*spool{}
 			}
 			s.results[sub] = kept
 		}
-		for _, r := range kept.rows {
-			if more, err := emit(r); err != nil || !more {
-				return err
-			}
-		}
-		return nil
+		op = s.results[sub]
 	}
-	c, err := sub.op.open(x)
+	c, err := op.open(x)
 	if err != nil {
 		return err
 	}

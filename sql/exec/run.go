@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// MemoryBudget bounds what the operators of one statement hold (sorts, hash tables, common table expressions): large
-	// queries belong to the analytical engine, and there is no spill to disk.
+	// MemoryBudget bounds what the operators of one statement hold (sorts, hash tables, common table expressions) before
+	// they spill to disk. It also bounds what cannot spill.
 	MemoryBudget = 512 * limit.MiB
 	// batchRows is the size of a batch: it keeps calls cheap and its rows in the processor's cache.
 	batchRows = 1024
@@ -43,6 +43,7 @@ type Options struct {
 	Given Given
 	// Memory is the budget; 0: MemoryBudget.
 	Memory limit.Bytes
+	Spill  Spill
 }
 
 // Run prepares and runs a plan. The expr.Ctx is completed (Run, Outer) and belongs to the query until Close.
@@ -62,6 +63,7 @@ func (p *Prepared) Run(ctx context.Context, src Source, ectx *expr.Ctx, o Option
 	x := newExecution(ctx, p, src, ectx, o)
 	c, err := p.root.open(x)
 	if err != nil {
+		x.closeFiles()
 		return nil, err
 	}
 	return &running{x: x, c: c}, nil
@@ -94,6 +96,7 @@ func (r *running) Close() error {
 	if !r.done {
 		r.done = true
 		r.c.close()
+		r.x.closeFiles()
 	}
 	return nil
 }
@@ -132,15 +135,18 @@ type cursor interface {
 
 // shared is what all parts of one execution have in common.
 type shared struct {
-	ctx     context.Context
-	src     Source
-	plans   map[expr.Subplan]*subplan
-	modify  Modify
-	given   Given
-	budget  int64
-	used    int64
-	ctes    map[*plan.Binding]*cteRows
-	results map[*subplan]*subplanRows
+	ctx    context.Context
+	src    Source
+	plans  map[expr.Subplan]*subplan
+	modify Modify
+	given  Given
+	budget int64
+	// used is the memory that cannot spill, spillable the rest; spilled is the size of files.
+	used, spillable, spilled int64
+	spill                    Spill
+	files                    map[*spillFile]struct{}
+	ctes                     map[*plan.Binding]*cteRows
+	results                  map[*subplan]*spool
 	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.
 	leaves map[*plan.Leaf]row.Row
 }
@@ -152,7 +158,7 @@ type execution struct {
 }
 
 func newExecution(ctx context.Context, p *Prepared, src Source, ectx *expr.Ctx, o Options) *execution {
-	s := &shared{ctx: ctx, src: src, plans: p.subplans, modify: o.Modify, given: o.Given, budget: int64(o.Memory)}
+	s := &shared{ctx: ctx, src: src, plans: p.subplans, modify: o.Modify, given: o.Given, budget: int64(o.Memory), spill: o.Spill}
 	if s.budget == 0 {
 		s.budget = int64(MemoryBudget)
 	}
@@ -189,20 +195,29 @@ func (s *shared) canceled(err error) error {
 	return errs.SQL(codes.QueryCanceled, "canceling statement due to user request")
 }
 
-// hold counts memory; 53200 beyond the budget.
+// hold counts memory that cannot spill; 53200 beyond the budget. A small budget only makes a run spill sooner.
 func (s *shared) hold(n int64) error {
-	if s.used += n; s.used > s.budget {
-		return errs.SQL(codes.OutOfMemory, "out of memory").
-			WithDetail("The query holds more than %s of rows.", limit.Bytes(s.budget)).
-			WithHint("Let the analytical engine run it, or read fewer rows.")
+	most := s.budget
+	if s.spill.Dir != "" {
+		most = max(most, int64(MemoryBudget))
+	}
+	if s.used += n; s.used > most {
+		return outOfMemory(most)
 	}
 	return nil
 }
 
+func outOfMemory(budget int64) error {
+	return errs.SQL(codes.OutOfMemory, "out of memory").
+		WithDetail("The query holds more than %s of rows that cannot be written to disk.", limit.Bytes(budget)).
+		WithHint("Make its window partitions, aggregated values or recursion smaller, or read fewer rows.")
+}
+
 // reservation is what one cursor holds.
 type reservation struct {
-	s *shared
-	n int64
+	s         *shared
+	n         int64
+	spillable int64
 }
 
 func (r *reservation) hold(n int64) error {
@@ -212,34 +227,17 @@ func (r *reservation) hold(n int64) error {
 
 func (r *reservation) release() {
 	r.s.used -= r.n
-	r.n = 0
+	r.s.spillable -= r.spillable
+	r.n, r.spillable = 0, 0
 }
 
 // drain reads an input to its end, counting what it holds.
-func drain(x *execution, op operator, mem *reservation) ([]row.Row, error) {
-	c, err := op.open(x)
-	if err != nil {
-		return nil, err
-	}
-	defer c.close()
-	var out []row.Row
-	for {
-		rows, err := c.next()
-		if err != nil || len(rows) == 0 {
-			return out, err
-		}
-		if err := x.check(); err != nil {
-			return nil, err
-		}
-		n := int64(0)
-		for _, r := range rows {
-			n += r.Bytes()
-		}
-		if err := mem.hold(n); err != nil {
-			return nil, err
-		}
-		out = append(out, rows...)
-	}
+func drain(x *execution, op operator, mem *reservation) (out []row.Row, err error) {
+	err = eachRow(x, op, func(r row.Row) error {
+		out = append(out, r)
+		return mem.hold(r.Bytes())
+	})
+	return out, err
 }
 
 // listCursor yields rows that are at hand.

@@ -1,6 +1,8 @@
 package exec
 
 import (
+	"cmp"
+
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -38,39 +40,80 @@ type distinctCursor struct {
 	op   *distinctOp
 	x    *execution
 	in   cursor
-	seen *table
+	seen *table // nil once the rest of the input has lost its duplicates on disk
 	mem  reservation
 	out  []row.Row
 }
 
 func (c *distinctCursor) next() ([]row.Row, error) {
 	for {
+		if c.mem.full() {
+			if err := c.spill(); err != nil {
+				return nil, err
+			}
+		}
 		rows, err := c.in.next()
-		if err != nil || len(rows) == 0 {
-			return nil, err
+		if err != nil || len(rows) == 0 || c.seen == nil {
+			return rows, err
 		}
 		if err := c.x.check(); err != nil {
 			return nil, err
 		}
 		c.out = c.out[:0]
 		for _, r := range rows {
-			key := r
-			if c.op.on != nil {
-				if key, err = evalRow(c.x.ectx, c.op.on, r); err != nil {
-					return nil, err
-				}
+			key, err := c.key(r)
+			if err != nil {
+				return nil, err
 			}
 			if _, fresh := c.seen.put(key); fresh {
 				c.out = append(c.out, r)
-				if err := c.mem.hold(key.Bytes() + 16); err != nil {
-					return nil, err
-				}
+				c.mem.grow(key.Bytes() + 16)
 			}
 		}
 		if len(c.out) > 0 {
 			return c.out, nil
 		}
 	}
+}
+
+func (c *distinctCursor) key(r row.Row) (row.Row, error) {
+	if c.op.on == nil {
+		return r, nil
+	}
+	return evalRow(c.x.ectx, c.op.on, r)
+}
+
+// spill replaces the rest of the input by its rows with new keys. One sort finds the first row of each key, and a second one
+// restores the input's order.
+func (c *distinctCursor) spill() error {
+	byKey, byPlace := newSorter(c.x, ascending(c.op.types...)), newSorter(c.x, ascending(row.T(row.Int8)))
+	defer byKey.close()
+	rest, place := opened{c.in}, int64(0)
+	c.in = byPlace.cursor()
+	err := eachRow(c.x, rest, func(r row.Row) error {
+		key, err := c.key(r)
+		if err != nil || c.seen.find(key) >= 0 {
+			return err
+		}
+		place++
+		return byKey.add(key, append(row.Row{row.NewInt(place)}, r...))
+	})
+	c.seen = nil
+	c.mem.release()
+	if err == nil {
+		err = byKey.sort()
+	}
+	for previous := row.Row(nil); err == nil; {
+		k, ok, failed := byKey.next()
+		if !ok {
+			return cmp.Or(failed, byPlace.sort())
+		}
+		if previous == nil || byKey.keys.compare(previous, k.keys) != 0 {
+			err = byPlace.add(k.row[:1], k.row[1:])
+		}
+		previous = k.keys
+	}
+	return err
 }
 
 func (c *distinctCursor) close() {
@@ -106,54 +149,44 @@ func (op *setOp) open(x *execution) (cursor, error) {
 		left, err := op.left.open(x)
 		return &appendCursor{x: x, in: left, rest: op.right}, err
 	}
-	mem := &reservation{s: x.shared}
-	rows, err := op.combine(x, mem)
-	if err != nil {
-		mem.release()
-		return nil, err
+	s := newSorter(x, ascending(op.types...))
+	for i, side := range []operator{op.right, op.left} {
+		isRight := row.Row{row.NewBool(i == 0)}
+		if err := eachRow(x, side, func(r row.Row) error { return s.add(r, isRight) }); err != nil {
+			return nil, err
+		}
 	}
-	return &listCursor{rows, mem}, nil
+	return &rowCursor{read: op.combine(s), release: s.close}, s.sort()
 }
 
-// combine counts the right side's rows, then goes through the left's: INTERSECT keeps those that are there, EXCEPT those
-// that are not; ALL uses each right row once.
-func (op *setOp) combine(x *execution, mem *reservation) ([]row.Row, error) {
-	right, err := drain(x, op.right, mem)
-	if err != nil {
-		return nil, err
-	}
-	t := newTable(op.types)
-	var counts []int
-	for _, r := range right {
-		e, fresh := t.put(r)
-		if fresh {
-			counts = append(counts, 0)
-		}
-		counts[e]++
-	}
-	left, err := drain(x, op.left, mem)
-	if err != nil {
-		return nil, err
-	}
-	done := newTable(op.types)
-	var out []row.Row
-	for _, r := range left {
-		e := t.find(r)
-		there := e >= 0 && counts[e] > 0
-		if there && op.all {
-			counts[e]--
-		}
-		if there != (op.kind == plan.Intersect) {
-			continue
-		}
-		if !op.all {
-			if _, fresh := done.put(r); !fresh {
+// combine reads both sides in one order, in which right rows come before equal left rows. INTERSECT keeps the left rows
+// that have a right one, EXCEPT those that have none; ALL uses each right row once.
+func (op *setOp) combine(s *sorter) rowReader {
+	var current row.Row
+	begun, given, rights := false, false, 0
+	return func() (row.Row, bool, error) {
+		for {
+			k, ok, err := s.next()
+			if !ok {
+				return nil, false, err
+			}
+			if !begun || s.keys.compare(current, k.keys) != 0 {
+				current, begun, given, rights = k.keys, true, false, 0
+			}
+			if k.row[0].Bool() {
+				rights++
 				continue
 			}
+			there := rights > 0
+			if there && op.all {
+				rights--
+			}
+			if there == (op.kind == plan.Intersect) && (op.all || !given) {
+				given = true
+				return k.keys, true, nil
+			}
 		}
-		out = append(out, r)
 	}
-	return out, nil
 }
 
 // appendCursor yields one input after the other.

@@ -34,7 +34,7 @@ func (c *compiler) sortKeys(keys []plan.SortKey) (*sortKeys, error) {
 
 // compare orders two lists of key values.
 func (k *sortKeys) compare(a, b row.Row) int {
-	for i := range k.exprs {
+	for i := range k.types {
 		x, y := a[i], b[i]
 		if x.IsNull() || y.IsNull() {
 			if x.IsNull() == y.IsNull() {
@@ -67,29 +67,6 @@ func (k *sortKeys) order(a, b keyed) int {
 		return c
 	}
 	return cmp.Compare(a.n, b.n)
-}
-
-// sortRows sorts rows in place, stably.
-func (k *sortKeys) sortRows(ectx *expr.Ctx, rows []row.Row) error {
-	list := make([]keyed, len(rows))
-	values := make([]row.Value, len(rows)*len(k.exprs))
-	for i, r := range rows {
-		keys := row.Row(values[:len(k.exprs):len(k.exprs)])
-		values = values[len(k.exprs):]
-		for j, e := range k.exprs {
-			v, err := e(ectx, r)
-			if err != nil {
-				return err
-			}
-			keys[j] = v
-		}
-		list[i] = keyed{keys, r, i}
-	}
-	slices.SortFunc(list, k.order)
-	for i := range list {
-		rows[i] = list[i].row
-	}
-	return nil
 }
 
 // sortOp orders its input.
@@ -154,19 +131,11 @@ func (c *compiler) orderedScan(n plan.Node, keys []plan.SortKey, few bool) (oper
 }
 
 func (op *sortOp) open(x *execution) (cursor, error) {
-	mem := &reservation{s: x.shared}
-	rows, err := drain(x, op.input, mem)
-	if err == nil {
-		err = mem.hold(int64(len(rows)) * int64(72+row.ValueBytes*len(op.keys.exprs)))
-	}
-	if err == nil {
-		err = op.keys.sortRows(x.ectx, rows)
-	}
+	s, err := sorted(x, op.input, op.keys)
 	if err != nil {
-		mem.release()
 		return nil, err
 	}
-	return &listCursor{rows, mem}, nil
+	return s.cursor(), nil
 }
 
 // topOp is ORDER BY with LIMIT: it keeps only the first rows.

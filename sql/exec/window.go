@@ -146,19 +146,54 @@ func (call *windowCall) rangeOffsets(p *plan.WindowCall) error {
 }
 
 func (op *windowOp) open(x *execution) (cursor, error) {
-	mem := &reservation{s: x.shared}
-	rows, err := drain(x, op.input, mem)
-	if err == nil {
-		err = mem.hold(int64(len(rows)) * int64(row.ValueBytes*(op.width+len(op.calls))))
+	in, err := op.input.open(x)
+	if err != nil {
+		return nil, err
 	}
+	mem := &reservation{s: x.shared}
+	rows, ended, err := readWhileRoom(in, mem, op.outputBytes())
+	if !ended {
+		mem.release() // the first sort counts these rows again
+		in = &prefixed{rows: rows, cursor: in}
+		for i := 0; i < len(op.calls) && err == nil; i++ {
+			in, err = (&windowOp{input: opened{in}, calls: op.calls[i : i+1], width: op.width + i}).byPartition(x)
+		}
+		return in, err
+	}
+	in.close()
 	if err == nil {
 		rows, err = op.compute(x, rows)
 	}
+	return &listCursor{rows, mem}, err
+}
+
+func (op *windowOp) outputBytes() int { return row.ValueBytes * (op.width + len(op.calls)) }
+
+// byPartition computes a single call over an input that does not fit in memory: it sorts the input on disk, and holds one
+// partition at a time.
+func (op *windowOp) byPartition(x *execution) (cursor, error) {
+	s, err := sorted(x, op.input, op.calls[0].partition)
 	if err != nil {
-		mem.release()
 		return nil, err
 	}
-	return &listCursor{rows, mem}, nil
+	head, more, err := s.next()
+	return &sequenceCursor{release: s.close, following: func() (_ cursor, err error) {
+		if !more {
+			return nil, nil
+		}
+		c := &listCursor{mem: &reservation{s: x.shared}}
+		for first := head.keys; more && s.keys.compare(first, head.keys) == 0; {
+			c.rows = append(c.rows, head.row)
+			if err := c.mem.hold(head.row.Bytes() + int64(op.outputBytes())); err != nil {
+				return nil, err
+			}
+			if head, more, err = s.next(); err != nil {
+				return nil, err
+			}
+		}
+		c.rows, err = op.compute(x, c.rows)
+		return c, err
+	}}, err
 }
 
 // windowRow is a row on its way through the calls.

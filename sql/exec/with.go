@@ -53,10 +53,12 @@ func (c *compiler) with(n *plan.With) (operator, error) {
 
 // cteRows are a binding's rows in one execution.
 type cteRows struct {
-	cte  *cte
-	x    *execution
+	cte *cte
+	x   *execution
+	// rows are what a data-modifying binding returned, once done; kept are the rows of a query.
 	rows []row.Row
 	done bool
+	kept *spool
 	mem  reservation
 	// recursion makes the rows of a recursive binding.
 	recursion *recursion
@@ -78,7 +80,7 @@ func (op *withOp) open(x *execution) (cursor, error) {
 	for _, b := range op.bindings {
 		// A WITH that changes data runs whether it is read or not.
 		if b.binding.Modify != nil {
-			if _, err := x.ctes[b.binding].read(); err != nil {
+			if err := x.ctes[b.binding].modify(); err != nil {
 				return nil, err
 			}
 		}
@@ -98,27 +100,25 @@ func (c *withCursor) close() {
 	for _, b := range c.op.bindings {
 		if r := c.x.ctes[b.binding]; r != nil {
 			r.mem.release()
+			if r.kept != nil {
+				r.kept.close()
+				r.kept = nil
+			}
 		}
 	}
 }
 
-// read gives the binding's rows, computing them the first time.
-func (r *cteRows) read() ([]row.Row, error) {
+// modify runs a data-modifying binding, unless it has run.
+func (r *cteRows) modify() (err error) {
 	if r.done {
-		return r.rows, nil
+		return nil
 	}
-	var err error
-	switch {
-	case r.cte.binding.Modify != nil:
-		if r.x.modify == nil {
-			return nil, errs.SQL(codes.FeatureNotSupported, "a WITH that changes data is not possible here")
-		}
-		r.rows, err = r.x.modify(r.x.ctx, r.cte.binding.Modify, r.x.allGiven())
-	default:
-		r.rows, err = drain(r.x, r.cte.query, &r.mem)
+	if r.x.modify == nil {
+		return errs.SQL(codes.FeatureNotSupported, "a WITH that changes data is not possible here")
 	}
+	r.rows, err = r.x.modify(r.x.ctx, r.cte.binding.Modify, r.x.allGiven())
 	r.done = err == nil
-	return r.rows, err
+	return err
 }
 
 // allGiven are the rows of the data-modifying statements that have run so far.
@@ -149,9 +149,15 @@ func (op *cteScan) open(x *execution) (cursor, error) {
 	if r.recursion != nil {
 		return r.recursion.open(), nil
 	}
-	rows, err := r.read()
-	if err != nil {
-		return nil, err
+	if op.binding.Modify != nil {
+		err := r.modify()
+		return &listCursor{rows: r.rows}, err
 	}
-	return &listCursor{rows: rows}, nil
+	if r.kept == nil {
+		var err error
+		if r.kept, err = spoolOf(r.x, r.cte.query); err != nil {
+			return nil, err
+		}
+	}
+	return r.kept.open(x)
 }

@@ -1,0 +1,151 @@
+package exec
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// groupOverflow is what a grouping writes to disk once memory is full. The groups that it has stay in memory and stop growing.
+type groupOverflow struct {
+	file spillFile
+	// rows are those of new groups, each after the values of the group expressions. Each part is aggregated later by itself.
+	rows *partitions
+	both row.Row
+	// deferred has, for each call that keeps its arguments, those that came later; nil for other calls.
+	deferred []*deferredArgs
+}
+
+// deferredArgs are arguments of one call, sorted by group, by the call's ORDER BY and, with DISTINCT, by themselves.
+type deferredArgs struct {
+	call   *aggCall
+	sorter *sorter
+	head   keyed
+	more   bool // head is a row
+}
+
+// startOverflow also moves the arguments that wait for their order to disk.
+func (op *aggregateOp) startOverflow(x *execution, g *grouping) error {
+	o := &groupOverflow{file: spillFile{s: x.shared}, deferred: make([]*deferredArgs, len(op.calls))}
+	o.rows, g.overflow = newPartitions(&o.file, g.level), o
+	for i, call := range op.calls {
+		if !call.distinct && call.order == nil && !call.collects() {
+			continue
+		}
+		keys := ascending(row.T(row.Int8))
+		if call.order != nil {
+			keys = keys.then(call.order)
+		}
+		if call.distinct {
+			keys = keys.then(ascending(call.types...))
+		}
+		o.deferred[i] = &deferredArgs{call: call, sorter: newSorter(x, keys)}
+		for entry, states := range g.states {
+			for _, k := range states[i].list {
+				if err := o.deferred[i].put(entry, k.keys, k.row); err != nil {
+					return err
+				}
+			}
+			states[i].list = nil
+		}
+	}
+	return nil
+}
+
+// addRow keeps a row of a group that is not in memory.
+func (o *groupOverflow) addRow(hash uint64, groups, r row.Row) error {
+	o.both = append(append(o.both[:0], groups...), r...)
+	return o.rows.add(hash, o.both)
+}
+
+// sort ends the input.
+func (o *groupOverflow) sort() (err error) {
+	for _, d := range o.deferred {
+		if d == nil {
+			continue
+		}
+		if err := d.sorter.sort(); err != nil {
+			return err
+		}
+		if d.head, d.more, err = d.sorter.next(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o *groupOverflow) closeDeferred() {
+	for _, d := range o.deferred {
+		if d != nil {
+			d.sorter.close()
+		}
+	}
+}
+
+// add takes one input row of the group in entry, whose state is s.
+func (d *deferredArgs) add(x *execution, entry int, s *aggState, r row.Row) error {
+	args, ok, err := d.call.arguments(x.ectx, r)
+	if !ok || s.seen != nil && s.seen.find(args) >= 0 {
+		return err
+	}
+	var order row.Row
+	if d.call.order != nil {
+		if order, err = evalRow(x.ectx, d.call.order.exprs, r); err != nil {
+			return err
+		}
+	}
+	return d.put(entry, order, args)
+}
+
+func (d *deferredArgs) put(entry int, order, args row.Row) error {
+	keys := slices.Concat(row.Row{row.NewInt(int64(entry))}, order)
+	if d.call.distinct {
+		keys = append(keys, args...)
+	}
+	return d.sorter.add(keys, args)
+}
+
+// replay gives a group's state its deferred arguments. Groups are replayed in the order of their entries. A single result
+// cannot spill, so the arguments of a call that builds one from all of them must fit in memory.
+func (d *deferredArgs) replay(x *execution, entry int, s *aggState) (err error) {
+	mem := reservation{s: x.shared}
+	defer mem.release()
+	var previous row.Row
+	for d.more && d.head.keys[0].Int() == int64(entry) {
+		if !d.call.distinct || previous == nil || d.sorter.keys.compare(previous, d.head.keys) != 0 {
+			if d.call.collects() || d.call.order != nil {
+				if err := mem.hold(d.head.row.Bytes()); err != nil {
+					return err
+				}
+			}
+			if err := s.acc.Add(x.ectx, d.head.row); err != nil {
+				return err
+			}
+		}
+		previous = d.head.keys
+		if d.head, d.more, err = d.sorter.next(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withOverflow yields the groups in memory, and then those of each part on disk.
+func (op *aggregateOp) withOverflow(x *execution, g *grouping, inMemory cursor) cursor {
+	parts := g.overflow.rows.runs[:]
+	return &sequenceCursor{current: inMemory, release: g.overflow.file.close, following: func() (cursor, error) {
+		for len(parts) > 0 && parts[0].empty() {
+			parts = parts[1:]
+		}
+		if len(parts) == 0 {
+			return nil, nil
+		}
+		part, n := op.newGrouping(x, g.set), len(op.groups)
+		part.level = g.level + 1
+		if err := eachRow(x, &parts[0], func(both row.Row) error { return op.addRow(x, part, both[:n], both[n:]) }); err != nil {
+			return nil, err
+		}
+		parts = parts[1:]
+		return op.results(x, part)
+	}}
+}

@@ -1,0 +1,72 @@
+package exec
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// ErrDeclined is the error with which another executor gives a Delegated plan back.
+var ErrDeclined = errors.New("the executor cannot answer exactly")
+
+// Delegated is a leaf that stands for a sub-plan which another executor runs. A plan with such leaves is prepared for one run.
+type Delegated struct {
+	// Node is the sub-plan. It refers to no outer row.
+	plan.Node
+	// Start runs it. Columns that the plan above does not read may be NULL.
+	Start func(context.Context) (Rows, error)
+	// Fallback gives the plan to run after ErrDeclined.
+	Fallback func() plan.Node
+	// MayDeclineLate says that ErrDeclined may follow rows, so no row is passed on before all have come.
+	MayDeclineLate bool
+}
+
+// Inputs hides the sub-plan.
+func (*Delegated) Inputs() []plan.Node { return nil }
+
+type delegatedOp struct {
+	node     *Delegated
+	compiler *compiler // compiles the fallback when it is needed
+}
+
+func (op *delegatedOp) open(x *execution) (cursor, error) {
+	c, err := op.start(x)
+	if !errors.Is(err, ErrDeclined) {
+		return c, err
+	}
+	fallback, err := op.compiler.compile(op.node.Fallback())
+	if err != nil {
+		return nil, err
+	}
+	return fallback.open(x)
+}
+
+func (op *delegatedOp) start(x *execution) (cursor, error) {
+	rows, err := op.node.Start(x.ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !op.node.MayDeclineLate {
+		return delegatedCursor{rows}, nil
+	}
+	all, err := spoolOf(x, opened{delegatedCursor{rows}})
+	if err != nil {
+		return nil, err
+	}
+	return all.readOnce(), nil
+}
+
+type delegatedCursor struct{ rows Rows }
+
+func (c delegatedCursor) next() ([]row.Row, error) {
+	rows, err := c.rows.Next()
+	if err == io.EOF {
+		return nil, nil
+	}
+	return rows, err
+}
+
+func (c delegatedCursor) close() { _ = c.rows.Close() } // the rows that were read stand
