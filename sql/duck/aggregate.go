@@ -25,7 +25,7 @@ func (t *translator) aggregate(n *plan.Aggregate, need []bool, outer *scope) *re
 	for _, g := range n.Groups {
 		v := t.groupable(t.expr(g, s))
 		key := v
-		if v.typ.OID == row.BPChar {
+		if v.typ.OID == row.BPChar && v.padded == 0 {
 			if key = t.comparable(v); key.sql != v.sql {
 				v.sql = "any_value(" + v.sql + ")"
 			}
@@ -47,6 +47,9 @@ func (t *translator) aggregate(n *plan.Aggregate, need []bool, outer *scope) *re
 			fail("GROUPING()")
 		}
 		out.cols = append(out.cols, value{})
+	}
+	if len(groups) == 0 && n.Sets == nil && !slices.Contains(need, true) {
+		return &rel{cols: out.cols, computed: true} // one row, of which nothing is read
 	}
 	text := out.text() + groupBy(n, groups)
 	return t.wrap(text, out.cols)

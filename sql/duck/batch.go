@@ -15,7 +15,7 @@ import (
 // Field says how one result column is made from DuckDB's.
 type Field struct {
 	Type row.Type
-	// Column is DuckDB's column. Scale, when not negative, is the one that holds the display scale of a numeric that
+	// Column is DuckDB's column; negative: every value is NULL. Scale, when not negative, is the one that holds the display scale of a numeric that
 	// Column holds at a larger scale.
 	Column, Scale int
 }
@@ -54,6 +54,9 @@ func (b *Batch) AppendRows(dst []row.Row) ([]row.Row, error) {
 // fill writes result column c into values, one row after len(fields) values.
 func (b *Batch) fill(values []row.Value, c int) error {
 	f, stride := b.fields[c], len(b.fields)
+	if f.Column < 0 {
+		return nil
+	}
 	v := &b.vectors[f.Column]
 	conv, err := converter(f.Type, v.Type)
 	if err != nil {

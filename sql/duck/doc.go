@@ -21,7 +21,7 @@
 // it answers so, and gets it again.
 //
 // Translation is an allow-list: every function, operator, cast and node has an entry that says how DuckDB gives exactly
-// PostgreSQL's answer. What has none is *Unsupported, and the row executor takes the statement. A value that DuckDB's
+// PostgreSQL's answer. What has none is *Unsupported, and Cutter finds the sub-plans that have one. A value that DuckDB's
 // numbers cannot hold (numeric above 38 digits) is *Unsupported too, found while running.
 //
 // The package deliberately knows no session, no catalog and no store: whoever calls it turns a snapshot into Sources.

@@ -153,33 +153,35 @@ func (e *Engine) current(ctx context.Context) (*process, error) {
 // Errors: *Unsupported when DuckDB met a value that it cannot hold, and no row was given yet (take the row executor);
 // errs.Unavailable when the child died and the query could not be run again; SQLSTATE of PostgreSQL otherwise.
 func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
-	if len(sources) != len(t.Relations) {
-		return nil, errs.New(errs.Internal, "%d sources for %d relations", len(sources), len(t.Relations))
-	}
 	select {
 	case e.queries <- struct{}{}:
 	case <-ctx.Done():
 		return nil, canceled(ctx)
 	}
+	r, err := e.QueryBeside(ctx, t, sources)
+	if err != nil || r.ended {
+		<-e.queries
+	} else {
+		r.done = func() { <-e.queries }
+	}
+	return r, err
+}
+
+// QueryBeside is Query for a statement that has another query running. It does not count against MaxQueries: statements that
+// each waited for a second place would wait for each other.
+func (e *Engine) QueryBeside(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
+	if len(sources) != len(t.Relations) {
+		return nil, errs.New(errs.Internal, "%d sources for %d relations", len(sources), len(t.Relations))
+	}
 	m, err := newMessage(t, sources, e.serial.Add(1))
 	if err != nil {
-		<-e.queries
 		return nil, err
 	}
-	for again := true; ; again = false {
-		r, err := e.try(ctx, t, m)
-		if err == nil {
-			if r.done = func() { <-e.queries }; r.ended {
-				r.done()
-			}
-			return r, nil
-		}
-		var died *diedError
-		if !errors.As(err, &died) || !again {
-			<-e.queries
-			return nil, err
-		}
+	r, err := e.try(ctx, t, m)
+	if died := (*diedError)(nil); errors.As(err, &died) {
+		return e.try(ctx, t, m)
 	}
+	return r, err
 }
 
 func (e *Engine) try(ctx context.Context, t *Translated, m *message) (*Rows, error) {

@@ -10,7 +10,7 @@ import (
 )
 
 // Unsupported says that DuckDB cannot give exactly PostgreSQL's answer: the row executor must take the statement. It
-// comes from Translate, or from Query before the first row.
+// comes from Translate, from Query, or from the Rows of a Fallible query.
 type Unsupported struct{ Reason string }
 
 func (u *Unsupported) Error() string { return "not for the analytical engine: " + u.Reason }

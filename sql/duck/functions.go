@@ -122,6 +122,8 @@ func addComparisons() {
 		add("rtrim($1, ' ') "+op+" rtrim($2, ' ')", op+"(bpchar,bpchar)")
 		addFunc(zoned("$1 "+op+" $2"), op+"(date,timestamptz)", op+"(timestamptz,date)", op+"(timestamp,timestamptz)", op+"(timestamptz,timestamp)")
 	}
+	addFunc(equalChars("="), "=(bpchar,bpchar)")
+	addFunc(equalChars("<>"), "<>(bpchar,bpchar)")
 }
 
 const divisionByZero = "error('mdb:22012:division by zero')"
@@ -185,8 +187,10 @@ func addFloats() {
 
 func addNumerics() {
 	arithmetic := func(op string, form func(a, b decimal) decimal) func(*translator, []value, []expr.Expr) value {
-		return func(_ *translator, args []value, _ []expr.Expr) value {
-			return value{sql: fill("$1 "+op+" $2", args), num: form(args[0].num, args[1].num)}
+		return func(t *translator, args []value, _ []expr.Expr) value {
+			d := form(args[0].num, args[1].num)
+			t.mayOverflow = t.mayOverflow || d.precision > narrowDigits
+			return value{sql: fill("$1 "+op+" $2", args), num: d}
 		}
 	}
 	addFunc(arithmetic("+", decimal.sum), "+(numeric,numeric)")

@@ -83,7 +83,8 @@ func literal(v row.Value, t row.Type) value {
 	case row.KindNumeric:
 		return numericLiteral(v, t)
 	case row.KindText:
-		out.sql = text(v.Str())
+		s := v.Str()
+		out.sql, out.chars = text(s), &s
 	case row.KindBytes:
 		checkLength(v.Str())
 		out.sql = "from_hex('" + hex.EncodeToString([]byte(v.Str())) + "')"

@@ -3,6 +3,7 @@ package duck
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/ipc"
@@ -44,7 +45,7 @@ func newMessage(t *Translated, sources []*Source, serial uint64) (*message, erro
 }
 
 func (m *message) relation(s *Source, serial uint64) (wire.Relation, error) {
-	r := wire.Relation{Columns: make([]wire.Column, len(s.Columns)), Segments: make([]wire.Segment, 0, len(s.Segments))}
+	r := wire.Relation{ID: s.ID, Columns: make([]wire.Column, len(s.Columns)), Segments: make([]wire.Segment, 0, len(s.Segments))}
 	for i, c := range s.Columns {
 		t, ok := storedType(c.Type)
 		if !ok {
@@ -62,6 +63,9 @@ func (m *message) relation(s *Source, serial uint64) (wire.Relation, error) {
 	for _, g := range s.Segments {
 		if g.Columns != nil && len(g.Columns) != len(s.Columns) {
 			return r, errs.New(errs.Internal, "segment %s names %d columns of %d", g.Path, len(g.Columns), len(s.Columns))
+		}
+		if g.Deleted.Rows != nil && slices.ContainsFunc(g.Columns, wire.IsPlaceColumn) {
+			return r, &Unsupported{Reason: fmt.Sprintf("a column of %s hides the numbers of its deleted rows", s.Name)}
 		}
 		r.Segments = append(r.Segments, wire.Segment{Path: g.Path, Rows: g.Rows, Columns: g.Columns,
 			Deleted: m.deleted(g.Deleted, g.Path, serial)})
@@ -143,7 +147,7 @@ func (m *message) encode(p *process, asked []string) ([]byte, error) {
 	}
 	payload := m.query.Append(nil)
 	if len(payload) > wire.MaxFrame {
-		return nil, errs.New(errs.Limit, "a query with %d bytes of rows of its own is over the limit of %d", len(payload), wire.MaxFrame)
+		return nil, &Unsupported{Reason: fmt.Sprintf("a query with %d bytes of rows of its own is over the limit of %d", len(payload), wire.MaxFrame)}
 	}
 	return payload, nil
 }

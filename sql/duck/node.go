@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -22,6 +23,7 @@ func (t *translator) node(n plan.Node, need []bool, outer *scope) *rel {
 	case *plan.Filter:
 		r := t.open(t.node(n.Input, inputNeed(n, n.Input, need), outer))
 		r.where = append(r.where, t.condition(n.Cond, &scope{r.cols, outer}).sql)
+		t.noteBounds(n)
 		return r
 	case *plan.Project:
 		return t.project(n, need, outer)
@@ -79,9 +81,12 @@ func (t *translator) scan(n *plan.Scan, need []bool) *rel {
 		}
 		s.Columns = append(s.Columns, i)
 		r.cols[i] = stored(fmt.Sprintf("%s.c%d", a, i), c.Type)
+		if length, ok := c.Type.Length(); ok && c.Type.OID == row.BPChar && n.Relation.Kind != catalog.MaterializedView {
+			r.cols[i].padded = int(length)
+		}
 	}
 	r.from = fmt.Sprintf("%s%d%s AS %s", scanMark, len(t.scans), scanMark, a)
-	t.scans = append(t.scans, s)
+	t.scans, t.nodes = append(t.scans, s), append(t.nodes, n)
 	return r
 }
 
@@ -318,6 +323,7 @@ func withText(parts []string, recursive bool) string {
 func plainNames(cols []value) []value {
 	out := slices.Clone(cols)
 	for i := range out {
+		out[i].padded = 0 // a recursive term may give other lengths
 		if out[i].num.display != "" {
 			out[i].num.display = "d"
 		}

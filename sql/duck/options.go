@@ -22,6 +22,8 @@ type Options struct {
 	// ChildLimit is the data memory (RLIMIT_DATA) at which the operating system refuses the child more: results and large
 	// values pass MemoryLimit. 0: twice MemoryLimit and 1 GiB. Negative: none.
 	ChildLimit limit.Bytes
+	// ColumnCache is the part of MemoryLimit for columns that are read often. 0: a third. Negative: none.
+	ColumnCache limit.Bytes
 	// Threads are DuckDB's. 0: all processors.
 	Threads int
 	// TempDir is for spilling; it is made. "": a directory of the system's temporary one.
@@ -66,6 +68,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.ChildLimit == 0 {
 		o.ChildLimit = 2*o.MemoryLimit + limit.GiB
+	}
+	if o.ColumnCache == 0 {
+		o.ColumnCache = o.MemoryLimit / 3
 	}
 	if o.Threads == 0 {
 		o.Threads = runtime.GOMAXPROCS(0)

@@ -122,7 +122,7 @@ func (p *process) greet(o Options) error {
 	config, err := json.Marshal(wire.Config{
 		Version: wire.Version, MemoryLimit: int64(o.MemoryLimit), DataLimit: max(int64(o.ChildLimit), 0), Threads: o.Threads,
 		TempDir: o.TempDir, Directories: o.Directories,
-		BlobCache: int64(o.MemoryLimit) / 8,
+		BlobCache: int64(o.MemoryLimit) / 8, ColumnCache: int64(o.ColumnCache),
 	})
 	if err != nil {
 		return err

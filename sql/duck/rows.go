@@ -6,8 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/duck/internal/wire"
@@ -148,12 +146,7 @@ func (r *Rows) failure(f wire.Failure) error {
 	if f.Type == typeInterrupt && r.ctx.Err() != nil {
 		return canceled(r.ctx)
 	}
-	err := translateError(f)
-	var u *Unsupported
-	if errors.As(err, &u) && r.given {
-		return errs.SQL(codes.FeatureNotSupported, "%s", u.Error())
-	}
-	return err
+	return translateError(f)
 }
 
 // lost says what a broken socket means.

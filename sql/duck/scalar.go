@@ -134,7 +134,8 @@ func (t *translator) conjunction(es []expr.Expr, s *scope) value {
 		return value{sql: a, typ: boolType, raises: raises(safe)}
 	}
 	b := "(" + join(risky, " AND ") + ")"
-	return value{sql: fmt.Sprintf("(CASE WHEN %s THEN %s WHEN %s IS NULL THEN (%s AND %s) ELSE false END)", a, b, a, a, b), typ: boolType, raises: true}
+	// The safe terms also stand by themselves, so that DuckDB can skip row groups by them.
+	return value{sql: fmt.Sprintf("(%s AND CASE WHEN %[1]s IS DISTINCT FROM false THEN %s ELSE false END)", a, b), typ: boolType, raises: true}
 }
 
 func (t *translator) isNull(e *expr.IsNull, s *scope) value {
@@ -176,7 +177,7 @@ func (t *translator) comparable(v value) value {
 		fail("comparing %s", v.typ)
 	}
 	if v.typ.OID == row.BPChar {
-		v.sql = "rtrim(" + v.sql + ", ' ')"
+		v.sql, v.padded = "rtrim("+v.sql+", ' ')", 0
 	}
 	return v
 }
@@ -324,11 +325,8 @@ func (t *translator) anyAll(e *expr.AnyAll, s *scope) value {
 		if _, known := rules[signature(e.Op)]; !known {
 			fail("operator %s", signature(e.Op))
 		}
-		l := t.comparable(left)
-		list := make([]value, len(elems))
-		for i, v := range elems {
-			list[i] = t.comparable(v)
-		}
+		all := t.equatable(append([]value{left}, elems...))
+		l, list := all[0], all[1:]
 		not := ""
 		if e.All {
 			not = "NOT "
@@ -380,7 +378,7 @@ func (t *translator) subquery(e *expr.Subquery, s *scope) value {
 	case expr.Scalar:
 		v := r.cols[0]
 		if v.num.display != "" {
-			fail("a scalar subquery that gives a numeric of changing scale")
+			return t.scaledSubquery(r)
 		}
 		v.sql, v.raises = "("+r.text()+")", false
 		return v
@@ -389,6 +387,18 @@ func (t *translator) subquery(e *expr.Subquery, s *scope) value {
 	}
 	fail("a subquery of this kind")
 	return value{}
+}
+
+// scaledSubquery is a scalar subquery of a numeric whose display scale depends on the row. Value and scale are a subquery each;
+// the second one is in the text only where the number is shown or divided.
+func (t *translator) scaledSubquery(r *rel) value {
+	if r.limit != "" || r.offset != "" {
+		fail("a limited subquery of a numeric of changing scale") // the two could pick different rows
+	}
+	r = t.closed(r)
+	v := r.cols[0]
+	v.sql, v.num.display = "(SELECT "+v.sql+" FROM "+r.from+")", "(SELECT "+v.num.display+" FROM "+r.from+")"
+	return v
 }
 
 func (t *translator) subqueryComparison(e *expr.Subquery, r *rel, s *scope) value {

@@ -10,6 +10,8 @@ import (
 // Source is one snapshot of a relation: the rows of its segments, its tail and its inline batches that are not deleted.
 // It is not changed after it was given to a query.
 type Source struct {
+	// ID is the same in all snapshots of the relation. 0: its columns are never cached.
+	ID uint64
 	// Name is the relation's name, for messages.
 	Name string
 	// Columns are the relation's columns in their order, stored as row.ArrowType says.

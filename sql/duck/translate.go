@@ -2,7 +2,6 @@ package duck
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,30 +25,47 @@ type Context struct {
 
 // Translate writes a plan as DuckDB SQL. The error is *Unsupported when a node, function or value has no translation that
 // gives exactly PostgreSQL's answer.
-func Translate(n plan.Node, c Context) (tr *Translated, err error) {
-	t := &translator{context: c, bindings: map[*plan.Binding]*binding{}}
+func Translate(n plan.Node, c Context) (*Translated, error) { return translate(n, allColumns(n), c) }
+
+// translate leaves the columns that are not needed NULL.
+func translate(n plan.Node, need []bool, c Context) (out *Translated, err error) {
+	err = attempt(c, func(t *translator) { out = t.query(n, need) })
+	return out, err
+}
+
+// attempt calls f with a new translator, and gives the *Unsupported with which it fails.
+func attempt(c Context, f func(*translator)) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			u, ok := r.(*Unsupported)
 			if !ok {
 				panic(r)
 			}
-			tr, err = nil, u
+			err = u
 		}
 	}()
-	need := slices.Repeat([]bool{true}, len(n.Columns()))
+	f(&translator{context: c, bindings: map[*plan.Binding]*binding{}, bounds: map[*plan.Scan][]Bound{}})
+	return nil
+}
+
+func (t *translator) query(n plan.Node, need []bool) *Translated {
 	r := t.node(n, need, nil)
-	out := &Translated{Relations: t.relations, Scans: t.scans}
+	out := &Translated{Relations: t.relations, Scans: t.scans, nodes: t.nodes, bounds: t.bounds}
 	for i, c := range n.Columns() {
 		f := Field{Type: c.Type, Column: r.physical(i), Scale: -1}
-		if r.cols[i].num.display != "" {
+		if !need[i] {
+			f.Column = -1
+		} else if r.cols[i].num.display != "" {
 			f.Scale = f.Column + 1
 		}
 		out.Fields = append(out.Fields, f)
 	}
-	out.Fragments = strings.Split(withText(t.head, t.recursion)+r.text(), scanMark)
+	sql := withText(t.head, t.recursion) + r.text()
+	out.Fallible = t.mayOverflow || strings.Contains(sql, "mdb:range:") || strings.Contains(sql, "mdb_quotient(")
+	out.Fragments = strings.Split(sql, scanMark)
 	// A binding that is written twice has its scans once in the text, in the order of the text.
-	return out, t.orderScans(out)
+	t.orderScans(out)
+	return out
 }
 
 // scanMark stands for a scan in the text, between its number and the text. No literal contains a NUL: PostgreSQL's text
@@ -57,7 +73,7 @@ func Translate(n plan.Node, c Context) (tr *Translated, err error) {
 const scanMark = "\x00"
 
 // orderScans puts the scans into the order of the text; each mark is "\x00number\x00".
-func (t *translator) orderScans(out *Translated) error {
+func (t *translator) orderScans(out *Translated) {
 	var fragments []string
 	var scans []Scan
 	for i, part := range out.Fragments {
@@ -67,24 +83,27 @@ func (t *translator) orderScans(out *Translated) error {
 		}
 		n, err := strconv.Atoi(part)
 		if err != nil {
-			return &Unsupported{Reason: "a NUL byte in the query"}
+			fail("a NUL byte in the query")
 		}
 		scans = append(scans, t.scans[n])
 	}
 	out.Fragments, out.Scans = fragments, scans
-	return nil
 }
 
-// translator writes one plan. Its methods panic with *Unsupported; Translate recovers.
+// translator writes one plan. Its methods panic with *Unsupported; attempt recovers.
 type translator struct {
 	context   Context
 	relations []*catalog.Relation
 	scans     []Scan
+	nodes     []*plan.Scan
+	bounds    map[*plan.Scan][]Bound
 	aliases   int
 	bindings  map[*plan.Binding]*binding
 	// head are the definitions at the head of the query; recursion says that one is recursive.
 	head      []string
 	recursion bool
+	// mayOverflow says that a DECIMAL may be too narrow for a result.
+	mayOverflow bool
 }
 
 // binding is a common table expression under its name in the text.
@@ -111,6 +130,9 @@ type value struct {
 	opaque bool
 	// raises says that evaluation may raise an error that a guard elsewhere in the query is meant to prevent.
 	raises bool
+	// padded is the length of every value of a stored char(n) column; chars is the value of a char literal.
+	padded int
+	chars  *string
 }
 
 // scope is the input row of an operator, and those of the operators around it.
@@ -211,7 +233,7 @@ func references(alias string, cols []value) []value {
 		if c.sql == "" {
 			continue
 		}
-		out[i] = value{sql: fmt.Sprintf("%s.x%d", alias, i), typ: c.typ, num: c.num, opaque: c.opaque}
+		out[i] = value{sql: fmt.Sprintf("%s.x%d", alias, i), typ: c.typ, num: c.num, opaque: c.opaque, padded: c.padded}
 		if c.num.display != "" {
 			out[i].num.display = fmt.Sprintf("%s.x%dd", alias, i)
 		}

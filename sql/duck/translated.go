@@ -1,6 +1,9 @@
 package duck
 
-import "github.com/miracledb/miracledb/views/catalog"
+import (
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
 
 // Translated is a plan as DuckDB's SQL. It may be run any number of times, at once too.
 type Translated struct {
@@ -11,6 +14,11 @@ type Translated struct {
 	Relations []*catalog.Relation
 	// Fields are the result's columns.
 	Fields []Field
+	// Fallible says that a value may end the query with *Unsupported, even after rows.
+	Fallible bool
+
+	nodes  []*plan.Scan
+	bounds map[*plan.Scan][]Bound
 }
 
 // Scan reads columns of Relations[Relation]. In the text they are named c and their index.

@@ -49,6 +49,9 @@ func storedType(t row.Type) (sql string, ok bool) {
 // maxDigits is the precision of DuckDB's widest DECIMAL.
 const maxDigits = 38
 
+// narrowDigits is the precision of a DECIMAL in 64 bits. DuckDB keeps the sums and products of such values in 64 bits too.
+const narrowDigits = 18
+
 // decimalOf is the precision and scale of a numeric that is stored as a DECIMAL.
 func decimalOf(t row.Type) (precision, scale int, ok bool) {
 	p, s, ok := t.PrecisionScale()

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -17,6 +18,8 @@ type Config struct {
 	Directories []string
 	// BlobCache is the budget for inline rows and deletion bitmaps, bytes.
 	BlobCache int64
+	// ColumnCache is the budget for cached columns of segments, bytes.
+	ColumnCache int64
 }
 
 // Query is one query: SQL in fragments with the scan of a relation between each two.
@@ -42,6 +45,7 @@ type Scan struct {
 
 // Relation is the snapshot of one relation.
 type Relation struct {
+	ID       uint64 // see duck.Source
 	Columns  []Column
 	Segments []Segment
 	Batches  []Batches
@@ -58,6 +62,11 @@ type Segment struct {
 	Rows    int64
 	Columns []string
 	Deleted string
+}
+
+// IsPlaceColumn reports whether a file's column of this name hides the one by which DuckDB numbers files or rows.
+func IsPlaceColumn(name string) bool {
+	return strings.EqualFold(name, "file_index") || strings.EqualFold(name, "file_row_number")
 }
 
 // Batches are record batches from a file (Path, Bytes) or a blob (Key).
@@ -98,6 +107,7 @@ func (q *Query) Append(dst []byte) []byte {
 		seq(e, s.Columns, func(e *encoder, n int) { e.uint(uint64(n)) })
 	})
 	seq(e, q.Relations, func(e *encoder, r Relation) {
+		e.uint(r.ID)
 		seq(e, r.Columns, func(e *encoder, c Column) { e.str(c.Name); e.str(c.Type); e.str(c.Before) })
 		seq(e, r.Segments, func(e *encoder, s Segment) {
 			e.str(s.Path)
@@ -182,6 +192,7 @@ func DecodeQuery(b []byte) (*Query, error) {
 	})
 	q.Relations = list(d, func(d *decoder) Relation {
 		return Relation{
+			ID:      d.uint(),
 			Columns: list(d, func(d *decoder) Column { return Column{d.str(), d.str(), d.str()} }),
 			Segments: list(d, func(d *decoder) Segment {
 				return Segment{d.str(), d.int(), list(d, (*decoder).str), d.str()}

@@ -166,7 +166,7 @@ func (l *batchList) snapshot(rows int64, deleted *roaring.Bitmap) (*C.mdb_snapsh
 		}
 		var sel *C.uint32_t
 		count := int(n)
-		if deleted != nil {
+		if deleted != nil && deleted.IntersectsWithInterval(uint64(m.starts[i]), uint64(m.starts[i]+n)) {
 			if count = survivors(deleted, uint64(m.starts[i]), int(n), &selected); count == 0 {
 				continue
 			}

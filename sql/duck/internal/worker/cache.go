@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/RoaringBitmap/roaring/v2"
 
@@ -29,6 +30,7 @@ type entry struct {
 	key     string
 	size    int64
 	users   int
+	used    time.Time // when a query last released it
 	dropped bool
 	bitmap  *roaring.Bitmap
 	batches *batchList
@@ -81,6 +83,7 @@ func (c *cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e.users--
+	e.used = time.Now()
 	if !e.dropped && e.batches != nil {
 		size := e.batches.size
 		c.mu.size += size - e.size
@@ -94,6 +97,18 @@ func (c *cache) release(e *entry) {
 		el = el.Next()
 		if old.users == 0 {
 			c.drop(old)
+		}
+	}
+}
+
+// sweep drops the entries that are no longer hot, and tails whose files are removed: an open file keeps its disk space.
+func (c *cache) sweep() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key, el := range c.mu.entries {
+		path, isTail := strings.CutPrefix(key, "tail:")
+		if e := el.Value.(*entry); e.users == 0 && (time.Since(e.used) > hotFor || isTail && removed(path)) {
+			c.drop(e)
 		}
 	}
 }

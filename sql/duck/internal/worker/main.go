@@ -20,6 +20,7 @@ type process struct {
 	control *net.UnixConn
 	db      *database
 	cache   *cache
+	columns *columnCache
 
 	mu struct {
 		sync.Mutex
@@ -62,11 +63,16 @@ func serve(fd int) error {
 	if err := tempDir(config); err != nil {
 		return err
 	}
-	p := &process{control: control, cache: newCache(config.BlobCache)}
+	p := &process{control: control, cache: newCache(config.BlobCache), columns: newColumnCache(config.ColumnCache)}
 	p.mu.slots = map[uint32]*slot{}
 	if p.db, err = openDatabase(config); err != nil {
 		return err
 	}
+	con, err := p.db.connect()
+	if err != nil {
+		return err
+	}
+	go p.maintain(con)
 	if _, err := control.Write(wire.AppendFrame(nil, wire.Hello, 0, payload)); err != nil {
 		return err
 	}

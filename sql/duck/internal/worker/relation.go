@@ -9,6 +9,7 @@ import "C"
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/RoaringBitmap/roaring/v2"
@@ -21,6 +22,8 @@ import (
 // has ended.
 type composer struct {
 	cache   *cache
+	columns *columnCache
+	misses  []miss
 	con     *connection
 	query   *wire.Query
 	blobs   map[string]wire.Blob
@@ -120,15 +123,8 @@ func (c *composer) scan(b *strings.Builder, s wire.Scan) error {
 			b.WriteString(" UNION ALL ")
 		}
 	}
-	for rest := r.Segments; len(rest) > 0; {
-		n := 1
-		for n < len(rest) && slices.Equal(rest[n].Columns, rest[0].Columns) {
-			n++
-		}
-		if err := c.files(b, r, rest[:n], s.Columns, next); err != nil {
-			return err
-		}
-		rest = rest[n:]
+	if err := c.segments(b, r, s.Columns, next); err != nil {
+		return err
 	}
 	for _, batches := range r.Batches {
 		if err := c.batches(b, r, batches, s.Columns, next); err != nil {
@@ -136,16 +132,16 @@ func (c *composer) scan(b *strings.Builder, s wire.Scan) error {
 		}
 	}
 	if parts == 0 {
-		c.columns(b, r, s.Columns, func(int) string { return "NULL" })
+		writeColumns(b, r, s.Columns, func(int) string { return "NULL" })
 		b.WriteString(" WHERE false")
 	}
 	b.WriteByte(')')
 	return nil
 }
 
-// columns writes SELECT and the columns, each cast to the type that the query was written for; name gives a column's
+// writeColumns writes SELECT and the columns, each cast to the type that the query was written for; name gives a column's
 // name in the part.
-func (c *composer) columns(b *strings.Builder, r wire.Relation, columns []int, name func(int) string) {
+func writeColumns(b *strings.Builder, r wire.Relation, columns []int, name func(int) string) {
 	b.WriteString("SELECT ")
 	if len(columns) == 0 {
 		b.WriteString("1 AS one")
@@ -158,12 +154,58 @@ func (c *composer) columns(b *strings.Builder, r wire.Relation, columns []int, n
 	}
 }
 
-// files writes segments of one column naming as one read_parquet. (Segments decoded into DuckDB's own tables were measured
-// beside it on 3 M flights in 25 files: half the time for sums of integers, twice the time for grouping by strings, which
-// Parquet gives as dictionary vectors. So nothing is decoded ahead.)
-func (c *composer) files(b *strings.Builder, r wire.Relation, segments []wire.Segment, columns []int, next func()) error {
-	next()
-	c.columns(b, r, columns, func(k int) string {
+// segments writes a relation's segments in their order: neighbours in one cached table as one scan of it, other neighbours with
+// the same column names as one read_parquet.
+func (c *composer) segments(b *strings.Builder, r wire.Relation, columns []int, next func()) (err error) {
+	places, release := c.columns.acquire(r, columns)
+	c.release = append(c.release, release)
+	continues := func(i int) bool {
+		return places[i].table == places[i-1].table && (places[i].table != nil || slices.Equal(r.Segments[i].Columns, r.Segments[i-1].Columns))
+	}
+	for from, to := 0, 0; from < len(places) && err == nil; from = to {
+		for to++; to < len(places) && continues(to); {
+			to++
+		}
+		next()
+		if segments := r.Segments[from:to]; places[from].table != nil {
+			err = c.cached(b, r, segments, places[from:to], columns)
+		} else {
+			c.misses = append(c.misses, miss{r, segments, columns})
+			writeFiles(b, r, segments, columns, "")
+			err = c.living(b, " WHERE", segments)
+		}
+	}
+	return err
+}
+
+// cached writes the scan of some segments of one cached table.
+func (c *composer) cached(b *strings.Builder, r wire.Relation, segments []wire.Segment, places []place, columns []int) error {
+	t := places[0].table
+	writeColumns(b, r, columns, numbered)
+	fmt.Fprintf(b, " FROM %s.segments", t.name)
+	byIndex := make([]wire.Segment, len(t.relation.Segments))
+	low, high := len(byIndex), 0
+	var indexes []string
+	for i, p := range places {
+		byIndex[p.index] = segments[i]
+		low, high, indexes = min(low, p.index), max(high, p.index), append(indexes, strconv.Itoa(p.index))
+	}
+	switch len(places) {
+	case len(byIndex):
+		return c.living(b, " WHERE", byIndex)
+	case high - low + 1:
+		fmt.Fprintf(b, " WHERE file_index BETWEEN %d AND %d", low, high)
+	default:
+		fmt.Fprintf(b, " WHERE file_index IN (%s)", strings.Join(indexes, ", "))
+	}
+	return c.living(b, " AND", byIndex)
+}
+
+func numbered(column int) string { return "c" + strconv.Itoa(column) }
+
+// writeFiles writes segments with the same column names as one read_parquet; extra follows the columns.
+func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, columns []int, extra string) {
+	writeColumns(b, r, columns, func(k int) string {
 		if s := segments[0].Columns; len(s) > 0 {
 			if s[k] == "" {
 				return r.Columns[k].Before
@@ -172,7 +214,7 @@ func (c *composer) files(b *strings.Builder, r wire.Relation, segments []wire.Se
 		}
 		return identifier(r.Columns[k].Name)
 	})
-	b.WriteString(" FROM read_parquet([")
+	b.WriteString(extra + " FROM read_parquet([")
 	for i, s := range segments {
 		if i > 0 {
 			b.WriteString(", ")
@@ -180,11 +222,10 @@ func (c *composer) files(b *strings.Builder, r wire.Relation, segments []wire.Se
 		b.WriteString(literal(s.Path))
 	}
 	b.WriteString("])")
-	return c.where(b, segments)
 }
 
-// where writes the deletion test, when one of the files has deleted rows.
-func (c *composer) where(b *strings.Builder, segments []wire.Segment) error {
+// living writes a keyword and the deletion test, when one of the files has deleted rows.
+func (c *composer) living(b *strings.Builder, keyword string, segments []wire.Segment) error {
 	if !slices.ContainsFunc(segments, func(s wire.Segment) bool { return s.Deleted != "" }) {
 		return nil
 	}
@@ -207,7 +248,7 @@ func (c *composer) where(b *strings.Builder, segments []wire.Segment) error {
 			return errOutOfMemory
 		}
 	}
-	fmt.Fprintf(b, " WHERE NOT mdb_deleted(%d, CAST(file_index AS BIGINT), file_row_number)", handle(d))
+	fmt.Fprintf(b, "%s NOT mdb_deleted(%d, CAST(file_index AS BIGINT), file_row_number)", keyword, handle(d))
 	return nil
 }
 
@@ -239,7 +280,7 @@ func (c *composer) batches(b *strings.Builder, r wire.Relation, batches wire.Bat
 	}
 	c.release = append(c.release, func() { C.mdb_snapshot_unref(s) })
 	next()
-	c.columns(b, r, columns, func(k int) string { return fmt.Sprintf("c%d", k) })
+	writeColumns(b, r, columns, numbered)
 	fmt.Fprintf(b, " FROM mdb_batches(%d)", snapshotHandle(s))
 	return nil
 }

@@ -87,7 +87,7 @@ func (s *slot) run(number uint32, payload []byte) error {
 	if err != nil {
 		return s.fail(number, err)
 	}
-	c := &composer{cache: s.process.cache, con: s.con, query: q, blobs: map[string]wire.Blob{}}
+	c := &composer{cache: s.process.cache, columns: s.process.columns, con: s.con, query: q, blobs: map[string]wire.Blob{}}
 	defer c.close()
 	for _, b := range q.Blobs {
 		c.blobs[b.Key] = b
@@ -106,10 +106,12 @@ func (s *slot) run(number uint32, payload []byte) error {
 	if s.cancelled.Load() == number {
 		return s.fail(number, errInterrupted)
 	}
+	began := time.Now()
 	rows, types, err := s.con.start(sql)
 	if err != nil {
 		return s.fail(number, err)
 	}
+	c.columns.charge(c.misses, time.Since(began))
 	return s.stream(number, rows, types)
 }
 

@@ -1,0 +1,87 @@
+package worker
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/duck/internal/wire"
+)
+
+// maintain loads and drops what the caches hold, on a connection of its own, for the life of the process.
+func (p *process) maintain(con *connection) {
+	sweep := time.NewTicker(sweepEvery)
+	drop := func(tables ...*columnTable) {
+		for _, t := range tables {
+			_ = con.execute("DETACH DATABASE IF EXISTS " + t.name) // fails only with the whole instance
+		}
+	}
+	for loads := 0; ; drop(p.columns.evict()...) {
+		if t := p.columns.next(); t != nil {
+			loads++
+			t.name = fmt.Sprintf("cached%d", loads)
+			if err := t.load(con); err != nil {
+				drop(t) // a segment has gone, or memory is short: queries go on reading Parquet
+			} else {
+				p.columns.publish(t)
+			}
+			continue
+		}
+		select {
+		case <-p.columns.wake:
+		case <-sweep.C:
+			p.cache.sweep()
+		}
+	}
+}
+
+// load reads the segments into a database of the table's own: a checkpoint compresses it, and waits for no query. Compressed
+// tables take a seventh of the memory, and keep the dictionaries by which strings are grouped fast.
+func (t *columnTable) load(con *connection) error {
+	before, err := con.tableBytes()
+	if err != nil {
+		return err
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "ATTACH ':memory:' AS %s (COMPRESS); CREATE TABLE %[1]s.segments AS ", t.name)
+	segments := t.relation.Segments
+	for from, to := 0, 0; from < len(segments); from = to {
+		for to < len(segments) && slices.Equal(segments[to].Columns, segments[from].Columns) {
+			to++
+		}
+		if from > 0 {
+			b.WriteString(" UNION ALL ")
+		}
+		writeFiles(&b, t.relation, segments[from:to], t.columns, fmt.Sprintf(", CAST(file_index + %d AS INTEGER) AS file_index, file_row_number", from))
+	}
+	if err := con.execute(b.String() + "; CHECKPOINT " + t.name); err != nil {
+		return err
+	}
+	after, err := con.tableBytes()
+	t.bytes = max(after-before, 0)
+	return err
+}
+
+// tableBytes is what all of DuckDB's own tables take.
+func (c *connection) tableBytes() (int64, error) {
+	q, encoded, err := c.start("SELECT memory_usage_bytes + temporary_storage_bytes FROM duckdb_memory() WHERE tag = 'IN_MEMORY_TABLE'")
+	if err != nil {
+		return 0, err
+	}
+	defer q.close()
+	types, err := wire.DecodeTypes(encoded)
+	if err != nil {
+		return 0, err
+	}
+	frame, err := q.next(frameBytes)
+	if frame == nil {
+		return 0, errs.New(errs.Internal, "duckdb: no size of tables: %v", err)
+	}
+	_, vectors, _, err := wire.DecodeBatch(frame[wire.HeaderSize:], types)
+	if err != nil {
+		return 0, err
+	}
+	return vectors[0].Int(0), nil
+}

@@ -1,0 +1,89 @@
+package columnar
+
+import (
+	"math"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/parquet-go/parquet-go"
+)
+
+// Range is the values from Low to High, both included, of an integer, date or timestamp column.
+type Range struct {
+	Column    int
+	Low, High int64
+}
+
+// SegmentMayHold reports whether a segment may have a row within all ranges, by the minimums and maximums in its footer.
+func (r *Relation) SegmentMayHold(g Segment, ranges []Range) bool {
+	if len(ranges) == 0 {
+		return true
+	}
+	extremes := g.segment.extremes.Load()
+	if extremes == nil {
+		reader, err := openSegment(r.store.fs, g.Path, g.Bytes, g.Schema)
+		if err != nil {
+			return true // reading its rows reports the fault
+		}
+		defer reader.close()
+		extremes = new(reader.extremes())
+		g.segment.extremes.Store(extremes)
+	}
+	return !slices.ContainsFunc(ranges, func(want Range) bool {
+		return want.Column < len(*extremes) && ((*extremes)[want.Column].High < want.Low || (*extremes)[want.Column].Low > want.High)
+	})
+}
+
+// extremes gives the range of each column; it is that of all values where the footer does not tell.
+func (r *segmentReader) extremes() []Range {
+	ranges := make([]Range, r.schema.NumFields())
+	for c := range ranges {
+		low, high := int64(math.MaxInt64), int64(math.MinInt64)
+		for _, group := range r.pq.RowGroups() {
+			switch least, most, ok := group.ColumnChunks()[c].(*parquet.FileColumnChunk).Bounds(); {
+			case ok && least.Kind() == parquet.Int32:
+				low, high = min(low, int64(least.Int32())), max(high, int64(most.Int32()))
+			case ok && least.Kind() == parquet.Int64:
+				low, high = min(low, least.Int64()), max(high, most.Int64())
+			default:
+				low, high = math.MinInt64, math.MaxInt64
+			}
+		}
+		ranges[c] = Range{c, low, high}
+	}
+	return ranges
+}
+
+// RecordsMayHold reports whether records may have a row within all ranges.
+func RecordsMayHold(ranges []Range, records ...arrow.Record) bool {
+	for _, rec := range slices.Backward(records) { // queries mostly ask for the newest rows
+		if !slices.ContainsFunc(ranges, func(r Range) bool { return r.Column < int(rec.NumCols()) && !r.meets(rec.Column(r.Column)) }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (r Range) meets(a arrow.Array) bool {
+	switch a := a.(type) {
+	case *array.Timestamp:
+		return anyWithin(r, a.TimestampValues())
+	case *array.Date32:
+		return anyWithin(r, a.Date32Values())
+	case *array.Int64:
+		return anyWithin(r, a.Int64Values())
+	case *array.Int32:
+		return anyWithin(r, a.Int32Values())
+	}
+	return true
+}
+
+func anyWithin[T ~int32 | ~int64](r Range, values []T) bool {
+	for _, v := range values {
+		if r.Low <= int64(v) && int64(v) <= r.High {
+			return true
+		}
+	}
+	return false
+}
