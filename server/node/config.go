@@ -83,6 +83,7 @@ type Spill struct {
 	Transaction limit.Bytes // of a transaction's changes: see txn.Options
 	Tick        int64       // records that take effect at once: see runner.Options
 	Batch       limit.Bytes // of what is written to a heap at once: see heap.Options
+	Query       limit.Bytes // of the rows that a query sorts, joins or groups: see exec.Options
 }
 
 // Cluster is what a Kafka cluster knows a node by.

@@ -228,6 +228,7 @@ func (n *Node) openSQL() (err error) {
 	}))
 	n.Database = session.New(session.Options{Log: n.Log, Catalog: n.Catalog, Tables: tables, Temporary: temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: n.Sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
+		QueryMemory: n.config.Spill.Query, SpillDir: n.dir.dir("spill"),
 		CanonicalKeys: len(n.config.Brokers) > 0, Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()})
 	return nil
 }

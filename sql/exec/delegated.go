@@ -49,6 +49,7 @@ func (op *delegatedOp) start(x *execution) (cursor, error) {
 	if err != nil {
 		return nil, err
 	}
+	x.delegated = append(x.delegated, rows)
 	if !op.node.MayDeclineLate {
 		return delegatedCursor{rows}, nil
 	}

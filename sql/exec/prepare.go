@@ -1,6 +1,8 @@
 package exec
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -16,7 +18,11 @@ type Prepared struct {
 	subplans map[expr.Subplan]*subplan
 	columns  []plan.Column
 	reads    []*Read
+	traits
 }
+
+// traits are what compiling finds out about a plan, subqueries included.
+type traits struct{ locksRows, generates bool }
 
 // Read is one place where a plan reads a relation. Few says that it looks at few rows whatever the relation's size: by key,
 // by equality on an index, or the first rows in a key's order.
@@ -32,6 +38,14 @@ type Read struct {
 // Reads are the places where the plan, subqueries included, reads relations.
 func (p *Prepared) Reads() []*Read { return p.reads }
 
+// Locks reports whether the plan locks rows.
+func (p *Prepared) Locks() bool {
+	return p.locksRows || slices.ContainsFunc(p.reads, func(r *Read) bool { return r.Scan.Lock != plan.NoLock })
+}
+
+// Generates reports whether the plan has a series, which may give any number of rows without reading one.
+func (p *Prepared) Generates() bool { return p.generates }
+
 // Columns are the columns of the result.
 func (p *Prepared) Columns() []plan.Column { return p.columns }
 
@@ -46,6 +60,7 @@ type subplan struct {
 type compiler struct {
 	subplans map[expr.Subplan]*subplan
 	reads    []*Read
+	traits
 }
 
 // Prepare compiles a plan. Errors: 0A000 for what the row executor cannot run.
@@ -59,7 +74,7 @@ func Prepare(node plan.Node) (*Prepared, error) {
 	if p.point == nil {
 		p.root, err = c.compile(node)
 	}
-	p.reads = c.reads
+	p.reads, p.traits = c.reads, c.traits
 	return p, err
 }
 
@@ -71,6 +86,7 @@ func (c *compiler) compile(node plan.Node) (operator, error) {
 	case *plan.Values:
 		return c.values(n)
 	case *plan.Function:
+		c.generates = c.generates || isIntegerSeries(n)
 		return c.function(n)
 	case *plan.ProjectSet:
 		return c.projectSet(n)
@@ -95,6 +111,7 @@ func (c *compiler) compile(node plan.Node) (operator, error) {
 	case *plan.With:
 		return c.with(n)
 	case *plan.LockRows:
+		c.locksRows = true
 		return c.lockRows(n)
 	case *plan.Secured:
 		return c.compile(n.Input)

@@ -63,7 +63,7 @@ func (p *Prepared) Run(ctx context.Context, src Source, ectx *expr.Ctx, o Option
 	x := newExecution(ctx, p, src, ectx, o)
 	c, err := p.root.open(x)
 	if err != nil {
-		x.closeFiles()
+		x.closeAll()
 		return nil, err
 	}
 	return &running{x: x, c: c}, nil
@@ -96,7 +96,7 @@ func (r *running) Close() error {
 	if !r.done {
 		r.done = true
 		r.c.close()
-		r.x.closeFiles()
+		r.x.closeAll()
 	}
 	return nil
 }
@@ -145,6 +145,7 @@ type shared struct {
 	used, spillable, spilled int64
 	spill                    Spill
 	files                    map[*spillFile]struct{}
+	delegated                []Rows
 	ctes                     map[*plan.Binding]*cteRows
 	results                  map[*subplan]*spool
 	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.

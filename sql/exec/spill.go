@@ -98,8 +98,11 @@ func (f *spillFile) close() {
 	}
 }
 
-// closeFiles closes the files that are still open when the statement ends. Operators rely on it after an error.
-func (s *shared) closeFiles() {
+// closeAll closes the files and delegated queries that are still open when the statement ends. Operators rely on it after an error.
+func (s *shared) closeAll() {
+	for _, rows := range s.delegated {
+		delegatedCursor{rows}.close()
+	}
 	for f := range s.files {
 		f.close()
 	}

@@ -53,6 +53,9 @@ type Options struct {
 	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values; 0: an eighth of the
 	// machine's memory.
 	MaxTransaction limit.Bytes
+	// QueryMemory is what the row executor holds for one statement before it spills to SpillDir: see exec.Options.
+	QueryMemory limit.Bytes
+	SpillDir    string
 	// CanonicalKeys makes tables that demand them: see catalog.Relation. A log on a Kafka cluster needs it.
 	CanonicalKeys bool
 	// Settings are values of fixed settings, in lower case, that the server was started with.

@@ -34,6 +34,11 @@ func (s *Session) explain(ctx context.Context, p *prepared, st *plan.Explain, ar
 			by = indexes(r.row)
 		}
 		lines = append(lines, planLines(r.optimized, by)...)
+		if !c.analytic && c.delegation != nil {
+			for _, part := range c.delegation.parts {
+				lines = append(append(lines, "In the analytical engine:"), indent(planLines(part, nil))...)
+			}
+		}
 		lines = append(lines, s.circuits(r)...)
 	case *plan.Insert:
 		modified, source = "Insert on "+inner.Table.Name, inner.Source
@@ -81,6 +86,9 @@ func routeName(c choice) string {
 	if c.analytic {
 		return "analytical engine"
 	}
+	if c.delegation != nil {
+		return "analytical engine and row executor"
+	}
 	return "row executor"
 }
 
@@ -91,7 +99,7 @@ func (s *Session) reads(r *route, c choice) string {
 		return fmt.Sprintf("the transaction's version at %v", s.pinned.Value.At)
 	case r.views:
 		return fmt.Sprintf("one version at or after %v, this session's position", s.seen)
-	case r.columns || c.analytic:
+	case r.columns || c.delegation != nil:
 		return fmt.Sprintf("one version at or after %v, the durable end", s.db.o.Log.End())
 	}
 	return "the newest applied rows"

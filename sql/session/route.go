@@ -99,9 +99,9 @@ func (s *Session) route(p *prepared, n plan.Node) (*route, error) {
 
 // choice is a route at one moment: which executor, and why.
 type choice struct {
-	analytic   bool
+	analytic   bool // the analytical engine answers the whole plan
 	reason     string
-	translated *duck.Translated
+	delegation *delegation // nil: the row executor answers alone
 }
 
 func (s *Session) choose(r *route, args []row.Value) (choice, error) {
@@ -116,13 +116,13 @@ func (s *Session) choose(r *route, args []row.Value) (choice, error) {
 	case r.point && len(r.relations) > 0 && forced != "analytic" && !s.crowded(r):
 		return choice{reason: "every relation is reached by its key"}, nil
 	case r.rowOnly:
-		return choice{reason: "system catalogs, raw topics and rejected records are read row by row"}, nil
+		return s.chooseCut(r, args, "system catalogs, raw topics and rejected records are read row by row"), nil
 	case len(s.with.given) > 0:
 		return choice{reason: "the rows of a data-modifying WITH are at hand"}, nil
 	case s.db.o.Engine == nil:
 		return choice{reason: "there is no analytical engine"}, nil
 	case s.tx != nil && s.dirty(r):
-		return choice{reason: "the transaction has changed a relation that the query reads"}, nil
+		return s.chooseCut(r, args, "the transaction has changed a relation that the query reads"), nil
 	}
 	total := int64(0)
 	for _, rel := range r.relations {
@@ -134,16 +134,21 @@ func (s *Session) choose(r *route, args []row.Value) (choice, error) {
 	if total < fewRows && forced != "analytic" {
 		return choice{reason: fmt.Sprintf("about %d rows to look at", total)}, nil
 	}
-	ectx := s.expression(args)
-	t, err := duck.Translate(r.optimized, duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates})
+	d := s.newDelegation(r, r.optimized, args)
+	t, err := duck.Translate(d.plan, d.context)
 	var no *duck.Unsupported
-	if errors.As(err, &no) {
-		if forced == "analytic" {
-			return choice{}, errs.SQL(codes.FeatureNotSupported, "the analytical engine cannot answer this: %s", no.Reason)
-		}
-		return choice{reason: no.Reason}, nil
+	switch {
+	case errors.As(err, &no) && forced == "analytic":
+		return choice{}, errs.SQL(codes.FeatureNotSupported, "the analytical engine cannot answer this: %s", no.Reason)
+	case no != nil:
+		return s.chooseCut(r, args, no.Reason), nil
+	case err != nil:
+		return choice{}, err
+	case t.Fallible && projectsScan(d.plan) && forced != "analytic":
+		return s.chooseCut(r, args, "an output column may have values that the analytical engine cannot compute"), nil
 	}
-	return choice{analytic: true, reason: fmt.Sprintf("about %d rows to look at", total), translated: t}, err
+	d.plan = d.leaf(d.plan, t, r.optimized)
+	return choice{analytic: true, reason: fmt.Sprintf("about %d rows to look at", total), delegation: d}, nil
 }
 
 // crowded tells whether a read by a foreign key finds many rows: it has an index also where few parents share them all.
@@ -267,25 +272,26 @@ func (s *Session) openRoute(ctx context.Context, r *route, args []row.Value) (ba
 	if err != nil {
 		return nil, err
 	}
-	if c.analytic {
-		rs, err := s.analytic(ctx, r, c.translated)
-		var no *duck.Unsupported
-		if !errors.As(err, &no) {
-			return rs, err
-		}
-		// A value that DuckDB's numbers cannot hold was met before the first row: the row executor answers.
-	}
-	return s.byRow(ctx, r, args)
+	return s.runChoice(ctx, r, c, args)
 }
 
-// byRow runs a route in the row executor.
+// byRow runs a route in the row executor alone.
 func (s *Session) byRow(ctx context.Context, r *route, args []row.Value) (batches, error) {
-	src := &source{s: s, single: r.single}
-	var err error
+	return s.runChoice(ctx, r, choice{}, args)
+}
+
+// runChoice runs a route in the row executor, which takes the rows of delegated parts from the analytical engine.
+func (s *Session) runChoice(ctx context.Context, r *route, c choice, args []row.Value) (_ batches, err error) {
+	src, program := &source{s: s, single: r.single}, r.row
 	if src.held, err = s.version(ctx, r); err != nil {
 		return nil, err
 	}
-	s.answered = answered{engine: routeName(choice{})}
+	if c.delegation != nil {
+		if program, err = c.delegation.prepare(ctx, src); err != nil {
+			return nil, errors.Join(err, src.close())
+		}
+	}
+	s.answered = answered{engine: routeName(c)}
 	if src.held != nil {
 		s.answered.at = src.held.Value.At
 	}
@@ -302,7 +308,8 @@ func (s *Session) byRow(ctx context.Context, r *route, args []row.Value) (batche
 			return nil, errors.Join(err, src.close())
 		}
 	}
-	rs, err := r.row.Run(ctx, src, ectx, exec.Options{Modify: src.modify, Given: s.with.given})
+	rs, err := program.Run(ctx, src, ectx, exec.Options{Modify: src.modify, Given: s.with.given, Memory: s.db.o.QueryMemory,
+		Spill: exec.Spill{Dir: s.db.o.SpillDir, Limit: s.ready().tempFileLimit}})
 	if err != nil {
 		return nil, errors.Join(err, src.close())
 	}
@@ -399,22 +406,6 @@ type rowRows struct {
 func (r *rowRows) Next(context.Context) ([]row.Row, error) { return r.rows.Next() }
 
 func (r *rowRows) Close() error { return errors.Join(r.rows.Close(), r.src.close()) }
-
-// analyticRows are the analytical engine's rows; closing them lets the version go.
-type analyticRows struct {
-	rows *duck.Rows
-	held *views.Held[*version.Version]
-}
-
-func (r *analyticRows) Next(context.Context) ([]row.Row, error) {
-	rows, err := r.rows.Next()
-	if err == nil && len(rows) == 0 {
-		return nil, io.EOF
-	}
-	return rows, err
-}
-
-func (r *analyticRows) Close() error { return errors.Join(r.rows.Close(), r.held.Release()) }
 
 // modify runs a data-modifying common table expression. It reads what the statement around it reads, as all parts of one statement do
 // (PostgreSQL 7.8.4).

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
@@ -146,6 +148,8 @@ type readied struct {
 	location   *time.Location
 	// past: an earlier moment is read (miracledb.as_of). latest: reads wait for the durable end. readOnly: transactions are, unless they say otherwise.
 	past, latest, readOnly bool
+	// tempFileLimit is temp_file_limit; 0: none.
+	tempFileLimit limit.Bytes
 }
 
 // ready gives them; they are computed anew when a setting has changed.
@@ -156,7 +160,10 @@ func (s *Session) ready() *readied {
 			loc = time.UTC
 		}
 		s.readied = readied{g, loc, s.settings.Value("miracledb.as_of") != "", s.settings.Value("miracledb.read") == "latest",
-			s.settings.Value("default_transaction_read_only") == "on"}
+			s.settings.Value("default_transaction_read_only") == "on", 0}
+		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
+			s.readied.tempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
+		}
 	}
 	return &s.readied
 }

@@ -193,7 +193,7 @@ func (s *Session) before(ctx context.Context, p *prepared, n plan.Node, args []r
 	if err != nil {
 		return err
 	}
-	if r.point || len(r.relations) == 0 && !r.queries || plan.Modifies(n) {
+	if (r.point || len(r.relations) == 0 && !r.queries) && !r.row.Generates() || plan.Modifies(n) {
 		all, err := s.collect(ctx, p, n, args)
 		for i := 0; i < len(all) && err == nil; i++ {
 			err = fn(all[i])

@@ -1,0 +1,172 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// delegation is one run of a plan whose parts, or all of it, the analytical engine answers. Both executors read one version.
+type delegation struct {
+	s       *Session
+	r       *route
+	context duck.Context
+	// plan is what the row executor runs; parts are the sub-plans that its exec.Delegated leaves stand for.
+	plan  plan.Node
+	parts []plan.Node
+	// version is set before the plan runs. running counts the engine's open queries.
+	version *version.Version
+	running int
+}
+
+func (s *Session) newDelegation(r *route, n plan.Node, args []row.Value) *delegation {
+	ectx := s.expression(args)
+	return &delegation{s: s, r: r, plan: duck.FoldTimes(n, ectx),
+		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates}}
+}
+
+// chooseCut is the choice for a plan that the engine cannot take whole, for the given reason.
+func (s *Session) chooseCut(r *route, args []row.Value, reason string) choice {
+	if !s.cuttable(r) {
+		return choice{reason: reason}
+	}
+	d := s.newDelegation(r, r.optimized, args)
+	if d.plan = d.cut(d.plan, false); len(d.parts) == 0 {
+		return choice{reason: reason}
+	}
+	return choice{reason: reason, delegation: d}
+}
+
+// cuttable reports whether a plan only reads, and scans a large relation. A plan that locks or changes rows must read the newest
+// ones, which a version does not have.
+func (s *Session) cuttable(r *route) bool {
+	return s.db.o.Engine != nil && s.around == nil && !r.queries && !r.row.Locks() && !plan.Modifies(r.node) &&
+		slices.ContainsFunc(r.row.Reads(), func(read *exec.Read) bool { return !read.Few && s.large(read) })
+}
+
+// large reports whether the row executor may read all of a large relation here, and the engine could do that instead.
+func (s *Session) large(read *exec.Read) bool {
+	rel := read.Scan.Relation
+	return read.Index == "" && (!read.Few || read.Lookup) && s.inVersion(rel) && s.db.estimate(rel) >= fewRows
+}
+
+// inVersion reports whether a version gives the engine all rows that this session sees of a relation.
+func (s *Session) inVersion(rel *catalog.Relation) bool {
+	stored := rel.Kind == catalog.Table || rel.Kind == catalog.Stream || rel.Kind == catalog.MaterializedView
+	return stored && !rel.Temporary() && (s.tx == nil || !s.tx.Changed(rel.ID))
+}
+
+// cut replaces sub-plans by leaves. With cautious, the engine gets only those that no value can make it give back.
+func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
+	cutter := duck.Cutter{Context: d.context}
+	cutter.Worth = func(scan *plan.Scan) bool {
+		return slices.ContainsFunc(d.r.row.Reads(), func(read *exec.Read) bool { return read.Scan == scan && d.s.large(read) })
+	}
+	cutter.Delegate = func(part plan.Node, t *duck.Translated) plan.Node {
+		if t.Fallible && (cautious || projectsScan(part)) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.s.inVersion(rel) }) {
+			return nil
+		}
+		return d.leaf(part, t, part)
+	}
+	return cutter.Cut(n)
+}
+
+// projectsScan reports whether a plan computes a row from each row that it reads. The rows of a fallible query are held back until
+// its end, so such a projection is left to the row executor, which streams.
+func projectsScan(n plan.Node) bool {
+	p, ok := n.(*plan.Project)
+	if !ok {
+		return false
+	}
+	n = p.Input
+	if f, ok := n.(*plan.Filter); ok {
+		n = f.Input
+	}
+	_, ok = n.(*plan.Scan)
+	return ok
+}
+
+// leaf makes the leaf for a translated part. If the engine gives it back, byRows runs instead.
+func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
+	d.parts = append(d.parts, part)
+	return &exec.Delegated{Node: part, MayDeclineLate: t.Fallible,
+		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
+		Fallback: func() plan.Node {
+			d.s.answered.engine = routeName(choice{})
+			if t.Fallible {
+				return d.cut(byRows, true)
+			}
+			return byRows
+		}}
+}
+
+// prepare compiles the plan, and gives src a version if it has none.
+func (d *delegation) prepare(ctx context.Context, src *source) (_ *exec.Prepared, err error) {
+	if src.held == nil {
+		if src.held, err = d.s.acquire(ctx, d.r.views); err != nil {
+			return nil, err
+		}
+	}
+	d.version = src.held.Value
+	return exec.Prepare(d.plan)
+}
+
+func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows, err error) {
+	sources := make([]*duck.Source, len(t.Relations))
+	for i, rel := range t.Relations {
+		d.s.read(rel)
+		if sources[i], err = d.s.db.source(ctx, d.version, rel, t.Bounds(i)); err != nil {
+			return nil, err
+		}
+	}
+	query := d.s.db.o.Engine.Query
+	if d.running > 0 {
+		query = d.s.db.o.Engine.QueryBeside
+	}
+	rows, err := query(ctx, t, sources)
+	if err != nil {
+		return nil, declined(err)
+	}
+	d.running++
+	return &engineRows{rows, d}, nil
+}
+
+// declined turns the engine's refusal into the error at which the row executor takes over.
+func declined(err error) error {
+	var no *duck.Unsupported
+	if !errors.As(err, &no) {
+		return err
+	}
+	e := errs.SQL(codes.FeatureNotSupported, "%s", no.Error())
+	e.Err = exec.ErrDeclined
+	return e
+}
+
+// engineRows are the rows of one part.
+type engineRows struct {
+	rows *duck.Rows
+	of   *delegation // nil once closed
+}
+
+func (r *engineRows) Next() ([]row.Row, error) {
+	rows, err := r.rows.Next()
+	return rows, declined(err)
+}
+
+func (r *engineRows) Close() error {
+	if r.of != nil {
+		r.of.running--
+		r.of = nil
+	}
+	return r.rows.Close()
+}

@@ -1,0 +1,97 @@
+package session_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+func spillQueries() []string {
+	queries := []string{
+		"SELECT id, s FROM a ORDER BY k DESC NULLS LAST, s, id",
+		"SELECT id, ARRAY[k, id], ROW(s, n), interval '1 hour' * k FROM a ORDER BY n", // equal rows keep their order
+		"SELECT id FROM a ORDER BY s, id LIMIT 20000 OFFSET 3",
+		"SELECT DISTINCT k, s FROM a",
+		"SELECT DISTINCT ON (k) k, id FROM a ORDER BY k DESC, id DESC",
+		"SELECT count(DISTINCT s), sum(DISTINCT k), md5(string_agg(s, ',' ORDER BY n, id)), percentile_disc(0.3) WITHIN GROUP (ORDER BY k) FROM a",
+	}
+	unordered := []string{
+		"SELECT k, count(*), avg(n), min(s), count(DISTINCT n), array_agg(id) FROM a GROUP BY k",
+		"SELECT id % 3, array_agg(k), array_agg(DISTINCT k ORDER BY k DESC), count(DISTINCT s) FILTER (WHERE id > 9) FROM a GROUP BY 1",
+		"SELECT k, s, grouping(k, s), sum(id) FROM a GROUP BY CUBE (k, s)",
+		"SELECT id, rank() OVER (PARTITION BY n ORDER BY k), sum(id) OVER (PARTITION BY k), lag(s) OVER (ORDER BY id) FROM a",
+		"WITH w AS MATERIALIZED (SELECT * FROM a) SELECT max(s) FROM w UNION ALL SELECT s FROM w",
+		"SELECT id, s = ANY (SELECT s FROM b WHERE id > 4004) FROM a WHERE id < 9",
+	}
+	for _, op := range []string{"UNION", "INTERSECT", "INTERSECT ALL", "EXCEPT", "EXCEPT ALL"} {
+		unordered = append(unordered, "SELECT k FROM a "+op+" SELECT k FROM b")
+	}
+	for on, left := range map[string]string{
+		"a.k = b.k AND a.id % 3 <> b.id % 3":        "a",
+		"a.id % 3 = b.id % 2 AND b.id > a.id * 700": "(SELECT * FROM a WHERE id < 12) a", // two keys have all rows
+		"b.id < 3000 - a.id * 500":                  "(SELECT id, repeat(s, 20) FROM a ORDER BY id LIMIT 11) a", // no key
+	} {
+		for _, kind := range []string{"LEFT", "RIGHT"} {
+			unordered = append(unordered, "SELECT a.id, b.s FROM "+left+" "+kind+" JOIN b ON "+on)
+		}
+		for _, not := range []string{"", "NOT"} {
+			unordered = append(unordered, "SELECT id FROM "+left+" WHERE "+not+" EXISTS (SELECT FROM b WHERE "+on+")")
+		}
+	}
+	for _, q := range append(unordered, "SELECT a.id, b.s FROM a JOIN b USING (k)", "SELECT a.id, b.s FROM a FULL JOIN b USING (k)") {
+		queries = append(queries, "SELECT count(*), sum(hashtext(q::text)) FROM ("+q+") q")
+	}
+	return queries
+}
+
+// Every operator gives the same rows from disk as from memory. temp_file_limit = 0 proves that it did spill.
+func TestSpill(t *testing.T) {
+	dir := t.TempDir()
+	roomy := nodetest.Start(t).Connect(t)
+	tight := nodetest.StartWith(t, node.Config{Data: dir, Spill: node.Spill{Query: 8 * limit.KiB}}).Connect(t)
+	setup := []string{"SET miracledb.route = 'row'",
+		"CREATE TABLE a (id int PRIMARY KEY, k int, n numeric, s text)", "CREATE TABLE b (LIKE a INCLUDING ALL)",
+		"INSERT INTO a SELECT i, nullif(i * 7919 % 2500, 7), i % 13 / 4.0, repeat(md5((i % 4000)::text), 8) FROM generate_series(1, 6000) i",
+		"INSERT INTO b SELECT id, k * 2, n, s FROM a WHERE id <= 5000"}
+	nodetest.Exec(t, roomy, setup...)
+	nodetest.Exec(t, tight, setup...)
+	for _, q := range spillQueries() {
+		if got, want := nodetest.Text(t, tight, q), nodetest.Text(t, roomy, q); got != want {
+			t.Errorf("%s\nspilled   %.200q\nin memory %.200q", q, got, want)
+		}
+		nodetest.Exec(t, tight, "SET temp_file_limit = 0")
+		if _, err := tight.Exec(t.Context(), q); code(err) != "53400" {
+			t.Errorf("%s\nwithout temporary files: %v, want 53400", q, err)
+		}
+		nodetest.Exec(t, tight, "RESET temp_file_limit")
+	}
+	descriptors, _ := filepath.Glob("/proc/self/fd/*")
+	for _, fd := range descriptors {
+		if target, _ := os.Readlink(fd); strings.HasPrefix(target, filepath.Join(dir, "spill")) {
+			t.Errorf("%s is still open", target)
+		}
+	}
+}
+
+// A series of integers makes its rows as they are read.
+func TestLongSeries(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	for q, want := range map[string]string{
+		"SELECT i FROM generate_series(1, 1000000000000) i OFFSET 5000 LIMIT 1":                "5001",
+		"SELECT count(*) FROM generate_series(9223372036854775800, 9223372036854775807, 7)":    "2",
+		"SELECT count(*) FROM generate_series(-9223372036854775800, -9223372036854775807, -5)": "2",
+		"SELECT count(*) FROM generate_series(1, NULL::int)":                                   "0",
+	} {
+		if got := nodetest.Text(t, c, q); got != want {
+			t.Errorf("%s: %s, want %s", q, got, want)
+		}
+	}
+	if _, err := c.Exec(t.Context(), "SELECT * FROM generate_series(1, 2, 0)"); code(err) != "22023" {
+		t.Errorf("a step of 0: %v", err)
+	}
+}
