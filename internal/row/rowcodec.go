@@ -59,7 +59,17 @@ func appendBytes(dst []byte, s string) []byte {
 // hold the last of them; nil wants all. It gives into and the number of columns that b has: columns from there on were
 // added later and are left NULL for the caller to fill. The values do not refer to b. Damaged bytes: Corrupt.
 func DecodeRow(b []byte, into Row, want []int) (Row, int, error) {
-	r := rowReader{b: b}
+	return decodeRow(rowReader{b: b}, into, want)
+}
+
+// DecodeBorrowed is DecodeRow of all columns whose values refer to b, which must not change while they are in use.
+func DecodeBorrowed(b []byte, into Row) (Row, error) {
+	r, _, err := decodeRow(rowReader{b: b, borrow: true}, into, nil)
+	return r, err
+}
+
+func decodeRow(r rowReader, into Row, want []int) (Row, int, error) {
+	b := r.b
 	if len(b) == 0 || b[0] != rowVersion {
 		return nil, 0, errs.New(errs.Corrupt, "row has no known version")
 	}
@@ -84,7 +94,7 @@ func DecodeRow(b []byte, into Row, want []int) (Row, int, error) {
 			r.skip(0)
 			continue
 		}
-		into[c] = r.value(0)
+		r.valueInto(&into[c])
 		w++
 	}
 	for c := n; c < width; c++ {
@@ -100,9 +110,18 @@ func DecodeRow(b []byte, into Row, want []int) (Row, int, error) {
 }
 
 type rowReader struct {
-	b   []byte
-	i   int
-	err error
+	b      []byte
+	i      int
+	err    error
+	borrow bool // texts refer to b
+}
+
+func (r *rowReader) text(n int) string {
+	b := r.take(n)
+	if r.borrow {
+		return borrow(b)
+	}
+	return string(b)
 }
 
 func (r *rowReader) fail() {
@@ -149,6 +168,23 @@ func (r *rowReader) take(n int) []byte {
 // maxListDepth bounds lists in records in lists; arrays have six dimensions.
 const maxListDepth = 32
 
+// valueInto reads a column. The commonest kinds are written in place: to copy a Value costs as much as to decode it.
+func (r *rowReader) valueInto(v *Value) {
+	if r.i < len(r.b) {
+		switch kind := Kind(r.b[r.i]); kind {
+		case KindInt, KindDate, KindTime, KindTimestamp:
+			r.i++
+			v.kind, v.a, v.n, v.s, v.list = kind, 0, r.varint(), "", nil
+			return
+		case KindText:
+			r.i++
+			v.kind, v.a, v.n, v.s, v.list = kind, 0, 0, r.text(r.count()), nil
+			return
+		}
+	}
+	*v = r.value(0)
+}
+
 func (r *rowReader) value(depth int) Value {
 	head := r.take(1)
 	if head == nil {
@@ -172,9 +208,9 @@ func (r *rowReader) value(depth int) Value {
 	case KindNumeric:
 		return r.numeric(more != 0)
 	case KindInterval, KindUUID:
-		return Value{kind: kind, s: string(r.take(16))}
+		return Value{kind: kind, s: r.text(16)}
 	case KindText, KindBytes:
-		return Value{kind: kind, s: string(r.take(r.count()))}
+		return Value{kind: kind, s: r.text(r.count())}
 	case KindList, KindRecord:
 		n := r.count()
 		if depth >= maxListDepth {

@@ -28,6 +28,57 @@ func (f Format) ParseText(t Type, s string) (Value, error) {
 	return ApplyTypmod(t, v, false)
 }
 
+// ParseInto is ParseText for bulk input: it writes the commonest values in place.
+func (f *Format) ParseInto(v *Value, t Type, s string) (err error) {
+	switch t.OID {
+	case Int4, Int8:
+		if n, ok := fewDigits(s); ok {
+			v.kind, v.a, v.n, v.s, v.list = KindInt, 0, n, "", nil
+			return nil
+		}
+	case Text, VarChar, BPChar:
+		if n, bounded := t.Length(); (!bounded || len(s) <= int(n)) && plainASCII(s) {
+			if bounded && t.OID == BPChar {
+				s += strings.Repeat(" ", int(n)-len(s))
+			}
+			v.kind, v.a, v.n, v.s, v.list = KindText, 0, 0, s, nil
+			return nil
+		}
+	case Numeric:
+		var ok bool
+		if *v, ok = numericFast(s); ok {
+			*v, err = applyNumeric(t, *v)
+			return err
+		}
+	}
+	*v, err = f.ParseText(t, s)
+	return err
+}
+
+// fewDigits reads one to nine digits.
+func fewDigits(s string) (n int64, ok bool) {
+	for i := range len(s) {
+		if !isDigit(s[i]) {
+			return 0, false
+		}
+		n = 10*n + int64(s[i]-'0')
+	}
+	return n, s != "" && len(s) <= 9
+}
+
+// plainASCII reports whether s is ASCII without NUL.
+func plainASCII(s string) bool {
+	for i := range len(s) {
+		if s[i]-1 >= 0x7f {
+			return false
+		}
+	}
+	return true
+}
+
+// NamesObjects reports whether the text of t's values goes through Format.Objects.
+func (t Type) NamesObjects() bool { return named(t.OID) || named(t.Element().OID) }
+
 func (f Format) parse(t Type, s string) (Value, error) {
 	switch t.OID {
 	case Bool:

@@ -146,6 +146,8 @@ func appendFloat(dst []byte, x float64, bits, whole int) []byte {
 			dst = append(dst, '-')
 		}
 		return append(dst, '0')
+	case math.Abs(x) >= 1e-3 && math.Abs(x) < 1e5: // no exponent for either width
+		return strconv.AppendFloat(dst, x, 'f', -1, bits)
 	}
 	from := len(dst)
 	dst = strconv.AppendFloat(dst, x, 'e', -1, bits)

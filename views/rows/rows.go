@@ -73,6 +73,18 @@ func DecodeWanted(rel *catalog.Relation, encoded []byte, want []int) (row.Row, e
 	return Widen(rel, r[:min(n, len(rel.Columns))])
 }
 
+// DecodeBorrowed is Decode into the memory of another row. The values refer to encoded.
+func DecodeBorrowed(rel *catalog.Relation, encoded []byte, into row.Row) (row.Row, error) {
+	r, err := row.DecodeBorrowed(encoded, into)
+	if err != nil {
+		return nil, err
+	}
+	if r == nil {
+		r = row.Row{}
+	}
+	return Widen(rel, r[:min(len(r), len(rel.Columns))])
+}
+
 // Widen gives r the values of the columns that rel got after it was written; nil stays nil. r is not changed, but may
 // share its memory.
 func Widen(rel *catalog.Relation, r row.Row) (row.Row, error) {
