@@ -25,12 +25,14 @@ type Batch struct {
 	stats   map[delta.RelationID]Stats
 	undone  map[delta.RelationID]struct{}
 	undo    int
+	drops   bool // a relation
 	scratch []byte
 	err     error // first failure: the batch can only be discarded
 
 	// What has outgrown memory: see spill.
 	spilled *Scratch // nil: nothing has
 	ranges  []span   // that are removed
+	loaded  []string // the files that Load wrote
 }
 
 // written is the newest state of one key in a batch, as far as it is in memory.
@@ -171,7 +173,7 @@ func (b *Batch) Drop(rel delta.RelationID) error {
 			return err
 		}
 	}
-	b.stats[rel] = Stats{}
+	b.stats[rel], b.drops = Stats{}, true
 	return nil
 }
 
@@ -198,10 +200,10 @@ func (b *Batch) Commit() error {
 	switch {
 	case err != nil:
 	case b.spilled != nil:
-		err = b.ingest()
+		err = s.rows.commit(b, b.ingest)
 		err = errors.Join(err, b.spilled.Close())
 	default:
-		err = s.db.Apply(b.b, pebble.NoSync)
+		err = s.rows.commit(b, func() error { return s.db.Apply(b.b, pebble.NoSync) })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -314,6 +316,9 @@ func (b *Batch) read(full []byte) ([]byte, *written, error) {
 		if v, known, err := b.fromDisk(full); known || err != nil {
 			return v, nil, err
 		}
+	}
+	if v, found := b.store.rows.get(nil, full); found {
+		return v, nil, nil
 	}
 	v, _, err := b.store.get(nil, full)
 	return v, nil, err

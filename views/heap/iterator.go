@@ -1,6 +1,7 @@
 package heap
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"strings"
@@ -196,4 +197,13 @@ func (it *Iterator) Close() error {
 		it.err = wrap("scan", err)
 	}
 	return it.err
+}
+
+// advance moves a positioned iterator on to the first key that is not before key, and reports whether that is key.
+func advance(it *pebble.Iterator, key []byte) bool {
+	before := func() bool { return it.Valid() && bytes.Compare(it.Key(), key) < 0 }
+	if before() && it.Next() && before() { // a step costs less than a seek, and is mostly enough
+		it.SeekGE(key)
+	}
+	return it.Valid() && bytes.Equal(it.Key(), key)
 }

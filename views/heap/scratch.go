@@ -1,6 +1,7 @@
 package heap
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
-	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -30,6 +29,7 @@ type Scratch struct {
 	dir   string
 	db    *pebble.DB
 	out   *pebble.Batch
+	keys  *keyFilter // most keys that are asked for are absent
 	ended chan struct{}
 }
 
@@ -57,11 +57,12 @@ func NewScratch(fs vfs.FS, dir string) (*Scratch, error) {
 	if err != nil {
 		return nil, scratchError(err)
 	}
-	return &Scratch{fs: fs, dir: dir, db: db, out: db.NewBatch(), ended: ended}, nil
+	return &Scratch{fs: fs, dir: dir, db: db, out: db.NewBatch(), keys: new(keyFilter), ended: ended}, nil
 }
 
 // Put sets a key. Get and iterators see it after Flush.
 func (s *Scratch) Put(key, value []byte) error {
+	s.keys.add(key)
 	if err := s.out.Set(key, value, nil); err != nil {
 		return scratchError(err)
 	}
@@ -84,7 +85,31 @@ func (s *Scratch) Flush() error {
 }
 
 // Get gives a key's value in memory of its own.
-func (s *Scratch) Get(key []byte) ([]byte, bool, error) { return get(s.db, nil, key) }
+func (s *Scratch) Get(key []byte) ([]byte, bool, error) {
+	if !s.keys.mayHave(key) {
+		return nil, false, nil
+	}
+	return get(s.db, nil, key)
+}
+
+// Each calls fn with the keys that have a prefix, in order. The bytes are valid until fn returns.
+func (s *Scratch) Each(prefix []byte, fn func(key, value []byte) error) error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix})
+	if err != nil {
+		return scratchError(err)
+	}
+	defer it.Close()
+	for it.First(); it.Valid() && bytes.HasPrefix(it.Key(), prefix); it.Next() {
+		v, err := it.ValueAndErr()
+		if err != nil {
+			return scratchError(err)
+		}
+		if err := fn(it.Key(), v); err != nil {
+			return err
+		}
+	}
+	return scratchError(it.Error())
+}
 
 // Close removes everything.
 func (s *Scratch) Close() error {
@@ -99,9 +124,6 @@ func scratchError(err error) error {
 	}
 	return wrap("scratch space", err)
 }
-
-// ingestFile is about how large the files are in which a spilled batch enters the store.
-const ingestFile = 64 << 20
 
 // What a spilled batch's scratch space holds of a key: that it goes, or its value behind the second byte.
 const (
@@ -169,8 +191,8 @@ func (b *Batch) ingest() error {
 	}
 	var paths []string
 	err := b.store.patiently(func() error {
-		w := &fileWriter{batch: b, ranges: b.ranges}
-		err := errors.Join(w.write(), w.close())
+		w := b.sortedFiles("ingest")
+		err := errors.Join(b.writeSorted(w), w.close())
 		if paths = w.paths; err != nil {
 			for _, path := range paths {
 				_ = b.spilled.fs.Remove(path)
@@ -179,7 +201,7 @@ func (b *Batch) ingest() error {
 		return err
 	})
 	if err == nil && len(paths) > 0 {
-		err = b.store.db.Ingest(context.Background(), paths)
+		err = b.store.db.Ingest(context.Background(), append(paths, b.loaded...))
 	}
 	return err
 }
@@ -202,90 +224,20 @@ func (s *Store) patiently(do func() error) error {
 	}
 }
 
-// fileWriter writes sorted files beside the scratch space.
-type fileWriter struct {
-	batch  *Batch
-	ranges []span // of the batch, those still to be written
-	paths  []string
-	open   *sstable.Writer
-}
-
-func (w *fileWriter) write() error {
-	b := w.batch
-	slices.SortFunc(w.ranges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
-	it, err := b.spilled.db.NewIter(nil)
-	if err != nil {
-		return err
-	}
-	defer it.Close()
-	for it.First(); it.Valid(); it.Next() {
-		if err := w.remove(it.Key()); err != nil {
-			return err
+// writeSorted writes the scratch space and the removed ranges in key order. No key of the batch is within one of those.
+func (b *Batch) writeSorted(w *sortedFiles) error {
+	slices.SortFunc(b.ranges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
+	ranges := b.ranges
+	err := b.spilled.Each(nil, func(key, v []byte) error {
+		for ; len(ranges) > 0 && slices.Compare(ranges[0].lo, key) < 0; ranges = ranges[1:] {
+			if err := w.remove(ranges[0]); err != nil {
+				return err
+			}
 		}
-		v, err := it.ValueAndErr()
-		if err != nil {
-			return err
-		}
-		f, err := w.file()
-		if err != nil {
-			return err
-		}
-		if v[0] == opSet {
-			err = f.Set(it.Key(), v[1:])
-		} else {
-			err = f.Delete(it.Key())
-		}
-		if err != nil {
-			return err
-		}
+		return w.put(key, v[1:], v[0] == opSet)
+	})
+	for ; len(ranges) > 0 && err == nil; ranges = ranges[1:] {
+		err = w.remove(ranges[0])
 	}
-	if err := it.Error(); err != nil {
-		return err
-	}
-	return w.remove(nil)
-}
-
-// remove writes the removals of ranges that begin before a key; nil: all that are left. No key of the batch is within one.
-func (w *fileWriter) remove(before []byte) error {
-	for len(w.ranges) > 0 && (before == nil || slices.Compare(w.ranges[0].lo, before) < 0) {
-		f, err := w.file()
-		if err != nil {
-			return err
-		}
-		if err := f.DeleteRange(w.ranges[0].lo, w.ranges[0].hi); err != nil {
-			return err
-		}
-		w.ranges = w.ranges[1:]
-	}
-	return nil
-}
-
-// file gives the file that is written to now.
-func (w *fileWriter) file() (*sstable.Writer, error) {
-	if w.open != nil && w.open.Raw().EstimatedSize() < ingestFile {
-		return w.open, nil
-	}
-	if err := w.close(); err != nil {
-		return nil, err
-	}
-	s := w.batch.store
-	path := s.opts.FS.PathJoin(w.batch.spilled.dir, fmt.Sprintf("ingest-%d", len(w.paths)))
-	f, err := w.batch.spilled.fs.Create(path, vfs.WriteCategory)
-	if err != nil {
-		return nil, err
-	}
-	w.paths = append(w.paths, path)
-	o := s.pebbleOptions()
-	o.EnsureDefaults()
-	w.open = sstable.NewWriter(objstorageprovider.NewFileWritable(f), o.MakeWriterOptions(0, s.db.TableFormat()))
-	return w.open, nil
-}
-
-func (w *fileWriter) close() error {
-	if w.open == nil {
-		return nil
-	}
-	err := w.open.Close()
-	w.open = nil
 	return err
 }

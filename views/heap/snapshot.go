@@ -1,6 +1,7 @@
 package heap
 
 import (
+	"bytes"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -65,7 +66,14 @@ func (s *Store) Get(rel delta.RelationID, key []byte) (row []byte, found bool, e
 // AppendGet is Get into the memory after dst.
 func (s *Store) AppendGet(dst []byte, rel delta.RelationID, key []byte) (row []byte, found bool, err error) {
 	var stack [128]byte
-	return s.get(dst, appendKey(stack[:0], spaceRow, rel, key))
+	full, epoch := appendKey(stack[:0], spaceRow, rel, key), s.rows.epoch.Load()
+	if row, found = s.rows.get(dst, full); found {
+		return row, true, nil
+	}
+	if row, found, err = s.get(dst, bytes.Clone(full)); found && err == nil { // the clone keeps stack off the heap
+		s.rows.add(epoch, full, row[len(dst):])
+	}
+	return row, found, err
 }
 
 // GetIndex reads the newest committed index entry.

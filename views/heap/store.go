@@ -27,6 +27,8 @@ type Options struct {
 
 	Cache    limit.Bytes // block cache, memtables come on top; 0: 64 MiB
 	MemTable limit.Bytes // size of one memtable; 0: 64 MiB
+	// Rows is the size of the cache of rows that are read by key; 0: there is none.
+	Rows limit.Bytes
 	// Batch is how much a batch gathers in memory before it goes on on disk; 0: 32 MiB.
 	Batch limit.Bytes
 	// UndoBatch is how many undo records are written between two removals of those below the floor; 0: 100,000.
@@ -63,6 +65,7 @@ type Store struct {
 	opts  Options
 	db    *pebble.DB
 	cache *pebble.Cache
+	rows  rowCache
 	ended chan struct{} // closed when the store closes
 
 	writing atomic.Bool // a batch is open
@@ -89,6 +92,7 @@ func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, ended: make(chan struct{}), undoRelations: map[delta.RelationID]struct{}{}}
 	s.mu.stats = map[delta.RelationID]Stats{}
+	s.rows.limit = int(opts.Rows / cacheShards)
 	o := s.pebbleOptions()
 	s.cache = pebble.NewCache(o.CacheSize)
 	o.Cache = s.cache

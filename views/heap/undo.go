@@ -169,6 +169,7 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 		return wrap("read undo", err)
 	}
 	defer now.Close()
+	now.First()
 	var full []byte
 	for undone.First(); undone.Valid(); undone.Next() {
 		v, err := undone.ValueAndErr()
@@ -182,7 +183,7 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 		full = appendKey(full[:0], spaceRow, rel, key)
 		c := Difference{Key: bytes.Clone(key), Old: bytes.Clone(old)}
 		var changed bool
-		if c.New, changed = later[string(full)]; !changed && now.SeekGE(full) && bytes.Equal(now.Key(), full) {
+		if c.New, changed = later[string(full)]; !changed && advance(now, full) {
 			if v, err = now.ValueAndErr(); err != nil {
 				return wrap("read undo", err)
 			}

@@ -1,0 +1,122 @@
+package heap
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2/sstable"
+
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+const (
+	// ingestFile is about how many bytes of keys and values each of the files has in which a spilled batch enters the store.
+	ingestFile = 64 << 20
+	// writeBytes is how much of such a file is written at once.
+	writeBytes = 1 << 20
+)
+
+// sortedFiles writes rising keys into files beside a batch's scratch space. A file has keys of one relation or index in one keyspace, so
+// that it overlaps no file of a Loader.
+type sortedFiles struct {
+	store  *Store
+	name   string
+	paths  []string
+	open   *sstable.Writer
+	prefix []byte // of the keys in open
+	size   int
+}
+
+func (b *Batch) sortedFiles(name string) *sortedFiles {
+	return &sortedFiles{store: b.store, name: b.spilled.fs.PathJoin(b.spilled.dir, name)}
+}
+
+// put sets a key, or deletes it.
+func (w *sortedFiles) put(key, value []byte, set bool) error {
+	if err := w.reach(key); err != nil {
+		return err
+	}
+	w.size += len(key) + len(value)
+	if set {
+		return w.open.Set(key, value)
+	}
+	return w.open.Delete(key)
+}
+
+func (w *sortedFiles) remove(r span) error {
+	if err := w.reach(r.lo); err != nil {
+		return err
+	}
+	return w.open.DeleteRange(r.lo, r.hi)
+}
+
+// reach opens the file that key belongs in.
+func (w *sortedFiles) reach(key []byte) error {
+	if w.open != nil && w.size < ingestFile && bytes.HasPrefix(key, w.prefix) {
+		return nil
+	}
+	if err := w.close(); err != nil {
+		return err
+	}
+	s, path := w.store, fmt.Sprint(w.name, "-", len(w.paths))
+	f := &patientFile{store: s}
+	err := s.patiently(func() (err error) {
+		f.file, err = s.opts.FS.Create(path, vfs.WriteCategory)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w.paths, w.size, w.prefix = append(w.paths, path), 0, []byte{spaceMeta}
+	if key[0] != spaceMeta {
+		w.prefix = bytes.Clone(key[:prefixSize])
+	}
+	o := s.pebbleOptions()
+	o.EnsureDefaults()
+	options := o.MakeWriterOptions(0, s.db.TableFormat())
+	if key[0] == spaceUndo {
+		options.FilterPolicy = nil // undo records are read by range
+	}
+	w.open = sstable.NewWriter(f, options)
+	return nil
+}
+
+func (w *sortedFiles) close() error {
+	if w.open == nil {
+		return nil
+	}
+	err := w.open.Close()
+	w.open = nil
+	return err
+}
+
+// patientFile is a file for Pebble's table writer that waits while the disk is full.
+type patientFile struct {
+	store *Store
+	file  vfs.File
+	size  int64
+	buf   []byte
+}
+
+func (f *patientFile) Write(p []byte) error {
+	if f.buf = append(f.buf, p...); len(f.buf) < writeBytes {
+		return nil
+	}
+	return f.flush()
+}
+
+func (f *patientFile) flush() error {
+	return f.store.patiently(func() error {
+		if _, err := f.file.WriteAt(f.buf, f.size); err != nil {
+			return err
+		}
+		vfs.StartWriting(f.file, f.size, int64(len(f.buf)))
+		f.size, f.buf = f.size+int64(len(f.buf)), f.buf[:0]
+		return nil
+	})
+}
+
+func (f *patientFile) Finish() error { return errors.Join(f.flush(), f.file.Sync(), f.file.Close()) }
+
+func (f *patientFile) Abort() { _ = f.file.Close() }
