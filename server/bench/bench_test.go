@@ -63,11 +63,27 @@ func TestPgbench(t *testing.T) {
 	testenv.Need(t, "PostgreSQL 15", err)
 	_, err = exec.LookPath("pgbench")
 	testenv.Need(t, "pgbench", err)
-	r, err := bench.Pgbench(t.Context(), bench.PgbenchOptions{Rows: 1000, Runs: 1, Duration: time.Second})
+	r, err := bench.Pgbench(t.Context(), bench.PgbenchOptions{Rows: 1000, Runs: 1, Duration: time.Second, Scripts: []string{"select-only", "tpcb-like"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Err(); err != nil || r.QPS <= 0 || r.Peer == nil || r.Peer.QPS <= 0 || r.P50 <= 0 || r.Peer.PeakRSS <= 0 {
+	if err := r.Err(); err != nil || len(r.Checks) != 3 || r.QPS <= 0 || r.Peer == nil || r.Peer.QPS <= 0 || r.P50 <= 0 || r.Peer.PeakRSS <= 0 {
+		t.Errorf("%v %+v", err, r)
+	}
+}
+
+func TestCopy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("two servers take some seconds")
+	}
+	r, err := bench.Copy(t.Context(), bench.CopyOptions{Scale: 0.01, Runs: 1})
+	if errs.Is(err, errs.Unavailable) {
+		testenv.Need(t, "PostgreSQL 15, and tpchgen-cli from PyPI", err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.Err(); err != nil || len(r.Checks) != 2 || r.Ratio <= 0 {
 		t.Errorf("%v %+v", err, r)
 	}
 }
@@ -77,6 +93,8 @@ func TestOptions(t *testing.T) {
 		bench.FlightsOptions{}.Validate(),
 		bench.FlightsOptions{DataFile: "f", Rows: -1}.Validate(),
 		bench.LogOptions{Parts: []string{"lean", "leaner"}}.Validate(),
+		bench.PgbenchOptions{Scripts: []string{"tpcc"}}.Validate(),
+		bench.PgbenchOptions{Clients: []int{0}}.Validate(),
 		bench.PgbenchOptions{Rows: -1}.Validate(),
 		bench.PgbenchOptions{Duration: time.Millisecond}.Validate(),
 	} {

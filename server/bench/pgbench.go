@@ -21,9 +21,11 @@ import (
 
 // PgbenchOptions are those of Pgbench; the zero value of each is the default.
 type PgbenchOptions struct {
-	Rows     int64         // of the keyed table; default 1,000,000
+	Rows     int64         // of accounts; default 1,000,000
 	Runs     int           // of each side, in turn; default 3
 	Duration time.Duration // of a run; default 10 s
+	Scripts  []string      // select-only (the default), tpcb-like
+	Clients  []int         // default 8
 	Pprof    string        // as in FlightsOptions
 	Progress Progress
 }
@@ -40,6 +42,16 @@ func (o PgbenchOptions) Validate() error {
 	if o.Duration != 0 && o.Duration < time.Second {
 		faults = append(faults, errs.New(errs.Invalid, "--duration is %v, want 1s or more", o.Duration))
 	}
+	for _, script := range o.Scripts {
+		if pgbenchScripts[script] == "" {
+			faults = append(faults, errs.New(errs.Invalid, "--scripts has %q, want select-only or tpcb-like", script))
+		}
+	}
+	for _, n := range o.Clients {
+		if n < 1 || n > maxClients {
+			faults = append(faults, errs.New(errs.Invalid, "--clients has %d, want 1 to %d", n, maxClients))
+		}
+	}
 	return errors.Join(faults...)
 }
 
@@ -53,157 +65,190 @@ func (o PgbenchOptions) withDefaults() PgbenchOptions {
 	if o.Duration == 0 {
 		o.Duration = 10 * time.Second
 	}
+	if len(o.Scripts) == 0 {
+		o.Scripts = []string{"select-only"}
+	}
+	if len(o.Clients) == 0 {
+		o.Clients = []int{8}
+	}
 	if o.Progress == nil {
 		o.Progress = func(string, int64, int64) {}
 	}
 	return o
 }
 
-const pgbenchClients = 8
+// maxClients is below the connections that the peer is started with.
+const maxClients = 200
 
-// side is one of the two servers that pgbench is run against.
-type side struct {
-	address, database string
-	runs              []pgbenchRun
+// pgbenchScripts are pgbench's built-in scripts of the same names, for any number of accounts.
+var pgbenchScripts = map[string]string{
+	"select-only": `\set aid random(1, :accounts)
+SELECT abalance FROM accounts WHERE aid = :aid;
+`,
+	"tpcb-like": `\set aid random(1, :accounts)
+\set bid random(1, :branches)
+\set tid random(1, 10 * :branches)
+\set delta random(-5000, 5000)
+BEGIN;
+UPDATE accounts SET abalance = abalance + :delta WHERE aid = :aid;
+SELECT abalance FROM accounts WHERE aid = :aid;
+UPDATE tellers SET tbalance = tbalance + :delta WHERE tid = :tid;
+UPDATE branches SET bbalance = bbalance + :delta WHERE bid = :bid;
+INSERT INTO history (tid, bid, aid, delta, mtime) VALUES (:tid, :bid, :aid, :delta, CURRENT_TIMESTAMP);
+END;
+`,
 }
+
+// branches is pgbench's scale factor for so many accounts.
+func branches(accounts int64) int64 { return max(1, accounts/100_000) }
 
 type pgbenchRun struct {
-	tps       float64
-	latencies []time.Duration // a sample of them
+	tps          float64
+	transactions int64
+	cpu          time.Duration   // of the server
+	latencies    []time.Duration // a sample of them
 }
 
-// Pgbench runs point SELECTs by key, prepared, from 8 clients, against a keyed table of this server and of PostgreSQL 15,
-// in turn.
+// Pgbench runs each script, prepared, with each number of clients, against this server and PostgreSQL 15 in turn.
 func Pgbench(ctx context.Context, o PgbenchOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	o = o.withDefaults()
-	dir, err := os.MkdirTemp("", "miracledb-bench-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
 	o.Progress("starting both servers", 0, 0)
-	peer, err := startPostgres(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer peer.close()
-	own, _, err := startServer(ctx, filepath.Join(dir, "data"), o.Pprof)
-	if err != nil {
-		return nil, err
-	}
-	defer own.kill()
 	r := &Result{Bench: "pgbench"}
-	if err := fillBoth(ctx, own, peer, o, r); err != nil {
-		return nil, err
-	}
-	ours, theirs := &side{address: own.pg, database: "miracledb"}, &side{address: peer.address, database: "postgres"}
-	for i := range o.Runs {
-		o.Progress("pgbench", int64(i), int64(o.Runs))
-		for _, s := range []*side{ours, theirs} {
-			if err := s.run(ctx, dir, o); err != nil {
-				return nil, fmt.Errorf("%w\nthe server's last words: %s", err, own.output.String())
+	err := besidePostgres(ctx, o.Pprof, func(sides [2]*side, dir string) error {
+		for _, s := range sides {
+			if err := fill(ctx, s.conn, o.Rows, func(done int64) { o.Progress("loading "+s.name, done, o.Rows) }); err != nil {
+				return fmt.Errorf("loading %s: %w", s.name, err)
 			}
 		}
+		r.check("both tables are equal", agree(ctx, sides, "SELECT count(*), sum(bid), min(aid), max(aid) FROM accounts", 0))
+		b := &pgbench{o: o, sides: sides, dir: dir}
+		for _, script := range o.Scripts {
+			for _, clients := range o.Clients {
+				c, err := b.compare(ctx, script, clients)
+				if err != nil {
+					return err
+				}
+				r.Cases = append(r.Cases, c)
+			}
+		}
+		for i, s := range sides {
+			if b.transfers[i] > 0 {
+				r.check(s.name+" has every transfer, and its balances agree", balanced(ctx, s.conn, b.transfers[i]))
+			}
+		}
+		r.summarizeSides(sides)
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	r.Figures, r.Figures.PeakRSS = ours.figures(), own.memory.peakMiB()
-	theirFigures := theirs.figures()
-	theirFigures.PeakRSS = peer.memory.peakMiB()
-	r.Peer = &theirFigures
-	r.Ratio = round(r.QPS / theirFigures.QPS)
 	return r, nil
 }
 
-// fillBoth makes and loads the table on both sides and compares a few rows.
-func fillBoth(ctx context.Context, own *server, peer *postgres, o PgbenchOptions, r *Result) error {
-	ours, err := own.connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = ours.Close(ctx) }() // nothing is under way
-	theirs, err := peer.connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = theirs.Close(ctx) }() // nothing is under way
-	for name, c := range map[string]*pgx.Conn{"MiracleDB": ours, "PostgreSQL": theirs} {
-		told := func(done int64) { o.Progress("loading "+name, done, o.Rows) }
-		if err := fill(ctx, c, o.Rows, told); err != nil {
-			return fmt.Errorf("loading %s: %w", name, err)
+// pgbench runs the program of that name.
+type pgbench struct {
+	o         PgbenchOptions
+	sides     [2]*side
+	dir       string
+	transfers [2]int64 // transactions of tpcb-like that each side has acknowledged
+}
+
+func (b *pgbench) compare(ctx context.Context, script string, clients int) (Case, error) {
+	name := fmt.Sprintf("%s -c %d", script, clients)
+	var runs [2][]pgbenchRun
+	for n := range b.o.Runs {
+		b.o.Progress(name, int64(n), int64(b.o.Runs))
+		for i, s := range b.sides {
+			run, err := b.run(ctx, s, script, clients)
+			if err != nil {
+				return Case{}, err
+			}
+			if runs[i] = append(runs[i], run); script == "tpcb-like" {
+				b.transfers[i] += run.transactions
+			}
 		}
 	}
-	if _, err := theirs.Exec(ctx, "VACUUM ANALYZE accounts"); err != nil {
-		return err
-	}
-	const look = "SELECT count(*), sum(abalance), min(aid), max(aid) FROM accounts"
-	got, err := answerRows(ctx, ours, look)
+	ours, theirs := pgbenchFigures(runs[0]), pgbenchFigures(runs[1])
+	return Case{Name: name, Figures: ours, Peer: &theirs, Ratio: round(ours.QPS / theirs.QPS)}, nil
+}
+
+// balanced checks TPC-B's conditions of consistency: history has a row for each transfer, and all three kinds of balance have its sum.
+func balanced(ctx context.Context, c *pgx.Conn, transfers int64) error {
+	got, err := answerRows(ctx, c, `SELECT count(*), sum(delta), (SELECT sum(abalance) FROM accounts), (SELECT sum(tbalance) FROM tellers),
+		(SELECT sum(bbalance) FROM branches) FROM history`)
 	if err != nil {
 		return err
 	}
-	want, err := answerRows(ctx, theirs, look)
-	if err != nil {
-		return err
-	}
-	r.check("both tables are equal", same(got, want, 0))
-	return nil
+	sum := got[0][1]
+	return same(got, [][]string{{strconv.FormatInt(transfers, 10), sum, sum, sum, sum}}, 0)
 }
 
 // fillRows is how many rows one COPY, a transaction, loads.
 const fillRows = 100_000
 
-// fill loads pgbench's own table.
+// fill loads pgbench's own tables.
 func fill(ctx context.Context, c *pgx.Conn, rows int64, told func(done int64)) error {
-	if _, err := c.Exec(ctx, "CREATE TABLE accounts (aid int PRIMARY KEY, bid int, abalance int, filler text)"); err != nil {
+	schema := fmt.Sprintf(`CREATE TABLE accounts (aid int PRIMARY KEY, bid int, abalance int, filler text);
+		CREATE TABLE branches (bid int PRIMARY KEY, bbalance int, filler text);
+		CREATE TABLE tellers (tid int PRIMARY KEY, bid int, tbalance int, filler text);
+		CREATE TABLE history (tid int, bid int, aid int, delta int, mtime timestamp, filler text);
+		INSERT INTO branches (bid, bbalance) SELECT g, 0 FROM generate_series(1, %d) g;
+		INSERT INTO tellers (tid, bid, tbalance) SELECT g, (g - 1) / 10 + 1, 0 FROM generate_series(1, 10 * %[1]d) g`, branches(rows))
+	if _, err := c.Exec(ctx, schema); err != nil {
 		return err
 	}
 	filler := strings.Repeat("x", 84)
 	for from := int64(1); from <= rows; from += fillRows {
 		var lines bytes.Buffer
 		for i := from; i < min(from+fillRows, rows+1); i++ {
-			fmt.Fprintf(&lines, "%d\t%d\t%d\t%s\n", i, i%10+1, i*7919%100_000, filler)
+			fmt.Fprintf(&lines, "%d\t%d\t0\t%s\n", i, i%branches(rows)+1, filler)
 		}
 		if _, err := c.PgConn().CopyFrom(ctx, &lines, "COPY accounts FROM STDIN"); err != nil {
 			return err
 		}
 		told(min(from+fillRows, rows))
 	}
-	return nil
+	_, err := c.Exec(ctx, "VACUUM ANALYZE")
+	return err
 }
 
 // pgbenchSample is the share of transactions whose latency is logged.
 const pgbenchSample = "0.05"
 
-func (s *side) run(ctx context.Context, dir string, o PgbenchOptions) error {
+func (b *pgbench) run(ctx context.Context, s *side, name string, clients int) (r pgbenchRun, err error) {
 	host, port, err := net.SplitHostPort(s.address)
 	if err != nil {
-		return err
+		return r, err
 	}
-	script := filepath.Join(dir, "select.sql")
-	text := fmt.Sprintf("\\set aid random(1, %d)\nSELECT abalance FROM accounts WHERE aid = :aid;\n", o.Rows)
-	if err := os.WriteFile(script, []byte(text), 0o644); err != nil {
-		return err
+	script := filepath.Join(b.dir, name+".sql")
+	if err := os.WriteFile(script, []byte(pgbenchScripts[name]), 0o644); err != nil {
+		return r, err
 	}
-	logs, err := os.MkdirTemp(dir, "pgbench-")
+	logs, err := os.MkdirTemp(b.dir, "pgbench-")
 	if err != nil {
-		return err
+		return r, err
 	}
-	cmd := exec.CommandContext(ctx, "pgbench", "-n", "-M", "prepared", "-c", strconv.Itoa(pgbenchClients), "-j", "2",
-		"-T", strconv.Itoa(int(o.Duration.Seconds())), "-f", script, "-l", "--sampling-rate="+pgbenchSample,
+	cmd := exec.CommandContext(ctx, "pgbench", "-n", "-M", "prepared", "-c", strconv.Itoa(clients), "-j", "2",
+		"-D", fmt.Sprint("accounts=", b.o.Rows), "-D", fmt.Sprint("branches=", branches(b.o.Rows)),
+		"-T", strconv.Itoa(int(b.o.Duration.Seconds())), "-f", script, "-l", "--sampling-rate="+pgbenchSample,
 		"-h", host, "-p", port, "-U", "miracledb", s.database)
 	cmd.Dir = logs
+	cpu := s.cpu()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return errs.New(errs.Unavailable, "pgbench: %w\n%s", err, out).WithHint("pgbench comes with postgresql-15 (apt-get install postgresql-15).")
+		return r, errs.New(errs.Unavailable, "pgbench: %w\n%s", err, out).WithHint("pgbench comes with postgresql-15 (apt-get install postgresql-15).")
 	}
-	r, err := parsePgbench(out, logs)
-	s.runs = append(s.runs, r)
-	return err
+	r, err = parsePgbench(out, logs)
+	r.cpu = s.cpu() - cpu
+	return r, err
 }
 
 var (
 	tpsLine    = regexp.MustCompile(`(?m)^tps = ([0-9.]+) `)
+	countLine  = regexp.MustCompile(`actually processed: (\d+)`)
 	failedLine = regexp.MustCompile(`number of failed transactions: ([1-9]\d*)`)
 )
 
@@ -215,6 +260,9 @@ func parsePgbench(summary []byte, dir string) (r pgbenchRun, err error) {
 	}
 	if r.tps, err = strconv.ParseFloat(string(m[1]), 64); err != nil {
 		return r, err
+	}
+	if m := countLine.FindSubmatch(summary); m != nil {
+		r.transactions, _ = strconv.ParseInt(string(m[1]), 10, 64) // digits
 	}
 	if failed := failedLine.FindSubmatch(summary); failed != nil {
 		return r, errs.New(errs.Internal, "%s transactions failed:\n%s", failed[1], summary)
@@ -243,12 +291,14 @@ func parsePgbench(summary []byte, dir string) (r pgbenchRun, err error) {
 	return r, nil
 }
 
-// figures are the median rate, and the latencies of all runs together.
-func (s *side) figures() Figures {
-	var latencies []time.Duration
+// pgbenchFigures are the median rate and processor time, and the latencies of all runs together.
+func pgbenchFigures(runs []pgbenchRun) Figures {
+	var latencies, cpu []time.Duration
 	var rates []float64
-	for _, r := range s.runs {
+	for _, r := range runs {
+		cpu = append(cpu, r.cpu)
 		latencies, rates = append(latencies, r.latencies...), append(rates, r.tps)
 	}
-	return Figures{QPS: round(medianRate(rates)), P50: milliseconds(quantile(latencies, 0.5)), P99: milliseconds(quantile(latencies, 0.99))}
+	return Figures{QPS: round(medianRate(rates)), CPU: seconds(median(cpu)),
+		P50: milliseconds(quantile(latencies, 0.5)), P99: milliseconds(quantile(latencies, 0.99))}
 }

@@ -69,7 +69,7 @@ func (p *postgres) start(ctx context.Context, attributes *syscall.SysProcAttr) e
 		return err
 	}
 	p.cmd = exec.Command(filepath.Join(postgresBin, "postgres"), "-D", p.data(), "-p", port, "-c", "listen_addresses=127.0.0.1",
-		"-c", "unix_socket_directories="+p.dir, "-c", "shared_buffers=1GB")
+		"-c", "unix_socket_directories="+p.dir, "-c", "shared_buffers=1GB", "-c", "max_connections=250")
 	p.cmd.SysProcAttr, p.cmd.Stderr = attributes, &p.output
 	if err := p.cmd.Start(); err != nil {
 		return err

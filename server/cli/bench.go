@@ -16,7 +16,7 @@ import (
 )
 
 func newBench() *cobra.Command {
-	return parent("bench", "Run a benchmark beside its peer", newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTPCH())
+	return parent("bench", "Run a benchmark beside its peer", newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTPCH())
 }
 
 func newBenchFlights() *cobra.Command {
@@ -70,16 +70,19 @@ func newBenchPgbench() *cobra.Command {
 	var o bench.PgbenchOptions
 	cmd := &cobra.Command{
 		Use:   "pgbench",
-		Short: "Point SELECTs by pgbench, beside PostgreSQL 15",
-		Long: `pgbench loads a keyed table into a server and into a PostgreSQL 15 cluster of its own, and runs
-pgbench -n -M prepared -c 8 with a SELECT by key against both in turn. The ratio is ours to PostgreSQL's rate.`,
-		Example: "  miracledb bench pgbench\n  miracledb bench pgbench --rows 100000 --runs 1 --duration 2s --json",
+		Short: "Point SELECTs and TPC-B by pgbench, beside PostgreSQL 15",
+		Long: `pgbench loads its tables into a server and into a PostgreSQL 15 cluster of its own, and runs
+pgbench -n -M prepared with each script and number of clients against both in turn.
+The ratio is ours to PostgreSQL's rate.`,
+		Example: "  miracledb bench pgbench\n  miracledb bench pgbench --scripts select-only,tpcb-like --clients 1,8,32,100 --duration 2s --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return runBench(cmd, &o, &o.Progress, bench.Pgbench)
 		},
 	}
-	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "rows of the table (default 1000000)")
+	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "accounts; there is a branch for every 100000 (default 1000000)")
+	cmd.Flags().StringSliceVar(&o.Scripts, "scripts", nil, "select-only, tpcb-like, or both (default select-only)")
+	cmd.Flags().IntSliceVar(&o.Clients, "clients", nil, "numbers of clients (default 8)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().DurationVar(&o.Duration, "duration", 0, "length of a run (default 10s)")
 	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
