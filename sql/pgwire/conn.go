@@ -48,6 +48,8 @@ type conn struct {
 	messages messages
 	ending   ending
 	idle     idle
+	watch    *watch
+	poller   poller
 }
 
 // messages are the decoders, reused.
@@ -89,8 +91,8 @@ func (c *conn) close() {
 func (c *conn) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watch := newWatch(c.net, cancel)
-	defer watch.rest()
+	c.watch = newWatch(c.net, cancel)
+	defer c.watch.rest()
 	defer c.idle.delivering.Wait()
 	defer cancel()
 	c.idle.Lock()
@@ -107,9 +109,9 @@ func (c *conn) run(ctx context.Context) {
 		}
 		c.idle.settled = tag == 'Q' || tag == 'S'
 		c.format = c.session.Format()
-		watch.begin()
+		c.watch.begin()
 		err = c.message(ctx, tag, body)
-		watch.rest()
+		c.watch.rest()
 		if err != nil {
 			return
 		}

@@ -13,23 +13,20 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// copyBatch is how many rows of a COPY FROM are given to the session at once.
-const copyBatch = 1024
-
 // rowReader turns a COPY's bytes, which come in pieces of any size, into rows.
 type rowReader interface {
-	// feed takes bytes and gives the rows that are whole; end says that no more come.
-	feed(b []byte, end bool) ([]row.Row, error)
+	// feed takes bytes and adds the rows that are whole to a batch; end says that no more come.
+	feed(to *copyBatch, b []byte, end bool) error
 }
 
-func (c *conn) copyReader(cp *sql.Copy) rowReader {
+func copyReader(cp *sql.Copy) rowReader {
 	switch cp.Format.Format {
 	case "csv":
-		return &csvReader{lineReader: newLineReader(c.format, cp)}
+		return &csvReader{lineReader: newLineReader(cp)}
 	case "binary":
 		return &binaryReader{columns: cp.Columns}
 	}
-	return &textReader{lineReader: newLineReader(c.format, cp)}
+	return &textReader{lineReader: newLineReader(cp)}
 }
 
 func copyFormatCode(cp *sql.Copy) int16 {
@@ -54,19 +51,10 @@ func (c *conn) copyResponse(tag byte, cp *sql.Copy) {
 // copyIn runs COPY FROM STDIN. After an error the client's remaining data is read and dropped by the message loop.
 func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 	c.copyResponse('G', cp)
-	r := c.copyReader(cp)
+	load := c.newCopyLoad(cp)
+	defer load.close()
 	fail := func(err error) error {
 		cp.Fail(err)
-		return err
-	}
-	var pending []row.Row
-	put := func(rows []row.Row, all bool) error {
-		pending = append(pending, rows...)
-		if len(pending) < copyBatch && !all || len(pending) == 0 {
-			return nil
-		}
-		err := cp.Write(ctx, pending)
-		pending = pending[:0]
 		return err
 	}
 	for {
@@ -82,11 +70,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 			if cp.Bytes != nil {
 				cp.Bytes.Add(int64(len(body)))
 			}
-			rows, err := r.feed(body, tag == 'c')
-			if err == nil {
-				err = put(rows, tag == 'c')
-			}
-			if err != nil {
+			if err := load.feed(ctx, body, tag == 'c'); err != nil {
 				return fail(err)
 			}
 			if tag == 'c' {

@@ -19,25 +19,25 @@ type binaryReader struct {
 	ended   bool
 }
 
-func (r *binaryReader) feed(b []byte, end bool) (rows []row.Row, err error) {
+func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 	r.rest = append(r.rest, b...)
 	data := r.rest
 	if !r.begun {
 		if len(data) < len(binarySignature) {
 			if end {
-				return nil, errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
+				return errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
 			}
-			return nil, nil
+			return nil
 		}
 		if string(data[:11]) != binarySignature[:11] {
-			return nil, errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
+			return errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
 		}
 		extension := int64(binary.BigEndian.Uint32(data[15:]))
 		if extension > int64(limit.MiB) {
-			return nil, errs.SQL(codes.BadCopyFileFormat, "invalid COPY file header (wrong length)")
+			return errs.SQL(codes.BadCopyFileFormat, "invalid COPY file header (wrong length)")
 		}
 		if int64(len(data)) < 19+extension {
-			return nil, nil
+			return nil
 		}
 		data = data[19+extension:]
 		r.begun = true
@@ -51,19 +51,19 @@ func (r *binaryReader) feed(b []byte, end bool) (rows []row.Row, err error) {
 		}
 		row, used, err := r.tuple(data[2:], int(n))
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if used < 0 {
 			break
 		}
-		rows = append(rows, row)
+		to.rows = append(to.rows, row)
 		data = data[2+used:]
 	}
 	if end && !r.ended && len(data) > 0 {
-		return nil, errs.SQL(codes.BadCopyFileFormat, "unexpected EOF in COPY data")
+		return errs.SQL(codes.BadCopyFileFormat, "unexpected EOF in COPY data")
 	}
 	r.rest = append(r.rest[:0], data...)
-	return rows, nil
+	return nil
 }
 
 // tuple reads the fields of one row; used is -1 when more bytes are needed.

@@ -2,11 +2,11 @@ package pgwire
 
 import (
 	"bytes"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 )
 
@@ -15,13 +15,13 @@ type csvReader struct {
 	*lineReader
 }
 
-func (r *csvReader) feed(b []byte, end bool) (rows []row.Row, err error) {
+func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
 	r.rest = append(r.rest, b...)
 	data := r.rest
 	for len(data) > 0 && !r.ended {
 		fields, n, whole, err := r.record(data, end)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if !whole {
 			break
@@ -29,37 +29,82 @@ func (r *csvReader) feed(b []byte, end bool) (rows []row.Row, err error) {
 		line := data[:n]
 		data = data[n:]
 		if err := r.encoded(line); err != nil {
-			return nil, err
+			return err
 		}
 		if string(bytes.TrimRight(line, "\r\n")) == `\.` {
 			r.ended = true
 			break
 		}
-		if rows, err = r.take(rows, fields); err != nil {
-			return nil, err
+		if err := r.take(to, fields); err != nil {
+			return err
 		}
 	}
 	r.rest = append(r.rest[:0], data...)
-	return rows, r.tooLong()
+	return r.tooLong()
+}
+
+// field is the i-th field of a record.
+func (r *csvReader) field(i int, text string, quoted bool) field {
+	f := &r.cp.Format
+	if text != f.Null || i >= len(r.cp.Columns) {
+		return field{text: text}
+	}
+	name := r.cp.Columns[i].Name
+	if quoted {
+		return field{text: text, null: f.ForceNull["*"] || f.ForceNull[name]}
+	}
+	return field{text: text, null: !f.ForceNotNull["*"] && !f.ForceNotNull[name]}
+}
+
+// plainLine bounds the search for a line's end: the lines of some files end with a carriage return alone.
+const plainLine = 8 << 10
+
+// plain reads the usual record without copying each field: one line, with quotes around whole fields only and no escapes in them.
+func (r *csvReader) plain(data []byte) (fields []field, n int, ok bool) {
+	n = bytes.IndexByte(data[:min(len(data), plainLine)], '\n')
+	if n < 0 {
+		return nil, 0, false
+	}
+	f, line := &r.cp.Format, strings.TrimSuffix(string(data[:n]), "\r")
+	if strings.IndexByte(line, '\r') >= 0 || f.Escape != f.Quote && strings.IndexByte(line, f.Escape) >= 0 {
+		return nil, 0, false
+	}
+	fields, delimiter, quote := r.fields[:0], f.Delimiter, f.Quote
+	for {
+		end := 0
+		if line != "" && line[0] == quote {
+			if end = strings.IndexByte(line[1:], quote) + 2; end < 2 {
+				return nil, 0, false
+			}
+			fields = append(fields, r.field(len(fields), line[1:end-1], true))
+		} else {
+			for end < len(line) && line[end] != delimiter && line[end] != quote {
+				end++
+			}
+			fields = append(fields, r.field(len(fields), line[:end], false))
+		}
+		if end == len(line) {
+			r.fields = fields
+			return fields, n + 1, true
+		}
+		if line[end] != delimiter {
+			return nil, 0, false
+		}
+		line = line[end+1:]
+	}
 }
 
 // record reads one record from data: its fields and length, line end included; whole is false when more bytes are needed.
 func (r *csvReader) record(data []byte, end bool) (fields []field, n int, whole bool, err error) {
 	f := &r.cp.Format
+	if fields, n, ok := r.plain(data); ok {
+		return fields, n, true, nil
+	}
 	var text []byte
 	quoted, wasQuoted := false, false
 	add := func() {
-		name := ""
-		if len(fields) < len(r.cp.Columns) {
-			name = r.cp.Columns[len(fields)].Name
-		}
-		null := string(text) == f.Null && (!wasQuoted || f.ForceNull["*"] || f.ForceNull[name]) &&
-			!(!wasQuoted && (f.ForceNotNull["*"] || f.ForceNotNull[name]))
-		if text == nil {
-			text = []byte{}
-		}
-		fields = append(fields, field{text: text, null: null})
-		text, wasQuoted = nil, false
+		fields = append(fields, r.field(len(fields), string(text), wasQuoted))
+		text, wasQuoted = text[:0], false
 	}
 	for i := 0; i < len(data); i++ {
 		c := data[i]

@@ -8,13 +8,12 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 )
 
-// lineReader is what the line-based formats share: lines cut from pieces, a header, values parsed by column.
+// lineReader is what the line-based formats share: lines cut from pieces, and a header.
 type lineReader struct {
-	format row.Format
+	fields []field // of the last line
 	cp     *sql.Copy
 	rest   []byte
 	line   int
@@ -22,51 +21,29 @@ type lineReader struct {
 	ended  bool // after \.
 }
 
-func newLineReader(f row.Format, cp *sql.Copy) *lineReader {
-	return &lineReader{format: f, cp: cp, header: cp.Format.Header}
+func newLineReader(cp *sql.Copy) *lineReader {
+	return &lineReader{cp: cp, header: cp.Format.Header}
 }
 
 // field is one value of a line before it is parsed.
 type field struct {
-	text []byte
+	text string
 	null bool
+	// escaped says that escapes have made bytes of text, which may then be no UTF-8.
+	escaped bool
 }
 
-// values parses the fields of one line.
-func (l *lineReader) values(fields []field) (row.Row, error) {
-	cols := l.cp.Columns
-	if len(fields) > len(cols) {
-		return nil, l.at(errs.SQL(codes.BadCopyFileFormat, "extra data after last expected column"))
-	}
-	if len(fields) < len(cols) {
-		return nil, l.at(errs.SQL(codes.BadCopyFileFormat, "missing data for column %q", cols[len(fields)].Name))
-	}
-	r := make(row.Row, len(cols))
-	for i, f := range fields {
-		if f.null {
-			continue
-		}
-		if !utf8.Valid(f.text) || bytes.IndexByte(f.text, 0) >= 0 {
-			return nil, l.at(errs.SQL(codes.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\" in column %q", cols[i].Name))
-		}
-		v, err := l.format.ParseText(cols[i].Type, string(f.text))
-		if err != nil {
-			return nil, l.at(err)
-		}
-		r[i] = v
-	}
-	return r, nil
-}
+func (l *lineReader) at(err error) error { return atLine(err, l.line) }
 
-// at adds the line to an error, keeping its SQLSTATE.
-func (l *lineReader) at(err error) error {
+// atLine adds the line to an error, keeping its SQLSTATE.
+func atLine(err error, line int) error {
 	e, ok := err.(*errs.Error)
 	if !ok {
 		return err
 	}
 	c := *e
 	c.Message = e.Message
-	c.Detail = appendDetail(e.Detail, l.line)
+	c.Detail = appendDetail(e.Detail, line)
 	return &c
 }
 
@@ -111,7 +88,7 @@ func (l *lineReader) checkHeader(fields []field) error {
 		return l.at(errs.SQL(codes.BadCopyFileFormat, "wrong number of fields in header line: got %d, expected %d", len(fields), len(l.cp.Columns)))
 	}
 	for i, f := range fields {
-		if string(f.text) != l.cp.Columns[i].Name {
+		if f.text != l.cp.Columns[i].Name {
 			return l.at(errs.SQL(codes.BadCopyFileFormat, "column name mismatch in header line field %d: got %q, expected %q", i+1, f.text, l.cp.Columns[i].Name))
 		}
 	}
@@ -127,25 +104,26 @@ func (l *lineReader) tooLong() error {
 }
 
 // take accepts one line's fields.
-func (l *lineReader) take(rows []row.Row, fields []field) ([]row.Row, error) {
+func (l *lineReader) take(to *copyBatch, fields []field) error {
 	l.line++
-	if l.header {
-		return rows, l.checkHeader(fields)
+	switch cols := l.cp.Columns; {
+	case l.header:
+		return l.checkHeader(fields)
+	case len(fields) > len(cols):
+		return l.at(errs.SQL(codes.BadCopyFileFormat, "extra data after last expected column"))
+	case len(fields) < len(cols):
+		return l.at(errs.SQL(codes.BadCopyFileFormat, "missing data for column %q", cols[len(fields)].Name))
 	}
-	r, err := l.values(fields)
-	if err != nil {
-		return nil, err
-	}
-	return append(rows, r), nil
+	to.fields, to.lines, to.last = append(to.fields, fields...), to.lines+1, l.line
+	return nil
 }
 
 // textReader reads COPY's text format: one line a row, backslash escapes.
 type textReader struct {
 	*lineReader
-	fields []field
 }
 
-func (t *textReader) feed(b []byte, end bool) (rows []row.Row, err error) {
+func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 	t.rest = append(t.rest, b...)
 	data := t.rest
 	for !t.ended {
@@ -160,46 +138,43 @@ func (t *textReader) feed(b []byte, end bool) (rows []row.Row, err error) {
 			data = nil
 		}
 		if err := t.encoded(line); err != nil {
-			return nil, err
+			return err
 		}
 		line = bytes.TrimSuffix(line, []byte{'\r'})
 		if string(line) == `\.` {
 			t.ended = true
 			break
 		}
-		if err := t.split(line); err != nil {
-			return nil, err
-		}
-		if rows, err = t.take(rows, t.fields); err != nil {
-			return nil, err
+		t.split(string(line))
+		if err := t.take(to, t.fields); err != nil {
+			return err
 		}
 	}
 	t.rest = append(t.rest[:0], data...)
-	return rows, t.tooLong()
+	return t.tooLong()
 }
 
 // split cuts a line at its delimiters and takes the escapes back.
-func (t *textReader) split(line []byte) error {
+func (t *textReader) split(line string) {
 	t.fields = t.fields[:0]
 	delim := t.cp.Format.Delimiter
 	for {
-		raw := line
-		n := 0
-		for n < len(line) && line[n] != delim {
+		n, escaped := 0, false
+		for ; n < len(line) && line[n] != delim; n++ {
 			if line[n] == '\\' {
-				n++
+				n, escaped = n+1, true
 			}
-			n++
 		}
 		n = min(n, len(line))
-		raw = line[:n]
-		if string(raw) == t.cp.Format.Null {
-			t.fields = append(t.fields, field{null: true})
-		} else {
-			t.fields = append(t.fields, field{text: unescape(raw)})
+		f := field{text: line[:n], escaped: escaped}
+		if f.text == t.cp.Format.Null {
+			f = field{null: true}
+		} else if escaped {
+			f.text = string(unescape([]byte(f.text)))
 		}
+		t.fields = append(t.fields, f)
 		if n == len(line) {
-			return nil
+			return
 		}
 		line = line[n+1:]
 	}
@@ -207,9 +182,6 @@ func (t *textReader) split(line []byte) error {
 
 // unescape takes the backslash sequences of COPY's text format back; b is not changed.
 func unescape(b []byte) []byte {
-	if bytes.IndexByte(b, '\\') < 0 {
-		return b
-	}
 	out := make([]byte, 0, len(b))
 	for i := 0; i < len(b); i++ {
 		if b[i] != '\\' || i+1 == len(b) {

@@ -54,6 +54,7 @@ func (c *conn) await(ctx context.Context) error {
 		return nil // the read that follows ends the connection
 	}
 	c.rest(ctx)
+	c.poll()
 	_, err := c.in.Peek(1)
 	c.idle.Lock()
 	if reason := c.ending.reason(); reason != nil {

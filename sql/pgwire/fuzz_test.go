@@ -39,19 +39,18 @@ func FuzzCopy(f *testing.F) {
 }
 
 func feed(cp *sql.Copy, pieces ...[]byte) (rows []row.Row, err error) {
-	r := (&conn{}).copyReader(cp)
+	r, batch := copyReader(cp), &copyBatch{}
 	for i := range len(pieces) + 1 {
 		var b []byte
 		if i < len(pieces) {
 			b = bytes.Clone(pieces[i])
 		}
-		got, err := r.feed(b, i == len(pieces))
-		if err != nil {
+		if err := r.feed(batch, b, i == len(pieces)); err != nil {
 			return nil, err
 		}
-		rows = append(rows, got...)
 	}
-	return rows, nil
+	err = batch.parse(row.Format{}, cp.Columns)
+	return batch.rows, err
 }
 
 func encoded(rows []row.Row) (b []byte) {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -36,7 +37,9 @@ type Options struct {
 type Server struct {
 	o  Options
 	wg sync.WaitGroup
-	mu struct {
+	// answered names the connection that was answered last: see poller.
+	answered atomic.Pointer[watch]
+	mu       struct {
 		sync.Mutex
 		conns  map[net.Conn]struct{}
 		closed bool

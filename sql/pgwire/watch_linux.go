@@ -1,10 +1,25 @@
 package pgwire
 
-import "golang.org/x/sys/unix"
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
 
 // hungUp says that the peer of a socket sends nothing more or is gone.
 func hungUp(fd uintptr) bool {
 	p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 	n, err := unix.Poll(p, 0)
 	return err == nil && n > 0
+}
+
+// readableWithin polls a socket without sleeping.
+func readableWithin(fd uintptr, d time.Duration) bool {
+	p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+	for began := time.Now(); time.Since(began) < d; {
+		if n, _ := unix.Poll(p, 0); n > 0 {
+			return true
+		}
+	}
+	return false
 }

@@ -2,5 +2,10 @@
 
 package pgwire
 
+import "time"
+
 // hungUp is not known here: the statement runs to its end.
 func hungUp(uintptr) bool { return false }
+
+// readableWithin does not poll here.
+func readableWithin(uintptr, time.Duration) bool { return false }

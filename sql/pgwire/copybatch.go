@@ -1,0 +1,121 @@
+package pgwire
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql"
+)
+
+// A batch of a COPY FROM ends with the message that brings it to so many rows or bytes. copyBatches are under way at once.
+const (
+	copyBatchRows  = 512
+	copyBatchBytes = 1 << 20
+	copyBatches    = 4
+)
+
+// copyBatch is some rows of a COPY FROM. The line formats give it fields, which parse makes rows of; the binary format gives it rows.
+type copyBatch struct {
+	fields []field // of all lines, one after the other
+	lines  int
+	last   int // the number of the last line
+	bytes  int
+
+	rows    []row.Row
+	values  []row.Value // the memory of parsed rows
+	parsing sync.WaitGroup
+	err     error
+}
+
+// parse makes rows of the lines, up to the first faulty one.
+func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
+	defer func() {
+		if p := recover(); p != nil { // this may not be the connection's goroutine
+			err = errs.New(errs.Internal, "reading COPY data: %v", p)
+		}
+	}()
+	b.values = slices.Grow(b.values[:0], len(b.fields))[:len(b.fields)]
+	for line := range b.lines {
+		fields, r := b.fields[line*len(cols):], b.values[line*len(cols):][:len(cols)]
+		for i := range r {
+			switch f := &fields[i]; {
+			case f.null:
+				r[i] = row.Null
+			case f.escaped && (!utf8.ValidString(f.text) || strings.IndexByte(f.text, 0) >= 0):
+				err = errs.SQL(codes.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\" in column %q", cols[i].Name)
+			default:
+				err = format.ParseInto(&r[i], cols[i].Type, f.text)
+			}
+			if err != nil {
+				return atLine(err, b.last-b.lines+1+line)
+			}
+		}
+		b.rows = append(b.rows, r)
+	}
+	return nil
+}
+
+// copyLoad takes the bytes of a COPY FROM to the session. Other goroutines parse the values of some batches while the connection's own
+// splits the next lines and writes the rows, in their order.
+type copyLoad struct {
+	cp      *sql.Copy
+	format  row.Format
+	reader  rowReader
+	serial  bool // values of reg* types are looked up in the session
+	batches [copyBatches]copyBatch
+	turn    int // the batch that is being filled
+}
+
+func (c *conn) newCopyLoad(cp *sql.Copy) *copyLoad {
+	return &copyLoad{cp: cp, format: c.format, reader: copyReader(cp),
+		serial: slices.ContainsFunc(cp.Columns, func(c sql.Column) bool { return c.Type.NamesObjects() })}
+}
+
+// feed takes the next bytes; end says that no more come. Of several faults it reports that of the first row.
+func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
+	b := &l.batches[l.turn]
+	b.bytes += len(data)
+	fault := l.reader.feed(b, data, end)
+	end = end || fault != nil
+	if !end && b.lines+len(b.rows) < copyBatchRows && b.bytes < copyBatchBytes {
+		return nil
+	}
+	parse, due := func() { b.err = b.parse(l.format, l.cp.Columns) }, 1
+	if end || l.serial {
+		parse()
+		due = len(l.batches)
+	} else {
+		b.parsing.Go(parse)
+	}
+	for range due {
+		l.turn = (l.turn + 1) % len(l.batches)
+		if err := l.write(ctx, &l.batches[l.turn]); err != nil {
+			return err
+		}
+	}
+	return fault
+}
+
+// write gives a batch's rows to the session and empties it.
+func (l *copyLoad) write(ctx context.Context, b *copyBatch) (err error) {
+	if b.parsing.Wait(); len(b.rows) > 0 {
+		err = l.cp.Write(ctx, b.rows)
+	}
+	b.fields, b.rows, b.lines, b.bytes = b.fields[:0], b.rows[:0], 0, 0
+	return cmp.Or(err, b.err)
+}
+
+// close waits for the goroutines.
+func (l *copyLoad) close() {
+	for i := range l.batches {
+		l.batches[i].parsing.Wait()
+	}
+}
