@@ -11,6 +11,9 @@ import (
 // Latest holds the newest published version and lets readers wait for a later one. A version is closed when a newer one
 // has been published and its last reader has released it. The zero Latest is empty and ready.
 type Latest[V Snapshot] struct {
+	// Asked, when set, is called whenever a reader looks for a version. It must not block.
+	Asked func()
+
 	mu struct {
 		sync.Mutex
 		current *Held[V]
@@ -52,6 +55,9 @@ func (l *Latest[V]) Publish(v V) error {
 // Errors: Canceled when ctx ends first, Unavailable after Close.
 func (l *Latest[V]) Acquire(ctx context.Context, at delta.Position) (*Held[V], error) {
 	for {
+		if l.Asked != nil {
+			l.Asked()
+		}
 		l.mu.Lock()
 		if l.mu.closed {
 			l.mu.Unlock()

@@ -67,6 +67,8 @@ type Config struct {
 	MaxTransaction limit.Bytes
 	// Spill says from when on what is gathered goes to disk. Tests lower it.
 	Spill Spill
+	// Pace is how long small commits gather before they are applied: see runner.Options. Tests raise it.
+	Pace time.Duration
 	// EngineMemory bounds the analytical engine; 0: a quarter of the machine.
 	EngineMemory limit.Bytes
 	// MCPTools are an operator's own tools for assistants at /mcp; MCPWrites lets assistants change data.

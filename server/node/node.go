@@ -157,6 +157,9 @@ func (n *Node) openTLS() (err error) {
 // heapCacheShare of the machine's memory is the most that blocks of table rows are cached in: what is read fits, where it can.
 const heapCacheShare = 16
 
+// rowCacheShare of it is the most that single rows are cached in.
+const rowCacheShare = 128
+
 func (n *Node) openStores() (err error) {
 	if err := n.openLog(); err != nil {
 		return err
@@ -166,7 +169,8 @@ func (n *Node) openStores() (err error) {
 	n.gate.SetLimits(n.config.Limits)
 	n.gate.Audit = n.audit
 	n.metrics.registry.MustRegister(refusals{n.gate})
-	if n.Tables, err = heap.Open(heap.Options{Dir: n.dir.dir("tables"), Batch: n.config.Spill.Batch, Cache: max(limit.Machine()/heapCacheShare, 64*limit.MiB), Fatal: n.fatal}); err != nil {
+	if n.Tables, err = heap.Open(heap.Options{Dir: n.dir.dir("tables"), Batch: n.config.Spill.Batch, Cache: max(limit.Machine()/heapCacheShare, 64*limit.MiB),
+		Rows: limit.Machine() / rowCacheShare, Fatal: n.fatal}); err != nil {
 		return err
 	}
 	n.onClose(n.Tables.Close)
@@ -212,13 +216,18 @@ func (n *Node) openSQL() (err error) {
 	}
 	n.onClose(temporaries.Close)
 	tables := &temporary.Tables{Store: n.Tables, Temporary: temporaries}
+	hurry := func() { n.Runner.Hurry() }
+	n.Versions.Asked = hurry
+	if len(n.config.Brokers) > 0 {
+		hurry = nil // the cluster's clients write to tables past the sequencer
+	}
 	n.Sequencer = txn.New(txn.Options{Log: n.Log, Rows: tables, Catalog: n.Catalog, Codec: n.codec, Dir: n.dir.dir("transactions"), Spill: n.config.Spill.Transaction,
-		WaitApplied: func(ctx context.Context, p log.Position) error { return n.Runner.WaitApplied(ctx, p) }})
+		Hurry: hurry, WaitApplied: func(ctx context.Context, p log.Position) error { return n.Runner.WaitApplied(ctx, p) }})
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
 	n.Runner, err = runner.Open(runner.Options{LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Versions: n.Versions, Clock: clock.System{}, Window: n.config.History,
 		Codec: n.codec, Compile: n.compile, Applied: n.Sequencer.Applied, Defined: n.defined,
-		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed})
+		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace})
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
@@ -59,27 +60,13 @@ type filling struct {
 	done            atomic.Int64
 }
 
-// next reads what is there, at least one entry, and gives one or more ticks in order.
-func (a *applier) next(ctx context.Context) ([]*tick, error) {
-	var entries []log.Entry
-	err := a.o.patient(ctx, vfs.Scarce, func() (err error) {
+// next reads what is there, at least one entry.
+func (a *applier) next(ctx context.Context) (entries []log.Entry, err error) {
+	err = a.o.patient(ctx, vfs.Scarce, func() (err error) {
 		entries, err = a.o.Log.ReadFrom(ctx, a.pos, readBytes)
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	var ticks []*tick
-	for len(entries) > 0 {
-		n := a.cut(entries)
-		t, err := a.apply(ctx, entries[:n])
-		if err != nil {
-			return nil, err
-		}
-		ticks = append(ticks, t)
-		entries = entries[n:]
-	}
-	return ticks, nil
+	return entries, err
 }
 
 // cut is the number of entries in the next tick: up to a forced cut. A change of the catalog is a tick of its own: the rows of a
@@ -253,6 +240,9 @@ func (a *applier) entry(ctx context.Context, t *tick, e *log.Entry) error {
 		}
 	}
 	a.at, a.judged = e.Position, e.Txn != 0
+	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil {
+		return a.load(tx)
+	}
 	attached, _ := e.Attachment.(*ingest.Decoded)
 	if attached != nil && attached.Placed {
 		return a.rows(attached.Changes, log.PartitionBatch{}) // what its batches say

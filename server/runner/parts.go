@@ -61,9 +61,10 @@ func note(c *changes, rel *catalog.Relation, ch heap.Difference) error {
 		}
 	}
 	if ch.New != nil {
-		if now, err = rows.Decode(rel, ch.New); err != nil {
+		if now, err = rows.DecodeBorrowed(rel, ch.New, c.decoded); err != nil {
 			return err
 		}
+		c.decoded = now
 	}
 	c.change(ch.Key, before, now)
 	return nil

@@ -52,6 +52,8 @@ type Options struct {
 
 	// LargeTick is how many records take effect with an append whose changes are not held in memory; 0: 100,000.
 	LargeTick int64
+	// Pace is how long small commits gather for one tick while nobody waits for them; 0: 20 ms.
+	Pace time.Duration
 
 	// CheckpointInterval and CheckpointRecords say when a checkpoint is due, whichever comes first; 0: 30 s, a million.
 	CheckpointInterval time.Duration
@@ -67,6 +69,7 @@ type Runner struct {
 	follower *follower
 	end      log.Position // the log's end at Open: recovery is over once a version at it is published
 	past     past
+	hurry    chan struct{} // capacity 1: see Hurry
 
 	// tasks run in the follower's goroutine between ticks, until stopped is closed.
 	tasks   chan func(context.Context)
@@ -86,13 +89,14 @@ func Open(o Options) (*Runner, error) {
 	o.CheckpointRecords = orDefault(o.CheckpointRecords, 1_000_000)
 	o.Window = orDefault(o.Window, time.Hour)
 	o.LargeTick = orDefault(o.LargeTick, 100_000)
+	o.Pace = orDefault(o.Pace, defaultPace)
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}
 	if err := errors.Join(o.FS.MkdirAll(o.Dir, 0o755), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, scratchName)), o.Views.UnstageAll()); err != nil {
 		return nil, err
 	}
-	r := &Runner{o: o, end: o.Log.End()}
+	r := &Runner{o: o, end: o.Log.End(), hurry: make(chan struct{}, 1)}
 	r.mu.changed = make(chan struct{})
 	m, dir, err := newestManifest(o.FS, o.Dir)
 	if err != nil {
@@ -220,11 +224,17 @@ func (r *Runner) Run(ctx context.Context) error {
 
 func (r *Runner) apply(ctx context.Context, ticks chan<- *tick) error {
 	for {
-		ts, err := r.applier.next(ctx)
+		entries, err := r.applier.next(ctx)
 		if err != nil {
 			return err
 		}
-		for _, t := range ts {
+		for rest := entries; len(rest) > 0; {
+			n := r.applier.cut(rest)
+			t, err := r.applier.apply(ctx, rest[:n])
+			if err != nil {
+				return err
+			}
+			rest = rest[n:]
 			r.setApplied(t.to)
 			select {
 			case ticks <- t:
@@ -233,6 +243,7 @@ func (r *Runner) apply(ctx context.Context, ticks chan<- *tick) error {
 				return context.Cause(ctx)
 			}
 		}
+		r.pause(ctx, entries)
 	}
 }
 
@@ -356,6 +367,7 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 		if changed == nil {
 			return errs.New(errs.Unavailable, "the views have stopped: %w", err)
 		}
+		r.Hurry()
 		select {
 		case <-changed:
 		case <-ctx.Done():

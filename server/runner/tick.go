@@ -45,6 +45,7 @@ type changes struct {
 	keys    [][]byte // of a keyed relation
 	// retracts is set once a row has weight -1: until then weights are all +1 and not kept.
 	retracts bool
+	decoded  row.Row // scratch
 }
 
 func newChanges(rel *catalog.Relation) *changes {

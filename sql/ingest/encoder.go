@@ -3,6 +3,7 @@ package ingest
 import (
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -10,7 +11,6 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/rows"
 )
 
 // batchBytes is where a batch of an encoder ends and the next begins: what Kafka's own producers take for a large one.
@@ -25,7 +25,8 @@ type Encoder struct {
 	partitions func(log.TopicID) int32
 	streams    map[log.Partition]*stream
 	order      []log.Partition
-	shapes     map[*catalog.Relation]*shape
+	shape      *shape // of the last row
+	width      int32  // partitions of its topic
 	decoded    Decoded
 	buf, key   []byte
 	size       int
@@ -33,8 +34,23 @@ type Encoder struct {
 
 // shape is how rows of a relation are written.
 type shape struct {
+	rel    *catalog.Relation
 	schema *row.Schema
 	json   *jsonrow.Encoder
+}
+
+// shapes caches shapes by relation id: to make one costs more than to encode a small transaction.
+var shapes [1021]atomic.Pointer[shape]
+
+func shapeOf(rel *catalog.Relation) *shape {
+	slot := &shapes[uint32(rel.ID)%uint32(len(shapes))]
+	s := slot.Load()
+	if s == nil || s.rel != rel {
+		schema := rel.RowSchema()
+		s = &shape{rel, schema, jsonrow.NewEncoder(schema)}
+		slot.Store(s)
+	}
+	return s
 }
 
 // stream is what goes to one partition.
@@ -48,7 +64,7 @@ type stream struct {
 // many rows come.
 func NewEncoder(now time.Time, partitions func(log.TopicID) int32, rows int) *Encoder {
 	return &Encoder{decoded: Decoded{Placed: true, Changes: make([]RecordChange, 0, rows)}, now: now.UnixMilli(), partitions: partitions,
-		key: make([]byte, 0, 64), streams: map[log.Partition]*stream{}, shapes: map[*catalog.Relation]*shape{}}
+		key: make([]byte, 0, 64), buf: make([]byte, 0, 256), streams: map[log.Partition]*stream{}}
 }
 
 func (e *Encoder) add(p log.Partition, key, value []byte, headers ...record.Header) (index int32, err error) {
@@ -87,12 +103,22 @@ func (e *Encoder) Catalog(r *catalog.Record) error {
 // Row adds the change of one row of rel: key is its heap key (nil for append-only relations), r its new value, nil for a
 // delete; a delete needs the old row for its canonical key.
 func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
-	s := e.shapes[rel]
-	if s == nil {
-		schema := rel.RowSchema()
-		s = &shape{schema, jsonrow.NewEncoder(schema)}
-		e.shapes[rel] = s
+	index, err := e.Record(rel, old, r)
+	ch := RecordChange{Relation: rel, Key: key, Row: r, Index: index}
+	if r != nil {
+		e.buf = row.EncodeRow(e.buf[:0], r)
+		ch.Encoded = slices.Clone(e.buf)
 	}
+	e.decoded.Changes = append(e.decoded.Changes, ch)
+	return err
+}
+
+// Record is Row without the typed form: it keeps nothing of old and r. It gives the record's index in its partition's batches.
+func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, err error) {
+	if e.shape == nil || e.shape.rel != rel {
+		e.shape, e.width = shapeOf(rel), e.partitions(rel.Topic)
+	}
+	s := e.shape
 	var recordKey, value []byte
 	var headers []record.Header
 	if rel.Keyed() {
@@ -104,18 +130,13 @@ func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
 		recordKey = e.key
 	}
 	p := log.Partition{Topic: rel.Topic}
-	p.Index = PartitionOf(recordKey, e.partitions(rel.Topic))
-	ch := RecordChange{Relation: rel, Key: key, Row: r}
+	p.Index = PartitionOf(recordKey, e.width)
 	if r != nil {
 		e.buf = s.json.AppendJSON(e.buf[:0], r)
 		value = e.buf
-		ch.Encoded = rows.Encode(r)
 		headers = jsonNulls(s.schema, r)
 	}
-	var err error
-	ch.Index, err = e.add(p, recordKey, value, headers...)
-	e.decoded.Changes = append(e.decoded.Changes, ch)
-	return err
+	return e.add(p, recordKey, value, headers...)
 }
 
 // jsonNull is the header that names a column whose value is JSON's null and not SQL's: the field of the record's value
@@ -123,8 +144,8 @@ func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
 const jsonNull = "miracledb.json-null"
 
 func jsonNulls(s *row.Schema, r row.Row) (hs []record.Header) {
-	for i, c := range s.Columns {
-		if (c.Type.OID == row.JSON || c.Type.OID == row.JSONB) && !r[i].IsNull() && strings.TrimSpace(r[i].Str()) == "null" {
+	for i := range s.Columns {
+		if c := &s.Columns[i]; (c.Type.OID == row.JSON || c.Type.OID == row.JSONB) && !r[i].IsNull() && strings.TrimSpace(r[i].Str()) == "null" {
 			hs = append(hs, record.Header{Key: []byte(jsonNull), Value: []byte(c.Name)})
 		}
 	}

@@ -1,7 +1,9 @@
 package session
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"sync/atomic"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -79,23 +82,19 @@ func (s *Session) copy(ctx context.Context, p *prepared, st *plan.Copy, args []r
 	}
 	c := &copying{relation: st.Table.ID}
 	s.copying.Store(c)
-	statement := ctx
+	statement, l := ctx, &loader{w: w, columns: st.Columns, defaults: defaults}
 	r.copy = &sql.Copy{In: true, Format: format, Columns: columns, Bytes: &c.bytes,
 		Write: func(ctx context.Context, rows []row.Row) error {
 			if err := statement.Err(); err != nil {
 				return s.reason(statement, err)
 			}
 			for _, in := range rows {
-				full, err := w.assemble(st.Columns, defaults, in)
-				if err != nil {
+				if err := l.add(ctx, in); err != nil {
 					return err
 				}
-				if _, err := w.Insert(ctx, full, nil); err != nil {
-					return err
-				}
-				c.rows.Add(1)
 			}
-			return nil
+			c.rows.Add(int64(len(rows)))
+			return l.flush(ctx)
 		},
 		Done: func(ctx context.Context) error {
 			err := s.judge(ctx, w)
@@ -116,4 +115,58 @@ func (s *Session) copy(ctx context.Context, p *prepared, st *plan.Copy, args []r
 type copying struct {
 	relation    relationID
 	rows, bytes atomic.Int64
+}
+
+// loadBytes is about how much memory the rows take that a loader inserts together.
+const loadBytes = 2 << 20
+
+// loader inserts the rows of a statement many at a time.
+type loader struct {
+	w        *writer
+	columns  []int
+	defaults []expr.Evaluator
+	rows     []row.Row // those behind its length are used again
+	bytes    int64
+}
+
+// add takes the values of the loader's columns.
+func (l *loader) add(ctx context.Context, in row.Row) error {
+	next := slices.Grow(l.rows, 1)[:len(l.rows)+1]
+	r := &next[len(l.rows)]
+	if clear(*r); *r == nil {
+		*r = make(row.Row, len(l.w.Relation.Columns))
+	}
+	if err := l.w.assembleInto(*r, l.columns, l.defaults, in); err != nil {
+		return cmp.Or(l.flush(ctx), err)
+	}
+	l.rows = next
+	if l.bytes += r.Bytes(); l.bytes < loadBytes {
+		return nil
+	}
+	return l.flush(ctx)
+}
+
+// flush inserts the rows that have gathered.
+func (l *loader) flush(ctx context.Context) error {
+	rs := l.rows
+	l.rows, l.bytes = l.rows[:0], 0
+	return l.w.InsertAll(ctx, rs)
+}
+
+// fill inserts the rows of a query (CREATE TABLE AS).
+func (s *Session) fill(ctx context.Context, w *writer, p *prepared, query plan.Node, args []row.Value) (n int64, err error) {
+	l, rowID := &loader{w: w}, rows.HasID(w.Relation)
+	for i := range w.Relation.Columns {
+		if i != rowID {
+			l.columns = append(l.columns, i)
+		}
+	}
+	err = s.each(ctx, p, query, args, func(in row.Row) error {
+		n++
+		return l.add(ctx, in)
+	})
+	if err != nil {
+		return 0, err
+	}
+	return n, l.flush(ctx)
 }

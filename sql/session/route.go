@@ -181,7 +181,7 @@ func (d *Database) Size(rel *catalog.Relation) (rows, bytes int64) {
 func (d *Database) estimate(rel *catalog.Relation) int64 {
 	switch rel.Kind {
 	case catalog.Table, catalog.Rejected:
-		return d.o.Tables.Stats(rel.ID).Rows
+		return d.tableStats(rel).Rows
 	case catalog.MaterializedView:
 		return d.o.Views.Stats(rel.ID).Rows
 	case catalog.Stream:
@@ -199,7 +199,7 @@ func (d *Database) estimate(rel *catalog.Relation) int64 {
 func (d *Database) size(rel *catalog.Relation) int64 {
 	switch rel.Kind {
 	case catalog.Table, catalog.Rejected:
-		return d.o.Tables.Stats(rel.ID).Bytes
+		return d.tableStats(rel).Bytes
 	case catalog.MaterializedView:
 		return d.o.Views.Stats(rel.ID).Bytes
 	case catalog.Stream:
@@ -302,6 +302,9 @@ func (s *Session) runChoice(ctx context.Context, r *route, c choice, args []row.
 		src.newest, src.own, src.lent = s.around.newest, s.around.own, true
 	case s.tx != nil && !s.inPast():
 		src.own = s.tx.Freeze()
+	}
+	if err := src.catchUp(ctx, r); err != nil {
+		return nil, errors.Join(err, src.close())
 	}
 	if r.pinned {
 		if err := src.pin(); err != nil {

@@ -267,7 +267,7 @@ func (s *Session) Sync(ctx context.Context) error {
 	return s.commit(ctx)
 }
 
-// commit ends the transaction; what it wrote is durable and applied afterwards.
+// commit ends the transaction; what it wrote is durable, and visible to every later statement, afterwards.
 func (s *Session) commit(ctx context.Context) error {
 	tx := s.tx
 	if tx == nil || s.failed {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sort"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -118,7 +119,46 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 			return r, r != nil, nil
 		}
 	}
+	if s.unpinned() && lock == plan.NoLock {
+		var stack [96]byte
+		encoded, pending, err := s.s.db.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
+		if err != nil || pending && encoded == nil {
+			return nil, false, err
+		}
+		if pending {
+			r, err := rows.DecodeWanted(rel, encoded, want)
+			return r, err == nil, err
+		}
+	}
 	return h.Get(ctx, rel, key, want, lock)
+}
+
+// unpinned reports whether the source reads the heap as it is at each read.
+func (s *source) unpinned() bool { return s.single && s.held == nil && s.newest == nil }
+
+// catchUp waits until the heap has the acknowledged commits that a statement must see. A statement that reads one relation once leaves that
+// to Get and Scan: a read by primary key never needs to wait.
+func (s *source) catchUp(ctx context.Context, r *route) error {
+	switch {
+	case s.held != nil || s.newest != nil:
+		return nil
+	case r.pinned: // the statements of its WITH read other tables from the same snapshot
+		return s.s.db.o.Sequencer.AwaitAcknowledged(ctx)
+	case r.single || len(r.relations) == 0:
+		return nil
+	}
+	return s.s.db.o.Sequencer.AwaitAcknowledged(ctx, r.relations...)
+}
+
+// statsWait bounds how long a table's statistics wait for the heap: they are estimates.
+const statsWait = time.Second
+
+// tableStats counts a table's rows and bytes, acknowledged commits included.
+func (d *Database) tableStats(rel *catalog.Relation) heap.Stats {
+	ctx, cancel := context.WithTimeout(context.Background(), statsWait)
+	defer cancel()
+	_ = d.o.Sequencer.AwaitAcknowledged(ctx, rel)
+	return d.o.Tables.Stats(rel.ID)
 }
 
 // lock takes a row's lock and waits until its newest version is in the heap; a transaction with a snapshot refuses a row
@@ -203,6 +243,11 @@ func (s *source) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	case catalog.Sequence:
 		rows, err := s.s.sequenceRow(ctx, rel)
 		return &rowsIterator{rows: rows}, err
+	}
+	if s.unpinned() || q.Lock != plan.NoLock {
+		if err := s.s.db.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
+			return nil, err
+		}
 	}
 	s.single = s.single && q.Index == nil // its entries could be removed before they are read
 	h, err := s.heap(rel, q.Lock)

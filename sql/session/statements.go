@@ -222,9 +222,17 @@ func (s *Session) collect(ctx context.Context, p *prepared, n plan.Node, args []
 // assemble makes a whole row from the columns given and the defaults of the others.
 func (w *writer) assemble(columns []int, defaults []expr.Evaluator, in row.Row) (row.Row, error) {
 	r := make(row.Row, len(w.Relation.Columns))
+	return r, w.assembleInto(r, columns, defaults, in)
+}
+
+// assembleInto is assemble into a row of NULLs.
+func (w *writer) assembleInto(r row.Row, columns []int, defaults []expr.Evaluator, in row.Row) (err error) {
 	given := make([]bool, len(r))
 	for i, col := range columns {
 		r[col], given[col] = in[i], true
+	}
+	if len(columns) == len(r) {
+		return nil
 	}
 	if i := rows.HasID(w.Relation); i >= 0 && !given[i] {
 		r[i], given[i] = rows.NewID(), true
@@ -233,34 +241,11 @@ func (w *writer) assemble(columns []int, defaults []expr.Evaluator, in row.Row) 
 		if f == nil || given[col] {
 			continue
 		}
-		v, err := f(w.ectx, nil)
-		if err != nil {
-			return nil, err
+		if r[col], err = f(w.ectx, nil); err != nil {
+			return err
 		}
-		r[col] = v
 	}
-	return r, nil
-}
-
-// fill inserts the rows of a query (CREATE TABLE AS).
-func (s *Session) fill(ctx context.Context, w *writer, p *prepared, query plan.Node, args []row.Value) (n int64, err error) {
-	rowID := rows.HasID(w.Relation)
-	err = s.each(ctx, p, query, args, func(in row.Row) error {
-		r := make(row.Row, len(w.Relation.Columns))
-		j := 0
-		for i := range r {
-			if i == rowID {
-				r[i] = rows.NewID()
-				continue
-			}
-			r[i] = in[j]
-			j++
-		}
-		n++
-		_, err := w.Insert(ctx, r, nil)
-		return err
-	})
-	return n, err
+	return nil
 }
 
 func (s *Session) update(ctx context.Context, p *prepared, st *plan.Update, args []row.Value) (*result, error) {
@@ -517,7 +502,8 @@ func (s *Session) relock(ctx context.Context, w *writer, c *compiledWrite, key [
 		return nil, false, err
 	}
 	width := len(w.Relation.Columns)
-	if exists && bytes.Equal(row.EncodeRow(nil, now), row.EncodeRow(nil, seen[:width])) {
+	var a, b [256]byte
+	if exists && bytes.Equal(row.EncodeRow(a[:0], now), row.EncodeRow(b[:0], seen[:width])) {
 		return now, true, nil
 	}
 	switch {

@@ -29,6 +29,15 @@ func (tx *Tx) Since(n int, fn func([]Change) error) error {
 	return nil
 }
 
+// Last gives the last version of the row of a change that Since gave; nil: it is deleted.
+func (tx *Tx) Last(c *Change) row.Row {
+	if _, again := tx.latest[Resource{c.Relation.ID, string(c.Key)}]; !again && c.Relation.Keyed() && tx.disk != nil && !tx.disk.wrote[c.Relation.ID] {
+		return c.New
+	}
+	r, _ := tx.Own(c.Relation.ID, c.Key)
+	return r
+}
+
 // walk goes over a transaction's changes; n is how many come before the next one.
 type walk struct {
 	tx   *Tx
@@ -201,23 +210,6 @@ func (f *Frozen) Read(rel delta.RelationID) *Reader {
 	return r
 }
 
-// readAll reads those of all relations.
-func (f *Frozen) readAll() *Reader {
-	r := &Reader{f: f}
-	if f.older > 0 {
-		r.disk = f.tx.disk.scan(0)
-	}
-	return r
-}
-
-// wants reports whether a change is of the relation that is read; 0: of any that is not dropped.
-func (r *Reader) wants(id delta.RelationID) bool {
-	if r.rel == 0 {
-		return r.f.tx.disk == nil || !r.f.tx.disk.dropped[id]
-	}
-	return r.rel == id
-}
-
 // Next gives none at the end.
 func (r *Reader) Next() ([]Change, error) {
 	for r.disk != nil {
@@ -232,7 +224,7 @@ func (r *Reader) Next() ([]Change, error) {
 	r.done = true
 	var out []Change
 	for i, c := range r.f.changes {
-		if !r.wants(c.Relation.ID) {
+		if c.Relation.ID != r.rel {
 			continue
 		}
 		if c.Relation.Keyed() {
@@ -256,7 +248,7 @@ func (r *Reader) fromDisk() ([]Change, error) {
 		if err != nil {
 			return nil, err
 		}
-		if next.flags&isClaim != 0 || !r.wants(next.change.Relation.ID) {
+		if next.flags&isClaim != 0 || next.change.Relation.ID != r.rel {
 			continue
 		}
 		if next.change.Relation.Keyed() {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -21,11 +20,16 @@ func (tx *Tx) Large() bool { return tx.disk != nil }
 // heap has all rows, so that nobody needs to know them as pending.
 func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, error) {
 	defer tx.Rollback() // lets go of everything
+	if err := tx.spill(); err != nil {
+		return log.Position{}, err
+	}
+	rows := &Committed{tx.disk}
+	defer func() { rows.disk = nil }() // the log keeps attachments for a while
 	made, err := tx.makeTopics(ctx)
 	if err != nil {
 		return log.Position{}, err
 	}
-	t, err := tx.appendLarge(ctx, now)
+	t, err := tx.appendLarge(ctx, rows, now)
 	if err != nil {
 		_ = tx.seq.dropTopics(context.WithoutCancel(ctx), made) // else the next start does
 		return log.Position{}, err
@@ -33,7 +37,7 @@ func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, err
 	return tx.settled(ctx, t)
 }
 
-func (tx *Tx) appendLarge(ctx context.Context, now time.Time) (*log.Ticket, error) {
+func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (*log.Ticket, error) {
 	l, _ := tx.seq.large()
 	k, err := l.BeginBulk(ctx)
 	if err != nil {
@@ -43,51 +47,11 @@ func (tx *Tx) appendLarge(ctx context.Context, now time.Time) (*log.Ticket, erro
 	if err := tx.write(ctx, k, now); err != nil {
 		return nil, err
 	}
-	return tx.end(k, now)
-}
-
-// write appends the last change of each row.
-func (tx *Tx) write(ctx context.Context, k log.Bulk, now time.Time) error {
-	enc := ingest.NewEncoder(now, tx.partitions(), 0)
-	enc.Codec = record.LZ4
-	put := func() error {
-		rounds, err := enc.Take()
-		for i := 0; i < len(rounds) && err == nil; i++ {
-			err = k.Write(ctx, rounds[i])
-		}
-		return err
-	}
-	f := tx.Freeze()
-	defer f.Close()
-	for r := f.readAll(); ; {
-		cs, err := r.Next()
-		if err != nil {
-			return err
-		}
-		if len(cs) == 0 {
-			break
-		}
-		for i := range cs {
-			c := &cs[i]
-			if err := enc.Row(c.Relation, c.Key, c.Old, c.New); err != nil {
-				return err
-			}
-			if enc.Size() < k.Piece() {
-				continue
-			}
-			if err := put(); err != nil {
-				return err
-			}
-		}
-	}
-	if err := put(); err != nil {
-		return err
-	}
-	return k.Flush(ctx)
+	return tx.end(k, rows, now)
 }
 
 // end orders the transaction's end.
-func (tx *Tx) end(k log.Bulk, now time.Time) (*log.Ticket, error) {
+func (tx *Tx) end(k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
 	enc := ingest.NewEncoder(now, tx.partitions(), 0)
 	for _, r := range tx.records {
 		if err := enc.Catalog(r); err != nil {
@@ -104,7 +68,7 @@ func (tx *Tx) end(k log.Bulk, now time.Time) (*log.Ticket, error) {
 	if err := tx.validate(); err != nil {
 		return nil, err
 	}
-	t, err := k.Commit(log.Append{Txn: tx.ID, Batches: batches})
+	t, err := k.Commit(log.Append{Txn: tx.ID, Batches: batches, Attachment: rows})
 	if err != nil {
 		return nil, err
 	}

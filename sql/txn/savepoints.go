@@ -41,7 +41,7 @@ func (tx *Tx) RollbackTo(name string) error {
 		if sp.count < tx.disk.count {
 			tx.changes, tx.records, tx.size, tx.claims, tx.claimed = nil, tx.records[:sp.records], 0, nil, nil
 			clear(tx.latest)
-			return tx.disk.rollback(sp.count)
+			return tx.rollbackDisk(sp.count)
 		}
 	}
 	tx.changes, tx.records, tx.size = sp.changes, tx.records[:sp.records], sp.size
@@ -57,6 +57,19 @@ func (tx *Tx) RollbackTo(name string) error {
 	}
 	tx.claimed = tx.claimed[:sp.claimed]
 	tx.index()
+	return nil
+}
+
+// rollbackDisk forgets the changes on disk from an ordinal on. After an error the transaction cannot commit.
+func (tx *Tx) rollbackDisk(to int) error {
+	err := tx.disk.rollback(to)
+	tx.seq.mu.Lock()
+	defer tx.seq.mu.Unlock()
+	if err != nil {
+		tx.broken = err
+		return err
+	}
+	tx.disk.loaded.truncate(tx.disk.size) // the ordered map has their locks now
 	return nil
 }
 

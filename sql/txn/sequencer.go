@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -23,6 +24,7 @@ type Rows interface {
 	Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error)
 	// GetIndex finds the primary key of an entry of a unique index.
 	GetIndex(index delta.RelationID, entry []byte) (key []byte, found bool, err error)
+	Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *heap.Iterator
 }
 
 // Options are what a Sequencer needs.
@@ -33,6 +35,9 @@ type Options struct {
 	Catalog *catalog.Catalog
 	// WaitApplied waits until the heap has applied position p.
 	WaitApplied func(ctx context.Context, p log.Position) error
+	// Hurry asks the applier not to let appends gather. With it, small commits are acknowledged as soon as they are durable, which needs a log
+	// whose tables are written through this Sequencer alone. nil: every commit waits for the heap.
+	Hurry func()
 	// Codec gives a record codec of one version of a table, for the caller alone.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// Dir is where transactions put what is too large for memory; "": all of it stays there. Over a log.BulkLog only. New empties it.
@@ -47,30 +52,24 @@ type Sequencer struct {
 	o Options
 	// strong counts the locks of whole relations that are stronger than statements take, held or asked for: see Tx.LockTable.
 	strong atomic.Int32
+	// behind is set while the heap has not reached mu.early.
+	behind atomic.Bool
 	mu     struct {
 		sync.Mutex
-		locks   lockTable
-		pending map[Resource]pendingRow           // rows appended and not yet applied
-		queue   []pendingRef                      // the same, in order of position
-		written map[delta.RelationID]log.Position // of the last change of each relation since the start; 0: of the catalog
-		applied log.Position                      // what the heap has
-		defined map[delta.RelationID]uint64       // the last version of each relation defined since the start
-		last    *log.Ticket                       // of the newest append that was ordered here
-		nextTx  uint64
-		active  *Tx // the first of the transactions that may hold locks
+		locks    lockTable
+		pending  map[Resource]*pendingRow          // rows appended and not yet applied
+		queue    []*pendingRow                     // the same, in order of position
+		written  map[delta.RelationID]log.Position // of the last change of each relation since the start; 0: of the catalog
+		applied  log.Position                      // what the heap has
+		defined  map[delta.RelationID]uint64       // the last version of each relation defined since the start
+		last     *log.Ticket                       // of the newest append that was ordered here
+		early    log.Position                      // of the newest commit that does not wait for the heap
+		barrier  log.Position                      // see setBarrier
+		viewed   map[delta.RelationID]bool         // the relations that views of viewedIn read
+		viewedIn *catalog.Snapshot
+		nextTx   uint64
+		active   *Tx // the first of the transactions that may hold locks
 	}
-}
-
-type pendingRow struct {
-	row []byte // nil: deleted, or (for an index entry) free
-	pos log.Position
-	// undecided says that a constraint may reject the record when it is applied.
-	undecided bool
-}
-
-type pendingRef struct {
-	res Resource
-	pos log.Position
 }
 
 // New makes a sequencer.
@@ -86,7 +85,7 @@ func New(o Options) *Sequencer {
 	}
 	s := &Sequencer{o: o}
 	s.mu.locks.locks = map[Resource]*lock{}
-	s.mu.pending = map[Resource]pendingRow{}
+	s.mu.pending = map[Resource]*pendingRow{}
 	s.mu.written = map[delta.RelationID]log.Position{}
 	s.mu.defined = map[delta.RelationID]uint64{}
 	return s
@@ -99,39 +98,6 @@ type Change struct {
 	Old, New row.Row
 	// Moved is what a deleted row goes on as under another key, which has a change of its own; nil: it is gone.
 	Moved row.Row
-}
-
-// Newest gives the row that the next writer builds on, pending or applied, without locking it.
-func (s *Sequencer) Newest(ctx context.Context, rel delta.RelationID, key []byte) (encoded []byte, found bool, err error) {
-	return s.newest(ctx, Resource{rel, string(key)}, s.o.Rows.Get)
-}
-
-// Pending is the Position at which a row's pending change will be in the heap; zero when there is none.
-func (s *Sequencer) Pending(rel delta.RelationID, key []byte) log.Position {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.pending[Resource{rel, string(key)}].pos
-}
-
-// newest gives what the next writer builds on: what is pending, else what applied gives. A record that may yet be rejected is waited for;
-// one that came after the call does not count.
-func (s *Sequencer) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	p, ok := s.mu.pending[res]
-	if p.undecided {
-		s.mu.Unlock()
-		_, err := s.Settle(ctx)
-		s.mu.Lock()
-		if err != nil {
-			return nil, false, err
-		}
-		p, ok = s.mu.pending[res]
-	}
-	if ok && !p.undecided {
-		return p.row, p.row != nil, nil
-	}
-	return applied(res.ID, []byte(res.Key))
 }
 
 // Settle waits until everything that was ordered before the call is applied. A transaction's locks are free before its append is
@@ -164,31 +130,6 @@ func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 	}
 	_, err := s.Settle(ctx)
 	return err
-}
-
-// setPending notes a changed row that the heap does not have yet. The caller holds mu.
-func (s *Sequencer) setPending(res Resource, row pendingRow) {
-	s.mu.pending[res] = row
-	s.mu.queue = append(s.mu.queue, pendingRef{res, row.pos})
-}
-
-// Applied tells that the heap has applied every append up to p: pending rows up to it are dropped.
-func (s *Sequencer) Applied(p log.Position) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.applied = p
-	i := 0
-	for ; i < len(s.mu.queue) && !p.Less(s.mu.queue[i].pos); i++ {
-		ref := s.mu.queue[i]
-		if s.mu.pending[ref.res].pos == ref.pos {
-			delete(s.mu.pending, ref.res)
-		}
-	}
-	if i == len(s.mu.queue) {
-		s.mu.queue = s.mu.queue[:0]
-	} else {
-		s.mu.queue = s.mu.queue[i:]
-	}
 }
 
 // Admit is the admission hook of a table's topic: a produced batch is an upsert in the order of all writes. With
@@ -235,12 +176,7 @@ func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 			return t, err
 		}
 		s.mu.last = t
-		s.produced(r, changes, t.Position)
-		go func() {
-			if t.Wait(context.Background()) != nil {
-				s.refused(t.Position, nil)
-			}
-		}()
+		s.produced(r, changes, t)
 		return t, nil
 	}
 }
@@ -255,22 +191,17 @@ func ofTransaction(a log.Append) bool {
 	return false
 }
 
-// refused forgets the rows and definitions of an append that did not come to be: nobody may build on them.
-func (s *Sequencer) refused(pos log.Position, records []*catalog.Record) {
+// refused forgets the definitions of an append that has failed.
+func (s *Sequencer) refused(records []*catalog.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range records {
 		s.mu.defined[r.ID] = min(s.mu.defined[r.ID], r.Version-1)
 	}
-	for _, ref := range s.mu.queue {
-		if ref.pos == pos && s.mu.pending[ref.res].pos == pos {
-			delete(s.mu.pending, ref.res)
-		}
-	}
 }
 
-// produced makes changes pending that a foreign writer has appended at pos. The caller holds mu.
-func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange, pos log.Position) {
+// produced makes changes pending that a foreign writer has appended. The caller holds mu.
+func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange, t *log.Ticket) {
 	for _, h := range s.mu.locks.holders(Resource{ID: r.ID}) {
 		if conflicts[RowExclusive]&h.modes != 0 {
 			h.tx.overtake(r) // it has locked the table against writers, and a produced record waits for nobody
@@ -285,7 +216,7 @@ func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange,
 		undecided := removable
 		if c.Row != nil {
 			if undecided = r.Constrained() || referred; undecided {
-				s.contest(r, c, pos)
+				s.contest(r, c, t)
 			}
 		}
 		if c.Generated {
@@ -297,20 +228,21 @@ func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange,
 				h.tx.overtake(r)
 			}
 		}
-		s.setPending(res, pendingRow{c.Encoded, pos, undecided})
+		s.setPending(&pendingRow{res: res, row: c.Encoded, ticket: t, undecided: undecided})
 	}
-	s.mu.written[r.ID] = pos
+	s.mu.written[r.ID] = t.Position
+	s.setBarrier(t.Position)
 }
 
 // contest ends the transactions that have relied on there being no such row as c, which comes before theirs: those that gave another one
 // its unique values, or removed what it refers to. The caller holds mu.
-func (s *Sequencer) contest(r *catalog.Relation, c *ingest.RecordChange, pos log.Position) {
+func (s *Sequencer) contest(r *catalog.Relation, c *ingest.RecordChange, t *log.Ticket) {
 	for x, entry := range rows.Unique(r, c.Row) {
 		res := Resource{x.ID, string(entry)}
 		for _, h := range s.mu.locks.holders(res) {
 			h.tx.overtake(r)
 		}
-		s.setPending(res, pendingRow{c.Key, pos, true})
+		s.setPending(&pendingRow{res: res, row: c.Key, ticket: t, undecided: true})
 	}
 	for _, to := range rows.References(s.o.Catalog.Current(), r, c.Row) {
 		if to.Parent == nil {
@@ -363,7 +295,7 @@ func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnH
 		}
 		s.mu.last = t
 		for _, w := range writes {
-			s.produced(w.table, w.changes, t.Position)
+			s.produced(w.table, w.changes, t)
 		}
 		return t, nil
 	}

@@ -6,11 +6,15 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
 )
 
 // Party is who waits: a session, whose transaction and advisory locks are held apart but make one circle.
 type Party struct {
 	waits *waiter // guarded by the sequencer
+	// viewed is its last commit that was acknowledged early and changes a view. Its next commit waits until that one is applied, so each has a
+	// tick of its own: the past of views is known at the ends of ticks only.
+	viewed log.Position
 }
 
 // tables are the relations that a transaction has locked by using them. As long as nobody asks for a stronger lock anywhere, they are

@@ -39,6 +39,7 @@ type Tx struct {
 	changes    []Change         // those after what is on disk
 	disk       *spilled         // nil: all are in memory
 	temporary  bool             // some are of temporary tables: those go to no disk but their own
+	early      bool             // the commit does not wait for the heap
 	broken     error            // of the disk: it cannot go on
 	size       int64            // see Size
 	latest     map[Resource]int // index of the last change of a row
@@ -75,7 +76,7 @@ func (s *Sequencer) Begin(iso Isolation) *Tx {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.nextTx++
-	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, latest: map[Resource]int{}, reads: map[delta.RelationID]bool{}, party: &Party{}}
+	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, latest: map[Resource]int{}, party: &Party{}}
 	s.enter(tx)
 	return tx
 }
@@ -102,6 +103,9 @@ func (tx *Tx) overtake(r *catalog.Relation) {
 // Read notes that tx has read a relation; SERIALIZABLE validates it at commit.
 func (tx *Tx) Read(rel delta.RelationID) {
 	if tx.Isolation == Serializable {
+		if tx.reads == nil {
+			tx.reads = map[delta.RelationID]bool{}
+		}
 		tx.reads[rel] = true
 	}
 }
@@ -312,8 +316,9 @@ func (tx *Tx) Rollback() {
 	}
 }
 
-// Commit appends the changes as one atomic append, waits until it is durable and applied to the heap, and returns its
-// Position; zero when there was nothing to write. Once the append has been submitted the wait is not cut short by ctx:
+// Commit appends the changes as one atomic append, waits until it is durable, and returns its Position; zero when there was nothing
+// to write. The heap may not have a small commit yet: its readers call Sequencer.AwaitAcknowledged or Acknowledged first.
+// Once the append has been submitted the wait is not cut short by ctx:
 // an answer "cancelled" would be a lie. Errors: 40001, those of log.Submit, 08007 when the outcome is not known.
 func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if !tx.Dirty() {
@@ -324,6 +329,9 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		return tx.commitLarge(ctx, now)
 	}
 	a, decoded, err := tx.encode(now)
+	if viewed := tx.party.viewed; err == nil && !viewed.IsZero() {
+		tx.party.viewed, err = log.Position{}, tx.seq.o.WaitApplied(ctx, earlier(viewed, tx.seq.o.Log.End()))
+	}
 	if err != nil {
 		tx.Rollback()
 		return log.Position{}, err
@@ -335,15 +343,18 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	return tx.settled(ctx, t)
 }
 
-// settled waits until the append is applied: no cancel cuts that short.
+// settled waits until the append is durable, and applied unless it is acknowledged early: no cancel cuts that short.
 func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) {
 	wait := context.WithoutCancel(ctx)
 	if err := t.Wait(wait); err != nil {
-		tx.seq.refused(t.Position, tx.records)
+		tx.seq.refused(tx.records)
 		if errs.Is(err, errs.Unavailable) { // nothing was written
 			return log.Position{}, err
 		}
 		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known", Err: err}
+	}
+	if tx.early {
+		return t.Position, nil
 	}
 	return t.Position, tx.seq.o.WaitApplied(wait, t.Position)
 }
@@ -409,10 +420,11 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 		if !c.Relation.Keyed() {
 			continue
 		}
-		s.setPending(Resource{c.Relation.ID, string(c.Key)}, pendingRow{row: c.Encoded, pos: t.Position})
+		s.setPending(&pendingRow{res: Resource{c.Relation.ID, string(c.Key)}, row: c.Encoded, ticket: t})
 		s.mu.written[c.Relation.ID] = t.Position
 	}
-	tx.setEntriesPending(decoded, t.Position)
+	tx.setEntriesPending(decoded, t)
+	tx.early = s.acknowledgesEarly(tx, t.Position)
 	return t, nil
 }
 
@@ -445,6 +457,9 @@ func (tx *Tx) validate() error {
 func (tx *Tx) ordered(t *log.Ticket) {
 	s := tx.seq
 	s.mu.last = t
+	if len(tx.records) > 0 || tx.disk != nil || tx.size > earlyBytes {
+		s.setBarrier(t.Position)
+	}
 	for _, r := range tx.records {
 		s.mu.defined[r.ID] = r.Version
 		s.mu.written[0] = t.Position
@@ -453,14 +468,14 @@ func (tx *Tx) ordered(t *log.Ticket) {
 
 // setEntriesPending notes the unique index entries of changed rows that the heap does not have yet. The
 // caller holds the sequencer's mutex.
-func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, pos log.Position) {
+func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 	for i := range decoded.Changes {
 		c := &decoded.Changes[i]
 		if c.Row == nil {
 			continue
 		}
 		for x, entry := range rows.Unique(c.Relation, c.Row) {
-			tx.seq.setPending(Resource{x.ID, string(entry)}, pendingRow{row: bytes.Clone(c.Key), pos: pos})
+			tx.seq.setPending(&pendingRow{res: Resource{x.ID, string(entry)}, row: bytes.Clone(c.Key), ticket: t})
 		}
 	}
 }

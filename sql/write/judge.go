@@ -135,7 +135,7 @@ func (s *Statement) allReferred(ctx context.Context, c *txn.Change, now due) err
 	if len(c.Relation.ForeignKeys) == 0 || c.New == nil {
 		return nil
 	}
-	r, _ := s.tx.Own(c.Relation.ID, c.Key) // it may have changed again
+	r := s.tx.Last(c) // it may have changed again
 	if r == nil {
 		return nil
 	}
@@ -169,6 +169,11 @@ func (s *Statement) distinct(ctx context.Context, rel *catalog.Relation, x *cata
 		if taken {
 			_, changed := s.tx.Own(rel.ID, key)
 			taken = !changed
+		}
+		if taken { // a commit that the heap lacks may have freed the entry
+			if taken, err = s.holds(ctx, rel, x, key, entry); err != nil {
+				return err
+			}
 		}
 		if taken || own[string(entry)] {
 			return duplicate(rel, x.Name, x.Columns, c.New)

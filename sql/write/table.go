@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -47,6 +48,34 @@ func (t *Table) Insert(ctx context.Context, r row.Row, conflict *Conflict) (row.
 	if err := t.validate(r); err != nil {
 		return nil, err
 	}
+	return t.insert(ctx, r, conflict)
+}
+
+// InsertAll is Insert of many rows without a conflict clause. It keeps their values but not their memory, which the caller may use again. It
+// is fastest for a stream, and for rising keys into a table without unique indexes beside its primary key: see txn.Tx.Load.
+func (t *Table) InsertAll(ctx context.Context, rs []row.Row) error {
+	var invalid error // the rows before an invalid one may fail first
+	for i, r := range rs {
+		if invalid = t.validate(r); invalid != nil {
+			rs = rs[:i]
+			break
+		}
+	}
+	if invalid == nil && !slices.ContainsFunc(t.Relation.Indexes, func(x catalog.Index) bool { return x.Unique }) {
+		if ok, err := t.tx.Load(t.Relation, rs); ok || err != nil {
+			return err
+		}
+	}
+	for _, r := range rs {
+		if _, err := t.insert(ctx, slices.Clone(r), nil); err != nil {
+			return err
+		}
+	}
+	return invalid
+}
+
+// insert adds a row that is valid by itself.
+func (t *Table) insert(ctx context.Context, r row.Row, conflict *Conflict) (row.Row, error) {
 	if !t.Relation.Keyed() {
 		return r, t.write(txn.Change{Relation: t.Relation, New: r})
 	}

@@ -136,6 +136,9 @@ func (s *Statement) Table(rel *catalog.Relation) (*Table, error) {
 
 // Each calls fn with every row of a table as the transaction will leave it.
 func (s *Statement) Each(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) error {
+	if err := s.db.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
+		return err
+	}
 	if err := s.eachOwn(rel, fn); err != nil {
 		return err
 	}

@@ -1,0 +1,118 @@
+package node_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// soonOnDisk makes a COPY of a few hundred rows a large transaction.
+var soonOnDisk = node.Config{Spill: node.Spill{Transaction: 20 * limit.KiB, Tick: 500}}
+
+// copyKeys copies n rows into t whose keys are step apart, and gives "ok" or the error.
+func copyKeys(t *testing.T, c *pgx.Conn, from, step, n int) string {
+	var b strings.Builder
+	for i := range n {
+		fmt.Fprintf(&b, "%d,%d,\"row %[1]d, with a text that fills a message soon\"\n", from+i*step, i%10)
+	}
+	if _, err := c.PgConn().CopyFrom(t.Context(), strings.NewReader(b.String()), "COPY t (id, kind, v) FROM STDIN CSV"); err != nil {
+		return err.Error()
+	}
+	return "ok"
+}
+
+// Random loads, changes and savepoints give the same rows, index entries and views on disk as in memory.
+func TestLoadsEqualRowByRow(t *testing.T) {
+	disk := nodetest.StartWith(t, soonOnDisk).Connect(t)
+	memory := nodetest.StartWith(t, node.Config{Spill: node.Spill{Transaction: limit.GiB}}).Connect(t)
+	both := func(texts ...string) {
+		t.Helper()
+		for _, text := range texts {
+			answers(t, disk, text, nodetest.Text(t, memory, text))
+		}
+	}
+	both("CREATE TABLE kinds (id int PRIMARY KEY)", "INSERT INTO kinds SELECT generate_series(0, 9)",
+		"CREATE TABLE t (id int PRIMARY KEY, kind int REFERENCES kinds, v text)",
+		"CREATE MATERIALIZED VIEW sums AS SELECT kind, count(*) AS n, sum(id) AS s FROM t GROUP BY kind")
+	const digest = "SELECT count(*), md5(string_agg(t::text, '' ORDER BY id)) FROM t"
+	random := rand.New(rand.NewPCG(1, 19))
+	for round := range 4 {
+		both("BEGIN")
+		for i := range 5 {
+			both("SAVEPOINT s")
+			from, step := i*20_000+random.IntN(9000), []int{7, 7, 7, 1, -7}[random.IntN(5)]
+			got, want := copyKeys(t, disk, from, step, 2500), copyKeys(t, memory, from, step, 2500)
+			if got != want {
+				t.Fatalf("COPY from %d by %d: %s, want %s", from, step, got, want)
+			}
+			if got != "ok" || random.IntN(5) == 0 {
+				both("ROLLBACK TO s")
+			}
+			both(fmt.Sprintf("UPDATE t SET kind = 3, v = 'changed' WHERE id = %d RETURNING *", from+2000*step))
+		}
+		both(fmt.Sprintf("DELETE FROM t WHERE id %% 31 = %d", round), fmt.Sprintf("ALTER TABLE t ADD c%d int DEFAULT 5", round), digest, "COMMIT", digest,
+			"SELECT * FROM sums ORDER BY 1", "SELECT reltuples FROM pg_class WHERE relname = 't'",
+			"SET miracledb.route = analytic", "SELECT sum(id), sum(c0) FROM t", "SET miracledb.route = row", "SELECT sum(id) FROM t WHERE kind = 3")
+	}
+}
+
+// Loaded rows are locked and checked like others, though no lock is kept for each.
+func TestLoadBesideOtherWriters(t *testing.T) {
+	config := soonOnDisk
+	config.Pace = time.Hour
+	s := nodetest.StartWith(t, config)
+	c, other := s.Connect(t), s.Connect(t)
+	load := func(c *pgx.Conn, from int, want string) {
+		t.Helper()
+		if got := copyKeys(t, c, from, 2, 4000); !strings.Contains(got, want) {
+			t.Fatalf("COPY from %d: %s, want %s", from, got, want)
+		}
+	}
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, kind int, v text)", "SET lock_timeout = 50")
+	nodetest.Exec(t, other, "SET lock_timeout = 50", "INSERT INTO t VALUES (-1)", "INSERT INTO t VALUES (-3)", "BEGIN", "INSERT INTO t VALUES (7000)")
+	load(c, 0, "55P03") // the row is locked,
+	nodetest.Exec(t, other, "COMMIT")
+	load(c, 0, "23505") // pending,
+	answers(t, other, "SELECT count(*) FROM t", "3")
+	load(c, 0, "23505") // in the heap
+	nodetest.Exec(t, c, "DELETE FROM t", "BEGIN")
+	load(c, 0, "ok")
+	answers(t, other, "INSERT INTO t VALUES (6000)", "55P03")
+	load(other, -7000, "55P03")
+	load(other, 1, "ok") // between the loaded keys
+	nodetest.Exec(t, c, "COMMIT", "BEGIN")
+	answers(t, other, "SELECT count(*), max(id) FROM t", "8000|7999")
+
+	load(c, 10_000, "ok")
+	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte(`{"id": 17000}`)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	answers(t, c, "COMMIT", "40001")
+}
+
+// Of several faults in a COPY, the first is reported, with its line, though batches are parsed side by side.
+func TestCopyReportsItsFirstFault(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int, v text)")
+	good := strings.Repeat("1,"+strings.Repeat("x", 200)+"\n", 1000)
+	_, err := c.PgConn().CopyFrom(t.Context(), strings.NewReader("id,v\n"+good+good+"first,\n"+good+"second,\n1,2,3\n"), "COPY t FROM STDIN CSV HEADER")
+	if e, ok := err.(*pgconn.PgError); !ok || e.Code != "22P02" || e.Detail != "COPY, line 2002" {
+		t.Errorf("%#v", err)
+	}
+	answers(t, c, "SELECT count(*) FROM t", "0")
+}

@@ -1,0 +1,82 @@
+package runner
+
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// load applies a large transaction of SQL from its own file. A replay decodes its records instead.
+func (a *applier) load(tx *txn.Committed) (err error) {
+	snap := a.o.Catalog.Current()
+	for _, id := range tx.Relations() {
+		switch rel, ok := snap.ByID(id); {
+		case !ok:
+		case !rel.Keyed():
+			err = a.loadStream(tx, rel)
+		case a.large:
+			err = a.loadSorted(tx, rel)
+		default:
+			err = tx.Sorted(id, func(key, encoded []byte) error {
+				r, err := decodeOrNil(rel, encoded)
+				if err != nil {
+					return err
+				}
+				return a.row(&ingest.RecordChange{Relation: rel, Key: key, Row: r, Encoded: encoded})
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *applier) loadStream(tx *txn.Committed, rel *catalog.Relation) error {
+	var r row.Row
+	c := a.changes(rel)
+	return tx.Appended(rel.ID, func(encoded []byte) (err error) {
+		if r, err = rows.DecodeBorrowed(rel, encoded, r); err == nil {
+			c.add(nil, r, 1)
+		}
+		return err
+	})
+}
+
+// loadSorted writes a table's rows straight into sorted files. They are decoded only for its indexes.
+func (a *applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
+	a.touched[rel.ID] = rel
+	var indexes []catalog.Index
+	for x := range rel.HeapIndexes() {
+		indexes = append(indexes, *x)
+	}
+	return a.batch.Load(rel.ID, func(l *heap.Loader) error {
+		return tx.Sorted(rel.ID, func(key, encoded []byte) error {
+			old, err := l.Put(key, encoded)
+			if err != nil || len(indexes) == 0 {
+				return err
+			}
+			before, err := decodeOrNil(rel, old)
+			if err != nil {
+				return err
+			}
+			c := ingest.RecordChange{Relation: rel, Key: key}
+			c.Row, err = decodeOrNil(rel, encoded)
+			for i := 0; i < len(indexes) && err == nil; i++ {
+				err = a.index(rel, &indexes[i], &c, before)
+			}
+			return err
+		})
+	})
+}
+
+// decodeOrNil decodes a row that may be absent.
+func decodeOrNil(rel *catalog.Relation, encoded []byte) (row.Row, error) {
+	if encoded == nil {
+		return nil, nil
+	}
+	return rows.Decode(rel, encoded)
+}

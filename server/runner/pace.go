@@ -1,0 +1,41 @@
+package runner
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+)
+
+// defaultPace is how long small commits gather while nobody waits for them. A tick costs about as much as a small transaction, whatever
+// it holds.
+const defaultPace = 20 * time.Millisecond
+
+// Hurry ends the applier's current pause, or else its next one.
+func (r *Runner) Hurry() {
+	select {
+	case r.hurry <- struct{}{}:
+	default:
+	}
+}
+
+// pause lets the next commits gather after entries that are all commits of SQL. Readers of the heap and of versions end it with Hurry.
+func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
+	size := 0
+	for i := range applied {
+		if applied[i].Txn == 0 || applied[i].Attachment == nil {
+			return
+		}
+		for _, b := range applied[i].Batches {
+			size += len(b.Batch)
+		}
+	}
+	if size > readBytes/4 {
+		return // more may be waiting
+	}
+	select {
+	case <-r.hurry:
+	case <-time.After(r.o.Pace):
+	case <-ctx.Done():
+	}
+}

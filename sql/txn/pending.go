@@ -1,0 +1,200 @@
+package txn
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A commit is acknowledged early, before the heap has it, only within these limits. They bound the memory of pending rows and the time
+// that a scan waits for the heap.
+const (
+	earlyBytes   = 64 << 10 // of one transaction, by Tx.Size
+	earlyAppends = 2048     // between the heap and the commit
+)
+
+// pendingRow is one version of a row, or of a unique index's entry, that is ordered and not yet in the heap.
+type pendingRow struct {
+	res    Resource
+	row    []byte // nil: deleted
+	ticket *log.Ticket
+	older  *pendingRow
+	// undecided says that a constraint may reject the record when it is applied.
+	undecided bool
+	// dropped says that the heap answers for this version and all older ones.
+	dropped bool
+}
+
+// refused reports whether the append has failed. The log gives its Position to a later append.
+func (p *pendingRow) refused() bool {
+	select {
+	case <-p.ticket.Done():
+		return p.ticket.Err() != nil
+	default:
+		return false
+	}
+}
+
+// valid gives the newest version from p on that is still on its way to the heap; nil: there is none.
+func (p *pendingRow) valid() *pendingRow {
+	for ; p != nil && !p.dropped; p = p.older {
+		if !p.refused() {
+			return p
+		}
+	}
+	return nil
+}
+
+// setPending notes the newest version of a row. The caller holds mu.
+func (s *Sequencer) setPending(p *pendingRow) {
+	p.older = s.mu.pending[p.res]
+	s.mu.pending[p.res] = p
+	s.mu.queue = append(s.mu.queue, p)
+}
+
+// Applied tells that the heap has applied every append up to at: pending rows up to it are dropped.
+func (s *Sequencer) Applied(at log.Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.applied = at
+	s.behind.Store(at.Less(s.mu.early))
+	for len(s.mu.queue) > 0 {
+		p := s.mu.queue[0]
+		if at.Less(p.ticket.Position) && !p.refused() {
+			break
+		}
+		if s.mu.pending[p.res] == p {
+			delete(s.mu.pending, p.res)
+		}
+		p.dropped, p.older = true, nil
+		s.mu.queue[0], s.mu.queue = nil, s.mu.queue[1:]
+	}
+}
+
+// Pending is the Position at which a row's pending change will be in the heap; zero when there is none.
+func (s *Sequencer) Pending(rel delta.RelationID, key []byte) log.Position {
+	if p := s.pending(Resource{rel, string(key)}); p != nil {
+		return p.ticket.Position
+	}
+	return log.Position{}
+}
+
+func (s *Sequencer) pending(res Resource) *pendingRow {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.pending[res].valid()
+}
+
+// Newest gives the row that the next writer builds on, pending or applied, without locking it.
+func (s *Sequencer) Newest(ctx context.Context, rel delta.RelationID, key []byte) (encoded []byte, found bool, err error) {
+	return s.newest(ctx, Resource{rel, string(key)}, s.o.Rows.Get)
+}
+
+// newest gives what the next writer builds on: what is pending, else what applied gives. A record that may yet be rejected is waited for;
+// one that came after the call does not count.
+func (s *Sequencer) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
+	p := s.pending(res)
+	if p != nil && p.undecided {
+		if _, err := s.Settle(ctx); err != nil {
+			return nil, false, err
+		}
+		p = s.pending(res)
+	}
+	if p != nil && !p.undecided {
+		return p.row, p.row != nil, nil
+	}
+	return applied(res.ID, []byte(res.Key))
+}
+
+// acknowledgesEarly decides whether tx, just ordered at pos, is acknowledged as soon as it is durable. The caller holds mu.
+func (s *Sequencer) acknowledgesEarly(tx *Tx, pos log.Position) bool {
+	if s.o.Hurry == nil || s.mu.applied.Less(s.mu.barrier) || pos.Sequence-s.mu.applied.Sequence > earlyAppends {
+		return false
+	}
+	s.mu.early = pos
+	s.behind.Store(true)
+	for r := range tx.Relations() {
+		if s.viewed(r.ID) {
+			tx.party.viewed = pos
+			s.o.Hurry() // other sessions read a materialized view without waiting for it
+		}
+	}
+	return true
+}
+
+// viewed reports whether a view reads the relation. The caller holds mu.
+func (s *Sequencer) viewed(rel delta.RelationID) bool {
+	if snap := s.o.Catalog.Current(); snap != s.mu.viewedIn {
+		s.mu.viewedIn, s.mu.viewed = snap, map[delta.RelationID]bool{}
+		for _, r := range snap.Relations() {
+			for _, id := range r.DependsOn {
+				s.mu.viewed[id] = true
+			}
+		}
+	}
+	return s.mu.viewed[rel]
+}
+
+// setBarrier notes an append that takes long to apply, or whose effects the pending rows do not tell in full. Until it is applied, commits
+// wait for the heap themselves, so no reader waits behind it. The caller holds mu.
+func (s *Sequencer) setBarrier(pos log.Position) {
+	s.mu.barrier = pos
+	if s.o.Hurry != nil {
+		s.o.Hurry()
+	}
+}
+
+// AwaitAcknowledged waits until the heap has every acknowledged commit that changed one of the tables; without tables, every one at all.
+// It comes before a read of the heap.
+func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Relation) error {
+	if !s.behind.Load() {
+		return nil
+	}
+	s.mu.Lock()
+	at := s.mu.early
+	if len(tables) > 0 {
+		var written log.Position
+		for _, r := range tables {
+			if p := s.mu.written[r.ID]; written.Less(p) {
+				written = p
+			}
+		}
+		at = earlier(at, written)
+	}
+	s.mu.Unlock()
+	return s.o.WaitApplied(ctx, earlier(at, s.o.Log.End()))
+}
+
+func earlier(a, b log.Position) log.Position {
+	if b.Less(a) {
+		return b
+	}
+	return a
+}
+
+// Acknowledged gives a row's newest durable version where the heap may lack it; encoded is nil for a deleted row. When pending is false,
+// the heap has every acknowledged change of the row.
+func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, key []byte) (encoded []byte, pending bool, err error) {
+	if !s.behind.Load() {
+		return nil, false, nil
+	}
+	s.mu.Lock()
+	if s.mu.last.Position != s.mu.early || s.mu.applied.Less(s.mu.barrier) { // the heap may get rows that are newer than the pending ones
+		s.mu.Unlock()
+		return nil, false, s.AwaitAcknowledged(ctx, table)
+	}
+	defer s.mu.Unlock()
+	p := s.mu.pending[Resource{table.ID, string(key)}]
+	if p == nil {
+		return nil, false, nil
+	}
+	end := s.o.Log.End() // read first: an append is marked as refused before the end passes its Position
+	for p = p.valid(); p != nil; p = p.older.valid() {
+		if !end.Less(p.ticket.Position) {
+			return p.row, true, nil
+		}
+	}
+	return nil, false, nil
+}
