@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/state"
 )
 
@@ -25,7 +26,8 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 		}
 		c.position, c.broken = at, err
 	}()
-	f := &filler{Circuit: c, at: at, read: read, yield: yield, wanted: c.wanted(), done: make([]bool, len(c.nodes)), held: map[Wire]*sum{}}
+	f := &filler{Circuit: c, at: at, read: read, yield: yield, wanted: c.wanted(), done: make([]bool, len(c.nodes)),
+		held: map[Wire]*sum{}, waiting: map[Wire]*pieces{}}
 	return f.complete(ctx, c.output)
 }
 
@@ -59,7 +61,14 @@ type filler struct {
 	yield        func(processors.Batch) error
 	wanted, done []bool
 	// held is the output of operators that is not final yet.
-	held map[Wire]*sum
+	held    map[Wire]*sum
+	waiting map[Wire]*pieces
+}
+
+// pieces is input that waits for an operator, by input.
+type pieces struct {
+	batches [][]processors.Batch
+	rows    int
 }
 
 // complete gives the whole output of a node to its readers.
@@ -126,7 +135,38 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	if l, ok := operator.(processors.Loader); ok {
 		return l.Load(in)
 	}
-	out, err := operator.Step(ctx, f.at, in)
+	s, stateful := operator.(processors.Stateful)
+	if _, monotone := operator.(processors.Monotone); !stateful || monotone {
+		return f.step(ctx, w, in)
+	}
+	// A step of this operator may cost as much as its whole state. It gets no fewer rows at once than it holds, so the total stays linear.
+	if f.waiting[w] == nil {
+		f.waiting[w] = &pieces{batches: make([][]processors.Batch, len(in))}
+	}
+	p := f.waiting[w]
+	for k, b := range in {
+		p.batches[k], p.rows = append(p.batches[k], b.Retain()), p.rows+b.Len()
+	}
+	if entries, _ := s.Size(); p.rows < entries && !f.final(w) {
+		return nil
+	}
+	delete(f.waiting, w)
+	for k, batches := range p.batches {
+		var err error
+		if in[k], err = (op.Union{}).Step(ctx, f.at, batches); err != nil {
+			return err
+		}
+		defer in[k].Release()
+		for _, b := range batches {
+			b.Release()
+		}
+	}
+	return f.step(ctx, w, in)
+}
+
+// step runs an operator, and passes its output on or holds it.
+func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) error {
+	out, err := f.nodes[w].operator.Step(ctx, f.at, in)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ var (
 	_ processors.Loader   = (*Aggregate)(nil)
 	_ processors.Loader   = (*Multiplicity)(nil)
 	_ processors.Replayer = (*Join)(nil)
+	_ processors.Replayer = (*TopK)(nil)
 	_ processors.Monotone = (*Join)(nil)
 )
 
@@ -73,6 +74,23 @@ func (m *Multiplicity) Replay(yield func(processors.Batch) error) error {
 		}
 		m.touched = append(m.touched[:0], ids...)
 		return lend(m.emit(), yield)
+	})
+}
+
+// Replays implements processors.Replayer.
+func (t *TopK) Replays() bool { return true }
+
+// Replay implements processors.Replayer.
+func (t *TopK) Replay(yield func(processors.Batch) error) error {
+	return inChunks(t.groups.IDs(), t.groups.Has, func(groups []uint32) error {
+		for _, g := range groups {
+			t.load(g)
+			t.won = append(t.won, t.old.list...)
+		}
+		out := t.batch()
+		t.won = nil
+		t.settle(false)
+		return lend(out, yield)
 	})
 }
 

@@ -250,6 +250,11 @@ func check(t *testing.T, n plan.Node, want Class, ticks []tick, every int, resta
 			t.Fatalf("every %d, tick %d: view\n%v\nwant\n%v\n%s", every, last, view, expected, Explain(p))
 		}
 		checkKey(t, p, view)
+		if restarts && at%3 == 0 {
+			next := compile()
+			refill(t, next, p, at%2 == 0, func(id delta.RelationID) []row.Row { return now[id] }, schema, expected)
+			p = next
+		}
 		if restarts {
 			var b bytes.Buffer
 			if err := p.Circuit.Checkpoint(&b); err != nil {
