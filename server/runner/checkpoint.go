@@ -34,7 +34,9 @@ func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch,
 // returns: replay starts there at the latest.
 func (f *follower) checkpoint() error {
 	f.records = 0
-	if err := errors.Join(f.o.Tables.Flush(), f.o.Views.Flush(), f.o.Columnar.Flush()); err != nil {
+	heaps := make(chan error)
+	go func() { heaps <- errors.Join(f.o.Tables.Flush(), f.o.Views.Flush()) }()
+	if err := errors.Join(f.o.Columnar.Flush(), <-heaps); err != nil {
 		return err
 	}
 	dir := f.o.FS.PathJoin(f.o.Dir, strconv.FormatUint(uint64(f.pos.Epoch), 10)+"-"+strconv.FormatUint(f.pos.Sequence, 10))

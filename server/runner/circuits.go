@@ -108,7 +108,7 @@ func (f *follower) emit(v *view, d delta.Delta, t *tick, b *heap.Batch) error {
 	if b == nil {
 		return nil
 	}
-	return b.Edit(v.rel.ID, v.edits)
+	return v.write(b)
 }
 
 // finish does the work of a view that needs the state at the end of the tick: it computes a view without state, runs the query of a

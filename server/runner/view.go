@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -33,10 +34,10 @@ type view struct {
 	reading *reading
 
 	// out and failed are the result of the last step; edits is out as the heap takes it, in the memory of encoded.
-	out     delta.Delta
-	failed  error
-	edits   []heap.Edit
-	encoded []byte
+	out             delta.Delta
+	failed          error
+	edits, unsorted []heap.Edit
+	encoded         []byte
 }
 
 // open compiles a definition into v. The circuit is empty. A query that does not compile leaves the view broken.
@@ -80,39 +81,69 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 
 // encode turns a change of the view into its edits: one for each key, in the order of keys, which the heap takes fastest.
 func (v *view) encode(d delta.Delta) []heap.Edit {
-	if cap(v.edits) > 2*partRows {
-		v.edits, v.encoded = nil, nil
+	if cap(v.unsorted) > 4*partRows {
+		v.unsorted, v.edits, v.encoded = nil, nil, nil
 	}
-	all, buf, keyed := v.edits[:0], v.encoded[:0], v.rel.Keyed()
+	all, buf, keyed := v.unsorted[:0], v.encoded[:0], v.rel.Keyed()
 	r := make(row.Row, len(v.schema.Columns))
 	for i := range d.Len() {
 		w, start := d.Weight(i), len(buf)
-		switch {
+		buf = rows.Key(buf, v.rel, peek(d.Rows, i, v.schema, r))
+		middle := len(buf)
+		switch buf = row.EncodeRow(buf, r); {
 		case !keyed:
-			buf = row.EncodeRow(buf, peek(d.Rows, i, v.schema, r))
-			all = append(all, heap.Edit{Key: buf[start:], Weight: w})
+			all = append(all, heap.Edit{Key: buf[middle:], Weight: w})
 		case w < 0:
-			for _, c := range v.rel.Key {
-				r[c] = row.PeekArrow(d.Rows.Column(c), i, v.schema.Columns[c].Type)
-			}
-			buf = rows.Key(buf, v.rel, r)
-			all = append(all, heap.Edit{Key: buf[start:]})
+			all = append(all, heap.Edit{Key: buf[start:middle], Old: buf[middle:]})
 		case w > 0:
-			buf = rows.Key(buf, v.rel, peek(d.Rows, i, v.schema, r))
-			middle := len(buf)
-			buf = row.EncodeRow(buf, r)
 			all = append(all, heap.Edit{Key: buf[start:middle], Row: buf[middle:]})
 		}
 	}
-	// A key's deletion sorts before its new row.
-	slices.SortFunc(all, func(a, b heap.Edit) int { return cmp.Or(bytes.Compare(a.Key, b.Key), len(a.Row)-len(b.Row)) })
-	v.edits, v.encoded = all[:0], buf
-	for i, e := range all {
-		if i+1 < len(all) && bytes.Equal(e.Key, all[i+1].Key) {
-			all[i+1].Weight += e.Weight
-		} else if keyed || e.Weight != 0 {
-			v.edits = append(v.edits, e)
+	v.unsorted, v.edits, v.encoded = all, v.edits[:0], buf
+	for _, p := range byKey(all) {
+		e, n := &all[p.index], len(v.edits)
+		if n == 0 || !bytes.Equal(v.edits[n-1].Key, e.Key) {
+			v.edits = append(v.edits, *e)
+		} else if last := &v.edits[n-1]; e.Old != nil {
+			last.Old = e.Old
+		} else {
+			last.Row, last.Weight = e.Row, last.Weight+e.Weight
 		}
 	}
+	v.edits = slices.DeleteFunc(v.edits, func(e heap.Edit) bool { return !keyed && e.Weight == 0 })
 	return v.edits
+}
+
+// sortKey stands for an edit while edits are sorted: the first bytes of its key decide most comparisons.
+type sortKey struct {
+	high, low uint64
+	index     int
+}
+
+// byKey gives the order of edits by their keys.
+func byKey(edits []heap.Edit) []sortKey {
+	order := make([]sortKey, len(edits))
+	for i := range edits {
+		var head [16]byte
+		copy(head[:], edits[i].Key)
+		order[i] = sortKey{binary.BigEndian.Uint64(head[:]), binary.BigEndian.Uint64(head[8:]), i}
+	}
+	slices.SortFunc(order, func(a, b sortKey) int {
+		switch {
+		case a.high != b.high:
+			return cmp.Compare(a.high, b.high)
+		case a.low != b.low:
+			return cmp.Compare(a.low, b.low)
+		}
+		return bytes.Compare(edits[a.index].Key, edits[b.index].Key)
+	})
+	return order
+}
+
+// write applies the edits to the heap. A row that the circuit retracts is the row that the heap has, unless rows of the view expire.
+func (v *view) write(b *heap.Batch) error {
+	if v.rel.Keyed() && !v.rel.Expires() {
+		return b.Rewrite(v.rel.ID, v.edits)
+	}
+	return b.Edit(v.rel.ID, v.edits)
 }

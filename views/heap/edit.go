@@ -15,6 +15,8 @@ type Edit struct {
 	Key []byte
 	// Row is the key's new row; nil deletes it.
 	Row []byte
+	// Old is the row that the key has; nil: none. Only Rewrite looks at it.
+	Old []byte
 	// Weight is set instead of Row in a relation without a key: it is added to the multiplicity of the row Key.
 	Weight int64
 }
@@ -34,6 +36,49 @@ func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
 			return err
 		}
 	}
+	return nil
+}
+
+// Rewrite is Edit for a relation with a key, by a caller that knows the Old rows. It reads nothing from the store. Each key stands in
+// edits once. Undo records and rows are written as two runs, which a memtable takes with little searching when edits are sorted.
+func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
+	if _, again := b.undone[rel]; again { // some keys may have their undo record already
+		return b.Edit(rel, edits)
+	}
+	b.undone[rel] = struct{}{}
+	b.undo += len(edits)
+	rows, grown, size := int64(0), 0, 0
+	for _, e := range edits {
+		undo := b.b.SetDeferred(undoSize+len(e.Key), 1+len(e.Old))
+		appendUndoKey(undo.Key[:0], rel, b.pos, e.Key)
+		if undo.Value[0] = 0; e.Old != nil {
+			undo.Value[0] = 1
+			copy(undo.Value[1:], e.Old)
+			rows, grown = rows-1, grown-len(e.Key)-len(e.Old)
+		}
+		if err := b.wrote(undo.Finish()); err != nil {
+			return err
+		}
+		size += len(e.Row)
+	}
+	states, values := make([]written, len(edits)), make([]byte, 0, size)
+	for i, e := range edits {
+		full, w := b.fullKey(spaceRow, rel, e.Key), &states[i]
+		b.overlay[string(full)], w.undoAt = w, b.pos
+		var err error
+		if e.Row == nil {
+			err = b.b.Delete(full, nil)
+		} else {
+			values = append(values, e.Row...)
+			w.value = values[len(values)-len(e.Row):]
+			rows, grown = rows+1, grown+len(e.Key)+len(e.Row)
+			err = b.b.Set(full, e.Row, nil)
+		}
+		if err := b.wrote(err); err != nil {
+			return err
+		}
+	}
+	b.count(rel, rows, grown)
 	return nil
 }
 
