@@ -126,6 +126,9 @@ func (t *translator) aggregateOver(f *expr.Func, args []value, es []expr.Expr, c
 			fail("%s over %s", name, v.typ)
 		}
 	}
+	if name == "rate" || name == "time_weight" {
+		return value{sql: t.overReadings(name, args, es, c), typ: typ}
+	}
 	switch signature(f) {
 	case "sum(int2)", "sum(int4)":
 		return value{sql: "CAST(" + c.over("sum", args[0].sql) + " AS BIGINT)", typ: typ}

@@ -28,8 +28,7 @@ func addTimes() {
 	addFunc(truncate, "date_trunc(text,timestamp)", "date_trunc(text,timestamptz)")
 	addFunc(extract(true), "extract(text,date)", "extract(text,timestamp)", "extract(text,timestamptz)")
 	addFunc(extract(false), "date_part(text,date)", "date_part(text,timestamp)", "date_part(text,timestamptz)")
-	addFunc(bucket, "time_bucket(interval,timestamp)", "time_bucket(interval,timestamptz)", "time_bucket(interval,timestamp,timestamp)",
-		"time_bucket(interval,timestamptz,timestamptz)", "date_bin(interval,timestamp,timestamp)", "date_bin(interval,timestamptz,timestamptz)")
+	addBuckets()
 	addFunc(now, "now()", "transaction_timestamp()")
 }
 
@@ -208,29 +207,4 @@ func extract(numeric bool) func(*translator, []value, []expr.Expr) value {
 
 func pointOne(scale int) string {
 	return [...]string{"1", "0.1", "0.01", "0.001", "0.0001", "0.00001", "0.000001"}[scale]
-}
-
-// bucket: widths of days and less, or of whole months, mean the same in DuckDB; date_bin has no months.
-func bucket(t *translator, args []value, es []expr.Expr) value {
-	w, ok := row.Null, false
-	if len(es) > 0 {
-		w, ok = t.constant(es[0])
-	}
-	if !ok || w.IsNull() {
-		fail("a computed bucket width")
-	}
-	months, days, micros := w.Interval()
-	if months != 0 || days < 0 || micros < 0 || days == 0 && micros == 0 {
-		fail("buckets of months")
-	}
-	width := fmt.Sprintf("to_microseconds(%d)", int64(days)*86400_000_000+micros)
-	s := fmt.Sprintf("time_bucket(%s, %s", width, t.local(args[1]))
-	if len(args) == 3 {
-		s += ", " + t.local(args[2])
-	}
-	s += ")"
-	if args[1].typ.OID == row.TimestampTZ {
-		s = "make_timestamptz(epoch_us(" + s + "))"
-	}
-	return t.guarded(s, args[1:], es[1:])
 }

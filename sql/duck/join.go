@@ -30,7 +30,13 @@ func (t *translator) join(n *plan.Join, need []bool, outer *scope) *rel {
 	} else {
 		r = t.open(r)
 	}
+	if n.AsOf {
+		r = t.closed(r) // its filter must act before the nearest row is chosen
+	}
 	on := t.joinCondition(n, l, r, outer)
+	if n.AsOf {
+		return asOfJoin(l, r, on)
+	}
 	return t.joined(n.Kind, l, r, on)
 }
 

@@ -180,6 +180,7 @@ func (t *translator) orderBy(keys []plan.SortKey, s *scope) string {
 }
 
 func (t *translator) limit(n *plan.Limit, need []bool, outer *scope) *rel {
+	refuseSeek(n)
 	if n.WithTies {
 		fail("WITH TIES")
 	}

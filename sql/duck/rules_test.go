@@ -153,6 +153,9 @@ func ruleCase(t *testing.T, f *expr.Func, names []string, variant int, rng *rand
 				values[i] = s
 			}
 		}
+		if f.Name == "time_bucket" && n == "text" {
+			values[i] = []string{"Asia/Kolkata", "UTC+3"}
+		}
 		typ := typeOfSample(n)
 		unit := i == 0 && n == "text" && (strings.HasPrefix(f.Name, "date_") || f.Name == "extract")
 		if unit {

@@ -379,12 +379,21 @@ func (p *partition) aggregate() error {
 	state := p.call.agg.start()
 	var lastValue row.Value
 	last := []span(nil)
+	sliding := slidingMeanOf(p)
 	for i, w := range p.rows {
 		spans, err := p.frame(i)
 		if err != nil {
 			return err
 		}
-		if i > 0 && slices.Equal(spans, last) {
+		if sliding != nil && !growing {
+			var slid bool
+			if w.out[p.column], slid, err = sliding.moveTo(spans); err != nil {
+				return err
+			} else if slid {
+				continue
+			}
+		}
+		if len(last) > 0 && slices.Equal(spans, last) {
 			w.out[p.column] = lastValue
 			continue
 		}

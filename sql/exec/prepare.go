@@ -33,6 +33,8 @@ type Read struct {
 	Index string
 	// Lookup says that a join reads it by key when the other side has few rows, and whole otherwise.
 	Lookup bool
+	// Seek says that it takes the first rows from a place in the index, once for each surrounding row.
+	Seek bool
 }
 
 // Reads are the places where the plan, subqueries included, reads relations.
@@ -98,6 +100,8 @@ func (c *compiler) compile(node plan.Node) (operator, error) {
 		return c.join(n)
 	case *plan.Aggregate:
 		return c.aggregate(n)
+	case *plan.GapFill:
+		return c.gapFill(n)
 	case *plan.Window:
 		return c.window(n)
 	case *plan.Sort:

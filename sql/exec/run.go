@@ -150,6 +150,7 @@ type shared struct {
 	results                  map[*subplan]*spool
 	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.
 	leaves map[*plan.Leaf]row.Row
+	seeks  map[*seekOp]*seekIndex
 }
 
 // execution is a part of a run at one level of nesting: its outer rows are in ectx.

@@ -16,6 +16,9 @@ type distinctOp struct {
 }
 
 func (c *compiler) distinct(n *plan.Distinct) (operator, error) {
+	if op, err := c.skipScan(n); op != nil || err != nil {
+		return op, err
+	}
 	input, err := c.compile(n.Input)
 	if err != nil {
 		return nil, err

@@ -194,7 +194,7 @@ func (c *compiler) limit(n *plan.Limit) (operator, error) {
 	op := &limitOp{}
 	var err error
 	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {
-		op.input, err = c.top(s, n)
+		op.input, err = c.seeking(s, n)
 	} else {
 		op.input, err = c.compile(n.Input)
 	}

@@ -1,6 +1,8 @@
 package exec
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -28,6 +30,7 @@ type windowCall struct {
 	// start and end are the frame's offsets; low and high add them to the order key in RANGE mode.
 	start, end  expr.Evaluator
 	ignoreNulls bool
+	repeatable  bool                                                     // the arguments have the same values each time that they are computed
 	less, more  func(ctx *expr.Ctx, args []row.Value) (row.Value, error) // key - offset, key + offset
 	lessEnd     func(ctx *expr.Ctx, args []row.Value) (row.Value, error)
 	moreEnd     func(ctx *expr.Ctx, args []row.Value) (row.Value, error)
@@ -69,7 +72,7 @@ func (c *compiler) windowCall(p *plan.WindowCall) (*windowCall, error) {
 		if call.agg, err = c.aggCall(p.Func, nil, p.Args, p.Star, p.Typ); err != nil {
 			return nil, err
 		}
-		call.agg.filter = call.filter
+		call.agg.filter, call.repeatable = call.filter, !slices.ContainsFunc(p.Args, plan.Volatile)
 	} else if call.args, err = c.exprs(p.Args); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ func (f *Func) NullsToo() bool {
 	switch f.Name {
 	case "array_agg", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg", "string_agg", "percentile_cont", "percentile_disc", "mode", "first", "last":
 		return true
+	case "rate", "time_weight", "lttb":
+		return true
 	}
 	return false
 }

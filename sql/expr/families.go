@@ -19,4 +19,5 @@ var families = [][]def{
 	windows,
 	extensionFuncs,
 	downsampling,
+	timeSeries,
 }

@@ -95,7 +95,7 @@ func TestSignatures(t *testing.T) {
 			}
 			p, ok := procs[f.Name+fmt.Sprint(args)+fmt.Sprint(uint32(variadic))]
 			if !ok {
-				if !ours[f.Name] {
+				if !ours[f.Name] && &family[0] != &timeSeries[0] {
 					t.Errorf("%s: not in PostgreSQL", family[i].sig)
 				}
 				continue

@@ -3,8 +3,10 @@ package expr
 import (
 	"fmt"
 	"math"
+	"path"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -28,10 +30,16 @@ func clockTime(ctx *Ctx, args []row.Value) (row.Value, error) {
 	return row.NewTimestamp(ctx.Clock().UnixMicro()), nil
 }
 
+// loadedZones holds the zones that were read from the tz database, by their names in lower case: functions ask for one in each row.
+var loadedZones sync.Map
+
 // Zone finds a time zone by PostgreSQL's rules: an abbreviation, an IANA name in any case, or a POSIX offset, which counts
 // west of Greenwich ("UTC+3" is three hours behind). Error: 22023.
 func Zone(name string) (*time.Location, error) {
 	lower := strings.ToLower(name)
+	if loc, ok := loadedZones.Load(lower); ok {
+		return loc.(*time.Location), nil
+	}
 	if east, ok := row.AbbreviatedZone(lower); ok {
 		if lower == "utc" || lower == "gmt" || lower == "z" || lower == "zulu" {
 			return time.UTC, nil
@@ -46,7 +54,10 @@ func Zone(name string) (*time.Location, error) {
 		return nil, unknown
 	}
 	for _, spelling := range []string{name, titleZone(lower), strings.ToUpper(name)} {
-		if loc, err := time.LoadLocation(spelling); err == nil {
+		if loc, err := time.LoadLocation(strings.Clone(spelling)); err == nil {
+			if path.Clean(lower) == lower { // a file has any number of other spellings
+				loadedZones.Store(strings.Clone(lower), loc)
+			}
 			return loc, nil
 		}
 	}
@@ -268,40 +279,6 @@ func dateBin(args []row.Value) (row.Value, error) {
 		bin -= stride
 	}
 	return timestamp(origin.Int() + bin)
-}
-
-// bucketOrigin is a Monday, so that buckets of weeks start on one; months count from the same year.
-var bucketOrigin = row.DateFromCivil(2000, 1, 3) * microsPerDay
-
-// timeBucket is TimescaleDB's time_bucket: date_bin from a fixed origin, and buckets of whole months.
-func timeBucket(args []row.Value) (row.Value, error) {
-	months, days, micros := args[0].Interval()
-	t := dateAsTimestamp(args[1])
-	if t.IsInf() != 0 {
-		return args[1], nil
-	}
-	if months == 0 {
-		origin := row.NewTimestamp(bucketOrigin)
-		if len(args) > 2 {
-			origin = dateAsTimestamp(args[2])
-		}
-		return dateBin([]row.Value{args[0], t, origin})
-	}
-	if days != 0 || micros != 0 || months < 0 {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "time_bucket takes months or a time, not both")
-	}
-	day, _ := dayAndTime(t.Int())
-	y, m, _ := row.CivilFromDate(day)
-	n := floorDiv((y-2000)*12+m-1, int(months)) * int(months)
-	return timestamp(row.DateFromCivil(2000, 1+n, 1) * microsPerDay)
-}
-
-func timeBucketDate(args []row.Value) (row.Value, error) {
-	v, err := timeBucket(args)
-	if err != nil || v.Kind() == row.KindDate {
-		return v, err
-	}
-	return timestampToDate(v)
 }
 
 // overlaps is (s1, e1) OVERLAPS (s2, e2) with PostgreSQL's treatment of NULL and of swapped ends.

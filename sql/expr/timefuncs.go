@@ -68,7 +68,7 @@ var dateTime = []def{
 	{"date_bin(interval,timestamptz,timestamptz) timestamptz", 0, dateBin},
 	{"time_bucket(interval,timestamp) timestamp", 0, timeBucket},
 	{"time_bucket(interval,timestamptz) timestamptz", 0, timeBucket},
-	{"time_bucket(interval,date) date", 0, timeBucketDate},
+	{"time_bucket(interval,date) date", 0, timeBucket},
 	{"time_bucket(interval,timestamp,timestamp) timestamp", 0, timeBucket},
 	{"time_bucket(interval,timestamptz,timestamptz) timestamptz", 0, timeBucket},
 	{"make_date(int4,int4,int4) date", 0, makeDate},

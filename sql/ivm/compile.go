@@ -64,6 +64,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 		return c.projectSet(n, need)
 	case *plan.Function:
 		return c.function(n, need)
+	case *plan.GapFill:
+		return c.gapFill(n, need)
 	case *plan.NearestJoin:
 		return c.nearest(n, need)
 	}

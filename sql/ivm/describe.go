@@ -95,6 +95,8 @@ func describeNode(n plan.Node) string {
 		fmt.Fprintf(&b, " offset %v ties %v", n.Offset != nil, n.WithTies)
 	case *plan.Function:
 		fmt.Fprintf(&b, " %v", n.OutputTypes())
+	case *plan.GapFill:
+		b.WriteString(describeGapFill(n))
 	case *plan.Window:
 		for _, c := range n.Calls {
 			fmt.Fprintf(&b, " %s frame %d %d %d %d", c.Func.Name, c.Frame.Mode, c.Frame.Start.Kind, c.Frame.End.Kind, c.Frame.Exclude)

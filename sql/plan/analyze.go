@@ -84,6 +84,9 @@ func (a *analyzer) decided(s Statement) error {
 
 // analyzer checks one statement.
 type analyzer struct {
+	// fillsGaps says that the statement calls a gap-filling function.
+	fillsGaps bool
+
 	st     *parse.Statement
 	o      Options
 	params []row.Type // by number-1; zero: not known yet

@@ -20,6 +20,9 @@ func (a *analyzer) call(s *scope, fc *pg.FuncCall, in place) (expr.Expr, error) 
 	if err != nil {
 		return nil, err
 	}
+	if e, err := (&calling{a: a, s: s, fc: fc, in: in, name: name}).series(); e != nil || err != nil {
+		return e, err
+	}
 	args, locs, err := a.arguments(s, name, fc, in)
 	if err != nil {
 		return nil, err
@@ -28,6 +31,12 @@ func (a *analyzer) call(s *scope, fc *pg.FuncCall, in place) (expr.Expr, error) 
 	if fc.AggWithinGroup {
 		return c.withinGroup()
 	}
+	return c.checked()
+}
+
+// checked resolves a call whose arguments are known.
+func (c *calling) checked() (expr.Expr, error) {
+	a, fc, in, args := c.a, c.fc, c.in, c.args
 	if err := c.resolve(); err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// NearestJoin is a left as-of join, which only Unnest makes and only circuits run. Each left row gets the first right row of
+// NearestJoin is a left as-of join, which Unnest makes for circuits. Each left row gets the first right row of
 // its keys, in Order, whose first sort key is at Time or, when Strict, beyond it. No key or first sort key of Right is NULL.
 type NearestJoin struct {
 	Join

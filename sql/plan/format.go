@@ -148,6 +148,8 @@ func (p *planPrinter) title(n Node) string {
 			return "Aggregate"
 		}
 		return "HashAggregate"
+	case *GapFill:
+		return "GapFill"
 	case *Window:
 		return "WindowAgg"
 	case *Sort:
@@ -219,6 +221,8 @@ func (p *planPrinter) details(n Node, detail func(name, text string)) {
 		}
 	case *Aggregate:
 		p.aggregate(n, detail)
+	case *GapFill:
+		p.gapFill(n, detail)
 	case *Window:
 		for i := range n.Calls {
 			detail("Call", p.window(&n.Calls[i]))

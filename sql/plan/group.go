@@ -178,6 +178,9 @@ func (q *selection) grouped(n Node, exprs []expr.Expr) (Node, []expr.Expr, error
 	if g.sets != nil {
 		agg.Cols = append(agg.Cols, Column{Name: "grouping", Type: row.T(row.Int4)})
 	}
+	if err := q.takeGapFill(agg); err != nil {
+		return nil, nil, err
+	}
 	if n, err = inStages(agg); err != nil {
 		return nil, nil, err
 	}

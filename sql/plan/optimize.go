@@ -205,6 +205,9 @@ func volatile(e expr.Expr) bool {
 	return found
 }
 
+// Volatile reports whether an expression may have another value each time that it is computed.
+func Volatile(e expr.Expr) bool { return volatile(e) }
+
 func hasSubquery(e expr.Expr) bool {
 	found := false
 	expr.Walk(e, func(e expr.Expr) bool {

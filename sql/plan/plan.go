@@ -131,6 +131,8 @@ type Join struct {
 	Cond                expr.Expr
 	// Lateral: the right side has columns of Depth 1 that are the left side's row.
 	Lateral bool
+	// AsOf: a left row joins only the nearest of the right rows that pass Cond, one comparison. Only JoinSeeks sets it.
+	AsOf bool
 }
 
 // Aggregate groups its input. The output columns are the group expressions, then the calls, then (with Sets) one int4

@@ -34,6 +34,8 @@ func push(n Node, conds []expr.Expr) Node {
 		return filtered(&LockRows{push(n.Input, nil), n.Leaves, push(n.Again, nil)}, conds)
 	case *Aggregate:
 		return pushAggregate(n, conds)
+	case *GapFill:
+		return pushGapFill(n, conds)
 	case *Window:
 		return pushWindow(n, conds)
 	case *SetOperation:

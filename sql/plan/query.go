@@ -141,6 +141,7 @@ type selection struct {
 	targets []target
 	having  expr.Expr
 	groups  *grouping
+	gaps    *GapFill
 	order   []ordering
 	// distinct is set for DISTINCT; on are the targets of DISTINCT ON.
 	distinct      bool
@@ -234,6 +235,9 @@ func (q *selection) build(outputs []expr.Expr) (Node, error) {
 		if n, exprs, err = q.grouped(n, exprs); err != nil {
 			return nil, err
 		}
+	}
+	if n, exprs, err = q.gapFilled(n, exprs); err != nil {
+		return nil, err
 	}
 	n, exprs = windowed(n, exprs)
 	early := q.on != nil && hasSets(exprs) && !q.sortsSets(exprs)

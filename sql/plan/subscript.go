@@ -184,6 +184,9 @@ func (a *analyzer) field(e expr.Expr, name string, loc int32) (expr.Expr, error)
 	e = a.settle(e)
 	for i, c := range a.fieldsOf(e) {
 		if c.Name == name {
+			if r, ok := e.(*expr.Record); ok && hasAggregate(r.Fields[i]) { // (candlestick(…)).open needs no other aggregate
+				return r.Fields[i], nil
+			}
 			return &expr.Field{Arg: e, Index: i, Typ: c.Type}, nil
 		}
 	}

@@ -201,6 +201,10 @@ func WithInputs(n Node, in []Node) Node {
 		c := *n
 		c.Input = in[0]
 		return &c
+	case *GapFill:
+		c := *n
+		c.Input = in[0]
+		return &c
 	case *Window:
 		c := *n
 		c.Input = in[0]
@@ -296,6 +300,8 @@ func MapExprs(n Node, f func(expr.Expr) expr.Expr) Node {
 		return changedTo(m, n, &c)
 	case *Aggregate:
 		return m.aggregate(n)
+	case *GapFill:
+		return m.gapFill(n)
 	case *Window:
 		return m.window(n)
 	case *Sort:

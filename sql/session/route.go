@@ -127,6 +127,9 @@ func (s *Session) choose(r *route, args []row.Value) (choice, error) {
 	total := int64(0)
 	for _, rel := range r.relations {
 		n := s.db.estimate(rel)
+		if r.row.OnlySeeks(rel) && !rel.Temporary() {
+			continue
+		}
 		if total += n; rel.Temporary() && n > maxImage {
 			return choice{reason: "a temporary table is too large for an image in memory"}, nil
 		}

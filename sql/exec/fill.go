@@ -1,0 +1,138 @@
+package exec
+
+import (
+	"math"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+const microsPerDay = 86_400_000_000
+
+// fill is a compiled plan.Fill.
+type fill struct {
+	plan.Fill
+	value expr.Evaluator
+	// options are Constant, MaxGap, Prev and Next.
+	options  []expr.Evaluator
+	timeType row.OID
+}
+
+func (c *compiler) fill(f plan.Fill, timeType row.OID) (*fill, error) {
+	list := []expr.Expr{f.Value, f.Constant, f.MaxGap, f.Prev, f.Next}
+	for i, e := range list {
+		if e == nil {
+			list[i] = &expr.Const{Typ: f.Value.Type()}
+		}
+	}
+	compiled, err := c.exprs(list)
+	if err != nil {
+		return nil, err
+	}
+	return &fill{Fill: f, value: compiled[0], options: compiled[1:], timeType: timeType}, nil
+}
+
+// anchor is a known value of a series, from which missing ones are filled.
+type anchor struct {
+	at    int64
+	value row.Value
+}
+
+// filler fills one column of one series, whose rows it sees in the order of time.
+type filler struct {
+	*fill
+	constant row.Value
+	maxGap   uint64
+	// before is the last anchor that was passed, and ahead are the others. An absent anchor has a NULL value.
+	before, beyond anchor
+	ahead          []anchor
+}
+
+// begin starts a series. gap has the series' columns, and rows are those with a finite bucket.
+func (f *filler) begin(ectx *expr.Ctx, of *fill, gap row.Row, rows []row.Row, bucket int) error {
+	options, err := evalRow(ectx, of.options, gap)
+	if err != nil {
+		return err
+	}
+	*f = filler{fill: of, constant: options[0], before: anchor{math.MinInt64, options[2]}}
+	if f.maxGap, err = gapLength(options[1]); err != nil {
+		return err
+	}
+	if f.Method == plan.FillLinear {
+		if f.before, err = f.outside(options[2]); err != nil {
+			return err
+		}
+		if f.beyond, err = f.outside(options[3]); err != nil {
+			return err
+		}
+	}
+	for _, r := range rows {
+		v, err := f.value(ectx, r)
+		if err != nil {
+			return err
+		}
+		if !v.IsNull() || f.KeepNulls {
+			f.ahead = append(f.ahead, anchor{expr.Point(r[bucket]), v})
+		}
+	}
+	return nil
+}
+
+// gapLength is max_gap in points. A month counts as 31 days, so that '1 month' reaches from any month to the next.
+func gapLength(v row.Value) (uint64, error) {
+	length := float64(v.Int())
+	if v.Kind() == row.KindInterval {
+		months, days, micros := v.Interval()
+		length = (float64(months)*31+float64(days))*microsPerDay + float64(micros)
+	}
+	switch {
+	case v.IsNull() || length >= math.MaxInt64:
+		return math.MaxUint64, nil
+	case length < 0:
+		return 0, errs.SQL(codes.InvalidParameterValue, "max_gap cannot be negative")
+	}
+	return uint64(length), nil
+}
+
+// outside reads prev or next of interpolate.
+func (f *filler) outside(record row.Value) (anchor, error) {
+	fields := record.List()
+	switch {
+	case record.IsNull(), len(fields) == 2 && (!onTimeLine(fields[0]) || fields[1].IsNull()):
+		return anchor{}, nil
+	case len(fields) != 2 || fields[0].Kind() != row.KindOf(f.timeType) || fields[1].Kind() != row.KindOf(f.Value.Type().OID):
+		return anchor{}, errs.SQL(codes.DatatypeMismatch, "prev and next of interpolate must be records of (%s, %s)", row.T(f.timeType), f.Value.Type())
+	}
+	return anchor{expr.Point(fields[0]), fields[1]}, nil
+}
+
+// valueOf is the column's value in the series' next row.
+func (f *filler) valueOf(ectx *expr.Ctx, r row.Row, bucket row.Value) (row.Value, error) {
+	if !onTimeLine(bucket) {
+		return f.value(ectx, r)
+	}
+	at, after := expr.Point(bucket), f.beyond
+	if len(f.ahead) > 0 {
+		if after = f.ahead[0]; after.at == at {
+			f.before, f.ahead = after, f.ahead[1:]
+			return after.value, nil
+		}
+	}
+	back, forth := uint64(at-f.before.at), uint64(after.at-at)
+	hasBefore, hasAfter := !f.before.value.IsNull() && back <= f.maxGap, !after.value.IsNull() && forth <= f.maxGap
+	switch m := f.Method; {
+	case m == plan.FillLinear && hasBefore && hasAfter && f.before.at < after.at && back+forth <= f.maxGap:
+		return expr.Interpolate(f.Value.Type().OID, f.before.value, after.value, int64(back), int64(forth))
+	case hasBefore && (m == plan.FillForward || m == plan.FillNearest && (!hasAfter || back <= forth)):
+		return f.before.value, nil
+	case hasAfter && (m == plan.FillBackward || m == plan.FillNearest):
+		return after.value, nil
+	case m == plan.FillConstant && (hasBefore || f.maxGap == math.MaxUint64):
+		return f.constant, nil
+	}
+	return row.Null, nil
+}

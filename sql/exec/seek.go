@@ -1,0 +1,167 @@
+package exec
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// seekOp is the sorted input of a correlated LIMIT for which no index has the order (plan.Seek). The first surrounding rows run
+// the query as it is written. When more follow, the rows are read and sorted once, and each surrounding row searches them.
+type seekOp struct {
+	written operator
+	// patience is how often written is run.
+	patience          int
+	rows              operator
+	keys, probes      []expr.Evaluator
+	keyTypes          []row.Type
+	order             *sortKeys
+	from, until, rest expr.Predicate
+	outputs           []expr.Evaluator
+}
+
+// seekIndex is what one execution keeps for a seekOp: the sorted rows of each key.
+type seekIndex struct {
+	opened int
+	keys   *table // nil: not built
+	runs   [][]row.Row
+}
+
+// seeking compiles the sort below a limit.
+func (c *compiler) seeking(sorted *plan.Sort, l *plan.Limit) (operator, error) {
+	before := len(c.reads)
+	written, err := c.top(sorted, l)
+	s := plan.SeekOf(sorted)
+	if err != nil || s == nil || recursing(sorted) {
+		return written, err
+	}
+	if scan := orderedScanOf(written); scan != nil && len(scan.equal) >= len(s.Keys) {
+		scan.read.Seek = scan.cond == nil
+		return written, nil
+	}
+	op := &seekOp{written: written, patience: lookupRows}
+	if slices.ContainsFunc(c.reads[before:], func(r *Read) bool { return !r.Few }) {
+		op.patience = 1
+	}
+	// The relations are the same as written's, which decide the route.
+	defer func(reads []*Read) { c.reads = reads }(slices.Clip(c.reads))
+	if op.rows, err = c.inputOf(s.Rows, s.Keys, sortExprs(s.Order), s.Rest, s.Outputs); err != nil {
+		return nil, err
+	}
+	for _, k := range s.Keys {
+		op.keyTypes = append(op.keyTypes, k.Type())
+	}
+	list, err := c.exprs(slices.Concat(s.Keys, s.Probes, s.Outputs))
+	if err != nil {
+		return nil, err
+	}
+	n := len(s.Keys)
+	op.keys, op.probes, op.outputs = list[:n], list[n:2*n], list[2*n:]
+	for to, conds := range map[*expr.Predicate][]expr.Expr{&op.from: s.From, &op.until: s.Until, &op.rest: s.Rest} {
+		if *to, err = c.predicate(&expr.And{Args: conds}); err != nil {
+			return nil, err
+		}
+	}
+	op.order, err = c.sortKeys(s.Order)
+	return op, err
+}
+
+// orderedScanOf is the scan of an operator that reads in the order of an index, else nil.
+func orderedScanOf(op operator) *scanOp {
+	if p, ok := op.(*projectOp); ok {
+		op = p.input
+	}
+	scan, _ := op.(*scanOp)
+	return scan
+}
+
+// OnlySeeks reports whether the plan reads a relation only by seeks in an index, so that the relation's size hardly matters.
+func (p *Prepared) OnlySeeks(rel *catalog.Relation) bool {
+	return !slices.ContainsFunc(p.reads, func(r *Read) bool { return r.Scan.Relation == rel && !r.Seek })
+}
+
+func (op *seekOp) open(x *execution) (cursor, error) {
+	index := x.seeks[op]
+	if index == nil {
+		if index = new(seekIndex); x.seeks == nil {
+			x.seeks = map[*seekOp]*seekIndex{}
+		}
+		x.seeks[op] = index
+	}
+	if index.opened++; index.opened == op.patience+1 {
+		// The query as written needs little memory, and may never meet the row on which building fails.
+		if mem := (&reservation{s: x.shared}); op.build(x, index, mem) != nil {
+			mem.release()
+			index.keys, index.runs = nil, nil
+		}
+	}
+	if index.keys == nil {
+		return op.written.open(x)
+	}
+	key, err := evalRow(x.ectx, op.probes, nil)
+	if err != nil {
+		return nil, err
+	}
+	var run []row.Row
+	if entry := index.keys.find(key); entry >= 0 && !anyNull(key) {
+		run = index.runs[entry]
+	}
+	first := sort.Search(len(run), func(i int) bool {
+		holds, failed := op.from(x.ectx, run[i])
+		err = cmp.Or(err, failed)
+		return holds
+	})
+	return &seekCursor{op, x, run[first:]}, err
+}
+
+func (op *seekOp) build(x *execution, index *seekIndex, mem *reservation) error {
+	rows, err := drain(x, &sortOp{op.rows, op.order}, mem)
+	if err != nil {
+		return err
+	}
+	index.keys = newTable(op.keyTypes)
+	for _, r := range rows {
+		key, err := evalRow(x.ectx, op.keys, r)
+		if err != nil {
+			return err
+		}
+		entry, fresh := index.keys.put(key)
+		if fresh {
+			index.runs = append(index.runs, nil)
+		}
+		index.runs[entry] = append(index.runs[entry], r)
+	}
+	return nil
+}
+
+// seekCursor gives one row at a time: the limit above it usually wants no more.
+type seekCursor struct {
+	op   *seekOp
+	x    *execution
+	rows []row.Row
+}
+
+func (c *seekCursor) next() ([]row.Row, error) {
+	for i, r := range c.rows {
+		if within, err := c.op.until(c.x.ectx, r); err != nil || !within {
+			return nil, err
+		}
+		wanted, err := c.op.rest(c.x.ectx, r)
+		if err != nil {
+			return nil, err
+		}
+		if wanted {
+			c.rows = c.rows[i+1:]
+			out, err := evalRow(c.x.ectx, c.op.outputs, r)
+			return []row.Row{out}, err
+		}
+	}
+	return nil, c.x.check()
+}
+
+func (c *seekCursor) close() {}
