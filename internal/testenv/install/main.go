@@ -35,6 +35,8 @@ func main() {
 	report("Python schema registry clients", path, err)
 	path, err = testenv.InstallPgjdbc()
 	report("pgjdbc", path, err)
+	path, err = testenv.InstallQuestDB()
+	report("QuestDB", path, err)
 	path, err = testenv.InstallPython(testenv.PythonSQL...)
 	report("Python PostgreSQL clients", path, err)
 	path, err = testenv.InstallPython(testenv.PythonLint...)
