@@ -13,7 +13,7 @@ import (
 type access struct {
 	index *catalog.Index // nil: the primary key
 	equal []expr.Expr    // values of the first columns
-	// in, when not nil, is an array of values for the column after equal.
+	// in, when not nil, is an array of values for the column after equal. low and high bound the column after both.
 	in        expr.Expr
 	low, high *boundExpr
 	// rest is the condition that the bounds do not cover; nil: none.
@@ -93,13 +93,13 @@ func (a *access) name(rel *catalog.Relation) string {
 	return rel.KeyName
 }
 
-// match uses the conditions on the first columns of a key: equalities, then one list or range.
+// match uses the conditions on the first columns of a key: equalities, then a list, a range, or a list and a range on the next column.
 func match(key []int, conds []condition, unique bool) (a *access, score int, used []int) {
 	a = &access{}
 	for _, column := range key {
-		found := false
+		found, listed := false, a.in != nil
 		for _, c := range conds {
-			if c.column == column && c.op == "=" {
+			if c.column == column && c.op == "=" && !listed {
 				a.equal = append(a.equal, c.value)
 				used = append(used, c.conjunct)
 				found = true
@@ -118,10 +118,10 @@ func match(key []int, conds []condition, unique bool) (a *access, score int, use
 			case c.op == "in" && a.in == nil && a.low == nil && a.high == nil:
 				a.in = c.value
 				score += 8
-			case (c.op == ">" || c.op == ">=") && a.low == nil && a.in == nil:
+			case (c.op == ">" || c.op == ">=") && a.low == nil && (listed || a.in == nil):
 				a.low = &boundExpr{c.value, c.op == ">"}
 				score += 3
-			case (c.op == "<" || c.op == "<=") && a.high == nil && a.in == nil:
+			case (c.op == "<" || c.op == "<=") && a.high == nil && (listed || a.in == nil):
 				a.high = &boundExpr{c.value, c.op == "<"}
 				score += 3
 			default:
@@ -129,7 +129,9 @@ func match(key []int, conds []condition, unique bool) (a *access, score int, use
 			}
 			used = append(used, c.conjunct)
 		}
-		break
+		if listed || a.in == nil {
+			break
+		}
 	}
 	if unique && len(a.equal) == len(key) {
 		score += 100

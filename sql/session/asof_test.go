@@ -20,6 +20,7 @@ var asOfQueries = []string{
 	"SELECT l.id, q.id FROM l LEFT JOIN LATERAL (SELECT id FROM r WHERE k = l.k ORDER BY ts DESC, id DESC LIMIT 1) q ON true",
 	"SELECT l.id, q.id FROM l, LATERAL (SELECT id FROM r WHERE k = l.k ORDER BY ts DESC NULLS LAST, id LIMIT 2) q",
 	"SELECT l.id, q.id /* row */ FROM l, LATERAL (SELECT id FROM r WHERE k = l.k AND ts <= l.ts AND id <> l.id ORDER BY ts DESC, id LIMIT 2 OFFSET 1) q",
+	"SELECT id, k FROM r WHERE k IN (3, 1, NULL, 3) AND k < 4 AND ts > '2024-01-01 00:04' AND ts <= '2024-01-01 00:36' AND id >= 5",
 	"SELECT DISTINCT ON (k) k, ts, id FROM r ORDER BY k, ts DESC, id DESC",
 	"SELECT DISTINCT ON (k) k, ts FROM r ORDER BY k DESC, ts",
 	"SELECT DISTINCT ON (k, id % 2) k, ts FROM r WHERE id > 20 ORDER BY k, id % 2, ts DESC NULLS LAST",
