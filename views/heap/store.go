@@ -101,7 +101,7 @@ func Open(opts Options) (*Store, error) {
 		s.cache.Unref()
 		return nil, wrap("open "+opts.Dir, err)
 	}
-	if err := opts.FS.RemoveAll(s.scratchDir()); err != nil { // of a batch that the last run did not finish
+	if err := errors.Join(opts.FS.RemoveAll(s.scratchDir()), opts.FS.RemoveAll(s.historyDir())); err != nil { // of what the last run did not finish
 		return nil, errors.Join(wrap("open "+opts.Dir, err), db.Close())
 	}
 	s.db = db

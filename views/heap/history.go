@@ -1,0 +1,130 @@
+package heap
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// History calls fn for every change of rel after from, up to the Position of snap, ordered by Position and then by key. Unlike Changes it
+// keeps the versions of a row apart. A history larger than Options.Batch is prepared on disk. The bytes are fn's to keep.
+// Errors: NotFound when the past is no longer kept, and what fn returns.
+func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Position, fn func(delta.Position, Difference) error) (err error) {
+	if err := snap.checkKept(from); err != nil || !from.Less(snap.pos) {
+		return err
+	}
+	it, err := snap.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, after(from), nil), UpperBound: appendUndoKey(nil, rel, after(snap.pos), nil)})
+	if err != nil {
+		return wrap("read undo", err)
+	}
+	next := &successors{store: s, memory: map[string][]byte{}}
+	defer func() { err = errors.Join(err, wrap("read undo", it.Close()), next.close()) }()
+	if err := next.link(it); err != nil {
+		return err
+	}
+	for it.First(); it.Valid(); it.Next() {
+		pos, key, old, err := splitUndo(it.Key(), it.Value())
+		if err != nil {
+			return err
+		}
+		d := Difference{Key: bytes.Clone(key), Old: bytes.Clone(old)}
+		record, changedAgain, err := next.get(it.Key())
+		if changedAgain {
+			_, _, d.New, err = splitUndo(it.Key(), record)
+		} else if err == nil {
+			d.New, _, err = snap.Get(rel, key)
+		}
+		if err != nil {
+			return err
+		}
+		if (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
+			continue
+		}
+		if err := fn(pos, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// historyDir holds the successors that have outgrown memory.
+func (s *Store) historyDir() string { return s.opts.FS.PathJoin(s.opts.Dir, "history") }
+
+// successors maps an undo record to the next one of the same row. An undo record holds only the row before a change, so its successor holds the row
+// after that change.
+type successors struct {
+	store  *Store
+	memory map[string][]byte
+	size   int
+	disk   *Scratch // nil until memory is full
+}
+
+// link reads the undo records backwards. The record seen last of each row is kept under the row's own key.
+func (n *successors) link(it *pebble.Iterator) error {
+	if !it.First() {
+		return wrap("read undo", it.Error())
+	}
+	first := bytes.Clone(it.Key()[:min(undoSize, len(it.Key()))])
+	if it.Last() && bytes.HasPrefix(it.Key(), first) {
+		return nil // one append has one record for each row
+	}
+	var rowKey []byte
+	for ; it.Valid(); it.Prev() {
+		_, key, _, err := splitUndo(it.Key(), it.Value())
+		if err != nil {
+			return err
+		}
+		rowKey = append(append(rowKey[:0], spaceRow), key...)
+		later, found, err := n.get(rowKey)
+		if found {
+			err = n.put(it.Key(), later)
+		}
+		if err == nil && !bytes.HasPrefix(it.Key(), first) {
+			err = n.put(rowKey, bytes.Clone(it.Value()))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return wrap("read undo", it.Error())
+}
+
+func (n *successors) get(key []byte) (value []byte, found bool, err error) {
+	if value, found = n.memory[string(key)]; found || n.disk == nil {
+		return value, found, nil
+	}
+	return n.disk.Get(key)
+}
+
+func (n *successors) put(key, value []byte) (err error) {
+	const entryBytes = 64 // what a map takes beside key and value
+	opts := &n.store.opts
+	n.memory[string(key)] = value
+	if n.size += len(key) + len(value) + entryBytes; n.size < int(opts.Batch) {
+		return nil
+	}
+	if n.disk == nil {
+		if n.disk, err = NewScratch(opts.FS, opts.FS.PathJoin(n.store.historyDir(), rand.Text())); err != nil {
+			return err
+		}
+	}
+	for key, value := range n.memory {
+		if err := n.disk.Put([]byte(key), value); err != nil {
+			return err
+		}
+	}
+	clear(n.memory)
+	n.size = 0
+	return n.disk.Flush()
+}
+
+func (n *successors) close() error {
+	if n.disk == nil {
+		return nil
+	}
+	return n.disk.Close()
+}
