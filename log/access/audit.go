@@ -44,4 +44,6 @@ func (g *Gate) audit(v Visit, kind, detail string) {
 var secret = regexp.MustCompile(`(?is)(\bpassword\s+)(?:E?'(?:[^']|'')*'|\$[a-z_]*\$.*?\$[a-z_]*\$)`)
 
 // Redact takes the texts of passwords out of a statement: they are nobody's to read again.
-func Redact(statement string) string { return secret.ReplaceAllString(statement, "$1'…'") }
+func Redact(statement string) string {
+	return secret.ReplaceAllString(redactWebhook(statement), "$1'…'")
+}

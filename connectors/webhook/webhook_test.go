@@ -1,0 +1,74 @@
+package webhook
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// Allow only compares texts: nothing here is looked up or called.
+func TestHosts(t *testing.T) {
+	hosts := Hosts{"a.example", "b.example:443", "*.c.example", "[::1]:81"}
+	for address, want := range map[string]bool{"http://A.example:9/x": true, "https://b.example": true, "http://b.example": false, "http://x.c.example": true,
+		"http://c.example": false, "http://xc.example": false, "http://a.example@d.example": false, "http://a.example.d.example": false, "http://[::1]:81": true,
+		"http://[::1%25.c.example]": false, "ftp://a.example": false, "a.example": false} {
+		if _, err := hosts.Allow(address); (err == nil) != want {
+			t.Errorf("%s: %v", address, err)
+		}
+		if _, err := (Hosts{}).Allow(address); err == nil {
+			t.Errorf("the empty list allows %s", address)
+		}
+	}
+	if err := hosts.Validate(); err != nil {
+		t.Error(err)
+	}
+	for _, entry := range []string{"*", "https://a.example", "a.example/x", "a.example:x", ":80"} {
+		if (Hosts{entry}).Validate() == nil {
+			t.Errorf("%s is taken for a host", entry)
+		}
+	}
+}
+
+// The values are the test vector of the Standard Webhooks libraries.
+func TestSignature(t *testing.T) {
+	key, err := Key("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
+	if got := sign(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); err != nil || got != "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" {
+		t.Error(got, err)
+	}
+}
+
+func TestRedirects(t *testing.T) {
+	var calls atomic.Int32
+	second := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		calls.Add(1)
+		if body, _ := io.ReadAll(r.Body); string(body) != "{}" || r.Referer() != "" {
+			t.Errorf("body %q, referer %q", body, r.Referer())
+		}
+	}))
+	defer second.Close()
+	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, _ := strconv.Atoi(r.URL.RawQuery)
+		http.Redirect(w, r, second.URL+"/hush", status)
+	}))
+	defer first.Close()
+	both := Hosts{first.Listener.Addr().String(), second.Listener.Addr().String()}
+	for _, c := range []struct {
+		hosts         Hosts
+		status, fault string
+	}{{both[:1], "307", "not in --webhook-hosts"}, {both, "302", "answered 302"}, {both, "307", ""}} {
+		client, err := New(c.hosts, first.URL+"/hush?"+c.status, nil, time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = client.Post(t.Context(), "1", []byte("{}"))
+		client.Close()
+		if arrived := calls.Swap(0) == 1; arrived != (c.fault == "") || arrived != (err == nil) || err != nil && (!strings.Contains(err.Error(), c.fault) || strings.Contains(err.Error(), "hush")) {
+			t.Errorf("%+v: arrived %v, %v", c, arrived, err)
+		}
+	}
+}
