@@ -30,6 +30,8 @@ type Options struct {
 	Mode Mode
 	// End ends the client's connection with a last message. Any goroutine may call it; nil: there is none to end.
 	End func(reason error)
+	// Waiting is called within Result.Next before a statement waits for further changes: the door sends the rows that it holds. It may be nil.
+	Waiting func() error
 }
 
 // Mode bounds what a session's statements may do. No statement changes it.

@@ -12,5 +12,7 @@
 // A token is a Position. The frames of one version carry the token of the version before but for the last, which carries the new one: resuming at any
 // token that was seen loses nothing and never splits a transaction. A token older than what is kept gets must_resnapshot.
 //
+// Feed.Changes (changes.go) reads the same stores for connectors/bus: typed rows, and every transaction's change of a row by itself.
+//
 // The package deliberately knows no protocol, and no SQL: a Query is made by somebody else.
 package feed

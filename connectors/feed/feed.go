@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -95,11 +94,8 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	}
 	s := &Subscription{feed: f, subject: subject{q.User, text}, snapshot: q.Snapshot, reader: newReader(&f.o, query), described: q.Query != ""}
 	if q.From != "" {
-		if s.at, err = delta.ParsePosition(q.From); err != nil {
+		if s.at, err = f.position(q.From); err != nil {
 			return nil, err
-		}
-		if f.o.Log.End().Less(s.at) {
-			return nil, errs.New(errs.Invalid, "token %q is ahead of the log", q.From)
 		}
 		s.resumed = true
 		return s, nil

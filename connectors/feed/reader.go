@@ -44,25 +44,45 @@ func newReader(o *Options, q Query) *reader {
 // emit takes what changed: rows as JSON objects, nil where there was or is none.
 type emit func(before, after []byte) error
 
-// changes tells what differs between two Positions.
-func (r *reader) changes(ctx context.Context, from, to log.Position, fn emit) error {
+// store is the heap that has the relation's rows; nil for streams and raw topics.
+func (r *reader) store() *heap.Store {
 	switch r.rel.Kind {
 	case catalog.Table, catalog.Rejected:
-		return r.keyed(r.o.Tables, from, to, fn)
+		return r.o.Tables
 	case catalog.MaterializedView:
-		if r.rel.Keyed() {
-			return r.keyed(r.o.Views, from, to, fn)
-		}
-		return r.weighted(from, to, fn)
+		return r.o.Views
 	}
+	return nil
+}
+
+// snapshot is that heap in a version.
+func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
+	if r.rel.Kind == catalog.MaterializedView {
+		return v.Views
+	}
+	return v.Tables
+}
+
+// changes tells what differs between two Positions.
+func (r *reader) changes(ctx context.Context, from, to log.Position, fn emit) error {
+	store := r.store()
+	if store == nil {
+		return r.appended(ctx, from, to, func(_ log.Position, one row.Row) error { return r.change(nil, one, fn) })
+	}
+	return store.Changes(r.rel.ID, from, to, func(d heap.Difference) error {
+		return r.difference(d, func(before, after row.Row) error { return r.change(before, after, fn) })
+	})
+}
+
+// appended reads the new rows of a stream or raw topic from the log.
+func (r *reader) appended(ctx context.Context, from, to log.Position, fn func(log.Position, row.Row) error) (err error) {
 	var codec *ingest.Codec
 	if r.rel.Kind == catalog.Stream {
-		var err error
 		if codec, err = r.o.Codec(r.rel); err != nil {
 			return err
 		}
 	}
-	return ingest.Appended(ctx, r.o.Log, r.rel, codec, from, to, func(one row.Row) error { return r.change(nil, one, fn) })
+	return ingest.Appended(ctx, r.o.Log, r.rel, codec, from, to, fn)
 }
 
 // change tells a row's change if it is one of the result.
@@ -97,49 +117,44 @@ func (r *reader) decode(encoded []byte) (row.Row, error) {
 	return rows.Decode(r.rel, encoded)
 }
 
-// keyed tells the changes of rows that have a key.
-func (r *reader) keyed(store *heap.Store, from, to log.Position, fn emit) error {
-	return store.Changes(r.rel.ID, from, to, func(c heap.Difference) error {
-		before, err := r.decode(c.Old)
-		if err != nil {
-			return err
-		}
-		after, err := r.decode(c.New)
-		if err != nil {
-			return err
-		}
-		return r.change(before, after, fn)
-	})
+// difference decodes what has happened at one key of the heap.
+func (r *reader) difference(d heap.Difference, fn func(before, after row.Row) error) error {
+	if !r.rel.Keyed() {
+		return r.weighted(d, fn)
+	}
+	before, err := r.decode(d.Old)
+	if err != nil {
+		return err
+	}
+	after, err := r.decode(d.New)
+	if err != nil {
+		return err
+	}
+	return fn(before, after)
 }
 
-// weighted tells the changes of a view whose rows have no key: as often as its multiplicity changed.
-func (r *reader) weighted(from, to log.Position, fn emit) error {
-	return r.o.Views.Changes(r.rel.ID, from, to, func(c heap.Difference) error {
-		var was, is int64
-		var encoded []byte
-		var err error
-		if c.Old != nil {
-			if was, encoded, err = heap.SplitWeight(c.Old); err != nil {
-				return err
-			}
-		}
-		if c.New != nil {
-			if is, encoded, err = heap.SplitWeight(c.New); err != nil {
-				return err
-			}
-		}
-		one, err := r.decode(encoded)
-		if err != nil {
+// weighted tells a row of a view without a key as often as its multiplicity changed.
+func (r *reader) weighted(d heap.Difference, fn func(before, after row.Row) error) (err error) {
+	var was, is int64
+	var encoded []byte
+	if d.Old != nil {
+		if was, encoded, err = heap.SplitWeight(d.Old); err != nil {
 			return err
 		}
-		for ; was > is && err == nil; was-- {
-			err = r.change(one, nil, fn)
+	}
+	if d.New != nil {
+		if is, encoded, err = heap.SplitWeight(d.New); err != nil {
+			return err
 		}
-		for ; was < is && err == nil; was++ {
-			err = r.change(nil, one, fn)
-		}
-		return err
-	})
+	}
+	one, err := r.decode(encoded)
+	for ; was > is && err == nil; was-- {
+		err = fn(one, nil)
+	}
+	for ; was < is && err == nil; was++ {
+		err = fn(nil, one)
+	}
+	return err
 }
 
 // known fails when it is not known what the relation held at the Position that a client comes back with.
@@ -169,22 +184,26 @@ func (r *reader) fits(v *version.Version) error {
 
 // all tells the result of one version.
 func (r *reader) all(ctx context.Context, v *version.Version, fn emit) error {
-	give := func(one row.Row) error {
-		text, err := r.object(one)
-		if err != nil || text == nil {
-			return err
+	return r.rowsAt(ctx, v, v.At, func(one row.Row) error { return r.change(nil, one, fn) })
+}
+
+// rowsAt reads the rows that the relation had at a Position, which is the version's own or an earlier one.
+func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position, fn func(row.Row) error) (err error) {
+	switch {
+	case r.store() != nil:
+		snap := r.snapshot(v)
+		if at.Less(snap.Position()) {
+			if snap, err = snap.AsOf(at); err != nil {
+				return err
+			}
 		}
-		return fn(nil, text)
+		return r.scan(ctx, snap, fn)
+	case r.rel.Kind != catalog.Stream:
+		return errs.New(errs.Unsupported, "there is no snapshot of raw topic %q: use from=0/0", r.rel.Name)
+	case at != v.At:
+		return errs.New(errs.Unsupported, "there is no earlier snapshot of stream %q", r.rel.Name)
 	}
-	switch r.rel.Kind {
-	case catalog.Table, catalog.Rejected:
-		return r.scan(ctx, v.Tables, give)
-	case catalog.MaterializedView:
-		return r.scan(ctx, v.Views, give)
-	case catalog.Stream:
-		return r.stream(ctx, v, give)
-	}
-	return errs.New(errs.Unsupported, "there is no snapshot of raw topic %q: use from=0/0", r.rel.Name)
+	return r.stream(ctx, v, fn)
 }
 
 func (r *reader) scan(ctx context.Context, of heap.Reader, fn func(row.Row) error) (err error) {

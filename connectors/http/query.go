@@ -117,7 +117,8 @@ func failure(err error) error { return fault.New(err) }
 type taker interface {
 	take(ctx context.Context, r sql.Result) error
 	notices([]sql.Notice)
-	count() int // rows that were taken
+	count() int   // rows that were taken
+	flush() error // sends what was taken, where the answer is a stream
 }
 
 // queries runs the requests' statements.
@@ -135,7 +136,7 @@ func (q *queries) run(ctx context.Context, in *queryBody, to taker) error {
 	}
 	defer end()
 	began := time.Now()
-	s, err := q.database.Open(ctx, sql.Options{User: caller(ctx), Mode: in.mode(), Settings: map[string]string{"application_name": "http"}})
+	s, err := q.database.Open(ctx, sql.Options{User: caller(ctx), Mode: in.mode(), Waiting: to.flush, Settings: map[string]string{"application_name": "http"}})
 	if err != nil {
 		return err
 	}
@@ -245,6 +246,8 @@ type collector struct {
 }
 
 func (c *collector) notices([]sql.Notice) {}
+
+func (c *collector) flush() error { return nil }
 
 func (c *collector) count() (rows int) {
 	for i := range c.answers {

@@ -86,7 +86,7 @@ func (l *lines) line(v queryLine) {
 }
 
 func (l *lines) flush() error {
-	l.flushed = time.Now()
+	l.flushed, l.sent = time.Now(), true
 	if err := l.w.Flush(); err != nil {
 		return err
 	}

@@ -35,6 +35,7 @@ var only = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kadm":    {"log/external", "server/cli", "server/bench"},
 	"github.com/cockroachdb/pebble/v2/vfs": {"internal/vfs"},
 	"github.com/pganalyze/pg_query_go":     {"sql/parse", "sql/plan"},
+	"github.com/ThreeDotsLabs/watermill":   {"connectors/bus"},
 	"log/slog":                             {"server/node", "connectors", "cmd", "server/cli"},
 	"github.com/cockroachdb/pebble/v2":     {"views/heap", "log/keys", "internal/vfs"},
 	"github.com/prometheus/client_golang":  {"server/node", "connectors/http"},

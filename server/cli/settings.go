@@ -41,6 +41,7 @@ var serveOptions = []option{
 	{"http", node.DefaultHTTP, "where HTTP and WebSocket clients connect, HOST:PORT"},
 	{"trust", "", "networks whose PostgreSQL and HTTP clients need no password, as on this machine: CIDR,... (default: none)"},
 	{"http-hosts", "", "names that HTTP clients on this machine may call the server by: NAME,... (default: localhost and the machine's own)"},
+	{"webhook-hosts", "", "hosts that the webhooks of publications may call: HOST, HOST:PORT or *.DOMAIN,... (default: none)"},
 	{"user-rate", "0", "how many statements and requests a second each user may send, that has no miracledb.statements_per_second (default: any number)"},
 	{"address-rate", "0", "how many requests and connections a second may come from each address (default: any number)"},
 	{"rate-limits", "enforce", "what happens over --user-rate and --address-rate: enforce, or count (in /metrics, and nobody is refused)"},
@@ -197,6 +198,8 @@ func (s settings) apply(c *node.Config) error {
 			c.HTTP = node.Address{HostPort: e.Value, Asked: asked}
 		case "brokers":
 			c.Brokers = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
+		case "webhook-hosts":
+			c.WebhookHosts = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
 		case "tls-client-auth":
 			c.TLS.ClientAuth = certs.ClientAuth(e.Value)
 		case "kafka-auth":

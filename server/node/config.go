@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/mcp"
+	"github.com/miracledb/miracledb/connectors/webhook"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -41,6 +42,8 @@ type Config struct {
 	Trust []netip.Prefix
 	// HTTPHosts are names that HTTP clients on this machine may call the server by, beside localhost and the machine's own.
 	HTTPHosts []string
+	// WebhookHosts are the hosts that webhooks may call; none by default.
+	WebhookHosts webhook.Hosts
 	// Limits are how much clients may do.
 	Limits access.Limits
 	// KafkaAuth says when Kafka clients must authenticate; "": as soon as there is a user.
@@ -196,7 +199,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "--brokers %q is not HOST:PORT", b))
 		}
 	}
-	faults = append(faults, c.validateCluster(), c.LLM.validate())
+	faults = append(faults, c.validateCluster(), c.LLM.validate(), c.WebhookHosts.Validate())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
 	}

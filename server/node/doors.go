@@ -39,9 +39,8 @@ func (n *Node) handler() http.Handler {
 func (n *Node) routes() http.Handler {
 	return doorhttp.New(doorhttp.Options{Database: n.Database, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: n.ready,
 		Backup: n.backupFor, Flow: n.flow, Health: n.health, Log: n.Log, May: n.Database.Guard().May, Versions: n.Versions, Size: n.Database.Size, CreateTopic: n.Database.CreateTopic, Visible: n.visible, Registry: registry.New(n.Schemas, n.dir.meta.ClusterID),
-		MCP: func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
-		Subscribe: websocket.Handler(feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views,
-			Versions: n.Versions, Codec: n.codec, Query: n.live}))})
+		MCP:       func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
+		Subscribe: websocket.Handler(n.Bus.Feed)})
 }
 
 // live plans a query that subscribers follow.

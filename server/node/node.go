@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/clock"
@@ -57,6 +59,8 @@ type Node struct {
 	Engine     *duck.Engine
 	Database   *session.Database
 	Schemas    *schemas.Store
+	Bus        *bus.Bus
+	publisher  *publish.Publisher
 
 	gate      *access.Gate
 	audited   chan access.Event
@@ -210,6 +214,9 @@ func (n *Node) openSQL() (err error) {
 		Create: func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
 			return n.Database.CreateTopic(ctx, name, partitions, config)
 		}})
+	if err := n.openChanges(); err != nil {
+		return err
+	}
 	temporaries, err := temporary.Open(n.dir.dir("temporary"), n.fatal)
 	if err != nil {
 		return err
@@ -227,6 +234,7 @@ func (n *Node) openSQL() (err error) {
 	n.Runner, err = runner.Open(runner.Options{LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Versions: n.Versions, Clock: clock.System{}, Window: n.config.History,
 		Codec: n.codec, Compile: n.compile, Applied: n.Sequencer.Applied, Defined: n.defined,
+		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep,
 		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace})
 	if err != nil {
 		return err
@@ -237,6 +245,7 @@ func (n *Node) openSQL() (err error) {
 	}))
 	n.Database = session.New(session.Options{Log: n.Log, Catalog: n.Catalog, Tables: tables, Temporary: temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: n.Sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
+		Publisher: n.publisher, Changes: n.changes,
 		QueryMemory: n.config.Spill.Query, SpillDir: n.dir.dir("spill"),
 		CanonicalKeys: len(n.config.Brokers) > 0, Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()})
 	return nil
@@ -423,6 +432,7 @@ func (n *Node) serveWhenReady(ctx context.Context, doors *group, started time.Ti
 	if err := n.serveKafka(ctx, doors); err != nil {
 		return err
 	}
+	doors.run("publications", n.publisher.Run)
 	po := pgwire.Options{Database: n.Database, Gate: n.gate, Report: n.report, MaxConnections: connections(maxPG)}
 	if n.tls.pg != nil {
 		po.TLS = n.tls.pg.Config()

@@ -73,8 +73,8 @@ func (f *follower) checkpoint() error {
 
 // keep moves what must stay readable up to p: the log's pin and the undo records.
 func (f *follower) keep(p log.Position) {
-	_ = f.o.Log.Pin("views", p)
 	floor := f.history(p)
+	_ = f.o.Log.Pin("views", p)
 	f.o.Tables.SetUndoFloor(floor)
 	f.o.Views.SetUndoFloor(floor)
 }

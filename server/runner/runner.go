@@ -60,6 +60,11 @@ type Options struct {
 	CheckpointRecords  int64
 	// Window is how long undo records are kept for subscriptions and as-of; 0: 1 h.
 	Window time.Duration
+	// Keep lowers the Position down to which undo records are kept, for readers that are further behind. It is first called by Open, so that it
+	// can pin the log before that is cleaned. It may be nil.
+	Keep func(floor log.Position) log.Position
+	// Cuts are Positions from which such readers go on: a replay ends a tick at each.
+	Cuts []log.Position
 }
 
 // Runner makes the views follow the log: see the package comment.
@@ -127,6 +132,8 @@ func Open(o Options) (*Runner, error) {
 	if together.Less(r.end) {
 		cuts = append(cuts, r.end) // who was told of the last append before a crash goes on from there
 	}
+	cuts = append(cuts, o.Cuts...)
+	slices.SortFunc(cuts, log.Position.Compare)
 	r.applier = &applier{o: &r.o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{},
 		open: map[delta.RelationID]*changes{}, touched: map[delta.RelationID]*catalog.Relation{}, referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}}
 	r.follower = &follower{o: &r.o, pos: start, together: together, catalog: o.Catalog.Current(), history: r.past.floor,
@@ -142,6 +149,10 @@ func Open(o Options) (*Runner, error) {
 		if err := r.follower.restore(m, dir); err != nil {
 			return nil, err
 		}
+	}
+	if o.Keep != nil {
+		o.Keep(start)
+		r.follower.history = func(p log.Position) log.Position { return o.Keep(r.past.floor(p)) }
 	}
 	r.mu.applied = start
 	// Nothing that is still to be applied may be cleaned away meanwhile.

@@ -62,6 +62,10 @@ type functionOp struct {
 }
 
 func (c *compiler) function(n *plan.Function) (operator, error) {
+	if call := plan.ChangesCall(n); call != nil {
+		args, err := c.exprs(call.Args)
+		return &changesOp{args, n.OutputTypes()}, err
+	}
 	op := &functionOp{ordinality: n.Ordinality, width: len(n.Cols), series: isIntegerSeries(n)}
 	for _, e := range n.Calls {
 		call, err := c.setCall(e)

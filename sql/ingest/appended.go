@@ -15,7 +15,7 @@ const readBytes = 1 << 20
 
 // Appended calls fn with the rows that the appends after one Position, up to another, have brought to an append-only relation. A
 // stream needs its codec; of a topic without a schema the rows are RawRow's. Errors: NotFound when the records are no longer kept, and fn's.
-func Appended(ctx context.Context, l log.Log, rel *catalog.Relation, codec *Codec, from, to log.Position, fn func(row.Row) error) error {
+func Appended(ctx context.Context, l log.Log, rel *catalog.Relation, codec *Codec, from, to log.Position, fn func(log.Position, row.Row) error) error {
 	a := appended{log: l, rel: rel, codec: codec, fn: fn}
 	for at := from; at.Less(to); {
 		entries, err := l.ReadFrom(ctx, at, readBytes)
@@ -48,7 +48,7 @@ type appended struct {
 	rel   *catalog.Relation
 	codec *Codec
 	it    record.Iterator
-	fn    func(row.Row) error
+	fn    func(log.Position, row.Row) error
 }
 
 // thinned fails when records of the relation that an append wrote are no longer kept.
@@ -79,7 +79,7 @@ func (a *appended) records(at log.Position, b log.PartitionBatch) error {
 			return err
 		}
 		for i := range d.Changes {
-			if err := a.fn(d.Changes[i].Row); err != nil {
+			if err := a.fn(at, d.Changes[i].Row); err != nil {
 				return err
 			}
 		}
@@ -98,7 +98,7 @@ func (a *appended) records(at log.Position, b log.PartitionBatch) error {
 		for a.it.Next() {
 			r, err := RawRow(b.Partition.Index, a.it.Record())
 			if err == nil {
-				err = a.fn(r)
+				err = a.fn(at, r)
 			}
 			if err != nil {
 				return err

@@ -423,7 +423,7 @@ func pgPolicies(c *scan) {
 // pgInitPrivs are the rights that objects of the server itself have from the beginning. pg_dump leaves them out.
 func pgInitPrivs(c *scan) {
 	for _, r := range c.snapshot.Relations() {
-		if r.Kind == catalog.System && r.ACL != nil {
+		if (r.Kind == catalog.System || r.Kind == catalog.Raw) && r.ACL != nil {
 			c.add(fields{"objoid": num(r.ID), "classoid": num(classOID), "privtype": char('i'), "initprivs": aclText(c.roles(), r.ACL)})
 		}
 	}

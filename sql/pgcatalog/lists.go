@@ -85,6 +85,9 @@ func pgDepend(c *scan) {
 	for _, r := range c.users() {
 		relation := object{classOID, r.ID, 0}
 		depend(relation, object{namespaceOID, namespaceOf(c.snapshot, r), 0}, 'n')
+		if r.Kind == catalog.Raw { // pg_dump leaves members of an extension out: no statement makes a raw topic
+			depend(relation, extension, 'e')
+		}
 		for i, col := range visibleColumns(r) {
 			n := int16(i + 1)
 			kind := byte('a')

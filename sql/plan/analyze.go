@@ -47,6 +47,9 @@ func Analyze(st *parse.Statement, o Options) (Statement, []row.Type, error) {
 	if err := a.decided(s); err != nil {
 		return nil, nil, err
 	}
+	if err := a.checkEndless(s); err != nil {
+		return nil, nil, err
+	}
 	return s, a.params, a.allowed()
 }
 
@@ -105,6 +108,8 @@ type analyzer struct {
 	lastName int32
 	// uses are the columns that a view's query names; nil: nobody asks.
 	uses *[]use
+	// endless counts the calls of changes() that wait for further commits.
+	endless int
 	// working are the recursive queries whose second term is being checked.
 	working []*Binding
 	// base holds the WITH names around a data-modifying statement inside a WITH.

@@ -122,6 +122,9 @@ func (a *analyzer) source(n *pg.Node, l *queryLevel, around *scope) (*source, er
 		if windowCall(t.RangeFunction) != nil {
 			return a.timeWindow(t.RangeFunction, l, around)
 		}
+		if changesOf(t.RangeFunction) != nil {
+			return a.changes(t.RangeFunction, l, around)
+		}
 		return a.rangeFunction(t.RangeFunction, l, around)
 	case *pg.Node_JoinExpr:
 		return a.join(t.JoinExpr, l, around)

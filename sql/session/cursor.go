@@ -54,7 +54,9 @@ func (s *Session) declare(ctx context.Context, st *plan.DeclareCursor, args []ro
 		return err
 	}
 	c := &cursor{st: st, columns: r.columns[:st.Width], rows: r.rows, level: tx.Savepoints()}
-	if !st.NoScroll {
+	if plan.Follows(st.Query) {
+		c.rows = newEndlessRows(s, r.rows)
+	} else if !st.NoScroll {
 		c.kept = &tape{}
 	}
 	s.cursors[st.Name] = c
@@ -138,7 +140,7 @@ type fetching struct {
 	// step is 1 or -1, left how many steps there are to go, first the row to begin with.
 	step, left, first int64
 	out               []row.Row
-	done              bool
+	done, gave        bool
 }
 
 // fetchRows is how many rows of a FETCH are given at once.
@@ -151,8 +153,12 @@ func (f *fetching) Next(ctx context.Context) ([]row.Row, error) {
 		if n == 0 {
 			n = f.c.at + f.step
 		}
-		f.first = 0
 		r, err := f.c.move(ctx, n)
+		if err == errCaughtUp { // a FETCH from changes() waits for its first row only
+			f.done = f.gave
+			continue
+		}
+		f.first, f.gave = 0, true
 		if err != nil {
 			return nil, err
 		}
@@ -183,6 +189,9 @@ func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetching, error) {
 		case st.Direction == plan.Relative:
 			to = c.at + st.Count
 		case to < 0: // from the end
+			if !c.scrolls() {
+				return nil, c.forwardOnly()
+			}
 			for {
 				r, err := c.next(ctx)
 				if err != nil {

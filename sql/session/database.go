@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
@@ -50,6 +51,10 @@ type Options struct {
 	Circuits Circuits
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
+	// Publisher runs the publications.
+	Publisher Publisher
+	// Changes opens a call of changes() whose rows have these columns. since is a token; "": from now on, with snapshot after the rows that exist.
+	Changes func(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (Changes, error)
 	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values; 0: an eighth of the
 	// machine's memory.
 	MaxTransaction limit.Bytes
@@ -142,7 +147,7 @@ func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error)
 			return nil, err
 		}
 	}
-	s.end = o.End
+	s.end, s.waiting = o.End, o.Waiting
 	s.running.seen.State, s.running.seen.User = "idle", role.Name
 	s.running.seen.Application = s.settings.Value("application_name")
 	// What was acknowledged to anyone before this session began is seen by it in views too.

@@ -131,6 +131,9 @@ func (s *Session) dropDatabase(ctx context.Context, d *definer, old *catalog.Dat
 		return err
 	}
 	notices := len(s.notices)
+	if err := d.dropPublications(s.snapshot().In(old.ID).Publications()...); err != nil {
+		return err
+	}
 	for _, r := range s.snapshot().In(old.ID).Relations() {
 		if r.Kind == catalog.System || r.Kind == catalog.Rejected {
 			continue

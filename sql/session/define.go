@@ -104,6 +104,8 @@ func (d *definer) place(r *catalog.Record) {
 		r.Relation.Database = snap.Within()
 		if old, known := snap.ByID(r.ID); known {
 			r.Relation.Database = old.Database
+		} else if r.Relation.TopicName == catalog.ProgressTopic { // all databases share it
+			r.Relation.Database = 0
 		}
 	}
 	if t := r.Type; t != nil {
@@ -202,7 +204,10 @@ func (s *Session) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream || d.temporary {
 		return rel, true, d.add(&catalog.Record{ID: rel.ID, Relation: rel})
 	}
-	return rel, true, d.addWithTopic(rel)
+	if err := d.addWithTopic(rel); err != nil {
+		return nil, false, err
+	}
+	return rel, true, d.joinPublications(rel)
 }
 
 // number gives ids to a relation's constraints and indexes that have none.
@@ -423,6 +428,9 @@ func (d *definer) dropRelation(ctx context.Context, rel *catalog.Relation) error
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s: it belongs to its table", rel.Name)
 	}
 	if err := s.tx.LockRelation(ctx, rel.ID, s.lockTimeout()); err != nil {
+		return err
+	}
+	if err := d.leavePublications(ctx, rel, nil); err != nil {
 		return err
 	}
 	if rel.Kind == catalog.Sequence {

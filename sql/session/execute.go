@@ -160,6 +160,10 @@ func (s *Session) execute(ctx context.Context, p *prepared, args []row.Value) (*
 		return s.done(p, s.createSequence(ctx, st))
 	case *plan.AlterSequence:
 		return s.done(p, s.alterSequence(ctx, st))
+	case *plan.DefinePublication:
+		return s.done(p, s.definePublication(ctx, st))
+	case *plan.DropPublication:
+		return s.done(p, s.dropPublications(ctx, st))
 	case *plan.CreateSchema:
 		return s.done(p, s.createSchema(ctx, st))
 	case *plan.Comment:

@@ -219,7 +219,7 @@ func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec
 	}
 	it := &withoutIterator{Iterator: all, since: map[xxh3.Uint128]int{}}
 	n := 0
-	err = ingest.Appended(ctx, s.s.db.o.Log, rel, codec, s.held.Value.At, s.held.Value.Of.Value.At, func(r row.Row) error {
+	err = ingest.Appended(ctx, s.s.db.o.Log, rel, codec, s.held.Value.At, s.held.Value.Of.Value.At, func(_ log.Position, r row.Row) error {
 		if n++; n > maxSince {
 			return errs.SQL(codes.ProgramLimitExceeded, "more than %d rows were appended to stream %q since then", maxSince, rel.Name)
 		}

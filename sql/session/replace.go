@@ -49,7 +49,10 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	}
 	if slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) && holdsKey(old, rel.Key) {
 		rel.ID, rel.Key = old.ID, old.Key
-		return nil
+		return closesNoLoop(snap, rel)
+	}
+	if err := unpublished(snap, old); err != nil {
+		return err
 	}
 	rel.ID, rel.Replaces = d.id(), old.ID
 	if err := d.add(&catalog.Record{ID: old.ID, Dropped: true}); err != nil {

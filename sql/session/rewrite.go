@@ -166,6 +166,9 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	}); err != nil {
 		return err
 	}
+	if err := d.leavePublications(ctx, old, next); err != nil {
+		return err
+	}
 	if err := d.succeed(old, next); err != nil {
 		return err
 	}

@@ -32,6 +32,9 @@ func objects(snap *catalog.Snapshot) (out []object) {
 			out = append(out, object{r.Class(), r.ID, plan.KindWord(r) + " " + r.Name, r.Name, r.Access, r})
 		}
 	}
+	for _, p := range snap.Publications() {
+		out = append(out, object{catalog.ClassPublication, p.ID, "publication " + p.Name, p.Name, p.Access, nil})
+	}
 	for _, n := range snap.Namespaces() {
 		out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil})
 	}
@@ -77,6 +80,10 @@ func (d *definer) store(o object) error {
 		next := clone(o.relation)
 		next.Access = o.access
 		return d.add(&catalog.Record{ID: o.id, Relation: next, Topic: d.s.topicOf(next)})
+	case catalog.ClassPublication:
+		next := *snap.PublicationByID(o.id)
+		next.Access = o.access
+		return d.add(&catalog.Record{ID: o.id, Publication: &next})
 	case catalog.ClassSchema:
 		ns, _ := snap.Namespace(o.name)
 		next := *ns
@@ -206,7 +213,7 @@ func (s *Session) mayOwn(o object, to *access.Role) error {
 		if ns, ok := snap.Namespace(o.relation.Schema); ok && !who.May(&ns.Access, catalog.ClassSchema, catalog.Create) {
 			return denied("permission denied for schema %s", ns.Name)
 		}
-	case o.class == catalog.ClassSchema:
+	case o.class == catalog.ClassSchema, o.class == catalog.ClassPublication:
 		if !who.May(&database.Access, catalog.ClassDatabase, catalog.Create) {
 			return denied("permission denied for database %s", database.Name)
 		}
@@ -319,6 +326,8 @@ func dropOrder(list []object) []object {
 			return 3
 		case o.class == catalog.ClassSequence:
 			return 2
+		case o.class == catalog.ClassPublication:
+			return -1
 		case o.relation.Kind == catalog.View || o.relation.Kind == catalog.MaterializedView:
 			return 0
 		}
@@ -384,10 +393,13 @@ func (s *Session) dropOwned(ctx context.Context, st *plan.DropOwned) error {
 func (o *object) dropName(snap *catalog.Snapshot) string {
 	quote := func(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
 	if o.relation != nil {
-		return plan.KindWord(o.relation) + " " + quote(o.relation.Schema) + "." + quote(o.relation.Name)
+		return strings.TrimPrefix(plan.KindWord(o.relation), "foreign ") + " " + quote(o.relation.Schema) + "." + quote(o.relation.Name)
 	}
 	if t, ok := snap.TypeByID(catalogOID(o.id)); ok {
 		return t.Word() + " " + quote(t.Schema) + "." + quote(t.Name)
+	}
+	if o.class == catalog.ClassPublication {
+		return "publication " + quote(o.name)
 	}
 	return "schema " + quote(o.name)
 }

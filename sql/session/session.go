@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -40,7 +41,8 @@ type Session struct {
 	settings *settings.Session
 	readied  readied
 	notices  []sql.Notice
-	end      func(error) // ends the client's connection; nil: there is none
+	end      func(error)  // ends the client's connection; nil: there is none
+	waiting  func() error // see sql.Options.Waiting
 
 	// seen is the newest Position that this session has written or read: views are read at or after it.
 	seen log.Position
@@ -226,6 +228,7 @@ func (s *Session) activity() pgcatalog.Activity {
 	s.running.Lock()
 	defer s.running.Unlock()
 	a := s.running.seen
+	a.Query = access.Redact(a.Query)
 	a.PID, a.Remote, a.Started, a.Database = s.pid, s.remote, s.started, s.database
 	if c := s.copying.Load(); c != nil {
 		a.Copy = &pgcatalog.Copy{Relation: c.relation, Rows: c.rows.Load(), Bytes: c.bytes.Load()}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -23,23 +25,27 @@ func (d *Database) CreateTopic(ctx context.Context, name string, partitions int3
 	if _, ok := d.o.Log.Topic(name); ok {
 		return log.Topic{}, errs.New(errs.Exists, "topic %q exists", name)
 	}
-	rel := &catalog.Relation{ID: def.id(), Schema: "public", Name: name, Kind: catalog.Raw,
-		Columns: catalog.RawColumns, Topic: newTopicID(), TopicName: name}
-	if _, taken := s.snapshot().Lookup(rel.Schema, rel.Name); taken {
-		return log.Topic{}, errs.New(errs.Exists, "the name %q belongs to a relation without a topic of that name", name)
-	}
-	if err := def.add(&catalog.Record{ID: rel.ID, Relation: rel, Topic: &log.TopicRecord{ID: rel.Topic.String(), Name: name,
-		Partitions: partitions, Config: config}}); err != nil {
+	if err := def.addRawTopic(log.Topic{Name: name, Partitions: partitions, Config: config}, 0); err != nil {
 		return log.Topic{}, err
 	}
 	if err := s.commit(ctx); err != nil {
 		return log.Topic{}, err
 	}
-	t, ok := d.o.Log.TopicByID(rel.Topic)
+	t, ok := d.o.Log.Topic(name)
 	if !ok {
 		return log.Topic{}, errs.New(errs.Internal, "topic %q was created and is not there", name)
 	}
 	return t, nil
+}
+
+// addRawTopic makes a topic and its raw relation. owner is a role's OID; 0: the session's role, with its default privileges.
+func (d *definer) addRawTopic(t log.Topic, owner uint32) error {
+	rel := &catalog.Relation{ID: d.id(), Schema: "public", Name: t.Name, Kind: catalog.Raw,
+		Columns: catalog.RawColumns, Topic: newTopicID(), TopicName: t.Name, Access: catalog.Access{Owner: owner}}
+	if _, taken := d.s.snapshot().Lookup(rel.Schema, rel.Name); taken {
+		return errs.SQL(codes.DuplicateRelation, "the name %q belongs to a relation without a topic of that name", t.Name).WithHint("Name another topic.")
+	}
+	return d.add(&catalog.Record{ID: rel.ID, Relation: rel, Topic: &log.TopicRecord{ID: rel.Topic.String(), Name: t.Name, Partitions: t.Partitions, Config: t.Config}})
 }
 
 // AlterTopic changes partitions and settings of a topic for a Kafka client. It is a commit of its own. The topic of a table

@@ -245,6 +245,8 @@ func writes(st plan.Statement) string {
 			return "CREATE TABLE AS"
 		}
 		return st.Tag()
+	case *plan.DefinePublication, *plan.DropPublication:
+		return st.Tag()
 	case *plan.Insert:
 		if !st.Table.Temporary() {
 			return st.Tag()

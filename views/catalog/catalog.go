@@ -84,6 +84,9 @@ func (c *Catalog) Apply(r *Record, p log.Position) (before, after *Relation, err
 	if r.Type != nil {
 		r.Type.Define()
 	}
+	if r.Member != nil {
+		r.Member.Since = p
+	}
 	if after = s.byID[r.ID]; after != nil {
 		after.Since = p
 	}
@@ -111,6 +114,9 @@ type Snapshot struct {
 	database delta.RelationID
 	scoped   bool
 	scopes   *scopes
+
+	publications map[delta.RelationID]*Publication
+	members      map[delta.RelationID]*Member
 }
 
 type name struct {
@@ -154,6 +160,10 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 			n.databases = map[delta.RelationID]*Database{}
 		}
 		n.databases[r.ID] = r.Database
+	case r.Publication != nil:
+		n.publications = changed(s.publications, r, r.Publication)
+	case r.Member != nil:
+		n.members = changed(s.members, r, r.Member)
 	case r.Namespace != nil && r.Dropped:
 		delete(n.namespaces, r.Namespace.key())
 	case r.Namespace != nil:

@@ -19,6 +19,9 @@ type Record struct {
 	// Count says how far the sequence of ID is. Such a record is no version of a definition.
 	Count    *Count    `json:"count,omitempty"`
 	Database *Database `json:"database,omitempty"`
+	// Publication and Member say which changes are sent where.
+	Publication *Publication `json:"publication,omitempty"`
+	Member      *Member      `json:"member,omitempty"`
 	// Defaults and Builtin are rights that stand with no object of the catalog.
 	Defaults *DefaultACL `json:"default_acl,omitempty"`
 	Builtin  *BuiltinACL `json:"builtin_acl,omitempty"`

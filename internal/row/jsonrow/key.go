@@ -14,19 +14,24 @@ import (
 func AppendCanonicalKey(dst []byte, s *row.Schema, r row.Row) []byte {
 	if len(s.Key) == 1 {
 		c := s.Columns[s.Key[0]]
-		v := canonical(c.Type, r[s.Key[0]])
+		v := Canonical(c.Type, r[s.Key[0]])
 		if isRaw(c.Type) && !(v.Kind() == row.KindText && looksJSON(v.Str())) && !(row.IsEnum(c.Type.OID) && looksJSON(v.Text(c.Type))) {
 			return row.AppendText(dst, c.Type, v)
 		}
 		return AppendValue(dst, c.Type, v)
 	}
+	return AppendKeyObject(dst, s, r)
+}
+
+// AppendKeyObject appends the canonical values of a row's key as a JSON object in key order.
+func AppendKeyObject(dst []byte, s *row.Schema, r row.Row) []byte {
 	for i, k := range s.Key {
 		sep := byte(',')
 		if i == 0 {
 			sep = '{'
 		}
 		dst = append(row.AppendJSONString(append(dst, sep), s.Columns[k].Name), ':')
-		dst = AppendValue(dst, s.Columns[k].Type, canonical(s.Columns[k].Type, r[k]))
+		dst = AppendValue(dst, s.Columns[k].Type, Canonical(s.Columns[k].Type, r[k]))
 	}
 	return append(dst, '}')
 }
@@ -40,8 +45,8 @@ func isRaw(t row.Type) bool {
 // looksJSON is used for texts only: a uuid's 16 bytes may start with anything.
 func looksJSON(s string) bool { return len(s) != 0 && (s[0] == '"' || s[0] == '{') }
 
-// canonical gives the one form of all values equal to v.
-func canonical(t row.Type, v row.Value) row.Value {
+// Canonical gives the one form of all values equal to v.
+func Canonical(t row.Type, v row.Value) row.Value {
 	switch v.Kind() {
 	case row.KindNumeric:
 		return row.TrimNumeric(v)

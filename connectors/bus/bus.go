@@ -1,0 +1,186 @@
+package bus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// batchBytes is the size of rows in memory from which Next stops at the end of a transaction. At twice that size it stops within one.
+const batchBytes = 1 << 20
+
+// Bus opens subscriptions.
+type Bus struct {
+	Feed     *feed.Feed
+	Log      log.Log
+	Versions *views.Latest[*version.Version]
+}
+
+// Source is a relation and the place where its events begin.
+type Source struct {
+	Relation delta.RelationID
+	From     feed.Place
+	// Now replaces From.After with the present.
+	Now bool
+}
+
+// Event is one change of one row.
+type Event struct {
+	feed.Change
+	// Source is the index of its relation among the subscription's sources.
+	Source int
+}
+
+// Subscription reads the events of its sources, one version after the other. It is for one goroutine at a time.
+type Subscription struct {
+	bus     *Bus
+	sources []Source // From moves with the events that are read
+	shapes  []*feed.Shape
+	at      log.Position
+	catalog *catalog.Snapshot
+	held    *views.Held[*version.Version] // nil: the version is read to its end
+	streams []*stream                     // those that have events left, by their next Position
+	started bool
+}
+
+// stream is the events of one source up to the held version.
+type stream struct {
+	head Event
+	next func() (feed.Change, bool)
+	stop func()
+	err  error
+}
+
+// Subscribe opens a subscription over all that is committed. The caller closes it.
+func (b *Bus) Subscribe(ctx context.Context, sources ...Source) (*Subscription, error) {
+	s := &Subscription{bus: b, sources: slices.Clone(sources), shapes: make([]*feed.Shape, len(sources))}
+	if err := s.Advance(ctx, false); err != nil {
+		return nil, err
+	}
+	for i := range s.sources {
+		if s.sources[i].Now {
+			s.sources[i].From.After = s.at
+		}
+	}
+	return s, nil
+}
+
+// Advance takes in what was committed meanwhile. With wait it returns only after a further commit, to any relation.
+func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
+	s.Close()
+	to := s.bus.Log.End()
+	if wait {
+		to = log.Position{Epoch: s.at.Epoch, Sequence: s.at.Sequence + 1}
+	}
+	if s.held, err = s.bus.Versions.Acquire(ctx, to); err != nil {
+		return err
+	}
+	s.at, s.catalog = s.held.Value.At, s.held.Value.Catalog
+	return ctx.Err()
+}
+
+// Position is the one up to which Next reads.
+func (s *Subscription) Position() log.Position { return s.at }
+
+// Catalog is the catalog at Position.
+func (s *Subscription) Catalog() *catalog.Snapshot { return s.catalog }
+
+// Place is where a source stands behind the events that Next has given.
+func (s *Subscription) Place(source int) feed.Place { return s.sources[source].From }
+
+// Next gives the next events, ordered by Position, source and key; none when all up to Position are read. An error ends the subscription: NotFound
+// when the changes are no longer kept, Conflict when a relation was dropped or a view has stopped.
+func (s *Subscription) Next() (events []Event, err error) {
+	if s.held == nil {
+		return nil, nil
+	}
+	if !s.started {
+		if err := s.start(); err != nil {
+			return nil, err
+		}
+	}
+	for size := int64(0); len(s.streams) > 0; {
+		first := s.streams[0]
+		e := first.head
+		if size >= 2*batchBytes || size >= batchBytes && e.Position != events[len(events)-1].Position {
+			return events, nil
+		}
+		events, size = append(events, e), size+e.Before.Bytes()+e.After.Bytes()
+		s.sources[e.Source].From = e.Resume
+		s.streams = slices.Delete(s.streams, 0, 1)
+		if err := s.pull(first); err != nil {
+			return nil, err
+		}
+	}
+	for i := range s.sources {
+		s.sources[i].From = feed.Place{After: s.at}
+	}
+	s.Close()
+	return events, nil
+}
+
+var errStopped = errors.New("the subscriber has stopped reading")
+
+func (s *Subscription) start() error {
+	s.started = true
+	v := s.held.Value
+	for i, source := range s.sources {
+		rel, ok := v.Catalog.ByID(source.Relation)
+		if !ok {
+			return errs.SQL(codes.ObjectNotInPrerequisiteState, "the relation was dropped or rewritten while its changes were followed")
+		}
+		if s.shapes[i] == nil || s.shapes[i].Relation != rel {
+			s.shapes[i] = feed.ShapeOf(rel)
+		}
+		st := &stream{head: Event{Source: i}}
+		st.next, st.stop = iter.Pull(func(yield func(feed.Change) bool) {
+			// The stream outlives each call of Next, and reads only what is there.
+			st.err = s.bus.Feed.Changes(context.Background(), v, s.shapes[i], source.From, func(c feed.Change) error {
+				if !yield(c) {
+					return errStopped
+				}
+				return nil
+			})
+		})
+		if err := s.pull(st); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pull reads a stream's next event and puts the stream in its order.
+func (s *Subscription) pull(st *stream) error {
+	var ok bool
+	if st.head.Change, ok = st.next(); !ok {
+		return st.err
+	}
+	i, _ := slices.BinarySearchFunc(s.streams, st, func(a, b *stream) int {
+		return cmp.Or(a.head.Position.Compare(b.head.Position), a.head.Source-b.head.Source)
+	})
+	s.streams = slices.Insert(s.streams, i, st)
+	return nil
+}
+
+// Close releases the version that is being read.
+func (s *Subscription) Close() {
+	for _, st := range s.streams {
+		st.stop()
+	}
+	if s.held != nil {
+		_ = s.held.Release() // it only closes snapshots
+	}
+	s.held, s.streams, s.started = nil, nil, false
+}

@@ -1,0 +1,76 @@
+package bus
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/row/jsonrow"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Rows gives the events of one relation as the rows of SQL's changes(): token, operation, the row's columns, and the row before an update.
+type Rows struct {
+	*Subscription
+	shape  *feed.Shape
+	before *jsonrow.Encoder
+}
+
+// Rows subscribes to a relation behind a token or, without one, from now on. columns are the types that the statement expects.
+func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, snapshot bool, columns []row.Type) (_ *Rows, err error) {
+	shape := feed.ShapeOf(rel)
+	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1], func(c row.Column, t row.Type) bool { return c.Type == t }) {
+		return nil, redefined(rel)
+	}
+	source := Source{Relation: rel.ID, Now: token == "", From: feed.Place{Snapshot: snapshot}}
+	if token != "" {
+		if source.From, err = b.Feed.Resume(ctx, rel, token); err != nil {
+			return nil, withState(err)
+		}
+	}
+	s, err := b.Subscribe(ctx, source)
+	return &Rows{s, shape, jsonrow.NewEncoder(shape.Schema)}, err
+}
+
+// Next gives the next rows; none when all up to Position are read.
+func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
+	events, err := r.Subscription.Next()
+	if err != nil {
+		return nil, withState(err)
+	}
+	if len(events) > 0 && !events[0].Shape.SameColumns(r.shape) {
+		return nil, redefined(r.shape.Relation)
+	}
+	rows := make([]row.Row, len(events))
+	for i, e := range events {
+		token, before := row.Null, row.Null
+		if !e.Resume.Snapshot {
+			token = row.NewText(e.Resume.After.String())
+		}
+		if e.Op == feed.Update {
+			before = row.NewText(string(r.before.AppendJSON(nil, e.Before)))
+		}
+		rows[i] = slices.Concat(row.Row{token, row.NewText(string(e.Op))}, e.Row(), row.Row{before})
+	}
+	return rows, ctx.Err()
+}
+
+func redefined(rel *catalog.Relation) error {
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "the columns of %q have changed", rel.Name).WithHint("Call changes() again with the last token.")
+}
+
+// withState gives the errors about tokens their SQLSTATE.
+func withState(err error) error {
+	switch errs.KindOf(err) {
+	case errs.Invalid:
+		return errs.SQL(codes.InvalidParameterValue, "%v", err)
+	case errs.NotFound:
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "the changes since this token are no longer kept").WithDetail("%v", err).
+			WithHint("Begin again with snapshot => true and without a token.")
+	}
+	return err
+}

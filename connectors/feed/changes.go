@@ -1,0 +1,200 @@
+package feed
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Op says what happened to a row.
+type Op string
+
+// The operations. Snapshot is a row that existed when reading began.
+const (
+	Insert   Op = "insert"
+	Update   Op = "update"
+	Delete   Op = "delete"
+	Snapshot Op = "snapshot"
+)
+
+// Place is a point between two changes of one relation.
+type Place struct {
+	// After is the Position up to which all changes lie before the place.
+	After log.Position
+	// Snapshot says that the rows which existed at After are still to be read.
+	Snapshot bool
+	// Skip counts what has been read of the snapshot, or of the changes at Within, the next Position that has any.
+	Skip   int64
+	Within log.Position
+}
+
+// Change is one change of one row. The rows have the columns of Shape.Schema, and may be kept.
+type Change struct {
+	Op    Op
+	Shape *Shape
+	// Before is nil for Insert and Snapshot, After for Delete.
+	Before, After row.Row
+	// Position is that of the transaction; for a view, that of the last transaction in the tick.
+	Position log.Position
+	// Resume is the place behind this change. Its Skip is 0 for the last change at a Position.
+	Resume Place
+}
+
+// Row is the new row, or the one that was deleted.
+func (c *Change) Row() row.Row {
+	if c.Op == Delete {
+		return c.Before
+	}
+	return c.After
+}
+
+// Shape is one definition of a relation without its hidden columns.
+type Shape struct {
+	Relation *catalog.Relation
+	// Schema has no key when the relation's key has a hidden column.
+	Schema  *row.Schema
+	visible []int
+}
+
+// ShapeOf gives the shape of a relation's changes.
+func ShapeOf(rel *catalog.Relation) *Shape {
+	s := &Shape{Relation: rel, Schema: &row.Schema{}}
+	for i, c := range rel.RowSchema().Columns {
+		if !rel.Columns[i].Hidden {
+			s.visible, s.Schema.Columns = append(s.visible, i), append(s.Schema.Columns, c)
+		}
+	}
+	if rel.HasVisibleKey() {
+		for _, i := range rel.Key {
+			s.Schema.Key = append(s.Schema.Key, slices.Index(s.visible, i))
+		}
+	}
+	return s
+}
+
+// SameColumns reports whether two definitions of one relation show the same columns, whatever their names.
+func (s *Shape) SameColumns(other *Shape) bool { return slices.Equal(s.visible, other.visible) }
+
+func (s *Shape) project(r row.Row) row.Row {
+	if r == nil {
+		return nil
+	}
+	out := make(row.Row, len(s.visible))
+	for i, column := range s.visible {
+		if out[i] = r[column]; s.Relation.Kind == catalog.Stream {
+			out[i] = row.Own(out[i]) // it borrows from a record or a column
+		}
+	}
+	return out
+}
+
+// Resume gives the place that a client's token stands for. Errors: Invalid, and NotFound when the relation's state there is not known.
+func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, token string) (Place, error) {
+	at, err := f.position(token)
+	if err != nil {
+		return Place{}, err
+	}
+	return Place{After: at}, (&reader{o: &f.o, rel: rel}).known(ctx, at)
+}
+
+func (f *Feed) position(token string) (log.Position, error) {
+	at, err := delta.ParsePosition(token)
+	if err == nil && f.o.Log.End().Less(at) {
+		err = errs.New(errs.Invalid, "token %q is ahead of the log", token)
+	}
+	return at, err
+}
+
+// Changes calls fn for every change of a relation from a place up to a version, ordered by Position and then by key. The same place gives the
+// same changes again. Errors: NotFound when they are no longer kept, and what fn returns.
+func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, from Place, fn func(Change) error) error {
+	rel := shape.Relation
+	if err := v.Broken[rel.ID]; err != nil {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query: %v", rel.Name, err)
+	}
+	r, n := &reader{o: &f.o, rel: rel}, &numbering{shape: shape, place: from, skip: from.Skip, fn: fn}
+	n.place.Skip = 0
+	if from.Snapshot {
+		n.place.Within = from.After
+		if err := r.rowsAt(ctx, v, from.After, func(one row.Row) error { return n.add(from.After, nil, one) }); err != nil {
+			return err
+		}
+		if err := n.endPosition(); err != nil {
+			return err
+		}
+	}
+	var err error
+	if store := r.store(); store == nil {
+		err = r.appended(ctx, from.After, v.At, func(at log.Position, one row.Row) error { return n.add(at, nil, one) })
+	} else {
+		err = store.History(r.snapshot(v), rel.ID, from.After, func(at log.Position, d heap.Difference) error {
+			return r.difference(d, func(before, after row.Row) error { return n.add(at, before, after) })
+		})
+	}
+	if err != nil {
+		return err
+	}
+	return n.endPosition()
+}
+
+// numbering gives changes their places. It holds one change back, because the last one at a Position has a place of another form.
+type numbering struct {
+	shape *Shape
+	place Place
+	skip  int64  // changes at place.Within that were read before
+	held  Change // Op is "" when there is none
+	fn    func(Change) error
+}
+
+func (n *numbering) add(at log.Position, before, after row.Row) error {
+	if at != n.place.Within {
+		if err := n.endPosition(); err != nil {
+			return err
+		}
+		n.place.Within = at
+	}
+	if n.place.Skip++; n.place.Skip <= n.skip {
+		return nil
+	}
+	c := Change{Op: Update, Shape: n.shape, Before: n.shape.project(before), After: n.shape.project(after), Position: at, Resume: n.place}
+	switch {
+	case n.place.Snapshot:
+		c.Op = Snapshot
+	case before == nil:
+		c.Op = Insert
+	case after == nil:
+		c.Op = Delete
+	case len(c.After) < len(after) && bytes.Equal(rows.Encode(c.Before), rows.Encode(c.After)):
+		return nil // only hidden columns have changed
+	}
+	return n.hold(c)
+}
+
+func (n *numbering) endPosition() error {
+	if n.place.Skip > 0 {
+		n.place.After = n.place.Within
+	}
+	n.place, n.skip = Place{After: n.place.After}, 0
+	n.held.Resume = n.place
+	return n.hold(Change{})
+}
+
+// hold passes on the change that is held, and holds the next.
+func (n *numbering) hold(next Change) error {
+	c := n.held
+	if n.held = next; c.Op == "" {
+		return nil
+	}
+	return n.fn(c)
+}

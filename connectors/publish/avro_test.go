@@ -1,0 +1,76 @@
+package publish_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/hamba/avro/v2"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sr"
+
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// A Kafka consumer decodes the records with the registry's schemas and an Avro library.
+func TestAvro(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, `CREATE TABLE t (id numeric PRIMARY KEY, "1 a" text)`, "INSERT INTO t VALUES (1.50, 'ä')",
+		"CREATE PUBLICATION p FOR TABLE t WITH (topic = 'shop.t-1', format = 'avro', partitions = 5)")
+	settle(t, c)
+	nodetest.Exec(t, c, "ALTER TABLE t ADD n int", "UPDATE t SET n = -3", "DELETE FROM t")
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	registry, err := sr.NewClient(sr.URLs("http://" + s.HTTP + "/registry"))
+	check(err)
+	decode := func(b []byte) (fields map[string]any) {
+		if b != nil {
+			id, payload, err := new(sr.ConfluentHeader).DecodeID(b)
+			check(err)
+			schema, err := registry.SchemaByID(ctx, id)
+			check(err)
+			check(avro.Unmarshal(avro.MustParse(schema.Schema), payload, &fields))
+		}
+		return fields
+	}
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.ConsumeTopics("shop.t-1"))
+	check(err)
+	defer consumer.Close()
+	for _, want := range []string{"map[_1_a:ä id:1.50]", "map[_1_a:ä id:1.50 n:-3]", "map[]"} {
+		var fetches kgo.Fetches
+		for fetches.NumRecords() == 0 {
+			fetches = consumer.PollRecords(ctx, 1)
+			check(fetches.Err())
+		}
+		r := fetches.Records()[0]
+		if got := fmt.Sprint(decode(r.Key), decode(r.Value)); got != "map[id:1.5] "+want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+		if want := kgo.StickyKeyPartitioner(nil).ForTopic(r.Topic).Partition(r, 5); int(r.Partition) != want {
+			t.Errorf("partition %d; a Kafka client chooses %d", r.Partition, want)
+		}
+	}
+}
+
+// A stream over the topic reads the values that the table has.
+func TestTypesComeBack(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	const columns = "id int, a bool, b int2, c int8, d float4, e float8, f numeric, g bytea, h date, i time, j timestamp, k timestamptz, l uuid, m interval, n int[], o mood"
+	nodetest.Exec(t, c, "CREATE TYPE mood AS ENUM ('sad', 'ok')", "CREATE TABLE t ("+columns+", PRIMARY KEY (id))", "INSERT INTO t VALUES (1)",
+		`INSERT INTO t VALUES (2, true, -2, 9007199254740993, 1.5, 'NaN', 'NaN', '\x00ff', '1969-01-02', '03:04:05.678901', '2026-01-02 03:04:05.678901', now(),
+			gen_random_uuid(), '1 mon 2 days', '{{1,NULL},{3,4}}', 'ok')`)
+	for _, format := range []string{"avro", "json"} {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE TABLE in_%s (%s) WITH (append_only, format = '%[1]s');"+
+			"CREATE PUBLICATION as_%[1]s FOR TABLE t WITH (topic = in_%[1]s, format = '%[1]s')", format, columns))
+		settle(t, c)
+		nodetest.Expect(t, c, "SELECT * FROM in_"+format+" ORDER BY id", nodetest.Text(t, c, "SELECT * FROM t ORDER BY id"))
+	}
+}

@@ -1,0 +1,11 @@
+// Package publish runs the publications of the catalog: it writes the changes of their members to topics, and sends a topic on to a webhook.
+//
+// Each publication has a writer (writer.go), which subscribes to the bus. One append holds a batch of records and the places behind them
+// (progress.go), and the same place always gives the same changes, so a crash neither loses nor repeats one. The history of a table follows from
+// the log alone. The history of a view also depends on where its ticks ended, which a replay does not repeat: the writer therefore flushes the
+// views' heap before it stores a place in a view.
+//
+// A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back neither the topic nor the heaps' history.
+//
+// The package deliberately knows no SQL: sql/session defines publications and judges their rights.
+package publish

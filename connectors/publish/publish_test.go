@@ -1,0 +1,225 @@
+package publish_test
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/connectors/publish"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+func TestMain(m *testing.M) { nodetest.Main(m) }
+
+// settle waits until the enabled publications have written all that is committed.
+func settle(t *testing.T, c *pgx.Conn) {
+	t.Helper()
+	end := nodetest.Text(t, c, "CREATE TABLE IF NOT EXISTS marks (x int) WITH (append_only); INSERT INTO marks VALUES (1); COMMIT;"+
+		"SELECT split_part(max(_token), '/', 2) FROM changes('marks', snapshot => true, follow => false)")
+	nodetest.Eventually(t, c, fmt.Sprintf(`SELECT * FROM miracledb_publications
+		WHERE state NOT IN ('inactive', 'disabled') AND (state = 'copying' OR split_part(position, '/', 2)::bigint < %s)`, end), "")
+}
+
+func records(topic string) string { return `SELECT _key, _value FROM "` + topic + `" ORDER BY _offset` }
+
+func TestJSONFollowsItsTable(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (1, 'a')",
+		"CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', compact, enabled = false)",
+		"CREATE PUBLICATION q FOR TABLE t WITH (topic = 'new', copy_data = false, publish = 'insert')",
+		"UPDATE t SET v = 'b'", "UPDATE t SET v = 'c'", "UPDATE t SET id = 2")
+	settle(t, c)
+	nodetest.Expect(t, c, records("out"), "")
+	nodetest.Exec(t, c, "DROP PUBLICATION q", "ALTER PUBLICATION p SET (enabled)", "ALTER PUBLICATION p RENAME TO r")
+	settle(t, c)
+	nodetest.Expect(t, c, "SELECT name, state, topic, changes, error FROM miracledb_publications", "r|streaming|out|5|")
+	nodetest.Exec(t, c, "ALTER TABLE t DROP v, ADD n int", "ALTER TABLE t RENAME TO u", "UPDATE u SET n = 1", "ALTER TABLE u ALTER n TYPE text", "TRUNCATE u", "DROP TABLE u")
+	nodetest.Expect(t, c, records("out"), `1|{"id":1,"v":"a"}
+1|{"id":1,"v":"b"}
+1|{"id":1,"v":"c"}
+1|
+2|{"id":2,"v":"c"}
+2|{"id":2,"n":1}
+2|{"id":2,"n":"1"}
+2|`)
+	nodetest.Expect(t, c, records("new"), `2|{"id":2,"v":"c"}`)
+	nodetest.Expect(t, c, "SELECT count(*) FROM pg_publication_rel", "0")
+}
+
+func TestKeysOfViews(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (g text); INSERT INTO t VALUES (''), ('null'), (NULL);"+
+		"CREATE MATERIALIZED VIEW v AS SELECT g, count(*) n FROM t GROUP BY g; CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')")
+	settle(t, c)
+	nodetest.Expect(t, c, "SELECT quote_nullable(_key) FROM out", "''\n'null'\n"+`'{"g":null}'`)
+	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT g, count(*) n FROM t WHERE g IS NOT NULL GROUP BY g")
+	nodetest.Eventually(t, c, records("out")+" OFFSET 3", `{"g":null}|`)
+}
+
+func TestDebezium(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (1, 'a')",
+		"CREATE PUBLICATION p FOR ALL TABLES WITH (topic = 'out', format = 'debezium')",
+		"CREATE PUBLICATION q FOR ALL TABLES WITH (topic = 'shop.{schema}.{table}', format = 'debezium', tombstones = false)",
+		"UPDATE t SET v = 'b'", "CREATE TABLE keyless (x int)", "INSERT INTO keyless VALUES (7)", "DELETE FROM t")
+	settle(t, c)
+	const key = `{"id":1,"__dbz__physicalTableIdentifier":"public.t"}`
+	nodetest.Expect(t, c, `SELECT _key, j->>'op', j->>'before', j->>'after', j->'source'->>'table', j->'source'->>'snapshot'
+		FROM (SELECT *, _value::json j FROM out) o ORDER BY _offset`, key+`|r||{"id":1,"v":"a"}|t|true
+`+key+`|u|{"id":1,"v":"a"}|{"id":1,"v":"b"}|t|false
+|c||{"x":7}|keyless|false
+`+key+`|d|{"id":1,"v":"b"}||t|false
+`+key+`|||||`)
+	nodetest.Expect(t, c, `SELECT _key, count(*) FROM "shop.public.t" GROUP BY 1`, `{"id":1}|3`)
+	nodetest.Expect(t, c, `SELECT count(*) FROM "shop.public.keyless"`, "1")
+}
+
+func TestRefusals(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "CREATE TABLE keyless (x int)", "CREATE VIEW plain AS SELECT 1",
+		"CREATE MATERIALIZED VIEW v AS SELECT id, count(*) FROM t GROUP BY id", "CREATE TABLE e (id int) WITH (append_only)",
+		"CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')")
+	const create = "CREATE PUBLICATION q FOR TABLE "
+	for statement, state := range map[string]string{
+		"CREATE PUBLICATION p":                                                    "42710",
+		create + "missing":                                                        "42P01",
+		create + "plain":                                                          "22023",
+		create + "t WHERE (id > 1)":                                               "0A000",
+		create + "t WITH (colour = 'red')":                                        "42601",
+		create + "t WITH (format = 'xml')":                                        "22023",
+		create + "t WITH (topic = 'a b')":                                         "22023",
+		create + "t WITH (topic = '__catalog')":                                   "22023",
+		create + "t WITH (topic = 'u')":                                           "42P07",
+		create + "t WITH (topic = 'v')":                                           "42P07",
+		create + "e WITH (topic = 'e')":                                           "42P17",
+		create + "t, u WITH (topic = 'x')":                                        "22023",
+		create + "keyless WITH (topic = 'x')":                                     "55000",
+		create + "e WITH (topic = 'x', compact)":                                  "55000",
+		create + "t WITH (secret = 'x')":                                          "22023",
+		create + "t WITH (webhook = 'no address')":                                "22023",
+		"ALTER PUBLICATION p ADD TABLE t":                                         "22023",
+		"ALTER PUBLICATION p ADD TABLE v":                                         "42710",
+		"ALTER PUBLICATION p DROP TABLE t":                                        "42704",
+		"DROP PUBLICATION q":                                                      "42704",
+		"CREATE TABLE out (id int PRIMARY KEY)":                                   "42P07",
+		"CREATE TABLE s (id int) WITH (append_only, topic = 'out'); DROP TABLE s": "2BP01",
+		"CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, count(*), 1 x FROM u GROUP BY id":                                   "2BP01",
+		"ALTER PUBLICATION p SET (topic = 'e'); CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, count(*) FROM e GROUP BY id": "42P17",
+		"SET TRANSACTION READ ONLY; DROP PUBLICATION p":                                                                          "25006",
+	} {
+		nodetest.Refused(t, c, statement, state)
+	}
+	nodetest.Exec(t, c, "BEGIN; "+create+"t WITH (topic = 'x'); ROLLBACK", "DROP PUBLICATION IF EXISTS q")
+	nodetest.Refused(t, c, "SELECT * FROM x", "42P01")
+	nodetest.Expect(t, c, "SELECT * FROM pg_publication_tables", "p|public|v|{id,count}|")
+}
+
+func TestRights(t *testing.T) {
+	s := nodetest.Start(t)
+	c, ann := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, c, "CREATE ROLE ann", "CREATE ROLE bob", "CREATE TABLE t (id int PRIMARY KEY)", "ALTER TABLE t OWNER TO ann", "CREATE TABLE u (id int PRIMARY KEY)",
+		"CREATE TABLE e (id int) WITH (append_only)", "CREATE PUBLICATION others")
+	nodetest.Exec(t, ann, "SET ROLE ann")
+	nodetest.Refused(t, ann, "CREATE PUBLICATION p", "42501")
+	nodetest.Exec(t, c, "GRANT CREATE ON DATABASE miracledb TO ann")
+	for _, statement := range []string{"CREATE PUBLICATION p FOR TABLE u", "CREATE PUBLICATION p FOR ALL TABLES", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'e')",
+		"DROP PUBLICATION others", "ALTER PUBLICATION others SET (topic = 'x')", "ALTER PUBLICATION others OWNER TO ann"} {
+		nodetest.Refused(t, ann, statement, "42501")
+	}
+	nodetest.Exec(t, ann, "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')")
+	nodetest.Refused(t, c, "SET LOCAL ROLE bob; SELECT * FROM out", "42501")
+	nodetest.Exec(t, c, "ALTER TABLE t OWNER TO bob", "INSERT INTO t VALUES (1)")
+	nodetest.Eventually(t, ann, "SELECT state, error FROM miracledb_publications WHERE name = 'p'", "failing|t: permission denied for table t")
+	nodetest.Expect(t, ann, records("out"), "")
+	nodetest.Exec(t, c, "GRANT SELECT ON t TO ann")
+	nodetest.Eventually(t, ann, records("out"), `1|{"id":1}`)
+	nodetest.Refused(t, c, "DROP ROLE ann", "2BP01")
+	nodetest.Exec(t, c, "REASSIGN OWNED BY ann TO bob", "DROP OWNED BY bob")
+	nodetest.Expect(t, c, "SELECT pubname FROM pg_publication", "others")
+}
+
+func TestDumpAndRestore(t *testing.T) {
+	s := nodetest.Start(t)
+	bin, err := testenv.PostgresBin()
+	testenv.Need(t, "PostgreSQL", err)
+	run := func(program, input string, args ...string) string {
+		cmd := exec.CommandContext(t.Context(), filepath.Join(bin, program), args...)
+		cmd.Stdin = strings.NewReader(input)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", program, err, out)
+		}
+		return string(out)
+	}
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t",
+		`CREATE PUBLICATION "P 1" FOR TABLE t, v WITH (topic = 'out', format = 'debezium', publish = 'insert, delete')`, "CREATE PUBLICATION every FOR ALL TABLES",
+		"GRANT SELECT ON out TO PUBLIC")
+	restored := nodetest.Start(t)
+	run("psql", run("pg_dump", "", s.DSN()), "-X", "-vON_ERROR_STOP=1", restored.DSN())
+	const describe = "\\dRp+\n\\d t\n"
+	if got, want := run("psql", describe, "-X", restored.DSN()), run("psql", describe, "-X", "-vON_ERROR_STOP=1", s.DSN()); got != want || !strings.Contains(got, `"public.v"`) {
+		t.Errorf("restored:\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestAnotherDatabase(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE DATABASE shop")
+	shop, err := pgx.Connect(t.Context(), strings.Replace(s.DSN(), "/miracledb?", "/shop?", 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer shop.Close(t.Context())
+	for topic, conn := range map[string]*pgx.Conn{"shop": shop, "miracledb": c} {
+		nodetest.Exec(t, conn, "CREATE TABLE t AS SELECT 1 x", "CREATE PUBLICATION p FOR ALL TABLES WITH (format = debezium, topic = "+topic+")")
+		nodetest.Eventually(t, conn, "SELECT _value::json->'source'->>'db' FROM "+topic, topic)
+	}
+	nodetest.Exec(t, c, "DROP DATABASE shop WITH (FORCE)", "INSERT INTO t VALUES (2)")
+	nodetest.Eventually(t, c, "SELECT name, changes FROM miracledb_publications", "p|2")
+}
+
+// A tier has partial states in hidden columns. They do not leave, and a change of them alone is no change.
+func TestHiddenColumnsStay(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE m (ts timestamp, v float8) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW tier AS SELECT time_bucket('1 minute', ts) b, downsample(v, '1 minute', 'mean') v FROM m GROUP BY 1",
+		"CREATE PUBLICATION p FOR TABLE tier WITH (topic = 'out')")
+	if rel, _ := s.Catalog.Current().Lookup("public", "tier"); len(rel.Columns) == 2 {
+		t.Fatal("the view has no hidden columns")
+	}
+	for _, v := range []string{"1", "1", "4"} {
+		nodetest.Exec(t, c, "INSERT INTO m VALUES ('2026-01-01', "+v+")", "SELECT FROM tier")
+	}
+	settle(t, c)
+	nodetest.Expect(t, c, "SELECT _value FROM out", `{"b":"2026-01-01T00:00:00","v":1}`+"\n"+`{"b":"2026-01-01T00:00:00","v":2}`)
+	nodetest.Expect(t, c, "SELECT to_jsonb(c) - '_token' - 'b' FROM changes('tier', snapshot => true) c LIMIT 1", `{"v": 2, "_op": "snapshot", "_before": null}`)
+}
+
+func TestHistoryIsKeptUntilItIsSent(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE PUBLICATION idle FOR TABLE t", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', enabled = false)")
+	created := s.Catalog.Current().Position()
+	floor := func() log.Position { // as a restarted server finds it
+		p, err := publish.Open(publish.Options{Log: s.Log, Catalog: s.Catalog})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p.Keep(s.Log.End())
+	}
+	if nodetest.Exec(t, c, "INSERT INTO t VALUES (1)"); floor() != created {
+		t.Errorf("history is kept from %v, want %v", floor(), created)
+	}
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled)")
+	if settle(t, c); !created.Less(floor()) {
+		t.Errorf("history is still kept from %v", floor())
+	}
+}

@@ -1,0 +1,224 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/webhook"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/schemas"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+const (
+	// lookEvery bounds how often a busy server looks for changed definitions.
+	lookEvery = 50 * time.Millisecond
+	// firstPause and longestPause bound the wait before a failed writer or sender starts again.
+	firstPause, longestPause = 100 * time.Millisecond, 10 * time.Second
+	// pinHolder is the name under which the log keeps the records of published streams.
+	pinHolder = "publications"
+)
+
+// Options are the parts that a Publisher works with.
+type Options struct {
+	Log     log.Log
+	Catalog *catalog.Catalog
+	Views   *heap.Store
+	Bus     *bus.Bus
+	Schemas *schemas.Store
+	Hosts   webhook.Hosts
+	// Allowed fails unless a role may send the changes of a relation to a topic.
+	Allowed func(role uint32, rel *catalog.Relation, topic string) error
+	Logger  *slog.Logger
+}
+
+// Publisher runs all publications.
+type Publisher struct {
+	o      Options
+	ledger ledger
+	mu     struct {
+		sync.Mutex
+		jobs map[delta.RelationID]*job // by publication; Run replaces the map and never changes it
+	}
+}
+
+// job runs one definition of a publication.
+type job struct {
+	*Publisher
+	publication *catalog.Publication
+	members     []*catalog.Member
+	cancel      context.CancelFunc
+	running     sync.WaitGroup
+
+	// written is the Position up to which all changes are in the topics, sent the offset that the webhook has reached. Both also move while there is
+	// nothing to store.
+	written atomic.Pointer[log.Position]
+	sent    atomic.Int64
+	// writeFault and sendFault are nil while all is well.
+	writeFault, sendFault atomic.Pointer[error]
+}
+
+// Open reads how far the publications have come. It starts nothing.
+func Open(o Options) (*Publisher, error) {
+	p := &Publisher{o: o}
+	p.ledger.log, p.ledger.mu.entries = o.Log, map[delta.RelationID]progress{}
+	return p, p.ledger.load(context.Background())
+}
+
+// Cuts are the Positions that publications go on from. Views that are computed anew from the log must end a tick at each.
+func (p *Publisher) Cuts() (cuts []log.Position) {
+	for _, e := range p.ledger.all() {
+		cuts = append(cuts, e.Place.After, e.Place.Within)
+	}
+	return cuts
+}
+
+// Keep lowers the Position down to which the heaps keep their history to what publications need, and pins the log for published streams.
+func (p *Publisher) Keep(floor log.Position) log.Position {
+	snap := p.o.Catalog.Current()
+	var streams []log.Position
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
+		at := p.ledger.of(m).Place.After
+		if rel, ok := snap.ByID(m.Relation); ok && rel.Kind == catalog.Stream {
+			streams = append(streams, at)
+		} else if at.Less(floor) {
+			floor = at
+		}
+	}
+	if len(streams) == 0 {
+		p.o.Log.Unpin(pinHolder)
+	} else {
+		_ = p.o.Log.Pin(pinHolder, slices.MinFunc(streams, log.Position.Compare)) // the writer reports a Position that is gone
+	}
+	return floor
+}
+
+// Run follows the catalog until ctx ends. Recovery must be over.
+func (p *Publisher) Run(ctx context.Context) error {
+	defer func() {
+		for _, j := range p.jobs() {
+			j.stop()
+		}
+	}()
+	versions, err := p.o.Bus.Subscribe(ctx)
+	if err != nil {
+		return err
+	}
+	defer versions.Close()
+	for seen := (*catalog.Snapshot)(nil); err == nil; err = versions.Advance(ctx, true) {
+		if snap := versions.Catalog(); snap != seen {
+			seen = snap
+			p.reconcile(ctx, snap)
+			if err := p.sweep(ctx, snap); err != nil && ctx.Err() == nil {
+				p.o.Logger.Warn("what dropped publications have left is removed later", "error", err)
+			}
+		}
+		versions.Close()
+		sleep(ctx, lookEvery)
+	}
+	return err
+}
+
+func (p *Publisher) jobs() map[delta.RelationID]*job {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.jobs
+}
+
+// reconcile stops the jobs whose definition has changed and starts those that are missing.
+func (p *Publisher) reconcile(ctx context.Context, snap *catalog.Snapshot) {
+	jobs := map[delta.RelationID]*job{}
+	for id, j := range p.jobs() {
+		if j.definedBy(snap) {
+			jobs[id] = j
+		} else {
+			j.stop()
+		}
+	}
+	for _, pub := range snap.Publications() {
+		if jobs[pub.ID] != nil || pub.Option("topic") == "" || !pub.Is("enabled") {
+			continue
+		}
+		ctx, cancel := context.WithCancel(ctx)
+		j := &job{Publisher: p, publication: pub, members: snap.MembersOf(pub), cancel: cancel}
+		j.running.Go(func() { j.repeat(ctx, j.write, &j.writeFault) })
+		if pub.Endpoint != "" {
+			j.running.Go(func() { j.repeat(ctx, j.send, &j.sendFault) })
+		}
+		jobs[pub.ID] = j
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.jobs = jobs
+}
+
+// sweep removes the progress and the endpoints of what was dropped.
+func (p *Publisher) sweep(ctx context.Context, snap *catalog.Snapshot) (err error) {
+	gone := map[delta.RelationID]*progress{}
+	for id := range p.ledger.all() {
+		if snap.PublicationByID(id) == nil && snap.MemberByID(id) == nil {
+			gone[id] = nil
+		}
+	}
+	if len(gone) > 0 {
+		err = p.ledger.commit(ctx, newOutput(), gone)
+	}
+	stale := map[string][]byte{}
+	for name := range p.o.Log.Properties().Values {
+		if snap.StaleEndpoint(name) {
+			stale[name] = nil
+		}
+	}
+	if len(stale) == 0 {
+		return err
+	}
+	return errors.Join(err, p.o.Log.ChangeProperties(ctx, func(*log.Properties) (map[string][]byte, error) { return stale, nil }))
+}
+
+func (j *job) definedBy(snap *catalog.Snapshot) bool {
+	return snap.PublicationByID(j.publication.ID) == j.publication && slices.Equal(snap.MembersOf(j.publication), j.members)
+}
+
+func (j *job) stop() {
+	j.cancel()
+	j.running.Wait()
+}
+
+// repeat starts work again from the stored progress whenever it fails.
+func (j *job) repeat(ctx context.Context, work func(context.Context) error, fault *atomic.Pointer[error]) {
+	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, longestPause) {
+		err := j.ledger.load(ctx)
+		if err == nil {
+			err = work(ctx)
+		}
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		j.report(fault, err)
+		sleep(ctx, pause)
+	}
+}
+
+// report keeps an outcome for the status, and logs the first of a series of failures.
+func (j *job) report(fault *atomic.Pointer[error], err error) {
+	if err == nil {
+		fault.Store(nil)
+	} else if fault.Swap(&err) == nil {
+		j.o.Logger.Warn("a publication fails and tries again", "publication", j.publication.Name, "error", err)
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,80 @@
+package publish
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+// batchBytes is where a record batch ends: well below what Kafka's consumers fetch of a partition at once.
+const batchBytes = 64 << 10
+
+// output gathers the records of one append.
+type output struct {
+	now     int64 // Unix milliseconds
+	batches map[log.Partition][]*record.Builder
+}
+
+func newOutput() *output {
+	return &output{time.Now().UnixMilli(), map[log.Partition][]*record.Builder{}}
+}
+
+func (o *output) add(p log.Partition, key, value []byte, headers ...record.Header) {
+	list := o.batches[p]
+	if len(list) == 0 || list[len(list)-1].Size()+len(key)+len(value) > batchBytes {
+		list = append(list, &record.Builder{})
+		o.batches[p] = list
+	}
+	list[len(list)-1].Add(o.now, key, value, headers...)
+}
+
+func (o *output) build() (out []log.PartitionBatch, _ error) {
+	for p, list := range o.batches {
+		all := log.PartitionBatch{Partition: p}
+		for _, b := range list {
+			one, err := b.Build()
+			if err != nil {
+				return nil, err
+			}
+			all.Batch = append(all.Batch, one...)
+		}
+		out = append(out, all)
+	}
+	return out, nil
+}
+
+func findTopic(l log.Log, name string) (log.Topic, error) {
+	t, ok := l.Topic(name)
+	if !ok {
+		return t, errs.New(errs.NotFound, "topic %q does not exist", name)
+	}
+	return t, nil
+}
+
+// readRecords calls fn for the committed records of a topic's first partition from an offset on, and gives the offset behind them.
+func readRecords(ctx context.Context, l log.Log, topic log.TopicID, from int64, fn func(record.Record) error) (int64, error) {
+	reader, err := record.ReadCommittedFrom(l, log.Partition{Topic: topic}, from)
+	if err != nil {
+		return 0, err
+	}
+	var it record.Iterator
+	for reader.Next(ctx) {
+		if err := it.Reset(reader.Batch()); err != nil {
+			return 0, err
+		}
+		for it.Next() {
+			if r := it.Record(); reader.Within(r.Offset) {
+				if err := fn(r); err != nil {
+					return 0, err
+				}
+			}
+		}
+		if err := it.Err(); err != nil {
+			return 0, err
+		}
+	}
+	return reader.Offset(), reader.Err()
+}

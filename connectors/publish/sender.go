@@ -1,0 +1,181 @@
+package publish
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/webhook"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// requestBytes is the size at which a batch for a webhook ends: many servers refuse bodies over 1 MiB.
+const requestBytes = 512 << 10
+
+// Configure checks the webhook's options in pub and moves their secret parts to e. address is the new URL; "": it stays.
+func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, address string) (err error) {
+	for _, name := range []string{"backoff", "timeout"} {
+		if duration(pub, name) == 0 {
+			return errs.SQL(codes.InvalidParameterValue, "parameter %q must be between 1 millisecond and 1 hour", name)
+		}
+	}
+	if address != "" {
+		u, err := p.o.Hosts.Allow(address)
+		if err != nil {
+			return err
+		}
+		e.URL, pub.Options["webhook"] = address, u.Scheme+"://"+u.Host
+	}
+	if secret, given := pub.Options["secret"]; given {
+		delete(pub.Options, "secret")
+		e.Key, err = webhook.Key(secret)
+	}
+	return err
+}
+
+// duration reads an option that is an interval; 0: it is out of range.
+func duration(pub *catalog.Publication, name string) time.Duration {
+	v, err := row.ParseText(row.T(row.Interval), pub.Option(name))
+	if err != nil {
+		return 0
+	}
+	months, days, micros := v.Interval()
+	if months != 0 || days != 0 || micros < 1000 || micros > time.Hour.Microseconds() {
+		return 0
+	}
+	return time.Duration(micros) * time.Microsecond
+}
+
+// sender sends the records of a job's topic to its webhook, one request at a time.
+type sender struct {
+	*job
+	route     bus.Route
+	batchSize int
+	progress  progress
+	batch     []record.Record
+	size      int // of the batch's values
+}
+
+// send runs until it fails.
+func (j *job) send(ctx context.Context) error {
+	pub := j.publication
+	endpoint, err := pub.ReadEndpoint(j.o.Log.Properties())
+	if err != nil {
+		return err
+	}
+	client, err := webhook.New(j.o.Hosts, endpoint.URL, endpoint.Key, duration(pub, "timeout"))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	topic, err := findTopic(j.o.Log, pub.Option("topic"))
+	if err != nil {
+		return err
+	}
+	s := &sender{job: j, progress: j.ledger.get(pub.ID)}
+	if s.progress.Topic != topic.ID.String() {
+		s.progress = progress{Topic: topic.ID.String()}
+	}
+	s.route = bus.Route{Backoff: duration(pub, "backoff"), Sink: func(ctx context.Context, m bus.Message) error {
+		err := client.Post(ctx, m.ID, m.Payload)
+		if ctx.Err() == nil {
+			j.report(&j.sendFault, err)
+		}
+		return err
+	}}
+	// The planner has checked both numbers.
+	s.route.Attempts, _ = strconv.Atoi(pub.Option("max_attempts"))
+	s.batchSize, _ = strconv.Atoi(pub.Option("batch_size"))
+	appended := make(chan struct{}, 1)
+	defer j.o.Log.Notify([]log.Partition{{Topic: topic.ID}}, appended)()
+	for {
+		if err := s.catchUp(ctx, topic); err != nil {
+			return err
+		}
+		select {
+		case <-appended:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// catchUp sends the records that the topic has.
+func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
+	id, next := s.webhookID(), s.progress.Offset
+	_, compacted := topic.Cleanup()
+	ours := func(h record.Header) bool { return string(h.Key) == webhookHeader && bytes.Equal(h.Value, id) }
+	end, err := readRecords(ctx, s.o.Log, topic.ID, next, func(r record.Record) error {
+		if r.Offset > next && !compacted {
+			if b, err := s.o.Log.Bounds(log.Partition{Topic: topic.ID}); err == nil && b.Start > next {
+				s.o.Logger.Warn("retention has removed records before the webhook got them", "publication", s.publication.Name, "records", r.Offset-next)
+			}
+		}
+		if next = r.Offset + 1; r.Value == nil || !slices.ContainsFunc(r.Headers, ours) {
+			return nil
+		}
+		s.batch = append(s.batch, record.Record{Offset: r.Offset, Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)})
+		if s.size += len(r.Value); len(s.batch) < s.batchSize && s.size < requestBytes && next != s.progress.BatchEnd {
+			return nil
+		}
+		return s.deliver(ctx)
+	})
+	if err == nil && len(s.batch) > 0 {
+		err = s.deliver(ctx)
+	}
+	if err == nil {
+		s.progress.Offset = end
+		s.sent.Store(end)
+	}
+	return err
+}
+
+// deliver sends the batch, or makes dead letters of it, and stores the offset behind it.
+func (s *sender) deliver(ctx context.Context) error {
+	batch := s.batch
+	s.batch, s.size = nil, 0
+	first, last := batch[0].Offset, batch[len(batch)-1].Offset
+	m := bus.Message{ID: fmt.Sprintf("msg_%s_%d_%d", s.progress.Topic, first, last), Payload: batch[0].Value}
+	if s.batchSize > 1 {
+		m.Payload = []byte{'['}
+		for _, r := range batch {
+			m.Payload = append(append(m.Payload, r.Value...), ',')
+		}
+		m.Payload[len(m.Payload)-1] = ']'
+		// After a restart the same batch is sent under the same id, although the topic has grown.
+		s.progress.BatchEnd = last + 1
+		if err := s.commit(ctx, newOutput()); err != nil {
+			return err
+		}
+	}
+	out, counter := newOutput(), &s.progress.Delivered
+	err := s.route.Deliver(ctx, m, func(reason string) error {
+		dead, err := findTopic(s.o.Log, s.publication.Option("dead_letter_topic"))
+		out, counter = newOutput(), &s.progress.Dead
+		for _, r := range batch {
+			out.add(log.Partition{Topic: dead.ID}, r.Key, r.Value, record.Header{Key: []byte(errorHeader), Value: []byte(reason)})
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	*counter += int64(len(batch))
+	s.progress.Offset, s.progress.BatchEnd = last+1, 0
+	return s.commit(context.WithoutCancel(ctx), out) // an orderly stop does not repeat what was answered
+}
+
+func (s *sender) commit(ctx context.Context, out *output) error {
+	return s.ledger.commit(ctx, out, map[delta.RelationID]*progress{s.publication.ID: &s.progress})
+}

@@ -1,0 +1,83 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// drainWithin is how long a statement that ends a relation waits for its publications. It holds the catalog's lock meanwhile.
+const drainWithin = 30 * time.Second
+
+// Status tells what a publication is doing.
+func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus {
+	end, j := p.o.Log.End(), cmp.Or(p.jobs()[pub.ID], &job{})
+	if pub.Option("topic") == "" {
+		return pgcatalog.PublicationStatus{State: "inactive"}
+	}
+	hook := p.ledger.get(pub.ID)
+	s := pgcatalog.PublicationStatus{State: "streaming", Position: end, Delivered: hook.Delivered, Dead: hook.Dead}
+	written := j.written.Load()
+	for _, m := range p.o.Catalog.Current().MembersOf(pub) {
+		stored := p.ledger.of(m)
+		at := stored.Place.After
+		if written != nil && !written.Less(at) {
+			at = *written
+		} else if stored.Place.Snapshot {
+			s.State = "copying"
+		}
+		if s.Changes += stored.Changes; at.Less(s.Position) {
+			s.Position = at
+		}
+	}
+	if s.Position.Less(end) {
+		s.Lag = time.Since(p.timeOf(log.Position{Epoch: s.Position.Epoch, Sequence: s.Position.Sequence + 1}))
+	}
+	if topic, ok := p.o.Log.Topic(pub.Option("topic")); ok {
+		if bounds, err := p.o.Log.Bounds(log.Partition{Topic: topic.ID}); err == nil {
+			s.Pending = max(0, bounds.End-max(bounds.Start, hook.Offset, j.sent.Load()))
+		}
+	}
+	if !pub.Is("enabled") {
+		s.State = "disabled"
+	} else if err := cmp.Or(j.writeFault.Load(), j.sendFault.Load()); err != nil {
+		s.State, s.Error = "failing", (*err).Error()
+	}
+	return s
+}
+
+// timeOf is when an append was made, or now where the log does not tell.
+func (p *Publisher) timeOf(at log.Position) time.Time {
+	if timed, ok := p.o.Log.(interface {
+		TimeOf(log.Position) (time.Time, error)
+	}); ok {
+		if t, err := timed.TimeOf(at); err == nil {
+			return t
+		}
+	}
+	return time.Now()
+}
+
+// Drain waits until a member's topic has all that is committed. It gives up on a publication that is disabled, fails or takes too long.
+func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
+	ctx, cancel := context.WithTimeout(ctx, drainWithin)
+	defer cancel()
+	pub := p.o.Catalog.Current().PublicationByID(m.Publication)
+	for end := p.o.Log.End(); pub != nil && pub.Is("enabled") && ctx.Err() == nil; sleep(ctx, gatherFor) {
+		j := p.jobs()[pub.ID]
+		if j == nil || j.publication != pub {
+			continue
+		}
+		if at := j.written.Load(); at != nil && !at.Less(end) {
+			return true
+		}
+		if j.writeFault.Load() != nil {
+			break
+		}
+	}
+	return false
+}

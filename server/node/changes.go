@@ -1,0 +1,28 @@
+package node
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/connectors/publish"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// openChanges opens the change feed and what stands on it. It comes before the runner, which asks the publisher what history it needs.
+func (n *Node) openChanges() (err error) {
+	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live})
+	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}
+	n.publisher, err = publish.Open(publish.Options{Log: n.Log, Catalog: n.Catalog, Views: n.Views, Bus: n.Bus, Schemas: n.Schemas, Hosts: n.config.WebhookHosts, Logger: n.slog,
+		Allowed: func(role uint32, rel *catalog.Relation, topic string) error {
+			return n.Database.MayPublish(role, rel, topic)
+		}})
+	return err
+}
+
+// changes opens a call of SQL's changes().
+func (n *Node) changes(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (session.Changes, error) {
+	return n.Bus.Rows(ctx, rel, since, snapshot, columns)
+}

@@ -1,0 +1,105 @@
+package pgcatalog
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// publicationColumns defines miracledb_publications in the form of columns.txt.
+const publicationColumns = `15420 pg_catalog.miracledb_publications v
+ name name
+ state text
+ topic text
+ format text
+ position text
+ lag_seconds double precision
+ changes bigint
+ webhook text
+ delivered bigint
+ dead_letters bigint
+ pending bigint
+ error text
+ options text[]
+`
+
+// Publications is a Session that knows what the publications are doing.
+type Publications interface {
+	PublicationStatus(*catalog.Publication) PublicationStatus
+}
+
+// PublicationStatus is the changing part of a row of miracledb_publications.
+type PublicationStatus struct {
+	// State is inactive, disabled, copying, streaming or failing.
+	State string
+	// Position is the one up to which all changes are in the topics.
+	Position delta.Position
+	// Lag is the age of the first append after Position.
+	Lag time.Duration
+	// Changes counts what was written to topics. Delivered and Dead count what the webhook took and what became dead letters, Pending the records before it.
+	Changes, Delivered, Dead, Pending int64
+	Error                             string
+}
+
+func pgPublication(c *scan) {
+	for _, p := range c.snapshot.Publications() {
+		c.add(fields{"oid": num(p.ID), "pubname": text(p.Name), "pubowner": num(p.OwnerID()), "puballtables": boolean(p.AllTables),
+			"pubinsert": boolean(p.Publishes("insert")), "pubupdate": boolean(p.Publishes("update")), "pubdelete": boolean(p.Publishes("delete")),
+			"pubtruncate": boolean(p.Publishes("truncate")), "pubviaroot": boolean(p.Is("publish_via_partition_root"))})
+	}
+}
+
+func pgPublicationRel(c *scan) {
+	for _, p := range c.snapshot.Publications() {
+		for _, m := range c.snapshot.MembersOf(p) {
+			if !p.AllTables {
+				c.add(fields{"oid": num(m.ID), "prpubid": num(p.ID), "prrelid": num(m.Relation)})
+			}
+		}
+	}
+}
+
+func pgPublicationTables(c *scan) {
+	for _, p := range c.snapshot.Publications() {
+		for _, m := range c.snapshot.MembersOf(p) {
+			r, ok := c.snapshot.ByID(m.Relation)
+			if !ok {
+				continue
+			}
+			var columns []string
+			for _, col := range r.Columns {
+				if !col.Hidden {
+					columns = append(columns, col.Name)
+				}
+			}
+			c.add(fields{"pubname": text(p.Name), "schemaname": text(r.Schema), "tablename": text(r.Name), "attnames": texts(columns)})
+		}
+	}
+}
+
+func miracledbPublications(c *scan) {
+	running, ok := c.session.(Publications)
+	if !ok {
+		return
+	}
+	for _, p := range c.snapshot.Publications() {
+		var options []string
+		for _, name := range slices.Sorted(maps.Keys(p.Options)) {
+			options = append(options, name+"="+p.Options[name])
+		}
+		s := running.PublicationStatus(p)
+		f := fields{"name": text(p.Name), "state": text(s.State), "topic": some(p.Option("topic")), "format": text(p.Option("format")),
+			"position": text(s.Position.String()), "lag_seconds": row.NewFloat(s.Lag.Seconds()), "changes": num(s.Changes), "options": texts(options)}
+		if p.Endpoint != "" {
+			f["webhook"], f["delivered"], f["dead_letters"], f["pending"] = text(p.Option("webhook")), num(s.Delivered), num(s.Dead), num(s.Pending)
+		}
+		if c.who().SeesStatistics(c.roles().ByName(c.roles().Name(p.OwnerID()))) {
+			f["error"] = some(s.Error)
+		}
+		c.add(f)
+	}
+}

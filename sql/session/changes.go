@@ -1,0 +1,145 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Changes are the rows of one call of changes().
+type Changes interface {
+	// Next gives the next rows of what was committed before the last Advance, or before the call began; none when all are given.
+	Next(ctx context.Context) ([]row.Row, error)
+	// Advance takes in what was committed meanwhile. With wait it returns only after a further commit.
+	Advance(ctx context.Context, wait bool) error
+	Close()
+}
+
+// MayFollow fails with 42501 unless a role may get all changes of a relation now.
+func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
+	id := max(rel.Database, catalog.DatabaseID)
+	snap := d.o.Catalog.Current().In(id)
+	if now, ok := snap.ByID(rel.ID); ok {
+		rel = now
+	}
+	database, _ := snap.DatabaseByID(id)
+	who := d.everybody.current().Who(role, database)
+	if who == nil {
+		return plan.Denied(rel)
+	}
+	return plan.MayFollow(rel, plan.Options{Catalog: snap, As: who})
+}
+
+// Changes opens changes(): see exec.ChangeSource.
+func (src *source) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
+	s := src.s
+	rel, ok := s.db.o.Catalog.Current().ByID(relationID(args[plan.ChangesRelation].Int()))
+	switch {
+	case !ok:
+		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "changes() follows committed relations only")
+	case s.inPast():
+		return nil, errs.SQL(codes.FeatureNotSupported, "changes() cannot be read while miracledb.as_of is set").WithHint("Give a token: since => '…'.")
+	}
+	changes, err := s.db.o.Changes(ctx, rel, args[plan.ChangesSince].Str(), args[plan.ChangesSnapshot].Bool(), columns)
+	if err != nil {
+		return nil, err
+	}
+	return &changeRows{s: s, ctx: ctx, changes: changes, rel: rel, role: s.who().Role.OID, follow: args[plan.ChangesFollow].Bool()}, nil
+}
+
+// changeRows is the row executor's iterator over Changes.
+type changeRows struct {
+	s       *Session
+	ctx     context.Context
+	changes Changes
+	rel     *catalog.Relation
+	role    uint32
+	follow  bool
+	// advanced is the context of the statement that called Advance last. Each statement takes in what is committed before it waits.
+	advanced context.Context
+}
+
+// context is the statement's. A cursor's context never ends, so the running FETCH lends its own.
+func (c *changeRows) context() context.Context {
+	if c.ctx.Done() == nil {
+		return c.s.statementContext()
+	}
+	return c.ctx
+}
+
+func (c *changeRows) Next() ([]row.Row, error) {
+	for {
+		rows, err := c.changes.Next(c.context())
+		switch {
+		case err != nil:
+			return nil, err
+		case len(rows) > 0:
+			return rows, c.s.db.MayFollow(c.role, c.rel) // a right can be revoked while the statement runs
+		case !c.follow:
+			return nil, nil
+		case c.advanced == c.context() && c.s.waiting != nil:
+			if err := c.s.waiting(); err != nil {
+				return nil, err
+			}
+		}
+		ctx := c.context() // that of the next FETCH, if waiting has ended one
+		if err := c.changes.Advance(ctx, c.advanced == ctx); err != nil {
+			return nil, err
+		}
+		c.advanced = ctx
+	}
+}
+
+func (c *changeRows) Close() error {
+	c.changes.Close()
+	return nil
+}
+
+// errCaughtUp is what endlessRows gives before it waits for further commits. Next may be called again.
+var errCaughtUp = errors.New("no further changes yet")
+
+// endlessRows are the rows of a cursor over changes(). The query runs as a coroutine, so that a FETCH can return from the middle of the executor's
+// operators and the next FETCH can go on there.
+type endlessRows struct {
+	s    *Session
+	rows batches
+	next func() ([]row.Row, error, bool)
+	stop func()
+	// yield suspends the coroutine.
+	yield func([]row.Row, error) bool
+}
+
+func newEndlessRows(s *Session, rows batches) *endlessRows {
+	e := &endlessRows{s: s, rows: rows}
+	e.next, e.stop = iter.Pull2(func(yield func([]row.Row, error) bool) {
+		for e.yield = yield; yield(rows.Next(context.Background())); {
+		}
+	})
+	return e
+}
+
+func (e *endlessRows) Next(context.Context) ([]row.Row, error) {
+	defer func(door func() error) { e.s.waiting = door }(e.s.waiting)
+	e.s.waiting = func() error {
+		if !e.yield(nil, errCaughtUp) {
+			return io.ErrClosedPipe
+		}
+		return nil
+	}
+	rows, err, _ := e.next()
+	return rows, err
+}
+
+func (e *endlessRows) Close() error {
+	e.stop()
+	return e.rows.Close()
+}

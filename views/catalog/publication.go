@@ -1,0 +1,157 @@
+package catalog
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+)
+
+// ClassPublication is the class of publications. They have an owner and no grants.
+const ClassPublication Class = 'P'
+
+// ProgressTopic records how far each publication has come: see docs/format/publication.md.
+const ProgressTopic = "__publications"
+
+// Publication sends the changes of its members to topics, and from there to a webhook.
+type Publication struct {
+	ID delta.RelationID `json:"id"`
+	// Database is the one that it is in; 0: DatabaseName.
+	Database delta.RelationID `json:"database,omitempty"`
+	Name     string           `json:"name"`
+	// AllTables makes every table of the database a member, future ones included.
+	AllTables bool `json:"all_tables,omitempty"`
+	// Options are those of WITH (...), without "secret" and with "webhook" cut down to scheme and host.
+	Options map[string]string `json:"options,omitempty"`
+	// Endpoint names the log's property that holds the webhook's Endpoint; "": there is no webhook.
+	Endpoint string `json:"endpoint,omitempty"`
+	Access
+}
+
+var publicationDefaults = map[string]string{"format": "json", "publish": "insert, update, delete, truncate", "copy_data": "true", "enabled": "true",
+	"tombstones": "true", "partitions": "1", "batch_size": "1", "max_attempts": "15", "backoff": "1 second", "timeout": "15 seconds"}
+
+// Option is the value of an option, or its default.
+func (p *Publication) Option(name string) string {
+	return cmp.Or(p.Options[name], publicationDefaults[name])
+}
+
+// Is reports whether a Boolean option is true.
+func (p *Publication) Is(name string) bool { return p.Option(name) == "true" }
+
+// Publishes reports whether the option "publish" lists an operation.
+func (p *Publication) Publishes(operation string) bool {
+	return strings.Contains(p.Option("publish"), operation)
+}
+
+// Endpoint is the secret part of a webhook. It is a property of the log, because clients can read the catalog's topic.
+type Endpoint struct {
+	URL string `json:"url"`
+	// Key signs the requests; empty: they are not signed.
+	Key []byte `json:"key,omitempty"`
+}
+
+const endpointName = "webhook/%d/%d"
+
+// EndpointName names the property that one version of a publication writes.
+func EndpointName(id delta.RelationID, version uint64) string {
+	return fmt.Sprintf(endpointName, id, version)
+}
+
+// ReadEndpoint gives the publication's endpoint. Errors: NotFound.
+func (p *Publication) ReadEndpoint(from *log.Properties) (e Endpoint, err error) {
+	if json.Unmarshal(from.Values[p.Endpoint], &e) != nil {
+		return e, errs.New(errs.NotFound, "the address of the webhook of publication %q is not stored: set \"webhook\" again", p.Name)
+	}
+	return e, nil
+}
+
+// StaleEndpoint reports whether a property is an endpoint that neither a publication nor an open transaction needs.
+func (s *Snapshot) StaleEndpoint(property string) bool {
+	var id delta.RelationID
+	var version uint64
+	if _, err := fmt.Sscanf(property, endpointName, &id, &version); err != nil {
+		return false
+	}
+	if p := s.publications[id]; p != nil {
+		return p.Endpoint != property && version <= s.versions[id]
+	}
+	return id < s.next
+}
+
+// Member is one relation of one publication. It is never altered: a new topic or format makes a new member, which starts anew.
+type Member struct {
+	ID          delta.RelationID `json:"id"`
+	Publication delta.RelationID `json:"publication"`
+	Relation    delta.RelationID `json:"relation"`
+	// Topic receives the changes; "": the publication is a definition only.
+	Topic string `json:"topic,omitempty"`
+	// Copy sends the rows that exist at Since before the changes.
+	Copy bool `json:"copy,omitempty"`
+	// Tag stands in the keys when other relations share the topic, so that compaction keeps their rows apart.
+	Tag string `json:"tag,omitempty"`
+	// Since is where the member's record stands in the log.
+	Since log.Position `json:"-"`
+}
+
+// Publications lists the publications by id.
+func (s *Snapshot) Publications() []*Publication {
+	list := slices.SortedFunc(maps.Values(s.publications), func(a, b *Publication) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.DeleteFunc(list, func(p *Publication) bool { return s.scoped && p.Database != s.database })
+}
+
+// Publication finds a publication by name; nil: there is none.
+func (s *Snapshot) Publication(name string) *Publication {
+	for _, p := range s.publications {
+		if p.Name == name && p.Database == s.database {
+			return p
+		}
+	}
+	return nil
+}
+
+// PublicationByID finds a publication of any database; nil: there is none.
+func (s *Snapshot) PublicationByID(id delta.RelationID) *Publication { return s.publications[id] }
+
+// PublicationInto finds a publication of any database that writes to a topic; nil: there is none.
+func (s *Snapshot) PublicationInto(topic string) *Publication {
+	for _, p := range s.publications {
+		if topic == ProgressTopic || p.Endpoint != "" && (p.Options["topic"] == topic || p.Options["dead_letter_topic"] == topic) {
+			return p
+		}
+	}
+	if members := s.Members(func(m *Member) bool { return m.Topic == topic }); len(members) > 0 {
+		return s.publications[members[0].Publication]
+	}
+	return nil
+}
+
+// Members lists the members of all publications that match, by id.
+func (s *Snapshot) Members(match func(*Member) bool) (list []*Member) {
+	for _, m := range s.members {
+		if match(m) {
+			list = append(list, m)
+		}
+	}
+	slices.SortFunc(list, func(a, b *Member) int { return cmp.Compare(a.ID, b.ID) })
+	return list
+}
+
+// MemberByID finds a member; nil: there is none.
+func (s *Snapshot) MemberByID(id delta.RelationID) *Member { return s.members[id] }
+
+// MembersOf lists the members of one publication by id.
+func (s *Snapshot) MembersOf(p *Publication) []*Member {
+	return s.Members(func(m *Member) bool { return m.Publication == p.ID })
+}
+
+// HasVisibleKey reports whether the relation has a key without hidden columns.
+func (r *Relation) HasVisibleKey() bool {
+	return r.Keyed() && !slices.ContainsFunc(r.Key, func(i int) bool { return r.Columns[i].Hidden })
+}
