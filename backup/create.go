@@ -28,6 +28,8 @@ type CreateOptions struct {
 	// Full reads the whole log again and writes every block anew. It cuts where the newest backup does, so that this
 	// repairs damaged blocks of it, as long as the log is the same.
 	Full bool
+	// Stores gives the files for a Snapshot; nil: the backup is the log alone.
+	Stores Stores
 	// Clock dates the backup. Default: the system's.
 	Clock clock.Clock
 	// Progress is told how many appends are done, of how many. It is called from one goroutine.
@@ -62,7 +64,10 @@ func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 	if err := o.Log.Pin(holder, m.To.Position); err != nil {
 		return nil, err
 	}
-	if err = o.copyLog(ctx, m, prev, known); err == nil {
+	if err = o.copyStores(ctx, m); err == nil {
+		err = o.copyLog(ctx, m, prev, known)
+	}
+	if err == nil {
 		err = o.finish(ctx, m)
 	}
 	if err != nil {
@@ -98,7 +103,7 @@ func (o *CreateOptions) begin(ctx context.Context, m *Manifest) (*Manifest, *kno
 			m.Previous = prev.ID
 			m.From, m.Prior, m.To = prev.From, prev.Prior, prev.To
 			m.FromTime, m.ToTime, m.Appends = prev.FromTime, prev.ToTime, prev.Appends
-			m.Raw, m.Stored = prev.Raw, prev.Stored
+			m.Raw, m.Stored, m.Snapshot = prev.Raw, prev.Stored, prev.Snapshot
 			m.Lists, m.Blocks = slices.Clone(prev.Lists), slices.Clone(prev.Blocks)
 			return prev, &known{}, nil
 		}
@@ -198,14 +203,20 @@ func (o *CreateOptions) copyLog(ctx context.Context, m, prev *Manifest, k *known
 		return up.failure(err)
 	}
 	blocks, err := up.wait()
+	m.count(blocks, up)
+	m.Blocks = append(m.Blocks, blocks...)
+	m.Topics = state.snapshot()
+	return err
+}
+
+// count adds the sizes of blocks whose uploads have ended.
+func (m *Manifest) count(blocks []Block, up *uploads) {
 	for i := range blocks {
 		m.Raw += blocks[i].Raw
 		m.Stored += blocks[i].Size
 	}
-	m.Blocks = append(m.Blocks, blocks...)
-	m.Topics = state.snapshot()
-	m.NewBlocks, m.NewBytes = up.mu.written, up.mu.writtenBytes
-	return err
+	m.NewBlocks += up.mu.written
+	m.NewBytes += up.mu.writtenBytes
 }
 
 // note counts one append.

@@ -17,7 +17,9 @@ import (
 )
 
 const (
+	// A backup with a Snapshot has snapshotFormat, which an earlier release refuses: it would prune the snapshot's blocks.
 	manifestFormat = 1
+	snapshotFormat = 2
 	manifestFolder = "manifests/"
 	manifestSuffix = ".json"
 	// maxManifest bounds one manifest or list: some ten thousand lists, and a million partitions.
@@ -46,6 +48,8 @@ type Manifest struct {
 	// Lists and then Blocks are the blocks in order. Backups share lists, so a manifest stays small.
 	Lists  []BlockList `json:"lists,omitempty"`
 	Blocks []Block     `json:"blocks"`
+	// Snapshot is nil when a replay of the blocks rebuilds all stores.
+	Snapshot *Snapshot `json:"snapshot,omitempty"`
 }
 
 // Summary is what people are told of a backup.
@@ -103,7 +107,11 @@ func encodeManifest(m *Manifest) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := json.Marshal(envelope{manifestFormat, hexSum(body), body})
+	format := manifestFormat
+	if m.Snapshot != nil {
+		format = snapshotFormat
+	}
+	out, err := json.Marshal(envelope{format, hexSum(body), body})
 	return append(out, '\n'), err
 }
 
@@ -113,8 +121,8 @@ func decodeManifest(data []byte) (*Manifest, error) {
 	if err := json.Unmarshal(data, &env); err != nil {
 		return nil, errs.New(errs.Corrupt, "no manifest: %w", err)
 	}
-	if env.Format > manifestFormat {
-		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, manifestFormat).
+	if env.Format > snapshotFormat {
+		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, snapshotFormat).
 			WithHint("Use a newer miracledb.")
 	}
 	if env.Format < 1 {
@@ -147,6 +155,11 @@ func (m *Manifest) validate() error {
 			return err
 		}
 		spans = append(spans, span{b.First, b.Last})
+	}
+	for _, b := range m.Snapshot.blocks() {
+		if err := b.validate(); err != nil {
+			return err
+		}
 	}
 	if len(m.Blocks) == 0 {
 		if !m.To.IsZero() || len(m.Lists) > 0 {

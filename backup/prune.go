@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -86,8 +87,8 @@ func (o *PruneOptions) named(ctx context.Context, whole []*Manifest) (map[string
 		for j := range m.Lists {
 			named[m.Lists[j].object()] = true
 		}
-		for j := range blocks {
-			named[blocks[j].object()] = true
+		for _, b := range slices.Concat(blocks, m.Snapshot.blocks()) {
+			named[b.object()] = true
 		}
 	}
 	return named, nil

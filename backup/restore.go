@@ -117,6 +117,9 @@ func (o *RestoreOptions) checkEmpty() (there bool, err error) {
 
 // build makes the new directory's contents in folder.
 func (o *RestoreOptions) build(ctx context.Context, p *plan, r *Result, folder string) error {
+	if err := o.unpack(ctx, p.manifest.Snapshot, folder); err != nil {
+		return err
+	}
 	opts := broker.Options{FS: o.FS, Dir: o.FS.PathJoin(folder, LogFolder)}
 	state, err := newTopics(nil)
 	if err != nil {

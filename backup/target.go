@@ -188,6 +188,10 @@ func (m *Manifest) plan(ctx context.Context, lists *blockLists, target Target, p
 	if err != nil {
 		return nil, err
 	}
+	if s := m.Snapshot; s != nil && p.at.Less(s.At.Position) {
+		return nil, errs.New(errs.NotFound, "backup %s begins with a snapshot at append %v, after the target at %v: records that views stand on had expired", m.ID, s.At, p.at).
+			WithHint("Restore to a time after the first backup of the repository.")
+	}
 	n, _ := slices.BinarySearchFunc(p.blocks, p.at, func(b Block, at log.Position) int {
 		if b.First.Compare(at) <= 0 {
 			return -1

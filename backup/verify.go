@@ -81,7 +81,8 @@ func Verify(ctx context.Context, s Store, level Level, progress func(done, total
 		if err != nil {
 			return v.Report, err
 		}
-		v.need(m, blocks)
+		v.need(m, blocks, true)
+		v.need(m, m.Snapshot.blocks(), false)
 	}
 	if err := v.presence(ctx); err != nil {
 		return v.Report, err
@@ -103,6 +104,7 @@ type needed struct {
 	backup  string
 	backups int
 	missing bool
+	appends bool // it holds appends, not files
 }
 
 type verifying struct {
@@ -124,12 +126,12 @@ func (v *verifying) damage(n *needed, err error) {
 	v.fault(errs.New(errs.KindOf(err), "%w; backup %s%s cannot be restored past it", err, n.backup, others))
 }
 
-func (v *verifying) need(m *Manifest, blocks []Block) {
+func (v *verifying) need(m *Manifest, blocks []Block, appends bool) {
 	for i := range blocks {
 		b := &blocks[i]
 		n := v.needed[b.SHA256]
 		if n == nil {
-			n = &needed{block: b, backup: m.ID}
+			n = &needed{block: b, backup: m.ID, appends: appends}
 			v.needed[b.SHA256] = n
 			v.order = append(v.order, n)
 			v.Blocks++
@@ -174,7 +176,7 @@ func (v *verifying) contents(ctx context.Context) error {
 	done := int64(0)
 	for c := range fetchAll(ctx, v.store, blocks) {
 		err := c.err
-		if err == nil {
+		if err == nil && v.needed[c.block.SHA256].appends {
 			err = c.block.visit(c.raw, checkBatches)
 		}
 		if ctx.Err() != nil {

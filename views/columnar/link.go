@@ -1,0 +1,29 @@
+package columnar
+
+import "github.com/miracledb/miracledb/internal/vfs"
+
+// Link makes a store in a new directory out of links to the files that are durable.
+func (s *Store) Link(dir string) error {
+	s.flushing.Lock() // no file of the manifest becomes obsolete meanwhile
+	defer s.flushing.Unlock()
+	m, err := readManifest(s.fs, s.opts.Dir)
+	if err != nil {
+		return err
+	}
+	var paths []string
+	for _, r := range m.Relations {
+		for _, stored := range r.Segments {
+			g := s.newSegment(r.ID, stored.Number, nil, stored.Rows)
+			if paths = append(paths, g.path); r.Keyed {
+				paths = append(paths, g.keyPath)
+			}
+		}
+		if r.Deleted != nil {
+			paths = append(paths, s.deletedPath(r.ID, r.Deleted.Number))
+		}
+	}
+	if err := vfs.LinkInto(s.fs, s.fs.PathJoin(dir, s.fs.PathBase(s.dir)), paths...); err != nil {
+		return err
+	}
+	return vfs.LinkInto(s.fs, dir, s.fs.PathJoin(s.opts.Dir, manifestName))
+}
