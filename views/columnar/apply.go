@@ -25,6 +25,8 @@ type RelationChange struct {
 	Deletes [][]byte
 	// Drop removes the relation and all its rows; nothing else may be set.
 	Drop bool
+	// Time is when the Rows of a stream came, and Expire removes the rows that came up to it. Both are Unix microseconds; 0: none.
+	Time, Expire int64
 }
 
 // Apply makes the changes of the appends up to pos visible, all at once. A tick at or below Position is skipped, and
@@ -208,6 +210,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		s.apply.relations[r.id] = r
 	}
 	r.changed, r.dirty = true, true
+	if c.Expire != 0 {
+		r.expire(c.Expire, c.Time)
+	}
 	for _, key := range c.Deletes {
 		r.kill(hashKey(s.apply.seed, key))
 	}
@@ -241,6 +246,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		r.live += c.Rows.NumRows()
 	} else {
 		r.tail.memory += c.Rows.NumRows() * 64 // hashes and map
+	}
+	if c.Time != 0 {
+		r.tail.arrivals = r.tail.arrivals.add(arrival{int64(first) + c.Rows.NumRows(), c.Time, c.Time})
 	}
 	return r.tail.append(c.Rows)
 }

@@ -15,6 +15,8 @@ type source struct {
 	rows    int64
 	dead    *roaring.Bitmap // at the cut; nil: none
 	base    int64           // the first living row's number in the new segment
+
+	arrivals arrivals // at the cut
 }
 
 func (c *source) living() int64 {
@@ -39,6 +41,8 @@ type job struct {
 	sources []source
 	kept    []*placed // segments that stay
 	vectors []vector  // of kept, at the cut
+	// arrivals are those of kept at the cut, then those of the new segment.
+	arrivals []arrivals
 
 	segment *segment // made of sources; nil: all rows are dead
 	entry   manifestRelation
@@ -137,7 +141,7 @@ func (s *Store) cutRelation(r *relation) (*job, error) {
 	}
 	fresh := int64(0)
 	for _, t := range r.frozen {
-		c := source{tail: t, rows: t.rows(), dead: t.dead.share()}
+		c := source{tail: t, rows: t.rows(), dead: t.dead.share(), arrivals: t.arrivals}
 		fresh += c.living()
 		j.sources = append(j.sources, c)
 	}
@@ -145,15 +149,16 @@ func (s *Store) cutRelation(r *relation) (*job, error) {
 	var folded []source
 	for _, g := range r.segments {
 		if fold[g] {
-			folded = append(folded, source{segment: g, rows: g.rows, dead: g.dead.share()})
+			folded = append(folded, source{segment: g, rows: g.rows, dead: g.dead.share(), arrivals: g.arrivals})
 			continue
 		}
-		j.kept = append(j.kept, g)
+		j.kept, j.arrivals = append(j.kept, g), append(j.arrivals, g.arrivals)
 		if g.dead.count() > 0 {
 			j.vectors = append(j.vectors, vector{g.number, g.dead.share()})
 		}
 	}
 	j.sources = append(folded, j.sources...) // older rows first
+	j.arrivals = append(j.arrivals, arrivalsOf(j.sources))
 	r.dirty = false
 	if n := livingRows(j.sources); n > 0 {
 		j.segment = s.newSegment(r.id, s.newFile(), r.schema, n)
@@ -357,12 +362,12 @@ func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
 			}
 			return i, nil
 		}
-		for _, g := range list {
+		for k, g := range list {
 			i, err := add(g.schema)
 			if err != nil {
 				return false, err
 			}
-			j.entry.Segments = append(j.entry.Segments, manifestSegment{Number: g.number, Schema: i, Rows: g.rows, Data: g.data, Keys: g.keys})
+			j.entry.Segments = append(j.entry.Segments, manifestSegment{Number: g.number, Schema: i, Rows: g.rows, Data: g.data, Keys: g.keys, Arrivals: j.arrivals[k]})
 		}
 		// The last schema is the relation's, whether a segment has it or not.
 		if i, ok := schemas[j.schema]; !ok || i != len(j.entry.Schemas)-1 {
@@ -422,7 +427,7 @@ func (s *Store) installRelation(j *job) (old []*counted) {
 	r.segments = j.kept
 	var made *placed
 	if j.segment != nil {
-		made = &placed{segment: j.segment}
+		made = &placed{segment: j.segment, arrivals: j.arrivals[len(j.kept)]}
 		r.segments = append(r.segments, made)
 	}
 	for i := range j.sources {

@@ -44,6 +44,8 @@ type manifestSegment struct {
 	Rows   int64    `json:"rows"`
 	Data   fileSum  `json:"data"`
 	Keys   *fileSum `json:"keys,omitempty"`
+	// Arrivals say when the rows of a stream came.
+	Arrivals arrivals `json:"arrivals,omitempty"`
 }
 
 type manifestFile struct {

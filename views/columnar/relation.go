@@ -78,7 +78,8 @@ type segment struct {
 // placed is a segment in the state that the applier works on.
 type placed struct {
 	*segment
-	dead deadRows
+	dead     deadRows
+	arrivals arrivals
 }
 
 // relation is what the applier works on. Guarded by Store.apply.

@@ -223,7 +223,7 @@ func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget 
 	for _, ms := range mr.Segments {
 		g := s.newSegment(mr.ID, ms.Number, schemas[ms.Schema], ms.Rows)
 		g.data, g.keys = ms.Data, ms.Keys
-		r.segments = append(r.segments, &placed{segment: g})
+		r.segments = append(r.segments, &placed{segment: g, arrivals: ms.Arrivals})
 		r.live += g.rows
 		named[baseName(s.fs, g.path)] = true
 		if g.keys != nil {

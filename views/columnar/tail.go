@@ -43,6 +43,8 @@ type tail struct {
 	keys   map[keyHash]uint32 // live rows by key
 	hashes []keyHash          // of every row, when keyed
 	memory int64
+
+	arrivals arrivals
 }
 
 func newTail(fs vfs.FS, path string, schema *arrow.Schema, keyed bool) (*tail, error) {
@@ -131,7 +133,7 @@ func (t *tail) widenInto(w *tail) error {
 		}
 	}
 	w.dead = deadRows{rows: t.dead.rows, shared: t.dead.shared}
-	w.keys, w.hashes = t.keys, t.hashes
+	w.keys, w.hashes, w.arrivals = t.keys, t.hashes, t.arrivals
 	return nil
 }
 

@@ -1,0 +1,108 @@
+package columnar
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// arrival says that the rows of a tail or segment up to End, from the End before, came between two instants in Unix microseconds.
+type arrival struct {
+	End   int64 `json:"end"`
+	First int64 `json:"first"`
+	Last  int64 `json:"last"`
+}
+
+// arrivals covers the rows of a tail or segment of a stream, in their order.
+type arrivals []arrival
+
+// maxArrivals bounds the list. A row outlives its retention by about a thirtieth of the time that its segment spans.
+const maxArrivals = 64
+
+// add notes more rows. A full list joins the two neighbours that span the least time.
+func (list arrivals) add(a arrival) arrivals {
+	if list = append(list, a); len(list) <= maxArrivals {
+		return list
+	}
+	var best arrival
+	at := -1
+	for i, next := range list[1:] {
+		both := arrival{next.End, min(list[i].First, next.First), max(list[i].Last, next.Last)}
+		if at < 0 || both.Last-both.First < best.Last-best.First {
+			best, at = both, i
+		}
+	}
+	return slices.Replace(list, at, at+2, best)
+}
+
+// arrivalsOf covers the living rows of sources, which make one segment. Rows of unknown age take that of the rows behind them.
+func arrivalsOf(sources []source) (list arrivals) {
+	base, covered := int64(0), int64(0)
+	for _, c := range sources {
+		for _, a := range c.arrivals {
+			if c.dead != nil {
+				a.End -= int64(c.dead.Rank(uint32(a.End - 1)))
+			}
+			if a.End += base; a.End > covered {
+				list, covered = list.add(a), a.End
+			}
+		}
+		base += c.living()
+	}
+	return list
+}
+
+// expired calls f for each run of rows that came up to an instant and is not dead yet.
+func (r *relation) expired(until int64, f func(dead *deadRows, from, to int64)) {
+	visit := func(list arrivals, dead *deadRows) {
+		from := int64(0)
+		for _, a := range list {
+			if a.Last <= until && !dead.hasAll(from, a.End) {
+				f(dead, from, a.End)
+			}
+			from = a.End
+		}
+	}
+	for _, g := range r.segments {
+		visit(g.arrivals, &g.dead)
+	}
+	for _, t := range r.tails() {
+		visit(t.arrivals, &t.dead)
+	}
+}
+
+// expire marks the rows dead that came up to an instant. The next flush removes them from the disk. Rows that an earlier release
+// stored have no time: they count as having come now.
+func (r *relation) expire(until, now int64) {
+	for _, g := range r.segments {
+		if g.undated() {
+			g.arrivals = slices.Clone(g.arrivals).add(arrival{g.rows, now, now})
+		}
+	}
+	r.expired(until, func(dead *deadRows, from, to int64) {
+		r.live += dead.count()
+		dead.add(uint32(from))
+		dead.rows.AddRange(uint64(from), uint64(to))
+		r.live -= dead.count()
+	})
+}
+
+func (g *placed) undated() bool {
+	return len(g.arrivals) == 0 || g.arrivals[len(g.arrivals)-1].End < g.rows
+}
+
+func (d *deadRows) hasAll(from, to int64) bool {
+	return d.has(uint32(from)) && int64(d.rows.Rank(uint32(to-1))-d.rows.Rank(uint32(from))) == to-from-1
+}
+
+// Expiring reports whether a RelationChange with this Expire would change the relation.
+func (s *Store) Expiring(id delta.RelationID, until int64) (due bool) {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	r := s.apply.relations[id]
+	if r == nil {
+		return false
+	}
+	r.expired(until, func(*deadRows, int64, int64) { due = true })
+	return due || slices.ContainsFunc(r.segments, (*placed).undated)
+}
