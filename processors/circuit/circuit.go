@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
 )
 
 // Wire is the output of a node in a Graph.
@@ -85,6 +86,12 @@ func (c *Circuit) Inputs() []delta.RelationID {
 // Position implements processors.Circuit.
 func (c *Circuit) Position() delta.Position { return c.position }
 
+// View is the relation of the deltas that come out.
+func (c *Circuit) View() delta.RelationID { return c.view }
+
+// Consolidate gives the results of several steps as that of one.
+func (c *Circuit) Consolidate(b processors.Batch) processors.Batch { return c.merge.consolidate(b) }
+
 // Schema is the view's columns.
 func (c *Circuit) Schema() *arrow.Schema { return c.schema }
 
@@ -156,20 +163,12 @@ func (n *node) input(inputs map[delta.RelationID]delta.Delta) (processors.Batch,
 	if !ok || d.Len() == 0 {
 		return processors.Batch{}, nil
 	}
-	b := processors.Batch{Rows: d.Rows, Weights: d.Weights}
-	if n.columns == nil {
-		return b.Retain(), nil
-	}
-	fields := make([]arrow.Field, len(n.columns))
-	cols := make([]arrow.Array, len(n.columns))
-	for i, c := range n.columns {
+	for _, c := range n.columns {
 		if c >= int(d.Rows.NumCols()) {
 			return processors.Batch{}, errs.New(errs.Internal, "a delta of relation %d has %d columns, but column %d is wanted", n.relation, d.Rows.NumCols(), c+1)
 		}
-		fields[i], cols[i] = d.Rows.Schema().Field(c), d.Rows.Column(c)
 	}
-	b.Rows = newRecord(arrow.NewSchema(fields, nil), cols, d.Len())
-	return b, nil
+	return op.Columns(processors.Batch{Rows: d.Rows, Weights: d.Weights}, n.columns), nil
 }
 
 // Node describes one node for EXPLAIN.

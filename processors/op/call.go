@@ -73,6 +73,8 @@ type Call struct {
 	AppendOnly bool
 	Fold       FoldFunc
 	Sum        *Sum
+	// Elements, when set, gives what a Fold keeps of value i of a column of any type, with counts.
+	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
 	// Result is the output column; Name and, for Fold and Additive, Type are the caller's, the others' Type is set by NewAggregate.
 	Result arrow.Field
 }
@@ -153,8 +155,8 @@ func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, e
 	case Additive:
 		return &additive{c.Sum, c.Result.Type}, c.Result.Type, nil
 	case Fold:
-		if _, ok := arg.(*arrow.BinaryType); ok {
-			return &fold{f: c.Fold, typ: c.Result.Type}, c.Result.Type, nil
+		if _, ok := arg.(*arrow.BinaryType); ok || c.Elements != nil {
+			return &fold{f: c.Fold, elements: c.Elements, typ: c.Result.Type}, c.Result.Type, nil
 		}
 	}
 	return nil, nil, errs.New(errs.Unsupported, "aggregate %s over Arrow type %s", c.Kind, arg)

@@ -254,27 +254,33 @@ func (e *extreme) result(s *slab, groups []uint32) (arrow.Array, error) {
 
 // fold keeps all values of a group; its word is the multiset's root.
 type fold struct {
-	f      FoldFunc
-	typ    arrow.DataType
-	values state.Ordered
+	f        FoldFunc
+	elements func(col arrow.Array, i int, add func([]byte, int64)) error
+	typ      arrow.DataType
+	values   state.Ordered
 }
 
 func (*fold) words() int            { return 1 }
 func (f *fold) drop(words []int64)  { f.values.Clear(uint32(words[0])) }
 func (f *fold) set() *state.Ordered { return &f.values }
 
-func (f *fold) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
-	for i, g := range groups {
-		w := int64(1)
-		if weights != nil {
+func (f *fold) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) (err error) {
+	var words []int64
+	w := int64(1)
+	add := func(element []byte, count int64) { words[0] = int64(f.values.Add(uint32(words[0]), element, w*count)) }
+	for i := 0; i < len(groups) && err == nil; i++ {
+		if words = s.of(groups[i]); weights != nil {
 			w = weights[i]
 		}
-		if w != 0 {
-			words := s.of(g)
-			words[0] = int64(f.values.Add(uint32(words[0]), stringAt(col, from+i), w))
+		switch {
+		case w == 0:
+		case f.elements != nil:
+			err = f.elements(col, from+i, add)
+		default:
+			add(stringAt(col, from+i), 1)
 		}
 	}
-	return nil
+	return err
 }
 
 func (f *fold) result(s *slab, groups []uint32) (arrow.Array, error) {

@@ -46,18 +46,41 @@ func (f *Filter) Step(_ context.Context, _ delta.Position, in []processors.Batch
 		return processors.Batch{}, err
 	}
 	defer mask.Release()
-	rows := selected(mask)
+	return subset(in[0], selected(mask)), nil
+}
+
+// Where gives the rows of a batch that keep accepts.
+func Where(b processors.Batch, keep func(i int) bool) processors.Batch {
+	rows := make([]int32, 0, b.Len())
+	for i := range b.Len() {
+		if keep(i) {
+			rows = append(rows, int32(i))
+		}
+	}
+	return subset(b, rows)
+}
+
+// subset gives the rows of a batch with rising indexes.
+func subset(b processors.Batch, rows []int32) processors.Batch {
 	switch len(rows) {
 	case 0:
-		return processors.Batch{}, nil
-	case in[0].Len():
-		return in[0].Retain(), nil
+		return processors.Batch{}
+	case b.Len():
+		return b.Retain()
 	}
-	out := processors.Batch{Rows: TakeRecord(in[0].Rows, rows)}
-	if in[0].Weights != nil {
-		out.Weights = takeWeights(in[0].Weights, rows)
+	out := processors.Batch{Rows: TakeRecord(b.Rows, rows)}
+	if b.Weights != nil {
+		out.Weights = takeWeights(b.Weights, rows)
 	}
-	return out, nil
+	return out
+}
+
+// Columns gives some columns of a batch that has rows; nil: all.
+func Columns(b processors.Batch, cols []int) processors.Batch {
+	if cols == nil {
+		return b.Retain()
+	}
+	return processors.Batch{Rows: array.NewRecord(pick(b.Rows.Schema(), cols), columns(b.Rows, cols), b.Rows.NumRows()), Weights: b.Weights}
 }
 
 func selected(mask *array.Boolean) []int32 {

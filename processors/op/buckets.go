@@ -1,0 +1,150 @@
+package op
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+)
+
+// Buckets is an Aggregate one of whose keys is a time. Its owner can have old groups retracted or forgotten. Until then it costs
+// what the Aggregate costs, and its checkpoint is the Aggregate's.
+type Buckets struct {
+	*Aggregate
+	// Time is the place of the time among the keys.
+	Time int
+
+	index     *timeIndex // nil until it is needed
+	retracted []uint32
+}
+
+// Step implements processors.Operator.
+func (b *Buckets) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+	if groups := b.retracted; groups != nil {
+		b.retracted = nil
+		return b.retractions(groups), nil
+	}
+	out, err := b.Aggregate.Step(ctx, to, in)
+	b.list(b.touched)
+	return out, err
+}
+
+func (b *Buckets) retractions(groups []uint32) processors.Batch {
+	cols := b.outCodec.DecodeRows(nil)
+	defer newRecord(b.outCodec.Schema(), cols, 0).Release()
+	return b.changes(groups, nil, nil, cols)
+}
+
+// Restore implements processors.Stateful.
+func (b *Buckets) Restore(r io.Reader) error {
+	b.index, b.retracted = nil, nil
+	return b.Aggregate.Restore(r)
+}
+
+// list brings the index up to date for groups that may have come or gone.
+func (b *Buckets) list(groups []uint32) {
+	if b.index == nil {
+		return
+	}
+	var fresh []uint32
+	var keys [][]byte
+	for _, g := range groups {
+		if !b.groups.Has(g) {
+			b.index.remove(g)
+		} else if !b.index.has(g) {
+			fresh, keys = append(fresh, g), append(keys, b.groups.Key(g))
+		}
+	}
+	if len(fresh) == 0 {
+		return
+	}
+	rec := decodeRows(b.keyCodec, keys)
+	defer rec.Release()
+	for i, g := range fresh {
+		b.index.set(g, TimeAt(rec.Column(b.Time), i))
+	}
+}
+
+func (b *Buckets) between(from, to int64) []uint32 {
+	if b.index == nil {
+		b.index = &timeIndex{}
+		b.list(allGroups(&b.groups))
+	}
+	return b.index.between(from, to)
+}
+
+// Has reports whether a group has a time in [from, to).
+func (b *Buckets) Has(from, to int64) bool { return len(b.between(from, to)) > 0 }
+
+// Retract makes the next Step, which must have no input, retract the rows of the groups in [from, to). The groups stay.
+func (b *Buckets) Retract(from, to int64) { b.retracted = b.between(from, to) }
+
+// Forget removes the groups before a time and puts nothing out. A later row of such a group begins it anew.
+func (b *Buckets) Forget(before int64) {
+	groups := b.between(Before, before)
+	if len(groups) == 0 {
+		return
+	}
+	alive := slices.DeleteFunc(slices.Clone(groups), func(g uint32) bool { return !b.groups.Has(g) })
+	b.settle(alive, nil, nil, alive)
+	b.list(groups)
+	for _, d := range b.distinct {
+		if d == nil {
+			continue
+		}
+		for _, v := range allGroups(&d.values) {
+			if !b.groups.Has(binary.LittleEndian.Uint32(d.values.Key(v))) {
+				d.counts[v] = 0
+				d.values.Delete(v)
+			}
+		}
+	}
+}
+
+// Watermark is how far event time has come before a Step, and how far after it. The operators of a circuit share one, which the
+// circuit's owner sets.
+type Watermark struct{ Old, New int64 }
+
+// Closing is an aggregate by window that puts out each group once, when the watermark has closed its window, and then forgets it.
+type Closing struct {
+	Buckets   Buckets
+	Watermark *Watermark
+	// Open gives the time of the earliest window that is open at a watermark.
+	Open func(watermark int64) int64
+	// KeepLate makes rows of closed windows a group of their own, which is put out at once. Otherwise they are dropped.
+	KeepLate bool
+}
+
+// Step implements processors.Operator.
+func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	b, open := &c.Buckets, Before
+	if !c.KeepLate {
+		open = c.Open(c.Watermark.Old)
+	}
+	rows := Where(in[0], func(i int) bool { return TimeAt(in[0].Rows.Column(b.spec.Keys[b.Time]), i) >= open })
+	defer rows.Release()
+	if err := b.Load([]processors.Batch{rows}); err != nil {
+		return processors.Batch{}, err
+	}
+	b.list(b.touched)
+	open = c.Open(c.Watermark.New)
+	b.touched = b.between(Before, open)
+	out, err := b.emit()
+	if err == nil {
+		b.Forget(open)
+	}
+	return out, err
+}
+
+// Checkpoint implements processors.Stateful.
+func (c *Closing) Checkpoint(w io.Writer) error { return c.Buckets.Checkpoint(w) }
+
+// Restore implements processors.Stateful.
+func (c *Closing) Restore(r io.Reader) error { return c.Buckets.Restore(r) }
+
+// Size implements processors.Stateful.
+func (c *Closing) Size() (int, limit.Bytes) { return c.Buckets.Size() }

@@ -1,0 +1,252 @@
+package op
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+)
+
+// SessionsSpec describes Sessions.
+type SessionsSpec struct {
+	// Keys name the group, in normal form. Time is a column of finite timestamps. Columns are put out.
+	Keys    []int
+	Time    int
+	Columns []int
+	// Gap is the silence, in microseconds, that ends a session.
+	Gap int64
+	// Watermark, when set, holds the rows of a session back until the watermark reaches its end, and then forgets them. Rows behind
+	// the watermark are dropped unless they fall into an open session.
+	Watermark *Watermark
+}
+
+// Sessions puts out each row with the start of its session as one more column. A tick costs the changed rows and those whose
+// start changes: the rows of a session that is split, joined to an earlier one, or given a new first row.
+type Sessions struct {
+	sortedGroups
+	spec         SessionsSpec
+	schema       *arrow.Schema
+	rows, starts *sortedRows
+	// ends has, with a watermark, the last time of each group's first session.
+	ends *timeIndex
+
+	out        [][]byte
+	outStarts  []arrow.Timestamp
+	outWeights []int64
+	key        []byte
+}
+
+// NewSessions makes Sessions over input columns of schema.
+func NewSessions(schema *arrow.Schema, spec SessionsSpec) (*Sessions, error) {
+	s := &Sessions{spec: spec, schema: pick(schema, append(slices.Clone(spec.Columns), spec.Time))}
+	ordered := arrow.NewSchema(append(schema.Fields(), arrow.Field{Name: "order", Type: arrow.BinaryTypes.Binary}), nil)
+	if err := s.init(SortedInput{Schema: ordered, Keys: spec.Keys, Order: schema.NumFields(), Columns: spec.Columns}, SortedInput{Schema: schema}); err != nil {
+		return nil, err
+	}
+	s.rows, s.starts = s.inputs[0], s.inputs[1]
+	return s, nil
+}
+
+// Schema is the output's columns.
+func (s *Sessions) Schema() *arrow.Schema { return s.schema }
+
+// Restore implements processors.Stateful.
+func (s *Sessions) Restore(r io.Reader) error {
+	s.ends = nil
+	return s.sortedGroups.Restore(r)
+}
+
+// Step implements processors.Operator.
+func (s *Sessions) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	ordered := s.withOrder(in[0])
+	defer ordered.Release()
+	s.stage([]processors.Batch{ordered})
+	for slot, g := range s.touched {
+		if s.spec.Watermark == nil {
+			s.update(g, s.rows.changes(slot))
+		} else {
+			s.hold(g, s.rows.changes(slot))
+		}
+	}
+	if s.spec.Watermark != nil {
+		s.close()
+	}
+	defer s.settle(true)
+	return s.batch(), nil
+}
+
+func (s *Sessions) withOrder(b processors.Batch) processors.Batch {
+	if b.Len() == 0 {
+		return processors.Batch{}
+	}
+	orders := array.NewBinaryBuilder(memory.DefaultAllocator, arrow.BinaryTypes.Binary)
+	defer orders.Release()
+	for i := range b.Len() {
+		s.key = appendTime(s.key[:0], TimeAt(b.Rows.Column(s.spec.Time), i))
+		orders.Append(s.key)
+	}
+	col := orders.NewArray()
+	defer col.Release()
+	return processors.Batch{Rows: array.NewRecord(s.rows.Schema, append(slices.Clone(b.Rows.Columns()), col), int64(b.Len())), Weights: b.Weights}
+}
+
+// from is the least time at or after t among a group's rows or starts, or Never.
+func (s *Sessions) from(set *sortedRows, g uint32, t int64) int64 {
+	var key [8]byte
+	found := Never
+	set.rows.AscendFrom(set.roots[g], appendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
+	return found
+}
+
+// before is the greatest time before t, or Before.
+func (s *Sessions) before(set *sortedRows, g uint32, t int64) int64 {
+	var key [8]byte
+	found := Before
+	set.rows.DescendBelow(set.roots[g], appendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
+	return found
+}
+
+func (s *Sessions) timeAt(set *sortedRows, n uint32) int64 {
+	s.key = set.rows.AppendKey(s.key[:0], n)
+	return timeOf(s.key)
+}
+
+func (s *Sessions) startOf(g uint32, t int64) int64 { return s.before(s.starts, g, t+1) }
+
+// within gives a group's rows in [from, to).
+func (s *Sessions) within(g uint32, from, to int64) (rows []change) {
+	s.rows.rows.AscendFrom(s.rows.roots[g], appendTime(nil, from), func(n uint32, count int64) bool {
+		entry := s.rows.entry(n)
+		if timeOf(entry) >= to {
+			return false
+		}
+		rows = append(rows, change{entry: entry, weight: count})
+		return true
+	})
+	return rows
+}
+
+// boundary is a time that has become the start of a session, or has ceased to be one. was is the start that it had.
+type boundary struct{ at, was int64 }
+
+// apply changes a group's rows and starts, and gives the boundaries in order. Only a changed time and the one after it can be one.
+func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
+	s.rows.apply(g, changes)
+	var times []int64
+	for _, c := range changes {
+		t := timeOf(c.entry)
+		times = append(times, t)
+		if next := s.from(s.rows, g, t+1); next != Never {
+			times = append(times, next)
+		}
+	}
+	slices.Sort(times)
+	for _, t := range slices.Compact(times) {
+		previous := s.before(s.rows, g, t)
+		starts := (previous == Before || uint64(t-previous) >= uint64(s.spec.Gap)) && s.from(s.rows, g, t) == t
+		if was := s.startOf(g, t); starts != (was == t) {
+			moved = append(moved, boundary{t, was})
+		}
+	}
+	for _, b := range moved {
+		start := change{entry: appendTime(nil, b.at), weight: 1}
+		if b.was == b.at {
+			start.weight = -1
+		}
+		s.starts.apply(g, []change{start})
+	}
+	return moved
+}
+
+// update puts out the rows that go, those whose start changes, and those that come.
+func (s *Sessions) update(g uint32, changes []change) {
+	for _, c := range changes {
+		if c.weight < 0 {
+			s.put(c.entry, s.startOf(g, timeOf(c.entry)), c.weight)
+		}
+	}
+	moved := s.apply(g, changes)
+	for i, b := range moved {
+		start, end := s.startOf(g, b.at), s.from(s.starts, g, b.at+1)
+		if i+1 < len(moved) {
+			end = min(end, moved[i+1].at)
+		}
+		for _, r := range s.within(g, b.at, end) {
+			if at, ok := slices.BinarySearchFunc(changes, r, func(a, b change) int { return bytes.Compare(a.entry, b.entry) }); ok {
+				r.weight -= max(changes[at].weight, 0)
+			}
+			s.put(r.entry, b.was, -r.weight)
+			s.put(r.entry, start, r.weight)
+		}
+	}
+	for _, c := range changes {
+		if c.weight > 0 {
+			s.put(c.entry, s.startOf(g, timeOf(c.entry)), c.weight)
+		}
+	}
+}
+
+// hold keeps the rows that are not too late.
+func (s *Sessions) hold(g uint32, changes []change) {
+	open := min(s.spec.Watermark.Old, s.from(s.starts, g, Before))
+	s.apply(g, slices.DeleteFunc(changes, func(c change) bool { return timeOf(c.entry) < open }))
+}
+
+// close puts out and removes the sessions that have ended at the watermark.
+func (s *Sessions) close() {
+	changed := s.touched
+	if s.ends == nil {
+		s.ends, changed = &timeIndex{}, allGroups(&s.groups)
+	}
+	for _, g := range changed {
+		s.noteEnd(g)
+	}
+	open := max(s.spec.Watermark.New, Before+s.spec.Gap) - s.spec.Gap + 1
+	for _, g := range s.ends.between(Before, open) {
+		for s.ends.has(g) && s.ends.times[g] < open {
+			start := s.from(s.starts, g, Before)
+			for _, r := range s.within(g, start, s.ends.times[g]+1) {
+				s.put(r.entry, start, r.weight)
+				s.rows.apply(g, []change{{entry: r.entry, weight: -r.weight}})
+			}
+			s.starts.apply(g, []change{{entry: appendTime(nil, start), weight: -1}})
+			s.noteEnd(g)
+		}
+		if s.slots = extend(s.slots, s.groups.IDs()); s.slots[g] == 0 {
+			s.touched = append(s.touched, g) // settle removes the group if it is empty
+		}
+	}
+}
+
+func (s *Sessions) noteEnd(g uint32) {
+	if first := s.from(s.starts, g, Before); first == Never {
+		s.ends.remove(g)
+	} else {
+		s.ends.set(g, s.before(s.rows, g, s.from(s.starts, g, first+1)))
+	}
+}
+
+func (s *Sessions) put(entry []byte, start, weight int64) {
+	if weight != 0 {
+		s.out, s.outStarts, s.outWeights = append(s.out, rowOf(entry)), append(s.outStarts, arrow.Timestamp(start)), append(s.outWeights, weight)
+	}
+}
+
+func (s *Sessions) batch() processors.Batch {
+	if len(s.out) == 0 {
+		return processors.Batch{}
+	}
+	starts := array.NewBuilder(memory.DefaultAllocator, s.schema.Field(len(s.spec.Columns)).Type).(*array.TimestampBuilder)
+	defer starts.Release()
+	starts.AppendValues(s.outStarts, nil)
+	b := processors.Batch{Rows: newRecord(s.schema, append(s.rows.rowCodec.DecodeRows(s.out), starts.NewArray()), len(s.out)), Weights: s.outWeights}
+	s.out, s.outStarts, s.outWeights = nil, nil, nil
+	return b
+}

@@ -1,0 +1,157 @@
+package op
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"io"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// ThresholdSpec describes a Threshold.
+type ThresholdSpec struct {
+	// Order is a binary column that orders the rows; Columns are put out.
+	Order   int
+	Columns []int
+	// Cut gives the place in that order at a time. The rows at or above it pass, or with Below the others.
+	Cut   func(now int64) ([]byte, error)
+	Below bool
+	// Rising promises that the cut never moves down, so the rows below it are not kept.
+	Rising bool
+}
+
+// Threshold is a filter that compares rows with the time. Its second input is the clock, one row with a timestamp. When the clock
+// moves, a tick costs the rows that the cut moves over.
+type Threshold struct {
+	spec  ThresholdSpec
+	codec *state.Codec
+	cut   []byte
+	rows  state.Ordered // entries as those of sortedRows
+	root  uint32
+
+	encoded state.Rows
+	entry   []byte
+}
+
+// NewThreshold makes a Threshold over input columns of schema.
+func NewThreshold(schema *arrow.Schema, spec ThresholdSpec) (*Threshold, error) {
+	codec, err := state.NewCodec(pick(schema, spec.Columns), 0)
+	return &Threshold{spec: spec, codec: codec}, err
+}
+
+// Schema is the output's columns.
+func (t *Threshold) Schema() *arrow.Schema { return t.codec.Schema() }
+
+// Monotone implements processors.Monotone.
+func (t *Threshold) Monotone(input int) bool { return input == 0 }
+
+// Step implements processors.Operator.
+func (t *Threshold) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	var out weightedRows
+	for i := range in[1].Len() {
+		if in[1].Weight(i) > 0 {
+			cut, err := t.spec.Cut(TimeAt(in[1].Rows.Column(0), i))
+			if err != nil {
+				return processors.Batch{}, err
+			}
+			t.move(cut, &out)
+		}
+	}
+	if b := in[0]; b.Len() > 0 {
+		t.codec.Encode(columns(b.Rows, t.spec.Columns), 0, b.Len(), &t.encoded)
+		for i := range b.Len() {
+			order := stringAt(b.Rows.Column(t.spec.Order), i)
+			below := bytes.Compare(order, t.cut) < 0
+			if below == t.spec.Below {
+				out.add(t.encoded.Row(i), b.Weight(i))
+			}
+			if !below || !t.spec.Rising {
+				t.entry = binary.BigEndian.AppendUint32(append(append(t.entry[:0], order...), t.encoded.Row(i)...), uint32(len(order)))
+				t.root = t.rows.Add(t.root, t.entry, b.Weight(i))
+			}
+		}
+	}
+	return out.batch(t.codec), nil
+}
+
+// weightedRows gathers the encoded rows of an output.
+type weightedRows struct {
+	rows    [][]byte
+	weights []int64
+}
+
+func (w *weightedRows) add(row []byte, weight int64) {
+	w.rows, w.weights = append(w.rows, row), append(w.weights, weight)
+}
+
+func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
+	if len(w.rows) == 0 {
+		return processors.Batch{}
+	}
+	return processors.Batch{Rows: decodeRows(codec, w.rows), Weights: w.weights}
+}
+
+// crossed gives the rows between the current cut and another.
+func (t *Threshold) crossed(cut []byte) (rows []change) {
+	from, to := t.cut, cut
+	if bytes.Compare(from, to) > 0 {
+		from, to = to, from
+	}
+	t.rows.AscendFrom(t.root, from, func(n uint32, count int64) bool {
+		entry := t.rows.AppendKey(nil, n)
+		if bytes.Compare(orderOf(entry), to) >= 0 {
+			return false
+		}
+		rows = append(rows, change{entry: entry, weight: count})
+		return true
+	})
+	return rows
+}
+
+func (t *Threshold) move(cut []byte, out *weightedRows) {
+	sign := int64(-1)
+	if up := bytes.Compare(cut, t.cut) > 0; up == t.spec.Below {
+		sign = 1
+	}
+	for _, c := range t.crossed(cut) {
+		out.add(rowOf(c.entry), sign*c.weight)
+		if t.spec.Rising {
+			t.root = t.rows.Add(t.root, c.entry, -c.weight)
+		}
+	}
+	t.cut = cut
+}
+
+// Due reports whether a Step with the clock at now would put something out, or fail.
+func (t *Threshold) Due(now int64) bool {
+	cut, err := t.spec.Cut(now)
+	return err != nil || len(t.crossed(cut)) > 0
+}
+
+// Size implements processors.Stateful.
+func (t *Threshold) Size() (int, limit.Bytes) { return t.rows.Len(), limit.Bytes(t.rows.Memory()) }
+
+// Checkpoint implements processors.Stateful.
+func (t *Threshold) Checkpoint(out io.Writer) error {
+	w := state.NewWriter(out)
+	w.Bytes(t.cut)
+	w.Uint(uint64(t.root))
+	t.rows.Checkpoint(w)
+	return w.Close()
+}
+
+// Restore implements processors.Stateful.
+func (t *Threshold) Restore(in io.Reader) error {
+	r := state.NewReader(in)
+	t.cut, t.root = r.Bytes(int(limit.GiB)), uint32(r.Uint(state.None))
+	if t.rows.Restore(r); !t.rows.Valid(t.root) {
+		r.Fail("a threshold's rows are outside their set")
+	}
+	return r.Close()
+}
