@@ -2,22 +2,43 @@ package node
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime/debug"
 
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/server/runner"
 )
 
 // backup makes a backup of the running node.
 func (n *Node) backup(ctx context.Context, o backup.CreateOptions) (*backup.Manifest, error) {
-	o.Log, o.ClusterID, o.Tool = n.Log, n.dir.meta.ClusterID, tool()
+	o.Log, o.ClusterID, o.Tool, o.Stores = n.Log, n.dir.meta.ClusterID, tool(), n.linkedStores
 	return backup.Create(ctx, o)
+}
+
+// storeFolders are the stores of a data directory, which a backup's snapshot holds.
+var storeFolders = []string{"tables", "views", "columnar", "circuits"}
+
+// linksFolder holds links to the stores' files while backups read them. A start empties it.
+const linksFolder = "snapshots"
+
+// linkedStores is the backup.Stores of a running node.
+func (n *Node) linkedStores(ctx context.Context, save func(fs.FS, []string) error) (err error) {
+	to := dataDir{path: filepath.Join(n.dir.dir(linksFolder), rand.Text())}
+	defer func() { err = errors.Join(err, os.RemoveAll(to.path)) }()
+	linked, err := n.Runner.Link(ctx, runner.Folders{Tables: to.dir("tables"), Views: to.dir("views"), Columnar: to.dir("columnar"), Circuits: to.dir("circuits")})
+	if err != nil || !linked {
+		return err
+	}
+	return save(os.DirFS(to.path), storeFolders)
 }
 
 // tool is this program, as a backup's manifest names it.
@@ -33,6 +54,12 @@ func tool() string {
 func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m *backup.Manifest, err error) {
 	err = withStopped(ctx, data, func(l *broker.Broker, d *dataDir) error {
 		o.Log, o.ClusterID, o.Tool = l, d.meta.ClusterID, tool()
+		o.Stores = func(_ context.Context, save func(fs.FS, []string) error) error {
+			if replayable, err := runner.Replayable(vfs.Default, d.dir("circuits"), l); replayable || err != nil {
+				return err
+			}
+			return save(os.DirFS(d.path), storeFolders)
+		}
 		m, err = backup.Create(ctx, o)
 		return err
 	})

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -165,6 +166,9 @@ const heapCacheShare = 16
 const rowCacheShare = 128
 
 func (n *Node) openStores() (err error) {
+	if err := os.RemoveAll(n.dir.dir(linksFolder)); err != nil {
+		return err
+	}
 	if err := n.openLog(); err != nil {
 		return err
 	}
@@ -232,7 +236,7 @@ func (n *Node) openSQL() (err error) {
 		Hurry: hurry, WaitApplied: func(ctx context.Context, p log.Position) error { return n.Runner.WaitApplied(ctx, p) }})
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
 	n.Runner, err = runner.Open(runner.Options{LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
-		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Versions: n.Versions, Clock: clock.System{}, Window: n.config.History,
+		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: n.markTime,
 		Codec: n.codec, Compile: n.compile, Applied: n.Sequencer.Applied, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep,
 		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace})
@@ -249,6 +253,11 @@ func (n *Node) openSQL() (err error) {
 		QueryMemory: n.config.Spill.Query, SpillDir: n.dir.dir("spill"),
 		CanonicalKeys: len(n.config.Brokers) > 0, Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()})
 	return nil
+}
+
+func (n *Node) markTime(ctx context.Context) error {
+	_, err := n.Database.MarkTime(ctx, "tick")
+	return err
 }
 
 func (n *Node) codec(rel *catalog.Relation) (*ingest.Codec, error) {

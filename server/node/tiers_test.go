@@ -74,7 +74,7 @@ func TestTiersEqualTheRawRows(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, k int, ts timestamptz, v int)", "CREATE TABLE s (LIKE r) WITH (append_only)")
 	createTiers(t, c, "r")
 	createTiers(t, c, "s")
-	r := &readings{Rand: rand.New(rand.NewPCG(3, 4)), seconds: 130}
+	r := &readings{Rand: rand.New(rand.NewPCG(3, 4)), from: newYear, seconds: 130}
 	for step := range 40 {
 		nodetest.Exec(t, c, r.change("r"), r.insert("s"))
 		if step%12 == 11 {

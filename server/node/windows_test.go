@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -50,8 +51,11 @@ func wantStates(t *testing.T, c *pgx.Conn, states map[string]string) {
 // any order, and a few are NULL or years away.
 type readings struct {
 	*rand.Rand
+	from         time.Time
 	seconds, ids int
 }
+
+var newYear = time.Date(2026, 1, 1, 10, 0, 0, 0, time.UTC)
 
 func (r *readings) time() string {
 	at := r.IntN(r.seconds * 2)
@@ -61,16 +65,18 @@ func (r *readings) time() string {
 	case 1:
 		at -= 2_000_000_000
 	}
-	return fmt.Sprintf("to_timestamp(%d / 2.0)", 2*1767261600+at)
+	return fmt.Sprintf("to_timestamp(%d / 2.0)", 2*r.from.Unix()+int64(at))
 }
 
-func (r *readings) insert(into string) string {
+func (r *readings) insert(into string) string { return "INSERT INTO " + into + " " + r.values() }
+
+func (r *readings) values() string {
 	rows := make([]string, 1+r.IntN(12))
 	for i := range rows {
 		r.ids++
 		rows[i] = fmt.Sprintf("(%d, nullif(%d, 2), %s, nullif(%d, 0))", r.ids, max(r.IntN(20)-17, 0), r.time(), r.IntN(30)-10)
 	}
-	return "INSERT INTO " + into + " VALUES " + strings.Join(rows, ", ")
+	return "VALUES " + strings.Join(rows, ", ")
 }
 
 func (r *readings) change(table string) string {
@@ -117,7 +123,7 @@ func TestWindowsEqualPlainSQL(t *testing.T) {
 			queries, oracles = append(queries, fmt.Sprintf(q, w[0])), append(oracles, fmt.Sprintf(q, w[1]))
 		}
 	}
-	r := &readings{Rand: rand.New(rand.NewPCG(1, 2)), seconds: 150}
+	r := &readings{Rand: rand.New(rand.NewPCG(1, 2)), from: newYear, seconds: 150}
 	for step := range 30 {
 		for i, query := range queries {
 			wantSame(t, c, fmt.Sprintf("TABLE v%d", i), oracles[i])

@@ -37,6 +37,8 @@ type applier struct {
 	open    map[delta.RelationID]*changes
 	touched map[delta.RelationID]*catalog.Relation // keyed tables changed while replaying
 	batch   *heap.Batch
+	// watermarked are the streams among open that have a watermark.
+	watermarked map[delta.RelationID]bool
 	// referring counts the rows that refer to one, those of the batch less those that it took away, by foreign key and key.
 	referring map[string]int
 	// waiting are the append's changes that a constraint has kept out so far; waits finds them by their rows. While they are settled, freed
@@ -122,6 +124,7 @@ func (a *applier) apply(ctx context.Context, entries []log.Entry) (*tick, error)
 			}
 		}()
 	}
+	noted := map[delta.RelationID]int{}
 	for i := range entries {
 		if a.batch != nil && i > 0 {
 			if err := a.batch.Advance(entries[i].Position); err != nil {
@@ -131,6 +134,7 @@ func (a *applier) apply(ctx context.Context, entries []log.Entry) (*tick, error)
 		if err := a.entry(ctx, t, &entries[i]); err != nil {
 			return nil, fmt.Errorf("applying the append at %v: %w", entries[i].Position, err)
 		}
+		a.noteAppend(t, &entries[i], noted)
 	}
 	if a.batch != nil {
 		err := a.batch.Commit()
@@ -197,6 +201,9 @@ func (a *applier) changes(rel *catalog.Relation) *changes {
 	if c == nil || c.rel.Version != rel.Version { // SQL's rows come with a definition of their own
 		c = newChanges(rel)
 		a.open[rel.ID] = c
+		if rel.Options["watermark"] != "" {
+			a.watermarked[rel.ID] = true
+		}
 	}
 	return c
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
@@ -99,6 +100,9 @@ func (f *follower) backfill(ctx context.Context, v *view, old delta.RelationID) 
 	if err := f.abandon(f.backfillOf(v.rel.ID)); err != nil { // of a transaction that has failed
 		return nil, err
 	}
+	if err := f.prepare(ctx, v); err != nil {
+		return nil, err
+	}
 	held, err := f.o.Versions.Acquire(canceled, f.pos)
 	if err != nil {
 		return nil, err
@@ -164,8 +168,8 @@ func (f *follower) forget(fill *backfill) {
 }
 
 // enqueue keeps the deltas of the view's inputs, and those of the view that it replaces.
-func (b *backfill) enqueue(deltas map[delta.RelationID]delta.Delta, to log.Position) {
-	w := waitingTick{tick: tick{to: to, deltas: map[delta.RelationID]delta.Delta{}}}
+func (b *backfill) enqueue(deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment) {
+	w := waitingTick{tick: tick{to: to, moment: m, deltas: map[delta.RelationID]delta.Delta{}}}
 	for id, d := range deltas {
 		if d.Len() > 0 && (id == b.rel.ID || slices.Contains(b.view.inputs, id)) {
 			d.Rows.Retain()
@@ -220,6 +224,7 @@ func (b *backfill) catchUp(ctx context.Context) error {
 	b.mu.backlog = nil
 	b.mu.Unlock()
 	for i, w := range backlog {
+		b.view.program.At(w.moment, b.rel.Timing)
 		d, err := b.view.program.Circuit.Step(ctx, w.deltas, w.to)
 		if err == nil {
 			err = b.keep(d)

@@ -26,6 +26,8 @@ type manifest struct {
 	Epoch    uint32            `json:"epoch"`
 	Sequence uint64            `json:"sequence"`
 	Files    map[string]uint64 `json:"files"` // name → xxh3 of the contents
+	// Outlived are the topics of the streams that tiers stand on: see Replayable.
+	Outlived []log.TopicID `json:"outlived,omitempty"`
 }
 
 func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }
@@ -33,7 +35,9 @@ func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch,
 // checkpoint writes the state of every circuit at the follower's Position. Every store is durable at or after it when it
 // returns: replay starts there at the latest.
 func (f *follower) checkpoint() error {
-	f.records = 0
+	if f.records = 0; f.saved == f.pos { // writing it again in its place would leave none if that is cut short
+		return nil
+	}
 	heaps := make(chan error)
 	go func() { heaps <- errors.Join(f.o.Tables.Flush(), f.o.Views.Flush()) }()
 	if err := errors.Join(f.o.Columnar.Flush(), <-heaps); err != nil {
@@ -43,7 +47,7 @@ func (f *follower) checkpoint() error {
 	if err := f.o.FS.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	m := &manifest{Version: manifestVersion, Epoch: f.pos.Epoch, Sequence: f.pos.Sequence, Files: map[string]uint64{}}
+	m := &manifest{Version: manifestVersion, Epoch: f.pos.Epoch, Sequence: f.pos.Sequence, Files: map[string]uint64{}, Outlived: f.outlivedTopics()}
 	for _, v := range f.views {
 		if !v.synced || v.broken != nil {
 			continue
@@ -67,6 +71,7 @@ func (f *follower) checkpoint() error {
 	if err := errors.Join(vfs.SyncDir(f.o.FS, dir), vfs.SyncDir(f.o.FS, f.o.Dir)); err != nil {
 		return err
 	}
+	f.saved = f.pos
 	f.keep(f.pos)
 	return f.removeOthers(f.o.FS.PathBase(dir))
 }

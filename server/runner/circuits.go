@@ -35,7 +35,7 @@ func (f *follower) circuits(ctx context.Context, t *tick, to log.Position, b *he
 		}
 	}
 	for _, fill := range f.backfills {
-		fill.enqueue(t.deltas, to)
+		fill.enqueue(t.deltas, to, f.momentOf(t, to))
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func (f *follower) stepLevel(ctx context.Context, level []*view, t *tick, to log
 		if stepped = append(stepped, v); work >= parallelRows && len(level) > 1 {
 			busy = append(busy, v)
 		} else {
-			v.step(ctx, t.deltas, to, write)
+			v.step(ctx, t.deltas, to, f.momentOf(t, to), write)
 		}
 	}
 	if len(busy) == 0 {
@@ -62,7 +62,7 @@ func (f *follower) stepLevel(ctx context.Context, level []*view, t *tick, to log
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	for _, v := range busy {
 		g.Go(func() error {
-			v.step(ctx, t.deltas, to, write)
+			v.step(ctx, t.deltas, to, f.momentOf(t, to), write)
 			return nil
 		})
 	}
@@ -93,6 +93,9 @@ func (f *follower) take(ctx context.Context, v *view, t *tick, b *heap.Batch) er
 		defer d.Release()
 		return f.fail(ctx, v, v.pending.add(d, 1))
 	}
+	if expired := v.program.Expired(); expired.Len() > 0 {
+		t.deltas[expired.Relation] = expired
+	}
 	return f.emit(v, d, t, b)
 }
 
@@ -116,8 +119,13 @@ func (f *follower) emit(v *view, d delta.Delta, t *tick, b *heap.Batch) error {
 func (f *follower) finish(ctx context.Context, v *view, t *tick, b *heap.Batch) (err error) {
 	switch {
 	case v.broken != nil:
+	case !v.synced && f.lost(v):
+		f.breaks(v, errStateLost)
 	case !v.synced:
 		f.describe()
+		if err := f.prepare(ctx, v); err != nil {
+			return err
+		}
 		if err = f.read(t, b, func(r *reading) { v.failed = v.compare(ctx, r) }); err == nil {
 			f.computed(v, t)
 			err = f.fail(ctx, v, v.failed)
@@ -125,7 +133,7 @@ func (f *follower) finish(ctx context.Context, v *view, t *tick, b *heap.Batch) 
 	case v.due(t.to) && v.recomputed():
 		err = f.read(t, b, func(r *reading) {
 			v.reading = r
-			v.step(ctx, t.deltas, t.to, true)
+			v.step(ctx, t.deltas, t.to, t.moment, true)
 			v.reading = nil
 		})
 		if err == nil {

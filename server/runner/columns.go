@@ -38,7 +38,7 @@ func (f *follower) patiently(ctx context.Context, apply func() error) error {
 
 // columns are the changes for the columnar store: those of tables and streams. Views are read from the heap.
 func (f *follower) columns(t *tick) []columnar.RelationChange {
-	var cs []columnar.RelationChange
+	cs := f.dueExpirations()
 	for _, d := range t.changed {
 		if d.after == nil && d.before != nil && (d.before.Kind == catalog.Table || d.before.Kind == catalog.Stream) {
 			cs = append(cs, columnar.RelationChange{Relation: d.before.ID, Drop: true})
@@ -61,7 +61,7 @@ func (f *follower) columns(t *tick) []columnar.RelationChange {
 		switch rel.Kind {
 		case catalog.Stream:
 			d.Rows.Retain()
-			cs = append(cs, columnar.RelationChange{Relation: id, Rows: d.Rows})
+			cs = append(cs, columnar.RelationChange{Relation: id, Rows: d.Rows, Time: f.time.moment.Now.UnixMicro()})
 		case catalog.Table:
 			cs = append(cs, last(d, t.keys[id], rel))
 		}

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -11,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -21,13 +23,14 @@ import (
 // reading is every relation at one Position: a published version, or the end of the tick that is being applied.
 type reading struct {
 	at            log.Position
+	now           time.Time
 	catalog       *catalog.Snapshot
 	tables, views heap.Reader
 	columnar      *columnar.Snapshot
 }
 
 func readingOf(v *version.Version) *reading {
-	return &reading{at: v.At, catalog: v.Catalog, tables: v.Tables, views: v.Views, columnar: v.Columnar}
+	return &reading{at: v.At, now: v.Time, catalog: v.Catalog, tables: v.Tables, views: v.Views, columnar: v.Columnar}
 }
 
 // read calls fn with the state at the end of a tick that is present. b has the rows of the views that were stepped so far.
@@ -36,7 +39,7 @@ func (f *follower) read(t *tick, b *heap.Batch, fn func(*reading)) error {
 	if err != nil {
 		return err
 	}
-	fn(&reading{at: t.to, catalog: t.catalog, tables: t.tables, views: b, columnar: snap})
+	fn(&reading{at: t.to, now: t.moment.Now, catalog: t.catalog, tables: t.tables, views: b, columnar: snap})
 	return snap.Close()
 }
 
@@ -54,6 +57,7 @@ func (v *view) compute(ctx context.Context, from *reading, yield func(delta.Delt
 			return yield(b)
 		})
 	}
+	v.program.At(ivm.Moment{Now: from.now}, v.rel.Timing)
 	err := v.program.Fill(ctx, from.at, read, func(b processors.Batch) error {
 		return yield(delta.Delta{Relation: v.rel.ID, To: from.at, Rows: b.Rows, Weights: b.Weights})
 	})

@@ -86,8 +86,11 @@ func within(marks []flowMark, now time.Time) []flowMark {
 func (f *follower) describe() {
 	var list []described
 	add := func(v *view, d described) {
-		d.Relation, d.flow, d.program = v.rel, v.flow, v.program
-		if p := v.program; p != nil {
+		d.Relation, d.flow, d.program = v.rel, v.flow, v.program.Under(v.rel.Timing)
+		if d.now.nodes != nil {
+			d.Watermark, d.Late, d.Closing = v.program.Watermark()
+		}
+		if p := d.program; p != nil {
 			d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
 		}
 		for _, n := range d.now.nodes {

@@ -19,6 +19,9 @@ import (
 type follower struct {
 	o   *Options
 	pos log.Position
+	// saved is the Position of the newest checkpoint.
+	saved log.Position
+	time  timekeeping
 	// torn is set when a tick was interrupted: circuits may have parts of it, so no checkpoint must be written.
 	torn bool
 	// together is the highest Position of any store at Open. A tick that ends before it has a past that cannot be queried: one
@@ -44,7 +47,7 @@ func (f *follower) step(ctx context.Context, t *tick) (err error) {
 	}
 	f.mark()
 	defer f.status.stale.Store(true)
-	f.catalog = t.catalog
+	f.catalog, f.time.moment, f.time.began = t.catalog, t.moment, f.o.Clock.Now()
 	var b *heap.Batch
 	if f.o.Views.Position().Less(t.to) {
 		if b, err = f.o.Views.Begin(t.to); err != nil {
@@ -60,7 +63,7 @@ func (f *follower) step(ctx context.Context, t *tick) (err error) {
 	if f.torn = err != nil; f.torn {
 		return err
 	}
-	f.pos = t.to
+	f.pos, f.time.ended = t.to, f.o.Clock.Now()
 	f.records += t.records
 	return nil
 }
@@ -123,6 +126,7 @@ func (f *follower) start(rel *catalog.Relation, t *tick, b *heap.Batch) error {
 	}
 	if v == nil {
 		v = f.open(new(view), rel)
+		v.fresh = !t.to.Less(f.o.Views.Position())
 	}
 	f.computed(v, t)
 	f.views = append(f.views, v)
@@ -171,6 +175,7 @@ func (f *follower) arrange() {
 		place(v.rel.ID)
 	}
 	f.views = slices.Concat(f.levels...)
+	f.arrangeTiers()
 }
 
 // loosen empties the circuits that cannot follow a replayed tick whose state cannot be read: those that run a query, and those that
@@ -202,7 +207,7 @@ func (f *follower) present(t *tick) bool { return t.tables != nil && !t.to.Less(
 
 // publish makes the follower's Position readable; the version owns tables.
 func (f *follower) publish(tables *heap.Snapshot) error {
-	v := &version.Version{At: f.pos, Catalog: f.catalog, Tables: tables, Changed: maps.Clone(f.changed)}
+	v := &version.Version{At: f.pos, Time: f.time.moment.Now, Catalog: f.catalog, Tables: tables, Changed: maps.Clone(f.changed)}
 	for _, view := range f.views { // a view comes after those that it reads
 		err := view.broken
 		for _, id := range view.inputs {
@@ -210,7 +215,7 @@ func (f *follower) publish(tables *heap.Snapshot) error {
 				err = errs.New(errs.Unavailable, "it reads a view that has stopped: %w", cause)
 			}
 		}
-		if err != nil {
+		if err != nil && err != errStateLost {
 			if v.Broken == nil {
 				v.Broken = map[delta.RelationID]error{}
 			}

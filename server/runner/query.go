@@ -22,7 +22,7 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 	if v.reading == nil {
 		return errs.New(errs.Internal, "a view's query was run outside a tick, at %v", at)
 	}
-	now := v.o.Clock.Now()
+	now := v.reading.now
 	rows, err := exec.Run(ctx, node, v.reading, &expr.Ctx{Now: now, StatementTime: now, Location: time.UTC})
 	if err != nil {
 		return err

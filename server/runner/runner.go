@@ -40,6 +40,9 @@ type Options struct {
 	// incremental form.
 	Compile func(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error)
 
+	// MarkTime submits an event that carries the time into the log, and does not wait for it.
+	MarkTime func(context.Context) error
+
 	// Applied is told the Position of the tables' heap after each tick.
 	Applied func(log.Position)
 	// Defined is told every change of a definition, before it takes effect.
@@ -134,17 +137,15 @@ func Open(o Options) (*Runner, error) {
 	}
 	cuts = append(cuts, o.Cuts...)
 	slices.SortFunc(cuts, log.Position.Compare)
-	r.applier = &applier{o: &r.o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{},
+	r.applier = &applier{o: &r.o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
 		open: map[delta.RelationID]*changes{}, touched: map[delta.RelationID]*catalog.Relation{}, referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}}
-	r.follower = &follower{o: &r.o, pos: start, together: together, catalog: o.Catalog.Current(), history: r.past.floor,
+	r.follower = &follower{o: &r.o, pos: start, saved: start, together: together, catalog: o.Catalog.Current(), history: r.past.floor,
 		changed: map[delta.RelationID]log.Position{}}
 	for _, rel := range o.Catalog.Current().Relations() {
 		if rel.Kind == catalog.MaterializedView {
 			r.follower.views = append(r.follower.views, r.follower.open(new(view), rel))
 		}
 	}
-	r.follower.arrange()
-	r.follower.describe()
 	if m != nil {
 		if err := r.follower.restore(m, dir); err != nil {
 			return nil, err
@@ -154,6 +155,8 @@ func Open(o Options) (*Runner, error) {
 		o.Keep(start)
 		r.follower.history = func(p log.Position) log.Position { return o.Keep(r.past.floor(p)) }
 	}
+	r.follower.arrange()
+	r.follower.describe()
 	r.mu.applied = start
 	// Nothing that is still to be applied may be cleaned away meanwhile.
 	if err := o.Log.Pin("views", start); err != nil {
@@ -277,7 +280,9 @@ const longReplay = time.Second
 func (r *Runner) follow(ctx context.Context, ticks <-chan *tick) error {
 	timer := time.NewTicker(r.o.CheckpointInterval)
 	defer timer.Stop()
-	last, began, replaying := r.follower.pos, r.o.Clock.Now(), r.follower.pos.Less(r.end)
+	beats := time.NewTicker(beatEvery)
+	defer beats.Stop()
+	began, replaying := r.o.Clock.Now(), r.follower.pos.Less(r.end)
 	for {
 		due := false
 		select {
@@ -295,29 +300,41 @@ func (r *Runner) follow(ctx context.Context, ticks <-chan *tick) error {
 			}
 		case task := <-r.tasks:
 			task(ctx)
+		case <-beats.C:
+			r.follower.beat(ctx)
 		case <-timer.C:
 			r.past.note(r.o.Clock.Now(), r.follower.pos, r.o.Window)
 			due = true
 		case <-ctx.Done():
 			return nil
 		}
-		if due && last.Less(r.follower.pos) && !r.follower.pos.Less(r.end) {
-			switch err := r.follower.checkpoint(); {
-			case err == nil:
-				last = r.follower.pos
-			case vfs.Scarce(err) && r.o.Columnar.Stopped() == nil:
-				r.o.delayed(err) // until the next is due: what is on disk is right, a start would replay more
-			default:
+		if due && !r.follower.pos.Less(r.end) {
+			if err := r.checkpoint(); err != nil {
 				return err
 			}
 		}
 	}
 }
 
+// checkpoint makes one unless descriptors or space are scarce: what is on disk is right then too, and a start replays more.
+func (r *Runner) checkpoint() error {
+	err := r.follower.checkpoint()
+	if vfs.Scarce(err) && r.o.Columnar.Stopped() == nil {
+		r.o.delayed(err)
+		return nil
+	}
+	return err
+}
+
 func (r *Runner) step(ctx context.Context, t *tick) error {
 	defer t.release()
 	if err := r.follower.step(ctx, t); err != nil {
 		return err
+	}
+	if r.follower.present(t) && r.follower.irreplaceable(t) {
+		if err := r.checkpoint(); err != nil {
+			return err
+		}
 	}
 	if t.tables == nil || t.to.Less(r.end) {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -23,6 +24,7 @@ type tick struct {
 	// tables is the heap of tables at to; nil when the heap was ahead of the tick (replay).
 	tables  *heap.Snapshot
 	records int64
+	moment  ivm.Moment
 }
 
 // definition is one change of the catalog.

@@ -4,6 +4,9 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -15,6 +18,9 @@ func (r *Runner) Verify(ctx context.Context, at *version.Version, rel *catalog.R
 	v := new(view).open(&r.o, rel, at.Catalog)
 	if v.broken != nil {
 		return 0, 0, v.broken
+	}
+	if in := at.Catalog.Outlived(rel); in != nil && (in.Kind == catalog.Stream || v.program.Windowed()) {
+		return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
 	}
 	err = v.compare(ctx, readingOf(at))
 	defer v.pending.close()

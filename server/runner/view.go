@@ -26,6 +26,8 @@ type view struct {
 	flow    *flow
 	// synced is false until the circuit has been filled or restored.
 	synced bool
+	// fresh says that the heap has no rows of the view from after its definition.
+	fresh bool
 	// pending is what the circuit's result differs from the heap's rows; nil when they agree, as they do between ticks.
 	pending *difference
 	// broken is why the view no longer follows; its rows stay as they were.
@@ -52,8 +54,7 @@ func (v *view) open(o *Options, rel *catalog.Relation, snap *catalog.Snapshot) *
 
 // computes reports whether a definition has the rows that the view computes.
 func (v *view) computes(rel *catalog.Relation) bool {
-	return v.rel.ID == rel.ID && v.rel.Query == rel.Query && slices.Equal(v.rel.DependsOn, rel.DependsOn) &&
-		v.rel.Options["emit"] == rel.Options["emit"]
+	return v.rel.ID == rel.ID && v.rel.SameRows(rel)
 }
 
 // due reports whether the view's circuit still has to take the tick that ends at a Position.
@@ -73,7 +74,8 @@ func (v *view) work(deltas map[delta.RelationID]delta.Delta) (n int) {
 }
 
 // step runs the circuit and, if asked, encodes its output. It touches nothing but the view.
-func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, encode bool) {
+func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
+	v.program.At(m, v.rel.Timing)
 	if v.out, v.failed = v.program.Circuit.Step(ctx, deltas, to); v.failed == nil && encode {
 		v.encode(v.out)
 	}
@@ -140,9 +142,9 @@ func byKey(edits []heap.Edit) []sortKey {
 	return order
 }
 
-// write applies the edits to the heap. A row that the circuit retracts is the row that the heap has, unless rows of the view expire.
+// write applies the edits to the heap. A row that the circuit retracts is the row that the heap has.
 func (v *view) write(b *heap.Batch) error {
-	if v.rel.Keyed() && !v.rel.Expires() {
+	if v.rel.Keyed() {
 		return b.Rewrite(v.rel.ID, v.edits)
 	}
 	return b.Edit(v.rel.ID, v.edits)

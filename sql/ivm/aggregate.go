@@ -9,6 +9,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -96,7 +97,10 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 		calls = append(calls, spec.Calls[i].String())
 	}
 	label := fmt.Sprintf("aggregate by %v: %s%s", spec.Keys, strings.Join(calls, ", "), strings.Join(g.folds, ""))
-	s := &stream{schema: a.Schema(), wire: g.c.graph.Add(a, label, g.in.wire)}
+	s, err := g.wire(a, label)
+	if err != nil {
+		return nil, err
+	}
 	for _, i := range set {
 		s.types = append(s.types, g.node.Groups[i].Type())
 	}
@@ -105,6 +109,23 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 		s.types = append(s.types, t)
 	}
 	return g.finish(s, set, mask)
+}
+
+// wire adds the operator to the graph: as it is, as that of a tier, or waiting for its windows to close.
+func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
+	s = &stream{schema: a.Schema()}
+	var operator processors.Operator = a
+	switch t := g.c.time; {
+	case t.tier != nil && t.tier.node == g.node:
+		operator, err = t.tier.operator(a, g.in.appendOnly)
+	case t.closer != nil:
+		var closing *op.Closing
+		if closing, err = t.closer.closing(g.node, a); closing != nil && (g.in.appendOnly || !closing.KeepLate) {
+			operator, label, s.appendOnly = closing, label+onClose, true
+		}
+	}
+	s.wire = g.c.graph.Add(operator, label, g.in.wire)
+	return s, err
 }
 
 // finish computes the plan's columns: groups (null when not in the set), calls, and the grouping mask.
@@ -170,13 +191,16 @@ func (g *grouping) columns(es ...expr.Expr) ([]int, error) {
 
 // call adds what one aggregate of the plan needs.
 func (g *grouping) call(c *plan.AggregateCall) error {
-	call := op.Call{Arg: -1, Filter: -1, AppendOnly: g.in.appendOnly}
+	call := op.Call{Arg: -1, Filter: -1, AppendOnly: g.in.appendOnly || c.Growing}
 	if c.Filter != nil {
 		at, err := g.columns(c.Filter)
 		if err != nil {
 			return err
 		}
 		call.Filter = at[0]
+	}
+	if _, ok := endpoints[c.Func.Name]; ok {
+		return g.endpoint(c, call)
 	}
 	if len(c.Args) > 1 || len(c.Direct) > 0 {
 		return g.fold(c, call)
@@ -227,6 +251,10 @@ func (g *grouping) simple(c *plan.AggregateCall, call op.Call) error {
 	case name == "bool_or":
 		g.results = append(g.results, result{[]int{kind(op.BoolOr)}, only})
 	default:
+		if m, ok := c.Func.NewAccumulator(typesOf(c.Args), c.Typ).(expr.Mergeable); ok {
+			g.histogram(c, call, m)
+			break
+		}
 		a, ok := additive(c, arg)
 		if !ok {
 			return g.fold(c, call)

@@ -35,6 +35,9 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 	case *plan.Project:
 		return c.projection(n, need)
 	case *plan.Join:
+		if t := thresholdOf(n); t != nil {
+			return c.threshold(n, t, need)
+		}
 		return c.join(n, need)
 	case *plan.Aggregate:
 		return c.aggregate(n)
@@ -59,6 +62,9 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 	case *plan.CTEScan:
 		return c.cte(n)
 	case *plan.Window:
+		if sessionsOf(n) != nil {
+			return c.sessions(n, need)
+		}
 		return c.over(n, need)
 	case *plan.ProjectSet:
 		return c.projectSet(n, need)

@@ -9,7 +9,12 @@ import (
 )
 
 // Inherit copies into a new Program the state of the sub-plans that old has too. Fill follows, at the Position of old.
-func (p *Program) Inherit(old *Program) error { return p.graph.Inherit(old.graph) }
+func (p *Program) Inherit(old *Program) error {
+	if old.time.expiring() { // it may have forgotten groups
+		return nil
+	}
+	return p.graph.Inherit(old.graph)
+}
 
 // Unread lists the relations that Fill reads, once for each time.
 func (p *Program) Unread() []delta.RelationID {
@@ -22,7 +27,7 @@ func (p *Program) Unread() []delta.RelationID {
 // Fill computes a new Program from all rows of its inputs: see circuit.Circuit.Fill.
 func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	if p.Class == Recompute { // its query reads the relations itself
-		read = func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }
+		return p.graph.Fill(ctx, at, func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }, yield)
 	}
-	return p.graph.Fill(ctx, at, read, yield)
+	return p.time.fill(ctx, at, read, yield)
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -44,6 +46,8 @@ type Options struct {
 	Recompute Query
 	// ForceRecompute does so for any query, for comparison.
 	ForceRecompute bool
+	// Final is emit = 'on_window_close'.
+	Final bool
 }
 
 // Input is a relation that a Program reads.
@@ -70,8 +74,16 @@ type Program struct {
 	// Unbounded warns of each part of the state that grows without bound, and says what would bound it.
 	Unbounded []string
 
-	graph *circuit.Circuit
+	// Restless says that each move of the clock may change any row: the query uses now() other than in a temporal filter.
+	Restless bool
+
+	graph             *circuit.Circuit
+	time              *timed
+	unboundedRetained []string
 }
+
+// Windowed reports whether the view is a tier or has final rows: what it says of a past window is meant to stay.
+func (p *Program) Windowed() bool { return p.time.tier != nil || p.time.closer != nil }
 
 // notIncremental is why a plan has no incremental form.
 type notIncremental struct{ reason string }
@@ -96,6 +108,9 @@ func Compile(node plan.Node, o Options) (*Program, error) {
 	default:
 		return nil, err
 	}
+	if o.Final {
+		return nil, errs.SQL(codes.FeatureNotSupported, "emit = 'on_window_close' needs a query that can be followed incrementally").WithDetail("It has %s.", no.reason)
+	}
 	if o.Recompute == nil {
 		return nil, errs.New(errs.Unsupported, "the query cannot be followed incrementally: %s", no.reason)
 	}
@@ -106,16 +121,21 @@ func compileIncremental(node plan.Node, o Options) (*Program, error) {
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
 	}
-	node = plan.Decorrelate(node)
+	node = plan.Rewrite(plan.Decorrelate(node), withClock)
 	if err := checkFunctions(node); err != nil {
 		return nil, err
 	}
-	c := &compiler{bindings: map[*plan.Binding]*stream{}}
+	c := &compiler{bindings: map[*plan.Binding]*stream{}, time: &timed{}}
+	if node = pushFunctions(node); o.Final {
+		c.time.closer = &closer{watermark: op.Watermark{Old: op.Before, New: op.Before}}
+	} else {
+		c.time.tier = tierOf(node)
+	}
 	need := map[int]bool{}
 	for i := range node.Columns() {
 		need[i] = true
 	}
-	s, err := c.compile(pushFunctions(node), need)
+	s, err := c.compile(node, need)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +147,16 @@ func compileIncremental(node plan.Node, o Options) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Program{Circuit: g, graph: g, Inputs: c.inputs, Output: node.Columns(), Schema: out.schema, Key: s.key}
+	if o.Final && len(c.time.closer.streams) == 0 {
+		return nil, errs.SQL(codes.InvalidParameterValue, "emit = 'on_window_close' needs windows that a watermark closes").
+			WithHint("Group by tumble, hop, session or time_bucket of the event time of a stream WITH (event_time = ..., watermark = ...).")
+	}
+	p := &Program{Circuit: c.time.over(g), time: c.time, graph: g, Output: node.Columns(), Schema: out.schema, Key: s.key}
+	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
+	p.Restless, p.Unbounded = len(p.Inputs) < len(c.inputs), unbounded(node, o.Final, nil)
+	if t := c.time.tier; t != nil {
+		p.unboundedRetained = unbounded(node, o.Final, t.node)
+	}
 	if len(c.regrouped) > 0 {
 		p.Class, p.Reason = ByGroup, strings.Join(c.regrouped, "; ")
 	}
@@ -136,7 +165,7 @@ func compileIncremental(node plan.Node, o Options) (*Program, error) {
 
 // compileRecompute makes the circuit that runs the plan as a whole.
 func compileRecompute(node plan.Node, o Options, reason string) (*Program, error) {
-	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason}
+	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), time: &timed{}}
 	var g circuit.Graph
 	var wires []circuit.Wire
 	seen := map[delta.RelationID]bool{}

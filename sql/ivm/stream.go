@@ -37,6 +37,7 @@ type compiler struct {
 	bindings map[*plan.Binding]*stream
 	// regrouped names what is recomputed by whole groups.
 	regrouped []string
+	time      *timed
 }
 
 // local rewrites a plan operator's expression to the stream's columns.

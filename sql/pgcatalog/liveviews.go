@@ -24,6 +24,8 @@ const liveViewsColumns = `9001 pg_catalog.miracledb_views v
  rows_per_second double precision
  state_entries bigint
  state_bytes bigint
+ watermark timestamp with time zone
+ late_rows bigint
  warning text
  error text
 `
@@ -57,6 +59,9 @@ func miracledbViews(c *scan) {
 			all, byName[name] = append(all, f), f
 		}
 		f["backfill_rows"], f["backfill_total"], f["progress"] = num(v.Read), num(v.Total), row.NewFloat(1)
+		if v.Closing {
+			f["watermark"], f["late_rows"] = row.NewTimestamp(v.Watermark), num(v.Late)
+		}
 		if v.Backfilling {
 			f["progress"] = row.NewFloat(min(1, float64(v.Read)/float64(max(1, v.Total))))
 		}

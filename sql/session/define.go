@@ -70,6 +70,9 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		r.Version = d.s.snapshot().Version(r.ID) + 1
 		r.Owner = d.s.who().Role.Name
 		d.place(r)
+		if err := d.timed(r); err != nil {
+			return err
+		}
 		next, err := d.s.snapshot().With(r)
 		if err != nil {
 			return err
@@ -311,10 +314,10 @@ func followable(snap *catalog.Snapshot, view *catalog.Relation) error {
 
 // checkReplaced applies PostgreSQL's rule for CREATE OR REPLACE VIEW: columns may only be added at the end.
 func checkReplaced(old, rel *catalog.Relation) error {
-	if len(rel.Columns) < len(old.Columns) {
+	if len(rel.Shown()) < len(old.Shown()) {
 		return errs.SQL(codes.InvalidTableDefinition, "cannot drop columns from view")
 	}
-	for i, c := range old.Columns {
+	for i, c := range old.Shown() {
 		if rel.Columns[i].Name != c.Name {
 			return errs.SQL(codes.InvalidTableDefinition, "cannot change name of view column %q to %q", c.Name, rel.Columns[i].Name)
 		}

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"reflect"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -47,11 +48,16 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err := d.s.tx.LockRelation(ctx, old.ID, d.s.lockTimeout()); err != nil {
 		return err
 	}
-	if slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) && holdsKey(old, rel.Key) {
+	if slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool {
+		return a.Type == b.Type && a.Hidden == b.Hidden && reflect.DeepEqual(a.Partial, b.Partial)
+	}) && holdsKey(old, rel.Key) {
 		rel.ID, rel.Key = old.ID, old.Key
 		return closesNoLoop(snap, rel)
 	}
 	if err := unpublished(snap, old); err != nil {
+		return err
+	}
+	if err := d.recomputable(old); err != nil {
 		return err
 	}
 	rel.ID, rel.Replaces = d.id(), old.ID

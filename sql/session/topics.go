@@ -76,6 +76,7 @@ func (d *Database) AlterTopic(ctx context.Context, topic log.Topic, change func(
 	}
 	record := &log.TopicRecord{ID: t.ID.String(), Name: t.Name, Partitions: t.Partitions, Config: t.Config}
 	next := clone(rel)
+	followTopic(next, t.Config)
 	if next.CanonicalKeys > 0 {
 		next.CanonicalKeys = t.Partitions
 	}

@@ -34,7 +34,7 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 	if !ok {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
 	}
-	return ivm.Compile(plan.Optimize(plan.WithPartials(sel.Query)), ivm.Options{View: rel.ID, Recompute: query})
+	return ivm.Compile(plan.Optimize(plan.WithPartials(sel.Query)), ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final})
 }
 
 // viewKey finds the columns that name a view's rows.
@@ -98,7 +98,7 @@ func (s *Session) tryView(ctx context.Context, rel *catalog.Relation) error {
 	return errors.Join(err, r.Close())
 }
 
-// TimeTopic carries time into the log. Each start of the server is its first event.
+// TimeTopic carries time into the log. It has an event for each start of the server, and one whenever the time alone changes a view.
 const TimeTopic = "__time"
 
 // Start waits until recovery has reached the log's end, and marks the start in the log: from then on there is a version
@@ -107,27 +107,34 @@ func (d *Database) Start(ctx context.Context) error {
 	if err := d.o.WaitApplied(ctx, d.o.Log.End()); err != nil {
 		return err
 	}
-	t, ok := d.o.Log.Topic(TimeTopic)
-	if !ok {
-		var err error
-		if t, err = d.CreateTopic(ctx, TimeTopic, 1, nil); err != nil {
+	if _, ok := d.o.Log.Topic(TimeTopic); !ok {
+		if _, err := d.CreateTopic(ctx, TimeTopic, 1, nil); err != nil {
 			return err
 		}
 	}
-	now := d.o.Clock.Now()
-	var b record.Builder
-	b.Add(now.UnixMilli(), []byte("start"), []byte(now.UTC().Format("2006-01-02T15:04:05.999999Z07:00")))
-	batch, err := b.Build()
+	ticket, err := d.MarkTime(ctx, "start")
+	if err == nil {
+		err = ticket.Wait(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	a, err := log.Commit(ctx, d.o.Log, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}}})
-	if err != nil {
-		return err
-	}
-	held, err := d.o.Versions.Acquire(ctx, a.Position)
+	held, err := d.o.Versions.Acquire(ctx, ticket.Position)
 	if err != nil {
 		return err
 	}
 	return held.Release()
+}
+
+// MarkTime submits an event with the time to TimeTopic.
+func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error) {
+	t, _ := d.o.Log.Topic(TimeTopic)
+	now := d.o.Clock.Now()
+	var b record.Builder
+	b.Add(now.UnixMilli(), []byte(key), []byte(now.UTC().Format("2006-01-02T15:04:05.999999Z07:00")))
+	batch, err := b.Build()
+	if err != nil {
+		return nil, err
+	}
+	return d.o.Log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}}})
 }

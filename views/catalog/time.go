@@ -46,3 +46,23 @@ func (r *Relation) EventTime() int {
 	name := r.Options["event_time"]
 	return slices.IndexFunc(r.Columns, func(c Column) bool { return name != "" && c.Name == name })
 }
+
+// Outlived gives a relation that a view reads and whose rows expire; nil: none.
+func (s *Snapshot) Outlived(view *Relation) *Relation {
+	for _, id := range view.DependsOn {
+		if in, ok := s.ByID(id); ok && in.Expires() {
+			return in
+		}
+	}
+	return nil
+}
+
+// SameRows reports whether two definitions of a view are computed in the same way.
+func (r *Relation) SameRows(other *Relation) bool {
+	return r.Query == other.Query && slices.Equal(r.DependsOn, other.DependsOn) && r.Final == other.Final
+}
+
+// Shown are the columns of a view without its partial states.
+func (r *Relation) Shown() []Column {
+	return slices.DeleteFunc(slices.Clone(r.Columns), func(c Column) bool { return c.Hidden })
+}

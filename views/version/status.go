@@ -22,4 +22,7 @@ type Status struct {
 	Entries   int
 	Memory    limit.Bytes
 	Unbounded []string
+	// Watermark, in Unix microseconds, closes the windows of a view with final rows, and Late rows have come behind it. Both count if Closing.
+	Watermark, Late int64
+	Closing         bool
 }

@@ -2,6 +2,7 @@ package version
 
 import (
 	"errors"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
@@ -14,6 +15,7 @@ import (
 // Version is everything a statement may read at one Position.
 type Version struct {
 	At       log.Position
+	Time     time.Time // when the append at At was committed: now() of the views
 	Catalog  *catalog.Snapshot
 	Tables   *heap.Snapshot
 	Views    *heap.Snapshot

@@ -1,0 +1,89 @@
+package runner
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+)
+
+// The time of a view is the commit time of the last append. When nothing is appended and the time alone would change a view or
+// expire rows, the follower has an event appended that carries it.
+const (
+	// beatEvery is how often the follower looks for that.
+	beatEvery = 200 * time.Millisecond
+	// restlessPause is how many times as long as the last tick took the follower idles before it moves the time for a view that
+	// computes all its rows again.
+	restlessPause = 4
+)
+
+// timekeeping is the follower's part in that.
+type timekeeping struct {
+	moment ivm.Moment // of the current tick, or the last one
+	// expiring are the streams with a retention, and expired is the log's time when their rows were last looked at.
+	expiring []*catalog.Relation
+	expired  time.Time
+	// began and ended bound the last tick by the clock.
+	began, ended time.Time
+}
+
+// noteAppend tells a tick the time of an append, and how far the deltas of streams with a watermark reach after it.
+func (a *applier) noteAppend(t *tick, e *log.Entry, noted map[delta.RelationID]int) {
+	t.moment.Now = e.Time
+	for id := range a.watermarked {
+		if c := a.open[id]; c != nil && c.rows.Len() > noted[id] {
+			noted[id] = c.rows.Len()
+			t.moment.Appends = append(t.moment.Appends, ivm.Append{Relation: id, End: noted[id], Time: e.Time})
+		}
+	}
+}
+
+// momentOf is the moment of a step to a Position, which is the end of the tick or, for a part of it, its start.
+func (f *follower) momentOf(t *tick, to log.Position) ivm.Moment {
+	if to != t.to {
+		return ivm.Moment{Now: f.time.moment.Now, Partial: true}
+	}
+	return f.time.moment
+}
+
+// beat moves the log's time if that would change something.
+func (f *follower) beat(ctx context.Context) {
+	now := f.o.Clock.Now()
+	idle := now.Sub(f.time.ended)
+	if idle < beatEvery || !now.After(f.time.moment.Now) || f.pos != f.o.Log.End() {
+		return
+	}
+	rested := idle >= restlessPause*f.time.ended.Sub(f.time.began)
+	due := slices.ContainsFunc(f.views, func(v *view) bool {
+		return v.synced && v.broken == nil && (v.program.Restless && rested || v.program.Due(now))
+	})
+	if due || len(f.expirations(now)) > 0 {
+		f.time.expired = time.Time{}
+		_ = f.o.MarkTime(ctx) // a log that refuses appends has reported why, and the next beat tries again
+	}
+}
+
+// expirations are the changes that remove the rows of streams which have outlived their retention at a time.
+func (f *follower) expirations(now time.Time) (changes []columnar.RelationChange) {
+	for _, rel := range f.time.expiring {
+		if until := rel.Horizon(now); f.o.Columnar.Expiring(rel.ID, until) {
+			changes = append(changes, columnar.RelationChange{Relation: rel.ID, Time: now.UnixMicro(), Expire: until})
+		}
+	}
+	return changes
+}
+
+// dueExpirations are the expirations of the current tick. Rows stay while a view has yet to be computed from them.
+func (f *follower) dueExpirations() []columnar.RelationChange {
+	now := f.time.moment.Now
+	if now.Sub(f.time.expired) < beatEvery || slices.ContainsFunc(f.views, func(v *view) bool { return !v.synced && v.broken == nil }) {
+		return nil
+	}
+	f.time.expired = now
+	return f.expirations(now)
+}

@@ -1,0 +1,66 @@
+package ivm
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// histogram keeps the bins of a mergeable aggregate and their counts, where a fold would keep the values.
+func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeable) {
+	arg := c.Args[0].Type()
+	var key [8]byte
+	call.Kind, call.Result = op.Fold, row.ArrowField(row.Column{Type: c.Typ})
+	call.Elements = func(col arrow.Array, i int, add func([]byte, int64)) error {
+		return m.Bins(row.PeekArrow(col, i, arg), func(bin uint64, count int64) { add(binary.BigEndian.AppendUint64(key[:0], bin), count) })
+	}
+	call.Fold = func(b array.Builder, each func(func([]byte, int64) bool)) error {
+		row.Append(b, c.Typ, expr.StoreHistogram(func(yield func(uint64, int64) bool) {
+			each(func(bin []byte, count int64) bool { return yield(binary.BigEndian.Uint64(bin), count) })
+		}))
+		return nil
+	}
+	g.folds = append(g.folds, fmt.Sprintf("; histogram %s", c.Func.Name))
+	g.results = append(g.results, result{[]int{g.add(call)}, only})
+}
+
+// endpoints maps first and last to the extreme that they are of the bytes (time, value).
+var endpoints = map[string]op.CallKind{"first": op.Min, "last": op.Max}
+
+func (g *grouping) endpoint(c *plan.AggregateCall, call op.Call) error {
+	types := typesOf(c.Args)
+	// The key orders the rows. The value follows it whole, since a key loses what does not order, and then the key's length.
+	pack := &expr.Func{Name: "by_time", Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
+		if args[1].IsNull() {
+			return row.Null, nil
+		}
+		key := row.AppendKey(row.AppendKey(make([]byte, 0, 48), types[1], args[1], false), types[0], args[0], false)
+		return row.NewBytes(binary.BigEndian.AppendUint32(row.EncodeRow(key, args[:1]), uint32(len(key)))), nil
+	}}
+	at, err := g.columns(&expr.Call{Func: pack, Args: c.Args, Typ: row.T(row.Bytea)})
+	if err != nil {
+		return err
+	}
+	call.Kind, call.Arg = endpoints[c.Func.Name], at[0]
+	g.results = append(g.results, result{[]int{g.add(call)}, func(cols []expr.Expr) (expr.Expr, error) {
+		return &expr.Call{Func: unpack, Args: cols, Typ: c.Typ}, nil
+	}})
+	return nil
+}
+
+var unpack = &expr.Func{Name: "value_of", Strict: true, Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
+	packed := []byte(args[0].Str())
+	end := len(packed) - 4
+	value, _, err := row.DecodeRow(packed[binary.BigEndian.Uint32(packed[end:]):end], nil, nil)
+	if err != nil {
+		return row.Null, err
+	}
+	return value[0], nil
+}}

@@ -1,0 +1,215 @@
+package ivm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// clock is a relation of one row with the log's time. It is in no catalog: a Program makes its deltas itself.
+var clock = &catalog.Relation{ID: 1 << 31, Name: "clock", Kind: catalog.Table, Columns: []catalog.Column{{Name: "now", Type: row.T(row.TimestampTZ)}}}
+
+// clockDelta moves the clock; op.Before is the time of a clock without a row.
+func clockDelta(from, to int64) delta.Delta {
+	b := row.NewBuilder(nil, clock.RowSchema())
+	defer b.Release()
+	d := delta.Delta{Relation: clock.ID}
+	if from != op.Before {
+		b.AppendRow(row.Row{row.NewTimestamp(from)})
+		d.Weights = []int64{-1, 1}
+	}
+	b.AppendRow(row.Row{row.NewTimestamp(to)})
+	d.Rows = b.NewRecord()
+	return d
+}
+
+func isNow(e expr.Expr) bool {
+	c, ok := e.(*expr.Call)
+	return ok && (c.Func.Name == "now" || c.Func.Name == "transaction_timestamp" || c.Func.Name == "statement_timestamp")
+}
+
+func has(e expr.Expr, is func(expr.Expr) bool) (found bool) {
+	expr.Walk(e, func(x expr.Expr) bool {
+		found = found || is(x)
+		return !found
+	})
+	return found
+}
+
+func hasNow(e expr.Expr) bool { return has(e, isNow) }
+
+func isSubquery(e expr.Expr) bool { _, ok := e.(*expr.Subquery); return ok }
+
+// callsNow reports whether any part of a plan calls now().
+func callsNow(node plan.Node) (found bool) {
+	visitNodes(node, func(n plan.Node) { found = found || slices.ContainsFunc(plan.Exprs(n), hasNow) })
+	return found
+}
+
+// withClock makes an operator read now() from a join with the clock. A condition that compares rows with the time becomes a semi
+// join, which compiles to a Threshold.
+func withClock(n plan.Node) plan.Node {
+	if !slices.ContainsFunc(plan.Exprs(n), hasNow) {
+		return n
+	}
+	switch n := n.(type) {
+	case *plan.Filter:
+		in := n.Input
+		for _, timed := range []bool{false, true} { // the rows that other conditions refuse are not kept
+			for _, cond := range conjunctsOf(n.Cond) {
+				switch {
+				case hasNow(cond) != timed:
+				case timed && !has(cond, isSubquery):
+					in = joinClock(plan.Semi, in, readClock(in, byTime(cond)))
+				default:
+					in = &plan.Filter{Input: in, Cond: cond}
+				}
+			}
+		}
+		return in
+	case *plan.Project, *plan.Aggregate:
+		in := n.Inputs()[0]
+		return plan.MapExprs(plan.WithInputs(n, []plan.Node{joinClock(plan.Inner, in, nil)}), func(e expr.Expr) expr.Expr { return readClock(in, e) })
+	}
+	return n
+}
+
+func conjunctsOf(e expr.Expr) []expr.Expr {
+	if and, ok := e.(*expr.And); ok {
+		return and.Args
+	}
+	return []expr.Expr{e}
+}
+
+func joinClock(kind plan.JoinKind, in plan.Node, cond expr.Expr) plan.Node {
+	scan := &plan.Scan{Output: plan.Output{Cols: []plan.Column{{Name: "now", Type: clock.Columns[0].Type}}}, Relation: clock}
+	j := &plan.Join{Output: plan.Output{Cols: in.Columns()}, Kind: kind, Left: in, Right: scan, Cond: cond}
+	if kind == plan.Inner {
+		j.Cols = slices.Concat(j.Cols, scan.Cols)
+	}
+	return j
+}
+
+// readClock puts the column behind those of in where e calls now().
+func readClock(in plan.Node, e expr.Expr) expr.Expr {
+	return rewrite(e, func(x expr.Expr) expr.Expr {
+		if isNow(x) {
+			return &expr.Column{Index: len(in.Columns()), Typ: x.Type()}
+		}
+		return nil
+	})
+}
+
+// mirrored maps a comparison to the one that holds with its sides exchanged.
+var mirrored = map[string]string{"<": ">", "<=": ">=", ">": "<", ">=": "<="}
+
+// byTime writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts.
+func byTime(cond expr.Expr) expr.Expr {
+	test, ok := cond.(*expr.Call)
+	if !ok || mirrored[test.Func.Name] == "" {
+		return cond
+	}
+	age, isCall := test.Args[0].(*expr.Call)
+	limit, isConst := test.Args[1].(*expr.Const)
+	if !isCall || !isConst || age.Func != expr.Lookup("-", row.TimestampTZ, row.TimestampTZ) || hasMonths(limit.Value) {
+		return cond
+	}
+	then := &expr.Call{Func: expr.Lookup("-", row.TimestampTZ, row.Interval), Args: []expr.Expr{age.Args[0], limit}, Typ: row.T(row.TimestampTZ)}
+	return &expr.Call{Func: expr.Lookup(test.Func.Name, row.TimestampTZ, row.TimestampTZ), Args: []expr.Expr{then, age.Args[1]}, Typ: test.Typ}
+}
+
+// threshold is the condition "value test limit", of a value of each row and a limit that depends on the time alone.
+type threshold struct {
+	value, limit expr.Expr
+	test         string
+}
+
+// thresholdOf reads a semi join with the clock; nil when n is another join, or has another condition.
+func thresholdOf(n *plan.Join) *threshold {
+	scan, isScan := n.Right.(*plan.Scan)
+	call, isCall := n.Cond.(*expr.Call)
+	if !isScan || scan.Relation != clock || !isCall || mirrored[call.Func.Name] == "" {
+		return nil
+	}
+	now := len(n.Left.Columns())
+	t := &threshold{call.Args[0], call.Args[1], call.Func.Name}
+	if columnsOf(nil, t.value)[now] {
+		t = &threshold{t.limit, t.value, mirrored[t.test]}
+	}
+	if columnsOf(nil, t.value)[now] || len(columnsOf(nil, t.limit)) != 1 {
+		return nil
+	}
+	t.limit = shift(t.limit, -now)
+	for _, side := range []*expr.Expr{&t.value, &t.limit} { // keys compare within one type
+		switch (*side).Type().OID {
+		case row.Date, row.Timestamp:
+			*side = &expr.Cast{Arg: *side, To: row.T(row.TimestampTZ), Context: expr.Implicit}
+		case row.Int2, row.Int4:
+			*side = widened(*side, row.T(row.Int8))
+		}
+	}
+	if t.value.Type().OID != t.limit.Type().OID {
+		return nil
+	}
+	return t
+}
+
+// rises reports whether the limit never falls.
+func (t *threshold) rises() bool {
+	for e := t.limit; e != nil; e, _ = rising(e) {
+		if _, ok := e.(*expr.Column); ok {
+			return true
+		}
+	}
+	return false
+}
+
+// cut gives the function from the time to the place of the limit among the keys of keyColumn.
+func (t *threshold) cut() (func(int64) ([]byte, error), error) {
+	limit, err := expr.Compile(t.limit)
+	return func(now int64) ([]byte, error) {
+		v, err := limit(&expr.Ctx{}, row.Row{row.NewTimestamp(now)})
+		switch {
+		case err != nil || v.IsNull() && t.test[0] == '<': // no row passes a NULL limit
+			return nil, err
+		case v.IsNull():
+			return []byte{0xff}, nil
+		}
+		key := row.AppendKey([]byte{1}, t.limit.Type(), v, false)
+		if t.test == ">" || t.test == "<=" {
+			key = append(key, 0) // equal values are below the cut
+		}
+		return key, nil
+	}, err
+}
+
+func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*stream, error) {
+	s, err := c.compile(&plan.Filter{Input: n.Left, Cond: &expr.IsNull{Arg: t.value, Negated: true}}, columnsOf(need, t.value))
+	if err != nil {
+		return nil, err
+	}
+	s, in, err := c.sorted(s, nil, []plan.SortKey{{Expr: t.value}}, sortedColumns(need))
+	if err != nil {
+		return nil, err
+	}
+	spec := op.ThresholdSpec{Order: in.Order, Columns: in.Columns, Below: t.test[0] == '<', Rising: t.rises()}
+	if spec.Cut, err = t.cut(); err != nil {
+		return nil, err
+	}
+	filter, err := op.NewThreshold(s.schema, spec)
+	if err != nil {
+		return nil, err
+	}
+	c.time.thresholds = append(c.time.thresholds, filter)
+	out := &stream{at: map[int]int{}, schema: filter.Schema(), key: s.key}
+	out.carry(s, sortedColumns(need), 0)
+	label := fmt.Sprintf("temporal filter: key %d %s %s keep %v", spec.Order, t.test, describe(t.limit), spec.Columns)
+	out.wire = c.graph.Add(filter, label, s.wire, c.graph.Input(clock.ID, nil, "clock"))
+	return out, nil
+}

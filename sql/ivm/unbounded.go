@@ -1,0 +1,107 @@
+package ivm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// growth finds the state that grows for as long as a stream gets rows. State that grows with a table, or with the number of keys,
+// is bounded by those.
+type growth struct {
+	final bool
+	// expiring is an Aggregate whose groups a retention removes.
+	expiring *plan.Aggregate
+	warnings []string
+}
+
+// unbounded warns of each such part of a plan, and says what bounds it.
+func unbounded(n plan.Node, final bool, expiring *plan.Aggregate) []string {
+	g := &growth{final: final, expiring: expiring}
+	g.endless(n)
+	return g.warnings
+}
+
+// Under gives the Program as a view with these options describes it: a retention answers the warning about its buckets.
+func (p *Program) Under(timing catalog.Timing) *Program {
+	if p == nil || timing.Retention == 0 {
+		return p
+	}
+	retained := *p
+	retained.Unbounded = p.unboundedRetained
+	return &retained
+}
+
+// endless gives a stream with which the rows of n grow without bound; nil: none.
+func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
+	for _, in := range n.Inputs() {
+		stream = cmp.Or(stream, g.endless(in))
+	}
+	switch n := n.(type) {
+	case *plan.Scan:
+		if n.Relation.Kind == catalog.Stream {
+			return n.Relation
+		}
+	case *plan.CTEScan:
+		return g.endless(n.Binding.Query)
+	case *plan.Aggregate:
+		return g.aggregate(n, stream)
+	case *plan.Join:
+		if t := thresholdOf(n); t == nil {
+			g.keepsRows("a join", stream)
+		} else if t.test[0] == '>' {
+			return nil
+		}
+	case *plan.NearestJoin:
+		g.keepsRows("an as-of join", stream)
+	case *plan.Window:
+		if call := sessionsOf(n); call == nil {
+			g.keepsRows("a window function", stream)
+		} else if t := timelineOf(n.Input, call.Args[0]); stream != nil && t != nil && !(g.final && t.watermarked()) {
+			g.warn("all sessions of stream %q are kept: %s", stream.Name, byWatermark(t))
+		}
+	case *plan.Limit, *plan.Distinct:
+		return nil
+	}
+	return stream
+}
+
+func (g *growth) aggregate(n *plan.Aggregate, stream *catalog.Relation) *catalog.Relation {
+	_, line := windowKey(n, func(int, *timeline) bool { return true })
+	switch {
+	case stream == nil || n == g.expiring:
+		return nil
+	case line != nil && !(g.final && line.watermarked()):
+		g.warn("all windows of stream %q are kept: %s", stream.Name, byWatermark(line))
+	case line == nil && sessionsOf(n.Input) == nil:
+		if slices.ContainsFunc(n.Calls, func(c plan.AggregateCall) bool { return c.Distinct || len(c.OrderBy) > 0 }) {
+			g.keepsRows("an aggregate with DISTINCT or ORDER BY", stream)
+		}
+		return nil
+	}
+	return stream
+}
+
+func (g *growth) keepsRows(what string, stream *catalog.Relation) {
+	if stream != nil {
+		g.warn("%s keeps rows of stream %q for ever: filter them by WHERE %s > now() - interval '...', which acts as a watermark on the clock",
+			what, stream.Name, cmp.Or(stream.Options["event_time"], "time_column"))
+	}
+}
+
+func byWatermark(t *timeline) string {
+	column := t.relation.Columns[t.column].Name
+	if t.watermarked() {
+		return fmt.Sprintf("the watermark on %q bounds them in a view WITH (emit = 'on_window_close')", column)
+	}
+	return fmt.Sprintf("a stream WITH (event_time = '%s', watermark = '...') bounds them in a view WITH (emit = 'on_window_close')", column)
+}
+
+func (g *growth) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(g.warnings, text) {
+		g.warnings = append(g.warnings, text)
+	}
+}
