@@ -3,6 +3,7 @@ package node_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -115,4 +116,30 @@ func TestCopyReportsItsFirstFault(t *testing.T) {
 		t.Errorf("%#v", err)
 	}
 	answers(t, c, "SELECT count(*) FROM t", "0")
+}
+
+// A large COPY into a stream reaches column store and views in parts: each row once, also when a kill interrupts that, when the log is
+// replayed, and when the stream is dropped before they have it.
+func TestLargeCopyIntoStream(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	p := nodetest.StartProcess(t, dir)
+	c := p.Connect(t)
+	for _, then := range []string{"DROP TABLE t CASCADE", "INSERT INTO t VALUES (0, 0)"} {
+		nodetest.Exec(t, c, "CREATE TABLE t (id int, kind int, v text) WITH (append_only = true)",
+			"CREATE MATERIALIZED VIEW sums AS SELECT kind, count(*) AS n, sum(id) AS s FROM t GROUP BY kind")
+		if got := copyKeys(t, c, 1, 1, largeRows); got != "ok" {
+			t.Fatal(got)
+		}
+		nodetest.Exec(t, c, then)
+	}
+	check := func() {
+		c, want := p.Connect(t), fmt.Sprintf("%d|%d", largeRows+1, largeRows*(largeRows+1)/2)
+		answers(t, c, "SELECT count(*), sum(id) FROM t", want)
+		answers(t, c, "SELECT sum(n), sum(s) FROM sums", want)
+	}
+	p.Kill()
+	p = nodetest.StartProcess(t, dir)
+	check()
+	p = anew(t, p, dir)
+	check()
 }

@@ -247,6 +247,10 @@ func (a *applier) entry(ctx context.Context, t *tick, e *log.Entry) error {
 		}
 	}
 	a.at, a.judged = e.Position, e.Txn != 0
+	bulk := a.large && a.judged && len(e.Commits) > 0
+	if bulk {
+		t.bulk = *e
+	}
 	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil {
 		return a.load(tx)
 	}
@@ -257,7 +261,7 @@ func (a *applier) entry(ctx context.Context, t *tick, e *log.Entry) error {
 	snap := a.o.Catalog.Current()
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
-		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream)
+		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream && !bulk)
 	}
 	if a.inHeap(snap, e) {
 		return nil

@@ -14,7 +14,7 @@ func (a *applier) load(tx *txn.Committed) (err error) {
 	snap := a.o.Catalog.Current()
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
-		case !ok:
+		case !ok, a.large && !rel.Keyed(): // the follower reads a stream's many rows from the log
 		case !rel.Keyed():
 			err = a.loadStream(tx, rel)
 		case a.large:

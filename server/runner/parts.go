@@ -16,8 +16,8 @@ const partRows = 32 << 10
 // parts takes the tables whose changes are too many for memory through columnar store and circuits, some rows at a time. The last ones of
 // each table stay in the tick's deltas, which are taken afterwards as those of any tick: only then stores and circuits are at its end.
 func (f *follower) parts(ctx context.Context, t *tick, b *heap.Batch) error {
-	if len(t.large) == 0 {
-		return nil
+	if err := f.streamParts(ctx, t, b); err != nil || len(t.large) == 0 {
+		return err
 	}
 	defer f.o.Tables.Frugal()()
 	tables := t.tables
@@ -79,11 +79,9 @@ func (f *follower) part(ctx context.Context, t *tick, c *changes, b *heap.Batch)
 	one := &tick{from: t.from, to: t.to, keys: map[delta.RelationID][][]byte{c.rel.ID: keys}, catalog: t.catalog,
 		deltas: map[delta.RelationID]delta.Delta{c.rel.ID: c.delta(t.from, t.to)}}
 	defer one.release()
-	if c.rel.Kind == catalog.Table {
-		change := last(one.deltas[c.rel.ID], keys, c.rel)
-		if err := f.patiently(ctx, func() error { return f.o.Columnar.ApplyPart(t.to, change) }); err != nil {
-			return err
-		}
+	columns := f.columns(one)
+	if err := f.patiently(ctx, func() error { return f.o.Columnar.ApplyPart(t.to, columns...) }); err != nil {
+		return err
 	}
 	return f.circuits(ctx, one, t.from, b)
 }

@@ -18,6 +18,8 @@ type tick struct {
 	keys map[delta.RelationID][][]byte
 	// large are the keyed tables whose changes are in the heap alone: too many for memory. The tick is one append.
 	large []*catalog.Relation
+	// bulk is that append, when SQL has committed it in pieces: its rows of streams are in the log alone.
+	bulk log.Entry
 	// catalog is the catalog at to; changed lists what its records did, which only the last append of a tick has.
 	catalog *catalog.Snapshot
 	changed []definition

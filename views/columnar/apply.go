@@ -38,8 +38,9 @@ func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
 	return s.take(pos, true, changes)
 }
 
-// ApplyPart takes some of the changes up to pos, of relations with keys: a tick may be larger than memory. No Snapshot is to be asked for
-// until Apply has brought the rest. What a crash leaves of them is overwritten when the tick is given again.
+// ApplyPart takes some of the changes up to pos: a tick may be larger than memory. No Snapshot is to be asked for
+// until Apply has brought the rest. What a crash leaves of them is overwritten or skipped when the tick is given again, which must be
+// one append.
 func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
 	return s.take(pos, false, changes)
 }
@@ -82,6 +83,7 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 	}
 	if last {
 		a.position = pos
+		s.endTick()
 		s.publish()
 	}
 	if kick := s.measure(); kick || a.memory >= int64(s.opts.AllTails) {
@@ -223,6 +225,11 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		if err := s.widen(r, c.Rows.Schema(), tails); err != nil {
 			return err
 		}
+	}
+	if !r.keyed {
+		rest := *c
+		rest.Rows = r.unfinished.take(c.Rows)
+		c = &rest
 	}
 	if c.Rows.NumRows() == 0 {
 		return nil

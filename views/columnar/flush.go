@@ -130,7 +130,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 }
 
 func (s *Store) cutRelation(r *relation) (*job, error) {
-	j := &job{r: r, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position}}
+	j := &job{r: r, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position, Unfinished: r.unfinished.rows}}
 	if r.tail != nil {
 		if err := r.tail.seal(); err != nil {
 			return nil, err

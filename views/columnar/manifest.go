@@ -36,6 +36,8 @@ type manifestRelation struct {
 	Segments []manifestSegment `json:"segments"`
 	// Deleted is the file of the segments' deletion vectors; nil: no row is dead.
 	Deleted *manifestFile `json:"deleted,omitempty"`
+	// Unfinished is how many rows of the append after Position the segments of a relation without keys have already.
+	Unfinished int64 `json:"unfinished,omitempty"`
 }
 
 type manifestSegment struct {

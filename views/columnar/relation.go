@@ -98,6 +98,8 @@ type relation struct {
 
 	// saved is the manifest's entry; its Position says up to where ticks are skipped after a restart.
 	saved manifestRelation
+
+	unfinished unfinished
 }
 
 // tails gives all tails with rows.

@@ -211,7 +211,7 @@ func (s *Store) load(m *manifest, files []string) error {
 }
 
 func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget *int64) (*relation, error) {
-	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, changed: true}
+	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, changed: true, unfinished: unfinished{mr.Unfinished, mr.Unfinished}}
 	schemas := make([]*arrow.Schema, len(mr.Schemas))
 	for i, b := range mr.Schemas {
 		var err error
@@ -323,6 +323,9 @@ func (s *Store) Positions() []delta.Position {
 	for _, r := range s.apply.relations {
 		if r.saved.Schemas != nil {
 			all = append(all, r.saved.Position)
+		}
+		if p := r.saved.Position; r.saved.Unfinished > 0 { // before the next append, its rows are of no one moment
+			all = append(all, delta.Position{Epoch: p.Epoch, Sequence: p.Sequence + 1})
 		}
 	}
 	slices.SortFunc(all, delta.Position.Compare)

@@ -27,7 +27,7 @@ type Options struct {
 
 	Cache    limit.Bytes // block cache, memtables come on top; 0: 64 MiB
 	MemTable limit.Bytes // size of one memtable; 0: 64 MiB
-	// Rows is the size of the cache of rows that are read by key; 0: there is none.
+	// Rows is the size of the cache of rows that are read by key; 0: there is none. Stage needs a store without it.
 	Rows limit.Bytes
 	// Batch is how much a batch gathers in memory before it goes on on disk; 0: 32 MiB.
 	Batch limit.Bytes

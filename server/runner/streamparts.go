@@ -1,0 +1,51 @@
+package runner
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// partBatches bounds a part of wide rows: SQL writes record batches of at most 1 MiB.
+const partBatches = 32
+
+// streamParts is parts for what a large transaction of SQL has appended to streams. It reads the rows from the log.
+func (f *follower) streamParts(ctx context.Context, t *tick, b *heap.Batch) error {
+	for _, r := range t.bulk.Commits {
+		if rel, ok := t.catalog.ByTopic(r.Partition.Topic); ok && rel.Kind == catalog.Stream && t.deltas[rel.ID].Rows == nil {
+			if err := f.streamInParts(ctx, t, rel, b); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (f *follower) streamInParts(ctx context.Context, t *tick, rel *catalog.Relation, b *heap.Batch) error {
+	codec, err := f.o.Codec(rel)
+	if err != nil {
+		return err
+	}
+	c, batches := newChanges(rel), 0
+	err = record.Effects(ctx, f.o.Log, &t.bulk, func(topic log.TopicID) bool { return topic == rel.Topic }, func(in log.PartitionBatch) error {
+		if batches++; c.rows.Len() >= partRows || batches > partBatches {
+			batches = 1
+			if err := f.part(ctx, t, c, b); err != nil {
+				return err
+			}
+		}
+		faults, err := codec.DecodeColumns(c.rows, in.Batch, ingest.Place{Topic: rel.Topic, Partition: in.Partition.Index, Position: t.to})
+		if len(faults) > 0 && f.o.Rejected != nil { // none are expected: SQL has validated the rows
+			f.o.Rejected(rel, len(faults))
+		}
+		return err
+	})
+	if err == nil {
+		t.deltas[rel.ID] = c.delta(t.from, t.to)
+	}
+	return err
+}
