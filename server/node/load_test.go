@@ -67,6 +67,22 @@ func TestLoadsEqualRowByRow(t *testing.T) {
 	}
 }
 
+// INSERT ... SELECT, CREATE TABLE AS and ALTER TABLE load their rows too, and find a fault among them.
+func TestLoadsOfOtherStatements(t *testing.T) {
+	c := nodetest.StartWith(t, soonOnDisk).Connect(t)
+	for _, step := range [][2]string{
+		{"CREATE TABLE t AS SELECT g AS id, least(g, 11999) AS twice, nullif(g, 12000) AS gap FROM generate_series(1, 12000) g", ""},
+		{"ALTER TABLE t ADD PRIMARY KEY (twice)", "23505"},
+		{"ALTER TABLE t ADD PRIMARY KEY (gap)", "23502"},
+		{"ALTER TABLE t ADD PRIMARY KEY (id)", ""},
+		{"INSERT INTO t SELECT generate_series(-5000, 1)", "23505"},
+		{"INSERT INTO t SELECT id + 12000 FROM t", ""},
+		{"SELECT count(*), sum(id), count(gap) FROM t", "24000|288012000|11999"},
+	} {
+		answers(t, c, step[0], step[1])
+	}
+}
+
 // Loaded rows are locked and checked like others, though no lock is kept for each.
 func TestLoadBesideOtherWriters(t *testing.T) {
 	config := soonOnDisk

@@ -118,7 +118,10 @@ type copying struct {
 }
 
 // loadBytes is about how much memory the rows take that a loader inserts together.
-const loadBytes = 2 << 20
+const loadBytes = 512 << 10
+
+// loadAfter is how many rows an INSERT writes one by one before it uses a loader.
+const loadAfter = 1000
 
 // loader inserts the rows of a statement many at a time.
 type loader struct {

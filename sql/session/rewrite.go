@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -157,13 +158,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if err := d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(old)}); err != nil {
 		return err
 	}
-	if err := s.eachRow(ctx, old, func(r row.Row) error {
-		r, err := compute(r)
-		if err != nil {
-			return err
-		}
-		return s.place(next, r)
-	}); err != nil {
+	if err := s.moveRows(ctx, old, next, compute); err != nil {
 		return err
 	}
 	if err := d.leavePublications(ctx, old, next); err != nil {
@@ -263,13 +258,41 @@ func (d *definer) succeed(old, next *catalog.Relation) error {
 	return d.add(&catalog.Record{ID: old.ID, Dropped: true})
 }
 
+// moveRows writes what compute makes of each row of old into its successor.
+func (s *Session) moveRows(ctx context.Context, old, next *catalog.Relation, compute func(row.Row) (row.Row, error)) error {
+	var moved []row.Row
+	var size int64
+	flush := func() error {
+		loaded, err := s.tx.Load(next, moved)
+		for i := 0; i < len(moved) && !loaded && err == nil; i++ {
+			err = s.place(next, moved[i])
+		}
+		moved, size = moved[:0], 0
+		return err
+	}
+	err := s.eachRow(ctx, old, func(r row.Row) error {
+		r, err := compute(r)
+		if err != nil {
+			return err
+		}
+		for _, k := range next.Key {
+			if r[k].IsNull() {
+				return cmp.Or(flush(), error(errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", next.Columns[k].Name, next.Name)))
+			}
+		}
+		if moved, size = append(moved, r), size+r.Bytes(); size < loadBytes {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
 // place writes a row of a relation that nobody else knows yet: it needs no lock.
 func (s *Session) place(rel *catalog.Relation, r row.Row) error {
-	for _, k := range rel.Key {
-		if r[k].IsNull() {
-			return errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", rel.Columns[k].Name, rel.Name)
-		}
-	}
 	key := rows.Key(nil, rel, r)
 	if _, taken := s.tx.Own(rel.ID, key); taken {
 		return duplicates(rel, rel.KeyName, rel.Key, r)

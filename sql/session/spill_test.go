@@ -33,7 +33,7 @@ func spillQueries() []string {
 	}
 	for on, left := range map[string]string{
 		"a.k = b.k AND a.id % 3 <> b.id % 3":        "a",
-		"a.id % 3 = b.id % 2 AND b.id > a.id * 700": "(SELECT * FROM a WHERE id < 12) a", // two keys have all rows
+		"a.id % 3 = b.id % 2 AND b.id > a.id * 700": "(SELECT * FROM a WHERE id < 12) a",                        // two keys have all rows
 		"b.id < 3000 - a.id * 500":                  "(SELECT id, repeat(s, 20) FROM a ORDER BY id LIMIT 11) a", // no key
 	} {
 		for _, kind := range []string{"LEFT", "RIGHT"} {

@@ -124,23 +124,25 @@ func (r *returned) result(p *prepared, tag string) *result {
 	return res
 }
 
+func (s *Session) compileInsert(st *plan.Insert) (*compiledWrite, error) {
+	c := &compiledWrite{source: bound(st.With, st.Source)}
+	var err1, err2, err3, err4 error
+	c.defaults, err1 = compileDefaults(st.Defaults)
+	c.conflict, err2 = compileConflict(st.Conflict)
+	if st.Returning != nil {
+		c.returning, err3 = compileReturning(st.Returning)
+	}
+	c.checks, err4 = compileChecks(st.Checks)
+	var err5, err6 error
+	c.policies, err5 = s.compilePolicies(st.Table, st.Policies)
+	if c.conflict != nil {
+		c.conflict.policies, err6 = s.compilePolicies(st.Table, st.Conflict.Policies)
+	}
+	return c, errors.Join(err1, err2, err3, err4, err5, err6)
+}
+
 func (s *Session) insert(ctx context.Context, p *prepared, st *plan.Insert, args []row.Value) (*result, error) {
-	c, err := p.compiled(func() (*compiledWrite, error) {
-		c := &compiledWrite{source: bound(st.With, st.Source)}
-		var err1, err2, err3, err4 error
-		c.defaults, err1 = compileDefaults(st.Defaults)
-		c.conflict, err2 = compileConflict(st.Conflict)
-		if st.Returning != nil {
-			c.returning, err3 = compileReturning(st.Returning)
-		}
-		c.checks, err4 = compileChecks(st.Checks)
-		var err5, err6 error
-		c.policies, err5 = s.compilePolicies(st.Table, st.Policies)
-		if c.conflict != nil {
-			c.conflict.policies, err6 = s.compilePolicies(st.Table, st.Conflict.Policies)
-		}
-		return c, errors.Join(err1, err2, err3, err4, err5, err6)
-	})
+	c, err := p.compiled(func() (*compiledWrite, error) { return s.compileInsert(st) })
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +155,13 @@ func (s *Session) insert(ctx context.Context, p *prepared, st *plan.Insert, args
 	conflict := c.conflict.with(ctx, s, st.Table, ectx)
 	complete := late(st.Table)
 	n := int64(0)
+	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0
+	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
 	err = s.before(ctx, p, c.source, args, func(in row.Row) error {
+		if plain && n >= loadAfter {
+			n++
+			return l.add(ctx, in)
+		}
 		r, err := w.assemble(st.Columns, c.defaults, in)
 		if err != nil {
 			return err
@@ -177,6 +185,9 @@ func (s *Session) insert(ctx context.Context, p *prepared, st *plan.Insert, args
 		n++
 		return ret.add(r)
 	})
+	if err == nil && len(l.rows) > 0 {
+		err = l.flush(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
