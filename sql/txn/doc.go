@@ -4,10 +4,12 @@
 // what must hold, submits one append to the log, shows the rows as pending to the writers that come after, lets go of
 // the locks, and only then waits for the disk: a hot row is limited by the mutex, not by one commit per fsync. The next
 // writer may build on a pending row, because its own entry comes later in the same journal and cannot be durable
-// without it; everybody else reads durable rows.
+// without it; everybody else reads durable rows. A small commit is acknowledged before the heap has it, so readers of the
+// heap ask the sequencer first (pending.go).
 //
 // A transaction that is too large for memory goes on on disk (spill.go): its changes in a file, and an ordered map that finds the last one of
 // each row, its unique values and its locks, which others are shown when they ask. Its commit (large.go) is a log.Bulk.
+// New rows with rising keys skip the map (load.go), and the applier reads the rows from the file (committed.go).
 //
 // A record produced by a Kafka client into a table's topic takes its place in the same order (Admit): it waits for no
 // lock, and a transaction that had locked the row it replaces ends with 40001.

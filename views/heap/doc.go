@@ -18,7 +18,8 @@
 // A relation without a key is a multiset: the whole encoded row is the key and the value holds how often it is there
 // (Batch.AddWeight, SplitWeight).
 //
-// Reads of single rows do not take a Pebble snapshot (Store.Get); statements that read more use a Snapshot.
+// Reads of single rows do not take a Pebble snapshot (Store.Get), and may be cached; statements that read more use a Snapshot.
+// Many changes in key order go straight into sorted files (Batch.Load).
 //
 // docs/format/heap.md is the format. The package deliberately knows no types: keys are bytes in order-preserving
 // encoding, rows are bytes, both made by internal/row; it knows no catalog, and who is asked for an index entry is
