@@ -8,5 +8,7 @@
 // Memory is the resident memory of the server with its children, sampled from /proc: pages of mapped files are counted,
 // and pages that two of the processes share are counted twice.
 //
-// The package deliberately knows no commands and no flags, and nothing of the server's inside.
+// Figures named "engine" are of circuits alone, which engine.go compiles as the server does and steps in this process.
+//
+// The package deliberately knows no commands and no flags.
 package bench

@@ -218,11 +218,15 @@ func (r *flightsRun) ingest(ctx context.Context) error {
 	return nil
 }
 
+// bulkProducer is a client that sends large batches without compression.
+func bulkProducer(address string, more ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append(more, kgo.SeedBrokers(address), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(200_000), kgo.ProducerBatchMaxBytes(1_000_000))...)
+}
+
 // produce sends every flight and waits until all are durable.
 func (r *flightsRun) produce(ctx context.Context) (time.Duration, error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(r.server.kafka), kgo.DefaultProduceTopic("flights"),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(5*time.Millisecond),
-		kgo.MaxBufferedRecords(200_000), kgo.ProducerBatchMaxBytes(1_000_000))
+	client, err := bulkProducer(r.server.kafka, kgo.DefaultProduceTopic("flights"))
 	if err != nil {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -48,6 +49,15 @@ func (r *Result) check(name string, fault error) {
 	r.Checks[name] = fault == nil
 	if fault != nil {
 		r.Notes = append(r.Notes, name+": "+fault.Error())
+	}
+}
+
+// checkCase notes one case of a check that holds when all its cases do.
+func (r *Result) checkCase(name, which string, fault error) {
+	if fault != nil {
+		r.check(name, fmt.Errorf("%s: %w", which, fault))
+	} else if _, known := r.Checks[name]; !known {
+		r.check(name, nil)
 	}
 }
 

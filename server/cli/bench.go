@@ -16,7 +16,8 @@ import (
 )
 
 func newBench() *cobra.Command {
-	return parent("bench", "Run a benchmark beside its peer", newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH())
+	return parent("bench", "Run a benchmark beside its peer", newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH(),
+		newBenchNexmark(), newBenchState(), newBenchTPCHViews())
 }
 
 func newBenchFlights() *cobra.Command {
@@ -152,7 +153,9 @@ func printBench(cmd *cobra.Command, r *bench.Result) error {
 	if err := t.write(out); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "peak resident memory of the server with its children, mapped files included: %s MiB\n", number(r.PeakRSS))
+	if r.PeakRSS > 0 {
+		fmt.Fprintf(out, "peak resident memory of the server with its children, mapped files included: %s MiB\n", number(r.PeakRSS))
+	}
 	names := make([]string, 0, len(r.Checks))
 	for name := range r.Checks {
 		names = append(names, name)

@@ -37,6 +37,8 @@ func main() {
 	report("pgjdbc", path, err)
 	path, err = testenv.InstallQuestDB()
 	report("QuestDB", path, err)
+	path, err = testenv.InstallFlink()
+	report("Apache Flink", path, err)
 	path, err = testenv.InstallPython(testenv.PythonSQL...)
 	report("Python PostgreSQL clients", path, err)
 	path, err = testenv.InstallPython(testenv.PythonLint...)

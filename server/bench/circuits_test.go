@@ -1,0 +1,50 @@
+package bench_test
+
+import (
+	"testing"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/server/bench"
+)
+
+// passes checks that a bench has so many checks and cases, and that all checks hold.
+func passes(t *testing.T, checks, cases int) func(*bench.Result, error) {
+	if testing.Short() {
+		t.Skip("a bench installs its peers")
+	}
+	return func(r *bench.Result, err error) {
+		t.Helper()
+		if errs.Is(err, errs.Unavailable) {
+			testenv.Need(t, "the bench's peers", err)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := r.Err(); err != nil || len(r.Checks) != checks || len(r.Cases) != cases {
+			t.Errorf("%v: checks %v, %d cases, notes %q", err, r.Checks, len(r.Cases), r.Notes)
+		}
+	}
+}
+
+// All 29 queries equal DuckDB's batch answers, as circuits and as live views of a server. None is recomputed whole.
+func TestNexmark(t *testing.T) {
+	passes(t, 2, 2*29+2)(bench.Nexmark(t.Context(), bench.NexmarkOptions{Events: 10_000, Parts: []string{"engine", "server"}}))
+}
+
+func TestNexmarkBesideFlink(t *testing.T) {
+	if !testenv.Conformance() {
+		t.Skip("it takes minutes: set MIRACLEDB_CONFORMANCE")
+	}
+	jars, err := testenv.InstallFlink()
+	testenv.Need(t, "Apache Flink", err)
+	passes(t, 2, 29+2)(bench.Nexmark(t.Context(), bench.NexmarkOptions{Events: 10_000, Parts: []string{"flink"}, FlinkJars: jars}))
+}
+
+func TestTPCHViews(t *testing.T) {
+	passes(t, 3, 22+3)(bench.TPCHViews(t.Context(), bench.TPCHViewsOptions{TPCHOptions: bench.TPCHOptions{Scale: 0.01, Runs: 2}}))
+}
+
+func TestState(t *testing.T) {
+	passes(t, 1, 4)(bench.State(t.Context(), bench.StateOptions{Keys: []int{1000, 60_000}, Ticks: 2}))
+}
