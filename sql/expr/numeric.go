@@ -62,8 +62,14 @@ func special(f float64) row.Value {
 
 func numericAdd(a, b row.Value) (row.Value, error) {
 	if x, xs, ok := a.Numeric(); ok {
-		if y, ys, ok := b.Numeric(); ok && xs == ys {
-			if s := x + y; (x^s)&(y^s) >= 0 {
+		if y, ys, ok := b.Numeric(); ok {
+			if xs < ys {
+				x, xs, y, ys = y, ys, x, xs
+			}
+			for ; ok && ys < xs; ys++ {
+				y, ok = mul64(y, 10)
+			}
+			if s := x + y; ok && (x^s)&(y^s) >= 0 {
 				return row.NewNumeric(s, xs), nil
 			}
 		}

@@ -14,17 +14,19 @@ func splitPart(args []row.Value) (row.Value, error) {
 	if n == 0 {
 		return row.Null, errs.SQL(codes.InvalidParameterValue, "field position must not be zero")
 	}
-	parts := []string{s}
-	if sep != "" {
-		parts = strings.Split(s, sep)
+	if sep == "" && (n == 1 || n == -1) {
+		return args[0], nil
 	}
 	if n < 0 {
-		n += int64(len(parts)) + 1
+		n += int64(strings.Count(s, sep)) + 2
 	}
-	if n < 1 || n > int64(len(parts)) {
-		return row.NewText(""), nil
+	for more := sep != ""; more && n > 0; n-- {
+		var part string
+		if part, s, more = strings.Cut(s, sep); n == 1 {
+			return row.NewText(part), nil
+		}
 	}
-	return row.NewText(parts[n-1]), nil
+	return row.NewText(""), nil
 }
 
 func sqlSplit(args []row.Value) []row.Value {

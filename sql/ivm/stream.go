@@ -183,6 +183,7 @@ func withKeys(program *vector.Program, makers []keyMaker, schema *arrow.Schema, 
 func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 	b := array.NewBinaryBuilder(memory.DefaultAllocator, arrow.BinaryTypes.Binary)
 	defer b.Release()
+	b.Reserve(int(rec.NumRows()))
 	var key []byte
 	for i := range int(rec.NumRows()) {
 		if m.normal {
@@ -191,7 +192,8 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 				b.AppendNull()
 				continue
 			}
-			b.Append(row.AppendKey(key[:0], m.types[0], v, false))
+			key = row.AppendKey(key[:0], m.types[0], v, false)
+			b.Append(key)
 			continue
 		}
 		key = key[:0]

@@ -135,13 +135,17 @@ func (p *Program) compileRows(e expr.Expr) (node, error) {
 	}
 	slices.Sort(cols)
 	types, f := p.types, formOf(e.Type())
+	compute := func(b *batch, i int) (row.Value, error) { return eval(b.ctx, b.rowAt(types, cols, i)) }
+	if len(cols) == 1 {
+		compute = remembering(compute, e, cols[0], types[cols[0]])
+	}
 	return func(b *batch, active []bool) (*vec, error) {
 		out := newVec(f, b.n)
 		for i := range b.n {
 			if active != nil && !active[i] {
 				continue
 			}
-			x, err := eval(b.ctx, b.rowAt(types, cols, i))
+			x, err := compute(b, i)
 			if err != nil {
 				return nil, err
 			}

@@ -5,6 +5,8 @@
 // part of one, is computed row by row by expr.Compile's closures; the answer is the same by either way, and a test holds
 // them together. A row on which a loop fails (overflow, division by zero) is given to the closure for its error.
 //
+// An expression of one time column, or a regular expression over one text column, is not computed again for a value that repeats.
+//
 // A part that SQL does not evaluate for a row (the branch of a CASE not taken, what follows a false in an AND) is not
 // evaluated for that row here either.
 //

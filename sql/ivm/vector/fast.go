@@ -12,6 +12,9 @@ import (
 func (p *Program) compileFast(e expr.Expr) (node, error) {
 	switch e := e.(type) {
 	case *expr.Call:
+		if borrowing[e.Func.Name] && e.Func.Strict {
+			return p.compileBorrowing(e)
+		}
 		if e.VariadicArray || !e.Func.Strict || len(e.Args) != 2 {
 			return nil, nil
 		}
@@ -160,6 +163,9 @@ func compareOrdered[T cmp.Ordered](out []bool, a, b []T, am, bm int, accept [3]b
 func arithmeticLoop(e *expr.Call, l, r row.Type) (loop binaryLoop, ok bool) {
 	if bits := width(e.Func.Ret); bits > 0 && width(l.OID) > 0 && width(r.OID) > 0 {
 		f, ok := intOperators[e.Func.Name]
+		if e.Func.Name == "mod" {
+			f, ok = intOperators["%"], true
+		}
 		return binaryLoop{form: ints, run: intLoop(f, bits)}, ok
 	}
 	if formOf(l) == floats && formOf(r) == floats && (e.Func.Ret == row.Float4 || e.Func.Ret == row.Float8) {

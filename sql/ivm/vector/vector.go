@@ -1,6 +1,8 @@
 package vector
 
 import (
+	"slices"
+
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/apache/arrow/go/v17/arrow/memory"
@@ -171,6 +173,11 @@ func (p *Program) Where(rec arrow.Record) (*array.Boolean, error) {
 
 // toArrow makes a column of n entries.
 func toArrow(v *vec, n int, t row.Type) arrow.Array {
+	if buffers := v.buffers(t); buffers != nil {
+		data := array.NewData(row.ArrowType(t), n, buffers, nil, 0, 0)
+		defer data.Release()
+		return array.MakeFromData(data)
+	}
 	b := array.NewBuilder(memory.DefaultAllocator, row.ArrowType(t))
 	defer b.Release()
 	b.Reserve(n)
@@ -203,6 +210,37 @@ func toArrow(v *vec, n int, t row.Type) arrow.Array {
 		appendAll(b, v, n, func(i int) { b.Append(v.texts[i]) })
 	}
 	return b.NewArray()
+}
+
+// buffers gives Arrow's buffers of the commonest vectors without nulls, faster than a builder does; nil for others.
+func (v *vec) buffers(t row.Type) []*memory.Buffer {
+	switch {
+	case v.mask == 0 || slices.Contains(v.null, true):
+	case v.form == ints && (t.OID == row.Int8 || t.OID == row.Timestamp || t.OID == row.TimestampTZ):
+		return []*memory.Buffer{nil, memory.NewBufferBytes(arrow.Int64Traits.CastToBytes(v.ints))}
+	case v.form == bools:
+		bits := make([]byte, (len(v.bools)+7)/8)
+		for i, set := range v.bools {
+			var bit byte
+			if set {
+				bit = 1
+			}
+			bits[i>>3] |= bit << (i & 7)
+		}
+		return []*memory.Buffer{nil, memory.NewBufferBytes(bits)}
+	case v.form == texts:
+		ends, size := make([]int32, len(v.texts)+1), 0
+		for i, text := range v.texts {
+			size += len(text)
+			ends[i+1] = int32(size)
+		}
+		data := make([]byte, 0, size)
+		for _, text := range v.texts {
+			data = append(data, text...)
+		}
+		return []*memory.Buffer{nil, memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(ends)), memory.NewBufferBytes(data)}
+	}
+	return nil
 }
 
 func appendAll(b array.Builder, v *vec, n int, one func(i int)) {

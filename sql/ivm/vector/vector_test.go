@@ -83,6 +83,9 @@ func expressions() []expr.Expr {
 		&expr.AnyAll{Op: expr.Lookup("=", row.Int4, row.Int4), Left: col("i4"), Array: &expr.Array{Elems: []expr.Expr{num(1), num(4)}, Typ: row.T(row.ArrayOf(row.Int4))}},
 		call("time_bucket", interval(0, 15*60*1e6), col("ts")), call("time_bucket", interval(7, 0), col("ts")), call("time_bucket", interval(0, -5), col("ts")),
 	)
+	es = append(es, call("mod", col("i8"), col("i8")), call("split_part", col("t"), str("a"), col("i4")), call("length", call("replace", col("t"), str("a"), col("t"))),
+		call("substring", col("t"), str("a(a)")), call("~", col("t"), str("^a")), call("+", col("ts"), interval(1, 5)),
+		call("to_char", col("ts"), str("YYYY HH24:MI:SS")), call("to_char", col("tz"), str("SS.us")))
 	for _, f := range []string{"second", "minute", "hour", "day", "week", "month", "year"} {
 		es = append(es, call("date_trunc", str(f), col("ts")), call("date_trunc", str(f), col("tz")))
 	}
@@ -112,7 +115,7 @@ func randomValue(rng *rand.Rand, t row.Type) row.Value {
 	case row.Bool:
 		return row.NewBool(rng.IntN(2) == 0)
 	case row.Timestamp, row.TimestampTZ:
-		return row.NewTimestamp(pick(rng.Int64N(2e15)-1e15, rng.Int64N(1e9), math.MaxInt64, math.MinInt64, leastTimestamp, leastTimestamp+5, 9223371331199999999))
+		return row.NewTimestamp(pick(rng.Int64N(2e15)-1e15, rng.Int64N(1e9), small*4e5, small*4e5, math.MaxInt64, math.MinInt64, leastTimestamp, leastTimestamp+5, 9223371331199999999))
 	case row.Date:
 		return row.NewDate(pick(small, 11000, math.MaxInt32, math.MinInt32))
 	case row.Interval:
