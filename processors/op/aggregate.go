@@ -2,7 +2,6 @@ package op
 
 import (
 	"context"
-	"encoding/binary"
 	"io"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -195,16 +194,7 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int) {
 	}
 }
 
-// extend gives s with at least n elements; new ones are zero.
-func extend[T any](s []T, n int) []T {
-	if n <= len(s) {
-		return s
-	}
-	if n > cap(s) {
-		s = append(make([]T, 0, max(n, len(s)+len(s)/2)), s...)
-	}
-	return s[:n]
-}
+func extend[T any](s []T, n int) []T { return state.Extend(s, n) }
 
 func (a *Aggregate) touch(ids []uint32) {
 	for _, g := range ids {
@@ -481,71 +471,4 @@ func readPlaces(r *state.Reader) []place {
 		ps[i] = place{state.Ref(u >> 32), uint32(u)}
 	}
 	return ps
-}
-
-// distinctSet counts each value of one call's argument per group.
-type distinctSet struct {
-	codec   *state.Codec
-	values  state.Table // group id and value
-	counts  []int64
-	rows    state.Rows
-	ids     []uint32
-	weights []int64
-	zero    []uint32
-}
-
-func newDistinctSet(schema *arrow.Schema, col int) (*distinctSet, error) {
-	c, err := state.NewKeyCodec(pick(schema, []int{col}), groupPrefix)
-	if err != nil {
-		return nil, err
-	}
-	return &distinctSet{codec: c}, nil
-}
-
-const groupPrefix = 4
-
-// first gives the weights with which values come into sight (1) and go out of it (-1). A row whose weight is 0 (a null, or
-// filtered) has none.
-func (d *distinctSet) first(groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
-	n := len(groups)
-	d.codec.Encode([]arrow.Array{col}, from, from+n, &d.rows)
-	for i, g := range groups {
-		binary.LittleEndian.PutUint32(d.rows.Data[d.rows.Offsets[i]:], g)
-	}
-	d.rows.Hash()
-	if cap(d.ids) < n {
-		d.ids = make([]uint32, max(n, chunkRows))
-	}
-	d.ids = d.ids[:n]
-	d.values.Upsert(&d.rows, d.ids)
-	d.counts = extend(d.counts, d.values.IDs())
-	d.weights = extend(d.weights[:0], n)
-	for i, v := range d.ids {
-		w := int64(1)
-		if weights != nil {
-			w = weights[i]
-		}
-		was := d.counts[v]
-		d.counts[v] += w
-		d.weights[i] = 0
-		switch now := d.counts[v]; {
-		case was <= 0 && now > 0:
-			d.weights[i] = 1
-		case was > 0 && now <= 0:
-			d.weights[i] = -1
-		}
-		if d.counts[v] == 0 {
-			d.zero = append(d.zero, v)
-		}
-	}
-	return d.weights
-}
-
-func (d *distinctSet) sweep() {
-	for _, v := range d.zero {
-		if d.values.Has(v) && d.counts[v] == 0 {
-			d.values.Delete(v)
-		}
-	}
-	d.zero = d.zero[:0]
 }

@@ -25,6 +25,8 @@ const (
 // Arena keeps byte strings. The zero Arena is empty and ready.
 type Arena struct {
 	chunks [][]byte
+	// spare is room for the next chunks: a large Arena takes several at once, because a huge page is larger than one.
+	spare []byte
 	// current is the chunk that is being filled, used its filled bytes.
 	current, used int
 	free          [sizeLists]Ref
@@ -109,7 +111,14 @@ func (a *Arena) newChunk(size int) Ref {
 	if len(a.chunks) == maxChunks {
 		panic(full("bytes"))
 	}
-	a.chunks = append(a.chunks, make([]byte, size))
+	if size == chunkSize && len(a.chunks) >= hugeFrom/chunkSize {
+		if len(a.spare) == 0 {
+			a.spare = allocate[byte](max(len(a.chunks)/4*chunkSize, hugeFrom))
+		}
+		a.chunks, a.spare = append(a.chunks, a.spare[:size:size]), a.spare[size:]
+	} else {
+		a.chunks = append(a.chunks, make([]byte, size))
+	}
 	return Ref((len(a.chunks) - 1) << chunkBits)
 }
 

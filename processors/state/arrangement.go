@@ -36,15 +36,15 @@ func (a *Arrangement) Update(keys, rows *Rows, weights []int64, entries []uint32
 	n := keys.Len()
 	a.keyIDs = grow(a.keyIDs, n)
 	a.keys.Upsert(keys, a.keyIDs)
-	a.heads = extend(a.heads, a.keys.IDs())
+	a.heads = Extend(a.heads, a.keys.IDs())
 	for i, id := range a.keyIDs {
 		binary.LittleEndian.PutUint32(rows.Data[rows.Offsets[i]:], id)
 	}
 	rows.Hash()
 	a.rows.Upsert(rows, entries)
 	m := a.rows.IDs()
-	a.weights, a.degrees = extend(a.weights, m), extend(a.degrees, m)
-	a.next, a.prev = extend(a.next, m), extend(a.prev, m)
+	a.weights, a.degrees = Extend(a.weights, m), Extend(a.degrees, m)
+	a.next, a.prev = Extend(a.next, m), Extend(a.prev, m)
 	for i, e := range entries[:n] {
 		if a.next[e] == 0 {
 			a.link(a.keyIDs[i], e)
@@ -69,19 +69,6 @@ func (a *Arrangement) link(key, e uint32) {
 		a.prev[head-linkOffset] = e + linkOffset
 	}
 	a.heads[key] = e + linkOffset
-}
-
-// extend gives s with at least n elements; new ones are zero.
-func extend[T any](s []T, n int) []T {
-	if n <= len(s) {
-		return s
-	}
-	if n <= cap(s) {
-		return s[:n]
-	}
-	t := make([]T, n, max(n, len(s)+len(s)/2))
-	copy(t, s)
-	return t
 }
 
 // First gives the first entry of a key id, None when there is none; Next the one after e.

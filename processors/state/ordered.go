@@ -97,7 +97,8 @@ func (o *Ordered) newNode(prefix uint64, key []byte, w int64) uint32 {
 	if len(o.nodes) >= maxIDs {
 		panic(full("entries"))
 	}
-	o.nodes = append(o.nodes, x)
+	o.nodes = Extend(o.nodes, len(o.nodes)+1)
+	o.nodes[len(o.nodes)-1] = x
 	return uint32(len(o.nodes) - 1)
 }
 

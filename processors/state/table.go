@@ -28,6 +28,7 @@ type Table struct {
 	entries []byte // by id
 	free    []uint32
 	arena   Arena
+	fetched uint64 // what prefetch has read, so that the compiler keeps the reads
 }
 
 // Len is the number of keys.
@@ -107,6 +108,9 @@ func (t *Table) Lookup(keys *Rows, ids []uint32) {
 func (t *Table) guess(keys *Rows, ids []uint32) {
 	mask := uint32(len(t.slots) - 1)
 	slots := t.slots
+	if len(slots) > cachedSlots {
+		t.prefetch(keys)
+	}
 	for i, h := range keys.Hashes[:keys.Len()] {
 		tag := uint32(h >> 32)
 		at := tag & mask
@@ -124,6 +128,33 @@ func (t *Table) guess(keys *Rows, ids []uint32) {
 		}
 		ids[i] = id
 	}
+	if len(slots) > cachedSlots {
+		t.prefetchEntries(ids[:keys.Len()])
+	}
+}
+
+// prefetchEntries is prefetch for the entries of ids.
+func (t *Table) prefetchEntries(ids []uint32) {
+	var sum byte
+	for _, id := range ids {
+		if id != None {
+			sum += t.entries[int(id)<<entryBits]
+		}
+	}
+	t.fetched = uint64(sum)
+}
+
+// cachedSlots is the size up to which a Table stays in the processor's cache.
+const cachedSlots = 1 << 15
+
+// prefetch reads the keys' home slots. No branch depends on what is read, so many cache misses overlap.
+func (t *Table) prefetch(keys *Rows) {
+	hashes, slots, mask := keys.Hashes[:keys.Len()], t.slots, uint64(len(t.slots)-1)
+	var sum uint64
+	for _, h := range hashes {
+		sum += slots[h>>32&mask]
+	}
+	t.fetched = sum
 }
 
 // find gives the id of key, or None and the empty slot where it belongs.
@@ -157,7 +188,7 @@ func (t *Table) upsert(key []byte, hash uint64) uint32 {
 			panic(full("entries"))
 		}
 		id = uint32(t.IDs())
-		t.entries = append(t.entries, make([]byte, entrySize)...)
+		t.entries = Extend(t.entries, len(t.entries)+entrySize)
 	}
 	e := t.entries[int(id)<<entryBits:][:entrySize]
 	if len(key) < entrySize {
@@ -183,7 +214,7 @@ func (t *Table) reserve(n int) {
 		return
 	}
 	old := t.slots
-	t.slots = make([]uint64, size)
+	t.slots = allocate[uint64](size)
 	mask := uint32(size - 1)
 	for _, s := range old {
 		if s == 0 {

@@ -1,0 +1,82 @@
+package op
+
+import (
+	"encoding/binary"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// distinctSet counts each value of one call's argument per group.
+type distinctSet struct {
+	codec   *state.Codec
+	values  state.Table // group id and value
+	counts  []int64
+	rows    state.Rows
+	ids     []uint32
+	weights []int64
+	zero    []uint32
+	counted []int32 // the rows of a chunk whose weight is not 0
+}
+
+func newDistinctSet(schema *arrow.Schema, col int) (*distinctSet, error) {
+	c, err := state.NewKeyCodec(pick(schema, []int{col}), groupPrefix)
+	if err != nil {
+		return nil, err
+	}
+	return &distinctSet{codec: c}, nil
+}
+
+const groupPrefix = 4
+
+// first gives the weights with which values come into sight (1) and go out of it (-1). A row whose weight is 0 (a null, or
+// filtered) has none.
+func (d *distinctSet) first(groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
+	d.counted = d.counted[:0]
+	for i := range groups {
+		if weights == nil || weights[i] != 0 {
+			d.counted = append(d.counted, int32(from+i))
+		}
+	}
+	values := Take(col, d.counted)
+	defer values.Release()
+	d.codec.Encode([]arrow.Array{values}, 0, len(d.counted), &d.rows)
+	for k, r := range d.counted {
+		binary.LittleEndian.PutUint32(d.rows.Data[d.rows.Offsets[k]:], groups[int(r)-from])
+	}
+	d.rows.Hash()
+	d.ids = extend(d.ids[:0], len(d.counted))
+	d.values.Upsert(&d.rows, d.ids)
+	d.counts = extend(d.counts, d.values.IDs())
+	d.weights = extend(d.weights[:0], len(groups))
+	clear(d.weights)
+	for k, v := range d.ids {
+		i := int(d.counted[k]) - from
+		w := int64(1)
+		if weights != nil {
+			w = weights[i]
+		}
+		was := d.counts[v]
+		d.counts[v] += w
+		switch now := d.counts[v]; {
+		case was <= 0 && now > 0:
+			d.weights[i] = 1
+		case was > 0 && now <= 0:
+			d.weights[i] = -1
+		}
+		if d.counts[v] == 0 {
+			d.zero = append(d.zero, v)
+		}
+	}
+	return d.weights
+}
+
+func (d *distinctSet) sweep() {
+	for _, v := range d.zero {
+		if d.values.Has(v) && d.counts[v] == 0 {
+			d.values.Delete(v)
+		}
+	}
+	d.zero = d.zero[:0]
+}

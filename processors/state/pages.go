@@ -1,0 +1,24 @@
+package state
+
+import "unsafe"
+
+// hugeFrom is the size from which memory asks for huge pages. With small pages, each random access to a large state also misses
+// the processor's cache of page addresses.
+const hugeFrom = 4 << 20
+
+// allocate makes a slice of state.
+func allocate[T any](n int) []T {
+	s := make([]T, n)
+	if size := n * int(unsafe.Sizeof(s[0])); size >= hugeFrom {
+		adviseHuge(unsafe.Slice((*byte)(unsafe.Pointer(&s[0])), size))
+	}
+	return s
+}
+
+// Extend gives s with at least n elements. Those beyond its capacity are zero.
+func Extend[T any](s []T, n int) []T {
+	if n > cap(s) {
+		s = append(allocate[T](max(n, len(s)+len(s)/2))[:0], s...)
+	}
+	return s[:max(n, len(s))]
+}
