@@ -238,6 +238,8 @@ func (g *grouping) simple(c *plan.AggregateCall, call op.Call) error {
 		g.results = append(g.results, result{[]int{kind(op.SumInt)}, castTo(c.Typ)})
 	case name == "avg" && summable(arg):
 		g.results = append(g.results, result{[]int{kind(op.SumInt), kind(op.Count)}, quotient(row.Numeric)})
+	case (name == "sum" || name == "avg") && arg.OID == row.Numeric && !c.Distinct:
+		g.numericSum(call, arg, name == "avg")
 	case name == "sum" && row.KindOf(arg.OID) == row.KindFloat:
 		g.results = append(g.results, result{[]int{kind(op.SumFloat)}, castTo(c.Typ)})
 	case name == "avg" && row.KindOf(arg.OID) == row.KindFloat:

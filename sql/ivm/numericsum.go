@@ -1,0 +1,110 @@
+package ivm
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/cockroachdb/apd/v3"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// A sum of numerics of any size is kept as counted terms of three bytes: a kind and a number. A value adds 1 to the term of its
+// scale, and each of its limbs to the term of that sign and place. So a group's state does not grow with its rows, a retraction
+// is exact, and the sum has the largest scale among the values that are there now, as in PostgreSQL.
+const (
+	scaleTerm = iota
+	positiveTerm
+	negativeTerm
+	specialTerm // the number is 0 for -Infinity, 1 for NaN, 2 for Infinity
+
+	// limbDigits leave room in a term's count for 9 * 10^12 rows.
+	limbDigits = 6
+	// unitsPlace is the place of the limb before the point; numeric has at most 16,383 digits after it and 131,072 before.
+	unitsPlace = 1 << 12
+)
+
+// numericSum adds sum or avg of numerics that do not fit 128 bits for certain, such as any product.
+func (g *grouping) numericSum(call op.Call, arg row.Type, average bool) {
+	sum := call
+	sum.Kind, sum.Elements, sum.Fold, sum.Result = op.Fold, numericTerms(arg), addTerms, row.ArrowField(row.Column{Type: row.T(row.Numeric)})
+	g.folds = append(g.folds, "; sum of numerics by limbs")
+	r := result{[]int{g.add(sum)}, only}
+	if call.Kind = op.Count; average {
+		r = result{append(r.calls, g.add(call)), quotient(row.Numeric)}
+	}
+	g.results = append(g.results, r)
+}
+
+func numericTerms(t row.Type) func(arrow.Array, int, func([]byte, int64)) error {
+	var text, term []byte
+	return func(col arrow.Array, i int, add func([]byte, int64)) error {
+		put := func(kind byte, number int, times int64) {
+			term = binary.BigEndian.AppendUint16(append(term[:0], kind), uint16(number))
+			add(term, times)
+		}
+		v := row.PeekArrow(col, i, t)
+		if v.IsNaN() || v.IsInf() != 0 {
+			put(specialTerm, 1+v.IsInf(), 1)
+			return nil
+		}
+		text = v.AppendNumeric(text[:0])
+		kind, digits := byte(positiveTerm), text
+		if digits[0] == '-' {
+			kind, digits = negativeTerm, digits[1:]
+		}
+		whole, fraction, _ := bytes.Cut(digits, []byte("."))
+		put(scaleTerm, len(fraction), 1)
+		power, limb := unitsPlace*limbDigits+len(whole), int64(0)
+		for _, part := range [][]byte{whole, fraction, []byte("00000")} { // the zeros complete the last limb
+			for _, digit := range part {
+				if power, limb = power-1, limb*10+int64(digit-'0'); power%limbDigits == 0 && limb != 0 {
+					put(kind, power/limbDigits, limb)
+					limb = 0
+				}
+			}
+		}
+		return nil
+	}
+}
+
+// addTerms is the op.FoldFunc over a group's terms. The scales come first, rising.
+func addTerms(b array.Builder, each func(func([]byte, int64) bool)) (err error) {
+	var sum, limb, unit apd.BigInt
+	var special [3]bool
+	scale := -1
+	each(func(term []byte, count int64) bool {
+		switch number := int(binary.BigEndian.Uint16(term[1:])); term[0] {
+		case scaleTerm:
+			scale = number
+		case specialTerm:
+			special[number] = true
+		case negativeTerm:
+			count = -count
+			fallthrough
+		default:
+			power := (number-unitsPlace)*limbDigits + scale
+			for ; power < 0; power++ {
+				count /= 10
+			}
+			sum.Add(&sum, limb.Mul(apd.NewBigInt(count), unit.Exp(apd.NewBigInt(10), apd.NewBigInt(int64(power)), nil)))
+		}
+		return true
+	})
+	v := row.Null
+	switch {
+	case special[1] || special[0] && special[2]:
+		v = row.NumericNaN
+	case special[0]:
+		v = row.NumericNegInf
+	case special[2]:
+		v = row.NumericInf
+	case scale >= 0:
+		v, err = row.NumericFromDecimal(apd.NewWithBigInt(&sum, int32(-scale)))
+	}
+	row.Append(b, row.T(row.Numeric), v)
+	return err
+}
