@@ -113,8 +113,7 @@ func (r *stateRun) measure(ctx context.Context, filled, events engineTable, keys
 		}
 		times = append(times, took)
 	}
-	typical := medianElapsed(times)
-	return Figures{EventsPerSecond: typical.figures(tickRows).EventsPerSecond, P50: milliseconds(typical.wall)}, nil
+	return medianElapsed(times).figures(tickRows), nil
 }
 
 func (r *stateRun) step(ctx context.Context, t engineTable, rows int, next func(i int) (k, v int)) (elapsed, error) {
