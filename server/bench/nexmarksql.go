@@ -57,7 +57,8 @@ var flinkDialect = dialect{
 	{` timestamp\b`, ` timestamp(3)`},
 	{`append_only`, `'connector' = 'memory'`},
 	{`(tumble|hop)\((\w+), date_time, (.*?)\)`, `table($1(table $2, descriptor(date_time), $3))`},
-	{`session\((\w+), date_time, (.*?), (\w+)\)`, `table(session(table $1 partition by $3, descriptor(date_time), $2))`},
+	// Flink's session goes on after a pause of exactly the gap; ours ends.
+	{`session\((\w+), date_time, interval '10' second, (\w+)\)`, `table(session(table $1 partition by $2, descriptor(date_time), interval '9.999' second))`},
 	{`to_char\(date_time, 'YYYY-MM-DD'\)`, `date_format(date_time, 'yyyy-MM-dd')`},
 	{`to_char\(date_time, 'HH24:MI'\)`, `date_format(date_time, 'HH:mm')`},
 	{`substring\(url from ('.*?')\)`, `regexp_extract(url, $1, 1)`},
