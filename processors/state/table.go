@@ -28,7 +28,7 @@ type Table struct {
 	entries []byte // by id
 	free    []uint32
 	arena   Arena
-	fetched uint64 // what prefetch has read, so that the compiler keeps the reads
+	fetched uint64 // what guess has read, so that the compiler keeps the reads
 }
 
 // Len is the number of keys.
@@ -66,18 +66,22 @@ func (t *Table) Memory() int64 {
 	return t.arena.Memory() + int64(cap(t.slots))*8 + int64(cap(t.entries)) + int64(cap(t.free))*4
 }
 
-// Upsert gives ids[i] the id of keys' row i, adding the keys that are new. It grows the Table before, so that ids of a
-// batch are found in two passes: the slots first (cache misses overlap), then the keys.
+// blockKeys is how many keys are found together: enough for their cache misses to overlap, and so few that their pages stay in
+// the processor's cache of page addresses from one pass to the next.
+const blockKeys = 128
+
+// Upsert gives ids[i] the id of keys' row i, adding the keys that are new. It grows the Table before, so that the ids of a
+// block are found in passes: the slots first, then the keys.
 func (t *Table) Upsert(keys *Rows, ids []uint32) {
 	n := keys.Len()
 	t.reserve(n)
-	t.guess(keys, ids)
 	for i := range n {
-		key := keys.Row(i)
-		if id := ids[i]; id != None && t.holds(id, key) {
-			continue
+		if i%blockKeys == 0 {
+			t.guess(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
 		}
-		ids[i] = t.upsert(key, keys.Hashes[i])
+		if key := keys.Row(i); ids[i] == None || !t.holds(ids[i], key) {
+			ids[i] = t.upsert(key, keys.Hashes[i])
+		}
 	}
 }
 
@@ -90,71 +94,38 @@ func (t *Table) Lookup(keys *Rows, ids []uint32) {
 		}
 		return
 	}
-	t.guess(keys, ids)
 	for i := range n {
-		id := ids[i]
-		if id == None {
-			continue // no slot has its hash: guess saw the whole run
+		if i%blockKeys == 0 {
+			t.guess(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
 		}
-		key := keys.Row(i)
-		if t.holds(id, key) {
-			continue
+		if ids[i] != None && !t.holds(ids[i], keys.Row(i)) { // None is certain: guess saw the whole run
+			ids[i], _ = t.find(keys.Row(i), uint32(keys.Hashes[i]>>32))
 		}
-		ids[i], _ = t.find(key, uint32(keys.Hashes[i]>>32))
 	}
 }
 
-// guess gives ids[i] the first id whose slot has the key's hash, None when there is none.
-func (t *Table) guess(keys *Rows, ids []uint32) {
-	mask := uint32(len(t.slots) - 1)
-	slots := t.slots
-	if len(slots) > cachedSlots {
-		t.prefetch(keys)
-	}
-	for i, h := range keys.Hashes[:keys.Len()] {
-		tag := uint32(h >> 32)
-		at := tag & mask
-		id := uint32(None)
-		for {
-			s := slots[at&mask]
-			if s == 0 {
-				break
-			}
-			if uint32(s>>32) == tag {
-				id = uint32(s) - 1
-				break
-			}
-			at++
-		}
-		ids[i] = id
-	}
-	if len(slots) > cachedSlots {
-		t.prefetchEntries(ids[:keys.Len()])
-	}
-}
-
-// prefetchEntries is prefetch for the entries of ids.
-func (t *Table) prefetchEntries(ids []uint32) {
-	var sum byte
-	for _, id := range ids {
-		if id != None {
-			sum += t.entries[int(id)<<entryBits]
-		}
-	}
-	t.fetched = uint64(sum)
-}
-
-// cachedSlots is the size up to which a Table stays in the processor's cache.
-const cachedSlots = 1 << 15
-
-// prefetch reads the keys' home slots. No branch depends on what is read, so many cache misses overlap.
-func (t *Table) prefetch(keys *Rows) {
-	hashes, slots, mask := keys.Hashes[:keys.Len()], t.slots, uint64(len(t.slots)-1)
-	var sum uint64
+// guess gives ids[i] the first id whose slot has hash i, None when there is none. Its first and last loops only fetch slots and
+// entries: no branch depends on what they read, so their cache misses overlap.
+func (t *Table) guess(hashes []uint64, ids []uint32) {
+	slots, mask := t.slots, uint32(len(t.slots)-1)
+	var fetched uint64
 	for _, h := range hashes {
-		sum += slots[h>>32&mask]
+		fetched += slots[uint32(h>>32)&mask]
 	}
-	t.fetched = sum
+	for i, h := range hashes {
+		tag := uint32(h >> 32)
+		s := slots[tag&mask]
+		for at := tag + 1; s != 0 && uint32(s>>32) != tag; at++ {
+			s = slots[at&mask]
+		}
+		ids[i] = uint32(s) - 1 // None for an empty slot
+	}
+	for _, id := range ids[:len(hashes)] {
+		if id != None {
+			fetched += uint64(t.entries[int(id)<<entryBits])
+		}
+	}
+	t.fetched = fetched
 }
 
 // find gives the id of key, or None and the empty slot where it belongs.
