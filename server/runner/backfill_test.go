@@ -95,7 +95,7 @@ func TestBackfillStallsNobody(t *testing.T) {
 			s := inPieces(t)
 			c := s.Connect(t)
 			table(t, c, 100)
-			nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW m AS "+sums)
+			nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW m AS "+sums, "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM m")
 			held, open := gate(t, 55)
 			query := "SELECT k, sum(2 * v) AS n FROM t WHERE " + held + " GROUP BY k"
 			done := background(s.Connect(t), "CREATE OR REPLACE MATERIALIZED VIEW "+name+" AS "+query)
@@ -107,6 +107,7 @@ func TestBackfillStallsNobody(t *testing.T) {
 				t.Fatal(err)
 			}
 			equals(t, c, name, query)
+			equals(t, c, "total", "SELECT sum(n) FROM m")
 			answers(t, c, "SELECT state, progress, rows FROM miracledb_views WHERE name = '"+name+"'", "live|1|4")
 		})
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
@@ -220,12 +219,4 @@ func queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
 		}
 		return flush()
 	}
-}
-
-// State is how many entries the circuit's operators hold, and their memory.
-func (p *Program) State() (entries int, memory limit.Bytes) {
-	for _, n := range p.graph.Nodes() {
-		entries, memory = entries+n.Entries, memory+n.Memory
-	}
-	return entries, memory
 }
