@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// lookEvery bounds how often a busy server looks for changed definitions.
+	// lookEvery bounds how often definitions are compared: sequences write to the catalog's topic too.
 	lookEvery = 50 * time.Millisecond
 	// firstPause and longestPause bound the wait before a failed writer or sender starts again.
 	firstPause, longestPause = 100 * time.Millisecond, 10 * time.Second
@@ -108,12 +108,14 @@ func (p *Publisher) Run(ctx context.Context) error {
 			j.stop()
 		}
 	}()
+	defined := make(chan struct{}, 1)
+	defer p.o.Log.Notify([]log.Partition{{Topic: log.CatalogTopicID}}, defined)()
 	versions, err := p.o.Bus.Subscribe(ctx)
 	if err != nil {
 		return err
 	}
 	defer versions.Close()
-	for seen := (*catalog.Snapshot)(nil); err == nil; err = versions.Advance(ctx, true) {
+	for seen := (*catalog.Snapshot)(nil); err == nil; err = versions.Advance(ctx, false) {
 		if snap := versions.Catalog(); snap != seen {
 			seen = snap
 			p.reconcile(ctx, snap)
@@ -123,6 +125,10 @@ func (p *Publisher) Run(ctx context.Context) error {
 		}
 		versions.Close()
 		sleep(ctx, lookEvery)
+		select {
+		case <-defined:
+		case <-ctx.Done():
+		}
 	}
 	return err
 }

@@ -224,7 +224,7 @@ func (d *definer) leavePublications(ctx context.Context, old, successor *catalog
 			if err := fitsFormat(p, successor); err != nil {
 				return err
 			}
-			next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: successor.ID, Topic: m.Topic, Tag: m.Tag, Copy: true}
+			next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: successor.ID, Topic: m.Topic, Tag: m.Tag, Copy: successor.Kind != catalog.Stream}
 			records = append(records, &catalog.Record{ID: next.ID, Member: next})
 		}
 		if err := d.add(records...); err != nil {
