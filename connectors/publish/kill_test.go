@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -101,5 +102,35 @@ func checkReplay(t *testing.T, c *pgx.Conn, name string) {
 	slices.Sort(got)
 	if slices.Sort(want); !slices.Equal(got, want) {
 		t.Errorf("%s: the topic gives %d rows %.300s, the relation has %d: %.300s", name, len(got), fmt.Sprint(got), len(want), fmt.Sprint(want))
+	}
+}
+
+// A replay need not repeat a view's ticks, so no change leaves before the heap has it on disk. Killed servers flush too often to show this.
+func TestViewsAreDurableBeforeTheyLeave(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (g int)", "CREATE MATERIALIZED VIEW v AS SELECT g FROM t GROUP BY g", "CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')",
+		"INSERT INTO t VALUES (1)")
+	settle(t, c)
+	sent, err := delta.ParsePosition(nodetest.Text(t, c, "SELECT _headers ->> 'miracledb.position' FROM out"))
+	if durable := s.Views.DurablePosition(); err != nil || durable.Less(sent) {
+		t.Errorf("a change at %v has left, the heap is durable up to %v: %v", sent, durable, err)
+	}
+}
+
+// With a Kafka cluster as the log, a server with an empty data directory goes on where the killed one was.
+func TestOverAKafkaCluster(t *testing.T) {
+	brokers := testenv.Kafka(t)
+	for _, statements := range []string{
+		`CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0); CREATE MATERIALIZED VIEW v AS SELECT sum(n) FROM t;
+		 CREATE PUBLICATION p FOR TABLE t, v WITH (topic = 'out_{table}', format = 'debezium')`, "DELETE FROM t WHERE id = 1"} {
+		p := nodetest.StartProcess(t, filepath.Join(t.TempDir(), "data"), brokers)
+		c := p.Connect(t)
+		nodetest.Exec(t, c, statements, "UPDATE t SET n = n + 1")
+		settle(t, c)
+		checkReplay(t, c, "t")
+		checkReplay(t, c, "v")
+		nodetest.Exec(t, c, "UPDATE t SET n = n + 1")
+		p.Kill()
 	}
 }
