@@ -28,17 +28,43 @@ func PostgresBin() (string, error) {
 
 // Postgres starts a PostgreSQL 15 server for the test, stops it at its end, and gives the DSN of its superuser
 // ("postgres://postgres@127.0.0.1:PORT/postgres?sslmode=disable"). Settings are postgresql.conf lines
-// ("wal_level=logical") after the test's own: fsync off, no TLS, trust, C.UTF-8.
+// ("wal_level=logical") after the test's own: fsync off, no TLS, trust, C.UTF-8. Where none is installed, it runs in a container.
 func Postgres(t testing.TB, settings ...string) (dsn string) {
 	t.Helper()
-	server, err := StartPostgres(append([]string{"fsync=off"}, settings...)...)
-	Need(t, "PostgreSQL 15", err)
+	bin, absent := PostgresBin()
+	if absent == nil {
+		return PostgresOf(t, bin, settings...).DSN()
+	}
+	dsn, err := postgresContainer(t, settings)
+	if err != nil {
+		Need(t, "PostgreSQL 15", errors.Join(absent, err))
+	}
+	return dsn
+}
+
+// NewerPostgresBin finds the programs of PostgreSQL 18 or 17, and skips the test where there are none.
+func NewerPostgresBin(t testing.TB) string {
+	t.Helper()
+	for _, dir := range []string{"/opt/postgresql-18/bin", "/usr/lib/postgresql/18/bin", "/usr/lib/postgresql/17/bin"} {
+		if _, err := os.Stat(filepath.Join(dir, "postgres")); err == nil {
+			return dir
+		}
+	}
+	t.Skip("this test needs PostgreSQL 17 or 18: micromamba create -y -p /opt/postgresql-18 -c conda-forge postgresql=18")
+	return ""
+}
+
+// PostgresOf is Postgres with the programs in bin. It gives the server, which a test may kill.
+func PostgresOf(t testing.TB, bin string, settings ...string) *PostgresServer {
+	t.Helper()
+	server, err := startPostgres(bin, append([]string{"fsync=off"}, settings...))
+	Need(t, "PostgreSQL in "+bin, err)
 	t.Cleanup(func() {
 		if err := server.Close(); err != nil {
 			t.Errorf("stopping PostgreSQL: %v", err)
 		}
 	})
-	return server.DSN()
+	return server
 }
 
 // PostgresServer is a running PostgreSQL server in a directory of its own.
@@ -74,6 +100,10 @@ func StartPostgres(settings ...string) (*PostgresServer, error) {
 	if err != nil {
 		return nil, err
 	}
+	return startPostgres(bin, settings)
+}
+
+func startPostgres(bin string, settings []string) (*PostgresServer, error) {
 	credential, err := postgresUser()
 	if err != nil {
 		return nil, err
@@ -145,6 +175,10 @@ func (s *PostgresServer) start(bin string, credential *syscall.Credential, setti
 	for _, setting := range settings {
 		args = append(args, "-c", setting)
 	}
+	return s.launch(bin, credential, args)
+}
+
+func (s *PostgresServer) launch(bin string, credential *syscall.Credential, args []string) error {
 	s.cmd = exec.Command(filepath.Join(bin, "postgres"), args...)
 	// SIGQUIT at our death: no server outlives a test that was killed.
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: credential, Pdeathsig: syscall.SIGQUIT}
@@ -161,7 +195,7 @@ func (s *PostgresServer) start(bin string, credential *syscall.Credential, setti
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
 	defer cancel()
 	for {
-		ready := exec.CommandContext(ctx, filepath.Join(bin, "pg_isready"), "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(port))
+		ready := exec.CommandContext(ctx, filepath.Join(bin, "pg_isready"), "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(s.Port))
 		if ready.Run() == nil {
 			return nil
 		}
@@ -183,6 +217,30 @@ func (s *PostgresServer) DSN() string {
 
 // PID is the server's main process.
 func (s *PostgresServer) PID() int { return s.cmd.Process.Pid }
+
+// Kill ends the server and its children with SIGKILL.
+func (s *PostgresServer) Kill() {
+	s.cmd.Process.Signal(syscall.SIGSTOP) // it neither starts nor reaps children while they are listed
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", s.PID()))
+	for child := range bytes.FieldsSeq(children) {
+		if pid, err := strconv.Atoi(string(child)); err == nil {
+			syscall.Kill(pid, syscall.SIGKILL)
+		}
+	}
+	s.cmd.Process.Kill()
+	<-s.done
+}
+
+// Restart starts a killed server again on its port, and waits for its recovery.
+func (s *PostgresServer) Restart() (err error) {
+	for range 20 { // PostgreSQL refuses to start while a dying child has its shared memory
+		if err = s.launch(filepath.Dir(s.cmd.Path), s.cmd.SysProcAttr.Credential, s.cmd.Args[1:]); err == nil {
+			break
+		}
+		time.Sleep(250 * time.Millisecond)
+	}
+	return err
+}
 
 // Close stops the server and removes its directory.
 func (s *PostgresServer) Close() error {
