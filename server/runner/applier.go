@@ -251,10 +251,13 @@ func (a *applier) entry(ctx context.Context, t *tick, e *log.Entry) error {
 	if bulk {
 		t.bulk = *e
 	}
-	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil {
+	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
 		return a.load(tx)
 	}
 	attached, _ := e.Attachment.(*ingest.Decoded)
+	if attached != nil && attached.Incomplete {
+		attached = nil
+	}
 	if attached != nil && attached.Placed {
 		return a.rows(attached.Changes, log.PartitionBatch{}) // what its batches say
 	}
@@ -297,6 +300,9 @@ func (a *applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
 		}
 		if ok {
 			tables[rel.ID] = rel
+			if rejected, ok := snap.RejectedOf(rel.ID); ok { // see ingest.Rejections
+				tables[rejected.ID] = rejected
+			}
 		}
 	}
 	maps.Copy(a.touched, tables)

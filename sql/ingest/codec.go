@@ -78,6 +78,8 @@ type Decoded struct {
 	Faults  []Fault
 	// Placed is set by an Encoder: the changes are those of all batches of the append, validated before it.
 	Placed bool
+	// Incomplete is set by an Encoder that wrote Rejections: their faults are known only by decoding the records.
+	Incomplete bool
 }
 
 // FirstFault is the fault of the earliest record, nil for none.
@@ -272,6 +274,9 @@ func (c *Codec) broken() (err error) {
 // decode reads one record: the row (for a tombstone only its key columns), or the reason why it is a fault.
 func (c *Codec) decode(r record.Record, at Place) (row.Row, string) {
 	c.generated = false
+	if reason := rejectedByWriter(r); reason != "" {
+		return nil, reason
+	}
 	if r.Value == nil {
 		if !c.Relation.Keyed() {
 			return nil, "null value in an append-only relation"

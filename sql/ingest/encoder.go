@@ -115,6 +115,9 @@ func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
 
 // Record is Row without the typed form: it keeps nothing of old and r. It gives the record's index in its partition's batches.
 func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, err error) {
+	if rel == Rejections {
+		return e.rejection(r)
+	}
 	if e.shape == nil || e.shape.rel != rel {
 		e.shape, e.width = shapeOf(rel), e.partitions(rel.Topic)
 	}
