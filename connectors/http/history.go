@@ -56,7 +56,10 @@ type noted struct {
 
 // note keeps a query for its user.
 func (h *historian) note(user string, e *historyEntry) {
-	e.SQL = access.Redact(e.SQL)
+	if redacted := access.Redact(e.SQL); redacted != e.SQL {
+		e.SQL = redacted
+		e.Error, _, _ = strings.Cut(e.Error, " at or near ") // a syntax error quotes the statement
+	}
 	if len(e.SQL) > historyText {
 		e.SQL = strings.ToValidUTF8(e.SQL[:historyText], "") + "…"
 	}

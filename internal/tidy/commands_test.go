@@ -24,9 +24,10 @@ import (
 //   - a ```sh block is a script that must exit with 0;
 //   - on a page with a ```sql block that shows rows ("--> 1 | a | NULL"), each ```sql block runs in a psql session of its
 //     own, in UTC, and must print the rows that it shows;
-//   - <!-- test: skip reason --> just before a block leaves it out.
+//   - <!-- test: skip reason --> just before a block leaves it out;
+//   - <!-- test: repeat --> just before a ```console block runs its commands again, for a minute, until they print what is shown.
 //
-// Default ports, bin/miracledb and /tmp are the test's own.
+// Default ports, bin/miracledb and /tmp are the test's own. $SOURCE is a PostgreSQL with testdata/source.sql.
 func TestCommands(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts servers and clients")
@@ -58,6 +59,13 @@ func TestCommands(t *testing.T) {
 
 func runPage(t *testing.T, bin string, found []block) {
 	r := newReader(t, bin)
+	if slices.ContainsFunc(found, func(b block) bool { return strings.Contains(b.text, "$SOURCE") }) {
+		dsn := testenv.Postgres(t, "wal_level=logical")
+		if out, err := exec.Command("psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", "testdata/source.sql", dsn).CombinedOutput(); err != nil {
+			t.Fatalf("filling the source: %v\n%s", err, out)
+		}
+		r.env = append(r.env, "SOURCE="+dsn)
+	}
 	for _, b := range found {
 		if b.lang == "sh" {
 			r.run(t, b.file, command{line: b.line, text: "set -e\n" + b.text})
@@ -72,6 +80,9 @@ func runPage(t *testing.T, bin string, found []block) {
 			t.Fatalf("%s:%v", b.file, err)
 		}
 		for _, c := range cmds {
+			if b.repeat {
+				c.until = time.Now().Add(time.Minute)
+			}
 			r.run(t, b.file, c)
 		}
 		if t.Failed() {
@@ -82,9 +93,10 @@ func runPage(t *testing.T, bin string, found []block) {
 
 // command is one command of a page and the output shown under it.
 type command struct {
-	line int
-	text string
-	want []string
+	line  int
+	text  string
+	want  []string
+	until time.Time // it is repeated until then
 }
 
 // session cuts a console block into commands.
@@ -194,6 +206,11 @@ func (r *reader) run(t *testing.T, file string, c command) {
 	}
 	want := r.says.Replace(strings.Join(c.want, "\n"))
 	if len(c.want) > 0 && !matches(trimLines(want), trimLines(string(out))) {
+		if time.Now().Before(c.until) {
+			time.Sleep(100 * time.Millisecond)
+			r.run(t, file, c)
+			return
+		}
 		t.Errorf("%s:%d: %s\nprints\n%s\nnot\n%s", file, c.line, c.text, out, want)
 	}
 }

@@ -30,6 +30,7 @@ var never = [][2]string{{"processors", "views"}, {"views", "processors"}}
 
 // only lists modules that may be imported in few places (tests may import anything).
 var only = map[string][]string{
+	"github.com/jackc/pglogrepl":           {"connectors/postgres"},
 	"github.com/duckdb/":                   {"sql/duck"},
 	"github.com/twmb/franz-go/pkg/kgo":     {"log/external", "server/cli", "server/bench"},
 	"github.com/twmb/franz-go/pkg/kadm":    {"log/external", "server/cli", "server/bench"},

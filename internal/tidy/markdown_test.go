@@ -17,6 +17,8 @@ type block struct {
 	lang string
 	text string
 	skip string // the reason of a <!-- test: skip reason --> before it
+	// repeat is set by a <!-- test: repeat --> before it.
+	repeat bool
 }
 
 // pages gives the repository's Markdown files, relative to the root.
@@ -51,7 +53,7 @@ func blocks(t *testing.T, file string) []block {
 	}
 	var found []block
 	var b *block
-	fence, skip := "", ""
+	fence, skip, repeat := "", "", false
 	for i, line := range strings.Split(string(text), "\n") {
 		trimmed := strings.TrimSpace(line)
 		switch {
@@ -63,10 +65,10 @@ func blocks(t *testing.T, file string) []block {
 		case strings.HasPrefix(trimmed, "```"):
 			lang := strings.TrimLeft(trimmed, "`")
 			fence = trimmed[:len(trimmed)-len(lang)]
-			b = &block{file: file, line: i + 2, lang: strings.TrimSpace(lang), skip: skip}
-			skip = ""
+			b = &block{file: file, line: i + 2, lang: strings.TrimSpace(lang), skip: skip, repeat: repeat}
+			skip, repeat = "", false
 		case trimmed != "":
-			skip = ""
+			skip, repeat = "", trimmed == "<!-- test: repeat -->"
 			if reason, ok := strings.CutPrefix(trimmed, "<!-- test: skip "); ok {
 				skip = strings.TrimSuffix(reason, " -->")
 			}

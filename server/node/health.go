@@ -69,6 +69,9 @@ func (n *Node) health(ctx context.Context) doorhttp.Health {
 	runtime.ReadMemStats(&m)
 	h.Memory = int64(m.Sys)
 	n.healthOfDoors(&h)
+	n.subscriber.Alarms(func(severity, message, hint string) {
+		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
+	})
 	n.healthOfDisk(&h)
 	n.healthOfViews(ctx, &h)
 	if b, err := os.ReadFile(n.dir.dir(lastBackupName)); err == nil {

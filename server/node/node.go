@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/postgres"
 	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/internal/certs"
@@ -57,6 +58,7 @@ type Node struct {
 	Runner     *runner.Runner
 	compaction *runner.Compaction
 	Sequencer  *txn.Sequencer
+	subscriber *postgres.Subscriber
 	Engine     *duck.Engine
 	Database   *session.Database
 	Schemas    *schemas.Store
@@ -252,6 +254,8 @@ func (n *Node) openSQL() (err error) {
 		Publisher: n.publisher, Changes: n.changes,
 		QueryMemory: n.config.Spill.Query, SpillDir: n.dir.dir("spill"),
 		CanonicalKeys: len(n.config.Brokers) > 0, Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()})
+	n.subscriber = postgres.New(postgres.Options{Database: n.Database, Catalog: n.Catalog, Secrets: n.Log, Dir: n.dir.dir("subscriptions"), Logger: n.slog})
+	n.Database.SetSubscriber(n.subscriber)
 	return nil
 }
 
@@ -442,6 +446,7 @@ func (n *Node) serveWhenReady(ctx context.Context, doors *group, started time.Ti
 		return err
 	}
 	doors.run("publications", n.publisher.Run)
+	doors.run("subscriptions", n.subscriber.Run)
 	po := pgwire.Options{Database: n.Database, Gate: n.gate, Report: n.report, MaxConnections: connections(maxPG)}
 	if n.tls.pg != nil {
 		po.TLS = n.tls.pg.Config()

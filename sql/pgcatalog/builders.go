@@ -78,7 +78,12 @@ var builders = map[string]builder{
 	"pg_catalog.pg_user":                 {pgUser, live},
 	"pg_catalog.pg_views":                {pgViews, byRelation},
 
-	"pg_catalog.miracledb_views":               {miracledbViews, live},
+	"pg_catalog.miracledb_views":         {miracledbViews, live},
+	"pg_catalog.pg_subscription":         {pgSubscription, live},
+	"pg_catalog.pg_subscription_rel":     {pgSubscriptionRel, live},
+	"pg_catalog.pg_stat_subscription":    {pgStatSubscription, live},
+	"pg_catalog.miracledb_subscriptions": {miracledbSubscriptions, live},
+
 	"pg_catalog.pg_stat_progress_copy":         {pgStatProgressCopy, live},
 	"pg_catalog.pg_stat_progress_create_index": {pgStatProgressCreateIndex, live},
 

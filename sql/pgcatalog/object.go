@@ -87,7 +87,7 @@ func objectsOf(s *catalog.Snapshot) *objects {
 
 // internal reports whether a relation is the topic of our own workings, such as __time: it can be read, and is not listed.
 func internal(r *catalog.Relation) bool {
-	return r.Kind == catalog.Raw && strings.HasPrefix(r.TopicName, "__")
+	return (r.Kind == catalog.Raw || r.Schema == "pg_catalog") && strings.HasPrefix(r.TopicName, "__")
 }
 
 // users are all relations that are not system ones, by id.

@@ -24,7 +24,7 @@ func (a *analyzer) statement(n *pg.Node) (Statement, error) {
 	case *pg.Node_TransactionStmt:
 		return a.transaction(t.TransactionStmt)
 	}
-	for _, check := range []func(*pg.Node) (Statement, error){a.publicationStatement, a.databaseStatement, a.roleStatement, a.ownerStatement, a.policyStatement} {
+	for _, check := range []func(*pg.Node) (Statement, error){a.publicationStatement, a.subscriptionStatement, a.databaseStatement, a.roleStatement, a.ownerStatement, a.policyStatement} {
 		if s, err := check(n); s != nil || err != nil {
 			return s, err
 		}

@@ -90,6 +90,7 @@ type Database struct {
 		exported map[string]exported
 		exports  int
 	}
+	subscriber Subscriber
 }
 
 var _ sql.Database = (*Database)(nil)

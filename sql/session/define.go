@@ -427,6 +427,9 @@ func (d *definer) dropRelation(ctx context.Context, rel *catalog.Relation) error
 	if _, ok := s.snapshot().ByID(rel.ID); !ok {
 		return nil // gone with another one
 	}
+	if err := d.keepsSubscriptions(rel); err != nil {
+		return err
+	}
 	if rel.Kind == catalog.Rejected {
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s: it belongs to its table", rel.Name)
 	}

@@ -254,7 +254,7 @@ func writes(st plan.Statement) string {
 	case *plan.Update, *plan.Delete, *plan.Truncate, *plan.CreateIndex, *plan.Drop, *plan.Alter, *plan.CreateSchema,
 		*plan.Comment, *plan.Refresh, *plan.CreateType, *plan.AlterType, *plan.CreateSequence, *plan.AlterSequence, *plan.Database,
 		*plan.CreateRole, *plan.AlterRole, *plan.DropRole, *plan.GrantRole, *plan.Grant, *plan.SetOwner, *plan.ReassignOwned, *plan.DropOwned,
-		*plan.SetPolicy:
+		*plan.SetPolicy, *plan.Subscription:
 		return st.Tag()
 	}
 	return ""

@@ -97,6 +97,8 @@ func (c *Catalog) Apply(r *Record, p log.Position) (before, after *Relation, err
 
 // Snapshot is the catalog at one Position. It is immutable.
 type Snapshot struct {
+	subscriptions map[delta.RelationID]*Subscription
+
 	byName     map[name]*Relation
 	byID       map[delta.RelationID]*Relation
 	byTopic    map[log.TopicID]*Relation
@@ -164,6 +166,8 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 		n.publications = changed(s.publications, r, r.Publication)
 	case r.Member != nil:
 		n.members = changed(s.members, r, r.Member)
+	case r.Subscription != nil:
+		n.subscriptions = changed(s.subscriptions, r, r.Subscription)
 	case r.Namespace != nil && r.Dropped:
 		delete(n.namespaces, r.Namespace.key())
 	case r.Namespace != nil:

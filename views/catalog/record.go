@@ -22,6 +22,8 @@ type Record struct {
 	// Publication and Member say which changes are sent where.
 	Publication *Publication `json:"publication,omitempty"`
 	Member      *Member      `json:"member,omitempty"`
+	// Subscription is set when ID is a subscription.
+	Subscription *Subscription `json:"subscription,omitempty"`
 	// Defaults and Builtin are rights that stand with no object of the catalog.
 	Defaults *DefaultACL `json:"default_acl,omitempty"`
 	Builtin  *BuiltinACL `json:"builtin_acl,omitempty"`

@@ -207,6 +207,9 @@ const processEnv = "MIRACLEDB_NODETEST_SERVER"
 func serve(dir string) int {
 	c := node.Config{Data: dir, Kafka: free, PG: free, HTTP: free,
 		Log: broker.Options{JournalFileSize: 256 * limit.KiB, SegmentSize: limit.MiB}} // many checkpoints and files
+	if os.Getenv(DefaultLogEnv) != "" {
+		c.Log = broker.Options{}
+	}
 	if ahead, err := time.ParseDuration(os.Getenv(AheadEnv)); err == nil {
 		c.Log.Clock, c.Log.CleanInterval = Ahead(ahead), 20*time.Millisecond
 	}
@@ -239,6 +242,9 @@ func serve(dir string) int {
 	}
 	return 0
 }
+
+// DefaultLogEnv gives the log of a server process its default sizes. The small ones refuse a record batch over 128 KiB.
+const DefaultLogEnv = "MIRACLEDB_NODETEST_DEFAULT_LOG"
 
 // brokersEnv makes the server process run over a Kafka cluster.
 const brokersEnv = "MIRACLEDB_NODETEST_BROKERS"

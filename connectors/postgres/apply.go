@@ -1,0 +1,323 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// table is a replicated table.
+type table struct {
+	tableState
+	oid   uint32
+	topic log.TopicID
+	// announced are the columns of the stream's tuples. followed says that the table has been altered to them.
+	announced []column
+	followed  bool
+	layout    *layout
+	// index finds rows when the replica identity is not the primary key; nil until a change needs it.
+	index *rowIndex
+	// altered says that the source's definition has changed, though the stream may never tell. No pass begins before retry.
+	altered bool
+	retry   time.Time
+}
+
+// target is a table that is open for writing tuples of one layout.
+type target struct {
+	*write.Table
+	*layout
+	w *worker
+	t *table
+}
+
+// found is a row here with its heap key. The zero value is no row.
+type found struct {
+	key []byte
+	row row.Row
+}
+
+// apply writes one change of the stream.
+func (w *worker) apply(ctx context.Context, m *message) error {
+	if m.kind == pglogrepl.MessageTypeTruncate {
+		return w.truncate(ctx, m.truncated)
+	}
+	to, ok, err := w.target(ctx, m.relation)
+	if !ok {
+		return err
+	}
+	if n := len(to.columns); len(m.old) != n && len(m.old) != 0 || len(m.new) != n && m.kind != pglogrepl.MessageTypeDelete {
+		return malformed(m.kind)
+	}
+	var old found
+	if m.kind != pglogrepl.MessageTypeInsert {
+		identity := m.old
+		if len(identity) == 0 {
+			identity = m.new
+		}
+		if old, err = to.find(ctx, identity); err != nil {
+			return err
+		}
+	}
+	if m.kind == pglogrepl.MessageTypeDelete {
+		return to.remove(ctx, old)
+	}
+	if exists, err := to.complete(ctx, m, old); err != nil {
+		return err
+	} else if !exists {
+		return to.remove(ctx, old)
+	}
+	return to.put(ctx, old, m.new)
+}
+
+// target opens a table for the stream's transaction; ok is false when the transaction's changes of it are not wanted.
+func (w *worker) target(ctx context.Context, oid uint32) (_ target, ok bool, err error) {
+	t := w.tables[oid]
+	if t == nil || w.leftToCopy(t) {
+		return target{}, false, nil
+	}
+	if !t.followed && w.tx.commit >= t.Since { // an earlier transaction may have columns that are older than the table here
+		if err := w.followStream(ctx, t); err != nil {
+			return target{}, false, err
+		}
+		if t.followed = true; w.leftToCopy(t) {
+			return target{}, false, nil
+		}
+	}
+	rel, ok := w.replica.Catalog().ByTopic(t.topic)
+	if !ok {
+		return target{}, false, nil
+	}
+	if t.layout == nil || t.layout.rel != rel {
+		if t.layout, err = newLayout(rel, t.announced); err != nil && sameShape(t.announced, t.Columns) {
+			return target{}, false, err
+		}
+		if x := t.index; x != nil && (x.rel.ID != rel.ID || !slices.Equal(x.places, t.layout.identity)) {
+			t.index = nil
+		}
+	}
+	writer, err := w.replica.Table(ctx, rel)
+	return target{writer, t.layout, w, t}, err == nil, err
+}
+
+// find locks the row that an update or delete means, and takes it out of the table's index.
+func (to target) find(ctx context.Context, identity []field) (old found, err error) {
+	probe, err := to.parse(to.blank, identity, true)
+	if err != nil { // the row was rejected, unless a label is new
+		return found{}, to.w.checkLabels(ctx, to.layout)
+	}
+	if to.byKey {
+		old.key = rows.Key(nil, to.rel, probe)
+	} else {
+		if to.t.index == nil {
+			if to.t.index, err = to.buildIndex(ctx, to.identity); err != nil {
+				return found{}, err
+			}
+		}
+		old.key = to.t.index.take(probe)
+	}
+	to.supersede(old.key, probe)
+	return to.lock(ctx, old.key)
+}
+
+func (to target) lock(ctx context.Context, key []byte) (found, error) {
+	if key == nil {
+		return found{}, nil
+	}
+	r, ok, err := to.Current(ctx, key, plan.ForUpdate)
+	if !ok {
+		return found{}, err
+	}
+	return found{key, r}, err
+}
+
+// each visits the table's rows as the open transaction sees them.
+func (to target) each(ctx context.Context, fn func(key []byte, r row.Row) error) error {
+	if err := to.w.settle(ctx); err != nil {
+		return err
+	}
+	return to.Each(ctx, to.rel, func(r row.Row) error { return fn(rows.Key(nil, to.rel, r), r) })
+}
+
+// buildIndex leaves out the rows that a pass has yet to confirm.
+func (to target) buildIndex(ctx context.Context, places []int) (*rowIndex, error) {
+	unconfirmed := map[string]bool{}
+	if p := to.w.passOf(to.t); p != nil {
+		for key := range p.unconfirmed.all() {
+			unconfirmed[string(key)] = true
+		}
+	}
+	x := &rowIndex{to.rel, places, map[digest][][]byte{}}
+	return x, to.each(ctx, func(key []byte, r row.Row) error {
+		if !unconfirmed[string(key)] {
+			x.add(r, key)
+		}
+		return nil
+	})
+}
+
+func (to target) remove(ctx context.Context, old found) error {
+	if old.row == nil {
+		return nil
+	}
+	return to.Delete(ctx, old.key, old.row)
+}
+
+// removeKey deletes the row at a key if there is one.
+func (to target) removeKey(ctx context.Context, key []byte) error {
+	old, err := to.lock(ctx, key)
+	if err != nil {
+		return err
+	}
+	return to.remove(ctx, old)
+}
+
+// put writes a tuple in the place of old, or as a new row.
+func (to target) put(ctx context.Context, old found, tuple []field) error {
+	base := old.row
+	if base == nil {
+		base = to.blank
+	}
+	r, err := to.parse(base, tuple, false)
+	if err != nil {
+		return to.rejectUnparsed(ctx, old, tuple, err)
+	}
+	if old.row == nil {
+		return to.insert(ctx, r, tuple)
+	}
+	return to.written(ctx, old, r, tuple, to.Update(ctx, old.key, old.row, r))
+}
+
+// insert adds r, which is tuple parsed. A row that has its key takes its values.
+func (to target) insert(ctx context.Context, r row.Row, tuple []field) error {
+	if place := to.rel.Key[0]; to.rel.Columns[place].Hidden {
+		r[place] = rows.NewID()
+	}
+	inserted, err := to.Insert(ctx, r, &write.Conflict{Columns: to.rel.Key})
+	if inserted == nil && err == nil {
+		return to.overwrite(ctx, r, tuple)
+	}
+	return to.written(ctx, found{}, r, tuple, err)
+}
+
+// overwrite changes the row that has r's key, if there is one and it differs.
+func (to target) overwrite(ctx context.Context, r row.Row, tuple []field) error {
+	old, err := to.lock(ctx, rows.Key(nil, to.rel, r))
+	if err != nil || old.row == nil || !slices.Contains(to.places, -1) && digestOf(to.rel, to.places, old.row) == digestOf(to.rel, to.places, r) {
+		return err
+	}
+	if to.t.index != nil {
+		to.t.index.remove(old.row, old.key)
+	}
+	return to.put(ctx, old, tuple)
+}
+
+// written takes the outcome of writing r.
+func (to target) written(ctx context.Context, old found, r row.Row, tuple []field, err error) error {
+	if err == nil && to.t.index != nil {
+		to.t.index.add(r, rows.Key(nil, to.rel, r))
+	}
+	if err != nil && unfit(err) {
+		return to.reject(ctx, old, tuple, err)
+	}
+	return err
+}
+
+func (to target) rejectUnparsed(ctx context.Context, old found, tuple []field, reason error) error {
+	if err := to.w.checkLabels(ctx, to.layout); err != nil {
+		return err
+	}
+	return to.reject(ctx, old, tuple, reason)
+}
+
+// reject sends a tuple to t__rejected. The row's older version goes too, so that the table has no row that the source lacks.
+func (to target) reject(ctx context.Context, old found, tuple []field, reason error) error {
+	if err := to.removeKey(ctx, old.key); err != nil {
+		return err
+	}
+	key, value := to.record(tuple)
+	return to.w.replica.Reject(to.rel, reason.Error(), key, value)
+}
+
+// complete supplies the unchanged TOAST values of an update that cannot be taken from the row here. exists is false when the source no longer
+// has the row; a later change of the stream then deletes it or moves it to another key.
+func (to target) complete(ctx context.Context, m *message, old found) (exists bool, err error) {
+	lacks := false
+	for i := range m.new {
+		if m.new[i].kind == fieldUnchanged && len(m.old) > 0 && to.columns[i].identity {
+			m.new[i] = m.old[i]
+		}
+		lacks = lacks || m.new[i].kind == fieldUnchanged
+	}
+	// A reselect reads ahead of the stream. If the row moves to another key after that, the values may have been those of its key's next row.
+	moved := len(m.old) > 0 && to.w.tx.commit < to.t.Reselected
+	if !lacks || old.row != nil && !to.t.Stale && !moved {
+		return true, nil
+	}
+	return to.reselect(ctx, m.new)
+}
+
+// reselect reads the unchanged values of a tuple from the source's table.
+func (to target) reselect(ctx context.Context, tuple []field) (exists bool, err error) {
+	src := to.w.src
+	if err := src.awaitVisible(ctx, to.w.tx.xid); err != nil {
+		return false, err
+	}
+	from, names, err := src.currentNames(ctx, to.t.oid)
+	if err != nil || from == "" {
+		return false, err
+	}
+	var selected, conditions []string
+	var args [][]byte
+	for i, c := range to.columns {
+		name := "NULL" // of a column that was dropped since
+		if k := slices.IndexFunc(to.t.Columns, func(known column) bool { return known.Name == c.Name }); k >= 0 {
+			name = names[to.t.Columns[k].Number-1]
+		}
+		if selected = append(selected, "NULL"); tuple[i].kind == fieldUnchanged {
+			selected[i] = name
+		} else if c.identity {
+			args = append(args, []byte(tuple[i].text))
+			conditions = append(conditions, fmt.Sprintf("%s = $%d", name, len(args)))
+		}
+	}
+	result := src.PgConn().ExecParams(ctx, "SELECT "+strings.Join(selected, ", ")+", pg_current_wal_insert_lsn() FROM "+from+
+		" WHERE "+strings.Join(conditions, " AND ")+" LIMIT 1", args, nil, nil, nil).Read()
+	if result.Err != nil || len(result.Rows) == 0 {
+		return false, result.Err
+	}
+	values := fieldsOf(nil, result.Rows[0])
+	for i := range tuple {
+		if tuple[i].kind == fieldUnchanged {
+			tuple[i] = values[i]
+		}
+	}
+	to.w.touch(to.t)
+	to.t.Reselected, err = pglogrepl.ParseLSN(values[len(tuple)].text)
+	return true, err
+}
+
+func (w *worker) truncate(ctx context.Context, oids []uint32) error {
+	for _, oid := range oids {
+		to, ok, err := w.target(ctx, oid)
+		if ok {
+			err = to.each(ctx, func(key []byte, _ row.Row) error { return to.removeKey(ctx, key) })
+			w.abandonPass(to.t)
+			to.t.index = nil
+			w.markReady(to.t) // the stream has every row that the table gets from here on
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

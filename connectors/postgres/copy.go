@@ -1,0 +1,412 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+const (
+	// chunkRows and chunkBytes bound one transaction of a copy, for which the stream waits.
+	chunkRows  = 4096
+	chunkBytes = 2 << 20
+	// maxSuperseded bounds the keys that a pass remembers. Beyond it the copy continues under a newer snapshot.
+	maxSuperseded = 1 << 20
+	// retryCopy is how long a table waits after its pass has failed.
+	retryCopy = 2 * time.Second
+)
+
+// copies is a worker's state of copying. It copies one table at a time.
+type copies struct {
+	pass *pass
+	// reader is the connection of passes; nil while there is nothing to copy.
+	reader *source
+	// resting says that no pass can begin before the next tick.
+	resting bool
+	// horizon is a transaction id from after the worker's start. A snapshot must see all before it: those may have been applied by an earlier
+	// worker, or have written to a table before it was published.
+	horizon       uint32
+	horizonPassed bool
+	// unseen are transactions that the stream has had for tables which are not ready. A snapshot must see them too.
+	unseen []uint32
+}
+
+// pass reads one table's definition, and unless the table is ready its rows, under one snapshot.
+type pass struct {
+	t        *table
+	def      *definition
+	rel      *catalog.Relation
+	snapshot snapshot
+	// watermark lies behind the commit of every transaction that the snapshot sees.
+	watermark lsn
+	chunks    chan chunk
+	cancel    context.CancelFunc
+	// followed says that the table has been altered to def. A pass without rows ends with that.
+	followed, withRows bool
+	// superseded are the keys of rows that the stream has changed since the snapshot.
+	superseded map[string]bool
+	// owed counts such rows whose keys are not known, by their values at the places of identity.
+	owed     map[digest]int
+	identity []int
+	// unconfirmed are the rows that a table without a key had before the pass. Those that the pass does not read are deleted at its end.
+	unconfirmed *rowIndex
+}
+
+// chunk is some rows of a pass.
+type chunk struct {
+	tuples [][]field
+	size   int
+	last   bool
+	err    error
+}
+
+func (w *worker) passOf(t *table) *pass {
+	if w.pass != nil && w.pass.t == t {
+		return w.pass
+	}
+	return nil
+}
+
+// dueChunks is nil until the stream has reached the watermark.
+func (w *worker) dueChunks() <-chan chunk {
+	if w.pass == nil || w.reached < w.pass.watermark {
+		return nil
+	}
+	return w.pass.chunks
+}
+
+// leftToCopy reports whether the copy brings what the stream's transaction did to a table. With a key it does no harm when both bring a row.
+func (w *worker) leftToCopy(t *table) bool {
+	if t.Ready {
+		return false
+	}
+	if n := len(w.unseen); n == 0 || w.unseen[n-1] != w.tx.xid {
+		w.unseen = append(w.unseen, w.tx.xid)
+	}
+	p := w.passOf(t)
+	return w.tx.commit < t.Since || t.Key == nil && (p == nil || p.snapshot.sees(w.tx.xid))
+}
+
+// supersede keeps a pass from writing its version of a row that the stream changes. key is nil when the row is not here and has no known key.
+func (to target) supersede(key []byte, identity row.Row) {
+	p := to.w.passOf(to.t)
+	switch {
+	case p == nil || p.snapshot.sees(to.w.tx.xid):
+	case len(p.superseded) >= maxSuperseded || p.identity != nil && !slices.Equal(p.identity, to.identity):
+		to.w.abandonPass(to.t)
+	case key == nil:
+		p.identity = to.identity
+		p.owed[digestOf(to.rel, p.identity, identity)]++
+	case to.t.Key != nil:
+		p.superseded[string(key)] = true
+	}
+}
+
+// lookForWork notes the tables whose definitions the monitor has seen change, and lets nextPass try again.
+func (w *worker) lookForWork(ctx context.Context) error {
+	w.resting = false
+	var fingerprints map[uint32]string
+	w.status.update(func(v *statusValues) { fingerprints, v.fingerprints = v.fingerprints, nil })
+	for oid, now := range fingerprints {
+		if t := w.tables[oid]; t != nil {
+			t.altered = now != t.Fingerprint
+		}
+	}
+	if len(w.unseen) == 0 {
+		return nil
+	}
+	n, err := w.src.snapshot(ctx)
+	w.unseen = slices.DeleteFunc(w.unseen, n.sees)
+	return err
+}
+
+// nextPass begins a pass if none runs and a table needs one. A table that cannot be read holds up neither the stream nor other tables.
+func (w *worker) nextPass(ctx context.Context) error {
+	if w.pass != nil || w.resting || w.verifying {
+		return nil
+	}
+	w.resting = true
+	for _, oid := range slices.Sorted(maps.Keys(w.tables)) {
+		t := w.tables[oid]
+		rel, ok := w.replica.Catalog().ByTopic(t.topic)
+		if !ok || t.Ready && !t.altered || time.Now().Before(t.retry) {
+			continue
+		}
+		p := &pass{t: t, rel: rel, chunks: make(chan chunk, 1), superseded: map[string]bool{}, owed: map[digest]int{}}
+		ok, err := w.takeSnapshot(ctx, p)
+		if ok {
+			w.resting = false
+			return w.startPass(ctx, p)
+		}
+		if err == nil { // the next table would have to wait as well
+			break
+		}
+		w.postpone(p, err)
+		w.stopCopying()
+	}
+	w.stopCopying()
+	return nil
+}
+
+func (w *worker) postpone(p *pass, err error) {
+	p.t.retry = time.Now().Add(retryCopy)
+	if p.t.altered = false; !p.t.Ready {
+		w.status.setDelay(p.t, fmt.Sprintf("the copy of table %q is delayed: %v", p.rel.Name, explain(err)))
+	}
+}
+
+// takeSnapshot opens the transaction of a pass; ok is false when it has to be tried again.
+func (w *worker) takeSnapshot(ctx context.Context, p *pass) (ok bool, err error) {
+	if ok, err := w.pastHorizon(ctx, p); !ok {
+		return false, err
+	}
+	if w.reader == nil {
+		if w.reader, err = w.src.another(ctx); err != nil {
+			return false, err
+		}
+	}
+	from, _, err := w.src.currentNames(ctx, p.t.oid)
+	if err != nil {
+		return false, err
+	}
+	unpublished := errs.SQL(codes.UndefinedTable, "the source no longer publishes it")
+	if from == "" {
+		return false, unpublished
+	}
+	// The lock comes before the snapshot: a table that is truncated or rewritten after a snapshot looks empty in it.
+	if _, err := w.reader.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK "+from+" IN ACCESS SHARE MODE NOWAIT"); err != nil {
+		return false, err
+	}
+	if p.snapshot, err = w.reader.snapshot(ctx); err != nil {
+		return false, err
+	}
+	if w.unseen = slices.DeleteFunc(w.unseen, p.snapshot.sees); len(w.unseen) > 0 {
+		return false, nil
+	}
+	defs, err := w.reader.describe(ctx, p.t.oid)
+	if err != nil || len(defs) == 0 || !defs[0].Published {
+		return false, cmp.Or(err, error(unpublished))
+	}
+	p.def = defs[0]
+	p.watermark, err = w.src.queryLSN(ctx, "pg_logical_emit_message(true, 'miracledb', 'heartbeat')")
+	return err == nil, err
+}
+
+// pastHorizon reports whether all transactions before the horizon have ended.
+func (w *worker) pastHorizon(ctx context.Context, p *pass) (bool, error) {
+	if p.t.Ready || w.horizonPassed {
+		return true, nil
+	}
+	first := w.horizon == 0
+	if first {
+		if err := w.src.QueryRow(ctx, "SELECT pg_current_xact_id()::xid").Scan(&w.horizon); err != nil {
+			return false, err
+		}
+	}
+	n, err := w.src.snapshot(ctx)
+	if w.horizonPassed = err == nil && precedes(w.horizon, n.xmin); !w.horizonPassed && !first && err == nil {
+		w.status.setDelay(p.t, fmt.Sprintf("the copy of table %q waits until transaction %d ends on the source", p.rel.Name, n.xmin))
+	}
+	return w.horizonPassed, err
+}
+
+func (w *worker) startPass(ctx context.Context, p *pass) error {
+	t, reader := p.t, w.reader
+	// The first chunk of a pass under a changed definition alters the table and ends the pass.
+	withRows := !t.Ready && sameShape(p.def.columns(), t.Columns) && (t.Key == nil || slices.Equal(t.Key, p.def.Key))
+	if withRows && t.Key == nil {
+		to, err := w.passTarget(ctx, p)
+		if err != nil {
+			return err
+		}
+		if p.unconfirmed, err = to.buildIndex(ctx, to.places); err != nil {
+			return err
+		}
+		w.replica.Close()
+		t.index, t.Copied = nil, 0
+	}
+	query, args := "SELECT WHERE false", [][]byte(nil)
+	if withRows {
+		query, args = p.query()
+	}
+	ctx, p.cancel = context.WithCancel(ctx)
+	w.pass, p.withRows, t.Estimate = p, withRows, p.def.Estimate
+	w.status.setTable(t, true)
+	go func() {
+		defer close(p.chunks)
+		p.read(ctx, reader, query, args)
+	}()
+	return nil
+}
+
+// query selects the rows that are left, in the source's order of the key.
+func (p *pass) query() (text string, args [][]byte) {
+	text = "SELECT " + list(p.t.Columns, column.quoted) + " FROM " + p.def.from() + " WHERE (" + cmp.Or(p.def.Filter, "true") + ")"
+	if p.t.Key == nil {
+		return text, nil
+	}
+	key := p.def.names(p.t.Key)
+	var parameters []string
+	for i, v := range p.t.After {
+		args, parameters = append(args, []byte(v)), append(parameters, fmt.Sprintf("$%d", i+1))
+	}
+	if args != nil {
+		text += " AND (" + key + ") > (" + strings.Join(parameters, ", ") + ")"
+	}
+	return text + " ORDER BY " + key, args
+}
+
+// read sends the query's rows to p.chunks, which the worker drains.
+func (p *pass) read(ctx context.Context, from *source, query string, args [][]byte) {
+	var c chunk
+	result := from.PgConn().ExecParams(ctx, query, args, nil, nil, nil)
+	for result.NextRow() {
+		values := result.Values()
+		c.tuples = append(c.tuples, fieldsOf(make([]field, 0, len(values)), values))
+		for _, v := range values {
+			c.size += len(v) + fieldOverhead
+		}
+		if len(c.tuples) == chunkRows || c.size >= chunkBytes {
+			p.chunks <- c
+			c = chunk{tuples: make([][]field, 0, len(c.tuples))}
+		}
+	}
+	if _, c.err = result.Close(); c.err == nil {
+		_, c.err = from.Exec(ctx, "COMMIT")
+	}
+	c.last = true
+	p.chunks <- c
+}
+
+// fieldOverhead is about what a value takes in memory beside its text.
+const fieldOverhead = 32
+
+// abandonPass ends the pass over a table, if there is one.
+func (w *worker) abandonPass(t *table) {
+	if w.resting = false; w.passOf(t) != nil {
+		w.stopCopying()
+		t.index = nil // it lacks the unconfirmed rows
+	}
+}
+
+func (w *worker) endPass() {
+	if p := w.pass; p != nil {
+		p.cancel()
+		for range p.chunks {
+		}
+		w.pass = nil
+	}
+}
+
+func (w *worker) stopCopying() {
+	if w.endPass(); w.reader != nil {
+		hangUp(w.reader)
+		w.reader = nil
+	}
+}
+
+func (w *worker) markReady(t *table) {
+	t.Ready, t.Stale, t.After = true, false, nil
+	w.touch(t)
+}
+
+func (w *worker) passTarget(ctx context.Context, p *pass) (target, error) {
+	l, err := newLayout(p.rel, p.t.Columns)
+	if err != nil {
+		return target{}, err
+	}
+	writer, err := w.replica.Table(ctx, p.rel)
+	return target{writer, l, w, p.t}, err
+}
+
+// applyChunk writes a chunk and the progress of the copy as one transaction.
+func (w *worker) applyChunk(ctx context.Context, c chunk) error {
+	p, t := w.pass, w.pass.t
+	rel, ok := w.replica.Catalog().ByTopic(t.topic)
+	if c.err != nil || !ok || rel.ID != p.rel.ID {
+		if w.abandonPass(t); c.err != nil {
+			w.postpone(p, c.err)
+		}
+		return nil
+	}
+	p.rel = rel
+	if !p.followed {
+		p.followed, t.altered = true, false
+		if err := w.follow(ctx, t, p.def, p.def.columns()); err != nil {
+			return err
+		}
+	}
+	if w.pass == p && p.withRows {
+		if err := w.writeChunk(ctx, p, c); err != nil {
+			return err
+		}
+	}
+	if c.last {
+		w.endPass()
+	}
+	return w.commit(ctx)
+}
+
+func (w *worker) writeChunk(ctx context.Context, p *pass, c chunk) error {
+	t := p.t
+	to, err := w.passTarget(ctx, p)
+	for i := 0; i < len(c.tuples) && err == nil; i++ {
+		err = to.copyRow(ctx, p, c.tuples[i])
+	}
+	if err != nil {
+		return err
+	}
+	w.size += int64(c.size)
+	w.touch(t)
+	t.Copied, t.File, t.After = t.Copied+int64(len(c.tuples)), p.def.File, nil
+	if !c.last {
+		for _, number := range t.Key {
+			t.After = append(t.After, c.tuples[len(c.tuples)-1][numbered(t.Columns, number)].text)
+		}
+		return nil
+	}
+	w.markReady(t)
+	for key := range p.unconfirmed.all() {
+		if err := to.removeKey(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (to target) copyRow(ctx context.Context, p *pass, tuple []field) error {
+	r, err := to.parse(to.blank, tuple, false)
+	if err != nil {
+		return to.rejectUnparsed(ctx, found{}, tuple, err)
+	}
+	if len(p.superseded) > 0 && p.superseded[string(rows.Key(nil, to.rel, r))] {
+		return nil
+	}
+	if len(p.owed) > 0 {
+		if d := digestOf(to.rel, p.identity, r); p.owed[d] > 0 {
+			p.owed[d]--
+			return nil
+		}
+	}
+	if key := p.unconfirmed.take(r); key != nil {
+		if to.t.index != nil {
+			to.t.index.add(r, key)
+		}
+		return nil
+	}
+	if to.t.Partial && to.t.Key != nil {
+		return to.overwrite(ctx, r, tuple)
+	}
+	return to.insert(ctx, r, tuple)
+}

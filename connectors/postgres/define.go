@@ -1,0 +1,167 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// definer creates and alters tables and types after the source's, within one transaction.
+type definer struct {
+	*session.Replica
+	src   *source
+	warn  func(message, hint string)
+	types map[typeKey]localType
+}
+
+func newDefiner(r *session.Replica, src *source, warn func(message, hint string)) *definer {
+	return &definer{r, src, warn, map[typeKey]localType{}}
+}
+
+// try runs DDL that replication can do without, such as a default that calls a function of the source.
+func (d *definer) try(ctx context.Context, text string) {
+	if err := d.Define(ctx, text); err != nil {
+		d.warn(fmt.Sprintf("left out: %s (%v)", text, err), "")
+	}
+}
+
+// schema gives the schema for an object of a source schema, and creates it when it is missing.
+func (d *definer) schema(ctx context.Context, name string) (string, error) {
+	name = cmp.Or(d.src.sub.Schema, name)
+	if _, ok := d.Catalog().Namespace(name); ok {
+		return name, nil
+	}
+	return name, d.Define(ctx, "CREATE SCHEMA "+sql.Quote(name))
+}
+
+// table finds or creates the table that receives a source table's rows.
+func (d *definer) table(ctx context.Context, def *definition) (*catalog.Relation, error) {
+	schema, err := d.schema(ctx, def.Schema)
+	if err != nil {
+		return nil, err
+	}
+	if rel, ok := d.Catalog().Lookup(schema, def.Name); ok {
+		return rel, d.checkFit(ctx, rel, def)
+	}
+	err = d.createTable(ctx, qualified(schema, def.Name), def)
+	rel, _ := d.Catalog().Lookup(schema, def.Name)
+	return rel, err
+}
+
+// columnType is typeOf with a warning for a type that is lacking.
+func (d *definer) columnType(ctx context.Context, def *definition, c column) (localType, error) {
+	t, err := d.typeOf(ctx, c.Type, c.Mod)
+	if err == nil && t.lacking {
+		d.warn(fmt.Sprintf("column %q of table %q has type %s, which is not supported: its values are kept as text", c.Name, def.Name, t.source),
+			fmt.Sprintf("To leave the column out, list the others on the source: ALTER PUBLICATION %s SET TABLE %s (...);",
+				sql.Quote(d.src.sub.Publications[0]), qualified(def.Schema, def.Name)))
+	}
+	return t, err
+}
+
+var serials = map[string]string{"smallint": "smallserial", "integer": "serial", "bigint": "bigserial"}
+
+// createTable tries the whole definition first. When an expression of it fails, it creates the bare table and adds the expressions one by one.
+func (d *definer) createTable(ctx context.Context, name string, def *definition) error {
+	listed := slices.ContainsFunc(def.Attributes, func(a attribute) bool { return !a.Published && !a.Dropped && !a.Generated })
+	var whole, bare, later []string
+	for _, a := range def.Attributes {
+		if a.Dropped || !a.Published && listed {
+			continue
+		}
+		t, err := d.columnType(ctx, def, a.column)
+		if err != nil {
+			return err
+		}
+		text, expression := a.quoted()+" "+t.name, t.translate(a.Expression)
+		if !a.Published { // the source does not send a generated column, so it is computed here
+			text += " GENERATED ALWAYS AS (" + expression + ") STORED"
+			whole, later = append(whole, text), append(later, "ADD COLUMN "+text)
+			continue
+		}
+		if a.Serial && a.NotNull && serials[t.name] != "" {
+			text, expression = a.quoted()+" "+serials[t.name], ""
+		}
+		if a.NotNull {
+			text += " NOT NULL"
+		}
+		bare = append(bare, text)
+		if expression != "" && !a.Generated {
+			text += " DEFAULT " + expression
+			later = append(later, "ALTER COLUMN "+a.quoted()+" SET DEFAULT "+expression)
+		}
+		whole = append(whole, text)
+	}
+	create := func(parts []string) error {
+		if def.Key != nil {
+			parts = append(parts, "PRIMARY KEY ("+def.names(def.Key)+")")
+		}
+		return d.Define(ctx, "CREATE TABLE "+name+" ("+strings.Join(parts, ", ")+")")
+	}
+	if create(whole) == nil {
+		return nil
+	}
+	if err := create(bare); err != nil {
+		return err
+	}
+	for _, change := range later {
+		d.try(ctx, "ALTER TABLE "+name+" "+change)
+	}
+	return nil
+}
+
+// placeOf gives the index of a column in a table's rows, or -1.
+func placeOf(rel *catalog.Relation, name string) int {
+	return slices.IndexFunc(rel.Columns, func(c catalog.Column) bool { return c.Name == name && !c.Hidden })
+}
+
+// keyless reports whether a table lacks a primary key.
+func keyless(rel *catalog.Relation) bool { return rows.HasID(rel) >= 0 }
+
+func misfit(rel *catalog.Relation, format string, args ...any) error {
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q does not fit the source's table: %s", rel.Name, fmt.Sprintf(format, args...)).
+		WithHint("Here: alter, rename or drop %s, or subscribe WITH (schema = 'another').", qualified(rel.Schema, rel.Name))
+}
+
+// checkFit fails unless an existing relation can take the source's rows.
+func (d *definer) checkFit(ctx context.Context, rel *catalog.Relation, def *definition) error {
+	if format := rel.Options["format"]; rel.Kind != catalog.Table || format != "" && format != "json" {
+		return misfit(rel, "it is not a table that SQL can update")
+	}
+	l, err := newLayout(rel, def.columns())
+	if err != nil {
+		return err
+	}
+	var key []int
+	for i, c := range l.columns {
+		t, err := d.typeOf(ctx, c.Type, c.Mod)
+		if err != nil {
+			return err
+		}
+		if have := rel.Columns[l.places[i]].Type; !t.fits(have) {
+			return misfit(rel, "column %q has type %s here and %s on the source", c.Name, have, t.source)
+		}
+		if slices.Contains(def.Key, c.Number) {
+			key = append(key, l.places[i])
+		}
+	}
+	if index, _, ok := rel.UniqueKey(key); !keyless(rel) && (!ok || index != 0) {
+		return misfit(rel, "its primary key is not the source's")
+	}
+	for i, c := range rel.Columns {
+		if !c.Hidden && c.Generated == "" && c.Const == nil && (c.NotNull || c.Default != "") && !slices.Contains(l.places, i) {
+			return misfit(rel, "the source does not send column %q, which therefore needs NULL or a constant as its default", c.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,168 @@
+package postgres
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/sql"
+)
+
+// column is a replicated column as the source defines it.
+type column struct {
+	// Number is its attnum, which a rename keeps. The stream does not have it.
+	Number  int16  `json:"number"`
+	Name    string `json:"name"`
+	Type    uint32 `json:"type"`
+	Mod     int32  `json:"mod"`
+	NotNull bool   `json:"not_null,omitempty"`
+	// identity is set by the stream for the columns of the replica identity.
+	identity bool
+}
+
+func (c column) quoted() string { return sql.Quote(c.Name) }
+
+// sameShape reports whether two lists of columns have the same names and types.
+func sameShape(a, b []column) bool {
+	return slices.EqualFunc(a, b, func(x, y column) bool { return x.Name == y.Name && x.Type == y.Type && x.Mod == y.Mod })
+}
+
+// numbered gives the index of the column with a number, or -1.
+func numbered(columns []column, number int16) int {
+	return slices.IndexFunc(columns, func(c column) bool { return c.Number == number })
+}
+
+// attribute is a row of the source's pg_attribute.
+type attribute struct {
+	column
+	Dropped, Published, Generated bool
+	// Serial is set for serial and identity columns.
+	Serial bool
+	// Expression is the default, or what generates the column.
+	Expression string
+	// Missing is an array of one element: the value of the rows that are older than the column.
+	Missing *string
+}
+
+// definition is a table as the source's catalog has it at one moment.
+type definition struct {
+	OID                              uint32
+	Schema, Name                     string
+	Partitioned, Published, Readable bool
+	// Filter is the publications' row filter; "" passes all rows.
+	Filter string
+	// Attributes has all attributes by number, dropped ones too.
+	Attributes []attribute
+	// Key is the primary key, or else the index of the replica identity; nil when there is none, or it is not published whole.
+	Key         []int16
+	Estimate    int64
+	File        uint32
+	Fingerprint string
+}
+
+// fingerprintSQL changes when the columns or the key of table c do.
+const fingerprintSQL = `hashtextextended(concat(
+	(SELECT array_agg((attname, atttypid, atttypmod, attnotnull) ORDER BY attnum) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
+	(SELECT array_agg(indkey::text ORDER BY indexrelid) FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident))), 0)::text`
+
+// describeSQL describes table $2, or with 0 the tables of publications $1. A partition is left out when another publication has its root.
+const describeSQL = `
+WITH published AS (
+	SELECT c.oid, min(p.attnames) AS names,
+		CASE WHEN bool_and(p.rowfilter IS NOT NULL) THEN string_agg('(' || p.rowfilter || ')', ' OR ') END AS filter
+	FROM pg_publication_tables p JOIN pg_namespace n ON n.nspname = p.schemaname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename
+	WHERE p.pubname = ANY($1) AND $2::oid IN (0, c.oid) GROUP BY c.oid)
+SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'partitioned', c.relkind = 'p',
+	'published', p.oid IS NOT NULL, 'filter', p.filter, 'file', c.relfilenode::int8, 'fingerprint', ` + fingerprintSQL + `,
+	'readable', has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid),
+	'estimate', greatest(c.reltuples::int8, pg_stat_get_live_tuples(c.oid)),
+	'key', (SELECT (indkey::int2[])[0:indnkeyatts - 1] FROM pg_index
+		WHERE indrelid = c.oid AND indimmediate AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1),
+	'attributes', (SELECT json_agg(json_build_object('number', attnum, 'name', attname, 'type', atttypid::int8, 'mod', atttypmod,
+			'not_null', attnotnull, 'dropped', attisdropped, 'generated', attgenerated <> '', 'expression', pg_get_expr(adbin, adrelid),
+			'serial', attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%',
+			'missing', CASE WHEN atthasmissing THEN attmissingval::text END,
+			'published', NOT attisdropped AND attname = ANY(p.names) AND (attgenerated = '' OR current_setting('server_version_num')::int >= 180000))
+		ORDER BY attnum) FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum WHERE attrelid = c.oid AND attnum > 0))
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN published p ON p.oid = c.oid
+WHERE c.oid IN (SELECT $2 UNION SELECT oid FROM published)
+	AND NOT EXISTS (SELECT FROM pg_partition_ancestors(c.oid) a JOIN published root ON root.oid = a.relid WHERE a.relid <> c.oid)
+ORDER BY c.oid`
+
+// allTables makes describe give every table of the subscription's publications.
+const allTables = 0
+
+// describe reads the definition of one table, or of allTables. A dropped table has none.
+func (s *source) describe(ctx context.Context, oid uint32) ([]*definition, error) {
+	rows, _ := s.Query(ctx, describeSQL, s.sub.Publications, oid) // CollectRows has the error
+	defs, err := pgx.CollectRows(rows, pgx.RowToAddrOf[definition])
+	for _, d := range defs {
+		if d.Published && slices.ContainsFunc(d.Key, func(n int16) bool { return !d.Attributes[n-1].Published }) {
+			d.Key = nil
+		}
+	}
+	return defs, err
+}
+
+// fingerprints gives the current Fingerprint of those tables that exist.
+func (s *source) fingerprints(ctx context.Context, oids ...uint32) (found map[uint32]string, err error) {
+	err = s.QueryRow(ctx, `SELECT coalesce(json_object_agg(oid, `+fingerprintSQL+`), '{}') FROM pg_class c WHERE oid = ANY($1)`, oids).Scan(&found)
+	return found, err
+}
+
+// columns lists the published columns.
+func (d *definition) columns() (out []column) {
+	for _, a := range d.Attributes {
+		if a.Published {
+			out = append(out, a.column)
+		}
+	}
+	return out
+}
+
+// from names the table in a query, without the tables that inherit from it.
+func (d *definition) from() string {
+	if d.Partitioned {
+		return qualified(d.Schema, d.Name)
+	}
+	return "ONLY " + qualified(d.Schema, d.Name)
+}
+
+// names lists columns for SQL.
+func (d *definition) names(numbers []int16) string {
+	return list(numbers, func(n int16) string { return d.Attributes[n-1].quoted() })
+}
+
+// sourceType is a row of the source's pg_type.
+type sourceType struct {
+	// Text is how the source's SQL writes the type with its modifier; "" when the type was dropped.
+	Schema, Name, Text string
+	Enum               bool
+	Labels             []string
+	// Element is set for an array, Base for a domain.
+	Element, Base uint32
+	BaseMod       int32
+	// Rules are a domain's default and constraints, as clauses of ALTER DOMAIN.
+	Rules []string
+}
+
+func (s *source) describeType(ctx context.Context, oid uint32, mod int32) (t sourceType, err error) {
+	err = s.QueryRow(ctx, `SELECT coalesce((SELECT json_build_object('schema', nspname, 'name', typname, 'text', format_type(t.oid, $2),
+		'enum', typtype = 'e', 'labels', array(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
+		'element', (SELECT e.oid::int8 FROM pg_type e WHERE e.oid = t.typelem AND e.typarray = t.oid), 'base', typbasetype::int8, 'basemod', typtypmod,
+		'rules', array(SELECT 'SET NOT NULL' WHERE typnotnull
+			UNION ALL SELECT 'SET DEFAULT ' || pg_get_expr(typdefaultbin, 0) WHERE typdefaultbin IS NOT NULL
+			UNION ALL SELECT format('ADD CONSTRAINT %I %s', conname, pg_get_constraintdef(oid)) FROM pg_constraint
+				WHERE contypid = t.oid AND contype = 'c' AND convalidated))
+		FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace WHERE t.oid = $1), '{}')`, oid, mod).Scan(&t)
+	return t, err
+}
+
+// currentNames gives a table and its attributes as a query must name them now. A dropped table is "", a dropped attribute NULL.
+func (s *source) currentNames(ctx context.Context, oid uint32) (from string, names []string, err error) {
+	err = s.QueryRow(ctx, `SELECT coalesce((SELECT concat(CASE relkind WHEN 'r' THEN 'ONLY ' END, oid::regclass) FROM pg_class WHERE oid = $1), ''),
+		array(SELECT CASE WHEN attisdropped THEN 'NULL' ELSE quote_ident(attname) END FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 ORDER BY attnum)`, oid).
+		Scan(&from, &names)
+	return from, names, err
+}

@@ -1,0 +1,22 @@
+// Package postgres replicates tables of a PostgreSQL server, the source, by logical replication (pgoutput, PostgreSQL 55.5 and 55.9).
+//
+//	subscriber.go  starts, stops and retries one worker for each subscription
+//	statements.go  CREATE, ALTER and DROP SUBSCRIPTION
+//	source.go      connections to the source, and its errors with advice; slot.go has the replication slot
+//	describe.go    the source's catalog; define.go and types.go create tables and types from it; follow.go alters them
+//	stream.go      the replication connection; decode.go reads its messages; spool.go holds streamed transactions
+//	worker.go      the loop that takes transactions and chunks of a copy; apply.go and rows.go write their rows
+//	copy.go        the copy of a table's existing rows
+//	progress.go    the stored position and table states; commit.go writes them with the rows
+//	monitor.go     lag and alarms
+//
+// Exactly once: each source transaction is one transaction here, which also writes the source's position to the subscription's progress
+// table. The source hears of a position only when it is durable. A worker that meets an error is thrown away with its open transaction,
+// and the next one starts from the progress table, exactly as after a crash.
+//
+// Copies need no slot or exported snapshot of their own. A pass reads a table under an ordinary snapshot, and its chunks wait until the stream
+// has passed a watermark written after that snapshot. From then on a copied row is current unless a transaction that the snapshot does not see
+// has changed it, and the stream has delivered those. A pass can be abandoned at any time: the next one continues behind the last stored key.
+//
+// The package does not know how rows are stored or who reads them.
+package postgres

@@ -1,0 +1,301 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// followStream alters a table to the columns that the stream has announced for it.
+func (w *worker) followStream(ctx context.Context, t *table) error {
+	if err := w.src.awaitVisible(ctx, w.tx.xid); err != nil {
+		return err
+	}
+	if sameShape(t.announced, t.Columns) {
+		if now, err := w.src.fingerprints(ctx, t.oid); err != nil || now[t.oid] == t.Fingerprint {
+			return err
+		}
+	}
+	defs, err := w.src.describe(ctx, t.oid)
+	if err != nil || len(defs) == 0 { // the columns of a table that was dropped since are matched by name
+		return err
+	}
+	return w.follow(ctx, t, defs[0], number(t.announced, t.Columns, defs[0].Attributes))
+}
+
+// number finds the attribute of each announced column. The stream has neither attribute numbers nor DDL, and it describes a moment between
+// the known columns and the source's current attributes. Columns keep their order, so this is the best alignment of two sequences.
+func number(announced, known []column, attributes []attribute) []column {
+	was := make([]column, len(attributes))
+	for _, c := range known {
+		was[c.Number-1] = c
+	}
+	// best[i][j] is the score of announced[i:] on attributes[j:].
+	best := make([][]int32, len(announced)+1)
+	best[len(announced)] = make([]int32, len(attributes)+1)
+	take := func(i, j int) int32 { return likeness(announced[i], was[j], &attributes[j]) + best[i+1][j+1] }
+	for i := len(announced) - 1; i >= 0; i-- {
+		best[i] = make([]int32, len(attributes)+1)
+		for j := len(attributes) - (len(announced) - i); j >= 0; j-- {
+			best[i][j] = max(best[i][j+1], take(i, j))
+		}
+	}
+	var out []column
+	for j, a := range attributes {
+		if i := len(out); i < len(announced) && take(i, j) == best[i][j] {
+			c := announced[i]
+			out = append(out, column{Number: a.Number, Name: c.Name, Type: c.Type, Mod: c.Mod, NotNull: a.NotNull})
+		}
+	}
+	return out
+}
+
+// likeness scores c as a version of the attribute that is now. was is zero when the attribute is new.
+func likeness(c, was column, now *attribute) (score int32) {
+	if was.Number != 0 && now.Published { // it was there before and after, so it was there in between
+		score += 100
+	}
+	if c.Name == now.Name {
+		score += 8
+	} else if c.Name == was.Name {
+		score += 7
+	}
+	if c.Type == now.Type || c.Type == was.Type {
+		score += 2
+	}
+	if was.Number != 0 || now.Published {
+		score++
+	}
+	return score
+}
+
+// alteration changes one table.
+type alteration struct {
+	*definer
+	t   *table
+	def *definition
+	// recopy says that rows have values at the source that the stream will not deliver.
+	recopy bool
+}
+
+// follow alters a table to have columns, which are def's or an earlier version of them.
+func (w *worker) follow(ctx context.Context, t *table, def *definition, columns []column) error {
+	a := &alteration{definer: newDefiner(w.replica, w.src, w.warn), t: t, def: def}
+	before := a.relation()
+	if before == nil {
+		return nil
+	}
+	if err := a.run(ctx, columns); err != nil {
+		e := *explain(err)
+		e.Message = fmt.Sprintf("table %q cannot follow the source's ALTER TABLE: %s", before.Name, e.Message)
+		e.Hint = "Here: drop the views or constraints that are in the way. Replication then continues by itself."
+		return &e
+	}
+	if a.relation() != before || !sameShape(columns, t.Columns) {
+		w.abandonPass(t)
+		t.layout, t.index = nil, nil
+	}
+	t.Columns, t.Fingerprint = columns, ""
+	if sameShape(columns, def.columns()) {
+		t.Fingerprint = def.Fingerprint
+	}
+	if len(columns) > 0 {
+		t.Attributes = max(t.Attributes, columns[len(columns)-1].Number)
+	}
+	if a.recopy && (!t.Partial || t.Key != nil) {
+		w.abandonPass(t)
+		t.Ready, t.Stale, t.After, t.Copied = false, true, nil, 0
+	}
+	w.touch(t)
+	return nil
+}
+
+func (a *alteration) relation() *catalog.Relation {
+	rel, _ := a.Catalog().ByTopic(a.t.topic)
+	return rel
+}
+
+func (a *alteration) has(name string) bool {
+	rel := a.relation()
+	return rel != nil && placeOf(rel, name) >= 0
+}
+
+func (a *alteration) alter(ctx context.Context, change string) error {
+	rel := a.relation()
+	if rel == nil { // a user has dropped it meanwhile
+		return errRestart
+	}
+	return a.Define(ctx, "ALTER TABLE "+qualified(rel.Schema, rel.Name)+" "+change)
+}
+
+func (a *alteration) run(ctx context.Context, columns []column) error {
+	if rel := a.relation(); a.t.Key != nil && !slices.Equal(a.t.Key, a.def.Key) && rel != nil { // the old key may no longer be unique
+		if err := a.alter(ctx, "DROP CONSTRAINT IF EXISTS "+sql.Quote(rel.KeyName)); err != nil {
+			return err
+		}
+		a.t.Key, a.t.After = nil, nil
+	}
+	if err := a.dropAndRename(ctx, columns); err != nil {
+		return err
+	}
+	for _, c := range columns {
+		var err error
+		if i := numbered(a.t.Columns, c.Number); i >= 0 {
+			err = a.change(ctx, a.t.Columns[i], c)
+		} else {
+			err = a.add(ctx, c)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropAndRename skips what a user has done here already.
+func (a *alteration) dropAndRename(ctx context.Context, columns []column) error {
+	var first, second []string
+	for _, old := range a.t.Columns {
+		switch i := numbered(columns, old.Number); {
+		case !a.has(old.Name):
+		case i < 0:
+			first = append(first, "DROP COLUMN "+old.quoted())
+		case columns[i].Name != old.Name: // in two steps, because columns may exchange their names
+			between := fmt.Sprintf("miracledb_renaming_%d", old.Number)
+			first = append(first, "RENAME COLUMN "+old.quoted()+" TO "+between)
+			second = append(second, "RENAME COLUMN "+between+" TO "+columns[i].quoted())
+		}
+	}
+	for _, change := range append(first, second...) {
+		if err := a.alter(ctx, change); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// change follows a column's type and the end of its NOT NULL.
+func (a *alteration) change(ctx context.Context, old, c column) error {
+	clause := "ALTER COLUMN " + c.quoted()
+	if old.NotNull && !c.NotNull {
+		if err := a.alter(ctx, clause+" DROP NOT NULL"); err != nil {
+			return err
+		}
+	}
+	if old.Type == c.Type && old.Mod == c.Mod {
+		return nil
+	}
+	t, err := a.columnType(ctx, a.def, c)
+	if err != nil {
+		return err
+	}
+	a.recopy = a.recopy || a.rewritten() // the source's USING is not known
+	if a.alter(ctx, clause+" TYPE "+t.name) == nil {
+		return nil
+	}
+	retype := clause + " DROP DEFAULT, " + clause + " TYPE " + t.name + " USING "
+	if err = a.alter(ctx, retype+c.quoted()+"::text::"+t.name); unfit(err) {
+		a.recopy, err = true, a.alter(ctx, clause+" DROP NOT NULL, "+retype+"NULL")
+	}
+	return err
+}
+
+// rewritten reports whether the source may have written the table anew since it was copied.
+func (a *alteration) rewritten() bool { return a.def.Partitioned || a.def.File != a.t.File }
+
+// add gives the existing rows the value that the source keeps for its own existing rows. Where there is no such single value, the table is copied again.
+func (a *alteration) add(ctx context.Context, c column) error {
+	if a.has(c.Name) {
+		a.recopy = true
+		return nil
+	}
+	t, err := a.columnType(ctx, a.def, c)
+	if err != nil {
+		return err
+	}
+	at := a.def.Attributes[c.Number-1]
+	reused := slices.ContainsFunc(a.t.Columns, func(old column) bool { return old.Name == c.Name }) // number may have mistaken the old column for the new
+	a.recopy = a.recopy || reused || c.Number <= a.t.Attributes || at.Missing == nil && a.rewritten()
+	text := "ADD COLUMN " + c.quoted() + " " + t.name + " DEFAULT " + missingValue(at.Missing)
+	if at.Missing != nil && c.NotNull {
+		text += " NOT NULL"
+	}
+	if err = a.alter(ctx, text); unfit(err) {
+		a.recopy, err = true, a.alter(ctx, "ADD COLUMN "+c.quoted()+" "+t.base)
+	}
+	clause := "ALTER COLUMN " + c.quoted()
+	if err == nil && (at.Expression == "" || a.alter(ctx, clause+" SET DEFAULT "+t.translate(at.Expression)) != nil) {
+		err = a.alter(ctx, clause+" DROP DEFAULT")
+	}
+	return err
+}
+
+// missingValue turns attribute.Missing into a literal.
+func missingValue(array *string) string {
+	if array == nil {
+		return "NULL"
+	}
+	v, err := row.ParseText(row.T(row.Text).Array(), *array)
+	if err != nil || len(v.List()) != 1 { // only box has another delimiter than the comma, and it needs no quotes
+		return literal((*array)[1 : len(*array)-1])
+	}
+	return literal(v.List()[0].Str())
+}
+
+// followEnums brings the labels of all replicated enums up to date. A label can be used only after the transaction that adds it, so this runs
+// when a worker starts, and a worker that meets a new label starts again.
+func (w *worker) followEnums(ctx context.Context) error {
+	d := newDefiner(w.replica, w.src, w.warn)
+	for _, t := range w.tables {
+		rel, ok := d.Catalog().ByTopic(t.topic)
+		for _, c := range t.Columns {
+			if _, done := w.labels[c.Type]; done || !ok || placeOf(rel, c.Name) < 0 {
+				continue
+			}
+			enum, ok := enumOf(d.Catalog(), rel.Columns[placeOf(rel, c.Name)].Type)
+			if !ok {
+				continue
+			}
+			labels, err := w.src.labels(ctx, c.Type)
+			if err != nil {
+				return err
+			}
+			w.labels[c.Type] = labels
+			if err := d.matchLabels(ctx, enum, labels, true); err != nil {
+				return err
+			}
+		}
+	}
+	return d.Commit(ctx)
+}
+
+// checkLabels gives errRestart when the source has changed an enum of a layout since followEnums.
+func (w *worker) checkLabels(ctx context.Context, l *layout) error {
+	for i, c := range l.columns {
+		known, followed := w.labels[c.Type]
+		if l.places[i] < 0 {
+			continue
+		}
+		enum, ok := enumOf(w.replica.Catalog(), l.rel.Columns[l.places[i]].Type)
+		if !ok {
+			continue
+		}
+		labels, err := w.src.labels(ctx, c.Type)
+		if err != nil {
+			return err
+		}
+		if !followed { // the column was added since
+			for _, label := range enum.Labels {
+				known = append(known, label.Name)
+			}
+		}
+		if slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(known, label) }) {
+			return errRestart
+		}
+	}
+	return nil
+}

@@ -1,0 +1,137 @@
+package postgres
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// position is how far a subscription is: see docs/format/subscription.md.
+type position struct {
+	system   string
+	timeline int32
+	// end says that every transaction that commits before it has been applied.
+	end lsn
+	// last and lastTime identify the newest applied transaction by its commit's LSN and time; 0: not known.
+	last     lsn
+	lastTime int64
+}
+
+// positionFormat begins with the version of the progress table's format.
+const positionFormat = "1 %s %d %d %d %d"
+
+// positionKey is the position's row in the progress table. The other keys are OIDs of the source's tables.
+const positionKey = 0
+
+// tableState is what is stored of a replicated table: see docs/format/subscription.md.
+type tableState struct {
+	// Topic identifies the table here, also after it was renamed or rewritten.
+	Topic   string   `json:"topic"`
+	Columns []column `json:"columns"`
+	// Key is the source's key; nil when the table here has none.
+	Key []int16 `json:"key,omitempty"`
+	// Attributes is the highest attribute number that the table is known to have had.
+	Attributes  int16  `json:"attributes"`
+	File        uint32 `json:"file"`
+	Fingerprint string `json:"fingerprint"`
+	// Since is where the table joined the subscription.
+	Since lsn `json:"since"`
+	// Partial is copy_data = false: no copy adds rows.
+	Partial bool `json:"partial,omitempty"`
+	// Ready says that nothing is left to copy. Until then After is the last copied key, and Stale says that rows here may be out of date.
+	Ready    bool     `json:"ready,omitempty"`
+	After    []string `json:"after,omitempty"`
+	Stale    bool     `json:"stale,omitempty"`
+	Copied   int64    `json:"copied"`
+	Estimate int64    `json:"estimate"`
+	// Reselected is the source's LSN at the newest reselect.
+	Reselected lsn `json:"reselected,omitempty"`
+}
+
+// progress is the content of a subscription's progress table.
+type progress struct {
+	replica  *session.Replica
+	sub      *catalog.Subscription
+	position position
+	topic    log.TopicID // of the progress table
+	tables   map[uint32]*table
+}
+
+func (p *progress) open(ctx context.Context) (*write.Table, error) {
+	rel, ok := p.replica.Catalog().ByID(p.sub.Progress)
+	if !ok || len(rel.Columns) != 2 {
+		return nil, gap(p.sub, "the progress table of subscription %q was altered", p.sub.Name)
+	}
+	return p.replica.Table(ctx, rel)
+}
+
+func loadProgress(ctx context.Context, r *session.Replica, sub *catalog.Subscription) (*progress, error) {
+	p := &progress{replica: r, sub: sub, tables: map[uint32]*table{}}
+	w, err := p.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p.topic = w.Relation.Topic
+	return p, w.Each(ctx, w.Relation, func(r row.Row) error {
+		if err := p.read(uint32(r[0].Int()), row.Own(r[1]).Str()); err != nil {
+			return gap(sub, "row %d of %s cannot be read: %v", r[0].Int(), w.Relation.Name, err)
+		}
+		return nil
+	})
+}
+
+func (p *progress) read(key uint32, state string) (err error) {
+	if at := &p.position; key == positionKey {
+		_, err = fmt.Sscanf(state, positionFormat, &at.system, &at.timeline, (*uint64)(&at.end), (*uint64)(&at.last), &at.lastTime)
+		return err
+	}
+	t := &table{oid: key}
+	if err := json.Unmarshal([]byte(state), &t.tableState); err != nil {
+		return err
+	}
+	p.tables[key] = t
+	t.topic, err = catalog.ParseTopicID(t.Topic)
+	return err
+}
+
+// store writes a state, or deletes it when it is "".
+func (p *progress) store(ctx context.Context, id uint32, state string) error {
+	w, err := p.open(ctx)
+	if err != nil {
+		return err
+	}
+	next := row.Row{row.NewInt(int64(id)), row.NewText(state)}
+	key := rows.Key(nil, w.Relation, next)
+	old, exists, err := w.Current(ctx, key, plan.ForNoKeyUpdate)
+	switch {
+	case err != nil:
+	case !exists:
+		_, err = w.Insert(ctx, next, nil)
+	case state == "":
+		err = w.Delete(ctx, key, old)
+	default:
+		err = w.Update(ctx, key, old, next)
+	}
+	return err
+}
+
+func (p *progress) storeTable(ctx context.Context, t *table) error {
+	state, err := json.Marshal(&t.tableState)
+	if err != nil {
+		return err
+	}
+	return p.store(ctx, t.oid, string(state))
+}
+
+func (p *progress) storePosition(ctx context.Context) error {
+	at := &p.position
+	return p.store(ctx, positionKey, fmt.Sprintf(positionFormat, at.system, at.timeline, uint64(at.end), uint64(at.last), at.lastTime))
+}

@@ -1,0 +1,175 @@
+package postgres
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/row/jsonrow"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// layout maps the source's tuples to the rows of one version of a table.
+type layout struct {
+	rel     *catalog.Relation
+	columns []column
+	// places has the index of each column in a row; -1: the table lacks the column.
+	places []int
+	// identity are the places of the replica identity. byKey says that they include the primary key.
+	identity []int
+	byKey    bool
+	// blank is a new row before the source's values: it has the defaults of the other columns.
+	blank row.Row
+}
+
+// newLayout matches columns by name. When the table lacks one, it gives an error beside a layout that ignores the column.
+func newLayout(rel *catalog.Relation, columns []column) (l *layout, err error) {
+	l = &layout{rel: rel, columns: columns, blank: make(row.Row, len(rel.Columns))}
+	for _, c := range columns {
+		place := placeOf(rel, c.Name)
+		if l.places = append(l.places, place); place < 0 {
+			err = misfit(rel, "it lacks column %q", c.Name)
+		} else if c.identity {
+			l.identity = append(l.identity, place)
+		}
+	}
+	l.byKey = !slices.ContainsFunc(rel.Key, func(place int) bool { return !slices.Contains(l.identity, place) })
+	for i, c := range rel.Columns {
+		if c.Const != nil && !c.Dropped {
+			l.blank[i], _ = sourceFormat.ParseText(c.Type, *c.Const) // it was checked when it was defined
+		}
+	}
+	return l, err
+}
+
+// sourceFormat reads the text forms that sessionSettings ask for. A backlog may have an enum's label from before a rename.
+var sourceFormat = row.Format{Former: true}
+
+// parse gives a copy of base with a tuple's values, or with those of the replica identity only. An unchanged TOAST value is base's.
+func (l *layout) parse(base row.Row, tuple []field, identityOnly bool) (r row.Row, err error) {
+	r = slices.Clone(base)
+	for i, f := range tuple {
+		switch place := l.places[i]; {
+		case place < 0 || identityOnly && !l.columns[i].identity:
+		case f.kind == fieldNull:
+			r[place] = row.Null
+		case f.kind == fieldText:
+			if r[place], err = sourceFormat.ParseText(l.rel.Columns[place].Type, f.text); err != nil {
+				return nil, fmt.Errorf("column %q: %w", l.columns[i].Name, err)
+			}
+		}
+	}
+	if r.Bytes() > int64(maxRecord/jsonGrowth) && len(jsonrow.NewEncoder(l.rel.RowSchema()).AppendJSON(nil, r)) > int(maxRecord) {
+		return nil, fmt.Errorf("the row is larger than %v", maxRecord)
+	}
+	return r, nil
+}
+
+const (
+	// maxRecord keeps a row's record within half a journal file, which is the most that the log takes.
+	maxRecord = 30 * limit.MiB
+	// jsonGrowth is the most bytes that JSON needs for one.
+	jsonGrowth = 6
+	// maxRejected bounds the values of a rejected row.
+	maxRejected = int(limit.MiB)
+)
+
+// record writes a tuple as the key and value of a record, with each value in its text form.
+func (l *layout) record(tuple []field) (key, value []byte) {
+	keys, values := map[string]*string{}, map[string]*string{}
+	for i, f := range tuple {
+		name := l.columns[i].Name
+		switch f.kind {
+		case fieldText:
+			values[name] = new(f.text[:min(len(f.text), maxRejected/len(tuple))])
+		case fieldNull:
+			values[name] = nil
+		}
+		if slices.Contains(l.rel.Key, l.places[i]) {
+			keys[name] = values[name]
+		}
+	}
+	key, _ = json.Marshal(keys) // maps of strings always have a JSON form
+	value, _ = json.Marshal(values)
+	return key, value
+}
+
+// unfit reports whether an error is the fault of a value: a data exception or a violated constraint.
+func unfit(err error) bool {
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && (strings.HasPrefix(string(e.State), "22") || e.Kind == errs.Constraint)
+}
+
+// digest stands for the values of a row at some places.
+type digest = xxh3.Uint128
+
+func digestOf(rel *catalog.Relation, places []int, r row.Row) digest {
+	b := make([]byte, 0, 256)
+	for _, place := range places {
+		if !r[place].IsNull() {
+			b = row.AppendText(append(b, 1), rel.Columns[place].Type, r[place])
+		}
+		b = append(b, 0)
+	}
+	return xxh3.Hash128(b)
+}
+
+// rowIndex finds the keys of rows by their values at some places. Several rows may have the same values. A nil index is empty.
+type rowIndex struct {
+	rel    *catalog.Relation
+	places []int
+	keys   map[digest][][]byte
+}
+
+func (x *rowIndex) add(r row.Row, key []byte) {
+	d := digestOf(x.rel, x.places, r)
+	x.keys[d] = append(x.keys[d], key)
+}
+
+// take removes and gives the key of one row that is like r; nil when there is none.
+func (x *rowIndex) take(r row.Row) []byte {
+	if x == nil || len(x.keys) == 0 {
+		return nil
+	}
+	d := digestOf(x.rel, x.places, r)
+	keys := x.keys[d]
+	switch len(keys) {
+	case 0:
+		return nil
+	case 1:
+		delete(x.keys, d)
+	default:
+		x.keys[d] = keys[1:]
+	}
+	return keys[0]
+}
+
+func (x *rowIndex) all() iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		if x == nil {
+			return
+		}
+		for _, keys := range x.keys {
+			for _, key := range keys {
+				if !yield(key) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// remove forgets one row.
+func (x *rowIndex) remove(r row.Row, key []byte) {
+	d := digestOf(x.rel, x.places, r)
+	x.keys[d] = slices.DeleteFunc(x.keys[d], func(k []byte) bool { return bytes.Equal(k, key) })
+}

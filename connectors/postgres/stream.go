@@ -1,0 +1,154 @@
+package postgres
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+const (
+	// reportEvery is how often a new durable position is reported, and pingEvery how often an old one is, with a request for an answer.
+	reportEvery = 100 * time.Millisecond
+	pingEvery   = time.Second
+	// maxSilence is twice the connection's wal_sender_timeout. A busy source answers after half of that timeout.
+	maxSilence = 2 * time.Minute
+	// batchBytes and queuedBatches bound what is read ahead of the worker.
+	batchBytes    = 64 << 10
+	queuedBatches = 32
+)
+
+// frame is a message of pgoutput, or without data a keepalive that says how far the source has read its WAL.
+type frame struct {
+	data string
+	end  lsn
+}
+
+// stream reads the replication connection, and reports the durable position also while the worker is busy.
+type stream struct {
+	conn    *pgconn.PgConn
+	status  *status
+	batches chan []frame
+
+	received, reported        lsn
+	sent, receipt, reportedAt time.Time
+}
+
+func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscription, from lsn, st *status) (*stream, error) {
+	args := []string{"proto_version '2'", "publication_names " + literal(list(sub.Publications, sql.Quote))}
+	if sub.Streaming {
+		args = append(args, "streaming 'on'")
+	}
+	err := pglogrepl.StartReplication(ctx, conn, sql.Quote(sub.Slot), from, pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: args})
+	if stateOf(err) == codes.ObjectInUse {
+		err = explain(err).WithHint("If this lasts, another client reads the slot. On the source: SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s;", literal(sub.Slot))
+	}
+	return &stream{conn: conn, status: st, batches: make(chan []frame, queuedBatches), receipt: time.Now()}, err
+}
+
+func (s *stream) run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		if err := s.report(ctx); err != nil {
+			return err
+		}
+		if err := s.conn.Conn().SetReadDeadline(time.Now().Add(reportEvery)); err != nil {
+			return err
+		}
+		for due := false; !due; {
+			batch, err := s.read()
+			if due = pgconn.Timeout(err); err != nil && !due {
+				return err
+			}
+			if err := s.deliver(ctx, batch); err != nil {
+				return err
+			}
+		}
+		if time.Since(s.receipt) > maxSilence {
+			return errs.SQL(codes.ConnectionFailure, "the source has sent nothing for %v", maxSilence)
+		}
+	}
+	return ctx.Err()
+}
+
+// read waits for a frame and gives it with those that have arrived behind it.
+func (s *stream) read() (batch []frame, err error) {
+	for size := 0; size == 0 || size < batchBytes && s.conn.Frontend().ReadBufferLen() > 0; {
+		m, err := s.conn.ReceiveMessage(context.Background()) // the read deadline ends the wait
+		if err != nil {
+			return batch, err
+		}
+		switch m := m.(type) {
+		case *pgproto3.CopyData:
+			f, err := s.unwrap(m.Data)
+			if err != nil {
+				return nil, err
+			}
+			batch, size = append(batch, f), size+len(m.Data)
+		case *pgproto3.ErrorResponse:
+			return nil, pgconn.ErrorResponseToPgError(m)
+		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
+			return nil, errs.SQL(codes.ConnectionFailure, "the source has ended the replication stream")
+		}
+	}
+	return batch, nil
+}
+
+func (s *stream) unwrap(data []byte) (frame, error) {
+	switch {
+	case len(data) == 0:
+	case data[0] == pglogrepl.XLogDataByteID:
+		x, err := pglogrepl.ParseXLogData(data[1:])
+		s.received, s.sent = max(s.received, x.WALStart), x.ServerTime
+		return frame{data: string(x.WALData)}, err
+	case data[0] == pglogrepl.PrimaryKeepaliveMessageByteID:
+		k, err := pglogrepl.ParsePrimaryKeepaliveMessage(data[1:])
+		s.received, s.sent = max(s.received, k.ServerWALEnd), k.ServerTime
+		return frame{end: k.ServerWALEnd}, err
+	}
+	return frame{}, malformed(0)
+}
+
+func (s *stream) deliver(ctx context.Context, batch []frame) error {
+	for len(batch) > 0 {
+		select {
+		case s.batches <- batch:
+			s.receipt = time.Now()
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(reportEvery):
+			if err := s.report(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// report names the durable position as written, flushed and applied alike: pglogrepl would take the first for the others anyway.
+func (s *stream) report(ctx context.Context) error {
+	var at lsn
+	s.status.update(func(v *statusValues) {
+		v.Received, v.Sent, v.Receipt, v.Reported = s.received.String(), s.sent, s.receipt, s.reportedAt
+		if v.State == stateStreaming { // until then the source's history is not known to be ours
+			at = v.durable
+		}
+	})
+	ping := time.Since(s.reportedAt) >= pingEvery
+	if at == s.reported && !ping {
+		return nil
+	}
+	s.reported, s.reportedAt = at, time.Now()
+	if err := s.conn.Conn().SetWriteDeadline(time.Now().Add(connectTimeout)); err != nil {
+		return err
+	}
+	return pglogrepl.SendStandbyStatusUpdate(ctx, s.conn,
+		pglogrepl.StandbyStatusUpdate{WALWritePosition: at, WALFlushPosition: at, WALApplyPosition: at, ReplyRequested: ping})
+}

@@ -1,0 +1,161 @@
+package postgres
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// localType is the type that holds a source type's values here.
+type localType struct {
+	// name is the type in SQL; base is name with domains resolved, and oid is that of base.
+	name, base string
+	oid        row.OID
+	// source is the type in the source's SQL.
+	source string
+	// lacking says that values are kept in their text form.
+	lacking bool
+}
+
+type typeKey struct {
+	oid uint32
+	mod int32
+}
+
+// sameTypes are the built-in types that mean the same on both sides. Types such as regclass do not: their values name objects of the source.
+var sameTypes = []row.OID{row.Bool, row.Bytea, row.Char, row.Name, row.Int2, row.Int4, row.Int8, row.Oid, row.Float4, row.Float8, row.Numeric,
+	row.Text, row.BPChar, row.VarChar, row.Date, row.Time, row.TimeTZ, row.Timestamp, row.TimestampTZ, row.Interval, row.UUID, row.JSON, row.JSONB}
+
+// typeOf maps a type of the source, and creates the enums and domains that are missing.
+func (d *definer) typeOf(ctx context.Context, oid uint32, mod int32) (localType, error) {
+	if t, ok := d.types[typeKey{oid, mod}]; ok {
+		return t, nil
+	}
+	st, err := d.src.describeType(ctx, oid, mod)
+	t := localType{name: "text", base: "text", oid: row.Text, lacking: true}
+	switch {
+	case err != nil:
+	case slices.Contains(sameTypes, row.OID(oid)):
+		t = localType{name: st.Text, base: st.Text, oid: row.OID(oid)}
+	case st.Element != 0:
+		var e localType
+		// An array of a domain over an array has no counterpart here.
+		if e, err = d.typeOf(ctx, st.Element, mod); !e.lacking && !strings.HasSuffix(e.base, "[]") {
+			t = localType{name: e.base + "[]", base: e.base + "[]", oid: row.T(e.oid).Array().OID}
+		}
+	case st.Enum:
+		t, err = d.enum(ctx, st)
+	case st.Base != 0:
+		t, err = d.domain(ctx, st)
+	}
+	t.source = st.Text
+	if err == nil {
+		d.types[typeKey{oid, mod}] = t
+	}
+	return t, err
+}
+
+func (d *definer) enum(ctx context.Context, st sourceType) (localType, error) {
+	schema, err := d.schema(ctx, st.Schema)
+	if err != nil {
+		return localType{}, err
+	}
+	name := qualified(schema, st.Name)
+	if have, ok := d.Catalog().Type(schema, st.Name); ok {
+		return localType{name: name, base: name, oid: have.OID()}, d.matchLabels(ctx, have, st.Labels, false)
+	}
+	if err := d.Define(ctx, "CREATE TYPE "+name+" AS ENUM ("+list(st.Labels, literal)+")"); err != nil {
+		return localType{}, err
+	}
+	made, _ := d.Catalog().Type(schema, st.Name)
+	return localType{name: name, base: name, oid: made.OID()}, nil
+}
+
+// matchLabels gives an enum the source's labels in the source's order. With renames, a label that the source lacks is taken for the old name of
+// a new label in its place, since PostgreSQL cannot drop labels.
+func (d *definer) matchLabels(ctx context.Context, enum *catalog.UserType, labels []string, renames bool) error {
+	var have []string
+	for _, l := range enum.Labels {
+		have = append(have, l.Name)
+	}
+	next := 0 // the index in have behind the previous label
+	for _, label := range labels {
+		if i := slices.Index(have, label); i >= 0 {
+			next = i + 1
+			continue
+		}
+		change := "ADD VALUE " + literal(label)
+		switch {
+		case next == len(have):
+		case renames && !slices.Contains(labels, have[next]):
+			change = "RENAME VALUE " + literal(have[next]) + " TO " + literal(label)
+			have = slices.Delete(have, next, next+1)
+		default:
+			change += " BEFORE " + literal(have[next])
+		}
+		if err := d.Define(ctx, "ALTER TYPE "+qualified(enum.Schema, enum.Name)+" "+change); err != nil {
+			return err
+		}
+		have, next = slices.Insert(have, next, label), next+1
+	}
+	return nil
+}
+
+// enumOf finds the enum of a column's type or of its elements.
+func enumOf(snap *catalog.Snapshot, t row.Type) (*catalog.UserType, bool) {
+	if e := t.Element(); e.OID != 0 {
+		t = e
+	}
+	return snap.TypeByID(t.OID)
+}
+
+// labels gives the labels of the enum beneath a type's arrays and domains.
+func (s *source) labels(ctx context.Context, oid uint32) ([]string, error) {
+	for {
+		st, err := s.describeType(ctx, oid, -1)
+		if oid = max(st.Element, st.Base); err != nil || oid == 0 {
+			return st.Labels, err
+		}
+	}
+}
+
+func (d *definer) domain(ctx context.Context, st sourceType) (localType, error) {
+	base, err := d.typeOf(ctx, st.Base, st.BaseMod)
+	if err != nil || base.lacking || st.Schema == "information_schema" {
+		return base, err
+	}
+	schema, err := d.schema(ctx, st.Schema)
+	if err != nil {
+		return base, err
+	}
+	t := base
+	t.name = qualified(schema, st.Name)
+	if have, ok := d.Catalog().Type(schema, st.Name); ok {
+		if have.Domain == nil || have.Domain.Base.OID != base.oid { // another type has the name
+			return base, nil
+		}
+		return t, nil
+	}
+	if err := d.Define(ctx, "CREATE DOMAIN "+t.name+" AS "+base.name); err != nil {
+		return t, err
+	}
+	for _, rule := range st.Rules {
+		d.try(ctx, "ALTER DOMAIN "+t.name+" "+base.translate(rule))
+	}
+	return t, nil
+}
+
+// translate replaces casts to the source's type in an expression.
+func (t localType) translate(expression string) string {
+	return strings.ReplaceAll(expression, "::"+t.source, "::"+t.name)
+}
+
+// fits reports whether a column of an existing table can take values of the type. Single values may still be too large for it.
+func (t localType) fits(column row.Type) bool {
+	families := [][]row.OID{{row.Int2, row.Int4, row.Int8, row.Numeric}, {row.Float4, row.Float8, row.Numeric}, {row.JSON, row.JSONB}}
+	return column.OID == t.oid || column.OID == row.Text || column.OID == row.VarChar || row.IsEnum(column.OID) && row.IsEnum(t.oid) ||
+		slices.ContainsFunc(families, func(f []row.OID) bool { return slices.Contains(f, t.oid) && slices.Contains(f, column.OID) })
+}

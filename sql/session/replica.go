@@ -1,0 +1,72 @@
+package session
+
+import (
+	"context"
+	"errors"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Replica is the session of a subscription: a series of transactions that change definitions by SQL text and rows without it.
+// A transaction begins with its first change. As in PostgreSQL's replica role, foreign keys are not checked. One goroutine calls the methods.
+type Replica struct{ s *Session }
+
+// Replica opens a session in the name of a role.
+func (d *Database) Replica(database delta.RelationID, role uint32) *Replica {
+	s := d.internal()
+	s.database, s.identity.login = database, role
+	return &Replica{s}
+}
+
+// Superuser reports whether the role is a superuser. Table checks no rights, so no other role may write through a Replica.
+func (r *Replica) Superuser() bool { return r.s.who().Super }
+
+// Catalog gives the definitions that the transaction sees.
+func (r *Replica) Catalog() *catalog.Snapshot { return r.s.snapshot() }
+
+// Define runs DDL. When it fails, the transaction stays as it was.
+func (r *Replica) Define(ctx context.Context, text string) error {
+	const mark = "\x00define"
+	tx := r.s.begin()
+	tx.Savepoint(mark)
+	defer func() { _ = tx.Release(mark) }()
+	err := r.s.element(ctx, text)
+	r.s.notices = nil
+	if err != nil {
+		if undo := errors.Join(tx.RollbackTo(mark), r.s.rebuildOverlay()); undo != nil {
+			return undo
+		}
+	}
+	return err
+}
+
+// Table opens a table for writing until the transaction ends.
+func (r *Replica) Table(ctx context.Context, rel *catalog.Relation) (*write.Table, error) {
+	st := r.s.changes()
+	if err := r.s.use(ctx, rel, txn.RowExclusive); err != nil {
+		return nil, err
+	}
+	return st.Table(rel)
+}
+
+// Reject adds a row to the table's t__rejected as a part of the transaction.
+func (r *Replica) Reject(table *catalog.Relation, reason string, key, value []byte) error {
+	return r.s.begin().Write(txn.Change{Relation: ingest.Rejections, New: ingest.Rejection(table, reason, key, value)})
+}
+
+// Commit ends the transaction and waits until it is durable.
+func (r *Replica) Commit(ctx context.Context) error { return r.s.commit(ctx) }
+
+// CommitIn ends the transaction as a part of a chain, so that the next one can begin before this one is durable.
+func (r *Replica) CommitIn(ctx context.Context, chain *txn.Chain) (wait func() error, err error) {
+	tx := r.s.begin()
+	defer r.s.endTx(true)
+	return chain.Commit(ctx, tx, r.s.txStart)
+}
+
+// Close rolls back the open transaction.
+func (r *Replica) Close() { r.s.endTx(false) }

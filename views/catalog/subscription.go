@@ -1,0 +1,54 @@
+package catalog
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Subscription replicates the publications of a PostgreSQL server into tables: see docs/format/subscription.md.
+type Subscription struct {
+	ID delta.RelationID `json:"id"`
+	// Database is the id of the database that holds the tables.
+	Database delta.RelationID `json:"database"`
+	Name     string           `json:"name"`
+	// Connection is the connection string without its passwords. The whole string is a property of the log.
+	Connection   string   `json:"connection"`
+	Publications []string `json:"publications"`
+	// Slot is the replication slot at the source; "" is slot_name = NONE.
+	Slot string `json:"slot,omitempty"`
+	// Schema receives all tables; with "" each table keeps the schema that it has at the source.
+	Schema         string `json:"schema,omitempty"`
+	Enabled        bool   `json:"enabled,omitempty"`
+	Streaming      bool   `json:"streaming,omitempty"`
+	DisableOnError bool   `json:"disable_on_error,omitempty"`
+	// WALAlarm is the number of bytes of WAL that the slot may retain before an alarm is raised.
+	WALAlarm int64 `json:"wal_alarm"`
+	// Progress is the table that holds the source's position and the state of each table. Its owner owns the subscription.
+	Progress delta.RelationID `json:"progress"`
+}
+
+// Subscriptions lists the subscriptions of all databases by id.
+func (s *Snapshot) Subscriptions() []*Subscription {
+	return slices.SortedFunc(maps.Values(s.subscriptions), func(a, b *Subscription) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// Subscription finds a subscription of the snapshot's database by name.
+func (s *Snapshot) Subscription(name string) (*Subscription, bool) {
+	for _, sub := range s.subscriptions {
+		if sub.Name == name && within(sub.Database) == s.database {
+			return sub, true
+		}
+	}
+	return nil, false
+}
+
+// SubscriptionOwner is the OID of the role in whose name a subscription writes.
+func (s *Snapshot) SubscriptionOwner(sub *Subscription) uint32 {
+	if progress, ok := s.byID[sub.Progress]; ok {
+		return progress.OwnerID()
+	}
+	return FirstRole
+}
