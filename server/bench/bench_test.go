@@ -72,6 +72,21 @@ func TestPgbench(t *testing.T) {
 	}
 }
 
+func TestCDC(t *testing.T) {
+	if testing.Short() {
+		t.Skip("two servers take some seconds")
+	}
+	_, err := testenv.PostgresBin()
+	testenv.Need(t, "PostgreSQL 15", err)
+	r, err := bench.CDC(t.Context(), bench.CDCOptions{Rows: 2000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.Err(); err != nil || len(r.Checks) != 4 || r.Ratio <= 0 || r.P99 <= 0 {
+		t.Errorf("%v %+v", err, r)
+	}
+}
+
 func TestCopy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("two servers take some seconds")

@@ -29,7 +29,7 @@ type postgres struct {
 }
 
 // startPostgres makes a cluster in a directory of its own and starts it. Close it.
-func startPostgres(ctx context.Context) (_ *postgres, err error) {
+func startPostgres(ctx context.Context, settings ...string) (_ *postgres, err error) {
 	if _, err := os.Stat(filepath.Join(postgresBin, "postgres")); err != nil {
 		return nil, errs.New(errs.Unavailable, "PostgreSQL 15, the peer, is not there: %w", err).WithHint("apt-get install postgresql-15")
 	}
@@ -60,16 +60,19 @@ func startPostgres(ctx context.Context) (_ *postgres, err error) {
 	if out, err := initdb.CombinedOutput(); err != nil {
 		return nil, errs.New(errs.Unavailable, "initdb: %w %s", err, bytes.TrimSpace(out))
 	}
-	return p, p.start(ctx, attributes)
+	return p, p.start(ctx, attributes, settings)
 }
 
-func (p *postgres) start(ctx context.Context, attributes *syscall.SysProcAttr) error {
+func (p *postgres) start(ctx context.Context, attributes *syscall.SysProcAttr, settings []string) error {
 	_, port, err := net.SplitHostPort(p.address)
 	if err != nil {
 		return err
 	}
 	p.cmd = exec.Command(filepath.Join(postgresBin, "postgres"), "-D", p.data(), "-p", port, "-c", "listen_addresses=127.0.0.1",
 		"-c", "unix_socket_directories="+p.dir, "-c", "shared_buffers=1GB", "-c", "max_connections=250")
+	for _, setting := range settings {
+		p.cmd.Args = append(p.cmd.Args, "-c", setting)
+	}
 	p.cmd.SysProcAttr, p.cmd.Stderr = attributes, &p.output
 	if err := p.cmd.Start(); err != nil {
 		return err

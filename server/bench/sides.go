@@ -13,20 +13,21 @@ import (
 // side is one of the two servers of a comparison with PostgreSQL.
 type side struct {
 	name, address, database string
+	http                    string // ours only
 	conn                    *pgx.Conn
 	memory                  *memory
 }
 
 func (s *side) cpu() time.Duration { return processorTime(s.memory.pid) }
 
-// besidePostgres starts a server and PostgreSQL 15, and calls run with both, ours first, and a directory for its files.
-func besidePostgres(ctx context.Context, pprof string, run func(sides [2]*side, dir string) error) error {
+// besidePostgres starts a server and PostgreSQL 15 with settings, and calls run with both, ours first, and a directory for its files.
+func besidePostgres(ctx context.Context, pprof string, run func(sides [2]*side, dir string) error, settings ...string) error {
 	dir, err := os.MkdirTemp("", "miracledb-bench-")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	peer, err := startPostgres(ctx)
+	peer, err := startPostgres(ctx, settings...)
 	if err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func besidePostgres(ctx context.Context, pprof string, run func(sides [2]*side, 
 		return err
 	}
 	defer own.kill()
-	ours := &side{name: "MiracleDB", address: own.pg, database: "miracledb", memory: own.memory}
+	ours := &side{name: "MiracleDB", address: own.pg, http: own.http, database: "miracledb", memory: own.memory}
 	theirs := &side{name: "PostgreSQL", address: peer.address, database: "postgres", memory: peer.memory}
 	if ours.conn, err = own.connect(ctx); err != nil {
 		return err

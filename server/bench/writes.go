@@ -58,6 +58,14 @@ func (s *sighting) note(writer, last int, at time.Time) {
 	}
 }
 
+const (
+	readingsTable = `CREATE TABLE readings (id int PRIMARY KEY, writer int, number int)`
+	readingsView  = `CREATE MATERIALIZED VIEW last_readings AS SELECT writer, count(*) AS readings, max(number) AS last FROM readings GROUP BY writer`
+)
+
+// connector opens a connection to the server that is written to.
+type connector func(context.Context) (*pgx.Conn, error)
+
 // measureWrites inserts into a keyed table with a view and follows the view over WebSocket.
 func measureWrites(ctx context.Context, server *server, progress Progress) (*writes, error) {
 	conn, err := server.connect(ctx)
@@ -65,18 +73,20 @@ func measureWrites(ctx context.Context, server *server, progress Progress) (*wri
 		return nil, err
 	}
 	defer func() { _ = conn.Close(ctx) }() // nothing is under way
-	for _, st := range []string{
-		`CREATE TABLE readings (id int PRIMARY KEY, writer int, number int)`,
-		`CREATE MATERIALIZED VIEW last_readings AS SELECT writer, count(*) AS readings, max(number) AS last FROM readings GROUP BY writer`,
-	} {
+	for _, st := range []string{readingsTable, readingsView} {
 		if _, err := conn.Exec(ctx, st); err != nil {
 			return nil, fmt.Errorf("%s: %w", st, err)
 		}
 	}
+	return followWrites(ctx, server.http, writesPerSecond, server.connect, progress)
+}
+
+// followWrites inserts into readingsTable at a rate, and follows readingsView at an HTTP address.
+func followWrites(ctx context.Context, address string, perSecond int, connect connector, progress Progress) (*writes, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	seen := newSighting()
-	socket, _, err := websocket.Dial(ctx, "ws://"+server.http+"/v1/subscribe?relation=last_readings", nil)
+	socket, _, err := websocket.Dial(ctx, "ws://"+address+"/v1/subscribe?relation=last_readings", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +97,7 @@ func measureWrites(ctx context.Context, server *server, progress Progress) (*wri
 			cancel(err)
 		}
 	})
-	w, due, err := runWriters(ctx, server, progress)
+	w, due, err := runWriters(ctx, perSecond, connect, progress)
 	if err != nil {
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
@@ -140,13 +150,13 @@ func follow(ctx context.Context, socket *websocket.Conn, seen *sighting) error {
 }
 
 // runWriters runs the schedule and gives when each write was due.
-func runWriters(ctx context.Context, server *server, progress Progress) (*writes, [][]time.Time, error) {
+func runWriters(ctx context.Context, perSecond int, connect connector, progress Progress) (*writes, [][]time.Time, error) {
 	due := make([][]time.Time, writers)
 	took := make([][]time.Duration, writers)
 	faults := make([]error, writers)
 	conns := make([]*pgx.Conn, writers)
 	for i := range conns {
-		c, err := server.connect(ctx)
+		c, err := connect(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -158,7 +168,7 @@ func runWriters(ctx context.Context, server *server, progress Progress) (*writes
 	for i, c := range conns {
 		all.Go(func() {
 			for n := range writesTotal / writers {
-				at := began.Add(time.Duration(n*writers+i) * time.Second / writesPerSecond)
+				at := began.Add(time.Duration(n*writers+i) * time.Second / time.Duration(perSecond))
 				time.Sleep(time.Until(at))
 				if _, err := c.Exec(ctx, "INSERT INTO readings VALUES ($1, $2, $3)", n*writers+i, i, n); err != nil {
 					faults[i] = fmt.Errorf("writer %s: %w", strconv.Itoa(i), err)

@@ -16,7 +16,7 @@ import (
 )
 
 func newBench() *cobra.Command {
-	return parent("bench", "Run a benchmark beside its peer", newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH(),
+	return parent("bench", "Run a benchmark beside its peer", newBenchCDC(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH(),
 		newBenchNexmark(), newBenchState(), newBenchTPCHViews())
 }
 

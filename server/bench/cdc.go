@@ -1,0 +1,202 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// CDCOptions are those of CDC; the zero value of each is the default.
+type CDCOptions struct {
+	Rows     int64  // of the copied table; default 1,000,000
+	Pprof    string // as in FlightsOptions
+	Progress Progress
+}
+
+const (
+	minCDCRows = 1000
+	// changesPerSecond is the rate at which the delay from the source to a view is measured.
+	changesPerSecond = 2000
+)
+
+// Validate gives every fault at once.
+func (o CDCOptions) Validate() error {
+	if o.Rows != 0 && o.Rows < minCDCRows {
+		return errs.New(errs.Invalid, "the table needs at least %d rows, not %d", minCDCRows, o.Rows)
+	}
+	return nil
+}
+
+// cdc is one run: a subscription of ours to a PostgreSQL.
+type cdc struct {
+	CDCOptions
+	ours, source *side
+	dir          string
+	result       *Result
+}
+
+// CDC measures a subscription to PostgreSQL 15: the first copy beside COPY TO, backlogs beside pg_recvlogical, and the delay from the source's
+// commit to a view here. Ratios are of rates. The top level has the first backlog's rate and the delay.
+func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	if o.Rows = cmp.Or(o.Rows, 1_000_000); o.Progress == nil {
+		o.Progress = func(string, int64, int64) {}
+	}
+	r := &Result{Bench: "cdc"}
+	err := besidePostgres(ctx, o.Pprof, func(sides [2]*side, dir string) error {
+		c := &cdc{o, sides[0], sides[1], dir, r}
+		if err := c.snapshot(ctx); err != nil {
+			return err
+		}
+		if err := c.backlog(ctx, 0, o.Rows/10, 100); err != nil {
+			return err
+		}
+		if err := c.backlog(ctx, o.Rows/2, o.Rows/20, 1); err != nil {
+			return err
+		}
+		r.Figures, r.Peer, r.Ratio = r.Cases[1].Figures, r.Cases[1].Peer, r.Cases[1].Ratio
+		err := c.delay(ctx)
+		r.PeakRSS = c.ours.memory.peakMiB()
+		return err
+	}, "wal_level=logical", "autovacuum=off")
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+func (c *cdc) dsn() string {
+	return "postgres://miracledb@" + c.source.address + "/postgres?sslmode=disable"
+}
+
+func (s *side) exec(ctx context.Context, statements ...string) error {
+	for _, st := range statements {
+		if _, err := s.conn.Exec(ctx, st); err != nil {
+			return fmt.Errorf("%s: %s: %w", s.name, st, err)
+		}
+	}
+	return nil
+}
+
+// await runs statements here and waits until a condition holds.
+func (c *cdc) await(ctx context.Context, condition string, statements ...string) error {
+	if err := c.ours.exec(ctx, statements...); err != nil {
+		return err
+	}
+	for done := false; !done; time.Sleep(5 * time.Millisecond) {
+		var fault *string
+		if err := c.ours.conn.QueryRow(ctx, "SELECT "+condition+", max(error) FROM miracledb_subscriptions").Scan(&done, &fault); err != nil {
+			return err
+		}
+		if fault != nil {
+			return errs.New(errs.Internal, "the subscription has failed: %s", *fault)
+		}
+	}
+	return nil
+}
+
+// compare times the peer and then us on the same events, and checks the table. The peer's processor time is the source's.
+func (c *cdc) compare(ctx context.Context, name string, events int64, peer, ours func() error) error {
+	c.Progress(name, 0, 0)
+	timed := func(s *side, run func() error) (Figures, error) {
+		began, cpu := time.Now(), s.cpu()
+		err := run()
+		took := time.Since(began)
+		return Figures{EventsPerSecond: round(float64(events) / took.Seconds()), Seconds: seconds(took), CPU: seconds(s.cpu() - cpu)}, err
+	}
+	theirs, err := timed(c.source, peer)
+	if err != nil {
+		return err
+	}
+	own, err := timed(c.ours, ours)
+	if err != nil {
+		return err
+	}
+	c.result.Cases = append(c.result.Cases, Case{Name: name, Figures: own, Peer: &theirs, Ratio: round(own.EventsPerSecond / theirs.EventsPerSecond)})
+	c.result.check("sums are equal after the "+name, agree(ctx, [2]*side{c.ours, c.source},
+		"SELECT status, count(*), sum(id), sum(customer), sum(amount), max(placed), max(note) FROM orders GROUP BY 1", 1))
+	return nil
+}
+
+const (
+	insertOrders = `INSERT INTO orders SELECT i, i % 9973, 'new', i % 100000 / 100.0, timestamp '2026-01-01' + i * interval '1 second', md5(i::text) FROM generate_series`
+	allReady     = "bool_and(table_state = 'ready' AND state = 'streaming')"
+)
+
+func (c *cdc) snapshot(ctx context.Context) error {
+	c.Progress("filling the source", 0, 0)
+	if err := c.source.exec(ctx, "CREATE TABLE orders (id bigint PRIMARY KEY, customer int, status text, amount numeric(10, 2), placed timestamp, note text)",
+		insertOrders+fmt.Sprintf("(1, %d) i", c.Rows), "VACUUM ANALYZE orders", "CHECKPOINT", readingsTable, "CREATE PUBLICATION p FOR ALL TABLES"); err != nil {
+		return err
+	}
+	return c.compare(ctx, "snapshot", c.Rows, func() error {
+		_, err := c.source.conn.PgConn().CopyTo(ctx, io.Discard, "COPY orders TO STDOUT")
+		return err
+	}, func() error {
+		return c.await(ctx, allReady, "CREATE SUBSCRIPTION s CONNECTION '"+c.dsn()+"' PUBLICATION p")
+	})
+}
+
+// backlog lets the source insert, update and delete n rows each while nobody reads, size rows in a transaction. It uses the ids above first.
+func (c *cdc) backlog(ctx context.Context, first, n, size int64) error {
+	n -= n % size
+	if err := c.ours.exec(ctx, "ALTER SUBSCRIPTION s DISABLE"); err != nil {
+		return err
+	}
+	if err := c.source.exec(ctx, "SELECT pg_copy_logical_replication_slot('s', 'peer')", "SET synchronous_commit = off",
+		fmt.Sprintf(`DO $$ DECLARE n bigint = %d; more bigint = %d; top bigint = %d; BEGIN FOR k IN %d..%d BY %d LOOP
+			UPDATE orders SET status = 'paid', amount = amount + 1 WHERE id = ANY(array(SELECT generate_series(k, k + more))); COMMIT;
+			DELETE FROM orders WHERE id = ANY(array(SELECT generate_series(n + k, n + k + more))); COMMIT;
+			%s(top + k, top + k + more) i; COMMIT;
+		END LOOP; END $$`, n, size-1, c.Rows, first+1, first+n, size, insertOrders), "CHECKPOINT"); err != nil {
+		return err
+	}
+	var end string
+	if err := c.source.conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end); err != nil {
+		return err
+	}
+	if err := c.compare(ctx, fmt.Sprintf("backlog in transactions of %d", size), 3*n, func() error {
+		out, err := exec.CommandContext(ctx, filepath.Join(postgresBin, "pg_recvlogical"), "-d", c.dsn(), "--slot", "peer", "--start", "--no-loop", "--endpos", end,
+			"-o", "proto_version=2", "-o", "publication_names=p", "-f", filepath.Join(c.dir, "received")).CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("pg_recvlogical: %w: %s", err, out)
+		}
+		return nil
+	}, func() error {
+		return c.await(ctx, fmt.Sprintf("EXISTS (SELECT FROM orders WHERE id = %d)", c.Rows+first+n), "ALTER SUBSCRIPTION s ENABLE")
+	}); err != nil {
+		return err
+	}
+	return c.source.exec(ctx, "SELECT pg_drop_replication_slot('peer')")
+}
+
+// delay counts from the moment at which a write was due, so it includes the source's own commit.
+func (c *cdc) delay(ctx context.Context) error {
+	if err := c.ours.exec(ctx, readingsView); err != nil {
+		return err
+	}
+	cpu := c.ours.cpu()
+	w, err := followWrites(ctx, c.ours.http, changesPerSecond, func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, c.dsn()) }, c.Progress)
+	if err != nil {
+		return err
+	}
+	if w.lost > 0 {
+		err = fmt.Errorf("%d of %d are missing", w.lost, writesTotal)
+	}
+	r := c.result
+	r.check("the view has shown every change", err)
+	r.P50, r.P99 = milliseconds(median(w.seen)), milliseconds(quantile(w.seen, 0.99))
+	r.Cases = append(r.Cases, Case{Name: "commit to view", Figures: Figures{EventsPerSecond: round(writesTotal / w.took.Seconds()), P50: r.P50, P99: r.P99,
+		Seconds: seconds(w.took), CPU: seconds(c.ours.cpu() - cpu)}})
+	return nil
+}
