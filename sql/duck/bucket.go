@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// Buckets are written as arithmetic on microseconds, from the same expr.Buckets that the row executor uses. DuckDB's own
-// time_bucket is slower, and with a zone it has other rules and its own copy of the tz database.
+// Buckets are written from the row executor's expr.Buckets, as the worker's mdb_bucket or as arithmetic on microseconds.
+// DuckDB's own time_bucket is slower, and with a zone it has other rules and its own copy of the tz database.
 
 const (
 	microsPerSecond = 1_000_000
@@ -37,6 +37,9 @@ func (t *translator) bucket(f *expr.Func, args []value, es []expr.Expr) value {
 		stored, _ := storedType(args[1].typ)
 		return value{sql: fmt.Sprintf("CAST(%[1]s - ((CAST(%[1]s AS HUGEINT) - (%[2]d)) %% %[3]d + %[3]d) %% %[3]d AS %[4]s)",
 			args[1].sql, b.Origin, b.Width, stored), raises: true}
+	}
+	if name := map[row.OID]string{row.Timestamp: "mdb_bucket", row.TimestampTZ: "mdb_bucket_tz"}[typ]; name != "" && b.Even() {
+		return value{sql: fmt.Sprintf("%s(%s, %d, %d)", name, args[1].sql, b.Width, (b.Origin%b.Width+b.Width)%b.Width), raises: true}
 	}
 	point := plus("epoch_us("+args[1].sql+")", -b.Elapsed)
 	start := floorOnClock(b, point)

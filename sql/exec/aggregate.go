@@ -105,7 +105,15 @@ func (call *aggCall) arguments(ectx *expr.Ctx, r row.Row) (args []row.Value, ok 
 }
 
 // add takes one input row; bytes is what the state keeps of it.
-func (call *aggCall) add(ectx *expr.Ctx, s *aggState, r row.Row) (bytes int64, err error) {
+func (call *aggCall) add(x *execution, s *aggState, r row.Row) (bytes int64, err error) {
+	ectx := x.ectx
+	if len(call.args) == 1 && call.filter == nil && s.seen == nil && call.order == nil && !call.nulls {
+		// Nothing keeps the list of arguments, so the most common calls need not allocate one.
+		if x.argument[0], err = call.args[0](ectx, r); err != nil || x.argument[0].IsNull() {
+			return 0, err
+		}
+		return 0, s.acc.Add(ectx, x.argument[:])
+	}
 	args, ok, err := call.arguments(ectx, r)
 	if !ok {
 		return 0, err
@@ -309,7 +317,7 @@ func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row)
 		if g.overflow != nil && g.overflow.deferred[i] != nil {
 			err = g.overflow.deferred[i].add(x, entry, &states[i], r)
 		} else {
-			n, err = call.add(x.ectx, &states[i], r)
+			n, err = call.add(x, &states[i], r)
 		}
 		if err != nil {
 			return err

@@ -412,7 +412,7 @@ func (p *partition) aggregate() error {
 						return err
 					}
 				}
-				if _, err := p.call.agg.add(p.x.ectx, &state, p.rows[at].in); err != nil {
+				if _, err := p.call.agg.add(p.x, &state, p.rows[at].in); err != nil {
 					return err
 				}
 			}

@@ -151,6 +151,8 @@ type shared struct {
 	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.
 	leaves map[*plan.Leaf]row.Row
 	seeks  map[*seekOp]*seekIndex
+	// argument is where an aggregate of one argument gets it.
+	argument [1]row.Value
 }
 
 // execution is a part of a run at one level of nesting: its outer rows are in ectx.

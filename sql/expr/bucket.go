@@ -2,6 +2,7 @@ package expr
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -242,13 +243,46 @@ func timeBucket(_ []row.Type, result row.Type) evalFunc {
 			return row.Null, nil
 		}
 		b, err := NewBuckets(result.OID, args[0], args[2:]...)
-		if err != nil || args[1].IsInf() != 0 {
-			return args[1], err
+		if err != nil {
+			return row.Null, err
 		}
-		if result.OID == row.Date && args[1].Int() > lastCalendarDay {
-			return row.Null, errDateRange
+		return b.bucketOf(result.OID, args[1])
+	}
+}
+
+func (b *Buckets) bucketOf(typ row.OID, v row.Value) (row.Value, error) {
+	if v.IsNull() || v.IsInf() != 0 {
+		return v, nil
+	}
+	if typ == row.Date && v.Int() > lastCalendarDay {
+		return row.Null, errDateRange
+	}
+	start, err := b.Floor(Point(v))
+	return ValueAt(typ, start), err
+}
+
+// compileFixedBuckets compiles a call of time_bucket whose buckets are constant, so that they are checked once; nil for other calls.
+func compileFixedBuckets(call *Call, args []Evaluator) Evaluator {
+	if call.Func.Name != "time_bucket" {
+		return nil
+	}
+	var values []row.Value
+	for _, e := range slices.Concat(call.Args[:1], call.Args[2:]) {
+		k, ok := e.(*Const)
+		if !ok || k.Value.IsNull() {
+			return nil
 		}
-		start, err := b.Floor(Point(args[1]))
-		return ValueAt(result.OID, start), err
+		values = append(values, k.Value)
+	}
+	b, err := NewBuckets(call.Typ.OID, values[0], values[1:]...)
+	if err != nil {
+		return nil
+	}
+	return func(ctx *Ctx, r row.Row) (row.Value, error) {
+		v, err := args[1](ctx, r)
+		if err != nil {
+			return row.Null, err
+		}
+		return b.bucketOf(call.Typ.OID, v)
 	}
 }

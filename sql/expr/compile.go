@@ -149,6 +149,9 @@ func compileCall(e *Call) (Evaluator, error) {
 			return compileBinary(f, args, e.Args), nil
 		}
 	}
+	if eval := compileFixedBuckets(e, args); eval != nil {
+		return eval, nil
+	}
 	if r, ok := namedRecord(e); ok {
 		return compileRecordJSON(f, r, args[0]), nil
 	}

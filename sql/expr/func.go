@@ -62,7 +62,7 @@ type Func struct {
 
 // Accumulator is the state of one aggregate over one group.
 type Accumulator interface {
-	// Add takes one row's arguments; strict aggregates are not called with NULLs.
+	// Add takes one row's arguments and does not keep the slice; strict aggregates are not called with NULLs.
 	Add(ctx *Ctx, args []row.Value) error
 	// Result is the aggregate of what was added; it may be called more than once.
 	Result(ctx *Ctx) (row.Value, error)

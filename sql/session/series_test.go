@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -217,5 +218,21 @@ func TestSeriesBadInput(t *testing.T) {
 	}
 	if _, err := c.Exec(t.Context(), "CREATE MATERIALIZED VIEW v AS SELECT time_bucket('0', ts) FROM m WHERE v < 0"); code(err) != "22023" {
 		t.Errorf("a view of buckets without width: %v", err)
+	}
+}
+
+// Over many rows the analytical engine makes the buckets, and the row executor fills them. Arguments may be parameters.
+func TestGapFillOverAnalyticalEngine(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE m WITH (append_only) AS SELECT to_timestamp(i) ts, i::float8 v FROM generate_series(0, 10799) i WHERE i / 3600 <> 1")
+	const query = `SELECT string_agg(x::text, ' ' ORDER BY b) FROM (SELECT b, moving_avg(x, $4) OVER (ORDER BY b) x FROM
+		(SELECT time_bucket_gapfill($1, ts) b, gap_fill(min(v), 'linear', $5) x FROM m WHERE ts >= $2 AND ts < $3 GROUP BY 1) g) q`
+	args := []any{time.Hour, time.Unix(0, 0), time.Unix(4*3600, 0), 2, 2 * time.Hour}
+	var got string
+	if err := c.QueryRow(t.Context(), query, args...).Scan(&got); err != nil || got != "0 1800 5400 7200" {
+		t.Errorf("%q, %v", got, err)
+	}
+	if err := c.QueryRow(t.Context(), "EXPLAIN "+query, args...).Scan(&got); err != nil || !strings.Contains(got, "analytical engine") {
+		t.Errorf("%q, %v", got, err)
 	}
 }

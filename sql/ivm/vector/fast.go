@@ -321,10 +321,11 @@ func (p *Program) compileCast(e *expr.Cast) (node, error) {
 	return nil, nil
 }
 
-// compileTruncation has loops for date_trunc, time_bucket and date_bin of timestamps without zone by a fixed time.
+// compileTruncation has loops for time_bucket, and for date_trunc of timestamps without zone, by a fixed time.
 func (p *Program) compileTruncation(e *expr.Call) (node, error) {
 	c, ok := e.Args[0].(*expr.Const)
-	if !ok || c.Value.IsNull() || e.Args[1].Type().OID != row.Timestamp {
+	typ := e.Args[1].Type().OID
+	if !ok || c.Value.IsNull() || typ != row.Timestamp && (typ != row.TimestampTZ || e.Func.Name != "time_bucket") {
 		return nil, nil
 	}
 	var step, origin int64

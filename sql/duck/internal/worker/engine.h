@@ -99,5 +99,6 @@ void mdb_deleted_set(mdb_deleted *d, uint64_t file, const uint64_t *words, uint6
 void mdb_deleted_unref(mdb_deleted *d);
 
 bool mdb_register(duckdb_connection con);
+void mdb_bucket_run(duckdb_function_info info, duckdb_data_chunk in, duckdb_vector out);
 
 #endif

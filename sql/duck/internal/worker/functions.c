@@ -479,6 +479,12 @@ bool mdb_register(duckdb_connection con) {
 		snprintf(name, sizeof name, "%s32", floats[i].name);
 		ok = ok && add_scalar(con, name, two32, 2, narrow, NULL, floats[i].narrow);
 	}
+	for (int zoned = 0; zoned < 2; zoned++) {
+		const duckdb_type args[] = {zoned ? DUCKDB_TYPE_TIMESTAMP_TZ : DUCKDB_TYPE_TIMESTAMP, DUCKDB_TYPE_BIGINT, DUCKDB_TYPE_BIGINT};
+		duckdb_logical_type time = duckdb_create_logical_type(args[0]);
+		ok = ok && add_scalar(con, zoned ? "mdb_bucket_tz" : "mdb_bucket", args, 3, time, NULL, mdb_bucket_run);
+		duckdb_destroy_logical_type(&time);
+	}
 	duckdb_destroy_logical_type(&wide);
 	duckdb_destroy_logical_type(&narrow);
 	duckdb_destroy_logical_type(&bigint);
