@@ -13,8 +13,8 @@ import (
 
 const microsPerDay = 86_400_000_000
 
-// fill is a compiled plan.Fill.
-type fill struct {
+// fillCall is a compiled plan.Fill.
+type fillCall struct {
 	plan.Fill
 	value expr.Evaluator
 	// options are Constant, MaxGap, Prev and Next.
@@ -22,7 +22,7 @@ type fill struct {
 	timeType row.OID
 }
 
-func (c *compiler) fill(f plan.Fill, timeType row.OID) (*fill, error) {
+func (c *compiler) fill(f plan.Fill, timeType row.OID) (*fillCall, error) {
 	list := []expr.Expr{f.Value, f.Constant, f.MaxGap, f.Prev, f.Next}
 	for i, e := range list {
 		if e == nil {
@@ -33,7 +33,7 @@ func (c *compiler) fill(f plan.Fill, timeType row.OID) (*fill, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fill{Fill: f, value: compiled[0], options: compiled[1:], timeType: timeType}, nil
+	return &fillCall{Fill: f, value: compiled[0], options: compiled[1:], timeType: timeType}, nil
 }
 
 // anchor is a known value of a series, from which missing ones are filled.
@@ -44,7 +44,7 @@ type anchor struct {
 
 // filler fills one column of one series, whose rows it sees in the order of time.
 type filler struct {
-	*fill
+	*fillCall
 	constant row.Value
 	maxGap   uint64
 	// before is the last anchor that was passed, and ahead are the others. An absent anchor has a NULL value.
@@ -53,12 +53,12 @@ type filler struct {
 }
 
 // begin starts a series. gap has the series' columns, and rows are those with a finite bucket.
-func (f *filler) begin(ectx *expr.Ctx, of *fill, gap row.Row, rows []row.Row, bucket int) error {
+func (f *filler) begin(ectx *expr.Ctx, of *fillCall, gap row.Row, rows []row.Row, bucket int) error {
 	options, err := evalRow(ectx, of.options, gap)
 	if err != nil {
 		return err
 	}
-	*f = filler{fill: of, constant: options[0], before: anchor{math.MinInt64, options[2]}}
+	*f = filler{fillCall: of, constant: options[0], before: anchor{math.MinInt64, options[2]}}
 	if f.maxGap, err = gapLength(options[1]); err != nil {
 		return err
 	}

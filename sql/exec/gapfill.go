@@ -22,7 +22,7 @@ type gapFillOp struct {
 	typ    row.OID          // of the bucket
 	grid   []expr.Evaluator // the width, and the zone if there is one
 	bounds []expr.Evaluator
-	fills  []*fill
+	fills  []*fillCall
 }
 
 func (c *compiler) gapFill(n *plan.GapFill) (_ operator, err error) {

@@ -33,6 +33,10 @@ func describe(e expr.Expr) string {
 		if e.Func.IsOperator() && len(e.Args) == 2 {
 			return "(" + describe(e.Args[0]) + " " + e.Func.Name + " " + describe(e.Args[1]) + ")"
 		}
+		if e.Func.Name == "time_bucket" && len(e.Args) > 2 {
+			// A checkpoint with the plain name holds buckets of months that ignore their origin, and must not be used.
+			return args("time_bucket aligned", e.Args...)
+		}
 		if e.VariadicArray {
 			return args(e.Func.Name+" variadic", e.Args...)
 		}

@@ -245,7 +245,20 @@ func simplify(n Node) Node {
 
 // through gives an expression over a projection's columns as one over its input's.
 func through(e expr.Expr, p *Project) expr.Expr {
-	return substitute(e, func(c *expr.Column) expr.Expr { return p.Exprs[c.Index] })
+	return expr.Rewrite(substitute(e, func(c *expr.Column) expr.Expr { return p.Exprs[c.Index] }), func(e expr.Expr) expr.Expr {
+		if f, ok := e.(*expr.Field); ok && recordOfAggregates(f.Arg, p) {
+			return f.Arg.(*expr.Record).Fields[f.Index]
+		}
+		return e
+	})
+}
+
+// recordOfAggregates reports whether e is a record that p makes for each group, as candlestick does. Taking its fields directly
+// keeps the record out of circuits and DuckDB, which cannot hold one.
+func recordOfAggregates(e expr.Expr, p *Project) bool {
+	_, record := e.(*expr.Record)
+	_, grouped := p.Input.(*Aggregate)
+	return record && grouped
 }
 
 // mergeable reports whether a projection below can be computed in the expressions above it at no greater cost.
@@ -269,7 +282,7 @@ func mergeable(above []expr.Expr, p *Project) bool {
 		case *expr.Column, *expr.Const, *expr.Param:
 			continue
 		}
-		if uses[i] > 1 || volatile(e) || uses[i] > 0 && hasSubquery(e) {
+		if uses[i] > 1 && !recordOfAggregates(e, p) || volatile(e) || uses[i] > 0 && hasSubquery(e) {
 			return false
 		}
 	}

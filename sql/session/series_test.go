@@ -151,6 +151,7 @@ func TestSeriesAggregates(t *testing.T) {
 		seriesCase{of("time_weight('linear', ts, v)"), "5.5 _", "6.25 4"},
 		seriesCase{of("time_weight('LOCF', ts, v)"), "3 _", "4 1"},
 		seriesCase{of("(candlestick(ts, v)).open"), "2 7", "2 1"},
+		seriesCase{"SELECT k, ts, (x).high - (x).low x FROM (" + of("candlestick(ts, v)") + ") c", "10 0", "10 6"},
 		seriesCase{of("/* row */ candlestick(ts, v, 2)::text"), "(2,12,2,12,6,6) (7,7,7,7,2,7)", "(2,12,2,12,8,6) (1,7,1,7,4,4)"},
 		seriesCase{of("/* row */ lttb(ts, 20 - v, 3) -> 1 ->> 'time'"), "2024-01-01T00:02:00+00:00 _", "2024-01-01T00:02:00+00:00 2024-01-01T00:01:00+00:00"},
 		seriesCase{overTime("/* row */ 60 * rate(v, ts)"), "_ 1 2.5 _", "_ 4 4 4 4 4 _ 6"})
