@@ -127,6 +127,11 @@ func (r *tpchRun) measure(ctx context.Context) error {
 	times := make([]tpchTimes, len(queries))
 	var wrong []error
 	for run := range r.o.Runs + 1 {
+		if run == 1 {
+			if err := r.warm(ctx, queries); err != nil {
+				return err
+			}
+		}
 		for i, q := range queries {
 			r.o.Progress("queries", int64(run*len(queries)+i), int64((r.o.Runs+1)*len(queries)))
 			want, onParquet, err := r.onParquet.query(q.sql)
@@ -151,6 +156,19 @@ func (r *tpchRun) measure(ctx context.Context) error {
 	}
 	r.result.check("all 22 answers equal DuckDB's in every run", errors.Join(wrong...))
 	r.report(queries, times)
+	return nil
+}
+
+// warmRounds is how often all queries run untimed: the server caches a column only after repeated reads.
+const warmRounds = 7
+
+func (r *tpchRun) warm(ctx context.Context, queries []tpchQuery) error {
+	for i := range warmRounds * len(queries) {
+		r.o.Progress("filling the column cache", int64(i), int64(warmRounds*len(queries)))
+		if _, err := answerRows(ctx, r.conn, queries[i%len(queries)].sql); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

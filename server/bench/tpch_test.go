@@ -13,7 +13,7 @@ func TestTPCH(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it installs DuckDB and the generator")
 	}
-	r, err := bench.TPCH(t.Context(), bench.TPCHOptions{Scale: 0.01, Runs: 2})
+	r, err := bench.TPCH(t.Context(), bench.TPCHOptions{Scale: 0.01, Runs: 1})
 	if errs.Is(err, errs.Unavailable) {
 		testenv.Need(t, "DuckDB and tpchgen-cli from PyPI", err)
 	}

@@ -10,14 +10,33 @@ import (
 // are read, conditions stand as far down as they can, joins have their keys, subqueries that ask for existence are joins.
 // The plan given is not changed.
 func Optimize(n Node) Node {
+	optimized, _ := OptimizeBoth(n)
+	return optimized
+}
+
+// OptimizeBoth also gives the plan in which the scalar subqueries of conditions are still correlated, for an executor that computes
+// them only for the outer rows that it needs. It is the same plan when there are none.
+func OptimizeBoth(n Node) (optimized, correlated Node) {
 	out := Rewrite(n, inline)
 	out = RewriteExprs(out, func(e expr.Expr, _ int) expr.Expr { return expr.Fold(e) })
 	out = Rewrite(out, existence)
 	out = finish(out, n.Columns())
-	if scans := Rewrite(out, joinScans); scans != out {
-		return finish(scans, n.Columns())
+	inCondition := false
+	optimized = Rewrite(out, func(n Node) Node {
+		joined := joinScans(n)
+		switch n.(type) {
+		case *Filter, *Join:
+			inCondition = inCondition || joined != n
+		}
+		return joined
+	})
+	if optimized != out {
+		optimized = finish(optimized, n.Columns())
 	}
-	return out
+	if inCondition {
+		return optimized, out
+	}
+	return optimized, optimized
 }
 
 // finish moves conditions down in a rewritten plan, and gives it the columns that it had.

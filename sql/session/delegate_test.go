@@ -51,10 +51,13 @@ func TestCutPlans(t *testing.T) {
 		"SELECT id, (SELECT initcap(name) FROM small WHERE small.k = big.k) FROM big WHERE n < 3 ORDER BY 1",
 		"WITH w AS (SELECT k, sum(n) n FROM big GROUP BY k) SELECT to_hex(k) FROM w WHERE n = (SELECT max(n) FROM w)",
 		"SELECT to_hex(1 + (random() * 0)::int) FROM (SELECT sum(n) FROM big) q",
+		"SELECT time_bucket_gapfill(5, k, 0, 80), locf(max(n)) FROM big WHERE k >= 0 GROUP BY 1 ORDER BY 1",
 		"SELECT k FROM big ORDER BY k FETCH FIRST 2 ROWS WITH TIES",
 		"SELECT relname, (SELECT count(*) FROM big) FROM pg_class WHERE relname = 'big'")
 	sameAsByRows(t, c, routeWhole,
 		"SELECT count(*), (SELECT avg(n) FROM big) FROM big WHERE n > (SELECT avg(n) FROM big WHERE k > 3)",
+		"SELECT count(*) FROM big b JOIN small m USING (k) WHERE n < (SELECT 0.2 * avg(n) FROM big WHERE k = m.k)",
+		"SELECT k FROM small m WHERE (SELECT count(*) FROM big WHERE k = m.k) = 0 ORDER BY 1",
 		"SELECT count(*) FROM (SELECT sum(n) FROM big) q",
 		"SELECT code, count(*) FROM big WHERE code = 'é1' OR code IN ('é10     ', 'é2', 'é11 x') GROUP BY 1 ORDER BY 1",
 		"SELECT count(*) FROM big WHERE code <> 'é1 ' AND code::char(6) <> 'é2' AND code = code::char(9)")

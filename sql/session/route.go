@@ -33,7 +33,9 @@ const maxImage = 1_000_000
 type route struct {
 	node      plan.Node // what it was asked for
 	optimized plan.Node
-	row       *exec.Prepared
+	// correlated is the form that the analytical engine prefers: see plan.OptimizeBoth.
+	correlated plan.Node
+	row        *exec.Prepared
 	// relations are those that the plan reads, subqueries included.
 	relations []*catalog.Relation
 	// point says that every relation is reached by key: the row executor needs no estimate.
@@ -61,7 +63,8 @@ func (s *Session) route(p *prepared, n plan.Node) (*route, error) {
 			return p.once.route, nil
 		}
 	}
-	r := &route{node: n, optimized: plan.Optimize(n), point: true, pinned: plan.Modifies(n), lock: txn.AccessShare}
+	r := &route{node: n, point: true, pinned: plan.Modifies(n), lock: txn.AccessShare}
+	r.optimized, r.correlated = plan.OptimizeBoth(n)
 	r.secured = plan.HasSecured(n)
 	if plan.LockOf(n) != plan.NoLock {
 		r.lock = txn.RowShare
@@ -137,8 +140,12 @@ func (s *Session) choose(r *route, args []row.Value) (choice, error) {
 	if total < fewRows && forced != "analytic" {
 		return choice{reason: fmt.Sprintf("about %d rows to look at", total)}, nil
 	}
-	d := s.newDelegation(r, r.optimized, args)
+	d := s.newDelegation(r, r.correlated, args)
 	t, err := duck.Translate(d.plan, d.context)
+	if err != nil && r.correlated != r.optimized {
+		d = s.newDelegation(r, r.optimized, args)
+		t, err = duck.Translate(d.plan, d.context)
+	}
 	var no *duck.Unsupported
 	switch {
 	case errors.As(err, &no) && forced == "analytic":
