@@ -57,7 +57,7 @@ func (s *Session) cuttable(r *route) bool {
 // large reports whether the row executor may read all of a large relation here, and the engine could do that instead.
 func (s *Session) large(read *exec.Read) bool {
 	rel := read.Scan.Relation
-	return read.Index == "" && (!read.Few || read.Lookup) && s.inVersion(rel) && s.db.estimate(rel) >= fewRows
+	return read.Index == "" && !read.Seek && (!read.Few || read.Lookup) && s.inVersion(rel) && s.db.estimate(rel) >= fewRows
 }
 
 // inVersion reports whether a version gives the engine all rows that this session sees of a relation.

@@ -40,12 +40,41 @@ func (p *process) maintain(con *connection) {
 // load reads the segments into a database of the table's own: a checkpoint compresses it, and waits for no query. Compressed
 // tables take a seventh of the memory, and keep the dictionaries by which strings are grouped fast.
 func (t *columnTable) load(con *connection) error {
-	before, err := con.tableBytes()
+	before, err := con.integer(tableBytes)
 	if err != nil {
 		return err
 	}
+	create := "CREATE TABLE " + t.name + ".segments AS " + t.files()
+	err = con.execute(fmt.Sprintf("ATTACH ':memory:' AS %s (COMPRESS); %s; CHECKPOINT %[1]s", t.name, create))
+	if err == nil && !t.keepsSigns(con) {
+		err = con.execute(fmt.Sprintf("DETACH %s; ATTACH ':memory:' AS %[1]s; %s", t.name, create))
+	}
+	if err != nil {
+		return err
+	}
+	after, err := con.integer(tableBytes)
+	t.bytes = max(after-before, 0)
+	return err
+}
+
+// keepsSigns reports whether the table has -0 where the files have: DuckDB's compression takes it for 0 in a run of zeros.
+func (t *columnTable) keepsSigns(con *connection) bool {
+	for _, k := range t.columns {
+		if typ := t.relation.Columns[k].Type; typ != "DOUBLE" && typ != "FLOAT" {
+			continue
+		}
+		places := fmt.Sprintf("SELECT bit_xor(hash(file_index, file_row_number)) FILTER (signbit(c%d)) FROM %%s WHERE c%[1]d = 0", k)
+		differs, err := con.integer(fmt.Sprintf("SELECT CAST(("+places+") IS DISTINCT FROM ("+places+") AS BIGINT)", t.name+".segments", "("+t.files()+")"))
+		if err != nil || differs != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// files is the query of the table's rows in the segments' files.
+func (t *columnTable) files() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "ATTACH ':memory:' AS %s (COMPRESS); CREATE TABLE %[1]s.segments AS ", t.name)
 	segments := t.relation.Segments
 	for from, to := 0, 0; from < len(segments); from = to {
 		for to < len(segments) && slices.Equal(segments[to].Columns, segments[from].Columns) {
@@ -56,17 +85,15 @@ func (t *columnTable) load(con *connection) error {
 		}
 		writeFiles(&b, t.relation, segments[from:to], t.columns, fmt.Sprintf(", CAST(file_index + %d AS INTEGER) AS file_index, file_row_number", from))
 	}
-	if err := con.execute(b.String() + "; CHECKPOINT " + t.name); err != nil {
-		return err
-	}
-	after, err := con.tableBytes()
-	t.bytes = max(after-before, 0)
-	return err
+	return b.String()
 }
 
-// tableBytes is what all of DuckDB's own tables take.
-func (c *connection) tableBytes() (int64, error) {
-	q, encoded, err := c.start("SELECT memory_usage_bytes + temporary_storage_bytes FROM duckdb_memory() WHERE tag = 'IN_MEMORY_TABLE'")
+// tableBytes asks what all of DuckDB's own tables take.
+const tableBytes = "SELECT memory_usage_bytes + temporary_storage_bytes FROM duckdb_memory() WHERE tag = 'IN_MEMORY_TABLE'"
+
+// integer runs a query of one integer.
+func (c *connection) integer(sql string) (int64, error) {
+	q, encoded, err := c.start(sql)
 	if err != nil {
 		return 0, err
 	}
@@ -77,7 +104,7 @@ func (c *connection) tableBytes() (int64, error) {
 	}
 	frame, err := q.next(frameBytes)
 	if frame == nil {
-		return 0, errs.New(errs.Internal, "duckdb: no size of tables: %v", err)
+		return 0, errs.New(errs.Internal, "duckdb: no row: %v", err)
 	}
 	_, vectors, _, err := wire.DecodeBatch(frame[wire.HeaderSize:], types)
 	if err != nil {

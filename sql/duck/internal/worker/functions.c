@@ -427,6 +427,22 @@ FLOAT_OP(sub32, float, a - b, false, false)
 FLOAT_OP(mul32, float, a * b, false, a != 0 && b != 0)
 FLOAT_OP(div32, float, a / b, b == 0 && !isnan(a), a != 0 && !isinf(b))
 
+// ---- mdb_interval: a segment's 16 bytes (months, days, nanoseconds) as an INTERVAL -------------------------------------
+
+static void interval_run(duckdb_function_info info, duckdb_data_chunk in, duckdb_vector out) {
+	duckdb_string_t *stored = duckdb_vector_get_data(duckdb_data_chunk_get_vector(in, 0));
+	duckdb_interval *result = duckdb_vector_get_data(out);
+	for (idx_t i = 0, n = duckdb_data_chunk_get_size(in); i < n; i++) {
+		if (skip_null(in, out, i)) continue;
+		if (duckdb_string_t_length(stored[i]) != sizeof *result) {
+			duckdb_scalar_function_set_error(info, "mdb:XX001:a stored interval does not have 16 bytes");
+			return;
+		}
+		memcpy(&result[i], duckdb_string_t_data(&stored[i]), sizeof *result);
+		result[i].micros /= 1000;
+	}
+}
+
 // ---- registration --------------------------------------------------------------------------------------------------
 
 static bool add_scalar(duckdb_connection con, const char *name, const duckdb_type *args, int count, duckdb_logical_type ret,
@@ -462,6 +478,9 @@ bool mdb_register(duckdb_connection con) {
 	duckdb_destroy_table_function(&f);
 	const duckdb_type dead[] = {DUCKDB_TYPE_BIGINT, DUCKDB_TYPE_BIGINT, DUCKDB_TYPE_BIGINT};
 	ok = ok && add_scalar(con, "mdb_deleted", dead, 3, boolean, deleted_bind, deleted_run);
+	duckdb_logical_type interval = duckdb_create_logical_type(DUCKDB_TYPE_INTERVAL);
+	ok = ok && add_scalar(con, "mdb_interval", (duckdb_type[]){DUCKDB_TYPE_BLOB}, 1, interval, NULL, interval_run);
+	duckdb_destroy_logical_type(&interval);
 	// ANY: no cast is inserted, and the translator gives DECIMAL(38, s), which is held as 128 bits.
 	const duckdb_type div[] = {DUCKDB_TYPE_ANY, DUCKDB_TYPE_INTEGER, DUCKDB_TYPE_ANY, DUCKDB_TYPE_INTEGER};
 	ok = ok && add_scalar(con, "mdb_quotient", div, 4, decimal, NULL, quotient_run);

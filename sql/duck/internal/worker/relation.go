@@ -206,13 +206,17 @@ func numbered(column int) string { return "c" + strconv.Itoa(column) }
 // writeFiles writes segments with the same column names as one read_parquet; extra follows the columns.
 func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, columns []int, extra string) {
 	writeColumns(b, r, columns, func(k int) string {
+		name := r.Columns[k].Name
 		if s := segments[0].Columns; len(s) > 0 {
-			if s[k] == "" {
-				return r.Columns[k].Before
-			}
-			return identifier(s[k])
+			name = s[k]
 		}
-		return identifier(r.Columns[k].Name)
+		switch {
+		case name == "":
+			return r.Columns[k].Before
+		case r.Columns[k].Type == "INTERVAL":
+			return "mdb_interval(" + identifier(name) + ")"
+		}
+		return identifier(name)
 	})
 	b.WriteString(extra + " FROM read_parquet([")
 	for i, s := range segments {
