@@ -199,8 +199,11 @@ func (g *grouping) call(c *plan.AggregateCall) error {
 		}
 		call.Filter = at[0]
 	}
-	if _, ok := endpoints[c.Func.Name]; ok {
-		return g.endpoint(c, call)
+	if kind, ok := endpoints[c.Func.Name]; ok {
+		return g.endpoint(c, kind, call)
+	}
+	if kind, ok := extremes[c.Func.Name]; ok && !orderable(c.Args[0].Type()) { // min(x) is first(x, x)
+		return g.endpoint(&plan.AggregateCall{Args: []expr.Expr{c.Args[0], c.Args[0]}, Typ: c.Typ}, kind, call)
 	}
 	if len(c.Args) > 1 || len(c.Direct) > 0 {
 		return g.fold(c, call)
@@ -244,10 +247,8 @@ func (g *grouping) simple(c *plan.AggregateCall, call op.Call) error {
 		g.results = append(g.results, result{[]int{kind(op.SumFloat)}, castTo(c.Typ)})
 	case name == "avg" && row.KindOf(arg.OID) == row.KindFloat:
 		g.results = append(g.results, result{[]int{kind(op.SumFloat), kind(op.Count)}, quotient(row.Float8)})
-	case name == "min" && orderable(arg):
-		g.results = append(g.results, result{[]int{kind(op.Min)}, castTo(c.Typ)})
-	case name == "max" && orderable(arg):
-		g.results = append(g.results, result{[]int{kind(op.Max)}, castTo(c.Typ)})
+	case name == "min" || name == "max":
+		g.results = append(g.results, result{[]int{kind(extremes[name])}, castTo(c.Typ)})
 	case name == "bool_and" || name == "every":
 		g.results = append(g.results, result{[]int{kind(op.BoolAnd)}, only})
 	case name == "bool_or":
@@ -304,6 +305,8 @@ func summable(t row.Type) bool {
 	}
 	return false
 }
+
+var extremes = map[string]op.CallKind{"min": op.Min, "max": op.Max}
 
 // orderable types have the order of their Arrow form.
 func orderable(t row.Type) bool {

@@ -28,8 +28,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 	case *plan.Values:
 		return c.values(n)
 	case *plan.Filter:
-		if s, err := c.topRanks(n, need); s != nil || err != nil {
-			return s, err
+		if b := rankBoundOf(n); b != nil {
+			return c.topRanks(b, need)
 		}
 		return c.filter(n, need)
 	case *plan.Project:

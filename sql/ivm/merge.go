@@ -34,7 +34,7 @@ func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeab
 // endpoints maps first and last to the extreme that they are of the bytes (time, value).
 var endpoints = map[string]op.CallKind{"first": op.Min, "last": op.Max}
 
-func (g *grouping) endpoint(c *plan.AggregateCall, call op.Call) error {
+func (g *grouping) endpoint(c *plan.AggregateCall, kind op.CallKind, call op.Call) error {
 	types := typesOf(c.Args)
 	// The key orders the rows. The value follows it whole, since a key loses what does not order, and then the key's length.
 	pack := &expr.Func{Name: "by_time", Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
@@ -48,7 +48,7 @@ func (g *grouping) endpoint(c *plan.AggregateCall, call op.Call) error {
 	if err != nil {
 		return err
 	}
-	call.Kind, call.Arg = endpoints[c.Func.Name], at[0]
+	call.Kind, call.Arg = kind, at[0]
 	g.results = append(g.results, result{[]int{g.add(call)}, func(cols []expr.Expr) (expr.Expr, error) {
 		return &expr.Call{Func: unpack, Args: cols, Typ: c.Typ}, nil
 	}})

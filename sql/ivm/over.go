@@ -15,6 +15,9 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in a window function")
 	}
+	if inInputOrder(n) {
+		return nil, unsupported("a window function that takes its order from a subquery")
+	}
 	width := len(n.Input.Columns())
 	_, wanted := sidesOf(need, width)
 	if len(wanted) == 0 {
@@ -59,6 +62,11 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 	out.key = s.key
 	spec := op.RegroupSpec{Inputs: []op.SortedInput{in}, F: p.run, Output: out.schema, Margin: margin(part.Calls)}
 	return out, c.regroup(out, spec, strings.Join(names, ", ")+" over a window", p, s.wire)
+}
+
+// inInputOrder reports whether a window without ORDER BY reads sorted rows, as in row_number() OVER ().
+func inInputOrder(n *plan.Window) bool {
+	return plan.Presorted(n.Input) && slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return len(c.OrderBy) == 0 })
 }
 
 func describeWindow(call *plan.WindowCall) string {
@@ -112,20 +120,30 @@ func distance(b plan.Bound) (rows int64, ok bool) {
 
 var rankings = map[string]op.Ranking{"row_number": op.RowNumber, "rank": op.Rank, "dense_rank": op.DenseRank}
 
-// topRanks compiles a filter that bounds the rank of the window below it as a top-k. It gives nil for other filters.
-func (c *compiler) topRanks(n *plan.Filter, need map[int]bool) (*stream, error) {
-	w, ok := n.Input.(*plan.Window)
-	if !ok || len(w.Calls) != 1 {
-		return nil, nil
+// rankBound is a filter that bounds the rank of the window below it; rest are the conditions that the bound does not answer.
+type rankBound struct {
+	window *plan.Window
+	spec   op.TopKSpec
+	rest   []expr.Expr
+}
+
+// rankBoundOf gives nil for any other operator.
+func rankBoundOf(n plan.Node) *rankBound {
+	f, ok := n.(*plan.Filter)
+	if !ok {
+		return nil
 	}
-	call, width := &w.Calls[0], len(w.Input.Columns())
-	ranking, ok := rankings[call.Func.Name]
-	conds := []expr.Expr{n.Cond}
-	if and, several := n.Cond.(*expr.And); several {
+	w, ok := f.Input.(*plan.Window)
+	if !ok || len(w.Calls) != 1 || inInputOrder(w) {
+		return nil
+	}
+	ranking, ok := rankings[w.Calls[0].Func.Name]
+	conds := []expr.Expr{f.Cond}
+	if and, several := f.Cond.(*expr.And); several {
 		conds = slices.Clone(and.Args)
 	}
 	for i, cond := range conds {
-		name, other := plan.ComparedWith(cond, &expr.Column{Index: width, Typ: call.Typ})
+		name, other := plan.ComparedWith(cond, &expr.Column{Index: len(w.Input.Columns()), Typ: w.Calls[0].Typ})
 		most, fixed := other.(*expr.Const)
 		if !ok || !fixed || name[0] == '>' || most.Value.Kind() != row.KindInt {
 			continue
@@ -137,13 +155,19 @@ func (c *compiler) topRanks(n *plan.Filter, need map[int]bool) (*stream, error) 
 		if name != "=" || spec.Limit == 1 {
 			conds = slices.Delete(conds, i, i+1)
 		}
-		kept, rank := sidesOf(columnsOf(need, conds...), width)
-		spec.Numbered = len(rank) > 0
-		s, err := c.top(w.Input, kept, call.PartitionBy, call.OrderBy, spec)
-		if err != nil || len(conds) == 0 {
-			return s, err
-		}
-		return c.where(s, s.local(&expr.And{Args: conds}))
+		return &rankBound{w, spec, conds}
 	}
-	return nil, nil
+	return nil
+}
+
+// topRanks compiles a rankBound as a top-k.
+func (c *compiler) topRanks(b *rankBound, need map[int]bool) (*stream, error) {
+	input, call := b.window.Input, &b.window.Calls[0]
+	kept, rank := sidesOf(columnsOf(need, b.rest...), len(input.Columns()))
+	b.spec.Numbered = len(rank) > 0
+	s, err := c.top(input, kept, call.PartitionBy, call.OrderBy, b.spec)
+	if err != nil || len(b.rest) == 0 {
+		return s, err
+	}
+	return c.where(s, s.local(&expr.And{Args: b.rest}))
 }

@@ -86,6 +86,7 @@ var followedBy = []struct {
 		"select id, sum(v) over (partition by k order by id), rank() over (partition by b order by v), count(*) over () from l",
 		"select id, lag(id, v) over (partition by k order by id), ntile(3) over (partition by k order by id) from s",
 		"select count(*) over (partition by k) from l",
+		"select id, array(select id from r order by v desc, id limit 4) from l",
 		"select id, sum(d) over (partition by n order by v range 2 preceding) from l",
 		"select id, (select count(*) from r where r.k = l.k and r.v < l.v) from l",
 		"select id, array(select r.id from r join s using (v) where r.k = l.k order by 1) from l",
@@ -97,7 +98,12 @@ var followedBy = []struct {
 		"select l.id, x.* from l left join lateral (select v from r where r.k = l.k except select v from s where s.k = l.k and b) x on true",
 		"with w as (select * from r where v > 1) select w.id, x.* from w, lateral (select id from w o where o.k = w.k order by abs(o.v - w.v), id limit 2) x",
 	}},
+	{Incremental, "fold", []string{
+		"select k, array_agg(id) from (select * from l order by v desc, id limit 9) x group by k",
+	}},
 	{Recompute, "recompute", []string{
+		"select id, row_number() over () from (select id from l order by v desc, id) x",
+		"select * from (select id, row_number() over () r from (select id from l order by v desc, id) x) y where r < 3",
 		"with recursive c as (select v from l union select v + 1 from c where v < 9) select * from c",
 		"select l.id, x.* from l, lateral (select v from r where r.k = l.k except select v from s where s.b = l.b) x",
 		"select id, to_json(lag(row(k, v)) over (order by id))::text from l",
@@ -116,6 +122,25 @@ func TestQueriesEqualRowExecutor(t *testing.T) {
 					check(t, n, kind.class, randomTicks(rand.New(rand.NewPCG(uint64(seed), 7)), 20, 10), every, seed == 2)
 				}
 			})
+		}
+	}
+}
+
+func TestRanksAndFunctionsKeepNoStream(t *testing.T) {
+	for _, query := range []string{"select id, g from s, generate_series(1, v) g",
+		"select * from (select id, row_number() over (partition by k order by id desc) r from s) x where r = 1"} {
+		p, err := Compile(planOfQuery(t, query), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		rows := randomTicks(rand.New(rand.NewPCG(1, 1)), 20, 10)[19].after[streamS.ID]
+		_, err = p.Circuit.Step(t.Context(), map[delta.RelationID]delta.Delta{streamS.ID: {Rows: record(streamS, rows)}}, delta.Position{Sequence: 1})
+		entries := 0
+		for _, n := range p.graph.Nodes() {
+			entries += n.Entries
+		}
+		if err != nil || entries > 5 || p.Unbounded != nil {
+			t.Errorf("%s: %d entries, warnings %q, %v", query, entries, p.Unbounded, err)
 		}
 	}
 }

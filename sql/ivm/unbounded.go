@@ -37,6 +37,9 @@ func (p *Program) Under(timing catalog.Timing) *Program {
 
 // endless gives a stream with which the rows of n grow without bound; nil: none.
 func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
+	if b := rankBoundOf(n); b != nil {
+		n = &plan.Limit{Input: b.window.Input}
+	}
 	for _, in := range n.Inputs() {
 		stream = cmp.Or(stream, g.endless(in))
 	}
@@ -50,6 +53,9 @@ func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
 	case *plan.Aggregate:
 		return g.aggregate(n, stream)
 	case *plan.Join:
+		if _, function := n.Right.(*plan.Function); function && n.Lateral {
+			break // it keeps nothing
+		}
 		if t := thresholdOf(n); t == nil {
 			g.keepsRows("a join", stream)
 		} else if t.test[0] == '>' {

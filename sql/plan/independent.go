@@ -44,7 +44,10 @@ func (s *separator) node(n Node, depth int, read map[int]bool) Node {
 	if !readsRelations(n) {
 		return n
 	}
-	if rest, conds := lifted(n); !Outer(rest) {
+	if _, values := n.(*Values); values {
+		return s.subqueries(n, depth)
+	}
+	if rest, conds := lifted(n); !Outer(rest) && !Presorted(rest) {
 		if readsRelations(rest) {
 			part := Independent{Query: rest, Read: ColumnsRead(read, conds...)}
 			if depth == 1 {
@@ -107,6 +110,17 @@ func (p *Independent) findKeys(conds []expr.Expr) {
 			}
 		}
 	}
+}
+
+// Presorted reports whether a plan's rows come in the order of a sort, which a circuit's wire does not keep.
+func Presorted(n Node) bool {
+	switch n.(type) {
+	case *Sort:
+		return true
+	case *Project, *ProjectSet, *Filter, *Limit, *Distinct:
+		return Presorted(n.Inputs()[0])
+	}
+	return false
 }
 
 func readsRelations(n Node) (found bool) {

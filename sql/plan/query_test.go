@@ -175,7 +175,7 @@ func (w *world) create(t *testing.T, st *parse.Statement) {
 		for i, c := range r.Columns {
 			switch {
 			case c.Hidden:
-				out[i] = row.NewText(fmt.Sprint(n))
+				out[i] = row.NewUUID([16]byte{byte(n >> 8), byte(n)})
 			case fields[i] != nil:
 				if out[i], err = row.ParseText(c.Type, string(fields[i])); err != nil {
 					t.Fatal(err)
@@ -302,6 +302,10 @@ func (w *world) run(n plan.Node, ordered bool) (out answer) {
 	if err != nil {
 		return ourError(err)
 	}
+	return tableOf(n, result, ordered)
+}
+
+func tableOf(n plan.Node, result []row.Row, ordered bool) answer {
 	var rows []string
 	for _, r := range result {
 		var fields []string

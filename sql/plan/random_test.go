@@ -246,6 +246,9 @@ func TestRandomQueries(t *testing.T) {
 			continue
 		}
 		compare(t, fmt.Sprintf("seed %d, optimized: ", seed+uint64(i)), sql, ours, theirs, optimized)
+		if ours = w.follow(optimized); ours != nil {
+			compare(t, fmt.Sprintf("seed %d, as a live view: ", seed+uint64(i)), sql, ours, theirs, optimized)
+		}
 		joins := plan.Decorrelate(optimized)
 		if ours = w.run(joins, false); !beyond(ours) {
 			compare(t, fmt.Sprintf("seed %d, decorrelated: ", seed+uint64(i)), sql, ours, theirs, joins)

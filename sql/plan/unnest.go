@@ -2,6 +2,7 @@ package plan
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -13,6 +14,9 @@ import (
 func Unnest(n Node) Node {
 	if j, ok := n.(*Join); ok && j.Lateral {
 		return joinFirstRows(j)
+	}
+	if a, ok := n.(*Aggregate); ok {
+		n = withInputOrder(a)
 	}
 	if !HasSubquery(n) {
 		return n
@@ -32,6 +36,26 @@ func Unnest(n Node) Node {
 		}
 	}
 	return n
+}
+
+// withInputOrder writes out the order that array_agg and its kin get from a sorted subquery.
+func withInputOrder(a *Aggregate) *Aggregate {
+	in := a.Input
+	if l, ok := in.(*Limit); ok {
+		in = l.Input
+	}
+	sorted, ok := in.(*Sort)
+	if !ok {
+		return a
+	}
+	for i, c := range a.Calls {
+		if strings.HasSuffix(c.Func.Name, "_agg") && len(c.OrderBy) == 0 && !c.Distinct {
+			ordered := *a
+			ordered.Calls = slices.Clone(a.Calls)
+			ordered.Calls[i].OrderBy, a = sorted.Keys, &ordered
+		}
+	}
+	return a
 }
 
 // HasSubquery reports whether an operator's own expressions have a subquery.
