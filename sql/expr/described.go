@@ -226,5 +226,9 @@ var catalogFuncs = []def{
 	{"setval(regclass,int8) int8", volatile, described("setval")},
 	{"setval(regclass,int8,bool) int8", volatile, described("setval")},
 	{"shobj_description(oid,name) text", stable, described("shobj_description")},
+}
+
+// viewFuncs are about materialized views.
+var viewFuncs = []def{
 	{"verify_view(regclass) bool", volatile, described("verify_view")},
 }

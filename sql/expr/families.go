@@ -1,6 +1,7 @@
 package expr
 
-// families are the registry: every function and operator, one file per family.
+// families are the registry: every function and operator, one file per family. Functions that PostgreSQL lacks are numbered in
+// this order, and grants name them by number, so new ones go to the end.
 var families = [][]def{
 	comparison,
 	arithmetic,
@@ -20,4 +21,5 @@ var families = [][]def{
 	extensionFuncs,
 	downsampling,
 	timeSeries,
+	viewFuncs,
 }

@@ -133,4 +133,27 @@ func TestSignatures(t *testing.T) {
 
 // ours are the functions that PostgreSQL does not have.
 var ours = map[string]bool{"time_bucket": true, "downsample": true, "first": true, "last": true, "approx_percentile": true,
-	"approx_count_distinct": true, "percentile_agg": true, "exact_percentile_agg": true, "hyperloglog": true, "rollup": true, "distinct_count": true}
+	"approx_count_distinct": true, "percentile_agg": true, "exact_percentile_agg": true, "hyperloglog": true, "rollup": true, "distinct_count": true,
+	"verify_view": true}
+
+// Stored grants name functions by OID, so the list of our own OIDs only grows at its end.
+func TestOwnOIDsStay(t *testing.T) {
+	const file = "testdata/own_oids.txt"
+	var list strings.Builder
+	for _, f := range Functions() {
+		if f.OID >= firstOwnOID && featureFunctions[f.Name] == "" {
+			fmt.Fprintf(&list, "%d %s\n", f.OID, f.signature())
+		}
+	}
+	stored, err := os.ReadFile(file)
+	switch {
+	case err != nil || !strings.HasPrefix(list.String(), string(stored)):
+		t.Fatalf("OIDs of %s have moved (%v):\n%s", file, err, &list)
+	case *rewrite:
+		if err := os.WriteFile(file, []byte(list.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	case list.Len() > len(stored):
+		t.Errorf("%s is not current: run with -rewrite", file)
+	}
+}
