@@ -8,7 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -76,4 +78,26 @@ func unpack(t *testing.T, archive, dir string) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// The stream "kept" and the view "early" have a retention and an emit from a release in which those had no effect. The tiers stand
+// on a stream whose rows have expired, so they go on only while their circuits read the stored checkpoint.
+func TestStoredTiersAndOptions(t *testing.T) {
+	dir := t.TempDir()
+	unpack(t, "testdata/tiers.tar.gz", dir)
+	now := clock.NewManual(time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC))
+	s, c := startAt(t, dir, now)
+	now.Advance(time.Hour)
+	nodetest.Exec(t, c, "INSERT INTO cpu VALUES ('a', '2026-01-01 10:00:30Z', 90), ('a', '2026-01-01 10:05Z', NULL)", "COMMENT ON TABLE kept IS 'old'")
+	wantRows(t, c, "SELECT mean, last, median, kinds FROM cpu_1h", "40|90|20|3")
+	wantRows(t, c, "SELECT sum FROM closed", "120")
+	wantRows(t, c, "SELECT count(*), (SELECT count(*) FROM early) FROM kept", "1|1")
+	if topic, _ := s.Log.Topic("kept"); topic.Config["retention.ms"] != "" {
+		t.Errorf("the topic has %v", topic.Config)
+	}
+	now.Advance(time.Hour)
+	nodetest.Exec(t, c, "ALTER TABLE kept SET (retention = '1 s')", "ALTER MATERIALIZED VIEW early SET (retention = '1 s')")
+	wantRows(t, c, "SELECT count(*), (SELECT count(*) FROM early) FROM kept", "1|0") // rows without a time of arrival get a whole retention
+	now.Advance(time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM kept", "0")
 }
