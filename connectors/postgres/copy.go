@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// chunkRows and chunkBytes bound one transaction of a copy, for which the stream waits.
+	// chunkRows and chunkBytes bound a chunk, which is one transaction unless it is part of a load.
 	chunkRows  = 4096
 	chunkBytes = 2 << 20
 	// maxSuperseded bounds the keys that a pass remembers. Beyond it the copy continues under a newer snapshot.
@@ -61,6 +61,9 @@ type pass struct {
 	identity []int
 	// unconfirmed are the rows that a table without a key had before the pass. Those that the pass does not read are deleted at its end.
 	unconfirmed *rowIndex
+	// pause counts down the chunks before the next load, and values is the memory of a load's rows.
+	pause  int
+	values row.Row
 }
 
 // chunk is some rows of a pass.
@@ -111,6 +114,10 @@ func (to target) supersede(key []byte, identity row.Row) {
 	case to.t.Key != nil:
 		p.superseded[string(key)] = true
 	}
+}
+
+func (p *pass) supersedes(r row.Row) bool {
+	return len(p.superseded) > 0 && p.superseded[string(rows.Key(nil, p.rel, r))]
 }
 
 // lookForWork notes the tables whose definitions the monitor has seen change, and lets nextPass try again.
@@ -331,42 +338,36 @@ func (w *worker) passTarget(ctx context.Context, p *pass) (target, error) {
 }
 
 // applyChunk writes a chunk and the progress of the copy as one transaction.
-func (w *worker) applyChunk(ctx context.Context, c chunk) error {
+func (w *worker) applyChunk(ctx context.Context, c chunk) (err error) {
 	p, t := w.pass, w.pass.t
 	rel, ok := w.replica.Catalog().ByTopic(t.topic)
-	if c.err != nil || !ok || rel.ID != p.rel.ID {
-		if w.abandonPass(t); c.err != nil {
-			w.postpone(p, c.err)
-		}
+	if !ok || rel.ID != p.rel.ID {
+		w.abandonPass(t)
 		return nil
 	}
-	p.rel = rel
-	if !p.followed {
+	if p.rel = rel; !p.followed {
 		p.followed, t.altered = true, false
 		if err := w.follow(ctx, t, p.def, p.def.columns()); err != nil {
 			return err
 		}
 	}
 	if w.pass == p && p.withRows {
-		if err := w.writeChunk(ctx, p, c); err != nil {
+		if c, err = w.writeChunks(ctx, p, c); err != nil {
 			return err
 		}
 	}
-	if c.last {
+	if err = w.commit(ctx); c.err != nil {
+		w.abandonPass(t)
+		w.postpone(p, c.err)
+	} else if c.last {
 		w.endPass()
 	}
-	return w.commit(ctx)
+	return err
 }
 
-func (w *worker) writeChunk(ctx context.Context, p *pass, c chunk) error {
-	t := p.t
-	to, err := w.passTarget(ctx, p)
-	for i := 0; i < len(c.tuples) && err == nil; i++ {
-		err = to.copyRow(ctx, p, c.tuples[i])
-	}
-	if err != nil {
-		return err
-	}
+// copied notes the progress that a chunk has made.
+func (to target) copied(ctx context.Context, p *pass, c chunk) error {
+	w, t := to.w, to.t
 	w.size += int64(c.size)
 	w.touch(t)
 	t.Copied, t.File, t.After = t.Copied+int64(len(c.tuples)), p.def.File, nil
@@ -390,7 +391,7 @@ func (to target) copyRow(ctx context.Context, p *pass, tuple []field) error {
 	if err != nil {
 		return to.rejectUnparsed(ctx, found{}, tuple, err)
 	}
-	if len(p.superseded) > 0 && p.superseded[string(rows.Key(nil, to.rel, r))] {
+	if p.supersedes(r) {
 		return nil
 	}
 	if len(p.owed) > 0 {

@@ -79,3 +79,18 @@ func TestCopyContinuesWhereItWas(t *testing.T) {
 	p.ready()
 	p.await(p.here, "TABLE t", p.text(p.there, "SELECT * FROM t WHERE id > 1"))
 }
+
+// Large tables are copied in loads, which give way to single rows around one that is rejected or that the stream has brought.
+func TestLargeTablesAreLoaded(t *testing.T) {
+	p := newPair(t)
+	p.source(`CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT i, i FROM generate_series(1, 40000) i;
+		CREATE TABLE keyless AS TABLE t; ANALYZE t, keyless; CREATE PUBLICATION p FOR ALL TABLES`)
+	p.local("CREATE TABLE keyless (id int, n int CHECK (n <> 30000))", p.create()+"WITH (enabled = false)",
+		"CREATE MATERIALIZED VIEW total AS SELECT count(*), sum(n) FROM t")
+	p.source("UPDATE t SET n = 0 WHERE id = 30000")
+	p.local("ALTER SUBSCRIPTION s ENABLE")
+	p.ready()
+	p.equal("t", "(SELECT * FROM keyless WHERE n <> 30000) k")
+	p.await(p.here, "SELECT count(*) FROM keyless__rejected", "1")
+	p.await(p.here, "TABLE total", p.text(p.there, "SELECT count(*), sum(n) FROM t"))
+}

@@ -6,7 +6,7 @@
 //	describe.go    the source's catalog; define.go and types.go create tables and types from it; follow.go alters them
 //	stream.go      the replication connection; decode.go reads its messages; spool.go holds streamed transactions
 //	worker.go      the loop that takes transactions and chunks of a copy; apply.go and rows.go write their rows
-//	copy.go        the copy of a table's existing rows
+//	copy.go        the copy of a table's existing rows; load.go writes those of a large table in bulk
 //	progress.go    the stored position and table states; commit.go writes them with the rows
 //	monitor.go     lag and alarms
 //

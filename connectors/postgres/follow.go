@@ -12,6 +12,9 @@ import (
 
 // followStream alters a table to the columns that the stream has announced for it.
 func (w *worker) followStream(ctx context.Context, t *table) error {
+	if len(t.announced) == 0 && len(t.Columns) > 0 { // following would drop every column
+		return malformed(w.message.kind)
+	}
 	if err := w.src.awaitVisible(ctx, w.tx.xid); err != nil {
 		return err
 	}

@@ -88,11 +88,11 @@ func killBothSides(t *testing.T, pg *testenv.PostgresServer, seed uint64) {
 // A full disk refuses some transactions of a backlog and takes the next ones.
 func TestFullDiskLeavesNoGap(t *testing.T) {
 	t.Parallel()
-	var refusals atomic.Int32
+	var left atomic.Int32 // every third of so many writes fails
 	var c node.Config
 	c.Log.FS = vfs.WithErrors(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		writes := op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt
-		if writes && strings.Contains(op.Path, "/journal/") && refusals.CompareAndSwap(1, 0) {
+		if writes && strings.Contains(op.Path, "/journal/") && left.Add(-1)%3 == 1 {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -100,12 +100,9 @@ func TestFullDiskLeavesNoGap(t *testing.T) {
 	p := pairWith(t, testenv.Postgres(t, logical...), c)
 	p.source("CREATE TABLE t (id serial)")
 	p.subscribe()
-	for range 5 {
-		p.local("ALTER SUBSCRIPTION s DISABLE")
-		p.source("DO $$ BEGIN FOR i IN 1..1000 LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$")
-		p.local("ALTER SUBSCRIPTION s ENABLE")
-		refusals.Store(1)
+	left.Store(24)
+	for left.Load() > 0 {
+		p.source("DO $$ BEGIN FOR i IN 1..2000 LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$")
 		p.equal("t")
-		refusals.Store(0)
 	}
 }

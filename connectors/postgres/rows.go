@@ -55,8 +55,12 @@ func newLayout(rel *catalog.Relation, columns []column) (l *layout, err error) {
 var sourceFormat = row.Format{Former: true}
 
 // parse gives a copy of base with a tuple's values, or with those of the replica identity only. An unchanged TOAST value is base's.
-func (l *layout) parse(base row.Row, tuple []field, identityOnly bool) (r row.Row, err error) {
-	r = slices.Clone(base)
+func (l *layout) parse(base row.Row, tuple []field, identityOnly bool) (row.Row, error) {
+	r := slices.Clone(base)
+	return r, l.parseInto(r, tuple, identityOnly)
+}
+
+func (l *layout) parseInto(r row.Row, tuple []field, identityOnly bool) (err error) {
 	for i, f := range tuple {
 		switch place := l.places[i]; {
 		case place < 0 || identityOnly && !l.columns[i].identity:
@@ -64,14 +68,14 @@ func (l *layout) parse(base row.Row, tuple []field, identityOnly bool) (r row.Ro
 			r[place] = row.Null
 		case f.kind == fieldText:
 			if r[place], err = sourceFormat.ParseText(l.rel.Columns[place].Type, f.text); err != nil {
-				return nil, fmt.Errorf("column %q: %w", l.columns[i].Name, err)
+				return fmt.Errorf("column %q: %w", l.columns[i].Name, err)
 			}
 		}
 	}
 	if r.Bytes() > int64(maxRecord/jsonGrowth) && len(jsonrow.NewEncoder(l.rel.RowSchema()).AppendJSON(nil, r)) > int(maxRecord) {
-		return nil, fmt.Errorf("the row is larger than %v", maxRecord)
+		return fmt.Errorf("the row is larger than %v", maxRecord)
 	}
-	return r, nil
+	return nil
 }
 
 const (
@@ -130,6 +134,8 @@ type rowIndex struct {
 	keys   map[digest][][]byte
 }
 
+func (x *rowIndex) empty() bool { return x == nil || len(x.keys) == 0 }
+
 func (x *rowIndex) add(r row.Row, key []byte) {
 	d := digestOf(x.rel, x.places, r)
 	x.keys[d] = append(x.keys[d], key)
@@ -137,7 +143,7 @@ func (x *rowIndex) add(r row.Row, key []byte) {
 
 // take removes and gives the key of one row that is like r; nil when there is none.
 func (x *rowIndex) take(r row.Row) []byte {
-	if x == nil || len(x.keys) == 0 {
+	if x.empty() {
 		return nil
 	}
 	d := digestOf(x.rel, x.places, r)

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"log/slog"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -107,6 +108,11 @@ func (w *worker) run(ctx context.Context) error {
 
 // loop alternates between the stream, the copy and periodic work. No transaction is open between its steps.
 func (w *worker) loop(ctx context.Context) (err error) {
+	defer func() { // the same message would come again after a restart, and keep the whole server down
+		if fault := recover(); fault != nil {
+			err = errs.New(errs.Internal, "applying the transaction at %s: %v", w.tx.commit, fault).WithDetail("%s", debug.Stack())
+		}
+	}()
 	tick := time.NewTicker(idleEvery)
 	defer tick.Stop()
 	always := make(chan struct{})

@@ -55,6 +55,9 @@ func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 	r := &Result{Bench: "cdc"}
 	err := besidePostgres(ctx, o.Pprof, func(sides [2]*side, dir string) error {
 		c := &cdc{o, sides[0], sides[1], dir, r}
+		if err := c.delay(ctx); err != nil { // first, while no compaction is left over from the other parts
+			return err
+		}
 		if err := c.snapshot(ctx); err != nil {
 			return err
 		}
@@ -64,10 +67,9 @@ func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 		if err := c.backlog(ctx, o.Rows/2, o.Rows/20, 1); err != nil {
 			return err
 		}
-		r.Figures, r.Peer, r.Ratio = r.Cases[1].Figures, r.Cases[1].Peer, r.Cases[1].Ratio
-		err := c.delay(ctx)
-		r.PeakRSS = c.ours.memory.peakMiB()
-		return err
+		backlog := r.Cases[2]
+		r.EventsPerSecond, r.Peer, r.Ratio, r.PeakRSS = backlog.EventsPerSecond, backlog.Peer, backlog.Ratio, c.ours.memory.peakMiB()
+		return nil
 	}, "wal_level=logical", "autovacuum=off")
 	if err != nil {
 		return nil, err
@@ -93,7 +95,7 @@ func (c *cdc) await(ctx context.Context, condition string, statements ...string)
 	if err := c.ours.exec(ctx, statements...); err != nil {
 		return err
 	}
-	for done := false; !done; time.Sleep(5 * time.Millisecond) {
+	for done := false; !done; time.Sleep(10 * time.Millisecond) {
 		var fault *string
 		if err := c.ours.conn.QueryRow(ctx, "SELECT "+condition+", max(error) FROM miracledb_subscriptions").Scan(&done, &fault); err != nil {
 			return err
@@ -128,23 +130,24 @@ func (c *cdc) compare(ctx context.Context, name string, events int64, peer, ours
 	return nil
 }
 
-const (
-	insertOrders = `INSERT INTO orders SELECT i, i % 9973, 'new', i % 100000 / 100.0, timestamp '2026-01-01' + i * interval '1 second', md5(i::text) FROM generate_series`
-	allReady     = "bool_and(table_state = 'ready' AND state = 'streaming')"
-)
+const insertOrders = `INSERT INTO orders SELECT i, i % 9973, 'new', i % 100000 / 100.0, timestamp '2026-01-01' + i * interval '1 second', md5(i::text) FROM generate_series`
 
 func (c *cdc) snapshot(ctx context.Context) error {
 	c.Progress("filling the source", 0, 0)
 	if err := c.source.exec(ctx, "CREATE TABLE orders (id bigint PRIMARY KEY, customer int, status text, amount numeric(10, 2), placed timestamp, note text)",
-		insertOrders+fmt.Sprintf("(1, %d) i", c.Rows), "VACUUM ANALYZE orders", "CHECKPOINT", readingsTable, "CREATE PUBLICATION p FOR ALL TABLES"); err != nil {
+		insertOrders+fmt.Sprintf("(1, %d) i", c.Rows), "VACUUM ANALYZE orders", "CHECKPOINT", "ALTER PUBLICATION p SET TABLE orders"); err != nil {
 		return err
 	}
 	return c.compare(ctx, "snapshot", c.Rows, func() error {
 		_, err := c.source.conn.PgConn().CopyTo(ctx, io.Discard, "COPY orders TO STDOUT")
 		return err
 	}, func() error {
-		return c.await(ctx, allReady, "CREATE SUBSCRIPTION s CONNECTION '"+c.dsn()+"' PUBLICATION p")
+		return c.subscribe(ctx)
 	})
+}
+
+func (c *cdc) subscribe(ctx context.Context) error {
+	return c.await(ctx, "bool_and(table_state = 'ready')", "CREATE SUBSCRIPTION s CONNECTION '"+c.dsn()+"' PUBLICATION p")
 }
 
 // backlog lets the source insert, update and delete n rows each while nobody reads, size rows in a transaction. It uses the ids above first.
@@ -182,6 +185,12 @@ func (c *cdc) backlog(ctx context.Context, first, n, size int64) error {
 
 // delay counts from the moment at which a write was due, so it includes the source's own commit.
 func (c *cdc) delay(ctx context.Context) error {
+	if err := c.source.exec(ctx, readingsTable, "CREATE PUBLICATION p FOR TABLE readings"); err != nil {
+		return err
+	}
+	if err := c.subscribe(ctx); err != nil {
+		return err
+	}
 	if err := c.ours.exec(ctx, readingsView); err != nil {
 		return err
 	}
@@ -198,5 +207,5 @@ func (c *cdc) delay(ctx context.Context) error {
 	r.P50, r.P99 = milliseconds(median(w.seen)), milliseconds(quantile(w.seen, 0.99))
 	r.Cases = append(r.Cases, Case{Name: "commit to view", Figures: Figures{EventsPerSecond: round(writesTotal / w.took.Seconds()), P50: r.P50, P99: r.P99,
 		Seconds: seconds(w.took), CPU: seconds(c.ours.cpu() - cpu)}})
-	return nil
+	return c.ours.exec(ctx, "DROP SUBSCRIPTION s")
 }

@@ -13,13 +13,17 @@ import (
 
 // Replica is the session of a subscription: a series of transactions that change definitions by SQL text and rows without it.
 // A transaction begins with its first change. As in PostgreSQL's replica role, foreign keys are not checked. One goroutine calls the methods.
-type Replica struct{ s *Session }
+type Replica struct {
+	s *Session
+	// table is the one that was opened last.
+	table *write.Table
+}
 
 // Replica opens a session in the name of a role.
 func (d *Database) Replica(database delta.RelationID, role uint32) *Replica {
 	s := d.internal()
 	s.database, s.identity.login = database, role
-	return &Replica{s}
+	return &Replica{s: s}
 }
 
 // Superuser reports whether the role is a superuser. Table checks no rights, so no other role may write through a Replica.
@@ -45,12 +49,16 @@ func (r *Replica) Define(ctx context.Context, text string) error {
 }
 
 // Table opens a table for writing until the transaction ends.
-func (r *Replica) Table(ctx context.Context, rel *catalog.Relation) (*write.Table, error) {
+func (r *Replica) Table(ctx context.Context, rel *catalog.Relation) (_ *write.Table, err error) {
+	if t := r.table; t != nil && t.Relation == rel && t.Transaction == r.s.writes {
+		return t, nil
+	}
 	st := r.s.changes()
 	if err := r.s.use(ctx, rel, txn.RowExclusive); err != nil {
 		return nil, err
 	}
-	return st.Table(rel)
+	r.table, err = st.Table(rel)
+	return r.table, err
 }
 
 // Reject adds a row to the table's t__rejected as a part of the transaction.

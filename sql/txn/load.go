@@ -78,14 +78,14 @@ func (d *spilled) getLoaded(res Resource) (e entry, found bool, err error) {
 	}
 }
 
-// Load inserts rows of a large transaction straight into its file, without an entry in memory or in the ordered map for each. It keeps
+// Growing reports whether the transaction has so many changes that Load is likely to repay its cost.
+func (tx *Tx) Growing() bool { return tx.disk != nil || tx.size >= int64(tx.seq.o.Spill)/4 }
+
+// Load makes the transaction a large one and inserts rows straight into its file, without an entry in memory or in the ordered map for each. It keeps
 // nothing of rs. It takes all rows or none (ok is false): the keys must rise, lie above those that the transaction has used in the table,
 // and be neither taken nor locked. The caller inserts refused rows one by one, which waits or fails as each row demands.
 func (tx *Tx) Load(rel *catalog.Relation, rs []row.Row) (ok bool, err error) {
 	if _, large := tx.seq.large(); !large || len(rs) == 0 || tx.temporary || rel.Temporary() {
-		return false, nil
-	}
-	if tx.disk == nil && tx.size < int64(tx.seq.o.Spill)/4 {
 		return false, nil
 	}
 	keys, rising := risingKeys(rel, rs)

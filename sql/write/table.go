@@ -61,8 +61,8 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) error {
 			break
 		}
 	}
-	if invalid == nil && !slices.ContainsFunc(t.Relation.Indexes, func(x catalog.Index) bool { return x.Unique }) {
-		if ok, err := t.tx.Load(t.Relation, rs); ok || err != nil {
+	if invalid == nil && t.tx.Growing() {
+		if ok, err := t.load(rs); ok || err != nil {
 			return err
 		}
 	}
@@ -72,6 +72,21 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) error {
 		}
 	}
 	return invalid
+}
+
+// Load is the fast way of InsertAll alone, for a caller that knows of many rows to come. It inserts all rows or none (ok is false).
+func (t *Table) Load(rs []row.Row) (ok bool, err error) {
+	if slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
+		return false, nil
+	}
+	return t.load(rs)
+}
+
+func (t *Table) load(valid []row.Row) (ok bool, err error) {
+	if slices.ContainsFunc(t.Relation.Indexes, func(x catalog.Index) bool { return x.Unique }) {
+		return false, nil
+	}
+	return t.tx.Load(t.Relation, valid)
 }
 
 // insert adds a row that is valid by itself.
