@@ -214,4 +214,10 @@ func TestRetainedWAL(t *testing.T) {
 	if health := p.http("/v1/health", ""); !strings.Contains(health, "MiB of WAL on the source") {
 		t.Errorf("no alarm in %s", health)
 	}
+	p.local("CREATE USER ann PASSWORD 'x'", "SET ROLE ann")
+	p.await(p.here, "SELECT state, alarm, subconninfo FROM miracledb_subscriptions, pg_subscription", "disabled||")
+	p.server.HTTP = "ann:x@" + p.server.HTTP
+	if health := p.http("/v1/health", ""); strings.Contains(health, "MiB of WAL") || !strings.Contains(health, "needs attention") {
+		t.Errorf("a role that is no superuser reads %s", health)
+	}
 }

@@ -234,15 +234,21 @@ func (s *Subscriber) Status(id delta.RelationID) pgcatalog.SubscriptionStatus {
 	return pgcatalog.SubscriptionStatus{State: stateConnecting}
 }
 
-// Alarms calls fn for each thing that needs an operator. severity is error or warning.
-func (s *Subscriber) Alarms(fn func(severity, message, hint string)) {
+// Alarms calls fn for each thing that needs an operator. severity is error or warning. The details name hosts and roles of the source.
+func (s *Subscriber) Alarms(details bool, fn func(severity, message, hint string)) {
 	for _, sub := range s.o.Catalog.Current().Subscriptions() {
 		st := s.Status(sub.ID)
+		tell := func(severity, message, hint string) {
+			if !details {
+				message, hint = "it needs attention", "A superuser finds the reason in miracledb_subscriptions."
+			}
+			fn(severity, fmt.Sprintf("subscription %q: %s", sub.Name, message), hint)
+		}
 		if st.Error != "" {
-			fn("error", fmt.Sprintf("subscription %q: %s", sub.Name, st.Error), st.Hint)
+			tell("error", st.Error, st.Hint)
 		}
 		if st.Alarm != "" {
-			fn("warning", fmt.Sprintf("subscription %q: %s", sub.Name, st.Alarm), "")
+			tell("warning", st.Alarm, "")
 		}
 	}
 }

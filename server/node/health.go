@@ -69,7 +69,7 @@ func (n *Node) health(ctx context.Context) doorhttp.Health {
 	runtime.ReadMemStats(&m)
 	h.Memory = int64(m.Sys)
 	n.healthOfDoors(&h)
-	n.subscriber.Alarms(func(severity, message, hint string) {
+	n.subscriber.Alarms(n.Database.Guard().Superuser(access.RoleOf(ctx)), func(severity, message, hint string) {
 		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
 	})
 	n.healthOfDisk(&h)

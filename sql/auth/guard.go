@@ -63,6 +63,12 @@ func (g *Guard) allowed(role string, r *catalog.Relation, right catalog.Right, a
 	return nil
 }
 
+// Superuser reports whether a role is one.
+func (g *Guard) Superuser(role string) bool {
+	database, _ := g.Catalog().DatabaseByID(catalog.DatabaseID)
+	return g.who(role, database).Super
+}
+
 func wordOf(r *catalog.Relation) string {
 	switch r.Kind {
 	case catalog.View, catalog.MaterializedView, catalog.Sequence:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -107,7 +108,7 @@ func pgStatActivity(c *scan) {
 		f := fields{"datid": num(a.Database), "datname": c.databaseName(a.Database), "pid": num(a.PID), "usename": text(a.User),
 			"application_name": text(a.Application), "client_port": num(-1), "backend_start": instant(a.Started),
 			"xact_start": instant(a.TxStarted), "query_start": instant(a.QueryStarted), "state_change": instant(a.QueryStarted),
-			"wait_event_type": some(a.WaitType), "wait_event": some(a.Wait), "state": some(a.State), "query": text(a.Query),
+			"wait_event_type": some(a.WaitType), "wait_event": some(a.Wait), "state": some(a.State), "query": text(access.Redact(a.Query)),
 			"backend_type": text("client backend")}
 		if r := c.roles().ByName(a.User); r != nil {
 			f["usesysid"] = num(r.OID)

@@ -15,7 +15,6 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -228,7 +227,6 @@ func (s *Session) activity() pgcatalog.Activity {
 	s.running.Lock()
 	defer s.running.Unlock()
 	a := s.running.seen
-	a.Query = access.Redact(a.Query)
 	a.PID, a.Remote, a.Started, a.Database = s.pid, s.remote, s.started, s.database
 	if c := s.copying.Load(); c != nil {
 		a.Copy = &pgcatalog.Copy{Relation: c.relation, Rows: c.rows.Load(), Bytes: c.bytes.Load()}
