@@ -64,10 +64,10 @@ func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 		if err := c.backlog(ctx, 0, o.Rows/10, 100); err != nil {
 			return err
 		}
+		backlog := r.Cases[len(r.Cases)-1]
 		if err := c.backlog(ctx, o.Rows/2, o.Rows/20, 1); err != nil {
 			return err
 		}
-		backlog := r.Cases[2]
 		r.EventsPerSecond, r.Peer, r.Ratio, r.PeakRSS = backlog.EventsPerSecond, backlog.Peer, backlog.Ratio, c.ours.memory.peakMiB()
 		return nil
 	}, "wal_level=logical", "autovacuum=off")
@@ -183,7 +183,7 @@ func (c *cdc) backlog(ctx context.Context, first, n, size int64) error {
 	return c.source.exec(ctx, "SELECT pg_drop_replication_slot('peer')")
 }
 
-// delay counts from the moment at which a write was due, so it includes the source's own commit.
+// delay counts from the source's answer to a write, and also from the moment at which the write was due.
 func (c *cdc) delay(ctx context.Context) error {
 	if err := c.source.exec(ctx, readingsTable, "CREATE PUBLICATION p FOR TABLE readings"); err != nil {
 		return err
@@ -204,8 +204,13 @@ func (c *cdc) delay(ctx context.Context) error {
 	}
 	r := c.result
 	r.check("the view has shown every change", err)
-	r.P50, r.P99 = milliseconds(median(w.seen)), milliseconds(quantile(w.seen, 0.99))
+	var delays []time.Duration
+	for i := 0; i < len(w.seen) && w.lost == 0; i++ {
+		delays = append(delays, max(w.seen[i]-w.acknowledged[i], 0))
+	}
+	r.P50, r.P99 = milliseconds(median(delays)), milliseconds(quantile(delays, 0.99))
 	r.Cases = append(r.Cases, Case{Name: "commit to view", Figures: Figures{EventsPerSecond: round(writesTotal / w.took.Seconds()), P50: r.P50, P99: r.P99,
-		Seconds: seconds(w.took), CPU: seconds(c.ours.cpu() - cpu)}})
+		Seconds: seconds(w.took), CPU: seconds(c.ours.cpu() - cpu)}},
+		Case{Name: "due at the source to view", Figures: Figures{P50: milliseconds(median(w.seen)), P99: milliseconds(quantile(w.seen, 0.99))}})
 	return c.ours.exec(ctx, "DROP SUBSCRIPTION s")
 }
