@@ -166,3 +166,14 @@ func TestWindowEdges(t *testing.T) {
 	wantRows(t, c, "SELECT count(window_start) FROM tumble(f, at, '1 day')", "2")
 	wantStates(t, c, map[string]string{"SELECT v FROM tumble(f, at, '1 day')": "42501", "SELECT f FROM tumble(f, at, '1 day')": "42501"})
 }
+
+func TestTumbleRunsInTheAnalyticalEngine(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz) WITH (append_only)", "INSERT INTO s VALUES ('-infinity'), ('infinity'), (NULL)",
+		"INSERT INTO s SELECT to_timestamp(i) FROM generate_series(1, 5000) i")
+	const query = "SELECT window_end, count(*) FROM tumble(s, ts, '1 h') GROUP BY 1 ORDER BY 1"
+	wantRows(t, c, query, "1970-01-01 01:00:00+00|3599\n1970-01-01 02:00:00+00|1401")
+	if plan := nodetest.Text(t, c, "EXPLAIN "+query); !strings.HasPrefix(plan, "Route: analytical engine (") {
+		t.Error(plan)
+	}
+}

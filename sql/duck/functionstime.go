@@ -32,6 +32,19 @@ func addTimes() {
 	addFunc(now, "now()", "transaction_timestamp()")
 }
 
+// afterMinusInfinity translates time > '-infinity', which every time window has. It is false for DuckDB's -infinity and the store's.
+func (t *translator) afterMinusInfinity(e *expr.Call, s *scope) (value, bool) {
+	if e.Func.Name != ">" || !isMoment(e.Args[0].Type()) {
+		return value{}, false
+	}
+	limit, ok := e.Args[1].(*expr.Const)
+	if !ok || limit.Typ.OID != e.Args[0].Type().OID || limit.Value.IsNull() || limit.Value.IsInf() >= 0 {
+		return value{}, false
+	}
+	typ, _ := storedType(limit.Typ)
+	return t.apply(e.Func, append(t.exprs(e.Args[:1], s), stored("CAST('-infinity' AS "+typ+")", limit.Typ)), e.Typ, e.Args), true
+}
+
 func now(t *translator, _ []value, _ []expr.Expr) value {
 	if t.context.Now.IsZero() {
 		fail("now() without a time")

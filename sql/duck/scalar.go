@@ -45,6 +45,9 @@ func (t *translator) expr(e expr.Expr, s *scope) value {
 		}
 		return literal(v, e.Typ)
 	case *expr.Call:
+		if v, ok := t.afterMinusInfinity(e, s); ok {
+			return v
+		}
 		return t.apply(e.Func, t.exprs(e.Args, s), e.Typ, e.Args)
 	case *expr.Cast:
 		return t.cast(e, s)
