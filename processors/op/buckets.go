@@ -84,8 +84,9 @@ func (b *Buckets) Has(from, to int64) bool { return len(b.between(from, to)) > 0
 func (b *Buckets) Retract(from, to int64) { b.retracted = b.between(from, to) }
 
 // Forget removes the groups before a time and puts nothing out. A later row of such a group begins it anew.
-func (b *Buckets) Forget(before int64) {
-	groups := b.between(Before, before)
+func (b *Buckets) Forget(before int64) { b.forget(b.between(Before, before)) }
+
+func (b *Buckets) forget(groups []uint32) {
 	if len(groups) == 0 {
 		return
 	}
@@ -111,40 +112,61 @@ type Watermark struct{ Old, New int64 }
 
 // Closing is an aggregate by window that puts out each group once, when the watermark has closed its window, and then forgets it.
 type Closing struct {
-	Buckets   Buckets
+	// Windows has an entry for each key that is a window, all of one Aggregate. A group closes with the first of its windows.
+	Windows   []*Window
 	Watermark *Watermark
-	// Open gives the time of the earliest window that is open at a watermark.
-	Open func(watermark int64) int64
 	// KeepLate makes rows of closed windows a group of their own, which is put out at once. Otherwise they are dropped.
 	KeepLate bool
 }
 
+// Window is a key of a Closing.
+type Window struct {
+	Buckets
+	// Open gives the time of the earliest window that is open at a watermark.
+	Open func(watermark int64) int64
+}
+
 // Step implements processors.Operator.
 func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	b, open := &c.Buckets, Before
-	if !c.KeepLate {
-		open = c.Open(c.Watermark.Old)
+	b, rows := c.Windows[0], in[0]
+	for _, w := range c.Windows {
+		if all, open := rows, w.Open(c.Watermark.Old); !c.KeepLate {
+			rows = Where(all, func(i int) bool { return TimeAt(all.Rows.Column(w.spec.Keys[w.Time]), i) >= open })
+			defer rows.Release()
+		}
 	}
-	rows := Where(in[0], func(i int) bool { return TimeAt(in[0].Rows.Column(b.spec.Keys[b.Time]), i) >= open })
-	defer rows.Release()
 	if err := b.Load([]processors.Batch{rows}); err != nil {
 		return processors.Batch{}, err
 	}
-	b.list(b.touched)
-	open = c.Open(c.Watermark.New)
-	b.touched = b.between(Before, open)
-	out, err := b.emit()
-	if err == nil {
-		b.Forget(open)
+	var closed []uint32
+	for _, w := range c.Windows {
+		w.list(b.touched)
+		closed = append(closed, w.between(Before, w.Open(c.Watermark.New))...)
 	}
-	return out, err
+	slices.Sort(closed)
+	closed = slices.Compact(closed)
+	b.touched = slices.Clone(closed)
+	out, err := b.emit()
+	if err != nil {
+		return out, err
+	}
+	b.forget(closed)
+	for _, w := range c.Windows[1:] {
+		w.list(closed)
+	}
+	return out, nil
 }
 
 // Checkpoint implements processors.Stateful.
-func (c *Closing) Checkpoint(w io.Writer) error { return c.Buckets.Checkpoint(w) }
+func (c *Closing) Checkpoint(w io.Writer) error { return c.Windows[0].Checkpoint(w) }
 
 // Restore implements processors.Stateful.
-func (c *Closing) Restore(r io.Reader) error { return c.Buckets.Restore(r) }
+func (c *Closing) Restore(r io.Reader) error {
+	for _, w := range c.Windows {
+		w.index = nil
+	}
+	return c.Windows[0].Restore(r)
+}
 
 // Size implements processors.Stateful.
-func (c *Closing) Size() (int, limit.Bytes) { return c.Buckets.Size() }
+func (c *Closing) Size() (int, limit.Bytes) { return c.Windows[0].Size() }

@@ -74,3 +74,22 @@ func TestWatermarkEdges(t *testing.T) {
 		"ALTER TABLE s SET (watermark = '1 min')":                                                           "2BP01",
 	})
 }
+
+func TestAGroupClosesWithItsFirstWindow(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamp)"+watermarked)
+	queries := []string{
+		"SELECT ts::date, window_end, count(*) FROM tumble(s, ts, '1 min') GROUP BY 1, 2",
+		"SELECT window_end, ts::date, count(*) FROM hop(s, ts, '1 min', '2 min') GROUP BY 1, 2",
+		"SELECT window_end, max(n) FROM (SELECT ts::date, window_end, count(*) n FROM tumble(s, ts, '1 min') GROUP BY 1, 2) x GROUP BY 1",
+	}
+	for i, q := range queries {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d WITH (emit = 'on_window_close') AS %s", i, q))
+	}
+	for _, at := range []string{"01 10:00:10", "01 10:01:10", "01 10:05:10", "02 10:00:10", "02 10:03:10"} {
+		nodetest.Exec(t, c, "INSERT INTO s VALUES ('2026-01-"+at+"')")
+		for i, q := range queries {
+			wantSame(t, c, fmt.Sprintf("TABLE v%d", i), q+" HAVING window_end < '2026-01-"+at+"'")
+		}
+	}
+}

@@ -148,6 +148,14 @@ func (t *timeline) open() (func(int64) int64, error) {
 	}, err
 }
 
+// windows names how the timeline divides time. window_start and window_end have the same name.
+func (t *timeline) windows() string {
+	if end, ok := t.least.(*expr.Call); ok && end.Func.Name == "+" {
+		return describe(end.Args[0])
+	}
+	return describe(t.least)
+}
+
 func (t *timeline) dated() bool { return t.relation.Columns[t.column].Type.OID == row.Date }
 
 // windowKey finds the first group of an Aggregate that is a window or bucket and that ok accepts.

@@ -153,15 +153,23 @@ func (p *Program) Watermark() (at, late int64, ok bool) {
 // windows of a watermark.
 func (c *closer) closing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, error) {
 	if overWholeSessions(n) { // the rows of a session come together, when it has closed
-		return &op.Closing{Buckets: op.Buckets{Aggregate: a, Time: len(n.Groups) - 1}, Watermark: &c.watermark,
-			Open: func(int64) int64 { return op.Never }, KeepLate: true}, nil
+		w := &op.Window{Buckets: op.Buckets{Aggregate: a, Time: len(n.Groups) - 1}, Open: func(int64) int64 { return op.Never }}
+		return &op.Closing{Windows: []*op.Window{w}, Watermark: &c.watermark, KeepLate: true}, nil
 	}
 	key, line := windowKey(n, func(_ int, t *timeline) bool { return t.watermarked() })
 	if line == nil {
 		return nil, nil
 	}
-	open, err := line.open()
-	return &op.Closing{Buckets: op.Buckets{Aggregate: a, Time: key}, Watermark: c.follow(line), Open: open, KeepLate: n.Panes}, err
+	closing, seen := &op.Closing{Watermark: c.follow(line), KeepLate: n.Panes}, map[string]bool{}
+	for stream := line.relation.ID; line != nil; {
+		open, err := line.open()
+		if err != nil {
+			return nil, err
+		}
+		closing.Windows, seen[line.windows()] = append(closing.Windows, &op.Window{Buckets: op.Buckets{Aggregate: a, Time: key}, Open: open}), true
+		key, line = windowKey(n, func(_ int, t *timeline) bool { return t.relation.ID == stream && t.watermarked() && !seen[t.windows()] })
+	}
+	return closing, nil
 }
 
 // sessionsOf is the call of an operator that gives rows the start of their session; nil for other operators.
