@@ -86,3 +86,28 @@ func TestTimeAloneMovesAView(t *testing.T) {
 	time.Sleep(500 * time.Millisecond)
 	wantRows(t, c, "SELECT count(*) FROM __time WHERE _key = 'tick'", "2") // time that changes nothing is not logged
 }
+
+func TestTemporalFiltersFreeOldRowsOrWarn(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamp, ms bigint) WITH (append_only)",
+		"INSERT INTO s SELECT to_timestamp(i), i FROM generate_series(1, 100) i")
+	for cond, want := range map[string]string{
+		"ms > extract(epoch FROM now()) * 1000 - 5000":      "1|f",
+		"ms > date_part('epoch', now())::bigint - 5":        "1|f",
+		"ts > now() AT TIME ZONE 'UTC' - interval '1 hour'": "1|f",
+		"ms > extract(epoch FROM now()) * -1":               "101|t",
+		"ts > now() - interval '1 month'":                   "101|t",
+	} {
+		nodetest.Exec(t, c, "DROP MATERIALIZED VIEW IF EXISTS v", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM s WHERE "+cond)
+		nodetest.Eventually(t, c, "SELECT state_entries, warning IS NOT NULL FROM miracledb_views", want)
+	}
+}
+
+func TestTimeAloneMovesAge(t *testing.T) {
+	now := clock.NewManual(nextHour())
+	_, c := startAt(t, "", now)
+	nodetest.Exec(t, c, "CREATE TABLE r AS SELECT "+literal(now.Now())+" ts", "CREATE MATERIALIZED VIEW young AS SELECT count(*) FROM r WHERE age(ts) < '2 days'")
+	wantRows(t, c, "TABLE young", "1")
+	now.Advance(96 * time.Hour)
+	nodetest.Eventually(t, c, "TABLE young", "0")
+}

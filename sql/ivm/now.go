@@ -3,6 +3,8 @@ package ivm
 import (
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -46,9 +48,15 @@ func hasNow(e expr.Expr) bool { return has(e, isNow) }
 
 func isSubquery(e expr.Expr) bool { _, ok := e.(*expr.Subquery); return ok }
 
-// callsNow reports whether any part of a plan calls now().
+// callsNow reports whether any part of a plan calls now() or another function of the current time.
 func callsNow(node plan.Node) (found bool) {
-	visitNodes(node, func(n plan.Node) { found = found || slices.ContainsFunc(plan.Exprs(n), hasNow) })
+	current := func(e expr.Expr) bool {
+		c, ok := e.(*expr.Call)
+		return ok && (isNow(c) || c.Func.Name == "clock_timestamp" || c.Func.Name == "age" && len(c.Args) == 1)
+	}
+	visitNodes(node, func(n plan.Node) {
+		found = found || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return has(e, current) })
+	})
 	return found
 }
 
@@ -162,12 +170,47 @@ func thresholdOf(n *plan.Join) *threshold {
 
 // rises reports whether the limit never falls.
 func (t *threshold) rises() bool {
-	for e := t.limit; e != nil; e, _ = rising(e) {
+	for e := t.limit; e != nil; e = risingLimit(e) {
 		if _, ok := e.(*expr.Column); ok {
 			return true
 		}
 	}
 	return false
+}
+
+// risingLimit is rising for the limit of a threshold, which may also be a time in UTC or a number made of the epoch.
+func risingLimit(e expr.Expr) expr.Expr {
+	switch e := e.(type) {
+	case *expr.Cast:
+		if isNumber(e.To) && isNumber(e.Arg.Type()) {
+			return e.Arg
+		}
+	case *expr.Call:
+		switch name := e.Func.Name; {
+		case len(e.Args) != 2:
+		case name == "timezone" && isTime(e.Typ) && constantText(e.Args[0]) == "utc",
+			(name == "extract" || name == "date_part") && constantText(e.Args[0]) == "epoch":
+			return e.Args[1]
+		case isNumber(e.Typ) && slices.Contains([]string{"+", "-", "*", "/"}, name):
+			if by, _ := strconv.ParseFloat(constantText(e.Args[1]), 64); by > 0 {
+				return e.Args[0]
+			}
+		}
+	}
+	arg, _ := rising(e)
+	return arg
+}
+
+func isNumber(t row.Type) bool {
+	return t.OID == row.Int4 || t.OID == row.Int8 || t.OID == row.Float8 || t.OID == row.Numeric
+}
+
+// constantText is a constant in lower case; "" for NULL and for other expressions.
+func constantText(e expr.Expr) string {
+	if c, ok := e.(*expr.Const); ok && !c.Value.IsNull() {
+		return strings.ToLower(c.Value.Text(c.Typ))
+	}
+	return ""
 }
 
 // cut gives the function from the time to the place of the limit among the keys of keyColumn.

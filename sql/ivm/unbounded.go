@@ -58,6 +58,8 @@ func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
 		}
 		if t := thresholdOf(n); t == nil {
 			g.keepsRows("a join", stream)
+		} else if stream != nil && !t.rises() {
+			g.warn("a temporal filter keeps rows of stream %q for ever, since its limit may fall: compare with now() less an interval without months", stream.Name)
 		} else if t.test[0] == '>' {
 			return nil
 		}
