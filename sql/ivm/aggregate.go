@@ -22,6 +22,8 @@ type grouping struct {
 	c    *compiler
 	in   *stream
 	node *plan.Aggregate
+	// ofTier says that the groups are the buckets of the view's tier.
+	ofTier bool
 	// groups are the group expressions over the input; shown and keys their places.
 	shown, keys []int
 	calls       []op.Call
@@ -36,13 +38,13 @@ type result struct {
 	build func(cols []expr.Expr) (expr.Expr, error)
 }
 
-func (c *compiler) aggregate(n *plan.Aggregate) (*stream, error) {
+func (c *compiler) aggregate(n *plan.Aggregate, ofTier bool) (*stream, error) {
 	need := columnsOf(nil, plan.Exprs(n)...)
 	in, err := c.compile(n.Input, need)
 	if err != nil {
 		return nil, err
 	}
-	g := &grouping{c: c, node: n, names: map[string]int{}}
+	g := &grouping{c: c, node: n, ofTier: ofTier, names: map[string]int{}}
 	groups := make([]expr.Expr, len(n.Groups))
 	for i, e := range n.Groups {
 		groups[i] = in.local(e)
@@ -116,7 +118,7 @@ func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
 	s = &stream{schema: a.Schema()}
 	var operator processors.Operator = a
 	switch t := g.c.time; {
-	case t.tier != nil && t.tier.node == g.node:
+	case g.ofTier:
 		operator, err = t.tier.operator(a, g.in.appendOnly)
 	case t.closer != nil:
 		var closing *op.Closing

@@ -22,6 +22,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 	if err := checkRecords(n, need); err != nil {
 		return nil, err
 	}
+	ofTier := c.time.tier != nil && n == c.time.tier.node // Unnest may copy the node
 	switch n := plan.Unnest(n).(type) {
 	case *plan.Scan:
 		return c.scan(n, need)
@@ -40,7 +41,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 		}
 		return c.join(n, need)
 	case *plan.Aggregate:
-		return c.aggregate(n)
+		return c.aggregate(n, ofTier)
 	case *plan.Sort:
 		return c.compile(n.Input, need) // a view has no order
 	case *plan.Limit:
