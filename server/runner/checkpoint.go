@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // A checkpoint is a folder with one file per circuit and a manifest, written last and renamed into place. A folder
@@ -28,6 +29,8 @@ type manifest struct {
 	Files    map[string]uint64 `json:"files"` // name → xxh3 of the contents
 	// Outlived are the topics of the streams that tiers stand on: see Replayable.
 	Outlived []log.TopicID `json:"outlived,omitempty"`
+	// Definitions has, by the name of a file, the outdated definitions that its circuit was compiled with.
+	Definitions map[string][]*catalog.Relation `json:"definitions,omitempty"`
 }
 
 func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }
@@ -47,7 +50,8 @@ func (f *follower) checkpoint() error {
 	if err := f.o.FS.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	m := &manifest{Version: manifestVersion, Epoch: f.pos.Epoch, Sequence: f.pos.Sequence, Files: map[string]uint64{}, Outlived: f.outlivedTopics()}
+	m := &manifest{Version: manifestVersion, Epoch: f.pos.Epoch, Sequence: f.pos.Sequence, Files: map[string]uint64{}, Outlived: f.outlivedTopics(),
+		Definitions: map[string][]*catalog.Relation{}}
 	for _, v := range f.views {
 		if !v.synced || v.broken != nil {
 			continue
@@ -58,6 +62,9 @@ func (f *follower) checkpoint() error {
 			return err
 		}
 		m.Files[name] = sum
+		if earlier := v.outdated(f.catalog); len(earlier) > 0 {
+			m.Definitions[name] = earlier
+		}
 	}
 	_, err := writeSummed(f.o.FS, f.o.FS.PathJoin(dir, manifestName+".new"), func(w io.Writer) error {
 		return json.NewEncoder(w).Encode(m)
@@ -135,7 +142,11 @@ func (f *follower) restore(m *manifest, dir string) error {
 		if !ok {
 			continue
 		}
-		err := readSummed(f.o.FS, f.o.FS.PathJoin(dir, name), sum, v.program.Circuit.Restore)
+		read := func() error { return readSummed(f.o.FS, f.o.FS.PathJoin(dir, name), sum, v.program.Circuit.Restore) }
+		err := read()
+		if earlier := m.Definitions[name]; errs.Is(err, errs.Conflict) && earlier != nil && f.openWith(v, earlier) == nil {
+			err = read()
+		}
 		switch {
 		case err == nil:
 			v.synced = true

@@ -129,6 +129,7 @@ func (f *follower) finish(ctx context.Context, v *view, t *tick, b *heap.Batch) 
 		if err = f.read(t, b, func(r *reading) { v.failed = v.compare(ctx, r) }); err == nil {
 			f.computed(v, t)
 			err = f.fail(ctx, v, v.failed)
+			f.rebase(v)
 		}
 	case v.due(t.to) && v.recomputed():
 		err = f.read(t, b, func(r *reading) {

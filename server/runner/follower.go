@@ -77,6 +77,11 @@ func (f *follower) apply(ctx context.Context, t *tick, b *heap.Batch) error {
 	if !readable {
 		f.loosen(t)
 	}
+	if b == nil {
+		if err := f.recall(t); err != nil {
+			return err
+		}
+	}
 	if err := f.parts(ctx, t, b); err != nil {
 		return err
 	}
@@ -176,20 +181,6 @@ func (f *follower) arrange() {
 	}
 	f.views = slices.Concat(f.levels...)
 	f.arrangeTiers()
-}
-
-// loosen empties the circuits that cannot follow a replayed tick whose state cannot be read: those that run a query, and those that
-// read a view whose changes nobody computes.
-func (f *follower) loosen(t *tick) {
-	loose := map[delta.RelationID]bool{}
-	for _, v := range f.views {
-		if v.due(t.to) && (v.recomputed() || slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return loose[id] })) {
-			f.open(v, v.rel)
-		}
-		if !v.synced || v.broken != nil {
-			loose[v.rel.ID] = true
-		}
-	}
 }
 
 // close ends the backfills, and frees what an interrupted tick has left.

@@ -47,7 +47,7 @@ type changes struct {
 	rows    *row.Builder
 	weights []int64
 	keys    [][]byte // of a keyed relation
-	// retracts is set once a row has weight -1: until then weights are all +1 and not kept.
+	// retracts is set once a row has another weight than +1: until then weights are all +1 and not kept.
 	retracts bool
 	decoded  row.Row // scratch
 }
@@ -58,7 +58,7 @@ func newChanges(rel *catalog.Relation) *changes {
 
 // add notes one row; key is its heap key, nil for an append-only relation.
 func (c *changes) add(key []byte, r row.Row, weight int64) {
-	if weight < 0 && !c.retracts {
+	if weight != 1 && !c.retracts {
 		c.retracts = true
 		for range c.rows.Len() {
 			c.weights = append(c.weights, 1)

@@ -6,9 +6,11 @@ import (
 	"os"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -48,9 +50,36 @@ func (f *follower) prepare(ctx context.Context, v *view) error {
 	return nil
 }
 
+// rebase empties the tiers over one with a retention that was just computed from all its rows. They are computed from it in the same
+// tick, because the difference of its stored rows does not tell what has happened to its expired buckets.
+func (f *follower) rebase(finer *view) {
+	if _, ok := finer.program.Tier(); !ok {
+		return
+	}
+	defer f.arrangeTiers()
+	if !finer.rel.Expires() || !finer.rebased && f.catalog.Outlived(finer.rel) != nil {
+		return
+	}
+	otherExpires := func(id delta.RelationID) bool {
+		in, ok := f.catalog.ByID(id)
+		return ok && id != finer.rel.ID && in.Expires()
+	}
+	for _, v := range f.views {
+		if f.finer(v) == finer && !slices.ContainsFunc(v.inputs, otherExpires) {
+			f.open(v, v.rel).rebased = true
+		}
+	}
+}
+
 // lost reports whether computing a view would replace rows that its inputs can give no more.
 func (f *follower) lost(v *view) bool {
-	return !v.fresh && v.program.Windowed() && f.catalog.Outlived(v.rel) != nil && f.o.Views.Stats(v.rel.ID).Rows > 0
+	programOf := func(rel *catalog.Relation) *ivm.Program {
+		if v := f.find(rel.ID); v != nil {
+			return v.program
+		}
+		return nil
+	}
+	return !v.fresh && !v.rebased && ivm.Preserves(v.rel, f.catalog, programOf) != nil && f.o.Views.Stats(v.rel.ID).Rows > 0
 }
 
 // irreplaceable reports whether a tick has defined something after which a start must not compute views from their inputs. A

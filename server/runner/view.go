@@ -24,10 +24,14 @@ type view struct {
 	program *ivm.Program
 	inputs  []delta.RelationID
 	flow    *flow
+	// definitions are those that the program was compiled with.
+	definitions []*catalog.Relation
 	// synced is false until the circuit has been filled or restored.
 	synced bool
 	// fresh says that the heap has no rows of the view from after its definition.
 	fresh bool
+	// rebased says that the finer tier below this one was just computed whole, so computing this one loses nothing.
+	rebased bool
 	// pending is what the circuit's result differs from the heap's rows; nil when they agree, as they do between ticks.
 	pending *difference
 	// broken is why the view no longer follows; its rows stay as they were.
@@ -45,7 +49,7 @@ type view struct {
 // open compiles a definition into v. The circuit is empty. A query that does not compile leaves the view broken.
 func (v *view) open(o *Options, rel *catalog.Relation, snap *catalog.Snapshot) *view {
 	v.pending.close()
-	*v = view{o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}}
+	*v = view{o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}, definitions: definitionsRead(nil, rel, snap)}
 	if v.program, v.broken = o.Compile(rel, snap, v.query); v.broken == nil {
 		v.inputs = v.program.Circuit.Inputs()
 	}

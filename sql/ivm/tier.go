@@ -210,3 +210,35 @@ func (p *Program) Expired() (d delta.Delta) {
 	}
 	return d
 }
+
+// Preserves gives a relation whose expired rows live on in a view's windows or partial states, or in those of the views over it. Such
+// a view must not be computed again. It gives nil for other views. programOf gives nil for a relation without a Program.
+func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) *catalog.Relation {
+	for _, id := range view.DependsOn {
+		in, ok := snap.ByID(id)
+		if !ok || !in.Expires() {
+			continue
+		}
+		// What expires from a tier is a delete for a view without windows. A recomputed view reads what is left anyway.
+		if p := programOf(view); p != nil && (p.Windowed() || in.Kind == catalog.Stream && p.Class != Recompute && feedsWindows(view, snap, programOf)) {
+			return in
+		}
+	}
+	return nil
+}
+
+// feedsWindows reports whether a view, or one over it, has windows or partial states.
+func feedsWindows(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) bool {
+	views := []*catalog.Relation{view}
+	for i := 0; i < len(views); i++ {
+		if p := programOf(views[i]); p != nil && p.Windowed() || slices.ContainsFunc(views[i].Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
+			return true
+		}
+		for _, v := range snap.Dependents(views[i].ID) {
+			if !slices.Contains(views, v) {
+				views = append(views, v)
+			}
+		}
+	}
+	return false
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -98,14 +99,14 @@ func followTopic(rel *catalog.Relation, config map[string]string) {
 // recomputable refuses to compute a materialized view again when that loses rows of it, or of a tier that stands on it.
 func (d *definer) recomputable(view *catalog.Relation) error {
 	snap := d.s.db.o.Catalog.Current() // the transaction may have renamed what the view's query names
-	windowed := func(v *catalog.Relation) bool {
-		if v.Kind != catalog.MaterializedView {
-			return false
+	programOf := func(v *catalog.Relation) (p *ivm.Program) {
+		if _, kept := d.s.snapshot().ByID(v.ID); kept && v.Kind == catalog.MaterializedView {
+			p, _ = CompileView(v, snap, neverRun) // a view that does not compile has no state
 		}
-		p, err := CompileView(v, snap, neverRun)
-		return err == nil && p.Windowed()
+		return p
 	}
-	if in := snap.Outlived(view); in != nil && windowed(view) {
+	windowed := func(v *catalog.Relation) bool { p := programOf(v); return p != nil && p.Windowed() }
+	if in := ivm.Preserves(view, snap, programOf); in != nil {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "this would compute materialized view %q again, which keeps what expires from %q", view.Name, in.Name).
 			WithHint("Create a second view beside it, or drop it first.")
 	}
@@ -117,6 +118,9 @@ func (d *definer) recomputable(view *catalog.Relation) error {
 			return errs.SQL(codes.DependentObjectsStillExist, "this would compute materialized view %q again, whose states the tier %q has merged", view.Name, v.Name).
 				WithHint("Create a second view beside it, or drop %q first.", v.Name)
 		}
+	}
+	if in := snap.Outlived(view); in != nil && in.Kind == catalog.Stream && view.Kind == catalog.MaterializedView {
+		d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", view.Name, in.Name)
 	}
 	return nil
 }
