@@ -54,11 +54,10 @@ func (f *follower) momentOf(t *tick, to log.Position) ivm.Moment {
 // beat moves the log's time if that would change something.
 func (f *follower) beat(ctx context.Context) {
 	now := f.o.Clock.Now()
-	idle := now.Sub(f.time.ended)
-	if idle < beatEvery || !now.After(f.time.moment.Now) || f.pos != f.o.Log.End() {
+	if now.Sub(f.time.moment.Now) < beatEvery || f.pos != f.o.Log.End() {
 		return
 	}
-	rested := idle >= restlessPause*f.time.ended.Sub(f.time.began)
+	rested := now.Sub(f.time.ended) >= restlessPause*f.time.ended.Sub(f.time.began)
 	due := slices.ContainsFunc(f.views, func(v *view) bool {
 		return v.synced && v.broken == nil && (v.program.Restless && rested || v.program.Due(now))
 	})
