@@ -82,6 +82,8 @@ type Expect struct {
 type Append struct {
 	Batches []PartitionBatch
 	Expect  []Expect
+	// After are earlier appends that this one builds on. If one of them has failed, this one fails with the same error.
+	After []*Ticket
 	// Txn is the id of the SQL or Kafka transaction that this append commits, 0: none.
 	Txn uint64
 	// JoinTxn lets the batches of a transactional producer join its transaction, or begin it, without their partitions
@@ -251,6 +253,20 @@ func (t *Ticket) Done() <-chan struct{} { return t.done }
 
 // Err is the outcome; valid once Done is closed.
 func (t *Ticket) Err() error { return t.err }
+
+// Failed gives the error of the first of the appends that is known to have failed; nil when none is.
+func Failed(tickets ...*Ticket) error {
+	for _, t := range tickets {
+		select {
+		case <-t.done:
+			if t.err != nil {
+				return t.err
+			}
+		default:
+		}
+	}
+	return nil
+}
 
 // Wait waits until the append is durable. When ctx ends first the outcome is not known, and ctx's error is returned.
 func (t *Ticket) Wait(ctx context.Context) error {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/write"
@@ -61,7 +60,6 @@ type progress struct {
 	replica  *session.Replica
 	sub      *catalog.Subscription
 	position position
-	topic    log.TopicID // of the progress table
 	tables   map[uint32]*table
 }
 
@@ -79,7 +77,6 @@ func loadProgress(ctx context.Context, r *session.Replica, sub *catalog.Subscrip
 	if err != nil {
 		return nil, err
 	}
-	p.topic = w.Relation.Topic
 	return p, w.Each(ctx, w.Relation, func(r row.Row) error {
 		if err := p.read(uint32(r[0].Int()), row.Own(r[1]).Str()); err != nil {
 			return gap(sub, "row %d of %s cannot be read: %v", r[0].Int(), w.Relation.Name, err)

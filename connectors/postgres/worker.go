@@ -89,7 +89,7 @@ func (w *worker) run(ctx context.Context) error {
 		w.status.streaming()
 	}
 	ctx, w.fail = context.WithCancelCause(ctx)
-	w.reached, w.chain.Topic, w.pending = w.position.end, w.topic, make(chan pendingCommit, maxPendingCommits)
+	w.reached, w.pending = w.position.end, make(chan pendingCommit, maxPendingCommits)
 	var goroutines sync.WaitGroup
 	goroutines.Go(func() { w.fail(w.stream.run(ctx)) })
 	goroutines.Go(w.awaitCommits)

@@ -73,7 +73,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if err := b.budget.acquire(ctx, size); err != nil {
 		return nil, err
 	}
-	ticket, fresh, err := b.sequence.submit(it, a.Expect)
+	ticket, fresh, err := b.sequence.submit(it, a.Expect, a.After)
 	if err != nil || !fresh {
 		b.budget.release(size)
 		return ticket, err

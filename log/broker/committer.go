@@ -253,8 +253,7 @@ func (b *Broker) revert(items []*item, cause error) {
 	b.durable.mu.Lock()
 	s := b.durable.mu.state.clone()
 	b.durable.mu.Unlock()
-	items = append(items, b.sequence.revert(s, cause)...)
-	b.refuse(items, cause)
+	b.sequence.revert(s, cause, func(queued []*item) { b.refuse(append(items, queued...), cause) })
 }
 
 func (b *Broker) refuse(items []*item, cause error) {

@@ -45,11 +45,11 @@ func newSequencer(s *state, c clock.Clock, index *keyIndex, flushed func() uint6
 
 // submit checks the append against the state, gives it its place and queues it. fresh is false when nothing of it is
 // new: a retry of an idempotent producer.
-func (q *sequencer) submit(it *item, expect []log.Expect) (ticket *log.Ticket, fresh bool, err error) {
+func (q *sequencer) submit(it *item, expect []log.Expect, after []*log.Ticket) (ticket *log.Ticket, fresh bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.closed != nil {
-		return nil, false, q.mu.closed
+	if err := cmp.Or(q.mu.closed, log.Failed(after...)); err != nil {
+		return nil, false, err
 	}
 	s := q.mu.state
 	o := &topics.Overlay{Set: s.topics}
@@ -281,11 +281,12 @@ func (q *sequencer) done(sequence uint64) {
 	}
 }
 
-// revert forgets everything ordered behind the durable state s, and gives what was queued: a full disk has refused it.
-func (q *sequencer) revert(s *state, cause error) []*item {
+// revert forgets everything ordered behind the durable state s: a full disk has refused it. refuse gets what was queued, and
+// runs before anything else is ordered, so that Append.After sees the failure.
+func (q *sequencer) revert(s *state, cause error, refuse func(queued []*item)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	items := q.mu.queue
+	refuse(q.mu.queue)
 	q.mu.queue = nil
 	// Ids that were given out stay given out, whatever became of their allocation.
 	s.producerIDs = max(s.producerIDs, q.mu.state.producerIDs)
@@ -295,7 +296,6 @@ func (q *sequencer) revert(s *state, cause error) []*item {
 		f.ticket.Complete(cause)
 	}
 	q.mu.waiting = nil
-	return items
 }
 
 // close refuses everything from now on with cause. What is queued stays for the committer.

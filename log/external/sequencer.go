@@ -259,6 +259,9 @@ func (l *Log) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) {
 		return nil, err
 	}
 	defer q.mu.Unlock()
+	if err := log.Failed(a.After...); err != nil {
+		return nil, err
+	}
 	o := topics.Overlay{Set: q.mu.topics}
 	for i := range it.topics {
 		if err := o.Check(&it.topics[i]); err != nil {

@@ -20,6 +20,9 @@ func (tx *Tx) Large() bool { return tx.disk != nil }
 // heap has all rows, so that nobody needs to know them as pending.
 func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, error) {
 	defer tx.Rollback() // lets go of everything
+	if err := tx.awaitEarlier(ctx); err != nil {
+		return log.Position{}, err
+	}
 	if err := tx.spill(); err != nil {
 		return log.Position{}, err
 	}

@@ -28,14 +28,7 @@ type pendingRow struct {
 }
 
 // refused reports whether the append has failed. The log gives its Position to a later append.
-func (p *pendingRow) refused() bool {
-	select {
-	case <-p.ticket.Done():
-		return p.ticket.Err() != nil
-	default:
-		return false
-	}
-}
+func (p *pendingRow) refused() bool { return log.Failed(p.ticket) != nil }
 
 // valid gives the newest version from p on that is still on its way to the heap; nil: there is none.
 func (p *pendingRow) valid() *pendingRow {
@@ -88,13 +81,14 @@ func (s *Sequencer) pending(res Resource) *pendingRow {
 }
 
 // Newest gives the row that the next writer builds on, pending or applied, without locking it.
-func (s *Sequencer) Newest(ctx context.Context, rel delta.RelationID, key []byte) (encoded []byte, found bool, err error) {
-	return s.newest(ctx, Resource{rel, string(key)}, s.o.Rows.Get)
+func (tx *Tx) Newest(ctx context.Context, rel delta.RelationID, key []byte) (encoded []byte, found bool, err error) {
+	return tx.newest(ctx, Resource{rel, string(key)}, tx.seq.o.Rows.Get)
 }
 
 // newest gives what the next writer builds on: what is pending, else what applied gives. A record that may yet be rejected is waited for;
 // one that came after the call does not count.
-func (s *Sequencer) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
+func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
+	s := tx.seq
 	p := s.pending(res)
 	if p != nil && p.undecided {
 		if _, err := s.Settle(ctx); err != nil {
@@ -103,9 +97,34 @@ func (s *Sequencer) newest(ctx context.Context, res Resource, applied func(delta
 		p = s.pending(res)
 	}
 	if p != nil && !p.undecided {
+		tx.buildsOn(p.ticket)
 		return p.row, p.row != nil, nil
 	}
 	return applied(res.ID, []byte(res.Key))
+}
+
+// buildsOn notes an append without which tx must not commit: a full disk may yet refuse it, and take the next.
+func (tx *Tx) buildsOn(t *log.Ticket) {
+	select {
+	case <-t.Done():
+		if t.Err() == nil {
+			return
+		}
+	default:
+	}
+	if n := len(tx.bases); n == 0 || tx.bases[n-1] != t {
+		tx.bases = append(tx.bases, t)
+	}
+}
+
+// awaitEarlier waits until the appends that tx builds on are durable.
+func (tx *Tx) awaitEarlier(ctx context.Context) error {
+	for _, t := range tx.bases {
+		if err := t.Wait(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // acknowledgesEarly decides whether tx, just ordered at pos, is acknowledged as soon as it is durable. The caller holds mu.

@@ -40,6 +40,7 @@ type Tx struct {
 	disk       *spilled         // nil: all are in memory
 	temporary  bool             // some are of temporary tables: those go to no disk but their own
 	early      bool             // the commit does not wait for the heap
+	bases      []*log.Ticket    // see buildsOn
 	broken     error            // of the disk: it cannot go on
 	size       int64            // see Size
 	latest     map[Resource]int // index of the last change of a row
@@ -137,7 +138,7 @@ func (tx *Tx) Lock(ctx context.Context, rel delta.RelationID, key []byte, streng
 			return nil, r.change.New, r.change.New != nil, err
 		}
 	}
-	encoded, ok, err = tx.seq.newest(ctx, res, tx.seq.o.Rows.Get)
+	encoded, ok, err = tx.newest(ctx, res, tx.seq.o.Rows.Get)
 	return encoded, nil, ok, err
 }
 
@@ -149,7 +150,7 @@ func (tx *Tx) LockEntry(ctx context.Context, index delta.RelationID, entry []byt
 
 // Entry gives the primary key that the entry of a unique index leads to.
 func (tx *Tx) Entry(ctx context.Context, index delta.RelationID, entry []byte) (key []byte, ok bool, err error) {
-	return tx.seq.newest(ctx, Resource{index, string(entry)}, tx.seq.o.Rows.GetIndex)
+	return tx.newest(ctx, Resource{index, string(entry)}, tx.seq.o.Rows.GetIndex)
 }
 
 // LockRelation takes the lock of a whole relation against other transactions' DDL (0: of the catalog).
@@ -361,7 +362,7 @@ func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) 
 
 // encode turns the changes into record batches, one per partition, and their typed form beside them.
 func (tx *Tx) encode(now time.Time) (log.Append, *ingest.Decoded, error) {
-	a := log.Append{Txn: tx.ID}
+	a := log.Append{Txn: tx.ID, After: tx.bases}
 	enc := ingest.NewEncoder(now, tx.partitions(), len(tx.changes))
 	for _, r := range tx.records {
 		if err := enc.Catalog(r); err != nil {

@@ -120,7 +120,7 @@ func (s *Statement) holder(ctx context.Context, rel *catalog.Relation, index del
 func (s *Statement) holds(ctx context.Context, rel *catalog.Relation, x *catalog.Index, key, entry []byte) (bool, error) {
 	r, changed := s.tx.Own(rel.ID, key)
 	if !changed {
-		encoded, found, err := s.db.o.Sequencer.Newest(ctx, rel.ID, key)
+		encoded, found, err := s.tx.Newest(ctx, rel.ID, key)
 		if err != nil || !found {
 			return false, err
 		}
