@@ -105,7 +105,7 @@ func newForgetting(t *testing.T, opts Options, keyed bool, transactions int) *fo
 	f := &forgetting{T: t, keyed: keyed}
 	f.b, f.stop = start(t, opts)
 	topic := logtest.CreateTopic(t, f.b, "t", 1, map[string]string{"cleanup.policy": "compact", "segment.bytes": "20000",
-		"min.cleanable.dirty.ratio": "0.1", "delete.retention.ms": "0", log.ConfigKeyIndex: fmt.Sprint(keyed)})
+		"min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "0", log.ConfigKeyIndex: fmt.Sprint(keyed)})
 	f.p = log.Partition{Topic: topic.ID}
 	abortAll(t, f.b, f.p, "id", transactions)
 	return f
