@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -92,4 +95,18 @@ func TestAGroupClosesWithItsFirstWindow(t *testing.T) {
 			wantSame(t, c, fmt.Sprintf("TABLE v%d", i), q+" HAVING window_end < '2026-01-"+at+"'")
 		}
 	}
+}
+
+// A large transaction reaches the views in parts. It is one append all the same, so its old rows are not late.
+func TestWatermarkWaitsForAllParts(t *testing.T) {
+	now := clock.NewManual(nextHour())
+	var config node.Config
+	config.Log.Clock, config.Spill.Transaction = now, limit.MiB
+	c := nodetest.StartWith(t, config).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz)"+watermarked, "ALTER TABLE s SET (retention = '1 min')",
+		"CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT window_end, count(*) FROM tumble(s, ts, '1 h') GROUP BY 1",
+		"INSERT INTO s SELECT "+literal(newYear)+" - i * interval '1 s' FROM generate_series(1, 30 * 3600) i")
+	wantRows(t, c, "SELECT count(*), min(count), (SELECT count(*) FROM s) FROM closed", "29|3600|108000")
+	now.Advance(time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
 }
