@@ -1,7 +1,6 @@
 package access
 
 import (
-	"regexp"
 	"strings"
 	"time"
 
@@ -39,19 +38,4 @@ func (g *Gate) audit(v Visit, kind, detail string) {
 		e.Address = v.From.Unmap().String()
 	}
 	g.Note(e)
-}
-
-var secret = regexp.MustCompile(`(?is)(\bpassword\s+)(?:E?'(?:[^']|'')*'|\$[a-z_]*\$.*?\$[a-z_]*\$)`)
-
-// connection matches the first string of a statement about a subscription, which is its connection string if it has one. The string may
-// have any of SQL's forms, and the statement may be mistyped.
-var connection = regexp.MustCompile(`(?is)(\b(?:create|alter)` + gap + `subscription\b(?:"[^"]*"|/\*.*?\*/|--[^\n]*|[^;'])*?)` +
-	`(?:\bE(?:` + gap + `'(?:[^'\\]|\\.)*'?)+|'[^']*'?(?:` + gap + `'[^']*'?)*|\$\w*\$.*)`)
-
-// gap matches white space and comments.
-const gap = `(?:\s|/\*.*?\*/|--[^\n]*)*`
-
-// Redact takes the texts of passwords out of a statement: they are nobody's to read again.
-func Redact(statement string) string {
-	return secret.ReplaceAllString(connection.ReplaceAllString(redactWebhook(statement), "$1'…'"), "$1'…'")
 }
