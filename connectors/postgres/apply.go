@@ -313,7 +313,9 @@ func (w *worker) truncate(ctx context.Context, oids []uint32) error {
 			err = to.each(ctx, func(key []byte, _ row.Row) error { return to.removeKey(ctx, key) })
 			w.abandonPass(to.t)
 			to.t.index = nil
-			w.markReady(to.t) // the stream has every row that the table gets from here on
+			if !to.t.Stale { // a stale table may wait for the values of a rewrite that comes after this
+				w.markReady(to.t) // the stream has every row that the table gets from here on
+			}
 		}
 		if err != nil {
 			return err

@@ -3,13 +3,16 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -56,6 +59,17 @@ func (d *definer) table(ctx context.Context, def *definition) (*catalog.Relation
 	err = d.createTable(ctx, qualified(schema, def.Name), def)
 	rel, _ := d.Catalog().Lookup(schema, def.Name)
 	return rel, err
+}
+
+func (d *definer) hasRows(ctx context.Context, rel *catalog.Relation) (bool, error) {
+	w, err := d.Table(ctx, rel)
+	if err != nil {
+		return false, err
+	}
+	if err := w.Each(ctx, rel, func(row.Row) error { return io.EOF }); !errors.Is(err, io.EOF) {
+		return false, err
+	}
+	return true, nil
 }
 
 // columnType is typeOf with a warning for a type that is lacking.

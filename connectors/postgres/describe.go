@@ -57,12 +57,22 @@ type definition struct {
 	// Key is the primary key, or else the index of the replica identity; nil when there is none, or it is not published whole.
 	Key         []int16
 	Estimate    int64
-	File        uint32
 	Fingerprint string
+	storage
 }
 
-// fingerprintSQL changes when the columns or the key of table c do.
-const fingerprintSQL = `hashtextextended(concat(
+// storage tells a rewrite of values from other changes. ALTER COLUMN ... TYPE ... USING changes both fields, also when the type stays.
+// TRUNCATE and VACUUM FULL change the file, and a rename changes the versions.
+type storage struct {
+	File uint32 `json:"file"`
+	// Versions is a hash of the transactions that wrote the table's rows of pg_attribute.
+	Versions string `json:"versions"`
+}
+
+const versionsSQL = `(SELECT hashtextextended(array_agg(xmin ORDER BY attnum)::text, 0)::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0)`
+
+// fingerprintSQL changes when the columns, the key or the storage of table c do.
+const fingerprintSQL = `hashtextextended(concat(c.relfilenode, ` + versionsSQL + `,
 	(SELECT array_agg((attname, atttypid, atttypmod, attnotnull) ORDER BY attnum) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 	(SELECT array_agg(indkey::text ORDER BY indexrelid) FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident))), 0)::text`
 
@@ -74,7 +84,7 @@ WITH published AS (
 	FROM pg_publication_tables p JOIN pg_namespace n ON n.nspname = p.schemaname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename
 	WHERE p.pubname = ANY($1) AND $2::oid IN (0, c.oid) GROUP BY c.oid)
 SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'partitioned', c.relkind = 'p',
-	'published', p.oid IS NOT NULL, 'filter', p.filter, 'file', c.relfilenode::int8, 'fingerprint', ` + fingerprintSQL + `,
+	'published', p.oid IS NOT NULL, 'filter', p.filter, 'file', c.relfilenode::int8, 'versions', ` + versionsSQL + `, 'fingerprint', ` + fingerprintSQL + `,
 	'readable', has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid),
 	'estimate', greatest(c.reltuples::int8, pg_stat_get_live_tuples(c.oid)),
 	'key', (SELECT (indkey::int2[])[0:indnkeyatts - 1] FROM pg_index

@@ -4,7 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -92,17 +96,24 @@ func (w *worker) follow(ctx context.Context, t *table, def *definition, columns 
 	if before == nil {
 		return nil
 	}
+	if err := w.settle(ctx); err != nil { // the alteration may read the table
+		return err
+	}
+	a.recopy = t.Storage.Versions != "" && def.File != t.Storage.File && def.Versions != t.Storage.Versions
 	if err := a.run(ctx, columns); err != nil {
 		e := *explain(err)
 		e.Message = fmt.Sprintf("table %q cannot follow the source's ALTER TABLE: %s", before.Name, e.Message)
-		e.Hint = "Here: drop the views or constraints that are in the way. Replication then continues by itself."
+		if !strings.HasPrefix(e.Hint, "Here:") {
+			e.Hint = "Here: drop the views or constraints that are in the way."
+		}
+		e.Hint += " Replication then continues by itself."
 		return &e
 	}
 	if a.relation() != before || !sameShape(columns, t.Columns) {
 		w.abandonPass(t)
 		t.layout, t.index = nil, nil
 	}
-	t.Columns, t.Fingerprint = columns, ""
+	t.Columns, t.Fingerprint, t.Storage = columns, "", def.storage
 	if sameShape(columns, def.columns()) {
 		t.Fingerprint = def.Fingerprint
 	}
@@ -192,8 +203,11 @@ func (a *alteration) change(ctx context.Context, old, c column) error {
 	if old.Type == c.Type && old.Mod == c.Mod {
 		return nil
 	}
-	t, err := a.columnType(ctx, a.def, c)
+	t, err := a.newType(ctx, c)
 	if err != nil {
+		return err
+	}
+	if err := a.checkKey(ctx, c, t); err != nil {
 		return err
 	}
 	a.recopy = a.recopy || a.rewritten() // the source's USING is not known
@@ -207,16 +221,55 @@ func (a *alteration) change(ctx context.Context, old, c column) error {
 	return err
 }
 
+// newType is columnType for a column that gets its type now. It notes the labels of an enum.
+func (a *alteration) newType(ctx context.Context, c column) (localType, error) {
+	labels, err := a.src.labels(ctx, c.Type)
+	if err != nil {
+		return localType{}, err
+	}
+	a.t.noteLabels(c, labels)
+	return a.columnType(ctx, a.def, c)
+}
+
+// noteLabels reports whether the labels of a column's type differ from the stored ones.
+func (t *table) noteLabels(c column, labels []string) bool {
+	if slices.Equal(t.Labels[c.Type], labels) {
+		return false
+	}
+	if t.Labels == nil {
+		t.Labels = map[uint32][]string{}
+	}
+	t.Labels[c.Type] = labels
+	return true
+}
+
+// checkKey fails when the rows may have got other keys with a column's new type. Another copy would add each row a second time, and only the
+// user knows whether the rows here may be deleted.
+func (a *alteration) checkKey(ctx context.Context, c column, t localType) error {
+	rel := a.relation()
+	if rel == nil || placeOf(rel, c.Name) < 0 || !slices.Contains(a.t.Key, c.Number) || !a.rewritten() || related(rel.Columns[placeOf(rel, c.Name)].Type.OID, t.oid) {
+		return nil
+	}
+	if filled, err := a.hasRows(ctx, rel); !filled {
+		return err
+	}
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "key column %q now has type %s, and the new keys of the rows are not known", c.Name, t.source).
+		WithHint("Here: ALTER TABLE %s ALTER %s TYPE %s USING ...; as on the source, or TRUNCATE %[1]s; to copy it again.", qualified(rel.Schema, rel.Name), c.quoted(), t.name)
+}
+
 // rewritten reports whether the source may have written the table anew since it was copied.
 func (a *alteration) rewritten() bool { return a.def.Partitioned || a.def.File != a.t.File }
 
 // add gives the existing rows the value that the source keeps for its own existing rows. Where there is no such single value, the table is copied again.
 func (a *alteration) add(ctx context.Context, c column) error {
-	if a.has(c.Name) {
+	if rel := a.relation(); rel != nil && placeOf(rel, c.Name) >= 0 {
 		a.recopy = true
+		if rel.Columns[placeOf(rel, c.Name)].Generated != "" { // the source sends its values from now on
+			return a.alter(ctx, "ALTER COLUMN "+c.quoted()+" DROP EXPRESSION")
+		}
 		return nil
 	}
-	t, err := a.columnType(ctx, a.def, c)
+	t, err := a.newType(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -256,24 +309,33 @@ func (w *worker) followEnums(ctx context.Context) error {
 	for _, t := range w.tables {
 		rel, ok := d.Catalog().ByTopic(t.topic)
 		for _, c := range t.Columns {
-			if _, done := w.labels[c.Type]; done || !ok || placeOf(rel, c.Name) < 0 {
+			if !ok || placeOf(rel, c.Name) < 0 {
 				continue
 			}
 			enum, ok := enumOf(d.Catalog(), rel.Columns[placeOf(rel, c.Name)].Type)
 			if !ok {
 				continue
 			}
-			labels, err := w.src.labels(ctx, c.Type)
-			if err != nil {
-				return err
-			}
-			w.labels[c.Type] = labels
-			if err := d.matchLabels(ctx, enum, labels, true); err != nil {
+			if err := w.followEnum(ctx, d, t, c, enum); err != nil {
 				return err
 			}
 		}
 	}
 	return d.Commit(ctx)
+}
+
+func (w *worker) followEnum(ctx context.Context, d *definer, t *table, c column, enum *catalog.UserType) (err error) {
+	labels, known := w.labels[c.Type]
+	if !known {
+		if labels, err = w.src.labels(ctx, c.Type); err != nil {
+			return err
+		}
+		w.labels[c.Type] = labels
+	}
+	if err := d.matchLabels(ctx, enum, labels, t.Labels[c.Type]); err != nil || !t.noteLabels(c, labels) {
+		return err
+	}
+	return w.storeTable(ctx, t)
 }
 
 // checkLabels gives errRestart when the source has changed an enum of a layout since followEnums.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -39,12 +40,12 @@ type monitor struct {
 func (m *monitor) run(ctx context.Context, sub *catalog.Subscription, connection string) {
 	for wait := monitorEvery; ctx.Err() == nil; wait = min(2*wait, monitorTimeout) {
 		if src, err := connect(ctx, sub, connection); err == nil {
-			for m.look(ctx, src) == nil && sleep(ctx, monitorEvery) {
+			for m.look(ctx, src) == nil && clock.Sleep(ctx, monitorEvery) {
 				wait = monitorEvery
 			}
 			hangUp(src)
 		}
-		sleep(ctx, wait)
+		clock.Sleep(ctx, wait)
 	}
 }
 

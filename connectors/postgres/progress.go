@@ -41,6 +41,10 @@ type tableState struct {
 	Attributes  int16  `json:"attributes"`
 	File        uint32 `json:"file"`
 	Fingerprint string `json:"fingerprint"`
+	// Storage is from the definition that was followed last.
+	Storage storage `json:"storage,omitzero"`
+	// Labels are those that the source's enums had when they were followed last, by a column's type.
+	Labels map[uint32][]string `json:"labels,omitempty"`
 	// Since is where the table joined the subscription.
 	Since lsn `json:"since"`
 	// Partial is copy_data = false: no copy adds rows.

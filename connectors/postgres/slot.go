@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -52,7 +53,7 @@ func dropSlot(ctx context.Context, sub *catalog.Subscription, connection string)
 		return false, err
 	}
 	defer hangUp(src)
-	for began := time.Now(); ; sleep(ctx, 20*time.Millisecond) {
+	for began := time.Now(); ; clock.Sleep(ctx, 20*time.Millisecond) {
 		tag, err := src.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND database = current_database()`, sub.Slot)
 		if stateOf(err) != codes.ObjectInUse || time.Since(began) > releaseTime {
 			return tag.RowsAffected() > 0, err

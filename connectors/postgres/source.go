@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -212,7 +213,7 @@ func (s *source) awaitVisible(ctx context.Context, xid uint32) error {
 		if n, err := s.snapshot(ctx); err != nil || n.sees(xid) {
 			return err
 		}
-		sleep(ctx, wait)
+		clock.Sleep(ctx, wait)
 	}
 }
 
@@ -220,16 +221,6 @@ func (s *source) awaitVisible(ctx context.Context, xid uint32) error {
 func (s *source) queryLSN(ctx context.Context, expression string) (at lsn, err error) {
 	err = s.QueryRow(ctx, "SELECT ("+expression+")::text").Scan(&at)
 	return at, err
-}
-
-// sleep reports whether the whole time has passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 func literal(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }

@@ -3,16 +3,13 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -299,14 +296,10 @@ func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *
 		return errs.SQL(codes.DuplicateRelation, "table %q already receives the rows of another source table or subscription", rel.Name).
 			WithHint("Here: give each source and each source schema a subscription WITH (schema = '...') of its own.")
 	}
-	w, err := x.replica.Table(ctx, rel)
-	if err != nil {
-		return err
-	}
-	err = w.Each(ctx, rel, func(row.Row) error { return io.EOF })
-	stale := copies && errors.Is(err, io.EOF)
+	filled, err := d.hasRows(ctx, rel)
+	stale := copies && filled
 	switch {
-	case err != nil && !errors.Is(err, io.EOF):
+	case err != nil:
 		return err
 	case stale && keyless(rel):
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "table %q has rows and no primary key to match them with the source's", rel.Name).
@@ -315,7 +308,7 @@ func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *
 		x.warn(fmt.Sprintf("table %q has rows: the copy overwrites those with the source's keys and keeps the others", rel.Name), "")
 	}
 	t := &table{oid: def.OID, topic: rel.Topic, tableState: tableState{Topic: rel.Topic.String(), Columns: def.columns(), Attributes: int16(len(def.Attributes)),
-		File: def.File, Fingerprint: def.Fingerprint, Since: since, Partial: !copies, Ready: !copies, Stale: stale, Estimate: def.Estimate}}
+		File: def.File, Storage: def.storage, Fingerprint: def.Fingerprint, Since: since, Partial: !copies, Ready: !copies, Stale: stale, Estimate: def.Estimate}}
 	if !keyless(rel) {
 		t.Key = def.Key
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -191,7 +192,7 @@ func (s *Subscriber) supervise(ctx context.Context, sub *catalog.Subscription, s
 			st.update(func(v *statusValues) { v.State = stateDisabled })
 			return
 		}
-		sleep(ctx, wait)
+		clock.Sleep(ctx, wait)
 	}
 }
 

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -65,7 +66,7 @@ func (d *definer) enum(ctx context.Context, st sourceType) (localType, error) {
 	}
 	name := qualified(schema, st.Name)
 	if have, ok := d.Catalog().Type(schema, st.Name); ok {
-		return localType{name: name, base: name, oid: have.OID()}, d.matchLabels(ctx, have, st.Labels, false)
+		return localType{name: name, base: name, oid: have.OID()}, d.matchLabels(ctx, have, st.Labels, nil)
 	}
 	if err := d.Define(ctx, "CREATE TYPE "+name+" AS ENUM ("+list(st.Labels, literal)+")"); err != nil {
 		return localType{}, err
@@ -74,9 +75,9 @@ func (d *definer) enum(ctx context.Context, st sourceType) (localType, error) {
 	return localType{name: name, base: name, oid: made.OID()}, nil
 }
 
-// matchLabels gives an enum the source's labels in the source's order. With renames, a label that the source lacks is taken for the old name of
-// a new label in its place, since PostgreSQL cannot drop labels.
-func (d *definer) matchLabels(ctx context.Context, enum *catalog.UserType, labels []string, renames bool) error {
+// matchLabels gives an enum the source's labels in the source's order. A former label of the source that it now lacks is taken for the
+// old name of a new label in its place, since PostgreSQL cannot drop labels. Labels that the source never had stay.
+func (d *definer) matchLabels(ctx context.Context, enum *catalog.UserType, labels, former []string) error {
 	var have []string
 	for _, l := range enum.Labels {
 		have = append(have, l.Name)
@@ -88,9 +89,12 @@ func (d *definer) matchLabels(ctx context.Context, enum *catalog.UserType, label
 			continue
 		}
 		change := "ADD VALUE " + literal(label)
+		for next < len(have) && !slices.Contains(labels, have[next]) && !slices.Contains(former, have[next]) {
+			next++
+		}
 		switch {
 		case next == len(have):
-		case renames && !slices.Contains(labels, have[next]):
+		case !slices.Contains(labels, have[next]):
 			change = "RENAME VALUE " + literal(have[next]) + " TO " + literal(label)
 			have = slices.Delete(have, next, next+1)
 		default:
@@ -148,14 +152,27 @@ func (d *definer) domain(ctx context.Context, st sourceType) (localType, error) 
 	return t, nil
 }
 
-// translate replaces casts to the source's type in an expression.
+// translate replaces casts to the source's type in an expression. Strings and quoted names stay as they are.
 func (t localType) translate(expression string) string {
-	return strings.ReplaceAll(expression, "::"+t.source, "::"+t.name)
+	if t.source == "" || t.source == t.name {
+		return expression
+	}
+	cast := "::" + t.source
+	return regexp.MustCompile(`'[^']*'|"[^"]*"|`+regexp.QuoteMeta(cast)+`(?:\w|"[^"]*")*`).ReplaceAllStringFunc(expression, func(token string) string {
+		if token == cast {
+			return "::" + t.name
+		}
+		return token
+	})
 }
 
 // fits reports whether a column of an existing table can take values of the type. Single values may still be too large for it.
 func (t localType) fits(column row.Type) bool {
-	families := [][]row.OID{{row.Int2, row.Int4, row.Int8, row.Numeric}, {row.Float4, row.Float8, row.Numeric}, {row.JSON, row.JSONB}}
-	return column.OID == t.oid || column.OID == row.Text || column.OID == row.VarChar || row.IsEnum(column.OID) && row.IsEnum(t.oid) ||
-		slices.ContainsFunc(families, func(f []row.OID) bool { return slices.Contains(f, t.oid) && slices.Contains(f, column.OID) })
+	return related(column.OID, t.oid) || column.OID == row.Text || column.OID == row.VarChar || row.IsEnum(column.OID) && row.IsEnum(t.oid)
+}
+
+// related reports whether two types hold the same kind of values.
+func related(a, b row.OID) bool {
+	families := [][]row.OID{{row.Int2, row.Int4, row.Int8, row.Numeric}, {row.Float4, row.Float8, row.Numeric}, {row.JSON, row.JSONB}, {row.Text, row.VarChar}}
+	return a == b || slices.ContainsFunc(families, func(f []row.OID) bool { return slices.Contains(f, a) && slices.Contains(f, b) })
 }

@@ -1,0 +1,48 @@
+package postgres_test
+
+import "testing"
+
+func TestLabelsThatTheSourceNeverHadStay(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TYPE mood AS ENUM ('a'); CREATE TYPE size AS ENUM ('s'); CREATE TABLE t (id serial PRIMARY KEY, m mood)")
+	p.local("CREATE TYPE mood AS ENUM ('a', 'mine')", "CREATE TABLE own AS SELECT 'mine'::mood")
+	p.subscribe()
+	for _, step := range [][]string{
+		{"ALTER TYPE mood ADD VALUE 'b'", "INSERT INTO t (m) VALUES ('b')"},
+		{"ALTER TYPE mood RENAME VALUE 'b' TO 'c'", "INSERT INTO t (m) VALUES ('c')"},
+		{"ALTER TABLE t ADD s size", "INSERT INTO t (s) VALUES ('s')"},
+		{"ALTER TYPE size RENAME VALUE 's' TO 'small'", "INSERT INTO t (s) VALUES ('small')"},
+	} {
+		p.source(step...)
+		p.equal("t")
+		p.await(p.here, "TABLE own", "mine")
+	}
+}
+
+func TestRewrittenValuesArrive(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TABLE t (id int PRIMARY KEY, v text, twice int GENERATED ALWAYS AS (id * 2) STORED); INSERT INTO t VALUES (1, 'A')")
+	p.subscribe()
+	p.source("ALTER TABLE t ALTER twice DROP EXPRESSION; INSERT INTO t VALUES (2, 'B', 77)")
+	p.equal("t")
+	p.ready()
+	p.source("ALTER TABLE t ALTER v TYPE text USING lower(v)")
+	p.equal("t")
+	p.source("TRUNCATE t; INSERT INTO t VALUES (3, 'c'); ALTER TABLE t ALTER v TYPE text USING upper(v)")
+	p.equal("t")
+}
+
+func TestNewKeysDoNotDoubleRows(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	p.subscribe()
+	const retype = "ALTER TABLE t ALTER id TYPE text USING 'k' || id"
+	p.source(retype, "INSERT INTO t VALUES ('z')")
+	p.shows("hint", "%TYPE text USING%")
+	p.local(retype)
+	p.equal("t")
+	p.source("ALTER TABLE t ALTER id TYPE uuid USING gen_random_uuid()", "INSERT INTO t VALUES (gen_random_uuid())")
+	p.shows("hint", "%TYPE uuid USING%TRUNCATE%")
+	p.local("TRUNCATE t")
+	p.equal("t")
+}
