@@ -46,6 +46,9 @@ func inTopicName(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
 }
 
+// reservedTopics are made by the server when it first needs them. A table that took one earlier would let its owner read and write the records.
+var reservedTopics = []string{catalog.ProgressTopic, TimeTopic, log.OffsetsTopic, log.ShareTopic, "__audit", "__query_history"}
+
 // topicFor finds the topic of a new table or stream: its name, and, when found, the raw topic that it takes over. A table that was renamed
 // keeps its topic, so the name of a new one may be taken: then it gets a number.
 func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, found bool, err error) {
@@ -56,6 +59,9 @@ func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, fou
 		if db := d.s.database; db != catalog.DatabaseID { // its number, because its name may change
 			base = fmt.Sprintf("db%d.%s", db, base)
 		}
+	}
+	if slices.Contains(reservedTopics, base) {
+		return "", t, false, errs.SQL(codes.ReservedName, "topic %q is the server's own", base).WithHint("Choose another name.")
 	}
 	for i := 1; ; i++ {
 		name = base
