@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/log"
@@ -70,6 +71,9 @@ func (e *debeziumEncoder) key(dst []byte, r row.Row) []byte {
 	return append(row.AppendJSONString(append(dst[:len(dst)-1], `,"__dbz__physicalTableIdentifier":`...), e.tag), '}')
 }
 
+// maxImages bounds the two rows of an update, so that its record is one that the log takes.
+const maxImages = int(30 * limit.MiB)
+
 var debeziumOps = map[feed.Op]byte{feed.Snapshot: 'r', feed.Insert: 'c', feed.Update: 'u', feed.Delete: 'd'}
 
 func (e *debeziumEncoder) value(dst []byte, c *feed.Change, now int64) []byte {
@@ -77,8 +81,12 @@ func (e *debeziumEncoder) value(dst []byte, c *feed.Change, now int64) []byte {
 		e.position = c.Position
 		e.commit = fmt.Appendf(e.commit[:0], `,"ts_ms":%d,"lsn":%d,"position":"%v"`, e.timeOf(c.Position).UnixMilli(), c.Position.Sequence, c.Position)
 	}
+	start := len(dst)
 	dst = e.row(append(dst, `{"before":`...), c.Before)
 	dst = e.row(append(dst, `,"after":`...), c.After)
+	if c.Op == feed.Update && len(dst)-start > maxImages {
+		dst = e.row(append(dst[:start], `{"before":null,"after":`...), c.After)
+	}
 	dst = append(append(dst, e.source...), e.commit...)
 	dst = strconv.AppendBool(append(dst, `,"snapshot":"`...), c.Op == feed.Snapshot)
 	dst = append(append(dst, `"},"op":"`...), debeziumOps[c.Op])

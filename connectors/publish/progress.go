@@ -37,7 +37,9 @@ type ledger struct {
 	mu  struct {
 		sync.Mutex
 		entries map[delta.RelationID]progress
-		read    int64 // the offset up to which load has read
+		// read is the offset up to which load has read topic.
+		topic log.TopicID
+		read  int64
 	}
 }
 
@@ -49,6 +51,9 @@ func (l *ledger) load(ctx context.Context) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.mu.topic != topic.ID { // a user can drop the topic while there is no publication
+		l.mu.topic, l.mu.read = topic.ID, 0
+	}
 	entries := maps.Clone(l.mu.entries) // a load that is cut short must not leave older values
 	end, err := readRecords(ctx, l.log, topic.ID, l.mu.read, func(r record.Record) error {
 		var p progress

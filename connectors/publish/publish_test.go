@@ -120,6 +120,27 @@ func TestRefusals(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT * FROM pg_publication_tables", "p|public|v|{id,count}|")
 }
 
+func TestUpdateOfALargeRow(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, n int, v text)", "INSERT INTO t VALUES (1, 1, repeat('x', 17 << 20))",
+		"CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', format = debezium, copy_data = false)", "UPDATE t SET n = 2")
+	settle(t, c)
+	nodetest.Expect(t, c, "SELECT left(_value, 36) FROM out", `{"before":null,"after":{"id":1,"n":2`)
+}
+
+// A foreign record in the topic would keep the server from starting.
+func TestProgressTopicIsTheServers(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Refused(t, c, "CREATE TABLE x (v text) WITH (append_only, topic = '__publications')", "42939")
+	nodetest.Refused(t, c, "CREATE TABLE __audit (v text)", "42939")
+	nodetest.Exec(t, c, "CREATE TABLE __migrations (id int PRIMARY KEY)", "INSERT INTO __migrations VALUES (1)")
+	for _, topic := range []string{"a", "b"} {
+		nodetest.Exec(t, c, "CREATE PUBLICATION p FOR TABLE __migrations WITH (topic = first)", "ALTER PUBLICATION p SET (topic = "+topic+")")
+		nodetest.Eventually(t, c, records(topic), `1|{"id":1}`)
+		nodetest.Exec(t, c, "DROP PUBLICATION p", "DROP TABLE __publications")
+	}
+}
+
 func TestRights(t *testing.T) {
 	s := nodetest.Start(t)
 	c, ann := s.Connect(t), s.Connect(t)
@@ -181,7 +202,9 @@ func TestAnotherDatabase(t *testing.T) {
 		nodetest.Exec(t, conn, "CREATE TABLE t AS SELECT 1 x", "CREATE PUBLICATION p FOR ALL TABLES WITH (format = debezium, topic = "+topic+")")
 		nodetest.Eventually(t, conn, "SELECT _value::json->'source'->>'db' FROM "+topic, topic)
 	}
+	nodetest.Exec(t, shop, "CREATE PUBLICATION a WITH (format = avro, topic = a)")
 	nodetest.Exec(t, c, "DROP DATABASE shop WITH (FORCE)", "INSERT INTO t VALUES (2)")
+	nodetest.Expect(t, c, "SELECT count(*) FROM _schemas", "0")
 	nodetest.Eventually(t, c, "SELECT name, changes FROM miracledb_publications", "p|2")
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/webhook"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/schemas"
@@ -124,7 +125,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 			}
 		}
 		versions.Close()
-		sleep(ctx, lookEvery)
+		clock.Sleep(ctx, lookEvery)
 		select {
 		case <-defined:
 		case <-ctx.Done():
@@ -209,7 +210,7 @@ func (j *job) repeat(ctx context.Context, work func(context.Context) error, faul
 			return
 		}
 		j.report(fault, err)
-		sleep(ctx, pause)
+		clock.Sleep(ctx, pause)
 	}
 }
 
@@ -219,12 +220,5 @@ func (j *job) report(fault *atomic.Pointer[error], err error) {
 		fault.Store(nil)
 	} else if fault.Swap(&err) == nil {
 		j.o.Logger.Warn("a publication fails and tries again", "publication", j.publication.Name, "error", err)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }

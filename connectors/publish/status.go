@@ -3,8 +3,10 @@ package publish
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -50,6 +52,15 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 	return s
 }
 
+// Alarms calls fn for each publication that fails. The reason is left out, because not every role may see it.
+func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
+	for _, pub := range p.o.Catalog.Current().Publications() {
+		if p.Status(pub).Error != "" {
+			fn("warning", fmt.Sprintf("publication %q is failing", pub.Name), "Its owner finds the reason in miracledb_publications.")
+		}
+	}
+}
+
 // timeOf is when an append was made, or now where the log does not tell.
 func (p *Publisher) timeOf(at log.Position) time.Time {
 	if timed, ok := p.o.Log.(interface {
@@ -67,7 +78,7 @@ func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
 	pub := p.o.Catalog.Current().PublicationByID(m.Publication)
-	for end := p.o.Log.End(); pub != nil && pub.Is("enabled") && ctx.Err() == nil; sleep(ctx, gatherFor) {
+	for end := p.o.Log.End(); pub != nil && pub.Is("enabled") && ctx.Err() == nil; clock.Sleep(ctx, gatherFor) {
 		j := p.jobs()[pub.ID]
 		if j == nil || j.publication != pub {
 			continue

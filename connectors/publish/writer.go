@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -66,7 +67,7 @@ func (j *job) write(ctx context.Context) error {
 			return err
 		}
 		j.written.Store(new(events.Position()))
-		sleep(ctx, max(gatherFor, flushEvery-time.Since(w.flushed)))
+		clock.Sleep(ctx, max(gatherFor, flushEvery-time.Since(w.flushed)))
 		if err := events.Advance(ctx, true); err != nil {
 			return err
 		}

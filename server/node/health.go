@@ -69,9 +69,11 @@ func (n *Node) health(ctx context.Context) doorhttp.Health {
 	runtime.ReadMemStats(&m)
 	h.Memory = int64(m.Sys)
 	n.healthOfDoors(&h)
-	n.subscriber.Alarms(n.Database.Guard().Superuser(access.RoleOf(ctx)), func(severity, message, hint string) {
+	raise := func(severity, message, hint string) {
 		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
-	})
+	}
+	n.subscriber.Alarms(n.Database.Guard().Superuser(access.RoleOf(ctx)), raise)
+	n.publisher.Alarms(raise)
 	n.healthOfDisk(&h)
 	n.healthOfViews(ctx, &h)
 	if b, err := os.ReadFile(n.dir.dir(lastBackupName)); err == nil {

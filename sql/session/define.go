@@ -107,7 +107,7 @@ func (d *definer) place(r *catalog.Record) {
 		r.Relation.Database = snap.Within()
 		if old, known := snap.ByID(r.ID); known {
 			r.Relation.Database = old.Database
-		} else if r.Relation.TopicName == catalog.ProgressTopic { // all databases share it
+		} else if name := r.Relation.TopicName; name == catalog.ProgressTopic || name == log.SchemasTopic && r.Relation.Kind == catalog.Raw { // all databases share them
 			r.Relation.Database = 0
 		}
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -11,18 +12,26 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // setMembers makes relations the members of a publication. Those that are members already go on where they are, unless anew is set.
-func (d *definer) setMembers(p *catalog.Publication, relations []*catalog.Relation, anew bool) error {
+func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relations []*catalog.Relation, anew bool) error {
 	kept := map[relationID]bool{}
+	var leaving []*catalog.Member
 	for _, m := range d.s.snapshot().MembersOf(p) {
 		if !anew && slices.ContainsFunc(relations, func(r *catalog.Relation) bool { return r.ID == m.Relation }) {
 			kept[m.Relation] = true
-		} else if err := d.add(&catalog.Record{ID: m.ID, Member: m, Dropped: true}); err != nil {
-			return err
+		} else {
+			leaving = append(leaving, m)
 		}
+	}
+	if len(leaving) > 0 { // the members of a publication advance together
+		d.drain(ctx, p, leaving[0])
+	}
+	if err := d.dropMembers(leaving...); err != nil {
+		return err
 	}
 	for _, r := range relations {
 		err := fitsFormat(p, r)
@@ -32,6 +41,30 @@ func (d *definer) setMembers(p *catalog.Publication, relations []*catalog.Relati
 		if err != nil {
 			return err
 		}
+	}
+	return ctx.Err()
+}
+
+// drain gives a member that ends time to send what is committed.
+func (d *definer) drain(ctx context.Context, p *catalog.Publication, m *catalog.Member) {
+	if m.Topic != "" && !m.Since.IsZero() && !d.s.db.o.Publisher.Drain(ctx, m) {
+		d.s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
+	}
+}
+
+func (d *definer) dropMembers(members ...*catalog.Member) error {
+	for _, m := range members {
+		if err := d.add(&catalog.Record{ID: m.ID, Member: m, Dropped: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fitsTopic fails when a relation's records would have no key in a compacted topic.
+func fitsTopic(t log.Topic, r *catalog.Relation) error {
+	if _, compacted := t.Cleanup(); compacted && !r.HasVisibleKey() {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q needs a key to be published to the compacted topic %q", r.Name, t.Name)
 	}
 	return nil
 }
@@ -65,8 +98,8 @@ func (d *definer) addMember(p *catalog.Publication, r *catalog.Relation, copyDat
 		if err != nil {
 			return err
 		}
-		if _, compacted := t.Cleanup(); compacted && !r.HasVisibleKey() {
-			return errs.SQL(codes.ObjectNotInPrerequisiteState, "topic %q is compacted, and %q has no key", m.Topic, r.Name)
+		if err := fitsTopic(t, r); err != nil {
+			return err
 		}
 	}
 	return d.add(&catalog.Record{ID: m.ID, Member: m})
@@ -115,6 +148,12 @@ func (d *definer) publicationTopics(p *catalog.Publication) error {
 	if d.topicRelation(catalog.ProgressTopic) == nil {
 		progress := log.Topic{Name: catalog.ProgressTopic, Partitions: 1, Config: map[string]string{cleanupPolicy: "compact", "segment.bytes": "4194304"}}
 		if err := d.addRawTopic(progress, catalog.FirstRole); err != nil {
+			return err
+		}
+	}
+	// The registry makes its topic under the catalog's lock, which a statement holds while it waits for the publication.
+	if p.Option("format") == "avro" && d.topicRelation(log.SchemasTopic) == nil {
+		if err := d.addRawTopic(log.Topic{Name: log.SchemasTopic, Partitions: 1, Config: schemas.TopicConfig}, catalog.FirstRole); err != nil {
 			return err
 		}
 	}
@@ -216,22 +255,28 @@ func (d *definer) leavePublications(ctx context.Context, old, successor *catalog
 	}
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == old.ID }) {
 		p := snap.PublicationByID(m.Publication)
-		if m.Topic != "" && !m.Since.IsZero() && !d.s.db.o.Publisher.Drain(ctx, m) {
-			d.s.warn(codes.Warning, "publication %q is behind: the changes of %q that it has not sent are lost", p.Name, old.Name)
+		if d.drain(ctx, p, m); m.Topic != "" && d.s.tx.Changed(old.ID) {
+			d.s.warn(codes.Warning, "publication %q does not send this transaction's earlier changes of %q, such as deletes: commit them first", p.Name, old.Name)
 		}
-		records := []*catalog.Record{{ID: m.ID, Member: m, Dropped: true}}
-		if successor != nil {
-			if err := fitsFormat(p, successor); err != nil {
-				return err
-			}
-			next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: successor.ID, Topic: m.Topic, Tag: m.Tag, Copy: successor.Kind != catalog.Stream}
-			records = append(records, &catalog.Record{ID: next.ID, Member: next})
+		err := d.dropMembers(m)
+		if err == nil && successor != nil {
+			err = d.succeedMember(p, m, successor)
 		}
-		if err := d.add(records...); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return ctx.Err()
+}
+
+// succeedMember gives a rewritten relation the topic of its former member.
+func (d *definer) succeedMember(p *catalog.Publication, m *catalog.Member, r *catalog.Relation) error {
+	topic, _ := d.s.db.o.Log.Topic(m.Topic)
+	if err := cmp.Or(fitsFormat(p, r), fitsTopic(topic, r)); err != nil {
+		return err
+	}
+	next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: r.ID, Topic: m.Topic, Tag: m.Tag, Copy: r.Kind != catalog.Stream}
+	return d.add(&catalog.Record{ID: next.ID, Member: next})
 }
 
 // unpublished refuses to replace a published view by one with other columns or another key: nothing would delete its old rows from the topic.

@@ -87,7 +87,7 @@ func (s *Session) definePublication(ctx context.Context, st *plan.DefinePublicat
 	if st.Create && p.Option("topic") == "" {
 		s.notice(codes.SuccessfulCompletion, "publication %q sends nothing until it has the option \"topic\" or \"webhook\"", name)
 	}
-	return d.setMembers(&p, relations, p.Option("topic") != old.Option("topic") || p.Option("format") != old.Option("format"))
+	return d.setMembers(ctx, &p, relations, p.Option("topic") != old.Option("topic") || p.Option("format") != old.Option("format"))
 }
 
 // defineWebhook completes the options of a webhook and stores its endpoint. given are the options that the statement names.
@@ -188,7 +188,7 @@ func (s *Session) dropPublications(ctx context.Context, st *plan.DropPublication
 
 func (d *definer) dropPublications(list ...*catalog.Publication) error {
 	for _, p := range list {
-		if err := d.setMembers(p, nil, false); err != nil {
+		if err := d.dropMembers(d.s.snapshot().MembersOf(p)...); err != nil {
 			return err
 		}
 		if err := d.add(&catalog.Record{ID: p.ID, Publication: p, Dropped: true}); err != nil {
