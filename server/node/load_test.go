@@ -159,3 +159,33 @@ func TestLargeCopyIntoStream(t *testing.T) {
 	p = anew(t, p, dir)
 	check()
 }
+
+// A savepoint keeps the rows of a table that is dropped or widened after it, though a load then moves the transaction to disk.
+func TestSavepointBeforeDefinitionAndLoad(t *testing.T) {
+	c := nodetest.StartWith(t, soonOnDisk).Connect(t)
+	const load = "INSERT INTO b SELECT generate_series(1, 2000)"
+	for _, define := range []string{"DROP TABLE a", "TRUNCATE a", "ALTER TABLE a ADD x int DEFAULT 7"} {
+		nodetest.Exec(t, c, "DROP TABLE IF EXISTS a, b", "CREATE TABLE a (id int PRIMARY KEY, u int UNIQUE)", "CREATE TABLE b (id int PRIMARY KEY)",
+			"BEGIN", "INSERT INTO a VALUES (1, 1)", "SAVEPOINT one", "INSERT INTO a VALUES (2, 2)", "SAVEPOINT two", define, load, "ROLLBACK TO two")
+		answers(t, c, "SELECT count(*) FROM a", "2")
+		answers(t, c, "INSERT INTO a VALUES (3, 2)", "23505")
+		nodetest.Exec(t, c, "ROLLBACK TO two", load, "ROLLBACK TO one", "INSERT INTO a VALUES (3, 2)", "COMMIT", "ALTER TABLE a ADD y int")
+		answers(t, c, "SELECT sum(id), count(y), (SELECT count(*) FROM b) FROM a", "4|0|0")
+	}
+}
+
+// One transaction makes a table of a topic that has records, and loads it.
+func TestLoadIntoAdoptedTopic(t *testing.T) {
+	s := nodetest.StartWith(t, soonOnDisk)
+	c := s.Connect(t)
+	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.AllowAutoTopicCreation())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "raw", Value: []byte(`{"id": 101}`)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Exec(t, c, "BEGIN", "CREATE TABLE t (id int PRIMARY KEY) WITH (topic = 'raw')", "INSERT INTO t SELECT generate_series(2, 4000, 2)", "COMMIT")
+	answers(t, c, "SELECT count(*) FROM t", "2001")
+}

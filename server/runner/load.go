@@ -17,7 +17,7 @@ func (a *applier) load(tx *txn.Committed) (err error) {
 		case !ok, a.large && !rel.Keyed(): // the follower reads a stream's many rows from the log
 		case !rel.Keyed():
 			err = a.loadStream(tx, rel)
-		case a.large:
+		case a.large && a.touched[id] == nil: // else the batch has rows already, from the past of the table's topic
 			err = a.loadSorted(tx, rel)
 		default:
 			err = tx.Sorted(id, func(key, encoded []byte) error {

@@ -33,7 +33,8 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 func (tx *Tx) forget(id delta.RelationID) {
 	of := func(c Change) bool { return c.Relation.ID == id }
 	if slices.ContainsFunc(tx.changes, of) {
-		tx.changes = slices.DeleteFunc(slices.Clone(tx.changes), of)
+		tx.detachChanges()
+		tx.changes = slices.DeleteFunc(tx.changes, of)
 		tx.index()
 	}
 }
@@ -43,7 +44,7 @@ func (tx *Tx) widen(r *catalog.Record) (err error) {
 	if r.Relation == nil || !slices.ContainsFunc(tx.changes, func(c Change) bool { return c.Relation.ID == r.ID }) {
 		return nil
 	}
-	tx.changes = slices.Clone(tx.changes)
+	tx.detachChanges()
 	for i := range tx.changes {
 		c := &tx.changes[i]
 		if c.Relation.ID != r.ID {

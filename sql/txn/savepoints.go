@@ -13,13 +13,16 @@ type savepoint struct {
 	count   int // of all changes
 	changes []Change
 	records int
-	claimed int
+	claimed []claim
 	size    int64
+	// redefined says that a later definition has dropped or widened changes, so a spill does not write those of the savepoint. It keeps them
+	// in memory; spilled then says that the file has others in their place.
+	redefined, spilled bool
 }
 
 // Savepoint marks a place to come back to.
 func (tx *Tx) Savepoint(name string) {
-	tx.savepoints = append(tx.savepoints, savepoint{name, tx.Count(), tx.changes, len(tx.records), len(tx.claimed), tx.size})
+	tx.savepoints = append(tx.savepoints, savepoint{name: name, count: tx.Count(), changes: tx.changes, records: len(tx.records), claimed: tx.claimed, size: tx.size})
 }
 
 // Savepoints is how many places there are to come back to.
@@ -38,26 +41,46 @@ func (tx *Tx) RollbackTo(name string) error {
 	tx.savepoints = tx.savepoints[:i+1]
 	if tx.disk != nil {
 		tx.disk.define(tx.records[:sp.records])
-		if sp.count < tx.disk.count {
-			tx.changes, tx.records, tx.size, tx.claims, tx.claimed = nil, tx.records[:sp.records], 0, nil, nil
-			clear(tx.latest)
-			return tx.rollbackDisk(sp.count)
+		if sp.spilled || sp.count < tx.disk.count {
+			return tx.rollbackSpilled(sp)
 		}
 	}
 	tx.changes, tx.records, tx.size = sp.changes, tx.records[:sp.records], sp.size
 	if tx.frozen > 0 {
 		tx.changes = slices.Clip(tx.changes) // what comes next must not take the place of what is read
 	}
-	for _, c := range slices.Backward(tx.claimed[sp.claimed:]) {
+	for _, c := range slices.Backward(tx.claimed[len(sp.claimed):]) {
 		if c.had {
 			tx.claims[c.entry] = c.key
 		} else {
 			delete(tx.claims, c.entry)
 		}
 	}
-	tx.claimed = tx.claimed[:sp.claimed]
+	tx.claimed = tx.claimed[:len(sp.claimed)]
 	tx.index()
 	return nil
+}
+
+// rollbackSpilled goes back to a savepoint after which changes have gone to disk.
+func (tx *Tx) rollbackSpilled(sp savepoint) error {
+	tx.changes, tx.claimed, tx.records, tx.size = slices.Clip(sp.changes), slices.Clip(sp.claimed), tx.records[:sp.records], sp.size
+	tx.claims = map[Resource][]byte{}
+	for _, c := range tx.claimed {
+		tx.claims[c.entry] = c.now
+	}
+	tx.index()
+	if older := sp.count - len(sp.changes); older < tx.disk.count {
+		return tx.rollbackDisk(older)
+	}
+	return nil
+}
+
+// detachChanges copies the changes in memory before a definition alters them. Savepoints keep the originals.
+func (tx *Tx) detachChanges() {
+	tx.changes = slices.Clone(tx.changes)
+	for i := range tx.savepoints {
+		tx.savepoints[i].redefined = true
+	}
 }
 
 // rollbackDisk forgets the changes on disk from an ordinal on. After an error the transaction cannot commit.

@@ -241,7 +241,9 @@ func (tx *Tx) spill() error {
 	clear(tx.latest)
 	for i := range tx.savepoints {
 		sp := &tx.savepoints[i]
-		sp.changes, sp.claimed, sp.size = nil, 0, 0
+		if sp.spilled = sp.redefined; !sp.redefined {
+			sp.changes, sp.claimed, sp.size = nil, nil, 0
+		}
 	}
 	return nil
 }
