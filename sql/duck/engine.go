@@ -17,7 +17,8 @@ import (
 // Engine runs queries in a DuckDB child process. Open, Run, Close; Query waits for Run's first child.
 type Engine struct {
 	options Options
-	queries chan struct{} // one token a query under way
+	queries chan struct{} // one token for each query that is computing its first rows
+	unread  atomic.Int64  // queries whose rows wait for their readers
 	serial  atomic.Uint64 // makes keys for blobs of one query
 
 	mu struct {
@@ -150,7 +151,9 @@ func (e *Engine) current(ctx context.Context) (*process, error) {
 // Query runs a translated plan over the snapshots of t.Relations, in their order. The rows stream: at most about a
 // megabyte is under way in the child. ctx governs the whole query: when it ends, the query is interrupted.
 //
-// Errors: *Unsupported when DuckDB met a value that it cannot hold, and no row was given yet (take the row executor);
+// No query waits for the reader of another, which may be an idle cursor.
+//
+// Errors: *Unsupported when DuckDB met a value that it cannot hold, or MaxQueries results are unread (take the row executor);
 // errs.Unavailable when the child died and the query could not be run again; SQLSTATE of PostgreSQL otherwise.
 func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
 	select {
@@ -158,18 +161,20 @@ func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*
 	case <-ctx.Done():
 		return nil, canceled(ctx)
 	}
-	r, err := e.QueryBeside(ctx, t, sources)
-	if err != nil || r.ended {
-		<-e.queries
-	} else {
-		r.done = func() { <-e.queries }
+	defer func() { <-e.queries }()
+	if e.unread.Load() >= int64(e.options.MaxQueries) {
+		return nil, &Unsupported{Reason: "too many of its results are still being read"}
+	}
+	r, err := e.begin(ctx, t, sources)
+	if err == nil && !r.ended {
+		e.unread.Add(1)
+		r.done = func() { e.unread.Add(-1) }
 	}
 	return r, err
 }
 
-// QueryBeside is Query for a statement that has another query running. It does not count against MaxQueries: statements that
-// each waited for a second place would wait for each other.
-func (e *Engine) QueryBeside(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
+// begin runs a query up to its first rows, and once more if the child dies.
+func (e *Engine) begin(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
 	if len(sources) != len(t.Relations) {
 		return nil, errs.New(errs.Internal, "%d sources for %d relations", len(sources), len(t.Relations))
 	}

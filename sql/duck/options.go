@@ -30,7 +30,8 @@ type Options struct {
 	TempDir string
 	// Directories are the only ones that the child's SQL may read: where segments are.
 	Directories []string
-	// MaxQueries bounds the queries under way; others wait. 0: 64.
+	// MaxQueries bounds the queries that are computing their first rows; others wait. While as many results are unread, new queries are
+	// refused with *Unsupported. 0: 64.
 	MaxQueries int
 	// Grace is how long a cancelled query may take to stop before the child is killed. 0: 2 s.
 	Grace time.Duration

@@ -18,7 +18,7 @@ type Rows struct {
 	types  []wire.Type
 	grace  time.Duration
 	ctx    context.Context
-	done   func() // gives back the query's token
+	done   func() // tells the engine that the query has ended
 
 	frame    []byte // batches of the frame in hand not yet given
 	given    bool   // a batch was given

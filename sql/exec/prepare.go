@@ -35,6 +35,8 @@ type Read struct {
 	Lookup bool
 	// Seek says that it takes the first rows from a place in the index, once for each surrounding row.
 	Seek bool
+	// List says that it makes one request for each value of a list.
+	List bool
 }
 
 // Reads are the places where the plan, subqueries included, reads relations.

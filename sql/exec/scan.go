@@ -42,6 +42,7 @@ func (c *compiler) scanBy(n *plan.Scan, cond expr.Expr, a *access) (*scanOp, *ac
 	var err error
 	if a != nil {
 		op.read.Few = len(a.equal) > 0 || a.in != nil
+		op.read.List = a.in != nil
 		rest = a.rest
 		op.index, op.read.Index = a.index, a.name(n.Relation)
 		if op.equal, err = c.exprs(a.equal); err != nil {

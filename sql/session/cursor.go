@@ -49,11 +49,13 @@ func (s *Session) declare(ctx context.Context, st *plan.DeclareCursor, args []ro
 	}
 	tx := s.begin()
 	// The cursor outlives this statement's context: it ends with the transaction.
-	r, err := s.queryPinned(context.WithoutCancel(ctx), st.Query, args)
+	query, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancelWith(ctx, cancel)()
+	r, err := s.queryPinned(query, st.Query, args)
 	if err != nil {
 		return err
 	}
-	c := &cursor{st: st, columns: r.columns[:st.Width], rows: r.rows, level: tx.Savepoints()}
+	c := &cursor{st: st, columns: r.columns[:st.Width], rows: cursorRows{r.rows, cancel}, level: tx.Savepoints()}
 	if plan.Follows(st.Query) {
 		c.rows = newEndlessRows(s, r.rows)
 	} else if !st.NoScroll {
@@ -61,6 +63,22 @@ func (s *Session) declare(ctx context.Context, st *plan.DeclareCursor, args []ro
 	}
 	s.cursors[st.Name] = c
 	return nil
+}
+
+// cursorRows are the rows of a query that outlives statements. Canceling the statement that waits for them ends the query.
+type cursorRows struct {
+	batches
+	cancel context.CancelCauseFunc
+}
+
+func (r cursorRows) Next(ctx context.Context) ([]row.Row, error) {
+	defer cancelWith(ctx, r.cancel)()
+	return r.batches.Next(ctx)
+}
+
+// cancelWith calls cancel if ctx ends before stop is called.
+func cancelWith(ctx context.Context, cancel context.CancelCauseFunc) (stop func() bool) {
+	return context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
 }
 
 // Cursor gives the columns of a cursor.

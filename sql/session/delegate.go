@@ -24,9 +24,8 @@ type delegation struct {
 	// plan is what the row executor runs; parts are the sub-plans that its exec.Delegated leaves stand for.
 	plan  plan.Node
 	parts []plan.Node
-	// version is set before the plan runs. running counts the engine's open queries.
+	// version is set before the plan runs.
 	version *version.Version
-	running int
 }
 
 func (s *Session) newDelegation(r *route, n plan.Node, args []row.Value) *delegation {
@@ -129,16 +128,11 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 			return nil, err
 		}
 	}
-	query := d.s.db.o.Engine.Query
-	if d.running > 0 {
-		query = d.s.db.o.Engine.QueryBeside
-	}
-	rows, err := query(ctx, t, sources)
+	rows, err := d.s.db.o.Engine.Query(ctx, t, sources)
 	if err != nil {
 		return nil, declined(err)
 	}
-	d.running++
-	return &engineRows{rows, d}, nil
+	return engineRows{rows}, nil
 }
 
 // declined turns the engine's refusal into the error at which the row executor takes over.
@@ -153,20 +147,9 @@ func declined(err error) error {
 }
 
 // engineRows are the rows of one part.
-type engineRows struct {
-	rows *duck.Rows
-	of   *delegation // nil once closed
-}
+type engineRows struct{ *duck.Rows }
 
-func (r *engineRows) Next() ([]row.Row, error) {
-	rows, err := r.rows.Next()
+func (r engineRows) Next() ([]row.Row, error) {
+	rows, err := r.Rows.Next()
 	return rows, declined(err)
-}
-
-func (r *engineRows) Close() error {
-	if r.of != nil {
-		r.of.running--
-		r.of = nil
-	}
-	return r.rows.Close()
 }

@@ -89,7 +89,7 @@ func (s *Session) route(p *prepared, n plan.Node) (*route, error) {
 			r.rowOnly = true
 		}
 	}
-	r.single = len(r.row.Reads()) == 1
+	r.single = len(r.row.Reads()) == 1 && !r.row.Reads()[0].List && (r.row.Locks() || overScan(r.optimized))
 	plan.WalkAll(r.optimized, func(e expr.Expr, _ int) {
 		call, ok := e.(*expr.Call)
 		r.queries = r.queries || ok && call.Func.Queries
@@ -98,6 +98,15 @@ func (s *Session) route(p *prepared, n plan.Node) (*route, error) {
 		p.once.route = r
 	}
 	return r, nil
+}
+
+// overScan reports whether a plan is a chain of operators over a scan. A scan in a join or a subquery may be read many times.
+func overScan(n plan.Node) bool {
+	for len(n.Inputs()) == 1 {
+		n = n.Inputs()[0]
+	}
+	_, ok := n.(*plan.Scan)
+	return ok
 }
 
 // choice is a route at one moment: which executor, and why.
