@@ -274,7 +274,7 @@ func (r *Runner) setApplied(p log.Position) {
 
 // longReplay is what a start may repeat; after a longer one a checkpoint is made, so that a process that is killed again and
 // again does not take longer each time.
-const longReplay = time.Second
+const longReplay = 250 * time.Millisecond
 
 // follow steps the follower. A checkpoint is due by time or records; while ticks wait it comes between two of them.
 func (r *Runner) follow(ctx context.Context, ticks <-chan *tick) error {
