@@ -189,3 +189,11 @@ func TestLoadIntoAdoptedTopic(t *testing.T) {
 	nodetest.Exec(t, c, "BEGIN", "CREATE TABLE t (id int PRIMARY KEY) WITH (topic = 'raw')", "INSERT INTO t SELECT generate_series(2, 4000, 2)", "COMMIT")
 	answers(t, c, "SELECT count(*) FROM t", "2001")
 }
+
+// The unique values of one table stay taken when the transaction drops another table that it has written, and then moves to disk.
+func TestUniqueValuesOutlastADropAndASpill(t *testing.T) {
+	c := nodetest.StartWith(t, soonOnDisk).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, u int UNIQUE)", "CREATE TABLE b (id int)", "CREATE TABLE wide (v text)",
+		"BEGIN", "INSERT INTO b SELECT generate_series(1, 5)", "INSERT INTO a VALUES (1, 1)", "DROP TABLE b", "INSERT INTO wide VALUES (repeat('x', 500000))")
+	answers(t, c, "INSERT INTO a VALUES (2, 1)", "23505")
+}

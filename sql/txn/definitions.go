@@ -32,11 +32,23 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 // forget leaves out the changes of a dropped relation. Savepoints keep them.
 func (tx *Tx) forget(id delta.RelationID) {
 	of := func(c Change) bool { return c.Relation.ID == id }
-	if slices.ContainsFunc(tx.changes, of) {
-		tx.detachChanges()
-		tx.changes = slices.DeleteFunc(tx.changes, of)
-		tx.index()
+	if !slices.ContainsFunc(tx.changes, of) {
+		return
 	}
+	tx.detachChanges()
+	// A claim's place counts the changes before it.
+	tx.claimed = slices.Clone(tx.claimed)
+	first, seen, gone := tx.Count()-len(tx.changes), 0, 0
+	for i := range tx.claimed {
+		for ; seen < min(tx.claimed[i].at-first, len(tx.changes)); seen++ {
+			if of(tx.changes[seen]) {
+				gone++
+			}
+		}
+		tx.claimed[i].at -= gone
+	}
+	tx.changes = slices.DeleteFunc(tx.changes, of)
+	tx.index()
 }
 
 // widen brings the changes of the defined relation to its new definition. Savepoints keep the changes as they were.

@@ -56,7 +56,7 @@ func (tx *Tx) RollbackTo(name string) error {
 			delete(tx.claims, c.entry)
 		}
 	}
-	tx.claimed = tx.claimed[:len(sp.claimed)]
+	tx.claimed = sp.claimed
 	tx.index()
 	return nil
 }
