@@ -68,9 +68,9 @@ type changeRows struct {
 	advanced context.Context
 }
 
-// context is the statement's. A cursor's context never ends, so the running FETCH lends its own.
+// context is the statement's. A cursor outlives its statements, so the running FETCH lends its own.
 func (c *changeRows) context() context.Context {
-	if c.ctx.Done() == nil {
+	if c.s.fetching || c.ctx.Done() == nil {
 		return c.s.statementContext()
 	}
 	return c.ctx
@@ -128,7 +128,8 @@ func newEndlessRows(s *Session, rows batches) *endlessRows {
 }
 
 func (e *endlessRows) Next(context.Context) ([]row.Row, error) {
-	defer func(door func() error) { e.s.waiting = door }(e.s.waiting)
+	defer func(door func() error) { e.s.waiting, e.s.fetching = door, false }(e.s.waiting)
+	e.s.fetching = true
 	e.s.waiting = func() error {
 		if !e.yield(nil, errCaughtUp) {
 			return io.ErrClosedPipe

@@ -42,6 +42,8 @@ type Session struct {
 	notices  []sql.Notice
 	end      func(error)  // ends the client's connection; nil: there is none
 	waiting  func() error // see sql.Options.Waiting
+	// fetching is set while a FETCH reads a cursor over changes().
+	fetching bool
 
 	// seen is the newest Position that this session has written or read: views are read at or after it.
 	seen log.Position
