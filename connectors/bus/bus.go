@@ -67,6 +67,7 @@ type stream struct {
 func (b *Bus) Subscribe(ctx context.Context, sources ...Source) (*Subscription, error) {
 	s := &Subscription{bus: b, sources: slices.Clone(sources), shapes: make([]*feed.Shape, len(sources))}
 	if err := s.Advance(ctx, false); err != nil {
+		s.Close() // an ended context fails after the version is acquired
 		return nil, err
 	}
 	for i := range s.sources {
