@@ -156,7 +156,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	var cleaned sync.WaitGroup
 	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.retention) })
 	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.compaction) })
-	cleaned.Go(func() { b.prepareCheckpoints(cleaning) })
+	cleaned.Go(func() { b.writeOutLoop(cleaning) })
 	cleaned.Go(func() { b.flusher.remove(cleaning) })
 	cleaned.Go(func() { b.space.run(cleaning) })
 	left := b.abandoned()

@@ -21,9 +21,6 @@ const (
 	spareFiles = 2 * checkpointFiles
 	// batchWork is how many bytes a restart replays in the time that it takes for a batch.
 	batchWork = 512
-	// writeOutRounds is how often the disk is given what came while it wrote, before a checkpoint; not for less than writeOutLeft.
-	writeOutRounds = 4
-	writeOutLeft   = 32 << 20
 )
 
 // replayWork is what a restart has to do for an append, in bytes.
@@ -98,29 +95,6 @@ func (b *Broker) checkpointWanted() {
 	}
 	if b.unsaved.Load() >= checkpointFiles*int64(b.opts.JournalFileSize) {
 		b.requestCheckpoint()
-	}
-}
-
-// prepareCheckpoints has the disk write segments beside everything else before each checkpoint. While that syncs them nothing is
-// flushed, and producers wait as soon as memory is full.
-func (b *Broker) prepareCheckpoints(ctx context.Context) {
-	for {
-		select {
-		case <-b.due:
-		case <-ctx.Done():
-			return
-		}
-		for range writeOutRounds {
-			written := int64(0)
-			for _, s := range b.durable.stores() {
-				written += s.WriteOut()
-			}
-			if written < writeOutLeft {
-				break
-			}
-		}
-		b.prepared.Store(true)
-		b.sequence.poke()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -109,6 +110,25 @@ func TestFlushesWhileSegmentsAreWritten(t *testing.T) {
 	b.requestCheckpoint()
 	<-writing
 	write("meanwhile")
+}
+
+// After a burst the disk gets the segments in pieces without a checkpoint, also while small writes go on.
+func TestSegmentsAreWrittenInALull(t *testing.T) {
+	var pieces atomic.Int32
+	b, _ := start(t, Options{Dir: "data", CleanInterval: time.Hour, FS: vfs.WithErrors(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSyncTo {
+			pieces.Add(1)
+		}
+		return nil
+	}))})
+	topic := logtest.CreateTopic(t, b, "t", 1, nil)
+	for range 8 {
+		commit(t, b, oneBatch(topic, logtest.Batch(t, 1, strings.Repeat("x", 3<<20))))
+	}
+	eventually(t, "the segments are written", func() bool {
+		commit(t, b, oneBatch(topic, logtest.Batch(t, 1, "small")))
+		return pieces.Load() >= 8
+	})
 }
 
 // What is given up goes beside what is flushed: a terabyte takes minutes.

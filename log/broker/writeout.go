@@ -1,0 +1,55 @@
+package broker
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// writeOutRounds is how often the disk is given what came while it wrote, before a checkpoint; not for less than writeOutLeft.
+	writeOutRounds = 4
+	writeOutLeft   = 32 << 20
+	// A lull is a lullPeriod in which the log grows by less than lullBytes.
+	lullPeriod = 250 * time.Millisecond
+	lullBytes  = 8 << 20
+)
+
+// writeOutLoop has the disk write segments a piece at a time, beside everything else. It does so before each checkpoint, because nothing is
+// flushed while a checkpoint syncs. It also does so in a lull, because the kernel would write them all at once, ahead of the journal's next sync.
+func (b *Broker) writeOutLoop(ctx context.Context) {
+	ticker := time.NewTicker(lullPeriod)
+	defer ticker.Stop()
+	var seen, written int64 // b.unsaved at the last tick and at the last write-out
+	var end uint64          // the log's end at the last tick
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-b.due:
+			for range writeOutRounds {
+				if b.writeOut() < writeOutLeft {
+					break
+				}
+			}
+			b.prepared.Store(true)
+			b.sequence.poke()
+		case <-ticker.C:
+			now := b.unsaved.Load()
+			if now < seen { // a checkpoint has begun
+				written = 0
+			} else if now-seen < lullBytes && now-written >= lullBytes && b.durable.flushedTo() >= end {
+				b.writeOut()
+				written = now
+			}
+			seen, end = now, b.durable.end().Sequence
+		}
+	}
+}
+
+// writeOut has the disk write most of what is flushed to segments, and gives how many bytes that was.
+func (b *Broker) writeOut() (n int64) {
+	for _, s := range b.durable.stores() {
+		n += s.WriteOut()
+	}
+	return n
+}
