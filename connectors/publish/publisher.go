@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/webhook"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -204,7 +206,7 @@ func (j *job) repeat(ctx context.Context, work func(context.Context) error, faul
 	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, longestPause) {
 		err := j.ledger.load(ctx)
 		if err == nil {
-			err = work(ctx)
+			err = guarded(ctx, work)
 		}
 		if err == nil || ctx.Err() != nil {
 			return
@@ -212,6 +214,16 @@ func (j *job) repeat(ctx context.Context, work func(context.Context) error, faul
 		j.report(fault, err)
 		clock.Sleep(ctx, pause)
 	}
+}
+
+// guarded turns a panic of work into its error. The same change would come again after a restart, and keep the whole server down.
+func guarded(ctx context.Context, work func(context.Context) error) (err error) {
+	defer func() {
+		if fault := recover(); fault != nil {
+			err = errs.New(errs.Internal, "publishing: %v", fault).WithDetail("%s", debug.Stack())
+		}
+	}()
+	return work(ctx)
 }
 
 // report keeps an outcome for the status, and logs the first of a series of failures.

@@ -1,0 +1,33 @@
+package publish
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// emptyLog has no topics.
+type emptyLog struct{ log.Log }
+
+func (emptyLog) Topic(string) (log.Topic, bool) { return log.Topic{}, false }
+
+func TestAPanicIsReportedAndRetried(t *testing.T) {
+	p, err := Open(Options{Log: emptyLog{}, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	j, attempts := &job{Publisher: p, publication: &catalog.Publication{}}, 0
+	j.repeat(t.Context(), func(context.Context) error {
+		if attempts++; attempts == 1 {
+			panic("a bad change")
+		}
+		return nil
+	}, &j.writeFault)
+	if fault := j.writeFault.Load(); attempts != 2 || fault == nil || !strings.Contains((*fault).Error(), "a bad change") {
+		t.Errorf("%d attempts, fault %v", attempts, fault)
+	}
+}
