@@ -33,6 +33,7 @@ type Batch struct {
 	spilled *Scratch // nil: nothing has
 	ranges  []span   // that are removed
 	loaded  []string // the files that Load wrote
+	entries *Sorter  // of Loader.SetIndex
 }
 
 // written is the newest state of one key in a batch, as far as it is in memory.
@@ -201,7 +202,7 @@ func (b *Batch) Commit() error {
 	case err != nil:
 	case b.spilled != nil:
 		err = s.rows.commit(b, b.ingest)
-		err = errors.Join(err, b.spilled.Close())
+		err = errors.Join(err, b.closeScratch())
 	default:
 		err = s.rows.commit(b, func() error { return s.db.Apply(b.b, pebble.NoSync) })
 	}
@@ -231,7 +232,7 @@ func (b *Batch) Commit() error {
 func (b *Batch) Discard() {
 	b.b.Close()
 	if b.spilled != nil {
-		_ = b.spilled.Close() // what stays is removed at the next start
+		_ = b.closeScratch() // what stays is removed at the next start
 	}
 	b.store.writing.Store(false)
 }

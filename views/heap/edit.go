@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -45,6 +46,30 @@ func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	if _, again := b.undone[rel]; again { // some keys may have their undo record already
 		return b.Edit(rel, edits)
 	}
+	return b.rewrite(rel, edits)
+}
+
+// Insert writes the Rows of edits, which it sorts, if all their keys are distinct and new; otherwise it writes nothing (ok is false). It is
+// much cheaper than a Set for each.
+func (b *Batch) Insert(rel delta.RelationID, edits []Edit) (ok bool, err error) {
+	if b.spilled != nil {
+		return false, nil
+	}
+	slices.SortFunc(edits, func(x, y Edit) int { return bytes.Compare(x.Key, y.Key) })
+	keys := make([][]byte, len(edits))
+	for i, e := range edits {
+		if keys[i] = e.Key; e.Row == nil || i > 0 && bytes.Equal(keys[i-1], e.Key) || b.overlay[string(b.fullKey(spaceRow, rel, e.Key))] != nil {
+			return false, nil
+		}
+	}
+	if taken, err := b.store.AnyRow(rel, keys); taken || err != nil {
+		return false, err
+	}
+	return true, b.rewrite(rel, edits)
+}
+
+// rewrite is Rewrite of keys that the batch has not written.
+func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	b.undone[rel] = struct{}{}
 	b.undo += len(edits)
 	rows, grown, size := int64(0), 0, 0

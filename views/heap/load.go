@@ -68,6 +68,15 @@ func (l *Loader) Put(key, row []byte) (old []byte, err error) {
 	return old, l.rows.put(l.last, row)
 }
 
+// SetIndex writes an index entry, each at most once and in any order. The batch's reads do not see it, and it prevails over a DeleteIndex of
+// the batch.
+func (l *Loader) SetIndex(index delta.RelationID, entry, key []byte) error {
+	b := l.batch
+	l.buf = append(append(l.buf[:0], opSet), key...)
+	b.entries.Add(b.fullKey(spaceIndex, index, entry), l.buf)
+	return b.store.patiently(b.entries.Spill)
+}
+
 // read gives the stored row of a full key; nil: there is none.
 func (l *Loader) read(full []byte) ([]byte, error) {
 	it := l.stored

@@ -2,9 +2,11 @@ package heap
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -19,6 +21,7 @@ import (
 const (
 	scratchMemTable = 16 << 20
 	scratchCache    = 8 << 20
+	scratchFilter   = 8 << 20
 	scratchBatch    = 1 << 20 // of what Put gathers
 )
 
@@ -29,7 +32,7 @@ type Scratch struct {
 	dir   string
 	db    *pebble.DB
 	out   *pebble.Batch
-	keys  *keyFilter // most keys that are asked for are absent
+	keys  KeyFilter // most keys that are asked for are absent
 	ended chan struct{}
 }
 
@@ -57,12 +60,12 @@ func NewScratch(fs vfs.FS, dir string) (*Scratch, error) {
 	if err != nil {
 		return nil, scratchError(err)
 	}
-	return &Scratch{fs: fs, dir: dir, db: db, out: db.NewBatch(), keys: new(keyFilter), ended: ended}, nil
+	return &Scratch{fs: fs, dir: dir, db: db, out: db.NewBatch(), keys: NewKeyFilter(scratchFilter), ended: ended}, nil
 }
 
 // Put sets a key. Get and iterators see it after Flush.
 func (s *Scratch) Put(key, value []byte) error {
-	s.keys.add(key)
+	s.keys.Add(key)
 	if err := s.out.Set(key, value, nil); err != nil {
 		return scratchError(err)
 	}
@@ -86,29 +89,27 @@ func (s *Scratch) Flush() error {
 
 // Get gives a key's value in memory of its own.
 func (s *Scratch) Get(key []byte) ([]byte, bool, error) {
-	if !s.keys.mayHave(key) {
+	if !s.keys.MayHave(key) {
 		return nil, false, nil
 	}
 	return get(s.db, nil, key)
 }
 
-// Each calls fn with the keys that have a prefix, in order. The bytes are valid until fn returns.
-func (s *Scratch) Each(prefix []byte, fn func(key, value []byte) error) error {
+// Cursor gives the keys that have a prefix, without it, until done is called.
+func (s *Scratch) Cursor(prefix []byte) (c Cursor, done func()) {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix})
 	if err != nil {
-		return scratchError(err)
+		return func() ([]byte, []byte, error) { return nil, nil, scratchError(err) }, func() {}
 	}
-	defer it.Close()
-	for it.First(); it.Valid() && bytes.HasPrefix(it.Key(), prefix); it.Next() {
+	step, next := it.First, it.Next
+	return func() ([]byte, []byte, error) {
+		if !step() || !bytes.HasPrefix(it.Key(), prefix) {
+			return nil, nil, cmp.Or(scratchError(it.Error()), io.EOF)
+		}
+		step = next
 		v, err := it.ValueAndErr()
-		if err != nil {
-			return scratchError(err)
-		}
-		if err := fn(it.Key(), v); err != nil {
-			return err
-		}
-	}
-	return scratchError(it.Error())
+		return it.Key()[len(prefix):], v, scratchError(err)
+	}, func() { _ = it.Close() }
 }
 
 // Close removes everything.
@@ -144,6 +145,7 @@ func (b *Batch) spill() error {
 		if err != nil {
 			return b.fail(err)
 		}
+		b.entries = b.spilled.NewSorter("entries", int(b.store.opts.Batch))
 	}
 	var value []byte
 	r := b.b.Reader()
@@ -173,6 +175,12 @@ func (b *Batch) spill() error {
 	b.b.Reset()
 	clear(b.overlay)
 	return b.fail(b.spilled.Flush())
+}
+
+// closeScratch removes what a spilled batch has on disk.
+func (b *Batch) closeScratch() error {
+	b.entries.Close()
+	return b.spilled.Close()
 }
 
 // fromDisk gives what a spilled batch has written at a full key; known is false when it has not.
@@ -224,11 +232,13 @@ func (s *Store) patiently(do func() error) error {
 	}
 }
 
-// writeSorted writes the scratch space and the removed ranges in key order. No key of the batch is within one of those.
+// writeSorted writes the loaded index entries, the scratch space and the removed ranges in key order. No key of the batch is within one of those.
 func (b *Batch) writeSorted(w *sortedFiles) error {
 	slices.SortFunc(b.ranges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
 	ranges := b.ranges
-	err := b.spilled.Each(nil, func(key, v []byte) error {
+	written, done := b.spilled.Cursor(nil)
+	defer done()
+	err := Merge(append(b.entries.Cursors(nil), written), func(_ int, key, v []byte) error {
 		for ; len(ranges) > 0 && slices.Compare(ranges[0].lo, key) < 0; ranges = ranges[1:] {
 			if err := w.remove(ranges[0]); err != nil {
 				return err
