@@ -1,10 +1,14 @@
 package bench
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +19,7 @@ import (
 type CopyOptions struct {
 	Scale    float64 // TPC-H's scale factor; default 1
 	Runs     int     // of each side, in turn; default 3
+	Shuffled bool    // the rows come in a random order, the same in every run
 	Pprof    string  // as in FlightsOptions
 	Progress Progress
 }
@@ -36,6 +41,12 @@ func Copy(ctx context.Context, o CopyOptions) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Shuffled {
+		if data, err = shuffleLineitem(data); err != nil {
+			return nil, err
+		}
+		defer func() { _ = os.RemoveAll(data.dir) }()
+	}
 	r := &Result{Bench: "copy"}
 	err = besidePostgres(ctx, o.Pprof, func(sides [2]*side, _ string) error {
 		var loads [2]lineitemLoads
@@ -52,6 +63,9 @@ func Copy(ctx context.Context, o CopyOptions) (*Result, error) {
 		r.check("sums over all rows are equal", wrong)
 		r.check("rows read by key are equal", agree(ctx, sides, "SELECT l_orderkey, l_linenumber, * FROM lineitem WHERE l_orderkey = 59975", 2))
 		for stage, name := range []string{"COPY lineitem", "COPY and first query"} {
+			if o.Shuffled {
+				name += ", shuffled"
+			}
 			ours, theirs := loads[0].figures(stage), loads[1].figures(stage)
 			r.Cases = append(r.Cases, Case{Name: name, Figures: ours, Peer: &theirs, Ratio: round(ours.EventsPerSecond / theirs.EventsPerSecond)})
 		}
@@ -62,6 +76,24 @@ func Copy(ctx context.Context, o CopyOptions) (*Result, error) {
 		return nil, err
 	}
 	return r, nil
+}
+
+// shuffleLineitem writes lineitem's CSV in a seeded random order into a temporary directory, which the caller removes.
+func shuffleLineitem(data tpchData) (shuffled tpchData, err error) {
+	text, err := os.ReadFile(data.csv("lineitem"))
+	if err != nil {
+		return shuffled, err
+	}
+	lines := slices.Collect(bytes.Lines(text))
+	rows := lines[min(1, len(lines)):] // behind the header
+	rand.New(rand.NewPCG(1, 1)).Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
+	if shuffled.dir, err = os.MkdirTemp("", "miracledb-shuffled-"); err != nil {
+		return shuffled, err
+	}
+	if err = os.WriteFile(shuffled.csv("lineitem"), bytes.Join(lines, nil), 0o600); err != nil {
+		_ = os.RemoveAll(shuffled.dir)
+	}
+	return shuffled, err
 }
 
 const lineitemSums = `SELECT l_returnflag, l_linestatus, count(*), sum(l_orderkey), sum(l_extendedprice), max(l_shipdate), sum(length(l_comment))
