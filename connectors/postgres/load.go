@@ -58,7 +58,7 @@ func (p *pass) loadable() bool {
 	return p.pause <= 0 && max(t.Estimate, t.Copied) >= minLoad && !t.Stale && !t.Partial && t.index == nil && len(p.owed) == 0 && p.unconfirmed.empty()
 }
 
-// load writes all rows of a chunk or none: none when one does not fit, is here already, or is out of our order of keys.
+// load writes all rows of a chunk or none: none when one does not fit or is here already.
 func (to target) load(p *pass, c chunk) (ok bool, err error) {
 	width, id := len(to.blank), rows.HasID(to.rel)
 	p.values = slices.Grow(p.values[:0], width*len(c.tuples))

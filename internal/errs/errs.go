@@ -53,6 +53,7 @@ type Error struct {
 	Message string
 	Detail  string
 	Hint    string
+	Where   string // PostgreSQL's CONTEXT
 
 	Position   int // 1-based character position in the statement's text, 0: none
 	Schema     string

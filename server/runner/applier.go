@@ -259,7 +259,7 @@ func (a *applier) entry(ctx context.Context, t *tick, e *log.Entry) error {
 		attached = nil
 	}
 	if attached != nil && attached.Placed {
-		return a.rows(attached.Changes, log.PartitionBatch{}) // what its batches say
+		return a.attachedRows(attached.Changes) // what its batches say
 	}
 	snap := a.o.Catalog.Current()
 	related := func(topic log.TopicID) bool {
@@ -406,13 +406,19 @@ func (a *applier) row(c *ingest.RecordChange) error {
 			return err
 		}
 	}
+	return a.wrote(c, before)
+}
+
+// wrote notes the delta of a row that is in the batch, and writes its index entries.
+func (a *applier) wrote(c *ingest.RecordChange, before row.Row) error {
+	rel := c.Relation
 	if a.large {
 		a.touched[rel.ID] = rel
 	} else {
 		a.changes(rel).change(c.Key, before, c.Row)
 	}
 	for x := range rel.HeapIndexes() {
-		if err := a.index(rel, x, c, before); err != nil {
+		if err := a.index(x, c, before, a.batch.SetIndex); err != nil {
 			return err
 		}
 	}
@@ -422,7 +428,9 @@ func (a *applier) row(c *ingest.RecordChange) error {
 	return nil
 }
 
-func (a *applier) index(rel *catalog.Relation, x *catalog.Index, c *ingest.RecordChange, before row.Row) error {
+// index brings one index in line with a change; set writes the new entry.
+func (a *applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
+	rel := c.Relation
 	var was, is []byte
 	if before != nil {
 		was = rows.StoredEntry(rel, x, before, c.Key)
@@ -444,7 +452,7 @@ func (a *applier) index(rel *catalog.Relation, x *catalog.Index, c *ingest.Recor
 			a.free(x.ID, is) // others may refer to it
 		}
 		a.refer(x, is, c.Key, 1)
-		return a.batch.SetIndex(x.ID, is, c.Key)
+		return set(x.ID, is, c.Key)
 	}
 	return nil
 }

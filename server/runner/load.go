@@ -2,6 +2,7 @@ package runner
 
 import (
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -53,6 +54,7 @@ func (a *applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	for x := range rel.HeapIndexes() {
 		indexes = append(indexes, *x)
 	}
+	var r row.Row
 	return a.batch.Load(rel.ID, func(l *heap.Loader) error {
 		return tx.Sorted(rel.ID, func(key, encoded []byte) error {
 			old, err := l.Put(key, encoded)
@@ -64,13 +66,57 @@ func (a *applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 				return err
 			}
 			c := ingest.RecordChange{Relation: rel, Key: key}
-			c.Row, err = decodeOrNil(rel, encoded)
+			if encoded != nil {
+				r, err = rows.DecodeBorrowed(rel, encoded, r)
+				c.Row = r
+			}
 			for i := 0; i < len(indexes) && err == nil; i++ {
-				err = a.index(rel, &indexes[i], &c, before)
+				err = a.index(&indexes[i], &c, before, l.SetIndex)
 			}
 			return err
 		})
 	})
+}
+
+// minInserts is the fewest changes of a table that repay the attempt to insert them together.
+const minInserts = 256
+
+// attachedRows applies the changes that SQL attached to its append, table by table as they come.
+func (a *applier) attachedRows(cs []ingest.RecordChange) error {
+	for len(cs) > 0 {
+		n := 1
+		for n < len(cs) && cs[n].Relation == cs[0].Relation {
+			n++
+		}
+		ok, err := a.insertAll(cs[0].Relation, cs[:n])
+		if !ok && err == nil {
+			err = a.rows(cs[:n], log.PartitionBatch{})
+		}
+		if err != nil {
+			return err
+		}
+		cs = cs[n:]
+	}
+	return nil
+}
+
+// insertAll applies many changes of a table if all are new rows; otherwise it applies none (ok is false).
+func (a *applier) insertAll(rel *catalog.Relation, cs []ingest.RecordChange) (ok bool, err error) {
+	if len(cs) < minInserts || a.batch == nil || !rel.Keyed() {
+		return false, nil
+	}
+	if _, found, err := a.batch.Get(rel.ID, cs[0].Key); found || err != nil { // an UPDATE or DELETE is not sorted in vain
+		return false, err
+	}
+	edits := make([]heap.Edit, len(cs))
+	for i := range cs {
+		edits[i] = heap.Edit{Key: cs[i].Key, Row: cs[i].Encoded}
+	}
+	ok, err = a.batch.Insert(rel.ID, edits)
+	for i := 0; ok && err == nil && i < len(cs); i++ {
+		err = a.wrote(&cs[i], nil)
+	}
+	return ok, err
 }
 
 // decodeOrNil decodes a row that may be absent.

@@ -92,7 +92,7 @@ func (c *conn) writeError(err error, severity string) {
 		position = strconv.Itoa(e.Position)
 	}
 	c.begin('E')
-	c.fields('S', severity, 'V', severity, 'C', string(State(e)), 'M', message, 'D', e.Detail, 'H', e.Hint, 'P', position,
+	c.fields('S', severity, 'V', severity, 'C', string(State(e)), 'M', message, 'D', e.Detail, 'H', e.Hint, 'P', position, 'W', e.Where,
 		's', e.Schema, 't', e.Table, 'c', e.Column, 'd', e.DataType, 'n', e.Constraint)
 	c.out = append(c.out, 0)
 	c.end()

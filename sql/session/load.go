@@ -90,11 +90,11 @@ func (s *Session) copy(ctx context.Context, p *prepared, st *plan.Copy, args []r
 			}
 			for _, in := range rows {
 				if err := l.add(ctx, in); err != nil {
-					return err
+					return l.atLine(err, format.Header)
 				}
 			}
 			c.rows.Add(int64(len(rows)))
-			return l.flush(ctx)
+			return l.atLine(l.flush(ctx), format.Header)
 		},
 		Done: func(ctx context.Context) error {
 			err := s.judge(ctx, w)
@@ -130,6 +130,7 @@ type loader struct {
 	defaults []expr.Evaluator
 	rows     []row.Row // those behind its length are used again
 	bytes    int64
+	inserted int
 }
 
 // add takes the values of the loader's columns.
@@ -153,7 +154,23 @@ func (l *loader) add(ctx context.Context, in row.Row) error {
 func (l *loader) flush(ctx context.Context) error {
 	rs := l.rows
 	l.rows, l.bytes = l.rows[:0], 0
-	return l.w.InsertAll(ctx, rs)
+	n, err := l.w.InsertAll(ctx, rs)
+	l.inserted += n
+	return err
+}
+
+// atLine adds the line of a COPY to the error of a constraint, as PostgreSQL does.
+func (l *loader) atLine(err error, header bool) error {
+	e, ok := err.(*errs.Error)
+	if !ok || e.Kind != errs.Constraint {
+		return err
+	}
+	located, line := *e, l.inserted+1
+	if header {
+		line++
+	}
+	located.Where = "COPY " + l.w.Relation.Name + ", line " + strconv.Itoa(line)
+	return &located
 }
 
 // fill inserts the rows of a query (CREATE TABLE AS).

@@ -263,7 +263,7 @@ func (s *Session) moveRows(ctx context.Context, old, next *catalog.Relation, com
 	var moved []row.Row
 	var size int64
 	flush := func() error {
-		loaded, err := s.tx.Load(next, moved)
+		loaded, err := s.tx.Load(next, nil, moved)
 		for i := 0; i < len(moved) && !loaded && err == nil; i++ {
 			err = s.place(next, moved[i])
 		}

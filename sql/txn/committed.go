@@ -1,11 +1,11 @@
 package txn
 
 import (
-	"bytes"
 	"io"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/views/heap"
 )
 
 // Committed is the attachment of a large transaction's append: its rows as its own file has them, so that the applier need not decode the
@@ -26,40 +26,29 @@ func (c *Committed) Relations() (ids []delta.RelationID) {
 // Sorted calls fn with the last version of each changed row of a table, in key order; encoded is nil for a deleted row. A row may lack the
 // columns that the transaction added after it. The bytes are fn's to keep.
 func (c *Committed) Sorted(table delta.RelationID, fn func(key, encoded []byte) error) error {
-	d := c.disk
-	loaded := blockScanner{scanner{d: d}, d.loaded.of(table)}
-	next, err := loaded.nextStored()
-	// loadedBefore passes on the loaded rows below a key, and skips the one at it; nil: all that are left.
-	loadedBefore := func(key []byte) error {
-		for ; err == nil && (key == nil || bytes.Compare(next.key, key) <= 0); next, err = loaded.nextStored() {
-			if bytes.Equal(next.key, key) {
-				continue
-			}
-			if err := fn(next.key, next.new); err != nil {
-				return err
-			}
+	const fromMap, fromBlocks = 0, 1
+	d, prefix := c.disk, appendKey(nil, table, "")
+	blocks := blockScanner{scanner{d: d}, d.loaded.of(table)}
+	entries, done := d.space.Cursor(prefix)
+	defer done()
+	cursors := append([]heap.Cursor{fromMap: entries, fromBlocks: blocks.nextRow}, d.loaded.sorter.Cursors(prefix)...)
+	return heap.Merge(cursors, func(source int, key, value []byte) error {
+		if source == fromBlocks {
+			return fn(key, value)
 		}
-		if err == io.EOF {
+		e := decodeEntry(value)
+		if e.last == nowhere {
 			return nil
 		}
-		return err
-	}
-	prefix := appendResource(nil, Resource{ID: table})
-	failed := d.space.Each(prefix, func(key, value []byte) error {
-		at := decodeEntry(value).last
-		if err := loadedBefore(key[len(prefix):]); err != nil || at == nowhere {
-			return err
+		if source != fromMap && len(e.key) > 0 {
+			return fn(key, e.key)
 		}
-		r, err := d.storedAt(at)
+		r, err := d.storedAt(e.last)
 		if err != nil {
 			return err
 		}
 		return fn(r.key, r.new)
 	})
-	if failed != nil {
-		return failed
-	}
-	return loadedBefore(nil)
 }
 
 // Appended calls fn with the rows appended to a stream, in their order.

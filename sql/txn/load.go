@@ -2,31 +2,42 @@ package txn
 
 import (
 	"bytes"
+	"encoding/binary"
 	"io"
+	"slices"
 	"sort"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/heap"
 )
 
-// blockBytes is about how much of the file is read to find one loaded row.
-const blockBytes = 8 << 10
+const (
+	// blockBytes is about how much of the file is read to find one loaded row.
+	blockBytes = 8 << 10
+	// sortedRowBytes bounds a row that is sorted along with its key. A longer one repays a read of its own from the file.
+	sortedRowBytes = 4 << 10
+)
 
 // block is a stretch of a spilled transaction's file that has new rows of one table, with rising keys.
 type block struct {
 	first, last string
 	at          place
 	end         int64
+	keys        heap.KeyFilter
 }
 
-// loaded indexes the rows that Load wrote, by table. A table's blocks have rising keys. Each of their rows counts as locked, and as the
-// last change of its key unless the ordered map has an entry for it. Other transactions read it when they ask for a lock.
+// loaded indexes the rows and claims that Load wrote. Each counts as locked, and as the last one of its key unless the ordered map has an
+// entry for it. Other transactions read it when they ask for a lock.
+//
+// Rows whose keys rise are sorted as they stand in the file, so a table's blocks find them. All other rows, and the claims, go through the
+// sorter. Its values are entries; that of a row has the encoded row in place of a key. A rollback leaves the sorter alone, since it gives the
+// ordered map an entry for each key.
 type loaded struct {
-	mu struct {
+	sorter *heap.Sorter
+	mu     struct {
 		sync.Mutex
 		blocks map[delta.RelationID][]block
 	}
@@ -56,60 +67,74 @@ func (l *loaded) truncate(offset int64) {
 	}
 }
 
-// loadedEntry is the entry of a row that Load wrote at a place.
-func loadedEntry(at place) entry { return entry{modes: Mode(plan.ForNoKeyUpdate).set(), last: at} }
-
-// getLoaded looks for a row among the loaded ones.
-func (d *spilled) getLoaded(res Resource) (e entry, found bool, err error) {
-	blocks := d.loaded.of(res.ID)
-	i := sort.Search(len(blocks), func(i int) bool { return blocks[i].last >= res.Key })
-	if i == len(blocks) || res.Key < blocks[i].first {
+// findLoaded is find among what Load wrote.
+func (d *spilled) findLoaded(full []byte) (e entry, found bool, err error) {
+	v, found, err := d.loaded.sorter.Get(full)
+	if err != nil {
+		return entry{last: nowhere}, false, err
+	}
+	if found {
+		if e = decodeEntry(v); e.modes == newRowLock {
+			e.key = nil
+		}
+		return e, true, nil
+	}
+	blocks, key := d.loaded.of(delta.RelationID(binary.BigEndian.Uint32(full))), full[4:]
+	i := sort.Search(len(blocks), func(i int) bool { return blocks[i].last >= string(key) })
+	if i == len(blocks) || string(key) < blocks[i].first || !blocks[i].keys.MayHave(key) {
 		return entry{last: nowhere}, false, nil
 	}
 	s := scanner{d: d, at: blocks[i].at, end: blocks[i].end}
 	for {
 		r, err := s.nextStored()
-		if err != nil || string(r.key) > res.Key {
+		if err != nil || bytes.Compare(r.key, key) > 0 {
 			return entry{last: nowhere}, false, err
 		}
-		if string(r.key) == res.Key {
-			return loadedEntry(r.place), true, nil
+		if bytes.Equal(r.key, key) {
+			return entry{modes: newRowLock, last: r.place}, true, nil
 		}
 	}
 }
 
-// Growing reports whether the transaction has so many changes that Load is likely to repay its cost.
-func (tx *Tx) Growing() bool { return tx.disk != nil || tx.size >= int64(tx.seq.o.Spill)/4 }
-
-// Load makes the transaction a large one and inserts rows straight into its file, without an entry in memory or in the ordered map for each. It keeps
-// nothing of rs. It takes all rows or none (ok is false): the keys must rise, lie above those that the transaction has used in the table,
-// and be neither taken nor locked. The caller inserts refused rows one by one, which waits or fails as each row demands.
-func (tx *Tx) Load(rel *catalog.Relation, rs []row.Row) (ok bool, err error) {
-	if _, large := tx.seq.large(); !large || len(rs) == 0 || tx.temporary || rel.Temporary() {
+// Load makes the transaction a large one and inserts rows straight into its file, without an entry in the lock table or in the ordered map for
+// each. It claims their entries in the unique ones of indexes, and keeps nothing of rs. It takes all rows or none (ok is false): their keys and
+// entries must be distinct, new to the transaction, and neither taken nor locked. The caller inserts refused rows one by one, which waits or
+// fails as each row demands.
+func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (ok bool, err error) {
+	if !tx.spills() || len(rs) == 0 || rel.Temporary() {
 		return false, nil
 	}
-	keys, rising := risingKeys(rel, rs)
-	if !rising || tx.disk != nil && !tx.disk.above(rel, keys) {
-		return false, nil
+	sets, distinct := newKeys(rel, indexes, rs)
+	if used, err := tx.anyUsed(sets); !distinct || used || err != nil {
+		return false, err
 	}
-	if tx.disk == nil || len(tx.changes)+len(tx.claimed) > 0 {
-		if err := tx.spill(); err != nil || !tx.disk.above(rel, keys) {
+	if tx.disk == nil || len(tx.changes)+len(tx.claimed) > 0 || slices.ContainsFunc(tx.savepoints, savepoint.awaitsSpill) {
+		if err := tx.spill(); err != nil {
+			return false, err
+		}
+		if used, err := tx.anyUsed(sets); used || err != nil { // a lock that went to disk would hide the loaded row
 			return false, err
 		}
 	}
 	d := tx.disk
+	if err := d.loaded.sorter.Spill(); err != nil {
+		return false, err
+	}
 	start := place{d.count, d.size}
-	blocks := d.appendRows(rel, keys, rs)
-	if err := d.flush(); err != nil || rel.Keyed() && !tx.lockLoaded(rel.ID, keys, blocks) {
+	blocks := d.appendLoad(rel, sets, rs)
+	publish := func() {
+		d.loaded.add(rel.ID, blocks)
+		d.staged.addTo(d.loaded.sorter)
+	}
+	if err := d.flush(); err != nil || rel.Keyed() && !tx.lockAll(sets, publish) {
 		d.count, d.size, d.out = start.ordinal, start.offset, nil
 		return false, err
 	}
 	d.starts = append(d.starts, start)
-	if !rel.Keyed() {
-		return true, nil
+	for _, set := range sets {
+		d.highest[set.id] = max(d.highest[set.id], string(set.sorted[len(set.sorted)-1]))
 	}
-	d.highest[rel.ID] = string(keys[len(keys)-1])
-	if taken, err := tx.seq.anyStored(rel.ID, keys); taken || err != nil {
+	if taken, err := tx.seq.anyStored(sets); taken || err != nil {
 		if undo := tx.rollbackDisk(start.ordinal); undo != nil {
 			return false, undo
 		}
@@ -118,73 +143,71 @@ func (tx *Tx) Load(rel *catalog.Relation, rs []row.Row) (ok bool, err error) {
 	return true, nil
 }
 
-// risingKeys gives the keys of rows if each is above the one before. Those of a stream are empty.
-func risingKeys(rel *catalog.Relation, rs []row.Row) (keys [][]byte, rising bool) {
-	keys = make([][]byte, len(rs))
+// appendLoad appends claims and new rows to the file. It gives the blocks of rows that need no sorting, and stages the rest.
+func (d *spilled) appendLoad(rel *catalog.Relation, sets []keySet, rs []row.Row) []block {
+	d.staged = staged{d.staged.data[:0], d.staged.ends[:0]}
 	if !rel.Keyed() {
-		return keys, true
+		for _, r := range rs {
+			d.change(&Change{Relation: rel, New: r}, entry{last: nowhere})
+		}
+		return nil
 	}
-	buf := make([]byte, 0, 24*len(rs))
-	for i, r := range rs {
-		n := len(buf)
-		buf = rows.Key(buf, rel, r)
-		if keys[i] = buf[n:]; i > 0 && bytes.Compare(keys[i-1], keys[i]) >= 0 {
-			return nil, false
+	keys := sets[0].keys
+	for _, set := range sets[1:] {
+		for i, claimed := range set.keys {
+			if claimed != nil {
+				d.staged.add(set.id, claimed, entry{newEntryLock, d.append(isClaim, 0, entry{last: nowhere}, set.id, claimed), keys[i]})
+			}
 		}
 	}
-	return keys, true
+	if sets[0].rising && d.highest[rel.ID] < string(keys[0]) {
+		return d.appendBlocks(rel, keys, rs)
+	}
+	for i, r := range rs {
+		e := entry{modes: newRowLock, last: d.change(&Change{Relation: rel, Key: keys[i], New: r}, entry{last: nowhere})}
+		if len(d.encoded) <= sortedRowBytes {
+			e.key = d.encoded
+		}
+		d.staged.add(rel.ID, keys[i], e)
+	}
+	return nil
 }
 
-// above reports whether rising keys lie above all that the disk knows of their table.
-func (d *spilled) above(rel *catalog.Relation, keys [][]byte) bool {
-	return !rel.Keyed() || d.highest[rel.ID] < string(keys[0])
-}
-
-// appendRows appends new rows to the file and gives their blocks.
-func (d *spilled) appendRows(rel *catalog.Relation, keys [][]byte, rs []row.Row) (blocks []block) {
+// appendBlocks appends new rows with rising keys.
+func (d *spilled) appendBlocks(rel *catalog.Relation, keys [][]byte, rs []row.Row) (blocks []block) {
 	for i := 0; i < len(rs); {
-		b := block{first: string(keys[i]), at: place{d.count, d.size + int64(len(d.out))}}
+		b, first := block{first: string(keys[i]), at: place{d.count, d.size + int64(len(d.out))}}, i
 		for ; i < len(rs) && b.end-b.at.offset < blockBytes; i++ {
 			d.change(&Change{Relation: rel, Key: keys[i], New: rs[i]}, entry{last: nowhere})
 			b.end = d.size + int64(len(d.out))
 		}
-		b.last = string(keys[i-1])
+		b.last, b.keys = string(keys[i-1]), heap.NewKeyFilter(i-first)
+		for _, key := range keys[first:i] {
+			b.keys.Add(key)
+		}
 		blocks = append(blocks, b)
 	}
 	return blocks
 }
 
-// lockLoaded locks the keys of blocks, unless one of them is locked or pending.
-func (tx *Tx) lockLoaded(rel delta.RelationID, keys [][]byte, blocks []block) bool {
-	s := tx.seq
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if tx.doomed != nil || tx.broken != nil {
-		return false
-	}
-	for _, key := range keys {
-		if len(s.mu.locks.spilled) > 1 { // tx is one of them
-			s.mu.locks.surface(Resource{rel, string(key)}, tx)
-		}
-		if s.mu.locks.locks[Resource{rel, string(key)}] != nil || s.mu.pending[Resource{rel, string(key)}] != nil {
-			return false
-		}
-	}
-	tx.disk.loaded.add(rel, blocks)
-	return true
+// staged are the keys and entries of one Load. They enter the sorter, and so count as locked, only once all are known to be free.
+type staged struct {
+	data []byte
+	ends [][2]int // of each key and its entry
 }
 
-// anyStored reports whether the heap has a row at one of some rising keys.
-func (s *Sequencer) anyStored(rel delta.RelationID, keys [][]byte) (found bool, err error) {
-	it := s.o.Rows.Scan(rel, keys[0], row.After(bytes.Clone(keys[len(keys)-1])), false)
-	among := it.Next()
-	if err := it.Close(); err != nil || !among {
-		return false, err
+func (s *staged) add(id delta.RelationID, key []byte, e entry) {
+	withKey := appendKey(s.data, id, key)
+	s.data = e.append(withKey)
+	s.ends = append(s.ends, [2]int{len(withKey), len(s.data)})
+}
+
+func (s *staged) addTo(sorter *heap.Sorter) {
+	from := 0
+	for _, end := range s.ends {
+		sorter.Add(s.data[from:end[0]], s.data[end[0]:end[1]])
+		from = end[1]
 	}
-	for i := 0; i < len(keys) && !found && err == nil; i++ {
-		_, found, err = s.o.Rows.Get(rel, keys[i])
-	}
-	return found, err
 }
 
 // blockScanner reads the rows of blocks in their order.
@@ -193,16 +216,17 @@ type blockScanner struct {
 	blocks []block
 }
 
-// nextStored gives io.EOF at the end.
-func (s *blockScanner) nextStored() (stored, error) {
+// nextRow is a heap.Cursor.
+func (s *blockScanner) nextRow() (key, encoded []byte, err error) {
 	if s.at.offset == s.end {
 		if len(s.blocks) == 0 {
-			return stored{}, io.EOF
+			return nil, nil, io.EOF
 		}
 		s.scanner = scanner{d: s.d, at: s.blocks[0].at, end: s.blocks[0].at.offset}
 		for ; len(s.blocks) > 0 && s.blocks[0].at.offset == s.end; s.blocks = s.blocks[1:] {
 			s.end = s.blocks[0].end
 		}
 	}
-	return s.scanner.nextStored()
+	r, err := s.nextStored()
+	return r.key, r.new, err
 }

@@ -20,6 +20,9 @@ type savepoint struct {
 	redefined, spilled bool
 }
 
+// awaitsSpill reports whether the savepoint keeps changes that it takes for the next ones in the file.
+func (sp savepoint) awaitsSpill() bool { return sp.redefined && !sp.spilled }
+
 // Savepoint marks a place to come back to.
 func (tx *Tx) Savepoint(name string) {
 	tx.savepoints = append(tx.savepoints, savepoint{name: name, count: tx.Count(), changes: tx.changes, records: len(tx.records), claimed: tx.claimed, size: tx.size})

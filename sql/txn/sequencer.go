@@ -15,7 +15,6 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -24,7 +23,9 @@ type Rows interface {
 	Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error)
 	// GetIndex finds the primary key of an entry of a unique index.
 	GetIndex(index delta.RelationID, entry []byte) (key []byte, found bool, err error)
-	Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *heap.Iterator
+	// AnyRow and AnyEntry look for many rising keys at once. They are not asked about temporary tables.
+	AnyRow(rel delta.RelationID, keys [][]byte) (bool, error)
+	AnyEntry(index delta.RelationID, entries [][]byte) (bool, error)
 }
 
 // Options are what a Sequencer needs.

@@ -34,7 +34,8 @@ type spilled struct {
 	wrote     map[delta.RelationID]bool   // relations with changes in the file: whether a row changed twice
 	highest   map[delta.RelationID]string // the highest key that has an entry or was loaded
 	loaded    loaded
-	encoded   []byte // scratch
+	staged    staged
+	encoded   []byte // the row that was appended last
 }
 
 // place is where a change or claim stands: how many changes came before, and its offset in the file.
@@ -52,7 +53,7 @@ type entry struct {
 
 var nowhere = place{offset: -1}
 
-func newSpilled(fs vfs.FS, dir string) (*spilled, error) {
+func newSpilled(fs vfs.FS, dir string, sortBytes int) (*spilled, error) {
 	space, err := heap.NewScratch(fs, dir)
 	if err != nil {
 		return nil, err
@@ -62,27 +63,42 @@ func newSpilled(fs vfs.FS, dir string) (*spilled, error) {
 		_ = space.Close()
 		return nil, errs.New(errs.Unavailable, "space for a large transaction: %w", err)
 	}
-	return &spilled{fs: fs, dir: dir, space: space, file: f, wrote: map[delta.RelationID]bool{}, highest: map[delta.RelationID]string{}}, nil
+	return &spilled{fs: fs, dir: dir, space: space, file: f, wrote: map[delta.RelationID]bool{}, highest: map[delta.RelationID]string{},
+		loaded: loaded{sorter: space.NewSorter("loaded", sortBytes)}}, nil
 }
 
 func (d *spilled) close() {
 	_ = d.file.Close()
+	d.loaded.sorter.Close()
 	_ = d.space.Close() // what stays is removed at the next start
 }
 
-func appendResource(b []byte, r Resource) []byte {
-	return append(binary.BigEndian.AppendUint32(b, uint32(r.ID)), r.Key...)
+// appendKey appends the key that a resource has in the ordered map and in the sorter.
+func appendKey[K string | []byte](b []byte, id delta.RelationID, key K) []byte {
+	return append(binary.BigEndian.AppendUint32(b, uint32(id)), key...)
 }
 
 func (d *spilled) get(r Resource) (e entry, found bool, err error) {
-	v, found, err := d.space.Get(appendResource(make([]byte, 0, 4+len(r.Key)), r))
+	return d.find(appendKey(make([]byte, 0, 4+len(r.Key)), r.ID, r.Key))
+}
+
+// find is get by a key from appendKey.
+func (d *spilled) find(full []byte) (e entry, found bool, err error) {
+	v, found, err := d.space.Get(full)
 	switch {
 	case err != nil:
 		return entry{last: nowhere}, false, err
 	case !found:
-		return d.getLoaded(r)
+		return d.findLoaded(full)
 	}
 	return decodeEntry(v), true, nil
+}
+
+func (e entry) append(v []byte) []byte {
+	v = binary.BigEndian.AppendUint16(v, uint16(e.modes))
+	v = binary.AppendUvarint(v, uint64(e.last.ordinal))
+	v = binary.AppendUvarint(v, uint64(e.last.offset+1))
+	return append(v, e.key...)
 }
 
 func decodeEntry(v []byte) entry {
@@ -94,10 +110,7 @@ func decodeEntry(v []byte) entry {
 func (d *spilled) put(r Resource, e entry) error {
 	var stack [128]byte
 	d.highest[r.ID] = max(d.highest[r.ID], r.Key)
-	v := binary.BigEndian.AppendUint16(make([]byte, 0, 32), uint16(e.modes))
-	v = binary.AppendUvarint(v, uint64(e.last.ordinal))
-	v = binary.AppendUvarint(v, uint64(e.last.offset+1))
-	return d.space.Put(appendResource(stack[:0], r), append(v, e.key...))
+	return d.space.Put(appendKey(stack[:0], r.ID, r.Key), e.append(make([]byte, 0, 32)))
 }
 
 // putAll puts entries in key order, in which the ordered map takes them fastest.
@@ -172,10 +185,16 @@ func (s *Sequencer) large() (log.BulkLog, bool) {
 	return l, ok && s.o.Dir != ""
 }
 
+// spills reports whether the transaction's changes may go to disk.
+func (tx *Tx) spills() bool {
+	_, large := tx.seq.large()
+	return large && !tx.temporary
+}
+
 // spill brings changes, claims and locks to disk.
 func (tx *Tx) spill() error {
 	if tx.disk == nil {
-		d, err := newSpilled(tx.seq.o.FS, tx.seq.o.FS.PathJoin(tx.seq.o.Dir, strconv.FormatUint(tx.ID, 10)))
+		d, err := newSpilled(tx.seq.o.FS, tx.seq.o.FS.PathJoin(tx.seq.o.Dir, strconv.FormatUint(tx.ID, 10)), int(tx.seq.o.Spill/2))
 		if err != nil {
 			return err
 		}

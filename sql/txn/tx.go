@@ -217,10 +217,7 @@ func (tx *Tx) Write(c Change) error {
 
 // bound brings what is in memory to disk when it is too much.
 func (tx *Tx) bound() error {
-	if tx.size < int64(tx.seq.o.Spill) || tx.temporary {
-		return nil
-	}
-	if _, ok := tx.seq.large(); !ok {
+	if tx.size < int64(tx.seq.o.Spill) || !tx.spills() {
 		return nil
 	}
 	return tx.spill()

@@ -43,7 +43,7 @@ func (s *Statement) related() bool {
 		return true
 	}
 	for _, rel := range s.tables {
-		if len(rel.ForeignKeys) > 0 || len(s.o.Catalog().Referring(rel.ID)) > 0 || slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool { return x.Deferrable }) {
+		if len(rel.ForeignKeys) > 0 || len(s.o.Catalog().Referring(rel.ID)) > 0 || hasDeferrable(rel) {
 			return true
 		}
 	}

@@ -51,9 +51,9 @@ func (t *Table) Insert(ctx context.Context, r row.Row, conflict *Conflict) (row.
 	return t.insert(ctx, r, conflict)
 }
 
-// InsertAll is Insert of many rows without a conflict clause. It keeps their values but not their memory, which the caller may use again. It
-// is fastest for a stream, and for rising keys into a table without unique indexes beside its primary key: see txn.Tx.Load.
-func (t *Table) InsertAll(ctx context.Context, rs []row.Row) error {
+// InsertAll is Insert of many rows without a conflict clause. It keeps their values but not their memory, which the caller may use again.
+// n counts the inserted rows, so rs[n] is the one that broke a constraint.
+func (t *Table) InsertAll(ctx context.Context, rs []row.Row) (n int, err error) {
 	var invalid error // the rows before an invalid one may fail first
 	for i, r := range rs {
 		if invalid = t.validate(r); invalid != nil {
@@ -61,32 +61,32 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) error {
 			break
 		}
 	}
-	if invalid == nil && t.tx.Growing() {
-		if ok, err := t.load(rs); ok || err != nil {
-			return err
+	if invalid == nil && !hasDeferrable(t.Relation) {
+		if ok, err := t.tx.InsertAll(t.Relation, rs); err != nil {
+			return 0, err
+		} else if ok {
+			return len(rs), t.checkSize()
 		}
 	}
-	for _, r := range rs {
+	for i, r := range rs {
 		if _, err := t.insert(ctx, slices.Clone(r), nil); err != nil {
-			return err
+			return i, err
 		}
 	}
-	return invalid
+	return len(rs), invalid
 }
 
 // Load is the fast way of InsertAll alone, for a caller that knows of many rows to come. It inserts all rows or none (ok is false).
 func (t *Table) Load(rs []row.Row) (ok bool, err error) {
-	if slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
+	if hasDeferrable(t.Relation) || slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
 		return false, nil
 	}
-	return t.load(rs)
+	return t.tx.Load(t.Relation, t.Relation.Indexes, rs)
 }
 
-func (t *Table) load(valid []row.Row) (ok bool, err error) {
-	if slices.ContainsFunc(t.Relation.Indexes, func(x catalog.Index) bool { return x.Unique }) {
-		return false, nil
-	}
-	return t.tx.Load(t.Relation, valid)
+// hasDeferrable reports whether a table has a deferrable unique constraint, whose values may collide for a while.
+func hasDeferrable(rel *catalog.Relation) bool {
+	return slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool { return x.Deferrable })
 }
 
 // insert adds a row that is valid by itself.
@@ -193,6 +193,11 @@ func (t *Table) write(c txn.Change) error {
 	if err := t.tx.Write(c); err != nil {
 		return err
 	}
+	return t.checkSize()
+}
+
+// checkSize fails when the transaction holds too much in memory.
+func (t *Table) checkSize() error {
 	if limit := t.db.o.MaxTransaction; t.tx.Size() > int64(limit) {
 		return errs.SQL(codes.OutOfMemory, "the transaction has changed more than %v of rows", limit).
 			WithHint("Commit in parts: COPY or INSERT fewer rows at a time.")
