@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
-	"slices"
 	"sort"
 	"sync"
 
@@ -108,7 +107,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 	if used, err := tx.anyUsed(sets); !distinct || used || err != nil {
 		return false, err
 	}
-	if tx.disk == nil || len(tx.changes)+len(tx.claimed) > 0 || slices.ContainsFunc(tx.savepoints, savepoint.awaitsSpill) {
+	if tx.disk == nil || len(tx.changes)+len(tx.claimed) > 0 {
 		if err := tx.spill(); err != nil {
 			return false, err
 		}
@@ -120,7 +119,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 	if err := d.loaded.sorter.Spill(); err != nil {
 		return false, err
 	}
-	start := place{d.count, d.size}
+	start := d.end()
 	blocks := d.appendLoad(rel, sets, rs)
 	publish := func() {
 		d.loaded.add(rel.ID, blocks)
@@ -135,7 +134,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 		d.highest[set.id] = max(d.highest[set.id], string(set.sorted[len(set.sorted)-1]))
 	}
 	if taken, err := tx.seq.anyStored(sets); taken || err != nil {
-		if undo := tx.rollbackDisk(start.ordinal); undo != nil {
+		if undo := tx.rollbackDisk(start); undo != nil {
 			return false, undo
 		}
 		return false, err
@@ -176,7 +175,7 @@ func (d *spilled) appendLoad(rel *catalog.Relation, sets []keySet, rs []row.Row)
 // appendBlocks appends new rows with rising keys.
 func (d *spilled) appendBlocks(rel *catalog.Relation, keys [][]byte, rs []row.Row) (blocks []block) {
 	for i := 0; i < len(rs); {
-		b, first := block{first: string(keys[i]), at: place{d.count, d.size + int64(len(d.out))}}, i
+		b, first := block{first: string(keys[i]), at: d.end()}, i
 		for ; i < len(rs) && b.end-b.at.offset < blockBytes; i++ {
 			d.change(&Change{Relation: rel, Key: keys[i], New: rs[i]}, entry{last: nowhere})
 			b.end = d.size + int64(len(d.out))

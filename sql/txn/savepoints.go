@@ -10,22 +10,39 @@ import (
 
 type savepoint struct {
 	name    string
-	count   int // of all changes
+	at      place // in the file; changes and claimed come after it
 	changes []Change
 	records int
 	claimed []claim
 	size    int64
 	// redefined says that a later definition has dropped or widened changes, so a spill does not write those of the savepoint. It keeps them
-	// in memory; spilled then says that the file has others in their place.
-	redefined, spilled bool
+	// in memory.
+	redefined bool
 }
-
-// awaitsSpill reports whether the savepoint keeps changes that it takes for the next ones in the file.
-func (sp savepoint) awaitsSpill() bool { return sp.redefined && !sp.spilled }
 
 // Savepoint marks a place to come back to.
 func (tx *Tx) Savepoint(name string) {
-	tx.savepoints = append(tx.savepoints, savepoint{name: name, count: tx.Count(), changes: tx.changes, records: len(tx.records), claimed: tx.claimed, size: tx.size})
+	sp := savepoint{name: name, changes: tx.changes, records: len(tx.records), claimed: tx.claimed, size: tx.size}
+	if tx.disk != nil {
+		sp.at = tx.disk.end()
+	}
+	tx.savepoints = append(tx.savepoints, sp)
+}
+
+// placeSavepoints moves the savepoints to disk whose changes and claims a spill has just written. The savepoints before next are done;
+// it gives the new next.
+func (tx *Tx) placeSavepoints(next, changes, claims int) int {
+	for ; next < len(tx.savepoints); next++ {
+		sp := &tx.savepoints[next]
+		if sp.redefined || len(sp.changes)+len(sp.claimed) == 0 {
+			continue
+		}
+		if len(sp.changes) > changes || len(sp.claimed) > claims {
+			break
+		}
+		sp.at, sp.changes, sp.claimed, sp.size = tx.disk.end(), nil, nil, 0
+	}
+	return next
 }
 
 // Savepoints is how many places there are to come back to.
@@ -40,11 +57,14 @@ func (tx *Tx) RollbackTo(name string) error {
 	if err != nil {
 		return err
 	}
+	if err := tx.failure(); err != nil {
+		return err
+	}
 	sp := tx.savepoints[i]
 	tx.savepoints = tx.savepoints[:i+1]
 	if tx.disk != nil {
 		tx.disk.define(tx.records[:sp.records])
-		if sp.spilled || sp.count < tx.disk.count {
+		if sp.at != tx.disk.end() {
 			return tx.rollbackSpilled(sp)
 		}
 	}
@@ -64,6 +84,13 @@ func (tx *Tx) RollbackTo(name string) error {
 	return nil
 }
 
+// failure is the error of the disk that has ended the transaction; nil: none.
+func (tx *Tx) failure() error {
+	tx.seq.mu.Lock()
+	defer tx.seq.mu.Unlock()
+	return tx.broken
+}
+
 // rollbackSpilled goes back to a savepoint after which changes have gone to disk.
 func (tx *Tx) rollbackSpilled(sp savepoint) error {
 	tx.changes, tx.claimed, tx.records, tx.size = slices.Clip(sp.changes), slices.Clip(sp.claimed), tx.records[:sp.records], sp.size
@@ -72,10 +99,7 @@ func (tx *Tx) rollbackSpilled(sp savepoint) error {
 		tx.claims[c.entry] = c.now
 	}
 	tx.index()
-	if older := sp.count - len(sp.changes); older < tx.disk.count {
-		return tx.rollbackDisk(older)
-	}
-	return nil
+	return tx.rollbackDisk(sp.at)
 }
 
 // detachChanges copies the changes in memory before a definition alters them. Savepoints keep the originals.
@@ -86,15 +110,13 @@ func (tx *Tx) detachChanges() {
 	}
 }
 
-// rollbackDisk forgets the changes on disk from an ordinal on. After an error the transaction cannot commit.
-func (tx *Tx) rollbackDisk(to int) error {
-	err := tx.disk.rollback(to)
+// rollbackDisk forgets the changes on disk from a place on. After an error the transaction cannot commit.
+func (tx *Tx) rollbackDisk(to place) error {
+	if err := tx.disk.rollback(to); err != nil {
+		return tx.fail(err)
+	}
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()
-	if err != nil {
-		tx.broken = err
-		return err
-	}
 	tx.disk.loaded.truncate(tx.disk.size) // the ordered map has their locks now
 	return nil
 }

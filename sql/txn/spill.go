@@ -124,9 +124,9 @@ func (d *spilled) putAll(entries map[Resource]entry) error {
 	return nil
 }
 
-// rollback forgets the changes and claims from an ordinal on; locks stay.
-func (d *spilled) rollback(to int) error {
-	s, end := d.scan(to), nowhere
+// rollback forgets the changes and claims from a place on; locks stay.
+func (d *spilled) rollback(to place) error {
+	s := scanner{d: d, at: to, end: d.size}
 	for {
 		r, err := s.next()
 		if err == io.EOF {
@@ -135,13 +135,7 @@ func (d *spilled) rollback(to int) error {
 		if err != nil {
 			return err
 		}
-		if r.place.ordinal < to {
-			continue
-		}
-		if end == nowhere {
-			end = r.place
-		}
-		if r.before.last != nowhere && r.before.last.ordinal >= to || r.flags&isClaim == 0 && !r.change.Relation.Keyed() {
+		if r.before.last.offset >= to.offset || r.flags&isClaim == 0 && !r.change.Relation.Keyed() {
 			continue
 		}
 		e, _, err := d.get(r.resource)
@@ -153,11 +147,8 @@ func (d *spilled) rollback(to int) error {
 			return err
 		}
 	}
-	if end != nowhere {
-		d.size = end.offset
-	}
-	d.count = to
-	for len(d.starts) > 0 && (d.starts[len(d.starts)-1].ordinal > to || d.starts[len(d.starts)-1].offset > d.size) {
+	d.count, d.size = to.ordinal, to.offset
+	for len(d.starts) > 0 && d.starts[len(d.starts)-1].offset > d.size {
 		d.starts = d.starts[:len(d.starts)-1]
 	}
 	return d.space.Flush()
@@ -200,8 +191,13 @@ func (tx *Tx) spill() error {
 		}
 		tx.disk = d
 	}
+	return tx.fail(tx.moveToDisk())
+}
+
+// moveToDisk is spill once there is a file. After an error the file, the ordered map and the savepoints may disagree.
+func (tx *Tx) moveToDisk() error {
 	d := tx.disk
-	d.starts = append(d.starts, place{d.count, d.size})
+	d.starts = append(d.starts, d.end())
 	known := make(map[Resource]entry, len(tx.latest))
 	look := func(r Resource) (entry, error) {
 		e, ok := known[r]
@@ -213,9 +209,12 @@ func (tx *Tx) spill() error {
 		}
 		return e, nil
 	}
-	claims := tx.claimed
+	claims, placed := tx.claimed, 0
 	for i := 0; ; i++ {
-		for len(claims) > 0 && claims[0].at <= d.count {
+		for {
+			if placed = tx.placeSavepoints(placed, i, len(tx.claimed)-len(claims)); len(claims) == 0 || claims[0].at > d.count {
+				break
+			}
 			c := claims[0]
 			claims = claims[1:]
 			e, err := look(c.entry)
@@ -258,11 +257,5 @@ func (tx *Tx) spill() error {
 	tx.dropFromMemory(held)
 	tx.changes, tx.claimed, tx.claims, tx.size = nil, nil, nil, 0
 	clear(tx.latest)
-	for i := range tx.savepoints {
-		sp := &tx.savepoints[i]
-		if sp.spilled = sp.redefined; !sp.redefined {
-			sp.changes, sp.claimed, sp.size = nil, nil, 0
-		}
-	}
 	return nil
 }

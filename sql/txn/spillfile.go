@@ -36,9 +36,12 @@ type noted struct {
 	change   Change
 }
 
+// end is the place of the next record.
+func (d *spilled) end() place { return place{d.count, d.size + int64(len(d.out))} }
+
 // append writes a record of at most three rows and gives its place.
 func (d *spilled) append(flags byte, relation int, before entry, id delta.RelationID, key []byte, parts ...row.Row) place {
-	at := place{d.count, d.size + int64(len(d.out))}
+	at := d.end()
 	start := len(d.out)
 	d.out = append(d.out, 0, 0, 0, 0, flags)
 	d.out = binary.AppendUvarint(d.out, uint64(relation))

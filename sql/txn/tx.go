@@ -246,12 +246,18 @@ func (tx *Tx) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
 // onDisk is spilled.last; an error ends the transaction.
 func (tx *Tx) onDisk(res Resource, n int) (noted, bool) {
 	r, ok, err := tx.disk.last(res, n)
+	_ = tx.fail(err)
+	return r, ok
+}
+
+// fail notes an error of the disk, after which the transaction cannot go on, and returns it. nil is none.
+func (tx *Tx) fail(err error) error {
 	if err != nil {
 		tx.seq.mu.Lock()
 		tx.broken = err
 		tx.seq.mu.Unlock()
 	}
-	return r, ok
+	return err
 }
 
 // Claim notes that the row at key takes an entry of a unique index; the caller holds the entry's lock. Claimed gives the
@@ -275,11 +281,7 @@ func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
 		return key, ok
 	}
 	e, _, err := tx.disk.get(res)
-	if err != nil {
-		tx.seq.mu.Lock()
-		tx.broken = err
-		tx.seq.mu.Unlock()
-	}
+	_ = tx.fail(err)
 	return e.key, e.last != nowhere
 }
 
