@@ -197,3 +197,26 @@ func TestUniqueValuesOutlastADropAndASpill(t *testing.T) {
 		"BEGIN", "INSERT INTO b SELECT generate_series(1, 5)", "INSERT INTO a VALUES (1, 1)", "DROP TABLE b", "INSERT INTO wide VALUES (repeat('x', 500000))")
 	answers(t, c, "INSERT INTO a VALUES (2, 1)", "23505")
 }
+
+// The values of a new unique index stay taken after a rollback to a savepoint that follows it directly.
+func TestNewUniqueIndexOutlastsARollbackOnDisk(t *testing.T) {
+	c := nodetest.StartWith(t, soonOnDisk).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, u int)", "INSERT INTO t VALUES (1, 1)",
+		"BEGIN", "CREATE UNIQUE INDEX ON t (u)", "SAVEPOINT s", "INSERT INTO t SELECT g, g FROM generate_series(2, 2000) g", "ROLLBACK TO s")
+	answers(t, c, "INSERT INTO t VALUES (2, 1)", "23505")
+}
+
+// A transaction removes the duplicates of a value and makes it unique: the index leads to the row that is left.
+func TestUniqueIndexAfterRemovedDuplicates(t *testing.T) {
+	for _, spill := range []node.Spill{{}, {Transaction: 1, Tick: 1, Batch: 1}} {
+		c := nodetest.StartWith(t, node.Config{Spill: spill}).Connect(t)
+		for _, kind := range []string{"TABLE", "TEMP TABLE"} {
+			nodetest.Exec(t, c, "CREATE "+kind+" t (id int PRIMARY KEY, u int)", "INSERT INTO t VALUES (1, 5), (2, 5), (3, 5), (4, 5), (5, 7), (6, 7), (7, 8)",
+				"BEGIN", "DELETE FROM t WHERE id IN (1, 3, 5, 7)", "UPDATE t SET u = 6 WHERE id = 4", "CREATE UNIQUE INDEX ON t (u)", "COMMIT")
+			for u, id := range map[int]string{5: "2", 6: "4", 7: "6", 8: ""} {
+				answers(t, c, fmt.Sprint("SELECT id FROM t WHERE u = ", u), id)
+			}
+			answers(t, c, "INSERT INTO t VALUES (9, 5)", "23505")
+		}
+	}
+}

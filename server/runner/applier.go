@@ -53,13 +53,8 @@ type applier struct {
 	loading map[string]bool
 	it      record.Iterator
 	filling atomic.Pointer[filling] // the index that is being filled; nil: none
-}
-
-// filling is how far a new index is.
-type filling struct {
-	relation, index delta.RelationID
-	rows            int64 // of the table
-	done            atomic.Int64
+	// newUnique are the unique indexes that the append has filled from stored rows.
+	newUnique []newUnique
 }
 
 // next reads what is there, at least one entry.
@@ -131,7 +126,7 @@ func (a *applier) apply(ctx context.Context, entries []log.Entry) (*tick, error)
 				return nil, err
 			}
 		}
-		if err := a.entry(ctx, t, &entries[i]); err != nil {
+		if err := a.endFills(a.entry(ctx, t, &entries[i])); err != nil {
 			return nil, fmt.Errorf("applying the append at %v: %w", entries[i].Position, err)
 		}
 		a.noteAppend(t, &entries[i], noted)
@@ -461,6 +456,9 @@ func (a *applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row
 // stands before this one's.
 func (a *applier) unindex(x *catalog.Index, entry, key []byte) error {
 	if x.Unique {
+		if err := a.noteVacated(x.ID, key); err != nil {
+			return err
+		}
 		has, found, err := a.batch.GetIndex(x.ID, entry)
 		if err != nil || !found || string(has) != string(key) {
 			return err
@@ -573,19 +571,4 @@ func (a *applier) redefine(before, after *catalog.Relation) error {
 		return a.batch.Drop(before.ID)
 	}
 	return nil
-}
-
-// fill gives a new index its entries.
-func (a *applier) fill(rel *catalog.Relation, x *catalog.Index) error {
-	p := &filling{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
-	a.filling.Store(p)
-	defer a.filling.Store(nil)
-	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([]byte, error) {
-		p.done.Add(1)
-		r, err := rows.Decode(rel, encoded)
-		if err != nil {
-			return nil, err
-		}
-		return rows.StoredEntry(rel, x, r, key), nil
-	})
 }

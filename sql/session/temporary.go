@@ -125,6 +125,11 @@ func (s *Session) takeTemporary() temporaryPart {
 func (s *Session) keepTemporary(p temporaryPart) error {
 	t, store := &s.temporaries, s.db.o.Temporary
 	t.over = nil
+	if len(p.changed) > 0 { // first, because the rows from before may not fit a new unique index
+		if err := store.Write(p.changed); err != nil {
+			return err
+		}
+	}
 	for i, r := range p.defined {
 		if slices.ContainsFunc(p.defined[i+1:], func(later *catalog.Record) bool { return later.ID == r.ID }) {
 			continue // a later definition takes its place
@@ -151,10 +156,7 @@ func (s *Session) keepTemporary(p temporaryPart) error {
 			}
 		}
 	}
-	if len(p.changed) == 0 {
-		return nil
-	}
-	return store.Write(p.changed)
+	return nil
 }
 
 // dropTemporary removes all temporary objects of the session, without a transaction.
