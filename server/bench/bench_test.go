@@ -91,7 +91,7 @@ func TestCopy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("two servers take some seconds")
 	}
-	r, err := bench.Copy(t.Context(), bench.CopyOptions{Scale: 0.01, Runs: 1})
+	r, err := bench.Copy(t.Context(), bench.CopyOptions{Scale: 0.01, Runs: 1, Shuffled: true})
 	if errs.Is(err, errs.Unavailable) {
 		testenv.Need(t, "PostgreSQL 15, and tpchgen-cli from PyPI", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,7 +44,7 @@ func copyPairs(t *testing.T, c *pgx.Conn, pairs []pair) string {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code + " " + e.Detail + " " + e.Where
 	} else if err != nil {
-		t.Fatal(err)
+		return err.Error()
 	}
 	return "ok"
 }
@@ -229,5 +230,31 @@ func TestShuffledLoadBesideOtherWriters(t *testing.T) {
 			answers(t, c, "COMMIT", "40001")
 			nodetest.Eventually(t, c, "SELECT count(*) FROM t", "2001")
 		}
+	}
+}
+
+// Of loads that run side by side and share one key or one unique value, exactly one commits.
+func TestRacingLoads(t *testing.T) {
+	s := nodetest.StartWith(t, soonOnDisk)
+	conns := []*pgx.Conn{s.Connect(t), s.Connect(t), s.Connect(t)}
+	for round := range 4 {
+		nodetest.Exec(t, conns[0], "DROP TABLE IF EXISTS t", createPairs)
+		states := make([]string, len(conns))
+		var loads sync.WaitGroup
+		for i, c := range conns {
+			pairs := shuffledPairs(1+i*2001, 1+i*2001)
+			shared := &pairs[400+300*round+100*i]
+			if round%2 == 0 {
+				shared.id = -1
+			} else {
+				shared.u = -1
+			}
+			loads.Go(func() { states[i], _, _ = strings.Cut(copyPairs(t, c, pairs), " ") })
+		}
+		loads.Wait()
+		if slices.Sort(states); !slices.Equal(states, []string{"23505", "23505", "ok"}) {
+			t.Fatalf("round %d: %v", round, states)
+		}
+		answers(t, conns[0], "SELECT count(*) FROM t", "2000")
 	}
 }
