@@ -11,6 +11,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
@@ -50,7 +51,7 @@ func (e *Engine) Run(ctx context.Context) error {
 		if err != nil {
 			// A child that cannot start (no memory, no descriptors) is tried again, ever more slowly.
 			pause = min(max(2*pause, 10*time.Millisecond), time.Second)
-			if !sleep(ctx, pause) {
+			if !clock.Sleep(ctx, pause) {
 				return nil
 			}
 			continue
@@ -66,17 +67,6 @@ func (e *Engine) Run(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // stop closes the control socket, at which the child exits.
