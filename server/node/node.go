@@ -54,6 +54,7 @@ type Node struct {
 	Tables     *heap.Store
 	Views      *heap.Store
 	Columnar   *columnar.Store
+	Mirrors    *columnar.Store
 	Versions   *views.Latest[*version.Version]
 	Runner     *runner.Runner
 	compaction *runner.Compaction
@@ -192,6 +193,11 @@ func (n *Node) openStores() (err error) {
 		return err
 	}
 	n.onClose(n.Columnar.Close)
+	// Checkpoints flush the mirrors. A mirror that is flushed in between does not outlast a crash.
+	if n.Mirrors, err = columnar.Open(columnar.Options{Dir: n.dir.dir("columnar/views"), FlushEvery: time.Hour}); err != nil {
+		return err
+	}
+	n.onClose(n.Mirrors.Close)
 	n.Versions = &views.Latest[*version.Version]{}
 	n.onClose(n.Versions.Close)
 	n.Engine, err = duck.Open(duck.Options{Command: n.config.EngineCommand, MemoryLimit: n.config.EngineMemory,
@@ -238,7 +244,7 @@ func (n *Node) openSQL() (err error) {
 		Hurry: hurry, WaitApplied: func(ctx context.Context, p log.Position) error { return n.Runner.WaitApplied(ctx, p) }})
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
 	n.Runner, err = runner.Open(runner.Options{LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
-		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: n.markTime,
+		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: n.markTime,
 		Codec: n.codec, Compile: n.compile, Applied: n.Sequencer.Applied, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep,
 		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace})
@@ -370,6 +376,7 @@ func (n *Node) Run(ctx context.Context) error {
 	ground.run("log", n.Log.Run)
 	follow.run("analytical engine", n.Engine.Run)
 	follow.run("column store", n.Columnar.Run)
+	follow.run("mirrors of views", n.Mirrors.Run)
 	follow.run("views", n.Runner.Run)
 	doors.run("HTTP", func(ctx context.Context) error { // health is answered while recovery goes on
 		return serveHTTP(ctx, n.listeners.http, studio.Handler(n.handler()), httpLimits{connections: connections(maxHTTP),

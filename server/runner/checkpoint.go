@@ -39,6 +39,7 @@ func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch,
 // returns: replay starts there at the latest.
 func (f *follower) checkpoint() error {
 	if f.records = 0; f.saved == f.pos { // writing it again in its place would leave none if that is cut short
+		f.mirrors.save(f.pos)
 		return nil
 	}
 	heaps := make(chan error)
@@ -46,6 +47,7 @@ func (f *follower) checkpoint() error {
 	if err := errors.Join(f.o.Columnar.Flush(), <-heaps); err != nil {
 		return err
 	}
+	f.mirrors.save(f.pos)
 	dir := f.o.FS.PathJoin(f.o.Dir, strconv.FormatUint(uint64(f.pos.Epoch), 10)+"-"+strconv.FormatUint(f.pos.Sequence, 10))
 	if err := f.o.FS.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -111,7 +111,11 @@ func (f *follower) emit(v *view, d delta.Delta, t *tick, b *heap.Batch) error {
 	if b == nil {
 		return nil
 	}
-	return v.write(b)
+	err := v.write(b)
+	if err == nil {
+		f.mirrors.follow(v, d, b)
+	}
+	return err
 }
 
 // finish does the work of a view that needs the state at the end of the tick: it computes a view without state, runs the query of a

@@ -36,7 +36,7 @@ func (f *follower) patiently(ctx context.Context, apply func() error) error {
 	return f.o.patient(ctx, again, apply)
 }
 
-// columns are the changes for the columnar store: those of tables and streams. Views are read from the heap.
+// columns are the changes for the columnar store: those of tables and streams.
 func (f *follower) columns(t *tick) []columnar.RelationChange {
 	cs := f.dueExpirations()
 	for _, d := range t.changed {

@@ -32,6 +32,7 @@ type follower struct {
 	// levels groups the views. The views of one level read only those of the levels before it.
 	levels    [][]*view
 	backfills []*backfill
+	mirrors   mirrors
 	records   int64                             // since the last checkpoint
 	changed   map[delta.RelationID]log.Position // when each view changed last
 	status    status
@@ -44,6 +45,11 @@ type follower struct {
 func (f *follower) step(ctx context.Context, t *tick) (err error) {
 	if t.to.Compare(f.pos) <= 0 {
 		return nil
+	}
+	if f.mirrors.byID == nil && f.o.Views.Position().Less(t.to) {
+		if err := f.mirrors.resume(f.catalog); err != nil {
+			return err
+		}
 	}
 	f.mark()
 	defer f.status.stale.Store(true)
@@ -112,6 +118,7 @@ func (f *follower) redefine(t *tick, b *heap.Batch) error {
 		if d.after != nil {
 			err = f.start(rel, t, b)
 		} else if delete(f.changed, rel.ID); b != nil {
+			f.mirrors.drop(rel.ID)
 			err = b.Drop(rel.ID)
 		}
 		if err != nil {
@@ -219,5 +226,6 @@ func (f *follower) publish(tables *heap.Snapshot) error {
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
+	f.mirrors.publish(v)
 	return f.o.Versions.Publish(v)
 }

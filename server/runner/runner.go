@@ -31,6 +31,7 @@ type Options struct {
 	Tables   *heap.Store // rows of tables and rejected relations
 	Views    *heap.Store // rows of materialized views
 	Columnar *columnar.Store
+	Mirrors  *columnar.Store // columns of the views that the analytical engine reads
 	Versions *views.Latest[*version.Version]
 	Clock    clock.Clock
 
@@ -140,7 +141,7 @@ func Open(o Options) (*Runner, error) {
 	r.applier = &applier{o: &r.o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
 		open: map[delta.RelationID]*changes{}, touched: map[delta.RelationID]*catalog.Relation{}, referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}}
 	r.follower = &follower{o: &r.o, pos: start, saved: start, together: together, catalog: o.Catalog.Current(), history: r.past.floor,
-		changed: map[delta.RelationID]log.Position{}}
+		changed: map[delta.RelationID]log.Position{}, mirrors: mirrors{o: &r.o}}
 	for _, rel := range o.Catalog.Current().Relations() {
 		if rel.Kind == catalog.MaterializedView {
 			r.follower.views = append(r.follower.views, r.follower.open(new(view), rel))

@@ -44,6 +44,8 @@ type view struct {
 	failed          error
 	edits, unsorted []heap.Edit
 	encoded         []byte
+	// origins has, for each edit that adds rows, the index of its row in the delta.
+	origins []int
 }
 
 // open compiles a definition into v. The circuit is empty. A query that does not compile leaves the view broken.
@@ -88,7 +90,7 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 // encode turns a change of the view into its edits: one for each key, in the order of keys, which the heap takes fastest.
 func (v *view) encode(d delta.Delta) []heap.Edit {
 	if cap(v.unsorted) > 4*partRows {
-		v.unsorted, v.edits, v.encoded = nil, nil, nil
+		v.unsorted, v.edits, v.encoded, v.origins = nil, nil, nil, nil
 	}
 	all, buf, keyed := v.unsorted[:0], v.encoded[:0], v.rel.Keyed()
 	r := make(row.Row, len(v.schema.Columns))
@@ -101,22 +103,26 @@ func (v *view) encode(d delta.Delta) []heap.Edit {
 			all = append(all, heap.Edit{Key: buf[middle:], Weight: w})
 		case w < 0:
 			all = append(all, heap.Edit{Key: buf[start:middle], Old: buf[middle:]})
-		case w > 0:
+		default:
 			all = append(all, heap.Edit{Key: buf[start:middle], Row: buf[middle:]})
 		}
 	}
-	v.unsorted, v.edits, v.encoded = all, v.edits[:0], buf
+	v.unsorted, v.edits, v.encoded, v.origins = all, v.edits[:0], buf, v.origins[:0]
 	for _, p := range byKey(all) {
-		e, n := &all[p.index], len(v.edits)
-		if n == 0 || !bytes.Equal(v.edits[n-1].Key, e.Key) {
-			v.edits = append(v.edits, *e)
-		} else if last := &v.edits[n-1]; e.Old != nil {
-			last.Old = e.Old
-		} else {
-			last.Row, last.Weight = e.Row, last.Weight+e.Weight
+		switch e, last := &all[p.index], len(v.edits)-1; {
+		case d.Weight(p.index) == 0:
+		case last < 0 || !bytes.Equal(v.edits[last].Key, e.Key):
+			v.edits, v.origins = append(v.edits, *e), append(v.origins, p.index)
+		case e.Old != nil:
+			v.edits[last].Old = e.Old
+		case keyed:
+			v.edits[last].Row, v.origins[last] = e.Row, p.index
+		case v.edits[last].Weight == -e.Weight:
+			v.edits, v.origins = v.edits[:last], v.origins[:last]
+		default:
+			v.edits[last].Weight += e.Weight
 		}
 	}
-	v.edits = slices.DeleteFunc(v.edits, func(e heap.Edit) bool { return !keyed && e.Weight == 0 })
 	return v.edits
 }
 

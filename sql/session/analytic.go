@@ -17,7 +17,7 @@ import (
 func (d *Database) source(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (_ *duck.Source, err error) {
 	src := &duck.Source{ID: uint64(rel.ID), Name: rel.Name, Columns: rel.RowSchema().Columns}
 	if rel.Temporary() {
-		src.Inline, err = d.images.of(ctx, d.o.Tables, nil, rel, d.o.Temporary.Changed(rel.ID))
+		src.Inline, err = d.images.of(ctx, d.o.Tables, rel, d.o.Temporary.Changed(rel.ID))
 		return src, err
 	}
 	switch rel.Kind {
@@ -28,7 +28,13 @@ func (d *Database) source(ctx context.Context, v *version.Version, rel *catalog.
 		}
 		return columns(src, r, bounds)
 	case catalog.MaterializedView:
-		src.Inline, err = d.images.of(ctx, v.Views, d.o.Views, rel, v.Changed[rel.ID])
+		if r, ok := v.Mirrors.Read(rel.ID); ok {
+			return columns(src, r, bounds)
+		}
+		if d.estimate(rel) > maxImage {
+			return nil, declined(&duck.Unsupported{Reason: "a view without a mirror is too large for an image in memory"})
+		}
+		src.Inline, err = d.images.of(ctx, v.Views, rel, v.Changed[rel.ID])
 		return src, err
 	}
 	return nil, errs.New(errs.Internal, "the analytical engine does not read %s %q", rel.Kind, rel.Name)

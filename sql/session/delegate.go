@@ -24,6 +24,8 @@ type delegation struct {
 	// plan is what the row executor runs; parts are the sub-plans that its exec.Delegated leaves stand for.
 	plan  plan.Node
 	parts []plan.Node
+	// relations are those that the parts read.
+	relations []*catalog.Relation
 	// version is set before the plan runs.
 	version *version.Version
 }
@@ -97,7 +99,7 @@ func projectsScan(n plan.Node) bool {
 
 // leaf makes the leaf for a translated part. If the engine gives it back, byRows runs instead.
 func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
-	d.parts = append(d.parts, part)
+	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
 	return &exec.Delegated{Node: part, MayDeclineLate: t.Fallible,
 		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
 		Fallback: func() plan.Node {
@@ -107,6 +109,18 @@ func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) 
 			}
 			return byRows
 		}}
+}
+
+// mirror has the large views that the engine will read kept as columns. It runs before the statement takes its version.
+func (d *delegation) mirror(ctx context.Context) error {
+	for _, rel := range d.relations {
+		if rel.Kind == catalog.MaterializedView && d.s.db.estimate(rel) >= fewRows {
+			if err := d.s.db.o.Circuits.Mirror(ctx, rel.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // prepare compiles the plan, and gives src a version if it has none.

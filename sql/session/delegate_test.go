@@ -102,12 +102,17 @@ func TestBoundedScans(t *testing.T) {
 }
 
 // The engine sees a view's rows after changes of any size, and an older snapshot keeps its own.
-func TestImagesFollowViews(t *testing.T) {
+func TestEngineFollowsViews(t *testing.T) {
 	s := nodetest.Start(t)
 	c, old := s.Connect(t), s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k int, v int)", "INSERT INTO t SELECT i, i / 2, i % 5 / 4 FROM generate_series(1, 12000) i",
 		"CREATE MATERIALIZED VIEW keyed AS SELECT k, max(v) v FROM t GROUP BY k", "CREATE MATERIALIZED VIEW bag AS SELECT k, v FROM t")
 	queries := []string{"SELECT count(*), sum(k), sum(k * v) FROM keyed", "SELECT count(*), sum(k), sum(k * v) FROM bag"}
+	sameAsByRows(t, c, routeRows, "SELECT k + 1 FROM keyed LIMIT 3", "TABLE bag")
+	older := s.Connect(t) // than the mirrors
+	nodetest.Exec(t, older, "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT FROM t WHERE id = 1")
+	defer sameAsByRows(t, older, routeWhole, queries...)
+	nodetest.Exec(t, c, "DELETE FROM t WHERE id > 11990", "TABLE bag LIMIT 1")
 	nodetest.Exec(t, old, "BEGIN ISOLATION LEVEL REPEATABLE READ")
 	sameAsByRows(t, old, routeWhole, queries...)
 	random := rand.New(rand.NewPCG(1, 2))

@@ -26,6 +26,8 @@ type Circuits interface {
 	// Backfill computes a view of the catalog snap before its definition is committed, with what it can reuse of the view old. release is
 	// called after the commit, and after an error too.
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
+	// Mirror has a view kept as columns, from the newest version on.
+	Mirror(ctx context.Context, id delta.RelationID) error
 	// Verify computes a view anew and counts the rows that the view lacks, and that it has too many.
 	Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error)
 }

@@ -26,7 +26,7 @@ import (
 // engine's fixed cost of about 0.2 ms and the making of column images weigh more than its speed.
 const fewRows = 5000
 
-// maxImage is how many rows a temporary table may have to be read by the analytical engine, which gets an image of it.
+// maxImage is how many rows a relation may have for the analytical engine to get an image of it.
 const maxImage = 1_000_000
 
 // route is how a plan is run, as far as it does not depend on the moment.
@@ -109,6 +109,17 @@ func overScan(n plan.Node) bool {
 	return ok
 }
 
+// listsView reports whether a plan returns a row for each row that it reads of a materialized view. Columns would save it no work.
+func listsView(n plan.Node) bool {
+	switch n := n.(type) {
+	case *plan.Project, *plan.Limit:
+		return listsView(n.Inputs()[0])
+	case *plan.Scan:
+		return n.Relation.Kind == catalog.MaterializedView
+	}
+	return false
+}
+
 // choice is a route at one moment: which executor, and why.
 type choice struct {
 	analytic   bool // the analytical engine answers the whole plan
@@ -148,6 +159,9 @@ func (s *Session) choose(r *route, args []row.Value) (choice, error) {
 	}
 	if total < fewRows && forced != "analytic" {
 		return choice{reason: fmt.Sprintf("about %d rows to look at", total)}, nil
+	}
+	if r.single && listsView(r.optimized) && forced != "analytic" {
+		return choice{reason: "the view's rows are returned as they are read"}, nil
 	}
 	d := s.newDelegation(r, r.correlated, args)
 	t, err := duck.Translate(d.plan, d.context)
@@ -301,6 +315,11 @@ func (s *Session) byRow(ctx context.Context, r *route, args []row.Value) (batche
 
 // runChoice runs a route in the row executor, which takes the rows of delegated parts from the analytical engine.
 func (s *Session) runChoice(ctx context.Context, r *route, c choice, args []row.Value) (_ batches, err error) {
+	if c.delegation != nil {
+		if err := c.delegation.mirror(ctx); err != nil {
+			return nil, err
+		}
+	}
 	src, program := &source{s: s, single: r.single}, r.row
 	if src.held, err = s.version(ctx, r); err != nil {
 		return nil, err

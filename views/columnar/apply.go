@@ -27,6 +27,8 @@ type RelationChange struct {
 	Drop bool
 	// Time is when the Rows of a stream came, and Expire removes the rows that came up to it. Both are Unix microseconds; 0: none.
 	Time, Expire int64
+	// Mark is the caller's note on the rows after this change. It is flushed with them, and the next change replaces it.
+	Mark delta.Position
 }
 
 // Apply makes the changes of the appends up to pos visible, all at once. A tick at or below Position is skipped, and
@@ -211,7 +213,7 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		r = &relation{id: c.Relation, keyed: c.Keys != nil, schema: c.Rows.Schema()}
 		s.apply.relations[r.id] = r
 	}
-	r.changed, r.dirty = true, true
+	r.changed, r.dirty, r.mark = true, true, c.Mark
 	if c.Expire != 0 {
 		r.expire(c.Expire, c.Time)
 	}

@@ -97,6 +97,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	}
 	m = &manifest{Seed: a.seed, Position: a.position}
 	for _, r := range a.relations {
+		r.listed = true
 		over := r.memory() >= int64(s.opts.RelationTail) || a.memory >= int64(s.opts.AllTails) && 8*r.memory() >= a.memory
 		switch {
 		case r.dirty && (all || over):
@@ -130,7 +131,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 }
 
 func (s *Store) cutRelation(r *relation) (*job, error) {
-	j := &job{r: r, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position, Unfinished: r.unfinished.rows}}
+	j := &job{r: r, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position, Unfinished: r.unfinished.rows, Mark: r.mark}}
 	if r.tail != nil {
 		if err := r.tail.seal(); err != nil {
 			return nil, err
@@ -405,7 +406,7 @@ func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
 		}
 	}
 	for _, e := range m.Relations {
-		if r := a.relations[e.ID]; r != nil {
+		if r := a.relations[e.ID]; r != nil && r.listed {
 			r.saved = e
 		}
 	}

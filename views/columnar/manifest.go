@@ -38,6 +38,8 @@ type manifestRelation struct {
 	Deleted *manifestFile `json:"deleted,omitempty"`
 	// Unfinished is how many rows of the append after Position the segments of a relation without keys have already.
 	Unfinished int64 `json:"unfinished,omitempty"`
+	// Mark is that of the relation's last change.
+	Mark delta.Position `json:"mark,omitzero"`
 }
 
 type manifestSegment struct {

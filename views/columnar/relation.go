@@ -98,6 +98,9 @@ type relation struct {
 
 	// saved is the manifest's entry; its Position says up to where ticks are skipped after a restart.
 	saved manifestRelation
+	// listed is set by the first cut. Until then, an entry with this id is that of a relation which was dropped.
+	listed bool
+	mark   delta.Position
 
 	unfinished unfinished
 }

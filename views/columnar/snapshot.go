@@ -63,7 +63,8 @@ type Relation struct {
 	ID     delta.RelationID
 	Schema *arrow.Schema
 	Keyed  bool
-	Rows   int64 // living ones
+	Rows   int64          // living ones
+	Mark   delta.Position // of the last change
 	// Segments and Tails are in the order in which their rows came, oldest first. There is mostly one tail, or none;
 	// while a flush runs also the one being flushed.
 	Segments []Segment
@@ -189,7 +190,7 @@ func (s *Store) publish() {
 
 // view makes the unchanging form of a relation.
 func (s *Store) view(r *relation) *Relation {
-	w := &Relation{ID: r.id, Schema: r.schema, Keyed: r.keyed, Rows: r.live, store: s}
+	w := &Relation{ID: r.id, Schema: r.schema, Keyed: r.keyed, Rows: r.live, Mark: r.mark, store: s}
 	var held []*counted
 	for _, g := range r.segments {
 		w.Segments = append(w.Segments, Segment{

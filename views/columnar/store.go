@@ -211,7 +211,7 @@ func (s *Store) load(m *manifest, files []string) error {
 }
 
 func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget *int64) (*relation, error) {
-	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, changed: true, unfinished: unfinished{mr.Unfinished, mr.Unfinished}}
+	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, mark: mr.Mark, changed: true, unfinished: unfinished{mr.Unfinished, mr.Unfinished}}
 	schemas := make([]*arrow.Schema, len(mr.Schemas))
 	for i, b := range mr.Schemas {
 		var err error

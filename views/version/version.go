@@ -20,6 +20,7 @@ type Version struct {
 	Tables   *heap.Snapshot
 	Views    *heap.Snapshot
 	Columnar *columnar.Snapshot
+	Mirrors  Mirrors
 	// Changed is the Position of each view's last change, so that what was made of its rows can be kept until then.
 	Changed map[delta.RelationID]log.Position
 	// Broken says why a view has stopped following; nil: none has.
@@ -36,5 +37,5 @@ func (v *Version) Close() error {
 	if v.Of != nil {
 		return v.Of.Release()
 	}
-	return errors.Join(v.Tables.Close(), v.Views.Close(), v.Columnar.Close())
+	return errors.Join(v.Tables.Close(), v.Views.Close(), v.Columnar.Close(), v.Mirrors.close())
 }

@@ -1,0 +1,162 @@
+package runner_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// largeViews makes a view with a key, one with many equal rows, and one that a replay computes differently.
+func largeViews(t *testing.T, c *pgx.Conn) []string {
+	table(t, c, 7000)
+	nodetest.Exec(t, c, "CREATE TABLE s (k int, v int) WITH (append_only)", "CREATE VIEW top AS SELECT 1", // for write
+		"CREATE MATERIALIZED VIEW keyed AS SELECT id, max(v) AS v FROM t GROUP BY id",
+		"CREATE MATERIALIZED VIEW bag AS SELECT k, v % 7 AS v FROM t",
+		"CREATE MATERIALIZED VIEW chance AS SELECT id, CASE WHEN id < 50 THEN random() END AS v FROM t")
+	return []string{"keyed", "bag", "chance"}
+}
+
+// sameInColumns checks that both executors read the same rows of views in one version.
+func sameInColumns(t *testing.T, c *pgx.Conn, views ...string) {
+	t.Helper()
+	for _, view := range views {
+		query := "TABLE " + view + " ORDER BY 1, 2"
+		nodetest.Exec(t, c, "BEGIN ISOLATION LEVEL REPEATABLE READ", "SET LOCAL miracledb.route = analytic")
+		got := nodetest.Text(t, c, query)
+		nodetest.Exec(t, c, "SET LOCAL miracledb.route = 'row'")
+		if want := nodetest.Text(t, c, query); got != want {
+			t.Fatalf("%s has %d bytes as columns and %d as rows:\n%.300s\nwant\n%.300s", view, len(got), len(want), got, want)
+		}
+		nodetest.Exec(t, c, "COMMIT")
+	}
+}
+
+func wantMirrors(t *testing.T, s *nodetest.Server, want int) {
+	t.Helper()
+	held, err := s.Versions.Acquire(t.Context(), s.Log.End())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Release()
+	stored, err := s.Mirrors.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stored.Close()
+	for _, id := range stored.Relations() {
+		if _, ok := held.Value.Mirrors.Read(id); !ok {
+			t.Fatalf("the version lacks mirror %d", id)
+		}
+	}
+	if got := len(stored.Relations()); got != want {
+		t.Fatalf("%d mirrors, want %d", got, want)
+	}
+}
+
+func TestMirrorsFollowWritesAndDefinitions(t *testing.T) {
+	s := inPieces(t)
+	c := s.Connect(t)
+	largeViews(t, c)
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW chance", "TABLE keyed", "SELECT v FROM keyed WHERE id = 1")
+	wantMirrors(t, s, 0)
+	defer write(s.Connect(t), 1)()
+	for _, statement := range []string{
+		"SELECT 1",
+		"UPDATE t SET v = v / 2 WHERE id > 4000",
+		"DELETE FROM t WHERE id > 6500",
+		"CREATE OR REPLACE MATERIALIZED VIEW keyed AS SELECT id, min(v % 5000) AS v FROM t GROUP BY id",
+		"CREATE OR REPLACE MATERIALIZED VIEW bag AS SELECT k, v % 5 AS v FROM t",
+		"CREATE OR REPLACE MATERIALIZED VIEW bag AS SELECT k, v, 1 AS file_index FROM t",
+	} {
+		nodetest.Exec(t, c, statement)
+		sameInColumns(t, c, "keyed", "bag")
+		wantMirrors(t, s, 2)
+	}
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW bag")
+	wantMirrors(t, s, 1)
+	for range 3 {
+		nodetest.Exec(t, c, "UPDATE t SET v = v + 1 WHERE id > 600")
+	}
+	wantMirrors(t, s, 0) // no query has read it meanwhile
+	sameInColumns(t, c, "keyed")
+	wantMirrors(t, s, 1)
+}
+
+// A start resumes the mirrors that are not ahead of the heap.
+func TestMirrorsOutlastRestarts(t *testing.T) {
+	s := nodetest.Start(t)
+	c, earlier := s.Connect(t), t.TempDir()
+	views := largeViews(t, c)
+	sameInColumns(t, c, views...)
+	s.Stop(t)
+	copyFolder(t, s.Data, earlier, "views", "circuits", "columnar/views")
+	s = nodetest.StartOn(t, s.Data)
+	wantMirrors(t, s, 3)
+	nodetest.Exec(t, s.Connect(t), "UPDATE t SET v = 1 WHERE id < 90", "DELETE FROM t WHERE id < 30", "TABLE bag", "INSERT INTO t VALUES (1, 9, 9)", "TABLE bag")
+	restart := func(mirrors int, behind ...string) {
+		s.Stop(t)
+		copyFolder(t, earlier, s.Data, behind...)
+		s = nodetest.StartOn(t, s.Data)
+		wantMirrors(t, s, mirrors)
+		sameInColumns(t, s.Connect(t), views...)
+	}
+	restart(3, "circuits", "columnar/views")
+	restart(0, "circuits", "views")
+	s.Stop(t)
+	for seed := range uint64(4) {
+		p := nodetest.StartProcess(t, s.Data)
+		stop := write(p.Connect(t), seed)
+		time.Sleep(30 * time.Millisecond)
+		if seed%2 == 1 {
+			stop()
+			sameInColumns(t, p.Connect(t), views...)
+		}
+		p.Kill()
+		stop()
+	}
+}
+
+func copyFolder(t *testing.T, from, to string, names ...string) {
+	for _, name := range names {
+		if err := os.RemoveAll(filepath.Join(to, name)); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.CopyFS(filepath.Join(to, name), os.DirFS(filepath.Join(from, name))); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Segments hold a tier's hidden states and all kinds of values, and lose the buckets that expire.
+func TestMirrorsOfTiersAndTypes(t *testing.T) {
+	now := clock.NewManual(time.Now())
+	s := nodetest.StartWith(t, node.Config{Log: broker.Options{Clock: now}})
+	c := s.Connect(t)
+	insert := "INSERT INTO r SELECT now() - i * interval '1 s', i FROM generate_series(1, %d) i"
+	nodetest.Exec(t, c, "CREATE TABLE r (ts timestamptz, v int) WITH (append_only)", "CREATE TYPE mood AS ENUM ('low', 'high')", fmt.Sprintf(insert, 9000),
+		"CREATE MATERIALIZED VIEW tier WITH (retention = '3 h') AS SELECT time_bucket('1 s', ts) AS ts, downsample(v, '1 s', 'mean') AS v FROM r GROUP BY 1",
+		`CREATE MATERIALIZED VIEW types AS SELECT v, ts, v / 7.0 AS a, v::numeric(30, 2) AS "A", md5(v::text)::uuid, ARRAY[v], to_jsonb(v),
+			v * interval '1 h' AS span, nullif(v, 5)::real, 'high'::mood, v > 9 AS yes, NULL AS nothing, 'x'::char(3), 'x'::bytea FROM r`)
+	sameInColumns(t, c, "tier", "types")
+	past := s.Log.End()
+	for range 2 {
+		if err := s.Mirrors.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		now.Advance(40 * time.Minute)
+		nodetest.Exec(t, c, fmt.Sprintf(insert, 100))
+		sameInColumns(t, c, "tier", "types")
+		wantMirrors(t, s, 2)
+	}
+	answers(t, c, "SELECT count(*) < 6500 FROM tier", "t")
+	answers(t, c, fmt.Sprintf("SET miracledb.as_of = '%s'; SELECT count(*) FROM types", past), "9000")
+}
