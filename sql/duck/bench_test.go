@@ -64,7 +64,7 @@ func BenchmarkFlights(b *testing.B) {
 		{"Filter", "select sum(c1) from %s t where c3 = 'ATL'", []int{1, 3}, []row.OID{row.Numeric}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			tr := sqlText(c.sql, []Scan{{0, c.columns}}, c.types...)
+			tr := sqlText(c.sql, []Scan{{Relation: 0, Columns: c.columns}}, c.types...)
 			for b.Loop() {
 				if _, err := all(context.Background(), e, tr, src); err != nil {
 					b.Fatal(err)
@@ -78,7 +78,7 @@ func BenchmarkFlights(b *testing.B) {
 func BenchmarkSelectStar(b *testing.B) {
 	src := flights(b)
 	e := start(b, Options{Directories: []string{os.TempDir()}})
-	tr := sqlText("select * from %s t limit 1000000", []Scan{{0, []int{0, 1, 2, 3, 4}}}, row.Timestamp, row.Int8, row.Int8, row.Text, row.Text)
+	tr := sqlText("select * from %s t limit 1000000", []Scan{{Relation: 0, Columns: []int{0, 1, 2, 3, 4}}}, row.Timestamp, row.Int8, row.Int8, row.Text, row.Text)
 	for _, raw := range []bool{true, false} {
 		name := map[bool]string{true: "Batches", false: "Rows"}[raw]
 		b.Run(name, func(b *testing.B) {

@@ -43,7 +43,7 @@ func TestColumnCache(t *testing.T) {
 // readUntilCached reads all columns until the cache has a number of rows.
 func readUntilCached(t *testing.T, e *Engine, s *Source, rows string) {
 	t.Helper()
-	q := sqlText("select (select sum(estimated_size)::bigint from duckdb_tables()), max(c0 + c1 + c2), max(c3) from %s t", []Scan{{0, []int{0, 1, 2, 3}}}, row.Int8)
+	q := sqlText("select (select sum(estimated_size)::bigint from duckdb_tables()), max(c0 + c1 + c2), max(c3) from %s t", []Scan{{Relation: 0, Columns: []int{0, 1, 2, 3}}}, row.Int8)
 	for deadline := time.Now().Add(time.Minute); ; {
 		got, err := all(t.Context(), e, q, s)
 		if err == nil && got[0] == rows {
@@ -59,7 +59,7 @@ func readUntilCached(t *testing.T, e *Engine, s *Source, rows string) {
 func readFromCacheAlone(t *testing.T, e *Engine, s *Source, rows string) {
 	t.Helper()
 	// The scan stands in a string, so the answer tells what the engine put there.
-	q := sqlText("select $$%s$$ like '% cached%'", []Scan{{0, []int{0, 1, 2, 3}}}, row.Bool)
+	q := sqlText("select $$%s$$ like '% cached%'", []Scan{{Relation: 0, Columns: []int{0, 1, 2, 3}}}, row.Bool)
 	deadline := time.Now().Add(time.Minute)
 	for cached := []string(nil); !slices.Equal(cached, []string{"t"}); {
 		readUntilCached(t, e, s, rows)
@@ -86,7 +86,7 @@ func TestCachedZerosKeepTheirSign(t *testing.T) {
 	}
 	e := start(t, Options{Directories: []string{dir}})
 	readFromCacheAlone(t, e, s, "6000")
-	got, err := all(t.Context(), e, sqlText("select count(*) filter (signbit(c2)) from %s t", []Scan{{0, []int{2}}}, row.Int8), s)
+	got, err := all(t.Context(), e, sqlText("select count(*) filter (signbit(c2)) from %s t", []Scan{{Relation: 0, Columns: []int{2}}}, row.Int8), s)
 	if err != nil || got[0] != "1000" {
 		t.Errorf("negative zeros: %v, %v, want 1000", got, err)
 	}
@@ -99,7 +99,7 @@ func TestIntervalsInSegments(t *testing.T) {
 	if err := parquet.WriteFile(s.Segments[0].Path, []stored{{[16]byte{0: 2, 4: 3, 8: 1000 % 256, 9: 1000 / 256}}}); err != nil {
 		t.Fatal(err)
 	}
-	got, err := all(t.Context(), start(t, Options{Directories: []string{dir}}), sqlText("select c0 from %s t", []Scan{{0, []int{0}}}, row.Interval), s)
+	got, err := all(t.Context(), start(t, Options{Directories: []string{dir}}), sqlText("select c0 from %s t", []Scan{{Relation: 0, Columns: []int{0}}}, row.Interval), s)
 	if err != nil || got[0] != "2 mons 3 days 00:00:00.000001" {
 		t.Errorf("got %q, %v", got, err)
 	}

@@ -32,7 +32,10 @@ type lazyBlob struct {
 func newMessage(t *Translated, sources []*Source, serial uint64) (*message, error) {
 	m := &message{query: wire.Query{Fragments: t.Fragments, Scans: make([]wire.Scan, len(t.Scans))}}
 	for i, s := range t.Scans {
-		m.query.Scans[i] = wire.Scan(s)
+		m.query.Scans[i] = wire.Scan{Relation: s.Relation, Columns: s.Columns}
+		if len(t.Scans) > 1 { // only a join needs the estimate
+			m.query.Scans[i].OneIn = s.oneIn(sources[s.Relation])
+		}
 	}
 	for _, s := range sources {
 		r, err := m.relation(s, serial)

@@ -22,6 +22,7 @@ func (t *translator) node(n plan.Node, need []bool, outer *scope) *rel {
 		return t.function(n, outer)
 	case *plan.Filter:
 		r := t.open(t.node(n.Input, inputNeed(n, n.Input, need), outer))
+		t.noteEqualities(n)
 		r.where = append(r.where, t.condition(n.Cond, &scope{r.cols, outer}).sql)
 		t.noteBounds(n)
 		return r

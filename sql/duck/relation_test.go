@@ -114,7 +114,7 @@ func check(t *testing.T, e *Engine, name string, s *Source, want []int64) {
 	}
 	one := func(q, w string, columns []int, types ...row.OID) {
 		t.Helper()
-		got, err := all(ctx, e, sqlText(q, []Scan{{0, columns}}, types...), s)
+		got, err := all(ctx, e, sqlText(q, []Scan{{Relation: 0, Columns: columns}}, types...), s)
 		if err != nil || len(got) != 1 || got[0] != w {
 			t.Errorf("%s: %s: got %q, %v, want %s", name, q, got, err, w)
 		}
@@ -134,7 +134,7 @@ func check(t *testing.T, e *Engine, name string, s *Source, want []int64) {
 		}
 		one(fmt.Sprintf("select c3, c1 from %%s t where c0 = %d", id), fmt.Sprintf("%s|%d", nm, r.K), []int{0, 1, 3}, row.Text, row.Int4)
 	}
-	got, err := all(ctx, e, sqlText("select c1, count(*) from %s t group by c1 order by c1", []Scan{{0, []int{1}}}, row.Int4, row.Int8), s)
+	got, err := all(ctx, e, sqlText("select c1, count(*) from %s t group by c1 order by c1", []Scan{{Relation: 0, Columns: []int{1}}}, row.Int4, row.Int8), s)
 	if err != nil || len(got) != len(groups) {
 		t.Errorf("%s: groups %q, %v", name, got, err)
 	}
@@ -146,7 +146,7 @@ func check(t *testing.T, e *Engine, name string, s *Source, want []int64) {
 		}
 	}
 	// A self-join over chunks: where a batch of the wrong size crashes.
-	j, err := all(ctx, e, sqlText("select count(*) from %s a join %s b on a.c0 = b.c0", []Scan{{0, []int{0}}, {0, []int{0}}}, row.Int8), s)
+	j, err := all(ctx, e, sqlText("select count(*) from %s a join %s b on a.c0 = b.c0", []Scan{{Relation: 0, Columns: []int{0}}, {Relation: 0, Columns: []int{0}}}, row.Int8), s)
 	if err != nil || len(j) != 1 || j[0] != fmt.Sprint(len(want)) {
 		t.Errorf("%s: self-join %q, %v, want %d", name, j, err, len(want))
 	}
@@ -215,7 +215,7 @@ func TestMissingColumn(t *testing.T) {
 	writeSegment(t, b, 10, 20)
 	s := &Source{Columns: []row.Column{{Name: "renamed", Type: row.T(row.Int8)}, {Name: "added", Type: row.T(row.Int4)}, {Name: "k", Type: row.T(row.Int8)}},
 		Segments: []Segment{{Path: a, Rows: 10, Columns: []string{"id", "", "k"}, Deleted: Deleted{bitmap(1), 1}}, {Path: b, Rows: 10, Columns: []string{"id", "k", "k"}}}}
-	got, err := all(context.Background(), e, sqlText("select sum(c0)::bigint, count(c1), sum(c2)::bigint from %s t", []Scan{{0, []int{0, 1, 2}}}, row.Int8, row.Int8, row.Int8), s)
+	got, err := all(context.Background(), e, sqlText("select sum(c0)::bigint, count(c1), sum(c2)::bigint from %s t", []Scan{{Relation: 0, Columns: []int{0, 1, 2}}}, row.Int8, row.Int8, row.Int8), s)
 	if err != nil || got[0] != "189|10|56" {
 		t.Errorf("got %q, %v", got, err)
 	}

@@ -18,6 +18,8 @@ type Source struct {
 	Columns []row.Column
 	// Segments are immutable Parquet files.
 	Segments []Segment
+	// Distinct estimates the number of different values of a column in the Segments; 0: unknown. It may be nil.
+	Distinct func(column int) int64
 	// Tails are the growing Arrow files of rows not yet in a segment: mostly one, two while a flush runs.
 	Tails []Tail
 	// Inline are rows sent with the query, such as a transaction's own; their columns are those of Columns, in order.

@@ -25,4 +25,6 @@ type Translated struct {
 type Scan struct {
 	Relation int
 	Columns  []int
+
+	equal []int // see noteEqualities
 }

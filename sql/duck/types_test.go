@@ -52,7 +52,7 @@ func TestStoredTypes(t *testing.T) {
 			rows = append(rows, row.Row{v})
 		}
 		src := &Source{Columns: schema.Columns, Inline: []Inline{{Records: []arrow.Record{recordOf(schema.Columns, rows)}}}}
-		tr := sqlText("select c0 from %s t", []Scan{{0, []int{0}}}, c.t.OID)
+		tr := sqlText("select c0 from %s t", []Scan{{Relation: 0, Columns: []int{0}}}, c.t.OID)
 		tr.Fields[0].Type = c.t
 		got, err := all(context.Background(), e, tr, src)
 		if err != nil || !slices.Equal(got, append(c.text, "NULL")) {

@@ -46,8 +46,11 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	for i, b := range bounds {
 		ranges[i] = columnar.Range(b)
 	}
+	var kept []columnar.Segment
+	src.Distinct = func(column int) int64 { return r.Distinct(kept, column) }
 	for _, seg := range r.Segments {
 		if r.SegmentMayHold(seg, ranges) {
+			kept = append(kept, seg)
 			src.Segments = append(src.Segments, duck.Segment{Path: seg.Path, Rows: seg.Rows, Deleted: dead(seg.Deleted), Columns: fileColumns(src, seg)})
 		}
 	}

@@ -63,6 +63,9 @@ func TestGolden(t *testing.T) {
 	one, _ := concatenate(everyType, []arrow.Record{rec.NewSlice(0, 10), rec.NewSlice(13, 49)})
 	for id, want := range map[int]arrow.Record{1: one, 2: rec} {
 		rel, _ := snap.Relation(deltaID(id))
+		if got := rel.Distinct(rel.Segments, 3); got != 0 {
+			t.Errorf("%d distinct values in segments without sketches", got)
+		}
 		n := 0
 		err := rel.Read(t.Context(), nil, func(got arrow.Record) error {
 			n++

@@ -15,23 +15,35 @@ type Range struct {
 	Low, High int64
 }
 
+// statistics is what a segment's footer tells of each column.
+type statistics struct {
+	extremes []Range
+	sketches []*sketch
+}
+
+// statistics reads a segment's footer once. They are empty when that fails: reading its rows reports the fault.
+func (r *Relation) statistics(g Segment) *statistics {
+	if s := g.segment.statistics.Load(); s != nil {
+		return s
+	}
+	reader, err := openSegment(r.store.fs, g.Path, g.Bytes, g.Schema)
+	if err != nil {
+		return &statistics{}
+	}
+	defer reader.close()
+	s := &statistics{reader.extremes(), reader.sketches()}
+	g.segment.statistics.Store(s)
+	return s
+}
+
 // SegmentMayHold reports whether a segment may have a row within all ranges, by the minimums and maximums in its footer.
 func (r *Relation) SegmentMayHold(g Segment, ranges []Range) bool {
 	if len(ranges) == 0 {
 		return true
 	}
-	extremes := g.segment.extremes.Load()
-	if extremes == nil {
-		reader, err := openSegment(r.store.fs, g.Path, g.Bytes, g.Schema)
-		if err != nil {
-			return true // reading its rows reports the fault
-		}
-		defer reader.close()
-		extremes = new(reader.extremes())
-		g.segment.extremes.Store(extremes)
-	}
+	extremes := r.statistics(g).extremes
 	return !slices.ContainsFunc(ranges, func(want Range) bool {
-		return want.Column < len(*extremes) && ((*extremes)[want.Column].High < want.Low || (*extremes)[want.Column].Low > want.High)
+		return want.Column < len(extremes) && (extremes[want.Column].High < want.Low || extremes[want.Column].Low > want.High)
 	})
 }
 

@@ -71,8 +71,8 @@ type segment struct {
 	keyPath  string
 	index    *keyIndex
 	verified atomic.Bool // data was found equal to its sum in this run of the program, or written in it
-	// extremes are the ranges of its columns; nil until a query has bounds.
-	extremes atomic.Pointer[[]Range]
+	// statistics is nil until a query asks for them.
+	statistics atomic.Pointer[statistics]
 }
 
 // placed is a segment in the state that the applier works on.

@@ -36,6 +36,7 @@ type columnWriter struct {
 	levels int // 0 required, 1 optional
 	buf    []parquet.Value
 	bytes  []byte // backs values made for buf
+	sketch sketch
 }
 
 func newSegmentWriter(to io.Writer, schema *arrow.Schema, blooms []int) (*segmentWriter, error) {
@@ -91,7 +92,12 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 	return nil
 }
 
-func (w *segmentWriter) close() error { return w.w.Close() }
+func (w *segmentWriter) close() error {
+	for i := range w.columns {
+		w.w.SetKeyValueMetadata(sketchKey(i), w.columns[i].sketch.encode())
+	}
+	return w.w.Close()
+}
 
 // valuesAtOnce is how many values are handed to the Parquet writer together: 24 bytes each, inside the first cache.
 const valuesAtOnce = 1024
@@ -102,6 +108,9 @@ func (c *columnWriter) write(a arrow.Array) error {
 	}
 	if list, ok := a.(*array.List); ok {
 		return c.writeList(list)
+	}
+	if a.NullN() < a.Len() { // an array of nulls may lack buffers
+		c.sketch.add(a)
 	}
 	for from := 0; from < a.Len(); from += valuesAtOnce {
 		to := min(from+valuesAtOnce, a.Len())

@@ -41,6 +41,8 @@ type Blob struct {
 type Scan struct {
 	Relation int
 	Columns  []int
+	// OneIn estimates among how many rows of the segments the query's filter keeps one; 0: unknown.
+	OneIn int64
 }
 
 // Relation is the snapshot of one relation.
@@ -105,6 +107,7 @@ func (q *Query) Append(dst []byte) []byte {
 	seq(e, q.Scans, func(e *encoder, s Scan) {
 		e.uint(uint64(s.Relation))
 		seq(e, s.Columns, func(e *encoder, n int) { e.uint(uint64(n)) })
+		e.uint(uint64(s.OneIn))
 	})
 	seq(e, q.Relations, func(e *encoder, r Relation) {
 		e.uint(r.ID)
@@ -188,7 +191,7 @@ func DecodeQuery(b []byte) (*Query, error) {
 	d := &decoder{b: b}
 	q := &Query{Fragments: list(d, (*decoder).str)}
 	q.Scans = list(d, func(d *decoder) Scan {
-		return Scan{int(d.int()), list(d, func(d *decoder) int { return int(d.int()) })}
+		return Scan{int(d.int()), list(d, func(d *decoder) int { return int(d.int()) }), d.int()}
 	})
 	q.Relations = list(d, func(d *decoder) Relation {
 		return Relation{

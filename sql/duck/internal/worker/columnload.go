@@ -83,7 +83,7 @@ func (t *columnTable) files() string {
 		if from > 0 {
 			b.WriteString(" UNION ALL ")
 		}
-		writeFiles(&b, t.relation, segments[from:to], t.columns, fmt.Sprintf(", CAST(file_index + %d AS INTEGER) AS file_index, file_row_number", from))
+		writeFiles(&b, t.relation, segments[from:to], t.columns, fmt.Sprintf(", CAST(file_index + %d AS INTEGER) AS file_index, file_row_number", from), "")
 	}
 	return b.String()
 }

@@ -123,7 +123,7 @@ func (c *composer) scan(b *strings.Builder, s wire.Scan) error {
 			b.WriteString(" UNION ALL ")
 		}
 	}
-	if err := c.segments(b, r, s.Columns, next); err != nil {
+	if err := c.segments(b, r, s.Columns, s.OneIn, next); err != nil {
 		return err
 	}
 	for _, batches := range r.Batches {
@@ -156,7 +156,7 @@ func writeColumns(b *strings.Builder, r wire.Relation, columns []int, name func(
 
 // segments writes a relation's segments in their order: neighbours in one cached table as one scan of it, other neighbours with
 // the same column names as one read_parquet.
-func (c *composer) segments(b *strings.Builder, r wire.Relation, columns []int, next func()) (err error) {
+func (c *composer) segments(b *strings.Builder, r wire.Relation, columns []int, oneIn int64, next func()) (err error) {
 	places, release := c.columns.acquire(r, columns)
 	c.release = append(c.release, release)
 	continues := func(i int) bool {
@@ -171,11 +171,23 @@ func (c *composer) segments(b *strings.Builder, r wire.Relation, columns []int, 
 			err = c.cached(b, r, segments, places[from:to], columns)
 		} else {
 			c.misses = append(c.misses, miss{r, segments, columns})
-			writeFiles(b, r, segments, columns, "")
+			writeFiles(b, r, segments, columns, "", cardinality(segments, oneIn))
 			err = c.living(b, " WHERE", segments)
 		}
 	}
 	return err
+}
+
+// assumedOneIn is DuckDB's guess for any filter over Parquet files: it keeps one row in five.
+const assumedOneIn = 5
+
+// cardinality is the option of read_parquet that corrects this guess for a more selective filter. DuckDB takes no distinct counts
+// for files, so it is told the number of rows from which its guess gives our estimate.
+func cardinality(segments []wire.Segment, oneIn int64) string {
+	if oneIn <= assumedOneIn {
+		return ""
+	}
+	return fmt.Sprintf(", explicit_cardinality = %d", assumedOneIn*max(rowsOf(segments)/oneIn, 1))
 }
 
 // cached writes the scan of some segments of one cached table.
@@ -203,8 +215,8 @@ func (c *composer) cached(b *strings.Builder, r wire.Relation, segments []wire.S
 
 func numbered(column int) string { return "c" + strconv.Itoa(column) }
 
-// writeFiles writes segments with the same column names as one read_parquet; extra follows the columns.
-func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, columns []int, extra string) {
+// writeFiles writes segments with the same column names as one read_parquet; extra follows the columns, and options the files.
+func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, columns []int, extra, options string) {
 	writeColumns(b, r, columns, func(k int) string {
 		name := r.Columns[k].Name
 		if s := segments[0].Columns; len(s) > 0 {
@@ -225,7 +237,7 @@ func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, co
 		}
 		b.WriteString(literal(s.Path))
 	}
-	b.WriteString("])")
+	b.WriteString("]" + options + ")")
 }
 
 // living writes a keyword and the deletion test, when one of the files has deleted rows.

@@ -1,0 +1,98 @@
+package columnar
+
+import (
+	"encoding/base64"
+	"math"
+	"math/bits"
+	"strconv"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/zeebo/xxh3"
+)
+
+// sketchBits gives a sketch 256 registers and a standard error of 6.5 %, which is enough to plan a join.
+const sketchBits = 8
+
+// sketch is a HyperLogLog of a column's values. Unlike counts, the sketches of several segments can be merged.
+type sketch [1 << sketchBits]byte
+
+// sketchKey names a column's sketch in the metadata of a Parquet footer.
+func sketchKey(column int) string { return "miracledb.distinct.1." + strconv.Itoa(column) }
+
+func (s *sketch) encode() string { return base64.StdEncoding.EncodeToString(s[:]) }
+
+// sketches gives the sketch of each column; nil where the file has none.
+func (r *segmentReader) sketches() []*sketch {
+	all := make([]*sketch, r.schema.NumFields())
+	for c := range all {
+		text, _ := r.pq.Lookup(sketchKey(c))
+		if b, err := base64.StdEncoding.DecodeString(text); err == nil && len(b) == len(sketch{}) {
+			all[c] = (*sketch)(b)
+		}
+	}
+	return all
+}
+
+// add counts an array's values, but for booleans and lists. A null counts as the value that stands in its place.
+func (s *sketch) add(a arrow.Array) {
+	switch a := a.(type) {
+	case *array.String:
+		s.addStrings(a.ValueOffsets(), a.Data().Buffers()[2].Bytes())
+	case *array.Binary:
+		s.addStrings(a.ValueOffsets(), a.Data().Buffers()[2].Bytes())
+	default:
+		if t, ok := a.DataType().(arrow.FixedWidthDataType); ok && t.BitWidth() >= 8 {
+			width := t.BitWidth() / 8
+			s.addFixed(a.Data().Buffers()[1].Bytes()[a.Data().Offset()*width:][:a.Len()*width], width)
+		}
+	}
+}
+
+func (s *sketch) addStrings(offsets []int32, data []byte) {
+	for i, end := range offsets[1:] {
+		s.addHash(xxh3.Hash(data[offsets[i]:end]))
+	}
+}
+
+func (s *sketch) addFixed(data []byte, width int) {
+	for ; len(data) > 0; data = data[width:] {
+		s.addHash(xxh3.Hash(data[:width]))
+	}
+}
+
+func (s *sketch) addHash(hash uint64) {
+	if register, rank := &s[hash>>(64-sketchBits)], byte(bits.LeadingZeros64(hash<<sketchBits|1)+1); rank > *register {
+		*register = rank
+	}
+}
+
+// count is the estimate of Flajolet and others, with linear counting for few values.
+func (s *sketch) count() int64 {
+	const m = 1 << sketchBits
+	sum, empty := 0.0, 0.0
+	for _, rank := range s {
+		if sum += math.Ldexp(1, -int(rank)); rank == 0 {
+			empty++
+		}
+	}
+	n := 0.7213 / (1 + 1.079/m) * m * m / sum
+	if n <= 2.5*m && empty > 0 {
+		n = m * math.Log(m/empty)
+	}
+	return int64(math.Round(n))
+}
+
+// Distinct estimates how many different values a column has in some of the relation's segments, dead rows included. Segments without
+// a sketch of the column add nothing, so 0 means unknown.
+func (r *Relation) Distinct(segments []Segment, column int) int64 {
+	var union sketch
+	for _, g := range segments {
+		if sketches := r.statistics(g).sketches; column < len(sketches) && sketches[column] != nil {
+			for i, rank := range sketches[column] {
+				union[i] = max(union[i], rank)
+			}
+		}
+	}
+	return union.count()
+}
