@@ -130,7 +130,7 @@ func (c *columnWriter) write(a arrow.Array) error {
 func (c *columnWriter) level(a arrow.Array, from int) {
 	if a.NullN() == 0 {
 		for i := range c.buf {
-			c.buf[i] = c.buf[i].Level(0, 1, 0)
+			c.buf[i].SetDefinitionLevel(1)
 		}
 		return
 	}
@@ -138,7 +138,7 @@ func (c *columnWriter) level(a arrow.Array, from int) {
 		if a.IsNull(from + i) {
 			c.buf[i] = parquet.Value{}.Level(0, 0, 0)
 		} else {
-			c.buf[i] = c.buf[i].Level(0, 1, 0)
+			c.buf[i].SetDefinitionLevel(1)
 		}
 	}
 }
