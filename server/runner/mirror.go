@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"math"
 	"strconv"
 	"sync/atomic"
 
@@ -28,8 +29,8 @@ const (
 
 var errUnread = errors.New("the view changes much and no query reads its mirror")
 
-// mirror keeps a view's rows in a column store, for the analytical engine. It takes the circuit's output from its first moment, while
-// fill copies the older rows between ticks. Both write a key's current row, so their order does not matter.
+// mirror keeps a view's rows in a column store, for the analytical engine. fill copies them from the heap in the order of keys, between
+// ticks. follow takes the circuit's output for the keys that fill has passed.
 //
 // A row's key is its key in the heap and an ordinal, which tells apart the equal rows of a view without a key.
 type mirror struct {
@@ -49,6 +50,7 @@ type mirror struct {
 	keys, deletes [][]byte
 	keyBytes      []byte
 	rowBytes      int
+	filling       bool // the rows are fill's, so the store has none of their keys
 	decoded       row.Row
 }
 
@@ -86,6 +88,10 @@ func (m *mirror) follow(v *view, d delta.Delta, b *heap.Batch) error {
 	}
 	values := make(row.Row, len(m.rel.Columns))
 	for i, e := range v.edits {
+		filled := m.filled(e.Key)
+		if filled == 0 {
+			continue
+		}
 		value, err := e.Row, error(nil)
 		if !m.rel.Keyed() {
 			if value, _, err = b.Get(m.rel.ID, e.Key); err != nil {
@@ -94,7 +100,7 @@ func (m *mirror) follow(v *view, d delta.Delta, b *heap.Batch) error {
 		}
 		now, encoded, err := m.split(value)
 		if err == nil {
-			err = m.change(e.Key, now-e.Weight, now, len(encoded), func() { m.rows.AppendRow(peek(d.Rows, v.origins[i], v.schema, values)) })
+			err = m.change(e.Key, min(now-e.Weight, filled), min(now, filled), len(encoded), func() { m.rows.AppendRow(peek(d.Rows, v.origins[i], v.schema, values)) })
 		}
 		if err != nil {
 			return err
@@ -103,24 +109,36 @@ func (m *mirror) follow(v *view, d delta.Delta, b *heap.Batch) error {
 	return m.write()
 }
 
+// filled is the number of a key's ordinals that fill has passed.
+func (m *mirror) filled(key []byte) int64 {
+	switch order := bytes.Compare(key, m.nextKey); {
+	case m.complete || order < 0:
+		return math.MaxInt64
+	case order == 0:
+		return m.nextOrdinal
+	}
+	return 0
+}
+
 // fill copies the next rows from the heap.
 func (m *mirror) fill(from heap.Reader) error {
 	it := from.Scan(m.rel.ID, m.nextKey, nil, false)
-	defer func() { _ = it.Close() }()
+	m.filling = true
+	defer func() { m.filling, _ = false, it.Close() }()
 	for room := int64(min(mirrorRows, m.o.pieceRows())); it.Next(); {
 		count, err := m.decode(it.Value())
 		if err != nil {
 			return err
 		}
-		first := int64(0)
-		if bytes.Equal(it.Key(), m.nextKey) {
-			first = min(m.nextOrdinal, count)
+		first := m.filled(it.Key())
+		if first >= count {
+			continue
 		}
 		end := min(count, first+room)
 		if err := m.change(it.Key(), first, end, len(it.Value()), m.appendDecoded); err != nil {
 			return err
 		}
-		if room -= max(end-first, 0); room == 0 {
+		if room -= end - first; room == 0 {
 			m.nextKey, m.nextOrdinal = bytes.Clone(it.Key()), end
 			return m.write()
 		}
@@ -204,7 +222,7 @@ func (m *mirror) write() error {
 	if len(m.keyBytes) == 0 {
 		return nil
 	}
-	err := applyNext(m.o.Mirrors, columnar.RelationChange{Relation: m.rel.ID, Rows: m.rows.NewRecord(), Keys: m.keys, Deletes: m.deletes})
+	err := applyNext(m.o.Mirrors, columnar.RelationChange{Relation: m.rel.ID, Rows: m.rows.NewRecord(), Keys: m.keys, New: m.filling, Deletes: m.deletes})
 	m.keys, m.deletes, m.keyBytes, m.rowBytes = m.keys[:0], m.deletes[:0], m.keyBytes[:0], 0
 	return err
 }

@@ -21,6 +21,8 @@ type RelationChange struct {
 	// Keys has the key of each row of a keyed relation: the row takes the place of the one with its key. nil for a
 	// relation without keys.
 	Keys [][]byte
+	// New promises that the Keys are distinct and that no live row has one. It saves a search of each segment for each key.
+	New bool
 	// Deletes has the keys whose rows go; missing ones are no error.
 	Deletes [][]byte
 	// Drop removes the relation and all its rows; nothing else may be set.
@@ -246,7 +248,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 	first := uint32(r.tail.rows())
 	for i, key := range c.Keys {
 		h := hashKey(s.apply.seed, key)
-		r.kill(h) // of this very tick, too: a key's last version stays
+		if !c.New {
+			r.kill(h) // of this very tick, too: a key's last version stays
+		}
 		r.tail.keys[h] = first + uint32(i)
 		r.tail.hashes = append(r.tail.hashes, h)
 		r.live++
