@@ -39,23 +39,27 @@ type RelationChange struct {
 // descriptor or space for the files, then the same tick is to be given again, or when a tail file that is begun cannot be
 // written, then the store is Stopped: reopen it.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
-	return s.take(pos, true, changes)
+	full, err := s.applyTick(pos, true, changes)
+	if err != nil || !full {
+		return err
+	}
+	// Twice the budget: Run is behind or not running.
+	return s.flush(false)
 }
 
 // ApplyPart takes some of the changes up to pos: a tick may be larger than memory. No Snapshot is to be asked for
 // until Apply has brought the rest. What a crash leaves of them is overwritten or skipped when the tick is given again, which must be
 // one append.
 func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
-	return s.take(pos, false, changes)
-}
-
-func (s *Store) take(pos delta.Position, last bool, changes []RelationChange) error {
-	full, err := s.applyTick(pos, last, changes)
-	if err != nil || !full {
-		return err
+	// The flush comes first: a part that is given again after an error could not be told from the next one.
+	full, err := s.applyTick(pos, false, nil)
+	if full {
+		err = s.flush(false)
 	}
-	// Twice the budget: Run is behind or not running.
-	return s.flush(false)
+	if err == nil {
+		_, err = s.applyTick(pos, false, changes)
+	}
+	return err
 }
 
 func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChange) (full bool, err error) {

@@ -153,3 +153,22 @@ func TestFullTailsWithoutDescriptors(t *testing.T) {
 		t.Fatalf("durable at %v", s.DurablePosition())
 	}
 }
+
+// A part that is given again after a failed flush adds its rows once.
+func TestPartGivenAgain(t *testing.T) {
+	for n := range int64(12) {
+		fs := newScarce(vfs.NewMem(), n)
+		s := openStore(t, Options{FS: fs, AllTails: 1})
+		fs.armed.Store(true)
+		for parts := 0; parts < 3 && s.Stopped() == nil; {
+			if s.ApplyPart(at(1), RelationChange{Relation: stream, Rows: record([]string{"a"}, []int64{1})}) == nil {
+				parts++
+			}
+		}
+		fs.armed.Store(false)
+		if rows, err := s.apply.relations[stream].live, s.Stopped(); rows != 3 || err != nil {
+			t.Errorf("descriptor %d: %d rows, %v", n, rows, err)
+		}
+		s.Close()
+	}
+}
