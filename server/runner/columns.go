@@ -63,7 +63,9 @@ func (f *follower) columns(t *tick) []columnar.RelationChange {
 			d.Rows.Retain()
 			cs = append(cs, columnar.RelationChange{Relation: id, Rows: d.Rows, Time: f.time.moment.Now.UnixMicro()})
 		case catalog.Table:
-			cs = append(cs, last(d, t.keys[id], rel))
+			c := last(d, t.keys[id], rel)
+			c.New = d.Weights == nil && !t.from.Less(f.replayEnd) // a crash may have left parts of a replayed tick
+			cs = append(cs, c)
 		}
 	}
 	return cs

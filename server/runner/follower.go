@@ -27,6 +27,8 @@ type follower struct {
 	// together is the highest Position of any store at Open. A tick that ends before it has a past that cannot be queried: one
 	// store may have rows of later ticks already.
 	together log.Position
+	// replayEnd is the log's end at Open.
+	replayEnd log.Position
 	// views are in dependency order: a view comes after the views that it reads.
 	views []*view
 	// levels groups the views. The views of one level read only those of the levels before it.

@@ -140,7 +140,7 @@ func Open(o Options) (*Runner, error) {
 	slices.SortFunc(cuts, log.Position.Compare)
 	r.applier = &applier{o: &r.o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
 		open: map[delta.RelationID]*changes{}, touched: map[delta.RelationID]*catalog.Relation{}, referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}}
-	r.follower = &follower{o: &r.o, pos: start, saved: start, together: together, catalog: o.Catalog.Current(), history: r.past.floor,
+	r.follower = &follower{o: &r.o, pos: start, saved: start, together: together, replayEnd: r.end, catalog: o.Catalog.Current(), history: r.past.floor,
 		changed: map[delta.RelationID]log.Position{}, mirrors: mirrors{o: &r.o}}
 	for _, rel := range o.Catalog.Current().Relations() {
 		if rel.Kind == catalog.MaterializedView {
