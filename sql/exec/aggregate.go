@@ -86,7 +86,9 @@ func (call *aggCall) start() aggState {
 }
 
 // collects reports whether the accumulator keeps all its arguments.
-func (call *aggCall) collects() bool { return call.nulls && len(call.args) > 0 }
+func (call *aggCall) collects() bool {
+	return call.nulls && len(call.args) > 0 && call.fn.Name != "first" && call.fn.Name != "last"
+}
 
 // arguments evaluates the arguments over an input row; ok is false when the row does not count, and after an error.
 func (call *aggCall) arguments(ectx *expr.Ctx, r row.Row) (args []row.Value, ok bool, err error) {
@@ -356,11 +358,11 @@ func (op *aggregateOp) result(x *execution, g *grouping, entry int) (r row.Row, 
 	for i, call := range op.calls {
 		state := &g.states[entry][i]
 		if g.overflow != nil && g.overflow.deferred[i] != nil {
-			if err := g.overflow.deferred[i].replay(x, entry, state); err != nil {
-				return nil, err
-			}
+			r[len(op.groups)+i], err = g.overflow.deferred[i].result(x, entry, state.acc)
+		} else {
+			r[len(op.groups)+i], err = call.result(x.ectx, state)
 		}
-		if r[len(op.groups)+i], err = call.result(x.ectx, state); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -1,9 +1,11 @@
 package exec
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 )
 
 // groupOverflow is what a grouping writes to disk once memory is full. The groups that it has stay in memory and stop growing.
@@ -105,29 +107,92 @@ func (d *deferredArgs) put(entry int, order, args row.Row) error {
 	return d.sorter.add(keys, args)
 }
 
-// replay gives a group's state its deferred arguments. Groups are replayed in the order of their entries. A single result
-// cannot spill, so the arguments of a call that builds one from all of them must fit in memory.
-func (d *deferredArgs) replay(x *execution, entry int, s *aggState) (err error) {
-	mem := reservation{s: x.shared}
-	defer mem.release()
+// result gives a group's accumulator its deferred arguments, and finishes it. Groups come in the order of their entries.
+func (d *deferredArgs) result(x *execution, entry int, acc expr.Accumulator) (_ row.Value, err error) {
+	if c, ok := acc.(expr.Collector); ok {
+		spilling := &spillingCollector{Collector: c, x: x}
+		defer spilling.close()
+		acc = spilling
+	}
 	var previous row.Row
 	for d.more && d.head.keys[0].Int() == int64(entry) {
 		if !d.call.distinct || previous == nil || d.sorter.keys.compare(previous, d.head.keys) != 0 {
-			if d.call.collects() || d.call.order != nil {
-				if err := mem.hold(d.head.row.Bytes()); err != nil {
-					return err
-				}
-			}
-			if err := s.acc.Add(x.ectx, d.head.row); err != nil {
-				return err
+			if err := acc.Add(x.ectx, d.head.row); err != nil {
+				return row.Null, err
 			}
 		}
 		previous = d.head.keys
 		if d.head, d.more, err = d.sorter.next(); err != nil {
+			return row.Null, err
+		}
+	}
+	return acc.Result(x.ectx)
+}
+
+// spillingCollector moves a collector's items to disk whenever it has taken the least share of the budget. Its Result is called once.
+type spillingCollector struct {
+	expr.Collector
+	x      *execution
+	bytes  int64
+	items  *spool  // nil: the collector has all items
+	sorter *sorter // takes the items first when they need sorting
+}
+
+func (c *spillingCollector) Add(ctx *expr.Ctx, args []row.Value) error {
+	if c.bytes += row.Row(args).Bytes(); c.bytes > c.x.budget/leastShare && c.x.spill.Dir != "" {
+		if err := c.spill(); err != nil {
 			return err
 		}
 	}
-	return nil
+	return c.Collector.Add(ctx, args)
+}
+
+func (c *spillingCollector) spill() error {
+	if c.bytes = 0; c.items == nil {
+		c.items = newSpool(c.x.shared)
+		if types := c.SortTypes(); types != nil {
+			c.sorter = newSorter(c.x, ascending(types...))
+		}
+	}
+	if c.sorter == nil {
+		return c.Take(c.items.add)
+	}
+	return c.Take(func(item row.Row) error { return c.sorter.add(item, item) })
+}
+
+func (c *spillingCollector) Result(ctx *expr.Ctx) (row.Value, error) {
+	if c.items == nil {
+		return c.Collector.Result(ctx)
+	}
+	err := c.spill()
+	if err == nil && c.sorter != nil {
+		if err = c.sorter.sort(); err == nil {
+			err = eachRow(c.x, opened{c.sorter.cursor()}, c.items.add)
+		}
+	}
+	if err != nil {
+		return row.Null, err
+	}
+	v, failed := c.ResultOf(ctx, c.items.count, func(i, column int) row.Value {
+		var item row.Row
+		if err == nil {
+			item, err = c.items.at(i)
+		}
+		if err != nil {
+			return row.Null
+		}
+		return item[column]
+	})
+	return v, cmp.Or(err, failed)
+}
+
+func (c *spillingCollector) close() {
+	if c.items != nil {
+		c.items.close()
+	}
+	if c.sorter != nil {
+		c.sorter.close()
+	}
 }
 
 // withOverflow yields the groups in memory, and then those of each part on disk.

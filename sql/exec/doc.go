@@ -7,15 +7,17 @@
 // File map: source.go is what the package needs from below; prepare.go compiles, run.go runs; access.go chooses bounds;
 // scan.go, simple.go, join.go, aggregate.go, window.go, sort.go, sets.go and with.go are the operators; hash.go holds the
 // hash tables over rows. For time series, gapfill.go and fill.go fill gaps, seek.go and skipscan.go find the nearest and the
-// latest rows, and sliding.go keeps moving averages.
+// latest rows, and sliding.go keeps moving aggregates.
 //
 // Rows are never changed once made, so operators pass them on and keep them. A batch (the slice of rows) belongs to the
 // operator that made it until it is asked for the next.
 //
 // What operators hold is counted against MemoryBudget. Beyond it they write rows to temporary files (spill.go): sorts, DISTINCT,
 // INTERSECT, EXCEPT and windows through an external merge sort (sorter.go), joins and aggregates in hash partitions
-// (joinspill.go, aggregatespill.go). One window partition, one aggregate's result and a recursive query cannot spill: they
-// end with 53200.
+// (joinspill.go, aggregatespill.go). Rows that are read again, in order or by index, are in a spool (spool.go): a window's
+// partition (windowspill.go), a recursion's rounds, a series with gaps, the rows of a seek (seekspill.go) and a percentile's values.
+// A recursive UNION and IN (membership.go) look rows up in a hash table that moves to disk (rowset.go). A run without a
+// directory for files ends with 53200 instead.
 //
 // A Delegated leaf (delegated.go) takes its rows from another executor.
 //

@@ -47,18 +47,22 @@ type filler struct {
 	*fillCall
 	constant row.Value
 	maxGap   uint64
-	// before is the last anchor that was passed, and ahead are the others. An absent anchor has a NULL value.
-	before, beyond anchor
-	ahead          []anchor
+	// before is the last anchor that was passed, and after the next one: of a row if ahead is set, else beyond. An absent anchor
+	// has a NULL value.
+	before, after, beyond anchor
+	ahead                 bool
+	// rows is the series, searched how many of them were searched for anchors, and bucket the column of their time.
+	rows             *spool
+	searched, bucket int
 }
 
-// begin starts a series. gap has the series' columns, and rows are those with a finite bucket.
-func (f *filler) begin(ectx *expr.Ctx, of *fillCall, gap row.Row, rows []row.Row, bucket int) error {
+// begin starts a series. gap has the series' columns.
+func (f *filler) begin(ectx *expr.Ctx, of *fillCall, gap row.Row, rows *spool, bucket int) error {
 	options, err := evalRow(ectx, of.options, gap)
 	if err != nil {
 		return err
 	}
-	*f = filler{fillCall: of, constant: options[0], before: anchor{math.MinInt64, options[2]}}
+	*f = filler{fillCall: of, constant: options[0], before: anchor{math.MinInt64, options[2]}, rows: rows, bucket: bucket}
 	if f.maxGap, err = gapLength(options[1]); err != nil {
 		return err
 	}
@@ -70,13 +74,25 @@ func (f *filler) begin(ectx *expr.Ctx, of *fillCall, gap row.Row, rows []row.Row
 			return err
 		}
 	}
-	for _, r := range rows {
+	return f.findAnchor(ectx)
+}
+
+// findAnchor moves after to the next anchor.
+func (f *filler) findAnchor(ectx *expr.Ctx) error {
+	for f.after, f.ahead = f.beyond, false; !f.ahead && f.searched < f.rows.count; f.searched++ {
+		r, err := f.rows.at(f.searched)
+		if err != nil {
+			return err
+		}
+		if !onTimeLine(r[f.bucket]) {
+			continue
+		}
 		v, err := f.value(ectx, r)
 		if err != nil {
 			return err
 		}
 		if !v.IsNull() || f.KeepNulls {
-			f.ahead = append(f.ahead, anchor{expr.Point(r[bucket]), v})
+			f.after, f.ahead = anchor{expr.Point(r[f.bucket]), v}, true
 		}
 	}
 	return nil
@@ -115,12 +131,10 @@ func (f *filler) valueOf(ectx *expr.Ctx, r row.Row, bucket row.Value) (row.Value
 	if !onTimeLine(bucket) {
 		return f.value(ectx, r)
 	}
-	at, after := expr.Point(bucket), f.beyond
-	if len(f.ahead) > 0 {
-		if after = f.ahead[0]; after.at == at {
-			f.before, f.ahead = after, f.ahead[1:]
-			return after.value, nil
-		}
+	at, after := expr.Point(bucket), f.after
+	if f.ahead && after.at == at {
+		f.before = after
+		return after.value, f.findAnchor(ectx)
 	}
 	back, forth := uint64(at-f.before.at), uint64(after.at-at)
 	hasBefore, hasAfter := !f.before.value.IsNull() && back <= f.maxGap, !after.value.IsNull() && forth <= f.maxGap

@@ -1,6 +1,8 @@
 package exec
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -13,6 +15,7 @@ import (
 type setCall struct {
 	args    []expr.Evaluator
 	set     func(ctx *expr.Ctx, args []row.Value) ([]row.Row, error)
+	series  func(ctx *expr.Ctx, args []row.Value) (expr.Series, error)
 	scalar  expr.Evaluator
 	strict  bool
 	spread  bool
@@ -29,28 +32,89 @@ func (c *compiler) setCall(e expr.Expr) (*setCall, error) {
 	for i, a := range call.Args {
 		types[i] = a.Type()
 	}
+	c.generates = c.generates || call.Func.Series != nil
 	args, err := c.exprs(call.Args)
 	return &setCall{args: args, set: call.Func.BindSet(types, call.Typ), strict: call.Func.Strict, spread: call.VariadicArray,
-		columns: len(call.Func.SetColumns)}, err
+		series: call.Func.Series, columns: len(call.Func.SetColumns)}, err
 }
 
-func (s *setCall) rows(ectx *expr.Ctx, in row.Row) ([]row.Row, error) {
+func (s *setCall) open(x *execution, in row.Row) (c setCursor, err error) {
+	ectx := x.ectx
 	if s.scalar != nil {
 		v, err := s.scalar(ectx, in)
-		return []row.Row{{v}}, err
+		return setCursor{listCursor: listCursor{rows: []row.Row{{v}}}}, err
 	}
 	args := make([]row.Value, len(s.args))
 	for i, a := range s.args {
 		v, err := a(ectx, in)
 		if err != nil || v.IsNull() && s.strict {
-			return nil, err
+			return c, err
 		}
 		args[i] = v
 	}
 	if s.spread {
 		args = append(args[:len(args)-1:len(args)-1], expr.Elements(args[len(args)-1])...)
 	}
-	return s.set(ectx, args)
+	if c.x = x; s.series != nil && x.spill.Dir != "" { // a run that may not spill keeps the function's limit of rows
+		c.series, err = s.series(ectx, args)
+	} else {
+		c.rows, err = s.set(ectx, args)
+	}
+	return c, err
+}
+
+// setCursor gives the rows of one call. Every batch but the last has batchRows rows, so several calls keep in step.
+type setCursor struct {
+	listCursor
+	x      *execution
+	series expr.Series // makes the rows as they are read; nil: they are listed
+	out    []row.Row
+}
+
+func (c *setCursor) next() ([]row.Row, error) {
+	if c.series == nil {
+		return c.listCursor.next()
+	}
+	values, err := c.series(make([]row.Value, 0, max(len(c.out), 8)), batchRows)
+	if err != nil {
+		return nil, err
+	}
+	if len(values) < batchRows {
+		c.series = nil
+	}
+	c.out = slices.Grow(c.out[:0], len(values))
+	for i := range values {
+		c.out = append(c.out, values[i:i+1:i+1])
+	}
+	return c.out, c.x.check()
+}
+
+// zipped reads several calls side by side.
+type zipped struct {
+	cursors []setCursor
+	lists   [][]row.Row // the current batch of each call
+}
+
+// open begins the calls over an input row. A nil call has no rows.
+func (z *zipped) open(x *execution, calls []*setCall, in row.Row) (err error) {
+	if z.cursors == nil {
+		z.cursors, z.lists = make([]setCursor, len(calls)), make([][]row.Row, len(calls))
+	}
+	for i := 0; i < len(calls) && err == nil; i++ {
+		if calls[i] != nil {
+			z.cursors[i], err = calls[i].open(x, in)
+		}
+	}
+	return err
+}
+
+// advance reads the next batches, and gives the length of the longest.
+func (z *zipped) advance() (longest int, err error) {
+	for i := 0; i < len(z.cursors) && err == nil; i++ {
+		z.lists[i], err = z.cursors[i].next()
+		longest = max(longest, len(z.lists[i]))
+	}
+	return longest, err
 }
 
 // functionOp is set-returning functions in FROM.
@@ -58,7 +122,6 @@ type functionOp struct {
 	calls      []*setCall
 	ordinality bool
 	width      int
-	series     bool // see isIntegerSeries
 }
 
 func (c *compiler) function(n *plan.Function) (operator, error) {
@@ -66,7 +129,7 @@ func (c *compiler) function(n *plan.Function) (operator, error) {
 		args, err := c.exprs(call.Args)
 		return &changesOp{args, n.OutputTypes()}, err
 	}
-	op := &functionOp{ordinality: n.Ordinality, width: len(n.Cols), series: isIntegerSeries(n)}
+	op := &functionOp{ordinality: n.Ordinality, width: len(n.Cols)}
 	for _, e := range n.Calls {
 		call, err := c.setCall(e)
 		if err != nil {
@@ -78,20 +141,24 @@ func (c *compiler) function(n *plan.Function) (operator, error) {
 }
 
 func (op *functionOp) open(x *execution) (cursor, error) {
-	if op.series && x.spill.Dir != "" { // a run that may not spill keeps the function's limit of rows
-		return openIntegerSeries(x, op.calls[0])
+	c := &functionCursor{op: op}
+	return c, c.calls.open(x, op.calls, nil)
+}
+
+type functionCursor struct {
+	op      *functionOp
+	calls   zipped
+	ordinal int64
+}
+
+func (c *functionCursor) next() ([]row.Row, error) {
+	longest, err := c.calls.advance()
+	if err != nil {
+		return nil, err
 	}
-	lists := make([][]row.Row, len(op.calls))
-	longest := 0
-	for i, call := range op.calls {
-		var err error
-		if lists[i], err = call.rows(x.ectx, nil); err != nil {
-			return nil, err
-		}
-		longest = max(longest, len(lists[i]))
-	}
+	op, lists := c.op, c.calls.lists
 	if len(lists) == 1 && !op.ordinality && (longest == 0 || len(lists[0][0]) == op.width) {
-		return &listCursor{rows: lists[0]}, nil
+		return lists[0], nil
 	}
 	out := make([]row.Row, longest)
 	values := make([]row.Value, longest*op.width)
@@ -106,15 +173,18 @@ func (op *functionOp) open(x *execution) (cursor, error) {
 			}
 		}
 		if op.ordinality {
-			r = append(r, row.NewInt(int64(n)+1))
+			c.ordinal++
+			r = append(r, row.NewInt(c.ordinal))
 		}
 		if len(r) != op.width {
 			return nil, errs.SQL(codes.DatatypeMismatch, "function return row and query-specified return row do not match")
 		}
 		out[n] = r
 	}
-	return &listCursor{rows: out}, nil
+	return out, nil
 }
+
+func (c *functionCursor) close() {}
 
 // projectSetOp is a projection in which some expressions are set-returning: rows are padded with NULLs to the longest.
 type projectSetOp struct {
@@ -151,42 +221,40 @@ type projectSetCursor struct {
 	op *projectSetOp
 	x  *execution
 	in cursor
+	// rest is what is left of the input's batch. calls are open over current.
+	rest    []row.Row
+	current row.Row
+	calls   zipped
 }
 
-func (c *projectSetCursor) next() ([]row.Row, error) {
-	for {
-		rows, err := c.in.next()
-		if err != nil || len(rows) == 0 {
-			return nil, err
-		}
-		var out []row.Row
-		for _, r := range rows {
-			if out, err = c.expand(out, r); err != nil {
+func (c *projectSetCursor) next() (out []row.Row, _ error) {
+	for len(out) < batchRows {
+		longest, err := c.calls.advance()
+		switch {
+		case err != nil:
+		case longest > 0:
+			out, err = c.expand(out, longest)
+		case len(c.rest) > 0:
+			c.current, c.rest = c.rest[0], c.rest[1:]
+			err = c.calls.open(c.x, c.op.sets, c.current)
+		case len(out) > 0: // the input may wait for its next rows
+			return out, nil
+		default:
+			if c.rest, err = c.in.next(); err != nil || len(c.rest) == 0 {
 				return nil, err
 			}
+			err = c.x.check()
 		}
-		if err := c.x.check(); err != nil {
+		if err != nil {
 			return nil, err
 		}
-		if len(out) > 0 {
-			return out, nil
-		}
 	}
+	return out, c.x.check()
 }
 
-func (c *projectSetCursor) expand(out []row.Row, r row.Row) ([]row.Row, error) {
-	lists := make([][]row.Row, len(c.op.sets))
-	longest := 0
-	for i, s := range c.op.sets {
-		if s == nil {
-			continue
-		}
-		var err error
-		if lists[i], err = s.rows(c.x.ectx, r); err != nil {
-			return nil, err
-		}
-		longest = max(longest, len(lists[i]))
-	}
+// expand appends the rows of the calls' current batches.
+func (c *projectSetCursor) expand(out []row.Row, longest int) ([]row.Row, error) {
+	r, lists := c.current, c.calls.lists
 	for n := range longest {
 		o := make(row.Row, len(c.op.sets))
 		for i, s := range c.op.sets {

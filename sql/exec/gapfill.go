@@ -58,33 +58,31 @@ func (c *compiler) gapFill(n *plan.GapFill) (_ operator, err error) {
 type gapFillCursor struct {
 	op      *gapFillOp
 	x       *execution
-	mem     reservation
 	buckets expr.Buckets
 	// first and last are the ends of the filled range, both inclusive. The extremes of int64 stand for each series' own ends.
 	first, last int64
-	waiting     []row.Row // the rows of the series that have not begun
+	waiting     lookahead // the rows of the series that have not begun
 
 	// The series that is being sent:
-	rows      []row.Row
+	rows      *spool
+	sent      int     // how many of rows
 	gap       row.Row // the columns of an added row
 	at, until int64   // the next bucket of the range, and the range's last point
 	fillers   []filler
 }
 
 func (op *gapFillOp) open(x *execution) (cursor, error) {
-	c := &gapFillCursor{op: op, x: x, mem: reservation{s: x.shared}, at: math.MaxInt64, fillers: make([]filler, len(op.fills))}
+	c := &gapFillCursor{op: op, x: x, rows: newSpool(x.shared), at: math.MaxInt64, fillers: make([]filler, len(op.fills))}
 	err := c.readRange()
 	if err == nil {
-		c.waiting, err = drain(x, op.input, &c.mem)
+		c.waiting.in, err = op.input.open(x)
 	}
 	if err == nil && len(op.node.Series) == 0 {
-		err = c.beginSeries()
+		if err = c.beginSeries(nil); err != nil {
+			c.close()
+		}
 	}
-	if err != nil {
-		c.close()
-		return nil, err
-	}
-	return c, nil
+	return c, err
 }
 
 // readRange computes the buckets and the bounds.
@@ -129,42 +127,48 @@ func (c *gapFillCursor) readRange() error {
 	return nil
 }
 
-// beginSeries takes the rows of the next series from those that wait.
-func (c *gapFillCursor) beginSeries() error {
+// beginSeries takes the rows of the next series from those that wait. head is the first of them.
+func (c *gapFillCursor) beginSeries(head row.Row) error {
 	n := c.op.node
-	c.gap = make(row.Row, len(n.Cols))
+	c.gap, c.sent = make(row.Row, len(n.Cols)), 0
 	for _, i := range n.Series {
-		c.gap[i] = c.waiting[0][i]
+		c.gap[i] = head[i]
 	}
-	end := slices.IndexFunc(c.waiting, func(r row.Row) bool {
-		return slices.ContainsFunc(n.Series, func(i int) bool {
+	c.rows.reset()
+	first, last := c.first, c.last
+	for {
+		r, ok, err := c.waiting.peek()
+		if err != nil {
+			return err
+		}
+		if !ok || slices.ContainsFunc(n.Series, func(i int) bool {
 			return r[i].IsNull() != c.gap[i].IsNull() || !r[i].IsNull() && row.CompareTyped(n.Cols[i].Type, r[i], c.gap[i]) != 0
-		})
-	})
-	if end < 0 {
-		end = len(c.waiting)
+		}) {
+			break
+		}
+		c.waiting.take()
+		if err := c.rows.add(r); err != nil {
+			return err
+		}
+		if first == math.MinInt64 && onTimeLine(r[n.Bucket]) {
+			first = expr.Point(r[n.Bucket])
+		}
+		if c.last == math.MaxInt64 && onTimeLine(r[n.Bucket]) {
+			last = expr.Point(r[n.Bucket])
+		}
 	}
-	c.rows, c.waiting = c.waiting[:end], c.waiting[end:]
-	timed := slices.DeleteFunc(slices.Clone(c.rows), func(r row.Row) bool { return !onTimeLine(r[n.Bucket]) })
 	for i, f := range c.op.fills {
-		if err := c.fillers[i].begin(c.x.ectx, f, c.gap, timed, n.Bucket); err != nil {
+		if err := c.fillers[i].begin(c.x.ectx, f, c.gap, c.rows, n.Bucket); err != nil {
 			return err
 		}
 	}
-	return c.beginRange(timed)
+	return c.beginRange(first, last)
 }
 
 func onTimeLine(bucket row.Value) bool { return !bucket.IsNull() && bucket.IsInf() == 0 }
 
 // beginRange finds the buckets that a series must have.
-func (c *gapFillCursor) beginRange(timed []row.Row) (err error) {
-	first, last := c.first, c.last
-	if len(timed) > 0 && first == math.MinInt64 {
-		first = expr.Point(timed[0][c.op.node.Bucket])
-	}
-	if len(timed) > 0 && last == math.MaxInt64 {
-		last = expr.Point(timed[len(timed)-1][c.op.node.Bucket])
-	}
+func (c *gapFillCursor) beginRange(first, last int64) (err error) {
 	c.at, c.until = math.MaxInt64, 0
 	if first == math.MinInt64 || last == math.MaxInt64 || first > last {
 		return nil
@@ -181,17 +185,20 @@ func (c *gapFillCursor) beginRange(timed []row.Row) (err error) {
 func (c *gapFillCursor) next() ([]row.Row, error) {
 	var out []row.Row
 	for len(out) < batchRows {
-		if len(c.rows) == 0 && c.at > c.until {
-			if len(c.waiting) == 0 {
-				break
+		if c.sent == c.rows.count && c.at > c.until {
+			head, ok, err := c.waiting.peek()
+			if !ok {
+				return out, err
 			}
-			if err := c.beginSeries(); err != nil {
+			if err := c.beginSeries(head); err != nil {
 				return nil, err
 			}
 		}
-		r := c.nextRow()
+		r, err := c.nextRow()
+		if err != nil {
+			return nil, err
+		}
 		for i := range c.fillers {
-			var err error
 			if r[len(r)-len(c.fillers)+i], err = c.fillers[i].valueOf(c.x.ectx, r, r[c.op.node.Bucket]); err != nil {
 				return nil, err
 			}
@@ -202,23 +209,32 @@ func (c *gapFillCursor) next() ([]row.Row, error) {
 }
 
 // nextRow is the earlier of the series' next row and the range's next bucket.
-func (c *gapFillCursor) nextRow() row.Row {
+func (c *gapFillCursor) nextRow() (_ row.Row, err error) {
 	r, bucket := slices.Clone(c.gap), c.op.node.Bucket
 	point := int64(math.MaxInt64)
-	if len(c.rows) > 0 && !c.rows[0][bucket].IsNull() {
-		point = expr.Point(c.rows[0][bucket])
+	var head row.Row
+	if c.sent < c.rows.count {
+		if head, err = c.rows.at(c.sent); err != nil {
+			return nil, err
+		}
+		if !head[bucket].IsNull() {
+			point = expr.Point(head[bucket])
+		}
 	}
 	due := c.at <= c.until && c.at <= point
 	if due && c.at < point {
 		r[bucket] = expr.ValueAt(c.op.typ, c.at)
 	} else {
-		copy(r, c.rows[0])
-		c.rows = c.rows[1:]
+		copy(r, head)
+		c.sent++
 	}
 	if due {
 		c.at = c.buckets.Next(c.at)
 	}
-	return r
+	return r, nil
 }
 
-func (c *gapFillCursor) close() { c.mem.release() }
+func (c *gapFillCursor) close() {
+	c.waiting.in.close()
+	c.rows.close()
+}

@@ -182,6 +182,8 @@ type joinCursor struct {
 	ahead []row.Row
 	// lefts are those of the left side's last batch that are still to be joined: each may find many.
 	lefts []row.Row
+	// paused is the lateral right side of lefts[0], after it has filled a batch.
+	paused cursor
 	// lookup says that right rows are read by key.
 	lookup bool
 
@@ -285,11 +287,12 @@ func (c *joinCursor) next() ([]row.Row, error) {
 		}
 		var out []row.Row
 		for len(c.lefts) > 0 && len(out) < batchRows {
-			l := c.lefts[0]
-			c.lefts = c.lefts[1:]
 			var err error
-			if out, err = c.joinRow(out, l); err != nil {
+			if out, err = c.joinRow(out, c.lefts[0]); err != nil {
 				return nil, err
+			}
+			if c.paused == nil {
+				c.lefts = c.lefts[1:]
 			}
 		}
 		if len(out) > 0 {
@@ -320,7 +323,7 @@ func (c *joinCursor) join(l, r row.Row) row.Row {
 
 // joinRow appends what one left row gives.
 func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
-	found := false
+	found := c.paused != nil
 	try := func(r row.Row, index int) (more bool, err error) {
 		for i := range c.op.unhashed {
 			if ok, err := c.op.unhashed[i].holds(c.x.ectx, l, r); err != nil || !ok {
@@ -348,7 +351,13 @@ func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
 		out = append(out, joined)
 		return true, nil
 	}
-	if err := c.candidates(l, try); err != nil {
+	var err error
+	if c.op.lateral {
+		err = c.lateralRows(l, try, func() bool { return len(out) >= batchRows })
+	} else {
+		err = c.candidates(l, try)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if c.blocks != nil {
@@ -376,8 +385,6 @@ func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
 // candidates tries the right rows that may join with l.
 func (c *joinCursor) candidates(l row.Row, try func(r row.Row, index int) (bool, error)) error {
 	switch {
-	case c.op.lateral:
-		return c.lateralRows(l, try)
 	case c.lookup:
 		return c.lookupRow(l, try)
 	case c.table == nil:
@@ -422,23 +429,27 @@ func (c *joinCursor) leftKey(l row.Row) (row.Row, error) {
 	return c.scratch, nil
 }
 
-func (c *joinCursor) lateralRows(l row.Row, try func(r row.Row, index int) (bool, error)) error {
-	right, err := c.op.right.open(c.x.nested(l))
-	if err != nil {
-		return err
-	}
-	defer right.close()
-	for {
-		rows, err := right.next()
-		if err != nil || len(rows) == 0 {
+// lateralRows tries the rows that the right side has for l, and pauses when the batch is full.
+func (c *joinCursor) lateralRows(l row.Row, try func(r row.Row, index int) (bool, error), full func() bool) (err error) {
+	right := c.paused
+	if c.paused = nil; right == nil {
+		if right, err = c.op.right.open(c.x.nested(l)); err != nil {
 			return err
 		}
-		for _, r := range rows {
-			if more, err := try(r, 0); err != nil || !more {
-				return err
-			}
+	}
+	for !full() {
+		rows, err := right.next()
+		more := len(rows) > 0
+		for i := 0; i < len(rows) && more && err == nil; i++ {
+			more, err = try(rows[i], 0)
+		}
+		if err != nil || !more {
+			right.close()
+			return err
 		}
 	}
+	c.paused = right
+	return nil
 }
 
 // lookupRow reads the right row of a left row by primary key, then checks all join keys.
@@ -477,6 +488,9 @@ func (c *joinCursor) lookupRow(l row.Row, try func(r row.Row, index int) (bool, 
 }
 
 func (c *joinCursor) close() {
+	if c.paused != nil {
+		c.paused.close()
+	}
 	c.left.close()
 	c.mem.release()
 }

@@ -1,9 +1,7 @@
 package exec
 
 import (
-	"cmp"
 	"slices"
-	"sort"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -13,69 +11,95 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-func (call *windowCall) sort(list []*windowRow) {
-	slices.SortFunc(list, func(a, b *windowRow) int {
-		if c := call.partition.compare(a.part, b.part); c != 0 {
-			return c
-		}
-		if c := call.order.compare(a.keys, b.keys); c != 0 {
-			return c
-		}
-		return cmp.Compare(a.original, b.original)
-	})
+// peerRow is a row of a partition with its order key and the number of its peer group.
+type peerRow struct {
+	in, keys row.Row
+	group    int
 }
 
-// partition is the rows of one partition in the window's order.
+// partition computes one call over the rows of one partition, which are in memory or on disk, in the window's order.
 type partition struct {
-	x      *execution
-	call   *windowCall
-	rows   []*windowRow
-	column int
-	// group is each row's peer group; first the first row of each group, with the number of rows at its end.
-	group []int
-	first []int
+	x    *execution
+	call *windowCall
+	rows interface{ at(i int) (peerRow, error) }
+	size int
+	// current is the row that is being computed, and peers is its peer group.
+	current peerRow
+	peers   span
+	// edges are the bounds of the frame before. The search for the next ones starts there.
+	edges span
+
+	// For an aggregate: state has the rows of added, and value is its result.
+	state   aggState
+	added   []span
+	value   row.Value
+	sliding *sliding
 }
 
-func (p *partition) compute() error {
-	p.group = make([]int, len(p.rows))
-	for i := range p.rows {
-		if i == 0 || p.call.order.compare(p.rows[i-1].keys, p.rows[i].keys) != 0 {
-			p.first = append(p.first, i)
-		}
-		p.group[i] = len(p.first) - 1
+// valueOf computes the call for row i. It is called for each row in turn.
+func (p *partition) valueOf(i int) (_ row.Value, err error) {
+	if err := p.x.tick(); err != nil {
+		return row.Null, err
 	}
-	p.first = append(p.first, len(p.rows))
+	if p.current, err = p.rows.at(i); err != nil {
+		return row.Null, err
+	}
+	if i == p.peers.to {
+		p.peers.from = i
+		if p.peers.to, err = p.groupStart(i+1, p.current.group+1); err != nil {
+			return row.Null, err
+		}
+	}
 	if p.call.agg != nil {
-		return p.aggregate()
+		return p.aggregate(i)
 	}
-	for i, w := range p.rows {
-		v, err := p.function(i)
-		if err != nil {
-			return err
+	return p.function(i)
+}
+
+// search finds the first row for which reached holds, or the partition's size. Its steps double from near on, so it reads few
+// rows, and those close to near.
+func (p *partition) search(near int, reached func(peerRow) bool) (int, error) {
+	low, high := 0, p.size
+	for at, step := min(near, high-1), 1; low < high; step = min(2*step, p.size) {
+		if at < low || at >= high {
+			at = (low + high) / 2
 		}
-		w.out[p.column] = v
+		r, err := p.rows.at(at)
+		if err != nil {
+			return 0, err
+		}
+		if reached(r) {
+			high, at = at, at-step
+		} else {
+			low, at = at+1, at+step
+		}
 	}
-	return nil
+	return low, nil
+}
+
+// groupStart finds the first row of a peer group.
+func (p *partition) groupStart(near, group int) (int, error) {
+	return p.search(near, func(r peerRow) bool { return r.group >= group })
 }
 
 // function computes a window function for row i.
 func (p *partition) function(i int) (row.Value, error) {
-	n := len(p.rows)
-	rank := p.first[p.group[i]] + 1
+	n := p.size
+	rank := p.peers.from + 1
 	switch p.call.fn.Name {
 	case "row_number":
 		return row.NewInt(int64(i) + 1), nil
 	case "rank":
 		return row.NewInt(int64(rank)), nil
 	case "dense_rank":
-		return row.NewInt(int64(p.group[i]) + 1), nil
+		return row.NewInt(int64(p.current.group) + 1), nil
 	case "percent_rank":
 		if n == 1 {
 			return row.NewFloat(0), nil
 		}
 		return row.NewFloat(float64(rank-1) / float64(n-1)), nil
 	case "cume_dist":
-		return row.NewFloat(float64(p.first[p.group[i]+1]) / float64(n)), nil
+		return row.NewFloat(float64(p.peers.to) / float64(n)), nil
 	case "ntile":
 		return p.ntile(i)
 	case "lag", "lead":
@@ -86,7 +110,14 @@ func (p *partition) function(i int) (row.Value, error) {
 	return row.Null, errs.SQL(codes.FeatureNotSupported, "window function %s is not supported", p.call.fn.Name)
 }
 
-func (p *partition) arg(n, i int) (row.Value, error) { return p.call.args[n](p.x.ectx, p.rows[i].in) }
+// arg is argument n over row i.
+func (p *partition) arg(n, i int) (row.Value, error) {
+	r, err := p.rows.at(i)
+	if err != nil {
+		return row.Null, err
+	}
+	return p.call.args[n](p.x.ectx, r.in)
+}
 
 func (p *partition) ntile(i int) (row.Value, error) {
 	// The argument of the partition's first row counts, as in PostgreSQL.
@@ -98,7 +129,7 @@ func (p *partition) ntile(i int) (row.Value, error) {
 	if buckets <= 0 {
 		return row.Null, errs.SQL(codes.InvalidArgumentForNtileFunction, "argument of ntile must be greater than zero")
 	}
-	n := int64(len(p.rows))
+	n := int64(p.size)
 	size, larger := n/buckets, n%buckets // the first larger buckets have one row more
 	at := int64(i)
 	if at < larger*(size+1) {
@@ -123,7 +154,7 @@ func (p *partition) offset(i int) (row.Value, error) {
 	}
 	by = max(by, -by)
 	if p.call.ignoreNulls {
-		for at := i + step; at >= 0 && at < len(p.rows) && by > 0; at += step {
+		for at := i + step; at >= 0 && at < p.size && by > 0; at += step {
 			v, err := p.arg(0, at)
 			if err != nil {
 				return row.Null, err
@@ -137,8 +168,8 @@ func (p *partition) offset(i int) (row.Value, error) {
 		if by == 0 {
 			return p.arg(0, i)
 		}
-	} else if by <= int64(len(p.rows)) {
-		if at := i + step*int(by); at >= 0 && at < len(p.rows) {
+	} else if by <= int64(p.size) {
+		if at := i + step*int(by); at >= 0 && at < p.size {
 			return p.arg(0, at)
 		}
 	}
@@ -164,47 +195,34 @@ func (p *partition) nth(i int) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	var found row.Value
 	backward := p.call.fn.Name == "last_value"
-	count := int64(0)
-	visit := func(at int) (bool, error) {
-		if !p.call.ignoreNulls {
-			count++
-			if count < want {
-				return true, nil
-			}
-			found, err = p.arg(0, at)
-			return false, err
-		}
-		v, err := p.arg(0, at)
-		if err != nil || v.IsNull() {
-			return err == nil, err
-		}
-		if count++; count == want {
-			found = v
-			return false, nil
-		}
-		return true, nil
+	if backward {
+		slices.Reverse(spans)
 	}
-	for s := range spans {
-		span := spans[s]
-		if backward {
-			span = spans[len(spans)-1-s]
+	for _, s := range spans {
+		k := 0
+		if !p.call.ignoreNulls {
+			k = int(min(want-1, int64(s.to-s.from)))
+			want -= int64(k)
 		}
-		for k := span.from; k < span.to; k++ {
-			at := k
+		for ; k < s.to-s.from; k++ {
+			at := s.from + k
 			if backward {
-				at = span.to - 1 - (k - span.from)
+				at = s.to - 1 - k
 			}
-			if more, err := visit(at); err != nil || !more {
-				return found, err
+			v, err := p.arg(0, at)
+			if !v.IsNull() || !p.call.ignoreNulls {
+				want--
+			}
+			if err != nil || want == 0 {
+				return v, err
 			}
 		}
 	}
 	return row.Null, nil
 }
 
-// span is a run of rows of a frame.
+// span is the rows from one index up to, but without, another.
 type span struct{ from, to int }
 
 // frame gives the rows of row i's frame, in order.
@@ -213,12 +231,12 @@ func (p *partition) frame(i int) ([]span, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, to = max(from, 0), min(to, len(p.rows))
+	from, to = max(from, 0), min(to, p.size)
 	if from >= to {
 		return nil, nil
 	}
 	whole := []span{{from, to}}
-	peers := span{p.first[p.group[i]], p.first[p.group[i]+1]}
+	peers := p.peers
 	switch p.call.frame.Exclude {
 	case plan.ExcludeCurrentRow:
 		return without(whole, span{i, i + 1}), nil
@@ -251,6 +269,7 @@ func (p *partition) bounds(i int) (from, to int, err error) {
 		return 0, 0, err
 	}
 	to, err = p.edge(i, p.call.frame.End, p.call.end, true)
+	p.edges = span{from, to}
 	return from, to, err
 }
 
@@ -260,7 +279,7 @@ func (p *partition) edge(i int, b plan.Bound, offset expr.Evaluator, end bool) (
 	case plan.UnboundedPreceding:
 		return 0, nil
 	case plan.UnboundedFollowing:
-		return len(p.rows), nil
+		return p.size, nil
 	case plan.CurrentRow:
 		switch {
 		case p.call.frame.Mode == plan.Rows && end:
@@ -268,11 +287,11 @@ func (p *partition) edge(i int, b plan.Bound, offset expr.Evaluator, end bool) (
 		case p.call.frame.Mode == plan.Rows:
 			return i, nil
 		case end:
-			return p.first[p.group[i]+1], nil
+			return p.peers.to, nil
 		}
-		return p.first[p.group[i]], nil
+		return p.peers.from, nil
 	}
-	v, err := offset(p.x.ectx, p.rows[i].in)
+	v, err := offset(p.x.ectx, p.current.in)
 	if err != nil {
 		return 0, err
 	}
@@ -284,12 +303,12 @@ func (p *partition) edge(i int, b plan.Bound, offset expr.Evaluator, end bool) (
 		return 0, errs.SQL(codes.NullValueNotAllowed, "frame %s offset must not be null", which)
 	}
 	if p.call.frame.Mode == plan.Range {
-		return p.rangeEdge(i, b.Kind == plan.Preceding, v, end)
+		return p.rangeEdge(b.Kind == plan.Preceding, v, end)
 	}
 	if v.Int() < 0 {
 		return 0, errs.SQL(codes.InvalidWindowFrameOffset, "frame %s offset must not be negative", which)
 	}
-	by := int(min(v.Int(), int64(len(p.rows)))) // no further than the partition
+	by := int(min(v.Int(), int64(p.size))) // no further than the partition
 	if b.Kind == plan.Preceding {
 		by = -by
 	}
@@ -299,29 +318,27 @@ func (p *partition) edge(i int, b plan.Bound, offset expr.Evaluator, end bool) (
 		}
 		return i + by, nil
 	}
-	g := p.group[i] + by
-	groups := len(p.first) - 1
 	if end {
-		g++
+		return p.groupStart(p.edges.to, p.current.group+by+1)
 	}
-	return p.first[min(max(g, 0), groups)], nil
+	return p.groupStart(p.edges.from, p.current.group+by)
 }
 
-// rangeEdge finds the first or last row whose key is within offset of row i's.
-func (p *partition) rangeEdge(i int, preceding bool, offset row.Value, end bool) (int, error) {
-	key := p.rows[i].keys[0]
+// rangeEdge finds the first or last row whose key is within offset of the current row's.
+func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, error) {
+	key := p.current.keys[0]
 	if key.IsNull() { // NULLs are peers of each other only
 		if end {
-			return p.first[p.group[i]+1], nil
+			return p.peers.to, nil
 		}
-		return p.first[p.group[i]], nil
+		return p.peers.from, nil
 	}
 	if negative(offset) {
 		return 0, errs.SQL(codes.InvalidWindowFrameOffset, "invalid preceding or following size in window function")
 	}
-	move := p.call.more
+	move, near := p.call.more, p.edges.from
 	if end {
-		move = p.call.moreEnd
+		move, near = p.call.moreEnd, p.edges.to
 	}
 	if preceding != p.call.order.desc[0] {
 		move = p.call.less
@@ -335,16 +352,18 @@ func (p *partition) rangeEdge(i int, preceding bool, offset row.Value, end bool)
 			return 0, err
 		}
 		// Beyond the type's range: no row is out of it.
-		if preceding {
-			return p.firstNotNull(), nil
-		}
-		return p.lastNotNull(), nil
+		return p.search(near, func(r peerRow) bool {
+			if r.keys[0].IsNull() {
+				return !p.call.order.nullsFirst[0]
+			}
+			return preceding
+		})
 	}
 	bound := row.Row{limit}
-	if end {
-		return sort.Search(len(p.rows), func(n int) bool { return p.call.order.compare(p.rows[n].keys, bound) > 0 }), nil
-	}
-	return sort.Search(len(p.rows), func(n int) bool { return p.call.order.compare(p.rows[n].keys, bound) >= 0 }), nil
+	return p.search(near, func(r peerRow) bool {
+		c := p.call.order.compare(r.keys, bound)
+		return c > 0 || c == 0 && !end
+	})
 }
 
 func negative(v row.Value) bool {
@@ -357,71 +376,44 @@ func negative(v row.Value) bool {
 	return v.AsFloat() < 0
 }
 
-func (p *partition) firstNotNull() int {
-	n := 0
-	for n < len(p.rows) && p.rows[n].keys[0].IsNull() {
-		n++
+// aggregate computes an aggregate over row i's frame. Frames that only grow are added to; equal frames share a result.
+func (p *partition) aggregate(i int) (row.Value, error) {
+	spans, err := p.frame(i)
+	if err != nil {
+		return row.Null, err
 	}
-	return n
-}
-
-func (p *partition) lastNotNull() int {
-	n := len(p.rows)
-	for n > 0 && p.rows[n-1].keys[0].IsNull() {
-		n--
+	if i == 0 {
+		p.sliding = slidingOf(p)
 	}
-	return n
-}
-
-// aggregate computes an aggregate over each row's frame. Frames that only grow are added to; equal frames share a result.
-func (p *partition) aggregate() error {
-	growing := p.call.frame.Start.Kind == plan.UnboundedPreceding && p.call.frame.Exclude == plan.ExcludeNoOthers
-	state := p.call.agg.start()
-	var lastValue row.Value
-	last := []span(nil)
-	sliding := slidingMeanOf(p)
-	for i, w := range p.rows {
-		spans, err := p.frame(i)
-		if err != nil {
-			return err
+	if len(spans) > 0 && slices.Equal(spans, p.added) {
+		return p.value, nil
+	}
+	if p.sliding != nil {
+		if v, ok, err := p.sliding.moveTo(spans); err != nil || ok {
+			return v, err
 		}
-		if sliding != nil && !growing {
-			var slid bool
-			if w.out[p.column], slid, err = sliding.moveTo(spans); err != nil {
-				return err
-			} else if slid {
-				continue
+	}
+	from := 0
+	if len(spans) == 1 && len(p.added) == 1 && spans[0].from == p.added[0].from && spans[0].to >= p.added[0].to {
+		from = p.added[0].to
+	} else {
+		p.state = p.call.agg.start()
+	}
+	for _, s := range spans {
+		for at := max(s.from, from); at < s.to; at++ {
+			r, err := p.rows.at(at)
+			if err != nil {
+				return row.Null, err
+			}
+			if _, err := p.call.agg.add(p.x, &p.state, r.in); err != nil {
+				return row.Null, err
+			}
+			if err := p.x.tick(); err != nil {
+				return row.Null, err
 			}
 		}
-		if len(last) > 0 && slices.Equal(spans, last) {
-			w.out[p.column] = lastValue
-			continue
-		}
-		from := 0
-		switch {
-		case growing && len(spans) == 1 && len(last) == 1 && spans[0].to >= last[0].to:
-			from = last[0].to
-		case growing && len(spans) == 1 && len(last) == 0:
-		default:
-			state = p.call.agg.start()
-		}
-		for _, s := range spans {
-			for at := max(s.from, from); at < s.to; at++ {
-				if at&0xFFF == 0xFFF {
-					if err := p.x.check(); err != nil {
-						return err
-					}
-				}
-				if _, err := p.call.agg.add(p.x, &state, p.rows[at].in); err != nil {
-					return err
-				}
-			}
-		}
-		if lastValue, err = p.call.agg.result(p.x.ectx, &state); err != nil {
-			return err
-		}
-		last = spans
-		w.out[p.column] = lastValue
 	}
-	return nil
+	p.added = spans
+	p.value, err = p.call.agg.result(p.x.ectx, &p.state)
+	return p.value, err
 }

@@ -47,7 +47,7 @@ func (p *Prepared) Locks() bool {
 	return p.locksRows || slices.ContainsFunc(p.reads, func(r *Read) bool { return r.Scan.Lock != plan.NoLock })
 }
 
-// Generates reports whether the plan has a series, which may give any number of rows without reading one.
+// Generates reports whether the plan has a series or a recursion, which may give any number of rows without reading one.
 func (p *Prepared) Generates() bool { return p.generates }
 
 // Columns are the columns of the result.
@@ -58,6 +58,14 @@ type subplan struct {
 	op operator
 	// once is set for a query without outer columns or volatile functions: its rows are computed once and kept.
 	once bool
+	// hashable is set for the query of an IN: see hashableIn.
+	hashable bool
+}
+
+// subplanRows are the kept rows of a subplan.
+type subplanRows struct {
+	*spool
+	members membership
 }
 
 // compiler compiles one statement.
@@ -90,7 +98,6 @@ func (c *compiler) compile(node plan.Node) (operator, error) {
 	case *plan.Values:
 		return c.values(n)
 	case *plan.Function:
-		c.generates = c.generates || isIntegerSeries(n)
 		return c.function(n)
 	case *plan.ProjectSet:
 		return c.projectSet(n)
@@ -181,7 +188,7 @@ func (c *compiler) subqueries(e expr.Expr) error {
 		if err != nil {
 			return err
 		}
-		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !recursing(node)}
+		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !recursing(node), hashable: hashableIn(s)}
 		return nil
 	})
 }
@@ -299,9 +306,9 @@ func (s *shared) runSubplan(ectx *expr.Ctx, p expr.Subplan, emit func(row.Row) (
 				return err
 			}
 			if s.results == nil {
-				s.results = map[*subplan]*spool{}
+				s.results = map[*subplan]*subplanRows{}
 			}
-			s.results[sub] = kept
+			s.results[sub] = &subplanRows{spool: kept}
 		}
 		op = s.results[sub]
 	}

@@ -1,8 +1,6 @@
 package exec
 
 import (
-	"slices"
-
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -14,20 +12,21 @@ type recursion struct {
 	of    *cteRows
 	begun bool
 	ended bool
-	// fresh are the rows of the last round: the working table of the next one.
-	fresh []row.Row
-	mem   reservation // of fresh, when it is not kept
+	// rows are those of all rounds, or of the last one alone when the binding is read once. Then spare takes the next round.
+	rows, spare *spool
+	// fresh is the last round among rows: the working table of the next one.
+	fresh span
 	// running says that the recursive term runs: a scan in it reads fresh.
 	running bool
-	// all are the rows of all rounds, for those who read them later or again; seen finds them by value (UNION).
-	all  []row.Row
-	seen *table
+	// seen finds rows by value (UNION).
+	seen *rowSet
 }
 
 func newRecursion(of *cteRows) *recursion {
-	r := &recursion{of: of, mem: reservation{s: of.x.shared}}
+	r := &recursion{of: of, rows: newSpool(of.x.shared), spare: newSpool(of.x.shared)}
 	if !of.cte.binding.UnionAll {
-		r.seen = newTable(of.cte.types)
+		r.seen = newRowSet(of.x.shared, of.cte.types)
+		r.rows = r.seen.rows
 	}
 	return r
 }
@@ -35,77 +34,60 @@ func newRecursion(of *cteRows) *recursion {
 // round makes the next rows; ended says that there are none.
 func (r *recursion) round() error {
 	x, c := r.of.x, r.of.cte
-	if err := x.check(); err != nil {
-		return err
-	}
-	mem := &r.of.mem
-	if c.once {
-		mem = &reservation{s: x.shared}
-	}
-	term := c.query
+	term, add, from := c.query, r.rows.add, r.rows.count
 	if r.begun {
 		term, r.running = c.recursive, true
 	}
-	fresh, err := drain(x, term, mem)
+	switch {
+	case c.once:
+		add, from = r.spare.add, 0
+	case r.seen != nil:
+		add = r.seen.add
+	}
+	err := eachRow(x, term, add)
 	r.running, r.begun = false, true
-	if err != nil {
-		return err
-	}
-	if r.seen != nil {
-		fresh = slices.DeleteFunc(fresh, func(f row.Row) bool {
-			_, isNew := r.seen.put(f)
-			return !isNew
-		})
-	}
 	if c.once {
-		r.mem.release()
-		r.mem = *mem
-	} else {
-		r.all = append(r.all, fresh...)
+		r.rows, r.spare = r.spare, r.rows
+		r.spare.reset()
 	}
-	r.fresh, r.ended = fresh, len(fresh) == 0
-	return nil
+	r.fresh, r.ended = span{from, r.rows.count}, from == r.rows.count
+	return err
 }
 
 func (r *recursion) open() cursor {
 	if r.running {
-		return &listCursor{rows: r.fresh}
+		return &spanCursor{r.rows, r.fresh}
 	}
 	return &recursionCursor{r: r}
 }
 
+func (r *recursion) close() {
+	r.rows.close()
+	r.spare.close()
+	if r.seen != nil {
+		r.seen.close()
+	}
+}
+
 // recursionCursor reads the rows of a recursion from the first one on.
 type recursionCursor struct {
-	r  *recursion
-	at int // among all
-	// rest is what is left of the last round, when none is kept.
-	rest []row.Row
+	r    *recursion
+	rest span
 }
 
 func (c *recursionCursor) next() ([]row.Row, error) {
 	r := c.r
-	for {
-		if r.of.cte.once {
-			if n := min(len(c.rest), batchRows); n > 0 {
-				out := c.rest[:n]
-				c.rest = c.rest[n:]
-				return out, nil
-			}
-		} else if n := min(len(r.all)-c.at, batchRows); n > 0 {
-			c.at += n
-			return r.all[c.at-n : c.at], nil
-		}
-		if r.ended {
-			return nil, nil
-		}
+	if c.rest.from == r.rows.count && !r.ended {
 		if err := r.round(); err != nil {
 			return nil, err
 		}
 		c.rest = r.fresh
 	}
+	c.rest.to = r.rows.count
+	return r.rows.batch(&c.rest)
 }
 
-func (c *recursionCursor) close() { c.r.mem.release() }
+func (c *recursionCursor) close() {}
 
 // readOnce reports whether the body of a WITH reads a binding in one place, to which nothing goes back.
 func readOnce(n *plan.With, b *plan.Binding) bool {

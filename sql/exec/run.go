@@ -15,7 +15,7 @@ import (
 
 const (
 	// MemoryBudget bounds what the operators of one statement hold (sorts, hash tables, common table expressions) before
-	// they spill to disk. It also bounds what cannot spill.
+	// they spill to disk.
 	MemoryBudget = 512 * limit.MiB
 	// batchRows is the size of a batch: it keeps calls cheap and its rows in the processor's cache.
 	batchRows = 1024
@@ -147,10 +147,11 @@ type shared struct {
 	files                    map[*spillFile]struct{}
 	delegated                []Rows
 	ctes                     map[*plan.Binding]*cteRows
-	results                  map[*subplan]*spool
+	results                  map[*subplan]*subplanRows
 	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.
 	leaves map[*plan.Leaf]row.Row
 	seeks  map[*seekOp]*seekIndex
+	ticks  uint
 	// argument is where an aggregate of one argument gets it.
 	argument [1]row.Value
 }
@@ -170,6 +171,9 @@ func newExecution(ctx context.Context, p *Prepared, src Source, ectx *expr.Ctx, 
 	inner.Outer = nil
 	x := &execution{shared: s, ectx: &inner}
 	inner.Run, inner.Check = s.runSubplan, s.check
+	if len(p.subplans) > 0 {
+		inner.In = s.in
+	}
 	return x
 }
 
@@ -199,22 +203,18 @@ func (s *shared) canceled(err error) error {
 	return errs.SQL(codes.QueryCanceled, "canceling statement due to user request")
 }
 
-// hold counts memory that cannot spill; 53200 beyond the budget. A small budget only makes a run spill sooner.
-func (s *shared) hold(n int64) error {
-	most := s.budget
-	if s.spill.Dir != "" {
-		most = max(most, int64(MemoryBudget))
+// tick counts one step of a loop over rows, and checks the context once in a batch.
+func (s *shared) tick() error {
+	if s.ticks++; s.ticks%batchRows != 0 {
+		return nil
 	}
-	if s.used += n; s.used > most {
-		return outOfMemory(most)
-	}
-	return nil
+	return s.check()
 }
 
 func outOfMemory(budget int64) error {
 	return errs.SQL(codes.OutOfMemory, "out of memory").
 		WithDetail("The query holds more than %s of rows that cannot be written to disk.", limit.Bytes(budget)).
-		WithHint("Make its window partitions, aggregated values or recursion smaller, or read fewer rows.")
+		WithHint("Make its groups, window partitions or recursion smaller, or read fewer rows.")
 }
 
 // reservation is what one cursor holds.
@@ -224,24 +224,19 @@ type reservation struct {
 	spillable int64
 }
 
+// hold counts memory of a run that may not spill; 53200 beyond the budget.
 func (r *reservation) hold(n int64) error {
 	r.n += n
-	return r.s.hold(n)
+	if r.s.used += n; r.s.used > r.s.budget {
+		return outOfMemory(r.s.budget)
+	}
+	return nil
 }
 
 func (r *reservation) release() {
 	r.s.used -= r.n
 	r.s.spillable -= r.spillable
 	r.n, r.spillable = 0, 0
-}
-
-// drain reads an input to its end, counting what it holds.
-func drain(x *execution, op operator, mem *reservation) (out []row.Row, err error) {
-	err = eachRow(x, op, func(r row.Row) error {
-		out = append(out, r)
-		return mem.hold(r.Bytes())
-	})
-	return out, err
 }
 
 // listCursor yields rows that are at hand.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -28,8 +29,9 @@ type seekOp struct {
 // seekIndex is what one execution keeps for a seekOp: the sorted rows of each key.
 type seekIndex struct {
 	opened int
-	keys   *table // nil: not built
+	keys   *table // nil: not built, or on disk
 	runs   [][]row.Row
+	disk   *seekFile
 }
 
 // seeking compiles the sort below a limit.
@@ -94,18 +96,25 @@ func (op *seekOp) open(x *execution) (cursor, error) {
 		x.seeks[op] = index
 	}
 	if index.opened++; index.opened == op.patience+1 {
-		// The query as written needs little memory, and may never meet the row on which building fails.
-		if mem := (&reservation{s: x.shared}); op.build(x, index, mem) != nil {
+		mem := &reservation{s: x.shared}
+		if err := op.build(x, index, mem); err != nil {
+			if x.spill.Dir != "" && errs.KindOf(err) == errs.Limit {
+				return nil, err
+			}
+			// The query as written needs little memory, and may never meet the row on which building fails.
 			mem.release()
-			index.keys, index.runs = nil, nil
+			*index = seekIndex{opened: index.opened}
 		}
 	}
-	if index.keys == nil {
+	if index.keys == nil && index.disk == nil {
 		return op.written.open(x)
 	}
 	key, err := evalRow(x.ectx, op.probes, nil)
 	if err != nil {
 		return nil, err
+	}
+	if index.disk != nil {
+		return index.disk.seek(op, x, key)
 	}
 	var run []row.Row
 	if entry := index.keys.find(key); entry >= 0 && !anyNull(key) {
@@ -120,12 +129,21 @@ func (op *seekOp) open(x *execution) (cursor, error) {
 }
 
 func (op *seekOp) build(x *execution, index *seekIndex, mem *reservation) error {
-	rows, err := drain(x, &sortOp{op.rows, op.order}, mem)
+	in, err := op.rows.open(x)
 	if err != nil {
 		return err
 	}
+	rows, ended, err := readWhileRoom(in, mem, 0)
+	mem.release() // the sort counts these rows again
+	if !ended {
+		index.disk, err = newSeekFile(op, x, &prefixed{rows: rows, cursor: in})
+		return err
+	}
+	if in.close(); err != nil {
+		return err
+	}
 	index.keys = newTable(op.keyTypes)
-	for _, r := range rows {
+	return eachRow(x, &sortOp{opened{&listCursor{rows: rows}}, op.order}, func(r row.Row) error {
 		key, err := evalRow(x.ectx, op.keys, r)
 		if err != nil {
 			return err
@@ -135,8 +153,9 @@ func (op *seekOp) build(x *execution, index *seekIndex, mem *reservation) error 
 			index.runs = append(index.runs, nil)
 		}
 		index.runs[entry] = append(index.runs[entry], r)
-	}
-	return nil
+		mem.grow(r.Bytes())
+		return nil
+	})
 }
 
 // seekCursor gives one row at a time: the limit above it usually wants no more.
@@ -148,20 +167,24 @@ type seekCursor struct {
 
 func (c *seekCursor) next() ([]row.Row, error) {
 	for i, r := range c.rows {
-		if within, err := c.op.until(c.x.ectx, r); err != nil || !within {
-			return nil, err
-		}
-		wanted, err := c.op.rest(c.x.ectx, r)
-		if err != nil {
-			return nil, err
-		}
-		if wanted {
+		if out, done, err := c.op.try(c.x, r); done {
 			c.rows = c.rows[i+1:]
-			out, err := evalRow(c.x.ectx, c.op.outputs, r)
-			return []row.Row{out}, err
+			return out, err
 		}
 	}
 	return nil, c.x.check()
 }
 
 func (c *seekCursor) close() {}
+
+// try gives what a cursor returns for r: its outputs, or the end. done is false when the cursor skips r.
+func (op *seekOp) try(x *execution, r row.Row) (_ []row.Row, done bool, _ error) {
+	if within, err := op.until(x.ectx, r); err != nil || !within {
+		return nil, true, err
+	}
+	if wanted, err := op.rest(x.ectx, r); err != nil || !wanted {
+		return nil, err != nil, err
+	}
+	out, err := evalRow(x.ectx, op.outputs, r)
+	return []row.Row{out}, true, err
+}

@@ -5,54 +5,139 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// slideFrom is the size from which a frame's count or average is kept up to date instead of being computed anew for each row.
+// slideFrom is the size from which a frame's aggregate is kept up to date instead of being computed anew for each row.
 const slideFrom = 32
 
 // exactBits is a precision at which no sum of float64 values is rounded.
 const exactBits = 2200
 
-// slidingMean follows count or avg over a frame that moves forward. Its sum is exact, so a result depends on the frame alone and
-// not on the rows that have left it. Live views rely on that when they compute a part of a partition again.
-type slidingMean struct {
+// sliding follows an aggregate over a frame that moves forward.
+type sliding struct {
 	p     *partition
 	frame span
-	// count is the number of values in the frame; special are those of them that are infinite or NaN.
-	count, special int64
-	floats         big.Float
-	numerics       row.Value
-	scales         map[int32]int64 // how many numerics have each scale
+	state interface {
+		// add takes the value of row i into the frame (sign 1) or out of it (-1). The value is not NULL.
+		add(i int, v row.Value, sign int64) error
+		// result is not ok when the aggregate itself must compute it.
+		result() (v row.Value, ok bool, err error)
+	}
 }
 
-// slidingMeanOf gives nil for a call that cannot slide.
-func slidingMeanOf(p *partition) *slidingMean {
-	agg := p.call.agg
-	if len(p.rows) < slideFrom || len(agg.args) != 1 || agg.filter != nil || !p.call.repeatable ||
-		agg.fn.Name != "count" && (agg.fn.Name != "avg" || agg.typ.OID == row.Interval) {
+// slidingOf gives nil for a call that cannot slide or need not. A sum of floats cannot: PostgreSQL rounds it after each row.
+func slidingOf(p *partition) *sliding {
+	agg, frame := p.call.agg, p.call.frame
+	if p.size < slideFrom || !p.call.repeatable || frame.Start.Kind == plan.UnboundedPreceding && frame.Exclude == plan.ExcludeNoOthers {
 		return nil
 	}
-	s := &slidingMean{p: p, numerics: row.NumericFromInt(0), scales: map[int32]int64{}}
-	s.floats.SetPrec(exactBits)
-	return s
+	switch name, typ := agg.fn.Name, agg.typ.OID; {
+	case name == "min":
+		return &sliding{p: p, state: &slidingExtreme{p: p, sign: -1}}
+	case name == "max":
+		return &sliding{p: p, state: &slidingExtreme{p: p, sign: 1}}
+	case name == "count", name == "sum" && (typ == row.Int8 || typ == row.Numeric),
+		name == "avg" && (typ == row.Numeric || typ == row.Float8 && agg.filter == nil):
+		s := &slidingSum{agg: agg, numerics: row.NumericFromInt(0), scales: map[int32]int64{}}
+		s.floats.SetPrec(exactBits)
+		return &sliding{p: p, state: s}
+	}
+	return nil
 }
 
 // moveTo gives the result over a frame; ok is false when the aggregate itself must compute it.
-func (s *slidingMean) moveTo(frame []span) (v row.Value, ok bool, err error) {
+func (s *sliding) moveTo(frame []span) (v row.Value, ok bool, err error) {
 	if len(frame) != 1 || frame[0].to-frame[0].from < slideFrom || frame[0].from < s.frame.from || frame[0].to < s.frame.to {
 		return row.Null, false, nil
 	}
-	for ; s.frame.to < frame[0].to && err == nil; s.frame.to++ {
-		err = s.add(s.frame.to, 1)
-	}
-	for ; s.frame.from < frame[0].from && err == nil; s.frame.from++ {
+	for ; s.frame.from < min(frame[0].from, s.frame.to) && err == nil; s.frame.from++ {
 		err = s.add(s.frame.from, -1)
 	}
-	if err != nil || s.special > 0 {
+	for s.frame = (span{frame[0].from, max(frame[0].from, s.frame.to)}); s.frame.to < frame[0].to && err == nil; s.frame.to++ {
+		err = s.add(s.frame.to, 1)
+	}
+	if err != nil {
 		return row.Null, false, err
 	}
-	v, err = s.result()
+	return s.state.result()
+}
+
+func (s *sliding) add(i int, sign int64) error {
+	if err := s.p.x.tick(); err != nil {
+		return err
+	}
+	v, err := s.p.aggregated(i)
+	if err != nil || v.IsNull() {
+		return err
+	}
+	return s.state.add(i, v, sign)
+}
+
+// aggregated is the value that row i gives an aggregate of at most one argument; NULL when the row does not count.
+func (p *partition) aggregated(i int) (row.Value, error) {
+	r, err := p.rows.at(i)
+	if err != nil {
+		return row.Null, err
+	}
+	agg := p.call.agg
+	if agg.filter != nil {
+		if ok, err := agg.filter(p.x.ectx, r.in); err != nil || !ok {
+			return row.Null, err
+		}
+	}
+	if len(agg.args) == 0 {
+		return row.NewBool(true), nil
+	}
+	return agg.args[0](p.x.ectx, r.in)
+}
+
+// slidingExtreme is min (sign -1) or max (1). Of equal values the first one wins, as in the aggregate.
+type slidingExtreme struct {
+	p    *partition
+	sign int
+	// unbeaten are the rows of the frame that no later row beats. The first one has the result.
+	unbeaten []int
+}
+
+func (s *slidingExtreme) add(i int, v row.Value, sign int64) error {
+	if sign < 0 {
+		if len(s.unbeaten) > 0 && s.unbeaten[0] == i {
+			s.unbeaten = s.unbeaten[1:]
+		}
+		return nil
+	}
+	n := len(s.unbeaten)
+	for ; n > 0; n-- {
+		earlier, err := s.p.aggregated(s.unbeaten[n-1])
+		if err != nil {
+			return err
+		}
+		if row.CompareTyped(s.p.call.agg.types[0], v, earlier)*s.sign <= 0 {
+			break
+		}
+	}
+	s.unbeaten = append(s.unbeaten[:n], i)
+	return nil
+}
+
+func (s *slidingExtreme) result() (v row.Value, ok bool, err error) {
+	if len(s.unbeaten) > 0 {
+		v, err = s.p.aggregated(s.unbeaten[0])
+	}
 	return v, true, err
+}
+
+// slidingSum is count, sum or avg. Its sum is exact, so a result depends on the frame alone and not on the rows that have left it.
+// Live views rely on that when they compute a part of a partition again.
+type slidingSum struct {
+	agg *aggCall
+	// count is the number of values in the frame; special are those of them that are infinite or NaN.
+	count, special int64
+	integers       int64 // the sum of smallints or integers
+	floats         big.Float
+	numerics       row.Value
+	scales         map[int32]int64 // how many numerics have each scale
 }
 
 var (
@@ -61,14 +146,11 @@ var (
 	numericDiv   = expr.Lookup("/", row.Numeric, row.Numeric)
 )
 
-// add takes row i into the frame (sign 1) or out of it (-1).
-func (s *slidingMean) add(i int, sign int64) error {
-	v, err := s.p.call.agg.args[0](s.p.x.ectx, s.p.rows[i].in)
-	if err != nil || v.IsNull() {
-		return err
-	}
+func (s *slidingSum) add(_ int, v row.Value, sign int64) (err error) {
 	switch s.count += sign; {
-	case s.p.call.fn.Name == "count":
+	case s.agg.fn.Name == "count":
+	case s.agg.typ.OID == row.Int8:
+		s.integers += sign * v.Int()
 	case v.IsNaN() || v.IsInf() != 0:
 		s.special += sign
 	case v.Kind() == row.KindFloat:
@@ -83,15 +165,19 @@ func (s *slidingMean) add(i int, sign int64) error {
 	return err
 }
 
-func (s *slidingMean) result() (row.Value, error) {
+func (s *slidingSum) result() (row.Value, bool, error) {
 	switch {
-	case s.p.call.fn.Name == "count":
-		return row.NewInt(s.count), nil
+	case s.agg.fn.Name == "count":
+		return row.NewInt(s.count), true, nil
+	case s.special > 0:
+		return row.Null, false, nil
 	case s.count == 0:
-		return row.Null, nil
-	case s.p.call.agg.typ.OID == row.Float8:
+		return row.Null, true, nil
+	case s.agg.typ.OID == row.Int8:
+		return row.NewInt(s.integers), true, nil
+	case s.agg.typ.OID == row.Float8:
 		mean, _ := new(big.Float).SetPrec(53).Quo(&s.floats, big.NewFloat(float64(s.count))).Float64()
-		return row.NewFloat(mean), nil
+		return row.NewFloat(mean), true, nil
 	}
 	var widest int32 // the scale of a sum decides that of its quotient
 	for scale, n := range s.scales {
@@ -100,8 +186,9 @@ func (s *slidingMean) result() (row.Value, error) {
 		}
 	}
 	sum, err := numericRound.Eval(nil, []row.Value{s.numerics, row.NewInt(int64(widest))})
-	if err != nil {
-		return row.Null, err
+	if err != nil || s.agg.fn.Name == "sum" {
+		return sum, true, err
 	}
-	return numericDiv.Eval(nil, []row.Value{sum, row.NumericFromInt(s.count)})
+	mean, err := numericDiv.Eval(nil, []row.Value{sum, row.NumericFromInt(s.count)})
+	return mean, true, err
 }

@@ -31,7 +31,7 @@ func ascending(types ...row.Type) *sortKeys {
 
 // then is the order by k and, among equals, by other.
 func (k *sortKeys) then(other *sortKeys) *sortKeys {
-	return &sortKeys{types: slices.Concat(k.types, other.types), desc: slices.Concat(k.desc, other.desc),
+	return &sortKeys{exprs: slices.Concat(k.exprs, other.exprs), types: slices.Concat(k.types, other.types), desc: slices.Concat(k.desc, other.desc),
 		nullsFirst: slices.Concat(k.nullsFirst, other.nullsFirst)}
 }
 
@@ -46,6 +46,7 @@ func sorted(x *execution, input operator, keys *sortKeys) (*sorter, error) {
 		return s.add(values, r)
 	})
 	if err != nil {
+		s.close()
 		return nil, err
 	}
 	return s, s.sort()

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"os"
+	"slices"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -31,6 +33,8 @@ type Spill struct {
 	Dir string
 	// Limit bounds the files of one statement; 0: only the volume's free space does.
 	Limit limit.Bytes
+	// Total counts the bytes that all statements have in Dir. It must be set when Dir is.
+	Total *atomic.Int64
 }
 
 // grow counts memory that its holder can give back by spilling.
@@ -56,19 +60,36 @@ type spillFile struct {
 // block is a part of a spillFile that holds whole rows, each after its length.
 type block struct{ offset, size int64 }
 
+// write appends a block.
 func (f *spillFile) write(data []byte) (block, error) {
 	b := block{f.size, int64(len(data))}
+	return b, f.writeAt(data, b.offset)
+}
+
+func (f *spillFile) writeAt(data []byte, offset int64) error {
 	if f.file == nil {
 		if err := f.create(); err != nil {
-			return b, err
+			return err
 		}
 	}
-	f.size += b.size
-	if err := f.s.countSpilled(b.size); err != nil {
-		return b, err
+	if more := offset + int64(len(data)) - f.size; more > 0 {
+		f.size += more
+		if err := f.s.countSpilled(more); err != nil {
+			return err
+		}
 	}
-	_, err := f.file.WriteAt(data, b.offset)
-	return b, spillError(err)
+	_, err := f.file.WriteAt(data, offset)
+	return spillError(err)
+}
+
+// read gives a block, in buffer if that is large enough.
+func (f *spillFile) read(b block, buffer []byte) ([]byte, error) {
+	if err := f.s.check(); err != nil {
+		return nil, err
+	}
+	buffer = slices.Grow(buffer[:0], int(b.size))[:b.size]
+	_, err := f.file.ReadAt(buffer, b.offset)
+	return buffer, spillError(err)
 }
 
 func (f *spillFile) create() (err error) {
@@ -94,6 +115,7 @@ func (f *spillFile) close() {
 		_ = f.file.Close() // nobody reads it again
 		delete(f.s.files, f)
 		f.s.spilled -= f.size
+		f.s.spill.Total.Add(-f.size)
 		f.file, f.size = nil, 0
 	}
 }
@@ -108,15 +130,18 @@ func (s *shared) closeAll() {
 	}
 }
 
-// countSpilled counts bytes on disk. A statement never takes more than it leaves free, because the log is on the same volume.
+// countSpilled counts bytes on disk. All statements together never take more than they leave free, because the log is on the same volume.
 func (s *shared) countSpilled(n int64) error {
 	s.spilled += n
+	total := s.spill.Total.Add(n)
 	if s.spill.Limit > 0 && s.spilled > int64(s.spill.Limit) {
 		return errs.SQL(codes.ConfigurationLimitExceeded, "temporary file size exceeds temp_file_limit (%dkB)", int64(s.spill.Limit/limit.KiB))
 	}
-	if s.spilled%diskCheckBytes < n {
-		if usage, err := vfs.Default.GetDiskUsage(s.spill.Dir); err == nil && usage.AvailBytes < uint64(s.spilled) {
-			return errs.SQL(codes.DiskFull, "the query's temporary files take %s, half of the disk's free space", limit.Bytes(s.spilled))
+	if s.spilled == n || s.spilled%diskCheckBytes < n {
+		if usage, err := vfs.Default.GetDiskUsage(s.spill.Dir); err == nil && usage.AvailBytes < uint64(total) {
+			return errs.SQL(codes.DiskFull, "temporary files take half of the disk's free space").
+				WithDetail("This query has %s of %s.", limit.Bytes(s.spilled), limit.Bytes(total)).
+				WithHint("Check that every recursive query ends and that every join has its condition.")
 		}
 	}
 	return s.check()
@@ -139,10 +164,21 @@ type run struct {
 	last   []byte // rows that do not fill a block yet
 }
 
-func (r *run) add(values row.Row) error {
+func (r *run) encode(values row.Row) {
 	at := len(r.last)
 	r.last = row.EncodeRow(append(r.last, 0, 0, 0, 0), values)
 	binary.LittleEndian.PutUint32(r.last[at:], uint32(len(r.last)-at-4))
+}
+
+// decodeNext reads the first row of a block's data.
+func decodeNext(data []byte) (values row.Row, rest []byte, err error) {
+	end := 4 + binary.LittleEndian.Uint32(data)
+	values, _, err = row.DecodeRow(data[4:end], nil, nil)
+	return values, data[end:], err
+}
+
+func (r *run) add(values row.Row) error {
+	r.encode(values)
 	if len(r.last) < blockBytes {
 		return nil
 	}
@@ -165,14 +201,10 @@ type rowReader func() (r row.Row, ok bool, err error)
 func (r *run) reader() rowReader {
 	var buffer, rest []byte
 	blocks, last := r.blocks, r.last
-	return func() (row.Row, bool, error) {
+	return func() (values row.Row, _ bool, err error) {
 		for len(rest) == 0 && len(blocks) > 0 {
-			if err := r.file.s.check(); err != nil {
+			if buffer, err = r.file.read(blocks[0], buffer); err != nil {
 				return nil, false, err
-			}
-			buffer = append(buffer[:0], make([]byte, blocks[0].size)...)
-			if _, err := r.file.file.ReadAt(buffer, blocks[0].offset); err != nil {
-				return nil, false, spillError(err)
 			}
 			rest, blocks = buffer, blocks[1:]
 		}
@@ -181,9 +213,7 @@ func (r *run) reader() rowReader {
 				return nil, false, nil
 			}
 		}
-		end := 4 + binary.LittleEndian.Uint32(rest)
-		values, _, err := row.DecodeRow(rest[4:end], nil, nil)
-		rest = rest[end:]
+		values, rest, err = decodeNext(rest)
 		return values, err == nil, err
 	}
 }
@@ -213,6 +243,28 @@ func (c *rowCursor) close() {
 		c.release()
 	}
 }
+
+// lookahead reads a cursor row by row.
+type lookahead struct {
+	in    cursor
+	rest  []row.Row // of the last batch
+	ended bool
+}
+
+// peek gives the next row without taking it; ok is false at the end and after an error.
+func (l *lookahead) peek() (_ row.Row, ok bool, err error) {
+	if len(l.rest) == 0 && !l.ended {
+		l.rest, err = l.in.next()
+		l.ended = err != nil || len(l.rest) == 0
+	}
+	if l.ended {
+		return nil, false, err
+	}
+	return l.rest[0], true, nil
+}
+
+// take drops the row that peek gave.
+func (l *lookahead) take() { l.rest = l.rest[1:] }
 
 // partitions are runs among which rows are divided by the hash of a key.
 type partitions struct {
@@ -262,53 +314,6 @@ func (c *sequenceCursor) close() {
 		c.current.close()
 	}
 	c.release()
-}
-
-// spool keeps rows to be read again: the first ones in memory, those over the budget on disk.
-type spool struct {
-	rows []row.Row
-	mem  reservation
-	rest run
-}
-
-// spoolMemory bounds what a spool keeps in memory. Reading rows back in their order is cheap, so the budget is better left to
-// hash tables.
-const spoolMemory = 64 << 20
-
-// spoolOf reads an input to its end.
-func spoolOf(x *execution, input operator) (*spool, error) {
-	s := &spool{mem: reservation{s: x.shared}, rest: run{file: &spillFile{s: x.shared}}}
-	err := eachRow(x, input, func(r row.Row) error {
-		if !s.rest.empty() || s.mem.full() || s.mem.spillable > spoolMemory && x.spill.Dir != "" {
-			return s.rest.add(r)
-		}
-		s.rows = append(s.rows, r)
-		s.mem.grow(r.Bytes())
-		return nil
-	})
-	if err != nil {
-		s.close()
-		return nil, err
-	}
-	return s, nil
-}
-
-func (s *spool) open(*execution) (cursor, error) {
-	if s.rest.empty() {
-		return &listCursor{rows: s.rows}, nil
-	}
-	return &prefixed{rows: s.rows, cursor: &rowCursor{read: s.rest.reader()}}, nil
-}
-
-// readOnce gives a cursor that closes the spool with itself.
-func (s *spool) readOnce() cursor {
-	return &prefixed{rows: s.rows, cursor: &rowCursor{read: s.rest.reader(), release: s.close}}
-}
-
-func (s *spool) close() {
-	s.rows = nil
-	s.mem.release()
-	s.rest.file.close()
 }
 
 // opened is a cursor in the place of an operator that is opened once.

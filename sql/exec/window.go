@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -27,6 +28,8 @@ type windowCall struct {
 	partition *sortKeys
 	order     *sortKeys
 	frame     plan.Frame
+	// sameWindow says that partition and order are those of the call before.
+	sameWindow bool
 	// start and end are the frame's offsets; low and high add them to the order key in RANGE mode.
 	start, end  expr.Evaluator
 	ignoreNulls bool
@@ -47,9 +50,16 @@ func (c *compiler) window(n *plan.Window) (operator, error) {
 		if err != nil {
 			return nil, err
 		}
+		call.sameWindow = i > 0 && sameOrder(&n.Calls[i-1], &n.Calls[i])
 		op.calls = append(op.calls, call)
 	}
 	return op, nil
+}
+
+func sameOrder(a, b *plan.WindowCall) bool {
+	return slices.EqualFunc(a.PartitionBy, b.PartitionBy, expr.Equal) && slices.EqualFunc(a.OrderBy, b.OrderBy, func(a, b plan.SortKey) bool {
+		return a.Desc == b.Desc && a.NullsFirst == b.NullsFirst && expr.Equal(a.Expr, b.Expr)
+	})
 }
 
 func (c *compiler) windowCall(p *plan.WindowCall) (*windowCall, error) {
@@ -72,7 +82,7 @@ func (c *compiler) windowCall(p *plan.WindowCall) (*windowCall, error) {
 		if call.agg, err = c.aggCall(p.Func, nil, p.Args, p.Star, p.Typ); err != nil {
 			return nil, err
 		}
-		call.agg.filter, call.repeatable = call.filter, !slices.ContainsFunc(p.Args, plan.Volatile)
+		call.agg.filter, call.repeatable = call.filter, !slices.ContainsFunc(p.Args, plan.Volatile) && (p.Filter == nil || !plan.Volatile(p.Filter))
 	} else if call.args, err = c.exprs(p.Args); err != nil {
 		return nil, err
 	}
@@ -117,7 +127,7 @@ func (call *windowCall) rangeOffsets(p *plan.WindowCall) error {
 		if err != nil {
 			return nil, err
 		}
-		return func(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
+		return func(ctx *expr.Ctx, args []row.Value) (_ row.Value, err error) {
 			in := []row.Value{args[0], args[1]}
 			for i, cast := range casts {
 				if cast == nil {
@@ -157,11 +167,7 @@ func (op *windowOp) open(x *execution) (cursor, error) {
 	rows, ended, err := readWhileRoom(in, mem, op.outputBytes())
 	if !ended {
 		mem.release() // the first sort counts these rows again
-		in = &prefixed{rows: rows, cursor: in}
-		for i := 0; i < len(op.calls) && err == nil; i++ {
-			in, err = (&windowOp{input: opened{in}, calls: op.calls[i : i+1], width: op.width + i}).byPartition(x)
-		}
-		return in, err
+		return op.onDisk(x, &prefixed{rows: rows, cursor: in})
 	}
 	in.close()
 	if err == nil {
@@ -172,76 +178,79 @@ func (op *windowOp) open(x *execution) (cursor, error) {
 
 func (op *windowOp) outputBytes() int { return row.ValueBytes * (op.width + len(op.calls)) }
 
-// byPartition computes a single call over an input that does not fit in memory: it sorts the input on disk, and holds one
-// partition at a time.
-func (op *windowOp) byPartition(x *execution) (cursor, error) {
-	s, err := sorted(x, op.input, op.calls[0].partition)
-	if err != nil {
-		return nil, err
-	}
-	head, more, err := s.next()
-	return &sequenceCursor{release: s.close, following: func() (_ cursor, err error) {
-		if !more {
-			return nil, nil
-		}
-		c := &listCursor{mem: &reservation{s: x.shared}}
-		for first := head.keys; more && s.keys.compare(first, head.keys) == 0; {
-			c.rows = append(c.rows, head.row)
-			if err := c.mem.hold(head.row.Bytes() + int64(op.outputBytes())); err != nil {
-				return nil, err
-			}
-			if head, more, err = s.next(); err != nil {
-				return nil, err
-			}
-		}
-		c.rows, err = op.compute(x, c.rows)
-		return c, err
-	}}, err
-}
-
 // windowRow is a row on its way through the calls.
 type windowRow struct {
-	in, out  row.Row
+	peerRow
+	out      row.Row
 	part     row.Row // partition key of the current call
-	keys     row.Row // order key
 	original int
 }
 
-func (op *windowOp) compute(x *execution, rows []row.Row) ([]row.Row, error) {
-	list := make([]*windowRow, len(rows))
+// windowRows is a partition in memory.
+type windowRows []*windowRow
+
+func (list *windowRows) at(i int) (peerRow, error) { return (*list)[i].peerRow, nil }
+
+func (op *windowOp) compute(x *execution, rows []row.Row) (_ []row.Row, err error) {
+	list := make(windowRows, len(rows))
 	for i, r := range rows {
 		out := make(row.Row, op.width+len(op.calls))
 		copy(out, r)
-		list[i] = &windowRow{in: r, out: out, original: i}
+		list[i] = &windowRow{peerRow: peerRow{in: r}, out: out, original: i}
 	}
+	var part windowRows
+	var p partition
 	for n, call := range op.calls {
-		for _, w := range list {
-			var err error
-			if w.part, err = evalRow(x.ectx, call.partition.exprs, w.in); err != nil {
-				return nil, err
-			}
-			if w.keys, err = evalRow(x.ectx, call.order.exprs, w.in); err != nil {
+		if !call.sameWindow {
+			if err := call.sort(x, list); err != nil {
 				return nil, err
 			}
 		}
-		call.sort(list)
-		for start := 0; start < len(list); {
-			end := start + 1
-			for end < len(list) && call.partition.compare(list[start].part, list[end].part) == 0 {
-				end++
+		for rest := list; len(rest) > 0; rest = rest[len(part):] {
+			part = call.firstPartition(rest)
+			p = partition{x: x, call: call, rows: &part, size: len(part)}
+			for i, w := range part {
+				if w.out[op.width+n], err = p.valueOf(i); err != nil {
+					return nil, err
+				}
 			}
-			if err := x.check(); err != nil {
-				return nil, err
-			}
-			p := &partition{x: x, call: call, rows: list[start:end], column: op.width + n}
-			if err := p.compute(); err != nil {
-				return nil, err
-			}
-			start = end
 		}
 	}
 	for i, w := range list {
 		rows[i] = w.out
 	}
 	return rows, nil
+}
+
+func (call *windowCall) sort(x *execution, list windowRows) (err error) {
+	for _, w := range list {
+		if w.part, err = evalRow(x.ectx, call.partition.exprs, w.in); err != nil {
+			return err
+		}
+		if w.keys, err = evalRow(x.ectx, call.order.exprs, w.in); err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(list, func(a, b *windowRow) int {
+		if c := call.partition.compare(a.part, b.part); c != 0 {
+			return c
+		}
+		if c := call.order.compare(a.keys, b.keys); c != 0 {
+			return c
+		}
+		return cmp.Compare(a.original, b.original)
+	})
+	return nil
+}
+
+// firstPartition cuts the first partition from sorted rows, and numbers its peer groups.
+func (call *windowCall) firstPartition(list windowRows) windowRows {
+	list[0].group = 0
+	end := 1
+	for ; end < len(list) && call.partition.compare(list[0].part, list[end].part) == 0; end++ {
+		if list[end].group = list[end-1].group; call.order.compare(list[end-1].keys, list[end].keys) != 0 {
+			list[end].group++
+		}
+	}
+	return list[:end]
 }

@@ -39,6 +39,7 @@ func (c *compiler) with(n *plan.With) (operator, error) {
 			}
 		}
 		if b.Recursive != nil {
+			c.generates = true
 			if e.recursive, err = c.compile(b.Recursive); err != nil {
 				return nil, err
 			}
@@ -59,7 +60,6 @@ type cteRows struct {
 	rows []row.Row
 	done bool
 	kept *spool
-	mem  reservation
 	// recursion makes the rows of a recursive binding.
 	recursion *recursion
 }
@@ -71,7 +71,7 @@ func (op *withOp) open(x *execution) (cursor, error) {
 		x.ctes = map[*plan.Binding]*cteRows{}
 	}
 	for _, b := range op.bindings {
-		r := &cteRows{cte: b, x: inner, mem: reservation{s: x.shared}}
+		r := &cteRows{cte: b, x: inner}
 		if b.recursive != nil {
 			r.recursion = newRecursion(r)
 		}
@@ -99,7 +99,9 @@ func (c *withCursor) close() {
 	c.cursor.close()
 	for _, b := range c.op.bindings {
 		if r := c.x.ctes[b.binding]; r != nil {
-			r.mem.release()
+			if r.recursion != nil {
+				r.recursion.close()
+			}
 			if r.kept != nil {
 				r.kept.close()
 				r.kept = nil

@@ -214,10 +214,22 @@ func (a *stringAgg) Result(*Ctx) (row.Value, error) {
 	return row.NewText(string(a.buf)), nil
 }
 
+// maxCollected bounds the bytes of memory that one aggregate collects. It is PostgreSQL's bound on a value.
+const maxCollected = 1 << 30
+
+var errCollected = errs.SQL(codes.ProgramLimitExceeded, "the values collected for one result exceed 1 GiB").
+	WithHint("Aggregate fewer rows into one value.")
+
 // arrayAgg collects values, NULLs too.
-type arrayAgg struct{ list []row.Value }
+type arrayAgg struct {
+	list  []row.Value
+	bytes int64
+}
 
 func (a *arrayAgg) Add(_ *Ctx, args []row.Value) error {
+	if a.bytes += row.Row(args).Bytes() - (row.Row{}).Bytes(); a.bytes > maxCollected {
+		return errCollected
+	}
 	a.list = append(a.list, args[0])
 	return nil
 }
@@ -463,90 +475,3 @@ func newPairMoments(least float64, f func(m *pairMoments) (float64, bool)) aggre
 		}}
 	}
 }
-
-// percentile is percentile_cont and percentile_disc: its Add takes the direct argument, then the ordered value.
-type percentile struct {
-	fraction   row.Value
-	list       []row.Value
-	continuous bool
-}
-
-func (p *percentile) Add(_ *Ctx, args []row.Value) error {
-	p.fraction = args[0]
-	if !args[1].IsNull() {
-		p.list = append(p.list, args[1])
-	}
-	return nil
-}
-
-func (p *percentile) Result(*Ctx) (row.Value, error) {
-	if len(p.list) == 0 || p.fraction.IsNull() {
-		return row.Null, nil
-	}
-	sorted := slices.Clone(p.list) // in the aggregate's order already when that is ascending
-	at := func(f row.Value) (row.Value, error) {
-		if f.IsNull() {
-			return row.Null, nil
-		}
-		if err := CheckFraction(f.Float()); err != nil {
-			return row.Null, err
-		}
-		if !p.continuous {
-			return sorted[max(int(math.Ceil(f.Float()*float64(len(sorted))))-1, 0)], nil
-		}
-		pos := f.Float() * float64(len(sorted)-1)
-		lo, hi := sorted[int(math.Floor(pos))], sorted[int(math.Ceil(pos))]
-		part := pos - math.Floor(pos)
-		if lo.Kind() == row.KindInterval {
-			diff, err := intervalSub(hi, lo)
-			if err != nil {
-				return row.Null, err
-			}
-			if diff, err = intervalMul(diff, row.NewFloat(part)); err != nil {
-				return row.Null, err
-			}
-			return intervalAdd(lo, diff)
-		}
-		return row.NewFloat(lo.Float() + (hi.Float()-lo.Float())*part), nil
-	}
-	if p.fraction.Kind() != row.KindList {
-		return at(p.fraction)
-	}
-	out := make([]row.Value, len(p.fraction.List()))
-	for i, f := range p.fraction.List() {
-		var err error
-		if out[i], err = at(f); err != nil {
-			return row.Null, err
-		}
-	}
-	return row.NewList(out), nil
-}
-
-func newPercentile(continuous bool) aggregate {
-	return func([]row.Type, row.Type) Accumulator { return &percentile{continuous: continuous} }
-}
-
-// mode is the most frequent value of the ordered ones, the first of equals.
-type mode struct {
-	t                 row.Type
-	best, run         row.Value
-	bestCount, runLen int
-}
-
-func (m *mode) Add(_ *Ctx, args []row.Value) error {
-	v := args[len(args)-1]
-	if v.IsNull() {
-		return nil
-	}
-	if m.runLen > 0 && row.CompareTyped(m.t, v, m.run) == 0 {
-		m.runLen++
-	} else {
-		m.run, m.runLen = v, 1
-	}
-	if m.runLen > m.bestCount {
-		m.best, m.bestCount = m.run, m.runLen
-	}
-	return nil
-}
-
-func (m *mode) Result(*Ctx) (row.Value, error) { return m.best, nil }

@@ -47,6 +47,8 @@ type Func struct {
 	Eval func(ctx *Ctx, args []row.Value) (row.Value, error)
 	// Set computes a set-returning function: the rows it returns (one Value per column of its result).
 	Set func(ctx *Ctx, args []row.Value) ([]row.Row, error)
+	// Series, when not nil, gives the values of Set a few at a time, so that there may be any number of them.
+	Series func(ctx *Ctx, args []row.Value) (Series, error)
 	// SetColumns are the names and types of Set's columns.
 	SetColumns []row.Column
 	// Aggregate makes the state of an aggregate or of a window function over a frame.
@@ -66,6 +68,17 @@ type Accumulator interface {
 	Add(ctx *Ctx, args []row.Value) error
 	// Result is the aggregate of what was added; it may be called more than once.
 	Result(ctx *Ctx) (row.Value, error)
+}
+
+// Collector is an Accumulator that needs all its items to compute a small result. An executor may keep the items for it, on disk.
+type Collector interface {
+	Accumulator
+	// Take hands the items that were added to keep, and forgets them.
+	Take(keep func(item row.Row) error) error
+	// SortTypes are the types of an item's columns when ResultOf needs the items in ascending order; nil: in the order of Take.
+	SortTypes() []row.Type
+	// ResultOf is the aggregate of n items that were taken. at gives NULL once it has failed, and the caller then drops the result.
+	ResultOf(ctx *Ctx, n int, at func(item, column int) row.Value) (row.Value, error)
 }
 
 // Additive is an Accumulator that is a sum in a group: a value can be taken out as it went in, and no order leaves a trace. A live
@@ -98,6 +111,8 @@ type Ctx struct {
 	// Run executes a Subplan with the outer rows of this Ctx (and the current row pushed by the caller), calling emit
 	// for each row until it returns false. The executor sets it.
 	Run func(ctx *Ctx, p Subplan, emit func(row.Row) (bool, error)) error
+	// In answers "values IN (p)" from a hash table; known is false when the rows of Run must be compared. It may be nil.
+	In func(p Subplan, values row.Row) (v row.Value, known bool, err error)
 	// Env answers what only a session knows: settings, names, privileges. Nil in views and in constraints.
 	Env Env
 }

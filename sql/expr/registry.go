@@ -47,6 +47,7 @@ type binder func(args []row.Type, result row.Type) evalFunc
 type setFunc struct {
 	columns string
 	set     func(ctx *Ctx, args []row.Value) ([]row.Row, error)
+	series  func(ctx *Ctx, args []row.Value) (Series, error)
 	// bind, when not nil, makes set for a call's types.
 	bind func(args []row.Type, result row.Type) func(ctx *Ctx, args []row.Value) ([]row.Row, error)
 }
@@ -201,7 +202,7 @@ func (d *def) implement(f *Func) {
 		f.Eval = e(declared(f.Args), row.T(f.Ret))
 	case setFunc:
 		f.Kind = SetFunc
-		f.Set, f.bindSet = e.set, e.bind
+		f.Set, f.Series, f.bindSet = e.set, e.series, e.bind
 		f.SetColumns = setColumns(f, e.columns)
 		if e.bind != nil {
 			f.Set = e.bind(declared(f.Args), row.T(f.Ret))

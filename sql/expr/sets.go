@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// maxSeries bounds the rows that one call of a set-returning function makes: they are held in memory.
+// maxSeries bounds the rows of a series that is held in memory whole.
 const maxSeries = 50_000_000
 
 var (
@@ -15,33 +15,67 @@ var (
 	errStepZero = errs.SQL(codes.InvalidParameterValue, "step size cannot equal zero")
 )
 
-func seriesInt(_ *Ctx, args []row.Value) ([]row.Row, error) {
-	from, to, step := args[0].Int(), args[1].Int(), int64(1)
+// Series appends the next values of a generate_series to a list, until the list has n or the series ends.
+type Series func(list []row.Value, n int) ([]row.Value, error)
+
+// seriesFunc is a set-returning function that can make its rows as they are read.
+func seriesFunc(begin func(*Ctx, []row.Value) (Series, error)) setFunc {
+	return setFunc{series: begin, set: func(ctx *Ctx, args []row.Value) ([]row.Row, error) {
+		n, err := seriesLength(ctx, args, begin)
+		if err != nil {
+			return nil, err
+		}
+		next, err := begin(ctx, args)
+		if err != nil {
+			return nil, err
+		}
+		values, err := next(make([]row.Value, 0, n), n)
+		return rowsOf(values), err
+	}}
+}
+
+// seriesLength counts a series without keeping it, so that one over maxSeries takes no memory.
+func seriesLength(ctx *Ctx, args []row.Value, begin func(*Ctx, []row.Value) (Series, error)) (n int, err error) {
+	next, err := begin(ctx, args)
+	for some := make([]row.Value, 1); err == nil && len(some) > 0; n += len(some) {
+		if n > maxSeries {
+			return 0, errSeries
+		}
+		some, err = next(some[:0], 1)
+	}
+	return n, err
+}
+
+func seriesInt(_ *Ctx, args []row.Value) (Series, error) {
+	at, to, step := args[0].Int(), args[1].Int(), int64(1)
 	if len(args) > 2 {
 		step = args[2].Int()
 	}
 	if step == 0 {
 		return nil, errStepZero
 	}
-	if step > 0 && from > to || step < 0 && from < to {
-		return nil, nil
-	}
-	span := uint64(to) - uint64(from)
-	if step < 0 {
-		span = uint64(from) - uint64(to)
-	}
-	n := span/magnitude(step) + 1
-	if n > maxSeries {
-		return nil, errSeries
-	}
-	values := make([]row.Value, n)
-	for i := range values {
-		values[i] = row.NewInt(from + int64(i)*step)
-	}
-	return rowsOf(values), nil
+	inRange := true
+	return func(list []row.Value, n int) ([]row.Value, error) {
+		for len(list) < n && inRange && (step > 0 && at <= to || step < 0 && at >= to) {
+			list = append(list, row.NewInt(at))
+			at, inRange = add64(at, step)
+		}
+		return list, nil
+	}, nil
 }
 
-func seriesNumeric(_ *Ctx, args []row.Value) ([]row.Row, error) {
+// stepping is the series from at to to, in the direction of sign.
+func stepping(at, to row.Value, sign int, next func(row.Value) (row.Value, error)) Series {
+	return func(list []row.Value, n int) (_ []row.Value, err error) {
+		for err == nil && len(list) < n && row.Compare(at, to)*sign <= 0 {
+			list = append(list, at)
+			at, err = next(at)
+		}
+		return list, err
+	}
+}
+
+func seriesNumeric(_ *Ctx, args []row.Value) (Series, error) {
 	at, to, step := args[0], args[1], row.NewNumeric(1, 0)
 	if len(args) > 2 {
 		step = args[2]
@@ -57,23 +91,12 @@ func seriesNumeric(_ *Ctx, args []row.Value) ([]row.Row, error) {
 	}
 	scale := max(at.Scale(), step.Scale())
 	at = row.RoundNumeric(at, scale)
-	var values []row.Value
-	for row.Compare(at, to)*sign <= 0 {
-		if len(values) >= maxSeries {
-			return nil, errSeries
-		}
-		values = append(values, at)
-		var err error
-		if at, err = numericAdd(at, step); err != nil {
-			return nil, err
-		}
-	}
-	return rowsOf(values), nil
+	return stepping(at, to, sign, func(v row.Value) (row.Value, error) { return numericAdd(v, step) }), nil
 }
 
 // seriesTime steps by an interval with add.
-func seriesTime(add evalFunc) func(*Ctx, []row.Value) ([]row.Row, error) {
-	return func(ctx *Ctx, args []row.Value) ([]row.Row, error) {
+func seriesTime(add evalFunc) func(*Ctx, []row.Value) (Series, error) {
+	return func(ctx *Ctx, args []row.Value) (Series, error) {
 		at, to, step := args[0], args[1], args[2]
 		sign := intervalSign(step)
 		if sign == 0 {
@@ -82,18 +105,7 @@ func seriesTime(add evalFunc) func(*Ctx, []row.Value) ([]row.Row, error) {
 		if at.IsInf() != 0 || to.IsInf() != 0 {
 			return nil, errs.SQL(codes.InvalidParameterValue, "start and stop of a series must be finite")
 		}
-		var values []row.Value
-		for row.Compare(at, to)*sign <= 0 {
-			if len(values) >= maxSeries {
-				return nil, errSeries
-			}
-			values = append(values, at)
-			var err error
-			if at, err = add(ctx, []row.Value{at, step}); err != nil {
-				return nil, err
-			}
-		}
-		return rowsOf(values), nil
+		return stepping(at, to, sign, func(v row.Value) (row.Value, error) { return add(ctx, []row.Value{v, step}) }), nil
 	}
 }
 
@@ -133,14 +145,14 @@ func optionRows(_ *Ctx, args []row.Value) ([]row.Row, error) {
 
 // series holds the set-returning functions that belong to no other family (PostgreSQL 9.25).
 var series = []def{
-	{"generate_series(int4,int4) int4", 0, setFunc{set: seriesInt}},
-	{"generate_series(int4,int4,int4) int4", 0, setFunc{set: seriesInt}},
-	{"generate_series(int8,int8) int8", 0, setFunc{set: seriesInt}},
-	{"generate_series(int8,int8,int8) int8", 0, setFunc{set: seriesInt}},
-	{"generate_series(numeric,numeric) numeric", 0, setFunc{set: seriesNumeric}},
-	{"generate_series(numeric,numeric,numeric) numeric", 0, setFunc{set: seriesNumeric}},
-	{"generate_series(timestamp,timestamp,interval) timestamp", 0, setFunc{set: seriesTime(plainAdd)}},
-	{"generate_series(timestamptz,timestamptz,interval) timestamptz", stable, setFunc{set: seriesTime(zonedAdd)}},
+	{"generate_series(int4,int4) int4", 0, seriesFunc(seriesInt)},
+	{"generate_series(int4,int4,int4) int4", 0, seriesFunc(seriesInt)},
+	{"generate_series(int8,int8) int8", 0, seriesFunc(seriesInt)},
+	{"generate_series(int8,int8,int8) int8", 0, seriesFunc(seriesInt)},
+	{"generate_series(numeric,numeric) numeric", 0, seriesFunc(seriesNumeric)},
+	{"generate_series(numeric,numeric,numeric) numeric", 0, seriesFunc(seriesNumeric)},
+	{"generate_series(timestamp,timestamp,interval) timestamp", 0, seriesFunc(seriesTime(plainAdd))},
+	{"generate_series(timestamptz,timestamptz,interval) timestamptz", stable, seriesFunc(seriesTime(zonedAdd))},
 	{"pg_get_keywords() record", stable, setFunc{columns: "word text, catcode char, barelabel bool, catdesc text, baredesc text", set: keywordRows}},
 	{"pg_options_to_table(_text) record", stable, setFunc{columns: "option_name text, option_value text", set: optionRows}},
 	{"aclexplode(aclitem[]) record", stable, setFunc{columns: "grantor oid, grantee oid, privilege_type text, is_grantable bool", set: describedRows("aclexplode")}},

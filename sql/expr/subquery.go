@@ -38,12 +38,9 @@ func compileSubquery(e *Subquery) (Evaluator, error) {
 		}, nil
 	case ArrayOf:
 		return func(ctx *Ctx, r row.Row) (row.Value, error) {
-			list := []row.Value{}
-			err := ctx.runSubplan(e, r, func(out row.Row) (bool, error) {
-				list = append(list, out[0])
-				return true, nil
-			})
-			return row.NewList(list), err
+			array := arrayAgg{list: []row.Value{}}
+			err := ctx.runSubplan(e, r, func(out row.Row) (bool, error) { return true, array.Add(ctx, out[:1]) })
+			return row.NewList(array.list), err
 		}, nil
 	}
 	return compileQuantifiedSubquery(e)
@@ -78,6 +75,11 @@ func compileQuantifiedSubquery(e *Subquery) (Evaluator, error) {
 				return row.Null, err
 			}
 			values[i] = v
+		}
+		if ctx.In != nil {
+			if v, known, err := ctx.In(e.Plan, values); err != nil || known {
+				return v, err
+			}
 		}
 		null, decided := false, false
 		err := ctx.runSubplan(e, r, func(out row.Row) (bool, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -25,8 +26,9 @@ type cursor struct {
 	rows batches
 	rest []row.Row // of the last batch
 	// kept are the rows read so far, from number first+1 on, for who goes back; nil: this cursor goes forward only.
-	kept  *tape
+	kept  *exec.Spool
 	first int64
+	bytes limit.Bytes // of kept
 	// read is how many rows were read, at the number of the row on which the cursor stands: 0 before the first one, read+1 after the last.
 	read, at int64
 	now      row.Row // the row on which it stands
@@ -39,6 +41,9 @@ type cursor struct {
 // implicitScroll bounds the rows that are kept of a cursor declared neither SCROLL nor NO SCROLL: PostgreSQL lets most of them go
 // back too. One that has read more goes forward only, in no memory.
 const implicitScroll = 4 * limit.MiB
+
+// cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
+const cursorMemory = 8 * limit.MiB
 
 func (s *Session) declare(ctx context.Context, st *plan.DeclareCursor, args []row.Value) error {
 	if !s.inBlock() && !st.Hold {
@@ -59,7 +64,7 @@ func (s *Session) declare(ctx context.Context, st *plan.DeclareCursor, args []ro
 	if plan.Follows(st.Query) {
 		c.rows = newEndlessRows(s, r.rows)
 	} else if !st.NoScroll {
-		c.kept = &tape{}
+		c.kept = exec.NewSpool(cursorMemory, s.spill())
 	}
 	s.cursors[st.Name] = c
 	return nil
@@ -111,13 +116,12 @@ func (c *cursor) next(ctx context.Context) (row.Row, error) {
 	c.rest = c.rest[1:]
 	c.read++
 	if c.kept != nil {
-		if err := c.kept.add(r); err != nil {
+		if err := c.kept.Add(slices.Clone(r)); err != nil {
 			return nil, err
 		}
-		if !c.st.Scroll && !c.st.Hold && (c.kept.bytes > int64(implicitScroll) || c.kept.file != nil) {
-			err := c.kept.close()
+		if c.bytes += limit.Bytes(r.Bytes()); !c.st.Scroll && !c.st.Hold && c.bytes > implicitScroll {
+			c.kept.Close()
 			c.kept = nil
-			return r, err
 		}
 	}
 	return r, nil
@@ -145,7 +149,7 @@ func (c *cursor) move(ctx context.Context, n int64) (row.Row, error) {
 	c.at = n
 	if c.now == nil {
 		var err error
-		if c.now, err = c.kept.at(n - 1 - c.first); err != nil {
+		if c.now, err = c.kept.At(n - 1 - c.first); err != nil {
 			return nil, err
 		}
 	}
@@ -326,7 +330,7 @@ func (c *cursor) close() error {
 		err = c.rows.Close()
 	}
 	if c.kept != nil {
-		err = errors.Join(err, c.kept.close())
+		c.kept.Close()
 	}
 	return err
 }
@@ -361,7 +365,7 @@ func (s *Session) holdCursors(ctx context.Context) error {
 			continue
 		}
 		if c.kept == nil { // it goes forward only
-			c.kept, c.first = &tape{}, c.read
+			c.kept, c.first = exec.NewSpool(cursorMemory, s.spill()), c.read
 		}
 		for {
 			r, err := c.next(ctx)

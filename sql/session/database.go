@@ -84,6 +84,7 @@ type Database struct {
 	started   time.Time
 	exchange  exchange
 	counters  counters
+	spilled   atomic.Int64 // bytes in SpillDir
 	mu        struct {
 		sync.Mutex
 		sessions map[int32]*Session

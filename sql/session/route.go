@@ -349,12 +349,16 @@ func (s *Session) runChoice(ctx context.Context, r *route, c choice, args []row.
 			return nil, errors.Join(err, src.close())
 		}
 	}
-	rs, err := program.Run(ctx, src, ectx, exec.Options{Modify: src.modify, Given: s.with.given, Memory: s.db.o.QueryMemory,
-		Spill: exec.Spill{Dir: s.db.o.SpillDir, Limit: s.ready().tempFileLimit}})
+	rs, err := program.Run(ctx, src, ectx, exec.Options{Modify: src.modify, Given: s.with.given, Memory: s.db.o.QueryMemory, Spill: s.spill()})
 	if err != nil {
 		return nil, errors.Join(err, src.close())
 	}
 	return &rowRows{rs, src}, nil
+}
+
+// spill says where the session's temporary files go, and what bounds them.
+func (s *Session) spill() exec.Spill {
+	return exec.Spill{Dir: s.db.o.SpillDir, Limit: s.ready().tempFileLimit, Total: &s.db.spilled}
 }
 
 // version gives the version that a statement must read; nil when the newest rows of tables will do: with miracledb.read = latest

@@ -1,10 +1,13 @@
 package session_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/server/node"
@@ -25,6 +28,12 @@ func spillQueries() []string {
 		"SELECT id % 3, array_agg(k), array_agg(DISTINCT k ORDER BY k DESC), count(DISTINCT s) FILTER (WHERE id > 9) FROM a GROUP BY 1",
 		"SELECT k, s, grouping(k, s), sum(id) FROM a GROUP BY CUBE (k, s)",
 		"SELECT id, rank() OVER (PARTITION BY n ORDER BY k), sum(id) OVER (PARTITION BY k), lag(s) OVER (ORDER BY id) FROM a",
+		"SELECT id, avg(n) OVER (), lag(s, k) OVER (ORDER BY n), row_number() OVER (), first(id, k) OVER (ORDER BY n ROWS 3 PRECEDING) FROM a", // peers keep their order
+		"WITH RECURSIVE w(i) AS (SELECT 1 UNION SELECT (i + 1) % 5000 FROM w) SELECT * FROM w",
+		"WITH RECURSIVE w AS (SELECT id, s FROM a UNION ALL SELECT id * 9, s FROM w WHERE id < 9000) SELECT * FROM w",
+		"SELECT rate(n, t), time_weight('linear', t, id), lttb(t, id, 9) FROM (SELECT *, to_timestamp(k) t FROM a) a GROUP BY id % 2",
+		"SELECT id % 2, time_bucket_gapfill(1, k, 5, 2600), locf(max(s)), gap_fill(avg(n), 'linear'), gap_fill(max(id) FILTER (WHERE k > 2000), 'backward') FROM a GROUP BY 1, 2",
+		"SELECT a.id, c.* FROM a LEFT JOIN LATERAL (SELECT id, s FROM b WHERE b.n = nullif(a.n, 1) AND b.k <= a.k AND b.id <> a.id ORDER BY k DESC LIMIT 2) c ON true",
 		"WITH w AS MATERIALIZED (SELECT * FROM a) SELECT max(s) FROM w UNION ALL SELECT s FROM w",
 		"SELECT id, s = ANY (SELECT s FROM b WHERE id > 4004) FROM a WHERE id < 9",
 	}
@@ -51,9 +60,7 @@ func spillQueries() []string {
 
 // Every operator gives the same rows from disk as from memory. temp_file_limit = 0 proves that it did spill.
 func TestSpill(t *testing.T) {
-	dir := t.TempDir()
-	roomy := nodetest.Start(t).Connect(t)
-	tight := nodetest.StartWith(t, node.Config{Data: dir, Spill: node.Spill{Query: 8 * limit.KiB}}).Connect(t)
+	roomy, tight := nodetest.Start(t).Connect(t), connectTight(t)
 	setup := []string{"SET miracledb.route = 'row'",
 		"CREATE TABLE a (id int PRIMARY KEY, k int, n numeric, s text)", "CREATE TABLE b (LIKE a INCLUDING ALL)",
 		"INSERT INTO a SELECT i, nullif(i * 7919 % 2500, 7), i % 13 / 4.0, repeat(md5((i % 4000)::text), 8) FROM generate_series(1, 6000) i",
@@ -70,22 +77,69 @@ func TestSpill(t *testing.T) {
 		}
 		nodetest.Exec(t, tight, "RESET temp_file_limit")
 	}
-	descriptors, _ := filepath.Glob("/proc/self/fd/*")
-	for _, fd := range descriptors {
-		if target, _ := os.Readlink(fd); strings.HasPrefix(target, filepath.Join(dir, "spill")) {
-			t.Errorf("%s is still open", target)
+}
+
+// connectTight starts a server whose queries spill at once. No temporary file may be open at the test's end.
+func connectTight(t *testing.T) *pgx.Conn {
+	dir := t.TempDir()
+	c := nodetest.StartWith(t, node.Config{Data: dir, Spill: node.Spill{Query: 8 * limit.KiB}}).Connect(t)
+	t.Cleanup(func() {
+		descriptors, _ := filepath.Glob("/proc/self/fd/*")
+		for _, fd := range descriptors {
+			if target, _ := os.Readlink(fd); strings.HasPrefix(target, filepath.Join(dir, "spill")) {
+				t.Errorf("%s is still open", target)
+			}
+		}
+	})
+	return c
+}
+
+// A query without an end stops at temp_file_limit and at statement_timeout.
+func TestRunawaySpill(t *testing.T) {
+	c := connectTight(t)
+	nodetest.Exec(t, c, "SET miracledb.route = 'row'")
+	for _, q := range []string{
+		"WITH RECURSIVE w(i) AS (SELECT 1 UNION SELECT i + 1 FROM w) SELECT count(*) FROM w",
+		"WITH RECURSIVE w(i) AS (SELECT 1 UNION ALL SELECT d FROM w, generate_series(1, 9) d) SELECT count(*) FROM w",
+		"SELECT count(*) OVER () FROM generate_series(1, 1e15)",
+		"DECLARE c SCROLL CURSOR FOR SELECT generate_series(1, 1e15); MOVE ALL c",
+	} {
+		for setting, state := range map[string]string{"temp_file_limit = '1MB'": "53400", "statement_timeout = 100": "57014"} {
+			nodetest.Exec(t, c, "BEGIN", "SET LOCAL "+setting)
+			nodetest.Refused(t, c, q, state)
+			nodetest.Exec(t, c, "ROLLBACK")
 		}
 	}
 }
 
-// A series of integers makes its rows as they are read.
+// A cursor goes back to its rows on disk while it still reads new ones, and after its transaction.
+func TestCursorOnDisk(t *testing.T) {
+	c := connectTight(t)
+	nodetest.Exec(t, c, "BEGIN", "DECLARE c SCROLL CURSOR WITH HOLD FOR SELECT repeat(i || ' ', 20000) FROM generate_series(1, 400) i")
+	fetch := func(i int) {
+		if got := nodetest.Text(t, c, fmt.Sprint("FETCH ABSOLUTE ", i, " c")); !strings.HasPrefix(got, fmt.Sprint(i, " ")) {
+			t.Fatalf("row %d is %.20q", i, got)
+		}
+	}
+	for _, i := range []int{150, 131, 300, 160, 1} {
+		fetch(i)
+	}
+	nodetest.Exec(t, c, "COMMIT")
+	fetch(400)
+	nodetest.Exec(t, c, "CLOSE c")
+}
+
+// A series makes its rows as they are read.
 func TestLongSeries(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	for q, want := range map[string]string{
-		"SELECT i FROM generate_series(1, 1000000000000) i OFFSET 5000 LIMIT 1":                "5001",
-		"SELECT count(*) FROM generate_series(9223372036854775800, 9223372036854775807, 7)":    "2",
-		"SELECT count(*) FROM generate_series(-9223372036854775800, -9223372036854775807, -5)": "2",
-		"SELECT count(*) FROM generate_series(1, NULL::int)":                                   "0",
+		"SELECT i FROM generate_series(1, 1000000000000) i OFFSET 5000 LIMIT 1":                     "5001",
+		"SELECT count(*) FROM generate_series(9223372036854775800, 9223372036854775807, 7)":         "2",
+		"SELECT count(*) FROM generate_series(-9223372036854775800, -9223372036854775807, -5)":      "2",
+		"SELECT generate_series(1, 1e15) OFFSET 5000 LIMIT 1":                                       "5001",
+		"SELECT i FROM (VALUES (1e15)) v(n), generate_series(1, n) i OFFSET 5000 LIMIT 1":           "5001",
+		"SELECT n FROM generate_series(now(), '9999-01-01', '1 s') WITH ORDINALITY g(t, n) LIMIT 1": "1",
+		"SELECT count(*) FROM generate_series(1, NULL::int)":                                        "0",
 	} {
 		if got := nodetest.Text(t, c, q); got != want {
 			t.Errorf("%s: %s, want %s", q, got, want)

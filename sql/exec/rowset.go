@@ -1,0 +1,206 @@
+package exec
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math/bits"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// rowSet is a spool of distinct rows that answers each lookup at once, which sorting and partitioning cannot. Its hash table
+// moves to disk when memory is full. NULLs are equal to each other.
+type rowSet struct {
+	rows  *spool
+	table *table // empty once there is an index
+	mem   reservation
+	index *hashFile
+}
+
+// tableEntryBytes is what a table takes for a key, beside the key.
+const tableEntryBytes = 48
+
+func newRowSet(s *shared, types []row.Type) *rowSet {
+	return &rowSet{rows: newSpool(s), table: newTable(types), mem: reservation{s: s}}
+}
+
+// add keeps r unless the set has an equal row.
+func (s *rowSet) add(r row.Row) error {
+	if s.index != nil {
+		found, free, err := s.probe(r)
+		if err != nil || found {
+			return err
+		}
+		if err := s.rows.add(r); err != nil {
+			return err
+		}
+		return s.index.put(free, slot{s.table.hash(r), s.rows.count})
+	}
+	if _, fresh := s.table.put(r); !fresh {
+		return nil
+	}
+	if err := s.rows.add(r); err != nil {
+		return err
+	}
+	if s.mem.grow(tableEntryBytes); s.rows.disk != nil {
+		s.mem.grow(r.Bytes())
+	}
+	if s.mem.full() && s.mem.s.spill.Dir != "" {
+		return s.spill()
+	}
+	return nil
+}
+
+func (s *rowSet) has(r row.Row) (bool, error) {
+	if s.index == nil {
+		return s.table.find(r) >= 0, nil
+	}
+	found, _, err := s.probe(r)
+	return found, err
+}
+
+// probe looks for r in the index. When r is not found, free is the place for it.
+func (s *rowSet) probe(r row.Row) (found bool, free int64, err error) {
+	hash := s.table.hash(r)
+	free, err = s.index.scan(s.index.home(hash), probeBytes, func(e slot) (bool, error) {
+		if e.number == 0 || e.hash != hash {
+			return e.number != 0, nil
+		}
+		other, err := s.rows.at(e.number - 1)
+		found = err == nil && s.table.equal(r, other)
+		return !found, err
+	})
+	return found, free, err
+}
+
+func (s *rowSet) spill() error {
+	slots := make([]slot, len(s.table.keys))
+	for i, r := range s.table.keys {
+		slots[i] = slot{s.table.hash(r), i + 1}
+	}
+	s.table = newTable(s.table.types)
+	s.mem.release()
+	s.index = &hashFile{file: &spillFile{s: s.mem.s}, bits: bits.Len(uint(len(slots))) + 2}
+	if err := s.index.append(slots); err != nil {
+		return err
+	}
+	return s.index.finish()
+}
+
+func (s *rowSet) close() {
+	s.rows.close()
+	s.mem.release()
+	if s.index != nil {
+		s.index.file.close()
+	}
+}
+
+const (
+	slotBytes = 16
+	// probeBytes is how much a lookup reads at once. It nearly always reaches an empty slot.
+	probeBytes = 16 * slotBytes
+)
+
+// slot has a row's hash and its number, counted from 1; 0: the slot is empty.
+type slot struct {
+	hash   uint64
+	number int
+}
+
+func (e slot) appendTo(b []byte) []byte {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, e.hash), uint64(e.number))
+}
+
+// hashFile is a hash table on disk with linear probing, at most half full. The highest bits of a hash choose its slot, and
+// probing runs on past the file's end instead of wrapping. Clusters of slots are thus in the order of their hashes, and the
+// table doubles in one sequential pass.
+type hashFile struct {
+	file   *spillFile
+	bits   int
+	buffer []byte
+}
+
+// home is the offset of the first slot that a hash may take.
+func (h *hashFile) home(hash uint64) int64 { return int64(hash>>(64-h.bits)) * slotBytes }
+
+// scan visits the slots from an offset on, reading step bytes at once. It gives the offset at which visit stopped, or the file's end.
+func (h *hashFile) scan(at, step int64, visit func(slot) (more bool, err error)) (_ int64, err error) {
+	for at < h.file.size {
+		if h.buffer, err = h.file.read(block{at, min(step, h.file.size-at)}, h.buffer); err != nil {
+			return 0, err
+		}
+		for b := h.buffer; len(b) > 0; b, at = b[slotBytes:], at+slotBytes {
+			if more, err := visit(slot{binary.LittleEndian.Uint64(b), int(binary.LittleEndian.Uint64(b[8:]))}); err != nil || !more {
+				return at, err
+			}
+		}
+	}
+	return at, nil
+}
+
+// put fills the empty slot at an offset with the newest row.
+func (h *hashFile) put(at int64, e slot) error {
+	if err := h.file.writeAt(e.appendTo(h.buffer[:0]), at); err != nil || e.number <= 1<<(h.bits-1) {
+		return err
+	}
+	return h.double()
+}
+
+func (h *hashFile) double() error {
+	old := *h
+	defer old.file.close()
+	*h = hashFile{file: &spillFile{s: old.file.s}, bits: old.bits + 1}
+	var cluster []slot
+	_, err := old.scan(0, blockBytes, func(e slot) (_ bool, err error) {
+		if e.number != 0 {
+			cluster = append(cluster, e)
+		} else {
+			err, cluster = h.append(cluster), cluster[:0]
+		}
+		return true, err
+	})
+	if err != nil {
+		return err
+	}
+	if err := h.append(cluster); err != nil {
+		return err
+	}
+	return h.finish()
+}
+
+// append builds a new table. The hashes of one call are greater than those of the calls before; finish follows the last call.
+func (h *hashFile) append(slots []slot) error {
+	slices.SortFunc(slots, func(a, b slot) int { return cmp.Compare(a.hash, b.hash) })
+	for _, e := range slots {
+		if err := h.padTo(h.home(e.hash)); err != nil {
+			return err
+		}
+		h.buffer = e.appendTo(h.buffer)
+	}
+	return nil
+}
+
+// padTo appends empty slots up to an offset, and writes the blocks that are full.
+func (h *hashFile) padTo(offset int64) error {
+	for {
+		if len(h.buffer) >= blockBytes {
+			if _, err := h.file.write(h.buffer); err != nil {
+				return err
+			}
+			h.buffer = h.buffer[:0]
+		}
+		if h.file.size+int64(len(h.buffer)) >= offset {
+			return nil
+		}
+		h.buffer = slot{}.appendTo(h.buffer)
+	}
+}
+
+func (h *hashFile) finish() error {
+	if err := h.padTo(slotBytes << h.bits); err != nil {
+		return err
+	}
+	_, err := h.file.write(h.buffer)
+	return err
+}
