@@ -75,7 +75,7 @@ func (c *setCursor) next() ([]row.Row, error) {
 	if c.series == nil {
 		return c.listCursor.next()
 	}
-	values, err := c.series(make([]row.Value, 0, max(len(c.out), 8)), batchRows)
+	values, err := c.series(make([]row.Value, 0, max(len(c.out), 4)), batchRows)
 	if err != nil {
 		return nil, err
 	}
@@ -141,8 +141,19 @@ func (c *compiler) function(n *plan.Function) (operator, error) {
 }
 
 func (op *functionOp) open(x *execution) (cursor, error) {
+	if len(op.calls) == 1 && !op.ordinality { // a lateral call is opened for each row, so this case allocates little
+		c, err := op.calls[0].open(x, nil)
+		if err == nil && len(c.rows) > 0 && len(c.rows[0]) != op.width {
+			err = errRowMismatch()
+		}
+		return &c, err
+	}
 	c := &functionCursor{op: op}
 	return c, c.calls.open(x, op.calls, nil)
+}
+
+func errRowMismatch() error {
+	return errs.SQL(codes.DatatypeMismatch, "function return row and query-specified return row do not match")
 }
 
 type functionCursor struct {
@@ -157,9 +168,6 @@ func (c *functionCursor) next() ([]row.Row, error) {
 		return nil, err
 	}
 	op, lists := c.op, c.calls.lists
-	if len(lists) == 1 && !op.ordinality && (longest == 0 || len(lists[0][0]) == op.width) {
-		return lists[0], nil
-	}
 	out := make([]row.Row, longest)
 	values := make([]row.Value, longest*op.width)
 	for n := range out {
@@ -177,7 +185,7 @@ func (c *functionCursor) next() ([]row.Row, error) {
 			r = append(r, row.NewInt(c.ordinal))
 		}
 		if len(r) != op.width {
-			return nil, errs.SQL(codes.DatatypeMismatch, "function return row and query-specified return row do not match")
+			return nil, errRowMismatch()
 		}
 		out[n] = r
 	}

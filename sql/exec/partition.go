@@ -21,13 +21,17 @@ type peerRow struct {
 type partition struct {
 	x    *execution
 	call *windowCall
-	rows interface{ at(i int) (peerRow, error) }
+	rows interface {
+		// at gives row i, which is valid until the next call.
+		at(i int) (*peerRow, error)
+	}
 	size int
 	// current is the row that is being computed, and peers is its peer group.
 	current peerRow
 	peers   span
 	// edges are the bounds of the frame before. The search for the next ones starts there.
 	edges span
+	whole [1]span // holds a frame, so that no row allocates one
 
 	// For an aggregate: state has the rows of added, and value is its result.
 	state   aggState
@@ -37,14 +41,15 @@ type partition struct {
 }
 
 // valueOf computes the call for row i. It is called for each row in turn.
-func (p *partition) valueOf(i int) (_ row.Value, err error) {
+func (p *partition) valueOf(i int) (row.Value, error) {
 	if err := p.x.tick(); err != nil {
 		return row.Null, err
 	}
-	if p.current, err = p.rows.at(i); err != nil {
+	r, err := p.rows.at(i)
+	if err != nil {
 		return row.Null, err
 	}
-	if i == p.peers.to {
+	if p.current = *r; i == p.peers.to {
 		p.peers.from = i
 		if p.peers.to, err = p.groupStart(i+1, p.current.group+1); err != nil {
 			return row.Null, err
@@ -58,7 +63,7 @@ func (p *partition) valueOf(i int) (_ row.Value, err error) {
 
 // search finds the first row for which reached holds, or the partition's size. Its steps double from near on, so it reads few
 // rows, and those close to near.
-func (p *partition) search(near int, reached func(peerRow) bool) (int, error) {
+func (p *partition) search(near int, reached func(*peerRow) bool) (int, error) {
 	low, high := 0, p.size
 	for at, step := min(near, high-1), 1; low < high; step = min(2*step, p.size) {
 		if at < low || at >= high {
@@ -79,7 +84,7 @@ func (p *partition) search(near int, reached func(peerRow) bool) (int, error) {
 
 // groupStart finds the first row of a peer group.
 func (p *partition) groupStart(near, group int) (int, error) {
-	return p.search(near, func(r peerRow) bool { return r.group >= group })
+	return p.search(near, func(r *peerRow) bool { return r.group >= group })
 }
 
 // function computes a window function for row i.
@@ -235,7 +240,7 @@ func (p *partition) frame(i int) ([]span, error) {
 	if from >= to {
 		return nil, nil
 	}
-	whole := []span{{from, to}}
+	whole := append(p.whole[:0], span{from, to})
 	peers := p.peers
 	switch p.call.frame.Exclude {
 	case plan.ExcludeCurrentRow:
@@ -352,7 +357,7 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 			return 0, err
 		}
 		// Beyond the type's range: no row is out of it.
-		return p.search(near, func(r peerRow) bool {
+		return p.search(near, func(r *peerRow) bool {
 			if r.keys[0].IsNull() {
 				return !p.call.order.nullsFirst[0]
 			}
@@ -360,7 +365,7 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 		})
 	}
 	bound := row.Row{limit}
-	return p.search(near, func(r peerRow) bool {
+	return p.search(near, func(r *peerRow) bool {
 		c := p.call.order.compare(r.keys, bound)
 		return c > 0 || c == 0 && !end
 	})
@@ -413,7 +418,7 @@ func (p *partition) aggregate(i int) (row.Value, error) {
 			}
 		}
 	}
-	p.added = spans
+	p.added = append(p.added[:0], spans...)
 	p.value, err = p.call.agg.result(p.x.ectx, &p.state)
 	return p.value, err
 }

@@ -205,10 +205,10 @@ func (s *shared) canceled(err error) error {
 
 // tick counts one step of a loop over rows, and checks the context once in a batch.
 func (s *shared) tick() error {
-	if s.ticks++; s.ticks%batchRows != 0 {
-		return nil
+	if s.ticks++; s.ticks%batchRows == 0 {
+		return s.check()
 	}
-	return s.check()
+	return nil
 }
 
 func outOfMemory(budget int64) error {

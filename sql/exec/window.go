@@ -189,7 +189,7 @@ type windowRow struct {
 // windowRows is a partition in memory.
 type windowRows []*windowRow
 
-func (list *windowRows) at(i int) (peerRow, error) { return (*list)[i].peerRow, nil }
+func (list *windowRows) at(i int) (*peerRow, error) { return &(*list)[i].peerRow, nil }
 
 func (op *windowOp) compute(x *execution, rows []row.Row) (_ []row.Row, err error) {
 	list := make(windowRows, len(rows))

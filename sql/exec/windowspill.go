@@ -37,7 +37,8 @@ type windowPass struct {
 	// rows is the current partition. A row in it is the input's columns, the order key, the place and the peer group.
 	rows  *spool
 	parts []partition // one for each call
-	done  int
+	done  int         // how many of rows were computed
+	read  peerRow     // the last result of at
 }
 
 // begin reads the input and closes it.
@@ -75,12 +76,13 @@ func (w *windowPass) keep(in, keys row.Row, group int64) error {
 	return w.rows.add(slices.Concat(in[:w.width], keys, row.Row{row.NewInt(group)}))
 }
 
-func (w *windowPass) at(i int) (peerRow, error) {
+func (w *windowPass) at(i int) (*peerRow, error) {
 	r, err := w.rows.at(i)
 	if err != nil {
-		return peerRow{}, err
+		return nil, err
 	}
-	return peerRow{in: r[:w.width], keys: r[w.width : len(r)-1], group: int(r[len(r)-1].Int())}, nil
+	w.read = peerRow{in: r[:w.width], keys: r[w.width : len(r)-1], group: int(r[len(r)-1].Int())}
+	return &w.read, nil
 }
 
 // readPartition replaces the partition by the next one, which is empty at the end.

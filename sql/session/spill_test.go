@@ -112,6 +112,14 @@ func TestRunawaySpill(t *testing.T) {
 	}
 }
 
+// Only a result that is itself too large is refused.
+func TestCollectedLimit(t *testing.T) {
+	c := connectTight(t)
+	const large = " FROM repeat('x', 1000000) s, generate_series(1, 1100) i" // the rows share one text
+	nodetest.Expect(t, c, "SELECT length(last(s, i))"+large, "1000000")
+	nodetest.Refused(t, c, "SELECT (SELECT cardinality(ARRAY(SELECT s"+large+" WHERE i > n))) FROM generate_series(0, 0) n", "54000")
+}
+
 // A cursor goes back to its rows on disk while it still reads new ones, and after its transaction.
 func TestCursorOnDisk(t *testing.T) {
 	c := connectTight(t)
