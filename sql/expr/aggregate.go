@@ -214,8 +214,11 @@ func (a *stringAgg) Result(*Ctx) (row.Value, error) {
 	return row.NewText(string(a.buf)), nil
 }
 
-// maxCollected bounds the bytes of memory that one aggregate collects. It is PostgreSQL's bound on a value.
+// maxCollected bounds the bytes that one aggregate collects. It is PostgreSQL's bound on a value.
 const maxCollected = 1 << 30
+
+// elementBytes is what an array's element counts beside its text, which allows 67 million elements.
+const elementBytes = 16
 
 var errCollected = errs.SQL(codes.ProgramLimitExceeded, "the values collected for one result exceed 1 GiB").
 	WithHint("Aggregate fewer rows into one value.")
@@ -227,7 +230,7 @@ type arrayAgg struct {
 }
 
 func (a *arrayAgg) Add(_ *Ctx, args []row.Value) error {
-	if a.bytes += row.Row(args).Bytes() - (row.Row{}).Bytes(); a.bytes > maxCollected {
+	if a.bytes += row.Row(args).Bytes() - (row.Row{row.Null}).Bytes() + elementBytes; a.bytes > maxCollected {
 		return errCollected
 	}
 	a.list = append(a.list, args[0])
