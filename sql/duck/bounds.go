@@ -35,7 +35,7 @@ func (t *translator) noteBounds(f *plan.Filter) {
 	if !ok {
 		return
 	}
-	for _, term := range conjuncts(f.Cond) {
+	for _, term := range expr.Conjuncts(f.Cond) {
 		call, ok := term.(*expr.Call)
 		if !ok || !isComparison(call) {
 			continue

@@ -85,7 +85,7 @@ func (c *Cutter) splitCondition(n plan.Node, need []bool) plan.Node {
 		}
 	}
 	var below, above []expr.Expr
-	for _, term := range conjuncts(cond) {
+	for _, term := range expr.Conjuncts(cond) {
 		if c.harmless(input, term) {
 			below = append(below, term)
 		} else {
@@ -116,20 +116,6 @@ func (c *Cutter) harmless(input plan.Node, term expr.Expr) (ok bool) {
 		ok = !v.raises
 	})
 	return ok
-}
-
-// conjuncts are the terms of a condition that must all hold.
-func conjuncts(e expr.Expr) (terms []expr.Expr) {
-	switch e := e.(type) {
-	case nil:
-	case *expr.And:
-		for _, arg := range e.Args {
-			terms = append(terms, conjuncts(arg)...)
-		}
-	default:
-		terms = append(terms, e)
-	}
-	return terms
 }
 
 // markColumns marks the columns of the input row that expressions of any kind read.

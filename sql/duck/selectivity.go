@@ -13,7 +13,7 @@ func (t *translator) noteEqualities(f *plan.Filter) {
 		return
 	}
 	scan := &t.scans[len(t.scans)-1]
-	for _, term := range conjuncts(f.Cond) {
+	for _, term := range expr.Conjuncts(f.Cond) {
 		call, ok := term.(*expr.Call)
 		if !ok || call.Func.Name != "=" || !slices.ContainsFunc(call.Args, func(e expr.Expr) bool { return isFixed(withoutImplicitCast(e)) }) {
 			continue

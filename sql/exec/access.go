@@ -43,7 +43,7 @@ func chooseAccess(rel *catalog.Relation, cond expr.Expr) *access {
 	if cond == nil || !bounded(rel) {
 		return nil
 	}
-	conjuncts := conjunctsOf(cond)
+	conjuncts := expr.Conjuncts(cond)
 	var conds []condition
 	for i, e := range conjuncts {
 		if c, ok := conditionOf(rel, e); ok {
@@ -140,17 +140,6 @@ func match(key []int, conds []condition, unique bool) (a *access, score int, use
 		score++ // the primary key and unique indexes win over equals
 	}
 	return a, score, used
-}
-
-func conjunctsOf(e expr.Expr) []expr.Expr {
-	if and, ok := e.(*expr.And); ok {
-		var out []expr.Expr
-		for _, a := range and.Args {
-			out = append(out, conjunctsOf(a)...)
-		}
-		return out
-	}
-	return []expr.Expr{e}
 }
 
 var mirrored = map[string]string{"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}

@@ -231,3 +231,17 @@ func sameHead(a, b Expr) bool {
 	}
 	return false
 }
+
+// Conjuncts gives the terms of a condition that must all hold; none for nil.
+func Conjuncts(e Expr) (terms []Expr) {
+	switch e := e.(type) {
+	case nil:
+	case *And:
+		for _, arg := range e.Args {
+			terms = append(terms, Conjuncts(arg)...)
+		}
+	default:
+		terms = append(terms, e)
+	}
+	return terms
+}

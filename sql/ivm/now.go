@@ -70,7 +70,7 @@ func withClock(n plan.Node) plan.Node {
 	case *plan.Filter:
 		in := n.Input
 		for _, timed := range []bool{false, true} { // the rows that other conditions refuse are not kept
-			for _, cond := range conjunctsOf(n.Cond) {
+			for _, cond := range expr.Conjuncts(n.Cond) {
 				switch {
 				case hasNow(cond) != timed:
 				case timed && !has(cond, isSubquery):
@@ -86,13 +86,6 @@ func withClock(n plan.Node) plan.Node {
 		return plan.MapExprs(plan.WithInputs(n, []plan.Node{joinClock(plan.Inner, in, nil)}), func(e expr.Expr) expr.Expr { return readClock(in, e) })
 	}
 	return n
-}
-
-func conjunctsOf(e expr.Expr) []expr.Expr {
-	if and, ok := e.(*expr.And); ok {
-		return and.Args
-	}
-	return []expr.Expr{e}
 }
 
 func joinClock(kind plan.JoinKind, in plan.Node, cond expr.Expr) plan.Node {

@@ -67,22 +67,6 @@ func columnsOf(e expr.Expr, visit func(c *expr.Column)) {
 	})
 }
 
-// conjuncts are the parts of a condition that must all hold.
-func conjuncts(e expr.Expr) []expr.Expr {
-	if e == nil {
-		return nil
-	}
-	and, ok := e.(*expr.And)
-	if !ok {
-		return []expr.Expr{e}
-	}
-	var out []expr.Expr
-	for _, arg := range and.Args {
-		out = append(out, conjuncts(arg)...)
-	}
-	return out
-}
-
 // conjunction is the condition that all of a list hold; nil for none.
 func conjunction(list []expr.Expr) expr.Expr {
 	switch len(list) {

@@ -124,7 +124,7 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 		if err != nil {
 			return nil, err
 		}
-		where = conjuncts(e)
+		where = expr.Conjuncts(e)
 	}
 	if known {
 		for _, key := range uniqueKeys(r) {

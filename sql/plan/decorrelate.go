@@ -67,7 +67,7 @@ func joinWithoutScalars(j *Join, join joiner) Node {
 	if j.Kind != Inner || j.Lateral {
 		return j
 	}
-	above, own := split(conjuncts(j.Cond), hasSubquery)
+	above, own := split(expr.Conjuncts(j.Cond), hasSubquery)
 	if len(above) == 0 {
 		return j
 	}
@@ -201,7 +201,7 @@ func joinSingle(left Node, n Node) (*single, bool) {
 			exprs, conds, n = replaced(exprs, x.Exprs), replaced(conds, x.Exprs), x.Input
 			continue
 		case *Filter:
-			conds, n = append(conjuncts(x.Cond), conds...), x.Input
+			conds, n = append(expr.Conjuncts(x.Cond), conds...), x.Input
 			continue
 		}
 		break
@@ -318,7 +318,7 @@ func withoutLateral(j *Join) Node {
 		return j
 	}
 	exprs := append(identity(j.Left), s.exprs...)
-	conds := append(s.conds, replaced(conjuncts(j.Cond), exprs)...)
+	conds := append(s.conds, replaced(expr.Conjuncts(j.Cond), exprs)...)
 	return &Project{Output: Output{j.Cols}, Input: filtered(s.node, conds), Exprs: exprs}
 }
 
@@ -344,6 +344,6 @@ func lateralConditions(j *Join) (Node, bool) {
 	out := &Join{Kind: j.Kind, Left: j.Left, Right: right}
 	out.Cols = append(append(out.Cols, j.Left.Columns()...), right.Columns()...)
 	p := &Project{Output: Output{j.Cols}, Input: out, Exprs: append(identity(j.Left), inJoinRow(exprs, width)...)}
-	out.keys(append(inJoinRow(conds, width), replaced(conjuncts(j.Cond), p.Exprs)...))
+	out.keys(append(inJoinRow(conds, width), replaced(expr.Conjuncts(j.Cond), p.Exprs)...))
 	return p, true
 }

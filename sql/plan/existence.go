@@ -16,7 +16,7 @@ func existence(n Node) Node {
 	}
 	var rest []expr.Expr
 	var joins []*Join
-	for _, c := range conjuncts(f.Cond) {
+	for _, c := range expr.Conjuncts(f.Cond) {
 		if j := existenceJoin(c, f); j != nil {
 			joins = append(joins, j)
 		} else {
@@ -59,7 +59,7 @@ func reach(n Node) reached {
 		return byScan
 	}
 	fixed := map[int]bool{}
-	for _, c := range conjuncts(f.Cond) {
+	for _, c := range expr.Conjuncts(f.Cond) {
 		call, ok := c.(*expr.Call)
 		if !ok || call.Func.Name != "=" || len(call.Args) != 2 {
 			continue
@@ -197,7 +197,7 @@ func lifted(n Node) (rest Node, conds []expr.Expr) {
 	switch n := n.(type) {
 	case *Filter:
 		rest, conds = lifted(n.Input)
-		outside, own := split(conjuncts(n.Cond), exprReaches)
+		outside, own := split(expr.Conjuncts(n.Cond), exprReaches)
 		return filtered(rest, own), append(conds, outside...)
 	case *Join:
 		if !n.Lateral && n.Kind != Right && n.Kind != Full {
@@ -292,7 +292,7 @@ func notNull(n Node, i int) bool {
 	case *Scan:
 		return n.Relation.Columns[i].NotNull
 	case *Filter:
-		return notNull(n.Input, i) || slices.ContainsFunc(conjuncts(n.Cond), func(c expr.Expr) bool {
+		return notNull(n.Input, i) || slices.ContainsFunc(expr.Conjuncts(n.Cond), func(c expr.Expr) bool {
 			return rejectsNull(c, func(column int) bool { return column == i })
 		})
 	case *Project:

@@ -107,7 +107,7 @@ func (a *analyzer) place(r *catalog.Relation, n *pg.Node, in place) (int, expr.E
 // Implies reports whether a row for which all conjuncts hold is in an index: each part of its WHERE is among them, follows from one that
 // compares the same value more narrowly, or says that something is not NULL which one of them compares.
 func Implies(given []expr.Expr, where expr.Expr) bool {
-	for _, part := range conjuncts(where) {
+	for _, part := range expr.Conjuncts(where) {
 		found := false
 		for _, c := range given {
 			found = found || expr.Equal(c, part) || narrower(c, part) || compares(c, part)

@@ -14,7 +14,7 @@ func factored(cond expr.Expr) []expr.Expr {
 	}
 	branches := make([][]expr.Expr, len(or.Args))
 	for i, arg := range or.Args {
-		branches[i] = conjuncts(arg)
+		branches[i] = expr.Conjuncts(arg)
 	}
 	in := func(list []expr.Expr, e expr.Expr) bool {
 		return slices.ContainsFunc(list, func(x expr.Expr) bool { return expr.Equal(x, e) })
@@ -67,7 +67,7 @@ func (g *joinGroup) restriction(or *expr.Or, leaf int) expr.Expr {
 	var branches []expr.Expr
 	for _, arg := range or.Args {
 		var own []expr.Expr
-		for _, c := range conjuncts(arg) {
+		for _, c := range expr.Conjuncts(arg) {
 			if l := g.leavesOf(c); len(l) == 1 && l[0] == leaf {
 				own = append(own, c)
 			}

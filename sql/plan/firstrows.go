@@ -37,7 +37,7 @@ func matchFirstRows(n Node) (f firstRows, ok bool) {
 			continue
 		case *Filter:
 			if f.count == 0 {
-				f.after = append(conjuncts(x.Cond), f.after...)
+				f.after = append(expr.Conjuncts(x.Cond), f.after...)
 				continue
 			}
 		case *Limit:
@@ -68,7 +68,7 @@ func joinFirstRows(j *Join) Node {
 	keyed := beside(j.Kind, j.Left, f.rows, false)
 	keyed.keys(inJoinRow(f.conds, width))
 	exprs := append(identity(j.Left), inJoinRow(f.exprs, width)...)
-	conds := append(inJoinRow(f.after, width), replaced(conjuncts(j.Cond), exprs)...)
+	conds := append(inJoinRow(f.after, width), replaced(expr.Conjuncts(j.Cond), exprs)...)
 	var joined Node
 	if keyed.Cond == nil {
 		keyed.Cond, conds = conjunction(conds), nil
@@ -116,7 +116,7 @@ func (f *firstRows) nearest(j *Join) (_ *NearestJoin, tolerance []expr.Expr) {
 	}
 	width, first := len(j.Left.Columns()), f.order[0]
 	out := &NearestJoin{Order: f.order}
-	for _, c := range conjuncts(j.Cond) {
+	for _, c := range expr.Conjuncts(j.Cond) {
 		name, bound := ComparedWith(c, shift(first.Expr, width))
 		switch {
 		case bound == nil || name == "=" || sidesOf(bound, width) != leftSided:

@@ -203,7 +203,7 @@ func timeBounds(from Node, ts expr.Expr, side byte) (bounds []TimeBound) {
 	} else if ts.Type().OID == row.TimestampTZ {
 		line = row.T(row.TimestampTZ)
 	}
-	for _, cond := range conjuncts(where.Cond) {
+	for _, cond := range expr.Conjuncts(where.Cond) {
 		op, other := ComparedWith(cond, ts)
 		if cast, ok := ts.(*expr.Cast); ok && other == nil && cast.Context == expr.Implicit {
 			op, other = ComparedWith(cond, cast.Arg)

@@ -17,7 +17,7 @@ type windowInput struct {
 func windowInputOf(agg *Aggregate) (w windowInput, ok bool) {
 	n := agg.Input
 	if f, ok := n.(*Filter); ok {
-		n, w.where = f.Input, conjuncts(f.Cond)
+		n, w.where = f.Input, expr.Conjuncts(f.Cond)
 	}
 	w.bounds, ok = n.(*Project)
 	w.start = len(n.Columns()) - 2

@@ -62,7 +62,7 @@ func filtered(n Node, conds []expr.Expr) Node {
 		return n
 	}
 	if f, ok := n.(*Filter); ok {
-		return &Filter{f.Input, conjunction(append(conjuncts(f.Cond), conds...))}
+		return &Filter{f.Input, conjunction(append(expr.Conjuncts(f.Cond), conds...))}
 	}
 	return &Filter{n, conjunction(conds)}
 }
@@ -80,7 +80,7 @@ func split(conds []expr.Expr, down func(expr.Expr) bool) (yes, no []expr.Expr) {
 }
 
 func pushFilter(n *Filter, conds []expr.Expr) Node {
-	own, rest := split(conjuncts(n.Cond), func(c expr.Expr) bool { return !volatile(c) })
+	own, rest := split(expr.Conjuncts(n.Cond), func(c expr.Expr) bool { return !volatile(c) })
 	own = slices.DeleteFunc(own, isTrue)
 	return filtered(push(n.Input, append(own, conds...)), rest)
 }

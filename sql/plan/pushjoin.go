@@ -33,7 +33,7 @@ func joinConds(j *Join) []expr.Expr {
 	for i, l := range j.LeftKeys {
 		out = append(out, &expr.Call{Func: j.Eq[i], Args: []expr.Expr{l, shift(j.RightKeys[i], width)}, Typ: boolean})
 	}
-	return append(out, conjuncts(j.Cond)...)
+	return append(out, expr.Conjuncts(j.Cond)...)
 }
 
 // pushJoin pushes conditions into a join and gives it its keys.

@@ -26,7 +26,7 @@ func (g *joinGroup) flatten(n Node) []expr.Expr {
 	case *Filter:
 		if splits(n.Input) && !volatile(n.Cond) {
 			cols := g.flatten(n.Input)
-			g.add(conjuncts(n.Cond), cols)
+			g.add(expr.Conjuncts(n.Cond), cols)
 			return cols
 		}
 	case *Project:

@@ -25,11 +25,11 @@ func Unnest(n Node) Node {
 	case *Project, *ProjectSet, *Aggregate:
 		return subqueriesBelow(n)
 	case *Filter:
-		nested, plain := split(conjuncts(n.Cond), hasSubquery)
+		nested, plain := split(expr.Conjuncts(n.Cond), hasSubquery)
 		first := subqueriesBelow(&Filter{filtered(n.Input, plain), nested[0]})
 		return Unnest(filtered(&Project{Output: Output{n.Columns()}, Input: first, Exprs: identity(n)}, nested[1:]))
 	case *Join:
-		if nested, plain := split(conjuncts(n.Cond), hasSubquery); n.Kind == Inner && len(nested) > 0 {
+		if nested, plain := split(expr.Conjuncts(n.Cond), hasSubquery); n.Kind == Inner && len(nested) > 0 {
 			j := *n
 			j.Cond = conjunction(plain)
 			return Unnest(filtered(&j, nested))
