@@ -160,3 +160,24 @@ func TestMirrorsOfTiersAndTypes(t *testing.T) {
 	answers(t, c, "SELECT count(*) < 6500 FROM tier", "t")
 	answers(t, c, fmt.Sprintf("SET miracledb.as_of = '%s'; SELECT count(*) FROM types", past), "9000")
 }
+
+// A stalled follower holds up only the scan that needs its next version. That scan still gets a mirror.
+func TestFirstScanPassesAStalledFollower(t *testing.T) {
+	s := nodetest.Start(t)
+	writer := s.Connect(t)
+	table(t, writer, 7000)
+	condition, open := gate(t, 0)
+	nodetest.Exec(t, writer, "CREATE MATERIALIZED VIEW slow AS SELECT id, k FROM t WHERE "+condition)
+	reader := s.Connect(t)
+	nodetest.Exec(t, reader, "SET statement_timeout = '20s'", "TABLE slow LIMIT 1")
+	nodetest.Exec(t, writer, "INSERT INTO t VALUES (0, 1, 0)", "SELECT k FROM t WHERE id = 0", "SELECT pg_sleep(0.1)")
+	own := background(writer, "SELECT sum(k) FROM slow")
+	for range 2 {
+		answers(t, reader, "SELECT sum(k) FROM slow", "10500")
+	}
+	open()
+	if err := <-own; err != nil {
+		t.Fatal(err)
+	}
+	wantMirrors(t, s, 1)
+}

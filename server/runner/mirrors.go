@@ -23,6 +23,14 @@ const (
 	mostFillTurn  = 100 * time.Millisecond
 )
 
+// A query waits for each turn about as long as it would take without the mirror: leastTurnWait, and turnWaitPerRow for each row of the view.
+const (
+	leastTurnWait  = time.Second
+	turnWaitPerRow = time.Microsecond
+)
+
+var errBusy = errors.New("the follower has no turn for a mirror")
+
 // mirrors are the follower's mirrors. Their store takes no part in a replay: its Positions only count its writes. The heap has all
 // rows, so a mirror that meets an error is dropped.
 type mirrors struct {
@@ -30,8 +38,8 @@ type mirrors struct {
 	byID map[delta.RelationID]*mirror // nil until resume
 }
 
-// Mirror returns when the newest version has a view as columns, or when the attempt has failed. The work of a canceled call is kept
-// for the next one.
+// Mirror returns when the newest version has a view as columns, when the attempt has failed, or when the follower is too busy.
+// Unfinished work is kept for the next call.
 func (r *Runner) Mirror(ctx context.Context, id delta.RelationID) error {
 	held, err := r.o.Versions.Acquire(ctx, log.Position{})
 	if err != nil {
@@ -40,7 +48,8 @@ func (r *Runner) Mirror(ctx context.Context, id delta.RelationID) error {
 	_, done := held.Value.Mirrors.Read(id)
 	var m *mirror
 	for err = held.Release(); err == nil && !done; {
-		err = r.do(ctx, func(context.Context) error {
+		waiting, cancel := context.WithTimeoutCause(ctx, leastTurnWait+time.Duration(r.o.Views.Stats(id).Rows)*turnWaitPerRow, errBusy)
+		err = r.do(waiting, func(context.Context) error {
 			f := r.follower
 			if v := f.find(id); m == nil && v != nil {
 				m = f.mirrors.begin(v.rel)
@@ -50,6 +59,9 @@ func (r *Runner) Mirror(ctx context.Context, id delta.RelationID) error {
 			}
 			return nil
 		})
+		if cancel(); err == errBusy {
+			return nil
+		}
 	}
 	return err
 }

@@ -114,10 +114,20 @@ func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) 
 // mirror has the large views that the engine will read kept as columns. It runs before the statement takes its version.
 func (d *delegation) mirror(ctx context.Context) error {
 	for _, rel := range d.relations {
-		if rel.Kind == catalog.MaterializedView && d.s.db.estimate(rel) >= fewRows {
-			if err := d.s.db.o.Circuits.Mirror(ctx, rel.ID); err != nil {
+		if rel.Kind != catalog.MaterializedView || d.s.db.estimate(rel) < fewRows {
+			continue
+		}
+		if d.s.pinned == nil && d.s.outer == nil { // Mirror would give up behind a long tick that the statement must wait for anyway
+			held, err := d.s.acquire(ctx, true)
+			if err == nil {
+				err = held.Release()
+			}
+			if err != nil {
 				return err
 			}
+		}
+		if err := d.s.db.o.Circuits.Mirror(ctx, rel.ID); err != nil {
+			return err
 		}
 	}
 	return nil
