@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -129,7 +130,10 @@ func (s *Session) Status() sql.TxStatus {
 func (s *Session) Notices() []sql.Notice {
 	n := s.notices
 	s.notices = nil
-	return n
+	return slices.DeleteFunc(n, func(n sql.Notice) bool {
+		least := s.settings.Value("client_min_messages")
+		return least == "error" || least == "warning" && n.Severity == "NOTICE"
+	})
 }
 
 func (s *Session) notice(state codes.Code, format string, args ...any) {
