@@ -32,6 +32,9 @@ type lazyBlob struct {
 func newMessage(t *Translated, sources []*Source, serial uint64) (*message, error) {
 	m := &message{query: wire.Query{Fragments: t.Fragments, Scans: make([]wire.Scan, len(t.Scans))}}
 	for i, s := range t.Scans {
+		if slices.ContainsFunc(sources[s.Relation].NaNColumns, func(c int) bool { return slices.Contains(s.Columns, c) }) {
+			return nil, &Unsupported{Reason: "NaN in a numeric column"}
+		}
 		m.query.Scans[i] = wire.Scan{Relation: s.Relation, Columns: s.Columns}
 		if len(t.Scans) > 1 { // only a join needs the estimate
 			m.query.Scans[i].OneIn = s.oneIn(sources[s.Relation])
@@ -60,7 +63,9 @@ func (m *message) relation(s *Source, serial uint64) (wire.Relation, error) {
 			if err != nil {
 				return r, err
 			}
-			r.Columns[i].Before = storedLiteral(v, c.Type, t)
+			if err := attempt(Context{}, func(*translator) { r.Columns[i].Before = storedLiteral(v, c.Type, t) }); err != nil {
+				return r, err
+			}
 		}
 	}
 	for _, g := range s.Segments {

@@ -16,6 +16,8 @@ type Source struct {
 	Name string
 	// Columns are the relation's columns in their order, stored as row.ArrowType says.
 	Columns []row.Column
+	// NaNColumns are the decimal columns that may have a NaN. DuckDB's decimals have none, so a scan of them is Unsupported.
+	NaNColumns []int
 	// Segments are immutable Parquet files.
 	Segments []Segment
 	// Distinct estimates the number of different values of a column in the Segments; 0: unknown. It may be nil.

@@ -14,11 +14,10 @@ import (
 )
 
 // source says what one relation of a version consists of. It may leave out rows that are outside the bounds.
-func (d *Database) source(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (_ *duck.Source, err error) {
+func (d *Database) source(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	src := &duck.Source{ID: uint64(rel.ID), Name: rel.Name, Columns: rel.RowSchema().Columns}
 	if rel.Temporary() {
-		src.Inline, err = d.images.of(ctx, d.o.Tables, rel, d.o.Temporary.Changed(rel.ID))
-		return src, err
+		return src, d.images.fill(ctx, src, d.o.Tables, rel, d.o.Temporary.Changed(rel.ID))
 	}
 	switch rel.Kind {
 	case catalog.Table, catalog.Stream:
@@ -34,8 +33,7 @@ func (d *Database) source(ctx context.Context, v *version.Version, rel *catalog.
 		if d.estimate(rel) > maxImage {
 			return nil, declined(&duck.Unsupported{Reason: "a view without a mirror is too large for an image in memory"})
 		}
-		src.Inline, err = d.images.of(ctx, v.Views, rel, v.Changed[rel.ID])
-		return src, err
+		return src, d.images.fill(ctx, src, v.Views, rel, v.Changed[rel.ID])
 	}
 	return nil, errs.New(errs.Internal, "the analytical engine does not read %s %q", rel.Kind, rel.Name)
 }
@@ -50,12 +48,13 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	src.Distinct = func(column int) int64 { return r.Distinct(kept, column) }
 	for _, seg := range r.Segments {
 		if r.SegmentMayHold(seg, ranges) {
-			kept = append(kept, seg)
+			kept, src.NaNColumns = append(kept, seg), append(src.NaNColumns, r.NaNColumns(seg)...)
 			src.Segments = append(src.Segments, duck.Segment{Path: seg.Path, Rows: seg.Rows, Deleted: dead(seg.Deleted), Columns: fileColumns(src, seg)})
 		}
 	}
 	for _, t := range r.Tails {
 		if columnar.RecordsMayHold(ranges, t.Batches...) {
+			src.NaNColumns = append(src.NaNColumns, t.NaNColumns...)
 			src.Tails = append(src.Tails, duck.Tail{Path: t.Path, Bytes: t.Bytes, Rows: t.Rows, Deleted: dead(t.Deleted)})
 		}
 	}
@@ -65,6 +64,7 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	}
 	if open != nil && open.NumRows() > 0 && columnar.RecordsMayHold(ranges, open) {
 		src.Inline = []duck.Inline{{Records: []arrow.Record{open}}}
+		src.NaNColumns = columnar.AppendNaNColumns(src.NaNColumns, open)
 	}
 	return src, nil
 }

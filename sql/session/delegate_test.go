@@ -131,11 +131,8 @@ func TestDistinctCountsChooseTheBuildSide(t *testing.T) {
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE sales (item int, buyer int, name varchar(9), flag int) WITH (append_only)", "CREATE TABLE items (id int) WITH (append_only)",
 		"INSERT INTO sales SELECT i, i / 3, i / 3, (i / 3 = 7)::int FROM generate_series(1, 100000) i",
-		"INSERT INTO items SELECT generate_series(3000, 1, -1)", "SELECT count(*) FROM items")
-	if err := s.Columnar.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	nodetest.Exec(t, c, "CREATE TABLE next_version ()")
+		"INSERT INTO items SELECT generate_series(3000, 1, -1)")
+	flushColumns(t, s, c, "items")
 	const bySales, byItems = "21\n22\n23", "23\n22\n21"
 	for filter, want := range map[string]string{"buyer = 7": byItems, "'7' = name": byItems, "flag = 1": bySales} {
 		if got := nodetest.Text(t, c, "SELECT id FROM sales JOIN items ON id = item WHERE "+filter); got != want {

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -40,23 +41,25 @@ type images struct {
 // image is a relation's rows since its last change.
 type image struct {
 	duck.Inline
+	nan     []int // see duck.Source.NaNColumns
 	changed log.Position
 	used    time.Time // guarded by images.mu
 }
 
-// of gives the rows that r has of a relation, which changed last at a Position. The records live as long as somebody holds them.
-func (im *images) of(ctx context.Context, r heap.Reader, rel *catalog.Relation, changed log.Position) ([]duck.Inline, error) {
+// fill gives src the rows that r has of a relation, which changed last at a Position. The records live as long as somebody holds them.
+func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel *catalog.Relation, changed log.Position) error {
 	im.mu.Lock()
 	have := im.mu.byID[rel.ID]
 	im.mu.Unlock()
 	if have == nil || have.changed != changed {
 		have = &image{changed: changed}
 		if err := have.read(ctx, r, rel); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	im.keep(rel.ID, have)
-	return []duck.Inline{have.Inline}, nil
+	src.Inline, src.NaNColumns = []duck.Inline{have.Inline}, have.nan
+	return nil
 }
 
 // keep notes the use of an image, and drops those that are idle.
@@ -104,6 +107,9 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation) 
 	}
 	if b.Len() > 0 {
 		m.Records = append(m.Records, b.NewRecord())
+	}
+	for _, rec := range m.Records {
+		m.nan = columnar.AppendNaNColumns(m.nan, rec)
 	}
 	return errors.Join(err, it.Err(), it.Close())
 }

@@ -1,6 +1,8 @@
 package columnar
 
 import (
+	"slices"
+
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -100,7 +102,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 		r.listed = true
 		over := r.memory() >= int64(s.opts.RelationTail) || a.memory >= int64(s.opts.AllTails) && 8*r.memory() >= a.memory
 		switch {
-		case r.dirty && (all || over):
+		case r.dirty && (all || over), all && slices.ContainsFunc(r.segments, (*placed).outdated):
 			j, err := s.cutRelation(r)
 			if err != nil {
 				a.failed = err
@@ -178,7 +180,7 @@ func livingRows(sources []source) (n int64) {
 }
 
 // foldable chooses the segments that are written again together with fresh new rows: those with a quarter of their rows
-// dead, and small ones where that lowers the number of files.
+// dead, one that is outdated, and small ones where that lowers the number of files.
 func (s *Store) foldable(r *relation, fresh int64) map[*placed]bool {
 	fold := map[*placed]bool{}
 	var small []*placed
@@ -186,7 +188,8 @@ func (s *Store) foldable(r *relation, fresh int64) map[*placed]bool {
 	for _, g := range r.segments {
 		dead := g.dead.count()
 		switch live := g.rows - dead; {
-		case dead > 0 && 4*dead >= g.rows && total+live <= maxSegmentRows/4:
+		case dead > 0 && 4*dead >= g.rows && total+live <= maxSegmentRows/4,
+			g.outdated() && len(fold) == 0 && total+live <= maxSegmentRows:
 			fold[g] = true
 			total += live
 		case live < s.opts.SmallRows:

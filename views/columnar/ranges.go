@@ -19,19 +19,22 @@ type Range struct {
 type statistics struct {
 	extremes []Range
 	sketches []*sketch
+	nan      []int
+	unsigned bool // see nanColumns
 }
 
-// statistics reads a segment's footer once. They are empty when that fails: reading its rows reports the fault.
+// statistics reads a segment's footer once. When that fails they rule nothing out: reading its rows reports the fault.
 func (r *Relation) statistics(g Segment) *statistics {
 	if s := g.segment.statistics.Load(); s != nil {
 		return s
 	}
 	reader, err := openSegment(r.store.fs, g.Path, g.Bytes, g.Schema)
 	if err != nil {
-		return &statistics{}
+		return &statistics{nan: decimalColumns(g.Schema)}
 	}
 	defer reader.close()
-	s := &statistics{reader.extremes(), reader.sketches()}
+	s := &statistics{extremes: reader.extremes(), sketches: reader.sketches()}
+	s.nan, s.unsigned = reader.nanColumns()
 	g.segment.statistics.Store(s)
 	return s
 }

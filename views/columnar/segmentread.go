@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -230,10 +231,10 @@ func putter(b array.Builder, typ parquet.Type, page parquet.Page) (func(i int), 
 		switch typ.Kind() {
 		case parquet.Int32:
 			v := data.Int32()
-			return func(i int) { b.UnsafeAppend(decimal128.FromI64(int64(v[i]))) }, nil
+			return func(i int) { b.UnsafeAppend(widenDecimal(v[i], math.MinInt32)) }, nil
 		case parquet.Int64:
 			v := data.Int64()
-			return func(i int) { b.UnsafeAppend(decimal128.FromI64(v[i])) }, nil
+			return func(i int) { b.UnsafeAppend(widenDecimal(v[i], math.MinInt64)) }, nil
 		}
 		bytes, _ := data.FixedLenByteArray()
 		return func(i int) { b.UnsafeAppend(decodeDecimal(bytes[i*16:])) }, nil
@@ -338,14 +339,7 @@ func appendValue(b array.Builder, v parquet.Value) error {
 	case *array.MonthDayNanoIntervalBuilder:
 		b.Append(decodeInterval(v.ByteArray()))
 	case *array.Decimal128Builder:
-		switch v.Kind() {
-		case parquet.Int32:
-			b.Append(decimal128.FromI64(int64(v.Int32())))
-		case parquet.Int64:
-			b.Append(decimal128.FromI64(v.Int64()))
-		default:
-			b.Append(decodeDecimal(v.ByteArray()))
-		}
+		b.Append(decimalOf(v))
 	default:
 		return errs.New(errs.Unsupported, "columnar: cannot read a list into %T", b)
 	}

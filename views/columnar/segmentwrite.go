@@ -3,6 +3,7 @@ package columnar
 import (
 	"encoding/binary"
 	"io"
+	"math"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -247,9 +248,9 @@ func (c *columnWriter) appendDecimals(a *array.Decimal128, from, to int) {
 		v := a.Value(i)
 		switch {
 		case precision <= 9:
-			c.buf = append(c.buf, parquet.Int32Value(int32(v.LowBits())))
+			c.buf = append(c.buf, parquet.Int32Value(narrowDecimal[int32](v, math.MinInt32)))
 		case precision <= 18:
-			c.buf = append(c.buf, parquet.Int64Value(int64(v.LowBits())))
+			c.buf = append(c.buf, parquet.Int64Value(narrowDecimal[int64](v, math.MinInt64)))
 		default:
 			at := len(c.bytes)
 			c.bytes = binary.BigEndian.AppendUint64(c.bytes, uint64(v.HighBits()))

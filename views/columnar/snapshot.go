@@ -104,6 +104,8 @@ type Tail struct {
 	// Batches are the same rows in this process's memory.
 	Batches []arrow.Record
 	Schema  *arrow.Schema
+	// NaNColumns are the decimal columns that may have a NaN, dead rows included.
+	NaNColumns []int
 }
 
 // Open gives the newest rows, fewer than 2,048, which are in no file; dead ones are left out. The record is shared: it is
@@ -205,7 +207,7 @@ func (s *Store) view(r *relation) *Relation {
 		}
 		held = append(held, &t.counted)
 		if t.sealedRows > 0 {
-			w.Tails = append(w.Tails, Tail{Path: t.path, Bytes: t.bytes, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema})
+			w.Tails = append(w.Tails, Tail{Path: t.path, Bytes: t.bytes, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
 		}
 	}
 	for _, c := range held {

@@ -38,6 +38,7 @@ type tail struct {
 	sealedRows int64
 	open       []arrow.Record // rows after the sealed ones, fewer than sealRows
 	openRows   int64
+	nan        []int // see AppendNaNColumns
 
 	dead   deadRows
 	keys   map[keyHash]uint32 // live rows by key
@@ -71,6 +72,7 @@ func (t *tail) rows() int64 { return t.sealedRows + t.openRows }
 func (t *tail) append(rec arrow.Record) error {
 	rec.Retain()
 	t.memory += recordBytes(rec)
+	t.nan = AppendNaNColumns(t.nan, rec)
 	n := rec.NumRows()
 	for from := int64(0); from < n; {
 		take := min(sealRows-t.openRows, n-from)

@@ -237,7 +237,7 @@ func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, co
 		}
 		b.WriteString(literal(s.Path))
 	}
-	b.WriteString("]" + options + ")")
+	b.WriteString("], can_have_nan = true" + options + ")") // the maximum of floats in a footer leaves NaN out
 }
 
 // living writes a keyword and the deletion test, when one of the files has deleted rows.

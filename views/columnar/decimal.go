@@ -1,0 +1,94 @@
+package columnar
+
+import (
+	"math"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/decimal128"
+	"github.com/parquet-go/parquet-go"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// narrowDecimal gives a decimal as an integer of a segment. NaN is the least integer of that width, which no precision reaches.
+func narrowDecimal[T int32 | int64](v decimal128.Num, least T) T {
+	if row.IsDecimalNaN(v) {
+		return least
+	}
+	return T(v.LowBits())
+}
+
+// widenDecimal is the inverse of narrowDecimal.
+func widenDecimal[T int32 | int64](v, least T) decimal128.Num {
+	if v == least {
+		nan, _ := row.ToDecimal128(row.NumericNaN, 0)
+		return nan
+	}
+	return decimal128.FromI64(int64(v))
+}
+
+// decimalOf reads a value of a decimal column.
+func decimalOf(v parquet.Value) decimal128.Num {
+	switch v.Kind() {
+	case parquet.Int32:
+		return widenDecimal(v.Int32(), math.MinInt32)
+	case parquet.Int64:
+		return widenDecimal(v.Int64(), math.MinInt64)
+	}
+	return decodeDecimal(v.ByteArray())
+}
+
+// nanColumns are the decimal columns in which the footer does not rule out a NaN. unsigned says that a minimum is above its maximum:
+// earlier releases ordered decimals of 16 bytes without their sign.
+func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
+	for _, c := range decimalColumns(r.schema) {
+		for _, group := range r.pq.RowGroups() {
+			least, most, ok := group.ColumnChunks()[c].(*parquet.FileColumnChunk).Bounds()
+			switch {
+			case !ok:
+			case decimalOf(least).Greater(decimalOf(most)):
+				columns, unsigned = append(columns, c), true
+			case row.IsDecimalNaN(decimalOf(least)):
+				columns = append(columns, c)
+			}
+		}
+	}
+	return slices.Compact(columns), unsigned
+}
+
+// outdated reports whether a query has found unsigned bounds in the segment. A flush then writes it anew.
+func (g *placed) outdated() bool {
+	s := g.statistics.Load()
+	return s != nil && s.unsigned
+}
+
+// decimalColumns are the columns of decimals and of their lists.
+func decimalColumns(schema *arrow.Schema) (columns []int) {
+	for c, f := range schema.Fields() {
+		if list, ok := f.Type.(*arrow.ListType); ok {
+			f.Type = list.Elem()
+		}
+		if f.Type.ID() == arrow.DECIMAL128 {
+			columns = append(columns, c)
+		}
+	}
+	return columns
+}
+
+// NaNColumns are the decimal columns of a segment that may have a NaN, dead rows included. Their bounds in the footer may be wrong.
+func (r *Relation) NaNColumns(g Segment) []int { return r.statistics(g).nan }
+
+// AppendNaNColumns appends the decimal columns in which rec may have a NaN, unless columns has them.
+func AppendNaNColumns(columns []int, rec arrow.Record) []int {
+	for c, a := range rec.Columns() {
+		if list, ok := a.(*array.List); ok {
+			a = list.ListValues()
+		}
+		if d, ok := a.(*array.Decimal128); ok && !slices.Contains(columns, c) && slices.ContainsFunc(d.Values(), row.IsDecimalNaN) {
+			columns = append(columns, c)
+		}
+	}
+	return columns
+}
