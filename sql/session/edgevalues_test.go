@@ -60,7 +60,6 @@ func TestWideDecimalsOverRowGroups(t *testing.T) {
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE ledger (amount numeric(19,4)) WITH (append_only)", "INSERT INTO ledger SELECT generate_series(-99999, 100000)")
 	flushColumns(t, s, c, "ledger")
-	nodetest.Exec(t, c, "SET miracledb.route = analytic")
 	nodetest.Expect(t, c, "SELECT count(*) FROM ledger WHERE amount < -5", "99994")
 }
 

@@ -19,9 +19,7 @@ func TestNaNInDecimalColumns(t *testing.T) {
 				nodetest.Expect(t, c, fmt.Sprintf("SELECT sum(%[1]s), min(%[1]s), max(%[1]s) FROM %[2]s", x, rel), "NaN|-2.00|NaN")
 				nodetest.Expect(t, c, fmt.Sprintf("SELECT id FROM %s WHERE %s > 5", rel, x), "0")
 			}
-			nodetest.Exec(t, c, "SET miracledb.route = analytic")
 			nodetest.Expect(t, c, "SELECT max(clean) FROM "+rel, "1.00")
-			nodetest.Exec(t, c, "RESET miracledb.route")
 		}
 	}
 	insert := func(source string) {
