@@ -35,6 +35,8 @@ type definer struct {
 
 // define starts a DDL statement: it takes the catalog's lock until the transaction ends, unless it is about temporary objects alone.
 func (s *Session) define(ctx context.Context, about ...*catalog.Relation) (*definer, error) {
+	planned := s.unlocked
+	s.unlocked = nil
 	if len(about) > 0 && !slices.ContainsFunc(about, func(r *catalog.Relation) bool { return r == nil || r.Schema != catalog.TemporarySchema }) {
 		return s.defineTemporary()
 	}
@@ -48,6 +50,9 @@ func (s *Session) define(ctx context.Context, about ...*catalog.Relation) (*defi
 	seen, err := s.db.o.Sequencer.Settle(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if planned != nil && planned.stale(s) {
+		return nil, errStalePlan
 	}
 	return &definer{s: s, next: s.snapshot().NextID(), seen: seen}, nil
 }

@@ -47,7 +47,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	s.startStatement(pr.plan)
 	ctx, done := s.watch(ctx, pr.statement.Text())
 	s.with = with{}
-	r, err := s.execute(ctx, pr, args)
+	r, err := s.executeCurrent(ctx, pr, args)
 	if err == nil && s.with.modifies {
 		if err = s.written().StatementSince(s.with.before).End(ctx); err != nil {
 			_ = r.Close()

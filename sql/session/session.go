@@ -72,6 +72,8 @@ type Session struct {
 	outer *views.Held[*version.Version]
 	// answered is who gives the rows of the query that was opened last.
 	answered answered
+	// unlocked is the running definition until it asks for the catalog's lock: see executeCurrent.
+	unlocked *prepared
 	// exports are the versions that the transaction lets others read.
 	exports []string
 
