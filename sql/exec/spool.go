@@ -161,7 +161,7 @@ func (c *spanCursor) next() ([]row.Row, error) { return c.rows.batch(&c.rest) }
 
 func (c *spanCursor) close() {}
 
-// open reads a spool that grows no more.
+// open reads a complete spool: no row may be added while its cursor is open.
 func (s *spool) open(*execution) (cursor, error) {
 	if s.disk == nil {
 		return &listCursor{rows: s.rows}, nil
