@@ -13,6 +13,6 @@
 // Create, List, Verify, Prune and Restore work on a Store: four operations on named objects, and a lock that keeps
 // writers apart. Directory is the one built; object stores fit the same interface and format.
 //
-// docs/format/backup.md draws the format, DESIGN.md says why it is so. The package deliberately knows no SQL, no view and
+// docs/internals/format/backup.md draws the format, DESIGN.md says why it is so. The package deliberately knows no SQL, no view and
 // nothing of a data directory beyond where the log is in it.
 package backup

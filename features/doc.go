@@ -35,6 +35,6 @@
 // may import a package to its right. To delete a feature is to delete its directory and that one import line; what its
 // functions were used for then fails with "function ... does not exist" (42883), as any unknown function does.
 //
-// A feature has its own tests, its dependencies are named in docs/dependencies.md with it, and a stored view that calls
+// A feature has its own tests, its dependencies are named in docs/internals/dependencies.md with it, and a stored view that calls
 // its functions names them as text, so that data outlives the feature.
 package features

@@ -26,7 +26,7 @@ import (
 	"github.com/miracledb/miracledb/sql/settings"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the pages anew that are made from the code")
+var rewrite = flag.Bool("rewrite", false, "regenerate the pages that are generated from the code")
 
 // TestPagesFromCode fails when a page of docs/ that is made from the code says something else than the code.
 func TestPagesFromCode(t *testing.T) {
@@ -34,8 +34,8 @@ func TestPagesFromCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"openapi.yaml": string(api), "sql-functions.md": functionsPage(), "errors.md": errorsPage(t), "config.md": configPage()} {
-		file := filepath.Join("../../docs", name)
+	for name, want := range map[string]string{"openapi.yaml": string(api), "functions.md": functionsPage(), "errors.md": errorsPage(t), "config.md": configPage()} {
+		file := filepath.Join("../../docs/reference", name)
 		if *rewrite {
 			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 				t.Fatal(err)
@@ -43,7 +43,7 @@ func TestPagesFromCode(t *testing.T) {
 			continue
 		}
 		if have, err := os.ReadFile(file); err != nil || string(have) != want {
-			t.Errorf("docs/%s is not what the code says (%v): go test ./cmd/miracledb -run TestPagesFromCode -rewrite", name, err)
+			t.Errorf("docs/reference/%s is not what the code says (%v): go test ./cmd/miracledb -run TestPagesFromCode -rewrite", name, err)
 		}
 	}
 }

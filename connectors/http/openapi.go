@@ -6,7 +6,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// OpenAPI is the description of all routes, as YAML: docs/openapi.yaml.
+// OpenAPI is the description of all routes, as YAML: docs/reference/openapi.yaml.
 func OpenAPI() ([]byte, error) {
 	api := declare(http.NewServeMux(), Options{})
 	describeOthers(api.OpenAPI())

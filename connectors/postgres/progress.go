@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// position is how far a subscription is: see docs/format/subscription.md.
+// position is how far a subscription is: see docs/internals/format/subscription.md.
 type position struct {
 	system   string
 	timeline int32
@@ -30,7 +30,7 @@ const positionFormat = "1 %s %d %d %d %d"
 // positionKey is the position's row in the progress table. The other keys are OIDs of the source's tables.
 const positionKey = 0
 
-// tableState is what is stored of a replicated table: see docs/format/subscription.md.
+// tableState is what is stored of a replicated table: see docs/internals/format/subscription.md.
 type tableState struct {
 	// Topic identifies the table here, also after it was renamed or rewritten.
 	Topic   string   `json:"topic"`

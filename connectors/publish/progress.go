@@ -17,7 +17,7 @@ import (
 
 const progressVersion = 1
 
-// progress is the value of a record of catalog.ProgressTopic: see docs/format/publication.md. The key is the id of a member, or of a publication
+// progress is the value of a record of catalog.ProgressTopic: see docs/internals/format/publication.md. The key is the id of a member, or of a publication
 // for its webhook.
 type progress struct {
 	Version int

@@ -147,7 +147,7 @@ func TestWebhookOverRestarts(t *testing.T) {
 
 // The statement of the manual sends a request that the manual's Python accepts.
 func TestWebhookOfTheManual(t *testing.T) {
-	page, err := os.ReadFile("../../docs/publications.md")
+	page, err := os.ReadFile("../../docs/guides/publications.md")
 	if err != nil {
 		t.Fatal(err)
 	}

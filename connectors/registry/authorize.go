@@ -24,7 +24,7 @@ type Topics interface {
 	Topic(name string) (log.Topic, bool)
 }
 
-// authorizer derives the privileges on subjects from those on topics: see docs/roles.md.
+// authorizer derives the privileges on subjects from those on topics: see docs/operate/roles.md.
 type authorizer struct {
 	privileges Privileges
 	topics     Topics

@@ -36,7 +36,7 @@ func TestBrowserOnAnotherOrigin(t *testing.T) {
 		t.Skip("starts a browser")
 	}
 	chromium := testenv.Chromium(t)
-	manual, err := os.ReadFile("../../docs/http.md")
+	manual, err := os.ReadFile("../../docs/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

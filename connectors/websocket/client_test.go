@@ -24,7 +24,7 @@ type message struct {
 	Key, Before, After   json.RawMessage
 }
 
-// client does what docs/http.md says, and drops its connection at random messages.
+// client does what docs/reference/http.md says, and drops its connection at random messages.
 type client struct {
 	subject string // a URL query
 	socket  bool

@@ -1,5 +1,5 @@
 // Package he computes on encrypted integers: the data's owner keeps the key and encrypts and decrypts with `miracledb he`; the
-// server has no key of any sort, and adds (he_add, he_sum) and compares (he_lt, he_eq) what it cannot read. docs/he.md is the page.
+// server has no key of any sort, and adds (he_add, he_sum) and compares (he_lt, he_eq) what it cannot read. docs/features/he.md is the page.
 //
 // The scheme is BGV of lattigo, in two fixed parameter sets (scheme.go). Both have ciphertexts to which nothing is ever done but
 // additions and, once at the end, a multiplication by a mask that the server knows. So there are no evaluation keys, and the

@@ -18,7 +18,7 @@ Aarhus Århus Zürich co-op coop co_op 10 9 1 x-ray xray d'accord daccord
 а б в г ґ д е ё ж з и і ї й к л м н о п р с т у ў ф х ц ч ш щ ъ ы ь э ю я α ά β γ ζ η ω ώ क ख ग अ आ あ ア か が カ 日 本 가 나 다 ا ب ت پ ث א ב ג`)
 
 // locales whose order PostgreSQL's ICU is asked for; the numbers are of neighbours that stand the other way round, because the
-// rules of golang.org/x/text are those of CLDR 23: docs/i18n.md.
+// rules of golang.org/x/text are those of CLDR 23: docs/features/i18n.md.
 var orders = map[string]int{"fr-CA": 2, "da": 8, "nb": 7, "fi": 1, "lv": 1, "hr": 1, "ru": 1, "uk": 1, "el": 1}
 
 func TestCollationOrder(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package nlp is the feature of natural language: questions in English become SQL, and texts tell their entities, mood and
-// language. docs/nlp.md is its page.
+// language. docs/features/nlp.md is its page.
 //
 //	functions.go   what is registered
 //	ask.go         nl_to_sql and nl_query; package question reads the questions

@@ -12,14 +12,14 @@ import (
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
-// TestPage runs the commands of docs/zk.md that internal/tidy leaves out because everybody would wait for them.
+// TestPage runs the commands of docs/features/zk.md that internal/tidy leaves out because everybody would wait for them.
 func TestPage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("makes set-up keys")
 	}
 	_, err := exec.LookPath("psql")
 	testenv.Need(t, "psql", err)
-	page, err := os.ReadFile("../../docs/zk.md")
+	page, err := os.ReadFile("../../docs/features/zk.md")
 	if err != nil {
 		t.Fatal(err)
 	}

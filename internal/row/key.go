@@ -23,7 +23,7 @@ func After(prefix []byte) []byte { return append(prefix[:len(prefix):len(prefix)
 // round, NULL first. Keys may be appended one after the other: each is self-delimiting.
 //
 // Equal values have equal keys; what does not take part in order is lost: numeric's display scale, trailing blanks of
-// character(n), the parts of an interval, the zone's spelling. docs/format/key.md has the drawing.
+// character(n), the parts of an interval, the zone's spelling. docs/internals/format/key.md has the drawing.
 func AppendKey(dst []byte, t Type, v Value, desc bool) []byte {
 	from := len(dst)
 	dst = appendKey(dst, t, v)

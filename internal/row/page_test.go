@@ -31,11 +31,11 @@ func TestPagesShowTheBytes(t *testing.T) {
 	key.shows(t, fmt.Sprintf("`% x`", AppendKey(AppendKey(nil, T(Int4), NewInt(258), false), T(Text), Null, false)))
 }
 
-// formatPage is a page of docs/format.
+// formatPage is a page of docs/internals/format.
 type formatPage struct{ name, text string }
 
 func page(t *testing.T, name string) formatPage {
-	b, err := os.ReadFile("../../docs/format/" + name)
+	b, err := os.ReadFile("../../docs/internals/format/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,6 +44,6 @@ func page(t *testing.T, name string) formatPage {
 
 func (p formatPage) shows(t *testing.T, example string) {
 	if !strings.Contains(p.text, example) {
-		t.Errorf("docs/format/%s lacks\n%s", p.name, example)
+		t.Errorf("docs/internals/format/%s lacks\n%s", p.name, example)
 	}
 }

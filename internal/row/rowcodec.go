@@ -11,7 +11,7 @@ import (
 const rowVersion = 1
 
 // EncodeRow appends r in the compact form that the heap keeps: version, number of columns, then one self-delimiting value
-// a column (docs/format/row.md). It needs no schema to be read and keeps every value exactly.
+// a column (docs/internals/format/row.md). It needs no schema to be read and keeps every value exactly.
 func EncodeRow(dst []byte, r Row) []byte {
 	dst = binary.AppendUvarint(append(dst, rowVersion), uint64(len(r)))
 	for _, v := range r {

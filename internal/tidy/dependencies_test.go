@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-const dependenciesFile = "../../docs/dependencies.md"
+const dependenciesFile = "../../docs/internals/dependencies.md"
 
 // required gives go.mod's modules, and whether go.mod says that one is there for others only.
 func required(t *testing.T) (indirect map[string]bool) {
@@ -74,16 +74,16 @@ func TestDependenciesAreExplained(t *testing.T) {
 	}
 	for m := range direct {
 		if !strings.Contains(string(page), "`"+m+"`") {
-			t.Errorf("docs/dependencies.md does not say what %s is for", m)
+			t.Errorf("docs/internals/dependencies.md does not say what %s is for", m)
 		}
 	}
 	rows := regexp.MustCompile("(?m)^\\| `([^`]+)` \\|([^|]*\\S[^|]*)\\|([^|]*\\S[^|]*)\\|$").FindAllStringSubmatch(string(page), -1)
 	if len(rows) == 0 {
-		t.Error("docs/dependencies.md has no rows")
+		t.Error("docs/internals/dependencies.md has no rows")
 	}
 	for _, row := range rows {
 		if !direct[row[1]] {
-			t.Errorf("docs/dependencies.md explains %s, which nothing uses", row[1])
+			t.Errorf("docs/internals/dependencies.md explains %s, which nothing uses", row[1])
 		}
 	}
 }

@@ -9,5 +9,5 @@
 // It is written, synced and recovered like the segments that it stands beside: behind the journal, opened at a State that was
 // synced, written again from there on.
 //
-// docs/format/aborted.md draws the format. The package deliberately does not read segments.
+// docs/internals/format/aborted.md draws the format. The package deliberately does not read segments.
 package aborted

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Names of the properties begin with what they are. docs/format/properties.md draws the values.
+// Names of the properties begin with what they are. docs/internals/format/properties.md draws the values.
 const (
 	scramPrefix = "scram/" // scram/MECHANISM/USER
 	rolePrefix  = "role/"  // role/NAME

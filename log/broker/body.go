@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// A journal entry's payload is a version byte and items. docs/format/journal.md draws them.
+// A journal entry's payload is a version byte and items. docs/internals/format/journal.md draws them.
 const bodyVersion = 1
 
 // Kinds of items.

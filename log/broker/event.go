@@ -17,7 +17,7 @@ type event interface {
 
 type eventKind byte
 
-// Kinds of events. docs/format/journal.md draws them.
+// Kinds of events. docs/internals/format/journal.md draws them.
 const (
 	eventStart      eventKind = 1
 	eventTxn        eventKind = 2

@@ -10,5 +10,5 @@
 // It is written, synced and recovered like the segments: behind the journal, from memory, opened at a State that was
 // synced, written again from there on.
 //
-// docs/format/commits.md draws the format. The package deliberately does not read segments.
+// docs/internals/format/commits.md draws the format. The package deliberately does not read segments.
 package commits

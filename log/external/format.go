@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// formatVersion is the first byte of a value of __commits: see docs/format/external.md.
+// formatVersion is the first byte of a value of __commits: see docs/internals/format/external.md.
 const formatVersion = 1
 
 // refKind is what a ref stands for.

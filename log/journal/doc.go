@@ -16,5 +16,5 @@
 // An error of Sync is final: the journal refuses everything after it. A failed Write (disk full) is not:
 // the entry is not in the journal and Write may be tried again.
 //
-// docs/format/journal.md draws the format. The package deliberately knows nothing of what an entry holds.
+// docs/internals/format/journal.md draws the format. The package deliberately knows nothing of what an entry holds.
 package journal

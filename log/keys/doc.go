@@ -9,6 +9,6 @@
 // of its own, without a WAL (the journal is one), flushed before the snapshot that replay begins from, and made by the
 // first topic that asks for it: a log without such a topic has none.
 //
-// docs/format/keys.md draws the format. The package deliberately knows nothing of topics' settings, of open
+// docs/internals/format/keys.md draws the format. The package deliberately knows nothing of topics' settings, of open
 // transactions, and of which offsets a partition still keeps.
 package keys

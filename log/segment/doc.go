@@ -15,6 +15,6 @@
 //
 // Every batch read is checked by its CRC: a mismatch is errs.Corrupt with the file and the range.
 //
-// docs/format/segment.md draws the format. The package deliberately knows nothing of topics, of what is durable, and of
+// docs/internals/format/segment.md draws the format. The package deliberately knows nothing of topics, of what is durable, and of
 // the order between partitions.
 package segment

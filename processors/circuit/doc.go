@@ -7,7 +7,7 @@
 // A new circuit gets its state from Fill, which reads the inputs in pieces, after Inherit has copied what an older circuit has of it.
 //
 // A checkpoint is the version of the format, a hash of the plan, the Position, and each stateful operator's section, all
-// under checksums (docs/format/circuit.md).
+// under checksums (docs/internals/format/circuit.md).
 //
 // The package deliberately does not know where deltas come from or where the view is kept.
 package circuit

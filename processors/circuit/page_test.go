@@ -14,7 +14,7 @@ import (
 
 // The page of the format shows the checkpoint of a view of constant rows.
 func TestPageShowsTheBytes(t *testing.T) {
-	page, err := os.ReadFile("../../docs/format/circuit.md")
+	page, err := os.ReadFile("../../docs/internals/format/circuit.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,6 +35,6 @@ func TestPageShowsTheBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if example := hex.Dump(b.Bytes()); !strings.Contains(string(page), example) {
-		t.Errorf("docs/format/circuit.md lacks\n%s", example)
+		t.Errorf("docs/internals/format/circuit.md lacks\n%s", example)
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // Mergeable is an Accumulator whose state is a histogram: a count for each bin. Adding a value raises the counts of its bins,
-// retracting it lowers them, and two states merge by adding their counts. The result is the stored form (docs/format/histogram.md).
+// retracting it lowers them, and two states merge by adding their counts. The result is the stored form (docs/internals/format/histogram.md).
 type Mergeable interface {
 	Accumulator
 	// Bins calls add for each bin that a value counts in. A stored form that is being merged counts in all of its bins.

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// timeSeries holds the functions of docs/timeseries-functions.md. The plain forms of time_bucket are in dateTime: a function's
+// timeSeries holds the functions of docs/reference/timeseries-functions.md. The plain forms of time_bucket are in dateTime: a function's
 // place gives its OID, and grants are stored by OID.
 var timeSeries = timeSeriesDefs()
 

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Headers of SQL's records say what their JSON cannot: see docs/format/records.md.
+// Headers of SQL's records say what their JSON cannot: see docs/internals/format/records.md.
 const (
 	// jsonNull names a column whose value is JSON's null. The field is null for SQL's NULL too.
 	jsonNull = "miracledb.json-null"

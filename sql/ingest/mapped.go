@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// mapped reads records by version 1 of the rules: docs/records.md.
+// mapped reads records by version 1 of the rules: docs/guides/records.md.
 type mapped struct {
 	*Codec
 	values *mapping.Mapper

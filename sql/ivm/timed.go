@@ -160,7 +160,7 @@ func yieldColumns(b processors.Batch, columns []int, yield func(processors.Batch
 	return yield(b)
 }
 
-// timedMagic begins the section that precedes the graph's checkpoint in a view that keeps times: docs/format/circuit.md.
+// timedMagic begins the section that precedes the graph's checkpoint in a view that keeps times: docs/internals/format/circuit.md.
 const timedMagic = "MIRACLET\x01"
 
 // times lists what that section holds.

@@ -16,7 +16,7 @@ import (
 // ClassPublication is the class of publications. They have an owner and no grants.
 const ClassPublication Class = 'P'
 
-// ProgressTopic records how far each publication has come: see docs/format/publication.md.
+// ProgressTopic records how far each publication has come: see docs/internals/format/publication.md.
 const ProgressTopic = "__publications"
 
 // Publication sends the changes of its members to topics, and from there to a webhook.

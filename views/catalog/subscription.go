@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Subscription replicates the publications of a PostgreSQL server into tables: see docs/format/subscription.md.
+// Subscription replicates the publications of a PostgreSQL server into tables: see docs/internals/format/subscription.md.
 type Subscription struct {
 	ID delta.RelationID `json:"id"`
 	// Database is the id of the database that holds the tables.

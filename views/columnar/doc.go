@@ -16,6 +16,6 @@
 // while it runs; on disk each relation has its own, that of its last flush. After a restart the applier replays from
 // DurablePosition and ends a tick at each of Positions; what a relation already has is skipped here.
 //
-// docs/format/columnar.md is the format. The package deliberately knows no SQL, no catalog and no DuckDB: a relation is an
+// docs/internals/format/columnar.md is the format. The package deliberately knows no SQL, no catalog and no DuckDB: a relation is an
 // Arrow schema and keys are bytes.
 package columnar

@@ -9,7 +9,7 @@ import (
 
 // The page of the format shows the golden store's deletion vectors, and the beginnings of its other files.
 func TestPageShowsTheBytes(t *testing.T) {
-	page, err := os.ReadFile("../../docs/format/columnar.md")
+	page, err := os.ReadFile("../../docs/internals/format/columnar.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +19,7 @@ func TestPageShowsTheBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if example := fmt.Sprintf("| `%s` | `% x` |", name, b[:n]); !strings.Contains(string(page), example) {
-			t.Errorf("docs/format/columnar.md lacks\n%s", example)
+			t.Errorf("docs/internals/format/columnar.md lacks\n%s", example)
 		}
 	}
 }

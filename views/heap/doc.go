@@ -21,7 +21,7 @@
 // Reads of single rows do not take a Pebble snapshot (Store.Get), and may be cached; statements that read more use a Snapshot.
 // Many changes in key order go straight into sorted files (Batch.Load).
 //
-// docs/format/heap.md is the format. The package deliberately knows no types: keys are bytes in order-preserving
+// docs/internals/format/heap.md is the format. The package deliberately knows no types: keys are bytes in order-preserving
 // encoding, rows are bytes, both made by internal/row; it knows no catalog, and who is asked for an index entry is
 // the caller's business.
 package heap

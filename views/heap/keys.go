@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// The keyspaces of the one Pebble instance; docs/format/heap.md draws them.
+// The keyspaces of the one Pebble instance; docs/internals/format/heap.md draws them.
 const (
 	spaceRow   = 'd' // d relation key           -> row
 	spaceIndex = 'i' // i index entry            -> primary key

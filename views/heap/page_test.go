@@ -12,7 +12,7 @@ import (
 
 // The page of the format shows everything that the golden store has.
 func TestPageShowsTheBytes(t *testing.T) {
-	page, err := os.ReadFile("../../docs/format/heap.md")
+	page, err := os.ReadFile("../../docs/internals/format/heap.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestPageShowsTheBytes(t *testing.T) {
 	for it.First(); it.Valid(); it.Next() {
 		n++
 		if example := fmt.Sprintf("| `%s` | `%s` |", readable(it.Key()), readable(it.Value())); !strings.Contains(string(page), example) {
-			t.Errorf("docs/format/heap.md lacks\n%s", example)
+			t.Errorf("docs/internals/format/heap.md lacks\n%s", example)
 		}
 	}
 	if n == 0 || it.Error() != nil {

@@ -18,7 +18,7 @@
 //
 // # On disk
 //
-// 64 bytes a record and a small file, in docs/format/merkle.md. Nothing is in memory between two questions. A root is signed
+// 64 bytes a record and a small file, in docs/internals/format/merkle.md. Nothing is in memory between two questions. A root is signed
 // only after all that it stands for is durable, so a restart never signs a second history.
 //
 // The package deliberately knows no SQL and no zero-knowledge proofs.
