@@ -17,6 +17,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -50,7 +52,7 @@ func newEngine(schema string) (*engine, error) {
 	}
 	e := &engine{catalog: catalog.New().Current()}
 	for _, st := range statements {
-		planned, _, err := plan.Analyze(st, plan.Options{Catalog: e.catalog, SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root()})
+		planned, _, err := bind.Analyze(st, bind.Options{Catalog: e.catalog, SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root(), Definitions: ddl.Analyze})
 		if err != nil {
 			return nil, err
 		}

@@ -25,12 +25,12 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/pgwire"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -209,7 +209,7 @@ func (n *Node) openStores() (err error) {
 // newCatalog returns a catalog of the system relations alone.
 func newCatalog() *catalog.Catalog {
 	c := catalog.New(pgcatalog.Relations()...)
-	c.Compile(func(r *catalog.Relation) (catalog.Program, error) { return plan.CompileIndexes(r) })
+	c.Compile(func(r *catalog.Relation) (catalog.Program, error) { return bind.CompileIndexes(r) })
 	return c
 }
 

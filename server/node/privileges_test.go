@@ -19,8 +19,8 @@ import (
 	_ "github.com/miracledb/miracledb/features/zk"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/plan"
 )
 
 // The privilege test takes every HTTP route, MCP tool, Kafka request and SQL function from where the server registers it, fails on one that has no
@@ -161,7 +161,7 @@ func (v *vault) checkFunctions(t *testing.T) {
 	}
 	registered := strings.Fields(nodetest.Text(t, v.admin,
 		"SELECT DISTINCT proname FROM pg_proc WHERE proretset OR provolatile <> 'i' AND proname = ANY ('{"+strings.Join(own, ",")+"}')"))
-	wantRules(t, append(registered, plan.RelationFunctions()...), functionRules)
+	wantRules(t, append(registered, bind.RelationFunctions()...), functionRules)
 	remember := "SET test.checkpoint = '" + nodetest.Text(t, v.admin, "SELECT checkpoint FROM log_root('vault.cards')") + "'"
 	nodetest.Exec(t, v.admin, remember)
 	// Any function that takes a name may look it up.

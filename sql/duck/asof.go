@@ -4,10 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// asOfJoin writes a left as-of join of plan.JoinSeeks, whose right side is a subquery without a filter of its own.
+// asOfJoin writes a left as-of join of optimize.JoinSeeks, whose right side is a subquery without a filter of its own.
 func asOfJoin(l, r *rel, on []string) *rel {
 	return &rel{from: fromOrUnit(l) + " ASOF LEFT JOIN " + r.from + " ON " + strings.Join(on, " AND "), where: l.where, cols: slices.Concat(l.cols, r.cols)}
 }
@@ -16,7 +17,7 @@ func asOfJoin(l, r *rel, on []string) *rel {
 // all earlier rows of its key.
 func refuseSeek(n *plan.Limit) {
 	if sort, ok := n.Input.(*plan.Sort); ok && n.Count != nil {
-		if s := plan.SeekOf(sort); s != nil && len(s.From) > 0 {
+		if s := optimize.SeekOf(sort); s != nil && len(s.From) > 0 {
 			fail("a search for the rows nearest in an order")
 		}
 	}

@@ -31,7 +31,7 @@ func (c *Cutter) cut(n plan.Node, need []bool) plan.Node {
 		return part
 	}
 	if rest := c.splitCondition(n, need); rest != nil {
-		return plan.MapExprs(rest, c.subqueries)
+		return rest.MapExprs(c.subqueries)
 	}
 	if w, ok := n.(*plan.With); ok {
 		for _, b := range w.Bindings {
@@ -46,7 +46,7 @@ func (c *Cutter) cut(n plan.Node, need []bool) plan.Node {
 			inputs[i] = c.cut(inputs[i], needed)
 		}
 	}
-	return plan.MapExprs(plan.WithInputs(n, inputs), c.subqueries)
+	return n.WithInputs(inputs).MapExprs(c.subqueries)
 }
 
 // part gives the leaf for all of n, or nil.

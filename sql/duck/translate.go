@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -49,7 +50,7 @@ func attempt(c Context, f func(*translator)) (err error) {
 }
 
 func (t *translator) query(n plan.Node, need []bool) *Translated {
-	r := t.node(plan.JoinSeeks(n), need, nil)
+	r := t.node(optimize.JoinSeeks(n), need, nil)
 	out := &Translated{Relations: t.relations, Scans: t.scans, nodes: t.nodes, bounds: t.bounds}
 	for i, c := range n.Columns() {
 		f := Field{Type: c.Type, Column: r.physical(i), Scale: -1}

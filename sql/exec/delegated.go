@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -26,6 +27,12 @@ type Delegated struct {
 
 // Inputs hides the sub-plan.
 func (*Delegated) Inputs() []plan.Node { return nil }
+
+// WithInputs implements plan.Node.
+func (d *Delegated) WithInputs([]plan.Node) plan.Node { return d }
+
+// MapExprs implements plan.Node.
+func (d *Delegated) MapExprs(func(expr.Expr) expr.Expr) plan.Node { return d }
 
 type delegatedOp struct {
 	node     *Delegated

@@ -8,11 +8,12 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// seekOp is the sorted input of a correlated LIMIT for which no index has the order (plan.Seek). The first surrounding rows run
+// seekOp is the sorted input of a correlated LIMIT for which no index has the order (optimize.Seek). The first surrounding rows run
 // the query as it is written. When more follow, the rows are read and sorted once, and each surrounding row searches them.
 type seekOp struct {
 	written operator
@@ -38,7 +39,7 @@ type seekIndex struct {
 func (c *compiler) seeking(sorted *plan.Sort, l *plan.Limit) (operator, error) {
 	before := len(c.reads)
 	written, err := c.top(sorted, l)
-	s := plan.SeekOf(sorted)
+	s := optimize.SeekOf(sorted)
 	if err != nil || s == nil || recursing(sorted) {
 		return written, err
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // A proposal looks at the newest records of a topic, up to these bounds.
@@ -181,7 +181,7 @@ func columnNames(fields []*mapping.Surveyed) map[string]string {
 		if low := strings.ToLower(name); folded[low] == 1 {
 			name = low
 		}
-		if name != "" && len(name) <= maxName && !plan.ReservedColumn(name) && !strings.ContainsFunc(name, unicode.IsControl) {
+		if name != "" && len(name) <= maxName && !catalog.ReservedColumn(name) && !strings.ContainsFunc(name, unicode.IsControl) {
 			names[f.Name] = quote(name)
 		}
 	}
@@ -229,7 +229,7 @@ func (p *proposer) statement(topic log.Topic) string {
 	} else {
 		options = append(options, "append_only")
 	}
-	options = append(options, "topic = '"+topic.Name+"'", plan.KeepTopic) // a topic's name has no quotes
+	options = append(options, "topic = '"+topic.Name+"'", catalog.KeepTopic) // a topic's name has no quotes
 	if p.format != "" {
 		options = append(options, "format = '"+strings.ToLower(string(p.format))+"'")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ivm/vector"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -25,7 +26,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 		return nil, err
 	}
 	ofTier := c.time.tier != nil && n == c.time.tier.node // Unnest may copy the node
-	switch n := plan.Unnest(n).(type) {
+	switch n := optimize.Unnest(n).(type) {
 	case *plan.Scan:
 		return c.scan(n, need)
 	case *plan.Values:
@@ -75,7 +76,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 		return c.function(n, need)
 	case *plan.GapFill:
 		return c.gapFill(n, need)
-	case *plan.NearestJoin:
+	case *optimize.NearestJoin:
 		return c.nearest(n, need)
 	}
 	return nil, unsupported("operator %T", n)

@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -120,7 +121,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
 	}
-	node = plan.Rewrite(plan.Decorrelate(node), withClock)
+	node = plan.Rewrite(optimize.Decorrelate(node), withClock)
 	if err := checkFunctions(node); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -35,7 +36,7 @@ func (c *compiler) function(n *plan.Function, need map[int]bool) (*stream, error
 		left.Exprs, left.Cols = append(left.Exprs, e), append(left.Cols, plan.Column{Type: e.Type()})
 		return &expr.Column{Depth: 1, Index: len(left.Exprs) - 1, Typ: e.Type()}
 	}
-	right := plan.MapExprs(n, func(e expr.Expr) expr.Expr {
+	right := n.MapExprs(func(e expr.Expr) expr.Expr {
 		if call, ok := e.(*expr.Call); ok && call.Func.Kind == expr.SetFunc {
 			return expr.MapChildren(e, lift)
 		}
@@ -93,12 +94,12 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in the condition of a lateral join")
 	}
-	read, _ := sidesOf(plan.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
+	read, _ := sidesOf(optimize.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
 	p, join := &subplan{}, *n
 	join.Left = p.input(n.Left.Columns(), read)
-	var parts []plan.Independent
+	var parts []optimize.Independent
 	var ok bool
-	join.Right, ok = plan.ReplaceIndependent(n.Right, func(part plan.Independent) plan.Node {
+	join.Right, ok = optimize.ReplaceIndependent(n.Right, func(part optimize.Independent) plan.Node {
 		parts = append(parts, part)
 		return p.input(part.Query.Columns(), part.Read)
 	})
@@ -118,7 +119,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 	}
 	spec := op.RegroupSpec{F: p.run, Output: out.schema, Margin: op.WholeGroup}
 	var wires []circuit.Wire
-	for i, part := range append([]plan.Independent{{Query: n.Left, Read: read}}, parts...) {
+	for i, part := range append([]optimize.Independent{{Query: n.Left, Read: read}}, parts...) {
 		s, in, err := c.sortedSide(part.Query, part.Read, keys[i], slices.Repeat([]bool{true}, len(keys[i])), nil)
 		if err != nil {
 			return nil, err
@@ -129,7 +130,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 }
 
 // commonKeys finds the values of the left row by which all parts are read. It gives them over the left row, then over each part.
-func commonKeys(parts []plan.Independent) ([][]expr.Expr, error) {
+func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 	keys := make([][]expr.Expr, 1+len(parts))
 	for _, left := range parts[0].LeftKeys {
 		equal := []expr.Expr{left}
@@ -184,7 +185,7 @@ func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *sub
 
 // nearest compiles an as-of join. Both sides are ordered by time and then by a constant, which puts a left row before the right
 // rows of its time, or behind them when those do not match.
-func (c *compiler) nearest(n *plan.NearestJoin, need map[int]bool) (*stream, error) {
+func (c *compiler) nearest(n *optimize.NearestJoin, need map[int]bool) (*stream, error) {
 	p := partsOf(&n.Join)
 	if p.cond != nil {
 		return nil, unsupported("an as-of join by keys of different types")

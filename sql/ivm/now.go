@@ -83,7 +83,7 @@ func withClock(n plan.Node) plan.Node {
 		return in
 	case *plan.Project, *plan.Aggregate:
 		in := n.Inputs()[0]
-		return plan.MapExprs(plan.WithInputs(n, []plan.Node{joinClock(plan.Inner, in, nil)}), func(e expr.Expr) expr.Expr { return readClock(in, e) })
+		return n.WithInputs([]plan.Node{joinClock(plan.Inner, in, nil)}).MapExprs(func(e expr.Expr) expr.Expr { return readClock(in, e) })
 	}
 	return n
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -66,7 +67,7 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 
 // inInputOrder reports whether a window without ORDER BY reads sorted rows, as in row_number() OVER ().
 func inInputOrder(n *plan.Window) bool {
-	return plan.Presorted(n.Input) && slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return len(c.OrderBy) == 0 })
+	return optimize.Presorted(n.Input) && slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return len(c.OrderBy) == 0 })
 }
 
 func describeWindow(call *plan.WindowCall) string {
@@ -143,7 +144,7 @@ func rankBoundOf(n plan.Node) *rankBound {
 		conds = slices.Clone(and.Args)
 	}
 	for i, cond := range conds {
-		name, other := plan.ComparedWith(cond, &expr.Column{Index: len(w.Input.Columns()), Typ: w.Calls[0].Typ})
+		name, other := optimize.ComparedWith(cond, &expr.Column{Index: len(w.Input.Columns()), Typ: w.Calls[0].Typ})
 		most, fixed := other.(*expr.Const)
 		if !ok || !fixed || name[0] == '>' || most.Value.Kind() != row.KindInt {
 			continue

@@ -10,6 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -26,11 +28,11 @@ func planOfQuery(t *testing.T, query string) plan.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	st, _, err := plan.Analyze(list[0], plan.Options{Catalog: catalog.New(rels...).Current(), As: auth.NewRoles(nil).Root()})
+	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: catalog.New(rels...).Current(), As: auth.NewRoles(nil).Root()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return plan.Optimize(st.(*plan.Select).Query)
+	return optimize.Optimize(st.(*plan.Select).Query)
 }
 
 // followedBy lists queries by their class and an operator that their circuit must have.

@@ -6,6 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -109,7 +110,7 @@ func columnTimeline(n plan.Node, i int) (t *timeline) {
 		if n.Sets == nil && i < len(n.Groups) {
 			t = timelineOf(n.Input, n.Groups[i])
 		}
-	case *plan.Join, *plan.NearestJoin, *plan.Distinct, *plan.Window:
+	case *plan.Join, *optimize.NearestJoin, *plan.Distinct, *plan.Window:
 		for _, in := range n.Inputs() {
 			if i >= 0 && i < len(in.Columns()) && sessionsOf(n) == nil { // a session may hold its rows back beyond their time
 				t = columnTimeline(in, i)

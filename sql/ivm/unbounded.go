@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -68,7 +69,7 @@ func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
 		} else if t.test[0] == '>' {
 			return nil
 		}
-	case *plan.NearestJoin:
+	case *optimize.NearestJoin:
 		g.keepsRows("an as-of join", stream)
 	case *plan.Window:
 		if call := sessionsOf(n); call == nil {

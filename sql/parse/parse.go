@@ -42,7 +42,7 @@ func (s *Statement) EndsBlock() bool {
 
 // Position turns a tree's location into a 1-based character position in Source; 0: unknown.
 func (s *Statement) Position(location int32) int {
-	if location < 0 || int(location) > len(s.Source) {
+	if s == nil || location < 0 || int(location) > len(s.Source) {
 		return 0
 	}
 	return utf8.RuneCountInString(s.Source[:location]) + 1

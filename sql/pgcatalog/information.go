@@ -4,8 +4,8 @@ import (
 	"math"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -64,7 +64,7 @@ func isViews(c *scan) {
 
 // updatableView tells whether rows can be written through a view.
 func updatableView(snap *catalog.Snapshot, s Session, r *catalog.Relation) bool {
-	return r.Kind == catalog.View && plan.UpdatableView(r, plan.Options{Catalog: snap, SearchPath: s.SearchPath(), As: s.Who()})
+	return r.Kind == catalog.View && bind.UpdatableView(r, bind.Options{Catalog: snap, SearchPath: s.SearchPath(), As: s.Who()})
 }
 
 func isColumns(c *scan) {

@@ -17,8 +17,10 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -58,11 +60,11 @@ func run(s *sampleSession, query string, params ...row.Value) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, _, err := plan.Analyze(list[0], plan.Options{Catalog: s.snapshot, SearchPath: s.SearchPath(), As: auth.NewRoles(nil).Root()})
+	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: s.snapshot, SearchPath: s.SearchPath(), As: auth.NewRoles(nil).Root()})
 	if err != nil {
 		return nil, err
 	}
-	p, err := exec.Prepare(plan.Optimize(st.(*plan.Select).Query))
+	p, err := exec.Prepare(optimize.Optimize(st.(*plan.Select).Query))
 	if err != nil {
 		return nil, err
 	}

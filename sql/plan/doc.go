@@ -1,11 +1,9 @@
-// Package plan turns a parsed statement into a checked, typed plan: names resolved against one catalog snapshot, types
-// by PostgreSQL's rules, every implicit cast written out, permissions left to whoever runs it.
+// Package plan defines checked, fully typed statements and query plans, and how to traverse and print them. sql/bind creates
+// plans, sql/optimize rewrites them, and all executors take the same tree.
 //
-// plan.go holds the relational operators, statement.go the statements. expression.go starts where an expression does:
-// operator.go, call.go, aggregate.go, sublink.go and subscript.go check its kinds, coerce.go gives values their types,
-// place.go says what may stand where. Analysis is a pure function of (parse tree,
-// catalog snapshot, parameter types, search path): it reads no data and no clock, so a plan may be cached by text and
-// catalog version.
+// plan.go has the relational operators and nodes.go their methods. statement.go has the classes of statements; the statements
+// are in dml.go, ddl.go, access.go, replication.go and control.go. walk.go, inspect.go and columns.go traverse and rewrite
+// plans and expressions.
 //
-// The package deliberately does not choose an executor: the session's router does.
+// The package deliberately knows no parse tree, no privilege and no executor.
 package plan

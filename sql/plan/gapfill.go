@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/miracledb/miracledb/sql/expr"
 )
@@ -50,30 +49,6 @@ type Fill struct {
 	MaxGap    expr.Expr
 	// Prev and Next lie before and after the series: a value for FillForward, records (time, value) for FillLinear.
 	Prev, Next expr.Expr
-}
-
-// Inputs implements Node.
-func (n *GapFill) Inputs() []Node { return []Node{n.Input} }
-
-func (m *exprMapper) gapFill(n *GapFill) Node {
-	c := *n
-	c.Width, c.Zone, c.Bounds, c.Fills = m.one(n.Width), m.one(n.Zone), slices.Clone(n.Bounds), slices.Clone(n.Fills)
-	for i := range c.Bounds {
-		c.Bounds[i].Value = m.one(c.Bounds[i].Value)
-	}
-	for i := range c.Fills {
-		f := &c.Fills[i]
-		f.Value, f.Constant, f.MaxGap, f.Prev, f.Next = m.one(f.Value), m.one(f.Constant), m.one(f.MaxGap), m.one(f.Prev), m.one(f.Next)
-	}
-	return changedTo(m, n, &c)
-}
-
-// pushGapFill moves conditions below the filling when they keep or drop whole series.
-func pushGapFill(n *GapFill, conds []expr.Expr) Node {
-	down, up := split(conds, func(c expr.Expr) bool {
-		return over(c, func(i int) bool { return slices.Contains(n.Series, i) })
-	})
-	return filtered(WithInputs(n, []Node{push(n.Input, down)}), up)
 }
 
 func (p *planPrinter) gapFill(n *GapFill, detail func(name, text string)) {

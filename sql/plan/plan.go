@@ -16,6 +16,10 @@ type Node interface {
 	OutputTypes() []row.Type // makes every Node an expr.Subplan
 	// Inputs are the operators below, left to right; subqueries inside expressions are not among them.
 	Inputs() []Node
+	// WithInputs returns a copy over other inputs of the same number. An operator without inputs returns itself.
+	WithInputs(in []Node) Node
+	// MapExprs returns the operator with f applied to each of its own expressions, or itself if none changed.
+	MapExprs(f func(expr.Expr) expr.Expr) Node
 }
 
 // Column is one output column.
@@ -103,8 +107,8 @@ type Project struct {
 
 	// The analyzer's notes, which do not hold after Optimize: the partial states behind columns, over the input, and that the
 	// last two columns are the bounds of a time window.
-	partials map[int]*partial
-	bounds   bool
+	Partials map[int]*Partial
+	Bounds   bool
 }
 
 // JoinKind is the kind of a Join.
@@ -301,29 +305,9 @@ type CTEScan struct {
 	Binding *Binding
 }
 
-func (n *Filter) Columns() []Column         { return n.Input.Columns() }
-func (n *Filter) OutputTypes() []row.Type   { return n.Input.OutputTypes() }
-func (n *Sort) Columns() []Column           { return n.Input.Columns() }
-func (n *Sort) OutputTypes() []row.Type     { return n.Input.OutputTypes() }
-func (n *Limit) Columns() []Column          { return n.Input.Columns() }
-func (n *Limit) OutputTypes() []row.Type    { return n.Input.OutputTypes() }
-func (n *Distinct) Columns() []Column       { return n.Input.Columns() }
-func (n *Distinct) OutputTypes() []row.Type { return n.Input.OutputTypes() }
-func (n *With) Columns() []Column           { return n.Body.Columns() }
-func (n *With) OutputTypes() []row.Type     { return n.Body.OutputTypes() }
-
-func (n *Scan) Inputs() []Node         { return nil }
-func (n *Values) Inputs() []Node       { return nil }
-func (n *Function) Inputs() []Node     { return nil }
-func (n *CTEScan) Inputs() []Node      { return nil }
-func (n *ProjectSet) Inputs() []Node   { return []Node{n.Input} }
-func (n *Filter) Inputs() []Node       { return []Node{n.Input} }
-func (n *Project) Inputs() []Node      { return []Node{n.Input} }
-func (n *Join) Inputs() []Node         { return []Node{n.Left, n.Right} }
-func (n *Aggregate) Inputs() []Node    { return []Node{n.Input} }
-func (n *Window) Inputs() []Node       { return []Node{n.Input} }
-func (n *Sort) Inputs() []Node         { return []Node{n.Input} }
-func (n *Limit) Inputs() []Node        { return []Node{n.Input} }
-func (n *Distinct) Inputs() []Node     { return []Node{n.Input} }
-func (n *SetOperation) Inputs() []Node { return []Node{n.Left, n.Right} }
-func (n *With) Inputs() []Node         { return []Node{n.Body} }
+// Partial is the partial aggregate state behind a column: catalog.Partial with expressions for its columns.
+type Partial struct {
+	Method  string
+	Growing bool
+	State   []expr.Expr
+}

@@ -34,7 +34,7 @@ func walkBinding(b *Binding, visit func(Node) bool) {
 // Exprs are the expressions that operator n itself evaluates, in a fixed order.
 func Exprs(n Node) []expr.Expr {
 	var out []expr.Expr
-	MapExprs(n, func(e expr.Expr) expr.Expr {
+	n.MapExprs(func(e expr.Expr) expr.Expr {
 		out = append(out, e)
 		return e
 	})
@@ -56,14 +56,14 @@ func walkAll(n Node, depth int, visit func(expr.Expr, int)) {
 		}
 	}
 	for _, e := range Exprs(n) {
-		walkExprAll(e, depth, visit)
+		WalkExpr(e, depth, visit)
 	}
 	for i, in := range n.Inputs() {
-		walkAll(in, depth+level(n, i), visit)
+		walkAll(in, depth+InputLevel(n, i), visit)
 	}
 }
 
-func walkExprAll(e expr.Expr, depth int, visit func(expr.Expr, int)) {
+func WalkExpr(e expr.Expr, depth int, visit func(expr.Expr, int)) {
 	expr.Walk(e, func(e expr.Expr) bool {
 		visit(e, depth)
 		if s, ok := e.(*expr.Subquery); ok {
@@ -73,8 +73,8 @@ func walkExprAll(e expr.Expr, depth int, visit func(expr.Expr, int)) {
 	})
 }
 
-// level is 1 for the right input of a lateral join, whose Depth 1 is the left side's row.
-func level(n Node, input int) int {
+// InputLevel is 1 for the right input of a lateral join, whose Depth 1 is the left side's row.
+func InputLevel(n Node, input int) int {
 	if j, ok := n.(*Join); ok && j.Lateral && input == 1 {
 		return 1
 	}
@@ -89,6 +89,16 @@ func Rewrite(n Node, f func(Node) Node) Node { return newRewriter(nil, f).node(n
 // WalkAll. f is called for an expression after the plans of the subqueries in it.
 func RewriteExprs(n Node, f func(e expr.Expr, depth int) expr.Expr) Node {
 	return newRewriter(f, nil).node(n, 0)
+}
+
+// RewriteOwnExprs is RewriteExprs without entering the plans of subqueries. It changes the plan's bindings in place.
+func RewriteOwnExprs(n Node, f func(e expr.Expr, depth int) expr.Expr) Node {
+	return (&rewriter{expr: f, flat: true}).node(n, 0)
+}
+
+// RewriteInPlace is Rewrite that passes f the number of query levels around each operator. It changes the plan's bindings in place.
+func RewriteInPlace(n Node, f func(n Node, depth int) Node) Node {
+	return (&rewriter{place: f, keep: true}).node(n, 0)
 }
 
 // rewriter rebuilds plans; either function may be nil.
@@ -129,13 +139,13 @@ func (r *rewriter) node(n Node, depth int) Node {
 	rebuilt := make([]Node, len(inputs))
 	changed := false
 	for i, in := range inputs {
-		rebuilt[i] = r.node(in, depth+level(n, i))
+		rebuilt[i] = r.node(in, depth+InputLevel(n, i))
 		changed = changed || rebuilt[i] != in
 	}
 	if changed {
-		n = WithInputs(n, rebuilt)
+		n = n.WithInputs(rebuilt)
 	}
-	n = MapExprs(n, func(e expr.Expr) expr.Expr { return r.expression(e, depth) })
+	n = n.MapExprs(func(e expr.Expr) expr.Expr { return r.expression(e, depth) })
 	if r.op != nil {
 		n = r.op(n)
 	}
@@ -180,57 +190,6 @@ func (r *rewriter) expression(e expr.Expr, depth int) expr.Expr {
 	return e
 }
 
-// WithInputs gives a copy of n over other inputs, of the same number.
-func WithInputs(n Node, in []Node) Node {
-	switch n := n.(type) {
-	case *ProjectSet:
-		c := *n
-		c.Input = in[0]
-		return &c
-	case *Filter:
-		return &Filter{in[0], n.Cond}
-	case *Project:
-		c := *n
-		c.Input = in[0]
-		return &c
-	case *Join:
-		c := *n
-		c.Left, c.Right = in[0], in[1]
-		return &c
-	case *Aggregate:
-		c := *n
-		c.Input = in[0]
-		return &c
-	case *GapFill:
-		c := *n
-		c.Input = in[0]
-		return &c
-	case *Window:
-		c := *n
-		c.Input = in[0]
-		return &c
-	case *Sort:
-		return &Sort{in[0], n.Keys}
-	case *Limit:
-		c := *n
-		c.Input = in[0]
-		return &c
-	case *Distinct:
-		return &Distinct{in[0], n.On}
-	case *SetOperation:
-		c := *n
-		c.Left, c.Right = in[0], in[1]
-		return &c
-	case *With:
-		return &With{n.Bindings, in[0]}
-	case *LockRows:
-		return &LockRows{in[0], n.Leaves, in[1]}
-	case *Secured:
-		return &Secured{in[0]}
-	}
-	return n
-}
-
 // exprMapper applies f and remembers whether anything changed.
 type exprMapper struct {
 	f       func(expr.Expr) expr.Expr
@@ -269,74 +228,6 @@ func changedTo[N Node](m *exprMapper, n, c N) Node {
 	return n
 }
 
-// MapExprs gives n with f applied to each of its own expressions; n itself when none changed.
-func MapExprs(n Node, f func(expr.Expr) expr.Expr) Node {
-	m := &exprMapper{f: f}
-	switch n := n.(type) {
-	case *Values:
-		c := *n
-		c.Rows = slices.Clone(n.Rows)
-		for i := range c.Rows {
-			c.Rows[i] = m.list(c.Rows[i])
-		}
-		return changedTo(m, n, &c)
-	case *Function:
-		c := *n
-		c.Calls = m.list(n.Calls)
-		return changedTo(m, n, &c)
-	case *ProjectSet:
-		c := *n
-		c.Exprs = m.list(n.Exprs)
-		return changedTo(m, n, &c)
-	case *Filter:
-		return changedTo(m, n, &Filter{n.Input, m.one(n.Cond)})
-	case *Project:
-		c := *n
-		c.Exprs = m.list(n.Exprs)
-		return changedTo(m, n, &c)
-	case *Join:
-		c := *n
-		c.LeftKeys, c.RightKeys, c.Cond = m.list(n.LeftKeys), m.list(n.RightKeys), m.one(n.Cond)
-		return changedTo(m, n, &c)
-	case *Aggregate:
-		return m.aggregate(n)
-	case *GapFill:
-		return m.gapFill(n)
-	case *Window:
-		return m.window(n)
-	case *Sort:
-		return changedTo(m, n, &Sort{n.Input, m.keys(n.Keys)})
-	case *Limit:
-		c := *n
-		c.Count, c.Offset, c.Keys = m.one(n.Count), m.one(n.Offset), m.keys(n.Keys)
-		return changedTo(m, n, &c)
-	case *Distinct:
-		return changedTo(m, n, &Distinct{n.Input, m.list(n.On)})
-	}
-	return n
-}
-
-func (m *exprMapper) aggregate(n *Aggregate) Node {
-	c := *n
-	c.Groups, c.Calls = m.list(n.Groups), slices.Clone(n.Calls)
-	for i := range c.Calls {
-		a := &c.Calls[i]
-		a.Args, a.Filter, a.OrderBy, a.Direct = m.list(a.Args), m.one(a.Filter), m.keys(a.OrderBy), m.list(a.Direct)
-	}
-	return changedTo(m, n, &c)
-}
-
-func (m *exprMapper) window(n *Window) Node {
-	c := *n
-	c.Calls = slices.Clone(n.Calls)
-	for i := range c.Calls {
-		a := &c.Calls[i]
-		a.Args, a.Filter, a.PartitionBy, a.OrderBy = m.list(a.Args), m.one(a.Filter), m.list(a.PartitionBy), m.keys(a.OrderBy)
-		a.Frame.Start.Offset, a.Frame.End.Offset = m.one(a.Frame.Start.Offset), m.one(a.Frame.End.Offset)
-	}
-	return changedTo(m, n, &c)
-}
-
 // Outer reports whether a plan has a column that reaches out of it: its value depends on a surrounding query's row. It may
 // do so by way of a WITH query that is bound outside.
 func Outer(n Node) bool { return outer(n, map[*Binding]bool{}) }
@@ -352,14 +243,14 @@ func outer(n Node, seen map[*Binding]bool) bool {
 	if found {
 		return true
 	}
-	eachNode(n, func(n Node) {
+	EachNode(n, func(n Node) {
 		if w, ok := n.(*With); ok {
 			for _, b := range w.Bindings {
 				seen[b] = true
 			}
 		}
 	})
-	eachNode(n, func(n Node) {
+	EachNode(n, func(n Node) {
 		s, ok := n.(*CTEScan)
 		if !ok || seen[s.Binding] {
 			return
@@ -372,17 +263,14 @@ func outer(n Node, seen map[*Binding]bool) bool {
 	return found
 }
 
-// dropLevel takes away the query level at distance 1 around n, to whose row n must not refer: columns that reach
-// further out reach one level less.
-func dropLevel(n Node) Node {
-	return RewriteExprs(n, func(e expr.Expr, depth int) expr.Expr {
-		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
-			if c, ok := e.(*expr.Column); ok && c.Depth > depth {
-				d := *c
-				d.Depth--
-				return &d
-			}
-			return e
-		})
-	})
+func (m *exprMapper) window(c *WindowCall) {
+	c.Args, c.Filter, c.PartitionBy, c.OrderBy = m.list(c.Args), m.one(c.Filter), m.list(c.PartitionBy), m.keys(c.OrderBy)
+	c.Frame.Start.Offset, c.Frame.End.Offset = m.one(c.Frame.Start.Offset), m.one(c.Frame.End.Offset)
+}
+
+// MapWindow returns a copy of a call with f applied to its expressions.
+func MapWindow(c *WindowCall, f func(expr.Expr) expr.Expr) *WindowCall {
+	out := *c
+	(&exprMapper{f: f}).window(&out)
+	return &out
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -34,12 +35,12 @@ func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 	database, _ := snap.DatabaseByID(id)
 	who := d.everybody.current().Who(role, database)
 	if who == nil {
-		return plan.Denied(rel)
+		return bind.Denied(rel)
 	}
 	if err := who.Reaches(snap, rel); err != nil {
 		return err
 	}
-	return plan.MayFollow(rel, plan.Options{Catalog: snap, As: who})
+	return bind.MayFollow(rel, bind.Options{Catalog: snap, As: who})
 }
 
 // Changes opens changes(): see exec.ChangeSource.

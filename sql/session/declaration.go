@@ -12,7 +12,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -48,7 +47,7 @@ func (d *Database) raiseMappings(ctx context.Context) error {
 func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) error {
 	s, r := d.s, &catalog.Record{ID: rel.ID, Dropped: true}
 	topic, stored := s.db.o.Log.TopicByID(rel.Topic)
-	if stored && rel.Options[plan.KeepTopic] == "true" {
+	if stored && rel.Options[catalog.KeepTopic] == "true" {
 		if s.tx.Changed(rel.ID) {
 			return errs.SQL(codes.ObjectInUse, "cannot drop table %s and keep its topic: this transaction has changed its rows", rel.Name).WithHint("Commit first.")
 		}

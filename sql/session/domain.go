@@ -8,7 +8,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -28,7 +29,7 @@ func (d *definer) alterDomain(ctx context.Context, u *catalog.UserType, check bo
 			if c.Domain.Default {
 				c.Default, c.Const = "", nil
 			}
-			plan.InDomain(c, u)
+			ddl.InDomain(c, u)
 			if check && rel.Kind == catalog.Table {
 				if err := d.checkDomain(ctx, next, i); err != nil {
 					return err
@@ -45,7 +46,7 @@ func (d *definer) alterDomain(ctx context.Context, u *catalog.UserType, check bo
 // checkDomain looks whether a column's values keep the rules of its domain.
 func (d *definer) checkDomain(ctx context.Context, rel *catalog.Relation, i int) error {
 	c := &rel.Columns[i]
-	holds, err := plan.DomainCheck(c.Domain, c.Type)
+	holds, err := bind.DomainCheck(c.Domain, c.Type)
 	if err != nil {
 		return err
 	}

@@ -120,14 +120,8 @@ func (s *Session) execute(ctx context.Context, p *prepared, args []row.Value) (*
 	if err := s.allowed(p.plan); err != nil {
 		return nil, err
 	}
-	if s.inReadOnly() {
-		if what := writes(p.plan); what != "" {
-			err := errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", what)
-			if s.inPast() {
-				err = err.WithHint("The session reads the past: RESET miracledb.as_of.")
-			}
-			return nil, err
-		}
+	if s.inReadOnly() && !p.plan.ReadOnly() {
+		return nil, s.refuseWrite(plan.WriteName(p.plan))
 	}
 	switch st := p.plan.(type) {
 	case *plan.Select:

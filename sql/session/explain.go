@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -40,19 +41,13 @@ func (s *Session) explain(ctx context.Context, p *prepared, st *plan.Explain, ar
 			}
 		}
 		lines = append(lines, s.circuits(r)...)
-	case *plan.Insert:
-		modified, source = "Insert on "+inner.Table.Name, inner.Source
-	case *plan.Update:
-		modified, source = "Update on "+inner.Table.Name, inner.Source
-	case *plan.Delete:
-		modified, source = "Delete on "+inner.Table.Name, inner.Source
-	case *plan.Merge:
-		modified, source = "Merge on "+inner.Table.Name, inner.Source
+	case plan.Modification:
+		modified, source = inner.Tag()[:1]+lower(inner.Tag()[1:])+" on "+inner.Target().Name, inner.Input()
 	default:
 		lines = append(lines, "Utility: "+st.Statement.Tag())
 	}
 	if source != nil {
-		source = plan.Optimize(source)
+		source = optimize.Optimize(source)
 		r, err := exec.Prepare(source)
 		if err != nil {
 			return nil, err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -34,7 +33,7 @@ func (s *Session) tooLargeToDelete(tables []*catalog.Relation) bool {
 	for _, rel := range tables {
 		_, committed := s.db.o.Catalog.Current().ByID(rel.ID)
 		published := s.snapshot().Members(func(m *catalog.Member) bool { return m.Relation == rel.ID && m.Topic != "" })
-		if rel.Kind != catalog.Table || !committed || len(published) > 0 || rel.Options[plan.KeepTopic] == "true" {
+		if rel.Kind != catalog.Table || !committed || len(published) > 0 || rel.Options[catalog.KeepTopic] == "true" {
 			return false
 		}
 		size += s.db.size(rel)

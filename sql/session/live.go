@@ -10,7 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -104,12 +106,12 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 	}
 	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
-	if err := l.compile(plan.Optimize(sel.Query)); err != nil {
+	if err := l.compile(optimize.Optimize(sel.Query)); err != nil {
 		return nil, err
 	}
 	slices.Reverse(l.steps)
 	l.path = s.identify().path
-	l.named = plan.Named(p.statement, plan.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
+	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
 	l.key, l.grant.meaning = l.shownKey(), l.meaningIn(s)
 	return l, nil
 }

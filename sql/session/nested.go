@@ -110,7 +110,7 @@ func (s *Session) allowed(st plan.Statement) error {
 	}
 	if s.may == sql.Trial {
 		switch st.(type) {
-		case *plan.Insert, *plan.Update, *plan.Delete, *plan.Merge:
+		case plan.Modification:
 			return nil
 		case *plan.Select, *plan.Explain:
 		default:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -26,7 +27,7 @@ func (s *Session) compilePolicies(rel *catalog.Relation, list []plan.RowPolicy) 
 	for _, p := range list {
 		c := rowPolicy{RowPolicy: p}
 		if hasSubquery(p.Cond) {
-			c.query, err = s.route(nil, plan.OverRow(rel, p.Cond))
+			c.query, err = s.route(nil, bind.OverRow(rel, p.Cond))
 		} else {
 			c.holds, err = expr.CompilePredicate(p.Cond)
 		}

@@ -11,6 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -72,11 +74,11 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 	if p := s.db.plans.get(key, snap); p != nil {
 		return p, nil
 	}
-	o := plan.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict}
+	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze}
 	if s.overlay != nil {
 		o.Before = s.db.o.Catalog.Current()
 	}
-	checked, params, err := plan.Analyze(st, o)
+	checked, params, err := bind.Analyze(st, o)
 	if err != nil {
 		return nil, err
 	}
@@ -90,23 +92,7 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 
 // resultColumns describes what a statement returns; nil: no rows.
 func (s *Session) resultColumns(st plan.Statement) []sql.Column {
-	var cols []plan.Column
 	switch st := st.(type) {
-	case *plan.Select:
-		cols = st.Query.Columns()
-		if cols == nil {
-			return []sql.Column{}
-		}
-	case *plan.Insert:
-		cols = st.ReturningCols
-	case *plan.Update:
-		cols = st.ReturningCols
-	case *plan.Delete:
-		cols = st.ReturningCols
-	case *plan.RetryRejected:
-		return retryColumns
-	case *plan.Explain:
-		return []sql.Column{{Name: "QUERY PLAN", Type: row.T(row.Text)}}
 	case *plan.Show:
 		r, err := s.show(st)
 		if err != nil {
@@ -122,6 +108,11 @@ func (s *Session) resultColumns(st plan.Statement) []sql.Column {
 			return c.columns
 		}
 	}
+	return describe(st.ResultColumns())
+}
+
+// describe returns columns as the protocols report them.
+func describe(cols []plan.Column) []sql.Column {
 	if cols == nil {
 		return nil
 	}

@@ -8,13 +8,10 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
-
-var retryColumns = []sql.Column{{Name: "accepted", Type: row.T(row.Int8)}, {Name: "superseded", Type: row.T(row.Int8)}, {Name: "rejected", Type: row.T(row.Int8)}}
 
 // retryRejected is CALL retry_rejected: it produces the rejected records again that pass the table's present definition.
 func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*result, error) {
@@ -53,7 +50,7 @@ func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*r
 	}
 	accepted := min(max(before-after, 0), done.Copied) // a copy may break UNIQUE or FOREIGN KEY, and others may be rejected meanwhile
 	counts := row.Row{row.NewInt(repaired + accepted), row.NewInt(done.Superseded), row.NewInt(after - done.Superseded)}
-	return &result{tag: "CALL", columns: retryColumns, rows: &list{[]row.Row{counts}}}, nil
+	return &result{tag: "CALL", columns: describe(st.ResultColumns()), rows: &list{[]row.Row{counts}}}, nil
 }
 
 // rejectedOffsets returns the rising offsets of the rejected records of each partition, once all appends are applied, and their number.

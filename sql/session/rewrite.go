@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -203,7 +204,7 @@ func (s *Session) computed(st *plan.Alter, old, next *catalog.Relation) (func(ro
 	for i, c := range st.Compute {
 		e, err := c.Expr, error(nil)
 		if e == nil {
-			e = plan.NextValue(&next.Columns[c.Column])
+			e = bind.NextValue(&next.Columns[c.Column])
 		}
 		if list[i], err = expr.Compile(e); err != nil {
 			return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -29,7 +30,7 @@ type object struct {
 func objects(snap *catalog.Snapshot) (out []object) {
 	for _, r := range snap.Relations() {
 		if r.Kind != catalog.System && r.Kind != catalog.Rejected {
-			out = append(out, object{r.Class(), r.ID, plan.KindWord(r) + " " + r.Name, r.Name, r.Access, r})
+			out = append(out, object{r.Class(), r.ID, bind.KindWord(r) + " " + r.Name, r.Name, r.Access, r})
 		}
 	}
 	for _, p := range snap.Publications() {
@@ -393,7 +394,7 @@ func (s *Session) dropOwned(ctx context.Context, st *plan.DropOwned) error {
 func (o *object) dropName(snap *catalog.Snapshot) string {
 	quote := func(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
 	if o.relation != nil {
-		return strings.TrimPrefix(plan.KindWord(o.relation), "foreign ") + " " + quote(o.relation.Schema) + "." + quote(o.relation.Name)
+		return strings.TrimPrefix(bind.KindWord(o.relation), "foreign ") + " " + quote(o.relation.Schema) + "." + quote(o.relation.Name)
 	}
 	if t, ok := snap.TypeByID(catalogOID(o.id)); ok {
 		return t.Word() + " " + quote(t.Schema) + "." + quote(t.Name)

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
@@ -33,7 +34,7 @@ const maxImage = 1_000_000
 type route struct {
 	node      plan.Node // what it was asked for
 	optimized plan.Node
-	// correlated is the form that the analytical engine prefers: see plan.OptimizeBoth.
+	// correlated is the form that the analytical engine prefers: see optimize.OptimizeBoth.
 	correlated plan.Node
 	row        *exec.Prepared
 	// relations are those that the plan reads, subqueries included.
@@ -64,7 +65,7 @@ func (s *Session) route(p *prepared, n plan.Node) (*route, error) {
 		}
 	}
 	r := &route{node: n, point: true, pinned: plan.Modifies(n), lock: txn.AccessShare}
-	r.optimized, r.correlated = plan.OptimizeBoth(n)
+	r.optimized, r.correlated = optimize.OptimizeBoth(n)
 	r.secured = plan.HasSecured(n)
 	if plan.LockOf(n) != plan.NoLock {
 		r.lock = txn.RowShare

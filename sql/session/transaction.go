@@ -36,12 +36,8 @@ func (s *Session) startStatement(st plan.Statement) {
 	if s.grouped {
 		s.begin()
 	}
-	if s.tx != nil && !s.queried {
-		switch st.(type) {
-		case *plan.Transaction, *plan.Set, *plan.Show, *plan.Lock, *plan.Prepare, *plan.Deallocate, *plan.Fetch, *plan.CloseCursor, *plan.Utility:
-		default:
-			s.queried = true
-		}
+	if s.tx != nil && st.TakesSnapshot() {
+		s.queried = true
 	}
 }
 
@@ -109,8 +105,8 @@ func (s *Session) beginBlock(st *plan.Transaction) error {
 			return err
 		}
 	}
-	if st.ReadOnly != nil {
-		return s.setReadOnly(*st.ReadOnly)
+	if st.SetReadOnly != nil {
+		return s.setReadOnly(*st.SetReadOnly)
 	}
 	return nil
 }
@@ -230,37 +226,13 @@ func (s *Session) inReadOnly() bool {
 	return s.readOnly
 }
 
-// writes names what a statement does that a read-only transaction refuses (PostgreSQL, SET TRANSACTION); "": nothing. A kind of statement that is not
-// listed here counts as a write. Statements inside it, of EXECUTE, EXPLAIN ANALYZE and WITH, are asked when they run.
-func writes(st plan.Statement) string {
-	switch st := st.(type) {
-	case *plan.Show, *plan.Set, *plan.Explain, *plan.Prepare, *plan.Execute, *plan.Deallocate, *plan.Fetch, *plan.CloseCursor, *plan.Transaction,
-		*plan.Lock, *plan.SetConstraints, *plan.Discard, *plan.Listen, *plan.Notify, *plan.Utility:
-		return ""
-	case *plan.Select:
-		return locksRows(st.Query)
-	case *plan.DeclareCursor:
-		return locksRows(st.Query)
-	case *plan.Copy:
-		if st.From {
-			return "COPY FROM"
-		}
-		return locksRows(st.Query)
-	case *plan.CreateRelation:
-		if st.Fill {
-			return "CREATE TABLE AS"
-		}
-	case *plan.Insert:
-		if st.Table.Temporary() {
-			return ""
-		}
+// refuseWrite is the error of a write in a read-only transaction.
+func (s *Session) refuseWrite(what string) error {
+	err := errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", what)
+	if s.inPast() {
+		return err.WithHint("The session reads the past: RESET miracledb.as_of.")
 	}
-	return st.Tag()
-}
-
-// locksRows names the strongest row lock that a query takes; "": none.
-func locksRows(n plan.Node) string {
-	return [...]string{"", "SELECT FOR KEY SHARE", "SELECT FOR SHARE", "SELECT FOR NO KEY UPDATE", "SELECT FOR UPDATE"}[plan.LockOf(n)]
+	return err
 }
 
 var (

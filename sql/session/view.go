@@ -14,7 +14,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -30,7 +32,7 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 	if len(list) != 1 {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is %d statements", rel.Name, len(list))
 	}
-	st, _, err := plan.Analyze(list[0], plan.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root()})
+	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root()})
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +40,7 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 	if !ok {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
 	}
-	return compileCircuit(context.Background(), plan.WithPartials(sel.Query), ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final})
+	return compileCircuit(context.Background(), optimize.WithPartials(sel.Query), ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final})
 }
 
 // maxCompileTime bounds compiling one view. The compiler's bounds on size are normally reached long before.
@@ -50,7 +52,7 @@ func compileCircuit(ctx context.Context, query plan.Node, o ivm.Options) (p *ivm
 	ctx, cancel := context.WithTimeoutCause(ctx, maxCompileTime, errCompileTime)
 	defer cancel()
 	err = errs.Guard(func() (err error) {
-		p, err = ivm.Compile(ctx, plan.Optimize(query), o)
+		p, err = ivm.Compile(ctx, optimize.Optimize(query), o)
 		return err
 	})
 	return p, err

@@ -37,7 +37,7 @@ func (s *Session) changes() *write.Statement { return s.written().Statement() }
 
 func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error) {
 	st := s.changes()
-	if s.readOnly {
+	if s.inReadOnly() && !rel.Temporary() {
 		return nil, errs.SQL(codes.ReadOnlySQLTransaction, "cannot change %q in a read-only transaction", rel.Name)
 	}
 	if err := s.use(s.statementContext(), rel, txn.RowExclusive); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -72,7 +73,7 @@ func fits(t row.Type, v row.Value) bool {
 
 // value computes a column's default.
 func (t *Table) value(column int) (row.Value, error) {
-	e, err := plan.Default(t.Relation, column)
+	e, err := bind.Default(t.Relation, column)
 	if err != nil || e == nil {
 		return row.Null, err
 	}

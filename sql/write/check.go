@@ -7,9 +7,9 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ingest"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -18,7 +18,7 @@ import (
 func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 	cs := make([]ingest.Check, len(rel.Checks))
 	for i, check := range rel.Checks {
-		e, err := plan.AnalyzeExpr(check.Expr, rel)
+		e, err := bind.AnalyzeExpr(check.Expr, rel)
 		if err != nil {
 			return nil, err
 		}
@@ -37,7 +37,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if c.Domain == nil {
 			continue
 		}
-		holds, err := plan.DomainCheck(c.Domain, c.Type)
+		holds, err := bind.DomainCheck(c.Domain, c.Type)
 		if err != nil {
 			return nil, err
 		}
@@ -46,7 +46,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 	if len(rel.Exprs) == 0 {
 		return cs, nil
 	}
-	p, err := plan.CompileIndexes(rel)
+	p, err := bind.CompileIndexes(rel)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func Rules(rel *catalog.Relation) (*ingest.Rules, error) {
 		if rel.Columns[i].Generated == "" {
 			continue
 		}
-		e, err := plan.Generated(rel, i)
+		e, err := bind.Generated(rel, i)
 		if err != nil {
 			return nil, err
 		}

@@ -1,0 +1,247 @@
+package bind
+
+import (
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Options are what a statement is checked against.
+type Options struct {
+	Catalog    *catalog.Snapshot
+	SearchPath []string
+	// Before is the catalog without what the transaction has defined itself; nil: nothing. Its new materialized views have no rows before it ends.
+	Before *catalog.Snapshot
+	// ParamTypes are the types that the client declared for $1...; the zero Type (or a missing one): infer.
+	ParamTypes []row.Type
+	// As is the role that runs the statement. It is required.
+	As *auth.Who
+	// Unfiltered refuses the statement where row security would hide rows from it (row_security = off).
+	Unfiltered bool
+	// Definitions checks the statements that are neither queries, DML nor about the session: ddl.Analyze. Without it they are refused.
+	Definitions func(*Binder, *pg.Node) (plan.Statement, error)
+}
+
+// Analyze checks a statement and gives its plan and the types of its parameters.
+//
+// Errors carry PostgreSQL's SQLSTATE and, where it gives one, the position in the text.
+func Analyze(st *parse.Statement, o Options) (plan.Statement, []row.Type, error) {
+	if o.As == nil {
+		return nil, nil, errs.New(errs.Internal, "a statement is checked in nobody's name")
+	}
+	a := newAnalyzer(st, o)
+	s, err := a.statement(st.Tree)
+	if err != nil {
+		return nil, nil, err
+	}
+	if a.undecided != nil {
+		return nil, nil, a.undecided
+	}
+	if err := a.decided(s); err != nil {
+		return nil, nil, err
+	}
+	if err := a.checkEndless(s); err != nil {
+		return nil, nil, err
+	}
+	return s, a.params, a.allowed()
+}
+
+// decided checks that every parameter has got a type, wherever it is used.
+func (a *analyzer) decided(s plan.Statement) error {
+	for i, t := range a.params {
+		if t.OID == 0 || t.OID == row.Unknown {
+			return errs.SQL(codes.IndeterminateDatatype, "could not determine data type of parameter $%d", i+1)
+		}
+	}
+	if len(a.params) == 0 {
+		return nil
+	}
+	var err error
+	plan.WalkAll(s.Input(), func(e expr.Expr, _ int) {
+		if p, ok := e.(*expr.Param); ok && p.Typ.OID == row.Unknown && err == nil {
+			err = a.at(a.locations[p], errs.SQL(codes.AmbiguousParameter, "could not determine data type of parameter $%d", p.N))
+		}
+	})
+	return err
+}
+
+// analyzer checks one statement.
+type analyzer struct {
+	// fillsGaps says that the statement calls a gap-filling function.
+	fillsGaps bool
+
+	st     *parse.Statement
+	o      Options
+	params []row.Type // by number-1; zero: not known yet
+	// locations are where leaves stand that are looked at again later: untyped constants and parameters when they get their
+	// type, columns when grouping finds them.
+	locations map[expr.Expr]int32
+	// collations are those of texts that have another order than that of their bytes: see collationOf.
+	collations map[expr.Expr]collation
+	// records are the fields of columns that hold records.
+	records map[expr.Expr][]row.Column
+	// undecided is the error of a parameter that was to be text and something else.
+	undecided error
+	// stars are the columns that each * of a view's query stands for, by its place; nil for other statements.
+	stars map[int32]string
+	// lastName is the place of the relation name that FROM had last.
+	lastName int32
+	// uses are the columns that a view's query names; nil: nobody asks.
+	uses *[]use
+	// endless counts the calls of changes() that wait for further commits.
+	endless int
+	// working are the recursive queries whose second term is being checked.
+	working []*plan.Binding
+	// base holds the WITH names around a data-modifying statement inside a WITH.
+	base *scope
+	// into is the view that the statement writes through, named by target in its FROM; nil: it writes a table.
+	into   *viewTarget
+	target *pg.RangeVar
+	// view is the view whose query is being checked, nil outside; nesting counts views inside views.
+	view    *catalog.Relation
+	nesting int
+	// marked is the query of DECLARE CURSOR, whose rows can be changed through it; cursorLeaves are the entries of its FROM.
+	marked       *pg.SelectStmt
+	cursorLeaves []*plan.Leaf
+	// expanded counts the views that the statement reads, shared by the analyzers of their queries.
+	expanded *int
+	// demands are what the statement needs, shared as well; wants is that of the relation that it writes.
+	demands *[]*need
+	wants   *need
+	// writing are the rights that a statement needs on what it writes through a view.
+	writing catalog.Right
+	// hides are the commands whose policies hide rows of the target; locking says that those of UPDATE hide rows from the query, too.
+	hides   []string
+	locking bool
+	// guarding are the relations whose policies are being checked.
+	guarding []delta.RelationID
+}
+
+func newAnalyzer(st *parse.Statement, o Options) *analyzer {
+	return &analyzer{st: st, o: o, params: append([]row.Type(nil), o.ParamTypes...), locations: map[expr.Expr]int32{},
+		records: map[expr.Expr][]row.Column{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
+}
+
+func (a *analyzer) at(location int32, err error) error { return a.st.At(location, err) }
+func (a *analyzer) pos(location int32) int             { return a.st.Position(location) }
+
+// place says where an expression stands: what may be in it, and how an error names it.
+type place uint8
+
+const (
+	inTarget place = iota // SELECT list: aggregates, windows, set-returning functions
+	inWhere
+	inHaving // aggregates
+	inGroupBy
+	inOrderBy    // aggregates, windows, set-returning functions
+	inDistinctOn // as inOrderBy
+	inJoinOn
+	inFrom // arguments of a function in FROM
+	inWindow
+	inLimit
+	inOffset
+	inValues
+	inSet // UPDATE SET, ON CONFLICT SET
+	inReturning
+	inFilter // FILTER (WHERE ...)
+	inAggregate
+	inCheck
+	inDefault
+	inIndex
+	inUsing
+	inGenerated
+	inPredicate
+	inExecute
+	inCopy
+	inPolicy
+)
+
+// scope holds the names that expressions of one query level may use.
+type scope struct {
+	outer *scope // the level around: its columns are one Depth further out
+	// items are what FROM names, in the order of their columns in the level's input row.
+	items []*item
+	// tables are the base tables in FROM, those out of sight behind a join's alias too.
+	tables []*item
+	// windows are the level's WINDOW clause, by name.
+	windows map[string]*pg.WindowDef
+	// ctes are the WITH names in force at this level.
+	ctes []*plan.Binding
+	// later are the WITH items that cannot be referenced yet, for a hint.
+	later []*pg.CommonTableExpr
+	// level is the query level that the scope is part of; several scopes share one.
+	level *queryLevel
+	// namesOnly scopes hold WITH names: they have no row, and a Depth does not count them.
+	namesOnly bool
+	// left is set for the left side of a join as a lateral right side sees it.
+	left leftSide
+	// aliases of the SELECT list are no part of a scope: ORDER BY and GROUP BY look there themselves.
+}
+
+// item is one entry of FROM. Its columns stand at offset.. in the input row of the scope.
+type item struct {
+	alias   string // "" for a join without alias
+	schema  string // of a relation named without alias: schema.table.column may be said
+	columns []itemColumn
+	// hidden items are left out of unqualified lookup and of *: their columns stand in a join's item.
+	hidden bool
+	// relation is the table that the item is, nil for anything else.
+	relation *catalog.Relation
+	// binding is the common table expression that the item reads, nil for anything else.
+	binding *plan.Binding
+	// isJoin is set for a join's own item, whose columns are those of its sides.
+	isJoin bool
+}
+
+// itemColumn is one name that an item offers.
+type itemColumn struct {
+	plan.Column
+	// expr is what the name stands for at Depth 0 of the scope: a Column, or for a column merged by USING a Coalesce.
+	expr expr.Expr
+	// system columns (_rowid) and columns merged away by USING are found by their qualified name, not by *.
+	unlisted bool
+	// dropped columns keep their place in the row, and no name finds them.
+	dropped bool
+	// merged columns stand in for this one in unqualified lookup.
+	merged bool
+	// own columns are those of a relation that the query names itself, not what a subquery makes of one.
+	own bool
+	// need is told when the column is read; nil: everybody may.
+	need *need
+}
+
+// Leaves that stand in an expression for what its query level computes beside it, until the level's Aggregate, Window
+// and ProjectSet operators are built and the leaves become Columns.
+type (
+	// aggregateRef is an aggregate call.
+	aggregateRef struct {
+		call *plan.AggregateCall
+		pos  int
+		// level is how many query levels further out the aggregate is computed: 0 unless all columns in it are of outer
+		// queries. Its expressions read from there.
+		level int
+	}
+	// windowRef is a window function call.
+	windowRef struct {
+		call *plan.WindowCall
+		pos  int
+	}
+	// groupingRef is GROUPING(args).
+	groupingRef struct {
+		args []expr.Expr
+		at   []int // the arguments' positions
+		pos  int
+	}
+)
+
+func (e *aggregateRef) Type() row.Type { return e.call.Typ }
+func (e *windowRef) Type() row.Type    { return e.call.Typ }
+func (e *groupingRef) Type() row.Type  { return row.T(row.Int4) }

@@ -1,0 +1,89 @@
+package bind
+
+import (
+	"math"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// The options of DECLARE (parsenodes.h).
+const (
+	cursorBinary   = 0x0001
+	cursorScroll   = 0x0002
+	cursorNoScroll = 0x0004
+	cursorHold     = 0x0020
+)
+
+// declareCursor checks DECLARE.
+func (a *analyzer) declareCursor(n *pg.DeclareCursorStmt) (plan.Statement, error) {
+	if n.Options&cursorBinary != 0 {
+		return nil, errs.SQL(codes.FeatureNotSupported, "DECLARE BINARY CURSOR is not supported")
+	}
+	sel := n.Query.GetSelectStmt()
+	if sel == nil {
+		return nil, errs.SQL(codes.InvalidCursorDefinition, "cannot open a cursor on a statement that is no query")
+	}
+	if into := parse.IntoOf(sel); into != nil {
+		return nil, errs.SQL(codes.Syntax, "SELECT INTO is not allowed here").At(a.pos(into.Rel.Location))
+	}
+	a.marked = sel
+	q, err := a.query(sel, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	if plan.Modifies(q) {
+		return nil, errs.SQL(codes.FeatureNotSupported, "DECLARE CURSOR must not contain data-modifying statements in WITH")
+	}
+	return &plan.DeclareCursor{Name: n.Portalname, Query: q, Width: len(q.Columns()) - width(a.cursorLeaves), Leaves: a.cursorLeaves, Hold: n.Options&cursorHold != 0,
+		Scroll: n.Options&cursorScroll != 0, NoScroll: n.Options&cursorNoScroll != 0}, nil
+}
+
+func width(leaves []*plan.Leaf) (n int) {
+	for _, l := range leaves {
+		n += l.Width
+	}
+	return n
+}
+
+// fetch checks FETCH and MOVE.
+func (a *analyzer) fetch(n *pg.FetchStmt) (plan.Statement, error) {
+	out := &plan.Fetch{Name: n.Portalname, Count: n.HowMany, Move: n.Ismove}
+	switch n.Direction {
+	case pg.FetchDirection_FETCH_BACKWARD:
+		out.Direction = plan.Backward
+	case pg.FetchDirection_FETCH_ABSOLUTE:
+		out.Direction = plan.Absolute
+	case pg.FetchDirection_FETCH_RELATIVE:
+		out.Direction = plan.Relative
+	}
+	if out.Count < 0 && out.Direction <= plan.Backward {
+		out.Direction, out.Count = plan.Forward+plan.Backward-out.Direction, -max(out.Count, -math.MaxInt64)
+	}
+	return out, nil
+}
+
+// lock checks LOCK TABLE.
+func (a *analyzer) lock(n *pg.LockStmt) (plan.Statement, error) {
+	out := &plan.Lock{Mode: int(n.Mode) - 1, NoWait: n.Nowait}
+	for _, o := range n.Relations {
+		r, err := a.relation(o.GetRangeVar())
+		if err != nil {
+			return nil, parse.WithoutPosition(err)
+		}
+		if r.Kind != catalog.Table && r.Kind != catalog.Stream && r.Kind != catalog.View {
+			return nil, errs.SQL(codes.WrongObjectType, "cannot lock relation %q", r.Name).
+				WithDetail("This operation is not supported for %ss.", r.Kind.Word())
+		}
+		if n := a.needs(r, lockRights(out.Mode)); n != nil {
+			n.any = true
+		}
+		out.Tables = append(out.Tables, r)
+	}
+	return out, nil
+}

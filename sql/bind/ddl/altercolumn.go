@@ -1,0 +1,358 @@
+package ddl
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// addColumn appends a column. Rows that are there have its default: a constant is kept with the definition, what differs from row to row
+// is computed for each.
+func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
+	def := c.Def.GetColumnDef()
+	if i := x.rel.ColumnIndex(def.Colname); i >= 0 && c.MissingOk {
+		x.skip("column %q of relation %q already exists, skipping", def.Colname, x.rel.Name)
+		return false, nil
+	}
+	if len(x.rel.Columns) >= maxColumns {
+		return false, errs.SQL(codes.TooManyColumns, "tables can have at most %d columns", maxColumns)
+	}
+	if err := x.column(def); err != nil {
+		return false, err
+	}
+	i := len(x.rel.Columns) - 1
+	col := &x.rel.Columns[i]
+	col.Before = col.Const
+	if col.Default != "" && col.Const == nil {
+		return true, x.computedDefault(i)
+	}
+	if n := len(x.generated); n > 0 && x.generated[n-1].column == i {
+		if err := x.compute(i, &expr.Const{Value: row.Null, Typ: col.Type}); err != nil { // whatever is written gets its generated values
+			return false, err
+		}
+	}
+	if col.NotNull && col.Const == nil {
+		x.out.CheckNotNull = append(x.out.CheckNotNull, i)
+	}
+	return true, nil
+}
+
+// computedDefault gives a new column its default where the rows are: now() is one value for all, a random one is not.
+func (x *alteration) computedDefault(i int) error {
+	e, err := bind.Default(x.rel, i)
+	if err != nil {
+		return err
+	}
+	if !plan.Volatile(e) {
+		x.out.Once = append(x.out.Once, plan.SetColumn{Column: i, Expr: e})
+		return nil
+	}
+	return x.compute(i, e)
+}
+
+// compute has a column written anew in every row.
+func (x *alteration) compute(i int, e expr.Expr) error {
+	if x.rel.Kind != catalog.Table {
+		return errs.SQL(codes.FeatureNotSupported, "the rows of stream %q cannot be changed", x.rel.Name).
+			WithHint("Its topic keeps its records. Compute the column in a view.")
+	}
+	x.out.Compute = append(x.out.Compute, plan.SetColumn{Column: i, Expr: e})
+	return nil
+}
+
+// dropColumn hides a column from then on, with the constraints and indexes that name it. Rows keep their values where they are.
+func (x *alteration) dropColumn(c *pg.AlterTableCmd) (bool, error) {
+	if i := x.rel.ColumnIndex(c.Name); c.MissingOk && (i < 0 || x.rel.Columns[i].Hidden) {
+		x.skip("column %q of relation %q does not exist, skipping", c.Name, x.rel.Name)
+		return false, nil
+	}
+	i, err := x.find(c.Name)
+	if err != nil {
+		return false, err
+	}
+	what := "column " + parse.QuoteName(c.Name) + " of " + x.a.Describe(x.out.Old)
+	d := &dependency{a: x.a, gone: []*catalog.Relation{x.out.Old}}
+	if slices.Contains(x.rel.Key, i) {
+		d.foreignKeys(x.out.Old, what)
+	}
+	if i < len(x.out.Old.Columns) {
+		readers, err := x.a.readersOf(x.out.Old, i)
+		if err != nil {
+			return false, err
+		}
+		for _, v := range readers {
+			d.view(v, what)
+		}
+	}
+	from, err := generatedFrom(x.rel, i)
+	if err != nil {
+		return false, err
+	}
+	if len(from) > 0 && c.Behavior != pg.DropBehavior_DROP_CASCADE {
+		return false, errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s because other objects depend on it", what).
+			WithDetail("column %s of %s depends on %s", parse.QuoteName(x.rel.Columns[from[0]].Name), x.a.Describe(x.out.Old), what).
+			WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+	}
+	for _, g := range from {
+		if _, err := x.dropColumn(&pg.AlterTableCmd{Name: x.rel.Columns[g].Name, Behavior: c.Behavior}); err != nil {
+			return false, err
+		}
+	}
+	if err := x.along(d, what, c.Behavior); err != nil {
+		return false, err
+	}
+	if err := policiesUse(x.rel, i); err != nil {
+		return false, err
+	}
+	if slices.Contains(x.rel.Key, i) {
+		x.dropKey()
+	}
+	r := x.rel
+	x.dropIndexes(i)
+	r.ForeignKeys = slices.DeleteFunc(r.ForeignKeys, func(k catalog.ForeignKey) bool { return slices.Contains(k.Columns, i) })
+	if err := x.dropChecks(i); err != nil {
+		return false, err
+	}
+	x.out.Unowned = append(x.out.Unowned, r.Columns[i].Owns...)
+	dropped(r, i)
+	return true, nil
+}
+
+// along notes what CASCADE drops, or fails.
+func (x *alteration) along(d *dependency, what string, behavior pg.DropBehavior) error {
+	if behavior != pg.DropBehavior_DROP_CASCADE {
+		return d.restrict(what)
+	}
+	for _, one := range d.list {
+		if !slices.ContainsFunc(x.out.Along, func(o plan.Dependent) bool { return o.Text == one.Text }) {
+			x.out.Along = append(x.out.Along, one)
+		}
+	}
+	return nil
+}
+
+// dropped takes a column out of sight.
+func dropped(r *catalog.Relation, i int) {
+	r.Columns[i] = catalog.Column{Name: fmt.Sprintf("........pg.dropped.%d........", i+1), Type: r.Columns[i].Type, Before: r.Columns[i].Before,
+		Hidden: true, Dropped: true}
+}
+
+// dropChecks drops the CHECK constraints that name a column.
+func (x *alteration) dropChecks(column int) error {
+	var stay []catalog.Check
+	for _, c := range x.rel.Checks {
+		e, err := bind.AnalyzeExpr(c.Expr, x.rel)
+		if err != nil {
+			return err
+		}
+		names := false
+		plan.EachColumn(e, func(c *expr.Column) { names = names || c.Index == column })
+		if !names {
+			stay = append(stay, c)
+		}
+	}
+	x.rel.Checks = stay
+	return nil
+}
+
+// dropIndexes drops the indexes that name a column, in an expression too.
+func (x *alteration) dropIndexes(column int) {
+	gone := []int{column}
+	if p := plan.ProgramOf(x.out.Old); p != nil {
+		for n, e := range p.Exprs {
+			names := false
+			plan.EachColumn(e, func(c *expr.Column) { names = names || c.Index == column })
+			if names {
+				gone = append(gone, -1-n)
+				x.rel.Exprs[n].Text = "NULL" // its place stays taken
+			}
+		}
+	}
+	named := func(at int) bool { return slices.Contains(gone, at) }
+	x.rel.Indexes = slices.DeleteFunc(x.rel.Indexes, func(k catalog.Index) bool {
+		return slices.ContainsFunc(k.Columns, named) || slices.ContainsFunc(k.Include, named) || named(k.Where) && k.Where != 0
+	})
+}
+
+// retypeExprs checks the expressions of indexes against the columns' new types.
+func (x *alteration) retypeExprs() error {
+	for i := range x.rel.Exprs {
+		e, err := bind.StoredIndexExpr(x.rel.Exprs[i].Text, x.rel)
+		if err != nil {
+			return parse.WithoutPosition(err)
+		}
+		x.rel.Exprs[i].Type = e.Type()
+	}
+	return nil
+}
+
+// dropKey leaves a table without its primary key: its rows get an identity of their own.
+func (x *alteration) dropKey() {
+	x.rel.Key, x.rel.KeyName, x.rel.KeyID = nil, "", 0
+}
+
+// columnType changes a column's type. Where its values are kept alike it is a matter of the definition alone, else every row is computed.
+func (x *alteration) columnType(c *pg.AlterTableCmd) error {
+	i, err := x.find(c.Name)
+	if err != nil {
+		return err
+	}
+	def := c.Def.GetColumnDef()
+	t, err := x.definition.columnType(def)
+	if err != nil {
+		return parse.WithoutPosition(err)
+	}
+	col := &x.rel.Columns[i]
+	e, err := x.converted(i, t, def.RawDefault)
+	if err != nil {
+		return err
+	}
+	if err := x.unreadType(i); err != nil {
+		return err
+	}
+	if slices.Contains(x.rel.Key, i) || slices.ContainsFunc(x.rel.Indexes, func(k catalog.Index) bool { return slices.Contains(k.Columns, i) }) {
+		if err := indexable(t); err != nil {
+			return err
+		}
+	}
+	alike := keepsValue(e, i, col.Type)
+	if col.Domain != nil && col.Domain.Default {
+		col.Default, col.Const = "", nil
+	}
+	col.Domain = nil
+	if err := x.retypeDefault(col, t); err != nil {
+		return err
+	}
+	col.Type = t
+	if u := x.a.DomainOf(def.TypeName); u != nil {
+		InDomain(col, u)
+		if e, err = bind.ToDomain(e, u); err != nil {
+			return err
+		}
+		alike = false // the values must keep the domain's rules
+	}
+	if alike {
+		return nil
+	}
+	return x.compute(i, e)
+}
+
+// unreadType fails when a view names the column, whose own columns would change.
+func (x *alteration) unreadType(i int) error {
+	readers, err := x.a.readersOf(x.out.Old, i)
+	if err != nil || len(readers) == 0 {
+		return err
+	}
+	return errs.SQL(codes.FeatureNotSupported, "cannot alter type of a column used by a view or rule").
+		WithDetail("rule _RETURN on %s depends on column %q", x.a.Describe(readers[0]), x.rel.Columns[i].Name)
+}
+
+// converted is the column's value in its new type, over the old row.
+func (x *alteration) converted(i int, t row.Type, using *pg.Node) (expr.Expr, error) {
+	old := &x.out.Old.Columns[i]
+	to := catalog.Column{Name: old.Name, Type: t}
+	var e expr.Expr = &expr.Column{Index: i, Typ: old.Type, Name: old.Name}
+	if using != nil {
+		var err error
+		if e, err = x.a.Expression(using, x.out.Old, bind.UsingExpr); err != nil {
+			return nil, err
+		}
+		if from := e.Type(); !expr.CanCast(from.OID, t.OID, expr.Assignment) {
+			return nil, errs.SQL(codes.DatatypeMismatch, "result of USING clause for column %q cannot be cast automatically to type %s", old.Name, expr.TypeName(t.OID)).
+				WithHint("You might need to add an explicit cast.")
+		}
+	} else if !expr.CanCast(old.Type.OID, t.OID, expr.Assignment) {
+		return nil, errs.SQL(codes.DatatypeMismatch, "column %q cannot be cast automatically to type %s", old.Name, expr.TypeName(t.OID)).
+			WithHint(`You might need to specify "USING %s::%s".`, parse.QuoteName(old.Name), t)
+	}
+	e, err := x.a.Assign(e, &to, -1)
+	return e, parse.WithoutPosition(err)
+}
+
+// keepsValue reports whether e is the column itself, seen through casts that change no text.
+func keepsValue(e expr.Expr, column int, from row.Type) bool {
+	switch e := e.(type) {
+	case *expr.Column:
+		return e.Index == column
+	case *expr.Cast:
+		return widerText(from, e.To) && keepsValue(e.Arg, column, from)
+	}
+	return false
+}
+
+func widerText(from, to row.Type) bool {
+	if family(from) != family(row.T(row.Text)) || family(to) != family(row.T(row.Text)) {
+		return false
+	}
+	return to.Mod == 0 || from.Mod != 0 && from.Mod <= to.Mod
+}
+
+// retypeDefault gives a default the column's new type.
+func (x *alteration) retypeDefault(col *catalog.Column, t row.Type) error {
+	if col.Default == "" {
+		return nil
+	}
+	next := *col
+	next.Type = t
+	b, n, err := bind.Stored(col.Default)
+	if err == nil {
+		err = newChecker(b).setDefault(&next, n)
+	}
+	if err != nil {
+		return errs.SQL(codes.DatatypeMismatch, "default for column %q cannot be cast automatically to type %s", col.Name, expr.TypeName(t.OID))
+	}
+	next.Type = col.Type
+	*col = next
+	return nil
+}
+
+// usingIndex takes up ADD CONSTRAINT ... USING INDEX: a unique index becomes the constraint, or makes room for the primary key, whose
+// columns it gives.
+func (d *definition) usingIndex(c *pg.Constraint) ([]string, error) {
+	r := d.rel
+	i := slices.IndexFunc(r.Indexes, func(x catalog.Index) bool { return x.Name == c.Indexname })
+	if i < 0 {
+		return nil, errs.SQL(codes.UndefinedObject, "index %q does not exist", c.Indexname).At(d.a.pos(c.Location))
+	}
+	x := &r.Indexes[i]
+	switch {
+	case x.Constraint:
+		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "index %q is already associated with a constraint", x.Name).At(d.a.pos(c.Location))
+	case x.Where != 0:
+		return nil, errs.SQL(codes.WrongObjectType, "%q is a partial index", x.Name).At(d.a.pos(c.Location)).
+			WithDetail("Cannot create a primary key or unique constraint using such an index.")
+	case slices.ContainsFunc(x.Columns, func(at int) bool { return at < 0 }):
+		return nil, errs.SQL(codes.WrongObjectType, "index %q contains expressions", x.Name).At(d.a.pos(c.Location)).
+			WithDetail("Cannot create a primary key or unique constraint using such an index.")
+	case !x.Unique:
+		return nil, errs.SQL(codes.WrongObjectType, "%q is not a unique index", x.Name).At(d.a.pos(c.Location)).
+			WithDetail("Cannot create a primary key or unique constraint using such an index.")
+	}
+	var columns []string
+	for _, at := range x.Columns {
+		columns = append(columns, r.Columns[at].Name)
+	}
+	if c.Contype == pg.ConstrType_CONSTR_PRIMARY {
+		r.Indexes = slices.Delete(r.Indexes, i, i+1)
+		return columns, nil
+	}
+	x.Name, x.Constraint = orName(c.Conname, x.Name), true
+	return columns, nil
+}
+
+func orName(name, otherwise string) string {
+	if name != "" {
+		return name
+	}
+	return otherwise
+}

@@ -1,0 +1,75 @@
+package ddl
+
+import (
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// checker analyzes one definition.
+type checker struct {
+	*bind.Binder
+	st *parse.Statement
+	o  bind.Options
+}
+
+func newChecker(b *bind.Binder) *checker { return &checker{b, b.Statement(), b.Options()} }
+
+func (a *checker) pos(location int32) int { return a.st.Position(location) }
+
+// Analyze checks a definition or a maintenance command, and refuses any other statement by name. It is meant for bind.Options.Definitions.
+func Analyze(b *bind.Binder, n *pg.Node) (plan.Statement, error) {
+	a := newChecker(b)
+	for _, check := range []func(*pg.Node) (plan.Statement, error){a.publicationStatement, a.subscriptionStatement, a.databaseStatement, a.roleStatement,
+		a.ownerStatement, a.policyStatement, a.definition} {
+		if s, err := check(n); s != nil || err != nil {
+			return s, err
+		}
+	}
+	return a.utility(n)
+}
+
+// definition checks a statement about relations, schemas, types or sequences. It returns nil for any other.
+func (a *checker) definition(n *pg.Node) (plan.Statement, error) {
+	switch t := n.Node.(type) {
+	case *pg.Node_SelectStmt:
+		return a.selectInto(t.SelectStmt, parse.IntoOf(t.SelectStmt))
+	case *pg.Node_CreateStmt:
+		return a.createTable(t.CreateStmt)
+	case *pg.Node_CreateTableAsStmt:
+		return a.createTableAs(t.CreateTableAsStmt)
+	case *pg.Node_ViewStmt:
+		return a.createView(t.ViewStmt)
+	case *pg.Node_IndexStmt:
+		return a.createIndex(t.IndexStmt)
+	case *pg.Node_CreateSchemaStmt:
+		return a.createSchema(t.CreateSchemaStmt)
+	case *pg.Node_DropStmt:
+		return a.drop(t.DropStmt)
+	case *pg.Node_AlterTableStmt:
+		return a.alterTable(t.AlterTableStmt)
+	case *pg.Node_RenameStmt:
+		return a.rename(t.RenameStmt)
+	case *pg.Node_AlterObjectSchemaStmt:
+		return a.setSchema(t.AlterObjectSchemaStmt)
+	case *pg.Node_CommentStmt:
+		return a.comment(t.CommentStmt)
+	case *pg.Node_RefreshMatViewStmt:
+		return a.refresh(t.RefreshMatViewStmt)
+	case *pg.Node_CreateEnumStmt:
+		return a.createEnum(t.CreateEnumStmt)
+	case *pg.Node_CreateDomainStmt:
+		return a.createDomain(t.CreateDomainStmt)
+	case *pg.Node_AlterDomainStmt:
+		return a.alterDomain(t.AlterDomainStmt)
+	case *pg.Node_AlterEnumStmt:
+		return a.alterEnum(t.AlterEnumStmt)
+	case *pg.Node_CreateSeqStmt:
+		return a.createSequence(t.CreateSeqStmt)
+	case *pg.Node_AlterSeqStmt:
+		return a.alterSequence(t.AlterSeqStmt)
+	}
+	return nil, nil
+}

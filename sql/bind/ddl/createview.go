@@ -1,0 +1,201 @@
+package ddl
+
+import (
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// createView checks CREATE [OR REPLACE] VIEW.
+func (a *checker) createView(n *pg.ViewStmt) (plan.Statement, error) {
+	if n.View.Relpersistence == "u" {
+		return nil, errs.SQL(codes.Syntax, "views cannot be unlogged because they do not have storage")
+	}
+	schema, err := a.creation(n.View)
+	if err != nil {
+		return nil, a.sooner(n.Query.GetSelectStmt(), err)
+	}
+	rel := &catalog.Relation{Schema: schema, Name: n.View.Relname, Kind: catalog.View}
+	if rel.Options, err = a.optionsOf(n.Options, catalog.View); err != nil {
+		return nil, err
+	}
+	q, err := a.viewQuery(rel, n.Query, parse.Names(n.Aliases), "CREATE VIEW specifies more column names than columns")
+	if err != nil {
+		return nil, err
+	}
+	if err := a.checkedView(rel, n); err != nil {
+		return nil, err
+	}
+	return &plan.CreateRelation{Relation: rel, Replace: n.Replace, Query: q}, a.freeName(schema, rel.Name)
+}
+
+// sooner gives the error of a query, which PostgreSQL meets before that of the place where its rows are to go.
+func (a *checker) sooner(sel *pg.SelectStmt, err error) error {
+	if sel != nil && parse.IntoOf(sel) == nil {
+		if _, first := a.Query(sel); first != nil {
+			return first
+		}
+	}
+	return parse.WithoutPosition(err)
+}
+
+// checkedView notes WITH CHECK OPTION, which needs a view that rows are written through.
+func (a *checker) checkedView(rel *catalog.Relation, n *pg.ViewStmt) error {
+	option := map[pg.ViewCheckOption]string{pg.ViewCheckOption_LOCAL_CHECK_OPTION: "local", pg.ViewCheckOption_CASCADED_CHECK_OPTION: "cascaded"}[n.WithCheckOption]
+	if option != "" {
+		if rel.Options == nil {
+			rel.Options = map[string]string{}
+		}
+		rel.Options[catalog.CheckOption] = option
+	}
+	if rel.Options[catalog.CheckOption] == "" {
+		return nil
+	}
+	why, err := a.NotUpdatable(rel, n.Query.GetSelectStmt())
+	if err == nil && why != "" {
+		return errs.SQL(codes.FeatureNotSupported, "WITH CHECK OPTION is supported only on automatically updatable views").WithHint("%s", why)
+	}
+	return err
+}
+
+// createTableAs checks CREATE TABLE AS and CREATE MATERIALIZED VIEW.
+func (a *checker) createTableAs(n *pg.CreateTableAsStmt) (plan.Statement, error) {
+	if n.Objtype == pg.ObjectType_OBJECT_MATVIEW {
+		return a.createMaterializedView(n)
+	}
+	sel := n.Query.GetSelectStmt()
+	if sel == nil {
+		return nil, errs.SQL(codes.FeatureNotSupported, "CREATE TABLE AS EXECUTE is not supported").WithHint("Use the query itself.")
+	}
+	return a.filledTable(n.Into, sel, n.IfNotExists)
+}
+
+func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statement, error) {
+	into := n.Into
+	// WITH NO DATA changes nothing: a materialized view is always kept current. pg_dump writes each view so, and a REFRESH later.
+	if into.Rel.Relpersistence == "u" {
+		return nil, errs.SQL(codes.FeatureNotSupported, "materialized views cannot be unlogged")
+	}
+	schema, err := a.creation(into.Rel)
+	if err != nil {
+		return nil, parse.WithoutPosition(err)
+	}
+	if schema == catalog.TemporarySchema {
+		return nil, errs.SQL(codes.FeatureNotSupported, "materialized views cannot be temporary")
+	}
+	if err := a.defaultStorage(into.AccessMethod, into.TableSpaceName); err != nil {
+		return nil, err
+	}
+	rel := &catalog.Relation{Schema: schema, Name: into.Rel.Relname, Kind: catalog.MaterializedView}
+	if rel.Options, err = a.optionsOf(into.Options, rel.Kind); err != nil {
+		return nil, err
+	}
+	q, err := a.viewQuery(rel, n.Query, parse.Names(into.ColNames), "too many column names were specified")
+	if err != nil {
+		return nil, err
+	}
+	if err := putInForce(rel, rel.Options); err != nil {
+		return nil, err
+	}
+	if q = optimize.StorePartials(rel, q); plan.HasSecured(q) {
+		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would follow a table of which policies hide rows from you", rel.Name).
+			WithHint("Make a view, or have a role make it that sees all rows.")
+	}
+	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
+}
+
+// viewQuery checks a view's query and notes its text, its columns and what it reads with the relation.
+func (a *checker) viewQuery(rel *catalog.Relation, query *pg.Node, aliases []string, tooMany string) (plan.Node, error) {
+	sel := query.GetSelectStmt()
+	if sel == nil {
+		return nil, errs.SQL(codes.FeatureNotSupported, "a view's query must be a SELECT or VALUES")
+	}
+	if parse.IntoOf(sel) != nil {
+		if rel.Kind == catalog.View {
+			return nil, errs.SQL(codes.FeatureNotSupported, "views must not contain SELECT INTO")
+		}
+		return nil, errs.SQL(codes.Syntax, "SELECT INTO is not allowed here").At(a.pos(parse.IntoOf(sel).Rel.Location))
+	}
+	q, err := a.ViewQuery(rel, query)
+	if err != nil {
+		return nil, err
+	}
+	if plan.Modifies(q) {
+		if rel.Kind == catalog.View {
+			return nil, errs.SQL(codes.FeatureNotSupported, "views must not contain data-modifying statements in WITH")
+		}
+		return nil, errs.SQL(codes.FeatureNotSupported, "materialized views must not use data-modifying statements in WITH")
+	}
+	return q, namedColumnsOf(rel, q, aliases, tooMany)
+}
+
+// namedColumnsOf gives a relation the columns of a query, under the names given first.
+func namedColumnsOf(rel *catalog.Relation, q plan.Node, aliases []string, tooMany string) error {
+	cols := q.Columns()
+	if len(aliases) > len(cols) {
+		return errs.SQL(codes.Syntax, "%s", tooMany)
+	}
+	for i, c := range cols {
+		if i < len(aliases) {
+			c.Name = aliases[i]
+		}
+		if rel.ColumnIndex(c.Name) >= 0 {
+			return errs.SQL(codes.DuplicateColumn, "column %q specified more than once", c.Name)
+		}
+		if pseudo(c.Type) {
+			return errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", c.Name, expr.TypeName(c.Type.OID))
+		}
+		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type})
+	}
+	return nil
+}
+
+// selectInto checks SELECT ... INTO, which is CREATE TABLE AS.
+func (a *checker) selectInto(sel *pg.SelectStmt, into *pg.IntoClause) (plan.Statement, error) {
+	left := sel
+	for left.GetLarg() != nil {
+		left = left.Larg
+	}
+	left.IntoClause = nil
+	s, err := a.filledTable(into, sel, false)
+	left.IntoClause = into // the tree is the caller's
+	return s, err
+}
+
+// filledTable checks a table that a query fills.
+func (a *checker) filledTable(into *pg.IntoClause, sel *pg.SelectStmt, ifNotExists bool) (plan.Statement, error) {
+	schema, err := a.creation(into.Rel)
+	if err != nil {
+		return nil, a.sooner(sel, err)
+	}
+	if err := a.defaultStorage(into.AccessMethod, into.TableSpaceName); err != nil {
+		return nil, err
+	}
+	q, err := a.Query(sel)
+	if err != nil {
+		return nil, err
+	}
+	rel, err := a.newTable(schema, into.Rel.Relname, into.Options)
+	if err != nil {
+		return nil, err
+	}
+	rel.Unlogged = into.Rel.Relpersistence == "u"
+	if rel.OnCommit, err = onCommit(schema, into.OnCommit); err != nil {
+		return nil, err
+	}
+	if err := namedColumnsOf(rel, q, parse.Names(into.ColNames), "too many column names were specified"); err != nil {
+		return nil, err
+	}
+	for _, c := range rel.Columns {
+		if err := (&definition{a: a, rel: &catalog.Relation{}, creating: true}).freeColumn(c.Name); err != nil {
+			return nil, err
+		}
+	}
+	return &plan.CreateRelation{Relation: rel, IfNotExists: ifNotExists, Query: q, Fill: true, WithData: !into.SkipData}, a.complete(rel)
+}

@@ -1,0 +1,150 @@
+package ddl
+
+import (
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+func (a *checker) createDomain(n *pg.CreateDomainStmt) (plan.Statement, error) {
+	u, err := a.newType(parse.Names(n.Domainname))
+	if err != nil {
+		return nil, err
+	}
+	u.Domain = &catalog.Domain{}
+	if u.Domain.Base, err = a.TypeName(n.TypeName); err != nil {
+		return nil, err
+	}
+	if pseudo(u.Domain.Base) {
+		return nil, errs.SQL(codes.DatatypeMismatch, "\"%s\" is not a valid base type for a domain", expr.TypeName(u.Domain.Base.OID)).At(a.pos(n.TypeName.Location))
+	}
+	if under := a.DomainOf(n.TypeName); under != nil { // it has the rules of the domain that it is made of
+		*u.Domain = *under.Domain
+		u.Domain.Checks, u.Domain.Of = slices.Clone(under.Domain.Checks), under.ID
+	}
+	if n.CollClause != nil {
+		if _, err := a.Collation(n.CollClause.Collname, n.CollClause.Location, u.Domain.Base); err != nil {
+			return nil, err
+		}
+	}
+	var seen columnState
+	for _, c := range n.Constraints {
+		if err := a.domainConstraint(u, c.GetConstraint(), &seen); err != nil {
+			return nil, err
+		}
+	}
+	return &plan.CreateType{Type: u}, nil
+}
+
+func (a *checker) domainConstraint(u *catalog.UserType, c *pg.Constraint, seen *columnState) error {
+	switch c.Contype {
+	case pg.ConstrType_CONSTR_NULL, pg.ConstrType_CONSTR_NOTNULL:
+		not := c.Contype == pg.ConstrType_CONSTR_NOTNULL
+		if not && seen.null || !not && seen.notNull {
+			return errs.SQL(codes.Syntax, "conflicting NULL/NOT NULL constraints")
+		}
+		seen.null, seen.notNull = seen.null || !not, seen.notNull || not
+		u.Domain.NotNull = u.Domain.NotNull || not
+		return nil
+	case pg.ConstrType_CONSTR_DEFAULT:
+		if seen.hasDefault {
+			return errs.SQL(codes.Syntax, "multiple default expressions")
+		}
+		seen.hasDefault = true
+		return a.domainDefault(u, c.RawExpr)
+	case pg.ConstrType_CONSTR_CHECK:
+		return a.domainCheck(u, c)
+	}
+	word := map[pg.ConstrType]string{pg.ConstrType_CONSTR_UNIQUE: "unique", pg.ConstrType_CONSTR_PRIMARY: "primary key",
+		pg.ConstrType_CONSTR_EXCLUSION: "exclusion", pg.ConstrType_CONSTR_FOREIGN: "foreign key"}[c.Contype]
+	if word == "" {
+		return errs.SQL(codes.FeatureNotSupported, "specifying constraint deferrability not supported for domains")
+	}
+	return errs.SQL(codes.Syntax, "%s constraints not possible for domains", word)
+}
+
+// domainDefault sets a domain's default; nil: none.
+func (a *checker) domainDefault(u *catalog.UserType, n *pg.Node) error {
+	c := catalog.Column{Name: u.Name, Type: u.Domain.Base}
+	if n != nil {
+		if err := a.setDefault(&c, n); err != nil {
+			return err
+		}
+	}
+	u.Domain.Default, u.Domain.Const = c.Default, c.Const
+	return nil
+}
+
+func (a *checker) domainCheck(u *catalog.UserType, c *pg.Constraint) error {
+	rel := bind.DomainRelation(u.Name, u.Domain.Base)
+	rel.Checks = u.Domain.Checks
+	d := &definition{a: a, rel: rel, creating: true}
+	taken := func(name string) bool {
+		return slices.ContainsFunc(u.Domain.Checks, func(k catalog.Check) bool { return k.Name == name })
+	}
+	if c.Conname == "" {
+		c.Conname = chooseName(u.Name, "", "check", taken)
+	} else if taken(c.Conname) {
+		return errs.SQL(codes.DuplicateObject, "constraint %q for domain %q already exists", c.Conname, u.Name)
+	}
+	if err := d.check(c); err != nil {
+		return err
+	}
+	u.Domain.Checks = rel.Checks
+	return nil
+}
+
+func (a *checker) alterDomain(n *pg.AlterDomainStmt) (plan.Statement, error) {
+	u, err := a.existingType(parse.Names(n.TypeName))
+	if err != nil {
+		return nil, err
+	}
+	if u.Domain == nil {
+		return nil, errs.SQL(codes.WrongObjectType, "%s is not a domain", u.Name)
+	}
+	next, domain := *u, *u.Domain
+	next.Domain = &domain
+	domain.Checks = slices.Clone(domain.Checks)
+	out := &plan.AlterType{Old: u, New: &next}
+	switch n.Subtype {
+	case "T":
+		return out, parse.WithoutPosition(a.domainDefault(&next, n.Def))
+	case "N", "O":
+		domain.NotNull = n.Subtype == "O"
+		out.CheckValues = domain.NotNull && !u.Domain.NotNull
+	case "C":
+		c := n.Def.GetConstraint()
+		out.CheckValues = !c.SkipValidation
+		return out, parse.WithoutPosition(a.domainConstraint(&next, c, &columnState{}))
+	case "V":
+		out.CheckValues = true
+		return out, nil
+	case "X":
+		at := slices.IndexFunc(domain.Checks, func(k catalog.Check) bool { return k.Name == n.Name })
+		if at < 0 {
+			if n.MissingOk {
+				out.Notice = "constraint \"" + n.Name + "\" of domain \"" + u.Name + "\" does not exist, skipping"
+				return out, nil
+			}
+			return nil, errs.SQL(codes.UndefinedObject, "constraint %q of domain %q does not exist", n.Name, u.Name)
+		}
+		domain.Checks = slices.Delete(domain.Checks, at, at+1)
+	}
+	return out, nil
+}
+
+// InDomain gives a column the rules of its domain.
+func InDomain(c *catalog.Column, u *catalog.UserType) {
+	c.Domain = &catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}
+	if c.Default == "" && u.Domain.Default != "" {
+		c.Default, c.Const, c.Domain.Default = u.Domain.Default, u.Domain.Const, true
+	}
+}

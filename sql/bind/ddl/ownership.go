@@ -1,0 +1,70 @@
+package ddl
+
+import (
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// mayTakeName is auth.Who.MayTakeOver when a topic without a schema has a name.
+func (a *checker) mayTakeName(schema, name string) error {
+	if r, ok := a.o.Catalog.Lookup(schema, name); ok && r.Kind == catalog.Raw && a.o.As != nil {
+		return a.o.As.MayTakeOver(a.o.Catalog, r.TopicName, r)
+	}
+	return nil
+}
+
+// owned fails unless a relation is the role's own.
+func (a *checker) owned(r *catalog.Relation) error {
+	if r == nil || a.mayChange(&r.Access) {
+		return nil
+	}
+	return notOwner(bind.KindWord(r), r.Name)
+}
+
+func notOwner(kind, name string) error {
+	return errs.SQL(codes.InsufficientPrivilege, "must be owner of %s %s", kind, name)
+}
+
+func (a *checker) mayChange(of *catalog.Access) bool { return a.o.As == nil || a.o.As.Owns(of) }
+
+// ownedIn is owned for what the owner of its schema may drop too.
+func (a *checker) ownedIn(schema string, of *catalog.Access) bool {
+	if a.mayChange(of) {
+		return true
+	}
+	ns, ok := a.o.Catalog.Namespace(schema)
+	return ok && a.o.As.Owns(&ns.Access)
+}
+
+// databaseAllows fails, as format says of the database's name, when the role has no right on it.
+func (a *checker) databaseAllows(right catalog.Right, format string) error {
+	if d := a.o.Catalog.OwnDatabase(); a.o.As != nil && !a.o.As.Super && d != nil && !a.o.As.May(&d.Access, catalog.ClassDatabase, right) {
+		return errs.SQL(codes.InsufficientPrivilege, format, d.Name)
+	}
+	return nil
+}
+
+// roleSpec is a role as a statement names it; "" is PUBLIC.
+func roleSpec(r *pg.RoleSpec) plan.RoleName {
+	switch r.GetRoletype() {
+	case pg.RoleSpecType_ROLESPEC_CURRENT_ROLE, pg.RoleSpecType_ROLESPEC_CURRENT_USER:
+		return plan.RoleName{Current: true}
+	case pg.RoleSpecType_ROLESPEC_SESSION_USER:
+		return plan.RoleName{Session: true}
+	case pg.RoleSpecType_ROLESPEC_PUBLIC:
+		return plan.RoleName{Public: true}
+	}
+	return plan.RoleName{Name: r.GetRolename()}
+}
+
+func roleSpecs(list []*pg.Node) (out []plan.RoleName) {
+	for _, n := range list {
+		out = append(out, roleSpec(n.GetRoleSpec()))
+	}
+	return out
+}

@@ -1,0 +1,295 @@
+package ddl
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// rename checks ALTER ... RENAME of relations, columns, constraints and indexes.
+func (a *checker) rename(n *pg.RenameStmt) (plan.Statement, error) {
+	switch n.RenameType {
+	case pg.ObjectType_OBJECT_INDEX:
+		return a.renameIndex(n)
+	case pg.ObjectType_OBJECT_TABLE, pg.ObjectType_OBJECT_VIEW, pg.ObjectType_OBJECT_MATVIEW, pg.ObjectType_OBJECT_SEQUENCE:
+		return a.renameRelation(n)
+	case pg.ObjectType_OBJECT_COLUMN:
+		return a.renameColumn(n)
+	case pg.ObjectType_OBJECT_TYPE, pg.ObjectType_OBJECT_DOMAIN:
+		return a.renameType(parse.Names(n.Object.GetList().GetItems()), "", n.Newname)
+	case pg.ObjectType_OBJECT_TABCONSTRAINT:
+		return a.renameConstraint(n)
+	}
+	return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", a.st.FirstWords())
+}
+
+func (a *checker) renameRelation(n *pg.RenameStmt) (plan.Statement, error) {
+	tag := "ALTER " + objectWord(n.RenameType)
+	if _, ok := a.findIndex(n.Relation.Schemaname, n.Relation.Relname); ok && a.Lookup(n.Relation.Schemaname, n.Relation.Relname) == nil {
+		return a.renameIndex(n) // as in PostgreSQL, where an index is a relation
+	}
+	r, err := a.altered(n.Relation, n.RenameType, n.MissingOk)
+	if r == nil || err != nil {
+		return &plan.Utility{Word: tag}, err
+	}
+	if err := cmp.Or(a.SchemaAllows(r.Schema, catalog.Create), a.mayTakeName(r.Schema, n.Newname)); err != nil {
+		return nil, err
+	}
+	if a.relationTaken(r.Schema, n.Newname) {
+		return nil, errs.SQL(codes.DuplicateRelation, "relation %q already exists", n.Newname)
+	}
+	next := copyOf(r)
+	next.Name = n.Newname
+	readers, err := a.readers(r, next)
+	return &plan.Alter{Old: r, New: next, What: tag, Readers: readers}, err
+}
+
+func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
+	tag := "ALTER " + objectWord(n.RelationType)
+	r, err := a.altered(n.Relation, n.RelationType, n.MissingOk)
+	if r == nil || err != nil {
+		return &plan.Utility{Word: tag}, err
+	}
+	d := &definition{a: a, rel: r}
+	i := r.ColumnIndex(n.Subname)
+	if i < 0 || r.Columns[i].Hidden {
+		return nil, errs.SQL(codes.UndefinedColumn, "column %q does not exist", n.Subname)
+	}
+	if err := d.freeColumn(n.Newname); err != nil {
+		return nil, err
+	}
+	next := copyOf(r)
+	if err := renameIn(next, i, n.Newname); err != nil {
+		return nil, err
+	}
+	readers, err := a.readers(r, next)
+	return &plan.Alter{Old: r, New: next, What: tag, Readers: readers}, err
+}
+
+// renameIn gives a column another name, also where the relation's own definitions name it. Records may go on using the old one.
+func renameIn(r *catalog.Relation, i int, name string) error {
+	for n := range r.Columns {
+		if r.Columns[n].Generated == "" {
+			continue
+		}
+		text, err := bind.RenamedExpr(r.Columns[n].Generated, r, i, name)
+		if err != nil {
+			return err
+		}
+		r.Columns[n].Generated = text
+	}
+	for n := range r.Checks {
+		text, err := bind.RenamedExpr(r.Checks[n].Expr, r, i, name)
+		if err != nil {
+			return err
+		}
+		r.Checks[n].Expr = text
+	}
+	for n := range r.Exprs {
+		text, err := bind.RenamedExpr(r.Exprs[n].Text, r, i, name)
+		if err != nil {
+			return err
+		}
+		r.Exprs[n].Text = text
+	}
+	if err := renamedPolicies(r, i, name); err != nil {
+		return err
+	}
+	c := &r.Columns[i]
+	if r.Options["event_time"] == c.Name {
+		r.Options["event_time"] = name
+	}
+	if r.Kind == catalog.Table || r.Kind == catalog.Stream {
+		c.Former = slices.DeleteFunc(append(slices.Clone(c.Former), c.Name), func(was string) bool { return was == name })
+	}
+	c.Name = name
+	return nil
+}
+
+func (a *checker) renameConstraint(n *pg.RenameStmt) (plan.Statement, error) {
+	r, err := a.altered(n.Relation, n.RelationType, n.MissingOk)
+	if r == nil || err != nil {
+		return &plan.Utility{Word: "ALTER TABLE"}, err
+	}
+	if !constraintOf(r, n.Subname) {
+		return nil, errs.SQL(codes.UndefinedObject, "constraint %q for table %q does not exist", n.Subname, r.Name)
+	}
+	if constraintOf(r, n.Newname) {
+		return nil, errs.SQL(codes.DuplicateObject, "constraint %q for relation %q already exists", n.Newname, r.Name)
+	}
+	return &plan.Alter{Old: r, New: renamedConstraint(r, n.Subname, n.Newname), What: "ALTER TABLE"}, nil
+}
+
+// renamedConstraint gives the constraint or index of a name another one.
+func renamedConstraint(r *catalog.Relation, from, to string) *catalog.Relation {
+	next := copyOf(r)
+	for _, kind := range []string{"index ", "constraint "} {
+		if text, ok := next.Comments[kind+from]; ok {
+			next.Comments = maps.Clone(next.Comments)
+			delete(next.Comments, kind+from)
+			next.Comments[kind+to] = text
+		}
+	}
+	if next.KeyName == from {
+		next.KeyName = to
+	}
+	for i := range next.Indexes {
+		if next.Indexes[i].Name == from {
+			next.Indexes[i].Name = to
+		}
+	}
+	for i := range next.Checks {
+		if next.Checks[i].Name == from {
+			next.Checks[i].Name = to
+		}
+	}
+	for i := range next.ForeignKeys {
+		if next.ForeignKeys[i].Name == from {
+			next.ForeignKeys[i].Name = to
+		}
+	}
+	return next
+}
+
+func (a *checker) renameIndex(n *pg.RenameStmt) (plan.Statement, error) {
+	ref, ok := a.findIndex(n.Relation.Schemaname, n.Relation.Relname)
+	if !ok {
+		if r := a.Lookup(n.Relation.Schemaname, n.Relation.Relname); r != nil {
+			return nil, errs.SQL(codes.WrongObjectType, "%q is not an index", r.Name)
+		}
+		if n.MissingOk {
+			return &plan.Utility{Word: "ALTER INDEX"}, nil
+		}
+		_, err := a.Relation(n.Relation)
+		return nil, parse.WithoutPosition(err)
+	}
+	if !a.mayChange(&ref.Table.Access) {
+		return nil, notOwner("index", ref.Index.Name)
+	}
+	if a.relationTaken(ref.Table.Schema, n.Newname) {
+		return nil, errs.SQL(codes.DuplicateRelation, "relation %q already exists", n.Newname)
+	}
+	return &plan.Alter{Old: ref.Table, New: renamedConstraint(ref.Table, ref.Index.Name, n.Newname), What: "ALTER " + objectWord(n.RenameType)}, nil
+}
+
+// setSchema checks ALTER ... SET SCHEMA.
+func (a *checker) setSchema(n *pg.AlterObjectSchemaStmt) (plan.Statement, error) {
+	if n.ObjectType == pg.ObjectType_OBJECT_TYPE || n.ObjectType == pg.ObjectType_OBJECT_DOMAIN {
+		return a.renameType(parse.Names(n.Object.GetList().GetItems()), n.Newschema, "")
+	}
+	word := objectWord(n.ObjectType)
+	if word == "" || n.Relation == nil {
+		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", a.st.FirstWords())
+	}
+	r, err := a.altered(n.Relation, n.ObjectType, n.MissingOk)
+	if r == nil || err != nil {
+		return &plan.Utility{Word: "ALTER " + word}, err
+	}
+	if _, ok := a.o.Catalog.Namespace(n.Newschema); !ok {
+		return nil, errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", n.Newschema)
+	}
+	if err := a.userSchema(n.Newschema, r.Name); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(a.SchemaAllows(n.Newschema, catalog.Create), a.mayTakeName(n.Newschema, r.Name)); err != nil {
+		return nil, err
+	}
+	if r.Schema == n.Newschema {
+		return &plan.Utility{Word: "ALTER " + word}, nil
+	}
+	if a.relationTaken(n.Newschema, r.Name) {
+		return nil, errs.SQL(codes.DuplicateRelation, "relation %q already exists in schema %q", r.Name, n.Newschema)
+	}
+	next := copyOf(r)
+	next.Schema = n.Newschema
+	readers, err := a.readers(r, next)
+	return &plan.Alter{Old: r, New: next, What: "ALTER " + word, Readers: readers}, err
+}
+
+// createSchema checks CREATE SCHEMA.
+func (a *checker) createSchema(n *pg.CreateSchemaStmt) (plan.Statement, error) {
+	name := n.Schemaname
+	if name == "" {
+		if name = n.Authrole.GetRolename(); name == "" {
+			return nil, errs.SQL(codes.FeatureNotSupported, "CREATE SCHEMA without a name is not supported")
+		}
+	}
+	if strings.HasPrefix(name, "pg_") {
+		return nil, errs.SQL(codes.ReservedName, "unacceptable schema name %q", name).WithDetail(`The prefix "pg_" is reserved for system schemas.`)
+	}
+	if err := a.databaseAllows(catalog.Create, "permission denied for database %s"); err != nil {
+		return nil, err
+	}
+	elements, err := a.schemaElements(name, n.SchemaElts)
+	out := &plan.CreateSchema{Name: name, IfNotExists: n.IfNotExists, Elements: elements}
+	if n.Authrole != nil {
+		owner := roleSpec(n.Authrole)
+		out.Owner = &owner
+	}
+	return out, err
+}
+
+// schemaElements are the statements that CREATE SCHEMA holds, each as a text of its own, in the order in which they can be run.
+func (a *checker) schemaElements(schema string, list []*pg.Node) ([]string, error) {
+	order := func(n *pg.Node) int {
+		switch n.Node.(type) {
+		case *pg.Node_CreateSeqStmt:
+			return 0
+		case *pg.Node_CreateStmt:
+			return 1
+		case *pg.Node_ViewStmt:
+			return 2
+		}
+		return 3
+	}
+	list = slices.Clone(list)
+	slices.SortStableFunc(list, func(x, y *pg.Node) int { return order(x) - order(y) })
+	var out []string
+	for _, n := range list {
+		var made *pg.RangeVar
+		switch t := n.Node.(type) {
+		case *pg.Node_CreateSeqStmt:
+			made = t.CreateSeqStmt.Sequence
+		case *pg.Node_CreateStmt:
+			made = t.CreateStmt.Relation
+		case *pg.Node_ViewStmt:
+			made = t.ViewStmt.View
+		case *pg.Node_IndexStmt:
+			made = t.IndexStmt.Relation
+		}
+		if made != nil && made.Schemaname != "" && made.Schemaname != schema {
+			return nil, errs.SQL(codes.InvalidSchemaDefinition, "CREATE specifies a schema (%s) different from the one being created (%s)", made.Schemaname, schema)
+		}
+		text, err := pg.Deparse(&pg.ParseResult{Version: parse.TreeVersion, Stmts: []*pg.RawStmt{{Stmt: n}}})
+		if err != nil {
+			return nil, errs.New(errs.Internal, "an element of a schema as text: %w", err)
+		}
+		out = append(out, text)
+	}
+	return out, nil
+}
+
+// refresh checks REFRESH MATERIALIZED VIEW.
+func (a *checker) refresh(n *pg.RefreshMatViewStmt) (plan.Statement, error) {
+	r, err := a.Relation(n.Relation)
+	if err != nil {
+		return nil, parse.WithoutPosition(err)
+	}
+	if err := a.owned(r); err != nil {
+		return nil, err
+	}
+	if r.Kind != catalog.MaterializedView {
+		return nil, errs.SQL(codes.FeatureNotSupported, "%q is not a materialized view", r.Name)
+	}
+	return &plan.Refresh{View: r}, nil
+}

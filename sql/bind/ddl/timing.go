@@ -1,0 +1,34 @@
+package ddl
+
+import (
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// putInForce checks the options about time that a statement gives, and notes them in the relation's Timing. An empty value is
+// an option that is reset.
+func putInForce(r *catalog.Relation, given map[string]string) error {
+	invalid := func(name, least string) error {
+		return errs.SQL(codes.InvalidParameterValue, "invalid value for parameter %q: %q", name, given[name]).
+			WithHint("Give an interval from %s to %d years.", least, plan.MaxYears)
+	}
+	if text := given["watermark"]; text != "" {
+		if d, ok := plan.ParseDuration(text); !ok || d < 0 {
+			return invalid("watermark", "0")
+		}
+	}
+	if text, ok := given["retention"]; ok {
+		if r.Retention, _ = plan.ParseDuration(text); text != "" && r.Retention < time.Millisecond {
+			return invalid("retention", "1 millisecond")
+		}
+	}
+	if text, ok := given["emit"]; ok {
+		r.Final = text == "on_window_close"
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+package bind
+
+import (
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// ToDomain is a cast to a domain, whose base e has been cast to.
+func ToDomain(e expr.Expr, u *catalog.UserType) (expr.Expr, error) {
+	base := u.Domain.Base
+	check, err := DomainCheck(&catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}, base)
+	if err != nil {
+		return nil, err
+	}
+	f := &expr.Func{Name: u.Name, Args: []row.OID{base.OID}, Ret: base.OID, Volat: expr.Stable,
+		Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) { return args[0], check(args[0]) }}
+	return &expr.Call{Func: f, Args: []expr.Expr{e}, Typ: base}, nil
+}
+
+// DomainCheck makes what holds a value of a domain to its rules. Errors of it: 23502, 23514.
+func DomainCheck(d *catalog.ColumnDomain, base row.Type) (func(v row.Value) error, error) {
+	rel := DomainRelation(d.Name, base)
+	holds := make([]expr.Evaluator, len(d.Checks))
+	for i, k := range d.Checks {
+		e, err := AnalyzeExpr(k.Expr, rel)
+		if err != nil {
+			return nil, err
+		}
+		if holds[i], err = expr.Compile(e); err != nil {
+			return nil, err
+		}
+	}
+	ctx := &expr.Ctx{}
+	return func(v row.Value) error {
+		if d.NotNull && v.IsNull() {
+			return &errs.Error{Kind: errs.Constraint, State: codes.NotNullViolation, Message: "domain " + d.Name + " does not allow null values"}
+		}
+		for i, f := range holds {
+			ok, err := f(ctx, row.Row{v})
+			if err != nil {
+				return err
+			}
+			if !ok.IsNull() && !ok.Bool() {
+				return &errs.Error{Kind: errs.Constraint, State: codes.CheckViolation, Constraint: d.Checks[i].Name,
+					Message: "value for domain " + d.Name + " violates check constraint \"" + d.Checks[i].Name + "\""}
+			}
+		}
+		return nil
+	}, nil
+}
+
+// DomainRelation is what the checks of a domain see: its value.
+func DomainRelation(name string, base row.Type) *catalog.Relation {
+	return &catalog.Relation{Name: name, Kind: catalog.Table, Columns: []catalog.Column{{Name: "value", Type: base}}}
+}

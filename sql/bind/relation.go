@@ -1,0 +1,111 @@
+package bind
+
+import (
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// relation finds a relation by name (42P01), along the search path.
+func (a *analyzer) relation(rv *pg.RangeVar) (*catalog.Relation, error) {
+	if r, ok := a.lookupRelation(rv.Schemaname, rv.Relname); ok {
+		if a.view == nil { // r may have been found through pg_rejected, which is not its schema
+			return r, a.schemaAllows(r.Schema, catalog.Usage)
+		}
+		return r, nil
+	}
+	name := rv.Relname
+	if rv.Schemaname != "" {
+		name = rv.Schemaname + "." + name
+	}
+	return nil, errs.SQL(codes.UndefinedTable, "relation %q does not exist", name).At(a.pos(rv.Location))
+}
+
+// lookupRelation finds a relation in a schema or, with none, along the search path, where pg_catalog comes first unless
+// it is named. A view's query means the relations that it was made of.
+func (a *analyzer) lookupRelation(schema, name string) (*catalog.Relation, bool) {
+	if v := a.view; v != nil {
+		for _, id := range v.DependsOn {
+			if r, ok := a.o.Catalog.ByID(id); ok && r.Name == name && (schema == "" || r.Schema == schema) {
+				return r, true
+			}
+		}
+	}
+	for _, schema := range a.schemas(schema) {
+		if r, ok := a.o.Catalog.Lookup(schema, name); ok {
+			return r, true
+		}
+	}
+	return nil, false
+}
+
+// maxViews bounds views inside views.
+const maxViews = 100
+
+// maxExpanded bounds the views that one statement reads: views that name others twice double them at each level.
+const maxExpanded = 4000
+
+// unfilled reports whether a materialized view is read by the transaction that makes or replaces it: its query stands in for it.
+func (a *analyzer) unfilled(r *catalog.Relation) bool {
+	if r.Kind != catalog.MaterializedView || a.o.Before == nil || a.stars != nil {
+		return false
+	}
+	before, ok := a.o.Before.ByID(r.ID)
+	return !ok || before.Query != r.Query
+}
+
+// expandView checks a view's query and gives it the view's column names.
+func (a *analyzer) expandView(r *catalog.Relation) (plan.Node, error) {
+	if a.nesting >= maxViews {
+		return nil, errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", r.Name)
+	}
+	if *a.expanded++; *a.expanded > maxExpanded {
+		return nil, errs.SQL(codes.StatementTooComplex, "the views in this statement read more than %d others", maxExpanded)
+	}
+	inner, sel, err := a.viewAnalyzer(r)
+	if err != nil {
+		return nil, err
+	}
+	inner.expanded, inner.demands = a.expanded, a.demands
+	if err := inner.inTheNameOf(r); err != nil {
+		return nil, err
+	}
+	n, err := inner.query(sel, nil, nil)
+	if err != nil {
+		return nil, inView(r, err)
+	}
+	if r.Kind == catalog.MaterializedView {
+		n = optimize.WithPartials(n)
+	}
+	return a.named(n, r)
+}
+
+// inView takes the position, which is one in the view's text, from an error.
+func inView(r *catalog.Relation, err error) error {
+	if e, ok := err.(*errs.Error); ok {
+		c := *e
+		c.Position = 0
+		return &c
+	}
+	return err
+}
+
+// named gives a view's query the view's column names. Columns that were added to a table since belong to no view: a query
+// has at least as many columns as its view.
+func (a *analyzer) named(n plan.Node, r *catalog.Relation) (plan.Node, error) {
+	cols := n.Columns()
+	if len(cols) < len(r.Columns) {
+		return nil, errs.SQL(codes.Internal, "the query of view %q has %d columns instead of %d", r.Name, len(cols), len(r.Columns))
+	}
+	p := &plan.Project{Input: n}
+	for i, c := range relationColumns(r) {
+		c.Type = cols[i].Type
+		p.Cols = append(p.Cols, c)
+		p.Exprs = append(p.Exprs, namedColumns(cols)[i].expr)
+	}
+	return p, nil
+}

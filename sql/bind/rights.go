@@ -1,0 +1,257 @@
+package bind
+
+import (
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// need is what a statement does with one relation, in whose name. Superusers have none: their plans cost nothing more.
+//
+// Needs are collected while names are resolved and checked at the end of Analyze, so that a statement that means nothing says so first, as in
+// PostgreSQL (ExecCheckRTPerms). There is no plan of a statement whose needs are not met.
+type need struct {
+	who      *auth.Who
+	relation *catalog.Relation
+	access   *catalog.Access // nil: nobody but who is refused nothing
+	rights   catalog.Right
+	// any is set when one of the rights is enough.
+	any bool
+	// refused is why it cannot be met; nil: it may be.
+	refused error
+	// whole asks for the rights on all columns when there is none on the relation.
+	whole bool
+	// read, inserted and updated are the columns that the statement names, by their places.
+	read, inserted, updated []int
+}
+
+// needs notes what the statement does with a relation; nil when nothing can be refused.
+func (a *analyzer) needs(r *catalog.Relation, rights catalog.Right) *need {
+	if a.o.As == nil || a.o.As.Super || r == nil {
+		return nil
+	}
+	n := &need{who: a.o.As, relation: r, access: &r.Access, rights: rights}
+	if r.Kind == catalog.Rejected { // what may be read of a table may be of its rejected records, unless some of its rows are hidden
+		n.access = nil
+		if of, ok := a.o.Catalog.ByID(r.Of); ok && a.o.As.Bypasses(of) {
+			n.access = &of.Access
+		}
+	}
+	*a.demands = append(*a.demands, n)
+	return n
+}
+
+// reads notes that a column is read; i is its place.
+func (n *need) reads(i int) {
+	if n == nil {
+		return
+	}
+	n.rights |= catalog.Select
+	if !slices.Contains(n.read, i) {
+		n.read = append(n.read, i)
+	}
+}
+
+// inserts and updates note that columns are given values.
+func (n *need) inserts(columns []int) {
+	if n != nil {
+		n.inserted = append(n.inserted, columns...)
+	}
+}
+
+func (n *need) updates(columns []int) {
+	if n != nil {
+		n.updated = append(n.updated, columns...)
+	}
+}
+
+// and notes that more is done with the relation.
+func (n *need) and(rights catalog.Right) {
+	if n != nil {
+		n.rights |= rights
+	}
+}
+
+// of makes reads of the item's columns needs.
+func (it *item) of(n *need) *item {
+	if n != nil {
+		for i := range it.columns {
+			it.columns[i].need = n
+		}
+	}
+	return it
+}
+
+// through is the need on what a view is written through to, in the name of the view's owner.
+func (a *analyzer) through(r *catalog.Relation) {
+	if n := a.needs(r, a.writing|catalog.Select); n != nil {
+		n.whole = true
+	}
+}
+
+// ofView gives columns of a written table as those of the view that it is written through.
+func (a *analyzer) ofView(columns []int) []int {
+	if a.into == nil || a.wants == nil {
+		return columns
+	}
+	var out []int
+	for i, e := range a.into.columns {
+		if c, ok := e.(*expr.Column); ok && slices.Contains(columns, c.Index) {
+			out = append(out, i)
+		}
+	}
+	return out
+}
+
+func assigned(list []plan.SetColumn) (out []int) {
+	for _, s := range list {
+		out = append(out, s.Column)
+	}
+	return out
+}
+
+// calls notes that the statement calls a function. Everybody may, until somebody revokes it.
+func (a *analyzer) calls(f *expr.Func) {
+	if a.o.As == nil || a.o.As.Super || !a.o.Catalog.HasBuiltins() {
+		return
+	}
+	if of, _ := a.o.Catalog.Builtin(catalog.ClassFunction, uint32(f.OID)); !a.o.As.May(&of, catalog.ClassFunction, catalog.Execute) {
+		*a.demands = append(*a.demands, &need{refused: errs.SQL(codes.InsufficientPrivilege, "permission denied for function %s", f.Name)})
+	}
+}
+
+// follows notes what a materialized view reads: its owner must still be allowed to, for the view goes on showing it.
+func (a *analyzer) follows(v *catalog.Relation) error {
+	if a.o.As == nil || v.Kind != catalog.MaterializedView || v.Owner == 0 {
+		return nil
+	}
+	owner := a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase())
+	if owner == nil || owner.Super {
+		return nil
+	}
+	uses, err := a.usesOf(v)
+	if err != nil {
+		return err
+	}
+	for _, id := range v.DependsOn {
+		r, ok := a.o.Catalog.ByID(id)
+		if !ok {
+			continue
+		}
+		n := &need{who: owner, relation: r, access: &r.Access, rights: catalog.Select}
+		if !owner.Bypasses(r) {
+			n.refused = errs.SQL(codes.InsufficientPrivilege, "materialized view %q shows rows of %q that policies hide from its owner", v.Name, r.Name).
+				WithHint("Give the view to a role that sees them all, or drop it.")
+		}
+		for _, u := range uses {
+			if u.relation == id {
+				n.reads(u.column)
+			}
+		}
+		*a.demands = append(*a.demands, n)
+	}
+	return nil
+}
+
+// allowed fails when a need of the statement is not met.
+func (a *analyzer) allowed() error {
+	for _, n := range *a.demands {
+		if n.refused != nil {
+			return n.refused
+		}
+		if !n.met() {
+			return Denied(n.relation)
+		}
+	}
+	return nil
+}
+
+func (n *need) met() bool {
+	if n.access == nil {
+		return false
+	}
+	missing := n.rights &^ n.who.HeldOn(n.relation, n.access, n.rights)
+	if missing == 0 || n.any {
+		return missing == 0 || missing != n.rights
+	}
+	if missing&^(catalog.Select|catalog.Insert|catalog.Update) != 0 {
+		return false
+	}
+	return (missing&catalog.Select == 0 || n.columns(n.read, catalog.Select)) &&
+		(missing&catalog.Insert == 0 || n.columns(n.inserted, catalog.Insert)) &&
+		(missing&catalog.Update == 0 || n.columns(n.updated, catalog.Update))
+}
+
+// columns reports whether the role has a right on all of some columns; on any column when none is named.
+func (n *need) columns(places []int, right catalog.Right) bool {
+	columns := n.relation.Columns
+	if n.whole {
+		return !slices.ContainsFunc(columns, func(c catalog.Column) bool { return !c.Hidden && !n.who.MayColumn(&c, right) })
+	}
+	if len(places) == 0 {
+		return slices.ContainsFunc(columns, func(c catalog.Column) bool { return n.who.MayColumn(&c, right) })
+	}
+	return !slices.ContainsFunc(places, func(i int) bool {
+		return i < 0 || i >= len(columns) || !n.who.MayColumn(&columns[i], right)
+	})
+}
+
+// Denied is the error of who has no right on a relation (42501).
+func Denied(r *catalog.Relation) error {
+	return errs.SQL(codes.InsufficientPrivilege, "permission denied for %s %s", KindWord(r), r.Name)
+}
+
+// KindWord is what an error about rights calls a relation.
+func KindWord(r *catalog.Relation) string {
+	switch r.Kind {
+	case catalog.Raw, catalog.Rejected:
+		return "foreign table"
+	}
+	return r.Kind.Word()
+}
+
+// schemaAllows fails when the role has no right on a schema that is there.
+func (a *analyzer) schemaAllows(name string, right catalog.Right) error {
+	if a.o.As == nil || a.o.As.Super || name == catalog.TemporarySchema {
+		return nil
+	}
+	if ns, ok := a.o.Catalog.Namespace(name); ok && !a.o.As.May(&ns.Access, catalog.ClassSchema, right) {
+		return errs.SQL(codes.InsufficientPrivilege, "permission denied for schema %s", name)
+	}
+	return nil
+}
+
+// inTheNameOf gives an analyzer of a view's query, which runs with the rights of the view's owner unless the view says otherwise.
+func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
+	if a.o.As == nil || v.Options["security_invoker"] == "true" || v.Options["security_invoker"] == "on" {
+		return nil
+	}
+	owner := a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase())
+	if owner == nil {
+		return errs.SQL(codes.UndefinedObject, "the owner of %s %q does not exist any more", v.Kind.Word(), v.Name).
+			WithHint("Give it another: ALTER VIEW ... OWNER TO.")
+	}
+	a.o.As = owner
+	return nil
+}
+
+// lockRights are those of which LOCK TABLE wants one (LockTableAclCheck).
+func lockRights(mode int) catalog.Right {
+	const accessShare, rowExclusive = 0, 2
+	switch mode {
+	case accessShare:
+		return catalog.Select
+	case rowExclusive:
+		return catalog.Insert | catalog.Update | catalog.Delete | catalog.Truncate
+	}
+	return catalog.Update | catalog.Delete | catalog.Truncate
+}
+
+// verbRights are what a statement needs on its target.
+var verbRights = [...]catalog.Right{inserting: catalog.Insert, updating: catalog.Update, deleting: catalog.Delete, truncating: catalog.Truncate, copying: catalog.Insert}

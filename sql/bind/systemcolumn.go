@@ -1,0 +1,44 @@
+package bind
+
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// systemColumn is a system column of an item (PostgreSQL 5.5), nil when the name is none or the item has none. psql and pg_dump join catalogs by
+// tableoid; editors change rows WHERE ctid = ...; ORMs compare xmin to see whether somebody else wrote.
+func (a *analyzer) systemColumn(it *item, name string, depth int, loc int32) expr.Expr {
+	r := it.relation
+	if r == nil || r.Kind == catalog.View {
+		return nil
+	}
+	number := func(n int64, t row.OID) expr.Expr { return &expr.Const{Value: row.NewInt(n), Typ: row.T(t)} }
+	switch name {
+	case "tableoid": // on the empty side of an outer join too, where PostgreSQL has NULL
+		return number(int64(r.ID), row.Oid)
+	case "xmax":
+		return number(0, row.XID)
+	case "cmin", "cmax":
+		return number(0, row.CID)
+	}
+	var args []expr.Expr
+	add := func(i int) { args = append(args, a.reference(&it.columns[i], depth, loc)) }
+	for _, i := range r.Key {
+		add(i)
+	}
+	call := &expr.Call{Func: expr.RowPlace(), Typ: row.T(row.TID)}
+	switch {
+	case name == "xmin":
+		call = &expr.Call{Func: expr.RowVersion(), Typ: row.T(row.XID)}
+	case name != "ctid":
+		return nil
+	}
+	if name == "xmin" || len(r.Key) == 0 {
+		for i := range it.columns {
+			add(i)
+		}
+	}
+	call.Args = args
+	return call
+}

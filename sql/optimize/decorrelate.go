@@ -1,0 +1,338 @@
+package optimize
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// Decorrelate turns what is left of subqueries and lateral joins in an optimized plan into joins, where that gives the same
+// rows: a circuit can follow those, and an executor that runs such a query for each row would rather look it up by key. The
+// plan given is not changed.
+func Decorrelate(n plan.Node) plan.Node {
+	out := plan.Rewrite(n, func(n plan.Node) plan.Node {
+		switch n := n.(type) {
+		case *plan.Project, *plan.Aggregate:
+			return withoutScalars(n, joinValue)
+		case *plan.Filter:
+			return filterWithoutScalars(n, joinValue)
+		case *plan.Join:
+			if n.Lateral {
+				return withoutLateral(n)
+			}
+			return joinWithoutScalars(n, joinValue)
+		}
+		return n
+	})
+	return finish(out, n.Columns())
+}
+
+// joinScans is Decorrelate for the scalar subqueries that would scan a whole table for each row.
+func joinScans(n plan.Node) plan.Node {
+	switch n := n.(type) {
+	case *plan.Project, *plan.Aggregate:
+		return withoutScalars(n, joinScan)
+	case *plan.Filter:
+		return filterWithoutScalars(n, joinScan)
+	case *plan.Join:
+		return joinWithoutScalars(n, joinScan)
+	}
+	return n
+}
+
+// joinScan is joinValue for aggregates over rows that are not found by key, unless the left side is one row.
+func joinScan(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
+	if !s.Correlated || s.Kind != expr.Scalar || reach(left) == byKey || byKeys(s.Plan.(plan.Node)) {
+		return nil, nil, false
+	}
+	return joinValue(left, s)
+}
+
+// byKeys reports whether a table in a plan is found by key with values of the surrounding row.
+func byKeys(n plan.Node) bool {
+	found := false
+	plan.Walk(n, func(n plan.Node) bool {
+		found = found || reach(n) > byScan
+		return !found
+	})
+	return found
+}
+
+// joiner joins a subquery to a left side, and gives its value over the joined row.
+type joiner func(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool)
+
+// joinWithoutScalars computes the conditions of an inner join that have subqueries above it.
+func joinWithoutScalars(j *plan.Join, join joiner) plan.Node {
+	if j.Kind != plan.Inner || j.Lateral {
+		return j
+	}
+	above, own := split(expr.Conjuncts(j.Cond), expr.HasSubquery)
+	if len(above) == 0 {
+		return j
+	}
+	c := *j
+	c.Cond = expr.Conjunction(own)
+	f := &plan.Filter{Input: &c, Cond: expr.Conjunction(above)}
+	if out := filterWithoutScalars(f, join); out != plan.Node(f) {
+		return out
+	}
+	return j
+}
+
+// withoutScalars joins the scalar subqueries in an operator's expressions to its input.
+func withoutScalars(n plan.Node, join joiner) plan.Node {
+	in := n.Inputs()[0]
+	joined := in
+	out := n.MapExprs(func(e expr.Expr) expr.Expr {
+		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
+			s, ok := e.(*expr.Subquery)
+			if !ok || plan.Volatile(s) || locks(s.Plan.(plan.Node)) {
+				return e
+			}
+			value, node, ok := join(joined, s)
+			if !ok {
+				return e
+			}
+			joined = node
+			return value
+		})
+	})
+	if joined == in {
+		return n
+	}
+	return out.WithInputs([]plan.Node{joined})
+}
+
+// joinValue joins a subquery to a left side, and gives its value over the joined row.
+func joinValue(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
+	n := s.Plan.(plan.Node)
+	switch {
+	case s.Kind == expr.Exists:
+		return joinCount(left, n)
+	case s.Kind != expr.Scalar || s.Typ.OID == row.Record:
+		return nil, nil, false
+	}
+	j, ok := joinSingle(left, n)
+	if !ok {
+		if j, ok = joinKeyed(left, n); !ok {
+			return nil, nil, false
+		}
+	}
+	value := j.exprs[0]
+	if len(j.conds) > 0 {
+		value = &expr.Case{Whens: []expr.When{{Cond: expr.Conjunction(j.conds), Then: value}}, Typ: value.Type()}
+	}
+	return value, j.node, true
+}
+
+// joinCount makes EXISTS of a count that is not 0.
+func joinCount(left plan.Node, n plan.Node) (expr.Expr, plan.Node, bool) {
+	count := expr.Lookup("count")
+	for {
+		if p, ok := n.(*plan.Project); ok {
+			n = p.Input
+			continue
+		}
+		break
+	}
+	big := row.T(row.Int8)
+	agg := &plan.Aggregate{Input: n, Calls: []plan.AggregateCall{{Func: count, Star: true, Typ: big}}, Output: plan.Output{Cols: []plan.Column{{Name: "count", Type: big}}}}
+	j, ok := joinSingle(left, agg)
+	if !ok {
+		return nil, nil, false
+	}
+	zero := &expr.Const{Value: row.NewInt(0), Typ: big}
+	return &expr.Call{Func: expr.Lookup(">", row.Int8, row.Int8), Args: []expr.Expr{j.exprs[0], zero}, Typ: row.T(row.Bool)}, j.node, true
+}
+
+// joinKeyed joins a query that finds one row of a table, or none, by its primary key.
+func joinKeyed(left plan.Node, n plan.Node) (*single, bool) {
+	exprs := plan.Identity(n)
+	for {
+		p, ok := n.(*plan.Project)
+		if !ok || slices.ContainsFunc(p.Exprs, expr.HasSubquery) {
+			break
+		}
+		exprs, n = replaced(exprs, p.Exprs), p.Input
+	}
+	if reach(n) != byKey {
+		return nil, false
+	}
+	right, conds, ok := detach(n)
+	if !ok {
+		return nil, false
+	}
+	width := len(left.Columns())
+	j := &plan.Join{Kind: plan.Left, Left: left, Right: right}
+	j.Cols = append(append(j.Cols, left.Columns()...), right.Columns()...)
+	setKeys(j, inJoinRow(conds, width))
+	scan := n.(*plan.Filter).Input.(*plan.Scan)
+	key := scan.Relation.Key[0]
+	found := &expr.IsNull{Arg: plan.Shift(plan.ColumnAt(scan, key), width), Negated: true}
+	return &single{node: j, exprs: inJoinRow(exprs, width), conds: []expr.Expr{found}}, true
+}
+
+func filterWithoutScalars(f *plan.Filter, join joiner) plan.Node {
+	out := withoutScalars(f, join)
+	if out == plan.Node(f) {
+		return f
+	}
+	return &plan.Project{Output: plan.Output{Cols: f.Columns()}, Input: out, Exprs: plan.Identity(out)[:len(f.Columns())]}
+}
+
+// single is a left side joined with a query that gives one row for each of its rows, or none where the query has conds.
+type single struct {
+	node  plan.Node
+	exprs []expr.Expr // the query's outputs over node's columns
+	conds []expr.Expr // over node's columns; without them the row is there
+}
+
+// joinSingle joins a query of one row, an aggregate without groups, to a left side whose row it may refer to.
+func joinSingle(left plan.Node, n plan.Node) (*single, bool) {
+	exprs := plan.Identity(n)
+	var conds []expr.Expr
+	for {
+		switch x := n.(type) {
+		case *plan.Project:
+			if slices.ContainsFunc(append(slices.Clone(x.Exprs), conds...), expr.HasSubquery) {
+				return nil, false
+			}
+			exprs, conds, n = replaced(exprs, x.Exprs), replaced(conds, x.Exprs), x.Input
+			continue
+		case *plan.Filter:
+			conds, n = append(expr.Conjuncts(x.Cond), conds...), x.Input
+			continue
+		}
+		break
+	}
+	agg, ok := n.(*plan.Aggregate)
+	if !ok || len(agg.Groups) > 0 || agg.Sets != nil || slices.ContainsFunc(conds, expr.HasSubquery) {
+		return nil, false
+	}
+	width := len(left.Columns())
+	j, ok := groupedJoin(left, agg)
+	if !ok {
+		return nil, false
+	}
+	out := &single{node: j}
+	base := width + len(j.Right.Columns()) - len(agg.Calls)
+	over := func(e expr.Expr) expr.Expr { return aggregated(e, agg, base) }
+	for _, e := range exprs {
+		out.exprs = append(out.exprs, over(e))
+	}
+	for _, c := range conds {
+		out.conds = append(out.conds, over(c))
+	}
+	return out, true
+}
+
+// aggregated gives an expression over an aggregate's columns, and the surrounding row, as one over the joined row, in which
+// the calls begin at base. Where nothing was joined, a count is 0 and everything else NULL, as over no rows.
+func aggregated(e expr.Expr, agg *plan.Aggregate, base int) expr.Expr {
+	return plan.RewriteDeep(e, func(e expr.Expr, depth int) expr.Expr {
+		c, ok := e.(*expr.Column)
+		if !ok || c.Depth < depth {
+			return e
+		}
+		r := *c
+		if c.Depth > depth {
+			r.Depth--
+			return &r
+		}
+		r.Index = base + c.Index
+		if agg.Calls[c.Index].Func.Name == "count" || agg.Calls[c.Index].Func.Name == "regr_count" {
+			return &expr.Coalesce{Args: []expr.Expr{&r, &expr.Const{Value: row.NewInt(0), Typ: c.Typ}}, Typ: c.Typ}
+		}
+		return &r
+	})
+}
+
+// groupedJoin joins an aggregate to a left side by the equalities with which its input depends on the left row: they become
+// its groups.
+func groupedJoin(left plan.Node, agg *plan.Aggregate) (*plan.Join, bool) {
+	rest, conds, ok := detach(agg.Input)
+	if !ok || slices.ContainsFunc(plan.Exprs(agg), func(e expr.Expr) bool { return e != nil && exprReaches(e) }) {
+		return nil, false
+	}
+	width := len(left.Columns())
+	right := plan.DropLevel(&plan.Aggregate{Input: &plan.Values{}, Calls: agg.Calls, Output: agg.Output}).(*plan.Aggregate)
+	right.Input, right.Cols = rest, nil
+	j := &plan.Join{Kind: plan.Left, Left: left}
+	for _, c := range conds {
+		call, ok := c.(*expr.Call)
+		if !ok || !symmetric(call.Func) {
+			return nil, false
+		}
+		inner, outside := call.Args[0], call.Args[1]
+		if exprReaches(inner) {
+			inner, outside = outside, inner
+		}
+		if exprReaches(inner) || !outsideOnly(outside) || expr.HasSubquery(inner) || expr.HasSubquery(outside) {
+			return nil, false
+		}
+		inner = plan.Lower(inner)
+		at := len(right.Groups)
+		right.Groups = append(right.Groups, inner)
+		right.Cols = append(right.Cols, plan.Column{Name: "key", Type: inner.Type()})
+		j.LeftKeys = append(j.LeftKeys, inJoinRow([]expr.Expr{outside}, width)[0])
+		j.RightKeys = append(j.RightKeys, &expr.Column{Index: at, Typ: inner.Type(), Name: plan.FormatExpr(inner)})
+		j.Eq = append(j.Eq, call.Func)
+	}
+	right.Cols = append(right.Cols, agg.Cols...)
+	j.Right = right
+	j.Cols = append(append(j.Cols, left.Columns()...), right.Cols...)
+	return j, true
+}
+
+// outsideOnly reports whether an expression reads the surrounding row and not its own.
+func outsideOnly(e expr.Expr) bool {
+	own := false
+	plan.EachColumn(e, func(*expr.Column) { own = true })
+	return !own && exprReaches(e)
+}
+
+// withoutLateral makes a lateral join a plain one: the right side depends on the left row by its conditions only, or is an
+// aggregate over such rows.
+func withoutLateral(j *plan.Join) plan.Node {
+	if !j.Lateral || j.Kind != plan.Inner && j.Kind != plan.Left || volatilePlan(j.Right) || locks(j.Right) {
+		return j
+	}
+	if n, ok := lateralConditions(j); ok {
+		return n
+	}
+	s, ok := joinSingle(j.Left, j.Right)
+	if !ok || j.Kind == plan.Left && (len(s.conds) > 0 || j.Cond != nil) {
+		return j
+	}
+	exprs := append(plan.Identity(j.Left), s.exprs...)
+	conds := append(s.conds, replaced(expr.Conjuncts(j.Cond), exprs)...)
+	return &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: filtered(s.node, conds), Exprs: exprs}
+}
+
+// lateralConditions moves the conditions by which the right side depends on the left row into the join.
+func lateralConditions(j *plan.Join) (plan.Node, bool) {
+	n := j.Right
+	exprs := plan.Identity(n)
+	for {
+		p, ok := n.(*plan.Project)
+		if !ok || slices.ContainsFunc(p.Exprs, expr.HasSubquery) {
+			break
+		}
+		exprs, n = replaced(exprs, p.Exprs), p.Input
+	}
+	if j.Kind == plan.Left && !plainColumns(exprs) { // a row without a partner has NULLs there
+		return nil, false
+	}
+	right, conds, ok := detach(n)
+	if !ok {
+		return nil, false
+	}
+	width := len(j.Left.Columns())
+	out := &plan.Join{Kind: j.Kind, Left: j.Left, Right: right}
+	out.Cols = append(append(out.Cols, j.Left.Columns()...), right.Columns()...)
+	p := &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: out, Exprs: append(plan.Identity(j.Left), inJoinRow(exprs, width)...)}
+	setKeys(out, append(inJoinRow(conds, width), replaced(expr.Conjuncts(j.Cond), p.Exprs)...))
+	return p, true
+}

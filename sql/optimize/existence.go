@@ -1,0 +1,329 @@
+package optimize
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// existence turns conditions EXISTS, NOT EXISTS and IN (subquery) of a filter into joins that keep each left row at most
+// once.
+func existence(n plan.Node) plan.Node {
+	f, ok := n.(*plan.Filter)
+	if !ok || pointRead(f) {
+		return n
+	}
+	var rest []expr.Expr
+	var joins []*plan.Join
+	for _, c := range expr.Conjuncts(f.Cond) {
+		if j := existenceJoin(c, f); j != nil {
+			joins = append(joins, j)
+		} else {
+			rest = append(rest, c)
+		}
+	}
+	if len(joins) == 0 {
+		return n
+	}
+	out := filtered(f.Input, rest)
+	for _, j := range joins {
+		j.Left, j.Cols = out, out.Columns()
+		out = j
+	}
+	return out
+}
+
+// pointRead reports whether a filter finds at most one row of a table by its primary key: a subquery that runs once is
+// cheaper than a join.
+func pointRead(f *plan.Filter) bool { return reach(f) == byKey }
+
+// reached says how a scan's rows are found, the best way last.
+type reached uint8
+
+const (
+	byScan reached = iota
+	byPrefix
+	byIndex
+	byKey
+)
+
+// reach tells how the rows of a filtered scan are found.
+func reach(n plan.Node) reached {
+	f, ok := n.(*plan.Filter)
+	if !ok {
+		return byScan
+	}
+	s, ok := f.Input.(*plan.Scan)
+	if !ok || s.Relation.Kind != catalog.Table && s.Relation.Kind != catalog.MaterializedView || len(s.Relation.Key) == 0 {
+		return byScan
+	}
+	fixed := map[int]bool{}
+	for _, c := range expr.Conjuncts(f.Cond) {
+		call, ok := c.(*expr.Call)
+		if !ok || call.Func.Name != "=" || len(call.Args) != 2 {
+			continue
+		}
+		for side := range 2 {
+			if col, ok := call.Args[side].(*expr.Column); ok && col.Depth == 0 && fixedValue(call.Args[1-side]) {
+				fixed[col.Index] = true
+			}
+		}
+	}
+	all := func(columns []int) bool {
+		return !slices.ContainsFunc(columns, func(k int) bool { return !fixed[k] })
+	}
+	best := byScan
+	if all(s.Relation.Key) {
+		return byKey
+	}
+	if fixed[s.Relation.Key[0]] {
+		best = byPrefix
+	}
+	for _, x := range s.Relation.Indexes {
+		if x.Where != 0 || !x.Stored() {
+			continue
+		}
+		switch {
+		case all(x.Columns):
+			best = byIndex
+		case fixed[x.Columns[0]]:
+			best = max(best, byPrefix)
+		}
+	}
+	return best
+}
+
+// existenceJoin makes the join of a condition of a filter; nil when the condition has another form.
+func existenceJoin(c expr.Expr, f *plan.Filter) *plan.Join {
+	width := len(f.Input.Columns())
+	kind := plan.Semi
+	if not, ok := c.(*expr.Not); ok {
+		kind, c = plan.Anti, not.Arg
+	}
+	s, ok := c.(*expr.Subquery)
+	if !ok || plan.Volatile(s) || locks(s.Plan.(plan.Node)) {
+		return nil
+	}
+	switch s.Kind {
+	case expr.Exists:
+		return existsJoin(s.Plan.(plan.Node), kind, width)
+	case expr.AnyOf:
+		if kind == plan.Semi || nullSafe(s, f) {
+			return inJoin(s, kind, width)
+		}
+	}
+	return nil
+}
+
+func existsJoin(n plan.Node, kind plan.JoinKind, width int) *plan.Join {
+	for { // what does not change whether there is a row
+		switch x := n.(type) {
+		case *plan.Project:
+			n = x.Input
+			continue
+		case *plan.Sort:
+			n = x.Input
+			continue
+		case *plan.Distinct:
+			n = x.Input
+			continue
+		case *plan.Limit:
+			if count, ok := x.Count.(*expr.Const); ok && x.Offset == nil && !count.Value.IsNull() && count.Value.Int() > 0 {
+				n = x.Input
+				continue
+			}
+		}
+		break
+	}
+	right, conds, ok := detach(n)
+	if !ok || len(conds) == 0 {
+		return nil
+	}
+	return &plan.Join{Kind: kind, Right: right, Cond: expr.Conjunction(inJoinRow(conds, width))}
+}
+
+// nullSafe reports whether NOT IN is never NULL: neither its left side nor the subquery has NULLs.
+func nullSafe(s *expr.Subquery, f *plan.Filter) bool {
+	for i, l := range s.Left {
+		if !exprNotNull(l, f) || !notNull(s.Plan.(plan.Node), i) {
+			return false
+		}
+	}
+	return true
+}
+
+func inJoin(s *expr.Subquery, kind plan.JoinKind, width int) *plan.Join {
+	if slices.ContainsFunc(s.Ops, func(f *expr.Func) bool { return f.Name != "=" }) {
+		return nil
+	}
+	n := s.Plan.(plan.Node)
+	values := plan.Identity(n)
+	var right plan.Node
+	var conds []expr.Expr
+	if !plan.Reaches(n, 1) {
+		right = plan.DropLevel(n)
+	} else {
+		for {
+			p, ok := n.(*plan.Project)
+			if !ok || slices.ContainsFunc(p.Exprs, expr.HasSubquery) {
+				break
+			}
+			values, n = replaced(values, p.Exprs), p.Input
+		}
+		var ok bool
+		if right, conds, ok = detach(n); !ok {
+			return nil
+		}
+	}
+	conds = inJoinRow(conds, width)
+	for i, v := range inJoinRow(values, width) {
+		conds = append(conds, &expr.Call{Func: s.Ops[i], Args: []expr.Expr{s.Left[i], v}, Typ: row.T(row.Bool)})
+	}
+	return &plan.Join{Kind: kind, Right: right, Cond: expr.Conjunction(conds)}
+}
+
+// detach takes the conditions that depend on the surrounding row out of a subquery; the rest must not depend on it.
+func detach(n plan.Node) (rest plan.Node, conds []expr.Expr, ok bool) {
+	rest, conds = lifted(n)
+	if plan.Reaches(rest, 1) {
+		return nil, nil, false
+	}
+	return plan.DropLevel(rest), conds, true
+}
+
+// lifted takes such conditions out of filters, also of those below joins and projections where they can be computed above.
+func lifted(n plan.Node) (rest plan.Node, conds []expr.Expr) {
+	switch n := n.(type) {
+	case *plan.Filter:
+		rest, conds = lifted(n.Input)
+		outside, own := split(expr.Conjuncts(n.Cond), exprReaches)
+		return filtered(rest, own), append(conds, outside...)
+	case *plan.Join:
+		if !n.Lateral && n.Kind != plan.Right && n.Kind != plan.Full {
+			return liftedJoin(n)
+		}
+	case *plan.Project:
+		if in, conds := lifted(n.Input); len(conds) > 0 {
+			if up, ok := aboveProject(conds, n.Exprs); ok {
+				p := *n
+				p.Input = in
+				return &p, up
+			}
+		}
+	}
+	return n, nil
+}
+
+func liftedJoin(n *plan.Join) (plan.Node, []expr.Expr) {
+	j := *n
+	left, conds := lifted(n.Left)
+	j.Left = left
+	if n.Kind != plan.Inner {
+		return &j, conds
+	}
+	right, more := lifted(n.Right)
+	j.Right = right
+	width := len(left.Columns())
+	for _, c := range more {
+		conds = append(conds, plan.Shift(c, width))
+	}
+	outside, own := split(joinConds(n), exprReaches)
+	j.LeftKeys, j.RightKeys, j.Eq, j.Cond = nil, nil, nil, nil
+	setKeys(&j, own)
+	return &j, append(conds, outside...)
+}
+
+// aboveProject gives conditions over a projection's input as ones over its columns.
+func aboveProject(conds, exprs []expr.Expr) (up []expr.Expr, ok bool) {
+	ok = true
+	for _, c := range conds {
+		up = append(up, plan.Substitute(c, func(c *expr.Column) expr.Expr {
+			at := slices.IndexFunc(exprs, func(e expr.Expr) bool {
+				x, plain := e.(*expr.Column)
+				return plain && x.Depth == 0 && x.Index == c.Index
+			})
+			if at < 0 {
+				ok = false
+				return c
+			}
+			c.Index = at
+			return c
+		}))
+	}
+	return up, ok
+}
+
+// exprReaches reports whether an expression reads the row around its own query.
+func exprReaches(e expr.Expr) bool {
+	found := false
+	plan.WalkExpr(e, 0, func(e expr.Expr, depth int) {
+		c, ok := e.(*expr.Column)
+		found = found || ok && c.Depth == depth+1
+	})
+	return found
+}
+
+// inJoinRow gives expressions of a subquery, over its row and the one around it, as ones over the joined row of the two:
+// the surrounding row has width columns.
+func inJoinRow(list []expr.Expr, width int) []expr.Expr {
+	out := make([]expr.Expr, len(list))
+	for i, e := range list {
+		out[i] = plan.RewriteDeep(e, func(e expr.Expr, depth int) expr.Expr {
+			c, ok := e.(*expr.Column)
+			if !ok || c.Depth < depth {
+				return e
+			}
+			r := *c
+			if c.Depth == depth {
+				r.Index += width
+			} else {
+				r.Depth--
+			}
+			return &r
+		})
+	}
+	return out
+}
+
+// notNull reports whether a column of a plan is never NULL.
+func notNull(n plan.Node, i int) bool {
+	switch n := n.(type) {
+	case *plan.Scan:
+		return n.Relation.Columns[i].NotNull
+	case *plan.Filter:
+		return notNull(n.Input, i) || slices.ContainsFunc(expr.Conjuncts(n.Cond), func(c expr.Expr) bool {
+			return rejectsNull(c, func(column int) bool { return column == i })
+		})
+	case *plan.Project:
+		return exprNotNull(n.Exprs[i], n.Input)
+	case *plan.Sort:
+		return notNull(n.Input, i)
+	case *plan.Limit:
+		return notNull(n.Input, i)
+	case *plan.Distinct:
+		return notNull(n.Input, i)
+	case *plan.Aggregate:
+		return n.Sets == nil && i < len(n.Groups) && exprNotNull(n.Groups[i], n.Input)
+	case *plan.Join:
+		width := len(n.Left.Columns())
+		if i < width {
+			return n.Kind != plan.Right && n.Kind != plan.Full && notNull(n.Left, i)
+		}
+		return (n.Kind == plan.Inner || n.Kind == plan.Right) && !n.Lateral && notNull(n.Right, i-width)
+	}
+	return false
+}
+
+// exprNotNull reports whether an expression over a plan's columns is never NULL.
+func exprNotNull(e expr.Expr, n plan.Node) bool {
+	switch e := e.(type) {
+	case *expr.Column:
+		return e.Depth == 0 && notNull(n, e.Index)
+	case *expr.Const:
+		return !e.Value.IsNull()
+	}
+	return false
+}

@@ -1,0 +1,159 @@
+package optimize
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// NearestJoin is a left as-of join, which Unnest makes for circuits. Each left row gets the first right row of
+// its keys, in Order, whose first sort key is at Time or, when Strict, beyond it. No key or first sort key of Right is NULL.
+type NearestJoin struct {
+	plan.Join
+	Time   expr.Expr // over the left row
+	Strict bool
+	Order  []plan.SortKey // over the right row
+}
+
+// firstRows is a lateral query "SELECT exprs FROM rows WHERE conds ORDER BY order LIMIT count", whose result must then pass
+// after. All expressions are over rows and the left row; rows does not depend on the left row.
+type firstRows struct {
+	rows                plan.Node
+	exprs, conds, after []expr.Expr
+	order               []plan.SortKey
+	count               int64
+}
+
+func matchFirstRows(n plan.Node) (f firstRows, ok bool) {
+	f.exprs = plan.Identity(n)
+	for ; !plan.HasSubquery(n); n = n.Inputs()[0] {
+		switch x := n.(type) {
+		case *plan.Project:
+			f.exprs, f.after = replaced(f.exprs, x.Exprs), replaced(f.after, x.Exprs)
+			for i, k := range f.order {
+				f.order[i].Expr = through(k.Expr, x)
+			}
+			continue
+		case *plan.Filter:
+			if f.count == 0 {
+				f.after = append(expr.Conjuncts(x.Cond), f.after...)
+				continue
+			}
+		case *plan.Limit:
+			if f.count == 0 && x.Offset == nil && fixedCount(x) > 0 {
+				f.count = fixedCount(x)
+				continue
+			}
+		case *plan.Sort:
+			if f.count > 0 && f.order == nil {
+				f.order = slices.Clone(x.Keys)
+				continue
+			}
+		}
+		break
+	}
+	f.rows, f.conds, ok = detach(n)
+	return f, ok && f.count > 0 && !slices.ContainsFunc(f.conds, expr.HasSubquery) &&
+		!slices.ContainsFunc(f.order, func(k plan.SortKey) bool { return exprReaches(k.Expr) })
+}
+
+// joinFirstRows rewrites a lateral join with the first rows of a key, or with the row nearest in time. Others stay as they are.
+func joinFirstRows(j *plan.Join) plan.Node {
+	f, ok := matchFirstRows(j.Right)
+	if !ok || j.Kind != plan.Inner && j.Kind != plan.Left || plan.HasSubquery(j) {
+		return j
+	}
+	width := len(j.Left.Columns())
+	keyed := beside(j.Kind, j.Left, f.rows, false)
+	setKeys(keyed, inJoinRow(f.conds, width))
+	exprs := append(plan.Identity(j.Left), inJoinRow(f.exprs, width)...)
+	conds := append(inJoinRow(f.after, width), replaced(expr.Conjuncts(j.Cond), exprs)...)
+	var joined plan.Node
+	if keyed.Cond == nil {
+		keyed.Cond, conds = expr.Conjunction(conds), nil
+		joined = withMarkedRight(keyed, f.ranked(keyed.RightKeys))
+	} else {
+		nearest, tolerance := f.nearest(keyed)
+		if nearest == nil {
+			return j
+		}
+		joined, conds = nearest, append(tolerance, conds...)
+	}
+	conds = append([]expr.Expr{&expr.IsNull{Arg: lastColumn(joined), Negated: true}}, conds...)
+	if j.Kind == plan.Inner {
+		return &plan.Project{Output: j.Output, Input: filtered(joined, conds), Exprs: exprs}
+	}
+	for i, e := range exprs[width:] {
+		if c, plain := e.(*expr.Column); !plain || c.Index < width || len(conds) > 1 {
+			exprs[width+i] = &expr.Case{Whens: []expr.When{{Cond: expr.Conjunction(conds), Then: e}}, Typ: e.Type()}
+		}
+	}
+	return &plan.Project{Output: j.Output, Input: joined, Exprs: exprs}
+}
+
+// withMarkedRight gives j another right side, with the old one's columns and a last one that is never NULL.
+func withMarkedRight(j *plan.Join, right plan.Node) *plan.Join {
+	j.Right = computing(right, append(plan.Identity(j.Right), truthValue(true))...)
+	j.Cols = slices.Concat(j.Left.Columns(), j.Right.Columns())
+	return j
+}
+
+// ranked is the first rows of every key.
+func (f *firstRows) ranked(keys []expr.Expr) plan.Node {
+	big := row.T(row.Int8)
+	w := &plan.Window{Output: plan.Output{Cols: append(slices.Clone(f.rows.Columns()), plan.Column{Type: big})}, Input: f.rows,
+		Calls: []plan.WindowCall{{Func: expr.Lookup("row_number"), PartitionBy: keys, OrderBy: f.order, Frame: plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}, Typ: big}}}
+	count := &expr.Const{Value: row.NewInt(f.count), Typ: big}
+	return &plan.Filter{Input: w, Cond: &expr.Call{Func: expr.Lookup("<=", row.Int8, row.Int8), Args: []expr.Expr{lastColumn(w), count}, Typ: row.T(row.Bool)}}
+}
+
+// nearest makes the as-of join of a join whose condition only bounds the first sort key, or gives nil. One bound says where
+// the search starts. Bounds at the far end are a tolerance: if the nearest row fails them all rows do, so they are checked afterwards.
+func (f *firstRows) nearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.Expr) {
+	if f.count != 1 || len(f.order) == 0 {
+		return nil, nil
+	}
+	width, first := len(j.Left.Columns()), f.order[0]
+	out := &NearestJoin{Order: f.order}
+	for _, c := range expr.Conjuncts(j.Cond) {
+		name, bound := ComparedWith(c, plan.Shift(first.Expr, width))
+		switch {
+		case bound == nil || name == "=" || sidesOf(bound, width) != leftSided:
+			return nil, nil
+		case (name[0] == '<') != first.Desc:
+			tolerance = append(tolerance, c)
+		case out.Time != nil || bound.Type().OID != first.Expr.Type().OID:
+			return nil, nil
+		default:
+			out.Time, out.Strict = bound, len(name) == 1
+		}
+	}
+	if out.Time == nil {
+		return nil, nil
+	}
+	var known []expr.Expr
+	for _, e := range append([]expr.Expr{first.Expr}, j.RightKeys...) {
+		known = append(known, &expr.IsNull{Arg: e, Negated: true})
+	}
+	out.Join = *withMarkedRight(j, filtered(f.rows, known))
+	out.Kind, out.Cond = plan.Left, nil
+	return out, tolerance
+}
+
+// ComparedWith reads a condition as "e operator other", for =, <, <=, > and >=; other is nil when it has another form.
+func ComparedWith(cond, e expr.Expr) (operator string, other expr.Expr) {
+	c, ok := cond.(*expr.Call)
+	if !ok {
+		return "", nil
+	}
+	mirrored, ok := map[string]string{"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}[c.Func.Name]
+	switch {
+	case ok && expr.Equal(c.Args[0], e):
+		return c.Func.Name, c.Args[1]
+	case ok && expr.Equal(c.Args[1], e):
+		return mirrored, c.Args[0]
+	}
+	return "", nil
+}

@@ -1,0 +1,122 @@
+package optimize
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// windowInput is the input of an Aggregate that reads a time window directly.
+type windowInput struct {
+	bounds *plan.Project // withBounds made it
+	start  int           // the place of window_start; window_end follows
+	where  []expr.Expr
+}
+
+// windowInputOf finds what may be a time window below an Aggregate whose expressions can move.
+func windowInputOf(agg *plan.Aggregate) (w windowInput, ok bool) {
+	n := agg.Input
+	if f, ok := n.(*plan.Filter); ok {
+		n, w.where = f.Input, expr.Conjuncts(f.Cond)
+	}
+	w.bounds, ok = n.(*plan.Project)
+	w.start = len(n.Columns()) - 2
+	if !ok || !w.bounds.Bounds || agg.Sets != nil {
+		return w, false
+	}
+	return w, !slices.ContainsFunc(append(plan.Exprs(agg), w.where...), func(e expr.Expr) bool { return expr.HasSubquery(e) || plan.Volatile(e) })
+}
+
+// ofBounds reports whether e reads the window's bounds and nothing else.
+func (w windowInput) ofBounds(e expr.Expr) bool {
+	return over(e, func(i int) bool { return i >= w.start })
+}
+
+// byPanes aggregates each row of a hop once, in its pane, and merges the panes of each window. A pane is as long as the greatest
+// common divisor of slide and size. The result has the columns of agg; nil when an aggregate does not merge.
+func byPanes(agg *plan.Aggregate) plan.Node {
+	w, ok := windowInputOf(agg)
+	if !ok {
+		return nil
+	}
+	hop, ok := w.bounds.Input.(*plan.ProjectSet)
+	late, early := split(w.where, w.ofBounds)
+	_, keys := split(agg.Groups, w.ofBounds)
+	if !ok || plan.ReadsFrom(w.start, slices.Concat(early, keys, plan.Exprs(&plan.Aggregate{Calls: agg.Calls}))) {
+		return nil
+	}
+	args := hop.Exprs[w.start].(*expr.Call).Args
+	slide, size := args[1].(*expr.Const).Value.Int(), args[2].(*expr.Const).Value.Int()
+	pane := slide
+	for rest := size; rest != 0; {
+		pane, rest = rest, pane%rest
+	}
+	panes := groupedBy(filtered(hop.Input, early), append(keys, plan.BucketStart(pane, args[0])))
+	panes.Panes = true
+	merges := make([]*staged, len(agg.Calls))
+	for i, c := range agg.Calls {
+		s := stagesOf(c)
+		if s == nil {
+			return nil
+		}
+		merges[i] = s.merging(s.addTo(panes), nil, false)
+	}
+	windows := plan.Hop(panes, plan.Identity(panes)[len(keys)], slide, size)
+	columns := plan.Identity(windows)
+	moved := func(e expr.Expr) expr.Expr {
+		if !w.ofBounds(e) {
+			return columns[slices.Index(keys, e)]
+		}
+		return plan.Substitute(e, func(c *expr.Column) expr.Expr { return columns[len(panes.Cols)+c.Index-w.start] })
+	}
+	groups := slices.Clone(agg.Groups)
+	for _, list := range [][]expr.Expr{groups, late} {
+		for i := range list {
+			list[i] = moved(list[i])
+		}
+	}
+	return finished(groupedBy(filtered(windows, late), groups), merges, agg.Cols)
+}
+
+// bySessions computes window_end once for each group where a group is a whole session. Otherwise each new row changes the
+// window_end of all rows of its session. The result has the columns of agg; nil when the groups are others.
+func bySessions(agg *plan.Aggregate) plan.Node {
+	w, ok := windowInputOf(agg)
+	if !ok {
+		return nil
+	}
+	ends, ok := w.bounds.Input.(*plan.Window)
+	if !ok || plan.ReadsFrom(w.start+1, plan.Exprs(&plan.Aggregate{Calls: agg.Calls})) {
+		return nil
+	}
+	last := ends.Calls[0] // over the keys and window_start
+	whole := func(i int) bool { return containsColumn(last.PartitionBy, i) }
+	if slices.ContainsFunc(w.where, func(e expr.Expr) bool { return !over(e, whole) }) {
+		return nil
+	}
+	out := groupedBy(filtered(ends.Input, w.where), last.PartitionBy)
+	p := &plan.Project{Output: agg.Output, Input: out}
+	named := map[int]bool{}
+	for _, g := range agg.Groups {
+		at := slices.IndexFunc(last.PartitionBy, func(e expr.Expr) bool { return plan.Same(e, g) })
+		switch {
+		case at >= 0:
+			p.Exprs = append(p.Exprs, plan.Identity(out)[at])
+		case containsColumn([]expr.Expr{g}, w.start+1):
+			at = len(last.PartitionBy) - 1
+			newest := callColumn(out, plan.AggregateCall{Func: last.Func, Args: last.Args, Typ: last.Typ})
+			p.Exprs = append(p.Exprs, plan.Substitute(w.bounds.Exprs[w.start+1], func(*expr.Column) expr.Expr { return newest }))
+		default:
+			return nil
+		}
+		named[at] = true
+	}
+	if len(named) < len(last.PartitionBy) {
+		return nil
+	}
+	for _, c := range agg.Calls {
+		p.Exprs = append(p.Exprs, callColumn(out, c))
+	}
+	return p
+}

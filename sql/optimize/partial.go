@@ -1,0 +1,158 @@
+package optimize
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// partialOf is the state that an operator itself has behind a column: over a Scan's columns, or over a Project's input.
+func partialOf(n plan.Node, column int) *plan.Partial {
+	switch n := n.(type) {
+	case *plan.Project:
+		return n.Partials[column]
+	case *plan.Scan:
+		if stored := n.Relation.Columns[column].Partial; stored != nil {
+			p := &plan.Partial{Method: stored.Method, Growing: stored.Growing}
+			for _, i := range stored.Columns {
+				p.State = append(p.State, plan.Identity(n)[i])
+			}
+			return p
+		}
+	}
+	return nil
+}
+
+// traced follows a column down to the operator for which find has an answer, and brings the answer's expressions up. It gives n
+// with the columns that they need behind its own, and the answer over those columns. The Node is nil when an operator on the way
+// cannot pass more columns; the answer is nil when there is none.
+func traced(n plan.Node, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
+	var p *plan.Partial
+	switch n := n.(type) {
+	case *plan.Scan:
+		return n, find(n, column)
+	case *plan.Project:
+		return tracedProject(n, column, find)
+	case *plan.Join:
+		return tracedJoin(n, column, find)
+	case *plan.Filter, *plan.Limit, *plan.Secured, *plan.Sort, *plan.With:
+		var in plan.Node
+		if in, p = traced(n.Inputs()[0], column, find); in != nil && p != nil {
+			_, sorts := n.(*plan.Sort)
+			return n.WithInputs([]plan.Node{in}), &plan.Partial{Method: p.Method, Growing: p.Growing && sorts, State: p.State}
+		}
+	case *plan.CTEScan:
+		if n.Binding.Recursive == nil {
+			_, p = traced(n.Binding.Query, column, find)
+		}
+	case *plan.Distinct, *plan.SetOperation, *plan.Window:
+		if in := n.Inputs()[0]; column < len(in.Columns()) {
+			_, p = traced(in, column, find)
+		}
+	}
+	return nil, p
+}
+
+func tracedProject(n *plan.Project, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
+	wide := *n
+	p := find(n, column)
+	if c, ok := n.Exprs[column].(*expr.Column); p == nil && ok && c.Depth == 0 {
+		wide.Input, p = traced(n.Input, c.Index, find)
+	}
+	if p == nil || wide.Input == nil {
+		return nil, p
+	}
+	up := &plan.Partial{Method: p.Method, Growing: p.Growing}
+	for _, e := range p.State {
+		at := slices.IndexFunc(wide.Exprs, func(have expr.Expr) bool { return plan.Same(have, e) })
+		if at < 0 {
+			at, wide.Bounds = len(wide.Exprs), false
+			wide.Output = plan.WithColumn(&wide, fmt.Sprintf("partial state %d", at), e.Type())
+			wide.Exprs = append(slices.Clip(wide.Exprs), e)
+		}
+		up.State = append(up.State, plan.Identity(&wide)[at])
+	}
+	return &wide, up
+}
+
+// tracedJoin passes the columns that a side has already.
+func tracedJoin(n *plan.Join, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
+	side, first := n.Left, 0
+	if width := len(side.Columns()); column >= width {
+		side, first = n.Right, width
+	}
+	in, p := traced(side, column-first, find)
+	if in == nil || p == nil || len(in.Columns()) > len(side.Columns()) {
+		return nil, p
+	}
+	up := &plan.Partial{Method: p.Method}
+	for _, e := range p.State {
+		up.State = append(up.State, plan.Identity(n)[first+e.(*expr.Column).Index])
+	}
+	return n, up
+}
+
+// WithPartials gives the query of a materialized view as the view stores it: the partial states behind its columns follow them.
+func WithPartials(query plan.Node) plan.Node {
+	n, _ := withPartials(query)
+	return n
+}
+
+func withPartials(n plan.Node) (plan.Node, map[int]*plan.Partial) {
+	found := map[int]*plan.Partial{}
+	for i := range n.Columns() {
+		if wide, p := traced(n, i, partialOf); wide != nil && p != nil {
+			n, found[i] = wide, p
+		}
+	}
+	return n, found
+}
+
+// StorePartials gives a new materialized view the hidden columns of WithPartials, and gives that query.
+func StorePartials(rel *catalog.Relation, query plan.Node) plan.Node {
+	n, found := withPartials(query)
+	for _, c := range n.Columns()[len(rel.Columns):] {
+		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type, Hidden: true})
+	}
+	for i, p := range found {
+		stored := &catalog.Partial{Method: p.Method, Growing: p.Growing}
+		for _, e := range p.State {
+			stored.Columns = append(stored.Columns, e.(*expr.Column).Index)
+		}
+		rel.Columns[i].Partial = stored
+	}
+	return n
+}
+
+// onlyGrows reports whether no row ever leaves the result of n.
+func onlyGrows(n plan.Node) bool {
+	switch n := n.(type) {
+	case *plan.Scan:
+		return n.Relation.Kind == catalog.Stream
+	case *plan.Filter, *plan.Project:
+		return !slices.ContainsFunc(plan.Exprs(n), changing) && onlyGrows(n.Inputs()[0])
+	}
+	return false
+}
+
+// changing reports whether e may give another value for the same row later.
+func changing(e expr.Expr) bool {
+	found := expr.HasSubquery(e) || plan.Volatile(e)
+	expr.Walk(e, func(e expr.Expr) bool {
+		c, ok := e.(*expr.Call)
+		found = found || ok && len(c.Args) == 0 && c.Func.Volat != expr.Immutable
+		return !found
+	})
+	return found
+}
+
+// groupsByKey reports whether an Aggregate groups a relation by its key alone, so that an updated row stays in its group.
+func groupsByKey(agg *plan.Aggregate) bool {
+	scan, ok := agg.Input.(*plan.Scan)
+	return ok && !slices.ContainsFunc(agg.Groups, func(e expr.Expr) bool {
+		return changing(e) || !over(e, func(i int) bool { return slices.Contains(scan.Relation.Key, i) })
+	})
+}

@@ -1,0 +1,179 @@
+package optimize
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// push puts conditions over n's columns as far down in n as they can stand, and does the same with those in n. No condition
+// calls a volatile function.
+func push(n plan.Node, conds []expr.Expr) plan.Node {
+	switch n := n.(type) {
+	case *plan.Filter:
+		return pushFilter(n, conds)
+	case *plan.Project:
+		down, up := split(conds, func(c expr.Expr) bool { return movable(c, n.Exprs) })
+		p := *n
+		p.Input = push(n.Input, replaced(down, n.Exprs))
+		return filtered(&p, up)
+	case *plan.ProjectSet:
+		down, up := split(conds, func(c expr.Expr) bool { return movable(c, n.Exprs) })
+		p := *n
+		p.Input = push(n.Input, replaced(down, n.Exprs))
+		return filtered(&p, up)
+	case *plan.Sort:
+		return &plan.Sort{Input: push(n.Input, conds), Keys: n.Keys}
+	case *plan.Distinct:
+		return pushDistinct(n, conds)
+	case *plan.Limit:
+		l := *n
+		l.Input = push(n.Input, nil)
+		return filtered(&l, conds)
+	case *plan.LockRows:
+		return filtered(&plan.LockRows{Input: push(n.Input, nil), Leaves: n.Leaves, Again: push(n.Again, nil)}, conds)
+	case *plan.Aggregate:
+		return pushAggregate(n, conds)
+	case *plan.GapFill:
+		return pushGapFill(n, conds)
+	case *plan.Window:
+		return pushWindow(n, conds)
+	case *plan.SetOperation:
+		return pushSets(n, conds)
+	case *plan.With:
+		for _, b := range n.Bindings {
+			if b.Query != nil {
+				b.Query = push(b.Query, nil)
+			}
+			if b.Recursive != nil {
+				b.Recursive = push(b.Recursive, nil)
+			}
+		}
+		return &plan.With{Bindings: n.Bindings, Body: push(n.Body, conds)}
+	case *plan.Join:
+		return pushJoin(n, conds)
+	}
+	return filtered(n, conds)
+}
+
+// filtered puts conditions above an operator.
+func filtered(n plan.Node, conds []expr.Expr) plan.Node {
+	if len(conds) == 0 {
+		return n
+	}
+	if f, ok := n.(*plan.Filter); ok {
+		return &plan.Filter{Input: f.Input, Cond: expr.Conjunction(append(expr.Conjuncts(f.Cond), conds...))}
+	}
+	return &plan.Filter{Input: n, Cond: expr.Conjunction(conds)}
+}
+
+// split keeps the order of the conditions on both sides.
+func split(conds []expr.Expr, down func(expr.Expr) bool) (yes, no []expr.Expr) {
+	for _, c := range conds {
+		if down(c) {
+			yes = append(yes, c)
+		} else {
+			no = append(no, c)
+		}
+	}
+	return yes, no
+}
+
+func pushFilter(n *plan.Filter, conds []expr.Expr) plan.Node {
+	own, rest := split(expr.Conjuncts(n.Cond), func(c expr.Expr) bool { return !plan.Volatile(c) })
+	own = slices.DeleteFunc(own, isTrue)
+	return filtered(push(n.Input, append(own, conds...)), rest)
+}
+
+func isTrue(e expr.Expr) bool {
+	c, ok := e.(*expr.Const)
+	return ok && !c.Value.IsNull() && c.Value.Bool()
+}
+
+// movable reports whether a condition can be computed below a projection.
+func movable(cond expr.Expr, exprs []expr.Expr) bool {
+	plain := !expr.HasSubquery(cond)
+	ok := true
+	plan.EachColumn(cond, func(c *expr.Column) {
+		e := exprs[c.Index]
+		if _, column := e.(*expr.Column); column {
+			return
+		}
+		ok = ok && plain && !plan.Volatile(e) && !expr.HasSubquery(e) && !expr.HasSet(e)
+	})
+	return ok && expr.Substitutable([]expr.Expr{cond}, exprs)
+}
+
+// replaced gives conditions with what their columns stand for.
+func replaced(conds, exprs []expr.Expr) []expr.Expr {
+	out := make([]expr.Expr, len(conds))
+	for i, c := range conds {
+		out[i] = expr.Fold(plan.Substitute(c, func(c *expr.Column) expr.Expr { return exprs[c.Index] }))
+	}
+	return out
+}
+
+// over reports whether all columns that a condition reads satisfy ok; there must be one.
+func over(cond expr.Expr, ok func(i int) bool) bool {
+	all, some := true, false
+	plan.EachColumn(cond, func(c *expr.Column) {
+		all, some = all && ok(c.Index), true
+	})
+	return all && some
+}
+
+func pushDistinct(n *plan.Distinct, conds []expr.Expr) plan.Node {
+	down, up := split(conds, func(c expr.Expr) bool {
+		return n.On == nil || over(c, func(i int) bool { return containsColumn(n.On, i) })
+	})
+	return filtered(&plan.Distinct{Input: push(n.Input, down), On: n.On}, up)
+}
+
+func containsColumn(list []expr.Expr, i int) bool {
+	return slices.ContainsFunc(list, func(e expr.Expr) bool {
+		c, ok := e.(*expr.Column)
+		return ok && c.Depth == 0 && c.Index == i
+	})
+}
+
+// pushAggregate moves conditions on what all grouping sets have in common below the grouping.
+func pushAggregate(n *plan.Aggregate, conds []expr.Expr) plan.Node {
+	down, up := split(conds, func(c expr.Expr) bool {
+		grouped := over(c, func(i int) bool {
+			return i < len(n.Groups) && !slices.ContainsFunc(n.Sets, func(s []int) bool { return !slices.Contains(s, i) })
+		})
+		return grouped && movable(c, slices.Concat(n.Groups, make([]expr.Expr, len(n.Cols)-len(n.Groups))))
+	})
+	a := *n
+	a.Input = push(n.Input, replaced(down, n.Groups))
+	return filtered(&a, up)
+}
+
+// pushWindow moves conditions below window functions when they keep or drop whole partitions.
+func pushWindow(n *plan.Window, conds []expr.Expr) plan.Node {
+	width := len(n.Input.Columns())
+	down, up := split(conds, func(c expr.Expr) bool {
+		return over(c, func(i int) bool {
+			return i < width && !slices.ContainsFunc(n.Calls, func(call plan.WindowCall) bool { return !containsColumn(call.PartitionBy, i) })
+		})
+	})
+	w := *n
+	w.Input = push(n.Input, down)
+	return filtered(&w, up)
+}
+
+func pushSets(n *plan.SetOperation, conds []expr.Expr) plan.Node {
+	down, up := split(conds, func(c expr.Expr) bool { return !expr.HasSubquery(c) })
+	s := *n
+	s.Left, s.Right = push(n.Left, down), push(n.Right, down)
+	return filtered(&s, up)
+}
+
+// pushGapFill moves conditions below the filling when they keep or drop whole series.
+func pushGapFill(n *plan.GapFill, conds []expr.Expr) plan.Node {
+	down, up := split(conds, func(c expr.Expr) bool {
+		return over(c, func(i int) bool { return slices.Contains(n.Series, i) })
+	})
+	return filtered(n.WithInputs([]plan.Node{push(n.Input, down)}), up)
+}

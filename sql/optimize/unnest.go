@@ -1,0 +1,152 @@
+package optimize
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// Unnest rewrites the top operator of a decorrelated plan for a circuit: subqueries in its expressions become joins below it,
+// lateral ones unless a plain one serves, and a lateral join of the first rows in an order becomes a ranking or a NearestJoin.
+// It gives n itself when nothing is to be done. A circuit calls it for each operator on its way down.
+func Unnest(n plan.Node) plan.Node {
+	if j, ok := n.(*plan.Join); ok && j.Lateral {
+		return joinFirstRows(j)
+	}
+	if a, ok := n.(*plan.Aggregate); ok {
+		n = withInputOrder(a)
+	}
+	if !plan.HasSubquery(n) {
+		return n
+	}
+	switch n := n.(type) {
+	case *plan.Project, *plan.ProjectSet, *plan.Aggregate:
+		return subqueriesBelow(n)
+	case *plan.Filter:
+		nested, plain := split(expr.Conjuncts(n.Cond), expr.HasSubquery)
+		first := subqueriesBelow(&plan.Filter{Input: filtered(n.Input, plain), Cond: nested[0]})
+		return Unnest(filtered(&plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: first, Exprs: plan.Identity(n)}, nested[1:]))
+	case *plan.Join:
+		if nested, plain := split(expr.Conjuncts(n.Cond), expr.HasSubquery); n.Kind == plan.Inner && len(nested) > 0 {
+			j := *n
+			j.Cond = expr.Conjunction(plain)
+			return Unnest(filtered(&j, nested))
+		}
+	}
+	return n
+}
+
+// withInputOrder writes out the order that array_agg and its kin get from a sorted subquery.
+func withInputOrder(a *plan.Aggregate) *plan.Aggregate {
+	in := a.Input
+	if l, ok := in.(*plan.Limit); ok {
+		in = l.Input
+	}
+	sorted, ok := in.(*plan.Sort)
+	if !ok {
+		return a
+	}
+	for i, c := range a.Calls {
+		if strings.HasSuffix(c.Func.Name, "_agg") && len(c.OrderBy) == 0 && !c.Distinct {
+			ordered := *a
+			ordered.Calls = slices.Clone(a.Calls)
+			ordered.Calls[i].OrderBy, a = sorted.Keys, &ordered
+		}
+	}
+	return a
+}
+
+// subqueriesBelow joins the values of an operator's subqueries to its input.
+func subqueriesBelow(n plan.Node) plan.Node {
+	in := n.Inputs()[0]
+	out := n.MapExprs(func(e expr.Expr) expr.Expr {
+		return expr.RewriteDown(e, func(e expr.Expr) (expr.Expr, bool) {
+			s, ok := e.(*expr.Subquery)
+			switch {
+			case !ok && !guardsSubquery(e):
+				return nil, false
+			case ok && isMembership(s):
+				e, in = joinMembership(in, s)
+				return e, true
+			case ok && s.Kind == expr.Scalar && s.Typ.OID != row.Record && limitedToOne(s.Plan.(plan.Node)):
+				in = beside(plan.Left, in, s.Plan.(plan.Node), s.Correlated)
+			default:
+				value := &plan.Values{Output: plan.Output{Cols: []plan.Column{{Name: "value", Type: e.Type()}}}, Rows: [][]expr.Expr{{plan.Raise(e, 1)}}}
+				in = beside(plan.Inner, in, markCorrelated(value), true)
+			}
+			return lastColumn(in), true
+		})
+	})
+	return out.WithInputs([]plan.Node{in})
+}
+
+// guardsSubquery reports whether e may skip a scalar subquery that can fail with more than one row. Such an e stays whole.
+func guardsSubquery(e expr.Expr) (found bool) {
+	switch e.(type) {
+	case *expr.Case, *expr.Coalesce, *expr.And, *expr.Or:
+		expr.Walk(e, func(e expr.Expr) bool {
+			s, ok := e.(*expr.Subquery)
+			found = found || ok && s.Kind == expr.Scalar && !limitedToOne(s.Plan.(plan.Node))
+			return !found
+		})
+	}
+	return found
+}
+
+func limitedToOne(n plan.Node) bool {
+	if p, ok := n.(*plan.Project); ok {
+		return limitedToOne(p.Input)
+	}
+	l, ok := n.(*plan.Limit)
+	return ok && fixedCount(l) == 1
+}
+
+// fixedCount is the constant number of rows that a limit lets pass, or 0.
+func fixedCount(l *plan.Limit) int64 {
+	if c, ok := l.Count.(*expr.Const); ok && !l.WithTies && !c.Value.IsNull() {
+		return max(c.Value.Int(), 0)
+	}
+	return 0
+}
+
+// beside joins two plans without a condition.
+func beside(kind plan.JoinKind, left, right plan.Node, lateral bool) *plan.Join {
+	return &plan.Join{Output: plan.Output{Cols: slices.Concat(left.Columns(), right.Columns())}, Kind: kind, Left: left, Right: right, Lateral: lateral}
+}
+
+func lastColumn(n plan.Node) expr.Expr { return plan.ColumnAt(n, len(n.Columns())-1) }
+
+// computing projects expressions as columns without names.
+func computing(n plan.Node, exprs ...expr.Expr) *plan.Project {
+	p := &plan.Project{Input: n, Exprs: exprs}
+	for _, e := range exprs {
+		p.Cols = append(p.Cols, plan.Column{Type: e.Type()})
+	}
+	return p
+}
+
+func truthValue(b bool) expr.Expr { return &expr.Const{Value: row.NewBool(b), Typ: row.T(row.Bool)} }
+
+// isMembership reports whether a subquery is "value IN (a query that is the same for all rows)".
+func isMembership(s *expr.Subquery) bool {
+	return s.Kind == expr.AnyOf && !s.Correlated && len(s.Left) == 1 && s.Ops[0].Hashable() && !expr.HasSubquery(s.Left[0]) && s.Left[0].Type().OID != row.Record
+}
+
+// joinMembership gives the three-valued result of IN by two joins: with the query's distinct values, and with one row that
+// says whether they hold a NULL, and is NULL when there are none.
+func joinMembership(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node) {
+	query := s.Plan.(plan.Node)
+	values := &plan.CTEScan{Output: plan.Output{Cols: query.Columns()}, Binding: &plan.Binding{Name: "in", Cols: query.Columns(), Query: &plan.Distinct{Input: query}}}
+	matched := beside(plan.Left, left, values, false)
+	setKeys(matched, []expr.Expr{&expr.Call{Func: s.Ops[0], Args: []expr.Expr{s.Left[0], lastColumn(matched)}, Typ: row.T(row.Bool)}})
+	anyNull := plan.AggregateCall{Func: expr.Lookup("bool_or", row.Bool), Args: []expr.Expr{&expr.IsNull{Arg: lastColumn(values)}}, Typ: row.T(row.Bool)}
+	j := beside(plan.Inner, matched, &plan.Aggregate{Output: plan.Output{Cols: []plan.Column{{Type: row.T(row.Bool)}}}, Input: values, Calls: []plan.AggregateCall{anyNull}}, false)
+	return &expr.Case{Typ: row.T(row.Bool), Else: truthValue(false), Whens: []expr.When{
+		{Cond: &expr.IsNull{Arg: lastColumn(matched), Negated: true}, Then: truthValue(true)},
+		{Cond: &expr.IsNull{Arg: lastColumn(j)}, Then: truthValue(false)},
+		{Cond: &expr.Or{Args: []expr.Expr{lastColumn(j), &expr.IsNull{Arg: s.Left[0]}}}, Then: &expr.Const{Typ: row.T(row.Bool)}},
+	}}, j
+}

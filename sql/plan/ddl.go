@@ -1,0 +1,269 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// CreateRelation is CREATE TABLE, MATERIALIZED VIEW, VIEW, and CREATE TABLE AS: Relation has no id yet.
+type CreateRelation struct {
+	definition
+	Relation    *catalog.Relation
+	IfNotExists bool
+	// Replace is CREATE OR REPLACE VIEW.
+	Replace bool
+	// Query is the checked query of a view or CREATE TABLE AS.
+	Query Node
+	// Fill is set when the new table is filled from Query (CREATE TABLE AS).
+	Fill     bool
+	WithData bool
+	// Sequences are made with the table, for its serial and identity columns.
+	Sequences []NewSequence
+}
+
+// Tag depends on the kind of relation.
+func (s *CreateRelation) Tag() string {
+	switch s.Relation.Kind {
+	case catalog.MaterializedView:
+		return "CREATE MATERIALIZED VIEW"
+	case catalog.View:
+		return "CREATE VIEW"
+	}
+	if s.Fill {
+		return "SELECT"
+	}
+	return "CREATE TABLE"
+}
+
+// CreateIndex is CREATE INDEX.
+type CreateIndex struct {
+	definition
+	Table *catalog.Relation
+	Index catalog.Index
+	// Exprs are those that Table has then.
+	Exprs       []catalog.Expr
+	IfNotExists bool
+	// Concurrently is refused in a transaction block, as in PostgreSQL. Nobody waits for an index here anyway.
+	Concurrently bool
+}
+
+func (*CreateIndex) Tag() string { return "CREATE INDEX" }
+
+// Drop is DROP TABLE, VIEW, MATERIALIZED VIEW, INDEX. Missing names with IF EXISTS are in Missing.
+type Drop struct {
+	definition
+	What      string // TABLE, VIEW, MATERIALIZED VIEW, INDEX, SCHEMA
+	Relations []*catalog.Relation
+	Indexes   []IndexRef
+	Schemas   []string
+	Types     []*catalog.UserType
+	Missing   []string
+	Cascade   bool
+	// Along is what CASCADE drops with them.
+	Along []Dependent
+}
+
+func (s *Drop) Tag() string { return "DROP " + s.What }
+
+// IndexRef is an index of a table.
+type IndexRef struct {
+	Table *catalog.Relation
+	Index catalog.Index
+}
+
+// Dependent is something that cannot stay without what a statement drops: a view, or a foreign key of a table that stays.
+type Dependent struct {
+	// Text names it as PostgreSQL's messages do: "view v", "constraint c on table t".
+	Text string
+	// Relation is the view, or the table whose constraint Constraint is; nil of a default, which goes with its sequence.
+	Relation   *catalog.Relation
+	Constraint string
+	On         string // what it depends on: "table t"
+}
+
+// ConstraintRef is a constraint of a table.
+type ConstraintRef struct {
+	Table *catalog.Relation
+	Name  string
+}
+
+// Alter is ALTER TABLE and its kin: the relation as it is to be.
+type Alter struct {
+	definition
+	Old *catalog.Relation
+	// New is nil when there is nothing to change.
+	New  *catalog.Relation
+	What string // the command tag: ALTER TABLE, ALTER VIEW...
+	// Once are columns of New whose value in the rows that are there is one for all, computed when the statement runs.
+	Once []SetColumn
+	// Compute are columns of New that are computed for every row, over Old's columns, or without an expression taken from the sequence that
+	// is made with them. Rekeyed says that New's rows have another key.
+	Compute []SetColumn
+	Rekeyed bool
+	// CheckNotNull lists columns (of New) that became NOT NULL and must be checked.
+	CheckNotNull []int
+	// CheckUnique lists the indexes, CheckRows the checks and CheckReferences the foreign keys of New that the rows which
+	// are there must be checked for.
+	CheckUnique, CheckRows, CheckReferences []int
+	// Sequences are made for new identity columns, AlteredSequences changed, and those of Unowned dropped.
+	Sequences        []NewSequence
+	AlteredSequences []*AlterSequence
+	Unowned          []delta.RelationID
+	// Along is what CASCADE drops; Readers are the views that name what was renamed, as they are to be.
+	Along   []Dependent
+	Readers []*catalog.Relation
+	Notices []string
+}
+
+// Rewrites reports whether every row must be written anew.
+func (s *Alter) Rewrites() bool { return s.Rekeyed || len(s.Compute) > 0 }
+
+func (s *Alter) Tag() string { return s.What }
+
+// CreateSchema is CREATE SCHEMA.
+type CreateSchema struct {
+	definition
+	Name        string
+	IfNotExists bool
+	Owner       *RoleName // AUTHORIZATION
+	// Elements are the statements that make what stands in it.
+	Elements []string
+}
+
+func (*CreateSchema) Tag() string { return "CREATE SCHEMA" }
+
+// Comment is COMMENT ON a relation, one of its columns (Column -1: none), an index or constraint of it, or a schema.
+type Comment struct {
+	definition
+	Relation *catalog.Relation
+	Column   int
+	// Part is "index NAME" or "constraint NAME".
+	Part string
+	// Schema is the schema that is meant; then there is no Relation.
+	Schema string
+	Text   string
+}
+
+func (*Comment) Tag() string { return "COMMENT" }
+
+// ColumnOf is a column of a table; no Table: OWNED BY NONE.
+type ColumnOf struct {
+	Table  *catalog.Relation
+	Column int
+}
+
+// CreateSequence is CREATE SEQUENCE. Owner is nil without OWNED BY.
+type CreateSequence struct {
+	definition
+	Relation    *catalog.Relation
+	IfNotExists bool
+	Owner       *ColumnOf
+}
+
+// AlterSequence is ALTER SEQUENCE: the sequence as it is to be. With Restart it begins at New.Sequence.First.
+type AlterSequence struct {
+	definition
+	Old, New *catalog.Relation
+	Restart  bool
+	Owner    *ColumnOf
+}
+
+// NewSequence is the sequence of a serial or identity column: its values are the column's default.
+type NewSequence struct {
+	Column   int
+	Relation *catalog.Relation
+}
+
+// Tag is the command tag.
+func (*CreateSequence) Tag() string { return "CREATE SEQUENCE" }
+
+// Tag is the command tag.
+func (*AlterSequence) Tag() string { return "ALTER SEQUENCE" }
+
+// CreateType is CREATE TYPE ... AS ENUM and CREATE DOMAIN; the type has no id yet.
+type CreateType struct {
+	definition
+	Type *catalog.UserType
+}
+
+// AlterType is ALTER TYPE and ALTER DOMAIN: the type as it is to be. Notice, when not "", is why nothing changes.
+type AlterType struct {
+	definition
+	Old, New *catalog.UserType
+	Notice   string
+	// CheckValues says that the values that are there must be checked again.
+	CheckValues bool
+	// Word is the tag of COMMENT ON.
+	Word string
+}
+
+// Tag is the command tag.
+func (s *CreateType) Tag() string {
+	if s.Type.Domain != nil {
+		return "CREATE DOMAIN"
+	}
+	return "CREATE TYPE"
+}
+
+// Tag is the command tag.
+func (s *AlterType) Tag() string {
+	if s.Word != "" {
+		return s.Word
+	}
+	if s.New.Domain != nil {
+		return "ALTER DOMAIN"
+	}
+	return "ALTER TYPE"
+}
+
+// Database is CREATE, DROP and ALTER DATABASE.
+type Database struct {
+	definition
+	What             DatabaseAction
+	Name, NewName    string
+	Template         string
+	Owner            string
+	MissingOK, Force bool
+}
+
+// DatabaseAction is the statement's tag.
+type DatabaseAction string
+
+// The actions.
+const (
+	CreateDatabase DatabaseAction = "CREATE DATABASE"
+	DropDatabase   DatabaseAction = "DROP DATABASE"
+	AlterDatabase  DatabaseAction = "ALTER DATABASE"
+)
+
+// Tag is the command tag.
+func (d *Database) Tag() string { return string(d.What) }
+
+func (s *CreateRelation) Input() Node { return s.Query }
+
+// ChangesCatalog is false for a temporary relation, and for a view that becomes temporary because it reads one.
+func (s *CreateRelation) ChangesCatalog() bool {
+	return shared(s.Relation) && !slices.ContainsFunc(s.Relation.DependsOn, catalog.IsTemporary)
+}
+
+func (s *CreateIndex) ChangesCatalog() bool    { return shared(s.Table) }
+func (s *Alter) ChangesCatalog() bool          { return shared(s.Old) }
+func (s *Comment) ChangesCatalog() bool        { return shared(s.Relation) }
+func (s *CreateSequence) ChangesCatalog() bool { return shared(s.Relation) }
+func (s *AlterSequence) ChangesCatalog() bool  { return shared(s.Old) }
+
+func (s *Drop) ChangesCatalog() bool {
+	return len(s.Relations)+len(s.Indexes) == 0 || slices.ContainsFunc(s.Relations, shared) ||
+		slices.ContainsFunc(s.Indexes, func(x IndexRef) bool { return shared(x.Table) })
+}
+
+// shared reports whether a definition is about anything but a temporary relation.
+func shared(r *catalog.Relation) bool { return r == nil || r.Schema != catalog.TemporarySchema }
+
+// Unbound is a definition that did not fit the catalog when it was prepared. It is analyzed again under the catalog lock,
+// because the lock's holder may be about to change that.
+type Unbound struct{ definition }
+
+func (*Unbound) Tag() string { return "DDL" }

@@ -1,0 +1,55 @@
+package plan
+
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// IndexProgram is a relation's Exprs, checked and compiled: what the catalog computes entries with, and what conditions are compared to.
+type IndexProgram struct {
+	Exprs []expr.Expr
+	eval  []expr.Evaluator
+}
+
+// NewIndexProgram compiles the checked expressions of a relation's indexes.
+func NewIndexProgram(exprs []expr.Expr) (*IndexProgram, error) {
+	p := &IndexProgram{Exprs: exprs, eval: make([]expr.Evaluator, len(exprs))}
+	for i, e := range exprs {
+		var err error
+		if p.eval[i], err = expr.Compile(e); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+// Value implements catalog.Program.
+func (p *IndexProgram) Value(i int, r row.Row) row.Value {
+	v, err := p.Try(i, r)
+	if err != nil {
+		return row.Null
+	}
+	return v
+}
+
+// Try is Value with the reason why it fails: a row is let in only when it does not.
+func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) { return p.eval[i](&expr.Ctx{}, r) }
+
+// ProgramOf gives a relation's program; nil when its indexes have columns alone.
+func ProgramOf(r *catalog.Relation) *IndexProgram {
+	p, _ := r.Program.(*IndexProgram)
+	return p
+}
+
+// IndexExprPlace is the negative place of an expression that an index of r has; 0: none.
+func IndexExprPlace(r *catalog.Relation, e expr.Expr) int {
+	if p := ProgramOf(r); p != nil {
+		for i, own := range p.Exprs {
+			if expr.Equal(own, e) {
+				return -1 - i
+			}
+		}
+	}
+	return 0
+}

@@ -1,0 +1,117 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+)
+
+// EachNode visits all operators, those of subqueries in expressions and of bindings too.
+func EachNode(n Node, visit func(Node)) {
+	Walk(n, func(n Node) bool {
+		visit(n)
+		for _, e := range Exprs(n) {
+			expr.Walk(e, func(e expr.Expr) bool {
+				if s, ok := e.(*expr.Subquery); ok {
+					EachNode(s.Plan.(Node), visit)
+				}
+				return true
+			})
+		}
+		return true
+	})
+}
+
+// CountReads counts the scans of a binding, in subqueries too.
+func CountReads(n Node, b *Binding) int {
+	count := 0
+	EachNode(n, func(n Node) {
+		if s, ok := n.(*CTEScan); ok && s.Binding == b {
+			count++
+		}
+	})
+	return count
+}
+
+// Reaches reports whether a plan has a column of the query level at a distance around it.
+func Reaches(n Node, distance int) bool {
+	found := false
+	WalkAll(n, func(e expr.Expr, depth int) {
+		if c, ok := e.(*expr.Column); ok && c.Depth == depth+distance {
+			found = true
+		}
+	})
+	return found
+}
+
+// Volatile reports whether an expression calls a volatile function, in subqueries too.
+func Volatile(e expr.Expr) bool {
+	found := false
+	WalkExpr(e, 0, func(e expr.Expr, _ int) {
+		c, ok := e.(*expr.Call)
+		found = found || ok && c.Func.Volat == expr.Volatile
+	})
+	return found
+}
+
+// ReadsFrom reports whether one of the expressions reads a column at or behind a place.
+func ReadsFrom(place int, es []expr.Expr) (found bool) {
+	for _, e := range es {
+		EachColumn(e, func(c *expr.Column) { found = found || c.Index >= place })
+	}
+	return found
+}
+
+// SortExprs returns the expressions of an order.
+func SortExprs(keys []SortKey) []expr.Expr {
+	out := make([]expr.Expr, len(keys))
+	for i, k := range keys {
+		out[i] = k.Expr
+	}
+	return out
+}
+
+// Modifies reports whether a query writes, in its WITH.
+func Modifies(n Node) bool {
+	w, ok := n.(*With)
+	if !ok {
+		return false
+	}
+	for _, b := range w.Bindings {
+		if b.Modify != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// HasSubquery reports whether an operator's own expressions have a subquery.
+func HasSubquery(n Node) bool { return slices.ContainsFunc(Exprs(n), expr.HasSubquery) }
+
+// Placeholder is an expression that the binder puts in the place of a call until the call's operator exists.
+type Placeholder interface {
+	expr.Expr
+	// Same reports whether other is a placeholder of an equal call.
+	Same(other expr.Expr) bool
+}
+
+// Same is expr.Equal that also compares placeholders.
+func Same(a, b expr.Expr) bool {
+	if p, ok := a.(Placeholder); ok {
+		return p.Same(b)
+	}
+	return expr.Equal(a, b)
+}
+
+// SameKeys reports whether two orders are equal.
+func SameKeys(a, b []SortKey) bool {
+	return slices.EqualFunc(a, b, func(x, y SortKey) bool {
+		return x.Desc == y.Desc && x.NullsFirst == y.NullsFirst && Same(x.Expr, y.Expr)
+	})
+}
+
+// SameCall reports whether two aggregate calls are equal.
+func SameCall(a, b *AggregateCall) bool {
+	return a == b || a.Func == b.Func && a.Distinct == b.Distinct && a.Star == b.Star && a.Typ == b.Typ && slices.EqualFunc(a.Args, b.Args, Same) &&
+		Same(a.Filter, b.Filter) && SameKeys(a.OrderBy, b.OrderBy) && slices.EqualFunc(a.Direct, b.Direct, Same)
+}

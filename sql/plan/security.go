@@ -1,0 +1,32 @@
+package plan
+
+import "github.com/miracledb/miracledb/sql/expr"
+
+// Secured is a table of which policies hide rows: a Filter over its Scan. No condition from above is computed below it, whatever is cheaper: its
+// error, or how long it takes, would tell of rows that are hidden.
+type Secured struct{ Input Node }
+
+// HasSecured reports whether policies hide rows from a plan.
+func HasSecured(n Node) bool {
+	found := false
+	EachNode(n, func(n Node) {
+		_, is := n.(*Secured)
+		found = found || is
+	})
+	return found
+}
+
+// RowPolicy is what policies demand of a row that is written, over the table's columns.
+type RowPolicy struct {
+	// Name is that of a restrictive policy, "" for what the others allow together.
+	Name string
+	Cond expr.Expr
+	// Existing is set for what ON CONFLICT demands of the row that is there.
+	Existing bool
+}
+
+// ViewCheck is what WITH CHECK OPTION demands of a row that was written through a view, over the table's columns.
+type ViewCheck struct {
+	View string
+	Cond expr.Expr
+}
