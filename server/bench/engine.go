@@ -22,7 +22,7 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
-	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -77,7 +77,7 @@ type engineView struct{ *ivm.Program }
 
 // view compiles a query; one that would be recomputed whole is an error.
 func (e *engine) view(query string) (engineView, error) {
-	p, err := session.CompileView(&catalog.Relation{ID: e.catalog.NextID(), Kind: catalog.MaterializedView, Query: query}, e.catalog, nil)
+	p, err := schemachange.CompileView(&catalog.Relation{ID: e.catalog.NextID(), Kind: catalog.MaterializedView, Query: query}, e.catalog, nil)
 	return engineView{p}, err
 }
 

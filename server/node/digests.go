@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/sql/ivm"
-	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -134,7 +134,7 @@ func dependsOnTicks(snap *catalog.Snapshot, rel *catalog.Relation, known map[del
 	if is, ok := known[rel.ID]; ok || rel.Kind != catalog.MaterializedView {
 		return is
 	}
-	p, err := session.InspectView(rel, snap)
+	p, err := schemachange.InspectView(rel, snap)
 	known[rel.ID] = rel.Final || err != nil || p.Class == ivm.Recompute || slices.ContainsFunc(rel.DependsOn, func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
 		return ok && dependsOnTicks(snap, in, known)

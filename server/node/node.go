@@ -31,6 +31,7 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/pgwire"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -273,7 +274,7 @@ func (n *Node) codec(rel *catalog.Relation) (*ingest.Codec, error) {
 
 // compile compiles a view against the catalog as it was when the view was made.
 func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
-	return session.CompileView(rel, snap, query)
+	return schemachange.CompileView(rel, snap, query)
 }
 
 // defined keeps a table's topic under the sequencer's order, and topics that want schemas under the registry's.

@@ -206,7 +206,7 @@ func state(err error) codes.Code {
 	return ""
 }
 
-// condition is expression + coerce to boolean: "argument of WHERE must be type row.T(row.Bool), not type integer" (42804).
+// condition is expression + coerce to boolean: "argument of WHERE must be type boolean, not type integer" (42804).
 func (a *analyzer) condition(s *scope, n *pg.Node, in place, what string) (expr.Expr, error) {
 	e, err := a.expression(s, n, in)
 	if err != nil {

@@ -308,7 +308,7 @@ func (a *analyzer) inOne(op string, left, right expr.Expr, n *pg.Node, x *pg.A_E
 	}
 	e, err := a.operatorAt(op, left, right, x.Location, parse.Location(x.Lexpr), parse.Location(n))
 	if err == nil && e.Type().OID != row.Bool {
-		return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "argument of IN must be type row.T(row.Bool), not type %s", expr.TypeName(e.Type().OID)))
+		return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "argument of IN must be type boolean, not type %s", expr.TypeName(e.Type().OID)))
 	}
 	return e, err
 }
@@ -368,7 +368,7 @@ func (a *analyzer) compareRows(op string, left, right []expr.Expr, x *pg.A_Expr)
 			return nil, err
 		}
 		if t := tests[i].Type(); t.OID != row.Bool {
-			return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type row.T(row.Bool), not type %s", expr.TypeName(t.OID)))
+			return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type boolean, not type %s", expr.TypeName(t.OID)))
 		}
 	}
 	switch {

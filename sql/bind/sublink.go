@@ -122,7 +122,7 @@ func (a *analyzer) compareColumns(e *expr.Subquery, op string, fields []expr.Exp
 			return a.at(loc, err)
 		}
 		if result.OID != row.Bool {
-			return a.at(loc, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type row.T(row.Bool), not type %s", expr.TypeName(result.OID)))
+			return a.at(loc, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type boolean, not type %s", expr.TypeName(result.OID)))
 		}
 		left, err := a.coerce(fields[i], castTo[0], expr.Implicit, locs[i], "")
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind"
@@ -44,9 +45,8 @@ func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 }
 
 // Changes opens changes(): see exec.ChangeSource.
-func (src *source) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
-	s := src.s
-	rel, ok := s.db.o.Catalog.Current().ByID(relationID(args[plan.ChangesRelation].Int()))
+func (s reading) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
+	rel, ok := s.db.o.Catalog.Current().ByID(delta.RelationID(args[plan.ChangesRelation].Int()))
 	switch {
 	case !ok:
 		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "changes() follows committed relations only")
@@ -57,7 +57,7 @@ func (src *source) Changes(ctx context.Context, args row.Row, columns []row.Type
 	if err != nil {
 		return nil, err
 	}
-	return &changeRows{s: s, ctx: ctx, changes: changes, rel: rel, role: s.who().Role.OID, follow: args[plan.ChangesFollow].Bool()}, nil
+	return &changeRows{s: s.Session, ctx: ctx, changes: changes, rel: rel, role: s.who().Role.OID, follow: args[plan.ChangesFollow].Bool()}, nil
 }
 
 // changeRows is the row executor's iterator over Changes.
@@ -132,7 +132,7 @@ func newEndlessRows(s *Session, rows batches) *endlessRows {
 }
 
 func (e *endlessRows) Next(context.Context) ([]row.Row, error) {
-	defer func(door func() error) { e.s.waiting, e.s.fetching = door, false }(e.s.waiting)
+	defer func(before func() error) { e.s.waiting, e.s.fetching = before, false }(e.s.waiting)
 	e.s.fetching = true
 	e.s.waiting = func() error {
 		if !e.yield(nil, errCaughtUp) {

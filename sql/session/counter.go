@@ -213,3 +213,13 @@ func (d *Database) SaveCounters(ctx context.Context) error {
 	}
 	return nil
 }
+
+// lastValue returns the newest value of a sequence.
+func (d *Database) lastValue(ctx context.Context, sequence *catalog.Relation) (int64, error) {
+	c, err := d.counter(ctx, sequence)
+	if err != nil {
+		return 0, err
+	}
+	last, _, _ := c.state()
+	return last, nil
+}

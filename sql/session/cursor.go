@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"errors"
 	"io"
 	"slices"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -45,7 +45,7 @@ const implicitScroll = 4 * limit.MiB
 // cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
 const cursorMemory = 8 * limit.MiB
 
-func (s *Session) declare(ctx context.Context, st *plan.DeclareCursor, args []row.Value) error {
+func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, args []row.Value) error {
 	if !s.inBlock() && !st.Hold {
 		return errs.SQL(codes.NoActiveSQLTransaction, "DECLARE CURSOR can only be used in transaction blocks")
 	}
@@ -56,15 +56,19 @@ func (s *Session) declare(ctx context.Context, st *plan.DeclareCursor, args []ro
 	// The cursor outlives this statement's context: it ends with the transaction.
 	query, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancelWith(ctx, cancel)()
-	r, err := s.queryPinned(query, st.Query, args)
+	r, err := route.Prepare(st.Query)
 	if err != nil {
 		return err
 	}
-	c := &cursor{st: st, columns: r.columns[:st.Width], rows: cursorRows{r.rows, cancel}, level: tx.Savepoints()}
+	rows, err := s.reads.Open(query, r.Pinned(), args)
+	if err != nil {
+		return err
+	}
+	c := &cursor{st: st, columns: describeQuery(st.Query)[:st.Width], rows: cursorRows{rows, cancel}, level: tx.Savepoints()}
 	if plan.Follows(st.Query) {
-		c.rows = newEndlessRows(s, r.rows)
+		c.rows = newEndlessRows(s.Session, rows)
 	} else if !st.NoScroll {
-		c.kept = exec.NewSpool(cursorMemory, s.spill())
+		c.kept = exec.NewSpool(cursorMemory, s.reader.Spill())
 	}
 	s.cursors[st.Name] = c
 	return nil
@@ -289,7 +293,7 @@ func (s *Session) cursor(name string) (*cursor, error) {
 }
 
 // current gives the row of a table on which a cursor stands, for WHERE CURRENT OF.
-func (s *Session) current(ctx context.Context, name string, rel *catalog.Relation) ([]row.Row, error) {
+func (s *frame) current(ctx context.Context, name string, rel *catalog.Relation) ([]row.Row, error) {
 	c, err := s.cursor(name)
 	if err != nil {
 		return nil, err
@@ -313,12 +317,8 @@ func (s *Session) current(ctx context.Context, name string, rel *catalog.Relatio
 			key[j] = seen[slices.Index(slices.Sorted(slices.Values(rel.Key)), column)]
 		}
 	}
-	src := &source{s: s, single: true, own: s.tx.Freeze()}
-	if src.held, err = s.version(ctx, &route{}); err != nil {
-		return nil, err
-	}
-	r, found, err := src.Get(ctx, rel, key, nil, plan.NoLock)
-	if err = errors.Join(err, src.close()); err != nil || !found {
+	r, found, err := s.reads.Get(ctx, rel, key)
+	if err != nil || !found {
 		return nil, err
 	}
 	return []row.Row{r}, nil
@@ -365,7 +365,7 @@ func (s *Session) holdCursors(ctx context.Context) error {
 			continue
 		}
 		if c.kept == nil { // it goes forward only
-			c.kept, c.first = exec.NewSpool(cursorMemory, s.spill()), c.read
+			c.kept, c.first = exec.NewSpool(cursorMemory, s.reader.Spill()), c.read
 		}
 		for {
 			r, err := c.next(ctx)

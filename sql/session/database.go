@@ -19,6 +19,8 @@ import (
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/sql/write"
@@ -78,23 +80,19 @@ type Options struct {
 
 // Database opens sessions. It implements sql.Database.
 type Database struct {
-	o         Options
-	plans     *planCache
-	writes    *write.Database
-	images    images
-	nextPID   atomic.Int32
-	everybody everybody
-	started   time.Time
-	exchange  exchange
-	counters  counters
-	ids       ids
-	naming    chan struct{} // capacity 1: see lockNames
-	spilled   atomic.Int64  // bytes in SpillDir
-	mu        struct {
+	o           Options
+	plans       *planCache
+	writes      *write.Database
+	stores      *route.Stores
+	definitions *schemachange.Database
+	nextPID     atomic.Int32
+	everybody   everybody
+	started     time.Time
+	exchange    exchange
+	counters    counters
+	mu          struct {
 		sync.Mutex
 		sessions map[int32]*Session
-		exported map[string]exported
-		exports  int
 	}
 	subscriber Subscriber
 }
@@ -114,9 +112,14 @@ func New(o Options) *Database {
 	}
 	writes := write.New(write.Options{Catalog: o.Catalog, Sequencer: o.Sequencer, Tables: o.Tables, MaxTransaction: o.MaxTransaction})
 	d := &Database{o: o, plans: newPlanCache(), writes: writes, started: o.Clock.Now()}
-	d.naming = make(chan struct{}, 1)
+	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
+		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
+		QueryMemory: o.QueryMemory, SpillDir: o.SpillDir, Memory: o.Memory})
 	d.mu.sessions = map[int32]*Session{}
 	d.everybody.store = access.NewStore(o.Log)
+	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
+		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.everybody.store, Roles: d.everybody.current, Guard: d.Guard(),
+		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, CanonicalKeys: o.CanonicalKeys})
 	return d
 }
 

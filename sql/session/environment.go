@@ -7,17 +7,18 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/settings"
-	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/version"
 )
 
 // environment is the session as functions (expr.Env) and the system catalogs (pgcatalog.Session) see it.
 type environment struct {
 	s *Session
 	// held is the version that the running statement reads; nil: the newest rows of tables.
-	held *views.Held[*version.Version]
+	held route.Version
+	// nested is set in the query of a function.
+	nested bool
 }
 
 func (e *environment) Database() string                   { return e.s.databaseName() }
@@ -78,5 +79,5 @@ func (e *environment) Stats(id delta.RelationID) (rows, bytes int64) {
 	if !ok {
 		return 0, 0
 	}
-	return e.s.db.estimate(rel), e.s.db.size(rel)
+	return e.s.db.stores.Estimate(rel), e.s.db.stores.Size(rel)
 }

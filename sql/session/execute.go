@@ -25,34 +25,8 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	if len(args) != len(pr.params) {
 		return nil, errs.SQL(codes.ProtocolViolation, "bind message supplies %d parameters, but prepared statement requires %d", len(args), len(pr.params))
 	}
-	// A plan is as old as its catalog: DDL since then makes it anew, with the result it had promised.
-	if pr.stale(s) {
-		fresh, err := s.prepare(ctx, pr.statement, pr.params)
-		if err != nil {
-			s.fail()
-			return nil, err
-		}
-		if !sameColumns(fresh.columns, pr.columns) {
-			s.fail()
-			return nil, errs.SQL(codes.FeatureNotSupported, "cached plan must not change result type")
-		}
-		pr = fresh
-	}
-	if s.tx != nil {
-		if err := s.tx.Fits(pr.catalog); err != nil {
-			s.fail()
-			return nil, err
-		}
-	}
-	s.startStatement(pr.plan)
 	ctx, done := s.watch(ctx, pr.statement.Text())
-	s.with = with{}
-	r, err := s.executeCurrent(ctx, pr, args)
-	if err == nil && s.with.modifies {
-		if err = s.written().StatementSince(s.with.before).End(ctx); err != nil {
-			_ = r.Close()
-		}
-	}
+	r, err := s.runCurrent(ctx, pr, args)
 	if err != nil {
 		err = s.reason(ctx, err)
 		done()
@@ -76,6 +50,42 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	}
 	r.rows = &watched{rows: r.rows, s: s, ctx: ctx}
 	return r, nil
+}
+
+// runCurrent runs a statement with a plan of the catalog as it is now. A definition first waits for the catalog lock, so that
+// its plan misses nothing that has come to depend on its objects.
+func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value) (_ *result, err error) {
+	for locked := false; ; locked = true {
+		if _, unbound := p.plan.(*plan.Unbound); p.stale(s) && (locked || !unbound) {
+			if p, err = s.replan(ctx, p); err != nil {
+				return nil, err
+			}
+		}
+		if locked || !p.plan.ChangesCatalog() {
+			break
+		}
+		if s.may == sql.ReadsWrites && !s.inReadOnly() { // else execute refuses it
+			if err := s.changer.Lock(ctx); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if s.tx != nil {
+		if err := s.tx.Fits(p.catalog); err != nil {
+			return nil, err
+		}
+	}
+	s.startStatement(p.plan)
+	return s.newFrame().run(ctx, p, args)
+}
+
+// replan plans a statement again. Its result columns must stay what the client was told.
+func (s *Session) replan(ctx context.Context, p *prepared) (*prepared, error) {
+	fresh, err := s.prepare(ctx, p.statement, p.params)
+	if err == nil && !sameColumns(fresh.columns, p.columns) {
+		err = errs.SQL(codes.FeatureNotSupported, "cached plan must not change result type")
+	}
+	return fresh, err
 }
 
 // watched gives a statement's rows under the statement's own context, so that Cancel and statement_timeout reach it.
@@ -115,8 +125,8 @@ func (s *Session) reason(ctx context.Context, err error) error {
 	return err
 }
 
-// tidy: long: one line per kind of statement; splitting the table would hide it.
-func (s *Session) execute(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
+// execute runs a plan. Definitions go to the session's Changer.
+func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	if err := s.allowed(p.plan); err != nil {
 		return nil, err
 	}
@@ -125,7 +135,7 @@ func (s *Session) execute(ctx context.Context, p *prepared, args []row.Value) (*
 	}
 	switch st := p.plan.(type) {
 	case *plan.Select:
-		return s.query(ctx, p, args)
+		return s.query(ctx, p, st.Query, args)
 	case *plan.Insert:
 		return s.insert(ctx, p, st, args)
 	case *plan.Update:
@@ -137,31 +147,9 @@ func (s *Session) execute(ctx context.Context, p *prepared, args []row.Value) (*
 	case *plan.Copy:
 		return s.copy(ctx, p, st, args)
 	case *plan.Transaction:
-		return s.transaction(ctx, st)
+		return s.control(ctx, st)
 	case *plan.CreateRelation:
 		return s.create(ctx, p, st, args)
-	case *plan.CreateIndex:
-		return s.done(p, s.createIndex(ctx, st))
-	case *plan.Drop:
-		return s.done(p, s.drop(ctx, st))
-	case *plan.Alter:
-		return s.done(p, s.alter(ctx, st))
-	case *plan.CreateType:
-		return s.done(p, s.createType(ctx, st))
-	case *plan.AlterType:
-		return s.done(p, s.alterType(ctx, st))
-	case *plan.CreateSequence:
-		return s.done(p, s.createSequence(ctx, st))
-	case *plan.AlterSequence:
-		return s.done(p, s.alterSequence(ctx, st))
-	case *plan.DefinePublication:
-		return s.done(p, s.definePublication(ctx, st))
-	case *plan.DropPublication:
-		return s.done(p, s.dropPublications(ctx, st))
-	case *plan.CreateSchema:
-		return s.done(p, s.createSchema(ctx, st))
-	case *plan.Comment:
-		return s.done(p, s.comment(ctx, st))
 	case *plan.Truncate:
 		return s.done(p, s.truncate(ctx, st, args))
 	case *plan.Set:
@@ -184,34 +172,14 @@ func (s *Session) execute(ctx context.Context, p *prepared, args []row.Value) (*
 		return s.done(p, s.closeCursor(st))
 	case *plan.Refresh:
 		// A view follows by itself: refreshed means that it has seen everything acknowledged until now.
-		s.seen = s.db.o.Log.End()
-		return s.done(p, s.awaitVersion(ctx))
+		s.reader.Saw(s.db.o.Log.End())
+		return s.done(p, s.reader.AwaitViews(ctx))
 	case *plan.Lock:
 		return s.done(p, s.lockTables(ctx, st))
 	case *plan.SetConstraints:
 		return s.done(p, s.setConstraints(ctx, st))
 	case *plan.Discard:
 		return s.done(p, s.discard(ctx, st))
-	case *plan.SetPolicy:
-		return s.done(p, s.setPolicy(ctx, st))
-	case *plan.CreateRole:
-		return s.done(p, s.createRole(ctx, st))
-	case *plan.AlterRole:
-		return s.done(p, s.alterRole(ctx, st))
-	case *plan.DropRole:
-		return s.done(p, s.dropRoles(ctx, st))
-	case *plan.GrantRole:
-		return s.done(p, s.grantRole(ctx, st))
-	case *plan.Grant:
-		return s.done(p, s.grant(ctx, st))
-	case *plan.SetOwner:
-		return s.done(p, s.setOwner(ctx, st))
-	case *plan.ReassignOwned:
-		return s.done(p, s.reassign(ctx, st))
-	case *plan.DropOwned:
-		return s.done(p, s.dropOwned(ctx, st))
-	case *plan.Database:
-		return s.done(p, s.databases(ctx, st))
 	case *plan.Subscription:
 		return s.done(p, s.subscription(ctx, st))
 	case *plan.RetryRejected:
@@ -223,7 +191,7 @@ func (s *Session) execute(ctx context.Context, p *prepared, args []row.Value) (*
 	case *plan.Utility:
 		return command(st.Tag()), nil
 	}
-	return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", p.plan.Tag())
+	return s.done(p, s.changer.Execute(ctx, p.plan))
 }
 
 func (s *Session) done(p *prepared, err error) (*result, error) {
@@ -262,8 +230,8 @@ func (s *Session) discard(ctx context.Context, st *plan.Discard) error {
 	return nil
 }
 
-func (s *Session) create(ctx context.Context, p *prepared, st *plan.CreateRelation, args []row.Value) (*result, error) {
-	rel, made, err := s.createRelation(ctx, st)
+func (s *frame) create(ctx context.Context, p *prepared, st *plan.CreateRelation, args []row.Value) (*result, error) {
+	rel, made, err := s.changer.CreateRelation(ctx, st)
 	if err != nil || !made || !st.Fill || !st.WithData {
 		if st.Fill {
 			return command("CREATE TABLE AS"), err

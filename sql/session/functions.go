@@ -7,6 +7,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 )
@@ -53,10 +54,10 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	case "pg_listening_channels":
 		return s.listeningChannels(), true, nil
 	case "verify_view":
-		v, err := s.verifyView(relationID(args[0].Int()))
+		v, err := s.verifyView(delta.RelationID(args[0].Int()))
 		return v, true, err
 	case "pg_export_snapshot":
-		id, err := s.exportSnapshot()
+		id, err := s.reader.ExportSnapshot(s.pid)
 		return row.NewText(id), true, err
 	}
 	if v, ok, err := s.sequenceFunction(function, args); ok || err != nil {

@@ -95,8 +95,8 @@ func (d *Database) crowdedBy(role *access.Role) error {
 
 // roles are those that the session's next statement sees.
 func (s *Session) roles() *auth.Roles {
-	if s.defining != nil {
-		return s.defining.roles
+	if changed := s.changer.Roles(); changed != nil {
+		return changed
 	}
 	return s.db.everybody.current()
 }

@@ -13,24 +13,21 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
 // Circuits keeps the materialized views current. server/runner implements it.
 type Circuits interface {
-	// Explain tells how a view is maintained; ok is false when it is not running.
-	Explain(id delta.RelationID) (text string, ok bool)
+	route.Circuits
+	schemachange.Circuits
 	// Status tells what each view is doing.
 	Status() []version.Status
 	// Backfill computes a view of the catalog snap before its definition is committed, with what it can reuse of the view old. release is
 	// called after the commit, and after an error too.
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
-	// Try calls a function that may wait for the views, before the view old, which need not exist, is replaced. It cancels or skips the call, without an
-	// error, when the views cannot move before the replacement commits.
-	Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error
-	// Mirror has a view kept as columns, from the newest version on.
-	Mirror(ctx context.Context, id delta.RelationID) error
 	// Verify computes a view anew and counts the rows that the view lacks, and that it has too many.
 	Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error)
 }
@@ -93,7 +90,7 @@ func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
 			v.Broken = held.Value.Broken[v.Relation.ID] // a view that it reads has stopped
 		}
 	}
-	if appended, ok := e.s.timeOf(held.Value.At); ok {
+	if appended, ok := e.s.reader.TimeOf(held.Value.At); ok {
 		lag = max(0, o.Clock.Now().Sub(appended))
 	}
 	return list, lag
@@ -113,7 +110,7 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 		return row.Null, err
 	}
 	ctx := s.statementContext()
-	held, err := s.acquire(ctx, false)
+	held, err := s.reader.Durable(ctx)
 	if err != nil {
 		return row.Null, err
 	}
@@ -122,7 +119,7 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if !ok {
 		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has no committed rows to verify", rel.Name)
 	}
-	if err := following(held.Value, []*catalog.Relation{committed}); err != nil {
+	if err := route.Following(held.Value, []*catalog.Relation{committed}); err != nil {
 		return row.Null, err
 	}
 	missing, extra, err := s.db.o.Circuits.Verify(ctx, held.Value, committed)

@@ -9,20 +9,23 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-func (s *Session) truncate(ctx context.Context, st *plan.Truncate, args []row.Value) error {
+func (s *frame) truncate(ctx context.Context, st *plan.Truncate, args []row.Value) error {
 	if s.tooLargeToDelete(st.Tables) {
-		if err := s.replaceByEmpty(ctx, st.Tables); err != nil {
+		if err := s.changer.ReplaceByEmpty(ctx, st.Tables); err != nil {
 			return err
 		}
-		return s.restart(ctx, st.Restart)
+		return s.changer.RestartSequences(ctx, st)
 	}
 	var writers []*writer
 	for _, rel := range st.Tables {
@@ -55,22 +58,21 @@ func (s *Session) truncate(ctx context.Context, st *plan.Truncate, args []row.Va
 			return err
 		}
 	}
-	return s.restart(ctx, st.Restart)
+	return s.changer.RestartSequences(ctx, st)
 }
 
-func (s *Session) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row.Value) (*result, error) {
+func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row.Value) (*result, error) {
 	format, err := copyFormat(st)
 	if err != nil {
 		return nil, err
 	}
 	if !st.From {
-		r, err := s.queryNode(ctx, p, st.Query, args)
+		rows, err := s.open(ctx, p, st.Query, args)
 		if err != nil {
 			return nil, err
 		}
-		r.word = "COPY"
-		r.copy = &sql.Copy{Format: format, Columns: r.columns}
-		return r, nil
+		columns := describeQuery(st.Query)
+		return &result{columns: columns, rows: rows, word: "COPY", copy: &sql.Copy{Format: format, Columns: columns}}, nil
 	}
 	defaults, err := compileDefaults(st.Defaults)
 	if err != nil {
@@ -119,7 +121,7 @@ func (s *Session) copy(ctx context.Context, p *prepared, st *plan.Copy, args []r
 
 // copying is how far a COPY FROM is: see pg_stat_progress_copy.
 type copying struct {
-	relation    relationID
+	relation    delta.RelationID
 	rows, bytes atomic.Int64
 }
 
@@ -180,7 +182,7 @@ func (l *loader) atLine(err error, header bool) error {
 }
 
 // fill inserts the rows of a query (CREATE TABLE AS).
-func (s *Session) fill(ctx context.Context, w *writer, p *prepared, query plan.Node, args []row.Value) (n int64, err error) {
+func (s *frame) fill(ctx context.Context, w *writer, p *prepared, query plan.Node, args []row.Value) (n int64, err error) {
 	l, rowID := &loader{w: w}, rows.HasID(w.Relation)
 	for i := range w.Relation.Columns {
 		if i != rowID {
@@ -195,4 +197,33 @@ func (s *Session) fill(ctx context.Context, w *writer, p *prepared, query plan.N
 		return 0, err
 	}
 	return n, l.flush(ctx)
+}
+
+// Disk is the volume of the data directory.
+type Disk interface {
+	// Room is how much may be written before appends are refused; it is negative while they are.
+	Room() limit.Bytes
+	// Release comes before a commit that frees space. It finds the little space that this takes, also when nothing is free.
+	Release()
+}
+
+// truncateCost is about how many times its own size a table takes to delete row by row: undo records, tombstones, the transaction's file.
+const truncateCost = 2
+
+// tooLargeToDelete reports whether TRUNCATE must replace tables, because the disk has no room to delete their rows. A published table is never
+// replaced: nothing would delete its rows downstream. Nor is one that is to keep its topic.
+func (s *Session) tooLargeToDelete(tables []*catalog.Relation) bool {
+	if s.db.o.Disk == nil {
+		return false
+	}
+	size := int64(0)
+	for _, rel := range tables {
+		_, committed := s.db.o.Catalog.Current().ByID(rel.ID)
+		published := s.snapshot().Members(func(m *catalog.Member) bool { return m.Relation == rel.ID && m.Topic != "" })
+		if rel.Kind != catalog.Table || !committed || len(published) > 0 || rel.Options[catalog.KeepTopic] == "true" {
+			return false
+		}
+		size += s.db.stores.Size(rel)
+	}
+	return int64(s.db.o.Disk.Room()) < truncateCost*size
 }

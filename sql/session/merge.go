@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -63,7 +64,7 @@ func compileMerge(st *plan.Merge) (*compiledWrite, error) {
 }
 
 // merge is MERGE.
-func (s *Session) merge(ctx context.Context, p *prepared, st *plan.Merge, args []row.Value) (*result, error) {
+func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []row.Value) (*result, error) {
 	c, err := p.compiled(func() (*compiledWrite, error) { return compileMerge(st) })
 	if err != nil {
 		return nil, err
@@ -79,7 +80,7 @@ func (s *Session) merge(ctx context.Context, p *prepared, st *plan.Merge, args [
 	return command("MERGE " + strconv.FormatInt(n, 10)), s.judge(ctx, w)
 }
 
-func (s *Session) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value) (n int64, err error) {
+func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value) (n int64, err error) {
 	all, err := s.collect(ctx, p, c.source, args)
 	if err != nil {
 		return 0, err
@@ -115,7 +116,7 @@ func (s *Session) mergeOnce(ctx context.Context, p *prepared, w *writer, c *comp
 }
 
 // mergeRow does what one WHEN clause says; done has the rows that others have changed.
-func (s *Session) mergeRow(ctx context.Context, w *writer, c *compiledWrite, m *mergeAction, r row.Row, done map[string]bool) error {
+func (s *frame) mergeRow(ctx context.Context, w *writer, c *compiledWrite, m *mergeAction, r row.Row, done map[string]bool) error {
 	given := make(row.Row, len(m.values))
 	for i, f := range m.values {
 		var err error
@@ -141,7 +142,7 @@ func (s *Session) mergeRow(ctx context.Context, w *writer, c *compiledWrite, m *
 		return err
 	}
 	if !there || !bytes.Equal(rows.Encode(now), rows.Encode(r[:len(w.Relation.Columns)])) {
-		return errChanged
+		return route.ErrChanged
 	}
 	if m.Do == plan.MergeDelete {
 		return w.Delete(ctx, key, now)

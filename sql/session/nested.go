@@ -20,8 +20,8 @@ const nestedBytes = 64 * limit.MiB
 
 // Query runs a read-only query for a function of the running statement: see expr.Env.
 func (e *environment) Query(text string, params []string) ([]row.Column, []row.Row, error) {
-	s := e.s
-	if s.outer != nil {
+	s := e.s.newFrame()
+	if s.nested = true; e.nested {
 		return nil, nil, errs.SQL(codes.FeatureNotSupported, "a query that a function runs cannot run another")
 	}
 	p, args, err := s.prepareNested(text, params)
@@ -29,15 +29,11 @@ func (e *environment) Query(text string, params []string) ([]row.Column, []row.R
 		return nil, nil, err
 	}
 	ctx := s.statementContext()
-	held := e.held
-	if held == nil { // the function stands where no version was needed yet, such as RETURNING
-		if held, err = s.version(ctx, &route{queries: true}); err != nil {
-			return nil, nil, err
-		}
-		defer func() { _ = held.Release() }() // nothing is written through it
+	release, err := s.reads.Within(ctx, e.held) // nil where no version was needed yet, such as in RETURNING
+	if err != nil {
+		return nil, nil, err
 	}
-	s.outer = held
-	defer func() { s.outer = nil }()
+	defer release()
 	r, err := s.execute(ctx, p, args)
 	if err != nil {
 		return nil, nil, s.reason(ctx, err)

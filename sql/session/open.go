@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -63,13 +64,24 @@ func (d *Database) unlisted(o sql.Options) (*Session, error) {
 	s.running.seen.State, s.running.seen.User = "idle", role.Role.Name
 	s.running.seen.Application = s.settings.Value("application_name")
 	// What was acknowledged to anyone before this session began is seen by it in views too.
-	s.seen = d.o.Log.End()
+	s.reader.Saw(d.o.Log.End())
 	return s, nil
+}
+
+// blankSession returns a session without a user.
+func (d *Database) blankSession(database delta.RelationID) *Session {
+	s := &Session{db: d, party: &txn.Party{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
+	s.reader, s.changer = d.stores.Reader(reading{s}), d.definitions.Changer(defining{reading{s}})
+	return s
+}
+
+func denied(format string, args ...any) *errs.Error {
+	return errs.SQL(codes.InsufficientPrivilege, format, args...)
 }
 
 // newSession logs a user in and applies, in rising precedence, the settings of the server, of the role, of the role in this database, and of the client.
 func (d *Database) newSession(database delta.RelationID, user string, client map[string]string) (*Session, error) {
-	s := &Session{db: d, party: &txn.Party{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
+	s := d.blankSession(database)
 	role, err := s.logIn(user)
 	if err != nil {
 		return nil, err
@@ -88,7 +100,7 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 		if name == "user" || name == "database" || name == "replication" {
 			continue
 		}
-		err := mayChangeSetting(s.identify().session, name)
+		err := schemachange.MayChangeSetting(s.identify().session, name)
 		if err == nil {
 			err = s.startSetting(name, client[name])
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
@@ -16,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -32,7 +34,7 @@ type prepared struct {
 
 	once struct {
 		sync.Mutex
-		route *route         // of a Select, or of the query of another statement
+		route *route.Route   // of a Select, or of the query of another statement
 		write *compiledWrite // of INSERT, UPDATE, DELETE, COPY FROM
 	}
 }
@@ -60,6 +62,9 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 		return nil, errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 	}
 	p, err := s.prepare(ctx, ps, types)
+	if err != nil && len(types) == 0 && ddl.MayFitLater(ps, err) {
+		return &prepared{statement: ps, plan: &plan.Unbound{}}, nil
+	}
 	if err != nil {
 		s.fail()
 		return nil, err
@@ -75,7 +80,7 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 		return p, nil
 	}
 	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze}
-	if s.overlay != nil {
+	if s.changer.Catalog() != nil {
 		o.Before = s.db.o.Catalog.Current()
 	}
 	checked, params, err := bind.Analyze(st, o)
@@ -84,7 +89,7 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 	}
 	p := &prepared{statement: st, plan: checked, params: params, catalog: snap, path: id.pathText, who: key.who, strict: id.strict}
 	p.columns = s.resultColumns(checked)
-	if s.overlay == nil && s.defining == nil && len(s.temporaries.records) == 0 {
+	if s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
 		s.db.plans.put(key, p)
 	}
 	return p, nil
@@ -123,6 +128,10 @@ func describe(cols []plan.Column) []sql.Column {
 	return out
 }
 
+func describeQuery(n plan.Node) []sql.Column {
+	return describe((&plan.Select{Query: n}).ResultColumns())
+}
+
 // planCache keeps checked statements by text, so that the hot path neither parses nor plans.
 type planCache struct {
 	mu struct {
@@ -132,7 +141,7 @@ type planCache struct {
 }
 
 type planKey struct {
-	database          relationID
+	database          delta.RelationID
 	text, path, types string
 	who               *auth.Who
 	strict            bool
@@ -227,7 +236,7 @@ func (s *Session) Keep(name string, p sql.Prepared) error {
 // Forget takes the name back.
 func (s *Session) Forget(name string) { delete(s.statements, name) }
 
-func (s *Session) executeNamed(ctx context.Context, st *plan.Execute, args []row.Value) (*result, error) {
+func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.Value) (*result, error) {
 	p := s.statements[st.Name]
 	if p == nil {
 		return nil, errs.SQL(codes.InvalidSQLStatementName, "prepared statement %q does not exist", st.Name)
@@ -250,7 +259,7 @@ func (s *Session) executeNamed(ctx context.Context, st *plan.Execute, args []row
 			return nil, err
 		}
 	}
-	if p.stale(s) {
+	if p.stale(s.Session) {
 		fresh, err := s.prepare(ctx, p.statement, p.params)
 		if err != nil {
 			return nil, err

@@ -19,7 +19,7 @@ func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64,
 	if !ok || rejected.Mapping != 0 {
 		return 0, nil
 	}
-	d, err := s.define(ctx, rel)
+	err := s.changer.Lock(ctx)
 	if err == nil {
 		err = s.use(ctx, rel, txn.Exclusive)
 	}
@@ -38,13 +38,13 @@ func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64,
 	if err != nil {
 		return 0, err
 	}
-	lenient := clone(rel) // the rows may be older than these checks
-	lenient.Checks = slices.DeleteFunc(lenient.Checks, func(c catalog.Check) bool { return c.NotValid })
-	table, err := s.changes().Table(lenient)
+	lenient := *rel // the rows may be older than these checks
+	lenient.Checks = slices.DeleteFunc(slices.Clone(rel.Checks), func(c catalog.Check) bool { return c.NotValid })
+	table, err := s.changes().Table(&lenient)
 	if err != nil {
 		return 0, err
 	}
-	next, repaired := clone(rejected), int64(0)
+	next, repaired := *rejected, int64(0)
 	next.Repaired = slices.Clone(next.Repaired)
 	for i := range lost {
 		if err := reapply(ctx, table, &lost[i]); err == nil {
@@ -59,7 +59,7 @@ func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64,
 	if err := table.End(ctx); err != nil {
 		return 0, err
 	}
-	if err := d.add(&catalog.Record{ID: next.ID, Relation: next}); err != nil {
+	if err := s.changer.Redefine(ctx, &next); err != nil {
 		return 0, err
 	}
 	return repaired, s.commit(ctx)

@@ -37,11 +37,15 @@ func (r *Replica) Define(ctx context.Context, text string) error {
 	const mark = "\x00define"
 	tx := r.s.begin()
 	tx.Savepoint(mark)
-	defer func() { _ = tx.Release(mark) }()
-	err := r.s.element(ctx, text)
+	r.s.changer.Savepoint(mark)
+	defer func() {
+		_ = tx.Release(mark)
+		r.s.changer.Release(mark)
+	}()
+	err := defining{reading{r.s}}.Run(ctx, text)
 	r.s.notices = nil
 	if err != nil {
-		if undo := errors.Join(tx.RollbackTo(mark), r.s.rebuildOverlay()); undo != nil {
+		if undo := errors.Join(tx.RollbackTo(mark), r.s.changer.RollbackTo(mark)); undo != nil {
 			return undo
 		}
 	}
@@ -72,7 +76,7 @@ func (r *Replica) Commit(ctx context.Context) error { return r.s.commit(ctx) }
 // CommitIn ends the transaction as a part of a chain, so that the next one can begin before this one is durable.
 func (r *Replica) CommitIn(ctx context.Context, chain *txn.Chain) (wait func() error, err error) {
 	tx := r.s.begin()
-	unlock, err := r.s.claimNames(ctx)
+	unlock, err := r.s.changer.ClaimNames(ctx)
 	defer r.s.endTx(err == nil)
 	if err != nil {
 		return nil, err

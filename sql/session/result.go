@@ -24,7 +24,8 @@ type result struct {
 	word    string // SELECT: the tag has the number of rows
 	tag     string
 	copy    *sql.Copy
-	answered
+	// answered is nil unless the statement is a SELECT.
+	answered func() (engine string, at log.Position)
 	// finish runs once at the end of rows, or at Close: errors of it are the statement's.
 	finish func(err error)
 }
@@ -75,14 +76,13 @@ func (r *result) Tag() string {
 	return r.word + " " + strconv.FormatInt(r.count, 10)
 }
 
-// answered is who gives a query's rows, and of which version.
-type answered struct {
-	engine string
-	at     log.Position
+// Answered returns the executor of a query, and the version that it reads.
+func (r *result) Answered() (engine string, at log.Position) {
+	if r.answered != nil {
+		engine, at = r.answered()
+	}
+	return engine, at
 }
-
-// Answered says who gives the rows.
-func (r *result) Answered() (string, log.Position) { return r.engine, r.at }
 
 // Copy is not nil for a COPY.
 func (r *result) Copy() *sql.Copy { return r.copy }

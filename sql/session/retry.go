@@ -45,7 +45,8 @@ func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*r
 	done, err := ingest.Retry(ctx, s.db.o.Log, codec, offsets)
 	// The next call must see what this one has copied, also after a cancel.
 	_, after, countErr := s.rejectedOffsets(context.WithoutCancel(ctx), rejected)
-	if s.seen = s.db.o.Log.End(); err != nil || countErr != nil {
+	s.reader.Saw(s.db.o.Log.End())
+	if err != nil || countErr != nil {
 		return nil, cmp.Or(err, countErr)
 	}
 	accepted := min(max(before-after, 0), done.Copied) // a copy may break UNIQUE or FOREIGN KEY, and others may be rejected meanwhile
@@ -59,7 +60,7 @@ func (s *Session) rejectedOffsets(ctx context.Context, rejected *catalog.Relatio
 		return nil, 0, err
 	}
 	offsets = map[int32][]int64{}
-	err = s.eachRow(ctx, rejected, func(r row.Row) error {
+	err = s.changes().Each(ctx, rejected, func(r row.Row) error {
 		p := int32(r[catalog.RejectedKey[0]].Int())
 		offsets[p], n = append(offsets[p], r[catalog.RejectedKey[1]].Int()), n+1
 		return nil

@@ -20,12 +20,11 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/sql/txn"
-	"github.com/miracledb/miracledb/sql/write"
-	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/version"
 )
 
 // Session is one client's conversation. It implements sql.Session.
@@ -46,43 +45,14 @@ type Session struct {
 	// fetching is set while a FETCH reads a cursor over changes().
 	fetching bool
 
-	// seen is the newest Position that this session has written or read: views are read at or after it.
-	seen log.Position
+	// reader runs the session's queries, and changer its definitions.
+	reader  *route.Reader
+	changer *schemachange.Changer
 
-	tx       *txn.Tx
-	writes   *write.Transaction // of tx; nil: nothing yet
-	with     with
-	block    bool // in an explicit transaction block
-	grouped  bool // see Group
-	failed   bool
-	readOnly bool
-	level    string // the transaction's isolation level, as SHOW gives it
-	queried  bool   // a statement of the transaction has taken its snapshot: its modes stand
-	txStart  time.Time
-	// overlay is the catalog with this transaction's own definitions; nil: none.
-	overlay     *catalog.Snapshot
+	transaction
+	grouped     bool // see Group
+	signals     signals
 	temporaries temporaries
-	// definingSince is the committed catalog as it was when the transaction got its lock; nil: it has not.
-	definingSince *catalog.Snapshot
-	// defining is what the transaction makes of the roles; nil: it leaves them alone.
-	defining  *roleChanges
-	roleMarks []roleMark
-	signals   signals
-	// pinned is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
-	pinned *views.Held[*version.Version]
-	// outer is what the running statement reads while one of its functions runs a query; nil: none does.
-	outer *views.Held[*version.Version]
-	// tryingView says that the running query is that of a new materialized view, and has a view's bounds.
-	tryingView bool
-	// answered is who gives the rows of the query that was opened last.
-	answered answered
-	// unlocked is the running definition until it asks for the catalog's lock: see executeCurrent.
-	unlocked *prepared
-	// exports are the versions that the transaction lets others read.
-	exports []string
-
-	// around is what the statement reads whose WITH is being run.
-	around *source
 
 	// advisoryOwn and advisoryTx are the advisory locks of the session and of its transaction.
 	advisoryOwn, advisoryTx advisoryLocks
@@ -153,29 +123,27 @@ func (s *Session) warn(state codes.Code, format string, args ...any) {
 }
 
 // Location is the session's time zone.
-func (s *Session) Location() *time.Location { return s.ready().location }
+func (s *Session) Location() *time.Location { return s.ready().Location }
 
 // readied are settings in the form that each statement needs.
 type readied struct {
 	generation int
-	location   *time.Location
-	// past: an earlier moment is read (miracledb.as_of). latest: reads wait for the durable end. readOnly: transactions are, unless they say otherwise.
-	past, latest, readOnly bool
-	// tempFileLimit is temp_file_limit; 0: none.
-	tempFileLimit limit.Bytes
+	route.Modes
+	// readOnly is default_transaction_read_only.
+	readOnly bool
 }
 
-// ready gives them; they are computed anew when a setting has changed.
+// ready returns them. They are computed again when a setting has changed.
 func (s *Session) ready() *readied {
-	if g := s.settings.Generation(); s.readied.location == nil || s.readied.generation != g {
+	if g := s.settings.Generation(); s.readied.Location == nil || s.readied.generation != g {
 		loc, err := expr.Zone(s.settings.Value("timezone"))
 		if err != nil {
 			loc = time.UTC
 		}
-		s.readied = readied{g, loc, s.settings.Value("miracledb.as_of") != "", s.settings.Value("miracledb.read") == "latest",
-			s.settings.Value("default_transaction_read_only") == "on", 0}
+		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
+			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"), Latest: s.settings.Value("miracledb.read") == "latest"}}
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
-			s.readied.tempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
+			s.readied.TempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
 		}
 	}
 	return &s.readied
@@ -248,23 +216,10 @@ func (s *Session) activity() pgcatalog.Activity {
 
 // snapshot is the catalog that the next statement sees.
 func (s *Session) snapshot() *catalog.Snapshot {
-	if s.overlay != nil {
-		return s.overlay
+	if own := s.changer.Catalog(); own != nil {
+		return own
 	}
 	return s.temporaries.in(s.db.o.Catalog.Current().In(s.database))
-}
-
-// read notes with the transaction that it has read rel; who reads a view has read what it is made from.
-func (s *Session) read(rel *catalog.Relation) {
-	if s.tx == nil || s.tx.Isolation != txn.Serializable {
-		return
-	}
-	s.tx.Read(rel.ID)
-	for _, id := range rel.DependsOn {
-		if from, ok := s.snapshot().ByID(id); ok {
-			s.read(from)
-		}
-	}
 }
 
 // Sync ends the implicit transaction.
@@ -315,7 +270,7 @@ func (s *Session) commit(ctx context.Context) error {
 		s.endTx(false)
 		return err
 	}
-	undo, err := s.commitRoles(ctx)
+	undo, err := s.changer.CommitRoles(ctx)
 	if err != nil {
 		s.endTx(false)
 		return err
@@ -338,15 +293,13 @@ func (s *Session) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.seen.Less(pos) {
-		s.seen = pos
-	}
+	s.reader.Saw(pos)
 	return s.awaitDefined(ctx, defined, pos)
 }
 
 // append writes the transaction to the log.
 func (s *Session) append(ctx context.Context) (log.Position, error) {
-	unlock, err := s.claimNames(ctx)
+	unlock, err := s.changer.ClaimNames(ctx)
 	if err != nil {
 		return log.Position{}, err
 	}
@@ -362,14 +315,9 @@ func (s *Session) endTx(committed bool) {
 	if s.tx != nil && !committed {
 		s.tx.Rollback()
 	}
-	s.tx, s.block, s.failed, s.overlay, s.readOnly, s.queried = nil, false, false, nil, false, false
-	s.writes, s.with = nil, with{}
-	s.defining, s.roleMarks, s.definingSince = nil, nil, nil
-	if s.pinned != nil {
-		_ = s.pinned.Release()
-		s.pinned = nil
-	}
-	s.endExports()
+	s.transaction = transaction{}
+	s.changer.EndTransaction()
+	s.reader.EndTransaction()
 	s.signals.pending, s.signals.marks = nil, nil
 	s.settings.End(committed)
 	for _, c := range s.cursors {
@@ -395,13 +343,17 @@ func (s *Session) fail() {
 
 func lower(name string) string { return strings.ToLower(name) }
 
-// context of expression evaluation.
+// expression returns the context in which expressions are evaluated.
 func (s *Session) expression(args []row.Value) *expr.Ctx {
+	return s.expressionIn(args, &environment{s: s})
+}
+
+func (s *Session) expressionIn(args []row.Value, env *environment) *expr.Ctx {
 	now := s.txStart
 	if now.IsZero() || s.tx == nil {
 		now = s.db.o.Clock.Now()
 	}
 	dates, style := s.settings.Style()
 	return &expr.Ctx{Dates: dates, Style: style, Params: args, Now: now, StatementTime: s.db.o.Clock.Now(), Clock: s.db.o.Clock.Now,
-		Location: s.Location(), Env: &environment{s: s}}
+		Location: s.Location(), Env: env}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
-	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/settings"
 )
 
@@ -38,11 +38,11 @@ func (s *Session) setOne(st *plan.Set) (err error) {
 	key := settings.Key(st.Name)
 	switch {
 	case key == "transaction_snapshot":
-		return s.importSnapshot(st.Value)
+		return s.reader.ImportSnapshot(st.Value)
 	case namesRole(key) && !st.Default:
 		err = s.assume(key, st.Value)
 	default:
-		err = mayChangeSetting(s.who(), key)
+		err = schemachange.MayChangeSetting(s.who(), key)
 	}
 	if err != nil {
 		return err
@@ -59,14 +59,6 @@ func (s *Session) putSetting(name, value string, st *plan.Set) error {
 		return s.settings.Default(name, st.Local)
 	}
 	return s.settings.Set(name, value, st.Local)
-}
-
-// mayChangeSetting fails with 42501 for a setting that is for superusers.
-func mayChangeSetting(who *auth.Who, name string) error {
-	if p := settings.Lookup(name); p != nil && strings.HasPrefix(p.Context, "superuser") && !who.Super {
-		return denied("permission denied to set parameter \"%s\"", p.Name)
-	}
-	return nil
 }
 
 // show is SHOW.

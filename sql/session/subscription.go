@@ -2,13 +2,11 @@ package session
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -35,7 +33,7 @@ func (s *Session) subscription(ctx context.Context, st *plan.Subscription) error
 	if !s.who().Super {
 		return denied("must be superuser to create, alter or drop subscriptions")
 	}
-	if s.block || s.tx != nil && s.tx.Dirty() || s.defining != nil {
+	if s.block || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
 		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run inside a transaction block", st.Tag())
 	}
 	if err := s.commit(ctx); err != nil { // releases the locks of earlier statements of the same message
@@ -45,75 +43,21 @@ func (s *Session) subscription(ctx context.Context, st *plan.Subscription) error
 	defer r.Close()
 	notices, err := s.db.subscriber.Execute(ctx, r, st)
 	s.notices = append(s.notices, notices...)
-	s.seen = s.db.o.Log.End()
+	s.reader.Saw(s.db.o.Log.End())
 	return err
 }
 
 // PutSubscription defines a subscription. A new one gets its id, its database and its progress table.
 func (r *Replica) PutSubscription(ctx context.Context, sub *catalog.Subscription) error {
-	d, err := r.s.define(ctx)
-	if err != nil {
-		return err
-	}
-	if other, taken := r.Catalog().Subscription(sub.Name); taken && other.ID != sub.ID {
-		return errs.SQL(codes.DuplicateObject, "subscription %q already exists", sub.Name)
-	}
-	if sub.ID == 0 {
-		sub.ID, sub.Progress, sub.Database = d.id(), d.id(), r.s.database
-		if err := d.addProgress(sub); err != nil {
-			return err
-		}
-	}
-	return d.add(&catalog.Record{ID: sub.ID, Subscription: sub})
-}
-
-// addProgress creates a subscription's progress table. Its topic is compacted, since each source transaction adds a record to it.
-func (d *definer) addProgress(sub *catalog.Subscription) error {
-	rel := &catalog.Relation{ID: sub.Progress, Schema: "pg_catalog", Name: fmt.Sprintf("miracledb_subscription_%d", sub.ID), Kind: catalog.Table,
-		Columns: []catalog.Column{{Name: "key", Type: row.T(row.Int8), NotNull: true}, {Name: "state", Type: row.T(row.Text), NotNull: true}},
-		Key:     []int{0}, Topic: newTopicID(), TopicName: fmt.Sprintf("__subscription-%d", sub.ID),
-		Access: catalog.Access{Owner: d.s.who().Role.OID}} // with an owner named, default privileges do not apply
-	rel.KeyName = rel.Name + "_pkey"
-	d.number(rel)
-	topic := d.s.topicOf(rel)
-	topic.Config = map[string]string{cleanupPolicy: "compact"}
-	return d.add(&catalog.Record{ID: rel.ID, Relation: rel, Topic: topic})
+	return r.s.changer.PutSubscription(ctx, sub)
 }
 
 // SetSubscriptionOwner gives a subscription to another superuser.
 func (r *Replica) SetSubscriptionOwner(ctx context.Context, sub *catalog.Subscription, name plan.RoleName) error {
-	to, err := r.s.roleNamed(r.s.roles(), name)
-	if err != nil {
-		return err
-	}
-	if !to.Superuser {
-		return denied("the owner of subscription %q must be a superuser", sub.Name)
-	}
-	return r.s.setOwner(ctx, &plan.SetOwner{Object: plan.Object{Class: catalog.ClassRelation, ID: sub.Progress, Name: sub.Name}, To: name})
+	return r.s.changer.SetSubscriptionOwner(ctx, sub, name)
 }
 
 // DropSubscription removes a subscription and its progress table. The replicated tables stay.
 func (r *Replica) DropSubscription(ctx context.Context, sub *catalog.Subscription) error {
-	d, err := r.s.define(ctx)
-	if err != nil {
-		return err
-	}
-	if err := d.add(&catalog.Record{ID: sub.ID, Subscription: sub, Dropped: true}); err != nil {
-		return err
-	}
-	if progress, ok := r.Catalog().ByID(sub.Progress); ok {
-		return d.dropRelation(ctx, progress)
-	}
-	return nil
-}
-
-// keepsSubscriptions fails when rel is a progress table, so that DROP DATABASE and DROP OWNED leave no slot behind at a source.
-func (d *definer) keepsSubscriptions(rel *catalog.Relation) error {
-	for _, sub := range d.s.snapshot().Subscriptions() {
-		if sub.Progress == rel.ID {
-			return errs.SQL(codes.ObjectInUse, "subscription %q depends on what would be dropped", sub.Name).
-				WithHint("Run DROP SUBSCRIPTION %s in its database first.", sql.Quote(sub.Name))
-		}
-	}
-	return nil
+	return r.s.changer.DropSubscription(ctx, sub)
 }

@@ -11,7 +11,20 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
 )
+
+// transaction is the state of the session's transaction. The zero value is no transaction.
+type transaction struct {
+	tx       *txn.Tx
+	writes   *write.Transaction // of tx; nil until it writes
+	block    bool               // in an explicit transaction block
+	failed   bool
+	readOnly bool
+	level    string // the isolation level, as SHOW returns it
+	queried  bool   // a statement has taken a snapshot, so the modes are fixed
+	txStart  time.Time
+}
 
 // Group says that the statements up to the next Sync came as one text: see sql.Session.
 func (s *Session) Group() { s.grouped = true }
@@ -51,7 +64,7 @@ func isolation(name string) txn.Isolation {
 	return txn.ReadCommitted
 }
 
-func (s *Session) transaction(ctx context.Context, st *plan.Transaction) (*result, error) {
+func (s *Session) control(ctx context.Context, st *plan.Transaction) (*result, error) {
 	switch st.Kind {
 	case plan.Begin:
 		return command(st.Tag()), s.beginBlock(st)
@@ -66,14 +79,12 @@ func (s *Session) transaction(ctx context.Context, st *plan.Transaction) (*resul
 		s.tx.Savepoint(st.Name)
 		s.settings.Savepoint(st.Name)
 		s.signals.savepoint(st.Name)
-		s.roleMarks = append(s.roleMarks, roleMark{st.Name, s.defining})
+		s.changer.Savepoint(st.Name)
 	case plan.ReleaseSavepoint:
 		err := s.tx.Release(st.Name)
 		s.settings.Release(st.Name)
 		s.signals.release(st.Name)
-		if i := s.markedRoles(st.Name); i >= 0 {
-			s.roleMarks = s.roleMarks[:i]
-		}
+		s.changer.Release(st.Name)
 		for _, c := range s.cursors {
 			c.level = min(c.level, s.tx.Savepoints())
 		}
@@ -84,12 +95,9 @@ func (s *Session) transaction(ctx context.Context, st *plan.Transaction) (*resul
 		}
 		s.settings.RollbackTo(st.Name)
 		s.signals.rollbackTo(st.Name)
-		if i := s.markedRoles(st.Name); i >= 0 {
-			s.defining, s.roleMarks = s.roleMarks[i].then, s.roleMarks[:i+1]
-		}
 		s.failed = false
 		s.closeCursors(func(c *cursor) bool { return !c.held && c.level >= s.tx.Savepoints() })
-		return command(st.Tag()), s.rebuildOverlay()
+		return command(st.Tag()), s.changer.RollbackTo(st.Name)
 	}
 	return command(st.Tag()), nil
 }
@@ -135,19 +143,6 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 		s.block, s.level, s.readOnly = true, level, readOnly
 	}
 	return command(tag), nil
-}
-
-// rebuildOverlay makes the transaction's catalog again from the definitions that are left.
-func (s *Session) rebuildOverlay() error {
-	s.overlay = nil
-	for _, r := range s.tx.Records() {
-		next, err := s.snapshot().With(r)
-		if err != nil {
-			return err
-		}
-		s.overlay = next
-	}
-	return nil
 }
 
 // mode gives a setting that is a mode of the transaction.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -48,18 +47,11 @@ func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error)
 }
 
 // judge holds what a statement wrote against the constraints, but of one with a data-modifying WITH: that is judged together.
-func (s *Session) judge(ctx context.Context, w *writer) error {
-	if s.with.modifies {
+func (s *frame) judge(ctx context.Context, w *writer) error {
+	if s.modifies {
 		return nil
 	}
 	return w.End(ctx)
-}
-
-// with is what a statement with a data-modifying WITH needs: all its parts read what was there before the first of them.
-type with struct {
-	modifies bool
-	before   int        // how many changes the transaction had
-	given    exec.Given // rows that its parts gave, while one runs
 }
 
 // setConstraints is SET CONSTRAINTS.
@@ -104,7 +96,7 @@ func compileConflict(st *plan.OnConflict) (*onConflict, error) {
 }
 
 // with gives the clause as Insert takes it; nil for none.
-func (c *onConflict) with(ctx context.Context, s *Session, rel *catalog.Relation, ectx *expr.Ctx) *write.Conflict {
+func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, ectx *expr.Ctx) *write.Conflict {
 	if c == nil {
 		return nil
 	}

@@ -72,3 +72,6 @@ func (s *Snapshot) OwnDatabase() *Database {
 	d, _ := s.DatabaseByID(id)
 	return d
 }
+
+// TimeTopic carries time into the log. It has an event for each start of the server, and one whenever the time alone changes a view.
+const TimeTopic = "__time"

@@ -1,8 +1,14 @@
 package ddl
 
 import (
-	pg "github.com/pganalyze/pg_query_go/v6"
+	"errors"
+	"strings"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -72,4 +78,26 @@ func (a *checker) definition(n *pg.Node) (plan.Statement, error) {
 		return a.alterSequence(t.AlterSeqStmt)
 	}
 	return nil, nil
+}
+
+// MayFitLater reports whether err says that a definition without parameters does not fit the catalog, which another
+// transaction may be about to change.
+func MayFitLater(st *parse.Statement, err error) bool {
+	var e *errs.Error
+	if !errors.As(err, &e) {
+		return false
+	}
+	switch e.State {
+	case codes.UndefinedTable, codes.UndefinedColumn, codes.UndefinedObject, codes.InvalidSchemaName, codes.DuplicateColumn,
+		codes.DuplicateRelation, codes.DuplicateObject, codes.DependentObjectsStillExist:
+	default:
+		return false
+	}
+	params := false
+	parse.Walk(st.Tree.ProtoReflect(), func(m protoreflect.Message) {
+		_, is := m.Interface().(*pg.ParamRef)
+		params = params || is
+	})
+	verb, _, _ := strings.Cut(st.FirstWords(), " ")
+	return !params && (verb == "CREATE" || verb == "ALTER" || verb == "DROP")
 }

@@ -1,0 +1,94 @@
+package route
+
+import (
+	"context"
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2"
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// source says what one relation of a version consists of. It may leave out rows that are outside the bounds.
+func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (*duck.Source, error) {
+	src := &duck.Source{ID: uint64(rel.ID), Name: rel.Name, Columns: rel.RowSchema().Columns}
+	if rel.Temporary() {
+		return src, d.images.fill(ctx, src, d.o.Tables, rel, d.o.Temporary.Changed(rel.ID))
+	}
+	switch rel.Kind {
+	case catalog.Table, catalog.Stream:
+		r, ok := v.Columnar.Relation(rel.ID)
+		if !ok {
+			return src, nil // no row was ever there
+		}
+		return columns(src, r, bounds)
+	case catalog.MaterializedView:
+		if r, ok := v.Mirrors.Read(rel.ID); ok {
+			return columns(src, r, bounds)
+		}
+		if d.Estimate(rel) > maxImage {
+			return nil, declined(&duck.Unsupported{Reason: "a view without a mirror is too large for an image in memory"})
+		}
+		return src, d.images.fill(ctx, src, v.Views, rel, v.Changed[rel.ID])
+	}
+	return nil, errs.New(errs.Internal, "the analytical engine does not read %s %q", rel.Kind, rel.Name)
+}
+
+// columns describes the column store's snapshot of a relation to the engine, without the files that have no row within the bounds.
+func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck.Source, error) {
+	if err := r.Damage(); err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(r.Tails, func(t columnar.Tail) bool { return t.Incomplete }) {
+		return nil, declined(&duck.Unsupported{Reason: "the disk had no space for the newest rows of the column store"})
+	}
+	ranges := make([]columnar.Range, len(bounds))
+	for i, b := range bounds {
+		ranges[i] = columnar.Range(b)
+	}
+	var kept []columnar.Segment
+	src.Distinct = func(column int) int64 { return r.Distinct(kept, column) }
+	for _, seg := range r.Segments {
+		if r.SegmentMayHold(seg, ranges) {
+			kept, src.NaNColumns = append(kept, seg), append(src.NaNColumns, r.NaNColumns(seg)...)
+			src.Segments = append(src.Segments, duck.Segment{Path: seg.Path, Rows: seg.Rows, Deleted: dead(seg.Deleted), Columns: fileColumns(src, seg)})
+		}
+	}
+	for _, t := range r.Tails {
+		if columnar.RecordsMayHold(ranges, t.Batches...) {
+			src.NaNColumns = append(src.NaNColumns, t.NaNColumns...)
+			src.Tails = append(src.Tails, duck.Tail{Path: t.Path, Bytes: t.Bytes, Rows: t.Rows, Deleted: dead(t.Deleted)})
+		}
+	}
+	open, err := r.Open()
+	if err != nil {
+		return nil, err
+	}
+	if open != nil && open.NumRows() > 0 && columnar.RecordsMayHold(ranges, open) {
+		src.Inline = []duck.Inline{{Records: []arrow.Record{open}}}
+		src.NaNColumns = columnar.AppendNaNColumns(src.NaNColumns, open)
+	}
+	return src, nil
+}
+
+// dead names a file's set of dead rows: it only grows, so its size is its version.
+func dead(rows *roaring.Bitmap) duck.Deleted {
+	if rows == nil {
+		return duck.Deleted{}
+	}
+	return duck.Deleted{Rows: rows, Version: rows.GetCardinality()}
+}
+
+// fileColumns are a segment's own names of the relation's columns: an older file lacks those added since.
+func fileColumns(src *duck.Source, seg columnar.Segment) []string {
+	names := make([]string, len(src.Columns))
+	for i := range min(len(names), seg.Schema.NumFields()) {
+		names[i] = seg.Schema.Field(i).Name
+	}
+	return names
+}

@@ -1,0 +1,183 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// delegation is one run of a plan whose parts, or all of it, the analytical engine answers. Both executors read one version.
+type delegation struct {
+	s       *Frame
+	r       *Route
+	context duck.Context
+	// plan is what the row executor runs; parts are the sub-plans that its exec.Delegated leaves stand for.
+	plan  plan.Node
+	parts []plan.Node
+	// relations are those that the parts read.
+	relations []*catalog.Relation
+	// version and rows are set before the plan runs.
+	rows    *Rows
+	version *version.Version
+}
+
+func (s *Frame) newDelegation(r *Route, n plan.Node, args []row.Value) *delegation {
+	ectx := s.statement.Expression(args, nil)
+	return &delegation{s: s, r: r, plan: duck.FoldTimes(n, ectx),
+		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates}}
+}
+
+// chooseCut is the choice for a plan that the engine cannot take whole, for the given reason.
+func (s *Frame) chooseCut(r *Route, args []row.Value, reason string) choice {
+	if !s.cuttable(r) {
+		return choice{reason: reason}
+	}
+	d := s.newDelegation(r, r.optimized, args)
+	if d.plan = d.cut(d.plan, false); len(d.parts) == 0 {
+		return choice{reason: reason}
+	}
+	return choice{reason: reason, delegation: d}
+}
+
+// cuttable reports whether a plan only reads, and scans a large relation. A plan that locks or changes rows must read the newest
+// ones, which a version does not have.
+func (s *Frame) cuttable(r *Route) bool {
+	return s.o.Engine != nil && s.around == nil && !r.queries && !r.row.Locks() && !plan.Modifies(r.node) &&
+		slices.ContainsFunc(r.row.Reads(), func(read *exec.Read) bool { return !read.Few && s.large(read) })
+}
+
+// large reports whether the row executor may read all of a large relation here, and the engine could do that instead.
+func (s *Reader) large(read *exec.Read) bool {
+	rel := read.Scan.Relation
+	return read.Index == "" && !read.Seek && (!read.Few || read.Lookup) && s.inVersion(rel) && s.Estimate(rel) >= fewRows
+}
+
+// inVersion reports whether a version gives the engine all rows that this session sees of a relation.
+func (s *Reader) inVersion(rel *catalog.Relation) bool {
+	stored := rel.Kind == catalog.Table || rel.Kind == catalog.Stream || rel.Kind == catalog.MaterializedView
+	return stored && !rel.Temporary() && (s.session.Tx() == nil || !s.session.Tx().Changed(rel.ID))
+}
+
+// cut replaces sub-plans by leaves. With cautious, the engine gets only those that no value can make it give back.
+func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
+	cutter := duck.Cutter{Context: d.context}
+	cutter.Worth = func(scan *plan.Scan) bool {
+		return slices.ContainsFunc(d.r.row.Reads(), func(read *exec.Read) bool { return read.Scan == scan && d.s.large(read) })
+	}
+	cutter.Delegate = func(part plan.Node, t *duck.Translated) plan.Node {
+		if t.Fallible && (cautious || projectsScan(part)) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.s.inVersion(rel) }) {
+			return nil
+		}
+		return d.leaf(part, t, part)
+	}
+	return cutter.Cut(n)
+}
+
+// projectsScan reports whether a plan computes a row from each row that it reads. The rows of a fallible query are held back until
+// its end, so such a projection is left to the row executor, which streams.
+func projectsScan(n plan.Node) bool {
+	p, ok := n.(*plan.Project)
+	if !ok {
+		return false
+	}
+	n = p.Input
+	if f, ok := n.(*plan.Filter); ok {
+		n = f.Input
+	}
+	_, ok = n.(*plan.Scan)
+	return ok
+}
+
+// leaf makes the leaf for a translated part. If the engine gives it back, byRows runs instead.
+func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
+	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
+	return &exec.Delegated{Node: part, MayDeclineLate: t.Fallible,
+		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
+		Fallback: func() plan.Node {
+			d.rows.engine = routeName(choice{})
+			if t.Fallible {
+				return d.cut(byRows, true)
+			}
+			return byRows
+		}}
+}
+
+// mirror has the large views that the engine will read kept as columns. It runs before the statement takes its version.
+func (d *delegation) mirror(ctx context.Context) error {
+	for _, rel := range d.relations {
+		if rel.Kind != catalog.MaterializedView || d.s.Estimate(rel) < fewRows {
+			continue
+		}
+		if d.s.pinned == nil && d.s.outer == nil { // Mirror would give up behind a long tick that the statement must wait for anyway
+			held, err := d.s.acquire(ctx, true)
+			if err == nil {
+				err = held.Release()
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if err := d.s.o.Circuits.Mirror(ctx, rel.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepare compiles the plan, and gives src a version if it has none.
+func (d *delegation) prepare(ctx context.Context, src *source) (_ *exec.Prepared, err error) {
+	if src.held == nil {
+		if src.held, err = d.s.acquire(ctx, d.r.views); err != nil {
+			return nil, err
+		}
+	}
+	d.version = src.held.Value
+	return exec.Prepare(d.plan)
+}
+
+func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows, err error) {
+	sources := make([]*duck.Source, len(t.Relations))
+	for i, rel := range t.Relations {
+		d.s.read(rel)
+		if sources[i], err = d.s.source(ctx, d.version, rel, t.Bounds(i)); err != nil {
+			return nil, err
+		}
+	}
+	rows, err := d.s.o.Engine.Query(ctx, t, sources)
+	if e := (*errs.Error)(nil); errors.As(err, &e) && (e.State == codes.OutOfMemory || e.Kind == errs.Unavailable) && ctx.Err() == nil {
+		err = &duck.Unsupported{Reason: e.Error()} // no row has been returned, and the row executor can spill nearly anything
+	}
+	if err != nil {
+		return nil, declined(err)
+	}
+	return engineRows{rows}, nil
+}
+
+// declined turns the engine's refusal into the error at which the row executor takes over.
+func declined(err error) error {
+	var no *duck.Unsupported
+	if !errors.As(err, &no) {
+		return err
+	}
+	e := errs.SQL(codes.FeatureNotSupported, "%s", no.Error())
+	e.Err = exec.ErrDeclined
+	return e
+}
+
+// engineRows are the rows of one part.
+type engineRows struct{ *duck.Rows }
+
+func (r engineRows) Next() ([]row.Row, error) {
+	rows, err := r.Rows.Next()
+	return rows, declined(err)
+}

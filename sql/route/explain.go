@@ -1,0 +1,111 @@
+package route
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Explain describes how a statement would run: the executor and its reason, the plan, and how the views in it are maintained.
+func (s *Frame) Explain(st plan.Statement, args []row.Value) ([]string, error) {
+	switch st := st.(type) {
+	case *plan.Select:
+		return s.explainQuery(st.Query, args)
+	case plan.Modification:
+		source := optimize.Optimize(st.Input())
+		p, err := exec.Prepare(source)
+		if err != nil {
+			return nil, err
+		}
+		title := st.Tag()[:1] + strings.ToLower(st.Tag()[1:]) + " on " + st.Target().Name
+		return append([]string{"Route: row executor, then one append to the log", title}, indent(planLines(source, indexes(p)))...), nil
+	}
+	return []string{"Utility: " + st.Tag()}, nil
+}
+
+func (s *Frame) explainQuery(query plan.Node, args []row.Value) (lines []string, err error) {
+	r, err := Prepare(query)
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.choose(r, args)
+	if err != nil {
+		return nil, err
+	}
+	lines = append(lines, "Route: "+routeName(c)+" ("+c.reason+")", "Reads: "+s.reads(r, c))
+	var by map[*plan.Scan]string
+	if !c.analytic {
+		by = indexes(r.row)
+	}
+	lines = append(lines, planLines(r.optimized, by)...)
+	if !c.analytic && c.delegation != nil {
+		for _, part := range c.delegation.parts {
+			lines = append(append(lines, "In the analytical engine:"), indent(planLines(part, nil))...)
+		}
+	}
+	return append(lines, s.circuits(r)...), nil
+}
+
+func routeName(c choice) string {
+	if c.analytic {
+		return "analytical engine"
+	}
+	if c.delegation != nil {
+		return "analytical engine and row executor"
+	}
+	return "row executor"
+}
+
+// reads says which state the query would read.
+func (s *Frame) reads(r *Route, c choice) string {
+	switch {
+	case s.pinned != nil:
+		return fmt.Sprintf("the transaction's version at %v", s.pinned.Value.At)
+	case r.views:
+		return fmt.Sprintf("one version at or after %v, this session's position", s.seen)
+	case r.columns || c.delegation != nil:
+		return fmt.Sprintf("one version at or after %v, the durable end", s.o.Log.End())
+	}
+	return "the newest applied rows"
+}
+
+// circuits tells how the views that a query reads are kept.
+func (s *Frame) circuits(r *Route) []string {
+	var lines []string
+	for _, rel := range r.relations {
+		if rel.Kind != catalog.MaterializedView {
+			continue
+		}
+		if text, ok := s.o.Circuits.Explain(rel.ID); ok {
+			lines = append(lines, "Materialized view "+rel.Name+":")
+			lines = append(lines, indent(strings.Split(strings.TrimRight(text, "\n"), "\n"))...)
+		}
+	}
+	return lines
+}
+
+// indexes names those by which the row executor finds rows.
+func indexes(p *exec.Prepared) map[*plan.Scan]string {
+	by := map[*plan.Scan]string{}
+	for _, read := range p.Reads() {
+		by[read.Scan] = read.Index
+	}
+	return by
+}
+
+func planLines(n plan.Node, by map[*plan.Scan]string) []string {
+	return strings.Split(strings.TrimRight(plan.Format(n, by), "\n"), "\n")
+}
+
+func indent(lines []string) []string {
+	out := make([]string, len(lines))
+	for i, l := range lines {
+		out[i] = "  " + l
+	}
+	return out
+}

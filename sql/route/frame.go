@@ -1,0 +1,185 @@
+package route
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Statement is what a query needs from the statement that it is part of.
+type Statement interface {
+	// Expression returns the context of expressions. held is the version that the query reads, or nil.
+	Expression(args []row.Value, held Version) *expr.Ctx
+	// Modify runs a data-modifying WITH in the frame inner, and returns the rows of its RETURNING.
+	Modify(ctx context.Context, inner Frame, st plan.Statement, args []row.Value) ([]row.Row, error)
+}
+
+// Frame is the reading state of one statement. A statement inside another gets a frame of its own, so it cannot disturb its caller.
+type Frame struct {
+	*Reader
+	statement Statement
+	// Finite gives the query the bounds of a materialized view.
+	Finite bool
+	// outer is the version of the statement whose function runs this query, or nil.
+	outer Version
+	// around is what the statement reads whose WITH this is, or nil. All parts of one statement read the same (PostgreSQL 7.8.4).
+	around *source
+	// given are the rows of the earlier data-modifying parts of that WITH.
+	given exec.Given
+}
+
+// Frame starts a statement.
+func (s *Reader) Frame(st Statement) Frame { return Frame{Reader: s, statement: st} }
+
+// Within makes the frame read the version of the statement whose function runs it, or a new one if that has none.
+// The caller calls release after the query.
+func (s *Frame) Within(ctx context.Context, held Version) (release func(), err error) {
+	if s.outer = held; held != nil {
+		return func() {}, nil
+	}
+	if s.outer, err = s.version(ctx, &Route{queries: true}); err != nil {
+		return nil, err
+	}
+	return func() { _ = s.outer.Release() }, nil // nothing is written through it
+}
+
+// Open locks the relations of a query, chooses its executor and starts it.
+func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
+	for _, rel := range r.relations {
+		if err := s.session.Lock(ctx, rel, r.lock); err != nil {
+			return nil, err
+		}
+	}
+	c, err := s.choose(r, args)
+	if err != nil {
+		return nil, err
+	}
+	return s.runChoice(ctx, r, c, args)
+}
+
+// OpenByRow runs a route in the row executor alone.
+func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
+	return s.runChoice(ctx, r, choice{}, args)
+}
+
+// runChoice runs a route in the row executor, which takes the rows of delegated parts from the analytical engine.
+func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value) (_ *Rows, err error) {
+	if c.delegation != nil {
+		if err := c.delegation.mirror(ctx); err != nil {
+			return nil, err
+		}
+	}
+	src, program := &source{s: s, single: r.single}, r.row
+	if src.held, err = s.version(ctx, r); err != nil {
+		return nil, err
+	}
+	rows := &Rows{src: src, engine: routeName(c)}
+	if c.delegation != nil {
+		c.delegation.rows = rows
+		if program, err = c.delegation.prepare(ctx, src); err != nil {
+			return nil, errors.Join(err, src.close())
+		}
+	}
+	if src.held != nil {
+		rows.at = src.held.Value.At
+	}
+	switch {
+	case s.around != nil:
+		src.newest, src.own, src.lent = s.around.newest, s.around.own, true
+	case s.session.Tx() != nil && s.session.Modes().AsOf == "":
+		src.own = s.session.Tx().Freeze()
+	}
+	if err := src.catchUp(ctx, r); err != nil {
+		return nil, errors.Join(err, src.close())
+	}
+	if r.pinned {
+		if err := src.pin(); err != nil {
+			return nil, errors.Join(err, src.close())
+		}
+	}
+	modify := func(ctx context.Context, st plan.Statement, given exec.Given) ([]row.Row, error) {
+		inner := *s
+		inner.around, inner.given = cmp.Or(s.around, src), given
+		return s.statement.Modify(ctx, inner, st, args)
+	}
+	rows.rows, err = program.Run(ctx, src, s.statement.Expression(args, src.held), exec.Options{Modify: modify, Given: s.given,
+		Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite})
+	if err != nil {
+		return nil, errors.Join(err, src.close())
+	}
+	return rows, nil
+}
+
+// version gives the version that a statement must read; nil when the newest rows of tables will do: with miracledb.read = latest
+// once they have everything that was durable when the statement began.
+func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
+	if s.outer != nil {
+		if err := Following(s.outer.Value, r.relations); err != nil {
+			return nil, err
+		}
+		return s.outer.Retain(), nil
+	}
+	if s.session.Modes().AsOf != "" {
+		return s.past(ctx, r)
+	}
+	if s.session.Tx() != nil && s.session.InBlock() && s.session.Tx().Isolation != txn.ReadCommitted {
+		if s.pinned == nil {
+			h, err := s.o.Versions.Acquire(ctx, s.o.Log.End())
+			if err != nil {
+				return nil, err
+			}
+			s.pinned, s.session.Tx().Snapshot = h, h.Value.At
+		}
+		return s.pinned.Retain(), nil
+	}
+	if !r.views && !r.columns && !r.queries {
+		if s.session.Modes().Latest {
+			return nil, s.o.WaitApplied(ctx, s.o.Log.End())
+		}
+		return nil, nil
+	}
+	h, err := s.acquire(ctx, r.views)
+	if err != nil {
+		return nil, err
+	}
+	if err := Following(h.Value, r.relations); err != nil {
+		return nil, errors.Join(err, h.Release())
+	}
+	return h, nil
+}
+
+// Rows are the rows of a running query. Closing them releases what it reads.
+type Rows struct {
+	rows   exec.Rows
+	src    *source
+	engine string
+	at     log.Position
+}
+
+// Next returns the next batch, which is valid until the next call, or io.EOF.
+func (r *Rows) Next(context.Context) ([]row.Row, error) { return r.rows.Next() }
+
+// Answered returns the name of the executor, and the Position of the version that it reads. That is zero for the newest rows of tables.
+func (r *Rows) Answered() (engine string, at log.Position) { return r.engine, r.at }
+
+// Close ends the query.
+func (r *Rows) Close() error { return errors.Join(r.rows.Close(), r.src.close()) }
+
+// Get reads one row by its primary key, as the transaction sees it.
+func (s *Frame) Get(ctx context.Context, rel *catalog.Relation, key []row.Value) (r row.Row, found bool, err error) {
+	src := &source{s: s, single: true}
+	if src.held, err = s.version(ctx, &Route{}); err != nil {
+		return nil, false, err
+	}
+	src.own = s.session.Tx().Freeze()
+	r, found, err = src.Get(ctx, rel, key, nil, plan.NoLock)
+	return r, found, errors.Join(err, src.close())
+}

@@ -1,0 +1,116 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+const (
+	// imageRows is the size of an image's records: what the engine's table function takes at once.
+	imageRows = 2048
+	// leastCached is the number of rows under which an image is sent with each query.
+	leastCached = 256
+	// imageIdle is how long an image is kept without a query.
+	imageIdle = 10 * time.Minute
+)
+
+// imageSerial numbers images for the engine's cache.
+var imageSerial atomic.Uint64
+
+// images are the rows of temporary tables, and of views without a mirror, as Arrow records, for the analytical engine.
+type images struct {
+	mu struct {
+		sync.Mutex
+		byID map[delta.RelationID]*image
+	}
+}
+
+// image is a relation's rows since its last change.
+type image struct {
+	duck.Inline
+	nan     []int // see duck.Source.NaNColumns
+	changed log.Position
+	used    time.Time // guarded by images.mu
+}
+
+// fill gives src the rows that r has of a relation, which changed last at a Position. The records live as long as somebody holds them.
+func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel *catalog.Relation, changed log.Position) error {
+	im.mu.Lock()
+	have := im.mu.byID[rel.ID]
+	im.mu.Unlock()
+	if have == nil || have.changed != changed {
+		have = &image{changed: changed}
+		if err := have.read(ctx, r, rel); err != nil {
+			return err
+		}
+	}
+	im.keep(rel.ID, have)
+	src.Inline, src.NaNColumns = []duck.Inline{have.Inline}, have.nan
+	return nil
+}
+
+// keep notes the use of an image, and drops those that are idle.
+func (im *images) keep(id delta.RelationID, used *image) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	if im.mu.byID == nil {
+		im.mu.byID = map[delta.RelationID]*image{}
+	}
+	if old := im.mu.byID[id]; old == nil || old.changed.Less(used.changed) {
+		im.mu.byID[id] = used
+	}
+	used.used = time.Now()
+	maps.DeleteFunc(im.mu.byID, func(_ delta.RelationID, old *image) bool { return used.used.Sub(old.used) > imageIdle })
+}
+
+// forget drops the image of a relation that has gone.
+func (im *images) forget(id delta.RelationID) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	delete(im.mu.byID, id)
+}
+
+func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation) (err error) {
+	b := row.NewBuilder(nil, rel.RowSchema())
+	defer b.Release()
+	var values row.Row
+	it := r.Scan(rel.ID, nil, nil, false)
+	for err == nil && it.Next() {
+		times, encoded := int64(1), it.Value()
+		if !rel.Keyed() {
+			times, encoded, err = heap.SplitWeight(encoded)
+		}
+		if err == nil {
+			values, err = rows.DecodeBorrowed(rel, encoded, values)
+		}
+		for ; times > 0 && err == nil; times-- {
+			if b.AppendRow(values); b.Len() == imageRows {
+				m.Records, err = append(m.Records, b.NewRecord()), ctx.Err()
+			}
+		}
+	}
+	if len(m.Records) > 0 || b.Len() >= leastCached {
+		m.CacheKey = "image" + strconv.FormatUint(imageSerial.Add(1), 10)
+	}
+	if b.Len() > 0 {
+		m.Records = append(m.Records, b.NewRecord())
+	}
+	for _, rec := range m.Records {
+		m.nan = columnar.AppendNaNColumns(m.nan, rec)
+	}
+	return errors.Join(err, it.Err(), it.Close())
+}

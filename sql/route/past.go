@@ -1,0 +1,290 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/jeroenrinzema/psql-wire/codes"
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// The past is read where miracledb.as_of is set: tables and views from the heap's undo records, topics from the log, streams from the
+// column store without what was appended since. Definitions are those of the present, as far as they fit.
+
+// snapshotTooOld is PostgreSQL's snapshot_too_old.
+const snapshotTooOld codes.Code = "72000"
+
+// maxSince bounds the rows appended to a stream since the moment that is read: their hashes are held in memory.
+const maxSince = 4_000_000
+
+// moment reads the setting: a time in the session's zone, or a Position.
+func (s *Reader) moment() (log.Position, error) {
+	text := s.session.Modes().AsOf
+	if p, err := delta.ParsePosition(text); err == nil {
+		if s.o.Log.End().Less(p) {
+			return p, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: position %s is still to come", text)
+		}
+		return p, nil
+	}
+	format := s.session.Format()
+	format.Now = s.o.Clock.Now().UnixMicro()
+	v, err := format.ParseText(row.T(row.TimestampTZ), text)
+	if err != nil {
+		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: %q is neither a time nor a position", text).
+			WithHint("Write it like '2026-11-22 10:00', or RESET miracledb.as_of to read the present.")
+	}
+	at := time.UnixMicro(v.Int())
+	if at.After(s.o.Clock.Now().Add(time.Second)) {
+		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: %s is still to come", text)
+	}
+	p, err := s.o.Log.PositionAt(at)
+	if errs.Is(err, errs.NotFound) {
+		return p, s.tooEarly(log.Position{}, err)
+	}
+	return p, err
+}
+
+// past gives the version that a statement reads in the past.
+func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
+	at, err := s.moment()
+	if err != nil {
+		return nil, err
+	}
+	base, err := s.o.Versions.Acquire(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, base.Release())
+		}
+	}()
+	if r.views { // they know the ends of ticks
+		asked := at
+		if at, err = base.Value.Views.LastMark(at); err != nil {
+			return nil, s.tooEarly(at, err)
+		}
+		if at != asked && asked.Epoch < base.Value.At.Epoch { // a restore's replay ends its ticks elsewhere than the original did
+			return nil, errs.SQL(snapshotTooOld, "this server was restored from a backup, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
+				WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
+		}
+	}
+	for _, rel := range r.relations {
+		if err := s.existed(ctx, rel, at); err != nil {
+			return nil, err
+		}
+	}
+	v := &version.Version{At: at, Catalog: base.Value.Catalog, Columnar: base.Value.Columnar, Broken: base.Value.Broken, Of: base}
+	if v.Tables, err = base.Value.Tables.AsOf(at); err == nil {
+		v.Views, err = base.Value.Views.AsOf(at)
+	}
+	if err != nil {
+		return nil, s.tooEarly(at, err)
+	}
+	latest := &views.Latest[*version.Version]{}
+	if err := latest.Publish(v); err != nil {
+		return nil, err
+	}
+	held, err := latest.Acquire(ctx, log.Position{})
+	return held, errors.Join(err, latest.Close()) // the last holder closes it
+}
+
+// tooEarly says how far back the past is kept.
+func (s *Reader) tooEarly(at log.Position, cause error) error {
+	if !errs.Is(cause, errs.NotFound) {
+		return cause
+	}
+	e := errs.SQL(snapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
+		WithHint("Restore a backup beside this server to see what is older. The server's --history says how much is kept.")
+	floor := s.o.Tables.UndoFloor()
+	if f := s.o.Views.UndoFloor(); floor.Less(f) {
+		floor = f
+	}
+	if floor.Less(at) {
+		floor = at
+	}
+	if t, ok := s.TimeOf(floor); ok {
+		return e.WithDetail("The earliest is %s.", t.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
+	}
+	return e
+}
+
+// TimeOf is when the first append after a Position was made.
+func (s *Reader) TimeOf(p log.Position) (time.Time, bool) {
+	if !p.Less(s.o.Log.End()) {
+		return time.Time{}, false
+	}
+	entries, err := s.o.Log.ReadFrom(s.session.Context(), p, 1)
+	if err != nil || len(entries) == 0 {
+		return time.Time{}, false
+	}
+	return entries[0].Time, true
+}
+
+// existed fails when a relation was not there at a Position, or had rows of another shape.
+func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+	if rel.Kind == catalog.System || rel.Temporary() || !at.Less(rel.Since) {
+		return nil
+	}
+	first, err := s.firstSince(ctx, rel, at)
+	if err != nil {
+		return err
+	}
+	made, _ := s.TimeOf(before(rel.Since))
+	when := made.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00")
+	switch {
+	case first == 1 && rel.Replaces != 0:
+		return errs.SQL(snapshotTooOld, "the rows of %q were written anew at %s: its past begins there", rel.Name, when)
+	case first == 1:
+		return errs.SQL(codes.UndefinedTable, "relation %q did not exist at %s", rel.Name, s.session.Modes().AsOf).WithDetail("It was made at %s.", when)
+	case rel.Kind == catalog.MaterializedView || rel.Kind == catalog.Stream:
+		return errs.SQL(snapshotTooOld, "the definition of %q has changed at %s: its past begins there", rel.Name, when)
+	}
+	return nil
+}
+
+// before gives a Position such that the append at p is the first one after it.
+func before(p log.Position) log.Position {
+	if p.Sequence > 0 {
+		p.Sequence--
+	}
+	return p
+}
+
+// firstSince is the version of a relation's first definition after a Position.
+func (s *Reader) firstSince(ctx context.Context, rel *catalog.Relation, at log.Position) (uint64, error) {
+	if rel.Version == 1 {
+		return 1, nil
+	}
+	l, p := s.o.Log, log.Partition{Topic: log.CatalogTopicID}
+	from, err := l.EndAt(p, at)
+	if err != nil {
+		return 0, err
+	}
+	reader, err := record.ReadCommittedFrom(l, p, from)
+	if err != nil {
+		return 0, err
+	}
+	var it record.Iterator
+	for reader.Next(ctx) {
+		if err := it.Reset(reader.Batch()); err != nil {
+			return 0, err
+		}
+		for it.Next() {
+			r, err := catalog.DecodeRecord(it.Record().Value)
+			if err != nil {
+				return 0, err
+			}
+			if r.ID == rel.ID && r.Relation != nil {
+				return r.Relation.Version, nil
+			}
+		}
+	}
+	return rel.Version, reader.Err()
+}
+
+// pastRecords reads a topic as it was.
+func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.Iterator, error) {
+	l := s.s.o.Log
+	it, err := newRawIterator(ctx, l, rel)
+	if err != nil {
+		return nil, err
+	}
+	for i := range it.readers {
+		p := log.Partition{Topic: rel.Topic, Index: int32(i)}
+		end, err := l.EndAt(p, s.held.Value.At)
+		if err != nil {
+			return nil, err
+		}
+		it.readers[i].Until(end)
+	}
+	return it, nil
+}
+
+// pastStream leaves out of a stream's rows what was appended after the moment that is read. Rows that are equal are not told apart.
+func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec.Iterator) (exec.Iterator, error) {
+	it := &withoutIterator{Iterator: all, since: map[xxh3.Uint128]int{}}
+	n := 0
+	err := s.appendedSince(ctx, rel, func(_ log.Position, r row.Row) error {
+		if n++; n > maxSince {
+			return errs.SQL(codes.ProgramLimitExceeded, "more than %d rows were appended to stream %q since then", maxSince, rel.Name)
+		}
+		it.since[it.hash(r)]++
+		return nil
+	})
+	if err != nil {
+		return nil, errors.Join(s.s.tooEarly(log.Position{}, err), all.Close())
+	}
+	return it, nil
+}
+
+// appendedSince calls fn with the rows that a stream has got after the moment that is read.
+func (s *source) appendedSince(ctx context.Context, rel *catalog.Relation, fn func(log.Position, row.Row) error) error {
+	from, to := s.held.Value.At, s.held.Value.Of.Value.At
+	stored, ok := s.held.Value.Columnar.Relation(rel.ID)
+	if !ok {
+		return nil
+	}
+	if unplaced := stored.History.Unplaced; from.Less(unplaced) { // an earlier release stored them without their Positions
+		codec, err := s.s.o.Codec(rel)
+		if err == nil {
+			err = ingest.Appended(ctx, s.s.o.Log, rel, codec, from, unplaced, fn)
+		}
+		if err != nil {
+			return err
+		}
+		from = unplaced
+	}
+	schema := rel.RowSchema()
+	return stored.Living(ctx, from, to, func(o columnar.Origin, rec arrow.Record, i int) error {
+		return fn(o.At, row.RowAt(rec, i, schema, nil))
+	})
+}
+
+// withoutIterator yields the rows that are not among others.
+type withoutIterator struct {
+	exec.Iterator
+	since map[xxh3.Uint128]int
+	buf   []byte
+}
+
+func (it *withoutIterator) hash(r row.Row) xxh3.Uint128 {
+	it.buf = row.EncodeRow(it.buf[:0], r)
+	return xxh3.Hash128(it.buf)
+}
+
+func (it *withoutIterator) Next() ([]row.Row, error) {
+	for {
+		rows, err := it.Iterator.Next()
+		if err != nil || len(rows) == 0 {
+			return nil, err
+		}
+		kept := rows[:0:0]
+		for _, r := range rows {
+			if h := it.hash(r); len(it.since) > 0 && it.since[h] > 0 {
+				if it.since[h]--; it.since[h] == 0 {
+					delete(it.since, h)
+				}
+				continue
+			}
+			kept = append(kept, r)
+		}
+		if len(kept) > 0 {
+			return kept, nil
+		}
+	}
+}

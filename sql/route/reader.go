@@ -1,0 +1,137 @@
+package route
+
+import (
+	"context"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Session is what a Reader needs from its session.
+type Session interface {
+	// Tx returns the open transaction or nil. Begin opens one if necessary.
+	Tx() *txn.Tx
+	Begin() *txn.Tx
+	// InBlock reports whether the statement shares its transaction with others.
+	InBlock() bool
+	// Lock takes the lock that a statement needs on a relation.
+	Lock(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error
+	LockTimeout() time.Duration
+	// Catalog returns the definitions that the transaction sees.
+	Catalog() *catalog.Snapshot
+	Modes() *Modes
+	Format() row.Format
+	// Context returns the context of the running statement.
+	Context() context.Context
+	// Computed returns the rows of a system catalog or a sequence.
+	Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row, error)
+	exec.ChangeSource
+}
+
+// Modes are the settings that decide what a query reads, and how.
+type Modes struct {
+	AsOf          string // miracledb.as_of; "" for the present
+	Route         string // miracledb.route
+	Latest        bool   // miracledb.read = latest
+	Location      *time.Location
+	TempFileLimit limit.Bytes // 0: none
+}
+
+// Reader chooses the versions that one session reads.
+type Reader struct {
+	*Stores
+	session Session
+	// seen is the newest Position that the session has written or read. Views are read at or after it.
+	seen log.Position
+	// pinned is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
+	pinned Version
+	// exports name the versions that the transaction lets others read.
+	exports []string
+}
+
+// Reader returns the Reader of a new session.
+func (d *Stores) Reader(s Session) *Reader { return &Reader{Stores: d, session: s} }
+
+// Saw makes later queries read views at or after p.
+func (s *Reader) Saw(p log.Position) {
+	if s.seen.Less(p) {
+		s.seen = p
+	}
+}
+
+// EndTransaction releases the versions that the transaction holds.
+func (s *Reader) EndTransaction() {
+	if s.pinned != nil {
+		_ = s.pinned.Release()
+		s.pinned = nil
+	}
+	s.endExports()
+}
+
+// Durable waits for a version that has everything that is durable now.
+func (s *Reader) Durable(ctx context.Context) (Version, error) { return s.acquire(ctx, false) }
+
+// Spill says where the session's temporary files go, and what bounds them.
+func (s *Reader) Spill() exec.Spill {
+	return exec.Spill{Dir: s.o.SpillDir, Limit: s.session.Modes().TempFileLimit, Total: &s.spilled}
+}
+
+// acquire waits for a version: with views in it one at or after what this session has written or read, else one at or
+// after everything that was durable when the statement began.
+func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
+	at := s.seen
+	if !withViews || s.session.Modes().Latest {
+		at = s.o.Log.End()
+	}
+	// What the statement was planned against may be newer than what the session has read.
+	if p := s.o.Catalog.Current().Position(); at.Less(p) {
+		at = p
+	}
+	h, err := s.o.Versions.Acquire(ctx, at)
+	if err == nil && s.seen.Less(h.Value.At) {
+		s.seen = h.Value.At
+	}
+	return h, err
+}
+
+// Following fails when a view that is read has stopped: its rows are old, and nobody would see that.
+func Following(v *version.Version, relations []*catalog.Relation) error {
+	for _, rel := range relations {
+		if err := v.Broken[rel.ID]; err != nil {
+			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err).
+				WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
+		}
+	}
+	return nil
+}
+
+// AwaitViews waits until views have seen what this session has.
+func (s *Reader) AwaitViews(ctx context.Context) error {
+	h, err := s.o.Versions.Acquire(ctx, s.seen)
+	if err != nil {
+		return err
+	}
+	return h.Release()
+}
+
+// read notes with the transaction that it has read rel; who reads a view has read what it is made from.
+func (s *Reader) read(rel *catalog.Relation) {
+	if s.session.Tx() == nil || s.session.Tx().Isolation != txn.Serializable {
+		return
+	}
+	s.session.Tx().Read(rel.ID)
+	for _, id := range rel.DependsOn {
+		if from, ok := s.session.Catalog().ByID(id); ok {
+			s.read(from)
+		}
+	}
+}

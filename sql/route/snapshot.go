@@ -1,0 +1,77 @@
+package route
+
+import (
+	"fmt"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/txn"
+)
+
+// A transaction can export its version to others: the jobs of pg_dump all see the same rows that way.
+
+// ExportSnapshot is pg_export_snapshot(): the version stays until the transaction ends.
+func (s *Reader) ExportSnapshot(pid int32) (string, error) {
+	held := s.pinned
+	if held != nil {
+		held.Retain()
+	} else {
+		var err error
+		if held, err = s.o.Versions.Acquire(s.session.Context(), s.o.Log.End()); err != nil {
+			return "", err
+		}
+		if s.session.InBlock() && s.session.Tx().Isolation != txn.ReadCommitted {
+			s.pinned, s.session.Tx().Snapshot = held.Retain(), held.Value.At
+		}
+	}
+	s.Stores.mu.Lock()
+	defer s.Stores.mu.Unlock()
+	s.Stores.mu.exports++
+	id := fmt.Sprintf("%08X-%08X-1", pid, s.Stores.mu.exports)
+	if s.Stores.mu.exported == nil {
+		s.Stores.mu.exported = map[string]Version{}
+	}
+	s.Stores.mu.exported[id] = held
+	s.exports = append(s.exports, id)
+	return id, nil
+}
+
+// ImportSnapshot is SET TRANSACTION SNAPSHOT.
+func (s *Reader) ImportSnapshot(id string) error {
+	switch {
+	case !s.session.InBlock():
+		return errs.SQL(codes.NoActiveSQLTransaction, "SET TRANSACTION SNAPSHOT can only be used in transaction blocks")
+	case s.session.Tx().Dirty() || s.pinned != nil:
+		return errs.SQL(codes.ActiveSQLTransaction, "SET TRANSACTION SNAPSHOT must be called before any query")
+	case s.session.Tx().Isolation == txn.ReadCommitted:
+		return errs.SQL(codes.FeatureNotSupported, "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")
+	}
+	s.Stores.mu.Lock()
+	defer s.Stores.mu.Unlock()
+	e, ok := s.Stores.mu.exported[id]
+	if !ok {
+		return errs.SQL(codes.InvalidParameterValue, "invalid snapshot identifier: %q", id).
+			WithDetail("A snapshot lasts as long as the transaction that exported it.")
+	}
+	s.pinned, s.session.Tx().Snapshot = e.Retain(), e.Value.At
+	return nil
+}
+
+// endExports gives back what the transaction exported.
+func (s *Reader) endExports() {
+	if len(s.exports) == 0 {
+		return
+	}
+	s.Stores.mu.Lock()
+	held := make([]Version, 0, len(s.exports))
+	for _, id := range s.exports {
+		held = append(held, s.Stores.mu.exported[id])
+		delete(s.Stores.mu.exported, id)
+	}
+	s.exports = nil
+	s.Stores.mu.Unlock()
+	for _, h := range held {
+		_ = h.Release()
+	}
+}

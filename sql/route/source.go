@@ -1,0 +1,189 @@
+package route
+
+import (
+	"context"
+	"errors"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// source is what the row executor reads in one statement: a version, or the newest applied rows of tables, with the
+// transaction's own changes over both.
+type source struct {
+	s *Frame
+	// held is the version that the statement reads; nil: the newest rows of tables.
+	held Version
+	// newest pins the tables' rows once something was scanned, so that one statement sees one state.
+	newest *heap.Snapshot
+	// single says that the statement reads one relation once: it needs no pin.
+	single bool
+	// own are the transaction's changes when the statement began.
+	own txn.Frozen
+	// lent says that newest and own belong to the statement around this one.
+	lent bool
+}
+
+// past reports whether the statement reads an earlier moment.
+func (s *source) past() bool { return s.held != nil && s.held.Value.Of != nil }
+
+// pin makes the source read what is there now, however late its rows are fetched.
+func (s *source) pin() (err error) {
+	if s.held == nil && s.newest == nil {
+		s.newest, err = s.s.o.Tables.Snapshot()
+	}
+	return err
+}
+
+var (
+	_ exec.Source       = (*source)(nil)
+	_ exec.ChangeSource = (*source)(nil)
+	_ exec.RowLocker    = (*source)(nil)
+)
+
+func (s *source) close() error {
+	var err error
+	if s.newest != nil && !s.lent {
+		err = s.newest.Close()
+	}
+	if !s.lent {
+		s.own.Close()
+	}
+	s.newest, s.own = nil, txn.Frozen{}
+	if s.held != nil {
+		err = errors.Join(err, s.held.Release())
+		s.held = nil
+	}
+	return err
+}
+
+// reader gives the heap that holds a relation's rows.
+func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
+	switch {
+	case rel.Kind == catalog.MaterializedView:
+		if s.held == nil {
+			return nil, errs.New(errs.Internal, "view %q is read without a version", rel.Name)
+		}
+		return s.held.Value.Views, nil
+	case rel.Temporary():
+		return s.s.o.Tables, nil // nobody else changes them
+	case s.held != nil:
+		return s.held.Value.Tables, nil
+	case s.newest != nil:
+		return s.newest, nil
+	case s.single:
+		return s.s.o.Tables, nil
+	}
+	var err error
+	s.newest, err = s.s.o.Tables.Snapshot()
+	return s.newest, err
+}
+
+// heap is the row executor's source over the heap that holds a relation's rows. With a lock it reads the newest rows: what
+// was there before the lock was granted does not count.
+func (s *source) heap(rel *catalog.Relation, lock plan.LockStrength) (*exec.HeapSource, error) {
+	if lock != plan.NoLock {
+		return &exec.HeapSource{Reader: s.s.o.Tables, Lock: s.lock}, nil
+	}
+	r, err := s.reader(rel)
+	return &exec.HeapSource{Reader: r}, err
+}
+
+// Get reads one row by its primary key.
+func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value, want []int, lock plan.LockStrength) (row.Row, bool, error) {
+	h, err := s.heap(rel, lock)
+	if err != nil {
+		return nil, false, err
+	}
+	s.s.read(rel)
+	if s.own.Dirty() {
+		k := rows.KeyOf(nil, rel, key)
+		if r, changed := s.own.Own(rel.ID, k); changed {
+			return r, r != nil, nil
+		}
+	}
+	if s.unpinned() && lock == plan.NoLock {
+		var stack [96]byte
+		encoded, pending, err := s.s.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
+		if err != nil || pending && encoded == nil {
+			return nil, false, err
+		}
+		if pending {
+			r, err := rows.DecodeWanted(rel, encoded, want)
+			return r, err == nil, err
+		}
+	}
+	return h.Get(ctx, rel, key, want, lock)
+}
+
+// unpinned reports whether the source reads the heap as it is at each read.
+func (s *source) unpinned() bool { return s.single && s.held == nil && s.newest == nil }
+
+// catchUp waits until the heap has the acknowledged commits that a statement must see. A statement that reads one relation once leaves that
+// to Get and Scan: a read by primary key never needs to wait.
+func (s *source) catchUp(ctx context.Context, r *Route) error {
+	switch {
+	case s.held != nil || s.newest != nil:
+		return nil
+	case r.pinned: // the statements of its WITH read other tables from the same snapshot
+		return s.s.o.Sequencer.AwaitAcknowledged(ctx)
+	case r.single || len(r.relations) == 0:
+		return nil
+	}
+	return s.s.o.Sequencer.AwaitAcknowledged(ctx, r.relations...)
+}
+
+// Scan reads the rows within a request's bounds.
+func (s *source) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
+	rel := q.Relation
+	s.s.read(rel)
+	switch rel.Kind {
+	case catalog.System, catalog.Sequence:
+		rows, err := s.s.session.Computed(ctx, rel)
+		return &rowsIterator{rows: rows}, err
+	case catalog.Raw:
+		if s.past() {
+			return s.pastRecords(ctx, rel)
+		}
+		return newRawIterator(ctx, s.s.o.Log, rel)
+	case catalog.Stream:
+		return s.stream(ctx, q)
+	}
+	if s.unpinned() || q.Lock != plan.NoLock {
+		if err := s.s.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
+			return nil, err
+		}
+	}
+	s.single = s.single && q.Index == nil // its entries could be removed before they are read
+	h, err := s.heap(rel, q.Lock)
+	if err != nil {
+		return nil, err
+	}
+	indexed := q.Index == nil || !s.past() && s.s.o.Indexed(h.Reader, rel, q.Index.ID)
+	if !s.own.Changed(rel.ID) && indexed {
+		return h.Scan(ctx, q)
+	}
+	return s.merge(ctx, h, q, indexed)
+}
+
+// Changes opens changes(): see exec.ChangeSource.
+func (s *source) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
+	return s.s.session.Changes(ctx, args, columns)
+}
+
+// rowsIterator yields rows that are at hand.
+type rowsIterator struct{ rows []row.Row }
+
+func (l *rowsIterator) Next() ([]row.Row, error) {
+	rows := l.rows
+	l.rows = nil
+	return rows, nil
+}
+
+func (l *rowsIterator) Close() error { return nil }

@@ -1,0 +1,130 @@
+package route
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/temporary"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Options are the parts of the server that queries read.
+type Options struct {
+	Log       log.Log
+	Catalog   *catalog.Catalog
+	Tables    *temporary.Tables
+	Temporary *temporary.Store // rows of temporary tables, which Tables reads too
+	Views     *heap.Store      // rows of materialized views
+	Versions  *views.Latest[*version.Version]
+	Sequencer *txn.Sequencer
+	Circuits  Circuits
+	// Engine is the analytical engine. Without it, every query goes to the row executor.
+	Engine *duck.Engine
+	Clock  clock.Clock
+	// Codec returns a record codec of a stream, for the caller alone.
+	Codec func(*catalog.Relation) (*ingest.Codec, error)
+	// WaitApplied waits until the tables' heap has applied p.
+	WaitApplied func(ctx context.Context, p log.Position) error
+	// Indexed reports whether a heap has all entries of an index.
+	Indexed func(in heap.Reader, rel *catalog.Relation, index delta.RelationID) bool
+	// QueryMemory is what the row executor holds for one statement before it spills to SpillDir.
+	QueryMemory limit.Bytes
+	SpillDir    string
+	// Memory is what all statements share, or nil for no limit.
+	Memory *limit.Pool
+}
+
+// Circuits is what queries need from the keeper of materialized views.
+type Circuits interface {
+	// Explain describes how a view is maintained; ok is false when it is not running.
+	Explain(id delta.RelationID) (text string, ok bool)
+	// Mirror has a view kept as columns, from the newest version on.
+	Mirror(ctx context.Context, id delta.RelationID) error
+}
+
+// Version is a held version of all stores.
+type Version = *views.Held[*version.Version]
+
+// Stores is what the queries of all sessions share.
+type Stores struct {
+	o       Options
+	images  images
+	spilled atomic.Int64 // bytes in SpillDir
+	mu      struct {
+		sync.Mutex
+		exported map[string]Version
+		exports  int
+	}
+}
+
+// New returns the Stores of a server.
+func New(o Options) *Stores { return &Stores{o: o} }
+
+// Forget frees what is cached of a dropped temporary table.
+func (d *Stores) Forget(table delta.RelationID) { d.images.forget(table) }
+
+// Estimate is about how many rows a relation has.
+func (d *Stores) Estimate(rel *catalog.Relation) int64 {
+	switch rel.Kind {
+	case catalog.Table, catalog.Rejected:
+		return d.tableStats(rel).Rows
+	case catalog.MaterializedView:
+		return d.o.Views.Stats(rel.ID).Rows
+	case catalog.Stream:
+		if h, err := d.o.Versions.Acquire(context.Background(), log.Position{}); err == nil {
+			defer func() { _ = h.Release() }()
+			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
+				return r.Rows
+			}
+		}
+	}
+	return 0
+}
+
+// Size is about how many bytes a relation's rows take.
+func (d *Stores) Size(rel *catalog.Relation) int64 {
+	switch rel.Kind {
+	case catalog.Table, catalog.Rejected:
+		return d.tableStats(rel).Bytes
+	case catalog.MaterializedView:
+		return d.o.Views.Stats(rel.ID).Bytes
+	case catalog.Stream:
+		if h, err := d.o.Versions.Acquire(context.Background(), log.Position{}); err == nil {
+			defer func() { _ = h.Release() }()
+			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
+				n := int64(0)
+				for _, seg := range r.Segments {
+					n += seg.Bytes
+				}
+				for _, t := range r.Tails {
+					n += t.Bytes
+				}
+				return n
+			}
+		}
+	}
+	return 0
+}
+
+// statsWait bounds how long a table's statistics wait for the heap: they are estimates.
+const statsWait = time.Second
+
+// tableStats counts a table's rows and bytes, acknowledged commits included.
+func (d *Stores) tableStats(rel *catalog.Relation) heap.Stats {
+	ctx, cancel := context.WithTimeout(context.Background(), statsWait)
+	defer cancel()
+	_ = d.o.Sequencer.AwaitAcknowledged(ctx, rel)
+	return d.o.Tables.Stats(rel.ID)
+}

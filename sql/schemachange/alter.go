@@ -1,0 +1,105 @@
+package schemachange
+
+import (
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// checkAltered checks the rows that are there for what ALTER TABLE demands of them now: next is the relation as it is to be.
+func (s *Changer) checkAltered(ctx context.Context, st *plan.Alter, next *catalog.Relation) error {
+	for _, col := range st.CheckNotNull {
+		if err := s.checkNotNull(ctx, next, col); err != nil {
+			return err
+		}
+	}
+	for _, i := range st.CheckUnique {
+		if err := s.checkUnique(ctx, next, &next.Indexes[i]); err != nil {
+			return err
+		}
+	}
+	if len(st.CheckRows) > 0 {
+		if err := s.checkRows(ctx, next, st.CheckRows); err != nil {
+			return err
+		}
+	}
+	for _, i := range st.CheckReferences {
+		if err := s.session.Writes().CheckReferences(ctx, next, &next.ForeignKeys[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachRow calls fn with every row of a table as this transaction will leave it.
+func (s *Changer) eachRow(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) error {
+	return s.session.Writes().Each(ctx, rel, fn)
+}
+
+func (s *Changer) checkNotNull(ctx context.Context, rel *catalog.Relation, col int) error {
+	check := func(r row.Row) error {
+		if r[col].IsNull() {
+			return errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", rel.Columns[col].Name, rel.Name)
+		}
+		return nil
+	}
+	if err := s.eachRow(ctx, rel, check); err != nil || rel.Kind != catalog.Stream {
+		return err
+	}
+	return s.session.EachStored(ctx, rel, check)
+}
+
+// checkUnique fails when two rows of a table have the same entry in a new index.
+func (s *Changer) checkUnique(ctx context.Context, rel *catalog.Relation, x *catalog.Index) error {
+	return s.eachRow(ctx, rel, func(r row.Row) error {
+		entry, ok := rows.Entry(rel, x, r)
+		if !ok {
+			return nil
+		}
+		if _, taken := s.session.Tx().Claimed(x.ID, entry); taken {
+			return duplicates(rel, x.Name, x.Columns, r)
+		}
+		return s.session.Tx().Claim(x.ID, entry, rows.Key(nil, rel, r)) // for what the transaction writes before the heap has the index
+	})
+}
+
+// checkRows fails when a row breaks one of the CHECK constraints.
+func (s *Changer) checkRows(ctx context.Context, rel *catalog.Relation, which []int) error {
+	checks, err := write.Checks(rel)
+	if err != nil {
+		return err
+	}
+	return s.eachRow(ctx, rel, func(r row.Row) error {
+		for _, i := range which {
+			ok, err := checks[i].Holds(r)
+			if err != nil {
+				return err
+			}
+			if !ok {
+				return &errs.Error{Kind: errs.Constraint, State: codes.CheckViolation, Schema: rel.Schema, Table: rel.Name, Constraint: checks[i].Name,
+					Message: "check constraint \"" + checks[i].Name + "\" of relation \"" + rel.Name + "\" is violated by some row"}
+			}
+		}
+		return nil
+	})
+}
+
+// checkComputed fails when an expression of an index has no value for a row that is there.
+func (s *Changer) checkComputed(ctx context.Context, rel *catalog.Relation) error {
+	p := plan.ProgramOf(rel)
+	return s.eachRow(ctx, rel, func(r row.Row) error {
+		for i := range rel.Exprs {
+			if _, err := p.Try(i, r); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,156 @@
+package schemachange
+
+import (
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Changer executes the definitions of one session, and holds those that its transaction has not committed.
+type Changer struct {
+	db      *Database
+	session Session
+	pending
+	// quiet suppresses notices.
+	quiet bool
+}
+
+// pending is what a transaction has defined.
+type pending struct {
+	// overlay is the catalog with the transaction's own definitions, or nil if it has none.
+	overlay *catalog.Snapshot
+	// definingSince is the committed catalog as it was when the transaction got the catalog lock, or nil before.
+	definingSince *catalog.Snapshot
+	// defining is what the transaction makes of the roles, or nil if it leaves them alone.
+	defining  *roleChanges
+	roleMarks []roleMark
+}
+
+// Changer returns the Changer of a new session.
+func (d *Database) Changer(s Session) *Changer { return &Changer{db: d, session: s} }
+
+// Execute runs a definition. CREATE TABLE and its kin go through CreateRelation, because the caller may have rows to add.
+func (s *Changer) Execute(ctx context.Context, st plan.Statement) error {
+	switch st := st.(type) {
+	case *plan.CreateIndex:
+		return s.createIndex(ctx, st)
+	case *plan.Drop:
+		return s.drop(ctx, st)
+	case *plan.Alter:
+		return s.alter(ctx, st)
+	case *plan.CreateType:
+		return s.createType(ctx, st)
+	case *plan.AlterType:
+		return s.alterType(ctx, st)
+	case *plan.CreateSequence:
+		return s.createSequence(ctx, st)
+	case *plan.AlterSequence:
+		return s.alterSequence(ctx, st)
+	case *plan.DefinePublication:
+		return s.definePublication(ctx, st)
+	case *plan.DropPublication:
+		return s.dropPublications(ctx, st)
+	case *plan.CreateSchema:
+		return s.createSchema(ctx, st)
+	case *plan.Comment:
+		return s.comment(ctx, st)
+	case *plan.SetPolicy:
+		return s.setPolicy(ctx, st)
+	case *plan.CreateRole:
+		return s.createRole(ctx, st)
+	case *plan.AlterRole:
+		return s.alterRole(ctx, st)
+	case *plan.DropRole:
+		return s.dropRoles(ctx, st)
+	case *plan.GrantRole:
+		return s.grantRole(ctx, st)
+	case *plan.Grant:
+		return s.grant(ctx, st)
+	case *plan.SetOwner:
+		return s.setOwner(ctx, st)
+	case *plan.ReassignOwned:
+		return s.reassign(ctx, st)
+	case *plan.DropOwned:
+		return s.dropOwned(ctx, st)
+	case *plan.Database:
+		return s.databases(ctx, st)
+	}
+	return errs.New(errs.Internal, "%s is not a definition", st.Tag())
+}
+
+// Catalog returns the catalog with the transaction's own definitions, or nil if it has none.
+func (s *Changer) Catalog() *catalog.Snapshot { return s.overlay }
+
+// Roles returns the roles as the transaction has changed them, or nil if it has not.
+func (s *Changer) Roles() *auth.Roles {
+	if s.defining == nil {
+		return nil
+	}
+	return s.defining.roles
+}
+
+// Savepoint follows the transaction's savepoint of that name.
+func (s *Changer) Savepoint(name string) {
+	s.roleMarks = append(s.roleMarks, roleMark{name, s.defining})
+}
+
+// Release forgets a savepoint and all later ones.
+func (s *Changer) Release(name string) {
+	if i := s.markedRoles(name); i >= 0 {
+		s.roleMarks = s.roleMarks[:i]
+	}
+}
+
+// RollbackTo undoes the definitions since a savepoint, after the transaction has rolled back to it.
+func (s *Changer) RollbackTo(name string) error {
+	if i := s.markedRoles(name); i >= 0 {
+		s.defining, s.roleMarks = s.roleMarks[i].then, s.roleMarks[:i+1]
+	}
+	return s.rebuildOverlay()
+}
+
+// EndTransaction forgets what the transaction has defined.
+func (s *Changer) EndTransaction() { s.pending = pending{} }
+
+// rebuildOverlay builds the transaction's catalog from the definitions that are left.
+func (s *Changer) rebuildOverlay() error {
+	s.overlay = nil
+	for _, r := range s.session.Tx().Records() {
+		next, err := s.snapshot().With(r)
+		if err != nil {
+			return err
+		}
+		s.overlay = next
+	}
+	return nil
+}
+
+func (s *Changer) snapshot() *catalog.Snapshot { return s.session.Catalog() }
+func (s *Changer) who() *auth.Who              { return s.session.Identity().Current }
+
+func (s *Changer) roles() *auth.Roles {
+	if changed := s.Roles(); changed != nil {
+		return changed
+	}
+	return s.db.o.Roles()
+}
+
+func (s *Changer) notice(state codes.Code, format string, args ...any) {
+	s.raise("NOTICE", errs.SQL(state, format, args...))
+}
+
+func (s *Changer) warn(state codes.Code, format string, args ...any) {
+	s.raise("WARNING", errs.SQL(state, format, args...))
+}
+
+func (s *Changer) raise(severity string, e *errs.Error) {
+	if !s.quiet {
+		s.session.Notice(sql.Notice{Severity: severity, State: string(e.State), Message: e.Message, Detail: e.Detail, Hint: e.Hint})
+	}
+}

@@ -1,0 +1,251 @@
+package schemachange
+
+import (
+	"context"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// CreateRelation is CREATE TABLE, VIEW and MATERIALIZED VIEW; made is false when it was there already.
+func (s *Changer) CreateRelation(ctx context.Context, c *plan.CreateRelation) (rel *catalog.Relation, made bool, err error) {
+	if rel, err = s.placed(c); err != nil {
+		return nil, false, err
+	}
+	d, err := s.define(ctx, c)
+	if err != nil {
+		return nil, false, err
+	}
+	if err := refersToItsKind(rel); err != nil {
+		return nil, false, err
+	}
+	if rel.Kind == catalog.MaterializedView {
+		if err := followable(s.snapshot(), rel); err != nil {
+			return nil, false, err
+		}
+		if rel.Key, err = viewKey(ctx, c.Query); err != nil {
+			return nil, false, err
+		}
+	}
+	old, exists := s.snapshot().Lookup(rel.Schema, rel.Name)
+	switch {
+	case exists && c.IfNotExists:
+		s.notice(codes.DuplicateRelation, "relation %q already exists, skipping", rel.Name)
+		return old, false, nil
+	case exists && c.Replace && old.Kind == rel.Kind:
+		if err := d.replace(ctx, old, rel); err != nil {
+			return nil, false, err
+		}
+	case exists && old.Kind != catalog.Raw:
+		return nil, false, errs.SQL(codes.DuplicateRelation, "relation %q already exists", rel.Name)
+	default:
+		if _, ok := s.snapshot().Namespace(rel.Schema); !ok {
+			return nil, false, errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", rel.Schema)
+		}
+	}
+	if rel.ID == 0 {
+		rel.ID = d.id()
+	}
+	for i := range rel.ForeignKeys {
+		if fk := &rel.ForeignKeys[i]; fk.Table == 0 { // to itself, which had no id
+			fk.Table = rel.ID
+		}
+	}
+	d.number(rel)
+	if err := d.addSequences(rel, c.Sequences); err != nil {
+		return nil, false, err
+	}
+	if rel.Kind == catalog.MaterializedView {
+		return rel, true, d.addView(ctx, rel)
+	}
+	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream || d.temporary {
+		return rel, true, d.add(&catalog.Record{ID: rel.ID, Relation: rel})
+	}
+	if err := d.addWithTopic(rel); err != nil {
+		return nil, false, err
+	}
+	return rel, true, d.joinPublications(rel)
+}
+
+// number gives ids to a relation's constraints and indexes that have none.
+func (d *definer) number(rel *catalog.Relation) {
+	if rel.Keyed() && rel.KeyID == 0 && rel.Kind != catalog.MaterializedView {
+		rel.KeyID = d.id()
+	}
+	for i := range rel.Indexes {
+		if rel.Indexes[i].ID == 0 {
+			rel.Indexes[i].ID = d.id()
+		}
+	}
+	for i := range rel.Checks {
+		if rel.Checks[i].ID == 0 {
+			rel.Checks[i].ID = d.id()
+		}
+	}
+	for i := range rel.ForeignKeys {
+		fk := &rel.ForeignKeys[i]
+		if fk.ID == 0 {
+			fk.ID = d.id()
+		}
+		if fk.Table == rel.ID && fk.Index == 0 {
+			fk.Index, _, _ = rel.UniqueKey(fk.Referred)
+		}
+	}
+}
+
+// addWithTopic makes a table or stream with its topic and its t__rejected. A topic that is there as a raw one is taken
+// over with all its records.
+func (d *definer) addWithTopic(rel *catalog.Relation) error {
+	s := d.s
+	name, t, ok, err := d.topicFor(rel)
+	if err != nil {
+		return err
+	}
+	partitions := int32(1)
+	if v := rel.Options["partitions"]; v != "" {
+		n, err := strconv.ParseInt(v, 10, 32)
+		if err != nil || n < 1 || n > 10000 {
+			return errs.SQL(codes.InvalidParameterValue, "invalid value for partitions: %q", v).WithHint("Give a number from 1 to 10000.")
+		}
+		partitions = int32(n)
+	}
+	topic := &log.TopicRecord{Name: name, Partitions: partitions}
+	if ok {
+		owner, has := s.snapshot().ByTopic(t.ID)
+		topic.ID, topic.Partitions, topic.Config = t.ID.String(), max(t.Partitions, partitions), t.Config
+		rel.Topic, rel.Starts = t.ID, log.Starts(s.db.o.Log, t)
+		if has {
+			s.beginAtRekey(rel, owner.Rekeyed)
+			// The raw relation gives way; its topic stays.
+			for _, v := range s.snapshot().Dependents(owner.ID) {
+				s.warn(codes.Warning, "view %q reads the records of topic %q, and fails once the topic has a schema", v.Name, name)
+			}
+			if err := d.add(&catalog.Record{ID: owner.ID, Dropped: true}); err != nil {
+				return err
+			}
+		}
+	} else {
+		rel.Topic = newTopicID()
+		topic.ID = hex.EncodeToString(rel.Topic[:])
+	}
+	rel.TopicName = name
+	if rel.Kind == catalog.Table {
+		// Its records are the rows, so neither age nor size removes any.
+		topic.Config = maps.Clone(topic.Config)
+		if topic.Config == nil {
+			topic.Config = map[string]string{}
+		}
+		topic.Config[cleanupPolicy] = ""
+		if s.db.o.CanonicalKeys {
+			rel.CanonicalKeys = topic.Partitions
+		}
+	}
+	rejected := &catalog.Relation{ID: d.id(), Schema: rel.Schema, Name: rel.Name + catalog.RejectedSuffix,
+		Kind: catalog.Rejected, Columns: catalog.RejectedColumns, Key: catalog.RejectedKey, Of: rel.ID, Mapping: catalog.CurrentMapping}
+	if _, taken := s.snapshot().Lookup(rejected.Schema, rejected.Name); taken {
+		return errs.SQL(codes.DuplicateRelation, "relation %q already exists", rejected.Name).
+			WithDetail("It is where the records go that cannot enter %q.", rel.Name)
+	}
+	return d.add(&catalog.Record{ID: rel.ID, Relation: rel, Topic: topic},
+		&catalog.Record{ID: rejected.ID, Relation: rejected})
+}
+
+// followable fails when a view would read what it cannot follow.
+func followable(snap *catalog.Snapshot, view *catalog.Relation) error {
+	for _, id := range view.DependsOn {
+		rel, ok := snap.ByID(id)
+		if !ok {
+			return errs.New(errs.Internal, "view %q reads relation %d, which is not there", view.Name, id)
+		}
+		switch rel.Kind {
+		case catalog.Raw:
+			return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot read raw topic %q", view.Name, rel.Name).
+				WithHint("Declare its schema first: CREATE TABLE ... WITH (append_only, topic = '%s').", rel.TopicName)
+		case catalog.System:
+			return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot read system catalog %q", view.Name, rel.Name)
+		case catalog.Sequence:
+			return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot read sequence %q", view.Name, rel.Name)
+		}
+	}
+	return nil
+}
+
+// checkReplaced applies PostgreSQL's rule for CREATE OR REPLACE VIEW: columns may only be added at the end.
+func checkReplaced(old, rel *catalog.Relation) error {
+	if len(rel.Shown()) < len(old.Shown()) {
+		return errs.SQL(codes.InvalidTableDefinition, "cannot drop columns from view")
+	}
+	for i, c := range old.Shown() {
+		if rel.Columns[i].Name != c.Name {
+			return errs.SQL(codes.InvalidTableDefinition, "cannot change name of view column %q to %q", c.Name, rel.Columns[i].Name)
+		}
+		if rel.Columns[i].Type != c.Type {
+			return errs.SQL(codes.InvalidTableDefinition, "cannot change data type of view column %q from %s to %s", c.Name, c.Type, rel.Columns[i].Type)
+		}
+	}
+	return nil
+}
+
+func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
+	if st.Concurrently && s.session.InExplicitBlock() {
+		return errs.SQL(codes.ActiveSQLTransaction, "CREATE INDEX CONCURRENTLY cannot run inside a transaction block")
+	}
+	d, err := s.define(ctx, st)
+	if err != nil {
+		return err
+	}
+	rel, ok := s.snapshot().ByID(st.Table.ID)
+	if !ok {
+		return errs.SQL(codes.UndefinedTable, "relation %q does not exist", st.Table.Name)
+	}
+	for _, r := range s.snapshot().Relations() {
+		for _, x := range r.Indexes {
+			if x.Name != st.Index.Name || r.Schema != rel.Schema {
+				continue
+			}
+			if st.IfNotExists {
+				s.notice(codes.DuplicateRelation, "relation %q already exists, skipping", x.Name)
+				return nil
+			}
+			return errs.SQL(codes.DuplicateRelation, "relation %q already exists", x.Name)
+		}
+	}
+	if rel.Kind != catalog.Table {
+		return errs.SQL(codes.FeatureNotSupported, "cannot create an index on %s %q", rel.Kind, rel.Name).
+			WithDetail("Only tables have secondary indexes.")
+	}
+	next := clone(rel)
+	x := st.Index
+	x.ID = d.id()
+	next.Indexes = append(next.Indexes, x)
+	if len(st.Exprs) > len(rel.Exprs) || !slices.Equal(st.Exprs[:len(rel.Exprs)], rel.Exprs) {
+		if rel.Version != st.Table.Version {
+			return errs.SQL(codes.SerializationFailure, "relation %q was changed concurrently", rel.Name).WithHint("Retry the statement.")
+		}
+		next.Exprs, next.Program = st.Exprs, nil
+		if err := s.snapshot().Prepare(next); err != nil {
+			return err
+		}
+		if err := s.checkComputed(ctx, next); err != nil {
+			return err
+		}
+	}
+	if !x.Stored() {
+		s.notice(codes.SuccessfulCompletion, "index %q is a definition only: queries read the table", x.Name)
+	}
+	if x.Unique {
+		s.session.Tx().Checks(rel.ID, d.seen)
+		if err := s.checkUnique(ctx, next, &x); err != nil {
+			return err
+		}
+	}
+	return d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: s.topicOf(rel)})
+}

@@ -1,0 +1,58 @@
+package schemachange
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/temporary"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Options are the parts of the server that definitions work with.
+type Options struct {
+	Log       log.Log
+	Catalog   *catalog.Catalog
+	Temporary *temporary.Store
+	Versions  *views.Latest[*version.Version]
+	Sequencer *txn.Sequencer
+	Clock     clock.Clock
+	Circuits  Circuits
+	Publisher Publisher
+	// Access stores the roles, and Roles returns the committed ones.
+	Access *access.Store
+	Roles  func() *auth.Roles
+	Guard  *auth.Guard
+	// Estimate returns the approximate number of rows of a relation.
+	Estimate func(*catalog.Relation) int64
+	// LastValue returns the newest value of a sequence.
+	LastValue func(context.Context, *catalog.Relation) (int64, error)
+	// MaxTransaction bounds the bytes that a transaction holds in memory.
+	MaxTransaction limit.Bytes
+	// CanonicalKeys creates tables that demand them: see catalog.Relation.
+	CanonicalKeys bool
+}
+
+// Circuits is what definitions need from the keeper of materialized views.
+type Circuits interface {
+	// Try calls a function that may wait for the views, before the view old, which need not exist, is replaced. It cancels or skips the call, without an
+	// error, when the views cannot move before the replacement commits.
+	Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error
+}
+
+// Database is what the definitions of all sessions share.
+type Database struct {
+	o      Options
+	ids    ids
+	naming chan struct{} // capacity 1: see lockNames
+}
+
+// New returns the Database of a server.
+func New(o Options) *Database { return &Database{o: o, naming: make(chan struct{}, 1)} }

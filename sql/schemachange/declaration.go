@@ -1,0 +1,229 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// hasRecords reports whether produced records become a relation's rows.
+func hasRecords(r *catalog.Relation) bool {
+	return (r.Kind == catalog.Table || r.Kind == catalog.Stream) && !r.Temporary()
+}
+
+// raiseBatch bounds the definitions of one append of raiseMappings.
+const raiseBatch = 32
+
+// dropWithTopic ends a relation. Its topic ends too, unless it has the option keep_topic.
+func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) error {
+	s, r := d.s, &catalog.Record{ID: rel.ID, Dropped: true}
+	topic, stored := s.db.o.Log.TopicByID(rel.Topic)
+	if stored && rel.Options[catalog.KeepTopic] == "true" {
+		if s.session.Tx().Changed(rel.ID) {
+			return errs.SQL(codes.ObjectInUse, "cannot drop table %s and keep its topic: this transaction has changed its rows", rel.Name).WithHint("Commit first.")
+		}
+		if err := d.add(r); err != nil {
+			return err
+		}
+		return d.keepTopic(rel)
+	}
+	if r.Topic = s.topicOf(rel); r.Topic != nil {
+		r.Topic.Dropped = true
+	}
+	if stored {
+		if n := s.foreignRecords(ctx, rel, topic); n > 0 {
+			notice := errs.SQL(codes.SuccessfulCompletion, "drop deletes topic %q with about %d records, including events that table %q did not create", topic.Name, n, rel.Name)
+			if rel.Kind != catalog.Raw {
+				notice.Hint = "ALTER TABLE ... SET (keep_topic) before DROP TABLE keeps a table's topic."
+			}
+			s.raise("NOTICE", notice)
+		}
+	}
+	return d.add(r)
+}
+
+// keepTopic gives the topic of a dropped relation a raw one, which only the owner may read.
+func (d *definer) keepTopic(rel *catalog.Relation) error {
+	s := d.s
+	topic := s.topicOf(rel)
+	// The records must wait for the next declaration: a table's are not compacted by the bytes of their keys, and a stream's do not begin to expire.
+	config := map[string]string{}
+	maps.Copy(config, topic.Config)
+	if rel.Kind == catalog.Table {
+		config[cleanupPolicy] = ""
+	} else if config[retentionMS] == "" && !s.db.o.CanonicalKeys {
+		config[retentionMS] = "-1"
+	}
+	topic.Config = config
+	raw := &catalog.Relation{ID: d.id(), Schema: "public", Name: topic.Name, Kind: catalog.Raw, Columns: catalog.RawColumns,
+		Topic: rel.Topic, TopicName: topic.Name, Rekeyed: rel.Rekeyed, Access: catalog.Access{Owner: rel.Owner}}
+	for i := 2; ; i++ {
+		if _, taken := s.snapshot().Lookup(raw.Schema, raw.Name); !taken {
+			break
+		}
+		raw.Name = fmt.Sprintf("%s-%d", topic.Name, i)
+	}
+	s.notice(codes.SuccessfulCompletion, "topic %q stays, as relation %q", topic.Name, raw.Name)
+	return d.add(&catalog.Record{ID: raw.ID, Relation: raw, Topic: topic})
+}
+
+// stableOffsets returns, for each partition of a relation's topic, the offset below which all records have taken effect.
+func (s *Changer) stableOffsets(rel *catalog.Relation) []int64 {
+	topic, _ := s.db.o.Log.TopicByID(rel.Topic)
+	var offsets []int64
+	for i := range topic.Partitions {
+		b, _ := s.db.o.Log.Bounds(log.Partition{Topic: topic.ID, Index: i}) // a partition that does not exist yet has no records
+		offsets = append(offsets, b.Stable)
+	}
+	return offsets
+}
+
+// beginAtRekey has a table that is declared over a topic begin at rekeyed, the topic's Relation.Rekeyed.
+func (s *Changer) beginAtRekey(rel *catalog.Relation, rekeyed []int64) {
+	if rel.Rekeyed = rekeyed; rel.Kind != catalog.Table {
+		return
+	}
+	skipped := int64(0)
+	for i := range min(len(rekeyed), len(rel.Starts)) {
+		skipped += max(rekeyed[i]-rel.Starts[i], 0)
+		rel.Starts[i] = max(rel.Starts[i], rekeyed[i])
+	}
+	if skipped > 0 {
+		s.notice(codes.SuccessfulCompletion, "table %q begins where a change of the primary key wrote all rows again, after %d earlier records", rel.Name, skipped)
+	}
+}
+
+// maxProbes bounds the appends that a DROP looks at to tell who wrote a topic.
+const maxProbes = 64
+
+// foreignRecords returns the number of offsets of a topic that has records which SQL did not write into rel, and otherwise 0. It looks at
+// the ends of the partitions and at evenly spaced offsets between them. In doubt the records are foreign.
+func (s *Changer) foreignRecords(ctx context.Context, rel *catalog.Relation, t log.Topic) (total int64) {
+	l, foreign, probes := s.db.o.Log, rel.Starts != nil || rel.Kind == catalog.Raw || s.db.o.CanonicalKeys, 0
+	for i := range t.Partitions {
+		p := log.Partition{Topic: t.ID, Index: i}
+		b, err := l.Bounds(p)
+		if total += b.End - b.Start; err != nil {
+			continue
+		}
+		n := min(b.End-b.Start, int64(max(maxProbes/t.Partitions, 2)))
+		var last log.Position
+		for k := int64(0); k < n && !foreign && probes < 2*maxProbes; k++ {
+			at, err := l.PositionOf(p, b.Start+(b.End-1-b.Start)*k/max(n-1, 1))
+			if err == nil && at != last {
+				last, probes = at, probes+1
+				foreign = produced(ctx, l, p, at)
+			}
+		}
+	}
+	if !foreign {
+		return 0
+	}
+	return total
+}
+
+// produced reports whether a client wrote a partition's records of one append. Of a transaction only the append that ends it tells.
+func produced(ctx context.Context, l log.Log, p log.Partition, at log.Position) bool {
+	entries, err := l.ReadFrom(ctx, log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1}, 1)
+	if err != nil || entries[0].Position != at || entries[0].Txn != 0 {
+		return false
+	}
+	return slices.ContainsFunc(entries[0].Commits, func(r log.TxnRange) bool { return r.Partition == p }) ||
+		slices.ContainsFunc(entries[0].Batches, func(b log.PartitionBatch) bool {
+			h, err := record.ParseHeader(b.Batch)
+			return b.Partition == p && err == nil && !h.Transactional() && !h.Control()
+		})
+}
+
+// unread refuses to take a topic's raw relation away from the views that read it.
+func (d *definer) unread(raw *catalog.Relation) error {
+	if views := d.s.snapshot().Dependents(raw.ID); len(views) > 0 {
+		return errs.New(errs.Denied, "view %q reads topic %q: drop the view first", views[0].Name, raw.TopicName)
+	}
+	return nil
+}
+
+func formatOf(r *catalog.Relation) string { return cmp.Or(r.Options["format"], "json") }
+
+// redeclare puts next, which has another format, in the place of old, and has it read the topic from its beginning. Rows of old could
+// come out differently under today's defaults and constraints, so it must have none.
+func (d *definer) redeclare(ctx context.Context, old, next *catalog.Relation) error {
+	s := d.s
+	if err := s.session.Tx().LockRelation(ctx, old.ID, s.session.LockTimeout()); err != nil {
+		return err
+	}
+	s.session.Tx().Checks(old.ID, d.seen)
+	empty, err := d.empty(ctx, old)
+	if err != nil {
+		return err
+	}
+	if !empty || old.Replaces != 0 {
+		return errs.SQL(codes.FeatureNotSupported, "parameter \"format\" of %q cannot be changed once it has rows", old.Name).
+			WithHint("ALTER TABLE ... SET (keep_topic), drop the table, and declare it again over its topic.")
+	}
+	d.renumber(old, next)
+	if t, ok := s.db.o.Log.TopicByID(old.Topic); ok {
+		next.Starts = log.Starts(s.db.o.Log, t)
+		s.beginAtRekey(next, old.Rekeyed)
+	}
+	if err := d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(old)}); err != nil {
+		return err
+	}
+	if rejected, ok := s.snapshot().RejectedOf(old.ID); ok { // its records are judged again
+		fresh := clone(rejected)
+		fresh.ID, fresh.Of = d.id(), next.ID
+		if err := d.add(&catalog.Record{ID: fresh.ID, Relation: fresh}); err != nil {
+			return err
+		}
+		if err := d.leavePublications(ctx, rejected, fresh); err != nil {
+			return err
+		}
+		if err := d.succeed(rejected, fresh); err != nil {
+			return err
+		}
+	}
+	if err := d.leavePublications(ctx, old, next); err != nil {
+		return err
+	}
+	return d.succeed(old, next)
+}
+
+// empty reports whether a table or stream has no rows, also in this transaction.
+func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error) {
+	if d.s.session.Tx().Changed(rel.ID) {
+		return false, nil
+	}
+	held, err := d.s.db.o.Versions.Acquire(ctx, d.s.db.o.Log.End())
+	if err != nil {
+		return false, err
+	}
+	stored, ok := held.Value.Columnar.Relation(rel.ID)
+	return !ok || stored.Rows == 0, held.Release()
+}
+
+// RaiseMappings gives the relations of an earlier release a definition with the current mapping. Their earlier records keep their meaning.
+func (s *Changer) RaiseMappings(ctx context.Context) error {
+	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return !hasRecords(r) || r.Mapping >= catalog.CurrentMapping })
+	for some := range slices.Chunk(old, raiseBatch) {
+		def, err := s.defineShared(ctx)
+		for i := 0; i < len(some) && err == nil; i++ {
+			err = def.add(&catalog.Record{ID: some[i].ID, Relation: clone(some[i]), Topic: s.topicOf(some[i])})
+		}
+		if err == nil {
+			err = s.session.Commit(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("upgrading the definitions of tables: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,210 @@
+package schemachange
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// definer makes the catalog records of one DDL statement.
+type definer struct {
+	s    *Changer
+	seen log.Position // rows up to it are there to be checked
+	// temporary is set for objects that the session alone has.
+	temporary bool
+}
+
+// define starts the records of a statement: shared ones under the catalog lock, temporary ones without.
+func (s *Changer) define(ctx context.Context, st plan.Statement) (*definer, error) {
+	if !st.ChangesCatalog() {
+		return s.defineTemporary()
+	}
+	return s.defineShared(ctx)
+}
+
+// Lock takes the catalog lock until the transaction ends, and waits until the catalog has what earlier holders committed.
+func (s *Changer) Lock(ctx context.Context) error {
+	_, err := s.defineShared(ctx)
+	return err
+}
+
+func (s *Changer) defineShared(ctx context.Context) (*definer, error) {
+	if s.session.ReadOnly() {
+		return nil, errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute DDL in a read-only transaction")
+	}
+	if err := s.session.Begin().LockRelation(ctx, 0, s.session.LockTimeout()); err != nil {
+		return nil, err
+	}
+	seen, err := s.db.o.Sequencer.Settle(ctx)
+	if err == nil {
+		err = s.seeNewTopics()
+	}
+	return &definer{s: s, seen: seen}, err
+}
+
+func (d *definer) id() delta.RelationID {
+	if d.temporary {
+		return d.s.db.o.Temporary.ID()
+	}
+	return d.s.db.ids.take(d.s.db.o.Catalog.Current().NextID())
+}
+
+// add notes records with the transaction and shows them to its later statements.
+func (d *definer) add(rs ...*catalog.Record) error {
+	for _, r := range rs {
+		if err := d.keepsReferred(r.Relation); err != nil {
+			return err
+		}
+		if err := d.mayShadow(r.Relation); err != nil {
+			return err
+		}
+		r.Version = d.s.snapshot().Version(r.ID) + 1
+		r.Owner = d.s.who().Role.Name
+		if d.place(r); r.Relation != nil && hasRecords(r.Relation) {
+			r.Relation.Mapping = catalog.CurrentMapping
+		}
+		if err := d.timed(r); err != nil {
+			return err
+		}
+		next, err := d.s.snapshot().With(r)
+		if err != nil {
+			return err
+		}
+		if err := d.s.session.Tx().Define(r); err != nil {
+			return err
+		}
+		d.s.overlay = next
+	}
+	return nil
+}
+
+// keepsReferred fails when a new definition lacks a unique index that foreign keys refer to.
+func (d *definer) keepsReferred(next *catalog.Relation) error {
+	if next == nil || next.Kind != catalog.Table {
+		return nil
+	}
+	for child, fk := range rows.Referring(d.s.snapshot(), next) {
+		if fk.Index != 0 && child.ID != next.ID && !slices.ContainsFunc(next.Indexes, func(x catalog.Index) bool { return x.ID == fk.Index }) {
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop a unique key of table %s because other objects depend on it", next.Name).
+				WithDetail("constraint %s on table %s depends on it", fk.Name, child.Name).
+				WithHint("Drop that constraint first.")
+		}
+	}
+	return nil
+}
+
+// place puts a new object into the session's database.
+func (d *definer) place(r *catalog.Record) {
+	snap := d.s.snapshot()
+	if r.Relation != nil {
+		r.Relation.Database = snap.Within()
+		if old, known := snap.ByID(r.ID); known {
+			r.Relation.Database = old.Database
+		} else if name := r.Relation.TopicName; name == catalog.ProgressTopic || name == log.SchemasTopic && r.Relation.Kind == catalog.Raw { // all databases share them
+			r.Relation.Database = 0
+		}
+	}
+	if t := r.Type; t != nil {
+		t.Database = snap.Within()
+		if old, known := snap.TypeByID(t.OID()); known {
+			t.Database = old.Database
+		}
+	}
+	if n := r.Namespace; n != nil && !r.Dropped {
+		n.Database = snap.Within()
+	}
+	d.begin(r)
+}
+
+// begin gives a new object its owner and the grants that it begins with.
+func (d *definer) begin(r *catalog.Record) {
+	if d.s.snapshot().Version(r.ID) > 0 || r.Dropped {
+		return
+	}
+	role, snap := d.s.who().Role.OID, d.s.snapshot()
+	made := func(a *catalog.Access, schema string, c catalog.Class) {
+		if a.Owner == 0 && a.ACL == nil {
+			a.Owner, a.ACL = owner(role), snap.BeginsWith(role, schema, c)
+		}
+	}
+	switch {
+	case r.Relation != nil && r.Relation.Kind != catalog.Rejected && r.Relation.Replaces == 0:
+		made(&r.Relation.Access, r.Relation.Schema, r.Relation.Class())
+	case r.Namespace != nil:
+		made(&r.Namespace.Access, "", catalog.ClassSchema)
+	case r.Type != nil:
+		made(&r.Type.Access, r.Type.Schema, catalog.ClassType)
+	case r.Database != nil && r.ID != catalog.DatabaseID:
+		made(&r.Database.Access, "", catalog.ClassDatabase)
+	}
+}
+
+func newTopicID() log.TopicID {
+	var id log.TopicID
+	_, _ = rand.Read(id[:])
+	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
+	return id
+}
+
+// topicOf is the record part of a relation's topic, nil when it has none.
+func (s *Changer) topicOf(rel *catalog.Relation) *log.TopicRecord {
+	if rel.Topic.IsZero() {
+		return nil
+	}
+	r := &log.TopicRecord{ID: rel.Topic.String(), Name: rel.TopicName, Partitions: 1}
+	if own := s.session.Tx().Topic(rel.Topic); own != nil {
+		*r = *own
+	} else if t, ok := s.db.o.Log.TopicByID(rel.Topic); ok {
+		r.Name, r.Partitions, r.Config = t.Name, t.Partitions, t.Config
+	}
+	return r
+}
+
+func (s *Changer) comment(ctx context.Context, st *plan.Comment) error {
+	d, err := s.define(ctx, st)
+	if err != nil {
+		return err
+	}
+	if st.Relation == nil {
+		ns, ok := s.snapshot().Namespace(st.Schema)
+		if !ok {
+			return errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", st.Schema)
+		}
+		return d.add(&catalog.Record{ID: ns.ID, Namespace: &catalog.Namespace{ID: ns.ID, Name: ns.Name, Comment: st.Text, Access: ns.Access}})
+	}
+	next := clone(st.Relation)
+	switch {
+	case st.Part != "":
+		next.Comments = maps.Clone(next.Comments)
+		if next.Comments == nil {
+			next.Comments = map[string]string{}
+		}
+		if next.Comments[st.Part] = st.Text; st.Text == "" {
+			delete(next.Comments, st.Part)
+		}
+	case st.Column < 0:
+		next.Comment = st.Text
+	default:
+		next.Columns = append([]catalog.Column(nil), st.Relation.Columns...)
+		next.Columns[st.Column].Comment = st.Text
+	}
+	return d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(next)})
+}
+
+// clone gives a relation whose ids can be set: that of a plan is kept with the plan, and may be defined again after a
+// rollback.
+func clone(rel *catalog.Relation) *catalog.Relation {
+	c := *rel
+	c.Indexes, c.Checks, c.ForeignKeys = slices.Clone(rel.Indexes), slices.Clone(rel.Checks), slices.Clone(rel.ForeignKeys)
+	return &c
+}

@@ -1,0 +1,138 @@
+package schemachange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// drop removes relations, indexes and schemas, and with CASCADE what depends on them.
+func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
+	d, err := s.define(ctx, st)
+	if err != nil {
+		return err
+	}
+	s.session.Tx().UseReserve()
+	for _, name := range st.Missing {
+		s.notice(codes.SuccessfulCompletion, "%s %q does not exist, skipping", strings.ToLower(st.What), name)
+	}
+	if err := d.dropAlong(ctx, st.Along); err != nil {
+		return err
+	}
+	for _, rel := range st.Relations {
+		if err := d.dropRelation(ctx, rel); err != nil {
+			return err
+		}
+	}
+	for _, x := range st.Indexes {
+		if err := d.dropIndex(x); err != nil {
+			return err
+		}
+	}
+	if err := d.dropTypes(ctx, st.Types, st.Cascade); err != nil {
+		return err
+	}
+	for _, name := range st.Schemas {
+		ns, ok := s.snapshot().Namespace(name)
+		if !ok || name == catalog.TemporarySchema {
+			return errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", name)
+		}
+		if err := d.add(&catalog.Record{ID: ns.ID, Namespace: ns, Dropped: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxReported bounds the objects that a notice lists (MAX_REPORTED_DEPS).
+const maxReported = 100
+
+// dropAlong drops what depended on something else, and says so.
+func (d *definer) dropAlong(ctx context.Context, list []plan.Dependent) error {
+	var lines []string
+	for _, one := range list[:min(len(list), maxReported)] {
+		lines = append(lines, "drop cascades to "+one.Text)
+	}
+	if more := len(list) - maxReported; more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d other objects (see server log for list)", more))
+	}
+	switch len(list) {
+	case 0:
+	case 1:
+		d.s.notice(codes.SuccessfulCompletion, "%s", lines[0])
+	default:
+		d.s.raise("NOTICE", errs.SQL(codes.SuccessfulCompletion, "drop cascades to %d other objects", len(list)).WithDetail("%s", strings.Join(lines, "\n")))
+	}
+	for _, one := range slices.Backward(list) {
+		if one.Relation == nil {
+			continue
+		}
+		if one.Constraint == "" {
+			if err := d.dropRelation(ctx, one.Relation); err != nil {
+				return err
+			}
+			continue
+		}
+		rel, ok := d.s.snapshot().ByID(one.Relation.ID)
+		if !ok {
+			continue
+		}
+		next := clone(rel)
+		next.ForeignKeys = slices.DeleteFunc(next.ForeignKeys, func(k catalog.ForeignKey) bool { return k.Name == one.Constraint })
+		if err := d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: d.s.topicOf(rel)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *definer) dropIndex(x plan.IndexRef) error {
+	rel, ok := d.s.snapshot().ByID(x.Table.ID)
+	if !ok {
+		return nil
+	}
+	next := clone(rel)
+	next.Indexes = slices.DeleteFunc(next.Indexes, func(have catalog.Index) bool { return have.ID == x.Index.ID })
+	return d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: d.s.topicOf(rel)})
+}
+
+func (d *definer) dropRelation(ctx context.Context, rel *catalog.Relation) error {
+	s := d.s
+	if _, ok := s.snapshot().ByID(rel.ID); !ok {
+		return nil // gone with another one
+	}
+	s.session.Tx().UseReserve()
+	if err := d.keepsSubscriptions(rel); err != nil {
+		return err
+	}
+	if rel.Kind == catalog.Rejected {
+		return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s: it belongs to its table", rel.Name)
+	}
+	if err := s.session.Tx().LockRelation(ctx, rel.ID, s.session.LockTimeout()); err != nil {
+		return err
+	}
+	if err := d.leavePublications(ctx, rel, nil); err != nil {
+		return err
+	}
+	if rel.Kind == catalog.Sequence {
+		if err := d.disown(rel.ID, true); err != nil {
+			return err
+		}
+	}
+	if rejected, ok := s.snapshot().RejectedOf(rel.ID); ok && rejected.Of == rel.ID {
+		if err := d.add(&catalog.Record{ID: rejected.ID, Dropped: true}); err != nil {
+			return err
+		}
+	}
+	if err := d.dropWithTopic(ctx, rel); err != nil {
+		return err
+	}
+	return d.dropOwned(ctx, rel)
+}

@@ -1,0 +1,296 @@
+package schemachange
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+func catalogOID(id delta.RelationID) row.OID { return row.OID(id) }
+
+// States of GRANT and REVOKE that did less than was asked for.
+const (
+	notGranted codes.Code = "01007"
+	notRevoked codes.Code = "01006"
+)
+
+// granting is one GRANT or REVOKE on its way.
+type granting struct {
+	s  *Changer
+	d  *definer
+	st *plan.Grant
+	to []uint32
+}
+
+func (s *Changer) grant(ctx context.Context, st *plan.Grant) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	g := &granting{s: s, d: d, st: st}
+	for _, n := range st.To {
+		if n.Public {
+			g.to = append(g.to, catalog.Everybody)
+			continue
+		}
+		r, err := s.roleNamed(s.roles(), n)
+		if err != nil {
+			return err
+		}
+		g.to = append(g.to, r.OID)
+	}
+	if st.By != nil {
+		if by, err := s.roleNamed(s.roles(), *st.By); err != nil {
+			return err
+		} else if by.OID != s.who().Role.OID {
+			return errs.SQL(codes.FeatureNotSupported, "grantor must be current user")
+		}
+	}
+	if st.Defaults {
+		return g.defaults()
+	}
+	for _, named := range st.Objects {
+		o, err := s.find(named)
+		if err != nil {
+			return err
+		}
+		if err := g.object(o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// object changes the grants on one object and its columns.
+func (g *granting) object(o object) error {
+	rights, err := g.rightsOn(&o)
+	if err != nil {
+		return err
+	}
+	if rights != 0 {
+		acl, err := g.change(o.access.Grants(o.class), &o, rights, g.st.All, false)
+		if err != nil {
+			return err
+		}
+		o.access.ACL = acl
+	}
+	if o.relation == nil {
+		return g.d.store(o)
+	}
+	next := clone(o.relation)
+	next.Columns = slices.Clone(next.Columns)
+	o.relation = next
+	// Who loses a right on a table loses it on its columns, too.
+	if also := rights & catalog.ClassColumn.Rights(); g.st.Revoke && also != 0 {
+		for i := range next.Columns {
+			if acl := next.Columns[i].ACL; len(acl) > 0 {
+				for _, to := range g.to {
+					by, _ := g.s.who().Options(&o.access, acl, also)
+					acl = acl.Take(to, by, also, g.st.Option)
+				}
+				next.Columns[i].ACL = orNone(acl)
+			}
+		}
+	}
+	for _, c := range g.st.Columns {
+		if err := g.columns(&o, c); err != nil {
+			return err
+		}
+	}
+	return g.d.store(o)
+}
+
+// orNone is an ACL of columns, which begins with no grant: an empty one is none.
+func orNone(acl catalog.ACL) catalog.ACL {
+	if len(acl) == 0 {
+		return nil
+	}
+	return acl
+}
+
+// rightsOn are the rights of the statement that there are on an object.
+func (g *granting) rightsOn(o *object) (catalog.Right, error) {
+	if g.st.All {
+		return o.class.Rights(), nil
+	}
+	rights := g.st.Rights
+	if o.class == catalog.ClassSequence && rights&^o.class.Rights() != 0 {
+		g.s.warn(codes.InvalidGrantOperation, "sequence %q only supports USAGE, SELECT, and UPDATE privileges", o.name)
+		return rights & o.class.Rights(), nil
+	}
+	if bad := rights &^ o.class.Rights(); bad != 0 {
+		return 0, errs.SQL(codes.InvalidGrantOperation, "invalid privilege type %s for table", bad.Words()[0])
+	}
+	return rights, nil
+}
+
+func (g *granting) columns(o *object, c plan.ColumnRights) error {
+	for _, name := range c.Names {
+		i := slices.IndexFunc(o.relation.Columns, func(c catalog.Column) bool { return c.Name == name && !c.Hidden })
+		if i < 0 {
+			return errs.SQL(codes.UndefinedColumn, "column %q of relation %q does not exist", name, o.relation.Name)
+		}
+		rights := c.Rights
+		if c.All {
+			rights = catalog.ClassColumn.Rights()
+		}
+		acl, err := g.change(o.relation.Columns[i].ACL, o, rights, c.All, true)
+		if err != nil {
+			return err
+		}
+		o.relation.Columns[i].ACL = orNone(acl)
+	}
+	return nil
+}
+
+// change gives or takes rights. Who may pass on only some of them does that, and is told.
+func (g *granting) change(acl catalog.ACL, o *object, rights catalog.Right, all, column bool) (catalog.ACL, error) {
+	who := g.s.who()
+	by, may := who.Options(&o.access, acl, rights)
+	if more, held := who.Options(&o.access, o.access.Grants(o.class), rights); may == 0 && held != 0 { // of a column by the table's
+		by, may = more, held
+	}
+	if may == 0 && who.Held(&o.access, o.class, o.class.Rights()) == 0 && !(column && anyColumn(who, o.relation)) {
+		return nil, denied("permission denied for %s", o.text)
+	}
+	given := rights & may
+	if given != rights && (given == 0 || !all) {
+		state, what := notGranted, "granted"
+		if g.st.Revoke {
+			state, what = notRevoked, "revoked"
+		}
+		switch {
+		case given != 0:
+			g.s.warn(state, "not all privileges were %s for %q", map[bool]string{true: "revoked", false: "granted"}[g.st.Revoke], o.name)
+		case g.st.Revoke:
+			g.s.warn(state, "no privileges could be revoked for %q", o.name)
+		default:
+			g.s.warn(state, "no privileges were %s for %q", what, o.name)
+		}
+	}
+	return g.apply(acl, o.access.OwnerID(), by, given)
+}
+
+// anyColumn reports whether a role has a right on a column of a relation.
+func anyColumn(who *auth.Who, r *catalog.Relation) bool {
+	return r != nil && slices.ContainsFunc(r.Columns, func(c catalog.Column) bool {
+		for _, right := range []catalog.Right{catalog.Select, catalog.Insert, catalog.Update, catalog.References} {
+			if who.MayColumn(&c, right) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func (g *granting) apply(acl catalog.ACL, owner, by uint32, rights catalog.Right) (_ catalog.ACL, err error) {
+	if rights == 0 {
+		return acl, nil
+	}
+	for _, to := range g.to {
+		if !g.st.Revoke {
+			acl = acl.Give(to, by, rights, g.st.Option)
+		} else if acl, err = revoke(acl, to, by, rights, g.st.Option, owner, g.st.Cascade); err != nil {
+			return nil, err
+		}
+	}
+	return acl, nil
+}
+
+// revoke takes rights from a role, and with cascade what it gave others by them.
+func revoke(acl catalog.ACL, to, by uint32, rights catalog.Right, onlyOption bool, owner uint32, cascade bool) (catalog.ACL, error) {
+	options := func(acl catalog.ACL) (have catalog.Right) {
+		for _, g := range acl {
+			if g.To == to {
+				have |= g.Options
+			}
+		}
+		return have
+	}
+	out := acl.Take(to, by, rights, onlyOption)
+	lost := options(acl) &^ options(out)
+	if lost == 0 || to == owner {
+		return out, nil
+	}
+	for _, g := range slices.Clone(out) {
+		if g.By != to || g.Rights&lost == 0 {
+			continue
+		}
+		if !cascade {
+			return nil, errs.SQL(codes.DependentObjectsStillExist, "dependent privileges exist").WithHint("Use CASCADE to revoke them too.")
+		}
+		var err error
+		if out, err = revoke(out, g.To, to, lost, false, owner, true); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// defaults is ALTER DEFAULT PRIVILEGES.
+func (g *granting) defaults() error {
+	makers := []uint32{g.s.who().Role.OID}
+	if len(g.st.For) > 0 {
+		makers = nil
+	}
+	for _, n := range g.st.For {
+		r, err := g.s.roleNamed(g.s.roles(), n)
+		if err != nil {
+			return err
+		}
+		if !g.s.who().Member(r.OID) {
+			return denied("must be member of role %q", r.Name)
+		}
+		makers = append(makers, r.OID)
+	}
+	schemas := g.st.Schemas
+	if len(schemas) == 0 {
+		schemas = []delta.RelationID{0}
+	}
+	rights := g.st.Rights
+	if g.st.All {
+		rights = g.st.Class.Rights()
+	}
+	for _, maker := range makers {
+		for _, schema := range schemas {
+			if err := g.defaultOf(maker, schema, rights); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// defaultOf changes what objects of a role in a schema begin with. What is as without the statement is not kept.
+func (g *granting) defaultOf(maker uint32, schema delta.RelationID, rights catalog.Right) error {
+	snap, class := g.s.snapshot(), g.st.Class
+	base := catalog.ACL{}
+	if schema == 0 {
+		base = class.Default(maker)
+	}
+	old, known := snap.DefaultACL(maker, schema, class)
+	next := &catalog.DefaultACL{Database: snap.Within(), Role: maker, Schema: schema, Class: class, ACL: base}
+	if known {
+		next.ID, next.ACL = old.ID, old.ACL
+	}
+	var err error
+	if next.ACL, err = g.apply(next.ACL, maker, maker, rights); err != nil {
+		return err
+	}
+	same := slices.Equal(next.ACL, base)
+	if same && !known {
+		return nil
+	}
+	if !known {
+		next.ID = g.d.id()
+	}
+	return g.d.add(&catalog.Record{ID: next.ID, Defaults: next, Dropped: same})
+}

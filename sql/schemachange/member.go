@@ -1,0 +1,293 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/log/schemas"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// setMembers makes relations the members of a publication. Those that are members already go on where they are, unless anew is set.
+func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relations []*catalog.Relation, anew bool) error {
+	kept := map[delta.RelationID]bool{}
+	var leaving []*catalog.Member
+	for _, m := range d.s.snapshot().MembersOf(p) {
+		if !anew && slices.ContainsFunc(relations, func(r *catalog.Relation) bool { return r.ID == m.Relation }) {
+			kept[m.Relation] = true
+		} else {
+			leaving = append(leaving, m)
+		}
+	}
+	if len(leaving) > 0 { // the members of a publication advance together
+		d.drain(ctx, p, leaving[0])
+	}
+	if err := d.dropMembers(leaving...); err != nil {
+		return err
+	}
+	for _, r := range relations {
+		err := fitsFormat(p, r)
+		if err == nil && !kept[r.ID] {
+			err = d.addMember(p, r, p.Is("copy_data"), len(relations) > 1)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// drain gives a member that ends time to send what is committed.
+func (d *definer) drain(ctx context.Context, p *catalog.Publication, m *catalog.Member) {
+	if m.Topic != "" && !m.Since.IsZero() && !d.s.db.o.Publisher.Drain(ctx, m) {
+		d.s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
+	}
+}
+
+func (d *definer) dropMembers(members ...*catalog.Member) error {
+	for _, m := range members {
+		if err := d.add(&catalog.Record{ID: m.ID, Member: m, Dropped: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fitsTopic fails when a relation's records would have no key in a compacted topic.
+func fitsTopic(t log.Topic, r *catalog.Relation) error {
+	if _, compacted := t.Cleanup(); compacted && !r.HasVisibleKey() {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q needs a key to be published to the compacted topic %q", r.Name, t.Name)
+	}
+	return nil
+}
+
+// fitsFormat fails when records of a publication's format cannot express the changes of a relation.
+func fitsFormat(p *catalog.Publication, r *catalog.Relation) error {
+	if p.Option("topic") == "" || p.Option("format") == "debezium" || r.HasVisibleKey() || r.Kind == catalog.Stream || !p.Publishes("update") && !p.Publishes("delete") {
+		return nil
+	}
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q cannot send updates and deletes of %q as %s because it has no key", p.Name, r.Name, p.Option("format")).
+		WithHint("Add a primary key, or use format = 'debezium' or publish = 'insert'.")
+}
+
+// addMember adds a relation and makes its topic. several says that the publication has other relations too.
+func (d *definer) addMember(p *catalog.Publication, r *catalog.Relation, copyData, several bool) error {
+	m := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: r.ID, Copy: copyData && r.Kind != catalog.Stream}
+	if pattern := p.Option("topic"); pattern != "" {
+		m.Topic = strings.NewReplacer("{schema}", TopicName("public", r.Schema), "{table}", TopicName("public", r.Name)).Replace(pattern)
+		others := d.s.snapshot().Members(func(o *catalog.Member) bool { return o.Topic == m.Topic })
+		if len(others) > 0 || (several || p.AllTables) && !strings.Contains(pattern, "{table}") {
+			if p.Option("format") != "debezium" {
+				return errs.SQL(codes.InvalidParameterValue, "several relations in topic %q need format = 'debezium'", m.Topic).
+					WithHint("Or give each relation a topic: topic = 'name.{schema}.{table}'.")
+			}
+			m.Tag = r.Schema + "." + r.Name
+		}
+		if err := checkLoop(d.s.snapshot(), m); err != nil {
+			return err
+		}
+		t, err := d.memberTopic(p, m.Topic)
+		if err != nil {
+			return err
+		}
+		if err := fitsTopic(t, r); err != nil {
+			return err
+		}
+	}
+	return d.add(&catalog.Record{ID: m.ID, Member: m})
+}
+
+// checkLoop fails when a member's changes would come back to it.
+func checkLoop(snap *catalog.Snapshot, m *catalog.Member) error {
+	if !feeds(snap, m.Topic, m.Relation, map[delta.RelationID]bool{}) {
+		return nil
+	}
+	r, _ := snap.ByID(m.Relation)
+	return errs.SQL(codes.InvalidObjectDefinition, "%q would get its rows from topic %q and publish its changes there", r.Name, m.Topic)
+}
+
+// closesNoLoop is checkLoop for all members under the new query of a view.
+func closesNoLoop(snap *catalog.Snapshot, view *catalog.Relation) error {
+	next, err := snap.With(&catalog.Record{ID: view.ID, Version: snap.Version(view.ID) + 1, Relation: clone(view)})
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
+		if err == nil {
+			err = checkLoop(next, m)
+		}
+	}
+	return err
+}
+
+// feeds reports whether the records of a topic reach a relation, through views and publications too.
+func feeds(snap *catalog.Snapshot, topic string, id delta.RelationID, seen map[delta.RelationID]bool) bool {
+	r, ok := snap.ByID(id)
+	if !ok || seen[id] {
+		return false
+	}
+	seen[id] = true
+	sources := slices.Clone(r.DependsOn)
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" && m.Topic == r.TopicName }) {
+		sources = append(sources, m.Relation)
+	}
+	return r.TopicName == topic || slices.ContainsFunc(sources, func(id delta.RelationID) bool { return feeds(snap, topic, id, seen) })
+}
+
+// publicationTopics makes the topics that a publication needs whatever its members are.
+func (d *definer) publicationTopics(p *catalog.Publication) error {
+	name, dead := p.Option("topic"), p.Option("dead_letter_topic")
+	if name == "" {
+		return nil
+	}
+	if d.topicRelation(catalog.ProgressTopic) == nil {
+		progress := log.Topic{Name: catalog.ProgressTopic, Partitions: 1, Config: map[string]string{cleanupPolicy: "compact", "segment.bytes": "4194304"}}
+		if err := d.addRawTopic(progress, catalog.FirstRole); err != nil {
+			return err
+		}
+	}
+	if p.Option("format") == "avro" && d.topicRelation(log.SchemasTopic) == nil {
+		if err := d.addRawTopic(log.Topic{Name: log.SchemasTopic, Partitions: 1, Config: schemas.TopicConfig}, catalog.FirstRole); err != nil {
+			return err
+		}
+	}
+	if p.Endpoint == "" {
+		return nil
+	}
+	if p.Option("format") != "debezium" || strings.Contains(name, "{") || name == dead {
+		return errs.SQL(codes.InvalidParameterValue, "a webhook needs format = 'debezium', one topic for all relations, and another for dead letters")
+	}
+	t, err := d.memberTopic(p, name)
+	if err != nil {
+		return err
+	}
+	if t.Partitions > 1 {
+		return errs.SQL(codes.InvalidParameterValue, "a webhook keeps the order of changes, so topic %q must have one partition", name)
+	}
+	_, err = d.targetTopic(p, log.Topic{Name: dead, Partitions: 1, Config: map[string]string{"retention.ms": "-1"}})
+	return err
+}
+
+// memberTopic is targetTopic with the settings that the publication's options ask for.
+func (d *definer) memberTopic(p *catalog.Publication, name string) (log.Topic, error) {
+	partitions, _ := strconv.ParseInt(p.Option("partitions"), 10, 32) // the planner has checked it
+	t := log.Topic{Name: name, Partitions: int32(partitions)}
+	if p.Is("compact") {
+		t.Config = map[string]string{cleanupPolicy: "compact"}
+	}
+	return d.targetTopic(p, t)
+}
+
+// targetTopic gives a topic that a publication may write to. A missing one is made as wanted and belongs to the publication's owner.
+func (d *definer) targetTopic(p *catalog.Publication, wanted log.Topic) (log.Topic, error) {
+	name := wanted.Name
+	if len(name) > maxTopicName || strings.Trim(name, ".") == "" || strings.HasPrefix(name, "__") || name == log.SchemasTopic ||
+		strings.ContainsFunc(name, func(r rune) bool { return !inTopicName(r) }) {
+		return wanted, errs.SQL(codes.InvalidParameterValue, "%.300q cannot be the topic of a publication", name).
+			WithHint("Use up to %d letters, digits, '.', '_' and '-', and {schema} and {table}. Names that begin with __ are the server's.", maxTopicName)
+	}
+	rel := d.topicRelation(name)
+	switch {
+	case rel == nil:
+		if err := d.mayTakeOver(name); err != nil {
+			return wanted, err
+		}
+		return wanted, d.addRawTopic(wanted, p.OwnerID())
+	case rel.Kind == catalog.Table:
+		return wanted, errs.SQL(codes.DuplicateRelation, "topic %q belongs to table %q", name, rel.Name).WithHint("Name another topic.")
+	case rel.OwnerID() != p.OwnerID():
+		if err := d.s.db.o.Guard.May(d.s.roles().Name(p.OwnerID()), access.Write, name); err != nil {
+			return wanted, err
+		}
+	}
+	t := d.s.topicOf(rel)
+	return log.Topic{Name: name, Partitions: t.Partitions, Config: t.Config}, nil
+}
+
+// topicRelation finds the relation of a topic, also of one that this transaction makes; nil: there is no such topic.
+func (d *definer) topicRelation(name string) *catalog.Relation {
+	t, _ := d.s.db.o.Log.Topic(name)
+	for _, r := range d.s.session.Tx().Records() {
+		if r.Relation != nil && r.Relation.TopicName == name {
+			t.ID = r.Relation.Topic
+		}
+	}
+	rel, _ := d.s.snapshot().ByTopic(t.ID)
+	return rel
+}
+
+// joinPublications adds a new table to the publications FOR ALL TABLES. It refuses a table over the topic of a publication, whose records would
+// pass by the table's locks.
+func (d *definer) joinPublications(r *catalog.Relation) error {
+	if !inAllTables(r) {
+		return nil
+	}
+	if p := d.s.snapshot().PublicationInto(r.TopicName); p != nil {
+		return errs.SQL(codes.DuplicateRelation, "publication %q writes to topic %q", p.Name, r.TopicName).
+			WithHint("Name another topic, or read this one as a stream: WITH (append_only).")
+	}
+	for _, p := range d.s.snapshot().Publications() {
+		if !p.AllTables {
+			continue
+		}
+		if err := fitsFormat(p, r); err != nil {
+			return err
+		}
+		if err := d.addMember(p, r, true, true); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leavePublications takes a relation that ends out of its publications; its successor, unless nil, takes its place and is sent whole. The caller has
+// locked the relation. Its unsent changes end with it, so the publications get time to send them.
+func (d *definer) leavePublications(ctx context.Context, old, successor *catalog.Relation) error {
+	snap := d.s.snapshot()
+	if old.TopicName != "" {
+		if p := snap.PublicationInto(old.TopicName); p != nil {
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop topic %s because publication %s writes to it", old.TopicName, p.Name).
+				WithHint("Drop the publication first.")
+		}
+	}
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == old.ID }) {
+		p := snap.PublicationByID(m.Publication)
+		if d.drain(ctx, p, m); m.Topic != "" && d.s.session.Tx().Changed(old.ID) {
+			d.s.warn(codes.Warning, "publication %q does not send this transaction's earlier changes of %q, such as deletes: commit them first", p.Name, old.Name)
+		}
+		err := d.dropMembers(m)
+		if err == nil && successor != nil {
+			err = d.succeedMember(p, m, successor)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// succeedMember gives a rewritten relation the topic of its former member.
+func (d *definer) succeedMember(p *catalog.Publication, m *catalog.Member, r *catalog.Relation) error {
+	topic, _ := d.s.db.o.Log.Topic(m.Topic)
+	if err := cmp.Or(fitsFormat(p, r), fitsTopic(topic, r)); err != nil {
+		return err
+	}
+	next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: r.ID, Topic: m.Topic, Tag: m.Tag, Copy: r.Kind != catalog.Stream}
+	return d.add(&catalog.Record{ID: next.ID, Member: next})
+}
+
+// unpublished refuses to replace a published view by one with other columns or another key: nothing would delete its old rows from the topic.
+func unpublished(snap *catalog.Snapshot, view *catalog.Relation) error {
+	members := snap.Members(func(m *catalog.Member) bool { return m.Relation == view.ID })
+	if len(members) == 0 {
+		return nil
+	}
+	return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns or key of %s %q because publication %q sends it", view.Kind, view.Name, snap.PublicationByID(members[0].Publication).Name).
+		WithHint("Drop it from the publication first, and add it again afterwards.")
+}

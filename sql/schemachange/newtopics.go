@@ -1,0 +1,83 @@
+package schemachange
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A transaction with definitions holds the catalog's lock until it ends, however long its client is idle. A producer must not wait for that, so
+// CreateTopic is the one definition that does not take the lock. It shares ids and names with the lock's holder, and wins a name that both want.
+
+// ids gives out the ids of new objects. An id whose transaction rolls back stays unused.
+type ids struct {
+	sync.Mutex
+	next delta.RelationID
+}
+
+// take returns an unused id, no lower than least.
+func (i *ids) take(least delta.RelationID) delta.RelationID {
+	i.Lock()
+	defer i.Unlock()
+	i.next = max(i.next, least) + 1
+	return i.next - 1
+}
+
+// lockNames keeps other definitions from being committed until unlock is called. No holder waits for a client.
+func (d *Database) lockNames(ctx context.Context) (unlock func(), err error) {
+	select {
+	case d.naming <- struct{}{}:
+		return func() { <-d.naming }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// seeNewTopics adds the topics that were created meanwhile to the transaction's catalog. The transaction holds the catalog's lock.
+func (s *Changer) seeNewTopics() error {
+	now := s.db.o.Catalog.Current()
+	if s.definingSince == nil {
+		s.definingSince = now
+	}
+	if s.overlay == nil || s.overlay.Position() == now.Position() {
+		return nil
+	}
+	return s.rebuildOverlay()
+}
+
+// ClaimNames comes before the commit of a transaction, and unlock after it. It fails with 40001 when a topic that was created meanwhile has a name
+// that the transaction has given to something else.
+func (s *Changer) ClaimNames(ctx context.Context) (unlock func(), err error) {
+	records := s.session.Tx().Records()
+	if len(records) == 0 || s.definingSince == nil {
+		return func() {}, nil
+	}
+	if unlock, err = s.db.lockNames(ctx); err != nil {
+		return nil, err
+	}
+	since, now := s.definingSince, s.db.o.Catalog.Current()
+	if now == since {
+		return unlock, nil
+	}
+	for _, raw := range now.Relations() {
+		if _, old := since.ByID(raw.ID); old || slices.ContainsFunc(records, func(r *catalog.Record) bool { return r.ID == raw.ID }) {
+			continue
+		}
+		// Records that later ones undo count too: a replay applies each of them.
+		if slices.ContainsFunc(records, func(r *catalog.Record) bool { return r.Relation != nil && collides(r.Relation, raw) }) {
+			unlock()
+			return nil, errs.SQL(codes.SerializationFailure, "topic %q was created concurrently", raw.TopicName).WithHint("Retry the transaction.")
+		}
+	}
+	return unlock, nil
+}
+
+func collides(rel, raw *catalog.Relation) bool {
+	return rel.TopicName == raw.TopicName || rel.Database == raw.Database && rel.Schema == raw.Schema && rel.Name == raw.Name
+}

@@ -1,0 +1,436 @@
+package schemachange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// object is something that has an owner and grants.
+type object struct {
+	class catalog.Class
+	id    delta.RelationID
+	// text is what messages call it: table t.
+	text, name string
+	access     catalog.Access
+	relation   *catalog.Relation
+}
+
+// objects are all with an owner in a snapshot's database, in the order in which they were made.
+func objects(snap *catalog.Snapshot) (out []object) {
+	for _, r := range snap.Relations() {
+		if r.Kind != catalog.System && r.Kind != catalog.Rejected {
+			out = append(out, object{r.Class(), r.ID, bind.KindWord(r) + " " + r.Name, r.Name, r.Access, r})
+		}
+	}
+	for _, p := range snap.Publications() {
+		out = append(out, object{catalog.ClassPublication, p.ID, "publication " + p.Name, p.Name, p.Access, nil})
+	}
+	for _, n := range snap.Namespaces() {
+		out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil})
+	}
+	for _, t := range snap.Types() {
+		out = append(out, object{catalog.ClassType, t.ID, "type " + t.Name, t.Name, t.Access, nil})
+	}
+	return out
+}
+
+// databaseObjects are the databases.
+func databaseObjects(snap *catalog.Snapshot) (out []object) {
+	for _, d := range snap.Databases() {
+		out = append(out, object{catalog.ClassDatabase, d.ID, "database " + d.Name, d.Name, d.Access, nil})
+	}
+	return out
+}
+
+// find gives an object as it is now.
+func (s *Changer) find(o plan.Object) (object, error) {
+	snap := s.snapshot()
+	for _, have := range append(objects(snap), databaseObjects(snap)...) {
+		if have.class == o.Class && have.id == o.ID {
+			return have, nil
+		}
+	}
+	switch o.Class {
+	case catalog.ClassFunction, catalog.ClassLanguage, catalog.ClassType:
+		a, _ := snap.Builtin(o.Class, uint32(o.ID))
+		return object{o.Class, o.ID, map[catalog.Class]string{catalog.ClassFunction: "function ", catalog.ClassLanguage: "language ",
+			catalog.ClassType: "type "}[o.Class] + o.Name, o.Name, a, nil}, nil
+	}
+	if r, ok := snap.ByID(o.ID); ok && r.Kind == catalog.System {
+		return object{}, errs.SQL(codes.FeatureNotSupported, "rights on system catalog %q cannot be changed", r.Name)
+	}
+	return object{}, errs.SQL(codes.UndefinedObject, "%q does not exist any more", o.Name)
+}
+
+// store writes an object with other rights, and for a relation with other columns and policies.
+func (d *definer) store(o object) error {
+	snap := d.s.snapshot()
+	switch o.class {
+	case catalog.ClassRelation, catalog.ClassSequence:
+		next := clone(o.relation)
+		next.Access = o.access
+		return d.add(&catalog.Record{ID: o.id, Relation: next, Topic: d.s.topicOf(next)})
+	case catalog.ClassPublication:
+		next := *snap.PublicationByID(o.id)
+		next.Access = o.access
+		return d.add(&catalog.Record{ID: o.id, Publication: &next})
+	case catalog.ClassSchema:
+		ns, _ := snap.Namespace(o.name)
+		next := *ns
+		next.Access = o.access
+		return d.add(&catalog.Record{ID: o.id, Namespace: &next})
+	case catalog.ClassDatabase:
+		db, _ := snap.DatabaseByID(o.id)
+		next := *db
+		next.Access = o.access
+		return d.add(&catalog.Record{ID: o.id, Database: &next})
+	}
+	if t, ok := snap.TypeByID(catalogOID(o.id)); ok {
+		next := *t
+		next.Access = o.access
+		return d.add(&catalog.Record{ID: o.id, Type: &next})
+	}
+	_, id := snap.Builtin(o.class, uint32(o.id))
+	if id == 0 {
+		id = d.id()
+	}
+	return d.add(&catalog.Record{ID: id, Builtin: &catalog.BuiltinACL{Class: o.class, Object: uint32(o.id), Access: o.access}})
+}
+
+// needs lists what holds a role: what it owns, and where it stands in grants and policies.
+func needs(list []object, role uint32) (lines []string) {
+	for _, o := range list {
+		switch {
+		case o.access.OwnerID() == role:
+			lines = append(lines, "owner of "+o.text)
+		case o.access.ACL.Names(role):
+			lines = append(lines, "privileges for "+o.text)
+		}
+		if o.relation == nil {
+			continue
+		}
+		for i := range o.relation.Columns {
+			if c := &o.relation.Columns[i]; c.ACL.Names(role) {
+				lines = append(lines, "privileges for column "+c.Name+" of "+o.text)
+			}
+		}
+		for _, p := range o.relation.Policies {
+			if slices.Contains(p.Roles, role) {
+				lines = append(lines, "target of policy "+p.Name+" on "+o.text)
+			}
+		}
+	}
+	return lines
+}
+
+// unneeded fails when something of a role is left.
+func (s *Changer) unneeded(r *access.Role) error {
+	snap := s.snapshot()
+	lines := needs(append(objects(snap), databaseObjects(snap)...), r.OID)
+	for _, d := range snap.DefaultACLs() {
+		if d.Role == r.OID || d.ACL.Names(r.OID) {
+			lines = append(lines, s.defaultText(d, d.Role == r.OID))
+		}
+	}
+	for _, d := range snap.Databases() {
+		if d.ID != s.session.Database() {
+			if n := len(needs(objects(snap.In(d.ID)), r.OID)); n > 0 {
+				lines = append(lines, fmt.Sprintf("%d objects in database %s", n, d.Name))
+			}
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return errs.SQL(codes.DependentObjectsStillExist, "role %q cannot be dropped because some objects depend on it", r.Name).
+		WithDetail("%s", strings.Join(lines, "\n"))
+}
+
+// defaultText is what messages call default privileges.
+func (s *Changer) defaultText(d *catalog.DefaultACL, owner bool) string {
+	text := "privileges for default privileges on new "
+	if owner {
+		text = "owner of default privileges on new "
+	}
+	text += map[catalog.Class]string{catalog.ClassRelation: "relations", catalog.ClassSequence: "sequences", catalog.ClassFunction: "functions",
+		catalog.ClassType: "types", catalog.ClassSchema: "schemas"}[d.Class] + " belonging to role " + s.roles().Name(d.Role)
+	for _, n := range s.snapshot().Namespaces() {
+		if n.ID == d.Schema {
+			text += " in schema " + n.Name
+		}
+	}
+	return text
+}
+
+// setOwner is ALTER ... OWNER TO.
+func (s *Changer) setOwner(ctx context.Context, st *plan.SetOwner) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	to, err := s.roleNamed(s.roles(), st.To)
+	if err != nil {
+		return err
+	}
+	o, err := s.find(st.Object)
+	if err != nil {
+		return err
+	}
+	if o.access.OwnerID() == to.OID {
+		return nil
+	}
+	who := s.who()
+	if !who.Owns(&o.access) {
+		return denied("must be owner of %s", o.text)
+	}
+	if !who.Member(to.OID) {
+		return denied("must be member of role %q", to.Name)
+	}
+	if err := s.mayOwn(o, to); err != nil {
+		return err
+	}
+	return d.give(o, to.OID)
+}
+
+// mayOwn fails unless a new owner could have made the object where it is.
+func (s *Changer) mayOwn(o object, to *access.Role) error {
+	snap := s.snapshot()
+	database, _ := snap.DatabaseByID(s.session.Database())
+	who := s.roles().Who(to.OID, database)
+	switch {
+	case s.who().Super:
+	case o.relation != nil:
+		if ns, ok := snap.Namespace(o.relation.Schema); ok && !who.May(&ns.Access, catalog.ClassSchema, catalog.Create) {
+			return denied("permission denied for schema %s", ns.Name)
+		}
+	case o.class == catalog.ClassSchema, o.class == catalog.ClassPublication:
+		if !who.May(&database.Access, catalog.ClassDatabase, catalog.Create) {
+			return denied("permission denied for database %s", database.Name)
+		}
+	case o.class == catalog.ClassDatabase && !s.who().Role.CreateDB:
+		return denied("permission denied to change owner of database")
+	}
+	return nil
+}
+
+// give gives an object another owner, and a table's sequences with it.
+func (d *definer) give(o object, to uint32) error {
+	old := o.access.OwnerID()
+	if old == to {
+		return nil
+	}
+	o.access = catalog.Access{Owner: owner(to), ACL: o.access.ACL.Of(old, to)}
+	if o.relation != nil {
+		next := clone(o.relation)
+		next.Columns = slices.Clone(next.Columns)
+		for i := range next.Columns {
+			next.Columns[i].ACL = next.Columns[i].ACL.Of(old, to)
+		}
+		o.relation = next
+	}
+	if err := d.store(o); err != nil || o.relation == nil {
+		return err
+	}
+	for i := range o.relation.Columns {
+		for _, id := range o.relation.Columns[i].Owns {
+			if sequence, err := d.s.find(plan.Object{Class: catalog.ClassSequence, ID: id}); err == nil {
+				if err := d.give(sequence, to); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// owner is a role as objects note it: the first one needs no note.
+func owner(role uint32) uint32 {
+	if role == catalog.FirstRole {
+		return 0
+	}
+	return role
+}
+
+// rolesOwned finds the roles of REASSIGN and DROP OWNED, whose rights the session must have.
+func (s *Changer) rolesOwned(list []plan.RoleName) (map[uint32]bool, error) {
+	out := map[uint32]bool{}
+	for _, n := range list {
+		r, err := s.roleNamed(s.roles(), n)
+		if err != nil {
+			return nil, err
+		}
+		if !s.who().Has(r.OID) {
+			return nil, denied("permission denied to reassign objects")
+		}
+		if r.OID == access.BootstrapOID {
+			return nil, errs.SQL(codes.DependentObjectsStillExist, "cannot drop objects owned by role %s because they are required by the database system", r.Name)
+		}
+		out[r.OID] = true
+	}
+	return out, nil
+}
+
+// reassign is REASSIGN OWNED.
+func (s *Changer) reassign(ctx context.Context, st *plan.ReassignOwned) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	of, err := s.rolesOwned(st.From)
+	if err != nil {
+		return err
+	}
+	to, err := s.roleNamed(s.roles(), st.To)
+	if err != nil {
+		return err
+	}
+	if !s.who().Has(to.OID) {
+		return denied("permission denied to reassign objects")
+	}
+	snap := s.snapshot()
+	for _, o := range append(objects(snap), databaseObjects(snap)...) {
+		if !of[o.access.OwnerID()] {
+			continue
+		}
+		if o.class == catalog.ClassSchema {
+			if err := s.mayOwn(o, to); err != nil {
+				return err
+			}
+		}
+		if now, err := s.find(plan.Object{Class: o.class, ID: o.id, Name: o.name}); err != nil {
+			return err
+		} else if err := d.give(now, to.OID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropOrder puts what reads others, or has them, before them: views, tables, sequences, types and schemas, each from the newest on.
+func dropOrder(list []object) []object {
+	rank := func(o *object) int {
+		switch {
+		case o.class == catalog.ClassSchema:
+			return 4
+		case o.class == catalog.ClassType:
+			return 3
+		case o.class == catalog.ClassSequence:
+			return 2
+		case o.class == catalog.ClassPublication:
+			return -1
+		case o.relation.Kind == catalog.View || o.relation.Kind == catalog.MaterializedView:
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(list, func(a, b object) int {
+		if d := rank(&a) - rank(&b); d != 0 {
+			return d
+		}
+		return int(int64(b.id) - int64(a.id))
+	})
+	return list
+}
+
+// dropOwned is DROP OWNED: the objects, then what was granted.
+func (s *Changer) dropOwned(ctx context.Context, st *plan.DropOwned) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	of, err := s.rolesOwned(st.Of)
+	if err != nil {
+		return err
+	}
+	behaviour := " restrict"
+	if st.Cascade {
+		behaviour = " cascade"
+	}
+	for _, o := range dropOrder(objects(s.snapshot())) {
+		if !of[o.access.OwnerID()] {
+			continue
+		}
+		if _, err := s.find(plan.Object{Class: o.class, ID: o.id}); err != nil {
+			continue // it went with another one
+		}
+		if err := s.session.Run(ctx, "drop "+o.dropName(s.snapshot())+behaviour); err != nil {
+			return err
+		}
+	}
+	for _, o := range append(objects(s.snapshot()), databaseObjects(s.snapshot())...) {
+		next, changed := without(o, of)
+		if changed {
+			if err := d.store(next); err != nil {
+				return err
+			}
+		}
+	}
+	for _, a := range s.snapshot().DefaultACLs() {
+		next := *a
+		next.ACL = slices.DeleteFunc(slices.Clone(a.ACL), func(g catalog.Grant) bool { return of[g.To] })
+		if !of[a.Role] && len(next.ACL) == len(a.ACL) {
+			continue
+		}
+		gone := of[a.Role] || a.Schema != 0 && len(next.ACL) == 0 || a.Schema == 0 && slices.Equal(next.ACL, a.Class.Default(a.Role))
+		if err := d.add(&catalog.Record{ID: a.ID, Defaults: &next, Dropped: gone}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropName names an object for DROP.
+func (o *object) dropName(snap *catalog.Snapshot) string {
+	quote := func(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
+	if o.relation != nil {
+		return strings.TrimPrefix(bind.KindWord(o.relation), "foreign ") + " " + quote(o.relation.Schema) + "." + quote(o.relation.Name)
+	}
+	if t, ok := snap.TypeByID(catalogOID(o.id)); ok {
+		return t.Word() + " " + quote(t.Schema) + "." + quote(t.Name)
+	}
+	if o.class == catalog.ClassPublication {
+		return "publication " + quote(o.name)
+	}
+	return "schema " + quote(o.name)
+}
+
+// without takes what was granted to roles from an object, and them from its policies; a policy for nobody goes.
+func without(o object, roles map[uint32]bool) (object, bool) {
+	changed := false
+	strip := func(acl catalog.ACL) catalog.ACL {
+		if !slices.ContainsFunc(acl, func(g catalog.Grant) bool { return roles[g.To] || roles[g.By] }) {
+			return acl
+		}
+		changed = true
+		return slices.DeleteFunc(slices.Clone(acl), func(g catalog.Grant) bool { return roles[g.To] || roles[g.By] })
+	}
+	o.access.ACL = strip(o.access.ACL)
+	if o.relation == nil {
+		return o, changed
+	}
+	next := clone(o.relation)
+	next.Columns, next.Policies = slices.Clone(next.Columns), nil
+	for i := range next.Columns {
+		next.Columns[i].ACL = strip(next.Columns[i].ACL)
+	}
+	for _, p := range o.relation.Policies {
+		left := slices.DeleteFunc(slices.Clone(p.Roles), func(r uint32) bool { return roles[r] })
+		changed = changed || len(left) < len(p.Roles)
+		if p.Roles = left; len(left) > 0 {
+			next.Policies = append(next.Policies, p)
+		}
+	}
+	o.relation = next
+	return o, changed
+}

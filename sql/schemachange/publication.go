@@ -1,0 +1,184 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Publisher runs the publications that sessions define.
+type Publisher interface {
+	// Configure checks the webhook's options in p and moves their secret parts to e. address is the new URL; "": it stays.
+	Configure(p *catalog.Publication, e *catalog.Endpoint, address string) error
+	// Drain waits a limited time until a member has sent all that is committed, and reports whether it has.
+	Drain(ctx context.Context, m *catalog.Member) bool
+}
+
+// ownPublication finds a publication that the session may change.
+func (s *Changer) ownPublication(name string) (*catalog.Publication, error) {
+	p := s.snapshot().Publication(name)
+	switch {
+	case p == nil:
+		return nil, errs.SQL(codes.UndefinedObject, "publication %q does not exist", name)
+	case !s.who().Owns(&p.Access):
+		return nil, denied("must be owner of publication %s", name)
+	}
+	return p, nil
+}
+
+// definePublication is CREATE and ALTER PUBLICATION.
+func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublication) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	name := cmp.Or(st.NewName, st.Name)
+	if (st.Create || st.NewName != "") && s.snapshot().Publication(name) != nil {
+		return errs.SQL(codes.DuplicateObject, "publication %q already exists", name)
+	}
+	var old *catalog.Publication
+	if st.Create {
+		old = &catalog.Publication{ID: d.id(), Database: s.snapshot().Within(), AllTables: st.AllTables, Access: catalog.Access{Owner: owner(s.who().Role.OID)}}
+	} else if old, err = s.ownPublication(st.Name); err != nil {
+		return err
+	}
+	p := *old
+	p.Name, p.Options = name, map[string]string{}
+	maps.Copy(p.Options, old.Options)
+	maps.Copy(p.Options, st.Options)
+	if err := d.defineWebhook(ctx, &p, st.Options); err != nil {
+		return err
+	}
+	if err := d.publicationTopics(&p); err != nil {
+		return err
+	}
+	if err := d.add(&catalog.Record{ID: p.ID, Publication: &p}); err != nil {
+		return err
+	}
+	relations, err := s.published(&p, st)
+	if err != nil {
+		return err
+	}
+	if st.Create && p.Option("topic") == "" {
+		s.notice(codes.SuccessfulCompletion, "publication %q sends nothing until it has the option \"topic\" or \"webhook\"", name)
+	}
+	return d.setMembers(ctx, &p, relations, p.Option("topic") != old.Option("topic") || p.Option("format") != old.Option("format"))
+}
+
+// defineWebhook completes the options of a webhook and stores its endpoint. given are the options that the statement names.
+func (d *definer) defineWebhook(ctx context.Context, p *catalog.Publication, given map[string]string) error {
+	o := &d.s.db.o
+	if p.Options["webhook"] == "" {
+		for _, name := range []string{"webhook", "secret", "dead_letter_topic", "batch_size", "max_attempts", "backoff", "timeout"} {
+			if given[name] != "" {
+				return errs.SQL(codes.InvalidParameterValue, "parameter %q needs \"webhook\"", name)
+			}
+			delete(p.Options, name)
+		}
+		p.Endpoint = ""
+		return nil
+	}
+	topic := TopicName("public", p.Name)
+	for name, preset := range map[string]string{"format": "debezium", "topic": topic + ".changes", "dead_letter_topic": topic + ".dead"} {
+		p.Options[name] = cmp.Or(p.Options[name], preset)
+	}
+	endpoint, err := p.ReadEndpoint(o.Log.Properties())
+	if err != nil && given["webhook"] == "" {
+		return err
+	}
+	if err := o.Publisher.Configure(p, &endpoint, given["webhook"]); err != nil {
+		return err
+	}
+	p.Endpoint = catalog.EndpointName(p.ID, d.s.snapshot().Version(p.ID)+1)
+	return o.Log.ChangeProperties(ctx, func(*log.Properties) (map[string][]byte, error) {
+		value, err := json.Marshal(endpoint)
+		return map[string][]byte{p.Endpoint: value}, err
+	})
+}
+
+// published lists the relations that a publication has after a statement.
+func (s *Changer) published(p *catalog.Publication, st *plan.DefinePublication) (list []*catalog.Relation, err error) {
+	snap := s.snapshot()
+	if p.AllTables {
+		if len(st.Add)+len(st.Remove) > 0 {
+			return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q is defined as FOR ALL TABLES", p.Name).
+				WithDetail("Tables cannot be added to or dropped from FOR ALL TABLES publications.")
+		}
+		return slices.DeleteFunc(snap.Relations(), func(r *catalog.Relation) bool { return !inAllTables(r) }), nil
+	}
+	var ids []delta.RelationID
+	for _, m := range snap.MembersOf(p) {
+		if !st.Only {
+			ids = append(ids, m.Relation)
+		}
+	}
+	for _, r := range st.Remove {
+		i := slices.Index(ids, r.ID)
+		if i < 0 {
+			return nil, errs.SQL(codes.UndefinedObject, "relation %q is not part of the publication", r.Name)
+		}
+		ids = slices.Delete(ids, i, i+1)
+	}
+	for _, r := range st.Add {
+		if slices.Contains(ids, r.ID) {
+			return nil, errs.SQL(codes.DuplicateObject, "relation %q is already member of publication %q", r.Name, p.Name)
+		}
+		ids = append(ids, r.ID)
+	}
+	for _, id := range ids {
+		r, ok := snap.ByID(id)
+		if !ok {
+			return nil, errs.SQL(codes.SerializationFailure, "a relation of publication %q was dropped concurrently", p.Name).WithHint("Retry the statement.")
+		}
+		list = append(list, r)
+	}
+	return list, nil
+}
+
+func inAllTables(r *catalog.Relation) bool {
+	return r.Kind == catalog.Table && !r.Temporary() && r.Schema != "pg_catalog"
+}
+
+// dropPublications is DROP PUBLICATION. The topics stay.
+func (s *Changer) dropPublications(ctx context.Context, st *plan.DropPublication) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range st.Names {
+		p, err := s.ownPublication(name)
+		if st.MissingOK && errs.Is(err, errs.NotFound) {
+			s.notice(codes.SuccessfulCompletion, "publication %q does not exist, skipping", name)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := d.dropPublications(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *definer) dropPublications(list ...*catalog.Publication) error {
+	for _, p := range list {
+		if err := d.dropMembers(d.s.snapshot().MembersOf(p)...); err != nil {
+			return err
+		}
+		if err := d.add(&catalog.Record{ID: p.ID, Publication: p, Dropped: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

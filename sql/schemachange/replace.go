@@ -1,0 +1,174 @@
+package schemachange
+
+import (
+	"context"
+	"reflect"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// replace makes room for rel in the place of old, a view of its kind, whose owner, grants and comments it keeps.
+//
+// A materialized view keeps its id when its rows keep their columns and key, so its subscribers and the views that read it see an
+// ordinary change. Otherwise it gets a new id, and the views that name it read the new one. A plain view is not replaced while a
+// materialized one reads it.
+func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error {
+	if !d.s.who().Owns(&old.Access) {
+		return denied("must be owner of %s %s", old.Kind, old.Name)
+	}
+	if err := checkReplaced(old, rel); err != nil {
+		return err
+	}
+	rel.Access, rel.Comment, rel.Columns = old.Access, old.Comment, slices.Clone(rel.Columns)
+	for i, c := range old.Columns[:min(len(old.Columns), len(rel.Columns))] {
+		rel.Columns[i].ACL, rel.Columns[i].Comment = c.ACL, c.Comment
+	}
+	if rel.Kind == catalog.View {
+		rel.ID = old.ID
+		if rel.Query == old.Query {
+			return nil
+		}
+	}
+	snap := d.s.snapshot()
+	if reads(snap, rel, old.ID, map[delta.RelationID]bool{}) {
+		return errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", old.Name)
+	}
+	if m := followerOf(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
+		return errs.SQL(codes.DependentObjectsStillExist, "cannot replace %s %q because materialized view %q reads it", old.Kind, old.Name, m.Name).
+			WithHint("Drop materialized view %q first, and make it again afterwards.", m.Name)
+	}
+	if rel.Kind == catalog.View {
+		return nil
+	}
+	if err := d.s.session.Tx().LockRelation(ctx, old.ID, d.s.session.LockTimeout()); err != nil {
+		return err
+	}
+	if slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool {
+		return a.Type == b.Type && a.Hidden == b.Hidden && reflect.DeepEqual(a.Partial, b.Partial)
+	}) && holdsKey(old, rel.Key) {
+		rel.ID, rel.Key = old.ID, old.Key
+		return closesNoLoop(snap, rel)
+	}
+	if err := unpublished(snap, old); err != nil {
+		return err
+	}
+	if err := d.recomputable(old); err != nil {
+		return err
+	}
+	rel.ID, rel.Replaces = d.id(), old.ID
+	if err := d.add(&catalog.Record{ID: old.ID, Dropped: true}); err != nil {
+		return err
+	}
+	for _, v := range snap.Dependents(old.ID) {
+		next := clone(v)
+		next.DependsOn = slices.Clone(v.DependsOn)
+		next.DependsOn[slices.Index(next.DependsOn, old.ID)] = rel.ID
+		if err := d.add(&catalog.Record{ID: v.ID, Relation: next}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// holdsKey reports whether rows that are unique in the columns key (nil: in none) can be stored under the key of a view.
+func holdsKey(view *catalog.Relation, key []int) bool {
+	return !view.Keyed() || len(key) > 0 && !slices.ContainsFunc(key, func(c int) bool { return !slices.Contains(view.Key, c) })
+}
+
+// rekeyFollowers replaces the materialized views that read rel and whose key came from a key that rel had in the catalog before.
+func (d *definer) rekeyFollowers(ctx context.Context, rel *catalog.Relation, before *catalog.Snapshot) error {
+	for _, reader := range d.s.snapshot().Dependents(rel.ID) {
+		v, ok := d.s.snapshot().ByID(reader.ID) // it may have been replaced by way of another reader
+		if ok && v.Kind == catalog.MaterializedView {
+			var err error
+			if v, err = d.rekey(ctx, v, before); err != nil {
+				return err
+			}
+		}
+		if v != nil && (v.Kind == catalog.View || v.ID != reader.ID) {
+			if err := d.rekeyFollowers(ctx, v, before); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// rekey returns a materialized view, or its successor if its query does not keep its key unique.
+func (d *definer) rekey(ctx context.Context, v *catalog.Relation, before *catalog.Snapshot) (*catalog.Relation, error) {
+	p, err := CompileView(v, d.s.snapshot(), neverRun)
+	if err != nil {
+		if _, broken := CompileView(v, before, neverRun); broken != nil {
+			return v, nil
+		}
+		return nil, errs.SQL(codes.DependentObjectsStillExist, "cannot change the primary key because materialized view %q depends on it", v.Name).
+			WithDetail("%v", err).WithHint("Drop materialized view %q first.", v.Name)
+	}
+	if holdsKey(v, p.Key) {
+		return v, nil
+	}
+	next := clone(v)
+	next.Key = p.Key
+	if err := d.replace(ctx, v, next); err != nil {
+		return nil, err
+	}
+	return next, d.add(&catalog.Record{ID: next.ID, Relation: next})
+}
+
+// checkFollowers fails when a materialized view that reads rel cannot follow rel's new definition.
+func checkFollowers(snap *catalog.Snapshot, rel *catalog.Relation) error {
+	for _, v := range snap.Dependents(rel.ID) {
+		if v.Kind != catalog.MaterializedView {
+			continue
+		}
+		p, err := CompileView(v, snap, neverRun)
+		if err == nil && !holdsKey(v, p.Key) {
+			err = errs.New(errs.Invalid, "its rows are stored by a key that the new query does not keep unique")
+		}
+		if err != nil {
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot replace materialized view %q because materialized view %q reads it", rel.Name, v.Name).
+				WithDetail("%v", err).WithHint("Drop materialized view %q first, and make it again afterwards.", v.Name)
+		}
+	}
+	return nil
+}
+
+// reads reports whether a view's query reads the relation id, itself or through other views; seen are those that were looked at.
+func reads(snap *catalog.Snapshot, view *catalog.Relation, id delta.RelationID, seen map[delta.RelationID]bool) bool {
+	for _, on := range view.DependsOn {
+		if on == id {
+			return true
+		}
+		if seen[on] {
+			continue
+		}
+		seen[on] = true
+		if r, ok := snap.ByID(on); ok && reads(snap, r, id, seen) {
+			return true
+		}
+	}
+	return false
+}
+
+// followerOf finds a materialized view that reads a relation, through other views too; nil: none does. Views may name each other in
+// a circle: seen are those that were looked at.
+func followerOf(snap *catalog.Snapshot, id delta.RelationID, seen map[delta.RelationID]bool) *catalog.Relation {
+	for _, v := range snap.Dependents(id) {
+		if v.Kind == catalog.MaterializedView {
+			return v
+		}
+		if seen[v.ID] {
+			continue
+		}
+		seen[v.ID] = true
+		if m := followerOf(snap, v.ID, seen); m != nil {
+			return m
+		}
+	}
+	return nil
+}

@@ -1,0 +1,346 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// alter changes a relation's definition. Where its rows would be kept in another way, a new relation takes its place.
+func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
+	d, err := s.define(ctx, st)
+	if err != nil {
+		return err
+	}
+	for _, text := range st.Notices {
+		s.notice(codes.SuccessfulCompletion, "%s", text)
+	}
+	if st.New == nil {
+		return nil
+	}
+	old, ok := s.snapshot().ByID(st.Old.ID)
+	if !ok {
+		return errs.SQL(codes.UndefinedTable, "relation %q does not exist", st.Old.Name)
+	}
+	if old.Version != st.Old.Version {
+		return errs.SQL(codes.SerializationFailure, "relation %q was changed concurrently", old.Name).WithHint("Retry the statement.")
+	}
+	if err := d.dropAlong(ctx, st.Along); err != nil {
+		return err
+	}
+	next := clone(st.New)
+	if err := refersToItsKind(next); err != nil {
+		return err
+	}
+	next.Program = nil // it may be compiled for columns of other types
+	if err := s.snapshot().Prepare(next); err != nil {
+		return err
+	}
+	if err := s.once(next, st.Once); err != nil {
+		return err
+	}
+	if err := d.alterSequences(ctx, st, next); err != nil {
+		return err
+	}
+	if hasRecords(old) && formatOf(old) != formatOf(next) {
+		if err := d.redeclare(ctx, old, next); err != nil {
+			return err
+		}
+		return d.dropUnowned(ctx, st)
+	}
+	if st.Rewrites() {
+		if err := d.rewrite(ctx, st, old, next); err != nil {
+			return err
+		}
+		return d.dropUnowned(ctx, st)
+	}
+	next.ID = old.ID
+	d.number(next)
+	if len(st.CheckNotNull)+len(st.CheckUnique)+len(st.CheckRows)+len(st.CheckReferences) > 0 {
+		s.session.Tx().Checks(old.ID, d.seen)
+	}
+	if err := s.checkAltered(ctx, st, next); err != nil {
+		return err
+	}
+	if err := d.add(&catalog.Record{ID: old.ID, Relation: next, Topic: s.topicOf(old)}); err != nil {
+		return err
+	}
+	if err := d.dropUnowned(ctx, st); err != nil {
+		return err
+	}
+	for _, v := range st.Readers {
+		if err := d.add(&catalog.Record{ID: v.ID, Relation: clone(v)}); err != nil {
+			return err
+		}
+	}
+	return d.moveRejected(old, next)
+}
+
+// moveRejected keeps t__rejected beside its table.
+func (d *definer) moveRejected(old, next *catalog.Relation) error {
+	if next.ID == old.ID && next.Name == old.Name && next.Schema == old.Schema {
+		return nil
+	}
+	r, ok := d.s.snapshot().Lookup(old.Schema, old.Name+catalog.RejectedSuffix)
+	if !ok || r.Of != old.ID {
+		return nil
+	}
+	moved := clone(r)
+	moved.Schema, moved.Name, moved.Of = next.Schema, next.Name+catalog.RejectedSuffix, next.ID
+	return d.add(&catalog.Record{ID: r.ID, Relation: moved})
+}
+
+// once gives new columns the value that all rows have which are there.
+func (s *Changer) once(next *catalog.Relation, set []plan.SetColumn) error {
+	if len(set) == 0 {
+		return nil
+	}
+	next.Columns = slices.Clone(next.Columns)
+	ectx := s.session.Expression()
+	for _, c := range set {
+		f, err := expr.Compile(c.Expr)
+		if err != nil {
+			return err
+		}
+		v, err := f(ectx, nil)
+		if err != nil {
+			return err
+		}
+		col := &next.Columns[c.Column]
+		if v.IsNull() {
+			if col.NotNull {
+				return errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", col.Name, next.Name)
+			}
+			continue
+		}
+		text := string(row.AppendText(nil, col.Type, v))
+		col.Before = &text
+	}
+	return nil
+}
+
+// rewrite puts next in the place of old, with all its rows. It has an id of its own, so that nothing reads rows of the one as those of the
+// other; whatever names old names next afterwards. Its rows are written to the same topic: who follows that sees them in their new shape.
+func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalog.Relation) error {
+	s, before := d.s, d.s.snapshot()
+	if err := s.session.Tx().LockRelation(ctx, old.ID, s.session.LockTimeout()); err != nil {
+		return err
+	}
+	s.session.Tx().Checks(old.ID, d.seen)
+	compute, err := s.computed(st, old, next)
+	if err != nil {
+		return err
+	}
+	d.renumber(old, next)
+	next.Replaces = old.Replaces
+	if _, committed := s.db.o.Catalog.Current().ByID(old.ID); committed {
+		next.Replaces = old.ID
+	}
+	rekeyed := !slices.Equal(old.Key, next.Key)
+	if rekeyed {
+		next.Rekeyed = s.stableOffsets(old)
+	}
+	if err := d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(old)}); err != nil {
+		return err
+	}
+	if err := s.session.Tx().Rewrite(old.ID, next.ID, func() error { return s.moveRows(ctx, old, next, compute) }); err != nil {
+		return err
+	}
+	if err := d.leavePublications(ctx, old, next); err != nil {
+		return err
+	}
+	if err := d.succeed(old, next); err != nil {
+		return err
+	}
+	if rekeyed {
+		if err := d.rekeyFollowers(ctx, next, before); err != nil {
+			return err
+		}
+	}
+	all := *st
+	all.CheckUnique = nil // the new indexes must know what they have
+	for i := range next.Indexes {
+		if next.Indexes[i].Unique {
+			all.CheckUnique = append(all.CheckUnique, i)
+		}
+	}
+	return s.checkAltered(ctx, &all, next)
+}
+
+// renumber gives the successor of a relation, and its indexes and foreign keys, ids of their own.
+func (d *definer) renumber(old, next *catalog.Relation) {
+	next.ID, next.KeyID = d.id(), 0
+	for i := range next.Indexes {
+		next.Indexes[i].ID = 0
+	}
+	for i := range next.ForeignKeys {
+		k := &next.ForeignKeys[i]
+		if k.ID = 0; k.Table == old.ID {
+			k.Table, k.Index = next.ID, 0
+		}
+	}
+	d.number(next)
+}
+
+// computed gives what makes rows in the shape of next of old's.
+func (s *Changer) computed(st *plan.Alter, old, next *catalog.Relation) (func(row.Row) (row.Row, error), error) {
+	list := make([]expr.Evaluator, len(st.Compute))
+	for i, c := range st.Compute {
+		e, err := c.Expr, error(nil)
+		if e == nil {
+			e = bind.NextValue(&next.Columns[c.Column])
+		}
+		if list[i], err = expr.Compile(e); err != nil {
+			return nil, err
+		}
+	}
+	next.Columns = slices.Clone(next.Columns)
+	missing := make(row.Row, len(next.Columns))
+	for i := range next.Columns {
+		var err error
+		if i >= len(old.Columns) {
+			if missing[i], err = next.Columns[i].Missing(); err != nil {
+				return nil, err
+			}
+		}
+		next.Columns[i].Before = nil // every row has the column now
+	}
+	rules, err := write.Rules(next)
+	if err != nil {
+		return nil, err
+	}
+	ectx := s.session.Expression()
+	return func(r row.Row) (row.Row, error) {
+		n := slices.Clone(missing)
+		copy(n, r)
+		for i, c := range st.Compute {
+			var err error
+			if n[c.Column], err = list[i](ectx, r); err != nil {
+				return nil, err
+			}
+		}
+		for i := range next.Columns {
+			if next.Columns[i].Dropped {
+				n[i] = row.Null
+			}
+		}
+		return n, rules.Generate(n)
+	}, nil
+}
+
+// succeed makes everything name next that has named old, and ends old. Its topic stays.
+func (d *definer) succeed(old, next *catalog.Relation) error {
+	snap := d.s.snapshot()
+	if err := d.moveRejected(old, next); err != nil {
+		return err
+	}
+	for _, v := range snap.Dependents(old.ID) {
+		if v.Kind == catalog.Rejected {
+			continue
+		}
+		reader := clone(v)
+		reader.DependsOn = slices.Clone(v.DependsOn)
+		reader.DependsOn[slices.Index(reader.DependsOn, old.ID)] = next.ID
+		if err := d.add(&catalog.Record{ID: v.ID, Relation: reader}); err != nil {
+			return err
+		}
+	}
+	for _, child := range snap.Referring(old.ID) {
+		if child.ID == old.ID {
+			continue
+		}
+		referring := clone(child)
+		for i := range referring.ForeignKeys {
+			if k := &referring.ForeignKeys[i]; k.Table == old.ID {
+				k.Table = next.ID
+				k.Index, _, _ = next.UniqueKey(k.Referred) // its indexes are new
+			}
+		}
+		if err := d.add(&catalog.Record{ID: child.ID, Relation: referring, Topic: d.s.topicOf(child)}); err != nil {
+			return err
+		}
+	}
+	return d.add(&catalog.Record{ID: old.ID, Dropped: true})
+}
+
+// moveBytes is how many bytes of rows a rewrite passes to the transaction at once.
+const moveBytes = 512 << 10
+
+// moveRows writes what compute makes of each row of old into its successor.
+func (s *Changer) moveRows(ctx context.Context, old, next *catalog.Relation, compute func(row.Row) (row.Row, error)) error {
+	var moved []row.Row
+	var size int64
+	flush := func() error {
+		loaded, err := s.session.Tx().Load(next, nil, moved)
+		for i := 0; i < len(moved) && !loaded && err == nil; i++ {
+			err = s.place(next, moved[i])
+		}
+		moved, size = moved[:0], 0
+		return err
+	}
+	err := s.eachRow(ctx, old, func(r row.Row) error {
+		r, err := compute(r)
+		if err != nil {
+			return err
+		}
+		for _, k := range next.Key {
+			if r[k].IsNull() {
+				return cmp.Or(flush(), error(errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", next.Columns[k].Name, next.Name)))
+			}
+		}
+		if moved, size = append(moved, r), size+r.Bytes(); size < moveBytes {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+// place writes a row of a relation that nobody else knows yet: it needs no lock.
+func (s *Changer) place(rel *catalog.Relation, r row.Row) error {
+	key := rows.Key(nil, rel, r)
+	if _, taken := s.session.Tx().Own(rel.ID, key); taken {
+		return duplicates(rel, rel.KeyName, rel.Key, r)
+	}
+	if err := s.session.Tx().Write(txn.Change{Relation: rel, Key: key, New: r}); err != nil {
+		return err
+	}
+	return s.fits()
+}
+
+// fits fails when the transaction holds more than it may.
+func (s *Changer) fits() error {
+	if limit := s.db.o.MaxTransaction; s.session.Tx().Size() > int64(limit) {
+		return errs.SQL(codes.OutOfMemory, "the transaction has changed more than %v of rows", limit)
+	}
+	return nil
+}
+
+// duplicates is the 23505 of a key that is there twice when its index is made.
+func duplicates(rel *catalog.Relation, name string, columns []int, r row.Row) error {
+	var names, values []byte
+	for n, i := range columns {
+		if n > 0 {
+			names, values = append(names, ", "...), append(values, ", "...)
+		}
+		names = append(names, rel.NameOf(i)...)
+		values = row.AppendText(values, rel.TypeOf(i), rel.Value(i, r))
+	}
+	return &errs.Error{Kind: errs.Constraint, State: codes.UniqueViolation, Schema: rel.Schema, Table: rel.Name, Constraint: name,
+		Message: "could not create unique index \"" + name + "\"", Detail: "Key (" + string(names) + ")=(" + string(values) + ") is duplicated."}
+}

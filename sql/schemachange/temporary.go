@@ -1,0 +1,69 @@
+package schemachange
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// defineTemporary starts a definition of temporary objects: it waits for nobody, and the first one brings their schema.
+func (s *Changer) defineTemporary() (*definer, error) {
+	s.session.Begin()
+	d := &definer{s: s, temporary: true}
+	if err := s.db.o.Temporary.Prepare(); err != nil {
+		return nil, err
+	}
+	if _, ok := s.snapshot().Namespace(catalog.TemporarySchema); ok {
+		return d, nil
+	}
+	id := d.id()
+	return d, d.add(&catalog.Record{ID: id, Namespace: &catalog.Namespace{ID: id, Name: catalog.TemporarySchema}})
+}
+
+// placed moves a new relation into the schema of temporary ones when it reads one, as PostgreSQL does with views, and refuses what would mix both
+// kinds.
+func (s *Changer) placed(c *plan.CreateRelation) (*catalog.Relation, error) {
+	rel := clone(c.Relation)
+	if rel.Schema == catalog.TemporarySchema || !slices.ContainsFunc(rel.DependsOn, catalog.IsTemporary) {
+		return rel, nil
+	}
+	if rel.Kind == catalog.MaterializedView {
+		return nil, errs.SQL(codes.FeatureNotSupported, "materialized views must not use temporary tables or views")
+	}
+	s.notice("00000", "view %q will be a temporary view", rel.Name)
+	rel.Schema = catalog.TemporarySchema
+	return rel, nil
+}
+
+// refersToItsKind fails when a foreign key leads from a permanent to a temporary table, or back.
+func refersToItsKind(rel *catalog.Relation) error {
+	for _, fk := range rel.ForeignKeys {
+		if fk.Table == 0 || catalog.IsTemporary(fk.Table) == (rel.Schema == catalog.TemporarySchema) {
+			continue
+		}
+		kind := "permanent"
+		if rel.Schema == catalog.TemporarySchema {
+			kind = "temporary"
+		}
+		return errs.SQL(codes.InvalidTableDefinition, "constraints on %s tables may reference only %s tables", kind, kind)
+	}
+	return nil
+}
+
+// DropTemporary drops all temporary relations of the session as a part of its transaction.
+func (s *Changer) DropTemporary(ctx context.Context) error {
+	d := &definer{s: s, temporary: true}
+	for _, rel := range s.snapshot().Relations() {
+		if rel.Temporary() {
+			if err := d.dropRelation(ctx, rel); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}

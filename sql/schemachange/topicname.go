@@ -1,0 +1,108 @@
+package schemachange
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// maxTopicName leaves room for a number behind a topic's name, of which Kafka allows 249 bytes.
+const maxTopicName = 240
+
+// TopicName is the topic of a relation that names none: schema.name, or the name alone in public. Kafka's names have letters of ASCII,
+// digits, '.', '_' and '-': accents are left out, other letters are written as their code, and the rest becomes '_'.
+func TopicName(schema, name string) string {
+	if schema != "public" {
+		name = schema + "." + name
+	}
+	if !strings.ContainsFunc(name, func(r rune) bool { return !inTopicName(r) }) {
+		return name
+	}
+	var b strings.Builder
+	for _, r := range norm.NFKD.String(name) {
+		switch {
+		case inTopicName(r):
+			b.WriteRune(r)
+		case unicode.Is(unicode.Mn, r):
+		case unicode.IsLetter(r):
+			fmt.Fprintf(&b, "u%04x", r)
+		default:
+			b.WriteByte('_')
+		}
+	}
+	topic := b.String()
+	return topic[:min(len(topic), maxTopicName)]
+}
+
+func inTopicName(r rune) bool {
+	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
+}
+
+// reservedTopics are made by the server when it first needs them. A table that took one earlier would let its owner read and write the records.
+var reservedTopics = []string{catalog.ProgressTopic, catalog.TimeTopic, log.OffsetsTopic, log.ShareTopic, "__audit", "__query_history"}
+
+// topicFor finds the topic of a new table or stream: its name, and, when found, the raw topic that it takes over. A table that was renamed
+// keeps its topic, so the name of a new one may be taken: then it gets a number.
+func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, found bool, err error) {
+	asked := rel.Options["topic"]
+	base := asked
+	if base == "" {
+		base = TopicName(rel.Schema, rel.Name)
+		if db := d.s.session.Database(); db != catalog.DatabaseID { // its number, because its name may change
+			base = fmt.Sprintf("db%d.%s", db, base)
+		}
+	}
+	// In a Kafka cluster, that is the registry's topic of a database with a name.
+	if slices.Contains(reservedTopics, base) || d.s.db.o.CanonicalKeys && strings.HasPrefix(base, log.SchemasTopic+".") {
+		return "", t, false, errs.SQL(codes.ReservedName, "topic %q is the server's own", base).WithHint("Choose another name.")
+	}
+	for i := 1; ; i++ {
+		name = base
+		if i > 1 {
+			name = fmt.Sprintf("%s-%d", base, i)
+		}
+		t, found = d.s.db.o.Log.Topic(name)
+		if found {
+			if own := d.s.session.Tx().Topic(t.ID); own != nil && own.Dropped { // a dropped table takes its records along
+				found = false
+			}
+		}
+		if d.madeTopic(name) {
+			found = false
+		} else if !found {
+			return name, t, false, d.mayTakeOver(name)
+		} else if owner, has := d.s.snapshot().ByTopic(t.ID); !t.Internal && (!has || owner.Kind == catalog.Raw) {
+			return name, t, true, d.mayTakeOver(name)
+		} else if asked != "" && has {
+			return "", t, false, errs.SQL(codes.DuplicateRelation, "topic %q belongs to relation %q", name, owner.Name).
+				WithHint("Name another one with WITH (topic = '...').")
+		}
+		if asked != "" {
+			return "", t, false, errs.SQL(codes.DuplicateRelation, "topic %q is taken", name).WithHint("Name another one with WITH (topic = '...').")
+		}
+	}
+}
+
+// madeTopic reports whether the transaction itself has made a topic of the name.
+func (d *definer) madeTopic(name string) bool {
+	return slices.ContainsFunc(d.s.session.Tx().Records(), func(r *catalog.Record) bool {
+		if r.Topic == nil || r.Topic.Name != name || r.Topic.Dropped {
+			return false
+		}
+		id, err := catalog.ParseTopicID(r.Topic.ID)
+		if err != nil {
+			return false
+		}
+		_, there := d.s.db.o.Log.TopicByID(id)
+		last := d.s.session.Tx().Topic(id)
+		return !there && last != nil && !last.Dropped
+	})
+}

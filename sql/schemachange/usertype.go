@@ -1,0 +1,129 @@
+package schemachange
+
+import (
+	"context"
+	"math/rand/v2"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+func (s *Changer) createType(ctx context.Context, st *plan.CreateType) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	next := *st.Type
+	if _, taken := s.snapshot().Type(next.Schema, next.Name); taken {
+		return errs.SQL(codes.DuplicateObject, "type %q already exists", next.Name)
+	}
+	for next.ID = 0; next.ID == 0 || s.knownType(next.ID); {
+		if next.ID = delta.RelationID(row.EnumOID(rand.Uint32())); next.Domain != nil {
+			next.ID = catalog.DomainID(rand.Uint32())
+		}
+	}
+	next.Define() // this transaction uses it before it is in the catalog
+	return d.add(&catalog.Record{ID: next.ID, Type: &next})
+}
+
+func (s *Changer) knownType(id delta.RelationID) bool {
+	_, ok := s.snapshot().TypeByID(row.OID(id))
+	return ok || row.EnumOf(row.OID(id)) != nil
+}
+
+func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
+	if st.Notice != "" {
+		s.notice(codes.DuplicateObject, "%s", st.Notice)
+		return nil
+	}
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	if now, _ := s.snapshot().TypeByID(st.Old.OID()); now != st.Old {
+		return errs.SQL(codes.SerializationFailure, "type %q was changed concurrently", st.Old.Name).WithHint("Retry the statement.")
+	}
+	next := *st.New
+	if _, others := s.db.o.Catalog.Current().TypeByID(next.OID()); !others {
+		next.Define() // the type is this transaction's own, and so are its new labels
+	}
+	if err := d.add(&catalog.Record{ID: next.ID, Type: &next}); err != nil || next.Domain == nil {
+		return err
+	}
+	return d.alterDomain(ctx, &next, st.CheckValues)
+}
+
+// dropTypes drops types, with CASCADE the columns of them too.
+func (d *definer) dropTypes(ctx context.Context, types []*catalog.UserType, cascade bool) error {
+	for _, t := range types {
+		if _, ok := d.s.snapshot().TypeByID(t.OID()); !ok {
+			continue // gone with another one
+		}
+		if err := d.dropDomainsOf(ctx, t, cascade); err != nil {
+			return err
+		}
+		for rel, col := d.typeColumn(t); rel != nil; rel, col = d.typeColumn(t) {
+			if !cascade {
+				return errs.SQL(codes.DependentObjectsStillExist, "cannot drop type %s because other objects depend on it", t.Name).
+					WithDetail("column %s of %s %s depends on type %s", col.Name, rel.Kind, rel.Name, t.Name).
+					WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+			}
+			name := sql.Quote(rel.Schema) + "." + sql.Quote(rel.Name)
+			text := "ALTER TABLE " + name + " DROP COLUMN " + sql.Quote(col.Name) + " CASCADE"
+			if rel.Kind == catalog.View || rel.Kind == catalog.MaterializedView {
+				text = "DROP " + string(rel.Kind) + " " + name + " CASCADE"
+			}
+			d.s.notice(codes.SuccessfulCompletion, "drop cascades to column %s of %s %s", col.Name, rel.Kind, rel.Name)
+			if err := d.s.session.Run(ctx, text); err != nil {
+				return err
+			}
+		}
+		if err := d.add(&catalog.Record{ID: t.ID, Type: t, Dropped: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropDomainsOf drops the domains that are made of a type.
+func (d *definer) dropDomainsOf(ctx context.Context, t *catalog.UserType, cascade bool) error {
+	for _, u := range d.s.snapshot().Types() {
+		if u.Domain == nil || u.Domain.Of != t.ID && u.Domain.Base.OID != t.OID() {
+			continue
+		}
+		if !cascade {
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop type %s because other objects depend on it", t.Name).
+				WithDetail("type %s depends on type %s", u.Name, t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+		}
+		if err := d.dropTypes(ctx, []*catalog.UserType{u}, true); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// typeColumn finds a column that has a type; nil: there is none any more.
+func (d *definer) typeColumn(t *catalog.UserType) (*catalog.Relation, *catalog.Column) {
+	for _, rel := range d.s.snapshot().Relations() {
+		if c := typeColumn(rel, t); c != nil {
+			return rel, c
+		}
+	}
+	return nil, nil
+}
+
+// typeColumn is a column of a relation that has a type or arrays of it; nil: there is none.
+func typeColumn(rel *catalog.Relation, t *catalog.UserType) *catalog.Column {
+	for i := range rel.Columns {
+		if c := &rel.Columns[i]; !c.Dropped && (c.Type.OID == t.OID() || c.Type.Element().OID == t.OID() || c.Domain != nil && c.Domain.ID == t.ID) {
+			return c
+		}
+	}
+	return nil
+}

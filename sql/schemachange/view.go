@@ -1,0 +1,100 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// CompileView compiles a materialized view's query against a catalog. The server follows it for everybody: who reads the view is asked for the right to
+// do so, and so is its owner for what the view reads (plan, liveView).
+func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
+	list, err := parse.Parse(rel.Query)
+	if err != nil {
+		return nil, err
+	}
+	if len(list) != 1 {
+		return nil, errs.New(errs.Corrupt, "the query of view %q is %d statements", rel.Name, len(list))
+	}
+	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root()})
+	if err != nil {
+		return nil, err
+	}
+	sel, ok := st.(*plan.Select)
+	if !ok {
+		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
+	}
+	return compileCircuit(context.Background(), optimize.WithPartials(sel.Query), ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final})
+}
+
+// maxCompileTime bounds compiling one view. The compiler's bounds on size are normally reached long before.
+const maxCompileTime = time.Minute
+
+var errCompileTime = errs.SQL(codes.StatementTooComplex, "compiling the materialized view takes more than %v", maxCompileTime).WithHint("Split it into several views.")
+
+func compileCircuit(ctx context.Context, query plan.Node, o ivm.Options) (p *ivm.Program, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, maxCompileTime, errCompileTime)
+	defer cancel()
+	err = errs.Guard(func() (err error) {
+		p, err = ivm.Compile(ctx, optimize.Optimize(query), o)
+		return err
+	})
+	return p, err
+}
+
+// viewKey finds the columns that name a view's rows.
+func viewKey(ctx context.Context, query plan.Node) ([]int, error) {
+	p, err := compileCircuit(ctx, query, ivm.Options{Recompute: neverRun})
+	if err != nil {
+		return nil, err
+	}
+	return p.Key, nil
+}
+
+// neverRun is the ivm.Query of a program that is compiled for its shape.
+func neverRun(context.Context, plan.Node, log.Position, func(row.Row) error) error {
+	return errs.New(errs.Internal, "a view's program was run that was compiled for its shape")
+}
+
+// addView defines a materialized view, new or in the place of another.
+func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
+	if err := d.s.tryView(ctx, rel); err != nil {
+		return err
+	}
+	if err := d.add(&catalog.Record{ID: rel.ID, Relation: rel}); err != nil {
+		return err
+	}
+	return checkFollowers(d.s.snapshot(), rel)
+}
+
+// triedRows bounds the rows over which a new view's query is tried before the view is made.
+const triedRows = 100_000
+
+// tryView runs a new materialized view's query once, so that CREATE fails where its rows cannot be computed (1/0), as in
+// PostgreSQL. Over more than triedRows rows it does not: the backfill finds the error at the commit.
+func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
+	rows := int64(0)
+	for _, id := range rel.DependsOn {
+		if of, ok := s.snapshot().ByID(id); ok {
+			rows += s.db.o.Estimate(of)
+		}
+	}
+	if rows > triedRows {
+		return nil
+	}
+	old := cmp.Or(rel.Replaces, rel.ID)
+	return s.db.o.Circuits.Try(ctx, old, func(ctx context.Context) error { return s.session.Try(ctx, rel.Query) })
+}

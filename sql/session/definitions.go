@@ -1,0 +1,162 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/sql/schemachange"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// defining is the session as its schemachange.Changer sees it.
+type defining struct{ reading }
+
+func (s defining) Database() delta.RelationID       { return s.database }
+func (s defining) Notice(n sql.Notice)              { s.notices = append(s.notices, n) }
+func (s defining) Commit(ctx context.Context) error { return s.commit(ctx) }
+func (s defining) ReadOnly() bool                   { return s.inReadOnly() }
+func (s defining) InExplicitBlock() bool            { return s.block }
+func (s defining) Writes() *write.Statement         { return s.changes() }
+func (s defining) Expression() *expr.Ctx            { return s.expression(nil) }
+
+func (s defining) Identity() schemachange.Identity {
+	id := s.identify()
+	return schemachange.Identity{Login: id.login, Session: id.session, Current: id.now}
+}
+
+func (s defining) EachStored(ctx context.Context, stream *catalog.Relation, fn func(row.Row) error) error {
+	return s.reader.EachStored(ctx, stream, fn)
+}
+
+// InSchema implements schemachange.Queries.
+func (s defining) InSchema(schema string, f func() error) error {
+	path := s.settings.Value("search_path")
+	set := func(to string) error { return s.settings.Set("search_path", to, true) }
+	if err := set(`"` + strings.ReplaceAll(schema, `"`, `""`) + `", ` + path); err != nil {
+		return err
+	}
+	err := f()
+	if back := set(path); err == nil {
+		err = back
+	}
+	return err
+}
+
+// Run implements schemachange.Queries.
+func (s defining) Run(ctx context.Context, text string) error {
+	list, err := parse.Parse(text)
+	if err != nil {
+		return err
+	}
+	for _, st := range list {
+		p, err := s.prepare(ctx, st, nil)
+		if err != nil {
+			return err
+		}
+		if _, err := s.runCurrent(ctx, p, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Try implements schemachange.Queries.
+func (s defining) Try(ctx context.Context, query string) error {
+	list, err := parse.Parse(query)
+	if err != nil {
+		return err
+	}
+	p, err := s.prepare(ctx, list[0], nil)
+	if err != nil {
+		return err
+	}
+	f := s.newFrame()
+	f.reads.Finite = true
+	r, err := f.run(ctx, p, nil)
+	if err != nil {
+		return err
+	}
+	for err == nil {
+		_, err = r.Next(ctx)
+	}
+	if err == io.EOF {
+		err = nil
+	}
+	return errors.Join(err, r.Close())
+}
+
+// awaitDefined waits after a commit until what it defined can be used: tables at once, a materialized view once it has
+// been computed, and a relation over existing records once its rows are in a checkpoint.
+func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos log.Position) error {
+	for _, r := range rs {
+		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView && (r.Version > 1 || r.Relation.Starts == nil) {
+			continue
+		}
+		held, err := s.db.o.Versions.Acquire(ctx, pos)
+		if err != nil {
+			return err
+		}
+		if err := held.Release(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// internal is a session of the server's own.
+func (d *Database) internal() *Session {
+	s := d.blankSession(catalog.DatabaseID)
+	s.identity.login = access.BootstrapOID
+	return s
+}
+
+// PublicationStatus implements pgcatalog.Publications.
+func (e *environment) PublicationStatus(p *catalog.Publication) pgcatalog.PublicationStatus {
+	return e.s.db.o.Publisher.Status(p)
+}
+
+// MayPublish fails with 42501 unless a role may send the changes of a relation to a topic now.
+func (d *Database) MayPublish(role uint32, rel *catalog.Relation, topic string) error {
+	if err := d.MayFollow(role, rel); err != nil {
+		return err
+	}
+	return d.Guard().May(d.everybody.current().Name(role), access.Write, topic)
+}
+
+// Publisher runs the publications that sessions define.
+type Publisher interface {
+	schemachange.Publisher
+	Status(p *catalog.Publication) pgcatalog.PublicationStatus
+}
+
+// CreateTopic creates a topic for a Kafka client: see schemachange.Changer.CreateTopic.
+func (d *Database) CreateTopic(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
+	s := d.internal()
+	defer func() { _ = s.Close() }()
+	return s.changer.CreateTopic(ctx, name, partitions, config)
+}
+
+// AlterTopic changes the partitions and settings of a topic for a Kafka client.
+func (d *Database) AlterTopic(ctx context.Context, topic log.Topic, change func(*log.Topic) error) error {
+	s := d.internal()
+	defer func() { _ = s.Close() }()
+	return s.changer.AlterTopic(ctx, topic, change)
+}
+
+// DropTopic drops a topic without a schema for a Kafka client.
+func (d *Database) DropTopic(ctx context.Context, topic log.Topic) error {
+	s := d.internal()
+	defer func() { _ = s.Close() }()
+	return s.changer.DropTopic(ctx, topic)
+}

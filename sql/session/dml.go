@@ -1,0 +1,517 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"strconv"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// compiledWrite holds the compiled expressions of a writing statement.
+type compiledWrite struct {
+	source    plan.Node        // finds the rows
+	defaults  []expr.Evaluator // per column; nil: NULL or given
+	conflict  *onConflict
+	set       []expr.Evaluator
+	returning []expr.Evaluator
+	// recheck is the condition of an UPDATE or DELETE whose source is a filter over the table: READ COMMITTED checks it
+	// again on a row that changed while its lock was waited for. simple is false when the source is something else.
+	recheck expr.Predicate
+	simple  bool
+	lock    plan.LockStrength // of the rows found
+	merge   []mergeAction
+	checks  []viewCheck
+	// policies are what row security demands of new rows.
+	policies []rowPolicy
+	cursor   string // WHERE CURRENT OF it; "": the source finds the rows
+}
+
+func (p *prepared) compiled(make func() (*compiledWrite, error)) (*compiledWrite, error) {
+	p.once.Lock()
+	defer p.once.Unlock()
+	if p.once.write == nil {
+		w, err := make()
+		if err != nil {
+			return nil, err
+		}
+		p.once.write = w
+	}
+	return p.once.write, nil
+}
+
+func compileDefaults(exprs []expr.Expr) ([]expr.Evaluator, error) {
+	fs := make([]expr.Evaluator, len(exprs))
+	for i, e := range exprs {
+		if e == nil {
+			continue
+		}
+		f, err := expr.Compile(e)
+		if err != nil {
+			return nil, err
+		}
+		fs[i] = f
+	}
+	return fs, nil
+}
+
+// each runs a plan and calls fn with every row.
+func (s *frame) each(ctx context.Context, p *prepared, n plan.Node, args []row.Value, fn func(row.Row) error) error {
+	rs, err := s.open(ctx, p, n, args)
+	if err != nil {
+		return err
+	}
+	return drain(ctx, rs, fn)
+}
+
+// drain calls fn with every row and closes.
+func drain(ctx context.Context, rs batches, fn func(row.Row) error) error {
+	for {
+		batch, err := rs.Next(ctx)
+		if err == io.EOF {
+			return rs.Close()
+		}
+		if err != nil {
+			return errors.Join(err, rs.Close())
+		}
+		for _, r := range batch {
+			if err := fn(r); err != nil {
+				_ = rs.Close()
+				return err
+			}
+		}
+	}
+}
+
+// returned collects what RETURNING gives.
+type returned struct {
+	fs   []expr.Evaluator
+	ectx *expr.Ctx
+	rows []row.Row
+}
+
+func (r *returned) add(in row.Row) error {
+	if r.fs == nil {
+		return nil
+	}
+	out := make(row.Row, len(r.fs))
+	for i, f := range r.fs {
+		v, err := f(r.ectx, in)
+		if err != nil {
+			return err
+		}
+		out[i] = v
+	}
+	r.rows = append(r.rows, out)
+	return nil
+}
+
+func (r *returned) result(p *prepared, tag string) *result {
+	res := &result{tag: tag, columns: p.columns}
+	if r.fs != nil {
+		res.rows = &list{r.rows}
+	}
+	return res
+}
+
+func (s *Session) compileInsert(st *plan.Insert) (*compiledWrite, error) {
+	c := &compiledWrite{source: bound(st.With, st.Source)}
+	var err1, err2, err3, err4 error
+	c.defaults, err1 = compileDefaults(st.Defaults)
+	c.conflict, err2 = compileConflict(st.Conflict)
+	if st.Returning != nil {
+		c.returning, err3 = compileReturning(st.Returning)
+	}
+	c.checks, err4 = compileChecks(st.Checks)
+	var err5, err6 error
+	c.policies, err5 = s.compilePolicies(st.Table, st.Policies)
+	if c.conflict != nil {
+		c.conflict.policies, err6 = s.compilePolicies(st.Table, st.Conflict.Policies)
+	}
+	return c, errors.Join(err1, err2, err3, err4, err5, err6)
+}
+
+func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args []row.Value) (*result, error) {
+	c, err := p.compiled(func() (*compiledWrite, error) { return s.compileInsert(st) })
+	if err != nil {
+		return nil, err
+	}
+	ectx := s.expression(args)
+	w, err := s.writer(st.Table, ectx)
+	if err != nil {
+		return nil, err
+	}
+	ret := &returned{fs: c.returning, ectx: ectx}
+	conflict := c.conflict.with(ctx, s, st.Table, ectx)
+	complete := late(st.Table)
+	n := int64(0)
+	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0
+	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
+	err = s.before(ctx, p, c.source, args, func(in row.Row) error {
+		if plain && n >= loadAfter {
+			n++
+			return l.add(ctx, in)
+		}
+		r, err := w.assemble(st.Columns, c.defaults, in)
+		if err != nil {
+			return err
+		}
+		if !complete {
+			if err := s.permits(ctx, st.Table, c.policies, ectx, r, false); err != nil {
+				return err
+			}
+		}
+		if r, err = w.Insert(ctx, r, conflict); err != nil || r == nil {
+			return err
+		}
+		if complete {
+			if err := s.permits(ctx, st.Table, c.policies, ectx, r, false); err != nil {
+				return err
+			}
+		}
+		if err := w.seen(c.checks, r); err != nil {
+			return err
+		}
+		n++
+		return ret.add(r)
+	})
+	if err == nil && len(l.rows) > 0 {
+		err = l.flush(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := s.judge(ctx, w); err != nil {
+		return nil, err
+	}
+	return ret.result(p, "INSERT 0 "+strconv.FormatInt(n, 10)), nil
+}
+
+// before runs a plan and calls fn with every row, as they are before fn changes any: so INSERT ... SELECT from the same table ends. Few rows
+// are read first, many while fn works, out of a state that is held.
+func (s *frame) before(ctx context.Context, p *prepared, n plan.Node, args []row.Value, fn func(row.Row) error) error {
+	r, err := p.route(n)
+	if err != nil {
+		return err
+	}
+	if r.Few() || plan.Modifies(n) {
+		all, err := s.collect(ctx, p, n, args)
+		for i := 0; i < len(all) && err == nil; i++ {
+			err = fn(all[i])
+		}
+		return err
+	}
+	rs, err := s.reads.Open(ctx, r.Pinned(), args)
+	if err != nil {
+		return err
+	}
+	return drain(ctx, rs, fn)
+}
+
+// collect runs a plan and keeps its rows.
+func (s *frame) collect(ctx context.Context, p *prepared, n plan.Node, args []row.Value) ([]row.Row, error) {
+	var all []row.Row
+	err := s.each(ctx, p, n, args, func(r row.Row) error {
+		all = append(all, append(row.Row(nil), r...))
+		return nil
+	})
+	return all, err
+}
+
+// assemble makes a whole row from the columns given and the defaults of the others.
+func (w *writer) assemble(columns []int, defaults []expr.Evaluator, in row.Row) (row.Row, error) {
+	r := make(row.Row, len(w.Relation.Columns))
+	return r, w.assembleInto(r, columns, defaults, in)
+}
+
+// assembleInto is assemble into a row of NULLs.
+func (w *writer) assembleInto(r row.Row, columns []int, defaults []expr.Evaluator, in row.Row) (err error) {
+	given := make([]bool, len(r))
+	for i, col := range columns {
+		r[col], given[col] = in[i], true
+	}
+	if len(columns) == len(r) {
+		return nil
+	}
+	if i := rows.HasID(w.Relation); i >= 0 && !given[i] {
+		r[i], given[i] = rows.NewID(), true
+	}
+	for col, f := range defaults {
+		if f == nil || given[col] {
+			continue
+		}
+		if r[col], err = f(w.ectx, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args []row.Value) (*result, error) {
+	c, err := p.compiled(func() (*compiledWrite, error) {
+		c := &compiledWrite{lock: plan.ForNoKeyUpdate, cursor: st.CurrentOf}
+		source, sets := computed(st.Source, st.Set)
+		for _, set := range sets {
+			f, err := expr.Compile(set)
+			if err != nil {
+				return nil, err
+			}
+			c.set = append(c.set, f)
+		}
+		var err error
+		if c.checks, err = compileChecks(st.Checks); err != nil {
+			return nil, err
+		}
+		if c.policies, err = s.compilePolicies(st.Table, st.Policies); err != nil {
+			return nil, err
+		}
+		return c, c.compileFound(st.With, source, st.Returning)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s.change(ctx, p, c, st.Table, args, func(w *writer, key []byte, now, source row.Row) (row.Row, error) {
+		in := append(append(row.Row{}, now...), source[len(st.Table.Columns):]...)
+		next := append(row.Row{}, now...)
+		for i, set := range st.Set {
+			v, err := c.set[i](w.ectx, in)
+			if err != nil {
+				return nil, err
+			}
+			next[set.Column] = v
+		}
+		if !late(st.Table) {
+			if err := s.permits(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
+				return nil, err
+			}
+		}
+		if err := w.Update(ctx, key, now, next); err != nil {
+			return nil, err
+		}
+		if late(st.Table) {
+			if err := s.permits(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
+				return nil, err
+			}
+		}
+		return next, w.seen(c.checks, next)
+	})
+}
+
+func (s *frame) delete(ctx context.Context, p *prepared, st *plan.Delete, args []row.Value) (*result, error) {
+	c, err := p.compiled(func() (*compiledWrite, error) {
+		c := &compiledWrite{lock: plan.ForUpdate, cursor: st.CurrentOf}
+		return c, c.compileFound(st.With, st.Source, st.Returning)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s.change(ctx, p, c, st.Table, args, func(w *writer, key []byte, now, _ row.Row) (row.Row, error) {
+		return now, w.Delete(ctx, key, now)
+	})
+}
+
+// change is UPDATE and DELETE: fn changes a row that was found, whose newest version is now, and gives the one that RETURNING
+// sees.
+func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table *catalog.Relation, args []row.Value,
+	fn func(w *writer, key []byte, now, source row.Row) (row.Row, error)) (*result, error) {
+	w, err := s.writer(table, s.expression(args))
+	if err != nil {
+		return nil, err
+	}
+	ret := &returned{fs: c.returning, ectx: w.ectx}
+	width := len(table.Columns)
+	n, err := s.found(ctx, p, w, c, args, func(key []byte, now, source row.Row) error {
+		r, err := fn(w, key, now, source)
+		if err != nil {
+			return err
+		}
+		return ret.add(append(r[:width:width], source[width:]...))
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := s.judge(ctx, w); err != nil {
+		return nil, err
+	}
+	return ret.result(p, p.plan.Tag()+" "+strconv.FormatInt(n, 10)), nil
+}
+
+// bound puts WITH in front of a statement's source.
+func bound(with []*plan.Binding, source plan.Node) plan.Node {
+	if len(with) == 0 {
+		return source
+	}
+	return &plan.With{Bindings: with, Body: source}
+}
+
+// computed gives the source and the expressions over it that UPDATE assigns. What has a subquery is computed by the
+// source, beside the row: only the executor runs plans.
+func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
+	list := make([]expr.Expr, len(set))
+	inSource := false
+	for i, s := range set {
+		list[i] = s.Expr
+		inSource = inSource || expr.HasSubquery(s.Expr)
+	}
+	if !inSource {
+		return source, list
+	}
+	cols := source.Columns()
+	p := &plan.Project{Input: source}
+	add := func(c plan.Column, e expr.Expr) expr.Expr {
+		p.Cols, p.Exprs = append(p.Cols, c), append(p.Exprs, e)
+		return &expr.Column{Index: len(p.Exprs) - 1, Typ: e.Type(), Name: c.Name}
+	}
+	for i, c := range cols {
+		add(c, &expr.Column{Index: i, Typ: c.Type, Name: c.Name})
+	}
+	for i, e := range list {
+		if expr.HasSubquery(e) {
+			list[i] = add(plan.Column{Name: "set", Type: e.Type()}, e)
+		}
+	}
+	return p, list
+}
+
+// compileReturning compiles RETURNING.
+func compileReturning(list []expr.Expr) ([]expr.Evaluator, error) {
+	for _, e := range list {
+		if expr.HasSubquery(e) {
+			return nil, errs.SQL(codes.FeatureNotSupported, "subqueries in RETURNING are not supported").
+				WithHint("Put the statement into WITH ... RETURNING and query that.")
+		}
+	}
+	return expr.CompileAll(list)
+}
+
+// compileFound compiles what UPDATE and DELETE share.
+func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, returning []expr.Expr) error {
+	c.source = bound(with, source)
+	var conds []expr.Expr
+	n := source
+	for {
+		if s, ok := n.(*plan.Secured); ok {
+			n = s.Input
+		}
+		f, ok := n.(*plan.Filter)
+		if !ok {
+			break
+		}
+		conds = append([]expr.Expr{f.Cond}, conds...) // the inner ones first: policies are
+		n = f.Input
+	}
+	_, c.simple = n.(*plan.Scan)
+	for _, cond := range conds {
+		c.simple = c.simple && !expr.HasSubquery(cond)
+	}
+	if c.simple && len(conds) > 0 {
+		var err error
+		if c.recheck, err = expr.CompilePredicate(&expr.And{Args: conds}); err != nil {
+			return err
+		}
+	}
+	if returning == nil {
+		return nil
+	}
+	var err error
+	c.returning, err = compileReturning(returning)
+	return err
+}
+
+// found locks each row that the source yields, once, and calls fn with its newest version. A row that changed since the
+// source saw it is checked again (READ COMMITTED) or ends the transaction (40001).
+func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value, fn func(key []byte, now, source row.Row) error) (n int64, err error) {
+	if !w.Relation.Keyed() {
+		return 0, errs.SQL(codes.FeatureNotSupported, "cannot change rows of append-only relation %q", w.Relation.Name)
+	}
+	return s.attempts(func() (int64, error) { return s.foundOnce(ctx, p, w, c, args, fn) })
+}
+
+// attempts runs what changes rows, again when one of them was changed meanwhile.
+func (s *Session) attempts(once func() (int64, error)) (n int64, err error) {
+	s.tx.Savepoint("\x00statement")
+	defer func() { _ = s.tx.Release("\x00statement") }()
+	for attempt := 0; ; attempt++ {
+		n, err = once()
+		if err != route.ErrChanged || s.tx.Isolation != txn.ReadCommitted || attempt == 10 {
+			return n, err
+		}
+		// The locks taken stay, so each attempt waits for fewer rows.
+		if err := s.tx.RollbackTo("\x00statement"); err != nil {
+			return 0, err
+		}
+	}
+}
+
+func (s *frame) foundOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
+	fn func(key []byte, now, source row.Row) error) (n int64, err error) {
+	before, done := s.tx.Count(), map[string]bool{}
+	change := func(r row.Row) error {
+		key := rows.Key(nil, w.Relation, r)
+		if !c.simple { // a join may find a row again
+			if done[string(key)] || len(done) == maxDone && s.tx.Touched(w.Relation.ID, key, before) {
+				return nil
+			}
+			if len(done) < maxDone {
+				done[string(key)] = true
+			}
+		}
+		now, ok, err := s.relock(ctx, w, c, key, r)
+		if err != nil || !ok {
+			return err
+		}
+		n++
+		return fn(key, now, r)
+	}
+	if c.cursor == "" {
+		err = s.before(ctx, p, c.source, args, change)
+		return n, err
+	}
+	found, err := s.current(ctx, c.cursor, w.Relation)
+	for i := 0; i < len(found) && err == nil; i++ {
+		err = change(found[i])
+	}
+	return n, err
+}
+
+// maxDone is how many rows are remembered as changed; of the others the transaction knows it.
+const maxDone = 100_000
+
+// relock locks a row that a source found and gives its newest version; ok is false when it is gone or no longer meant.
+func (s *frame) relock(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row) (row.Row, bool, error) {
+	if s.modifies && s.tx.Touched(w.Relation.ID, key, s.changesBefore) {
+		return nil, false, nil // another part of the statement has changed it
+	}
+	now, exists, err := w.Current(ctx, key, c.lock)
+	if err != nil {
+		return nil, false, err
+	}
+	width := len(w.Relation.Columns)
+	var a, b [256]byte
+	if exists && bytes.Equal(row.EncodeRow(a[:0], now), row.EncodeRow(b[:0], seen[:width])) {
+		return now, true, nil
+	}
+	switch {
+	case s.tx.Isolation != txn.ReadCommitted:
+		return nil, false, route.ErrChanged
+	case !exists:
+		return nil, false, nil
+	case !c.simple:
+		return nil, false, route.ErrChanged
+	case c.recheck == nil:
+		return now, true, nil
+	}
+	ok, err := c.recheck(w.ectx, now)
+	return now, ok, err
+}

@@ -1,0 +1,63 @@
+package session
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
+)
+
+// frame is the state of one running statement. A statement that runs inside another one, as a part of its WITH or CREATE SCHEMA,
+// or for one of its functions, has a frame of its own.
+type frame struct {
+	*Session
+	reads route.Frame
+	// nested is set for the query of a function.
+	nested bool
+	// modifies is set once a data-modifying WITH of the statement has run. changesBefore is how many changes the transaction
+	// had until then: constraints are checked for all parts together.
+	modifies      bool
+	changesBefore int
+}
+
+func (s *Session) newFrame() *frame {
+	f := &frame{Session: s}
+	f.reads = s.reader.Frame(f)
+	return f
+}
+
+// run executes a whole statement.
+func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
+	r, err := s.execute(ctx, p, args)
+	if err == nil && s.modifies {
+		if err = s.written().StatementSince(s.changesBefore).End(ctx); err != nil {
+			_ = r.Close()
+		}
+	}
+	return r, err
+}
+
+// Expression implements route.Statement.
+func (s *frame) Expression(args []row.Value, held route.Version) *expr.Ctx {
+	return s.expressionIn(args, &environment{s: s.Session, held: held, nested: s.nested})
+}
+
+// Modify implements route.Statement.
+func (s *frame) Modify(ctx context.Context, inner route.Frame, st plan.Statement, args []row.Value) (all []row.Row, err error) {
+	if !s.modifies {
+		s.modifies, s.changesBefore = true, s.begin().Count()
+	}
+	part := *s
+	part.reads = inner
+	r, err := part.execute(ctx, &prepared{plan: st, columns: describe(st.ResultColumns())}, args)
+	if err != nil {
+		return nil, err
+	}
+	err = drain(ctx, r, func(r row.Row) error {
+		all = append(all, r)
+		return nil
+	})
+	return all, err
+}

@@ -1,0 +1,74 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// query runs a SELECT.
+func (s *frame) query(ctx context.Context, p *prepared, n plan.Node, args []row.Value) (*result, error) {
+	rs, err := s.open(ctx, p, n, args)
+	if err != nil {
+		return nil, err
+	}
+	return &result{columns: p.columns, rows: rs, word: "SELECT", answered: rs.Answered}, nil
+}
+
+// open starts a query of the statement p, which may be nil.
+func (s *frame) open(ctx context.Context, p *prepared, n plan.Node, args []row.Value) (*route.Rows, error) {
+	r, err := p.route(n)
+	if err != nil {
+		return nil, err
+	}
+	return s.reads.Open(ctx, r, args)
+}
+
+// route returns the route of the statement's query, which is prepared once. p may be nil.
+func (p *prepared) route(n plan.Node) (_ *route.Route, err error) {
+	if p == nil {
+		return route.Prepare(n)
+	}
+	p.once.Lock()
+	defer p.once.Unlock()
+	if p.once.route == nil || p.once.route.Query() != n {
+		p.once.route, err = route.Prepare(n)
+	}
+	return p.once.route, err
+}
+
+// reading is the session as its route.Reader sees it.
+type reading struct{ *Session }
+
+func (s reading) Tx() *txn.Tx                { return s.tx }
+func (s reading) Begin() *txn.Tx             { return s.begin() }
+func (s reading) InBlock() bool              { return s.inBlock() }
+func (s reading) LockTimeout() time.Duration { return s.lockTimeout() }
+func (s reading) Catalog() *catalog.Snapshot { return s.snapshot() }
+func (s reading) Modes() *route.Modes        { return &s.ready().Modes }
+func (s reading) Context() context.Context   { return s.statementContext() }
+
+func (s reading) Lock(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
+	return s.use(ctx, rel, mode)
+}
+
+func (s reading) Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row, error) {
+	if rel.Kind == catalog.Sequence {
+		return s.sequenceRow(ctx, rel)
+	}
+	return pgcatalog.Rows(&environment{s: s.Session}, rel)
+}
+
+// inPast reports whether the session reads an earlier moment.
+func (s *Session) inPast() bool { return s.ready().AsOf != "" }
+
+// Size returns the approximate number of rows and bytes of a relation.
+func (d *Database) Size(rel *catalog.Relation) (rows, bytes int64) {
+	return d.stores.Estimate(rel), d.stores.Size(rel)
+}

@@ -1,0 +1,53 @@
+package session
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Start waits until recovery has reached the log's end, and marks the start in the log: from then on there is a version
+// to read, even of an empty database.
+func (d *Database) Start(ctx context.Context) error {
+	if err := d.o.WaitApplied(ctx, d.o.Log.End()); err != nil {
+		return err
+	}
+	if _, ok := d.o.Log.Topic(catalog.TimeTopic); !ok {
+		if _, err := d.CreateTopic(ctx, catalog.TimeTopic, 1, nil); err != nil {
+			return err
+		}
+	}
+	s := d.internal()
+	defer func() { _ = s.Close() }()
+	if err := s.changer.RaiseMappings(ctx); err != nil {
+		return err
+	}
+	ticket, err := d.MarkTime(ctx, "start")
+	if err == nil {
+		err = ticket.Wait(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	held, err := d.o.Versions.Acquire(ctx, ticket.Position)
+	if err != nil {
+		return err
+	}
+	return held.Release()
+}
+
+// MarkTime submits an event with the time to catalog.TimeTopic.
+func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error) {
+	t, _ := d.o.Log.Topic(catalog.TimeTopic)
+	now := d.o.Clock.Now()
+	var b record.Builder
+	b.Add(now.UnixMilli(), []byte(key), []byte(now.UTC().Format("2006-01-02T15:04:05.999999Z07:00")))
+	batch, err := b.Build()
+	if err != nil {
+		return nil, err
+	}
+	return d.o.Log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}},
+		Reserve: key == "start"}) // a server on a full disk must start, for a DROP
+}
