@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
-	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/server/runner/follow"
 	"github.com/miracledb/miracledb/views"
 )
 
@@ -42,7 +42,7 @@ type disk struct {
 
 // openDisk comes before the stores open. It refuses a start for which they have no space.
 func (n *Node) openDisk() error {
-	n.disk = &disk{n: n, circuits: runner.CheckpointDamage(vfs.Default, n.dir.dir("circuits"))}
+	n.disk = &disk{n: n, circuits: follow.CheckpointDamage(vfs.Default, n.dir.dir("circuits"))}
 	n.disk.removeBallast()
 	if u, err := vfs.Default.GetDiskUsage(n.dir.path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
 		return fmt.Errorf("a start needs %v, and %v are free: %w", startSpace, limit.Bytes(u.AvailBytes), syscall.ENOSPC)

@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
-	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/server/runner/follow"
 )
 
 // storeFolders are the stores of a data directory.
@@ -39,7 +39,7 @@ type Snapshot struct {
 // Snapshot takes a snapshot of the running node. The caller closes it.
 func (n *Node) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return n.dir.snapshot(ctx, n.Log, n.config.Log.Clock, func(ctx context.Context, to *dataDir) (log.Position, error) {
-		return n.Runner.Link(ctx, runner.Folders{Tables: to.dir("tables"), Views: to.dir("views"), Columnar: to.dir("columnar"), Circuits: to.dir("circuits")})
+		return n.Runner.Link(ctx, follow.Folders{Tables: to.dir("tables"), Views: to.dir("views"), Columnar: to.dir("columnar"), Circuits: to.dir("circuits")})
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/apply"
 )
 
 // defaultPace is how long small commits gather while nobody waits for them. A tick costs about as much as a small transaction, whatever
@@ -30,7 +31,7 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 			size += len(b.Batch)
 		}
 	}
-	if size > readBytes/4 {
+	if size > apply.ReadBytes/4 {
 		return // more may be waiting
 	}
 	select {

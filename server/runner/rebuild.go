@@ -14,6 +14,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/apply"
+	"github.com/miracledb/miracledb/server/runner/follow"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -24,12 +26,12 @@ var ErrIncompleteLog = errors.New("the log no longer has all that the rows came 
 // rebuilt with it: a replay beside stores that have dropped expired rows neither sees those rows nor expires them. Of o it uses FS, Dir, Log,
 // Clock, Tables, Views and Columnar. Errors: ErrIncompleteLog.
 func CheckStores(ctx context.Context, o Options) (together bool, err error) {
-	m, _, err := newestManifest(o.FS, o.Dir)
+	saved, err := follow.HasCheckpoint(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
 	empty := map[string]bool{"tables": o.Tables.Position().IsZero(), "views": o.Views.Position().IsZero(),
-		"columnar": o.Columnar.DurablePosition().IsZero(), "circuits": m == nil}
+		"columnar": o.Columnar.DurablePosition().IsZero(), "circuits": !saved}
 	stores := len(empty)
 	if maps.DeleteFunc(empty, func(_ string, is bool) bool { return !is }); len(empty) == 0 {
 		return false, nil
@@ -299,7 +301,7 @@ func (c *lineage) scan(ctx context.Context, from, to log.Position, match func(*l
 		to = c.log.End()
 	}
 	for from.Less(to) {
-		entries, err := c.log.ReadFrom(ctx, from, readBytes)
+		entries, err := c.log.ReadFrom(ctx, from, apply.ReadBytes)
 		if err != nil {
 			return false, err
 		}

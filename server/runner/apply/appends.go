@@ -1,0 +1,55 @@
+package apply
+
+import (
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+)
+
+// noteAppend tells a tick the time of an append, and how far the deltas of streams with a watermark reach after it.
+func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry, noted map[delta.RelationID]int) {
+	t.Moment.Now = e.Time
+	for id := range a.watermarked {
+		if c := a.open[id]; c != nil && c.Rows.Len() > noted[id] {
+			noted[id] = c.Rows.Len()
+			t.Moment.Appends = append(t.Moment.Appends, ivm.Append{Relation: id, End: noted[id], Time: e.Time})
+		}
+	}
+}
+
+// arrivesBy lowers until, the latest time at which a tick may end (zero: any), for an append in it. A stream's rows count as having
+// arrived at the end of their tick, and a replay's tick could span days: its rows would outlive their retention by as much.
+func (a *Applier) arrivesBy(e *log.Entry, until time.Time) time.Time {
+	for i := range e.Batches {
+		if rel, ok := a.o.Catalog.Current().ByTopic(e.Batches[i].Partition.Topic); ok && rel.Retention > 0 {
+			if by := e.Time.Add(max(time.Second, rel.Retention/100)); until.IsZero() || by.Before(until) {
+				until = by
+			}
+		}
+	}
+	return until
+}
+
+// growing notes that the current append may add rows to c.
+func (a *Applier) growing(c *tick.Changes) {
+	if c.Rel.Kind == catalog.Stream && !c.Growing {
+		c.Growing, a.grown = true, append(a.grown, c)
+	}
+}
+
+// endAppend assigns the streams' new rows to the append at a Position.
+func (a *Applier) endAppend(at log.Position) {
+	for _, c := range a.grown {
+		if n := len(c.Appends); c.Rows.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Rows.Len()) {
+			c.Appends = append(c.Appends, columnar.Append{At: at, End: c.Rows.Len()})
+		}
+		c.Growing = false
+	}
+	clear(a.grown)
+	a.grown = a.grown[:0]
+}

@@ -1,0 +1,530 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// ReadBytes is about how much of the log one tick of the applier takes: large enough that a tick's fixed cost vanishes
+// when behind, small enough that a tick is applied in tens of milliseconds.
+const ReadBytes = 4 << 20
+
+// Applier turns log entries into ticks. It belongs to one goroutine.
+type Applier struct {
+	o   *tick.Options
+	pos log.Position
+	// at is the append whose effects are being applied.
+	at log.Position
+	// judged says that SQL appended it. Its rows were validated as a whole before, and are applied as they are, in any order.
+	judged bool
+	// cuts are the Positions above pos where a tick must end, rising.
+	cuts   []log.Position
+	codecs map[delta.RelationID]*ingest.Codec
+	// committed read the records that SQL wrote.
+	committed map[delta.RelationID]*ingest.Committed
+	open      map[delta.RelationID]*tick.Changes
+	touched   map[delta.RelationID]*catalog.Relation // keyed tables changed while replaying
+	batch     *heap.Batch
+	// watermarked are the streams among open that have a watermark.
+	watermarked map[delta.RelationID]bool
+	// grown are the streams among open that the current append may have given rows.
+	grown []*tick.Changes
+	// referring counts the rows that refer to one, those of the batch less those that it took away, by foreign key and key.
+	referring map[string]int
+	// waiting are the append's changes that a constraint has kept out so far; waits finds them by their rows. While they are settled, freed
+	// are the places where something has changed.
+	waiting  []waiting
+	waits    map[string]int
+	settling bool
+	freed    []string
+	// large says that the tick has more changes than are held in memory: the follower reads those of touched relations from the heap.
+	large bool
+	// loading are topics of tables that are not committed yet.
+	loading map[string]bool
+	it      record.Iterator
+	filling atomic.Pointer[filling] // the index that is being filled; nil: none
+	// newUnique are the unique indexes that the append has filled from stored rows.
+	newUnique []newUnique
+}
+
+// New returns an applier that continues after start, and ends a tick at each of the cuts.
+func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
+	return &Applier{o: o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
+		committed: map[delta.RelationID]*ingest.Committed{}, open: map[delta.RelationID]*tick.Changes{}, touched: map[delta.RelationID]*catalog.Relation{},
+		referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}}
+}
+
+// Next reads what is there, at least one entry.
+func (a *Applier) Next(ctx context.Context) (entries []log.Entry, err error) {
+	err = a.o.Patient(ctx, vfs.Scarce, func() (err error) {
+		entries, err = a.o.Log.ReadFrom(ctx, a.pos, ReadBytes)
+		return err
+	})
+	return entries, err
+}
+
+// Cut is the number of entries in the next tick: up to a forced cut. A change of the catalog is a tick of its own: the rows of a
+// tick are all of one shape.
+func (a *Applier) Cut(entries []log.Entry) int {
+	for len(a.cuts) > 0 && !a.pos.Less(a.cuts[0]) {
+		a.cuts = a.cuts[1:]
+	}
+	var until time.Time
+	for i := range entries {
+		if !until.IsZero() && entries[i].Time.After(until) {
+			return i
+		}
+		until = a.arrivesBy(&entries[i], until)
+		defines := slices.ContainsFunc(entries[i].Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == log.CatalogTopicID })
+		if defines && i > 0 {
+			return i
+		}
+		if a.isLarge(&entries[i]) {
+			return max(i, 1)
+		}
+		if defines || len(a.cuts) > 0 && !entries[i].Position.Less(a.cuts[0]) {
+			return i + 1
+		}
+	}
+	return len(entries)
+}
+
+// isLarge reports whether an append is a tick of its own, whose changes nobody holds in memory.
+func (a *Applier) isLarge(e *log.Entry) bool {
+	n := int64(0)
+	for i := range e.Batches {
+		n += int64(e.Batches[i].Records)
+	}
+	for _, r := range e.Commits {
+		n += r.Marker - r.First
+	}
+	return n > a.o.LargeTick
+}
+
+func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, error) {
+	to := entries[len(entries)-1].Position
+	t := &tick.Tick{From: a.pos, To: to, Deltas: map[delta.RelationID]delta.Delta{}, Keys: map[delta.RelationID][][]byte{}}
+	replaying := !a.o.Tables.Position().Less(to)
+	if a.large = a.isLarge(&entries[0]); a.large {
+		defer a.o.Tables.Frugal()()
+	}
+	var err error
+	if !replaying {
+		if a.batch, err = a.o.Tables.Begin(entries[0].Position); err != nil {
+			return nil, err
+		}
+		clear(a.referring)
+		defer func() {
+			if a.batch != nil {
+				a.batch.Discard()
+				a.batch = nil
+			}
+		}()
+	}
+	noted := map[delta.RelationID]int{}
+	for i := range entries {
+		if a.batch != nil && i > 0 {
+			if err := a.batch.Advance(entries[i].Position); err != nil {
+				return nil, err
+			}
+		}
+		if err := a.endFills(a.entry(ctx, t, &entries[i])); err != nil {
+			return nil, fmt.Errorf("applying the append at %v: %w", entries[i].Position, err)
+		}
+		a.noteAppend(t, &entries[i], noted)
+		a.endAppend(entries[i].Position)
+	}
+	if a.batch != nil {
+		err := a.batch.Commit()
+		a.batch = nil
+		if err != nil {
+			return nil, err
+		}
+		if t.Tables, err = a.o.Tables.Snapshot(); err != nil {
+			return nil, err
+		}
+	}
+	if a.large {
+		t.Large = slices.Collect(maps.Values(a.touched))
+		clear(a.touched)
+	} else if replaying {
+		if err := a.replayed(t); err != nil {
+			return nil, err
+		}
+	}
+	for id, c := range a.open {
+		if c.Rows.Len() > 0 {
+			if c.Keys != nil {
+				t.Keys[id] = c.Keys
+			}
+			t.TakeAppends(c)
+			t.Deltas[id] = c.Delta(t.From, t.To)
+		}
+	}
+	t.Catalog = a.o.Catalog.Current()
+	a.pos = to
+	return t, nil
+}
+
+// replayed takes the changes of the keyed tables of a replayed tick from the heap's undo records.
+func (a *Applier) replayed(t *tick.Tick) error {
+	a.touchFollowers()
+	for id, rel := range a.touched {
+		c := a.changes(rel)
+		err := a.o.Tables.Changes(id, t.From, t.To, func(ch heap.Difference) error {
+			for _, side := range []struct {
+				row    []byte
+				weight int64
+			}{{ch.Old, -1}, {ch.New, 1}} {
+				if side.row == nil {
+					continue
+				}
+				r, err := rows.Decode(rel, side.row)
+				if err != nil {
+					return err
+				}
+				c.Add(ch.Key, r, side.weight)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	clear(a.touched)
+	return nil
+}
+
+func (a *Applier) changes(rel *catalog.Relation) *tick.Changes {
+	c := a.open[rel.ID]
+	if c == nil || c.Rel.Version != rel.Version { // SQL's rows come with a definition of their own
+		c = tick.NewChanges(rel)
+		a.open[rel.ID] = c
+		if rel.Options["watermark"] != "" {
+			a.watermarked[rel.ID] = true
+		}
+	}
+	a.growing(c)
+	return c
+}
+
+func (a *Applier) codec(rel *catalog.Relation) (*ingest.Codec, error) {
+	c := a.codecs[rel.ID]
+	if c == nil || c.Relation != rel {
+		var err error
+		if c, err = a.o.Codec(rel); err != nil {
+			return nil, err
+		}
+		a.codecs[rel.ID] = c
+	}
+	return c, nil
+}
+
+// reader returns what decodes a relation's records in the current append. A definition that does not compile must not stop the
+// log for everybody, so its records are rejected.
+func (a *Applier) reader(rel *catalog.Relation) ingest.Reader {
+	if a.judged {
+		c := a.committed[rel.ID]
+		if c == nil || c.Relation != rel {
+			c = ingest.NewCommitted(rel)
+			a.committed[rel.ID] = c
+		}
+		return c
+	}
+	c, err := a.codec(rel)
+	if err != nil {
+		return ingest.Rejecting(err.Error())
+	}
+	return c
+}
+
+// entry applies one append. Its catalog records come first: they may create what its other batches fill.
+func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
+	for _, b := range e.Batches {
+		t.Records += int64(b.Records)
+		if b.Partition.Topic == log.CatalogTopicID {
+			if err := a.define(t, e.Position, b.Batch); err != nil {
+				return err
+			}
+		}
+	}
+	a.judged = false              // what a topic has from its past was produced
+	for _, d := range t.Changed { // only the last append of a tick has any
+		if d.Before != nil {
+			continue
+		}
+		rel, ok := a.o.Catalog.Current().ByID(d.After.ID)      // what the append has made of it in the end
+		if topic := d.After.Topic.String(); a.loading[topic] { // all it has comes with this very append
+			delete(a.loading, topic)
+			continue
+		}
+		if ok && rel.Replaces == 0 && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+			if err := a.history(t, rel, e.Position); err != nil {
+				return fmt.Errorf("reading the past of %q: %w", rel.Name, err)
+			}
+		}
+	}
+	a.at, a.judged = e.Position, e.Txn != 0
+	bulk := a.large && a.judged && len(e.Commits) > 0
+	if bulk {
+		t.Bulk = *e
+	}
+	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
+		return a.load(tx)
+	}
+	attached, _ := e.Attachment.(*ingest.Decoded)
+	if attached != nil && attached.Incomplete {
+		attached = nil
+	}
+	if attached != nil && attached.Placed {
+		return a.attachedRows(attached.Changes) // what its batches say
+	}
+	snap := a.o.Catalog.Current()
+	related := func(topic log.TopicID) bool {
+		rel, ok := snap.ByTopic(topic)
+		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream && !bulk)
+	}
+	if a.inHeap(snap, e) {
+		return nil
+	}
+	// The records of a Kafka transaction take effect with the append that commits it.
+	err := record.Effects(ctx, a.o.Log, e, related, func(b log.PartitionBatch) error {
+		rel, _ := snap.ByTopic(b.Partition.Topic)
+		switch rel.Kind {
+		case catalog.Table:
+			return a.table(rel, b, attached)
+		case catalog.Stream:
+			return a.stream(snap, rel, b)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return a.settle()
+}
+
+// inHeap notes the tables that a large transaction of SQL has changed, when the heap has its rows already: nothing else is to be known of its
+// records, and they are many.
+func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
+	if a.batch != nil || !a.judged || len(e.Commits) == 0 {
+		return false
+	}
+	all := true
+	for _, r := range e.Commits {
+		if rel, ok := snap.ByTopic(r.Partition.Topic); ok && rel.Kind == catalog.Table {
+			a.touch(rel)
+		} else if ok {
+			all = false
+		}
+	}
+	return all
+}
+
+func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
+	reader := a.reader(rel)
+	faults, err := reader.DecodeColumns(a.changes(rel).Rows, b.Batch, a.place(b))
+	if c, ok := reader.(*ingest.Codec); ok && err == nil {
+		err = a.unreject(rel, c.Retried())
+	}
+	if err != nil {
+		return err
+	}
+	return a.reject(snap, rel, b.Partition.Index, faults)
+}
+
+func (a *Applier) place(b log.PartitionBatch) ingest.Place {
+	return ingest.Place{Topic: b.Partition.Topic, Partition: b.Partition.Index, Position: a.at}
+}
+
+// touch notes that the heap, which has the tick already, may have changes of a table and of its rejected records.
+func (a *Applier) touch(rel *catalog.Relation) {
+	a.touched[rel.ID] = rel
+	if rejected, ok := a.o.Catalog.Current().RejectedOf(rel.ID); ok {
+		a.touched[rejected.ID] = rejected
+	}
+}
+
+// table applies a batch of a table's topic. d is its decoded form, or nil.
+func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.Decoded) (err error) {
+	if a.batch == nil {
+		a.touch(rel)
+		return nil
+	}
+	if d == nil {
+		if d, err = a.reader(rel).Decode(b.Batch, a.place(b)); err != nil {
+			return err
+		}
+	} else {
+		for i := range d.Faults { // decoded before the batch had its place
+			d.Faults[i].Offset = b.BaseOffset + int64(d.Faults[i].Index)
+		}
+	}
+	snap := a.o.Catalog.Current()
+	if err := a.unreject(rel, d.Retried); err != nil {
+		return err
+	}
+	if err := a.reject(snap, rel, b.Partition.Index, d.Faults); err != nil {
+		return err
+	}
+	return a.rows(d.Changes, b)
+}
+
+// rows applies row changes. b is where they stand when a record that breaks a constraint is to be rejected; what SQL
+// attached was validated before it was appended.
+func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) error {
+	before := len(a.waiting)
+	for i := range cs {
+		c := &cs[i]
+		if !c.Relation.Keyed() {
+			a.changes(c.Relation).Add(nil, c.Row, 1)
+			continue
+		}
+		if a.batch == nil {
+			a.touch(c.Relation)
+			continue
+		}
+		if b.Batch != nil && !a.judged {
+			if err := a.judge(c, b.Partition.Index); err != nil {
+				return err
+			}
+			continue
+		}
+		if err := a.row(c); err != nil {
+			return err
+		}
+	}
+	if len(a.waiting) > before {
+		return a.recall(a.waiting[before:], b)
+	}
+	return nil
+}
+
+// row writes one change of a keyed table to the heap, with its index entries, and notes its delta.
+func (a *Applier) row(c *ingest.RecordChange) error {
+	rel := c.Relation
+	var old []byte
+	var existed bool
+	var err error
+	if c.Encoded == nil {
+		old, existed, err = a.batch.Delete(rel.ID, c.Key)
+	} else {
+		old, existed, err = a.batch.Set(rel.ID, c.Key, c.Encoded)
+	}
+	if err != nil {
+		return err
+	}
+	var before row.Row
+	if existed {
+		if before, err = rows.Decode(rel, old); err != nil {
+			return err
+		}
+	}
+	return a.wrote(c, before)
+}
+
+// wrote notes the delta of a row that is in the batch, and writes its index entries.
+func (a *Applier) wrote(c *ingest.RecordChange, before row.Row) error {
+	rel := c.Relation
+	if a.large {
+		a.touched[rel.ID] = rel
+	} else {
+		a.changes(rel).Change(c.Key, before, c.Row)
+	}
+	for x := range rel.HeapIndexes() {
+		if err := a.index(x, c, before, a.batch.SetIndex); err != nil {
+			return err
+		}
+	}
+	if c.Row != nil {
+		a.free(rel.ID, c.Key)
+	}
+	return nil
+}
+
+// index brings one index in line with a change; set writes the new entry.
+func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
+	rel := c.Relation
+	var was, is []byte
+	if before != nil {
+		was = rows.StoredEntry(rel, x, before, c.Key)
+	}
+	if c.Row != nil {
+		is = rows.StoredEntry(rel, x, c.Row, c.Key)
+	}
+	if string(was) == string(is) {
+		return nil
+	}
+	if was != nil {
+		if err := a.unindex(x, was, c.Key); err != nil {
+			return err
+		}
+		a.refer(x, was, c.Key, -1)
+	}
+	if is != nil {
+		if x.Unique {
+			a.free(x.ID, is) // others may refer to it
+		}
+		a.refer(x, is, c.Key, 1)
+		return set(x.ID, is, c.Key)
+	}
+	return nil
+}
+
+// unindex removes a row's entry. A value that may be there once can be another row's by now, whose last version in the transaction
+// stands before this one's.
+func (a *Applier) unindex(x *catalog.Index, entry, key []byte) error {
+	if x.Unique {
+		if err := a.noteVacated(x.ID, key); err != nil {
+			return err
+		}
+		has, found, err := a.batch.GetIndex(x.ID, entry)
+		if err != nil || !found || string(has) != string(key) {
+			return err
+		}
+		a.free(x.ID, entry)
+	}
+	return a.batch.DeleteIndex(x.ID, entry)
+}
+
+func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partition int32, faults []ingest.Fault) error {
+	if len(faults) == 0 {
+		return nil
+	}
+	rejected, ok := snap.RejectedOf(rel.ID)
+	if !ok {
+		return nil
+	}
+	if a.batch == nil {
+		a.touched[rejected.ID] = rejected
+		return nil
+	}
+	for _, f := range faults {
+		r := row.Row{row.NewText(f.Reason), ingest.Readable(f.Key), ingest.Readable(f.Value), row.NewInt(int64(partition)),
+			row.NewInt(f.Offset), row.NewTimestamp(f.Timestamp * 1000)}
+		c := ingest.RecordChange{Relation: rejected, Key: rows.Key(nil, rejected, r), Row: r, Encoded: row.EncodeRow(nil, r)}
+		if err := a.row(&c); err != nil {
+			return err
+		}
+	}
+	if a.o.Rejected != nil {
+		a.o.Rejected(rel, len(faults))
+	}
+	return nil
+}

@@ -1,0 +1,298 @@
+package apply
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// Foreign keys with an action change the rows that refer to one that a produced record deletes, or gives another unique value. Those changes have no
+// records of their own: they follow from the log's prefix, as the rows do.
+
+// effect is one change with the row that it replaces, and the row that others now find in its place.
+type effect struct {
+	ingest.RecordChange
+	old, now row.Row
+}
+
+// effects are what one produced change brings about, itself first.
+type effects struct {
+	a    *Applier
+	list []effect
+	at   map[string]int // the last effect on a row, by its place
+	// kept are the foreign keys that allow no change, to be looked at when all effects are known.
+	kept []kept
+}
+
+type kept struct {
+	child *catalog.Relation
+	fk    *catalog.ForeignKey
+	key   []byte
+	by    int // the effect that took the key away
+}
+
+// consequences gives the changes that follow of a produced one, or tells why it cannot be: rows refer to what goes.
+func (a *Applier) consequences(c *ingest.RecordChange) ([]ingest.RecordChange, *obstacle, error) {
+	referred := false
+	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
+		referred = referred || c.Row == nil || fk.Index != 0
+	}
+	if !referred {
+		return nil, nil, nil
+	}
+	encoded, found, err := a.batch.Get(c.Relation.ID, c.Key)
+	if err != nil || !found {
+		return nil, nil, err
+	}
+	old, err := rows.Decode(c.Relation, encoded)
+	if err != nil {
+		return nil, nil, err
+	}
+	e := &effects{a: a, at: map[string]int{}}
+	e.add(effect{*c, old, c.Row})
+	for i := 0; i < len(e.list); i++ {
+		if o, err := e.spread(i); o != nil || err != nil {
+			return nil, o, err
+		}
+	}
+	if o, err := e.judge(); o != nil || err != nil {
+		return nil, o, err
+	}
+	var out []ingest.RecordChange
+	for i := 1; i < len(e.list); i++ {
+		if c := &e.list[i].RecordChange; e.at[place(c.Relation.ID, c.Key)] == i {
+			out = append(out, *c)
+		}
+	}
+	return out, nil, nil
+}
+
+func (e *effects) add(f effect) {
+	e.at[place(f.Relation.ID, f.Key)] = len(e.list)
+	e.list = append(e.list, f)
+}
+
+// spread finds the rows that refer to what effect i takes away, and does to them what their foreign keys say.
+func (e *effects) spread(i int) (*obstacle, error) {
+	f := e.list[i]
+	if f.old == nil {
+		return nil, nil
+	}
+	for child, fk := range rows.Referring(e.a.o.Catalog.Current(), f.Relation) {
+		key, ok := rows.Named(f.Relation, fk, f.old)
+		if !ok || len(fk.Key) == 0 { // foreign keys without an index are of databases from before there was one
+			continue
+		}
+		if f.now != nil {
+			if is, ok := rows.Named(f.Relation, fk, f.now); ok && string(is) == string(key) {
+				continue
+			}
+		}
+		action := fk.OnDelete
+		if f.now != nil {
+			action = fk.OnUpdate
+		}
+		if action == catalog.NoAction || action == catalog.Restrict {
+			e.kept = append(e.kept, kept{child, fk, key, i})
+			continue
+		}
+		some, err := e.a.others(child, fk, key, &f.RecordChange, f.old)
+		if err != nil {
+			return nil, err
+		}
+		if !some {
+			continue
+		}
+		err = e.children(child, fk, key, func(at []byte, r row.Row) (*obstacle, error) { return e.follow(child, fk, at, r, f.now) })
+		if o, ok := err.(stopped); ok {
+			return o.obstacle, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// stopped ends a walk over children.
+type stopped struct{ *obstacle }
+
+func (s stopped) Error() string { return s.reason }
+
+// children calls fn with the rows that refer to a key, as the effects so far leave them.
+func (e *effects) children(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, fn func(at []byte, r row.Row) (*obstacle, error)) error {
+	var found [][]byte
+	it := e.a.batch.IndexScan(fk.ID, key, row.After(key), false)
+	for it.Next() {
+		found = append(found, slices.Clone(it.Value()))
+	}
+	if err := it.Close(); err != nil {
+		return err
+	}
+	for _, at := range found {
+		var r row.Row
+		if i, ok := e.at[place(child.ID, at)]; ok {
+			r = e.list[i].Row
+		} else {
+			encoded, found, err := e.a.batch.Get(child.ID, at)
+			if err != nil {
+				return err
+			}
+			if !found {
+				return errs.New(errs.Corrupt, "the index of %q has a row that is not there", fk.Name)
+			}
+			if r, err = rows.Decode(child, encoded); err != nil {
+				return err
+			}
+		}
+		if r == nil {
+			continue
+		}
+		if to, ok := rows.Refers(e.a.o.Catalog.Current(), child, fk, r); !ok || string(to.Key) != string(key) {
+			continue
+		}
+		o, err := fn(at, r)
+		if err != nil {
+			return err
+		}
+		if o != nil {
+			return stopped{o}
+		}
+	}
+	return nil
+}
+
+// follow changes the row at a key because the one that it refers to became now.
+func (e *effects) follow(child *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) (*obstacle, error) {
+	next, err := write.Consequence(child, fk, r, now, func(column int) (row.Value, error) {
+		c := &child.Columns[column]
+		if c.Default != "" && c.Const == nil {
+			return row.Null, errs.New(errs.Invalid, "the default of column %q is no constant", c.Name)
+		}
+		if c.Const == nil {
+			return row.Null, nil
+		}
+		return row.ParseStored(c.Type, *c.Const)
+	})
+	if err != nil {
+		return &obstacle{place(fk.ID, at), err.Error()}, nil
+	}
+	if next == nil {
+		e.add(effect{ingest.RecordChange{Relation: child, Key: at}, r, nil})
+		return nil, nil
+	}
+	codec, err := e.a.codec(child)
+	if err == nil {
+		err = codec.Generate(next)
+	}
+	if err != nil { // such as a division by zero in a generated column
+		return &obstacle{place(fk.ID, at), fmt.Sprintf("%v in table %q", err, child.Name)}, nil
+	}
+	key := rows.Key(nil, child, next)
+	if string(key) == string(at) {
+		e.add(effect{ingest.RecordChange{Relation: child, Key: key, Row: next, Encoded: rows.Encode(next)}, r, next})
+		return nil, nil
+	}
+	if _, taken, err := e.a.batch.Get(child.ID, key); err != nil || taken {
+		return &obstacle{place(child.ID, key), fmt.Sprintf("duplicate key value violates unique constraint %q", child.KeyName)}, err
+	}
+	e.add(effect{ingest.RecordChange{Relation: child, Key: at}, r, next})
+	e.add(effect{ingest.RecordChange{Relation: child, Key: key, Row: next, Encoded: rows.Encode(next)}, nil, next})
+	return nil, nil
+}
+
+// judge tells what speaks against the effects as a whole.
+func (e *effects) judge() (*obstacle, error) {
+	for _, k := range e.kept {
+		by := &e.list[k.by]
+		refused := &obstacle{place(k.fk.ID, k.key), fmt.Sprintf("deletion violates foreign key constraint %q on table %q", k.fk.Name, k.child.Name)}
+		some, err := e.a.others(k.child, k.fk, k.key, &by.RecordChange, by.old)
+		if err != nil {
+			return nil, err
+		}
+		if some && len(e.list) > 1 { // they may go as well
+			err = e.children(k.child, k.fk, k.key, func([]byte, row.Row) (*obstacle, error) { return refused, nil })
+			_, some = err.(stopped)
+			if err != nil && !some {
+				return nil, err
+			}
+		}
+		if some {
+			return refused, nil
+		}
+	}
+	for i := 1; i < len(e.list); i++ {
+		f := &e.list[i]
+		if f.Row == nil || e.at[place(f.Relation.ID, f.Key)] != i {
+			continue
+		}
+		if o, err := e.stands(f); o != nil || err != nil {
+			return o, err
+		}
+	}
+	return nil, nil
+}
+
+// stands tells what speaks against a row that follows of a change.
+func (e *effects) stands(f *effect) (*obstacle, error) {
+	codec, err := e.a.codec(f.Relation)
+	if err != nil {
+		return &obstacle{place(f.Relation.ID, f.Key), fmt.Sprintf("%v in table %q", err, f.Relation.Name)}, nil
+	}
+	if reason := codec.Invalid(f.Row); reason != "" {
+		return &obstacle{place(f.Relation.ID, f.Key), fmt.Sprintf("%s in table %q", reason, f.Relation.Name)}, nil
+	}
+	for fk, to := range rows.References(e.a.o.Catalog.Current(), f.Relation, f.Row) {
+		if to.Parent == nil || to.Index != 0 {
+			continue
+		}
+		if i, ok := e.at[place(to.Parent.ID, to.Key)]; ok && e.list[i].Row == nil {
+			return &obstacle{placeOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name)}, nil
+		}
+	}
+	return e.a.conflict(&f.RecordChange, func(to rows.Reference) bool {
+		if to.Index != 0 { // the row that has the value now is the one that changed
+			return slices.ContainsFunc(e.list, func(f effect) bool {
+				return f.Relation.ID == to.Parent.ID && f.Row != nil && hasEntry(to, f.Row)
+			})
+		}
+		i, ok := e.at[place(to.Parent.ID, to.Key)]
+		return ok && e.list[i].Row != nil
+	})
+}
+
+// hasEntry tells whether a row has the value that is referred to by a unique index.
+func hasEntry(to rows.Reference, r row.Row) bool {
+	for x, entry := range rows.Unique(to.Parent, r) {
+		if x.ID == to.Index && string(entry) == string(to.Key) {
+			return true
+		}
+	}
+	return false
+}
+
+// touchFollowers adds to the tables that a replayed tick has changed those that its changes may have reached by foreign keys.
+func (a *Applier) touchFollowers() {
+	snap := a.o.Catalog.Current()
+	var queue []*catalog.Relation
+	for _, rel := range a.touched {
+		queue = append(queue, rel)
+	}
+	for len(queue) > 0 {
+		rel := queue[0]
+		queue = queue[1:]
+		for child, fk := range rows.Referring(snap, rel) {
+			if _, known := a.touched[child.ID]; known || fk.OnDelete == catalog.NoAction && fk.OnUpdate == catalog.NoAction {
+				continue
+			}
+			a.touched[child.ID] = child
+			queue = append(queue, child)
+		}
+	}
+}

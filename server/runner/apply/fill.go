@@ -1,0 +1,118 @@
+package apply
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// filling is how far a new index is.
+type filling struct {
+	relation, index delta.RelationID
+	rows            int64 // of the table
+	done            atomic.Int64
+}
+
+// fill gives a new index its entries.
+func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
+	p := &filling{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
+	if x.Unique && p.rows > 0 {
+		a.newUnique = append(a.newUnique, newUnique{rel: rel, index: x})
+	}
+	a.filling.Store(p)
+	defer a.filling.Store(nil)
+	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([]byte, error) {
+		p.done.Add(1)
+		r, err := rows.Decode(rel, encoded)
+		if err != nil {
+			return nil, err
+		}
+		return rows.StoredEntry(rel, x, r, key), nil
+	})
+}
+
+// newUnique is a unique index that is filled from the rows before its append. Those may have duplicates that the same append removes, and
+// the entry goes with such a duplicate although another row still has its value.
+type newUnique struct {
+	rel     *catalog.Relation
+	index   *catalog.Index
+	vacated *heap.Tally // the keys of the rows that give up their values; nil: none does
+}
+
+// noteVacated notes that a row gives up its value in a unique index.
+func (a *Applier) noteVacated(index delta.RelationID, key []byte) error {
+	i := slices.IndexFunc(a.newUnique, func(u newUnique) bool { return u.index.ID == index })
+	if i < 0 {
+		return nil
+	}
+	u := &a.newUnique[i]
+	if u.vacated == nil {
+		u.vacated = a.o.Tally()
+	}
+	return u.vacated.Add(key, 1)
+}
+
+// endFills completes the new unique indexes of an append, unless it has failed with err.
+func (a *Applier) endFills(err error) error {
+	for _, u := range a.newUnique {
+		if u.vacated == nil {
+			continue
+		}
+		if err == nil {
+			err = a.restoreEntries(u)
+		}
+		err = cmp.Or(err, u.vacated.Close())
+	}
+	a.newUnique = nil
+	return err
+}
+
+// restoreEntries gives an entry to each stored row that keeps its value and has none.
+func (a *Applier) restoreEntries(u newUnique) error {
+	it := a.o.Tables.Scan(u.rel.ID, nil, nil, false)
+	more := it.Next()
+	// restoreBefore handles the rows below a key and skips the one at it; nil: all that are left.
+	restoreBefore := func(key []byte, _ int64) (err error) {
+		for ; more && err == nil && (key == nil || bytes.Compare(it.Key(), key) <= 0); more = it.Next() {
+			if !bytes.Equal(it.Key(), key) {
+				err = a.restoreEntry(u, it.Key(), it.Value())
+			}
+		}
+		return err
+	}
+	err := u.vacated.Each(restoreBefore)
+	if err == nil {
+		err = restoreBefore(nil, 0)
+	}
+	return cmp.Or(err, it.Close())
+}
+
+func (a *Applier) restoreEntry(u newUnique, key, encoded []byte) error {
+	r, err := rows.Decode(u.rel, encoded)
+	if err != nil {
+		return err
+	}
+	entry, ok := rows.Entry(u.rel, u.index, r)
+	if !ok {
+		return nil
+	}
+	if _, found, err := a.batch.GetIndex(u.index.ID, entry); found || err != nil {
+		return err
+	}
+	return a.batch.SetIndex(u.index.ID, entry, key)
+}
+
+// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
+func (a *Applier) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
+	f := a.filling.Load()
+	if f == nil {
+		return 0, 0, 0, 0, false
+	}
+	return f.relation, f.index, f.rows, f.done.Load(), true
+}

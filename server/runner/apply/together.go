@@ -1,0 +1,68 @@
+package apply
+
+import (
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// together lets in the rows of one append that only lack each other: references in a circle. It takes all that are left for there, and leaves out,
+// one after the other, those that lack something else.
+func (a *Applier) together() error {
+	at := map[string]int{} // who brings a row, or a unique value
+	in := make([]bool, len(a.waiting))
+	for i := range a.waiting {
+		w := &a.waiting[i]
+		if w.over || w.fault.Reason == "" || w.change.Row == nil {
+			continue
+		}
+		in[i] = true
+		at[place(w.change.Relation.ID, w.change.Key)] = i
+		for x, entry := range rows.Unique(w.change.Relation, w.change.Row) {
+			if _, taken := at[place(x.ID, entry)]; taken {
+				in[i] = false // of two rows with one value the first may come
+				break
+			}
+			at[place(x.ID, entry)] = i
+		}
+	}
+	needed := map[int][]int{}
+	queue := make([]int, 0, len(in))
+	for i := range in {
+		queue = append(queue, i)
+	}
+	for len(queue) > 0 {
+		i := queue[0]
+		queue = queue[1:]
+		if !in[i] {
+			continue
+		}
+		o, err := a.conflict(a.waiting[i].change, func(to rows.Reference) bool {
+			id := to.Index
+			if id == 0 {
+				id = to.Parent.ID
+			}
+			j, ok := at[place(id, to.Key)]
+			if ok && in[j] {
+				needed[j] = append(needed[j], i)
+			}
+			return ok && in[j]
+		})
+		if err != nil {
+			return err
+		}
+		if o != nil {
+			in[i] = false
+			queue = append(queue, needed[i]...)
+		}
+	}
+	for i := range in {
+		if !in[i] {
+			continue
+		}
+		w := &a.waiting[i]
+		w.over, w.fault.Reason = true, ""
+		if err := a.row(w.change); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,41 @@
+package follow
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	stdfs "io/fs"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// HasCheckpoint reports whether dir has a checkpoint.
+func HasCheckpoint(fs vfs.FS, dir string) (bool, error) {
+	m, _, err := newestManifest(fs, dir)
+	return m != nil, err
+}
+
+// CheckpointDamage reads the checkpoints in dir and returns a Corrupt error for the first damaged file; nil: there is none. Open does without such files.
+func CheckpointDamage(fs vfs.FS, dir string) error {
+	folders, _ := fs.List(dir) // Open reports what cannot be listed
+	for _, folder := range folders {
+		path := fs.PathJoin(dir, folder, manifestName)
+		f, err := fs.Open(path)
+		if err != nil {
+			continue
+		}
+		var m manifest
+		err = json.NewDecoder(f).Decode(&m)
+		if _ = f.Close(); err != nil {
+			return errs.New(errs.Corrupt, "checkpoint %s: %w", path, err)
+		}
+		for name, sum := range m.Files {
+			err := readSummed(fs, fs.PathJoin(dir, folder, name), sum, func(io.Reader) error { return nil })
+			if errs.Is(err, errs.Corrupt) && !errors.Is(err, stdfs.ErrNotExist) { // a view that stops removes its file
+				return err
+			}
+		}
+	}
+	return nil
+}

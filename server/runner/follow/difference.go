@@ -1,0 +1,127 @@
+package follow
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// difference is a Z-set of rows of a view, of any size. An entry is the row's key, the row, and the key's length in four bytes, so
+// the old and the new row of a key are neighbours.
+type difference struct {
+	o      *options
+	rel    *catalog.Relation
+	schema *row.Schema
+	tally  *heap.Tally
+	entry  []byte
+}
+
+// add adds a change of the view, with its weights multiplied by sign.
+func (d *difference) add(change delta.Delta, sign int64) error {
+	r := make(row.Row, len(d.schema.Columns))
+	for i := range change.Len() {
+		key := rows.Key(d.entry[:0], d.rel, peek(change.Rows, i, d.schema, r))
+		d.entry = binary.BigEndian.AppendUint32(row.EncodeRow(key, r), uint32(len(key)))
+		if err := d.tally.Add(d.entry, sign*change.Weight(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// peek reads row i of rec into r. The values share the record's memory.
+func peek(rec arrow.Record, i int, schema *row.Schema, r row.Row) row.Row {
+	for c := range r {
+		r[c] = row.PeekArrow(rec.Column(c), i, schema.Columns[c].Type)
+	}
+	return r
+}
+
+// subtract takes away the rows that a heap holds of the view.
+func (d *difference) subtract(ctx context.Context, from heap.Reader) error {
+	return stored(ctx, d.rel, from, func(key, encoded []byte, weight int64) error {
+		d.entry = binary.BigEndian.AppendUint32(append(append(d.entry[:0], key...), encoded...), uint32(len(key)))
+		return d.tally.Add(d.entry, -weight)
+	})
+}
+
+// compact drops the rows that cancel out on disk, so that reading the difference costs no more than its size.
+func (d *difference) compact(ctx context.Context) error {
+	if !d.tally.Spilled() {
+		return nil
+	}
+	all := *d
+	defer all.close()
+	d.tally = d.o.Tally()
+	return all.tally.Each(func(entry []byte, sum int64) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return d.tally.Add(entry, sum)
+	})
+}
+
+// each calls fn for every row in the order of keys. The key is empty in a view without one.
+func (d *difference) each(fn func(key []byte, r row.Row, weight int64) error) error {
+	return d.tally.Each(func(entry []byte, weight int64) error {
+		end := len(entry) - 4
+		n := binary.BigEndian.Uint32(entry[end:])
+		r, err := rows.Decode(d.rel, bytes.Clone(entry[n:end]))
+		if err != nil {
+			return err
+		}
+		return fn(entry[:n], r, weight)
+	})
+}
+
+// pieces gives the difference to fn as deltas, which fn owns. The rows of one key stay together, and retractions come first in each piece.
+func (d *difference) pieces(fn func(piece delta.Delta, last bool) error) error {
+	b := row.NewBuilder(nil, d.schema)
+	defer b.Release()
+	var inserted []row.Row
+	var minus, plus []int64
+	var previous []byte
+	bytesHeld := int64(0)
+	flush := func(last bool) error {
+		for _, r := range inserted {
+			b.AppendRow(r)
+		}
+		piece := delta.Delta{Rows: b.NewRecord(), Weights: append(minus, plus...)}
+		inserted, minus, plus, bytesHeld = inserted[:0], nil, nil, 0
+		return fn(piece, last)
+	}
+	err := d.each(func(key []byte, r row.Row, weight int64) error {
+		full := len(minus)+len(plus) >= d.o.pieceRows() || bytesHeld >= pieceBytes
+		if bytesHeld += r.Bytes(); full && (len(key) == 0 || !bytes.Equal(key, previous)) {
+			if err := flush(false); err != nil {
+				return err
+			}
+		}
+		if previous = append(previous[:0], key...); weight < 0 {
+			b.AppendRow(r)
+			minus = append(minus, weight)
+		} else {
+			inserted, plus = append(inserted, r), append(plus, weight)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return flush(true)
+}
+
+// close frees a difference, which may be nil. Files that it fails to remove go at the next start.
+func (d *difference) close() {
+	if d != nil {
+		_ = d.tally.Close()
+	}
+}

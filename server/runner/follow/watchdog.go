@@ -1,0 +1,207 @@
+package follow
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+const (
+	// slowStep is how long a step runs before the watchdog first looks at it, and watchEvery how often it looks from then on.
+	slowStep   = time.Second
+	watchEvery = 200 * time.Millisecond
+	// replacePatience is how long the backfill of a replacement waits behind a step of the view that it replaces.
+	replacePatience = 5 * time.Second
+	// taskPatience is how long a task such as a backup waits behind one step.
+	taskPatience = 30 * time.Second
+)
+
+// errSuperseded stops a view whose rows nobody will read again.
+var errSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
+
+// watchdog cancels the slow steps of views that the log drops or replaces later. It reads the catalog's topic itself, because the applier
+// may not have come that far, as in a replay. A DROP that rolls back cancels nothing.
+type watchdog struct {
+	log log.Log
+	mu  struct {
+		sync.Mutex
+		slow map[*watchedStep]struct{}
+		// newest has the last record of each materialized view and dropped relation, among those before the offset read.
+		newest map[delta.RelationID]*catalog.Record
+		read   int64
+	}
+}
+
+// watchedStep is one running piece of a view's work.
+type watchedStep struct {
+	w   *watchdog
+	rel *catalog.Relation
+	// blocks says that the follower waits for the step.
+	blocks bool
+	began  time.Time
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+	ended  bool // guarded by w.mu, as is timer
+}
+
+func newWatchdog(l log.Log) *watchdog {
+	w := &watchdog{log: l}
+	w.mu.slow, w.mu.newest = map[*watchedStep]struct{}{}, map[delta.RelationID]*catalog.Record{}
+	return w
+}
+
+func (w *watchdog) begin(v *view, cancel context.CancelCauseFunc) *watchedStep {
+	s := &watchedStep{w: w, rel: v.rel, blocks: !v.beside, began: time.Now(), cancel: cancel}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s.timer = time.AfterFunc(slowStep, s.look)
+	return s
+}
+
+func (s *watchedStep) end() {
+	s.w.mu.Lock()
+	defer s.w.mu.Unlock()
+	s.ended = true
+	s.timer.Stop()
+	delete(s.w.mu.slow, s)
+}
+
+func (s *watchedStep) look() {
+	s.w.mu.Lock()
+	defer s.w.mu.Unlock()
+	switch {
+	case s.ended:
+	case s.w.supersededLocked(s.rel):
+		s.cancel(errSuperseded)
+	default:
+		s.w.mu.slow[s] = struct{}{}
+		s.timer.Reset(watchEvery)
+	}
+}
+
+// superseded reports whether the log drops a view, or gives it another query, after this definition.
+func (w *watchdog) superseded(rel *catalog.Relation) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.supersededLocked(rel)
+}
+
+func (w *watchdog) supersededLocked(rel *catalog.Relation) bool {
+	_ = w.readOn() // the applier meets the same error and reports it
+	r := w.mu.newest[rel.ID]
+	return r != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
+}
+
+// readOn reads the catalog's new records.
+func (w *watchdog) readOn() error {
+	p := log.Partition{Topic: log.CatalogTopicID}
+	bounds, err := w.log.Bounds(p)
+	if err != nil || bounds.End <= w.mu.read {
+		return err
+	}
+	var it record.Iterator
+	reader := record.NewReader(w.log, p, max(bounds.Start, w.mu.read), bounds.End)
+	for reader.Next(context.Background()) {
+		if err := it.Reset(reader.Batch()); err != nil {
+			return err
+		}
+		for it.Next() {
+			r, err := catalog.DecodeRecord(it.Record().Value)
+			if err != nil {
+				return err
+			}
+			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
+				w.mu.newest[r.ID] = r
+			}
+		}
+	}
+	if reader.Err() == nil {
+		w.mu.read = bounds.End
+	}
+	return reader.Err()
+}
+
+// stalled returns a view that has held up the follower in one step for so long; nil when there is none.
+func (w *watchdog) stalled(patience time.Duration, counts func(*catalog.Relation) bool) *catalog.Relation {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for s := range w.mu.slow {
+		if s.blocks && time.Since(s.began) >= patience && counts(s.rel) {
+			return s.rel
+		}
+	}
+	return nil
+}
+
+func everyView(*catalog.Relation) bool { return true }
+
+// interrupt cancels the steps that have held up the follower for so long.
+func (w *watchdog) interrupt(patience time.Duration, cause error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for s := range w.mu.slow {
+		if s.blocks && time.Since(s.began) >= patience {
+			s.cancel(cause)
+		}
+	}
+}
+
+// stallError ends a wait for the follower.
+type stallError struct{ err *errs.Error }
+
+func (e stallError) Error() string { return e.err.Error() }
+func (e stallError) Unwrap() error { return e.err }
+
+// unlessStalled calls wait with a context that ends with a stallError once a view that counts has stalled.
+func (w *watchdog) unlessStalled(ctx context.Context, patience time.Duration, counts func(*catalog.Relation) bool, wait func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel(nil)
+	watching.Go(func() {
+		look := time.NewTicker(watchEvery)
+		defer look.Stop()
+		for ctx.Err() == nil {
+			select {
+			case <-look.C:
+			case <-ctx.Done():
+			}
+			if rel := w.stalled(patience, counts); rel != nil {
+				cancel(stallError{errs.New(errs.Unavailable, "materialized view %q has been computing one change for more than %v", rel.Name, patience).
+					WithHint("Try again when it has finished, or drop or replace the view.")})
+			}
+		}
+	})
+	err := wait(ctx)
+	if stall, ok := context.Cause(ctx).(stallError); ok && err != nil {
+		return stall
+	}
+	return err
+}
+
+// between is do for a task that needs all stores at one Position, such as a backup. It does not wait long behind one view.
+func (r *Views) between(ctx context.Context, task func(running context.Context) error) error {
+	if r.o.WithoutViews {
+		return errs.New(errs.Unavailable, "the server runs with --without-views, so its views are behind its tables").WithHint("Start it without that flag first.")
+	}
+	return r.o.watch.unlessStalled(ctx, taskPatience, everyView, func(ctx context.Context) error { return r.do(ctx, task) })
+}
+
+// Try calls a function that may wait for the views, on behalf of a transaction that replaces the view old. Only the commit ends a slow
+// step of that view, so the call is then canceled without an error. Without views it is skipped.
+func (r *Views) Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error {
+	if r.o.WithoutViews {
+		return nil
+	}
+	err := r.o.watch.unlessStalled(ctx, replacePatience, func(rel *catalog.Relation) bool { return rel.ID == old }, wait)
+	if _, stalled := err.(stallError); stalled {
+		return nil
+	}
+	return err
+}

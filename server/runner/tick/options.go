@@ -1,0 +1,108 @@
+package tick
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Options are the parts that a Runner drives.
+type Options struct {
+	FS       vfs.FS
+	Dir      string // of checkpoints
+	Log      log.Log
+	Catalog  *catalog.Catalog
+	Tables   *heap.Store // rows of tables and rejected relations
+	Views    *heap.Store // rows of materialized views
+	Columnar *columnar.Store
+	Mirrors  *columnar.Store // columns of the views that the analytical engine reads
+	Versions *views.Latest[*version.Version]
+	Clock    clock.Clock
+
+	// Codec gives a record codec of one version of a table or stream, for the caller alone.
+	Codec func(*catalog.Relation) (*ingest.Codec, error)
+	// Compile compiles a materialized view's query against a catalog; query runs a whole query for a view that has no
+	// incremental form.
+	Compile func(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error)
+
+	// MarkTime submits an event that carries the time into the log, and does not wait for it.
+	MarkTime func(context.Context) error
+
+	// Applied is told the Position of the tables' heap after each tick.
+	Applied func(log.Position)
+	// Defined is told every change of a definition, before it takes effect.
+	Defined func(before, after *catalog.Relation)
+	// Rejected is told how many records could not enter a relation; Broken that a view has stopped following.
+	Rejected func(rel *catalog.Relation, records int)
+	Broken   func(rel *catalog.Relation, err error)
+	// Delayed is told what fails for want of file descriptors or space and is tried again.
+	Delayed func(err error)
+
+	// LargeTick is how many records take effect with an append whose changes are not held in memory; 0: 100,000.
+	LargeTick int64
+	// Pace is how long small commits gather for one tick while nobody waits for them; 0: 20 ms.
+	Pace time.Duration
+
+	// CheckpointInterval and CheckpointRecords say when a checkpoint is due, whichever comes first; 0: 30 s, a million.
+	CheckpointInterval time.Duration
+	CheckpointRecords  int64
+	// Window is how long undo records are kept for subscriptions and as-of; 0: 1 h.
+	Window time.Duration
+	// Keep lowers the Position down to which undo records are kept, for readers that are further behind. It is first called by Open, so that it
+	// can pin the log before that is cleaned. It may be nil.
+	Keep func(floor log.Position) log.Position
+	// Cuts are Positions from which such readers go on: a replay ends a tick at each.
+	Cuts []log.Position
+
+	// Memory is what the state and the steps of all views share; nil: there is no limit.
+	Memory *limit.Pool
+	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see follow/repair.go.
+	WithoutViews bool
+}
+
+// Patient does again what fails for want of what others may give back any moment, as again tells of an error.
+func (o *Options) Patient(ctx context.Context, again func(error) bool, do func() error) error {
+	for told := false; ; told = true {
+		err := do()
+		if err == nil || !again(err) {
+			return err
+		}
+		if !told {
+			o.ReportDelay(err)
+		}
+		select {
+		case <-time.After(retryAfter):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// ReportDelay reports a fault after which the same is tried again.
+func (o *Options) ReportDelay(err error) {
+	if o.Delayed != nil {
+		o.Delayed(err)
+	}
+}
+
+// retryAfter is how long what failed for want of descriptors or space waits.
+const retryAfter = time.Second
+
+// ScratchName is the folder beside the checkpoints for differences that outgrow memory. A start empties it.
+const ScratchName = "scratch"
+
+func (o *Options) Tally() *heap.Tally {
+	return o.Views.NewTally(o.FS.PathJoin(o.Dir, ScratchName, rand.Text()))
+}
