@@ -20,6 +20,7 @@ type Engine struct {
 	options   Options
 	queries   chan struct{} // one token for each query that is computing its first rows
 	unread    atomic.Int64  // queries whose rows wait for their readers
+	completed atomic.Int64
 	admission admission
 	serial    atomic.Uint64 // makes keys for blobs of one query
 
@@ -123,6 +124,9 @@ func (e *Engine) Starts() int {
 	return e.mu.starts
 }
 
+// Completed counts the queries that the engine has answered to their last row.
+func (e *Engine) Completed() int64 { return e.completed.Load() }
+
 // PID is the child's process id, 0 when there is none at the moment.
 func (e *Engine) PID() int {
 	e.mu.Lock()
@@ -210,7 +214,7 @@ func (e *Engine) try(ctx context.Context, t *Translated, m *message) (*Rows, err
 	if err != nil {
 		return nil, died(p)
 	}
-	r := &Rows{slot: s, fields: t.Fields, grace: e.options.Grace, ctx: ctx}
+	r := &Rows{completed: &e.completed, slot: s, fields: t.Fields, grace: e.options.Grace, ctx: ctx}
 	s.query++
 	r.watch()
 	if err := r.begin(m); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -19,6 +20,8 @@ type Rows struct {
 	grace  time.Duration
 	ctx    context.Context
 	done   func() // tells the engine that the query has ended
+
+	completed *atomic.Int64 // see Engine.Completed
 
 	frame    []byte // batches of the frame in hand not yet given
 	given    bool   // a batch was given
@@ -112,6 +115,7 @@ func (r *Rows) more() ([]byte, error) {
 	case wire.Batch:
 		return payload, nil
 	case wire.End:
+		r.completed.Add(1)
 		return nil, io.EOF
 	}
 	return nil, r.unexpected(h)
