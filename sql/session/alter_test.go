@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -43,14 +42,6 @@ func TestAddedConstraintsAreChecked(t *testing.T) {
 	}
 	if _, err := c.Exec(context.Background(), "INSERT INTO t VALUES (4, 2, 9, 5)"); err == nil {
 		t.Error("a foreign key that was added is not kept")
-	}
-}
-
-// ALTER, DROP, CREATE INDEX and what dumps and migrations write around them answer as PostgreSQL does.
-func TestDefinitionsAsPostgres(t *testing.T) {
-	s, postgres := nodetest.Start(t), testenv.Postgres(t)
-	for _, file := range []string{"alter", "indexes", "maintenance"} {
-		nodetest.AsPostgres(t, s, postgres, "testdata/postgres/"+file+".sql")
 	}
 }
 

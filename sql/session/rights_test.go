@@ -1,6 +1,8 @@
 package session_test
 
 import (
+	"context"
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
+
+var postgres = flag.String("postgres", "", "rewrite testdata/rights/matrix.txt with the answers of this server")
 
 // rightsRoles are the roles of setup.sql in whose names each statement runs.
 var rightsRoles = []string{"owner", "reader", "writer", "part", "giver", "member", "apart", "stranger", "outsider", "auditor", "readall", "maker", "root"}
@@ -96,4 +100,29 @@ func lines(t *testing.T, file string) []string {
 		t.Fatal(err)
 	}
 	return strings.Split(strings.TrimSpace(string(text)), "\n")
+}
+
+// answers sends one message and prints what comes back.
+func answers(ctx context.Context, c *pgconn.PgConn, text string) string {
+	var out strings.Builder
+	results := c.Exec(ctx, text)
+	for results.NextResult() {
+		r := results.ResultReader()
+		for r.NextRow() {
+			for i, v := range r.Values() {
+				if i > 0 {
+					out.WriteByte('|')
+				}
+				out.Write(v)
+			}
+			out.WriteByte('\n')
+		}
+		if tag, err := r.Close(); err == nil {
+			fmt.Fprintln(&out, tag)
+		}
+	}
+	if err := results.Close(); err != nil {
+		fmt.Fprintln(&out, code(err))
+	}
+	return out.String()
 }

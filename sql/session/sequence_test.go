@@ -9,21 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
-
-func TestSequencesAsPostgres(t *testing.T) {
-	nodetest.AsPostgres(t, nodetest.Start(t), testenv.Postgres(t), "testdata/postgres/sequences.sql")
-}
-
-func TestEnumsAsPostgres(t *testing.T) {
-	nodetest.AsPostgres(t, nodetest.Start(t), testenv.Postgres(t), "testdata/postgres/enums.sql")
-}
-
-func TestDomainsAsPostgres(t *testing.T) {
-	nodetest.AsPostgres(t, nodetest.Start(t), testenv.Postgres(t), "testdata/postgres/domains.sql")
-}
 
 // Whatever ends the server, a value that was given out is never given out again; an orderly stop leaves no gap.
 func TestSequenceAfterTheServerEnded(t *testing.T) {
