@@ -34,6 +34,10 @@ type Catalog struct {
 func New(system ...*Relation) *Catalog {
 	c := &Catalog{}
 	s := &Snapshot{
+		byName:     newHashed[name, *Relation](),
+		byTopic:    newHashed[log.TopicID, *Relation](),
+		byPart:     newHashed[name, relationSet](),
+		versions:   newHashed[delta.RelationID, uint64](),
 		namespaces: map[name]*Namespace{},
 		next:       FirstID,
 		scopes:     &scopes{},

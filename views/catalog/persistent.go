@@ -13,8 +13,25 @@ import (
 // Snapshots share all but the changed paths of these maps. Plans and versions keep old snapshots alive, so copies would make the memory
 // of n tables grow as n².
 
-// hashed is a persistent map. A copy of it is independent of the original, and the zero value is empty.
-type hashed[K comparable, V any] struct{ m *immutable.Map[K, V] }
+// The library's types are behind interfaces, because every importer of this package compiles the generic types that it can reach from Snapshot.
+
+// hashed is a persistent map. A copy of it is independent of the original.
+type hashed[K comparable, V any] struct{ m hashMap[K, V] }
+
+type hashMap[K comparable, V any] interface {
+	Get(K) (V, bool)
+	with(K, V) hashMap[K, V]
+	without(K) hashMap[K, V]
+}
+
+type hashTrie[K comparable, V any] struct{ *immutable.Map[K, V] }
+
+func (t hashTrie[K, V]) with(key K, value V) hashMap[K, V] { return hashTrie[K, V]{t.Set(key, value)} }
+func (t hashTrie[K, V]) without(key K) hashMap[K, V]       { return hashTrie[K, V]{t.Delete(key)} }
+
+func newHashed[K comparable, V any]() hashed[K, V] {
+	return hashed[K, V]{hashTrie[K, V]{immutable.NewMap[K, V](hasher[K]{})}}
+}
 
 var seed = maphash.MakeSeed()
 
@@ -23,12 +40,7 @@ type hasher[K comparable] struct{}
 func (hasher[K]) Hash(key K) uint32 { return uint32(maphash.Comparable(seed, key)) }
 func (hasher[K]) Equal(a, b K) bool { return a == b }
 
-func (h hashed[K, V]) get(key K) (value V, ok bool) {
-	if h.m == nil {
-		return value, false
-	}
-	return h.m.Get(key)
-}
+func (h hashed[K, V]) get(key K) (V, bool) { return h.m.Get(key) }
 
 // at returns the zero value for a missing key.
 func (h hashed[K, V]) at(key K) V {
@@ -36,22 +48,35 @@ func (h hashed[K, V]) at(key K) V {
 	return value
 }
 
-func (h *hashed[K, V]) set(key K, value V) {
-	if h.m == nil {
-		h.m = immutable.NewMap[K, V](hasher[K]{})
-	}
-	h.m = h.m.Set(key, value)
-}
-
-func (h *hashed[K, V]) delete(key K) {
-	if h.m != nil {
-		h.m = h.m.Delete(key)
-	}
-}
+func (h *hashed[K, V]) set(key K, value V) { h.m = h.m.with(key, value) }
+func (h *hashed[K, V]) delete(key K)       { h.m = h.m.without(key) }
 
 // relationSet is a persistent set of relations in the order of their ids. The zero value is empty.
-type relationSet struct {
-	m *immutable.SortedMap[delta.RelationID, *Relation]
+type relationSet struct{ m relationMap }
+
+type relationMap interface {
+	Get(delta.RelationID) (*Relation, bool)
+	Len() int
+	with(*Relation) relationMap
+	without(delta.RelationID) relationMap
+	each(yield func(*Relation) bool)
+}
+
+type relationTree struct {
+	*immutable.SortedMap[delta.RelationID, *Relation]
+}
+
+var noRelations relationMap = relationTree{immutable.NewSortedMap[delta.RelationID, *Relation](idOrder{})}
+
+func (t relationTree) with(r *Relation) relationMap            { return relationTree{t.Set(r.ID, r)} }
+func (t relationTree) without(id delta.RelationID) relationMap { return relationTree{t.Delete(id)} }
+
+func (t relationTree) each(yield func(*Relation) bool) {
+	for it := t.Iterator(); !it.Done(); {
+		if _, r, _ := it.Next(); !yield(r) {
+			return
+		}
+	}
 }
 
 type idOrder struct{}
@@ -80,26 +105,20 @@ func (s relationSet) len() int {
 
 func (s *relationSet) add(r *Relation) {
 	if s.m == nil {
-		s.m = immutable.NewSortedMap[delta.RelationID, *Relation](idOrder{})
+		s.m = noRelations
 	}
-	s.m = s.m.Set(r.ID, r)
+	s.m = s.m.with(r)
 }
 
 func (s *relationSet) delete(id delta.RelationID) {
 	if s.m != nil {
-		s.m = s.m.Delete(id)
+		s.m = s.m.without(id)
 	}
 }
 
 func (s relationSet) all() iter.Seq[*Relation] {
-	return func(yield func(*Relation) bool) {
-		if s.m == nil {
-			return
-		}
-		for it := s.m.Iterator(); !it.Done(); {
-			if _, r, _ := it.Next(); !yield(r) {
-				return
-			}
-		}
+	if s.m == nil {
+		return noRelations.each
 	}
+	return s.m.each
 }

@@ -72,7 +72,7 @@ type cursor struct {
 
 // visit merges the runs in [from, through] of all segments and tails: a flush that folds segments does not keep their order.
 func (r *Relation) visit(ctx context.Context, from, through delta.Position, fn Visitor) error {
-	waiting := r.cursors(from, through)
+	waiting := cursors(r, from, through)
 	var open []*cursor
 	defer func() {
 		for _, c := range open {
@@ -115,8 +115,9 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, fn V
 	return nil
 }
 
-// cursors returns those that may have runs in [from, through], by their lowest Position.
-func (r *Relation) cursors(from, through delta.Position) (list []*cursor) {
+// cursors returns those that may have runs in [from, through], by their lowest Position. As a method it would make Parquet's generic types
+// reachable from Relation, and every importer of this package would compile them again.
+func cursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	for _, g := range r.Segments {
 		file := cmp.Or(g.segment.appends, &appendsFile{})
 		if !file.Last.Less(from) && !through.Less(file.First) {
