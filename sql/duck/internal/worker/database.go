@@ -1,7 +1,7 @@
 package worker
 
 /*
-#cgo CFLAGS: -O2 -DDUCKDB_STATIC_BUILD
+#cgo CFLAGS: -O2 -Werror=implicit-function-declaration
 #include <stdlib.h>
 #include "engine.h"
 */
@@ -13,8 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"unsafe"
-
-	_ "github.com/duckdb/duckdb-go-bindings" // links DuckDB's static libraries
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/duck/internal/wire"

@@ -1,6 +1,7 @@
 // Package worker is the DuckDB child process: it opens one in-memory database, takes sockets over the control socket,
 // and answers on each one query at a time with streamed raw columns.
 //
+//	api.h, link_*.go              the declarations of DuckDB's C API that we use, and its static libraries
 //	engine.h, query.c, encode.c   running a statement and writing its chunks as raw columns
 //	functions.c                   mdb_batches (table function), mdb_deleted, mdb_quotient (PostgreSQL's numeric division)
 //	main.go, slot.go              the process and its conversations

@@ -3,7 +3,7 @@
 #ifndef MIRACLEDB_ENGINE_H
 #define MIRACLEDB_ENGINE_H
 
-#include "duckdb.h"
+#include "api.h"
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,0 +1,3 @@
+package worker
+
+import _ "github.com/duckdb/duckdb-go-bindings/lib/linux-arm64" // links DuckDB's static libraries
