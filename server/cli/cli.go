@@ -48,6 +48,7 @@ func newRoot() *cobra.Command {
 		Long: `MiracleDB is a stream-processing-first, event-sourced database: produce events with any Kafka client,
 query tables and live views with psql, follow changes over WebSocket, restore to any offset.`,
 		Example:       "  miracledb serve\n  psql -h 127.0.0.1 -U miracledb miracledb",
+		Version:       version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args: func(_ *cobra.Command, args []string) error {

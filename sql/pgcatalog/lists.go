@@ -43,7 +43,6 @@ func pgIndexes(c *scan) {
 }
 
 func pgDescription(c *scan) {
-	given(c)
 	for _, one := range partComments(c.snapshot) {
 		c.add(fields{"objoid": num(one.oid), "classoid": num(one.class), "description": text(one.text)})
 	}

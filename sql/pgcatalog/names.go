@@ -158,7 +158,7 @@ var nameFunctions = map[string]function{
 			}
 		}
 		if class != classOID {
-			return builtinDescription(args[1].Str(), args[0].Int()), nil
+			return row.Null, nil // built-in objects have no comments
 		}
 		if r := d.relation(args[0]); r != nil {
 			return some(comment(d.snapshot, r)), nil

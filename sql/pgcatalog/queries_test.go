@@ -123,7 +123,8 @@ func catalogQuery(s string) bool {
 	return (strings.HasPrefix(low, "select") || strings.HasPrefix(low, "with")) && (strings.Contains(low, "pg_") || strings.Contains(low, "information_schema"))
 }
 
-// sampleDDL makes in PostgreSQL what sample has, but for kinds of relations that PostgreSQL has not.
+// sampleDDL makes in PostgreSQL what sample has, but for kinds of relations that PostgreSQL has not. It removes the comments on built-in
+// objects, which MiracleDB does not have.
 const sampleDDL = `
 create table customers(id int primary key, name varchar(40) not null, email text constraint customers_email_key unique, tags text[], created timestamptz default now());
 create index customers_name_created on customers(name, created);
@@ -133,7 +134,8 @@ create view v_orders as select id from orders where amount > 10;
 create materialized view totals as select customer_id, sum(amount) as total from orders group by customer_id;
 create unique index totals_pkey on totals(customer_id);
 create schema shop; create table shop.keyless(x float8);
-create database miracledb; drop extension plpgsql;`
+create database miracledb; drop extension plpgsql;
+delete from pg_description where classoid in ('pg_proc'::regclass, 'pg_type'::regclass, 'pg_operator'::regclass);`
 
 // likeness runs statements here and on PostgreSQL over the same relations.
 type likeness struct {

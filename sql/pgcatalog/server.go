@@ -91,7 +91,7 @@ func pgSettings(c *scan) {
 		}
 		reset, source := session.Reset(p)
 		f := fields{"name": text(p.Name), "setting": text(session.Value(p.Name)), "unit": some(p.Unit), "category": text(p.Category),
-			"short_desc": text(p.Short), "extra_desc": some(p.Long), "context": text(p.Context), "vartype": text(p.Type),
+			"short_desc": text(p.Short), "context": text(p.Context), "vartype": text(p.Type),
 			"source": text(source), "boot_val": text(p.Default), "reset_val": text(reset), "pending_restart": boolean(false)}
 		if low, high, ok := p.Range(); ok {
 			f["min_val"], f["max_val"] = text(low), text(high)

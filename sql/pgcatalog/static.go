@@ -102,20 +102,6 @@ var operatorOfProc = lookup("pg_operator", func(_ row.Row, column func(string) r
 	return row.OID(column("oprcode").Int()), true
 }, "oid")
 
-var descriptions = sync.OnceValue(func() map[[2]int64]row.Value {
-	out := map[[2]int64]row.Value{}
-	for _, r := range static()["pg_description"] {
-		out[[2]int64{r[1].Int(), r[0].Int()}] = r[3]
-	}
-	return out
-})
-
-// builtinDescription is the comment on a type or function.
-func builtinDescription(catalog string, oid int64) row.Value {
-	classes := map[string]int64{"pg_type": typeOID, "pg_proc": procOID}
-	return descriptions()[[2]int64{classes[catalog], oid}]
-}
-
 // operatorClass is the one that an index over a type uses.
 func operatorClass(t *row.TypeInfo) row.OID {
 	switch {

@@ -18,6 +18,7 @@ var checks = map[string]func(value string) (string, error){
 	"TimeZone":                    timeZone,
 	"standard_conforming_strings": only("on", "Strings take backslashes only as E'...'."),
 	"default_table_access_method": only("heap", "Table access method is always heap."),
+	"default_with_oids":           only("off", "Tables have no OID column."),
 	"default_tablespace":          only("pg_default", "The only tablespace is pg_default."),
 	"temp_tablespaces":            only("pg_default", "The only tablespace is pg_default."),
 }

@@ -1,6 +1,7 @@
 // Package settings holds the run-time settings of a session: which there are, what values they take, and what they are now.
 //
 //	parameter.go  Parameter: PostgreSQL 15's pg_settings (postgres.txt) and our own
+//	describe.go   what each of PostgreSQL's settings does here
 //	value.go      texts to values, with units and ranges, and back
 //	check.go      the settings whose values need more than a type
 //	session.go    Session: one session's values through transactions, savepoints and RESET

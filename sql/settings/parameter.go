@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	_ "embed"
 	"slices"
 	"strconv"
@@ -25,8 +26,10 @@ type Parameter struct {
 	Min, Max float64
 	Values   []string // of an enum
 	// Default is the value as it is kept: a number counts in Unit.
-	Default               string
-	Category, Short, Long string
+	Default  string
+	Category string
+	// Short says what the setting does here.
+	Short string
 	// Reported ones go to the client whenever they change (ParameterStatus).
 	Reported bool
 	// Unlisted ones are in SHOW but not in pg_settings and SHOW ALL.
@@ -34,7 +37,7 @@ type Parameter struct {
 	check    func(value string) (string, error)
 }
 
-// postgresText is what PostgreSQL 15 says of its settings. TestPostgres compares and rewrites it.
+// postgresText has the names, types, limits and defaults of PostgreSQL 15's settings. TestPostgres compares and rewrites it.
 //
 //go:embed postgres.txt
 var postgresText string
@@ -56,6 +59,7 @@ var own = []*Parameter{
 	// PostgreSQL does not list these.
 	{Name: "is_superuser", Type: "bool", Context: "internal", Default: "on", Unlisted: true},
 	{Name: "session_authorization", Type: "string", Context: "user", Unlisted: true},
+	{Name: "default_with_oids", Type: "bool", Context: "user", Default: "off", Unlisted: true}, // old dumps set it
 	{Name: "role", Type: "string", Context: "user", Default: "none", Unlisted: true},
 }
 
@@ -105,17 +109,18 @@ func parseParameter(f []string) *Parameter {
 			f[i] = ""
 		}
 	}
-	p := &Parameter{Name: f[0], Unit: f[1], Category: f[2], Short: f[3], Long: f[4], Context: f[5], Type: f[6], Default: f[10]}
-	if f[7] != "" {
+	p := &Parameter{Name: f[0], Unit: f[1], Category: f[2], Context: f[3], Type: f[4], Default: f[8]}
+	p.Short = cmp.Or(descriptions[p.Name], noEffect)
+	if f[5] != "" {
 		var err1, err2 error
-		p.Min, err1 = strconv.ParseFloat(f[7], 64)
-		p.Max, err2 = strconv.ParseFloat(f[8], 64)
+		p.Min, err1 = strconv.ParseFloat(f[5], 64)
+		p.Max, err2 = strconv.ParseFloat(f[6], 64)
 		if err1 != nil || err2 != nil {
 			panic("settings: postgres.txt: " + p.Name)
 		}
 	}
-	if f[9] != "" {
-		v, err := row.ParseText(row.T(row.ArrayOf(row.Text)), f[9])
+	if f[7] != "" {
+		v, err := row.ParseText(row.T(row.ArrayOf(row.Text)), f[7])
 		if err != nil {
 			panic("settings: postgres.txt: " + p.Name + ": " + err.Error())
 		}

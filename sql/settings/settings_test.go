@@ -24,8 +24,8 @@ func TestPostgres(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close(ctx)
-	rows, err := conn.Query(ctx, `select (select string_agg(coalesce(translate(v, E'\t\n', '  '), '\N'), E'\t' order by i) from unnest(array[name, unit, category, short_desc,
-		extra_desc, context, vartype, min_val, max_val, enumvals::text, boot_val]) with ordinality x(v, i)) from pg_settings where name !~ '\.' order by name collate "C"`)
+	rows, err := conn.Query(ctx, `select (select string_agg(coalesce(translate(v, E'\t\n', '  '), '\N'), E'\t' order by i) from unnest(array[name, unit, category,
+		context, vartype, min_val, max_val, enumvals::text, boot_val]) with ordinality x(v, i)) from pg_settings where name !~ '\.' order by name collate "C"`)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestParse(t *testing.T) {
 		{"enable_seqscan", "t", "on"}, {"enable_seqscan", "of", "off"}, {"client_min_messages", "debug", "debug2"}, {"vacuum_cost_delay", "2", "2ms"},
 		{"timezone", "0", "<+00>-00"}, {"timezone", "-3", "<-03>+03"}, {"timezone", "5.5", "<+05:30>-05:30"}, {"timezone", "america/new_york", "America/New_York"},
 		{"timezone", "ADT4", "ADT4"}, {"datestyle", "iso, dmy", "ISO, DMY"}, {"intervalstyle", "iso_8601", "iso_8601"}, {"effective_cache_size", "524288", "4GB"},
-		{"temp_file_limit", "-1", "-1"},
+		{"temp_file_limit", "-1", "-1"}, {"default_with_oids", "false", "off"},
 
 		{"work_mem", "abc", `22023 invalid value for parameter "work_mem": "abc"`},
 		{"work_mem", "10 XB", `22023 invalid value for parameter "work_mem": "10 XB" Valid units for this parameter are "B", "kB", "MB", "GB", and "TB".`},
@@ -143,5 +143,19 @@ func TestReports(t *testing.T) {
 	s.End(true)
 	if r := s.Reports(); len(r) != 1 || r[0].Value != "UTC" {
 		t.Errorf("reported after the transaction is %v", r)
+	}
+}
+
+// A setting with a check of its own has an effect, so it needs a description.
+func TestDescriptions(t *testing.T) {
+	for name, text := range descriptions {
+		if p := Lookup(name); p == nil || p.Short != text {
+			t.Errorf("%s is described, but is none of PostgreSQL's settings", name)
+		}
+	}
+	for name := range checks {
+		if p := Lookup(name); !p.Unlisted && p.Short == noEffect {
+			t.Errorf("%s has no description", name)
+		}
 	}
 }
