@@ -21,7 +21,7 @@ var rows = [][]string{
 	{"sql", "sql/auth", "sql/parse", "sql/expr", "sql/plan", "sql/optimize", "sql/ingest", "sql/exec", "sql/ivm/vector", "sql/ivm", "sql/duck/...", "sql/bind", "sql/bind/ddl", "sql/txn", "sql/write", "sql/temporary", "sql/settings", "sql/pgcatalog", "sql/route", "sql/schemachange", "sql/session", "sql/pgwire", "sql/pgwire/programs", "sql/logictest"},
 	{"backup"},
 	{"connectors/...", "features/..."},
-	{"deploy", "server/runner/tick", "server/runner/apply", "server/runner/follow", "server/runner", "server/node", "server/node/nodetest", "server/bench", "server/cli"},
+	{"deploy", "server/runner/tick", "server/runner/apply", "server/runner/follow", "server/runner", "server/node", "server/node/nodetest", "server/bench/flights", "server/bench", "server/cli"},
 	{"cmd/..."},
 }
 

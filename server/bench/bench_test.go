@@ -26,16 +26,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-const flightsFile = "../../../shared/data/flights-3m.parquet"
-
 // The whole scenario on few rows: every answer equals DuckDB's, before and after kill -9.
 func TestFlights(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a whole scenario takes half a minute")
 	}
-	_, err := os.Stat(flightsFile)
-	testenv.Need(t, flightsFile, err)
-	r, err := bench.Flights(t.Context(), bench.FlightsOptions{DataFile: flightsFile, Rows: 20_000})
+	r, err := bench.Flights(t.Context(), bench.FlightsOptions{Rows: 20_000})
 	if errs.Is(err, errs.Unavailable) {
 		testenv.Need(t, "DuckDB from PyPI", err)
 	}
@@ -105,7 +101,6 @@ func TestCopy(t *testing.T) {
 
 func TestOptions(t *testing.T) {
 	for _, err := range []error{
-		bench.FlightsOptions{}.Validate(),
 		bench.FlightsOptions{DataFile: "f", Rows: -1}.Validate(),
 		bench.LogOptions{Parts: []string{"lean", "leaner"}}.Validate(),
 		bench.PgbenchOptions{Scripts: []string{"tpcc"}}.Validate(),

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,12 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/bench/flights"
 )
 
 // FlightsOptions are those of Flights.
 type FlightsOptions struct {
 	// DataFile is a Parquet file of flights: date, delay, distance, origin, destination. AirportsFile is a CSV file of
-	// airports with iata and state; "": airports.csv beside DataFile.
+	// airports with iata and state; "": airports.csv beside DataFile. Without DataFile both are generated.
 	DataFile, AirportsFile string
 	// Rows bounds the flights; 0: all.
 	Rows int64
@@ -31,9 +33,6 @@ type FlightsOptions struct {
 // Validate gives every fault at once.
 func (o FlightsOptions) Validate() error {
 	var faults []error
-	if o.DataFile == "" {
-		faults = append(faults, errs.New(errs.Invalid, "there is no --data-file: name a Parquet file of flights"))
-	}
 	if o.Rows < 0 {
 		faults = append(faults, errs.New(errs.Invalid, "--rows is %d", o.Rows))
 	}
@@ -100,13 +99,20 @@ func Flights(ctx context.Context, o FlightsOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &flightsRun{o: o.withDefaults()}
-	r.result.Bench = "flights"
 	dir, err := os.MkdirTemp("", "miracledb-bench-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+	data := "the flights of " + o.DataFile
+	if o.DataFile == "" {
+		data = "generated flights"
+		if o.DataFile, err = flights.Generate(dir, cmp.Or(o.Rows, flights.Rows)); err != nil {
+			return nil, err
+		}
+	}
+	r := &flightsRun{o: o.withDefaults()}
+	r.result.Bench, r.result.Notes = "flights", []string{"data: " + data}
 	if err := r.prepare(ctx); err != nil {
 		return nil, err
 	}

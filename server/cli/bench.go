@@ -36,7 +36,7 @@ A view that is not equal makes the exit status 1.`,
 			return runBench(cmd, &o, &o.Progress, bench.Flights)
 		},
 	}
-	cmd.Flags().StringVar(&o.DataFile, "data-file", "", "Parquet file of flights")
+	cmd.Flags().StringVar(&o.DataFile, "data-file", "", "Parquet file of flights (default: 3,000,000 generated ones)")
 	cmd.Flags().StringVar(&o.AirportsFile, "airports-file", "", "CSV file of airports (default: airports.csv beside the flights)")
 	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "use only the first rows of the file")
 	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")

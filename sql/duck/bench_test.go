@@ -5,49 +5,24 @@ import (
 	"errors"
 	"io"
 	"os"
-	"path/filepath"
 	"testing"
 
-	"github.com/parquet-go/parquet-go"
-
 	"github.com/miracledb/miracledb/internal/row"
+	sample "github.com/miracledb/miracledb/server/bench/flights"
 )
 
 var flightColumns = []row.Column{{Name: "date", Type: row.T(row.Timestamp)}, {Name: "delay", Type: row.T(row.Int8)},
 	{Name: "distance", Type: row.T(row.Int8)}, {Name: "origin", Type: row.T(row.Text)}, {Name: "destination", Type: row.T(row.Text)}}
 
-// flights gives the 3 M flights as one segment of 122,880-row groups, written by the writer that the columnar store uses.
+// flights returns generated flights as one segment.
 func flights(b *testing.B) *Source {
 	b.Helper()
-	const original = "../../../shared/data/flights-3m.parquet"
-	if _, err := os.Stat(original); err != nil {
-		b.Skip("no flights: ", err)
-	}
-	path := filepath.Join(os.TempDir(), "miracledb-flights-122880.parquet")
-	if _, err := os.Stat(path); err != nil {
-		rewrite(b, original, path)
-	}
-	return &Source{Name: "flights", Columns: flightColumns, Segments: []Segment{{Path: path, Rows: 3_000_000}}}
-}
-
-func rewrite(b *testing.B, from, to string) {
-	in, err := os.Open(from)
+	path, err := sample.Generate(b.TempDir(), sample.Rows)
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer in.Close()
-	r := parquet.NewReader(in)
-	out, err := os.Create(to + ".part")
-	if err != nil {
-		b.Fatal(err)
-	}
-	w := parquet.NewWriter(out, r.Schema(), parquet.Compression(&parquet.Zstd), parquet.MaxRowsPerRowGroup(122_880))
-	if _, err := parquet.CopyRows(w, r); err != nil {
-		b.Fatal(err)
-	}
-	if err := errors.Join(w.Close(), out.Close(), os.Rename(to+".part", to)); err != nil {
-		b.Fatal(err)
-	}
+	b.Log("data: generated flights")
+	return &Source{Name: "flights", Columns: flightColumns, Segments: []Segment{{Path: path, Rows: sample.Rows}}}
 }
 
 func BenchmarkFlights(b *testing.B) {

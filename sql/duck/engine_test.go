@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
@@ -204,18 +203,14 @@ func TestStreamAndClose(t *testing.T) {
 	}
 }
 
-func TestSmallQueryLatency(t *testing.T) {
-	e := start(t, Options{})
+func BenchmarkSelectOne(b *testing.B) {
+	e := start(b, Options{})
 	tr := sqlText("select 1", nil, row.Int4)
-	best := time.Hour
-	for range 200 {
-		began := time.Now()
+	for b.Loop() {
 		if _, err := all(context.Background(), e, tr); err != nil {
-			t.Fatal(err)
+			b.Fatal(err)
 		}
-		best = min(best, time.Since(began))
 	}
-	t.Logf("select 1: %v", best)
 }
 
 func TestSandbox(t *testing.T) {

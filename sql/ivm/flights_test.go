@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"runtime"
 	"syscall"
 	"testing"
@@ -30,7 +31,9 @@ var flights = &catalog.Relation{ID: 10, Name: "flights", Kind: catalog.Stream, C
 var airports = &catalog.Relation{ID: 11, Name: "airports", Kind: catalog.Table, Key: []int{0}, Columns: []catalog.Column{
 	{Name: "iata", Type: row.T(row.Text)}, {Name: "state", Type: row.T(row.Text)}}}
 
-// flightViews are the three views of the first issue.
+var realFlights = os.Getenv("MIRACLEDB_FLIGHTS")
+
+// flightViews are the three views of "miracledb bench flights".
 func flightViews() []plan.Node {
 	f, a := scan(flights), scan(airports)
 	j := &plan.Join{Left: f, Right: a, LeftKeys: []expr.Expr{name(f, "origin")}, RightKeys: []expr.Expr{name(a, "iata")},
@@ -43,7 +46,7 @@ func flightViews() []plan.Node {
 	}
 }
 
-// flightBatches gives the real flights where the file is there, else as many generated ones.
+// flightBatches returns the flights of the Parquet file that MIRACLEDB_FLIGHTS names, or generated ones.
 func flightBatches(tb testing.TB, rows, batch int) []arrow.Record {
 	b := row.NewBuilder(nil, flights.RowSchema())
 	var out []arrow.Record
@@ -53,14 +56,19 @@ func flightBatches(tb testing.TB, rows, batch int) []arrow.Record {
 			out = append(out, b.NewRecord())
 		}
 	}
-	file, err := os.Open("../../../shared/data/flights-3m.parquet")
-	if err != nil {
+	if realFlights == "" {
+		tb.Log("data: generated flights")
 		rng := rand.New(rand.NewPCG(1, 1))
 		for i := range rows {
 			o, d := rng.IntN(230), rng.IntN(30)
 			add(978307200e6+int64(i)*5e6, int32(rng.NormFloat64()*30), 500, fmt.Sprintf("A%02d", o), fmt.Sprintf("B%02d", (o*7+d)%230))
 		}
 		return out
+	}
+	tb.Log("data: the flights of", realFlights)
+	file, err := os.Open(realFlights)
+	if err != nil {
+		tb.Fatal(err)
 	}
 	defer file.Close()
 	info, err := file.Stat()
@@ -104,12 +112,15 @@ func flightBatches(tb testing.TB, rows, batch int) []arrow.Record {
 
 func airportRecord(tb testing.TB) arrow.Record {
 	b := row.NewBuilder(nil, airports.RowSchema())
-	file, err := os.Open("../../../shared/data/airports.csv")
-	if err != nil {
+	if realFlights == "" {
 		for i := range 230 {
 			b.AppendRow(row.Row{row.NewText(fmt.Sprintf("A%02d", i)), row.NewText(fmt.Sprintf("S%d", i%50))})
 		}
 		return b.NewRecord()
+	}
+	file, err := os.Open(filepath.Join(filepath.Dir(realFlights), "airports.csv"))
+	if err != nil {
+		tb.Fatal(err)
 	}
 	defer file.Close()
 	lines, err := csv.NewReader(file).ReadAll()
