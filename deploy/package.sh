@@ -11,11 +11,12 @@ trap 'rm -rf "$root"' EXIT
 
 share=$root/deb/usr/share
 mkdir -p "$root/deb/DEBIAN" "$root/deb/usr/bin" "$root/deb/lib/systemd/system" "$share/doc/miracledb"
-if [ -n "${BINARY:-}" ]; then cp "$BINARY" "$root/deb/usr/bin/miracledb"; else go build -trimpath -ldflags='-s -w' -o "$root/deb/usr/bin/miracledb" ./cmd/miracledb; fi
+if [ -n "${BINARY:-}" ]; then cp "$BINARY" "$root/deb/usr/bin/miracledb"; else go build -trimpath -ldflags="-s -w -X github.com/miracledb/miracledb/server/cli.release=$version" -o "$root/deb/usr/bin/miracledb" ./cmd/miracledb; fi
 go run ./cmd/manual "$share"
 gzip -9n "$share"/man/man1/*.1
 cp deploy/miracledb.service "$root/deb/lib/systemd/system/"
 cp LICENSE "$share/doc/miracledb/copyright"
+deploy/notices.sh > "$share/doc/miracledb/THIRD_PARTY_NOTICES"
 cp -r docs README.md "$share/doc/miracledb/"
 
 cat > "$root/deb/DEBIAN/control" <<X

@@ -47,6 +47,15 @@ func TestPackage(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	notices, err := os.ReadFile(filepath.Join(root, "usr/share/doc/miracledb/THIRD_PARTY_NOTICES"))
+	for _, want := range []string{"github.com/cockroachdb/pebble/v2 v2", "Stichting DuckDB Foundation", "PostgreSQL Global Development Group", "CLDR", "@codemirror/view"} {
+		if !strings.Contains(string(notices), want) {
+			t.Errorf("the notices lack %q (%v)", want, err)
+		}
+	}
+	if text, err := exec.Command(filepath.Join(root, "usr/bin/miracledb"), "--version").Output(); err != nil || !strings.HasPrefix(string(text), "miracledb version ") {
+		t.Errorf("--version: %q, %v", text, err)
+	}
 	if os.Getuid() != 0 || exec.Command("unshare", "--mount", "true").Run() != nil {
 		t.Skip("the rest needs to be root, with mounts of its own")
 	}
