@@ -3,26 +3,41 @@ GO      ?= go
 BIN     := bin/miracledb
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.7.0
 
-.PHONY: package run build test lint check bench conformance race fuzz clean
+# Every target compiles with these flags, so that all share one build cache. They leave out debug information, which only a debugger reads:
+# stack traces and profiles do not need it. pg_query_go passes -g itself, and only GCC's -gtoggle undoes that.
+export GOFLAGS    := $(filter-out -gcflags=%,$(shell $(GO) env GOFLAGS)) -gcflags=all=-dwarf=false
+export CGO_CFLAGS := -O2 -g $(shell $(shell $(GO) env CC) -gtoggle -E -xc /dev/null >/dev/null 2>&1 && echo -gtoggle)
+VERSION ?= $(shell git log -1 --format=0.%cd+%h --date=format:%Y%m%d 2>/dev/null)
+
+.PHONY: package run build env test components lint lint-web check bench conformance race race-short fuzz clean
 
 run: build ## build, serve, stream the flights sample, print what to try
 	@$(BIN) demo
 
 build:
 	@mkdir -p bin
-	@echo "building (the first time takes two or three minutes: DuckDB and PostgreSQL's parser are compiled in)"
-	@$(GO) build -o $(BIN) ./cmd/miracledb
+	@echo "building (the first time takes several minutes: see the README)"
+	@GOGC=400 $(GO) build -ldflags='-w -X github.com/miracledb/miracledb/server/cli.release=$(VERSION)' -o $(BIN) ./cmd/miracledb
+
+env: ## after eval "$$(make -s env)", go commands share the build cache of these targets
+	@echo "export GOFLAGS='$(GOFLAGS)' CGO_CFLAGS='$(CGO_CFLAGS)'"
+
+components: ## install the libraries and tools that tests use; tests would do it one by one
+	@$(GO) run ./internal/testenv/install
 
 lint: ## format, vet and staticcheck, over tests too
 	@test -z "$$(gofmt -l cmd connectors backup features internal log processors server sql views deploy 2>/dev/null | tee /dev/stderr)" || (echo "run gofmt"; exit 1)
 	@$(GO) vet ./...
 	@$(GO) run $(STATICCHECK) ./...
 
+lint-web: ## ESLint and the type checker, over the TypeScript and Svelte files that internal/tidy/web/unchecked.txt does not list
+	@$(GO) test -count=1 -run '^TestWeb' ./internal/tidy
+
 check: lint ## lint, house rules, unit tests
 	@$(GO) test -short ./...
 
-test: ## everything a clean machine can run; says what is missing
-	@$(GO) test -timeout 40m ./...
+test: ## everything a clean machine can run; ends by listing what it skipped
+	@$(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GO) test -json -timeout 40m ./...
 
 conformance: ## the long suite: kills, cuts, thousands of generated queries, every client
 	@MIRACLEDB_CONFORMANCE=1 $(GO) test -timeout 120m ./...
@@ -38,8 +53,11 @@ fuzz: ## every fuzz target under FUZZDIR for FUZZTIME
 race: ## every test under the race detector: an hour on two cores
 	@$(GO) test -race -p 1 -timeout 60m ./...
 
-bench: build
-	@$(BIN) bench flights --data-file ../shared/data/flights-3m.parquet
+race-short: ## the log's concurrent packages under the race detector
+	@$(GO) test -race -short -timeout 10m ./internal/limit ./internal/ratelimit ./log/journal ./log/broker ./views
+
+bench: build ## FLIGHTS names a Parquet file of real flights; without it they are generated
+	@$(BIN) bench flights $(if $(FLIGHTS),--data-file $(FLIGHTS))
 	@$(BIN) bench pgbench
 	@$(BIN) bench log
 

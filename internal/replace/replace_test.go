@@ -17,7 +17,9 @@ import (
 
 func TestPebbleWithZstd(t *testing.T) {
 	o := &pebble.Options{FS: vfs.NewMem(), FormatMajorVersion: pebble.FormatNewest}
-	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.UniformDBCompressionSettings(sstable.ZstdCompression) })
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings {
+		return pebble.UniformDBCompressionSettings(sstable.ZstdCompression)
+	})
 	db, err := pebble.Open("", o)
 	if err != nil {
 		t.Fatal(err)

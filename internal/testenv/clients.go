@@ -253,6 +253,9 @@ func InstallNode(packages ...string) (dir string, err error) {
 // Mermaid is Mermaid's parser with the DOM that it asks for; the newest that run on Debian 12's Node.js.
 var Mermaid = []string{"mermaid@11.12.0", "jsdom@26.1.0"}
 
+// WebLint is ESLint and the type checker for TypeScript and Svelte.
+var WebLint = []string{"eslint@10.17.0", "@eslint/js@10.0.1", "typescript-eslint@8.77.0", "eslint-plugin-svelte@3.24.1", "typescript@5.9.3", "svelte@5.61.1", "svelte-check@4.8.1"}
+
 // KafkaJS is kafkajs with the codecs that it has not itself. None is compiled here; lz4js is not one of them because its
 // frames have dependent blocks, which Java's clients do not read.
 var KafkaJS = []string{"kafkajs@2.2.4", "kafkajs-snappy@1.1.0", "lz4-napi@2.10.0", "@bokuweb/zstd-wasm@0.0.27"}

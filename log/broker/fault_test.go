@@ -373,7 +373,7 @@ func TestLock(t *testing.T) {
 	opts := small(vfs.Default, t.TempDir())
 	start(t, opts)
 	if _, err := Check(opts); err == nil {
-		t.Skip("this process may lock a file twice")
+		t.Fatal("the directory of a running log was opened a second time")
 	} else if !errs.Is(err, errs.Unavailable) {
 		t.Fatal(err)
 	}

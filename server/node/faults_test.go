@@ -113,7 +113,7 @@ func TestDamagedLogIsRefused(t *testing.T) {
 	}
 	at := strings.Index(string(b), "xxxxxxxx")
 	if at < 0 {
-		t.Skip("the journal holds the rows compressed")
+		t.Fatal("the journal does not contain the marker")
 	}
 	b[at+100] ^= 1
 	if err := os.WriteFile(files[0], b, 0o600); err != nil {

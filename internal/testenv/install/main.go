@@ -1,4 +1,4 @@
-// Command install fills the cache of external test components: what .ci/run and `make test-components` call.
+// Command install fills the cache of external test components: what `make components` runs.
 package main
 
 import (
@@ -47,6 +47,8 @@ func main() {
 	report("Python DuckDB", path, err)
 	path, err = testenv.InstallNode(testenv.Mermaid...)
 	report("Mermaid", path, err)
+	path, err = testenv.InstallNode(testenv.WebLint...)
+	report("ESLint and the type checker", path, err)
 	path, err = testenv.InstallNode(testenv.Playwright...)
 	report("Playwright", path, err)
 	path, err = testenv.InstallNodeProject(testenv.Studio)

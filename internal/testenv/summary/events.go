@@ -1,0 +1,119 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// event is a line of "go test -json": see "go doc test2json".
+type event struct{ Action, Package, Test, Output string }
+
+type skip struct{ test, message string }
+
+// logLine is what t.Log and t.Skip print first.
+var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
+
+// follow prints the verdict of each package and the output of what failed or never ended, and returns the skipped tests.
+func follow(events io.Reader, out io.Writer) (skips []skip, err error) {
+	pending := map[string]map[string][]string{} // output by package and test
+	flush := func(pkg string) {
+		for _, test := range slices.Backward(slices.Sorted(maps.Keys(pending[pkg]))) { // the package's own output comes last
+			fmt.Fprint(out, strings.Join(pending[pkg][test], ""))
+		}
+		delete(pending, pkg)
+	}
+	for lines := bufio.NewReader(events); err == nil; {
+		var line []byte
+		line, err = lines.ReadBytes('\n')
+		var e event
+		if json.Unmarshal(line, &e) != nil {
+			fmt.Fprintf(out, "%s", line)
+			continue
+		}
+		output := pending[e.Package][e.Test]
+		switch {
+		case e.Action == "build-output":
+			fmt.Fprint(out, e.Output)
+		case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
+			if pending[e.Package] == nil {
+				pending[e.Package] = map[string][]string{}
+			}
+			pending[e.Package][e.Test] = append(output, e.Output)
+		case e.Action != "pass" && e.Action != "fail" && e.Action != "skip":
+		case e.Test == "" && e.Action == "fail":
+			flush(e.Package)
+		case e.Test == "":
+			fmt.Fprint(out, strings.Join(output[max(len(output)-1, 0):], ""))
+			delete(pending, e.Package)
+		default:
+			if e.Action == "fail" {
+				fmt.Fprint(out, strings.Join(output, ""))
+			} else if e.Action == "skip" {
+				skips = append(skips, skip{e.Package + " " + e.Test, lastMessage(output)})
+			}
+			delete(pending[e.Package], e.Test)
+		}
+	}
+	for _, pkg := range slices.Sorted(maps.Keys(pending)) {
+		flush(pkg)
+	}
+	if err == io.EOF {
+		err = nil
+	}
+	return skips, err
+}
+
+func lastMessage(output []string) string {
+	for _, line := range slices.Backward(output) {
+		if m := logLine.FindStringSubmatch(line); m != nil {
+			return m[1]
+		}
+	}
+	return ""
+}
+
+// allowance permits the skips whose message matches.
+type allowance struct {
+	message *regexp.Regexp
+	reason  string
+}
+
+// parseAllowed reads lines of the form "REGEXP => REASON".
+func parseAllowed(text string) (list []allowance, err error) {
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		pattern, reason, ok := strings.Cut(line, " => ")
+		if !ok {
+			return nil, fmt.Errorf("%q has no reason", line)
+		}
+		message, err := regexp.Compile(pattern)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, allowance{message, reason})
+	}
+	return list, nil
+}
+
+// report prints the skips, and returns how many of them are not allowed.
+func report(out io.Writer, skips []skip, allowed []allowance) (unlisted int) {
+	fmt.Fprintf(out, "\n%d tests were skipped\n", len(skips))
+	for _, s := range skips {
+		reason := "NOT LISTED"
+		if i := slices.IndexFunc(allowed, func(a allowance) bool { return a.message.MatchString(s.message) }); i >= 0 {
+			reason = allowed[i].reason
+		} else {
+			unlisted++
+		}
+		fmt.Fprintf(out, "  %s: %s [%s]\n", s.test, s.message, reason)
+	}
+	return unlisted
+}
