@@ -60,7 +60,8 @@ func functionsPage() string {
 		title, intro string
 		has          func(expr.Documentation) bool
 	}{
-		{"MiracleDB's own", "A feature is an optional package: a binary may be built without it.", func(d expr.Documentation) bool { return d.Own }},
+		{"MiracleDB's own", "A feature is an optional package: a binary may be built without it.", func(d expr.Documentation) bool { return d.Own && !d.Extension }},
+		{"Functions of PostgreSQL's extensions", "Those of uuid-ossp and a part of pgcrypto are built in.", func(d expr.Documentation) bool { return d.Extension }},
 		{"Aggregates of PostgreSQL", "", func(d expr.Documentation) bool { return !d.Own && d.Kind == "aggregate" }},
 		{"Window functions of PostgreSQL", "", func(d expr.Documentation) bool { return !d.Own && d.Kind == "window" }},
 		{"Set-returning functions of PostgreSQL", "", func(d expr.Documentation) bool { return !d.Own && d.Kind == "set" }},
@@ -112,6 +113,12 @@ func configPage() string {
 // codeLine is a SQLSTATE's constant in the library that names them.
 var codeLine = regexp.MustCompile(`(?m)^\s*(\w+)\s+Code = "(\w{5})"`)
 
+// literalCodes are the SQLSTATEs that the library has no constant for.
+var literalCodes = map[string]string{"25P03": "idle_in_transaction_session_timeout", "428C9": "generated_always", "57P05": "idle_session_timeout", "72000": "snapshot_too_old"}
+
+// literalCode finds a SQLSTATE that is written as a string: with a letter in it, as a codes.Code, or as the first argument of errs.SQL.
+var literalCode = regexp.MustCompile(`(?:codes\.Code = |errs\.SQL\()("[0-9][0-9A-Z]{4}")|= ("[0-9]{2}(?:[A-Z][0-9]{2}|[0-9][A-Z][0-9])")`)
+
 func errorsPage(t *testing.T) string {
 	t.Helper()
 	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/jeroenrinzema/psql-wire").Output()
@@ -132,6 +139,13 @@ func errorsPage(t *testing.T) string {
 	}
 	used := map[string]string{} // by state: the condition's name
 	for name := range codesInUse(t) {
+		if state, literal := strings.CutPrefix(name, `"`); literal {
+			if state = state[:5]; state > "02" {
+				if used[state] = literalCodes[state]; used[state] == "" {
+					t.Errorf("SQLSTATE %s has no name in literalCodes", state)
+				}
+			}
+		}
 		if state := names[name]; state > "02" { // those below are no errors
 			used[state] = snake(name)
 		}
@@ -165,7 +179,7 @@ func errorsPage(t *testing.T) string {
 	return b.String()
 }
 
-// codesInUse are the names of the SQLSTATEs that the code mentions, tests aside.
+// codesInUse are the names of the SQLSTATEs that the code mentions, tests aside, and the quoted codes of those without a name.
 func codesInUse(t *testing.T) map[string]bool {
 	t.Helper()
 	found := map[string]bool{}
@@ -178,7 +192,14 @@ func codesInUse(t *testing.T) map[string]bool {
 		case filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
 			return nil
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+		source, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		for _, m := range literalCode.FindAllStringSubmatch(string(source), -1) {
+			found[m[1]+m[2]] = true
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, source, 0)
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,8 @@ type Documentation struct {
 	Signatures []string
 	// Own functions are not PostgreSQL's.
 	Own bool
+	// Extension marks those own functions that PostgreSQL has in an extension.
+	Extension bool
 	// Feature is the optional package that the function comes from; "": none.
 	Feature string
 }
@@ -33,7 +35,8 @@ func Documented() []Documentation {
 		if !known {
 			i = len(out)
 			at[f.Name] = i
-			out = append(out, Documentation{Name: f.Name, Kind: kindNames[f.Kind], Own: f.OID >= firstOwnOID, Feature: featureFunctions[f.Name]})
+			out = append(out, Documentation{Name: f.Name, Kind: kindNames[f.Kind], Own: f.OID >= firstOwnOID, Feature: featureFunctions[f.Name],
+				Extension: inExtension(f.Name)})
 		}
 		out[i].Signatures = append(out[i].Signatures, f.signature())
 	}
@@ -73,4 +76,8 @@ func Keywords() []string {
 		out[i] = k[0].Str()
 	}
 	return out
+}
+
+func inExtension(name string) bool {
+	return slices.ContainsFunc(extensionFuncs, func(d def) bool { return strings.HasPrefix(d.sig, name+"(") })
 }
