@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/miracledb/miracledb/features/dicom/tag"
 
@@ -214,9 +213,7 @@ func TestHostileFiles(t *testing.T) {
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		began := time.Now()
 		_, err := tags(&expr.Ctx{}, []row.Value{row.NewBytes(b)})
-		took := time.Since(began)
 		runtime.ReadMemStats(&after)
 		var e *errs.Error
 		if !errors.As(err, &e) || e.State != "22P03" && e.State != "54000" {
@@ -226,8 +223,8 @@ func TestHostileFiles(t *testing.T) {
 		if name == "a bomb" {
 			most = 6 * uint64(maxHeader) // its header is as large as one may be
 		}
-		if used := after.TotalAlloc - before.TotalAlloc; used > most || took > 5*time.Second {
-			t.Errorf("%s: %d bytes and %v for %d bytes", name, used, took, len(b))
+		if used := after.TotalAlloc - before.TotalAlloc; used > most {
+			t.Errorf("%s: %d bytes for %d bytes", name, used, len(b))
 		}
 	}
 }

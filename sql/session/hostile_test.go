@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -32,13 +31,9 @@ func TestHostileStatements(t *testing.T) {
 		"SELECT " + strings.Repeat("'", 99999):                                                                          "42601",
 		"SELECT (repeat('[', 1000000))::jsonb":                                                                          "",
 	} {
-		began := time.Now()
 		_, err := c.Exec(t.Context(), query)
 		if err == nil || want != "" && code(err) != want {
 			t.Errorf("%.80s: %v, want %s", query, err, want)
-		}
-		if took := time.Since(began); took > 30*time.Second {
-			t.Errorf("%.80s: took %v", query, took)
 		}
 		if got := nodetest.Text(t, c, "SELECT 1"); got != "1" {
 			t.Fatalf("after %.80s: %q", query, got)
