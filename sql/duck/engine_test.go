@@ -203,16 +203,6 @@ func TestStreamAndClose(t *testing.T) {
 	}
 }
 
-func BenchmarkSelectOne(b *testing.B) {
-	e := start(b, Options{})
-	tr := sqlText("select 1", nil, row.Int4)
-	for b.Loop() {
-		if _, err := all(context.Background(), e, tr); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
 func TestSandbox(t *testing.T) {
 	secret := t.TempDir() + "/secret.csv"
 	if err := os.WriteFile(secret, []byte("a\n1\n"), 0o600); err != nil {
