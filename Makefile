@@ -53,8 +53,8 @@ fuzz: ## every fuzz target under FUZZDIR for FUZZTIME
 race: ## every test under the race detector: an hour on two cores
 	@$(GO) test -race -p 1 -timeout 60m ./...
 
-race-short: ## the log's concurrent packages under the race detector
-	@$(GO) test -race -short -timeout 10m ./internal/limit ./internal/ratelimit ./log/journal ./log/broker ./views
+race-short: ## small concurrent packages under the race detector
+	@$(GO) test -race -short -timeout 10m ./internal/limit ./internal/ratelimit ./log/journal ./views
 
 bench: build ## FLIGHTS names a Parquet file of real flights; without it they are generated
 	@$(BIN) bench flights $(if $(FLIGHTS),--data-file $(FLIGHTS))
