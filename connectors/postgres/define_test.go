@@ -28,7 +28,7 @@ func TestDebeziumTypes(t *testing.T) {
 		p.source(inserts...)
 		p.source("ALTER ROLE postgres SET datestyle = 'German'; ALTER ROLE postgres SET extra_float_digits = -5; ALTER ROLE postgres SET intervalstyle = sql_standard")
 		p.subscribe()
-		p.noticed("has type inet, which is not supported: its values are kept as text To leave the column out")
+		p.noticed("has type macaddr, which is not supported: its values are kept as text To leave the column out")
 		if reasons := p.text(p.here, "SELECT reason FROM t__rejected"); reasons != "" {
 			p.Fatal(reasons)
 		}
@@ -96,4 +96,16 @@ func TestAlterTableIsFollowed(t *testing.T) {
 		p.local("DROP VIEW reader")
 		p.equal("t")
 	})
+}
+
+// A replica that holds network addresses as text keeps those columns. New tables and columns get the source's types.
+func TestNetworkAddresses(t *testing.T) {
+	p := newPair(t)
+	const rows = "INSERT INTO old VALUES ('%s', '{10/8,::1}'); INSERT INTO new SELECT * FROM old ON CONFLICT DO NOTHING"
+	p.source("CREATE TABLE old (a inet PRIMARY KEY, n cidr[]); CREATE TABLE new (LIKE old INCLUDING ALL)", fmt.Sprintf(rows, "10.0.0.10"))
+	p.local("CREATE TABLE old (a text PRIMARY KEY, n text)")
+	p.subscribe()
+	p.source(fmt.Sprintf(rows, "10.0.0.9/8"), "ALTER TABLE old ADD later inet DEFAULT '::1'", "UPDATE old SET a = a + 1; UPDATE new SET a = a + 1")
+	p.equal("old", "new")
+	p.await(p.here, "SELECT DISTINCT pg_typeof(old.a), pg_typeof(old.n), pg_typeof(later), pg_typeof(new.a), pg_typeof(new.n) FROM old, new", "text|text|inet|inet|cidr[]")
 }

@@ -26,10 +26,6 @@ type typeKey struct {
 	mod int32
 }
 
-// sameTypes are the built-in types that mean the same on both sides. Types such as regclass do not: their values name objects of the source.
-var sameTypes = []row.OID{row.Bool, row.Bytea, row.Char, row.Name, row.Int2, row.Int4, row.Int8, row.Oid, row.Float4, row.Float8, row.Numeric,
-	row.Text, row.BPChar, row.VarChar, row.Date, row.Time, row.TimeTZ, row.Timestamp, row.TimestampTZ, row.Interval, row.UUID, row.JSON, row.JSONB}
-
 // typeOf maps a type of the source, and creates the enums and domains that are missing.
 func (d *definer) typeOf(ctx context.Context, oid uint32, mod int32) (localType, error) {
 	if t, ok := d.types[typeKey{oid, mod}]; ok {
@@ -39,7 +35,7 @@ func (d *definer) typeOf(ctx context.Context, oid uint32, mod int32) (localType,
 	t := localType{name: "text", base: "text", oid: row.Text, lacking: true}
 	switch {
 	case err != nil:
-	case slices.Contains(sameTypes, row.OID(oid)):
+	case row.T(row.OID(oid)).Has(row.Portable):
 		t = localType{name: st.Text, base: st.Text, oid: row.OID(oid)}
 	case st.Element != 0:
 		var e localType

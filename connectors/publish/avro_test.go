@@ -63,10 +63,10 @@ func TestAvro(t *testing.T) {
 // A stream over the topic reads the values that the table has.
 func TestTypesComeBack(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
-	const columns = "id int, a bool, b int2, c int8, d float4, e float8, f numeric, g bytea, h date, i time, j timestamp, k timestamptz, l uuid, m interval, n int[], o mood"
+	const columns = "id int, a bool, b int2, c int8, d float4, e float8, f numeric, g bytea, h date, i time, j timestamp, k timestamptz, l uuid, m interval, n int[], o mood, p inet, q cidr[]"
 	nodetest.Exec(t, c, "CREATE TYPE mood AS ENUM ('sad', 'ok')", "CREATE TABLE t ("+columns+", PRIMARY KEY (id))", "INSERT INTO t VALUES (1)",
 		`INSERT INTO t VALUES (2, true, -2, 9007199254740993, 1.5, 'NaN', 'NaN', '\x00ff', '1969-01-02', '03:04:05.678901', '2026-01-02 03:04:05.678901', now(),
-			gen_random_uuid(), '1 mon 2 days', '{{1,NULL},{3,4}}', 'ok')`)
+			gen_random_uuid(), '1 mon 2 days', '{{1,NULL},{3,4}}', 'ok', '::1/64', '{1.2.3.4}')`)
 	for _, format := range []string{"avro", "json"} {
 		nodetest.Exec(t, c, fmt.Sprintf("CREATE TABLE in_%s (%s) WITH (append_only, format = '%[1]s');"+
 			"CREATE PUBLICATION as_%[1]s FOR TABLE t WITH (topic = in_%[1]s, format = '%[1]s')", format, columns))

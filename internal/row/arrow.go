@@ -14,12 +14,6 @@ import (
 // TypeKey is the key of the Arrow field metadata that holds a column's PostgreSQL type as "oid:typmod".
 const TypeKey = "pgtype"
 
-var (
-	timestampUTC = &arrow.TimestampType{Unit: arrow.Microsecond, TimeZone: "UTC"}
-	timestampAny = &arrow.TimestampType{Unit: arrow.Microsecond}
-	uuidArrow    = &arrow.FixedSizeBinaryType{ByteWidth: 16}
-)
-
 // decimalNaN stands for NaN in a decimal128 column: the one value that no precision can hold. (numeric(p,s) has NaN, but no
 // infinities.)
 var decimalNaN = decimal128.New(math.MinInt64, 0)
@@ -33,50 +27,12 @@ func isDecimal(t Type) (precision, scale int32, ok bool) {
 	return p, s, ok && p <= 38 && s >= 0 && s <= p
 }
 
-// ArrowType is how a column of type t is held in Arrow:
-//
-//	bool bool · int2 int16 · int4 int32 · int8, oid, xid, reg*, enums int64 · float4 float32 · float8 float64
-//	numeric(p<=38, 0<=s<=p) decimal128(p,s), NaN as the least 128-bit number · other numerics utf8 of the canonical text
-//	text types, json, jsonb utf8 · bytea binary · uuid fixed_size_binary(16)
-//	date date32 · time time64[us] · timestamp timestamp[us] · timestamptz timestamp[us, UTC], ±infinity as the extremes
-//	interval month_day_nano · arrays and all others utf8 of PostgreSQL's text
+// ArrowType is how a column of type t is held in Arrow. Pseudo-types are held in their text form.
 func ArrowType(t Type) arrow.DataType {
-	switch t.OID {
-	case Bool:
-		return arrow.FixedWidthTypes.Boolean
-	case Int2:
-		return arrow.PrimitiveTypes.Int16
-	case Int4:
-		return arrow.PrimitiveTypes.Int32
-	case Int8, Oid, TID, XID, CID, RegProc, RegOper, RegClass, RegType, RegNamespace, RegRole:
-		return arrow.PrimitiveTypes.Int64
-	case Float4:
-		return arrow.PrimitiveTypes.Float32
-	case Float8:
-		return arrow.PrimitiveTypes.Float64
-	case Numeric:
-		if p, s, ok := isDecimal(t); ok {
-			return &arrow.Decimal128Type{Precision: p, Scale: s}
-		}
-	case Bytea:
-		return arrow.BinaryTypes.Binary
-	case UUID:
-		return uuidArrow
-	case Date:
-		return arrow.FixedWidthTypes.Date32
-	case Time:
-		return arrow.FixedWidthTypes.Time64us
-	case Timestamp:
-		return timestampAny
-	case TimestampTZ:
-		return timestampUTC
-	case Interval:
-		return arrow.FixedWidthTypes.MonthDayNanoInterval
+	if d := Describe(t.OID); d != nil {
+		return d.arrow(t)
 	}
-	if IsEnum(t.OID) {
-		return arrow.PrimitiveTypes.Int64
-	}
-	return arrow.BinaryTypes.String
+	return arrowText(t)
 }
 
 // BeforeKey is the metadata key of Column.Before.

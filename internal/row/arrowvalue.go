@@ -55,9 +55,12 @@ func appendString(b *array.StringBuilder, t Type, v Value) {
 		b.Append(v.s)
 		return
 	}
-	var buf [64]byte
-	text := AppendText(buf[:0], t, v)
-	b.BinaryBuilder.Append(text)
+	if v.kind == KindNumeric { // without a descriptor's indirect call, buf stays on the stack
+		var buf [64]byte
+		b.BinaryBuilder.Append(v.AppendNumeric(buf[:0]))
+		return
+	}
+	b.BinaryBuilder.Append(AppendText(make([]byte, 0, 64), t, v))
 }
 
 func appendDecimal(b *array.Decimal128Builder, t Type, v Value) {
@@ -122,16 +125,14 @@ func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b))
 
 func fromString(t Type, s string) Value {
 	switch KindOf(t.OID) {
-	case KindText:
+	case KindText, KindRecord, KindNull: // the last two have no input function
 		return Value{kind: KindText, s: s}
-	case KindList, KindNumeric, KindTimeTZ:
-		v, err := Format{}.parse(Type{OID: t.OID}, strings.Clone(s))
-		if err != nil {
-			return Null
-		}
-		return v
 	}
-	return Value{kind: KindText, s: s}
+	v, err := Format{}.parse(t.WithoutMod(), strings.Clone(s))
+	if err != nil {
+		return Null
+	}
+	return v
 }
 
 // Copy appends entry i of arr to a builder of the same Arrow type, without making a Value.

@@ -12,67 +12,14 @@ import (
 // AppendBinary appends v, of type t, in PostgreSQL's binary wire format (the type's send function). NULL appends nothing.
 // Types without one (void, aclitem) give their text.
 func AppendBinary(dst []byte, t Type, v Value) []byte {
-	be := binary.BigEndian
-	switch v.kind {
-	case KindNull:
+	switch {
+	case v.kind == KindNull:
 		return dst
-	case KindBool:
-		return append(dst, byte(v.n))
-	case KindInt:
-		if IsEnum(t.OID) {
-			return append(dst, labelOf(t.OID, v.n)...)
-		}
-		switch t.OID {
-		case Int2:
-			return be.AppendUint16(dst, uint16(v.n))
-		case Int8:
-			return be.AppendUint64(dst, uint64(v.n))
-		case TID:
-			return be.AppendUint16(be.AppendUint32(dst, uint32(v.n>>16)), uint16(v.n))
-		}
-		return be.AppendUint32(dst, uint32(v.n))
-	case KindFloat:
-		if t.OID == Float4 {
-			return be.AppendUint32(dst, math.Float32bits(float32(v.Float())))
-		}
-		if v.IsNaN() {
-			return be.AppendUint64(dst, 0x7ff8<<48)
-		}
-		return be.AppendUint64(dst, uint64(v.n))
-	case KindNumeric:
-		return appendNumericBinary(dst, v)
-	case KindDate:
-		if v.IsInf() == 0 {
-			return be.AppendUint32(dst, uint32(v.n-postgresEpoch))
-		}
-		return be.AppendUint32(dst, uint32(v.n))
-	case KindTime:
-		return be.AppendUint64(dst, uint64(v.n))
-	case KindTimeTZ:
-		return be.AppendUint32(be.AppendUint64(dst, uint64(v.n)), uint32(v.a))
-	case KindTimestamp:
-		if v.IsInf() == 0 {
-			return be.AppendUint64(dst, uint64(v.n-postgresEpoch*microsPerDay))
-		}
-		return be.AppendUint64(dst, uint64(v.n))
-	case KindList:
-		return appendListBinary(dst, t, v)
-	case KindRecord:
-		dst = be.AppendUint32(dst, uint32(len(v.List())))
-		for _, x := range v.List() {
-			et := typeOf(x)
-			dst = appendFieldBinary(be.AppendUint32(dst, uint32(et.OID)), et, x)
-		}
-		return dst
-	case KindText:
-		if t.OID == JSONB || t.OID == JSONPath {
-			dst = append(dst, 1)
-		}
-		if t.OID == Char && v.s == "" {
-			return append(dst, 0)
-		}
+	case v.kind == KindInt && t.OID == Int4:
+		return binary.BigEndian.AppendUint32(dst, uint32(v.n))
 	}
-	return append(dst, v.s...) // text, bytea, uuid, interval
+	d, t := DescribeValue(t, v)
+	return d.binary.append(dst, t, v)
 }
 
 // appendFieldBinary appends length and value; -1 is NULL.
@@ -151,7 +98,7 @@ func appendListBinary(dst []byte, t Type, v Value) []byte {
 	for x := v; x.kind == KindList && len(x.List()) > 0; x = x.List()[0] {
 		dims = append(dims, len(x.List()))
 		if t.OID == AnyArray && x.List()[0].kind != KindList {
-			e = TypeOfKind(x.List()[0].kind)
+			e = x.List()[0].Type()
 		}
 	}
 	low := uint32(1)
@@ -196,117 +143,22 @@ func badBinary(t Type) error {
 }
 
 func parseBinary(t Type, b []byte) (Value, error) {
-	be := binary.BigEndian
-	if IsEnum(t.OID) {
-		return parseLabel(t.OID, string(b), false)
-	}
-	kind := KindOf(t.OID)
-	if want := binaryWidth(t, kind); want != 0 && len(b) != want {
+	d := Describe(t.OID)
+	switch {
+	case d == nil:
+		return noBinaryInput(t, b)
+	case d.binarySize() > 0 && len(b) != d.binarySize():
 		return Null, badBinary(t)
 	}
-	switch kind {
-	case KindBool:
-		return NewBool(b[0] != 0), nil
-	case KindInt:
-		switch len(b) {
-		case 2:
-			return NewInt(int64(int16(be.Uint16(b)))), nil
-		case 8:
-			return NewInt(int64(be.Uint64(b))), nil
-		case 6:
-			return NewInt(int64(be.Uint32(b))<<16 | int64(be.Uint16(b[4:]))), nil
-		}
-		if t.OID == Int4 {
-			return NewInt(int64(int32(be.Uint32(b)))), nil
-		}
-		return NewInt(int64(be.Uint32(b))), nil
-	case KindFloat:
-		if t.OID == Float4 {
-			return NewFloat(float64(math.Float32frombits(be.Uint32(b)))), nil
-		}
-		return NewFloat(math.Float64frombits(be.Uint64(b))), nil
-	case KindNumeric:
-		return parseNumericBinary(t, b)
-	case KindDate:
-		return dateFromWire(int32(be.Uint32(b)))
-	case KindTime:
-		n := int64(be.Uint64(b))
-		if n < 0 || n > microsPerDay {
-			return Null, errs.SQL(codes.DatetimeFieldOverflow, "time out of range")
-		}
-		return NewTime(n), nil
-	case KindTimeTZ:
-		n, west := int64(be.Uint64(b)), int32(be.Uint32(b[8:]))
-		if n < 0 || n > microsPerDay {
-			return Null, errs.SQL(codes.DatetimeFieldOverflow, "time out of range")
-		}
-		if west <= -16*3600 || west >= 16*3600 {
-			return Null, errs.SQL(codes.InvalidTimeZoneDisplacementValue, "time zone displacement out of range")
-		}
-		return NewTimeTZ(n, west), nil
-	case KindTimestamp:
-		return timestampFromWire(int64(be.Uint64(b)))
-	case KindInterval, KindUUID, KindBytes:
-		return Value{kind: kind, s: string(b)}, nil
-	case KindText:
-		return parseTextBinary(t, b)
-	case KindList:
-		return parseListBinary(t, b)
-	}
-	return Null, errs.SQL(codes.FeatureNotSupported, "no binary input function available for type %s", t)
+	return d.binary.parse(t, b)
 }
 
-func binaryWidth(t Type, kind Kind) int {
-	switch kind {
-	case KindBool:
-		return 1
-	case KindInt, KindFloat, KindDate, KindTime, KindTimestamp, KindTimeTZ, KindInterval, KindUUID:
-		if info, ok := Info(t.OID); ok {
-			return int(info.Len)
-		}
+// binarySize is the length of every value in the binary format; not positive: it varies. Of the texts only "char" is sent at its typlen.
+func (d *Descriptor) binarySize() int {
+	if d.Info == nil || d.Kind == KindNull || d.Kind == KindText && d.OID != Char {
+		return 0
 	}
-	return 0
-}
-
-func dateFromWire(n int32) (Value, error) {
-	if n == math.MaxInt32 || n == math.MinInt32 {
-		return NewDate(int64(n)), nil
-	}
-	days := int64(n) + postgresEpoch
-	if days < minDate || days > maxDate {
-		return Null, errs.SQL(codes.DatetimeFieldOverflow, "date out of range")
-	}
-	return NewDate(days), nil
-}
-
-func timestampFromWire(n int64) (Value, error) {
-	const epoch = postgresEpoch * microsPerDay
-	if n == math.MaxInt64 || n == math.MinInt64 {
-		return NewTimestamp(n), nil
-	}
-	if n > maxTimestamp-epoch || n < minTimestamp-epoch {
-		return Null, errs.SQL(codes.DatetimeFieldOverflow, "timestamp out of range")
-	}
-	return NewTimestamp(n + epoch), nil
-}
-
-func parseTextBinary(t Type, b []byte) (Value, error) {
-	switch t.OID {
-	case JSONB, JSONPath:
-		if len(b) == 0 || b[0] != 1 {
-			return Null, errs.SQL(codes.InvalidBinaryRepresentation, "unsupported %s version number", t)
-		}
-		b = b[1:]
-	case Char:
-		if len(b) != 1 {
-			return Null, badBinary(t)
-		}
-		if b[0] == 0 {
-			return NewText(""), nil
-		}
-		return NewText(string(b)), nil
-	}
-	return Format{}.parse(Type{OID: t.OID}, string(b))
+	return int(d.Info.Len)
 }
 
 func parseNumericBinary(t Type, b []byte) (Value, error) {
@@ -382,7 +234,7 @@ func parseListBinary(t Type, b []byte) (Value, error) {
 		}
 		total *= dims[i]
 	}
-	r := listReader{b: b[8*n:], t: t, e: Type{OID: e.OID}}
+	r := listReader{b: b[8*n:], t: t, e: e.WithoutMod()}
 	v := NewList(nil)
 	if n > 0 && total > 0 {
 		v = r.list(dims)

@@ -10,15 +10,6 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// NewUUID makes a uuid.
-func NewUUID(b [16]byte) Value { return Value{kind: KindUUID, s: string(b[:])} }
-
-// UUID is the value of a KindUUID.
-func (v Value) UUID() (b [16]byte) {
-	copy(b[:], v.s)
-	return b
-}
-
 // NewTimeTZ makes a timetz from microseconds since midnight and the zone in seconds west of UTC.
 func NewTimeTZ(micros int64, west int32) Value { return Value{kind: KindTimeTZ, n: micros, a: west} }
 
@@ -173,19 +164,25 @@ func (v Value) AsFloat() float64 {
 // CompareTyped is Compare for values of type t: character(n) ignores trailing blanks, jsonb has PostgreSQL's own order.
 func CompareTyped(t Type, a, b Value) int {
 	if a.kind == b.kind {
-		switch {
-		case a.kind == KindText && t.OID == BPChar:
-			return strings.Compare(strings.TrimRight(a.s, " "), strings.TrimRight(b.s, " "))
-		case a.kind == KindText && t.OID == JSONB:
-			if a.s == b.s {
-				return 0
+		switch a.kind {
+		case KindText:
+			if o := orderOf(t); o != nil && a.s != b.s {
+				return strings.Compare(o.sortKey(a.s), o.sortKey(b.s))
 			}
-			return bytes.Compare(appendJSONBKey(nil, a.s), appendJSONBKey(nil, b.s))
-		case a.kind == KindList:
+			return strings.Compare(a.s, b.s)
+		case KindList:
 			return compareLists(t, a.List(), b.List())
 		}
 	}
 	return Compare(a, b)
+}
+
+// orderOf returns the order of a type whose texts do not sort by their bytes, or nil.
+func orderOf(t Type) *order {
+	if t.OID >= builtinOIDs || descriptors[t.OID] == nil {
+		return nil
+	}
+	return descriptors[t.OID].order
 }
 
 // CompareFloat orders floats as PostgreSQL does: NaN equals NaN and is above Infinity; -0 equals 0.
@@ -294,11 +291,8 @@ func HashTyped(t Type, v Value) uint64 {
 		}
 		return h
 	case KindText:
-		switch t.OID {
-		case BPChar:
-			return xxh3.HashString(strings.TrimRight(v.s, " "))
-		case JSONB:
-			return xxh3.Hash(appendJSONBKey(nil, v.s))
+		if o := orderOf(t); o != nil {
+			return xxh3.HashString(o.sortKey(v.s))
 		}
 	}
 	return xxh3.HashString(v.s)

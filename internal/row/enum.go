@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -24,6 +25,18 @@ const (
 	firstEnum OID = 0x40000000
 	endEnum   OID = 0x60000000
 )
+
+// enumDescriptor describes every enum.
+var enumDescriptor Descriptor
+
+func init() {
+	send := func(dst []byte, t Type, v Value) []byte { return append(dst, labelOf(t.OID, v.n)...) }
+	enumDescriptor = Descriptor{Kind: KindInt, JSON: JSONString, Traits: ArrowEquality | Analytical | TextKey, arrow: arrowAs(arrow.PrimitiveTypes.Int64),
+		text: textCodec{
+			func(f Format, t Type, s string) (Value, error) { return parseLabel(t.OID, s, f.Former) },
+			func(_ Format, dst []byte, t Type, v Value) []byte { return send(dst, t, v) }},
+		binary: binaryCodec{func(t Type, b []byte) (Value, error) { return parseLabel(t.OID, string(b), false) }, send}}
+}
 
 // EnumOID makes the OID of a new enum of 28 random bits.
 func EnumOID(random uint32) OID { return firstEnum | OID(random&0x0fffffff)<<1 }
@@ -127,37 +140,12 @@ func labelOf(oid OID, n int64) string {
 	return ""
 }
 
-// Labelled gives an enum's value its type, for a place where no type stands beside it: a field of a record.
-func Labelled(t Type, v Value) Value {
-	switch e := t.Element(); {
-	case v.kind == KindInt && IsEnum(t.OID):
-		v.a = int32(t.OID)
-	case v.kind == KindList && IsEnum(e.OID):
-		list := make([]Value, len(v.List()))
-		for i, x := range v.List() {
-			if list[i] = Labelled(e, x); x.kind == KindList {
-				list[i] = Labelled(t, x)
-			}
-		}
-		return NewList(list)
-	}
-	return v
-}
-
 // EnumText is the label of an enum's value; ok is false for another value.
 func EnumText(t Type, v Value) (label string, ok bool) {
 	if v.kind != KindInt || v.a == 0 && !IsEnum(t.OID) {
 		return "", false
 	}
 	return v.Text(t), true
-}
-
-// typeOf is the type that a value without one is written as.
-func typeOf(v Value) Type {
-	if v.kind == KindInt && v.a != 0 {
-		return T(OID(v.a))
-	}
-	return TypeOfKind(v.kind)
 }
 
 // quoteType quotes a type's name where SQL needs it.

@@ -87,11 +87,10 @@ func appendKey(dst []byte, t Type, v Value) []byte {
 		}
 		return append(dst, keyEnd)
 	case KindText:
-		switch t.OID {
-		case BPChar:
-			return appendEscaped(dst, trimBlanks(v.s))
-		case JSONB:
-			return appendJSONBKey(dst, v.s)
+		if o := orderOf(t); o != nil && o.delimited {
+			return append(dst, o.sortKey(v.s)...)
+		} else if o != nil {
+			return appendEscaped(dst, o.sortKey(v.s))
 		}
 	}
 	return appendEscaped(dst, v.s)
@@ -288,9 +287,15 @@ func (r *keyReader) value(t Type, depth int) Value {
 	case KindBytes:
 		return Value{kind: KindBytes, s: r.escaped()}
 	case KindText:
-		if t.OID != JSONB {
+		if o := orderOf(t); o == nil || !o.delimited {
 			return NewText(r.escaped())
 		}
+	case KindExtended:
+		v, ok := storedExtended(Describe(t.OID).extended.layout, r.escaped())
+		if !ok {
+			r.fail()
+		}
+		return v
 	}
 	r.err = errs.New(errs.Unsupported, "a key of type %s cannot be read back", t)
 	return Null

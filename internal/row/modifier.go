@@ -42,40 +42,44 @@ func WithModifiers(oid OID, mods []int32) (Type, error) {
 	if len(mods) == 0 {
 		return t, nil
 	}
-	switch oid {
-	case Numeric:
-		return numericModifiers(mods)
-	case VarChar, BPChar:
-		name := "varchar"
-		if oid == BPChar {
-			name = "char"
-		}
-		if len(mods) != 1 {
-			return t, errs.SQL(codes.InvalidParameterValue, "invalid type modifier")
-		}
-		if mods[0] < 1 {
-			return t, errs.SQL(codes.InvalidParameterValue, "length for type %s must be at least 1", name)
-		}
-		if mods[0] > 10485760 {
-			return t, errs.SQL(codes.InvalidParameterValue, "length for type %s cannot exceed 10485760", name)
-		}
-		return t.WithTypMod(mods[0] + varHeader), nil
-	case Time, TimeTZ, Timestamp, TimestampTZ:
-		if len(mods) != 1 {
-			return t, errs.SQL(codes.InvalidParameterValue, "invalid type modifier")
-		}
-		if mods[0] < 0 {
-			return t, errs.SQL(codes.InvalidParameterValue, "%s(%d) precision must not be negative", strings.ToUpper(typeByOID[oid].Name), mods[0])
-		}
-		return t.WithTypMod(min(mods[0], 6)), nil
-	case Interval:
-		// The grammar gives the range, then the precision.
-		if len(mods) == 1 {
-			return t.WithTypMod(intervalFull<<16 | min(mods[0], 6)&0xffff), nil
-		}
-		return t, errs.SQL(codes.InvalidParameterValue, "invalid INTERVAL type modifier")
+	if d := Describe(oid); d != nil && d.modifier != nil {
+		return d.modifier.parse(oid, mods)
 	}
 	return t, errs.SQL(codes.Syntax, "type modifier is not allowed for type \"%s\"", t.String())
+}
+
+func lengthModifier(oid OID, mods []int32) (Type, error) {
+	t, name := T(oid), "varchar"
+	if oid == BPChar {
+		name = "char"
+	}
+	switch {
+	case len(mods) != 1:
+		return t, errs.SQL(codes.InvalidParameterValue, "invalid type modifier")
+	case mods[0] < 1:
+		return t, errs.SQL(codes.InvalidParameterValue, "length for type %s must be at least 1", name)
+	case mods[0] > 10485760:
+		return t, errs.SQL(codes.InvalidParameterValue, "length for type %s cannot exceed 10485760", name)
+	}
+	return t.WithTypMod(mods[0] + varHeader), nil
+}
+
+func precisionModifier(oid OID, mods []int32) (Type, error) {
+	switch t := T(oid); {
+	case len(mods) != 1:
+		return t, errs.SQL(codes.InvalidParameterValue, "invalid type modifier")
+	case mods[0] < 0:
+		return t, errs.SQL(codes.InvalidParameterValue, "%s(%d) precision must not be negative", strings.ToUpper(typeByOID[oid].Name), mods[0])
+	}
+	return T(oid).WithTypMod(min(mods[0], 6)), nil
+}
+
+// intervalModifier reads a precision. IntervalType reads the fields.
+func intervalModifier(oid OID, mods []int32) (Type, error) {
+	if len(mods) != 1 {
+		return T(oid), errs.SQL(codes.InvalidParameterValue, "invalid INTERVAL type modifier")
+	}
+	return T(oid).WithTypMod(intervalFull<<16 | min(mods[0], 6)&0xffff), nil
 }
 
 func numericModifiers(mods []int32) (Type, error) {
@@ -168,9 +172,6 @@ func (t Type) interval() (fields, precision int32) {
 }
 
 func intervalTypeString(t Type) string {
-	if t.Mod == 0 {
-		return "interval"
-	}
 	fields, _ := t.interval()
 	s := "interval"
 	if fields != intervalFull {

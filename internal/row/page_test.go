@@ -14,6 +14,7 @@ func TestPagesShowTheBytes(t *testing.T) {
 		{"boolean", "true"}, {"integer", "-1"}, {"integer", "258"}, {"float8", "-1.5"}, {"numeric", "12.50"}, {"numeric", "-0.3"}, {"text", "a"},
 		{"bytea", `\x6100`}, {"date", "2000-01-01"}, {"timestamptz", "1970-01-01 00:00:01+00"}, {"timetz", "00:00:01+01"}, {"interval", "1 mon 1 day"},
 		{"uuid", "00112233-4455-6677-8899-aabbccddeeff"}, {"integer[]", "{1,NULL}"}, {"integer[]", "{{1},{2}}"}, {"jsonb", `{"a": 1}`},
+		{"inet", "10.1.2.3/16"},
 	}
 	for _, e := range examples {
 		typ, ok := TypeByName(e.typ)

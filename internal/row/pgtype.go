@@ -2,7 +2,6 @@ package row
 
 import (
 	_ "embed"
-	"fmt"
 	"strconv"
 	"strings"
 )
@@ -126,36 +125,6 @@ func (t Type) Array() Type {
 	return Type{}
 }
 
-// typeAliases are the names that PostgreSQL's grammar gives to types, beside typname.
-var typeAliases = map[string]OID{
-	"boolean": Bool, "smallint": Int2, "integer": Int4, "int": Int4, "bigint": Int8,
-	"real": Float4, "float": Float8, "double precision": Float8, "decimal": Numeric, "dec": Numeric,
-	"character varying": VarChar, "char varying": VarChar, "national character varying": VarChar, "nchar varying": VarChar,
-	"character": BPChar, "char": BPChar, "nchar": BPChar, "national character": BPChar, "national char": BPChar,
-	"string": Text, "time without time zone": Time, "time with time zone": TimeTZ,
-	"timestamp without time zone": Timestamp, "timestamp with time zone": TimestampTZ,
-	"\"char\"": Char,
-}
-
-// supportedTypes are the scalar types that a column, parameter or expression may have.
-var supportedTypes = func() map[OID]bool {
-	m := map[OID]bool{}
-	for _, oid := range []OID{Bool, Bytea, Char, Name, Int8, Int2, Int2Vector, Int4, RegProc, Text, Oid, TID, XID, CID, OidVector, JSON,
-		PgNodeTree, Float4, Float8, Unknown, BPChar, VarChar, Date, Time, Timestamp, TimestampTZ, Interval, TimeTZ, Numeric,
-		RegOper, RegClass, RegType, RegNamespace, RegRole, UUID, JSONB, JSONPath, Record, AnyArray, Void, AclItem} {
-		m[oid] = true
-	}
-	return m
-}()
-
-// Supported reports whether values of oid can be held: a scalar of type.go, or an array of one.
-func Supported(oid OID) bool {
-	if supportedTypes[oid] || EnumOf(oid&^1) != nil {
-		return true
-	}
-	return supportedTypes[ElementOf(oid)]
-}
-
 // TypeByName finds a supported type by any name that PostgreSQL knows for it: typname ("int4", "_int4"), the SQL names
 // ("integer", "character varying", "timestamp with time zone"), a modifier ("numeric(10,2)", "timestamp(3) with time
 // zone", "interval day to second(3)") and array brackets ("text[]", "int4 array"). The name is folded to lower case.
@@ -232,45 +201,14 @@ func (t Type) String() string {
 	if e := t.Element(); e.OID != 0 && t.OID != Int2Vector && t.OID != OidVector {
 		return e.String() + "[]"
 	}
-	switch t.OID {
-	case 0:
+	switch d := Describe(t.OID); {
+	case t.OID == 0:
 		return "-"
-	case Bool:
-		return "boolean"
-	case Int2:
-		return "smallint"
-	case Int4:
-		return "integer"
-	case Int8:
-		return "bigint"
-	case Float4:
-		return "real"
-	case Float8:
-		return "double precision"
-	case Char:
-		return `"char"`
-	case BPChar:
-		if n, ok := t.Length(); ok {
-			return fmt.Sprintf("character(%d)", n)
-		}
-		if t.Mod == 0 {
-			return "bpchar"
-		}
-		return "character"
-	case VarChar:
-		if n, ok := t.Length(); ok {
-			return fmt.Sprintf("character varying(%d)", n)
-		}
-		return "character varying"
-	case Numeric:
-		if p, s, ok := t.PrecisionScale(); ok {
-			return fmt.Sprintf("numeric(%d,%d)", p, s)
-		}
-		return "numeric"
-	case Time, TimeTZ, Timestamp, TimestampTZ:
-		return t.timeString()
-	case Interval:
-		return intervalTypeString(t)
+	case d == nil:
+	case d.modifier != nil && t.Mod != 0:
+		return d.modifier.name(t)
+	case d.sqlName != "":
+		return d.sqlName
 	}
 	if info, ok := Info(t.OID); ok {
 		if info.Kind == 'e' {
@@ -279,18 +217,4 @@ func (t Type) String() string {
 		return info.Name
 	}
 	return "???"
-}
-
-func (t Type) timeString() string {
-	name, zone := "timestamp", " without time zone"
-	if t.OID == Time || t.OID == TimeTZ {
-		name = "time"
-	}
-	if t.OID == TimeTZ || t.OID == TimestampTZ {
-		zone = " with time zone"
-	}
-	if t.Mod != 0 {
-		return fmt.Sprintf("%s(%d)%s", name, t.TypMod(), zone)
-	}
-	return name + zone
 }

@@ -47,6 +47,8 @@ func appendValue(dst []byte, v Value) []byte {
 			dst = appendValue(dst, x)
 		}
 		return dst
+	case KindExtended:
+		return appendBytes(binary.AppendUvarint(append(dst, byte(v.kind)), uint64(v.a)), v.s)
 	}
 	return appendBytes(append(dst, byte(v.kind)), v.s)
 }
@@ -222,9 +224,22 @@ func (r *rowReader) value(depth int) Value {
 			list = append(list, r.value(depth+1))
 		}
 		return Value{kind: kind, list: &list}
+	case KindExtended:
+		layout := OID(min(r.uvarint(), math.MaxUint32))
+		if v, ok := storedExtended(layout, r.text(r.count())); ok && more == 0 {
+			return v
+		}
 	}
 	r.fail()
 	return Null
+}
+
+// storedExtended makes a value of bytes from a row or key. ok is false when the layout is unknown or the bytes are not valid in it.
+func storedExtended(layout OID, s string) (v Value, ok bool) {
+	if d := Describe(layout); d == nil || d.extended == nil || d.extended.layout != layout || !d.extended.valid(s) {
+		return Null, false
+	}
+	return Value{kind: KindExtended, a: int32(layout), s: s}, true
 }
 
 func (r *rowReader) numeric(big bool) Value {
@@ -270,6 +285,9 @@ func (r *rowReader) skip(depth int) {
 		r.take(16)
 	case KindText, KindBytes:
 		r.take(r.count())
+	case KindExtended:
+		r.uvarint()
+		r.take(r.count())
 	case KindList, KindRecord:
 		n := r.count()
 		if depth >= maxListDepth {
@@ -278,7 +296,5 @@ func (r *rowReader) skip(depth int) {
 		for ; n > 0 && r.err == nil; n-- {
 			r.skip(depth + 1)
 		}
-	default:
-		r.fail()
 	}
 }

@@ -1,7 +1,6 @@
 package row
 
 import (
-	"encoding/hex"
 	"math"
 	"strconv"
 	"strings"
@@ -77,68 +76,13 @@ func plainASCII(s string) bool {
 }
 
 // NamesObjects reports whether the text of t's values goes through Format.Objects.
-func (t Type) NamesObjects() bool { return named(t.OID) || named(t.Element().OID) }
+func (t Type) NamesObjects() bool { return t.Has(NamesObject) || t.Element().Has(NamesObject) }
 
 func (f Format) parse(t Type, s string) (Value, error) {
-	switch t.OID {
-	case Bool:
-		return parseBool(s)
-	case Int2:
-		return parseInt(s, 16, "smallint")
-	case Int4:
-		return parseInt(s, 32, "integer")
-	case Int8:
-		return parseInt(s, 64, "bigint")
-	case RegProc, RegOper, RegClass, RegType, RegNamespace, RegRole:
-		if f.Objects == nil {
-			return parseOID(s)
-		}
-		n, err := f.Objects.ObjectID(t.OID, s)
-		return NewInt(n), err
-	case Oid, XID, CID:
-		return parseOID(s)
-	case TID:
-		return parseTID(s)
-	case Float4:
-		return parseFloat(s, 32, "real")
-	case Float8:
-		return parseFloat(s, 64, "double precision")
-	case Numeric:
-		return NumericFromString(s)
-	case Text, VarChar, BPChar, Name, Char, Unknown, JSONPath, PgNodeTree, AclItem:
-		return parseString(t.OID, s)
-	case JSON:
-		if err := checkUTF8(s); err != nil {
-			return Null, err
-		}
-		return NewText(s), CheckJSON(s)
-	case JSONB:
-		if err := checkUTF8(s); err != nil {
-			return Null, err
-		}
-		n, err := NormalizeJSONB(s)
-		if err != nil {
-			return Null, err
-		}
-		return NewText(n), nil
-	case Bytea:
-		return parseBytea(s)
-	case UUID:
-		return parseUUID(s)
-	case Date, Time, TimeTZ, Timestamp, TimestampTZ:
-		return f.parseDateTime(t.OID, s)
-	case Interval:
-		return parseInterval(t, s)
-	case Int2Vector, OidVector:
-		return f.parseVector(t, s)
+	if d := Describe(t.OID); d != nil {
+		return d.text.parse(f, t, s)
 	}
-	if IsEnum(t.OID) {
-		return parseLabel(t.OID, s, f.Former)
-	}
-	if e := t.Element(); e.OID != 0 && Supported(t.OID) {
-		return f.parseArray(Type{OID: t.OID}, s)
-	}
-	return Null, errs.SQL(codes.FeatureNotSupported, "cannot accept a value of type %s", t)
+	return noTextInput(f, t, s)
 }
 
 func checkUTF8(s string) error {
@@ -154,24 +98,6 @@ func checkUTF8(s string) error {
 		}
 	}
 	return errs.SQL(codes.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\"")
-}
-
-func parseString(oid OID, s string) (Value, error) {
-	if err := checkUTF8(s); err != nil {
-		return Null, err
-	}
-	switch oid {
-	case Char:
-		if len(s) == 4 && s[0] == '\\' && isOctal(s[1], '3') && isOctal(s[2], '7') && isOctal(s[3], '7') {
-			return NewText(string([]byte{(s[1]-'0')<<6 | (s[2]-'0')<<3 | (s[3] - '0')})), nil
-		}
-		if len(s) > 1 {
-			s = s[:1]
-		}
-	case Name:
-		s = clip(s, 63)
-	}
-	return NewText(s), nil
 }
 
 // clip cuts s to at most n bytes at a character's border.
@@ -333,49 +259,4 @@ func nibble(c byte) (byte, bool) {
 		return c | 0x20 - 'a' + 10, true
 	}
 	return 0, false
-}
-
-func parseUUID(s string) (Value, error) {
-	var u [16]byte
-	t := s
-	if len(t) == 36 && t[8] == '-' && t[13] == '-' && t[18] == '-' && t[23] == '-' {
-		var compact [32]byte
-		copy(compact[:8], t[:8])
-		copy(compact[8:], t[9:13])
-		copy(compact[12:], t[14:18])
-		copy(compact[16:], t[19:23])
-		copy(compact[20:], t[24:])
-		if _, err := hex.Decode(u[:], compact[:]); err == nil {
-			return NewUUID(u), nil
-		}
-		return Null, syntaxError("uuid", s)
-	}
-	braces := strings.HasPrefix(t, "{")
-	t = strings.TrimPrefix(t, "{")
-	i := 0
-	for n := range 16 {
-		if len(t)-i < 2 {
-			return Null, syntaxError("uuid", s)
-		}
-		hi, ok1 := nibble(t[i])
-		lo, ok2 := nibble(t[i+1])
-		if !ok1 || !ok2 {
-			return Null, syntaxError("uuid", s)
-		}
-		u[n] = hi<<4 | lo
-		i += 2
-		if n%2 == 1 && n < 15 && i < len(t) && t[i] == '-' {
-			i++
-		}
-	}
-	if braces && !(i < len(t) && t[i] == '}') {
-		return Null, syntaxError("uuid", s)
-	}
-	if braces {
-		i++
-	}
-	if i != len(t) {
-		return Null, syntaxError("uuid", s)
-	}
-	return NewUUID(u), nil
 }

@@ -54,82 +54,24 @@ type Objects interface {
 // AppendText appends the text of v, of type t, as PostgreSQL's output function gives it in UTC. NULL appends nothing.
 func AppendText(dst []byte, t Type, v Value) []byte { return Format{}.AppendText(dst, t, v) }
 
-// String is AppendText as a string.
+// Text is AppendText as a string.
 func (v Value) Text(t Type) string { return string(AppendText(nil, t, v)) }
 
 // AppendText appends the text of v, of type t, as PostgreSQL's output function gives it with DateStyle ISO. NULL appends
 // nothing.
 func (f Format) AppendText(dst []byte, t Type, v Value) []byte {
-	switch v.kind {
-	case KindNull:
+	switch {
+	case v.kind == KindNull:
 		return dst
-	case KindBool:
-		if v.n != 0 {
-			return append(dst, 't')
-		}
-		return append(dst, 'f')
-	case KindInt:
-		if v.a != 0 {
-			t = typeOf(v)
-		}
-		if IsEnum(t.OID) {
-			return append(dst, labelOf(t.OID, v.n)...)
-		}
-		if f.Objects != nil && named(t.OID) {
-			return append(dst, f.Objects.ObjectName(t.OID, v.n)...)
-		}
-		if t.OID == TID {
-			return appendTID(dst, v.n)
-		}
+	case v.kind == KindInt && v.a != 0:
+		t = v.Type()
+	case v.kind == KindInt && (t.OID == Int4 || t.OID == Int8):
 		return strconv.AppendInt(dst, v.n, 10)
-	case KindFloat:
-		if f.Style.Digits > 0 {
-			return appendRounded(dst, v.Float(), t.OID, int(f.Style.Digits))
-		}
-		if t.OID == Float4 {
-			return appendFloat(dst, v.Float(), 32, 6)
-		}
-		return appendFloat(dst, v.Float(), 64, 15)
-	case KindNumeric:
-		return v.AppendNumeric(dst)
-	case KindBytes:
-		if f.Style.EscapedBytes {
-			return appendOctal(dst, v.s)
-		}
-		return appendHex(append(dst, '\\', 'x'), v.s)
-	case KindDate:
-		return appendDate(dst, v.n)
-	case KindTime:
-		return appendClock(dst, v.n)
-	case KindTimeTZ:
-		return appendZone(appendClock(dst, v.n), -int(v.a))
-	case KindTimestamp:
-		if t.OID == TimestampTZ {
-			return appendTimestamp(dst, v.n, true, f.Location)
-		}
-		return appendTimestamp(dst, v.n, false, nil)
-	case KindInterval:
-		return f.Style.Interval.append(dst, v)
-	case KindUUID:
-		return appendUUID(dst, v.s)
-	case KindList:
-		return f.appendList(dst, t, v)
-	case KindRecord:
-		return f.appendRecord(dst, v)
+	case v.kind == KindText && t.OID != Char:
+		return append(dst, v.s...)
 	}
-	if t.OID == Char && len(v.s) == 1 && v.s[0] >= 0x80 {
-		return append(dst, '\\', '0'+v.s[0]>>6, '0'+v.s[0]>>3&7, '0'+v.s[0]&7)
-	}
-	return append(dst, v.s...)
-}
-
-// named reports whether oid is a reg* type.
-func named(oid OID) bool {
-	switch oid {
-	case RegProc, RegOper, RegClass, RegType, RegNamespace, RegRole:
-		return true
-	}
-	return false
+	d, t := DescribeValue(t, v)
+	return d.text.append(f, dst, t, v)
 }
 
 // appendFloat appends the shortest digits that read back the same, with an exponent from 10^whole on, as PostgreSQL does.
@@ -229,16 +171,6 @@ func appendOctal(dst []byte, s string) []byte {
 
 func appendHex(dst []byte, s string) []byte {
 	for i := range len(s) {
-		dst = append(dst, hexDigits[s[i]>>4], hexDigits[s[i]&15])
-	}
-	return dst
-}
-
-func appendUUID(dst []byte, s string) []byte {
-	for i := range len(s) {
-		if i == 4 || i == 6 || i == 8 || i == 10 {
-			dst = append(dst, '-')
-		}
 		dst = append(dst, hexDigits[s[i]>>4], hexDigits[s[i]&15])
 	}
 	return dst
@@ -387,17 +319,18 @@ func appendInterval(dst []byte, v Value) []byte {
 	return appendFraction(dst, frac)
 }
 
+func (f Format) appendVector(dst []byte, t Type, v Value) []byte {
+	for i, x := range v.List() {
+		if i > 0 {
+			dst = append(dst, ' ')
+		}
+		dst = f.AppendText(dst, t.Element(), x)
+	}
+	return dst
+}
+
 func (f Format) appendList(dst []byte, t Type, v Value) []byte {
 	e := t.Element()
-	if t.OID == Int2Vector || t.OID == OidVector {
-		for i, x := range v.List() {
-			if i > 0 {
-				dst = append(dst, ' ')
-			}
-			dst = f.AppendText(dst, e, x)
-		}
-		return dst
-	}
 	dst = append(dst, '{')
 	for i, x := range v.List() {
 		if i > 0 {
@@ -409,9 +342,6 @@ func (f Format) appendList(dst []byte, t Type, v Value) []byte {
 		case KindList:
 			dst = f.appendList(dst, t, x)
 		default:
-			if e.OID == 0 {
-				e = TypeOfKind(x.kind)
-			}
 			from := len(dst)
 			dst = f.AppendText(dst, e, x)
 			if needsQuotes(dst[from:], true) {
@@ -463,7 +393,7 @@ func appendQuoted(dst []byte, s string, double bool) []byte {
 	return append(dst, '"')
 }
 
-func (f Format) appendRecord(dst []byte, v Value) []byte {
+func (f Format) appendRecord(dst []byte, _ Type, v Value) []byte {
 	dst = append(dst, '(')
 	for i, x := range v.List() {
 		if i > 0 {
@@ -473,43 +403,10 @@ func (f Format) appendRecord(dst []byte, v Value) []byte {
 			continue
 		}
 		from := len(dst)
-		dst = f.AppendText(dst, TypeOfKind(x.kind), x)
+		dst = f.AppendText(dst, x.Type(), x)
 		if needsQuotes(dst[from:], false) {
 			dst = appendQuoted(dst[:from], string(dst[from:]), true)
 		}
 	}
 	return append(dst, ')')
-}
-
-// TypeOfKind is the widest type of a kind, for values whose type nobody carries (fields of a record).
-func TypeOfKind(k Kind) Type {
-	switch k {
-	case KindBool:
-		return T(Bool)
-	case KindInt:
-		return T(Int8)
-	case KindFloat:
-		return T(Float8)
-	case KindNumeric:
-		return T(Numeric)
-	case KindBytes:
-		return T(Bytea)
-	case KindDate:
-		return T(Date)
-	case KindTime:
-		return T(Time)
-	case KindTimeTZ:
-		return T(TimeTZ)
-	case KindTimestamp:
-		return T(Timestamp)
-	case KindInterval:
-		return T(Interval)
-	case KindUUID:
-		return T(UUID)
-	case KindList:
-		return T(AnyArray)
-	case KindRecord:
-		return T(Record)
-	}
-	return T(Text)
 }

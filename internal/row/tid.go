@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -11,7 +12,13 @@ import (
 
 // A value of type tid is its block's number, shifted left by 16, and its offset.
 
-func appendTID(dst []byte, n int64) []byte {
+func init() {
+	register(Descriptor{OID: TID, Kind: KindInt, JSON: JSONString, text: plainText(parseTID, appendTID), binary: bigEndian(48, false),
+		arrow: arrowAs(arrow.PrimitiveTypes.Int64), Samples: []string{"(0,0)", "(0,65535)", "(4294967295,1)"}})
+}
+
+func appendTID(dst []byte, v Value) []byte {
+	n := v.n
 	dst = strconv.AppendInt(append(dst, '('), n>>16, 10)
 	return append(strconv.AppendInt(append(dst, ','), n&0xffff, 10), ')')
 }

@@ -3,7 +3,7 @@ package row
 // OID is a PostgreSQL type OID.
 type OID uint32
 
-// The types that a column, parameter or expression may have, with PostgreSQL's own OIDs (pg_type.dat).
+// The OIDs of PostgreSQL's types (pg_type.dat) that code refers to. Descriptors lists the supported types.
 const (
 	Bool         OID = 16
 	Bytea        OID = 17
@@ -60,6 +60,9 @@ func (t Type) TypMod() int32 { return t.Mod - 1 }
 
 // WithTypMod gives t with PostgreSQL's typmod m (-1: none).
 func (t Type) WithTypMod(m int32) Type { return Type{t.OID, m + 1} }
+
+// WithoutMod is t without its modifier.
+func (t Type) WithoutMod() Type { return t.WithTypMod(-1) }
 
 // T is the type of oid without a modifier.
 func T(oid OID) Type { return Type{OID: oid} }

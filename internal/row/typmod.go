@@ -19,20 +19,18 @@ func ApplyTypmod(t Type, v Value, explicitCast bool) (Value, error) {
 	if v.kind == KindList {
 		return applyToList(t, v, explicitCast)
 	}
-	switch t.OID {
-	case VarChar, BPChar:
-		return applyLength(t, v, explicitCast)
-	case Numeric:
-		return applyNumeric(t, v)
-	case Time, TimeTZ:
+	if d := Describe(t.OID); d != nil && d.modifier != nil {
+		return d.modifier.apply(t, v, explicitCast)
+	}
+	return v, nil
+}
+
+func applyPrecision(t Type, v Value, _ bool) (Value, error) {
+	switch {
+	case v.kind != KindTimestamp:
 		v.n = roundMicros(v.n, t.TypMod())
-	case Timestamp, TimestampTZ:
-		if v.IsInf() == 0 {
-			const epoch = postgresEpoch * microsPerDay
-			v.n = roundMicros(v.n-epoch, t.TypMod()) + epoch
-		}
-	case Interval:
-		return applyInterval(t, v), nil
+	case v.IsInf() == 0:
+		v.n = roundMicros(v.n-wireEpoch, t.TypMod()) + wireEpoch
 	}
 	return v, nil
 }

@@ -25,6 +25,8 @@ const (
 	KindUUID
 	KindList   // an array or vector
 	KindRecord // a composite
+	// KindExtended is every further type. It is the last kind that the row format has room for.
+	KindExtended
 )
 
 // Value is one SQL value. The zero Value is NULL. A Value is immutable and may be shared.
@@ -47,6 +49,7 @@ const (
 //	KindUUID       s = 16 bytes
 //	KindList       list = the elements, of one dimension (nested lists for more)
 //	KindRecord     list = the fields
+//	KindExtended   s = bytes whose order is that of the values, a = the OID of their layout
 type Value struct {
 	kind Kind
 	a    int32
@@ -66,7 +69,7 @@ func (r Row) Bytes() int64 {
 	n := int64(24 + ValueBytes*len(r))
 	for i := range r {
 		switch r[i].Kind() {
-		case KindText, KindBytes, KindNumeric:
+		case KindText, KindBytes, KindNumeric, KindExtended:
 			n += int64(len(r[i].Str()))
 		case KindList, KindRecord:
 			n += Row(r[i].List()).Bytes()
@@ -142,7 +145,7 @@ func (v Value) List() []Value {
 // Own gives v with its own copy of any bytes that it borrows (from a record, an Arrow array).
 func Own(v Value) Value {
 	switch v.kind {
-	case KindText, KindBytes, KindNumeric, KindUUID, KindInterval:
+	case KindText, KindBytes, KindNumeric, KindUUID, KindInterval, KindExtended:
 		v.s = strings.Clone(v.s)
 	case KindList, KindRecord:
 		list := make([]Value, len(v.List()))

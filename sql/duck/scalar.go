@@ -16,17 +16,9 @@ var (
 
 // stored is a column as a scan gives it.
 func stored(sql string, t row.Type) value {
-	v := value{sql: sql, typ: t}
-	switch t.OID {
-	case row.Numeric:
-		p, s, ok := decimalOf(t)
-		if v.opaque = !ok; ok {
-			v.num = decimal{precision: p, scale: s}
-		}
-	case row.Bool, row.Int2, row.Int4, row.Int8, row.Oid, row.Float4, row.Float8, row.Text, row.VarChar, row.BPChar, row.Name, row.Bytea,
-		row.UUID, row.Date, row.Time, row.Timestamp, row.TimestampTZ, row.Interval:
-	default:
-		v.opaque = !row.IsEnum(t.OID)
+	v := value{sql: sql, typ: t, opaque: !t.Has(row.Analytical)}
+	if p, s, ok := decimalOf(t); ok && t.OID == row.Numeric {
+		v.opaque, v.num = false, decimal{precision: p, scale: s}
 	}
 	return v
 }

@@ -3,47 +3,32 @@ package duck
 import (
 	"fmt"
 
+	"github.com/apache/arrow/go/v17/arrow"
+
 	"github.com/miracledb/miracledb/internal/row"
 )
 
 // storedType is the DuckDB type of a stored column (row.ArrowType): what a scan gives. ok is false for what has no values.
 func storedType(t row.Type) (sql string, ok bool) {
-	switch t.OID {
-	case row.Bool:
-		return "BOOLEAN", true
-	case row.Int2:
-		return "SMALLINT", true
-	case row.Int4:
-		return "INTEGER", true
-	case row.Int8, row.Oid, row.XID, row.RegProc, row.RegOper, row.RegClass, row.RegType, row.RegNamespace, row.RegRole:
-		return "BIGINT", true
-	case row.Float4:
-		return "FLOAT", true
-	case row.Float8:
-		return "DOUBLE", true
-	case row.Numeric:
-		if p, s, ok := decimalOf(t); ok {
-			return decimalType(p, s), true
+	switch dt := row.ArrowType(t).(type) {
+	case *arrow.Decimal128Type:
+		return decimalType(int(dt.Precision), int(dt.Scale)), true
+	case *arrow.TimestampType:
+		if dt.TimeZone != "" {
+			return "TIMESTAMPTZ", true
 		}
-	case row.Bytea:
-		return "BLOB", true
-	case row.UUID:
-		return "UUID", true
-	case row.Date:
-		return "DATE", true
-	case row.Time:
-		return "TIME", true
-	case row.Timestamp:
 		return "TIMESTAMP", true
-	case row.TimestampTZ:
-		return "TIMESTAMPTZ", true
-	case row.Interval:
-		return "INTERVAL", true
+	default:
+		sql, ok = arrowTypes[dt.ID()]
+		return sql, ok && row.KindOf(t.OID) != row.KindNull
 	}
-	if row.IsEnum(t.OID) {
-		return "BIGINT", true // its number, which has the labels' order
-	}
-	return "VARCHAR", row.KindOf(t.OID) != row.KindNull
+}
+
+// arrowTypes are DuckDB's names of the Arrow types without parameters.
+var arrowTypes = map[arrow.Type]string{
+	arrow.BOOL: "BOOLEAN", arrow.INT16: "SMALLINT", arrow.INT32: "INTEGER", arrow.INT64: "BIGINT", arrow.FLOAT32: "FLOAT", arrow.FLOAT64: "DOUBLE",
+	arrow.STRING: "VARCHAR", arrow.BINARY: "BLOB", arrow.FIXED_SIZE_BINARY: "UUID",
+	arrow.DATE32: "DATE", arrow.TIME64: "TIME", arrow.INTERVAL_MONTH_DAY_NANO: "INTERVAL",
 }
 
 // maxDigits is the precision of DuckDB's widest DECIMAL.

@@ -193,6 +193,8 @@ func keyColumn(e expr.Expr) (int, bool) {
 		if from := c.Arg.Type().OID; from == row.VarChar || from == row.Name {
 			e = c.Arg
 		}
+	} else if ok && c.Context == expr.Implicit && row.SameLayout(c.Arg.Type().OID, c.To.OID) {
+		e = c.Arg
 	}
 	c, ok := e.(*expr.Column)
 	if !ok || c.Depth != 0 {
@@ -216,6 +218,8 @@ func comparable(column, other row.Type) bool {
 	switch k {
 	case row.KindInt:
 		return true
+	case row.KindExtended:
+		return row.SameLayout(column.OID, other.OID)
 	case row.KindText:
 		text := []row.OID{row.Text, row.VarChar, row.Name}
 		return slices.Contains(text, column.OID) && slices.Contains(text, other.OID)

@@ -109,6 +109,9 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 	if f, ok := scalarCasts[castPair{from.OID, to.OID}]; ok {
 		return f, nil
 	}
+	if f, ok := extendedCast(from.OID, to.OID); ok {
+		return f, nil
+	}
 	if isOIDLike(from.OID) && isOIDLike(to.OID) {
 		return nil, nil
 	}
@@ -131,6 +134,25 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 		return pure(func(v row.Value) (row.Value, error) { return row.NewInt(int64(int32(v.Int()))), nil }), nil
 	}
 	return nil, errs.SQL(codes.CannotCoerce, "cannot cast type %s to %s", typeName(from), typeName(to))
+}
+
+// extendedCast finds a cast of pg_cast from a type of row.KindExtended. As in PostgreSQL, it is the function that has the target's name.
+func extendedCast(from, to row.OID) (CastFunc, bool) {
+	if row.KindOf(from) != row.KindExtended {
+		return nil, false
+	}
+	if _, listed := castByPair[castPair{from, to}]; !listed {
+		return nil, false
+	}
+	if category(to) == 'S' {
+		to = row.Text
+	}
+	for _, f := range byName[row.Describe(to).Info.Name] {
+		if f.eval1 != nil && row.SameLayout(f.Args[0], from) {
+			return pure(f.eval1), true
+		}
+	}
+	return nil, row.SameLayout(from, to)
 }
 
 func isInteger(oid row.OID) bool { return oid == row.Int2 || oid == row.Int4 || oid == row.Int8 }
@@ -183,6 +205,10 @@ func OutputText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
 		return strconv.FormatBool(v.Bool()), nil
 	case row.BPChar:
 		return strings.TrimRight(v.Str(), " "), nil
+	}
+	if cast, ok := extendedCast(t.OID, row.Text); ok {
+		text, err := cast(ctx, v)
+		return text.Str(), err
 	}
 	return wireText(ctx, t, v)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// pgCasts is pg_cast of PostgreSQL 15 between the types we have: source, target, castcontext, castmethod.
+// pgCasts is pg_cast of PostgreSQL 15: source, target, castcontext, castmethod.
 //
 //go:embed pg_cast.txt
 var pgCasts string
@@ -25,7 +25,7 @@ type CastRule struct {
 
 type castPair struct{ from, to row.OID }
 
-// CastRules is pg_cast.
+// CastRules is pg_cast between the supported types.
 var CastRules, castByPair = parseCasts(pgCasts)
 
 func parseCasts(text string) ([]CastRule, map[castPair]CastContext) {
@@ -34,6 +34,9 @@ func parseCasts(text string) ([]CastRule, map[castPair]CastContext) {
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line)
 		r := CastRule{signatureType(f[0]), signatureType(f[1]), Implicit, f[3] == "b"}
+		if !row.Supported(r.Source) || !row.Supported(r.Target) {
+			continue
+		}
 		switch f[2] {
 		case "a":
 			r.Context = Assignment

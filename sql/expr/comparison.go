@@ -83,6 +83,15 @@ func comparisonDefs() []def {
 	return append(defs, def{"=(cid,cid) bool", 0, wordComparisons["="]})
 }
 
+// bytewiseDefs are the comparison operators, min and max of a type of row.KindExtended.
+func bytewiseDefs(name string) []def {
+	defs := []def{{"min(" + name + ") " + name, 0, newExtreme(-1)}, {"max(" + name + ") " + name, 0, newExtreme(1)}}
+	for _, r := range relations {
+		defs = append(defs, def{r.op + "(" + name + "," + name + ") bool", 0, textComparisons[r.op]})
+	}
+	return defs
+}
+
 // mixedTimeDefs compare dates, timestamps and timestamps with time zone with each other.
 func mixedTimeDefs(r relation) []def {
 	plain := func(a, b row.Value) (row.Value, error) {

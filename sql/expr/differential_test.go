@@ -49,6 +49,9 @@ var samples = map[row.OID][]string{
 	1022:            {"{0.1,0.5,0.9}"},
 	row.OidVector:   {"1 2", ""},
 	row.XID:         {"1", "2"},
+	row.Inet:        row.Describe(row.Inet).Samples,
+	row.CIDR: append([]string{"10.1.128.0/17", "1::/16", "::/48", "0:1::/32", "1:0:0:2::/80", "1:0:2::/127", "::ffff:1.2.3.0/120", "::ffff:1.0.0.0/104", "::1.2.3.4/128"},
+		row.Describe(row.CIDR).Samples...),
 }
 
 // dateTemplates and numberTemplates are what to_char is tried with.
@@ -104,6 +107,7 @@ var quirks = map[string]int{
 	"to_char":        75, // fields that overflow their template, intervals as dates, years BC by ISO week
 	"width_bucket":   2,  // bounds so far apart that PostgreSQL's float arithmetic rounds up
 	"^":              2,  // a power beyond the format: another error
+	"-":              5,  // an IPv6 address minus the least bigint, which PostgreSQL negates to itself
 	"pow":            1,
 	"pg_size_pretty": 1,
 	"to_timestamp":   2, // a day of the week without a week

@@ -22,4 +22,5 @@ var families = [][]def{
 	downsampling,
 	timeSeries,
 	viewFuncs,
+	networks,
 }

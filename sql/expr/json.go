@@ -103,7 +103,7 @@ func appendRecordJSON(ctx *Ctx, dst []byte, fields *recordFields, v row.Value, s
 		if i > 0 {
 			dst = append(dst, style.comma...)
 		}
-		name, t := "f"+strconv.Itoa(i+1), kindType(x.Kind())
+		name, t := "f"+strconv.Itoa(i+1), fieldType(x)
 		if fields != nil && i < len(fields.names) && fields.names[i] != "" {
 			name = fields.names[i]
 		}
@@ -120,37 +120,12 @@ func appendRecordJSON(ctx *Ctx, dst []byte, fields *recordFields, v row.Value, s
 	return append(dst, '}'), nil
 }
 
-// kindType is a type for values that come without one (fields of an anonymous record).
-func kindType(k row.Kind) row.Type {
-	switch k {
-	case row.KindBool:
-		return row.T(row.Bool)
-	case row.KindInt:
-		return row.T(row.Int8)
-	case row.KindFloat:
-		return row.T(row.Float8)
-	case row.KindNumeric:
-		return row.T(row.Numeric)
-	case row.KindBytes:
-		return row.T(row.Bytea)
-	case row.KindDate:
-		return row.T(row.Date)
-	case row.KindTime:
-		return row.T(row.Time)
-	case row.KindTimeTZ:
-		return row.T(row.TimeTZ)
-	case row.KindTimestamp:
-		return row.T(row.Timestamp)
-	case row.KindInterval:
-		return row.T(row.Interval)
-	case row.KindUUID:
-		return row.T(row.UUID)
-	case row.KindRecord:
-		return row.T(row.Record)
-	case row.KindList:
-		return row.T(row.ArrayOf(row.Text))
+// fieldType is a type for values that come without one (fields of an anonymous record).
+func fieldType(v row.Value) row.Type {
+	if v.Kind() == row.KindList {
+		return row.T(row.Text).Array()
 	}
-	return row.T(row.Text)
+	return v.Type()
 }
 
 // toJSON is to_json, to_jsonb, row_to_json and array_to_json.

@@ -15,7 +15,7 @@ import (
 // resolvable are the types whose calls are resolved here and in PostgreSQL.
 var resolvable = []row.OID{row.Unknown, row.Bool, row.Int2, row.Int4, row.Int8, row.Float4, row.Float8, row.Numeric, row.Text, row.VarChar,
 	row.BPChar, row.Name, row.Bytea, row.Date, row.Time, row.Timestamp, row.TimestampTZ, row.Interval, row.UUID, row.JSON, row.JSONB, row.Oid,
-	row.RegClass, row.Char, 1007, 1009, row.OidVector}
+	row.RegClass, row.Char, 1007, 1009, row.OidVector, row.Inet, row.CIDR}
 
 func nullOf(t row.OID) string {
 	if t == row.Unknown {
@@ -37,7 +37,7 @@ func chosen(result row.Type, err error) string {
 
 // foreign reports whether an answer is about types that we do not have.
 func foreign(answer string) bool {
-	for _, t := range []string{"range", "point", "box", "path", "circle", "polygon", "lseg", "line", "inet", "cidr", "money", "bit", "tsvector", "tsquery", "macaddr", "xid8", "pg_lsn"} {
+	for _, t := range []string{"range", "point", "box", "path", "circle", "polygon", "lseg", "line", "money", "bit", "tsvector", "tsquery", "macaddr", "xid8", "pg_lsn"} {
 		if strings.Contains(answer, t) {
 			return true
 		}

@@ -204,7 +204,7 @@ func (g *grouping) call(c *plan.AggregateCall) error {
 	if kind, ok := endpoints[c.Func.Name]; ok {
 		return g.endpoint(c, kind, call)
 	}
-	if kind, ok := extremes[c.Func.Name]; ok && !orderable(c.Args[0].Type()) { // min(x) is first(x, x)
+	if kind, ok := extremes[c.Func.Name]; ok && !c.Args[0].Type().Has(row.ArrowOrder) { // min(x) is first(x, x)
 		return g.endpoint(&plan.AggregateCall{Args: []expr.Expr{c.Args[0], c.Args[0]}, Typ: c.Typ}, kind, call)
 	}
 	if len(c.Args) > 1 || len(c.Direct) > 0 {
@@ -309,15 +309,6 @@ func summable(t row.Type) bool {
 }
 
 var extremes = map[string]op.CallKind{"min": op.Min, "max": op.Max}
-
-// orderable types have the order of their Arrow form.
-func orderable(t row.Type) bool {
-	switch t.OID {
-	case row.Int2, row.Int4, row.Int8, row.Float4, row.Float8, row.Date, row.Time, row.Timestamp, row.TimestampTZ, row.Text, row.VarChar, row.Bytea:
-		return true
-	}
-	return false
-}
 
 // castTo makes the aggregate's own type of a result column.
 func castTo(t row.Type) func([]expr.Expr) (expr.Expr, error) {

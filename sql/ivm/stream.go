@@ -219,15 +219,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 
 // exact reports whether equal values of t have equal Arrow bytes, floats aside, which key codecs make equal.
 func exact(t row.Type) bool {
-	switch t.OID {
-	case row.Bool, row.Int2, row.Int4, row.Int8, row.Oid, row.XID, row.Float4, row.Float8, row.Text, row.VarChar, row.Name, row.Char,
-		row.Bytea, row.UUID, row.Date, row.Time, row.Timestamp, row.TimestampTZ:
-		return true
-	case row.Numeric:
-		_, decimal := row.ArrowType(t).(*arrow.Decimal128Type)
-		return decimal
-	}
-	return row.IsEnum(t.OID)
+	return t.Has(row.ArrowEquality) || row.ArrowType(t).ID() == arrow.DECIMAL128
 }
 
 // normal adds, for expressions over the stream's columns, columns in normal form; it gives the places of the expressions

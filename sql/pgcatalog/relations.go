@@ -70,8 +70,8 @@ func (r *relation) addColumn(line string) {
 	name, typ, _ := strings.Cut(line, " ")
 	typ, notNull := strings.CutSuffix(typ, " not null")
 	t, ok := row.TypeByName(typ)
-	if !ok {
-		t = row.T(row.Text) // inet, pg_lsn, pg_statistic's types: we have no values of them
+	if !ok || name == "client_addr" { // which was released as text
+		t = row.T(row.Text) // also for pg_lsn and pg_statistic's types, which are not supported
 	}
 	r.column[name] = len(r.Columns)
 	r.Columns = append(r.Columns, catalog.Column{Name: name, Type: t, NotNull: notNull})

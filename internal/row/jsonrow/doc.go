@@ -10,7 +10,7 @@
 //	bool                    true, false, or a string in PostgreSQL's form ("t", "no")
 //	text types              a string; a number or boolean gives its JSON text, an object or array is a fault
 //	dates and times         a string, ISO 8601 or PostgreSQL's form; a number is a fault (epochs come in four units)
-//	interval, uuid, bytea   a string in PostgreSQL's form (bytea "\\x00ff")
+//	all other scalars       a string in PostgreSQL's form (bytea "\\x00ff")
 //	json, jsonb             any value, as it stands; a string is a JSON string
 //	arrays                  a JSON array, nested for more dimensions, or a string in PostgreSQL's form
 //

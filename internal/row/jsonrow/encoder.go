@@ -1,6 +1,8 @@
 package jsonrow
 
 import (
+	"strconv"
+
 	"github.com/miracledb/miracledb/internal/row"
 )
 
@@ -77,60 +79,52 @@ func AppendJSONStrings(dst []byte, s *row.Schema, r row.Row) []byte {
 func AppendValue(dst []byte, t row.Type, v row.Value) []byte { return appendValue(dst, t, v, false) }
 
 func appendValue(dst []byte, t row.Type, v row.Value, strings bool) []byte {
-	switch v.Kind() {
-	case row.KindNull:
+	if v.IsNull() {
 		return append(dst, "null"...)
-	case row.KindBool:
-		if v.Bool() {
-			return append(dst, "true"...)
-		}
-		return append(dst, "false"...)
-	case row.KindInt:
-		if row.IsEnum(t.OID) {
-			return row.AppendJSONString(dst, v.Text(t))
-		}
-		if strings && t.OID == row.Int8 || t.OID == row.TID {
+	}
+	d, t := row.DescribeValue(t, v)
+	switch d.JSON {
+	case row.JSONBool:
+		return strconv.AppendBool(dst, v.Bool())
+	case row.JSONNumber, row.JSONWideNumber:
+		if strings && d.JSON == row.JSONWideNumber || v.Kind() != row.KindInt && (v.IsNaN() || v.IsInf() != 0) {
 			return quoteText(dst, t, v)
 		}
 		return row.AppendText(dst, t, v)
-	case row.KindFloat:
-		if v.IsNaN() || v.IsInf() != 0 {
-			return quoteText(dst, t, v)
-		}
-		return row.AppendText(dst, t, v)
-	case row.KindNumeric:
-		if strings || v.IsNaN() || v.IsInf() != 0 {
-			return quoteText(dst, t, v)
-		}
-		return v.AppendNumeric(dst)
-	case row.KindText:
-		if t.OID == row.JSON || t.OID == row.JSONB {
-			at := len(dst)
-			if dst = append(dst, v.Str()...); strings { // for protocols that have a line for each object: breaks are only between tokens
-				for i, c := range dst[at:] {
-					if c == '\n' || c == '\r' {
-						dst[at+i] = ' '
-					}
+	case row.JSONInline:
+		at := len(dst)
+		if dst = append(dst, v.Str()...); strings { // for protocols that have a line for each object: breaks are only between tokens
+			for i, c := range dst[at:] {
+				if c == '\n' || c == '\r' {
+					dst[at+i] = ' '
 				}
 			}
-			return dst
 		}
-		if t.OID == row.Char {
-			return row.AppendJSONString(dst, v.Text(t))
-		}
-		return row.AppendJSONString(dst, v.Str())
-	case row.KindBytes:
-		dst = append(dst, '"', '\\')
-		return append(row.AppendText(dst, t, v), '"')
-	case row.KindTimestamp:
+		return dst
+	case row.JSONTimestamp:
 		return appendTimestamp(dst, t, v)
-	case row.KindList, row.KindRecord:
-		if !strings && ambiguous(t, v) {
-			return row.AppendJSONString(dst, v.Text(t))
+	case row.JSONArray:
+		if strings || !ambiguous(t, v) {
+			return appendList(dst, t, v, strings)
 		}
-		return appendList(dst, t, v, strings)
 	}
-	return quoteText(dst, t, v)
+	return appendString(dst, t, v)
+}
+
+// appendString appends the text form as a JSON string.
+func appendString(dst []byte, t row.Type, v row.Value) []byte {
+	if v.Kind() == row.KindText && t.OID != row.Char {
+		return row.AppendJSONString(dst, v.Str())
+	}
+	from := len(dst)
+	dst = quoteText(dst, t, v)
+	text := dst[from+1 : len(dst)-1]
+	for _, c := range text {
+		if c < ' ' || c == '"' || c == '\\' {
+			return row.AppendJSONString(dst[:from], string(text))
+		}
+	}
+	return dst
 }
 
 // quoteText quotes a text that needs no escapes.
@@ -178,7 +172,7 @@ func appendList(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 		}
 		et := e
 		if et.OID == 0 {
-			et = row.TypeOfKind(x.Kind())
+			et = x.Type()
 		}
 		dst = appendValue(dst, et, x, strings)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// AppendCanonicalKey appends the key that SQL writes for a row of s: of one text or uuid column the raw text, of any other
+// AppendCanonicalKey appends the key that SQL writes for a row of s: of one column with row.TextKey the raw text, of any other
 // single column the shortest JSON scalar, of several an object in key order. Rows with equal primary keys have equal bytes:
 // numeric loses its trailing zeros, character(n) its blanks. A raw text that starts with a quote or brace, which
 // KeyDecoder would read as JSON, is written as a JSON string.
@@ -15,8 +15,10 @@ func AppendCanonicalKey(dst []byte, s *row.Schema, r row.Row) []byte {
 	if len(s.Key) == 1 {
 		c := s.Columns[s.Key[0]]
 		v := Canonical(c.Type, r[s.Key[0]])
-		if isRaw(c.Type) && !(v.Kind() == row.KindText && looksJSON(v.Str())) && !(row.IsEnum(c.Type.OID) && looksJSON(v.Text(c.Type))) {
-			return row.AppendText(dst, c.Type, v)
+		if c.Type.Has(row.TextKey) {
+			if key := row.AppendText(dst, c.Type, v); !looksJSON(key[len(dst):]) {
+				return key
+			}
 		}
 		return AppendValue(dst, c.Type, v)
 	}
@@ -36,14 +38,7 @@ func AppendKeyObject(dst []byte, s *row.Schema, r row.Row) []byte {
 	return append(dst, '}')
 }
 
-// isRaw reports whether a single key column of type t is written as it is.
-func isRaw(t row.Type) bool {
-	k := row.KindOf(t.OID)
-	return k == row.KindUUID || row.IsEnum(t.OID) || k == row.KindText && t.OID != row.JSON && t.OID != row.JSONB
-}
-
-// looksJSON is used for texts only: a uuid's 16 bytes may start with anything.
-func looksJSON(s string) bool { return len(s) != 0 && (s[0] == '"' || s[0] == '{') }
+func looksJSON(s []byte) bool { return len(s) != 0 && (s[0] == '"' || s[0] == '{') }
 
 // Canonical gives the one form of all values equal to v.
 func Canonical(t row.Type, v row.Value) row.Value {
@@ -99,7 +94,7 @@ func (d *KeyDecoder) Decode(key []byte) (row.Row, error) {
 	if len(key) > 0 && key[0] == '{' && !isJSON {
 		if r, err := d.decoder.Decode(key); err == nil {
 			return r, nil
-		} else if !isRaw(d.column.Type) {
+		} else if !d.column.Type.Has(row.TextKey) {
 			return nil, err
 		}
 	}
@@ -116,7 +111,7 @@ func (d *KeyDecoder) Decode(key []byte) (row.Row, error) {
 
 func (d *KeyDecoder) scalar(key []byte) (row.Value, error) {
 	f := &d.decoder.fields[0]
-	if !isRaw(d.column.Type) || len(key) > 0 && key[0] == '"' {
+	if !d.column.Type.Has(row.TextKey) || len(key) > 0 && key[0] == '"' {
 		if v, ok := d.json(key); ok {
 			return v, nil
 		}

@@ -163,7 +163,7 @@ func (b *batch) count(x row.Value) error {
 
 func sizeOf(x row.Value) int {
 	switch x.Kind() {
-	case row.KindText, row.KindBytes, row.KindNumeric:
+	case row.KindText, row.KindBytes, row.KindNumeric, row.KindExtended:
 		return 16 + len(x.Str())
 	case row.KindList, row.KindRecord:
 		return int(row.Row(x.List()).Bytes())
