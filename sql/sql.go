@@ -107,6 +107,8 @@ type Session interface {
 	Reports() []Setting
 	// Notices gives the notices raised since the last call.
 	Notices() []Notice
+	// Bind returns a type with the version of its enum that the next statement sees.
+	Bind(t row.Type) row.Type
 	// Format is what the session's settings and its catalog change in text forms.
 	Format() row.Format
 	// Notifications gives those of LISTEN that came since the last call. There are none in a transaction block.

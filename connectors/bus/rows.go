@@ -23,7 +23,7 @@ type Rows struct {
 // Rows subscribes to a relation behind a token or, without one, from now on. columns are the types that the statement expects.
 func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, snapshot bool, columns []row.Type) (_ *Rows, err error) {
 	shape := feed.ShapeOf(rel)
-	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1], func(c row.Column, t row.Type) bool { return c.Type == t }) {
+	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1], func(c row.Column, t row.Type) bool { return c.Type.Same(t) }) {
 		return nil, redefined(rel)
 	}
 	source := Source{Relation: rel.ID, Now: token == "", From: feed.Place{Snapshot: snapshot}}
@@ -42,7 +42,7 @@ func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
 	if err != nil {
 		return nil, withState(err)
 	}
-	if len(events) > 0 && !events[0].Shape.SameColumns(r.shape) {
+	if len(events) > 0 && (!events[0].Shape.SameColumns(r.shape) || relabeled(events[0].Shape, r.shape)) {
 		return nil, redefined(r.shape.Relation)
 	}
 	rows := make([]row.Row, len(events))
@@ -73,4 +73,14 @@ func withState(err error) error {
 			WithHint("Begin again with snapshot => true and without a token.")
 	}
 	return err
+}
+
+// relabeled reports whether a label has been renamed since the shape from which a statement has its types.
+func relabeled(now, then *feed.Shape) bool {
+	for i, c := range then.Schema.Columns {
+		if e := now.Schema.Columns[i].Type.Enum(); e != nil && c.Type.Enum() != nil && e.Renames(c.Type.Enum()) {
+			return true
+		}
+	}
+	return false
 }

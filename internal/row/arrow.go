@@ -48,12 +48,15 @@ func ArrowField(c Column) arrow.Field {
 	return arrow.Field{Name: c.Name, Type: ArrowType(c.Type), Nullable: !c.NotNull, Metadata: arrow.NewMetadata(keys, values)}
 }
 
-// Absent is n rows of a column that is younger than they are.
-func Absent(f arrow.Field, n int) (arrow.Array, error) {
+// Absent is n rows of a column that is younger than they are. bind binds an enum to a catalog; it may be nil.
+func Absent(f arrow.Field, n int, bind func(Type) Type) (arrow.Array, error) {
 	text, has := f.Metadata.GetValue(BeforeKey)
 	t, known := FieldType(f)
 	if !has || !known {
 		return array.MakeArrayOfNull(memory.DefaultAllocator, f.Type, n), nil
+	}
+	if bind != nil {
+		t = bind(t)
 	}
 	v, err := ParseStored(t, text)
 	if err != nil {

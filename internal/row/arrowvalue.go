@@ -60,7 +60,7 @@ func appendString(b *array.StringBuilder, t Type, v Value) {
 		b.BinaryBuilder.Append(v.AppendNumeric(buf[:0]))
 		return
 	}
-	b.BinaryBuilder.Append(AppendText(make([]byte, 0, 64), t, v))
+	b.BinaryBuilder.Append(storedFormat.AppendText(make([]byte, 0, 64), t, v))
 }
 
 func appendDecimal(b *array.Decimal128Builder, t Type, v Value) {
@@ -128,7 +128,10 @@ func fromString(t Type, s string) Value {
 	case KindText, KindRecord, KindNull: // the last two have no input function
 		return Value{kind: KindText, s: s}
 	}
-	v, err := Format{}.parse(t.WithoutMod(), strings.Clone(s))
+	if t.enum == nil && t.EnumOID() != 0 {
+		panic(fmt.Sprintf("row: enum %d is not bound to a catalog", t.OID))
+	}
+	v, err := storedFormat.parse(t.WithoutMod(), strings.Clone(s))
 	if err != nil {
 		return Null
 	}

@@ -58,7 +58,7 @@ func sendRecord(dst []byte, _ Type, v Value) []byte {
 func Labelled(t Type, v Value) Value {
 	switch {
 	case v.kind == KindInt && IsEnum(t.OID):
-		v.a = int32(t.OID)
+		v.a, v.s = int32(t.OID), v.Text(t)
 	case v.kind == KindExtended:
 		v.n = int64(t.OID)
 	case v.kind == KindList:

@@ -1,10 +1,9 @@
 package row
 
 import (
-	"maps"
+	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -13,12 +12,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Enums that users make. A value is held as a number (KindInt) that rises in the order of the labels, so that it compares,
-// sorts, groups and is indexed as any number; only texts need the label. A label that comes between two others gets a number
-// between theirs, and keeps it when it is renamed.
-//
-// What a type's OID means is the same for the whole process, as OIDs are drawn by chance: a Type is all that travels with a
-// value, and codecs, circuits and the wire have no catalog at hand.
+// An enum's value is a number (KindInt) that rises in the order of the labels, so it compares, sorts, groups and is indexed as any
+// number. Only the text forms need the label. They find it in the Type, which a catalog snapshot binds to its version of the enum.
 
 const (
 	// firstEnum and endEnum bound the OIDs of enums (even) and of their array types (the next odd ones).
@@ -26,118 +21,171 @@ const (
 	endEnum   OID = 0x60000000
 )
 
+// unsafeNewEnumValue is PostgreSQL's unsafe_new_enum_value_usage.
+const unsafeNewEnumValue codes.Code = "55P04"
+
 // enumDescriptor describes every enum.
 var enumDescriptor Descriptor
 
 func init() {
-	send := func(dst []byte, t Type, v Value) []byte { return append(dst, labelOf(t.OID, v.n)...) }
 	enumDescriptor = Descriptor{Kind: KindInt, JSON: JSONString, Traits: ArrowEquality | Analytical | TextKey, arrow: arrowAs(arrow.PrimitiveTypes.Int64),
-		text: textCodec{
-			func(f Format, t Type, s string) (Value, error) { return parseLabel(t.OID, s, f.Former) },
-			func(_ Format, dst []byte, t Type, v Value) []byte { return send(dst, t, v) }},
-		binary: binaryCodec{func(t Type, b []byte) (Value, error) { return parseLabel(t.OID, string(b), false) }, send}}
+		text: textCodec{parseLabel, appendLabel},
+		binary: binaryCodec{
+			func(t Type, b []byte) (Value, error) { return parseLabel(Format{}, t, string(b)) },
+			func(dst []byte, t Type, v Value) []byte { return appendLabel(Format{}, dst, t, v) }}}
 }
 
 // EnumOID makes the OID of a new enum of 28 random bits.
 func EnumOID(random uint32) OID { return firstEnum | OID(random&0x0fffffff)<<1 }
-
-// Label is one value of an enum.
-type Label struct {
-	Number int64  `json:"number"`
-	Name   string `json:"name"`
-	// Former are names that it had: records in the log still have them.
-	Former []string `json:"former,omitempty"`
-}
-
-// Enum is a defined enum; it is not changed.
-type Enum struct {
-	Schema string
-	// Labels are in their order.
-	Labels []Label
-	info   TypeInfo
-	array  TypeInfo
-	number map[string]int64
-	former map[string]int64
-	name   map[int64]string
-}
-
-var enums struct {
-	sync.Mutex
-	all atomic.Pointer[map[OID]*Enum]
-}
-
-// DefineEnum says what an enum is from now on. Values that are there keep their numbers.
-func DefineEnum(oid OID, schema, name string, labels []Label) {
-	e := &Enum{Schema: schema, Labels: labels, number: map[string]int64{}, former: map[string]int64{}, name: map[int64]string{}}
-	e.info = TypeInfo{OID: oid, Name: name, Len: 4, ByVal: true, Kind: 'e', Category: 'E', Delim: ',', Array: oid + 1,
-		Input: "enum_in", Output: "enum_out", Receive: "enum_recv", Send: "enum_send", ModIn: "-", ModOut: "-", Align: 'i', Storage: 'p'}
-	e.array = TypeInfo{OID: oid + 1, Name: clip("_"+name, 63), Len: -1, Kind: 'b', Category: 'A', Delim: ',', Elem: oid,
-		Input: "array_in", Output: "array_out", Receive: "array_recv", Send: "array_send", ModIn: "-", ModOut: "-", Align: 'i', Storage: 'x'}
-	for _, l := range labels {
-		e.number[l.Name], e.name[l.Number] = l.Number, l.Name
-		for _, f := range l.Former {
-			e.former[f] = l.Number
-		}
-	}
-	enums.Lock()
-	defer enums.Unlock()
-	next := map[OID]*Enum{}
-	if all := enums.all.Load(); all != nil {
-		next = maps.Clone(*all)
-	}
-	next[oid] = e
-	enums.all.Store(&next)
-}
-
-// EnumOf gives the definition of an enum; nil: oid is none.
-func EnumOf(oid OID) *Enum {
-	if !IsEnum(oid) {
-		return nil
-	}
-	if all := enums.all.Load(); all != nil {
-		return (*all)[oid]
-	}
-	return nil
-}
 
 // IsEnum reports whether oid is an enum's.
 func IsEnum(oid OID) bool { return oid >= firstEnum && oid < endEnum && oid&1 == 0 }
 
 func isEnumArray(oid OID) bool { return oid >= firstEnum && oid < endEnum && oid&1 == 1 }
 
-// enumInfo is Info for enums and their arrays.
-func enumInfo(oid OID) (*TypeInfo, bool) {
-	e := EnumOf(oid &^ 1)
+// EnumOID is the OID of the enum that t is, or is an array of; 0: there is none.
+func (t Type) EnumOID() OID {
+	if IsEnum(t.OID &^ 1) {
+		return t.OID &^ 1
+	}
+	return 0
+}
+
+// Enum is the version of the enum that t, or the type of its elements, is bound to; nil: none.
+func (t Type) Enum() *Enum { return t.enum }
+
+// Enum is one version of an enum. It is immutable once NewEnum has returned it.
+type Enum struct {
+	OID     OID
+	Version uint64
+	Name    string
+	// StoredName is the name in the plans of circuits, which a rename does not change.
+	StoredName string
+	// Labels are in their order.
+	Labels []Label
+	// Committed is shared by the versions of the enum in one catalog, and points to the newest committed one. A cursor, circuit or
+	// subscriber can meet a value whose label was added after its types were bound, and finds the label there.
+	Committed *atomic.Pointer[Enum]
+
+	byNumber                   map[int64]*Label
+	byName, byStored, byFormer map[string]*Label
+}
+
+// NewEnum indexes the labels of a version.
+func NewEnum(e Enum) *Enum {
+	n := len(e.Labels)
+	e.byNumber, e.byName, e.byStored, e.byFormer = make(map[int64]*Label, n), make(map[string]*Label, n), make(map[string]*Label, n), map[string]*Label{}
+	for i := range e.Labels {
+		l := &e.Labels[i]
+		e.byNumber[l.Number], e.byName[l.Name], e.byStored[l.stored()] = l, l, l
+		for _, name := range l.Former {
+			e.byFormer[name] = l
+		}
+	}
+	if e.Committed == nil {
+		e.Committed = new(atomic.Pointer[Enum])
+	}
+	return &e
+}
+
+// Type is the enum as a type.
+func (e *Enum) Type() Type { return Type{OID: e.OID, enum: e} }
+
+// Newest is the newest committed version, or e if that is not newer.
+func (e *Enum) Newest() *Enum {
+	if c := e.Committed.Load(); c != nil && c.Version >= e.Version {
+		return c
+	}
+	return e
+}
+
+// Renames reports whether e is newer than another version, and has another name for one of its labels.
+func (e *Enum) Renames(older *Enum) bool {
+	return e.Version > older.Version && slices.ContainsFunc(older.Labels, func(was Label) bool {
+		is := e.byNumber[was.Number]
+		return is == nil || is.Name != was.Name
+	})
+}
+
+// enumInfo is the row of pg_type of an enum or its array type.
+func enumInfo(oid OID, name string) *TypeInfo {
+	if isEnumArray(oid) {
+		return &TypeInfo{OID: oid, Name: clip("_"+name, 63), Len: -1, Kind: 'b', Category: 'A', Delim: ',', Elem: oid - 1,
+			Input: "array_in", Output: "array_out", Receive: "array_recv", Send: "array_send", ModIn: "-", ModOut: "-", Align: 'i', Storage: 'x'}
+	}
+	return &TypeInfo{OID: oid, Name: name, Len: 4, ByVal: true, Kind: 'e', Category: 'E', Delim: ',', Array: oid + 1,
+		Input: "enum_in", Output: "enum_out", Receive: "enum_recv", Send: "enum_send", ModIn: "-", ModOut: "-", Align: 'i', Storage: 'p'}
+}
+
+// find returns the label that a text means in this version, or nil.
+func (e *Enum) find(f Format, s string) *Label {
+	if l := e.byStored[s]; f.stored && l != nil {
+		return l
+	}
+	if l := e.byName[s]; l != nil || !f.Former {
+		return l
+	}
+	return e.byFormer[s]
+}
+
+func parseLabel(f Format, t Type, s string) (Value, error) {
+	e := t.enum
+	if e == nil {
+		return Null, errs.SQL(codes.UndefinedObject, "type with OID %d does not exist", t.OID)
+	}
+	l, committed := e.find(f, s), e.Committed.Load()
 	switch {
-	case e == nil:
-		return nil, false
-	case isEnumArray(oid):
-		return &e.array, true
+	case committed == nil:
+	case l == nil:
+		if added := committed.find(f, s); added != nil && (f.stored || e.byNumber[added.Number] == nil) {
+			l = added
+		}
+	case !f.Former && committed.byNumber[l.Number] == nil:
+		return Null, errs.SQL(unsafeNewEnumValue, "unsafe use of new value \"%s\" of enum type %s", s, t).
+			WithHint("Commit the transaction that adds the label before you use it.")
 	}
-	return &e.info, true
+	if l == nil {
+		return Null, errs.SQL(codes.InvalidTextRepresentation, "invalid input value for enum %s: \"%s\"", t, s)
+	}
+	return NewInt(l.Number), nil
 }
 
-// parseLabel reads a label. Records may have a name that the label had when they were written.
-func parseLabel(oid OID, s string, former bool) (Value, error) {
-	if e := EnumOf(oid); e != nil {
-		if n, ok := e.number[s]; ok {
-			return NewInt(n), nil
-		}
-		if n, ok := e.former[s]; ok && former {
-			return NewInt(n), nil
-		}
+// appendLabel appends nothing for a number without a label, which earlier releases could commit after ROLLBACK TO.
+func appendLabel(f Format, dst []byte, t Type, v Value) []byte {
+	switch {
+	case t.enum == nil && v.a != 0: // see Labelled
+		return append(dst, v.s...)
+	case t.enum == nil:
+		panic(fmt.Sprintf("row: enum %d is not bound to a catalog", t.OID))
 	}
-	return Null, errs.SQL(codes.InvalidTextRepresentation, "invalid input value for enum %s: \"%s\"", T(oid), s)
+	l := t.enum.byNumber[v.n]
+	if l == nil {
+		l = t.enum.Newest().byNumber[v.n]
+	}
+	switch {
+	case l == nil:
+		return dst
+	case f.stored:
+		return append(dst, l.stored()...)
+	}
+	return append(dst, l.Name...)
 }
 
-// ParseStored reads a value that a definition keeps as text, such as a default. An enum's label may have been renamed since.
-func ParseStored(t Type, text string) (Value, error) { return Format{Former: true}.ParseText(t, text) }
+// storedFormat is the text form that does not change when a label is renamed.
+var storedFormat = Format{Former: true, stored: true}
 
-func labelOf(oid OID, n int64) string {
-	if e := EnumOf(oid); e != nil {
-		return e.name[n]
+// StoredText is a value as definitions, Arrow columns and the plans of circuits keep it in text.
+func (v Value) StoredText(t Type) string { return string(storedFormat.AppendText(nil, t, v)) }
+
+// ParseStored is the inverse of StoredText.
+func ParseStored(t Type, text string) (Value, error) { return storedFormat.ParseText(t, text) }
+
+// StoredName is String with the name that an enum had before it was renamed.
+func (t Type) StoredName() string {
+	if t.enum != nil {
+		t.enum = &Enum{Name: t.enum.StoredName}
 	}
-	return ""
+	return t.String()
 }
 
 // EnumText is the label of an enum's value; ok is false for another value.
@@ -156,47 +204,4 @@ func quoteType(name string) string {
 		}
 	}
 	return name
-}
-
-const (
-	// labelGap is between the numbers of labels that were declared one after the other: 14 bits of labels, 48 for those that
-	// come between.
-	labelGap  = 1 << 48
-	mostLabel = 1 << 62
-)
-
-// NumberLabels gives the labels of a new enum their numbers.
-func NumberLabels(names []string) []Label {
-	gap := min(int64(labelGap), mostLabel/int64(len(names)+1))
-	out := make([]Label, len(names))
-	for i, n := range names {
-		out[i] = Label{Number: int64(i+1) * gap, Name: n}
-	}
-	return out
-}
-
-// InsertLabel adds a label at an index. The place that it leaves towards the label it was put before, or after, is larger,
-// for those to come. ok is false when no number is left there.
-func InsertLabel(labels []Label, at int, name string, after bool) (out []Label, ok bool) {
-	low, high := int64(0), int64(mostLabel)
-	if at > 0 {
-		low = labels[at-1].Number
-	} else if len(labels) > 0 {
-		low = labels[0].Number - 2*labelGap
-	}
-	if at < len(labels) {
-		high = labels[at].Number
-	} else {
-		high = min(high, low+2*labelGap)
-	}
-	n := low + (high-low)/2
-	if at > 0 && at < len(labels) {
-		if n = low + (high-low)/4; after {
-			n = high - (high-low)/4
-		}
-	}
-	if n <= low || n >= high {
-		return labels, false
-	}
-	return slices.Insert(slices.Clone(labels), at, Label{Number: n, Name: name}), true
 }

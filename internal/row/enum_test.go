@@ -37,8 +37,7 @@ func TestInsertLabel(t *testing.T) {
 }
 
 func TestEnumForms(t *testing.T) {
-	typ := T(EnumOID(77))
-	DefineEnum(typ.OID, "public", "mood", []Label{{Number: 10, Name: "sad", Former: []string{"blue"}}, {Number: 20, Name: "O'k"}})
+	typ := NewEnum(Enum{OID: EnumOID(77), Name: "mood", Labels: []Label{{Number: 10, Name: "sad", Former: []string{"blue"}}, {Number: 20, Name: "O'k"}}}).Type()
 	v, err := ParseText(typ, "sad")
 	if err != nil || v.Int() != 10 || v.Text(typ) != "sad" || string(AppendBinary(nil, typ, v)) != "sad" {
 		t.Errorf("sad is %v, %v", v, err)

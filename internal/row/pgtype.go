@@ -75,13 +75,19 @@ func indexTypes(types []TypeInfo) (map[OID]*TypeInfo, map[string]*TypeInfo) {
 	return byOID, byName
 }
 
-// Info gives the pg_type row of oid.
-func Info(oid OID) (*TypeInfo, bool) {
-	if oid >= firstEnum {
-		return enumInfo(oid)
+// Info returns the pg_type row of oid. That of an enum has no name: see Type.Info.
+func Info(oid OID) (*TypeInfo, bool) { return T(oid).Info() }
+
+// Info returns the type's row of pg_type.
+func (t Type) Info() (*TypeInfo, bool) {
+	switch {
+	case t.enum != nil:
+		return enumInfo(t.OID, t.enum.Name), true
+	case t.EnumOID() != 0:
+		return enumInfo(t.OID, ""), true
 	}
-	t, ok := typeByOID[oid]
-	return t, ok
+	info, ok := typeByOID[t.OID]
+	return info, ok
 }
 
 // ArrayOf gives the array type of an element type; 0: it has none.
@@ -112,7 +118,7 @@ func IsArray(oid OID) bool { return ElementOf(oid) != 0 }
 // Element is the type of t's elements, with t's modifier; the zero Type when t is no array.
 func (t Type) Element() Type {
 	if e := ElementOf(t.OID); e != 0 {
-		return Type{e, t.Mod}
+		return Type{e, t.Mod, t.enum}
 	}
 	return Type{}
 }
@@ -120,7 +126,7 @@ func (t Type) Element() Type {
 // Array is the array type of t, with t's modifier; the zero Type when there is none.
 func (t Type) Array() Type {
 	if a := ArrayOf(t.OID); a != 0 {
-		return Type{a, t.Mod}
+		return Type{a, t.Mod, t.enum}
 	}
 	return Type{}
 }
@@ -204,16 +210,15 @@ func (t Type) String() string {
 	switch d := Describe(t.OID); {
 	case t.OID == 0:
 		return "-"
+	case t.enum != nil:
+		return quoteType(t.enum.Name)
 	case d == nil:
 	case d.modifier != nil && t.Mod != 0:
 		return d.modifier.name(t)
 	case d.sqlName != "":
 		return d.sqlName
 	}
-	if info, ok := Info(t.OID); ok {
-		if info.Kind == 'e' {
-			return quoteType(info.Name)
-		}
+	if info, ok := typeByOID[t.OID]; ok {
 		return info.Name
 	}
 	return "???"

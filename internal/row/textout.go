@@ -21,6 +21,8 @@ type Format struct {
 	// Former lets an enum's value be written as a name that its label had before.
 	Former bool
 	Style  Style
+	// stored uses Label.Stored.
+	stored bool
 }
 
 // Style is how values are written. The zero Style is that of PostgreSQL's defaults.
@@ -63,7 +65,7 @@ func (f Format) AppendText(dst []byte, t Type, v Value) []byte {
 	switch {
 	case v.kind == KindNull:
 		return dst
-	case v.kind == KindInt && v.a != 0:
+	case v.kind == KindInt && v.a != 0 && !IsEnum(t.OID):
 		t = v.Type()
 	case v.kind == KindInt && (t.OID == Int4 || t.OID == Int8):
 		return strconv.AppendInt(dst, v.n, 10)

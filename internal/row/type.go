@@ -53,13 +53,18 @@ type Type struct {
 	OID OID
 	// Mod is PostgreSQL's typmod plus one, so that 0 means none: numeric(p,s), varchar(n), timestamp(p).
 	Mod int32
+	// enum is set for an enum and its array type. Only Element, Array and the With methods keep it: T(t.OID) does not.
+	enum *Enum
 }
+
+// Same reports whether two types are equal, whichever versions of an enum they are bound to.
+func (t Type) Same(other Type) bool { return t.OID == other.OID && t.Mod == other.Mod }
 
 // TypMod is the modifier as PostgreSQL puts it on the wire; -1: none.
 func (t Type) TypMod() int32 { return t.Mod - 1 }
 
 // WithTypMod gives t with PostgreSQL's typmod m (-1: none).
-func (t Type) WithTypMod(m int32) Type { return Type{t.OID, m + 1} }
+func (t Type) WithTypMod(m int32) Type { return Type{t.OID, m + 1, t.enum} }
 
 // WithoutMod is t without its modifier.
 func (t Type) WithoutMod() Type { return t.WithTypMod(-1) }

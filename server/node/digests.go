@@ -103,7 +103,7 @@ func (d *dataDir) readDigests(ctx context.Context, l log.Log, at log.Position) (
 		}
 		opened.onClose((*store).Close)
 	}
-	if o.Columnar, err = columnar.Open(columnar.Options{Dir: d.dir("columnar")}); err != nil {
+	if o.Columnar, err = columnar.Open(columnar.Options{Dir: d.dir("columnar"), Bind: o.Catalog.Bind}); err != nil {
 		return nil, err
 	}
 	opened.onClose(o.Columnar.Close)

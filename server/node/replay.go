@@ -30,7 +30,7 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 		opened.onClose((*store).Close)
 	}
 	for name, store := range map[string]**columnar.Store{"columnar": &o.Columnar, "mirrors": &o.Mirrors} {
-		if *store, err = columnar.Open(columnar.Options{Dir: filepath.Join(dir, name)}); err != nil {
+		if *store, err = columnar.Open(columnar.Options{Dir: filepath.Join(dir, name), Bind: o.Catalog.Bind}); err != nil {
 			return nil, err
 		}
 		opened.onClose((*store).Close)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/views"
@@ -43,7 +44,7 @@ func (n *Node) openHeapsAndColumns() (err error) {
 		return n.unopened("views", err)
 	}
 	n.onClose(n.Views.Close)
-	if n.Columnar, err = columnar.Open(n.budget.columns(columnar.Options{Dir: n.dir.dir("columnar"), OutliveDamage: true})); err != nil {
+	if n.Columnar, err = columnar.Open(n.budget.columns(columnar.Options{Dir: n.dir.dir("columnar"), OutliveDamage: true, Bind: func(t row.Type) row.Type { return n.Catalog.Bind(t) }})); err != nil {
 		return n.unopened("columnar", err)
 	}
 	n.onClose(n.Columnar.Close)

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -30,6 +31,7 @@ type Compaction struct {
 		read   int64 // offset in the catalog's topic
 		tables map[delta.RelationID]*compactedTable
 		topics map[log.TopicID]*compactedTable
+		types  *catalog.Snapshot // has the types' records alone
 	}
 }
 
@@ -53,6 +55,7 @@ type definitionAt struct {
 func NewCompaction(l log.Log, codec func(*catalog.Relation) (*ingest.Codec, error)) *Compaction {
 	c := &Compaction{log: l, codec: codec}
 	c.mu.tables, c.mu.topics = map[delta.RelationID]*compactedTable{}, map[log.TopicID]*compactedTable{}
+	c.mu.types = catalog.New().Current()
 	return c
 }
 
@@ -114,6 +117,8 @@ func (c *Compaction) advanceLocked(ctx context.Context) error {
 func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 	table := c.mu.tables[r.ID]
 	switch {
+	case r.Type != nil:
+		return c.retypeLocked(r, at)
 	case table != nil && r.Dropped:
 		c.referLocked(table.rel, nil, at)
 		delete(c.mu.tables, r.ID)
@@ -132,10 +137,27 @@ func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 		}
 		before := table.rel
 		table.rel = r.Relation
+		c.mu.types.Enums().BindRelation(table.rel)
 		table.rel.Topic, table.rel.Version, table.rel.Since = id, r.Version, at
 		c.mu.tables[r.ID], c.mu.topics[id] = table, table
 		c.referLocked(before, table.rel, at)
 		table.define(at)
+	}
+	return nil
+}
+
+// retypeLocked begins a definition of each table that uses a changed enum: a record means what its label meant at its time.
+func (c *Compaction) retypeLocked(r *catalog.Record, at log.Position) error {
+	types, err := c.mu.types.With(r)
+	if err != nil || types == c.mu.types {
+		return err
+	}
+	c.mu.types = types
+	for _, table := range c.mu.tables {
+		if next := types.Enums().Rebound(table.rel, r.Type.OID()); next != nil {
+			table.rel = next
+			table.define(at)
+		}
 	}
 	return nil
 }
@@ -180,7 +202,8 @@ func (t *compactedTable) define(at log.Position) {
 
 func keyTypes(rel *catalog.Relation) (columns []catalog.Column) {
 	for _, i := range rel.Key {
-		columns = append(columns, catalog.Column{Name: rel.Columns[i].Name, Type: rel.Columns[i].Type})
+		t := rel.Columns[i].Type // a key is an enum's number, which no version of the enum changes
+		columns = append(columns, catalog.Column{Name: rel.Columns[i].Name, Type: row.Type{OID: t.OID, Mod: t.Mod}})
 	}
 	return columns
 }

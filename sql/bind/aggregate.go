@@ -154,7 +154,7 @@ func (c *calling) filter() (expr.Expr, error) {
 func (c *calling) checkDistinct(call *plan.AggregateCall) error {
 	for i, e := range call.Args {
 		if _, _, err := expr.Equality(e.Type(), e.Type()); err != nil {
-			return c.a.at(c.locs[i], errs.SQL(codes.UndefinedFunction, "could not identify an equality operator for type %s", expr.TypeName(e.Type().OID)))
+			return c.a.at(c.locs[i], errs.SQL(codes.UndefinedFunction, "could not identify an equality operator for type %s", expr.BaseName(e.Type())))
 		}
 	}
 	for i, k := range call.OrderBy {

@@ -26,6 +26,8 @@ type Options struct {
 	As *auth.Who
 	// Unfiltered refuses the statement where row security would hide rows from it (row_security = off).
 	Unfiltered bool
+	// Stored is set for a text from the catalog. An earlier release may have renamed a label without rewriting the text.
+	Stored bool
 	// Definitions checks the statements that are neither queries, DML nor about the session: ddl.Analyze. Without it they are refused.
 	Definitions func(*Binder, *pg.Node) (plan.Statement, error)
 }
@@ -96,6 +98,10 @@ type analyzer struct {
 	lastName int32
 	// uses are the columns that a view's query names; nil: nobody asks.
 	uses *[]use
+	// typeUses are the places that spell a user's type; nil: nobody asks.
+	typeUses *[]typeUse
+	// enums are those that a stored expression names by OID.
+	enums catalog.Enums
 	// endless counts the calls of changes() that wait for further commits.
 	endless int
 	// working are the recursive queries whose second term is being checked.
@@ -126,7 +132,15 @@ type analyzer struct {
 }
 
 func newAnalyzer(st *parse.Statement, o Options) *analyzer {
-	return &analyzer{st: st, o: o, params: append([]row.Type(nil), o.ParamTypes...), locations: map[expr.Expr]int32{},
+	var enums catalog.Enums
+	if o.Catalog != nil {
+		enums = o.Catalog.Enums()
+	}
+	var params []row.Type
+	for _, t := range o.ParamTypes {
+		params = append(params, enums.Bind(t))
+	}
+	return &analyzer{st: st, o: o, enums: enums, params: params, locations: map[expr.Expr]int32{},
 		records: map[expr.Expr][]row.Column{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
 }
 

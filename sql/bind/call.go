@@ -202,7 +202,7 @@ func (a *analyzer) noSuchCall(s *scope, name string, fc *pg.FuncCall, in place) 
 		if err != nil {
 			return err
 		}
-		list[i] = expr.TypeName(e.Type().OID)
+		list[i] = expr.BaseName(e.Type())
 		if named := n.GetNamedArgExpr(); named != nil {
 			list[i] = named.Name + " => " + list[i]
 		}

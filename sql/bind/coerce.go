@@ -52,12 +52,12 @@ func (a *analyzer) coerce(e expr.Expr, to row.Type, ctx expr.CastContext, loc in
 func cannotCoerce(from, to row.Type, what string) error {
 	switch {
 	case what == "":
-		return errs.SQL(codes.CannotCoerce, "cannot cast type %s to %s", expr.TypeName(from.OID), expr.TypeName(to.OID))
+		return errs.SQL(codes.CannotCoerce, "cannot cast type %s to %s", expr.BaseName(from), expr.BaseName(to))
 	case strings.HasPrefix(what, "column "):
-		return errs.SQL(codes.DatatypeMismatch, "%s is of type %s but expression is of type %s", what, expr.TypeName(to.OID), expr.TypeName(from.OID)).
+		return errs.SQL(codes.DatatypeMismatch, "%s is of type %s but expression is of type %s", what, expr.BaseName(to), expr.BaseName(from)).
 			WithHint("You will need to rewrite or cast the expression.")
 	}
-	return errs.SQL(codes.DatatypeMismatch, "%s must be type %s, not type %s", what, expr.TypeName(to.OID), expr.TypeName(from.OID))
+	return errs.SQL(codes.DatatypeMismatch, "%s must be type %s, not type %s", what, expr.BaseName(to), expr.BaseName(from))
 }
 
 // literal gives an untyped constant its type.
@@ -68,9 +68,18 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 	if c.Value.IsNull() {
 		return &expr.Const{Typ: to}, nil
 	}
-	base := row.T(to.OID)
+	base := to.WithoutMod()
 	if to.OID == row.Interval {
 		base = to
+	}
+	if to.Enum() != nil {
+		v, err := row.Format{Former: a.o.Stored || a.view != nil}.ParseText(to, c.Value.Str())
+		if err != nil {
+			return nil, a.at(loc, err)
+		}
+		label := &expr.Const{Value: v, Typ: to}
+		a.noteType(typeUse{at: loc, literal: label})
+		return label, nil
 	}
 	v, fixed, err := parseLiteral(c.Value, base)
 	if err != nil {
@@ -99,7 +108,7 @@ func parseLiteral(text row.Value, to row.Type) (v row.Value, fixed bool, err err
 	if named(to.OID) || named(row.ElementOf(to.OID)) {
 		return row.Null, false, nil
 	}
-	cast, err := expr.NewCast(row.T(row.Unknown), row.T(to.OID), expr.Explicit)
+	cast, err := expr.NewCast(row.T(row.Unknown), to.WithoutMod(), expr.Explicit)
 	switch {
 	case err != nil:
 		return row.Null, false, err
@@ -135,11 +144,11 @@ func (a *analyzer) decide(p *expr.Param, to row.Type, loc int32) (*expr.Param, e
 	}
 	known := &a.params[p.N-1]
 	if known.OID == 0 || known.OID == row.Unknown {
-		*known = row.T(to.OID)
+		*known = to.WithoutMod()
 	}
 	if known.OID != to.OID {
 		return nil, a.at(loc, errs.SQL(codes.AmbiguousParameter, "inconsistent types deduced for parameter $%d", p.N).
-			WithDetail("%s versus %s", expr.TypeName(known.OID), expr.TypeName(to.OID)))
+			WithDetail("%s versus %s", expr.BaseName(*known), expr.BaseName(to)))
 	}
 	return &expr.Param{N: p.N, Typ: *known}, nil
 }
@@ -251,7 +260,7 @@ func (a *analyzer) sortKey(by *pg.SortBy, e expr.Expr) (plan.SortKey, error) {
 		k.NullsFirst = k.Desc
 	}
 	if !expr.Ordered(k.Expr.Type()) {
-		return k, a.at(loc, errs.SQL(codes.UndefinedFunction, "could not identify an ordering operator for type %s", expr.TypeName(k.Expr.Type().OID)).
+		return k, a.at(loc, errs.SQL(codes.UndefinedFunction, "could not identify an ordering operator for type %s", expr.BaseName(k.Expr.Type())).
 			WithHint("Use an explicit ordering operator or modify the query."))
 	}
 	return k, nil

@@ -44,7 +44,7 @@ func (a *analyzer) collation(list []*pg.Node, loc int32, t row.Type) (string, er
 		of = elem
 	}
 	if info, ok := row.Info(of); of != row.Unknown && (!ok || info.Collation == 0) {
-		return "", a.at(loc, errs.SQL(codes.DatatypeMismatch, "collations are not supported by type %s", expr.TypeName(t.OID)))
+		return "", a.at(loc, errs.SQL(codes.DatatypeMismatch, "collations are not supported by type %s", expr.BaseName(t)))
 	}
 	name := parse.LastName(list)
 	switch name {

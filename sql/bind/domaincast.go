@@ -10,9 +10,9 @@ import (
 )
 
 // ToDomain is a cast to a domain, whose base e has been cast to.
-func ToDomain(e expr.Expr, u *catalog.UserType) (expr.Expr, error) {
+func ToDomain(e expr.Expr, u *catalog.UserType, enums catalog.Enums) (expr.Expr, error) {
 	base := u.Domain.Base
-	check, err := DomainCheck(&catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}, base)
+	check, err := DomainCheck(&catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}, base, enums)
 	if err != nil {
 		return nil, err
 	}
@@ -22,8 +22,8 @@ func ToDomain(e expr.Expr, u *catalog.UserType) (expr.Expr, error) {
 }
 
 // DomainCheck makes what holds a value of a domain to its rules. Errors of it: 23502, 23514.
-func DomainCheck(d *catalog.ColumnDomain, base row.Type) (func(v row.Value) error, error) {
-	rel := DomainRelation(d.Name, base)
+func DomainCheck(d *catalog.ColumnDomain, base row.Type, enums catalog.Enums) (func(v row.Value) error, error) {
+	rel := DomainRelation(d.Name, base, enums)
 	holds := make([]expr.Evaluator, len(d.Checks))
 	for i, k := range d.Checks {
 		e, err := AnalyzeExpr(k.Expr, rel)
@@ -54,6 +54,6 @@ func DomainCheck(d *catalog.ColumnDomain, base row.Type) (func(v row.Value) erro
 }
 
 // DomainRelation is what the checks of a domain see: its value.
-func DomainRelation(name string, base row.Type) *catalog.Relation {
-	return &catalog.Relation{Name: name, Kind: catalog.Table, Columns: []catalog.Column{{Name: "value", Type: base}}}
+func DomainRelation(name string, base row.Type, enums catalog.Enums) *catalog.Relation {
+	return &catalog.Relation{Name: name, Kind: catalog.Table, Enums: enums, Columns: []catalog.Column{{Name: "value", Type: base}}}
 }

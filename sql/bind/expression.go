@@ -200,7 +200,7 @@ func (a *analyzer) cast(s *scope, c *pg.TypeCast, in place) (expr.Expr, error) {
 		return nil, err
 	}
 	if u := a.domainOf(c.TypeName); u != nil {
-		return ToDomain(e, u)
+		return ToDomain(e, u, a.enums)
 	}
 	return e, nil
 }
@@ -356,7 +356,7 @@ func (a *analyzer) minMax(s *scope, m *pg.MinMaxExpr, in place) (expr.Expr, erro
 		return nil, err
 	}
 	if !expr.Ordered(t) {
-		return nil, errs.SQL(codes.UndefinedFunction, "could not identify a comparison function for type %s", expr.TypeName(t.OID))
+		return nil, errs.SQL(codes.UndefinedFunction, "could not identify a comparison function for type %s", expr.BaseName(t))
 	}
 	return &expr.MinMax{Args: args, Least: least, Typ: t}, nil
 }

@@ -53,7 +53,7 @@ func (c *calling) gapFillBucket(given map[string]expr.Expr) (expr.Expr, error) {
 
 func (c *calling) locf(given map[string]expr.Expr) (expr.Expr, error) {
 	v := c.a.settle(given["value"])
-	prev, err := c.a.coerce(orNull(given["prev"], v.Type().OID), row.T(v.Type().OID), expr.Assignment, c.fc.Location, "argument prev of locf")
+	prev, err := c.a.coerce(orNull(given["prev"], row.Unknown), v.Type().WithoutMod(), expr.Assignment, c.fc.Location, "argument prev of locf")
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +76,8 @@ func (c *calling) gapFill(given map[string]expr.Expr) (expr.Expr, error) {
 	v, method := c.a.settle(given["value"]), given["method"]
 	if methodOf(method) == plan.FillConstant {
 		var err error
-		if method, err = c.a.coerce(method, row.T(v.Type().OID), expr.Assignment, c.fc.Location, ""); err != nil {
-			return nil, c.errorf(codes.InvalidParameterValue, "gap_fill takes 'linear', 'forward', 'backward', 'nearest' or a constant of type %s", expr.TypeName(v.Type().OID))
+		if method, err = c.a.coerce(method, v.Type().WithoutMod(), expr.Assignment, c.fc.Location, ""); err != nil {
+			return nil, c.errorf(codes.InvalidParameterValue, "gap_fill takes 'linear', 'forward', 'backward', 'nearest' or a constant of type %s", expr.BaseName(v.Type()))
 		}
 	}
 	return c.marker(v, method, orNull(given["max_gap"], row.Interval))
@@ -233,9 +233,9 @@ func takeFill(g *plan.GapFill, call *expr.Call) error {
 	case hasWindowCall(call) || expr.HasSet(call):
 		return errs.SQL(codes.FeatureNotSupported, "%s cannot contain window functions or set-returning functions", call.Func.Name).At(call.Pos)
 	case f.Method == plan.FillLinear && !expr.CanCast(call.Typ.OID, row.Float8, expr.Implicit):
-		return errs.SQL(codes.DatatypeMismatch, "values of type %s cannot be interpolated", expr.TypeName(call.Typ.OID)).At(call.Pos)
+		return errs.SQL(codes.DatatypeMismatch, "values of type %s cannot be interpolated", expr.BaseName(call.Typ)).At(call.Pos)
 	case f.MaxGap != nil && row.KindOf(f.MaxGap.Type().OID) != row.KindOf(g.Width.Type().OID):
-		return errs.SQL(codes.DatatypeMismatch, "max_gap must be of type %s, as the bucket width is", expr.TypeName(g.Width.Type().OID)).At(call.Pos)
+		return errs.SQL(codes.DatatypeMismatch, "max_gap must be of type %s, as the bucket width is", expr.BaseName(g.Width.Type())).At(call.Pos)
 	}
 	return nil
 }

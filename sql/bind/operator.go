@@ -230,7 +230,7 @@ func (a *analyzer) quantified(s *scope, x *pg.A_Expr, in place) (expr.Expr, erro
 	}
 	array := castTo[1].Array()
 	if array.OID == 0 {
-		return nil, a.at(x.Location, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.TypeName(castTo[1].OID)))
+		return nil, a.at(x.Location, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.BaseName(castTo[1])))
 	}
 	if right, err = a.coerce(right, array, expr.Implicit, parse.Location(x.Rexpr), ""); err != nil {
 		return nil, err
@@ -308,7 +308,7 @@ func (a *analyzer) inOne(op string, left, right expr.Expr, n *pg.Node, x *pg.A_E
 	}
 	e, err := a.operatorAt(op, left, right, x.Location, parse.Location(x.Lexpr), parse.Location(n))
 	if err == nil && e.Type().OID != row.Bool {
-		return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "argument of IN must be type boolean, not type %s", expr.TypeName(e.Type().OID)))
+		return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "argument of IN must be type boolean, not type %s", expr.BaseName(e.Type())))
 	}
 	return e, err
 }
@@ -341,7 +341,7 @@ func (a *analyzer) inArray(op string, left expr.Expr, list []expr.Expr, nodes []
 			return nil, err
 		}
 	}
-	array := &expr.Array{Elems: elems, Typ: row.T(row.ArrayOf(castTo[1].OID))}
+	array := &expr.Array{Elems: elems, Typ: castTo[1].Array().WithoutMod()}
 	return &expr.AnyAll{Op: f, Left: left, Array: array, All: op == "<>"}, nil
 }
 
@@ -368,7 +368,7 @@ func (a *analyzer) compareRows(op string, left, right []expr.Expr, x *pg.A_Expr)
 			return nil, err
 		}
 		if t := tests[i].Type(); t.OID != row.Bool {
-			return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type boolean, not type %s", expr.TypeName(t.OID)))
+			return nil, a.at(x.Location, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type boolean, not type %s", expr.BaseName(t)))
 		}
 	}
 	switch {

@@ -60,9 +60,9 @@ func (a *analyzer) arrayOf(e *expr.Subquery, loc int32) (expr.Expr, error) {
 	}
 	array := e.Typ.Array()
 	if array.OID == 0 {
-		return nil, a.at(loc, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.TypeName(e.Typ.OID)))
+		return nil, a.at(loc, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.BaseName(e.Typ)))
 	}
-	e.Typ = row.T(array.OID)
+	e.Typ = array.WithoutMod()
 	return e, nil
 }
 
@@ -122,7 +122,7 @@ func (a *analyzer) compareColumns(e *expr.Subquery, op string, fields []expr.Exp
 			return a.at(loc, err)
 		}
 		if result.OID != row.Bool {
-			return a.at(loc, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type boolean, not type %s", expr.TypeName(result.OID)))
+			return a.at(loc, errs.SQL(codes.DatatypeMismatch, "row comparison operator must yield type boolean, not type %s", expr.BaseName(result)))
 		}
 		left, err := a.coerce(fields[i], castTo[0], expr.Implicit, locs[i], "")
 		if err != nil {

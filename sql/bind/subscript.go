@@ -52,12 +52,12 @@ func (a *analyzer) array(s *scope, x *pg.A_ArrayExpr, typ row.Type, in place) (e
 	}
 	if nested {
 		if !row.IsArray(common.OID) {
-			return nil, a.at(x.Location, errs.SQL(codes.UndefinedObject, "could not find element type for data type %s", expr.TypeName(common.OID)))
+			return nil, a.at(x.Location, errs.SQL(codes.UndefinedObject, "could not find element type for data type %s", expr.BaseName(common)))
 		}
 		return &expr.Array{Elems: elems, Nested: true, Typ: common}, nil
 	}
 	if typ = common.Array(); typ.OID == 0 {
-		return nil, a.at(x.Location, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.TypeName(common.OID)))
+		return nil, a.at(x.Location, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.BaseName(common)))
 	}
 	return &expr.Array{Elems: elems, Typ: typ}, nil
 }
@@ -114,7 +114,7 @@ func (a *analyzer) subscript(s *scope, e expr.Expr, list []*pg.A_Indices, loc in
 	case elem.OID != 0:
 		out.Typ = elem
 	default:
-		return nil, a.at(loc, errs.SQL(codes.DatatypeMismatch, "cannot subscript type %s because it does not support subscripting", expr.TypeName(t.OID)))
+		return nil, a.at(loc, errs.SQL(codes.DatatypeMismatch, "cannot subscript type %s because it does not support subscripting", expr.BaseName(t)))
 	}
 	for _, n := range list {
 		out.Slice = out.Slice || n.IsSlice
@@ -172,7 +172,7 @@ func (a *analyzer) bound(s *scope, n *pg.Node, container row.Type, in place) (ex
 	case expr.CanCast(oid, row.Int4, expr.Implicit):
 		t = row.T(row.Int4)
 	case !expr.CanCast(oid, row.Text, expr.Implicit):
-		return nil, a.at(loc, errs.SQL(codes.DatatypeMismatch, "subscript type %s is not supported", expr.TypeName(e.Type().OID)).
+		return nil, a.at(loc, errs.SQL(codes.DatatypeMismatch, "subscript type %s is not supported", expr.BaseName(e.Type())).
 			WithHint("jsonb subscript must be coercible to either integer or text."))
 	}
 	return a.coerce(e, t, expr.Implicit, loc, "")
@@ -181,7 +181,7 @@ func (a *analyzer) bound(s *scope, n *pg.Node, container row.Type, in place) (ex
 // field is (e).name.
 func (a *analyzer) field(e expr.Expr, name string, loc int32) (expr.Expr, error) {
 	if e.Type().OID != row.Record {
-		return nil, a.at(loc, errs.SQL(codes.WrongObjectType, "column notation .%s applied to type %s, which is not a composite type", name, expr.TypeName(e.Type().OID)))
+		return nil, a.at(loc, errs.SQL(codes.WrongObjectType, "column notation .%s applied to type %s, which is not a composite type", name, expr.BaseName(e.Type())))
 	}
 	e = a.settle(e)
 	for i, c := range a.fieldsOf(e) {

@@ -16,7 +16,7 @@ import (
 // a DEFAULT, whose value may have any type, when rel is nil.
 func AnalyzeExpr(text string, rel *catalog.Relation) (expr.Expr, error) {
 	if rel == nil {
-		return analyzeText(text, nil, func(a *analyzer, _ *scope, n *pg.Node) (expr.Expr, error) {
+		return analyzeText(text, catalog.Enums{}, nil, func(a *analyzer, _ *scope, n *pg.Node) (expr.Expr, error) {
 			e, err := a.expression(nil, n, inDefault)
 			if err != nil {
 				return nil, err
@@ -24,30 +24,35 @@ func AnalyzeExpr(text string, rel *catalog.Relation) (expr.Expr, error) {
 			return a.settle(e), nil
 		})
 	}
-	return analyzeText(text, relationScope(rel, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+	return analyzeText(text, rel.Enums, relationScope(rel, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		return a.condition(s, n, inCheck, "argument of CHECK")
 	})
 }
 
 // analyzeText parses an expression and has it checked in a scope.
-func analyzeText(text string, s *scope, check func(*analyzer, *scope, *pg.Node) (expr.Expr, error)) (expr.Expr, error) {
-	b, n, err := Stored(text)
+func analyzeText(text string, enums catalog.Enums, s *scope, check func(*analyzer, *scope, *pg.Node) (expr.Expr, error)) (expr.Expr, error) {
+	b, n, err := Stored(text, enums)
 	if err != nil {
 		return nil, err
 	}
 	return check(b.a, s, n)
 }
 
+// storedPrefix makes a statement of a stored expression.
+const storedPrefix = "SELECT "
+
 // Stored parses an expression that the catalog stores as text, and returns it with a Binder for it.
-func Stored(text string) (*Binder, *pg.Node, error) {
-	list, err := parse.Parse("SELECT " + text)
+func Stored(text string, enums catalog.Enums) (*Binder, *pg.Node, error) {
+	list, err := parse.Parse(storedPrefix + text)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(list) != 1 || len(list[0].Tree.GetSelectStmt().GetTargetList()) != 1 {
 		return nil, nil, errs.New(errs.Corrupt, "%q is not one expression", text)
 	}
-	return &Binder{newAnalyzer(list[0], Options{Catalog: catalog.New().Current()})}, list[0].Tree.GetSelectStmt().TargetList[0].GetResTarget().Val, nil
+	a := newAnalyzer(list[0], Options{Catalog: catalog.New().Current(), Stored: true})
+	a.enums = enums
+	return &Binder{a}, list[0].Tree.GetSelectStmt().TargetList[0].GetResTarget().Val, nil
 }
 
 // Default is the checked default of a column, nil for none.
@@ -70,7 +75,7 @@ func (a *analyzer) defaultOf(r *catalog.Relation, c *catalog.Column) (expr.Expr,
 		}
 		return &expr.Const{Value: v, Typ: c.Type}, nil
 	}
-	e, err := analyzeText(c.Default, nil, func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+	e, err := analyzeText(c.Default, r.Enums, nil, func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		e, err := own.expression(s, n, inDefault)
 		if err != nil {
 			return nil, err
@@ -101,7 +106,7 @@ func NextValue(c *catalog.Column) expr.Expr {
 // Generated is the checked expression of a generated column, in the column's type.
 func Generated(r *catalog.Relation, column int) (expr.Expr, error) {
 	c := &r.Columns[column]
-	e, err := analyzeText(c.Generated, relationScope(r, "", nil), func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+	e, err := analyzeText(c.Generated, r.Enums, relationScope(r, "", nil), func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		e, err := own.expression(s, n, inGenerated)
 		if err != nil {
 			return nil, err
@@ -116,7 +121,7 @@ func Generated(r *catalog.Relation, column int) (expr.Expr, error) {
 
 // StoredIndexExpr checks an index expression that the catalog keeps as text.
 func StoredIndexExpr(text string, r *catalog.Relation) (expr.Expr, error) {
-	return analyzeText(text, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+	return analyzeText(text, r.Enums, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		return a.indexExpr(s, n, inIndex)
 	})
 }

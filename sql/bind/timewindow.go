@@ -135,7 +135,7 @@ func (a *analyzer) windowsOver(n plan.Node, s *scope, fc *pg.FuncCall) (plan.Nod
 		ts = expr.Convert(ts, row.T(row.Timestamp))
 	case row.Timestamp, row.TimestampTZ:
 	default:
-		return nil, a.at(parse.Location(fc.Args[1]), errs.SQL(codes.DatatypeMismatch, "the time of %s must be a timestamp or a date, not type %s", name, expr.TypeName(ts.Type().OID)))
+		return nil, a.at(parse.Location(fc.Args[1]), errs.SQL(codes.DatatypeMismatch, "the time of %s must be a timestamp or a date, not type %s", name, expr.BaseName(ts.Type())))
 	}
 	n = &plan.Filter{Input: n, Cond: finiteTime(ts)}
 	switch name {

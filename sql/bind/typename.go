@@ -7,7 +7,6 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -22,6 +21,7 @@ func (a *analyzer) typeName(t *pg.TypeName) (row.Type, error) {
 		}
 	}
 	if u := a.userType(parse.Names(t.Names)); u != nil && !t.Setof && !t.PctType {
+		a.noteType(typeUse{at: t.Location, named: u})
 		typ, err := typeOfUser(u, t)
 		return typ, a.at(t.Location, err)
 	}
@@ -129,8 +129,8 @@ func withModifiers(oid row.OID, mods []int32) (row.Type, error) {
 func (a *analyzer) userType(path []string) *catalog.UserType {
 	name := path[len(path)-1]
 	if oid, err := strconv.ParseUint(name, 10, 32); err == nil && len(path) == 1 {
-		if e := row.EnumOf(row.OID(oid)); e != nil {
-			return &catalog.UserType{ID: delta.RelationID(oid), Schema: e.Schema, Name: name, Labels: e.Labels}
+		if u := a.enums.EnumType(row.OID(oid)); u != nil {
+			return u
 		}
 	}
 	if a.o.Catalog == nil || len(path) > 2 {
@@ -163,10 +163,7 @@ func (a *analyzer) domainOf(t *pg.TypeName) *catalog.UserType {
 
 // typeOfUser is the type of values of a user's type as a name with brackets means it.
 func typeOfUser(u *catalog.UserType, t *pg.TypeName) (row.Type, error) {
-	typ := row.T(u.OID())
-	if u.Domain != nil {
-		typ = u.Domain.Base
-	}
+	typ := u.Type()
 	switch {
 	case len(t.Typmods) > 0:
 		return typ, errs.SQL(codes.Syntax, "type modifier is not allowed for type \"%s\"", u.Name)

@@ -168,8 +168,7 @@ func RenamedExpr(text string, rel *catalog.Relation, column int, name string) (s
 	if err != nil {
 		return "", err
 	}
-	const before = "SELECT "
-	t, err := newTextEdits(before + text)
+	t, err := newTextEdits(storedPrefix + text)
 	if err != nil {
 		return "", err
 	}
@@ -178,5 +177,5 @@ func RenamedExpr(text string, rel *catalog.Relation, column int, name string) (s
 			t.column(u.at, rel.Columns[column].Name, name)
 		}
 	}
-	return strings.TrimPrefix(t.text(), before), nil
+	return strings.TrimPrefix(t.text(), storedPrefix), nil
 }

@@ -83,6 +83,8 @@ func (w *nameWalker) walk(m protoreflect.Message, hidden []string) {
 				windowCall(t).Args[0].GetColumnRef().Fields = []*pg.Node{pg.MakeStrNode(rv.Schemaname), pg.MakeStrNode(rv.Relname)}
 			}
 		}
+	case *pg.TypeName:
+		w.typeName(t)
 	case *pg.LockingClause: // OF names aliases
 		return
 	case *pg.SelectStmt:
@@ -148,6 +150,20 @@ func (w *nameWalker) name(rv *pg.RangeVar, hidden []string) {
 	}
 	if rv.Schemaname == "" {
 		w.edits = append(w.edits, edit{int(rv.Location), int(rv.Location), parse.QuoteName(r.Schema) + "."})
+	}
+}
+
+// typeName adds the schema of a user's type.
+func (w *nameWalker) typeName(t *pg.TypeName) {
+	if len(t.Names) != 1 {
+		return
+	}
+	switch u := w.a.userType(parse.Names(t.Names)); {
+	case u == nil || u.Schema == "":
+	case w.write:
+		t.Names = append([]*pg.Node{pg.MakeStrNode(u.Schema)}, t.Names...)
+	default:
+		w.edits = append(w.edits, edit{int(t.Location), int(t.Location), parse.QuoteName(u.Schema) + "."})
 	}
 }
 

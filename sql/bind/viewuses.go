@@ -48,7 +48,7 @@ func (a *analyzer) usesOf(view *catalog.Relation) ([]use, error) {
 
 // exprUses lists the columns that a stored expression over a relation names.
 func exprUses(text string, r *catalog.Relation) (uses []use, err error) {
-	_, err = analyzeText(text, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+	_, err = analyzeText(text, r.Enums, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		a.uses = &uses
 		return a.expression(s, n, inCheck)
 	})

@@ -167,7 +167,7 @@ func textConverter(t row.Type, kind row.Kind) (convertFunc, error) {
 		return nil, errs.New(errs.Internal, "text for %s", t)
 	}
 	// What DuckDB has no type for (arrays, timetz, unbounded numerics) is stored as PostgreSQL's text.
-	return func(v *wire.Vector, i int) (row.Value, error) { return row.ParseText(t, v.Str(i)) }, nil
+	return func(v *wire.Vector, i int) (row.Value, error) { return row.ParseStored(t, v.Str(i)) }, nil
 }
 
 func hugeToInt(v *wire.Vector, i int) (row.Value, error) {

@@ -105,9 +105,9 @@ func castNumeric(v value, from row.Kind, to row.Type) (value, bool) {
 const mostLabels = 200
 
 // labels gives the label of an enum's number.
-func labels(sql string, enum row.OID) (string, bool) {
-	e := row.EnumOf(enum)
-	if e == nil || len(e.Labels) == 0 || len(e.Labels) > mostLabels {
+func labels(sql string, enum row.Type) (string, bool) {
+	e := enum.Enum()
+	if e == nil || e.Newest().Version != e.Version || len(e.Labels) == 0 || len(e.Labels) > mostLabels {
 		return "", false
 	}
 	var b strings.Builder
@@ -135,7 +135,7 @@ func castText(v value, from, to row.Type, context expr.CastContext) (value, bool
 		s = "CAST(" + s + " AS VARCHAR)"
 	default:
 		var ok bool
-		if s, ok = labels(s, from.OID); !ok {
+		if s, ok = labels(s, from); !ok {
 			return value{}, false
 		}
 	}

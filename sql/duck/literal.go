@@ -126,7 +126,7 @@ func otherLiteral(v row.Value, t row.Type, typ string) string {
 		months, days, micros := v.Interval()
 		return fmt.Sprintf("(to_months(%d) + to_days(%d) + to_microseconds(%d))", months, days, micros)
 	case row.KindTimeTZ, row.KindList, row.KindExtended:
-		return text(string(row.AppendText(nil, t, v)))
+		return text(v.StoredText(t))
 	}
 	fail("a value of type %s", t)
 	return ""

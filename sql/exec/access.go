@@ -164,7 +164,7 @@ func conditionOf(rel *catalog.Relation, e expr.Expr) (condition, bool) {
 		}
 	case *expr.AnyAll:
 		column, ok := keyPlace(rel, e.Left)
-		elem := row.T(row.ElementOf(e.Array.Type().OID))
+		elem := e.Array.Type().Element().WithoutMod()
 		if ok && !e.All && e.Op.Name == "=" && fixed(e.Array) && comparable(rel.TypeOf(column), elem) {
 			return condition{column: column, op: "in", value: e.Array}, true
 		}

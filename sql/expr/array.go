@@ -126,14 +126,14 @@ func arrayCat(args []row.Value) (row.Value, error) {
 // withElement makes a function that compares elements by their type.
 func withElement(f func(t row.Type, args []row.Value) (row.Value, error)) binder {
 	return func(types []row.Type, _ row.Type) evalFunc {
-		t := row.T(row.ElementOf(types[0].OID))
+		t := types[0].Element().WithoutMod()
 		return func(_ *Ctx, args []row.Value) (row.Value, error) { return f(t, args) }
 	}
 }
 
 // widthBucketArray is the number of thresholds, which are sorted, that are not above a value.
 func widthBucketArray(types []row.Type, _ row.Type) evalFunc {
-	t := row.T(types[0].OID)
+	t := types[0].WithoutMod()
 	return func(_ *Ctx, args []row.Value) (row.Value, error) {
 		thresholds := args[1].List()
 		for _, v := range thresholds {
@@ -267,7 +267,7 @@ func arrayOverlap(t row.Type, args []row.Value) (row.Value, error) {
 
 // arrayToString joins the elements; NULLs are left out, or written as the third argument.
 func arrayToString(types []row.Type, _ row.Type) evalFunc {
-	elem := row.T(row.ElementOf(types[0].OID))
+	elem := types[0].Element().WithoutMod()
 	return func(ctx *Ctx, args []row.Value) (row.Value, error) {
 		if args[0].IsNull() || args[1].IsNull() {
 			return row.Null, nil

@@ -104,7 +104,7 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 		return nil, nil
 	}
 	if isString(from.OID) || from.OID == row.PgNodeTree {
-		return fromString(from.OID, to.OID), nil
+		return fromString(from.OID, to.WithoutMod()), nil
 	}
 	if f, ok := scalarCasts[castPair{from.OID, to.OID}]; ok {
 		return f, nil
@@ -116,10 +116,10 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 		return nil, nil
 	}
 	if fe, te := from.Element(), to.Element(); fe.OID != 0 && te.OID != 0 {
-		return arrayCast(row.T(fe.OID), row.T(te.OID))
+		return arrayCast(fe.WithoutMod(), te.WithoutMod())
 	}
 	if category(to.OID) == 'S' || to.OID == row.Char {
-		return toString(row.T(from.OID), to.OID), nil
+		return toString(from.WithoutMod(), to.OID), nil
 	}
 	if isInteger(from.OID) && isOIDLike(to.OID) {
 		if from.OID == row.Int8 {
@@ -133,7 +133,7 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 	if isOIDLike(from.OID) && to.OID == row.Int4 {
 		return pure(func(v row.Value) (row.Value, error) { return row.NewInt(int64(int32(v.Int()))), nil }), nil
 	}
-	return nil, errs.SQL(codes.CannotCoerce, "cannot cast type %s to %s", typeName(from), typeName(to))
+	return nil, errs.SQL(codes.CannotCoerce, "cannot cast type %s to %s", BaseName(from), BaseName(to))
 }
 
 // extendedCast finds a cast of pg_cast from a type of row.KindExtended. As in PostgreSQL, it is the function that has the target's name.
@@ -253,7 +253,8 @@ func stringAs(to row.OID, s string) row.Value {
 	return row.NewText(s)
 }
 
-func fromString(from, to row.OID) CastFunc {
+func fromString(from row.OID, t row.Type) CastFunc {
+	to := t.OID
 	switch {
 	case category(to) == 'S' || to == row.Char || to == row.PgNodeTree:
 		if from == row.BPChar && to != row.BPChar {
@@ -286,7 +287,6 @@ func fromString(from, to row.OID) CastFunc {
 			return cast(ctx, list)
 		}
 	}
-	t := row.T(to)
 	return func(ctx *Ctx, v row.Value) (row.Value, error) { return ctx.format().ParseText(t, v.Str()) }
 }
 

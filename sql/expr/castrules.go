@@ -103,7 +103,7 @@ func CommonType(types []row.Type, what string) (row.Type, error) {
 			sameMod = sameMod && t.Mod == common.Mod
 			continue
 		case category(t.OID) != category(common.OID):
-			return row.Type{}, errs.SQL(codes.DatatypeMismatch, "%s types %s and %s cannot be matched", what, typeName(common), typeName(t))
+			return row.Type{}, errs.SQL(codes.DatatypeMismatch, "%s types %s and %s cannot be matched", what, BaseName(common), BaseName(t))
 		}
 		sameMod = false
 		if !preferred(common.OID) && CanCast(common.OID, t.OID, Implicit) && !CanCast(t.OID, common.OID, Implicit) {
@@ -115,7 +115,7 @@ func CommonType(types []row.Type, what string) (row.Type, error) {
 	}
 	for _, t := range types {
 		if !CanCast(t.OID, common.OID, Implicit) {
-			return row.Type{}, errs.SQL(codes.CannotCoerce, "%s could not convert type %s to %s", what, typeName(t), typeName(common))
+			return row.Type{}, errs.SQL(codes.CannotCoerce, "%s could not convert type %s to %s", what, BaseName(t), BaseName(common))
 		}
 	}
 	if !sameMod {

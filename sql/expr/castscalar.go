@@ -180,7 +180,7 @@ func jsonbToNumber(to row.OID) CastFunc {
 	return func(ctx *Ctx, v row.Value) (row.Value, error) {
 		kind := jsonbKind(v.Str())
 		if kind != "number" {
-			return row.Null, errs.SQL(codes.InvalidParameterValue, "cannot cast jsonb %s to type %s", kind, typeName(row.T(to)))
+			return row.Null, errs.SQL(codes.InvalidParameterValue, "cannot cast jsonb %s to type %s", kind, BaseName(row.T(to)))
 		}
 		n, err := row.NumericFromString(v.Str())
 		if err != nil || to == row.Numeric {

@@ -160,7 +160,7 @@ func compileCall(e *Call) (Evaluator, error) {
 	}
 	types := argTypes(e.Args)
 	if e.VariadicArray {
-		types = append(types[:len(types)-1], row.T(row.ElementOf(types[len(types)-1].OID)))
+		types = append(types[:len(types)-1], types[len(types)-1].Element().WithoutMod())
 	}
 	eval := f.Bind(types, e.Typ)
 	if eval == nil {

@@ -23,7 +23,7 @@ func compileAnyAll(e *AnyAll) (Evaluator, error) {
 	if err != nil {
 		return nil, err
 	}
-	elem := row.T(row.ElementOf(e.Array.Type().OID))
+	elem := e.Array.Type().Element().WithoutMod()
 	test := equality(e.Op, e.Left, &Const{Typ: elem})
 	all := e.All
 	return func(ctx *Ctx, r row.Row) (row.Value, error) {

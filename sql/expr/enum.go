@@ -10,14 +10,14 @@ import (
 // enumOf makes a function over the numbers of an enum's labels, which are in their order.
 func enumOf(f func(numbers []row.Value, args []row.Value) (row.Value, error)) binder {
 	return func(types []row.Type, _ row.Type) evalFunc {
-		oid := types[0].OID
+		e := types[0].Enum()
 		return func(_ *Ctx, args []row.Value) (row.Value, error) {
-			e := row.EnumOf(oid)
 			if e == nil {
 				return row.Null, errs.SQL(codes.DatatypeMismatch, "could not determine actual enum type")
 			}
-			numbers := make([]row.Value, len(e.Labels))
-			for i, l := range e.Labels {
+			labels := e.Newest().Labels // a view's circuit outlives the version that it was compiled with
+			numbers := make([]row.Value, len(labels))
+			for i, l := range labels {
 				numbers[i] = row.NewInt(l.Number)
 			}
 			return f(numbers, args)

@@ -54,7 +54,7 @@ func appendJSON(ctx *Ctx, dst []byte, t row.Type, v row.Value, style jsonStyle) 
 		}
 		return append(dst, s...), nil
 	case row.KindList:
-		elem := row.T(row.ElementOf(t.OID))
+		elem := t.Element().WithoutMod()
 		dst = append(dst, '[')
 		for i, x := range v.List() {
 			if i > 0 {

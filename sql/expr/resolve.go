@@ -100,16 +100,16 @@ func (f *Func) Hashable() bool {
 func callText(name string, args []row.Type) string {
 	names := make([]string, len(args))
 	for i, a := range args {
-		names[i] = typeName(a)
+		names[i] = BaseName(a)
 	}
 	return name + "(" + strings.Join(names, ", ") + ")"
 }
 
 func operatorText(op string, left, right row.Type) string {
 	if left.OID == 0 {
-		return op + " " + typeName(right)
+		return op + " " + BaseName(right)
 	}
-	return typeName(left) + " " + op + " " + typeName(right)
+	return BaseName(left) + " " + op + " " + BaseName(right)
 }
 
 // castByName decides whether name(arg) is a cast: only what needs no computation or an unknown literal, as in
@@ -345,7 +345,7 @@ func (c *candidate) finish(args []row.Type) (*Func, []row.Type, row.Type, error)
 
 // unify resolves the polymorphic types of a call (PostgreSQL 38.2.5).
 func (c *candidate) unify(args []row.Type) (castTo []row.Type, result row.Type, err error) {
-	var elem row.OID // of anyelement, anyarray, anynonarray
+	var elem row.Type // of anyelement, anyarray, anynonarray
 	var array row.Type
 	var compatible []row.Type
 	for i, a := range args {
@@ -357,19 +357,19 @@ func (c *candidate) unify(args []row.Type) (castTo []row.Type, result row.Type, 
 			if want == AnyNonArray && row.IsArray(a.OID) {
 				return nil, row.Type{}, mismatch(args)
 			}
-			if elem != 0 && elem != a.OID {
+			if elem.OID != 0 && elem.OID != a.OID {
 				return nil, row.Type{}, mismatch(args)
 			}
-			elem = a.OID
+			elem = a.WithoutMod()
 		case row.AnyArray:
 			if a.OID == row.Unknown {
 				continue
 			}
-			e := row.ElementOf(a.OID)
+			e := a.Element().WithoutMod()
 			if a.OID == row.AnyArray { // a catalog column of type anyarray
-				e = row.Text
+				e = row.T(row.Text)
 			}
-			if e == 0 || elem != 0 && elem != e {
+			if e.OID == 0 || elem.OID != 0 && elem.OID != e.OID {
 				return nil, row.Type{}, mismatch(args)
 			}
 			elem, array = e, a
@@ -380,11 +380,11 @@ func (c *candidate) unify(args []row.Type) (castTo []row.Type, result row.Type, 
 				compatible = append(compatible, a)
 				continue
 			}
-			e := row.ElementOf(a.OID)
-			if e == 0 {
+			e := a.Element().WithoutMod()
+			if e.OID == 0 {
 				return nil, row.Type{}, mismatch(args)
 			}
-			compatible = append(compatible, row.T(e))
+			compatible = append(compatible, e)
 		}
 	}
 	var common row.Type
@@ -401,13 +401,13 @@ func (c *candidate) unify(args []row.Type) (castTo []row.Type, result row.Type, 
 		}
 	}
 	if result, err = actual(c.f.Ret, row.Type{}, elem, array, common); err == nil && result.OID == 0 {
-		err = errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", typeName(common))
+		err = errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", BaseName(common))
 	}
 	return castTo, result, err
 }
 
 // actual is the type that a declared type stands for in a call.
-func actual(declared row.OID, arg row.Type, elem row.OID, array, common row.Type) (row.Type, error) {
+func actual(declared row.OID, arg, elem, array, common row.Type) (row.Type, error) {
 	undetermined := func() (row.Type, error) {
 		return row.Type{}, errs.SQL(codes.DatatypeMismatch, "could not determine polymorphic type because input has type unknown")
 	}
@@ -415,28 +415,28 @@ func actual(declared row.OID, arg row.Type, elem row.OID, array, common row.Type
 	case AnyOID:
 		return arg, nil
 	case AnyElement, AnyNonArray, AnyEnum:
-		if elem == 0 {
+		if elem.OID == 0 {
 			return undetermined()
 		}
-		if arg.OID == elem {
+		if arg.OID == elem.OID {
 			return arg, nil
 		}
-		return row.T(elem), nil
+		return elem, nil
 	case row.AnyArray:
-		if elem == 0 {
+		if elem.OID == 0 {
 			return undetermined()
 		}
 		if arg.OID != 0 && arg.OID != row.Unknown {
 			return arg, nil
 		}
 		if array.OID != 0 {
-			return row.T(array.OID), nil
+			return array.WithoutMod(), nil
 		}
-		return row.T(row.ArrayOf(elem)), nil
+		return elem.Array(), nil
 	case AnyCompatible:
 		return common, nil
 	case AnyCompatibleArray:
-		return row.T(row.ArrayOf(common.OID)), nil
+		return common.Array(), nil
 	}
 	if arg.OID == declared {
 		return arg, nil

@@ -41,7 +41,10 @@ func generic(oid row.OID) bool {
 
 func isString(oid row.OID) bool { return category(oid) == 'S' || oid == row.Unknown }
 
-// typeName is the type's name as PostgreSQL writes it in messages.
-func typeName(t row.Type) string {
+// BaseName is a type's name without its modifier, as messages have it.
+func BaseName(t row.Type) string {
+	if t.Enum() != nil {
+		return t.String()
+	}
 	return TypeName(t.OID)
 }

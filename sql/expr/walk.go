@@ -164,7 +164,7 @@ func Equal(a, b Expr) bool {
 
 // sameHead compares what is not a child.
 func sameHead(a, b Expr) bool {
-	if a.Type() != b.Type() {
+	if !a.Type().Same(b.Type()) {
 		return false
 	}
 	switch x := a.(type) {

@@ -39,7 +39,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 	// A record lacks columns only when a later definition reads it, as in a repair.
 	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns))}
 	for i := range text.Columns {
-		text.Columns[i].NotNull, text.Columns[i].Type = false, row.T(text.Columns[i].Type.OID)
+		text.Columns[i].NotNull, text.Columns[i].Type = false, text.Columns[i].Type.WithoutMod()
 		if v, err := rel.Columns[i].Missing(); err == nil && !rel.Columns[i].Dropped {
 			opts.Defaults[i], opts.HasDefault[i] = v, true
 		}

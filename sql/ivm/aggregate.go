@@ -108,6 +108,11 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 	}
 	for i := range spec.Calls {
 		t, _ := row.FieldType(spec.Calls[i].Result)
+		for _, c := range g.node.Calls { // an Arrow field names an enum, but does not bind it
+			if t.EnumOID() != 0 && c.Typ.OID == t.OID {
+				t = c.Typ
+			}
+		}
 		s.types = append(s.types, t)
 	}
 	return g.finish(s, set, mask)

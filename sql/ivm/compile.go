@@ -126,7 +126,7 @@ func (c *compiler) scan(n *plan.Scan, need map[int]bool) (*stream, error) {
 		s.at[col] = i
 		s.types = append(s.types, t)
 		fields[i] = row.ArrowField(row.Column{Name: n.Cols[col].Name, Type: t})
-		label += fmt.Sprintf(" %s %s", n.Cols[col].Name, t)
+		label += fmt.Sprintf(" %s %s", n.Cols[col].Name, t.StoredName())
 	}
 	s.schema = arrow.NewSchema(fields, nil)
 	s.wire = c.graph.Input(n.Relation.ID, append([]int{}, cols...), label)

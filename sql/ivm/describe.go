@@ -26,9 +26,9 @@ func describe(e expr.Expr) string {
 		return args(name, e.Left...)
 	case *expr.Const:
 		if e.Value.IsNull() {
-			return "null::" + e.Typ.String()
+			return "null::" + e.Typ.StoredName()
 		}
-		return fmt.Sprintf("%q::%s", e.Value.Text(e.Typ), e.Typ)
+		return fmt.Sprintf("%q::%s", e.Value.StoredText(e.Typ), e.Typ.StoredName())
 	case *expr.Call:
 		if e.Func.IsOperator() && len(e.Args) == 2 {
 			return "(" + describe(e.Args[0]) + " " + e.Func.Name + " " + describe(e.Args[1]) + ")"
@@ -42,7 +42,7 @@ func describe(e expr.Expr) string {
 		}
 		return args(e.Func.Name, e.Args...)
 	case *expr.Cast:
-		return args("cast "+e.To.String(), e.Arg)
+		return args("cast "+e.To.StoredName(), e.Arg)
 	case *expr.And:
 		return args("and", e.Args...)
 	case *expr.Or:
@@ -65,6 +65,14 @@ func describe(e expr.Expr) string {
 		return args(fmt.Sprintf("field %d", e.Index), e.Arg)
 	}
 	return args(strings.ToLower(strings.TrimPrefix(fmt.Sprintf("%T", e), "*expr.")), expr.Children(e)...)
+}
+
+func describeTypes(types []row.Type) []string {
+	names := make([]string, len(types))
+	for i, t := range types {
+		names[i] = t.StoredName()
+	}
+	return names
 }
 
 func describeAll(es []expr.Expr) string {
@@ -98,7 +106,7 @@ func describeNode(n plan.Node) string {
 	case *plan.Limit:
 		fmt.Fprintf(&b, " offset %v ties %v", n.Offset != nil, n.WithTies)
 	case *plan.Function:
-		fmt.Fprintf(&b, " %v", n.OutputTypes())
+		fmt.Fprintf(&b, " %v", describeTypes(n.OutputTypes()))
 	case *plan.GapFill:
 		b.WriteString(describeGapFill(n))
 	case *plan.Window:

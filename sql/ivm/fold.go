@@ -53,7 +53,7 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	call.Distinct = false // the fold itself leaves repetitions out
 	call.Kind, call.Arg, call.Fold = op.Fold, len(in.types)-1, foldOf(c, codec, types, direct, &g.c.time.meter)
 	call.Result = row.ArrowField(row.Column{Type: c.Typ})
-	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, types, c.Distinct, c.Typ))
+	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, describeTypes(types), c.Distinct, c.Typ.StoredName()))
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
 	return nil
 }

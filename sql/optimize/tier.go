@@ -61,7 +61,7 @@ func downsampled(c plan.AggregateCall, ts expr.Expr) (*staged, error) {
 			WithHint("Give one of these as a constant: mean, first, last, min, max, sum, count, median, p0 to p99.9.")
 	}
 	if s == nil {
-		return nil, errs.SQL(codes.DatatypeMismatch, "downsample cannot compute %q of type %s", given.Str(), expr.TypeName(v.Type().OID))
+		return nil, errs.SQL(codes.DatatypeMismatch, "downsample cannot compute %q of type %s", given.Str(), expr.BaseName(v.Type()))
 	}
 	s.method = method
 	return s, nil

@@ -87,7 +87,7 @@ func isColumns(c *scan) {
 			c.domainFields(col, f)
 			f["is_generated"], f["is_updatable"] = text("NEVER"), yesNo(insertable(r))
 			if f["generation_expression"] = row.Null; col.Generated != "" {
-				f["column_default"], f["is_generated"], f["generation_expression"] = row.Null, text("ALWAYS"), text(col.Generated)
+				f["column_default"], f["is_generated"], f["generation_expression"] = row.Null, text("ALWAYS"), text(c.describer().readable(col.Generated))
 			}
 			c.add(f)
 		}
@@ -97,7 +97,7 @@ func isColumns(c *scan) {
 // typeFields are the columns that columns, parameters and element_types share.
 func (c *scan) typeFields(t row.Type) fields {
 	f := fields{"data_type": text(dataType(t)), "udt_catalog": c.here(), "udt_schema": text("pg_catalog")}
-	if info, ok := row.Info(t.OID); ok {
+	if info, ok := t.Info(); ok {
 		f["udt_name"] = text(info.Name)
 	}
 	c.userTypeFields(t, f)
@@ -152,17 +152,17 @@ func dataType(t row.Type) string {
 	if row.IsArray(t.OID) && t.OID != row.Int2Vector && t.OID != row.OidVector {
 		return "ARRAY"
 	}
-	return expr.TypeName(t.OID)
+	return expr.BaseName(t)
 }
 
 func isElementTypes(c *scan) {
 	for _, r := range c.over {
 		for i, col := range visibleColumns(r) {
-			e := row.T(col.Type.Element().OID)
+			e := col.Type.Element().WithoutMod()
 			if dataType(col.Type) != "ARRAY" {
 				continue
 			}
-			info, _ := row.Info(e.OID)
+			info, _ := e.Info()
 			c.add(fields{"object_catalog": c.here(), "object_schema": text(schemaOf(r)), "object_name": text(r.Name),
 				"object_type": text("TABLE"), "collection_type_identifier": text(decimal(i + 1)), "data_type": text(dataType(e)),
 				"udt_catalog": c.here(), "udt_schema": text("pg_catalog"), "udt_name": text(info.Name),

@@ -18,7 +18,7 @@ func (d *describer) defaultText(c *catalog.Column) string {
 		return ""
 	}
 	if c.Generated != "" {
-		return c.Generated
+		return d.readable(c.Generated)
 	}
 	s := d.readable(c.Default)
 	if c.Const == nil {

@@ -21,8 +21,8 @@ func (c *scan) userTypes() {
 	d := c.describer()
 	for _, u := range c.snapshot.Types() {
 		if u.Domain == nil {
-			for _, oid := range []row.OID{u.OID(), row.ArrayOf(u.OID())} {
-				if t, ok := row.Info(oid); ok {
+			for _, typ := range []row.Type{u.Type(), u.Type().Array()} {
+				if t, ok := typ.Info(); ok {
 					f := typeRow(procs, t)
 					f["typnamespace"] = num(namespaceNamed(c.snapshot, u.Schema))
 					c.add(f)

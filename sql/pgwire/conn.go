@@ -427,9 +427,9 @@ func (c *conn) arguments(p *portal, m *pgproto3.Bind) error {
 		}
 		var err error
 		if formatOf(m.ParameterFormatCodes, i) == 1 {
-			p.args[i], err = row.ParseBinary(types[i], b)
+			p.args[i], err = row.ParseBinary(c.session.Bind(types[i]), b)
 		} else {
-			p.args[i], err = c.format.ParseText(types[i], string(b))
+			p.args[i], err = c.format.ParseText(c.session.Bind(types[i]), string(b))
 		}
 		if err != nil {
 			return err

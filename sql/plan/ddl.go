@@ -193,6 +193,9 @@ type AlterType struct {
 	definition
 	Old, New *catalog.UserType
 	Notice   string
+	// Users and Domains are the definitions whose texts spell what is renamed, as they are to be.
+	Users   []*catalog.Relation
+	Domains []*catalog.UserType
 	// CheckValues says that the values that are there must be checked again.
 	CheckValues bool
 	// Word is the tag of COMMENT ON.

@@ -46,7 +46,7 @@ func (d *definer) alterDomain(ctx context.Context, u *catalog.UserType, check bo
 // checkDomain looks whether a column's values keep the rules of its domain.
 func (d *definer) checkDomain(ctx context.Context, rel *catalog.Relation, i int) error {
 	c := &rel.Columns[i]
-	holds, err := bind.DomainCheck(c.Domain, c.Type)
+	holds, err := bind.DomainCheck(c.Domain, c.Type, d.s.snapshot().Enums())
 	if err != nil {
 		return err
 	}

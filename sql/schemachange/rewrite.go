@@ -125,7 +125,7 @@ func (s *Changer) once(next *catalog.Relation, set []plan.SetColumn) error {
 			}
 			continue
 		}
-		text := string(row.AppendText(nil, col.Type, v))
+		text := v.StoredText(col.Type)
 		col.Before = &text
 	}
 	return nil

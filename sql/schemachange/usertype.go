@@ -23,18 +23,12 @@ func (s *Changer) createType(ctx context.Context, st *plan.CreateType) error {
 	if _, taken := s.snapshot().Type(next.Schema, next.Name); taken {
 		return errs.SQL(codes.DuplicateObject, "type %q already exists", next.Name)
 	}
-	for next.ID = 0; next.ID == 0 || s.knownType(next.ID); {
+	for next.ID = 0; next.ID == 0 || s.snapshot().Version(next.ID) != 0; {
 		if next.ID = delta.RelationID(row.EnumOID(rand.Uint32())); next.Domain != nil {
 			next.ID = catalog.DomainID(rand.Uint32())
 		}
 	}
-	next.Define() // this transaction uses it before it is in the catalog
 	return d.add(&catalog.Record{ID: next.ID, Type: &next})
-}
-
-func (s *Changer) knownType(id delta.RelationID) bool {
-	_, ok := s.snapshot().TypeByID(row.OID(id))
-	return ok || row.EnumOf(row.OID(id)) != nil
 }
 
 func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
@@ -50,10 +44,14 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 		return errs.SQL(codes.SerializationFailure, "type %q was changed concurrently", st.Old.Name).WithHint("Retry the statement.")
 	}
 	next := *st.New
-	if _, others := s.db.o.Catalog.Current().TypeByID(next.OID()); !others {
-		next.Define() // the type is this transaction's own, and so are its new labels
+	records := []*catalog.Record{{ID: next.ID, Type: &next}}
+	for _, u := range st.Domains {
+		records = append(records, &catalog.Record{ID: u.ID, Type: new(*u)})
 	}
-	if err := d.add(&catalog.Record{ID: next.ID, Type: &next}); err != nil || next.Domain == nil {
+	for _, rel := range st.Users {
+		records = append(records, &catalog.Record{ID: rel.ID, Relation: clone(rel), Topic: s.topicOf(rel)})
+	}
+	if err := d.add(records...); err != nil || next.Domain == nil {
 		return err
 	}
 	return d.alterDomain(ctx, &next, st.CheckValues)

@@ -29,7 +29,7 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 	if len(list) != 1 {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is %d statements", rel.Name, len(list))
 	}
-	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root()})
+	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root(), Stored: true})
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 
@@ -162,8 +163,7 @@ func typesKey(types []row.Type) string {
 	}
 	var b strings.Builder
 	for _, t := range types {
-		b.WriteString(t.String())
-		b.WriteByte(',')
+		fmt.Fprintf(&b, "%d:%d,", t.OID, t.Mod)
 	}
 	return b.String()
 }
@@ -249,7 +249,7 @@ func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.V
 	for i, a := range st.Args {
 		cast := a
 		if a.Type().OID != p.params[i].OID {
-			cast = &expr.Cast{Arg: a, To: p.params[i], Context: expr.Assignment}
+			cast = &expr.Cast{Arg: a, To: s.Bind(p.params[i]), Context: expr.Assignment}
 		}
 		f, err := expr.Compile(cast)
 		if err != nil {

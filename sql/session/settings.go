@@ -113,3 +113,11 @@ func (s *Session) Format() row.Format {
 	dates, style := s.settings.Style()
 	return row.Format{Location: s.Location(), Objects: s, Dates: dates, Style: style}
 }
+
+// Bind implements sql.Session.
+func (s *Session) Bind(t row.Type) row.Type {
+	if t.EnumOID() == 0 {
+		return t
+	}
+	return s.snapshot().Enums().Bind(t)
+}

@@ -37,7 +37,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if c.Domain == nil {
 			continue
 		}
-		holds, err := bind.DomainCheck(c.Domain, c.Type)
+		holds, err := bind.DomainCheck(c.Domain, c.Type, rel.Enums)
 		if err != nil {
 			return nil, err
 		}

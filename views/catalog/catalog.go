@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -37,6 +38,7 @@ func New(system ...*Relation) *Catalog {
 		namespaces: map[name]*Namespace{},
 		next:       FirstID,
 		scopes:     &scopes{},
+		enums:      Enums{committed: new(sync.Map)},
 	}
 	for id, n := range map[delta.RelationID]string{PublicID: "public", 11: "pg_catalog", 13000: "information_schema"} {
 		s.namespaces[name{schema: n}] = (&Namespace{ID: id, Name: n}).given()
@@ -64,6 +66,9 @@ func (c *Catalog) Compile(f func(*Relation) (Program, error)) {
 // Current is the newest Snapshot.
 func (c *Catalog) Current() *Snapshot { return c.current.Load() }
 
+// Bind binds an enum to its newest committed version.
+func (c *Catalog) Bind(t row.Type) row.Type { return c.Current().enums.Bind(t) }
+
 // Apply applies one record that stands at position p, and returns what changed: the relation's definition before and
 // after (nil: none). A version that was applied already changes nothing: a replay is harmless.
 func (c *Catalog) Apply(r *Record, p log.Position) (before, after *Relation, err error) {
@@ -79,8 +84,8 @@ func (c *Catalog) Apply(r *Record, p log.Position) (before, after *Relation, err
 		return old.byID.at(r.ID), old.byID.at(r.ID), err
 	}
 	s.position = p
-	if r.Type != nil {
-		r.Type.Define()
+	if r.Type != nil && r.Type.enum != nil {
+		r.Type.enum.Committed.Store(r.Type.enum)
 	}
 	if r.Member != nil {
 		r.Member.Since = p
@@ -106,6 +111,7 @@ type Snapshot struct {
 	namespaces map[name]*Namespace                     // by their names without relation
 	databases  map[delta.RelationID]*Database
 	types      map[delta.RelationID]*UserType
+	enums      Enums
 	defaults   map[delta.RelationID]*DefaultACL
 	builtins   map[delta.RelationID]*BuiltinACL
 	versions   hashed[delta.RelationID, uint64]
@@ -189,8 +195,9 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	return n, nil
 }
 
-// Prepare gives a definition that is no part of a snapshot yet what it needs to compute the keys of its indexes.
+// Prepare gives a definition that is no part of a snapshot yet the snapshot's enums, and what it needs to compute the keys of its indexes.
 func (s *Snapshot) Prepare(r *Relation) (err error) {
+	s.enums.BindRelation(r)
 	if len(r.Exprs) == 0 || r.Program != nil {
 		return nil
 	}

@@ -70,8 +70,12 @@ func TestTypes(t *testing.T) {
 	if c.Current().NextID() != FirstID {
 		t.Errorf("a type's OID moved the next id to %d", c.Current().NextID())
 	}
-	v, err := row.ParseText(row.T(oid), "ok")
-	if err != nil || v.Text(row.T(oid)) != "ok" {
+	if New().Bind(row.T(oid)).Enum() != nil {
+		t.Error("another catalog knows the enum")
+	}
+	typ := c.Bind(row.T(oid))
+	v, err := row.ParseText(typ, "ok")
+	if err != nil || v.Text(typ) != "ok" {
 		t.Errorf("ok is read as %v, %v", v, err)
 	}
 	apply(t, c, &Record{ID: delta.RelationID(oid), Version: 2, Type: u, Dropped: true}, 2)

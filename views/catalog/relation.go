@@ -202,6 +202,10 @@ type Relation struct {
 	// Query is the SQL text of a view; DependsOn the relations it reads.
 	Query     string             `json:"query,omitempty"`
 	DependsOn []delta.RelationID `json:"depends_on,omitempty"`
+	// Respelled is the version whose Query had the same meaning before a type or a label in it was renamed; 0: none.
+	Respelled uint64 `json:"respelled,omitempty"`
+	// Enums are those that its types are bound to, and that its expressions name.
+	Enums Enums `json:"-"`
 	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The
 	// records that the topic has from before are those of that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -64,7 +65,8 @@ func (s *Snapshot) Outlived(view *Relation) *Relation {
 
 // SameRows reports whether two definitions of a view are computed in the same way.
 func (r *Relation) SameRows(other *Relation) bool {
-	return r.Query == other.Query && slices.Equal(r.DependsOn, other.DependsOn) && r.Final == other.Final
+	respelled := (r.Respelled != 0 || other.Respelled != 0) && cmp.Or(r.Respelled, r.Version) == cmp.Or(other.Respelled, other.Version)
+	return (r.Query == other.Query || respelled) && slices.Equal(r.DependsOn, other.DependsOn) && r.Final == other.Final
 }
 
 // Shown are the columns of a view without its partial states.

@@ -20,7 +20,28 @@ type UserType struct {
 	Labels []row.Label `json:"labels,omitempty"`
 	// Domain is nil for an enum.
 	Domain *Domain `json:"domain,omitempty"`
+	// StoredName is an enum's name before its first rename: see row.Enum.
+	StoredName string `json:"stored_name,omitempty"`
 	Access
+
+	enum *row.Enum // set by the snapshot
+}
+
+// Type is the type of its values.
+func (t *UserType) Type() row.Type {
+	if t.Domain != nil {
+		return t.Domain.Base
+	}
+	return t.enum.Type()
+}
+
+// EnumType returns an enum, also a dropped one, as a type without privileges or a schema; nil: there is none.
+func (e Enums) EnumType(oid row.OID) *UserType {
+	enum := e.Lookup(oid)
+	if enum == nil {
+		return nil
+	}
+	return &UserType{ID: delta.RelationID(oid), Name: enum.Name, Labels: enum.Labels, enum: enum}
 }
 
 // Domain is a type with rules. Its values are those of Base: a column of a domain has the type Base and the domain's rules.
@@ -47,13 +68,6 @@ func (t *UserType) Word() string {
 	return "type"
 }
 
-// Define makes an enum known to the codecs of this process.
-func (t *UserType) Define() {
-	if t.Domain == nil {
-		row.DefineEnum(t.OID(), t.Schema, t.Name, t.Labels)
-	}
-}
-
 // withType gives the types after one more record. The caller has its own copy of s.
 func (s *Snapshot) withType(r *Record) {
 	s.types = maps.Clone(s.types)
@@ -64,7 +78,12 @@ func (s *Snapshot) withType(r *Record) {
 		delete(s.types, r.ID)
 		return
 	}
-	s.types[r.ID] = r.Type
+	if s.types[r.ID] = r.Type; r.Type.Domain != nil {
+		s.enums.bindDomain(r.Type)
+		return
+	}
+	r.Type.ID = r.ID
+	s.withEnum(r.Type, r.Version)
 }
 
 // Types lists the types that users made, by id.

@@ -284,7 +284,7 @@ func (s *Store) widen(r *relation, schema *arrow.Schema, tails newTails) error {
 	if err != nil {
 		return err
 	}
-	if err := r.tail.widenInto(t); err != nil {
+	if err := r.tail.widenInto(t, &s.opts); err != nil {
 		t.release()
 		return err
 	}

@@ -162,7 +162,7 @@ func (c *cursor) seek(r *Relation, row int64) (err error) {
 		for _, records := range [][]arrow.Record{c.tail.sealed, c.tail.open} {
 			for _, rec := range records {
 				if row < c.first+rec.NumRows() {
-					c.rec, err = padded(rec, r.Schema)
+					c.rec, err = r.store.opts.padded(rec, r.Schema)
 					return err
 				}
 				c.first += rec.NumRows()
@@ -182,7 +182,7 @@ func (c *cursor) seek(r *Relation, row int64) (err error) {
 	for _, group := range c.file.pq.RowGroups() {
 		if row < c.first+group.NumRows() {
 			if c.rec, err = c.file.readGroup(group, allOf(g.schema)); err == nil {
-				c.rec, err = padded(c.rec, r.Schema)
+				c.rec, err = r.store.opts.padded(c.rec, r.Schema)
 			}
 			return err
 		}

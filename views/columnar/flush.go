@@ -288,7 +288,7 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 		if err != nil {
 			return err
 		}
-		wide, err := padded(rec, j.schema)
+		wide, err := s.opts.padded(rec, j.schema)
 		if err != nil {
 			return err
 		}

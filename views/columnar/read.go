@@ -46,7 +46,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	for _, t := range r.Tails {
 		first := int64(0)
 		for _, rec := range t.Batches {
-			part, err := chosen(rec, columns, schema)
+			part, err := r.chosen(rec, columns, schema)
 			if err != nil {
 				return err
 			}
@@ -60,7 +60,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	if err != nil {
 		return err
 	}
-	if rec, err = chosen(rec, columns, schema); err != nil {
+	if rec, err = r.chosen(rec, columns, schema); err != nil {
 		return err
 	}
 	return give(rec, 0, nil)
@@ -83,7 +83,7 @@ func (r *Relation) readSegment(g Segment, columns []int, schema *arrow.Schema, g
 				next++
 				continue
 			}
-			absent, err := row.Absent(schema.Field(i), int(rec.NumRows()))
+			absent, err := row.Absent(schema.Field(i), int(rec.NumRows()), r.store.opts.Bind)
 			if err != nil {
 				return err
 			}
@@ -94,7 +94,7 @@ func (r *Relation) readSegment(g Segment, columns []int, schema *arrow.Schema, g
 }
 
 // chosen gives some columns of a record of this process's memory; made where it is older than the column.
-func chosen(rec arrow.Record, columns []int, schema *arrow.Schema) (arrow.Record, error) {
+func (r *Relation) chosen(rec arrow.Record, columns []int, schema *arrow.Schema) (arrow.Record, error) {
 	all := make([]arrow.Array, len(columns))
 	for i, c := range columns {
 		if c < int(rec.NumCols()) {
@@ -102,7 +102,7 @@ func chosen(rec arrow.Record, columns []int, schema *arrow.Schema) (arrow.Record
 			continue
 		}
 		var err error
-		if all[i], err = row.Absent(schema.Field(i), int(rec.NumRows())); err != nil {
+		if all[i], err = row.Absent(schema.Field(i), int(rec.NumRows()), r.store.opts.Bind); err != nil {
 			return nil, err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/views"
 )
@@ -45,6 +46,8 @@ type Options struct {
 	OutliveDamage bool
 	// SmallRows is below how many live rows a segment is folded into the next flush; 0: 65,536.
 	SmallRows int64
+	// Bind binds an enum to the catalog, which knows the label that older rows have in an added column; nil: there are no enums.
+	Bind func(row.Type) row.Type
 	// Blooms gives the columns of a relation that get a bloom filter in its segments; nil: none do.
 	Blooms func(rel delta.RelationID, schema *arrow.Schema) []int
 }

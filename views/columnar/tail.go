@@ -127,9 +127,9 @@ func (t *tail) seal() error {
 
 // widenInto puts the tail's rows into w, whose schema begins with the tail's own: older rows have what row.Absent gives in the
 // new columns.
-func (t *tail) widenInto(w *tail) error {
+func (t *tail) widenInto(w *tail, o *Options) error {
 	for _, rec := range append(append([]arrow.Record(nil), t.sealed...), t.open...) {
-		wide, err := padded(rec, w.schema)
+		wide, err := o.padded(rec, w.schema)
 		if err != nil {
 			return err
 		}
@@ -143,10 +143,10 @@ func (t *tail) widenInto(w *tail) error {
 }
 
 // padded gives rec with the columns of schema.
-func padded(rec arrow.Record, schema *arrow.Schema) (arrow.Record, error) {
+func (o *Options) padded(rec arrow.Record, schema *arrow.Schema) (arrow.Record, error) {
 	columns := append([]arrow.Array(nil), rec.Columns()...)
 	for i := len(columns); i < schema.NumFields(); i++ {
-		absent, err := row.Absent(schema.Field(i), int(rec.NumRows()))
+		absent, err := row.Absent(schema.Field(i), int(rec.NumRows()), o.Bind)
 		if err != nil {
 			return nil, err
 		}

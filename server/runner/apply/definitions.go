@@ -41,9 +41,17 @@ func applyDefinitions(c *catalog.Catalog, it *record.Iterator, h record.Batch, p
 		if loading != nil && r.Topic != nil && r.Relation == nil {
 			loading[r.Topic.ID] = !r.Topic.Dropped
 		}
+		old := c.Current()
 		before, after, err := c.Apply(r, pos)
 		if err == nil && before != after {
 			err = changed(before, after)
+		}
+		if r.Type != nil {
+			for before, after := range c.Current().ReboundSince(old) {
+				if err == nil {
+					err = changed(before, after)
+				}
+			}
 		}
 		if err != nil {
 			return err

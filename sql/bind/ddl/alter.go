@@ -27,6 +27,7 @@ func (a *checker) alterTable(n *pg.AlterTableStmt) (plan.Statement, error) {
 		return s, err
 	}
 	x := &alteration{definition: definition{a: a, rel: copyOf(r), old: r}, out: &plan.Alter{Old: r, What: tag}}
+	x.rel.Enums = a.o.Catalog.Enums()
 	x.out.New = x.rel
 	changes := false
 	commands := slices.Clone(n.Cmds)

@@ -236,7 +236,7 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 	col.Type = t
 	if u := x.a.DomainOf(def.TypeName); u != nil {
 		InDomain(col, u)
-		if e, err = bind.ToDomain(e, u); err != nil {
+		if e, err = bind.ToDomain(e, u, x.rel.Enums); err != nil {
 			return err
 		}
 		alike = false // the values must keep the domain's rules
@@ -268,11 +268,11 @@ func (x *alteration) converted(i int, t row.Type, using *pg.Node) (expr.Expr, er
 			return nil, err
 		}
 		if from := e.Type(); !expr.CanCast(from.OID, t.OID, expr.Assignment) {
-			return nil, errs.SQL(codes.DatatypeMismatch, "result of USING clause for column %q cannot be cast automatically to type %s", old.Name, expr.TypeName(t.OID)).
+			return nil, errs.SQL(codes.DatatypeMismatch, "result of USING clause for column %q cannot be cast automatically to type %s", old.Name, expr.BaseName(t)).
 				WithHint("You might need to add an explicit cast.")
 		}
 	} else if !expr.CanCast(old.Type.OID, t.OID, expr.Assignment) {
-		return nil, errs.SQL(codes.DatatypeMismatch, "column %q cannot be cast automatically to type %s", old.Name, expr.TypeName(t.OID)).
+		return nil, errs.SQL(codes.DatatypeMismatch, "column %q cannot be cast automatically to type %s", old.Name, expr.BaseName(t)).
 			WithHint(`You might need to specify "USING %s::%s".`, parse.QuoteName(old.Name), t)
 	}
 	e, err := x.a.Assign(e, &to, -1)
@@ -304,12 +304,12 @@ func (x *alteration) retypeDefault(col *catalog.Column, t row.Type) error {
 	}
 	next := *col
 	next.Type = t
-	b, n, err := bind.Stored(col.Default)
+	b, n, err := bind.Stored(col.Default, x.rel.Enums)
 	if err == nil {
 		err = newChecker(b).setDefault(&next, n)
 	}
 	if err != nil {
-		return errs.SQL(codes.DatatypeMismatch, "default for column %q cannot be cast automatically to type %s", col.Name, expr.TypeName(t.OID))
+		return errs.SQL(codes.DatatypeMismatch, "default for column %q cannot be cast automatically to type %s", col.Name, expr.BaseName(t))
 	}
 	next.Type = col.Type
 	*col = next

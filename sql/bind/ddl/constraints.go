@@ -219,7 +219,7 @@ func indexable(t row.Type) error {
 	if expr.Ordered(t) {
 		return nil
 	}
-	return errs.SQL(codes.UndefinedObject, "data type %s has no default operator class for access method \"btree\"", expr.TypeName(t.OID)).
+	return errs.SQL(codes.UndefinedObject, "data type %s has no default operator class for access method \"btree\"", expr.BaseName(t)).
 		WithHint("You must specify an operator class for the index or define a default operator class for the data type.")
 }
 
@@ -369,10 +369,10 @@ func (d *definition) sameFamily(fk *catalog.ForeignKey, child, parent catalog.Co
 	}
 	if _, _, err := expr.Equality(child.Type, parent.Type); err != nil {
 		return errs.SQL(codes.DatatypeMismatch, "foreign key constraint %q cannot be implemented", fk.Name).
-			WithDetail("Key columns %q and %q are of incompatible types: %s and %s.", child.Name, parent.Name, expr.TypeName(child.Type.OID), expr.TypeName(parent.Type.OID))
+			WithDetail("Key columns %q and %q are of incompatible types: %s and %s.", child.Name, parent.Name, expr.BaseName(child.Type), expr.BaseName(parent.Type))
 	}
-	return errs.SQL(codes.FeatureNotSupported, "foreign key constraint %q is not supported between types %s and %s", fk.Name, expr.TypeName(child.Type.OID), expr.TypeName(parent.Type.OID)).
-		WithHint("Give column %q the type %s.", child.Name, expr.TypeName(parent.Type.OID))
+	return errs.SQL(codes.FeatureNotSupported, "foreign key constraint %q is not supported between types %s and %s", fk.Name, expr.BaseName(child.Type), expr.BaseName(parent.Type)).
+		WithHint("Give column %q the type %s.", child.Name, expr.BaseName(parent.Type))
 }
 
 // family groups the types whose values are kept alike; 0: only with itself.

@@ -39,6 +39,7 @@ func (a *checker) createTable(n *pg.CreateStmt) (plan.Statement, error) {
 	if rel.OnCommit, err = onCommit(schema, n.Oncommit); err != nil {
 		return nil, err
 	}
+	rel.Enums = a.o.Catalog.Enums()
 	d := &definition{a: a, rel: rel, creating: true}
 	for _, el := range n.TableElts {
 		switch t := el.Node.(type) {
@@ -254,7 +255,7 @@ func (d *definition) columnType(n *pg.ColumnDef) (row.Type, error) {
 		return t, err
 	}
 	if pseudo(t) {
-		return t, errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", n.Colname, expr.TypeName(t.OID))
+		return t, errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", n.Colname, expr.BaseName(t))
 	}
 	return t, nil
 }
@@ -336,7 +337,7 @@ func (a *checker) setDefault(c *catalog.Column, n *pg.Node) error {
 		return err
 	}
 	if t := e.Type(); !expr.CanCast(t.OID, c.Type.OID, expr.Assignment) {
-		return errs.SQL(codes.DatatypeMismatch, "column %q is of type %s but default expression is of type %s", c.Name, expr.TypeName(c.Type.OID), expr.TypeName(t.OID)).
+		return errs.SQL(codes.DatatypeMismatch, "column %q is of type %s but default expression is of type %s", c.Name, expr.BaseName(c.Type), expr.BaseName(t)).
 			WithHint("You will need to rewrite or cast the expression.")
 	}
 	if e, err = a.Assign(e, c, parse.Location(n)); err != nil {
@@ -347,7 +348,7 @@ func (a *checker) setDefault(c *catalog.Column, n *pg.Node) error {
 		if k.Value.IsNull() {
 			return nil
 		}
-		text := string(row.AppendText(nil, c.Type, k.Value))
+		text := k.Value.StoredText(c.Type)
 		c.Const = &text
 	}
 	c.Default, err = a.storedText(n)

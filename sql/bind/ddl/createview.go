@@ -149,7 +149,7 @@ func namedColumnsOf(rel *catalog.Relation, q plan.Node, aliases []string, tooMan
 			return errs.SQL(codes.DuplicateColumn, "column %q specified more than once", c.Name)
 		}
 		if pseudo(c.Type) {
-			return errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", c.Name, expr.TypeName(c.Type.OID))
+			return errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", c.Name, expr.BaseName(c.Type))
 		}
 		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type})
 	}

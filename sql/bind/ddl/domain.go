@@ -24,7 +24,7 @@ func (a *checker) createDomain(n *pg.CreateDomainStmt) (plan.Statement, error) {
 		return nil, err
 	}
 	if pseudo(u.Domain.Base) {
-		return nil, errs.SQL(codes.DatatypeMismatch, "\"%s\" is not a valid base type for a domain", expr.TypeName(u.Domain.Base.OID)).At(a.pos(n.TypeName.Location))
+		return nil, errs.SQL(codes.DatatypeMismatch, "\"%s\" is not a valid base type for a domain", expr.BaseName(u.Domain.Base)).At(a.pos(n.TypeName.Location))
 	}
 	if under := a.DomainOf(n.TypeName); under != nil { // it has the rules of the domain that it is made of
 		*u.Domain = *under.Domain
@@ -84,7 +84,7 @@ func (a *checker) domainDefault(u *catalog.UserType, n *pg.Node) error {
 }
 
 func (a *checker) domainCheck(u *catalog.UserType, c *pg.Constraint) error {
-	rel := bind.DomainRelation(u.Name, u.Domain.Base)
+	rel := bind.DomainRelation(u.Name, u.Domain.Base, a.o.Catalog.Enums())
 	rel.Checks = u.Domain.Checks
 	d := &definition{a: a, rel: rel, creating: true}
 	taken := func(name string) bool {

@@ -7,7 +7,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -25,7 +24,7 @@ func (d *definition) generate(g generatedColumn) error {
 		return d.placed(err)
 	}
 	if t := e.Type(); !expr.CanCast(t.OID, col.Type.OID, expr.Assignment) {
-		return errs.SQL(codes.DatatypeMismatch, "column %q is of type %s but default expression is of type %s", col.Name, expr.TypeName(col.Type.OID), expr.TypeName(t.OID)).
+		return errs.SQL(codes.DatatypeMismatch, "column %q is of type %s but default expression is of type %s", col.Name, expr.BaseName(col.Type), expr.BaseName(t)).
 			WithHint("You will need to rewrite or cast the expression.")
 	}
 	expr.Walk(e, func(e expr.Expr) bool {
@@ -45,7 +44,7 @@ func (d *definition) generate(g generatedColumn) error {
 	if err != nil {
 		return err
 	}
-	col.Generated, err = parse.ExprText(g.expr)
+	col.Generated, err = a.storedText(g.expr)
 	return err
 }
 

@@ -163,7 +163,7 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 		return "", err
 	}
 	if len(el.Opclass) == 0 {
-		return name, classFor(x.Method, row.T(t.OID))
+		return name, classFor(x.Method, t.WithoutMod())
 	}
 	class := parse.LastName(el.Opclass)
 	if !strings.HasSuffix(class, "_ops") {
@@ -174,7 +174,7 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 	}
 	x.Classes = append(x.Classes, class)
 	if x.Stored() {
-		return name, indexable(row.T(t.OID))
+		return name, indexable(t.WithoutMod())
 	}
 	return name, nil
 }
@@ -205,7 +205,7 @@ func keyOrder(x *catalog.Index, n int, el *pg.IndexElem) error {
 
 // classFor fails for a type that a method has no order or operators for.
 func classFor(method string, t row.Type) error {
-	none := errs.SQL(codes.UndefinedObject, "data type %s has no default operator class for access method %q", expr.TypeName(t.OID), method).
+	none := errs.SQL(codes.UndefinedObject, "data type %s has no default operator class for access method %q", expr.BaseName(t), method).
 		WithHint("You must specify an operator class for the index or define a default operator class for the data type.")
 	switch method {
 	case "gin":

@@ -178,5 +178,5 @@ func eventTime(r *catalog.Relation) error {
 		return nil
 	}
 	return errs.SQL(codes.DatatypeMismatch, "event_time column %q must be type timestamp with time zone or timestamp without time zone, not type %s",
-		name, expr.TypeName(r.Columns[i].Type.OID))
+		name, expr.BaseName(r.Columns[i].Type))
 }

@@ -21,7 +21,7 @@ func (a *checker) readers(old, next *catalog.Relation) ([]*catalog.Relation, err
 		}
 		if text != v.Query {
 			c := copyOf(v)
-			c.Query = text
+			c.Query, c.Respelled = text, 0
 			changed = append(changed, c)
 		}
 	}

@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -123,9 +124,8 @@ func (a *checker) alterEnum(n *pg.AlterEnumStmt) (plan.Statement, error) {
 			return nil, errs.SQL(codes.DuplicateObject, "enum label \"%s\" already exists", n.NewVal)
 		}
 		next.Labels = slices.Clone(u.Labels)
-		l := &next.Labels[at]
-		l.Former, l.Name = append(slices.Clone(l.Former), l.Name), n.NewVal
-		return out, labelName(n.NewVal)
+		next.Labels[at] = u.Labels[at].Renamed(n.NewVal)
+		return out, cmp.Or(labelName(n.NewVal), a.respell(out, true))
 	}
 	if err := labelName(n.NewVal); err != nil {
 		return nil, err
@@ -197,7 +197,11 @@ func (a *checker) renameType(path []string, schema, name string) (plan.Statement
 	if next.Schema == u.Schema && next.Name == u.Name {
 		return &plan.Utility{Word: (&plan.AlterType{New: u}).Tag()}, nil
 	}
-	return &plan.AlterType{Old: u, New: &next}, a.freeType(next.Schema, next.Name)
+	if u.Domain == nil {
+		next.StoredName = cmp.Or(u.StoredName, u.Name)
+	}
+	out := &plan.AlterType{Old: u, New: &next}
+	return out, cmp.Or(a.freeType(next.Schema, next.Name), a.respell(out, false))
 }
 
 // storedText is an expression as the catalog keeps it: relations and types are named by their ids, so that they may be renamed

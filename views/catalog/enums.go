@@ -1,0 +1,131 @@
+package catalog
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// Enums are the versions of the enums that one snapshot has. Each type in the snapshot's definitions is bound to them, so whoever has a
+// definition reads and writes the labels of that snapshot. A dropped enum stays, because a dropped column keeps its type.
+type Enums struct {
+	byOID hashed[row.OID, *row.Enum]
+	// committed has each enum's row.Enum.Committed. All snapshots of a Catalog share it, those of transactions too.
+	committed *sync.Map
+}
+
+// Enums returns the snapshot's enums.
+func (s *Snapshot) Enums() Enums { return s.enums }
+
+// Lookup returns an enum, or nil.
+func (e Enums) Lookup(oid row.OID) *row.Enum { return e.byOID.at(oid) }
+
+// Bind returns an enum, or an array of one, with this version of it. It returns other types unchanged.
+func (e Enums) Bind(t row.Type) row.Type {
+	if t.EnumOID() == 0 {
+		return t
+	}
+	switch enum := e.Lookup(t.EnumOID()); {
+	case enum == nil:
+		return t
+	case enum.OID == t.OID:
+		return enum.Type()
+	default:
+		return enum.Type().Array()
+	}
+}
+
+// define adds a version of an enum.
+func (e *Enums) define(t *UserType, version uint64) *row.Enum {
+	committed, _ := e.committed.LoadOrStore(t.OID(), new(atomic.Pointer[row.Enum]))
+	enum := row.NewEnum(row.Enum{OID: t.OID(), Version: version, Name: t.Name, StoredName: cmp.Or(t.StoredName, t.Name), Labels: t.Labels,
+		Committed: committed.(*atomic.Pointer[row.Enum])})
+	e.byOID.set(enum.OID, enum)
+	return enum
+}
+
+// BindRelation binds a definition that is no part of a snapshot yet. It does not write to slices, which an older definition may share.
+func (e Enums) BindRelation(r *Relation) {
+	r.Enums = e
+	if slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Type != e.Bind(c.Type) }) {
+		r.Columns = slices.Clone(r.Columns)
+		for i := range r.Columns {
+			r.Columns[i].Type = e.Bind(r.Columns[i].Type)
+		}
+	}
+	if slices.ContainsFunc(r.Exprs, func(x Expr) bool { return x.Type != e.Bind(x.Type) }) {
+		r.Exprs = slices.Clone(r.Exprs)
+		for i := range r.Exprs {
+			r.Exprs[i].Type = e.Bind(r.Exprs[i].Type)
+		}
+	}
+}
+
+// Rebound returns a copy of a definition that is bound to these enums, or nil if the definition does not use the enum oid.
+func (e Enums) Rebound(r *Relation, oid row.OID) *Relation {
+	if !r.usesEnum(oid) {
+		return nil
+	}
+	next := *r
+	e.BindRelation(&next)
+	return &next
+}
+
+// usesEnum reports whether a column has the enum, or a stored expression names it.
+func (r *Relation) usesEnum(oid row.OID) bool {
+	name := `"` + strconv.FormatUint(uint64(oid), 10) + `"`
+	names := func(k Check) bool { return strings.Contains(k.Expr, name) }
+	return slices.ContainsFunc(r.Checks, names) ||
+		slices.ContainsFunc(r.Exprs, func(x Expr) bool { return strings.Contains(x.Text, name) }) ||
+		slices.ContainsFunc(r.Columns, func(c Column) bool {
+			return c.Type.EnumOID() == oid || strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, names)
+		})
+}
+
+// withEnum binds the snapshot's definitions to a new version of an enum. They keep their own versions.
+func (s *Snapshot) withEnum(t *UserType, version uint64) {
+	known := s.enums.Lookup(t.OID()) != nil
+	if t.enum = s.enums.define(t, version); !known {
+		return
+	}
+	for r := range s.byID.all() {
+		if next := s.enums.Rebound(r, t.OID()); next != nil {
+			s.remove(r)
+			s.put(next)
+		}
+	}
+	for id, u := range s.types {
+		if u.Domain != nil && u.Domain.Base.EnumOID() == t.OID() {
+			next := *u
+			s.enums.bindDomain(&next)
+			s.types[id] = &next
+		}
+	}
+}
+
+func (e Enums) bindDomain(t *UserType) {
+	if base := e.Bind(t.Domain.Base); base != t.Domain.Base {
+		d := *t.Domain
+		d.Base, t.Domain = base, &d
+	}
+}
+
+// ReboundSince yields the definitions that a record of a type has bound again, as the snapshot before that record and this one have them.
+func (s *Snapshot) ReboundSince(before *Snapshot) iter.Seq2[*Relation, *Relation] {
+	return func(yield func(before, after *Relation) bool) {
+		if s.byID == before.byID {
+			return
+		}
+		for r := range s.byID.all() {
+			if was := before.byID.at(r.ID); was != r && !yield(was, r) {
+				return
+			}
+		}
+	}
+}
