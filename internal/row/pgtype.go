@@ -2,7 +2,6 @@ package row
 
 import (
 	_ "embed"
-	"fmt"
 	"strconv"
 	"strings"
 )
@@ -76,13 +75,19 @@ func indexTypes(types []TypeInfo) (map[OID]*TypeInfo, map[string]*TypeInfo) {
 	return byOID, byName
 }
 
-// Info gives the pg_type row of oid.
-func Info(oid OID) (*TypeInfo, bool) {
-	if oid >= firstEnum {
-		return enumInfo(oid)
+// Info returns the pg_type row of oid. That of an enum has no name: see Type.Info.
+func Info(oid OID) (*TypeInfo, bool) { return T(oid).Info() }
+
+// Info returns the type's row of pg_type.
+func (t Type) Info() (*TypeInfo, bool) {
+	switch {
+	case t.enum != nil:
+		return enumInfo(t.OID, t.enum.Name), true
+	case t.EnumOID() != 0:
+		return enumInfo(t.OID, ""), true
 	}
-	t, ok := typeByOID[oid]
-	return t, ok
+	info, ok := typeByOID[t.OID]
+	return info, ok
 }
 
 // ArrayOf gives the array type of an element type; 0: it has none.
@@ -113,7 +118,7 @@ func IsArray(oid OID) bool { return ElementOf(oid) != 0 }
 // Element is the type of t's elements, with t's modifier; the zero Type when t is no array.
 func (t Type) Element() Type {
 	if e := ElementOf(t.OID); e != 0 {
-		return Type{e, t.Mod}
+		return Type{e, t.Mod, t.enum}
 	}
 	return Type{}
 }
@@ -121,39 +126,9 @@ func (t Type) Element() Type {
 // Array is the array type of t, with t's modifier; the zero Type when there is none.
 func (t Type) Array() Type {
 	if a := ArrayOf(t.OID); a != 0 {
-		return Type{a, t.Mod}
+		return Type{a, t.Mod, t.enum}
 	}
 	return Type{}
-}
-
-// typeAliases are the names that PostgreSQL's grammar gives to types, beside typname.
-var typeAliases = map[string]OID{
-	"boolean": Bool, "smallint": Int2, "integer": Int4, "int": Int4, "bigint": Int8,
-	"real": Float4, "float": Float8, "double precision": Float8, "decimal": Numeric, "dec": Numeric,
-	"character varying": VarChar, "char varying": VarChar, "national character varying": VarChar, "nchar varying": VarChar,
-	"character": BPChar, "char": BPChar, "nchar": BPChar, "national character": BPChar, "national char": BPChar,
-	"string": Text, "time without time zone": Time, "time with time zone": TimeTZ,
-	"timestamp without time zone": Timestamp, "timestamp with time zone": TimestampTZ,
-	"\"char\"": Char,
-}
-
-// supportedTypes are the scalar types that a column, parameter or expression may have.
-var supportedTypes = func() map[OID]bool {
-	m := map[OID]bool{}
-	for _, oid := range []OID{Bool, Bytea, Char, Name, Int8, Int2, Int2Vector, Int4, RegProc, Text, Oid, TID, XID, CID, OidVector, JSON,
-		PgNodeTree, Float4, Float8, Unknown, BPChar, VarChar, Date, Time, Timestamp, TimestampTZ, Interval, TimeTZ, Numeric,
-		RegOper, RegClass, RegType, RegNamespace, RegRole, UUID, JSONB, JSONPath, Record, AnyArray, Void, AclItem} {
-		m[oid] = true
-	}
-	return m
-}()
-
-// Supported reports whether values of oid can be held: a scalar of type.go, or an array of one.
-func Supported(oid OID) bool {
-	if supportedTypes[oid] || EnumOf(oid&^1) != nil {
-		return true
-	}
-	return supportedTypes[ElementOf(oid)]
 }
 
 // TypeByName finds a supported type by any name that PostgreSQL knows for it: typname ("int4", "_int4"), the SQL names
@@ -232,65 +207,19 @@ func (t Type) String() string {
 	if e := t.Element(); e.OID != 0 && t.OID != Int2Vector && t.OID != OidVector {
 		return e.String() + "[]"
 	}
-	switch t.OID {
-	case 0:
+	switch d := Describe(t.OID); {
+	case t.OID == 0:
 		return "-"
-	case Bool:
-		return "boolean"
-	case Int2:
-		return "smallint"
-	case Int4:
-		return "integer"
-	case Int8:
-		return "bigint"
-	case Float4:
-		return "real"
-	case Float8:
-		return "double precision"
-	case Char:
-		return `"char"`
-	case BPChar:
-		if n, ok := t.Length(); ok {
-			return fmt.Sprintf("character(%d)", n)
-		}
-		if t.Mod == 0 {
-			return "bpchar"
-		}
-		return "character"
-	case VarChar:
-		if n, ok := t.Length(); ok {
-			return fmt.Sprintf("character varying(%d)", n)
-		}
-		return "character varying"
-	case Numeric:
-		if p, s, ok := t.PrecisionScale(); ok {
-			return fmt.Sprintf("numeric(%d,%d)", p, s)
-		}
-		return "numeric"
-	case Time, TimeTZ, Timestamp, TimestampTZ:
-		return t.timeString()
-	case Interval:
-		return intervalTypeString(t)
+	case t.enum != nil:
+		return quoteType(t.enum.Name)
+	case d == nil:
+	case d.modifier != nil && t.Mod != 0:
+		return d.modifier.name(t)
+	case d.sqlName != "":
+		return d.sqlName
 	}
-	if info, ok := Info(t.OID); ok {
-		if info.Kind == 'e' {
-			return quoteType(info.Name)
-		}
+	if info, ok := typeByOID[t.OID]; ok {
 		return info.Name
 	}
 	return "???"
-}
-
-func (t Type) timeString() string {
-	name, zone := "timestamp", " without time zone"
-	if t.OID == Time || t.OID == TimeTZ {
-		name = "time"
-	}
-	if t.OID == TimeTZ || t.OID == TimestampTZ {
-		zone = " with time zone"
-	}
-	if t.Mod != 0 {
-		return fmt.Sprintf("%s(%d)%s", name, t.TypMod(), zone)
-	}
-	return name + zone
 }

@@ -104,19 +104,22 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 		return nil, nil
 	}
 	if isString(from.OID) || from.OID == row.PgNodeTree {
-		return fromString(from.OID, to.OID), nil
+		return fromString(from.OID, to.WithoutMod()), nil
 	}
 	if f, ok := scalarCasts[castPair{from.OID, to.OID}]; ok {
+		return f, nil
+	}
+	if f, ok := extendedCast(from.OID, to.OID); ok {
 		return f, nil
 	}
 	if isOIDLike(from.OID) && isOIDLike(to.OID) {
 		return nil, nil
 	}
 	if fe, te := from.Element(), to.Element(); fe.OID != 0 && te.OID != 0 {
-		return arrayCast(row.T(fe.OID), row.T(te.OID))
+		return arrayCast(fe.WithoutMod(), te.WithoutMod())
 	}
 	if category(to.OID) == 'S' || to.OID == row.Char {
-		return toString(row.T(from.OID), to.OID), nil
+		return toString(from.WithoutMod(), to.OID), nil
 	}
 	if isInteger(from.OID) && isOIDLike(to.OID) {
 		if from.OID == row.Int8 {
@@ -130,7 +133,26 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 	if isOIDLike(from.OID) && to.OID == row.Int4 {
 		return pure(func(v row.Value) (row.Value, error) { return row.NewInt(int64(int32(v.Int()))), nil }), nil
 	}
-	return nil, errs.SQL(codes.CannotCoerce, "cannot cast type %s to %s", typeName(from), typeName(to))
+	return nil, errs.SQL(codes.CannotCoerce, "cannot cast type %s to %s", BaseName(from), BaseName(to))
+}
+
+// extendedCast finds a cast of pg_cast from a type of row.KindExtended. As in PostgreSQL, it is the function that has the target's name.
+func extendedCast(from, to row.OID) (CastFunc, bool) {
+	if row.KindOf(from) != row.KindExtended {
+		return nil, false
+	}
+	if _, listed := castByPair[castPair{from, to}]; !listed {
+		return nil, false
+	}
+	if category(to) == 'S' {
+		to = row.Text
+	}
+	for _, f := range byName[row.Describe(to).Info.Name] {
+		if f.eval1 != nil && row.SameLayout(f.Args[0], from) {
+			return pure(f.eval1), true
+		}
+	}
+	return nil, row.SameLayout(from, to)
 }
 
 func isInteger(oid row.OID) bool { return oid == row.Int2 || oid == row.Int4 || oid == row.Int8 }
@@ -184,6 +206,10 @@ func OutputText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
 	case row.BPChar:
 		return strings.TrimRight(v.Str(), " "), nil
 	}
+	if cast, ok := extendedCast(t.OID, row.Text); ok {
+		text, err := cast(ctx, v)
+		return text.Str(), err
+	}
 	return wireText(ctx, t, v)
 }
 
@@ -227,7 +253,8 @@ func stringAs(to row.OID, s string) row.Value {
 	return row.NewText(s)
 }
 
-func fromString(from, to row.OID) CastFunc {
+func fromString(from row.OID, t row.Type) CastFunc {
+	to := t.OID
 	switch {
 	case category(to) == 'S' || to == row.Char || to == row.PgNodeTree:
 		if from == row.BPChar && to != row.BPChar {
@@ -260,7 +287,6 @@ func fromString(from, to row.OID) CastFunc {
 			return cast(ctx, list)
 		}
 	}
-	t := row.T(to)
 	return func(ctx *Ctx, v row.Value) (row.Value, error) { return ctx.format().ParseText(t, v.Str()) }
 }
 
