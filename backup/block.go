@@ -197,6 +197,7 @@ var encoder = sync.OnceValue(func() *zstd.Encoder {
 
 var decoder = sync.OnceValue(func() *zstd.Decoder {
 	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(uint64(maxBlock)),
+		zstd.IgnoreChecksum(true),        // unseal checks the contents
 		zstd.WithDecodeAllCapLimit(true)) // never more than what the manifest says
 	if err != nil {
 		panic(err) // constant options
@@ -223,14 +224,15 @@ func hexXXH3(p []byte) string {
 }
 
 // unseal checks stored bytes against b and unpacks them. Errors are Corrupt and name the block and what it holds.
-func (b *Block) unseal(stored []byte) ([]byte, error) {
+// It uses the memory of into, if that is large enough.
+func (b *Block) unseal(stored, into []byte) ([]byte, error) {
 	if int64(len(stored)) != b.Size {
 		return nil, errs.New(errs.Corrupt, "%v has %d bytes, want %d", b, len(stored), b.Size)
 	}
 	if sum := hexSum(stored); sum != b.SHA256 {
 		return nil, errs.New(errs.Corrupt, "%v is damaged: its SHA-256 is %s", b, sum)
 	}
-	raw, err := decoder().DecodeAll(stored, make([]byte, 0, b.Raw))
+	raw, err := decoder().DecodeAll(stored, slices.Grow(into[:0], int(b.Raw))[:0:b.Raw])
 	if err != nil {
 		return nil, errs.New(errs.Corrupt, "%v cannot be unpacked: %w", b, err)
 	}

@@ -4,13 +4,16 @@ import (
 	"context"
 	"iter"
 	"runtime"
+	"sync"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 )
 
 // fetch reads one block's contents and checks them. Errors name the block and the appends that it holds.
-func fetch(ctx context.Context, s Store, b *Block) ([]byte, error) {
+func fetch(ctx context.Context, s Store, b *Block) ([]byte, error) { return fetchInto(ctx, s, b, nil) }
+
+func fetchInto(ctx context.Context, s Store, b *Block, into []byte) ([]byte, error) {
 	stored, err := s.Get(ctx, b.object(), maxBlock)
 	if errs.Is(err, errs.NotFound) {
 		return nil, errs.New(errs.Corrupt, "%v is missing: %w", b, err)
@@ -18,7 +21,7 @@ func fetch(ctx context.Context, s Store, b *Block) ([]byte, error) {
 	if err != nil {
 		return nil, errs.New(errs.KindOf(err), "%v: %w", b, err)
 	}
-	return b.unseal(stored)
+	return b.unseal(stored, into)
 }
 
 // contents is one block, read and checked.
@@ -26,6 +29,27 @@ type contents struct {
 	block *Block
 	raw   []byte
 	err   error
+}
+
+// spare holds the memory of whole blocks that are no longer used: fresh memory costs about as much as unpacking into it.
+var spare sync.Pool
+
+// recycle gives up raw.
+func (c *contents) recycle() {
+	if cap(c.raw) == blockSize {
+		spare.Put((*[blockSize]byte)(c.raw[:blockSize]))
+	}
+	c.raw = nil
+}
+
+// memoryFor returns recycled memory for a block; nil: there is none.
+func memoryFor(b *Block) []byte {
+	if b.Raw == int64(blockSize) {
+		if memory, ok := spare.Get().(*[blockSize]byte); ok {
+			return memory[:]
+		}
+	}
+	return nil
 }
 
 // fetchAll gives the contents of blocks in order, read ahead on all processors.
@@ -40,7 +64,7 @@ func fetchAll(ctx context.Context, s Store, blocks []Block) iter.Seq[contents] {
 				ch, b := make(chan contents, 1), &blocks[next]
 				queue = append(queue, ch)
 				go func() {
-					raw, err := fetch(ctx, s, b)
+					raw, err := fetchInto(ctx, s, b, memoryFor(b))
 					ch <- contents{b, raw, err}
 				}()
 			}

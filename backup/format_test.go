@@ -128,7 +128,7 @@ func FuzzUnseal(f *testing.F) {
 		if b.validate() != nil {
 			return
 		}
-		p, err := b.unseal(stored)
+		p, err := b.unseal(stored, nil)
 		if err == nil && int64(len(p)) != b.Raw || err != nil && !errs.Is(err, errs.Corrupt) {
 			t.Fatal(len(p), err)
 		}

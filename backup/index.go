@@ -15,6 +15,8 @@ import (
 type Index struct {
 	// Files are those of the snapshot.
 	Files []File `json:"files,omitempty"`
+	// Covered is set when the files that a restore may leave out are marked.
+	Covered *Covered `json:"covered,omitempty"`
 	// History is the log's when the backup was made.
 	History log.History `json:"history"`
 	// Digests are those of the relations at the manifest's To.
@@ -29,8 +31,10 @@ type File struct {
 	Inode    uint64    `json:"inode"`
 	Modified time.Time `json:"modified"`
 	// Standalone is set for a file that depends on no Position, such as a key: a restore takes it from a later snapshot if need be.
-	Standalone bool    `json:"standalone,omitempty"`
-	Blocks     []Block `json:"blocks,omitempty"`
+	Standalone bool `json:"standalone,omitempty"`
+	// Covered is set for a file that holds nothing but the history of Index.Covered.
+	Covered bool    `json:"covered,omitempty"`
+	Blocks  []Block `json:"blocks,omitempty"`
 }
 
 // Digest is the row count and the order-independent hash of one relation.

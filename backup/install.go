@@ -63,17 +63,39 @@ func (w *installer) fetch(ctx context.Context, blocks []Block) iter.Seq[contents
 func (w *installer) unpack(ctx context.Context, files []File) error {
 	next, stop := iter.Pull(w.fetch(ctx, (&Index{Files: files}).blocks()))
 	defer stop()
-	all := &blockReader{next: next}
 	for i := range files {
-		if err := w.write(files[i].Name, all, files[i].Size); err != nil {
+		if err := w.write(files[i].Name, func(f vfs.File) error { return writeBlocks(f, files[i].Size, next) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// write creates a file of the next size bytes of from.
-func (w *installer) write(name string, from io.Reader, size int64) error {
+// writeBlocks writes the next blocks up to size bytes. The disk writes each one while the following are unpacked.
+func writeBlocks(f vfs.File, size int64, next func() (contents, bool)) error {
+	for written := int64(0); written < size; {
+		c, ok := next()
+		if !ok {
+			return io.ErrUnexpectedEOF
+		}
+		if c.err != nil {
+			return c.err
+		}
+		if _, err := f.Write(c.raw); err != nil {
+			return err
+		}
+		c.recycle()
+		if written += c.block.Raw; written < size {
+			if _, err := f.SyncTo(written); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// write creates a file, which fill writes.
+func (w *installer) write(name string, fill func(vfs.File) error) error {
 	if !fs.ValidPath(name) {
 		return errs.New(errs.Corrupt, "the snapshot has a file %.200q, which is outside the data directory", name)
 	}
@@ -90,7 +112,7 @@ func (w *installer) write(name string, from io.Reader, size int64) error {
 	if err != nil {
 		return err
 	}
-	if _, err := io.CopyN(f, from, size); err != nil {
+	if err := fill(f); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	w.slots <- struct{}{}

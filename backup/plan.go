@@ -24,6 +24,7 @@ type plan struct {
 	// base is the backup whose snapshot is installed, files are its files; nil: the log is replayed from its beginning.
 	base       *Manifest
 	files      []File
+	covered    *Covered
 	history    log.History // at the moment
 	incomplete bool
 	warnings   []string

@@ -33,6 +33,8 @@ type RestoreOptions struct {
 	FS   vfs.FS
 	// AllowIncomplete restores a target although the backup lacks records from before it.
 	AllowIncomplete bool
+	// WithoutHistory leaves out the records of tables and the undo records that the snapshot has applied. Check and Finish must handle Result.Omitted.
+	WithoutHistory bool
 	// Paused asks for a copy that reaches out to no other system. It is for Finish.
 	Paused bool
 	// Check, when set, may refuse the restored log before it gets its place.
@@ -59,6 +61,8 @@ type Result struct {
 	// Incomplete says that records are missing. Warnings say which, and what else differs from the target.
 	Incomplete bool     `json:"incomplete,omitempty"`
 	Warnings   []string `json:"warnings,omitempty"`
+	// Omitted is set when history was left out.
+	Omitted *Omitted `json:"omitted,omitempty"`
 	// Blocks and Bytes are what is read from the repository; Bytes before compression.
 	Blocks int   `json:"blocks"`
 	Bytes  int64 `json:"bytes"`
@@ -89,8 +93,12 @@ func Restore(ctx context.Context, o RestoreOptions) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	var omitted *Omitted
+	if o.WithoutHistory {
+		omitted = p.omitHistory()
+	}
 	r := &Result{Backup: p.manifest.ID, ClusterID: p.manifest.ClusterID, Position: Position{p.at}, Time: p.time, Appends: p.appends(),
-		Incomplete: p.incomplete, Warnings: p.warnings, DryRun: o.DryRun}
+		Incomplete: p.incomplete, Warnings: p.warnings, Omitted: omitted, DryRun: o.DryRun}
 	if p.base != nil {
 		r.Snapshot = p.base.ID
 	}
@@ -152,8 +160,8 @@ func (o *RestoreOptions) build(ctx context.Context, p *plan, r *Result, folder s
 	opts := broker.Options{FS: o.FS, Dir: o.FS.PathJoin(folder, LogFolder)}
 	history := p.history
 	history.Forks = append(history.Forks, log.Fork{Timeline: rand.Text()[:12], At: p.moment, Past: !o.Target.Latest || o.Backup != ""})
-	end, err := broker.RestoreOnto(ctx, opts, broker.Base{Installed: p.hasLog(), History: history, Pins: map[string]log.Position{replayPin: {}}},
-		p.entries(ctx, o.Store, progress))
+	base := broker.Base{Installed: p.hasLog(), Omitted: r.Omitted.moves(p), History: history, Pins: map[string]log.Position{replayPin: {}}}
+	end, err := broker.RestoreOnto(ctx, opts, base, p.entries(ctx, o.Store, progress))
 	if err != nil {
 		return err
 	}

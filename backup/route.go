@@ -148,7 +148,7 @@ func (q *planner) ranges(m *Manifest, topics []Topic) string {
 // chooseFiles lists the base's files, with the standalone ones that the later index x has of the target's time.
 func (q *planner) chooseFiles(ctx context.Context, p *plan, x *Index) error {
 	if p.base == p.manifest {
-		p.files = x.Files
+		p.files, p.covered = x.Files, x.Covered
 		return nil
 	}
 	if p.base != nil {
@@ -156,7 +156,7 @@ func (q *planner) chooseFiles(ctx context.Context, p *plan, x *Index) error {
 		if err != nil {
 			return errs.New(errs.KindOf(err), "backup %s: %w", p.base.ID, err)
 		}
-		p.files = own.Files
+		p.files, p.covered = own.Files, own.Covered
 	}
 	for _, f := range x.Files {
 		if !f.Standalone {

@@ -44,7 +44,10 @@ type Image struct {
 	Files []vfs.Extent
 	// Standalone names files: see File.
 	Standalone []string
-	Close      func() error
+	// Covered may be nil. CoveredPaths are the files that hold it.
+	Covered      *Covered
+	CoveredPaths []string
+	Close        func() error
 }
 
 // copySnapshot takes the snapshot and uploads it. It returns where the backup ends.
@@ -69,12 +72,15 @@ func (o *CreateOptions) copySnapshot(ctx context.Context, m *Manifest, x *Index,
 	}
 	up := o.newUploads(ctx, from)
 	defer up.stop()
+	x.Covered = image.Covered
+	slices.Sort(image.CoveredPaths)
 	for _, e := range image.Files {
 		name, err := filepath.Rel(image.Dir, e.Path)
 		if err != nil {
 			return end, err
 		}
 		f := File{Name: name, Standalone: slices.Contains(image.Standalone, name)}
+		_, f.Covered = slices.BinarySearch(image.CoveredPaths, e.Path)
 		if err := o.copyFile(up, e, &f, from.files[name]); err != nil {
 			return end, up.failure(err)
 		}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"io"
 	"iter"
+
+	"github.com/miracledb/miracledb/internal/vfs"
 )
 
 // blockReader reads the contents of blocks as one stream.
@@ -40,7 +42,10 @@ func (w *installer) unpackTar(ctx context.Context, blocks []Block) error {
 			return nil
 		}
 		if err == nil && h.Typeflag != tar.TypeDir {
-			err = w.write(h.Name, archive, h.Size)
+			err = w.write(h.Name, func(f vfs.File) error {
+				_, err := io.CopyN(f, archive, h.Size)
+				return err
+			})
 		}
 		if err != nil {
 			return err

@@ -86,8 +86,24 @@ func (p *Publisher) Cuts() (cuts []log.Position) {
 
 // Keep lowers the Position down to which the heaps keep their history to what publications need, and pins the log for published streams.
 func (p *Publisher) Keep(floor log.Position) log.Position {
+	floor, streams := p.places(floor)
+	if len(streams) == 0 {
+		p.o.Log.Unpin(pinHolder)
+	} else {
+		_ = p.o.Log.Pin(pinHolder, slices.MinFunc(streams, log.Position.Compare)) // the writer reports a Position that is gone
+	}
+	return floor
+}
+
+// Floor is Keep without the pin.
+func (p *Publisher) Floor(floor log.Position) log.Position {
+	floor, _ = p.places(floor)
+	return floor
+}
+
+// places lowers floor to the places in tables and views, and returns those in streams.
+func (p *Publisher) places(floor log.Position) (_ log.Position, streams []log.Position) {
 	snap := p.o.Catalog.Current()
-	var streams []log.Position
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
 		at := p.ledger.of(m).Place.After
 		if rel, ok := snap.ByID(m.Relation); ok && rel.Kind == catalog.Stream {
@@ -96,12 +112,7 @@ func (p *Publisher) Keep(floor log.Position) log.Position {
 			floor = at
 		}
 	}
-	if len(streams) == 0 {
-		p.o.Log.Unpin(pinHolder)
-	} else {
-		_ = p.o.Log.Pin(pinHolder, slices.MinFunc(streams, log.Position.Compare)) // the writer reports a Position that is gone
-	}
-	return floor
+	return floor, streams
 }
 
 // Sent returns the Position up to which all publications have written a relation's changes; ok is false when none publishes it.

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/journal"
+	"github.com/miracledb/miracledb/log/segment"
 )
 
 // waiter waits for a checkpoint that is cut after it asked.
@@ -69,6 +70,11 @@ type Linked struct {
 	Term, Index uint64
 	// Files count up to their Size: the last ones of each partition and of the commit index keep growing.
 	Files []vfs.Extent
+
+	opts     Options
+	segments map[log.Partition]segment.State
+	// open are the partitions with a transaction that has not ended, indexed those whose key index was complete.
+	open, indexed map[log.Partition]bool
 }
 
 // Link takes a checkpoint and hard-links its files into the new directory dir. A copy of them is a log that Open accepts, with the same
@@ -77,6 +83,7 @@ type Linked struct {
 func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 	to := b.opts
 	to.Dir = dir
+	l.opts, l.open, l.indexed = to, map[log.Partition]bool{}, b.keys.builtPartitions()
 	var state []byte
 	var saved snapshot
 	err = b.awaitCheckpoint(ctx, func(c *checkpoint, s *snapshot) (err error) {
@@ -96,6 +103,10 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		}
 		startMoved{p, first}.move(s)
 	}
+	for p, ps := range s.partitions {
+		l.open[p] = len(ps.open) > 0
+	}
+	l.segments = saved.segments
 	l.Term, l.Index = s.term, saved.journal.Index-1
 	if s.sequence > 0 {
 		l.At = log.Position{Epoch: s.epochAt(s.sequence), Sequence: s.sequence}

@@ -32,6 +32,8 @@ func Restore(ctx context.Context, opts Options, entries iter.Seq2[log.Entry, err
 type Base struct {
 	// Installed says that the directory holds the files of a Link, which the entries continue.
 	Installed bool
+	// Omitted are the ends of Prefixes whose files were not installed. They become the starts of their partitions.
+	Omitted []log.StartMove
 	// History is that of the restored moment. It sets the properties and the starts of the partitions.
 	History log.History
 	// Pins are the only pins of the new log.
@@ -53,6 +55,10 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 	snap, err := base.load(opts, dirs)
 	if err != nil {
 		return end, err
+	}
+	for _, m := range base.Omitted {
+		snap.leaveOut(m)
+		base.History.NoteMove(m)
 	}
 	b := assemble(opts, dirs, snap.state, map[string]log.Position{})
 	for holder, at := range base.Pins {

@@ -399,3 +399,9 @@ func (s *Store) Files() []vfs.Extent {
 	}
 	return files
 }
+
+// Paths names the files of one segment.
+func Paths(opts Options, state SegmentState) []string {
+	f := file{opts: &opts, state: state}
+	return []string{f.name(), f.indexName()}
+}

@@ -54,6 +54,8 @@ starts from the newest snapshot at or before the target, and replays the rest. A
 	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "restore to a time, RFC 3339")
 	cmd.Flags().StringVar(&o.Backup, "backup", "", "restore from this backup (default: the newest that reaches the target)")
 	cmd.Flags().BoolVar(&o.Paused, "paused", false, "for a rehearsal: the copy runs no subscriptions, publications or webhooks")
+	cmd.Flags().BoolVar(&o.WithoutHistory, "without-history", false,
+		"faster: leave out the earlier records of tables' topics and the past of miracledb.as_of; the rows are the same")
 	cmd.Flags().BoolVar(&o.AllowIncomplete, "allow-incomplete", false, "restore what is left of a target whose records the repository lacks")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would be restored, and restore nothing")
 	addRepoFlag(cmd)
@@ -84,6 +86,9 @@ func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
 	}
 	fmt.Fprintf(w, "%s %s up to %v, committed %s, from backup %s: %s (%v unpacked)\n", verb, plural(int(r.Appends), "append"), r.Position,
 		r.Time.Format(time.RFC3339Nano), r.Backup, plural(r.Blocks, "block"), limit.Bytes(r.Bytes))
+	if o := r.Omitted; o != nil {
+		fmt.Fprintf(w, "without %v of history up to %v: %s of tables begin later\n", limit.Bytes(o.Bytes), o.At, plural(len(o.Starts), "partition"))
+	}
 	for _, c := range r.Clamped {
 		fmt.Fprintf(w, "group %s was at offset %d of %s/%d, beyond the end: set to %d\n", c.Group, c.From, c.Topic, c.Partition, c.To)
 	}

@@ -18,6 +18,9 @@ import (
 // Restore builds a data directory that a server can be started on. Errors: those of backup.Restore.
 func Restore(ctx context.Context, o backup.RestoreOptions) (*backup.Result, error) {
 	o.Check = func(l log.Log, r *backup.Result) error {
+		if r.Omitted != nil {
+			return checkOmitted(ctx, l, r.Omitted)
+		}
 		if r.Snapshot != "" {
 			return nil
 		}
@@ -36,6 +39,9 @@ func Restore(ctx context.Context, o backup.RestoreOptions) (*backup.Result, erro
 		b, err := json.Marshal(meta{Format: FormatVersion, ClusterID: r.ClusterID})
 		if err != nil {
 			return err
+		}
+		if r.Omitted != nil {
+			err = dropOmittedUndo(folder, r.Omitted)
 		}
 		d := dataDir{path: folder}
 		for signal, set := range map[string]bool{pausedSignal: o.Paused, rebuildSignal: r.Incomplete} {

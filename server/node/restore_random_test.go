@@ -43,7 +43,7 @@ func TestRestoresEqualTheSource(t *testing.T) {
 			}
 			restored := 0
 			for _, i := range append(w.Perm(len(w.moments))[:restores], len(w.moments)-1) {
-				if w.check(&w.moments[i]) {
+				if w.check(&w.moments[i], i%2 == 0) {
 					restored++
 				}
 			}
@@ -208,7 +208,8 @@ func (w *workload) toggleTransaction() {
 	producer, err := l.InitTxn(ctx, "txn", log.MaxTxnTimeout, log.NoProducer)
 	w.must(err)
 	batch := logtest.TxnBatch(w.t, producer, 0, `{"n": 1}`, `{"n": 2}`)
-	_, err = log.Commit(ctx, l, log.Append{JoinTxn: true, Batches: []log.PartitionBatch{{Partition: w.partition("events"), Batch: batch}}})
+	_, err = log.Commit(ctx, l, log.Append{JoinTxn: true, Batches: []log.PartitionBatch{{Partition: w.partition("events"), Batch: batch},
+		{Partition: w.partition("child"), Batch: logtest.TxnBatch(w.t, producer, 0, fmt.Sprintf(`{"id": %d}`, w.names))}}})
 	w.must(err)
 	w.open = &producer
 }
@@ -235,10 +236,10 @@ func (w *workload) note(step string) {
 }
 
 // check restores a moment and compares it; false: the restore was refused.
-func (w *workload) check(m *moment) bool {
+func (w *workload) check(m *moment, withoutHistory bool) bool {
 	t := w.t
 	data := filepath.Join(t.TempDir(), "copy")
-	r, err := node.Restore(t.Context(), backup.RestoreOptions{Store: w.repo, Data: data, Target: backup.Target{Time: m.time}})
+	r, err := node.Restore(t.Context(), backup.RestoreOptions{Store: w.repo, Data: data, Target: backup.Target{Time: m.time}, WithoutHistory: withoutHistory})
 	if errs.Is(err, errs.NotFound) && !m.certain {
 		t.Logf("after %s: %v", m.step, err)
 		return false

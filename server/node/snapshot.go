@@ -34,13 +34,26 @@ type Snapshot struct {
 	backup.Image
 	// Term and Index are the place of the log's last journal entry.
 	Term, Index uint64
+
+	linked broker.Linked
 }
 
 // Snapshot takes a snapshot of the running node. The caller closes it.
 func (n *Node) Snapshot(ctx context.Context) (*Snapshot, error) {
-	return n.dir.snapshot(ctx, n.Log, n.config.Log.Clock, func(ctx context.Context, to *dataDir) (log.Position, error) {
+	c, err := n.coverage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, err := n.dir.snapshot(ctx, n.Log, n.config.Log.Clock, func(ctx context.Context, to *dataDir) (log.Position, error) {
 		return n.Runner.Link(ctx, follow.Folders{Tables: to.dir("tables"), Views: to.dir("views"), Columnar: to.dir("columnar"), Circuits: to.dir("circuits")})
 	})
+	if err != nil {
+		return nil, err
+	}
+	if err := n.markCovered(s, c); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
 }
 
 // snapshot links the stores, the features and then the log, so that nothing is ahead of the log.
@@ -74,6 +87,7 @@ func (d *dataDir) snapshot(ctx context.Context, l log.Log, c clock.Clock, linkSt
 		if err != nil {
 			return nil, err
 		}
+		s.linked = linked
 		s.Log, s.At.Position, s.Term, s.Index, s.Files = true, linked.At, linked.Term, linked.Index, append(s.Files, linked.Files...)
 	}
 	s.Time = orSystem(c).Now().UTC()

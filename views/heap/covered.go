@@ -1,0 +1,101 @@
+package heap
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// UndoFiles names the store's files that hold nothing but undo records at or before floor. A copy that Link has made before the call can do
+// without them: see DropUndo.
+func (s *Store) UndoFiles(floor delta.Position) ([]string, error) {
+	spans, err := undoSpans(s.db, floor)
+	names := make([]string, 0, len(spans))
+	for name := range spans {
+		names = append(names, name)
+	}
+	return names, err
+}
+
+// undoSpans maps those files to the undo records of their relation up to floor.
+func undoSpans(db *pebble.DB, floor delta.Position) (map[string]pebble.KeyRange, error) {
+	levels, err := db.SSTables()
+	spans := map[string]pebble.KeyRange{}
+	for _, level := range levels {
+		for _, t := range level {
+			rel, err := relationOf(t.Smallest.UserKey)
+			if err != nil || t.Virtual || t.Smallest.UserKey[0] != spaceUndo {
+				continue
+			}
+			span := pebble.KeyRange{Start: appendPrefix(nil, spaceUndo, rel), End: appendUndoKey(nil, rel, after(floor), nil)}
+			if bytes.Compare(t.Largest.UserKey, span.End) < 0 {
+				spans[t.BackingSSTNum.String()+".sst"] = span
+			}
+		}
+	}
+	return spans, wrap("list files", err)
+}
+
+// DropUndo completes a copy of a store in dir that lacks files which UndoFiles has named for floor. missing has their sizes by name. The
+// store's history then begins at floor. After an error the copy is unusable.
+func DropUndo(dir string, floor delta.Position, missing map[string]int64) (err error) {
+	// Pebble opens only with every file present at its size. It drops a file that lies inside an excised span without reading it.
+	for name, size := range missing {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, size)); err != nil {
+			return err
+		}
+	}
+	s := &Store{opts: Options{Dir: dir}, ended: make(chan struct{})}
+	s.opts.defaults()
+	close(s.ended) // a full disk is an error here
+	o := s.pebbleOptions()
+	o.DisableAutomaticCompactions, o.DisableTableStats, o.ErrorIfNotExists = true, true, true
+	if s.db, err = pebble.Open(dir, o); err != nil {
+		return wrap("open "+dir, err)
+	}
+	if err := errors.Join(s.exciseUndo(floor, missing), wrap("close", s.db.Close())); err != nil {
+		return err
+	}
+	for name := range missing {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error {
+	spans, err := undoSpans(s.db, floor)
+	if err != nil {
+		return err
+	}
+	excised := map[string]bool{}
+	for name := range missing {
+		span, ok := spans[name]
+		if !ok {
+			return errs.New(errs.Corrupt, "heap: %s of %s holds more than undo records up to %v", name, s.opts.Dir, floor)
+		}
+		if !excised[string(span.Start)] {
+			excised[string(span.Start)] = true
+			if err := s.db.Excise(context.Background(), span); err != nil {
+				return wrap("drop undo records", err)
+			}
+		}
+	}
+	stored, found, err := s.get(nil, metaFloor)
+	if key := floor.AppendBinary(nil); err == nil && (!found || bytes.Compare(stored, key) < 0) {
+		err = wrap("drop undo records", s.db.Set(metaFloor, key, pebble.NoSync))
+	}
+	if err != nil {
+		return err
+	}
+	return s.Flush()
+}
