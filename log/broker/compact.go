@@ -105,12 +105,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	}
 	groups := r.groups()
 	for i, group := range groups {
-		rewritten, err := store.Rewrite(group, func(b record.Batch) ([]byte, error) {
-			if err := r.rest(ctx); err != nil {
-				return nil, err
-			}
-			return r.edit(b)
-		})
+		rewritten, err := c.rewrite(ctx, p, store, &r, group)
 		if err != nil {
 			return err
 		}
@@ -394,4 +389,19 @@ func (d *durable) lastWrites(p log.Partition) map[int64]lastWrite {
 		}
 	}
 	return out
+}
+
+// rewrite writes what a round leaves of a group of segments into new files.
+func (c *cleaner) rewrite(ctx context.Context, p log.Partition, store *segment.Store, r *round, group []int64) (*segment.Rewritten, error) {
+	var own error
+	rewritten, err := store.Rewrite(group, func(b record.Batch) (left []byte, _ error) {
+		if own = r.rest(ctx); own == nil {
+			left, own = r.edit(b)
+		}
+		return left, own
+	})
+	if own == nil { // a producer's batch that cannot be decoded is no damage
+		err = c.broker.durable.noteDamage(p, group[len(group)-1], err)
+	}
+	return rewritten, err
 }

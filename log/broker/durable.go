@@ -15,8 +15,9 @@ import (
 
 // durable is what readers see: the state at the durable end, the newest entries in memory, and the segments behind.
 type durable struct {
-	keep  int64        // bytes of memory of entries that stay although segments have them
-	mends atomic.Int64 // of the files of aborted transactions
+	damages damages
+	keep    int64        // bytes of memory of entries that stay although segments have them
+	mends   atomic.Int64 // of the files of aborted transactions
 
 	mu struct {
 		sync.RWMutex

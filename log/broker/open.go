@@ -29,7 +29,7 @@ func Open(opts Options) (*Broker, error) {
 	b, err := recoverLog(opts, dirs)
 	if err != nil {
 		lock.Close()
-		return nil, err
+		return nil, withRemedy(err)
 	}
 	b.lock = lock
 	return b, nil

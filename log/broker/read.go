@@ -62,7 +62,7 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 			return nil, admission.OutOfRange(p, offset, bounds.Start, bounds.End) // its file is gone
 		}
 	}
-	return out, err
+	return out, d.noteDamage(p, offset, err)
 }
 
 // Section gives what Read gives where it stands in a file. ok is false where only Read can tell, or is as good. lim's memory is free again.
@@ -278,7 +278,7 @@ func (rs runs) read(d *durable) error {
 			var err error
 			if one.bytes, err = store.ReadPlace(one.base, one.position, one.length); err != nil {
 				if d.store(p) != nil {
-					return err
+					return d.noteDamage(p, one.base, err)
 				}
 				one.bytes = nil
 			}
@@ -308,7 +308,7 @@ func (rs runs) next(d *durable, r commits.Ref) (p []byte, thinned bool, err erro
 		if d.store(r.Partition) == nil {
 			return nil, false, nil
 		}
-		return nil, false, err
+		return nil, false, d.noteDamage(r.Partition, r.Base, err)
 	}
 	left := int32(0)
 	for h, err := range record.Batches(p) {

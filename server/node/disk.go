@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/runner/follow"
 	"github.com/miracledb/miracledb/views"
 )
@@ -92,6 +93,14 @@ type damage struct {
 	err    error
 }
 
+// logDamages lists the damaged partitions of an embedded log.
+func (d *disk) logDamages() []broker.Damage {
+	if l, ok := d.n.Log.(*broker.Broker); ok {
+		return l.Damages()
+	}
+	return nil
+}
+
 func (d *disk) damages() (found []damage) {
 	n := d.n
 	for _, one := range []damage{{"tables", n.Tables.Damage()}, {"views", n.Views.Damage()}, {"columnar", errors.Join(n.Columnar.Damage(), n.Mirrors.Damage())},
@@ -110,7 +119,7 @@ func (d damage) remedy(path string) string {
 	return views.Remedy(path)
 }
 
-// watch logs damage, once for each store, and keeps the ballast in place.
+// watch logs damage, once for each store and partition, and keeps the ballast in place.
 func (d *disk) watch(ctx context.Context) error {
 	logged := map[string]bool{}
 	ticker := time.NewTicker(watchEvery)
@@ -120,6 +129,12 @@ func (d *disk) watch(ctx context.Context) error {
 			if !logged[one.folder] {
 				logged[one.folder] = true
 				d.n.slog.Error("a store is damaged", "store", one.folder, "error", one.err, "remedy", one.remedy(d.n.dir.dir(one.folder)))
+			}
+		}
+		for _, one := range d.logDamages() {
+			if key := one.Err.Error(); !logged[key] {
+				logged[key] = true
+				d.n.slog.Error("the log is damaged", "topic", one.Topic, "partition", one.Partition, "error", one.Err, "remedy", broker.Remedy)
 			}
 		}
 		if ctx.Err() != nil {
@@ -141,6 +156,13 @@ func (d *disk) alarms(v doorhttp.Viewer, raise func(severity, message, hint stri
 			message, path = message+": "+one.err.Error(), d.n.dir.dir(one.folder)
 		}
 		raise("error", message, one.remedy(path))
+	}
+	for _, one := range d.logDamages() {
+		if !v.Monitors() {
+			raise("error", "the log is damaged", broker.Remedy)
+			break
+		}
+		raise("error", fmt.Sprintf("the log is damaged in partition %d of topic %q: %v", one.Partition, one.Topic, one.Err), broker.Remedy)
 	}
 	if d.Room() < 0 {
 		raise("error", "the disk is full: writes are refused", "Free some space, or DROP or TRUNCATE a table; no restart is needed.")

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
@@ -189,6 +191,29 @@ func flipByte(t *testing.T, folder, suffix string) {
 	if err := os.WriteFile(where, largest, 0o600); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestDamagedSegmentRaisesAlarm(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t SELECT i, md5(i::text) FROM generate_series(1, 5000) i")
+	s.Stop(t)
+	flipByte(t, filepath.Join(s.Data, "log", "partitions"), ".log")
+	s = nodetest.StartOn(t, s.Data)
+	_, err := s.Backup(t.Context(), backup.CreateOptions{Store: newRepo(t)})
+	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Corrupt || e.Hint != broker.Remedy {
+		t.Errorf("a backup over the damage: %v", err)
+	}
+	wantAnswer(t, s, "", "GET /v1/health", "", 200, `the log is damaged in partition 0 of topic \"t\": segment `)
+	wantAnswer(t, s, "", "GET /v1/health", "", 200, "miracledb log check")
+
+	nodetest.Exec(t, s.Connect(t), "DROP TABLE t")
+	if _, answer := request(t, s, "", "GET", "/v1/health", ""); strings.Contains(answer, "damaged") {
+		t.Errorf("the alarm outlives the topic: %s", answer)
+	}
+	if err := errors.Join(s.Runner.Checkpoint(t.Context()), s.Log.(*broker.Broker).Checkpoint(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	backUp(t, s, newRepo(t))
 }
 
 func TestDamagedStoreRaisesAlarm(t *testing.T) {

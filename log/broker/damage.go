@@ -1,0 +1,77 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+)
+
+// Remedy is what an operator does about a damaged log.
+const Remedy = "Check the disk. Stop the server and run `miracledb log check` to list all damage, then restore a backup into a new directory. " +
+	"If only one topic is damaged and its data is not needed, drop it instead."
+
+// Damage is the first fault that a read has found in a partition's segments.
+type Damage struct {
+	Topic     string
+	Partition int32
+	Err       error
+
+	offset int64 // at which the read began
+}
+
+type damages struct {
+	sync.Mutex
+	found map[log.Partition]Damage
+}
+
+// noteDamage remembers a Corrupt error of a read from an offset on, and returns it with the remedy. Other errors pass unchanged.
+func (d *durable) noteDamage(p log.Partition, offset int64, err error) error {
+	if !errs.Is(err, errs.Corrupt) {
+		return err
+	}
+	d.damages.Lock()
+	defer d.damages.Unlock()
+	if d.damages.found == nil {
+		d.damages.found = map[log.Partition]Damage{}
+	}
+	if _, known := d.damages.found[p]; !known {
+		d.damages.found[p] = Damage{Partition: p.Index, Err: err, offset: offset}
+	}
+	return withRemedy(err)
+}
+
+// withRemedy gives a Corrupt error the hint Remedy, unless it has a hint.
+func withRemedy(err error) error {
+	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Corrupt || e.Hint != "" {
+		return err
+	}
+	return errs.New(errs.Corrupt, "%w", err).WithHint("%s", Remedy)
+}
+
+// Damages lists the damage that reads have found since Open, by topic and partition. An entry ends when its file leaves the log.
+func (b *Broker) Damages() (all []Damage) {
+	d := b.durable
+	d.damages.Lock()
+	defer d.damages.Unlock()
+	for p, one := range d.damages.found {
+		gone := true
+		if store := d.store(p); store != nil {
+			infos, _ := store.Segments()
+			gone = len(infos) == 0 || infos[0].Base > one.offset
+		}
+		if gone {
+			delete(d.damages.found, p)
+		} else if t, ok := b.TopicByID(p.Topic); ok {
+			one.Topic = t.Name
+			all = append(all, one)
+		}
+	}
+	slices.SortFunc(all, func(a, b Damage) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return all
+}
