@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"math"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -79,43 +78,6 @@ type flusher struct {
 		ended       bool
 		clean       bool
 	}
-}
-
-// roll is when the partitions of a topic begin new segments.
-type roll struct {
-	bytes int64 // 0: the default
-	age   time.Duration
-	keys  bool // the topic has a key index
-}
-
-// refresh brings rolls and the key index up to date with the topics' settings.
-func (f *flusher) refresh() error {
-	f.durable.mu.RLock()
-	s := f.durable.mu.state
-	if f.rolls != nil && s.changes == f.rollsOf {
-		f.durable.mu.RUnlock()
-		return nil
-	}
-	indexed := map[log.Partition]bool{}
-	f.rolls, f.rollsOf = make(map[log.TopicID]roll, len(s.topics.ByID)), s.changes
-	for id, t := range s.topics.ByID {
-		r := roll{age: time.Duration(min(t.Number("segment.ms"), math.MaxInt64/int64(time.Millisecond))) * time.Millisecond}
-		if _, set := t.Config["segment.bytes"]; set {
-			r.bytes = t.Number("segment.bytes")
-		}
-		if r.keys = t.Enabled(log.ConfigKeyIndex); r.keys {
-			for i := range t.Partitions {
-				indexed[log.Partition{Topic: id, Index: i}] = true
-			}
-		}
-		f.rolls[id] = r
-	}
-	f.durable.mu.RUnlock()
-	if err := f.keys.follow(indexed); err != nil {
-		f.rolls = nil // again with the next try
-		return err
-	}
-	return nil
 }
 
 func (f *flusher) poke() {
