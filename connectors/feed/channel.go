@@ -119,6 +119,8 @@ func (c *channel) stop(err error) {
 
 func (c *channel) run(ctx context.Context) error {
 	at := c.mu.head // nobody else changes it
+	var newest *Batch
+	defer func() { newest.retire() }()
 	for {
 		next := at
 		next.Sequence++
@@ -138,6 +140,10 @@ func (c *channel) run(ctx context.Context) error {
 		at = held.Value.At
 		if err = errors.Join(err, held.Release()); err != nil {
 			return err
+		}
+		if b != nil {
+			newest.retire()
+			newest, b.newest = b, true
 		}
 		c.advance(at, b, large)
 	}

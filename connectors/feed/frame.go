@@ -71,7 +71,8 @@ type Batch struct {
 	to log.Position
 
 	mu      sync.Mutex
-	encoded map[*Format][]byte
+	encoded map[*Format]*encoding
+	newest  bool // of a channel: see Shared
 }
 
 type piece struct {
@@ -101,8 +102,8 @@ func (b *Batch) Idle() bool { return len(b.frames) == 0 }
 func (b *Batch) Encoded(f *Format) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if out, ok := b.encoded[f]; ok {
-		return out
+	if e, ok := b.encoded[f]; ok {
+		return e.bytes
 	}
 	out, start := make([]byte, 0, len(b.texts)+16*len(b.frames)), 0
 	for _, p := range b.frames {
@@ -110,8 +111,8 @@ func (b *Batch) Encoded(f *Format) []byte {
 		start = p.end
 	}
 	if b.encoded == nil {
-		b.encoded = map[*Format][]byte{}
+		b.encoded = map[*Format]*encoding{}
 	}
-	b.encoded[f] = out
+	b.encoded[f] = &encoding{bytes: out}
 	return out
 }

@@ -4,8 +4,12 @@ import (
 	"bufio"
 	"net"
 	"net/http"
+	"os"
 	"sync"
+	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/miracledb/miracledb/connectors/feed"
 )
@@ -23,6 +27,9 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, err
 	}
 	h.conn = &frameConn{Conn: conn}
+	if plain, ok := conn.(syscall.Conn); ok {
+		h.conn.socket, _ = plain.SyscallConn()
+	}
 	rw.Writer = bufio.NewWriter(h.conn)
 	return h.conn, rw, nil
 }
@@ -31,8 +38,9 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // its buffer and so one Write each, and we the rest.
 type frameConn struct {
 	net.Conn
-	mu  sync.Mutex
-	buf []byte // for several batches in one Write
+	socket syscall.RawConn // nil under TLS
+	mu     sync.Mutex
+	buf    []byte // for several batches in one Write
 	// extended is when the write deadline was last moved.
 	extended time.Time
 }
@@ -67,7 +75,12 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 	}
 	for len(batches) > 0 {
 		out := batches[0].Encoded(socketFormat)
-		batches = batches[1:]
+		if c.socket != nil {
+			out = out[c.sendFile(batches[0].Shared(socketFormat), len(out)):]
+		}
+		if batches = batches[1:]; len(out) == 0 {
+			continue
+		}
 		if len(batches) > 0 && len(out) < joined {
 			c.buf = append(c.buf[:0], out...)
 			for len(batches) > 0 && len(c.buf) < joined {
@@ -84,6 +97,22 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		c.buf = nil
 	}
 	return nil
+}
+
+// sendFile sends as much of a file as the socket takes without waiting, and returns how much that is. The ordinary write of the rest
+// reports what is wrong with the connection.
+func (c *frameConn) sendFile(f *os.File, size int) (sent int) {
+	if f == nil {
+		return 0
+	}
+	file, err := f.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	_ = file.Control(func(from uintptr) {
+		_ = c.socket.Control(func(to uintptr) { sent, _ = unix.Sendfile(int(to), int(from), new(int64), size) })
+	})
+	return max(sent, 0)
 }
 
 // ping writes an empty ping; what the client answers is read by the library.

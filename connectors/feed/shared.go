@@ -1,0 +1,47 @@
+package feed
+
+import "os"
+
+// A batch is worth a file from sharedBytes on, once sharedAfter subscribers have asked for it.
+const (
+	sharedBytes = 16 << 10
+	sharedAfter = 8
+)
+
+// encoding is a batch in one format.
+type encoding struct {
+	bytes []byte
+	asked int
+	file  *os.File
+}
+
+// Shared returns a file in memory with the bytes of Encoded; nil: there is none. Sockets take its pages without a copy, which is most of the
+// cost of a message to many subscribers. Only a channel's newest batch has one, so it may be closed at any time.
+func (b *Batch) Shared(f *Format) *os.File {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	e := b.encoded[f]
+	if e == nil || len(e.bytes) < sharedBytes || !b.newest {
+		return nil
+	}
+	if e.asked++; e.asked == sharedAfter {
+		e.file = memoryFile(e.bytes)
+	}
+	return e.file
+}
+
+// retire closes the files of a batch that has been a channel's newest. b may be nil.
+func (b *Batch) retire() {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.newest = false
+	for _, e := range b.encoded {
+		if e.file != nil {
+			_ = e.file.Close() // it was only read
+			e.file = nil
+		}
+	}
+}
