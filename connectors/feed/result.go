@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -30,7 +31,9 @@ type result struct {
 func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err error) {
 	schema, key := &row.Schema{}, &row.Schema{}
 	columns := []byte{'['}
+	names := jsonrow.DistinctNames(d.query.Columns(), func(c sql.Column) string { return c.Name })
 	for i, c := range d.query.Columns() {
+		c.Name = names[i]
 		schema.Columns = append(schema.Columns, row.Column{Name: c.Name, Type: c.Type})
 		if i > 0 {
 			columns = append(columns, ',')
@@ -40,12 +43,10 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	}
 	r := &result{reader: reader{o: o, rel: d.query.Relation()}, definition: d, encoder: jsonrow.NewEncoder(schema), columns: append(columns, ']')}
 	for _, i := range d.query.Key() {
-		if c := schema.Columns[i]; !slices.ContainsFunc(key.Columns, func(k row.Column) bool { return k.Name == c.Name }) {
-			key.Columns = append(key.Columns, c)
-		}
+		key.Columns = append(key.Columns, schema.Columns[i])
 	}
-	switch n := len(key.Columns); {
-	case n > 0 && n == len(d.query.Key()): // an object cannot have one name twice
+	switch {
+	case len(key.Columns) > 0:
 		r.keyEncoder = jsonrow.NewEncoder(key)
 	case r.store() != nil && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()): // a _rowid says nothing about its row
 		r.secret, err = keySecret(ctx, o.Log)

@@ -268,6 +268,9 @@ func (c *collector) take(ctx context.Context, r sql.Result) error {
 func (c *collector) rows(ctx context.Context, r sql.Result) (a answer, err error) {
 	var schema *row.Schema
 	a.Columns, schema = columnsOf(r)
+	for i, name := range jsonrow.DistinctNames(r.Columns(), func(c sql.Column) string { return c.Name }) {
+		a.Columns[i].Name, schema.Columns[i].Name = name, name
+	}
 	enc := jsonrow.NewEncoder(schema)
 	for {
 		batch, err := r.Next(ctx)

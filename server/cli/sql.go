@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/sql/parse"
 )
@@ -201,9 +202,10 @@ func printResult(cmd *cobra.Command, r *pgconn.ResultReader) error {
 		t.right = append(t.right, isNumber(f.DataTypeOID))
 	}
 	out, asJSON := cmd.OutOrStdout(), wantsJSON(cmd)
+	names := jsonrow.DistinctNames(fields, func(f pgconn.FieldDescription) string { return f.Name })
 	for r.NextRow() {
 		if asJSON {
-			if _, err := out.Write(appendRow(nil, fields, r.Values())); err != nil {
+			if _, err := out.Write(appendRow(nil, names, fields, r.Values())); err != nil {
 				return err
 			}
 			continue
@@ -248,13 +250,13 @@ func isNumber(oid uint32) bool {
 }
 
 // appendRow appends a row as a line of JSON: int8 and numeric are strings, as everywhere in the HTTP API.
-func appendRow(dst []byte, fields []pgconn.FieldDescription, values [][]byte) []byte {
+func appendRow(dst []byte, names []string, fields []pgconn.FieldDescription, values [][]byte) []byte {
 	for i, f := range fields {
 		sep := byte(',')
 		if i == 0 {
 			sep = '{'
 		}
-		name, _ := json.Marshal(f.Name) // a string always encodes
+		name, _ := json.Marshal(names[i]) // a string always encodes
 		dst = append(append(append(dst, sep), name...), ':')
 		dst = append(dst, cell(f.DataTypeOID, values[i])...)
 	}
