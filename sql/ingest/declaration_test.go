@@ -271,7 +271,7 @@ func TestProposals(t *testing.T) {
 		topic, _ := s.Log.Topic(c.topic)
 		p, err := ingest.Propose(t.Context(), s.Log, s.Schemas, topic)
 		s.check(err)
-		if got := strings.Join(strings.Fields(p.SQL), " "); got != "CREATE TABLE "+c.table+" ( "+c.want+";" {
+		if got := strings.Join(strings.Fields(p.SQL[strings.Index(p.SQL, "CREATE TABLE"):]), " "); got != "CREATE TABLE "+c.table+" ( "+c.want+";" {
 			t.Errorf("for %s it proposes %s", c.topic, got)
 		}
 		s.exec(p.SQL)

@@ -28,7 +28,8 @@ const (
 
 // Proposal is a declaration for a topic.
 type Proposal struct {
-	SQL string `json:"sql" doc:"a CREATE TABLE statement"`
+	SQL   string   `json:"sql" doc:"a CREATE TABLE statement, after the notes as comments"`
+	Notes []string `json:"notes,omitempty" doc:"which fields have no column, and what is a guess"`
 	// Sampled and Unreadable count the records that were looked at, and those of them that no declaration would read.
 	Sampled    int `json:"sampled" doc:"how many of the newest records were looked at"`
 	Unreadable int `json:"unreadable" doc:"how many of them no declaration would read"`
@@ -70,7 +71,11 @@ func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.
 	if len(p.survey.Fields) == 0 {
 		return Proposal{}, errs.New(errs.Invalid, "topic %s has no JSON, Avro or Protobuf record with fields, and no such schema under the subject %s-value", topic.Name, topic.Name)
 	}
-	p.SQL = p.statement(topic)
+	statement := p.statement(topic)
+	for _, note := range p.Notes {
+		p.SQL += "-- " + note + "\n" // names are quoted, so a note has no line break
+	}
+	p.SQL += statement
 	return p.Proposal, nil
 }
 
@@ -170,20 +175,43 @@ func quote(name string) string {
 // maxName is the length of PostgreSQL's names.
 const maxName = 63
 
-// columnNames gives each field the name of its column: in lower case where that is its alone. A field that cannot have one is left out.
-func columnNames(fields []*mapping.Surveyed) map[string]string {
+// note adds a remark to the proposal.
+func (p *proposer) note(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+}
+
+// unfit says why a column cannot have a name; "": it can.
+func unfit(name string) string {
+	switch {
+	case name == "" || strings.ContainsFunc(name, unicode.IsControl):
+		return "its name is empty or has control characters"
+	case len(name) > maxName:
+		return fmt.Sprintf("its name has more than %d bytes", maxName)
+	case catalog.ReservedColumn(name):
+		return "its name is that of a system column"
+	}
+	return ""
+}
+
+// columnNames gives each field the name of its column: in lower case where that is its alone. A field that cannot have one is left out, with a note.
+func (p *proposer) columnNames(fields []*mapping.Surveyed) map[string]string {
 	folded, names := map[string]int{}, map[string]string{}
 	for _, f := range fields {
 		folded[strings.ToLower(f.Name)]++
 	}
 	for _, f := range fields {
 		name := f.Name
-		if low := strings.ToLower(name); folded[low] == 1 {
+		if low := strings.ToLower(name); folded[low] == 1 && unfit(low) == "" {
 			name = low
 		}
-		if name != "" && len(name) <= maxName && !catalog.ReservedColumn(name) && !strings.ContainsFunc(name, unicode.IsControl) {
+		if why := unfit(name); why != "" {
+			p.note("The field %.200q has no column, and is ignored: %s.", f.Name, why)
+		} else {
 			names[f.Name] = quote(name)
 		}
+	}
+	if p.survey.Overflowed {
+		p.note("Further fields have no columns, and are ignored: there are more than a table can have.")
 	}
 	return names
 }
@@ -207,7 +235,7 @@ func (p *proposer) key(topic log.Topic) []string {
 
 func (p *proposer) statement(topic log.Topic) string {
 	key := slices.Clone(p.key(topic))
-	names := columnNames(p.survey.Fields)
+	names := p.columnNames(p.survey.Fields)
 	var lines, options []string
 	for _, f := range p.survey.Fields {
 		typ := f.Type.String()
@@ -218,6 +246,7 @@ func (p *proposer) statement(topic log.Topic) string {
 			typ = "text"
 		case f.Type.OID == row.Int8 && f.Unit != "" && !slices.Contains(key, f.Name):
 			typ = fmt.Sprintf("%s OPTIONS (%s '%s')", row.T(row.TimestampTZ), mapping.EpochUnit, f.Unit)
+			p.note("The field %q is taken for %s since 1970 by its name and size. If it is not a time, make it bigint.", f.Name, f.Unit)
 		}
 		lines = append(lines, "  "+names[f.Name]+" "+typ)
 	}
@@ -226,8 +255,8 @@ func (p *proposer) statement(topic log.Topic) string {
 	}
 	if len(key) > 0 && !slices.Contains(key, "") {
 		lines = append(lines, "  PRIMARY KEY ("+strings.Join(key, ", ")+")")
-	} else {
-		options = append(options, "append_only")
+	} else if options = append(options, "append_only"); len(key) > 0 {
+		p.note("This is a stream, which rejects deletes: a field of the records' key has no column.")
 	}
 	options = append(options, "topic = '"+topic.Name+"'", catalog.KeepTopic) // a topic's name has no quotes
 	if p.format != "" {

@@ -22,6 +22,8 @@ type Survey struct {
 	// Envelope is the value of that option for the records, "" when they have none. Key names the fields of their keys.
 	Envelope string
 	Key      []string
+	// Overflowed is set when there were more fields than a table has columns.
+	Overflowed bool
 
 	byName map[string]*Surveyed
 	// bare counts the keys without fields, and last has the text of each scalar of the last value.
@@ -34,8 +36,9 @@ type Surveyed struct {
 	Name string
 	// Type is zero while the field was always null.
 	Type row.Type
-	// Unit is set for a number that looks like a time since 1970.
-	Unit string
+	// Unit is set when the name is a time's, and every value looks like a time since 1970 in that unit.
+	Unit   string
+	valued bool // it has had a value other than null
 	// equalKeys counts the records whose key is this field's value.
 	equalKeys int
 }
@@ -102,12 +105,22 @@ func (s *Survey) Value(w *Writer, payload []byte) error {
 			one = s.note(name, nil, typeOf(&v))
 		}
 		if one != nil {
-			if s.last[one] = cmp.Or(text(&v), numberText(&v)); one.Unit == "" {
-				one.Unit = epochUnit(name, &v)
-			}
+			s.last[one] = cmp.Or(text(&v), numberText(&v))
+			one.noteUnit(&v)
 		}
 		return nil
 	})
+}
+
+func (f *Surveyed) noteUnit(v *datum) {
+	if v.isNull() || f.valued && f.Unit == "" {
+		return
+	}
+	unit := epochUnit(f.Name, v)
+	if f.valued && unit != f.Unit {
+		unit = ""
+	}
+	f.Unit, f.valued = unit, true
 }
 
 // Schema adds what a registered schema says without a record.
@@ -186,7 +199,11 @@ func (s *Survey) note(name string, aliases []string, t row.Type) *Surveyed {
 		f = s.byName[aliases[i]]
 	}
 	if f == nil {
-		if name == "__deleted" || len(s.Fields) >= maxSurveyed {
+		if name == "__deleted" {
+			return nil
+		}
+		if len(s.Fields) >= maxSurveyed {
+			s.Overflowed = true
 			return nil
 		}
 		f = &Surveyed{Name: strings.Clone(name)}
@@ -290,12 +307,29 @@ func typeOf(d *datum) row.Type {
 	return row.T(row.Text)
 }
 
-var timeName = regexp.MustCompile(`(?i:time|date|(^|_)(ts|at)($|_))|[a-z](At|Ts)$`)
-
-// epochUnit names the unit in which a whole number with a name like a time's is a moment from 2001 to 2286.
-func epochUnit(name string, d *datum) string {
-	if s := numberText(d); d.meaning() == plain && isDecimalText(s) && !strings.ContainsAny(s, ".-") && timeName.MatchString(name) {
-		return map[int]string{10: "seconds", 13: "milliseconds", 16: "microseconds", 19: "nanoseconds"}[len(s)]
+var (
+	// timeName matches a word of a time in snake or camel case: event_time and createdAt, but not timeout or update_count.
+	timeName = regexp.MustCompile(`(?i:timestamp|(^|[^a-z])(time|date|datetime|epoch|ts|at)($|[^a-z]))|[a-z](Time|Date|Epoch|Ts|At)($|[^a-z])`)
+	// unitSuffixes are how a name says its unit.
+	unitSuffixes = map[string]*regexp.Regexp{
+		"seconds":      regexp.MustCompile(`(?i:_(s|secs?|seconds))$|(Secs?|Seconds)$`),
+		"milliseconds": regexp.MustCompile(`(?i:_(ms|millis))$|(Ms|Millis)$`),
+		"microseconds": regexp.MustCompile(`(?i:_(us|micros))$|(Us|Micros)$`),
+		"nanoseconds":  regexp.MustCompile(`(?i:_(ns|nanos))$|(Ns|Nanos)$`),
 	}
-	return ""
+)
+
+// epochUnit names the unit in which a whole number with a name like a time's is a moment from 2001 to 2286, unless the name says another.
+func epochUnit(name string, d *datum) string {
+	s := numberText(d)
+	if d.meaning() != plain || !isDecimalText(s) || strings.ContainsAny(s, ".-") || !timeName.MatchString(name) {
+		return ""
+	}
+	unit := map[int]string{10: "seconds", 13: "milliseconds", 16: "microseconds", 19: "nanoseconds"}[len(s)]
+	for named, suffix := range unitSuffixes {
+		if named != unit && suffix.MatchString(name) {
+			return "" // a duration, such as response_time_ns
+		}
+	}
+	return unit
 }
