@@ -253,9 +253,10 @@ func execute(ctx context.Context, s sql.Session, text string) (sql.Result, error
 func (i *importing) copy(ctx context.Context, format row.Format, to *sql.Copy) error {
 	const batch = 1000
 	rows, n := make([]row.Row, 0, batch), int64(0)
+	growth := row.StatementGrowth(0)
 	flush := func() error {
 		err := to.Write(ctx, rows)
-		rows = rows[:0]
+		rows, growth = rows[:0], row.StatementGrowth(0)
 		return err
 	}
 	err := i.table.Each(ctx, func(values []*string) error {
@@ -266,7 +267,10 @@ func (i *importing) copy(ctx context.Context, format row.Format, to *sql.Copy) e
 				continue
 			}
 			var err error
-			if one[c], err = format.ParseText(to.Columns[c].Type, *v); err != nil {
+			if one[c], err = format.ParseText(to.Columns[c].Type, *v); err == nil {
+				err = growth.Parsed(to.Columns[c].Type, one[c], len(*v))
+			}
+			if err != nil {
 				var e *errs.Error
 				if errors.As(err, &e) && e.Detail == "" {
 					return e.WithDetail("Row %d of the file, column %s.", n, to.Columns[c].Name)

@@ -209,7 +209,11 @@ func arguments(format row.Format, types []row.Type, params []json.RawMessage) ([
 	if len(types) != len(params) {
 		return nil, errs.SQL(codes.ProtocolViolation, "the statement has %d parameters, the request gives %d", len(types), len(params))
 	}
-	values := make([]row.Value, len(types))
+	values, size := make([]row.Value, len(types)), 0
+	for _, raw := range params {
+		size += len(raw)
+	}
+	format.Growth = new(row.StatementGrowth(size))
 	for i, raw := range params {
 		text := string(raw)
 		if text == "null" {

@@ -1,6 +1,7 @@
 package limit
 
 import (
+	"math"
 	"sync/atomic"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -24,6 +25,14 @@ type Pool struct {
 	state, work atomic.Int64
 	// working counts the accounts that have reported working memory.
 	working atomic.Int64
+}
+
+// Limit is Size, or the largest number for a nil Pool.
+func (p *Pool) Limit() Bytes {
+	if p == nil {
+		return math.MaxInt64
+	}
+	return p.Size
 }
 
 // MaxState bounds the state of all accounts.

@@ -25,6 +25,7 @@ type arrayParser struct {
 // parseArray reads an array of type t. Subscripts before the braces are accepted when they start at 1; arrays here have no
 // other lower bound.
 func (f Format) parseArray(t Type, s string) (Value, error) {
+	f.Growth = f.Growth.orOwn(len(s))
 	p := arrayParser{f: f, elem: t.Element(), s: s}
 	p.space()
 	if p.i < len(s) && s[p.i] == '[' {
@@ -107,7 +108,7 @@ func (p *arrayParser) list(depth int) (Value, error) {
 		var err error
 		if c == '{' {
 			v, err = p.list(depth + 1)
-		} else {
+		} else if err = p.f.Growth.Element(); err == nil {
 			v, err = p.element()
 		}
 		if err != nil {

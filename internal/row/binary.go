@@ -382,7 +382,7 @@ func parseListBinary(t Type, b []byte) (Value, error) {
 		}
 		total *= dims[i]
 	}
-	r := listReader{b: b[8*n:], t: t, e: Type{OID: e.OID}}
+	r := listReader{b: b[8*n:], t: t, e: Type{OID: e.OID}, growth: StatementGrowth(len(b))}
 	v := NewList(nil)
 	if n > 0 && total > 0 {
 		v = r.list(dims)
@@ -397,9 +397,10 @@ func parseListBinary(t Type, b []byte) (Value, error) {
 }
 
 type listReader struct {
-	b    []byte
-	t, e Type
-	err  error
+	b      []byte
+	t, e   Type
+	growth Growth
+	err    error
 }
 
 func (r *listReader) list(dims []int) Value {
@@ -432,6 +433,9 @@ func (r *listReader) element() Value {
 		return Null
 	}
 	v, err := parseBinary(r.e, r.b[:n])
+	if err == nil {
+		err = r.growth.Parsed(r.e, v, int(n))
+	}
 	r.b, r.err = r.b[n:], err
 	return v
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// jsonNode is one JSON value read into memory: for jsonb's normal form and order.
+// jsonNode is one JSON value read into memory, for jsonb's order.
 type jsonNode struct {
 	kind  byte // n, s, 0 (number), t, f, [, {
 	text  string
@@ -29,8 +29,9 @@ type jsonParser struct {
 	depth int
 	// keep is set when values are wanted; else the text is only checked.
 	keep bool
-	// zeros counts the digits that exponents have added to the numbers so far.
-	zeros int
+	// out takes the values, if it is set; arrays and objects are then returned empty.
+	out    *jsonbText
+	growth *Growth
 }
 
 func (p *jsonParser) fault(detail string) error {
@@ -109,9 +110,11 @@ const maxJSONDepth = 100 * limit.JSONDepth
 func (p *jsonParser) array() (jsonNode, error) {
 	n := jsonNode{kind: '['}
 	p.i++
+	p.out.write("[")
 	p.space()
 	if p.i < len(p.s) && p.s[p.i] == ']' {
 		p.i++
+		p.out.write("]")
 		return n, nil
 	}
 	for {
@@ -119,7 +122,9 @@ func (p *jsonParser) array() (jsonNode, error) {
 		if err != nil {
 			return n, err
 		}
-		if p.keep {
+		if p.out != nil {
+			p.out.scalar(&item)
+		} else if p.keep {
 			n.items = append(n.items, item)
 		}
 		if p.space(); p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != ']' {
@@ -127,20 +132,24 @@ func (p *jsonParser) array() (jsonNode, error) {
 		}
 		p.i++
 		if p.s[p.i-1] == ']' {
+			p.out.write("]")
 			return n, nil
 		}
+		p.out.write(", ")
 	}
 }
 
 func (p *jsonParser) object() (jsonNode, error) {
 	n := jsonNode{kind: '{'}
 	p.i++
+	p.out.write("{")
 	p.space()
 	if p.i < len(p.s) && p.s[p.i] == '}' {
 		p.i++
+		p.out.write("}")
 		return n, nil
 	}
-	for {
+	for members := 1; ; members++ {
 		if p.space(); p.i >= len(p.s) || p.s[p.i] != '"' {
 			return n, p.unexpected()
 		}
@@ -152,11 +161,14 @@ func (p *jsonParser) object() (jsonNode, error) {
 			return n, p.unexpected()
 		}
 		p.i++
+		start := p.out.beginMember(key)
 		item, err := p.value()
 		if err != nil {
 			return n, err
 		}
-		if p.keep {
+		if p.out != nil {
+			p.out.endMember(key, start, &item)
+		} else if p.keep {
 			n.keys, n.items = append(n.keys, key), append(n.items, item)
 		}
 		if p.space(); p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != '}' {
@@ -164,9 +176,12 @@ func (p *jsonParser) object() (jsonNode, error) {
 		}
 		p.i++
 		if p.s[p.i-1] == '}' {
-			n.sortKeys()
+			if n.sortKeys(); p.out != nil {
+				p.out.endObject(members)
+			}
 			return n, nil
 		}
+		p.out.write(", ")
 	}
 }
 
@@ -179,19 +194,7 @@ func (n *jsonNode) sortKeys() {
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortStableFunc(order, func(a, b int) int {
-		x, y := n.keys[a], n.keys[b]
-		if len(x) != len(y) {
-			return len(x) - len(y)
-		}
-		if x < y {
-			return -1
-		}
-		if x > y {
-			return 1
-		}
-		return 0
-	})
+	slices.SortStableFunc(order, func(a, b int) int { return compareJSONBKeys(n.keys[a], n.keys[b]) })
 	keys, items := make([]string, 0, len(order)), make([]jsonNode, 0, len(order))
 	for _, i := range order {
 		if len(keys) > 0 && keys[len(keys)-1] == n.keys[i] {
@@ -202,9 +205,6 @@ func (n *jsonNode) sortKeys() {
 	}
 	n.keys, n.items = keys, items
 }
-
-// maxZeros and zerosPerByte bound how much exponents may lengthen a jsonb value. Any list of doubles is within them.
-const maxZeros, zerosPerByte = 1 << 20, 64
 
 func (p *jsonParser) number() (jsonNode, error) {
 	start := p.i
@@ -233,10 +233,7 @@ func (p *jsonParser) number() (jsonNode, error) {
 		if p.i < len(p.s) && (p.s[p.i] == '+' || p.s[p.i] == '-') {
 			p.i++
 		}
-		from := p.i
 		ok = digits()
-		exponent, _ := strconv.ParseInt(p.s[from:p.i], 10, 32) // the largest when it is out of range
-		p.zeros += min(int(exponent), maxIntegerDigits)
 	}
 	if !ok || p.i < len(p.s) && (isLetter(p.s[p.i]) || isDigit(p.s[p.i]) || p.s[p.i] == '_') {
 		p.i = start
@@ -244,12 +241,8 @@ func (p *jsonParser) number() (jsonNode, error) {
 	}
 	n := jsonNode{kind: '0', text: p.s[start:p.i]}
 	if p.keep {
-		if p.zeros > maxZeros+zerosPerByte*len(p.s) {
-			return n, errs.SQL(codes.ProgramLimitExceeded, "the exponents of this jsonb value's numbers stand for too many digits").
-				WithHint("jsonb stores numbers without exponents. Use json, or send them as strings.")
-		}
 		var err error
-		if n.num, err = NumericFromString(n.text); err != nil {
+		if n.num, err = p.growth.parseNumeric(n.text); err != nil {
 			return n, err
 		}
 	}
@@ -369,46 +362,6 @@ func CheckJSON(s string) error {
 	p := jsonParser{s: s}
 	_, err := p.parse()
 	return err
-}
-
-// NormalizeJSONB gives s as jsonb prints it: keys sorted by length and bytes, the last of equal keys, one blank after
-// colon and comma, numbers as numeric prints them. Errors: 22P02, 22P05, 22003, 54000.
-func NormalizeJSONB(s string) (string, error) {
-	p := jsonParser{s: s, keep: true}
-	n, err := p.parse()
-	if err != nil {
-		return "", err
-	}
-	return string(n.appendJSONB(make([]byte, 0, len(s)+len(s)/4))), nil
-}
-
-func (n *jsonNode) appendJSONB(dst []byte) []byte {
-	switch n.kind {
-	case 's':
-		return AppendJSONString(dst, n.text)
-	case '0':
-		return n.num.AppendNumeric(dst)
-	case '[':
-		dst = append(dst, '[')
-		for i := range n.items {
-			if i > 0 {
-				dst = append(dst, ", "...)
-			}
-			dst = n.items[i].appendJSONB(dst)
-		}
-		return append(dst, ']')
-	case '{':
-		dst = append(dst, '{')
-		for i := range n.items {
-			if i > 0 {
-				dst = append(dst, ", "...)
-			}
-			dst = append(AppendJSONString(dst, n.keys[i]), ": "...)
-			dst = n.items[i].appendJSONB(dst)
-		}
-		return append(dst, '}')
-	}
-	return append(dst, n.text...)
 }
 
 const hexDigits = "0123456789abcdef"

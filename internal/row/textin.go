@@ -104,7 +104,7 @@ func (f Format) parse(t Type, s string) (Value, error) {
 	case Float8:
 		return parseFloat(s, 64, "double precision")
 	case Numeric:
-		return NumericFromString(s)
+		return f.Growth.parseNumeric(s)
 	case Text, VarChar, BPChar, Name, Char, Unknown, JSONPath, PgNodeTree, AclItem:
 		return parseString(t.OID, s)
 	case JSON:
@@ -116,7 +116,7 @@ func (f Format) parse(t Type, s string) (Value, error) {
 		if err := checkUTF8(s); err != nil {
 			return Null, err
 		}
-		n, err := NormalizeJSONB(s)
+		n, err := normalizeJSONB(s, f.Growth)
 		if err != nil {
 			return Null, err
 		}

@@ -20,6 +20,8 @@ type Format struct {
 	Objects Objects
 	// Former lets an enum's value be written as a name that its label had before.
 	Former bool
+	// Growth bounds all values that are parsed with this Format; nil: each is bounded by itself.
+	Growth *Growth
 	Style  Style
 }
 

@@ -17,6 +17,9 @@ func ApplyTypmod(t Type, v Value, explicitCast bool) (Value, error) {
 		return v, nil
 	}
 	if v.kind == KindList {
+		if err := checkPadding(t, v); err != nil {
+			return Null, err
+		}
 		return applyToList(t, v, explicitCast)
 	}
 	switch t.OID {

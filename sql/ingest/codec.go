@@ -3,8 +3,11 @@ package ingest
 import (
 	"cmp"
 	"encoding/binary"
+	"math"
+	"unsafe"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/internal/schema"
@@ -207,18 +210,28 @@ func (c *Codec) Final(d *Decoded) bool {
 // Decode reads the batches of one partition, as a keyed relation's changes or an append-only one's rows. Damaged batches
 // are errs.Invalid; faulty records are in Faults.
 func (c *Codec) Decode(batches []byte, at Place) (*Decoded, error) {
-	d := &Decoded{}
-	err := c.each(batches, at, func(index int32, r record.Record) {
+	return c.DecodeWithin(batches, at, math.MaxInt64)
+}
+
+// DecodeWithin is Decode for batches that can still be refused. Errors: also errs.Limit, when the result takes more than most bytes.
+func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decoded, error) {
+	d, size := &Decoded{}, limit.Bytes(0)
+	err := c.each(batches, at, func(index int32, r record.Record) error {
+		if size > most {
+			return errs.New(errs.Limit, "the rows of this batch for %q take more than %v of memory", c.Relation.Name, most).
+				WithHint("Send smaller batches, or start the server with a larger --memory.")
+		}
 		row, does, reason := c.decode(r, at)
 		if does == skipped {
-			return
+			return nil
 		}
 		if reason == "" {
 			reason = c.misplaced(row, r.Key, at)
 		}
 		if reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
-			return
+			size += changeBytes + limit.Bytes(len(r.Key)+len(r.Value)+len(reason))
+			return nil
 		}
 		ch := RecordChange{Relation: c.Relation, Index: index, Generated: c.generated}
 		if c.Relation.Keyed() {
@@ -228,15 +241,31 @@ func (c *Codec) Decode(batches []byte, at Place) (*Decoded, error) {
 			ch.Row, ch.Encoded = row, rows.Encode(row)
 		}
 		d.Changes = append(d.Changes, ch)
+		size += changeBytes + valueBytes(ch.Row) + limit.Bytes(len(ch.Key)+2*len(ch.Encoded))
+		return nil
 	})
 	d.Retried, d.provisional = c.retried, c.mapped != nil && c.mapped.provisional
 	return d, err
 }
 
+// changeBytes is about what a RecordChange or Fault takes beside its contents.
+const changeBytes = 128
+
+// valueBytes is the memory of values without their texts.
+func valueBytes(values []row.Value) limit.Bytes {
+	size := limit.Bytes(len(values)) * limit.Bytes(unsafe.Sizeof(row.Value{}))
+	for i := range values {
+		if values[i].Kind() == row.KindList {
+			size += valueBytes(values[i].List())
+		}
+	}
+	return size
+}
+
 // DecodeColumns reads the batches of one partition of an append-only relation straight into b's columns.
 func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
 	direct := len(c.rules.Checks)+len(c.rules.Generated)+len(c.arrival)+len(c.volatile) == 0
-	err = c.each(batches, at, func(index int32, r record.Record) {
+	err = c.each(batches, at, func(index int32, r record.Record) error {
 		var row row.Row
 		var reason string
 		switch {
@@ -252,17 +281,17 @@ func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults 
 		} else if row != nil {
 			b.AppendRow(row)
 		}
+		return nil
 	})
 	return faults, err
 }
 
-func (c *Codec) each(batches []byte, at Place, fn func(index int32, r record.Record)) error {
+func (c *Codec) each(batches []byte, at Place, fn func(index int32, r record.Record) error) error {
 	if c.retried = nil; c.mapped != nil {
 		c.mapped.begin(at)
 	}
 	return eachRecord(&c.it, batches, func(index int32, r record.Record) error {
-		fn(index, r)
-		return c.broken()
+		return cmp.Or(fn(index, r), c.broken())
 	})
 }
 

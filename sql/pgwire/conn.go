@@ -421,6 +421,11 @@ func (c *conn) arguments(p *portal, m *pgproto3.Bind) error {
 		}
 	}
 	p.args = make([]row.Value, len(types))
+	size := 0
+	for _, b := range m.Parameters {
+		size += len(b)
+	}
+	growth := row.StatementGrowth(size)
 	for i, b := range m.Parameters {
 		if b == nil {
 			continue
@@ -430,6 +435,9 @@ func (c *conn) arguments(p *portal, m *pgproto3.Bind) error {
 			p.args[i], err = row.ParseBinary(types[i], b)
 		} else {
 			p.args[i], err = c.format.ParseText(types[i], string(b))
+		}
+		if err == nil {
+			err = growth.Parsed(types[i], p.args[i], len(b))
 		}
 		if err != nil {
 			return err

@@ -42,6 +42,7 @@ func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 			err = errs.New(errs.Internal, "reading COPY data: %v", p)
 		}
 	}()
+	format.Growth = new(row.StatementGrowth(b.bytes))
 	b.values = slices.Grow(b.values[:0], len(b.fields))[:len(b.fields)]
 	for line := range b.lines {
 		fields, r := b.fields[line*len(cols):], b.values[line*len(cols):][:len(cols)]

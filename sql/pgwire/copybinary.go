@@ -17,11 +17,15 @@ type binaryReader struct {
 	rest    []byte
 	begun   bool
 	ended   bool
+	growth  row.Growth // of the batch that is being filled
 }
 
 func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 	r.rest = append(r.rest, b...)
 	data := r.rest
+	if len(to.rows) == 0 {
+		r.growth = row.StatementGrowth(len(data))
+	}
 	if !r.begun {
 		if len(data) < len(binarySignature) {
 			if end {
@@ -88,6 +92,9 @@ func (r *binaryReader) tuple(data []byte, n int) (out row.Row, used int, err err
 			return nil, -1, nil
 		}
 		if out[i], err = row.ParseBinary(r.columns[i].Type, data[used:used+int(size)]); err != nil {
+			return nil, 0, err
+		}
+		if err := r.growth.Parsed(r.columns[i].Type, out[i], int(size)); err != nil {
 			return nil, 0, err
 		}
 		used += int(size)

@@ -156,7 +156,7 @@ func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 		var rows *ingest.Decoded
 		var changes []ingest.RecordChange
 		for i := range a.Batches {
-			d, err := codec.Decode(a.Batches[i].Batch, ingest.Place{Topic: r.Topic, Partition: a.Batches[i].Partition.Index})
+			d, err := codec.DecodeWithin(a.Batches[i].Batch, ingest.Place{Topic: r.Topic, Partition: a.Batches[i].Partition.Index}, s.o.Memory.Limit())
 			if err != nil {
 				return nil, err
 			}

@@ -102,6 +102,9 @@ func (d *Decoder) fromNumber(c *column) (row.Value, error) {
 		}
 	}
 	text, whole, err := d.number()
+	if err == nil && !whole && (c.kind == row.KindInt || c.kind == row.KindNumeric) {
+		err = d.format.Growth.Number(text)
+	}
 	if err != nil {
 		return row.Null, err
 	}
@@ -222,7 +225,7 @@ func (d *Decoder) array(c *column, dims int) (v row.Value, inner int, err error)
 			if x, _, err = d.array(c, dims+1); err == nil {
 				n = len(x.List())
 			}
-		} else {
+		} else if err = d.format.Growth.Element(); err == nil {
 			x, err = d.value(c.elem)
 		}
 		if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// textFormat lets records keep the names that an enum's labels had when they were written.
-var textFormat = row.Format{Former: true}
+// format lets records keep the names that an enum's labels had when they were written.
+func (m *Mapper) format() row.Format { return row.Format{Former: true, Growth: &m.growth} }
 
 // convert returns a datum as a value of a column. Strings are read as PostgreSQL reads them. Other values go where nothing is lost but
 // digits beyond a type's precision.
@@ -139,7 +139,7 @@ func (m *Mapper) fromText(c *column, d *datum) (row.Value, error) {
 	case c.unit != 0 && isDecimalText(s):
 		return epochText(c, c.unit, s)
 	}
-	v, err := textFormat.ParseText(c.typ, s)
+	v, err := m.format().ParseText(c.typ, s)
 	if err != nil && c.kind == row.KindNumeric && m.conventional(d) {
 		err = invalid("%v; Debezium's base64 decimals need decimal_encoding = 'base64'", err)
 	}
@@ -161,7 +161,7 @@ func base64Decimal(c *column, s string) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	v, err := decimalValue(b.Str(), int64(scale))
+	v, err := unscaled(b.Str(), int64(scale))
 	if err != nil {
 		return row.Null, err
 	}
@@ -201,6 +201,11 @@ func (m *Mapper) fromNumber(c *column, d *datum) (row.Value, error) {
 		return fit(c, row.NumericFromInt(d.value.Int()))
 	}
 	s := numberText(d)
+	if c.kind != row.KindFloat && c.kind != row.KindText {
+		if err := m.growth.Number(s); err != nil {
+			return row.Null, err
+		}
+	}
 	switch {
 	case c.kind == row.KindInt:
 		return wholeNumber(c, s)
@@ -247,7 +252,7 @@ func (m *Mapper) array(c *column, list datum, dimension int) (row.Value, error) 
 		var v row.Value
 		if d.kind == kindList && !c.elem.json {
 			v, err = m.array(c, d, dimension+1)
-		} else {
+		} else if err = m.growth.Element(); err == nil {
 			v, err = m.convert(c.elem, &d)
 		}
 		if err == nil && len(elems) > 0 && !sameDimensions(elems[0], v) {

@@ -83,7 +83,7 @@ func mongoValue(d datum) datum {
 	}
 	for _, name := range []string{"$numberInt", "$numberLong", "$numberDouble", "$numberDecimal"} {
 		if v := f[name]; v.kind == kindString {
-			if n, err := row.NumericFromString(text(&v)); err == nil {
+			if n, err := (row.Format{Growth: new(row.RecordGrowth(len(d.raw)))}).ParseText(row.T(row.Numeric), text(&v)); err == nil {
 				return scalar(row.Numeric, n)
 			}
 		}

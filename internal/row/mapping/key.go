@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
@@ -60,7 +61,9 @@ func (k *Keys) Decode(key []byte) (values row.Row, guessed bool, err error) {
 	case k.Format == "string" && single:
 		r, err = k.single(scalar(row.Text, row.NewText(view(key))))
 	case single && k.columns[0].json:
-		r.Row, err = k.text.Decode(key)
+		if _, err = k.format().ParseText(k.columns[0].typ, view(key)); !errs.Is(err, errs.Limit) {
+			r.Row, err = k.text.Decode(key)
+		}
 	case !single && !LooksLikeStruct(key), len(key) > 0 && key[0] == '{' && json.Valid(key):
 		r, err = k.object(key)
 	default:

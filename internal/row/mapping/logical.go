@@ -72,9 +72,9 @@ func (m *Mapper) typed(d *datum) (out datum, err error) {
 	case l.meaning == symbol && d.shape.symbols[d.value.Int()] != "":
 		out = scalar(row.Text, row.NewText(d.shape.symbols[d.value.Int()]))
 	case l.meaning == decimal && isBytes:
-		out.value, err = decimalValue(d.value.Str(), int64(l.scale))
+		out.value, err = m.decimalValue(d.value.Str(), int64(l.scale))
 	case l.meaning == bigDecimal && isBytes:
-		out.value, err = avroBigDecimal([]byte(d.value.Str()))
+		out.value, err = m.avroBigDecimal([]byte(d.value.Str()))
 	case l.meaning == variableDecimal && d.kind == kindRecord:
 		return m.variableDecimal(*d)
 	case l.meaning == avroDuration && len(d.value.Str()) == 12:
@@ -107,8 +107,17 @@ const (
 	maxDecimal = 1280
 )
 
-// decimalValue reads a big-endian two's complement integer and shifts it by a scale.
-func decimalValue(b string, scale int64) (row.Value, error) {
+// decimalValue is unscaled within the record's allowance.
+func (m *Mapper) decimalValue(b string, scale int64) (row.Value, error) {
+	v, err := unscaled(b, scale)
+	if err == nil {
+		err = m.growth.Parsed(row.T(row.Numeric), v, len(b))
+	}
+	return v, err
+}
+
+// unscaled reads a big-endian two's complement integer and shifts it by a scale.
+func unscaled(b string, scale int64) (row.Value, error) {
 	if len(b) > maxDecimal || scale > maxScale || scale < -maxScale {
 		return row.Null, errs.SQL(codes.NumericValueOutOfRange, "a decimal of %d bytes with scale %d is out of range", len(b), scale)
 	}
@@ -123,14 +132,14 @@ func decimalValue(b string, scale int64) (row.Value, error) {
 }
 
 // avroBigDecimal reads the bytes of Avro's big-decimal: the unscaled integer as Avro bytes, and the scale as an Avro int.
-func avroBigDecimal(b []byte) (row.Value, error) {
+func (m *Mapper) avroBigDecimal(b []byte) (row.Value, error) {
 	r := avroReader{b: b}
-	unscaled := r.take(r.long())
+	integer := r.take(r.long())
 	scale := r.long()
 	if r.err != nil || len(r.b) > 0 {
 		return row.Null, malformed("invalid big-decimal")
 	}
-	return decimalValue(view(unscaled), scale)
+	return m.decimalValue(view(integer), scale)
 }
 
 // variableDecimal reads Debezium's VariableScaleDecimal, or Confluent's Decimal message.
@@ -147,6 +156,6 @@ func (m *Mapper) variableDecimal(d datum) (datum, error) {
 	if err != nil || scaleErr != nil || b.Kind() != row.KindBytes {
 		return datum{}, invalid("a decimal needs the fields \"scale\" and \"value\"")
 	}
-	v, err := decimalValue(b.Str(), scale)
+	v, err := m.decimalValue(b.Str(), scale)
 	return scalar(row.Numeric, v), err
 }

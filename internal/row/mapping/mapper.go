@@ -43,6 +43,7 @@ type Mapper struct {
 	unmatched    bool
 	depth        int
 	budget       int // of Avro values
+	growth       row.Growth
 	arena        []byte
 	occurrences  []occurrence
 }
@@ -70,7 +71,7 @@ func New(s *row.Schema, o Options) *Mapper {
 		}
 	}
 	if shortcut {
-		m.flat = jsonrow.NewDecoder(nullable, jsonrow.Options{Defaults: m.defaults, HasDefault: slices.Repeat([]bool{true}, n), Other: m.flatField})
+		m.flat = jsonrow.NewDecoder(nullable, jsonrow.Options{Defaults: m.defaults, HasDefault: slices.Repeat([]bool{true}, n), Other: m.flatField, Format: m.format()})
 	}
 	return m
 }
@@ -102,7 +103,7 @@ var byteOrderMark = []byte("\xef\xbb\xbf")
 // JSON reads a value that is a JSON object.
 func (m *Mapper) JSON(value []byte) (Record, error) {
 	if m.flat != nil {
-		m.wrapper = false
+		m.wrapper, m.growth = false, row.RecordGrowth(len(value))
 		r, err := m.flat.Decode(value)
 		if given := m.flat.Given(); err == nil && given > 0 && (!m.wrapper || given >= m.visible) {
 			return Record{Row: r}, nil
@@ -159,7 +160,7 @@ func (w *Writer) open(payload []byte) (datum, error) {
 // begin forgets the last record.
 func (m *Mapper) begin(size int) {
 	m.conventions, m.unmatched, m.depth, m.budget = m.envelope == "debezium", false, 0, avroBudget(size)
-	m.arena, m.occurrences = m.arena[:0], m.occurrences[:0]
+	m.arena, m.occurrences, m.growth = m.arena[:0], m.occurrences[:0], row.RecordGrowth(size)
 }
 
 // record maps a record's value.

@@ -102,7 +102,7 @@ func TestJSON(t *testing.T) {
 		{"v timestamp; epoch_unit=milliseconds", `{"v":"1720000000123"}`, "2024-07-03 09:46:40.123"},
 		{"v timestamp epoch_unit=nanoseconds; epoch_unit=seconds", `{"v":-1}`, "1969-12-31 23:59:59.999999"},
 		{"v timestamp; epoch_unit=seconds", `{"v":"2024-01-02T03:04:05"}`, "2024-01-02 03:04:05"},
-		{"v timestamp; epoch_unit=seconds", `{"v":1e15}`, "!out of range"}, {"v timestamp; epoch_unit=seconds", `{"v":1e9999}`, "!out of range"},
+		{"v timestamp; epoch_unit=seconds", `{"v":1e15}`, "!out of range"}, {"v timestamp; epoch_unit=seconds", `{"v":1e999}`, "!out of range"},
 		{"v date; epoch_unit=seconds", `{"v":19000}`, "!epoch_unit"}, {"v date epoch_unit=days", `{"v":19000}`, "2022-01-08"},
 		{"v time; w interval; x timestamp[]; epoch_unit=seconds", `{"v":60,"w":90,"x":[0]}`, `00:01:00|00:01:30|{"1970-01-01 00:00:00"}`},
 		{"v bytea", `{"v":"AQI="}`, `\x4151493d`}, {"v bytea binary_encoding=base64", `{"v":"AQI="}`, `\x0102`},

@@ -17,19 +17,19 @@ func (m *Mapper) toJSON(c *column, d *datum) (row.Value, error) {
 	holdsJSON := d.meaning() == jsonText && (m.conventions || d.isJSON()) || m.conventional(d)
 	if c.jsonStrings == "parse" || c.jsonStrings == "" && holdsJSON {
 		if s := text(d); s != "" {
-			if v, err := textFormat.ParseText(c.typ, s); err == nil {
-				return v, nil
+			if v, err := m.format().ParseText(c.typ, s); err == nil || errs.Is(err, errs.Limit) {
+				return v, err
 			}
 		}
 	}
 	if d.format == formatJSON && d.shape == nil {
-		return textFormat.ParseText(c.typ, view(d.raw))
+		return m.format().ParseText(c.typ, view(d.raw))
 	}
 	from := len(m.arena)
 	if err := m.appendJSON(c, d); err != nil {
 		return row.Null, err
 	}
-	return textFormat.ParseText(c.typ, view(m.arena[from:]))
+	return m.format().ParseText(c.typ, view(m.arena[from:]))
 }
 
 // appendJSON appends a datum to the arena.

@@ -94,7 +94,7 @@ func (m *Mapper) unwrap(d datum) (datum, error) {
 		return out, err
 	}
 	if d.shape.as == row.Numeric && out.oid == row.Text {
-		v, err := row.NumericFromString(out.value.Str())
+		v, err := m.format().ParseText(row.T(row.Numeric), out.value.Str())
 		return scalar(row.Numeric, v), err
 	}
 	if k := out.meaning(); k == wrapper || k == jsonNull {
