@@ -118,6 +118,9 @@ func TestIdentity(t *testing.T) {
 		{Protobuf, proto3 + `message M { optional M a = 1; optional M b = 2; }`, proto3 + `message M { optional M b = 2; optional M a = 1; }`, false, true},
 		{Protobuf, proto3 + `message M {} message N {}`, proto3 + `message N {} message M {}`, false, false},
 		{Protobuf, withMap, withEntry, false, false},
+		{Protobuf, proto3 + `message M { oneof o { M a = 1; } M b = 2; }`, proto3 + `message M { M b = 2; oneof o { M a = 1; } }`, true, true},
+		{Protobuf, proto3 + `message M { map<string, M> byName = 1; }`,
+			proto3 + `message M { repeated byNameEntry byName = 1; message byNameEntry { option map_entry = true; string key = 1; M value = 2; } }`, true, true},
 	} {
 		a, b := parse(t, c.typ, c.a), parse(t, c.typ, c.b)
 		if a.Same(b, false) != c.same || a.Same(b, true) != c.normalized || (a.Fingerprint() == b.Fingerprint()) != c.same {

@@ -42,6 +42,7 @@ func (s *Schema) readProtobuf() (err error) {
 		return err
 	}
 	if d, ok := descriptor(s.Text); ok {
+		renameEntries(d)
 		s.File, err = files.link(d)
 		return err
 	}
@@ -107,21 +108,47 @@ func withEntryTypes(text string) (*descriptorpb.FileDescriptorProto, map[protore
 	if err != nil {
 		return nil, nil
 	}
-	d, written, found := result.FileDescriptorProto(), map[protoreflect.FullName]bool{}, false
-	eachMessage(protoreflect.FullName(d.GetPackage()), d.MessageType, func(name protoreflect.FullName, m *descriptorpb.DescriptorProto) {
+	d, found := result.FileDescriptorProto(), false
+	eachMessage("", d.MessageType, func(_ protoreflect.FullName, m *descriptorpb.DescriptorProto) {
 		options := m.GetOptions().GetUninterpretedOption()
 		i := slices.IndexFunc(options, func(o *descriptorpb.UninterpretedOption) bool {
 			return len(o.Name) == 1 && !o.Name[0].GetIsExtension() && o.Name[0].GetNamePart() == "map_entry"
 		})
 		if i >= 0 {
-			written[name], found = options[i].GetIdentifierValue() == "true", true
-			m.Options.MapEntry, m.Options.UninterpretedOption = new(written[name]), slices.Delete(options, i, i+1)
+			m.Options.MapEntry, found = new(options[i].GetIdentifierValue() == "true"), true
+			m.Options.UninterpretedOption = slices.Delete(options, i, i+1)
 		}
 	})
 	if !found {
 		return nil, nil
 	}
+	renameEntries(d)
+	written := map[protoreflect.FullName]bool{}
+	eachMessage(protoreflect.FullName(d.GetPackage()), d.MessageType, func(name protoreflect.FullName, m *descriptorpb.DescriptorProto) {
+		written[name] = m.GetOptions().GetMapEntry()
+	})
 	return d, written
+}
+
+// renameEntries gives the entry type of each map field the name that protoc would. Confluent's Java library calls that of "counts" countsEntry when it
+// builds a message from source, and only CountsEntry is valid.
+func renameEntries(d *descriptorpb.FileDescriptorProto) {
+	eachMessage(protoreflect.FullName(d.GetPackage()), d.MessageType, func(parent protoreflect.FullName, m *descriptorpb.DescriptorProto) {
+		entries := map[string]*descriptorpb.DescriptorProto{}
+		for _, nested := range m.NestedType {
+			if name := entryName(nested); name != "" {
+				entries[name] = nested
+			}
+		}
+		for _, f := range m.Field {
+			name := f.GetTypeName()[strings.LastIndexByte(f.GetTypeName(), '.')+1:]
+			entry, want := entries[name], defaultJSONName(f)+"Entry"
+			if want = strings.ToUpper(want[:1]) + want[1:]; entry != nil && name != want && strings.EqualFold(name, want) &&
+				strings.HasSuffix("."+string(parent)+"."+name, "."+strings.TrimPrefix(f.GetTypeName(), ".")) {
+				entry.Name, f.TypeName = &want, new(strings.TrimSuffix(f.GetTypeName(), name)+want)
+			}
+		}
+	})
 }
 
 // eachMessage visits messages, and then those within each.

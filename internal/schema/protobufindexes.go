@@ -84,6 +84,7 @@ func (s *Schema) identifyProtobuf() (err error) {
 	d.Name, d.SourceCodeInfo = nil, nil
 	eachMessage("", d.MessageType, func(_ protoreflect.FullName, m *descriptorpb.DescriptorProto) {
 		slices.SortStableFunc(m.NestedType, func(a, b *descriptorpb.DescriptorProto) int { return cmp.Compare(entryName(a), entryName(b)) })
+		slices.SortStableFunc(m.Field, func(a, b *descriptorpb.FieldDescriptorProto) int { return cmp.Compare(oneofOf(a), oneofOf(b)) })
 	})
 	eachField(d, func(f *descriptorpb.FieldDescriptorProto) {
 		if f.GetJsonName() == defaultJSONName(f) {
@@ -96,6 +97,14 @@ func (s *Schema) identifyProtobuf() (err error) {
 	sortDeclarations(d)
 	s.normal, err = plainBytes(d)
 	return err
+}
+
+// oneofOf is the index of a field's oneof, and -1 without one. Confluent's libraries write oneofs after the other fields, wherever they were declared.
+func oneofOf(f *descriptorpb.FieldDescriptorProto) int32 {
+	if f.OneofIndex == nil || f.GetProto3Optional() {
+		return -1
+	}
+	return f.GetOneofIndex()
 }
 
 // entryName is the name of a map's entry type, and "" for any other message.
