@@ -151,7 +151,7 @@ func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Posi
 		return errs.SQL(snapshotTooOld, "the rows of %q were written anew at %s: its past begins there", rel.Name, when)
 	case first == 1:
 		return errs.SQL(codes.UndefinedTable, "relation %q did not exist at %s", rel.Name, s.session.Modes().AsOf).WithDetail("It was made at %s.", when)
-	case rel.Kind == catalog.MaterializedView || rel.Kind == catalog.Stream:
+	case (rel.Kind == catalog.MaterializedView || rel.Kind == catalog.Stream) && at.Less(s.o.Catalog.Reshaped(rel)):
 		return errs.SQL(snapshotTooOld, "the definition of %q has changed at %s: its past begins there", rel.Name, when)
 	}
 	return nil

@@ -62,6 +62,17 @@ func (c *Catalog) Vacated(r *Relation) log.Position {
 	return c.mu.history.vacated[r.key()]
 }
 
+// Reshaped is the last Position at which a relation got its name, its key or other columns. Its stored rows have one form from there on.
+func (c *Catalog) Reshaped(r *Relation) log.Position {
+	last := c.Redefined([]*Relation{r}, nil, nil)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if taken := c.mu.history.taken[r.key()]; last.Less(taken) {
+		return taken
+	}
+	return last
+}
+
 // Redefined is the last Position at which a query got another meaning. The query names relations, looks names up along a search path, and has results
 // of some types.
 func (c *Catalog) Redefined(relations []*Relation, path []string, types []row.Type) (last log.Position) {
