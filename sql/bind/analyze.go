@@ -80,7 +80,8 @@ type analyzer struct {
 
 	st     *parse.Statement
 	o      Options
-	params []row.Type // by number-1; zero: not known yet
+	params []row.Type  // by number-1; zero: not known yet
+	growth *row.Growth // of its constants
 	// locations are where leaves stand that are looked at again later: untyped constants and parameters when they get their
 	// type, columns when grouping finds them.
 	locations map[expr.Expr]int32
@@ -126,7 +127,11 @@ type analyzer struct {
 }
 
 func newAnalyzer(st *parse.Statement, o Options) *analyzer {
-	return &analyzer{st: st, o: o, params: append([]row.Type(nil), o.ParamTypes...), locations: map[expr.Expr]int32{},
+	growth := row.StatementGrowth(0)
+	if st != nil {
+		growth = row.StatementGrowth(len(st.Text()))
+	}
+	return &analyzer{st: st, o: o, growth: &growth, params: append([]row.Type(nil), o.ParamTypes...), locations: map[expr.Expr]int32{},
 		records: map[expr.Expr][]row.Column{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
 }
 

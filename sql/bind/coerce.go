@@ -73,6 +73,9 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 		base = to
 	}
 	v, fixed, err := parseLiteral(c.Value, base)
+	if err == nil {
+		err = a.growth.Parsed(base, v, len(c.Value.Str()))
+	}
 	if err != nil {
 		return nil, a.at(loc, err)
 	}

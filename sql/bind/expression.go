@@ -119,21 +119,21 @@ func (a *analyzer) constant(c *pg.A_Const) (expr.Expr, error) {
 	case *pg.A_Const_Sval:
 		return a.mark(&expr.Const{Value: row.NewText(v.Sval.GetSval()), Typ: row.T(row.Unknown)}, c.Location), nil
 	case *pg.A_Const_Fval:
-		e, err := number(v.Fval.GetFval())
+		e, err := a.number(v.Fval.GetFval())
 		return e, a.at(c.Location, err)
 	}
 	return nil, a.at(c.Location, errs.SQL(codes.FeatureNotSupported, "bit strings are not supported"))
 }
 
 // number is a numeric constant that the grammar did not take as an int4.
-func number(text string) (expr.Expr, error) {
+func (a *analyzer) number(text string) (expr.Expr, error) {
 	if n, err := strconv.ParseInt(text, 0, 64); err == nil {
 		if n >= math.MinInt32 && n <= math.MaxInt32 {
 			return &expr.Const{Value: row.NewInt(n), Typ: row.T(row.Int4)}, nil
 		}
 		return &expr.Const{Value: row.NewInt(n), Typ: row.T(row.Int8)}, nil
 	}
-	v, err := row.ParseText(row.T(row.Numeric), strings.ReplaceAll(text, "_", ""))
+	v, err := row.Format{Growth: a.growth}.ParseText(row.T(row.Numeric), strings.ReplaceAll(text, "_", ""))
 	return &expr.Const{Value: v, Typ: row.T(row.Numeric)}, err
 }
 

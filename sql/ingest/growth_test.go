@@ -73,7 +73,12 @@ func TestStatementsCannotGrowWithoutBound(t *testing.T) {
 		_, err := c.CopyFrom(t.Context(), strings.NewReader(data), "COPY t FROM STDIN "+options)
 		return err
 	}
+	constants := func(value string) error {
+		return c.Exec(t.Context(), "INSERT INTO t VALUES (0)"+strings.Repeat(", ("+value+")", n)).Close()
+	}
 	for name, err := range map[string]error{
+		"numbers":           constants("1e100000"),
+		"strings":           constants("'1e100000'"),
 		"text parameters":   bind("1e100000", 0),
 		"binary parameters": bind(binary, 1),
 		"COPY":              load("", strings.Repeat("1e100000\n", n)),
