@@ -14,13 +14,13 @@ type Lost struct {
 	RecordChange
 	Partition int32
 	Offset    int64
-	// Superseded says that a later record has changed the row.
+	// Superseded says that a later record or TRUNCATE has changed the row.
 	Superseded bool
 }
 
 // FindLost returns the lost changes among a relation's rejected records, in the log's order. rejected has their offsets, rising,
-// for each partition. It reads the log from the oldest of them to its end.
-func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64) ([]Lost, error) {
+// for each partition. It reads the log from the oldest of them to its end. truncated is catalog.Relation.Truncated.
+func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) ([]Lost, error) {
 	f := lostFinder{codec: c, committed: NewCommitted(c.Relation), rejected: rejected, newest: map[string]int{}}
 	at, end := l.End(), l.End()
 	for index, offsets := range rejected {
@@ -44,7 +44,7 @@ func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int
 		entries, err := l.ReadFrom(ctx, at, readBytes)
 		for i := 0; i < len(entries) && err == nil; i++ {
 			e := &entries[i]
-			at = e.Position
+			at, f.truncated = e.Position, e.Position.Sequence <= truncated
 			err = record.Effects(ctx, l, e, func(t log.TopicID) bool { return t == c.Relation.Topic }, func(b log.PartitionBatch) error {
 				return eachRecord(&f.it, b.Batch, func(_ int32, r record.Record) error { return f.meet(r, b.Partition.Index, e.Txn != 0) })
 			})
@@ -62,6 +62,7 @@ type lostFinder struct {
 	rejected  map[int32][]int64
 	it        record.Iterator
 	lost      []Lost
+	truncated bool           // TRUNCATE has come after the append that is being read
 	newest    map[string]int // the last of lost for each key
 }
 
@@ -84,7 +85,7 @@ func (f *lostFinder) meet(r record.Record, partition int32, bySQL bool) (err err
 		if change.Key != nil {
 			f.newest[string(change.Key)] = len(f.lost)
 		}
-		f.lost = append(f.lost, Lost{RecordChange: change, Partition: partition, Offset: r.Offset})
+		f.lost = append(f.lost, Lost{RecordChange: change, Partition: partition, Offset: r.Offset, Superseded: f.truncated})
 	}
 	return err
 }

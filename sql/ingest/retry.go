@@ -30,21 +30,21 @@ const (
 // Retries counts what Retry has done.
 type Retries struct {
 	Copied int64
-	// Superseded are the records that pass now, but whose row a later record has changed.
+	// Superseded are the records that pass now, but whose row a later record or TRUNCATE has changed.
 	Superseded int64
 }
 
 // Retry produces a copy of each rejected record that passes the rules of the codec's relation. rejected has their offsets, rising, for
 // each partition. A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of
-// its row: for a table, the topic is read to its end, and the append is conditional on that end.
+// its row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is catalog.Relation.Truncated.
 //
 // Errors: 40001 when other writers leave no gap, and those of the log. What was copied until then stays.
-func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64) (Retries, error) {
+func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) (Retries, error) {
 	topic, ok := l.TopicByID(c.Relation.Topic)
 	if !ok || c.mapped == nil {
 		return Retries{}, errs.SQL(codes.UndefinedTable, "topic %q does not exist", c.Relation.TopicName)
 	}
-	r := &retry{log: l, codec: c, rejected: rejected, copied: map[int32]map[int64]bool{}, next: make([]int64, topic.Partitions)}
+	r := &retry{log: l, codec: c, rejected: rejected, truncated: truncated, copied: map[int32]map[int64]bool{}, next: make([]int64, topic.Partitions)}
 	for {
 		if err := r.gather(ctx); err != nil || len(r.candidates) == 0 {
 			return r.done, err
@@ -63,14 +63,15 @@ func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64)
 }
 
 type retry struct {
-	log      log.Log
-	codec    *Codec
-	rejected map[int32][]int64
-	copied   map[int32]map[int64]bool
-	next     []int64 // the offset of each partition from which the next round gathers
-	commits  map[producerIn]commit
-	it       record.Iterator
-	done     Retries
+	log       log.Log
+	codec     *Codec
+	rejected  map[int32][]int64
+	truncated uint64
+	copied    map[int32]map[int64]bool
+	next      []int64 // the offset of each partition from which the next round gathers
+	commits   map[producerIn]commit
+	it        record.Iterator
+	done      Retries
 
 	// Of one round: newest is the last accepted record of each candidate's row, read is how far each partition has been searched for
 	// those, and oldest is the append of the oldest candidate. rewritten has the rows that ALTER TABLE has copied since.
@@ -189,7 +190,9 @@ func (r *retry) gather(ctx context.Context) (err error) {
 				return true, nil
 			}
 			key, passes, err := r.codec.identify(rec, o.partition)
-			if passes {
+			if passes && o.at.Sequence <= r.truncated {
+				r.done.Superseded++
+			} else if passes {
 				c := r.candidate(o, rec, key)
 				size, r.candidates = size+c.size+candidateBytes, append(r.candidates, c)
 			}

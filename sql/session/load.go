@@ -27,6 +27,11 @@ func (s *frame) truncate(ctx context.Context, st *plan.Truncate, args []row.Valu
 		}
 		return s.changer.RestartSequences(ctx, st)
 	}
+	for _, rel := range st.Tables {
+		if err := s.changer.SupersedeRejected(ctx, rel, s.db.Size); err != nil {
+			return err
+		}
+	}
 	var writers []*writer
 	for _, rel := range st.Tables {
 		w, err := s.writer(rel, s.expression(args))

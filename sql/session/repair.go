@@ -34,7 +34,7 @@ func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64,
 	if err != nil {
 		return 0, err
 	}
-	lost, err := ingest.FindLost(ctx, s.db.o.Log, codec, offsets)
+	lost, err := ingest.FindLost(ctx, s.db.o.Log, codec, offsets, rejected.Truncated)
 	if err != nil {
 		return 0, err
 	}

@@ -42,7 +42,7 @@ func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*r
 	if err != nil {
 		return nil, err
 	}
-	done, err := ingest.Retry(ctx, s.db.o.Log, codec, offsets)
+	done, err := ingest.Retry(ctx, s.db.o.Log, codec, offsets, rejected.Truncated)
 	// The next call must see what this one has copied, also after a cancel.
 	_, after, countErr := s.rejectedOffsets(context.WithoutCancel(ctx), rejected)
 	s.reader.Saw(s.db.o.Log.End())

@@ -218,6 +218,8 @@ type Relation struct {
 	Of delta.RelationID `json:"of,omitempty"`
 	// Repaired are the records of a Rejected relation whose rows SQL has committed again.
 	Repaired OffsetRanges `json:"repaired,omitempty"`
+	// Truncated is the sequence of the log's last append before the table of a Rejected relation was truncated. It supersedes the records up to there.
+	Truncated uint64 `json:"truncated,omitempty"`
 	// Sequence is set of a Sequence.
 	Sequence *SequenceInfo `json:"sequence,omitempty"`
 	Access
