@@ -82,7 +82,8 @@ type analyzer struct {
 
 	st     *parse.Statement
 	o      Options
-	params []row.Type // by number-1; zero: not known yet
+	params []row.Type  // by number-1; zero: not known yet
+	growth *row.Growth // of its constants
 	// locations are where leaves stand that are looked at again later: untyped constants and parameters when they get their
 	// type, columns when grouping finds them.
 	locations map[expr.Expr]int32
@@ -140,7 +141,11 @@ func newAnalyzer(st *parse.Statement, o Options) *analyzer {
 	for _, t := range o.ParamTypes {
 		params = append(params, enums.Bind(t))
 	}
-	return &analyzer{st: st, o: o, enums: enums, params: params, locations: map[expr.Expr]int32{},
+	growth := row.StatementGrowth(0)
+	if st != nil {
+		growth = row.StatementGrowth(len(st.Text()))
+	}
+	return &analyzer{st: st, o: o, enums: enums, growth: &growth, params: params, locations: map[expr.Expr]int32{},
 		records: map[expr.Expr][]row.Column{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
 }
 

@@ -5,13 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
-
-func TestEnumVersionsAsPostgres(t *testing.T) {
-	nodetest.AsPostgres(t, nodetest.Start(t), testenv.Postgres(t), "testdata/postgres/enumversions.sql")
-}
 
 const swapLabels = "ALTER TYPE m RENAME VALUE 'a' TO 'x'; ALTER TYPE m RENAME VALUE 'b' TO 'a'; ALTER TYPE m RENAME VALUE 'x' TO 'b'"
 

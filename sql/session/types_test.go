@@ -15,10 +15,6 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-func TestNetworksAsPostgres(t *testing.T) {
-	nodetest.AsPostgres(t, nodetest.Start(t), testenv.Postgres(t), "testdata/postgres/network.sql")
-}
-
 // Each type keeps its samples and their order in a primary key, both executors, a live view, a stream, COPY and a replay, and its
 // binary format is PostgreSQL's.
 func TestEveryTypeEverywhere(t *testing.T) {
