@@ -11,6 +11,8 @@ type TopicRecord struct {
 	Partitions int32             `json:"partitions"`
 	Config     map[string]string `json:"config,omitempty"`
 	Dropped    bool              `json:"dropped,omitempty"`
+	// Becomes is the name that a later record will give the topic: a Kafka cluster cannot rename one.
+	Becomes string `json:"becomes,omitempty"`
 }
 
 // CatalogRecord is the envelope of a CatalogTopic record's value as the log sees it.

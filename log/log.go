@@ -96,6 +96,8 @@ type Append struct {
 	Bulk bool
 	// Reserve lets the append through while the disk is full, because it is small and frees space.
 	Reserve bool
+	// Turn is for a SharedLog; others ignore it.
+	Turn Turn
 	// Attachment travels in memory with the entry to readers at the tail and is never stored: the typed delta that SQL
 	// made of the rows, so that nobody decodes them again. After a restart it is nil.
 	Attachment any
@@ -205,8 +207,8 @@ type Log interface {
 	PositionOf(p Partition, offset int64) (Position, error)
 	PositionAt(t time.Time) (Position, error)
 
-	// EndAt gives the end of a partition as it was at a Position: the offset after its last record then. Below it may stand records
-	// that were appended later, where others write the partition too (log/external).
+	// EndAt gives the end of a partition as it was at a Position: the offset after its last record then. In a Kafka cluster that an
+	// earlier release wrote, records that were appended later may lie below it.
 	EndAt(p Partition, at Position) (int64, error)
 
 	// End is the newest durable Position.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 )
@@ -22,13 +23,17 @@ import (
 type cluster struct {
 	client *kgo.Client
 	admin  *kadm.Client
+	// poller has the fetches that wait for news: a broker answers the requests of a connection in order.
+	poller *kgo.Client
+	// byID is set when fetches name topics by the cluster's ids, so that none reads a topic that was created again.
+	byID bool
 	// implicit is set when partitions join a transaction by being produced to, and each transaction has an epoch of its
 	// own (KIP-890 part 2: transaction.version 2).
 	implicit bool
 
 	mu struct {
 		sync.Mutex
-		leaders map[place]int32
+		leaders map[string]map[int32]int32 // by topic and partition
 	}
 }
 
@@ -44,14 +49,19 @@ const (
 	// requestTimeout bounds how long a cluster's fault is waited out before it is an error.
 	requestTimeout = 30 * time.Second
 	retryPause     = 25 * time.Millisecond
+	// answerTime is how long a broker may be silent before it counts as failed.
+	answerTime = 10 * time.Second
+	// fetchBytes is how much is asked of one partition at once, and responseBytes of all.
+	fetchBytes    = 4 << 20
+	responseBytes = 16 << 20
+	fetchByID     = 13
 )
 
 // connect reaches the cluster and learns what it can do. Errors: Unavailable, Denied.
 func connect(ctx context.Context, brokers []string, security Security) (*cluster, error) {
 	opts := append([]kgo.Opt{kgo.SeedBrokers(brokers...), kgo.ClientID("miracledb"), kgo.RetryTimeout(requestTimeout),
-		kgo.MetadataMinAge(retryPause)}, security.options()...) // a topic that was just made or removed is asked for again at once
+		kgo.BrokerMaxReadBytes(1 << 30), kgo.MetadataMinAge(retryPause)}, security.options()...) // a topic that was just made or removed is asked for again at once
 	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(int16(kmsg.Fetch), 12)             // from 13 on topics go by the cluster's ids
 	versions.SetMaxKeyVersion(int16(kmsg.AddPartitionsToTxn), 3) // from 4 on it is between brokers
 	client, err := kgo.NewClient(append(opts, kgo.MaxVersions(versions))...)
 	if err != nil {
@@ -66,7 +76,13 @@ func connect(ctx context.Context, brokers []string, security Security) (*cluster
 	for _, f := range resp.FinalizedFeatures {
 		c.implicit = c.implicit || f.Name == "transaction.version" && f.MaxVersionLevel >= transactionVersion
 	}
-	produce, end := int16(11), int16(4)
+	produce, end, fetch := int16(11), int16(4), int16(fetchByID-1)
+	for _, k := range resp.ApiKeys {
+		if k.ApiKey == int16(kmsg.Fetch) && k.MaxVersion >= fetchByID {
+			c.byID, fetch = true, fetchByID
+		}
+	}
+	versions.SetMaxKeyVersion(int16(kmsg.Fetch), fetch)
 	if c.implicit {
 		produce, end = 12, 5
 	}
@@ -75,164 +91,129 @@ func connect(ctx context.Context, brokers []string, security Security) (*cluster
 	if c.client, err = kgo.NewClient(append(opts, kgo.MaxVersions(versions))...); err != nil {
 		return nil, err
 	}
+	if c.poller, err = kgo.NewClient(c.client.Opts()...); err != nil {
+		c.client.Close()
+		return nil, err
+	}
 	c.admin = kadm.NewClient(c.client)
-	c.mu.leaders = map[place]int32{}
+	c.mu.leaders = map[string]map[int32]int32{}
 	return c, nil
 }
 
-// leader gives the broker that leads a partition.
+// leader returns the broker that leads a partition.
 func (c *cluster) leader(ctx context.Context, at place) (int32, error) {
 	c.mu.Lock()
-	id, ok := c.mu.leaders[at]
+	id, ok := c.mu.leaders[at.topic][at.partition]
 	c.mu.Unlock()
 	if ok {
 		return id, nil
 	}
-	m := kmsg.NewPtrMetadataRequest()
-	t := kmsg.NewMetadataRequestTopic()
-	t.Topic = kmsg.StringPtr(at.topic)
-	m.Topics = append(m.Topics, t)
-	resp, err := m.RequestWith(ctx, c.client)
+	all, err := c.metadata(ctx, at.topic)
 	if err != nil {
 		return 0, err
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i := range resp.Topics {
-		if err := kerr.ErrorForCode(resp.Topics[i].ErrorCode); err != nil {
-			return 0, fmt.Errorf("topic %s: %w", at.topic, err)
-		}
-		for _, p := range resp.Topics[i].Partitions {
-			if p.Leader >= 0 {
-				c.mu.leaders[place{at.topic, p.Partition}] = p.Leader
-			}
-		}
+	if err := all[at.topic].err; err != nil {
+		return 0, fmt.Errorf("topic %s: %w", at.topic, err)
 	}
-	if id, ok = c.mu.leaders[at]; !ok {
+	if id, ok = all[at.topic].leaders[at.partition]; !ok {
 		return 0, fmt.Errorf("%s partition %d: %w", at.topic, at.partition, kerr.LeaderNotAvailable)
 	}
 	return id, nil
 }
 
-// forget drops what is known of leaders: one of them has moved.
-func (c *cluster) forget() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	clear(c.mu.leaders)
+// described is what the cluster says of a topic.
+type described struct {
+	id         log.TopicID // zero where the cluster has no ids
+	partitions int32
+	replicas   int
+	leaders    map[int32]int32
+	err        error
 }
 
-// retry calls f until it gives no retriable error, for requestTimeout. Who leads is asked anew after each error.
-func (c *cluster) retry(ctx context.Context, f func() error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errs.New(errs.Unavailable, "the Kafka cluster did not answer within %v", requestTimeout))
-	defer cancel()
-	for {
-		err := f()
-		if err == nil {
-			return nil
+// metadata describes topics, and notes their leaders. Without names it describes all.
+func (c *cluster) metadata(ctx context.Context, names ...string) (map[string]described, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range names {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(ctx, c.client)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	out := map[string]described{}
+	for _, t := range resp.Topics {
+		d := described{id: t.TopicID, partitions: int32(len(t.Partitions)), leaders: map[int32]int32{}, err: kerr.ErrorForCode(t.ErrorCode)}
+		for _, p := range t.Partitions {
+			if d.replicas = len(p.Replicas); p.Leader >= 0 {
+				d.leaders[p.Partition] = p.Leader
+			}
 		}
-		c.forget()
-		if !retriable(err) {
+		if t.Topic != nil {
+			out[*t.Topic], c.mu.leaders[*t.Topic] = d, d.leaders
+		}
+	}
+	return out, nil
+}
+
+// find describes one topic, waiting faults out. One that does not exist has no partitions. Errors: Denied, Unavailable.
+func (c *cluster) find(ctx context.Context, name string) (d described, err error) {
+	err = c.retry(ctx, func() error {
+		all, err := c.metadata(ctx, name)
+		if d = all[name]; err != nil || errors.Is(d.err, kerr.UnknownTopicOrPartition) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), err)
-		case <-time.After(retryPause):
+		return d.err
+	})
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return d, deniedError(name)
+	}
+	return d, err
+}
+
+// forget drops what is known of the leaders of topics, one of which may have moved. Without topics it drops all.
+func (c *cluster) forget(topics ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(topics) == 0 {
+		clear(c.mu.leaders)
+	}
+	for _, name := range topics {
+		delete(c.mu.leaders, name)
+	}
+}
+
+// retry calls f until it returns no retriable error, for requestTimeout. Leaders are asked for again after each error.
+func (c *cluster) retry(ctx context.Context, f func() error) error {
+	for until := time.Now().Add(requestTimeout); ; {
+		err := f()
+		var final finalError
+		if errors.As(err, &final) {
+			return final.error
+		}
+		if err == nil || !retriable(err) {
+			return err
+		}
+		if c.forget(); !clock.Sleep(ctx, retryPause) {
+			return canceled(ctx)
+		}
+		if time.Now().After(until) {
+			return errs.New(errs.Unavailable, "the Kafka cluster has failed for %v: %w", requestTimeout, err)
 		}
 	}
 }
+
+// finalError ends retry, whatever the error inside.
+type finalError struct{ error }
 
 func retriable(err error) bool {
 	var network *net.OpError
 	if errors.As(err, &network) && network.Op == "dial" {
 		return true // of a broker that has gone, whose partitions others lead by now
 	}
-	return kerr.IsRetriable(err) || errors.Is(err, kerr.ConcurrentTransactions) || errors.Is(err, kerr.UnknownTopicOrPartition) ||
+	return kerr.IsRetriable(err) || errors.Is(err, kerr.ConcurrentTransactions) || errors.Is(err, errSilent) ||
 		kgo.IsRetryableBrokerErr(err)
-}
-
-// fetched is what one fetch of a partition gives.
-type fetched struct {
-	place
-	data       []byte // record batches; the last one may be cut short
-	start, end int64  // the first offset kept, the high watermark
-	aborted    []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	err        error
-}
-
-// fetch reads partitions of one broker from offsets on, waiting up to wait for something to be there.
-func (c *cluster) fetch(ctx context.Context, broker int32, from map[place]int64, committed bool, wait time.Duration, maxBytes int32) ([]fetched, error) {
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, maxBytes
-	if committed {
-		req.IsolationLevel = 1
-	}
-	topics := map[string][]kmsg.FetchRequestTopicPartition{}
-	for at, offset := range from {
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = at.partition, offset, maxBytes
-		topics[at.topic] = append(topics[at.topic], p)
-	}
-	for name, ps := range topics {
-		t := kmsg.NewFetchRequestTopic()
-		t.Topic, t.Partitions = name, ps
-		req.Topics = append(req.Topics, t)
-	}
-	resp, err := c.client.Broker(int(broker)).Request(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	r := resp.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-		return nil, err
-	}
-	var out []fetched
-	for i := range r.Topics {
-		for _, p := range r.Topics[i].Partitions {
-			got := fetched{place: place{r.Topics[i].Topic, p.Partition}, data: p.RecordBatches, start: p.LogStartOffset,
-				end: p.HighWatermark, aborted: p.AbortedTransactions, err: kerr.ErrorForCode(p.ErrorCode)}
-			if errors.Is(got.err, kerr.OffsetOutOfRange) { // such an answer does not say where the partition begins
-				if got.start, err = c.begin(ctx, got.place); err != nil {
-					return nil, err
-				}
-			}
-			out = append(out, got)
-		}
-	}
-	return out, nil
-}
-
-// begin gives the first offset that the cluster keeps of a partition.
-func (c *cluster) begin(ctx context.Context, at place) (int64, error) {
-	all, err := c.admin.ListStartOffsets(ctx, at.topic)
-	if err != nil {
-		return 0, err
-	}
-	o, ok := all.Lookup(at.topic, at.partition)
-	if !ok {
-		o.Err = kerr.UnknownTopicOrPartition
-	}
-	return o.Offset, o.Err
-}
-
-// fetchOne reads one partition, waiting faults out. Errors: kerr.OffsetOutOfRange, Unavailable.
-func (c *cluster) fetchOne(ctx context.Context, at place, offset int64, committed bool, maxBytes int32) (got fetched, err error) {
-	err = c.retry(ctx, func() error {
-		broker, err := c.leader(ctx, at)
-		if err != nil {
-			return err
-		}
-		all, err := c.fetch(ctx, broker, map[place]int64{at: offset}, committed, 0, maxBytes)
-		if err != nil {
-			return err
-		}
-		if len(all) != 1 {
-			return errs.New(errs.Internal, "a fetch of one partition gives %d", len(all))
-		}
-		got = all[0]
-		return got.err
-	})
-	return got, err
 }
 
 // produced is where a batch went.
@@ -248,7 +229,7 @@ func (c *cluster) produce(ctx context.Context, txn string, batches map[place][]b
 	for at, batch := range batches {
 		broker, err := c.leader(ctx, at)
 		if err != nil {
-			return nil, err
+			return map[place]produced{at: {err: err}}, err
 		}
 		if byBroker[broker] == nil {
 			byBroker[broker] = map[string][]kmsg.ProduceRequestTopicPartition{}
@@ -262,7 +243,9 @@ func (c *cluster) produce(ctx context.Context, txn string, batches map[place][]b
 	out, first := map[place]produced{}, error(nil)
 	for broker, topics := range byBroker {
 		req := kmsg.NewPtrProduceRequest()
-		req.TransactionID, req.Acks, req.TimeoutMillis = &txn, -1, int32(requestTimeout.Milliseconds())
+		if req.Acks, req.TimeoutMillis = -1, int32(requestTimeout.Milliseconds()); txn != "" {
+			req.TransactionID = &txn
+		}
 		for name, ps := range topics {
 			t := kmsg.NewProduceRequestTopic()
 			t.Topic, t.Partitions = name, ps
@@ -287,23 +270,8 @@ func (c *cluster) produce(ctx context.Context, txn string, batches map[place][]b
 	return out, first
 }
 
-// close lets go of the connections.
-func (c *cluster) close() { c.client.Close() }
-
-// clusterID is the cluster's own id of a topic; zero where it has none or there is no such topic.
-func (c *cluster) clusterID(ctx context.Context, name string) (id log.TopicID, partitions int, err error) {
-	err = c.retry(ctx, func() error {
-		all, err := c.admin.Metadata(ctx, name)
-		if err != nil {
-			return err
-		}
-		d, ok := all.Topics[name]
-		if !ok || errors.Is(d.Err, kerr.UnknownTopicOrPartition) {
-			id, partitions = log.TopicID{}, 0
-			return nil
-		}
-		id, partitions = log.TopicID(d.ID), len(d.Partitions)
-		return d.Err
-	})
-	return id, partitions, err
+// close closes the connections.
+func (c *cluster) close() {
+	c.client.Close()
+	c.poller.Close()
 }

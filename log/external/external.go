@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/admission"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/log/topics"
 )
 
@@ -30,29 +31,63 @@ type Options struct {
 	// Name is the database's in the cluster: two logs with one name fence each other, those with different names share a cluster,
 	// as the names of their internal topics and their transactional ids end with it. Default DefaultName.
 	Name string
-	// Follow is told which cluster it is before anything is asked to change there; its error is Open's.
-	Follow func(clusterID string) error
+	// Dir holds the index of __commits. Default: it is in memory, and each Open reads the whole topic.
+	Dir string
+	// Replication is the replication factor of the topics that the log creates. Default: 3, or the number of brokers if that is lower.
+	Replication int
+	// AcceptLoss clears the alarms about lost records, and opens a log whose __commits was compacted.
+	AcceptLoss bool
+	// OwnSchemas keeps log.SchemasTopic under another name in the cluster, where a registry may have that one.
+	OwnSchemas bool
+	// Follow is told which cluster it is, and its id of __commits, before anything is changed there. Where the topic is missing, the id
+	// is zero, and Follow is called again once it exists. Its error is Open's.
+	Follow func(clusterID string, commits log.TopicID) error
+	// Needs is asked before produced records are ordered. Every append waits for it.
+	Needs func(context.Context, Produced) log.Need
+	// Grown is told of a topic that has more partitions in the cluster. They are read once an append has raised their number.
+	Grown func(ctx context.Context, t log.Topic, partitions int32) error
+	// Lacks is told of each append that ReadFrom returns without some of its records; it must not wait.
+	Lacks func(Lack)
 	// Warn is told what the cluster's settings take from the durability of what is acknowledged, and from topics; it must not wait.
 	Warn func(text string)
 	// Clock gives the commit times. Default: the system's.
 	Clock clock.Clock
 	// TailBytes bounds the entries kept in memory for readers at the end. Default 64 MiB.
 	TailBytes limit.Bytes
-	// QueueBytes bounds what is submitted and not yet in the cluster. Default 64 MiB.
-	QueueBytes limit.Bytes
-	// Security is how the log comes into the cluster.
+	// Security is how the log authenticates to the cluster.
 	Security Security
+}
+
+// Produced is records of another client that have no Position yet: one batch, or those of a transaction that commits.
+type Produced struct {
+	Topic   log.TopicID
+	Batches []log.PartitionBatch
+	// Fetched is a time at which the cluster had acknowledged them.
+	Fetched time.Time
+	// Defined is the last append to the catalog's topic.
+	Defined log.Position
+}
+
+// Lack is records of an append that the cluster has removed.
+type Lack struct {
+	Topic    log.TopicID
+	Position log.Position
+	Time     time.Time
+	// Compacted is set when compaction did it, and Own when this log wrote them.
+	Compacted, Own bool
 }
 
 func (o Options) withDefaults() Options {
 	o.Name = cmp.Or(o.Name, DefaultName)
 	o.TailBytes = cmp.Or(o.TailBytes, 64*limit.MiB)
-	o.QueueBytes = cmp.Or(o.QueueBytes, 64*limit.MiB)
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}
 	if o.Follow == nil {
-		o.Follow = func(string) error { return nil }
+		o.Follow = func(string, log.TopicID) error { return nil }
+	}
+	if o.Lacks == nil {
+		o.Lacks = func(Lack) {}
 	}
 	if o.Warn == nil {
 		o.Warn = func(string) {}
@@ -62,39 +97,37 @@ func (o Options) withDefaults() Options {
 
 // Log is the log on a cluster. Open fences an earlier writer and recovers, Run writes until its context ends.
 type Log struct {
-	opts     Options
-	cluster  *cluster
-	producer *producer
-	hooks    admission.Hooks
-	notify   admission.Notifications
-	sequence sequencer
-	running  atomic.Bool
-	commits  int64 // next offset of CommitsTopic; the committer's
-	// largest is max.message.bytes of the topics, by their names in the cluster, that take less than maxBatch; the committer's.
-	largest map[string]int
+	opts    Options
+	cluster *cluster
+	index   *index
+	writer  *writer
+	queue   queue
+	scanner scanner
+	commits *scan // of __commits, for the records of another writer
+	status  status
+	look    chan struct{} // capacity 1: a topic may have changed in the cluster
+	hooks   admission.Hooks
+	notify  admission.Notifications
+	running atomic.Bool
 
 	mu struct {
 		sync.RWMutex
-		index      index
-		topics     topics.Set
-		made       map[log.TopicID]madeTopic
-		ours       map[int64]bool // producer ids of this log, now and before
-		properties *log.Properties
-		history    log.History
-		epoch      int16        // of our producer
-		scans      int          // begun anew
-		tail       []*log.Entry // the newest, dense up to the end
-		tailBytes  int64
-		changed    chan struct{} // closed when the end moves
-		stopped    error         // why it will not move again
-		pins       map[string]log.Position
+		*summary
+		topics    topics.Set
+		defined   log.Position          // the last append to the catalog's topic, or the end at the start
+		settings  map[string]settings   // by name in the cluster
+		gone      map[log.TopicID]error // topics that were deleted there, or created again
+		tail      []*log.Entry          // the newest, dense up to the end
+		tailBytes int64
+		changed   chan struct{} // closed when the end moves, or a scan
+		stopped   error         // why it will not move again
 	}
 }
 
-var _ log.Log = (*Log)(nil)
+var _ log.SharedLog = (*Log)(nil)
 
-// Open connects, becomes the writer, and reads what the cluster has. Errors: Unavailable (the cluster does not answer),
-// Corrupt (__commits is not ours).
+// Open connects, becomes the writer, and reads what the cluster has. Errors: Unavailable (the cluster does not answer), Denied,
+// Corrupt (__commits has lost records).
 func Open(ctx context.Context, o Options) (_ *Log, err error) {
 	o = o.withDefaults()
 	if len(o.Brokers) == 0 {
@@ -103,99 +136,81 @@ func Open(ctx context.Context, o Options) (_ *Log, err error) {
 	if err := errors.Join(CheckName(o.Name), o.Security.Validate()); err != nil {
 		return nil, err
 	}
-	l := &Log{opts: o, largest: map[string]int{}}
-	l.sequence.init(o)
-	l.mu.index, l.mu.topics, l.mu.made = newIndex(), topics.NewSet(), map[log.TopicID]madeTopic{}
-	l.mu.ours, l.mu.pins, l.mu.properties = map[int64]bool{}, map[string]log.Position{}, &log.Properties{}
-	l.mu.changed = make(chan struct{})
+	l := &Log{opts: o, look: make(chan struct{}, 1)}
+	l.queue.wake, l.scanner.log, l.scanner.wake = make(chan struct{}, 1), l, make(chan struct{}, 1)
+	l.mu.summary, l.mu.topics, l.mu.changed = newSummary(log.TopicID{}), topics.NewSet(), make(chan struct{})
+	l.mu.settings, l.mu.gone = map[string]settings{}, map[log.TopicID]error{}
 	if l.cluster, err = connect(ctx, o.Brokers, o.Security); err != nil {
 		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			l.cluster.close()
-		}
-	}()
-	all, err := l.cluster.admin.BrokerMetadata(ctx)
-	if err != nil {
-		return nil, errs.New(errs.Unavailable, "the Kafka cluster does not say who it is: %w", err)
 	}
 	if o.Security.User != "" && o.Security.TLS == nil && o.Security.mechanism() == "PLAIN" {
 		o.Warn("the password of the Kafka cluster's user goes over the network in clear: PLAIN without TLS")
 	}
-	if err := o.Follow(all.Cluster); err != nil {
-		return nil, err
-	}
-	for _, name := range []string{CommitsTopic, log.CatalogTopic} {
-		if _, _, err := l.ensure(ctx, log.Topic{Name: name, Partitions: 1}); err != nil {
-			return nil, err
-		}
-	}
-	l.producer = &producer{cluster: l.cluster, id: o.transactionalID(), who: log.NoProducer}
-	if err := l.producer.begin(ctx); err != nil {
-		return nil, err
-	}
+	l.writer = newWriter(l)
 	if err := l.recover(ctx); err != nil {
+		if l.cluster.close(); l.index != nil {
+			_ = l.index.db.Close()
+		}
 		return nil, err
 	}
 	return l, nil
 }
 
-// Run writes what is submitted until ctx ends, and then what was submitted before. It gives the cause when this log cannot
-// go on: another node has become the writer, or the cluster does not answer. It may be called once.
+// Run writes what is submitted until ctx ends, and then what was submitted before. It waits through outages. It returns the cause
+// when this log cannot go on, as when another node has become the writer. It may be called once.
 func (l *Log) Run(ctx context.Context) error {
 	if l.running.Swap(true) {
 		return errs.New(errs.Internal, "the log is run twice")
 	}
-	scanning, stop := context.WithCancel(ctx)
-	scanned := make(chan error, 1)
-	s := &scanner{log: l, commits: l.commits}
-	go func() { scanned <- s.run(scanning) }()
-	failed := make(chan struct{})
-	var scanErr error
-	var once sync.WaitGroup
-	once.Go(func() {
-		if scanErr = <-scanned; scanErr != nil && ctx.Err() == nil {
-			close(failed)
-		}
-	})
-	err := l.commitLoop(ctx, failed)
-	stop()
-	once.Wait()
-	if err == nil && ctx.Err() == nil {
-		err = scanErr
-	}
+	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	wg.Go(func() { l.scanner.run(reading) })
+	wg.Go(func() { l.monitor(reading) })
+	err := l.writer.work(ctx)
 	l.fail(cmp.Or(err, error(errs.New(errs.Unavailable, "the log is stopping"))))
+	stop()
+	wg.Wait()
 	return err
 }
 
-// fail refuses everything from now on and lets everybody go who waits.
+// fail refuses everything from now on and ends every wait.
 func (l *Log) fail(cause error) {
 	if !errs.Is(cause, errs.Unavailable) && !errors.Is(cause, log.ErrProducerFenced) {
 		cause = errs.New(errs.Unavailable, "the log has stopped: %w", cause)
 	}
-	for _, it := range l.sequence.close(cause) {
-		it.ticket.Complete(cause)
-	}
+	l.queue.close(cause)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.stopped == nil {
 		l.mu.stopped = cause
-		close(l.mu.changed)
-		l.mu.changed = nil
+		l.changedLocked()
 	}
 }
 
-// Close lets go of the connections. Run must have returned.
+func (l *Log) changedLocked() {
+	close(l.mu.changed)
+	l.mu.changed = make(chan struct{})
+}
+
+// save stores the summary in the index.
+func (l *Log) save() (flushed <-chan struct{}, err error) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.index.save(l.mu.summary)
+}
+
+// Close saves the index and closes the connections. Run must have returned.
 func (l *Log) Close() error {
 	l.fail(errs.New(errs.Unavailable, "the log is closed"))
 	l.cluster.close()
-	return nil
-}
-
-// Produce: see log.Log.
-func (l *Log) Produce(ctx context.Context, a log.Append) (*log.Ticket, error) {
-	return l.hooks.Produce(ctx, l, a)
+	flushed, err := l.save()
+	if err == nil {
+		select {
+		case <-flushed:
+		case <-time.After(stopGrace): // the next start reads more of __commits
+		}
+	}
+	return errors.Join(err, l.index.db.Close())
 }
 
 // Admit: see log.Log. Records that clients produce to the cluster pass the hook too, before they are ordered; they are
@@ -213,18 +228,11 @@ func (l *Log) Notify(ps []log.Partition, ch chan<- struct{}) (cancel func()) {
 	return l.notify.Add(ps, ch)
 }
 
-func (l *Log) endLocked() log.Position {
-	if n := len(l.mu.index.commits); n > 0 {
-		return l.mu.index.commits[n-1].position
-	}
-	return log.Position{}
-}
-
 // End: see log.Log.
 func (l *Log) End() log.Position {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.endLocked()
+	return l.mu.end()
 }
 
 // Topics: see log.Log.
@@ -260,42 +268,56 @@ func (l *Log) topicLocked(id log.TopicID) (log.Topic, bool) {
 	return log.Topic{}, false
 }
 
-// placeLocked is a partition's name in the cluster.
-func (l *Log) placeLocked(p log.Partition) (place, bool) {
-	t := l.mu.topics.ByID[p.Topic]
-	if t == nil || p.Index < 0 || p.Index >= t.Partitions {
-		return place{}, false
+// bindingLocked says which topic of the cluster a topic is. Version 1 stored that only for those that it created.
+func (l *Log) bindingLocked(id log.TopicID) binding {
+	b, ok := l.mu.Bindings[id]
+	if t := l.mu.topics.ByID[id]; !ok && t != nil {
+		return binding{ID: id, Name: l.opts.clusterTopic(t.Name)}
 	}
-	return place{l.opts.clusterTopic(t.Name), p.Index}, true
+	return b
 }
 
-// Pin and Unpin: see log.Log. What the cluster keeps is the cluster's settings' to say: a pin holds nothing there.
-func (l *Log) Pin(holder string, p log.Position) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.holdsLocked(p) {
-		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)
+// binding returns that of a partition's topic. Errors: ErrUnknownPartition.
+func (l *Log) binding(p log.Partition) (binding, error) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if t := l.mu.topics.ByID[p.Topic]; t == nil || p.Index < 0 || p.Index >= t.Partitions {
+		return binding{}, admission.UnknownPartition(p)
 	}
-	l.mu.pins[holder] = p
-	return nil
+	return l.bindingLocked(p.Topic), nil
 }
+
+// ours reports whether one of this log's producers wrote a batch.
+func (l *Log) ours(b record.Batch) bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.mu.Ours[b.ProducerID] && (b.Transactional() || b.Control())
+}
+
+func (l *Log) defined() log.Position {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.mu.defined
+}
+
+// Pin: see log.Log. The cluster's settings decide what it keeps, so a pin holds nothing.
+func (l *Log) Pin(_ string, p log.Position) error { return checkEpoch(p) }
 
 // Unpin: see Pin.
-func (l *Log) Unpin(holder string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.mu.pins, holder)
-}
+func (l *Log) Unpin(string) {}
 
-func (l *Log) holdsLocked(p log.Position) bool { return p.Sequence == 0 || p.Epoch == epoch }
+func checkEpoch(p log.Position) error {
+	if p.Sequence != 0 && p.Epoch != epoch {
+		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)
+	}
+	return nil
+}
 
 // History: see log.Log. The cluster moves the starts of partitions, so no moves are recorded.
 func (l *Log) History() log.History {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	h := l.mu.history
-	h.Properties = l.mu.properties.Values
-	return h
+	return l.mu.History.History
 }
 
 // Properties: see log.Log.

@@ -10,21 +10,32 @@ import (
 )
 
 // formatVersion is the first byte of a value of __commits: see docs/internals/format/external.md.
-const formatVersion = 1
+const formatVersion = 2
 
 // refKind is what a ref stands for.
 type refKind byte
 
 const (
-	// refOwn is records that this log wrote; refOwnClean says besides that everything below them is ordered.
-	refOwn refKind = iota
-	refOwnClean
+	// refOwn is records that this log wrote. refOwnAhead is the same from version 1, where records below them may get a later Position.
+	refOwnAhead refKind = iota
+	refOwn
 	// refForeign is a range of offsets in which all records of other producers are ordered; those of a transaction
-	// take effect with its end.
+	// take effect with its end. Without offsets it says where the partition begins.
 	refForeign
 	// refCommit and refAbort are the marker that ends a transaction of another producer.
 	refCommit
 	refAbort
+	// refPiece is records of ours that take effect with a later append, which has a refPiecesEnd behind the last of them.
+	// refPiecesMarker is the offset where the cluster has put the marker.
+	refPiece
+	refPiecesEnd
+	refPiecesMarker
+	// refUnreadable is a batch of another producer whose records cannot be read.
+	refUnreadable
+	// refScanned says that nothing below its base is left to order.
+	refScanned
+	// refAdopted is where the partition ended when its topic was declared. Our own records below it count as another producer's.
+	refAdopted
 )
 
 // ref is a part of an append in one partition.
@@ -33,31 +44,36 @@ type ref struct {
 	partition log.Partition
 	base      int64 // first offset
 	count     int64 // offsets
-	producer  int64 // of refCommit and refAbort, with the first offset of its transaction
+	records   int64 // that a foreign range had when it was ordered; 0: not known
+	producer  int64 // of pieces and markers, with the first offset of their transaction
 	first     int64
-	opens     []opening // transactions that begin in a foreign range
+	opens     []opening // transactions that begin in the range
 }
 
-// opening is where a foreign transaction begins in a partition.
+// opening is where a transaction begins in a partition.
 type opening struct{ producer, first int64 }
 
 func (r *ref) end() int64 { return r.base + r.count }
-func (r *ref) own() bool  { return r.kind == refOwn || r.kind == refOwnClean }
+func (r *ref) own() bool  { return r.kind == refOwn || r.kind == refOwnAhead || r.kind == refPiece }
 
-// madeTopic is a topic that the append made in the cluster; the cluster's id is zero where it has none.
-type madeTopic struct {
-	id, cluster log.TopicID
-	name        string
+// binding says which topic of the cluster a topic of the log is.
+type binding struct {
+	ID      log.TopicID
+	Cluster log.TopicID // zero where the cluster has no ids
+	Name    string
+	Made    bool // by this database
 }
 
-// commit is one record of __commits: an append, or a change of properties (sequence 0).
+// commit is one record of __commits: an append, or a note (sequence 0), which has no records.
 type commit struct {
+	version    byte // as it was read
 	position   log.Position
 	time       int64 // Unix nanoseconds
 	txn        uint64
 	refs       []ref
-	made       []madeTopic
+	bindings   []binding
 	properties map[string][]byte // nil value: removed
+	writer     uint64            // of the note by which a writer claims the log
 }
 
 func (c *commit) encode(p []byte) []byte {
@@ -68,25 +84,16 @@ func (c *commit) encode(p []byte) []byte {
 	p = binary.AppendUvarint(p, c.txn)
 	p = binary.AppendUvarint(p, uint64(len(c.refs)))
 	for i := range c.refs {
-		r := &c.refs[i]
-		p = append(p, byte(r.kind))
-		p = append(p, r.partition.Topic[:]...)
-		p = binary.AppendUvarint(p, uint64(r.partition.Index))
-		p = binary.AppendUvarint(p, uint64(r.base))
-		p = binary.AppendUvarint(p, uint64(r.count))
-		p = binary.AppendVarint(p, r.producer)
-		p = binary.AppendUvarint(p, uint64(r.first))
-		p = binary.AppendUvarint(p, uint64(len(r.opens)))
-		for _, o := range r.opens {
-			p = binary.AppendVarint(p, o.producer)
-			p = binary.AppendUvarint(p, uint64(o.first))
-		}
+		p = c.refs[i].encode(p)
 	}
-	p = binary.AppendUvarint(p, uint64(len(c.made)))
-	for _, m := range c.made {
-		p = append(p, m.id[:]...)
-		p = append(p, m.cluster[:]...)
-		p = appendText(p, m.name)
+	p = binary.AppendUvarint(p, uint64(len(c.bindings)))
+	for _, b := range c.bindings {
+		p = append(p, b.ID[:]...)
+		p = append(p, b.Cluster[:]...)
+		p = append(appendText(p, b.Name), 0)
+		if b.Made {
+			p[len(p)-1] = 1
+		}
 	}
 	p = binary.AppendUvarint(p, uint64(len(c.properties)))
 	for _, name := range slices.Sorted(maps.Keys(c.properties)) {
@@ -98,6 +105,23 @@ func (c *commit) encode(p []byte) []byte {
 		}
 		p = append(p, 1)
 		p = appendText(p, string(v))
+	}
+	return binary.AppendUvarint(p, c.writer)
+}
+
+func (r *ref) encode(p []byte) []byte {
+	p = append(p, byte(r.kind))
+	p = append(p, r.partition.Topic[:]...)
+	p = binary.AppendUvarint(p, uint64(r.partition.Index))
+	p = binary.AppendUvarint(p, uint64(r.base))
+	p = binary.AppendUvarint(p, uint64(r.count))
+	p = binary.AppendUvarint(p, uint64(r.records))
+	p = binary.AppendVarint(p, r.producer)
+	p = binary.AppendUvarint(p, uint64(r.first))
+	p = binary.AppendUvarint(p, uint64(len(r.opens)))
+	for _, o := range r.opens {
+		p = binary.AppendVarint(p, o.producer)
+		p = binary.AppendUvarint(p, uint64(o.first))
 	}
 	return p
 }
@@ -159,32 +183,41 @@ func (d *decoder) count(size uint64) int {
 	return int(n)
 }
 
-func decodeCommit(p []byte) (c commit, err error) {
-	d := &decoder{p: p}
-	if v := d.bytes(1); d.bad || v[0] != formatVersion {
-		return c, errs.New(errs.Corrupt, "a record of %s has a version that is not %d", CommitsTopic, formatVersion)
+func (d *decoder) ref(version byte) (r ref) {
+	if k := d.bytes(1); !d.bad {
+		r.kind = refKind(k[0])
 	}
+	r.partition.Topic = d.id()
+	r.partition.Index = int32(d.uint() & 0x7fffffff)
+	r.base, r.count = d.offset(), d.offset()
+	if version > 1 {
+		r.records = d.offset()
+	}
+	r.producer, r.first = d.int(), d.offset()
+	for range d.count(2) {
+		r.opens = append(r.opens, opening{d.int(), d.offset()})
+	}
+	d.bad = d.bad || r.kind > refAdopted || r.end() < r.base
+	return r
+}
+
+// decodeCommit reads a value of __commits. Errors: Unsupported (a newer release wrote it), Corrupt.
+func decodeCommit(p []byte) (c commit, err error) {
+	if len(p) == 0 || p[0] == 0 || p[0] >= ' ' { // no version looks like text
+		return c, errs.New(errs.Corrupt, "a record of %s has no version", CommitsTopic)
+	}
+	if c.version = p[0]; c.version > formatVersion {
+		return commit{}, errs.New(errs.Unsupported, "a record of %s has version %d, this program reads up to %d", CommitsTopic, p[0], formatVersion).
+			WithHint("Start a newer miracledb.")
+	}
+	d := &decoder{p: p[1:]}
 	c.position = log.Position{Epoch: uint32(d.uint()), Sequence: d.uint()}
 	c.time, c.txn = d.int(), d.uint()
 	for range d.count(22) {
-		r := ref{}
-		if k := d.bytes(1); !d.bad {
-			r.kind = refKind(k[0])
-		}
-		r.partition.Topic = d.id()
-		r.partition.Index = int32(d.uint() & 0x7fffffff)
-		r.base, r.count = d.offset(), d.offset()
-		r.producer, r.first = d.int(), d.offset()
-		for range d.count(2) {
-			r.opens = append(r.opens, opening{d.int(), d.offset()})
-		}
-		if r.kind > refAbort || r.end() < r.base {
-			d.bad = true
-		}
-		c.refs = append(c.refs, r)
+		c.refs = append(c.refs, d.ref(c.version))
 	}
 	for range d.count(33) {
-		c.made = append(c.made, madeTopic{d.id(), d.id(), string(d.bytes(d.uint()))})
+		c.bindings = append(c.bindings, binding{d.id(), d.id(), string(d.bytes(d.uint())), c.version == 1 || d.uint() == 1})
 	}
 	for range d.count(2) {
 		name := string(d.bytes(d.uint()))
@@ -196,6 +229,9 @@ func decodeCommit(p []byte) (c commit, err error) {
 		} else {
 			c.properties[name] = nil
 		}
+	}
+	if c.version > 1 {
+		c.writer = d.uint()
 	}
 	if d.bad || len(d.p) > 0 {
 		return commit{}, errs.New(errs.Corrupt, "a record of %s is damaged", CommitsTopic)

@@ -1,165 +1,266 @@
 package external
 
 import (
-	"cmp"
-	"maps"
-	"slices"
-	"sort"
+	"bytes"
+	"encoding/binary"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"math"
+	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 )
 
-// index is what __commits says, in memory: every append in order, and by partition where each stands. It is guarded by its
-// owner.
+// index is a local copy of what __commits says: every append by its sequence, and by partition where each one is. Entries never
+// change, and those after the saved summary are written again at a start, so nothing here is synced. It can always be rebuilt.
 type index struct {
-	commits    []commit // sequences are dense from 1
-	partitions map[log.Partition]*partition
-	foreign    map[int64]log.TxnStatus // by producer: what is known last of its transactions
+	db *pebble.DB
 }
 
-// partition is what is ordered of one partition.
-type partition struct {
-	own, foreign []stretch // by base; they may lie in each other: a foreign range holds what of ours lies between
-	ends         []stretch // markers of foreign transactions
-	start, end   int64     // first offset kept, the one after the last record
-	// mark is the offset below which everything is ordered: a scanner begins there.
-	mark int64
-	// scanned is how far the scanner has ordered, and queued how many of its items are not in the cluster yet.
-	scanned int64
-	queued  int
-	open    map[int64]int64 // first offset of the foreign transactions that have not ended, by producer
+// The first byte of a key: see docs/internals/format/external.md.
+const (
+	spaceSummary   = 's'
+	spaceCommit    = 'c'
+	spacePartition = 'p'
+)
+
+// class follows the partition in a key. Ranges of one class do not overlap, but a foreign range may contain ours.
+type class byte
+
+const (
+	classOwn     class = 'o'
+	classForeign class = 'f'
+	classMarker  class = 'm'
+	classAbort   class = 'a' // the markers that abort, with the stable offset after each
+	classEnd     class = 'e' // the partition's end, by sequence
+)
+
+const (
+	indexVersion  = 1
+	indexMemTable = 2 * limit.MiB
+	indexCache    = 2*indexMemTable + 4*limit.MiB
+)
+
+// openIndex opens the index in dir, or an empty one in memory.
+func openIndex(dir string, warn func(string)) (*index, error) {
+	fs := vfs.Default
+	if dir == "" {
+		fs = vfs.NewMem()
+	}
+	db, err := pebble.Open(dir, &pebble.Options{FS: fs, DisableWAL: true, FormatMajorVersion: pebble.FormatNewest, MaxOpenFiles: 50,
+		CacheSize: int64(indexCache), MemTableSize: uint64(indexMemTable), Logger: quiet{},
+		EventListener: &pebble.EventListener{
+			DataCorruption: func(pebble.DataCorruptionInfo) {}, // the reader gets the error
+			BackgroundError: func(err error) {
+				warn(fmt.Sprintf("the index of %s cannot be written: %v", CommitsTopic, err))
+				time.Sleep(5 * time.Second) // Pebble retries at once
+			},
+		}})
+	if err != nil {
+		return nil, indexError(err)
+	}
+	return &index{db}, nil
+}
+
+// quiet drops Pebble's messages.
+type quiet struct{}
+
+func (quiet) Infof(string, ...any)              {}
+func (quiet) Errorf(string, ...any)             {}
+func (quiet) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+
+func indexError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return errs.New(errs.Corrupt, "the local index of %s: %w", CommitsTopic, err).
+		WithHint("Stop the server and remove the folder index of the data directory. The next start rebuilds it.")
+}
+
+// load returns the summary that was saved last; nil: there is none of this version.
+func (x *index) load() (*summary, error) {
+	value, closer, err := x.db.Get([]byte{spaceSummary, indexVersion})
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, indexError(err)
+	}
+	defer closer.Close()
+	s := newSummary(log.TopicID{})
+	if err := gob.NewDecoder(bytes.NewReader(value)).Decode(s); err != nil {
+		return nil, indexError(err)
+	}
+	s.restore()
+	return s, nil
+}
+
+// save stores a summary, and starts to write it to disk behind the entries that it covers.
+func (x *index) save(s *summary) (flushed <-chan struct{}, err error) {
+	var b bytes.Buffer
+	if err = gob.NewEncoder(&b).Encode(s); err == nil {
+		err = x.db.Set([]byte{spaceSummary, indexVersion}, b.Bytes(), pebble.NoSync)
+	}
+	if err == nil {
+		flushed, err = x.db.AsyncFlush()
+	}
+	return flushed, indexError(err)
+}
+
+func commitKey(sequence uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{spaceCommit}, sequence)
+}
+
+func topicKey(id log.TopicID) []byte {
+	return append(append(make([]byte, 0, 30), spacePartition), id[:]...)
+}
+
+func partitionKey(p log.Partition, c class, n int64) []byte {
+	key := append(binary.BigEndian.AppendUint32(topicKey(p.Topic), uint32(p.Index)), byte(c))
+	return binary.BigEndian.AppendUint64(key, uint64(n))
 }
 
 // stretch is a ref of the append with a sequence.
 type stretch struct {
 	ref
 	sequence uint64
+	stable   int64 // the partition's stable offset after it
 }
 
-func newIndex() index {
-	return index{partitions: map[log.Partition]*partition{}, foreign: map[int64]log.TxnStatus{}}
+func (s *stretch) encode() []byte {
+	return s.ref.encode(binary.AppendUvarint(binary.AppendUvarint(nil, s.sequence), uint64(s.stable)))
 }
 
-func (x *index) partition(p log.Partition) *partition {
-	ps := x.partitions[p]
-	if ps == nil {
-		ps = &partition{open: map[int64]int64{}}
-		x.partitions[p] = ps
+func decodeStretch(p []byte) (s stretch) {
+	d := &decoder{p: p}
+	s.sequence, s.stable = d.uint(), d.offset()
+	s.ref = d.ref(formatVersion)
+	return s
+}
+
+// add applies a record of __commits to the summary and stores its entries.
+func (x *index) add(sum *summary, c *commit) error {
+	b := x.db.NewBatch()
+	defer b.Close()
+	if sum.apply(c); c.position.Sequence > 0 {
+		_ = b.Set(commitKey(c.position.Sequence), c.encode(nil), nil) // a batch without an index cannot fail
 	}
-	return ps
-}
-
-// add takes the next append in.
-func (x *index) add(c commit) {
-	x.commits = append(x.commits, c)
 	for _, r := range c.refs {
-		x.partition(r.partition).add(stretch{r, c.position.Sequence})
-		switch r.kind {
-		case refCommit:
-			x.foreign[r.producer] = log.TxnCommitted
-		case refAbort:
-			x.foreign[r.producer] = log.TxnAborted
+		ps := sum.partition(r.partition)
+		s := stretch{ref: r, sequence: sum.Sequence}
+		if r.kind == refPiecesMarker && ps.Awaited != nil {
+			s.sequence = ps.Awaited.Sequence
 		}
+		sum.place(&s)
+		s.stable = ps.stable()
+		for _, class := range classesOf(&r) {
+			_ = b.Set(partitionKey(r.partition, class, r.base), s.encode(), nil)
+		}
+		_ = b.Set(partitionKey(r.partition, classEnd, int64(sum.Sequence)), binary.AppendUvarint(nil, uint64(ps.End)), nil)
 	}
+	return indexError(b.Commit(pebble.NoSync))
 }
 
-// txns lists the transactions of other producers: the newest of each.
-func (x *index) txns() []log.Txn {
-	all := map[int64]log.Txn{}
-	for id, status := range x.foreign {
-		all[id] = log.Txn{Producer: log.TxnProducer{ID: id, Epoch: -1}, Status: status}
+func classesOf(r *ref) []class {
+	switch {
+	case r.count == 0 || r.kind == refPiecesEnd:
+		return nil
+	case r.own():
+		return []class{classOwn}
+	case r.kind == refAbort:
+		return []class{classMarker, classAbort}
+	case r.kind == refCommit || r.kind == refPiecesMarker:
+		return []class{classMarker}
 	}
-	for p, ps := range x.partitions {
-		for id := range ps.open {
-			t := all[id]
-			t.Producer, t.Status = log.TxnProducer{ID: id, Epoch: -1}, log.TxnOngoing
-			t.Partitions = append(t.Partitions, p)
-			all[id] = t
-		}
-	}
-	out := slices.Collect(maps.Values(all))
-	slices.SortFunc(out, func(a, b log.Txn) int { return cmp.Compare(a.Producer.ID, b.Producer.ID) })
-	return out
+	return []class{classForeign}
 }
 
-func (p *partition) add(s stretch) {
-	switch s.kind {
-	case refOwn, refOwnClean:
-		p.own = insert(p.own, s)
-	case refForeign:
-		if s.count == 0 { // the topic begins there
-			p.start = s.base
+// drop removes the entries of a topic's partitions.
+func (x *index) drop(id log.TopicID) error {
+	return indexError(x.db.DeleteRange(topicKey(id), append(topicKey(id), 0xff), pebble.NoSync))
+}
+
+// commits returns the appends after one sequence, up to another.
+func (x *index) commits(after, to uint64) (out []commit, err error) {
+	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: commitKey(after + 1), UpperBound: commitKey(to + 1)})
+	if err != nil {
+		return nil, indexError(err)
+	}
+	for ok := it.First(); ok && err == nil; ok = it.Next() {
+		var c commit
+		c, err = decodeCommit(it.Value())
+		out = append(out, c)
+	}
+	if err = errors.Join(err, it.Close()); err == nil && uint64(len(out)) != to-after {
+		err = fmt.Errorf("it lacks appends between %d and %d", after, to)
+	}
+	return out, indexError(err)
+}
+
+// below passes the value of the highest key of a class up to n, if there is one.
+func (x *index) below(p log.Partition, c class, n int64, use func(value []byte)) error {
+	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(p, c, 0), UpperBound: append(partitionKey(p, c, max(n, 0)), 0)})
+	if err != nil {
+		return indexError(err)
+	}
+	if it.Last() {
+		use(it.Value())
+	}
+	return indexError(it.Close())
+}
+
+// at returns the stretch of a class that contains an offset; nil: none.
+func (x *index) at(p log.Partition, c class, offset int64) (found *stretch, err error) {
+	err = x.below(p, c, offset, func(value []byte) {
+		if s := decodeStretch(value); offset < s.end() {
+			found = &s
+		}
+	})
+	return found, err
+}
+
+// last returns the sequence of the append that contains an offset, or of the last one below it; 0: there is none.
+func (x *index) last(p log.Partition, offset int64) (uint64, error) {
+	best := stretch{ref: ref{base: -1}}
+	for _, c := range []class{classOwn, classMarker, classForeign} {
+		err := x.below(p, c, offset, func(value []byte) {
+			if s := decodeStretch(value); offset < s.end() || s.base > best.base {
+				best = s
+			}
+		})
+		if err != nil || offset < best.end() {
+			return best.sequence, err
+		}
+	}
+	return best.sequence, nil
+}
+
+// endAt returns a partition's end as the append with a sequence left it.
+func (x *index) endAt(p log.Partition, sequence uint64) (end int64, err error) {
+	err = x.below(p, classEnd, int64(min(sequence, math.MaxInt64)), func(value []byte) { end = (&decoder{p: value}).offset() })
+	return end, err
+}
+
+// aborted lists the aborted transactions that have records from one offset to before another.
+func (x *index) aborted(p log.Partition, from, to int64) (out []log.AbortedTxn, err error) {
+	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(p, classAbort, max(from, 0)), UpperBound: partitionKey(p, classAbort, math.MaxInt64)})
+	if err != nil {
+		return nil, indexError(err)
+	}
+	for ok := it.First(); ok; ok = it.Next() {
+		s := decodeStretch(it.Value())
+		if s.first < to {
+			out = append(out, log.AbortedTxn{Producer: s.producer, First: s.first, Last: s.base})
+		}
+		if s.stable >= to {
 			break
 		}
-		p.foreign = insert(p.foreign, s)
-		for _, o := range s.opens {
-			p.open[o.producer] = o.first
-		}
-	case refCommit, refAbort:
-		p.ends = insert(p.ends, s)
-		delete(p.open, s.producer)
 	}
-	if s.kind != refOwn {
-		p.mark = max(p.mark, s.end())
-	}
-	p.end = max(p.end, s.end())
-}
-
-// insert keeps stretches by base; the newest is nearly always the last.
-func insert(all []stretch, s stretch) []stretch {
-	i := len(all)
-	for i > 0 && all[i-1].base > s.base {
-		i--
-	}
-	all = append(all, stretch{})
-	copy(all[i+1:], all[i:])
-	all[i] = s
-	return all
-}
-
-// at gives the stretch that holds an offset.
-func at(all []stretch, offset int64) *stretch {
-	i := sort.Search(len(all), func(i int) bool { return all[i].base > offset }) - 1
-	if i < 0 || all[i].end() <= offset {
-		return nil
-	}
-	return &all[i]
-}
-
-// last gives the sequence of the append that holds an offset, or of the last one below it, 0 when there is none.
-func (p *partition) last(offset int64) (sequence uint64) {
-	for _, all := range [][]stretch{p.own, p.ends, p.foreign} { // ours may lie in a foreign range
-		if s := at(all, offset); s != nil {
-			return s.sequence
-		}
-	}
-	base := int64(-1)
-	for _, all := range [][]stretch{p.own, p.foreign, p.ends} {
-		i := sort.Search(len(all), func(i int) bool { return all[i].base > offset }) - 1
-		if i >= 0 && all[i].base > base {
-			base, sequence = all[i].base, all[i].sequence
-		}
-	}
-	return sequence
-}
-
-// endAt is the end as the append with a sequence left it, no lower than the start.
-func (p *partition) endAt(sequence uint64) int64 {
-	end := min(p.start, p.end)
-	for _, all := range [][]stretch{p.own, p.foreign, p.ends} { // the sequences of each rise
-		i := sort.Search(len(all), func(i int) bool { return all[i].sequence > sequence })
-		if i > 0 {
-			end = max(end, all[i-1].end())
-		}
-	}
-	return end
-}
-
-// stable is the first offset of a foreign transaction that has not ended, the end when there is none.
-func (p *partition) stable() int64 {
-	stable := p.end
-	for _, first := range p.open {
-		stable = min(stable, first)
-	}
-	return stable
+	return out, indexError(it.Close())
 }

@@ -4,12 +4,21 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 )
 
 // DefaultName is the database's name in the cluster when none is chosen.
 const DefaultName = "miracledb"
+
+const (
+	// claimsTopic names the topics that a database has created, for other databases to see.
+	claimsTopic = "__topics"
+	// copiesTopic takes the place of log.SchemasTopic where that one may be another registry's.
+	copiesTopic = "__schemas"
+)
 
 // maxName keeps the names of internal topics within Kafka's 249 bytes.
 const maxName = 200
@@ -32,10 +41,22 @@ func (o *Options) transactionalID() string {
 	return DefaultName + "." + o.Name
 }
 
+func isInternal(name string) bool { return strings.HasPrefix(name, "__") }
+
+// checkReserved refuses the names of the topics that Kafka and the log of any database keep for themselves. Errors: 42939.
+func checkReserved(name string) error {
+	for _, own := range []string{CommitsTopic, log.CatalogTopic, claimsTopic, copiesTopic, "__transaction_state", "__cluster_metadata"} {
+		if name == own || strings.HasPrefix(name, own+".") {
+			return errs.SQL(codes.ReservedName, "topic %q is reserved", name).WithHint("Choose another name.")
+		}
+	}
+	return nil
+}
+
 // clusterTopic is the name in the cluster of a topic of this log. Internal topics and the schema registry's are one database's;
 // those of DefaultName have no suffix.
 func (o *Options) clusterTopic(name string) string {
-	if o.Name == DefaultName || !strings.HasPrefix(name, "__") && name != log.SchemasTopic {
+	if o.Name == DefaultName || !isInternal(name) && name != log.SchemasTopic {
 		return name
 	}
 	return name + "." + o.Name

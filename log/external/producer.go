@@ -26,15 +26,18 @@ type producer struct {
 	joined  map[place]bool  // partitions in the transaction
 }
 
+// errEpoch says that the transactional id has a newer epoch: another node has taken it, or the cluster has timed a transaction out.
+var errEpoch = errors.New("the cluster has ended the producer's epoch")
+
 // fencedError says that another node has taken the transactional id.
-func fencedError(id string, cause error) error {
-	return errs.New(errs.Conflict, "%w: another node writes to this cluster with the transactional id %q now: this one must stop: %w", log.ErrProducerFenced, id, cause).
+func fencedError(id string) error {
+	return errs.New(errs.Conflict, "%w: another node writes to this cluster with the transactional id %q now: this one must stop", log.ErrProducerFenced, id).
 		WithHint("Only one node can be the writer of a database: end one of the two. Another database on this cluster needs a name of its own: --brokers-name.")
 }
 
 // begin takes the transactional id, and fences and ends what its last holder left: all that it committed can be read when
-// this returns. A producer that begins again keeps the id only when nobody has taken it since. Errors: ErrProducerFenced,
-// Unavailable.
+// this returns. A producer that begins again keeps the id only when nobody has taken it since. Errors: errEpoch,
+// Denied, Unavailable.
 func (p *producer) begin(ctx context.Context) error {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &p.id, int32(transactionTimeout.Milliseconds())
@@ -51,14 +54,18 @@ func (p *producer) begin(ctx context.Context) error {
 		return nil
 	})
 	p.numbers, p.joined = map[place]int32{}, map[place]bool{}
-	if errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch) {
-		return fencedError(p.id, err)
+	switch {
+	case errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch), errors.Is(err, kerr.InvalidProducerIDMapping):
+		return fmt.Errorf("%w: %w", errEpoch, err)
+	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
+		return errs.New(errs.Denied, "the Kafka cluster denies the transactional id %q: %w", p.id, err).WithHint("Allow Write and Describe on it.")
 	}
 	return err
 }
 
 // join adds partitions to the transaction, where the cluster wants that said.
-func (p *producer) join(ctx context.Context, batches map[place][]byte) error {
+// It notes in out what is wrong with each.
+func (p *producer) join(ctx context.Context, batches map[place][]byte, out map[place]produced) error {
 	if p.cluster.implicit {
 		return nil
 	}
@@ -79,29 +86,42 @@ func (p *producer) join(ctx context.Context, batches map[place][]byte) error {
 		t.Topic, t.Partitions = name, ps
 		req.Topics = append(req.Topics, t)
 	}
+	began := time.Now()
 	return p.cluster.retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, p.cluster.client)
 		if err != nil {
 			return err
 		}
-		err = nil
 		for _, t := range resp.Topics {
 			for _, part := range t.Partitions {
+				out[place{t.Topic, part.Partition}] = produced{err: kerr.ErrorForCode(part.ErrorCode)}
 				// OPERATION_NOT_ATTEMPTED comes beside the error that says why.
 				if e := kerr.ErrorForCode(part.ErrorCode); e != nil && (err == nil || errors.Is(err, kerr.OperationNotAttempted)) {
 					err = fmt.Errorf("%s partition %d: %w", t.Topic, part.Partition, e)
 				}
 			}
 		}
-		return err
+		return unlessHopeless(err, began)
 	})
+}
+
+// unknownTime is how long a broker may not know a topic that was just created.
+const unknownTime = 3 * time.Second
+
+// unlessHopeless ends the retries of a write that began at a time, if they cannot help.
+func unlessHopeless(err error, began time.Time) error {
+	if untakable(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && time.Since(began) > unknownTime {
+		return finalError{err}
+	}
+	return err
 }
 
 // produce writes one batch to each partition in the transaction and gives their base offsets, or what is wrong with each. The
 // batches are changed.
 func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[place]produced, error) {
-	if err := p.join(ctx, batches); err != nil {
-		return nil, err
+	out, left, began := map[place]produced{}, batches, time.Now()
+	if err := p.join(ctx, batches, out); err != nil {
+		return out, err
 	}
 	for at, batch := range batches {
 		record.SetProducer(batch, p.who, p.numbers[at], true)
@@ -111,7 +131,6 @@ func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[p
 		}
 		p.numbers[at] = int32((int64(p.numbers[at]) + int64(b.Count)) & 0x7fffffff)
 	}
-	out, left := map[place]produced{}, batches
 	err := p.cluster.retry(ctx, func() error {
 		got, err := p.cluster.produce(ctx, p.id, left)
 		again := map[place][]byte{}
@@ -129,7 +148,7 @@ func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[p
 		if left = again; len(left) > 0 && err == nil {
 			err = errs.New(errs.Internal, "the cluster says nothing of %d batches", len(left))
 		}
-		return err
+		return unlessHopeless(err, began)
 	})
 	return out, err
 }
@@ -138,11 +157,14 @@ func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[p
 func (p *producer) end(ctx context.Context, commit bool) error {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.id, p.who.ID, p.who.Epoch, commit
-	resp, err := req.RequestWith(ctx, p.cluster.client)
+	var resp *kmsg.EndTxnResponse
+	err := p.cluster.retry(ctx, func() (err error) {
+		if resp, err = req.RequestWith(ctx, p.cluster.client); err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
 	if err != nil {
-		return err
-	}
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
 	clear(p.joined)

@@ -3,11 +3,10 @@ package external
 import (
 	"context"
 	"errors"
-	"sort"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/admission"
@@ -17,128 +16,138 @@ import (
 const (
 	defaultReadBytes = 1 << 20
 	// historyEntries bounds the appends that one ReadFrom takes from the cluster.
-	historyEntries = 256
+	historyEntries = 1024
 )
 
-// Bounds: see log.Log.
-func (l *Log) Bounds(p log.Partition) (log.Bounds, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if _, ok := l.placeLocked(p); !ok {
-		return log.Bounds{}, admission.UnknownPartition(p)
+// fetchNamed returns batches of a partition from an offset on, which __commits names; none if compaction has left none. While the log
+// runs it waits through outages, and with patient also for a lost privilege. Errors: ErrOffsetOutOfRange (the records are gone), Denied.
+func (l *Log) fetchNamed(ctx context.Context, p log.Partition, offset int64, maxBytes int, patient bool) (batches []record.Batch, err error) {
+	for {
+		b, err := l.binding(p)
+		if err != nil {
+			return nil, err
+		}
+		var got fetched
+		err = l.cluster.retry(ctx, func() (err error) {
+			got, err = l.cluster.fetchOne(ctx, ask{b, p.Index, offset, int32(min(maxBytes, responseBytes))}, false)
+			if err == nil && got.end <= offset {
+				err = kerr.OffsetNotAvailable // a new leader's high watermark may lag
+			}
+			if isUnknown(err) && l.lookAt(ctx, b) || l.failed() != nil && l.running.Load() && err != nil {
+				return finalError{err}
+			}
+			return err
+		})
+		if err == nil || errors.Is(err, kerr.OffsetOutOfRange) {
+			l.cut(p, got.start)
+		}
+		lasting := l.unreadable(b, err)
+		switch {
+		case err == nil:
+			return wholeBatches(got.data)
+		case ctx.Err() != nil:
+			return nil, canceled(ctx)
+		case errs.Is(lasting, errs.NotFound):
+			ps, _, _ := l.state(p)
+			l.cut(p, ps.End)
+			fallthrough
+		case errors.Is(err, kerr.OffsetOutOfRange):
+			return nil, admission.OutOfRange(p, offset, l.start(p), got.end)
+		case lasting != nil && (!patient || !l.running.Load()):
+			return nil, lasting
+		case !l.running.Load() || l.failed() != nil:
+			return nil, err
+		}
+		clock.Sleep(ctx, outagePause)
 	}
-	ps := l.mu.index.partitions[p]
-	if ps == nil {
-		return log.Bounds{}, nil
-	}
-	start := min(ps.start, ps.end)
-	return log.Bounds{Start: start, End: ps.end, Clean: start, Stable: max(ps.stable(), start)}, nil
 }
 
-// Aborted: see log.Log. It is of foreign transactions: records of ours that were aborted are not shown.
-func (l *Log) Aborted(p log.Partition, from, to int64) (out []log.AbortedTxn, upTo int64, err error) {
+func (l *Log) failed() error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	ps := l.mu.index.partitions[p]
-	if ps == nil {
-		return nil, to, nil
-	}
-	begin := sort.Search(len(ps.ends), func(i int) bool { return ps.ends[i].base >= from })
-	for _, e := range ps.ends[begin:] {
-		if e.kind == refAbort && e.first < to {
-			out = append(out, log.AbortedTxn{Producer: e.producer, First: e.first, Last: e.base})
-		}
-	}
-	return out, to, nil
+	return l.mu.stopped
 }
 
 // Read: see log.Log. Offsets of our own markers and of our own aborted records are gaps.
 func (l *Log) Read(ctx context.Context, p log.Partition, offset int64, lim log.ReadLimit) ([]byte, error) {
-	bounds, err := l.Bounds(p)
+	ps, _, err := l.state(p)
 	if err != nil {
 		return nil, err
 	}
-	if offset < bounds.Start || offset > bounds.End {
-		return nil, admission.OutOfRange(p, offset, bounds.Start, bounds.End)
-	}
-	maxBytes := lim.MaxBytes
-	if maxBytes <= 0 {
-		maxBytes = defaultReadBytes
-	}
-	l.mu.RLock()
-	from, ok := l.placeLocked(p)
-	l.mu.RUnlock()
-	if !ok {
-		return nil, admission.UnknownPartition(p)
-	}
-	for offset < bounds.End {
-		got, err := l.cluster.fetchOne(ctx, from, offset, false, int32(max(min(maxBytes, 50<<20), 1)))
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			l.cut(p, got.start)
-			return nil, admission.OutOfRange(p, offset, got.start, bounds.End)
+	if lim.GivenUp && offset <= ps.End && (!ps.Named || offset < ps.First) { // nothing below took effect
+		if offset = ps.First; !ps.Named {
+			return nil, nil
 		}
-		if err != nil {
+	}
+	if offset < min(ps.Start, ps.End) || offset > ps.End {
+		return nil, admission.OutOfRange(p, offset, min(ps.Start, ps.End), ps.End)
+	}
+	if lim.MaxBytes <= 0 {
+		lim.MaxBytes = defaultReadBytes
+	}
+	var out []byte
+	var last *stretch
+	for size := lim.MaxBytes; offset < ps.End && len(out) == 0; size = max(size, defaultReadBytes/16) {
+		batches, err := l.fetchNamed(ctx, p, offset, size, lim.GivenUp)
+		if err != nil || len(batches) == 0 {
 			return nil, err
 		}
-		l.cut(p, got.start)
-		var out []byte
-		next := offset
-		err = eachBatch(got.data, func(b record.Batch) error {
-			if b.LastOffset() < offset || b.BaseOffset >= bounds.End {
-				return nil
+		for _, b := range batches {
+			if b.BaseOffset >= ps.End {
+				return out, nil
 			}
-			shown, err := l.show(p, b)
-			if err == nil && (len(out) == 0 || len(out)+len(shown) <= maxBytes) {
-				out, next = append(out, shown...), b.LastOffset()+1
-			} else {
-				return errors.Join(err, errEnough)
+			if last, err = l.stretchOf(p, &ps, b, last); err != nil {
+				return nil, err
 			}
-			return nil
-		})
-		if err != nil && !errors.Is(err, errEnough) {
-			return nil, err
+			var shown []byte
+			if last != nil && b.LastOffset() >= offset {
+				if shown, err = show(b, last.ref, max(l.start(p), ps.First), ps.End); err != nil {
+					return nil, err
+				}
+			}
+			if len(out) > 0 && len(out)+len(shown) > lim.MaxBytes {
+				return out, nil
+			}
+			out, offset = append(out, shown...), b.LastOffset()+1
 		}
-		if len(out) > 0 {
-			return out, nil
-		}
-		if next == offset {
-			return nil, errs.New(errs.Corrupt, "the cluster gives nothing of %s from offset %d, %s names records up to %d", from.topic, offset, CommitsTopic, bounds.End)
-		}
-		offset = next
 	}
-	return nil, nil
+	return out, nil
 }
 
-var errEnough = errors.New("enough")
-
-// cut notes the first offset that the cluster keeps of a partition.
-func (l *Log) cut(p log.Partition, start int64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if ps := l.mu.index.partitions[p]; ps != nil && start > ps.start {
-		ps.start = start
-	}
+// isOwn reports whether a batch is one that this log wrote since the partition's topic was declared.
+func (l *Log) isOwn(ps *partition, b record.Batch) bool {
+	return b.BaseOffset >= ps.Adopted && l.ours(b)
 }
 
-// show gives a batch of the cluster as this log's readers see it; nothing when it is not ordered.
-func (l *Log) show(p log.Partition, b record.Batch) ([]byte, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	ps := l.mu.index.partitions[p]
-	switch {
-	case ps == nil:
-	case b.Control():
-		if s := at(ps.ends, b.BaseOffset); s != nil {
-			return endBatch(b, s.ref)
-		}
-	case l.mu.ours[b.ProducerID] && b.Transactional():
-		if at(ps.own, b.BaseOffset) != nil {
-			return plain(b, b.BaseOffset, b.LastOffset()+1)
-		}
-	case at(ps.foreign, b.BaseOffset) != nil:
-		return foreignBatch(b), nil
+// stretchOf finds what names a batch of the cluster; nil: nothing does. before is what named the last batch.
+func (l *Log) stretchOf(p log.Partition, ps *partition, b record.Batch, before *stretch) (*stretch, error) {
+	c := classForeign
+	if b.Control() {
+		c = classMarker
+	} else if l.isOwn(ps, b) {
+		c = classOwn
 	}
-	return nil, nil
+	if before != nil && classesOf(&before.ref)[0] == c && b.LastOffset() < before.end() {
+		return before, nil
+	}
+	return l.index.at(p, c, b.LastOffset())
+}
+
+// show returns the records of a batch that r names, from one offset to before another, as readers get them.
+func show(b record.Batch, r ref, from, to int64) ([]byte, error) {
+	switch r.kind {
+	case refCommit, refAbort, refPiecesMarker:
+		marker, err := endBatch(r, b)
+		return marker.Batch, err
+	case refUnreadable:
+		return unreadableBatch(b)
+	case refPiece:
+		b.BaseSequence = 0
+		return cut(b, from, to, log.TxnProducer{ID: r.producer})
+	case refForeign:
+		return cut(b, from, to, producerOf(b))
+	}
+	return cut(b, from, to, log.NoProducer)
 }
 
 // ReadFrom: see log.Log.
@@ -146,26 +155,25 @@ func (l *Log) ReadFrom(ctx context.Context, after log.Position, maxBytes int) ([
 	if maxBytes <= 0 {
 		maxBytes = defaultReadBytes
 	}
+	if err := checkEpoch(after); err != nil {
+		return nil, err
+	}
 	for {
 		l.mu.RLock()
-		if !l.holdsLocked(after) {
-			l.mu.RUnlock()
-			return nil, errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, after)
-		}
-		end := uint64(len(l.mu.index.commits))
-		if after.Sequence < end {
-			if n := uint64(len(l.mu.tail)); n > 0 && after.Sequence >= end-n {
-				out := takeTail(l.mu.tail[after.Sequence-(end-n):], maxBytes)
-				l.mu.RUnlock()
-				return out, nil
-			}
-			to := min(end, after.Sequence+historyEntries)
-			commits := l.mu.index.commits[after.Sequence:to:to]
-			l.mu.RUnlock()
-			return l.readHistory(ctx, commits, maxBytes)
+		end, n := l.mu.Sequence, uint64(len(l.mu.tail))
+		if after.Sequence < end && after.Sequence >= end-n {
+			defer l.mu.RUnlock()
+			return takeTail(l.mu.tail[after.Sequence-(end-n):], maxBytes), nil
 		}
 		changed, stopped := l.mu.changed, l.mu.stopped
 		l.mu.RUnlock()
+		if after.Sequence < end {
+			commits, err := l.index.commits(after.Sequence, min(end-n, after.Sequence+uint64(min(maxBytes, historyEntries))))
+			if err != nil {
+				return nil, err
+			}
+			return l.readHistory(ctx, commits, maxBytes)
+		}
 		if stopped != nil {
 			return nil, stopped
 		}
@@ -189,38 +197,37 @@ func takeTail(tail []*log.Entry, maxBytes int) []log.Entry {
 	return out
 }
 
-// window is a piece of a partition, so that the next append of it need not be asked for.
+// window is the fetched batches of a partition from an offset on, so that the next append of it need not be asked for.
 type window struct {
-	data []byte
-	next int64 // offset behind it
+	from    int64
+	batches []record.Batch
 }
 
-func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) ([]log.Entry, error) {
-	var out []log.Entry
-	windows := map[log.Partition]*window{}
-	size := 0
+// history reads appends from the cluster.
+type history struct {
+	log     *Log
+	windows map[log.Partition]*window
+	bytes   int // of one fetch
+}
+
+func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (out []log.Entry, err error) {
+	h := history{log: l, windows: map[log.Partition]*window{}}
+	for _, c := range commits {
+		for _, r := range c.refs {
+			h.windows[r.partition] = &window{}
+		}
+	}
+	h.bytes = max(min(maxBytes, fetchBytes)/(len(h.windows)+1), leastScan)
+	size := int64(0)
 	for i := range commits {
 		c := &commits[i]
 		e := log.Entry{Position: c.position, Term: 1, Index: c.position.Sequence, Time: unixNano(c.time), Txn: c.txn}
 		for _, r := range c.refs {
-			if r.count == 0 {
-				continue
-			}
-			pb, err := l.readRef(ctx, r, windows)
-			if errors.Is(err, log.ErrUnknownPartition) || errors.Is(err, log.ErrOffsetOutOfRange) {
-				e.Thinned = true
-				continue
-			}
-			if err != nil {
+			if err := h.add(ctx, &e, r); err != nil {
 				return nil, err
 			}
-			if r.kind == refCommit {
-				e.Commits = append(e.Commits, log.TxnRange{Partition: r.partition, Producer: r.producer, First: r.first, Marker: r.base})
-			}
-			size += len(pb.Batch)
-			e.Batches = append(e.Batches, pb)
 		}
-		if len(out) > 0 && size > maxBytes {
+		if size += entryBytes(&e); len(out) > 0 && size > int64(maxBytes) {
 			break
 		}
 		out = append(out, e)
@@ -228,165 +235,73 @@ func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (
 	return out, nil
 }
 
-// readRef reads the batches of a part of an append.
-func (l *Log) readRef(ctx context.Context, r ref, windows map[log.Partition]*window) (pb log.PartitionBatch, err error) {
-	pb = log.PartitionBatch{Partition: r.partition, BaseOffset: r.base, Records: int32(r.count)}
-	l.mu.RLock()
-	from, ok := l.placeLocked(r.partition)
-	l.mu.RUnlock()
-	if !ok {
-		return pb, admission.UnknownPartition(r.partition)
+// add reads one part of an append into its entry, as far as the cluster has it.
+func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
+	ps, _, err := h.log.state(r.partition)
+	if r.count == 0 || err != nil {
+		e.Purged = e.Purged || r.count > 0
+		return nil
 	}
-	for next := r.base; next < r.end(); {
-		w := windows[r.partition]
-		if w == nil || !w.holds(next) {
-			got, err := l.cluster.fetchOne(ctx, from, next, false, fetchBytes)
-			if errors.Is(err, kerr.OffsetOutOfRange) || errors.Is(err, kerr.UnknownTopicOrPartition) {
-				return pb, admission.OutOfRange(r.partition, next, got.start, got.end)
-			}
-			if err != nil {
-				return pb, err
-			}
-			w = &window{data: got.data, next: next}
-			if err := eachBatch(got.data, func(b record.Batch) error { w.next = b.LastOffset() + 1; return nil }); err != nil {
-				return pb, err
-			}
-			if w.next == next {
-				if r.kind == refForeign {
-					return pb, nil // compacted away to its end
+	pb := log.PartitionBatch{Partition: r.partition, BaseOffset: r.base, Records: int32(r.count)}
+	if r.kind != refPiecesEnd {
+		pb.Batch, err = h.read(ctx, r, &ps)
+	}
+	if errors.Is(err, log.ErrUnknownPartition) {
+		e.Purged = true
+		return nil
+	}
+	want := r.records
+	switch r.kind {
+	case refCommit, refAbort, refPiecesEnd:
+		if want = 0; err == nil && len(pb.Batch) == 0 { // __commits has all that a marker says
+			pb, err = endBatch(r, record.Batch{})
+		}
+		if r.kind != refAbort {
+			e.Commits = append(e.Commits, r.txnRange())
+		}
+	case refOwn, refOwnAhead, refPiece:
+		want = r.count
+	}
+	if cut := h.log.start(r.partition) > r.base; countRecords(pb.Batch) < want || cut && r.kind == refForeign {
+		e.Thinned = true
+		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut, Own: r.own()})
+	}
+	if len(pb.Batch) > 0 {
+		e.Batches = append(e.Batches, pb)
+	}
+	return err
+}
+
+// read returns the batches that a ref names.
+func (h *history) read(ctx context.Context, r ref, ps *partition) (out []byte, err error) {
+	w, marker := h.windows[r.partition], r.kind == refCommit || r.kind == refAbort
+	for next := max(r.base, ps.Start); next < r.end(); {
+		for len(w.batches) > 0 && w.batches[0].LastOffset() < next {
+			w.from, w.batches = w.batches[0].LastOffset()+1, w.batches[1:]
+		}
+		if len(w.batches) == 0 || next < w.from {
+			w.batches, err = h.log.fetchNamed(ctx, r.partition, next, h.bytes, true)
+			if errors.Is(err, log.ErrOffsetOutOfRange) {
+				if start := h.log.start(r.partition); start > next {
+					next = start
+					continue
 				}
-				return pb, errs.New(errs.Corrupt, "the cluster gives nothing of %s from offset %d, which %s names", from.topic, next, CommitsTopic)
+				return out, nil
 			}
-			windows[r.partition] = w
-		}
-		err := eachBatch(w.data, func(b record.Batch) error {
-			if b.LastOffset() < next || b.BaseOffset >= r.end() {
-				return nil
+			if w.from = next; err != nil || len(w.batches) == 0 {
+				return out, err
 			}
-			p, err := l.piece(b, r)
-			pb.Batch = append(pb.Batch, p...)
-			return err
-		})
-		if err != nil {
-			return pb, err
-		}
-		next = w.next
-	}
-	return pb, nil
-}
-
-// holds reports whether the window has a batch with an offset.
-func (w *window) holds(offset int64) bool {
-	if len(w.data) < record.HeaderSize || offset >= w.next {
-		return false
-	}
-	b, err := record.ParseHeader(w.data)
-	return err == nil && b.BaseOffset <= offset
-}
-
-// piece gives what of a batch of the cluster belongs to a ref.
-func (l *Log) piece(b record.Batch, r ref) ([]byte, error) {
-	l.mu.RLock()
-	ours := l.mu.ours[b.ProducerID] && b.Transactional()
-	l.mu.RUnlock()
-	switch {
-	case r.kind == refCommit || r.kind == refAbort:
-		return endBatch(b, r)
-	case b.Control():
-	case r.own():
-		return plain(b, r.base, r.end())
-	case !ours:
-		return foreignBatch(b), nil
-	}
-	return nil, nil
-}
-
-// PositionOf: see log.Log.
-func (l *Log) PositionOf(p log.Partition, offset int64) (log.Position, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if _, ok := l.placeLocked(p); !ok {
-		return log.Position{}, admission.UnknownPartition(p)
-	}
-	ps := l.mu.index.partitions[p]
-	if ps == nil {
-		return log.Position{}, nil
-	}
-	if offset < ps.start {
-		return log.Position{}, admission.OutOfRange(p, offset, ps.start, ps.end)
-	}
-	if s := ps.last(offset); s > 0 {
-		return log.Position{Epoch: epoch, Sequence: s}, nil
-	}
-	return log.Position{}, nil
-}
-
-// EndAt: see log.Log. A record of ours may stand behind one of another producer that was ordered later.
-func (l *Log) EndAt(p log.Partition, at log.Position) (int64, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if _, ok := l.placeLocked(p); !ok {
-		return 0, admission.UnknownPartition(p)
-	}
-	ps := l.mu.index.partitions[p]
-	if ps == nil {
-		return 0, nil
-	}
-	return ps.endAt(at.Sequence), nil
-}
-
-// PositionAt: see log.Log.
-func (l *Log) PositionAt(t time.Time) (log.Position, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	cs := l.mu.index.commits
-	n := sort.Search(len(cs), func(i int) bool { return cs[i].time > t.UnixNano() })
-	if n == 0 {
-		return log.Position{}, nil
-	}
-	return cs[n-1].position, nil
-}
-
-// OffsetForTime: see log.Log. The cluster says where to begin looking; what it counts may be no record of this log.
-func (l *Log) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int64, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	defer cancel()
-	bounds, err := l.Bounds(p)
-	if err != nil {
-		return 0, 0, err
-	}
-	l.mu.RLock()
-	from, _ := l.placeLocked(p)
-	l.mu.RUnlock()
-	all, err := l.cluster.admin.ListOffsetsAfterMilli(ctx, max(ms, 0), from.topic)
-	if err == nil {
-		err = all.Error()
-	}
-	if err != nil {
-		return 0, 0, err
-	}
-	begin, ok := all.Lookup(from.topic, from.partition)
-	if !ok || begin.Timestamp < 0 {
-		return -1, -1, nil // kadm gives the end when there is none
-	}
-	var it record.Iterator
-	r := record.NewReader(l, p, max(begin.Offset, bounds.Start), bounds.End)
-	for r.Next(ctx) {
-		b := r.Batch()
-		if b.Control() {
 			continue
 		}
-		if err := it.Reset(b); err != nil {
-			return 0, 0, err
-		}
-		for it.Next() {
-			if one := it.Record(); r.Within(one.Offset) && one.Timestamp >= ms {
-				return one.Offset, one.Timestamp, nil
+		b := w.batches[0]
+		if b.BaseOffset < r.end() && b.Control() == marker && (marker || h.log.isOwn(ps, b) == r.own()) {
+			shown, err := show(b, r, next, r.end())
+			if err != nil {
+				return nil, err
 			}
+			out = append(out, shown...)
 		}
-		if it.Err() != nil {
-			return 0, 0, it.Err()
-		}
+		next = b.LastOffset() + 1
 	}
-	return -1, -1, r.Err()
+	return out, nil
 }

@@ -4,394 +4,415 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// scanWait is how long a fetch waits for news, and so how late a new topic may be scanned first.
-const scanWait = 200 * time.Millisecond
+const (
+	// scanWait is how long a fetch waits for news, and so how late a new topic may be scanned first. backlogWait replaces it while a
+	// partition will soon have room for more.
+	scanWait    = 200 * time.Millisecond
+	backlogWait = 5 * time.Millisecond
+	// scanBytes is about what all partitions together hold of fetched records, and leastScan what each one may hold.
+	scanBytes = int(32 * limit.MiB)
+	leastScan = int(64 * limit.KiB)
+	// faultPause is the time between two fetches of a partition that fails.
+	faultPause = 250 * time.Millisecond
+	noFence    = math.MaxInt64
+)
 
-// scanner finds the records that other clients produce and orders them. It belongs to one goroutine.
+// scanner fetches the partitions that other clients may write, for the writer to order.
 type scanner struct {
-	log   *Log
-	scans int
-	// commits is how far CommitsTopic is watched for the records of another writer.
-	commits int64
-	at      map[log.Partition]*scan
+	log  *Log
+	wake chan struct{} // capacity 1: there may be more to fetch
+	mu   struct {
+		sync.Mutex
+		scans   map[log.Partition]*scan
+		written int64 // the end of the last batch of __commits that has records
+	}
 }
 
-// scan is how far a partition is scanned; it is ahead of the index by what is queued.
+// scan is one partition between the cluster and the writer.
 type scan struct {
-	next int64
-	open map[int64]int64 // foreign transactions that go on: first offset by producer
+	partition log.Partition
+	topic     binding
+	adopted   int64
+	inbox     // guarded by the scanner
+	cursor    // the writer's
 }
 
-func (s *scanner) run(ctx context.Context) error {
-	for ctx.Err() == nil {
-		parts, commits := s.partitions()
-		byBroker := map[int32]map[place]int64{}
-		for at, offset := range commits {
-			broker, err := s.log.cluster.leader(ctx, at)
-			if err != nil {
-				s.log.cluster.forget()
-				continue // the committer finds out when it lasts
+// inbox is what has been fetched of a partition.
+type inbox struct {
+	arrivals []arrival
+	bytes    int
+	fetched  int64 // the next offset to ask for
+	high     int64 // the high watermark at the last fetch
+	foreign  int64 // the end of the last arrival that is not ours
+	seen     bool  // it was fetched since the start
+	// current is the last time when the partition was fetched to its end.
+	current time.Time
+	// err is the fault of the fetches from since on. The next one is due at retry.
+	err          error
+	since, retry time.Time
+}
+
+// arrival is a fetched batch, or offsets without records.
+type arrival struct {
+	record.Batch // without Bytes: offsets only
+	base, end    int64
+	what         arrivalKind
+	at           time.Time // of the fetch
+	// unread is for how long, at most, the records of a gap were in the cluster.
+	unread time.Duration
+}
+
+type arrivalKind byte
+
+const (
+	arrivedForeign arrivalKind = iota
+	arrivedOwn
+	arrivedUnreadable
+	arrivedCut       // the partition begins behind these offsets
+	arrivedCompacted // these offsets, or some of the next batch's, have no records
+	arrivedTruncated // the partition ends below what was read
+)
+
+// follow brings the scans in line with the log's topics.
+func (s *scanner) follow() {
+	l := s.log
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	scans := map[log.Partition]*scan{}
+	for id, t := range l.mu.topics.ByID {
+		for i := int32(0); i < t.Partitions && !t.Internal; i++ {
+			p, b := log.Partition{Topic: id, Index: i}, l.bindingLocked(id)
+			if scans[p] = s.mu.scans[p]; scans[p] == nil || scans[p].topic != b {
+				ps := l.mu.partition(p)
+				scans[p] = &scan{partition: p, topic: b, adopted: ps.Adopted, cursor: newCursor(ps),
+					inbox: inbox{fetched: ps.Mark, current: unixNano(l.mu.Time)}}
 			}
-			if byBroker[broker] == nil {
-				byBroker[broker] = map[place]int64{}
-			}
-			byBroker[broker][at] = offset
 		}
-		var mu sync.Mutex
-		var wg sync.WaitGroup
-		var all []fetched
-		for broker, from := range byBroker {
+	}
+	s.mu.scans = scans
+	signal(s.wake)
+}
+
+// reset begins again at what is durable.
+func (s *scanner) reset() {
+	s.mu.Lock()
+	s.mu.scans = nil
+	s.mu.Unlock()
+	s.follow()
+}
+
+func (s *scanner) get(p log.Partition) *scan {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.scans[p]
+}
+
+// of returns the scans of topics; without topics, all.
+func (s *scanner) of(topics ...log.TopicID) (out []*scan) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(topics) == 0 {
+		return slices.Collect(maps.Values(s.mu.scans))
+	}
+	for _, id := range topics {
+		for p := (log.Partition{Topic: id}); s.mu.scans[p] != nil; p.Index++ {
+			out = append(out, s.mu.scans[p])
+		}
+	}
+	return out
+}
+
+// state returns a copy of a scan's inbox.
+func (s *scanner) state(c *scan) inbox {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return c.inbox
+}
+
+// watched is how far __commits has records.
+func (s *scanner) watched() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.written
+}
+
+// lagging reports whether the cluster has more than was fetched.
+func (in *inbox) lagging() bool { return in.high > in.fetched }
+
+// run keeps a fetch open at each broker until ctx ends.
+func (s *scanner) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	busy, done := map[int32]bool{}, make(chan int32)
+	again := time.NewTicker(scanWait)
+	defer again.Stop()
+	for {
+		wanted, wait := s.wanted()
+		for broker, scans := range s.byLeader(ctx, wanted) {
+			if busy[broker] {
+				continue
+			}
+			busy[broker] = true
 			wg.Go(func() {
-				got, err := s.log.cluster.fetch(ctx, broker, from, false, scanWait, fetchBytes)
-				mu.Lock()
-				defer mu.Unlock()
-				if err != nil {
-					s.log.cluster.forget()
-					return
+				_ = s.fetch(ctx, s.log.cluster.poller, broker, scans, wait) // each scan keeps its fault
+				select {
+				case done <- broker:
+				case <-ctx.Done():
 				}
-				all = append(all, got...)
 			})
 		}
-		wg.Wait()
-		if len(all) == 0 {
-			select {
-			case <-ctx.Done():
-			case <-time.After(retryPause):
-			}
-		}
-		for _, got := range all {
-			err := s.take(ctx, parts[got.place], got)
-			if errors.Is(err, errRefused) {
-				break // and what was ordered with it: begin again where the log is
-			}
-			if err != nil {
-				return err
-			}
+		select {
+		case broker := <-done:
+			delete(busy, broker)
+		case <-s.wake:
+		case <-again.C:
+		case <-ctx.Done():
+			return
 		}
 	}
-	return nil
 }
 
-// partitions are those to be scanned, and where; CommitsTopic too, for the records of another writer.
-func (s *scanner) partitions() (map[place]log.Partition, map[place]int64) {
-	l := s.log
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if s.at == nil || s.scans != l.mu.scans {
-		s.at, s.scans = map[log.Partition]*scan{}, l.mu.scans
+// room is how many bytes one partition may hold. The caller holds mu.
+func (s *scanner) room() int { return min(max(scanBytes/(len(s.mu.scans)+1), leastScan), fetchBytes) }
+
+// wanted returns the scans that have room, with that of __commits, and how long their fetch may wait.
+func (s *scanner) wanted() (out []*scan, wait time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out, wait = []*scan{s.log.commits}, scanWait
+	now := time.Now()
+	if now.Before(s.log.commits.retry) {
+		out = nil
 	}
-	parts, from := map[place]log.Partition{}, map[place]int64{l.opts.commitsPlace(): s.commits}
-	for id, t := range l.mu.topics.ByID {
-		if t.Internal {
+	for _, c := range s.mu.scans {
+		switch {
+		case now.Before(c.retry):
+		case c.bytes >= s.room():
+			wait = backlogWait
+		default:
+			if out = append(out, c); !c.seen && c.err == nil {
+				wait = 0
+			}
+		}
+	}
+	return out, wait
+}
+
+// byLeader groups scans by the brokers that have their partitions. Those without one keep the fault.
+func (s *scanner) byLeader(ctx context.Context, scans []*scan) map[int32][]*scan {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	out := map[int32][]*scan{}
+	for _, c := range scans {
+		broker, err := s.log.cluster.leader(ctx, place{c.topic.Name, c.partition.Index})
+		if err != nil {
+			s.fail(c, err)
 			continue
 		}
-		for i := range t.Partitions {
-			p := log.Partition{Topic: id, Index: i}
-			at := s.at[p]
-			if at == nil {
-				ps := l.mu.index.partition(p)
-				at = &scan{next: ps.mark, open: maps.Clone(ps.open)}
-				s.at[p] = at
-			}
-			if ps := l.mu.index.partition(p); ps.queued == 0 && len(at.open) == 0 && ps.mark > at.next {
-				at.next = ps.mark // ours, with nothing between
-			}
-			there := place{l.opts.clusterTopic(t.Name), i}
-			parts[there], from[there] = p, at.next
-		}
+		out[broker] = append(out[broker], c)
 	}
-	return parts, from
+	return out
 }
 
-// watch ends this log when another node has become the writer: an idle one would go on reading what is no longer the newest.
-func (s *scanner) watch(got fetched) error {
-	if got.err != nil {
-		s.log.cluster.forget()
-		return nil
+func (s *scanner) fail(c *scan, err error) {
+	if isUnknown(err) {
+		signal(s.log.look)
 	}
-	return eachBatch(got.data, func(b record.Batch) error {
-		s.commits = max(s.commits, b.LastOffset()+1)
-		s.log.mu.RLock()
-		defer s.log.mu.RUnlock()
-		if !s.log.mu.ours[b.ProducerID] || !b.Control() && b.ProducerEpoch > s.log.mu.epoch {
-			return fencedError(s.log.opts.transactionalID(), errs.New(errs.Conflict, "its epoch is %d", b.ProducerEpoch))
-		}
-		return nil
-	})
+	s.log.cluster.forget(c.topic.Name)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.err == nil {
+		c.since = time.Now()
+	}
+	c.err, c.retry = err, time.Now().Add(faultPause)
+	signal(s.log.queue.wake)
 }
 
-// take orders what a fetch gave of a partition. Errors: errRefused.
-func (s *scanner) take(ctx context.Context, p log.Partition, got fetched) error {
-	if got.place == s.log.opts.commitsPlace() {
-		return s.watch(got)
+// poll fetches scans now, without waiting for news. A scan without room only learns its end.
+func (s *scanner) poll(ctx context.Context, scans []*scan) error {
+	var wg sync.WaitGroup
+	for broker, some := range s.byLeader(ctx, scans) {
+		wg.Go(func() { _ = s.fetch(ctx, s.log.cluster.client, broker, some, 0) })
 	}
-	at := s.at[p]
-	if errors.Is(got.err, kerr.OffsetOutOfRange) && got.start > at.next {
-		at.next = got.start // the cluster has given up what nobody has read
-		s.log.cut(p, got.start)
-		return nil
-	}
-	if got.err != nil {
-		s.log.cluster.forget()
-		return nil
-	}
-	run := &foreignRun{partition: p}
-	flush := func() error {
-		err := s.order(ctx, run)
-		run = &foreignRun{partition: p}
-		return err
-	}
-	err := eachBatch(got.data, func(b record.Batch) error {
-		if b.LastOffset() < at.next {
-			return nil
-		}
-		defer func() { at.next = b.LastOffset() + 1 }()
-		s.log.mu.RLock()
-		ours := s.log.mu.ours[b.ProducerID] && (b.Transactional() || b.Control())
-		s.log.mu.RUnlock()
-		switch first, open := at.open[b.ProducerID]; {
-		case ours:
-			return nil
-		case b.Control() && !open:
-			return nil // of a transaction that wrote nothing here that is kept
-		case b.Control():
-			delete(at.open, b.ProducerID)
-			if err := flush(); err != nil {
-				return err
-			}
-			return s.orderEnd(ctx, p, b, first)
-		}
-		if len(run.data) > 0 && (run.transactional() || b.Transactional()) {
-			if err := flush(); err != nil {
-				return err
-			}
-		}
-		if _, open := at.open[b.ProducerID]; b.Transactional() && !open {
-			at.open[b.ProducerID] = b.BaseOffset
-			run.opens = []opening{{b.ProducerID, b.BaseOffset}}
-		}
-		run.add(b)
-		return nil
-	})
-	if err == nil {
-		err = flush()
-	}
-	if err != nil {
-		return err
-	}
-	s.log.cut(p, got.start)
-	s.log.mu.Lock()
-	defer s.log.mu.Unlock()
-	if s.scans == s.log.mu.scans {
-		ps := s.log.mu.index.partition(p)
-		ps.scanned = max(ps.scanned, at.next)
-	}
-	return nil
-}
-
-// foreignRun is batches of other producers that stand together: plain ones, or one of a transaction.
-type foreignRun struct {
-	partition log.Partition
-	base, end int64
-	data      []byte
-	plain     []byte // those that take effect at once
-	opens     []opening
-}
-
-func (r *foreignRun) transactional() bool { return len(r.plain) == 0 }
-
-func (r *foreignRun) add(b record.Batch) {
-	if len(r.data) == 0 {
-		r.base = b.BaseOffset
-	}
-	p := foreignBatch(b)
-	r.data, r.end = append(r.data, p...), b.LastOffset()+1
-	if !b.Transactional() {
-		r.plain = append(r.plain, p...)
-	}
-}
-
-// order gives a run its Position, through the topic's hook when it has one.
-func (s *scanner) order(ctx context.Context, r *foreignRun) error {
-	if len(r.data) == 0 {
-		return nil
-	}
-	ref := ref{kind: refForeign, partition: r.partition, base: r.base, count: r.end - r.base, opens: r.opens}
-	batch := func(data []byte) []log.PartitionBatch {
-		return []log.PartitionBatch{{Partition: r.partition, Batch: data, BaseOffset: r.base, Records: int32(r.end - r.base)}}
-	}
-	submit := func(a log.Append) (*log.Ticket, error) {
-		return s.submit(ctx, log.Entry{Txn: a.Txn, Batches: batch(r.data), Attachment: a.Attachment}, ref)
-	}
-	if hook := s.log.hooks.Get(r.partition.Topic); hook != nil && len(r.plain) > 0 {
-		called := false
-		_, err := hook(ctx, log.Append{Batches: batch(r.plain)}, func(a log.Append) (*log.Ticket, error) {
-			called = true
-			return submit(a)
-		})
-		if called {
+	wg.Wait()
+	for _, c := range scans {
+		if err := s.state(c).err; err != nil {
 			return err
 		}
-		// The hook refuses what the cluster has acknowledged: it is ordered all the same, and its relation rejects it.
 	}
-	_, err := submit(log.Append{})
+	return ctx.Err()
+}
+
+// fetch asks one broker once, and puts what it returns into the inboxes.
+func (s *scanner) fetch(ctx context.Context, via brokers, broker int32, scans []*scan, wait time.Duration) error {
+	asks := make([]ask, len(scans))
+	s.mu.Lock()
+	for i, c := range scans {
+		asks[i] = ask{topic: c.topic, partition: c.partition.Index, offset: c.fetched, maxBytes: int32(max(s.room()-c.bytes, 1))}
+	}
+	s.mu.Unlock()
+	at := time.Now()
+	got, err := s.log.cluster.fetch(ctx, via, broker, asks, false, wait)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	for i, c := range scans {
+		fault := err
+		if err == nil {
+			fault = s.put(c, asks[i].offset, got[i], at)
+		}
+		if fault != nil {
+			s.fail(c, fault)
+		}
+	}
 	return err
 }
 
-// orderEnd gives the end of a foreign transaction its Position: its records take effect with it.
-func (s *scanner) orderEnd(ctx context.Context, p log.Partition, b record.Batch, first int64) error {
+// put takes in what a fetch from an offset returned.
+func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
+	arrivals, err := s.classify(c, from, got)
+	if err != nil && len(arrivals) == 0 {
+		return err
+	}
+	if c != s.log.commits {
+		s.log.cut(c.partition, got.start)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	news := !c.seen || c.err != nil
+	c.seen, c.err, c.high = true, nil, max(c.high, got.end)
+	for _, a := range arrivals {
+		if a.end <= c.fetched && a.what != arrivedTruncated && (a.end > a.base || a.base < c.fetched) || c.bytes >= 2*s.room() {
+			continue
+		}
+		if c.fetched = max(c.fetched, a.end); c == s.log.commits {
+			if a.Bytes != nil && !a.Control() {
+				s.mu.written, news = a.end, true
+			}
+			continue
+		}
+		if a.what != arrivedOwn {
+			c.foreign = a.end
+		}
+		a.at, a.unread = at, at.Sub(c.current)
+		c.arrivals, c.bytes, news = append(c.arrivals, a), c.bytes+len(a.Bytes), true
+	}
+	if !c.lagging() {
+		c.current = at
+	}
+	if errors.Is(got.err, kerr.OffsetOutOfRange) {
+		c.retry = at.Add(faultPause)
+	}
+	if news {
+		signal(s.log.queue.wake)
+	}
+	return nil
+}
+
+// classify turns a fetch from an offset into arrivals.
+func (s *scanner) classify(c *scan, from int64, got fetched) (out []arrival, err error) {
+	switch {
+	case errors.Is(got.err, kerr.OffsetOutOfRange) && got.start > from:
+		return []arrival{{base: from, end: got.start, what: arrivedCut}}, nil
+	case errors.Is(got.err, kerr.OffsetOutOfRange) && got.end < from:
+		return []arrival{{base: got.end, end: from, what: arrivedTruncated}}, nil
+	case got.err != nil:
+		return nil, got.err
+	}
+	batches, err := wholeBatches(got.data)
 	var it record.Iterator
-	commit := false
-	if err := it.Reset(b); err == nil && it.Next() {
-		k := it.Record().Key
-		commit = len(k) >= 4 && k[3] == 1
-	}
-	r := ref{kind: refAbort, partition: p, base: b.BaseOffset, count: 1, producer: b.ProducerID, first: first}
-	if commit {
-		r.kind = refCommit
-	}
-	data, err := endBatch(b, r)
-	if err != nil {
-		return err
-	}
-	e := log.Entry{Batches: []log.PartitionBatch{{Partition: p, Batch: data, BaseOffset: r.base, Records: 1}}}
-	if commit {
-		e.Commits = []log.TxnRange{{Partition: p, Producer: r.producer, First: first, Marker: r.base}}
-	}
-	submit := func() (*log.Ticket, error) { return s.submit(ctx, e, r) }
-	hook := s.log.hooks.Txn()
-	if !commit || hook == nil || s.log.hooks.Get(p.Topic) == nil {
-		_, err := submit()
-		return err
-	}
-	batches, err := s.transaction(ctx, r)
-	if err != nil {
-		return err
-	}
-	called := false
-	_, err = hook(ctx, batches, func() (*log.Ticket, error) {
-		called = true
-		return submit()
-	})
-	if !called && err != nil {
-		_, err = submit()
-	}
-	return err
-}
-
-// transaction reads the records of a foreign transaction from the cluster: they need not be ordered yet. It waits while the cluster
-// does not answer; what has been removed of them is left out.
-func (s *scanner) transaction(ctx context.Context, r ref) (out []log.PartitionBatch, err error) {
-	s.log.mu.RLock()
-	from, _ := s.log.placeLocked(r.partition)
-	s.log.mu.RUnlock()
-	for next := r.first; next < r.base; {
-		got, err := s.log.cluster.fetchOne(ctx, from, next, false, fetchBytes)
+	for _, b := range batches {
+		a := arrival{Batch: b, base: max(b.BaseOffset, from), end: b.LastOffset() + 1}
 		switch {
-		case ctx.Err() != nil:
-			return nil, ctx.Err()
-		case errors.Is(err, kerr.OffsetOutOfRange) && got.start > next:
-			next = got.start
+		case a.end <= from:
 			continue
-		case errors.Is(err, kerr.UnknownTopicOrPartition):
-			return out, nil
-		case err != nil:
-			time.Sleep(retryPause)
-			continue
+		case b.BaseOffset >= c.adopted && s.log.ours(b):
+			a.what = arrivedOwn
+		case c != s.log.commits && !readable(&it, b):
+			a.what = arrivedUnreadable
 		}
-		before := next
-		err = eachBatch(got.data, func(b record.Batch) error {
-			if b.ProducerID == r.producer && b.Transactional() && !b.Control() && b.BaseOffset >= next && b.BaseOffset < r.base {
-				out = append(out, log.PartitionBatch{Partition: r.partition, Batch: foreignBatch(b), BaseOffset: b.BaseOffset, Records: b.Offsets()})
-			}
-			next = b.LastOffset() + 1
-			return nil
-		})
-		if err != nil {
-			return nil, err
+		if a.base > from || a.what != arrivedOwn && !b.Control() && b.Count < b.Offsets() {
+			out = append(out, arrival{base: from, end: a.base, what: arrivedCompacted})
 		}
-		if next == before {
-			break
-		}
+		out, from = append(out, a), a.end
 	}
-	return out, nil
+	return out, err
 }
 
-// submit orders one foreign entry.
-func (s *scanner) submit(ctx context.Context, e log.Entry, r ref) (*log.Ticket, error) {
-	l, q := s.log, &s.log.sequence
-	it := &item{entry: e, refs: []ref{r}, foreign: true}
-	for i := range e.Batches {
-		it.size += int64(len(e.Batches[i].Batch))
+// head returns a scan's first arrival that its cursor has not passed.
+func (s *scanner) head(c *scan) (a arrival, ok bool, in inbox) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(c.arrivals) > 0 {
+		if a = c.arrivals[0]; a.end > c.next || a.base == a.end && a.base >= c.next || a.what == arrivedTruncated {
+			return a, true, c.inbox
+		}
+		s.popLocked(c)
 	}
-	// It does not wait for room: a hook may hold a lock that others need to make room. One fetch is what it can go over.
-	if err := q.wait(ctx, func() bool { return true }); err != nil {
-		return nil, err
-	}
-	defer q.mu.Unlock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if s.scans != l.mu.scans {
-		return nil, errRefused
-	}
-	l.mu.index.partition(r.partition).queued++
-	q.placeLocked(it)
-	return it.ticket, nil
+	return arrival{}, false, c.inbox
 }
 
-// unordered gives the plain batches of other producers that stand below a batch of ours and will be ordered after it.
-func (l *Log) unordered(ctx context.Context, s *sending, group []*item) (out []record.Batch, err error) {
-	l.mu.RLock()
-	next := int64(0)
-	var foreign []stretch
-	if ps := l.mu.index.partitions[s.partition]; ps != nil {
-		next, foreign = ps.mark, ps.foreign[:len(ps.foreign):len(ps.foreign)]
+// pop removes a scan's first arrival.
+func (s *scanner) pop(c *scan) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.popLocked(c)
+}
+
+func (s *scanner) popLocked(c *scan) {
+	full := c.bytes >= s.room()
+	c.bytes -= len(c.arrivals[0].Bytes)
+	c.arrivals[0], c.arrivals = arrival{}, c.arrivals[1:]
+	if full && c.bytes < s.room() {
+		signal(s.wake)
 	}
-	l.mu.RUnlock()
-	var before []stretch // what the group orders before it
-	for _, it := range group {
-		if it == s.spans[0].item {
-			break
-		}
-		for _, r := range it.refs {
-			if it.foreign && r.partition == s.partition && r.kind == refForeign {
-				before = append(before, stretch{r, 0})
-			}
-		}
+}
+
+// passed moves a partition's cursor behind records of ours that are ordered. awaits says that their marker needs a note.
+func (s *scanner) passed(p log.Partition, end int64, awaits bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.mu.scans[p]; c != nil {
+		c.next, c.noted, c.afterOwn, c.awaits, c.fetched = end, end+1, true, awaits, max(c.fetched, end)
 	}
-	for next < s.base {
-		got, err := l.cluster.fetchOne(ctx, s.at, next, false, fetchBytes)
-		if errors.Is(err, kerr.OffsetOutOfRange) && got.start > next {
-			next = got.start
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		from := next
-		err = eachBatch(got.data, func(b record.Batch) error {
-			if b.BaseOffset < s.base && !b.Transactional() && !b.Control() && at(foreign, b.BaseOffset) == nil && at(before, b.BaseOffset) == nil {
-				out = append(out, b)
-			}
-			next = b.LastOffset() + 1
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-		if next == from {
-			break
+}
+
+// progress returns how far each partition is ordered. It is for the writer.
+func (s *scanner) progress() map[log.Partition]int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := map[log.Partition]int64{}
+	for p, c := range s.mu.scans {
+		if c.next > c.published {
+			out[p], c.published = c.next, c.next
 		}
 	}
-	return out, nil
+	return out
+}
+
+// behind reports whether an append to a partition must wait for its backlog. Errors: why it cannot be read. It is for the writer.
+func (s *scanner) behind(p log.Partition) (bool, error) {
+	c := s.get(p)
+	if c == nil {
+		return false, nil
+	}
+	in := s.state(c)
+	if err := s.log.unreadable(c.topic, in.err); err != nil {
+		return false, err
+	}
+	return in.err != nil || in.lagging() && in.high-in.fetched > 1 || c.hold != nil && c.hold.ready != nil, nil
 }

@@ -1,17 +1,22 @@
 package external
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -26,23 +31,83 @@ func checkSettings(t log.Topic) error {
 	return nil
 }
 
-// adopt looks at the settings of a topic that was in the cluster before this log. Errors: ErrInvalidTopic (its records must be
-// kept, and the cluster removes them).
-func (l *Log) adopt(ctx context.Context, t log.Topic) error {
-	name := l.opts.clusterTopic(t.Name)
-	settings, err := l.settings(ctx, name)
+// keeping are the settings of a topic whose records are never removed.
+var keeping = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+
+func keepHint(name string) string {
+	return "kafka-configs.sh --alter --entity-type topics --entity-name " + name + " --add-config cleanup.policy=delete,retention.ms=-1,retention.bytes=-1"
+}
+
+// config is the settings of a topic that this log creates: none that matters is left to the brokers' defaults.
+func (l *Log) config(t log.Topic, replicas int) map[string]string {
+	config := maps.Clone(keeping)
+	config["unclean.leader.election.enable"] = "false"
+	if replicas > 0 {
+		config["min.insync.replicas"] = strconv.Itoa(replicas/2 + replicas%2)
+	}
+	for name, v := range t.Config {
+		if v != "" {
+			config[name] = v
+		}
+	}
+	if keptWhole(&t) {
+		maps.Copy(config, keeping)
+	}
+	return config
+}
+
+// configure changes a topic's settings from those before to those after.
+func (l *Log) configure(ctx context.Context, name string, after, before map[string]string) error {
+	var changes []kadm.AlterConfig
+	for name, v := range after {
+		if before[name] != v {
+			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &v})
+		}
+	}
+	for name := range before {
+		if _, kept := after[name]; !kept {
+			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	resp, err := l.cluster.admin.AlterTopicConfigs(ctx, changes, name)
+	if err == nil && len(resp) == 1 {
+		err = resp[0].Err
+	}
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return errs.New(errs.Denied, "the Kafka cluster denies changing the settings of topic %s", name).WithHint("Allow AlterConfigs on it.")
+	}
+	if err != nil {
+		return errs.New(errs.Invalid, "%w: topic %q: %w", log.ErrInvalidConfig, name, err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.mu.settings[name]
+	changed := settingsOf(after)
+	s.cut, s.compact = changed.cut, changed.compact
+	l.mu.settings[name] = s
+	return nil
+}
+
+// adopt looks at the settings of a topic that another client has created. Errors: ErrInvalidTopic (its records must be kept, and
+// the cluster removes them).
+func (l *Log) adopt(ctx context.Context, t log.Topic, name string) error {
+	all, err := l.describe(ctx, name)
 	if err != nil {
 		return err
 	}
-	s := settings[name]
-	switch {
+	switch s, known := all[name]; {
+	case !known:
+		l.opts.Warn(fmt.Sprintf("the settings of topic %s are not known: allow DescribeConfigs on it", name))
 	case s.cut != "" && keptWhole(&t):
 		return errs.New(errs.Invalid, "%w: the cluster removes records of topic %q by time or size (%s): a table's records are its rows", log.ErrInvalidTopic, t.Name, s.cut).
 			WithHint("Let it keep them: kafka-configs.sh --alter --entity-type topics --entity-name %s --add-config retention.ms=-1,retention.bytes=-1", name)
 	case s.compact && keptWhole(&t):
-		l.opts.Warn(fmt.Sprintf("the cluster compacts topic %s: the table's rows are kept, what they were before is not", name))
+		l.opts.Warn(fmt.Sprintf("the cluster compacts topic %s: a new data directory needs a backup if the table rejects records or has constraints", name))
 	case s.cut != "" || s.compact:
-		l.opts.Warn(fmt.Sprintf("the cluster removes records of topic %s (%s): a view that is made later, or on a new data directory, is computed without them", name, s))
+		l.opts.Warn(fmt.Sprintf("the cluster removes records of topic %s (%s): a new data directory needs a backup", name, s))
 	}
 	return nil
 }
@@ -53,69 +118,44 @@ func keptWhole(t *log.Topic) bool {
 	return !cut && !compact
 }
 
-// warn tells what the settings of the cluster's topics, which others may change, take from what this log promises.
-func (l *Log) warn(ctx context.Context) {
-	l.warnOfPartitions(ctx)
-	commits := l.opts.clusterTopic(CommitsTopic)
-	names := []string{commits, l.opts.clusterTopic(log.CatalogTopic)}
-	for _, t := range l.mu.topics.ByID {
-		if !t.Internal && keptWhole(t) {
-			names = append(names, l.opts.clusterTopic(t.Name))
+// checkAtStart looks at all topics, corrects the cleanup policy of our own, and warns of weak durability.
+func (l *Log) checkAtStart(ctx context.Context) {
+	l.lookAtAll(ctx, true)
+	commits := l.opts.commitsPlace().topic
+	if s := l.settingsOf(commits); s.replicas == 1 {
+		l.opts.Warn("topic " + commits + " has one replica: what is acknowledged is lost with that broker's disk")
+	} else if s.insync == 1 {
+		l.opts.Warn("topic " + commits + " has min.insync.replicas=1: one broker's power cut can take what was acknowledged")
+	}
+	claims, _ := l.claims(ctx, l.opts.clusterTopic(claimsTopic))
+	var unclaimed []binding
+	for _, t := range l.Topics() {
+		b, _ := l.binding(log.Partition{Topic: t.ID})
+		if !b.Made || l.writable(t.ID) != nil {
+			continue
+		}
+		if claims[b.Name] == nil {
+			unclaimed = append(unclaimed, b)
+		}
+		// An earlier release left the policy of streams to the brokers.
+		if _, compact := t.Cleanup(); l.settingsOf(b.Name).compact && !compact && !keptWhole(&t) {
+			l.opts.Warn(fmt.Sprintf("the cluster compacts topic %s, whose records are all needed: its cleanup.policy is corrected", b.Name))
+			if err := l.configure(ctx, b.Name, l.config(t, 0), nil); err != nil {
+				l.opts.Warn(err.Error())
+			}
 		}
 	}
-	slices.Sort(names)
-	settings, err := l.settings(ctx, names...)
-	if err != nil {
-		l.opts.Warn(err.Error())
-		return
-	}
-	if s := settings[commits]; s.insync < 2 {
-		l.opts.Warn(fmt.Sprintf("topic %s has min.insync.replicas=%d: one broker's power cut can take what was acknowledged", commits, s.insync))
-	}
-	for _, name := range names {
-		if s := settings[name]; s.cut != "" {
-			l.opts.Warn(fmt.Sprintf("the cluster removes records of topic %s by time or size (%s), which must be kept: set retention.ms=-1 and retention.bytes=-1", name, s.cut))
-		}
-	}
-}
-
-// warnOfPartitions tells of topics that are not replicated, have gone, or have partitions that nobody here reads.
-func (l *Log) warnOfPartitions(ctx context.Context) {
-	commits := l.opts.clusterTopic(CommitsTopic)
-	partitions := map[string]int{commits: 1}
-	for _, t := range l.mu.topics.ByID {
-		if !t.Internal {
-			partitions[l.opts.clusterTopic(t.Name)] = int(t.Partitions)
-		}
-	}
-	names := slices.Sorted(maps.Keys(partitions))
-	all, err := l.cluster.admin.Metadata(ctx, names...)
-	if err != nil {
-		l.opts.Warn(fmt.Sprintf("the Kafka cluster does not tell the partitions of topics: %v", err))
-		return
-	}
-	for _, p := range all.Topics[commits].Partitions {
-		if len(p.Replicas) < 2 {
-			l.opts.Warn("topic " + commits + " has one replica: what is acknowledged is lost with that broker's disk")
-			break
-		}
-	}
-	for _, name := range names {
-		switch n := len(all.Topics[name].Partitions); {
-		case n > partitions[name]:
-			l.opts.Warn(fmt.Sprintf("topic %s has %d partitions in the cluster, of which the first %d are read: records in the others are not seen", name, n, partitions[name]))
-		case n == 0:
-			l.opts.Warn(fmt.Sprintf("topic %s is not in the cluster any more", name))
-		}
-	}
+	l.claimTopics(ctx, unclaimed...)
 }
 
 // settings are those of a topic of the cluster that matter here.
 type settings struct {
-	cut     string // how it is cut by time and size, "" when it is not
-	compact bool
-	insync  int // min.insync.replicas
-	largest int // max.message.bytes
+	cut        string // how it is cut by time and size, "" when it is not
+	compact    bool
+	tombstones time.Duration // delete.retention.ms
+	insync     int           // min.insync.replicas
+	largest    int           // max.message.bytes
+	replicas   int
 }
 
 func (s settings) String() string {
@@ -125,31 +165,52 @@ func (s settings) String() string {
 	return s.cut
 }
 
-// settings gives those of the topics that are there, by their names in the cluster. Errors: Unavailable.
-func (l *Log) settings(ctx context.Context, names ...string) (map[string]settings, error) {
+// settingsOf returns what was last seen of a topic's settings; zero: nothing.
+func (l *Log) settingsOf(name string) settings {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.mu.settings[name]
+}
+
+// defaultLargest is Kafka's default of max.message.bytes.
+const defaultLargest = 1048588
+
+// batchLimit is the size of the largest batch that a topic takes.
+func (l *Log) batchLimit(name string) int {
+	return min(cmp.Or(l.settingsOf(name).largest, defaultLargest), int(limit.KafkaRequest))
+}
+
+// describe asks for the settings of topics and remembers them. It leaves out those that are missing or denied. Errors: Unavailable.
+func (l *Log) describe(ctx context.Context, names ...string) (map[string]settings, error) {
 	out := map[string]settings{}
 	err := l.cluster.retry(ctx, func() error {
 		all, err := l.cluster.admin.DescribeTopicConfigs(ctx, names...)
-		if err != nil {
-			return err
+		if denied := new(kadm.AuthError); errors.As(err, &denied) {
+			for i := 0; i < len(names) && len(names) > 1; i++ { // one that is denied hides the others
+				one, _ := l.describe(ctx, names[i])
+				maps.Copy(out, one)
+			}
+			return nil
 		}
 		for _, topic := range all {
-			if errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {
-				continue
-			}
-			if topic.Err != nil {
-				return fmt.Errorf("topic %s: %w", topic.Name, topic.Err)
-			}
 			values := map[string]string{}
 			for _, v := range topic.Configs {
 				values[v.Key] = v.MaybeValue()
 			}
-			out[topic.Name] = settingsOf(values)
+			if topic.Err == nil {
+				out[topic.Name] = settingsOf(values)
+			}
 		}
-		return nil
+		return err
 	})
 	if err != nil {
-		return nil, errs.New(errs.Unavailable, "the Kafka cluster does not tell the settings of topics: %w", err)
+		return nil, errs.New(errs.Unavailable, "the Kafka cluster does not report the settings of topics: %w", err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for name, s := range out {
+		s.replicas = l.mu.settings[name].replicas
+		l.mu.settings[name] = s
 	}
 	return out, nil
 }
@@ -157,6 +218,8 @@ func (l *Log) settings(ctx context.Context, names ...string) (map[string]setting
 func settingsOf(values map[string]string) (s settings) {
 	s.insync, _ = strconv.Atoi(values["min.insync.replicas"])
 	s.largest, _ = strconv.Atoi(values["max.message.bytes"])
+	tombstones, _ := strconv.ParseInt(values["delete.retention.ms"], 10, 64)
+	s.tombstones = time.Duration(min(tombstones, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 	s.compact = strings.Contains(values["cleanup.policy"], "compact")
 	if !strings.Contains(values["cleanup.policy"], "delete") {
 		return s

@@ -1,10 +1,13 @@
 package external
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,200 +17,273 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// ensureAll makes the topics of an append in the cluster, before anything is written to them. When the append is refused
-// after all, an empty topic is left behind, which the next one of its name takes over. begins are the places where those begin that
-// are in the place of one that is dropped, or could not be deleted.
-func (l *Log) ensureAll(ctx context.Context, rs []log.TopicRecord) (made []madeTopic, begins []ref, err error) {
-	for _, r := range rs {
-		if r.Dropped {
+// ensureAll creates, adopts or changes the topics of an append in the cluster, before anything is written to them. When the append is
+// refused after all, an empty topic is left behind, which the next one of its name replaces. begins say where partitions begin.
+func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begins []ref, err error) {
+	last := map[string]log.TopicRecord{}
+	for _, r := range it.topics {
+		last[r.ID] = r
+	}
+	for _, r := range it.topics {
+		r, ok := last[r.ID]
+		if delete(last, r.ID); !ok || r.Dropped {
 			continue
 		}
 		id, _ := topics.ParseID(r.ID)
-		l.mu.RLock()
-		before, known := l.topicLocked(id)
-		l.mu.RUnlock()
-		t := log.Topic{ID: id, Name: r.Name, Partitions: r.Partitions, Config: r.Config}
-		if err := checkSettings(t); err != nil {
+		t := log.Topic{ID: id, Name: cmp.Or(r.Becomes, r.Name), Partitions: r.Partitions, Config: r.Config}
+		if err := cmp.Or(checkReserved(t.Name), checkSettings(t)); err != nil {
 			return nil, nil, err
 		}
-		if known {
+		if before, known := l.TopicByID(id); known {
 			if err := l.alter(ctx, before, t); err != nil {
 				return nil, nil, err
 			}
 			continue
 		}
-		m, exists, err := l.ensure(ctx, t)
+		written := r.Becomes != "" || slices.ContainsFunc(it.partitions(), func(p log.Partition) bool { return p.Topic == id })
+		b, refs, err := l.ensure(ctx, t, written)
 		if err != nil {
 			return nil, nil, err
 		}
-		if exists {
-			if err := l.adopt(ctx, t); err != nil {
-				return nil, nil, err
-			}
-			if !l.made(m) {
-				continue
-			}
-			ends, err := l.ends(ctx, t)
-			if err != nil {
-				return nil, nil, err
-			}
-			begins = append(begins, ends...)
-		}
-		made = append(made, m)
+		bindings, begins = append(bindings, b), append(begins, refs...)
 	}
-	return made, begins, nil
+	return bindings, begins, nil
 }
 
-// Foreign reports whether the cluster has a topic of the name that this log has not created.
-func (l *Log) Foreign(ctx context.Context, name string) (bool, error) {
-	name = l.opts.clusterTopic(name)
-	id, partitions, err := l.cluster.clusterID(ctx, name)
-	return err == nil && partitions > 0 && !l.made(madeTopic{name: name, cluster: id}), err
+// newName is the cluster's name of a topic that the log does not have yet.
+func (l *Log) newName(name string) string {
+	if name == log.SchemasTopic && l.opts.OwnSchemas {
+		name = copiesTopic
+	}
+	return l.opts.clusterTopic(name)
+}
+
+// ensure creates a topic in the cluster, or takes the one that is there. written says that its declaration comes with records.
+func (l *Log) ensure(ctx context.Context, t log.Topic, written bool) (b binding, begins []ref, err error) {
+	b = binding{ID: t.ID, Name: l.newName(t.Name), Made: true}
+	d, err := l.cluster.find(ctx, b.Name)
+	if err != nil {
+		return b, nil, err
+	}
+	if b.Cluster = d.id; d.partitions == 0 {
+		d, err = l.create(ctx, b.Name, t)
+		if b.Cluster = d.id; err == nil {
+			l.claimTopics(ctx, b)
+		}
+		return b, nil, err
+	}
+	replaces := l.made(b)
+	if b.Made = replaces || isInternal(b.Name) || l.maker(ctx, b) == l.opts.Name; b.Made && !replaces && l.isEmpty(ctx, b, d.partitions) && l.remove(ctx, b) == nil {
+		return l.ensure(ctx, t, written)
+	}
+	if d.partitions != t.Partitions && (!b.Made || d.partitions > t.Partitions) {
+		return b, nil, errs.New(errs.Invalid, "%w: the cluster has a topic %q with %d partitions, not %d", log.ErrInvalidTopic, t.Name, d.partitions, t.Partitions).
+			WithHint("Say so: WITH (partitions = %d).", d.partitions)
+	}
+	var starts, ends map[int32]int64
+	if err = l.cluster.retry(ctx, func() (err error) { starts, ends, err = l.cluster.offsets(ctx, b.Name); return err }); err != nil {
+		return b, nil, cmp.Or(l.unreadable(b, err), err)
+	}
+	if replaces || isInternal(b.Name) {
+		starts = ends
+	}
+	for i := range d.partitions {
+		p := log.Partition{Topic: t.ID, Index: i}
+		if written && starts[i] < ends[i] {
+			return b, nil, errHistory(b.Name)
+		}
+		begins = append(begins, ref{kind: refForeign, partition: p, base: starts[i]}, ref{kind: refAdopted, partition: p, base: ends[i]})
+	}
+	if b.Made {
+		return b, begins, cmp.Or(l.grow(ctx, b.Name, t.Partitions), l.configure(ctx, b.Name, l.config(t, d.replicas), nil))
+	}
+	if _, err := l.cluster.fetchOne(ctx, ask{b, 0, ends[0], 1}, false); errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return b, nil, deniedError(b.Name)
+	}
+	return b, begins, l.adopt(ctx, t, b.Name)
+}
+
+// isEmpty reports whether a topic certainly has no committed record.
+func (l *Log) isEmpty(ctx context.Context, b binding, partitions int32) bool {
+	for i := range partitions {
+		for next := int64(0); ; {
+			got, err := l.cluster.fetchOne(ctx, ask{b, i, next, fetchBytes}, true)
+			batches, damage := wholeBatches(got.data)
+			if err != nil || damage != nil || len(batches) == 0 && next < got.end {
+				return false
+			}
+			if len(batches) == 0 {
+				break
+			}
+			aborted := newAbortedSet(got.aborted)
+			for _, batch := range batches {
+				if next = batch.LastOffset() + 1; !aborted.has(batch) {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}
+
+// create makes a topic with explicit settings, and waits until the brokers know it.
+func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described, err error) {
+	replicas := l.opts.Replication
+	if replicas == 0 {
+		all, err := l.cluster.admin.BrokerMetadata(ctx)
+		if err != nil {
+			return d, errs.New(errs.Unavailable, "the Kafka cluster does not list its brokers: %w", err)
+		}
+		replicas = min(3, max(len(all.Brokers), l.settingsOf(l.opts.commitsPlace().topic).replicas)) // a broker that is down still counts
+	}
+	config := map[string]*string{}
+	for name, v := range l.config(t, replicas) {
+		config[name] = &v
+	}
+	tried := false
+	err = l.cluster.retry(ctx, func() error {
+		resp, err := l.cluster.admin.CreateTopic(ctx, t.Partitions, int16(replicas), config, name)
+		switch again := tried; {
+		case err == nil, errors.Is(err, kerr.TopicAlreadyExists) && (again || isInternal(name)):
+			return nil
+		case errors.Is(err, kerr.TopicAlreadyExists):
+			return errs.New(errs.Conflict, "could not serialize access: another client has just created topic %s", name).WithHint("Retry the transaction.")
+		case errors.Is(err, kerr.TopicAuthorizationFailed):
+			return errs.New(errs.Denied, "the Kafka cluster denies creating topic %s", name).WithHint("Allow Create on it, or create it in the cluster first.")
+		case retriable(err):
+			tried = true
+			return err
+		case errors.Is(err, kerr.InvalidTopicException):
+			return errs.New(errs.Invalid, "%w: topic %q: %s", log.ErrInvalidTopic, name, resp.ErrMessage).
+				WithHint("Kafka does not tell '.' from '_' in names. Name another topic with WITH (topic = '...').")
+		}
+		return errs.New(errs.Invalid, "%w: topic %q: %s: %w", log.ErrInvalidTopic, name, resp.ErrMessage, err)
+	})
+	if err != nil {
+		return d, err
+	}
+	err = l.cluster.retry(ctx, func() (err error) {
+		if d, err = l.cluster.find(ctx, name); err == nil && len(d.leaders) < int(t.Partitions) {
+			err = kerr.UnknownTopicOrPartition
+		}
+		return err
+	})
+	_, _ = l.describe(ctx, name) // without them the defaults are assumed
+	return d, err
 }
 
 // made reports whether a topic of the cluster is one that this log made, for whatever topic of its own.
-func (l *Log) made(m madeTopic) bool {
+func (l *Log) made(b binding) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	for _, old := range l.mu.made {
-		if old.name == m.name && old.cluster == m.cluster {
+	for _, old := range l.mu.Bindings {
+		if old.Made && old.Name == b.Name && old.Cluster == b.Cluster {
 			return true
 		}
 	}
 	return false
 }
 
-// ends are the places behind everything that a topic has in the cluster, as foreign ranges without records.
-func (l *Log) ends(ctx context.Context, t log.Topic) (out []ref, err error) {
-	name := l.opts.clusterTopic(t.Name)
-	all, err := l.cluster.admin.ListEndOffsets(ctx, name)
-	if err == nil {
-		err = all.Error()
+// writable refuses to write a topic that is gone, or another registry's.
+func (l *Log) writable(id log.TopicID) error {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if t, b := l.mu.topics.ByID[id], l.bindingLocked(id); t != nil && t.Name == log.SchemasTopic && !b.Made {
+		return errs.New(errs.Denied, "topic %s belongs to another schema registry, and is only read here", b.Name).WithHint("Register the schema there.")
 	}
-	if err != nil {
-		return nil, errs.New(errs.Unavailable, "topic %q: %w", t.Name, err)
-	}
-	for i := range t.Partitions {
-		if o, ok := all.Lookup(name, i); ok && o.Offset > 0 {
-			out = append(out, ref{kind: refForeign, partition: log.Partition{Topic: t.ID, Index: i}, base: o.Offset})
-		}
-	}
-	return out, nil
+	return l.mu.gone[id]
 }
 
-// ensure makes a topic in the cluster, or takes one that is there.
-func (l *Log) ensure(ctx context.Context, t log.Topic) (made madeTopic, exists bool, err error) {
-	config := map[string]*string{"retention.ms": kadm.StringPtr("-1"), "retention.bytes": kadm.StringPtr("-1")} // unless the topic says otherwise
-	for name, v := range t.Config {
-		config[name] = &v
-	}
-	name := l.opts.clusterTopic(t.Name)
-	err = l.cluster.retry(ctx, func() error {
-		resp, err := l.cluster.admin.CreateTopic(ctx, t.Partitions, -1, config, name)
-		if err != nil && resp.ErrMessage != "" {
-			return errs.New(errs.Invalid, "%w: topic %q: %s: %w", log.ErrInvalidTopic, t.Name, resp.ErrMessage, err)
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		return made, false, err
-	}
-	exists = err != nil
-	// What was made is known to every broker a moment later.
-	var id log.TopicID
-	var partitions int
-	err = l.cluster.retry(ctx, func() error {
-		if id, partitions, err = l.cluster.clusterID(ctx, name); err == nil && partitions == 0 {
-			err = kerr.UnknownTopicOrPartition
-		}
-		return err
-	})
-	if err != nil {
-		return made, false, err
-	}
-	if exists && partitions != int(t.Partitions) {
-		return made, false, errs.New(errs.Invalid, "%w: the cluster has a topic %q with %d partitions, not %d", log.ErrInvalidTopic, t.Name, partitions, t.Partitions).
-			WithHint("Say so: WITH (partitions = %d).", partitions)
-	}
-	return madeTopic{id: t.ID, cluster: id, name: name}, exists, nil
-}
-
-// alter brings a topic of the cluster to its new settings and number of partitions.
+// alter brings a topic of the cluster to its new number of partitions and settings. A topic that another client created keeps its settings.
 func (l *Log) alter(ctx context.Context, before, after log.Topic) error {
-	if before.Name != after.Name {
+	b, _ := l.binding(log.Partition{Topic: before.ID})
+	if before.Name != after.Name && l.newName(after.Name) != b.Name {
 		return errs.New(errs.Unsupported, "%w: a topic on a Kafka cluster keeps its name", log.ErrInvalidTopic)
 	}
-	name := l.opts.clusterTopic(after.Name)
 	if after.Partitions > before.Partitions {
-		resp, err := l.cluster.admin.UpdatePartitions(ctx, int(after.Partitions), name)
-		if err == nil {
-			err = resp.Error()
+		if err := l.grow(ctx, b.Name, after.Partitions); err != nil {
+			return err
 		}
-		if err != nil {
-			return errs.New(errs.Unavailable, "topic %q: %w", after.Name, err)
-		}
-		l.cluster.forget()
 	}
-	if maps.Equal(before.Config, after.Config) {
+	if !b.Made && keptWhole(&after) && !keptWhole(&before) {
+		return l.adopt(ctx, after, b.Name)
+	}
+	if !b.Made || maps.Equal(before.Config, after.Config) {
 		return nil
 	}
-	var changes []kadm.AlterConfig
-	for name, v := range after.Config {
-		if before.Config[name] != v {
-			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &v})
-		}
+	replicas := l.settingsOf(b.Name).replicas
+	return l.configure(ctx, b.Name, l.config(after, replicas), l.config(before, replicas))
+}
+
+// grow adds partitions to a topic that has fewer.
+func (l *Log) grow(ctx context.Context, name string, partitions int32) error {
+	d, err := l.cluster.find(ctx, name)
+	if err != nil || d.partitions >= partitions {
+		return err
 	}
-	for name := range before.Config {
-		if _, kept := after.Config[name]; !kept {
-			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
-		}
+	resp, err := l.cluster.admin.UpdatePartitions(ctx, int(partitions), name)
+	if err = cmp.Or(err, resp.Error()); err != nil {
+		return errs.New(errs.Unavailable, "topic %q: %w", name, err)
 	}
-	resp, err := l.cluster.admin.AlterTopicConfigs(ctx, changes, name)
-	if err == nil && len(resp) == 1 {
-		err = resp[0].Err
-	}
-	if err != nil {
-		return errs.New(errs.Invalid, "%w: topic %q: %w", log.ErrInvalidConfig, after.Name, err)
-	}
+	l.cluster.forget(name)
 	return nil
 }
 
-// removeAll deletes topics that went, but for those whose place another one has taken. Of what cannot be deleted it warns.
-func (l *Log) removeAll(ctx context.Context, gone []madeTopic) {
+// removeAll deletes the dropped topics that this log made, but for those whose place another one has taken.
+func (l *Log) removeAll(ctx context.Context, gone []binding) {
 	l.mu.RLock()
 	used := map[string]bool{}
-	for _, t := range l.mu.topics.ByID {
-		used[l.opts.clusterTopic(t.Name)] = true
+	for id := range l.mu.topics.ByID {
+		used[l.bindingLocked(id).Name] = true
 	}
 	l.mu.RUnlock()
-	for _, m := range gone {
-		if used[m.name] {
-			continue
+	for _, b := range gone {
+		if b.Made && !used[b.Name] {
+			if err := l.remove(ctx, b); err != nil {
+				l.opts.Warn(fmt.Sprintf("topic %s was dropped and is still in the cluster, the next start tries again to delete it: %v", b.Name, err))
+				continue
+			}
 		}
-		if err := l.remove(ctx, m); err != nil {
-			l.opts.Warn(fmt.Sprintf("topic %s was dropped and is still in the cluster, the next start tries again to delete it: %v", m.name, err))
-		}
+		l.mu.Lock()
+		delete(l.mu.Bindings, b.ID)
+		delete(l.mu.gone, b.ID)
+		l.mu.Unlock()
 	}
 }
 
-// remove deletes a dropped topic from the cluster, when it is the one that this log made, and waits until it is gone.
-func (l *Log) remove(ctx context.Context, m madeTopic) error {
-	id, partitions, err := l.cluster.clusterID(ctx, m.name)
-	if err != nil || partitions == 0 || id != m.cluster {
+// remove deletes a topic from the cluster, unless another one has its name by now, and waits until it is gone.
+func (l *Log) remove(ctx context.Context, b binding) error {
+	d, err := l.cluster.find(ctx, b.Name)
+	if err != nil || d.partitions == 0 || d.id != b.Cluster {
 		return err
 	}
-	all, err := l.cluster.admin.DeleteTopics(ctx, m.name)
-	if err == nil {
-		err = all[m.name].Err
-	}
-	if err != nil {
+	all, err := l.cluster.admin.DeleteTopics(ctx, b.Name)
+	if err = cmp.Or(err, all[b.Name].Err); err != nil {
 		return err
 	}
-	l.cluster.forget()
 	return l.cluster.retry(ctx, func() error {
-		if again, partitions, err := l.cluster.clusterID(ctx, m.name); err != nil || partitions > 0 && again == id {
+		if again, err := l.cluster.find(ctx, b.Name); err != nil || again.partitions > 0 && again.id == d.id {
 			return errors.Join(err, kerr.UnknownTopicOrPartition) // not yet
 		}
 		return nil
 	})
+}
+
+// emptyReplaced removes the records of dropped topics whose place the round's new topics have taken, so that consumers do not read them.
+func (w *writer) emptyReplaced(ctx context.Context) {
+	var below kadm.Offsets
+	for _, o := range w.ordered {
+		for _, r := range o.commit.refs {
+			if b, _ := w.log.binding(r.partition); b.Made && r.kind == refForeign && r.count == 0 && r.base > 0 {
+				below.AddOffset(b.Name, r.partition.Index, r.base, -1)
+			}
+		}
+	}
+	if len(below) == 0 {
+		return
+	}
+	resp, err := w.log.cluster.admin.DeleteRecords(ctx, below)
+	if err = cmp.Or(err, resp.Error()); err != nil {
+		w.log.opts.Warn(fmt.Sprintf("the records of a dropped relation are still in %s: %v", strings.Join(slices.Sorted(maps.Keys(below)), ", "), err))
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,26 +12,75 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/log/topics"
 )
 
-// transaction is one group on its way.
+// maxTries is how often an append is written behind more foreign records than a round can order, before it fails.
+const maxTries = 10
+
+var (
+	// errWithdrawn says that the cluster has taken a group's records, and that they must not be committed. The items that have no
+	// answer are written again.
+	errWithdrawn = errors.New("an append that was written together with this one was refused")
+	// errBehind says that the foreign records below ours cannot be ordered in this round.
+	errBehind = fmt.Errorf("%w: records of other producers must be read first", errWithdrawn)
+)
+
+// transaction is one group of ours on its way.
 type transaction struct {
-	log      *Log
+	*writer
 	items    []*item
 	sendings []*sending
-	commits  []commit
+	// last is the newest sending of each partition.
+	last map[log.Partition]*sending
+	// pieces are the transactions, by partition, of an append that is ordered piece by piece.
+	pieces []ref
+	fenced []*scan
 }
 
-func (g *transaction) run(ctx context.Context) error {
-	l := g.log
-	if err := g.pack(); err != nil {
+// write sends a group's records, orders the foreign records that got lower offsets, and then the group. After an error the Kafka
+// transaction must be aborted.
+func (w *writer) write(ctx context.Context, group []*item) (err error) {
+	t := &transaction{writer: w, items: group, last: map[log.Partition]*sending{}}
+	defer t.unfence()
+	for _, it := range group {
+		it.offsets = map[int]int64{}
+	}
+	if k := group[0].bulk; k != nil {
+		err = t.sendBulk(ctx, k)
+	}
+	if err == nil {
+		err = t.send(ctx, group[0].append.Batches, group[1:])
+	}
+	if err == nil {
+		err = t.orderBelow(ctx)
+	}
+	if err == nil {
+		err = t.orderOwn(ctx)
+	}
+	for _, it := range group {
+		if errors.Is(err, errBehind) {
+			if it.tries++; it.tries >= maxTries {
+				it.refuse(errs.New(errs.Conflict, "could not serialize access: other producers write faster than their records are read").WithHint("Retry the transaction."))
+			}
+		}
+	}
+	return err
+}
+
+// send writes batches of the first item, with those of more items, one batch of each partition at a time.
+func (t *transaction) send(ctx context.Context, batches []log.PartitionBatch, more []*item) error {
+	left, err := t.pack(batches, more)
+	if err != nil {
+		for _, it := range t.items {
+			if it.alone = true; len(t.items) == 1 {
+				it.refuse(err)
+			}
+		}
 		return err
 	}
-	// One batch of each partition at a time.
-	for left := g.sendings; len(left) > 0; {
-		now, later := map[place][]byte{}, []*sending(nil)
-		round := map[place]*sending{}
+	t.sendings = append(t.sendings, left...)
+	for len(left) > 0 {
+		now, round, later := map[place][]byte{}, map[place]*sending{}, []*sending(nil)
 		for _, s := range left {
 			if round[s.at] != nil {
 				later = append(later, s)
@@ -38,9 +88,11 @@ func (g *transaction) run(ctx context.Context) error {
 			}
 			round[s.at], now[s.at] = s, s.batch
 		}
-		got, err := l.producer.produce(ctx, now)
-		if err != nil {
-			return cmp.Or(g.untaken(ctx, round, got), err)
+		done := t.log.status.writing()
+		got, err := t.producer.produce(ctx, now)
+		if done(); err != nil {
+			t.blame(ctx, round, got)
+			return err
 		}
 		for at, s := range round {
 			s.base = got[at].base
@@ -51,270 +103,286 @@ func (g *transaction) run(ctx context.Context) error {
 		}
 		left = later
 	}
-	if err := g.place(ctx); err != nil {
-		return err
-	}
-	next, err := l.writeCommits(ctx, g.commits)
-	if err != nil {
-		return err
-	}
-	if err := l.producer.end(ctx, true); err != nil {
-		return err
-	}
-	l.commits = next
 	return nil
 }
 
 // pack makes the batches for the cluster.
-func (g *transaction) pack() error {
-	l := g.log
+func (t *transaction) pack(batches []log.PartitionBatch, more []*item) (out []*sending, err error) {
 	packers := map[log.Partition]*packer{}
-	var order []log.Partition
-	names := g.names()
-	for _, it := range g.items {
-		if it.foreign {
-			continue
+	var order []*packer
+	for i, it := range append(t.items[:1:1], more...) {
+		if i > 0 {
+			batches = it.append.Batches
 		}
-		for i := range it.entry.Batches {
-			p := it.entry.Batches[i].Partition
-			k := packers[p]
+		for index, b := range batches {
+			k := packers[b.Partition]
 			if k == nil {
-				k = &packer{most: cmp.Or(l.largest[names[p.Topic]], maxBatch)}
-				packers[p] = k
-				order = append(order, p)
+				at := t.log.placeFor(it, b.Partition)
+				k = &packer{at: at, partition: b.Partition, most: t.log.batchLimit(at.topic), shared: len(more) > 0}
+				packers[b.Partition], order = k, append(order, k)
 			}
-			if err := k.add(it, i); err != nil {
-				return err
+			if err := k.add(it, index, b.Batch); err != nil {
+				return nil, err
 			}
 		}
 	}
-	for _, p := range order {
-		k := packers[p]
+	for _, k := range order {
 		if err := k.flush(); err != nil {
+			return nil, err
+		}
+		out = append(out, k.out...)
+	}
+	return out, nil
+}
+
+// untakable reports whether sending a batch again would meet the same fault.
+func untakable(fault error) bool {
+	return slices.ContainsFunc([]error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.PolicyViolation,
+		kerr.TopicAuthorizationFailed, kerr.InvalidTopicException}, func(e error) bool { return errors.Is(fault, e) })
+}
+
+// blame refuses the appends whose batches the cluster will never take. Those that shared a batch try again alone.
+func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got map[place]produced) {
+	for at, s := range sent {
+		fault, kind := got[at].err, errs.Invalid
+		switch {
+		case errors.Is(fault, kerr.UnknownTopicOrPartition):
+			kind = errs.Unavailable
+			signal(t.log.look)
+		case !untakable(fault):
+			continue
+		case errors.Is(fault, kerr.TopicAuthorizationFailed):
+			kind = errs.Denied
+		case errors.Is(fault, kerr.MessageTooLarge), errors.Is(fault, kerr.RecordListTooLarge):
+			before := t.log.batchLimit(at.topic)
+			if _, _ = t.log.describe(ctx, at.topic); t.log.batchLimit(at.topic) < before {
+				continue // the next try sends smaller ones
+			}
+			kind, fault = errs.Limit, fmt.Errorf("%w: %w", log.ErrTooLarge, fault)
+		}
+		for _, sp := range s.spans {
+			if sp.item.alone = true; s.spans[0].item == s.spans[len(s.spans)-1].item {
+				sp.item.refuse(errs.New(kind, "the Kafka cluster does not take a record for topic %s: %w", at.topic, fault))
+			}
+		}
+	}
+}
+
+// orderBelow orders the foreign records below each of our batches. An append that has some between its own batches becomes a
+// transaction of pieces, which takes effect behind them all.
+func (t *transaction) orderBelow(ctx context.Context) error {
+	split, ends := map[log.Partition]bool{}, map[log.Partition]int64{}
+	for _, s := range t.sendings {
+		end, again := ends[s.partition]
+		if ends[s.partition] = s.end(); !again {
+			t.fence(s.partition, s.base)
+		}
+		split[s.partition] = split[s.partition] || again && end != s.base
+	}
+	for _, s := range t.sendings {
+		if err := t.orderBefore(ctx, s); err != nil {
 			return err
 		}
-		name, ok := names[p.Topic]
-		if !ok {
-			continue // dropped by an append before it in the group
-		}
-		for _, s := range k.out {
-			s.at, s.partition = place{name, p.Index}, p
-			g.sendings = append(g.sendings, s)
+		if split[s.partition] && t.log.scanner.get(s.partition) != nil {
+			t.orderPiece(s)
 		}
 	}
+	t.sendings = slices.DeleteFunc(t.sendings, func(s *sending) bool { return s.piece })
 	return nil
 }
 
-// names are those in the cluster of the topics that the group writes to, which it may make itself.
-func (g *transaction) names() map[log.TopicID]string {
-	out := map[log.TopicID]string{}
-	g.log.mu.RLock()
-	defer g.log.mu.RUnlock()
-	for _, it := range g.items {
-		for i := range it.entry.Batches {
-			if t := g.log.mu.topics.ByID[it.entry.Batches[i].Partition.Topic]; t != nil {
-				out[t.ID] = g.log.opts.clusterTopic(t.Name)
-			}
-		}
-		for _, r := range it.topics {
-			if id, err := topics.ParseID(r.ID); err == nil && !r.Dropped {
-				out[id] = g.log.opts.clusterTopic(r.Name)
-			}
-		}
+// fence keeps the records from an offset on from being ordered before ours.
+func (t *transaction) fence(p log.Partition, offset int64) {
+	if s := t.log.scanner.get(p); s != nil {
+		s.fence, t.fenced = offset, append(t.fenced, s)
 	}
-	return out
 }
 
-// untakable are the faults of a batch that trying again does not mend.
-var untakable = []error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.PolicyViolation,
-	kerr.TopicAuthorizationFailed}
+func (t *transaction) unfence() {
+	for _, s := range t.fenced {
+		s.fence = noFence
+	}
+}
 
-// errUntaken says that a group may not be written: the cluster does not take an append of it, which is told why.
-var errUntaken = errs.New(errs.Conflict, "an append that was written together with this one was refused")
-
-// untaken looks why the cluster did not take batches. Errors: errUntaken (it never will), Unavailable. Where a topic only takes smaller batches than it was sent, the next try sends such.
-func (g *transaction) untaken(ctx context.Context, sent map[place]*sending, got map[place]produced) (err error) {
-	for at, s := range sent {
-		fault := got[at].err
-		if !slices.ContainsFunc(untakable, func(e error) bool { return errors.Is(fault, e) }) {
-			continue
-		}
-		kind := errs.Invalid
-		switch {
-		case errors.Is(fault, kerr.MessageTooLarge):
-			all, err := g.log.settings(ctx, at.topic)
-			if err != nil {
-				return err
-			}
-			if n := all[at.topic].largest; n > 0 && n < cmp.Or(g.log.largest[at.topic], maxBatch) {
-				g.log.largest[at.topic] = n
-				continue
-			}
-			kind = errs.Limit
-		case errors.Is(fault, kerr.TopicAuthorizationFailed):
-			kind = errs.Denied
-		}
+// orderBefore orders what others have put between our last batch of a partition and s.
+func (t *transaction) orderBefore(ctx context.Context, s *sending) error {
+	before := t.last[s.partition]
+	t.last[s.partition] = s
+	if before != nil && before.end() == s.base {
+		return nil
+	}
+	scan := t.log.scanner.get(s.partition)
+	if scan == nil {
+		return t.checkUnscanned(ctx, s, before)
+	}
+	if before == nil && s.base < scan.next {
+		err := t.log.replaced(s.at.topic)
 		for _, sp := range s.spans {
-			sp.item.refused = errs.New(kind, "the cluster does not take a record for topic %s: %w", at.topic, fault)
+			sp.item.refuse(err)
 		}
-		err = errUntaken
+		return errWithdrawn
+	}
+	t.fence(s.partition, s.base)
+	if before == nil && scan.afterOwn && !scan.awaits && scan.next+1 == s.base {
+		return nil // only our last marker fits between
+	}
+	return t.reach(ctx, scan, s.base)
+}
+
+// checkUnscanned refuses an append that writes behind foreign records of a topic that it declares itself: they could get no earlier Position.
+func (t *transaction) checkUnscanned(ctx context.Context, s, before *sending) error {
+	if isInternal(s.at.topic) {
+		return nil
+	}
+	it := s.spans[0].item
+	b, _ := t.log.Bounds(s.partition)
+	for _, r := range it.begins {
+		if r.partition == s.partition {
+			b.End = max(b.End, r.base)
+		}
+	}
+	if before != nil {
+		b.End = before.end()
+	}
+	foreign := false
+	err := t.log.cluster.each(ctx, binding{Name: s.at.topic}, s.partition.Index, b.End, s.base, func(b record.Batch) {
+		foreign = foreign || !b.Control() && !t.log.ours(b)
+	})
+	if err == nil && foreign {
+		it.refuse(errHistory(s.at.topic))
+		return errWithdrawn
 	}
 	return err
 }
 
-// place says of each append where it stands, once the offsets are known, and refuses what may not stand there.
-func (g *transaction) place(ctx context.Context) error {
-	l := g.log
-	refs, offsets := map[*item][]ref{}, map[*item][]int64{}
-	clean := map[log.Partition]int64{} // offset up to which everything is ordered once this group is
-	for _, it := range g.items {
-		offsets[it] = make([]int64, len(it.entry.Batches))
-		for i := range offsets[it] {
-			offsets[it][i] = -1
-		}
+func errHistory(topic string) error {
+	return errs.New(errs.Conflict, "could not serialize access: topic %s has records that the transaction has not seen", topic).
+		WithHint("Commit the definition first, and write to the relation in a later transaction.")
+}
+
+// orderPiece gives one batch a Position of its own. Its records take effect with the group's append.
+func (t *transaction) orderPiece(s *sending) {
+	r := ref{kind: refPiece, partition: s.partition, base: s.base, count: s.count, producer: t.producer.who.ID}
+	i := slices.IndexFunc(t.pieces, func(p ref) bool { return p.partition == s.partition })
+	if i < 0 {
+		i, r.opens = len(t.pieces), []opening{{r.producer, s.base}}
+		t.pieces = append(t.pieces, ref{kind: refPiecesEnd, partition: s.partition, count: 1, producer: r.producer, first: s.base})
 	}
-	for _, s := range g.sendings {
-		follows, again := clean[s.partition]
-		kind := refOwn
-		if again && follows == s.base || !again && l.ordered(s, g.items) {
-			kind = refOwnClean
-		} else if err := g.between(ctx, s); err != nil {
+	t.pieces[i].base, s.piece = s.end(), true
+	t.locate(s)
+	o := t.order(&log.Entry{}, []ref{r}, nil)
+	o.own, o.absent = true, true
+	t.log.scanner.passed(s.partition, s.end(), false)
+	t.fence(s.partition, s.end())
+}
+
+// locate notes the first offset of each submitted batch that has records in s.
+func (t *transaction) locate(s *sending) {
+	at := s.base
+	for _, sp := range s.spans {
+		if _, known := sp.item.offsets[sp.batch]; !known {
+			sp.item.offsets[sp.batch] = at
+		}
+		at += sp.count
+	}
+}
+
+// orderOwn gives the group its Positions, if each of its appends still may have one.
+func (t *transaction) orderOwn(ctx context.Context) error {
+	refs, batches := map[*item][]ref{}, map[*item][]log.PartitionBatch{}
+	for _, s := range t.sendings {
+		t.locate(s)
+		if err := t.checkOpenKeys(ctx, s); err != nil {
 			return err
 		}
-		at := s.base
-		for _, sp := range s.spans {
-			if offsets[sp.item][sp.batch] < 0 {
-				offsets[sp.item][sp.batch] = at
-			}
-			rs := refs[sp.item]
-			if n := len(rs); n > 0 && rs[n-1].partition == s.partition && rs[n-1].end() == at && rs[n-1].kind == kind {
-				rs[n-1].count += sp.count
-			} else {
-				rs = append(rs, ref{kind: kind, partition: s.partition, base: at, count: sp.count})
-			}
-			refs[sp.item] = rs
-			at += sp.count
+		shown, err := s.shown()
+		if err != nil {
+			return err
 		}
-		if clean[s.partition] = -1; kind == refOwnClean {
-			clean[s.partition] = at
+		for i, b := range shown {
+			it := s.spans[i].item
+			if n := len(refs[it]) - 1; n >= 0 && refs[it][n].partition == s.partition && refs[it][n].end() == b.BaseOffset {
+				refs[it][n].count += int64(b.Records)
+				batches[it][n].Records += b.Records
+				batches[it][n].Batch = append(batches[it][n].Batch, b.Batch...)
+				continue
+			}
+			refs[it] = append(refs[it], ref{kind: refOwn, partition: s.partition, base: b.BaseOffset, count: int64(b.Records)})
+			batches[it] = append(batches[it], b)
 		}
 	}
-	for it, rs := range refs {
-		it.placed = it.placed[:0]
-		for _, r := range rs {
-			pb := log.PartitionBatch{Partition: r.partition, BaseOffset: r.base, Records: int32(r.count)}
-			for _, s := range g.sendings {
-				if s.partition != r.partition || s.base >= r.end() {
-					continue
-				}
-				b, err := record.ParseHeader(s.batch)
-				if err != nil {
-					return err
-				}
-				if b.LastOffset() < r.base {
-					continue
-				}
-				p, err := plain(b, r.base, r.end())
-				if err != nil {
-					return err
-				}
-				pb.Batch = append(pb.Batch, p...)
-			}
-			it.placed = append(it.placed, pb)
+	fit := true
+	for _, it := range t.items {
+		if err := t.expectations(it); err != nil {
+			it.refuse(err)
+		}
+		fit = it.check() && fit
+	}
+	for _, it := range t.items {
+		if !fit || !t.take(ctx, it, refs[it], batches[it]) {
+			return errWithdrawn
 		}
 	}
-	g.commits = g.commits[:0]
-	for _, it := range g.items {
-		if !it.foreign {
-			it.refs = append(it.begins[:len(it.begins):len(it.begins)], refs[it]...)
-			copy(it.offsets, offsets[it])
-		}
-		g.commits = append(g.commits, commit{position: it.entry.Position, time: it.entry.Time.UnixNano(), txn: it.entry.Txn, refs: it.refs,
-			made: it.made, properties: it.properties})
+	for p, s := range t.last {
+		t.log.scanner.passed(p, s.end(), s.piece)
 	}
 	return nil
 }
 
-// between looks at what stands between what is ordered and a batch of ours. An append with a condition on the next offset is
-// refused when there is a foreign record, and one whose keys a foreign record of a table has.
-func (g *transaction) between(ctx context.Context, s *sending) error {
-	conditional := false
-	for _, sp := range s.spans {
-		for _, e := range sp.item.expect {
-			conditional = conditional || e.Partition == s.partition && e.NextOffset >= 0
+// take orders one append through its Turn.
+func (t *transaction) take(ctx context.Context, it *item, refs []ref, batches []log.PartitionBatch) bool {
+	order := func(a log.Append) (*log.Ticket, error) {
+		e := &log.Entry{Txn: a.Txn, Batches: batches, Attachment: a.Attachment}
+		for _, r := range t.pieces {
+			marker, err := endBatch(r, record.Batch{})
+			if err != nil {
+				return nil, err
+			}
+			e.Batches, e.Commits = append(e.Batches, marker), append(e.Commits, r.txnRange())
+			if it.bulk == nil {
+				e.Attachment = nil // it describes the batches as they were submitted
+			}
 		}
+		offsets := make([]int64, len(a.Batches))
+		for i := range offsets {
+			offsets[i] = it.offsets[i]
+		}
+		o := t.order(e, slices.Concat(it.begins, refs, t.pieces), offsets)
+		o.own, o.topics, o.commit.bindings = true, it.topics, it.bindings
+		return o.ticket, nil
 	}
-	hooked := g.log.hooks.Get(s.partition.Topic) != nil
-	if !conditional && !hooked {
+	return it.answer(func() (*log.Ticket, error) {
+		if take := it.append.Turn.Take; take != nil {
+			return take(ctx, it.append, order)
+		}
+		return order(it.append)
+	})
+}
+
+// checkOpenKeys refuses appends that write a key of a table which an open foreign transaction has written: that one would take
+// effect later, although compaction keeps ours.
+func (t *transaction) checkOpenKeys(ctx context.Context, s *sending) error {
+	scan := t.log.scanner.get(s.partition)
+	if scan == nil || len(scan.open) == 0 || t.log.hooks.Get(s.partition.Topic) == nil {
 		return nil
 	}
-	foreign, err := g.log.unordered(ctx, s, g.items)
-	if err != nil || len(foreign) == 0 {
-		return err
-	}
-	if conditional {
-		return errs.New(errs.Conflict, "%w: %w", log.ErrExpectation, errRefused)
-	}
-	b, err := record.ParseHeader(s.batch)
-	if err != nil {
-		return err
-	}
-	ours, err := keysOf(map[string]bool{}, b)
-	if err != nil {
-		return err
-	}
-	for _, b := range foreign {
-		theirs, err := keysOf(map[string]bool{}, b)
+	theirs := map[string]bool{}
+	for producer := range scan.open {
+		batches, err := t.records(ctx, scan, producer, s.base)
 		if err != nil {
-			continue // its reader reports it
+			return err
 		}
-		for key := range theirs {
-			if ours[key] {
-				return errRefused
-			}
+		for _, b := range batches {
+			_ = eachRecord(b.Batch, func(r record.Record) { theirs[string(r.Key)] = true }) // its reader reports damage
 		}
 	}
-	return nil
-}
-
-// keysOf adds the keys of a batch's records to a set.
-func keysOf(keys map[string]bool, b record.Batch) (map[string]bool, error) {
-	var it record.Iterator
-	if err := it.Reset(b); err != nil {
-		return keys, err
-	}
-	for it.Next() {
-		if k := it.Record().Key; k != nil {
-			keys[string(k)] = true
+	var refused error
+	err := eachRecord(s.batch, func(r record.Record) {
+		if r.Key != nil && theirs[string(r.Key)] {
+			s.itemAt(r.Offset).refuse(errs.New(errs.Conflict, "could not serialize access: an open Kafka transaction has written the same key of topic %s", s.at.topic).
+				WithHint("Retry the transaction."))
+			refused = errWithdrawn
 		}
-	}
-	return keys, it.Err()
-}
-
-// ordered reports whether everything below a batch of ours is ordered, at the latest by the group itself.
-func (l *Log) ordered(s *sending, group []*item) bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	ps := l.mu.index.partitions[s.partition]
-	if ps == nil {
-		return s.base == 0
-	}
-	queued := ps.queued
-	for _, it := range group {
-		for _, r := range it.refs {
-			if it.foreign && r.partition == s.partition {
-				queued--
-			}
-		}
-	}
-	if queued > 0 {
-		return false
-	}
-	seen := max(ps.mark, ps.scanned)
-	if seen >= s.base {
-		return true
-	}
-	// Our last transaction has ended, so that its marker is there: one offset between can be nothing else.
-	n := len(ps.own)
-	return n > 0 && ps.own[n-1].end() == seen && seen+1 == s.base
+	})
+	return cmp.Or(err, refused)
 }

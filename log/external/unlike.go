@@ -20,5 +20,5 @@ func (l *Log) KeyPartition(context.Context, log.TopicID, []byte) (int32, error) 
 func (l *Log) Txns() []log.Txn {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.mu.index.txns()
+	return l.mu.txns()
 }

@@ -1,0 +1,266 @@
+package external
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+const (
+	// rivalGrace is how long a writer that was fenced waits for the claim of another one, before it blames a transaction timeout.
+	rivalGrace = 3 * time.Second
+	// outagePause is the time between two tries while the cluster fails.
+	outagePause = 250 * time.Millisecond
+	// saveEvery bounds the records of __commits that a start reads after a crash.
+	saveEvery = 20_000
+	// tailEntries bounds the entries that are kept in memory, however small they are.
+	tailEntries = 8192
+)
+
+// commit writes what is ordered to __commits and ends the Kafka transaction. It waits through an outage of any length.
+func (w *writer) commit(ctx context.Context) error {
+	commits := make([]commit, len(w.ordered))
+	for i, o := range w.ordered {
+		commits[i] = o.commit
+	}
+	for len(commits) > 0 {
+		cause := w.writeCommits(ctx, commits)
+		if cause == nil {
+			break
+		}
+		w.log.status.fail(cause)
+		committed, err := w.resume(ctx, commits)
+		switch {
+		case err != nil:
+			return err
+		case committed:
+			return w.publish(ctx)
+		case errors.Is(cause, kerr.MessageTooLarge):
+			w.discard(errs.New(errs.Limit, "%w: the cluster does not take its record for %s: %w", log.ErrTooLarge, CommitsTopic, cause))
+			return nil
+		case w.hasOwn():
+			w.discard(errAborted(cause))
+			return nil
+		}
+	}
+	return w.publish(ctx)
+}
+
+// writeCommits writes records of __commits, commits the Kafka transaction, and moves w.offset behind them.
+func (w *writer) writeCommits(ctx context.Context, commits []commit) error {
+	defer w.log.status.writing()()
+	at := w.log.opts.commitsPlace()
+	most := min(maxBatch, w.log.batchLimit(at.topic))
+	var b record.Builder
+	var value []byte
+	next := int64(0)
+	send := func() error {
+		n := int64(b.Count())
+		batch, err := b.Build()
+		if err != nil {
+			return err
+		}
+		got, err := w.producer.produce(ctx, map[place][]byte{at: batch})
+		next = got[at].base + n
+		return err
+	}
+	for i := range commits {
+		c := &commits[i]
+		if value = c.encode(value[:0]); b.Count() > 0 && b.Size()+len(value)+recordOverhead > most {
+			if err := send(); err != nil {
+				return err
+			}
+		}
+		key := binary.BigEndian.AppendUint64(nil, c.position.Sequence)
+		if c.position.Sequence == 0 { // no two records share a key, so compaction removes none
+			key = binary.BigEndian.AppendUint64(key, rand.Uint64())
+		}
+		b.Add(c.time/1e6, key, value)
+	}
+	if err := send(); err != nil {
+		return err
+	}
+	if err := w.producer.end(ctx, true); err != nil {
+		return err
+	}
+	w.offset = next
+	w.noteProducer()
+	w.log.status.fail(nil)
+	return nil
+}
+
+// claim takes the transactional id and says so in __commits. All that was committed before lies below w.offset afterwards.
+func (w *writer) claim(ctx context.Context) error {
+	if err := w.producer.begin(ctx); err != nil {
+		return err
+	}
+	w.noteProducer()
+	return w.writeCommits(ctx, []commit{{time: w.log.opts.Clock.Now().UnixNano(), writer: w.id}})
+}
+
+// resume makes the producer usable after a fault, and reports whether the records in doubt were committed. Errors: ErrProducerFenced,
+// the cause of ctx.
+func (w *writer) resume(ctx context.Context, doubt []commit) (committed bool, err error) {
+	from := w.offset
+	for ; ctx.Err() == nil; clock.Sleep(ctx, outagePause) {
+		err := w.claim(ctx)
+		switch {
+		case err == nil:
+			committed, err = w.readOwn(ctx, from, w.offset, doubt)
+			if err == nil {
+				return committed, nil
+			}
+		case errors.Is(err, errEpoch): // a rival, or the cluster has timed our transaction out
+			for until := time.Now().Add(rivalGrace); ; clock.Sleep(ctx, outagePause) {
+				if _, err = w.readOwn(ctx, from, 0, doubt); err != nil {
+					break
+				}
+				if time.Now().After(until) {
+					w.producer.who = log.NoProducer
+					break
+				}
+			}
+		}
+		if errors.Is(err, log.ErrProducerFenced) {
+			return false, err
+		}
+		if err != nil {
+			w.log.status.fail(err)
+		}
+	}
+	return false, context.Cause(ctx)
+}
+
+// readOwn reads __commits from an offset on, at least up to another. It expects our claims and the records in doubt, and reports
+// whether those are there. Errors: ErrProducerFenced (there is another writer's).
+func (w *writer) readOwn(ctx context.Context, from, to int64, doubt []commit) (found bool, err error) {
+	_, err = w.log.readCommits(ctx, from, to, func(c *commit, _ source) error {
+		switch {
+		case c.writer == w.id:
+		case len(doubt) > 0 && bytes.Equal(c.encode(nil), doubt[0].encode(nil)):
+			found, doubt = true, doubt[1:]
+		default:
+			return fencedError(w.producer.id)
+		}
+		return nil
+	})
+	return found, err
+}
+
+// lookForRival ends this log when another node has become the writer: an idle one would go on serving old rows.
+func (w *writer) lookForRival(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	next, err := w.log.readCommits(ctx, w.offset, 0, func(*commit, source) error { return fencedError(w.producer.id) })
+	if errors.Is(err, log.ErrProducerFenced) {
+		return err
+	}
+	w.offset = max(w.offset, next)
+	return nil
+}
+
+// publish lets readers see what the round has committed, and completes its tickets.
+func (w *writer) publish(ctx context.Context) error {
+	l := w.log
+	var gone []binding
+	scanned := l.scanner.progress()
+	l.mu.Lock()
+	moved := len(w.ordered) > 0
+	for _, o := range w.ordered {
+		err := l.index.add(l.mu.summary, &o.commit)
+		if err == nil {
+			gone, err = l.applyTopicsLocked(gone, o.topics)
+		}
+		if err != nil {
+			l.mu.Unlock()
+			return err
+		}
+		if l.addTailLocked(o); o.entry != nil && slices.ContainsFunc(o.commit.refs, func(r ref) bool { return r.partition.Topic == log.CatalogTopicID }) {
+			l.mu.defined = o.commit.position
+		}
+	}
+	for p, next := range scanned {
+		if ps := l.mu.Partitions[p]; ps != nil && next > ps.scanned {
+			ps.scanned, moved = next, true
+		}
+	}
+	if l.mu.Offset = w.offset; moved {
+		l.changedLocked()
+	}
+	l.mu.Unlock()
+	if slices.ContainsFunc(w.ordered, func(o *ordered) bool { return len(o.topics)+len(o.commit.bindings) > 0 }) {
+		l.scanner.follow()
+		l.removeAll(ctx, gone)
+		w.emptyReplaced(ctx)
+	}
+	for _, o := range w.ordered {
+		if o.ticket.Complete(nil); o.entry != nil {
+			l.notify.Send(o.entry)
+		}
+	}
+	w.unsaved += len(w.ordered)
+	if w.ordered, w.bytes = nil, 0; w.unsaved < saveEvery {
+		return nil
+	}
+	w.unsaved = 0
+	_, err := l.save()
+	return err
+}
+
+// applyTopicsLocked takes changes of topics in, and adds the dropped ones to gone.
+func (l *Log) applyTopicsLocked(gone []binding, rs []log.TopicRecord) ([]binding, error) {
+	for _, r := range rs {
+		before := l.mu.topics.Apply(r)
+		if !r.Dropped || before == nil {
+			continue
+		}
+		if b, ok := l.mu.Bindings[before.ID]; ok {
+			gone = append(gone, b)
+		}
+		known := len(l.mu.Partitions)
+		for i := range before.Partitions {
+			delete(l.mu.Partitions, log.Partition{Topic: before.ID, Index: i})
+		}
+		if len(l.mu.Partitions) < known {
+			if err := l.index.drop(before.ID); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return gone, nil
+}
+
+// addTailLocked keeps an entry in memory for readers at the end.
+func (l *Log) addTailLocked(o *ordered) {
+	if o.absent {
+		l.mu.tail, l.mu.tailBytes = nil, 0
+	}
+	if o.absent || o.entry == nil {
+		return
+	}
+	l.mu.tail = append(l.mu.tail, o.entry)
+	l.mu.tailBytes += entryBytes(o.entry)
+	for len(l.mu.tail) > tailEntries || l.mu.tailBytes > int64(l.opts.TailBytes) && len(l.mu.tail) > 1 {
+		l.mu.tailBytes -= entryBytes(l.mu.tail[0])
+		l.mu.tail[0] = nil
+		l.mu.tail = l.mu.tail[1:]
+	}
+}
+
+func entryBytes(e *log.Entry) (n int64) {
+	for i := range e.Batches {
+		n += int64(len(e.Batches[i].Batch))
+	}
+	return n
+}

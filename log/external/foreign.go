@@ -1,0 +1,233 @@
+package external
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+const (
+	// runBytes and runOffsets bound the foreign batches of one append.
+	runBytes   = int(2 * limit.MiB)
+	runOffsets = 1 << 24
+	// keptBytes bounds the batches of open foreign transactions in memory. Others are fetched again.
+	keptBytes = int64(16 * limit.MiB)
+	// noteEvery is the time between two notes of how far partitions are scanned.
+	noteEvery = time.Second
+)
+
+// foreignRun is batches of other producers that become one append: plain ones, or those of one transaction.
+type foreignRun struct {
+	scan     *scan
+	ref      ref
+	producer int64 // -1: plain
+	data     []byte
+}
+
+// openTxn is a foreign transaction that has not ended in a partition.
+type openTxn struct {
+	first   int64
+	batches []log.PartitionBatch // nil unless these are all
+	bytes   int64
+}
+
+// take orders a scan's first arrival. After an error it is still there.
+func (w *writer) take(ctx context.Context, c *scan, a arrival) (err error) {
+	switch {
+	case a.Bytes == nil:
+		w.noteGap(c, a)
+	case a.what == arrivedOwn:
+		if a.Control() && c.awaits {
+			w.noteMarker(ctx, c, a)
+		}
+	case a.Control():
+		err = w.orderEnd(ctx, c, a)
+	case a.Count > 0:
+		err = w.addToRun(ctx, c, a)
+	}
+	if err != nil {
+		w.log.scanner.fail(c, err)
+		return err
+	}
+	if w.log.scanner.pop(c); a.end > c.next {
+		c.next, c.afterOwn = a.end, false
+	}
+	w.picks++
+	c.picked = w.picks
+	return nil
+}
+
+// noteMarker stores where the marker of our pieces is.
+func (w *writer) noteMarker(ctx context.Context, c *scan, a arrival) {
+	w.flush(ctx)
+	w.log.mu.RLock()
+	t := w.log.mu.Partitions[c.partition].Awaited
+	w.log.mu.RUnlock()
+	w.note(commit{refs: []ref{{kind: refPiecesMarker, partition: c.partition, base: a.base, count: 1, producer: t.Producer, first: t.First}}})
+	c.awaits, c.noted = false, a.end
+}
+
+func (w *writer) addToRun(ctx context.Context, c *scan, a arrival) error {
+	of, kind := producerOf(a.Batch), refForeign
+	var data []byte
+	var err error
+	if a.what == arrivedUnreadable {
+		kind = refUnreadable
+		data, err = unreadableBatch(a.Batch)
+	} else {
+		data, err = cut(a.Batch, a.base, a.end, of)
+	}
+	if err != nil || len(data) == 0 {
+		return err
+	}
+	r := &w.run
+	if r.scan != c || r.producer != of.ID || kind != refForeign || r.ref.kind != refForeign || len(r.data) >= runBytes || a.end-r.ref.base > runOffsets {
+		w.flush(ctx)
+		*r = foreignRun{scan: c, producer: of.ID, ref: ref{kind: kind, partition: c.partition, base: a.base}}
+	}
+	r.data, r.ref.count, r.ref.records = append(r.data, data...), a.end-r.ref.base, r.ref.records+countRecords(data)
+	if w.bytes += int64(len(data)); of.ID < 0 {
+		return nil
+	}
+	t := c.open[of.ID]
+	if t == nil {
+		t = &openTxn{first: a.base, batches: []log.PartitionBatch{}}
+		c.open[of.ID], r.ref.opens = t, []opening{{of.ID, a.base}}
+	}
+	if t.batches != nil && w.kept+int64(len(data)) <= keptBytes {
+		t.batches = append(t.batches, log.PartitionBatch{Partition: c.partition, Batch: data, BaseOffset: a.base, Records: int32(a.end - a.base)})
+		t.bytes, w.kept = t.bytes+int64(len(data)), w.kept+int64(len(data))
+	} else {
+		w.kept, t.batches, t.bytes = w.kept-t.bytes, nil, 0
+	}
+	return nil
+}
+
+func countRecords(batches []byte) (n int64) {
+	for b := range record.Batches(batches) {
+		n += int64(b.Count)
+	}
+	return n
+}
+
+// flush gives the run its Position, through the topic's hook when it has one.
+func (w *writer) flush(ctx context.Context) {
+	r := w.run
+	if w.run = (foreignRun{}); r.scan == nil {
+		return
+	}
+	batches := []log.PartitionBatch{{Partition: r.ref.partition, Batch: r.data, BaseOffset: r.ref.base, Records: int32(r.ref.count)}}
+	ordered := false
+	order := func(a log.Append) (*log.Ticket, error) {
+		ordered, r.scan.noted = true, r.ref.end()
+		return w.order(&log.Entry{Txn: a.Txn, Batches: batches, Attachment: a.Attachment}, []ref{r.ref}, []int64{r.ref.base}).ticket, nil
+	}
+	if hook := w.log.hooks.Get(r.ref.partition.Topic); hook != nil && r.producer < 0 {
+		_, _ = hook(ctx, log.Append{Batches: batches}, order)
+	}
+	if !ordered { // a hook cannot refuse what the cluster has acknowledged: the relation rejects it
+		_, _ = order(log.Append{})
+	}
+}
+
+// orderEnd gives the end of a foreign transaction its Position: its records take effect with it.
+func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) error {
+	t := c.open[a.ProducerID]
+	if t == nil {
+		return nil // it wrote nothing here that is kept
+	}
+	w.flush(ctx)
+	r := ref{kind: refAbort, partition: c.partition, base: a.base, count: 1, producer: a.ProducerID, first: t.first}
+	e := &log.Entry{}
+	if commits(a.Batch) {
+		r.kind, e.Commits = refCommit, []log.TxnRange{r.txnRange()}
+	}
+	marker, err := endBatch(r, a.Batch)
+	if err != nil {
+		return err
+	}
+	ordered := false
+	order := func() (*log.Ticket, error) {
+		ordered, e.Batches = true, []log.PartitionBatch{marker}
+		return w.order(e, []ref{r}, nil).ticket, nil
+	}
+	if hook := w.log.hooks.Txn(); r.kind == refCommit && hook != nil && w.log.hooks.Get(c.partition.Topic) != nil {
+		batches, err := w.records(ctx, c, a.ProducerID, a.base)
+		if err != nil {
+			return err
+		}
+		_, _ = hook(ctx, batches, order)
+	}
+	if !ordered {
+		_, _ = order()
+	}
+	delete(c.open, a.ProducerID)
+	w.kept, c.noted = w.kept-t.bytes, a.end
+	return nil
+}
+
+// records returns the batches of an open foreign transaction below an offset. What the cluster has removed of them is left out.
+func (w *writer) records(ctx context.Context, c *scan, producer, below int64) (out []log.PartitionBatch, err error) {
+	t := c.open[producer]
+	if start := w.log.start(c.partition); t.batches != nil && t.first >= start {
+		return t.batches, nil
+	}
+	var it record.Iterator
+	err = w.log.cluster.each(ctx, c.topic, c.partition.Index, t.first, below, func(b record.Batch) {
+		if b.ProducerID == producer && b.Transactional() && !b.Control() && readable(&it, b) {
+			data, _ := cut(b, b.BaseOffset, b.LastOffset()+1, producerOf(b)) // a whole batch is only copied
+			out = append(out, log.PartitionBatch{Partition: c.partition, Batch: data, BaseOffset: b.BaseOffset, Records: b.Offsets()})
+		}
+	})
+	return out, err
+}
+
+// noteGap raises an alarm if offsets without records may have had some that a relation needs.
+func (w *writer) noteGap(c *scan, a arrival) {
+	from, name := max(a.base, c.next, c.adopted), c.topic.Name
+	topic, _ := w.log.TopicByID(c.partition.Topic)
+	var text string
+	switch {
+	case a.what == arrivedTruncated:
+		text = fmt.Sprintf("partition %d of topic %s has lost its records from offset %d on; new ones below offset %d are not read", c.partition.Index, name, a.base, a.end)
+	case a.what == arrivedCompacted && (a.end < c.adopted || a.end == c.adopted && a.base < a.end), a.what == arrivedCut && a.end <= from:
+		return // of the time before the relation was declared
+	case c.afterOwn && a.end == c.next+1:
+		return // our marker
+	case a.what == arrivedCut:
+		text = fmt.Sprintf("the cluster removed offsets %d to %d of partition %d of topic %s before they were read", from, a.end-1, c.partition.Index, name)
+	case name == w.log.opts.clusterTopic(log.SchemasTopic):
+		return
+	case !keptWhole(&topic):
+		text = fmt.Sprintf("the cluster compacted records of partition %d of topic %s, from offset %d on, before they were read", c.partition.Index, name, from)
+	case a.unread < w.log.settingsOf(name).tombstones:
+		return // a table needs only the last record of each key
+	default:
+		text = fmt.Sprintf("partition %d of topic %s was not read for longer than its delete.retention.ms, so compaction may have removed deletes from offset %d on", c.partition.Index, name, from)
+	}
+	if c := lossNote(w.properties, c.partition.Topic, text); c != nil {
+		w.log.opts.Warn(text)
+		w.note(*c)
+	}
+}
+
+// noteProgress stores how far partitions are scanned beyond their last append, so that a start does not take the removal of markers
+// and aborted records for a loss.
+func (w *writer) noteProgress(now bool) {
+	if !now && time.Since(w.notedAt) < noteEvery {
+		return
+	}
+	var refs []ref
+	for _, c := range w.log.scanner.of() {
+		if c.next > c.noted && !c.awaits && len(refs) < roundAppends {
+			refs, c.noted = append(refs, ref{kind: refScanned, partition: c.partition, base: c.next}), c.next
+		}
+	}
+	if w.notedAt = time.Now(); len(refs) > 0 {
+		w.note(commit{refs: refs})
+	}
+}

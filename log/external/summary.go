@@ -1,0 +1,179 @@
+package external
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+)
+
+// maxEnded bounds the producers whose last transaction is remembered for Txns.
+const maxEnded = 1000
+
+// summary is what the records of __commits up to an offset add up to. Its size does not depend on their number. The index stores
+// its exported fields.
+type summary struct {
+	Commits    log.TopicID // the cluster's id of __commits
+	Offset     int64       // the next one there
+	Sequence   uint64
+	Time       int64 // of the last append
+	Claimed    bool  // there was a record of version 2 or later
+	Thinned    bool  // records of version 1 were compacted
+	Partitions map[log.Partition]*partition
+	Bindings   map[log.TopicID]binding
+	Ours       map[int64]bool          // producer ids of this log, now and before
+	Ended      map[int64]log.TxnStatus // by foreign producer
+	History    storedHistory
+
+	properties *log.Properties
+}
+
+// partition is what is ordered of one partition.
+type partition struct {
+	Start, End int64 // first offset kept, the one after the last record
+	// First is the lowest offset that an append names; Named says that there is one.
+	First int64
+	Named bool
+	// Mark is the offset below which everything is ordered. AfterOwn says that a record of ours ends there, so our marker follows.
+	Mark     int64
+	AfterOwn bool
+	Adopted  int64           // see refAdopted
+	Open     map[int64]int64 // first offset of the transactions that have not ended, by producer
+	Awaited  *awaited
+
+	// scanned is Mark, or higher by what needed no Position.
+	scanned int64
+}
+
+// awaited is a transaction of pieces whose marker the scanner has yet to find.
+type awaited struct {
+	Producer, First int64
+	Sequence        uint64
+}
+
+// storedHistory is encoded as JSON, which tells an empty value from a missing one.
+type storedHistory struct{ log.History }
+
+func newSummary(commits log.TopicID) *summary {
+	return &summary{Commits: commits, Partitions: map[log.Partition]*partition{}, Bindings: map[log.TopicID]binding{}, Ours: map[int64]bool{},
+		Ended: map[int64]log.TxnStatus{}, properties: &log.Properties{}}
+}
+
+// restore fills in what is not stored.
+func (s *summary) restore() {
+	s.properties = s.properties.With(s.History.Properties)
+	for _, ps := range s.Partitions {
+		if ps.scanned = ps.Mark; ps.Open == nil {
+			ps.Open = map[int64]int64{}
+		}
+	}
+}
+
+func (s *summary) end() log.Position { return position(s.Sequence) }
+
+func (s *summary) partition(p log.Partition) *partition {
+	ps := s.Partitions[p]
+	if ps == nil {
+		ps = &partition{Open: map[int64]int64{}}
+		s.Partitions[p] = ps
+	}
+	return ps
+}
+
+// apply takes in all of a record but its refs.
+func (s *summary) apply(c *commit) {
+	if s.Claimed = s.Claimed || c.version != 1; c.position.Sequence > 0 {
+		s.Sequence, s.Time = c.position.Sequence, c.time
+	}
+	for _, b := range c.bindings {
+		s.Bindings[b.ID] = b
+	}
+	if c.properties == nil {
+		return
+	}
+	at := log.Stamp{After: s.Sequence, Time: unixNano(c.time)}
+	if c.time <= 0 { // an earlier release wrote no time
+		s.History.Unrecorded, at.Time = log.Stamp{After: at.After}, time.Time{}
+	}
+	s.History.NoteChange(at, s.properties, c.properties)
+	s.properties = s.properties.With(c.properties)
+	s.History.Properties = s.properties.Values
+}
+
+// place takes in one ref.
+func (s *summary) place(r *stretch) {
+	p := s.partition(r.partition)
+	for _, o := range r.opens {
+		p.Open[o.producer] = o.first
+	}
+	switch r.kind {
+	case refAdopted:
+		p.Adopted = r.base
+		return
+	case refPiecesEnd:
+		delete(p.Open, r.producer)
+		p.Awaited = &awaited{r.producer, r.first, r.sequence}
+		return
+	case refPiecesMarker:
+		p.Awaited = nil
+	case refCommit, refAbort:
+		delete(p.Open, r.producer)
+		s.noteEnded(r.producer, r.kind)
+	case refForeign:
+		if r.count == 0 {
+			p.Start = max(p.Start, r.base)
+		}
+	}
+	if r.kind != refOwnAhead && r.end() >= p.Mark {
+		p.Mark, p.AfterOwn, p.scanned = r.end(), r.own(), max(p.scanned, r.end())
+	}
+	if r.kind != refScanned {
+		p.End = max(p.End, r.end())
+	}
+	if r.count > 0 && (!p.Named || r.base < p.First) {
+		p.First, p.Named = r.base, true
+	}
+}
+
+func (s *summary) noteEnded(producer int64, how refKind) {
+	if s.Ended[producer] = log.TxnAborted; how == refCommit {
+		s.Ended[producer] = log.TxnCommitted
+	}
+	if len(s.Ended) > maxEnded {
+		for _, id := range slices.Sorted(maps.Keys(s.Ended))[:maxEnded/2] {
+			delete(s.Ended, id)
+		}
+	}
+}
+
+// txns lists the transactions of other producers: the newest of each.
+func (s *summary) txns() []log.Txn {
+	all := map[int64]log.Txn{}
+	for id, status := range s.Ended {
+		all[id] = log.Txn{Producer: log.TxnProducer{ID: id, Epoch: -1}, Status: status}
+	}
+	for p, ps := range s.Partitions {
+		for id := range ps.Open {
+			t := all[id]
+			t.Producer, t.Status = log.TxnProducer{ID: id, Epoch: -1}, log.TxnOngoing
+			t.Partitions = append(t.Partitions, p)
+			all[id] = t
+		}
+	}
+	return slices.SortedFunc(maps.Values(all), func(a, b log.Txn) int { return cmp.Compare(a.Producer.ID, b.Producer.ID) })
+}
+
+// stable is the first offset of a transaction that has not ended, the end when there is none.
+func (p *partition) stable() int64 {
+	stable := p.End
+	for _, first := range p.Open {
+		stable = min(stable, first)
+	}
+	return stable
+}
+
+func (h storedHistory) GobEncode() ([]byte, error) { return json.Marshal(h.History) }
+func (h *storedHistory) GobDecode(p []byte) error  { return json.Unmarshal(p, &h.History) }

@@ -1,0 +1,45 @@
+package log
+
+import "context"
+
+// RejectedHeader marks a record that no relation may take. The header's value is the reason.
+const RejectedHeader = "miracledb.rejected"
+
+// SharedLog is a Log whose partitions other programs write too, without asking it: a Kafka cluster. An append gets its Position only
+// when its offsets are known, so Submit waits for the cluster, and the caller must not hold a lock that an admission hook takes.
+type SharedLog interface {
+	Log
+	// CatchUp waits until every record that the topics had acknowledged before the call has a durable Position. Without topics it
+	// waits for all. Errors: why one of the named topics cannot be read, or the cause of ctx.
+	CatchUp(ctx context.Context, topics ...TopicID) error
+	// Describe looks for a topic that the log does not have.
+	Describe(ctx context.Context, name string) (ClusterTopic, error)
+}
+
+// ClusterTopic is what a SharedLog's cluster has under a name.
+type ClusterTopic struct {
+	Name       string
+	Partitions int32 // 0: there is no such topic
+	// Own says that this database created the topic; Database names another one that did.
+	Own      bool
+	Database string
+}
+
+// Turn is how the writer of an append takes part when a SharedLog orders it. The log calls both functions while Submit waits, after
+// every record with a lower offset has passed its admission hook.
+type Turn struct {
+	// Check may refuse the append. It may be called several times.
+	Check func() error
+	// Take orders the append, as an admission hook does.
+	Take AdmissionHook
+	// First says that an append ordered between Check and Take could make Take fail.
+	First bool
+}
+
+// Need is what must happen before a SharedLog orders a produced batch. The zero Need is nothing.
+type Need struct {
+	// Topics are read to their current ends first.
+	Topics []TopicID
+	// Ready is closed when it is time to ask again.
+	Ready <-chan struct{}
+}
