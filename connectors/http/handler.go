@@ -46,6 +46,8 @@ type Options struct {
 	Metrics   prometheus.Gatherer
 	// Ready is closed once recovery is over.
 	Ready <-chan struct{}
+	// Outage, when set, says why the log takes no writes; nil: it does.
+	Outage func() error
 	// Registry serves the schema registry, under /registry.
 	Registry http.Handler
 	// Schemas explains the records for which a table is proposed.
@@ -69,6 +71,10 @@ func New(o Options) http.Handler {
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		select {
 		case <-o.Ready:
+			if o.Outage != nil && o.Outage() != nil {
+				http.Error(w, "the Kafka cluster is not available", http.StatusServiceUnavailable)
+				return
+			}
 			_, _ = w.Write([]byte("ready\n"))
 		default:
 			http.Error(w, "recovering", http.StatusServiceUnavailable)

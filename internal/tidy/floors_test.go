@@ -38,7 +38,7 @@ var only = map[string][]string{
 	"github.com/pganalyze/pg_query_go":     {"sql/parse", "sql/bind"},
 	"github.com/ThreeDotsLabs/watermill":   {"connectors/bus"},
 	"log/slog":                             {"server/node", "connectors", "cmd", "server/cli"},
-	"github.com/cockroachdb/pebble/v2":     {"views/heap", "log/keys", "internal/vfs"},
+	"github.com/cockroachdb/pebble/v2":     {"views/heap", "log/keys", "log/external", "internal/vfs"},
 	"github.com/prometheus/client_golang":  {"server/node", "connectors/http"},
 	module + "features/":                   {"server/node", "cmd"}, // so that each can be deleted
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
@@ -30,7 +29,7 @@ func bounds(t *testing.T, l *Log, p log.Partition, want log.Bounds) {
 // A transaction of another client that was aborted is told as log/broker tells it: below the stable offset only once it has
 // ended, and left out by Aborted, also after a restart.
 func TestForeignAborted(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	l := in.start(t)
 	topic := logtest.CreateTopic(t, l, "a", 1, nil)

@@ -18,7 +18,7 @@ func TestRetryElsewhere(t *testing.T) {
 		calls int
 	}{{refused, 2}, {kerr.NotLeaderForPartition, 2}, {kerr.InvalidRecord, 1}} {
 		cl, calls := &cluster{}, 0
-		cl.mu.leaders = map[place]int32{{"t", 0}: 1}
+		cl.mu.leaders = map[string]map[int32]int32{"t": {0: 1}}
 		err := cl.retry(t.Context(), func() error {
 			if calls++; calls == 1 {
 				return c.fault

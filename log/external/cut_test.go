@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 	"github.com/miracledb/miracledb/log/record"
@@ -36,7 +35,7 @@ func read(t *testing.T, l log.Log, p log.Partition) string {
 
 // A topic whose beginning the cluster has removed, before this log saw it or after, is read from where it begins now.
 func TestCutTopic(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	c := stock(t, brokers, kgo.AllowAutoTopicCreation())
 	admin := kadm.NewClient(c)
@@ -79,7 +78,7 @@ func TestCutTopic(t *testing.T) {
 
 // Of a transaction into a table whose first records the cluster has removed, what is left takes effect.
 func TestCutTransaction(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	l := in.start(t)
 	topic := logtest.CreateTopic(t, l, "cut", 1, nil)
@@ -111,7 +110,7 @@ func TestCutTransaction(t *testing.T) {
 
 // A table can be written whose topic has lost records that nobody here had seen.
 func TestAppendBehindCut(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	topic := logtest.CreateTopic(t, in.start(t), "table", 1, nil)
 	in.Stop()
@@ -127,7 +126,7 @@ func TestAppendBehindCut(t *testing.T) {
 	l.Admit(topic.ID, func(_ context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		return submit(a)
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), faultTime/2)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	at, err := log.Commit(ctx, l, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: logtest.Batch(t, 1, "ours")}}})
 	if err != nil || at.Offsets[0] != 3 {

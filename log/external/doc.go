@@ -5,6 +5,6 @@
 // What __commits does not name was not appended. Records that other clients produce are found by a scanner and named in
 // __commits too: so the order of Positions is the order of __commits, for ever, whoever wrote the records.
 //
-// DESIGN.md says who orders what, what a crash leaves, what a zombie can do, and what is lost against log/broker. The package
-// deliberately keeps nothing on the disk: the cluster has it.
+// DESIGN.md says who orders what, what a crash leaves, and how a rival is noticed. The package deliberately keeps nothing on
+// the disk that the cluster does not have.
 package external

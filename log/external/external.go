@@ -37,8 +37,6 @@ type Options struct {
 	Replication int
 	// AcceptLoss clears the alarms about lost records, and opens a log whose __commits was compacted.
 	AcceptLoss bool
-	// OwnSchemas keeps log.SchemasTopic under another name in the cluster, where a registry may have that one.
-	OwnSchemas bool
 	// Follow is told which cluster it is, and its id of __commits, before anything is changed there. Where the topic is missing, the id
 	// is zero, and Follow is called again once it exists. Its error is Open's.
 	Follow func(clusterID string, commits log.TopicID) error

@@ -3,6 +3,7 @@ package external
 import (
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -84,15 +85,25 @@ func clean(t *testing.T, brokers string) {
 	}
 	l := &Log{cluster: c}
 	for _, topic := range topics {
-		if err := l.remove(ctx, madeTopic{name: topic.Topic, cluster: log.TopicID(topic.ID)}); err != nil {
+		if err := l.remove(ctx, binding{Name: topic.Topic, Cluster: log.TopicID(topic.ID)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
+// broker returns an empty cluster: the one that MIRACLEDB_TEST_KAFKA names, whose topics are all deleted, or else a new one.
+func broker(t *testing.T) string {
+	address := os.Getenv("MIRACLEDB_TEST_KAFKA")
+	if address == "" {
+		return testenv.Kafka(t)
+	}
+	clean(t, address)
+	return address
+}
+
 // The contract holds over a real broker, for what is declared.
 func TestLog(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	logtest.Run(t, logtest.Implementation{
 		Open: func(t *testing.T) logtest.Instance {
 			clean(t, brokers)

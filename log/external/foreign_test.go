@@ -2,15 +2,14 @@ package external
 
 import (
 	"context"
-	"errors"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
@@ -57,7 +56,7 @@ func effects(t *testing.T, l *Log, after log.Position, want string) {
 // Records of other producers take one Position each and keep it; those of a transaction take effect with its end, also when
 // the log is started again in its middle.
 func TestForeign(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	l := in.start(t)
 	topic := logtest.CreateTopic(t, l, "f", 1, nil)
@@ -107,66 +106,54 @@ func TestForeign(t *testing.T) {
 	effects(t, l, from, "o1 p1 o2 p2 o3 p3 t1 t2 o4")
 }
 
-// A record of a table that another client produced under a key, and that is not ordered yet, is never overtaken by ours.
-func TestForeignKeyConflict(t *testing.T) {
-	brokers := testenv.Kafka(t)
+// Beside a steady producer, Positions rise with offsets, also for appends of several batches, and a restart reads the same.
+func TestPositionsRiseWithOffsets(t *testing.T) {
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	l := in.start(t)
-	topic := logtest.CreateTopic(t, l, "table", 1, nil)
-	p := log.Partition{Topic: topic.ID}
-	hold := make(chan struct{})
-	l.Admit(topic.ID, func(_ context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-		<-hold
-		return submit(a)
-	})
-	put(t, stock(t, brokers), "table", "k0", "theirs")
-	ours := func() error {
-		_, err := log.Commit(t.Context(), l, log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, 1, "ours")}}})
-		return err
+	p := log.Partition{Topic: logtest.CreateTopic(t, l, "mixed", 1, map[string]string{"max.message.bytes": "2000"}).ID}
+	c, stop, done := stock(t, brokers, kgo.ProducerLinger(0)), make(chan struct{}), make(chan int)
+	go func() {
+		for n := 0; ; n++ {
+			select {
+			case <-stop:
+				done <- n
+				return
+			default:
+				if err := c.ProduceSync(context.Background(), &kgo.Record{Topic: "mixed", Value: []byte("theirs")}).FirstErr(); err != nil {
+					t.Error(err)
+				}
+			}
+		}
+	}()
+	ours := 0
+	for i := range 20 {
+		values := slices.Repeat([]string{strings.Repeat("o", 900)}, 1+i%2*7)
+		_, err := log.Commit(t.Context(), l, log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, 1, values...)}}})
+		must(t, err)
+		ours += len(values)
 	}
-	from := l.End()
-	if err := ours(); !errors.Is(err, errRefused) {
-		t.Fatalf("%v, want a refusal", err)
+	close(stop)
+	want := ours + <-done
+	must(t, l.CatchUp(t.Context()))
+	before := logtest.Effects(t, l, log.Position{})
+	if got := len(strings.Fields(before)); got != want {
+		t.Fatalf("%d records take effect, want %d", got, want)
 	}
-	close(hold)
-	effects(t, l, from, "theirs")
-	must(t, ours())
-	effects(t, l, from, "theirs ours")
-}
-
-// What a fetch has brought of other partitions is left, too, when what is ordered is refused meanwhile.
-func TestRefusedWhileScanning(t *testing.T) {
-	brokers := testenv.Kafka(t)
-	in := &instance{t: t, brokers: brokers}
-	l := in.start(t)
-	gate, topic := logtest.CreateTopic(t, l, "gate", 1, nil), logtest.CreateTopic(t, l, "wide", 4, nil)
-	hold := func(topic log.Topic) (held chan bool, let func()) {
-		held, open := make(chan bool, 10), make(chan struct{})
-		l.Admit(topic.ID, func(_ context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-			held <- true
-			<-open
-			return submit(a)
-		})
-		return held, func() { close(open) }
+	in.Stop()
+	l = in.start(t)
+	if logtest.Effects(t, l, log.Position{}) != before {
+		t.Error("a restart reads other effects")
 	}
-	atGate, openGate := hold(gate)
-	atTopic, openTopic := hold(topic)
-	from := l.End()
-	c := stock(t, brokers, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	put(t, c, "gate", "k", "first")
-	<-atGate
-	for i := range topic.Partitions {
-		r := &kgo.Record{Topic: "wide", Partition: i, Key: []byte("k0"), Value: []byte("theirs")}
-		must(t, c.ProduceSync(t.Context(), r).FirstErr())
-	}
-	openGate()
-	<-atTopic // one fetch has brought all four
-	for i := range topic.Partitions {
-		p := log.Partition{Topic: topic.ID, Index: i}
-		if _, err := log.Commit(t.Context(), l, log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, 1, "ours")}}}); !errors.Is(err, errRefused) {
-			t.Fatalf("%v, want a refusal", err)
+	end := int64(0)
+	for _, e := range logtest.Entries(t, l, log.Position{}) {
+		for _, b := range e.Batches {
+			if b.Partition == p && len(e.Commits) == 0 { // the end of pieces takes no offset of the cluster
+				if b.BaseOffset < end {
+					t.Fatalf("append %v has offset %d, below %d", e.Position, b.BaseOffset, end)
+				}
+				end = b.BaseOffset + int64(b.Records)
+			}
 		}
 	}
-	openTopic()
-	effects(t, l, from, "first theirs theirs theirs theirs")
 }

@@ -9,10 +9,10 @@ import (
 
 func sample() commit {
 	p := log.Partition{Topic: log.TopicID{1, 2}, Index: 3}
-	return commit{position: log.Position{Epoch: 1, Sequence: 70_000}, time: 1 << 60, txn: 9,
-		refs: []ref{{kind: refOwnClean, partition: p, base: 5, count: 2}, {kind: refForeign, partition: p, base: 8, count: 4,
+	return commit{version: formatVersion, writer: 3, position: log.Position{Epoch: 1, Sequence: 70_000}, time: 1 << 60, txn: 9,
+		refs: []ref{{kind: refOwn, partition: p, base: 5, count: 2}, {kind: refForeign, partition: p, base: 8, count: 4,
 			opens: []opening{{77, 9}}}, {kind: refCommit, partition: p, base: 12, count: 1, producer: 77, first: 9}},
-		made:       []madeTopic{{log.TopicID{4}, log.TopicID{5}, "flights"}},
+		bindings:   []binding{{log.TopicID{4}, log.TopicID{5}, "flights", true}},
 		properties: map[string][]byte{"a": nil, "b": {}, "c": []byte("x")}}
 }
 
@@ -39,6 +39,7 @@ func FuzzCommit(f *testing.F) {
 		if err != nil {
 			return
 		}
+		c.version = formatVersion
 		again, err := decodeCommit(c.encode(nil))
 		if err != nil || !reflect.DeepEqual(again, c) {
 			t.Fatalf("%+v, then %+v, %v", c, again, err)

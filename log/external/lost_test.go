@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
@@ -86,7 +85,7 @@ func (c *losingConn) Read(b []byte) (int, error) {
 
 // Whatever request or answer is lost on the way, each append is there once, in its order, and its ticket says so.
 func TestLostAnswers(t *testing.T) {
-	in := &instance{t: t, brokers: testenv.Kafka(t)}
+	in := &instance{t: t, brokers: broker(t)}
 	l, err := Open(t.Context(), in.options())
 	must(t, err)
 	l.cluster.client.Close()

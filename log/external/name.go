@@ -13,12 +13,8 @@ import (
 // DefaultName is the database's name in the cluster when none is chosen.
 const DefaultName = "miracledb"
 
-const (
-	// claimsTopic names the topics that a database has created, for other databases to see.
-	claimsTopic = "__topics"
-	// copiesTopic takes the place of log.SchemasTopic where that one may be another registry's.
-	copiesTopic = "__schemas"
-)
+// claimsTopic names the topics that a database has created, for other databases to see.
+const claimsTopic = "__topics"
 
 // maxName keeps the names of internal topics within Kafka's 249 bytes.
 const maxName = 200
@@ -45,7 +41,7 @@ func isInternal(name string) bool { return strings.HasPrefix(name, "__") }
 
 // checkReserved refuses the names of the topics that Kafka and the log of any database keep for themselves. Errors: 42939.
 func checkReserved(name string) error {
-	for _, own := range []string{CommitsTopic, log.CatalogTopic, claimsTopic, copiesTopic, "__transaction_state", "__cluster_metadata"} {
+	for _, own := range []string{CommitsTopic, log.CatalogTopic, claimsTopic, "__transaction_state", "__cluster_metadata"} {
 		if name == own || strings.HasPrefix(name, own+".") {
 			return errs.SQL(codes.ReservedName, "topic %q is reserved", name).WithHint("Choose another name.")
 		}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
@@ -16,7 +15,7 @@ import (
 // Databases of different names write to one cluster at once, each with internal topics of its own; a topic that both know they
 // share. Only a second writer of the same name fences.
 func TestDatabasesOnOneCluster(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	names := []string{"", "one", "two"}
 	logs, topics := map[string]*Log{}, map[string]log.Topic{}
 	for _, name := range names {
@@ -48,7 +47,7 @@ func TestDatabasesOnOneCluster(t *testing.T) {
 
 	// Who may not follow this cluster changes nothing there.
 	no := errs.New(errs.Invalid, "another one")
-	if _, err := Open(t.Context(), Options{Brokers: []string{brokers}, Name: "one", Follow: func(string) error { return no }}); !errors.Is(err, no) {
+	if _, err := Open(t.Context(), Options{Brokers: []string{brokers}, Name: "one", Follow: func(string, log.TopicID) error { return no }}); !errors.Is(err, no) {
 		t.Fatalf("%v, want what Follow said", err)
 	}
 	must(t, put("one", "still"))

@@ -123,7 +123,7 @@ func (l *Log) maker(ctx context.Context, b binding) string {
 
 // Describe: see log.SharedLog.
 func (l *Log) Describe(ctx context.Context, name string) (log.ClusterTopic, error) {
-	b := binding{Name: l.newName(name)}
+	b := binding{Name: l.opts.clusterTopic(name)}
 	if err := checkReserved(name); err != nil {
 		return log.ClusterTopic{}, err
 	}
@@ -138,55 +138,4 @@ func (l *Log) Describe(ctx context.Context, name string) (log.ClusterTopic, erro
 		}
 	}
 	return t, nil
-}
-
-// Undeclared lists the cluster's topics that the log does not have, but for internal ones.
-func (l *Log) Undeclared(ctx context.Context) (out []log.ClusterTopic, err error) {
-	all, err := l.cluster.metadata(ctx)
-	if err != nil {
-		return nil, errs.New(errs.Unavailable, "the Kafka cluster does not list its topics: %w", err)
-	}
-	for name, d := range all {
-		if _, known := l.Topic(name); !known && !isInternal(name) && d.err == nil {
-			out = append(out, log.ClusterTopic{Name: name, Partitions: d.partitions})
-		}
-	}
-	slices.SortFunc(out, func(a, b log.ClusterTopic) int { return cmp.Compare(a.Name, b.Name) })
-	return out, nil
-}
-
-// Sample visits up to n committed records from the end of a topic that the log does not have. Errors: NotFound, Denied.
-func (l *Log) Sample(ctx context.Context, name string, n int, visit func(partition int32, r record.Record)) error {
-	d, err := l.cluster.find(ctx, name)
-	if err == nil && (d.partitions == 0 || isInternal(name)) {
-		err = errs.New(errs.NotFound, "%w: the Kafka cluster has no topic %q", log.ErrUnknownPartition, name)
-	}
-	if err != nil {
-		return err
-	}
-	b := binding{Name: name, Cluster: d.id}
-	starts, ends, err := l.cluster.offsets(ctx, name)
-	for p := int32(0); p < d.partitions && err == nil && n > 0; p++ {
-		share := (n + int(d.partitions-p) - 1) / int(d.partitions-p)
-		from := max(starts[p], ends[p]-2*int64(share)) // markers take offsets too
-		var got fetched
-		var last []record.Record
-		got, err = l.cluster.fetchOne(ctx, ask{b, p, from, fetchBytes}, true)
-		batches, _ := wholeBatches(got.data)
-		aborted := newAbortedSet(got.aborted)
-		for _, batch := range batches {
-			if !aborted.has(batch) {
-				_ = eachRecord(batch.Bytes, func(r record.Record) {
-					if r.Headers = nil; r.Offset >= from {
-						last = append(last[max(len(last)+1-share, 0):], r)
-					}
-				})
-			}
-		}
-		for _, r := range last {
-			visit(p, r)
-		}
-		n -= len(last)
-	}
-	return cmp.Or(l.unreadable(b, err), err)
 }

@@ -414,5 +414,5 @@ func (s *scanner) behind(p log.Partition) (bool, error) {
 	if err := s.log.unreadable(c.topic, in.err); err != nil {
 		return false, err
 	}
-	return in.err != nil || in.lagging() && in.high-in.fetched > 1 || c.hold != nil && c.hold.ready != nil, nil
+	return in.err != nil || in.lagging() && in.high-in.fetched > 1 || c.hold != nil, nil
 }

@@ -5,14 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
 
 // An append that waits until nothing is on its way has its turn, however many others write.
 func TestIdleUnderLoad(t *testing.T) {
-	in := &instance{t: t, brokers: testenv.Kafka(t)}
+	in := &instance{t: t, brokers: broker(t)}
 	l := in.start(t)
 	busy, quiet := logtest.CreateTopic(t, l, "busy", 1, nil), logtest.CreateTopic(t, l, "quiet", 1, nil)
 	ctx, stop := context.WithCancel(t.Context())

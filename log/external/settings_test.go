@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
@@ -23,7 +22,7 @@ func create(t *testing.T, l *Log, name string, config map[string]string) error {
 
 // Settings that are this product's own are refused by name, when a topic is made and later.
 func TestSettingsOfOurs(t *testing.T) {
-	in := &instance{t: t, brokers: testenv.Kafka(t)}
+	in := &instance{t: t, brokers: broker(t)}
 	l := in.start(t)
 	for _, name := range []string{log.ConfigKeyIndex, log.ConfigConditional, log.ConfigValueValidation} {
 		if err := create(t, l, "ours", map[string]string{name: "true"}); !errors.Is(err, log.ErrInvalidConfig) || !strings.Contains(fmt.Sprint(err), name) {
@@ -40,7 +39,7 @@ func TestSettingsOfOurs(t *testing.T) {
 
 // A topic that the cluster cuts cannot become a table's; others are warned of, and so is one that is cut later.
 func TestAdoptedRetention(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	l := in.start(t)
 	kept := map[string]string{"cleanup.policy": ""} // what SQL asks for a table's topic
@@ -96,15 +95,13 @@ func TestAdoptedRetention(t *testing.T) {
 	_, err = l.cluster.admin.DeleteTopics(t.Context(), "keys")
 	must(t, err)
 	in.Stop()
-	in.warned = ""
-	in.start(t)
-	for _, says := range []string{"topic kept by time or size (retention.ms=1000)", "stream has 2 partitions in the cluster, of which the first 1 are read",
-		"keys is not in the cluster any more"} {
-		if !strings.Contains(in.warned, says) {
-			t.Errorf("no warning %q in: %s", says, in.warned)
+	alarms := fmt.Sprint(in.start(t).Alarms())
+	for _, says := range []string{"topic kept by time or size (retention.ms=1000)", "keys is not in the cluster any more"} {
+		if !strings.Contains(alarms, says) {
+			t.Errorf("no alarm %q in: %s", says, alarms)
 		}
 	}
-	if strings.Contains(in.warned, "topic cut") {
-		t.Errorf("warned of what is kept: %s", in.warned)
+	if strings.Contains(alarms, "topic cut") {
+		t.Errorf("an alarm about what is kept: %s", alarms)
 	}
 }

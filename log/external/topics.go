@@ -50,17 +50,9 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 	return bindings, begins, nil
 }
 
-// newName is the cluster's name of a topic that the log does not have yet.
-func (l *Log) newName(name string) string {
-	if name == log.SchemasTopic && l.opts.OwnSchemas {
-		name = copiesTopic
-	}
-	return l.opts.clusterTopic(name)
-}
-
 // ensure creates a topic in the cluster, or takes the one that is there. written says that its declaration comes with records.
 func (l *Log) ensure(ctx context.Context, t log.Topic, written bool) (b binding, begins []ref, err error) {
-	b = binding{ID: t.ID, Name: l.newName(t.Name), Made: true}
+	b = binding{ID: t.ID, Name: l.opts.clusterTopic(t.Name), Made: true}
 	d, err := l.cluster.find(ctx, b.Name)
 	if err != nil {
 		return b, nil, err
@@ -197,7 +189,7 @@ func (l *Log) writable(id log.TopicID) error {
 // alter brings a topic of the cluster to its new number of partitions and settings. A topic that another client created keeps its settings.
 func (l *Log) alter(ctx context.Context, before, after log.Topic) error {
 	b, _ := l.binding(log.Partition{Topic: before.ID})
-	if before.Name != after.Name && l.newName(after.Name) != b.Name {
+	if before.Name != after.Name && l.opts.clusterTopic(after.Name) != b.Name {
 		return errs.New(errs.Unsupported, "%w: a topic on a Kafka cluster keeps its name", log.ErrInvalidTopic)
 	}
 	if after.Partitions > before.Partitions {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 	"github.com/miracledb/miracledb/log/record"
@@ -16,7 +16,7 @@ import (
 
 // What the cluster does not take is sent otherwise where that helps, and else refused: it does not end the log.
 func TestUntaken(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	admin := kadm.NewClient(stock(t, brokers))
 	for name, config := range map[string]string{"small": "max.message.bytes=10000", "compacted": "cleanup.policy=compact"} {
@@ -32,7 +32,7 @@ func TestUntaken(t *testing.T) {
 		}
 		batch, err := b.Build()
 		must(t, err)
-		ctx, cancel := context.WithTimeout(t.Context(), faultTime/2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err = log.Commit(ctx, l, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
 		return err
@@ -58,8 +58,7 @@ func TestTailBytes(t *testing.T) {
 	l := &Log{opts: Options{TailBytes: 1000}}
 	for i := range 100 {
 		batches := []log.PartitionBatch{{Batch: make([]byte, 100)}}
-		it := &item{entry: log.Entry{Position: log.Position{Epoch: epoch, Sequence: uint64(i + 1)}}, placed: batches, size: int64(1 + i%2*300)}
-		l.addTailLocked(it)
+		l.addTailLocked(&ordered{entry: &log.Entry{Position: position(uint64(i + 1)), Batches: batches}})
 	}
 	if n := len(l.mu.tail); n != 10 {
 		t.Errorf("%d entries of 100 bytes are kept, want 10", n)

@@ -44,7 +44,7 @@ func TestTopicsThatCannotBeDeleted(t *testing.T) {
 
 // A topic that takes the place of another one in one append begins empty, and stays.
 func TestTopicReplacedInOneAppend(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := broker(t)
 	in := &instance{t: t, brokers: brokers}
 	l := in.start(t)
 	old := logtest.CreateTopic(t, l, "t", 1, nil)

@@ -33,6 +33,7 @@ var serveOptions = []option{
 	{"kafka-tls", "", "where Kafka clients that speak TLS connect, HOST:PORT (default: nowhere)"},
 	{"brokers", "", "addresses of a Kafka cluster that is the log, HOST:PORT,... (default: the log is in the data directory)"},
 	{"brokers-name", external.DefaultName, "the database's name in that cluster: one of another name is another database"},
+	{"brokers-accept-loss", "false", "start although --brokers has removed records that are needed, and clear the alarms about them"},
 	{"brokers-tls-ca", "", "authority that signs the certificates of --brokers: PEM file, or system: the machine's (default: no TLS)"},
 	{"brokers-tls-cert", "", "certificate that is shown to --brokers: PEM file, read again for each connection"},
 	{"brokers-tls-key", "", "private key of --brokers-tls-cert: PEM file"},
@@ -106,6 +107,7 @@ func addServeFlags(cmd *cobra.Command) {
 		cmd.Flags().String(o.name, o.value, o.help)
 	}
 	cmd.Flags().Lookup("without-views").NoOptDefVal = "true"
+	cmd.Flags().Lookup("brokers-accept-loss").NoOptDefVal = "true"
 	cmd.Flags().String("config", "", "configuration file: lines of name = value")
 }
 
@@ -306,6 +308,10 @@ func (e setting) parseResources(c *node.Config) (err error) {
 	case e.Name == "memory" && e.Value != "":
 		if c.Memory, err = limit.ParseBytes(e.Value); err != nil || c.Memory < node.LeastMemory {
 			return usage{fmt.Errorf("--memory %q is not a size of at least %v, such as 2GB or 512MiB", e.Value, node.LeastMemory)}
+		}
+	case e.Name == "brokers-accept-loss":
+		if c.Cluster.AcceptLoss, err = strconv.ParseBool(e.Value); err != nil {
+			return usage{fmt.Errorf("--brokers-accept-loss is true or false, not %q", e.Value)}
 		}
 	case e.Name == "without-views":
 		if c.WithoutViews, err = strconv.ParseBool(e.Value); err != nil {

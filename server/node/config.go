@@ -101,6 +101,8 @@ type Cluster struct {
 	TLS  certs.Client
 	// User comes in with Password by the SASL Mechanism; see external.Security.
 	User, Password, Mechanism string
+	// AcceptLoss starts although the cluster has removed records that are needed, and clears the alarms about them.
+	AcceptLoss bool
 }
 
 // LLM is an endpoint with OpenAI's chat completions API. It gets questions and the schema, and Rows rows of each table.
@@ -134,7 +136,7 @@ func (c *Cluster) security() external.Security {
 }
 
 func (c *Cluster) options() (o external.Options, err error) {
-	o = external.Options{Name: c.Name, Security: c.security()}
+	o = external.Options{Name: c.Name, AcceptLoss: c.AcceptLoss, Security: c.security()}
 	o.Security.TLS, err = c.TLS.Config()
 	return o, err
 }

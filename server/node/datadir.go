@@ -37,6 +37,8 @@ type meta struct {
 	ClusterID string `json:"cluster_id"` // what Kafka clients know the cluster by
 	// Log is the Kafka cluster whose log the stores follow; empty: the log is in the directory.
 	Log string `json:"log,omitempty"`
+	// Commits is that cluster's id of the database's __commits.
+	Commits string `json:"commits,omitempty"`
 }
 
 // dataDir is a locked data directory.
@@ -133,6 +135,10 @@ func (d *dataDir) follows(cluster string) error {
 		}
 	}
 	d.meta.Log = cluster
+	return d.writeMeta()
+}
+
+func (d *dataDir) writeMeta() error {
 	b, err := json.Marshal(d.meta)
 	if err != nil {
 		return err

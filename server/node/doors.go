@@ -38,7 +38,7 @@ func (n *Node) handler() http.Handler {
 }
 
 func (n *Node) routes() http.Handler {
-	return doorhttp.New(doorhttp.Options{Database: n.Database, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: n.ready,
+	return doorhttp.New(doorhttp.Options{Database: n.Database, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: n.ready, Outage: n.outage,
 		Backup: n.backupFor, Flow: n.flow, Health: n.health, Log: n.Log, Versions: n.Versions, Size: n.Database.Size, CreateTopic: n.Database.CreateTopic, Visible: n.visible,
 		Guard: n.Database.Guard(), Caller: n.Database.Caller, May: n.Database.May,
 		Registry:  registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), n.Database, n.Log),

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,9 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -126,50 +123,6 @@ func TestExternalForeign(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "follows another log") || !strings.Contains(err.Error(), "database orders") {
 		t.Fatalf("opened as another database: %v", err)
 	}
-}
-
-// A record of ours can overtake one of another client's that is not ordered yet. A schema that comes between the two has both, also in
-// a directory that computes it from the cluster later.
-func TestExternalHistory(t *testing.T) {
-	brokers := testenv.Kafka(t)
-	s := nodetest.StartWith(t, node.Config{Brokers: []string{brokers}})
-	topic, err := s.Database.CreateTopic(t.Context(), "raw", 1, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	held, hold := make(chan bool, 1), make(chan struct{})
-	order := sync.OnceFunc(func() { close(hold) })
-	defer order()
-	s.Log.Admit(topic.ID, func(_ context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-		held <- true
-		<-hold
-		return submit(a)
-	})
-	k, err := kgo.NewClient(kgo.SeedBrokers(brokers))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer k.Close()
-	if err := k.ProduceSync(t.Context(), &kgo.Record{Topic: "raw", Value: []byte(`{"v":"theirs"}`)}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
-	<-held
-	var b record.Builder
-	b.Add(1, nil, []byte(`{"v":"ours"}`))
-	batch, err := b.Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := log.Commit(t.Context(), s.Log, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}}); err != nil {
-		t.Fatal(err)
-	}
-	c := s.Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE words (v text) WITH (append_only, topic = 'raw')")
-	order()
-	nodetest.Eventually(t, c, "SELECT v FROM words ORDER BY v", "ours\ntheirs")
-	s.Stop(t)
-	again := nodetest.StartWith(t, node.Config{Brokers: []string{brokers}})
-	nodetest.Eventually(t, again.Connect(t), "SELECT v FROM words ORDER BY v", "ours\ntheirs")
 }
 
 // Settings of the Kafka port, which --brokers closes, and of a cluster that is not named, are refused by their names.

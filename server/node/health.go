@@ -14,6 +14,7 @@ import (
 	doorhttp "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/kafka"
@@ -76,6 +77,7 @@ func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
 		n.publisher.Alarms(raise)
 		n.backupAlarms(raise)
 	}
+	n.clusterAlarms(v, raise)
 	n.healthOfDisk(&h)
 	n.disk.alarms(v, raise)
 	n.healthOfViews(ctx, &h, v)
@@ -136,6 +138,8 @@ func (n *Node) healthOfDisk(h *doorhttp.Health) {
 	h.Disk = doorhttp.Disk{Path: n.dir.path, Total: -1, Free: -1}
 	if l, ok := n.Log.(kafka.Log); ok {
 		_, h.Disk.Total, h.Disk.Free = l.Volume()
+	} else if u, err := vfs.Default.GetDiskUsage(n.dir.path); err == nil {
+		h.Disk.Total, h.Disk.Free = int64(u.TotalBytes), int64(u.AvailBytes)
 	}
 	if d := h.Disk; d.Total > 0 && float64(d.Free) < littleSpace*float64(d.Total) {
 		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf("%d %% of the data directory's volume are free", 100*d.Free/d.Total),

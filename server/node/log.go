@@ -7,7 +7,6 @@ import (
 	doorhttp "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
-	"github.com/miracledb/miracledb/log/external"
 )
 
 // Log is the node's log: its own, or a Kafka cluster.
@@ -41,21 +40,5 @@ func (n *Node) openLog() error {
 		}
 		return err
 	}
-	options, err := n.config.Cluster.options()
-	if err != nil {
-		return err
-	}
-	options.Brokers, options.Warn = n.config.Brokers, func(text string) { n.slog.Warn(text) }
-	options.Follow = func(clusterID string) error {
-		name := "kafka " + clusterID
-		if options.Name != "" && options.Name != external.DefaultName {
-			name += " database " + options.Name
-		}
-		return n.dir.follows(name)
-	}
-	l, err := external.Open(context.Background(), options)
-	if err == nil {
-		n.Log = l
-	}
-	return err
+	return n.openCluster()
 }

@@ -68,6 +68,7 @@ type Node struct {
 	Bus        *bus.Bus
 	publisher  *publish.Publisher
 	backups    backupState
+	lacks      lacks
 
 	gate      *access.Gate
 	audited   chan access.Event
@@ -438,6 +439,9 @@ func (n *Node) serveWhenReady(ctx context.Context, doors *group, started time.Ti
 		return err
 	}
 	if err := n.bootstrapUser(ctx); err != nil {
+		return err
+	}
+	if err := n.endClusterRecovery(ctx); err != nil {
 		return err
 	}
 	if err := n.endRebuild(ctx); err != nil {

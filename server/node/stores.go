@@ -79,7 +79,7 @@ func (n *Node) checkStores() (together bool, err error) {
 	switch {
 	case !errors.Is(err, runner.ErrIncompleteLog):
 		return together, err
-	case n.dir.has(rebuildSignal):
+	case n.dir.has(rebuildSignal), n.config.Cluster.AcceptLoss:
 		n.slog.Warn("rebuilding from an incomplete log, as "+rebuildSignal+" allows", "error", err)
 		return false, nil
 	}

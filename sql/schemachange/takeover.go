@@ -1,16 +1,25 @@
 package schemachange
 
 import (
-	"context"
+	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// sharedLog is a log on a cluster that has topics of other programs too.
-type sharedLog interface {
-	// Foreign reports whether the cluster has a topic of the name that the log has not created.
-	Foreign(ctx context.Context, name string) (bool, error)
+// refuseOtherDatabase fails when another database of a Kafka cluster has created the topic of a name.
+func (d *definer) refuseOtherDatabase(name string) error {
+	shared, ok := d.s.db.o.Log.(log.SharedLog)
+	if !ok {
+		return nil
+	}
+	t, err := shared.Describe(d.s.session.Context(), name)
+	if err == nil && t.Database != "" {
+		return errs.SQL(codes.DuplicateObject, "topic %q belongs to database %q of the Kafka cluster", name, t.Database).
+			WithHint("Name a topic with WITH (topic = '...'): another one, or this one to share it.")
+	}
+	return err
 }
 
 // mayTakeOver fails with 42501 unless the session's role may put a relation of its own over the topic of a name. A name that no topic has is free.
@@ -23,11 +32,12 @@ func (d *definer) mayTakeOver(name string) error {
 	if own := s.session.Tx().Topic(t.ID); exists && own != nil && own.Dropped {
 		return nil
 	}
-	if shared, ok := s.db.o.Log.(sharedLog); ok && !exists {
-		var err error
-		if exists, err = shared.Foreign(s.session.Context(), name); err != nil {
+	if shared, ok := s.db.o.Log.(log.SharedLog); ok && !exists {
+		there, err := shared.Describe(s.session.Context(), name)
+		if err != nil {
 			return err
 		}
+		exists = there.Partitions > 0 && !there.Own
 	}
 	if !exists && name != log.SchemasTopic { // the registry creates its topic when it first needs it
 		return nil

@@ -78,7 +78,10 @@ func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, fou
 		if d.madeTopic(name) {
 			found = false
 		} else if !found {
-			return name, t, false, d.mayTakeOver(name)
+			if err = d.mayTakeOver(name); err == nil && asked == "" {
+				err = d.refuseOtherDatabase(name)
+			}
+			return name, t, false, err
 		} else if owner, has := d.s.snapshot().ByTopic(t.ID); !t.Internal && (!has || owner.Kind == catalog.Raw) {
 			return name, t, true, d.mayTakeOver(name)
 		} else if asked != "" && has {

@@ -75,6 +75,9 @@ func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value)
 			return nil, err
 		}
 	}
+	if err := s.catchUp(ctx, p.plan); err != nil {
+		return nil, err
+	}
 	s.startStatement(p.plan)
 	return s.newFrame().run(ctx, p, args)
 }

@@ -65,21 +65,11 @@ func (tx *Tx) end(k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, erro
 	if err != nil {
 		return nil, err
 	}
-	s := tx.seq
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := tx.validate(); err != nil {
-		return nil, err
-	}
-	t, err := k.Commit(log.Append{Txn: tx.ID, Batches: batches, Attachment: rows})
-	if err != nil {
-		return nil, err
-	}
-	tx.ordered(t)
-	for r := range tx.Relations() {
-		s.mu.written[r.ID] = t.Position
-	}
-	return t, nil
+	return tx.order(log.Append{Txn: tx.ID, Batches: batches, Attachment: rows}, k.Commit, func(t *log.Ticket) {
+		for r := range tx.Relations() {
+			tx.seq.mu.written[r.ID] = t.Position
+		}
+	})
 }
 
 // loadingPrefix begins the name of a topic whose table is not committed yet. The table's id follows.
@@ -100,7 +90,7 @@ func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error
 			continue
 		}
 		topic := *r.Topic
-		topic.Name = loadingPrefix + strconv.FormatUint(uint64(r.ID), 10)
+		topic.Name, topic.Becomes = loadingPrefix+strconv.FormatUint(uint64(r.ID), 10), topic.Name
 		made = append(made, &catalog.Record{ID: r.ID, Topic: &topic})
 	}
 	return made, tx.seq.appendCatalog(ctx, made)

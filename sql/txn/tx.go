@@ -342,10 +342,14 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 
 // settled waits until the append is durable, and applied unless it is acknowledged early: no cancel cuts that short.
 func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) {
+	if tx.gaveUp(ctx, t) {
+		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown,
+			Message: "the outcome of the commit is not known: the Kafka cluster does not answer"}
+	}
 	wait := context.WithoutCancel(ctx)
 	if err := t.Wait(wait); err != nil {
 		tx.seq.refused(tx.records)
-		if errs.Is(err, errs.Unavailable) { // nothing was written
+		if errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Conflict) || errs.Is(err, errs.Limit) { // nothing was written
 			return log.Position{}, err
 		}
 		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known", Err: err}
@@ -401,29 +405,27 @@ func (tx *Tx) partitions() func(log.TopicID) int32 {
 
 func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded) (*log.Ticket, error) {
 	s := tx.seq
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	defer s.leave(tx)
-	defer s.mu.locks.release(tx)
-	if err := tx.validate(); err != nil {
-		return nil, err
-	}
-	t, err := s.o.Log.Submit(ctx, a)
-	if err != nil {
-		return nil, err
-	}
-	tx.ordered(t)
-	for i := range decoded.Changes {
-		c := &decoded.Changes[i]
-		if !c.Relation.Keyed() {
-			continue
+	t, err := tx.order(a, func(a log.Append) (*log.Ticket, error) { return s.o.Log.Submit(ctx, a) }, func(t *log.Ticket) {
+		for i := range decoded.Changes {
+			c := &decoded.Changes[i]
+			if !c.Relation.Keyed() {
+				continue
+			}
+			s.setPending(&pendingRow{res: Resource{c.Relation.ID, string(c.Key)}, row: c.Encoded, ticket: t})
+			s.mu.written[c.Relation.ID] = t.Position
 		}
-		s.setPending(&pendingRow{res: Resource{c.Relation.ID, string(c.Key)}, row: c.Encoded, ticket: t})
-		s.mu.written[c.Relation.ID] = t.Position
+		tx.setEntriesPending(decoded, t)
+		tx.early = s.acknowledgesEarly(tx, t.Position)
+		s.mu.locks.release(tx)
+		s.leave(tx)
+	})
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.locks.release(tx)
+		s.leave(tx)
 	}
-	tx.setEntriesPending(decoded, t)
-	tx.early = s.acknowledgesEarly(tx, t.Position)
-	return t, nil
+	return t, err
 }
 
 // validate fails when tx cannot come after what was ordered before. The caller holds the sequencer's mutex.

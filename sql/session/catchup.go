@@ -1,0 +1,40 @@
+package session
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// catchUp waits for the records that a Kafka cluster has acknowledged: all of them with miracledb.read = latest, and otherwise those of
+// the table that a statement changes.
+func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
+	if _, shared := s.db.o.Log.(log.SharedLog); !shared {
+		return nil
+	}
+	var target *catalog.Relation
+	switch st := p.(type) {
+	case *plan.Insert:
+		target = st.Table
+	case *plan.Update:
+		target = st.Table
+	case *plan.Delete:
+		target = st.Table
+	case *plan.Merge:
+		target = st.Table
+	case *plan.Truncate, *plan.Refresh:
+		return s.db.o.Sequencer.CatchUp(ctx)
+	case *plan.Select, *plan.Copy, *plan.DeclareCursor:
+	default:
+		return nil
+	}
+	if s.settings.Value("miracledb.read") == "latest" {
+		return s.db.o.Sequencer.CatchUp(ctx)
+	}
+	if target == nil || target.Kind != catalog.Table || target.Topic.IsZero() {
+		return nil
+	}
+	return s.db.o.Sequencer.CatchUp(ctx, target.Topic)
+}
