@@ -210,6 +210,8 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 	defer up.stop()
 	b := builder{size: o.blockSize, cuts: from.cuts, full: up.add}
 	start := m.To.Sequence
+	_, shared := o.Log.(log.SharedLog)
+	offsets := renumbering{state, map[producerIn]int64{}}
 	for m.To.Sequence < end.Sequence {
 		entries, err := o.Log.ReadFrom(up.ctx, m.To.Position, readBytes)
 		if err != nil {
@@ -220,7 +222,13 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 			if e.Position.Sequence > end.Sequence {
 				break
 			}
-			if err := state.observe(e); err != nil {
+			if shared {
+				err = offsets.apply(e)
+			}
+			if err == nil {
+				err = state.observe(e)
+			}
+			if err != nil {
 				return err
 			}
 			if err := b.add(e); err != nil {
