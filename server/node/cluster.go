@@ -7,12 +7,15 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	doorhttp "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/features/zk/merkle"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
+	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -170,10 +173,35 @@ func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
 		return need
 	}
 	need.Topics = n.Sequencer.MissingParents(rel, p.Batches)
-	if t, ok := n.Log.Topic(log.SchemasTopic); ok && rel.Options["format"] != "" && rel.Options["format"] != "json" {
+	if format := rel.Options["format"]; format == "" || format == "json" {
+		return need
+	}
+	if t, ok := n.Log.Topic(log.SchemasTopic); ok {
 		need.Topics = append(need.Topics, t.ID)
+	} else {
+		need.Ready = n.adoptSchemas(ctx)
 	}
 	return need
+}
+
+// adoptSchemas begins to read the topic of a registry in the cluster. It returns nil if there is none.
+func (n *Node) adoptSchemas(ctx context.Context) <-chan struct{} {
+	there, err := n.Log.(log.SharedLog).Describe(ctx, log.SchemasTopic)
+	if err == nil && there.Partitions == 0 || errs.Is(err, errs.Denied) {
+		return nil
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err == nil {
+			_, err = n.Database.CreateTopic(ctx, log.SchemasTopic, there.Partitions, schemas.TopicConfig)
+		}
+		if err != nil && !errs.Is(err, errs.Exists) {
+			n.slog.Warn("records wait for the schemas in "+log.SchemasTopic, "error", err)
+			clock.Sleep(ctx, 5*time.Second)
+		}
+	}()
+	return done
 }
 
 // grown takes in partitions that were added in the cluster.
