@@ -119,7 +119,7 @@ func (s *Session) reason(ctx context.Context, err error) error {
 		return nil
 	}
 	err = s.conceal(err)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // a commit that may have happened was not canceled
 		if cause := context.Cause(ctx); cause != nil && errs.KindOf(cause) != errs.Internal {
 			return cause
 		}

@@ -307,6 +307,8 @@ func (s *Session) append(ctx context.Context) (log.Position, error) {
 	if s.tx.UsesReserve() && s.db.o.Disk != nil {
 		s.db.o.Disk.Release()
 	}
+	ctx, stop := s.boundCommit(ctx)
+	defer stop()
 	return s.tx.Commit(ctx, s.txStart)
 }
 
