@@ -75,6 +75,9 @@ func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value)
 			return nil, err
 		}
 	}
+	if err := s.catchUp(ctx, p.plan); err != nil {
+		return nil, err
+	}
 	s.startStatement(p.plan)
 	return s.newFrame().run(ctx, p, args)
 }
@@ -116,7 +119,7 @@ func (s *Session) reason(ctx context.Context, err error) error {
 		return nil
 	}
 	err = s.conceal(err)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // a commit that may have happened was not canceled
 		if cause := context.Cause(ctx); cause != nil && errs.KindOf(cause) != errs.Internal {
 			return cause
 		}
