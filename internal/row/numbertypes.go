@@ -39,7 +39,9 @@ func init() {
 
 	// Executors decide by the modifier whether a numeric is a decimal, so it has none of their traits.
 	register(Descriptor{OID: Numeric, Kind: KindNumeric, aliases: []string{"decimal", "dec"}, JSON: JSONWideNumber, Traits: Portable,
-		text:   plainText(NumericFromString, func(dst []byte, v Value) []byte { return v.AppendNumeric(dst) }),
+		text: textCodec{
+			func(f Format, _ Type, s string) (Value, error) { return f.Growth.parseNumeric(s) },
+			func(_ Format, dst []byte, _ Type, v Value) []byte { return v.AppendNumeric(dst) }},
 		binary: binaryCodec{parseNumericBinary, func(dst []byte, _ Type, v Value) []byte { return appendNumericBinary(dst, v) }},
 		arrow:  numericArrow,
 		modifier: &modifier{

@@ -47,6 +47,7 @@ func init() {
 
 	d = characters(JSONB, 0, parseJSONB)
 	d.JSON, d.Traits, d.binary = JSONInline, Portable, versioned(parseJSONB)
+	d.text.parse = func(f Format, _ Type, s string) (Value, error) { return parseJSONBWithin(s, f.Growth) }
 	d.order = &order{sortKey: func(s string) string { return borrow(appendJSONBKey(nil, s)) }, delimited: true}
 	d.Samples = []string{`"a"`, "9", "10.50", "true", "[1, null]", `{"a": 2, "b": 1.50}`}
 	register(d)
@@ -114,11 +115,13 @@ func parseJSON(s string) (Value, error) {
 	return NewText(s), CheckJSON(s)
 }
 
-func parseJSONB(s string) (Value, error) {
+func parseJSONB(s string) (Value, error) { return parseJSONBWithin(s, nil) }
+
+func parseJSONBWithin(s string, g *Growth) (Value, error) {
 	if err := checkUTF8(s); err != nil {
 		return Null, err
 	}
-	n, err := NormalizeJSONB(s)
+	n, err := normalizeJSONB(s, g)
 	if err != nil {
 		return Null, err
 	}
