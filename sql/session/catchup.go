@@ -19,14 +19,8 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 	}
 	var target *catalog.Relation
 	switch st := p.(type) {
-	case *plan.Insert:
-		target = st.Table
-	case *plan.Update:
-		target = st.Table
-	case *plan.Delete:
-		target = st.Table
-	case *plan.Merge:
-		target = st.Table
+	case plan.Modification:
+		target = st.Target()
 	case *plan.Truncate, *plan.Refresh:
 		return s.db.o.Sequencer.CatchUp(ctx)
 	case *plan.Select, *plan.Copy, *plan.DeclareCursor:

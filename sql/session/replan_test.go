@@ -21,6 +21,11 @@ func TestDefinitionBehindAnother(t *testing.T) {
 		{view, "ALTER TABLE t DROP u", "2BP01"},
 		{"DROP TABLE t; CREATE TABLE t (u int)", view, ""},
 		{"ALTER TABLE t DROP u", "CREATE INDEX ON t (u)", "42703"},
+		{"ALTER TABLE t DROP u", "ALTER TABLE t ADD u text", ""},
+		{"ALTER TABLE t ADD w int", "CREATE INDEX ON t (w)", ""},
+		{"ALTER TABLE t DROP u", "CREATE POLICY p ON t USING (u > 0)", "42703"},
+		{"ALTER TABLE t DROP u", "COMMENT ON COLUMN t.u IS 'gone'", "42703"},
+		{"DROP TABLE t", "COMMENT ON TABLE t IS 'gone'", "42P01"},
 	} {
 		nodetest.Exec(t, a, "CREATE TABLE t (id int PRIMARY KEY, u int)", "BEGIN", c.first)
 		state := make(chan string)

@@ -15,7 +15,7 @@ import (
 
 // The library's types are behind interfaces, because every importer of this package compiles the generic types that it can reach from Snapshot.
 
-// hashed is a persistent map. A copy of it is independent of the original.
+// hashed is a persistent map. The zero value is empty, and a copy is independent of the original.
 type hashed[K comparable, V any] struct{ m hashMap[K, V] }
 
 type hashMap[K comparable, V any] interface {
@@ -40,7 +40,12 @@ type hasher[K comparable] struct{}
 func (hasher[K]) Hash(key K) uint32 { return uint32(maphash.Comparable(seed, key)) }
 func (hasher[K]) Equal(a, b K) bool { return a == b }
 
-func (h hashed[K, V]) get(key K) (V, bool) { return h.m.Get(key) }
+func (h hashed[K, V]) get(key K) (value V, ok bool) {
+	if h.m != nil {
+		value, ok = h.m.Get(key)
+	}
+	return value, ok
+}
 
 // at returns the zero value for a missing key.
 func (h hashed[K, V]) at(key K) V {
@@ -48,8 +53,18 @@ func (h hashed[K, V]) at(key K) V {
 	return value
 }
 
-func (h *hashed[K, V]) set(key K, value V) { h.m = h.m.with(key, value) }
-func (h *hashed[K, V]) delete(key K)       { h.m = h.m.without(key) }
+func (h *hashed[K, V]) set(key K, value V) {
+	if h.m == nil {
+		*h = newHashed[K, V]()
+	}
+	h.m = h.m.with(key, value)
+}
+
+func (h *hashed[K, V]) delete(key K) {
+	if h.m != nil {
+		h.m = h.m.without(key)
+	}
+}
 
 // relationSet is a persistent set of relations in the order of their ids. The zero value is empty.
 type relationSet struct{ m relationMap }

@@ -80,8 +80,8 @@ func (a *checker) definition(n *pg.Node) (plan.Statement, error) {
 	return nil, nil
 }
 
-// MayFitLater reports whether err says that a definition without parameters does not fit the catalog, which another
-// transaction may be about to change.
+// MayFitLater reports whether err says that a definition does not fit the catalog, which another transaction may be about to
+// change. It is false for a statement with parameters, whose types the client needs now, and for one that creates a temporary relation.
 func MayFitLater(st *parse.Statement, err error) bool {
 	var e *errs.Error
 	if !errors.As(err, &e) {
@@ -93,11 +93,15 @@ func MayFitLater(st *parse.Statement, err error) bool {
 	default:
 		return false
 	}
-	params := false
+	exempt := false
 	parse.Walk(st.Tree.ProtoReflect(), func(m protoreflect.Message) {
-		_, is := m.Interface().(*pg.ParamRef)
-		params = params || is
+		switch n := m.Interface().(type) {
+		case *pg.ParamRef:
+			exempt = true
+		case *pg.RangeVar:
+			exempt = exempt || n.Relpersistence == "t"
+		}
 	})
 	verb, _, _ := strings.Cut(st.FirstWords(), " ")
-	return !params && (verb == "CREATE" || verb == "ALTER" || verb == "DROP")
+	return !exempt && (verb == "CREATE" || verb == "ALTER" || verb == "DROP")
 }
