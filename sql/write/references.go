@@ -52,7 +52,7 @@ func (s *Statement) refers(ctx context.Context, rel *catalog.Relation, fk *catal
 	if err != nil || there {
 		return err
 	}
-	if same {
+	if same && !s.tx.Changed(to.Parent.ID) { // otherwise SET DEFAULT may have led back to what this transaction removed
 		return errs.SQL(codes.SerializationFailure, "could not serialize access due to concurrent delete").WithHint("Retry the transaction.")
 	}
 	return &errs.Error{Kind: errs.Constraint, State: codes.ForeignKeyViolation, Schema: rel.Schema, Table: rel.Name, Constraint: fk.Name,

@@ -28,6 +28,8 @@ type effects struct {
 	at   map[string]int // the last effect on a row, by its place
 	// kept are the foreign keys that allow no change, to be looked at when all effects are known.
 	kept []kept
+	// vacated are the unique values that no row has after all effects, by their places. removes fills it.
+	vacated map[string]bool
 }
 
 type kept struct {
@@ -249,10 +251,7 @@ func (e *effects) stands(f *effect) (*obstacle, error) {
 		return &obstacle{place(f.Relation.ID, f.Key), fmt.Sprintf("%s in table %q", reason, f.Relation.Name)}, nil
 	}
 	for fk, to := range rows.References(e.a.o.Catalog.Current(), f.Relation, f.Row) {
-		if to.Parent == nil || to.Index != 0 {
-			continue
-		}
-		if i, ok := e.at[place(to.Parent.ID, to.Key)]; ok && e.list[i].Row == nil {
+		if to.Parent != nil && e.removes(to) {
 			return &obstacle{placeOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name)}, nil
 		}
 	}
@@ -265,6 +264,35 @@ func (e *effects) stands(f *effect) (*obstacle, error) {
 		i, ok := e.at[place(to.Parent.ID, to.Key)]
 		return ok && e.list[i].Row != nil
 	})
+}
+
+// removes reports whether the effects remove a referenced row or unique value, which the batch still has.
+func (e *effects) removes(to rows.Reference) bool {
+	if to.Index == 0 {
+		i, ok := e.at[place(to.Parent.ID, to.Key)]
+		return ok && e.list[i].Row == nil
+	}
+	if e.vacated == nil {
+		e.vacated = map[string]bool{}
+		for _, f := range e.list {
+			e.noteUnique(f.Relation, f.old, true)
+		}
+		for i, f := range e.list {
+			if e.at[place(f.Relation.ID, f.Key)] == i {
+				e.noteUnique(f.Relation, f.Row, false)
+			}
+		}
+	}
+	return e.vacated[place(to.Index, to.Key)] && to.Parent.Mapping > 0 // releases with Mapping 0 did not notice, and neither does their replay
+}
+
+func (e *effects) noteUnique(rel *catalog.Relation, r row.Row, vacated bool) {
+	if r == nil {
+		return
+	}
+	for x, entry := range rows.Unique(rel, r) {
+		e.vacated[place(x.ID, entry)] = vacated
+	}
 }
 
 // hasEntry tells whether a row has the value that is referred to by a unique index.

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -12,6 +13,11 @@ func (a *Applier) together() error {
 	for i := range a.waiting {
 		w := &a.waiting[i]
 		if w.over || w.fault.Reason == "" || w.change.Row == nil {
+			continue
+		}
+		if takes, err := a.takesReferredValue(w.change); err != nil {
+			return err
+		} else if takes {
 			continue
 		}
 		in[i] = true
@@ -65,4 +71,27 @@ func (a *Applier) together() error {
 		}
 	}
 	return nil
+}
+
+// takesReferredValue reports whether a change replaces a unique value that a foreign key may refer to. Only admit checks the referring
+// rows and applies their actions, so such a change cannot come in with a circle. Releases with Mapping 0 let it in, and so does their replay.
+func (a *Applier) takesReferredValue(c *ingest.RecordChange) (bool, error) {
+	if c.Relation.Mapping == 0 {
+		return false, nil
+	}
+	encoded, found, err := a.batch.Get(c.Relation.ID, c.Key)
+	if err != nil || !found {
+		return false, err
+	}
+	old, err := rows.Decode(c.Relation, encoded)
+	if err != nil {
+		return false, err
+	}
+	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
+		was, had := rows.Named(c.Relation, fk, old)
+		if is, has := rows.Named(c.Relation, fk, c.Row); had && (!has || string(is) != string(was)) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
