@@ -74,7 +74,6 @@ func TestBadViewStopsAlone(t *testing.T) {
 		"exponents in jsonb":         {"SELECT id, ('[' || repeat('1e100000,', id / 100 * 10000) || '1]')::jsonb FROM t", one, "too many digits"},
 		"many pieces":                {"SELECT id, string_to_table(repeat('a', id / 100 * 3000000), NULL) FROM t", one, "one value needs"},
 		"many members":               {"SELECT id, json_array_elements(('[' || repeat('1,', id / 100 * 1500000) || '1]')::json) FROM t", one, "one value needs"},
-		"large jsonb":                {"SELECT id, ('[' || repeat('1,', id / 100 * 1500000) || '1]')::jsonb FROM t", one, "one value needs"},
 		"huge array":                 {"SELECT id, array_fill(id, ARRAY[id / 100 * 16000000]) FROM t", one, memory},
 		"aggregate of repeated rows": {"SELECT string_agg(a.k::text, repeat(',', 100)) FROM t a, t b WHERE a.id > 0 AND b.id < 400", many, memory},
 		"window over repeated rows":  {"SELECT rank() OVER (ORDER BY a.k) FROM (SELECT k FROM t GROUP BY k, id) a, (SELECT 1 FROM t WHERE id < 700) b", many, memory},

@@ -86,10 +86,10 @@ func (ctx *Ctx) fitsPieces(s, separator string) error {
 	return ctx.Fits(int64(strings.Count(s, separator)) * pieceBytes)
 }
 
-// sizedParse makes a cast to jsonb, which builds a tree of the text, ask the budget first.
+// sizedParse makes a cast to jsonb, which adds a blank to each comma and colon, ask the budget first.
 func sizedParse(cast CastFunc) CastFunc {
 	return func(ctx *Ctx, v row.Value) (row.Value, error) {
-		if err := ctx.fitsPieces(v.Str(), ","); err != nil {
+		if err := ctx.Fits(2 * int64(len(v.Str()))); err != nil {
 			return row.Null, err
 		}
 		return cast(ctx, v)

@@ -156,7 +156,7 @@ func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 		var rows *ingest.Decoded
 		var changes []ingest.RecordChange
 		for i := range a.Batches {
-			d, err := codec.DecodeWithin(a.Batches[i].Batch, ingest.Place{Topic: r.Topic, Partition: a.Batches[i].Partition.Index}, s.o.Memory.Limit())
+			d, err := codec.DecodeWithin(a.Batches[i].Batch, ingest.Place{Topic: r.Topic, Partition: a.Batches[i].Partition.Index}, max(s.o.Memory.Limit(), leastBatchRows))
 			if err != nil {
 				return nil, err
 			}
@@ -306,3 +306,6 @@ func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnH
 		return t, nil
 	}
 }
+
+// leastBatchRows is the memory that the rows of one produced batch may always take: 10,000 records, librdkafka's default, for the widest table.
+const leastBatchRows = 768 * limit.MiB
