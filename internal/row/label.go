@@ -22,6 +22,15 @@ func (l *Label) stored() string {
 	return l.Name
 }
 
+// StillSpelled reports whether the label lost a name in a release that stored labels by name, so that stored texts may still have it.
+func (l Label) StillSpelled(name string) bool {
+	before := l.Former
+	if l.Stored != nil {
+		before = l.Former[:max(slices.Index(l.Former, *l.Stored), 0)]
+	}
+	return slices.Contains(before, name)
+}
+
 // Renamed returns the label with another name.
 func (l Label) Renamed(name string) Label {
 	return Label{Number: l.Number, Name: name, Former: append(slices.Clone(l.Former), l.Name), Stored: new(l.stored())}
