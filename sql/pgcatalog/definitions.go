@@ -19,7 +19,12 @@ var definitionFunctions = map[string]function{
 	"pg_get_constraintdef":   constraintDefinition,
 	"pg_get_serial_sequence": serialSequence,
 	// An expression is held as its text.
-	"pg_get_expr": func(_ *describer, args []row.Value) (row.Value, error) { return args[0], nil },
+	"pg_get_expr": func(d *describer, args []row.Value) (row.Value, error) {
+		if args[0].IsNull() {
+			return row.Null, nil
+		}
+		return text(d.readable(args[0].Str())), nil
+	},
 	"pg_index_column_has_property": func(d *describer, args []row.Value) (row.Value, error) {
 		x, ok := d.index(id(args[0]))
 		if !ok || args[1].Int() < 1 || args[1].Int() > int64(len(x.columns)) {
@@ -98,7 +103,7 @@ func indexDefinition(d *describer, args []row.Value) (row.Value, error) {
 	}
 	if len(args) > 1 && args[1].Int() != 0 {
 		if n := args[1].Int(); n >= 1 && n <= int64(len(x.columns)) {
-			return text(x.keyText(int(n-1), pretty(args, 2))), nil
+			return text(d.readable(x.keyText(int(n-1), pretty(args, 2)))), nil
 		}
 		return text(""), nil
 	}
@@ -106,7 +111,7 @@ func indexDefinition(d *describer, args []row.Value) (row.Value, error) {
 	if pretty(args, 2) {
 		table = d.name(x.rel.Schema, x.rel.Name)
 	}
-	return text(x.definition(table, pretty(args, 2))), nil
+	return text(d.readable(x.definition(table, pretty(args, 2)))), nil
 }
 
 // definition is the statement that makes the index.

@@ -37,7 +37,7 @@ func pgIndexes(c *scan) {
 	for _, r := range c.users() {
 		for _, x := range indexesOf(r) {
 			c.add(fields{"schemaname": text(schemaOf(r)), "tablename": text(r.Name), "indexname": text(x.name),
-				"indexdef": text(x.definition(quote(r.Schema)+"."+quote(r.Name), false))})
+				"indexdef": text(c.describer().readable(x.definition(quote(r.Schema)+"."+quote(r.Name), false)))})
 		}
 	}
 }
@@ -81,6 +81,11 @@ func pgDepend(c *scan) {
 	extension := object{extensionClassOID, extensionOID, 0}
 	depend(object{wrapperClassOID, wrapperOID, 0}, extension, 'e')
 	depend(object{serverClassOID, serverOID, 0}, extension, 'e')
+	for _, u := range c.snapshot.Types() {
+		if u.Domain != nil && u.Domain.Base.EnumOID() != 0 {
+			depend(object{typeOID, u.ID, 0}, object{typeOID, delta.RelationID(u.Domain.Base.EnumOID()), 0}, 'n')
+		}
+	}
 	for _, r := range c.users() {
 		relation := object{classOID, r.ID, 0}
 		depend(relation, object{namespaceOID, namespaceOf(c.snapshot, r), 0}, 'n')

@@ -40,6 +40,7 @@ func (c *scan) userTypes() {
 		f["typarray"], f["typelem"], f["typsubscript"], f["typinput"] = num(0), num(0), num(0), num(procs["domain_in"])
 		f["typispreferred"] = boolean(false)
 		f["typnotnull"], f["typdefault"] = boolean(u.Domain.NotNull), some(d.readable(u.Domain.Default))
+		f["typdefaultbin"] = f["typdefault"] // without it, pg_dump takes typdefault for a literal
 		c.add(f)
 	}
 }

@@ -17,10 +17,18 @@ var checks = map[string]func(value string) (string, error){
 	"DateStyle":                   dateStyle,
 	"TimeZone":                    timeZone,
 	"standard_conforming_strings": only("on", "Strings take backslashes only as E'...'."),
-	"default_table_access_method": only("heap", "Table access method is always heap."),
+	"default_table_access_method": accessMethod,
 	"default_with_oids":           only("off", "Tables have no OID column."),
 	"default_tablespace":          only("pg_default", "The only tablespace is pg_default."),
 	"temp_tablespaces":            only("pg_default", "The only tablespace is pg_default."),
+}
+
+// accessMethod also takes columnar, which pg_dump sets before each stream. The option append_only decides what a table is.
+func accessMethod(v string) (string, error) {
+	if v == "columnar" {
+		return v, nil
+	}
+	return only("heap", "Table access method is always heap.")(v)
 }
 
 // only takes one value, or none.

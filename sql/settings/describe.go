@@ -7,7 +7,7 @@ var descriptions = map[string]string{
 	"client_encoding":                     "The encoding of the client's text. Only UTF8 is supported.",
 	"client_min_messages":                 "Notices below this severity are not sent.",
 	"DateStyle":                           "The order of day, month and year in date literals. Output is always ISO 8601.",
-	"default_table_access_method":         "Only heap is supported.",
+	"default_table_access_method":         "Accepts heap and columnar, and has no effect: the option append_only decides.",
 	"default_tablespace":                  "Only pg_default is supported.",
 	"default_transaction_isolation":       "The isolation level of transactions that name none.",
 	"default_transaction_read_only":       "Whether transactions refuse writes unless they begin as READ WRITE.",
