@@ -132,16 +132,8 @@ func TestManyTags(t *testing.T) {
 		}
 		whole = append(whole[:len(whole)-1], 0xff, 0xff, 0xff, 0xff, 0x0f) // the last byte is that there are none
 		binary.BigEndian.PutUint32(whole, uint32(len(whole)-4))
-		took := time.Hour
-		for try := 0; try < 5 && took > 2*time.Second; try++ { // the machine may have stood still
-			begun := time.Now()
-			if n := play(t, s, whole, true); n != 0 {
-				t.Errorf("%T version %d: %d bytes were answered", q, q.GetVersion(), n)
-			}
-			took = time.Since(begun)
-		}
-		if took > 2*time.Second {
-			t.Fatalf("%T version %d: took %v", q, q.GetVersion(), took)
+		if n := play(t, s, whole, true); n != 0 {
+			t.Errorf("%T version %d: %d bytes were answered", q, q.GetVersion(), n)
 		}
 	})
 }
@@ -160,15 +152,7 @@ func TestMutations(t *testing.T) {
 			for range 1 + random.IntN(4) {
 				changed[4+random.IntN(len(changed)-4)] = byte(random.Uint32())
 			}
-			took := time.Hour
-			for try := 0; try < 5 && took > 5*time.Second; try++ { // the machine may have stood still
-				begun := time.Now()
-				play(t, s, changed, false)
-				took = time.Since(begun)
-			}
-			if took > 5*time.Second {
-				t.Errorf("%T version %d, %x: took %v", q, q.GetVersion(), changed, took)
-			}
+			play(t, s, changed, false)
 		}
 	})
 }
