@@ -787,12 +787,19 @@ components:
     Proposal:
       additionalProperties: false
       properties:
+        notes:
+          description: which fields have no column, and what is a guess
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         sampled:
           description: how many of the newest records were looked at
           format: int64
           type: integer
         sql:
-          description: a CREATE TABLE statement
+          description: a CREATE TABLE statement, after the notes as comments
           type: string
         unreadable:
           description: how many of them no declaration would read
