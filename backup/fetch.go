@@ -31,7 +31,7 @@ type contents struct {
 	err   error
 }
 
-// spare holds the memory of whole blocks that are no longer used: fresh memory costs about as much as unpacking into it.
+// spare holds the memory of finished blocks: fresh memory costs about as much as unpacking into it.
 var spare sync.Pool
 
 // recycle gives up raw.

@@ -30,7 +30,7 @@ type bulk struct {
 	partitions []log.Partition
 }
 
-// BeginBulk implements log.BulkLog. The commit waits no longer than ctx.
+// BeginBulk implements log.BulkLog. ctx bounds the wait for the commit.
 func (l *Log) BeginBulk(ctx context.Context) (log.Bulk, error) {
 	f, err := os.CreateTemp(l.opts.Dir, "bulk-")
 	if err != nil {

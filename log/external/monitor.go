@@ -137,7 +137,7 @@ func (l *Log) compare(ctx context.Context, b binding, d described) bool {
 	return true
 }
 
-const redeclare = "Its relation keeps its rows, and takes no more. Copy those that you need, drop the relation, and declare it again."
+const redeclare = "Its relation keeps its rows and gets no new ones. Copy those that you need, drop the relation, and declare it again."
 
 func (l *Log) replaced(topic string) error {
 	return &errs.Error{Kind: errs.NotFound, State: codes.ObjectNotInPrerequisiteState, Hint: redeclare,

@@ -99,7 +99,7 @@ type analyzer struct {
 	lastName int32
 	// uses are the columns that a view's query names; nil: nobody asks.
 	uses *[]use
-	// typeUses are the places that spell a user's type; nil: nobody asks.
+	// typeUses are the places that spell a user's type, or nil if they are not wanted.
 	typeUses *[]typeUse
 	// enums are those that a stored expression names by OID.
 	enums catalog.Enums

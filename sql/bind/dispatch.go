@@ -54,7 +54,7 @@ func (a *analyzer) modification(n *pg.Node, outer *scope) (plan.Statement, error
 	case *pg.Node_MergeStmt:
 		return a.mergeInto(t.MergeStmt, outer)
 	}
-	return nil, errs.SQL(codes.FeatureNotSupported, "this statement cannot stand in WITH")
+	return nil, errs.SQL(codes.FeatureNotSupported, "this statement is not allowed in WITH")
 }
 
 // sessionStatement checks a statement about the session: settings, prepared statements, cursors, locks; nil for another

@@ -68,7 +68,7 @@ func referringFirst(tables []*catalog.Relation) []*catalog.Relation {
 	return out
 }
 
-// sequencesOf are the sequences that belong to tables: TRUNCATE ... RESTART IDENTITY begins them anew.
+// sequencesOf are the sequences that belong to tables: TRUNCATE ... RESTART IDENTITY restarts them.
 func (a *analyzer) sequencesOf(tables []*catalog.Relation) (out []*catalog.Relation) {
 	for _, t := range tables {
 		for i := range t.Columns {

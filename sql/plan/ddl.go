@@ -117,7 +117,7 @@ type Alter struct {
 	Notices []string
 }
 
-// Rewrites reports whether every row must be written anew.
+// Rewrites reports whether every row must be rewritten.
 func (s *Alter) Rewrites() bool { return s.Rekeyed || len(s.Compute) > 0 }
 
 func (s *Alter) Tag() string { return s.What }
@@ -128,7 +128,7 @@ type CreateSchema struct {
 	Name        string
 	IfNotExists bool
 	Owner       *RoleName // AUTHORIZATION
-	// Elements are the statements that make what stands in it.
+	// Elements are the statements that create its objects.
 	Elements []string
 }
 

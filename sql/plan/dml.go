@@ -119,7 +119,7 @@ type Copy struct {
 type Truncate struct {
 	maintenance
 	Tables []*catalog.Relation
-	// Restart are the sequences that begin anew (RESTART IDENTITY).
+	// Restart are the sequences to restart (RESTART IDENTITY).
 	Restart []*catalog.Relation
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Enums are the versions of the enums that one snapshot has. Each type in the snapshot's definitions is bound to them, so whoever has a
+// Enums are the versions of the enums that one snapshot has. Each type in the snapshot's definitions is bound to them, so code that has a
 // definition reads and writes the labels of that snapshot. A dropped enum stays, because a dropped column keeps its type.
 type Enums struct {
 	byOID hashed[row.OID, *row.Enum]

@@ -91,7 +91,7 @@ func (a *checker) reindex(s *pg.ReindexStmt) (plan.Statement, error) {
 	return &plan.Utility{Word: "REINDEX"}, nil
 }
 
-// cluster checks CLUSTER: rows stand in the order of their key already.
+// cluster checks CLUSTER: rows are stored in the order of their key already.
 func (a *checker) cluster(s *pg.ClusterStmt) (plan.Statement, error) {
 	if s.Relation == nil {
 		return &plan.Utility{Word: "CLUSTER"}, nil
