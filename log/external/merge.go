@@ -71,9 +71,7 @@ func (w *writer) merge(ctx context.Context) (took bool) {
 			break
 		}
 		if w.needs(ctx, c, a) {
-			for _, needed := range c.hold.needed {
-				active = append(active, needed)
-			}
+			active = append(active, c.hold.needed...)
 			continue
 		}
 		if w.take(ctx, c, a) != nil {

@@ -20,14 +20,14 @@ type hashed[K comparable, V any] struct{ m hashMap[K, V] }
 
 type hashMap[K comparable, V any] interface {
 	Get(K) (V, bool)
-	with(K, V) hashMap[K, V]
-	without(K) hashMap[K, V]
+	With(K, V) hashMap[K, V]
+	Without(K) hashMap[K, V]
 }
 
 type hashTrie[K comparable, V any] struct{ *immutable.Map[K, V] }
 
-func (t hashTrie[K, V]) with(key K, value V) hashMap[K, V] { return hashTrie[K, V]{t.Set(key, value)} }
-func (t hashTrie[K, V]) without(key K) hashMap[K, V]       { return hashTrie[K, V]{t.Delete(key)} }
+func (t hashTrie[K, V]) With(key K, value V) hashMap[K, V] { return hashTrie[K, V]{t.Set(key, value)} }
+func (t hashTrie[K, V]) Without(key K) hashMap[K, V]       { return hashTrie[K, V]{t.Delete(key)} }
 
 func newHashed[K comparable, V any]() hashed[K, V] {
 	return hashed[K, V]{hashTrie[K, V]{immutable.NewMap[K, V](hasher[K]{})}}
@@ -57,12 +57,12 @@ func (h *hashed[K, V]) set(key K, value V) {
 	if h.m == nil {
 		*h = newHashed[K, V]()
 	}
-	h.m = h.m.with(key, value)
+	h.m = h.m.With(key, value)
 }
 
 func (h *hashed[K, V]) delete(key K) {
 	if h.m != nil {
-		h.m = h.m.without(key)
+		h.m = h.m.Without(key)
 	}
 }
 
