@@ -44,7 +44,7 @@ func TestABatchTooLargeForMemoryIsRefused(t *testing.T) {
 	s := connect(t, nodetest.StartWith(t, node.Config{Memory: 128 * limit.MiB}))
 	s.exec("CREATE TABLE wide (id int PRIMARY KEY, c char(1000000))")
 	var b record.Builder
-	for i := range 100 {
+	for i := range 1000 {
 		b.Add(0, nil, fmt.Appendf(nil, `{"id":%d,"c":""}`, i))
 	}
 	batch, err := b.Build()
@@ -52,7 +52,7 @@ func TestABatchTooLargeForMemoryIsRefused(t *testing.T) {
 	topic, _ := s.Log.Topic("wide")
 	_, err = s.Log.Produce(t.Context(), log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
 	if !errs.Is(err, errs.Limit) {
-		t.Errorf("100 MB of rows: %v", err)
+		t.Errorf("1 GB of rows: %v", err)
 	}
 	s.produce("wide", "", `{"id":1,"c":""}`)
 	s.expect("SELECT count(*) FROM wide", "1")
