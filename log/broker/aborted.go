@@ -22,9 +22,9 @@ func (b *Broker) Aborted(p log.Partition, from, to int64) (txns []log.AbortedTxn
 // state.
 func (d *durable) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	for {
-		mends := d.mends.Load()
+		repairs := d.repairs.Load()
 		txns, upTo, err = d.abortedNow(p, from, to, room)
-		if d.mends.Load() == mends {
+		if d.repairs.Load() == repairs {
 			return txns, upTo, err
 		}
 		// The state may have been asked before it held all, and the files when they were given up.

@@ -17,7 +17,7 @@ import (
 type durable struct {
 	damages damages
 	keep    int64        // bytes of memory of entries that stay although segments have them
-	mends   atomic.Int64 // of the files of aborted transactions
+	repairs atomic.Int64 // of the files of aborted transactions
 
 	mu struct {
 		sync.RWMutex

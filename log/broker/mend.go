@@ -116,7 +116,7 @@ func (d *durable) setAborted(p log.Partition, known *partitionState) (ok bool) {
 		}
 	}
 	ps.aborted, ps.allAborted = all, true
-	d.mends.Add(1)
+	d.repairs.Add(1)
 	return true
 }
 

@@ -184,7 +184,7 @@ func IntoOf(sel *pg.SelectStmt) *pg.IntoClause {
 	return sel.GetIntoClause()
 }
 
-// WithoutPosition is an error as PostgreSQL raises it in a later phase, where the text is no longer known.
+// WithoutPosition is an error as PostgreSQL raises it after parsing, without a position in the text.
 func WithoutPosition(err error) error {
 	if e, ok := err.(*errs.Error); ok {
 		c := *e

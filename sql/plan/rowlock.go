@@ -24,7 +24,7 @@ type Leaf struct {
 
 // LockRows locks, for each row of its input, the rows of tables that it was made of. It stands above order and conditions and below the
 // limit, so that no other row is locked. A row that has changed until its lock was granted is made again: Again computes the input's
-// columns from one row of each leaf, and gives none when the conditions no longer hold (PostgreSQL 13.2.1).
+// columns from one row of each leaf, and returns no row if the conditions fail (PostgreSQL 13.2.1).
 type LockRows struct {
 	Input  Node
 	Leaves []*Leaf

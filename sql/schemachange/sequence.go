@@ -66,7 +66,7 @@ func (d *definer) addSequences(rel *catalog.Relation, list []plan.NewSequence) e
 	return nil
 }
 
-// own makes a sequence go with a column, and no longer with the one before.
+// own makes a column the only owner of a sequence.
 func (d *definer) own(id delta.RelationID, owner *plan.ColumnOf) error {
 	if err := d.disown(id, false); err != nil || owner.Table == nil {
 		return err

@@ -197,7 +197,7 @@ type Relation struct {
 	// Kafka's clients put that key in a topic of so many partitions: a log on a Kafka cluster tells keys apart by their bytes.
 	CanonicalKeys int32 `json:"canonical_keys,omitempty"`
 	// Mapping is the version of the rules by which produced records become rows of a table or stream. A replay reads each record by the
-	// definition of its time, so a new version changes no stored row. A Rejected relation with Mapping 0 may hold rows that SQL committed.
+	// definition in force at its Position, so a version changes no stored row. A Rejected relation with Mapping 0 may hold rows that SQL committed.
 	Mapping int `json:"mapping,omitempty"`
 	// Query is the SQL text of a view; DependsOn the relations it reads.
 	Query     string             `json:"query,omitempty"`
