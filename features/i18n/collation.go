@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
+	"golang.org/x/text/cases"
 	"golang.org/x/text/collate"
 	"golang.org/x/text/language"
 
@@ -94,4 +95,16 @@ func (e *extreme) Result(*expr.Ctx) (row.Value, error) {
 		return row.Null, nil
 	}
 	return e.value, nil
+}
+
+// mapCase is upper, lower or initcap by Unicode's full rules and those of the collation's language.
+func mapCase(function, text, collation string) string {
+	tag := language.Make(strings.TrimSuffix(collation, suffix))
+	switch function {
+	case "upper":
+		return cases.Upper(tag).String(text)
+	case "lower":
+		return cases.Lower(tag).String(text)
+	}
+	return cases.Title(tag).String(text)
 }

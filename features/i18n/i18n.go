@@ -3,7 +3,7 @@ package i18n
 import "github.com/miracledb/miracledb/sql/expr"
 
 func init() {
-	expr.Register(expr.Feature{Name: "i18n", FirstOID: 15100, Collations: collationNames, Functions: []expr.Definition{
+	expr.Register(expr.Feature{Name: "i18n", FirstOID: 15100, Collations: collationNames, MapCase: mapCase, Functions: []expr.Definition{
 		{Signature: "format_number(numeric,text) text", Scalar: formatNumber},
 		{Signature: "format_percent(numeric,text) text", Scalar: formatPercent},
 		{Signature: "format_currency(numeric,text,text) text", Scalar: formatCurrency},

@@ -124,8 +124,7 @@ func PeekArrow(arr arrow.Array, i int, t Type) Value {
 func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 func fromString(t Type, s string) Value {
-	switch KindOf(t.OID) {
-	case KindText, KindRecord, KindNull: // the last two have no input function
+	if kind := KindOf(t.OID); kind == KindText || kind == KindNull || t.shape == opaque || t.Open() { // all but the first have no input function
 		return Value{kind: KindText, s: s}
 	}
 	if t.enum == nil && t.EnumOID() != 0 {

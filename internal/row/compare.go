@@ -83,8 +83,10 @@ func Compare(a, b Value) int {
 			return c
 		}
 		return cmp.Compare(au, bu)
-	case KindList, KindRecord:
+	case KindList:
 		return compareLists(Type{}, a.List(), b.List())
+	case KindRecord:
+		return compareRecords(Type{}, a, b)
 	}
 	return strings.Compare(a.s, b.s)
 }
@@ -172,6 +174,8 @@ func CompareTyped(t Type, a, b Value) int {
 			return strings.Compare(a.s, b.s)
 		case KindList:
 			return compareLists(t, a.List(), b.List())
+		case KindRecord:
+			return compareRecords(t, a, b)
 		}
 	}
 	return Compare(a, b)
@@ -280,7 +284,9 @@ func HashTyped(t Type, v Value) uint64 {
 	case KindInterval:
 		d, us := intervalSpan(v)
 		return mix(uint64(d)*0x9e3779b97f4a7c15 + uint64(us))
-	case KindList, KindRecord:
+	case KindRecord:
+		return hashRecord(t, v)
+	case KindList:
 		h := uint64(len(v.List())) + 0x1157
 		e := t.Element()
 		for _, x := range v.List() {

@@ -135,7 +135,7 @@ func Describe(oid OID) *Descriptor {
 }
 
 // DescribeValue returns the descriptor that writes v, which is not NULL, and the type to write it as. That is t, unless t does not say what
-// v is, as for the fields of a record.
+// v is, as for the elements of an anyarray.
 func DescribeValue(t Type, v Value) (*Descriptor, Type) {
 	if d := Describe(t.OID); d != nil && d.Kind == v.kind {
 		return d, t

@@ -152,10 +152,7 @@ func parseLabel(f Format, t Type, s string) (Value, error) {
 
 // appendLabel appends nothing for a number without a label, which earlier releases could commit after ROLLBACK TO.
 func appendLabel(f Format, dst []byte, t Type, v Value) []byte {
-	switch {
-	case t.enum == nil && v.a != 0: // see Labelled
-		return append(dst, v.s...)
-	case t.enum == nil:
+	if t.enum == nil {
 		panic(fmt.Sprintf("row: enum %d is not bound to a catalog", t.OID))
 	}
 	l := t.enum.byNumber[v.n]
@@ -182,6 +179,9 @@ func ParseStored(t Type, text string) (Value, error) { return storedFormat.Parse
 
 // StoredName is String with the name that an enum had before it was renamed.
 func (t Type) StoredName() string {
+	if t.OID == RecordArray {
+		return "_record"
+	}
 	if t.enum != nil {
 		t.enum = &Enum{Name: t.enum.StoredName}
 	}
@@ -190,7 +190,7 @@ func (t Type) StoredName() string {
 
 // EnumText is the label of an enum's value; ok is false for another value.
 func EnumText(t Type, v Value) (label string, ok bool) {
-	if v.kind != KindInt || v.a == 0 && !IsEnum(t.OID) {
+	if v.kind != KindInt || !IsEnum(t.OID) {
 		return "", false
 	}
 	return v.Text(t), true

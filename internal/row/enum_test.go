@@ -52,7 +52,7 @@ func TestEnumForms(t *testing.T) {
 	if err != nil || list.Text(typ.Array()) != "{sad,O'k,NULL}" || typ.Array().String() != "mood[]" {
 		t.Errorf("an array is %v, %v", list, err)
 	}
-	if got := NewRecord([]Value{Labelled(typ, v)}).Text(T(Record)); got != "(sad)" {
+	if got := NewRecord([]Value{v}).Text(RecordOf([]Field{{Type: typ}})); got != "(sad)" {
 		t.Errorf("in a record it is %s", got)
 	}
 }

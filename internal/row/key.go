@@ -74,7 +74,9 @@ func appendKey(dst []byte, t Type, v Value) []byte {
 		return appendOrdered(appendOrdered(dst, days), micros)
 	case KindUUID:
 		return append(dst, v.s...)
-	case KindList, KindRecord:
+	case KindRecord:
+		return appendRecordKey(dst, t, v)
+	case KindList:
 		e := t.Element()
 		for _, x := range v.List() {
 			if x.kind == KindList && e.OID != 0 {

@@ -106,7 +106,7 @@ func ElementOf(oid OID) OID {
 	if isEnumArray(oid) {
 		return oid - 1
 	}
-	if t, ok := typeByOID[oid]; ok && t.Category == 'A' {
+	if t, ok := typeByOID[oid]; ok && (t.Category == 'A' || oid == RecordArray) {
 		return t.Elem
 	}
 	return 0
@@ -117,8 +117,8 @@ func IsArray(oid OID) bool { return ElementOf(oid) != 0 }
 
 // Element is the type of t's elements, with t's modifier; the zero Type when t is no array.
 func (t Type) Element() Type {
-	if e := ElementOf(t.OID); e != 0 {
-		return Type{e, t.Mod, t.enum}
+	if e := ElementOf(t.OID); e != 0 && t.shape != opaque {
+		return Type{e, t.Mod, t.enum, t.shape}
 	}
 	return Type{}
 }
@@ -126,7 +126,7 @@ func (t Type) Element() Type {
 // Array is the array type of t, with t's modifier; the zero Type when there is none.
 func (t Type) Array() Type {
 	if a := ArrayOf(t.OID); a != 0 {
-		return Type{a, t.Mod, t.enum}
+		return Type{a, t.Mod, t.enum, t.shape}
 	}
 	return Type{}
 }

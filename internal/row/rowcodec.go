@@ -42,7 +42,11 @@ func appendValue(dst []byte, v Value) []byte {
 	case KindInterval, KindUUID:
 		return append(append(dst, byte(v.kind)), v.s...)
 	case KindList, KindRecord:
-		dst = binary.AppendUvarint(append(dst, byte(v.kind)), uint64(len(v.List())))
+		if dst = append(dst, byte(v.kind)); v.n != 0 { // only in temporary files: no column may have an Open type
+			dst[len(dst)-1] |= 1 << 4
+			dst = binary.AppendVarint(dst, v.n)
+		}
+		dst = binary.AppendUvarint(dst, uint64(len(v.List())))
 		for _, x := range v.List() {
 			dst = appendValue(dst, x)
 		}
@@ -167,8 +171,11 @@ func (r *rowReader) take(n int) []byte {
 	return r.b[r.i-n : r.i]
 }
 
-// maxListDepth bounds lists in records in lists; arrays have six dimensions.
-const maxListDepth = 32
+// MaxNesting bounds the levels of records in a type. The quotes in a record's text double with each.
+const MaxNesting = 16
+
+// maxListDepth bounds lists in records in lists.
+const maxListDepth = (MaxNesting + 1) * (maxArrayDims + 1)
 
 // valueInto reads a column. The commonest kinds are written in place: to copy a Value costs as much as to decode it.
 func (r *rowReader) valueInto(v *Value) {
@@ -214,6 +221,10 @@ func (r *rowReader) value(depth int) Value {
 	case KindText, KindBytes:
 		return Value{kind: kind, s: r.text(r.count())}
 	case KindList, KindRecord:
+		var fields int64
+		if kind == KindRecord && more != 0 {
+			fields = r.varint()
+		}
 		n := r.count()
 		if depth >= maxListDepth {
 			r.fail()
@@ -223,7 +234,7 @@ func (r *rowReader) value(depth int) Value {
 		for ; n > 0 && r.err == nil; n-- {
 			list = append(list, r.value(depth+1))
 		}
-		return Value{kind: kind, list: &list}
+		return Value{kind: kind, n: fields, list: &list}
 	case KindExtended:
 		layout := OID(min(r.uvarint(), math.MaxUint32))
 		if v, ok := storedExtended(layout, r.text(r.count())); ok && more == 0 {
@@ -289,6 +300,9 @@ func (r *rowReader) skip(depth int) {
 		r.uvarint()
 		r.take(r.count())
 	case KindList, KindRecord:
+		if kind == KindRecord && head[0]>>4 != 0 {
+			r.uvarint()
+		}
 		n := r.count()
 		if depth >= maxListDepth {
 			r.fail()

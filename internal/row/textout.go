@@ -67,8 +67,6 @@ func (f Format) AppendText(dst []byte, t Type, v Value) []byte {
 	switch {
 	case v.kind == KindNull:
 		return dst
-	case v.kind == KindInt && v.a != 0 && !IsEnum(t.OID):
-		t = v.Type()
 	case v.kind == KindInt && (t.OID == Int4 || t.OID == Int8):
 		return strconv.AppendInt(dst, v.n, 10)
 	case v.kind == KindText && t.OID != Char:
@@ -395,22 +393,4 @@ func appendQuoted(dst []byte, s string, double bool) []byte {
 		dst = append(dst, s[i])
 	}
 	return append(dst, '"')
-}
-
-func (f Format) appendRecord(dst []byte, _ Type, v Value) []byte {
-	dst = append(dst, '(')
-	for i, x := range v.List() {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		if x.kind == KindNull {
-			continue
-		}
-		from := len(dst)
-		dst = f.AppendText(dst, x.Type(), x)
-		if needsQuotes(dst[from:], false) {
-			dst = appendQuoted(dst[:from], string(dst[from:]), true)
-		}
-	}
-	return append(dst, ')')
 }

@@ -43,6 +43,7 @@ const (
 	JSONB        OID = 3802
 	JSONPath     OID = 4072
 	Record       OID = 2249
+	RecordArray  OID = 2287
 	AnyArray     OID = 2277
 	Void         OID = 2278
 	AclItem      OID = 1033
@@ -55,16 +56,20 @@ type Type struct {
 	Mod int32
 	// enum is set for an enum and its array type. Only Element, Array and the With methods keep it: T(t.OID) does not.
 	enum *Enum
+	// shape has the fields of a record, or of the elements of an array of records. It is kept as enum is.
+	shape *shape
 }
 
 // Same reports whether two types are equal, whichever versions of an enum they are bound to.
-func (t Type) Same(other Type) bool { return t.OID == other.OID && t.Mod == other.Mod }
+func (t Type) Same(other Type) bool {
+	return t.OID == other.OID && t.Mod == other.Mod && t.SameFields(other)
+}
 
 // TypMod is the modifier as PostgreSQL puts it on the wire; -1: none.
 func (t Type) TypMod() int32 { return t.Mod - 1 }
 
 // WithTypMod gives t with PostgreSQL's typmod m (-1: none).
-func (t Type) WithTypMod(m int32) Type { return Type{t.OID, m + 1, t.enum} }
+func (t Type) WithTypMod(m int32) Type { return Type{t.OID, m + 1, t.enum, t.shape} }
 
 // WithoutMod is t without its modifier.
 func (t Type) WithoutMod() Type { return t.WithTypMod(-1) }

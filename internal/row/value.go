@@ -48,7 +48,7 @@ const (
 //	KindInterval   s = 16 bytes: microseconds int64, days int32, months int32, big-endian
 //	KindUUID       s = 16 bytes
 //	KindList       list = the elements, of one dimension (nested lists for more)
-//	KindRecord     list = the fields
+//	KindRecord     list = the fields, n = 0 or the number of their names and types (WithOwnFields)
 //	KindExtended   s = bytes whose order is that of the values, a = the OID of their layout
 type Value struct {
 	kind Kind

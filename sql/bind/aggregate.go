@@ -24,7 +24,7 @@ func (c *calling) aggregate() (expr.Expr, error) {
 		return nil, c.errorf(codes.WrongObjectType, "%s(*) must be used to call a parameterless aggregate function", c.name)
 	}
 	var err error
-	if call.OrderBy, err = c.order(); err != nil {
+	if call.OrderBy, _, err = c.order(); err != nil {
 		return nil, err
 	}
 	return c.finish(call)
@@ -32,13 +32,13 @@ func (c *calling) aggregate() (expr.Expr, error) {
 
 // withinGroup is an ordered-set aggregate: its direct arguments, then what it is ordered by.
 func (c *calling) withinGroup() (expr.Expr, error) {
-	order, err := c.order()
+	order, values, err := c.order()
 	if err != nil {
 		return nil, err
 	}
 	direct := len(c.args)
-	for i, k := range order {
-		c.args = append(c.args, k.Expr)
+	for i, e := range values {
+		c.args = append(c.args, e)
 		c.locs = append(c.locs, parse.Location(c.fc.AggOrder[i].GetSortBy().GetNode()))
 	}
 	switch c.name {
@@ -64,27 +64,29 @@ func (c *calling) withinGroup() (expr.Expr, error) {
 		return nil, err
 	}
 	for i := range order {
-		order[i].Expr = c.args[direct+i]
+		if order[i].Expr == values[i] {
+			order[i].Expr = c.args[direct+i]
+		}
 	}
 	return c.finish(&plan.AggregateCall{Func: c.f, Direct: c.args[:direct:direct], Args: c.args[direct:], OrderBy: order, Typ: c.result})
 }
 
-// order checks ORDER BY inside the call's brackets.
-func (c *calling) order() ([]plan.SortKey, error) {
-	var keys []plan.SortKey
+// order checks ORDER BY inside the call's brackets. values are the keys without their collations.
+func (c *calling) order() (keys []plan.SortKey, values []expr.Expr, err error) {
 	for _, n := range c.fc.AggOrder {
 		by := n.GetSortBy()
 		e, err := c.a.expression(c.s, by.GetNode(), c.in)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
+		e = c.a.settle(e)
 		k, err := c.a.sortKey(by, e)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		keys = append(keys, k)
+		keys, values = append(keys, k), append(values, e)
 	}
-	return keys, nil
+	return keys, values, nil
 }
 
 func (c *calling) finish(call *plan.AggregateCall) (expr.Expr, error) {
@@ -158,12 +160,16 @@ func (c *calling) checkDistinct(call *plan.AggregateCall) error {
 		}
 	}
 	for i, k := range call.OrderBy {
-		if !containsExpr(call.Args, k.Expr) {
+		value := expr.OrderedValue(k.Expr)
+		if cast, ok := value.(*expr.Cast); ok && value != k.Expr && !containsExpr(call.Args, value) {
+			value = cast.Arg
+		}
+		if !containsExpr(call.Args, k.Expr) && !containsExpr(call.Args, value) {
 			return c.a.at(parse.Location(c.fc.AggOrder[i].GetSortBy().GetNode()),
 				errs.SQL(codes.InvalidColumnReference, "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"))
 		}
 	}
-	return nil
+	return c.orderDistinct(call)
 }
 
 func containsExpr(list []expr.Expr, e expr.Expr) bool {

@@ -87,10 +87,13 @@ type analyzer struct {
 	// locations are where leaves stand that are looked at again later: untyped constants and parameters when they get their
 	// type, columns when grouping finds them.
 	locations map[expr.Expr]int32
-	// collations are those of texts that have another order than that of their bytes: see collationOf.
+	// collations are those of checked expressions: see collationOf. collating is set once one of them is not the default.
 	collations map[expr.Expr]collation
-	// records are the fields of columns that hold records.
-	records map[expr.Expr][]row.Column
+	collating  bool
+	// comparisonsOnly lets collations decide only the comparisons of two texts: see catalog.Expr.Collated.
+	comparisonsOnly bool
+	// wholeRows are the columns of each reference to a whole row.
+	wholeRows map[expr.Expr]rowColumns
 	// undecided is the error of a parameter that was to be text and something else.
 	undecided error
 	// stars are the columns that each * of a view's query stands for, by its place; nil for other statements.
@@ -146,7 +149,7 @@ func newAnalyzer(st *parse.Statement, o Options) *analyzer {
 		growth = row.StatementGrowth(len(st.Text()))
 	}
 	return &analyzer{st: st, o: o, enums: enums, growth: &growth, params: params, locations: map[expr.Expr]int32{},
-		records: map[expr.Expr][]row.Column{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
+		wholeRows: map[expr.Expr]rowColumns{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
 }
 
 func (a *analyzer) at(location int32, err error) error { return a.st.At(location, err) }
@@ -168,7 +171,8 @@ const (
 	inLimit
 	inOffset
 	inValues
-	inSet // UPDATE SET, ON CONFLICT SET
+	inSingleRow // the only row of an INSERT: set-returning functions
+	inSet       // UPDATE SET, ON CONFLICT SET
 	inReturning
 	inFilter // FILTER (WHERE ...)
 	inAggregate
@@ -218,6 +222,12 @@ type item struct {
 	binding *plan.Binding
 	// isJoin is set for a join's own item, whose columns are those of its sides.
 	isJoin bool
+	// scalar is set for a function of one column, whose name stands for the value and not for a row.
+	scalar bool
+	// witness is NULL where an outer join has no row of the item; nil: it always has one.
+	witness *expr.Column
+	// updated is true in the RETURNING of an upsert for a row that it has updated; nil elsewhere.
+	updated *expr.Column
 }
 
 // itemColumn is one name that an item offers.

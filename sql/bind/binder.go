@@ -53,6 +53,11 @@ func (b *Binder) Collation(name []*pg.Node, location int32, t row.Type) (string,
 	return b.a.collation(name, location, t)
 }
 
+// ColumnCollation returns the collation of a column's definition, whose type is t.
+func (b *Binder) ColumnCollation(d *pg.ColumnDef, t row.Type) (string, error) {
+	return b.a.definedCollation(d, t)
+}
+
 // SchemaExists fails with 3F000 for an unknown schema.
 func (b *Binder) SchemaExists(name string) error { return b.a.schemaExists(name) }
 

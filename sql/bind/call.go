@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
 )
 
 // call checks a function call of any kind: a scalar or set-returning function, an aggregate, a window function, a cast that
@@ -41,7 +42,10 @@ func (c *calling) checked() (expr.Expr, error) {
 	if err := c.resolve(); err != nil {
 		return nil, err
 	}
-	c.collate()
+	back, err := c.collatedExtreme()
+	if err != nil {
+		return nil, err
+	}
 	if c.f != nil {
 		a.calls(c.f)
 	}
@@ -51,10 +55,16 @@ func (c *calling) checked() (expr.Expr, error) {
 			return nil, err
 		}
 		return a.coerce(args[0], c.result, expr.Explicit, fc.Location, "")
-	case c.f.Kind == expr.AggregateFunc && fc.Over == nil:
-		return c.aggregate()
-	case c.f.Kind == expr.WindowFunc || fc.Over != nil:
-		return c.window()
+	case c.f.Kind == expr.AggregateFunc || c.f.Kind == expr.WindowFunc || fc.Over != nil:
+		check := c.window
+		if c.f.Kind == expr.AggregateFunc && fc.Over == nil {
+			check = c.aggregate
+		}
+		e, err := check()
+		if err != nil {
+			return nil, err
+		}
+		return back(e), nil
 	}
 	if err := c.onlyPlain(); err != nil {
 		return nil, err
@@ -64,7 +74,11 @@ func (c *calling) checked() (expr.Expr, error) {
 			return nil, err
 		}
 	}
-	return &expr.Call{Func: c.f, Args: c.args, Typ: c.result, VariadicArray: fc.FuncVariadic, Pos: a.pos(fc.Location)}, nil
+	call := &expr.Call{Func: c.f, Args: c.args, Typ: c.result, VariadicArray: fc.FuncVariadic, Pos: a.pos(fc.Location)}
+	if c.f.Ret == row.Record && len(c.f.SetColumns) > 1 {
+		call.Typ = recordOf(setColumns(call))
+	}
+	return call, nil
 }
 
 // calling is a call as it is checked.
@@ -279,13 +293,13 @@ func (c *calling) errorf(state codes.Code, format string, args ...any) error {
 }
 
 // setColumns are the columns of a call's result, polymorphic types resolved.
-func setColumns(c *expr.Call) []row.Column {
-	cols := slices.Clone(c.Func.SetColumns)
-	if len(cols) == 1 {
-		cols[0].Type = c.Typ
-	}
-	for i := range cols {
-		if cols[i].Type.OID == expr.AnyElement {
+func setColumns(c *expr.Call) []plan.Column {
+	cols := make([]plan.Column, len(c.Func.SetColumns))
+	for i, col := range c.Func.SetColumns {
+		switch cols[i] = (plan.Column{Name: col.Name, Type: col.Type}); {
+		case len(cols) == 1:
+			cols[i].Type = c.Typ
+		case col.Type.OID == expr.AnyElement:
 			cols[i].Type = c.Args[0].Type().Element()
 		}
 	}

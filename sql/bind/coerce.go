@@ -26,7 +26,8 @@ func (a *analyzer) coerce(e expr.Expr, to row.Type, ctx expr.CastContext, loc in
 	switch x := e.(type) {
 	case *expr.Const:
 		if x.Typ.OID == row.Unknown {
-			return a.literal(x, to, ctx, loc)
+			typed, err := a.literal(x, to, ctx, loc)
+			return a.keepCollation(typed, x), err
 		}
 	case *expr.Param:
 		if x.Typ.OID == row.Unknown {
@@ -34,13 +35,15 @@ func (a *analyzer) coerce(e expr.Expr, to row.Type, ctx expr.CastContext, loc in
 			if err != nil {
 				return nil, err
 			}
-			e = p
+			e = a.keepCollation(p, x)
 		}
 	case *expr.Record:
 		e = a.settle(e)
 	}
 	from := e.Type()
 	switch {
+	case from.OID == to.OID && from.HoldsRecords():
+		return withFieldsOf(e, to), nil
 	case from == to, from.OID == to.OID && (ctx == expr.Implicit || ctx == expr.Assignment && to.Mod == 0):
 		return e, nil
 	case !expr.CanCast(from.OID, to.OID, ctx):
@@ -108,7 +111,7 @@ var moments = [3]expr.Ctx{
 // parseLiteral reads the text of a constant. fixed is false for what depends on the session (its time zone, its time, its
 // names), which must not be decided in a plan that others will use.
 func parseLiteral(text row.Value, to row.Type) (v row.Value, fixed bool, err error) {
-	if named(to.OID) || named(row.ElementOf(to.OID)) {
+	if named(to.OID) || named(row.ElementOf(to.OID)) || to.OfRelation() {
 		return row.Null, false, nil
 	}
 	cast, err := expr.NewCast(row.T(row.Unknown), to.WithoutMod(), expr.Explicit)
@@ -161,7 +164,7 @@ func (a *analyzer) settle(e expr.Expr) expr.Expr {
 	switch x := e.(type) {
 	case *expr.Const:
 		if x.Typ.OID == row.Unknown {
-			return &expr.Const{Value: x.Value, Typ: row.T(row.Text)}
+			return a.keepCollation(&expr.Const{Value: x.Value, Typ: row.T(row.Text)}, x)
 		}
 	case *expr.Param:
 		if x.Typ.OID == row.Unknown {
@@ -170,7 +173,7 @@ func (a *analyzer) settle(e expr.Expr) expr.Expr {
 				a.undecided = err
 				return e
 			}
-			return p
+			return a.keepCollation(p, x)
 		}
 	case *expr.Record:
 		return expr.MapChildren(x, func(f expr.Expr) expr.Expr {
@@ -241,8 +244,12 @@ func (a *analyzer) condition(s *scope, n *pg.Node, in place, what string) (expr.
 // order.
 func (a *analyzer) sortKey(by *pg.SortBy, e expr.Expr) (plan.SortKey, error) {
 	k := plan.SortKey{Expr: a.settle(e)}
-	k.Expr = a.orderedBy(k.Expr, a.collationOf(k.Expr).name)
 	loc := parse.Location(by.Node)
+	collation, err := a.keyCollation(k.Expr, loc)
+	if err != nil {
+		return k, err
+	}
+	k.Expr = orderedBy(k.Expr, collation)
 	switch by.SortbyDir {
 	case pg.SortByDir_SORTBY_DESC:
 		k.Desc = true

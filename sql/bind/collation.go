@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -10,17 +11,48 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A text's collation is noted beside the expression, not in it: only what orders texts asks for it (collationOf), and orders
-// their collation keys instead. All collations are deterministic, so equal texts are those with equal bytes.
+// This file derives the collation of every expression by the rules of PostgreSQL 24.2.2; collated.go applies it. An expression's collation
+// is noted beside it, and leaves its query in plan.Column and in the fields of a record's type. All collations are deterministic, so equal
+// texts are those with equal bytes.
 
-// collation is an order of texts, "" that of their bytes. One that the statement names wins over those of columns.
+// derivation says how firmly an expression has its collation. The greater one wins.
+type derivation uint8
+
+const (
+	noCollation derivation = iota // not a text, or a column of plan.Indeterminate
+	implicit
+	conflicting // of two implicit collations
+	explicit
+)
+
+// collation is that of an expression. The name of the default is "".
 type collation struct {
-	name   string
-	chosen bool
+	name       string
+	derivation derivation
+	// rival is the second collation of a conflict.
+	rival string
 }
 
+// ofColumn is the collation as plan.Column has it.
+func (c collation) ofColumn(t row.Type) string {
+	if c.derivation == conflicting || c.derivation == noCollation && expr.Collatable(t) {
+		return plan.Indeterminate
+	}
+	return c.name
+}
+
+// columnCollation is the collation of a reference to a column.
+func columnCollation(name string) collation {
+	if name == plan.Indeterminate {
+		return collation{}
+	}
+	return collation{name: name, derivation: implicit}
+}
+
+// collate checks e COLLATE name.
 func (a *analyzer) collate(s *scope, c *pg.CollateClause, in place) (expr.Expr, error) {
 	e, err := a.expression(s, c.Arg, in)
 	if err != nil {
@@ -30,26 +62,21 @@ func (a *analyzer) collate(s *scope, c *pg.CollateClause, in place) (expr.Expr, 
 	if err != nil {
 		return nil, err
 	}
-	if name != "" && e.Type().OID == row.Unknown {
-		e = a.settle(e)
-	}
-	a.collations[e] = collation{name, true}
+	a.collating, a.collations[e] = true, collation{name: name, derivation: explicit}
 	return e, nil
 }
 
-// collation checks a collation's name for a type; "" is byte order, which C and the default are.
+// collation checks a collation's name for a type, and returns "" for the default.
 func (a *analyzer) collation(list []*pg.Node, loc int32, t row.Type) (string, error) {
-	of := t.OID
-	if elem := row.ElementOf(of); elem != 0 {
-		of = elem
-	}
-	if info, ok := row.Info(of); of != row.Unknown && (!ok || info.Collation == 0) {
+	if t.OID != row.Unknown && !expr.Collatable(t) {
 		return "", a.at(loc, errs.SQL(codes.DatatypeMismatch, "collations are not supported by type %s", expr.BaseName(t)))
 	}
 	name := parse.LastName(list)
-	switch name {
-	case "C", "POSIX", "default", "ucs_basic", "C.UTF-8", "C.utf8":
+	if name == "default" {
 		return "", nil
+	}
+	if expr.OrdersBytes(name) {
+		return name, nil
 	}
 	if path := parse.Names(list); len(path) > 2 || len(path) == 2 && path[0] != "pg_catalog" || !expr.HasCollation(name) {
 		e := errs.SQL(codes.UndefinedObject, "collation \"%s\" for encoding \"UTF8\" does not exist", strings.Join(path, "."))
@@ -58,90 +85,130 @@ func (a *analyzer) collation(list []*pg.Node, loc int32, t row.Type) (string, er
 	return name, nil
 }
 
-// collationOf derives an expression's collation from what it is made of.
+// definedCollation is that of a column's definition: its COLLATE, or else its domain's.
+func (a *analyzer) definedCollation(d *pg.ColumnDef, t row.Type) (string, error) {
+	if c := d.CollClause; c != nil {
+		return a.collation(c.Collname, c.Location, t)
+	}
+	if u := a.domainOf(d.TypeName); u != nil {
+		return u.Domain.Collation, nil
+	}
+	return "", nil
+}
+
+// withCollation notes that e reads a column, field or domain of a collation, and returns e.
+func (a *analyzer) withCollation(e expr.Expr, name string) expr.Expr {
+	if name != "" {
+		a.collations[e] = columnCollation(name)
+	}
+	a.collating = a.collating || name != "" || e.Type().HasCollatedField()
+	return e
+}
+
+// keepCollation gives a literal or parameter that has got its type the COLLATE of the untyped one, and returns it.
+func (a *analyzer) keepCollation(typed, untyped expr.Expr) expr.Expr {
+	if c, ok := a.collations[untyped]; ok && typed != nil && expr.Collatable(typed.Type()) {
+		a.collations[typed] = c
+	}
+	return typed
+}
+
+// operands are the expressions whose collations meet in e.
+func operands(e expr.Expr) []expr.Expr {
+	switch e := e.(type) {
+	case *aggregateRef:
+		return slices.Concat(e.call.Direct, e.call.Args)
+	case *windowRef:
+		return e.call.Args
+	case *expr.Record, *expr.Subquery: // each field has its own
+		return nil
+	}
+	return expr.Children(e)
+}
+
+// collationOf derives an expression's collation. Conflicts of explicit ones have been reported by collated.
 func (a *analyzer) collationOf(e expr.Expr) collation {
 	if c, ok := a.collations[e]; ok {
 		return c
 	}
-	if info, ok := row.Info(e.Type().OID); !ok || info.Collation == 0 {
+	if !expr.Collatable(e.Type()) {
 		return collation{}
 	}
-	switch e := e.(type) {
-	case *expr.Cast:
-		return a.collationOf(e.Arg)
-	case *expr.Call:
-		return a.collationAmong(e.Args...)
-	case *expr.Coalesce:
-		return a.collationAmong(e.Args...)
-	case *expr.MinMax:
-		return a.collationAmong(e.Args...)
-	case *expr.Case:
-		parts := []expr.Expr{}
-		for _, w := range e.Whens {
-			parts = append(parts, w.Then)
-		}
-		if e.Else != nil {
-			parts = append(parts, e.Else)
-		}
-		return a.collationAmong(parts...)
-	}
-	return collation{}
-}
-
-// collationAmong is the one that the statement names among several texts, else the first of a column.
-func (a *analyzer) collationAmong(parts ...expr.Expr) (found collation) {
-	for _, p := range parts {
-		c := a.collationOf(p)
-		if c.chosen {
+	if a.collating {
+		if c, _ := a.collationAmong(operands(e)...); c.derivation != noCollation {
 			return c
 		}
-		if found.name == "" {
-			found = c
+	}
+	return collation{derivation: implicit}
+}
+
+// collationAmong combines the collations of several expressions.
+func (a *analyzer) collationAmong(parts ...expr.Expr) (found collation, err error) {
+	for _, p := range parts {
+		if found, err = a.combined(found, a.collationOf(p)); err != nil {
+			break
 		}
 	}
-	return found
+	return found, err
 }
 
-// orderedBy gives what orders e as the collation does: its collation key, or for byte order ("") e itself.
-func (a *analyzer) orderedBy(e expr.Expr, collation string) expr.Expr {
-	if collation == "" {
-		return e
+// combined is the collation where two meet. In a stored definition, which an earlier release may have accepted, the first wins a conflict.
+func (a *analyzer) combined(x, y collation) (collation, error) {
+	switch {
+	case y.derivation > x.derivation, y.derivation == implicit && x == collation{derivation: implicit}:
+		return y, nil
+	case y.derivation < x.derivation, x.name == y.name, y == collation{derivation: implicit}:
+	case a.stored():
+	case x.derivation == implicit:
+		return collation{x.name, conflicting, y.name}, nil
+	case x.derivation == explicit:
+		return x, errs.SQL(codes.CollationMismatch, "collation mismatch between explicit collations %q and %q", spelled(x.name), spelled(y.name))
 	}
-	text := row.T(row.Text)
-	if e.Type().OID != row.Text {
-		e = &expr.Cast{Arg: e, To: text}
-	}
-	f := expr.Lookup("collation_key", row.Text, row.Text)
-	return &expr.Call{Func: f, Args: []expr.Expr{e, &expr.Const{Value: row.NewText(collation), Typ: text}}, Typ: row.T(f.Ret)}
+	return x, nil
 }
 
-// collated gives an operator's operands: those that order texts compare collation keys.
-func (a *analyzer) collated(op string, left, right expr.Expr) (l, r expr.Expr) {
-	switch op {
-	case "<", "<=", ">", ">=":
-	default:
-		return left, right
-	}
-	name := a.collationAmong(left, right).name
+// stored reports whether the text that is checked comes from the catalog.
+func (a *analyzer) stored() bool { return a.o.Stored || a.view != nil || len(a.guarding) > 0 }
+
+func spelled(name string) string {
 	if name == "" {
-		return left, right
+		return "default"
 	}
-	return a.orderedBy(a.settle(left), name), a.orderedBy(a.settle(right), name)
+	return name
 }
 
-// collate makes min and max of texts with a collation those that the collation gives.
-func (c *calling) collate() {
-	if c.name != "min" && c.name != "max" || c.f == nil || c.f.Kind != expr.AggregateFunc {
-		return
+// mismatch is 42P21 for a conflict where rows are sorted or grouped, else nil.
+func (c collation) mismatch() error {
+	if c.derivation != conflicting {
+		return nil
 	}
-	collation := c.a.collationOf(c.args[0]).name
-	if collation == "" {
-		return
+	return errs.SQL(codes.CollationMismatch, "collation mismatch between implicit collations %q and %q", c.name, c.rival).
+		WithHint("You can choose the collation by applying the COLLATE clause to one or both expressions.")
+}
+
+// required is the name of the collation of an operation on values of a type that needs one, or 42P22.
+func (c collation) required(t row.Type, operation string) (string, error) {
+	if c.ofColumn(t) != plan.Indeterminate {
+		return c.name, nil
 	}
-	text := row.T(row.Text)
-	if c.args[0].Type().OID != row.Text {
-		c.args[0] = &expr.Cast{Arg: c.args[0], To: text}
+	return "", errs.SQL(codes.IndeterminateCollation, "could not determine which collation to use for %s", operation).
+		WithHint("Use the COLLATE clause to set the collation explicitly.")
+}
+
+// keyCollation is the collation of a key by which rows are sorted or grouped.
+func (a *analyzer) keyCollation(e expr.Expr, loc int32) (string, error) {
+	c := a.collationOf(e)
+	if err := c.mismatch(); err != nil {
+		return "", a.at(loc, err)
 	}
-	c.f, c.result = expr.Lookup("collated_"+c.name, row.Text, row.Text), text
-	c.args = append(c.args, &expr.Const{Value: row.NewText(collation), Typ: text})
+	return c.required(e.Type(), comparison)
+}
+
+// commonCollation is that of a column of VALUES or of a set operation. compared says that its values are compared.
+func (a *analyzer) commonCollation(es []expr.Expr, compared bool, loc int32) (string, error) {
+	c, err := a.collationAmong(es...)
+	if err == nil && compared {
+		err = c.mismatch()
+	}
+	return c.ofColumn(es[0].Type()), a.at(loc, err)
 }

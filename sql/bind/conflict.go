@@ -95,11 +95,10 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 	for _, n := range infer.IndexElems {
 		el := n.GetIndexElem()
 		if el.Expr != nil {
-			e, err := a.expression(relationScope(r, r.Name, outer), el.Expr, inIndex)
+			place, err := a.indexPlace(r, el.Expr, outer)
 			if err != nil {
 				return nil, err
 			}
-			place := plan.IndexExprPlace(r, a.settle(e))
 			known = known && place != 0
 			columns = append(columns, place)
 			continue
@@ -140,6 +139,21 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 		}
 	}
 	return nil, errs.SQL(codes.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification")
+}
+
+// indexPlace is the place of an expression that an index has, or 0. It also finds one that is not catalog.Expr.Collated.
+func (a *analyzer) indexPlace(r *catalog.Relation, n *pg.Node, outer *scope) (place int, err error) {
+	defer func() { a.comparisonsOnly = false }()
+	for _, a.comparisonsOnly = range []bool{false, true} {
+		e, err := a.expression(relationScope(r, r.Name, outer), n, inIndex)
+		if err != nil {
+			return 0, err
+		}
+		if place = plan.IndexExprPlace(r, a.settle(e)); place != 0 || !a.collating {
+			break
+		}
+	}
+	return place, nil
 }
 
 // uniqueKeys lists the columns of a relation's unique keys that its DDL declared.

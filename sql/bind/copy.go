@@ -98,7 +98,7 @@ func copyColumns(r *catalog.Relation, list []string) ([]int, error) {
 
 // copyTable is the query of COPY table TO.
 func (a *analyzer) copyTable(c *plan.Copy, rv *pg.RangeVar) (plan.Node, error) {
-	node, _, err := a.from([]*pg.Node{{Node: &pg.Node_RangeVar{RangeVar: rv}}}, nil)
+	node, _, err := a.from([]*pg.Node{{Node: &pg.Node_RangeVar{RangeVar: rv}}}, rv, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,21 @@ func (a *analyzer) expression(s *scope, n *pg.Node, in place) (expr.Expr, error)
 	if n == nil {
 		return nil, errs.SQL(codes.Internal, "an expression is missing")
 	}
+	e, err := a.uncollated(s, n, in)
+	if err != nil {
+		return nil, err
+	}
+	if err = shallow(e.Type()); err == nil {
+		e, err = a.collated(e)
+	}
+	if err != nil {
+		return nil, a.at(parse.Location(n), err)
+	}
+	return e, nil
+}
+
+// uncollated checks an expression, but for what collations decide at its top.
+func (a *analyzer) uncollated(s *scope, n *pg.Node, in place) (expr.Expr, error) {
 	switch x := n.Node.(type) {
 	case *pg.Node_AConst:
 		return a.constant(x.AConst)
@@ -89,22 +104,16 @@ func unsupported(n *pg.Node) error {
 func (a *analyzer) expressions(s *scope, list []*pg.Node, in place) ([]expr.Expr, error) {
 	out := make([]expr.Expr, 0, len(list))
 	for _, n := range list {
-		e, err := a.expression(s, n, in)
+		_, fields, ok, err := a.expandedRow(s, n, in)
+		if !ok {
+			fields, err = a.separate(s, []*pg.Node{n}, in)
+		}
 		if err != nil {
 			return nil, err
 		}
-		if r, ok := e.(*expr.Record); ok && endsInStar(n) {
-			out = append(out, r.Fields...)
-			continue
-		}
-		out = append(out, e)
+		out = append(out, fields...)
 	}
 	return out, nil
-}
-
-func endsInStar(n *pg.Node) bool {
-	fields := n.GetColumnRef().GetFields()
-	return len(fields) > 1 && fields[len(fields)-1].GetAStar() != nil
 }
 
 func (a *analyzer) constant(c *pg.A_Const) (expr.Expr, error) {
@@ -149,9 +158,14 @@ func (a *analyzer) columnRef(s *scope, c *pg.ColumnRef, in place) (expr.Expr, er
 	}
 	fields := c.Fields
 	if last := fields[len(fields)-1]; last.GetAStar() != nil {
-		if fields = fields[:len(fields)-1]; len(fields) == 0 {
+		if len(fields) == 1 {
 			return nil, a.at(c.Location, errs.SQL(codes.Syntax, "row expansion via \"*\" is not supported here"))
 		}
+		it, depth, err := a.starred(s, c)
+		if err != nil {
+			return nil, err
+		}
+		return a.wholeRow(it, depth, c.Location), nil
 	}
 	e, err := a.column(s, parse.Names(fields), c.Location)
 	if err != nil {
@@ -184,7 +198,7 @@ func (a *analyzer) cast(s *scope, c *pg.TypeCast, in place) (expr.Expr, error) {
 		return nil, err
 	}
 	var e expr.Expr
-	if list := c.Arg.GetAArrayExpr(); list != nil && row.IsArray(to.OID) {
+	if list := c.Arg.GetAArrayExpr(); list != nil && row.IsArray(to.OID) && (!to.HoldsRecords() || len(list.Elements) == 0) {
 		e, err = a.array(s, list, to, in)
 	} else {
 		e, err = a.expression(s, c.Arg, in)
@@ -196,11 +210,17 @@ func (a *analyzer) cast(s *scope, c *pg.TypeCast, in place) (expr.Expr, error) {
 	if loc < 0 {
 		loc = c.TypeName.Location
 	}
+	if to.Open() && e.Type().OID == to.OID { // a cast to record keeps the fields
+		return e, nil
+	}
 	if e, err = a.coerce(e, to, expr.Explicit, loc, ""); err != nil {
 		return nil, err
 	}
 	if u := a.domainOf(c.TypeName); u != nil {
-		return ToDomain(e, u, a.enums)
+		if e, err = ToDomain(e, u, a.enums); err != nil {
+			return nil, err
+		}
+		return a.withCollation(e, u.Domain.Collation), nil
 	}
 	return e, nil
 }
@@ -228,7 +248,7 @@ func (a *analyzer) nullTest(s *scope, t *pg.NullTest, in place) (expr.Expr, erro
 	if err != nil {
 		return nil, err
 	}
-	return &expr.IsNull{Arg: e, Negated: t.Nulltesttype == pg.NullTestType_IS_NOT_NULL}, nil
+	return &expr.IsNull{Arg: e, Negated: t.Nulltesttype == pg.NullTestType_IS_NOT_NULL, Fields: e.Type().OID == row.Record}, nil
 }
 
 func (a *analyzer) booleanTest(s *scope, t *pg.BooleanTest, in place) (expr.Expr, error) {

@@ -3,10 +3,12 @@ package bind
 import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -19,9 +21,10 @@ type source struct {
 	tables []*item
 }
 
-// from checks a FROM list: the input node (nil for an empty list) and its scope.
-func (a *analyzer) from(list []*pg.Node, outer *scope) (plan.Node, *scope, error) {
+// from checks the FROM list of a query or statement: the input node (nil for an empty list) and its scope.
+func (a *analyzer) from(list []*pg.Node, of proto.Message, outer *scope) (plan.Node, *scope, error) {
 	s := newScope(outer)
+	s.level.text = of
 	var left *source
 	for _, n := range list {
 		right, lateral, err := a.right(n, left, s.level, outer, leftOpen)
@@ -103,6 +106,14 @@ func conflict(items []*item, it *item) error {
 
 // source checks one item of FROM in the scopes around it.
 func (a *analyzer) source(n *pg.Node, l *queryLevel, around *scope) (*source, error) {
+	src, err := a.entry(n, l, around)
+	if err == nil && l.nullable {
+		a.witness(src, l)
+	}
+	return src, err
+}
+
+func (a *analyzer) entry(n *pg.Node, l *queryLevel, around *scope) (*source, error) {
 	switch t := n.Node.(type) {
 	case *pg.Node_RangeVar:
 		return a.rangeVar(t.RangeVar, l, around)
@@ -239,18 +250,24 @@ func (a *analyzer) rangeSubselect(rs *pg.RangeSubselect, l *queryLevel, around *
 func (a *analyzer) rangeFunction(rf *pg.RangeFunction, l *queryLevel, around *scope) (*source, error) {
 	s := newScope(around)
 	f := &plan.Function{Ordinality: rf.Ordinality}
-	defs := rf.Coldeflist
 	calls, err := functionsOf(rf)
 	if err != nil {
 		return nil, err
 	}
+	records := map[int]row.Type{}
 	for _, call := range calls {
+		defs := rf.Coldeflist
 		if len(call.defs) > 0 {
 			defs = call.defs
 		}
 		e, cols, err := a.functionCall(s, call.node, defs)
 		if err != nil {
 			return nil, err
+		}
+		if len(cols) == 1 && cols[0].Type.OID == row.Record {
+			if records[len(f.Cols)], err = a.resultRecord(cols[0].Type, defs, parse.Location(call.node)); err != nil {
+				return nil, err
+			}
 		}
 		if len(calls) == 1 && rf.Alias != nil && len(cols) == 1 && cols[0].Name == outputName(call.node) {
 			cols[0].Name = rf.Alias.Aliasname // a function of one column is named as a whole
@@ -261,13 +278,13 @@ func (a *analyzer) rangeFunction(rf *pg.RangeFunction, l *queryLevel, around *sc
 	if rf.Ordinality {
 		f.Cols = append(f.Cols, plan.Column{Name: "ordinality", Type: row.T(row.Int8)})
 	}
-	it := &item{}
+	it := &item{scalar: len(f.Cols) == 1 && len(records) == 0 && len(rf.Coldeflist)+len(calls[0].defs) == 0}
 	if rf.Alias != nil {
 		it.alias = rf.Alias.Aliasname
 	} else if len(calls) > 0 {
 		it.alias = outputName(calls[0].node)
 	}
-	return a.item(f, it, rf.Alias, l)
+	return a.item(withFieldColumns(f, records), it, rf.Alias, l)
 }
 
 // rangeCall is one function of ROWS FROM with its column definition list.

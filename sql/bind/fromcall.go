@@ -1,6 +1,8 @@
 package bind
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -32,10 +34,10 @@ func (a *analyzer) functionCall(s *scope, n *pg.Node, defs []*pg.Node) (expr.Exp
 	cols := []plan.Column{{Name: outputName(n), Type: e.Type()}}
 	call, ok := e.(*expr.Call)
 	if ok && len(call.Func.SetColumns) > 0 {
-		cols = cols[:0]
-		for _, c := range setColumns(call) {
-			cols = append(cols, plan.Column{Name: c.Name, Type: c.Type})
-		}
+		cols = setColumns(call)
+	}
+	if len(cols) == 1 {
+		cols[0].Collation = a.collationOf(e).ofColumn(e.Type())
 	}
 	switch {
 	case len(defs) > 0 && (len(cols) > 1 || e.Type().OID != row.Record):
@@ -47,15 +49,13 @@ func (a *analyzer) functionCall(s *scope, n *pg.Node, defs []*pg.Node) (expr.Exp
 
 // recordCall is a call whose columns the query lists; nil for a function that has columns of its own.
 func (a *analyzer) recordCall(s *scope, fc *pg.FuncCall, defs []*pg.Node) (expr.Expr, []plan.Column, error) {
+	cols, err := a.definedColumns(defs)
+	if err != nil {
+		return nil, nil, err
+	}
 	var columns []row.Column
-	var cols []plan.Column
-	for _, n := range defs {
-		d := n.GetColumnDef()
-		t, err := a.typeName(d.GetTypeName())
-		if err != nil {
-			return nil, nil, err
-		}
-		columns, cols = append(columns, row.Column{Name: d.Colname, Type: t}), append(cols, plan.Column{Name: d.Colname, Type: t})
+	for _, c := range cols {
+		columns = append(columns, row.Column{Name: c.Name, Type: c.Type})
 	}
 	name, err := a.functionName(fc)
 	if err != nil {
@@ -79,4 +79,63 @@ func (a *analyzer) recordCall(s *scope, fc *pg.FuncCall, defs []*pg.Node) (expr.
 		return nil, nil, err
 	}
 	return &expr.Call{Func: f, Args: args, Typ: row.T(row.Record), Pos: a.pos(fc.Location)}, cols, nil
+}
+
+// definedColumns checks a column definition list.
+func (a *analyzer) definedColumns(defs []*pg.Node) (cols []plan.Column, err error) {
+	for _, n := range defs {
+		d := n.GetColumnDef()
+		c := plan.Column{Name: d.Colname}
+		if c.Type, err = a.typeName(d.GetTypeName()); err != nil {
+			return nil, err
+		}
+		if c.Collation, err = a.definedCollation(d, c.Type); err != nil {
+			return nil, err
+		}
+		cols = append(cols, c)
+	}
+	return cols, nil
+}
+
+// resultRecord is the type whose fields are the columns of a function in FROM that returns records of type t.
+func (a *analyzer) resultRecord(t row.Type, defs []*pg.Node, loc int32) (row.Type, error) {
+	switch {
+	case t.OfRelation() && len(defs) > 0:
+		return t, a.at(loc, errs.SQL(codes.Syntax, "a column definition list is redundant for a function returning a named composite type"))
+	case t.OfRelation():
+		return t, nil
+	case len(defs) == 0:
+		return t, a.at(loc, errs.SQL(codes.Syntax, "a column definition list is required for functions returning \"record\""))
+	}
+	cols, err := a.definedColumns(defs)
+	if err != nil {
+		return t, err
+	}
+	if fields, known := t.Fields(); known && !slices.EqualFunc(fields, cols, func(f row.Field, c plan.Column) bool {
+		return f.Type.OID == c.Type.OID || f.Type.OID == row.VarChar && c.Type.OID == row.Text
+	}) {
+		return t, errs.SQL(codes.DatatypeMismatch, "function return row and query-specified return row do not match")
+	}
+	return recordOf(cols), nil
+}
+
+// withFieldColumns replaces some columns of n, which are records, by the fields of the given types.
+func withFieldColumns(n plan.Node, records map[int]row.Type) plan.Node {
+	if len(records) == 0 {
+		return n
+	}
+	p := &plan.Project{Input: n}
+	for i, e := range plan.Identity(n) {
+		t, ok := records[i]
+		if !ok {
+			p.Cols, p.Exprs = append(p.Cols, n.Columns()[i]), append(p.Exprs, e)
+			continue
+		}
+		fields, _ := t.Fields()
+		for k, f := range fields {
+			p.Cols = append(p.Cols, plan.Column{Name: f.Name, Type: f.Type, Collation: f.Collation})
+			p.Exprs = append(p.Exprs, &expr.Field{Arg: withFieldsOf(e, t), Index: k, Typ: f.Type})
+		}
+	}
+	return p
 }

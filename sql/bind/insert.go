@@ -121,6 +121,9 @@ func (a *analyzer) insert(n *pg.InsertStmt, outer *scope) (*plan.Insert, error) 
 		return nil, err
 	}
 	s := a.writtenScope(out.Table, n.Relation, outer)
+	if out.Conflict != nil && !out.Conflict.Nothing {
+		s.items[0].updated = &expr.Column{Index: len(out.Table.Columns), Typ: row.T(row.Bool), Name: "updated"}
+	}
 	out.Returning, out.ReturningCols, err = a.returning(s, n.ReturningList)
 	return out, err
 }
@@ -259,7 +262,10 @@ func (a *analyzer) insertValues(out *plan.Insert, n *pg.InsertStmt, given []targ
 	outer = newScope(outer)
 	outer.level.items = []*item{relationItem(out.Table, "")}
 	v := &plan.Values{}
-	width := -1
+	width, in := -1, inValues
+	if len(sel.ValuesLists) == 1 {
+		in = inSingleRow
+	}
 	for _, l := range sel.ValuesLists {
 		items := l.GetList().GetItems()
 		if width >= 0 && len(items) != width {
@@ -282,7 +288,7 @@ func (a *analyzer) insertValues(out *plan.Insert, n *pg.InsertStmt, given []targ
 			if err != nil {
 				return err
 			}
-			if rowOf[i], err = a.cell(out.Table, given[i].index, item, outer, inValues); err != nil {
+			if rowOf[i], err = a.cell(out.Table, given[i].index, item, outer, in); err != nil {
 				return err
 			}
 		}
@@ -290,7 +296,12 @@ func (a *analyzer) insertValues(out *plan.Insert, n *pg.InsertStmt, given []targ
 	}
 	v.Cols = someColumns(out.Table, out.Columns)
 	out.Source = v
-	return nil
+	if !hasSets(v.Rows[0]) {
+		return nil
+	}
+	var err error
+	out.Source, err = a.expandSets(&plan.Values{Rows: [][]expr.Expr{{}}}, v.Rows[0], v.Cols)
+	return err
 }
 
 // withRowHint explains INSERT INTO t (a, b) VALUES ((1, 2)).

@@ -18,6 +18,9 @@ var joinKinds = map[pg.JoinType]plan.JoinKind{pg.JoinType_JOIN_INNER: plan.Inner
 // join checks a JOIN: its sides, its condition, and the item that its columns are.
 func (a *analyzer) join(j *pg.JoinExpr, l *queryLevel, around *scope) (*source, error) {
 	kind := joinKinds[j.Jointype]
+	nullable := l.nullable
+	defer func() { l.nullable = nullable }()
+	l.nullable = nullable || kind == plan.Right || kind == plan.Full
 	left, err := a.source(j.Larg, l, around)
 	if err != nil {
 		return nil, err
@@ -26,6 +29,7 @@ func (a *analyzer) join(j *pg.JoinExpr, l *queryLevel, around *scope) (*source, 
 	if kind == plan.Right || kind == plan.Full {
 		visible = leftOuter
 	}
+	l.nullable = nullable || kind == plan.Left || kind == plan.Full
 	right, lateral, err := a.right(j.Rarg, left, l, around, visible)
 	if err != nil {
 		return nil, err
@@ -176,7 +180,14 @@ func (a *analyzer) mergedColumn(kind plan.JoinKind, l, r itemColumn) (itemColumn
 	if err != nil {
 		return itemColumn{}, err
 	}
-	c := itemColumn{Column: plan.Column{Name: l.Name, Type: t}, expr: es[0], merged: true}
+	collation, err := a.combined(columnCollation(l.Collation), columnCollation(r.Collation))
+	if err == nil {
+		_, err = collation.required(t, comparison)
+	}
+	if err != nil {
+		return itemColumn{}, err
+	}
+	c := itemColumn{Column: plan.Column{Name: l.Name, Type: t, Collation: collation.name}, expr: es[0], merged: true}
 	from := &l
 	switch kind {
 	case plan.Right:
@@ -187,6 +198,9 @@ func (a *analyzer) mergedColumn(kind plan.JoinKind, l, r itemColumn) (itemColumn
 		if es[0] != l.expr && es[1] == r.expr {
 			c.expr, from = es[1], &r
 		}
+	}
+	if from != nil {
+		c.Collation = from.Collation
 	}
 	if from != nil && c.expr == from.expr {
 		c.Relation, c.Attribute = from.Relation, from.Attribute

@@ -69,7 +69,7 @@ func (a *analyzer) mergeInto(n *pg.MergeStmt, outer *scope) (*plan.Merge, error)
 
 // mergeSource joins what is merged with the table. It gives the scopes of rows that match and of those that do not, which see no row of the table.
 func (a *analyzer) mergeSource(out *plan.Merge, n *pg.MergeStmt, outer *scope) (both, alone *scope, err error) {
-	l := &queryLevel{}
+	l := &queryLevel{text: n}
 	a.target = a.pastBindings(n.Relation, outer)
 	target := &pg.Node{Node: &pg.Node_RangeVar{RangeVar: a.target}}
 	left, err := a.source(target, l, a.inside(outer))

@@ -29,7 +29,6 @@ func (a *analyzer) operatorAt(op string, left, right expr.Expr, loc, leftLoc, ri
 		}
 		return &expr.Call{Func: f, Args: []expr.Expr{right}, Typ: result, Pos: a.pos(loc)}, nil
 	}
-	left, right = a.collated(op, left, right)
 	f, castTo, result, err := expr.ResolveOperator(op, left.Type(), right.Type())
 	if err != nil {
 		return nil, a.at(loc, err)
@@ -98,6 +97,8 @@ func isNull(e expr.Expr) bool {
 func (a *analyzer) distinct(x *pg.A_Expr, left, right expr.Expr) (expr.Expr, error) {
 	negated := x.Kind == pg.A_Expr_Kind_AEXPR_NOT_DISTINCT
 	switch {
+	case left.Type().OID == row.Record && isNull(right), right.Type().OID == row.Record && isNull(left): // not the test of its fields
+		return a.distinctPair(x, left, right, negated)
 	case isNull(right):
 		return &expr.IsNull{Arg: left, Negated: !negated}, nil
 	case isNull(left):
@@ -115,6 +116,9 @@ func (a *analyzer) distinct(x *pg.A_Expr, left, right expr.Expr) (expr.Expr, err
 		if pairs[i], err = a.distinctPair(x, l[i], r[i], negated); err != nil {
 			return nil, err
 		}
+	}
+	if len(pairs) == 0 {
+		return &expr.Const{Value: row.NewBool(negated), Typ: row.T(row.Bool)}, nil
 	}
 	if negated {
 		return expr.Conjunction(pairs), nil
@@ -162,6 +166,9 @@ func (a *analyzer) between(s *scope, x *pg.A_Expr, in place) (expr.Expr, error) 
 			if bounds[bound], err = a.expression(s, nodes[bound], in); err != nil {
 				return nil, err
 			}
+		}
+		if x.Lexpr.GetRowExpr() != nil && nodes[bound].GetRowExpr() != nil {
+			return a.compareRows(op, value.(*expr.Record).Fields, bounds[bound].(*expr.Record).Fields, x)
 		}
 		return a.operatorAt(op, value, bounds[bound], x.Location, parse.Location(x.Lexpr), parse.Location(nodes[bound]))
 	}

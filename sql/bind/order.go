@@ -33,16 +33,11 @@ func (q *selection) orderBy() error {
 		if slices.ContainsFunc(q.order, func(o ordering) bool { return o.target == i }) {
 			continue
 		}
-		key, err := q.a.sortKey(by, q.targets[i].expr)
+		key, err := q.a.sortKey(by, q.written)
 		if err != nil {
 			return err
 		}
-		collation := q.a.collationOf(q.targets[i].expr).name
-		if c := by.Node.GetCollateClause(); c != nil { // the target may be the same text without it
-			if collation, err = q.a.collation(c.Collname, c.Location, q.targets[i].expr.Type()); err != nil {
-				return err
-			}
-		}
+		collation := q.a.collationOf(q.written).name
 		q.order = append(q.order, ordering{i, key, parse.Location(by.Node), collation})
 	}
 	return nil
@@ -51,6 +46,7 @@ func (q *selection) orderBy() error {
 // find gives the target that an expression of ORDER BY, GROUP BY or DISTINCT ON means: by output name, by number (the
 // rules of SQL92), or as an expression, which is added when it is not in the list. Its type is settled.
 func (q *selection) find(n *pg.Node, clause string, in place) (int, error) {
+	q.written = nil
 	i, err := q.named(n, clause, in)
 	if err != nil {
 		return 0, err
@@ -72,7 +68,11 @@ func (q *selection) find(n *pg.Node, clause string, in place) (int, error) {
 	t := &q.targets[i]
 	t.expr = q.a.settle(t.expr)
 	t.col.Type = t.expr.Type()
-	return i, nil
+	if q.written == nil || untyped(q.written) {
+		q.written = t.expr
+	}
+	_, err = q.a.keyCollation(q.written, parse.Location(n))
+	return i, err
 }
 
 // named finds a target by its output name; -1: the node is no such name.
@@ -133,6 +133,7 @@ func (q *selection) expression(n *pg.Node, in place) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	q.written = e
 	for i, t := range q.targets {
 		if plan.Same(t.expr, e) {
 			return i, nil
@@ -202,7 +203,7 @@ func (q *selection) distinctBy() error {
 			return mismatch(locs[at])
 		}
 		q.on = append(q.on, i)
-		q.order = append(q.order, ordering{target: i, loc: locs[at]})
+		q.order = append(q.order, ordering{target: i, loc: locs[at], collation: q.a.collationOf(q.targets[i].expr).name})
 	}
 	return nil
 }
@@ -223,6 +224,9 @@ func (q *selection) distinctAll() error {
 		t.col.Type = t.expr.Type()
 		if err := hasEquality(t.col.Type); err != nil {
 			return q.a.at(t.loc, err)
+		}
+		if _, err := q.a.keyCollation(t.expr, t.loc); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -259,7 +263,7 @@ func (q *selection) keys(n plan.Node) []plan.SortKey {
 	keys := make([]plan.SortKey, len(q.order))
 	for i, o := range q.order {
 		keys[i] = o.key
-		keys[i].Expr = q.a.orderedBy(plan.ColumnAt(n, o.target), o.collation)
+		keys[i].Expr = orderedBy(plan.ColumnAt(n, o.target), o.collation)
 	}
 	return keys
 }
@@ -284,7 +288,7 @@ func (q *selection) sortedFirst(n plan.Node, exprs []expr.Expr) plan.Node {
 	keys := make([]plan.SortKey, len(q.order))
 	for i, o := range q.order {
 		keys[i] = o.key
-		keys[i].Expr = q.a.orderedBy(plan.ColumnAt(p, places[o.target]), o.collation)
+		keys[i].Expr = orderedBy(plan.ColumnAt(p, places[o.target]), o.collation)
 	}
 	d := &plan.Distinct{Input: &plan.Sort{Input: p, Keys: keys}}
 	for _, i := range q.on {

@@ -20,6 +20,7 @@ var placeNames = map[place]string{
 	inLimit:     "LIMIT",
 	inOffset:    "OFFSET",
 	inValues:    "VALUES",
+	inSingleRow: "VALUES",
 	inSet:       "UPDATE",
 	inReturning: "RETURNING",
 	inFilter:    "FILTER",
@@ -61,7 +62,7 @@ func (p place) allowsWindows() bool {
 
 func (p place) allowsSets() bool {
 	switch p {
-	case inTarget, inOrderBy, inDistinctOn, inGroupBy, inFrom, inAggregate:
+	case inTarget, inOrderBy, inDistinctOn, inGroupBy, inFrom, inAggregate, inSingleRow:
 		return true
 	}
 	return false

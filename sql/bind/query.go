@@ -62,13 +62,13 @@ func (o *outputs) finish() (plan.Node, error) {
 	p.Cols = append(p.Cols, n.Columns()...)
 	same := true
 	for i, t := range o.types {
-		if t.OID == 0 || t.OID == p.Cols[i].Type.OID {
+		if t.OID == 0 || t.OID == p.Cols[i].Type.OID && t.SameFields(p.Cols[i].Type) {
 			continue
 		}
 		if p.Exprs[i], err = o.a.coerce(p.Exprs[i], t, expr.Implicit, o.location(i), ""); err != nil {
 			return nil, err
 		}
-		p.Cols[i] = plan.Column{Name: p.Cols[i].Name, Type: t}
+		p.Cols[i] = plan.Column{Name: p.Cols[i].Name, Type: t, Collation: p.Cols[i].Collation}
 		same = false
 	}
 	if same {
@@ -147,6 +147,8 @@ type selection struct {
 	groups  *grouping
 	gaps    *plan.GapFill
 	order   []ordering
+	// written is the expression that find has checked last, which may have another collation than its target.
+	written expr.Expr
 	// distinct is set for DISTINCT; on are the targets of DISTINCT ON.
 	distinct      bool
 	on            []int
@@ -160,7 +162,7 @@ func (a *analyzer) selectFrom(sel *pg.SelectStmt, outer *scope) (*outputs, error
 	around := a.locking
 	a.locking = len(sel.LockingClause) > 0
 	defer func() { a.locking = around }()
-	n, s, err := a.from(sel.FromClause, outer)
+	n, s, err := a.from(sel.FromClause, sel, outer)
 	if err != nil {
 		return nil, err
 	}
@@ -244,9 +246,13 @@ func (q *selection) build(outputs []expr.Expr) (plan.Node, error) {
 		return nil, err
 	}
 	n, exprs = windowed(n, exprs)
-	early := q.on != nil && hasSets(exprs) && !q.sortsSets(exprs)
+	early := q.on != nil && len(q.sel.SortClause) > 0 && hasSets(exprs) && !q.sortsSets(exprs)
 	if early {
 		n = q.sortedFirst(n, exprs)
+	}
+	var late postponed
+	if !early {
+		exprs, late = q.postpone(exprs)
 	}
 	if n, err = q.projected(n, exprs); err != nil {
 		return nil, err
@@ -259,20 +265,30 @@ func (q *selection) build(outputs []expr.Expr) (plan.Node, error) {
 			return nil, err
 		}
 	}
-	if q.count != nil || q.offset != nil {
-		l := &plan.Limit{Input: n, Count: q.count, Offset: q.offset}
-		if q.sel.LimitOption == pg.LimitOption_LIMIT_OPTION_WITH_TIES {
-			l.WithTies, l.Keys = true, q.keys(n)
-		}
-		n = l
+	if late == nil {
+		n = q.limited(n, q.count, q.offset)
+	} else if n, err = q.computedLate(n, late); err != nil {
+		return nil, err
 	}
 	if q.a.marked == q.sel {
 		return q.withMarks(n, width), nil
 	}
-	if width < len(exprs) {
+	if width < len(n.Columns()) {
 		n = &plan.Project{Output: plan.Output{Cols: n.Columns()[:width]}, Input: n, Exprs: plan.Identity(n)[:width]}
 	}
 	return n, nil
+}
+
+// limited adds LIMIT and OFFSET.
+func (q *selection) limited(n plan.Node, count, offset expr.Expr) plan.Node {
+	if count == nil && offset == nil {
+		return n
+	}
+	l := &plan.Limit{Input: n, Count: count, Offset: offset}
+	if q.sel.LimitOption == pg.LimitOption_LIMIT_OPTION_WITH_TIES {
+		l.WithTies, l.Keys = true, q.keys(n)
+	}
+	return l
 }
 
 // withMarks leaves the columns of the rows behind those of the list, the keys of the order out.
@@ -296,9 +312,11 @@ func (q *selection) withMarks(n plan.Node, width int) plan.Node {
 // projected computes the SELECT list.
 func (q *selection) projected(n plan.Node, exprs []expr.Expr) (plan.Node, error) {
 	cols := make([]plan.Column, len(exprs))
-	for i, t := range q.targets {
-		cols[i] = t.col
-		cols[i].Type = exprs[i].Type()
+	for i, e := range exprs {
+		if i < len(q.targets) {
+			cols[i] = q.targets[i].col
+		}
+		cols[i].Type = e.Type()
 	}
 	if hasSets(exprs) {
 		return q.a.expandSets(n, exprs, cols)
@@ -369,7 +387,11 @@ func (a *analyzer) values(sel *pg.SelectStmt, outer *scope, want []row.Type) (*o
 		if err != nil {
 			return nil, err
 		}
-		v.Cols = append(v.Cols, plan.Column{Name: "column" + strconv.Itoa(j+1), Type: t})
+		collation, err := a.commonCollation(es, false, locs[j][0])
+		if err != nil {
+			return nil, err
+		}
+		v.Cols = append(v.Cols, plan.Column{Name: "column" + strconv.Itoa(j+1), Type: t, Collation: collation})
 		for i, e := range es {
 			v.Rows[i] = append(v.Rows[i], e)
 		}
@@ -382,7 +404,7 @@ func (a *analyzer) values(sel *pg.SelectStmt, outer *scope, want []row.Type) (*o
 	q := &selection{a: a, sel: sel, s: s, node: v}
 	s.items = src.items
 	for i, c := range v.Cols {
-		q.targets = append(q.targets, target{expr: it.columns[i].expr, col: c, loc: locs[i][0]})
+		q.targets = append(q.targets, target{expr: a.withCollation(it.columns[i].expr, c.Collation), col: c, loc: locs[i][0]})
 	}
 	return q.clauses()
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -26,7 +28,14 @@ const (
 )
 
 // queryLevel is one query level: everything its FROM names, visible or not, for hints.
-type queryLevel struct{ items []*item }
+type queryLevel struct {
+	items []*item
+	// nullable is set while a side of an outer join is checked that may have no row.
+	nullable bool
+	// text is the level's parse tree, and references are its column references once usesWholeRow has collected them.
+	text       proto.Message
+	references []*pg.ColumnRef
+}
 
 // newScope is an empty scope of a new query level.
 func newScope(outer *scope) *scope { return &scope{outer: outer, level: &queryLevel{}} }
@@ -110,6 +119,9 @@ func (it *item) shifted(by int) *item {
 	for i := range c.columns {
 		c.columns[i].expr = plan.Shift(c.columns[i].expr, by)
 	}
+	if it.witness != nil {
+		c.witness = plan.Shift(it.witness, by).(*expr.Column)
+	}
 	return &c
 }
 
@@ -129,20 +141,13 @@ func (it *item) find(name string) (found *itemColumn, ambiguous bool) {
 // reference is the item column as an expression from depth levels further in. It notes where it stands.
 func (a *analyzer) reference(c *itemColumn, depth int, loc int32) expr.Expr {
 	a.noteUse(c, loc)
-	return expr.Rewrite(c.expr, func(e expr.Expr) expr.Expr {
+	return a.withCollation(expr.Rewrite(c.expr, func(e expr.Expr) expr.Expr {
 		col, ok := e.(*expr.Column)
 		if !ok {
 			return e
 		}
-		out := a.locate(&expr.Column{Depth: col.Depth + depth, Index: col.Index, Typ: col.Typ, Name: col.Name}, loc)
-		if c.Fields != nil {
-			a.records[out] = c.Fields.Columns
-		}
-		if c.Collation != "" {
-			a.collations[out] = collation{name: c.Collation}
-		}
-		return out
-	})
+		return a.locate(&expr.Column{Depth: col.Depth + depth, Index: col.Index, Typ: col.Typ, Name: col.Name}, loc)
+	}), c.Collation)
 }
 
 // noteUse notes that the statement reads a column, which takes a privilege, and the place at which a view's query names it.
@@ -251,18 +256,6 @@ func (a *analyzer) lookupItem(s *scope, schema, name string, loc int32) (*item, 
 		depth++
 	}
 	return nil, 0, nil
-}
-
-// wholeRow is a row of an item as one value.
-func (a *analyzer) wholeRow(it *item, depth int, loc int32) expr.Expr {
-	r := &expr.Record{}
-	for i := range it.columns {
-		if c := &it.columns[i]; !c.unlisted {
-			r.Fields = append(r.Fields, a.reference(c, depth, loc))
-			r.Names = append(r.Names, c.Name)
-		}
-	}
-	return r
 }
 
 func (a *analyzer) qualified(s *scope, schema, relation, name string, loc int32) (expr.Expr, error) {

@@ -87,18 +87,24 @@ func (c *calling) candlestick(given map[string]expr.Expr) (expr.Expr, error) {
 	}
 	f := &formula{c: c}
 	ts, price := expr.OnlyIf(expr.IsNotNull(given["price"]), given["ts"]), expr.OnlyIf(expr.IsNotNull(given["ts"]), given["price"])
-	r := &expr.Record{Names: []string{"open", "high", "low", "close"},
-		Fields: []expr.Expr{f.call("first", price, ts), f.call("max", price), f.call("min", price), f.call("last", price, ts)}}
+	names := []string{"open", "high", "low", "close", "volume", "vwap"}
+	fields := []expr.Expr{f.call("first", price, ts), f.call("max", price), f.call("min", price), f.call("last", price, ts)}
+	record := func() (expr.Expr, error) {
+		if f.err != nil {
+			return nil, f.err
+		}
+		return expr.NewRecord(names, fields), nil
+	}
 	if given["volume"] == nil {
-		return r, f.err
+		return record()
 	}
 	float := row.T(row.Float8)
 	volume := expr.OnlyIf(expr.IsNotNull(price), c.a.settle(given["volume"]))
 	total := f.call("sum", volume)
 	turnover := f.call("sum", f.operator(f.cast(price, float), "*", f.cast(volume, float)))
 	divisor := &expr.NullIf{Left: f.cast(total, float), Right: f.cast(expr.Bigint(0), float), Eq: expr.Lookup("=", row.Float8, row.Float8)}
-	r.Names, r.Fields = append(r.Names, "volume", "vwap"), append(r.Fields, total, f.operator(turnover, "/", divisor))
-	return r, f.err
+	fields = append(fields, total, f.operator(turnover, "/", divisor))
+	return record()
 }
 
 func (c *calling) timeWeight(given map[string]expr.Expr) (expr.Expr, error) {

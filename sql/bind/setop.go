@@ -34,7 +34,7 @@ func (a *analyzer) setQuery(sel *pg.SelectStmt, s *scope) (*outputs, error) {
 		q.s.level.items = append(q.s.level.items, &item{alias: "*SELECT* " + strconv.Itoa(i+1), columns: namedColumns(leaf)})
 	}
 	for i, c := range o.cols {
-		q.targets = append(q.targets, target{expr: it.columns[i].expr, col: c, loc: o.location(i)})
+		q.targets = append(q.targets, target{expr: a.withCollation(it.columns[i].expr, c.Collation), col: c, loc: o.location(i)})
 	}
 	width := len(q.targets)
 	if err := q.orderBy(); err != nil {
@@ -57,15 +57,7 @@ func (a *analyzer) setQuery(sel *pg.SelectStmt, s *scope) (*outputs, error) {
 		if err != nil {
 			return nil, err
 		}
-		n = q.sorted(n)
-		if q.count == nil && q.offset == nil {
-			return n, nil
-		}
-		l := &plan.Limit{Input: n, Count: q.count, Offset: q.offset}
-		if sel.LimitOption == pg.LimitOption_LIMIT_OPTION_WITH_TIES {
-			l.WithTies, l.Keys = true, q.keys(n)
-		}
-		return l, nil
+		return q.limited(q.sorted(n), q.count, q.offset), nil
 	}
 	return o, nil
 }
@@ -111,8 +103,11 @@ func (a *analyzer) setOperation(sel *pg.SelectStmt, s *scope) (*outputs, error) 
 		left.take(i, es[0])
 		right.take(i, es[1])
 		c := plan.Column{Name: left.cols[i].Name, Type: t}
+		if c.Collation, err = a.commonCollation(es, op.kind != plan.Union || !sel.All, right.location(i)); err != nil {
+			return nil, err
+		}
 		o.cols = append(o.cols, c)
-		o.exprs = append(o.exprs, &expr.Column{Index: i, Typ: t, Name: c.Name})
+		o.exprs = append(o.exprs, a.withCollation(&expr.Column{Index: i, Typ: t, Name: c.Name}, c.Collation))
 	}
 	o.build = func([]expr.Expr) (plan.Node, error) {
 		n := &plan.SetOperation{Output: plan.Output{Cols: slices.Clone(o.cols)}, Kind: op.kind, All: sel.All}

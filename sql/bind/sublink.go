@@ -1,8 +1,6 @@
 package bind
 
 import (
-	"fmt"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -12,8 +10,6 @@ import (
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 )
-
-func fieldName(i int) string { return fmt.Sprintf("f%d", i+1) }
 
 // subquery checks a query inside an expression.
 func (a *analyzer) subquery(s *scope, x *pg.SubLink, in place) (expr.Expr, error) {
@@ -35,9 +31,9 @@ func (a *analyzer) subquery(s *scope, x *pg.SubLink, in place) (expr.Expr, error
 		}
 		e.Kind, e.Typ = expr.Scalar, n.Columns()[0].Type
 		if x.SubLinkType == pg.SubLinkType_ARRAY_SUBLINK {
-			return a.arrayOf(e, x.Location)
+			err = a.arrayOf(e, x.Location)
 		}
-		return e, nil
+		return a.withCollation(e, n.Columns()[0].Collation), err
 	case pg.SubLinkType_ANY_SUBLINK, pg.SubLinkType_ALL_SUBLINK:
 		return a.quantifiedSubquery(s, x, e, in)
 	}
@@ -53,17 +49,17 @@ func (a *analyzer) subplan(s *scope, x *pg.SubLink) (plan.Node, error) {
 }
 
 // arrayOf makes a one-column subquery ARRAY(subquery).
-func (a *analyzer) arrayOf(e *expr.Subquery, loc int32) (expr.Expr, error) {
+func (a *analyzer) arrayOf(e *expr.Subquery, loc int32) error {
 	e.Kind = expr.ArrayOf
 	if row.IsArray(e.Typ.OID) {
-		return e, nil
+		return nil
 	}
 	array := e.Typ.Array()
 	if array.OID == 0 {
-		return nil, a.at(loc, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.BaseName(e.Typ)))
+		return a.at(loc, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.BaseName(e.Typ)))
 	}
 	e.Typ = array.WithoutMod()
-	return e, nil
+	return nil
 }
 
 // quantifiedSubquery is "left op ANY|ALL (subquery)" and IN (subquery).
@@ -133,6 +129,9 @@ func (a *analyzer) compareColumns(e *expr.Subquery, op string, fields []expr.Exp
 		if err != nil {
 			return err
 		}
+		if f, left, right, err = a.collatedPair(f, left, right, c); err != nil {
+			return a.at(loc, err)
+		}
 		changed = changed || right != column
 		e.Left, e.Ops = append(e.Left, left), append(e.Ops, f)
 		project.Exprs = append(project.Exprs, right)
@@ -169,14 +168,14 @@ func (a *analyzer) rowSubquery(s *scope, x *pg.A_Expr, in place) (expr.Expr, err
 	case len(columns) > len(fields):
 		return nil, a.at(x.Location, errs.SQL(codes.Syntax, "subquery has too many columns"))
 	}
-	sub := &expr.Subquery{Kind: expr.Scalar, Plan: n, Correlated: plan.Outer(n), Typ: row.T(row.Record)}
+	sub := &expr.Subquery{Kind: expr.Scalar, Plan: n, Correlated: plan.Outer(n), Typ: recordOf(columns)}
 	if len(columns) == 1 {
 		sub.Typ = columns[0].Type
-		return a.operatorAt(parse.LastName(x.Name), fields[0], sub, x.Location, parse.Location(x.Lexpr), link.Location)
+		return a.operatorAt(parse.LastName(x.Name), fields[0], a.withCollation(sub, columns[0].Collation), x.Location, parse.Location(x.Lexpr), link.Location)
 	}
 	right := make([]expr.Expr, len(columns))
 	for i, c := range columns {
-		right[i] = &expr.Field{Arg: sub, Index: i, Typ: c.Type}
+		right[i] = a.withCollation(&expr.Field{Arg: sub, Index: i, Typ: c.Type}, c.Collation)
 	}
 	return a.compareRows(parse.LastName(x.Name), fields, right, x)
 }

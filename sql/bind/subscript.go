@@ -8,7 +8,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
-	"github.com/miracledb/miracledb/sql/plan"
 )
 
 // array checks ARRAY[...]; typ, when not zero, is the array type that a cast around it asks for.
@@ -76,7 +75,7 @@ func (a *analyzer) indirection(s *scope, x *pg.A_Indirection, in place) (expr.Ex
 		case n.GetString_() != nil:
 			name := n.GetString_().Sval
 			f, err := a.field(e, name, loc)
-			if table := x.Arg.GetColumnRef().GetFields(); err != nil && i == 0 && len(table) == 1 && e.Type().OID == row.Record {
+			if table := x.Arg.GetColumnRef().GetFields(); state(err) == codes.UndefinedColumn && i == 0 && len(table) == 1 && e.Type().OID == row.Record {
 				return nil, a.at(loc, errs.SQL(codes.UndefinedColumn, "column %s.%s does not exist", parse.LastName(table), name))
 			}
 			if err != nil {
@@ -176,58 +175,4 @@ func (a *analyzer) bound(s *scope, n *pg.Node, container row.Type, in place) (ex
 			WithHint("jsonb subscript must be coercible to either integer or text."))
 	}
 	return a.coerce(e, t, expr.Implicit, loc, "")
-}
-
-// field is (e).name.
-func (a *analyzer) field(e expr.Expr, name string, loc int32) (expr.Expr, error) {
-	if e.Type().OID != row.Record {
-		return nil, a.at(loc, errs.SQL(codes.WrongObjectType, "column notation .%s applied to type %s, which is not a composite type", name, expr.BaseName(e.Type())))
-	}
-	e = a.settle(e)
-	for i, c := range a.fieldsOf(e) {
-		if c.Name == name {
-			if r, ok := e.(*expr.Record); ok && hasAggregate(r.Fields[i]) { // (candlestick(…)).open needs no other aggregate
-				return r.Fields[i], nil
-			}
-			return &expr.Field{Arg: e, Index: i, Typ: c.Type}, nil
-		}
-	}
-	return nil, a.at(loc, errs.SQL(codes.UndefinedColumn, "could not identify column \"%s\" in record data type", name))
-}
-
-// fieldsOf are the fields of a record, nil where only its values know them.
-func (a *analyzer) fieldsOf(e expr.Expr) []row.Column {
-	var out []row.Column
-	switch x := e.(type) {
-	case *expr.Record:
-		for i, f := range x.Fields {
-			if i < len(x.Names) {
-				out = append(out, row.Column{Name: x.Names[i], Type: f.Type()})
-			}
-		}
-	case *expr.Call:
-		out = setColumns(x)
-	case *expr.Column:
-		out = a.records[x]
-	case *expr.Subquery:
-		if n, ok := x.Plan.(plan.Node); ok && len(n.Columns()) > 1 {
-			for _, c := range n.Columns() {
-				out = append(out, row.Column{Name: c.Name, Type: c.Type})
-			}
-		}
-	}
-	return out
-}
-
-// record is ROW(...); its fields are named f1, f2...
-func (a *analyzer) record(s *scope, x *pg.RowExpr, in place) (expr.Expr, error) {
-	fields, err := a.expressions(s, x.Args, in)
-	if err != nil {
-		return nil, err
-	}
-	out := &expr.Record{Fields: fields, Names: make([]string, len(fields))}
-	for i := range fields {
-		out.Names[i] = fieldName(i)
-	}
-	return out, nil
 }

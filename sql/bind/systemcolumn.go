@@ -3,8 +3,12 @@ package bind
 import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
+
+// lockingXID is the xmax of a row that an upsert has updated: the first ordinary transaction id. Programs only compare it with 0.
+const lockingXID = 3
 
 // systemColumn is a system column of an item (PostgreSQL 5.5), nil when the name is none or the item has none. psql and pg_dump join catalogs by
 // tableoid; editors change rows WHERE ctid = ...; ORMs compare xmin to see whether somebody else wrote.
@@ -15,9 +19,12 @@ func (a *analyzer) systemColumn(it *item, name string, depth int, loc int32) exp
 	}
 	number := func(n int64, t row.OID) expr.Expr { return &expr.Const{Value: row.NewInt(n), Typ: row.T(t)} }
 	switch name {
-	case "tableoid": // on the empty side of an outer join too, where PostgreSQL has NULL
-		return number(int64(r.ID), row.Oid)
+	case "tableoid":
+		return a.ifPresent(it, depth, loc, number(int64(r.ID), row.Oid))
 	case "xmax":
+		if it.updated != nil {
+			return &expr.Case{Whens: []expr.When{{Cond: plan.Raise(it.updated, depth), Then: number(lockingXID, row.XID)}}, Else: number(0, row.XID), Typ: row.T(row.XID)}
+		}
 		return number(0, row.XID)
 	case "cmin", "cmax":
 		return number(0, row.CID)

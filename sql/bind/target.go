@@ -1,14 +1,10 @@
 package bind
 
 import (
-	"strconv"
-	"strings"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -55,12 +51,7 @@ func (a *analyzer) targetList(s *scope, list []*pg.Node, in place) ([]target, er
 			t.col.Name = outputName(rt.Val)
 		}
 		t.col.Relation, t.col.Attribute = origin(s, e)
-		t.col.Collation = a.collationOf(e).name
-		if e.Type().OID == row.Record {
-			if fields := a.fieldsOf(e); fields != nil {
-				t.col.Fields = &row.Schema{Columns: fields}
-			}
-		}
+		t.col.Collation = a.collationOf(e).ofColumn(e.Type())
 		out = append(out, t)
 	}
 	if len(out) > maxTargets {
@@ -88,13 +79,13 @@ func origin(s *scope, e expr.Expr) (relation uint32, attribute int16) {
 
 // star expands *, t.* and (row).*; ok is false for anything else.
 func (a *analyzer) star(s *scope, rt *pg.ResTarget, in place) (out []target, ok bool, err error) {
-	if ind := rt.Val.GetAIndirection(); ind != nil {
-		last := ind.Indirection[len(ind.Indirection)-1]
-		if last.GetAStar() == nil {
-			return nil, false, nil
+	if rt.Val.GetAIndirection() != nil {
+		names, values, ok, err := a.expandedRow(s, rt.Val, in)
+		for i, e := range values {
+			c := plan.Column{Name: names[i], Type: e.Type(), Collation: a.collationOf(e).ofColumn(e.Type())}
+			out = append(out, target{expr: e, col: c, loc: parse.Location(rt.Val)})
 		}
-		out, err = a.recordStar(s, ind, in)
-		return out, true, err
+		return out, ok, err
 	}
 	ref := rt.Val.GetColumnRef()
 	if ref == nil || ref.Fields[len(ref.Fields)-1].GetAStar() == nil {
@@ -113,23 +104,9 @@ func (a *analyzer) star(s *scope, rt *pg.ResTarget, in place) (out []target, ok 
 		a.noteStar(s, s.items, ref.Location)
 		return out, true, nil
 	}
-	names := make([]string, len(ref.Fields)-1)
-	for i := range names {
-		names[i] = ref.Fields[i].GetString_().Sval
-	}
-	if len(names) > 3 {
-		return nil, true, errs.SQL(codes.Syntax, "improper qualified name (too many dotted names): %s.*", strings.Join(names, ".")).At(a.pos(ref.Location))
-	}
-	name, schema := names[len(names)-1], ""
-	if len(names) > 1 {
-		schema = names[len(names)-2]
-	}
-	it, depth, err := a.lookupItem(s, schema, name, ref.Location)
+	it, depth, err := a.starred(s, ref)
 	if err != nil {
 		return nil, true, err
-	}
-	if it == nil {
-		return nil, true, a.missingItem(s, schema, name, ref.Location)
 	}
 	listed := *it
 	listed.hidden = false
@@ -151,36 +128,4 @@ func (a *analyzer) starItem(out []target, it *item, depth int, loc int32) []targ
 		out = append(out, t)
 	}
 	return out
-}
-
-// recordStar expands (row).*.
-func (a *analyzer) recordStar(s *scope, ind *pg.A_Indirection, in place) ([]target, error) {
-	arg := ind.Arg
-	if len(ind.Indirection) > 1 {
-		inner := &pg.A_Indirection{Arg: ind.Arg, Indirection: ind.Indirection[:len(ind.Indirection)-1]}
-		arg = &pg.Node{Node: &pg.Node_AIndirection{AIndirection: inner}}
-	}
-	e, err := a.expression(s, arg, in)
-	if err != nil {
-		return nil, err
-	}
-	var out []target
-	if r, ok := e.(*expr.Record); ok {
-		for i, f := range r.Fields {
-			name := "f" + strconv.Itoa(i+1)
-			if i < len(r.Names) {
-				name = r.Names[i]
-			}
-			out = append(out, target{expr: f, col: plan.Column{Name: name, Type: f.Type()}, loc: parse.Location(arg)})
-		}
-		return out, nil
-	}
-	if fields := a.fieldsOf(e); len(fields) > 1 {
-		for i, c := range fields {
-			f := &expr.Field{Arg: e, Index: i, Typ: c.Type}
-			out = append(out, target{expr: f, col: plan.Column{Name: c.Name, Type: c.Type}, loc: parse.Location(arg)})
-		}
-		return out, nil
-	}
-	return nil, errs.SQL(codes.WrongObjectType, "type %s is not composite", e.Type()).At(a.pos(parse.Location(arg)))
 }

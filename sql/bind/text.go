@@ -120,8 +120,9 @@ func Generated(r *catalog.Relation, column int) (expr.Expr, error) {
 }
 
 // StoredIndexExpr checks an index expression that the catalog keeps as text.
-func StoredIndexExpr(text string, r *catalog.Relation) (expr.Expr, error) {
-	return analyzeText(text, r.Enums, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+func StoredIndexExpr(x catalog.Expr, r *catalog.Relation) (expr.Expr, error) {
+	return analyzeText(x.Text, r.Enums, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+		a.comparisonsOnly = !x.Collated
 		return a.indexExpr(s, n, inIndex)
 	})
 }
@@ -131,7 +132,7 @@ func CompileIndexes(r *catalog.Relation) (*plan.IndexProgram, error) {
 	exprs := make([]expr.Expr, len(r.Exprs))
 	for i, x := range r.Exprs {
 		var err error
-		if exprs[i], err = StoredIndexExpr(x.Text, r); err != nil {
+		if exprs[i], err = StoredIndexExpr(x, r); err != nil {
 			return nil, errs.New(errs.Corrupt, "index expression %q of %q: %w", x.Text, r.Name, err)
 		}
 	}

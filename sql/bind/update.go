@@ -5,6 +5,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -36,7 +37,7 @@ func (a *analyzer) update(n *pg.UpdateStmt, outer *scope) (*plan.Update, error) 
 	}
 	read := namesColumns(n.WhereClause) || namesColumns(n.ReturningList...) || namesColumns(n.TargetList...) || len(n.FromClause) > 0
 	a.hides = hiding(catalog.PolicyUpdate, read)
-	if out.Source, s, err = a.matching(n.Relation, n.FromClause, where, outer); err != nil {
+	if out.Source, s, err = a.matching(n, n.Relation, n.FromClause, where, outer); err != nil {
 		return nil, err
 	}
 	if out.Set, err = a.assignments(s, out.Table, n.TargetList); err != nil {
@@ -70,7 +71,7 @@ func (a *analyzer) delete(n *pg.DeleteStmt, outer *scope) (*plan.Delete, error) 
 		out.CurrentOf, where = c.CursorName, nil
 	}
 	a.hides = hiding(catalog.PolicyDelete, namesColumns(n.WhereClause) || namesColumns(n.ReturningList...) || len(n.UsingClause) > 0)
-	if out.Source, s, err = a.matching(n.Relation, n.UsingClause, where, outer); err != nil {
+	if out.Source, s, err = a.matching(n, n.Relation, n.UsingClause, where, outer); err != nil {
 		return nil, err
 	}
 	if out.CurrentOf != "" && plan.HasSecured(out.Source) {
@@ -81,10 +82,10 @@ func (a *analyzer) delete(n *pg.DeleteStmt, outer *scope) (*plan.Delete, error) 
 }
 
 // matching is the source of an UPDATE or DELETE: the target's columns first, then those of FROM or USING.
-func (a *analyzer) matching(target *pg.RangeVar, others []*pg.Node, where *pg.Node, outer *scope) (plan.Node, *scope, error) {
+func (a *analyzer) matching(st proto.Message, target *pg.RangeVar, others []*pg.Node, where *pg.Node, outer *scope) (plan.Node, *scope, error) {
 	a.target = a.pastBindings(target, outer)
 	first := &pg.Node{Node: &pg.Node_RangeVar{RangeVar: a.target}}
-	node, s, err := a.from(append([]*pg.Node{first}, others...), outer)
+	node, s, err := a.from(append([]*pg.Node{first}, others...), st, outer)
 	if err != nil {
 		return nil, nil, err
 	}

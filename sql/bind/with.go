@@ -88,21 +88,33 @@ func (a *analyzer) binding(c *pg.CommonTableExpr, s *scope) (*plan.Binding, erro
 	b.Modify = st
 	switch st := st.(type) {
 	case *plan.Insert:
-		st.With = lent(st.With, st.Source, s.ctes)
+		exprs := st.Returning
+		if c := st.Conflict; c != nil {
+			exprs = slices.Concat(exprs, setExprs(c.Set), expr.Conjuncts(c.Where))
+		}
+		st.With = lent(st.With, st.Source, exprs, s.ctes)
 		b.Cols = st.ReturningCols
 	case *plan.Update:
-		st.With = lent(st.With, st.Source, s.ctes)
+		st.With = lent(st.With, st.Source, append(setExprs(st.Set), st.Returning...), s.ctes)
 		b.Cols = st.ReturningCols
 	case *plan.Delete:
-		st.With = lent(st.With, st.Source, s.ctes)
+		st.With = lent(st.With, st.Source, st.Returning, s.ctes)
 		b.Cols = st.ReturningCols
 	}
 	b.Cols = slices.Clone(b.Cols)
 	return b, a.nameColumns(b, c)
 }
 
-// lent gives a data-modifying statement the queries around it that it reads, since it runs by itself.
-func lent(own []*plan.Binding, source plan.Node, around []*plan.Binding) []*plan.Binding {
+func setExprs(set []plan.SetColumn) (list []expr.Expr) {
+	for _, s := range set {
+		list = append(list, s.Expr)
+	}
+	return list
+}
+
+// lent gives a data-modifying statement the queries around it that its source and expressions read, since it runs by itself.
+func lent(own []*plan.Binding, source plan.Node, exprs []expr.Expr, around []*plan.Binding) []*plan.Binding {
+	source = &plan.Project{Input: source, Exprs: exprs}
 	var reads []*plan.Binding
 	for i := len(around) - 1; i >= 0; i-- {
 		b := around[i]
@@ -234,7 +246,7 @@ func (a *analyzer) recursiveTerm(b *plan.Binding, sel *pg.SelectStmt, right *out
 		return nil, errs.SQL(codes.Syntax, "each UNION query must have the same number of columns").At(a.pos(right.location(0)))
 	}
 	for i, c := range b.Cols {
-		first := &expr.Column{Index: i, Typ: c.Type}
+		first := a.withCollation(&expr.Column{Index: i, Typ: c.Type}, c.Collation)
 		es, t, err := a.common([]expr.Expr{first, right.exprs[i]}, []int32{-1, right.location(i)}, "UNION")
 		if err != nil {
 			return nil, err
@@ -247,6 +259,18 @@ func (a *analyzer) recursiveTerm(b *plan.Binding, sel *pg.SelectStmt, right *out
 			if err := hasEquality(t); err != nil {
 				return nil, err
 			}
+		}
+		overall, err := a.commonCollation(es, !sel.All, right.location(i))
+		if err != nil {
+			return nil, err
+		}
+		if overall != c.Collation && !a.stored() {
+			return nil, errs.SQL(codes.CollationMismatch, "recursive query %q column %d has collation %q in non-recursive term but collation %q overall",
+				b.Name, i+1, spelled(c.Collation), spelled(overall)).WithHint("Use the COLLATE clause to set the collation of the non-recursive term.").
+				At(a.pos(firstLocation(sel.Larg, i)))
+		}
+		if c.Type.HoldsRecords() && !untyped(right.exprs[i]) {
+			es[1] = withFieldsOf(right.exprs[i], c.Type)
 		}
 		right.take(i, es[1])
 	}

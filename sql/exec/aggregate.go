@@ -31,7 +31,7 @@ func (c *compiler) aggCall(fn *expr.Func, direct, args []expr.Expr, star bool, t
 		return call, nil
 	}
 	for _, e := range append(direct[:len(direct):len(direct)], args...) {
-		compiled, err := c.expr(recordAsJSON(fn, e))
+		compiled, err := c.expr(e)
 		if err != nil {
 			return nil, err
 		}
@@ -41,24 +41,10 @@ func (c *compiler) aggCall(fn *expr.Func, direct, args []expr.Expr, star bool, t
 	return call, nil
 }
 
-// recordAsJSON gives JSON aggregates a record with its fields' names.
-func recordAsJSON(fn *expr.Func, e expr.Expr) expr.Expr {
-	if _, ok := e.(*expr.Record); !ok || fn.Name != "json_agg" && fn.Name != "jsonb_agg" {
-		return e
-	}
-	to := expr.Lookup("row_to_json", row.Record)
-	return &expr.Call{Func: to, Args: []expr.Expr{e}, Typ: row.T(row.JSON)}
-}
-
 func (c *compiler) aggregateCall(p *plan.AggregateCall) (*aggCall, error) {
 	call, err := c.aggCall(p.Func, p.Direct, p.Args, p.Star, p.Typ)
 	if err != nil {
 		return nil, err
-	}
-	for i, e := range append(p.Direct[:len(p.Direct):len(p.Direct)], p.Args...) {
-		if recordAsJSON(p.Func, e) != e {
-			call.types[i] = row.T(row.JSON)
-		}
 	}
 	call.distinct = p.Distinct
 	if call.filter, err = c.predicate(p.Filter); err != nil {

@@ -115,6 +115,9 @@ func (r *cteRows) modify() (err error) {
 	if r.done {
 		return nil
 	}
+	if r.rows, r.done = r.x.given[r.cte.binding.Modify]; r.done {
+		return nil
+	}
 	if r.x.modify == nil {
 		return errs.SQL(codes.FeatureNotSupported, "a WITH that changes data is not possible here")
 	}

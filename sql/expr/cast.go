@@ -100,6 +100,12 @@ func NewCast(from, to row.Type, context CastContext) (CastFunc, error) {
 func pure(f unaryFunc) CastFunc { return func(_ *Ctx, v row.Value) (row.Value, error) { return f(v) } }
 
 func baseCast(from, to row.Type) (CastFunc, error) {
+	if from.OID == to.OID && !from.SameFields(to) {
+		if from.OID == row.Record {
+			return recordCast(from, to)
+		}
+		return arrayCast(from.Element(), to.Element())
+	}
 	if from.OID == to.OID || to.OID == AnyOID || to.OID == row.Unknown || to.OID == row.AnyArray {
 		return nil, nil
 	}
@@ -269,10 +275,6 @@ func fromString(from row.OID, t row.Type) CastFunc {
 		return nil
 	case isOIDLike(to) && to != row.Oid && to != row.XID:
 		return func(ctx *Ctx, v row.Value) (row.Value, error) { return regIn(ctx, to, v.Str()) }
-	case to == row.Record:
-		return func(*Ctx, row.Value) (row.Value, error) {
-			return row.Null, errs.SQL(codes.FeatureNotSupported, "input of anonymous composite types is not implemented")
-		}
 	}
 	if e := row.ElementOf(to); isOIDLike(e) && e != row.Oid {
 		return func(ctx *Ctx, v row.Value) (row.Value, error) {

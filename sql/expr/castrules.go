@@ -118,6 +118,9 @@ func CommonType(types []row.Type, what string) (row.Type, error) {
 			return row.Type{}, errs.SQL(codes.CannotCoerce, "%s could not convert type %s to %s", what, BaseName(t), BaseName(common))
 		}
 	}
+	if common.HoldsRecords() {
+		return commonRecord(common.OID, types), nil
+	}
 	if !sameMod {
 		common.Mod = 0
 	}

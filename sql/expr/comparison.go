@@ -3,8 +3,6 @@ package expr
 import (
 	"strings"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
 	"github.com/miracledb/miracledb/internal/row"
 )
 
@@ -127,36 +125,6 @@ func compareBinder(r relation) binder {
 		t := args[0]
 		return func(_ *Ctx, args []row.Value) (row.Value, error) {
 			return row.NewBool(r.ok(row.CompareTyped(t, args[0], args[1]))), nil
-		}
-	}
-}
-
-// recordBinder compares row by row: = and <> are three-valued (a NULL field makes the result unknown unless another
-// field decides), the order operators too, up to the first field that differs.
-func recordBinder(r relation) binder {
-	return func([]row.Type, row.Type) evalFunc {
-		return func(_ *Ctx, args []row.Value) (row.Value, error) {
-			a, b := args[0].List(), args[1].List()
-			if len(a) != len(b) {
-				return row.Null, sqlError(codes.Syntax, "unequal number of entries in row expressions")
-			}
-			unknown := false
-			for i := range a {
-				if a[i].IsNull() || b[i].IsNull() {
-					if r.op != "=" && r.op != "<>" {
-						return row.Null, nil
-					}
-					unknown = true
-					continue
-				}
-				if c := row.Compare(a[i], b[i]); c != 0 {
-					return row.NewBool(r.ok(c)), nil
-				}
-			}
-			if unknown {
-				return row.Null, nil
-			}
-			return row.NewBool(r.ok(0)), nil
 		}
 	}
 }

@@ -1,8 +1,6 @@
 package expr
 
 import (
-	"fmt"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -155,9 +153,6 @@ func compileCall(e *Call) (Evaluator, error) {
 	if eval := compileFixedBuckets(e, args); eval != nil {
 		return eval, nil
 	}
-	if r, ok := namedRecord(e); ok {
-		return compileRecordJSON(f, r, args[0]), nil
-	}
 	types := argTypes(e.Args)
 	if e.VariadicArray {
 		types = append(types[:len(types)-1], types[len(types)-1].Element().WithoutMod())
@@ -198,35 +193,6 @@ func Elements(array row.Value) []row.Value {
 		out = append(out, Elements(inner)...)
 	}
 	return out
-}
-
-// namedRecord is the record whose fields' names a JSON function shows.
-func namedRecord(e *Call) (*Record, bool) {
-	switch e.Func.Name {
-	case "row_to_json", "to_json", "to_jsonb":
-		r, ok := e.Args[0].(*Record)
-		return r, ok
-	}
-	return nil, false
-}
-
-func compileRecordJSON(f *Func, r *Record, arg Evaluator) Evaluator {
-	fields := &recordFields{r.Names, argTypes(r.Fields)}
-	binary := f.Name == "to_jsonb"
-	return func(ctx *Ctx, in row.Row) (row.Value, error) {
-		v, err := arg(ctx, in)
-		if err != nil {
-			return row.Null, err
-		}
-		out, err := appendRecordJSON(ctx, nil, fields, v, compactStyle)
-		if err != nil {
-			return row.Null, err
-		}
-		if binary {
-			return jsonb(string(out))
-		}
-		return row.NewText(string(out)), nil
-	}
 }
 
 func compileUnary(f *Func, arg Evaluator) Evaluator {
@@ -356,7 +322,7 @@ func compileIsNull(e *IsNull) (Evaluator, error) {
 		return nil, err
 	}
 	negated := e.Negated
-	if e.Arg.Type().OID != row.Record {
+	if !e.Fields {
 		return func(ctx *Ctx, r row.Row) (row.Value, error) {
 			v, err := arg(ctx, r)
 			return row.NewBool(v.IsNull() != negated), err
@@ -519,45 +485,5 @@ func compileNullIf(e *NullIf) (Evaluator, error) {
 			return row.Null, err
 		}
 		return a, nil
-	}, nil
-}
-
-func compileRecord(e *Record) (Evaluator, error) {
-	fields, err := CompileAll(e.Fields)
-	if err != nil {
-		return nil, err
-	}
-	types := make([]row.Type, len(fields))
-	for i, f := range e.Fields {
-		types[i] = f.Type()
-	}
-	return func(ctx *Ctx, r row.Row) (row.Value, error) {
-		out := make([]row.Value, len(fields))
-		for i, f := range fields {
-			v, err := f(ctx, r)
-			if err != nil {
-				return row.Null, err
-			}
-			out[i] = row.Labelled(types[i], v)
-		}
-		return row.NewRecord(out), nil
-	}, nil
-}
-
-func compileField(e *Field) (Evaluator, error) {
-	arg, err := Compile(e.Arg)
-	if err != nil {
-		return nil, err
-	}
-	index := e.Index
-	return func(ctx *Ctx, r row.Row) (row.Value, error) {
-		v, err := arg(ctx, r)
-		if err != nil || v.IsNull() {
-			return row.Null, err
-		}
-		if list := v.List(); index < len(list) {
-			return list[index], nil
-		}
-		return row.Null, fmt.Errorf("expr: a record of %d fields has no field %d", len(v.List()), index)
 	}, nil
 }

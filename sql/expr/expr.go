@@ -69,10 +69,12 @@ type Or struct{ Args []Expr }
 // Not negates.
 type Not struct{ Arg Expr }
 
-// IsNull is "Arg IS NULL"; with Negated "IS NOT NULL". A Record arg follows PostgreSQL's row rule.
+// IsNull is "Arg IS NULL"; with Negated "IS NOT NULL".
 type IsNull struct {
 	Arg     Expr
 	Negated bool
+	// Fields asks whether all fields of a record are NULL, or with Negated none is, as SQL's test of a row does.
+	Fields bool
 }
 
 // BoolTest is "Arg IS [NOT] TRUE|FALSE|UNKNOWN".
@@ -136,7 +138,7 @@ type Array struct {
 // Record builds a composite (ROW(...)).
 type Record struct {
 	Fields []Expr
-	Names  []string
+	Typ    row.Type // has the fields' names
 }
 
 // Field takes one field of a Record-valued expression.
@@ -205,7 +207,7 @@ func (e *MinMax) Type() row.Type    { return e.Typ }
 func (e *NullIf) Type() row.Type    { return e.Left.Type() }
 func (e *AnyAll) Type() row.Type    { return boolean }
 func (e *Array) Type() row.Type     { return e.Typ }
-func (e *Record) Type() row.Type    { return row.T(row.Record) }
+func (e *Record) Type() row.Type    { return e.Typ }
 func (e *Field) Type() row.Type     { return e.Typ }
 func (e *Subscript) Type() row.Type { return e.Typ }
 func (e *Subquery) Type() row.Type  { return e.Typ }

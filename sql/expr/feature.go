@@ -18,6 +18,8 @@ type Feature struct {
 	Functions []Definition
 	// Collations names the collations that the feature's function collation_key(text, text) knows.
 	Collations func() []string
+	// MapCase is upper, lower or initcap, by that name, in one of those collations.
+	MapCase func(function, text, collation string) string
 }
 
 // Definition is a function that a feature adds. It has one of Scalar, Set and Aggregate.
@@ -73,7 +75,7 @@ func HasCollation(name string) bool {
 // without a lock once the program runs.
 func Register(f Feature) {
 	if f.Collations != nil {
-		collations = f.Collations
+		collations, mapCase = f.Collations, f.MapCase
 	}
 	for i, d := range f.Functions {
 		def := def{sig: d.Signature, traits: map[Volatility]traits{Stable: stable, Volatile: volatile}[d.Volatility]}

@@ -73,6 +73,9 @@ func multiplies(c *Call) bool {
 // foldableCast reports whether a cast of a constant depends on nothing but the constant: not on the session's settings, the
 // transaction's time or the catalog.
 func foldableCast(c *Cast) bool {
+	if c.Arg.Type().HoldsRecords() || c.To.HoldsRecords() { // the fields may be of any type
+		return false
+	}
 	switch c.Arg.Type().OID {
 	case row.Interval, row.Float4, row.Float8, row.Bytea: // written in the session's style
 		if isString(c.To.OID) {

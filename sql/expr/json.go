@@ -41,10 +41,7 @@ func appendJSON(ctx *Ctx, dst []byte, t row.Type, v row.Value, style jsonStyle) 
 		if label, ok := row.EnumText(t, v); ok {
 			return row.AppendJSONString(dst, label), nil
 		}
-		if !isOIDLike(t.OID) || t.OID == row.Oid {
-			if t.OID == row.Oid || t.OID == row.XID {
-				return append(append(append(dst, '"'), strconv.FormatInt(v.Int(), 10)...), '"'), nil
-			}
+		if !isOIDLike(t.OID) && t.OID != row.TID && t.OID != row.CID {
 			return strconv.AppendInt(dst, v.Int(), 10), nil
 		}
 	case row.KindFloat, row.KindNumeric:
@@ -71,7 +68,7 @@ func appendJSON(ctx *Ctx, dst []byte, t row.Type, v row.Value, style jsonStyle) 
 		}
 		return append(dst, ']'), nil
 	case row.KindRecord:
-		return appendRecordJSON(ctx, dst, nil, v, style)
+		return appendRecordJSON(ctx, dst, t, v, style)
 	}
 	s, err := wireText(ctx, t, v)
 	return row.AppendJSONString(dst, s), err
@@ -91,41 +88,19 @@ func isoTime(s string, zoned bool) string {
 	return s
 }
 
-// recordFields are the names and types of a record's fields, when the expression tells them.
-type recordFields struct {
-	names []string
-	types []row.Type
-}
-
-func appendRecordJSON(ctx *Ctx, dst []byte, fields *recordFields, v row.Value, style jsonStyle) ([]byte, error) {
+func appendRecordJSON(ctx *Ctx, dst []byte, t row.Type, v row.Value, style jsonStyle) ([]byte, error) {
 	dst = append(dst, '{')
-	for i, x := range v.List() {
+	for i, f := range row.FieldsOf(t, v) {
 		if i > 0 {
 			dst = append(dst, style.comma...)
 		}
-		name, t := "f"+strconv.Itoa(i+1), fieldType(x)
-		if fields != nil && i < len(fields.names) && fields.names[i] != "" {
-			name = fields.names[i]
-		}
-		if fields != nil && i < len(fields.types) {
-			t = fields.types[i]
-		}
-		dst = row.AppendJSONString(dst, name)
-		dst = append(dst, style.colon...)
+		dst = append(row.AppendJSONString(dst, f.Name), style.colon...)
 		var err error
-		if dst, err = appendJSON(ctx, dst, t, x, compactStyle); err != nil {
+		if dst, err = appendJSON(ctx, dst, f.Type, v.List()[i], compactStyle); err != nil {
 			return nil, err
 		}
 	}
 	return append(dst, '}'), nil
-}
-
-// fieldType is a type for values that come without one (fields of an anonymous record).
-func fieldType(v row.Value) row.Type {
-	if v.Kind() == row.KindList {
-		return row.T(row.Text).Array()
-	}
-	return v.Type()
 }
 
 // toJSON is to_json, to_jsonb, row_to_json and array_to_json.
@@ -199,6 +174,9 @@ func buildObject(binary bool) binder {
 func appendPair(ctx *Ctx, out []byte, kt row.Type, k row.Value, vt row.Type, v row.Value, n int) ([]byte, error) {
 	if k.IsNull() {
 		return nil, errs.SQL(codes.InvalidParameterValue, "argument %d cannot be null", n).WithHint("Object keys should be text.")
+	}
+	if k.Kind() == row.KindList || k.Kind() == row.KindRecord {
+		return nil, errs.SQL(codes.InvalidParameterValue, "key value must be scalar, not array, composite, or json")
 	}
 	key, err := wireText(ctx, kt, k)
 	if err != nil {

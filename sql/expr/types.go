@@ -11,7 +11,6 @@ const (
 	AnyCompatibleArray row.OID = 5078
 	AnyEnum            row.OID = 3500
 	RegProcedure       row.OID = 2202
-	RecordArray        row.OID = 2287
 )
 
 // firstUserType is the least OID of a type that a user made: the session knows its name.

@@ -98,7 +98,7 @@ func rebuild(e Expr, f func(Expr) Expr) Expr {
 	case *Not:
 		return kept(m, e, &Not{m.one(e.Arg)})
 	case *IsNull:
-		return kept(m, e, &IsNull{m.one(e.Arg), e.Negated})
+		return kept(m, e, &IsNull{m.one(e.Arg), e.Negated, e.Fields})
 	case *BoolTest:
 		return kept(m, e, &BoolTest{m.one(e.Arg), e.Value, e.Negated})
 	case *Distinct:
@@ -121,7 +121,7 @@ func rebuild(e Expr, f func(Expr) Expr) Expr {
 	case *Array:
 		return kept(m, e, &Array{m.list(e.Elems), e.Nested, e.Typ})
 	case *Record:
-		return kept(m, e, &Record{m.list(e.Fields), e.Names})
+		return kept(m, e, &Record{m.list(e.Fields), e.Typ})
 	case *Field:
 		c := *e
 		c.Arg = m.one(e.Arg)
@@ -194,7 +194,7 @@ func sameHead(a, b Expr) bool {
 		return ok
 	case *IsNull:
 		y, ok := b.(*IsNull)
-		return ok && x.Negated == y.Negated
+		return ok && x.Negated == y.Negated && x.Fields == y.Fields
 	case *BoolTest:
 		y, ok := b.(*BoolTest)
 		return ok && x.Negated == y.Negated && x.Value.IsNull() == y.Value.IsNull() && x.Value.Bool() == y.Value.Bool()

@@ -150,9 +150,12 @@ func (g *grouping) finish(s *stream, set []int, mask bool) (*stream, error) {
 			exprs = append(exprs, s.column(at))
 		}
 	}
-	for _, r := range g.results {
+	for k, r := range g.results {
 		cols := make([]expr.Expr, len(r.calls))
 		for i, call := range r.calls {
+			if t := g.node.Calls[k].Typ; t.HoldsRecords() && t.OID == s.types[len(set)+call].OID { // an Arrow field does not have the fields
+				s.types[len(set)+call] = t
+			}
 			cols[i] = s.column(len(set) + call)
 		}
 		e, err := r.build(cols)

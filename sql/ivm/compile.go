@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -80,16 +79,6 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
 		return c.nearest(n, need)
 	}
 	return nil, unsupported("operator %T", n)
-}
-
-// checkRecords refuses to put a record on a wire, where it would be only its text.
-func checkRecords(n plan.Node, need map[int]bool) error {
-	for i := range need {
-		if t := n.Columns()[i].Type; strings.HasPrefix(t.String(), "record") {
-			return unsupported("a value of type %s that passes from one operator to the next", t)
-		}
-	}
-	return nil
 }
 
 // columnsOf adds the columns of expressions to a copy of set.

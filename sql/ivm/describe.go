@@ -58,7 +58,7 @@ func describe(e expr.Expr) string {
 	case *expr.AnyAll:
 		return args(fmt.Sprintf("%s any %v", e.Op.Name, !e.All), e.Left, e.Array)
 	case *expr.Record:
-		return args(fmt.Sprintf("record %q", e.Names), e.Fields...)
+		return args(fmt.Sprintf("record %q", e.Names()), e.Fields...)
 	case *expr.Subscript:
 		return args(fmt.Sprintf("subscript [%s : %s] slice %v", describeAll(e.Lower), describeAll(e.Upper), e.Slice), e.Arg)
 	case *expr.Field:

@@ -3,7 +3,6 @@ package ivm
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -21,9 +20,6 @@ import (
 // element is the key of the aggregate's ORDER BY, the arguments' row, and the length of the key in four bytes; without
 // ORDER BY the elements stand in the order of their bytes.
 func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
-	if g.losesFields(c) {
-		return unsupported("%s of a row value", c.Func.Name)
-	}
 	direct := make([]row.Value, len(c.Direct))
 	types := make([]row.Type, 0, len(c.Direct)+len(c.Args))
 	for i, d := range c.Direct {
@@ -60,17 +56,6 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, describeTypes(types), c.Distinct, c.Typ.StoredName()))
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
 	return nil
-}
-
-// losesFields reports whether a call makes JSON of a row value, which a circuit holds as text. A tier keeps its circuit even so:
-// its rows cannot be computed again.
-func (g *grouping) losesFields(c *plan.AggregateCall) bool {
-	loses := (c.Typ.OID == row.JSON || c.Typ.OID == row.JSONB) && slices.ContainsFunc(c.Args, func(e expr.Expr) bool { return e.Type().OID == row.Record })
-	plan.EachNode(g.node, func(n plan.Node) {
-		scan, ok := n.(*plan.Scan)
-		loses = loses && !(ok && scan.Relation.Expires())
-	})
-	return loses
 }
 
 // widen adds the column of elements behind the input's.

@@ -125,7 +125,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if err := checkFunctions(node); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{}}
+	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{}, readsOnlyTables: readsOnlyTables(node)}
 	if node = pushFunctions(node); o.Final {
 		c.time.closer = &closer{watermark: op.Watermark{Old: op.Before, New: op.Before}}
 	} else {

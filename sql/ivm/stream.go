@@ -42,6 +42,8 @@ type compiler struct {
 	// regrouped names what is recomputed by whole groups.
 	regrouped []string
 	time      *timed
+
+	readsOnlyTables bool
 }
 
 // local rewrites a plan operator's expression to the stream's columns.
@@ -131,7 +133,7 @@ func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stre
 		makers[i] = newKeyMaker(&keys[i], sources[i], out.types)
 		out.types = append(out.types, row.T(row.Bytea))
 		fields = append(fields, arrow.Field{Name: fmt.Sprintf("k%d", i), Type: arrow.BinaryTypes.Binary, Nullable: true})
-		labels = append(labels, keys[i].String())
+		labels = append(labels, c.keyLabel(&keys[i]))
 	}
 	out.schema = arrow.NewSchema(fields, nil)
 	f := program.Eval
@@ -164,7 +166,11 @@ type keyMaker struct {
 func newKeyMaker(k *keyColumn, sources []int, types []row.Type) keyMaker {
 	m := keyMaker{keyColumn: k, sources: sources}
 	for _, s := range sources {
-		m.types = append(m.types, types[s])
+		t := types[s]
+		if k.normal && keyedByText(t) {
+			t = row.T(row.Text)
+		}
+		m.types = append(m.types, t)
 	}
 	return m
 }

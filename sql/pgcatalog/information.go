@@ -85,6 +85,9 @@ func isColumns(c *scan) {
 			f["is_self_referencing"] = yesNo(false)
 			c.identityFields(col, f)
 			c.domainFields(col, f)
+			if col.Collation != "" {
+				f["collation_catalog"], f["collation_schema"], f["collation_name"] = c.here(), text("pg_catalog"), text(col.Collation)
+			}
 			f["is_generated"], f["is_updatable"] = text("NEVER"), yesNo(insertable(r))
 			if f["generation_expression"] = row.Null; col.Generated != "" {
 				f["column_default"], f["is_generated"], f["generation_expression"] = row.Null, text("ALWAYS"), text(c.describer().readable(col.Generated))

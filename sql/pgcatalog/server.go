@@ -48,7 +48,13 @@ const firstCollation = 15600
 
 // collationOf is the OID of a column's collation; the default one of its type.
 func collationOf(col *catalog.Column, of row.OID) int {
-	if col.Collation != "" {
+	switch col.Collation {
+	case "":
+	case "C", "ucs_basic":
+		return 950
+	case "POSIX":
+		return 951
+	default:
 		if i, found := slices.BinarySearch(expr.Collations(), col.Collation); found {
 			return firstCollation + i
 		}

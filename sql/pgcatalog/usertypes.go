@@ -38,7 +38,7 @@ func (c *scan) userTypes() {
 		f["oid"], f["typname"], f["typnamespace"] = num(u.ID), text(u.Name), num(namespaceNamed(c.snapshot, u.Schema))
 		f["typtype"], f["typbasetype"], f["typtypmod"] = char('d'), num(t.OID), num(u.Domain.Base.TypMod())
 		f["typarray"], f["typelem"], f["typsubscript"], f["typinput"] = num(0), num(0), num(0), num(procs["domain_in"])
-		f["typispreferred"] = boolean(false)
+		f["typispreferred"], f["typcollation"] = boolean(false), num(collationOf(&catalog.Column{Collation: u.Domain.Collation}, t.Collation))
 		f["typnotnull"], f["typdefault"] = boolean(u.Domain.NotNull), some(d.readable(u.Domain.Default))
 		f["typdefaultbin"] = f["typdefault"] // without it, pg_dump takes typdefault for a literal
 		c.add(f)

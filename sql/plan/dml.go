@@ -21,7 +21,8 @@ type Insert struct {
 	Checks []ViewCheck
 	// Policies are what row security demands of the new rows.
 	Policies []RowPolicy
-	// Returning is evaluated over the new row (all columns of Table); nil: no rows are returned.
+	// Returning is evaluated over the new row (all columns of Table), and with ON CONFLICT DO UPDATE a boolean behind it that says
+	// whether the row was updated; nil: no rows are returned.
 	Returning     []expr.Expr
 	ReturningCols []Column
 	With          []*Binding

@@ -29,11 +29,12 @@ type Column struct {
 	// Relation and Attribute name the table column that this one is, for RowDescription; zero for an expression.
 	Relation  uint32
 	Attribute int16
-	// Fields are those of a record, nil where only its values know them: (column).field.
-	Fields *row.Schema
-	// Collation is the order of a text's values, "" that of their bytes.
+	// Collation is that of a text or an array of texts: "" for the default, or Indeterminate.
 	Collation string
 }
+
+// Indeterminate is the collation of a column that is computed from columns of different collations.
+const Indeterminate = "?"
 
 // Output is embedded by every operator.
 type Output struct{ Cols []Column }

@@ -190,6 +190,9 @@ func checkReplaced(old, rel *catalog.Relation) error {
 		if rel.Columns[i].Type != c.Type {
 			return errs.SQL(codes.InvalidTableDefinition, "cannot change data type of view column %q from %s to %s", c.Name, c.Type, rel.Columns[i].Type)
 		}
+		if c.Collation != "" && rel.Columns[i].Collation != c.Collation { // views of earlier releases store none
+			return errs.SQL(codes.InvalidTableDefinition, "cannot change collation of view column %q", c.Name)
+		}
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		return err
 	}
 	if slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool {
-		return a.Type == b.Type && a.Hidden == b.Hidden && reflect.DeepEqual(a.Partial, b.Partial)
+		return a.Type == b.Type && a.Collation == b.Collation && a.Hidden == b.Hidden && reflect.DeepEqual(a.Partial, b.Partial)
 	}) && holdsKey(old, rel.Key) {
 		rel.ID, rel.Key = old.ID, old.Key
 		return closesNoLoop(snap, rel)

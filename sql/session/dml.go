@@ -26,6 +26,8 @@ type compiledWrite struct {
 	conflict  *onConflict
 	set       []expr.Evaluator
 	returning []expr.Evaluator
+	// subqueries are those of conflict, returning and merge.
+	subqueries subqueries
 	// recheck is the condition of an UPDATE or DELETE whose source is a filter over the table: READ COMMITTED checks it
 	// again on a row that changed while its lock was waited for. simple is false when the source is something else.
 	recheck expr.Predicate
@@ -97,7 +99,7 @@ func drain(ctx context.Context, rs batches, fn func(row.Row) error) error {
 // returned collects what RETURNING gives.
 type returned struct {
 	fs   []expr.Evaluator
-	ectx *expr.Ctx
+	w    *writer
 	rows []row.Row
 }
 
@@ -107,7 +109,7 @@ func (r *returned) add(in row.Row) error {
 	}
 	out := make(row.Row, len(r.fs))
 	for i, f := range r.fs {
-		v, err := f(r.ectx, in)
+		v, err := f(r.w.ectx, in)
 		if err != nil {
 			return err
 		}
@@ -129,17 +131,15 @@ func (s *Session) compileInsert(st *plan.Insert) (*compiledWrite, error) {
 	c := &compiledWrite{source: bound(st.With, st.Source)}
 	var err1, err2, err3, err4 error
 	c.defaults, err1 = compileDefaults(st.Defaults)
-	c.conflict, err2 = compileConflict(st.Conflict)
-	if st.Returning != nil {
-		c.returning, err3 = compileReturning(st.Returning)
-	}
+	c.conflict, err2 = compileConflict(st.Conflict, &c.subqueries)
+	c.returning, err3 = c.subqueries.compileAll(st.Returning)
 	c.checks, err4 = compileChecks(st.Checks)
 	var err5, err6 error
 	c.policies, err5 = s.compilePolicies(st.Table, st.Policies)
 	if c.conflict != nil {
 		c.conflict.policies, err6 = s.compilePolicies(st.Table, st.Conflict.Policies)
 	}
-	return c, errors.Join(err1, err2, err3, err4, err5, err6)
+	return c, errors.Join(err1, err2, err3, err4, err5, err6, c.subqueries.prepare(st.With))
 }
 
 func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args []row.Value) (*result, error) {
@@ -147,15 +147,26 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 	if err != nil {
 		return nil, err
 	}
-	ectx := s.expression(args)
-	w, err := s.writer(st.Table, ectx)
+	w, err := s.writer(st.Table, s.expression(args))
 	if err != nil {
 		return nil, err
 	}
-	ret := &returned{fs: c.returning, ectx: ectx}
-	conflict := c.conflict.with(ctx, s, st.Table, ectx)
+	ret := &returned{fs: c.returning, w: w}
+	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.insertRows(ctx, p, st, c, ret, args) })
+	if err != nil {
+		return nil, err
+	}
+	if err := s.judge(ctx, w); err != nil {
+		return nil, err
+	}
+	return ret.result(p, "INSERT 0 "+strconv.FormatInt(n, 10)), nil
+}
+
+// insertRows writes the rows of the source, and counts those that were inserted or updated.
+func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c *compiledWrite, ret *returned, args []row.Value) (n int64, err error) {
+	w, ectx, updated := ret.w, ret.w.ectx, false
+	conflict := c.conflict.with(ctx, s, st.Table, ectx, &updated)
 	complete := late(st.Table)
-	n := int64(0)
 	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
 	err = s.before(ctx, p, c.source, args, func(in row.Row) error {
@@ -172,6 +183,7 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 				return err
 			}
 		}
+		updated = false
 		if r, err = w.Insert(ctx, r, conflict); err != nil || r == nil {
 			return err
 		}
@@ -183,19 +195,15 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 		if err := w.seen(c.checks, r); err != nil {
 			return err
 		}
-		n++
+		if n++; conflict != nil && c.returning != nil {
+			r = append(r[:len(r):len(r)], row.NewBool(updated))
+		}
 		return ret.add(r)
 	})
 	if err == nil && len(l.rows) > 0 {
 		err = l.flush(ctx)
 	}
-	if err != nil {
-		return nil, err
-	}
-	if err := s.judge(ctx, w); err != nil {
-		return nil, err
-	}
-	return ret.result(p, "INSERT 0 "+strconv.FormatInt(n, 10)), nil
+	return n, err
 }
 
 // before runs a plan and calls fn with every row, as they are before fn changes any: so INSERT ... SELECT from the same table ends. Few rows
@@ -329,14 +337,21 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 	if err != nil {
 		return nil, err
 	}
-	ret := &returned{fs: c.returning, ectx: w.ectx}
+	ret := &returned{fs: c.returning, w: w}
 	width := len(table.Columns)
-	n, err := s.found(ctx, p, w, c, args, func(key []byte, now, source row.Row) error {
+	each := func(key []byte, now, source row.Row) error {
 		r, err := fn(w, key, now, source)
 		if err != nil {
 			return err
 		}
 		return ret.add(append(r[:width:width], source[width:]...))
+	}
+	if !table.Keyed() {
+		return nil, errs.SQL(codes.FeatureNotSupported, "cannot change rows of append-only relation %q", table.Name)
+	}
+	n, err := s.attempts(func() (int64, error) {
+		ret.rows = nil
+		return s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.found(ctx, p, w, c, args, each) })
 	})
 	if err != nil {
 		return nil, err
@@ -384,17 +399,6 @@ func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	return p, list
 }
 
-// compileReturning compiles RETURNING.
-func compileReturning(list []expr.Expr) ([]expr.Evaluator, error) {
-	for _, e := range list {
-		if expr.HasSubquery(e) {
-			return nil, errs.SQL(codes.FeatureNotSupported, "subqueries in RETURNING are not supported").
-				WithHint("Put the statement into WITH ... RETURNING and query that.")
-		}
-	}
-	return expr.CompileAll(list)
-}
-
 // compileFound compiles what UPDATE and DELETE share.
 func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, returning []expr.Expr) error {
 	c.source = bound(with, source)
@@ -421,21 +425,11 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 			return err
 		}
 	}
-	if returning == nil {
-		return nil
-	}
 	var err error
-	c.returning, err = compileReturning(returning)
-	return err
-}
-
-// found locks each row that the source yields, once, and calls fn with its newest version. A row that changed since the
-// source saw it is checked again (READ COMMITTED) or ends the transaction (40001).
-func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value, fn func(key []byte, now, source row.Row) error) (n int64, err error) {
-	if !w.Relation.Keyed() {
-		return 0, errs.SQL(codes.FeatureNotSupported, "cannot change rows of append-only relation %q", w.Relation.Name)
+	if c.returning, err = c.subqueries.compileAll(returning); err != nil {
+		return err
 	}
-	return s.attempts(func() (int64, error) { return s.foundOnce(ctx, p, w, c, args, fn) })
+	return c.subqueries.prepare(with)
 }
 
 // attempts runs what changes rows, again when one of them was changed meanwhile.
@@ -454,7 +448,9 @@ func (s *Session) attempts(once func() (int64, error)) (n int64, err error) {
 	}
 }
 
-func (s *frame) foundOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
+// found locks each row that the source yields, once, and calls fn with its newest version. A row that changed since the
+// source saw it is checked again (READ COMMITTED) or ends the transaction (40001).
+func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
 	fn func(key []byte, now, source row.Row) error) (n int64, err error) {
 	before, done := s.tx.Count(), map[string]bool{}
 	change := func(r row.Row) error {

@@ -24,32 +24,17 @@ type mergeAction struct {
 	defaults []expr.Evaluator
 }
 
-// compileMerge compiles the WHEN clauses. What has a subquery is computed by the source.
+// compileMerge compiles the WHEN clauses.
 func compileMerge(st *plan.Merge) (*compiledWrite, error) {
-	var all []plan.SetColumn
-	for _, action := range st.Actions {
-		if action.Cond != nil {
-			all = append(all, plan.SetColumn{Expr: action.Cond})
-		}
-		all = append(all, action.Set...)
-	}
-	source, exprs := computed(st.Source, all)
-	c := &compiledWrite{source: bound(st.With, source), lock: plan.ForUpdate}
-	next := func() expr.Expr {
-		e := exprs[0]
-		exprs = exprs[1:]
-		return e
-	}
+	c := &compiledWrite{source: bound(st.With, st.Source), lock: plan.ForUpdate}
 	for _, action := range st.Actions {
 		m := mergeAction{MergeAction: action}
 		var err error
-		if action.Cond != nil {
-			if m.cond, err = expr.CompilePredicate(next()); err != nil {
-				return nil, err
-			}
+		if m.cond, err = c.subqueries.predicate(action.Cond); err != nil {
+			return nil, err
 		}
 		for _, set := range action.Set {
-			f, err := expr.Compile(next())
+			f, err := c.subqueries.compile(set.Expr)
 			if err != nil {
 				return nil, err
 			}
@@ -60,7 +45,7 @@ func compileMerge(st *plan.Merge) (*compiledWrite, error) {
 		}
 		c.merge = append(c.merge, m)
 	}
-	return c, nil
+	return c, c.subqueries.prepare(st.With)
 }
 
 // merge is MERGE.
@@ -73,7 +58,9 @@ func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []r
 	if err != nil {
 		return nil, err
 	}
-	n, err := s.attempts(func() (int64, error) { return s.mergeOnce(ctx, p, w, c, args) })
+	n, err := s.attempts(func() (int64, error) {
+		return s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.mergeOnce(ctx, p, w, c, args) })
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -74,29 +74,25 @@ type onConflict struct {
 	policies []rowPolicy
 }
 
-func compileConflict(st *plan.OnConflict) (*onConflict, error) {
+func compileConflict(st *plan.OnConflict, q *subqueries) (*onConflict, error) {
 	if st == nil {
 		return nil, nil
 	}
 	c := &onConflict{st: st}
 	for _, set := range st.Set {
-		f, err := expr.Compile(set.Expr)
+		f, err := q.compile(set.Expr)
 		if err != nil {
 			return nil, err
 		}
 		c.set = append(c.set, f)
 	}
-	if st.Where != nil {
-		var err error
-		if c.where, err = expr.CompilePredicate(st.Where); err != nil {
-			return nil, err
-		}
-	}
-	return c, nil
+	var err error
+	c.where, err = q.predicate(st.Where)
+	return c, err
 }
 
-// with gives the clause as Insert takes it; nil for none.
-func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, ectx *expr.Ctx) *write.Conflict {
+// with gives the clause as Insert takes it; nil for none. It sets updated when it changes a row.
+func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, ectx *expr.Ctx, updated *bool) *write.Conflict {
 	if c == nil {
 		return nil
 	}
@@ -122,6 +118,7 @@ func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, 
 			}
 			next[set.Column] = v
 		}
+		*updated = true
 		return next, s.permits(ctx, rel, c.policies, ectx, next, false)
 	}}
 }

@@ -26,11 +26,10 @@ func (s *Snapshot) Enums() Enums { return s.enums }
 // Lookup returns an enum, or nil.
 func (e Enums) Lookup(oid row.OID) *row.Enum { return e.byOID.at(oid) }
 
-// Bind returns an enum, or an array of one, with this version of it. It returns other types unchanged.
-func (e Enums) Bind(t row.Type) row.Type {
-	if t.EnumOID() == 0 {
-		return t
-	}
+// Bind returns a type with this version of the enums in it.
+func (e Enums) Bind(t row.Type) row.Type { return t.MapEnums(e.bind) }
+
+func (e Enums) bind(t row.Type) row.Type {
 	switch enum := e.Lookup(t.EnumOID()); {
 	case enum == nil:
 		return t
@@ -84,7 +83,7 @@ func (r *Relation) usesEnum(oid row.OID) bool {
 	return slices.ContainsFunc(r.Checks, names) ||
 		slices.ContainsFunc(r.Exprs, func(x Expr) bool { return strings.Contains(x.Text, name) }) ||
 		slices.ContainsFunc(r.Columns, func(c Column) bool {
-			return c.Type.EnumOID() == oid || strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, names)
+			return c.Type.UsesEnum(oid) || strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, names)
 		})
 }
 

@@ -54,7 +54,7 @@ type Column struct {
 	Comment string   `json:"comment,omitempty"`
 	// Options say how records fill the column: see internal/row/mapping.
 	Options map[string]string `json:"options,omitempty"`
-	// Collation orders a text column's values; "" is the order of their bytes.
+	// Collation orders a text column's values; "" is the default, the order of their bytes.
 	Collation string `json:"collation,omitempty"`
 	// Identity is "a" for GENERATED ALWAYS AS IDENTITY, "d" for BY DEFAULT; its sequence is the first of Owns.
 	Identity string `json:"identity,omitempty"`
@@ -108,6 +108,8 @@ func (x *Index) Stored() bool {
 type Expr struct {
 	Text string   `json:"text"`
 	Type row.Type `json:"type"`
+	// Collated is false in the indexes of earlier releases, whose entries were computed with collations only in comparisons of two texts.
+	Collated bool `json:"collated,omitempty"`
 }
 
 // Program computes a relation's Exprs.

@@ -53,6 +53,8 @@ type Domain struct {
 	// Default and Const are as those of a Column.
 	Default string  `json:"default,omitempty"`
 	Const   *string `json:"const,omitempty"`
+	// Collation is that of a column of the domain that names none.
+	Collation string `json:"collation,omitempty"`
 	// Checks are over a row of one column, value.
 	Checks []Check `json:"checks,omitempty"`
 }

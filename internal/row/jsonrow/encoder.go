@@ -161,10 +161,18 @@ func appendTimestamp(dst []byte, t row.Type, v row.Value) []byte {
 
 func appendList(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 	e := t.Element()
+	var fields []row.Field
+	if v.Kind() == row.KindRecord {
+		fields = row.FieldsOf(t, v)
+	}
 	dst = append(dst, '[')
 	for i, x := range v.List() {
 		if i > 0 {
 			dst = append(dst, ',')
+		}
+		if fields != nil {
+			dst = appendValue(dst, fields[i].Type, x, strings)
+			continue
 		}
 		if x.Kind() == row.KindList {
 			dst = appendList(dst, t, x, strings)

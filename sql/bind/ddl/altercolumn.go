@@ -187,7 +187,7 @@ func (x *alteration) dropIndexes(column int) {
 // retypeExprs checks the expressions of indexes against the columns' new types.
 func (x *alteration) retypeExprs() error {
 	for i := range x.rel.Exprs {
-		e, err := bind.StoredIndexExpr(x.rel.Exprs[i].Text, x.rel)
+		e, err := bind.StoredIndexExpr(x.rel.Exprs[i], x.rel)
 		if err != nil {
 			return parse.WithoutPosition(err)
 		}
@@ -234,6 +234,9 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 		return err
 	}
 	col.Type = t
+	if col.Collation, err = x.a.ColumnCollation(def, t); err != nil {
+		return err
+	}
 	if u := x.a.DomainOf(def.TypeName); u != nil {
 		InDomain(col, u)
 		if e, err = bind.ToDomain(e, u, x.rel.Enums); err != nil {

@@ -203,11 +203,9 @@ func (d *definition) column(n *pg.ColumnDef) error {
 			return err
 		}
 	}
-	collation := ""
-	if n.CollClause != nil {
-		if collation, err = d.a.Collation(n.CollClause.Collname, n.CollClause.Location, t); err != nil {
-			return err
-		}
+	collation, err := d.a.ColumnCollation(n, t)
+	if err != nil {
+		return err
 	}
 	at := len(d.rel.Columns)
 	d.rel.Columns = append(d.rel.Columns, catalog.Column{Name: n.Colname, Type: t, NotNull: n.IsNotNull, Collation: collation})
@@ -263,7 +261,7 @@ func (d *definition) columnType(n *pg.ColumnDef) (row.Type, error) {
 // pseudo reports whether no column may have the type.
 func pseudo(t row.Type) bool {
 	switch t.OID {
-	case row.Record, row.Void, row.Unknown, row.AnyArray, expr.AnyOID:
+	case row.Record, row.RecordArray, row.Void, row.Unknown, row.AnyArray, expr.AnyOID:
 		return true
 	}
 	return false

@@ -5,7 +5,6 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -148,10 +147,10 @@ func namedColumnsOf(rel *catalog.Relation, q plan.Node, aliases []string, tooMan
 		if rel.ColumnIndex(c.Name) >= 0 {
 			return errs.SQL(codes.DuplicateColumn, "column %q specified more than once", c.Name)
 		}
-		if pseudo(c.Type) {
-			return errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", c.Name, expr.BaseName(c.Type))
+		if err := storable(c, rel.Kind); err != nil {
+			return err
 		}
-		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type})
+		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type, Collation: c.Collation})
 	}
 	return nil
 }

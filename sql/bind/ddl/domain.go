@@ -31,7 +31,7 @@ func (a *checker) createDomain(n *pg.CreateDomainStmt) (plan.Statement, error) {
 		u.Domain.Checks, u.Domain.Of = slices.Clone(under.Domain.Checks), under.ID
 	}
 	if n.CollClause != nil {
-		if _, err := a.Collation(n.CollClause.Collname, n.CollClause.Location, u.Domain.Base); err != nil {
+		if u.Domain.Collation, err = a.Collation(n.CollClause.Collname, n.CollClause.Location, u.Domain.Base); err != nil {
 			return nil, err
 		}
 	}

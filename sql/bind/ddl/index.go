@@ -245,10 +245,10 @@ func (a *checker) place(r *catalog.Relation, n *pg.Node, kind bind.ExprKind) (in
 		return 0, nil, err
 	}
 	for i, x := range r.Exprs {
-		if x.Text == text {
+		if x.Text == text && x.Collated {
 			return -1 - i, e, nil
 		}
 	}
-	r.Exprs = append(r.Exprs, catalog.Expr{Text: text, Type: e.Type()})
+	r.Exprs = append(r.Exprs, catalog.Expr{Text: text, Type: e.Type(), Collated: true})
 	return -len(r.Exprs), e, nil
 }

@@ -1,0 +1,78 @@
+package bind
+
+import (
+	"math"
+	"slices"
+
+	pg "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// postponed are the entries of a SELECT list that are computed after ORDER BY, by their places. They read columns behind the list.
+type postponed map[int]expr.Expr
+
+// postpone takes the volatile entries that are not sort keys out of a list. As in PostgreSQL, nextval then numbers the rows in their order,
+// and is not called for rows beyond the limit. The list gets the columns that these entries read.
+func (q *selection) postpone(exprs []expr.Expr) ([]expr.Expr, postponed) {
+	sorts := len(q.sel.SortClause) > 0
+	if q.distinct || !sorts && (q.count == nil || q.on != nil) || !slices.ContainsFunc(exprs, plan.Volatile) {
+		return exprs, nil
+	}
+	sets := hasSets(exprs)
+	if sets && (!sorts || q.sortsSets(exprs)) {
+		return exprs, nil
+	}
+	list, late, carried := slices.Clone(exprs), postponed{}, map[int]int{}
+	for i, e := range exprs {
+		if !plan.Volatile(e) && !expr.HasSet(e) || slices.ContainsFunc(q.order, func(o ordering) bool { return o.target == i }) {
+			continue
+		}
+		list[i] = &expr.Const{Typ: e.Type()}
+		late[i] = plan.Substitute(e, func(c *expr.Column) expr.Expr {
+			if _, ok := carried[c.Index]; !ok {
+				carried[c.Index], list = len(list), append(list, c)
+			}
+			return &expr.Column{Index: carried[c.Index], Typ: c.Typ, Name: c.Name}
+		})
+	}
+	if len(late) == 0 {
+		return exprs, nil
+	}
+	return list, late
+}
+
+// computedLate adds the limit and the postponed entries. These are computed for the rows that OFFSET skips, too.
+func (q *selection) computedLate(n plan.Node, late postponed) (plan.Node, error) {
+	exprs := plan.Identity(n)[:len(q.targets)]
+	for i, e := range late {
+		exprs[i] = e
+	}
+	count := q.count
+	if count != nil && !hasSets(exprs) {
+		n = q.limited(n, rowsThrough(count, q.offset), nil)
+		if q.offset == nil || q.sel.LimitOption == pg.LimitOption_LIMIT_OPTION_WITH_TIES {
+			count = nil
+		}
+	}
+	n, err := q.projected(n, exprs)
+	switch {
+	case err != nil:
+		return nil, err
+	case count == nil && q.offset != nil:
+		return &plan.Limit{Input: n, Offset: q.offset}, nil
+	}
+	return q.limited(n, count, q.offset), nil
+}
+
+// rowsThrough is count + offset, without overflow. NULL is no limit or no offset.
+func rowsThrough(count, offset expr.Expr) expr.Expr {
+	if offset == nil {
+		return count
+	}
+	skipped := &expr.MinMax{Args: []expr.Expr{offset, expr.Bigint(0)}, Typ: row.T(row.Int8)}
+	room := expr.Apply("-", expr.Bigint(math.MaxInt64), skipped)
+	return expr.Apply("+", &expr.MinMax{Args: []expr.Expr{count, room}, Least: true, Typ: row.T(row.Int8)}, skipped)
+}

@@ -1,0 +1,54 @@
+package route
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// Deferred are expressions with subqueries that a statement evaluates over the rows that it writes. It may be shared by sessions.
+type Deferred struct {
+	route *Route
+	// Evaluators need the context that OpenDeferred returns.
+	Evaluators []expr.Evaluator
+}
+
+// PrepareDeferred compiles expressions over a row, which may read the statement's WITH.
+func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err error) {
+	values := &plan.Values{Rows: make([][]expr.Expr, 1)}
+	for _, e := range exprs {
+		values.Cols, values.Rows[0] = append(values.Cols, plan.Column{Type: e.Type()}), append(values.Rows[0], plan.Raise(e, 1))
+	}
+	d := &Deferred{}
+	if d.route, err = Prepare(&plan.With{Bindings: with, Body: values}); err != nil {
+		return nil, err
+	}
+	d.route.pinned, d.route.single = true, false
+	d.route.row, d.Evaluators, err = d.route.row.Deferred()
+	return d, err
+}
+
+// OpenDeferred fixes the state that the expressions read, and runs the data-modifying parts of WITH. Until end is called, the frame's
+// other queries read that state too, and do not run these parts again.
+func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value) (ectx *expr.Ctx, end func() error, err error) {
+	for _, rel := range d.route.relations {
+		if err := s.session.Lock(ctx, rel, d.route.lock); err != nil {
+			return nil, nil, err
+		}
+	}
+	rows, err := s.OpenByRow(ctx, d.route, args)
+	if err != nil {
+		return nil, nil, err
+	}
+	around, given := s.around, s.given
+	s.around = cmp.Or(around, rows.src)
+	ectx, s.given = exec.ContextOf(rows.rows)
+	return ectx, func() error {
+		s.around, s.given = around, given
+		return rows.Close()
+	}, nil
+}
