@@ -23,6 +23,7 @@ const (
 // hash is the plan's: every label and wire, and the view's columns.
 func (c *Circuit) hash() uint64 {
 	h := xxh3.New()
+	_, _ = h.WriteString(c.variant)
 	for _, n := range c.nodes {
 		_, _ = h.WriteString(n.label)
 		_, _ = h.Write([]byte{0})

@@ -18,6 +18,9 @@ type Wire int
 
 // Graph is a circuit being built. The zero Graph is empty.
 type Graph struct {
+	// Variant names what the results depend on beside the labels, such as a time zone. Circuits of different variants share no state.
+	Variant string
+
 	nodes  []node
 	labels int
 }
@@ -55,6 +58,8 @@ func (g *Graph) Add(operator processors.Operator, label string, inputs ...Wire) 
 
 // Circuit implements processors.Circuit.
 type Circuit struct {
+	variant string
+
 	nodes    []node
 	output   Wire
 	view     delta.RelationID
@@ -72,7 +77,7 @@ func New(g *Graph, output Wire, view delta.RelationID, schema *arrow.Schema) (*C
 	if err != nil {
 		return nil, err
 	}
-	c := &Circuit{nodes: g.nodes, output: output, view: view, schema: schema, merge: merge}
+	c := &Circuit{variant: g.Variant, nodes: g.nodes, output: output, view: view, schema: schema, merge: merge}
 	c.nodes[output].readers++
 	c.plan = c.hash()
 	return c, nil

@@ -44,7 +44,7 @@ func (c *Circuit) signatures() []xxh3.Uint128 {
 			inputs = append(inputs, out[w])
 		}
 		if (!stateful || ok && r.Replays()) && !slices.Contains(inputs, xxh3.Uint128{}) {
-			out[i] = xxh3.HashString128(fmt.Sprintf("%T %q %d %v %v", n.operator, n.label, n.relation, n.columns, inputs))
+			out[i] = xxh3.HashString128(fmt.Sprintf("%q %T %q %d %v %v", c.variant, n.operator, n.label, n.relation, n.columns, inputs))
 		}
 	}
 	return out

@@ -124,10 +124,10 @@ func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
 	var operator processors.Operator = a
 	switch t := g.c.time; {
 	case g.ofTier:
-		operator, err = t.tier.operator(a, g.in.appendOnly)
+		operator, err = t.tier.operator(a, g.in.appendOnly, t.zone)
 	case t.closer != nil:
 		var closing *op.Closing
-		if closing, err = t.closer.closing(g.node, a); closing != nil && (g.in.appendOnly || !closing.KeepLate) {
+		if closing, err = t.closer.closing(g.node, a, t.zone); closing != nil && (g.in.appendOnly || !closing.KeepLate) {
 			operator, label, s.appendOnly = closing, label+onClose, true
 		}
 	}

@@ -49,6 +49,7 @@ func (c *compiler) vector(exprs []expr.Expr, names []string, s *stream) (*vector
 	p, err := vector.Compile(exprs, names, s.types)
 	if err == nil {
 		p.Meter = &c.time.meter
+		p.InZone(c.time.zone)
 	}
 	return p, err
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -160,7 +161,7 @@ func (c *compiler) values(n *plan.Values) (*stream, error) {
 	for _, r := range n.Rows {
 		vals := make(row.Row, len(r))
 		for i, e := range r {
-			v, err := constantOf(e)
+			v, err := constantOf(e, c.time.zone)
 			if err != nil {
 				return nil, err
 			}
@@ -178,7 +179,7 @@ func (c *compiler) values(n *plan.Values) (*stream, error) {
 }
 
 // constantOf computes an expression without columns.
-func constantOf(e expr.Expr) (row.Value, error) {
+func constantOf(e expr.Expr, zone *time.Location) (row.Value, error) {
 	fixed := true
 	expr.Walk(e, func(x expr.Expr) bool {
 		switch x.(type) {
@@ -194,7 +195,7 @@ func constantOf(e expr.Expr) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	return f(&expr.Ctx{MaxValue: maxConstant}, nil)
+	return f(&expr.Ctx{MaxValue: maxConstant, Location: zone}, nil)
 }
 
 func (c *compiler) filter(n *plan.Filter, need map[int]bool) (*stream, error) {

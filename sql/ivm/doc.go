@@ -9,7 +9,7 @@
 // join (date_trunc, time_bucket, extract...) are computed below it, so that the join keeps hours and not instants. Keys go
 // into the operators in a normal form, in which equal bytes are PostgreSQL's equality.
 //
-// What an answer may depend on beside the rows is fixed: the time zone is UTC. now() is the time of the log, which the
+// What an answer may depend on beside the rows is fixed: the time zone is Options.Zone. now() is the time of the log, which the
 // caller gives with each tick (Moment). Queries that call another function of the moment or of the session are recomputed with every tick.
 //
 // The package deliberately does not know where deltas come from, and it reads no store.

@@ -27,7 +27,7 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	direct := make([]row.Value, len(c.Direct))
 	types := make([]row.Type, 0, len(c.Direct)+len(c.Args))
 	for i, d := range c.Direct {
-		v, err := constantOf(d)
+		v, err := constantOf(d, g.c.time.zone)
 		if err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	e := &elements{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo()}
 	in = g.widen(e, fmt.Sprintf("elements of %v by %s", args, &order))
 	call.Distinct = false // the fold itself leaves repetitions out
-	call.Kind, call.Arg, call.Fold = op.Fold, len(in.types)-1, foldOf(c, codec, types, direct, &g.c.time.meter)
+	call.Kind, call.Arg, call.Fold = op.Fold, len(in.types)-1, foldOf(c, codec, types, direct, g.c.time)
 	call.Result = row.ArrowField(row.Column{Type: c.Typ})
 	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, describeTypes(types), c.Distinct, c.Typ.StoredName()))
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
@@ -133,8 +133,8 @@ func (e *elements) build(in arrow.Record) (arrow.Record, error) {
 }
 
 // foldOf runs the aggregate's accumulator over a group's elements.
-func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, meter *processors.Meter) op.FoldFunc {
-	first := len(direct)
+func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timed) op.FoldFunc {
+	first, meter := len(direct), &t.meter
 	return func(b array.Builder, each func(func([]byte, int64) bool)) error {
 		var data []byte
 		var ends []int
@@ -156,7 +156,7 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 			return data[ends[i-1]:ends[i]]
 		})
 		acc := c.Func.NewAccumulator(types, c.Typ)
-		ctx := &expr.Ctx{MaxValue: meter.MaxValue()}
+		ctx := &expr.Ctx{MaxValue: meter.MaxValue(), Location: t.zone}
 		seen := map[string]bool{}
 		for i := range ends {
 			args := make([]row.Value, len(types))

@@ -21,7 +21,7 @@ func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) 
 		input = withPlaceholder(input)
 	}
 	columns, read := references(input), allColumns(input)
-	p, part := &subplan{}, *n
+	p, part := &subplan{zone: c.time.zone}, *n
 	if part.Input = p.input(input.Columns(), read); len(n.Series) == 0 {
 		part.Input = &plan.Project{Output: plan.Output{Cols: n.Cols[:width]}, Exprs: columns[:width],
 			Input: &plan.Filter{Input: part.Input, Cond: columns[width]}}

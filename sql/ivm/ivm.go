@@ -1,11 +1,13 @@
 package ivm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -48,6 +50,18 @@ type Options struct {
 	ForceRecompute bool
 	// Final is emit = 'on_window_close'.
 	Final bool
+	// Zone is the time zone of the view's expressions; nil: UTC.
+	Zone *time.Location
+	// Generation is catalog.Relation.Generation.
+	Generation uint64
+}
+
+// variant is the circuit.Graph.Variant of a view.
+func (o Options) variant() string {
+	if o.Zone == nil && o.Generation == 0 {
+		return ""
+	}
+	return fmt.Sprintf("zone %v generation %d", o.Zone, o.Generation)
 }
 
 // Input is a relation that a Program reads.
@@ -81,6 +95,9 @@ type Program struct {
 	time              *timed
 	unboundedRetained []string
 }
+
+// Zone returns the time zone of the view's expressions.
+func (p *Program) Zone() *time.Location { return cmp.Or(p.time.zone, time.UTC) }
 
 // Windowed reports whether the view is a tier or has final rows: what it says of a past window is meant to stay.
 func (p *Program) Windowed() bool { return p.time.tier != nil || p.time.closer != nil }
@@ -121,11 +138,12 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
 	}
-	node = plan.Rewrite(optimize.Decorrelate(node), withClock)
+	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
 	if err := checkFunctions(node); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{}}
+	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone}}
+	c.graph.Variant = o.variant()
 	if node = pushFunctions(node); o.Final {
 		c.time.closer = &closer{watermark: op.Watermark{Old: op.Before, New: op.Before}}
 	} else {
@@ -165,8 +183,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 
 // compileRecompute makes the circuit that runs the plan as a whole.
 func compileRecompute(node plan.Node, o Options, reason string) (*Program, error) {
-	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), time: &timed{}}
-	var g circuit.Graph
+	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), time: &timed{zone: o.Zone}}
+	g := circuit.Graph{Variant: o.variant()}
 	var wires []circuit.Wire
 	seen := map[delta.RelationID]bool{}
 	always := false

@@ -54,7 +54,7 @@ func (c *compiler) function(n *plan.Function, need map[int]bool) (*stream, error
 }
 
 func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, error) {
-	p, part := &subplan{}, *n
+	p, part := &subplan{zone: c.time.zone}, *n
 	part.Exprs = slices.Clone(n.Exprs)
 	for i, e := range part.Exprs {
 		if _, plain := e.(*expr.Column); plain && !need[i] {
@@ -95,7 +95,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 		return nil, unsupported("a subquery in the condition of a lateral join")
 	}
 	read, _ := sidesOf(optimize.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
-	p, join := &subplan{}, *n
+	p, join := &subplan{zone: c.time.zone}, *n
 	join.Left = p.input(n.Left.Columns(), read)
 	var parts []optimize.Independent
 	var ok bool

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -62,7 +63,7 @@ func callsNow(node plan.Node) (found bool) {
 
 // withClock makes an operator read now() from a join with the clock. A condition that compares rows with the time becomes a semi
 // join, which compiles to a Threshold.
-func withClock(n plan.Node) plan.Node {
+func withClock(n plan.Node, zoned bool) plan.Node {
 	if !slices.ContainsFunc(plan.Exprs(n), hasNow) {
 		return n
 	}
@@ -74,7 +75,7 @@ func withClock(n plan.Node) plan.Node {
 				switch {
 				case hasNow(cond) != timed:
 				case timed && !has(cond, isSubquery):
-					in = joinClock(plan.Semi, in, readClock(in, byTime(cond)))
+					in = joinClock(plan.Semi, in, readClock(in, byTime(cond, zoned)))
 				default:
 					in = &plan.Filter{Input: in, Cond: cond}
 				}
@@ -110,8 +111,8 @@ func readClock(in plan.Node, e expr.Expr) expr.Expr {
 // mirrored maps a comparison to the one that holds with its sides exchanged.
 var mirrored = map[string]string{"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
-// byTime writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts.
-func byTime(cond expr.Expr) expr.Expr {
+// byTime writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts. zoned says that a day may not have 24 hours.
+func byTime(cond expr.Expr, zoned bool) expr.Expr {
 	test, ok := cond.(*expr.Call)
 	if !ok || mirrored[test.Func.Name] == "" {
 		return cond
@@ -120,6 +121,9 @@ func byTime(cond expr.Expr) expr.Expr {
 	limit, isConst := test.Args[1].(*expr.Const)
 	if !isCall || !isConst || age.Func != expr.Lookup("-", row.TimestampTZ, row.TimestampTZ) || hasMonths(limit.Value) {
 		return cond
+	}
+	if length, ok := plan.Duration(limit.Value); zoned && ok { // the days of an age do
+		limit = &expr.Const{Value: row.NewInterval(0, 0, length.Microseconds()), Typ: limit.Typ}
 	}
 	then := &expr.Call{Func: expr.Lookup("-", row.TimestampTZ, row.Interval), Args: []expr.Expr{age.Args[0], limit}, Typ: row.T(row.TimestampTZ)}
 	return &expr.Call{Func: expr.Lookup(test.Func.Name, row.TimestampTZ, row.TimestampTZ), Args: []expr.Expr{then, age.Args[1]}, Typ: test.Typ}
@@ -207,10 +211,10 @@ func constantText(e expr.Expr) string {
 }
 
 // cut gives the function from the time to the place of the limit among the keys of keyColumn.
-func (t *threshold) cut() (func(int64) ([]byte, error), error) {
+func (t *threshold) cut(zone *time.Location) (func(int64) ([]byte, error), error) {
 	limit, err := expr.Compile(t.limit)
 	return func(now int64) ([]byte, error) {
-		v, err := limit(&expr.Ctx{}, row.Row{row.NewTimestamp(now)})
+		v, err := limit(&expr.Ctx{Location: zone}, row.Row{row.NewTimestamp(now)})
 		switch {
 		case err != nil || v.IsNull() && t.test[0] == '<': // no row passes a NULL limit
 			return nil, err
@@ -235,7 +239,7 @@ func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*st
 		return nil, err
 	}
 	spec := op.ThresholdSpec{Order: in.Order, Columns: in.Columns, Below: t.test[0] == '<', Rising: t.rises()}
-	if spec.Cut, err = t.cut(); err != nil {
+	if spec.Cut, err = t.cut(c.time.zone); err != nil {
 		return nil, err
 	}
 	filter, err := op.NewThreshold(s.schema, spec)

@@ -39,7 +39,7 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 		}
 	}
 	read = columnsOf(read, plan.Exprs(part)...)
-	p := &subplan{}
+	p := &subplan{zone: c.time.zone}
 	part.Input = p.input(n.Cols, read)
 	out, err := p.prepare(part, shown)
 	if err != nil {
@@ -112,7 +112,7 @@ func distance(b plan.Bound) (rows int64, ok bool) {
 	if b.Offset == nil {
 		return 0, b.Kind == plan.CurrentRow
 	}
-	v, err := constantOf(b.Offset)
+	v, err := constantOf(b.Offset, nil)
 	if rows = v.Int(); b.Kind == plan.Preceding {
 		rows = -rows
 	}

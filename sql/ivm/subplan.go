@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -30,6 +31,7 @@ type subplan struct {
 	output   *row.Schema
 	shown    []int // the plan's columns that are put out
 	label    string
+	zone     *time.Location
 }
 
 type subplanInput struct {
@@ -101,7 +103,7 @@ func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, er
 }
 
 func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
-	result, err := p.prepared.Run(ctx, p, &expr.Ctx{Location: time.UTC}, RunOptions(ctx))
+	result, err := p.prepared.Run(ctx, p, &expr.Ctx{Location: cmp.Or(p.zone, time.UTC)}, RunOptions(ctx))
 	if err != nil {
 		return err
 	}

@@ -39,6 +39,7 @@ type timed struct {
 	*circuit.Circuit
 	moment Moment
 	timing catalog.Timing
+	zone   *time.Location // Options.Zone
 	// meter is that of the running step, for the functions that the compiler has put into operators.
 	meter processors.Meter
 

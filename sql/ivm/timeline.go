@@ -2,6 +2,7 @@ package ivm
 
 import (
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
@@ -131,7 +132,7 @@ func (t *timeline) watermarked() bool {
 }
 
 // open gives the function from a time, in the unit of the relation's column, to the earliest bucket that is not over then.
-func (t *timeline) open() (func(int64) int64, error) {
+func (t *timeline) open(zone *time.Location) (func(int64) int64, error) {
 	least, err := expr.Compile(t.least)
 	return func(time int64) int64 {
 		if time == op.Before {
@@ -141,7 +142,7 @@ func (t *timeline) open() (func(int64) int64, error) {
 		if t.dated() {
 			at = row.NewDate(time)
 		}
-		v, err := least(&expr.Ctx{}, row.Row{at})
+		v, err := least(&expr.Ctx{Location: zone}, row.Row{at})
 		if err != nil || v.IsNull() { // before the range of timestamps
 			return op.Before
 		}

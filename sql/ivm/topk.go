@@ -48,7 +48,7 @@ func bound(e expr.Expr, otherwise int64) (int64, error) {
 	if e == nil {
 		return otherwise, nil
 	}
-	v, err := constantOf(e)
+	v, err := constantOf(e, nil)
 	if err != nil || v.IsNull() {
 		return otherwise, err
 	}

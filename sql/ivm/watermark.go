@@ -151,7 +151,7 @@ func (p *Program) Watermark() (at, late int64, ok bool) {
 
 // closing gives the operator that puts out each group of an Aggregate once, when its window closes; nil when its groups are no
 // windows of a watermark.
-func (c *closer) closing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, error) {
+func (c *closer) closing(n *plan.Aggregate, a *op.Aggregate, zone *time.Location) (*op.Closing, error) {
 	if overWholeSessions(n) { // the rows of a session come together, when it has closed
 		w := &op.Window{Buckets: op.Buckets{Aggregate: a, Time: len(n.Groups) - 1}, Open: func(int64) int64 { return op.Never }}
 		return &op.Closing{Windows: []*op.Window{w}, Watermark: &c.watermark, KeepLate: true}, nil
@@ -162,7 +162,7 @@ func (c *closer) closing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, error
 	}
 	closing, seen := &op.Closing{Watermark: c.follow(line), KeepLate: n.Panes}, map[string]bool{}
 	for stream := line.relation.ID; line != nil; {
-		open, err := line.open()
+		open, err := line.open(zone)
 		if err != nil {
 			return nil, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -37,7 +38,13 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 	if !ok {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
 	}
-	return compileCircuit(context.Background(), optimize.WithPartials(sel.Query), ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final})
+	o := ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final, Generation: rel.Generation}
+	if rel.TimeZone != "" {
+		if o.Zone, err = expr.Zone(rel.TimeZone); err != nil {
+			return nil, err
+		}
+	}
+	return compileCircuit(context.Background(), optimize.WithPartials(sel.Query), o)
 }
 
 // maxCompileTime bounds compiling one view. The compiler's bounds on size are normally reached long before.

@@ -204,6 +204,10 @@ type Relation struct {
 	DependsOn []delta.RelationID `json:"depends_on,omitempty"`
 	// Respelled is the version whose Query had the same meaning before a type or a label in it was renamed; 0: none.
 	Respelled uint64 `json:"respelled,omitempty"`
+	// TimeZone is the zone in which a materialized view computes; "": UTC.
+	TimeZone string `json:"time_zone,omitempty"`
+	// Generation counts the changes of other definitions that gave the same Query other rows, such as a renamed label that it shows as text.
+	Generation uint64 `json:"generation,omitempty"`
 	// Enums are those that its types are bound to, and that its expressions name.
 	Enums Enums `json:"-"`
 	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -28,7 +27,7 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 	if err != nil {
 		return err
 	}
-	rows, err := prepared.Run(ctx, v.reading, &expr.Ctx{Now: now, StatementTime: now, Location: time.UTC}, ivm.RunOptions(ctx))
+	rows, err := prepared.Run(ctx, v.reading, &expr.Ctx{Now: now, StatementTime: now, Location: v.program.Zone()}, ivm.RunOptions(ctx))
 	if err != nil {
 		return err
 	}

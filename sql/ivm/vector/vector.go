@@ -2,6 +2,7 @@ package vector
 
 import (
 	"slices"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -133,6 +134,9 @@ func Compile(exprs []expr.Expr, names []string, types []row.Type) (*Program, err
 	p.schema = arrow.NewSchema(fields, nil)
 	return p, nil
 }
+
+// InZone sets the time zone of the expressions; nil: UTC.
+func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
 
 // Schema is the result's columns: all nullable, of row.ArrowField.
 func (p *Program) Schema() *arrow.Schema { return p.schema }

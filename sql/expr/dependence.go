@@ -1,0 +1,103 @@
+package expr
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// hasZone reports whether values of a type are, or may contain, instants that are shown in the session's time zone.
+func hasZone(t row.Type) bool {
+	oid := t.OID
+	if row.IsArray(oid) {
+		oid = row.ElementOf(oid)
+	}
+	return oid == row.TimestampTZ || oid == row.TimeTZ || oid == row.Record
+}
+
+// CallReadsZone reports whether the result of a function, aggregate or operator may depend on the session's time zone.
+func CallReadsZone(f *Func, args []Expr, result row.Type) bool {
+	switch {
+	case len(args) == 0, f.Name == "date_trunc" && len(args) == 3:
+		return false
+	case f.Name == "age" && len(args) == 1: // counts from today
+		return true
+	case !hasZone(result) && !slices.ContainsFunc(args, func(e Expr) bool { return hasZone(e.Type()) }):
+		return false
+	case result.OID == row.JSON || result.OID == row.JSONB:
+		return true
+	case f.IsOperator() && result.OID == row.TimestampTZ && slices.ContainsFunc(args, fixedInterval):
+		return false
+	}
+	return f.Volat != Immutable
+}
+
+// fixedInterval reports whether e is a constant interval without days or months, whose length is the same in every zone.
+func fixedInterval(e Expr) bool {
+	c, ok := e.(*Const)
+	if !ok || c.Typ.OID != row.Interval || c.Value.IsNull() {
+		return false
+	}
+	months, days, _ := c.Value.Interval()
+	return months == 0 && days == 0
+}
+
+// ReadsZone reports whether the top node of an expression may depend on the session's time zone.
+func ReadsZone(e Expr) bool {
+	switch e := e.(type) {
+	case *Cast:
+		return e.Arg.Type().OID != e.To.OID && (hasZone(e.Arg.Type()) || hasZone(e.To))
+	case *Call:
+		return CallReadsZone(e.Func, e.Args, e.Typ)
+	case *AnyAll:
+		return ComparesZoned(e.Op)
+	case *Distinct:
+		return ComparesZoned(e.Eq)
+	case *NullIf:
+		return ComparesZoned(e.Eq)
+	case *Subquery:
+		return slices.ContainsFunc(e.Ops, ComparesZoned)
+	}
+	return false
+}
+
+// ComparesZoned reports whether an operator compares an instant with a local time or a date.
+func ComparesZoned(op *Func) bool {
+	return op != nil && len(op.Args) == 2 && op.Args[0] != op.Args[1] && slices.Contains(op.Args, row.TimestampTZ)
+}
+
+// ReadsSettings reports whether any part of an expression may depend on the session's time zone or on its styles of input and output.
+func ReadsSettings(e Expr) (reads bool) {
+	Walk(e, func(e Expr) bool {
+		c, isCast := e.(*Cast)
+		reads = reads || ReadsZone(e) || isCast && !foldableCast(c)
+		return !reads
+	})
+	return reads
+}
+
+// sessionNames and sessionPrefixes name the functions that answer from the session or the catalog.
+var (
+	sessionNames = strings.Fields(`aclexplode col_description currval lastval nextval obj_description row_security_active session_user set_config setval
+		shobj_description txid_current verify_view`)
+	sessionPrefixes = []string{"current_", "has_", "pg_", "to_reg"}
+	// sessionless are the exceptions to the prefixes.
+	sessionless = strings.Fields("pg_char_to_encoding pg_column_size pg_encoding_to_char pg_get_keywords pg_sleep pg_timezone_abbrevs pg_timezone_names pg_typeof")
+)
+
+// NeedsSession reports whether a function has no answer without Ctx.Env.
+func (f *Func) NeedsSession() bool {
+	if f.Queries || featureFunctions[f.Name] == "zk" && f.Volat != Immutable {
+		return true
+	}
+	return f.Volat != Immutable && !slices.Contains(sessionless, f.Name) && (slices.Contains(sessionNames, f.Name) ||
+		slices.ContainsFunc(sessionPrefixes, func(p string) bool { return strings.HasPrefix(f.Name, p) }))
+}
+
+// CastNeedsSession reports whether a cast looks up the name of a relation, schema or role.
+func CastNeedsSession(c *Cast) bool {
+	named := func(t row.Type) bool { return t.OID == row.RegClass || t.OID == row.RegNamespace || t.OID == row.RegRole }
+	from := c.Arg.Type()
+	return named(c.To) && (isString(from.OID) || from.OID == row.Unknown) || named(from) && isString(c.To.OID)
+}
