@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	"golang.org/x/text/cases"
@@ -106,5 +107,12 @@ func mapCase(function, text, collation string) string {
 	case "lower":
 		return cases.Lower(tag).String(text)
 	}
-	return cases.Title(tag).String(text)
+	afterDigit := false // ICU takes a digit as a word's first letter
+	return strings.Map(func(r rune) rune {
+		if afterDigit {
+			r = unicode.ToLower(r)
+		}
+		afterDigit = unicode.IsDigit(r)
+		return r
+	}, cases.Title(tag).String(text))
 }

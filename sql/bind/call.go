@@ -30,6 +30,9 @@ func (a *analyzer) call(s *scope, fc *pg.FuncCall, in place) (expr.Expr, error) 
 		return nil, err
 	}
 	c := &calling{a: a, s: s, fc: fc, in: in, name: name, args: args, locs: locs}
+	if name == "pg_collation_for" && len(args) == 1 {
+		return c.collationFor()
+	}
 	if fc.AggWithinGroup {
 		return c.withinGroup()
 	}

@@ -16,8 +16,8 @@ const comparison = "string comparison"
 var needCollation = func() map[string]string {
 	needs := map[string]string{"upper": "upper() function", "lower": "lower() function", "initcap": "initcap() function"}
 	for operation, names := range map[string]string{
-		comparison:           "= <> < <= > >= strpos position replace split_part starts_with string_to_array array_position array_positions array_remove array_replace",
-		"LIKE":               "~~ !~~ ~~* !~~*",
+		comparison:           "= <> < <= > >= strpos position replace split_part starts_with string_to_array array_position array_positions array_remove array_replace width_bucket",
+		"ILIKE":              "~~* !~~*",
 		"regular expression": "~ !~ ~* !~* regexp_replace regexp_match regexp_matches regexp_split_to_array regexp_split_to_table",
 	} {
 		for _, name := range strings.Fields(names) {
@@ -68,13 +68,13 @@ func (a *analyzer) applied(e expr.Expr, input collation) (expr.Expr, error) {
 	case *expr.AnyAll:
 		return a.collatedAnyAll(e, input)
 	case *expr.MinMax:
-		name, err := input.required(e.Typ, comparison)
+		name, err := a.required(input, e.Typ, comparison)
 		if err != nil || !expr.Reorders(e.Typ, name) || a.comparisonsOnly {
 			return e, err
 		}
 		return expr.CollatedMinMax(e, name), nil
 	case *expr.Distinct, *expr.NullIf:
-		_, err := input.required(expr.Children(e)[0].Type(), comparison)
+		_, err := a.required(input, expr.Children(e)[0].Type(), comparison)
 		return e, err
 	}
 	return e, nil
@@ -86,7 +86,7 @@ func (a *analyzer) collatedCall(e *expr.Call, input collation) (expr.Expr, error
 		return e, nil
 	}
 	t := e.Args[0].Type()
-	name, err := input.required(t, operation)
+	name, err := a.required(input, t, operation)
 	switch {
 	case err != nil:
 		return nil, err
@@ -95,6 +95,8 @@ func (a *analyzer) collatedCall(e *expr.Call, input collation) (expr.Expr, error
 		if left, right, reordered := orderKeys(e.Args[0], e.Args[1], name); reordered {
 			return expr.Apply(e.Func.Name, left, right), nil
 		}
+	case e.Func.Name == "width_bucket" && expr.Reorders(t, name):
+		return &expr.Call{Func: e.Func, Args: []expr.Expr{expr.OrderKey(e.Args[0], name), expr.OrderKeys(e.Args[1], name)}, Typ: e.Typ}, nil
 	case !expr.MapsCaseDifferently(name):
 	case strings.HasSuffix(operation, "function"):
 		return expr.CollatedCase(e.Func.Name, e.Args[0], name), nil
@@ -116,8 +118,12 @@ func orderKeys(left, right expr.Expr, collation string) (l, r expr.Expr, reorder
 }
 
 func (a *analyzer) collatedAnyAll(e *expr.AnyAll, input collation) (expr.Expr, error) {
+	operation, needs := needCollation[e.Op.Name]
+	if !needs {
+		return e, nil
+	}
 	t := e.Left.Type()
-	name, err := input.required(t, comparison)
+	name, err := a.required(input, t, operation)
 	switch {
 	case err != nil || a.comparisonsOnly:
 	case orders(e.Op) && expr.Reorders(t, name):
@@ -159,8 +165,7 @@ func (c *calling) collatedExtreme() (back func(expr.Expr) expr.Expr, err error) 
 		return back, nil
 	}
 	arg := c.args[0]
-	input := c.a.collationOf(arg)
-	name, err := input.required(arg.Type(), comparison)
+	name, err := c.a.required(c.a.collationOf(arg), arg.Type(), comparison)
 	if err != nil || !expr.Reorders(arg.Type(), name) {
 		return back, err
 	}

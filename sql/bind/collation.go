@@ -152,22 +152,22 @@ func (a *analyzer) collationAmong(parts ...expr.Expr) (found collation, err erro
 	return found, err
 }
 
-// combined is the collation where two meet. In a stored definition, which an earlier release may have accepted, the first wins a conflict.
+// combined is the collation where two meet.
 func (a *analyzer) combined(x, y collation) (collation, error) {
 	switch {
 	case y.derivation > x.derivation, y.derivation == implicit && x == collation{derivation: implicit}:
 		return y, nil
 	case y.derivation < x.derivation, x.name == y.name, y == collation{derivation: implicit}:
-	case a.stored():
 	case x.derivation == implicit:
 		return collation{x.name, conflicting, y.name}, nil
-	case x.derivation == explicit:
+	case x.derivation == explicit && !a.stored():
 		return x, errs.SQL(codes.CollationMismatch, "collation mismatch between explicit collations %q and %q", spelled(x.name), spelled(y.name))
 	}
 	return x, nil
 }
 
-// stored reports whether the text that is checked comes from the catalog.
+// stored reports whether the text that is checked comes from the catalog. An earlier release may have accepted a conflict of collations
+// in it, so the first one wins where that would be an error.
 func (a *analyzer) stored() bool { return a.o.Stored || a.view != nil || len(a.guarding) > 0 }
 
 func spelled(name string) string {
@@ -178,8 +178,8 @@ func spelled(name string) string {
 }
 
 // mismatch is 42P21 for a conflict where rows are sorted or grouped, else nil.
-func (c collation) mismatch() error {
-	if c.derivation != conflicting {
+func (a *analyzer) mismatch(c collation) error {
+	if c.derivation != conflicting || a.stored() {
 		return nil
 	}
 	return errs.SQL(codes.CollationMismatch, "collation mismatch between implicit collations %q and %q", c.name, c.rival).
@@ -187,8 +187,8 @@ func (c collation) mismatch() error {
 }
 
 // required is the name of the collation of an operation on values of a type that needs one, or 42P22.
-func (c collation) required(t row.Type, operation string) (string, error) {
-	if c.ofColumn(t) != plan.Indeterminate {
+func (a *analyzer) required(c collation, t row.Type, operation string) (string, error) {
+	if c.ofColumn(t) != plan.Indeterminate || a.stored() {
 		return c.name, nil
 	}
 	return "", errs.SQL(codes.IndeterminateCollation, "could not determine which collation to use for %s", operation).
@@ -198,17 +198,29 @@ func (c collation) required(t row.Type, operation string) (string, error) {
 // keyCollation is the collation of a key by which rows are sorted or grouped.
 func (a *analyzer) keyCollation(e expr.Expr, loc int32) (string, error) {
 	c := a.collationOf(e)
-	if err := c.mismatch(); err != nil {
+	if err := a.mismatch(c); err != nil {
 		return "", a.at(loc, err)
 	}
-	return c.required(e.Type(), comparison)
+	return a.required(c, e.Type(), comparison)
 }
 
 // commonCollation is that of a column of VALUES or of a set operation. compared says that its values are compared.
 func (a *analyzer) commonCollation(es []expr.Expr, compared bool, loc int32) (string, error) {
 	c, err := a.collationAmong(es...)
 	if err == nil && compared {
-		err = c.mismatch()
+		err = a.mismatch(c)
 	}
 	return c.ofColumn(es[0].Type()), a.at(loc, err)
+}
+
+// collationFor is COLLATION FOR (e).
+func (c *calling) collationFor() (expr.Expr, error) {
+	e, out := c.args[0], &expr.Const{Typ: row.T(row.Text)}
+	if !untyped(e) && !expr.Collatable(e.Type()) {
+		return nil, errs.SQL(codes.DatatypeMismatch, "collations are not supported by type %s", expr.BaseName(e.Type()))
+	}
+	if found := c.a.collationOf(e); found.derivation == implicit || found.derivation == explicit {
+		out.Value = row.NewText(parse.QuoteName(spelled(found.name)))
+	}
+	return out, nil
 }

@@ -220,7 +220,9 @@ func (a *analyzer) cast(s *scope, c *pg.TypeCast, in place) (expr.Expr, error) {
 		if e, err = ToDomain(e, u, a.enums); err != nil {
 			return nil, err
 		}
-		return a.withCollation(e, u.Domain.Collation), nil
+		if a.collationOf(e).derivation != explicit {
+			a.withCollation(e, u.Domain.Collation)
+		}
 	}
 	return e, nil
 }

@@ -182,7 +182,7 @@ func (a *analyzer) mergedColumn(kind plan.JoinKind, l, r itemColumn) (itemColumn
 	}
 	collation, err := a.combined(columnCollation(l.Collation), columnCollation(r.Collation))
 	if err == nil {
-		_, err = collation.required(t, comparison)
+		_, err = a.required(collation, t, comparison)
 	}
 	if err != nil {
 		return itemColumn{}, err

@@ -367,18 +367,18 @@ func (a *analyzer) values(sel *pg.SelectStmt, outer *scope, want []row.Type) (*o
 	var locs [][]int32
 	for i, list := range sel.ValuesLists {
 		items := list.GetList().GetItems()
-		if i == 0 {
-			columns, locs = make([][]expr.Expr, len(items)), make([][]int32, len(items))
+		values, err := a.expressions(s, items, inValues)
+		if err != nil {
+			return nil, err
 		}
-		if len(items) != len(columns) {
+		if i == 0 {
+			columns, locs = make([][]expr.Expr, len(values)), make([][]int32, len(values))
+		}
+		if len(values) != len(columns) {
 			return nil, errs.SQL(codes.Syntax, "VALUES lists must all be the same length").At(a.pos(parse.Location(items[0])))
 		}
-		for j, n := range items {
-			e, err := a.expression(s, n, inValues)
-			if err != nil {
-				return nil, err
-			}
-			columns[j], locs[j] = append(columns[j], e), append(locs[j], parse.Location(n))
+		for j, e := range values {
+			columns[j], locs[j] = append(columns[j], e), append(locs[j], parse.Location(items[min(j, len(items)-1)]))
 		}
 	}
 	v := &plan.Values{Rows: make([][]expr.Expr, len(sel.ValuesLists))}

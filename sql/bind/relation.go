@@ -103,7 +103,7 @@ func (a *analyzer) named(n plan.Node, r *catalog.Relation) (plan.Node, error) {
 	}
 	p := &plan.Project{Input: n}
 	for i, c := range relationColumns(r) {
-		c.Type, c.Collation = cols[i].Type, cols[i].Collation
+		c.Type, c.Collation = cols[i].Type, columnCollation(cols[i].Collation).name
 		p.Cols = append(p.Cols, c)
 		p.Exprs = append(p.Exprs, namedColumns(cols)[i].expr)
 	}

@@ -50,8 +50,8 @@ func (c *compiler) aggregateCall(p *plan.AggregateCall) (*aggCall, error) {
 	if call.filter, err = c.predicate(p.Filter); err != nil {
 		return nil, err
 	}
-	if len(p.OrderBy) > 0 {
-		call.order, err = c.sortKeys(p.OrderBy)
+	if order := p.InputOrder(); len(order) > 0 {
+		call.order, err = c.sortKeys(order)
 	}
 	return call, err
 }

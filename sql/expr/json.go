@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -175,17 +176,17 @@ func appendPair(ctx *Ctx, out []byte, kt row.Type, k row.Value, vt row.Type, v r
 	if k.IsNull() {
 		return nil, errs.SQL(codes.InvalidParameterValue, "argument %d cannot be null", n).WithHint("Object keys should be text.")
 	}
-	if k.Kind() == row.KindList || k.Kind() == row.KindRecord {
+	if k.Kind() == row.KindList || k.Kind() == row.KindRecord || kt.OID == row.JSON || kt.OID == row.JSONB {
 		return nil, errs.SQL(codes.InvalidParameterValue, "key value must be scalar, not array, composite, or json")
 	}
-	key, err := wireText(ctx, kt, k)
+	from := len(out)
+	out, err := appendJSON(ctx, out, kt, k, compactStyle)
 	if err != nil {
 		return nil, err
 	}
-	if kt.OID == row.Bool {
-		key = strconv.FormatBool(k.Bool())
+	if out[from] != '"' { // a number or a boolean
+		out = append(slices.Insert(out, from, '"'), '"')
 	}
-	out = row.AppendJSONString(out, key)
 	out = append(out, " : "...)
 	return appendJSON(ctx, out, vt, v, compactStyle)
 }

@@ -1,8 +1,10 @@
 package ivm
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -143,12 +145,16 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 		acc := c.Func.NewAccumulator(types, c.Typ)
 		ctx := &expr.Ctx{MaxValue: meter.MaxValue(), Location: t.zone}
 		seen := map[string]bool{}
-		for i := range ends {
+		arguments := func(i int) []row.Value {
 			args := make([]row.Value, len(types))
 			copy(args, direct)
 			for k, col := range cols {
 				args[first+k] = row.FromArrow(col, i, types[first+k])
 			}
+			return args
+		}
+		for _, i := range inputOrder(c, types, len(ends), arguments) {
+			args := arguments(i)
 			if c.Distinct {
 				key := ""
 				for k := range cols {
@@ -177,6 +183,22 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 		row.Append(b, c.Typ, v)
 		return nil
 	}
+}
+
+// inputOrder lists the indexes of n elements in the order in which the aggregate takes them. They are in that of its ORDER BY already.
+func inputOrder(c *plan.AggregateCall, types []row.Type, n int, arguments func(i int) []row.Value) []int {
+	order := indexes(n)
+	if len(c.InputOrder()) == len(c.OrderBy) {
+		return order
+	}
+	keys := make([][]byte, n)
+	for i := range keys {
+		for k, v := range arguments(i) {
+			keys[i] = row.AppendKey(keys[i], types[k], v, false)
+		}
+	}
+	slices.SortFunc(order, func(a, b int) int { return bytes.Compare(keys[a], keys[b]) })
+	return order
 }
 
 // repeatsMetered is how many repetitions of one element are added between two calls of the meter.

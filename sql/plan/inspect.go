@@ -2,6 +2,7 @@ package plan
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/sql/expr"
 )
@@ -114,4 +115,17 @@ func SameKeys(a, b []SortKey) bool {
 func SameCall(a, b *AggregateCall) bool {
 	return a == b || a.Func == b.Func && a.Distinct == b.Distinct && a.Star == b.Star && a.Typ == b.Typ && slices.EqualFunc(a.Args, b.Args, Same) &&
 		Same(a.Filter, b.Filter) && SameKeys(a.OrderBy, b.OrderBy) && slices.EqualFunc(a.Direct, b.Direct, Same)
+}
+
+// InputOrder is the order in which an aggregate takes its rows. One that lists DISTINCT values lists them in ascending order, as in
+// PostgreSQL, unless it names another.
+func (c *AggregateCall) InputOrder() []SortKey {
+	if !c.Distinct || len(c.OrderBy) > 0 || !strings.HasSuffix(c.Func.Name, "_agg") {
+		return c.OrderBy
+	}
+	keys := make([]SortKey, len(c.Args))
+	for i, e := range c.Args {
+		keys[i].Expr = e
+	}
+	return keys
 }
