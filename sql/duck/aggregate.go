@@ -93,7 +93,7 @@ func (t *translator) aggregateCall(a plan.AggregateCall, s *scope) value {
 	if a.Distinct {
 		c.distinct = "DISTINCT "
 	}
-	if len(a.OrderBy) > 0 && !orderless[a.Func.Name] {
+	if len(a.InputOrder()) > 0 && !orderless[a.Func.Name] {
 		if a.Func.Name != "string_agg" || a.Distinct {
 			fail("%s with ORDER BY", a.Func.Name)
 		}

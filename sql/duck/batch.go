@@ -160,10 +160,10 @@ func otherConverter(kind row.Kind, id wire.TypeID) convertFunc {
 }
 
 func textConverter(t row.Type, kind row.Kind) (convertFunc, error) {
-	switch kind {
-	case row.KindText:
+	switch _, known := t.Fields(); {
+	case kind == row.KindText, t.HoldsRecords() && !known:
 		return func(v *wire.Vector, i int) (row.Value, error) { return row.NewText(v.Str(i)), nil }, nil
-	case row.KindNull, row.KindRecord:
+	case kind == row.KindNull:
 		return nil, errs.New(errs.Internal, "text for %s", t)
 	}
 	// What DuckDB has no type for (arrays, timetz, unbounded numerics) is stored as PostgreSQL's text.
