@@ -28,6 +28,12 @@ type Options struct {
 	Unfiltered bool
 	// Stored is set for a text from the catalog. An earlier release may have renamed a label without rewriting the text.
 	Stored bool
+	// Literals reads literals by a session's settings; nil: they are read when the statement runs.
+	Literals *Literals
+	// Unlocked ignores FOR UPDATE and its kin, as a materialized view does.
+	Unlocked bool
+	// Refreshed are the materialized views that the transaction reads by running their queries, so that they show its own writes.
+	Refreshed []delta.RelationID
 	// Definitions checks the statements that are neither queries, DML nor about the session: ddl.Analyze. Without it they are refused.
 	Definitions func(*Binder, *pg.Node) (plan.Statement, error)
 }
@@ -93,14 +99,12 @@ type analyzer struct {
 	records map[expr.Expr][]row.Column
 	// undecided is the error of a parameter that was to be text and something else.
 	undecided error
-	// stars are the columns that each * of a view's query stands for, by its place; nil for other statements.
-	stars map[int32]string
-	// lastName is the place of the relation name that FROM had last.
-	lastName int32
-	// uses are the columns that a view's query names; nil: nobody asks.
-	uses *[]use
-	// typeUses are the places that spell a user's type, or nil if they are not wanted.
-	typeUses *[]typeUse
+	// trace records what the names of a stored text mean; nil for other statements.
+	trace *trace
+	// defining is set for the query of a new view, and for those of the views that it reads.
+	defining bool
+	// spelled has the spelling of each literal that a definition has read by the session's settings, by location; nil outside definitions.
+	spelled map[int32]string
 	// enums are those that a stored expression names by OID.
 	enums catalog.Enums
 	// endless counts the calls of changes() that wait for further commits.
@@ -233,6 +237,8 @@ type itemColumn struct {
 	merged bool
 	// own columns are those of a relation that the query names itself, not what a subquery makes of one.
 	own bool
+	// entry is the number of the item in the trace.
+	entry int
 	// need is told when the column is read; nil: everybody may.
 	need *need
 }

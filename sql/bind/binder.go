@@ -84,6 +84,9 @@ const (
 // Expression checks an expression over the columns of a relation, which is nil for a default. Only USING may have parameters.
 func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (e expr.Expr, err error) {
 	a := b.a
+	if a.spelled == nil && kind != UsingExpr {
+		a.spelled = map[int32]string{}
+	}
 	var s *scope
 	if over != nil {
 		s = relationScope(over, "", nil)
@@ -138,16 +141,25 @@ func (b *Binder) Query(n *pg.SelectStmt) (plan.Node, error) { return b.a.query(n
 // ViewQuery checks the query of a view, and stores its text and dependencies in the view.
 func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error) {
 	a := b.a
-	a.stars = map[int32]string{}
+	a.trace, a.spelled, a.defining, a.o.Unlocked = newTrace(), map[int32]string{}, true, view.Kind == catalog.MaterializedView
 	q, err := a.query(n.GetSelectStmt(), nil, nil)
 	if err == nil {
 		err = a.noParams(n)
 	}
 	if err == nil {
-		view.Query, view.DependsOn, err = a.queryText(n)
+		view.Query, err = a.queryText(n)
 	}
 	if err != nil {
 		return nil, err
+	}
+	view.DependsOn, view.Canonical = a.dependencies(n), true
+	stored, err := Text{SQL: &view.Query, Of: view}.Bind(a.o.Catalog)
+	if err != nil {
+		return nil, errs.SQL(codes.FeatureNotSupported, "the query of view %q cannot be stored", view.Name).WithDetail("%v", err).
+			WithHint("Give each column of its subqueries a name of its own.")
+	}
+	if view.Schema == catalog.TemporarySchema || slices.ContainsFunc(view.DependsOn, catalog.IsTemporary) {
+		view.Query = qualifiedQuery(stored) // the DDL of other sessions cannot rewrite it
 	}
 	plan.EachNode(q, func(n plan.Node) {
 		if s, ok := n.(*plan.Scan); ok {
@@ -161,23 +173,4 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 func (b *Binder) NotUpdatable(view *catalog.Relation, query *pg.SelectStmt) (string, error) {
 	_, why, err := newAnalyzer(b.a.st, b.a.o).throughQuery(view, query)
 	return string(why), err
-}
-
-// ViewNames reports whether the query of a view names a column of a relation.
-func (b *Binder) ViewNames(view, r *catalog.Relation, column int) (bool, error) {
-	uses, err := b.a.usesOf(view)
-	return slices.ContainsFunc(uses, func(u use) bool { return u.relation == r.ID && u.column == column }), err
-}
-
-// CheckView checks the stored query of a view against another catalog.
-func (b *Binder) CheckView(view *catalog.Relation, in *catalog.Snapshot) error {
-	other := *b.a
-	other.o.Catalog = in
-	_, err := other.usesOf(view)
-	return err
-}
-
-// RenamedQuery returns the query of a view after the relation old, or its columns, have got the names in next.
-func (b *Binder) RenamedQuery(view, old, next *catalog.Relation) (string, error) {
-	return b.a.renamedQuery(view, old, next)
 }

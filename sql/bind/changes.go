@@ -28,7 +28,7 @@ func changesOf(rf *pg.RangeFunction) *pg.FuncCall {
 func (a *analyzer) changes(rf *pg.RangeFunction, l *queryLevel, around *scope) (*source, error) {
 	fc := changesOf(rf)
 	switch {
-	case a.stars != nil || a.st.Tree.GetCreatePolicyStmt() != nil || a.st.Tree.GetAlterPolicyStmt() != nil:
+	case a.trace != nil || a.st.Tree.GetCreatePolicyStmt() != nil || a.st.Tree.GetAlterPolicyStmt() != nil:
 		return nil, errs.SQL(codes.FeatureNotSupported, "a view or policy cannot read changes()").At(a.pos(fc.Location))
 	case len(rf.Functions) > 1 || rf.Ordinality || len(rf.Coldeflist) > 0:
 		return nil, errs.SQL(codes.FeatureNotSupported, "changes() takes no ROWS FROM, WITH ORDINALITY or column definitions").At(a.pos(fc.Location))

@@ -78,10 +78,13 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 			return nil, a.at(loc, err)
 		}
 		label := &expr.Const{Value: v, Typ: to}
-		a.noteType(typeUse{at: loc, literal: label})
+		a.trace.userType(typeUse{at: loc, literal: label})
 		return label, nil
 	}
 	v, fixed, err := parseLiteral(c.Value, base)
+	if err == nil && !fixed {
+		v, fixed, err = a.sessionLiteral(c.Value, base, loc)
+	}
 	if err == nil {
 		err = a.growth.Parsed(base, v, len(c.Value.Str()))
 	}

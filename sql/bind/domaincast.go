@@ -12,30 +12,31 @@ import (
 // ToDomain is a cast to a domain, whose base e has been cast to.
 func ToDomain(e expr.Expr, u *catalog.UserType, enums catalog.Enums) (expr.Expr, error) {
 	base := u.Domain.Base
-	check, err := DomainCheck(&catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}, base, enums)
+	check, _, err := DomainCheck(&catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}, base, enums)
 	if err != nil {
 		return nil, err
 	}
 	f := &expr.Func{Name: u.Name, Args: []row.OID{base.OID}, Ret: base.OID, Volat: expr.Stable,
-		Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) { return args[0], check(args[0]) }}
+		Eval: func(ctx *expr.Ctx, args []row.Value) (row.Value, error) { return args[0], check(ctx, args[0]) }}
 	return &expr.Call{Func: f, Args: []expr.Expr{e}, Typ: base}, nil
 }
 
-// DomainCheck makes what holds a value of a domain to its rules. Errors of it: 23502, 23514.
-func DomainCheck(d *catalog.ColumnDomain, base row.Type, enums catalog.Enums) (func(v row.Value) error, error) {
+// DomainCheck makes what holds a value of a domain to its rules. Errors of it: 23502, 23514. local says that the
+// rules depend on the settings of a session.
+func DomainCheck(d *catalog.ColumnDomain, base row.Type, enums catalog.Enums) (_ func(*expr.Ctx, row.Value) error, local bool, _ error) {
 	rel := DomainRelation(d.Name, base, enums)
 	holds := make([]expr.Evaluator, len(d.Checks))
 	for i, k := range d.Checks {
 		e, err := AnalyzeExpr(k.Expr, rel)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
+		local = local || expr.ReadsSettings(e)
 		if holds[i], err = expr.Compile(e); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
-	ctx := &expr.Ctx{}
-	return func(v row.Value) error {
+	return func(ctx *expr.Ctx, v row.Value) error {
 		if d.NotNull && v.IsNull() {
 			return &errs.Error{Kind: errs.Constraint, State: codes.NotNullViolation, Message: "domain " + d.Name + " does not allow null values"}
 		}
@@ -50,7 +51,7 @@ func DomainCheck(d *catalog.ColumnDomain, base row.Type, enums catalog.Enums) (f
 			}
 		}
 		return nil
-	}, nil
+	}, local, nil
 }
 
 // DomainRelation is what the checks of a domain see: its value.

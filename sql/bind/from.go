@@ -135,6 +135,7 @@ func (a *analyzer) item(n plan.Node, it *item, alias *pg.Alias, l *queryLevel) (
 		return nil, err
 	}
 	it.label()
+	a.trace.item(it)
 	l.items = append(l.items, it)
 	src := &source{node: n, items: []*item{it}}
 	if it.relation != nil && it.relation.Kind == catalog.Table {
@@ -169,7 +170,7 @@ func rename(it *item, alias *pg.Alias) error {
 }
 
 func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*source, error) {
-	a.lastName = rv.Location
+	a.trace.name(rv.Location)
 	alias := ""
 	if rv.Alias != nil {
 		alias = rv.Alias.Aliasname

@@ -330,6 +330,7 @@ func (g *grouping) keyGrouped(i int) bool {
 				return false
 			}
 		}
+		g.a.trace.groupedByKey(it.relation)
 		return len(it.relation.Key) > 0
 	}
 	return false

@@ -26,6 +26,9 @@ func lockName(c *pg.LockingClause) string { return lockStrengths[c.Strength].nam
 
 // lock applies FOR UPDATE and its kin: to the tables of FROM when the rows are found, to those inside its subqueries when they are read.
 func (q *selection) lock() error {
+	if q.a.o.Unlocked {
+		return nil
+	}
 	if len(q.sel.LockingClause) > 0 {
 		q.lockNeeds()
 	}

@@ -105,6 +105,7 @@ func (q *selection) named(n *pg.Node, clause string, in place) (int, error) {
 			found = i
 		}
 	}
+	q.a.trace.output(ref.Location, found)
 	return found, nil
 }
 

@@ -1,6 +1,9 @@
 package bind
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -49,13 +52,31 @@ const maxViews = 100
 // maxExpanded bounds the views that one statement reads: views that name others twice double them at each level.
 const maxExpanded = 4000
 
-// unfilled reports whether a materialized view is read by the transaction that makes or replaces it: its query stands in for it.
+// unfilled reports whether a materialized view is read by running its query, because the transaction has created, replaced or refreshed it.
 func (a *analyzer) unfilled(r *catalog.Relation) bool {
-	if r.Kind != catalog.MaterializedView || a.o.Before == nil || a.stars != nil {
+	switch {
+	case r.Kind != catalog.MaterializedView || a.defining:
+		return false
+	case slices.Contains(a.o.Refreshed, r.ID):
+		return true
+	case a.o.Before == nil:
 		return false
 	}
 	before, ok := a.o.Before.ByID(r.ID)
-	return !ok || before.Query != r.Query
+	return !ok || !before.SameRows(r)
+}
+
+// inItsZone fails if running the query of a materialized view in this session could give other rows than the view has.
+func (a *analyzer) inItsZone(view *catalog.Relation, query plan.Node) error {
+	l, zone := a.o.Literals, cmp.Or(view.TimeZone, "UTC")
+	if l == nil {
+		return nil
+	}
+	if l.Used = true; ZoneOfView(l.Session.Location) == view.TimeZone || !plan.ReadsZone(query) {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "materialized view %q is computed in time zone %q, and this transaction has changed it", view.Name, zone).
+		WithHint("Commit first, or SET LOCAL TIME ZONE to that zone.")
 }
 
 // expandView checks a view's query and gives it the view's column names.
@@ -70,7 +91,7 @@ func (a *analyzer) expandView(r *catalog.Relation) (plan.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	inner.expanded, inner.demands = a.expanded, a.demands
+	inner.expanded, inner.demands, inner.defining = a.expanded, a.demands, a.defining
 	if err := inner.inTheNameOf(r); err != nil {
 		return nil, err
 	}
@@ -79,6 +100,9 @@ func (a *analyzer) expandView(r *catalog.Relation) (plan.Node, error) {
 		return nil, inView(r, err)
 	}
 	if r.Kind == catalog.MaterializedView {
+		if err := a.inItsZone(r, n); err != nil {
+			return nil, err
+		}
 		n = optimize.WithPartials(n)
 	}
 	return a.named(n, r)

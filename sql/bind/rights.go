@@ -150,8 +150,8 @@ func (a *analyzer) follows(v *catalog.Relation) error {
 				WithHint("Give the view to a role that sees them all, or drop it.")
 		}
 		for _, u := range uses {
-			if u.relation == id {
-				n.reads(u.column)
+			if u.of(r) {
+				n.reads(u.place())
 			}
 		}
 		*a.demands = append(*a.demands, n)

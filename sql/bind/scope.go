@@ -6,7 +6,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -148,9 +147,7 @@ func (a *analyzer) reference(c *itemColumn, depth int, loc int32) expr.Expr {
 // noteUse notes that the statement reads a column, which takes a privilege, and the place at which a view's query names it.
 func (a *analyzer) noteUse(c *itemColumn, at int32) {
 	c.need.reads(int(c.Attribute) - 1)
-	if a.uses != nil && c.own {
-		*a.uses = append(*a.uses, use{delta.RelationID(c.Relation), int(c.Attribute) - 1, at})
-	}
+	a.trace.use(c, at)
 }
 
 // locate notes where a column stands.

@@ -106,11 +106,10 @@ func (a *analyzer) star(s *scope, rt *pg.ResTarget, in place) (out []target, ok 
 				out = a.starItem(out, it, 0, ref.Location)
 			}
 		}
-		a.noteStar(s, s.items, ref.Location)
 		if len(s.items) == 0 {
 			return nil, true, errs.SQL(codes.Syntax, "SELECT * with no tables specified is not valid").At(a.pos(ref.Location))
 		}
-		a.noteStar(s, s.items, ref.Location)
+		a.trace.star(s, s.items, ref.Location)
 		return out, true, nil
 	}
 	names := make([]string, len(ref.Fields)-1)
@@ -131,10 +130,7 @@ func (a *analyzer) star(s *scope, rt *pg.ResTarget, in place) (out []target, ok 
 	if it == nil {
 		return nil, true, a.missingItem(s, schema, name, ref.Location)
 	}
-	listed := *it
-	listed.hidden = false
-	a.noteStar(s, []*item{&listed}, ref.Location)
-	a.noteStar(s, []*item{{alias: it.alias, columns: it.columns}}, ref.Location)
+	a.trace.star(s, []*item{{alias: it.alias, columns: it.columns}}, ref.Location)
 	return a.starItem(nil, it, depth, ref.Location), true, nil
 }
 

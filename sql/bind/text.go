@@ -25,6 +25,7 @@ func AnalyzeExpr(text string, rel *catalog.Relation) (expr.Expr, error) {
 		})
 	}
 	return analyzeText(text, rel.Enums, relationScope(rel, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+		a.o.Literals = defaultLiterals()
 		return a.condition(s, n, inCheck, "argument of CHECK")
 	})
 }
@@ -122,6 +123,7 @@ func Generated(r *catalog.Relation, column int) (expr.Expr, error) {
 // StoredIndexExpr checks an index expression that the catalog keeps as text.
 func StoredIndexExpr(text string, r *catalog.Relation) (expr.Expr, error) {
 	return analyzeText(text, r.Enums, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+		a.o.Literals = defaultLiterals()
 		return a.indexExpr(s, n, inIndex)
 	})
 }

@@ -21,7 +21,7 @@ func (a *analyzer) typeName(t *pg.TypeName) (row.Type, error) {
 		}
 	}
 	if u := a.userType(parse.Names(t.Names)); u != nil && !t.Setof && !t.PctType {
-		a.noteType(typeUse{at: t.Location, named: u})
+		a.trace.userType(typeUse{at: t.Location, named: u})
 		typ, err := typeOfUser(u, t)
 		return typ, a.at(t.Location, err)
 	}

@@ -3,30 +3,13 @@ package bind
 import (
 	"slices"
 	"strconv"
-	"strings"
-
-	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
-
-// typeUse is a place in a stored text that spells a user's type: its name, or a literal of an enum.
-type typeUse struct {
-	at      int32
-	named   *catalog.UserType
-	literal *expr.Const
-}
-
-func (a *analyzer) noteType(u typeUse) {
-	if a.typeUses != nil {
-		*a.typeUses = append(*a.typeUses, u)
-	}
-}
 
 // TypeChange rewrites stored texts for a new version of a type, which may have another name or other names for its labels.
 type TypeChange struct {
@@ -42,72 +25,40 @@ type Respelled struct {
 	LabelsAsText bool
 }
 
-func (c TypeChange) options() Options {
-	return Options{Catalog: c.Catalog, SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root(), Stored: true}
-}
-
-// Query rewrites the query of a view.
-func (c TypeChange) Query(view *catalog.Relation) (Respelled, error) {
-	a, sel, err := (&analyzer{o: c.options()}).viewAnalyzer(view)
+// Respell rewrites a text.
+func (c TypeChange) Respell(text Text) (out Respelled, err error) {
+	b, err := text.Bind(c.Catalog)
 	if err != nil {
-		return Respelled{}, err
+		return out, err
 	}
-	a.typeUses = &[]typeUse{}
-	q, err := a.query(sel, nil, nil)
-	if err != nil {
-		return Respelled{}, err
+	if b.query != nil {
+		out.LabelsAsText = c.queryReadsLabels(b.query)
+	} else {
+		plan.WalkExpr(b.value, 0, func(e expr.Expr, _ int) { out.LabelsAsText = out.LabelsAsText || c.readsLabels(e) })
 	}
-	text, err := c.respell(view.Query, *a.typeUses)
-	return Respelled{text, c.queryReadsLabels(q)}, err
-}
-
-// Expression rewrites an expression over a relation's columns. into is the column that takes its value, or nil.
-func (c TypeChange) Expression(text string, over *catalog.Relation, into *catalog.Column) (Respelled, error) {
-	var uses []typeUse
-	e, err := analyzeText(text, over.Enums, relationScope(over, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
-		a.o, a.typeUses = c.options(), &uses
-		a.o.SearchPath = append(a.o.SearchPath, over.Schema)
-		e, err := a.expression(s, n, inPolicy) // which allows the most
-		if err != nil || into == nil {
-			return e, err
+	out.Text, err = b.edited(func(t *textEdits) {
+		for _, u := range b.a.trace.types {
+			c.respell(t, u)
 		}
-		return a.assign(e, into, parse.Location(n))
 	})
-	if err != nil {
-		return Respelled{}, err
-	}
-	var out Respelled
-	plan.WalkExpr(e, 0, func(e expr.Expr, _ int) { out.LabelsAsText = out.LabelsAsText || c.readsLabels(e) })
-	text, err = c.respell(storedPrefix+text, uses)
-	out.Text = strings.TrimPrefix(text, storedPrefix)
 	return out, err
 }
 
-func (c TypeChange) respell(text string, uses []typeUse) (string, error) {
-	t, err := newTextEdits(text)
-	if err != nil {
-		return "", err
-	}
-	for _, u := range uses {
-		first, last := t.dotted(u.at)
-		switch {
-		case first == nil:
-		case u.literal != nil && u.literal.Typ.EnumOID() == c.New.OID():
-			next := row.NewEnum(row.Enum{OID: c.New.OID(), Labels: c.New.Labels}).Type()
-			if row.IsArray(u.literal.Typ.OID) {
-				next = next.Array()
-			}
-			v, quoted := u.literal.Value, first.Token == pg.Token_SCONST || first.Token == pg.Token_USCONST
-			if label := v.Text(next); quoted && label != v.Text(u.literal.Typ) {
-				t.replace(first.Start, first.End, "'"+strings.ReplaceAll(label, "'", "''")+"'")
-			}
-		case u.named != nil && u.named.ID == c.New.ID && (u.named.Name != c.New.Name || u.named.Schema != c.New.Schema):
-			if unquoted(text[first.Start:last.End]) != strconv.FormatUint(uint64(c.New.ID), 10) {
-				t.replace(first.Start, last.End, parse.QuoteName(c.New.Schema)+"."+parse.QuoteName(c.New.Name))
-			}
+func (c TypeChange) respell(t *textEdits, u typeUse) {
+	switch {
+	case u.literal != nil && u.literal.Typ.EnumOID() == c.New.OID():
+		next := row.NewEnum(row.Enum{OID: c.New.OID(), Labels: c.New.Labels}).Type()
+		if row.IsArray(u.literal.Typ.OID) {
+			next = next.Array()
+		}
+		if label := u.literal.Value.Text(next); label != u.literal.Value.Text(u.literal.Typ) {
+			t.literal(u.at, label)
+		}
+	case u.named != nil && u.named.ID == c.New.ID && (u.named.Name != c.New.Name || u.named.Schema != c.New.Schema):
+		if first, _ := t.dotted(u.at); first != nil && t.src[first.Start:first.End] != `"`+strconv.FormatUint(uint64(c.New.ID), 10)+`"` {
+			t.name(u.at, parse.QuoteName(c.New.Schema)+"."+parse.QuoteName(c.New.Name))
 		}
 	}
-	return t.text(), nil
 }
 
 func (c TypeChange) has(e expr.Expr) bool { return e != nil && e.Type().EnumOID() == c.New.OID() }

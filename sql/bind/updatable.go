@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -39,20 +38,15 @@ func (a *analyzer) throughView(v *catalog.Relation) (*viewTarget, notUpdatable, 
 	if a.nesting >= maxViews {
 		return nil, "", errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", v.Name)
 	}
-	sts, err := parse.Parse(v.Query)
-	if err != nil || len(sts) != 1 || sts[0].Tree.GetSelectStmt() == nil {
-		return nil, "", errs.SQL(codes.Internal, "view %q has no valid query: %v", v.Name, err)
+	inner, sel, err := a.viewAnalyzer(v)
+	if err != nil {
+		return nil, "", err
 	}
-	inner := newAnalyzer(sts[0], a.o)
-	if !slices.Contains(a.o.SearchPath, v.Schema) {
-		inner.o.SearchPath = append(slices.Clip(a.o.SearchPath), v.Schema)
-	}
-	inner.view, inner.nesting = v, a.nesting+1
 	inner.demands, inner.writing = a.demands, a.writing
 	if err := inner.inTheNameOf(v); err != nil {
 		return nil, "", err
 	}
-	return inner.throughQuery(v, sts[0].Tree.GetSelectStmt())
+	return inner.throughQuery(v, sel)
 }
 
 // throughQuery is throughView of a view that may not be there yet.

@@ -1,8 +1,8 @@
 package bind
 
 import (
+	"maps"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -11,55 +11,79 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 )
 
-// queryText is the text of the query of CREATE VIEW or MATERIALIZED VIEW as it means the same under any search path and
-// after columns were added to what it reads: relations have their schema, and * is written out. With it come the ids of
-// the relations that it names.
-func (a *analyzer) queryText(query *pg.Node) (string, []delta.RelationID, error) {
+// queryText returns the query of CREATE VIEW or CREATE MATERIALIZED VIEW in its canonical form.
+func (a *analyzer) queryText(query *pg.Node) (string, error) {
 	from, to, err := a.queryBounds()
 	if err != nil {
-		return "", nil, err
+		return "", err
 	}
-	w := &nameWalker{a: a}
-	w.walk(query.ProtoReflect(), nil)
-	scan, err := pg.Scan(a.st.Source[:to])
+	t, err := newTextEdits(a.st.Source[:to])
 	if err != nil {
-		return "", nil, errs.SQL(codes.Syntax, "%v", err)
+		return "", err
 	}
-	for loc, columns := range a.stars {
-		if loc >= 0 {
-			w.edits = append(w.edits, edit{int(loc), a.starEnd(int(loc)), columns})
-			continue
-		}
-		i := sort.Search(len(scan.Tokens), func(i int) bool { return scan.Tokens[i].Start >= -loc }) - 1
-		for i > 0 && scan.Tokens[i].Token != pg.Token_TABLE {
-			i--
-		}
-		w.edits = append(w.edits, edit{int(scan.Tokens[i].Start), int(scan.Tokens[i].End), "SELECT " + columns + " FROM"})
-	}
-	sort.Slice(w.edits, func(i, j int) bool { return w.edits[i].from < w.edits[j].from })
-	src := a.st.Source
-	var b strings.Builder
-	at := from
-	for _, e := range w.edits {
-		if e.from < at || e.to > to {
-			continue // part of a view's query inside, whose places are those of another text
-		}
-		b.WriteString(src[at:e.from])
-		b.WriteString(e.text)
-		at = e.to
-	}
-	b.WriteString(src[at:to])
-	return strings.TrimSpace(b.String()), w.ids, nil
+	a.canonicalEdits(t, query)
+	return strings.TrimSpace(t.text(from, to)), nil
 }
 
-// edit replaces a part of the statement's text.
-type edit struct {
-	from, to int
-	text     string
+// canonicalEdits make a traced text independent of the session and of columns that are added later: relations and types get their
+// schemas, each * is written out, and literals get a spelling with one meaning.
+func (a *analyzer) canonicalEdits(t *textEdits, tree *pg.Node) {
+	w := &nameWalker{a: a}
+	w.walk(tree.ProtoReflect(), nil)
+	t.edits = append(t.edits, w.edits...)
+	for at, text := range a.spelled {
+		t.literal(at, text)
+	}
+	for at, r := range a.trace.literals {
+		t.literal(at, fullName(r))
+	}
+	for at, columns := range a.trace.stars {
+		if at >= 0 {
+			t.name(at, columns)
+			continue
+		}
+		i, _ := t.index(-at)
+		for i > 0 && t.tokens[i].Token != pg.Token_TABLE {
+			i--
+		}
+		t.replace(t.tokens[i].Start, t.tokens[i].End, "SELECT "+columns+" FROM")
+	}
+}
+
+// Canonical returns the canonical form of a text. Earlier releases stored other forms.
+func (b *Bound) Canonical() (string, error) {
+	return b.edited(func(t *textEdits) { b.a.canonicalEdits(t, b.a.st.Tree) })
+}
+
+func (b *Bound) canonical() (*Bound, error) {
+	sql, err := b.Canonical()
+	if err != nil || sql == *b.text.SQL {
+		return b, err
+	}
+	return b.text.with(sql, b.text.Of).Bind(b.a.o.Catalog)
+}
+
+// qualifiedQuery returns a view's query with every column qualified, or as it is if that would change its meaning.
+func qualifiedQuery(b *Bound) string {
+	view := b.text.Of
+	sql, err := b.edited(func(t *textEdits) { Change{Old: view, New: view}.respell(b, t, qualified) })
+	if err != nil || b.MeansThe(b.text.with(sql, view), b.a.o.Catalog) != nil {
+		return *b.text.SQL
+	}
+	return sql
+}
+
+// dependencies returns the relations that a traced tree names.
+func (a *analyzer) dependencies(tree *pg.Node) []delta.RelationID {
+	w := &nameWalker{a: a}
+	w.walk(tree.ProtoReflect(), nil)
+	for _, at := range slices.Sorted(maps.Keys(a.trace.literals)) {
+		w.ids = appendID(w.ids, a.trace.literals[at].ID)
+	}
+	return w.ids
 }
 
 // nameWalker finds the relations that a parse tree names and WITH names do not hide.
@@ -149,7 +173,7 @@ func (w *nameWalker) name(rv *pg.RangeVar, hidden []string) {
 		return
 	}
 	if rv.Schemaname == "" {
-		w.edits = append(w.edits, edit{int(rv.Location), int(rv.Location), parse.QuoteName(r.Schema) + "."})
+		w.edits = append(w.edits, edit{rv.Location, rv.Location, parse.QuoteName(r.Schema) + "."})
 	}
 }
 
@@ -163,7 +187,7 @@ func (w *nameWalker) typeName(t *pg.TypeName) {
 	case w.write:
 		t.Names = append([]*pg.Node{pg.MakeStrNode(u.Schema)}, t.Names...)
 	default:
-		w.edits = append(w.edits, edit{int(t.Location), int(t.Location), parse.QuoteName(u.Schema) + "."})
+		w.edits = append(w.edits, edit{t.Location, t.Location, parse.QuoteName(u.Schema) + "."})
 	}
 }
 
@@ -253,55 +277,4 @@ func (a *analyzer) outerTokens() ([]outerToken, error) {
 		}
 	}
 	return out, nil
-}
-
-// starEnd is the end of * or t.* that starts at a place in the source.
-func (a *analyzer) starEnd(from int) int {
-	for i := from; i < len(a.st.Source); i++ {
-		switch a.st.Source[i] {
-		case '*':
-			return i + 1
-		case '"': // a quoted name may hold a star
-			if n := strings.IndexByte(a.st.Source[i+1:], '"'); n >= 0 {
-				i += n + 1
-			}
-		}
-	}
-	return from
-}
-
-// noteStar notes what the * at a place stands for: the columns of some items.
-func (a *analyzer) noteStar(s *scope, items []*item, loc int32) {
-	if a.stars == nil {
-		return
-	}
-	var list []string
-	for _, it := range items {
-		for i := range it.columns {
-			if !it.hidden && !it.columns[i].unlisted {
-				list = append(list, starName(s, it, &it.columns[i]))
-			}
-		}
-	}
-	if loc < 0 { // TABLE name has no * in its text: it is noted by the negated place of its name
-		loc = -a.lastName
-	}
-	a.stars[loc] = strings.Join(list, ", ")
-}
-
-// starName is how a column of an item is said: by the alias of the item, or of the side of a join that it comes from.
-func starName(s *scope, it *item, c *itemColumn) string {
-	if it.alias != "" {
-		return parse.QuoteName(it.alias) + "." + parse.QuoteName(c.Name)
-	}
-	own, ok := c.expr.(*expr.Column)
-	for i := 0; ok && i < len(s.items); i++ {
-		side := s.items[i]
-		for j := range side.columns {
-			if x, plain := side.columns[j].expr.(*expr.Column); plain && x.Index == own.Index && side.alias != "" {
-				return parse.QuoteName(side.alias) + "." + parse.QuoteName(side.columns[j].Name)
-			}
-		}
-	}
-	return parse.QuoteName(c.Name)
 }

@@ -78,7 +78,7 @@ func chooseAccess(rel *catalog.Relation, cond expr.Expr) *access {
 	}
 	consider(nil, rel.Key, true)
 	for x := range rel.HeapIndexes() {
-		if x.Where == 0 || plan.Implies(conjuncts, plan.ProgramOf(rel).Exprs[-1-x.Where]) {
+		if p := plan.ProgramOf(rel); p.Serves(x) && (x.Where == 0 || plan.Implies(conjuncts, p.Exprs[-1-x.Where])) {
 			consider(x, x.Columns, x.Unique)
 		}
 	}

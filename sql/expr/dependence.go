@@ -91,13 +91,15 @@ func (f *Func) NeedsSession() bool {
 	if f.Queries || featureFunctions[f.Name] == "zk" && f.Volat != Immutable {
 		return true
 	}
-	return f.Volat != Immutable && !slices.Contains(sessionless, f.Name) && (slices.Contains(sessionNames, f.Name) ||
+	return f.OID != 0 && f.Volat != Immutable && !slices.Contains(sessionless, f.Name) && (slices.Contains(sessionNames, f.Name) ||
 		slices.ContainsFunc(sessionPrefixes, func(p string) bool { return strings.HasPrefix(f.Name, p) }))
 }
 
 // CastNeedsSession reports whether a cast looks up the name of a relation, schema or role.
 func CastNeedsSession(c *Cast) bool {
-	named := func(t row.Type) bool { return t.OID == row.RegClass || t.OID == row.RegNamespace || t.OID == row.RegRole }
+	named := func(t row.Type) bool {
+		return t.OID == row.RegClass || t.OID == row.RegNamespace || t.OID == row.RegRole
+	}
 	from := c.Arg.Type()
 	return named(c.To) && (isString(from.OID) || from.OID == row.Unknown) || named(from) && isString(c.To.OID)
 }

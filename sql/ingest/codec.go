@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/schema"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -21,6 +22,8 @@ import (
 type Check struct {
 	Name  string
 	Holds func(row.Row) (bool, error)
+	// InSession is Holds by the settings of a session; nil if they make no difference.
+	InSession func(*expr.Ctx, row.Row) (bool, error)
 	// Domain checks are those of a column's type: they come before all others and say themselves what is wrong.
 	Domain bool
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -85,15 +86,15 @@ func viewDefinition(d *describer, args []row.Value) (row.Value, error) {
 	if r == nil {
 		return row.Null, nil
 	}
-	return some(definition(r)), nil
+	return some(d.definition(r)), nil
 }
 
 // definition is a view's query as its owner wrote it, in the form of pg_get_viewdef; "" for what is no view.
-func definition(r *catalog.Relation) string {
+func (d *describer) definition(r *catalog.Relation) string {
 	if r.Query == "" {
 		return ""
 	}
-	return " " + strings.TrimRight(strings.TrimSpace(r.Query), "; \n\t") + ";"
+	return " " + strings.TrimRight(strings.TrimSpace(bind.PrintedQuery(r, d.snapshot)), "; \n\t") + ";"
 }
 
 func indexDefinition(d *describer, args []row.Value) (row.Value, error) {

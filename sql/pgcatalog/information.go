@@ -56,7 +56,7 @@ func isViews(c *scan) {
 				option = upper(o)
 			}
 			c.add(fields{"table_catalog": c.here(), "table_schema": text(schemaOf(r)), "table_name": text(r.Name),
-				"view_definition": some(definition(r)), "check_option": text(option), "is_updatable": updatable, "is_insertable_into": updatable,
+				"view_definition": some(c.describer().definition(r)), "check_option": text(option), "is_updatable": updatable, "is_insertable_into": updatable,
 				"is_trigger_updatable": no, "is_trigger_deletable": no, "is_trigger_insertable_into": no})
 		}
 	}

@@ -19,7 +19,7 @@ func pgTables(c *scan) {
 func pgViews(c *scan) {
 	for _, r := range c.over {
 		if relkind(r) == 'v' {
-			c.add(fields{"schemaname": text(schemaOf(r)), "viewname": text(r.Name), "viewowner": c.ownerName(r.OwnerID()), "definition": text(definition(r))})
+			c.add(fields{"schemaname": text(schemaOf(r)), "viewname": text(r.Name), "viewowner": c.ownerName(r.OwnerID()), "definition": text(c.describer().definition(r))})
 		}
 	}
 }
@@ -28,7 +28,7 @@ func pgMatviews(c *scan) {
 	for _, r := range c.users() {
 		if relkind(r) == 'm' {
 			c.add(fields{"schemaname": text(schemaOf(r)), "matviewname": text(r.Name), "matviewowner": c.ownerName(r.OwnerID()),
-				"hasindexes": boolean(len(indexesOf(r)) > 0), "ispopulated": boolean(true), "definition": text(definition(r))})
+				"hasindexes": boolean(len(indexesOf(r)) > 0), "ispopulated": boolean(true), "definition": text(c.describer().definition(r))})
 		}
 	}
 }

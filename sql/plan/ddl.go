@@ -80,6 +80,7 @@ type Dependent struct {
 	// Relation is the view, or the table whose constraint Constraint is; nil of a default, which goes with its sequence.
 	Relation   *catalog.Relation
 	Constraint string
+	Policy     string // likewise
 	On         string // what it depends on: "table t"
 }
 
@@ -111,9 +112,8 @@ type Alter struct {
 	Sequences        []NewSequence
 	AlteredSequences []*AlterSequence
 	Unowned          []delta.RelationID
-	// Along is what CASCADE drops; Readers are the views that name what was renamed, as they are to be.
+	// Along is what CASCADE drops.
 	Along   []Dependent
-	Readers []*catalog.Relation
 	Notices []string
 }
 

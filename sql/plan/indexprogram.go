@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"slices"
+
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -10,12 +12,21 @@ import (
 type IndexProgram struct {
 	Exprs []expr.Expr
 	eval  []expr.Evaluator
+	// local is set for an expression that a session may compute differently, because of its settings.
+	local []bool
+}
+
+// Serves reports whether a query may use an index of the relation. Entries are computed with the default settings, whatever the query's are.
+func (p *IndexProgram) Serves(x *catalog.Index) bool {
+	local := func(place int) bool { return place < 0 && p.local[-1-place] }
+	return !local(x.Where) && !slices.ContainsFunc(x.Columns, local)
 }
 
 // NewIndexProgram compiles the checked expressions of a relation's indexes.
 func NewIndexProgram(exprs []expr.Expr) (*IndexProgram, error) {
 	p := &IndexProgram{Exprs: exprs, eval: make([]expr.Evaluator, len(exprs))}
 	for i, e := range exprs {
+		p.local = append(p.local, expr.ReadsSettings(e))
 		var err error
 		if p.eval[i], err = expr.Compile(e); err != nil {
 			return nil, err

@@ -76,9 +76,10 @@ func (s *Changer) checkRows(ctx context.Context, rel *catalog.Relation, which []
 	if err != nil {
 		return err
 	}
+	st := s.session.Writes()
 	return s.eachRow(ctx, rel, func(r row.Row) error {
 		for _, i := range which {
-			ok, err := checks[i].Holds(r)
+			ok, err := st.Holds(checks[i], r)
 			if err != nil {
 				return err
 			}

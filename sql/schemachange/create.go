@@ -41,7 +41,7 @@ func (s *Changer) CreateRelation(ctx context.Context, c *plan.CreateRelation) (r
 		s.notice(codes.DuplicateRelation, "relation %q already exists, skipping", rel.Name)
 		return old, false, nil
 	case exists && c.Replace && old.Kind == rel.Kind:
-		if err := d.replace(ctx, old, rel); err != nil {
+		if err := d.replaceView(ctx, old, rel); err != nil {
 			return nil, false, err
 		}
 	case exists && old.Kind != catalog.Raw:

@@ -46,13 +46,14 @@ func (d *definer) alterDomain(ctx context.Context, u *catalog.UserType, check bo
 // checkDomain looks whether a column's values keep the rules of its domain.
 func (d *definer) checkDomain(ctx context.Context, rel *catalog.Relation, i int) error {
 	c := &rel.Columns[i]
-	holds, err := bind.DomainCheck(c.Domain, c.Type, d.s.snapshot().Enums())
+	holds, _, err := bind.DomainCheck(c.Domain, c.Type, d.s.snapshot().Enums())
 	if err != nil {
 		return err
 	}
 	d.s.session.Tx().Checks(rel.ID, d.seen)
+	ectx := d.s.session.Expression()
 	return d.s.eachRow(ctx, rel, func(r row.Row) error {
-		err := holds(r[i])
+		err := holds(ectx, r[i])
 		if e, ok := err.(*errs.Error); ok && e.State == codes.NotNullViolation {
 			return errs.SQL(codes.NotNullViolation, "column %q of table %q contains null values", c.Name, rel.Name)
 		} else if ok && e.State == codes.CheckViolation {

@@ -74,7 +74,7 @@ func (d *definer) dropAlong(ctx context.Context, list []plan.Dependent) error {
 		if one.Relation == nil {
 			continue
 		}
-		if one.Constraint == "" {
+		if one.Constraint == "" && one.Policy == "" {
 			if err := d.dropRelation(ctx, one.Relation); err != nil {
 				return err
 			}
@@ -86,6 +86,7 @@ func (d *definer) dropAlong(ctx context.Context, list []plan.Dependent) error {
 		}
 		next := clone(rel)
 		next.ForeignKeys = slices.DeleteFunc(next.ForeignKeys, func(k catalog.ForeignKey) bool { return k.Name == one.Constraint })
+		next.Policies = slices.DeleteFunc(slices.Clone(rel.Policies), func(p catalog.Policy) bool { return p.Name == one.Policy })
 		if err := d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: d.s.topicOf(rel)}); err != nil {
 			return err
 		}

@@ -54,6 +54,9 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	if err := d.alterSequences(ctx, st, next); err != nil {
 		return err
 	}
+	if err := d.follow(old, next); err != nil {
+		return err
+	}
 	if hasRecords(old) && formatOf(old) != formatOf(next) {
 		if err := d.redeclare(ctx, old, next); err != nil {
 			return err
@@ -80,11 +83,6 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	if err := d.dropUnowned(ctx, st); err != nil {
 		return err
 	}
-	for _, v := range st.Readers {
-		if err := d.add(&catalog.Record{ID: v.ID, Relation: clone(v)}); err != nil {
-			return err
-		}
-	}
 	return d.moveRejected(old, next)
 }
 
@@ -99,6 +97,9 @@ func (d *definer) moveRejected(old, next *catalog.Relation) error {
 	}
 	moved := clone(r)
 	moved.Schema, moved.Name, moved.Of = next.Schema, next.Name+catalog.RejectedSuffix, next.ID
+	if err := d.follow(r, moved); err != nil {
+		return err
+	}
 	return d.add(&catalog.Record{ID: r.ID, Relation: moved})
 }
 

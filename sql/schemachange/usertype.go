@@ -3,6 +3,7 @@ package schemachange
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -82,11 +84,82 @@ func (d *definer) dropTypes(ctx context.Context, types []*catalog.UserType, casc
 				return err
 			}
 		}
+		if err := d.dropTextsOf(ctx, t, cascade); err != nil {
+			return err
+		}
 		if err := d.add(&catalog.Record{ID: t.ID, Type: t, Dropped: true}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// dropTextsOf drops the views, defaults, constraints, indexes and policies that name a type.
+func (d *definer) dropTextsOf(ctx context.Context, t *catalog.UserType, cascade bool) error {
+	for what, drop := d.typeUser(t); what != ""; what, drop = d.typeUser(t) {
+		if !cascade {
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop type %s because other objects depend on it", t.Name).
+				WithDetail("%s depends on type %s", what, t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+		}
+		d.s.notice(codes.SuccessfulCompletion, "drop cascades to %s", what)
+		if err := d.s.session.Run(ctx, drop); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// typeUser finds an object whose stored text names a type, and the statement that drops it; "" if there is none.
+func (d *definer) typeUser(u *catalog.UserType) (what, drop string) {
+	snap := d.s.snapshot()
+	uses := func(t bind.Text) bool {
+		if t.Part == bind.DomainCheckPart || t.Part == bind.IndexPart && t.Name == "" {
+			return false
+		}
+		b, err := t.Bind(snap)
+		return err == nil && b.UsesType(u)
+	}
+	for _, domain := range snap.Types() {
+		if domain.Domain == nil || domain.ID == u.ID {
+			continue
+		}
+		_, texts := bind.DomainTexts(domain, snap.Enums())
+		name := sql.Quote(domain.Schema) + "." + sql.Quote(domain.Name)
+		if i := slices.IndexFunc(texts, uses); i >= 0 && texts[i].Part == bind.CheckPart {
+			return "constraint " + texts[i].Name, "ALTER DOMAIN " + name + " DROP CONSTRAINT " + sql.Quote(texts[i].Name)
+		} else if i >= 0 {
+			return "type " + domain.Name, "DROP DOMAIN " + name + " CASCADE"
+		}
+	}
+	for _, r := range snap.Relations() {
+		if r.Kind == catalog.System {
+			continue
+		}
+		_, texts := bind.Texts(r)
+		if i := slices.IndexFunc(texts, uses); i >= 0 {
+			return ownerOfText(texts[i])
+		}
+	}
+	return "", ""
+}
+
+// ownerOfText names the object that a stored text belongs to, and returns the statement that drops it.
+func ownerOfText(t bind.Text) (what, drop string) {
+	schema, part := sql.Quote(t.Of.Schema)+".", sql.Quote(t.Name)
+	relation, of := schema+sql.Quote(t.Of.Name), t.Of.Kind.Word()+" "+t.Of.Name
+	switch t.Part {
+	case bind.DefaultPart:
+		return "default value for column " + t.Name + " of " + of, "ALTER TABLE " + relation + " ALTER " + part + " DROP DEFAULT"
+	case bind.GeneratedPart:
+		return "column " + t.Name + " of " + of, "ALTER TABLE " + relation + " DROP COLUMN " + part + " CASCADE"
+	case bind.CheckPart:
+		return "constraint " + t.Name + " on " + of, "ALTER TABLE " + relation + " DROP CONSTRAINT " + part
+	case bind.IndexPart:
+		return "index " + t.Name, "DROP INDEX " + schema + part
+	case bind.PolicyPart:
+		return "policy " + t.Name + " on " + of, "DROP POLICY " + part + " ON " + relation
+	}
+	return of, "DROP " + t.Of.Kind.Word() + " " + relation + " CASCADE"
 }
 
 // dropDomainsOf drops the domains that are made of a type.

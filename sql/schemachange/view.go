@@ -23,20 +23,9 @@ import (
 // CompileView compiles a materialized view's query against a catalog. The server follows it for everybody: who reads the view is asked for the right to
 // do so, and so is its owner for what the view reads (plan, liveView).
 func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
-	list, err := parse.Parse(rel.Query)
+	q, err := viewQuery(rel, snap)
 	if err != nil {
 		return nil, err
-	}
-	if len(list) != 1 {
-		return nil, errs.New(errs.Corrupt, "the query of view %q is %d statements", rel.Name, len(list))
-	}
-	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root(), Stored: true})
-	if err != nil {
-		return nil, err
-	}
-	sel, ok := st.(*plan.Select)
-	if !ok {
-		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
 	}
 	o := ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final, Generation: rel.Generation}
 	if rel.TimeZone != "" {
@@ -44,7 +33,33 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 			return nil, err
 		}
 	}
-	return compileCircuit(context.Background(), optimize.WithPartials(sel.Query), o)
+	return compileCircuit(context.Background(), optimize.WithPartials(q), o)
+}
+
+// RunsIn reports whether a session in a time zone can run the query of a materialized view to get the view's rows.
+func RunsIn(rel *catalog.Relation, snap *catalog.Snapshot, zone *time.Location) bool {
+	q, err := viewQuery(rel, snap)
+	return err == nil && (bind.ZoneOfView(zone) == rel.TimeZone || !plan.ReadsZone(q))
+}
+
+// viewQuery binds the query of a materialized view.
+func viewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error) {
+	list, err := parse.Parse(rel.Query)
+	if err != nil {
+		return nil, err
+	}
+	if len(list) != 1 {
+		return nil, errs.New(errs.Corrupt, "the query of view %q is %d statements", rel.Name, len(list))
+	}
+	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root(), Stored: true, Unlocked: true})
+	if err != nil {
+		return nil, err
+	}
+	sel, ok := st.(*plan.Select)
+	if !ok {
+		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
+	}
+	return sel.Query, nil
 }
 
 // maxCompileTime bounds compiling one view. The compiler's bounds on size are normally reached long before.

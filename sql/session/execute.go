@@ -79,6 +79,7 @@ func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value)
 		return nil, err
 	}
 	s.startStatement(p.plan)
+	s.noteOldViews(p)
 	return s.newFrame().run(ctx, p, args)
 }
 
@@ -174,9 +175,7 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	case *plan.CloseCursor:
 		return s.done(p, s.closeCursor(st))
 	case *plan.Refresh:
-		// A view follows by itself: refreshed means that it has seen everything acknowledged until now.
-		s.reader.Saw(s.db.o.Log.End())
-		return s.done(p, s.reader.AwaitViews(ctx))
+		return s.done(p, s.refresh(ctx, st.View))
 	case *plan.Lock:
 		return s.done(p, s.lockTables(ctx, st))
 	case *plan.SetConstraints:

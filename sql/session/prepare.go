@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -32,6 +33,12 @@ type prepared struct {
 	path      string
 	who       *auth.Who // who it was planned for
 	strict    bool      // with row_security = off
+	// literals are the settings by which it has read literals; "": it has read none by them.
+	literals string
+	// until is the start of the one transaction that the plan holds for, in which it was made with so many refreshed views; zero: any.
+	until     time.Time
+	refreshed int
+	views     func() []*catalog.Relation // see viewsIn
 
 	once struct {
 		sync.Mutex
@@ -50,7 +57,12 @@ func (p *prepared) EndsBlock() bool          { return p.statement.EndsBlock() }
 // stale reports whether the plan was made for another catalog than the session's next statement sees.
 func (p *prepared) stale(s *Session) bool {
 	id := s.identify()
-	return p.catalog != id.catalog || p.path != id.pathText || p.who != id.planner() || p.strict != id.strict
+	return p.catalog != id.catalog || p.path != id.pathText || p.who != id.planner() || p.strict != id.strict || !p.suits(s)
+}
+
+// suits reports whether the plan has read literals and views as the session would now.
+func (p *prepared) suits(s *Session) bool {
+	return (p.literals == "" || p.literals == s.ready().literals) && p.refreshed == len(s.refreshed) && (p.until.IsZero() || p.until.Equal(s.txStart))
 }
 
 // Prepare checks and plans a statement.
@@ -77,10 +89,11 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 	id := s.identify()
 	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: id.planner(), strict: id.strict}
 	snap := id.catalog
-	if p := s.db.plans.get(key, snap); p != nil {
+	if p := s.db.plans.get(key, snap); p != nil && p.suits(s) {
 		return p, nil
 	}
-	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze}
+	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze,
+		Literals: &bind.Literals{Session: s.expression(nil)}, Refreshed: s.refreshed}
 	if s.changer.Catalog() != nil {
 		o.Before = s.db.o.Catalog.Current()
 	}
@@ -90,7 +103,14 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 	}
 	p := &prepared{statement: st, plan: checked, params: params, catalog: snap, path: id.pathText, who: key.who, strict: id.strict}
 	p.columns = s.resultColumns(checked)
-	if s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
+	p.refreshed, p.views = len(s.refreshed), sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
+	if o.Literals.Used {
+		p.literals = s.ready().literals
+	}
+	if o.Literals.Timed || p.refreshed > 0 {
+		p.until = o.Literals.Session.Now
+	}
+	if p.until.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
 		s.db.plans.put(key, p)
 	}
 	return p, nil

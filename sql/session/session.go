@@ -131,6 +131,8 @@ type readied struct {
 	route.Modes
 	// readOnly is default_transaction_read_only.
 	readOnly bool
+	// literals are the settings by which literals are read.
+	literals string
 }
 
 // ready returns them. They are computed again when a setting has changed.
@@ -142,6 +144,7 @@ func (s *Session) ready() *readied {
 		}
 		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"), Latest: s.settings.Value("miracledb.read") == "latest"}}
+		s.readied.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle")
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
 			s.readied.TempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
 		}

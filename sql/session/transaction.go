@@ -7,6 +7,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/settings"
@@ -24,6 +25,9 @@ type transaction struct {
 	level    string // the isolation level, as SHOW returns it
 	queried  bool   // a statement has taken a snapshot, so the modes are fixed
 	txStart  time.Time
+	// refreshed is bind.Options.Refreshed. toldOfOldViews is set after the notice of noteOldViews.
+	refreshed      []delta.RelationID
+	toldOfOldViews bool
 }
 
 // Group says that the statements up to the next Sync came as one text: see sql.Session.

@@ -26,22 +26,23 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if err != nil {
 			return nil, err
 		}
-		ectx := &expr.Ctx{}
-		cs[i] = ingest.Check{Name: check.Name, Holds: func(r row.Row) (bool, error) {
+		cs[i] = newCheck(check.Name, expr.ReadsSettings(e), func(ectx *expr.Ctx, r row.Row) (bool, error) {
 			v, err := f(ectx, r)
 			return v.IsNull() || v.Bool(), err // NULL passes a CHECK
-		}}
+		})
 	}
 	for i := range rel.Columns {
 		c := &rel.Columns[i]
 		if c.Domain == nil {
 			continue
 		}
-		holds, err := bind.DomainCheck(c.Domain, c.Type, rel.Enums)
+		holds, local, err := bind.DomainCheck(c.Domain, c.Type, rel.Enums)
 		if err != nil {
 			return nil, err
 		}
-		cs = append(cs, ingest.Check{Name: c.Domain.Name, Domain: true, Holds: func(r row.Row) (bool, error) { return true, holds(r[i]) }})
+		check := newCheck(c.Domain.Name, local, func(ectx *expr.Ctx, r row.Row) (bool, error) { return true, holds(ectx, r[i]) })
+		check.Domain = true
+		cs = append(cs, check)
 	}
 	if len(rel.Exprs) == 0 {
 		return cs, nil
@@ -57,6 +58,25 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		}})
 	}
 	return cs, nil
+}
+
+// newCheck makes a Check of a condition. local says that it depends on the settings of a session.
+func newCheck(name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
+	defaults := &expr.Ctx{}
+	c := ingest.Check{Name: name, Holds: func(r row.Row) (bool, error) { return holds(defaults, r) }}
+	if local {
+		c.InSession = holds
+	}
+	return c
+}
+
+// Holds evaluates a check by the settings of the transaction's session.
+func (t *Transaction) Holds(c ingest.Check, r row.Row) (bool, error) {
+	if c.InSession == nil {
+		return c.Holds(r)
+	}
+	session := t.o.Expr()
+	return c.InSession(&expr.Ctx{Location: session.Location, Dates: session.Dates, Style: session.Style}, r)
 }
 
 // Rules compiles what a relation's definition says of single rows.
@@ -122,7 +142,7 @@ func (t *Table) validate(r row.Row) error {
 	}
 	for _, check := range t.rules.Checks {
 		if check.Domain {
-			if _, err := check.Holds(r); err != nil {
+			if _, err := t.Holds(check, r); err != nil {
 				return err
 			}
 		}
@@ -139,7 +159,7 @@ func (t *Table) validate(r row.Row) error {
 		if check.Domain {
 			continue
 		}
-		ok, err := check.Holds(r)
+		ok, err := t.Holds(check, r)
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,37 @@ type history struct {
 	taken, vacated map[name]log.Position
 	// reshaped is when a relation last got other columns, a plain view another query, or an enum another name for a label.
 	reshaped map[delta.RelationID]log.Position
+	// widths are the numbers of columns that a view's relations had when its query was stored, for views that are not Canonical.
+	widths map[delta.RelationID]map[delta.RelationID]int
+}
+
+func (h *history) noteWidths(s *Snapshot, before, after *Relation) {
+	switch {
+	case after == nil || after.Canonical:
+		if before != nil {
+			delete(h.widths, before.ID)
+		}
+	case after.Query != "":
+		if h.widths == nil {
+			h.widths = map[delta.RelationID]map[delta.RelationID]int{}
+		}
+		widths := map[delta.RelationID]int{}
+		for i, id := range after.DependsOn {
+			if before != nil && before.Query == after.Query && i < len(before.DependsOn) { // a successor takes the same place
+				widths[id] = h.widths[after.ID][before.DependsOn[i]]
+			} else if in := s.byID.at(id); in != nil {
+				widths[id] = len(in.Columns)
+			}
+		}
+		h.widths[after.ID] = widths
+	}
+}
+
+// WidthFor returns how many columns a relation had when an earlier release stored the query of a view; 0: not known.
+func (c *Catalog) WidthFor(id delta.RelationID, view *Relation) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.history.widths[view.ID][id]
 }
 
 // note takes in the record of an object, which has made s out of old.
@@ -27,6 +58,7 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 		h.reshaped[id] = at
 	}
 	before, after := old.byID.at(id), s.byID.at(id)
+	h.noteWidths(s, before, after)
 	moved := before == nil || after == nil || before.key() != after.key() || before.Kind != after.Kind || !slices.Equal(before.Key, after.Key)
 	if moved && before != nil {
 		h.vacated[before.key()] = at

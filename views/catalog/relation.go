@@ -204,6 +204,8 @@ type Relation struct {
 	DependsOn []delta.RelationID `json:"depends_on,omitempty"`
 	// Respelled is the version whose Query had the same meaning before a type or a label in it was renamed; 0: none.
 	Respelled uint64 `json:"respelled,omitempty"`
+	// Canonical says that Query means the same under every search path. Earlier releases did not set it.
+	Canonical bool `json:"canonical,omitempty"`
 	// TimeZone is the zone in which a materialized view computes; "": UTC.
 	TimeZone string `json:"time_zone,omitempty"`
 	// Generation counts the changes of other definitions that gave the same Query other rows, such as a renamed label that it shows as text.

@@ -8,6 +8,7 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -331,6 +332,7 @@ func (x *alteration) dropConstraint(c *pg.AlterTableCmd) (bool, error) {
 		what := "constraint " + parse.QuoteName(c.Name) + " on " + x.a.Describe(x.out.Old)
 		d := &dependency{a: x.a}
 		d.foreignKeys(x.out.Old, "index "+parse.QuoteName(c.Name))
+		d.users(x.out.Old, what, func(b *bind.Bound) bool { return b.GroupsByKeyOf(x.out.Old) })
 		if err := x.along(d, what, c.Behavior); err != nil {
 			return false, err
 		}
@@ -345,7 +347,7 @@ func (x *alteration) dropConstraint(c *pg.AlterTableCmd) (bool, error) {
 }
 
 // fixedOptions are those that say what the topic holds: they stay as the table was created.
-var fixedOptions = []string{"append_only", "topic", "partitions", "event_time"}
+var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption}
 
 func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	list := c.Def.GetList().GetItems()

@@ -85,15 +85,9 @@ func (x *alteration) dropColumn(c *pg.AlterTableCmd) (bool, error) {
 	if slices.Contains(x.rel.Key, i) {
 		d.foreignKeys(x.out.Old, what)
 	}
-	if i < len(x.out.Old.Columns) {
-		readers, err := x.a.readersOf(x.out.Old, i)
-		if err != nil {
-			return false, err
-		}
-		for _, v := range readers {
-			d.view(v, what)
-		}
-	}
+	d.users(x.out.Old, what, func(b *bind.Bound) bool {
+		return b.Reads(x.out.Old, i) || slices.Contains(x.rel.Key, i) && b.GroupsByKeyOf(x.out.Old)
+	})
 	from, err := generatedFrom(x.rel, i)
 	if err != nil {
 		return false, err
@@ -109,9 +103,6 @@ func (x *alteration) dropColumn(c *pg.AlterTableCmd) (bool, error) {
 		}
 	}
 	if err := x.along(d, what, c.Behavior); err != nil {
-		return false, err
-	}
-	if err := policiesUse(x.rel, i); err != nil {
 		return false, err
 	}
 	if slices.Contains(x.rel.Key, i) {
@@ -134,6 +125,10 @@ func (x *alteration) along(d *dependency, what string, behavior pg.DropBehavior)
 		return d.restrict(what)
 	}
 	for _, one := range d.list {
+		if one.Policy != "" && one.Relation == x.out.Old {
+			x.rel.Policies = slices.DeleteFunc(slices.Clone(x.rel.Policies), func(p catalog.Policy) bool { return p.Name == one.Policy })
+			one.Relation = nil
+		}
 		if !slices.ContainsFunc(x.out.Along, func(o plan.Dependent) bool { return o.Text == one.Text }) {
 			x.out.Along = append(x.out.Along, one)
 		}
@@ -247,14 +242,20 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 	return x.compute(i, e)
 }
 
-// unreadType fails when a view names the column, whose own columns would change.
+// unreadType fails when a view or a policy reads the column.
 func (x *alteration) unreadType(i int) error {
-	readers, err := x.a.readersOf(x.out.Old, i)
-	if err != nil || len(readers) == 0 {
-		return err
+	d := &dependency{a: x.a}
+	d.users(x.out.Old, "", func(b *bind.Bound) bool { return b.Reads(x.out.Old, i) })
+	name := x.rel.Columns[i].Name
+	if at := slices.IndexFunc(d.list, func(one plan.Dependent) bool { return one.Policy == "" }); at >= 0 {
+		return errs.SQL(codes.FeatureNotSupported, "cannot alter type of a column used by a view or rule").
+			WithDetail("rule _RETURN on %s depends on column %q", d.list[at].Text, name)
 	}
-	return errs.SQL(codes.FeatureNotSupported, "cannot alter type of a column used by a view or rule").
-		WithDetail("rule _RETURN on %s depends on column %q", x.a.Describe(readers[0]), x.rel.Columns[i].Name)
+	if len(d.list) > 0 {
+		return errs.SQL(codes.FeatureNotSupported, "cannot alter type of a column used in a policy definition").
+			WithDetail("%s depends on column %q", d.list[0].Text, name)
+	}
+	return nil
 }
 
 // converted is the column's value in its new type, over the old row.

@@ -148,49 +148,13 @@ func (a *checker) policyTexts(r *catalog.Relation, p *catalog.Policy, using, che
 			return errs.SQL(codes.FeatureNotSupported, "set-returning functions are not allowed in policy expressions")
 		}
 		tree := proto.Clone(one.node).(*pg.Node)
+		a.Respell(tree)
 		if err := a.number(tree); err != nil {
 			return err
 		}
 		p.DependsOn = a.Qualify(tree, p.DependsOn)
 		if *one.text, err = parse.ExprText(tree); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// renamedPolicies changes a column's name in the texts of policies. Those with subqueries must be made anew.
-func renamedPolicies(r *catalog.Relation, column int, name string) error {
-	r.Policies = slices.Clone(r.Policies)
-	for i := range r.Policies {
-		p := &r.Policies[i]
-		for _, text := range []*string{&p.Using, &p.Check} {
-			if *text == "" {
-				continue
-			}
-			next, err := bind.RenamedExpr(*text, r, column, name)
-			if err != nil {
-				return errs.SQL(codes.FeatureNotSupported, "cannot rename column %q because policy %q has a subquery", r.Columns[column].Name, p.Name).
-					WithHint("Drop the policy, and create it again afterwards.")
-			}
-			*text = next
-		}
-	}
-	return nil
-}
-
-// policiesUse fails when a policy names a column that is to go.
-func policiesUse(r *catalog.Relation, column int) error {
-	for _, p := range r.Policies {
-		for _, text := range []string{p.Using, p.Check} {
-			if text == "" {
-				continue
-			}
-			if used, err := bind.ExprNames(text, r, column); used || err != nil {
-				return errs.SQL(codes.DependentObjectsStillExist, "cannot drop column %s of table %s because other objects depend on it", r.Columns[column].Name, r.Name).
-					WithDetail("policy %s on table %s depends on column %s of table %s", p.Name, r.Name, r.Columns[column].Name, r.Name).
-					WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
-			}
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -103,12 +104,45 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	if err := putInForce(rel, rel.Options); err != nil {
 		return nil, err
 	}
+	if err := a.sessionless(rel, q); err != nil {
+		return nil, err
+	}
 	if q = optimize.StorePartials(rel, q); plan.HasSecured(q) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would follow a table of which policies hide rows from you", rel.Name).
 			WithHint("Make a view, or have a role make it that sees all rows.")
 	}
 	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
 }
+
+// sessionless refuses what a materialized view cannot compute without a session, and fixes the time zone in which it computes.
+func (a *checker) sessionless(view *catalog.Relation, q plan.Node) error {
+	if what := plan.SessionNeed(q); what != "" {
+		return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot use %s, which depends on the session or the catalog", view.Name, what).
+			WithHint("Use it in a plain view over the materialized view.")
+	}
+	name, given := view.Options[timeZoneOption]
+	if !given {
+		if !plan.ReadsZone(q) {
+			return nil
+		}
+		name = a.Zone()
+	}
+	zone, err := expr.Zone(name)
+	if err != nil {
+		return err
+	}
+	if view.TimeZone = bind.ZoneOfView(zone); view.TimeZone == "" {
+		return nil
+	}
+	if view.Options == nil {
+		view.Options = map[string]string{}
+	}
+	view.Options[timeZoneOption] = view.TimeZone // a dump carries it
+	return nil
+}
+
+// timeZoneOption is the option that says catalog.Relation.TimeZone.
+const timeZoneOption = "time_zone"
 
 // viewQuery checks a view's query and notes its text, its columns and what it reads with the relation.
 func (a *checker) viewQuery(rel *catalog.Relation, query *pg.Node, aliases []string, tooMany string) (plan.Node, error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -32,11 +33,12 @@ func (d *dependency) view(v *catalog.Relation, on string) {
 	d.readers(v, text)
 }
 
-// readers notes the views that read a relation.
+// readers notes the views and policies that read a relation.
 func (d *dependency) readers(r *catalog.Relation, on string) {
 	for _, v := range d.a.o.Catalog.Dependents(r.ID) {
 		d.view(v, on)
 	}
+	d.policies(on, nil, func(b *bind.Bound) bool { return b.Names(r) })
 }
 
 // foreignKeys notes the foreign keys of other tables that refer to a table.
@@ -78,6 +80,7 @@ func (d *dependency) relation(r *catalog.Relation, on string) {
 		for _, id := range r.Columns[i].Owns {
 			if s, ok := d.a.o.Catalog.ByID(id); ok {
 				d.defaults(id, d.a.Describe(s))
+				d.readers(s, d.a.Describe(s))
 			}
 		}
 	}
@@ -109,17 +112,39 @@ func (d *dependency) restrict(what string) error {
 		WithDetail("%s", strings.Join(lines, "\n")).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
 }
 
-// readersOf lists the views whose query names a column of a relation.
-func (a *checker) readersOf(r *catalog.Relation, column int) (views []*catalog.Relation, err error) {
-	for _, v := range a.o.Catalog.Dependents(r.ID) {
-		if v.Kind == catalog.Rejected {
+// policies notes the policies of tables that stay for which uses is true. own is a table whose policies count even without a subquery.
+func (d *dependency) policies(on string, own *catalog.Relation, uses func(*bind.Bound) bool) {
+	for _, r := range d.a.o.Catalog.Relations() {
+		if r != own && (slices.Contains(d.gone, r) || !slices.ContainsFunc(r.Policies, func(p catalog.Policy) bool { return len(p.DependsOn) > 0 })) {
 			continue
 		}
-		if named, err := a.ViewNames(v, r, column); err != nil {
-			return nil, err
-		} else if named {
-			views = append(views, v)
+		_, texts := bind.Texts(r)
+		for _, t := range texts {
+			one := plan.Dependent{Text: "policy " + parse.QuoteName(t.Name) + " on " + d.a.Describe(r), Relation: r, Policy: t.Name, On: on}
+			if t.Part == bind.PolicyPart && !slices.Contains(d.list, one) && d.a.holds(t, uses) {
+				d.list = append(d.list, one)
+			}
 		}
 	}
-	return views, nil
+}
+
+// holds reports whether a stored text binds, and has a property.
+func (a *checker) holds(t bind.Text, property func(*bind.Bound) bool) bool {
+	b, err := t.Bind(a.o.Catalog)
+	return err == nil && property(b)
+}
+
+// viewsThat lists the views that read a relation and whose query has a property.
+func (a *checker) viewsThat(r *catalog.Relation, property func(*bind.Bound) bool) []*catalog.Relation {
+	return slices.DeleteFunc(a.o.Catalog.Dependents(r.ID), func(v *catalog.Relation) bool {
+		return v.Query == "" || !a.holds(bind.Text{SQL: &v.Query, Of: v}, property)
+	})
+}
+
+// users notes the views and policies that read a relation and have a property.
+func (d *dependency) users(r *catalog.Relation, on string, property func(*bind.Bound) bool) {
+	for _, v := range d.a.viewsThat(r, property) {
+		d.view(v, on)
+	}
+	d.policies(on, r, property)
 }

@@ -58,6 +58,7 @@ var relationOptions = withMapping(map[string]option{
 	"on_fault":          {kind: optionText, values: []string{"reject", "refuse"}, kinds: tables},
 	"retention":         {kind: optionInterval, kinds: stored},
 	"emit":              {kind: optionText, values: []string{"on_change", "on_window_close"}, kinds: viewOnly},
+	timeZoneOption:      {kind: optionText, kinds: viewOnly},
 	"fillfactor":        {kind: optionIgnored, kinds: stored},
 	catalog.CheckOption: {kind: optionText, values: []string{"local", "cascaded"}, kinds: []catalog.Kind{catalog.View}},
 	// About what users may see: there are none to hide rows from.

@@ -50,8 +50,27 @@ func (a *checker) renameRelation(n *pg.RenameStmt) (plan.Statement, error) {
 	}
 	next := copyOf(r)
 	next.Name = n.Newname
-	readers, err := a.readers(r, next)
-	return &plan.Alter{Old: r, New: next, What: tag, Readers: readers}, err
+	return a.renamed(r, next, tag)
+}
+
+// renamed makes the statement that gives a relation or its columns the names in next, also where its own expressions spell them.
+func (a *checker) renamed(old, next *catalog.Relation, tag string) (plan.Statement, error) {
+	c := bind.Change{Old: old, New: next, Before: a.o.Catalog, After: a.o.Catalog}
+	next, texts := bind.Texts(next)
+	for _, t := range texts {
+		if t.Part != bind.CheckPart && t.Part != bind.GeneratedPart && t.Part != bind.IndexPart {
+			continue // policies may read other relations, and follow with the views
+		}
+		t.Of = old
+		b, err := t.Bind(c.Before)
+		if err == nil {
+			*t.SQL, err = c.Follow(b)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return &plan.Alter{Old: old, New: next, What: tag}, nil
 }
 
 func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
@@ -69,42 +88,12 @@ func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
 		return nil, err
 	}
 	next := copyOf(r)
-	if err := renameIn(next, i, n.Newname); err != nil {
-		return nil, err
-	}
-	readers, err := a.readers(r, next)
-	return &plan.Alter{Old: r, New: next, What: tag, Readers: readers}, err
+	renameIn(next, i, n.Newname)
+	return a.renamed(r, next, tag)
 }
 
-// renameIn gives a column another name, also where the relation's own definitions name it. Records may go on using the old one.
-func renameIn(r *catalog.Relation, i int, name string) error {
-	for n := range r.Columns {
-		if r.Columns[n].Generated == "" {
-			continue
-		}
-		text, err := bind.RenamedExpr(r.Columns[n].Generated, r, i, name)
-		if err != nil {
-			return err
-		}
-		r.Columns[n].Generated = text
-	}
-	for n := range r.Checks {
-		text, err := bind.RenamedExpr(r.Checks[n].Expr, r, i, name)
-		if err != nil {
-			return err
-		}
-		r.Checks[n].Expr = text
-	}
-	for n := range r.Exprs {
-		text, err := bind.RenamedExpr(r.Exprs[n].Text, r, i, name)
-		if err != nil {
-			return err
-		}
-		r.Exprs[n].Text = text
-	}
-	if err := renamedPolicies(r, i, name); err != nil {
-		return err
-	}
+// renameIn gives a column another name. Records may go on using the old one.
+func renameIn(r *catalog.Relation, i int, name string) {
 	c := &r.Columns[i]
 	if r.Options["event_time"] == c.Name {
 		r.Options["event_time"] = name
@@ -113,7 +102,6 @@ func renameIn(r *catalog.Relation, i int, name string) error {
 		c.Former = slices.DeleteFunc(append(slices.Clone(c.Former), c.Name), func(was string) bool { return was == name })
 	}
 	c.Name = name
-	return nil
 }
 
 func (a *checker) renameConstraint(n *pg.RenameStmt) (plan.Statement, error) {
@@ -212,8 +200,7 @@ func (a *checker) setSchema(n *pg.AlterObjectSchemaStmt) (plan.Statement, error)
 	}
 	next := copyOf(r)
 	next.Schema = n.Newschema
-	readers, err := a.readers(r, next)
-	return &plan.Alter{Old: r, New: next, What: "ALTER " + word, Readers: readers}, err
+	return a.renamed(r, next, "ALTER "+word)
 }
 
 // createSchema checks CREATE SCHEMA.

@@ -212,6 +212,7 @@ func (a *checker) renameType(path []string, schema, name string) (plan.Statement
 // and no search path is needed.
 func (a *checker) storedText(n *pg.Node) (string, error) {
 	numbered := proto.Clone(n).(*pg.Node)
+	a.Respell(numbered)
 	if err := a.number(numbered); err != nil {
 		return "", err
 	}

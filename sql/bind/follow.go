@@ -1,0 +1,226 @@
+package bind
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Change is a new definition of a relation, which may have another name, other columns or another key. Columns keep their places.
+type Change struct {
+	Old, New *catalog.Relation
+	// Before is the catalog with Old, and After the one with New.
+	Before, After *catalog.Snapshot
+}
+
+// spelling is a way to write a text after a Change. Each changes more of it than the one before.
+type spelling uint8
+
+const (
+	// renamed uses the new names.
+	renamed spelling = iota
+	// qualified also writes each column with its entry of FROM, and each output name as its position.
+	qualified
+	// aliased keeps the old names of the columns, by a list in the relation's alias.
+	aliased
+)
+
+// Follow returns the SQL in which each name of a text means after the change what it meant before. It tries each spelling and binds the
+// result, so a text that it returns is known to be right. It fails if no spelling is.
+func (c Change) Follow(b *Bound) (_ string, err error) {
+	if b, err = b.canonical(); err != nil {
+		return "", err
+	}
+	of := b.text.Of
+	if b.text.Part != QueryPart && of.ID == c.Old.ID {
+		of = c.New
+	}
+	var first error
+	for _, how := range []spelling{renamed, qualified, aliased} {
+		sql, err := b.edited(func(t *textEdits) { c.respell(b, t, how) })
+		if err == nil {
+			if err = b.MeansThe(b.text.with(sql, of), c.After); err == nil {
+				return sql, nil
+			}
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return "", first
+}
+
+// MeansThe fails unless the names of another text resolve in a catalog to the same columns.
+func (b *Bound) MeansThe(same Text, in *catalog.Snapshot) error {
+	other, err := same.Bind(in)
+	if err == nil && !slices.Equal(b.resolved(), other.resolved()) {
+		err = errs.New(errs.Invalid, "a name in it would mean another column")
+	}
+	return err
+}
+
+// resolved lists the columns that the text spells, without what a Change may change.
+func (b *Bound) resolved() (list []use) {
+	for _, u := range b.a.trace.uses {
+		switch {
+		case !b.named(u):
+		case u.column > 0:
+			list = append(list, use{entry: u.entry, column: u.column})
+		default:
+			list = append(list, use{entry: u.entry, name: u.name})
+		}
+	}
+	return list
+}
+
+func (c Change) moved() bool { return c.Old.Schema != c.New.Schema || c.Old.Name != c.New.Name }
+
+func (c Change) respell(b *Bound, t *textEdits, how spelling) {
+	is := func(n *pg.RangeVar) bool { return n != nil && n.Schemaname == c.Old.Schema && n.Relname == c.Old.Name }
+	listed := map[int32]bool{} // the entries with a list of the old names
+	var unnamed []*pg.ColumnRef
+	b.walk(func(m protoreflect.Message) {
+		switch n := m.Interface().(type) {
+		case *pg.RangeVar:
+			if is(n) {
+				listed[n.Location] = how == aliased
+				c.relation(t, n, how)
+			}
+		case *pg.RangeFunction:
+			if is(windowRelation(n)) && c.moved() {
+				c.window(t, n)
+			}
+		case *pg.ResTarget:
+			if ref := n.Val.GetColumnRef(); ref != nil && n.Name == "" {
+				unnamed = append(unnamed, ref)
+			}
+		}
+	})
+	for _, u := range b.a.trace.uses {
+		ref, in := b.refs[u.at], b.a.trace.entries[u.entry]
+		if ref == nil {
+			continue
+		}
+		name := u.name
+		if u.of(c.Old) && !listed[in.at] && name == c.Old.Columns[u.place()].Name {
+			name = c.New.Columns[u.place()].Name
+		}
+		if u.entry == 0 && u.column > 0 {
+			if in.alias = b.text.Of.Name; u.of(c.Old) {
+				in.alias = c.New.Name
+			}
+		}
+		c.column(b, t, u, in.alias, name, how)
+		if _, last := t.dotted(u.at); name != u.name && b.named(u) && slices.Contains(unnamed, ref) && b.text.Part == QueryPart {
+			t.replace(last.End, last.End, " AS "+parse.QuoteName(u.name)) // the query around knows it by this name
+		}
+	}
+	for at, r := range b.a.trace.literals {
+		if r.ID == c.Old.ID && c.moved() {
+			t.literal(at, fullName(c.New))
+		}
+	}
+	for at, position := range b.a.trace.outputs {
+		if how == qualified {
+			t.name(at, strconv.Itoa(position))
+		}
+	}
+}
+
+// column rewrites one reference. alias is the name that its entry of FROM is to have.
+func (c Change) column(b *Bound, t *textEdits, u use, alias, name string, how spelling) {
+	ref := b.refs[u.at]
+	// An expression's own relation has no alias that could keep its old name.
+	ownMoved := u.entry == 0 && u.of(c.Old) && c.moved()
+	switch _, last := t.dotted(u.at); {
+	case !b.named(u):
+		if last.Token == pg.Token_ASCII_42 && (ownMoved || len(ref.Fields) > 2) {
+			t.name(u.at, parse.QuoteName(alias)+".*")
+		} else if ownMoved {
+			t.name(u.at, parse.QuoteName(alias))
+		}
+	case alias != "" && (how == qualified || how == aliased && u.entry == 0 || len(ref.Fields) > 2 || ownMoved && len(ref.Fields) > 1):
+		t.name(u.at, parse.QuoteName(alias)+"."+parse.QuoteName(name))
+	case name != u.name:
+		t.replace(last.Start, last.End, parse.QuoteName(name))
+	}
+}
+
+func fullName(r *catalog.Relation) string {
+	return parse.QuoteName(r.Schema) + "." + parse.QuoteName(r.Name)
+}
+
+// relation gives a relation in FROM its new name, and the old one as its alias.
+func (c Change) relation(t *textEdits, n *pg.RangeVar, how spelling) {
+	first, last := t.dotted(n.Location)
+	if first == nil {
+		return
+	}
+	if c.moved() {
+		t.replace(first.Start, last.End, fullName(c.New))
+	}
+	alias, from, to := c.Old.Name, last.End, last.End
+	if n.Alias != nil {
+		i, _ := t.index(last.End)
+		if t.tokens[i].Token == pg.Token_AS {
+			i++
+		}
+		if alias, to = n.Alias.Aliasname, t.tokens[i].End; len(n.Alias.Colnames) > 0 {
+			to = t.closing(to).End
+		}
+	}
+	switch {
+	case how == aliased:
+		t.replace(from, to, " "+parse.QuoteName(alias)+c.oldNames(t.src, parse.Names(n.Alias.GetColnames())))
+	case n.Alias == nil && c.Old.Name != c.New.Name:
+		t.replace(from, to, " "+parse.QuoteName(alias))
+	}
+}
+
+// oldNames returns the alias list under which the new definition offers the columns that the old one offered under the list given. New
+// columns get names that the text does not contain.
+func (c Change) oldNames(text string, given []string) string {
+	var names []string
+	needed := 0
+	for i, col := range c.New.Columns {
+		name := col.Name
+		if i >= len(c.Old.Columns) {
+			taken := func(name string) bool {
+				return name != col.Name && c.New.ColumnIndex(name) >= 0 || slices.Contains(names, parse.QuoteName(name))
+			}
+			for n := 1; n == 1 || taken(name) || strings.Contains(strings.ToLower(text), strings.ToLower(name)); n++ {
+				name = clipped(col.Name) + "_" + strconv.Itoa(n)
+			}
+		} else if name = c.Old.Columns[i].Name; len(given) > 0 && !c.Old.Columns[i].Hidden {
+			name, given = given[0], given[1:]
+		}
+		if col.Hidden {
+			continue
+		}
+		if names = append(names, parse.QuoteName(name)); name != col.Name {
+			needed = len(names)
+		}
+	}
+	if needed == 0 {
+		return ""
+	}
+	return "(" + strings.Join(names[:needed], ", ") + ")"
+}
+
+// clipped leaves room for a suffix in a name, which has at most 63 bytes.
+func clipped(name string) string { return strings.ToValidUTF8(name[:min(len(name), 56)], "") }
+
+// window gives the relation of a time window its new name. The old name becomes the alias of the call.
+func (c Change) window(t *textEdits, n *pg.RangeFunction) {
+	t.name(windowRelation(n).Location, fullName(c.New))
+	if end := t.closing(windowCall(n).Location); end != nil && n.Alias == nil && c.Old.Name != c.New.Name {
+		t.replace(end.End, end.End, " "+parse.QuoteName(c.Old.Name))
+	}
+}

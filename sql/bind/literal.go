@@ -1,0 +1,99 @@
+package bind
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+)
+
+// Literals reads the literals whose value depends on a session's time zone, DateStyle or IntervalStyle.
+type Literals struct {
+	Session *expr.Ctx
+	// Used is set when a plan has such a value, and so holds for these settings only. Timed is set when a definition has a literal such as
+	// 'today', so that its plan holds for one transaction.
+	Used, Timed bool
+}
+
+// defaultLiterals reads an expression that is computed without a session.
+func defaultLiterals() *Literals { return &Literals{Session: &expr.Ctx{}} }
+
+// sessionLiteral reads a literal that parseLiteral left open. ok is false if it must be read when the statement runs. A definition reads
+// each literal at once, and records a spelling that means the same in every session.
+func (a *analyzer) sessionLiteral(text row.Value, to row.Type, loc int32) (v row.Value, ok bool, err error) {
+	if named(to.OID) || named(row.ElementOf(to.OID)) {
+		a.relationLiteral(text.Str(), to, loc)
+		return row.Null, false, nil
+	}
+	l := a.o.Literals
+	if l == nil {
+		return row.Null, false, nil
+	}
+	cast, err := expr.NewCast(row.T(row.Unknown), to, expr.Explicit)
+	if err != nil {
+		return row.Null, false, err
+	}
+	if v, err = cast(l.Session, text); err != nil {
+		return row.Null, false, err
+	}
+	later := *l.Session
+	later.Now = later.Now.Add(200*24*time.Hour + time.Minute) // in another season, too
+	if other, err := cast(&later, text); err != nil || v.Text(to) != other.Text(to) {
+		if a.spelled == nil {
+			return row.Null, false, nil
+		}
+		l.Timed = true
+	}
+	if l.Used = true; a.spelled != nil {
+		a.spelled[loc] = string(row.Format{Location: l.Session.Location}.AppendText(nil, to, v))
+	}
+	return v, true, nil
+}
+
+// relationLiteral records the relation that a regclass literal of a stored text names.
+func (a *analyzer) relationLiteral(name string, to row.Type, loc int32) {
+	if _, err := strconv.ParseUint(name, 10, 32); err == nil || a.trace == nil || to.OID != row.RegClass {
+		return
+	}
+	if path, err := expr.SplitName(name); err == nil && len(path) > 0 {
+		rv := parse.RangeVar(path)
+		if r := a.lookup(rv.Schemaname, rv.Relname); r != nil {
+			a.trace.literals[loc] = r
+		}
+	}
+}
+
+// Respell writes the values of the literals into a copy of an expression that Expression has checked, so that no session reads them differently.
+func (b *Binder) Respell(n *pg.Node) {
+	parse.Walk(n.ProtoReflect(), func(m protoreflect.Message) {
+		if c, ok := m.Interface().(*pg.A_Const); ok && c.GetSval() != nil {
+			if text, ok := b.a.spelled[c.Location]; ok {
+				c.GetSval().Sval = text
+			}
+		}
+	})
+}
+
+// ZoneOfView returns catalog.Relation.TimeZone for a zone.
+func ZoneOfView(zone *time.Location) string {
+	if slices.Contains([]string{"UTC", "Etc/UTC", "GMT", "Etc/GMT"}, zone.String()) {
+		return ""
+	}
+	return zone.String()
+}
+
+// Zone returns the name of the session's time zone. The plan then holds for that zone only.
+func (b *Binder) Zone() string {
+	l := b.a.o.Literals
+	if l == nil || l.Session.Location == nil {
+		return "UTC"
+	}
+	l.Used = true
+	return l.Session.Location.String()
+}

@@ -1,0 +1,156 @@
+package bind
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// trace records what the names in a stored text resolve to, and where they are in it. Its methods do nothing on nil, which is the trace of
+// an ordinary statement. The queries of views that the text reads are not traced.
+type trace struct {
+	entries []entry
+	uses    []use
+	types   []typeUse
+	// stars are the columns of each *, by its location. TABLE t has the negated location of t.
+	stars map[int32]string
+	// outputs are the positions in the select list of the output names in GROUP BY, ORDER BY and DISTINCT ON, by location.
+	outputs map[int32]int
+	// literals are the relations that regclass literals name, by location.
+	literals map[int32]*catalog.Relation
+	// keys are the tables whose primary key lets GROUP BY leave out their other columns.
+	keys []delta.RelationID
+	// lastName is the location of the latest relation name in FROM.
+	lastName int32
+}
+
+func newTrace() *trace {
+	return &trace{entries: []entry{{at: -1}}, stars: map[int32]string{}, outputs: map[int32]int{}, literals: map[int32]*catalog.Relation{}}
+}
+
+// entry is an item of FROM. Entry 0 is the relation that a stored expression belongs to.
+type entry struct {
+	alias string
+	at    int32 // of the relation's name; -1 for other items
+}
+
+// use is a read of a column. A * or a whole row has one for each column.
+type use struct {
+	entry int
+	// relation and column are zero for a column of a subquery, a function or USING.
+	relation delta.RelationID
+	column   int
+	name     string // as the entry offers it
+	at       int32  // -1 in USING
+}
+
+// typeUse is the name of a user's type, or a literal of an enum.
+type typeUse struct {
+	at      int32
+	named   *catalog.UserType
+	literal *expr.Const
+}
+
+func (t *trace) name(at int32) {
+	if t != nil {
+		t.lastName = at
+	}
+}
+
+func (t *trace) item(it *item) {
+	if t == nil {
+		return
+	}
+	e := entry{alias: it.alias, at: -1}
+	if it.relation != nil {
+		e.at = t.lastName
+	}
+	for i := range it.columns {
+		it.columns[i].entry = len(t.entries)
+	}
+	t.entries = append(t.entries, e)
+}
+
+func (t *trace) use(c *itemColumn, at int32) {
+	if t == nil {
+		return
+	}
+	u := use{entry: c.entry, name: c.Name, at: at}
+	if c.own {
+		u.relation, u.column = delta.RelationID(c.Relation), int(c.Attribute)
+	}
+	t.uses = append(t.uses, u)
+}
+
+// place is the index of the column in its relation.
+func (u use) place() int { return u.column - 1 }
+
+// of reports whether the use is of a column of r.
+func (u use) of(r *catalog.Relation) bool { return u.column > 0 && u.relation == r.ID }
+
+func (t *trace) userType(u typeUse) {
+	if t != nil {
+		t.types = append(t.types, u)
+	}
+}
+
+func (t *trace) groupedByKey(r *catalog.Relation) {
+	if t != nil {
+		t.keys = append(t.keys, r.ID)
+	}
+}
+
+func (t *trace) output(at int32, index int) {
+	if t != nil && index >= 0 {
+		t.outputs[at] = index + 1
+	}
+}
+
+// star records the columns of the * at a location. It leaves out one whose columns cannot change, or cannot be named.
+func (t *trace) star(s *scope, items []*item, at int32) {
+	if t == nil {
+		return
+	}
+	var list []string
+	own := false
+	for _, it := range items {
+		for i := range it.columns {
+			c := &it.columns[i]
+			if it.hidden || c.unlisted {
+				continue
+			}
+			name := starName(s, it, c)
+			if slices.Contains(list, name) {
+				return
+			}
+			list, own = append(list, name), own || c.own || c.merged
+		}
+	}
+	if at < 0 {
+		at = -t.lastName
+	}
+	if own {
+		t.stars[at] = strings.Join(list, ", ")
+	}
+}
+
+// starName names a column of an item by the item's alias, or by that of the side of a join that it comes from.
+func starName(s *scope, it *item, c *itemColumn) string {
+	if it.alias != "" {
+		return parse.QuoteName(it.alias) + "." + parse.QuoteName(c.Name)
+	}
+	own, ok := c.expr.(*expr.Column)
+	for i := 0; ok && i < len(s.items); i++ {
+		side := s.items[i]
+		for j := range side.columns {
+			if x, plain := side.columns[j].expr.(*expr.Column); plain && x.Index == own.Index && side.alias != "" {
+				return parse.QuoteName(side.alias) + "." + parse.QuoteName(side.columns[j].Name)
+			}
+		}
+	}
+	return parse.QuoteName(c.Name)
+}

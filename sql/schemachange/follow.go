@@ -1,0 +1,143 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// follow keeps the meaning of the views and policies that read a relation which is about to get the definition next. It rewrites them where
+// a name would otherwise resolve differently, and refuses the change where it cannot. It rewrites the relation's own policies in next.
+func (d *definer) follow(old, next *catalog.Relation) error {
+	if sameNames(old, next) && slices.Equal(old.Key, next.Key) {
+		return nil
+	}
+	c := bind.Change{Old: old, New: clone(next), Before: d.s.snapshot()}
+	c.New.ID = old.ID
+	var err error
+	if c.After, err = c.Before.With(&catalog.Record{ID: old.ID, Version: c.Before.Version(old.ID) + 1, Relation: c.New}); err != nil {
+		return err
+	}
+	var whole []*catalog.Relation
+	for _, r := range c.Before.Relations() {
+		switch {
+		case r.ID == old.ID:
+			next.Policies, _, err = followPolicies(c, old, next.Policies)
+		case slices.Contains(r.DependsOn, old.ID):
+			var reads bool
+			if reads, err = d.followView(c, r); reads && !sameColumns(old, next) {
+				whole = append(whole, r)
+			}
+		case slices.ContainsFunc(r.Policies, func(p catalog.Policy) bool { return len(p.DependsOn) > 0 }):
+			other, changed := clone(r), false
+			if other.Policies, changed, err = followPolicies(c, r, r.Policies); changed && err == nil {
+				err = d.add(&catalog.Record{ID: r.ID, Relation: other, Topic: d.s.topicOf(r)})
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return d.computeAgain(whole, c.Before)
+}
+
+// replaceView is replace for a view whose new query may have more columns.
+func (d *definer) replaceView(ctx context.Context, old, next *catalog.Relation) error {
+	if len(next.Shown()) > len(old.Shown()) && d.s.who().Owns(&old.Access) && checkReplaced(old, next) == nil &&
+		!reads(d.s.snapshot(), next, old.ID, map[delta.RelationID]bool{}) {
+		shown := clone(old) // without the states of a tier, which the new columns come before
+		shown.Columns = old.Shown()
+		if err := d.follow(shown, next); err != nil {
+			return err
+		}
+	}
+	return d.replace(ctx, old, next)
+}
+
+func sameNames(old, next *catalog.Relation) bool {
+	return old.Schema == next.Schema && old.Name == next.Name && sameColumns(old, next)
+}
+
+func sameColumns(old, next *catalog.Relation) bool {
+	return slices.EqualFunc(old.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Name == b.Name })
+}
+
+// followView rewrites a view if it must, and reports whether it reads whole rows of the relation.
+func (d *definer) followView(c bind.Change, view *catalog.Relation) (whole bool, _ error) {
+	next, texts := bind.Texts(view)
+	b, err := texts[0].Bind(c.Before)
+	if err != nil {
+		return false, nil // it fails already
+	}
+	if next.Query, err = c.Follow(b); err != nil {
+		return false, cannotFollow(c.Old, view.Kind.Word()+" "+view.Name, err)
+	}
+	if next.Query != view.Query {
+		// A circuit keeps its state if its checkpoint can be opened with the new text, under the definitions that it was compiled with.
+		if next.Respelled = 0; b.MeansThe(texts[0], c.Before) == nil {
+			next.Respelled = cmp.Or(view.Respelled, view.Version)
+		}
+		if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {
+			return false, cannotFollow(c.Old, view.Kind.Word()+" "+view.Name, err)
+		}
+	}
+	return b.ReadsWholeRows(c.Old), nil
+}
+
+// followPolicies returns policies of a table after a change, and whether one was rewritten.
+func followPolicies(c bind.Change, table *catalog.Relation, policies []catalog.Policy) (_ []catalog.Policy, changed bool, _ error) {
+	holder := *table
+	holder.Policies = policies
+	next, texts := bind.Texts(&holder)
+	for _, t := range texts {
+		if t.Part != bind.PolicyPart {
+			continue
+		}
+		b, err := t.Bind(c.Before)
+		if err != nil || table.ID != c.Old.ID && !b.Names(c.Old) {
+			continue
+		}
+		sql, err := c.Follow(b)
+		if err != nil {
+			return nil, false, cannotFollow(c.Old, "policy "+t.Name+" on table "+table.Name, err)
+		}
+		changed, *t.SQL = changed || sql != *t.SQL, sql
+	}
+	return next.Policies, changed, nil
+}
+
+func cannotFollow(r *catalog.Relation, dependent string, why error) error {
+	return errs.SQL(codes.DependentObjectsStillExist, "cannot change %s %s because other objects depend on it", r.Kind.Word(), r.Name).
+		WithDetail("%s cannot follow the change: %v", dependent, why).WithHint("Drop it, and create it again after the change.")
+}
+
+// computeAgain has materialized views computed again: those of a list, and those that read the plain views in it. A tier that keeps expired
+// rows cannot be, and keeps the columns that it was compiled with.
+func (d *definer) computeAgain(views []*catalog.Relation, before *catalog.Snapshot) error {
+	for i := 0; i < len(views); i++ {
+		v := views[i]
+		if v.Kind == catalog.View {
+			views = append(views, slices.DeleteFunc(before.Dependents(v.ID), func(r *catalog.Relation) bool { return slices.Contains(views, r) })...)
+			continue
+		}
+		if before.Outlived(v) != nil {
+			if p, err := InspectView(v, before); err == nil && p.Windowed() {
+				continue
+			}
+		}
+		now, _ := d.s.snapshot().ByID(v.ID)
+		next := clone(now)
+		next.Generation++
+		if err := d.add(&catalog.Record{ID: v.ID, Relation: next}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// UpgradeViews gives the views of earlier releases a query that means the same in every session. A view that already has one is left alone.
+func (s *Changer) UpgradeViews(ctx context.Context) error {
+	all := s.db.o.Catalog.Current()
+	var upgraded []*catalog.Relation
+	for _, view := range all.Relations() {
+		if view.Query == "" || view.Canonical {
+			continue
+		}
+		if next := s.upgraded(view, all.In(max(view.Database, catalog.DatabaseID))); next != nil {
+			upgraded = append(upgraded, next)
+		}
+	}
+	for some := range slices.Chunk(upgraded, raiseBatch) {
+		def, err := s.defineShared(ctx)
+		for i := 0; i < len(some) && err == nil; i++ {
+			err = def.add(&catalog.Record{ID: some[i].ID, Relation: some[i]})
+		}
+		if err == nil {
+			err = s.session.Commit(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("upgrading the definitions of views: %w", err)
+		}
+	}
+	return nil
+}
+
+// upgraded returns a view with the canonical form of its query; nil if it needs no change, or means nothing.
+func (s *Changer) upgraded(view *catalog.Relation, in *catalog.Snapshot) *catalog.Relation {
+	next, texts := bind.Texts(view)
+	b := bindAnywhere(texts[0], in)
+	var err error
+	if b != nil {
+		next.Query, err = b.Canonical()
+	}
+	// The rows of a materialized view are those of the columns that it was created over. So were those of a view that fails now.
+	if b == nil || view.Kind == catalog.MaterializedView {
+		if sql, ok := s.beforeAddedColumns(view, in); ok {
+			next.Query, err = sql, nil
+		}
+	}
+	if err != nil || next.Query == view.Query {
+		return nil
+	}
+	next.Canonical, next.Respelled = true, cmp.Or(view.Respelled, view.Version)
+	return next
+}
+
+// bindAnywhere binds a text whose types may be in any schema: the search path of its creation was not stored.
+func bindAnywhere(t bind.Text, in *catalog.Snapshot) *bind.Bound {
+	first := t.Of.Schema
+	if t.Of.Kind == catalog.MaterializedView {
+		first = "public"
+	}
+	var schemas []string
+	for _, u := range in.Types() {
+		if !slices.Contains(schemas, u.Schema) {
+			schemas = append(schemas, u.Schema)
+		}
+	}
+	if b, err := t.Bind(in, first); err == nil {
+		return b
+	}
+	for _, schema := range schemas {
+		if b, err := t.Bind(in, append([]string{schema}, schemas...)...); err == nil {
+			return b
+		}
+	}
+	return nil
+}
+
+// beforeAddedColumns binds a view without the columns that its relations got after its query was stored, and follows their addition.
+func (s *Changer) beforeAddedColumns(view *catalog.Relation, in *catalog.Snapshot) (sql string, ok bool) {
+	var changes []bind.Change
+	for _, id := range view.DependsOn {
+		now, found := in.ByID(id)
+		width := s.db.o.Catalog.WidthFor(id, view)
+		if !found || width == 0 || width >= len(now.Columns) {
+			continue
+		}
+		then := &catalog.Relation{ID: id, Database: now.Database, Schema: now.Schema, Name: now.Name, Kind: now.Kind, Columns: now.Columns[:width],
+			Query: now.Query, DependsOn: now.DependsOn}
+		if !slices.ContainsFunc(now.Key, func(k int) bool { return k >= width }) {
+			then.Key = now.Key
+		}
+		before, err := in.With(&catalog.Record{ID: id, Version: in.Version(id) + 1, Relation: then})
+		if err != nil {
+			return "", false
+		}
+		changes, in = append(changes, bind.Change{Old: then, New: now, Before: before, After: in}), before
+	}
+	next, texts := bind.Texts(view)
+	for _, c := range slices.Backward(changes) {
+		b := bindAnywhere(texts[0], c.Before)
+		if b == nil {
+			return "", false
+		}
+		var err error
+		if next.Query, err = c.Follow(b); err != nil {
+			return "", false
+		}
+	}
+	return next.Query, len(changes) > 0
+}

@@ -1,0 +1,84 @@
+package session
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/schemachange"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// refresh waits until the views have everything that was acknowledged so far. If the transaction has changed what the view reads, its later
+// statements run the view's query instead of reading its rows.
+func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
+	behind := s.behindOwnWrites(view, nil)
+	if i := slices.IndexFunc(behind, func(v *catalog.Relation) bool { return !s.canRun(v) }); i >= 0 {
+		s.warn(codes.Warning, "materialized view %q shows this transaction's changes only after the commit, because running the query of %q here would give other rows",
+			view.Name, behind[i].Name)
+		behind = nil
+	}
+	for _, v := range behind {
+		if !slices.Contains(s.refreshed, v.ID) {
+			s.refreshed = append(s.refreshed, v.ID)
+		}
+	}
+	s.reader.Saw(s.db.o.Log.End())
+	return s.reader.AwaitViews(ctx)
+}
+
+// behindOwnWrites adds to a list the materialized views that lack changes of the transaction: the view itself, and those that it reads.
+func (s *Session) behindOwnWrites(view *catalog.Relation, list []*catalog.Relation) []*catalog.Relation {
+	if s.tx == nil || slices.Contains(list, view) {
+		return list
+	}
+	behind := false
+	for _, id := range view.DependsOn { // which has the relations under its plain views, too
+		if in, ok := s.snapshot().ByID(id); ok && in.Kind == catalog.MaterializedView {
+			list = s.behindOwnWrites(in, list)
+			behind = behind || slices.Contains(list, in)
+		}
+		behind = behind || s.tx.Changed(id)
+	}
+	if behind {
+		list = append(list, view)
+	}
+	return list
+}
+
+// canRun reports whether the query of a materialized view gives the view's rows when this session runs it.
+func (s *Session) canRun(view *catalog.Relation) bool {
+	snap := s.snapshot()
+	if view.Final || view.Expires() || snap.Outlived(view) != nil {
+		return false
+	}
+	return schemachange.RunsIn(view, snap, s.Location())
+}
+
+// noteOldViews tells the client, once in a transaction, that a query reads a materialized view without the transaction's own changes.
+func (s *Session) noteOldViews(p *prepared) {
+	if s.tx == nil || s.toldOfOldViews || s.tx.Count() == 0 || p.views == nil {
+		return
+	}
+	for _, v := range p.views() {
+		if len(s.behindOwnWrites(v, nil)) > 0 {
+			s.toldOfOldViews = true
+			s.notice(codes.SuccessfulCompletion, "materialized view %q does not show this transaction's changes until COMMIT or REFRESH MATERIALIZED VIEW", v.Name)
+			return
+		}
+	}
+}
+
+// viewsIn lists the materialized views whose stored rows a statement reads.
+func viewsIn(st plan.Statement) (views []*catalog.Relation) {
+	if in := st.Input(); in != nil {
+		plan.EachNode(in, func(n plan.Node) {
+			if s, ok := n.(*plan.Scan); ok && s.Relation.Kind == catalog.MaterializedView {
+				views = append(views, s.Relation)
+			}
+		})
+	}
+	return views
+}
