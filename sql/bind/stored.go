@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -217,4 +218,17 @@ func (a *analyzer) usesOf(view *catalog.Relation) ([]use, error) {
 	inner.trace = newTrace()
 	_, err = inner.query(sel, nil, nil)
 	return inner.trace.uses, err
+}
+
+// Value binds a stored expression as it is written: a literal without a type takes the type into, and nothing else is converted. The positions
+// in the result count the characters of source.
+func Value(sql string, over *catalog.Relation, into row.Type, in *catalog.Snapshot) (e expr.Expr, source string, err error) {
+	b, err := Text{Part: CheckPart, SQL: &sql, Of: over}.Bind(in)
+	if err != nil {
+		return nil, "", err
+	}
+	if e = b.value; into.OID != 0 && untyped(e) {
+		e, err = b.a.coerce(e, into, expr.Assignment, -1, "")
+	}
+	return e, b.a.st.Source, err
 }

@@ -138,8 +138,8 @@ func pgAttrdef(c *scan) {
 	d := c.describer()
 	for _, r := range c.users() {
 		for i, col := range visibleColumns(r) {
-			if n, s := int16(i+1), d.defaultText(col); s != "" {
-				c.add(fields{"oid": num(defaultOID(r, n)), "adrelid": num(r.ID), "adnum": num(n), "adbin": text(s)})
+			if n, s := int16(i+1), d.defaultOf(r, col); s.plain != "" {
+				c.add(fields{"oid": num(defaultOID(r, n)), "adrelid": num(r.ID), "adnum": num(n), "adbin": s.tree()})
 			}
 		}
 	}
@@ -168,17 +168,18 @@ func pgIndex(c *scan) {
 				"indisvalid": boolean(true), "indisready": boolean(true), "indislive": boolean(true),
 				"indkey": numbers(attnums(r, slices.Concat(x.columns, x.more.Include))), "indcollation": numbers(collations),
 				"indclass": numbers(classes), "indoption": numbers(options)}
-			var exprs []string
+			var plain, pretty []string
 			for _, k := range x.columns {
 				if k < 0 {
-					exprs = append(exprs, r.NameOf(k))
+					p := c.describer().place(r, k)
+					plain, pretty = append(plain, p.plain), append(pretty, p.pretty)
 				}
 			}
-			if exprs != nil {
-				f["indexprs"] = text(strings.Join(exprs, ", "))
+			if plain != nil {
+				f["indexprs"] = printed{strings.Join(plain, ", "), strings.Join(pretty, ", ")}.tree()
 			}
 			if x.more.Where != 0 {
-				f["indpred"] = text("(" + r.NameOf(x.more.Where) + ")")
+				f["indpred"] = c.describer().place(r, x.more.Where).tree()
 			}
 			c.add(f)
 		}
@@ -191,7 +192,7 @@ func pgConstraint(c *scan) {
 		for _, x := range u.Domain.Checks {
 			c.add(fields{"oid": num(domainConstraintOID(u, x.Name)), "conname": text(x.Name), "connamespace": num(namespaceNamed(c.snapshot, u.Schema)),
 				"contype": char('c'), "convalidated": boolean(true), "contypid": num(u.ID), "conislocal": boolean(true),
-				"confupdtype": text(" "), "confdeltype": text(" "), "confmatchtype": text(" "), "conbin": text(d.readable(x.Expr))})
+				"confupdtype": text(" "), "confdeltype": text(" "), "confmatchtype": text(" "), "conbin": d.domainExpression(x.Expr, u, row.Type{}).tree()})
 		}
 	}
 	for _, r := range c.users() {
@@ -216,7 +217,7 @@ func pgConstraint(c *scan) {
 		for _, x := range r.Checks {
 			f := base(num(x.ID), x.Name, 'c')
 			f["convalidated"] = boolean(!x.NotValid)
-			f["conbin"], f["connoinherit"] = text(d.readable(x.Expr)), boolean(false)
+			f["conbin"], f["connoinherit"] = d.expression(x.Expr, r, row.Type{}).tree(), boolean(false)
 			f["conkey"] = numbers(mentioned(r, x.Expr))
 			c.add(f)
 		}

@@ -41,7 +41,7 @@ func (c *scan) constraintsOf(r *catalog.Relation) []constraint {
 		}
 	}
 	for _, x := range r.Checks {
-		k := constraint{name: x.Name, kind: "CHECK", clause: "((" + x.Expr + "))"}
+		k := constraint{name: x.Name, kind: "CHECK", clause: "(" + c.describer().expression(x.Expr, r, row.Type{}).plain + ")"}
 		named := mentioned(r, x.Expr)
 		for i, n := range attributes(r) {
 			if slices.Contains(named, n) {

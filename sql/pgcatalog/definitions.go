@@ -19,12 +19,11 @@ var definitionFunctions = map[string]function{
 	"pg_get_indexdef":        indexDefinition,
 	"pg_get_constraintdef":   constraintDefinition,
 	"pg_get_serial_sequence": serialSequence,
-	// An expression is held as its text.
-	"pg_get_expr": func(d *describer, args []row.Value) (row.Value, error) {
+	"pg_get_expr": func(_ *describer, args []row.Value) (row.Value, error) {
 		if args[0].IsNull() {
 			return row.Null, nil
 		}
-		return text(d.readable(args[0].Str())), nil
+		return text(printedOf(args[0].Str()).form(pretty(args, 2))), nil
 	},
 	"pg_index_column_has_property": func(d *describer, args []row.Value) (row.Value, error) {
 		x, ok := d.index(id(args[0]))
@@ -104,7 +103,7 @@ func indexDefinition(d *describer, args []row.Value) (row.Value, error) {
 	}
 	if len(args) > 1 && args[1].Int() != 0 {
 		if n := args[1].Int(); n >= 1 && n <= int64(len(x.columns)) {
-			return text(d.readable(x.keyText(int(n-1), pretty(args, 2)))), nil
+			return text(d.keyText(x, int(n-1), pretty(args, 2))), nil
 		}
 		return text(""), nil
 	}
@@ -112,11 +111,11 @@ func indexDefinition(d *describer, args []row.Value) (row.Value, error) {
 	if pretty(args, 2) {
 		table = d.name(x.rel.Schema, x.rel.Name)
 	}
-	return text(d.readable(x.definition(table, pretty(args, 2)))), nil
+	return text(d.indexStatement(x, table, pretty(args, 2))), nil
 }
 
-// definition is the statement that makes the index.
-func (x *index) definition(table string, pretty bool) string {
+// indexStatement is the statement that makes an index.
+func (d *describer) indexStatement(x index, table string, pretty bool) string {
 	unique := ""
 	if x.unique {
 		unique = "UNIQUE "
@@ -127,7 +126,7 @@ func (x *index) definition(table string, pretty bool) string {
 	}
 	keys := make([]string, len(x.columns))
 	for i := range keys {
-		keys[i] = x.keyText(i, pretty)
+		keys[i] = d.keyText(x, i, pretty)
 		if i < len(x.more.Classes) && x.more.Classes[i] != "" {
 			keys[i] += " " + x.more.Classes[i]
 		}
@@ -140,11 +139,7 @@ func (x *index) definition(table string, pretty bool) string {
 		out += " INCLUDE (" + quoted(columnNames(x.rel, x.more.Include)) + ")"
 	}
 	if x.more.Where != 0 {
-		where := x.rel.NameOf(x.more.Where)
-		if !pretty {
-			where = "(" + where + ")"
-		}
-		out += " WHERE " + where
+		out += " WHERE " + d.place(x.rel, x.more.Where).form(pretty)
 	}
 	return out
 }
@@ -160,8 +155,8 @@ func quoted(names []string) string {
 func constraintDefinition(d *describer, args []row.Value) (row.Value, error) {
 	oid := id(args[0])
 	r, ok := objectsOf(d.snapshot).constraints[oid]
-	if x := d.domainConstraint(oid); x != nil {
-		return text("CHECK (" + d.readable(x.Expr) + ")"), nil
+	if u, x := d.domainConstraint(oid); x != nil {
+		return text("CHECK (" + d.domainExpression(x.Expr, u, row.Type{}).form(pretty(args, 1)) + ")"), nil
 	}
 	if !ok {
 		return row.Null, nil
@@ -190,10 +185,7 @@ func (d *describer) constraintOf(r *catalog.Relation, oid delta.RelationID, pret
 	}
 	for _, x := range r.Checks {
 		if x.ID == oid {
-			if pretty {
-				return "CHECK (" + d.readable(x.Expr) + ")"
-			}
-			return "CHECK ((" + d.readable(x.Expr) + "))"
+			return "CHECK (" + d.expression(x.Expr, r, row.Type{}).form(pretty) + ")"
 		}
 	}
 	for _, x := range r.ForeignKeys {

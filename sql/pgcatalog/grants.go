@@ -381,19 +381,22 @@ func pgDefaultACL(c *scan) {
 	}
 }
 
-// policyText is a policy's condition as pg_get_expr gives it.
-func (c *scan) policyText(s string) row.Value {
+// policyCondition is a condition of a policy as a pg_node_tree, and as text.
+func (c *scan) policyCondition(r *catalog.Relation, s string) (tree, plain row.Value) {
 	if s == "" {
-		return row.Null
+		return row.Null, row.Null
 	}
-	return text(exprText(c.describer().readable(s)))
+	p := c.describer().expression(s, r, row.T(row.Bool))
+	return p.tree(), text(p.plain)
 }
 
 func pgPolicy(c *scan) {
 	for _, r := range c.users() {
 		for _, p := range r.Policies {
+			using, _ := c.policyCondition(r, p.Using)
+			check, _ := c.policyCondition(r, p.Check)
 			c.add(fields{"oid": num(p.ID), "polname": text(p.Name), "polrelid": num(r.ID), "polcmd": text(p.Command), "polpermissive": boolean(!p.Restrictive),
-				"polroles": numbers(p.Roles), "polqual": c.policyText(p.Using), "polwithcheck": c.policyText(p.Check)})
+				"polroles": numbers(p.Roles), "polqual": using, "polwithcheck": check})
 		}
 	}
 }
@@ -414,8 +417,10 @@ func pgPolicies(c *scan) {
 			if p.Restrictive {
 				permissive = "RESTRICTIVE"
 			}
+			_, using := c.policyCondition(r, p.Using)
+			_, check := c.policyCondition(r, p.Check)
 			c.add(fields{"schemaname": text(r.Schema), "tablename": text(r.Name), "policyname": text(p.Name), "permissive": text(permissive),
-				"roles": texts(names), "cmd": text(commands[p.Command]), "qual": c.policyText(p.Using), "with_check": c.policyText(p.Check)})
+				"roles": texts(names), "cmd": text(commands[p.Command]), "qual": using, "with_check": check})
 		}
 	}
 }

@@ -80,14 +80,14 @@ func isColumns(c *scan) {
 			}
 			f := c.typeFields(col.Type)
 			f["table_catalog"], f["table_schema"], f["table_name"] = c.here(), text(schemaOf(r)), text(r.Name)
-			f["column_name"], f["ordinal_position"], f["column_default"] = text(col.Name), num(i+1), some(d.defaultText(col))
+			f["column_name"], f["ordinal_position"], f["column_default"] = text(col.Name), num(i+1), some(d.defaultOf(r, col).plain)
 			f["is_nullable"], f["dtd_identifier"] = yesNo(!notNull(r, col)), text(decimal(i+1))
 			f["is_self_referencing"] = yesNo(false)
 			c.identityFields(col, f)
 			c.domainFields(col, f)
 			f["is_generated"], f["is_updatable"] = text("NEVER"), yesNo(insertable(r))
 			if f["generation_expression"] = row.Null; col.Generated != "" {
-				f["column_default"], f["is_generated"], f["generation_expression"] = row.Null, text("ALWAYS"), text(c.describer().readable(col.Generated))
+				f["column_default"], f["is_generated"], f["generation_expression"] = row.Null, text("ALWAYS"), text(d.defaultOf(r, col).plain)
 			}
 			c.add(f)
 		}

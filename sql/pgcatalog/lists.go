@@ -37,7 +37,7 @@ func pgIndexes(c *scan) {
 	for _, r := range c.users() {
 		for _, x := range indexesOf(r) {
 			c.add(fields{"schemaname": text(schemaOf(r)), "tablename": text(r.Name), "indexname": text(x.name),
-				"indexdef": text(c.describer().readable(x.definition(quote(r.Schema)+"."+quote(r.Name), false)))})
+				"indexdef": text(c.describer().indexStatement(x, quote(r.Schema)+"."+quote(r.Name), false))})
 		}
 	}
 }

@@ -163,34 +163,44 @@ type index struct {
 }
 
 // keyText is a key as the index's definition has it.
-func (x *index) keyText(n int, pretty bool) string {
+func (d *describer) keyText(x index, n int, pretty bool) string {
 	at := x.columns[n]
 	if at >= 0 {
 		return quote(x.rel.Columns[at].Name)
 	}
-	s := exprText(x.rel.NameOf(at))
-	if !pretty && s[0] == '(' {
-		return "(" + s + ")" // an operator is in parentheses, and so is a key that is no call
+	s := d.place(x.rel, at).form(pretty)
+	if isCall(s) {
+		return s
 	}
-	return s
+	return "(" + s + ")"
 }
 
-// exprText puts an expression in parentheses unless it is a call.
-func exprText(s string) string {
-	depth := 0
+// place prints an expression of a relation's indexes.
+func (d *describer) place(r *catalog.Relation, at int) printed {
+	return d.expression(r.NameOf(at), r, row.Type{})
+}
+
+// isCall reports whether an expression is a name and one pair of parentheses.
+func isCall(s string) bool {
+	name, _, _ := strings.Cut(s, "(")
+	if name == "" || strings.ContainsAny(name, " '[:\n") {
+		return false
+	}
+	depth, quoted := 0, false
 	for i, c := range s {
 		switch {
+		case c == '\'':
+			quoted = !quoted
+		case quoted:
 		case c == '(':
 			depth++
 		case c == ')':
-			if depth--; depth == 0 && i == len(s)-1 && (s[0] >= 'a' && s[0] <= 'z' || s[0] == '_') {
-				return s
+			if depth--; depth == 0 {
+				return i == len(s)-1
 			}
-		case depth == 0 && c != '_' && c != '.' && (c < 'a' || c > 'z') && (c < '0' || c > '9'):
-			return "(" + s + ")"
 		}
 	}
-	return "(" + s + ")"
+	return false
 }
 
 func indexesOf(r *catalog.Relation) []index {

@@ -1,71 +1,24 @@
 package pgcatalog
 
 import (
-	"strconv"
-	"strings"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// defaultText is a column's default as pg_get_expr shows it; "" for an identity column, which has none in PostgreSQL.
-func (d *describer) defaultText(c *catalog.Column) string {
-	if c.Identity != "" || c.Domain != nil && c.Domain.Default {
-		return ""
+// defaultOf is a column's default or generation expression; empty for an identity column, which has none in PostgreSQL.
+func (d *describer) defaultOf(r *catalog.Relation, c *catalog.Column) printed {
+	if c.Identity != "" || c.Domain != nil && c.Domain.Default || c.Expression() == "" {
+		return printed{}
 	}
-	if c.Generated != "" {
-		return d.readable(c.Generated)
+	if bind.NextValue(c) != nil { // most defaults are these, and are stored as they are printed
+		s := d.readable(c.Default)
+		return printed{s, s}
 	}
-	s := d.readable(c.Default)
-	if c.Const == nil {
-		return s
-	}
-	quoted := len(s) > 1 && s[0] == '\'' && s[len(s)-1] == '\''
-	if name, ok := d.typeName(c.Type.OID); ok && quoted {
-		return s + "::" + name
-	} else if ok {
-		return s
-	}
-	return constantText(s, quoted, c.Type.OID)
-}
-
-// constantText writes a literal as PostgreSQL does, whose defaults know their type: numbers bare if that alone tells it.
-func constantText(s string, quoted bool, oid row.OID) string {
-	text := s
-	if quoted {
-		text = strings.ReplaceAll(s[1:len(s)-1], "''", "'")
-	} else if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		if oid = row.Int8; n == int64(int32(n)) {
-			oid = row.Int4
-		}
-	} else if strings.Trim(s, "-0123456789.eE") == "" {
-		oid = row.Numeric
-	} else {
-		return s
-	}
-	t := row.T(oid)
-	v, err := row.ParseText(t, text)
-	if err != nil {
-		return s
-	}
-	text = v.Text(t)
-	bare := false
-	switch oid {
-	case row.Bool:
-		return strconv.FormatBool(v.Bool())
-	case row.Int4:
-		bare = text[0] != '-'
-	case row.Numeric:
-		bare = text[0] != '-' && strings.Contains(text, ".")
-	}
-	if bare {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", "''") + "'::" + expr.FormatType(oid, -1)
+	return d.expression(c.Expression(), r, c.Type)
 }
 
 func (c *scan) describer() *describer { return &describer{session: c.session, snapshot: c.snapshot} }

@@ -39,7 +39,7 @@ func (c *scan) userTypes() {
 		f["typtype"], f["typbasetype"], f["typtypmod"] = char('d'), num(t.OID), num(u.Domain.Base.TypMod())
 		f["typarray"], f["typelem"], f["typsubscript"], f["typinput"] = num(0), num(0), num(0), num(procs["domain_in"])
 		f["typispreferred"] = boolean(false)
-		f["typnotnull"], f["typdefault"] = boolean(u.Domain.NotNull), some(d.readable(u.Domain.Default))
+		f["typnotnull"], f["typdefault"] = boolean(u.Domain.NotNull), d.domainDefault(u)
 		f["typdefaultbin"] = f["typdefault"] // without it, pg_dump takes typdefault for a literal
 		c.add(f)
 	}
@@ -122,7 +122,7 @@ func isDomains(c *scan) {
 	for _, u := range c.domains() {
 		f := c.typeFields(u.Domain.Base)
 		f["domain_catalog"], f["domain_schema"], f["domain_name"] = c.here(), text(u.Schema), text(u.Name)
-		f["domain_default"], f["dtd_identifier"] = some(d.readable(u.Domain.Default)), text("1")
+		f["domain_default"], f["dtd_identifier"] = d.domainDefault(u), text("1")
 		c.add(f)
 	}
 }
@@ -181,13 +181,13 @@ func domainConstraintOID(u *catalog.UserType, name string) uint32 {
 	return h.Sum32() | 1<<31
 }
 
-func (d *describer) domainConstraint(oid delta.RelationID) *catalog.Check {
+func (d *describer) domainConstraint(oid delta.RelationID) (*catalog.UserType, *catalog.Check) {
 	for _, u := range d.snapshot.Types() {
 		for i := 0; u.Domain != nil && i < len(u.Domain.Checks); i++ {
 			if domainConstraintOID(u, u.Domain.Checks[i].Name) == uint32(oid) {
-				return &u.Domain.Checks[i]
+				return u, &u.Domain.Checks[i]
 			}
 		}
 	}
-	return nil
+	return nil, nil
 }
