@@ -25,6 +25,7 @@ func AnalyzeExpr(text string, rel *catalog.Relation) (expr.Expr, error) {
 		})
 	}
 	return analyzeText(text, rel.Enums, relationScope(rel, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+		a.o.Literals = defaultLiterals()
 		return a.condition(s, n, inCheck, "argument of CHECK")
 	})
 }
@@ -123,6 +124,7 @@ func Generated(r *catalog.Relation, column int) (expr.Expr, error) {
 func StoredIndexExpr(x catalog.Expr, r *catalog.Relation) (expr.Expr, error) {
 	return analyzeText(x.Text, r.Enums, relationScope(r, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		a.comparisonsOnly = !x.Collated
+		a.o.Literals = defaultLiterals()
 		return a.indexExpr(s, n, inIndex)
 	})
 }
