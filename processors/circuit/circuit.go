@@ -29,6 +29,7 @@ type node struct {
 	operator  processors.Operator // nil: an input
 	relation  delta.RelationID    // of an input
 	columns   []int               // of an input: those it takes, nil for all
+	key       *key                // of an input whose relation has one
 	inputs    []Wire
 	readers   int
 	label     string
@@ -62,19 +63,21 @@ type Circuit struct {
 	plan     uint64
 	position delta.Position
 	broken   error
-	merge    *consolidator
+	merge    *op.Consolidator
+	step     op.Reporting
 	memory   limit.Bytes // of all nodes
 }
 
 // New opens the circuit of a view: what stands on the output wire, whose columns are schema.
 func New(g *Graph, output Wire, view delta.RelationID, schema *arrow.Schema) (*Circuit, error) {
-	merge, err := newConsolidator(schema)
+	merge, err := op.NewConsolidator(schema)
 	if err != nil {
 		return nil, err
 	}
 	c := &Circuit{nodes: g.nodes, output: output, view: view, schema: schema, merge: merge}
 	c.nodes[output].readers++
 	c.plan = c.hash()
+	c.connectFaults()
 	return c, nil
 }
 
@@ -96,10 +99,13 @@ func (c *Circuit) Position() delta.Position { return c.position }
 func (c *Circuit) View() delta.RelationID { return c.view }
 
 // Consolidate gives the results of several steps as that of one.
-func (c *Circuit) Consolidate(b processors.Batch) processors.Batch { return c.merge.consolidate(b) }
+func (c *Circuit) Consolidate(b processors.Batch) processors.Batch { return c.merge.Consolidate(b) }
 
 // Schema is the view's columns.
 func (c *Circuit) Schema() *arrow.Schema { return c.schema }
+
+// consolidationBytes is about what consolidating takes for a row beside its values.
+const consolidationBytes = 64
 
 // Step implements processors.Circuit.
 func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.Delta, to delta.Position) (out delta.Delta, err error) {
@@ -122,6 +128,8 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 		}
 	}()
 	meter := processors.MeterOf(ctx)
+	c.beginStep(ctx)
+	defer c.endStep()
 	sizes := make([]int, len(c.nodes)) // of the wires
 	left := make([]int, len(c.nodes))  // readers that have not read the wire yet
 	for i := range c.nodes {
@@ -163,7 +171,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 		}
 		meter.Reset(meter.Taken() - 2*sizes[c.output] - consolidationBytes*b.Len())
 	}
-	result := c.merge.consolidate(wires[c.output])
+	result := c.merge.Consolidate(wires[c.output])
 	from := c.position
 	c.position = to
 	return delta.Delta{Relation: c.view, From: from, To: to, Rows: result.Rows, Weights: result.Weights}, nil
@@ -197,6 +205,9 @@ func (n *node) input(inputs map[delta.RelationID]delta.Delta) (processors.Batch,
 		if c >= int(d.Rows.NumCols()) {
 			return processors.Batch{}, errs.New(errs.Internal, "a delta of relation %d has %d columns, but column %d is wanted", n.relation, d.Rows.NumCols(), c+1)
 		}
+	}
+	if n.key != nil {
+		n.key.rows, n.key.places = d.Rows, n.key.columns
 	}
 	return op.Columns(processors.Batch{Rows: d.Rows, Weights: d.Weights}, n.columns), nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -31,6 +32,8 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	}()
 	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
 		held: map[Wire]*sum{}, waiting: map[Wire]*pieces{}}
+	c.beginStep(ctx)
+	defer c.endStep()
 	return f.complete(ctx, c.output)
 }
 
@@ -84,7 +87,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	n := &f.nodes[w]
 	push := func(b processors.Batch) error { return f.push(ctx, w, b) }
 	if n.operator == nil {
-		return f.read(n.relation, n.columns, push)
+		return n.readWithKey(f.read, push)
 	}
 	if !n.inherited {
 		for _, in := range slices.Backward(n.inputs) {
@@ -265,7 +268,7 @@ func (s *sum) each(yield func(processors.Batch) error) error {
 				ids, b.Weights = append(ids, uint32(from+i)), append(b.Weights, w)
 			}
 		}
-		b.Rows = newRecord(s.schema, s.codec.Decode(len(ids), func(i int) []byte { return s.rows.Key(ids[i]) }), len(ids))
+		b.Rows = array.NewRecord(s.schema, s.codec.Decode(len(ids), func(i int) []byte { return s.rows.Key(ids[i]) }), int64(len(ids)))
 		err := yield(b)
 		b.Release()
 		if err != nil {

@@ -3,10 +3,10 @@ package op
 import (
 	"context"
 	"io"
+	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
-	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -19,7 +19,7 @@ type AggregateSpec struct {
 	// Keys are the columns that name the group, in normal form. Without keys there is one group, which has a row even when
 	// the input is empty.
 	Keys []int
-	// Show are the columns that are put out for the group, taken from the first row that the group had; nil: Keys.
+	// Show are the columns that are put out for the group, in the least spelling among its rows; nil: Keys.
 	Show  []int
 	Calls []Call
 }
@@ -28,6 +28,7 @@ type AggregateSpec struct {
 // and changes it puts out the retraction of the old row and the new row; all retractions come first. What it has put out is
 // kept, so a retraction is exactly what was inserted.
 type Aggregate struct {
+	faults
 	spec   AggregateSpec
 	schema *arrow.Schema
 	accs   []accumulator
@@ -41,10 +42,13 @@ type Aggregate struct {
 	groups   state.Table
 	words    []int64 // by group: the number of rows, then the calls' words
 	shown    []place // by group, in bytes
-	emitted  []place // by group, in bytes: the results last put out; none: no row
+	emitted  []place // by group, in bytes: the results last put out; none or faulted: no row
 	distinct []*distinctSet
 	bytes    state.Arena
 	started  bool
+
+	spellings spellings
+	respelled map[uint32][]byte // during emit: what groups showed before
 
 	touchedIn []uint32 // by group: the tick that touched it last
 	tick      uint32
@@ -60,6 +64,10 @@ type place struct {
 	ref    state.Ref
 	length uint32
 }
+
+func (p place) word() uint64 { return uint64(p.ref)<<32 | uint64(p.length) }
+
+func placeOf(word uint64) place { return place{state.Ref(word >> 32), uint32(word)} }
 
 // NewAggregate makes an Aggregate over input columns of schema.
 func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) {
@@ -88,7 +96,7 @@ func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) 
 		}
 		c.Result.Type, c.Result.Nullable = typ, c.Kind != Count
 		a.accs = append(a.accs, acc)
-		a.slabs = append(a.slabs, slab{at: a.stride})
+		a.slabs = append(a.slabs, slab{at: a.stride, bytes: &a.bytes})
 		a.stride += acc.words()
 		fields = append(fields, c.Result)
 		var d *distinctSet
@@ -142,11 +150,15 @@ func (a *Aggregate) Load(in []processors.Batch) error {
 	a.tick++
 	a.touched = a.touched[:0]
 	if !a.started && len(a.spec.Keys) == 0 {
-		a.resolve(nil, 0, 1)
+		a.resolve(nil, 0, 1, nil)
 		a.touch(a.ids)
 	}
 	a.started = true
-	b := in[0]
+	b, err := a.checked(in[0])
+	if err != nil {
+		return err
+	}
+	defer b.Release()
 	for from := 0; from < b.Len(); from += chunkRows {
 		n := min(chunkRows, b.Len()-from)
 		var weights []int64
@@ -160,8 +172,37 @@ func (a *Aggregate) Load(in []processors.Batch) error {
 	return nil
 }
 
+// checked returns a batch without the rows that the Check of a call refuses.
+func (a *Aggregate) checked(b processors.Batch) (_ processors.Batch, err error) {
+	if b.Len() == 0 || !slices.ContainsFunc(a.spec.Calls, func(c Call) bool { return c.Check != nil }) {
+		return b.Retain(), nil
+	}
+	out := Where(b, func(i int) bool {
+		for k := 0; k < len(a.spec.Calls) && err == nil; k++ {
+			c := &a.spec.Calls[k]
+			if c.Check == nil || a.rowWeight(c, b.Rows, i) == 0 {
+				continue
+			}
+			if err = c.Check(b.Rows.Column(c.Arg), i); a.takes(err) {
+				err = a.report(processors.Fault{Weight: b.Weight(i)}, stringAt(b.Rows.Column(c.Arg), i), err)
+				return false
+			}
+		}
+		return true
+	})
+	return out, err
+}
+
+// rowWeight is 0 for a row that a call does not take, else 1.
+func (a *Aggregate) rowWeight(c *Call, rec arrow.Record, i int) int64 {
+	if w := a.callWeights(c, rec, i, 1, nil); w != nil {
+		return w[0]
+	}
+	return 1
+}
+
 // resolve puts the groups of rows [from, from+n) into ids; rec is nil for the one group without keys.
-func (a *Aggregate) resolve(rec arrow.Record, from, n int) {
+func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 	if cap(a.ids) < n {
 		a.ids = make([]uint32, max(n, chunkRows))
 	}
@@ -187,9 +228,10 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int) {
 	a.shown = extend(a.shown, m)
 	a.showCodec.Encode(columns(rec, a.spec.Show), from, from+n, &a.shows)
 	for i, g := range a.ids {
-		if a.shown[g].ref == 0 {
-			b := a.shows.Row(i)
+		if b, p := a.shows.Row(i), a.shown[g]; p.ref == 0 {
 			a.shown[g] = place{a.bytes.Add(b), uint32(len(b))}
+		} else if string(b) != string(a.bytes.At(p.ref, int(p.length))) {
+			a.spellings.add(g, string(b), processors.Batch{Weights: weights}.Weight(i))
 		}
 	}
 }
@@ -206,7 +248,7 @@ func (a *Aggregate) touch(ids []uint32) {
 }
 
 func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error {
-	a.resolve(rec, from, n)
+	a.resolve(rec, from, n, weights)
 	a.touch(a.ids)
 	rows := slab{words: a.words, stride: a.stride}
 	if err := (counter{}).add(&rows, a.ids, nil, 0, weights); err != nil {
@@ -263,127 +305,9 @@ func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights 
 	return a.weights
 }
 
-// emit puts out the touched groups' changes and removes the groups that are empty.
-func (a *Aggregate) emit() (processors.Batch, error) {
-	var present, gone []uint32
-	for _, g := range a.touched {
-		if a.words[int(g)*a.stride] != 0 || len(a.spec.Keys) == 0 {
-			present = append(present, g)
-		} else {
-			gone = append(gone, g)
-		}
-	}
-	cols := make([]arrow.Array, len(a.accs))
-	defer func() {
-		for _, c := range cols {
-			if c != nil {
-				c.Release()
-			}
-		}
-	}()
-	for i, acc := range a.accs {
-		col, err := acc.result(&a.slabs[i], present)
-		if err != nil {
-			return processors.Batch{}, err
-		}
-		cols[i] = col
-	}
-	a.outCodec.Encode(cols, 0, len(present), &a.results)
-	var old []uint32 // groups whose row is retracted
-	var changed []int32
-	for i, g := range present {
-		e := a.emitted[g]
-		if e.ref != 0 {
-			if string(a.bytes.At(e.ref, int(e.length))) == string(a.results.Row(i)) {
-				continue
-			}
-			old = append(old, g)
-		}
-		changed = append(changed, int32(i))
-	}
-	for _, g := range gone {
-		if a.emitted[g].ref != 0 {
-			old = append(old, g)
-		}
-	}
-	out := a.changes(old, present, changed, cols)
-	a.settle(old, present, changed, gone)
-	return out, nil
-}
-
-// changes builds the batch: the old rows of groups old, then the new rows of present[changed].
-func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow.Array) processors.Batch {
-	n := len(old) + len(changed)
-	if n == 0 {
-		return processors.Batch{}
-	}
-	groups := make([]uint32, 0, n)
-	groups = append(groups, old...)
-	for _, i := range changed {
-		groups = append(groups, present[i])
-	}
-	keyRow, codec := func(i int) []byte { return a.groups.Key(groups[i]) }, a.keyCodec
-	if a.showCodec != nil {
-		codec = a.showCodec
-		keyRow = func(i int) []byte { p := a.shown[groups[i]]; return a.bytes.At(p.ref, int(p.length)) }
-	}
-	out := codec.Decode(n, keyRow)
-	olds := a.outCodec.Decode(len(old), func(i int) []byte {
-		p := a.emitted[old[i]]
-		return a.bytes.At(p.ref, int(p.length))
-	})
-	for i, col := range cols {
-		now := Take(col, changed)
-		both, err := array.Concatenate([]arrow.Array{olds[i], now}, memory.DefaultAllocator)
-		if err != nil { // only for differing types
-			panic(err)
-		}
-		now.Release()
-		olds[i].Release()
-		out = append(out, both)
-	}
-	b := processors.Batch{Rows: newRecord(a.schema, out, n)}
-	if len(old) > 0 {
-		b.Weights = make([]int64, n)
-		for i := range b.Weights {
-			b.Weights[i] = 1
-			if i < len(old) {
-				b.Weights[i] = -1
-			}
-		}
-	}
-	return b
-}
-
-// settle remembers what was put out, and forgets the groups that are gone.
-func (a *Aggregate) settle(old, present []uint32, changed []int32, gone []uint32) {
-	for _, g := range old {
-		a.bytes.Remove(a.emitted[g].ref, int(a.emitted[g].length))
-		a.emitted[g] = place{}
-	}
-	for _, i := range changed {
-		b := a.results.Row(int(i))
-		a.emitted[present[i]] = place{a.bytes.Add(b), uint32(len(b))}
-	}
-	for _, g := range gone {
-		words := a.words[int(g)*a.stride:][:a.stride]
-		for i, acc := range a.accs {
-			if h, ok := acc.(heavy); ok {
-				h.drop(words[a.slabs[i].at:])
-			}
-		}
-		clear(words)
-		if a.showCodec != nil {
-			a.bytes.Remove(a.shown[g].ref, int(a.shown[g].length))
-			a.shown[g] = place{}
-		}
-		a.groups.Delete(g)
-	}
-}
-
 // Size implements processors.Stateful.
 func (a *Aggregate) Size() (int, limit.Bytes) {
-	m := a.groups.Memory() + a.bytes.Memory() + int64(cap(a.words))*8 + int64(cap(a.shown)+cap(a.emitted))*8 + int64(cap(a.touchedIn))*4
+	m := a.groups.Memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.shown)+cap(a.emitted))*8 + int64(cap(a.touchedIn))*4
 	for i, acc := range a.accs {
 		if h, ok := acc.(heavy); ok {
 			m += h.set().Memory()
@@ -401,7 +325,7 @@ func (a *Aggregate) Checkpoint(out io.Writer) error {
 	w.Bool(a.started)
 	a.groups.Checkpoint(w)
 	state.WriteWords(w, a.words)
-	writePlaces(w, a.shown)
+	a.spellings.checkpoint(w, a.shown)
 	writePlaces(w, a.emitted)
 	a.bytes.Checkpoint(w)
 	for i, acc := range a.accs {
@@ -422,7 +346,7 @@ func (a *Aggregate) Restore(in io.Reader) error {
 	a.started = r.Bool()
 	a.groups.Restore(r)
 	a.words = state.ReadWords[int64](r, maxWords)
-	a.shown, a.emitted = readPlaces(r), readPlaces(r)
+	a.shown, a.emitted = a.spellings.restore(r), readPlaces(r)
 	a.bytes.Restore(r)
 	n := a.groups.IDs()
 	if len(a.words) != n*a.stride || len(a.emitted) != n || a.showCodec != nil && len(a.shown) != n {
@@ -439,6 +363,14 @@ func (a *Aggregate) Restore(in io.Reader) error {
 			for g := 0; r.Err() == nil && g < n; g++ {
 				if w := a.words[g*a.stride+a.slabs[i].at]; w != int64(uint32(w)) || !h.set().Valid(uint32(w)) {
 					r.Fail("an aggregate's values are outside their set")
+				}
+			}
+		}
+		if _, ok := acc.(floatSum); ok {
+			for g := 0; r.Err() == nil && g < n; g++ {
+				w := a.words[g*a.stride+a.slabs[i].at:]
+				if p := placeOf(uint64(w[1])); w[0] == wideSum && !a.bytes.Valid(p.ref, int(p.length)) {
+					r.Fail("an aggregate's sum is outside its arena")
 				}
 			}
 		}
@@ -459,7 +391,7 @@ const maxWords = 1 << 36
 func writePlaces(w *state.Writer, ps []place) {
 	words := make([]uint64, len(ps))
 	for i, p := range ps {
-		words[i] = uint64(p.ref)<<32 | uint64(p.length)
+		words[i] = p.word()
 	}
 	state.WriteWords(w, words)
 }
@@ -468,7 +400,7 @@ func readPlaces(r *state.Reader) []place {
 	words := state.ReadWords[uint64](r, maxWords)
 	ps := make([]place, len(words))
 	for i, u := range words {
-		ps[i] = place{state.Ref(u >> 32), uint32(u)}
+		ps[i] = placeOf(u)
 	}
 	return ps
 }

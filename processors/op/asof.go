@@ -45,12 +45,10 @@ func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	left, right := a.inputs[0], a.inputs[1]
 	a.stage(in)
 	for slot, g := range a.touched {
+		changes := left.changes(slot) // retractions meet the old right rows and insertions the new ones: no pair is made up
+		a.changeLeft(g, changes, true)
 		a.changeRight(g, right.changes(slot))
-		changes := left.changes(slot)
-		for _, c := range changes {
-			a.put(c.entry, a.partner(g, c.entry), c.weight)
-		}
-		left.apply(g, changes)
+		a.changeLeft(g, changes, false)
 	}
 	if n := len(a.weights); n > 0 {
 		if err := processors.MeterOf(ctx).Take(a.bytes); err != nil {
@@ -62,6 +60,16 @@ func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	a.lefts, a.rights, a.weights, a.bytes = nil, nil, nil, 0
 	a.settle(true)
 	return out, nil
+}
+
+// changeLeft applies the retractions among changes of the left side, or the insertions.
+func (a *AsOf) changeLeft(g uint32, changes []change, retractions bool) {
+	for i, c := range changes {
+		if c.weight < 0 == retractions {
+			a.put(c.entry, a.partner(g, c.entry), c.weight)
+			a.inputs[0].apply(g, changes[i:i+1])
+		}
+	}
 }
 
 // changeRight applies changes of the right side. Each concerns the left rows between it and the right entry, old or new, before it.

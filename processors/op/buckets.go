@@ -34,6 +34,8 @@ func (b *Buckets) Step(ctx context.Context, to delta.Position, in []processors.B
 }
 
 func (b *Buckets) retractions(groups []uint32) processors.Batch {
+	b.mute() // the groups stay, and so do the faults of their rows
+	groups = slices.DeleteFunc(groups, func(g uint32) bool { return b.emitted[g] == faulted })
 	cols := b.outCodec.DecodeRows(nil)
 	defer newRecord(b.outCodec.Schema(), cols, 0).Release()
 	return b.changes(groups, nil, nil, cols)
@@ -156,6 +158,9 @@ func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batc
 	}
 	return out, nil
 }
+
+// Faults implements Fallible.
+func (c *Closing) Faults() *Faults { return c.Windows[0].Faults() }
 
 // Checkpoint implements processors.Stateful.
 func (c *Closing) Checkpoint(w io.Writer) error { return c.Windows[0].Checkpoint(w) }

@@ -21,9 +21,8 @@ const (
 	// int64 for int16 and int32, where a sum that does not fit is SQLSTATE 22003. A decimal NaN (row.IsDecimalNaN) makes
 	// the sum NaN for as long as it is there.
 	SumInt
-	// SumFloat adds float32 or float64 values; float64. The sum is kept in three floats with their errors (about 150 bits),
-	// so that it does not depend on the order of rows or the cut into ticks and retracting a value takes out just what it
-	// had put in; it may differ from an addition in some order by that one's rounding. NaN and infinities are counted
+	// SumFloat adds float32 or float64 values; float64. The sum is exact and rounded once, so it does not depend on the order
+	// of rows or the cut into ticks; it may differ from an addition in some order by that one's rounding. NaN and infinities are counted
 	// apart: the sum is NaN or infinite for as long as they are there. Finite values whose sum is over the range are
 	// SQLSTATE 22003.
 	SumFloat
@@ -75,6 +74,8 @@ type Call struct {
 	Sum        *Sum
 	// Elements, when set, gives what a Fold keeps of value i of a column of any type, with counts.
 	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
+	// Check, when set, fails for the values of a binary column on which Elements would. No call takes such a row.
+	Check func(col arrow.Array, i int) error
 	// Result is the output column; Name and, for Fold and Additive, Type are the caller's, the others' Type is set by NewAggregate.
 	Result arrow.Field
 }
@@ -120,6 +121,7 @@ type heavy interface {
 type slab struct {
 	words      []int64
 	stride, at int
+	bytes      *state.Arena
 }
 
 func (s *slab) of(g uint32) []int64 { return s.words[int(g)*s.stride+s.at:] }

@@ -15,6 +15,8 @@
 // cheaply. Rows of a table that are inserted and deleted within one tick may come in any order: weights may be below zero
 // in between, at the end of a tick never.
 //
+// What an operator cannot compute, because an expression fails on it, is left out and reported as a fault (faults.go).
+//
 // SQL enters as functions over records (Func, Predicate) and as columns that a Map has computed: keys, arguments, filters,
 // order. "Normal form" means that equal bytes are SQL's equality (state.NewKeyCodec).
 //

@@ -53,13 +53,17 @@ type JoinSpec struct {
 // knows its degree, the weight of the rows it matches: a degree that leaves or reaches zero takes back or brings the row's
 // form without a partner.
 //
-// A tick is: changes of the right against the old left; the right side's update; changes of the left against the new
-// right; the left side's update.
+// A tick takes the retractions of the left, then the changes of the right, then the insertions of the left, each against the other
+// side as it is by then. So every pair that it forms existed before the tick or exists after it. A pair on which the condition
+// fails becomes a fault, and does not match.
 type Join struct {
+	faults
 	spec        JoinSpec
 	left, right side
 	pairSchema  *arrow.Schema
 	outSchema   *arrow.Schema
+	// leftSums and outSums consolidate the left input and the output.
+	leftSums, outSums *Consolidator
 
 	meter processors.Meter
 	out   []processors.Batch
@@ -116,7 +120,10 @@ func NewJoin(left, right *arrow.Schema, spec JoinSpec) (*Join, error) {
 		fields = fields[:n]
 	}
 	j.outSchema = arrow.NewSchema(fields, nil)
-	return j, nil
+	if j.leftSums, err = NewConsolidator(left); err == nil {
+		j.outSums, err = NewConsolidator(j.outSchema)
+	}
+	return j, err
 }
 
 func (s *side) init(schema *arrow.Schema, keys, cols []int) (err error) {
@@ -140,23 +147,38 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 		releaseAll(j.out)
 		j.out = nil
 	}()
-	j.left.begin()
-	j.right.begin()
-	if err := j.change(&j.right, &j.left, in[1]); err != nil {
+	left, right := in[0], in[1]
+	if right.Len() > 0 && retracts(left) {
+		left = j.leftSums.Consolidate(left)
+		defer left.Release()
+		retracted := 0
+		for retracted < left.Len() && left.Weights[retracted] < 0 {
+			retracted++
+		}
+		if err := j.pass(&j.left, &j.right, left, 0, retracted); err != nil {
+			return processors.Batch{}, err
+		}
+		return j.finish(left, retracted, right)
+	}
+	return j.finish(left, 0, right)
+}
+
+// finish takes the changes of the right, and those of the left from a row on. It returns the tick's output.
+func (j *Join) finish(left processors.Batch, from int, right processors.Batch) (processors.Batch, error) {
+	if err := j.pass(&j.right, &j.left, right, 0, right.Len()); err != nil {
 		return processors.Batch{}, err
 	}
-	if err := j.transitions(&j.left); err != nil {
-		return processors.Batch{}, err
-	}
-	if err := j.change(&j.left, &j.right, in[0]); err != nil {
-		return processors.Batch{}, err
-	}
-	if err := j.transitions(&j.right); err != nil {
+	if err := j.pass(&j.left, &j.right, left, from, left.Len()); err != nil {
 		return processors.Batch{}, err
 	}
 	j.left.rows.Sweep()
 	j.right.rows.Sweep()
-	return concat(j.out)
+	out, err := concat(j.out)
+	if err != nil || !j.right.preserved || left.Len() == 0 || right.Len() == 0 {
+		return out, err
+	}
+	defer out.Release()
+	return j.outSums.Consolidate(out), nil // a right row may have lacked a partner between two passes only
 }
 
 func (s *side) begin() {
@@ -164,10 +186,11 @@ func (s *side) begin() {
 	s.touched, s.was = s.touched[:0], s.was[:0]
 }
 
-// change runs the changes b of side s against the other side and then adds them to s.
-func (j *Join) change(s, other *side, b processors.Batch) error {
-	for from := 0; from < b.Len(); from += chunkRows {
-		n := min(chunkRows, b.Len()-from)
+// pass runs rows [from, to) of the changes b of side s against the other side, and adds them to s.
+func (j *Join) pass(s, other *side, b processors.Batch, from, to int) error {
+	other.begin()
+	for ; from < to; from += chunkRows {
+		n := min(chunkRows, to-from)
 		chunk := processors.Batch{Rows: b.Rows.NewSlice(int64(from), int64(from+n))}
 		if b.Weights != nil {
 			chunk.Weights = b.Weights[from : from+n]
@@ -178,7 +201,7 @@ func (j *Join) change(s, other *side, b processors.Batch) error {
 			return err
 		}
 	}
-	return nil
+	return j.transitions(other)
 }
 
 func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
@@ -300,12 +323,12 @@ func (j *Join) flush(s, other *side, b processors.Batch) error {
 		defer func() { rec.Release() }()
 	}
 	if j.spec.Cond != nil {
-		mask, err := j.spec.Cond(rec)
+		rows, err := j.selection(rec, j.spec.Cond, func(i int, cause error) error {
+			return j.reportRow(rec, i, j.weights[i]*b.Weight(int(j.takes[i])), false, cause)
+		})
 		if err != nil {
 			return err
 		}
-		rows := selected(mask)
-		mask.Release()
 		if len(rows) < n {
 			kept := TakeRecord(rec, rows)
 			rec.Release()

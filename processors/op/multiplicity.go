@@ -16,8 +16,10 @@ import (
 type MultiplicitySpec struct {
 	// Inputs is the number of inputs; all have the same columns.
 	Inputs int
-	// Keys are the columns that make rows equal, in normal form; Show are those put out, from the first such row seen.
+	// Keys are the columns that make rows equal, in normal form; Show are those put out.
 	Keys, Show []int
+	// Spelling is the number of inputs, from the first on, among whose rows the least spelling is shown. With 0 the first one seen stays.
+	Spelling int
 	// F gives how often a row stands in the output from how often it stands in each input.
 	F func(counts []int64) int64
 }
@@ -50,6 +52,8 @@ type Multiplicity struct {
 	counts []int64 // by row: one per input, then the count that was put out
 	shown  []place
 	bytes  state.Arena
+
+	spellings spellings
 
 	touchedIn []uint32
 	tick      uint32
@@ -99,9 +103,10 @@ func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 	ids, stride := m.rows.IDs(), m.spec.Inputs+1
 	m.counts, m.shown, m.touchedIn = extend(m.counts, ids*stride), extend(m.shown, ids), extend(m.touchedIn, ids)
 	for i, id := range m.ids {
-		if m.shown[id].ref == 0 {
-			row := m.shows.Row(i)
+		if row, p := m.shows.Row(i), m.shown[id]; p.ref == 0 {
 			m.shown[id] = place{m.bytes.Add(row), uint32(len(row))}
+		} else if input < m.spec.Spelling && string(row) != string(m.bytes.At(p.ref, int(p.length))) {
+			m.spellings.add(id, string(row), b.Weight(from+i))
 		}
 		m.counts[int(id)*stride+input] += b.Weight(from + i)
 		if m.touchedIn[id] != m.tick {
@@ -115,9 +120,18 @@ func (m *Multiplicity) emit() processors.Batch {
 	stride := m.spec.Inputs + 1
 	var lost, won []uint32
 	var weights, plus []int64
+	respelled := m.spellings.choose(m.touched, m.shown, &m.bytes, func(id uint32) (rows int64) {
+		for _, count := range m.counts[int(id)*stride:][:m.spec.Spelling] {
+			rows += count
+		}
+		return rows
+	})
 	for _, id := range m.touched {
 		counts := m.counts[int(id)*stride:][:stride]
 		now := m.spec.F(counts[:stride-1])
+		if respelled[id] != nil && counts[stride-1] > 0 {
+			lost, weights, counts[stride-1] = append(lost, id), append(weights, -counts[stride-1]), 0
+		}
 		if d := now - counts[stride-1]; d < 0 {
 			lost, weights = append(lost, id), append(weights, d)
 		} else if d > 0 {
@@ -128,7 +142,13 @@ func (m *Multiplicity) emit() processors.Batch {
 	ids := append(lost, won...)
 	var out processors.Batch
 	if len(ids) > 0 {
-		cols := m.showCodec.Decode(len(ids), func(i int) []byte { p := m.shown[ids[i]]; return m.bytes.At(p.ref, int(p.length)) })
+		cols := m.showCodec.Decode(len(ids), func(i int) []byte {
+			if before := respelled[ids[i]]; before != nil && i < len(lost) {
+				return before
+			}
+			p := m.shown[ids[i]]
+			return m.bytes.At(p.ref, int(p.length))
+		})
 		out = processors.Batch{Rows: newRecord(m.schema, cols, len(ids)), Weights: append(weights, plus...)}
 	}
 	for _, id := range m.touched {
@@ -140,6 +160,7 @@ func (m *Multiplicity) emit() processors.Batch {
 		if any == 0 {
 			m.bytes.Remove(m.shown[id].ref, int(m.shown[id].length))
 			m.shown[id] = place{}
+			m.spellings.forget(id)
 			m.rows.Delete(id)
 		}
 	}
@@ -148,7 +169,7 @@ func (m *Multiplicity) emit() processors.Batch {
 
 // Size implements processors.Stateful.
 func (m *Multiplicity) Size() (int, limit.Bytes) {
-	return m.rows.Len(), limit.Bytes(m.rows.Memory() + m.bytes.Memory() + int64(cap(m.counts)+cap(m.shown))*8 + int64(cap(m.touchedIn))*4)
+	return m.rows.Len(), limit.Bytes(m.rows.Memory() + m.bytes.Memory() + m.spellings.bytes + int64(cap(m.counts)+cap(m.shown))*8 + int64(cap(m.touchedIn))*4)
 }
 
 // Checkpoint implements processors.Stateful.
@@ -156,7 +177,7 @@ func (m *Multiplicity) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
 	m.rows.Checkpoint(w)
 	state.WriteWords(w, m.counts)
-	writePlaces(w, m.shown)
+	m.spellings.checkpoint(w, m.shown)
 	m.bytes.Checkpoint(w)
 	return w.Close()
 }
@@ -166,7 +187,7 @@ func (m *Multiplicity) Restore(in io.Reader) error {
 	r := state.NewReader(in)
 	m.rows.Restore(r)
 	m.counts = state.ReadWords[int64](r, maxWords)
-	m.shown = readPlaces(r)
+	m.shown = m.spellings.restore(r)
 	m.bytes.Restore(r)
 	n := m.rows.IDs()
 	if len(m.counts) != n*(m.spec.Inputs+1) || len(m.shown) != n {

@@ -2,9 +2,7 @@ package op
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"maps"
 	"math"
 	"slices"
 
@@ -44,12 +42,19 @@ type RegroupSpec struct {
 //
 // With a Margin it takes only the changed rows and that many on each side. Rows at the edge of such a cut get a wrong result,
 // but the same one in both runs, because they see no changed row: they cancel.
+//
+// Where the function fails, the group becomes a fault and has no rows; with several inputs, the row of the first does.
 type Regroup struct {
+	faults
 	sortedGroups
 	spec          RegroupSpec
 	outCodec      *state.Codec
-	before, after []cuts // by input
+	before, after []cuts   // by input
+	cutGroups     []uint32 // the group of each cut
 	out           []processors.Batch
+	// near says that the cuts are parts of groups. applied counts the changes that were taken so.
+	near    bool
+	applied int
 }
 
 // cuts are Groups before they are decoded.
@@ -87,43 +92,82 @@ func NewRegroup(spec RegroupSpec) (*Regroup, error) {
 
 // Step implements processors.Operator.
 func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	r.before, r.after = make([]cuts, len(in)), make([]cuts, len(in))
-	most := math.MaxInt
-	if pool := processors.MeterOf(ctx).Pool(); pool != nil {
-		most = int(pool.Size)
-	}
-	for i := range in {
-		r.before[i].most, r.after[i].most = most, most
-	}
+	r.startCuts(ctx)
 	defer func() {
 		releaseAll(r.out)
 		r.before, r.after, r.out = nil, nil, nil
 	}()
 	r.stage(in)
-	step := r.stepDependent
+	var err error
 	if len(in) == 1 {
-		step = r.stepSingle
+		err = r.stepSingle(ctx)
+	} else {
+		err = r.eachTouched(ctx, func(slot int, g uint32) error { return r.stepDependent(ctx, slot, g) })
 	}
-	for slot, g := range r.touched {
-		if err := step(ctx, slot, g); err != nil {
-			return processors.Batch{}, err
-		}
-	}
-	if err := r.flush(ctx, 1); err != nil {
+	if err != nil {
 		return processors.Batch{}, err
 	}
 	r.settle(true)
 	return concat(r.out)
 }
 
-// stepSingle changes a group of the only input. With a margin a large change goes in pieces, which bounds the function's memory.
-func (r *Regroup) stepSingle(ctx context.Context, slot int, g uint32) error {
-	margin := max(r.spec.Margin, 1)
-	for piece := range slices.Chunk(r.inputs[0].changes(slot), int(max(margin, chunkRows))) {
-		for rest := piece; len(rest) > 0; r.endCut() {
+// startCuts begins a step's work with no cuts and no output.
+func (r *Regroup) startCuts(ctx context.Context) {
+	releaseAll(r.out)
+	r.before, r.after, r.cutGroups, r.out = make([]cuts, len(r.inputs)), make([]cuts, len(r.inputs)), r.cutGroups[:0], nil
+	most := math.MaxInt
+	if pool := processors.MeterOf(ctx).Pool(); pool != nil {
+		most = int(pool.Size)
+	}
+	for i := range r.inputs {
+		r.before[i].most, r.after[i].most = most, most
+	}
+}
+
+func (r *Regroup) eachTouched(ctx context.Context, step func(slot int, g uint32) error) error {
+	for slot, g := range r.touched {
+		if err := step(slot, g); err != nil {
+			return err
+		}
+	}
+	return r.flush(ctx, 1)
+}
+
+// stepSingle changes the groups of the only input. A part of a group does not tell whether the whole fails, so a step that meets a
+// failure takes its changes back and repeats them over whole groups.
+func (r *Regroup) stepSingle(ctx context.Context) error {
+	in, changes := r.inputs[0], make([][]change, len(r.touched))
+	for slot := range changes {
+		changes[slot] = in.changes(slot)
+	}
+	run := func(margin int64) error {
+		r.near, r.applied = margin != WholeGroup, 0
+		return r.eachTouched(ctx, func(slot int, g uint32) error { return r.stepGroup(ctx, g, changes[slot], margin) })
+	}
+	if r.spec.Margin == WholeGroup || len(r.failing) > 0 && slices.ContainsFunc(r.touched, func(g uint32) bool { return r.failing[g] }) {
+		return run(WholeGroup)
+	}
+	if err := run(max(r.spec.Margin, 1)); processors.DataError(err) == nil {
+		return err
+	}
+	for slot, g := range r.touched {
+		for _, c := range changes[slot][:min(r.applied, len(changes[slot]))] {
+			in.apply(g, []change{{entry: c.entry, weight: -c.weight}})
+			r.applied--
+		}
+	}
+	r.startCuts(ctx)
+	return run(WholeGroup)
+}
+
+// stepGroup changes one group. With a margin a large change goes in pieces, which bounds the function's memory.
+func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
+	for piece := range slices.Chunk(changes, int(max(margin, chunkRows))) {
+		for rest := piece; len(rest) > 0; r.endCut(g) {
 			rest = r.cut(0, g, rest, margin)
 		}
 		r.inputs[0].apply(g, piece)
+		r.applied += len(piece)
 		if err := r.flush(ctx, chunkRows); err != nil {
 			return err
 		}
@@ -153,7 +197,7 @@ func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32) error {
 		}
 	}
 	r.inputs[0].apply(g, first)
-	r.endCut()
+	r.endCut(g)
 	return r.flush(ctx, chunkRows)
 }
 
@@ -200,7 +244,8 @@ func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change 
 	return nil
 }
 
-func (r *Regroup) endCut() {
+func (r *Regroup) endCut(g uint32) {
+	r.cutGroups = append(r.cutGroups, g)
 	for i := range r.inputs {
 		r.before[i].ends = append(r.before[i].ends, len(r.before[i].rows))
 		r.after[i].ends = append(r.after[i].ends, len(r.after[i].rows))
@@ -227,21 +272,23 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 	var results state.Table
 	var weights []int64
 	for side, inputs := range [][]cuts{r.before, r.after} {
-		rec, err := r.run(ctx, inputs)
+		sign := int64(2*side - 1)
+		err := r.run(ctx, inputs, sign, func(rec arrow.Record) {
+			for from, n := 0, int(rec.NumRows()); from < n; from += chunkRows {
+				r.outCodec.Encode(rec.Columns(), from, min(from+chunkRows, n), &r.encoded)
+				r.ids = extend(r.ids[:0], r.encoded.Len())
+				results.Upsert(&r.encoded, r.ids)
+				weights = extend(weights, results.IDs())
+				for _, id := range r.ids {
+					weights[id] += sign
+				}
+			}
+		})
 		if err != nil {
 			return err
 		}
-		for from, n := 0, int(rec.NumRows()); from < n; from += chunkRows {
-			r.outCodec.Encode(rec.Columns(), from, min(from+chunkRows, n), &r.encoded)
-			r.ids = extend(r.ids[:0], r.encoded.Len())
-			results.Upsert(&r.encoded, r.ids)
-			weights = extend(weights, results.IDs())
-			for _, id := range r.ids {
-				weights[id] += int64(2*side - 1)
-			}
-		}
-		rec.Release()
 	}
+	r.cutGroups = r.cutGroups[:0]
 	var rows [][]byte
 	for id, w := range weights {
 		if w != 0 {
@@ -256,50 +303,71 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 	return gather(meter, r.out[len(r.out)-1])
 }
 
-// run gives cuts to the function and empties them.
-func (r *Regroup) run(ctx context.Context, inputs []cuts) (arrow.Record, error) {
-	groups := make([]Groups, len(inputs))
+// run gives cuts to the function and its results to take, and empties the cuts. Faults get the weight sign.
+func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, take func(arrow.Record)) error {
+	all, first := make([]Groups, len(inputs)), inputs[0].rows
 	for i, c := range inputs {
-		groups[i] = Groups{decodeRows(r.inputs[i].rowCodec, c.rows), c.ends}
-		defer groups[i].Rows.Release()
+		all[i] = Groups{decodeRows(r.inputs[i].rowCodec, c.rows), c.ends}
+		defer all[i].Rows.Release()
 		inputs[i] = cuts{rows: c.rows[:0], ends: c.ends[:0], most: c.most}
 	}
-	return r.spec.F(ctx, groups)
+	compute := func(groups []Groups) error {
+		rec, err := r.spec.F(ctx, groups)
+		if err == nil {
+			take(rec)
+			rec.Release()
+		}
+		return err
+	}
+	err := compute(all)
+	if err == nil || r.near {
+		return err
+	}
+	return r.isolate(0, len(r.cutGroups), err, func(from, to int) error { return compute(someGroups(all, from, to)) }, func(cut int, cause error) error {
+		g, one, start := r.cutGroups[cut], someGroups(all, cut, cut+1), all[0].start(cut)
+		if len(all) == 1 {
+			r.noteFailing(g, sign > 0)
+			return r.report(processors.Fault{Weight: sign, Row: r.describe(one[0].Rows, 0)}, r.groups.Key(g), cause)
+		}
+		return r.isolate(start, all[0].Ends[cut], cause, func(from, to int) error {
+			one[0] = Groups{all[0].Rows.NewSlice(int64(from), int64(to)), []int{to - from}}
+			return compute(one)
+		}, func(i int, cause error) error {
+			return r.report(processors.Fault{Weight: sign, Row: r.describe(all[0].Rows, i)}, slices.Concat(r.groups.Key(g), first[i]), cause)
+		})
+	})
 }
 
-// Expand makes any number of rows of each row, with that row's weight. F must treat each row by itself.
-type Expand struct{ F GroupFunc }
-
-// Step implements processors.Operator.
-func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	byWeight := map[int64][]int32{}
-	for i := range in[0].Len() {
-		w := in[0].Weight(i)
-		byWeight[w] = append(byWeight[w], int32(i))
+// noteFailing remembers, where the function has a margin, which groups must be computed whole.
+func (r *Regroup) noteFailing(g uint32, failing bool) {
+	switch {
+	case !failing || r.spec.Margin == WholeGroup:
+		delete(r.failing, g)
+	case r.failing == nil:
+		r.failing = map[uint32]bool{g: true}
+	default:
+		r.failing[g] = true
 	}
-	var out []processors.Batch
-	defer func() { releaseAll(out) }()
-	meter, total := processors.MeterOf(ctx), 0
-	for _, w := range slices.Sorted(maps.Keys(byWeight)) {
-		for rows := range slices.Chunk(byWeight[w], chunkRows) {
-			part, taken := TakeRecord(in[0].Rows, rows), meter.Taken()
-			rec, err := e.F(ctx, []Groups{{part, []int{len(rows)}}})
-			part.Release()
-			if err != nil {
-				return processors.Batch{}, err
-			}
-			b := processors.Batch{Rows: rec}
-			if w != 1 {
-				b.Weights = slices.Repeat([]int64{w}, b.Len())
-			}
-			out, total = append(out, b), total+b.Len()
-			meter.Reset(taken)
-			if err := cmp.Or(CheckJoinRows(total), gather(meter, b)); err != nil {
-				return processors.Batch{}, err
-			}
+}
+
+// start is the first row of group i.
+func (g Groups) start(i int) int {
+	if i == 0 {
+		return 0
+	}
+	return g.Ends[i-1]
+}
+
+// someGroups returns groups [from, to) of each input.
+func someGroups(all []Groups, from, to int) []Groups {
+	some := make([]Groups, len(all))
+	for i, g := range all {
+		some[i].Rows = g.Rows.NewSlice(int64(g.start(from)), int64(g.start(to)))
+		for _, end := range g.Ends[from:to] {
+			some[i].Ends = append(some[i].Ends, end-g.start(from))
 		}
 	}
-	return concat(out)
+	return some
 }
 
 func releaseAll(batches []processors.Batch) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
+	"maps"
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -32,6 +33,8 @@ type sortedGroups struct {
 	inputs  []*sortedRows
 	touched []uint32
 	slots   []uint32 // by group: its index in touched plus 1, or 0
+	// failing are the groups of a Regroup with a margin on which its function fails. A checkpoint has them behind the first roots.
+	failing map[uint32]bool
 
 	keys, encoded state.Rows
 	ids           []uint32
@@ -173,8 +176,10 @@ func (s *sortedGroups) Size() (int, limit.Bytes) {
 func (s *sortedGroups) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
 	s.groups.Checkpoint(w)
+	failing := slices.Sorted(maps.Keys(s.failing))
 	for _, r := range s.inputs {
-		state.WriteWords(w, r.roots)
+		state.WriteWords(w, append(slices.Clip(r.roots), failing...))
+		failing = nil
 		r.rows.Checkpoint(w)
 	}
 	return w.Close()
@@ -187,6 +192,13 @@ func (s *sortedGroups) Restore(in io.Reader) error {
 	for _, input := range s.inputs {
 		input.roots = state.ReadWords[uint32](r, maxWords)
 		input.rows.Restore(r)
+	}
+	s.failing = map[uint32]bool{}
+	if first, n := s.inputs[0], s.groups.IDs(); len(first.roots) > n {
+		for _, g := range first.roots[n:] {
+			s.failing[g] = true
+		}
+		first.roots = slices.Clone(first.roots[:n])
 	}
 	s.restored(r)
 	return r.Close()

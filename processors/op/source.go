@@ -48,8 +48,9 @@ func (c *Constant) Restore(in io.Reader) error {
 type Query func(ctx context.Context, at delta.Position, yield func(arrow.Record) error) error
 
 // Recompute runs a query again in each tick in which an input has changed, and puts out the difference to the last result,
-// which it keeps. The inputs' deltas are not looked at.
+// which it keeps. The inputs' deltas are not looked at. A query that fails has no rows, and one fault.
 type Recompute struct {
+	faults
 	query Query
 	// always: the result may change without its inputs.
 	always  bool
@@ -58,6 +59,7 @@ type Recompute struct {
 	rows    state.Table
 	counts  []int64 // by row: in the last result, in the new one
 	started bool
+	failing bool
 	encoded state.Rows
 	ids     []uint32
 }
@@ -97,10 +99,31 @@ func (q *Recompute) Step(ctx context.Context, to delta.Position, in []processors
 		counted += grown
 		return meter.Take(2 * int(grown)) // new rows are kept, and put out
 	})
-	if err != nil {
+	if err := q.noteFailure(err); err != nil {
 		return processors.Batch{}, err
 	}
 	return q.difference(), nil
+}
+
+// noteFailure replaces the fault of the last run with that of this one, and drops the rows of a run that has failed.
+func (q *Recompute) noteFailure(cause error) error {
+	if cause != nil && !q.takes(cause) {
+		return cause
+	}
+	if q.failing {
+		if err := q.report(processors.Fault{Whole: true, Weight: -1}, nil, nil); err != nil {
+			return err
+		}
+	}
+	if q.failing = cause != nil; !q.failing {
+		return nil
+	}
+	for id := range uint32(q.rows.IDs()) {
+		if q.counts[2*id+1] = 0; q.counts[2*id] == 0 && q.rows.Has(id) {
+			q.rows.Delete(id)
+		}
+	}
+	return q.report(processors.Fault{Whole: true, Weight: 1}, nil, cause)
 }
 
 func (q *Recompute) difference() processors.Batch {
@@ -136,7 +159,7 @@ func (q *Recompute) Size() (int, limit.Bytes) {
 // Checkpoint implements processors.Stateful.
 func (q *Recompute) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
-	w.Bool(q.started)
+	w.Uint(uint64(b2i(q.started) + b2i(q.failing)))
 	q.rows.Checkpoint(w)
 	state.WriteWords(w, q.counts)
 	return w.Close()
@@ -145,7 +168,8 @@ func (q *Recompute) Checkpoint(out io.Writer) error {
 // Restore implements processors.Stateful.
 func (q *Recompute) Restore(in io.Reader) error {
 	r := state.NewReader(in)
-	q.started = r.Bool()
+	run := r.Uint(2)
+	q.started, q.failing = run > 0, run == 2
 	q.rows.Restore(r)
 	q.counts = state.ReadWords[int64](r, maxWords)
 	if len(q.counts) != 2*q.rows.IDs() {

@@ -27,32 +27,52 @@ type Func func(in arrow.Record) (arrow.Record, error)
 // Predicate says which rows are kept: those where it is true; a null is not.
 type Predicate func(in arrow.Record) (*array.Boolean, error)
 
-// Map applies a Func.
-type Map struct{ F Func }
+// Map applies a Func. A row on which it fails becomes a fault.
+type Map struct {
+	F Func
+	faults
+}
 
 // Step implements processors.Operator.
 func (m *Map) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	if in[0].Len() == 0 {
+	if m.kept = nil; in[0].Len() == 0 {
 		return processors.Batch{}, nil
 	}
 	rec, err := m.F(in[0].Rows)
-	return processors.Batch{Rows: rec, Weights: in[0].Weights}, err
-}
-
-// Filter keeps the rows for which a Predicate is true.
-type Filter struct{ Keep Predicate }
-
-// Step implements processors.Operator.
-func (f *Filter) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	if in[0].Len() == 0 {
-		return processors.Batch{}, nil
+	if err == nil {
+		return processors.Batch{Rows: rec, Weights: in[0].Weights}, nil
 	}
-	mask, err := f.Keep(in[0].Rows)
-	if err != nil {
+	m.kept, err = m.goodRows(in[0].Rows, err, func(part arrow.Record) error {
+		rec, err := m.F(part)
+		if err == nil {
+			rec.Release()
+		}
+		return err
+	}, m.ofInput(in[0]))
+	if err != nil || len(m.kept) == 0 {
 		return processors.Batch{}, err
 	}
-	defer mask.Release()
-	return subset(in[0], selected(mask)), nil
+	good := subset(in[0], m.kept)
+	defer good.Release()
+	rec, err = m.F(good.Rows)
+	return processors.Batch{Rows: rec, Weights: good.Weights}, err
+}
+
+// Filter keeps the rows for which a Predicate is true. A row on which it fails becomes a fault.
+type Filter struct {
+	Keep Predicate
+	faults
+}
+
+// Step implements processors.Operator.
+func (f *Filter) Step(_ context.Context, _ delta.Position, in []processors.Batch) (_ processors.Batch, err error) {
+	if f.kept = nil; in[0].Len() == 0 {
+		return processors.Batch{}, nil
+	}
+	if f.kept, err = f.selection(in[0].Rows, f.Keep, f.ofInput(in[0])); err != nil {
+		return processors.Batch{}, err
+	}
+	return subset(in[0], f.kept), nil
 }
 
 // Where gives the rows of a batch that keep accepts.

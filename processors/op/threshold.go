@@ -29,6 +29,7 @@ type ThresholdSpec struct {
 // Threshold is a filter that compares rows with the time. Its second input is the clock, one row with a timestamp. When the clock
 // moves, a tick costs the rows that the cut moves over.
 type Threshold struct {
+	faults
 	spec  ThresholdSpec
 	codec *state.Codec
 	cut   []byte
@@ -55,12 +56,14 @@ func (t *Threshold) Monotone(input int) bool { return input == 0 }
 func (t *Threshold) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	var out weightedRows
 	for i := range in[1].Len() {
-		if in[1].Weight(i) > 0 {
-			cut, err := t.spec.Cut(TimeAt(in[1].Rows.Column(0), i))
-			if err != nil {
-				return processors.Batch{}, err
-			}
+		cut, err := t.spec.Cut(TimeAt(in[1].Rows.Column(0), i))
+		if t.takes(err) {
+			err = t.report(processors.Fault{Whole: true, Weight: in[1].Weight(i)}, nil, err)
+		} else if err == nil && in[1].Weight(i) > 0 {
 			t.move(cut, &out)
+		}
+		if err != nil {
+			return processors.Batch{}, err
 		}
 	}
 	if b := in[0]; b.Len() > 0 {

@@ -103,6 +103,8 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.naming = namingOf(g.node.Cols, set)
+	g.c.graph.Describe(s.wire, s.naming.describe)
 	for _, i := range set {
 		s.types = append(s.types, g.node.Groups[i].Type())
 	}
@@ -204,7 +206,8 @@ func (g *grouping) call(c *plan.AggregateCall) error {
 		if err != nil {
 			return err
 		}
-		call.Filter = at[0]
+		call.Filter, g.c.guard = at[0], g.in.column(at[0])
+		defer func() { g.c.guard = nil }()
 	}
 	if kind, ok := endpoints[c.Func.Name]; ok {
 		return g.endpoint(c, kind, call)

@@ -20,8 +20,13 @@ import (
 )
 
 // compile compiles an operator; need are the columns of it that are wanted.
-func (c *compiler) compile(n plan.Node, need map[int]bool) (*stream, error) {
+func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error) {
 	defer c.leave()
+	defer func() {
+		if s != nil && err == nil {
+			s = s.named(n.Columns())
+		}
+	}()
 	if err := cmp.Or(c.enter(), checkRecords(n, need)); err != nil {
 		return nil, err
 	}
@@ -130,6 +135,7 @@ func (c *compiler) scan(n *plan.Scan, need map[int]bool) (*stream, error) {
 	}
 	s.schema = arrow.NewSchema(fields, nil)
 	s.wire = c.graph.Input(n.Relation.ID, append([]int{}, cols...), label)
+	c.declareKey(s.wire, n)
 	c.read(Input{Relation: n.Relation.ID, Name: n.Relation.Name, Columns: cols})
 	return s, nil
 }
@@ -212,7 +218,7 @@ func (c *compiler) where(in *stream, cond expr.Expr) (*stream, error) {
 		return nil, err
 	}
 	out := *in
-	out.wire = c.graph.Add(&op.Filter{Keep: p.Where}, "filter "+describe(cond), in.wire)
+	out.wire = c.addFallible(&op.Filter{Keep: p.Where}, "filter "+describe(cond), in.naming, in.wire)
 	return &out, nil
 }
 
@@ -338,7 +344,14 @@ func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, in
 		}
 		ins[i], keys, wires = s, k, append(wires, s.wire)
 	}
-	m, err := op.NewMultiplicity(ins[0].schema, op.MultiplicitySpec{Inputs: len(ins), Keys: keys, Show: indexes(cols), F: f})
+	spec := op.MultiplicitySpec{Inputs: len(ins), Keys: keys, Show: indexes(cols), F: f, Spelling: 1}
+	appendOnly := len(ins) == 1 && ins[0].appendOnly
+	if name == "union" {
+		spec.Spelling = len(ins)
+	} else if appendOnly { // another spelling would retract a row
+		spec.Spelling = 0
+	}
+	m, err := op.NewMultiplicity(ins[0].schema, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -346,7 +359,7 @@ func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, in
 	for i := range cols {
 		out.at[i] = i
 	}
-	out.appendOnly = len(ins) == 1 && ins[0].appendOnly
+	out.appendOnly = appendOnly
 	if name == "distinct" || name == "union" || name == "intersect" || name == "except" {
 		out.key = indexes(cols)
 	}

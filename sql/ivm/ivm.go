@@ -48,6 +48,9 @@ type Options struct {
 	ForceRecompute bool
 	// Final is emit = 'on_window_close'.
 	Final bool
+
+	// released leaves out the corrections that change the hash of a plan: see Program.Released.
+	released bool
 }
 
 // Input is a relation that a Program reads.
@@ -80,6 +83,16 @@ type Program struct {
 	graph             *circuit.Circuit
 	time              *timed
 	unboundedRetained []string
+	source            plan.Node
+	options           Options
+}
+
+// Released compiles the view again into the circuit that earlier releases made of it. That is for a view which cannot be computed
+// again, and whose checkpoint is of that plan.
+func (p *Program) Released(ctx context.Context) (*Program, error) {
+	o := p.options
+	o.released = true
+	return Compile(ctx, p.source, o)
 }
 
 // Windowed reports whether the view is a tier or has final rows: what it says of a past window is meant to stay.
@@ -97,6 +110,15 @@ func unsupported(format string, args ...any) error {
 // Compile makes the Program of a plan. Errors are of plans with parameters, of columns that circuits cannot hold, the cause of ctx, and, when
 // Options have no Recompute, of what needs it.
 func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
+	p, err := compileAs(ctx, node, o)
+	if err == nil {
+		p.source, p.options = node, o
+	}
+	return p, err
+}
+
+// compileAs gives the plan the strongest class that fits.
+func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	p, err := compileIncremental(ctx, node, o)
 	var no *notIncremental
 	switch {
@@ -125,7 +147,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if err := checkFunctions(node); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{}}
+	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{}, released: o.released}
 	if node = pushFunctions(node); o.Final {
 		c.time.closer = &closer{watermark: op.Watermark{Old: op.Before, New: op.Before}}
 	} else {

@@ -135,7 +135,7 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	}
 	out.appendOnly = l.appendOnly && r.appendOnly && (kind == op.Inner || kind == op.Semi)
 	out.key = joinKey(n, l.key, r.key, width)
-	out.wire = c.graph.Add(j, label, l.wire, r.wire)
+	out.wire = c.addFallible(j, label, pair.named(slices.Concat(n.Left.Columns(), n.Right.Columns())).naming, l.wire, r.wire)
 	return out, nil
 }
 

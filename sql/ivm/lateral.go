@@ -84,7 +84,7 @@ func (c *compiler) expandRows(out *stream, p *subplan, input plan.Node, read map
 		return err
 	}
 	out.appendOnly = in.appendOnly
-	out.wire = c.graph.Add(&op.Expand{F: p.run}, "expand each row: "+p.label, in.wire)
+	out.wire = c.addFallible(&op.Expand{F: p.run}, "expand each row: "+p.label, p.inputs[0].naming, in.wire)
 	return nil
 }
 
@@ -179,7 +179,7 @@ func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *sub
 			c.regrouped = append(c.regrouped, what)
 		}
 	}
-	out.wire = c.graph.Add(r, fmt.Sprintf("%s %s: %s", label, describeInputs(spec.Inputs...), p.label), wires...)
+	out.wire = c.addFallible(r, fmt.Sprintf("%s %s: %s", label, describeInputs(spec.Inputs...), p.label), p.inputs[0].naming, wires...)
 	return nil
 }
 

@@ -21,6 +21,9 @@ func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeab
 	call.Elements = func(col arrow.Array, i int, add func([]byte, int64)) error {
 		return m.Bins(row.PeekArrow(col, i, arg), func(bin uint64, count int64) { add(binary.BigEndian.AppendUint64(key[:0], bin), count) })
 	}
+	if c.Func.Name == "rollup" { // the one whose argument can be malformed
+		call.Check = func(col arrow.Array, i int) error { return m.Bins(row.PeekArrow(col, i, arg), func(uint64, int64) {}) }
+	}
 	call.Fold = func(b array.Builder, each func(func([]byte, int64) bool)) error {
 		row.Append(b, c.Typ, expr.StoreHistogram(func(yield func(uint64, int64) bool) {
 			each(func(bin []byte, count int64) bool { return yield(binary.BigEndian.Uint64(bin), count) })

@@ -56,7 +56,7 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, in, err := c.sorted(s, keys, last.OrderBy, sortedColumns(read))
+	s, in, err := c.sorted(s, keys, last.OrderBy, sortedColumns(read), windowArguments(part.Calls)...)
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,8 @@ type stream struct {
 	// appendOnly: no retraction ever comes.
 	appendOnly bool
 	// key are columns of the plan operator that name a row; nil: none known.
-	key []int
+	key    []int
+	naming naming
 }
 
 // compiler compiles one plan.
@@ -42,6 +43,10 @@ type compiler struct {
 	// regrouped names what is recomputed by whole groups.
 	regrouped []string
 	time      *timed
+	// guard is, while the arguments of an aggregate are added, its FILTER: extend computes them only where that is true.
+	guard expr.Expr
+	// released is Options.released.
+	released bool
 }
 
 // local rewrites a plan operator's expression to the stream's columns.
@@ -69,6 +74,8 @@ type keyColumn struct {
 	// normal: the normal form of one expression, null for its null. Else an order by all of them, with desc and first.
 	normal      bool
 	desc, first []bool
+	// checks are computed too, for their errors alone.
+	checks []expr.Expr
 }
 
 func (k *keyColumn) String() string {
@@ -117,7 +124,7 @@ func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stre
 		all, names = append(all, s.column(i)), append(names, s.schema.Field(i).Name)
 	}
 	for i, e := range list {
-		all, names = append(all, e), append(names, fmt.Sprintf("e%d", i))
+		all, names = append(all, guarded(c.guard, e)), append(names, fmt.Sprintf("e%d", i))
 	}
 	program, err := c.vector(all, names, s)
 	if err != nil {
@@ -138,11 +145,16 @@ func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stre
 	if len(keys) > 0 {
 		f = func(in arrow.Record) (arrow.Record, error) { return withKeys(program, makers, out.schema, in) }
 	}
+	for _, k := range keys {
+		if f, err = c.checking(s, k.checks, f); err != nil {
+			return nil, nil, nil, err
+		}
+	}
 	label := "compute "
 	if !program.Fast() {
 		label = "compute by row "
 	}
-	out.wire = c.graph.Add(&op.Map{F: f}, label+strings.Join(labels, ", "), s.wire)
+	out.wire = c.addFallible(&op.Map{F: f}, label+strings.Join(labels, ", "), s.naming, s.wire)
 	return &out, places, keyPlaces, nil
 }
 
@@ -252,7 +264,7 @@ func (c *compiler) project(s *stream, exprs []expr.Expr, names []string) (*strea
 		return nil, err
 	}
 	out := *s
-	out.types, out.schema, out.at = typesOf(exprs), program.Schema(), map[int]int{}
+	out.types, out.schema, out.at, out.naming = typesOf(exprs), program.Schema(), map[int]int{}, nil
 	for i := range exprs {
 		out.at[i] = i
 	}
@@ -260,7 +272,7 @@ func (c *compiler) project(s *stream, exprs []expr.Expr, names []string) (*strea
 	if !program.Fast() {
 		label = "project by row "
 	}
-	out.wire = c.graph.Add(&op.Map{F: program.Eval}, label+describeAll(exprs), s.wire)
+	out.wire = c.addFallible(&op.Map{F: program.Eval}, label+describeAll(exprs), s.naming, s.wire)
 	return &out, nil
 }
 

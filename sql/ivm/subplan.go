@@ -33,9 +33,10 @@ type subplan struct {
 }
 
 type subplanInput struct {
-	types []row.Type
-	read  []int     // the columns that the operator hands over; the others are NULL
-	group []row.Row // the rows of the group that is being computed
+	types  []row.Type
+	read   []int     // the columns that the operator hands over; the others are NULL
+	group  []row.Row // the rows of the group that is being computed
+	naming naming
 }
 
 func sortedColumns(set map[int]bool) []int { return slices.Sorted(maps.Keys(set)) }
@@ -47,7 +48,7 @@ func (p *subplan) input(cols []plan.Column, read map[int]bool) plan.Node {
 		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type})
 	}
 	scan := &plan.Scan{Output: plan.Output{Cols: cols}, Relation: rel}
-	p.inputs = append(p.inputs, &subplanInput{types: scan.OutputTypes(), read: sortedColumns(read)})
+	p.inputs = append(p.inputs, &subplanInput{types: scan.OutputTypes(), read: sortedColumns(read), naming: namingOf(cols, sortedColumns(read))})
 	return scan
 }
 
@@ -171,9 +172,12 @@ func (g *groupRows) Next() (rows []row.Row, _ error) {
 func (*groupRows) Close() error { return nil }
 
 // sorted describes a stream as the input of an operator that keeps the plan's columns kept, by the wire's columns keys and in an
-// order over the plan's columns. The stream that it gives has the order's column.
-func (c *compiler) sorted(s *stream, keys []int, order []plan.SortKey, kept []int) (*stream, op.SortedInput, error) {
+// order over the plan's columns. The stream that it gives has the order's column, and lacks the rows on which checks fail.
+func (c *compiler) sorted(s *stream, keys []int, order []plan.SortKey, kept []int, checks ...expr.Expr) (*stream, op.SortedInput, error) {
 	by := orderColumn(s, order)
+	for _, e := range checks {
+		by.checks = append(by.checks, s.local(e))
+	}
 	s, _, places, err := c.extend(s, nil, []keyColumn{by})
 	if err != nil {
 		return nil, op.SortedInput{}, err

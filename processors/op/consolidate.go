@@ -1,43 +1,33 @@
-package circuit
+package op
 
 import (
+	"slices"
+
 	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/processors"
-	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/state"
 )
 
 // keptScratch is the largest buffer that stays for the next tick.
 const keptScratch = 4 << 20
 
-// consolidationBytes is about what consolidating takes for a row beside its values.
-const consolidationBytes = 64
-
-// consolidator adds up the weights of equal rows.
-type consolidator struct {
+// Consolidator adds up the weights of equal rows.
+type Consolidator struct {
 	codec *state.Codec
 	rows  state.Rows
 }
 
-func newConsolidator(schema *arrow.Schema) (*consolidator, error) {
+// NewConsolidator makes a Consolidator of batches with the given columns.
+func NewConsolidator(schema *arrow.Schema) (*Consolidator, error) {
 	codec, err := state.NewCodec(schema, 0)
-	return &consolidator{codec: codec}, err
+	return &Consolidator{codec: codec}, err
 }
 
-func newRecord(schema *arrow.Schema, cols []arrow.Array, n int) arrow.Record {
-	return array.NewRecord(schema, cols, int64(n))
-}
-
-// consolidate gives b without rows that cancel, retractions first. A batch without retractions is given as it is.
-func (c *consolidator) consolidate(b processors.Batch) processors.Batch {
-	negative := false
-	for _, w := range b.Weights {
-		negative = negative || w < 0
-	}
+// Consolidate gives b without rows that cancel, retractions first. A batch without retractions is given as it is.
+func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	n := b.Len()
-	if !negative || n == 0 {
+	if !retracts(b) || n == 0 {
 		return b.Retain()
 	}
 	c.codec.Encode(b.Rows.Columns(), 0, n, &c.rows)
@@ -67,5 +57,9 @@ func (c *consolidator) consolidate(b processors.Batch) processors.Batch {
 	if len(rows) == 0 {
 		return processors.Batch{}
 	}
-	return processors.Batch{Rows: op.TakeRecord(b.Rows, rows), Weights: out}
+	return processors.Batch{Rows: TakeRecord(b.Rows, rows), Weights: out}
+}
+
+func retracts(b processors.Batch) bool {
+	return slices.ContainsFunc(b.Weights, func(w int64) bool { return w < 0 })
 }

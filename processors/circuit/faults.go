@@ -1,0 +1,97 @@
+package circuit
+
+import (
+	"context"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// key is the key of an input's relation. No wire carries it for the sake of faults: a failing row is traced back to the input instead.
+type key struct {
+	columns  []int
+	describe op.Describer
+	// rows is what the input has taken in the running step, and places is where the key's columns are in it.
+	rows   arrow.Record
+	places []int
+}
+
+// Key declares the key of an input's relation, by which faults name its rows. describe gets those columns.
+func (g *Graph) Key(input Wire, columns []int, describe op.Describer) {
+	g.nodes[input].key = &key{columns: columns, describe: describe}
+}
+
+// Describe says how the faults of an op.Fallible name a row that has no known key.
+func (g *Graph) Describe(w Wire, describe op.Describer) {
+	g.nodes[w].operator.(op.Fallible).Faults().Describe = describe
+}
+
+func (c *Circuit) connectFaults() {
+	for i, n := range c.nodes {
+		if o, ok := n.operator.(op.Fallible); ok {
+			f := o.Faults()
+			f.Step, f.Operator, f.Trace = &c.step, i, func(row int) (op.Origin, bool) { return c.trace(n.inputs[0], row) }
+		}
+	}
+}
+
+func (c *Circuit) beginStep(ctx context.Context) {
+	c.step = op.Reporting{Sink: processors.FaultSinkOf(ctx), Meter: processors.MeterOf(ctx)}
+}
+
+func (c *Circuit) endStep() {
+	c.step = op.Reporting{}
+	for i := range c.nodes {
+		if k := c.nodes[i].key; k != nil {
+			k.rows = nil
+		}
+	}
+}
+
+// trace follows a row of a wire's current batch back through maps and filters.
+func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
+	for ; ; w = c.nodes[w].inputs[0] {
+		switch o := c.nodes[w].operator.(type) {
+		case *op.Map:
+			row = o.InputRow(row)
+		case *op.Filter:
+			row = o.InputRow(row)
+		default:
+			k := c.nodes[w].key
+			if k == nil {
+				return op.Origin{}, false
+			}
+			keys := op.Columns(processors.Batch{Rows: k.rows}, k.places)
+			return op.Origin{Relation: c.nodes[w].relation, Key: keys.Rows, Index: row, Describe: k.describe}, true
+		}
+	}
+}
+
+// readWithKey reads all rows of an input together with its key, and yields the input's own columns.
+func (n *node) readWithKey(read Source, yield func(processors.Batch) error) error {
+	if n.key == nil {
+		return read(n.relation, n.columns, yield)
+	}
+	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(n.columns, n.key.columns))))
+	placesOf := func(columns []int) []int {
+		places := make([]int, len(columns))
+		for i, c := range columns {
+			places[i] = slices.Index(all, c)
+		}
+		return places
+	}
+	own := placesOf(n.columns)
+	n.key.places = placesOf(n.key.columns)
+	return read(n.relation, all, func(b processors.Batch) error {
+		if b.Len() == 0 {
+			return yield(b)
+		}
+		n.key.rows = b.Rows
+		b = op.Columns(b, own)
+		defer b.Release()
+		return yield(b)
+	})
+}

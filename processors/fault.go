@@ -1,0 +1,55 @@
+package processors
+
+import (
+	"context"
+	"errors"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// Fault is a change of a circuit's errors. They are a Z-set beside its rows: an operator leaves out what it cannot compute and adds
+// a fault, and it retracts the fault when that input goes.
+type Fault struct {
+	// Operator and Identity are equal in a fault and in its retraction. The message is no part of them, so its wording may change.
+	Operator int
+	Identity [16]byte
+	// Whole says that the operator's whole result is missing, and not the part of one row or group.
+	Whole  bool
+	Weight int64
+
+	// Err is the cause. It may be nil in a retraction.
+	Err *errs.Error
+	// Row describes the failing row: by its key in Relation or, where that is 0, by the values that the operator has.
+	Row      string
+	Relation delta.RelationID
+}
+
+// FaultSink takes the faults of a step. Its error ends the step.
+type FaultSink func(Fault) error
+
+type sinkKey struct{}
+
+// WithFaults returns a context under which circuits report faults. Under any other context the first fault is the step's error.
+func WithFaults(ctx context.Context, sink FaultSink) context.Context {
+	return context.WithValue(ctx, sinkKey{}, sink)
+}
+
+// FaultSinkOf returns the sink of a step's context, or nil.
+func FaultSinkOf(ctx context.Context) FaultSink {
+	sink, _ := ctx.Value(sinkKey{}).(FaultSink)
+	return sink
+}
+
+// DataError returns err if the same rows always cause it, and else nil: exceeded limits, cancellations and internal errors are no data.
+func DataError(err error) *errs.Error {
+	var e *errs.Error
+	if !errors.As(err, &e) || e.State == "" {
+		return nil
+	}
+	switch e.Kind {
+	case errs.Invalid, errs.NotFound, errs.Exists, errs.Constraint, errs.Unsupported:
+		return e
+	}
+	return nil
+}

@@ -1,0 +1,195 @@
+package op
+
+import (
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+
+	"github.com/miracledb/miracledb/processors"
+)
+
+// faulted is what an Aggregate has emitted for a group whose result failed: no row, but a fault.
+var faulted = place{length: 1}
+
+// emit puts out the touched groups' changes and removes the groups that are empty.
+func (a *Aggregate) emit() (processors.Batch, error) {
+	var present, gone []uint32
+	for _, g := range a.touched {
+		if a.words[int(g)*a.stride] != 0 || len(a.spec.Keys) == 0 {
+			present = append(present, g)
+		} else {
+			gone = append(gone, g)
+		}
+		if a.emitted[g] == faulted {
+			a.emitted[g] = place{}
+			if err := a.report(processors.Fault{Weight: -1}, a.groups.Key(g), nil); err != nil {
+				return processors.Batch{}, err
+			}
+		}
+	}
+	a.respelled = a.spellings.choose(present, a.shown, &a.bytes, func(g uint32) int64 { return a.words[int(g)*a.stride] })
+	defer func() { a.respelled = nil }()
+	var failed []uint32
+	cols, err := a.resultsOf(present)
+	if err != nil {
+		if present, failed, err = a.withoutFailing(present, err); err == nil {
+			cols, err = a.resultsOf(present)
+		}
+	}
+	if err != nil {
+		return processors.Batch{}, err
+	}
+	defer releaseColumns(cols)
+	old, changed := a.differing(present, cols)
+	for _, g := range slices.Concat(gone, failed) {
+		if a.emitted[g].ref != 0 {
+			old = append(old, g)
+		}
+	}
+	out := a.changes(old, present, changed, cols)
+	a.settle(old, present, changed, gone)
+	for _, g := range failed {
+		a.emitted[g] = faulted
+	}
+	return out, nil
+}
+
+// resultsOf computes the calls for some groups.
+func (a *Aggregate) resultsOf(groups []uint32) ([]arrow.Array, error) {
+	cols := make([]arrow.Array, 0, len(a.accs))
+	for i, acc := range a.accs {
+		col, err := acc.result(&a.slabs[i], groups)
+		if err != nil {
+			releaseColumns(cols)
+			return nil, err
+		}
+		cols = append(cols, col)
+	}
+	return cols, nil
+}
+
+func releaseColumns(cols []arrow.Array) {
+	for _, c := range cols {
+		c.Release()
+	}
+}
+
+// withoutFailing reports the groups whose results fail, and separates them from the others.
+func (a *Aggregate) withoutFailing(groups []uint32, cause error) (good, failed []uint32, err error) {
+	err = a.isolate(0, len(groups), cause, func(from, to int) error {
+		cols, err := a.resultsOf(groups[from:to])
+		if releaseColumns(cols); err == nil {
+			good = append(good, groups[from:to]...)
+		}
+		return err
+	}, func(i int, cause error) error {
+		failed = append(failed, groups[i])
+		cols, schema := a.shownKeys(groups[i:i+1], 0)
+		key := newRecord(schema, cols, 1)
+		defer key.Release()
+		return a.report(processors.Fault{Weight: 1, Row: a.describe(key, 0)}, a.groups.Key(groups[i]), cause)
+	})
+	return good, failed, err
+}
+
+// differing returns the groups whose row is retracted, and the indexes in present of those that get a row.
+func (a *Aggregate) differing(present []uint32, cols []arrow.Array) (old []uint32, changed []int32) {
+	a.outCodec.Encode(cols, 0, len(present), &a.results)
+	for i, g := range present {
+		if e := a.emitted[g]; e.ref != 0 {
+			if string(a.bytes.At(e.ref, int(e.length))) == string(a.results.Row(i)) && a.respelled[g] == nil {
+				continue
+			}
+			old = append(old, g)
+		}
+		changed = append(changed, int32(i))
+	}
+	return old, changed
+}
+
+// shownKeys decodes the keys of groups. The first retracted of them get the spelling that they had before this step.
+func (a *Aggregate) shownKeys(groups []uint32, retracted int) ([]arrow.Array, *arrow.Schema) {
+	if a.showCodec == nil {
+		return a.keyCodec.Decode(len(groups), func(i int) []byte { return a.groups.Key(groups[i]) }), a.keyCodec.Schema()
+	}
+	return a.showCodec.Decode(len(groups), func(i int) []byte {
+		if before := a.respelled[groups[i]]; before != nil && i < retracted {
+			return before
+		}
+		p := a.shown[groups[i]]
+		return a.bytes.At(p.ref, int(p.length))
+	}), a.showCodec.Schema()
+}
+
+// changes builds the batch: the old rows of groups old, then the new rows of present[changed].
+func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow.Array) processors.Batch {
+	n := len(old) + len(changed)
+	if n == 0 {
+		return processors.Batch{}
+	}
+	groups := make([]uint32, 0, n)
+	groups = append(groups, old...)
+	for _, i := range changed {
+		groups = append(groups, present[i])
+	}
+	out, _ := a.shownKeys(groups, len(old))
+	olds := a.outCodec.Decode(len(old), func(i int) []byte {
+		p := a.emitted[old[i]]
+		return a.bytes.At(p.ref, int(p.length))
+	})
+	for i, col := range cols {
+		now := Take(col, changed)
+		both, err := array.Concatenate([]arrow.Array{olds[i], now}, memory.DefaultAllocator)
+		if err != nil { // only for differing types
+			panic(err)
+		}
+		now.Release()
+		olds[i].Release()
+		out = append(out, both)
+	}
+	b := processors.Batch{Rows: newRecord(a.schema, out, n)}
+	if len(old) > 0 {
+		b.Weights = make([]int64, n)
+		for i := range b.Weights {
+			b.Weights[i] = 1
+			if i < len(old) {
+				b.Weights[i] = -1
+			}
+		}
+	}
+	return b
+}
+
+// settle remembers what was put out, and forgets the groups that are gone.
+func (a *Aggregate) settle(old, present []uint32, changed []int32, gone []uint32) {
+	for _, g := range old {
+		if e := a.emitted[g]; e != faulted {
+			a.bytes.Remove(e.ref, int(e.length))
+		}
+		a.emitted[g] = place{}
+	}
+	for _, i := range changed {
+		b := a.results.Row(int(i))
+		a.emitted[present[i]] = place{a.bytes.Add(b), uint32(len(b))}
+	}
+	for _, g := range gone {
+		words := a.words[int(g)*a.stride:][:a.stride]
+		for i, acc := range a.accs {
+			switch acc := acc.(type) {
+			case heavy:
+				acc.drop(words[a.slabs[i].at:])
+			case floatSum:
+				clearSum(&a.bytes, words[a.slabs[i].at:])
+			}
+		}
+		clear(words)
+		if a.showCodec != nil {
+			a.bytes.Remove(a.shown[g].ref, int(a.shown[g].length))
+			a.shown[g] = place{}
+			a.spellings.forget(g)
+		}
+		a.groups.Delete(g)
+	}
+}

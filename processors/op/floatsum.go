@@ -1,0 +1,188 @@
+package op
+
+import (
+	"math"
+	"math/big"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// floatSum keeps the exact sum of the finite values, and rounds it once. Its words are three floats that add up to that sum, and the
+// numbers of finite values, NaNs, infinities and negative infinities.
+//
+// A sum that three floats cannot hold is a wide integer in the arena: the first word is then wideSum, and the second its place.
+type floatSum struct{}
+
+const (
+	// wideSum is a NaN that no arithmetic produces.
+	wideSum = 0x7ff0_0000_0000_0001
+	// leastExponent makes every finite float an integer multiple of 2^leastExponent, the unit of a wide sum.
+	leastExponent = -1074
+)
+
+func (floatSum) words() int { return 7 }
+
+func (floatSum) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+	var wide []float64
+	if c, ok := col.(*array.Float64); ok {
+		wide = c.Float64Values()[from:]
+	} else {
+		for _, f := range col.(*array.Float32).Float32Values()[from : from+len(groups)] {
+			wide = append(wide, float64(f))
+		}
+	}
+	for i, g := range groups {
+		w := int64(1)
+		if weights != nil {
+			w = weights[i]
+		}
+		if w != 0 {
+			addFloat(s.bytes, s.of(g), wide[i], w)
+		}
+	}
+	return nil
+}
+
+func addFloat(arena *state.Arena, words []int64, v float64, w int64) {
+	switch {
+	case math.IsNaN(v):
+		words[4] += w
+		return
+	case math.IsInf(v, 1):
+		words[5] += w
+		return
+	case math.IsInf(v, -1):
+		words[6] += w
+		return
+	}
+	words[3] += w
+	product := float64(v * float64(w)) // the conversion forbids a fused operation
+	parts, exact := addPart(partsOf(words), product)
+	if exact && w != 1 && w != -1 {
+		parts, exact = addPart(parts, math.FMA(v, float64(w), -product))
+		exact = exact && int64(float64(w)) == w
+	}
+	if exact {
+		setParts(words, parts)
+		return
+	}
+	term := unitsOf(v)
+	storeSum(arena, words, term.Add(term.Mul(term, big.NewInt(w)), exactSum(arena, words)))
+}
+
+func partsOf(words []int64) [3]float64 {
+	return [3]float64{math.Float64frombits(uint64(words[0])), math.Float64frombits(uint64(words[1])), math.Float64frombits(uint64(words[2]))}
+}
+
+func setParts(words []int64, parts [3]float64) {
+	words[0], words[1], words[2] = int64(math.Float64bits(parts[0])), int64(math.Float64bits(parts[1])), int64(math.Float64bits(parts[2]))
+}
+
+// addPart adds x to the first part, and what each addition rounds away to the next. An overflow and a wide sum are not exact.
+func addPart(parts [3]float64, x float64) (_ [3]float64, exact bool) {
+	parts[0], x = twoSum(parts[0], x)
+	parts[1], x = twoSum(parts[1], x)
+	parts[2], x = twoSum(parts[2], x)
+	return parts, x == 0
+}
+
+func twoSum(a, b float64) (sum, rounded float64) {
+	sum = a + b
+	c := sum - a
+	return sum, (a - (sum - c)) + (b - c)
+}
+
+// unitsOf returns a float in the unit of a wide sum. A part that overflowed in an earlier release counts as a sum beyond the range.
+func unitsOf(f float64) *big.Int {
+	if math.IsNaN(f) || math.IsInf(f, 0) {
+		return new(big.Int).Lsh(big.NewInt(1), 1100-leastExponent)
+	}
+	x := big.NewFloat(f)
+	units, _ := x.SetMantExp(x, -leastExponent).Int(nil)
+	return units
+}
+
+func nearestFloat(units *big.Int) float64 {
+	x := new(big.Float).SetInt(units)
+	f, _ := x.SetMantExp(x, leastExponent).Float64()
+	return f
+}
+
+func exactSum(arena *state.Arena, words []int64) *big.Int {
+	sum := new(big.Int)
+	if words[0] != wideSum {
+		for _, part := range partsOf(words) {
+			sum.Add(sum, unitsOf(part))
+		}
+		return sum
+	}
+	p := placeOf(uint64(words[1]))
+	if sum.SetBytes(arena.At(p.ref, int(p.length))); words[2] < 0 {
+		sum.Neg(sum)
+	}
+	return sum
+}
+
+// storeSum keeps a sum in three floats if it fits them, and else in the arena.
+func storeSum(arena *state.Arena, words []int64, sum *big.Int) {
+	clearSum(arena, words)
+	var parts [3]float64
+	rest := new(big.Int).Set(sum)
+	for i := 0; i < len(parts) && rest.Sign() != 0; i++ {
+		if parts[i] = nearestFloat(rest); math.IsInf(parts[i], 0) {
+			break
+		}
+		rest.Sub(rest, unitsOf(parts[i]))
+	}
+	if rest.Sign() == 0 {
+		setParts(words, parts)
+		return
+	}
+	b := sum.Bytes()
+	words[0], words[1], words[2] = wideSum, int64(place{arena.Add(b), uint32(len(b))}.word()), int64(sum.Sign())
+}
+
+func clearSum(arena *state.Arena, words []int64) {
+	if words[0] == wideSum {
+		p := placeOf(uint64(words[1]))
+		arena.Remove(p.ref, int(p.length))
+	}
+	clear(words[:3])
+}
+
+func (floatSum) result(s *slab, groups []uint32) (arrow.Array, error) {
+	b := array.NewFloat64Builder(memory.DefaultAllocator)
+	defer b.Release()
+	for _, g := range groups {
+		w := s.of(g)
+		if w[3] == 0 { // the sum of an earlier release may be inexact, and leave a rest
+			clearSum(s.bytes, w)
+		}
+		parts := partsOf(w)
+		f := parts[0] + parts[1]
+		if w[0] == wideSum || parts[2] != 0 {
+			f = nearestFloat(exactSum(s.bytes, w))
+		}
+		switch {
+		case w[3]|w[4]|w[5]|w[6] == 0:
+			b.AppendNull()
+		case w[4] != 0 || w[5] != 0 && w[6] != 0:
+			b.Append(math.NaN())
+		case w[5] != 0:
+			b.Append(math.Inf(1))
+		case w[6] != 0:
+			b.Append(math.Inf(-1))
+		case math.IsInf(f, 0) || math.IsNaN(f):
+			return nil, errs.SQL(codes.NumericValueOutOfRange, "value out of range: overflow")
+		default:
+			b.Append(f)
+		}
+	}
+	return b.NewArray(), nil
+}

@@ -1,0 +1,104 @@
+package op
+
+import (
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// spellings chooses among equal keys that are written differently, such as 1.0 and 1.000. A group shows the least spelling that one of
+// its rows has, so the choice does not depend on history. Only the rows with another spelling than the shown one are counted.
+type spellings struct {
+	others map[uint32]map[string]int64 // by group
+	bytes  int64
+}
+
+// spellingBytes is about what a counted spelling takes beside itself.
+const spellingBytes = 128
+
+func (s *spellings) add(g uint32, spelling string, weight int64) {
+	if s.others == nil {
+		s.others = map[uint32]map[string]int64{}
+	}
+	if s.others[g] == nil {
+		s.others[g] = map[string]int64{}
+	}
+	counts := s.others[g]
+	s.bytes += (b2i(counts[spelling]+weight != 0) - b2i(counts[spelling] != 0)) * int64(len(spelling)+spellingBytes)
+	if counts[spelling] += weight; counts[spelling] == 0 {
+		delete(counts, spelling)
+	}
+	if len(counts) == 0 {
+		delete(s.others, g)
+	}
+}
+
+func (s *spellings) forget(g uint32) {
+	for spelling, count := range s.others[g] {
+		s.add(g, spelling, -count)
+	}
+}
+
+// choose updates what the touched groups show; rows is the number of a group's rows. It returns the spellings that it has replaced.
+func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, rows func(g uint32) int64) (replaced map[uint32][]byte) {
+	if len(s.others) == 0 {
+		return nil
+	}
+	replaced = map[uint32][]byte{}
+	for _, g := range touched {
+		own, least, found := rows(g), "", false
+		for spelling, count := range s.others[g] {
+			if own -= count; count > 0 && (!found || spelling < least) {
+				least, found = spelling, true
+			}
+		}
+		current := arena.At(shown[g].ref, int(shown[g].length))
+		if !found || own > 0 && string(current) < least {
+			continue
+		}
+		replaced[g] = slices.Clone(current)
+		s.add(g, string(current), own)
+		s.add(g, least, -s.others[g][least])
+		arena.Remove(shown[g].ref, int(shown[g].length))
+		shown[g] = place{arena.Add([]byte(least)), uint32(len(least))}
+	}
+	return replaced
+}
+
+// moreSpellings ends the list of shown keys when counted spellings follow it.
+var moreSpellings = place{math.MaxUint32, math.MaxUint32}
+
+// checkpoint writes the places of the shown keys, and the other spellings if there are any.
+func (s *spellings) checkpoint(w *state.Writer, shown []place) {
+	if len(s.others) == 0 {
+		writePlaces(w, shown)
+		return
+	}
+	writePlaces(w, append(slices.Clip(shown), moreSpellings))
+	w.Uint(uint64(len(s.others)))
+	for _, g := range slices.Sorted(maps.Keys(s.others)) {
+		w.Uint(uint64(g))
+		w.Uint(uint64(len(s.others[g])))
+		for _, spelling := range slices.Sorted(maps.Keys(s.others[g])) {
+			w.Bytes([]byte(spelling))
+			w.Uint(uint64(s.others[g][spelling]))
+		}
+	}
+}
+
+func (s *spellings) restore(r *state.Reader) (shown []place) {
+	*s, shown = spellings{}, readPlaces(r)
+	if len(shown) == 0 || shown[len(shown)-1] != moreSpellings {
+		return shown
+	}
+	shown = shown[:len(shown)-1]
+	for range r.Uint(uint64(len(shown))) {
+		g := uint32(r.Uint(uint64(len(shown) - 1)))
+		for n := r.Uint(maxWords); n > 0 && r.Err() == nil; n-- {
+			s.add(g, string(r.Bytes(math.MaxInt32)), r.Int())
+		}
+	}
+	return shown
+}

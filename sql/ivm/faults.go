@@ -1,0 +1,127 @@
+package ivm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// Nothing in this file changes a label, and so the hash of a plan: checkpoints of earlier releases have the same state.
+
+// naming lists the columns of a wire by which a fault names a row.
+type naming []namedColumn
+
+type namedColumn struct {
+	plan.Column
+	place int
+}
+
+// maxNamed is how many columns name a row without a key.
+const maxNamed = 8
+
+// describe is an op.Describer.
+func (n naming) describe(rec arrow.Record, i int) string {
+	names, types, values := make([]string, len(n)), make([]row.Type, len(n)), make(row.Row, len(n))
+	for k, c := range n {
+		names[k], types[k], values[k] = c.Name, c.Type, row.FromArrow(rec.Column(c.place), i, c.Type)
+	}
+	return rows.Describe(names, types, values)
+}
+
+// named returns the stream with the names of a plan operator's columns: those of its key if the wire has them, else the first ones.
+func (s *stream) named(cols []plan.Column) *stream {
+	shown := func(col int) bool {
+		place, ok := s.at[col]
+		return ok && place < len(s.types) && col < len(cols) && cols[col].Name != rows.IDColumn
+	}
+	list := s.key
+	if list == nil || slices.ContainsFunc(list, func(col int) bool { return !shown(col) }) {
+		list = slices.DeleteFunc(indexes(len(cols)), func(col int) bool { return !shown(col) || cols[col].Name == "" })
+		list = list[:min(len(list), maxNamed)]
+	}
+	out := *s
+	out.naming = nil
+	for _, col := range list {
+		out.naming = append(out.naming, namedColumn{plan.Column{Name: nameOf(cols[col]), Type: s.types[s.at[col]]}, s.at[col]})
+	}
+	return &out
+}
+
+// namingOf names the rows of a record that has some columns of an operator.
+func namingOf(cols []plan.Column, some []int) (n naming) {
+	for place, col := range some {
+		if cols[col].Name != rows.IDColumn && len(n) < maxNamed {
+			n = append(n, namedColumn{plan.Column{Name: nameOf(cols[col]), Type: cols[col].Type}, place})
+		}
+	}
+	return n
+}
+
+func nameOf(c plan.Column) string {
+	return cmp.Or(c.Name, "?column?")
+}
+
+// addFallible adds an operator whose faults name rows so.
+func (c *compiler) addFallible(operator processors.Operator, label string, n naming, inputs ...circuit.Wire) circuit.Wire {
+	w := c.graph.Add(operator, label, inputs...)
+	c.graph.Describe(w, n.describe)
+	return w
+}
+
+// declareKey lets faults name the rows of a scan by the relation's key.
+func (c *compiler) declareKey(input circuit.Wire, n *plan.Scan) {
+	if rel := n.Relation; rel.HasVisibleKey() {
+		c.graph.Key(input, rel.Key, namingOf(n.Cols, rel.Key).describe)
+	}
+}
+
+// guarded is e for the rows where a condition is true, and NULL for the others. A nil condition is true.
+func guarded(cond, e expr.Expr) expr.Expr {
+	if cond == nil {
+		return e
+	}
+	return &expr.Case{Whens: []expr.When{{Cond: cond, Then: e}}, Typ: e.Type()}
+}
+
+// windowArguments returns what window aggregates are certain to compute of each row, because its own frame has it. Computing that
+// before the window makes a failure that of the row, and not of its partition.
+func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
+	for _, c := range calls {
+		starts := c.Frame.Start.Kind == plan.UnboundedPreceding || c.Frame.Start.Kind == plan.Preceding || c.Frame.Start.Kind == plan.CurrentRow
+		ends := c.Frame.End.Kind == plan.UnboundedFollowing || c.Frame.End.Kind == plan.Following || c.Frame.End.Kind == plan.CurrentRow
+		if c.Func.Kind != expr.AggregateFunc || !starts || !ends || c.Frame.Exclude != 0 {
+			continue
+		}
+		for _, e := range append([]expr.Expr{expr.Bigint(0)}, c.Args...) {
+			if e = guarded(c.Filter, e); len(expr.Children(e)) > 0 {
+				list = append(list, &expr.IsNull{Arg: e})
+			}
+		}
+	}
+	return list
+}
+
+// checking returns a function that fails where one of some expressions over a stream does, and otherwise is f.
+func (c *compiler) checking(s *stream, checks []expr.Expr, f op.Func) (op.Func, error) {
+	if len(checks) == 0 {
+		return f, nil
+	}
+	program, err := c.vector(checks, make([]string, len(checks)), s)
+	return func(in arrow.Record) (arrow.Record, error) {
+		rec, err := program.Eval(in)
+		if err != nil {
+			return nil, err
+		}
+		rec.Release()
+		return f(in)
+	}, err
+}
