@@ -45,8 +45,6 @@ type compiler struct {
 	time      *timed
 	// guard is, while the arguments of an aggregate are added, its FILTER: extend computes them only where that is true.
 	guard expr.Expr
-	// released is Options.released.
-	released bool
 }
 
 // local rewrites a plan operator's expression to the stream's columns.
