@@ -119,7 +119,11 @@ func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, fr
 	}
 	n.place.Skip = 0
 	if from.Snapshot {
-		n.place.Within = from.After
+		at, err := r.snapshotAt(v, from.After)
+		if err != nil {
+			return err
+		}
+		from.After, n.place.After, n.place.Within = at, at, at
 		if err := r.rowsAt(ctx, v, from.After, func(_ origin, _, one row.Row) error { return n.add(from.After, nil, one) }); err != nil {
 			return err
 		}

@@ -55,6 +55,9 @@ func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 	if err == nil && result.subject != of.subject {
 		err = redefined(result.rel)
 	}
+	if err == nil {
+		at, err = result.readableFrom(ctx, at)
+	}
 	if err != nil {
 		return nil, cmp.Or(of.valid(ctx), err)
 	}

@@ -54,12 +54,12 @@ func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
 	return v.Tables
 }
 
-// running fails when the relation is a view that has stopped.
+// running fails when the relation is a view that has stopped or has faults.
 func (r *reader) running(v *version.Version) error {
 	if err := v.Broken[r.rel.ID]; err != nil {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query: %v", r.rel.Name, err)
 	}
-	return nil
+	return v.Failure(r.rel)
 }
 
 // known fails when it is not known what the relation held at the Position that a client comes back with.
@@ -90,11 +90,10 @@ func (r *reader) difference(ctx context.Context, v *version.Version, from, to lo
 
 // history visits the changes of each transaction after a Position, up to the version.
 func (r *reader) history(ctx context.Context, v *version.Version, from log.Position, fn visitor) error {
-	store := r.store()
-	if store == nil {
+	if r.store() == nil {
 		return r.appended(ctx, v, from, v.At, fn)
 	}
-	return store.History(r.snapshot(v), r.rel.ID, from, func(at log.Position, d heap.Difference) error { return r.changed(at, d, fn) })
+	return r.storedHistory(v, from, func(at log.Position, d heap.Difference) error { return r.changed(at, d, fn) })
 }
 
 // rowsAt visits the rows that the relation had at a Position, which is not after the version.

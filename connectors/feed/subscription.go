@@ -36,7 +36,7 @@ func (s *Subscription) Run(ctx context.Context, send func(...*Batch) error) erro
 		err = fmt.Errorf("%w: subscribe again with snapshot=true", err)
 		return errors.Join(send(NewBatch(&Frame{Type: "must_resnapshot", Relation: s.result.rel.Name, Message: err.Error()})), err)
 	}
-	return err
+	return version.Disclose(err, s.result.query.ReadsAll)
 }
 
 // write sends batches unless the subscriber's access or the definition has ended: a snapshot or a backlog can outlast both.

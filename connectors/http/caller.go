@@ -3,11 +3,13 @@ package http
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // caller is the user whose request this is: the role of its session, and the owner of its history and saved queries.
@@ -53,4 +55,16 @@ func (v Viewer) Reason(view *catalog.Relation, err error) string {
 		return err.Error()
 	}
 	return "the reason is shown to roles that may read the view"
+}
+
+// Failure describes the fault because of which a view cannot be read; "" when there is none.
+func (v Viewer) Failure(at *version.Version, view *catalog.Relation) string {
+	var f *version.Failure
+	switch {
+	case !errors.As(at.Failure(view), &f):
+		return ""
+	case v.reads(view):
+		return f.Cause(v.reads)
+	}
+	return v.Reason(view, f)
 }

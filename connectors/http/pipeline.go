@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -97,7 +98,7 @@ func registerPipeline(api huma.API, o Options) {
 				if f, ok := o.Flow(rel.ID); ok && v.measures(rel) {
 					n.Flow = f
 				}
-				n.Stopped = v.Reason(rel, held.Value.Broken[rel.ID])
+				n.Stopped = cmp.Or(v.Reason(rel, held.Value.Broken[rel.ID]), v.Failure(held.Value, rel))
 				out.Body.Nodes = append(out.Body.Nodes, n)
 				out.Body.Edges = append(out.Body.Edges, reads(snap, v, rel, n.ID)...)
 			}

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -91,7 +92,7 @@ func registerSchema(api huma.API, o Options) {
 				r.measure(&o, snap, rel)
 				r.Changed = changes.last(ctx, held.Value, rel)
 			}
-			r.Stopped = v.Reason(rel, held.Value.Broken[rel.ID])
+			r.Stopped = cmp.Or(v.Reason(rel, held.Value.Broken[rel.ID]), v.Failure(held.Value, rel))
 			out.Body.Relations = append(out.Body.Relations, r)
 		}
 		return out, nil

@@ -62,8 +62,7 @@ type Join struct {
 	left, right side
 	pairSchema  *arrow.Schema
 	outSchema   *arrow.Schema
-	// leftSums and outSums consolidate the left input and the output.
-	leftSums, outSums *Consolidator
+	outSums     *Consolidator
 
 	meter processors.Meter
 	out   []processors.Batch
@@ -82,6 +81,7 @@ type side struct {
 	schema     *arrow.Schema // of cols
 	keyCodec   *state.Codec
 	rowCodec   *state.Codec
+	sums       *Consolidator // of the input
 	rows       state.Arrangement
 	// preserved sides put out rows without a partner (or, for semi joins, only with one): their entries have degrees.
 	preserved bool
@@ -120,9 +120,7 @@ func NewJoin(left, right *arrow.Schema, spec JoinSpec) (*Join, error) {
 		fields = fields[:n]
 	}
 	j.outSchema = arrow.NewSchema(fields, nil)
-	if j.leftSums, err = NewConsolidator(left); err == nil {
-		j.outSums, err = NewConsolidator(j.outSchema)
-	}
+	j.outSums, err = NewConsolidator(j.outSchema)
 	return j, err
 }
 
@@ -130,6 +128,9 @@ func (s *side) init(schema *arrow.Schema, keys, cols []int) (err error) {
 	s.keys, s.cols, s.schema = keys, cols, pick(schema, cols)
 	if s.keyCodec, err = state.NewKeyCodec(pick(schema, keys), 0); err == nil {
 		s.rowCodec, err = state.NewCodec(s.schema, state.RowPrefix)
+	}
+	if err == nil {
+		s.sums, err = NewConsolidator(schema)
 	}
 	return err
 }
@@ -149,8 +150,9 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	}()
 	left, right := in[0], in[1]
 	if right.Len() > 0 && retracts(left) {
-		left = j.leftSums.Consolidate(left)
+		left, right = j.left.sums.Consolidate(left), j.right.sums.Consolidate(right) // a row that came and went belongs to neither state
 		defer left.Release()
+		defer right.Release()
 		retracted := 0
 		for retracted < left.Len() && left.Weights[retracted] < 0 {
 			retracted++

@@ -93,7 +93,7 @@ func (s *spellings) restore(r *state.Reader) (shown []place) {
 	if len(shown) == 0 || shown[len(shown)-1] != moreSpellings {
 		return shown
 	}
-	shown = shown[:len(shown)-1]
+	shown = slices.Delete(shown, len(shown)-1, len(shown))
 	for range r.Uint(uint64(len(shown))) {
 		g := uint32(r.Uint(uint64(len(shown) - 1)))
 		for n := r.Uint(maxWords); n > 0 && r.Err() == nil; n-- {

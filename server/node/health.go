@@ -165,6 +165,8 @@ func (n *Node) healthOfViews(ctx context.Context, h *doorhttp.Health, v doorhttp
 		if rel, err := s.Relation, cmp.Or(held.Value.Broken[s.Relation.ID], s.Broken); err != nil && v.Sees(rel) {
 			h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
 				Hint: "Drop it, or correct the data and create it again."})
+		} else if !s.Backfilling && v.Sees(rel) {
+			h.Alarms = append(h.Alarms, faultAlarms(held.Value, rel, v)...)
 		}
 	}
 }

@@ -60,8 +60,8 @@ func TestTiersOutlastAReplayOfTheViewsThatTheyJoin(t *testing.T) {
 	wantRows(t, c, "SELECT sum FROM tier", "666")
 }
 
-// Buckets expire and change while the finest tier is stopped.
-func TestCoarserTiersOutlastAStoppedOne(t *testing.T) {
+// Buckets expire and change while the finest tier has a fault.
+func TestCoarserTiersOutlastAFailingOne(t *testing.T) {
 	now := clock.NewManual(nextHour())
 	_, c := startAt(t, "", now)
 	const finest = "CREATE OR REPLACE MATERIALIZED VIEW a WITH (retention = '1 min') AS SELECT time_bucket('1 s', ts) ts, sum(100 / v) v FROM r GROUP BY 1"
@@ -69,7 +69,7 @@ func TestCoarserTiersOutlastAStoppedOne(t *testing.T) {
 		"CREATE MATERIALIZED VIEW b WITH (retention = '5 min') AS SELECT time_bucket('1 min', ts) ts, sum(v) v FROM a GROUP BY 1",
 		"CREATE MATERIALIZED VIEW c AS SELECT time_bucket('1 h', ts) ts, sum(v) v FROM b GROUP BY 1",
 		"INSERT INTO r (v) VALUES (1)", "TABLE c", "INSERT INTO r (v) VALUES (0)")
-	nodetest.Eventually(t, c, "SELECT state FROM miracledb_views WHERE name = 'a'", "stopped")
+	nodetest.Eventually(t, c, "SELECT state FROM miracledb_views WHERE name = 'a'", "failing")
 	now.Advance(time.Hour)
 	nodetest.Exec(t, c, "UPDATE r SET v = 10 WHERE v = 0", finest)
 	wantRows(t, c, "SELECT v, (SELECT count(*) FROM b) FROM c", "110|0")

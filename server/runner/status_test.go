@@ -49,7 +49,7 @@ func TestReplaceKeepsReadersRight(t *testing.T) {
 	table(t, c, 4)
 	const query = "SELECT id, 12 / v AS q FROM t"
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW m AS "+query, "CREATE MATERIALIZED VIEW copy AS SELECT * FROM m", "UPDATE t SET v = 0", "REFRESH MATERIALIZED VIEW m")
-	answers(t, c, "SELECT name, state, error LIKE '%division by zero%' FROM miracledb_views", "m|stopped|t\ncopy|stopped|t")
+	answers(t, c, "SELECT name, state, error LIKE '%division by zero%' FROM miracledb_views", "m|failing|t\ncopy|failing|t")
 	nodetest.Exec(t, c, "UPDATE t SET v = 6", "CREATE OR REPLACE MATERIALIZED VIEW m AS "+query)
 	equals(t, c, "copy", query)
 	fails(t, c, "CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT 1 AS id, v AS q FROM t", "2BP01")

@@ -114,3 +114,11 @@ func (w *Who) topicGrants(snap *catalog.Snapshot, op access.Operation, r *catalo
 	}
 	return granted && w.Reaches(snap, r) == nil, onRecords && !w.Bypasses(r)
 }
+
+// ReadsAll returns the test whether the role may read every row and column of a relation, as it is defined in a catalog.
+func (w *Who) ReadsAll(snap *catalog.Snapshot) func(*catalog.Relation) bool {
+	return func(r *catalog.Relation) bool {
+		now, ok := snap.ByID(r.ID)
+		return ok && w.MayAllRows(snap, now, catalog.Select) == nil
+	}
+}

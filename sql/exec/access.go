@@ -38,9 +38,12 @@ func bounded(rel *catalog.Relation) bool {
 	return (rel.Kind == catalog.Table || rel.Kind == catalog.MaterializedView) && len(rel.Key) > 0
 }
 
+// searchable reports whether a relation has a key or an index to read by. A materialized view may have indexes and no key.
+func searchable(rel *catalog.Relation) bool { return bounded(rel) || len(rel.Indexes) > 0 }
+
 // chooseAccess finds the best bounds for a condition over a scan; nil when there are none.
 func chooseAccess(rel *catalog.Relation, cond expr.Expr) *access {
-	if cond == nil || !bounded(rel) {
+	if cond == nil || !searchable(rel) {
 		return nil
 	}
 	conjuncts := expr.Conjuncts(cond)
@@ -76,7 +79,7 @@ func chooseAccess(rel *catalog.Relation, cond expr.Expr) *access {
 		}
 		best, bestScore = a, score
 	}
-	consider(nil, rel.Key, true)
+	consider(nil, rel.Key, rel.Keyed())
 	for x := range rel.HeapIndexes() {
 		if x.Where == 0 || plan.Implies(conjuncts, plan.ProgramOf(rel).Exprs[-1-x.Where]) {
 			consider(x, x.Columns, x.Unique)

@@ -109,7 +109,7 @@ func (c *compiler) orderedScan(n plan.Node, keys []plan.SortKey, few bool) (oper
 		cond, n = f.Cond, f.Input
 	}
 	s, ok := n.(*plan.Scan)
-	if !ok || !bounded(s.Relation) {
+	if !ok || !searchable(s.Relation) {
 		return nil, nil
 	}
 	a := chooseAccess(s.Relation, cond)

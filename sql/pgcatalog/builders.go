@@ -79,6 +79,7 @@ var builders = map[string]builder{
 	"pg_catalog.pg_views":                {pgViews, byRelation},
 
 	"pg_catalog.miracledb_views":         {miracledbViews, live},
+	"pg_catalog.miracledb_view_faults":   {miracledbViewFaults, live},
 	"pg_catalog.pg_subscription":         {pgSubscription, live},
 	"pg_catalog.pg_subscription_rel":     {pgSubscriptionRel, live},
 	"pg_catalog.pg_stat_subscription":    {pgStatSubscription, live},

@@ -28,11 +28,14 @@ const liveViewsColumns = `9001 pg_catalog.miracledb_views v
  late_rows bigint
  warning text
  error text
+ faults bigint
 `
 
 // LiveViews is a Session that knows what materialized views are doing, and how far they are behind the log.
 type LiveViews interface {
 	LiveViews() (_ []version.Status, lag time.Duration)
+	// ViewFaults returns the first faults of a view, with all their details.
+	ViewFaults(view *catalog.Relation, most int) []version.Fault
 }
 
 // miracledbViews has a row for each materialized view of the database that the role may read, and for each that is being filled.
@@ -45,8 +48,8 @@ func miracledbViews(c *scan) {
 	var all []fields
 	byName := map[[2]string]fields{}
 	for _, v := range list {
-		rel, who := v.Relation, c.session.Who()
-		if rel.Database != c.snapshot.Within() || who.Reaches(c.snapshot, rel) != nil || who.HeldOn(rel, &rel.Access, catalog.Select) == 0 {
+		rel := v.Relation
+		if !c.showsView(rel) {
 			continue
 		}
 		name := [2]string{rel.Schema, rel.Name}
@@ -55,7 +58,7 @@ func miracledbViews(c *scan) {
 			rows, _ := c.session.Stats(rel.ID)
 			f = fields{"schema": text(rel.Schema), "name": text(rel.Name), "state": text("live"), "class": some(v.Class), "reason": some(v.Reason),
 				"lag": row.NewInterval(0, 0, lag.Microseconds()), "rows": num(rows), "rows_per_second": row.NewFloat(v.Rate),
-				"state_entries": num(v.Entries), "state_bytes": num(v.Memory), "warning": some(strings.Join(v.Unbounded, "\n"))}
+				"faults": num(v.Faults), "state_entries": num(v.Entries), "state_bytes": num(v.Memory), "warning": some(strings.Join(v.Unbounded, "\n"))}
 			all, byName[name] = append(all, f), f
 		}
 		f["backfill_rows"], f["backfill_total"], f["progress"] = num(v.Read), num(v.Total), row.NewFloat(1)
@@ -68,6 +71,8 @@ func miracledbViews(c *scan) {
 		switch {
 		case v.Broken != nil:
 			f["state"], f["error"], f["lag"] = text("stopped"), text(v.Broken.Error()), row.Null
+		case v.Failure != nil:
+			f["state"], f["error"] = text("failing"), text(v.Failure.Cause(c.readsAll()))
 		case serving:
 			f["state"] = text("replacing")
 		case v.Backfilling:

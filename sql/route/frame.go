@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // Statement is what a query needs from the statement that it is part of.
@@ -121,10 +122,19 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 // version gives the version that a statement must read; nil when the newest rows of tables will do: with miracledb.read = latest
 // once they have everything that was durable when the statement began.
 func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
+	h, err := s.anyVersion(ctx, r)
+	if h == nil || err != nil {
+		return nil, err
+	}
+	if err := Following(h.Value, r.relations); err != nil {
+		return nil, errors.Join(version.Disclose(err, s.session.ReadsAll), h.Release())
+	}
+	return h, nil
+}
+
+// anyVersion is version without a look at the state of the views.
+func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 	if s.outer != nil {
-		if err := Following(s.outer.Value, r.relations); err != nil {
-			return nil, err
-		}
 		return s.outer.Retain(), nil
 	}
 	if s.session.Modes().AsOf != "" {
@@ -146,14 +156,7 @@ func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 		}
 		return nil, nil
 	}
-	h, err := s.acquire(ctx, r.views)
-	if err != nil {
-		return nil, err
-	}
-	if err := Following(h.Value, r.relations); err != nil {
-		return nil, errors.Join(err, h.Release())
-	}
-	return h, nil
+	return s.acquire(ctx, r.views)
 }
 
 // Rows are the rows of a running query. Closing them releases what it reads.

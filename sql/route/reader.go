@@ -29,6 +29,8 @@ type Session interface {
 	// Catalog returns the definitions that the transaction sees.
 	Catalog() *catalog.Snapshot
 	Modes() *Modes
+	// ReadsAll reports whether the current role may read every row and column of a relation.
+	ReadsAll(*catalog.Relation) bool
 	Format() row.Format
 	// Context returns the context of the running statement.
 	Context() context.Context
@@ -103,12 +105,15 @@ func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
 	return h, err
 }
 
-// Following fails when a view that is read has stopped: its rows are old, and nobody would see that.
+// Following fails when a view that is read has stopped or has faults: its rows are old or incomplete, and nobody would see that.
 func Following(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
 		if err := v.Broken[rel.ID]; err != nil {
 			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err).
 				WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
+		}
+		if err := v.Failure(rel); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -218,10 +218,7 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 			return errs.SQL(codes.DuplicateRelation, "relation %q already exists", x.Name)
 		}
 	}
-	if rel.Kind != catalog.Table {
-		return errs.SQL(codes.FeatureNotSupported, "cannot create an index on %s %q", rel.Kind, rel.Name).
-			WithDetail("Only tables have secondary indexes.")
-	}
+	view := rel.Kind == catalog.MaterializedView
 	next := clone(rel)
 	x := st.Index
 	x.ID = d.id()
@@ -234,14 +231,20 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 		if err := s.snapshot().Prepare(next); err != nil {
 			return err
 		}
-		if err := s.checkComputed(ctx, next); err != nil {
-			return err
+		if !view {
+			err = s.checkComputed(ctx, next)
 		}
+	}
+	if view {
+		err = s.checkViewIndex(ctx, next, &x)
+	}
+	if err != nil {
+		return err
 	}
 	if !x.Stored() {
 		s.notice(codes.SuccessfulCompletion, "index %q is a definition only: queries read the table", x.Name)
 	}
-	if x.Unique {
+	if x.Unique && !view {
 		s.session.Tx().Checks(rel.ID, d.seen)
 		if err := s.checkUnique(ctx, next, &x); err != nil {
 			return err

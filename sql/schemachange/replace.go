@@ -45,6 +45,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if rel.Kind == catalog.View {
 		return nil
 	}
+	keepIndexes(old, rel)
 	if err := d.s.session.Tx().LockRelation(ctx, old.ID, d.s.session.LockTimeout()); err != nil {
 		return err
 	}
@@ -61,6 +62,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		return err
 	}
 	rel.ID, rel.Replaces = d.id(), old.ID
+	d.renumberIndexes(rel)
 	if err := d.add(&catalog.Record{ID: old.ID, Dropped: true}); err != nil {
 		return err
 	}

@@ -51,6 +51,8 @@ type Queries interface {
 	Run(ctx context.Context, text string) error
 	// Try runs a query within the bounds of a materialized view, and discards its rows.
 	Try(ctx context.Context, query string) error
+	// EachOf is Try that calls fn with each row.
+	EachOf(ctx context.Context, query string, fn func(row.Row) error) error
 	// InSchema calls f with a schema at the front of the search path.
 	InSchema(schema string, f func() error) error
 	// EachStored calls fn with every committed row of a stream.

@@ -99,7 +99,7 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 			rows += s.db.o.Estimate(of)
 		}
 	}
-	if rows > triedRows {
+	if rows > triedRows || rel.SkipsFaults() {
 		return nil
 	}
 	old := cmp.Or(rel.Replaces, rel.ID)

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // Changes are the rows of one call of changes().
@@ -85,7 +86,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 		rows, err := c.changes.Next(c.context())
 		switch {
 		case err != nil:
-			return nil, err
+			return nil, version.Disclose(err, c.s.db.readsAll(c.role))
 		case len(rows) > 0:
 			return rows, c.s.db.MayFollow(c.role, c.rel) // a right can be revoked while the statement runs
 		case !c.follow:

@@ -73,6 +73,11 @@ func (s defining) Run(ctx context.Context, text string) error {
 
 // Try implements schemachange.Queries.
 func (s defining) Try(ctx context.Context, query string) error {
+	return s.EachOf(ctx, query, func(row.Row) error { return nil })
+}
+
+// EachOf implements schemachange.Queries.
+func (s defining) EachOf(ctx context.Context, query string, fn func(row.Row) error) error {
 	list, err := parse.Parse(query)
 	if err != nil {
 		return err
@@ -88,7 +93,11 @@ func (s defining) Try(ctx context.Context, query string) error {
 		return err
 	}
 	for err == nil {
-		_, err = r.Next(ctx)
+		var rows []row.Row
+		rows, err = r.Next(ctx)
+		for i := 0; i < len(rows) && err == nil; i++ {
+			err = fn(rows[i])
+		}
 	}
 	if err == io.EOF {
 		err = nil

@@ -104,7 +104,7 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 	case len(p.params) > 0:
 		return nil, errs.SQL(codes.FeatureNotSupported, "a live query has no parameters")
 	}
-	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login}}
+	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login, role: s.who().Role.OID}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
 	if err := l.compile(optimize.Optimize(sel.Query)); err != nil {
 		return nil, err

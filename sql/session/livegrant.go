@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // liveGrant is a user's permission to follow a query.
@@ -18,6 +19,7 @@ type liveGrant struct {
 	db         *Database
 	user, text string
 	login      uint32 // a new role of the same name is another user
+	role       uint32 // under which the query was planned
 	meaning    string
 
 	// mu has the roles and the catalog under which the query was last planned.
@@ -37,6 +39,19 @@ func (l *Live) meaningIn(s *Session) string {
 		parts = append(parts, r.ID)
 	}
 	return fmt.Sprintln(parts...)
+}
+
+// ReadsAll reports whether the user may now read every row and column of a relation. It is safe for concurrent use.
+func (l *Live) ReadsAll(rel *catalog.Relation) bool { return l.grant.db.readsAll(l.grant.role)(rel) }
+
+// readsAll is the version.ReadsAll of a role, by the committed privileges.
+func (d *Database) readsAll(role uint32) version.ReadsAll {
+	return func(rel *catalog.Relation) bool {
+		snap := d.o.Catalog.Current().In(auth.DatabaseOf(rel))
+		database, _ := snap.DatabaseByID(auth.DatabaseOf(rel))
+		who := d.everybody.current().Who(role, database)
+		return who != nil && who.ReadsAll(snap)(rel)
+	}
 }
 
 // Check fails when the user could not subscribe to the query now, and with NotFound when it would get another Meaning. It

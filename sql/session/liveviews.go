@@ -88,6 +88,8 @@ func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
 	for i := range list {
 		if v := &list[i]; v.Broken == nil && !v.Backfilling {
 			v.Broken = held.Value.Broken[v.Relation.ID] // a view that it reads has stopped
+			v.Faults, _ = held.Value.Views.Count(version.FaultsOf(v.Relation.ID))
+			errors.As(held.Value.Failure(v.Relation), &v.Failure)
 		}
 	}
 	if appended, ok := e.s.reader.TimeOf(held.Value.At); ok {
@@ -95,6 +97,22 @@ func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
 	}
 	return list, lag
 }
+
+// ViewFaults implements pgcatalog.LiveViews.
+func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fault {
+	held, err := e.s.db.o.Versions.Acquire(e.s.statementContext(), log.Position{})
+	if err != nil {
+		return nil // the server is stopping
+	}
+	defer func() { _ = held.Release() }()
+	list, _ := version.Faults(held.Value.Views, view.ID, most) // reading the view reports damage
+	return list
+}
+
+// ReadsAll implements route.Session.
+func (s reading) ReadsAll(rel *catalog.Relation) bool { return s.readsAll(rel) }
+
+func (s *Session) readsAll(rel *catalog.Relation) bool { return s.who().ReadsAll(s.snapshot())(rel) }
 
 // verifyView is verify_view(regclass). It compares the newest committed rows.
 func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
@@ -120,7 +138,7 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has no committed rows to verify", rel.Name)
 	}
 	if err := route.Following(held.Value, []*catalog.Relation{committed}); err != nil {
-		return row.Null, err
+		return row.Null, version.Disclose(err, s.readsAll)
 	}
 	missing, extra, err := s.db.o.Circuits.Verify(ctx, held.Value, committed)
 	if err == nil && missing+extra > 0 {

@@ -16,6 +16,9 @@ type Status struct {
 	Read, Total int64
 	// Broken is why the view has stopped following.
 	Broken error
+	// Faults counts the rows on which the view fails. Failure is set while it cannot be read because of faults, its own or those of its inputs.
+	Faults  int64
+	Failure *Failure
 	// Rate is the rows added and taken away per second, over the last ten seconds.
 	Rate float64
 	// Entries and Memory are the size of the circuit's state, Unbounded the warnings of state that grows without bound.

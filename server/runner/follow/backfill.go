@@ -138,7 +138,7 @@ func (f *follower) backfill(ctx context.Context, v *view, old delta.RelationID) 
 	if err != nil {
 		return nil, err
 	}
-	if from := f.find(old); from != nil && from.synced && from.broken == nil && v.account.SetState(from.account.State()) {
+	if from := f.find(old); from != nil && from.synced && from.broken == nil && !f.hasFaults(from) && v.account.SetState(from.account.State()) {
 		if err := errs.Guard(func() error { return v.program.Inherit(from.program) }); err != nil {
 			v.release()
 			return nil, errors.Join(err, held.Release())
@@ -242,7 +242,9 @@ func (b *backfill) fill(ctx context.Context, held *views.Held[*version.Version])
 }
 
 func (b *backfill) run(ctx context.Context, held *views.Held[*version.Version]) error {
+	b.view.strict = !b.rel.SkipsFaults() // a view is not created over rows on which it fails
 	err := b.fill(ctx, held)
+	b.view.strict = false
 	for round := 0; round < catchUpRounds && err == nil; round++ {
 		err = b.catchUp(ctx)
 	}

@@ -153,6 +153,9 @@ func (f *follower) restore(m *manifest, dir string) error {
 		if earlier := m.Definitions[name]; errs.Is(err, errs.Conflict) && earlier != nil && f.openWith(v, earlier) == nil {
 			err = read()
 		}
+		if errs.Is(err, errs.Conflict) && f.preserves(v) && v.openReleased() == nil {
+			err = read()
+		}
 		switch {
 		case err == nil:
 			v.synced = true

@@ -50,7 +50,8 @@ func (v *view) compute(ctx context.Context, from *reading, yield func(delta.Delt
 	for _, id := range v.program.Unread() {
 		v.flow.total.Add(v.o.count(from, id))
 	}
-	v.reading = from
+	v.faults.close()
+	v.reading, v.faults.all = from, true
 	defer func() { v.reading = nil }()
 	read := func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		return from.scan(ctx, id, columns, v.o.pieceRows(), func(b processors.Batch) error {

@@ -1,8 +1,10 @@
 package follow
 
 import (
+	"context"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -37,4 +39,15 @@ func (f *follower) openWith(v *view, earlier []*catalog.Relation) (err error) {
 		r.Version = version // it stays outdated for the next checkpoint
 	}
 	return v.open(f.o, v.rel, snap).broken
+}
+
+// openReleased gives a view the empty circuit that earlier releases made of its query.
+func (v *view) openReleased() error {
+	return errs.Guard(func() error {
+		p, err := v.program.Released(context.Background())
+		if err == nil {
+			v.program, v.inputs = p, p.Circuit.Inputs()
+		}
+		return err
+	})
 }

@@ -89,6 +89,9 @@ func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 	if err := f.redefine(t, b); err != nil {
 		return err
 	}
+	if err := f.redefineStored(ctx, t, b); err != nil {
+		return err
+	}
 	readable := b != nil && f.present(t)
 	if !readable {
 		f.loosen(t)
@@ -102,6 +105,9 @@ func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 		return err
 	}
 	err := f.applyColumns(ctx, t, func() error { return f.circuits(ctx, t, t.To, b) })
+	if err == nil {
+		err = f.settleFaults(t, b)
+	}
 	if err != nil || !readable {
 		return err
 	}

@@ -18,6 +18,9 @@ import (
 func (v *view) guarded(ctx context.Context, work func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(processors.WithAccount(ctx, &v.account))
 	defer cancel(nil)
+	if !v.strict {
+		ctx = processors.WithFaults(ctx, v.noteFault)
+	}
 	defer v.o.watch.begin(v, cancel).end()
 	err := errs.Guard(func() error { return work(ctx) })
 	if err != nil && ctx.Err() != nil {
@@ -26,8 +29,8 @@ func (v *view) guarded(ctx context.Context, work func(context.Context) error) er
 	return err
 }
 
-// fail stops a view from following: a fault of its query on its data, such as a division by zero, must not stop the other views. It
-// returns the errors that concern all views.
+// fail stops a view from following: a panic or an exceeded limit must not stop the other views. It returns
+// the errors that concern all views.
 func (f *follower) fail(ctx context.Context, v *view, err error) error {
 	if err == nil || ctx.Err() != nil || errs.Is(err, errs.Corrupt) {
 		return err

@@ -57,6 +57,7 @@ func (v *view) settle() (fits bool) {
 func (v *view) release() {
 	v.pending.close()
 	v.pending = nil
+	v.faults.close()
 	v.dropBuffers()
 	v.account.Close()
 }

@@ -38,6 +38,9 @@ type view struct {
 	pending *difference
 	// broken is why the view no longer follows; its rows stay as they were.
 	broken error
+	// faults is what the circuit's faults differ from the heap's. strict makes the first fault the circuit's error instead.
+	faults newFaults
+	strict bool
 	// reading is what the query of a recomputed view reads while its circuit runs.
 	reading *reading
 
@@ -185,8 +188,12 @@ func byKey(edits []heap.Edit) []sortKey {
 
 // write applies the edits to the heap. A row that the circuit retracts is the row that the heap has.
 func (v *view) write(b *heap.Batch) error {
+	write := b.Edit
 	if v.rel.Keyed() {
-		return b.Rewrite(v.rel.ID, v.edits)
+		write = b.Rewrite
 	}
-	return b.Edit(v.rel.ID, v.edits)
+	if err := write(v.rel.ID, v.edits); err != nil || len(v.rel.Indexes) == 0 {
+		return err
+	}
+	return v.writeIndexes(b)
 }

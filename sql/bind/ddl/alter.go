@@ -154,7 +154,7 @@ type alteration struct {
 
 // command applies one subcommand; changed is false when there is nothing to do.
 func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
-	if x.rel.Kind != catalog.Table && x.rel.Kind != catalog.Stream && c.Subtype != pg.AlterTableType_AT_SetRelOptions {
+	if x.rel.Kind != catalog.Table && x.rel.Kind != catalog.Stream && c.Subtype != pg.AlterTableType_AT_SetRelOptions && c.Subtype != pg.AlterTableType_AT_ResetRelOptions {
 		return false, errs.SQL(codes.WrongObjectType, "ALTER action %s cannot be performed on relation %q", actionWord(c.Subtype), x.rel.Name).
 			WithDetail("This operation is not supported for %ss.", x.rel.Kind.Word())
 	}

@@ -87,13 +87,13 @@ func distinctNames(list []string) []string {
 // plainIndex refuses the relations and forms that there are no indexes for.
 func (a *checker) plainIndex(r *catalog.Relation, n *pg.IndexStmt) error {
 	switch r.Kind {
-	case catalog.Table:
+	case catalog.Table, catalog.MaterializedView:
 	case catalog.View:
 		return errs.SQL(codes.WrongObjectType, "cannot create index on relation %q", r.Name).WithDetail("This operation is not supported for views.")
 	case catalog.System:
 		return r.System()
 	default:
-		return errs.SQL(codes.FeatureNotSupported, "cannot create an index on %s %q", r.Kind, r.Name).WithDetail("Only tables have secondary indexes.")
+		return errs.SQL(codes.FeatureNotSupported, "cannot create an index on %s %q", r.Kind, r.Name).WithDetail("Only tables and materialized views have secondary indexes.")
 	}
 	refuse := func(what string) error {
 		return errs.SQL(codes.FeatureNotSupported, "access method %q does not support %s", n.AccessMethod, what)

@@ -55,7 +55,7 @@ var relationOptions = withMapping(map[string]option{
 	"partitions":        {kind: optionCount, max: maxPartitions, kinds: tables},
 	"event_time":        {kind: optionColumn, kinds: streamOnly},
 	"watermark":         {kind: optionInterval, kinds: streamOnly},
-	"on_fault":          {kind: optionText, values: []string{"reject", "refuse"}, kinds: tables},
+	"on_fault":          {kind: optionText, values: []string{"reject", "refuse"}, kinds: stored},
 	"retention":         {kind: optionInterval, kinds: stored},
 	"emit":              {kind: optionText, values: []string{"on_change", "on_window_close"}, kinds: viewOnly},
 	"fillfactor":        {kind: optionIgnored, kinds: stored},
@@ -88,6 +88,9 @@ func (a *checker) optionsOf(list []*pg.Node, kind catalog.Kind) (map[string]stri
 		}
 		if !slices.Contains(known.kinds, kind) {
 			return nil, errs.SQL(codes.InvalidParameterValue, "parameter %q does not apply to a %s", d.Defname, kind)
+		}
+		if d.Defname == "on_fault" && kind == catalog.MaterializedView {
+			known.values = []string{catalog.FailOnFault, catalog.SkipOnFault}
 		}
 		v, err := known.read(d)
 		if err != nil {

@@ -200,6 +200,36 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 	}, nil
 }
 
+// compileCondition is compile where NULL counts as false. As in the row executor, a conjunct is computed only where those before it are true.
+func (p *Program) compileCondition(e expr.Expr) (_ node, err error) {
+	and, ok := e.(*expr.And)
+	if !ok {
+		return p.compile(e)
+	}
+	nodes := make([]node, len(and.Args))
+	for i, a := range and.Args {
+		if nodes[i], err = p.compileCondition(a); err != nil {
+			return nil, err
+		}
+	}
+	return func(b *batch, active []bool) (*vec, error) {
+		out := newVec(bools, b.n)
+		for i := range out.bools {
+			out.bools[i] = active == nil || active[i]
+		}
+		for _, n := range nodes {
+			v, err := n(b, out.bools)
+			if err != nil {
+				return nil, err
+			}
+			for i, open := range out.bools {
+				out.bools[i] = open && !v.isNull(i) && v.bools[i&v.mask]
+			}
+		}
+		return out, nil
+	}, nil
+}
+
 func (p *Program) compileNot(e *expr.Not) (node, error) {
 	arg, err := p.compile(e.Arg)
 	if err != nil {

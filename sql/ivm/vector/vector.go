@@ -107,6 +107,7 @@ type Program struct {
 	types   []row.Type
 	exprs   []expr.Expr
 	nodes   []node
+	where   node  // the first expression as a condition; nil until Where needs it
 	columns []int // of an expression that is just a column; else -1
 	schema  *arrow.Schema
 	ctx     expr.Ctx
@@ -221,9 +222,15 @@ func (p *Program) Eval(rec arrow.Record) (arrow.Record, error) {
 
 // Where computes the first expression, a condition.
 func (p *Program) Where(rec arrow.Record) (*array.Boolean, error) {
+	if p.where == nil {
+		var err error
+		if p.where, err = p.compileCondition(p.exprs[0]); err != nil {
+			return nil, err
+		}
+	}
 	b := p.batch(rec)
 	defer b.meter.Reset(b.meter.Taken())
-	v, err := p.nodes[0](b, nil)
+	v, err := p.where(b, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,258 @@
+package follow
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// A view cannot refuse a row, so its indexes take every one: each entry ends with the row's key, in a unique index too. A duplicate, and
+// a row on which an index's expression fails, are faults of the view.
+
+// countsOf returns the id under which the heap counts the rows of each value of a unique index.
+func countsOf(index delta.RelationID) delta.RelationID { return version.FaultsOf(index) }
+
+// redefineStored builds and drops the indexes of the views that a tick redefines, and drops the faults of those that it drops. It runs
+// before the tick changes their rows.
+func (f *follower) redefineStored(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
+	seen := map[delta.RelationID]bool{}
+	for _, d := range t.Changed {
+		rel := cmp.Or(d.After, d.Before)
+		if b == nil || rel.Kind != catalog.MaterializedView || seen[rel.ID] {
+			continue
+		}
+		seen[rel.ID] = true
+		after, kept := t.Catalog.ByID(rel.ID)
+		for _, x := range indexesOnlyIn(d.Before, after) {
+			if err := f.dropIndex(b, rel, x, kept); err != nil {
+				return err
+			}
+		}
+		var err error
+		if added := indexesOnlyIn(after, d.Before); len(added) > 0 {
+			err = f.buildIndexes(ctx, b, after, added)
+		} else if !kept {
+			err = dropFaults(b, rel)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// indexesOnlyIn returns the stored indexes of one definition that another lacks. Either may be nil.
+func indexesOnlyIn(rel, other *catalog.Relation) []*catalog.Index {
+	if rel == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Collect(rel.HeapIndexes()), func(x *catalog.Index) bool {
+		return other != nil && slices.ContainsFunc(other.Indexes, func(y catalog.Index) bool { return y.ID == x.ID })
+	})
+}
+
+func (f *follower) dropIndex(b *heap.Batch, view *catalog.Relation, x *catalog.Index, withFaults bool) error {
+	if err := errors.Join(b.DropIndex(x.ID), b.DropIndex(countsOf(x.ID))); err != nil || !withFaults {
+		return err
+	}
+	prefix := version.FaultKey(version.IndexFault, uint32(x.ID), [16]byte{})[:5]
+	return removeFaults(f.o.Views, b, view.ID, func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
+}
+
+func (f *follower) buildIndexes(ctx context.Context, b *heap.Batch, view *catalog.Relation, indexes []*catalog.Index) error {
+	w := &indexWriter{b: b, rel: view, indexes: indexes}
+	return stored(ctx, view, f.o.Views, func(key, encoded []byte, weight int64) error {
+		if !view.Keyed() {
+			key = encoded
+		}
+		return w.change(key, encoded, weight, true)
+	})
+}
+
+// writeIndexes applies the view's edits, which b has already, to its indexes.
+func (v *view) writeIndexes(b *heap.Batch) (err error) {
+	w := &indexWriter{b: b, rel: v.rel, indexes: slices.Collect(v.rel.HeapIndexes())}
+	for i := 0; i < len(v.edits) && len(w.indexes) > 0 && err == nil; i++ {
+		err = w.edit(&v.edits[i])
+	}
+	v.faults.indexed = v.faults.indexed || w.faulted
+	return err
+}
+
+// indexWriter changes the entries of some indexes of a view.
+type indexWriter struct {
+	b       *heap.Batch
+	rel     *catalog.Relation
+	indexes []*catalog.Index
+	faulted bool // it has added or retracted a fault
+}
+
+// indexEntry is what a row has in an index.
+type indexEntry struct {
+	value  []byte // nil: the row is not in the index
+	unique bool   // no other row may have the value
+	err    error  // of the index's expressions
+}
+
+func (w *indexWriter) edit(e *heap.Edit) error {
+	switch {
+	case !w.rel.Keyed():
+		_, remains, err := w.b.Get(w.rel.ID, e.Key)
+		if err != nil {
+			return err
+		}
+		return w.change(e.Key, e.Key, e.Weight, remains)
+	case e.Old == nil:
+		return w.change(e.Key, e.Row, 1, true)
+	case e.Row == nil:
+		return w.change(e.Key, e.Old, -1, false)
+	}
+	old, err1 := rows.Decode(w.rel, e.Old)
+	now, err2 := rows.Decode(w.rel, e.Row)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	for _, x := range w.indexes {
+		before, after := w.entryOf(x, old), w.entryOf(x, now)
+		if before.err == nil && after.err == nil && bytes.Equal(before.value, after.value) {
+			continue
+		}
+		if err := errors.Join(w.put(x, e.Key, old, before, -1, false), w.put(x, e.Key, now, after, 1, true)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// change adds a row weight times to all indexes. remains says that the view has the row afterwards.
+func (w *indexWriter) change(key, encoded []byte, weight int64, remains bool) error {
+	r, err := rows.Decode(w.rel, encoded)
+	for i := 0; i < len(w.indexes) && err == nil; i++ {
+		err = w.put(w.indexes[i], key, r, w.entryOf(w.indexes[i], r), weight, remains)
+	}
+	return err
+}
+
+func (w *indexWriter) entryOf(x *catalog.Index, r row.Row) (e indexEntry) {
+	e.err = errs.Guard(func() (err error) {
+		try := func(place int) {
+			if place < 0 && err == nil {
+				_, err = plan.ProgramOf(w.rel).Try(-1-place, r)
+			}
+		}
+		if try(x.Where); err != nil || !w.rel.In(x, r) {
+			return err
+		}
+		for _, place := range x.Columns {
+			try(place)
+		}
+		if err == nil {
+			e.value, e.unique = rows.Entry(w.rel, x, r)
+		}
+		return err
+	})
+	e.unique = e.unique && x.Unique
+	return e
+}
+
+func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, e indexEntry, weight int64, remains bool) (err error) {
+	switch {
+	case e.err != nil:
+		cause := &errs.Error{State: codes.Internal}
+		errors.As(e.err, &cause)
+		shown := w.rel.Key
+		if !w.rel.HasVisibleKey() {
+			shown = []int{0}
+		}
+		fault := version.Fault{State: string(cause.State), Message: fmt.Sprintf("index %q: %v", x.Name, e.err), Row: w.describe(shown, r)}
+		return w.fault(x, append([]byte{0}, key...), fault, weight)
+	case e.value == nil:
+		return nil
+	case remains:
+		err = w.b.SetIndex(x.ID, slices.Concat(e.value, key), key)
+	default:
+		err = w.b.DeleteIndex(x.ID, slices.Concat(e.value, key))
+	}
+	if err != nil || !e.unique {
+		return err
+	}
+	return w.count(x, r, e.value, weight)
+}
+
+// count adds to the rows that have a value of a unique index. Each but the first is a fault.
+func (w *indexWriter) count(x *catalog.Index, r row.Row, value []byte, weight int64) error {
+	stored, _, err := w.b.GetIndex(countsOf(x.ID), value)
+	if err != nil {
+		return err
+	}
+	before, _ := binary.Varint(stored)
+	if before+weight == 0 {
+		err = w.b.DeleteIndex(countsOf(x.ID), value)
+	} else {
+		err = w.b.SetIndex(countsOf(x.ID), value, binary.AppendVarint(nil, before+weight))
+	}
+	more := max(before+weight, 1) - max(before, 1)
+	if err != nil || more == 0 {
+		return err
+	}
+	fault := version.Fault{State: string(codes.UniqueViolation), Message: fmt.Sprintf("duplicate key value violates unique constraint %q", x.Name), Row: w.describe(x.Columns, r)}
+	return w.fault(x, append([]byte{1}, value...), fault, more)
+}
+
+func (w *indexWriter) fault(x *catalog.Index, identity []byte, f version.Fault, weight int64) error {
+	w.faulted, f.Relation = true, w.rel.ID
+	key := version.FaultKey(version.IndexFault, uint32(x.ID), xxh3.Hash128(identity).Bytes())
+	_, _, err := w.b.AddWeight(version.FaultsOf(w.rel.ID), key, f.AppendDetails(nil), weight)
+	return err
+}
+
+func (w *indexWriter) describe(places []int, r row.Row) string {
+	var names []string
+	var types []row.Type
+	var values row.Row
+	for _, place := range places {
+		names, types, values = append(names, w.rel.NameOf(place)), append(types, w.rel.TypeOf(place)), append(values, w.rel.Value(place, r))
+	}
+	return rows.Describe(names, types, values)
+}
+
+// withLivingIndexes returns a plan whose scans have only the indexes that a catalog still has. A recomputed view keeps its plan when an
+// index of its inputs is dropped.
+func withLivingIndexes(node plan.Node, snap *catalog.Snapshot) plan.Node {
+	return plan.Rewrite(node, func(n plan.Node) plan.Node {
+		s, ok := n.(*plan.Scan)
+		if !ok {
+			return n
+		}
+		now, ok := snap.ByID(s.Relation.ID)
+		if !ok || now == s.Relation {
+			return n
+		}
+		living := map[delta.RelationID]bool{}
+		for x := range now.HeapIndexes() {
+			living[x.ID] = true
+		}
+		scan, rel := *s, *s.Relation
+		rel.Indexes = slices.DeleteFunc(slices.Clone(rel.Indexes), func(x catalog.Index) bool { return !living[x.ID] })
+		rel.ForeignKeys = slices.DeleteFunc(slices.Clone(rel.ForeignKeys), func(fk catalog.ForeignKey) bool { return !living[fk.ID] })
+		scan.Relation = &rel
+		return &scan
+	})
+}

@@ -1,0 +1,50 @@
+package pgcatalog
+
+import (
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// viewFaultsColumns defines miracledb_view_faults.
+const viewFaultsColumns = `9020 pg_catalog.miracledb_view_faults v
+ schema name
+ name name
+ sqlstate text
+ error text
+ relation name
+ key text
+ rows bigint
+`
+
+// listedFaults is how many faults of one view miracledb_view_faults has.
+const listedFaults = 1000
+
+// miracledbViewFaults has the first faults of each materialized view that the role may read.
+func miracledbViewFaults(c *scan) {
+	s, ok := c.session.(LiveViews)
+	if !ok {
+		return
+	}
+	for _, rel := range c.snapshot.Relations() {
+		if rel.Kind != catalog.MaterializedView || !c.showsView(rel) {
+			continue
+		}
+		for _, fault := range s.ViewFaults(rel, listedFaults) {
+			fault, _ = fault.Disclosed(c.snapshot, rel, c.readsAll())
+			f := fields{"schema": text(rel.Schema), "name": text(rel.Name), "sqlstate": text(fault.State), "error": text(fault.Message),
+				"key": some(fault.Row), "rows": num(fault.Count)}
+			if of, ok := c.snapshot.ByID(fault.Relation); ok {
+				f["relation"] = text(of.Name)
+			}
+			c.add(f)
+		}
+	}
+}
+
+// showsView reports whether a materialized view is in the session's database, and the role may read it.
+func (c *scan) showsView(rel *catalog.Relation) bool {
+	who := c.session.Who()
+	return rel.Database == c.snapshot.Within() && who.Reaches(c.snapshot, rel) == nil && who.HeldOn(rel, &rel.Access, catalog.Select) != 0
+}
+
+func (c *scan) readsAll() version.ReadsAll { return c.session.Who().ReadsAll(c.snapshot) }

@@ -1,0 +1,150 @@
+package version
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// ReadsAll reports whether a role may read every row and column of a relation. nil is a role that may read nothing.
+type ReadsAll func(*catalog.Relation) bool
+
+// Disclosed returns a fault of a view as a role may see it. Unless the role may read the relations that the failing row comes from,
+// the row is left out and the message is the name of the condition.
+func (f Fault) Disclosed(snap *catalog.Snapshot, view *catalog.Relation, reads ReadsAll) (_ Fault, whole bool) {
+	sources := view.DependsOn
+	if f.Relation != 0 {
+		sources = []delta.RelationID{f.Relation}
+	}
+	if reads != nil && readsSources(snap, sources, reads, map[delta.RelationID]bool{}) {
+		return f, true
+	}
+	f.Message, f.Row, f.Relation = cmp.Or(conditions[f.State], "error "+f.State), "", 0
+	return f, false
+}
+
+// readsSources looks through plain views, which may hide rows and columns that a fault shows.
+func readsSources(snap *catalog.Snapshot, sources []delta.RelationID, reads ReadsAll, seen map[delta.RelationID]bool) bool {
+	return !slices.ContainsFunc(sources, func(id delta.RelationID) bool {
+		rel, ok := snap.ByID(id)
+		if !ok || seen[id] {
+			return !ok
+		}
+		if seen[id] = true; rel.Kind == catalog.View {
+			return !readsSources(snap, rel.DependsOn, reads, seen)
+		}
+		return !reads(rel)
+	})
+}
+
+// conditions name the SQLSTATEs that expressions commonly raise.
+var conditions = map[string]string{
+	"0A000": "feature not supported",
+	"21000": "more than one row returned by a subquery",
+	"22001": "value too long",
+	"22003": "numeric value out of range",
+	"22004": "null value not allowed",
+	"22007": "invalid date/time format",
+	"22008": "date/time field overflow",
+	"22011": "substring error",
+	"22012": "division by zero",
+	"22015": "interval field overflow",
+	"2201B": "invalid regular expression",
+	"2201E": "invalid argument for logarithm",
+	"2201F": "invalid argument for power function",
+	"22021": "character not in repertoire",
+	"22023": "invalid parameter value",
+	"2202E": "array subscript error",
+	"22P02": "invalid input syntax",
+	"23502": "not-null violation",
+	"23505": "duplicate key value violates a unique index",
+	"23514": "check violation",
+}
+
+// Failure is the error of reading a view that has faults. It shows nothing of the failing row until it is passed through Disclose.
+type Failure struct {
+	// Origin has Count faults, of which Fault is the first. It is View, or a view that View reads.
+	View, Origin *catalog.Relation
+	Fault        Fault
+	Count        int64
+
+	catalog *catalog.Snapshot
+}
+
+// Failure returns a *Failure if a view cannot be read at this version because of faults, and nil if it can.
+func (v *Version) Failure(view *catalog.Relation) error {
+	if view.Kind != catalog.MaterializedView {
+		return nil
+	}
+	failing, err := FailingOf(v.Views, view.ID)
+	if err != nil || failing.Origin == 0 {
+		return err
+	}
+	f := &Failure{View: view, catalog: v.Catalog}
+	first, err := Faults(v.Views, failing.Origin, 1)
+	if err != nil {
+		return err
+	}
+	if f.Origin, _ = v.Catalog.ByID(failing.Origin); f.Origin == nil || len(first) == 0 { // in the past, and dropped since
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q had an error at position %v", view.Name, v.At)
+	}
+	if f.Fault = first[0]; v.Of == nil {
+		f.Count, err = v.Views.Count(FaultsOf(failing.Origin))
+	}
+	return cmp.Or[error](err, f)
+}
+
+func (f *Failure) Error() string { return f.For(nil).Error() }
+
+// Unwrap returns the error that any role may see.
+func (f *Failure) Unwrap() error { return f.For(nil) }
+
+// For returns the error as a role may see it.
+func (f *Failure) For(reads ReadsAll) *errs.Error {
+	e := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has an error: %s", f.View.Name, f.Cause(reads))
+	e.Detail = fmt.Sprintf("The error has SQLSTATE %s.", f.Fault.State)
+	if f.Count > 1 {
+		e.Detail += fmt.Sprintf(" The view has %d faults; miracledb_view_faults lists them.", f.Count)
+	}
+	if _, whole := f.Fault.Disclosed(f.catalog, f.Origin, reads); !whole {
+		e.Detail += " The failing row is shown to roles that may read all rows of its relations."
+	}
+	switch f.Fault.Class {
+	case IndexFault:
+		return e.WithHint("Correct the data or drop the index. The view then resumes by itself.")
+	case WholeFault:
+		return e.WithHint("Correct the data or replace the view. It then resumes by itself.")
+	}
+	return e.WithHint("Correct or delete the row; the view then resumes by itself. To set such rows aside, run ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip').", f.Origin.Name)
+}
+
+// Cause describes the first fault in one line, as a role may see it.
+func (f *Failure) Cause(reads ReadsAll) string {
+	fault, _ := f.Fault.Disclosed(f.catalog, f.Origin, reads)
+	text := fault.Message
+	if fault.Row != "" {
+		text += ", in row " + fault.Row
+	}
+	if of, ok := f.catalog.ByID(fault.Relation); ok {
+		text += fmt.Sprintf(" of %q", of.Name)
+	}
+	if f.Origin.ID != f.View.ID {
+		text += fmt.Sprintf(" (through materialized view %q)", f.Origin.Name)
+	}
+	return text
+}
+
+// Disclose returns a *Failure as a role may see it, and any other error unchanged.
+func Disclose(err error, reads ReadsAll) error {
+	if f := (*Failure)(nil); errors.As(err, &f) {
+		return f.For(reads)
+	}
+	return err
+}

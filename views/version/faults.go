@@ -1,0 +1,110 @@
+package version
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// Faults are rows of the views' heap, so they have the Position, the past and the recovery of the views' own rows:
+// docs/internals/format/heap.md.
+
+// Failures is the relation that has a row for each view that cannot be read because of faults. No object's id has this bit.
+const Failures delta.RelationID = 1 << 30
+
+// FaultsOf returns the relation that holds the faults of a view.
+func FaultsOf(view delta.RelationID) delta.RelationID { return view | Failures }
+
+// FaultClass says what has failed. A view's faults are stored in this order.
+type FaultClass byte
+
+// The classes. on_fault = 'skip' sets only a RowFault aside.
+const (
+	WholeFault FaultClass = iota // the query, or a part of it, has no result at all
+	IndexFault                   // a row violates an index of the view
+	RowFault                     // a row or a group is missing from the result
+)
+
+// FaultKeySize is the length of a FaultKey.
+const FaultKeySize = 21
+
+// FaultKey identifies a fault; source is the operator or the index that has it.
+func FaultKey(class FaultClass, source uint32, identity [16]byte) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{byte(class)}, source), identity[:]...)
+}
+
+// Fault is one error of a view, which Count rows have.
+type Fault struct {
+	Class FaultClass
+	Count int64
+	// State is the SQLSTATE. Message and Row may have values of the failing row: see Disclosed.
+	State, Message string
+	// Row describes a row of Relation or, where that is 0, a row that the view has computed from any of its inputs.
+	Row      string
+	Relation delta.RelationID
+}
+
+// messageBytes is how much of a message is stored. It may quote a value of any size.
+const messageBytes = 1000
+
+// AppendDetails appends what is stored of a fault beside its key and count.
+func (f *Fault) AppendDetails(dst []byte) []byte {
+	return row.EncodeRow(dst, row.Row{row.NewText(f.State), row.NewText(rows.Clip(f.Message, messageBytes)), row.NewText(f.Row), row.NewInt(int64(f.Relation))})
+}
+
+// Faults returns the first faults of a view, those of the operators nearest to its inputs first.
+func Faults(from heap.Reader, view delta.RelationID, most int) (list []Fault, err error) {
+	it := from.Scan(FaultsOf(view), nil, nil, false)
+	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
+	for len(list) < most && it.Next() {
+		count, details, err := heap.SplitWeight(it.Value())
+		if err != nil {
+			return nil, err
+		}
+		r, n, err := row.DecodeRow(append([]byte(nil), details...), make(row.Row, 4), nil)
+		if err != nil || n < 4 || len(it.Key()) != FaultKeySize {
+			return nil, errs.New(errs.Corrupt, "a fault of view %d is damaged", view)
+		}
+		list = append(list, Fault{Class: FaultClass(it.Key()[0]), Count: count, State: r[0].Str(), Message: r[1].Str(), Row: r[2].Str(), Relation: delta.RelationID(r[3].Int())})
+	}
+	return list, nil
+}
+
+// Failing is a view's row in Failures. The zero value stands for no row.
+type Failing struct {
+	// Origin is the view whose faults are the cause: one that this view reads, or else the view itself.
+	Origin delta.RelationID
+	// Own says that the view has faults of its own which are not set aside.
+	Own bool
+}
+
+// FailingKey is the key of a view in Failures.
+func FailingKey(view delta.RelationID) []byte {
+	return binary.BigEndian.AppendUint32(nil, uint32(view))
+}
+
+// Encode returns the row.
+func (f Failing) Encode() []byte {
+	b := append(FailingKey(f.Origin), 0)
+	if f.Own {
+		b[4] = 1
+	}
+	return b
+}
+
+// FailingOf reads a view's row in Failures.
+func FailingOf(from heap.Reader, view delta.RelationID) (Failing, error) {
+	b, found, err := from.Get(Failures, FailingKey(view))
+	switch {
+	case err != nil || !found:
+		return Failing{}, err
+	case len(b) != 5:
+		return Failing{}, errs.New(errs.Corrupt, "the state of view %d is damaged", view)
+	}
+	return Failing{Origin: delta.RelationID(binary.BigEndian.Uint32(b)), Own: b[4] == 1}, nil
+}
