@@ -52,7 +52,7 @@ func TestFaultsReachEveryReader(t *testing.T) {
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t SELECT i, '1' FROM generate_series(1, 6000) i", "CREATE TABLE copy (n int)",
 		"CREATE MATERIALIZED VIEW m AS SELECT id, v::int n FROM t", "CREATE VIEW plain AS TABLE m", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM plain",
-		"CREATE PUBLICATION totals FOR TABLE total WITH (topic = 'total_changes')")
+		"CREATE MATERIALIZED VIEW parity AS SELECT id > 0 AS k, sum(n) FROM m GROUP BY 1", "CREATE PUBLICATION totals FOR TABLE parity WITH (topic = 'parity_changes')")
 	wantRows(t, c, "SELECT sum(n) FROM m", "6000") // makes the mirror
 	good := s.Log.End()
 	nodetest.Exec(t, c, "UPDATE t SET v = 'heavy' WHERE id = 7", "REFRESH MATERIALIZED VIEW m")
@@ -67,7 +67,7 @@ func TestFaultsReachEveryReader(t *testing.T) {
 	nodetest.Exec(t, c, "ROLLBACK", fmt.Sprintf("SET miracledb.as_of = '%v'", good))
 	wantRows(t, c, "TABLE total", "6000")
 	nodetest.Exec(t, c, "RESET miracledb.as_of")
-	wantRows(t, c, "SELECT name, state, faults FROM miracledb_views ORDER BY 1", "m|failing|1\ntotal|failing|0")
+	wantRows(t, c, "SELECT name, state, faults FROM miracledb_views ORDER BY 1", "m|failing|1\nparity|failing|0\ntotal|failing|0")
 	wantPage(t, s, "/v1/health", `view \"total\" has an error`)
 	wantPage(t, s, "/metrics", `miracledb_view_faults{database="miracledb",relation="public.m"} 1`)
 	wantPage(t, s, "/metrics", `miracledb_view_failing{database="miracledb",relation="public.total"} 1`)
@@ -81,7 +81,7 @@ func TestFaultsReachEveryReader(t *testing.T) {
 	nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", bad))
 	wantFault(t, c, "TABLE total", cause)
 	nodetest.Exec(t, c, "RESET miracledb.as_of")
-	nodetest.Eventually(t, c, "SELECT DISTINCT substring(_value FROM '(?:5999|6010)') FROM total_changes WHERE _value ~ '5999|6010'", "6010")
+	nodetest.Eventually(t, c, "SELECT DISTINCT substring(_value FROM '(?:5999|6010)') FROM parity_changes WHERE _value ~ '5999|6010'", "6010")
 }
 
 func TestFaultsShowRowsToTheirReadersOnly(t *testing.T) {
@@ -136,7 +136,7 @@ func TestFaultsAndIndexesFollowRandomChanges(t *testing.T) {
 			id, rng.IntN(3), rng.IntN(5)-1, rng.IntN(12)))
 		switch {
 		case round%20 == 9:
-			p = p.Restart(t)
+			p = p.Restart(t).Await(t)
 			c = p.Connect(t)
 		case round == 33:
 			nodetest.Exec(t, c, "DROP INDEX by_k")
