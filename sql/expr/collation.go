@@ -102,6 +102,21 @@ func CollatedMinMax(e *MinMax, collation string) Expr {
 	return &Call{Func: f, Args: append(e.Args[:len(e.Args):len(e.Args)], collationName(collation)), Typ: e.Typ}
 }
 
+// Uncollated is the inverse of CollatedMinMax and CollatedCase; it returns other expressions unchanged.
+func Uncollated(e Expr) Expr {
+	c, ok := e.(*Call)
+	if !ok {
+		return e
+	}
+	switch name := strings.TrimPrefix(c.Func.Name, "collated_"); c.Func {
+	case extremes["greatest"], extremes["least"]:
+		return &MinMax{Args: c.Args[:len(c.Args)-1], Least: name == "least", Typ: c.Typ}
+	case caseMappers[name]:
+		return Apply(name, c.Args[0])
+	}
+	return e
+}
+
 // CollatedExtreme returns the aggregate that computes min or max, by that name, of e in a collation, with its arguments and type.
 func CollatedExtreme(name string, e Expr, collation string) (*Func, []Expr, row.Type) {
 	if row.IsArray(e.Type().OID) {

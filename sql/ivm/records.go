@@ -6,7 +6,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // A record is on a wire as its stored text, and is read back by the fields of its type.
@@ -32,21 +31,36 @@ func keyedByText(t row.Type) bool {
 	return known && !slices.ContainsFunc(fields, func(f row.Field) bool { return !exact(f.Type) && !keyedByText(f.Type) })
 }
 
-// keyLabel is k in the label of an operator. Checkpoints with the plain label may have keys made of the texts of records, and are not used
-// where the view can be computed again.
+// keyInput is the type as which a key column reads a value of type t. Earlier releases made every key of a record of its text.
+func (c *compiler) keyInput(k *keyColumn, t row.Type) row.Type {
+	if t.HoldsRecords() && (c.released || k.normal && keyedByText(t)) {
+		return row.T(row.Text)
+	}
+	return t
+}
+
+// keyLabel is k in the label of an operator.
 func (c *compiler) keyLabel(k *keyColumn) string {
-	byFields := slices.ContainsFunc(k.exprs, func(e expr.Expr) bool { return e.Type().HoldsRecords() && !(k.normal && keyedByText(e.Type())) })
-	if byFields && c.readsOnlyTables {
+	if slices.ContainsFunc(k.exprs, func(e expr.Expr) bool { return c.keyInput(k, e.Type()).HoldsRecords() }) {
 		return k.String() + " by fields"
 	}
 	return k.String()
 }
 
-func readsOnlyTables(node plan.Node) bool {
-	only := true
-	visitNodes(node, func(n plan.Node) {
-		s, ok := n.(*plan.Scan)
-		only = only && (!ok || s.Relation.Kind == catalog.Table)
+// withReleasedExprs returns a plan with expressions as earlier releases bound them: a whole row is never NULL, and case mapping and GREATEST
+// ignore collations.
+func withReleasedExprs(node plan.Node) plan.Node {
+	return plan.RewriteExprs(node, func(root expr.Expr, _ int) expr.Expr {
+		return rewrite(expr.Rewrite(root, expr.Uncollated), func(e expr.Expr) expr.Expr {
+			c, ok := e.(*expr.Case)
+			if !ok || len(c.Whens) != 1 || c.Else != nil {
+				return nil
+			}
+			witness, _ := c.Whens[0].Cond.(*expr.IsNull)
+			if whole, ok := c.Whens[0].Then.(*expr.Record); ok && witness != nil && witness.Negated {
+				return whole
+			}
+			return nil
+		})
 	})
-	return only
 }

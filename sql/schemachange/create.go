@@ -187,7 +187,7 @@ func checkReplaced(old, rel *catalog.Relation) error {
 		if rel.Columns[i].Name != c.Name {
 			return errs.SQL(codes.InvalidTableDefinition, "cannot change name of view column %q to %q", c.Name, rel.Columns[i].Name)
 		}
-		if rel.Columns[i].Type != c.Type {
+		if t := rel.Columns[i].Type; t != c.Type && !(t.HoldsRecords() && t.OID == c.Type.OID) { // the fields of rows follow their relation
 			return errs.SQL(codes.InvalidTableDefinition, "cannot change data type of view column %q from %s to %s", c.Name, c.Type, rel.Columns[i].Type)
 		}
 		if c.Collation != "" && rel.Columns[i].Collation != c.Collation { // views of earlier releases store none
@@ -221,10 +221,7 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 			return errs.SQL(codes.DuplicateRelation, "relation %q already exists", x.Name)
 		}
 	}
-	if rel.Kind != catalog.Table {
-		return errs.SQL(codes.FeatureNotSupported, "cannot create an index on %s %q", rel.Kind, rel.Name).
-			WithDetail("Only tables have secondary indexes.")
-	}
+	view := rel.Kind == catalog.MaterializedView
 	next := clone(rel)
 	x := st.Index
 	x.ID = d.id()
@@ -237,14 +234,20 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 		if err := s.snapshot().Prepare(next); err != nil {
 			return err
 		}
-		if err := s.checkComputed(ctx, next); err != nil {
-			return err
+		if !view {
+			err = s.checkComputed(ctx, next)
 		}
+	}
+	if view {
+		err = s.checkViewIndex(ctx, next, &x)
+	}
+	if err != nil {
+		return err
 	}
 	if !x.Stored() {
 		s.notice(codes.SuccessfulCompletion, "index %q is a definition only: queries read the table", x.Name)
 	}
-	if x.Unique {
+	if x.Unique && !view {
 		s.session.Tx().Checks(rel.ID, d.seen)
 		if err := s.checkUnique(ctx, next, &x); err != nil {
 			return err

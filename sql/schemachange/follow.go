@@ -127,6 +127,10 @@ func (d *definer) computeAgain(views []*catalog.Relation, before *catalog.Snapsh
 			views = append(views, slices.DeleteFunc(before.Dependents(v.ID), func(r *catalog.Relation) bool { return slices.Contains(views, r) })...)
 			continue
 		}
+		if i := slices.IndexFunc(v.Columns, func(c catalog.Column) bool { return c.Type.Nesting() > 0 }); i >= 0 {
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns of rows that materialized view %s stores in column %s", v.Name, v.Columns[i].Name).
+				WithHint("Drop it, and create it again after the change.")
+		}
 		if before.Outlived(v) != nil {
 			if p, err := InspectView(v, before); err == nil && p.Windowed() {
 				continue

@@ -229,8 +229,12 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 		return err
 	}
 	col.Type = t
+	before := col.Collation
 	if col.Collation, err = x.a.ColumnCollation(def, t); err != nil {
 		return err
+	}
+	if col.Collation != before && len(x.rel.Exprs)+len(x.rel.Checks) > 0 {
+		alike = false // their results may change
 	}
 	if u := x.a.DomainOf(def.TypeName); u != nil {
 		InDomain(col, u)
