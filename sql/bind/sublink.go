@@ -21,6 +21,9 @@ func (a *analyzer) subquery(s *scope, x *pg.SubLink, in place) (expr.Expr, error
 		return nil, err
 	}
 	e := &expr.Subquery{Plan: n, Correlated: plan.Outer(n)}
+	if (in == inReturning || in == inSet) && hasAggregate(e) { // over the columns of the written row
+		return nil, a.aggregateAllowed(in, "aggregate functions", x.Location)
+	}
 	switch x.SubLinkType {
 	case pg.SubLinkType_EXISTS_SUBLINK:
 		e.Kind, e.Typ = expr.Exists, row.T(row.Bool)
@@ -95,7 +98,7 @@ func (a *analyzer) quantifiedSubquery(s *scope, x *pg.SubLink, e *expr.Subquery,
 			op, negate = "=", true
 			e.Kind = map[expr.SubqueryKind]expr.SubqueryKind{expr.AnyOf: expr.AllOf, expr.AllOf: expr.AnyOf}[e.Kind]
 		default:
-			return nil, a.at(x.Location, errs.SQL(codes.FeatureNotSupported, "row comparison %s with a subquery is not supported", op))
+			return a.orderedRows(e, op, fields, x)
 		}
 	}
 	if err := a.compareColumns(e, op, fields, locs, x.Location); err != nil {
@@ -104,6 +107,31 @@ func (a *analyzer) quantifiedSubquery(s *scope, x *pg.SubLink, e *expr.Subquery,
 	if negate {
 		return &expr.Not{Arg: e}, nil
 	}
+	return e, nil
+}
+
+// orderedRows is "(a, b) < ANY|ALL (subquery)": the subquery compares each of its rows, and any or all of the results must be true.
+func (a *analyzer) orderedRows(e *expr.Subquery, op string, fields []expr.Expr, x *pg.SubLink) (expr.Expr, error) {
+	n := e.Plan.(plan.Node)
+	left, right := make([]expr.Expr, len(fields)), plan.Identity(n)
+	for i, f := range fields {
+		if hasAggregate(f) || hasWindow(f) || expr.HasSet(f) || plan.Volatile(f) {
+			return nil, a.at(x.Location, errs.SQL(codes.FeatureNotSupported, "row comparison %s of such an expression with a subquery is not supported", op))
+		}
+		left[i] = plan.Raise(f, 1)
+		a.collations[left[i]] = a.collationOf(f)
+		a.withCollation(right[i], n.Columns()[i].Collation)
+	}
+	test, err := a.compareRows(op, left, right, &pg.A_Expr{Lexpr: x.Testexpr, Location: x.Location})
+	if err == nil {
+		test, err = a.collated(test)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p := &plan.Project{Output: plan.Output{Cols: []plan.Column{{Name: op, Type: e.Typ}}}, Input: n, Exprs: []expr.Expr{test}}
+	e.Plan, e.Correlated = p, plan.Outer(p)
+	e.Left, e.Ops = []expr.Expr{&expr.Const{Value: row.NewBool(true), Typ: e.Typ}}, []*expr.Func{expr.Lookup("=", row.Bool, row.Bool)}
 	return e, nil
 }
 

@@ -1,6 +1,8 @@
 package bind
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -281,16 +283,14 @@ func windowed(n plan.Node, exprs []expr.Expr) (plan.Node, []expr.Expr) {
 
 // windows reports whether the query has a window function.
 func (q *selection) windows() bool {
-	for _, t := range q.targets {
-		found := false
-		expr.Walk(t.expr, func(e expr.Expr) bool {
-			_, ok := e.(*windowRef)
-			found = found || ok
-			return !found
-		})
-		if found {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(q.targets, func(t target) bool { return hasWindow(t.expr) })
+}
+
+func hasWindow(e expr.Expr) (found bool) {
+	expr.Walk(e, func(e expr.Expr) bool {
+		_, is := e.(*windowRef)
+		found = found || is
+		return !found
+	})
+	return found
 }

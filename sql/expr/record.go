@@ -63,16 +63,14 @@ func compileField(e *Field) (Evaluator, error) {
 	}, nil
 }
 
-// commonRecord is the common type of records, or of arrays of them. An anonymous record becomes the row of a relation that it meets.
-// Other records whose fields differ keep their own, in a type without any.
+// commonRecord is the common type of records, or of arrays of them. Records whose fields differ keep their own, in a type without any.
 func commonRecord(oid row.OID, types []row.Type) row.Type {
 	types = slices.DeleteFunc(slices.Clone(types), func(t row.Type) bool { return t.OID == row.Unknown })
-	common := types[max(slices.IndexFunc(types, row.Type.OfRelation), 0)]
+	common := types[0]
 	for _, t := range types {
 		switch {
 		case t.SameFields(common):
-		case common.OfRelation() && !t.OfRelation() && fieldsMatch(t, common, assignable):
-		case fieldsMatch(t, common, alike):
+		case alike(t, common):
 			common = withoutFieldMods(common)
 		default:
 			return row.T(oid)
@@ -81,19 +79,11 @@ func commonRecord(oid row.OID, types []row.Type) row.Type {
 	return common
 }
 
-func fieldsMatch(a, b row.Type, match func(x, y row.Field) bool) bool {
+// alike reports whether two record types have fields of the same names and types, whatever their modifiers and collations.
+func alike(a, b row.Type) bool {
 	x, first := a.Fields()
 	y, second := b.Fields()
-	return first && second && slices.EqualFunc(x, y, match)
-}
-
-// assignable admits text, which an untyped literal in a record has become.
-func assignable(from, to row.Field) bool {
-	return from.Type.OID == row.Text || CanCast(from.Type.OID, to.Type.OID, Assignment)
-}
-
-func alike(a, b row.Field) bool {
-	return a.Name == b.Name && a.Type.WithoutMod().Same(b.Type.WithoutMod())
+	return first && second && slices.EqualFunc(x, y, func(f, g row.Field) bool { return f.Name == g.Name && f.Type.WithoutMod().Same(g.Type.WithoutMod()) })
 }
 
 func withoutFieldMods(t row.Type) row.Type {

@@ -3,6 +3,7 @@ package route
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/exec"
@@ -43,6 +44,14 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 	rows, err := s.OpenByRow(ctx, d.route, args)
 	if err != nil {
 		return nil, nil, err
+	}
+	if src := rows.src; src.newest == nil && !src.lent { // it reads a version, but lends the newest rows of tables
+		if err = s.o.Sequencer.AwaitAcknowledged(ctx); err == nil {
+			src.newest, err = s.o.Tables.Snapshot()
+		}
+		if err != nil {
+			return nil, nil, errors.Join(err, rows.Close())
+		}
 	}
 	around, given := s.around, s.given
 	s.around = cmp.Or(around, rows.src)

@@ -349,7 +349,7 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 	if !table.Keyed() {
 		return nil, errs.SQL(codes.FeatureNotSupported, "cannot change rows of append-only relation %q", table.Name)
 	}
-	n, err := s.attempts(func() (int64, error) {
+	n, err := s.attempts(ctx, func() (int64, error) {
 		ret.rows = nil
 		return s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.found(ctx, p, w, c, args, each) })
 	})
@@ -433,7 +433,7 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 }
 
 // attempts runs what changes rows, again when one of them was changed meanwhile.
-func (s *Session) attempts(once func() (int64, error)) (n int64, err error) {
+func (s *Session) attempts(ctx context.Context, once func() (int64, error)) (n int64, err error) {
 	s.tx.Savepoint("\x00statement")
 	defer func() { _ = s.tx.Release("\x00statement") }()
 	for attempt := 0; ; attempt++ {
@@ -443,6 +443,9 @@ func (s *Session) attempts(once func() (int64, error)) (n int64, err error) {
 		}
 		// The locks taken stay, so each attempt waits for fewer rows.
 		if err := s.tx.RollbackTo("\x00statement"); err != nil {
+			return 0, err
+		}
+		if _, err := s.db.o.Sequencer.Settle(ctx); err != nil { // a commit releases its locks before queries see its rows
 			return 0, err
 		}
 	}

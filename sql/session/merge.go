@@ -58,7 +58,7 @@ func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []r
 	if err != nil {
 		return nil, err
 	}
-	n, err := s.attempts(func() (int64, error) {
+	n, err := s.attempts(ctx, func() (int64, error) {
 		return s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.mergeOnce(ctx, p, w, c, args) })
 	})
 	if err != nil {
