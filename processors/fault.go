@@ -41,7 +41,7 @@ func FaultSinkOf(ctx context.Context) FaultSink {
 	return sink
 }
 
-// DataError returns err if the same rows always cause it, and else nil: exceeded limits, cancellations and internal errors are no data.
+// DataError returns err if the same rows always cause it, and else nil: exhausted resources, cancellations and internal errors are no data.
 func DataError(err error) *errs.Error {
 	var e *errs.Error
 	if !errors.As(err, &e) || e.State == "" {
@@ -50,6 +50,10 @@ func DataError(err error) *errs.Error {
 	switch e.Kind {
 	case errs.Invalid, errs.NotFound, errs.Exists, errs.Constraint, errs.Unsupported:
 		return e
+	case errs.Limit:
+		if e.State[:2] == "54" { // a limit on a value, as chr(0) exceeds
+			return e
+		}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // faultOf returns all texts of the 55000 with which a query fails.
@@ -188,4 +191,24 @@ func TestTierSetsAnEventAside(t *testing.T) {
 	backUp(t, s, repo)
 	_, c = startAt(t, restored(t, repo, time.Time{}), now)
 	wantFault(t, c, "TABLE tier", "3 faults")
+}
+
+// A row that an earlier release could compute fails only when it is retracted. Removing its fault leaves the same state.
+func TestViewIsComputedAgainWhenAnUnknownFaultIsRetracted(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE MATERIALIZED VIEW m AS SELECT id, 12 / v FROM t",
+		"INSERT INTO t VALUES (1, 0), (2, 3)", "REFRESH MATERIALIZED VIEW m")
+	view, _ := s.Catalog.Current().Lookup("public", "m")
+	it := s.Views.Scan(version.FaultsOf(view.ID), nil, nil, false)
+	if !it.Next() {
+		t.Fatal("the view has no fault")
+	}
+	key := bytes.Clone(it.Key())
+	if err := errors.Join(it.Close(), s.Views.Stage(version.FaultsOf(view.ID), s.Log.End(), []heap.Edit{{Key: key, Weight: -1}})); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Exec(t, c, "DELETE FROM t WHERE id = 1")
+	nodetest.Eventually(t, c, "SELECT state, faults, backfill_rows FROM miracledb_views", "live|0|1")
+	wantRows(t, c, "TABLE m", "2|4")
 }

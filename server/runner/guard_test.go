@@ -71,7 +71,6 @@ func TestBadViewStopsAlone(t *testing.T) {
 		"one huge value":             {"SELECT id, repeat('x', id / 100 * 200000000) FROM t", one, memory},
 		"many large values":          {"SELECT id, lpad('x', CASE WHEN id >= 100 THEN 1000000 END) FROM t", many, memory},
 		"many matches":               {"SELECT id, regexp_split_to_table(repeat('a', id / 100 * 3000000), '') FROM t", one, "one value needs"},
-		"exponents in jsonb":         {"SELECT id, ('[' || repeat('1e100000,', id / 100 * 10000) || '1]')::jsonb FROM t", one, "too many digits"},
 		"many pieces":                {"SELECT id, string_to_table(repeat('a', id / 100 * 3000000), NULL) FROM t", one, "one value needs"},
 		"many members":               {"SELECT id, json_array_elements(('[' || repeat('1,', id / 100 * 1500000) || '1]')::json) FROM t", one, "one value needs"},
 		"huge array":                 {"SELECT id, array_fill(id, ARRAY[id / 100 * 16000000]) FROM t", one, memory},

@@ -25,6 +25,7 @@ var failingQueries = [][2]string{
 	{"select id, 12 / v from l", "select id, 12 / v from l where v <> 0 or v is null"},
 	{"select id from l where b and 12 / v > 3", "select id from l where b and 12 / nullif(v, 0) > 3"},
 	{"select id, nullif(k, 'a')::int from l where k < 'c'", "select id, null::int from l where k = 'a'"},
+	{"select id, chr(v) from l", "select id, chr(v) from l where v is distinct from 0"},
 	{"select k, sum(12 / v), count(*) from l group by k", "select k, sum(12 / v), count(*) from l where v is distinct from 0 group by k"},
 	{"select k, 1 / (count(*) - 2) from l group by k", "select k, 1 / (count(*) - 2) from l group by k having count(*) <> 2"},
 	{"select k, sum(f * 1e308::float8) from l group by k"},

@@ -257,6 +257,9 @@ func queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
 			size = 0
 			return flush()
 		})
+		if e := processors.DataError(err); e != nil && e.State == codes.StatementTooComplex {
+			return errs.New(errs.Limit, "%w", err) // it stops the view: each tick would run the endless recursion again
+		}
 		if err != nil {
 			return err
 		}

@@ -50,28 +50,28 @@ func (v *view) noteFault(f processors.Fault) error {
 	return v.faults.changes.Add(append(entry, details...), f.Weight)
 }
 
-// writeFaults brings the faults in the heap up to the circuit's.
-func (v *view) writeFaults(b *heap.Batch) error {
+// writeFaults brings the faults in the heap up to the circuit's. unknown reports that a fault was retracted which the heap never had.
+func (v *view) writeFaults(b *heap.Batch) (unknown bool, err error) {
 	if v.faults.all {
-		if err := removeFaults(v.o.Views, b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) }); err != nil {
-			return err
-		}
+		err = removeFaults(v.o.Views, b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
 	}
-	if v.faults.changes == nil {
-		return nil
-	}
-	for _, sign := range []int64{-1, 1} { // a fault whose message has changed keeps the details that are written last
-		err := v.faults.changes.Each(func(entry []byte, weight int64) (err error) {
-			if weight*sign > 0 {
-				_, _, err = b.AddWeight(version.FaultsOf(v.rel.ID), entry[:version.FaultKeySize], entry[version.FaultKeySize+4:], weight)
+	negative := 0
+	// A fault whose message has changed keeps the details that are written last.
+	for sign := int64(-1); sign <= 1 && err == nil && v.faults.changes != nil; sign += 2 {
+		err = v.faults.changes.Each(func(entry []byte, weight int64) error {
+			if weight*sign < 0 {
+				return nil
+			}
+			before, now, err := b.AddWeight(version.FaultsOf(v.rel.ID), entry[:version.FaultKeySize], entry[version.FaultKeySize+4:], weight)
+			if before >= 0 && now < 0 {
+				negative++
+			} else if before < 0 && now >= 0 {
+				negative--
 			}
 			return err
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return nil
+	return negative > 0, err
 }
 
 // removeFaults removes some of the faults that a view had before the batch.
@@ -105,8 +105,14 @@ func (f *follower) settleFaults(t *tick.Tick, b *heap.Batch) error {
 	for _, v := range f.views {
 		redefined := slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return d.After != nil && d.After.ID == v.rel.ID })
 		if b != nil && (redefined || v.faults != newFaults{}) {
-			if err := v.writeFaults(b); err != nil {
+			unknown, err := v.writeFaults(b)
+			if err != nil {
 				return err
+			}
+			if unknown && !f.preserves(v) { // an earlier release computed the row that now fails, and its result is still there
+				f.stopped = append(f.stopped, v.rel.ID)
+				f.open(v, v.rel)
+				f.arrangeTiers()
 			}
 			changed = append(changed, v)
 		}

@@ -50,7 +50,7 @@ func (f *follower) beat(ctx context.Context) {
 	}
 	rested := now.Sub(f.time.ended) >= restlessPause*f.time.ended.Sub(f.time.began)
 	due := slices.ContainsFunc(f.views, func(v *view) bool {
-		return v.synced && v.broken == nil && (v.program.Restless && rested || v.program.Due(now))
+		return v.broken == nil && (!v.synced || v.program.Restless && rested || v.program.Due(now))
 	})
 	// A view that has stopped between ticks is published as stopped with the next one.
 	if due || len(f.expirations(now)) > 0 || len(f.stopped) > 0 {
