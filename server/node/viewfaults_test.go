@@ -148,6 +148,7 @@ func TestFaultsAndIndexesFollowRandomChanges(t *testing.T) {
 				fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW aside WITH (on_fault = 'skip') AS SELECT id, 12 / v q FROM t WHERE id < %d", 100+round))
 		}
 		nodetest.Exec(t, c, "SET miracledb.read = latest")
+		wantSame(t, c, "SELECT key FROM miracledb_view_faults WHERE name = 'aside'", "SELECT '(id)=(' || id || ')' FROM t WHERE v = 0")
 		for _, name := range order {
 			query := strings.Replace(views[name], "FROM keyed", "FROM ("+views["keyed"]+") keyed", 1)
 			if _, err := nodetest.TextErr(t.Context(), c, query); err != nil {
@@ -160,7 +161,6 @@ func TestFaultsAndIndexesFollowRandomChanges(t *testing.T) {
 			}
 		}
 		wantSame(t, c, "TABLE aside", "SELECT id, 12 / v FROM t WHERE v <> 0")
-		wantSame(t, c, "SELECT key FROM miracledb_view_faults WHERE name = 'aside'", "SELECT '(id)=(' || id || ')' FROM t WHERE v = 0")
 		if nodetest.Text(t, c, "SELECT count(*) > count(DISTINCT k) FROM t WHERE v = 2") == "t" {
 			wantFault(t, c, "TABLE single", "duplicate key")
 		} else {

@@ -98,11 +98,11 @@ func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
 	return list, lag
 }
 
-// ViewFaults implements pgcatalog.LiveViews.
+// ViewFaults implements pgcatalog.LiveViews. It waits until the views have every commit.
 func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fault {
-	held, err := e.s.db.o.Versions.Acquire(e.s.statementContext(), log.Position{})
+	held, err := e.s.reader.Durable(e.s.statementContext())
 	if err != nil {
-		return nil // the server is stopping
+		return nil // the statement is canceled, or the server is stopping
 	}
 	defer func() { _ = held.Release() }()
 	list, _ := version.Faults(held.Value.Views, view.ID, most) // reading the view reports damage
