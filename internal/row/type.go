@@ -34,6 +34,7 @@ const (
 	Interval     OID = 1186
 	TimeTZ       OID = 1266
 	Numeric      OID = 1700
+	RegProcedure OID = 2202
 	RegOper      OID = 2203
 	RegClass     OID = 2205
 	RegType      OID = 2206

@@ -42,6 +42,9 @@ func (a *analyzer) copy(n *pg.CopyStmt) (plan.Statement, error) {
 	if out.Columns, err = copyColumns(out.Table, parse.Names(n.Attlist)); err != nil {
 		return nil, err
 	}
+	if err := forcedColumns(out.Table, n.Options); err != nil {
+		return nil, err
+	}
 	if n.IsFrom {
 		a.wants.inserts(out.Columns)
 		if on, err := a.secured(out.Table); err != nil {
@@ -94,6 +97,18 @@ func copyColumns(r *catalog.Relation, list []string) ([]int, error) {
 		out = append(out, i)
 	}
 	return out, nil
+}
+
+// forcedColumns fails when FORCE_NULL, FORCE_NOT_NULL or FORCE_QUOTE names a column that the table lacks.
+func forcedColumns(r *catalog.Relation, options []*pg.Node) error {
+	for _, o := range options {
+		for _, name := range parse.Names(o.GetDefElem().GetArg().GetList().GetItems()) {
+			if r.ColumnIndex(name) < 0 {
+				return errs.SQL(codes.UndefinedColumn, "column %q of relation %q does not exist", name, r.Name)
+			}
+		}
+	}
+	return nil
 }
 
 // copyTable is the query of COPY table TO.

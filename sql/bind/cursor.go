@@ -80,10 +80,34 @@ func (a *analyzer) lock(n *pg.LockStmt) (plan.Statement, error) {
 			return nil, errs.SQL(codes.WrongObjectType, "cannot lock relation %q", r.Name).
 				WithDetail("This operation is not supported for %ss.", r.Kind.Word())
 		}
-		if n := a.needs(r, lockRights(out.Mode)); n != nil {
-			n.any = true
+		if err := a.needsLock(r, out.Mode, map[*catalog.Relation]bool{}); err != nil {
+			return nil, err
 		}
 		out.Tables = append(out.Tables, r)
 	}
 	return out, nil
+}
+
+// needsLock notes the privileges for locking a relation. A view locks what it reads too, with the privileges that its query has.
+func (a *analyzer) needsLock(r *catalog.Relation, mode int, seen map[*catalog.Relation]bool) error {
+	if n := a.needs(r, lockRights(mode)); n != nil {
+		n.any = true
+	}
+	if r.Kind != catalog.View || seen[r] {
+		return nil
+	}
+	seen[r] = true
+	caller := a.o.As
+	defer func() { a.o.As = caller }()
+	if err := a.inTheNameOf(r); err != nil {
+		return err
+	}
+	for _, id := range r.DependsOn {
+		if t, ok := a.o.Catalog.ByID(id); ok && (t.Kind == catalog.Table || t.Kind == catalog.Stream || t.Kind == catalog.View) {
+			if err := a.needsLock(t, mode, seen); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

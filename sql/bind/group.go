@@ -23,8 +23,9 @@ type grouping struct {
 	sets   [][]int // nil: one set of all
 	calls  []plan.AggregateCall
 	// constants are the targets, all constants, that GROUP BY names: a grouping set without them gives NULL, while other
-	// constants of the same value stay.
+	// constants of the same value stay. So are the second targets of groupOf.
 	constants map[int]int
+	namedBy   map[int]int // the first target that names each group
 	err       error
 }
 

@@ -144,14 +144,35 @@ func (q *selection) groupElement(g *grouping, n *pg.Node) ([]int, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := g.add(e)
-	if _, constant := e.(*expr.Const); constant && target >= 0 {
+	at, second := q.groupOf(g, e, target)
+	if _, constant := e.(*expr.Const); (constant || second) && target >= 0 {
 		if g.constants == nil {
 			g.constants = map[int]int{}
 		}
 		g.constants[target] = at
 	}
 	return []int{at}, nil
+}
+
+// groupOf returns the place of a group expression, which GROUP BY names by a target unless that is -1. In grouping sets, a second target
+// with the same expression is a group of its own: a set may have one of them without the other.
+func (q *selection) groupOf(g *grouping, e expr.Expr, target int) (at int, second bool) {
+	if at, ok := g.constants[target]; ok {
+		return at, false
+	}
+	at = g.add(e)
+	if target < 0 || !slices.ContainsFunc(q.sel.GroupClause, func(n *pg.Node) bool { return n.GetGroupingSet() != nil }) {
+		return at, false
+	}
+	if first, named := g.namedBy[at]; named && first != target {
+		g.groups = append(g.groups, e)
+		return len(g.groups) - 1, true
+	}
+	if g.namedBy == nil {
+		g.namedBy = map[int]int{}
+	}
+	g.namedBy[at] = target
+	return at, false
 }
 
 // groupExpr is an expression of GROUP BY and the target that it names; it needs no place in the SELECT list (-1).

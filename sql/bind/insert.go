@@ -278,9 +278,14 @@ func (a *analyzer) insertValues(out *plan.Insert, n *pg.InsertStmt, given []targ
 		}
 		rowOf := make([]expr.Expr, width)
 		for i, item := range items {
-			err := notGiven(&out.Table.Columns[given[i].index], item, n.Override)
+			col := &out.Table.Columns[given[i].index]
+			err := notGiven(col, item, n.Override)
 			if err != nil {
 				return err
+			}
+			if overridden(col, n.Override) && item.GetSetToDefault() != nil { // overrideUser drops it, so it must not draw a value
+				rowOf[i] = &expr.Const{Value: row.Null, Typ: col.Type}
+				continue
 			}
 			if rowOf[i], err = a.cell(out.Table, given[i].index, item, outer, inValues); err != nil {
 				return err
@@ -413,6 +418,11 @@ func notGiven(c *catalog.Column, value *pg.Node, o pg.OverridingKind) error {
 	return errs.SQL(generatedAlways, "cannot insert a non-DEFAULT value into column %q", c.Name).
 		WithDetail("Column %q is an identity column defined as GENERATED ALWAYS.", c.Name).
 		WithHint("Use OVERRIDING SYSTEM VALUE to override.")
+}
+
+// overridden reports whether the value that an INSERT gives for a column is ignored.
+func overridden(c *catalog.Column, o pg.OverridingKind) bool {
+	return c.Identity != "" && o == pg.OverridingKind_OVERRIDING_USER_VALUE
 }
 
 // overrideUser leaves out the values that were given for identity columns: their sequences fill them.

@@ -132,6 +132,9 @@ func (a *analyzer) mergeInsert(out *plan.MergeAction, r *catalog.Relation, c *pg
 		if err := notGiven(&r.Columns[given[i].index], v, c.Override); err != nil {
 			return err
 		}
+		if overridden(&r.Columns[given[i].index], c.Override) {
+			v = &pg.Node{Node: &pg.Node_SetToDefault{SetToDefault: &pg.SetToDefault{}}}
+		}
 		e, err := a.cell(r, given[i].index, v, s, inValues)
 		if err != nil {
 			return err

@@ -49,18 +49,17 @@ func (a *analyzer) set(n *pg.VariableSetStmt) (plan.Statement, error) {
 // settings are the modes as settings of the transaction, or with the prefix "default_" of the session.
 func (m transactionModes) settings(prefix string) plan.Statement {
 	var out *plan.Set
+	add := func(name, value string) {
+		out = &plan.Set{Name: prefix + name, Value: value, Local: prefix == "", Next: out}
+	}
+	if m.deferrable != nil {
+		add("transaction_deferrable", strconv.FormatBool(*m.deferrable))
+	}
 	if m.readOnly != nil {
-		value := "off"
-		if *m.readOnly {
-			value = "on"
-		}
-		out = &plan.Set{Name: prefix + "transaction_read_only", Value: value, Local: prefix == ""}
+		add("transaction_read_only", strconv.FormatBool(*m.readOnly))
 	}
 	if m.isolation != "" {
-		out = &plan.Set{Name: prefix + "transaction_isolation", Value: m.isolation, Local: prefix == "", Next: out}
-	}
-	if out == nil { // [NOT] DEFERRABLE alone
-		return &plan.Utility{Word: "SET"}
+		add("transaction_isolation", m.isolation)
 	}
 	return out
 }

@@ -36,14 +36,14 @@ func (a *analyzer) transaction(n *pg.TransactionStmt) (plan.Statement, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.Isolation, t.SetReadOnly = modes.isolation, modes.readOnly
+	t.Isolation, t.SetReadOnly, t.SetDeferrable = modes.isolation, modes.readOnly, modes.deferrable
 	return t, nil
 }
 
 // transactionModes are the modes of BEGIN and SET TRANSACTION.
 type transactionModes struct {
-	isolation string
-	readOnly  *bool
+	isolation            string
+	readOnly, deferrable *bool
 }
 
 func (a *analyzer) modes(list []*pg.Node) (m transactionModes, err error) {
@@ -56,7 +56,9 @@ func (a *analyzer) modes(list []*pg.Node) (m transactionModes, err error) {
 		case "transaction_read_only":
 			on := v != "0"
 			m.readOnly = &on
-		case "transaction_deferrable": // about waiting before a read-only transaction; here none ever fails
+		case "transaction_deferrable":
+			on := v != "0"
+			m.deferrable = &on
 		default:
 			return m, errs.SQL(codes.FeatureNotSupported, "transaction mode %q is not supported", d.Defname)
 		}

@@ -258,8 +258,16 @@ func (a *analyzer) writtenView(v *catalog.Relation, verb writeVerb) (*catalog.Re
 	return t.table, nil
 }
 
-// UpdatableView tells whether rows can be written through a view.
-func UpdatableView(v *catalog.Relation, o Options) bool {
-	_, why, err := newAnalyzer(nil, o).throughView(v)
-	return err == nil && why == ""
+// UpdatableColumns reports which of a view's columns can be written through it; nil: no row can.
+func UpdatableColumns(v *catalog.Relation, o Options) []bool {
+	t, why, err := newAnalyzer(nil, o).throughView(v)
+	if err != nil || why != "" {
+		return nil
+	}
+	out := make([]bool, len(v.Columns))
+	for i := range out {
+		c, ok := t.columns[i].(*expr.Column)
+		out[i] = ok && !t.table.Columns[c.Index].Hidden
+	}
+	return out
 }

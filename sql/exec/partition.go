@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"math"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -338,7 +339,7 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 		}
 		return p.peers.from, nil
 	}
-	if negative(offset) {
+	if negative(offset) || isNaN(offset) {
 		return 0, errs.SQL(codes.InvalidWindowFrameOffset, "invalid preceding or following size in window function")
 	}
 	move, near := p.call.more, p.edges.from
@@ -364,11 +365,26 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 			return preceding
 		})
 	}
+	if isNaN(limit) && !isNaN(key) { // infinity minus infinity: every number is in range
+		return p.search(near, func(r *peerRow) bool {
+			switch {
+			case r.keys[0].IsNull():
+				return !p.call.order.nullsFirst[0]
+			case isNaN(r.keys[0]):
+				return !p.call.order.desc[0]
+			}
+			return !end
+		})
+	}
 	bound := row.Row{limit}
 	return p.search(near, func(r *peerRow) bool {
 		c := p.call.order.compare(r.keys, bound)
 		return c > 0 || c == 0 && !end
 	})
+}
+
+func isNaN(v row.Value) bool {
+	return (v.Kind() == row.KindFloat || v.Kind() == row.KindNumeric) && math.IsNaN(v.AsFloat())
 }
 
 func negative(v row.Value) bool {

@@ -364,7 +364,7 @@ func regOut(ctx *Ctx, t row.OID, v row.Value) (string, error) {
 		if _, ok := row.Info(row.OID(v.Int())); ok && v.Int() < firstUserType {
 			return TypeName(row.OID(v.Int())), nil
 		}
-	case row.RegProc, RegProcedure:
+	case row.RegProc:
 		for _, f := range functions {
 			if f.OID == row.OID(v.Int()) && !f.IsOperator() {
 				return f.Name, nil

@@ -65,9 +65,6 @@ func CanCast(from, to row.OID, context CastContext) bool {
 		return c <= context
 	}
 	if fe, te := row.ElementOf(from), row.ElementOf(to); fe != 0 && te != 0 {
-		if from == row.Int2Vector || from == row.OidVector { // binary coercible to their arrays
-			return fe == te || CanCast(fe, te, context)
-		}
 		if to != row.Int2Vector && to != row.OidVector {
 			return CanCast(fe, te, context)
 		}

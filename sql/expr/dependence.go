@@ -97,7 +97,9 @@ func (f *Func) NeedsSession() bool {
 
 // CastNeedsSession reports whether a cast looks up the name of a relation, schema or role.
 func CastNeedsSession(c *Cast) bool {
-	named := func(t row.Type) bool { return t.OID == row.RegClass || t.OID == row.RegNamespace || t.OID == row.RegRole }
+	named := func(t row.Type) bool {
+		return t.OID == row.RegClass || t.OID == row.RegNamespace || t.OID == row.RegRole
+	}
 	from := c.Arg.Type()
 	return named(c.To) && (isString(from.OID) || from.OID == row.Unknown) || named(from) && isString(c.To.OID)
 }

@@ -51,7 +51,7 @@ func searchedSchemas(env Env) []string {
 		if s == "$user" {
 			continue
 		}
-		if _, ok, err := env.Describe("regnamespacein", []row.Value{row.NewText(s)}); err == nil && !ok && s != "public" {
+		if _, ok, err := env.Describe("regnamespacein", []row.Value{row.NewText(s)}); err == nil && !ok && s != "public" && s != "pg_temp" {
 			continue
 		}
 		out = append(out, s)
@@ -60,10 +60,8 @@ func searchedSchemas(env Env) []string {
 }
 
 func currentSchema(env Env, _ []row.Value) (row.Value, error) {
-	for _, s := range searchedSchemas(env) {
-		if s != "pg_catalog" {
-			return row.NewText(s), nil
-		}
+	if path := searchedSchemas(env); len(path) > 0 {
+		return row.NewText(path[0]), nil
 	}
 	return row.Null, nil
 }

@@ -10,7 +10,7 @@ const (
 	AnyCompatible      row.OID = 5077
 	AnyCompatibleArray row.OID = 5078
 	AnyEnum            row.OID = 3500
-	RegProcedure       row.OID = 2202
+	RegProcedure       row.OID = row.RegProcedure
 	RecordArray        row.OID = 2287
 )
 

@@ -121,9 +121,17 @@ func (c *scan) addAttribute(r *catalog.Relation, attnum int16, col *catalog.Colu
 	c.add(fields{"attrelid": num(r.ID), "attname": text(col.Name), "atttypid": typ, "attstattarget": num(-1),
 		"attlen": num(info.Len), "attnum": num(attnum), "attndims": num(dims), "attcacheoff": num(-1),
 		"atttypmod": mod, "attbyval": boolean(info.ByVal), "attalign": char(info.Align),
-		"attstorage": char(info.Storage), "attnotnull": boolean(notNull(r, col)), "atthasdef": boolean(col.Expression() != "" && col.Identity == "" && !(col.Domain != nil && col.Domain.Default)),
+		"attstorage": char(info.Storage), "attnotnull": boolean(notNull(r, col)), "atthasdef": boolean(hasDefault(col)),
 		"attidentity": text(col.Identity), "attgenerated": text(generation(col)),
 		"attislocal": boolean(true), "attoptions": optionList(col.Options), "attacl": aclText(c.roles(), col.ACL), "attcollation": num(collationOf(col, info.Collation))})
+}
+
+// hasDefault reports whether a column has a row in pg_attrdef.
+func hasDefault(c *catalog.Column) bool {
+	if c.Domain != nil && (c.Domain.Default || c.Domain.NullDefault) {
+		return c.Domain.NullDefault
+	}
+	return c.Expression() != "" && c.Identity == ""
 }
 
 // generation is attgenerated: "s" for a generated column, which is stored.
@@ -164,7 +172,7 @@ func pgIndex(c *scan) {
 			}
 			copy(options, x.more.Order)
 			f := fields{"indexrelid": num(x.id), "indrelid": num(r.ID), "indnatts": num(n + len(x.more.Include)), "indnkeyatts": num(n),
-				"indisunique": boolean(x.unique), "indisprimary": boolean(x.primary), "indimmediate": boolean(!x.deferrable),
+				"indisunique": boolean(x.unique), "indnullsnotdistinct": boolean(x.more.NullsEqual), "indisprimary": boolean(x.primary), "indimmediate": boolean(!x.deferrable),
 				"indisvalid": boolean(true), "indisready": boolean(true), "indislive": boolean(true),
 				"indkey": numbers(attnums(r, slices.Concat(x.columns, x.more.Include))), "indcollation": numbers(collations),
 				"indclass": numbers(classes), "indoption": numbers(options)}

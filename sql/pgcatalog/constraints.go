@@ -20,7 +20,7 @@ type constraint struct {
 	referred []int
 	fk       *catalog.ForeignKey
 
-	deferrable, deferred bool
+	deferrable, deferred, nullsEqual bool
 }
 
 func (c *scan) constraintsOf(r *catalog.Relation) []constraint {
@@ -30,7 +30,7 @@ func (c *scan) constraintsOf(r *catalog.Relation) []constraint {
 		case x.primary:
 			out = append(out, constraint{name: x.name, kind: "PRIMARY KEY", columns: x.columns})
 		case x.constraint:
-			out = append(out, constraint{name: x.name, kind: "UNIQUE", columns: x.columns, deferrable: x.deferrable, deferred: x.deferred})
+			out = append(out, constraint{name: x.name, kind: "UNIQUE", columns: x.columns, deferrable: x.deferrable, deferred: x.deferred, nullsEqual: x.more.NullsEqual})
 		}
 	}
 	for i := range r.ForeignKeys {
@@ -81,7 +81,7 @@ func isTableConstraints(c *scan) {
 		f["constraint_type"], f["enforced"] = text(k.kind), yesNo(true)
 		f["is_deferrable"], f["initially_deferred"] = yesNo(k.deferrable), yesNo(k.deferred)
 		if k.kind == "UNIQUE" {
-			f["nulls_distinct"] = yesNo(true)
+			f["nulls_distinct"] = yesNo(!k.nullsEqual)
 		}
 		c.add(f)
 	})
@@ -172,6 +172,16 @@ func isCheckConstraints(c *scan) {
 			c.add(f)
 		}
 	})
+	if c.keeping {
+		return
+	}
+	for _, u := range c.domains() {
+		for _, k := range u.Domain.Checks {
+			def, _ := constraintDefinition(c.describer(), []row.Value{num(domainConstraintOID(u, k.Name))})
+			c.add(fields{"constraint_catalog": c.here(), "constraint_schema": text(u.Schema), "constraint_name": text(k.Name),
+				"check_clause": text(strings.TrimPrefix(def.Str(), "CHECK "))})
+		}
+	}
 }
 
 func isViewTableUsage(c *scan) {
@@ -180,7 +190,7 @@ func isViewTableUsage(c *scan) {
 			continue
 		}
 		for _, on := range r.DependsOn {
-			if t, ok := c.snapshot.ByID(on); ok {
+			if t, ok := c.snapshot.ByID(on); ok && standard(t) {
 				f := fields{"view_catalog": c.here(), "view_schema": text(schemaOf(r)), "view_name": text(r.Name)}
 				c.inTable(f, t)
 				c.add(f)

@@ -30,8 +30,13 @@ var definitionFunctions = map[string]function{
 		if !ok || args[1].Int() < 1 || args[1].Int() > int64(len(x.columns)) {
 			return row.Null, nil
 		}
-		return property(args[2], "asc", "nulls_last", "orderable", "returnable", "search_array", "search_nulls")(
-			"desc", "nulls_first", "distance_orderable"), nil
+		option := int16(0)
+		if n := int(args[1].Int()); n <= len(x.more.Order) {
+			option = x.more.Order[n-1]
+		}
+		directions, nulls := [2]string{"asc", "desc"}, [2]string{"nulls_last", "nulls_first"}
+		return property(args[2], directions[option&1], nulls[option>>1&1], "orderable", "returnable", "search_array", "search_nulls")(
+			"asc", "desc", "nulls_first", "nulls_last", "distance_orderable"), nil
 	},
 	"pg_index_has_property": func(d *describer, args []row.Value) (row.Value, error) {
 		if _, ok := d.index(id(args[0])); !ok {
@@ -138,6 +143,9 @@ func (x *index) definition(table string, pretty bool) string {
 	if len(x.more.Include) > 0 {
 		out += " INCLUDE (" + quoted(columnNames(x.rel, x.more.Include)) + ")"
 	}
+	if x.more.NullsEqual {
+		out += " NULLS NOT DISTINCT"
+	}
 	if x.more.Where != 0 {
 		where := x.rel.NameOf(x.more.Where)
 		if !pretty {
@@ -183,6 +191,8 @@ func (d *describer) constraintOf(r *catalog.Relation, oid delta.RelationID, pret
 		case x.constraintID() != oid || !x.constraint:
 		case x.primary:
 			return "PRIMARY KEY (" + quoted(columnNames(r, x.columns)) + ")"
+		case x.more.NullsEqual:
+			return "UNIQUE NULLS NOT DISTINCT (" + quoted(columnNames(r, x.columns)) + ")" + deferral(x.deferrable, x.deferred)
 		default:
 			return "UNIQUE (" + quoted(columnNames(r, x.columns)) + ")" + deferral(x.deferrable, x.deferred)
 		}

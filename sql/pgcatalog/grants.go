@@ -234,6 +234,9 @@ func objectPrivilege(own int, c catalog.Class, find func(*describer, row.Value) 
 			return row.Null, err
 		}
 		list, err := parseWanted(args[1].Str(), c)
+		if a == nil && args[0].Kind() != row.KindText { // the OID of an object that is gone
+			return row.Null, err
+		}
 		return boolean(a != nil && who != nil && holds(who, a, c, list)), err
 	}
 }
@@ -281,6 +284,16 @@ func (d *describer) relationGiven(v row.Value) (*catalog.Relation, error) {
 	return d.relation(v), nil
 }
 
+// absent answers a question about privileges on what is no table: false for an index, and NULL for an OID that nothing has.
+func (d *describer) absent(v row.Value) row.Value {
+	if v.Kind() != row.KindText {
+		if _, ok := d.index(id(v)); !ok {
+			return row.Null
+		}
+	}
+	return boolean(false)
+}
+
 func relationPrivilege(anyColumn bool) function {
 	return func(d *describer, args []row.Value) (row.Value, error) {
 		who, args, err := d.asked(args, 2)
@@ -288,8 +301,11 @@ func relationPrivilege(anyColumn bool) function {
 			return row.Null, err
 		}
 		r, err := d.relationGiven(args[0])
-		if r == nil || who == nil || err != nil {
-			return boolean(false), err
+		if r == nil || err != nil {
+			return d.absent(args[0]), err
+		}
+		if who == nil {
+			return boolean(false), nil
 		}
 		list, err := parseWanted(args[1].Str(), r.Class())
 		if err != nil || holds(who, &r.Access, r.Class(), list) {
@@ -312,8 +328,11 @@ func columnPrivilege(d *describer, args []row.Value) (row.Value, error) {
 		return row.Null, err
 	}
 	r, err := d.relationGiven(args[0])
-	if r == nil || who == nil || err != nil {
-		return boolean(false), err
+	if r == nil || err != nil {
+		return d.absent(args[0]), err
+	}
+	if who == nil {
+		return boolean(false), nil
 	}
 	var column *catalog.Column
 	for i, c := range visibleColumns(r) {
@@ -325,7 +344,7 @@ func columnPrivilege(d *describer, args []row.Value) (row.Value, error) {
 		if args[1].Kind() == row.KindText {
 			return row.Null, errs.SQL(codes.UndefinedColumn, "column \"%s\" of relation \"%s\" does not exist", args[1].Str(), r.Name)
 		}
-		return boolean(false), nil
+		return row.Null, nil
 	}
 	list, err := parseWanted(args[2].Str(), catalog.ClassColumn)
 	if err != nil || holds(who, &r.Access, r.Class(), list) {

@@ -2,6 +2,7 @@ package pgcatalog
 
 import (
 	"math"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind"
@@ -12,14 +13,11 @@ import (
 // here is the database's name: the catalog of every object in information_schema.
 func (c *scan) here() row.Value { return text(c.session.Database()) }
 
-// tableType is information_schema's word for a relation. PostgreSQL leaves materialized views out of information_schema;
-// here they are what most users have, so they stand in it under their own word.
+// tableType is information_schema's word for a relation.
 func tableType(r *catalog.Relation) string {
 	switch relkind(r) {
 	case 'v':
 		return "VIEW"
-	case 'm':
-		return "MATERIALIZED VIEW"
 	case 'f':
 		return "FOREIGN"
 	}
@@ -29,15 +27,24 @@ func tableType(r *catalog.Relation) string {
 	return "BASE TABLE"
 }
 
-func insertable(r *catalog.Relation) bool { return r.Kind == catalog.Table || r.Kind == catalog.Stream }
+// writableColumns reports which of a relation's visible columns a statement can give values; nil: it takes no rows.
+func writableColumns(snap *catalog.Snapshot, s Session, r *catalog.Relation) []bool {
+	switch r.Kind {
+	case catalog.Table, catalog.Stream:
+		return slices.Repeat([]bool{true}, len(r.Columns))
+	case catalog.View:
+		return bind.UpdatableColumns(r, bind.Options{Catalog: snap, SearchPath: s.SearchPath(), As: s.Who()})
+	}
+	return nil
+}
 
 func isTables(c *scan) {
 	for _, r := range c.over {
-		if r.Kind == catalog.Sequence || r.Kind == catalog.Rejected || !c.visible(r) { // tools that list tables show what people made
+		if r.Kind == catalog.Sequence || !c.visible(r) {
 			continue
 		}
 		c.add(fields{"table_catalog": c.here(), "table_schema": text(schemaOf(r)), "table_name": text(r.Name),
-			"table_type": text(tableType(r)), "is_insertable_into": yesNo(insertable(r)), "is_typed": yesNo(false)})
+			"table_type": text(tableType(r)), "is_insertable_into": yesNo(writableColumns(c.snapshot, c.session, r) != nil), "is_typed": yesNo(false)})
 	}
 }
 
@@ -64,7 +71,7 @@ func isViews(c *scan) {
 
 // updatableView tells whether rows can be written through a view.
 func updatableView(snap *catalog.Snapshot, s Session, r *catalog.Relation) bool {
-	return r.Kind == catalog.View && bind.UpdatableView(r, bind.Options{Catalog: snap, SearchPath: s.SearchPath(), As: s.Who()})
+	return r.Kind == catalog.View && writableColumns(snap, s, r) != nil
 }
 
 func isColumns(c *scan) {
@@ -73,7 +80,7 @@ func isColumns(c *scan) {
 		if r.Kind == catalog.Sequence {
 			continue
 		}
-		all := c.holds(r)
+		all, writable := c.holds(r), writableColumns(c.snapshot, c.session, r)
 		for i, col := range visibleColumns(r) {
 			if !all && !c.holdsColumn(r, col) {
 				continue
@@ -85,11 +92,28 @@ func isColumns(c *scan) {
 			f["is_self_referencing"] = yesNo(false)
 			c.identityFields(col, f)
 			c.domainFields(col, f)
-			f["is_generated"], f["is_updatable"] = text("NEVER"), yesNo(insertable(r))
+			f["is_generated"], f["is_updatable"] = text("NEVER"), yesNo(i < len(writable) && writable[i])
 			if f["generation_expression"] = row.Null; col.Generated != "" {
 				f["column_default"], f["is_generated"], f["generation_expression"] = row.Null, text("ALWAYS"), text(c.describer().readable(col.Generated))
 			}
 			c.add(f)
+		}
+	}
+}
+
+// isColumnColumnUsage lists the columns that generated columns read.
+func isColumnColumnUsage(c *scan) {
+	for _, r := range c.users() {
+		columns := visibleColumns(r)
+		for _, generated := range columns {
+			if generated.Generated == "" || !c.who().Owns(&r.Access) {
+				continue
+			}
+			for _, n := range mentioned(r, generated.Generated) {
+				f := fields{"column_name": text(columns[n-1].Name), "dependent_column": text(generated.Name)}
+				c.inTable(f, r)
+				c.add(f)
+			}
 		}
 	}
 }

@@ -97,7 +97,7 @@ func pgDepend(c *scan) {
 			kind := byte('a')
 			if col.Identity != "" {
 				kind = 'i'
-			} else if col.Expression() != "" {
+			} else if hasDefault(col) {
 				def := object{attrdefOID, delta.RelationID(defaultOID(r, n)), 0}
 				depend(def, object{classOID, r.ID, n}, 'a')
 				for _, id := range col.Uses() {

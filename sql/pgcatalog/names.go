@@ -136,10 +136,8 @@ var nameFunctions = map[string]function{
 			return v, nil
 		}
 		if len(parts) == 1 || len(parts) == 2 && parts[0] == "pg_catalog" {
-			for i := range row.Types {
-				if row.Types[i].Name == parts[len(parts)-1] {
-					return num(row.Types[i].OID), nil
-				}
+			if oid, ok := builtinType(parts[len(parts)-1]); ok {
+				return num(oid), nil
 			}
 		}
 		return row.Null, nil
@@ -227,7 +225,11 @@ var visibleFunctions = map[string]function{
 	},
 	"pg_column_is_updatable": func(d *describer, args []row.Value) (row.Value, error) {
 		r := d.relation(args[0])
-		return boolean(r != nil && r.Kind == catalog.Table && args[1].Int() > 0), nil
+		if r == nil || r.Kind == catalog.Stream {
+			return boolean(false), nil
+		}
+		writable, n := writableColumns(d.snapshot, d.session, r), args[1].Int()
+		return boolean(n >= 1 && n <= int64(len(writable)) && writable[n-1]), nil
 	},
 	"pg_get_replica_identity_index": func(d *describer, args []row.Value) (row.Value, error) {
 		if r := d.relation(args[0]); r != nil {

@@ -46,6 +46,7 @@ const Owner = "miracledb"
 type objects struct {
 	snapshot *catalog.Snapshot
 	users    []*catalog.Relation       // all that are listed and no system ones, by id
+	standard []*catalog.Relation       // those of users that information_schema describes
 	referred map[delta.RelationID]bool // by foreign keys
 	indexes  map[delta.RelationID]index
 	// constraints leads from a constraint to its relation.
@@ -67,7 +68,9 @@ func objectsOf(s *catalog.Snapshot) *objects {
 		if r.Kind == catalog.System || internal(r) {
 			continue
 		}
-		o.users = append(o.users, r)
+		if o.users = append(o.users, r); standard(r) {
+			o.standard = append(o.standard, r)
+		}
 		for _, x := range indexesOf(r) {
 			o.indexes[x.id], o.indexNamed[[2]string{r.Schema, x.name}] = x, x.id
 			if x.constraint {
@@ -90,8 +93,19 @@ func internal(r *catalog.Relation) bool {
 	return (r.Kind == catalog.Raw || r.Schema == "pg_catalog") && strings.HasPrefix(r.TopicName, "__")
 }
 
-// users are all relations that are not system ones, by id.
-func (c *scan) users() []*catalog.Relation { return objectsOf(c.snapshot).users }
+// users are the relations that are not system ones, by id, as far as the scanned relation describes them.
+func (c *scan) users() []*catalog.Relation {
+	if c.rel.Schema == "information_schema" {
+		return objectsOf(c.snapshot).standard
+	}
+	return objectsOf(c.snapshot).users
+}
+
+// standard reports whether information_schema describes a relation. As in PostgreSQL, it has no materialized views. It has no rejected records
+// either: tools take what it lists for their own tables.
+func standard(r *catalog.Relation) bool {
+	return r.Kind != catalog.MaterializedView && r.Kind != catalog.Rejected
+}
 
 // relkind is how PostgreSQL's clients see a relation.
 func relkind(r *catalog.Relation) byte {

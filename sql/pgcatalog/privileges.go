@@ -28,7 +28,7 @@ func (c *scan) eachGrant(acl catalog.ACL, owner uint32, roleGrants bool, add fun
 
 func isTablePrivileges(c *scan) {
 	for _, r := range c.users() {
-		if r.Kind == catalog.Sequence || r.Kind == catalog.Rejected {
+		if r.Kind == catalog.Sequence {
 			continue
 		}
 		c.eachGrant(r.Grants(r.Class()), r.OwnerID(), c.rel.Name == "role_table_grants", func(f fields) {
@@ -41,7 +41,7 @@ func isTablePrivileges(c *scan) {
 
 func isColumnPrivileges(c *scan) {
 	for _, r := range c.users() {
-		if r.Kind == catalog.Sequence || r.Kind == catalog.Rejected {
+		if r.Kind == catalog.Sequence {
 			continue
 		}
 		whole := catalog.ACL{}

@@ -1,9 +1,13 @@
 package pgcatalog
 
 import (
+	"slices"
 	"strings"
 	"sync"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 )
@@ -54,7 +58,8 @@ var procFunctions = map[string]function{
 		}
 		return row.Null, nil
 	},
-	"regprocout": aboutProc(func(p proc) row.Value { return text(quote(p.get("proname").Str())) }),
+	"regprocedurein": procedureIn,
+	"regprocout":     aboutProc(func(p proc) row.Value { return text(quote(p.get("proname").Str())) }),
 	"regprocedureout": aboutProc(func(p proc) row.Value {
 		return text(quote(p.get("proname").Str()) + "(" + strings.ReplaceAll(p.types(), ", ", ",") + ")")
 	}),
@@ -69,6 +74,50 @@ var procFunctions = map[string]function{
 	"pg_get_function_arguments":          aboutProc(proc.arguments),
 	"pg_get_function_identity_arguments": aboutProc(proc.arguments),
 	"pg_get_functiondef":                 aboutProc(proc.definition),
+}
+
+// procedureIn finds a function by its signature, such as lower(text).
+func procedureIn(_ *describer, args []row.Value) (row.Value, error) {
+	name, list, ok := strings.Cut(args[0].Str(), "(")
+	if !ok {
+		return row.Null, errs.SQL(codes.InvalidTextRepresentation, "expected a left parenthesis")
+	}
+	if list, ok = strings.CutSuffix(strings.TrimSpace(list), ")"); !ok {
+		return row.Null, errs.SQL(codes.InvalidTextRepresentation, "expected a right parenthesis")
+	}
+	path, err := names(name)
+	if err != nil || len(path) > 2 || len(path) == 2 && path[0] != "pg_catalog" {
+		return row.Null, err
+	}
+	var types []row.OID
+	for _, arg := range strings.FieldsFunc(strings.TrimSpace(list), func(c rune) bool { return c == ',' }) {
+		oid, ok := builtinType(strings.TrimSpace(arg))
+		if !ok {
+			return row.Null, errs.SQL(codes.UndefinedObject, "type \"%s\" does not exist", strings.TrimSpace(arg))
+		}
+		types = append(types, oid)
+	}
+	for oid, r := range allProcs() {
+		if p := (proc{r}); p.get("proname").Str() == path[len(path)-1] &&
+			slices.EqualFunc(p.get("proargtypes").List(), types, func(v row.Value, t row.OID) bool { return v.Int() == int64(t) }) {
+			return num(oid), nil
+		}
+	}
+	return row.Null, nil
+}
+
+// builtinType finds a type of pg_catalog by any of its names.
+func builtinType(name string) (row.OID, bool) {
+	name = strings.TrimPrefix(name, "pg_catalog.")
+	if t, ok := row.TypeByName(name); ok {
+		return t.OID, true
+	}
+	for i := range row.Types {
+		if t := &row.Types[i]; t.Name == name || expr.TypeName(t.OID) == name {
+			return t.OID, true
+		}
+	}
+	return 0, false
 }
 
 var operatorNames = sync.OnceValue(func() map[int64]string {

@@ -25,6 +25,9 @@ func (s *sampleSession) Activities() []Activity {
 	return []Activity{{PID: 4711, User: "miracledb", Application: "psql", Remote: "127.0.0.1:50123", Started: time.Unix(1e9, 0),
 		QueryStarted: time.Unix(1e9, 5), State: "active", Query: "select 1"}}
 }
+func (s *sampleSession) Statements() []Statement { return nil }
+func (s *sampleSession) Cursors() []Cursor       { return nil }
+
 func (s *sampleSession) LastValue(*catalog.Relation) row.Value { return row.Null }
 
 func (s *sampleSession) Stats(id delta.RelationID) (rows, bytes int64) {

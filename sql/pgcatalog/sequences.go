@@ -17,6 +17,13 @@ func (d *describer) defaultText(c *catalog.Column) string {
 	if c.Identity != "" || c.Domain != nil && c.Domain.Default {
 		return ""
 	}
+	if c.Domain != nil && c.Domain.NullDefault {
+		name, ok := d.typeName(c.Type.OID)
+		if !ok {
+			name = expr.BaseName(c.Type)
+		}
+		return "NULL::" + name
+	}
 	if c.Generated != "" {
 		return d.readable(c.Generated)
 	}

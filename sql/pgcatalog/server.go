@@ -155,3 +155,22 @@ func pgStatDatabase(c *scan) {
 		c.add(f)
 	}
 }
+
+// pgPreparedStatements counts no plans: a statement has one plan for all values of its parameters.
+func pgPreparedStatements(c *scan) {
+	for _, s := range c.session.Statements() {
+		types := make([]row.OID, len(s.Params))
+		for i, t := range s.Params {
+			types[i] = t.OID
+		}
+		c.add(fields{"name": text(s.Name), "statement": text(s.Text), "prepare_time": instant(s.Created), "parameter_types": numbers(types),
+			"from_sql": boolean(s.FromSQL), "generic_plans": num(0), "custom_plans": num(0)})
+	}
+}
+
+func pgCursors(c *scan) {
+	for _, x := range c.session.Cursors() {
+		c.add(fields{"name": text(x.Name), "statement": text(x.Text), "is_holdable": boolean(x.Hold), "is_binary": boolean(false),
+			"is_scrollable": boolean(x.Scroll), "creation_time": instant(x.Created)})
+	}
+}

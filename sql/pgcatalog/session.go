@@ -20,6 +20,9 @@ type Session interface {
 	Settings() *settings.Session
 	// Activities has one entry per open session.
 	Activities() []Activity
+	// Statements and Cursors are the session's own, by name.
+	Statements() []Statement
+	Cursors() []Cursor
 	// Stats estimates a relation's rows, and the bytes that it takes on disk.
 	Stats(id delta.RelationID) (rows, bytes int64)
 	// LastValue is the newest value of a sequence; NULL before the first.
@@ -54,4 +57,20 @@ type Activity struct {
 type Copy struct {
 	Relation    delta.RelationID
 	Rows, Bytes int64
+}
+
+// Statement is a named prepared statement.
+type Statement struct {
+	Name, Text string
+	Created    time.Time
+	Params     []row.Type
+	// FromSQL is set if PREPARE created it, and not the protocol.
+	FromSQL bool
+}
+
+// Cursor is an open cursor.
+type Cursor struct {
+	Name, Text   string
+	Created      time.Time
+	Hold, Scroll bool
 }

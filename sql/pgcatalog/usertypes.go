@@ -137,6 +137,19 @@ func isDomainConstraints(c *scan) {
 	}
 }
 
+func isColumnDomainUsage(c *scan) {
+	for _, r := range c.users() {
+		for _, col := range visibleColumns(r) {
+			if col.Domain != nil && c.visible(r) {
+				f := fields{"column_name": text(col.Name)}
+				c.inTable(f, r)
+				c.domainFields(col, f)
+				c.add(f)
+			}
+		}
+	}
+}
+
 // domainFields are what a column says of its domain in information_schema.
 func (c *scan) domainFields(col *catalog.Column, f fields) {
 	if col.Domain == nil {

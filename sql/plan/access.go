@@ -59,6 +59,8 @@ type GrantRole struct {
 	// Admin is WITH ADMIN OPTION, or ADMIN OPTION FOR.
 	Admin bool
 	By    *RoleName
+	// Group is set when the statement is spelled ALTER GROUP.
+	Group bool
 }
 
 func (*CreateRole) Tag() string { return "CREATE ROLE" }
@@ -75,6 +77,9 @@ func (s *AlterRole) Tag() string {
 
 // Tag is the command tag.
 func (s *GrantRole) Tag() string {
+	if s.Group {
+		return "ALTER ROLE"
+	}
 	if s.Revoke {
 		return "REVOKE ROLE"
 	}

@@ -26,10 +26,10 @@ type Transaction struct {
 	Kind      TransactionKind
 	Name      string // savepoint
 	Isolation string // "", read committed, repeatable read, serializable
-	// SetReadOnly is the access mode that BEGIN names, or nil.
-	SetReadOnly *bool
-	Chain       bool
-	Start       bool // said as START TRANSACTION
+	// SetReadOnly and SetDeferrable are the modes that BEGIN names, or nil.
+	SetReadOnly, SetDeferrable *bool
+	Chain                      bool
+	Start                      bool // said as START TRANSACTION
 }
 
 // Tag depends on the kind.

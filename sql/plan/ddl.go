@@ -107,6 +107,10 @@ type Alter struct {
 	// CheckUnique lists the indexes, CheckRows the checks and CheckReferences the foreign keys of New that the rows which
 	// are there must be checked for.
 	CheckUnique, CheckRows, CheckReferences []int
+	// CheckDomains lists new columns whose values must satisfy their domains.
+	CheckDomains []int
+	// Retimed lists the tables at both ends of the foreign keys that ALTER CONSTRAINT changes.
+	Retimed []delta.RelationID
 	// Sequences are made for new identity columns, AlteredSequences changed, and those of Unowned dropped.
 	Sequences        []NewSequence
 	AlteredSequences []*AlterSequence

@@ -2,11 +2,13 @@ package schemachange
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -17,6 +19,11 @@ import (
 func (s *Changer) checkAltered(ctx context.Context, st *plan.Alter, next *catalog.Relation) error {
 	for _, col := range st.CheckNotNull {
 		if err := s.checkNotNull(ctx, next, col); err != nil {
+			return err
+		}
+	}
+	for _, col := range st.CheckDomains {
+		if err := s.checkDomain(ctx, next, col); err != nil {
 			return err
 		}
 	}
@@ -38,22 +45,56 @@ func (s *Changer) checkAltered(ctx context.Context, st *plan.Alter, next *catalo
 	return nil
 }
 
-// eachRow calls fn with every row of a table as this transaction will leave it.
+// eachRow calls fn with every row of a table or stream as this transaction will leave it.
 func (s *Changer) eachRow(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) error {
-	return s.session.Writes().Each(ctx, rel, fn)
+	if err := s.session.Writes().Each(ctx, rel, fn); err != nil || rel.Kind != catalog.Stream {
+		return err
+	}
+	return s.session.EachStored(ctx, rel, fn)
 }
 
 func (s *Changer) checkNotNull(ctx context.Context, rel *catalog.Relation, col int) error {
-	check := func(r row.Row) error {
+	return s.eachRow(ctx, rel, func(r row.Row) error {
 		if r[col].IsNull() {
 			return errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", rel.Columns[col].Name, rel.Name)
 		}
 		return nil
+	})
+}
+
+// checkRetimed refuses ALTER CONSTRAINT while checks are deferred: one that is no longer deferred would never be made.
+func (s *Changer) checkRetimed(st *plan.Alter) error {
+	if slices.ContainsFunc(st.Retimed, s.session.Writes().Deferring) {
+		return errs.SQL(codes.ObjectInUse, "cannot ALTER TABLE %q because it has deferred constraint checks", st.Old.Name).
+			WithHint("Change the constraint before the rows, or in another transaction.")
 	}
-	if err := s.eachRow(ctx, rel, check); err != nil || rel.Kind != catalog.Stream {
-		return err
+	return nil
+}
+
+// checkReferring checks the foreign keys of other tables that refer to a rewritten table, unless its keys are all still there.
+func (d *definer) checkReferring(ctx context.Context, st *plan.Alter, next *catalog.Relation) error {
+	w := d.s.session.Writes()
+	for child, fk := range rows.Referring(d.s.snapshot(), next) {
+		changed := slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool { return slices.Contains(fk.Referred, c.Column) && !keepsInteger(c) })
+		if child.ID == next.ID || fk.NotValid || !changed && !w.Deferring(st.Old.ID) {
+			continue
+		}
+		d.s.session.Tx().Checks(child.ID, d.seen)
+		if err := w.CheckReferences(ctx, child, fk); err != nil {
+			return err
+		}
 	}
-	return s.session.EachStored(ctx, rel, check)
+	return nil
+}
+
+// keepsInteger reports whether a column is only cast between integer types.
+func keepsInteger(c plan.SetColumn) bool {
+	cast, ok := c.Expr.(*expr.Cast)
+	if !ok {
+		return false
+	}
+	old, ok := cast.Arg.(*expr.Column)
+	return ok && old.Index == c.Column && row.KindOf(old.Typ.OID) == row.KindInt && row.KindOf(cast.To.OID) == row.KindInt
 }
 
 // checkUnique fails when two rows of a table have the same entry in a new index.

@@ -30,8 +30,9 @@ func (d *definer) alterDomain(ctx context.Context, u *catalog.UserType, check bo
 				c.Default, c.Const = "", nil
 			}
 			ddl.InDomain(c, u)
-			if check && rel.Kind == catalog.Table {
-				if err := d.checkDomain(ctx, next, i); err != nil {
+			if check && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+				d.s.session.Tx().Checks(rel.ID, d.seen)
+				if err := d.s.checkDomain(ctx, next, i); err != nil {
 					return err
 				}
 			}
@@ -44,14 +45,13 @@ func (d *definer) alterDomain(ctx context.Context, u *catalog.UserType, check bo
 }
 
 // checkDomain looks whether a column's values keep the rules of its domain.
-func (d *definer) checkDomain(ctx context.Context, rel *catalog.Relation, i int) error {
+func (s *Changer) checkDomain(ctx context.Context, rel *catalog.Relation, i int) error {
 	c := &rel.Columns[i]
-	holds, err := bind.DomainCheck(c.Domain, c.Type, d.s.snapshot().Enums())
+	holds, err := bind.DomainCheck(c.Domain, c.Type, s.snapshot().Enums())
 	if err != nil {
 		return err
 	}
-	d.s.session.Tx().Checks(rel.ID, d.seen)
-	return d.s.eachRow(ctx, rel, func(r row.Row) error {
+	return s.eachRow(ctx, rel, func(r row.Row) error {
 		err := holds(r[i])
 		if e, ok := err.(*errs.Error); ok && e.State == codes.NotNullViolation {
 			return errs.SQL(codes.NotNullViolation, "column %q of table %q contains null values", c.Name, rel.Name)

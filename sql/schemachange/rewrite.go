@@ -37,6 +37,9 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	if old.Version != st.Old.Version {
 		return errs.SQL(codes.SerializationFailure, "relation %q was changed concurrently", old.Name).WithHint("Retry the statement.")
 	}
+	if err := s.checkRetimed(st); err != nil {
+		return err
+	}
 	if err := d.dropAlong(ctx, st.Along); err != nil {
 		return err
 	}
@@ -68,7 +71,7 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	}
 	next.ID = old.ID
 	d.number(next)
-	if len(st.CheckNotNull)+len(st.CheckUnique)+len(st.CheckRows)+len(st.CheckReferences) > 0 {
+	if len(st.CheckNotNull)+len(st.CheckDomains)+len(st.CheckUnique)+len(st.CheckRows)+len(st.CheckReferences) > 0 {
 		s.session.Tx().Checks(old.ID, d.seen)
 	}
 	if err := s.checkAltered(ctx, st, next); err != nil {
@@ -176,7 +179,10 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 			all.CheckUnique = append(all.CheckUnique, i)
 		}
 	}
-	return s.checkAltered(ctx, &all, next)
+	if err := s.checkAltered(ctx, &all, next); err != nil {
+		return err
+	}
+	return d.checkReferring(ctx, st, next)
 }
 
 // renumber gives the successor of a relation, and its indexes and foreign keys, ids of their own.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -36,6 +37,9 @@ type cursor struct {
 	level int
 	// held says that the transaction that declared it has committed.
 	held bool
+	// source is the text with its DECLARE.
+	source  string
+	created time.Time
 }
 
 // implicitScroll bounds the rows that are kept of a cursor declared neither SCROLL nor NO SCROLL: PostgreSQL lets most of them go
@@ -45,7 +49,7 @@ const implicitScroll = 4 * limit.MiB
 // cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
 const cursorMemory = 8 * limit.MiB
 
-func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, args []row.Value) error {
+func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, source string, args []row.Value) error {
 	if !s.inBlock() && !st.Hold {
 		return errs.SQL(codes.NoActiveSQLTransaction, "DECLARE CURSOR can only be used in transaction blocks")
 	}
@@ -64,7 +68,8 @@ func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, args []row.
 	if err != nil {
 		return err
 	}
-	c := &cursor{st: st, columns: describeQuery(st.Query)[:st.Width], rows: cursorRows{rows, cancel}, level: tx.Savepoints()}
+	c := &cursor{st: st, columns: describeQuery(st.Query)[:st.Width], rows: cursorRows{rows, cancel}, level: tx.Savepoints(),
+		source: source, created: s.db.o.Clock.Now()}
 	if plan.Follows(st.Query) {
 		c.rows = newEndlessRows(s.Session, rows)
 	} else if !st.NoScroll {
@@ -298,9 +303,10 @@ func (s *frame) current(ctx context.Context, name string, rel *catalog.Relation)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(c.st.Leaves, func(l *plan.Leaf) bool { return l.Relation != nil && l.Relation.ID == rel.ID })
+	reads := func(l *plan.Leaf) bool { return l.Relation != nil && l.Relation.ID == rel.ID }
+	i := slices.IndexFunc(c.st.Leaves, reads)
 	switch {
-	case i < 0:
+	case i < 0 || slices.ContainsFunc(c.st.Leaves[i+1:], reads):
 		return nil, errs.SQL(codes.InvalidCursorState, "cursor %q is not a simply updatable scan of table %q", name, rel.Name)
 	case c.held:
 		return nil, errs.SQL(codes.InvalidCursorState, "cursor %q is held from a previous transaction", name)

@@ -1,6 +1,10 @@
 package session
 
 import (
+	"cmp"
+	"maps"
+	"slices"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
@@ -55,6 +59,28 @@ func (e *environment) Settings() *settings.Session { return e.s.settings }
 
 // Activities are the rows of pg_stat_activity.
 func (e *environment) Activities() []pgcatalog.Activity { return e.s.db.Activities() }
+
+// Statements are the rows of pg_prepared_statements.
+func (e *environment) Statements() (out []pgcatalog.Statement) {
+	for _, name := range slices.Sorted(maps.Keys(e.s.statements)) {
+		p := e.s.statements[name]
+		st := pgcatalog.Statement{Name: name, Text: p.source, Created: p.created, FromSQL: p.source != ""}
+		if p.prepared != nil {
+			st.Text, st.Params = cmp.Or(p.source, p.statement.Source), p.params
+		}
+		out = append(out, st)
+	}
+	return out
+}
+
+// Cursors are the rows of pg_cursors.
+func (e *environment) Cursors() (out []pgcatalog.Cursor) {
+	for _, name := range slices.Sorted(maps.Keys(e.s.cursors)) {
+		c := e.s.cursors[name]
+		out = append(out, pgcatalog.Cursor{Name: name, Text: c.source, Created: c.created, Hold: c.st.Hold, Scroll: c.scrolls() && !c.st.NoScroll})
+	}
+	return out
+}
 
 // LastValue is the newest value of a sequence; NULL before the first.
 func (e *environment) LastValue(sequence *catalog.Relation) row.Value {

@@ -162,13 +162,13 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	case *plan.Explain:
 		return s.explain(ctx, p, st, args)
 	case *plan.Prepare:
-		return s.done(p, s.prepareNamed(ctx, st))
+		return s.done(p, s.prepareNamed(ctx, st, p.statement.Source))
 	case *plan.Execute:
 		return s.executeNamed(ctx, st, args)
 	case *plan.Deallocate:
 		return s.done(p, s.deallocate(st))
 	case *plan.DeclareCursor:
-		return s.done(p, s.declare(ctx, st, args))
+		return s.done(p, s.declare(ctx, st, p.statement.Source, args))
 	case *plan.Fetch:
 		return s.fetch(ctx, st)
 	case *plan.CloseCursor:

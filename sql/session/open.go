@@ -60,7 +60,7 @@ func (d *Database) unlisted(o sql.Options) (*Session, error) {
 	_, _ = rand.Read(secret[:])
 	s.secret, s.pid = binary.BigEndian.Uint32(secret[:]), d.nextPID.Add(1)
 	s.remote, s.may, s.end, s.waiting = o.Remote, o.Mode, o.End, o.Waiting
-	s.statements, s.cursors = map[string]*prepared{}, map[string]*cursor{}
+	s.statements, s.cursors = map[string]named{}, map[string]*cursor{}
 	s.running.seen.State, s.running.seen.User = "idle", role.Role.Name
 	s.running.seen.Application = s.settings.Value("application_name")
 	// What was acknowledged to anyone before this session began is seen by it in views too.

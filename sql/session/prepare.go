@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -106,7 +107,7 @@ func (s *Session) resultColumns(st plan.Statement) []sql.Column {
 		}
 		return r.columns
 	case *plan.Execute:
-		if p := s.statements[st.Name]; p != nil {
+		if p := s.statements[st.Name].prepared; p != nil {
 			return p.columns
 		}
 	case *plan.Fetch:
@@ -186,8 +187,16 @@ func (c *planCache) put(key planKey, p *prepared) {
 	c.mu.plans[key] = p
 }
 
-// prepareNamed is SQL's PREPARE.
-func (s *Session) prepareNamed(ctx context.Context, st *plan.Prepare) error {
+// named is a prepared statement under its name.
+type named struct {
+	*prepared // nil: the empty statement
+	created   time.Time
+	// source is the text with the PREPARE that created it; "" if the protocol did.
+	source string
+}
+
+// prepareNamed is SQL's PREPARE, which is part of the text source.
+func (s *Session) prepareNamed(ctx context.Context, st *plan.Prepare, source string) error {
 	if _, taken := s.statements[st.Name]; taken {
 		return duplicateStatement(st.Name)
 	}
@@ -202,7 +211,7 @@ func (s *Session) prepareNamed(ctx context.Context, st *plan.Prepare) error {
 	if err != nil {
 		return err
 	}
-	return s.Keep(st.Name, p)
+	return s.keep(st.Name, p, source)
 }
 
 // maxPrepared bounds the prepared statements of a session; drivers make up to a few hundred.
@@ -215,21 +224,26 @@ func duplicateStatement(name string) error {
 // Named gives a prepared statement: see sql.Session.
 func (s *Session) Named(name string) (sql.Prepared, bool) {
 	p, ok := s.statements[name]
-	if p == nil {
+	if p.prepared == nil {
 		return nil, ok
 	}
-	return p, ok
+	return p.prepared, ok
 }
 
 // Keep gives a prepared statement a name.
 func (s *Session) Keep(name string, p sql.Prepared) error {
+	own, _ := p.(*prepared)
+	return s.keep(name, own, "")
+}
+
+func (s *Session) keep(name string, p *prepared, source string) error {
 	if _, taken := s.statements[name]; taken {
 		return duplicateStatement(name)
 	}
 	if len(s.statements) >= maxPrepared {
 		return errs.SQL(codes.InsufficientResources, "more than %d prepared statements", maxPrepared).WithHint("Close those that are no longer used.")
 	}
-	s.statements[name], _ = p.(*prepared) // nil: the empty statement
+	s.statements[name] = named{p, s.db.o.Clock.Now(), source}
 	return nil
 }
 
@@ -237,7 +251,7 @@ func (s *Session) Keep(name string, p sql.Prepared) error {
 func (s *Session) Forget(name string) { delete(s.statements, name) }
 
 func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.Value) (*result, error) {
-	p := s.statements[st.Name]
+	p := s.statements[st.Name].prepared
 	if p == nil {
 		return nil, errs.SQL(codes.InvalidSQLStatementName, "prepared statement %q does not exist", st.Name)
 	}
@@ -260,7 +274,7 @@ func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.V
 		}
 	}
 	if p.stale(s.Session) {
-		fresh, err := s.prepare(ctx, p.statement, p.params)
+		fresh, err := s.replan(ctx, p)
 		if err != nil {
 			return nil, err
 		}

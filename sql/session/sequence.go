@@ -17,7 +17,8 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 	case "nextval", "currval", "setval", "pg_sequence_last_value":
 	case "lastval":
 		last, called := s.drawn.values[s.drawn.last]
-		if !called {
+		_, found := s.snapshot().ByID(s.drawn.last)
+		if !called || !found {
 			return row.Null, true, errs.SQL(codes.ObjectNotInPrerequisiteState, "lastval is not yet defined in this session")
 		}
 		return row.NewInt(last), true, nil

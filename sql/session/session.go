@@ -59,7 +59,7 @@ type Session struct {
 	// party is who waits for locks, whichever of the three holds them.
 	party *txn.Party
 
-	statements map[string]*prepared
+	statements map[string]named
 	cursors    map[string]*cursor
 	drawn      drawn
 
@@ -129,8 +129,8 @@ func (s *Session) Location() *time.Location { return s.ready().Location }
 type readied struct {
 	generation int
 	route.Modes
-	// readOnly is default_transaction_read_only.
-	readOnly bool
+	// readOnly and deferrable are the default modes of transactions.
+	readOnly, deferrable bool
 }
 
 // ready returns them. They are computed again when a setting has changed.
@@ -142,6 +142,7 @@ func (s *Session) ready() *readied {
 		}
 		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"), Latest: s.settings.Value("miracledb.read") == "latest"}}
+		s.readied.deferrable = s.settings.Value("default_transaction_deferrable") == "on"
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
 			s.readied.TempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
 		}

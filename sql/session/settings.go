@@ -97,7 +97,7 @@ func (s *Session) Reports() []sql.Setting {
 	if !s.settings.Untold() {
 		return nil
 	}
-	super := map[bool]string{true: "on", false: "off"}[s.who().Super]
+	super := onOff(s.who().Super)
 	if s.settings.Value("is_superuser") != super {
 		s.settings.Fix("is_superuser", super)
 	}

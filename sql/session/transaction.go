@@ -21,9 +21,13 @@ type transaction struct {
 	block    bool               // in an explicit transaction block
 	failed   bool
 	readOnly bool
-	level    string // the isolation level, as SHOW returns it
-	queried  bool   // a statement has taken a snapshot, so the modes are fixed
-	txStart  time.Time
+	// readOnlyAt is the number of savepoints when the transaction became read-only. The mode ends with the last of them.
+	readOnlyAt int
+	// deferrable is only shown: a read-only transaction never fails to serialize, so it has nothing to wait for.
+	deferrable bool
+	level      string // the isolation level, as SHOW returns it
+	queried    bool   // a statement has taken a snapshot, so the modes are fixed
+	txStart    time.Time
 }
 
 // Group says that the statements up to the next Sync came as one text: see sql.Session.
@@ -38,7 +42,7 @@ func (s *Session) begin() *txn.Tx {
 		s.level = s.settings.Value("default_transaction_isolation")
 		s.tx = s.db.o.Sequencer.Begin(isolation(s.level)).Of(s.party)
 		s.txStart = s.db.o.Clock.Now()
-		s.readOnly = s.ready().readOnly
+		s.readOnly, s.deferrable = s.ready().readOnly, s.ready().deferrable
 		s.settings.Begin()
 	}
 	return s.tx
@@ -85,6 +89,7 @@ func (s *Session) control(ctx context.Context, st *plan.Transaction) (*result, e
 		s.settings.Release(st.Name)
 		s.signals.release(st.Name)
 		s.changer.Release(st.Name)
+		s.endReadOnly(s.tx.Savepoints() + 1)
 		for _, c := range s.cursors {
 			c.level = min(c.level, s.tx.Savepoints())
 		}
@@ -96,6 +101,7 @@ func (s *Session) control(ctx context.Context, st *plan.Transaction) (*result, e
 		s.settings.RollbackTo(st.Name)
 		s.signals.rollbackTo(st.Name)
 		s.failed = false
+		s.endReadOnly(s.tx.Savepoints())
 		s.closeCursors(func(c *cursor) bool { return !c.held && c.level >= s.tx.Savepoints() })
 		return command(st.Tag()), s.changer.RollbackTo(st.Name)
 	}
@@ -113,6 +119,9 @@ func (s *Session) beginBlock(st *plan.Transaction) error {
 			return err
 		}
 	}
+	if st.SetDeferrable != nil {
+		s.deferrable = *st.SetDeferrable
+	}
 	if st.SetReadOnly != nil {
 		return s.setReadOnly(*st.SetReadOnly)
 	}
@@ -128,7 +137,7 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 		}
 		s.warn(codes.NoActiveSQLTransaction, "there is no transaction in progress")
 	}
-	level, readOnly, tag := s.level, s.readOnly, st.Tag()
+	level, readOnly, deferrable, tag := s.level, s.readOnly && s.readOnlyAt == 0, s.deferrable, st.Tag()
 	if st.Kind == plan.Rollback || s.failed {
 		tag = "ROLLBACK"
 		s.endTx(false)
@@ -140,7 +149,7 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 	}
 	if st.Chain {
 		s.begin().Isolation = isolation(level)
-		s.block, s.level, s.readOnly = true, level, readOnly
+		s.block, s.level, s.readOnly, s.deferrable = true, level, readOnly, deferrable
 	}
 	return command(tag), nil
 }
@@ -154,18 +163,24 @@ func (s *Session) mode(name string) (string, bool) {
 		}
 		return s.level, true
 	case "transaction_read_only":
-		if s.inReadOnly() {
-			return "on", true
-		}
-		return "off", true
+		return onOff(s.inReadOnly()), true
+	case "transaction_deferrable":
+		return onOff(s.deferrable || s.tx == nil && s.ready().deferrable), true
 	}
 	return "", false
+}
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }
 
 // setMode changes a mode of the transaction; set is false for any other setting.
 func (s *Session) setMode(st *plan.Set) (set bool, err error) {
 	name := lower(st.Name)
-	if name != "transaction_isolation" && name != "transaction_read_only" {
+	if _, is := s.mode(name); !is {
 		return false, nil
 	}
 	value := st.Value
@@ -180,6 +195,9 @@ func (s *Session) setMode(st *plan.Set) (set bool, err error) {
 		return true, nil
 	case name == "transaction_isolation":
 		return true, s.setIsolation(value)
+	case name == "transaction_deferrable":
+		s.deferrable = value == "on"
+		return true, nil
 	}
 	return true, s.setReadOnly(value == "on")
 }
@@ -206,8 +224,18 @@ func (s *Session) setReadOnly(on bool) error {
 			return errs.SQL(codes.ActiveSQLTransaction, "transaction read-write mode must be set before any query")
 		}
 	}
+	if on && !s.readOnly {
+		s.readOnlyAt = s.tx.Savepoints()
+	}
 	s.readOnly = on
 	return nil
+}
+
+// endReadOnly ends a READ ONLY that was set inside the nth savepoint, which is released or rolled back.
+func (s *Session) endReadOnly(n int) {
+	if s.readOnlyAt >= n {
+		s.readOnly, s.readOnlyAt = false, 0
+	}
 }
 
 // inReadOnly reports whether the statement's transaction, open or not yet, is read-only.

@@ -208,7 +208,7 @@ func (s *Session) Set(name, value string, local bool) error {
 func (s *Session) Default(name string, local bool) error {
 	low := Key(name)
 	p := byName[low]
-	if _, ok := s.find(low); !ok {
+	if p == nil && !customName(name) {
 		return errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", name)
 	}
 	if p != nil {
@@ -222,6 +222,9 @@ func (s *Session) Default(name string, local bool) error {
 
 // put changes a value in new maps; nil is that of the start.
 func (s *Session) put(low string, value *string, local bool) {
+	if _, known := s.start[low]; !known && byName[low] == nil {
+		s.start[low] = "" // a custom setting stays defined, and empty, when its value ends
+	}
 	if !s.open && local {
 		return // it would end at once
 	}

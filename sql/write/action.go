@@ -26,7 +26,7 @@ func action(fk *catalog.ForeignKey, now row.Row) catalog.Action {
 
 // Consequence gives what a row of child becomes when the one that it refers to by fk becomes now, or goes (nil). The answer is nil when
 // it goes too. value gives a column's default.
-func Consequence(child *catalog.Relation, fk *catalog.ForeignKey, r, now row.Row, value func(column int) (row.Value, error)) (row.Row, error) {
+func Consequence(child, parent *catalog.Relation, fk *catalog.ForeignKey, r, now row.Row, value func(column int) (row.Value, error)) (row.Row, error) {
 	next := slices.Clone(r)
 	set := fk.Columns
 	if now == nil && fk.Cleared != nil {
@@ -38,11 +38,10 @@ func Consequence(child *catalog.Relation, fk *catalog.ForeignKey, r, now row.Row
 			return nil, nil
 		}
 		for n, i := range fk.Columns {
-			v := now[fk.Referred[n]]
-			if !fits(child.Columns[i].Type, v) {
-				return nil, errs.SQL(codes.NumericValueOutOfRange, "%s out of range", child.Columns[i].Type)
+			var err error
+			if next[i], err = cascaded(now[fk.Referred[n]], parent.Columns[fk.Referred[n]].Type, child.Columns[i].Type); err != nil {
+				return nil, err
 			}
-			next[i] = v
 		}
 	case catalog.SetNull:
 		for _, i := range set {
@@ -58,6 +57,21 @@ func Consequence(child *catalog.Relation, fk *catalog.ForeignKey, r, now row.Row
 		}
 	}
 	return next, nil
+}
+
+// cascaded converts the new value of a referenced column to the type of the column that refers to it.
+func cascaded(v row.Value, from, to row.Type) (row.Value, error) {
+	if !fits(to, v) {
+		return row.Null, errs.SQL(codes.NumericValueOutOfRange, "%s out of range", to)
+	}
+	if v.IsNull() || (from.OID == row.BPChar) == (to.OID == row.BPChar) {
+		return v, nil
+	}
+	cast, err := expr.NewCast(from, to, expr.Assignment) // it adds or removes padding
+	if err != nil || cast == nil {
+		return v, err
+	}
+	return cast(&expr.Ctx{}, v)
 }
 
 // fits reports whether an integer column of one width holds a value from another's.
@@ -122,10 +136,10 @@ func (t *Table) follow(ctx context.Context, ref reference, key []byte, c txn.Cha
 		return err
 	}
 	was, _ := rows.Named(ref.parent, ref.fk, c.Old)
-	if is, ok := rows.Referred(ref.parent, ref.fk, r); !ok || string(is) != string(was) {
+	if is, ok := rows.Referred(ref.child, ref.parent, ref.fk, r); !ok || string(is) != string(was) {
 		return nil // changed while its lock was waited for
 	}
-	next, err := Consequence(t.Relation, ref.fk, r, c.New, t.value)
+	next, err := Consequence(t.Relation, ref.parent, ref.fk, r, c.New, t.value)
 	if err != nil {
 		return err
 	}

@@ -97,6 +97,9 @@ func (t *Transaction) End(ctx context.Context) error {
 	})
 }
 
+// Deferring reports whether a check of the transaction's changes to a table may be waiting for its end.
+func (t *Transaction) Deferring(table delta.RelationID) bool { return t.putOff && t.tx.Changed(table) }
+
 // due tells whether a constraint is to be judged now.
 type due func(deferrable, deferred bool, id delta.RelationID) bool
 

@@ -43,7 +43,7 @@ func (s *Statement) refers(ctx context.Context, rel *catalog.Relation, fk *catal
 	}
 	same := false
 	if old != nil {
-		before, ok := rows.Referred(to.Parent, fk, old)
+		before, ok := rows.Referred(rel, to.Parent, fk, old)
 		if same = ok && bytes.Equal(before, to.Key); same && (fk.OnDelete == catalog.NoAction || fk.OnDelete == catalog.Restrict) {
 			return nil
 		}
@@ -153,7 +153,7 @@ func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn f
 		return err
 	}
 	match := func(r row.Row) error {
-		if key, ok := rows.Referred(ref.parent, ref.fk, r); ok {
+		if key, ok := rows.Referred(ref.child, ref.parent, ref.fk, r); ok {
 			if c, ok := keys[string(key)]; ok {
 				return fn(rows.Key(nil, ref.child, r), c)
 			}

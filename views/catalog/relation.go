@@ -75,6 +75,8 @@ type Index struct {
 	// Columns are the places of its keys in the relation's rows; a negative one is an expression: see Relation.Exprs.
 	Columns []int `json:"columns"`
 	Unique  bool  `json:"unique,omitempty"`
+	// NullsEqual is NULLS NOT DISTINCT: a unique index treats NULL as one more value.
+	NullsEqual bool `json:"nulls_equal,omitempty"`
 	// Where is the expression (a negative place, too) that is true of the rows in the index; 0: all are.
 	Where int `json:"where,omitempty"`
 	// Include are columns that PostgreSQL keeps beside the keys. Here an index leads to the whole row: they stand in the definition only.

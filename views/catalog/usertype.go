@@ -119,6 +119,8 @@ type ColumnDomain struct {
 	Checks  []Check          `json:"checks,omitempty"`
 	// Default says that the column's default is the domain's.
 	Default bool `json:"default,omitempty"`
+	// NullDefault is set when the column says DEFAULT NULL, which overrides the domain's default.
+	NullDefault bool `json:"null_default,omitempty"`
 }
 
 // DomainID gives the OID of a new domain of 29 random bits.

@@ -54,7 +54,7 @@ func Refers(snap *catalog.Snapshot, rel *catalog.Relation, fk *catalog.ForeignKe
 			return Reference{}, true
 		}
 	}
-	key, ok := Referred(parent, fk, r)
+	key, ok := Referred(rel, parent, fk, r)
 	return Reference{parent, fk.Index, key}, ok
 }
 
@@ -69,13 +69,14 @@ func target(parent *catalog.Relation, fk *catalog.ForeignKey) []int {
 }
 
 // Referred gives the key in parent that fk names in a row of its table. ok is false when it has a NULL: it refers to nothing then.
-func Referred(parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
+// Each value is encoded by the type of its own column, as in the foreign key's index, so the padding of character(n) does not count.
+func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
 	for _, k := range target(parent, fk) {
-		v := r[fk.Columns[slices.Index(fk.Referred, k)]]
-		if v.IsNull() {
+		i := fk.Columns[slices.Index(fk.Referred, k)]
+		if r[i].IsNull() {
 			return nil, false
 		}
-		key = row.AppendKey(key, parent.Columns[k].Type, v, false)
+		key = row.AppendKey(key, child.Columns[i].Type, r[i], false)
 	}
 	return key, true
 }

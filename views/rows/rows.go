@@ -37,12 +37,12 @@ func Order(dst []byte, rel *catalog.Relation, columns []int, r row.Row) []byte {
 }
 
 // Entry gives what a row has in an index, without the primary key that a non-unique entry ends with. ok is false when a key is NULL, or
-// the row is not in the index (entry is nil then): such rows never conflict in a unique index.
+// the row is not in the index (entry is nil then): such rows never conflict in a unique index. With NULLS NOT DISTINCT a NULL is a key like any other.
 func Entry(rel *catalog.Relation, x *catalog.Index, r row.Row) (entry []byte, ok bool) {
 	if !rel.In(x, r) {
 		return nil, false
 	}
-	null := slices.ContainsFunc(x.Columns, func(i int) bool { return rel.Value(i, r).IsNull() })
+	null := !x.NullsEqual && slices.ContainsFunc(x.Columns, func(i int) bool { return rel.Value(i, r).IsNull() })
 	return Order(nil, rel, x.Columns, r), !null
 }
 

@@ -111,7 +111,7 @@ func (e *effects) spread(i int) (*obstacle, error) {
 		if !some {
 			continue
 		}
-		err = e.children(child, fk, key, func(at []byte, r row.Row) (*obstacle, error) { return e.follow(child, fk, at, r, f.now) })
+		err = e.children(child, fk, key, func(at []byte, r row.Row) (*obstacle, error) { return e.follow(child, f.Relation, fk, at, r, f.now) })
 		if o, ok := err.(stopped); ok {
 			return o.obstacle, nil
 		}
@@ -171,8 +171,8 @@ func (e *effects) children(child *catalog.Relation, fk *catalog.ForeignKey, key 
 }
 
 // follow changes the row at a key because the one that it refers to became now.
-func (e *effects) follow(child *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) (*obstacle, error) {
-	next, err := write.Consequence(child, fk, r, now, func(column int) (row.Value, error) {
+func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) (*obstacle, error) {
+	next, err := write.Consequence(child, parent, fk, r, now, func(column int) (row.Value, error) {
 		c := &child.Columns[column]
 		if c.Default != "" && c.Const == nil {
 			return row.Null, errs.New(errs.Invalid, "the default of column %q is no constant", c.Name)

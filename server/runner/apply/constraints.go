@@ -210,7 +210,7 @@ func (a *Applier) there(to rows.Reference) (found bool, err error) {
 func (a *Applier) others(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, c *ingest.RecordChange, old row.Row) (bool, error) {
 	n := a.referring[place(fk.ID, key)]
 	if child.ID == c.Relation.ID {
-		if to, ok := rows.Referred(child, fk, old); ok && string(to) == string(key) {
+		if to, ok := rows.Referred(child, child, fk, old); ok && string(to) == string(key) {
 			n--
 		}
 	}

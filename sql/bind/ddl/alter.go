@@ -16,8 +16,13 @@ import (
 // alterTable checks ALTER TABLE, and ALTER VIEW and MATERIALIZED VIEW in the grammar's same form.
 func (a *checker) alterTable(n *pg.AlterTableStmt) (plan.Statement, error) {
 	tag := "ALTER " + objectWord(n.Objtype)
-	if n.Objtype == pg.ObjectType_OBJECT_INDEX {
+	switch n.Objtype {
+	case pg.ObjectType_OBJECT_INDEX:
 		return a.alterIndex(n)
+	case pg.ObjectType_OBJECT_TYPE:
+		return nil, errs.SQL(codes.FeatureNotSupported, "composite types are not supported")
+	case pg.ObjectType_OBJECT_FOREIGN_TABLE:
+		tag = "ALTER FOREIGN TABLE"
 	}
 	r, err := a.altered(n.Relation, n.Objtype, n.MissingOk)
 	if r == nil || err != nil {
@@ -179,6 +184,10 @@ func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
 		return true, x.addConstraint(c.Def.GetConstraint())
 	case pg.AlterTableType_AT_DropConstraint:
 		return x.dropConstraint(c)
+	case pg.AlterTableType_AT_AlterConstraint:
+		return true, x.alterConstraint(c.Def.GetConstraint())
+	case pg.AlterTableType_AT_SetLogged, pg.AlterTableType_AT_SetUnLogged:
+		return x.setUnlogged(c.Subtype == pg.AlterTableType_AT_SetUnLogged)
 	case pg.AlterTableType_AT_DropExpression:
 		return x.dropExpression(c)
 	case pg.AlterTableType_AT_ValidateConstraint:
@@ -190,7 +199,7 @@ func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
 	case pg.AlterTableType_AT_AddIdentity, pg.AlterTableType_AT_SetIdentity, pg.AlterTableType_AT_DropIdentity:
 		return x.identityCommand(c)
 	case pg.AlterTableType_AT_SetStatistics, pg.AlterTableType_AT_SetStorage, pg.AlterTableType_AT_SetCompression,
-		pg.AlterTableType_AT_ClusterOn, pg.AlterTableType_AT_DropCluster, pg.AlterTableType_AT_SetLogged, pg.AlterTableType_AT_ReplicaIdentity:
+		pg.AlterTableType_AT_ClusterOn, pg.AlterTableType_AT_DropCluster, pg.AlterTableType_AT_ReplicaIdentity:
 		return false, nil // about PostgreSQL's storage; no answer depends on it
 	case pg.AlterTableType_AT_EnableTrigAll, pg.AlterTableType_AT_EnableTrigUser, pg.AlterTableType_AT_DisableTrigAll, pg.AlterTableType_AT_DisableTrigUser:
 		return false, nil // what dumps write around their data: foreign keys are kept all the same
@@ -257,11 +266,38 @@ func (x *alteration) columnDefault(c *pg.AlterTableCmd) error {
 		}
 		return e
 	}
-	if c.Def == nil {
-		col.Default, col.Const = "", nil
-		return nil
+	if col.Generated != "" {
+		return errs.SQL(codes.Syntax, "column %q of relation %q is a generated column", col.Name, x.rel.Name)
 	}
-	return parse.WithoutPosition(x.a.setDefault(col, c.Def))
+	if col.Default, col.Const = "", nil; c.Def != nil {
+		err = parse.WithoutPosition(x.a.setDefault(col, c.Def))
+	}
+	x.a.domainDefaultOf(col, c.Def != nil)
+	return err
+}
+
+// setUnlogged is SET UNLOGGED and SET LOGGED, which change only what the catalog reports.
+func (x *alteration) setUnlogged(unlogged bool) (changed bool, err error) {
+	if unlogged && x.rel.Temporary() {
+		return false, errs.SQL(codes.InvalidTableDefinition, "cannot change logged status of table %q because it is temporary", x.rel.Name)
+	}
+	changed, x.rel.Unlogged = x.rel.Unlogged != unlogged, unlogged
+	return changed, nil
+}
+
+// alterConstraint changes when a foreign key is checked.
+func (x *alteration) alterConstraint(c *pg.Constraint) error {
+	i := slices.IndexFunc(x.rel.ForeignKeys, func(k catalog.ForeignKey) bool { return k.Name == c.Conname })
+	switch {
+	case i < 0 && constraintOf(x.rel, c.Conname):
+		return errs.SQL(codes.WrongObjectType, "constraint %q of relation %q is not a foreign key constraint", c.Conname, x.rel.Name)
+	case i < 0:
+		return errs.SQL(codes.UndefinedObject, "constraint %q of relation %q does not exist", c.Conname, x.rel.Name)
+	}
+	k := &x.rel.ForeignKeys[i]
+	k.Deferrable, k.Deferred = c.Deferrable, c.Initdeferred
+	x.out.Retimed = append(x.out.Retimed, x.rel.ID, k.Table)
+	return nil
 }
 
 func (x *alteration) notNull(c *pg.AlterTableCmd) error {

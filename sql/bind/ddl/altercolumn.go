@@ -33,6 +33,9 @@ func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
 	i := len(x.rel.Columns) - 1
 	col := &x.rel.Columns[i]
 	col.Before = col.Const
+	if d := col.Domain; d != nil && (d.NotNull || len(d.Checks) > 0) {
+		x.out.CheckDomains = append(x.out.CheckDomains, i)
+	}
 	if col.Default != "" && col.Const == nil {
 		return true, x.computedDefault(i)
 	}
@@ -224,6 +227,9 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 		if err := indexable(t); err != nil {
 			return err
 		}
+	}
+	if err := x.retypeIdentity(i, t, def.TypeName); err != nil {
+		return err
 	}
 	alike := keepsValue(e, i, col.Type)
 	if col.Domain != nil && col.Domain.Default {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -77,6 +78,9 @@ func (d *definition) check(c *pg.Constraint) error {
 	if err != nil {
 		return d.placed(err)
 	}
+	if name := systemColumnIn(c.RawExpr); name != "" {
+		return errs.SQL(codes.InvalidColumnReference, "system column %q reference in check constraint is invalid", name)
+	}
 	if f := momentary(e); f != "" {
 		return errs.SQL(codes.FeatureNotSupported, "%s() in a CHECK constraint is not supported", f).At(a.pos(parse.Location(c.RawExpr))).
 			WithDetail("Rows are checked again when they are read from the log: the answer must depend on the row alone.")
@@ -93,6 +97,18 @@ func (d *definition) check(c *pg.Constraint) error {
 	text, err := a.storedText(c.RawExpr)
 	d.rel.Checks = append(d.rel.Checks, catalog.Check{Name: name, Expr: text})
 	return err
+}
+
+// systemColumnIn names a system column that an expression reads; "": none.
+func systemColumnIn(n *pg.Node) (name string) {
+	parse.Walk(n.ProtoReflect(), func(m protoreflect.Message) {
+		if c, ok := m.Interface().(*pg.ColumnRef); ok {
+			if last := c.Fields[len(c.Fields)-1].GetString_().GetSval(); slices.Contains(catalog.SystemColumnNames, last) {
+				name = last
+			}
+		}
+	})
+	return name
 }
 
 // momentary names a function in e whose answer depends on the moment, the session or chance; "": none.
@@ -136,7 +152,7 @@ func (d *definition) resolveKeys() error {
 			return err
 		}
 		// A UNIQUE that says what an earlier key says is the same index (transformIndexConstraints).
-		same := slices.IndexFunc(keys, func(o resolved) bool { return slices.Equal(o.at, at) && !k.plain && !o.plain })
+		same := slices.IndexFunc(keys, func(o resolved) bool { return slices.Equal(o.at, at) && k.sameKind(o.keyDefinition) })
 		if same < 0 {
 			keys = append(keys, resolved{k, at})
 		} else if keys[same].name == "" {
@@ -149,6 +165,13 @@ func (d *definition) resolveKeys() error {
 		}
 	}
 	return nil
+}
+
+// sameKind reports whether two keys are constraints with the same options.
+func (k keyDefinition) sameKind(o keyDefinition) bool {
+	a, b := k.source, o.source
+	return !k.plain && !o.plain && a.GetDeferrable() == b.GetDeferrable() && a.GetInitdeferred() == b.GetInitdeferred() &&
+		a.GetNullsNotDistinct() == b.GetNullsNotDistinct()
 }
 
 // addKey gives the table a key under its name.
@@ -178,7 +201,7 @@ func (d *definition) addKey(k keyDefinition, at []int) error {
 		return nil
 	}
 	d.rel.Indexes = append(d.rel.Indexes, catalog.Index{Name: name, Columns: at, Unique: !k.plain || k.unique, Constraint: !k.plain,
-		Deferrable: k.source.GetDeferrable(), Deferred: k.source.GetInitdeferred()})
+		Deferrable: k.source.GetDeferrable(), Deferred: k.source.GetInitdeferred(), NullsEqual: k.source.GetNullsNotDistinct()})
 	return nil
 }
 
@@ -241,6 +264,9 @@ func (d *definition) foreignKey(c *pg.Constraint) error {
 		}
 		fk.Columns = append(fk.Columns, i)
 	}
+	if err := d.writable(&fk); err != nil {
+		return err
+	}
 	if fk.Cleared, err = d.cleared(&fk, c); err != nil {
 		return err
 	}
@@ -271,6 +297,21 @@ func (d *definition) foreignKey(c *pg.Constraint) error {
 
 // actions are the letters of the parser, which are those of pg_constraint.
 var actions = map[string]catalog.Action{"r": catalog.Restrict, "c": catalog.Cascade, "n": catalog.SetNull, "d": catalog.SetDefault}
+
+// writable fails when an action of a foreign key would assign to a generated column.
+func (d *definition) writable(fk *catalog.ForeignKey) error {
+	if !slices.ContainsFunc(fk.Columns, d.isGenerated) {
+		return nil
+	}
+	const invalid = "invalid %s action for foreign key constraint containing generated column"
+	switch {
+	case fk.OnUpdate != catalog.NoAction && fk.OnUpdate != catalog.Restrict:
+		return errs.SQL(codes.Syntax, invalid, "ON UPDATE")
+	case fk.OnDelete == catalog.SetNull || fk.OnDelete == catalog.SetDefault:
+		return errs.SQL(codes.Syntax, invalid, "ON DELETE")
+	}
+	return nil
+}
 
 // cleared are the columns that ON DELETE SET NULL or SET DEFAULT names; nil: it names none.
 func (d *definition) cleared(fk *catalog.ForeignKey, c *pg.Constraint) ([]int, error) {
@@ -322,6 +363,10 @@ func (d *definition) referred(rv *pg.RangeVar) (*catalog.Relation, error) {
 	if parent.Kind != catalog.Table {
 		return nil, errs.SQL(codes.WrongObjectType, "referenced relation %q is not a table", parent.Name)
 	}
+	if parent.OnCommit == catalog.OnCommitDelete && d.rel.OnCommit == "" {
+		return nil, errs.SQL(codes.FeatureNotSupported, "unsupported ON COMMIT and foreign key combination").
+			WithDetail("Table %q would keep rows that refer to %q, which every commit empties.", d.rel.Name, parent.Name)
+	}
 	d.a.Require(parent, catalog.References)
 	return parent, nil
 }
@@ -364,7 +409,7 @@ func referredColumns(parent *catalog.Relation, c *pg.Constraint) ([]int, error) 
 // sameFamily fails when values of the two columns of a foreign key are not kept alike: the referring value is looked up
 // as it is.
 func (d *definition) sameFamily(fk *catalog.ForeignKey, child, parent catalog.Column) error {
-	if child.Type.OID == parent.Type.OID || family(child.Type) != 0 && family(child.Type) == family(parent.Type) {
+	if child.Type.OID == parent.Type.OID || keyFamily(child.Type) != 0 && keyFamily(child.Type) == keyFamily(parent.Type) {
 		return nil
 	}
 	if _, _, err := expr.Equality(child.Type, parent.Type); err != nil {
@@ -373,6 +418,14 @@ func (d *definition) sameFamily(fk *catalog.ForeignKey, child, parent catalog.Co
 	}
 	return errs.SQL(codes.FeatureNotSupported, "foreign key constraint %q is not supported between types %s and %s", fk.Name, expr.BaseName(child.Type), expr.BaseName(parent.Type)).
 		WithHint("Give column %q the type %s.", child.Name, expr.BaseName(parent.Type))
+}
+
+// keyFamily groups the types whose equal values have equal keys; 0: only with itself.
+func keyFamily(t row.Type) int {
+	if t.OID == row.BPChar { // its keys have no padding
+		return family(row.T(row.Text))
+	}
+	return family(t)
 }
 
 // family groups the types whose values are kept alike; 0: only with itself.

@@ -184,7 +184,7 @@ type keyDefinition struct {
 	name    string
 	columns []string
 	loc     int32
-	// source has what is said behind a column's constraint; nil for a copied index.
+	// source has the key's options: when it is checked, and whether NULLs are distinct.
 	source *pg.Constraint
 }
 
@@ -226,7 +226,8 @@ func (d *definition) column(n *pg.ColumnDef) error {
 		}
 	}
 	if u := d.a.DomainOf(n.TypeName); u != nil {
-		InDomain(&d.rel.Columns[at], u)
+		d.rel.Columns[at].Domain = &catalog.ColumnDomain{ID: u.ID}
+		d.a.domainDefaultOf(&d.rel.Columns[at], seen.hasDefault)
 	}
 	return nil
 }
@@ -257,7 +258,7 @@ func (d *definition) columnType(n *pg.ColumnDef) (row.Type, error) {
 	if pseudo(t) {
 		return t, errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", n.Colname, expr.BaseName(t))
 	}
-	return t, nil
+	return t, d.a.mayUseType(n.TypeName)
 }
 
 // pseudo reports whether no column may have the type.
@@ -439,8 +440,6 @@ func (d *definition) key(c *pg.Constraint, on []string) error {
 			WithDetail("The rows of an append-only relation have no identity.").WithHint("Leave out append_only.")
 	case len(c.Including) > 0:
 		return errs.SQL(codes.FeatureNotSupported, "INCLUDE is not supported").At(a.pos(c.Location))
-	case c.NullsNotDistinct:
-		return errs.SQL(codes.FeatureNotSupported, "NULLS NOT DISTINCT is not supported").At(a.pos(c.Location))
 	}
 	k := keyDefinition{primary: word == "PRIMARY KEY", name: c.Conname, columns: parse.Names(c.Keys), loc: c.Location, source: c}
 	if len(on) > 0 {

@@ -7,6 +7,7 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -25,6 +26,9 @@ func (a *checker) createDomain(n *pg.CreateDomainStmt) (plan.Statement, error) {
 	}
 	if pseudo(u.Domain.Base) {
 		return nil, errs.SQL(codes.DatatypeMismatch, "\"%s\" is not a valid base type for a domain", expr.BaseName(u.Domain.Base)).At(a.pos(n.TypeName.Location))
+	}
+	if err := a.mayUseType(n.TypeName); err != nil {
+		return nil, err
 	}
 	if under := a.DomainOf(n.TypeName); under != nil { // it has the rules of the domain that it is made of
 		*u.Domain = *under.Domain
@@ -143,8 +147,20 @@ func (a *checker) alterDomain(n *pg.AlterDomainStmt) (plan.Statement, error) {
 
 // InDomain gives a column the rules of its domain.
 func InDomain(c *catalog.Column, u *catalog.UserType) {
-	c.Domain = &catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}
-	if c.Default == "" && u.Domain.Default != "" {
+	null := c.Domain != nil && c.Domain.NullDefault
+	c.Domain = &catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks, NullDefault: null}
+	if c.Default == "" && !null && u.Domain.Default != "" {
 		c.Default, c.Const, c.Domain.Default = u.Domain.Default, u.Domain.Const, true
+	}
+}
+
+// domainDefaultOf follows a change of a column's own default, which given says that it has. Without one, its domain's applies.
+func (a *checker) domainDefaultOf(c *catalog.Column, given bool) {
+	if c.Domain == nil {
+		return
+	}
+	if u, ok := a.o.Catalog.TypeByID(row.OID(c.Domain.ID)); ok {
+		c.Domain = &catalog.ColumnDomain{NullDefault: given && c.Default == ""}
+		InDomain(c, u)
 	}
 }

@@ -36,7 +36,7 @@ func (a *checker) createIndex(n *pg.IndexStmt) (plan.Statement, error) {
 		return nil, errs.SQL(codes.TooManyColumns, "cannot use more than %d columns in an index", maxKeyColumns)
 	}
 	next := copyOf(r)
-	x := catalog.Index{Name: n.Idxname, Unique: n.Unique, Method: n.AccessMethod}
+	x := catalog.Index{Name: n.Idxname, Unique: n.Unique, NullsEqual: n.Unique && n.NullsNotDistinct, Method: n.AccessMethod}
 	if x.Method == "btree" {
 		x.Method = ""
 	}
@@ -111,9 +111,6 @@ func (a *checker) plainIndex(r *catalog.Relation, n *pg.IndexStmt) error {
 		}
 	default:
 		return errs.SQL(codes.UndefinedObject, "access method %q does not exist", n.AccessMethod)
-	}
-	if n.NullsNotDistinct {
-		return errs.SQL(codes.FeatureNotSupported, "NULLS NOT DISTINCT is not supported")
 	}
 	if err := knownIndexOptions(n.Options); err != nil {
 		return err
@@ -236,6 +233,9 @@ func (a *checker) place(r *catalog.Relation, n *pg.Node, kind bind.ExprKind) (in
 	e, err := a.Expression(n, r, kind)
 	if err != nil {
 		return 0, nil, err
+	}
+	if systemColumnIn(n) != "" {
+		return 0, nil, errs.SQL(codes.FeatureNotSupported, "index creation on system columns is not supported")
 	}
 	if at := plan.IndexExprPlace(r, e); at != 0 {
 		return at, e, nil

@@ -47,9 +47,10 @@ func (d *definition) like(n *pg.TableLikeClause) error {
 		}
 		shown[i] = base + len(shown)
 		identity, owns := c.Identity, c.Owns
-		c.Identity, c.Owns = "", nil
+		c.Identity, c.Owns, c.ACL, c.Before, c.Former = "", nil, nil, nil, nil
 		if n.Options&likeDefaults == 0 || identity != "" {
 			c.Default, c.Const = "", nil
+			d.a.domainDefaultOf(&c, false)
 		}
 		if n.Options&likeGenerated == 0 {
 			c.Generated = ""
@@ -116,7 +117,8 @@ func (d *definition) likeKeys(src *catalog.Relation, n *pg.TableLikeClause) erro
 			d.copied = append(d.copied, plan.IndexRef{Table: src, Index: x})
 			continue
 		}
-		d.keys = append(d.keys, keyDefinition{columns: columnsOf(x.Columns), loc: n.Relation.Location, plain: !x.Constraint, unique: x.Unique})
+		d.keys = append(d.keys, keyDefinition{columns: columnsOf(x.Columns), loc: n.Relation.Location, plain: !x.Constraint, unique: x.Unique,
+			source: &pg.Constraint{Deferrable: x.Deferrable, Initdeferred: x.Deferred, NullsNotDistinct: x.NullsEqual}})
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -67,4 +68,13 @@ func roleSpecs(list []*pg.Node) (out []plan.RoleName) {
 		out = append(out, roleSpec(n.GetRoleSpec()))
 	}
 	return out
+}
+
+// mayUseType fails when the role lacks USAGE on a type that a definition names.
+func (a *checker) mayUseType(name *pg.TypeName) error {
+	u := a.UserType(parse.Names(name.GetNames()))
+	if who := a.o.As; u != nil && who != nil && !who.May(&u.Access, catalog.ClassType, catalog.Usage) {
+		return errs.SQL(codes.InsufficientPrivilege, "permission denied for type %s", u.Name)
+	}
+	return nil
 }

@@ -46,7 +46,7 @@ func (a *checker) alterRole(n *pg.AlterRoleStmt) (plan.Statement, error) {
 	out.Options.Flags = map[string]bool{}
 	if n.Action < 0 || len(n.Options) == 1 && n.Options[0].GetDefElem().GetDefname() == "rolemembers" { // ALTER GROUP ... ADD|DROP USER
 		members := roleSpecs(n.Options[0].GetDefElem().GetArg().GetList().GetItems())
-		return &plan.GrantRole{Roles: []plan.RoleName{out.Role}, To: members, Revoke: n.Action < 0}, nil
+		return &plan.GrantRole{Roles: []plan.RoleName{out.Role}, To: members, Revoke: n.Action < 0, Group: true}, nil
 	}
 	return out, a.roleOptions(&out.Options, n.Options, false)
 }

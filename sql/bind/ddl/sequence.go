@@ -68,7 +68,6 @@ func (a *checker) sequenceOptions(r *catalog.Relation, list []*pg.Node, fresh bo
 	}
 	info := *r.Sequence
 	r.Sequence = &info
-	resetMax, resetMin := fresh, fresh
 	if e := given["as"]; e != nil {
 		t, err := a.TypeName(e.Arg.GetTypeName())
 		if err != nil {
@@ -78,8 +77,13 @@ func (a *checker) sequenceOptions(r *catalog.Relation, list []*pg.Node, fresh bo
 			return false, nil, errs.SQL(codes.InvalidParameterValue, "sequence type must be smallint, integer, or bigint")
 		}
 		least, most := row.IntegerRange(info.Type)
-		resetMax, resetMin = resetMax || info.Max == most, resetMin || info.Min == least
-		info.Type = t.OID
+		newLeast, newMost := row.IntegerRange(t.OID)
+		if info.Type = t.OID; info.Min == least { // a bound that is the old type's becomes the new type's
+			info.Min = newLeast
+		}
+		if info.Max == most {
+			info.Max = newMost
+		}
 	}
 	if info.Increment, err = optionValue(given["increment"], info.Increment); err != nil {
 		return false, nil, err
@@ -90,7 +94,7 @@ func (a *checker) sequenceOptions(r *catalog.Relation, list []*pg.Node, fresh bo
 	if e := given["cycle"]; e != nil {
 		info.Cycle = e.Arg.GetBoolean().GetBoolval()
 	}
-	if err := sequenceBounds(&info, given, resetMin, resetMax); err != nil {
+	if err := sequenceBounds(&info, given, fresh); err != nil {
 		return false, nil, err
 	}
 	if info.Cache, err = optionValue(given["cache"], info.Cache); err != nil {
@@ -115,7 +119,7 @@ func (a *checker) sequenceOptions(r *catalog.Relation, list []*pg.Node, fresh bo
 }
 
 // sequenceBounds sets MINVALUE, MAXVALUE and START.
-func sequenceBounds(info *catalog.SequenceInfo, given map[string]*pg.DefElem, resetMin, resetMax bool) (err error) {
+func sequenceBounds(info *catalog.SequenceInfo, given map[string]*pg.DefElem, fresh bool) (err error) {
 	least, most := row.IntegerRange(info.Type)
 	lowest, highest := int64(1), most
 	if info.Increment < 0 {
@@ -125,14 +129,14 @@ func sequenceBounds(info *catalog.SequenceInfo, given map[string]*pg.DefElem, re
 		if info.Max, err = optionValue(e, 0); err != nil {
 			return err
 		}
-	} else if e != nil || resetMax {
+	} else if e != nil || fresh {
 		info.Max = highest
 	}
 	if e := given["minvalue"]; e != nil && e.Arg != nil {
 		if info.Min, err = optionValue(e, 0); err != nil {
 			return err
 		}
-	} else if e != nil || resetMin {
+	} else if e != nil || fresh {
 		info.Min = lowest
 	}
 	invalid := func(format string, args ...any) error { return errs.SQL(codes.InvalidParameterValue, format, args...) }
@@ -254,11 +258,30 @@ func (d *definition) addSequence(i int, options []*pg.Node) error {
 // identity is GENERATED ... AS IDENTITY of the column at i.
 func (d *definition) identity(i int, c *pg.Constraint) error {
 	col := &d.rel.Columns[i]
-	if col.Type.OID != row.Int2 && col.Type.OID != row.Int4 && col.Type.OID != row.Int8 {
-		return errs.SQL(codes.InvalidParameterValue, "identity column type must be smallint, integer, or bigint")
+	if err := identityType(col.Type); err != nil {
+		return err
 	}
 	col.Identity = c.GeneratedWhen
 	return d.addSequence(i, c.Options)
+}
+
+func identityType(t row.Type) error {
+	if t.OID != row.Int2 && t.OID != row.Int4 && t.OID != row.Int8 {
+		return errs.SQL(codes.InvalidParameterValue, "identity column type must be smallint, integer, or bigint")
+	}
+	return nil
+}
+
+// retypeIdentity gives the sequence of an identity column the column's new type.
+func (x *alteration) retypeIdentity(i int, t row.Type, name *pg.TypeName) error {
+	if x.rel.Columns[i].Identity == "" {
+		return nil
+	}
+	if err := identityType(t); err != nil {
+		return err
+	}
+	as := &pg.DefElem{Defname: "as", Arg: &pg.Node{Node: &pg.Node_TypeName{TypeName: name}}}
+	return x.setIdentity(i, []*pg.Node{{Node: &pg.Node_DefElem{DefElem: as}}})
 }
 
 // identityCommand is ALTER TABLE ... ALTER COLUMN ... ADD GENERATED, SET GENERATED, DROP IDENTITY and the options of its sequence.
@@ -321,10 +344,14 @@ func (x *alteration) setIdentity(i int, list []*pg.Node) error {
 	if !ok {
 		return errs.New(errs.Corrupt, "identity column %q has no sequence", col.Name)
 	}
-	s := &plan.AlterSequence{Old: old, New: copyOf(old)}
-	var err error
-	s.Restart, _, err = x.a.sequenceOptions(s.New, options, false)
-	x.out.AlteredSequences = append(x.out.AlteredSequences, s)
+	n := slices.IndexFunc(x.out.AlteredSequences, func(s *plan.AlterSequence) bool { return s.Old == old })
+	if n < 0 {
+		n = len(x.out.AlteredSequences)
+		x.out.AlteredSequences = append(x.out.AlteredSequences, &plan.AlterSequence{Old: old, New: copyOf(old)})
+	}
+	s := x.out.AlteredSequences[n]
+	restart, _, err := x.a.sequenceOptions(s.New, options, false)
+	s.Restart = s.Restart || restart
 	return err
 }
 
