@@ -91,7 +91,7 @@ func (f *Func) NeedsSession() bool {
 	if f.Queries || featureFunctions[f.Name] == "zk" && f.Volat != Immutable {
 		return true
 	}
-	return f.Volat != Immutable && !slices.Contains(sessionless, f.Name) && (slices.Contains(sessionNames, f.Name) ||
+	return f.OID != 0 && f.Volat != Immutable && !slices.Contains(sessionless, f.Name) && (slices.Contains(sessionNames, f.Name) ||
 		slices.ContainsFunc(sessionPrefixes, func(p string) bool { return strings.HasPrefix(f.Name, p) }))
 }
 

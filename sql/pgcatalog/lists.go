@@ -19,7 +19,7 @@ func pgTables(c *scan) {
 func pgViews(c *scan) {
 	for _, r := range c.over {
 		if relkind(r) == 'v' {
-			c.add(fields{"schemaname": text(schemaOf(r)), "viewname": text(r.Name), "viewowner": c.ownerName(r.OwnerID()), "definition": text(definition(r))})
+			c.add(fields{"schemaname": text(schemaOf(r)), "viewname": text(r.Name), "viewowner": c.ownerName(r.OwnerID()), "definition": text(c.describer().definition(r))})
 		}
 	}
 }
@@ -28,7 +28,7 @@ func pgMatviews(c *scan) {
 	for _, r := range c.users() {
 		if relkind(r) == 'm' {
 			c.add(fields{"schemaname": text(schemaOf(r)), "matviewname": text(r.Name), "matviewowner": c.ownerName(r.OwnerID()),
-				"hasindexes": boolean(len(indexesOf(r)) > 0), "ispopulated": boolean(true), "definition": text(definition(r))})
+				"hasindexes": boolean(len(indexesOf(r)) > 0), "ispopulated": boolean(true), "definition": text(c.describer().definition(r))})
 		}
 	}
 }
@@ -37,7 +37,7 @@ func pgIndexes(c *scan) {
 	for _, r := range c.users() {
 		for _, x := range indexesOf(r) {
 			c.add(fields{"schemaname": text(schemaOf(r)), "tablename": text(r.Name), "indexname": text(x.name),
-				"indexdef": text(c.describer().readable(x.definition(quote(r.Schema)+"."+quote(r.Name), false)))})
+				"indexdef": text(c.describer().indexStatement(x, quote(r.Schema)+"."+quote(r.Name), false))})
 		}
 	}
 }
@@ -187,13 +187,6 @@ func (c *scan) foreign() []*catalog.Relation {
 		}
 	}
 	return out
-}
-
-// pgExtension has the one that the log's foreign server belongs to: pg_dump leaves out what an extension brings, and the
-// built-in extensions themselves.
-func pgExtension(c *scan) {
-	c.add(fields{"oid": num(extensionOID), "extname": text("miracledb"), "extowner": num(ownerOID), "extnamespace": num(catalogOID),
-		"extrelocatable": boolean(false), "extversion": text("1")})
 }
 
 func pgForeignDataWrapper(c *scan) {

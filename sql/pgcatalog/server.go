@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"cmp"
 	"net"
 	"slices"
 	"strconv"
@@ -71,7 +72,7 @@ func pgDatabase(c *scan) {
 	for _, d := range c.snapshot.Databases() {
 		c.add(fields{"oid": num(d.ID), "datname": text(d.Name), "datdba": num(d.OwnerID()), "datacl": aclText(c.roles(), d.ACL), "encoding": num(6),
 			"datlocprovider": char('c'), "datallowconn": boolean(true), "datconnlimit": num(-1), "dattablespace": num(tablespaceOID),
-			"datcollate": text(c.session.Settings().Value("lc_collate")), "datctype": text(c.session.Settings().Value("lc_ctype"))})
+			"datcollate": text(c.session.Settings().Value("lc_collate")), "datctype": text(cmp.Or(d.Ctype, settings.Lookup("lc_ctype").Default))})
 	}
 }
 

@@ -80,6 +80,7 @@ type Dependent struct {
 	// Relation is the view, or the table whose constraint Constraint is; nil of a default, which goes with its sequence.
 	Relation   *catalog.Relation
 	Constraint string
+	Policy     string // likewise
 	On         string // what it depends on: "table t"
 }
 
@@ -115,9 +116,8 @@ type Alter struct {
 	Sequences        []NewSequence
 	AlteredSequences []*AlterSequence
 	Unowned          []delta.RelationID
-	// Along is what CASCADE drops; Readers are the views that name what was renamed, as they are to be.
+	// Along is what CASCADE drops.
 	Along   []Dependent
-	Readers []*catalog.Relation
 	Notices []string
 }
 
@@ -233,7 +233,18 @@ type Database struct {
 	Template         string
 	Owner            string
 	MissingOK, Force bool
+	// Ctype is that of catalog.Database. Unsorted is a locale whose order of texts was asked for, and is not used.
+	Ctype, Unsorted string
 }
+
+// Extensions is CREATE or DROP EXTENSION. Names are the database's extensions afterwards.
+type Extensions struct {
+	definition
+	Names []string
+	Word  string
+}
+
+func (s *Extensions) Tag() string { return s.Word }
 
 // DatabaseAction is the statement's tag.
 type DatabaseAction string

@@ -47,12 +47,13 @@ func (d *definer) alterDomain(ctx context.Context, u *catalog.UserType, check bo
 // checkDomain looks whether a column's values keep the rules of its domain.
 func (s *Changer) checkDomain(ctx context.Context, rel *catalog.Relation, i int) error {
 	c := &rel.Columns[i]
-	holds, err := bind.DomainCheck(c.Domain, c.Type, s.snapshot().Enums())
+	holds, _, err := bind.DomainCheck(c.Domain, c.Type, s.snapshot().Enums())
 	if err != nil {
 		return err
 	}
+	ectx := s.session.Expression()
 	return s.eachRow(ctx, rel, func(r row.Row) error {
-		err := holds(r[i])
+		err := holds(ectx, r[i])
 		if e, ok := err.(*errs.Error); ok && e.State == codes.NotNullViolation {
 			return errs.SQL(codes.NotNullViolation, "column %q of table %q contains null values", c.Name, rel.Name)
 		} else if ok && e.State == codes.CheckViolation {

@@ -303,7 +303,10 @@ func (s *frame) current(ctx context.Context, name string, rel *catalog.Relation)
 	if err != nil {
 		return nil, err
 	}
-	reads := func(l *plan.Leaf) bool { return l.Relation != nil && l.Relation.ID == rel.ID }
+	locks := slices.ContainsFunc(c.st.Leaves, func(l *plan.Leaf) bool { return l.Lock != 0 })
+	reads := func(l *plan.Leaf) bool {
+		return l.Relation != nil && l.Relation.ID == rel.ID && (l.Lock != 0 || !locks)
+	}
 	i := slices.IndexFunc(c.st.Leaves, reads)
 	switch {
 	case i < 0 || slices.ContainsFunc(c.st.Leaves[i+1:], reads):

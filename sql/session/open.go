@@ -89,6 +89,9 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 	for name, value := range d.o.Settings {
 		s.settings.Fix(name, value)
 	}
+	if own, ok := d.o.Catalog.Current().DatabaseByID(database); ok && own.Ctype != "" {
+		s.settings.Fix("lc_ctype", own.Ctype)
+	}
 	for _, defaults := range []map[string]string{role.Settings, role.DatabaseSettings[uint32(database)]} {
 		for name, value := range defaults {
 			if err := s.startSetting(name, value); err != nil {

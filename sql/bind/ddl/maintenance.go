@@ -29,11 +29,7 @@ func (a *checker) utility(n *pg.Node) (plan.Statement, error) {
 	case *pg.Node_ConstraintsSetStmt:
 		return a.setConstraints(t.ConstraintsSetStmt)
 	case *pg.Node_CreateExtensionStmt:
-		if name := t.CreateExtensionStmt.Extname; !expr.IsExtension(name) {
-			return nil, errs.SQL(codes.FeatureNotSupported, "extension %q is not available", name).
-				WithHint("plpgsql, uuid-ossp, pgcrypto and unaccent are built in; others there are not.")
-		}
-		return &plan.Utility{Word: "CREATE EXTENSION"}, nil
+		return a.createExtension(t.CreateExtensionStmt.Extname)
 	}
 	return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", a.st.FirstWords())
 }
