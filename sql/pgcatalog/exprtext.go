@@ -42,10 +42,16 @@ const domainRow = "pg_domain"
 
 // printedKey is what the printed forms of a text depend on. Definitions are immutable.
 type printedKey struct {
-	sql  string
-	over *catalog.Relation
-	into row.Type
-	zone string
+	sql       string
+	over      *catalog.Relation
+	into      row.Type
+	zone      string
+	intervals row.IntervalStyle
+}
+
+func (d *describer) printedKey(sql string, over *catalog.Relation, into row.Type) printedKey {
+	_, style := d.session.Settings().Style()
+	return printedKey{sql, over, into.WithoutMod(), d.session.Settings().Value("timezone"), style.Interval}
 }
 
 // printedTexts saves binding the expressions of all tables for each scan of a catalog.
@@ -58,7 +64,7 @@ const maxPrintedTexts = 1 << 14
 
 // expression prints a stored expression over a relation. into is the type of the column that takes its value, or zero.
 func (d *describer) expression(sql string, over *catalog.Relation, into row.Type) printed {
-	key := printedKey{sql, over, into.WithoutMod(), d.session.Settings().Value("timezone")}
+	key := d.printedKey(sql, over, into)
 	printedTexts.Lock()
 	p, ok := printedTexts.byKey[key]
 	printedTexts.Unlock()
@@ -77,7 +83,7 @@ func (d *describer) expression(sql string, over *catalog.Relation, into row.Type
 // domainExpression is expression for the default or a check of a domain.
 func (d *describer) domainExpression(sql string, u *catalog.UserType, into row.Type) printed {
 	over := bind.DomainRelation(domainRow, u.Domain.Base, d.snapshot.Enums())
-	p := printedKey{sql, over, into.WithoutMod(), d.session.Settings().Value("timezone")}.print(d.snapshot)
+	p := d.printedKey(sql, over, into).print(d.snapshot)
 	return printed{d.readable(p.plain), d.readable(p.pretty)}
 }
 
@@ -103,7 +109,7 @@ func (k printedKey) print(in *catalog.Snapshot) printed {
 		out.plain = k.sql
 	}
 	for _, pretty := range []bool{false, true} {
-		p := &exprPrinter{source: []rune(source), format: row.Format{Location: zone}, pretty: pretty}
+		p := &exprPrinter{source: []rune(source), format: row.Format{Location: zone, Style: row.Style{Interval: k.intervals}}, pretty: pretty}
 		sql := p.print(e)
 		if p.failed {
 			break

@@ -72,15 +72,15 @@ func (s *Changer) checkRetimed(st *plan.Alter) error {
 }
 
 // checkReferring checks the foreign keys of other tables that refer to a rewritten table, unless its keys are all still there.
-func (d *definer) checkReferring(ctx context.Context, st *plan.Alter, next *catalog.Relation) error {
-	w := d.s.session.Writes()
+// deferring says that the transaction may have removed one, with the check deferred.
+func (d *definer) checkReferring(ctx context.Context, st *plan.Alter, next *catalog.Relation, deferring bool) error {
 	for child, fk := range rows.Referring(d.s.snapshot(), next) {
 		changed := slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool { return slices.Contains(fk.Referred, c.Column) && !keepsInteger(c) })
-		if child.ID == next.ID || fk.NotValid || !changed && !w.Deferring(st.Old.ID) {
+		if child.ID == next.ID || fk.NotValid || !changed && !deferring {
 			continue
 		}
 		d.s.session.Tx().Checks(child.ID, d.seen)
-		if err := w.CheckReferences(ctx, child, fk); err != nil {
+		if err := d.s.session.Writes().CheckReferences(ctx, child, fk); err != nil {
 			return err
 		}
 	}

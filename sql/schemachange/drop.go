@@ -44,6 +44,14 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 		if !ok || name == catalog.TemporarySchema {
 			return errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", name)
 		}
+		for _, defaults := range s.snapshot().DefaultACLs() {
+			if defaults.Schema != ns.ID {
+				continue
+			}
+			if err := d.add(&catalog.Record{ID: defaults.ID, Defaults: defaults, Dropped: true}); err != nil {
+				return err
+			}
+		}
 		if err := d.add(&catalog.Record{ID: ns.ID, Namespace: ns, Dropped: true}); err != nil {
 			return err
 		}

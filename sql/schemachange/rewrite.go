@@ -143,6 +143,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 		return err
 	}
 	s.session.Tx().Checks(old.ID, d.seen)
+	deferring := s.session.Writes().Deferring(old.ID) // the changes to old do not outlast the rewrite
 	compute, err := s.computed(st, old, next)
 	if err != nil {
 		return err
@@ -183,7 +184,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if err := s.checkAltered(ctx, &all, next); err != nil {
 		return err
 	}
-	return d.checkReferring(ctx, st, next)
+	return d.checkReferring(ctx, st, next, deferring)
 }
 
 // renumber gives the successor of a relation, and its indexes and foreign keys, ids of their own.

@@ -86,6 +86,7 @@ type Database struct {
 	stores      *route.Stores
 	definitions *schemachange.Database
 	nextPID     atomic.Int32
+	lastTxID    atomic.Int64 // see transactionID
 	everybody   everybody
 	started     time.Time
 	exchange    exchange

@@ -233,6 +233,7 @@ func (s *Session) Sync(ctx context.Context) error {
 	case s.block:
 		return nil
 	case s.tx == nil:
+		s.txID = 0
 		s.advisoryTx.release()
 		return nil
 	}

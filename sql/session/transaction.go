@@ -29,6 +29,7 @@ type transaction struct {
 	level      string // the isolation level, as SHOW returns it
 	queried    bool   // a statement has taken a snapshot, so the modes are fixed
 	txStart    time.Time
+	txID       int64 // see transactionID; 0: none yet
 	// refreshed is bind.Options.Refreshed. toldOfOldViews is set after the notice of noteOldViews.
 	refreshed      []delta.RelationID
 	toldOfOldViews bool
@@ -50,6 +51,17 @@ func (s *Session) begin() *txn.Tx {
 		s.settings.Begin()
 	}
 	return s.tx
+}
+
+// transactionID is txid_current(). It is the time in microseconds at which it was first asked for, made unique, so it rises across restarts.
+func (s *Session) transactionID() int64 {
+	for s.txID == 0 {
+		last := s.db.lastTxID.Load()
+		if next := max(last+1, s.db.o.Clock.Now().UnixMicro()); s.db.lastTxID.CompareAndSwap(last, next) {
+			s.txID = next
+		}
+	}
+	return s.txID
 }
 
 // startStatement opens the transaction that a statement shares with others, and notes when its modes stand.

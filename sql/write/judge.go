@@ -92,9 +92,8 @@ func (t *Transaction) End(ctx context.Context) error {
 	if !t.putOff {
 		return nil
 	}
-	return t.StatementSince(0).judge(ctx, func(deferrable, deferred bool, id delta.RelationID) bool {
-		return deferrable && t.defers(id, deferred)
-	})
+	// Also those that are immediate by now: a rollback to a savepoint may have restored rows from when they were deferred.
+	return t.StatementSince(0).judge(ctx, func(deferrable, _ bool, _ delta.RelationID) bool { return deferrable })
 }
 
 // Deferring reports whether a check of the transaction's changes to a table may be waiting for its end.

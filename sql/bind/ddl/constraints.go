@@ -324,7 +324,9 @@ func (d *definition) cleared(fk *catalog.ForeignKey, c *pg.Constraint) ([]int, e
 		if !slices.Contains(fk.Columns, i) {
 			return nil, errs.SQL(codes.InvalidColumnReference, "column %q referenced in ON DELETE SET action must be part of foreign key", name)
 		}
-		at = append(at, i)
+		if !slices.Contains(at, i) {
+			at = append(at, i)
+		}
 	}
 	return at, nil
 }
