@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"cmp"
 	"net"
 	"slices"
 	"strconv"
@@ -77,7 +78,7 @@ func pgDatabase(c *scan) {
 	for _, d := range c.snapshot.Databases() {
 		c.add(fields{"oid": num(d.ID), "datname": text(d.Name), "datdba": num(d.OwnerID()), "datacl": aclText(c.roles(), d.ACL), "encoding": num(6),
 			"datlocprovider": char('c'), "datallowconn": boolean(true), "datconnlimit": num(-1), "dattablespace": num(tablespaceOID),
-			"datcollate": text(c.session.Settings().Value("lc_collate")), "datctype": text(c.session.Settings().Value("lc_ctype"))})
+			"datcollate": text(c.session.Settings().Value("lc_collate")), "datctype": text(cmp.Or(d.Ctype, settings.Lookup("lc_ctype").Default))})
 	}
 }
 
@@ -159,5 +160,24 @@ func pgStatDatabase(c *scan) {
 		}
 		f["checksum_failures"] = row.Null
 		c.add(f)
+	}
+}
+
+// pgPreparedStatements counts no plans: a statement has one plan for all values of its parameters.
+func pgPreparedStatements(c *scan) {
+	for _, s := range c.session.Statements() {
+		types := make([]row.OID, len(s.Params))
+		for i, t := range s.Params {
+			types[i] = t.OID
+		}
+		c.add(fields{"name": text(s.Name), "statement": text(s.Text), "prepare_time": instant(s.Created), "parameter_types": numbers(types),
+			"from_sql": boolean(s.FromSQL), "generic_plans": num(0), "custom_plans": num(0)})
+	}
+}
+
+func pgCursors(c *scan) {
+	for _, x := range c.session.Cursors() {
+		c.add(fields{"name": text(x.Name), "statement": text(x.Text), "is_holdable": boolean(x.Hold), "is_binary": boolean(false),
+			"is_scrollable": boolean(x.Scroll), "creation_time": instant(x.Created)})
 	}
 }

@@ -108,6 +108,10 @@ type Alter struct {
 	// CheckUnique lists the indexes, CheckRows the checks and CheckReferences the foreign keys of New that the rows which
 	// are there must be checked for.
 	CheckUnique, CheckRows, CheckReferences []int
+	// CheckDomains lists new columns whose values must satisfy their domains.
+	CheckDomains []int
+	// Retimed lists the tables at both ends of the foreign keys that ALTER CONSTRAINT changes.
+	Retimed []delta.RelationID
 	// Sequences are made for new identity columns, AlteredSequences changed, and those of Unowned dropped.
 	Sequences        []NewSequence
 	AlteredSequences []*AlterSequence
@@ -229,7 +233,18 @@ type Database struct {
 	Template         string
 	Owner            string
 	MissingOK, Force bool
+	// Ctype is that of catalog.Database. Unsorted is a locale whose order of texts was asked for, and is not used.
+	Ctype, Unsorted string
 }
+
+// Extensions is CREATE or DROP EXTENSION. Names are the database's extensions afterwards.
+type Extensions struct {
+	definition
+	Names []string
+	Word  string
+}
+
+func (s *Extensions) Tag() string { return s.Word }
 
 // DatabaseAction is the statement's tag.
 type DatabaseAction string

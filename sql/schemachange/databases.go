@@ -33,7 +33,10 @@ func (s *Changer) databases(ctx context.Context, st *plan.Database) error {
 			}
 		}
 		id := d.id()
-		next := &catalog.Database{ID: id, Name: st.Name}
+		next := &catalog.Database{ID: id, Name: st.Name, Ctype: st.Ctype}
+		if st.Unsorted != "" {
+			s.notice(codes.SuccessfulCompletion, "texts are ordered by their bytes, not by the locale %q, unless a column or expression has a COLLATE", st.Unsorted)
+		}
 		if st.Owner != "" {
 			to, err := s.roleNamed(s.roles(), plan.RoleName{Name: st.Owner})
 			if err != nil {
@@ -73,6 +76,16 @@ func (s *Changer) databases(ctx context.Context, st *plan.Database) error {
 		next.Name = st.NewName
 	}
 	return d.add(&catalog.Record{ID: named.ID, Database: &next})
+}
+
+func (s *Changer) extensions(ctx context.Context, st *plan.Extensions) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	next := *s.snapshot().OwnDatabase()
+	next.Extensions = st.Names
+	return d.add(&catalog.Record{ID: next.ID, Database: &next})
 }
 
 // templated refuses a template with something in it: a database begins empty.
