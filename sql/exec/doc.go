@@ -6,7 +6,7 @@
 //
 // File map: source.go is what the package needs from below; prepare.go compiles, run.go runs; access.go chooses bounds;
 // scan.go, simple.go, join.go, aggregate.go, window.go, sort.go, sets.go and with.go are the operators; hash.go holds the
-// hash tables over rows. For time series, gapfill.go and fill.go fill gaps, seek.go and skipscan.go find the nearest and the
+// hash tables over rows. For time series, gapfill.go and fill.go fill gaps, seek.go, presorted.go and skipscan.go find the nearest and the
 // latest rows, and sliding.go keeps moving aggregates.
 //
 // Rows are never changed once made, so operators pass them on and keep them. A batch (the slice of rows) belongs to the

@@ -38,8 +38,15 @@ type seekIndex struct {
 // seeking compiles the sort below a limit.
 func (c *compiler) seeking(sorted *plan.Sort, l *plan.Limit) (operator, error) {
 	before := len(c.reads)
-	written, err := c.top(sorted, l)
 	s := optimize.SeekOf(sorted)
+	var written operator
+	var err error
+	if s != nil && len(s.From) > 0 { // an index on the time serves, although further keys break its ties
+		written, err = c.presorted(sorted)
+	}
+	if written == nil && err == nil {
+		written, err = c.top(sorted, l)
+	}
 	if err != nil || s == nil || recursing(sorted) {
 		return written, err
 	}
@@ -76,6 +83,9 @@ func (c *compiler) seeking(sorted *plan.Sort, l *plan.Limit) (operator, error) {
 
 // orderedScanOf is the scan of an operator that reads in the order of an index, else nil.
 func orderedScanOf(op operator) *scanOp {
+	if p, ok := op.(*presortedOp); ok {
+		op = p.input
+	}
 	if p, ok := op.(*projectOp); ok {
 		op = p.input
 	}

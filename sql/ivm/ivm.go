@@ -97,6 +97,7 @@ func unsupported(format string, args ...any) error {
 // Compile makes the Program of a plan. Errors are of plans with parameters, of columns that circuits cannot hold, the cause of ctx, and, when
 // Options have no Recompute, of what needs it.
 func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
+	node = optimize.BreakTies(node)
 	p, err := compileIncremental(ctx, node, o)
 	var no *notIncremental
 	switch {
@@ -121,7 +122,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
 	}
-	node = plan.Rewrite(optimize.Decorrelate(node), withClock)
+	node = plan.Rewrite(optimize.Decorrelate(optimize.ExplicitOrder(node)), withClock)
 	if err := checkFunctions(node); err != nil {
 		return nil, err
 	}

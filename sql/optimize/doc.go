@@ -2,7 +2,8 @@
 //
 // Optimize runs for every query: it inlines WITH queries, pushes conditions down, finds join keys and orders joins. Each
 // executor then asks for the shapes that it needs: Decorrelate, Unnest and ReplaceIndependent for live views, JoinSeeks and
-// SeekOf for as-of joins. InStages splits aggregates into partial states, for time windows and tiers; the binder calls it,
+// SeekOf for as-of joins. BreakTies and ExplicitOrder write out the orders that SQL leaves implicit, so that all executors pick
+// the same rows. InStages splits aggregates into partial states, for time windows and tiers; the binder calls it,
 // because those states become hidden columns of a materialized view.
 //
 // The checkpoint of a live view is tied to the shape of its plan, so a change of a rewrite can invalidate checkpoints.

@@ -24,6 +24,14 @@ type Seek struct {
 
 // SeekOf takes the Sort below a Limit apart; nil when neither keys nor bounds narrow its search.
 func SeekOf(sort *plan.Sort) *Seek {
+	if s := correlatedSort(sort); s != nil && len(s.Keys)+len(s.From)+len(s.Until) > 0 {
+		return s
+	}
+	return nil
+}
+
+// correlatedSort takes a Sort apart whose rows depend on the surrounding row only by conditions; nil for any other.
+func correlatedSort(sort *plan.Sort) *Seek {
 	s := &Seek{Outputs: plan.Identity(sort), Order: slices.Clone(sort.Keys)}
 	in := sort.Input
 	if p, ok := in.(*plan.Project); ok {
@@ -41,7 +49,7 @@ func SeekOf(sort *plan.Sort) *Seek {
 			s.Rest = append(s.Rest, c)
 		}
 	}
-	if len(s.Rest) == len(conds) || slices.ContainsFunc(plan.SortExprs(s.Order), readsOutside) {
+	if slices.ContainsFunc(plan.SortExprs(s.Order), readsOutside) {
 		return nil
 	}
 	if len(s.From)+len(s.Until) > 0 {

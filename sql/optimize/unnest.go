@@ -2,7 +2,6 @@ package optimize
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -39,7 +38,7 @@ func Unnest(n plan.Node) plan.Node {
 	return n
 }
 
-// withInputOrder writes out the order that array_agg and its kin get from a sorted subquery.
+// withInputOrder writes out the order that array_agg and its kin get from a sorted subquery, in a released plan without ExplicitOrder.
 func withInputOrder(a *plan.Aggregate) *plan.Aggregate {
 	in := a.Input
 	if l, ok := in.(*plan.Limit); ok {
@@ -50,7 +49,7 @@ func withInputOrder(a *plan.Aggregate) *plan.Aggregate {
 		return a
 	}
 	for i, c := range a.Calls {
-		if strings.HasSuffix(c.Func.Name, "_agg") && len(c.OrderBy) == 0 && !c.Distinct {
+		if collects(c.Func) && len(c.OrderBy) == 0 && !c.Distinct {
 			ordered := *a
 			ordered.Calls = slices.Clone(a.Calls)
 			ordered.Calls[i].OrderBy, a = sorted.Keys, &ordered

@@ -40,7 +40,11 @@ type Route struct {
 // Prepare optimizes a query and compiles it for the row executor. The Route may be shared by sessions.
 func Prepare(n plan.Node) (*Route, error) {
 	r := &Route{node: n, point: true, pinned: plan.Modifies(n), lock: txn.AccessShare}
-	r.optimized, r.correlated = optimize.OptimizeBoth(n)
+	optimized, correlated := optimize.OptimizeBoth(n)
+	r.optimized = optimize.BreakTies(optimized)
+	if r.correlated = r.optimized; correlated != optimized {
+		r.correlated = optimize.BreakTies(correlated)
+	}
 	r.secured = plan.HasSecured(n)
 	if plan.LockOf(n) != plan.NoLock {
 		r.lock = txn.RowShare

@@ -1,0 +1,105 @@
+package exec
+
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// presortedOp sorts an input that is in the order of the first keys already. It reads one run of equal first keys at a time.
+type presortedOp struct {
+	input       operator
+	first, keys *sortKeys
+}
+
+// presorted compiles a sort whose first keys an index provides; nil when none does.
+func (c *compiler) presorted(n *plan.Sort) (operator, error) {
+	for length := len(n.Keys); length > 0; length-- {
+		input, err := c.orderedScan(n.Input, n.Keys[:length], true)
+		if err != nil || input != nil && length == len(n.Keys) {
+			return input, err
+		}
+		if input != nil {
+			op := &presortedOp{input: input}
+			if op.first, err = c.sortKeys(n.Keys[:length]); err == nil {
+				op.keys, err = c.sortKeys(n.Keys)
+			}
+			return op, err
+		}
+	}
+	return nil, nil
+}
+
+func (op *presortedOp) open(x *execution) (cursor, error) {
+	in, err := op.input.open(x)
+	if err != nil {
+		return nil, err
+	}
+	return &presortedCursor{op: op, runs: runCursor{x: x, keys: op.first, in: in}}, nil
+}
+
+type presortedCursor struct {
+	op     *presortedOp
+	runs   runCursor
+	sorted cursor // the current run; nil: none
+}
+
+func (c *presortedCursor) next() (rows []row.Row, err error) {
+	for {
+		if c.sorted != nil {
+			if rows, err = c.sorted.next(); err != nil || len(rows) > 0 {
+				return rows, err
+			}
+			c.sorted.close()
+		}
+		c.sorted, c.runs.key = nil, nil
+		if rows, err = c.runs.next(); err != nil || len(rows) == 0 || len(rows) == 1 && len(c.runs.rest) > 0 {
+			return rows, err // a run of one row needs no sort
+		}
+		if c.sorted, err = (&sortOp{opened{&prefixed{rows: rows, cursor: &c.runs}}, c.op.keys}).open(c.runs.x); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (c *presortedCursor) close() {
+	if c.sorted != nil {
+		c.sorted.close()
+	}
+	c.runs.in.close()
+}
+
+// runCursor ends at the first row whose keys differ from key. A nil key begins the next run.
+type runCursor struct {
+	x     *execution
+	keys  *sortKeys
+	in    cursor
+	rest  []row.Row
+	ended bool
+	key   row.Row
+}
+
+func (c *runCursor) next() (rows []row.Row, err error) {
+	if len(c.rest) == 0 && !c.ended {
+		if c.rest, err = c.in.next(); err != nil {
+			return nil, err
+		}
+		c.ended = len(c.rest) == 0
+	}
+	n := 0
+	for ; n < len(c.rest); n++ {
+		key, err := evalRow(c.x.ectx, c.keys.exprs, c.rest[n])
+		if err != nil {
+			return nil, err
+		}
+		if c.key == nil {
+			c.key = key
+		} else if c.keys.compare(c.key, key) != 0 {
+			break
+		}
+	}
+	rows, c.rest = c.rest[:n:n], c.rest[n:]
+	return rows, nil
+}
+
+// close leaves the input open for the next run.
+func (c *runCursor) close() {}

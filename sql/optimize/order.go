@@ -1,0 +1,203 @@
+package optimize
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// ExplicitOrder writes out the order that operators inherit from a sorted subquery: for LIMIT, DISTINCT ON, the ties of a sort,
+// window functions, and aggregates such as array_agg. The row executor passes rows on in their order; circuits and DuckDB do not.
+func ExplicitOrder(n plan.Node) plan.Node { return plan.Rewrite(n, withExplicitOrder) }
+
+// Resorted ends a plan of ExplicitOrder with a sort by the order that its rows inherit, if there is one.
+func Resorted(n plan.Node) plan.Node {
+	rows, keys := inheritedOrder(n)
+	if keys == nil {
+		return n
+	}
+	return narrowed(&plan.Sort{Input: rows, Keys: keys}, n)
+}
+
+func withExplicitOrder(n plan.Node) plan.Node {
+	switch n := n.(type) {
+	case *plan.Sort:
+		rows, inherited := inheritedOrder(n.Input)
+		if keys := thenBy(n.Keys, inherited); len(keys) > len(n.Keys) {
+			return narrowed(&plan.Sort{Input: rows, Keys: keys}, n)
+		}
+	case *plan.Limit:
+		return limitInOrder(n)
+	case *plan.Distinct:
+		if _, sorted := n.Input.(*plan.Sort); !sorted {
+			if rows, keys := inheritedOrder(n); keys != nil {
+				return narrowed(rows, n)
+			}
+		}
+	case *plan.Aggregate:
+		return aggregateInOrder(n)
+	case *plan.Window:
+		return windowInOrder(n)
+	}
+	return n
+}
+
+// inheritedOrder separates a plan into its rows and their order, which is nil if they have none. The rows have the plan's columns,
+// and then those that only the order needs.
+func inheritedOrder(n plan.Node) (rows plan.Node, keys []plan.SortKey) {
+	switch n := n.(type) {
+	case *plan.Sort:
+		return n.Input, n.Keys
+	case *plan.Filter, *plan.With:
+		rows, keys = inheritedOrder(n.Inputs()[0])
+		return n.WithInputs([]plan.Node{rows}), keys
+	case *plan.Project:
+		return projectedOrder(n)
+	case *plan.Limit:
+		if rows, keys = inheritedOrder(n.Input); n.WithTies && keys != nil {
+			keys = n.Keys // a circuit finds the ties by the keys of the sort
+		}
+		return n.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), keys
+	case *plan.Distinct:
+		if rows, keys = inheritedOrder(n.Input); n.On != nil {
+			return n.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), keys
+		}
+	case *plan.Join:
+		if n.Kind == plan.Semi || n.Kind == plan.Anti {
+			return existenceOrder(n)
+		}
+	case *plan.CTEScan:
+		if b := n.Binding; b.Query != nil && b.Recursive == nil && !plan.Outer(b.Query) && !volatilePlan(b.Query) {
+			if rows, keys = inheritedOrder(b.Query); len(rows.Columns()) == len(n.Cols) {
+				rows = n
+			}
+			return rows, keys
+		}
+	}
+	return n, nil
+}
+
+func projectedOrder(n *plan.Project) (plan.Node, []plan.SortKey) {
+	rows, keys := inheritedOrder(n.Input)
+	p := &plan.Project{Output: plan.Output{Cols: slices.Clone(n.Cols)}, Input: rows, Exprs: slices.Clone(n.Exprs)}
+	keys = slices.Clone(keys)
+	for i, k := range keys {
+		keys[i].Expr = plan.Substitute(k.Expr, func(c *expr.Column) expr.Expr { return passOn(p, c) })
+	}
+	return p, keys
+}
+
+// passOn returns the output column of p that is the input column c, and adds one if there is none.
+func passOn(p *plan.Project, c *expr.Column) *expr.Column {
+	at := slices.IndexFunc(p.Exprs, func(e expr.Expr) bool { return containsColumn([]expr.Expr{e}, c.Index) })
+	if at < 0 {
+		at, p.Exprs, p.Cols = len(p.Exprs), append(p.Exprs, c), append(p.Cols, p.Input.Columns()[c.Index])
+	}
+	return plan.ColumnAt(p, at)
+}
+
+// existenceOrder is inheritedOrder for a join that only filters its left side.
+func existenceOrder(n *plan.Join) (plan.Node, []plan.SortKey) {
+	j := *n
+	rows, keys := inheritedOrder(n.Left)
+	j.Left, j.Cols = rows, rows.Columns()
+	if width := len(n.Cols); n.Cond != nil {
+		j.Cond = plan.Substitute(n.Cond, func(c *expr.Column) expr.Expr {
+			if c.Index >= width {
+				c.Index += len(j.Cols) - width
+			}
+			return c
+		})
+	}
+	return &j, keys
+}
+
+// thenBy appends those of more that can decide between rows which are equal in keys.
+func thenBy(keys, more []plan.SortKey) []plan.SortKey {
+	keys = slices.Clip(keys)
+	for _, m := range more {
+		if !slices.ContainsFunc(keys, func(k plan.SortKey) bool { return expr.Equal(k.Expr, m.Expr) }) {
+			keys = append(keys, m)
+		}
+	}
+	return keys
+}
+
+// narrowed drops the columns that wide has beyond those of like.
+func narrowed(wide, like plan.Node) plan.Node {
+	cols := like.Columns()
+	if len(wide.Columns()) == len(cols) {
+		return wide
+	}
+	return &plan.Project{Output: plan.Output{Cols: cols}, Input: wide, Exprs: plan.Identity(wide)[:len(cols)]}
+}
+
+func limitInOrder(n *plan.Limit) plan.Node {
+	rows, keys := inheritedOrder(n)
+	if keys == nil {
+		return n
+	}
+	if p, ok := n.Input.(*plan.Project); ok && !n.WithTies { // it is computed only for the rows within the limit
+		return p.WithInputs([]plan.Node{limitInOrder(n.WithInputs(p.Inputs()).(*plan.Limit))})
+	}
+	return narrowed(rows, n)
+}
+
+// collects reports whether an aggregate's result lists its arguments in the order in which they come.
+func collects(f *expr.Func) bool { return strings.HasSuffix(f.Name, "_agg") }
+
+func aggregateInOrder(n *plan.Aggregate) plan.Node {
+	rows, keys := inheritedOrder(n.Input)
+	out := n
+	for i, c := range n.Calls {
+		if order := thenBy(c.OrderBy, keys); collects(c.Func) && !c.Distinct && len(order) > len(c.OrderBy) {
+			a := *out
+			a.Input, a.Calls = rows, slices.Clone(a.Calls)
+			a.Calls[i].OrderBy, out = order, &a
+		}
+	}
+	return out
+}
+
+func windowInOrder(n *plan.Window) plan.Node {
+	rows, keys := inheritedOrder(n.Input)
+	if keys == nil {
+		return n
+	}
+	width := len(n.Input.Columns())
+	w := &plan.Window{Output: plan.Output{Cols: slices.Concat(rows.Columns(), n.Cols[width:])}, Input: rows}
+	sorts := false
+	for _, c := range n.Calls {
+		sorts = sorts || len(c.PartitionBy)+len(c.OrderBy) > 0
+		w.Calls = append(w.Calls, callInOrder(c, keys))
+	}
+	var out plan.Node = w
+	if !sorts {
+		out = &plan.Sort{Input: w, Keys: keys}
+	}
+	if len(w.Cols) == len(n.Cols) {
+		return out
+	}
+	return &plan.Project{Output: n.Output, Input: out, Exprs: slices.Delete(plan.Identity(w), width, len(rows.Columns()))}
+}
+
+// callInOrder orders the peers of a window call by keys, where that changes neither its frames nor its ranks.
+func callInOrder(c plan.WindowCall, keys []plan.SortKey) plan.WindowCall {
+	name, f := c.Func.Name, c.Frame
+	switch {
+	case name == "row_number" || name == "ntile" || name == "lag" || name == "lead":
+		c.Frame = plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}
+	case c.Func.Kind == expr.WindowFunc && !strings.HasSuffix(name, "_value"), f.Exclude == plan.ExcludeGroup, f.Exclude == plan.ExcludeTies:
+		return c
+	case f.Mode == plan.Rows:
+	case (c.Func.Kind == expr.WindowFunc || collects(c.Func)) &&
+		(len(c.OrderBy) == 0 || f.Start.Kind == plan.UnboundedPreceding && f.End.Kind == plan.UnboundedFollowing):
+		c.Frame = plan.Frame{Mode: plan.Rows, End: plan.Bound{Kind: plan.UnboundedFollowing}, Exclude: f.Exclude}
+	default:
+		return c
+	}
+	c.OrderBy = thenBy(c.OrderBy, keys)
+	return c
+}
