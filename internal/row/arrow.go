@@ -1,6 +1,7 @@
 package row
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -197,14 +198,30 @@ func FromDecimal128(d decimal128.Num, scale int32) Value {
 	return numericFromDigits(neg, d.Abs().BigInt().Append(nil, 10), scale)
 }
 
-// monthDayNano is an interval in Arrow's form. Nanoseconds end at 292 years: what is beyond moves to days, which PostgreSQL
-// compares equal.
+// monthDayNano is an interval in Arrow's form.
 func monthDayNano(v Value) arrow.MonthDayNanoInterval {
 	months, days, micros := v.Interval()
-	if micros > math.MaxInt64/1000 || micros < math.MinInt64/1000 {
-		d := int64(days) + micros/microsPerDay
-		micros %= microsPerDay
-		days = int32(max(min(d, math.MaxInt32), math.MinInt32))
+	return arrow.MonthDayNanoInterval{Months: months, Days: days, Nanoseconds: arrowNanoseconds(micros)}
+}
+
+// mostArrowMicros is the longest time part that Arrow's nanoseconds can hold: 292 years.
+const mostArrowMicros = math.MaxInt64 / 1000
+
+// arrowNanoseconds encodes an interval's time part without loss. The nth value beyond mostArrowMicros is the nth number that is not a
+// multiple of 1,000; there are exactly as many of both.
+func arrowNanoseconds(micros int64) int64 {
+	if -mostArrowMicros <= micros && micros <= mostArrowMicros {
+		return micros * 1000
 	}
-	return arrow.MonthDayNanoInterval{Months: months, Days: days, Nanoseconds: micros * 1000}
+	sign := int64(cmp.Compare(micros, 0))
+	n := micros - sign*mostArrowMicros
+	return n + (n-sign)/999
+}
+
+// arrowMicros is the inverse of arrowNanoseconds.
+func arrowMicros(nanos int64) int64 {
+	if nanos%1000 == 0 {
+		return nanos / 1000
+	}
+	return nanos - nanos/1000 + int64(cmp.Compare(nanos, 0))*mostArrowMicros
 }

@@ -116,7 +116,7 @@ func PeekArrow(arr arrow.Array, i int, t Type) Value {
 		return NewTime(int64(a.Value(i)))
 	case *array.MonthDayNanoInterval:
 		x := a.Value(i)
-		return NewInterval(x.Months, x.Days, x.Nanoseconds/1000)
+		return NewInterval(x.Months, x.Days, arrowMicros(x.Nanoseconds))
 	}
 	panic(fmt.Sprintf("row: no value of %s in %T", t, arr))
 }

@@ -19,19 +19,22 @@ func (t *translator) aggregate(n *plan.Aggregate, need []bool, outer *scope) *re
 	if r.shaped() {
 		r = t.closed(r)
 	}
+	keys := t.exprs(n.Groups, &scope{r.cols, outer})
+	if n.Sets != nil {
+		r, keys = t.withOwnColumns(r, keys)
+	}
 	s := &scope{r.cols, outer}
 	out := &rel{from: r.from, where: r.where}
 	var groups []string
-	for _, g := range n.Groups {
-		v := t.groupable(t.expr(g, s))
-		key := v
-		if v.typ.OID == row.BPChar && v.padded == 0 {
-			if key = t.comparable(v); key.sql != v.sql {
-				v.sql = "any_value(" + v.sql + ")"
-			}
+	for _, v := range keys {
+		key := t.groupKey(v)
+		if key.sql != v.sql {
+			v.sql = "any_value(" + v.sql + ")"
 		}
-		groups = append(groups, key.sql)
-		out.cols = append(out.cols, v)
+		if key.sql != v.sql && n.Sets != nil {
+			v.sql = fmt.Sprintf("(CASE WHEN grouping(%s) = 0 THEN %s END)", key.sql, v.sql)
+		}
+		groups, out.cols = append(groups, key.sql), append(out.cols, v)
 	}
 	for i, c := range n.Calls {
 		if k := len(n.Groups) + i; !need[k] {
@@ -53,6 +56,14 @@ func (t *translator) aggregate(n *plan.Aggregate, need []bool, outer *scope) *re
 	}
 	text := out.text() + groupBy(n, groups)
 	return t.wrap(text, out.cols)
+}
+
+// withOwnColumns gives each key a column of its own. DuckDB would take two keys with the same text for one in all grouping sets.
+func (t *translator) withOwnColumns(r *rel, keys []value) (*rel, []value) {
+	width := len(r.cols)
+	r.cols = slices.Concat(r.cols, keys)
+	r = t.closed(r)
+	return r, r.cols[width:]
 }
 
 func groupBy(n *plan.Aggregate, groups []string) string {
@@ -93,22 +104,42 @@ func (t *translator) aggregateCall(a plan.AggregateCall, s *scope) value {
 	if a.Distinct {
 		c.distinct = "DISTINCT "
 	}
-	if len(a.OrderBy) > 0 && !orderless[a.Func.Name] {
+	if len(a.OrderBy) > 0 && (!orderless[a.Func.Name] || row.KindOf(a.Typ.OID) == row.KindFloat) {
 		if a.Func.Name != "string_agg" || a.Distinct {
 			fail("%s with ORDER BY", a.Func.Name)
 		}
 		c.order = " ORDER BY " + t.orderBy(a.OrderBy, s)
 	}
-	if a.Filter != nil {
-		c.suffix = " FILTER (WHERE " + t.condition(a.Filter, s).sql + ")"
+	if all := append(slices.Clip(a.Args), a.Filter); readsOnlyOuterRow(all) {
+		fail("an aggregate over the surrounding row") // DuckDB would compute it in the surrounding query
 	}
-	if a.Star {
+	args, filter := t.filtered(a.Args, a.Filter, s)
+	if c.suffix = filter; a.Star {
 		return value{sql: "count(*)" + c.suffix, typ: a.Typ}
 	}
-	return t.aggregateOver(a.Func, t.exprs(a.Args, s), a.Args, c, a.Typ)
+	return t.aggregateOver(a.Func, args, a.Args, c, a.Typ)
 }
 
-// orderless aggregates do not depend on the order of their input.
+func readsOnlyOuterRow(es []expr.Expr) bool {
+	es = slices.DeleteFunc(es, func(e expr.Expr) bool { return e == nil })
+	return !plan.ReadsFrom(0, es) && plan.Outer(&plan.Values{Rows: [][]expr.Expr{es}})
+}
+
+// filtered translates the arguments of a call and its FILTER clause. DuckDB computes the arguments first, so one that may raise an
+// error gets the filter as a guard.
+func (t *translator) filtered(es []expr.Expr, filter expr.Expr, s *scope) (args []value, clause string) {
+	if args = t.exprs(es, s); filter == nil {
+		return args, ""
+	}
+	for i, v := range args {
+		if v.raises {
+			args[i] = t.expr(expr.OnlyIf(filter, es[i]), s)
+		}
+	}
+	return args, " FILTER (WHERE " + t.expr(filter, s).sql + ")"
+}
+
+// orderless aggregates do not depend on the order of their input, unless they round.
 var orderless = map[string]bool{"count": true, "sum": true, "avg": true, "min": true, "max": true, "bool_and": true, "bool_or": true, "every": true}
 
 // aggregateOver is the allow-list of aggregates.
@@ -117,7 +148,7 @@ func (t *translator) aggregateOver(f *expr.Func, args []value, es []expr.Expr, c
 	if name == "count" && len(args) == 1 {
 		v := args[0]
 		if c.distinct != "" {
-			v = t.groupable(t.comparable(v))
+			v = t.comparable(v)
 		}
 		return value{sql: c.over("count", v.sql), typ: typ}
 	}
@@ -135,14 +166,16 @@ func (t *translator) aggregateOver(f *expr.Func, args []value, es []expr.Expr, c
 	case "sum(int8)":
 		return value{sql: "CAST(" + c.over("sum", args[0].sql) + " AS " + decimalType(maxDigits, 0) + ")", typ: typ, num: fixed(maxDigits, 0)}
 	case "sum(numeric)":
-		return sumNumeric(args[0], c)
-	case "sum(float8)", "avg(float8)", "sum(interval)":
-		return value{sql: c.over(name, args[0].sql), typ: typ}
+		return t.sumNumeric(args[0], c)
+	case "sum(float8)", "avg(float8)":
+		// DuckDB overflows to infinity without an error. The arguments are computed before the first row.
+		t.mayRaise = true
+		return value{sql: c.over(name, "mdb_summand("+args[0].sql+")"), typ: typ}
 	case "avg(int2)", "avg(int4)", "avg(int8)":
 		sum := value{sql: "CAST(" + c.over("sum", args[0].sql) + " AS " + decimalType(maxDigits, 0) + ")", num: fixed(maxDigits, 0)}
-		return average(sum, c, args[0].sql)
+		return t.average(sum, c, args[0].sql)
 	case "avg(numeric)":
-		return average(sumNumeric(args[0], c), c, args[0].sql)
+		return t.average(t.sumNumeric(args[0], c), c, args[0].sql)
 	case "bool_and(bool)", "bool_or(bool)":
 		return value{sql: c.over(name, args[0].sql), typ: typ}
 	case "every(bool)":
@@ -177,7 +210,10 @@ func orderable(v value) bool {
 	return !v.opaque && v.num.display == ""
 }
 
-func sumNumeric(v value, c call) value {
+// rowDigits bounds the number of rows that one aggregate can read.
+const rowDigits = 13
+
+func (t *translator) sumNumeric(v value, c call) value {
 	d := fixed(maxDigits, v.num.scale)
 	if v.num.display != "" {
 		d.display = c.over("max", v.num.display)
@@ -185,13 +221,20 @@ func sumNumeric(v value, c call) value {
 			fail("sum(DISTINCT) of numerics of different scales")
 		}
 	}
-	return value{sql: "CAST(" + c.over("sum", v.sql) + " AS " + decimalType(maxDigits, v.num.scale) + ")", typ: numericType, num: d}
+	sum := "CAST(" + c.over("sum", v.sql) + " AS " + decimalType(maxDigits, v.num.scale) + ")"
+	if v.num.precision+rowDigits > maxDigits {
+		// DuckDB adds its partial sums without a check. A sum of floats tells whether they can have wrapped round.
+		c.distinct = ""
+		size := c.over("sum", "abs(CAST("+v.sql+" AS DOUBLE))")
+		sum = fmt.Sprintf("(CASE WHEN %s > 9e%d THEN %s ELSE %s END)", size, maxDigits-1-v.num.scale, t.beyond("a sum"), sum)
+	}
+	return value{sql: sum, typ: numericType, num: d}
 }
 
 // average is PostgreSQL's: the numeric quotient of sum and count, NULL of nothing.
-func average(sum value, c call, arg string) value {
+func (t *translator) average(sum value, c call, arg string) value {
 	count := value{sql: "nullif(" + c.over("count", arg) + ", 0)", num: fixed(19, 0)}
-	q := quotient(sum, count)
+	q := t.quotient(sum, count)
 	q.raises = false
 	return q
 }
@@ -225,7 +268,7 @@ func (t *translator) windowCall(w plan.WindowCall, s *scope) value {
 	if len(w.PartitionBy) > 0 {
 		var keys []string
 		for _, v := range t.exprs(w.PartitionBy, s) {
-			keys = append(keys, t.groupable(t.comparable(v)).sql)
+			keys = append(keys, t.comparable(v).sql)
 		}
 		over = append(over, "PARTITION BY "+strings.Join(keys, ", "))
 	}
@@ -233,14 +276,11 @@ func (t *translator) windowCall(w plan.WindowCall, s *scope) value {
 		over = append(over, "ORDER BY "+t.orderBy(w.OrderBy, s))
 	}
 	over = append(over, t.frame(w.Frame))
-	c := call{suffix: " OVER (" + strings.Join(over, " ") + ")"}
-	if w.Filter != nil {
-		c.suffix = " FILTER (WHERE " + t.condition(w.Filter, s).sql + ")" + c.suffix
-	}
+	args, filter := t.filtered(w.Args, w.Filter, s)
+	c := call{suffix: filter + " OVER (" + strings.Join(over, " ") + ")"}
 	if w.Star {
 		return value{sql: "count(*)" + c.suffix}
 	}
-	args := t.exprs(w.Args, s)
 	switch w.Func.Name {
 	case "row_number", "rank", "dense_rank", "percent_rank", "cume_dist":
 		return value{sql: w.Func.Name + "()" + c.suffix}

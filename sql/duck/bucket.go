@@ -30,8 +30,8 @@ func (t *translator) bucket(f *expr.Func, args []value, es []expr.Expr) value {
 		return t.bucketFromColumn(args, es)
 	}
 	b := t.buckets(typ, es[0], es[2:]...)
-	if b.Months != 0 && f.Name == "date_bin" {
-		fail("date_bin of months")
+	if f.Name == "date_bin" && (b.Months != 0 || !usualConstant(row.NewTimestamp(b.Origin), args[1].typ)) {
+		fail("date_bin of months, or from a far origin")
 	}
 	if row.KindOf(typ) == row.KindInt {
 		stored, _ := storedType(args[1].typ)
@@ -39,7 +39,11 @@ func (t *translator) bucket(f *expr.Func, args []value, es []expr.Expr) value {
 			args[1].sql, b.Origin, b.Width, stored), raises: true}
 	}
 	if name := map[row.OID]string{row.Timestamp: "mdb_bucket", row.TimestampTZ: "mdb_bucket_tz"}[typ]; name != "" && b.Even() {
-		return value{sql: fmt.Sprintf("%s(%s, %d, %d)", name, args[1].sql, b.Width, (b.Origin%b.Width+b.Width)%b.Width), raises: true}
+		start := fmt.Sprintf("%s(%s, %d, %d)", name, args[1].sql, b.Width, (b.Origin%b.Width+b.Width)%b.Width)
+		if f.Name == "date_bin" && b.Origin < 0 { // it fails when the time since the origin exceeds 64 bits
+			return t.guarded(start, args[1:2], es[1:2])
+		}
+		return value{sql: start, raises: true}
 	}
 	point := plus("epoch_us("+args[1].sql+")", -b.Elapsed)
 	start := floorOnClock(b, point)

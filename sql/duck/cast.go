@@ -42,7 +42,7 @@ func (t *translator) castValue(v value, from, to row.Type, context expr.CastCont
 	plain := value{sql: "CAST(" + v.sql + " AS " + target + ")"}
 	switch {
 	case to.OID == row.Numeric:
-		return castNumeric(v, fk, to)
+		return t.castNumeric(v, fk, to)
 	case tk == row.KindText:
 		return castText(v, from, to, context)
 	case fk == row.KindInt && tk == row.KindInt:
@@ -52,11 +52,10 @@ func (t *translator) castValue(v value, from, to row.Type, context expr.CastCont
 		plain.raises = to.OID == row.Float4
 		return plain, !(to.OID == row.Float4 && from.OID == row.Float8)
 	case fk == row.KindFloat && tk == row.KindInt:
-		// Both round to even; a value out of range is an error in both.
-		plain.raises = true
-		return plain, intBits[to.OID] > 0
+		// Both round to even. DuckDB checks the range first, so 2147483647.6 would wrap round in 32 bits.
+		return value{sql: "CAST(CAST(" + v.sql + " AS BIGINT) AS " + target + ")", raises: true}, intBits[to.OID] > 0
 	case fk == row.KindNumeric && tk == row.KindInt:
-		plain.raises = true
+		plain.raises, t.mayDecline = true, true
 		return plain, intBits[to.OID] > 0
 	case fk == row.KindNumeric && to.OID == row.Float8:
 		// Up to 15 digits the quotient of two exact doubles is the nearest one.
@@ -78,7 +77,7 @@ func (t *translator) castValue(v value, from, to row.Type, context expr.CastCont
 	return value{}, false
 }
 
-func castNumeric(v value, from row.Kind, to row.Type) (value, bool) {
+func (t *translator) castNumeric(v value, from row.Kind, to row.Type) (value, bool) {
 	var d decimal
 	switch from {
 	case row.KindInt:
@@ -89,6 +88,7 @@ func castNumeric(v value, from row.Kind, to row.Type) (value, bool) {
 		return value{}, false // float8 to numeric goes by 15 significant digits
 	}
 	if p, s, ok := decimalOf(to); ok {
+		t.mayDecline = t.mayDecline || p-s <= d.precision-d.scale
 		// A value that does not fit is an error in both, but PostgreSQL's says more: the row executor raises it.
 		return value{sql: "CAST(" + v.sql + " AS " + decimalType(p, s) + ")", num: decimal{precision: p, scale: s}, raises: true}, true
 	}
@@ -129,10 +129,11 @@ func castText(v value, from, to row.Type, context expr.CastContext) (value, bool
 	case row.Bool, row.Int2, row.Int4, row.Int8, row.UUID:
 		s = "CAST(" + s + " AS VARCHAR)"
 	case row.Numeric:
-		if v.num.display != "" {
+		if v.num.display != "" || v.num.scale == maxDigits {
 			return value{}, false
 		}
-		s = "CAST(" + s + " AS VARCHAR)"
+		// DuckDB writes no zero before the point unless the type has a digit there.
+		s = "CAST(CAST(" + s + " AS " + decimalType(max(v.num.precision, v.num.scale+1), v.num.scale) + ") AS VARCHAR)"
 	default:
 		var ok bool
 		if s, ok = labels(s, from); !ok {
@@ -151,13 +152,10 @@ func castText(v value, from, to row.Type, context expr.CastContext) (value, bool
 		}
 		return value{sql: s}, true
 	case row.BPChar:
-		if n, ok := to.Length(); ok && (from.OID != row.BPChar || from.Mod != to.Mod) {
-			if context != expr.Explicit {
-				return value{}, false
-			}
-			s = fmt.Sprintf("rpad(%s, %d, ' ')", s, n)
+		if n, ok := to.Length(); ok && int(n) != v.padded {
+			return value{sql: fmt.Sprintf("rpad(%s, %d, ' ')", s, n), padded: int(n)}, context == expr.Explicit
 		}
-		return value{sql: s}, true
+		return value{sql: s, padded: v.padded}, true
 	}
 	return value{}, false
 }

@@ -20,6 +20,7 @@ type Cutter struct {
 // Cut gives a copy of n in which leaves from Delegate replace the parts. Sub-plans that run once for each outer row or round
 // of a recursion stay as they are.
 func (c *Cutter) Cut(n plan.Node) plan.Node {
+	c.Context = c.Context.of(n)
 	own := plan.Rewrite(n, func(n plan.Node) plan.Node { return n }) // copies the bindings, which cut changes in place
 	return c.cut(own, allColumns(own))
 }
@@ -112,8 +113,10 @@ func (c *Cutter) harmless(input plan.Node, term expr.Expr) (ok bool) {
 	need := make([]bool, len(input.Columns()))
 	markColumns(need, term)
 	_ = attempt(c.Context, func(t *translator) { // a term without a translation is not harmless
-		v := t.condition(term, &scope{cols: t.open(t.node(input, need, nil)).cols})
-		ok = !v.raises
+		s := &scope{cols: t.open(t.node(input, need, nil)).cols}
+		t.mayRaise = false
+		t.expr(term, s)
+		ok = !t.mayRaise
 	})
 	return ok
 }

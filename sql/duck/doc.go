@@ -22,7 +22,14 @@
 //
 // Translation is an allow-list: every function, operator, cast and node has an entry that says how DuckDB gives exactly
 // PostgreSQL's answer. What has none is *Unsupported, and Cutter finds the sub-plans that have one. A value that DuckDB's
-// numbers cannot hold (numeric above 38 digits) is *Unsupported too, found while running.
+// numbers cannot hold (numeric above 38 digits) is *Unsupported too, found while running. DuckDB's optimizer passes have an
+// allow-list of their own (internal/worker/optimizers.go).
+//
+// TestAllowList compares each entry with the row executor, for every type and in every storage. A new function, cast or type is
+// found by itself; a new expression or operator needs a template in the test. With MIRACLEDB_CONFORMANCE=1 nothing takes turns.
+//
+// A data error of DuckDB is not final, because it may come from a deleted row or from an operand that PostgreSQL would skip. The
+// caller repeats the query in the row executor; Translated.FailsLate tells it when rows must be held back for that (fallible.go).
 //
 // The package deliberately knows no session, no catalog and no store: whoever calls it turns a snapshot into Sources.
 package duck

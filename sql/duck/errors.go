@@ -10,7 +10,7 @@ import (
 )
 
 // Unsupported says that DuckDB cannot give exactly PostgreSQL's answer: the row executor must take the statement. It
-// comes from Translate, from Query, or from the Rows of a Fallible query.
+// comes from Translate, from Query, or from the Rows of a query that FailsLate.
 type Unsupported struct{ Reason string }
 
 func (u *Unsupported) Error() string { return "not for the analytical engine: " + u.Reason }
@@ -53,9 +53,6 @@ func translateError(f wire.Failure) error {
 	case typeOutOfMemory:
 		return errs.SQL(codes.OutOfMemory, "out of memory").WithDetail("%s", firstLine(f.Message)).
 			WithHint("The query needs more memory than the analytical engine may take; raise its limit or narrow the query.")
-	}
-	if fatal(f) {
-		return errs.New(errs.Internal, "the analytical engine failed and is restarted: %s", firstLine(f.Message))
 	}
 	return &Unsupported{Reason: firstLine(f.Message)}
 }

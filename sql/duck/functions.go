@@ -16,6 +16,8 @@ type rule struct {
 	write func(t *translator, args []value, es []expr.Expr) value
 	// raises: see value.raises.
 	raises bool
+	// overflows says that an extreme argument is one of PostgreSQL's errors; declines, that DuckDB has another error for it.
+	overflows, declines bool
 }
 
 // rules is the allow-list by signature. What is not here goes to the row executor.
@@ -68,8 +70,12 @@ func (t *translator) apply(f *expr.Func, args []value, typ row.Type, es []expr.E
 	}
 	v.typ = typ
 	v.raises = v.raises || r.raises || raises(args)
+	t.mayRaise, t.mayDecline = t.mayRaise || v.raises || r.overflows, t.mayDecline || r.declines
 	return v
 }
+
+// maxCall bounds the text of a call. Templates repeat their arguments, so nested calls grow exponentially.
+const maxCall = 1 << 20
 
 // fill puts the arguments into a template.
 func fill(text string, args []value) string {
@@ -83,20 +89,22 @@ func fill(text string, args []value) string {
 		}
 		b.WriteByte(text[i])
 	}
-	b.WriteByte(')')
+	if b.WriteByte(')'); b.Len() > maxCall {
+		fail("an expression of more than 1 MiB")
+	}
 	return b.String()
 }
 
-func add(text string, sigs ...string) {
+func addRule(r rule, sigs ...string) {
 	for _, s := range sigs {
-		rules[s] = rule{text: text}
+		rules[s] = r
 	}
 }
 
+func add(text string, sigs ...string) { addRule(rule{text: text}, sigs...) }
+
 func addFunc(f func(t *translator, args []value, es []expr.Expr) value, sigs ...string) {
-	for _, s := range sigs {
-		rules[s] = rule{write: f}
-	}
+	addRule(rule{write: f}, sigs...)
 }
 
 func init() {
@@ -109,21 +117,17 @@ func init() {
 }
 
 func addComparisons() {
-	same := strings.Fields("bool int2 int4 int8 oid float4 float8 numeric text name bytea uuid date time timestamp timestamptz interval anyenum")
+	same := strings.Fields("bool int2 int4 int8 oid float4 float8 numeric text bpchar name bytea uuid date time timestamp timestamptz interval anyenum")
 	mixed := strings.Fields("int2,int4 int2,int8 int4,int2 int4,int8 int8,int2 int8,int4 float4,float8 float8,float4 text,name name,text " +
-		"date,timestamp timestamp,date")
+		"date,timestamp timestamp,date date,timestamptz timestamptz,date timestamp,timestamptz timestamptz,timestamp")
 	for _, op := range []string{"=", "<>", "<", "<=", ">", ">="} {
 		for _, s := range same {
-			add("$1 "+op+" $2", op+"("+s+","+s+")")
+			addFunc(comparison(op), op+"("+s+","+s+")")
 		}
 		for _, s := range mixed {
-			add("$1 "+op+" $2", op+"("+s+")")
+			addFunc(comparison(op), op+"("+s+")")
 		}
-		add("rtrim($1, ' ') "+op+" rtrim($2, ' ')", op+"(bpchar,bpchar)")
-		addFunc(zoned("$1 "+op+" $2"), op+"(date,timestamptz)", op+"(timestamptz,date)", op+"(timestamp,timestamptz)", op+"(timestamptz,timestamp)")
 	}
-	addFunc(equalChars("="), "=(bpchar,bpchar)")
-	addFunc(equalChars("<>"), "<>(bpchar,bpchar)")
 }
 
 const divisionByZero = "error('mdb:22012:division by zero')"
@@ -133,9 +137,9 @@ func addIntegers() {
 	for _, l := range types {
 		for _, r := range types {
 			pair := "(" + l + "," + r + ")"
-			add("$1 + $2", "+"+pair)
-			add("$1 - $2", "-"+pair)
-			add("$1 * $2", "*"+pair)
+			for _, op := range []string{"+", "-", "*"} {
+				addRule(rule{text: "$1 " + op + " $2", overflows: true}, op+pair)
+			}
 			addFunc(division("//"), "/"+pair)
 		}
 		pair := "(" + l + "," + l + ")"
@@ -144,9 +148,9 @@ func addIntegers() {
 		add("$1 | $2", "|"+pair)
 		add("xor($1, $2)", "#"+pair)
 		add("+$1", "+("+l+")")
-		add("- $1", "-("+l+")")
+		addRule(rule{text: "CAST(0 AS SMALLINT) - $1", overflows: true}, "-("+l+")") // DuckDB's error for a negation names no type
 		add("~ $1", "~("+l+")")
-		add("abs($1)", "abs("+l+")", "@("+l+")")
+		addRule(rule{text: "abs($1)", declines: true}, "abs("+l+")", "@("+l+")")
 	}
 }
 
@@ -162,16 +166,17 @@ func division(op string) func(*translator, []value, []expr.Expr) value {
 			// The least integer % -1 is 0 in PostgreSQL.
 			return value{sql: fill("CASE WHEN $2 = 0 AND $1 IS NOT NULL THEN "+divisionByZero+" WHEN $2 = -1 THEN $1 - $1 ELSE $1 % $2 END", args), raises: true}
 		}
-		return value{sql: fill("CASE WHEN $2 = 0 AND $1 IS NOT NULL THEN "+divisionByZero+" ELSE $1 // $2 END", args), raises: true}
+		// The product overflows for the least integer with the error of its type.
+		return value{sql: fill("CASE WHEN $2 = 0 AND $1 IS NOT NULL THEN "+divisionByZero+" WHEN $2 = -1 THEN $1 * $2 ELSE $1 // $2 END", args), raises: true}
 	}
 }
 
 func addFloats() {
 	for _, op := range []struct{ sign, name string }{{"+", "mdb_add"}, {"-", "mdb_sub"}, {"*", "mdb_mul"}, {"/", "mdb_div"}} {
 		for _, pair := range []string{"(float8,float8)", "(float4,float8)", "(float8,float4)"} {
-			rules[op.sign+pair] = rule{text: op.name + "(CAST($1 AS DOUBLE), CAST($2 AS DOUBLE))", raises: op.sign == "/"}
+			rules[op.sign+pair] = rule{text: op.name + "(CAST($1 AS DOUBLE), CAST($2 AS DOUBLE))", raises: op.sign == "/", overflows: true}
 		}
-		rules[op.sign+"(float4,float4)"] = rule{text: op.name + "32($1, $2)", raises: op.sign == "/"}
+		rules[op.sign+"(float4,float4)"] = rule{text: op.name + "32($1, $2)", raises: op.sign == "/", overflows: true}
 	}
 	for _, t := range []string{"float4", "float8"} {
 		add("$1", "+("+t+")")
@@ -181,22 +186,21 @@ func addFloats() {
 	add("floor($1)", "floor(float8)")
 	add("ceil($1)", "ceil(float8)", "ceiling(float8)")
 	add("trunc($1)", "trunc(float8)")
-	add("CASE WHEN $1 < 0 THEN error('mdb:2201F:cannot take square root of a negative number') ELSE sqrt($1) END", "sqrt(float8)")
-	add("pi()", "pi()")
+	addRule(rule{text: "CASE WHEN $1 < 0 THEN error('mdb:2201F:cannot take square root of a negative number') ELSE sqrt($1) END", raises: true}, "sqrt(float8)")
 }
 
 func addNumerics() {
-	arithmetic := func(op string, form func(a, b decimal) decimal) func(*translator, []value, []expr.Expr) value {
+	arithmetic := func(op string, form func(a, b decimal) (decimal, bool)) func(*translator, []value, []expr.Expr) value {
 		return func(t *translator, args []value, _ []expr.Expr) value {
-			d := form(args[0].num, args[1].num)
-			t.mayOverflow = t.mayOverflow || d.precision > narrowDigits
+			d, fits := form(args[0].num, args[1].num)
+			t.mayDecline = t.mayDecline || !fits
 			return value{sql: fill("$1 "+op+" $2", args), num: d}
 		}
 	}
 	addFunc(arithmetic("+", decimal.sum), "+(numeric,numeric)")
 	addFunc(arithmetic("-", decimal.sum), "-(numeric,numeric)")
 	addFunc(arithmetic("*", decimal.product), "*(numeric,numeric)")
-	addFunc(func(_ *translator, args []value, _ []expr.Expr) value { return quotient(args[0], args[1]) }, "/(numeric,numeric)")
+	addFunc(func(t *translator, args []value, _ []expr.Expr) value { return t.quotient(args[0], args[1]) }, "/(numeric,numeric)")
 	keep := func(text string) func(*translator, []value, []expr.Expr) value {
 		return func(_ *translator, args []value, _ []expr.Expr) value {
 			return value{sql: fill(text, args), num: args[0].num}
@@ -225,5 +229,5 @@ func roundTo(t *translator, args []value, es []expr.Expr) value {
 	}
 	d := args[0].num
 	r := fixed(d.precision-d.scale+1+int(n.Int()), int(n.Int()))
-	return value{sql: fmt.Sprintf("CAST(%s AS %s)", args[0].sql, decimalType(r.precision, r.scale)), num: r}
+	return value{sql: t.castDecimal(args[0], r), num: r}
 }

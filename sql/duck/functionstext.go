@@ -33,8 +33,8 @@ func addTexts() {
 
 // ascii folds case in ASCII only, which is what both do alike: other letters go to the row executor.
 func ascii(f string) func(*translator, []value, []expr.Expr) value {
-	return func(_ *translator, args []value, _ []expr.Expr) value {
-		return value{sql: fill("CASE WHEN strlen($1) = length($1) THEN "+f+"($1) WHEN $1 IS NULL THEN NULL ELSE error('mdb:range:letters') END", args), raises: true}
+	return func(t *translator, args []value, _ []expr.Expr) value {
+		return value{sql: fill("CASE WHEN strlen($1) = length($1) THEN "+f+"($1) WHEN $1 IS NULL THEN NULL ELSE "+t.beyond("letters")+" END", args), raises: true}
 	}
 }
 
@@ -91,6 +91,7 @@ func like(op, escaped string) func(*translator, []value, []expr.Expr) value {
 				return value{sql: fill("$1 "+op+" $2", args)}
 			}
 		}
+		t.mayDecline = true // a pattern may end with the escape character
 		return value{sql: fill(escaped+`($1, $2, '\')`, args)}
 	}
 }
@@ -132,7 +133,7 @@ func plainRegex(p string) bool {
 				return false
 			}
 		case c == '*' || c == '+' || c == '?':
-			if i == 0 || strings.IndexByte("(|^*+?", p[i-1]) >= 0 && (i < 2 || p[i-2] != '\\') {
+			if i == 0 || strings.IndexByte("(|^$*+?", p[i-1]) >= 0 && (i < 2 || p[i-2] != '\\') {
 				return false
 			}
 		case c == '[':

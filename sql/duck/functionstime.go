@@ -55,9 +55,10 @@ func now(t *translator, _ []value, _ []expr.Expr) value {
 // usualRanges are values whose sums and differences are in the ranges of both engines; the rest (infinities, years that
 // PostgreSQL refuses) is the row executor's.
 var usualRanges = map[row.OID]string{
-	row.Date: "BETWEEN DATE '0001-01-01' AND DATE '9999-12-31'", row.Timestamp: "BETWEEN TIMESTAMP '0001-01-01' AND TIMESTAMP '9999-12-31'",
-	row.TimestampTZ: "BETWEEN TIMESTAMPTZ '0001-01-01 00:00:00+00' AND TIMESTAMPTZ '9999-12-31 00:00:00+00'",
-	row.Int4:        "BETWEEN -1000000 AND 1000000", row.Interval: "BETWEEN to_years(-2000) AND to_years(2000)",
+	row.Date: "$1 BETWEEN DATE '0001-01-01' AND DATE '9999-12-31'", row.Timestamp: "$1 BETWEEN TIMESTAMP '0001-01-01' AND TIMESTAMP '9999-12-31'",
+	row.TimestampTZ: "$1 BETWEEN TIMESTAMPTZ '0001-01-01 00:00:00+00' AND TIMESTAMPTZ '9999-12-31 00:00:00+00'",
+	row.Int4:        "$1 BETWEEN -1000000 AND 1000000",
+	row.Interval:    "abs(year($1)) < 1000 AND day($1) BETWEEN -365000 AND 365000 AND abs(hour($1)) < 8760000",
 }
 
 // inRange is the test that the arguments are usual, and the test that one of them is NULL; "" when only constants are left,
@@ -74,7 +75,7 @@ func (t *translator) inRange(args []value, es []expr.Expr) (usual, null string) 
 				continue
 			}
 		}
-		tests = append(tests, a.sql+" "+r)
+		tests = append(tests, fill(r, []value{a}))
 		nulls = append(nulls, a.sql+" IS NULL")
 	}
 	return strings.Join(tests, " AND "), strings.Join(nulls, " OR ")
@@ -91,10 +92,12 @@ func usualConstant(v row.Value, t row.Type) bool {
 		return v.Int() > -1_000_000 && v.Int() < 1_000_000
 	case row.Interval:
 		months, days, micros := v.Interval()
-		return max(months, -months) < 12*1000 && max(days, -days) < 365*1000 && max(micros, -micros) < 365*1000*day
+		return within(int64(months), 12*1000) && within(int64(days), 365*1000) && within(micros, 365*1000*day)
 	}
 	return false
 }
+
+func within(n, bound int64) bool { return -bound < n && n < bound }
 
 // usual applies a template where its arguments are usual.
 func usual(text string) func(*translator, []value, []expr.Expr) value {
@@ -106,26 +109,13 @@ func (t *translator) guarded(sql string, args []value, es []expr.Expr) value {
 	if test == "" {
 		return value{sql: sql}
 	}
-	return value{sql: fmt.Sprintf("(CASE WHEN %s THEN %s WHEN %s THEN NULL ELSE error('mdb:range:a time') END)", test, sql, null), raises: true}
+	return value{sql: fmt.Sprintf("(CASE WHEN %s THEN %s WHEN %s THEN NULL ELSE %s END)", test, sql, null, t.beyond("a time")), raises: true}
 }
 
 // utc refuses what depends on a session's time zone other than UTC.
 func (t *translator) utc() {
 	if l := t.context.Location; l != nil && l != time.UTC && l.String() != "UTC" {
 		fail("time zone %s", l)
-	}
-}
-
-// zoned applies a template to arguments of which dates and timestamps became timestamps with time zone.
-func zoned(text string) func(*translator, []value, []expr.Expr) value {
-	return func(t *translator, args []value, es []expr.Expr) value {
-		plain := make([]value, len(args))
-		for i, a := range args {
-			if plain[i] = a; a.typ.OID == row.Date || a.typ.OID == row.Timestamp {
-				plain[i] = t.toZoned(a, exprAt(es, i))
-			}
-		}
-		return value{sql: fill(text, plain), raises: raises(plain)}
 	}
 }
 
@@ -139,7 +129,9 @@ func exprAt(es []expr.Expr, i int) []expr.Expr {
 // toZoned is a date or timestamp in the session's zone as TIMESTAMPTZ. (epoch_us gives NULL for an infinity.)
 func (t *translator) toZoned(v value, e []expr.Expr) value {
 	t.utc()
-	return t.guarded("make_timestamptz(epoch_us(CAST("+v.sql+" AS TIMESTAMP)))", []value{v}, e)
+	zoned := t.guarded("make_timestamptz(epoch_us(CAST("+v.sql+" AS TIMESTAMP)))", []value{v}, e)
+	zoned.typ = row.T(row.TimestampTZ)
+	return zoned
 }
 
 // local is a usual timestamp or date as TIMESTAMP in UTC.

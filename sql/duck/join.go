@@ -58,7 +58,7 @@ func (t *translator) joinCondition(n *plan.Join, l, r *rel, outer *scope) []stri
 	}
 	if n.Cond != nil {
 		cols := append(append([]value{}, l.cols...), r.cols...)
-		on = append(on, t.condition(n.Cond, &scope{cols, outer}).sql)
+		on = append(on, t.expr(n.Cond, &scope{cols, outer}).sql)
 	}
 	return on
 }
@@ -77,10 +77,9 @@ func (t *translator) joined(kind plan.JoinKind, l, r *rel, on []string) *rel {
 		out.where = r.where
 		on = append(on, l.where...)
 	case plan.Full:
-		if len(l.where) > 0 {
-			l.where = append([]string{}, l.where...)
+		if len(l.where)+len(r.where) > 0 {
+			fail("a full join over filtered inputs")
 		}
-		on = t.fullSides(l, r, on)
 	}
 	out.cols = l.cols
 	if kind != plan.Semi && kind != plan.Anti {
@@ -100,14 +99,6 @@ func (t *translator) joined(kind plan.JoinKind, l, r *rel, on []string) *rel {
 	}
 	out.from = left + word + right + " ON " + strings.Join(on, " AND ")
 	return out
-}
-
-// fullSides: a filter below a full join can go nowhere else.
-func (t *translator) fullSides(l, r *rel, on []string) []string {
-	if len(l.where)+len(r.where) > 0 {
-		fail("a full join over filtered inputs")
-	}
-	return on
 }
 
 func fromOrUnit(r *rel) string {

@@ -11,7 +11,11 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-const nullText = "NULL"
+// nullOf writes a NULL of one of DuckDB's types. It would take a bare NULL for an integer.
+func nullOf(typ string) string { return "CAST(NULL AS " + typ + ")" }
+
+// isNull reports whether v is the constant NULL.
+func (v value) isNull() bool { return strings.HasPrefix(v.sql, "CAST(NULL AS ") }
 
 // constant gives the value of an expression that is known now.
 func (t *translator) constant(e expr.Expr) (row.Value, bool) {
@@ -44,23 +48,26 @@ func checkLength(s string) {
 	}
 }
 
-// text writes a string literal.
+// text writes a string. Like every literal it has its type: DuckDB refuses or misreads a bare one in ORDER BY and GROUP BY.
 func text(s string) string {
 	checkLength(s)
 	if strings.IndexByte(s, 0) >= 0 {
 		fail("a NUL byte in a string")
 	}
-	return "'" + strings.ReplaceAll(s, "'", "''") + "'"
+	return "CAST('" + strings.ReplaceAll(s, "'", "''") + "' AS VARCHAR)"
 }
 
 // literal writes a value of type t.
 func literal(v row.Value, t row.Type) value {
 	if v.IsNull() {
-		out := stored(nullText, t)
 		if t.OID == row.Numeric {
-			out.opaque, out.num = false, fixed(1, 0)
+			return value{sql: nullOf(decimalType(1, 0)), typ: t, num: fixed(1, 0)}
 		}
-		return out
+		typ, ok := storedType(t)
+		if !ok {
+			typ = "VARCHAR"
+		}
+		return stored(nullOf(typ), t)
 	}
 	out := stored("", t)
 	if t.OID == row.Unknown {
@@ -72,7 +79,7 @@ func literal(v row.Value, t row.Type) value {
 	}
 	switch row.KindOf(t.OID) {
 	case row.KindBool:
-		out.sql = strconv.FormatBool(v.Bool())
+		out.sql = "CAST(" + strconv.FormatBool(v.Bool()) + " AS BOOLEAN)"
 	case row.KindInt:
 		out.sql = fmt.Sprintf("CAST(%d AS %s)", v.Int(), typ)
 		if v.Int() == math.MinInt64 {
@@ -119,12 +126,12 @@ func otherLiteral(v row.Value, t row.Type, typ string) string {
 			return "CAST(" + text(string(row.AppendText(nil, t, v))) + " AS " + typ + ")"
 		}
 		if t.OID == row.Date {
-			return fmt.Sprintf("CAST(make_timestamp(%d) AS DATE)", v.Int()*86400_000_000)
+			return fmt.Sprintf("(DATE '1970-01-01' + CAST(%d AS INTEGER))", v.Int())
 		}
 		return fmt.Sprintf("make_timestamp%s(%d)", map[bool]string{true: "tz"}[t.OID == row.TimestampTZ], v.Int())
 	case row.KindInterval:
 		months, days, micros := v.Interval()
-		return fmt.Sprintf("(to_months(%d) + to_days(%d) + to_microseconds(%d))", months, days, micros)
+		return fmt.Sprintf("(to_months(%d) + to_days(%d) + to_microseconds(CAST('%d' AS BIGINT)))", months, days, micros)
 	case row.KindTimeTZ, row.KindList, row.KindExtended:
 		return text(v.StoredText(t))
 	}

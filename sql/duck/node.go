@@ -23,7 +23,7 @@ func (t *translator) node(n plan.Node, need []bool, outer *scope) *rel {
 	case *plan.Filter:
 		r := t.open(t.node(n.Input, inputNeed(n, n.Input, need), outer))
 		t.noteEqualities(n)
-		r.where = append(r.where, t.condition(n.Cond, &scope{r.cols, outer}).sql)
+		r.where = append(r.where, t.expr(n.Cond, &scope{r.cols, outer}).sql)
 		t.noteBounds(n)
 		return r
 	case *plan.Project:
@@ -145,6 +145,9 @@ func (t *translator) project(n *plan.Project, need []bool, outer *scope) *rel {
 	if r.computed {
 		r = t.closed(r)
 	}
+	if n == t.root {
+		t.inputMayRaise = t.mayRaise
+	}
 	s := &scope{r.cols, outer}
 	cols := make([]value, len(n.Exprs))
 	plain := true
@@ -152,8 +155,8 @@ func (t *translator) project(n *plan.Project, need []bool, outer *scope) *rel {
 		if need[i] {
 			cols[i] = t.expr(e, s)
 			cols[i].typ = n.Cols[i].Type
-			_, reference := e.(*expr.Column)
-			plain = plain && reference
+			c, reference := e.(*expr.Column)
+			plain = plain && reference && c.Depth == 0
 		}
 	}
 	r.cols, r.computed = cols, !plain
@@ -171,11 +174,7 @@ func (t *translator) orderBy(keys []plan.SortKey, s *scope) string {
 		if k.NullsFirst {
 			nulls = "FIRST"
 		}
-		sql := v.sql
-		if _, ok := k.Expr.(*expr.Const); ok {
-			sql = "(" + sql + ")" // not a column's number
-		}
-		parts[i] = fmt.Sprintf("%s %s NULLS %s", sql, dir, nulls)
+		parts[i] = fmt.Sprintf("%s %s NULLS %s", v.sql, dir, nulls)
 	}
 	return strings.Join(parts, ", ")
 }
@@ -217,8 +216,12 @@ func (t *translator) distinct(n *plan.Distinct, need []bool, outer *scope) *rel 
 			// The order of the input does not hold for the output; the planner sorts above.
 			r = t.closed(r)
 		}
-		for i := range r.cols {
-			r.cols[i] = t.groupable(r.cols[i])
+		keys := make([]value, len(r.cols))
+		for i, c := range r.cols {
+			keys[i] = t.groupKey(c)
+		}
+		if slices.ContainsFunc(r.cols, value.varyingPadding) {
+			return t.wrap(r.selectText("SELECT DISTINCT ON ("+join(keys, ", ")+") "), r.cols)
 		}
 		return t.wrap(r.selectText("SELECT DISTINCT "), r.cols)
 	}
@@ -229,7 +232,7 @@ func (t *translator) distinct(n *plan.Distinct, need []bool, outer *scope) *rel 
 	s := &scope{r.cols, outer}
 	on := make([]string, len(n.On))
 	for i, e := range n.On {
-		on[i] = t.groupable(t.comparable(t.expr(e, s))).sql
+		on[i] = t.comparable(t.expr(e, s)).sql
 	}
 	order := r.order
 	text := r.selectText("SELECT DISTINCT ON (" + strings.Join(on, ", ") + ") ")
@@ -335,6 +338,9 @@ func plainNames(cols []value) []value {
 
 // recursive is the text of a recursive binding.
 func (t *translator) recursive(b *plan.Binding, cols []value, first string, outer *scope) string {
+	if t.context.endless {
+		fail("a recursion that may not be read to its end")
+	}
 	all := slices.Repeat([]bool{true}, len(b.Cols))
 	step := t.closed(t.node(b.Recursive, all, outer))
 	for i, c := range step.cols {
@@ -345,8 +351,9 @@ func (t *translator) recursive(b *plan.Binding, cols []value, first string, oute
 			fail("a recursive numeric of changing scale")
 		}
 		if !b.UnionAll {
-			t.groupable(c)
+			t.groupable(t.bindings[b].cols[i])
 		}
+		t.mayDecline = t.mayDecline || c.typ.OID == row.Numeric // the first term's DECIMAL may be narrower than its form
 	}
 	word := "UNION"
 	if b.UnionAll {

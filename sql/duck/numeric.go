@@ -30,23 +30,32 @@ func fixed(precision, scale int) decimal {
 	return decimal{precision: min(max(precision, scale), maxDigits), scale: scale}
 }
 
-// sum is the form of a+b and a-b.
-func (d decimal) sum(o decimal) decimal {
+// sum is the form of a+b and a-b; fits says that it holds every result.
+func (d decimal) sum(o decimal) (_ decimal, fits bool) {
 	s := max(d.scale, o.scale)
-	r := fixed(max(d.precision-d.scale, o.precision-o.scale)+s+1, s)
+	r, fits := limited(max(d.precision-d.scale, o.precision-o.scale)+s+1, s, max(d.precision, o.precision) <= narrowDigits)
 	if d.display != "" || o.display != "" {
 		r.display = fmt.Sprintf("greatest(%s, %s)", d.shown(), o.shown())
 	}
-	return r
+	return r, fits
 }
 
-// product is the form of a*b.
-func (d decimal) product(o decimal) decimal {
-	r := fixed(d.precision+o.precision, d.scale+o.scale)
+// product is sum for a*b.
+func (d decimal) product(o decimal) (_ decimal, fits bool) {
+	s := d.scale + o.scale
+	r, fits := limited(d.precision+o.precision, s, max(d.precision, o.precision) <= narrowDigits && s < narrowDigits)
 	if d.display != "" || o.display != "" {
 		r.display = fmt.Sprintf("(%s + %s)", d.shown(), o.shown())
 	}
-	return r
+	return r, fits
+}
+
+// limited is the form that DuckDB chooses for a result of this size. With narrow operands it stays within 64 bits.
+func limited(precision, scale int, narrow bool) (d decimal, fits bool) {
+	if d = fixed(precision, scale); narrow {
+		d.precision = min(d.precision, narrowDigits)
+	}
+	return d, d.precision >= precision
 }
 
 // unified is a form that holds values of all the given ones; ok is false when their display scales differ, which then
@@ -62,11 +71,15 @@ func unified(ds []decimal) (d decimal, same bool) {
 	return d, same
 }
 
-// at casts v to the given precision and scale; a value that does not fit is an error that the row executor then avoids.
-func (v value) at(d decimal) string {
+// castDecimal casts v to the form d.
+func (t *translator) castDecimal(v value, d decimal) string {
+	if v.isNull() {
+		return nullOf(decimalType(d.precision, d.scale))
+	}
 	if v.num.precision == d.precision && v.num.scale == d.scale {
 		return v.sql
 	}
+	t.mayDecline = t.mayDecline || d.precision-d.scale < v.num.precision-v.num.scale
 	return fmt.Sprintf("CAST(%s AS %s)", v.sql, decimalType(d.precision, d.scale))
 }
 
@@ -80,7 +93,8 @@ func quotientArg(v value) string {
 }
 
 // quotient is PostgreSQL's numeric division.
-func quotient(a, b value) value {
+func (t *translator) quotient(a, b value) value {
+	t.mayDecline = true
 	args := quotientArg(a) + ", " + quotientArg(b)
 	return value{sql: "mdb_quotient(" + args + ")", typ: numericType, raises: true,
 		num: decimal{maxDigits, quotientScale, "mdb_quotient_scale(" + args + ")"}}

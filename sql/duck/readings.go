@@ -13,6 +13,7 @@ func (t *translator) overReadings(name string, args []value, es []expr.Expr, c c
 	if c.distinct != "" || strings.Contains(c.suffix, " OVER (") {
 		fail("%s with DISTINCT or OVER", name)
 	}
+	t.mayDecline = true // the time between two readings may exceed 64 bits
 	reading, unit := args[0], microsPerSecond
 	term := "CASE WHEN p[2][2] < p[1][2] AND NOT isnan(p[1][2]) THEN p[2][2] ELSE p[2][2] - p[1][2] END"
 	if name == "time_weight" {

@@ -25,6 +25,13 @@ func stored(sql string, t row.Type) value {
 
 // expr translates an expression over the row s.
 func (t *translator) expr(e expr.Expr, s *scope) value {
+	v := t.construct(e, s)
+	t.mayRaise = t.mayRaise || v.raises
+	return v
+}
+
+// construct is the allow-list of the kinds of expressions.
+func (t *translator) construct(e expr.Expr, s *scope) value {
 	switch e := e.(type) {
 	case *expr.Column:
 		return t.column(e, s)
@@ -56,12 +63,7 @@ func (t *translator) expr(e expr.Expr, s *scope) value {
 	case *expr.BoolTest:
 		return t.boolTest(e, s)
 	case *expr.Distinct:
-		a, b := t.pair(e.Left, e.Right, s)
-		word := "IS DISTINCT FROM"
-		if e.Negated {
-			word = "IS NOT DISTINCT FROM"
-		}
-		return value{sql: fmt.Sprintf("(%s %s %s)", a.sql, word, b.sql), typ: boolType}
+		return t.isDistinct(e, s)
 	case *expr.Case:
 		return t.caseOf(e, s)
 	case *expr.Coalesce:
@@ -109,9 +111,6 @@ func (t *translator) column(e *expr.Column, s *scope) value {
 	}
 	return v
 }
-
-// condition is an expression where only true counts.
-func (t *translator) condition(e expr.Expr, s *scope) value { return t.expr(e, s) }
 
 // conjunction keeps what may raise an error behind the other terms: DuckDB evaluates the terms of AND in an order of its
 // own, but CASE in ours.
@@ -161,31 +160,13 @@ func (t *translator) boolTest(e *expr.BoolTest, s *scope) value {
 	return value{sql: fmt.Sprintf("(%s IS %sNULL)", v.sql, not), typ: boolType}
 }
 
-// pair translates two sides of a comparison that has no function.
-func (t *translator) pair(l, r expr.Expr, s *scope) (a, b value) {
-	return t.groupable(t.comparable(t.expr(l, s))), t.groupable(t.comparable(t.expr(r, s)))
-}
-
-// comparable gives v in the form in which DuckDB's order and equality are PostgreSQL's.
-func (t *translator) comparable(v value) value {
-	if v.opaque {
-		fail("comparing %s", v.typ)
+func (t *translator) isDistinct(e *expr.Distinct, s *scope) value {
+	word := " IS DISTINCT FROM "
+	if e.Negated {
+		word = " IS NOT DISTINCT FROM "
 	}
-	if v.typ.OID == row.BPChar {
-		v.sql, v.padded = "rtrim("+v.sql+", ' ')", 0
-	}
-	return v
-}
-
-// groupable refuses what DuckDB does not group as PostgreSQL does.
-func (t *translator) groupable(v value) value {
-	if v.opaque {
-		fail("grouping %s", v.typ)
-	}
-	if v.typ.OID == row.Interval || v.num.display != "" {
-		fail("grouping values that are equal and look different")
-	}
-	return v
+	vs := t.comparedBy(e.Eq, t.expr(e.Left, s), t.expr(e.Right, s))
+	return value{sql: "(" + join(vs, word) + ")", typ: boolType, raises: raises(vs)}
 }
 
 // unification is values brought to one form: for CASE, VALUES, UNION.
@@ -202,7 +183,7 @@ func (t *translator) unify(vs []value, typ row.Type) unification {
 	for i, v := range vs {
 		u.sqls[i] = v.sql
 		switch {
-		case v.sql == nullText:
+		case v.isNull():
 		case v.opaque:
 			opaque++
 		default:
@@ -213,31 +194,48 @@ func (t *translator) unify(vs []value, typ row.Type) unification {
 	if opaque > 0 && plain > 0 {
 		fail("values of two forms of %s", typ)
 	}
-	u.result.opaque = opaque > 0
-	if typ.OID != row.Numeric || opaque > 0 || len(nums) == 0 {
-		if typ.OID == row.Numeric && opaque == 0 {
-			u.result.num = fixed(1, 0)
+	if opaque+plain == 0 {
+		u.result = literal(row.Null, typ)
+		return u
+	}
+	u.result.opaque, u.result.padded = opaque > 0, commonPadding(vs)
+	if opaque > 0 {
+		for i, v := range vs {
+			if v.isNull() {
+				u.sqls[i] = nullOf("VARCHAR")
+			}
 		}
+	}
+	if typ.OID != row.Numeric || opaque > 0 {
 		return u
 	}
 	d, same := unified(nums)
 	u.result.num = d
 	for i, v := range vs {
-		if v.sql != nullText {
-			u.sqls[i] = v.at(d)
-		}
+		u.sqls[i] = t.castDecimal(v, d)
 	}
 	if !same {
 		u.displays = make([]string, len(vs))
 		for i, v := range vs {
-			u.displays[i] = nullText
-			if v.sql != nullText {
-				u.displays[i] = "CAST(" + v.num.shown() + " AS INTEGER)"
-			}
+			u.displays[i] = "CAST(" + v.num.shown() + " AS INTEGER)"
 		}
 		u.result.num.display = "d" // the caller puts the text together
 	}
 	return u
+}
+
+// commonPadding is the length that all values other than NULL have, or 0.
+func commonPadding(vs []value) (length int) {
+	for _, v := range vs {
+		if v.isNull() {
+			continue
+		}
+		if v.padded == 0 || length != 0 && v.padded != length {
+			return 0
+		}
+		length = v.padded
+	}
+	return length
 }
 
 func (t *translator) caseOf(e *expr.Case, s *scope) value {
@@ -306,6 +304,12 @@ func (t *translator) minMax(e *expr.MinMax, s *scope) value {
 		word = "least"
 	}
 	v.sql = word + "(" + strings.Join(u.sqls, ", ") + ")"
+	if row.KindOf(e.Typ.OID) == row.KindFloat { // DuckDB loses the sign of a zero
+		for i := range vs {
+			vs[i].sql = fill("CASE WHEN $1 = 0 THEN $1 END", vs[i:])
+		}
+		v.sql = fill("CASE WHEN $1 <> 0 THEN $1 ELSE coalesce($2) END", []value{v, {sql: join(vs, ", ")}})
+	}
 	return v
 }
 
@@ -317,10 +321,7 @@ func (t *translator) anyAll(e *expr.AnyAll, s *scope) value {
 		return value{sql: map[bool]string{true: "true", false: "false"}[e.All], typ: boolType}
 	}
 	if e.Op.Name == "=" && !e.All || e.Op.Name == "<>" && e.All {
-		if _, known := rules[signature(e.Op)]; !known {
-			fail("operator %s", signature(e.Op))
-		}
-		all := t.equatable(append([]value{left}, elems...))
+		all := t.comparedBy(e.Op, append([]value{left}, elems...)...)
 		l, list := all[0], all[1:]
 		not := ""
 		if e.All {
@@ -371,6 +372,7 @@ func (t *translator) subquery(e *expr.Subquery, s *scope) value {
 	case expr.Exists:
 		return value{sql: "(EXISTS (" + r.text() + "))", typ: boolType}
 	case expr.Scalar:
+		t.mayDecline = t.mayDecline || !atMostOneRow(n)
 		v := r.cols[0]
 		if v.num.display != "" {
 			return t.scaledSubquery(r)
@@ -382,6 +384,18 @@ func (t *translator) subquery(e *expr.Subquery, s *scope) value {
 	}
 	fail("a subquery of this kind")
 	return value{}
+}
+
+func atMostOneRow(n plan.Node) bool {
+	switch n := n.(type) {
+	case *plan.Project, *plan.Filter:
+		return atMostOneRow(n.Inputs()[0])
+	case *plan.Aggregate:
+		return len(n.Groups) == 0 && n.Sets == nil
+	case *plan.Limit:
+		return n.Count != nil && !n.WithTies && expr.FoldedValue(n.Count).Int() == 1
+	}
+	return false
 }
 
 // scaledSubquery is a scalar subquery of a numeric whose display scale depends on the row. Value and scale are a subquery each;
@@ -400,13 +414,10 @@ func (t *translator) subqueryComparison(e *expr.Subquery, r *rel, s *scope) valu
 	if len(e.Left) != 1 {
 		fail("a row compared with a subquery")
 	}
-	if _, known := rules[signature(e.Ops[0])]; !known {
-		fail("operator %s", signature(e.Ops[0]))
-	}
-	l := t.comparable(t.expr(e.Left[0], s))
 	r = t.closed(r)
-	r.cols[0] = t.comparable(r.cols[0])
-	r.cols[0].num.display = "" // only compared
+	vs := t.comparedBy(e.Ops[0], t.expr(e.Left[0], s), r.cols[0])
+	l := vs[0]
+	r.cols[0] = vs[1]
 	word := "ANY"
 	if e.Kind == expr.AllOf {
 		word = "ALL"

@@ -22,11 +22,24 @@ type Context struct {
 	// Location is the session's time zone; nil: UTC.
 	Location *time.Location
 	Dates    row.DateOrder
+	// Partly says that the result may be read only in part, as that of a cursor.
+	Partly bool
+
+	// endless says that the statement may have a recursion without an end.
+	endless bool
 }
 
 // Translate writes a plan as DuckDB SQL. The error is *Unsupported when a node, function or value has no translation that
 // gives exactly PostgreSQL's answer.
-func Translate(n plan.Node, c Context) (*Translated, error) { return translate(n, allColumns(n), c) }
+func Translate(n plan.Node, c Context) (*Translated, error) {
+	return translate(n, allColumns(n), c.of(n))
+}
+
+// of completes the context for the parts of a statement's plan.
+func (c Context) of(n plan.Node) Context {
+	c.endless = seenReads{}.stopsRecursion(n, c.Partly)
+	return c
+}
 
 // translate leaves the columns that are not needed NULL.
 func translate(n plan.Node, need []bool, c Context) (out *Translated, err error) {
@@ -50,7 +63,11 @@ func attempt(c Context, f func(*translator)) (err error) {
 }
 
 func (t *translator) query(n plan.Node, need []bool) *Translated {
-	r := t.node(optimize.JoinSeeks(n), need, nil)
+	if n = optimize.ExplicitOrder(n); !endsInOrder(n, false) {
+		n = optimize.Resorted(n)
+	}
+	t.root = optimize.JoinSeeks(n)
+	r := t.node(t.root, need, nil)
 	out := &Translated{Relations: t.relations, Scans: t.scans, nodes: t.nodes, bounds: t.bounds}
 	for i, c := range n.Columns() {
 		f := Field{Type: c.Type, Column: r.physical(i), Scale: -1}
@@ -62,11 +79,24 @@ func (t *translator) query(n plan.Node, need []bool) *Translated {
 		out.Fields = append(out.Fields, f)
 	}
 	sql := withText(t.head, t.recursion) + r.text()
-	out.Fallible = t.mayOverflow || strings.Contains(sql, "mdb:range:") || strings.Contains(sql, "mdb_quotient(")
+	out.Fallible, out.FailsLate = t.mayRaise || t.mayDecline, t.failsLate(t.root)
 	out.Fragments = strings.Split(sql, scanMark)
 	// A binding that is written twice has its scans once in the text, in the order of the text.
 	t.orderScans(out)
 	return out
+}
+
+// endsInOrder reports whether the outermost SELECT of a plan's translation has its ORDER BY. DuckDB may not keep that of a subquery.
+func endsInOrder(n plan.Node, projected bool) bool {
+	switch n := n.(type) {
+	case *plan.Sort:
+		return true
+	case *plan.With, *plan.Limit, *plan.Distinct:
+		return endsInOrder(n.Inputs()[0], projected)
+	case *plan.Project:
+		return !projected && !plan.HasSubquery(n) && endsInOrder(n.Input, true)
+	}
+	return false
 }
 
 // scanMark stands for a scan in the text, between its number and the text. No literal contains a NUL: PostgreSQL's text
@@ -103,8 +133,11 @@ type translator struct {
 	// head are the definitions at the head of the query; recursion says that one is recursive.
 	head      []string
 	recursion bool
-	// mayOverflow says that a DECIMAL may be too narrow for a result.
-	mayOverflow bool
+	// mayRaise says that an expression may raise one of PostgreSQL's errors, and inputMayRaise that one below the projection root may.
+	root                    plan.Node
+	mayRaise, inputMayRaise bool
+	// mayDecline says that DuckDB may fail on a value with an error that is not PostgreSQL's.
+	mayDecline bool
 }
 
 // binding is a common table expression under its name in the text.
@@ -129,9 +162,10 @@ type value struct {
 	// opaque values are held as PostgreSQL's text (numerics without limits, arrays, jsonb): they can be passed on, counted
 	// and tested for NULL, and nothing else.
 	opaque bool
-	// raises says that evaluation may raise an error that a guard elsewhere in the query is meant to prevent.
+	// raises says that evaluation may raise an error of the kind that queries guard against, such as a division by zero. The guard
+	// is then kept in front of it, which spares the row executor from repeating the query.
 	raises bool
-	// padded is the length of every value of a stored char(n) column; chars is the value of a char literal.
+	// padded is the length of every value of a char(n), if that is known; chars is the value of a char literal.
 	padded int
 	chars  *string
 }

@@ -14,8 +14,10 @@ type Translated struct {
 	Relations []*catalog.Relation
 	// Fields are the result's columns.
 	Fields []Field
-	// Fallible says that a value may end the query with *Unsupported, even after rows.
+	// Fallible says that a value may end the query, with *Unsupported or with a data error that only the row executor can confirm.
 	Fallible bool
+	// FailsLate says that this may happen after rows. Otherwise an error that follows rows is PostgreSQL's.
+	FailsLate bool
 
 	nodes  []*plan.Scan
 	bounds map[*plan.Scan][]Bound

@@ -88,7 +88,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 		return s.chooseCut(r, args, no.Reason), nil
 	case err != nil:
 		return choice{}, err
-	case t.Fallible && projectsScan(d.plan) && forced != "analytic":
+	case t.FailsLate && projectsScan(d.plan) && forced != "analytic":
 		return s.chooseCut(r, args, "an output column may have values that the analytical engine cannot compute"), nil
 	}
 	d.plan = d.leaf(d.plan, t, r.optimized)

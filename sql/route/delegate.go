@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -34,7 +35,7 @@ type delegation struct {
 func (s *Frame) newDelegation(r *Route, n plan.Node, args []row.Value) *delegation {
 	ectx := s.statement.Expression(args, nil)
 	return &delegation{s: s, r: r, plan: duck.FoldTimes(n, ectx),
-		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates}}
+		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates, Partly: r.pinned}}
 }
 
 // chooseCut is the choice for a plan that the engine cannot take whole, for the given reason.
@@ -75,7 +76,7 @@ func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
 		return slices.ContainsFunc(d.r.row.Reads(), func(read *exec.Read) bool { return read.Scan == scan && d.s.large(read) })
 	}
 	cutter.Delegate = func(part plan.Node, t *duck.Translated) plan.Node {
-		if t.Fallible && (cautious || projectsScan(part)) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.s.inVersion(rel) }) {
+		if t.Fallible && cautious || t.FailsLate && projectsScan(part) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.s.inVersion(rel) }) {
 			return nil
 		}
 		return d.leaf(part, t, part)
@@ -83,8 +84,8 @@ func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
 	return cutter.Cut(n)
 }
 
-// projectsScan reports whether a plan computes a row from each row that it reads. The rows of a fallible query are held back until
-// its end, so such a projection is left to the row executor, which streams.
+// projectsScan reports whether a plan computes a row from each row that it reads. The rows of a query that may fail late are held back
+// until its end, so such a projection is left to the row executor, which streams.
 func projectsScan(n plan.Node) bool {
 	p, ok := n.(*plan.Project)
 	if !ok {
@@ -101,7 +102,7 @@ func projectsScan(n plan.Node) bool {
 // leaf makes the leaf for a translated part. If the engine gives it back, byRows runs instead.
 func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
 	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
-	return &exec.Delegated{Node: part, MayDeclineLate: t.Fallible,
+	return &exec.Delegated{Node: part, MayDeclineLate: t.FailsLate,
 		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
 		Fallback: func() plan.Node {
 			d.rows.engine = routeName(choice{})
@@ -158,9 +159,18 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 		err = &duck.Unsupported{Reason: e.Error()} // no row has been returned, and the row executor can spill nearly anything
 	}
 	if err != nil {
-		return nil, declined(err)
+		return nil, declined(unconfirmed(err))
 	}
-	return engineRows{rows}, nil
+	return engineRows{rows, t.FailsLate}, nil
+}
+
+// unconfirmed turns a data error into a refusal. The engine may have met it in a deleted row, or in one that the row executor's order of
+// evaluation leaves out.
+func unconfirmed(err error) error {
+	if e, ok := errors.AsType[*errs.Error](err); ok && strings.HasPrefix(string(e.State), "22") {
+		return &duck.Unsupported{Reason: e.Message}
+	}
+	return err
 }
 
 // declined turns the engine's refusal into the error at which the row executor takes over.
@@ -175,9 +185,15 @@ func declined(err error) error {
 }
 
 // engineRows are the rows of one part.
-type engineRows struct{ *duck.Rows }
+type engineRows struct {
+	*duck.Rows
+	heldBack bool // no row is passed on before the last has come
+}
 
 func (r engineRows) Next() ([]row.Row, error) {
 	rows, err := r.Rows.Next()
+	if r.heldBack {
+		err = unconfirmed(err)
+	}
 	return rows, declined(err)
 }

@@ -119,7 +119,13 @@ func convertSchema(con *connection, s *arrow.Schema) (C.duckdb_arrow_converted_s
 	p := C.mdb_arrow_schema_new()
 	defer C.free(unsafe.Pointer(p))
 	out := cdata.SchemaFromPtr(uintptr(unsafe.Pointer(p)))
-	cdata.ExportArrowSchema(s, out)
+	fields := s.Fields()
+	for i, f := range fields {
+		if f.Type.ID() == arrow.INTERVAL_MONTH_DAY_NANO { // DuckDB would not decode a long time part
+			fields[i].Type = &arrow.FixedSizeBinaryType{ByteWidth: arrow.MonthDayNanoIntervalSizeBytes}
+		}
+	}
+	cdata.ExportArrowSchema(arrow.NewSchema(fields, nil), out)
 	defer cdata.ReleaseCArrowSchema(out)
 	var problem *C.char
 	conv := C.mdb_schema(con.handle, p, &problem)

@@ -74,6 +74,7 @@ func (d *database) lock(config wire.Config) error {
 	for _, s := range []string{
 		"SET GLOBAL TimeZone = 'UTC'",
 		"SET GLOBAL asof_loop_join_threshold = 0", // a wrong estimate would make an as-of join quadratic
+		disableOptimizers(),
 		"SET GLOBAL integer_division = true",
 		"SET GLOBAL default_null_order = 'nulls_last'",
 		"SET GLOBAL parquet_metadata_cache = true",

@@ -427,8 +427,31 @@ FLOAT_OP(sub32, float, a - b, false, false)
 FLOAT_OP(mul32, float, a * b, false, a != 0 && b != 0)
 FLOAT_OP(div32, float, a / b, b == 0 && !isnan(a), a != 0 && !isinf(b))
 
-// ---- mdb_interval: a segment's 16 bytes (months, days, nanoseconds) as an INTERVAL -------------------------------------
+// mdb_summand passes on a float unless it is so large that a sum of such values, or of their squares, may overflow.
+static void summand_run(duckdb_function_info info, duckdb_data_chunk in, duckdb_vector out) {
+	duckdb_vector values = duckdb_data_chunk_get_vector(in, 0);
+	const double *x = duckdb_vector_get_data(values);
+	uint64_t *valid = duckdb_vector_get_validity(values);
+	for (idx_t i = 0, n = duckdb_data_chunk_get_size(in); i < n; i++) {
+		if (fabs(x[i]) > 1e140 && !isinf(x[i]) && duckdb_validity_row_is_valid(valid, i)) {
+			duckdb_scalar_function_set_error(info, "mdb:range:a sum");
+			return;
+		}
+	}
+	duckdb_vector_reference_vector(out, values);
+}
 
+// ---- intervals -----------------------------------------------------------------------------------------------------
+
+// The inverse of row's arrowNanoseconds.
+static int64_t interval_micros(int64_t nanos) {
+	if (nanos % 1000 == 0) return nanos / 1000;
+	uint64_t size = nanos < 0 ? -(uint64_t)nanos : (uint64_t)nanos;
+	size = INT64_MAX / 1000 + size - size / 1000;
+	return (int64_t)(nanos < 0 ? -size : size);
+}
+
+// mdb_interval reads the 16 stored bytes (months, days, nanoseconds).
 static void interval_run(duckdb_function_info info, duckdb_data_chunk in, duckdb_vector out) {
 	duckdb_string_t *stored = duckdb_vector_get_data(duckdb_data_chunk_get_vector(in, 0));
 	duckdb_interval *result = duckdb_vector_get_data(out);
@@ -439,7 +462,19 @@ static void interval_run(duckdb_function_info info, duckdb_data_chunk in, duckdb
 			return;
 		}
 		memcpy(&result[i], duckdb_string_t_data(&stored[i]), sizeof *result);
-		result[i].micros /= 1000;
+		result[i].micros = interval_micros(result[i].micros);
+	}
+}
+
+// mdb_span is the length by which PostgreSQL compares an interval: microseconds, with months of 30 days.
+static void span_run(duckdb_function_info info, duckdb_data_chunk in, duckdb_vector out) {
+	(void)info;
+	const duckdb_interval *x = duckdb_vector_get_data(duckdb_data_chunk_get_vector(in, 0));
+	duckdb_hugeint *result = duckdb_vector_get_data(out);
+	for (idx_t i = 0, n = duckdb_data_chunk_get_size(in); i < n; i++) {
+		if (skip_null(in, out, i)) continue;
+		i128 span = ((i128)x[i].months * 30 + x[i].days) * 86400000000 + x[i].micros;
+		result[i] = (duckdb_hugeint){(uint64_t)(u128)span, (int64_t)(span >> 64)};
 	}
 }
 
@@ -481,6 +516,9 @@ bool mdb_register(duckdb_connection con) {
 	duckdb_logical_type interval = duckdb_create_logical_type(DUCKDB_TYPE_INTERVAL);
 	ok = ok && add_scalar(con, "mdb_interval", (duckdb_type[]){DUCKDB_TYPE_BLOB}, 1, interval, NULL, interval_run);
 	duckdb_destroy_logical_type(&interval);
+	duckdb_logical_type hugeint = duckdb_create_logical_type(DUCKDB_TYPE_HUGEINT);
+	ok = ok && add_scalar(con, "mdb_span", (duckdb_type[]){DUCKDB_TYPE_INTERVAL}, 1, hugeint, NULL, span_run);
+	duckdb_destroy_logical_type(&hugeint);
 	// ANY: no cast is inserted, and the translator gives DECIMAL(38, s), which is held as 128 bits.
 	const duckdb_type div[] = {DUCKDB_TYPE_ANY, DUCKDB_TYPE_INTEGER, DUCKDB_TYPE_ANY, DUCKDB_TYPE_INTEGER};
 	ok = ok && add_scalar(con, "mdb_quotient", div, 4, decimal, NULL, quotient_run);
@@ -498,6 +536,7 @@ bool mdb_register(duckdb_connection con) {
 		snprintf(name, sizeof name, "%s32", floats[i].name);
 		ok = ok && add_scalar(con, name, two32, 2, narrow, NULL, floats[i].narrow);
 	}
+	ok = ok && add_scalar(con, "mdb_summand", two, 1, wide, NULL, summand_run);
 	for (int zoned = 0; zoned < 2; zoned++) {
 		const duckdb_type args[] = {zoned ? DUCKDB_TYPE_TIMESTAMP_TZ : DUCKDB_TYPE_TIMESTAMP, DUCKDB_TYPE_BIGINT, DUCKDB_TYPE_BIGINT};
 		duckdb_logical_type time = duckdb_create_logical_type(args[0]);

@@ -215,6 +215,14 @@ func (c *composer) cached(b *strings.Builder, r wire.Relation, segments []wire.S
 
 func numbered(column int) string { return "c" + strconv.Itoa(column) }
 
+// decoded reads a stored column. An interval arrives as its 16 bytes.
+func decoded(c wire.Column, name string) string {
+	if c.Type == "INTERVAL" {
+		return "mdb_interval(" + name + ")"
+	}
+	return name
+}
+
 // writeFiles writes segments with the same column names as one read_parquet; extra follows the columns, and options the files.
 func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, columns []int, extra, options string) {
 	writeColumns(b, r, columns, func(k int) string {
@@ -222,13 +230,10 @@ func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, co
 		if s := segments[0].Columns; len(s) > 0 {
 			name = s[k]
 		}
-		switch {
-		case name == "":
+		if name == "" {
 			return r.Columns[k].Before
-		case r.Columns[k].Type == "INTERVAL":
-			return "mdb_interval(" + identifier(name) + ")"
 		}
-		return identifier(name)
+		return decoded(r.Columns[k], identifier(name))
 	})
 	b.WriteString(extra + " FROM read_parquet([")
 	for i, s := range segments {
@@ -296,7 +301,7 @@ func (c *composer) batches(b *strings.Builder, r wire.Relation, batches wire.Bat
 	}
 	c.release = append(c.release, func() { C.mdb_snapshot_unref(s) })
 	next()
-	writeColumns(b, r, columns, numbered)
+	writeColumns(b, r, columns, func(k int) string { return decoded(r.Columns[k], numbered(k)) })
 	fmt.Fprintf(b, " FROM mdb_batches(%d)", snapshotHandle(s))
 	return nil
 }
