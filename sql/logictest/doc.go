@@ -19,6 +19,13 @@
 // A configuration declines a query that it cannot run: DuckDB or the view compiler refuses it, or a transaction block is open. The query
 // then runs by the default route and is not counted. A script fails if a configuration runs none of its queries, unless it says "without".
 //
+// # Generated queries
+//
+// TestGenerated writes a script from a seed: tables of edge values, transactions that change them, and one random query of each shape
+// in generator_test.go. PostgreSQL provides the answers. A failure prints the script.
+//
+//	go test ./sql/logictest -run TestGenerated -seed 100 -seeds 20
+//
 // # Scripts
 //
 // The format is that of github.com/cockroachdb/datadriven: a directive, its input, a line "----", the answer and an empty line.
