@@ -21,27 +21,34 @@ import (
 // TestAllowList compares all that the translator accepts with the row executor, which other tests compare with PostgreSQL. It finds
 // functions, casts and types in their registries, and fails on a rule, expression or operator for which DuckDB has returned no rows.
 func TestAllowList(t *testing.T) {
-	j, parts := newJudge(t), 0
-	walks := []struct {
-		name string
-		walk func()
-	}{{"rules", j.walkRules}, {"casts", j.walkCasts}, {"constructs", j.walkConstructs}, {"aggregates", j.walkAggregates}, {"shapes", j.walkShapes}}
-	for _, w := range walks {
-		t.Run(w.name, func(t *testing.T) {
-			j.t, j.queries, parts = t, 0, parts+1
-			w.walk()
-			t.Logf("%d queries", j.queries)
-		})
-	}
-	if parts < len(walks) {
+	shared := newJudge(t)
+	walks := map[string]func(*judge){"rules": (*judge).walkRules, "casts": (*judge).walkCasts, "constructs": (*judge).walkConstructs,
+		"aggregates": (*judge).walkAggregates, "shapes": (*judge).walkShapes}
+	done := make(chan *judge, len(walks))
+	t.Run("walk", func(t *testing.T) {
+		for name, walk := range walks {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				j := *shared
+				j.t, j.compared = t, map[string]bool{}
+				walk(&j)
+				t.Logf("%d queries", j.queries)
+				done <- &j
+			})
+		}
+	})
+	if close(done); len(done) < len(walks) {
 		return
+	}
+	for j := range done {
+		maps.Copy(shared.compared, j.compared)
 	}
 	allowed := slices.Concat(slices.Sorted(maps.Keys(rules)), switchCases(t, "node.go", "node"), switchCases(t, "scalar.go", "construct"))
 	for kind := plan.Inner; kind <= plan.Anti; kind++ {
 		allowed = append(allowed, fmt.Sprint("join ", kind))
 	}
 	for _, name := range allowed {
-		if !j.compared[name] {
+		if !shared.compared[name] {
 			t.Errorf("%s is allowed and was never compared", name)
 		}
 	}

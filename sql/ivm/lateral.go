@@ -54,7 +54,7 @@ func (c *compiler) function(n *plan.Function, need map[int]bool) (*stream, error
 }
 
 func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, error) {
-	p, part := &subplan{}, *n
+	p, part := &subplan{zone: c.time.zone}, *n
 	part.Exprs = slices.Clone(n.Exprs)
 	for i, e := range part.Exprs {
 		if _, plain := e.(*expr.Column); plain && !need[i] {
@@ -84,7 +84,7 @@ func (c *compiler) expandRows(out *stream, p *subplan, input plan.Node, read map
 		return err
 	}
 	out.appendOnly = in.appendOnly
-	out.wire = c.graph.Add(&op.Expand{F: p.run}, "expand each row: "+p.label, in.wire)
+	out.wire = c.addFallible(&op.Expand{F: p.run}, "expand each row: "+p.label, p.inputs[0].naming, in.wire)
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 		return nil, unsupported("a subquery in the condition of a lateral join")
 	}
 	read, _ := sidesOf(optimize.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
-	p, join := &subplan{}, *n
+	p, join := &subplan{zone: c.time.zone}, *n
 	join.Left = p.input(n.Left.Columns(), read)
 	var parts []optimize.Independent
 	var ok bool
@@ -179,7 +179,7 @@ func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *sub
 			c.regrouped = append(c.regrouped, what)
 		}
 	}
-	out.wire = c.graph.Add(r, fmt.Sprintf("%s %s: %s", label, describeInputs(spec.Inputs...), p.label), wires...)
+	out.wire = c.addFallible(r, fmt.Sprintf("%s %s: %s", label, describeInputs(spec.Inputs...), p.label), p.inputs[0].naming, wires...)
 	return nil
 }
 

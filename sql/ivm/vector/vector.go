@@ -2,6 +2,7 @@ package vector
 
 import (
 	"slices"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -106,6 +107,7 @@ type Program struct {
 	types   []row.Type
 	exprs   []expr.Expr
 	nodes   []node
+	where   node  // the first expression as a condition; nil until Where needs it
 	columns []int // of an expression that is just a column; else -1
 	schema  *arrow.Schema
 	ctx     expr.Ctx
@@ -133,6 +135,9 @@ func Compile(exprs []expr.Expr, names []string, types []row.Type) (*Program, err
 	p.schema = arrow.NewSchema(fields, nil)
 	return p, nil
 }
+
+// InZone sets the time zone of the expressions; nil: UTC.
+func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
 
 // Schema is the result's columns: all nullable, of row.ArrowField.
 func (p *Program) Schema() *arrow.Schema { return p.schema }
@@ -217,9 +222,15 @@ func (p *Program) Eval(rec arrow.Record) (arrow.Record, error) {
 
 // Where computes the first expression, a condition.
 func (p *Program) Where(rec arrow.Record) (*array.Boolean, error) {
+	if p.where == nil {
+		var err error
+		if p.where, err = p.compileCondition(p.exprs[0]); err != nil {
+			return nil, err
+		}
+	}
 	b := p.batch(rec)
 	defer b.meter.Reset(b.meter.Taken())
-	v, err := p.nodes[0](b, nil)
+	v, err := p.where(b, nil)
 	if err != nil {
 		return nil, err
 	}
