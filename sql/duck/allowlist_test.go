@@ -138,16 +138,16 @@ func (j *judge) withConstants(f *expr.Func, kinds []*kind, plainly bool, try fun
 		}
 		every := len(kinds) == 2 && draws > side && !plainly // a word may select other code, so each is tried
 		if len(kinds) > 2 {
-			draws *= 10
+			draws *= 40
 		}
-		for draw, taken := 0, 0; draw < draws && len(kinds) > 1 && (len(kinds) == 2 || taken < 3 || exhaustive); draw++ {
+		for draw, taken := 0, 0; draw < draws && len(kinds) > 1 && (len(kinds) == 2 || taken < 3 || exhaustive && taken < 30 || !j.compared[signature(f)]); draw++ {
 			args := make([]string, len(kinds))
 			for i, c := range choices {
 				if args[i] = c[draw%len(c)]; len(kinds) > 2 {
 					args[i] = c[random.IntN(len(c))]
 				}
 			}
-			if (every || len(kinds) > 2 || !j.compared[signature(f)] || j.turn(25)) && try(args) {
+			if (every || len(kinds) > 2 || !j.compared[signature(f)] || j.turn(40)) && try(args) {
 				taken++
 			}
 		}
@@ -213,12 +213,13 @@ func related(a, b *kind) bool {
 }
 
 // instances calls try with a template for each kind, or for each pair of related kinds if it has {x}. It reports whether any succeeded.
-func (j *judge) instances(template string, try func(sql string) bool) (succeeded bool) {
+// From then on, one in share has its turn.
+func (j *judge) instances(template string, share int, try func(sql string) bool) (succeeded bool) {
 	for _, k := range j.kinds {
 		constants := j.constants(k)
 		for _, other := range j.kinds {
 			mixedTimes := isMoment(k.typ) || k.typ.OID == row.BPChar
-			if other != k && (!strings.Contains(template, "{x}") || !related(k, other) || !mixedTimes && !j.turn(20)) {
+			if succeeded && !j.turn(share) || other != k && (!strings.Contains(template, "{x}") || !related(k, other) || !mixedTimes && !j.turn(20)) {
 				continue
 			}
 			sql := strings.NewReplacer("{a}", k.name+"_a", "{b}", k.name+"_b", "{c}", k.name+"_c", "{x}", other.name+"_b", "{null}", j.null(k),
@@ -235,7 +236,7 @@ func (j *judge) instances(template string, try func(sql string) bool) (succeeded
 
 func (j *judge) walkConstructs() {
 	for _, template := range constructs {
-		if !j.instances(template, j.expression) {
+		if !j.instances(template, 3, j.expression) {
 			j.t.Errorf("DuckDB takes no instance of %s", template)
 		}
 	}
@@ -301,7 +302,7 @@ func (j *judge) aggregate(f *expr.Func, args []string) {
 
 func (j *judge) walkShapes() {
 	for _, template := range shapes {
-		if !j.instances(template, j.statement) {
+		if !j.instances(template, 1, j.statement) {
 			j.t.Errorf("DuckDB answers no instance of %s", template)
 		}
 	}

@@ -57,7 +57,6 @@ func generateScript(seed uint64) string {
 	}
 	definitions := eachColumn(func(c column) string { return c.name + " " + c.typ })
 	step("exec", "SET timezone = '"+[]string{"UTC", "UTC", "Europe/Berlin"}[seed%3]+"'", "CREATE TYPE mood AS ENUM ('sad', 'ok', 'glad')",
-		"CREATE COLLATION english (provider = icu, locale = 'en')",
 		"CREATE TABLE a (id int PRIMARY KEY, "+definitions+")", "CREATE TABLE b (id int PRIMARY KEY, "+definitions+")",
 		g.query("CREATE INDEX ON b ({k, |}{col})", 0))
 	events := "CREATE TABLE events (id int, " + definitions + ")"

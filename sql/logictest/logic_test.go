@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	_ "github.com/miracledb/miracledb/features/i18n" // the collations
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
