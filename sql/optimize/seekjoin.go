@@ -69,7 +69,7 @@ func withAsOf(n plan.Node) plan.Node {
 	return n
 }
 
-// narrowFirstOfEach applies atFirstTime below DISTINCT ON and below row_number() = 1.
+// narrowFirstOfEach applies atFirstTime below DISTINCT ON, and to row_number() = 1.
 func narrowFirstOfEach(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Distinct:
@@ -82,10 +82,25 @@ func narrowFirstOfEach(n plan.Node) plan.Node {
 			return n
 		}
 		if op, rank := ComparedWith(n.Cond, lastColumn(w)); (op == "=" || op == "<=") && expr.FoldedValue(rank).Int() == 1 {
-			return &plan.Filter{Input: w.WithInputs([]plan.Node{atFirstTime(w.Input, w.Calls[0].PartitionBy, w.Calls[0].OrderBy[0])}), Cond: n.Cond}
+			return firstOfEach(w)
 		}
 	}
 	return n
+}
+
+// firstOfEach returns the rows of a window whose row_number is 1, in a form that needs no sort of all rows.
+func firstOfEach(w *plan.Window) plan.Node {
+	call, one := w.Calls[0], expr.Bigint(1)
+	var keys []plan.SortKey
+	for _, e := range call.PartitionBy {
+		keys = append(keys, plan.SortKey{Expr: e})
+	}
+	sorted := &plan.Sort{Input: atFirstTime(w.Input, call.PartitionBy, call.OrderBy[0]), Keys: append(keys, call.OrderBy...)}
+	var first plan.Node = &plan.Distinct{Input: sorted, On: call.PartitionBy}
+	if len(keys) == 0 {
+		first = &plan.Limit{Input: sorted, Count: one}
+	}
+	return &plan.Project{Output: w.Output, Input: first, Exprs: append(plan.Identity(first), one)}
 }
 
 // atFirstTime narrows the rows of one relation to those that have the first time of their key. Finding those times reads few
