@@ -136,6 +136,9 @@ func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 
 // compileAs gives the plan the strongest class that fits.
 func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
+	if !o.released {
+		node = optimize.ExplicitOrder(optimize.BreakTies(node))
+	}
 	p, err := compileIncremental(ctx, node, o)
 	var no *notIncremental
 	switch {
