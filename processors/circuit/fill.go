@@ -31,6 +31,13 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	}()
 	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
 		held: map[Wire]*sum{}, waiting: map[Wire]*pieces{}}
+	for _, n := range c.nodes { // a wire with several readers could bring events to a lookup before its table
+		if _, ok := n.operator.(*op.Lookup); ok {
+			if err := f.complete(ctx, n.inputs[1]); err != nil {
+				return err
+			}
+		}
+	}
 	return f.complete(ctx, c.output)
 }
 

@@ -157,6 +157,11 @@ func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batc
 	return out, nil
 }
 
+// Due reports whether a watermark would close a window.
+func (c *Closing) Due(watermark int64) bool {
+	return slices.ContainsFunc(c.Windows, func(w *Window) bool { return w.Has(Before, w.Open(watermark)) })
+}
+
 // Checkpoint implements processors.Stateful.
 func (c *Closing) Checkpoint(w io.Writer) error { return c.Windows[0].Checkpoint(w) }
 

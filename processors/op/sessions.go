@@ -208,7 +208,7 @@ func (s *Sessions) close() {
 	for _, g := range changed {
 		s.noteEnd(g)
 	}
-	open := max(s.spec.Watermark.New, Before+s.spec.Gap) - s.spec.Gap + 1
+	open := s.open(s.spec.Watermark.New)
 	for _, g := range s.ends.between(Before, open) {
 		for s.ends.has(g) && s.ends.times[g] < open {
 			start := s.from(s.starts, g, Before)
@@ -249,4 +249,14 @@ func (s *Sessions) batch() processors.Batch {
 	b := processors.Batch{Rows: newRecord(s.schema, append(s.rows.rowCodec.DecodeRows(s.out), starts.NewArray()), len(s.out)), Weights: s.outWeights}
 	s.out, s.outStarts, s.outWeights = nil, nil, nil
 	return b
+}
+
+// open is the earliest last time of a session that is open at a watermark.
+func (s *Sessions) open(watermark int64) int64 {
+	return max(watermark, Before+s.spec.Gap) - s.spec.Gap + 1
+}
+
+// Due reports whether a watermark may close a session.
+func (s *Sessions) Due(watermark int64) bool {
+	return s.ends == nil || len(s.ends.between(Before, s.open(watermark))) > 0
 }

@@ -27,19 +27,22 @@ var timeWindows = map[string]struct {
 
 // RelationFunctions are the table functions that the planner implements itself, because they take a relation.
 func RelationFunctions() []string {
-	return append(slices.Sorted(maps.Keys(timeWindows)), plan.ChangesFunc.Name)
+	return append(slices.Sorted(maps.Keys(timeWindows)), lookupFunction, plan.ChangesFunc.Name)
 }
 
 // maxHops bounds the windows that one row is in: a day that slides by the second fits.
 const maxHops = 100_000
 
-// windowCall is the call of a time window that an item of FROM is; nil for other functions.
+// windowCall is the call of a time window or of lookup that an item of FROM is; nil for other functions.
 func windowCall(rf *pg.RangeFunction) *pg.FuncCall {
 	if len(rf.Functions) != 1 {
 		return nil
 	}
 	fc := rf.Functions[0].GetList().Items[0].GetFuncCall()
-	if len(fc.GetFuncname()) != 1 || timeWindows[parse.LastName(fc.Funcname)].lengths == nil {
+	if len(fc.GetFuncname()) != 1 {
+		return nil
+	}
+	if name := parse.LastName(fc.Funcname); name != lookupFunction && timeWindows[name].lengths == nil {
 		return nil
 	}
 	return fc
@@ -67,6 +70,9 @@ func windowRelation(rf *pg.RangeFunction) *pg.RangeVar {
 func (a *analyzer) timeWindow(rf *pg.RangeFunction, l *queryLevel, around *scope) (*source, error) {
 	fc := windowCall(rf)
 	name := parse.LastName(fc.Funcname)
+	if name == lookupFunction {
+		return a.lookupTable(rf, l, around)
+	}
 	fixed := 2 + len(timeWindows[name].lengths)
 	misuse := errs.SQL(codes.UndefinedFunction, "function %s does not take these arguments", name).At(a.pos(fc.Location)).
 		WithHint("Write %s. The relation is a name or a subquery in parentheses.", timeWindows[name].usage)

@@ -41,7 +41,7 @@ func joinConds(j *plan.Join) []expr.Expr {
 // pushJoin pushes conditions into a join and gives it its keys.
 func pushJoin(j *plan.Join, conds []expr.Expr) plan.Node {
 	j = reduced(j, conds)
-	if j.Kind == plan.Inner && !j.Lateral {
+	if reorderable(j) {
 		return pushInner(j, conds)
 	}
 	width := len(j.Left.Columns())

@@ -16,11 +16,13 @@ type joinGroup struct {
 	conds   []expr.Expr // over the group's row
 }
 
+func reorderable(j *plan.Join) bool { return j.Kind == plan.Inner && !j.Lateral && !j.Temporal() }
+
 // flatten adds the tree below n, and gives n's columns as expressions over the group's row.
 func (g *joinGroup) flatten(n plan.Node) []expr.Expr {
 	switch n := n.(type) {
 	case *plan.Join:
-		if n.Kind == plan.Inner && !n.Lateral {
+		if reorderable(n) {
 			cols := append(g.flatten(n.Left), g.flatten(n.Right)...)
 			g.add(joinConds(n), cols)
 			return cols
@@ -49,7 +51,7 @@ func (g *joinGroup) flatten(n plan.Node) []expr.Expr {
 func splits(n plan.Node) bool {
 	switch n := n.(type) {
 	case *plan.Join:
-		return n.Kind == plan.Inner && !n.Lateral
+		return reorderable(n)
 	case *plan.Filter:
 		return splits(n.Input)
 	case *plan.Project:

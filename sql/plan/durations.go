@@ -31,6 +31,14 @@ func ParseDuration(text string) (time.Duration, bool) {
 	return Duration(v)
 }
 
+// TimeOption is the value of a relation's option that is an interval, or preset when it is not set.
+func TimeOption(r *catalog.Relation, name string, preset time.Duration) time.Duration {
+	if d, ok := ParseDuration(r.Options[name]); ok {
+		return d
+	}
+	return preset
+}
+
 // Watermark is how far a stream's watermark stays behind its newest event time; ok is false when it has none.
 func Watermark(r *catalog.Relation) (delay time.Duration, ok bool) {
 	delay, ok = ParseDuration(r.Options["watermark"])

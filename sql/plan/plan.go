@@ -58,6 +58,8 @@ type Scan struct {
 	// Lock is the row lock asked for (FOR UPDATE...), NoLock without: every row that is read is locked first. See LockRows.
 	Lock LockStrength
 	Wait WaitPolicy
+	// Lookup marks lookup(table): a materialized view joins each event with the rows that the table had when the event arrived.
+	Lookup bool
 }
 
 // LockStrength is the strength of a row lock.

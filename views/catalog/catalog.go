@@ -188,7 +188,7 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 			if err != nil {
 				return s, err
 			}
-			after.Topic = id
+			after.Topic, after.Partitions = id, r.Topic.Partitions
 		}
 		if err := s.Prepare(after); err != nil {
 			return s, err

@@ -193,6 +193,8 @@ type Relation struct {
 	// Topic is the relation's topic (zero for views and system relations).
 	Topic     log.TopicID `json:"-"`
 	TopicName string      `json:"topic_name,omitempty"`
+	// Partitions is how many the topic has as of this definition.
+	Partitions int32 `json:"-"`
 	// CanonicalKeys, when not 0, makes a record of a table a fault whose key is not the canonical one, or that does not stand where
 	// Kafka's clients put that key in a topic of so many partitions: a log on a Kafka cluster tells keys apart by their bytes.
 	CanonicalKeys int32 `json:"canonical_keys,omitempty"`
@@ -206,6 +208,8 @@ type Relation struct {
 	Respelled uint64 `json:"respelled,omitempty"`
 	// Enums are those that its types are bound to, and that its expressions name.
 	Enums Enums `json:"-"`
+	// Temporal is set for a materialized view that joins events with a table as it was when they arrived.
+	Temporal bool `json:"temporal,omitempty"`
 	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The
 	// records that the topic has from before are those of that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`

@@ -38,6 +38,24 @@ type History struct {
 	Unplaced delta.Position `json:"unplaced,omitzero"`
 	// Expired is the last append of which rows have expired.
 	Expired delta.Position `json:"expired,omitzero"`
+	// Newest covers the rows that have expired, except some if Untimed.
+	Newest  newestTimes `json:"newest,omitzero"`
+	Untimed bool        `json:"untimed,omitempty"`
+}
+
+// unknownTimes reports whether rows may have expired that Newest does not cover.
+func (h History) unknownTimes() bool {
+	return h.Untimed || h.Newest == nil && (h.Expired != delta.Position{} || h.Unplaced != delta.Position{})
+}
+
+// NewestExpired returns the greatest timestamp or date in a column among the rows that have expired, or math.MinInt64.
+// some reports whether any row may have expired, and complete whether the result covers all such rows.
+func (h History) NewestExpired(column int) (newest int64, some, complete bool) {
+	newest, ok := h.Newest[column]
+	if !ok {
+		newest = math.MinInt64
+	}
+	return newest, h.Newest != nil || h.unknownTimes(), !h.unknownTimes()
 }
 
 // historyOf reads a manifest's entry. One without a History has no runs.

@@ -270,7 +270,7 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		r.tail.memory += c.Rows.NumRows() * 64 // hashes and map
 	}
 	if c.Time != 0 {
-		r.tail.arrivals = r.tail.arrivals.add(arrival{int64(first) + c.Rows.NumRows(), c.Time, c.Time, through})
+		r.tail.arrivals = r.tail.arrivals.add(arrival{int64(first) + c.Rows.NumRows(), c.Time, c.Time, through, newestOf(c.Rows)})
 	}
 	return r.tail.append(c.Rows)
 }

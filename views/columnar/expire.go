@@ -1,8 +1,12 @@
 package columnar
 
 import (
+	"maps"
 	"math"
 	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
 )
@@ -14,6 +18,48 @@ type arrival struct {
 	Last  int64 `json:"last"`
 	// Through is the last append that brought some of them.
 	Through delta.Position `json:"through,omitzero"`
+	// Newest is nil for rows that a release stored without it.
+	Newest newestTimes `json:"newest,omitzero"`
+}
+
+// newestTimes has the greatest value of each column of timestamps or dates, by the column's place. It is never changed.
+type newestTimes map[int]int64
+
+func newestOf(rec arrow.Record) newestTimes {
+	newest := newestTimes{}
+	for c, col := range rec.Columns() {
+		switch col := col.(type) {
+		case *array.Timestamp:
+			noteNewest(newest, c, col, col.TimestampValues())
+		case *array.Date32:
+			noteNewest(newest, c, col, col.Date32Values())
+		}
+	}
+	return newest
+}
+
+func noteNewest[T arrow.Timestamp | arrow.Date32](newest newestTimes, c int, col arrow.Array, values []T) {
+	greatest, nulls := int64(math.MinInt64), col.NullN()
+	for i, v := range values {
+		if int64(v) > greatest && (nulls == 0 || col.IsValid(i)) {
+			greatest = int64(v)
+		}
+	}
+	if nulls < col.Len() {
+		newest[c] = greatest
+	}
+}
+
+// with returns the greater value of each column.
+func (n newestTimes) with(other newestTimes) newestTimes {
+	both := newestTimes{}
+	maps.Copy(both, n)
+	for c, t := range other {
+		if have, ok := both[c]; !ok || have < t {
+			both[c] = t
+		}
+	}
+	return both
 }
 
 // arrivals covers the rows of a tail or segment of a stream, in their order.
@@ -30,10 +76,13 @@ func (list arrivals) add(a arrival) arrivals {
 	var best arrival
 	at := -1
 	for i, next := range list[1:] {
-		both := arrival{next.End, min(list[i].First, next.First), max(list[i].Last, next.Last), later(list[i].Through, next.Through)}
+		both := arrival{next.End, min(list[i].First, next.First), max(list[i].Last, next.Last), later(list[i].Through, next.Through), nil}
 		if at < 0 || both.Last-both.First < best.Last-best.First {
 			best, at = both, i
 		}
+	}
+	if a, b := list[at].Newest, list[at+1].Newest; a != nil && b != nil {
+		best.Newest = a.with(b)
 	}
 	return slices.Replace(list, at, at+2, best)
 }
@@ -83,7 +132,9 @@ func (r *relation) expire(until, now int64, held delta.Position) {
 		}
 	}
 	r.expired(until, held, func(dead *deadRows, from int64, a arrival) {
-		r.history.Expired = later(r.history.Expired, a.Through)
+		h := &r.history
+		h.Untimed = h.unknownTimes() || a.Newest == nil
+		h.Expired, h.Newest = later(h.Expired, a.Through), h.Newest.with(a.Newest)
 		r.live += dead.count()
 		dead.add(uint32(from))
 		dead.rows.AddRange(uint64(from), uint64(a.End))

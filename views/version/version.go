@@ -25,6 +25,8 @@ type Version struct {
 	Changed map[delta.RelationID]log.Position
 	// Broken says why a view has stopped following; nil: none has.
 	Broken map[delta.RelationID]error
+	// Readable are the views in Broken whose rows may be read all the same, because they exist nowhere else.
+	Readable map[delta.RelationID]bool
 	// Of is set of a version of the past: the one that it was made from, whose snapshots it lives on.
 	Of *views.Held[*Version]
 }

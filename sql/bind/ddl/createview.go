@@ -103,6 +103,7 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	if err := putInForce(rel, rel.Options); err != nil {
 		return nil, err
 	}
+	rel.Temporal, _ = plan.Lookups(q)
 	if q = optimize.StorePartials(rel, q); plan.HasSecured(q) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would follow a table of which policies hide rows from you", rel.Name).
 			WithHint("Make a view, or have a role make it that sees all rows.")

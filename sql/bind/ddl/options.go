@@ -55,6 +55,8 @@ var relationOptions = withMapping(map[string]option{
 	"partitions":        {kind: optionCount, max: maxPartitions, kinds: tables},
 	"event_time":        {kind: optionColumn, kinds: streamOnly},
 	"watermark":         {kind: optionInterval, kinds: streamOnly},
+	"idle_timeout":      {kind: optionInterval, kinds: streamOnly},
+	"max_future":        {kind: optionInterval, kinds: streamOnly},
 	"on_fault":          {kind: optionText, values: []string{"reject", "refuse"}, kinds: tables},
 	"retention":         {kind: optionInterval, kinds: stored},
 	"emit":              {kind: optionText, values: []string{"on_change", "on_window_close"}, kinds: viewOnly},
@@ -162,6 +164,11 @@ func (o *option) read(d *pg.DefElem) (string, error) {
 
 // eventTime checks that the options' event_time names a column with a time.
 func eventTime(r *catalog.Relation) error {
+	for _, option := range []string{"idle_timeout", "max_future"} {
+		if r.Options[option] != "" && r.Options["watermark"] == "" {
+			return errs.SQL(codes.InvalidParameterValue, "parameter %q needs \"watermark\"", option)
+		}
+	}
 	name := r.Options["event_time"]
 	if name == "" {
 		if r.Options["watermark"] != "" {

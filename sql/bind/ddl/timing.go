@@ -17,10 +17,13 @@ func putInForce(r *catalog.Relation, given map[string]string) error {
 		return errs.SQL(codes.InvalidParameterValue, "invalid value for parameter %q: %q", name, given[name]).
 			WithHint("Give an interval from %s to %d years.", least, plan.MaxYears)
 	}
-	if text := given["watermark"]; text != "" {
-		if d, ok := plan.ParseDuration(text); !ok || d < 0 {
-			return invalid("watermark", "0")
+	for _, name := range []string{"watermark", "max_future"} {
+		if d, ok := plan.ParseDuration(given[name]); given[name] != "" && (!ok || d < 0) {
+			return invalid(name, "0")
 		}
+	}
+	if d, _ := plan.ParseDuration(given["idle_timeout"]); given["idle_timeout"] != "" && d < time.Millisecond {
+		return invalid("idle_timeout", "1 millisecond")
 	}
 	if text, ok := given["retention"]; ok {
 		if r.Retention, _ = plan.ParseDuration(text); text != "" && r.Retention < time.Millisecond {
