@@ -129,6 +129,7 @@ func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
 		var closing *op.Closing
 		if closing, err = t.closer.closing(g.node, a, t.zone); closing != nil && (g.in.appendOnly || !closing.KeepLate) {
 			operator, label, s.appendOnly = closing, label+onClose, true
+			t.closer.wakes(closing.Due)
 		}
 	}
 	s.wire = g.c.graph.Add(operator, label, g.in.wire)

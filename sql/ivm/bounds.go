@@ -60,13 +60,19 @@ func RunOptions(ctx context.Context) exec.Options {
 }
 
 // Memory is the size of the program's state.
-func (p *Program) Memory() limit.Bytes { return p.graph.Memory() }
+func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.time.history.memory() }
 
 // Discard frees the state of a program that will not be stepped again. What describes the program stays.
 func (p *Program) Discard(reason error) {
 	p.graph.Discard(reason)
-	p.time.thresholds = nil
+	p.time.thresholds, p.time.history = nil, nil
 	if t := p.time.tier; t != nil {
-		t.buckets, t.expired, t.unseen = &op.Buckets{}, processors.Batch{}, processors.Batch{}
+		t.buckets, t.expired = &op.Buckets{}, processors.Batch{}
+	}
+	if c := p.time.closer; c != nil {
+		c.waiting = nil
+	}
+	for _, k := range p.time.kept {
+		k.finer, k.unseen = nil, processors.Batch{}
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 // Inherit copies into a new Program the state of the sub-plans that old has too. Fill follows, at the Position of old.
 func (p *Program) Inherit(old *Program) error {
-	if old.time.expiring() { // it may have forgotten groups
+	if old.time.expiring() || old.time.history != nil { // it may lack groups
 		return nil
 	}
 	return p.graph.Inherit(old.graph)

@@ -91,6 +91,8 @@ type Program struct {
 	// Restless says that each move of the clock may change any row: the query uses now() other than in a temporal filter.
 	Restless bool
 
+	node              plan.Node // as it was compiled; nil with class Recompute
+	appendOnly        bool
 	graph             *circuit.Circuit
 	time              *timed
 	unboundedRetained []string
@@ -99,8 +101,8 @@ type Program struct {
 // Zone returns the time zone of the view's expressions.
 func (p *Program) Zone() *time.Location { return cmp.Or(p.time.zone, time.UTC) }
 
-// Windowed reports whether the view is a tier or has final rows: what it says of a past window is meant to stay.
-func (p *Program) Windowed() bool { return p.time.tier != nil || p.time.closer != nil }
+// Windowed reports whether the view groups by buckets or has final rows: what it says of a past window is meant to stay.
+func (p *Program) Windowed() bool { return len(p.time.kept) > 0 || p.time.closer != nil }
 
 // notIncremental is why a plan has no incremental form.
 type notIncremental struct{ reason string }
@@ -128,6 +130,9 @@ func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	if o.Final {
 		return nil, errs.SQL(codes.FeatureNotSupported, "emit = 'on_window_close' needs a query that can be followed incrementally").WithDetail("It has %s.", no.reason)
 	}
+	if lookup, _ := plan.Lookups(node); lookup {
+		return nil, errs.SQL(codes.FeatureNotSupported, "lookup() needs a query that can be followed incrementally").WithDetail("It has %s.", no.reason)
+	}
 	if o.Recompute == nil {
 		return nil, errs.New(errs.Unsupported, "the query cannot be followed incrementally: %s", no.reason)
 	}
@@ -139,7 +144,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		return nil, unsupported("asked for")
 	}
 	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
-	if err := checkFunctions(node); err != nil {
+	if err := cmp.Or(checkFunctions(node), checkLookups(node, map[*plan.Binding]bool{})); err != nil {
 		return nil, err
 	}
 	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone}}
@@ -149,11 +154,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	} else {
 		c.time.tier = tierOf(node)
 	}
-	need := map[int]bool{}
-	for i := range node.Columns() {
-		need[i] = true
-	}
-	s, err := c.compile(node, need)
+	s, err := c.compile(node, allColumns(node))
 	if err != nil {
 		return nil, err
 	}
@@ -167,9 +168,12 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	}
 	if o.Final && len(c.time.closer.streams) == 0 {
 		return nil, errs.SQL(codes.InvalidParameterValue, "emit = 'on_window_close' needs windows that a watermark closes").
-			WithHint("Group by tumble, hop, session or time_bucket of the event time of a stream WITH (event_time = ..., watermark = ...).")
+			WithHint("Group by tumble, hop, session or time_bucket of the event time of a stream WITH (event_time = ..., watermark = ...), " +
+				"or join two such streams by their windows or by an interval of their times.")
 	}
-	p := &Program{Circuit: c.time.over(g), time: c.time, graph: g, Output: node.Columns(), Schema: out.schema, Key: s.key}
+	c.time.kept = keptInputs(node, c.time.tier)
+	p := &Program{Circuit: c.time.over(g), time: c.time, graph: g, Output: node.Columns(), Schema: out.schema, Key: s.key, node: node, appendOnly: s.appendOnly}
+	c.time.program = p
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
 	p.Restless, p.Unbounded = len(p.Inputs) < len(c.inputs), unbounded(node, o.Final, nil)
 	if t := c.time.tier; t != nil {

@@ -135,7 +135,11 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	}
 	out.appendOnly = l.appendOnly && r.appendOnly && (kind == op.Inner || kind == op.Semi)
 	out.key = joinKey(n, l.key, r.key, width)
-	out.wire = c.graph.Add(j, label, l.wire, r.wire)
+	operator, err := c.joinOperator(n, j, [2]*stream{l, r}, [2][]int{leftKeys, rightKeys}, out, &label)
+	if err != nil {
+		return nil, err
+	}
+	out.wire = c.graph.Add(operator, label, l.wire, r.wire)
 	return out, nil
 }
 

@@ -25,14 +25,25 @@ type Moment struct {
 	Partial bool
 	// Reprieve is when the server resumed after a restore to the past: see catalog.Timing.Reprieved.
 	Reprieve time.Time
+	// Catalog has the options and partitions of the streams; nil: they are as the view was compiled.
+	Catalog *catalog.Snapshot
+	// Ahead says that the view's definition is not in the log yet, so all rows count as older than the view.
+	Ahead bool
 }
 
 // Append says that the rows of a stream's delta up to End had been committed at Time.
 type Append struct {
 	Relation delta.RelationID
-	End      int
-	Time     time.Time
+	// Partition is where a client has produced the rows, or Everywhere.
+	Partition int32
+	End       int
+	Time      time.Time
+	// More says that the next Append is a part of the same append of the log.
+	More bool
 }
+
+// Everywhere is the Partition of rows that SQL has inserted.
+const Everywhere = -1
 
 // timed is the processors.Circuit of a Program. It gives the graph the clock and the watermark, and applies a tier's retention.
 type timed struct {
@@ -50,6 +61,9 @@ type timed struct {
 	thresholds []*op.Threshold
 	closer     *closer // nil unless the view is final
 	tier       *tier   // nil unless the view groups by a bucket
+	kept       []*keptInput
+	history    *history // nil unless the view has rows that its state does not cover
+	program    *Program
 }
 
 // over completes t with its graph.
@@ -57,8 +71,10 @@ func (t *timed) over(graph *circuit.Circuit) *timed {
 	t.Circuit, t.now = graph, op.Before
 	t.clocked = slices.Contains(graph.Inputs(), clock.ID)
 	t.inputs = slices.DeleteFunc(graph.Inputs(), func(id delta.RelationID) bool { return id == clock.ID })
-	if t.tier != nil && t.tier.line.relation.Kind == catalog.MaterializedView {
-		t.inputs = append(t.inputs, ExpiredOf(t.tier.line.relation.ID))
+	for _, k := range t.kept {
+		if k.isView() {
+			t.inputs = append(t.inputs, ExpiredOf(k.relation.ID))
+		}
 	}
 	return t
 }
@@ -73,7 +89,8 @@ func (p *Program) At(m Moment, timing catalog.Timing) {
 // Due reports whether a tick without rows would change the view at a time. It is false for what Restless covers.
 func (p *Program) Due(now time.Time) bool {
 	t := p.time
-	return t.tier != nil && t.tier.due(t.timing, now) || slices.ContainsFunc(t.thresholds, func(f *op.Threshold) bool { return f.Due(now.UnixMicro()) })
+	return t.tier != nil && t.expires(now) || t.closer != nil && t.closer.due(now.UnixMicro()) ||
+		slices.ContainsFunc(t.thresholds, func(f *op.Threshold) bool { return f.Due(now.UnixMicro()) })
 }
 
 // Inputs implements processors.Circuit.
@@ -81,7 +98,7 @@ func (t *timed) Inputs() []delta.RelationID { return t.inputs }
 
 // Step implements processors.Circuit.
 func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
-	if t.meter = processors.MeterOf(ctx); !t.clocked && t.closer == nil && t.tier == nil {
+	if t.meter = processors.MeterOf(ctx); !t.clocked && t.closer == nil && len(t.kept) == 0 && t.history == nil {
 		return t.Circuit.Step(ctx, deltas, to)
 	}
 	inputs := map[delta.RelationID]delta.Delta{}
@@ -92,22 +109,25 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 		inputs[clock.ID], t.now = clockDelta(t.now, now), now
 		defer inputs[clock.ID].Release()
 	}
-	out := delta.Delta{Relation: t.View(), From: t.Position(), To: to}
-	step := func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
-		d, err := t.Circuit.Step(ctx, inputs, to)
-		return batchOf(d), err
+	out, step := delta.Delta{Relation: t.View(), From: t.Position(), To: to}, t.stepper(ctx, to)
+	for _, k := range t.kept {
+		all, err := k.withExpired(inputs)
+		if err != nil {
+			return out, err
+		}
+		defer all.Release()
 	}
 	var b processors.Batch
 	var err error
 	switch {
 	case t.closer != nil:
-		b, err = t.closer.step(t.moment, inputs, step)
+		b, err = t.history.continued(t.closer.step(t.moment, inputs, step))
 		defer b.Release()
 		b = t.Consolidate(b)
 	case t.tier != nil:
-		b, err = t.tier.step(t.tier.horizonAt(t.timing, t.moment.Now), inputs, step)
+		b, err = t.stepTier(inputs, step)
 	default:
-		b, err = step(inputs)
+		b, err = t.history.continued(step(inputs))
 	}
 	out.Rows, out.Weights = b.Rows, b.Weights
 	return out, err
@@ -115,6 +135,13 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 
 // stepper steps the graph.
 type stepper func(map[delta.RelationID]delta.Delta) (processors.Batch, error)
+
+func (t *timed) stepper(ctx context.Context, to delta.Position) stepper {
+	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
+		d, err := t.Circuit.Step(ctx, inputs, to)
+		return batchOf(d), err
+	}
+}
 
 func batchOf(d delta.Delta) processors.Batch {
 	return processors.Batch{Rows: d.Rows, Weights: d.Weights}
@@ -131,8 +158,11 @@ func joined(batches ...processors.Batch) (processors.Batch, error) {
 // fill is circuit.Circuit.Fill at the moment. No row that is already there counts as late.
 func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
-	if t.tier != nil {
-		read, yield = t.tier.filling(t.tier.horizonAt(t.timing, t.moment.Now), read, yield)
+	if read = t.withUnseen(read); t.tier != nil {
+		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)
+	}
+	if t.history != nil {
+		yield = t.history.beyond(yield)
 	}
 	err := t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if id != clock.ID {
@@ -159,57 +189,4 @@ func yieldColumns(b processors.Batch, columns []int, yield func(processors.Batch
 	b = op.Columns(b, columns)
 	defer b.Release()
 	return yield(b)
-}
-
-// timedMagic begins the section that precedes the graph's checkpoint in a view that keeps times: docs/internals/format/circuit.md.
-const timedMagic = "MIRACLET\x01"
-
-// times lists what that section holds.
-func (t *timed) times() []*int64 {
-	times := []*int64{&t.now}
-	if t.tier != nil {
-		times = append(times, &t.tier.horizon, &t.tier.forgotten)
-	}
-	if c := t.closer; c != nil {
-		times = append(times, &c.watermark.New, &c.late)
-		for _, s := range c.streams {
-			times = append(times, &s.newest)
-		}
-	}
-	return times
-}
-
-// Checkpoint implements processors.Circuit.
-func (t *timed) Checkpoint(out io.Writer) error {
-	if t.clocked || t.closer != nil || t.expiring() {
-		if _, err := io.WriteString(out, timedMagic); err != nil {
-			return err
-		}
-		w := state.NewWriter(out)
-		for _, time := range t.times() {
-			w.Uint(uint64(*time))
-		}
-		if err := w.Close(); err != nil {
-			return err
-		}
-	}
-	return t.Circuit.Checkpoint(out)
-}
-
-func (t *timed) expiring() bool { return t.tier != nil && t.tier.horizon != op.Before }
-
-// Restore implements processors.Circuit.
-func (t *timed) Restore(in io.Reader) error {
-	buffered := bufio.NewReader(in)
-	if start, _ := buffered.Peek(len(timedMagic)); string(start) == timedMagic {
-		_, _ = buffered.Discard(len(timedMagic))
-		r := state.NewReader(buffered)
-		for _, time := range t.times() {
-			*time = r.Int()
-		}
-		if err := r.Close(); err != nil {
-			return err
-		}
-	}
-	return t.Circuit.Restore(buffered)
 }

@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -21,7 +22,23 @@ type timeline struct {
 	least expr.Expr
 	// bucketed says that many times have one value. direct says that only filters and projections stand between.
 	bucketed, direct bool
+	// grouped says that an operator below has made one row of each bucket.
+	grouped bool
+	// loose says that the value may fall a little, or is no time: see risingLoosely. An unordered one only names its bucket, and a
+	// mixed one comes from several scans.
+	loose, unordered, mixed bool
+	scans                   []*plan.Scan
+	wait                    waiting
 }
+
+// waiting is how long after its event a row may appear.
+type waiting uint8
+
+const (
+	waitsNot     waiting = iota
+	waitsToClose         // until its bucket closes
+	waitsUnknown
+)
 
 // rising gives the argument with which e rises or stays, and whether e makes buckets of it; nil when there is none.
 func rising(e expr.Expr) (arg expr.Expr, buckets bool) {
@@ -43,7 +60,6 @@ func rising(e expr.Expr) (arg expr.Expr, buckets bool) {
 		default:
 			return nil, false
 		}
-		varies := func(e expr.Expr) bool { _, ok := e.(*expr.Const); return !ok }
 		if isTime(e.Typ) && isTime(e.Args[at].Type()) && !slices.ContainsFunc(slices.Delete(slices.Clone(e.Args), at, at+1), varies) {
 			return e.Args[at], buckets
 		}
@@ -62,7 +78,7 @@ func isTime(t row.Type) bool {
 
 // timelineOf follows an expression over the columns of n down to a relation; nil when it rises with no time.
 func timelineOf(n plan.Node, e expr.Expr) *timeline {
-	if c, ok := e.(*expr.Column); ok && c.Depth == 0 && isTime(c.Typ) {
+	if c, ok := e.(*expr.Column); ok && c.Depth == 0 {
 		return columnTimeline(n, c.Index)
 	}
 	if call, ok := e.(*expr.Call); ok && call.Func == expr.HopStarts {
@@ -73,14 +89,18 @@ func timelineOf(n plan.Node, e expr.Expr) *timeline {
 		return t
 	}
 	arg, buckets := rising(e)
+	loose := arg == nil
+	if loose {
+		arg, buckets = risingLoosely(e)
+	}
 	if arg == nil {
-		return nil
+		return labelTimeline(n, e)
 	}
 	t := timelineOf(n, arg)
 	if t != nil {
-		t.bucketed = t.bucketed || buckets
+		t.bucketed, t.loose = t.bucketed || buckets, t.loose || loose
 		t.least = rewrite(e, func(x expr.Expr) expr.Expr {
-			if x == arg {
+			if x == arg || loose && expr.Equal(x, arg) {
 				return t.least
 			}
 			return nil
@@ -93,10 +113,23 @@ var firstHop = &expr.Func{Name: "first_hop", Strict: true, Eval: func(_ *expr.Ct
 	return row.NewTimestamp(expr.FirstHop(args[0].Int(), args[1].Int(), args[2].Int())), nil
 }}
 
+// lastBucket turns the least value that rows with a time have into the greatest. They differ for windows that overlap.
+func lastBucket(least expr.Expr) expr.Expr {
+	return rewrite(least, func(x expr.Expr) expr.Expr {
+		if c, ok := x.(*expr.Call); ok && c.Func == firstHop {
+			return lastBucket(c.Args[0])
+		}
+		return nil
+	})
+}
+
 func columnTimeline(n plan.Node, i int) (t *timeline) {
 	switch n := n.(type) {
 	case *plan.Scan:
-		return &timeline{relation: n.Relation, column: i, least: &expr.Column{Typ: n.Cols[i].Type}, direct: true}
+		if !isTime(n.Cols[i].Type) {
+			return nil
+		}
+		return &timeline{relation: n.Relation, column: i, least: &expr.Column{Typ: n.Cols[i].Type}, direct: true, scans: []*plan.Scan{n}}
 	case *plan.Filter, *plan.Sort, *plan.With:
 		return columnTimeline(n.Inputs()[0], i)
 	case *plan.Project:
@@ -108,16 +141,11 @@ func columnTimeline(n plan.Node, i int) (t *timeline) {
 			t = columnTimeline(n.Binding.Query, i)
 		}
 	case *plan.Aggregate:
-		if n.Sets == nil && i < len(n.Groups) {
-			t = timelineOf(n.Input, n.Groups[i])
-		}
+		t = groupTimeline(n, i)
+	case *plan.SetOperation:
+		t = unionTimeline(n, i)
 	case *plan.Join, *optimize.NearestJoin, *plan.Distinct, *plan.Window:
-		for _, in := range n.Inputs() {
-			if i >= 0 && i < len(in.Columns()) && sessionsOf(n) == nil { // a session may hold its rows back beyond their time
-				t = columnTimeline(in, i)
-			}
-			i -= len(in.Columns())
-		}
+		t = passedTimeline(n, i)
 	}
 	if t != nil {
 		t.direct = false
@@ -125,29 +153,79 @@ func columnTimeline(n plan.Node, i int) (t *timeline) {
 	return t
 }
 
-// watermarked reports whether the time is the event time of a stream with a watermark.
+func groupTimeline(n *plan.Aggregate, i int) *timeline {
+	if n.Sets != nil || i >= len(n.Groups) {
+		return nil
+	}
+	t := timelineOf(n.Input, n.Groups[i])
+	if t == nil {
+		return nil
+	}
+	if t.grouped, t.wait = t.bucketed, max(t.wait, waitsToClose); !t.bucketed {
+		t.wait = waitsUnknown
+	}
+	return t
+}
+
+func unionTimeline(n *plan.SetOperation, i int) *timeline {
+	t := columnTimeline(n.Left, i)
+	if t == nil || n.Kind != plan.Union {
+		return nil
+	}
+	other := columnTimeline(n.Right, i)
+	if other == nil {
+		return nil
+	}
+	t.bucketed, t.scans = t.bucketed && other.bucketed, append(t.scans, other.scans...)
+	t.loose, t.unordered, t.mixed = true, true, true
+	return t
+}
+
+// passedTimeline follows a column of an operator that puts out those of its inputs, one after the other.
+func passedTimeline(n plan.Node, i int) *timeline {
+	if sessionsOf(n) != nil { // a session may hold its rows back beyond their time
+		return nil
+	}
+	for side, in := range n.Inputs() {
+		if i >= len(in.Columns()) {
+			i -= len(in.Columns())
+			continue
+		}
+		t := columnTimeline(in, i)
+		if j, ok := n.(*plan.Join); t != nil && !(ok && side == 0 && j.Temporal()) {
+			t.wait = waitsUnknown
+		}
+		return t
+	}
+	return nil
+}
+
+// watermarked reports whether a stream's watermark covers the time.
 func (t *timeline) watermarked() bool {
 	_, ok := plan.Watermark(t.relation)
-	return ok && t.column == t.relation.EventTime()
+	return ok && t.column == t.relation.EventTime() && !t.loose
 }
 
 // open gives the function from a time, in the unit of the relation's column, to the earliest bucket that is not over then.
 func (t *timeline) open(zone *time.Location) (func(int64) int64, error) {
-	least, err := expr.Compile(t.least)
+	bucket, err := t.at(zone)
 	return func(time int64) int64 {
 		if time == op.Before {
 			return time
 		}
-		at := row.NewTimestamp(time)
-		if t.dated() {
-			at = row.NewDate(time)
+		if v := bucket(time); !v.IsNull() {
+			return v.Int()
 		}
-		v, err := least(&expr.Ctx{Location: zone}, row.Row{at})
-		if err != nil || v.IsNull() { // before the range of timestamps
-			return op.Before
-		}
-		return v.Int()
+		return op.Before // before the range of timestamps
 	}, err
+}
+
+// inUnit converts Unix microseconds to the unit of the relation's column.
+func (t *timeline) inUnit(micros int64) int64 {
+	if t.dated() {
+		return int64(math.Floor(float64(micros) / float64((24 * time.Hour).Microseconds())))
+	}
+	return micros
 }
 
 // windows names how the timeline divides time. window_start and window_end have the same name.

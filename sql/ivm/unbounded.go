@@ -28,14 +28,18 @@ func unbounded(n plan.Node, final bool, expiring *plan.Aggregate) []string {
 	return g.warnings
 }
 
-// Under gives the Program as a view with these options describes it: a retention answers the warning about its buckets.
+// Under gives the Program as a view with these options describes it: a retention answers the warning about its buckets, and a gap in its
+// history adds one.
 func (p *Program) Under(timing catalog.Timing) *Program {
-	if p == nil || timing.Retention == 0 {
+	if p == nil {
 		return p
 	}
-	retained := *p
-	retained.Unbounded = p.unboundedRetained
-	return &retained
+	described := *p
+	if timing.Retention != 0 {
+		described.Unbounded = p.unboundedRetained
+	}
+	described.Unbounded = slices.Concat(described.Unbounded, p.time.history.warnings())
+	return &described
 }
 
 // endless gives a stream with which the rows of n grow without bound; nil: none.
@@ -43,9 +47,11 @@ func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
 	if b := rankBoundOf(n); b != nil {
 		n = &plan.Limit{Input: b.window.Input}
 	}
+	var streams []*catalog.Relation
 	for _, in := range n.Inputs() {
-		stream = cmp.Or(stream, g.endless(in))
+		streams = append(streams, g.endless(in))
 	}
+	stream = cmp.Or(streams...)
 	switch n := n.(type) {
 	case *plan.Scan:
 		if n.Relation.Kind == catalog.Stream {
@@ -63,7 +69,7 @@ func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
 			break // it keeps nothing
 		}
 		if t := thresholdOf(n); t == nil {
-			g.keepsRows("a join", stream)
+			g.join(n, streams)
 		} else if stream != nil && !t.rises() {
 			g.warn("a temporal filter keeps rows of stream %q for ever, since its limit may fall: compare with now() less an interval without months", stream.Name)
 		} else if t.test[0] == '>' {
@@ -83,8 +89,26 @@ func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
 	return stream
 }
 
+// join warns of each side that keeps the rows of a stream.
+func (g *growth) join(n *plan.Join, streams []*catalog.Relation) {
+	if temporal(n) {
+		return
+	}
+	var kept *catalog.Relation
+	for side, bound := range joinBounds(n) {
+		switch {
+		case streams[side] == nil:
+		case bound == nil:
+			kept = cmp.Or(kept, streams[side])
+		case !g.final:
+			g.warn("a join keeps rows of stream %q for ever: the watermark of %q frees them in a view WITH (emit = 'on_window_close')", streams[side].Name, bound.line.relation.Name)
+		}
+	}
+	g.keepsRows("a join", kept)
+}
+
 func (g *growth) aggregate(n *plan.Aggregate, stream *catalog.Relation) *catalog.Relation {
-	_, line := windowKey(n, func(int, *timeline) bool { return true })
+	_, line := windowKey(n, func(_ int, t *timeline) bool { return !t.loose })
 	switch {
 	case stream == nil || n == g.expiring:
 		return nil

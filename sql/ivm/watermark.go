@@ -15,71 +15,80 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// maxEarly is how far an event's time may be ahead of its commit and still move the watermark. Without it one wrong clock would
-// close all windows for years. A day covers local times in a column without a time zone.
-const maxEarly = 24 * time.Hour
-
-// closer keeps the watermark of a view with emit = 'on_window_close': the least, over the streams whose time its windows follow,
-// of the newest event time less the stream's delay. The watermark moves between appends, so the way ticks are cut leaves no trace.
+// closer keeps the watermarks of a view with emit = 'on_window_close'. Windows close by the least over the streams whose time they
+// follow. A watermark moves between appends, so the way ticks are cut leaves no trace.
 type closer struct {
-	streams   []*eventStream
+	streams []*eventStream
+	// closing are those that windows wait for.
+	closing   []*eventStream
 	watermark op.Watermark
 	// late counts the rows that came behind the watermark.
 	late int64
+	// filling says that the rows still count as older than the view.
+	filling bool
+	// waiting tell whether an operator has work at a time of the log, without any more rows.
+	waiting []func(now int64) bool
 }
 
-type eventStream struct {
-	relation      delta.RelationID
-	column        int
-	delay, newest int64
-	// rows is the tick's delta, of which those before seen have moved newest and those before given are in the graph.
-	rows        delta.Delta
-	seen, given int
-}
-
-// follow adds the stream of a timeline.
-func (c *closer) follow(t *timeline) *op.Watermark {
+// add returns the stream of a timeline.
+func (c *closer) add(t *timeline) *eventStream {
 	if c.stream(t.relation.ID) == nil {
-		delay, _ := plan.Watermark(t.relation)
-		c.streams = append(c.streams, &eventStream{relation: t.relation.ID, column: t.column, delay: delay.Microseconds(), newest: op.Before})
+		c.streams = append(c.streams, newEventStream(t))
+	}
+	return c.stream(t.relation.ID)
+}
+
+// follow makes windows wait for the stream of a timeline.
+func (c *closer) follow(t *timeline) *op.Watermark {
+	if s := c.add(t); !s.closes {
+		s.closes, c.closing = true, append(c.closing, s)
 	}
 	return &c.watermark
 }
 
+// wakes notes an operator that a watermark may give work.
+func (c *closer) wakes(due func(watermark int64) bool) {
+	c.waiting = append(c.waiting, func(now int64) bool { return due(c.watermarkAt(now)) })
+}
+
 func (c *closer) stream(id delta.RelationID) *eventStream {
-	if i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.relation == id }); i >= 0 {
+	if i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == id }); i >= 0 {
 		return c.streams[i]
 	}
 	return nil
 }
 
-// reached is the watermark of the rows seen.
-func (c *closer) reached() int64 {
+// least is the view's watermark, given how far each stream has come.
+func (c *closer) least(reached func(*eventStream) int64) int64 {
 	least := op.Never
 	for _, s := range c.streams {
-		least = min(least, max(s.newest, op.Before+s.delay)-s.delay)
+		if s.closes || len(c.closing) == 0 {
+			least = min(least, s.behind(reached(s)))
+		}
 	}
 	return least
 }
 
-// see moves newest over times [from, to) of a column, and counts those behind a watermark.
-func (s *eventStream) see(times arrow.Array, from, to int, committed time.Time, watermark int64) (late int64) {
-	plausible := committed.Add(maxEarly).UnixMicro()
-	for i := from; i < to; i++ {
-		if t := op.TimeAt(times, i); t < watermark {
-			late++
-		} else if t <= plausible {
-			s.newest = max(s.newest, t)
-		}
-	}
-	return late
+func (c *closer) current() int64 { return c.least(func(s *eventStream) int64 { return s.reached }) }
+
+// watermarkAt is the view's watermark at a time of the log, if no more rows arrive.
+func (c *closer) watermarkAt(now int64) int64 {
+	return c.least(func(s *eventStream) int64 { return s.reachedAt(now) })
+}
+
+// due reports whether a tick without rows would give up waiting for a partition, or close something.
+func (c *closer) due(now int64) bool {
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.partitionsAt(now) > s.reached }) ||
+		slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.reachedAt(now) > s.reached }) &&
+			slices.ContainsFunc(c.waiting, func(has func(int64) bool) bool { return has(now) })
 }
 
 // fill finds the newest event times among the rows that are there.
 func (c *closer) fill(now time.Time, read circuit.Source) error {
+	c.filling = true
 	for _, s := range c.streams {
-		err := read(s.relation, []int{s.column}, func(b processors.Batch) error {
-			s.see(b.Rows.Column(0), 0, b.Len(), now, op.Before)
+		err := read(s.id, []int{s.column}, func(b processors.Batch) error {
+			s.seeOld(b.Rows.Column(0), now.UnixMicro())
 			return nil
 		})
 		if err != nil {
@@ -90,53 +99,87 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 }
 
 // step takes a tick in as few steps of the graph as give the result of one step for each append: a new step begins before an
-// append that has late rows, if the watermark has moved.
+// append that has late rows, if a watermark has moved.
 func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
-	appends := slices.Clip(m.Appends)
+	now, appends := m.Now.UnixMicro(), slices.Clip(m.Appends)
 	for _, s := range c.streams {
-		s.rows, s.seen, s.given = inputs[s.relation], 0, 0
-		appends = append(appends, Append{s.relation, s.rows.Len(), m.Now})
+		s.follow(m.Catalog, now)
+		s.rows, s.seen, s.given = inputs[s.id], 0, 0
+		if c.filling && s.rows.Len() > 0 {
+			s.seeOld(s.rows.Rows.Column(s.column), now)
+			s.seen = s.rows.Len()
+		}
+		appends = append(appends, Append{Relation: s.id, Partition: Everywhere, End: s.rows.Len(), Time: m.Now, More: true})
 	}
 	var outs []processors.Batch
-	watermark := c.watermark.New
 	for _, a := range appends {
-		s := c.stream(a.Relation)
-		if s == nil || min(a.End, s.rows.Len()) <= s.seen {
-			continue
-		}
-		late := s.see(s.rows.Rows.Column(s.column), s.seen, a.End, a.Time, watermark)
-		if c.late += late; late > 0 && watermark > c.watermark.New {
-			out, err := c.advance(watermark, inputs, step)
-			if err != nil {
-				return out, err
+		if s := c.stream(a.Relation); s != nil && min(a.End, s.rows.Len()) > s.seen {
+			if c.see(s, a) > 0 && c.moved() {
+				out, err := c.advance(inputs, step)
+				if err != nil {
+					return out, err
+				}
+				outs = append(outs, out)
 			}
-			outs = append(outs, out)
+			s.seen = a.End
 		}
-		if s.seen = a.End; !m.Partial {
-			watermark = c.reached()
+		if !a.More && !c.filling {
+			c.commit(a.Time.UnixMicro())
 		}
 	}
-	if !m.Partial {
-		watermark = c.reached()
+	if !m.Partial && !m.Ahead {
+		for _, s := range c.streams {
+			if c.filling {
+				s.begin(now)
+			}
+		}
+		c.filling = false
+		c.commit(now)
 	}
-	out, err := c.advance(watermark, inputs, step)
+	out, err := c.advance(inputs, step)
 	if err != nil {
 		return out, err
 	}
 	return joined(append(outs, out)...)
 }
 
-// advance gives the graph the rows that were seen, and any other inputs, and then closes the windows up to a watermark.
-func (c *closer) advance(watermark int64, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
+// see reads a part of an append at its time, and counts its late rows.
+func (c *closer) see(s *eventStream, a Append) (late int64) {
+	for _, each := range c.streams {
+		each.advance(a.Time.UnixMicro())
+	}
+	watermark := c.current()
+	if s.joins {
+		watermark = s.behind(s.reached)
+	}
+	late = s.see(a, watermark)
+	c.late += late
+	return late
+}
+
+func (c *closer) commit(now int64) {
+	for _, s := range c.streams {
+		s.commit(now)
+	}
+}
+
+// moved reports whether a watermark is ahead of the one that the graph has.
+func (c *closer) moved() bool {
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.behind(s.reached) > s.watermark.New })
+}
+
+// advance gives the graph the rows that were seen, and any other inputs, and then the watermarks.
+func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	defer clear(inputs)
 	for _, s := range c.streams {
-		if delete(inputs, s.relation); s.given < s.seen {
+		if delete(inputs, s.id); s.given < s.seen {
 			rows := s.rows.Rows.NewSlice(int64(s.given), int64(s.seen))
 			defer rows.Release()
-			inputs[s.relation], s.given = delta.Delta{Relation: s.relation, Rows: rows}, s.seen
+			inputs[s.id], s.given = delta.Delta{Relation: s.id, Rows: rows}, s.seen
 		}
+		s.watermark = op.Watermark{Old: s.watermark.New, New: s.behind(s.reached)}
 	}
-	c.watermark = op.Watermark{Old: c.watermark.New, New: watermark}
+	c.watermark = op.Watermark{Old: c.watermark.New, New: c.current()}
 	return step(inputs)
 }
 
@@ -219,6 +262,9 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) 
 	sessions, err := op.NewSessions(s.schema, spec)
 	if err != nil {
 		return nil, err
+	}
+	if spec.Watermark != nil {
+		c.time.closer.wakes(sessions.Due)
 	}
 	out := &stream{at: map[int]int{width: len(kept)}, schema: sessions.Schema(), key: s.key, appendOnly: spec.Watermark != nil}
 	out.carry(s, sortedColumns(kept), 0)

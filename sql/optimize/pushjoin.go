@@ -48,6 +48,8 @@ func pushJoin(j *plan.Join, conds []expr.Expr) plan.Node {
 	var left, right, own, above []expr.Expr
 	for _, c := range conds { // over the join's output
 		switch s := sidesOf(c, width); {
+		case changing(c) && j.Temporal(): // an event is looked up once, when it arrives
+			above = append(above, c)
 		case (s == leftSided || s == neither) && j.Kind != plan.Right && j.Kind != plan.Full:
 			left = append(left, c)
 		case s == rightSided && (j.Kind == plan.Right || j.Kind == plan.Inner):

@@ -22,6 +22,8 @@ type definer struct {
 	seen log.Position // rows up to it are there to be checked
 	// temporary is set for objects that the session alone has.
 	temporary bool
+	// continued are the materialized views that the statement may compute again, because they keep their history.
+	continued map[delta.RelationID]bool
 }
 
 // define starts the records of a statement: shared ones under the catalog lock, temporary ones without.

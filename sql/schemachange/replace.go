@@ -48,9 +48,13 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err := d.s.session.Tx().LockRelation(ctx, old.ID, d.s.session.LockTimeout()); err != nil {
 		return err
 	}
-	if slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool {
+	sameID := slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool {
 		return a.Type == b.Type && a.Hidden == b.Hidden && reflect.DeepEqual(a.Partial, b.Partial)
-	}) && holdsKey(old, rel.Key) {
+	}) && holdsKey(old, rel.Key)
+	if err := d.continues(old, rel, !sameID); err != nil {
+		return err
+	}
+	if sameID {
 		rel.ID, rel.Key = old.ID, old.Key
 		return closesNoLoop(snap, rel)
 	}

@@ -3,12 +3,12 @@ package schemachange
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
@@ -39,6 +39,10 @@ func (d *definer) timed(r *catalog.Record) error {
 			return err
 		}
 	}
+	if !altered && next.Replaces != 0 && next.Kind == catalog.MaterializedView {
+		next.Expired = d.expiredOf(next.Replaces)
+		old = &catalog.Relation{Timing: catalog.Timing{Expired: next.Expired}}
+	}
 	if next.Expired = old.Expired; old.Timing == next.Timing {
 		return nil
 	}
@@ -48,6 +52,7 @@ func (d *definer) timed(r *catalog.Record) error {
 	switch {
 	case next.Kind == catalog.Stream && r.Topic != nil:
 		setRetention(r.Topic, next.Retention)
+		d.warnOfRetention(old, next)
 		return nil
 	case next.Kind == catalog.MaterializedView:
 		p, err := CompileView(next, snap, neverRun)
@@ -55,12 +60,27 @@ func (d *definer) timed(r *catalog.Record) error {
 			return err
 		}
 		if _, ok := p.Tier(); ok || next.Retention == 0 {
+			d.warnOfRetention(old, next)
 			return nil
 		}
 	}
 	next.Retention = 0
 	d.s.warn(codes.Warning, "retention has no effect on %s %q: only streams expire, and views that group by a time bucket, show it and emit on change", next.Kind, next.Name)
 	return nil
+}
+
+func (d *definer) warnOfRetention(old, next *catalog.Relation) {
+	if next.Retention > 0 && next.Retention != old.Retention {
+		d.warnOfLosses(next)
+	}
+}
+
+// expiredOf is the Expired of the successor of a view: what has expired from that one does not come back.
+func (d *definer) expiredOf(id delta.RelationID) int64 {
+	if old, ok := d.s.db.o.Catalog.Current().ByID(id); ok && d.continued[id] && old.Expires() {
+		return old.Horizon(d.s.db.o.Clock.Now())
+	}
+	return 0
 }
 
 // setRetention gives a stream's topic the stream's retention; 0 restores the log's default.
@@ -99,33 +119,4 @@ func followTopic(rel *catalog.Relation, config map[string]string) {
 // InspectView compiles a view to learn its class. The program must not be run.
 func InspectView(rel *catalog.Relation, snap *catalog.Snapshot) (*ivm.Program, error) {
 	return CompileView(rel, snap, neverRun)
-}
-
-// recomputable refuses to compute a materialized view again when that loses rows of it, or of a tier that stands on it.
-func (d *definer) recomputable(view *catalog.Relation) error {
-	snap := d.s.db.o.Catalog.Current() // the transaction may have renamed what the view's query names
-	programOf := func(v *catalog.Relation) (p *ivm.Program) {
-		if _, kept := d.s.snapshot().ByID(v.ID); kept && v.Kind == catalog.MaterializedView {
-			p, _ = CompileView(v, snap, neverRun) // a view that does not compile has no state
-		}
-		return p
-	}
-	windowed := func(v *catalog.Relation) bool { p := programOf(v); return p != nil && p.Windowed() }
-	if in := ivm.Preserves(view, snap, programOf); in != nil {
-		return errs.SQL(codes.ObjectNotInPrerequisiteState, "this would compute materialized view %q again, which keeps what expires from %q", view.Name, in.Name).
-			WithHint("Create a second view beside it, or drop it first.")
-	}
-	growing := func(v *catalog.Relation) bool {
-		return slices.ContainsFunc(v.Columns, func(c catalog.Column) bool { return c.Partial != nil && c.Partial.Growing })
-	}
-	for _, v := range d.s.snapshot().Dependents(view.ID) {
-		if view.Kind == catalog.MaterializedView && (view.Expires() || growing(view)) && windowed(v) {
-			return errs.SQL(codes.DependentObjectsStillExist, "this would compute materialized view %q again, whose states the tier %q has merged", view.Name, v.Name).
-				WithHint("Create a second view beside it, or drop %q first.", v.Name)
-		}
-	}
-	if in := snap.Outlived(view); in != nil && in.Kind == catalog.Stream && view.Kind == catalog.MaterializedView {
-		d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", view.Name, in.Name)
-	}
-	return nil
 }

@@ -78,6 +78,9 @@ func neverRun(context.Context, plan.Node, log.Position, func(row.Row) error) err
 
 // addView defines a materialized view, new or in the place of another.
 func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
+	if err := d.checkInputs(rel); err != nil {
+		return err
+	}
 	if err := d.s.tryView(ctx, rel); err != nil {
 		return err
 	}
@@ -99,7 +102,7 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 			rows += s.db.o.Estimate(of)
 		}
 	}
-	if rows > triedRows {
+	if rows > triedRows || rel.Temporal {
 		return nil
 	}
 	old := cmp.Or(rel.Replaces, rel.ID)

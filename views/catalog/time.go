@@ -47,6 +47,11 @@ type Partial struct {
 	Growing bool `json:"growing,omitempty"`
 }
 
+// Growing reports whether a view has partial states that only grow.
+func (r *Relation) Growing() bool {
+	return slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Partial != nil && c.Partial.Growing })
+}
+
 // EventTime is the place of the column that the option event_time names; -1: none.
 func (r *Relation) EventTime() int {
 	name := r.Options["event_time"]

@@ -11,15 +11,25 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
+// notePart assigns the new rows of a stream with a watermark to a partition.
+func (a *Applier) notePart(id delta.RelationID, partition int32) {
+	if c := a.open[id]; c != nil && c.Rows.Len() > a.noted[id] {
+		a.noted[id] = c.Rows.Len()
+		a.parts = append(a.parts, ivm.Append{Relation: id, Partition: partition, End: a.noted[id]})
+	}
+}
+
 // noteAppend tells a tick the time of an append, and how far the deltas of streams with a watermark reach after it.
-func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry, noted map[delta.RelationID]int) {
+func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	t.Moment.Now = e.Time
 	for id := range a.watermarked {
-		if c := a.open[id]; c != nil && c.Rows.Len() > noted[id] {
-			noted[id] = c.Rows.Len()
-			t.Moment.Appends = append(t.Moment.Appends, ivm.Append{Relation: id, End: noted[id], Time: e.Time})
-		}
+		a.notePart(id, ivm.Everywhere)
 	}
+	for i, part := range a.parts {
+		part.Time, part.More = e.Time, i < len(a.parts)-1
+		t.Moment.Appends = append(t.Moment.Appends, part)
+	}
+	a.parts = a.parts[:0]
 }
 
 // arrivesBy lowers until, the latest time at which a tick may end (zero: any), for an append in it. A stream's rows count as having

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
@@ -43,6 +44,10 @@ type Applier struct {
 	batch     *heap.Batch
 	// watermarked are the streams among open that have a watermark.
 	watermarked map[delta.RelationID]bool
+	// noted is how many rows of each of those the tick's Appends cover; parts are the Appends of the current append.
+	noted    map[delta.RelationID]int
+	parts    []ivm.Append
+	temporal temporalTopics
 	// grown are the streams among open that the current append may have given rows.
 	grown []*tick.Changes
 	// referring counts the rows that refer to one, those of the batch less those that it took away, by foreign key and key.
@@ -86,10 +91,13 @@ func (a *Applier) Cut(entries []log.Entry) int {
 		a.cuts = a.cuts[1:]
 	}
 	var until time.Time
+	a.temporal.follow(a.o.Catalog.Current())
+	events := false
 	for i := range entries {
-		if !until.IsZero() && entries[i].Time.After(until) {
+		if !until.IsZero() && entries[i].Time.After(until) || events && writes(&entries[i], a.temporal.tables) {
 			return i
 		}
+		events = events || writes(&entries[i], a.temporal.events)
 		until = a.arrivesBy(&entries[i], until)
 		defines := slices.ContainsFunc(entries[i].Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == log.CatalogTopicID })
 		if defines && i > 0 {
@@ -137,7 +145,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			}
 		}()
 	}
-	noted := map[delta.RelationID]int{}
+	a.noted = map[delta.RelationID]int{}
 	for i := range entries {
 		if a.batch != nil && i > 0 {
 			if err := a.batch.Advance(entries[i].Position); err != nil {
@@ -147,7 +155,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 		if err := a.endFills(a.entry(ctx, t, &entries[i])); err != nil {
 			return nil, fmt.Errorf("applying the append at %v: %w", entries[i].Position, err)
 		}
-		a.noteAppend(t, &entries[i], noted)
+		a.noteAppend(t, &entries[i])
 		a.endAppend(entries[i].Position)
 	}
 	if a.batch != nil {
@@ -340,6 +348,9 @@ func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
 func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
 	reader := a.reader(rel)
 	faults, err := reader.DecodeColumns(a.changes(rel).Rows, b.Batch, a.place(b))
+	if a.watermarked[rel.ID] && !a.judged {
+		a.notePart(rel.ID, b.Partition.Index)
+	}
 	if c, ok := reader.(*ingest.Codec); ok && err == nil {
 		err = a.unreject(rel, c.Retried())
 	}

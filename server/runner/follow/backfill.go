@@ -81,7 +81,7 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 	if v.broken != nil || v.recomputed() { // a recomputed view runs its query within the tick anyway
 		return release, v.broken
 	}
-	v.beside = true
+	v.beside, v.ahead = true, true
 	err = r.Try(ctx, old, func(ctx context.Context) error {
 		held, err := r.o.Versions.Acquire(ctx, r.o.Log.End())
 		if err != nil {
@@ -125,7 +125,7 @@ func (r *Views) release(fill *backfill) {
 // backfill starts computing a view from the newest version. It gives nil when there is nothing to compute.
 func (f *follower) backfill(ctx context.Context, v *view, old delta.RelationID) (*backfill, error) {
 	current := f.find(v.rel.ID)
-	if current != nil && current.computes(v.rel) {
+	if current != nil && current.computes(v.rel) || f.inPlace(v, f.find(old)) {
 		return nil, nil
 	}
 	if err := f.abandon(f.backfillOf(v.rel.ID)); err != nil { // of a transaction that has failed
@@ -179,7 +179,7 @@ func (f *follower) adopt(rel *catalog.Relation, b *heap.Batch) (*view, error) {
 		return nil, f.abandon(fill)
 	}
 	f.forget(fill)
-	fill.view.rel, fill.view.beside = rel, false
+	fill.view.rel, fill.view.beside, fill.view.ahead = rel, false, false
 	return fill.view, b.Adopt(rel.ID)
 }
 

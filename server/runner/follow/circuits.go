@@ -143,14 +143,12 @@ func (f *follower) emit(ctx context.Context, v *view, d delta.Delta, encoded boo
 func (f *follower) finish(ctx context.Context, v *view, t *tick.Tick, b *heap.Batch) (err error) {
 	switch {
 	case v.broken != nil:
-	case !v.synced && f.lost(v):
-		f.breaks(v, errStateLost)
 	case !v.synced:
 		f.describe()
 		if err := f.prepare(ctx, v); err != nil {
 			return f.fail(ctx, v, err)
 		}
-		if err = f.read(t, b, func(r *reading) { v.failed = v.compare(ctx, r) }); err == nil {
+		if err = f.read(t, b, func(r *reading) { v.failed = errs.Guard(func() error { return f.recompute(ctx, v, r) }) }); err == nil {
 			f.computed(v, t)
 			if err = f.fail(ctx, v, v.failed); v.broken == nil {
 				f.rebase(v)

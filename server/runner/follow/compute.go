@@ -58,7 +58,7 @@ func (v *view) compute(ctx context.Context, from *reading, yield func(delta.Delt
 			return yield(b)
 		})
 	}
-	v.program.At(ivm.Moment{Now: from.now}, v.rel.Timing)
+	v.program.At(ivm.Moment{Now: from.now, Ahead: v.ahead}, v.rel.Timing)
 	err := v.guarded(ctx, func(ctx context.Context) error {
 		return v.program.Fill(ctx, from.at, read, func(b processors.Batch) error {
 			return v.o.inPieces(ctx, delta.Delta{Relation: v.rel.ID, To: from.at, Rows: b.Rows, Weights: b.Weights}, yield)
@@ -71,8 +71,8 @@ func (v *view) compute(ctx context.Context, from *reading, yield func(delta.Delt
 
 // compare computes the view and leaves in v.pending what the result differs from the stored rows.
 func (v *view) compare(ctx context.Context, from *reading) error {
-	v.pending = &difference{o: v.o, rel: v.rel, schema: v.schema, tally: v.o.Tally()}
-	if err := v.compute(ctx, from, func(d delta.Delta) error { return v.pending.add(d, 1) }); err != nil {
+	v.pending = v.newDifference()
+	if err := v.compute(ctx, from, v.pending.addResult); err != nil {
 		return err
 	}
 	return v.pending.subtract(ctx, from.views)

@@ -24,6 +24,13 @@ type difference struct {
 	entry  []byte
 }
 
+func (v *view) newDifference() *difference {
+	return &difference{o: v.o, rel: v.rel, schema: v.schema, tally: v.o.Tally()}
+}
+
+// addResult adds rows that the view's circuit has computed.
+func (d *difference) addResult(rows delta.Delta) error { return d.add(rows, 1) }
+
 // add adds a change of the view, with its weights multiplied by sign.
 func (d *difference) add(change delta.Delta, sign int64) error {
 	r := make(row.Row, len(d.schema.Columns))
@@ -48,9 +55,13 @@ func peek(rec arrow.Record, i int, schema *row.Schema, r row.Row) row.Row {
 // subtract takes away the rows that a heap holds of the view.
 func (d *difference) subtract(ctx context.Context, from heap.Reader) error {
 	return stored(ctx, d.rel, from, func(key, encoded []byte, weight int64) error {
-		d.entry = binary.BigEndian.AppendUint32(append(append(d.entry[:0], key...), encoded...), uint32(len(key)))
-		return d.tally.Add(d.entry, -weight)
+		return d.addStored(key, encoded, -weight)
 	})
+}
+
+func (d *difference) addStored(key, encoded []byte, weight int64) error {
+	d.entry = binary.BigEndian.AppendUint32(append(append(d.entry[:0], key...), encoded...), uint32(len(key)))
+	return d.tally.Add(d.entry, weight)
 }
 
 // compact drops the rows that cancel out on disk, so that reading the difference costs no more than its size.

@@ -86,7 +86,7 @@ func (f *follower) step(ctx context.Context, t *tick.Tick) (err error) {
 
 // apply is the work of a tick. b is nil when the heap of views has the tick already.
 func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
-	if err := f.redefine(t, b); err != nil {
+	if err := f.redefine(ctx, t, b); err != nil {
 		return err
 	}
 	readable := b != nil && f.present(t)
@@ -109,7 +109,8 @@ func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 }
 
 // redefine starts and ends views. A view with another query takes the circuit of its backfill, or else an empty one.
-func (f *follower) redefine(t *tick.Tick, b *heap.Batch) error {
+func (f *follower) redefine(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
+	var ended []*view
 	for _, d := range t.Changed {
 		rel := cmp.Or(d.After, d.Before)
 		if rel.Kind != catalog.MaterializedView {
@@ -126,10 +127,11 @@ func (f *follower) redefine(t *tick.Tick, b *heap.Batch) error {
 		f.views = slices.DeleteFunc(f.views, func(v *view) bool { return v == old })
 		if old != nil {
 			old.release()
+			ended = append(ended, old)
 		}
 		var err error
 		if d.After != nil {
-			err = f.start(rel, t, b)
+			err = f.start(ctx, rel, cmp.Or(old, predecessor(rel, ended)), t, b)
 		} else if delete(f.changed, rel.ID); b != nil {
 			f.mirrors.drop(rel.ID)
 			err = b.Drop(rel.ID)
@@ -144,14 +146,19 @@ func (f *follower) redefine(t *tick.Tick, b *heap.Batch) error {
 	return nil
 }
 
-func (f *follower) start(rel *catalog.Relation, t *tick.Tick, b *heap.Batch) error {
+// start gives a definition a view, in the place of old; nil: of none.
+func (f *follower) start(ctx context.Context, rel *catalog.Relation, old *view, t *tick.Tick, b *heap.Batch) error {
 	v, err := f.adopt(rel, b)
 	if err != nil {
 		return err
 	}
 	if v == nil {
 		v = f.open(new(view), rel)
-		v.fresh = !t.To.Less(f.o.Views.Position())
+		if v.origin = f.originOf(rel, old, t); old != nil && old.rel.ID != rel.ID && old.history && b != nil {
+			if err := f.inherit(ctx, v, old.rel, b); err != nil {
+				return err
+			}
+		}
 	}
 	f.computed(v, t)
 	f.views = append(f.views, v)
@@ -205,7 +212,8 @@ func (f *follower) arrange() {
 	f.views = slices.Concat(f.levels...)
 	f.arrangeTiers()
 	for _, v := range f.views {
-		v.account.Spared = f.preserves(v)
+		v.history = f.preserves(v)
+		v.account.Spared = v.history
 	}
 }
 
@@ -232,11 +240,11 @@ func (f *follower) publish(tables *heap.Snapshot) error {
 				err = errs.New(errs.Unavailable, "it reads a view that has stopped: %w", cause)
 			}
 		}
-		if err != nil && err != errStateLost {
+		if err != nil {
 			if v.Broken == nil {
-				v.Broken = map[delta.RelationID]error{}
+				v.Broken, v.Readable = map[delta.RelationID]error{}, map[delta.RelationID]bool{}
 			}
-			v.Broken[view.rel.ID] = err
+			v.Broken[view.rel.ID], v.Readable[view.rel.ID] = err, f.readable(view, v)
 		}
 	}
 	var err1, err2 error

@@ -2,6 +2,7 @@ package follow
 
 import (
 	"context"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -17,9 +18,18 @@ const partRows = 32 << 10
 // parts takes the tables whose changes are too many for memory through columnar store and circuits, some rows at a time. The last ones of
 // each table stay in the tick's deltas, which are taken afterwards as those of any tick: only then stores and circuits are at its end.
 func (f *follower) parts(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
-	if err := f.streamParts(ctx, t, b); err != nil || len(t.Large) == 0 {
+	if err := f.tableParts(ctx, t, b); err != nil {
 		return err
 	}
+	return f.streamParts(ctx, t, b)
+}
+
+// tableParts is parts for the tables. Where a temporal join may get events in parts, it leaves no rows for the tick's deltas.
+func (f *follower) tableParts(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
+	if len(t.Large) == 0 {
+		return nil
+	}
+	whole := len(t.Bulk.Commits) > 0 && slices.ContainsFunc(f.views, func(v *view) bool { return v.rel.Temporal })
 	defer f.o.Tables.Frugal()()
 	tables := t.Tables
 	if tables == nil {
@@ -44,6 +54,11 @@ func (f *follower) parts(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 		})
 		if err != nil {
 			return err
+		}
+		if c.Rows.Len() > 0 && whole {
+			if err := f.part(ctx, t, c, b); err != nil {
+				return err
+			}
 		}
 		if c.Rows.Len() > 0 {
 			t.Keys[rel.ID] = c.Keys

@@ -17,7 +17,7 @@ func (f *follower) loosen(t *tick.Tick) {
 		reads := func(set map[delta.RelationID]bool) bool {
 			return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return set[id] })
 		}
-		if v.due(t.To) && (v.recomputed() || reads(unrecorded) || reads(loose) && f.catalog.Outlived(v.rel) == nil) {
+		if v.due(t.To) && (v.recomputed() || reads(unrecorded) || reads(loose) && f.catalog.Outlived(v.rel) == nil && !v.rel.Temporal) {
 			f.open(v, v.rel)
 		}
 		if !v.synced || v.broken != nil {

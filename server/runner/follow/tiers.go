@@ -11,65 +11,63 @@ import (
 )
 
 // errStateLost stops a view that cannot be computed again. Its rows stay readable, since they may exist nowhere else.
-var errStateLost = errs.New(errs.Unavailable, "its checkpoint is lost and rows that it stands on have expired, so it keeps its rows and follows no more: restore a backup")
+var errStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed of have expired, and its rows are neither groups nor events that can be continued: "+
+	"restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
-// arrangeTiers finds the streams that expire, and tells each tier the one that it stands on.
+// arrangeTiers finds the streams that expire, and tells each tier the ones that it stands on.
 func (f *follower) arrangeTiers() {
 	f.time.expiring = slices.DeleteFunc(slices.Clone(f.catalog.Relations()), func(r *catalog.Relation) bool {
 		return r.Kind != catalog.Stream || r.Retention == 0
 	})
 	for _, v := range f.views {
-		if finer := f.finer(v); finer != nil {
-			v.program.StandOn(finer.program)
+		f.standOn(v)
+	}
+}
+
+// standOn tells a view the running views whose expired rows it keeps.
+func (f *follower) standOn(v *view) {
+	for _, id := range v.inputs {
+		if v.broken != nil || !v.program.Keeps(id) {
+			continue
+		}
+		if finer := f.find(id); finer != nil && finer.broken == nil {
+			v.program.StandOn(id, finer.program)
+		} else {
+			v.program.StandOn(id, nil)
 		}
 	}
 }
 
-// finer is the view that a tier puts into buckets; nil when there is none at work.
-func (f *follower) finer(v *view) *view {
-	if v.broken != nil {
-		return nil
-	}
-	if id, ok := v.program.Tier(); ok {
-		if finer := f.find(id); finer != nil && finer.broken == nil {
-			return finer
-		}
-	}
-	return nil
+// coarser are the running views that keep the expired rows of one.
+func (f *follower) coarser(finer *view) []*view {
+	return slices.DeleteFunc(slices.Clone(f.views), func(v *view) bool { return v.broken != nil || !v.program.Keeps(finer.rel.ID) })
 }
 
 // prepare readies a view for being computed from its inputs.
 func (f *follower) prepare(ctx context.Context, v *view) error {
-	if finer := f.finer(v); finer != nil {
-		return v.program.TakeHidden(ctx, finer.program)
-	}
-	return nil
+	f.standOn(v)
+	return v.program.TakeHidden(ctx)
 }
 
-// rebase empties the tiers over one with a retention that was just computed from all its rows. They are computed from it in the same
-// tick, because the difference of its stored rows does not tell what has happened to its expired buckets.
+// rebase empties the tiers over one that was just computed, where the difference of its stored rows does not tell them enough: it does
+// not show what has happened to expired buckets, and states that should only grow may have shrunk. They are computed in the same tick.
 func (f *follower) rebase(finer *view) {
-	if _, ok := finer.program.Tier(); !ok {
-		return
-	}
 	defer f.arrangeTiers()
-	if !finer.rel.Expires() || !finer.rebased && f.catalog.Outlived(finer.rel) != nil {
+	changed := finer.origin == replaced || finer.origin == replacedStopped
+	if !(finer.rel.Expires() && !finer.continued || changed && finer.rel.Growing()) {
 		return
 	}
 	otherExpires := func(id delta.RelationID) bool {
 		in, ok := f.catalog.ByID(id)
 		return ok && id != finer.rel.ID && in.Expires()
 	}
-	for _, v := range f.views {
-		if f.finer(v) == finer && !slices.ContainsFunc(v.inputs, otherExpires) {
-			f.open(v, v.rel).rebased = true
+	for _, v := range f.coarser(finer) {
+		if v.synced && (v.program.Continuable() || !finer.continued && !slices.ContainsFunc(v.inputs, otherExpires)) {
+			if f.open(v, v.rel).origin = rebased; changed {
+				v.origin = replaced
+			}
 		}
 	}
-}
-
-// lost reports whether computing a view would replace rows that its inputs can give no more.
-func (f *follower) lost(v *view) bool {
-	return !v.fresh && !v.rebased && f.preserves(v) && f.o.Views.Stats(v.rel.ID).Rows > 0
 }
 
 // irreplaceable reports whether a tick has defined something after which a start must not compute views from their inputs. A
@@ -81,6 +79,6 @@ func (f *follower) irreplaceable(t *tick.Tick) bool {
 		}
 		v := f.find(d.After.ID)
 		return d.Before != nil && d.Before.Timing != d.After.Timing ||
-			v != nil && v.broken == nil && (v.program.Windowed() || f.catalog.Outlived(v.rel) != nil)
+			v != nil && v.broken == nil && (v.program.Windowed() || v.rel.Temporal || f.catalog.Outlived(v.rel) != nil)
 	})
 }

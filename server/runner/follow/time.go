@@ -38,7 +38,7 @@ func (f *follower) momentOf(t *tick.Tick, to log.Position) ivm.Moment {
 	if to != t.To {
 		m = ivm.Moment{Now: m.Now, Partial: true}
 	}
-	m.Reprieve = f.o.Log.History().Reprieve()
+	m.Reprieve, m.Catalog = f.o.Log.History().Reprieve(), f.catalog
 	return m
 }
 

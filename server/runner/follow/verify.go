@@ -21,8 +21,13 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 	}
 	v.beside = true
 	defer v.release()
-	if in := at.Catalog.Outlived(rel); in != nil && (in.Kind == catalog.Stream || v.program.Windowed()) {
-		return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
+	for _, id := range rel.DependsOn {
+		switch in, ok := at.Catalog.ByID(id); {
+		case ok && rel.Temporal && in.Kind == catalog.Table:
+			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps earlier rows of %q", rel.Name, in.Name)
+		case ok && in.Expires() && (in.Kind == catalog.Stream || v.program.Keeps(id)):
+			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
+		}
 	}
 	err = v.compare(ctx, readingOf(at))
 	if err != nil {

@@ -30,10 +30,11 @@ type view struct {
 	definitions []*catalog.Relation
 	// synced is false until the circuit has been filled or restored.
 	synced bool
-	// fresh says that the heap has no rows of the view from after its definition.
-	fresh bool
-	// rebased says that the finer tier below this one was just computed whole, so computing this one loses nothing.
-	rebased bool
+	// origin is why the circuit was empty, and continued says that its fill has kept stored rows.
+	origin    origin
+	continued bool
+	// history says that the view has rows which its inputs may not give again.
+	history bool
 	// pending is what the circuit's result differs from the heap's rows; nil when they agree, as they do between ticks.
 	pending *difference
 	// broken is why the view no longer follows; its rows stay as they were.
@@ -43,6 +44,8 @@ type view struct {
 
 	// beside says that the view is computed beside the follower, by a backfill or to verify it.
 	beside bool
+	// ahead says that its definition is not in the log yet.
+	ahead bool
 	// account holds the circuit's state and the running step's memory; loaded is the state that came from a checkpoint.
 	account limit.Account
 	loaded  limit.Bytes
@@ -99,6 +102,7 @@ func (v *view) work(deltas map[delta.RelationID]delta.Delta) (n int) {
 // step runs the circuit and, if asked, encodes an output that is not too large. It touches nothing but the view.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
 	v.failed = v.guarded(ctx, func(ctx context.Context) (err error) {
+		m.Ahead = v.ahead
 		v.program.At(m, v.rel.Timing)
 		if v.out, err = v.program.Circuit.Step(ctx, deltas, to); err != nil || !encode {
 			return err

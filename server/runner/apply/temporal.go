@@ -1,0 +1,63 @@
+package apply
+
+import (
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A tick does not tell the order of its changes, and a temporal join takes those of its table before its events. So a tick ends
+// between an event and a later change of the table.
+
+// temporalTopics are the topics of the streams and tables that temporal joins read.
+type temporalTopics struct {
+	of             *catalog.Snapshot
+	events, tables map[log.TopicID]bool
+}
+
+// follow finds them in a catalog.
+func (t *temporalTopics) follow(snap *catalog.Snapshot) {
+	if t.of == snap {
+		return
+	}
+	*t = temporalTopics{of: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}}
+	for _, view := range snap.Relations() {
+		for _, id := range view.DependsOn {
+			if in, ok := snap.ByID(id); ok && view.Temporal {
+				t.add(in)
+			}
+		}
+	}
+}
+
+func (t *temporalTopics) add(rel *catalog.Relation) {
+	if rel.Kind == catalog.Stream {
+		t.events[rel.Topic] = true
+	}
+	if rel.Kind != catalog.Table || t.tables[rel.Topic] {
+		return
+	}
+	t.tables[rel.Topic] = true
+	for _, fk := range rel.ForeignKeys { // a record of the referred table may change this one
+		if parent, ok := t.of.ByID(fk.Table); ok {
+			t.add(parent)
+		}
+	}
+}
+
+// writes reports whether records of one of the topics may take effect with an append.
+func writes(e *log.Entry, topics map[log.TopicID]bool) bool {
+	if len(topics) == 0 {
+		return false
+	}
+	for i := range e.Batches {
+		if topics[e.Batches[i].Partition.Topic] {
+			return true
+		}
+	}
+	for _, r := range e.Commits {
+		if topics[r.Partition.Topic] {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,195 @@
+package ivm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// shape says how a circuit without state can continue the rows that a view has stored.
+type shape uint8
+
+const (
+	noShape shape = iota
+	// groupedRows are named by some columns. A group that lacks input keeps its stored row.
+	groupedRows
+	// finalRows never change, and come in the order of their windows.
+	finalRows
+	// eventRows never change, and each comes of one event.
+	eventRows
+)
+
+// continuation is that shape of a view, and what it needs to know of the columns.
+type continuation struct {
+	shape shape
+	// keys name the groups of groupedRows. They are the times by which finalRows are ordered.
+	keys []int
+	// bucket is a column among the keys that rises with the time of line; -1: none.
+	bucket int
+	line   *timeline
+	// columns are the view's over those of top, which makes the groups; nil when more than projections and filters follow it.
+	columns []expr.Expr
+	top     plan.Node
+	// merges says that each group has exactly one row.
+	merges bool
+}
+
+func (p *Program) continuation() *continuation {
+	c := &continuation{bucket: -1}
+	if p.node == nil {
+		return c
+	}
+	switch {
+	case p.time.closer != nil:
+		c.shape, c.keys = finalRows, p.windowColumns()
+		return c
+	case c.findGroups(p.node):
+		c.shape = groupedRows
+	case p.appendOnly && p.Key == nil:
+		c.shape = eventRows
+		return c
+	default:
+		c.findBuckets(p)
+	}
+	for _, i := range c.keys {
+		t := columnTimeline(p.node, i)
+		if t != nil && t.bucketed && !t.unordered && (c.line == nil || p.time.tier != nil && i == p.time.tier.column) {
+			c.bucket, c.line = i, t
+		}
+	}
+	return c
+}
+
+// windowColumns are the columns that name the windows of a view with final rows; without any, all its times.
+func (p *Program) windowColumns() []int {
+	var windows, times []int
+	for i, col := range p.Output {
+		if t := columnTimeline(p.node, i); t != nil && t.bucketed && t.watermarked() {
+			windows = append(windows, i)
+		} else if isTime(col.Type) {
+			times = append(times, i)
+		}
+	}
+	if windows == nil {
+		return times
+	}
+	return windows
+}
+
+// findGroups finds the Aggregate or DISTINCT that a view shows through projections and filters.
+func (c *continuation) findGroups(n plan.Node) bool {
+	columns, filtered := plan.Identity(n), false
+	for ; !plan.HasSubquery(n); n = n.Inputs()[0] {
+		switch n := n.(type) {
+		case *plan.Project:
+			for i, e := range columns {
+				columns[i] = plan.Substitute(e, func(c *expr.Column) expr.Expr { return n.Exprs[c.Index] })
+			}
+			continue
+		case *plan.Filter:
+			filtered = true
+			continue
+		case *plan.Sort, *plan.With:
+			continue
+		case *plan.Aggregate:
+			if n.Sets != nil {
+				return false
+			}
+		case *plan.Distinct:
+			if n.On != nil {
+				return false
+			}
+		default:
+			return false
+		}
+		groups, shown := len(groupsOf(n)), map[int]bool{}
+		for i, e := range columns {
+			if len(columnsOf(nil, e)) > 0 && !plan.ReadsFrom(groups, []expr.Expr{e}) {
+				c.keys = append(c.keys, i)
+			}
+			if col, ok := e.(*expr.Column); ok && col.Index < groups {
+				shown[col.Index] = true
+			}
+		}
+		c.columns, c.top, c.merges = columns, n, !filtered && len(shown) == groups
+		return len(c.keys) > 0 || groups == 0
+	}
+	return false
+}
+
+// findBuckets takes whole buckets for the groups, where the rows of a bucket depend on no other bucket.
+func (c *continuation) findBuckets(p *Program) {
+	across := false
+	visitNodes(p.node, func(n plan.Node) {
+		switch n.(type) {
+		case *plan.Window, *plan.Limit, *plan.GapFill:
+			across = true
+		}
+	})
+	for i := range p.Output {
+		if !across && p.bucketOf(i) != nil {
+			c.shape, c.keys, c.columns = groupedRows, []int{i}, nil
+			return
+		}
+	}
+}
+
+// Continuable reports whether the view can keep its stored rows and go on without the state behind them.
+func (p *Program) Continuable() bool { return p.continuation().shape != noShape }
+
+// Continues reports why the view cannot take over the stored rows of old, of whose columns it has the first ones; nil when it can.
+func (p *Program) Continues(old *Program, columns int) error {
+	is, was := p.continuation(), old.continuation()
+	switch {
+	case was.shape == noShape:
+		return fmt.Errorf("its rows are neither groups nor single events, so old and new ones cannot be told apart")
+	case is.shape != was.shape || p.Zone().String() != old.Zone().String() || !slices.Equal(is.describeKeys(p), was.describeKeys(old)):
+		return fmt.Errorf("the new query has other buckets or groups, or another time zone")
+	}
+	for i := range columns {
+		if is.columns != nil && was.columns != nil && !slices.Equal(is.functions(i), was.functions(i)) {
+			return fmt.Errorf("the new query computes column %q with other aggregate functions", p.Output[i].Name)
+		}
+	}
+	return nil
+}
+
+// describeKeys tells what the keys mean, in texts that do not depend on the rest of the query.
+func (c *continuation) describeKeys(p *Program) (texts []string) {
+	for _, i := range c.keys {
+		text := ""
+		if t := columnTimeline(p.node, i); t != nil {
+			text = fmt.Sprintf("%s of %s.%s", describe(t.least), t.relation.Name, t.relation.Columns[t.column].Name)
+		} else if c.columns != nil {
+			in := c.top.Inputs()[0].Columns()
+			e := plan.Substitute(c.columns[i], func(col *expr.Column) expr.Expr { return groupsOf(c.top)[col.Index] })
+			text = describe(plan.Substitute(e, func(col *expr.Column) expr.Expr {
+				return &expr.Const{Value: row.NewText(in[col.Index].Name), Typ: row.T(row.Text)}
+			}))
+		}
+		texts = append(texts, fmt.Sprintf("%d: %s", i, text))
+	}
+	return texts
+}
+
+// call is the aggregate behind a column of top; nil for a group.
+func (c *continuation) call(column int) *plan.AggregateCall {
+	if a, ok := c.top.(*plan.Aggregate); ok && column >= len(a.Groups) {
+		return &a.Calls[column-len(a.Groups)]
+	}
+	return nil
+}
+
+// functions names the aggregates that a column is computed of.
+func (c *continuation) functions(column int) (names []string) {
+	for i := range columnsOf(nil, c.columns[column]) {
+		if call := c.call(i); call != nil {
+			names = append(names, call.Func.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

@@ -1,0 +1,375 @@
+package ivm
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Expiry tells whether any rows of a stream have expired, and the greatest value that a column of times had in them; op.Never when that
+// is not known.
+type Expiry func(stream *catalog.Relation, column int) (newest int64, some bool)
+
+// history is what a view had stored when it was computed again from inputs that lack a part of their past. It stands behind the graph:
+// the graph's rows for the groups that it holds are replaced by the stored ones. A nil history holds none.
+type history struct {
+	*continuation
+	schema *row.Schema
+	merger *merger
+
+	// groups are the stored rows of groupedRows, by their keys. ordered has them by the time of a tier's bucket, once sorted.
+	groups     map[string]*storedGroup
+	ordered    []*storedGroup
+	sorted     bool
+	timeColumn int // -1 unless the view is a tier
+	bytes      int
+	// floors are the greatest stored values of the keys of finalRows.
+	floors []int64
+	// gap is the log's time when the view resumed after a stop; 0: it has missed nothing. setAside counts the changes that stored rows lack.
+	gap, setAside int64
+
+	// Until the fill, incomplete tells the groups that lack input, and first is the earliest stored bucket.
+	incomplete func(row.Row) bool
+	first      int64
+	closes     bool
+	key        []byte
+}
+
+type storedGroup struct {
+	key  string
+	time int64
+	rows [][]byte // a row that the view has several times is here as often
+}
+
+// groupBytes is about what a storedGroup takes beside its key and rows.
+const groupBytes = 160
+
+func newHistory(p *Program) *history {
+	h := &history{continuation: p.continuation(), schema: &row.Schema{}, groups: map[string]*storedGroup{}, timeColumn: -1, first: op.Never}
+	for _, c := range p.Output {
+		h.schema.Columns = append(h.schema.Columns, row.Column{Name: c.Name, Type: c.Type})
+	}
+	if t := p.time.tier; t != nil {
+		h.timeColumn = t.column
+	}
+	if h.merger = newMerger(h.continuation, p); h.shape == finalRows {
+		h.floors, h.closes = slices.Repeat([]int64{op.Before}, len(h.keys)), len(p.time.closer.closing) > 0
+	}
+	return h
+}
+
+// missing tells whether the inputs lack rows, and the newest time that those have on a timeline; op.Never: any.
+func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some bool) {
+	if newest = op.Before; p.node == nil {
+		return newest, false
+	}
+	visitNodes(p.node, func(n plan.Node) {
+		s, ok := n.(*plan.Scan)
+		if !ok {
+			return
+		}
+		column := -1
+		if line != nil && slices.Contains(line.scans, s) {
+			column = line.column
+		}
+		if until, lacks := p.missingFrom(s, column, expiry); lacks {
+			if some = true; column < 0 {
+				until = op.Never
+			}
+			newest = max(newest, until)
+		}
+	})
+	return newest, some
+}
+
+func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest int64, some bool) {
+	k := p.time.keptInput(s.Relation.ID)
+	switch {
+	case s.Lookup:
+		return op.Never, true
+	case !s.Relation.Expires():
+		return op.Before, false
+	case s.Relation.Kind == catalog.Stream:
+		return expiry(s.Relation, column)
+	case k == nil:
+		return op.Before, false
+	case k.finer == nil:
+		return op.Never, true
+	}
+	before := k.finer.tier.forgotten // TakeHidden gives the later ones
+	if k.finer.history != nil {
+		before = k.finer.tier.horizon
+	}
+	if column != k.finer.tier.column || before == op.Before {
+		return op.Never, before != op.Before
+	}
+	return before - 1, true
+}
+
+// Lacks reports whether a Fill would miss rows that the view has been computed of. StandOn comes first.
+func (p *Program) Lacks(expiry Expiry) bool {
+	_, some := p.missing(expiry, nil)
+	return some
+}
+
+// Continue makes a new Program that is Continuable take over the stored rows that a Fill cannot compute. Keep gets each stored row,
+// and Fill follows. gap is the log's time if the view has missed ticks.
+func (p *Program) Continue(expiry Expiry, gap time.Time) error {
+	h := newHistory(p)
+	if p.time.history, h.incomplete = h, func(row.Row) bool { return true }; !gap.IsZero() {
+		h.gap = gap.UnixMicro()
+	}
+	newest, _ := p.missing(expiry, h.line)
+	if newest == op.Never {
+		return nil
+	}
+	if newest == op.Before { // all that has expired was without a time
+		h.incomplete = func(r row.Row) bool { return r[h.bucket].IsNull() }
+		return nil
+	}
+	last := *h.line
+	last.least = lastBucket(last.least)
+	bucket, err := last.at(p.time.zone)
+	if err != nil {
+		return err
+	}
+	bound := bucket(newest)
+	h.incomplete = func(r row.Row) bool { return bound.IsNull() || r[h.bucket].IsNull() || row.Compare(r[h.bucket], bound) <= 0 }
+	return nil
+}
+
+// Keep reports whether a stored row stays as it is. The Fill then yields nothing in its place.
+func (p *Program) Keep(r row.Row, weight int64) bool {
+	h := p.time.history
+	if h.shape != groupedRows {
+		for i, c := range h.keys {
+			if t := timeOf(r[c]); t != op.Never {
+				h.floors[i] = max(h.floors[i], t)
+			}
+		}
+		return true
+	}
+	if h.timeColumn >= 0 {
+		h.first = min(h.first, timeOf(r[h.timeColumn]))
+	}
+	if !h.incomplete(r) {
+		return false
+	}
+	for range weight {
+		h.add(r)
+	}
+	return true
+}
+
+func timeOf(v row.Value) int64 {
+	if v.IsNull() {
+		return op.Never
+	}
+	return v.Int()
+}
+
+func (h *history) add(r row.Row) {
+	key := h.keyOf(func(c int) row.Value { return r[c] })
+	g := h.groups[string(key)]
+	if g == nil {
+		if g = (&storedGroup{key: string(key), time: op.Never}); h.timeColumn >= 0 {
+			g.time = timeOf(r[h.timeColumn])
+		}
+		h.groups[g.key], h.ordered, h.sorted = g, append(h.ordered, g), false
+		h.bytes += groupBytes + len(g.key)
+	}
+	g.rows = append(g.rows, row.EncodeRow(nil, r))
+	h.bytes += len(g.rows[len(g.rows)-1])
+}
+
+func (h *history) keyOf(value func(column int) row.Value) []byte {
+	h.key = h.key[:0]
+	for _, c := range h.keys {
+		if v := value(c); v.IsNull() {
+			h.key = append(h.key, 0)
+		} else {
+			h.key = row.AppendKey(append(h.key, 1), h.schema.Columns[c].Type, v, false)
+		}
+	}
+	return h.key
+}
+
+// groupOf is the stored group of row i of a batch; nil: none.
+func (h *history) groupOf(b processors.Batch, i int) *storedGroup {
+	return h.groups[string(h.keyOf(func(c int) row.Value { return row.PeekArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type) }))]
+}
+
+// isNew reports whether row i of a fill is one that the stored rows do not stand for.
+func (h *history) isNew(b processors.Batch, i int) bool {
+	if h.shape == groupedRows {
+		return h.groupOf(b, i) == nil
+	}
+	for k, c := range h.keys {
+		if op.TimeAt(b.Rows.Column(c), i) > h.floors[k] {
+			return true
+		}
+	}
+	return false
+}
+
+// beyond leaves only those rows in what a fill yields.
+func (h *history) beyond(yield func(processors.Batch) error) func(processors.Batch) error {
+	return func(b processors.Batch) error {
+		rows := op.Where(b, func(i int) bool { return h.isNew(b, i) })
+		defer rows.Release()
+		if rows.Len() == 0 {
+			return nil
+		}
+		return yield(rows)
+	}
+}
+
+// continued turns the result of a step of the graph, which it takes over, into the change of the view.
+func (h *history) continued(b processors.Batch, err error) (processors.Batch, error) {
+	if h == nil || err != nil || len(h.groups) == 0 && (!h.closes || len(h.keys) == 0) {
+		return b, err
+	}
+	defer b.Release()
+	if h.shape == finalRows {
+		return op.Where(b, func(i int) bool { return h.isNew(b, i) }), nil
+	}
+	var touched []*storedGroup
+	changes := map[*storedGroup][2]row.Row{} // old and new
+	others := op.Where(b, func(i int) bool {
+		g := h.groupOf(b, i)
+		if g == nil {
+			return true
+		}
+		change, known := changes[g]
+		if !known {
+			touched, change = append(touched, g), [2]row.Row{make(row.Row, len(h.schema.Columns)), make(row.Row, len(h.schema.Columns))}
+			changes[g] = change
+		}
+		r := change[min(max(b.Weight(i), 0), 1)]
+		for c := range r {
+			r[c] = row.FromArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type)
+		}
+		return false
+	})
+	var gone, come [][]byte
+	for _, g := range touched {
+		if was := g.rows[0]; h.merge(g, changes[g]) {
+			gone, come = append(gone, was), append(come, g.rows[0])
+		}
+	}
+	return joined(h.batch(gone, -1), others, h.batch(come, 1))
+}
+
+// merge adds a change to a stored group, and reports whether its row is another.
+func (h *history) merge(g *storedGroup, change [2]row.Row) bool {
+	if h.merger == nil {
+		h.setAside++
+		return false
+	}
+	merged, whole := h.merger.merge(h.decode(g.rows[0]), change[0], change[1])
+	if !whole {
+		h.setAside++
+	}
+	was := g.rows[0]
+	g.rows[0] = row.EncodeRow(nil, merged)
+	h.bytes += len(g.rows[0]) - len(was)
+	return !bytes.Equal(was, g.rows[0])
+}
+
+// decode reads a row that add has encoded.
+func (h *history) decode(encoded []byte) row.Row {
+	r, _, err := row.DecodeRow(encoded, make(row.Row, len(h.schema.Columns)), nil)
+	if err != nil {
+		panic(err)
+	}
+	return r
+}
+
+func (h *history) batch(rows [][]byte, weight int64) processors.Batch {
+	if len(rows) == 0 {
+		return processors.Batch{}
+	}
+	b := row.NewBuilder(nil, h.schema)
+	defer b.Release()
+	for _, encoded := range rows {
+		b.AppendRow(h.decode(encoded))
+	}
+	return processors.Batch{Rows: b.NewRecord(), Weights: slices.Repeat([]int64{weight}, len(rows))}
+}
+
+// between gives the stored groups of a tier's buckets in [from, to).
+func (h *history) between(from, to int64) []*storedGroup {
+	if h == nil {
+		return nil
+	}
+	if !h.sorted {
+		slices.SortStableFunc(h.ordered, func(a, b *storedGroup) int { return cmp.Compare(a.time, b.time) })
+		h.sorted = true
+	}
+	place := func(t int64) int { return sort.Search(len(h.ordered), func(i int) bool { return h.ordered[i].time >= t }) }
+	return h.ordered[place(from):place(to)]
+}
+
+// retractions puts the stored rows of the buckets in [from, to) in the place of the graph's, which it takes over.
+func (h *history) retractions(computed processors.Batch, from, to int64) (processors.Batch, error) {
+	defer computed.Release()
+	var rows [][]byte
+	for _, g := range h.between(from, to) {
+		rows = append(rows, g.rows...)
+	}
+	return joined(h.batch(rows, -1), op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
+}
+
+// forget removes the buckets before a time, as the graph has.
+func (h *history) forget(before int64) {
+	for _, g := range h.between(op.Before, before) {
+		delete(h.groups, g.key)
+		h.bytes -= groupBytes + len(g.key)
+		for _, r := range g.rows {
+			h.bytes -= len(r)
+		}
+		h.ordered[0], h.ordered = nil, h.ordered[1:]
+	}
+}
+
+// oldest is the earliest stored bucket before a fill. It must not be hidden yet: coarser tiers would take that for a delete.
+func (h *history) oldest() int64 {
+	if h == nil {
+		return op.Never
+	}
+	return h.first
+}
+
+func (h *history) memory() limit.Bytes {
+	if h == nil {
+		return 0
+	}
+	return limit.Bytes(h.bytes)
+}
+
+// warnings tell what the view's rows lack.
+func (h *history) warnings() (texts []string) {
+	if h == nil {
+		return nil
+	}
+	if h.gap != 0 {
+		lacking := map[shape]string{groupedRows: "in the groups that had lost input, and where they have expired since", finalRows: "where they have expired since"}[h.shape]
+		texts = append(texts, strings.TrimSpace(fmt.Sprintf("gap: the view had stopped and resumed at %s; it may lack the rows that came meanwhile %s",
+			time.UnixMicro(h.gap).UTC().Format(time.RFC3339), lacking)))
+	}
+	if h.setAside > 0 {
+		texts = append(texts, "gap: rows have come for groups whose earlier input has expired, and the stored values of those cannot take them in")
+	}
+	return texts
+}

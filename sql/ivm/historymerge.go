@@ -1,0 +1,193 @@
+package ivm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// merger adds to a stored row what has changed in its group. The circuit knows only a part of the group's input, and its result for
+// that part has gone from old to now; either is all NULL when the part is empty.
+type merger struct {
+	// rules has one for each column that is an aggregate. derived computes the other columns, except the keys, of those.
+	rules   map[int]mergeRule
+	derived map[int]func(*expr.Ctx, row.Row) (row.Value, error)
+	ctx     *expr.Ctx
+}
+
+// mergeRule gives the new value of a column that is not NULL.
+type mergeRule func(m *merger, stored, old, now row.Row) (row.Value, error)
+
+// newMerger is nil when a column does not merge, as an average or a count of distinct values.
+func newMerger(c *continuation, p *Program) *merger {
+	if !c.merges || c.columns == nil {
+		return nil
+	}
+	m := &merger{rules: map[int]mergeRule{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: &expr.Ctx{Location: p.time.zone}}
+	known := slices.Clone(c.keys)
+	for i := range c.columns {
+		if rule := c.ruleOf(i); rule != nil {
+			m.rules[i], known = rule, append(known, i)
+		}
+	}
+	for i, e := range c.columns {
+		if slices.Contains(known, i) {
+			continue
+		}
+		hidden := false
+		e = rewrite(e, func(x expr.Expr) expr.Expr {
+			if at := slices.IndexFunc(known, func(k int) bool { return expr.Equal(c.columns[k], x) }); at >= 0 {
+				return &expr.Column{Index: known[at], Typ: x.Type()}
+			}
+			_, column := x.(*expr.Column)
+			hidden = hidden || column
+			return nil
+		})
+		f, err := expr.Compile(e)
+		if hidden || err != nil {
+			return nil
+		}
+		m.derived[i] = f
+	}
+	return m
+}
+
+// plainCall is the aggregate that an expression shows as it is, in another type of number, or with zero for NULL.
+func (c *continuation) plainCall(e expr.Expr) *plan.AggregateCall {
+	switch e := e.(type) {
+	case *expr.Column:
+		return c.call(e.Index)
+	case *expr.Cast:
+		if isNumber(e.To) && isNumber(e.Arg.Type()) {
+			return c.plainCall(e.Arg)
+		}
+	case *expr.Coalesce:
+		if call := c.plainCall(e.Args[0]); call != nil && len(e.Args) == 2 && constantText(e.Args[1]) == "0" && call.Func.Name == "sum" {
+			return call
+		}
+	}
+	return nil
+}
+
+func (c *continuation) ruleOf(column int) mergeRule {
+	call, t := c.plainCall(c.columns[column]), c.columns[column].Type()
+	if call == nil || call.Distinct || len(call.OrderBy) > 0 {
+		return nil
+	}
+	switch name := call.Func.Name; name {
+	case "count", "sum":
+		return summed(column, t)
+	case "min", "bool_and", "every":
+		return extreme(column, -1, []int{column}, []row.Type{t})
+	case "max", "bool_or":
+		return extreme(column, 1, []int{column}, []row.Type{t})
+	case "first", "last":
+		sign, bound := map[string]int{"first": -1, "last": 1}[name], map[string]string{"first": "min", "last": "max"}[name]
+		at := slices.IndexFunc(c.columns, func(e expr.Expr) bool {
+			time := c.plainCall(e)
+			return time != nil && time.Func.Name == bound && plan.Same(time.Args[0], call.Args[1]) && describe(time.Filter) == describe(call.Filter)
+		})
+		if at >= 0 {
+			return extreme(column, sign, []int{at, column}, []row.Type{c.columns[at].Type(), t})
+		}
+	case "percentile_agg", "exact_percentile_agg", "hyperloglog", "rollup":
+		return binned(column)
+	}
+	return nil
+}
+
+func summed(column int, t row.Type) mergeRule {
+	if expr.Lookup("+", t.OID, t.OID) == nil || expr.Lookup("-", t.OID, t.OID) == nil {
+		return nil
+	}
+	a, b := &expr.Column{Typ: t}, &expr.Column{Index: 1, Typ: t}
+	plus, err1 := expr.Compile(expr.Apply("+", a, b))
+	minus, err2 := expr.Compile(expr.Apply("-", a, b))
+	if err1 != nil || err2 != nil {
+		return nil
+	}
+	return func(m *merger, stored, old, now row.Row) (v row.Value, err error) {
+		if v = stored[column]; !old[column].IsNull() {
+			v, err = minus(m.ctx, row.Row{v, old[column]})
+		}
+		if err == nil && !now[column].IsNull() {
+			v, err = plus(m.ctx, row.Row{v, now[column]})
+		}
+		return v, err
+	}
+}
+
+// extreme takes the value of the row that is greater (sign 1) or less (-1) in some columns.
+func extreme(column, sign int, by []int, types []row.Type) mergeRule {
+	return func(_ *merger, stored, _, now row.Row) (row.Value, error) {
+		order := 0
+		for i := 0; i < len(by) && order == 0 && !now[by[i]].IsNull() && !stored[by[i]].IsNull(); i++ {
+			order = row.CompareTyped(types[i], now[by[i]], stored[by[i]])
+		}
+		if order*sign > 0 {
+			return now[column], nil
+		}
+		return stored[column], nil
+	}
+}
+
+// binned adds to a histogram what its bins have gained.
+func binned(column int) mergeRule {
+	rollup := optimize.AggregateOf("rollup", nil, &expr.Column{Typ: row.T(row.Bytea)})
+	states := rollup.Func.NewAccumulator(typesOf(rollup.Args), rollup.Typ).(expr.Mergeable)
+	return func(_ *merger, stored, old, now row.Row) (row.Value, error) {
+		counts := map[uint64]int64{}
+		for _, r := range []struct {
+			state row.Value
+			sign  int64
+		}{{old[column], -1}, {now[column], 1}, {stored[column], 0}} {
+			if r.state.IsNull() {
+				continue
+			}
+			err := states.Bins(r.state, func(bin uint64, count int64) {
+				if r.sign == 0 { // a register that a higher rank has replaced must not leave the stored state
+					counts[bin] = max(counts[bin], 0) + count
+				} else {
+					counts[bin] += r.sign * count
+				}
+			})
+			if err != nil {
+				return row.Null, err
+			}
+		}
+		return expr.StoreHistogram(func(yield func(uint64, int64) bool) {
+			for _, bin := range slices.Sorted(maps.Keys(counts)) {
+				if counts[bin] > 0 && !yield(bin, counts[bin]) {
+					return
+				}
+			}
+		}), nil
+	}
+}
+
+// merge gives the stored row after the change. whole is false when a part of the change is left out: a NULL stays, since it may stand
+// for a column that the view did not have then, and so does a row whose new values cannot be computed.
+func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
+	merged, whole = slices.Clone(stored), true
+	var err error
+	for i, rule := range m.rules {
+		if stored[i].IsNull() {
+			whole = whole && now[i].IsNull()
+		} else if merged[i], err = rule(m, stored, old, now); err != nil {
+			return stored, false
+		}
+	}
+	for i, f := range m.derived {
+		if stored[i].IsNull() {
+			continue
+		}
+		if merged[i], err = f(m.ctx, merged); err != nil {
+			return stored, false
+		}
+	}
+	return merged, whole
+}

@@ -1,0 +1,180 @@
+package ivm
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// ExpiredOf names the changes to the rows of a tier that its retention hides. A coarser tier adds them to the tier's own changes.
+// It therefore loses nothing when a bucket expires, and gets the late rows of expired buckets.
+func ExpiredOf(view delta.RelationID) delta.RelationID { return view | clock.ID }
+
+// keptInput is a relation that a view reads only to put its time into buckets. What expires from it stays in the view.
+type keptInput struct {
+	relation *catalog.Relation
+	// finer is the relation's own circuit, if it is a tier that is running.
+	finer *timed
+	// The buckets of finer before floor left the view as deletes, under a release that did not know its spelling of a bucket.
+	// findsFloor says that the checkpoint is of such a release.
+	floor      int64
+	findsFloor bool
+	// unseen are the hidden rows of finer, for a fill.
+	unseen processors.Batch
+}
+
+// keptInputs finds those relations. The one whose time a tier follows is always among them.
+func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
+	var scans, bucketed []*plan.Scan
+	visitNodes(node, func(n plan.Node) {
+		if s, ok := n.(*plan.Scan); ok && s.Relation != clock {
+			scans = append(scans, s)
+		}
+		for _, g := range groupsOf(n) {
+			if t := timelineOf(n.Inputs()[0], g); t != nil && t.bucketed {
+				bucketed = append(bucketed, t.scans...)
+			}
+		}
+	})
+	done := map[delta.RelationID]bool{}
+	for _, s := range scans {
+		if !slices.Contains(bucketed, s) && (of == nil || of.line.relation.ID != s.Relation.ID) {
+			done[s.Relation.ID] = true
+		}
+	}
+	for _, s := range scans {
+		if !done[s.Relation.ID] {
+			done[s.Relation.ID], kept = true, append(kept, &keptInput{relation: s.Relation, floor: op.Before})
+		}
+	}
+	return kept
+}
+
+// groupsOf returns the expressions by which an operator groups its input.
+func groupsOf(n plan.Node) []expr.Expr {
+	switch n := n.(type) {
+	case *plan.Aggregate:
+		return n.Groups
+	case *plan.Distinct:
+		if n.On == nil {
+			return plan.Identity(n.Input)
+		}
+		return n.On
+	}
+	return nil
+}
+
+func (k *keptInput) isView() bool { return k.relation.Kind == catalog.MaterializedView }
+
+func (t *timed) keptInput(id delta.RelationID) *keptInput {
+	if i := slices.IndexFunc(t.kept, func(k *keptInput) bool { return k.relation.ID == id }); i >= 0 {
+		return t.kept[i]
+	}
+	return nil
+}
+
+// withExpired adds the changes of the relation's hidden rows to its delta among inputs. The caller releases the result after the step.
+func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
+	id := k.relation.ID
+	hidden := batchOf(inputs[ExpiredOf(id)])
+	if hidden.Len() == 0 {
+		return processors.Batch{}, nil
+	}
+	if k.floor == op.Before || k.finer == nil {
+		hidden.Retain()
+	} else {
+		buckets := hidden.Rows.Column(k.finer.tier.column)
+		hidden = op.Where(hidden, func(i int) bool { return op.TimeAt(buckets, i) >= k.floor })
+	}
+	all, err := joined(hidden, batchOf(inputs[id]).Retain())
+	inputs[id] = delta.Delta{Relation: id, Rows: all.Rows, Weights: all.Weights}
+	return all, err
+}
+
+// withUnseen adds the hidden rows of the finer tiers to what a fill reads.
+func (t *timed) withUnseen(read circuit.Source) circuit.Source {
+	unseen := map[delta.RelationID]processors.Batch{}
+	for _, k := range t.kept {
+		unseen[k.relation.ID], k.unseen = k.unseen, processors.Batch{}
+	}
+	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		if unseen[id].Len() > 0 {
+			if err := yieldColumns(unseen[id], columns, yield); err != nil {
+				return err
+			}
+		}
+		return read(id, columns, yield)
+	}
+}
+
+// Keeps reports whether the rows that expire from a relation stay in the view's buckets. A view with the class Recompute keeps none.
+func (p *Program) Keeps(id delta.RelationID) bool { return p.time.keptInput(id) != nil }
+
+// StandOn tells a view the Program of a view that it Keeps; nil when that is not running. That one must take each tick first, and never
+// at the same time.
+func (p *Program) StandOn(id delta.RelationID, finer *Program) {
+	k := p.time.keptInput(id)
+	if k.finer = nil; finer != nil && finer.time.tier != nil {
+		if k.finer = finer.time; k.findsFloor {
+			k.floor = k.finer.tier.horizon
+		}
+	}
+	k.findsFloor = false
+}
+
+// TakeHidden gives a view, before its Fill, the expired rows that the tiers which it stands on still hold and may yet retract.
+func (p *Program) TakeHidden(ctx context.Context) error {
+	for _, k := range p.time.kept {
+		if finer := k.finer; finer != nil && finer.expiring() {
+			finer.meter = processors.Meter{}
+			rows, err := finer.retractions(op.Before, finer.tier.horizon, finer.stepper(ctx, finer.Position()))
+			k.unseen = negated(rows)
+			if rows.Release(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Preserves gives a relation whose expired or earlier rows live on in a view, or in the windows or partial states of the views over it.
+// Such a view cannot be computed again from its inputs alone. It gives nil for other views. programOf gives nil for a relation without a Program.
+func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) *catalog.Relation {
+	for _, id := range view.DependsOn {
+		in, ok := snap.ByID(id)
+		if ok && view.Temporal && in.Kind == catalog.Table {
+			return in
+		}
+		if !ok || !in.Expires() {
+			continue
+		}
+		// What expires from a tier is a delete for a view that does not keep it. A recomputed view reads what is left anyway.
+		if p := programOf(view); p != nil && (p.Keeps(id) || in.Kind == catalog.Stream && p.Class != Recompute && feedsWindows(view, snap, programOf)) {
+			return in
+		}
+	}
+	return nil
+}
+
+// feedsWindows reports whether a view, or one over it, has windows or partial states.
+func feedsWindows(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) bool {
+	views := []*catalog.Relation{view}
+	for i := 0; i < len(views); i++ {
+		if p := programOf(views[i]); p != nil && p.Windowed() || slices.ContainsFunc(views[i].Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
+			return true
+		}
+		for _, v := range snap.Dependents(views[i].ID) {
+			if !slices.Contains(views, v) {
+				views = append(views, v)
+			}
+		}
+	}
+	return false
+}

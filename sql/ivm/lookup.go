@@ -1,0 +1,84 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+func misplacedLookup(detail string) error {
+	return errs.SQL(codes.InvalidObjectDefinition, "lookup() must be the right side of an inner or left join whose left side is a stream").WithDetail("%s", detail).
+		WithHint("Write FROM stream JOIN lookup(table) ON ..., before other joins and aggregates.")
+}
+
+// temporal reports whether a join looks events up. A join of two looked-up tables is an ordinary part of a right side.
+func temporal(n *plan.Join) bool {
+	if !n.Temporal() {
+		return false
+	}
+	_, events := plan.Lookups(n.Left)
+	return events
+}
+
+// checkLookups refuses a lookup() outside the right side of a temporal join. seen are the WITH queries that have passed.
+func checkLookups(n plan.Node, seen map[*plan.Binding]bool) error {
+	inputs := n.Inputs()
+	switch n := n.(type) {
+	case *plan.Scan:
+		if n.Lookup {
+			return misplacedLookup("No stream is joined with it.")
+		}
+	case *plan.CTEScan:
+		if !seen[n.Binding] {
+			seen[n.Binding], inputs = true, []plan.Node{n.Binding.Query}
+		}
+	case *plan.Join:
+		switch {
+		case !temporal(n):
+		case n.Lateral:
+			return misplacedLookup("It is in a correlated subquery.")
+		case n.Kind == plan.Right || n.Kind == plan.Full:
+			return misplacedLookup("The join would show rows of the table that no event has matched.")
+		default:
+			inputs = inputs[:1]
+		}
+	}
+	looksUp := func(e expr.Expr) (found bool) {
+		if s, ok := e.(*expr.Subquery); ok {
+			found, _ = plan.Lookups(s.Plan.(plan.Node))
+		}
+		return found
+	}
+	if slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return has(e, looksUp) }) {
+		return misplacedLookup("It is in a subquery of an expression.")
+	}
+	for _, in := range inputs {
+		if err := checkLookups(in, seen); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// joinOperator gives the operator of a join that time concerns, and completes its label and its output.
+func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int, out *stream, label *string) (processors.Operator, error) {
+	if !temporal(n) {
+		return c.expiring(n, j, sides, keys)
+	}
+	delayed := false
+	visitNodes(n.Left, func(n plan.Node) {
+		_, grouped := n.(*plan.Aggregate)
+		delayed = delayed || grouped || sessionsOf(n) != nil
+	})
+	if !sides[0].appendOnly || delayed {
+		return nil, misplacedLookup("The rows of the left side are not single events: they may change, or appear later.")
+	}
+	out.appendOnly, *label = true, "lookup: "+*label
+	return &op.Lookup{Join: j}, nil
+}

@@ -1,0 +1,104 @@
+package ivm
+
+import (
+	"sort"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// Whether buckets nest is tried on the calendar, not derived from their spelling: so one rule covers widths, origins, offsets and zones.
+const (
+	// The samples are every other Wednesday of two years, each at another time of day. Clocks change on weekends.
+	nestingSamples = 53
+	nestingStride  = 14*24*time.Hour + 11*time.Minute
+	// longestBucket bounds the search for the end of a bucket.
+	longestBucket = 1 << 52
+)
+
+var firstSample = time.Date(2024, 1, 3, 1, 7, 0, 0, time.UTC)
+
+// Splits reports whether the view groups the buckets of a finer view into buckets whose bounds lie inside some of those, as months
+// split weeks.
+func (p *Program) Splits(id delta.RelationID, finer *Program) (splits bool) {
+	if p.node == nil || finer.node == nil {
+		return false
+	}
+	visitNodes(p.node, func(n plan.Node) {
+		for _, g := range groupsOf(n) {
+			coarse := timelineOf(n.Inputs()[0], g)
+			if coarse == nil || !coarse.bucketed || coarse.mixed || coarse.relation.ID != id {
+				continue
+			}
+			if fine := finer.bucketOf(coarse.column); fine != nil && !fine.unordered {
+				splits = splits || !nests(fine, finer.Zone(), coarse, p.Zone())
+			}
+		}
+	})
+	return splits
+}
+
+// bucketOf returns the timeline of a column of the view that names the buckets by which it groups; nil for other columns.
+func (p *Program) bucketOf(column int) *timeline {
+	if t := columnTimeline(p.node, column); t != nil && t.grouped {
+		return t
+	}
+	return nil
+}
+
+// nests reports whether each coarse bucket begins with a fine one. Coarse buckets that never merge two fine ones only rename them.
+func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone *time.Location) bool {
+	f, err1 := fine.at(fineZone)
+	g, err2 := coarse.at(coarseZone)
+	if err1 != nil || err2 != nil || len(columnsOf(nil, coarse.least)) != 1 {
+		return true
+	}
+	merges, splits := false, false
+	for i := range nestingSamples {
+		t := fine.inUnit(firstSample.Add(time.Duration(i) * nestingStride).UnixMicro())
+		first, next := f(t), f(nextChange(f, t))
+		if first.IsNull() || next.IsNull() {
+			return true
+		}
+		merges = merges || row.Equal(g(first.Int()), g(next.Int()))
+		bound := nextChange(g, first.Int())
+		reaching := t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || v.Int() >= bound })
+		splits = splits || bound-first.Int() < longestBucket && !f(reaching).IsNull() && f(reaching).Int() != bound
+	}
+	return !merges || !splits
+}
+
+// nextChange is the first time after t at which f has another value.
+func nextChange(f func(int64) row.Value, t int64) int64 {
+	now := f(t)
+	return t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || now.IsNull() || !row.Equal(v, now) })
+}
+
+// leastStep is the least positive distance that is far enough, or longestBucket.
+func leastStep(far func(int64) bool) int64 {
+	high := int64(1)
+	for high < longestBucket && !far(high) {
+		high *= 2
+	}
+	low := high / 2
+	return low + 1 + int64(sort.Search(int(high-low-1), func(d int) bool { return far(low + 1 + int64(d)) }))
+}
+
+// at gives the function from a time, in the unit of the relation's column, to its bucket; NULL where that fails.
+func (t *timeline) at(zone *time.Location) (func(int64) row.Value, error) {
+	least, err := expr.Compile(t.least)
+	return func(time int64) row.Value {
+		at := row.NewTimestamp(time)
+		if t.dated() {
+			at = row.NewDate(time)
+		}
+		v, err := least(&expr.Ctx{Location: zone}, row.Row{at})
+		if err != nil {
+			return row.Null
+		}
+		return v
+	}, err
+}

@@ -1,0 +1,111 @@
+package ivm
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// risingLoosely is rising for the other ways to write a bucket: through local times, numbers and text. A local time may go back by
+// an hour. That is close enough for a retention, but not for a watermark.
+func risingLoosely(e expr.Expr) (arg expr.Expr, buckets bool) {
+	switch e := e.(type) {
+	case *expr.Cast:
+		from := e.Arg.Type()
+		switch {
+		case isNumber(from) && isNumber(e.To):
+			return e.Arg, isInteger(e.To) && !isInteger(from)
+		case isTime(from) && e.To.OID == row.Text, from.OID == row.Text && (isTime(e.To) || isNumber(e.To)):
+			return e.Arg, e.To.OID == row.Date
+		}
+	case *expr.Call:
+		if x := lessRemainder(e); x != nil {
+			return x, true
+		}
+		if at := slices.IndexFunc(e.Args, varies); at >= 0 && !slices.ContainsFunc(e.Args[at+1:], varies) {
+			if rises, buckets := risesWith(e, at); rises {
+				return e.Args[at], buckets
+			}
+		}
+	}
+	return nil, false
+}
+
+func varies(e expr.Expr) bool { _, ok := e.(*expr.Const); return !ok }
+
+func isInteger(t row.Type) bool { return t.OID == row.Int4 || t.OID == row.Int8 }
+
+// lessRemainder returns x for x - x % constant.
+func lessRemainder(e *expr.Call) expr.Expr {
+	if e.Func.Name != "-" || len(e.Args) != 2 {
+		return nil
+	}
+	rest, ok := e.Args[1].(*expr.Call)
+	if ok && (rest.Func.Name == "%" || rest.Func.Name == "mod") && !varies(rest.Args[1]) && expr.Equal(rest.Args[0], e.Args[0]) {
+		return e.Args[0]
+	}
+	return nil
+}
+
+// risesWith reports whether a call rises with its only argument that is not constant, and whether it makes buckets of it.
+func risesWith(e *expr.Call, at int) (rises, buckets bool) {
+	from, other := e.Args[at].Type(), constantText(e.Args[len(e.Args)-1-at])
+	positive := other != "" && other[0] != '-' && strings.ContainsAny(other, "123456789")
+	switch e.Func.Name {
+	case "timezone", "to_timestamp", "to_date":
+		return isTime(e.Typ), false
+	case "date":
+		return isTime(from), true
+	case "extract", "date_part":
+		years := slices.Contains([]string{"year", "years", "isoyear", "decade", "century", "millennium"}, other)
+		return other == "epoch" || years && isTime(from), years
+	case "to_char":
+		return isTime(from) && risingFormat.MatchString(other), true
+	case "left":
+		return at == 0 && positive, true
+	case "substr", "substring":
+		return at == 0 && len(e.Args) == 3 && constantText(e.Args[1]) == "1", true
+	case "floor", "ceil", "ceiling", "trunc", "round":
+		return at == 0 && isNumber(from), true
+	case "+":
+		return true, false
+	case "-":
+		return at == 0 && len(e.Args) == 2, false
+	case "*":
+		return positive, false
+	case "/", "div":
+		return at == 0 && positive, isInteger(e.Typ) || e.Func.Name == "div"
+	}
+	return false, false
+}
+
+// risingFormat matches the formats of to_char, in lower case, that name fields from the year down.
+var risingFormat = regexp.MustCompile(strings.ReplaceAll(`^_(yyyy_(mm_(dd_(hh24_(mi_(ss_)?)?)?)?|(q|ww|ddd)_)?|iyyy_(iw_)?)$`, "_", `([^a-z"]|t|"[^"]*")*`))
+
+// labelTimeline follows an expression that names a bucket in no order, such as to_char(ts, 'Mon YYYY') or make_date(year, month, 1):
+// it reads one column, and a part of it is a bucket.
+func labelTimeline(n plan.Node, e expr.Expr) (t *timeline) {
+	if len(columnsOf(nil, e)) != 1 {
+		return nil
+	}
+	call, ok := e.(*expr.Call)
+	hasYear := ok && call.Func.Name == "to_char" && strings.Contains(constantText(call.Args[1]), "yy")
+	for _, part := range expr.Children(e) {
+		if t = timelineOf(n, part); t != nil && (t.bucketed || hasYear) {
+			column := t.least
+			t.least = rewrite(e, func(x expr.Expr) expr.Expr {
+				if x == part {
+					return column
+				}
+				return nil
+			})
+			t.bucketed, t.loose, t.unordered = true, true, true
+			return t
+		}
+	}
+	return nil
+}

@@ -1,0 +1,202 @@
+package ivm
+
+import (
+	"bufio"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// timedMagic and a version begin the section that precedes the graph's checkpoint in a view that keeps times:
+// docs/internals/format/circuit.md.
+const (
+	timedMagic   = "MIRACLET"
+	timedVersion = 2
+	// graphMagic begins what follows the section.
+	graphMagic = "MIRACLEC"
+	// maxListed bounds the lists of the section.
+	maxListed = 1 << 20
+)
+
+func (t *timed) expiring() bool { return t.tier != nil && t.tier.horizon != op.Before }
+
+// fields writes or reads the section, so that one function describes both.
+type fields struct {
+	w *state.Writer
+	r *state.Reader
+}
+
+func (f fields) words(all ...*int64) {
+	for _, word := range all {
+		if f.w != nil {
+			f.w.Uint(uint64(*word))
+		} else {
+			*word = f.r.Int()
+		}
+	}
+}
+
+// count passes the length of a list.
+func (f fields) count(n, most int) int {
+	if f.w == nil {
+		return int(f.r.Uint(uint64(most)))
+	}
+	f.w.Uint(uint64(n))
+	return n
+}
+
+func (f fields) progress(list *[]progress) {
+	if n := f.count(len(*list), maxListed); f.w == nil {
+		*list = make([]progress, n)
+	}
+	for i := range *list {
+		f.words(&(*list)[i].newest, &(*list)[i].heard)
+	}
+}
+
+// outline is what the section's fields follow from, beside the plan.
+func (t *timed) outline() [3]int64 {
+	outline := [3]int64{0, int64(len(t.kept)), -1}
+	if t.tier != nil {
+		outline[0] = 1
+	}
+	if t.closer != nil {
+		outline[2] = int64(len(t.closer.streams))
+	}
+	return outline
+}
+
+func (t *timed) fields(f fields) error {
+	outline := t.outline()
+	if f.words(&outline[0], &outline[1], &outline[2]); outline != t.outline() {
+		return errs.New(errs.Conflict, "the checkpoint is of another plan of the view")
+	}
+	if f.words(&t.now); t.tier != nil {
+		f.words(&t.tier.horizon, &t.tier.forgotten)
+	}
+	for _, k := range t.kept {
+		f.words(&k.floor)
+	}
+	if c := t.closer; c != nil {
+		f.words(&c.watermark.New, &c.late)
+		for _, s := range c.streams {
+			f.words(&s.rules.partitions, &s.rules.maxFuture, &s.rules.patience, &s.rules.idle,
+				&s.watermark.New, &s.reached, &s.settled, &s.whole.newest, &s.whole.heard)
+			f.progress(&s.partitions)
+			f.progress(&s.marks)
+			s.relation = nil
+		}
+	}
+	has := 0
+	if t.history != nil {
+		has = 1
+	}
+	if f.count(has, 1) == 0 {
+		return nil
+	}
+	if f.w == nil {
+		t.history = newHistory(t.program)
+	}
+	return t.history.fields(f)
+}
+
+func (h *history) fields(f fields) error {
+	f.words(&h.gap, &h.setAside)
+	if f.count(len(h.floors), maxListed) != len(h.floors) {
+		return errs.New(errs.Conflict, "the checkpoint is of another plan of the view")
+	}
+	for i := range h.floors {
+		f.words(&h.floors[i])
+	}
+	var rows [][]byte
+	for _, g := range h.ordered {
+		rows = append(rows, g.rows...)
+	}
+	for i := range f.count(len(rows), math.MaxInt) {
+		if f.w != nil {
+			f.w.Bytes(rows[i])
+			continue
+		}
+		r, _, err := row.DecodeRow(f.r.Bytes(int(limit.GiB)), make(row.Row, len(h.schema.Columns)), nil)
+		if err != nil {
+			return err
+		}
+		h.add(r)
+	}
+	return nil
+}
+
+// keepsMore reports whether the view keeps the expired rows of a tier that version 1 of the section took for deletes.
+func (t *timed) keepsMore(k *keptInput) bool {
+	return k.isView() && (t.tier == nil || t.tier.line.loose || t.tier.line.relation.ID != k.relation.ID)
+}
+
+// Checkpoint implements processors.Circuit.
+func (t *timed) Checkpoint(out io.Writer) error {
+	if t.clocked || t.closer != nil || t.expiring() || t.history != nil || slices.ContainsFunc(t.kept, t.keepsMore) {
+		if _, err := out.Write(append([]byte(timedMagic), timedVersion)); err != nil {
+			return err
+		}
+		w := state.NewWriter(out)
+		if err := t.fields(fields{w: w}); err != nil {
+			return err
+		}
+		if err := w.Close(); err != nil {
+			return err
+		}
+	}
+	return t.Circuit.Checkpoint(out)
+}
+
+// Restore implements processors.Circuit.
+func (t *timed) Restore(in io.Reader) error {
+	buffered, version := bufio.NewReader(in), byte(0)
+	if start, _ := buffered.Peek(len(timedMagic) + 1); len(start) > len(timedMagic) && string(start[:len(timedMagic)]) == timedMagic {
+		version = start[len(timedMagic)]
+		_, _ = buffered.Discard(len(start))
+	}
+	for _, k := range t.kept {
+		k.findsFloor = version < timedVersion && t.keepsMore(k)
+	}
+	if version == 0 {
+		return t.Circuit.Restore(buffered)
+	}
+	r := state.NewReader(buffered)
+	switch version {
+	case 1:
+		t.restoreFirstVersion(fields{r: r}, buffered)
+	case timedVersion:
+		if err := t.fields(fields{r: r}); err != nil {
+			return err
+		}
+	default:
+		return errs.New(errs.Conflict, "a view's times of format %d, want %d", version, timedVersion)
+	}
+	if err := r.Close(); err != nil {
+		return err
+	}
+	return t.Circuit.Restore(buffered)
+}
+
+// restoreFirstVersion reads a section that has one newest time for each stream, and no words of a tier whose spelling is newer.
+func (t *timed) restoreFirstVersion(f fields, ahead *bufio.Reader) {
+	const clockAndSum = 16
+	next, _ := ahead.Peek(clockAndSum + len(graphMagic))
+	onlyClock := len(next) > clockAndSum && string(next[clockAndSum:]) == graphMagic
+	if f.words(&t.now); t.tier != nil && !onlyClock {
+		f.words(&t.tier.horizon, &t.tier.forgotten)
+	}
+	if c := t.closer; c != nil {
+		f.words(&c.watermark.New, &c.late)
+		for _, s := range c.closing {
+			f.words(&s.settled)
+			s.reached, s.watermark.New = s.settled, s.behind(s.settled)
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package schemachange
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// programs compiles the materialized views of a catalog that the transaction has not dropped. It gives nil for other relations.
+func (d *definer) programs(snap *catalog.Snapshot) func(*catalog.Relation) *ivm.Program {
+	known := map[*catalog.Relation]*ivm.Program{}
+	return func(v *catalog.Relation) *ivm.Program {
+		if _, kept := d.s.snapshot().ByID(v.ID); !kept || v.Kind != catalog.MaterializedView {
+			return nil
+		}
+		if _, ok := known[v]; !ok {
+			known[v], _ = InspectView(v, snap) // a view that does not compile has no state
+		}
+		return known[v]
+	}
+}
+
+// recomputable refuses to compute a materialized view again when that loses rows of it, or of a tier that stands on it.
+func (d *definer) recomputable(view *catalog.Relation) error {
+	if d.continued[view.ID] {
+		return nil
+	}
+	snap := d.s.db.o.Catalog.Current() // the transaction may have renamed what the view's query names
+	programOf := d.programs(snap)
+	if in := ivm.Preserves(view, snap, programOf); in != nil {
+		return losesHistory(view, in)
+	}
+	if v := d.merging(view, programOf); v != nil {
+		return errs.SQL(codes.DependentObjectsStillExist, "this would compute materialized view %q again, whose states the tier %q has merged", view.Name, v.Name).
+			WithHint("Create a second view beside it, or drop %q first.", v.Name)
+	}
+	if in := snap.Outlived(view); in != nil && in.Kind == catalog.Stream && view.Kind == catalog.MaterializedView {
+		d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", view.Name, in.Name)
+	}
+	return nil
+}
+
+func losesHistory(view, in *catalog.Relation) *errs.Error {
+	keeps := "what expires from"
+	if in.Kind == catalog.Table {
+		keeps = "earlier rows of"
+	}
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "this would compute materialized view %q again, which keeps %s %q", view.Name, keeps, in.Name).
+		WithHint("Create a second view beside it. Or copy its rows with CREATE TABLE ... AS TABLE %s, and drop it.", view.Name)
+}
+
+// merging finds a tier that has merged states of a view which the view's stored rows do not tell; nil: none.
+func (d *definer) merging(view *catalog.Relation, programOf func(*catalog.Relation) *ivm.Program) *catalog.Relation {
+	if view.Kind != catalog.MaterializedView || !view.Expires() && !view.Growing() {
+		return nil
+	}
+	for _, v := range d.s.snapshot().Dependents(view.ID) {
+		if p := programOf(v); p != nil && p.Keeps(view.ID) {
+			return v
+		}
+	}
+	return nil
+}
+
+// continues decides whether rel takes over the stored rows of the materialized view old, and the tiers over it theirs. It refuses a
+// query for which they have no meaning. successor says that rel gets a new id.
+func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
+	snap := d.s.snapshot()
+	programOf := d.programs(snap)
+	in, coarser := ivm.Preserves(old, snap, programOf), d.merging(old, programOf)
+	if in == nil && coarser == nil || !successor && rel.SameRows(old) {
+		return nil
+	}
+	was := programOf(old)
+	is, err := InspectView(rel, snap)
+	if err != nil || was == nil {
+		return err
+	}
+	if reason := is.Continues(was, len(old.Shown())); reason != nil && in != nil {
+		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: %v.", reason)
+	} else if reason != nil {
+		return nil // recomputable names the tier
+	}
+	if in != nil && !slices.Contains(rel.DependsOn, in.ID) {
+		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: the new query does not read %q.", in.Name)
+	}
+	if old.Retention > 0 && rel.Retention == 0 {
+		d.s.warn(codes.Warning, "materialized view %q loses its retention, because the statement gives none", old.Name)
+	}
+	d.continued = map[delta.RelationID]bool{old.ID: true}
+	if err := d.continueReaders(old, successor, programOf); err != nil {
+		return err
+	}
+	if in != nil {
+		added := ""
+		if len(rel.Shown()) > len(old.Shown()) {
+			added = ", and NULL in the new columns"
+		}
+		d.s.warn(codes.Warning, "materialized view %q keeps the rows that cannot be computed from %q again: they have the values of the old query%s", old.Name, in.Name, added)
+	}
+	return nil
+}
+
+// continueReaders checks the views that are computed again together with one that is replaced.
+func (d *definer) continueReaders(view *catalog.Relation, all bool, programOf func(*catalog.Relation) *ivm.Program) error {
+	for _, v := range d.s.snapshot().Dependents(view.ID) {
+		p := programOf(v)
+		if p == nil || d.continued[v.ID] || !all && !p.Keeps(view.ID) {
+			continue
+		}
+		if in := ivm.Preserves(v, d.s.snapshot(), programOf); in != nil && !p.Continuable() && (all || view.Growing()) {
+			return losesHistory(v, in)
+		}
+		d.continued[v.ID] = true
+		if err := d.continueReaders(v, false, programOf); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkInputs refuses a new materialized view whose buckets split those of a view that it reads, and warns when a retention
+// takes rows from it.
+func (d *definer) checkInputs(view *catalog.Relation) error {
+	snap := d.s.snapshot()
+	p, err := InspectView(view, snap)
+	if err != nil {
+		return err
+	}
+	programOf := d.programs(snap)
+	for _, input := range p.Inputs {
+		in, ok := snap.ByID(input.Relation)
+		if !ok {
+			continue
+		}
+		if finer := programOf(in); finer != nil && p.Splits(in.ID, finer) {
+			return errs.SQL(codes.InvalidObjectDefinition, "the buckets of materialized view %q do not consist of whole buckets of %q", view.Name, in.Name).
+				WithDetail("A bucket of %q that lies in two of them would count in the first alone.", in.Name).
+				WithHint("Group a relation with finer buckets, such as days for months, in the same time zone.")
+		}
+		if source := d.shrinks(in, p, programOf); source != nil {
+			d.warnOfLoss(view, source)
+		}
+	}
+	return nil
+}
+
+// shrinks gives a relation whose retention deletes rows of in, as the program of a view that reads in sees it; nil: none.
+func (d *definer) shrinks(in *catalog.Relation, reader *ivm.Program, programOf func(*catalog.Relation) *ivm.Program) *catalog.Relation {
+	if in.Retention > 0 && losesExpired(reader, in) {
+		return in
+	}
+	if p := programOf(in); p != nil {
+		for _, input := range p.Inputs {
+			if below, ok := d.s.snapshot().ByID(input.Relation); ok {
+				if source := d.shrinks(below, p, programOf); source != nil {
+					return source
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// losesExpired reports whether what expires from a relation leaves a view that reads it.
+func losesExpired(p *ivm.Program, in *catalog.Relation) bool {
+	return in.Kind == catalog.MaterializedView && !p.Keeps(in.ID) || p.Class == ivm.Recompute
+}
+
+// warnOfLosses names the materialized views that a new retention takes rows from.
+func (d *definer) warnOfLosses(source *catalog.Relation) {
+	snap := d.s.snapshot()
+	programOf := d.programs(snap)
+	var losing []*catalog.Relation
+	for _, v := range snap.Dependents(source.ID) {
+		if p := programOf(v); p != nil && losesExpired(p, source) {
+			losing = append(losing, v)
+		}
+	}
+	for i := 0; i < len(losing); i++ {
+		d.warnOfLoss(losing[i], source)
+		for _, v := range snap.Dependents(losing[i].ID) {
+			if v.Kind == catalog.MaterializedView && !slices.Contains(losing, v) {
+				losing = append(losing, v)
+			}
+		}
+	}
+}
+
+func (d *definer) warnOfLoss(view, source *catalog.Relation) {
+	remedy := fmt.Sprintf("only a view that groups %q by a time bucket keeps them", source.Name)
+	if source.Kind == catalog.Stream {
+		remedy = "only a view that is not recomputed whole keeps them"
+	}
+	d.s.warn(codes.Warning, "materialized view %q loses the rows that expire from %q: %s", view.Name, source.Name, remedy)
+}
