@@ -73,7 +73,7 @@ func (j *ExpiringJoin) Due(input int, watermark int64) bool {
 func (x *Expiry) sweep(s *side) {
 	limit := x.limit(x.Watermark.New)
 	var left []int64
-	for entries := range slices.Chunk(s.rows.Entries(), chunkRows) {
+	_ = inChunks(s.rows.Entries(), func(e uint32) bool { return s.rows.Weight(e) != 0 }, func(entries []uint32) error {
 		rec, column := s.decode(entries, x.Own)
 		times := rec.Column(column)
 		for i, e := range entries {
@@ -84,7 +84,8 @@ func (x *Expiry) sweep(s *side) {
 			}
 		}
 		rec.Release()
-	}
+		return nil
+	})
 	s.rows.Sweep()
 	if x.kept = len(left); x.kept > 0 {
 		slices.Sort(left)

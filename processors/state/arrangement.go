@@ -87,22 +87,6 @@ func unlink(l uint32) uint32 {
 // Row is the bytes of entry e, with their prefix; they must not be kept over an Update.
 func (a *Arrangement) Row(e uint32) []byte { return a.rows.Key(e) }
 
-// Key is the bytes of the key of entry e.
-func (a *Arrangement) Key(e uint32) []byte {
-	return a.keys.Key(binary.LittleEndian.Uint32(a.rows.Key(e)))
-}
-
-// Entries lists all entries.
-func (a *Arrangement) Entries() []uint32 {
-	entries := make([]uint32, 0, a.rows.Len())
-	for e := range uint32(a.rows.IDs()) {
-		if a.rows.Has(e) {
-			entries = append(entries, e)
-		}
-	}
-	return entries
-}
-
 // Drop gives entry e the weight zero, so that Sweep removes it.
 func (a *Arrangement) Drop(e uint32) { a.weights[e], a.zero = 0, append(a.zero, e) }
 

@@ -64,7 +64,7 @@ func newHistory(p *Program) *history {
 		h.timeColumn = t.column
 	}
 	if h.merger = newMerger(h.continuation, p); h.shape == finalRows {
-		h.floors, h.closes = slices.Repeat([]int64{op.Before}, len(h.keys)), len(p.time.closer.closing) > 0
+		h.floors, h.closes = slices.Repeat([]int64{op.Before}, len(h.keys)), len(p.time.closer.awaited) > 0
 	}
 	return h
 }
@@ -145,7 +145,9 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 		return err
 	}
 	bound := bucket(newest)
-	h.incomplete = func(r row.Row) bool { return bound.IsNull() || r[h.bucket].IsNull() || row.Compare(r[h.bucket], bound) <= 0 }
+	h.incomplete = func(r row.Row) bool {
+		return bound.IsNull() || r[h.bucket].IsNull() || row.Compare(r[h.bucket], bound) <= 0
+	}
 	return nil
 }
 
@@ -317,7 +319,9 @@ func (h *history) between(from, to int64) []*storedGroup {
 		slices.SortStableFunc(h.ordered, func(a, b *storedGroup) int { return cmp.Compare(a.time, b.time) })
 		h.sorted = true
 	}
-	place := func(t int64) int { return sort.Search(len(h.ordered), func(i int) bool { return h.ordered[i].time >= t }) }
+	place := func(t int64) int {
+		return sort.Search(len(h.ordered), func(i int) bool { return h.ordered[i].time >= t })
+	}
 	return h.ordered[place(from):place(to)]
 }
 

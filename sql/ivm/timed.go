@@ -1,9 +1,7 @@
 package ivm
 
 import (
-	"bufio"
 	"context"
-	"io"
 	"slices"
 	"time"
 
@@ -11,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
-	"github.com/miracledb/miracledb/processors/state"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 

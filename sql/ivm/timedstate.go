@@ -194,7 +194,7 @@ func (t *timed) restoreFirstVersion(f fields, ahead *bufio.Reader) {
 	}
 	if c := t.closer; c != nil {
 		f.words(&c.watermark.New, &c.late)
-		for _, s := range c.closing {
+		for _, s := range c.awaited {
 			f.words(&s.settled)
 			s.reached, s.watermark.New = s.settled, s.behind(s.settled)
 		}

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/apache/arrow/go/v17/arrow"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
@@ -19,8 +17,8 @@ import (
 // follow. A watermark moves between appends, so the way ticks are cut leaves no trace.
 type closer struct {
 	streams []*eventStream
-	// closing are those that windows wait for.
-	closing   []*eventStream
+	// awaited are those that windows wait for.
+	awaited   []*eventStream
 	watermark op.Watermark
 	// late counts the rows that came behind the watermark.
 	late int64
@@ -41,7 +39,7 @@ func (c *closer) add(t *timeline) *eventStream {
 // follow makes windows wait for the stream of a timeline.
 func (c *closer) follow(t *timeline) *op.Watermark {
 	if s := c.add(t); !s.closes {
-		s.closes, c.closing = true, append(c.closing, s)
+		s.closes, c.awaited = true, append(c.awaited, s)
 	}
 	return &c.watermark
 }
@@ -62,7 +60,7 @@ func (c *closer) stream(id delta.RelationID) *eventStream {
 func (c *closer) least(reached func(*eventStream) int64) int64 {
 	least := op.Never
 	for _, s := range c.streams {
-		if s.closes || len(c.closing) == 0 {
+		if s.closes || len(c.awaited) == 0 {
 			least = min(least, s.behind(reached(s)))
 		}
 	}

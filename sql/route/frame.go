@@ -153,6 +153,7 @@ func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 	if err := Following(h.Value, r.relations); err != nil {
 		return nil, errors.Join(err, h.Release())
 	}
+	s.warnOfStopped(h.Value, r.relations)
 	return h, nil
 }
 

@@ -88,7 +88,7 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 			return nil, err
 		}
 	}
-	v := &version.Version{At: at, Catalog: base.Value.Catalog, Columnar: base.Value.Columnar, Broken: base.Value.Broken, Of: base}
+	v := &version.Version{At: at, Catalog: base.Value.Catalog, Columnar: base.Value.Columnar, Broken: base.Value.Broken, Readable: base.Value.Readable, Of: base}
 	if v.Tables, err = base.Value.Tables.AsOf(at); err == nil {
 		v.Views, err = base.Value.Views.AsOf(at)
 	}

@@ -34,6 +34,8 @@ type Session interface {
 	Context() context.Context
 	// Computed returns the rows of a system catalog or a sequence.
 	Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row, error)
+	// Warn sends the client a warning.
+	Warn(state codes.Code, format string, args ...any)
 	exec.ChangeSource
 }
 
@@ -106,12 +108,21 @@ func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
 // Following fails when a view that is read has stopped: its rows are old, and nobody would see that.
 func Following(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
-		if err := v.Broken[rel.ID]; err != nil {
+		if err := v.Broken[rel.ID]; err != nil && !v.Readable[rel.ID] {
 			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err).
 				WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
 		}
 	}
 	return nil
+}
+
+// warnOfStopped tells the client of each stopped view whose rows it reads all the same.
+func (s *Reader) warnOfStopped(v *version.Version, relations []*catalog.Relation) {
+	for _, rel := range relations {
+		if v.Readable[rel.ID] {
+			s.session.Warn(codes.Warning, "materialized view %q has stopped following its query, and shows the rows that it had then", rel.Name)
+		}
+	}
 }
 
 // AwaitViews waits until views have seen what this session has.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -53,6 +55,8 @@ func (s reading) LockTimeout() time.Duration { return s.lockTimeout() }
 func (s reading) Catalog() *catalog.Snapshot { return s.snapshot() }
 func (s reading) Modes() *route.Modes        { return &s.ready().Modes }
 func (s reading) Context() context.Context   { return s.statementContext() }
+
+func (s reading) Warn(state codes.Code, format string, args ...any) { s.warn(state, format, args...) }
 
 func (s reading) Lock(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
 	return s.use(ctx, rel, mode)
