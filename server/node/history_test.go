@@ -175,7 +175,7 @@ func TestReplaceKeepsWhatCannotBeComputed(t *testing.T) {
 	now := clock.NewManual(nextHour())
 	s, c := startAt(t, t.TempDir(), now)
 	const hourly = "CREATE OR REPLACE MATERIALIZED VIEW hourly AS SELECT date_trunc('%s', at) AS at, %s FROM s GROUP BY 1"
-	const shown = "SELECT string_agg(substr(x::text, 14, 2) || substr(x::text, 26), ' ' ORDER BY at) FROM hourly x"
+	const shown = "SELECT string_agg(to_char(at, 'HH24') || ',' || %s || ')', ' ' ORDER BY at) FROM hourly"
 	insert := func(hour, v int) string {
 		return fmt.Sprintf("INSERT INTO s VALUES ('2024-01-01 %d:30Z', %d)", hour, v)
 	}
@@ -189,18 +189,18 @@ func TestReplaceKeepsWhatCannotBeComputed(t *testing.T) {
 		t.Error(w)
 	}
 	nodetest.Exec(t, c, insert(11, 1), insert(9, 1))
-	nodetest.Expect(t, c, shown, "09,10) 10,1) 11,15) 12,40)")
+	nodetest.Expect(t, c, fmt.Sprintf(shown, "sum"), "09,10) 10,1) 11,15) 12,40)")
 	nodetest.Expect(t, c, "SELECT sum, (SELECT count(*) FROM miracledb_views WHERE warning LIKE '%gap%') FROM daily", "66|0")
 
 	nodetest.Exec(t, c, fmt.Sprintf(hourly, "hour", "sum(10 * v), count(*)"), insert(12, 1), insert(10, 1))
 	s.Stop(t)
 	_, c = startAt(t, s.Data, now)
-	nodetest.Expect(t, c, shown, "09,10,) 10,11,) 11,15,) 12,50,2)")
+	nodetest.Expect(t, c, fmt.Sprintf(shown, "concat(sum, ',', count)"), "09,10,) 10,11,) 11,15,) 12,50,2)")
 	nodetest.Expect(t, c, "SELECT sum, (SELECT string_agg(name, ' ') FROM miracledb_views WHERE warning LIKE '%gap%') FROM daily", "86|hourly")
 	wantStates(t, c, map[string]string{
 		fmt.Sprintf(hourly, "day", "sum(v), count(*)"):          "55000",
 		fmt.Sprintf(hourly, "hour", "count(v) sum, count(*)"):   "55000",
-		fmt.Sprintf(hourly, "hour", "sum(v), count(*)") + ", v": "55000",
+		fmt.Sprintf(hourly, "hour", "sum(v), count(*), v") + ", v": "55000",
 	})
 }
 

@@ -55,7 +55,8 @@ func TestTemporalJoins(t *testing.T) {
 	check()
 	c = anew(t, p, dir).Connect(t)
 	check()
-	nodetest.Eventually(t, c, "SELECT max(state_entries) < 20, count(warning) FILTER (WHERE class <> 'incremental') FROM miracledb_views", "t|0")
+	// One view joins the events with names in the ordinary way.
+	nodetest.Expect(t, c, "SELECT count(*) FILTER (WHERE state_entries > 8), count(warning) FROM miracledb_views", "1|1")
 }
 
 func TestMisplacedLookups(t *testing.T) {

@@ -173,5 +173,5 @@ func TestATierWithoutItsCheckpointKeepsItsRows(t *testing.T) {
 	_, c := startAt(t, s.Data, now)
 	wantSame(t, c, "TABLE s_1s", tierOracle("ever", "1 s", "k"))
 	wantSame(t, c, "TABLE s_1h", tierOracle("ever", "1 h", "k / 2"))
-	nodetest.Eventually(t, c, "SELECT state, error LIKE '%restore a backup' FROM miracledb_views WHERE name = 's_1s'", "stopped|t")
+	nodetest.Eventually(t, c, "SELECT state, warning LIKE '%gap: %' FROM miracledb_views WHERE name = 's_1s'", "live|t")
 }

@@ -54,6 +54,9 @@ type Options struct {
 	Zone *time.Location
 	// Generation is catalog.Relation.Generation.
 	Generation uint64
+
+	// released leaves out the corrections that change the hash of a plan: see Program.Released.
+	released bool
 }
 
 // variant is the circuit.Graph.Variant of a view.
@@ -96,6 +99,16 @@ type Program struct {
 	graph             *circuit.Circuit
 	time              *timed
 	unboundedRetained []string
+	source            plan.Node
+	options           Options
+}
+
+// Released compiles the view again into the circuit that earlier releases made of it. That is for a view which cannot be computed
+// again, and whose checkpoint is of that plan.
+func (p *Program) Released(ctx context.Context) (*Program, error) {
+	o := p.options
+	o.released = true
+	return Compile(ctx, p.source, o)
 }
 
 // Zone returns the time zone of the view's expressions.
@@ -116,6 +129,15 @@ func unsupported(format string, args ...any) error {
 // Compile makes the Program of a plan. Errors are of plans with parameters, of columns that circuits cannot hold, the cause of ctx, and, when
 // Options have no Recompute, of what needs it.
 func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
+	p, err := compileAs(ctx, node, o)
+	if err == nil {
+		p.source, p.options = node, o
+	}
+	return p, err
+}
+
+// compileAs gives the plan the strongest class that fits.
+func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	p, err := compileIncremental(ctx, node, o)
 	var no *notIncremental
 	switch {

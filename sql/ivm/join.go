@@ -139,7 +139,7 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.wire = c.graph.Add(operator, label, l.wire, r.wire)
+	out.wire = c.addFallible(operator, label, pair.named(slices.Concat(n.Left.Columns(), n.Right.Columns())).naming, l.wire, r.wire)
 	return out, nil
 }
 

@@ -17,6 +17,8 @@ const (
 	nestingStride  = 14*24*time.Hour + 11*time.Minute
 	// longestBucket bounds the search for the end of a bucket.
 	longestBucket = 1 << 52
+	// roundedSecond is how much earlier a bucket begins when a cast to an integer has rounded the epoch.
+	roundedSecond = 500_000
 )
 
 var firstSample = time.Date(2024, 1, 3, 1, 7, 0, 0, time.UTC)
@@ -60,13 +62,16 @@ func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone
 	for i := range nestingSamples {
 		t := fine.inUnit(firstSample.Add(time.Duration(i) * nestingStride).UnixMicro())
 		first, next := f(t), f(nextChange(f, t))
-		if first.IsNull() || next.IsNull() {
+		if first.IsNull() || next.IsNull() || first.Kind() != row.KindTimestamp && first.Kind() != row.KindDate {
 			return true
 		}
 		merges = merges || row.Equal(g(first.Int()), g(next.Int()))
 		bound := nextChange(g, first.Int())
 		reaching := t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || v.Int() >= bound })
-		splits = splits || bound-first.Int() < longestBucket && !f(reaching).IsNull() && f(reaching).Int() != bound
+		if next = f(reaching); bound-first.Int() < longestBucket && !next.IsNull() {
+			early := next.Int() - bound
+			splits = splits || early != 0 && !(coarse.loose && early == roundedSecond)
+		}
 	}
 	return !merges || !splits
 }

@@ -35,7 +35,10 @@ func risingLoosely(e expr.Expr) (arg expr.Expr, buckets bool) {
 	return nil, false
 }
 
-func varies(e expr.Expr) bool { _, ok := e.(*expr.Const); return !ok }
+// varies is false of constants, also of those that the view's time zone completes.
+func varies(e expr.Expr) bool {
+	return has(e, func(x expr.Expr) bool { _, column := x.(*expr.Column); return column || isSubquery(x) })
+}
 
 func isInteger(t row.Type) bool { return t.OID == row.Int4 || t.OID == row.Int8 }
 
@@ -58,6 +61,8 @@ func risesWith(e *expr.Call, at int) (rises, buckets bool) {
 	switch e.Func.Name {
 	case "timezone", "to_timestamp", "to_date":
 		return isTime(e.Typ), false
+	case "time_bucket", "date_bin", "date_trunc":
+		return at == 1 && isTime(from), true
 	case "date":
 		return isTime(from), true
 	case "extract", "date_part":

@@ -60,7 +60,8 @@ func rising(e expr.Expr) (arg expr.Expr, buckets bool) {
 		default:
 			return nil, false
 		}
-		if isTime(e.Typ) && isTime(e.Args[at].Type()) && !slices.ContainsFunc(slices.Delete(slices.Clone(e.Args), at, at+1), varies) {
+		computed := func(e expr.Expr) bool { _, ok := e.(*expr.Const); return !ok }
+		if isTime(e.Typ) && isTime(e.Args[at].Type()) && !slices.ContainsFunc(slices.Delete(slices.Clone(e.Args), at, at+1), computed) {
 			return e.Args[at], buckets
 		}
 	}

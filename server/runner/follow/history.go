@@ -130,10 +130,11 @@ func (f *follower) inherit(ctx context.Context, v *view, old *catalog.Relation, 
 			r[to] = was[from]
 		}
 		if encoded = row.EncodeRow(nil, r); v.rel.Keyed() {
-			_, _, err = b.Set(v.rel.ID, rows.Key(nil, v.rel, r), encoded)
-			return err
+			v.edits = append(v.edits[:0], heap.Edit{Key: rows.Key(nil, v.rel, r), Row: encoded})
+		} else {
+			v.edits = append(v.edits[:0], heap.Edit{Key: encoded, Weight: weight})
 		}
-		return b.Edit(v.rel.ID, []heap.Edit{{Key: encoded, Weight: weight}})
+		return v.write(b)
 	})
 }
 

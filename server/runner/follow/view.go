@@ -39,6 +39,9 @@ type view struct {
 	pending *difference
 	// broken is why the view no longer follows; its rows stay as they were.
 	broken error
+	// faults is what the circuit's faults differ from the heap's. strict makes the first fault the circuit's error instead.
+	faults newFaults
+	strict bool
 	// reading is what the query of a recomputed view reads while its circuit runs.
 	reading *reading
 
@@ -75,7 +78,7 @@ func (v *view) open(o *options, rel *catalog.Relation, snap *catalog.Snapshot) *
 // reset makes v a view of a definition without a circuit.
 func (v *view) reset(o *options, rel *catalog.Relation) {
 	v.release()
-	*v = view{o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}, account: limit.Account{Pool: o.Memory}}
+	*v = view{o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}, history: v.history, account: limit.Account{Pool: o.Memory, Spared: v.history}}
 }
 
 // computes reports whether a definition has the rows that the view computes.
@@ -189,8 +192,12 @@ func byKey(edits []heap.Edit) []sortKey {
 
 // write applies the edits to the heap. A row that the circuit retracts is the row that the heap has.
 func (v *view) write(b *heap.Batch) error {
+	write := b.Edit
 	if v.rel.Keyed() {
-		return b.Rewrite(v.rel.ID, v.edits)
+		write = b.Rewrite
 	}
-	return b.Edit(v.rel.ID, v.edits)
+	if err := write(v.rel.ID, v.edits); err != nil || len(v.rel.Indexes) == 0 {
+		return err
+	}
+	return v.writeIndexes(b)
 }
