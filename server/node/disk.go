@@ -114,7 +114,7 @@ func (d *disk) damages() (found []damage) {
 
 func (d damage) remedy(path string) string {
 	if d.folder == "circuits" {
-		return "Check the disk. The views are computed again; restore a backup if miracledb_views shows one as stopped."
+		return "Check the disk. The views are computed again; restore a backup if miracledb_views shows one as stopped or with a gap."
 	}
 	return views.Remedy(path)
 }

@@ -161,10 +161,10 @@ func (n *Node) healthOfViews(ctx context.Context, h *doorhttp.Health, v doorhttp
 	if late := time.Since(f.FreshAt); late > lateViews {
 		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
 	}
-	for _, s := range n.Runner.Status() { // a tier without its state has stopped, and can be read all the same
+	for _, s := range n.Runner.Status() {
 		if rel, err := s.Relation, cmp.Or(held.Value.Broken[s.Relation.ID], s.Broken); err != nil && v.Sees(rel) {
 			h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
-				Hint: "Drop it, or correct the data and create it again."})
+				Hint: "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."})
 		} else if !s.Backfilling && v.Sees(rel) {
 			h.Alarms = append(h.Alarms, faultAlarms(held.Value, rel, v)...)
 		}

@@ -24,13 +24,18 @@ const (
 
 // streamRules are a stream's options, in microseconds.
 type streamRules struct {
+	// partitions is 0 where all partitions count as one.
 	partitions, maxFuture, patience int64
 	// idle is the silence of the whole stream after which its time goes on with the log's; 0: never.
 	idle int64
 }
 
 func rulesOf(r *catalog.Relation) streamRules {
-	return streamRules{partitions: int64(max(r.Partitions, 1)), maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
+	partitions := int64(max(r.Partitions, 1))
+	if r.Mapping == 0 { // a replay must close the windows that an earlier release has
+		partitions = 0
+	}
+	return streamRules{partitions: partitions, maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
 		patience: plan.TimeOption(r, "idle_timeout", defaultPatience).Microseconds(), idle: plan.TimeOption(r, "idle_timeout", 0).Microseconds()}
 }
 
@@ -107,7 +112,7 @@ func (s *eventStream) settledAt(now int64) (settled int64, marks int) {
 func (s *eventStream) partitionsAt(now int64) int64 {
 	settled, _ := s.settledAt(now)
 	least := op.Never
-	if int64(len(s.partitions)) < s.rules.partitions {
+	if int64(len(s.partitions)) < max(s.rules.partitions, 1) {
 		least = settled
 	}
 	for _, p := range s.partitions {
@@ -156,7 +161,7 @@ func (s *eventStream) see(a Append, watermark int64) (late int64) {
 func (s *eventStream) commit(now int64) {
 	for _, t := range s.staged {
 		s.whole = progress{max(s.whole.newest, t.newest), now}
-		if t.partition == Everywhere || s.rules.partitions == 1 && t.partition == 0 {
+		if t.partition == Everywhere || s.rules.partitions == 0 || s.rules.partitions == 1 && t.partition == 0 {
 			s.settled = max(s.settled, t.newest)
 			continue
 		}

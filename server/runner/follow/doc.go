@@ -8,6 +8,8 @@
 // heap's rows is applied as a change (difference.go). For a new or replaced view this happens before the commit, beside the
 // follower (backfill.go). Views that do not read each other are stepped in parallel (circuits.go).
 //
+// A view whose inputs have expired keeps the stored rows that it cannot compute (history.go).
+//
 // A row on which a view's query fails is a fault. Faults are written with the view's rows (faults.go), and so are its indexes (indexes.go).
 //
 // A view's work is guarded (guard.go): a panic or exhausted memory (memory.go) stops that view alone,
