@@ -58,7 +58,7 @@ func TestSpellingsOfABucketKeepHistory(t *testing.T) {
 		"date_bin('6 h', at, '2000-01-01')", "time_bucket('1 week', at)", "to_char(at, 'YYYY-MM')", `to_char(at, 'IYYY-"W"IW')`, "to_char(at, 'DD.MM.YYYY')",
 		"to_char(at, 'YYYYMMDD')::int", "left(at::text, 7)", "extract(year FROM at)::int * 100 + extract(month FROM at)::int",
 		"floor(extract(epoch FROM at) / 86400)", "to_timestamp(floor(extract(epoch FROM at) / 86400) * 86400)", "extract(epoch FROM at)::bigint / 86400",
-		"extract(epoch FROM at)::bigint - extract(epoch FROM at)::bigint % 86400", "timestamptz 'epoch' + floor(extract(epoch FROM at) / 7200) * interval '2 h'",
+		"extract(epoch FROM at)::bigint - extract(epoch FROM at)::bigint %% 86400", "timestamptz 'epoch' + floor(extract(epoch FROM at) / 7200) * interval '2 h'",
 		"make_date(extract(year FROM at)::int, extract(month FROM at)::int, 1)", "date_trunc('month', at) + interval '1 month'"} {
 		queries = append(queries, "SELECT "+bucket+" b, sum(v) FROM %s GROUP BY 1")
 	}

@@ -59,7 +59,7 @@ func TestTiersExpire(t *testing.T) {
 	wantSame(t, c, "TABLE s_1h", tierOracle("ever", "1 h", "k / 2"))
 	wantStates(t, c, map[string]string{
 		"SELECT verify_view('s_1s')": "55000",
-		"ALTER TABLE s RENAME TO t":  "55000",
+		"ALTER TABLE s RENAME TO t":  "2BP01",
 		"CREATE OR REPLACE MATERIALIZED VIEW s_1h AS " + tierQuery("s_1m", "2 h", "k", false): "55000",
 		"CREATE OR REPLACE MATERIALIZED VIEW r_1s AS " + tierQuery("r", "2 s", "k", true):     "2BP01",
 		"ALTER TABLE s SET (retention = '0')":                                                 "22023",

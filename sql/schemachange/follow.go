@@ -127,8 +127,8 @@ func (d *definer) computeAgain(views []*catalog.Relation, before *catalog.Snapsh
 			views = append(views, slices.DeleteFunc(before.Dependents(v.ID), func(r *catalog.Relation) bool { return slices.Contains(views, r) })...)
 			continue
 		}
-		if before.Outlived(v) != nil {
-			if p, err := InspectView(v, before); err == nil && p.Windowed() {
+		if before.Outlived(v) != nil || v.Temporal {
+			if p, err := InspectView(v, before); err == nil && (p.Windowed() || v.Temporal) {
 				continue
 			}
 		}
