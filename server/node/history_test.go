@@ -198,8 +198,8 @@ func TestReplaceKeepsWhatCannotBeComputed(t *testing.T) {
 	nodetest.Expect(t, c, fmt.Sprintf(shown, "concat(sum, ',', count)"), "09,10,) 10,11,) 11,15,) 12,50,2)")
 	nodetest.Expect(t, c, "SELECT sum, (SELECT string_agg(name, ' ') FROM miracledb_views WHERE warning LIKE '%gap%') FROM daily", "86|hourly")
 	wantStates(t, c, map[string]string{
-		fmt.Sprintf(hourly, "day", "sum(v), count(*)"):          "55000",
-		fmt.Sprintf(hourly, "hour", "count(v) sum, count(*)"):   "55000",
+		fmt.Sprintf(hourly, "day", "sum(v), count(*)"):             "55000",
+		fmt.Sprintf(hourly, "hour", "count(v) sum, count(*)"):      "55000",
 		fmt.Sprintf(hourly, "hour", "sum(v), count(*), v") + ", v": "55000",
 	})
 }
@@ -225,4 +225,36 @@ func TestOtherViewsContinueTheirRows(t *testing.T) {
 	if w := warningsOf(t, s, "CREATE TABLE saved AS TABLE running", "DROP MATERIALIZED VIEW running"); !strings.Contains(w, "has stopped") {
 		t.Error(w)
 	}
+}
+
+func TestATierOfAnotherDatabaseIsReplaced(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), "CREATE DATABASE other")
+	config, err := pgx.ParseConfig(s.DSN())
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.Database = "other"
+	c, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close(context.Background()) }()
+	const tier = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT ts::date, sum(%s) FROM s GROUP BY 1"
+	nodetest.Exec(t, c, expiringStream, fmt.Sprintf(tier, "v"), "INSERT INTO s (v) VALUES (4)", fmt.Sprintf(tier, "2 * v"))
+	nodetest.Expect(t, c, "SELECT sum FROM tier", "8")
+}
+
+func TestAStoppedTierWithAFailingRowStaysReadable(t *testing.T) {
+	now := clock.NewManual(nextHour())
+	s, c := startAt(t, t.TempDir(), now)
+	nodetest.Exec(t, c, expiringStream, "CREATE MATERIALIZED VIEW tier AS SELECT ts::date, max(100 / v) FROM s GROUP BY 1", "INSERT INTO s (v) VALUES (4)", "TABLE tier")
+	now.Advance(48 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+	nodetest.Exec(t, c, "INSERT INTO s (v) VALUES (0)")
+	_, c = withoutCheckpoints(t, s, now)
+	const shown = "SELECT max, (SELECT state FROM miracledb_views) FROM tier"
+	nodetest.Expect(t, c, shown, "25|stopped")
+	nodetest.Exec(t, c, "ALTER MATERIALIZED VIEW tier SET (on_fault = 'skip')", "INSERT INTO s (v) VALUES (2)")
+	nodetest.Expect(t, c, shown, "50|live")
 }

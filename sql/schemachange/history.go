@@ -26,6 +26,13 @@ func (d *definer) programs(snap *catalog.Snapshot) func(*catalog.Relation) *ivm.
 	}
 }
 
+// inspectNew compiles a definition that has not been added, and so has no database yet.
+func (d *definer) inspectNew(view *catalog.Relation) (*ivm.Program, error) {
+	placed := clone(view)
+	placed.Database = d.s.snapshot().Within()
+	return InspectView(placed, d.s.snapshot())
+}
+
 // recomputable refuses to compute a materialized view again when that loses rows of it, or of a tier that stands on it.
 func (d *definer) recomputable(view *catalog.Relation) error {
 	if d.continued[view.ID] {
@@ -78,7 +85,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 		return nil
 	}
 	was := programOf(old)
-	is, err := InspectView(rel, snap)
+	is, err := d.inspectNew(rel)
 	if err != nil || was == nil {
 		return err
 	}
@@ -129,7 +136,7 @@ func (d *definer) continueReaders(view *catalog.Relation, all bool, programOf fu
 // takes rows from it.
 func (d *definer) checkInputs(view *catalog.Relation) error {
 	snap := d.s.snapshot()
-	p, err := InspectView(view, snap)
+	p, err := d.inspectNew(view)
 	if err != nil {
 		return err
 	}

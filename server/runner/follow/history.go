@@ -95,6 +95,9 @@ func (f *follower) recompute(ctx context.Context, v *view, from *reading) error 
 	if err != nil {
 		return err
 	}
+	// A fault would hide rows that can be read now, so the view stays stopped until its owner has decided.
+	v.strict = v.origin == stateLost && !v.rel.SkipsFaults()
+	defer func() { v.strict = false }()
 	return v.compute(ctx, from, v.pending.addResult)
 }
 
