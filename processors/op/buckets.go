@@ -159,6 +159,11 @@ func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batc
 	return out, nil
 }
 
+// Due reports whether a watermark would close a window.
+func (c *Closing) Due(watermark int64) bool {
+	return slices.ContainsFunc(c.Windows, func(w *Window) bool { return w.Has(Before, w.Open(watermark)) })
+}
+
 // Faults implements Fallible.
 func (c *Closing) Faults() *Faults { return c.Windows[0].Faults() }
 

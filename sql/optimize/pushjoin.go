@@ -41,13 +41,15 @@ func joinConds(j *plan.Join) []expr.Expr {
 // pushJoin pushes conditions into a join and gives it its keys.
 func pushJoin(j *plan.Join, conds []expr.Expr) plan.Node {
 	j = reduced(j, conds)
-	if j.Kind == plan.Inner && !j.Lateral {
+	if reorderable(j) {
 		return pushInner(j, conds)
 	}
 	width := len(j.Left.Columns())
 	var left, right, own, above []expr.Expr
 	for _, c := range conds { // over the join's output
 		switch s := sidesOf(c, width); {
+		case changing(c) && j.Temporal(): // an event is looked up once, when it arrives
+			above = append(above, c)
 		case (s == leftSided || s == neither) && j.Kind != plan.Right && j.Kind != plan.Full:
 			left = append(left, c)
 		case s == rightSided && (j.Kind == plan.Right || j.Kind == plan.Inner):
