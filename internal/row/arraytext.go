@@ -1,6 +1,8 @@
 package row
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -20,6 +22,8 @@ type arrayParser struct {
 	i    int
 	// dims is the length of each dimension, -1 while it is not known.
 	dims []int
+	// declared are the lengths that subscripts before the braces state; -1: not a number.
+	declared []int
 }
 
 // parseArray reads an array of type t. Subscripts before the braces are accepted when they start at 1; arrays here have no
@@ -42,6 +46,9 @@ func (f Format) parseArray(t Type, s string) (Value, error) {
 	}
 	if p.space(); p.i < len(s) {
 		return Null, malformedArray(s, "Junk after closing right brace.")
+	}
+	if p.declared != nil && !slices.Equal(p.declared, p.dims) && !f.Released {
+		return Null, malformedArray(s, "Specified array dimensions do not match array contents.")
 	}
 	if len(p.dims) > 1 && p.empty(v) {
 		return Null, malformedArray(s, "Unexpected \"}\" character.")
@@ -73,7 +80,15 @@ func (p *arrayParser) bounds() error {
 		if d = strings.TrimSpace(d); d == "" {
 			continue
 		}
-		low, _, two := strings.Cut(strings.TrimPrefix(d, "["), ":")
+		low, high, two := strings.Cut(strings.TrimPrefix(d, "["), ":")
+		if !two {
+			high = low
+		}
+		length, err := strconv.Atoi(high)
+		if err != nil {
+			length = -1
+		}
+		p.declared = append(p.declared, length)
 		if two && strings.TrimSpace(low) != "1" {
 			return errs.SQL(codes.FeatureNotSupported, "array lower bounds other than 1 are not supported")
 		}

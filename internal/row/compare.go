@@ -90,7 +90,7 @@ func Compare(a, b Value) int {
 }
 
 // compareLists compares elements, then lengths; t is the array's type. Arrays of several dimensions compare as the list of
-// all their elements, then by their number of dimensions.
+// all their elements, then by their number of dimensions, then by the lengths of those.
 func compareLists(t Type, a, b []Value) int {
 	e := t.Element()
 	if an, bn := nested(a), nested(b); an || bn {
@@ -99,7 +99,9 @@ func compareLists(t Type, a, b []Value) int {
 		if c := compareLists(t, fa, fb); c != 0 {
 			return c
 		}
-		return cmp.Compare(da, db)
+		for ; da == db && len(a) == len(b) && nested(a); a, b = a[0].List(), b[0].List() {
+		}
+		return cmp.Or(cmp.Compare(da, db), cmp.Compare(len(a), len(b)))
 	}
 	for i := range min(len(a), len(b)) {
 		et := e

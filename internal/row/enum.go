@@ -172,7 +172,7 @@ func appendLabel(f Format, dst []byte, t Type, v Value) []byte {
 }
 
 // storedFormat is the text form that does not change when a label is renamed.
-var storedFormat = Format{Former: true, stored: true}
+var storedFormat = Format{Former: true, Released: true, stored: true}
 
 // StoredText is a value as definitions, Arrow columns and the plans of circuits keep it in text.
 func (v Value) StoredText(t Type) string { return string(storedFormat.AppendText(nil, t, v)) }

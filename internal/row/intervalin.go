@@ -2,14 +2,17 @@ package row
 
 import (
 	"math"
+	"math/bits"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// intervalUnits are PostgreSQL's names of interval fields (datetime.c, deltatktbl).
+// intervalUnits are PostgreSQL's names of interval fields.
 var intervalUnits = map[string]byte{
 	"us": 'u', "usec": 'u', "usecs": 'u', "usecond": 'u', "useconds": 'u', "microsecond": 'u', "microseconds": 'u', "microsecon": 'u',
 	"ms": 'i', "msec": 'i', "msecs": 'i', "mseconds": 'i', "msecond": 'i', "millisecond": 'i', "milliseconds": 'i',
@@ -22,240 +25,6 @@ var intervalUnits = map[string]byte{
 	"dec": 'D', "decs": 'D', "decade": 'D', "decades": 'D',
 	"c": 'C', "cent": 'C', "century": 'C', "centuries": 'C',
 	"mil": 'L', "mils": 'L', "millennium": 'L', "millennia": 'L',
-}
-
-// intervalParser adds up the fields of an interval's text.
-type intervalParser struct {
-	s                    string
-	months, days, micros int64
-	seen                 uint64 // the units so far, a bit each: none may come twice
-	over                 bool
-}
-
-func parseInterval(t Type, s string) (Value, error) {
-	p := intervalParser{s: s}
-	fields, _ := t.interval()
-	text := trimSpace(s)
-	ok := false
-	switch {
-	case text == "":
-	case text[0] == 'P' || text[0] == 'p':
-		ok = p.iso(text[1:])
-	default:
-		ok = p.fields(text, fields)
-	}
-	if !ok {
-		return Null, errs.SQL(codes.InvalidDatetimeFormat, "invalid input syntax for type interval: \"%s\"", s)
-	}
-	if !p.over && p.months != int64(int32(p.months)) {
-		return Null, errs.SQL(codes.DatetimeFieldOverflow, "interval out of range")
-	}
-	if p.over || p.days != int64(int32(p.days)) {
-		return Null, errs.SQL(codes.IntervalFieldOverflow, "interval field value out of range: \"%s\"", s)
-	}
-	return NewInterval(int32(p.months), int32(p.days), p.micros), nil
-}
-
-// add adds (whole + frac) units, frac in (-1, 1) with the sign of whole; a fraction of a unit goes to the smaller ones.
-func (p *intervalParser) add(whole int64, frac float64, unit byte) bool {
-	bit := uint64(1) << (unit - 'A')
-	if p.seen&bit != 0 {
-		return false
-	}
-	p.seen |= bit
-	switch unit {
-	case 'u':
-		p.addMicros(whole, frac, 1)
-	case 'i':
-		p.addMicros(whole, frac, 1000)
-	case 's':
-		p.addMicros(whole, frac, microsPerSecond)
-	case 'm':
-		p.addMicros(whole, frac, 60*microsPerSecond)
-	case 'h':
-		p.addMicros(whole, frac, 3600*microsPerSecond)
-	case 'd':
-		p.addDays(whole, frac, 1)
-	case 'w':
-		p.addDays(whole, frac, 7)
-	case 'M':
-		p.addMonths(whole, 1)
-		p.addDays(0, frac, 30)
-	case 'y':
-		p.addYears(whole, frac, 1)
-	case 'D':
-		p.addYears(whole, frac, 10)
-	case 'C':
-		p.addYears(whole, frac, 100)
-	case 'L':
-		p.addYears(whole, frac, 1000)
-	default:
-		return false
-	}
-	return true
-}
-
-func (p *intervalParser) addMicros(whole int64, frac float64, scale int64) {
-	if whole > math.MaxInt64/scale || whole < math.MinInt64/scale {
-		p.over = true
-		return
-	}
-	sum := p.micros + whole*scale
-	if (sum > p.micros) != (whole > 0) && whole != 0 {
-		p.over = true
-	}
-	p.micros = sum + int64(math.RoundToEven(frac*float64(scale)))
-}
-
-func (p *intervalParser) addDays(whole int64, frac float64, scale int64) {
-	if whole > math.MaxInt32 || whole < math.MinInt32 {
-		p.over = true
-		return
-	}
-	frac *= float64(scale)
-	extra := math.Trunc(frac)
-	p.days += whole*scale + int64(extra)
-	p.addMicros(0, frac-extra, microsPerDay)
-}
-
-func (p *intervalParser) addMonths(whole, scale int64) {
-	if whole > math.MaxInt32 || whole < math.MinInt32 {
-		p.over = true
-		return
-	}
-	p.months += whole * scale
-}
-
-func (p *intervalParser) addYears(whole int64, frac float64, scale int64) {
-	p.addMonths(whole, 12*scale)
-	p.months += int64(math.RoundToEven(frac * float64(scale) * 12))
-}
-
-// number reads [±]digits[.digits] at i; the end is i when there is none.
-func (p *intervalParser) number(t string, i int) (whole int64, frac float64, neg bool, end int) {
-	start := i
-	if i < len(t) && (t[i] == '-' || t[i] == '+') {
-		neg = t[i] == '-'
-		i++
-	}
-	from := i
-	for i < len(t) && isDigit(t[i]) {
-		i++
-	}
-	var err error
-	if i > from {
-		if whole, err = strconv.ParseInt(t[from:i], 10, 64); err != nil {
-			p.over = true
-		}
-	}
-	digits := i - from
-	if i < len(t) && t[i] == '.' {
-		dot := i
-		for i++; i < len(t) && isDigit(t[i]); i++ {
-		}
-		digits += i - dot - 1
-		if i-dot > 1 {
-			frac, _ = strconv.ParseFloat("0"+t[dot:i], 64)
-		}
-	}
-	if digits == 0 {
-		return 0, 0, false, start
-	}
-	if neg {
-		whole, frac = -whole, -frac
-	}
-	return whole, frac, neg, i
-}
-
-// fields reads the verbose, traditional and SQL standard forms.
-func (p *intervalParser) fields(t string, mask int32) bool {
-	ago, i := false, 0
-	for i < len(t) {
-		c := t[i]
-		if isSpace(c) || c == '@' || c == ',' {
-			i++
-			continue
-		}
-		if ago {
-			return false
-		}
-		if isLetter(c) {
-			end := i
-			for end < len(t) && isLetter(t[end]) {
-				end++
-			}
-			if !equalFold(t[i:end], "ago") {
-				return false
-			}
-			ago, i = true, end
-			continue
-		}
-		var ok bool
-		if i, ok = p.field(t, i, mask); !ok {
-			return false
-		}
-	}
-	if ago {
-		p.months, p.days, p.micros = -p.months, -p.days, -p.micros
-	}
-	return p.seen != 0
-}
-
-// field reads one number with its unit, a clock time, or years-months, from i on.
-func (p *intervalParser) field(t string, i int, mask int32) (int, bool) {
-	start := i
-	whole, frac, neg, end := p.number(t, i)
-	if end == start {
-		return i, false
-	}
-	i = end
-	if i < len(t) && t[i] == ':' {
-		return p.clock(t, start, mask)
-	}
-	if i < len(t) && t[i] == '-' && frac == 0 {
-		months, mfrac, _, end := p.number(t, i+1)
-		if end == i+1 || mfrac != 0 || months > 11 || months < 0 || end < len(t) && t[end] == '-' {
-			return i, false
-		}
-		if neg {
-			months = -months
-		}
-		return end, p.add(whole, 0, 'y') && p.add(months, 0, 'M')
-	}
-	next := i
-	for next < len(t) && isSpace(t[next]) {
-		next++
-	}
-	word := next
-	for word < len(t) && isLetter(t[word]) {
-		word++
-	}
-	unit := defaultIntervalUnit(mask)
-	if word > next {
-		var buf [16]byte
-		if word-next > len(buf) {
-			return i, false
-		}
-		w := buf[:0]
-		for _, c := range []byte(t[next:word]) {
-			w = append(w, lower(c))
-		}
-		u, ok := intervalUnits[string(w)]
-		switch {
-		case ok:
-			return word, p.add(whole, frac, u)
-		case string(w) != "ago":
-			return i, false
-		}
-	} else if next < len(t) {
-		// A bare number must be the last, or be days before a clock time.
-		_, _, _, after := p.number(t, next)
-		if after == next || after >= len(t) || t[after] != ':' {
-			return i, false
-		}
-		unit = 'd'
-	}
-	return i, p.add(whole, frac, unit)
 }
 
 func defaultIntervalUnit(mask int32) byte {
@@ -274,85 +43,262 @@ func defaultIntervalUnit(mask int32) byte {
 	return 'y'
 }
 
-// clock reads [±]h:mm[:ss[.f]] from i on; mm:ss when the type has only minutes and seconds.
-func (p *intervalParser) clock(t string, i int, mask int32) (int, bool) {
-	neg := false
-	if t[i] == '-' || t[i] == '+' {
-		neg = t[i] == '-'
-		i++
-	}
-	var parts [3]int64
-	n, frac := 0, 0.0
-	for ; ; n++ {
-		whole, f, _, end := p.number(t, i)
-		if end == i || n == 3 || !isDigit(t[i]) {
-			return i, false
-		}
-		parts[n], frac, i = whole, f, end
-		if i >= len(t) || t[i] != ':' || f != 0 {
-			break
-		}
-		i++
-	}
-	if n == 0 {
-		return i, false
-	}
-	h, m, s := parts[0], parts[1], parts[2]
-	if n == 1 && (frac != 0 || mask == fieldMinute|fieldSecond) {
-		h, m, s = 0, parts[0], parts[1]
-	}
-	if n == 2 && m > 59 || n == 1 && h != 0 && m > 59 || s > 59 && n == 2 {
-		p.over = true
-	}
-	sign := int64(1)
-	if neg {
-		sign = -1
-	}
-	return i, p.add(sign*h, 0, 'h') && p.add(sign*m, 0, 'm') && p.add(sign*s, float64(sign)*frac, 's')
+// intervalSum adds up the fields of an interval's text.
+type intervalSum struct {
+	years, months, days, micros int64
+	overflow                    bool
 }
 
-// iso reads ISO 8601's form with designators, after the P.
-func (p *intervalParser) iso(t string) bool {
-	clock := false
-	for i := 0; i < len(t); {
-		if t[i] == 'T' || t[i] == 't' {
-			if clock {
-				return false
-			}
-			clock = true
-			i++
-			continue
-		}
-		whole, frac, _, end := p.number(t, i)
-		if end == i || end >= len(t) {
-			return false
-		}
-		unit := byte(0)
-		switch lower(t[end]) {
-		case 'y':
-			unit = 'y'
-		case 'w':
-			unit = 'w'
-		case 'd':
-			unit = 'd'
-		case 'm':
-			unit = 'M'
-		}
-		if clock {
-			switch lower(t[end]) {
-			case 'h', 'm', 's':
-				unit = lower(t[end])
-			default:
-				return false
-			}
-		}
-		if unit == 0 {
-			return false
-		}
-		if !p.add(whole, frac, unit) {
-			return false
-		}
-		i = end + 1
+// parseInterval reads PostgreSQL's own form, the SQL standard's and that of ISO 8601.
+func (f Format) parseInterval(t Type, s string) (Value, error) {
+	if f.Released {
+		return parseReleasedInterval(t, s)
 	}
-	return clock || p.seen != 0
+	var sum intervalSum
+	var buffer [8]timeToken
+	fault := timeSyntax
+	if text := trimSpace(s); len(text) > 1 && lower(text[0]) == 'p' {
+		fault = sum.iso(strings.ToUpper(text[1:]))
+	} else if tokens, ok := timeTokens(buffer[:0], s, 256); ok {
+		fields, _ := t.interval()
+		fault = sum.read(tokens, fields, f.Style.Interval == IntervalStandard)
+	}
+	switch months := sum.years*12 + sum.months; {
+	case fault == timeOverflow || sum.overflow:
+		return Null, errs.SQL(codes.IntervalFieldOverflow, "interval field value out of range: \"%s\"", s)
+	case fault != timeOK:
+		return Null, errs.SQL(codes.InvalidDatetimeFormat, "invalid input syntax for type interval: \"%s\"", s)
+	case months != int64(int32(months)):
+		return Null, errs.SQL(codes.DatetimeFieldOverflow, "interval out of range")
+	default:
+		return NewInterval(int32(months), int32(sum.days), sum.micros), nil
+	}
+}
+
+// grow adds n times scale to a field.
+func (p *intervalSum) grow(field *int64, n, scale int64) {
+	high, _ := bits.Mul64(absolute(n), uint64(scale))
+	product := n * scale
+	sum := *field + product
+	p.overflow = p.overflow || high != 0 || (product < 0) != (n < 0) || (*field^sum)&(product^sum) < 0 ||
+		field != &p.micros && (product != int64(int32(product)) || sum != int64(int32(sum)))
+	*field = sum
+}
+
+var (
+	unitMicros = [128]int64{'u': 1, 'i': 1000, 's': microsPerSecond, 'm': 60 * microsPerSecond, 'h': 3600 * microsPerSecond}
+	unitDays   = [128]int64{'d': 1, 'w': 7, 'M': 30}
+	unitYears  = [128]int64{'y': 1, 'D': 10, 'C': 100, 'L': 1000}
+)
+
+// add adds whole and part units. A part goes to the smaller fields, but that of a year only to the months.
+func (p *intervalSum) add(whole int64, part float64, unit byte) {
+	scale := unitMicros[unit]
+	switch {
+	case scale != 0:
+		p.grow(&p.micros, whole, scale)
+	case unitYears[unit] != 0:
+		p.grow(&p.years, whole, unitYears[unit])
+		p.grow(&p.months, int64(math.RoundToEven(part*float64(unitYears[unit])*12)), 1)
+		return
+	default:
+		if unit == 'M' {
+			p.grow(&p.months, whole, 1)
+		} else {
+			p.grow(&p.days, whole, unitDays[unit])
+		}
+		days, rest := math.Modf(part * float64(unitDays[unit]))
+		p.grow(&p.days, int64(days), 1)
+		part, scale = rest, microsPerDay
+	}
+	micros, rest := math.Modf(part * float64(scale))
+	if math.Abs(rest) > 0.5 {
+		micros += math.Copysign(1, rest)
+	}
+	p.grow(&p.micros, int64(micros), 1)
+}
+
+func unitBits(units string) (set uint64) {
+	for _, u := range units {
+		set |= 1 << (u - 'A')
+	}
+	return set
+}
+
+// read goes through the tokens from the last, so that a unit is known before its number. In the standard's style, a leading minus
+// holds for all fields unless another has a sign.
+func (p *intervalSum) read(tokens []timeToken, fields int32, standard bool) timeFault {
+	negative := standard && len(tokens) > 0 && tokens[0].text[0] == '-' &&
+		!slices.ContainsFunc(tokens[1:], func(t timeToken) bool { return t.text[0] == '-' || t.text[0] == '+' })
+	unit, ago := defaultIntervalUnit(fields), false
+	var seen uint64
+	for _, t := range slices.Backward(tokens) {
+		var got uint64
+		fault := timeOK
+		switch {
+		case t.shape == wordToken:
+			if unit = intervalUnit(t.text); unit == 0 && t.text != "ago" {
+				return timeSyntax
+			}
+			ago = ago || unit == 0
+		case t.shape == clockToken || t.shape == signedToken && strings.Contains(t.text, ":"):
+			unit, got = 'd', unitBits("hmsiu")
+			if fault = p.clock(t.text, fields, negative); fault != timeOK && t.shape == signedToken {
+				_, fault = p.number(t.text, &unit, negative)
+			}
+		default:
+			got, fault = p.number(t.text, &unit, negative)
+		}
+		switch {
+		case fault != timeOK:
+			return fault
+		case p.overflow:
+			return timeOverflow
+		case got&seen != 0:
+			return timeSyntax
+		}
+		seen |= got
+	}
+	if seen == 0 {
+		return timeSyntax
+	}
+	if ago {
+		p.overflow = p.micros == math.MinInt64 || min(p.years, p.months, p.days) == math.MinInt32
+		p.years, p.months, p.days, p.micros = -p.years, -p.months, -p.days, -p.micros
+	}
+	return timeOK
+}
+
+// intervalUnit looks at ten letters, as PostgreSQL does.
+func intervalUnit(word string) byte {
+	switch word[:min(len(word), 10)] {
+	case "microsecon":
+		return 'u'
+	case "millisecon":
+		return 'i'
+	case "millennium":
+		return 'L'
+	}
+	return intervalUnits[word]
+}
+
+func (p *intervalSum) clock(s string, fields int32, negative bool) timeFault {
+	c, fault := readClock(strings.TrimLeft(s, "+-"), fields == fieldMinute|fieldSecond)
+	if fault != timeOK {
+		return fault
+	}
+	sign := int64(1)
+	if negative || s[0] == '-' {
+		sign = -1
+	}
+	// Each part has the sign, so that the least interval reads back.
+	p.micros = sign * clockFields{0, c.minute, c.second, c.micros}.total()
+	p.grow(&p.micros, sign*c.hour, unitMicros['h'])
+	return timeOK
+}
+
+// number reads a number of the unit, or years and months. It leaves the unit of a bare number before it.
+func (p *intervalSum) number(s string, unit *byte, negative bool) (got uint64, fault timeFault) {
+	whole, rest, fault := leadingInt(s, 64)
+	if fault != timeOK {
+		return 0, fault
+	}
+	part := 0.0
+	if strings.HasPrefix(rest, "-") {
+		months, rest, fault := leadingInt(rest[1:], 32)
+		switch {
+		case fault != timeOK || months < 0 || months > 11:
+			return 0, timeOverflow
+		case rest != "":
+			return 0, timeSyntax
+		case whole != int64(int32(whole)):
+			return 0, timeOverflow
+		case s[0] == '-':
+			months = -months
+		}
+		whole, *unit = whole*12+months, 'M'
+	} else if part, fault = fraction(rest); fault != timeOK || *unit == 0 {
+		return 0, timeSyntax
+	}
+	if negative || s[0] == '-' {
+		whole, part = min(whole, -whole), -part
+	}
+	p.add(whole, part, *unit)
+	switch got = 1 << (*unit - 'A'); {
+	case *unit == 'h':
+		*unit = 'd'
+	case *unit == 's' && part != 0:
+		got = unitBits("siu")
+	}
+	return got, timeOK
+}
+
+// iso reads what follows the P of ISO 8601: a date part, and time parts behind a T.
+func (p *intervalSum) iso(s string) timeFault {
+	designators, units := "YMWD", "yMwd"
+	for more := true; more; {
+		var part string
+		if part, s, more = strings.Cut(s, "T"); more && units == "hms" && part != "" && !isLetter(part[len(part)-1]) {
+			return timeSyntax
+		}
+		if fault := p.isoPart(part, designators, units); fault != timeOK || p.overflow {
+			return fault
+		}
+		designators, units = "HMS", "hms"
+	}
+	return timeOK
+}
+
+// isoPart reads numbers with designators, or else three fields in their order, delimited or run together.
+func (p *intervalSum) isoPart(s, designators, units string) timeFault {
+	order, delimiter, width := "yMd", "-", 8
+	if units == "hms" {
+		order, delimiter, width = units, ":", 6
+	}
+	for field, designated := 0, false; s != ""; {
+		whole, part, rest, fault := isoNumber(s)
+		if fault != timeOK {
+			return fault
+		}
+		switch digits := strings.TrimPrefix(s, "-"); {
+		case field == 0 && rest != "" && strings.Contains(designators, rest[:1]):
+			p.add(whole, part, units[strings.Index(designators, rest[:1])])
+			designated = true
+		case designated || rest != "" && (field == 2 || rest[:1] != delimiter || len(rest) == 1):
+			return timeSyntax
+		case field == 0 && rest == "" && skipWhile(digits, 0, isDigit, "") == width:
+			p.add(whole/10000, 0, order[0])
+			p.add(whole/100%100, 0, order[1])
+			p.add(whole%100, part, order[2])
+		default:
+			p.add(whole, part, order[field])
+			field++
+		}
+		s = rest[min(1, len(rest)):]
+	}
+	return timeOK
+}
+
+func isoNumber(s string) (whole int64, part float64, rest string, fault timeFault) {
+	end := 0
+	if s[0] == '-' || s[0] == '+' {
+		end++
+	}
+	if end = skipWhile(s, end, isDigit, ""); strings.HasPrefix(s[end:], ".") {
+		end = skipWhile(s, end+1, isDigit, "")
+	}
+	if strings.HasPrefix(s[end:], "E") {
+		if _, after, _ := leadingInt(s[end+1:], 64); len(after) < len(s[end+1:]) {
+			end = len(s) - len(after)
+		}
+	}
+	n, err := strconv.ParseFloat(s[:end], 64)
+	if err != nil {
+		return 0, 0, "", timeSyntax
+	}
+	if math.Abs(n) > 1e15 {
+		return 0, 0, "", timeOverflow
+	}
+	n, part = math.Modf(n)
+	return int64(n), part, s[end:], timeOK
 }

@@ -98,7 +98,7 @@ func (p intervalParts) verbose(dst []byte) []byte {
 		}
 		dst = append(appendFraction(strconv.AppendInt(dst, n, 10), fraction), ' ')
 		dst = append(dst, unit...)
-		if n != 1 || fraction != 0 || negative {
+		if n != 1 || fraction != 0 || negative && unit != "sec" {
 			dst = append(dst, 's')
 		}
 	}

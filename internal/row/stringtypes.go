@@ -38,7 +38,8 @@ func init() {
 	}
 
 	d = characters(JSONPath, 0, anyString)
-	d.binary, d.Samples = versioned(anyString), []string{"$", `$."a"[*]`}
+	d.text.parse = func(f Format, _ Type, s string) (Value, error) { return f.parseJSONPath(s) }
+	d.binary, d.Samples = versioned(Format{}.parseJSONPath), []string{"$", `$."a"[*]`}
 	register(d)
 
 	d = characters(JSON, 0, parseJSON)

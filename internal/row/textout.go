@@ -23,6 +23,8 @@ type Format struct {
 	// Growth bounds all values that are parsed with this Format; nil: each is bounded by itself.
 	Growth *Growth
 	Style  Style
+	// Released reads dates, times, intervals, arrays and jsonpath as earlier releases did, so that a replay gives their records the same rows.
+	Released bool
 	// stored uses Label.Stored.
 	stored bool
 }

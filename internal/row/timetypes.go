@@ -47,7 +47,7 @@ func init() {
 
 	register(Descriptor{OID: Interval, Kind: KindInterval, JSON: JSONString, Traits: Analytical | Portable,
 		text: textCodec{
-			func(_ Format, t Type, s string) (Value, error) { return parseInterval(t, s) },
+			Format.parseInterval,
 			func(f Format, dst []byte, _ Type, v Value) []byte { return f.Style.Interval.append(dst, v) }},
 		binary: rawBinary(KindInterval), arrow: arrowAs(arrow.FixedWidthTypes.MonthDayNanoInterval),
 		modifier: &modifier{intervalModifier, intervalTypeString, func(t Type, v Value, _ bool) (Value, error) { return applyInterval(t, v), nil }},

@@ -102,7 +102,7 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 var moments = [3]expr.Ctx{
 	{Now: time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC), Location: time.UTC},
 	{Now: time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), Location: time.FixedZone("", 5*3600+45*60), Dates: row.DayMonthYear},
-	{Now: time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), Location: time.UTC, Dates: row.YearMonthDay},
+	{Now: time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), Location: time.UTC, Dates: row.YearMonthDay, Style: row.Style{Interval: row.IntervalStandard}},
 }
 
 // parseLiteral reads the text of a constant. fixed is false for what depends on the session (its time zone, its time, its
@@ -119,7 +119,8 @@ func parseLiteral(text row.Value, to row.Type) (v row.Value, fixed bool, err err
 		return text, true, nil
 	case to.OID == row.Interval: // whose fields say what a number means
 		v, err = row.ParseText(to, text.Str())
-		return v, true, err
+		standard, _ := row.Format{Style: row.Style{Interval: row.IntervalStandard}}.ParseText(to, text.Str())
+		return v, v.Str() == standard.Str(), err
 	}
 	first, err := cast(&moments[0], text)
 	for i := range moments[1:] {

@@ -257,8 +257,10 @@ func (a *nestedAgg) Add(ctx *Ctx, args []row.Value) error {
 	}
 	shape := dimensions(args[0])
 	switch {
-	case len(shape) == 0:
+	case len(shape) == 0 && a.shape == nil:
 		return errs.SQL(codes.ArraySubscript, "cannot accumulate empty arrays")
+	case len(shape) >= maxDimensions:
+		return errDimensions
 	case a.shape == nil:
 		a.shape = shape
 	case !slices.Equal(a.shape, shape):
@@ -285,7 +287,7 @@ func (a *jsonAgg) Add(ctx *Ctx, args []row.Value) error {
 	var err error
 	if a.object {
 		if args[0].IsNull() {
-			return errs.SQL(codes.NullValueNotAllowed, "field name must not be null")
+			return errs.SQL(codes.InvalidParameterValue, "field name must not be null")
 		}
 		a.buf, err = appendPair(ctx, a.buf, a.types[0], args[0], a.types[1], args[1], 1)
 	} else {
@@ -328,13 +330,14 @@ type moments struct {
 
 func (m *moments) Add(_ *Ctx, args []row.Value) error {
 	x := args[0].Float()
+	before := m.sum
 	m.n++
 	m.sum += x
 	if m.n > 1 {
 		t := x*m.n - m.sum
 		m.sxx += t * t / (m.n * (m.n - 1))
 		if math.IsInf(m.sxx, 0) || math.IsInf(m.sum, 0) {
-			if !math.IsInf(x, 0) && !math.IsInf(m.sum-x, 0) {
+			if !math.IsInf(x, 0) && !math.IsInf(before, 0) {
 				return errFloatRange
 			}
 			m.sxx = math.NaN()
@@ -442,6 +445,7 @@ type pairMoments struct {
 
 func (m *pairMoments) Add(_ *Ctx, args []row.Value) error {
 	y, x := args[0].Float(), args[1].Float()
+	finiteX, finiteY := !isInf(m.sx, x), !isInf(m.sy, y)
 	m.n++
 	m.sx += x
 	m.sy += y
@@ -451,6 +455,14 @@ func (m *pairMoments) Add(_ *Ctx, args []row.Value) error {
 		m.sxx += tx * tx * scale
 		m.syy += ty * ty * scale
 		m.sxy += tx * ty * scale
+		if isInf(m.sx, m.sxx) && finiteX || isInf(m.sy, m.syy) && finiteY || isInf(m.sxy) && finiteX && finiteY {
+			return errFloatRange
+		}
+		for _, sum := range []*float64{&m.sxx, &m.syy, &m.sxy} {
+			if isInf(*sum) {
+				*sum = math.NaN()
+			}
+		}
 		return nil
 	}
 	// What is infinite or no number stays so, although the sums of one row are 0.

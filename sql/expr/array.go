@@ -11,6 +11,34 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// maxDimensions is what PostgreSQL allows, and what keys can hold.
+const maxDimensions = 6
+
+var (
+	errDimensions = errs.SQL(codes.ProgramLimitExceeded, "number of array dimensions exceeds the maximum allowed (%d)", maxDimensions)
+	errSubscripts = errs.SQL(codes.ArraySubscript, "wrong number of array subscripts")
+)
+
+// oneDimensional refuses an array of several dimensions.
+func oneDimensional(v row.Value) error {
+	if list := v.List(); len(list) > 0 && list[0].Kind() == row.KindList {
+		return errSubscripts
+	}
+	return nil
+}
+
+// mapElements keeps the shape of an array. A value that is no array is its own element.
+func mapElements(v row.Value, f unaryFunc) (_ row.Value, err error) {
+	if v.Kind() != row.KindList {
+		return f(v)
+	}
+	out := make([]row.Value, len(v.List()))
+	for i := 0; i < len(out) && err == nil; i++ {
+		out[i], err = mapElements(v.List()[i], f)
+	}
+	return row.NewList(out), err
+}
+
 // dimensions are the lengths of an array's dimensions; an empty array has none.
 func dimensions(v row.Value) []int {
 	var out []int
@@ -304,12 +332,17 @@ func arrayFill(args []row.Value) (row.Value, error) {
 	if args[1].IsNull() {
 		return row.Null, errs.SQL(codes.NullValueNotAllowed, "dimension array or low bound array cannot be null")
 	}
+	switch dims := args[1].List(); {
+	case len(dimensions(args[1])) > 1:
+		return row.Null, errSubscripts
+	case slices.ContainsFunc(dims, row.Value.IsNull):
+		return row.Null, errs.SQL(codes.NullValueNotAllowed, "dimension values cannot be null")
+	case len(dims) > maxDimensions:
+		return row.Null, errDimensions
+	}
 	total := int64(1)
 	for _, d := range args[1].List() {
-		if d.Int() < 0 {
-			return row.Null, errs.SQL(codes.ArraySubscript, "array lengths must not be negative")
-		}
-		if total *= d.Int(); total > maxElements {
+		if total *= d.Int(); total > maxElements || d.Int() < 0 {
 			return row.Null, errs.SQL(codes.ProgramLimitExceeded, "array size exceeds the maximum allowed (%d)", maxElements)
 		}
 	}
@@ -368,6 +401,9 @@ func generateSubscripts(types []row.Type, _ row.Type) func(ctx *Ctx, args []row.
 func expandArray(_ *Ctx, args []row.Value) ([]row.Row, error) {
 	var out []row.Row
 	for i, x := range args[0].List() {
+		if x.Kind() == row.KindList { // one subscript names no element
+			x = row.Null
+		}
 		out = append(out, row.Row{x, row.NewInt(int64(i) + 1)})
 	}
 	return out, nil

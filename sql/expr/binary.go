@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
-	"unicode"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -22,7 +21,7 @@ func encode(a, b row.Value) (row.Value, error) {
 	case "base64":
 		s := base64.StdEncoding.EncodeToString([]byte(data))
 		var out strings.Builder
-		for len(s) > 76 { // PostgreSQL breaks lines as MIME does
+		for len(s) > 76 || len(s) == 76 && s[75] != '=' { // PostgreSQL breaks lines as MIME does
 			out.WriteString(s[:76] + "\n")
 			s = s[76:]
 		}
@@ -49,46 +48,23 @@ func decode(a, b row.Value) (row.Value, error) {
 	s := a.Str()
 	switch strings.ToLower(b.Str()) {
 	case "hex":
-		clean := strings.Map(func(r rune) rune {
-			if unicode.IsSpace(r) {
-				return -1
-			}
-			return r
-		}, s)
-		out, err := hex.DecodeString(clean)
-		if err != nil {
-			if len(clean)%2 == 1 {
-				return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid hexadecimal data: odd number of digits")
-			}
-			return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid hexadecimal digit: \"%s\"", firstNonHex(clean))
-		}
-		return row.NewBytes(out), nil
+		return row.ParseText(row.T(row.Bytea), `\x`+s)
 	case "base64":
-		clean := strings.Map(func(r rune) rune {
-			if unicode.IsSpace(r) {
-				return -1
-			}
-			return r
-		}, s)
-		out, err := base64.StdEncoding.DecodeString(clean)
+		out, err := base64.StdEncoding.DecodeString(withoutBlanks.Replace(s))
 		if err != nil {
 			return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid base64 end sequence").WithHint("Input data is missing padding, is truncated, or is otherwise corrupted.")
 		}
 		return row.NewBytes(out), nil
 	case "escape":
+		if strings.HasPrefix(s, `\x`) {
+			return row.Null, errs.SQL(codes.InvalidTextRepresentation, "invalid input syntax for type bytea")
+		}
 		return row.ParseText(row.T(row.Bytea), s)
 	}
 	return row.Null, errs.SQL(codes.InvalidParameterValue, "unrecognized encoding: \"%s\"", b.Str())
 }
 
-func firstNonHex(s string) string {
-	for _, r := range s {
-		if !strings.ContainsRune("0123456789abcdefABCDEF", r) {
-			return string(r)
-		}
-	}
-	return ""
-}
+var withoutBlanks = strings.NewReplacer(" ", "", "\t", "")
 
 func getByte(a, b row.Value) (row.Value, error) {
 	n := b.Int()

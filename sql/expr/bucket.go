@@ -47,7 +47,7 @@ func NewBuckets(typ row.OID, width row.Value, options ...row.Value) (Buckets, er
 		switch o.Kind() {
 		case row.KindText:
 			var err error
-			if b.Zone, err = Zone(o.Str()); err != nil {
+			if b.Zone, err = steadyZone(o.Str()); err != nil {
 				return b, err
 			}
 		case row.KindInterval:
@@ -91,7 +91,8 @@ func (b *Buckets) align(origin, offset row.Value, elapsed bool) {
 		b.Origin, b.Days, b.Elapsed = monthNumber(b.Origin)+int64(months), int64(days), micros
 		return
 	}
-	b.Origin = addMonths(b.Origin, months) + int64(days)*microsPerDay
+	day, clock := dayAndTime(b.Origin)
+	b.Origin = (addMonths(day, months)+int64(days))*microsPerDay + clock
 	switch {
 	case b.Zone != nil && !elapsed:
 		b.Elapsed = micros

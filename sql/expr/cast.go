@@ -103,6 +103,9 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 	if from.OID == to.OID || to.OID == AnyOID || to.OID == row.Unknown || to.OID == row.AnyArray {
 		return nil, nil
 	}
+	if from.OID == row.Unknown && to.OID == row.Interval { // whose fields say what a number means
+		return fromString(from.OID, to), nil
+	}
 	if isString(from.OID) || from.OID == row.PgNodeTree {
 		return fromString(from.OID, to.WithoutMod()), nil
 	}
@@ -215,7 +218,7 @@ func OutputText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
 
 // wireText is v's text form as a client sees it.
 func wireText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
-	if v.Kind() == row.KindText {
+	if v.Kind() == row.KindText && t.OID != row.Char {
 		return v.Str(), nil
 	}
 	if isOIDLike(t.OID) && t.OID != row.Oid && t.OID != row.XID {
@@ -260,10 +263,10 @@ func fromString(from row.OID, t row.Type) CastFunc {
 		if from == row.BPChar && to != row.BPChar {
 			return pure(func(v row.Value) (row.Value, error) { return stringAs(to, strings.TrimRight(v.Str(), " ")), nil })
 		}
-		if to == row.Char && from == row.Unknown {
+		if to == row.Char {
 			return func(_ *Ctx, v row.Value) (row.Value, error) { return row.Format{}.ParseText(row.T(to), v.Str()) }
 		}
-		if to == row.Name || to == row.Char {
+		if to == row.Name {
 			return pure(func(v row.Value) (row.Value, error) { return stringAs(to, v.Str()), nil })
 		}
 		return nil

@@ -32,7 +32,7 @@ func makeScalarCasts() map[castPair]CastFunc {
 		{row.Timestamp, row.TimestampTZ}: localToZoned,
 		{row.TimestampTZ, row.Date}:      func(c *Ctx, v row.Value) (row.Value, error) { return timestampToDate(zonedToLocal(v, c.location())) },
 		{row.TimestampTZ, row.Time}:      func(c *Ctx, v row.Value) (row.Value, error) { return timestampToTime(zonedToLocal(v, c.location())) },
-		{row.TimestampTZ, row.Timestamp}: func(c *Ctx, v row.Value) (row.Value, error) { return zonedToLocal(v, c.location()), nil },
+		{row.TimestampTZ, row.Timestamp}: func(c *Ctx, v row.Value) (row.Value, error) { return localOf(v, row.ZoneOf(c.location())) },
 		{row.TimestampTZ, row.TimeTZ}:    zonedToTimeTZ,
 		{row.Time, row.TimeTZ}:           timeToTimeTZ,
 		{row.TimeTZ, row.Time}:           pure(func(v row.Value) (row.Value, error) { return row.NewTime(v.Int()), nil }),
@@ -109,18 +109,13 @@ func numericToInt(v row.Value, width int) (row.Value, error) {
 }
 
 func numericToFloat(v row.Value, single bool) (row.Value, error) {
-	f := v.NumericFloat()
-	if single {
-		f = float64(float32(f))
+	if single { // by way of a float8 it would be rounded twice
+		return row.ParseText(row.T(row.Float4), string(v.AppendNumeric(nil)))
 	}
-	if math.IsInf(f, 0) && v.IsInf() == 0 {
-		name := "double precision"
-		if single {
-			name = "real"
-		}
-		return row.Null, errs.SQL(codes.NumericValueOutOfRange, "\"%s\" is out of range for type %s", v.AppendNumeric(nil), name)
+	if f := v.NumericFloat(); f != 0 && !isInf(f) || numericSign(v) == 0 {
+		return row.NewFloat(f), nil
 	}
-	return row.NewFloat(f), nil
+	return row.ParseText(row.T(row.Float8), string(v.AppendNumeric(nil)))
 }
 
 func charToInt(v row.Value) (row.Value, error) {

@@ -100,14 +100,13 @@ func mixedTimeDefs(r relation) []def {
 	zoned := func(leftZoned bool) func(ctx *Ctx, args []row.Value) (row.Value, error) {
 		return func(ctx *Ctx, args []row.Value) (row.Value, error) {
 			a, b := args[0], args[1]
-			var err error
+			local := &a
 			if leftZoned {
-				b, err = localToZoned(ctx, dateAsTimestamp(b))
-			} else {
-				a, err = localToZoned(ctx, dateAsTimestamp(a))
+				local = &b
 			}
-			if err != nil {
-				return row.Null, err
+			// An instant out of range still has its place in the order.
+			if *local = dateAsTimestamp(*local); local.Int() < row.EndTimestamp {
+				*local = row.NewTimestamp(row.LocalToUTC(local.Int(), ctx.location()))
 			}
 			return row.NewBool(r.ok(row.Compare(a, b))), nil
 		}

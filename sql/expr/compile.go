@@ -178,7 +178,7 @@ func compileCall(e *Call) (Evaluator, error) {
 		}
 		if spread {
 			last := values[len(values)-1]
-			if last.IsNull() {
+			if last.IsNull() && f.Name != "format" { // which takes it for no arguments
 				return row.Null, nil
 			}
 			values = append(values[:len(values)-1:len(values)-1], Elements(last)...)

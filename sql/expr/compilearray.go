@@ -1,6 +1,8 @@
 package expr
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -16,8 +18,8 @@ func compileAnyAll(e *AnyAll) (Evaluator, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c, ok := e.Array.(*Const); ok && !e.All && e.Op.Hashable() && len(c.Value.List()) >= hashedList {
-		return compileInSet(e, left, c.Value.List()), nil
+	if c, ok := e.Array.(*Const); ok && !e.All && e.Op.Hashable() && len(flatten(c.Value)) >= hashedList {
+		return compileInSet(e, left, flatten(c.Value)), nil
 	}
 	array, err := Compile(e.Array)
 	if err != nil {
@@ -120,13 +122,16 @@ func compileArray(e *Array) (Evaluator, error) {
 			if err != nil {
 				return row.Null, err
 			}
-			if nested && i > 0 && len(v.List()) != len(out[0].List()) {
+			if nested && i > 0 && !slices.Equal(dimensions(v), dimensions(out[0])) {
 				return row.Null, errs.SQL(codes.ArraySubscript, "multidimensional arrays must have array expressions with matching dimensions")
 			}
 			out[i] = v
 		}
 		if nested && len(out) > 0 && len(out[0].List()) == 0 {
 			return row.NewList(nil), nil
+		}
+		if nested && len(out) > 0 && len(dimensions(out[0])) >= maxDimensions {
+			return row.Null, errDimensions
 		}
 		return row.NewList(out), nil
 	}, nil
@@ -163,8 +168,8 @@ func compileSubscript(e *Subscript) (Evaluator, error) {
 			return row.Null, err
 		}
 		var lo, hi [8]row.Value
-		if len(bounds) > 6 {
-			return row.Null, errs.SQL(codes.ProgramLimitExceeded, "number of array dimensions exceeds the maximum allowed (6)")
+		if len(bounds) > maxDimensions {
+			return row.Null, errDimensions
 		}
 		for i, b := range bounds {
 			for side, to := range [2]*row.Value{&lo[i], &hi[i]} {

@@ -1,381 +1,325 @@
 package expr
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"maps"
+	"hash/crc32"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/internal/testenv"
 )
 
-// samples are the values that functions are tried with, by type; NULL is added.
-var samples = map[row.OID][]string{
-	row.Bool:        {"t", "f"},
-	row.Int2:        {"0", "1", "-1", "32767", "-32768", "7"},
-	row.Int4:        {"0", "1", "-1", "2147483647", "-2147483648", "3", "12", "2020"},
-	row.Int8:        {"0", "1", "-1", "9223372036854775807", "-9223372036854775808", "42", "1000000007"},
-	row.Float4:      {"0", "1.5", "-2.25", "1e30", "NaN", "Infinity", "0.1", "3.4e38"},
-	row.Float8:      {"0", "1.5", "-2.25", "1e300", "NaN", "-Infinity", "0.1", "123456789.987", "0.5"},
-	row.Numeric:     {"0", "1", "-1.50", "123456789012345678901234567890.5", "0.0000001", "NaN", "Infinity", "3.14159", "99999999999999999999", "10", "2.5", "0.00"},
-	row.Text:        {"", "abc", "ABC", "Hello, World", "äöü€", "a.b.c", "1", "%b_", "  x ", "hour", "month", "2020-02-30", "a b c", "x''y", "dow"},
-	row.VarChar:     {"abc", "x "},
-	row.BPChar:      {"abc", "abc  ", ""},
-	row.Name:        {"abc", "public"},
-	row.Char:        {"a", ""},
-	row.Bytea:       {`\x`, `\x00ff`, `\x616263`},
-	row.Date:        {"2020-02-29", "1999-12-31", "infinity", "0044-03-15 BC", "2024-01-01"},
-	row.Time:        {"00:00:00", "12:34:56.789", "23:59:59.999999"},
-	row.TimeTZ:      {"12:34:56+02", "00:00:00-05"},
-	row.Timestamp:   {"2020-02-29 12:34:56.789", "1999-12-31 23:59:59", "infinity", "-infinity", "2024-07-01 00:00:00", "0001-01-01 00:00:00 BC"},
-	row.TimestampTZ: {"2020-02-29 12:34:56.789+00", "1999-12-31 23:59:59+05", "-infinity", "2024-03-31 01:30:00+00", "2024-10-27 00:30:00+00"},
-	row.Interval:    {"1 day", "-1 month 2 days 03:04:05.678", "00:00:00", "13 months", "1 year 2 mons 40 days 30:00:00", "15 minutes"},
-	row.UUID:        {"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000000"},
-	row.JSON:        {`{"a":1,"b":[1,2,{"c":null}]}`, `[1,"x",null,true]`, `"s"`, `null`, `{"a": {"b":"x"}, "n":1.50}`},
-	row.JSONB:       {`{"a":1,"b":[1,2,{"c":null}]}`, `[1,"x",null,true]`, `"s"`, `null`, `{"a": {"b":"x"}, "n":1.50}`, `{}`, `[]`, `5`, `{"a":1}`},
-	row.Oid:         {"0", "25", "4294967295"},
-	1007:            {"{}", "{1,2,3}", "{3,NULL,1}", "{{1,2},{3,4}}", "{2}"},
-	1009:            {"{}", "{a,b}", "{a,NULL,\"c d\"}", "{b}", "{a,b,c,d}"},
-	1022:            {"{0.1,0.5,0.9}"},
-	row.OidVector:   {"1 2", ""},
-	row.XID:         {"1", "2"},
-	row.Inet:        row.Describe(row.Inet).Samples,
-	row.CIDR: append([]string{"10.1.128.0/17", "1::/16", "::/48", "0:1::/32", "1:0:0:2::/80", "1:0:2::/127", "::ffff:1.2.3.0/120", "::ffff:1.0.0.0/104", "::1.2.3.4/128"},
-		row.Describe(row.CIDR).Samples...),
+// argument is a value with its SQL.
+type argument struct {
+	*Const
+	sql string
 }
 
-// dateTemplates and numberTemplates are what to_char is tried with.
-var (
-	dateTemplates = []string{"YYYY-MM-DD HH24:MI:SS", "Dy, DD Mon YYYY", "FMDay, FMDDth FMMonth YYYY", "Month", "HH12:MI:SS.MS AM", "YY/Q/WW/IW/IYYY",
-		"DDD D ID J", "US MS FF3 SSSS", "TZ OF TZH:TZM", "\"at\" HH24\"h\"", "RM FMRM", "CC BC Y,YYY", "day DAY Dy dy", "mon MON Mon", "W"}
-	numberTemplates = []string{"999", "FM999", "000", "999.99", "FM999.99", "9,999,999", "S999", "999S", "MI99", "99MI", "PL99", "SG99", "99PR",
-		"0999.9", "FM0999.90", "9.99EEEE", "RN", "FMRN", "99th", "999D99", "9G999", "99V9", "L99", "$99.9", "999999999999999"}
-)
+func seeded(name string) *rand.Rand {
+	return rand.New(rand.NewPCG(1, uint64(crc32.ChecksumIEEE([]byte(name)))))
+}
 
-// valuesFor are the values that argument i of f is tried with.
-func valuesFor(f *Func, i int, t row.OID) []string {
-	switch {
-	case f.Name != "to_char" || i == 0:
-		return samples[t]
-	case category(f.Args[0]) == 'N':
-		return numberTemplates
+func sqlLiteral(text string, t row.Type) string {
+	if t.OID == row.BPChar && t.Mod == 0 {
+		return quoteLiteral(text) + "::bpchar"
 	}
-	return dateTemplates
+	return quoteLiteral(text) + "::" + t.String()
 }
 
-// polymorphs gives concrete types for a signature's polymorphic ones, in turn.
-var polymorphs = []struct{ elem, array row.OID }{{row.Int4, 1007}, {row.Text, 1009}}
-
-func concrete(oid row.OID, p int) row.OID {
-	switch oid {
-	case AnyElement, AnyNonArray, AnyCompatible, AnyOID:
-		return polymorphs[p].elem
-	case row.AnyArray, AnyCompatibleArray:
-		return polymorphs[p].array
+// arguments parses texts, and adds NULL.
+func (o *oracle) arguments(t *testing.T, typ row.Type, texts []string) []argument {
+	list := []argument{{&Const{Typ: typ}, "NULL" + strings.TrimPrefix(sqlLiteral("", typ), "''")}}
+	for _, text := range texts {
+		v, err := o.ctx.format().ParseText(typ, text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, argument{&Const{Value: v, Typ: typ}, sqlLiteral(text, typ)})
 	}
-	return oid
+	return list
 }
 
-// skipped are functions whose answers cannot equal PostgreSQL's here, with the reason.
-var skipped = map[string]string{
-	"random": "volatile", "gen_random_uuid": "volatile", "uuid_generate_v1": "volatile",
-	"uuid_generate_v1mc": "volatile", "uuid_generate_v4": "volatile", "gen_random_bytes": "volatile", "clock_timestamp": "volatile", "timeofday": "volatile", "now": "clock", "age": "clock",
-	"transaction_timestamp": "clock", "statement_timestamp": "clock", "version": "ours", "pg_backend_pid": "ours", "txid_current": "ours",
-	"hashint2": "other hash", "hashint4": "other hash", "hashint8": "other hash", "hashtext": "other hash", "hashint4extended": "other hash",
-	"hashint8extended": "other hash", "hashtextextended": "other hash", "pg_column_size": "other storage", "time_bucket": "ours",
-	"approx_percentile": "ours", "distinct_count": "ours",
-	"pg_sleep": "sleeps", "pg_notify": "session", "current_query": "session", "set_config": "session", "current_setting": "session",
-	"to_regclass": "catalog", "to_regtype": "catalog", "to_regproc": "catalog", "to_regnamespace": "catalog", "to_regrole": "catalog",
-	"pg_char_to_encoding": "encodings", "pg_jit_available": "ours", "pg_my_temp_schema": "ours", "format_type": "row's own test", "getdatabaseencoding": "", "repeat": "large", "make_interval": "overflows in PostgreSQL", "lpad": "large", "rpad": "large", "factorial": "large", "array_fill": "large",
-	"convert_to": "encodings", "convert_from": "encodings", "pg_encoding_to_char": "encodings", "row_security_active": "catalog",
-	"like_escape": "", "make_timestamptz": "", "current_user": "", "session_user": "", "current_schema": "", "current_schemas": "", "current_database": "",
-	"pg_postmaster_start_time": "", "pg_conf_load_time": "", "row_to_json": "names", "timezone": "tested apart", "to_number": "", "pg_is_other_temp_schema": "",
-}
-
-// quirks are how many of a function's calls may differ, with the reason.
-var quirks = map[string]int{
-	"to_char":        75, // fields that overflow their template, intervals as dates, years BC by ISO week
-	"width_bucket":   2,  // bounds so far apart that PostgreSQL's float arithmetic rounds up
-	"^":              2,  // a power beyond the format: another error
-	"-":              5,  // an IPv6 address minus the least bigint, which PostgreSQL negates to itself
-	"pow":            1,
-	"pg_size_pretty": 1,
-	"to_timestamp":   2, // a day of the week without a week
-	"to_date":        2,
-}
-
-type trial struct {
-	f      *Func
-	types  []row.Type
-	values []row.Value
-	sql    string
-}
-
-// trials makes the calls to try for one function.
-func trials(f *Func, rng *rand.Rand, most int) []trial {
-	var out []trial
-	for p := range polymorphs {
-		types := make([]row.Type, 0, len(f.Args)+2)
-		for _, a := range f.Args {
-			types = append(types, row.T(concrete(a, p)))
-		}
-		if f.Variadic != 0 {
-			types = append(types, row.T(concrete(f.Variadic, p)), row.T(concrete(f.Variadic, p)))
-		}
-		total := 1
-		for i, t := range types {
-			n := len(valuesFor(f, i, t.OID))
-			if n == 0 {
-				return nil
-			}
-			total *= n + 1
-		}
-		if f.Name == "to_char" {
-			most = 10 * most
-		}
-		for n := range min(total, most) {
-			pick := n
-			if total > most {
-				pick = rng.IntN(total)
-			}
-			tr := trial{f: f, types: types}
-			var args []string
-			for j, t := range types {
-				list := valuesFor(f, j, t.OID)
-				i := pick % (len(list) + 1)
-				pick /= len(list) + 1
-				if i == len(list) {
-					tr.values = append(tr.values, row.Null)
-					args = append(args, "NULL::"+t.String())
-					continue
-				}
-				text := strings.ReplaceAll(list[i], "''", "'")
-				v, err := row.ParseText(t, text)
-				if err != nil {
-					panic(fmt.Sprint(t, " ", text, ": ", err))
-				}
-				tr.values = append(tr.values, v)
-				args = append(args, "'"+strings.ReplaceAll(text, "'", "''")+"'::"+t.String())
-			}
-			switch {
-			case f.Name == "extract":
-				tr.sql = "pg_catalog.extract(" + strings.Join(args, ", ") + ")"
-			case f.IsOperator() && len(args) == 1:
-				tr.sql = f.Name + " " + args[0]
-			case f.IsOperator():
-				tr.sql = args[0] + " " + f.Name + " " + args[1]
-			case f.Name == "position", f.Name == "substring", f.Name == "overlay", f.Name == "normalize", f.Name == "overlaps":
-				tr.sql = "pg_catalog." + f.Name + "(" + strings.Join(args, ", ") + ")"
-			default:
-				tr.sql = `"` + f.Name + `"(` + strings.Join(args, ", ") + ")"
-			}
-			out = append(out, tr)
-		}
-		if !slices.ContainsFunc(append(slices.Clone(f.Args), f.Variadic), func(o row.OID) bool { return generic(o) || o == AnyOID }) {
-			break
+// instances are the lists of concrete types that f is called with.
+func instances(f *Func) (all [][]row.Type) {
+	declared := slices.Clone(f.Args)
+	if f.Variadic != 0 {
+		declared = append(declared, f.Variadic, f.Variadic)
+	}
+	elements := []row.OID{row.Int4, row.Text, row.Numeric}
+	if !slices.Contains(declared, row.AnyArray) && !slices.Contains(declared, AnyCompatibleArray) && f.Ret != row.AnyArray {
+		elements = append(elements, row.Bool, row.Float8, row.BPChar, row.Char, row.Bytea, row.Date, row.TimestampTZ, row.Interval, row.JSON, row.JSONB)
+		if !slices.Contains(declared, AnyNonArray) {
+			elements = append(elements, row.ArrayOf(row.Int4))
 		}
 	}
-	return out
+	for _, element := range elements {
+		var types []row.Type
+		for _, oid := range declared {
+			switch oid {
+			case AnyElement, AnyNonArray, AnyCompatible, AnyOID:
+				oid = element
+			case row.AnyArray, AnyCompatibleArray:
+				oid = row.ArrayOf(element)
+			}
+			types = append(types, row.T(oid))
+		}
+		if !slices.ContainsFunc(all, func(other []row.Type) bool { return slices.Equal(other, types) }) {
+			all = append(all, types)
+		}
+	}
+	return all
 }
 
-// attempt defines a function in PostgreSQL that evaluates a text and gives its value's text or the SQLSTATE.
-const attempt = `create or replace function pg_temp.attempt(q text) returns text language plpgsql as $$
-declare r text;
-begin
-  execute 'select (' || q || ')::text' into r;
-  return coalesce('=' || r, 'NULL');
-exception when others then
-  return 'ERROR ' || sqlstate || ' ' || sqlerrm;
-end $$`
+// combinations returns all lists of arguments, or a sample of them in which NULL is rare.
+func combinations(choices [][]argument, rng *rand.Rand, most int) (all [][]argument) {
+	total := 1
+	for _, c := range choices {
+		total *= len(c)
+	}
+	for n := range min(total, most) {
+		var args []argument
+		for _, c := range choices {
+			i := n % len(c)
+			if n /= len(c); total > most {
+				i = cmp.Or(rng.IntN(len(c)), rng.IntN(len(c)))
+			}
+			args = append(args, c[i])
+		}
+		all = append(all, args)
+	}
+	return all
+}
 
-// ask evaluates expressions in PostgreSQL.
-func ask(t testing.TB, conn *pgx.Conn, queries []string) []string {
-	t.Helper()
-	rows, err := conn.Query(context.Background(), "select pg_temp.attempt(q) from unnest($1::text[]) with ordinality u(q, n) order by n", queries)
+func joinSQL(args []argument) string {
+	var texts []string
+	for _, a := range args {
+		texts = append(texts, a.sql)
+	}
+	return strings.Join(texts, ", ")
+}
+
+func valuesOf(args []argument) (values []row.Value) {
+	for _, a := range args {
+		values = append(values, a.Value)
+	}
+	return values
+}
+
+func (o *oracle) functions(t *testing.T) {
+	rows, _ := o.conn.Query(context.Background(), "select proname::text from pg_proc union select oprname::text from pg_operator")
+	shared, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
-}
-
-func result(ctx *Ctx, t row.Type, v row.Value, err error) string {
-	if err != nil {
-		var e *errs.Error
-		if errors.As(err, &e) {
-			return "ERROR " + string(e.State) + " " + e.Message
-		}
-		return "ERROR ? " + err.Error()
-	}
-	if v.IsNull() {
-		return "NULL"
-	}
-	s, err := OutputText(ctx, t, v)
-	if err != nil {
-		return result(ctx, t, row.Null, err)
-	}
-	return "=" + s
-}
-
-// agree compares answers: errors by SQLSTATE, floats of transcendental functions by 13 digits.
-func agree(ours, theirs string) bool {
-	if ours == theirs {
-		return true
-	}
-	if strings.HasPrefix(ours, "ERROR ") && strings.HasPrefix(theirs, "ERROR ") {
-		return ours[6:11] == theirs[6:11]
-	}
-	var a, b float64
-	if n, _ := fmt.Sscanf(ours, "=%g", &a); n != 1 || !strings.ContainsAny(ours, ".e") {
-		return false
-	}
-	if n, _ := fmt.Sscanf(theirs, "=%g", &b); n != 1 || len(ours) < 15 || len(ours) > 24 {
-		return false
-	}
-	return a != 0 && (a-b)/a < 1e-13 && (b-a)/a < 1e-13
-}
-
-// TestFunctionsAgainstPostgres calls every scalar function and operator with sample values here and in PostgreSQL.
-func TestFunctionsAgainstPostgres(t *testing.T) {
-	conn := connect(t)
-	berlin, err := time.LoadLocation("Europe/Berlin")
-	testenv.Need(t, "time zones (tzdata)", err)
-	if _, err := conn.Exec(context.Background(), attempt+"; set timezone = 'Europe/Berlin'"); err != nil {
-		t.Fatal(err)
-	}
-	only := os.Getenv("EXPR_ONLY")
-	now := time.Date(2024, 5, 6, 7, 8, 9, 0, time.UTC)
-	ctx := &Ctx{Location: berlin, Now: now, StatementTime: now}
-	total, wrong := 0, 0
-	allowed := maps.Clone(quirks)
+	var trials []trial
 	for _, f := range Functions() {
-		if _, skip := skipped[f.Name]; skip || f.Kind != ScalarFunc || f.OID >= firstOwnOID || isCatalog(f) || only != "" && f.Name != only {
+		if !slices.Contains(shared, f.Name) || !isComputed(f) {
 			continue
 		}
-		list := trials(f, rand.New(rand.NewPCG(1, uint64(f.OID))), 60)
-		queries := make([]string, len(list))
-		for i := range list {
-			queries[i] = list[i].sql
-		}
-		if len(queries) == 0 {
-			continue
-		}
-		answers := ask(t, conn, queries)
-		var differ []string
-		for i, tr := range list {
-			total++
-			call := &Call{Func: f, Typ: row.T(f.Ret)}
-			_, castTo, ret, err := Resolve(f.Name, tr.types, false)
-			if f.IsOperator() {
-				left := row.Type{}
-				if len(tr.types) == 2 {
-					left = tr.types[0]
+		all := instances(f)
+		for _, types := range all {
+			var choices [][]argument
+			most := 150
+			for i, typ := range types {
+				texts := edges[typ.OID]
+				if special := particular(f, i); special != nil && category(typ.OID) == 'S' {
+					texts, most = special, 700
 				}
-				_, castTo, ret, err = ResolveOperator(f.Name, left, tr.types[len(tr.types)-1])
+				if texts == nil {
+					t.Fatalf("%s: no edge values of %s", f.signature(), typ)
+				}
+				choices = append(choices, o.arguments(t, typ, texts))
 			}
-			if err != nil {
-				t.Errorf("%s: %v", tr.sql, err)
-				continue
+			if f.Ret == row.Bool && f.IsOperator() && most < 700 || f.Kind == AggregateFunc {
+				most = 40
 			}
-			call.Typ = ret
-			for j := range tr.types {
-				call.Args = append(call.Args, &Const{Value: tr.values[j], Typ: castTo[j]})
-			}
-			eval, err := Compile(call)
-			var v row.Value
-			if err == nil {
-				v, err = eval(ctx, nil)
-			}
-			if ours := result(ctx, ret, v, err); !agree(ours, answers[i]) {
-				differ = append(differ, fmt.Sprintf("%s\n  ours   %s\n  theirs %s", tr.sql, ours, answers[i]))
-			}
-		}
-		wrong += len(differ)
-		if allowed[f.Name] -= len(differ); allowed[f.Name] < 0 {
-			t.Errorf("%s: %d calls differ:\n%s", f.Name, len(differ), strings.Join(differ[:min(4, len(differ))], "\n"))
+			trials = append(trials, o.calls(t, f, types, choices, sampled(max(most/len(all), 25)))...)
 		}
 	}
-	t.Logf("%d calls, %d differ", total, wrong)
+	o.compare(t, trials)
 }
 
-func isCatalog(f *Func) bool {
-	for _, d := range catalogFuncs {
-		if strings.HasPrefix(d.sig, f.Name+"(") {
-			return true
+// calls tries one instance of a function.
+func (o *oracle) calls(t *testing.T, f *Func, types []row.Type, choices [][]argument, most int) (trials []trial) {
+	resolved, _, result, err := Resolve(f.Name, types, false)
+	if f.IsOperator() {
+		left := append([]row.Type{{}}, types...)[len(types)-1]
+		resolved, _, result, err = ResolveOperator(f.Name, left, types[len(types)-1])
+	}
+	if resolved != f || err != nil { // another overload takes these types
+		if !slices.ContainsFunc(append(slices.Clone(f.Args), f.Variadic), func(oid row.OID) bool { return generic(oid) || oid == AnyOID }) {
+			t.Errorf("%s is not found by its own types: %v", f.signature(), err)
+		}
+		return nil
+	}
+	rng := seeded(f.signature())
+	if f.Kind == AggregateFunc {
+		for range most {
+			trials = append(trials, o.aggregate(f, types, result, choices, rng))
+		}
+		return trials
+	}
+	for _, args := range combinations(choices, rng, most) {
+		switch {
+		case costly(f, args):
+		case f.Kind == SetFunc:
+			trials = append(trials, o.set(f, types, result, args))
+		default:
+			trials = append(trials, o.scalar(&Call{Func: f, Typ: result}, args))
 		}
 	}
-	return false
+	if f.Variadic == 0 {
+		return trials
+	}
+	if array := row.ArrayOf(types[len(types)-1].OID); edges[array] != nil {
+		choices = append(choices[:len(f.Args):len(f.Args)], o.arguments(t, row.T(array), edges[array]))
+		for _, args := range combinations(choices, rng, most) {
+			if args[len(args)-1].sql = "variadic " + args[len(args)-1].sql; !costly(f, args) {
+				trials = append(trials, o.scalar(&Call{Func: f, Typ: result, VariadicArray: true}, args))
+			}
+		}
+	}
+	return trials
 }
 
-// TestCastsAgainstPostgres casts every sample value to every type, explicitly, here and in PostgreSQL.
-func TestCastsAgainstPostgres(t *testing.T) {
-	conn := connect(t)
-	berlin, err := time.LoadLocation("Europe/Berlin")
-	testenv.Need(t, "time zones (tzdata)", err)
-	if _, err := conn.Exec(context.Background(), attempt+"; set timezone = 'Europe/Berlin'"); err != nil {
-		t.Fatal(err)
-	}
-	now := time.Date(2024, 5, 6, 7, 8, 9, 0, time.UTC)
-	ctx := &Ctx{Location: berlin, Now: now, StatementTime: now}
-	targets := []row.Type{}
-	for oid := range samples {
-		targets = append(targets, row.T(oid))
-	}
-	for _, name := range []string{"varchar(3)", "char(4)", "numeric(6,2)", "timestamp(0)", "time(1)", "int[]", "text[]", "numeric(3,-1)"} {
-		if typ, ok := row.TypeByName(name); ok {
-			targets = append(targets, typ)
+func (o *oracle) scalar(call *Call, args []argument) trial {
+	f := call.Func
+	tr := trial{name: f.Name, sql: `"` + f.Name + `"(` + joinSQL(args) + ")", approximate: f.Ret == row.Float8 && slices.Contains(fromLibrary, f.Name)}
+	if f.IsOperator() {
+		if tr.sql = f.Name + " " + args[len(args)-1].sql; len(args) == 2 {
+			tr.sql = args[0].sql + " " + tr.sql
 		}
 	}
-	texts := append([]string{"12", " 1.5 ", "true", "2020-01-02", "2020-01-02 03:04:05+06", "1 day", "{1,2}", "a0eebc999c0b4ef8bb6d6bb9bd380a11", `{"b":1, "a":2}`,
-		"NaN", "-7", "1e3", "2147483648", "04:05", "infinity"}, samples[row.Text]...)
-	total, wrong := 0, 0
-	var differ []string
-	for from, list := range samples {
-		if from == row.Text {
-			list = texts
+	for _, a := range args {
+		call.Args = append(call.Args, a.Const)
+	}
+	tr.ours = o.answer(call.Typ, func() (row.Value, error) {
+		eval, err := Compile(call)
+		if err != nil {
+			return row.Null, err
 		}
-		for _, to := range targets {
-			var queries []string
-			for _, s := range list {
-				queries = append(queries, "('"+strings.ReplaceAll(strings.ReplaceAll(s, "''", "'"), "'", "''")+"'::"+row.T(from).String()+")::"+to.String())
+		return eval(o.ctx, nil)
+	})
+	return tr
+}
+
+// set compares the first rows of a set-returning function.
+func (o *oracle) set(f *Func, types []row.Type, result row.Type, args []argument) trial {
+	const first = 5
+	name := f.Name
+	if strings.HasPrefix(name, "_pg_") {
+		name = "information_schema." + name
+	}
+	return trial{name: f.Name, sql: "array(select row(v) from (select " + name + "(" + joinSQL(args) + ") limit 5) s(v))",
+		ours: o.answer(row.T(row.Text).Array(), func() (_ row.Value, err error) {
+			var rows []row.Row
+			switch values := valuesOf(args); {
+			case f.Strict && slices.ContainsFunc(values, row.Value.IsNull):
+			case f.Series != nil:
+				var next Series
+				if next, err = f.Series(o.ctx, values); err == nil {
+					values, err = next(nil, first)
+					rows = rowsOf(values)
+				}
+			default:
+				rows, err = f.BindSet(types, result)(o.ctx, values)
 			}
-			answers := ask(t, conn, queries)
-			for i, s := range list {
-				total++
-				v, err := row.ParseText(row.T(from), strings.ReplaceAll(s, "''", "'"))
-				if err != nil {
-					t.Fatal(from, s, err)
+			var texts []row.Value
+			for _, r := range rows[:min(len(rows), first)] {
+				v := row.NewRecord(r)
+				if len(r) == 1 {
+					v = r[0]
 				}
-				if !CanCast(from, to.OID, Explicit) {
-					v, err = row.Null, errs.SQL("42846", "cannot cast")
-				} else if cast, e := NewCast(row.T(from), to, Explicit); e != nil {
-					v, err = row.Null, e
-				} else if cast != nil {
-					v, err = cast(ctx, v)
+				if !v.IsNull() {
+					v = row.NewText(string(o.ctx.format().AppendText(nil, result, v)))
 				}
-				if ours := result(ctx, to, v, err); !agree(ours, answers[i]) {
-					wrong++
-					differ = append(differ, fmt.Sprintf("%s\n  ours   %s\n  theirs %s", queries[i], ours, answers[i]))
+				texts = append(texts, row.NewText(row.NewRecord([]row.Value{v}).Text(row.T(row.Record))))
+			}
+			return row.NewList(texts), err
+		})}
+}
+
+// aggregate feeds an aggregate up to four rows, as an executor does.
+func (o *oracle) aggregate(f *Func, types []row.Type, result row.Type, choices [][]argument, rng *rand.Rand) trial {
+	var rows [][]argument
+	for range 1 + rng.IntN(4) {
+		var args []argument
+		for _, c := range choices {
+			args = append(args, c[rng.IntN(len(c))])
+		}
+		rows = append(rows, args)
+	}
+	call := []string{"count(*)", f.Name + "(a)", f.Name + "(a, b)"}[len(types)]
+	var lines []string
+	for _, args := range rows {
+		lines = append(lines, "("+joinSQL(slices.Concat(args, []argument{{sql: "0"}, {sql: "0"}})[:2])+")")
+	}
+	if last := len(types) - 1; f.OrderedSet() {
+		call = f.Name + "(" + joinSQL(rows[0][:last]) + ") within group (order by " + "ab"[last:last+1] + ")"
+		for _, args := range rows {
+			copy(args, rows[0][:last])
+		}
+		slices.SortStableFunc(rows, func(a, b []argument) int { return row.CompareTyped(types[last], a[last].Value, b[last].Value) })
+	}
+	return trial{name: f.Name, sql: call + " from (values " + strings.Join(lines, ", ") + ") t(a, b)",
+		ours: o.answer(result, func() (row.Value, error) {
+			if f.OrderedSet() && !Ordered(types[len(types)-1]) {
+				return row.Null, errs.SQL("42883", "no order")
+			}
+			state := f.NewAccumulator(types, result)
+			for _, args := range rows {
+				if values := valuesOf(args); f.NullsToo() || !slices.ContainsFunc(values, row.Value.IsNull) {
+					if err := state.Add(o.ctx, values); err != nil {
+						return row.Null, err
+					}
 				}
+			}
+			return state.Result(o.ctx)
+		})}
+}
+
+func (o *oracle) cast(from argument, to row.Type, name string) trial {
+	return trial{name: "::" + name, sql: "(" + from.sql + ")::" + name, ours: o.answer(to, func() (row.Value, error) {
+		if !CanCast(from.Typ.OID, to.OID, Explicit) {
+			return row.Null, errs.SQL("42846", "cannot cast")
+		}
+		eval, err := Compile(&Cast{Arg: from.Const, To: to, Context: Explicit})
+		if err != nil {
+			return row.Null, err
+		}
+		return eval(o.ctx, nil)
+	})}
+}
+
+// casts casts every edge value to every type that it can be cast to, and one value to the others.
+func (o *oracle) casts(t *testing.T) {
+	targets := map[string]row.Type{}
+	for oid := range edges {
+		targets[strings.TrimPrefix(sqlLiteral("", row.T(oid)), "''::")] = row.T(oid)
+	}
+	for _, name := range bars("varchar(3) | char(4) | numeric(6,2) | numeric(3,-1) | numeric(2,5) | timestamp(0) | timestamptz(2) | time(1) | timetz(0) | interval(0) | varchar(1)[]") {
+		typ, ok := row.TypeByName(name)
+		if targets[name] = typ; !ok {
+			t.Fatal("no type ", name)
+		}
+	}
+	var trials []trial
+	for from, texts := range edges {
+		for name, to := range targets {
+			list := o.arguments(t, row.T(from), texts)[1:]
+			if !CanCast(from, to.OID, Explicit) {
+				list = list[:1]
+			}
+			for _, a := range list {
+				trials = append(trials, o.cast(a, to, name))
 			}
 		}
 	}
-	// What is left: which of two errors a malformed date raises, xid's input of nonsense, "char" beyond ASCII, the lower
-	// bound 0 of an oidvector as an array, and time with time zone's offset today.
-	if t.Logf("%d casts, %d differ", total, wrong); wrong > 60 {
-		t.Errorf("%d casts differ:\n%s", wrong, strings.Join(differ, "\n"))
-	}
+	o.compare(t, trials)
 }

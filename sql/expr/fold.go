@@ -83,6 +83,10 @@ func foldableCast(c *Cast) bool {
 		switch t {
 		case row.TimestampTZ, row.TimeTZ, row.Timestamp, row.Date, row.Time:
 			return !isString(c.Arg.Type().OID) && c.Arg.Type().OID != row.TimestampTZ && c.To.OID != row.TimestampTZ && c.To.OID != row.TimeTZ
+		case row.Interval: // read in the session's style
+			if isString(c.Arg.Type().OID) {
+				return false
+			}
 		case row.Oid, row.XID:
 		default:
 			if isOIDLike(t) {

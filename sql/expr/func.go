@@ -116,6 +116,8 @@ type Ctx struct {
 	Run func(ctx *Ctx, p Subplan, emit func(row.Row) (bool, error)) error
 	// In answers "values IN (p)" from a hash table; known is false when the rows of Run must be compared. It may be nil.
 	In func(p Subplan, values row.Row) (v row.Value, known bool, err error)
+	// Released computes as earlier releases did where their records are replayed: regular expressions, text input and escapes in json.
+	Released bool
 	// Env answers what only a session knows: settings, names, privileges. Nil in views and in constraints.
 	Env Env
 }

@@ -18,15 +18,35 @@ var (
 // The ranges of PostgreSQL's dates and timestamps, as days and microseconds since 1970.
 const (
 	firstDate      = -2440588
-	lastDate       = 2145031948
+	lastDate       = 2145042905
 	firstTimestamp = -210866803200000000
 )
 
 func timestamp(micros int64) (row.Value, error) {
-	if micros < firstTimestamp || micros == math.MaxInt64 {
+	if micros < firstTimestamp || micros >= row.EndTimestamp {
 		return row.Null, errTimestampRange
 	}
 	return row.NewTimestamp(micros), nil
+}
+
+// shifted adds n units of so many microseconds to a timestamp.
+func shifted(t row.Value, n, unit int64) (row.Value, error) {
+	if t.IsInf() != 0 {
+		return t, nil
+	}
+	micros, ok := mul64(n, unit)
+	sum, fits := add64(t.Int(), micros)
+	if !ok || !fits {
+		return row.Null, errTimestampRange
+	}
+	return timestamp(sum)
+}
+
+func interval(months, days, micros int64) (row.Value, error) {
+	if months != int64(int32(months)) || days != int64(int32(days)) {
+		return row.Null, errIntervalRange
+	}
+	return row.NewInterval(int32(months), int32(days), micros), nil
 }
 
 func date(days int64) (row.Value, error) {
@@ -44,12 +64,11 @@ func add64(a, b int64) (int64, bool) {
 func intervalAdd(a, b row.Value) (row.Value, error) {
 	am, ad, au := a.Interval()
 	bm, bd, bu := b.Interval()
-	m, d := int64(am)+int64(bm), int64(ad)+int64(bd)
-	u, ok := add64(au, bu)
-	if m != int64(int32(m)) || d != int64(int32(d)) || !ok {
+	micros, ok := add64(au, bu)
+	if !ok {
 		return row.Null, errIntervalRange
 	}
-	return row.NewInterval(int32(m), int32(d), u), nil
+	return interval(int64(am)+int64(bm), int64(ad)+int64(bd), micros)
 }
 
 func intervalNeg(a row.Value) (row.Value, error) {
@@ -61,11 +80,12 @@ func intervalNeg(a row.Value) (row.Value, error) {
 }
 
 func intervalSub(a, b row.Value) (row.Value, error) {
-	n, err := intervalNeg(b)
-	if err != nil {
-		return row.Null, err
+	am, ad, au := a.Interval()
+	bm, bd, bu := b.Interval()
+	if (au^bu)&(au^(au-bu)) < 0 {
+		return row.Null, errIntervalRange
 	}
-	return intervalAdd(a, n)
+	return interval(int64(am)-int64(bm), int64(ad)-int64(bd), au-bu)
 }
 
 // roundMicro is PostgreSQL's TSROUND: to microseconds of what is counted in seconds or days.
@@ -75,23 +95,23 @@ func roundMicro(f float64) float64 { return math.RoundToEven(f*1e6) / 1e6 }
 func intervalScale(v row.Value, scale func(float64) float64) (row.Value, error) {
 	months, days, micros := v.Interval()
 	m, d := scale(float64(months)), scale(float64(days))
-	if math.IsNaN(m) || math.Abs(m) > math.MaxInt32 || math.IsNaN(d) || math.Abs(d) > math.MaxInt32 {
+	if !(min(m, d) >= math.MinInt32 && max(m, d) < -math.MinInt32) {
 		return row.Null, errIntervalRange
 	}
-	outMonths, outDays := int32(m), int32(d)
+	outMonths, outDays := int64(m), int64(d)
 	monthDays := roundMicro((m - float64(outMonths)) * 30)
 	seconds := roundMicro((d - float64(outDays) + monthDays - math.Trunc(monthDays)) * 86400)
 	if math.Abs(seconds) >= 86400 {
 		whole := math.Trunc(seconds / 86400)
-		outDays += int32(whole)
+		outDays += int64(whole)
 		seconds -= whole * 86400
 	}
-	outDays += int32(monthDays)
+	outDays += int64(monthDays)
 	u := math.RoundToEven(scale(float64(micros)) + seconds*1e6)
-	if math.IsNaN(u) || math.Abs(u) >= math.MaxInt64 {
+	if !(u >= math.MinInt64 && u < math.MaxInt64) {
 		return row.Null, errIntervalRange
 	}
-	return row.NewInterval(outMonths, outDays, int64(u)), nil
+	return interval(outMonths, outDays, int64(u))
 }
 
 func intervalMul(a, b row.Value) (row.Value, error) {
@@ -107,53 +127,42 @@ func intervalDiv(a, b row.Value) (row.Value, error) {
 	return intervalScale(a, func(f float64) float64 { return f / factor })
 }
 
-// addMonths moves local microseconds by months, keeping the day of the month or the month's last.
-func addMonths(micros int64, months int32) int64 {
-	if months == 0 {
-		return micros
-	}
-	day, rest := dayAndTime(micros)
+// addMonths moves a day by months, keeping the day of the month or the month's last.
+func addMonths(day int64, months int32) int64 {
 	y, m, d := row.CivilFromDate(day)
-	total := int64(y)*12 + int64(m-1) + int64(months)
-	y, m = int(floorDiv(int(total), 12)), int(total-int64(floorDiv(int(total), 12))*12)+1
-	return row.DateFromCivil(y, m, min(d, row.DaysInMonth(y, m)))*microsPerDay + rest
+	total := y*12 + m - 1 + int(months)
+	y = floorDiv(total, 12)
+	m = total - y*12 + 1
+	return row.DateFromCivil(y, m, min(d, row.DaysInMonth(y, m)))
 }
 
-// timestampAdd adds months, then days, then time.
-func timestampAdd(a, b row.Value) (row.Value, error) {
-	if a.IsInf() != 0 {
-		return a, nil
+// addInterval adds the months and then the days on a zone's clock, and the time as it passes.
+func addInterval(t, span row.Value, zone row.Zone) (_ row.Value, err error) {
+	months, days, micros := span.Interval()
+	for step, n := range [2]int32{months, days} {
+		if n == 0 || t.IsInf() != 0 {
+			continue
+		}
+		day, clock := dayAndTime(t.Int() + int64(zone.OffsetAt(t.Int()))*microsPerSecond)
+		if step == 0 {
+			day = addMonths(day, n)
+		} else {
+			day += int64(n)
+		}
+		if day < firstDate-1 || day >= row.EndTimestamp/microsPerDay {
+			return row.Null, errTimestampRange
+		}
+		if t, err = instantOf(row.NewTimestamp(day*microsPerDay+clock), zone); err != nil {
+			return row.Null, err
+		}
 	}
-	months, days, micros := b.Interval()
-	t := addMonths(a.Int(), months)
-	t, ok := add64(t, int64(days)*microsPerDay)
-	if ok {
-		t, ok = add64(t, micros)
-	}
-	if !ok {
-		return row.Null, errTimestampRange
-	}
-	return timestamp(t)
+	return shifted(t, micros, 1)
 }
 
-// zonedAdd adds months and days on the session's clock, and time as it passes.
+func timestampAdd(a, b row.Value) (row.Value, error) { return addInterval(a, b, row.Zone{}) }
+
 func zonedAdd(ctx *Ctx, args []row.Value) (row.Value, error) {
-	a := args[0]
-	if a.IsInf() != 0 {
-		return a, nil
-	}
-	months, days, micros := args[1].Interval()
-	t := a.Int()
-	if months != 0 || days != 0 {
-		loc := ctx.location()
-		local := addMonths(row.UTCToLocal(t, loc), months) + int64(days)*microsPerDay
-		t = row.LocalToUTC(local, loc)
-	}
-	t, ok := add64(t, micros)
-	if !ok {
-		return row.Null, errTimestampRange
-	}
-	return timestamp(t)
+	return addInterval(args[0], args[1], row.ZoneOf(ctx.location()))
 }
 
 // negated makes f(a, -b) of f(a, b).
@@ -272,20 +281,25 @@ func timeTZSub(a, b row.Value) (row.Value, error) {
 
 func timeDiff(a, b row.Value) (row.Value, error) { return row.NewInterval(0, 0, a.Int()-b.Int()), nil }
 
+func wideInterval(v row.Value) (months, days, micros int64) {
+	m, d, micros := v.Interval()
+	return int64(m), int64(d), micros
+}
+
 func justifyHours(a row.Value) (row.Value, error) {
-	months, days, micros := a.Interval()
-	days += int32(micros / microsPerDay)
+	months, days, micros := wideInterval(a)
+	days += micros / microsPerDay
 	micros %= microsPerDay
 	if days > 0 && micros < 0 {
 		days, micros = days-1, micros+microsPerDay
 	} else if days < 0 && micros > 0 {
 		days, micros = days+1, micros-microsPerDay
 	}
-	return row.NewInterval(months, days, micros), nil
+	return interval(months, days, micros)
 }
 
 func justifyDays(a row.Value) (row.Value, error) {
-	months, days, micros := a.Interval()
+	months, days, micros := wideInterval(a)
 	months += days / 30
 	days %= 30
 	if months > 0 && days < 0 {
@@ -293,12 +307,12 @@ func justifyDays(a row.Value) (row.Value, error) {
 	} else if months < 0 && days > 0 {
 		months, days = months+1, days-30
 	}
-	return row.NewInterval(months, days, micros), nil
+	return interval(months, days, micros)
 }
 
 func justifyInterval(a row.Value) (row.Value, error) {
-	months, days, micros := a.Interval()
-	days += int32(micros / microsPerDay)
+	months, days, micros := wideInterval(a)
+	days += micros / microsPerDay
 	micros %= microsPerDay
 	months += days / 30
 	days %= 30
@@ -312,7 +326,7 @@ func justifyInterval(a row.Value) (row.Value, error) {
 	} else if days < 0 && micros > 0 {
 		days, micros = days+1, micros-microsPerDay
 	}
-	return row.NewInterval(months, days, micros), nil
+	return interval(months, days, micros)
 }
 
 // age is the symbolic difference a - b in years, months, days and time, over local timestamps.

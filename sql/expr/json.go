@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -204,8 +205,13 @@ func appendPair(ctx *Ctx, out []byte, kt row.Type, k row.Value, vt row.Type, v r
 	if err != nil {
 		return nil, err
 	}
-	if kt.OID == row.Bool {
+	switch kt.OID {
+	case row.Bool:
 		key = strconv.FormatBool(k.Bool())
+	case row.Timestamp, row.TimestampTZ:
+		key = isoTime(key, kt.OID == row.TimestampTZ)
+	case row.JSON, row.JSONB:
+		return nil, errs.SQL(codes.InvalidParameterValue, "key value must be scalar, not array, composite, or json")
 	}
 	out = row.AppendJSONString(out, key)
 	out = append(out, " : "...)
@@ -217,11 +223,17 @@ func jsonObject(binary bool) func([]row.Value) (row.Value, error) {
 	return func(args []row.Value) (row.Value, error) {
 		keys, values := args[0].List(), []row.Value(nil)
 		if len(args) > 1 {
+			if err := cmp.Or(oneDimensional(args[0]), oneDimensional(args[1])); err != nil {
+				return row.Null, err
+			}
 			if values = args[1].List(); len(values) != len(keys) {
 				return row.Null, errs.SQL(codes.ArraySubscript, "mismatched array dimensions")
 			}
 		} else {
 			flat := flatten(args[0])
+			if d := dimensions(args[0]); len(d) > 2 || len(d) == 2 && d[1] != 2 {
+				return row.Null, errs.SQL(codes.ArraySubscript, "array must have two columns")
+			}
 			if len(flat)%2 != 0 {
 				return row.Null, errs.SQL(codes.ArraySubscript, "array must have even number of elements")
 			}
@@ -351,7 +363,7 @@ func containsJSON(a, b row.Value) (row.Value, error) {
 }
 
 // jsons holds the JSON functions and operators (PostgreSQL 9.16), jsonpath excepted.
-var jsons = jsonDefs()
+var jsons = withEscapesChecked(jsonDefs())
 
 func jsonDefs() []def {
 	var defs []def
@@ -424,6 +436,9 @@ func stripNullsAs(binary bool) func(string) string {
 // compactJSON drops the blanks between tokens.
 func compactJSON(s string) string {
 	kind := jsonbKind(s)
+	if kind == "string" {
+		return jsonQuote(jsonUnquote(s))
+	}
 	if kind != "object" && kind != "array" {
 		return s
 	}

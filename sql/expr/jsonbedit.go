@@ -40,12 +40,18 @@ func jsonbDeleteKey(a, b row.Value) (row.Value, error) {
 }
 
 func jsonbDeleteKeys(a, b row.Value) (row.Value, error) {
+	if err := oneDimensional(b); err != nil {
+		return row.Null, err
+	}
 	kind := jsonbKind(a.Str())
 	if kind != "object" && kind != "array" {
 		return row.Null, errs.SQL(codes.InvalidParameterValue, "cannot delete from scalar")
 	}
 	return jsonbWithout(a.Str(), func(m jsonMember) bool {
 		for _, k := range b.List() {
+			if k.IsNull() {
+				continue
+			}
 			if kind == "object" && m.key == k.Str() || kind == "array" && m.value[0] == '"' && jsonUnquote(m.value) == k.Str() {
 				return true
 			}
@@ -74,11 +80,18 @@ func jsonbDeleteIndex(a, b row.Value) (row.Value, error) {
 }
 
 func jsonbDeletePath(a, b row.Value) (row.Value, error) {
-	if kind := jsonbKind(a.Str()); kind != "object" && kind != "array" {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "cannot delete path in scalar")
+	if err := checkEdit(a, b, "delete"); err != nil {
+		return row.Null, err
 	}
 	s, err := jsonbEdit(a.Str(), b.List(), func(string, bool) (string, editAction) { return "", editDelete }, false, 1)
 	return row.NewText(s), err
+}
+
+func checkEdit(doc, path row.Value, verb string) error {
+	if kind := jsonbKind(doc.Str()); oneDimensional(path) == nil && kind != "object" && kind != "array" {
+		return errs.SQL(codes.InvalidParameterValue, "cannot %s path in scalar", verb)
+	}
+	return oneDimensional(path)
 }
 
 type editAction uint8
@@ -93,7 +106,7 @@ const (
 
 // jsonbEdit changes the member at path; edit gets its text and whether it exists.
 func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (string, editAction), create bool, depth int) (string, error) {
-	if len(path) == 0 {
+	if len(path) == 0 || depth == 1 && !create && (s == "[]" || s == "{}") {
 		return s, nil
 	}
 	step := path[0]
@@ -105,9 +118,6 @@ func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (s
 		return s, nil
 	}
 	list := jsonMembers(s)
-	if kind == "array" && len(list) == 0 && !create {
-		return s, nil
-	}
 	at, fresh := -1, jsonMember{}
 	if kind == "object" {
 		fresh.key = step.Str()
@@ -117,7 +127,7 @@ func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (s
 			}
 		}
 	} else {
-		n, err := strconv.ParseInt(step.Str(), 10, 32)
+		n, err := strconv.ParseInt(strings.TrimLeft(step.Str(), blanks), 10, 32)
 		if err != nil {
 			return "", errs.SQL(codes.InvalidTextRepresentation, "path element at position %d is not an integer: \"%s\"", depth, step.Str())
 		}
@@ -177,8 +187,8 @@ func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (s
 
 func jsonbSet(args []row.Value) (row.Value, error) {
 	create := len(args) < 4 || args[3].Bool()
-	if kind := jsonbKind(args[0].Str()); kind != "object" && kind != "array" {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "cannot set path in scalar")
+	if err := checkEdit(args[0], args[1], "set"); err != nil {
+		return row.Null, err
 	}
 	s, err := jsonbEdit(args[0].Str(), args[1].List(), func(_ string, exists bool) (string, editAction) {
 		if !exists && !create {
@@ -191,8 +201,8 @@ func jsonbSet(args []row.Value) (row.Value, error) {
 
 func jsonbInsert(args []row.Value) (row.Value, error) {
 	after := len(args) > 3 && args[3].Bool()
-	if kind := jsonbKind(args[0].Str()); kind != "object" && kind != "array" {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "cannot set path in scalar")
+	if err := checkEdit(args[0], args[1], "set"); err != nil {
+		return row.Null, err
 	}
 	object := false
 	s, err := jsonbEdit(args[0].Str(), args[1].List(), func(old string, exists bool) (string, editAction) {

@@ -180,7 +180,7 @@ func jsonStep(s, step string) (string, bool) {
 	case "object":
 		return jsonField(s, step)
 	case "array":
-		n, err := strconv.ParseInt(strings.TrimSpace(step), 10, 32)
+		n, err := strconv.ParseInt(strings.TrimLeft(step, blanks), 10, 32)
 		if err != nil {
 			return "", false
 		}
@@ -230,7 +230,7 @@ func jsonGetElement(text, binary bool) binaryFunc {
 
 // jsonGetPath is #> and #>>.
 func jsonGetPath(text bool) binaryFunc {
-	return func(a, b row.Value) (row.Value, error) { return jsonWalk(a.Str(), b.List(), text) }
+	return func(a, b row.Value) (row.Value, error) { return jsonWalk(a.Str(), flatten(b), text) }
 }
 
 func jsonWalk(s string, path []row.Value, text bool) (row.Value, error) {
@@ -377,7 +377,7 @@ func jsonbHasKey(s, key string) bool {
 
 func jsonbHasKeys(all bool) binaryFunc {
 	return func(a, b row.Value) (row.Value, error) {
-		for _, k := range b.List() {
+		for _, k := range flatten(b) {
 			if !k.IsNull() && jsonbHasKey(a.Str(), k.Str()) != all {
 				return row.NewBool(!all), nil
 			}

@@ -34,16 +34,16 @@ func floatPower(a, b row.Value) (row.Value, error) {
 		}
 		return b, nil
 	case x == 0 && y < 0:
-		return row.Null, sqlError(codes.InvalidArgumentForPowerFunction, "zero raised to a negative power is undefined")
+		return row.Null, errZeroPower
 	case x < 0 && math.Floor(y) != y:
-		return row.Null, sqlError(codes.InvalidArgumentForPowerFunction, "a negative number raised to a non-integer power yields a complex result")
+		return row.Null, errComplexPower
 	}
-	return float(math.Pow(x, y), false, isInf(x, y), x == 0 || isInf(x, y))
+	return float(nearestPow(x, y), false, isInf(x, y), x == 0 || isInf(x, y))
 }
 
 func floatExp(a row.Value) (row.Value, error) {
 	x := a.Float()
-	return float(math.Exp(x), false, isInf(x), isInf(x))
+	return float(wide{hi: x}.exp(), false, isInf(x), isInf(x))
 }
 
 func floatLogWith(log func(float64) float64) unaryFunc {
@@ -89,20 +89,12 @@ func trigonometric(f func(float64) float64) unaryFunc {
 	}
 }
 
-func degrees(f float64) float64 { return f * (180 / math.Pi) }
+func degrees(f float64) float64 { return f / (math.Pi / 180) }
 func radians(f float64) float64 { return f * (math.Pi / 180) }
 
-// exactDegrees makes the degree forms of trigonometric functions exact at multiples of 30 and 45, as PostgreSQL's are.
-func exactDegrees(f func(float64) float64) func(float64) float64 {
-	return func(d float64) float64 {
-		r := f(radians(math.Mod(d, 360)))
-		for _, exact := range []float64{0, 0.5, 1, -0.5, -1} {
-			if math.Abs(r-exact) < 1e-15 {
-				return exact
-			}
-		}
-		return r
-	}
+// floatRadians can underflow.
+func floatRadians(a row.Value) (row.Value, error) {
+	return float(radians(a.Float()), false, true, a.Float() == 0)
 }
 
 func floatSign(a row.Value) (row.Value, error) {
@@ -270,7 +262,11 @@ func widthBucket(args []row.Value) (row.Value, error) {
 		return fit(count+1, 32)
 	}
 	if v.Kind() == row.KindFloat {
-		f := math.Floor((v.Float() - lo.Float()) / (hi.Float() - lo.Float()) * float64(count))
+		part, whole := v.Float()-lo.Float(), hi.Float()-lo.Float()
+		f := math.Floor(float64(count) * part / whole)
+		if isInf(f, whole) {
+			f = math.Floor((v.Float()/2 - lo.Float()/2) / (hi.Float()/2 - lo.Float()/2) * float64(count))
+		}
 		return fit(int64(min(f, float64(count-1)))+1, 32)
 	}
 	part, err := numericSub(v, lo)
@@ -304,12 +300,12 @@ var mathematics = []def{
 	{"pow(numeric,numeric) numeric", 0, numericPower},
 	{"exp(float8) float8", 0, floatExp},
 	{"exp(numeric) numeric", 0, numericExp},
-	{"ln(float8) float8", 0, floatLogWith(math.Log)},
+	{"ln(float8) float8", 0, floatLogWith(nearestLog)},
 	{"ln(numeric) numeric", 0, numericLn},
-	{"log(float8) float8", 0, floatLogWith(math.Log10)},
+	{"log(float8) float8", 0, floatLogWith(nearestLog10)},
 	{"log(numeric) numeric", 0, numericLog10},
 	{"log(numeric,numeric) numeric", 0, numericLog},
-	{"log10(float8) float8", 0, floatLogWith(math.Log10)},
+	{"log10(float8) float8", 0, floatLogWith(nearestLog10)},
 	{"log10(numeric) numeric", 0, numericLog10},
 	{"ceil(float8) float8", 0, floatFunc(math.Ceil)},
 	{"ceil(numeric) numeric", 0, numericCeil},
@@ -342,24 +338,24 @@ var mathematics = []def{
 	{"random() float8", volatile, random},
 	{"pi() float8", 0, func([]row.Value) (row.Value, error) { return row.NewFloat(math.Pi), nil }},
 	{"degrees(float8) float8", 0, floatFunc(degrees)},
-	{"radians(float8) float8", 0, floatFunc(radians)},
-	{"sin(float8) float8", 0, trigonometric(math.Sin)},
-	{"cos(float8) float8", 0, trigonometric(math.Cos)},
-	{"tan(float8) float8", 0, trigonometric(math.Tan)},
-	{"cot(float8) float8", 0, trigonometric(func(f float64) float64 { return 1 / math.Tan(f) })},
-	{"asin(float8) float8", 0, domainFunc(math.Asin, -1, 1)},
-	{"acos(float8) float8", 0, domainFunc(math.Acos, -1, 1)},
-	{"atan(float8) float8", 0, floatFunc(math.Atan)},
-	{"atan2(float8,float8) float8", 0, func(a, b row.Value) (row.Value, error) { return row.NewFloat(math.Atan2(a.Float(), b.Float())), nil }},
-	{"sinh(float8) float8", 0, unchecked(math.Sinh)},
-	{"cosh(float8) float8", 0, unchecked(math.Cosh)},
+	{"radians(float8) float8", 0, floatRadians},
+	{"sin(float8) float8", 0, trigonometric(nearestSin)},
+	{"cos(float8) float8", 0, trigonometric(nearestCos)},
+	{"tan(float8) float8", 0, trigonometric(nearestTan)},
+	{"cot(float8) float8", 0, trigonometric(func(f float64) float64 { return 1 / nearestTan(f) })},
+	{"asin(float8) float8", 0, domainFunc(nearestAsin, -1, 1)},
+	{"acos(float8) float8", 0, domainFunc(nearestAcos, -1, 1)},
+	{"atan(float8) float8", 0, floatFunc(nearestAtan)},
+	{"atan2(float8,float8) float8", 0, func(a, b row.Value) (row.Value, error) { return row.NewFloat(nearestAtan2(a.Float(), b.Float())), nil }},
+	{"sinh(float8) float8", 0, unchecked(hyperbolic(math.Sinh))},
+	{"cosh(float8) float8", 0, unchecked(hyperbolic(math.Cosh))},
 	{"tanh(float8) float8", 0, floatFunc(math.Tanh)},
 	{"asinh(float8) float8", 0, floatFunc(math.Asinh)},
 	{"acosh(float8) float8", 0, domainFunc(math.Acosh, 1, math.Inf(1))},
 	{"atanh(float8) float8", 0, domainFunc(math.Atanh, -1, 1)},
-	{"sind(float8) float8", 0, trigonometric(exactDegrees(math.Sin))},
-	{"cosd(float8) float8", 0, trigonometric(exactDegrees(math.Cos))},
-	{"tand(float8) float8", 0, trigonometric(exactDegrees(math.Tan))},
+	{"sind(float8) float8", 0, trigonometric(sinDegrees)},
+	{"cosd(float8) float8", 0, trigonometric(cosDegrees)},
+	{"tand(float8) float8", 0, trigonometric(tanDegrees)},
 }
 
 func numericScale(a row.Value) (row.Value, error) {

@@ -6,7 +6,6 @@ import (
 	"math/bits"
 
 	"github.com/cockroachdb/apd/v3"
-	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
@@ -47,6 +46,14 @@ func tenTo(n int32) *big.Int { return new(big.Int).Exp(big.NewInt(10), big.NewIn
 
 func finite(v row.Value) bool { return !v.IsNaN() && v.IsInf() == 0 }
 
+// surrogate is a float that behaves as v does beside NaN or an infinity.
+func surrogate(v row.Value) float64 {
+	if finite(v) {
+		return float64(numericSign(v))
+	}
+	return v.NumericFloat()
+}
+
 // special computes operators over NaN and the infinities as floats do, which PostgreSQL's numeric follows.
 func special(f float64) row.Value {
 	switch {
@@ -75,7 +82,7 @@ func numericAdd(a, b row.Value) (row.Value, error) {
 		}
 	}
 	if !finite(a) || !finite(b) {
-		return special(a.NumericFloat() + b.NumericFloat()), nil
+		return special(surrogate(a) + surrogate(b)), nil
 	}
 	x, y, scale := aligned(a, b)
 	return fromBig(x.Add(x, y), scale)
@@ -107,7 +114,7 @@ func numericNeg(a row.Value) (row.Value, error) {
 		return row.NewNumeric(-n, s), nil
 	}
 	if !finite(a) {
-		return special(-a.NumericFloat()), nil
+		return special(-surrogate(a)), nil
 	}
 	n, s := bigOf(a)
 	return fromBig(n.Neg(n), s)
@@ -131,7 +138,7 @@ func numericMul(a, b row.Value) (row.Value, error) {
 		}
 	}
 	if !finite(a) || !finite(b) {
-		return special(a.NumericFloat() * b.NumericFloat()), nil
+		return special(surrogate(a) * surrogate(b)), nil
 	}
 	x, xs := bigOf(a)
 	y, ys := bigOf(b)
@@ -235,7 +242,7 @@ func numericDiv(a, b row.Value) (row.Value, error) {
 		return row.Null, errDivision
 	}
 	if !finite(a) || !finite(b) {
-		return special(a.NumericFloat() / b.NumericFloat()), nil
+		return special(surrogate(a) / surrogate(b)), nil
 	}
 	return divideTo(a, b, divScale(a, b))
 }
@@ -305,7 +312,7 @@ func numericQuotient(a, b row.Value) (row.Value, error) {
 		return row.Null, errDivision
 	}
 	if !finite(a) || !finite(b) {
-		return special(math.Trunc(a.NumericFloat() / b.NumericFloat())), nil
+		return special(math.Trunc(surrogate(a) / surrogate(b))), nil
 	}
 	x, y, _ := aligned(a, b)
 	return fromBig(x.Quo(x, y), 0)
@@ -326,249 +333,4 @@ func numericMod(a, b row.Value) (row.Value, error) {
 	}
 	x, y, scale := aligned(a, b)
 	return fromBig(x.Rem(x, y), scale)
-}
-
-// decimalContext computes with digits significant digits beyond what the result shows.
-func decimalContext(digits int) *apd.Context {
-	c := apd.BaseContext.WithPrecision(uint32(max(digits, 20)))
-	c.Rounding = apd.RoundHalfUp
-	c.MaxExponent, c.MinExponent = apd.MaxExponent, apd.MinExponent
-	c.Traps = 0
-	return c
-}
-
-func fromDecimal(d *apd.Decimal, scale int32) (row.Value, error) {
-	if d.Form != apd.Finite {
-		return row.Null, errNumericRange
-	}
-	if d.Exponent < -scale {
-		c := decimalContext(int(d.NumDigits()) + int(scale) + 10)
-		if _, err := c.Quantize(d, d, -scale); err != nil {
-			return row.Null, errNumericRange
-		}
-	}
-	v, err := row.NumericFromDecimal(d)
-	if err != nil {
-		return row.Null, err
-	}
-	return row.RoundNumeric(v, scale), nil
-}
-
-func numericSqrt(a row.Value) (row.Value, error) {
-	if a.IsNaN() || a.IsInf() > 0 {
-		return a, nil
-	}
-	if numericSign(a) < 0 {
-		return row.Null, sqlError(codes.InvalidArgumentForPowerFunction, "cannot take square root of a negative number")
-	}
-	weight, _ := nbase(a)
-	sweight := weight*4/2 + 1
-	if weight < 0 {
-		sweight = 1 - (1-weight*4)/2
-	}
-	return sqrtTo(a, clampScale(minSignificantDigits-int32(sweight), a.Scale()))
-}
-
-// sqrtTo is the root of a number that is not negative, rounded half away from zero at scale.
-func sqrtTo(a row.Value, scale int32) (row.Value, error) {
-	n, s := bigOf(a)
-	// One digit more than shown, to round half away from zero.
-	shift := 2*(scale+1) - s
-	if shift >= 0 {
-		n.Mul(n, tenTo(shift))
-	} else {
-		n.Quo(n, tenTo(-shift))
-	}
-	n.Sqrt(n)
-	v, err := fromBig(n, scale+1)
-	if err != nil {
-		return row.Null, err
-	}
-	return row.RoundNumeric(v, scale), nil
-}
-
-func numericExp(a row.Value) (row.Value, error) {
-	if a.IsNaN() || a.IsInf() > 0 {
-		return a, nil
-	}
-	if a.IsInf() < 0 {
-		return row.NewNumeric(0, 0), nil
-	}
-	weight := max(-1000, min(a.NumericFloat()*0.434294481903252, 1000000))
-	if weight > 131072 {
-		return row.Null, errNumericRange
-	}
-	if a.NumericFloat() < -40000 {
-		return row.NewNumeric(0, maxDisplayScale), nil
-	}
-	scale := clampScale(minSignificantDigits-int32(weight), a.Scale())
-	var d, r apd.Decimal
-	a.Decimal(&d)
-	decimalContext(int(scale)+max(int(weight), 0)+12).Exp(&r, &d)
-	return fromDecimal(&r, scale)
-}
-
-// lnWeight is PostgreSQL's estimate_ln_dweight: the decimal weight of ln(v).
-func lnWeight(v row.Value) int {
-	if numericSign(v) <= 0 {
-		return 0
-	}
-	f := v.NumericFloat()
-	if f >= 0.9 && f <= 1.1 {
-		x, _ := numericSub(v, row.NewNumeric(1, 0))
-		if numericSign(x) == 0 {
-			return 0
-		}
-		w, d := nbase(x)
-		return w*4 + int(math.Log10(float64(d)))
-	}
-	n, scale := bigOf(v)
-	text := n.String()
-	lead := text[:min(len(text), 8)]
-	digits := 0.0
-	for _, c := range lead {
-		digits = digits*10 + float64(c-'0')
-	}
-	ln := math.Log(digits) + float64(len(text)-len(lead)-int(scale))*2.302585092994046
-	return int(math.Log10(math.Abs(ln)))
-}
-
-func logDomain(a row.Value) error {
-	switch numericSign(a) {
-	case 0:
-		return sqlError(codes.InvalidArgumentForLogarithm, "cannot take logarithm of zero")
-	case -1:
-		return sqlError(codes.InvalidArgumentForLogarithm, "cannot take logarithm of a negative number")
-	}
-	return nil
-}
-
-func numericLn(a row.Value) (row.Value, error) {
-	if err := logDomain(a); err != nil || a.IsNaN() || a.IsInf() > 0 {
-		return a, err
-	}
-	scale := clampScale(int32(minSignificantDigits-lnWeight(a)), a.Scale())
-	var d, r apd.Decimal
-	a.Decimal(&d)
-	decimalContext(int(scale)+20).Ln(&r, &d)
-	return fromDecimal(&r, scale)
-}
-
-func numericLog10(a row.Value) (row.Value, error) { return numericLog(row.NewNumeric(10, 0), a) }
-
-func numericLog(base, a row.Value) (row.Value, error) {
-	if base.IsNaN() || a.IsNaN() {
-		return row.NumericNaN, nil
-	}
-	for _, v := range []row.Value{base, a} {
-		if err := logDomain(v); err != nil {
-			return row.Null, err
-		}
-	}
-	if !finite(base) || !finite(a) {
-		if !finite(base) && !finite(a) {
-			return row.NumericNaN, nil
-		}
-		if !finite(base) {
-			return row.NewNumeric(0, 0), nil
-		}
-		return row.NumericInf, nil
-	}
-	scale := clampScale(int32(minSignificantDigits-(lnWeight(a)-lnWeight(base))), base.Scale(), a.Scale())
-	c := decimalContext(int(scale) + 30)
-	var b, d, lb, ld, r apd.Decimal
-	base.Decimal(&b)
-	a.Decimal(&d)
-	c.Ln(&lb, &b)
-	if lb.IsZero() {
-		return row.Null, errDivision
-	}
-	c.Ln(&ld, &d)
-	c.Quo(&r, &ld, &lb)
-	return fromDecimal(&r, scale)
-}
-
-func numericPower(a, b row.Value) (row.Value, error) {
-	zero, one := row.NewNumeric(0, 0), row.NewNumeric(1, 0)
-	if !finite(a) || !finite(b) {
-		switch {
-		case !a.IsNaN() && row.Compare(a, one) == 0 || !b.IsNaN() && row.Compare(b, zero) == 0:
-			return one, nil
-		case numericSign(a) == 0 && b.IsInf() < 0:
-			return row.Null, sqlError(codes.InvalidArgumentForPowerFunction, "zero raised to a negative power is undefined")
-		}
-		return special(math.Pow(a.NumericFloat(), b.NumericFloat())), nil
-	}
-	if numericSign(a) == 0 && numericSign(b) < 0 {
-		return row.Null, sqlError(codes.InvalidArgumentForPowerFunction, "zero raised to a negative power is undefined")
-	}
-	bn, bs := bigOf(b)
-	whole, rest := new(big.Int).QuoRem(bn, tenTo(bs), new(big.Int))
-	if rest.Sign() == 0 && whole.IsInt64() && whole.Int64() == int64(int32(whole.Int64())) {
-		return numericPowerInt(a, whole.Int64())
-	}
-	if numericSign(a) < 0 {
-		return row.Null, sqlError(codes.InvalidArgumentForPowerFunction, "a negative number raised to a non-integer power yields a complex result")
-	}
-	if numericSign(a) == 0 {
-		return row.NewNumeric(0, minSignificantDigits), nil
-	}
-	weight := b.NumericFloat() * lnFloat(a) * 0.434294481903252
-	if weight > 131072 {
-		return row.Null, errNumericRange
-	}
-	if weight < -20000 {
-		return row.NewNumeric(0, maxDisplayScale), nil
-	}
-	scale := clampScale(minSignificantDigits-int32(weight), a.Scale(), b.Scale())
-	var x, y, r apd.Decimal
-	a.Decimal(&x)
-	b.Decimal(&y)
-	c := decimalContext(int(scale) + max(int(weight), 0) + 30)
-	c.Ln(&r, &x)
-	c.Mul(&r, &r, &y)
-	c.Exp(&r, &r)
-	return fromDecimal(&r, scale)
-}
-
-func lnFloat(v row.Value) float64 {
-	n, scale := bigOf(v)
-	text := n.Abs(n).String()
-	lead := text[:min(len(text), 17)]
-	f := 0.0
-	for _, c := range lead {
-		f = f*10 + float64(c-'0')
-	}
-	return math.Log(f) + float64(len(text)-len(lead)-int(scale))*math.Ln10
-}
-
-// numericPowerInt is PostgreSQL's power_var_int.
-func numericPowerInt(a row.Value, exp int64) (row.Value, error) {
-	scale := clampScale(minSignificantDigits, a.Scale())
-	if exp == 0 {
-		return row.RoundNumeric(row.NewNumeric(1, 0), scale), nil
-	}
-	if numericSign(a) == 0 {
-		return row.RoundNumeric(row.NewNumeric(0, 0), scale), nil
-	}
-	digits := float64(exp) * lnFloat(a) / math.Ln10
-	if digits > 131072 {
-		return row.Null, errNumericRange
-	}
-	if digits+1 < -maxDisplayScale {
-		return row.RoundNumeric(row.NewNumeric(0, 0), scale), nil
-	}
-	n, s := bigOf(a)
-	if exp >= 0 && int64(s)*exp <= 20000 {
-		v, err := fromBig(n.Exp(n, big.NewInt(exp), nil), s*int32(exp))
-		if err != nil {
-			return row.Null, err
-		}
-		return row.RoundNumeric(v, scale), nil
-	}
-	var x, r apd.Decimal
-	a.Decimal(&x)
-	c := decimalContext(int(scale) + max(int(digits), 0) + 30)
-	c.Pow(&r, &x, apd.New(exp, 0))
-	return fromDecimal(&r, scale)
 }

@@ -39,6 +39,9 @@ func (p *percentile) Result(ctx *Ctx) (row.Value, error) {
 }
 
 func (p *percentile) ResultOf(_ *Ctx, n int, sorted func(item, column int) row.Value) (row.Value, error) {
+	if p.fraction.Kind() == row.KindFloat && n == 0 {
+		return row.Null, CheckFraction(p.fraction.Float())
+	}
 	if n == 0 || p.fraction.IsNull() {
 		return row.Null, nil
 	}
@@ -55,6 +58,9 @@ func (p *percentile) ResultOf(_ *Ctx, n int, sorted func(item, column int) row.V
 		pos := f.Float() * float64(n-1)
 		lo, hi := sorted(int(math.Floor(pos)), 0), sorted(int(math.Ceil(pos)), 0)
 		part := pos - math.Floor(pos)
+		if part == 0 {
+			return lo, nil
+		}
 		if lo.Kind() == row.KindInterval {
 			diff, err := intervalSub(hi, lo)
 			if err != nil {
@@ -67,17 +73,7 @@ func (p *percentile) ResultOf(_ *Ctx, n int, sorted func(item, column int) row.V
 		}
 		return row.NewFloat(lo.Float() + (hi.Float()-lo.Float())*part), nil
 	}
-	if p.fraction.Kind() != row.KindList {
-		return at(p.fraction)
-	}
-	out := make([]row.Value, len(p.fraction.List()))
-	for i, f := range p.fraction.List() {
-		var err error
-		if out[i], err = at(f); err != nil {
-			return row.Null, err
-		}
-	}
-	return row.NewList(out), nil
+	return mapElements(p.fraction, at)
 }
 
 func newPercentile(continuous bool) aggregate {

@@ -20,7 +20,7 @@ func likeMatch(s, pattern string, escape rune) (bool, error) {
 			c, n := utf8.DecodeRuneInString(pattern[p:])
 			switch {
 			case escape != 0 && c == escape:
-				if p+n >= len(pattern) {
+				if p+n >= len(pattern) && i < len(s) {
 					return false, errs.SQL(codes.InvalidEscapeSequence, "LIKE pattern must not end with escape character")
 				}
 				lc, ln := utf8.DecodeRuneInString(pattern[p+n:])
@@ -128,37 +128,44 @@ func similarEscape(args []row.Value) (row.Value, error) {
 	var out strings.Builder
 	out.WriteString("^(?:")
 	// #" twice (with # as the escape) encloses what SUBSTRING gives; what stands before is as short as can be.
-	wild, separators := ".*", 0
-	if strings.Contains(pattern, escape+`"`) {
-		wild = ".*?"
-	}
-	inClass, afterEscape := false, false
+	separators, afterEscape := 0, false
+	// depth counts open brackets. A ] directly behind the first [ or [^ is a member: members counts up to that.
+	depth, members := 0, 0
 	for _, c := range pattern {
 		s := string(c)
 		switch {
-		case afterEscape && c == '"' && !inClass:
+		case afterEscape && c == '"' && depth == 0:
 			if separators == 2 {
 				return row.Null, errs.SQL(codes.InvalidUseOfEscapeCharacter, "SQL regular expression may not contain more than two escape-double-quote separators")
 			}
-			out.WriteString([]string{")(", ")(?:"}[separators])
-			wild, afterEscape = ".*", false
+			out.WriteString([]string{"){1,1}?(", "){1,1}(?:"}[separators])
+			afterEscape = false
 			separators++
 		case afterEscape:
 			out.WriteString("\\" + s)
-			afterEscape = false
+			afterEscape, members = false, 2
 		case s == escape:
 			afterEscape = true
-		case inClass:
+		case depth > 0:
 			if c == '\\' {
 				out.WriteByte('\\')
 			}
 			out.WriteString(s)
-			inClass = c != ']'
+			switch {
+			case c == ']' && members > 1:
+				depth--
+			case c == '[':
+				depth, members = depth+1, 2
+			case c == '^':
+				members++
+			default:
+				members = 2
+			}
 		case c == '[':
 			out.WriteString(s)
-			inClass = true
+			depth, members = 1, 0
 		case c == '%':
-			out.WriteString(wild)
+			out.WriteString(".*")
 		case c == '_':
 			out.WriteByte('.')
 		case c == '(':

@@ -1,8 +1,7 @@
 package expr
 
 import (
-	"math"
-	"regexp"
+	"cmp"
 	"strings"
 	"unicode/utf8"
 
@@ -12,263 +11,242 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-func regexMatch(flags string, negated bool) binaryFunc {
-	return func(a, b row.Value) (row.Value, error) {
-		re, err := compileRegexp(b.Str(), flags)
+// check is Check of a context that may be nil.
+func (c *Ctx) check() func() error {
+	if c == nil {
+		return nil
+	}
+	return c.Check
+}
+
+func regexMatch(flags string, negated bool) evalFunc {
+	return func(ctx *Ctx, args []row.Value) (row.Value, error) {
+		re, err := compileRegexp(ctx, args[1].Str(), flags)
 		if err != nil {
 			return row.Null, err
 		}
-		return row.NewBool(re.MatchString(a.Str()) != negated), nil
+		matched, err := re.Match(args[0].Str(), ctx.check())
+		return row.NewBool(matched != negated), err
 	}
 }
 
-// regexpFlags takes g out of a flags argument.
-func regexpFlags(args []row.Value, i int) (flags string, global bool) {
-	if i < len(args) {
-		flags = args[i].Str()
-	}
-	return strings.ReplaceAll(flags, "g", ""), strings.Contains(flags, "g")
+// search is the arguments of a function over the matches of a pattern.
+type search struct {
+	text   string
+	re     matcher
+	global bool
+	// start is a byte offset, or past the end of the text.
+	start int
 }
 
-// substringRegexp is substring(text from pattern): the first group, or the whole match.
-func substringRegexp(a, b row.Value) (row.Value, error) {
-	re, err := compileRegexp(b.Str(), "")
-	if err != nil {
-		return row.Null, err
+// newSearch takes the text and the pattern from the first arguments. once names a function that refuses the flag g.
+func newSearch(ctx *Ctx, args []row.Value, flagsAt int, once string) (s search, err error) {
+	s.text = args[0].Str()
+	flags := ""
+	if flagsAt < len(args) {
+		flags = args[flagsAt].Str()
 	}
-	return group(a.Str(), re.FindStringSubmatchIndex(a.Str()), re.NumSubexp()), nil
+	if s.global = strings.Contains(flags, "g"); s.global && once != "" && !ctx.released() {
+		return s, errs.SQL(codes.InvalidParameterValue, "%s() does not support the \"global\" option", once)
+	}
+	s.re, err = compileRegexp(ctx, args[1].Str(), strings.ReplaceAll(flags, "g", ""))
+	return s, err
 }
 
-func group(s string, m []int, groups int) row.Value {
-	if m == nil {
-		return row.Null
+// counted returns an optional argument that counts from least.
+func counted(args []row.Value, i int, name string, least, absent int64) (int64, error) {
+	if i >= len(args) {
+		return absent, nil
 	}
-	if groups > 0 {
-		if m[2] < 0 {
-			return row.Null
-		}
-		return row.NewText(s[m[2]:m[3]])
+	if n := args[i].Int(); n < least {
+		return 0, badParameter(name, n)
 	}
-	return row.NewText(s[m[0]:m[1]])
-}
-
-// replacement expands \1, \& and \\ of regexp_replace.
-func replacement(dst *strings.Builder, template, s string, m []int) {
-	for i := 0; i < len(template); i++ {
-		if template[i] != '\\' || i+1 >= len(template) {
-			dst.WriteByte(template[i])
-			continue
-		}
-		i++
-		switch c := template[i]; {
-		case c == '&':
-			dst.WriteString(s[m[0]:m[1]])
-		case c >= '1' && c <= '9':
-			if g := int(c - '0'); 2*g+1 < len(m) && m[2*g] >= 0 {
-				dst.WriteString(s[m[2*g]:m[2*g+1]])
-			}
-		case c == '\\':
-			dst.WriteByte('\\')
-		default:
-			dst.WriteByte('\\')
-			dst.WriteByte(c)
-		}
-	}
-}
-
-// firstMatches finds the first n matches with their groups; 0: all. Errors: 53200 when they are too many for the memory budget.
-func firstMatches(ctx *Ctx, re *regexp.Regexp, s string, n int) ([][]int, error) {
-	size := pieceBytes + int64(re.NumSubexp())*row.ValueBytes
-	if n <= 0 {
-		n = math.MaxInt
-	}
-	if ctx != nil && ctx.MaxValue > 0 {
-		n = min(n, int(int64(ctx.MaxValue)/size)+1)
-	}
-	all := re.FindAllStringSubmatchIndex(s, n)
-	return all, ctx.Fits(int64(len(all)) * size)
-}
-
-func replaceMatches(ctx *Ctx, s string, re *regexp.Regexp, template string, start, nth int) (row.Value, error) {
-	all, err := firstMatches(ctx, re, s[start:], nth)
-	if err != nil {
-		return row.Null, err
-	}
-	var out strings.Builder
-	last := 0
-	count := 0
-	for _, m := range all {
-		count++
-		if nth > 0 && count != nth {
-			continue
-		}
-		for i := range m {
-			if m[i] >= 0 {
-				m[i] += start
-			}
-		}
-		out.WriteString(s[last:m[0]])
-		replacement(&out, template, s, m)
-		last = m[1]
-		if out.Len() > maxText {
-			return row.Null, errTooLarge
-		}
-		if err := ctx.Fits(int64(out.Len())); err != nil {
-			return row.Null, err
-		}
-		if nth > 0 {
-			break
-		}
-	}
-	out.WriteString(s[last:])
-	return row.NewText(out.String()), nil
-}
-
-func regexpReplace(ctx *Ctx, args []row.Value) (row.Value, error) {
-	flags, global := regexpFlags(args, 3)
-	re, err := compileRegexp(args[1].Str(), flags)
-	if err != nil {
-		return row.Null, err
-	}
-	nth := 1
-	if global {
-		nth = 0
-	}
-	return replaceMatches(ctx, args[0].Str(), re, args[2].Str(), 0, nth)
-}
-
-// regexpReplaceFrom is regexp_replace(text, pattern, replacement, start [, n [, flags]]).
-func regexpReplaceFrom(ctx *Ctx, args []row.Value) (row.Value, error) {
-	start, err := startAt(args[0].Str(), args[3].Int())
-	if err != nil {
-		return row.Null, err
-	}
-	nth := 1
-	if len(args) > 4 {
-		if nth = int(args[4].Int()); nth < 0 {
-			return row.Null, badParameter("n", args[4].Int())
-		}
-	}
-	flags, global := regexpFlags(args, 5)
-	if len(args) < 5 && global {
-		nth = 0
-	}
-	re, err := compileRegexp(args[1].Str(), flags)
-	if err != nil || start < 0 {
-		return args[0], err
-	}
-	return replaceMatches(ctx, args[0].Str(), re, args[2].Str(), start, nth)
+	return args[i].Int(), nil
 }
 
 func badParameter(name string, n int64) error {
 	return errs.SQL(codes.InvalidParameterValue, "invalid value for parameter \"%s\": %d", name, n)
 }
 
-// startAt is the byte index of the n-th character, from 1; -1: past the end.
-func startAt(s string, n int64) (int, error) {
-	if n < 1 {
-		return 0, badParameter("start", n)
+// newSearchFrom is newSearch with an optional argument for the character at which the search starts.
+func newSearchFrom(ctx *Ctx, args []row.Value, startAt, flagsAt int, once string) (search, error) {
+	start, err := counted(args, startAt, "start", 1, 1)
+	if err != nil {
+		return search{}, err
 	}
-	i := 0
-	for ; n > 1 && i < len(s); n-- {
-		_, w := utf8.DecodeRuneInString(s[i:])
-		i += w
+	s, err := newSearch(ctx, args, flagsAt, once)
+	if s.start = characters(s.text, start-1); start > 1 && runes(s.text[:s.start]) < start-1 {
+		s.start++
 	}
-	if n > 1 {
-		return -1, nil
-	}
-	return i, nil
+	return s, err
 }
 
-func submatches(s string, m []int) row.Value {
-	if len(m) == 2 {
-		return row.NewList([]row.Value{row.NewText(s[m[0]:m[1]])})
+func (s search) each(ctx *Ctx, groups bool, yield func(m []int) bool) error {
+	if s.start > len(s.text) {
+		return nil
 	}
-	out := make([]row.Value, 0, len(m)/2-1)
-	for i := 2; i < len(m); i += 2 {
-		if m[i] < 0 {
-			out = append(out, row.Null)
-		} else {
-			out = append(out, row.NewText(s[m[i]:m[i+1]]))
+	return s.re.Each(s.text, s.start, groups, ctx.check(), yield)
+}
+
+// nth returns where a group of the n-th match is; from is -1 if there is none. A pattern without groups is its own first group.
+func (s search) nth(ctx *Ctx, n, group int64) (from, to int, err error) {
+	if group == 1 && s.re.Groups() == 0 {
+		group = 0
+	}
+	from = -1
+	err = s.each(ctx, group > 0, func(m []int) bool {
+		if n--; n == 0 && 2*group < int64(len(m)) {
+			from, to = m[2*group], m[2*group+1]
 		}
-	}
-	return row.NewList(out)
+		return n > 0
+	})
+	return from, to, err
 }
 
-func regexpMatch(args []row.Value) (row.Value, error) {
-	flags, global := regexpFlags(args, 2)
-	if global {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "regexp_match() does not support the \"global\" option").
-			WithHint("Use the regexp_matches function instead.")
+func (s search) piece(from, to int) row.Value {
+	if from < 0 {
+		return row.Null
 	}
-	re, err := compileRegexp(args[1].Str(), flags)
+	return row.NewText(s.text[from:to])
+}
+
+// substringRegexp is substring(text from pattern): the first group, or the whole match.
+func substringRegexp(ctx *Ctx, args []row.Value) (row.Value, error) {
+	s, err := newSearch(ctx, args, 2, "")
 	if err != nil {
 		return row.Null, err
 	}
-	m := re.FindStringSubmatchIndex(args[0].Str())
-	if m == nil {
-		return row.Null, nil
+	from, to, err := s.nth(ctx, 1, 1)
+	return s.piece(from, to), err
+}
+
+// replacement expands \1, \& and \\ of regexp_replace.
+func replacement(dst *longText, template, s string, m []int) {
+	for {
+		i := strings.IndexByte(template, '\\')
+		if i < 0 || i+1 == len(template) {
+			dst.WriteString(template)
+			return
+		}
+		dst.WriteString(template[:i])
+		switch c := template[i+1]; {
+		case c == '&':
+			dst.WriteString(s[m[0]:m[1]])
+		case c >= '1' && c <= '9':
+			if g := int(c - '0'); 2*g < len(m) && m[2*g] >= 0 {
+				dst.WriteString(s[m[2*g]:m[2*g+1]])
+			}
+		case c == '\\':
+			dst.WriteString(`\`)
+		default:
+			dst.WriteString(template[i : i+2])
+		}
+		template = template[i+2:]
 	}
-	return submatches(args[0].Str(), m), nil
+}
+
+// replace replaces the n-th match; 0: all.
+func (s search) replace(ctx *Ctx, template string, n int64) (row.Value, error) {
+	out, last := longText{ctx: ctx}, 0
+	err := s.each(ctx, strings.Contains(template, `\`), func(m []int) bool {
+		if n--; n > 0 {
+			return true
+		}
+		out.WriteString(s.text[last:m[0]])
+		replacement(&out, template, s.text, m)
+		last = m[1]
+		return n < 0 && out.err == nil
+	})
+	if err != nil {
+		return row.Null, err
+	}
+	out.WriteString(s.text[last:])
+	return out.value()
+}
+
+func regexpReplace(ctx *Ctx, args []row.Value) (row.Value, error) {
+	s, err := newSearch(ctx, args, 3, "")
+	if err != nil {
+		return row.Null, err
+	}
+	if s.global {
+		return s.replace(ctx, args[2].Str(), 0)
+	}
+	return s.replace(ctx, args[2].Str(), 1)
+}
+
+// regexpReplaceFrom is regexp_replace(text, pattern, replacement, start [, n [, flags]]).
+func regexpReplaceFrom(ctx *Ctx, args []row.Value) (row.Value, error) {
+	n, badN := counted(args, 4, "n", 0, 1)
+	s, err := newSearchFrom(ctx, args, 3, 5, "")
+	if err = cmp.Or(badN, err); err != nil {
+		return row.Null, err
+	}
+	return s.replace(ctx, args[2].Str(), n)
+}
+
+// arrays returns the groups of the first match, or of all with the flag g.
+func (s search) arrays(ctx *Ctx) (out []row.Value, err error) {
+	size := pieceBytes + int64(s.re.Groups())*row.ValueBytes
+	var tooMany error
+	err = s.each(ctx, true, func(m []int) bool {
+		groups := make([]row.Value, 0, max(s.re.Groups(), 1))
+		for i := min(2, len(m)-2); i < len(m); i += 2 {
+			groups = append(groups, s.piece(m[i], m[i+1]))
+		}
+		out = append(out, row.NewList(groups))
+		tooMany = ctx.Fits(int64(len(out)) * size)
+		return s.global && tooMany == nil
+	})
+	return out, cmp.Or(err, tooMany)
+}
+
+func regexpMatch(ctx *Ctx, args []row.Value) (row.Value, error) {
+	s, err := newSearch(ctx, args, 2, "regexp_match")
+	if err != nil {
+		return row.Null, err
+	}
+	found, err := s.arrays(ctx)
+	if len(found) == 0 {
+		return row.Null, err
+	}
+	return found[0], err
 }
 
 func regexpMatches(ctx *Ctx, args []row.Value) ([]row.Row, error) {
-	flags, global := regexpFlags(args, 2)
-	re, err := compileRegexp(args[1].Str(), flags)
+	s, err := newSearch(ctx, args, 2, "")
 	if err != nil {
 		return nil, err
 	}
-	n := 1
-	if global {
-		n = 0
-	}
-	all, err := firstMatches(ctx, re, args[0].Str(), n)
-	if err != nil {
-		return nil, err
-	}
-	var out []row.Row
-	for _, m := range all {
-		out = append(out, row.Row{submatches(args[0].Str(), m)})
-	}
-	return out, nil
+	found, err := s.arrays(ctx)
+	return rowsOf(found), err
 }
 
-func splitRegexp(ctx *Ctx, args []row.Value) ([]row.Value, error) {
-	flags, global := regexpFlags(args, 2)
-	if global {
-		return nil, errs.SQL(codes.InvalidParameterValue, "regexp_split_to_array() does not support the \"global\" option")
-	}
-	re, err := compileRegexp(args[1].Str(), flags)
+// splitRegexp ignores empty matches at the ends of the text and directly behind another match.
+func splitRegexp(ctx *Ctx, args []row.Value, name string) (out []row.Value, err error) {
+	s, err := newSearch(ctx, args, 2, name)
 	if err != nil {
 		return nil, err
 	}
-	s := args[0].Str()
-	all, err := firstMatches(ctx, re, s, 0)
-	if err != nil {
-		return nil, err
-	}
-	var out []row.Value
 	last := 0
-	for _, m := range all {
-		if m[1] == m[0] && (m[0] == 0 || m[0] == len(s) || m[0] == last) && m[0] == last {
-			continue
+	var tooMany error
+	err = s.each(ctx, false, func(m []int) bool {
+		if m[0] < len(s.text) && m[1] > last {
+			out, last = append(out, s.piece(last, m[0])), m[1]
 		}
-		if m[1] == m[0] && m[0] == len(s) {
-			continue
-		}
-		out = append(out, row.NewText(s[last:m[0]]))
-		last = m[1]
-	}
-	return append(out, row.NewText(s[last:])), nil
+		tooMany = ctx.Fits(int64(len(out)) * pieceBytes)
+		return tooMany == nil
+	})
+	return append(out, s.piece(last, len(s.text))), cmp.Or(err, tooMany)
 }
 
 func regexpSplitArray(ctx *Ctx, args []row.Value) (row.Value, error) {
-	list, err := splitRegexp(ctx, args)
+	list, err := splitRegexp(ctx, args, "regexp_split_to_array")
 	return row.NewList(list), err
 }
 
 func regexpSplitTable(ctx *Ctx, args []row.Value) ([]row.Row, error) {
-	list, err := splitRegexp(ctx, args)
+	list, err := splitRegexp(ctx, args, "regexp_split_to_table")
 	return rowsOf(list), err
 }
 
@@ -281,90 +259,53 @@ func rowsOf(list []row.Value) []row.Row {
 }
 
 func regexpCount(ctx *Ctx, args []row.Value) (row.Value, error) {
-	start := 0
-	var err error
-	if len(args) > 2 {
-		if start, err = startAt(args[0].Str(), args[2].Int()); err != nil {
-			return row.Null, err
-		}
-	}
-	flags, _ := regexpFlags(args, 3)
-	re, err := compileRegexp(args[1].Str(), flags)
-	if err != nil || start < 0 {
-		return row.NewInt(0), err
-	}
-	all, err := firstMatches(ctx, re, args[0].Str()[start:], 0)
-	return row.NewInt(int64(len(all))), err
-}
-
-func regexpLike(args []row.Value) (row.Value, error) {
-	flags, _ := regexpFlags(args, 2)
-	return regexMatch(flags, false)(args[0], args[1])
-}
-
-// nthMatch finds match n from start: arguments text, pattern, start, n.
-func nthMatch(args []row.Value, flagsAt int) (s string, m []int, groups int, err error) {
-	s = args[0].Str()
-	start, nth := 0, 1
-	if len(args) > 2 {
-		if start, err = startAt(s, args[2].Int()); err != nil {
-			return "", nil, 0, err
-		}
-	}
-	if len(args) > 3 {
-		if nth = int(args[3].Int()); nth < 1 {
-			return "", nil, 0, badParameter("n", args[3].Int())
-		}
-	}
-	flags, _ := regexpFlags(args, flagsAt)
-	re, err := compileRegexp(args[1].Str(), flags)
-	if err != nil || start < 0 {
-		return "", nil, 0, err
-	}
-	all := re.FindAllStringSubmatchIndex(s[start:], nth)
-	if len(all) < nth {
-		return s, nil, re.NumSubexp(), nil
-	}
-	m = all[nth-1]
-	for i := range m {
-		if m[i] >= 0 {
-			m[i] += start
-		}
-	}
-	return s, m, re.NumSubexp(), nil
-}
-
-func regexpSubstr(args []row.Value) (row.Value, error) {
-	if len(args) > 5 && args[5].Int() < 0 {
-		return row.Null, badParameter("subexpr", args[5].Int())
-	}
-	s, m, _, err := nthMatch(args, 4)
-	if err != nil || m == nil {
+	s, err := newSearchFrom(ctx, args, 2, 3, "regexp_count")
+	if err != nil {
 		return row.Null, err
 	}
-	g := 0
-	if len(args) > 5 {
-		g = int(args[5].Int())
-	}
-	if 2*g+1 >= len(m) || m[2*g] < 0 {
-		return row.Null, nil
-	}
-	return row.NewText(s[m[2*g]:m[2*g+1]]), nil
+	var n int64
+	err = s.each(ctx, false, func([]int) bool { n++; return true })
+	return row.NewInt(n), err
 }
 
-func regexpInstr(args []row.Value) (row.Value, error) {
+func regexpLike(ctx *Ctx, args []row.Value) (row.Value, error) {
+	s, err := newSearch(ctx, args, 2, "regexp_like")
+	if err != nil {
+		return row.Null, err
+	}
+	matched, err := s.re.Match(s.text, ctx.check())
+	return row.NewBool(matched), err
+}
+
+// located finds what the arguments text, pattern, start, n and, from flagsAt on, flags and group name.
+func located(ctx *Ctx, args []row.Value, flagsAt int, name string) (s search, from, to int, err error) {
+	n, badN := counted(args, 3, "n", 1, 1)
+	group, badGroup := counted(args, flagsAt+1, "subexpr", 0, 0)
+	s, err = newSearchFrom(ctx, args, 2, flagsAt, name)
+	if err = cmp.Or(badN, badGroup, err); err != nil {
+		return s, -1, -1, err
+	}
+	from, to, err = s.nth(ctx, n, group)
+	return s, from, to, err
+}
+
+func regexpSubstr(ctx *Ctx, args []row.Value) (row.Value, error) {
+	s, from, to, err := located(ctx, args, 4, "regexp_substr")
+	return s.piece(from, to), err
+}
+
+func regexpInstr(ctx *Ctx, args []row.Value) (row.Value, error) {
 	if len(args) > 4 && args[4].Int() != 0 && args[4].Int() != 1 {
 		return row.Null, badParameter("endoption", args[4].Int())
 	}
-	s, m, _, err := nthMatch(args, 5)
-	if err != nil || m == nil {
+	s, at, end, err := located(ctx, args, 5, "regexp_instr")
+	if at < 0 {
 		return row.NewInt(0), err
 	}
-	at := m[0]
 	if len(args) > 4 && args[4].Int() == 1 {
-		at = m[1]
+		at = end
 	}
-	return row.NewInt(int64(utf8.RuneCountInString(s[:at])) + 1), nil
+	return row.NewInt(int64(utf8.RuneCountInString(s.text[:at])) + 1), err
 }
 
 // patterns holds pattern matching (PostgreSQL 9.7).

@@ -1,243 +1,59 @@
 package expr
 
 import (
-	"regexp"
-	"regexp/syntax"
 	"strings"
 	"sync"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
-	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/regex"
 )
 
-// regexpCacheSize bounds the compiled expressions that are kept.
-const regexpCacheSize = 256
+// The compiled expressions that are kept are bounded in number and in bytes.
+const (
+	regexpCacheSize  = 256
+	regexpCacheBytes = 16 << 20
+)
+
+// matcher is a regex.Regexp or a regex.Released.
+type matcher interface {
+	Groups() int
+	Bytes() int
+	Match(text string, check func() error) (bool, error)
+	Each(text string, start int, groups bool, check func() error, yield func(match []int) bool) error
+}
+
+type regexpKey struct {
+	pattern, flags string
+	released       bool
+}
 
 var regexps struct {
 	sync.RWMutex
-	m map[string]*regexp.Regexp
+	m     map[regexpKey]matcher
+	bytes int
 }
 
-// compileRegexp compiles a POSIX advanced regular expression with PostgreSQL's flags. What RE2 cannot do (back references,
-// look-around) is 0A000; a malformed one 2201B.
-func compileRegexp(pattern, flags string) (*regexp.Regexp, error) {
-	key := flags + "/" + pattern
+// compileRegexp is regex.Compile behind a cache.
+func compileRegexp(ctx *Ctx, pattern, flags string) (_ matcher, err error) {
 	regexps.RLock()
-	re := regexps.m[key]
+	re := regexps.m[regexpKey{pattern, flags, ctx.released()}]
 	regexps.RUnlock()
 	if re != nil {
 		return re, nil
 	}
-	prefix, literal, expanded := "s", false, false // in PostgreSQL . matches a newline
-	for _, f := range flags {
-		switch f {
-		case 'i':
-			prefix += "i"
-		case 'c':
-			prefix = strings.ReplaceAll(prefix, "i", "")
-		case 'n', 'm':
-			prefix = strings.ReplaceAll(prefix, "s", "") + "m"
-		case 'p':
-			prefix = strings.ReplaceAll(prefix, "s", "")
-		case 'w':
-			prefix += "m"
-		case 's', 't', 'e':
-		case 'q':
-			literal = true
-		case 'x':
-			expanded = true
-		default:
-			return nil, errs.SQL(codes.InvalidParameterValue, "invalid regular expression option: \"%c\"", f)
-		}
-	}
-	if expanded {
-		pattern = collapse(pattern)
-	}
-	var translated string
-	if strings.HasPrefix(pattern, "***=") {
-		literal, pattern = true, pattern[4:]
-	}
-	if literal {
-		translated = regexp.QuoteMeta(pattern)
+	if ctx.released() {
+		re, err = regex.CompileReleased(pattern, flags)
 	} else {
-		t, err := translateRegexp(strings.TrimPrefix(pattern, "***:"))
-		if err != nil {
-			return nil, err
-		}
-		translated = t
+		re, err = regex.Compile(pattern, flags)
 	}
-	re, err := regexp.Compile("(?" + prefix + ":" + translated + ")")
 	if err != nil {
-		var reason string
-		if e, ok := err.(*syntax.Error); ok {
-			reason = string(e.Code)
-			if e.Code == syntax.ErrInvalidPerlOp || e.Code == syntax.ErrInvalidEscape {
-				return nil, errs.SQL(codes.FeatureNotSupported, "this kind of regular expression is not supported: %s", pattern)
-			}
-		}
-		return nil, errs.SQL(codes.InvalidRegularExpression, "invalid regular expression: %s", reason)
-	}
-	if re, err = withLength(re); err != nil {
-		return nil, errs.SQL(codes.InvalidRegularExpression, "invalid regular expression: %s", err)
+		return nil, err
 	}
 	regexps.Lock()
-	if regexps.m == nil || len(regexps.m) >= regexpCacheSize {
-		regexps.m = map[string]*regexp.Regexp{}
+	defer regexps.Unlock()
+	if regexps.m == nil || len(regexps.m) >= regexpCacheSize || regexps.bytes > regexpCacheBytes {
+		regexps.m, regexps.bytes = map[regexpKey]matcher{}, 0
 	}
-	regexps.m[key] = re
-	regexps.Unlock()
+	regexps.m[regexpKey{strings.Clone(pattern), strings.Clone(flags), ctx.released()}] = re
+	regexps.bytes += re.Bytes() + len(pattern) + len(flags)
 	return re, nil
-}
-
-// collapse drops blanks and comments of expanded syntax.
-func collapse(p string) string {
-	var out strings.Builder
-	for i := 0; i < len(p); i++ {
-		switch c := p[i]; {
-		case c == '\\' && i+1 < len(p):
-			out.WriteString(p[i : i+2])
-			i++
-		case c == '[':
-			end := max(bracketEnd(p, i), i)
-			out.WriteString(p[i : end+1])
-			i = end
-		case c == '#':
-			for i < len(p) && p[i] != '\n' {
-				i++
-			}
-		case c == ' ' || c >= '\t' && c <= '\r':
-		default:
-			out.WriteByte(c)
-		}
-	}
-	return out.String()
-}
-
-// translateRegexp writes PostgreSQL's ARE escapes as RE2's.
-func translateRegexp(p string) (string, error) {
-	if strings.HasPrefix(p, "(?") && len(p) > 2 && p[2] >= 'a' && p[2] <= 'z' { // embedded options: (?i)
-		end := strings.IndexByte(p, ')')
-		if end > 0 {
-			options := strings.NewReplacer("c", "", "s", "", "e", "", "n", "m", "p", "", "t", "", "w", "m").Replace(p[2:end])
-			rest, err := translateRegexp(p[end+1:])
-			if options != "" {
-				return "(?" + options + ")" + rest, err
-			}
-			return rest, err
-		}
-	}
-	var out strings.Builder
-	for i := 0; i < len(p); i++ {
-		c := p[i]
-		switch {
-		case c == '\\' && i+1 < len(p):
-			i++
-			switch e := p[i]; {
-			case e == 'm':
-				out.WriteString(`\b`)
-			case e == 'M' || e == 'y':
-				out.WriteString(`\b`)
-			case e == 'Y':
-				out.WriteString(`\B`)
-			case e == 'Z':
-				out.WriteString(`\z`)
-			case e == 'A', e == 'd', e == 'D', e == 's', e == 'S', e == 'w', e == 'W', e == 'n', e == 't', e == 'r', e == 'f', e == 'v', e == 'a', e == 'x':
-				out.WriteByte('\\')
-				out.WriteByte(e)
-			case e == 'e':
-				out.WriteString(`\x1b`)
-			case e == 'u' && i+4 < len(p):
-				out.WriteString(`\x{` + p[i+1:i+5] + "}")
-				i += 4
-			case e >= '1' && e <= '9':
-				return "", errs.SQL(codes.FeatureNotSupported, "back references in regular expressions are not supported")
-			case e < 0x80 && !(e|0x20 >= 'a' && e|0x20 <= 'z') && !(e >= '0' && e <= '9'):
-				out.WriteByte('\\')
-				out.WriteByte(e)
-			case e >= 0x80:
-				out.WriteByte(e)
-			default:
-				return "", errs.SQL(codes.InvalidRegularExpression, "invalid regular expression: invalid escape \\ sequence")
-			}
-		case c == '[':
-			end := bracketEnd(p, i)
-			if end < 0 {
-				return "", errs.SQL(codes.InvalidRegularExpression, "invalid regular expression: brackets [] not balanced")
-			}
-			class := p[i : end+1]
-			out.WriteString(escapeClass(class))
-			i = end
-		case c == '(' && strings.HasPrefix(p[i:], "(?") && i+2 < len(p) && (p[i+2] == '=' || p[i+2] == '!' || p[i+2] == '<'):
-			return "", errs.SQL(codes.FeatureNotSupported, "look-around in regular expressions is not supported")
-		case c == '{' && (i+1 >= len(p) || p[i+1] < '0' || p[i+1] > '9'):
-			out.WriteString(`\{`)
-		case c == '*' && i == 0:
-			return "", errs.SQL(codes.InvalidRegularExpression, "invalid regular expression: quantifier operand invalid")
-		default:
-			out.WriteByte(c)
-		}
-	}
-	return out.String(), nil
-}
-
-// bracketEnd is the index of the ] that closes the class opened at i.
-func bracketEnd(p string, i int) int {
-	j := i + 1
-	if j < len(p) && p[j] == '^' {
-		j++
-	}
-	if j < len(p) && p[j] == ']' {
-		j++
-	}
-	for ; j < len(p); j++ {
-		switch {
-		case p[j] == '\\':
-			j++
-		case p[j] == '[' && j+1 < len(p) && (p[j+1] == ':' || p[j+1] == '.' || p[j+1] == '='):
-			if end := strings.Index(p[j+2:], string(p[j+1])+"]"); end >= 0 {
-				j += end + 3
-			}
-		case p[j] == ']':
-			return j
-		}
-	}
-	return -1
-}
-
-// escapeClass escapes what RE2 would read in a class and POSIX does not: a [ and a leading ].
-func escapeClass(class string) string {
-	var out strings.Builder
-	out.WriteByte('[')
-	i := 1
-	if i < len(class) && class[i] == '^' {
-		out.WriteByte('^')
-		i++
-	}
-	if i < len(class)-1 && class[i] == ']' {
-		out.WriteString(`\]`)
-		i++
-	}
-	for ; i < len(class)-1; i++ {
-		if class[i] == '[' && !strings.HasPrefix(class[i:], "[:") {
-			out.WriteString(`\[`)
-			continue
-		}
-		if class[i] == '[' {
-			end := strings.Index(class[i:], ":]")
-			if end > 0 {
-				out.WriteString(class[i : i+end+2])
-				i += end + 1
-				continue
-			}
-		}
-		if class[i] == '\\' && i+1 < len(class)-1 {
-			out.WriteString(class[i : i+2])
-			i++
-			continue
-		}
-		out.WriteByte(class[i])
-	}
-	out.WriteByte(']')
-	return out.String()
 }

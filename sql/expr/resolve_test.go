@@ -70,7 +70,7 @@ func TestResolutionAgainstPostgres(t *testing.T) {
 	}
 	var names []string
 	for name, list := range byName {
-		if !list[0].IsOperator() && list[0].Kind == ScalarFunc && list[0].OID < firstOwnOID && skipped[name] == "" {
+		if !list[0].IsOperator() && list[0].Kind == ScalarFunc && list[0].OID < firstOwnOID && !slices.Contains(ofServer, name) {
 			names = append(names, name)
 		}
 	}

@@ -89,8 +89,6 @@ func seriesNumeric(_ *Ctx, args []row.Value) (Series, error) {
 	if sign == 0 {
 		return nil, errStepZero
 	}
-	scale := max(at.Scale(), step.Scale())
-	at = row.RoundNumeric(at, scale)
 	return stepping(at, to, sign, func(v row.Value) (row.Value, error) { return numericAdd(v, step) }), nil
 }
 
@@ -102,8 +100,8 @@ func seriesTime(add evalFunc) func(*Ctx, []row.Value) (Series, error) {
 		if sign == 0 {
 			return nil, errStepZero
 		}
-		if at.IsInf() != 0 || to.IsInf() != 0 {
-			return nil, errs.SQL(codes.InvalidParameterValue, "start and stop of a series must be finite")
+		if at.IsInf() != 0 && row.Compare(at, to)*sign <= 0 {
+			return nil, errs.SQL(codes.InvalidParameterValue, "the start of a series must be finite")
 		}
 		return stepping(at, to, sign, func(v row.Value) (row.Value, error) { return add(ctx, []row.Value{v, step}) }), nil
 	}
@@ -130,7 +128,10 @@ func describedRows(name string) func(*Ctx, []row.Value) ([]row.Row, error) {
 // optionRows is pg_options_to_table: "name=value" elements.
 func optionRows(_ *Ctx, args []row.Value) ([]row.Row, error) {
 	var out []row.Row
-	for _, o := range args[0].List() {
+	for _, o := range flatten(args[0]) {
+		if o.IsNull() {
+			return nil, errs.SQL(codes.NullValueNotAllowed, "null array element not allowed in this context")
+		}
 		r := row.Row{o, row.Null}
 		for i := range len(o.Str()) {
 			if o.Str()[i] == '=' {

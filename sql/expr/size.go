@@ -52,7 +52,12 @@ func upTo(most, n int64) int64 {
 	return n
 }
 
-func paddedSize(args []row.Value) int64 { return upTo(maxText/4, args[1].Int()) }
+func paddedSize(args []row.Value) int64 {
+	if len(args) > 2 && args[2].Str() == "" {
+		return 0
+	}
+	return upTo(maxText/4, args[1].Int())
+}
 
 func splitSize(args []row.Value) int64 {
 	if len(args[0].Str()) < largeValue/row.ValueBytes {

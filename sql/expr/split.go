@@ -104,7 +104,7 @@ func parseIdent(args []row.Value) (row.Value, error) {
 			if i == 0 {
 				return row.Null, bad
 			}
-			part, s = strings.ToLower(s[:i]), s[i:]
+			part, s = strings.Map(lowerASCII, s[:i]), s[i:]
 		}
 		out = append(out, row.NewText(part))
 		s = strings.TrimLeft(s, " \t\n")
@@ -119,4 +119,11 @@ func parseIdent(args []row.Value) (row.Value, error) {
 		}
 		s = s[1:]
 	}
+}
+
+func lowerASCII(r rune) rune {
+	if r >= 'A' && r <= 'Z' {
+		return r + 'a' - 'A'
+	}
+	return r
 }

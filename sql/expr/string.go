@@ -13,6 +13,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/regex"
 	"github.com/miracledb/miracledb/internal/row"
 )
 
@@ -104,144 +105,6 @@ func concatWS(types []row.Type, _ row.Type) evalFunc {
 	}
 }
 
-// formatText is format(): %s %I %L %% with positions and widths.
-func formatText(types []row.Type, _ row.Type) evalFunc {
-	return func(ctx *Ctx, args []row.Value) (row.Value, error) {
-		if args[0].IsNull() {
-			return row.Null, nil
-		}
-		f := args[0].Str()
-		out := longText{ctx: ctx}
-		next := 1
-		for i := 0; i < len(f); i++ {
-			if f[i] != '%' {
-				out.WriteString(f[i : i+1])
-				continue
-			}
-			if i++; i >= len(f) {
-				return row.Null, errs.SQL(codes.InvalidParameterValue, "unterminated format() type specifier").WithHint("For a single \"%%\" use \"%%%%\".")
-			}
-			if f[i] == '%' {
-				out.WriteString("%")
-				continue
-			}
-			spec, end, err := parseFormat(f, i)
-			if err != nil {
-				return row.Null, err
-			}
-			i = end
-			if spec.starWidth {
-				at := next
-				if spec.starPosition > 0 {
-					at = spec.starPosition
-				}
-				next = at + 1
-				if at >= len(args) {
-					return row.Null, errs.SQL(codes.InvalidParameterValue, "too few arguments for format()")
-				}
-				if !args[at].IsNull() {
-					spec.width = int(args[at].Int())
-				}
-				if spec.width < 0 {
-					spec.left, spec.width = true, -spec.width
-				}
-			}
-			if spec.position > 0 {
-				next = spec.position
-			}
-			if next >= len(args) {
-				return row.Null, errs.SQL(codes.InvalidParameterValue, "too few arguments for format()")
-			}
-			s, err := formatArgument(ctx, typeAt(types, next), args[next], spec.verb)
-			if err != nil {
-				return row.Null, err
-			}
-			next++
-			fill := spec.width - int(runes(s))
-			if !spec.left {
-				out.fill(" ", fill)
-			}
-			out.WriteString(s)
-			if spec.left {
-				out.fill(" ", fill)
-			}
-		}
-		return out.value()
-	}
-}
-
-type formatSpec struct {
-	position, width, starPosition int
-	left, starWidth               bool
-	verb                          byte
-}
-
-// parseFormat reads a specifier after its %; end is the index of its verb.
-func parseFormat(f string, i int) (s formatSpec, end int, err error) {
-	number := func() int {
-		n := 0
-		for i < len(f) && f[i] >= '0' && f[i] <= '9' && n < 1<<27 {
-			n = n*10 + int(f[i]-'0')
-			i++
-		}
-		return n
-	}
-	start := i
-	if n := number(); i < len(f) && f[i] == '$' && i > start {
-		if s.position = n; n == 0 {
-			return s, 0, errs.SQL(codes.InvalidParameterValue, "format specifies argument 0, but arguments are numbered from 1")
-		}
-		i++
-	} else {
-		i = start
-	}
-	for i < len(f) && f[i] == '-' {
-		s.left = true
-		i++
-	}
-	if i < len(f) && f[i] == '*' {
-		s.starWidth = true
-		i++
-		mark := i
-		if n := number(); i < len(f) && f[i] == '$' {
-			s.starPosition = n
-			i++
-		} else {
-			i = mark
-		}
-	} else {
-		s.width = number()
-	}
-	if i >= len(f) {
-		return s, 0, errs.SQL(codes.InvalidParameterValue, "unterminated format() type specifier").WithHint("For a single \"%%\" use \"%%%%\".")
-	}
-	s.verb = f[i]
-	if s.verb != 's' && s.verb != 'I' && s.verb != 'L' {
-		return s, 0, errs.SQL(codes.InvalidParameterValue, "unrecognized format() type specifier \"%c\"", s.verb).WithHint("For a single \"%%\" use \"%%%%\".")
-	}
-	return s, i, nil
-}
-
-func formatArgument(ctx *Ctx, t row.Type, v row.Value, verb byte) (string, error) {
-	if v.IsNull() {
-		switch verb {
-		case 'I':
-			return "", errs.SQL(codes.NullValueNotAllowed, "null values cannot be formatted as an SQL identifier")
-		case 'L':
-			return "NULL", nil
-		}
-		return "", nil
-	}
-	s, err := wireText(ctx, t, v)
-	switch verb {
-	case 'I':
-		s = quoteIdent(s)
-	case 'L':
-		s = quoteLiteral(s)
-	}
-	return s, err
-}
-
 // characters gives the byte index of the n-th character (from 0), or len(s).
 func characters(s string, n int64) int {
 	if n >= int64(len(s)) {
@@ -292,12 +155,12 @@ func substringBytes(args []row.Value) (row.Value, error) {
 	return row.NewBytes([]byte(s[min(from, n):max(min(to, n), min(from, n))])), nil
 }
 
-func substringSimilar(args []row.Value) (row.Value, error) {
+func substringSimilar(ctx *Ctx, args []row.Value) (row.Value, error) {
 	re, err := similarEscape(args[1:])
 	if err != nil {
 		return row.Null, err
 	}
-	return substringRegexp(args[0], re)
+	return substringRegexp(ctx, []row.Value{args[0], re})
 }
 
 func overlay(args []row.Value) (row.Value, error) {
@@ -390,7 +253,7 @@ func pad(left bool) func([]row.Value) (row.Value, error) {
 		if len(args) > 2 {
 			fill = args[2].Str()
 		}
-		if n > maxText/4 {
+		if n > maxText/4 && fill != "" {
 			return row.Null, errTooLarge
 		}
 		have := runes(s)
@@ -449,7 +312,7 @@ func initcap(s string) string {
 	inWord := false
 	return strings.Map(func(r rune) rune {
 		was := inWord
-		inWord = unicode.IsLetter(r) || unicode.IsDigit(r)
+		inWord = regex.IsAlnum(r)
 		if was {
 			return unicode.ToLower(r)
 		}
@@ -584,8 +447,8 @@ var strs = []def{
 	{"sha512(bytea) bytea", 0, sum(func(b []byte) []byte { s := sha512.Sum512(b); return s[:] })},
 	{"encode(bytea,text) text", 0, encode},
 	{"decode(text,text) bytea", 0, decode},
-	{"convert_from(bytea,name) text", stable, func(a, _ row.Value) (row.Value, error) { return row.ParseText(row.T(row.Text), a.Str()) }},
-	{"convert_to(text,name) bytea", stable, func(a, _ row.Value) (row.Value, error) { return row.NewBytes([]byte(a.Str())), nil }},
+	{"convert_from(bytea,name) text", stable, convertFrom},
+	{"convert_to(text,name) bytea", stable, convertTo},
 	{"get_byte(bytea,int4) int4", 0, getByte},
 	{"set_byte(bytea,int4,int4) bytea", 0, setByte},
 	{"to_hex(int4) text", 0, toHex32},

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -183,20 +182,6 @@ func columnSize(types []row.Type, _ row.Type) evalFunc {
 	}
 }
 
-func encodingName(a row.Value) (row.Value, error) {
-	if a.Int() == 6 {
-		return row.NewText("UTF8"), nil
-	}
-	return row.NewText(""), nil
-}
-
-func encodingNumber(a row.Value) (row.Value, error) {
-	if s := strings.ToUpper(strings.ReplaceAll(a.Str(), "-", "")); s == "UTF8" || s == "UNICODE" {
-		return row.NewInt(6), nil
-	}
-	return row.NewInt(-1), nil
-}
-
 // sizePretty is pg_size_pretty: units change at ten of the next one, rounding half up.
 func sizePretty(a row.Value) (row.Value, error) {
 	if a.Kind() == row.KindNumeric {
@@ -227,15 +212,21 @@ func sizePretty(a row.Value) (row.Value, error) {
 }
 
 func sizePrettyNumeric(a row.Value) (row.Value, error) {
-	f := a.NumericFloat()
-	if math.Abs(f) < math.MaxInt64 {
-		n, _, _ := row.RoundNumeric(a, 0).Numeric()
-		if math.Abs(f) < 10*1024 {
-			return row.NewText(string(a.AppendNumeric(nil)) + " bytes"), nil
-		}
-		return sizePretty(row.NewInt(n))
+	size := math.Abs(a.NumericFloat())
+	if size < 10*1024 {
+		return row.NewText(string(a.AppendNumeric(nil)) + " bytes"), nil
 	}
-	return row.NewText(strconv.FormatFloat(f/math.Ldexp(1, 50), 'f', 0, 64) + " PB"), nil
+	if size < 1<<62 {
+		whole, err := truncated(a, 0)
+		n, _, _ := whole.Numeric()
+		text, _ := sizePretty(row.NewInt(n))
+		return text, err
+	}
+	halves, err := numericQuotient(a, row.NewNumeric(1<<49, 0))
+	if err == nil && finite(halves) {
+		halves, err = divideTo(halves, row.NewNumeric(2, 0), 0)
+	}
+	return row.NewText(string(halves.AppendNumeric(nil)) + " PB"), err
 }
 
 func sizeBytes(a row.Value) (row.Value, error) {
@@ -245,7 +236,7 @@ func sizeBytes(a row.Value) (row.Value, error) {
 		i++
 	}
 	invalid := errs.SQL(codes.InvalidParameterValue, "invalid size: \"%s\"", a.Str())
-	n, err := strconv.ParseFloat(s[:i], 64)
+	n, err := row.NumericFromString(s[:i])
 	if err != nil {
 		return row.Null, invalid
 	}
@@ -253,7 +244,10 @@ func sizeBytes(a row.Value) (row.Value, error) {
 	if !ok {
 		return row.Null, invalid.WithHint("Valid units are \"bytes\", \"B\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".")
 	}
-	return floatToInt(math.Ldexp(n, shift), 64)
+	if n, err = numericMul(n, row.NewNumeric(1<<shift, 0)); err != nil {
+		return row.Null, err
+	}
+	return numericToInt(n, 64)
 }
 
 // toReg is to_regclass and its kin: NULL where the cast would fail.

@@ -3,10 +3,7 @@ package expr
 import (
 	"fmt"
 	"math"
-	"path"
-	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -30,84 +27,28 @@ func clockTime(ctx *Ctx, args []row.Value) (row.Value, error) {
 	return row.NewTimestamp(ctx.Clock().UnixMicro()), nil
 }
 
-// loadedZones holds the zones that were read from the tz database, by their names in lower case: functions ask for one in each row.
-var loadedZones sync.Map
-
-// Zone finds a time zone by PostgreSQL's rules: an abbreviation, an IANA name in any case, or a POSIX offset, which counts
-// west of Greenwich ("UTC+3" is three hours behind). Error: 22023.
+// Zone finds a session's time zone: by its name in any case, as a POSIX specification, which counts west of Greenwich ("UTC+3" is three
+// hours behind), or else as an abbreviation with its present meaning. Error: 22023.
 func Zone(name string) (*time.Location, error) {
-	lower := strings.ToLower(name)
-	if loc, ok := loadedZones.Load(lower); ok {
-		return loc.(*time.Location), nil
-	}
-	if east, ok := row.AbbreviatedZone(lower); ok {
-		if lower == "utc" || lower == "gmt" || lower == "z" || lower == "zulu" {
-			return time.UTC, nil
-		}
-		return time.FixedZone(strings.ToUpper(name), east), nil
-	}
-	if loc, ok := posixZone(name); ok {
+	if loc, ok := row.LoadZone(name); ok && !strings.EqualFold(name, "utc") && !strings.EqualFold(name, "gmt") {
 		return loc, nil
 	}
-	unknown := errs.SQL(codes.InvalidParameterValue, "time zone \"%s\" not recognized", name)
-	if name == "" || lower == "local" || strings.Contains(name, "..") {
-		return nil, unknown
-	}
-	for _, spelling := range []string{name, titleZone(lower), strings.ToUpper(name)} {
-		if loc, err := time.LoadLocation(strings.Clone(spelling)); err == nil {
-			if path.Clean(lower) == lower { // a file has any number of other spellings
-				loadedZones.Store(strings.Clone(lower), loc)
-			}
-			return loc, nil
-		}
-	}
-	return nil, unknown
+	return steadyZone(name)
 }
 
-// titleZone writes a zone's name as the tz database does: america/new_york is America/New_York.
-func titleZone(lower string) string {
-	b := []byte(lower)
-	start := true
-	for i, c := range b {
-		if start && c >= 'a' && c <= 'z' {
-			b[i] = c - 'a' + 'A'
-		}
-		start = c == '/' || c == '_' || c == '-'
+// steadyZone is Zone with abbreviations first, as for the arguments of functions. They have their present meaning at all times.
+func steadyZone(name string) (*time.Location, error) {
+	lower := strings.ToLower(name)
+	if lower == "utc" || lower == "gmt" || lower == "z" || lower == "zulu" {
+		return time.UTC, nil
 	}
-	return strings.ReplaceAll(string(b), "_Of_", "_of_")
-}
-
-// posixZone reads a POSIX zone without a summer time: a name of letters or in angle brackets, then its offset to the west.
-func posixZone(name string) (*time.Location, bool) {
-	i := strings.IndexAny(name, "+-0123456789")
-	if strings.HasPrefix(name, "<") {
-		i = strings.IndexByte(name, '>') + 1
-	} else if i > 0 && strings.Trim(strings.ToLower(name[:i]), "abcdefghijklmnopqrstuvwxyz") != "" {
-		return nil, false
+	if east, ok := row.AbbreviatedZone(lower); ok {
+		return time.FixedZone(strings.ToUpper(name), east), nil
 	}
-	if i < 0 || i >= len(name) {
-		return nil, false
+	if loc, ok := row.LoadZone(name); ok {
+		return loc, nil
 	}
-	digits := strings.TrimLeft(name[i:], "+-")
-	if len(name)-len(digits)-i > 1 || len(digits) == len(name)-i && i < 3 {
-		return nil, false
-	}
-	seconds, unit := 0, 3600
-	for _, part := range strings.Split(digits, ":") {
-		n, err := strconv.ParseUint(part, 10, 8)
-		if err != nil || len(part) > 3 || unit == 0 {
-			return nil, false
-		}
-		seconds += int(n) * unit
-		unit /= 60
-	}
-	if seconds > 167*3600 {
-		return nil, false
-	}
-	if name[i] != '-' {
-		seconds = -seconds
-	}
-	return time.FixedZone(name, seconds), true
+	return nil, errs.SQL(codes.InvalidParameterValue, "time zone \"%s\" not recognized", name)
 }
 
 // HoursZone is the zone that SET TIME ZONE makes of a number of hours to the east.
@@ -128,48 +69,51 @@ func HoursZone(hours float64) (*time.Location, error) {
 	if n%60 != 0 {
 		text += fmt.Sprintf(":%02d", n%60)
 	}
-	return time.FixedZone("<"+sign+text+">"+opposite+text, east), nil
+	loc, _ := row.LoadZone("<" + sign + text + ">" + opposite + text)
+	return loc, nil
 }
 
-func fixedZone(interval row.Value) (*time.Location, error) {
-	months, days, micros := interval.Interval()
+func zoneOf(v row.Value) (row.Zone, error) {
+	if v.Kind() != row.KindInterval {
+		return row.FindZone(v.Str())
+	}
+	months, days, micros := v.Interval()
 	if months != 0 || days != 0 {
-		return nil, errs.SQL(codes.InvalidParameterValue, "interval time zone \"%s\" must not include months or days", interval.Text(row.T(row.Interval)))
+		return row.Zone{}, errs.SQL(codes.InvalidParameterValue, "interval time zone \"%s\" must not include months or days", v.Text(row.T(row.Interval)))
 	}
-	return time.FixedZone("", int(micros/microsPerSecond)), nil
-}
-
-func zoneOf(v row.Value) (*time.Location, error) {
-	if v.Kind() == row.KindInterval {
-		return fixedZone(v)
+	if micros/microsPerSecond != int64(int32(micros/microsPerSecond)) {
+		return row.Zone{}, errIntervalRange
 	}
-	return Zone(v.Str())
+	return row.FixedZone(int(micros / microsPerSecond)), nil
 }
 
 // toZone is timezone(zone, timestamptz): the local time there.
-func toZone(zone, t row.Value) (row.Value, error) {
-	loc, err := zoneOf(zone)
-	if err != nil {
+func toZone(name, t row.Value) (row.Value, error) {
+	zone, err := zoneOf(name)
+	if err != nil && t.IsInf() == 0 {
 		return row.Null, err
 	}
-	return zonedToLocal(t, loc), nil
+	return localOf(t, zone)
 }
 
 // fromZone is timezone(zone, timestamp): when it is that local time there.
-func fromZone(zone, t row.Value) (row.Value, error) {
-	loc, err := zoneOf(zone)
-	if err != nil {
+func fromZone(name, t row.Value) (row.Value, error) {
+	zone, err := zoneOf(name)
+	if err != nil && t.IsInf() == 0 {
 		return row.Null, err
 	}
-	return localIn(t, loc), nil
+	return instantOf(t, zone)
 }
 
 func timeTZToZone(ctx *Ctx, args []row.Value) (row.Value, error) {
-	loc, err := zoneOf(args[0])
+	zone, err := zoneOf(args[0])
 	if err != nil {
 		return row.Null, err
 	}
-	offset := int64(row.ZoneOffset(ctx.now().Int(), loc))
+	offset := int64(zone.OffsetAt(ctx.now().Int()))
+	if magnitude(offset) >= 16*3600 { // no text or record could hold the result
+		return row.Null, errs.SQL(codes.InvalidTimeZoneDisplacementValue, "time zone displacement out of range")
+	}
 	_, rest := dayAndTime(args[1].Int() + int64(args[1].West())*microsPerSecond + offset*microsPerSecond)
 	return row.NewTimeTZ(rest, int32(-offset)), nil
 }
@@ -188,11 +132,12 @@ func makeDate(args []row.Value) (row.Value, error) {
 }
 
 func makeTime(args []row.Value) (row.Value, error) {
-	h, m, s := args[0].Int(), args[1].Int(), args[2].Float()
-	if h < 0 || m < 0 || m > 59 || !(s >= 0 && s <= 60) || h > 24 || h == 24 && (m > 0 || s > 0) {
-		return row.Null, errs.SQL(codes.DatetimeFieldOverflow, "time field value out of range: %d:%02d:%02g", h, m, s)
+	h, m, s := args[0].Int(), args[1].Int(), math.RoundToEven(args[2].Float()*1e6)
+	micros := h*microsPerHour + m*60*microsPerSecond + int64(s)
+	if h < 0 || h > 24 || m < 0 || m > 59 || !(s >= 0 && s <= 60e6) || micros > microsPerDay {
+		return row.Null, errs.SQL(codes.DatetimeFieldOverflow, "time field value out of range: %d:%02d:%02g", h, m, args[2].Float())
 	}
-	return row.NewTime(h*microsPerHour + m*60*microsPerSecond + int64(math.RoundToEven(s*1e6))), nil
+	return row.NewTime(micros), nil
 }
 
 func makeTimestamp(args []row.Value) (row.Value, error) {
@@ -212,15 +157,17 @@ func makeTimestampTZ(ctx *Ctx, args []row.Value) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	if len(args) > 6 {
-		zone := args[6].Str()
-		if strings.HasPrefix(zone, "+") || strings.HasPrefix(zone, "-") {
-			// A number is an offset east here, as in a timestamp's text; AT TIME ZONE reads it as POSIX does, west.
-			zone = map[byte]string{'+': "-", '-': "+"}[zone[0]] + zone[1:]
-		}
-		return fromZone(row.NewText(zone), t)
+	if len(args) == 6 {
+		return localToZoned(ctx, t)
 	}
-	return localToZoned(ctx, t)
+	// A number is an offset east here, as in a timestamp's text; AT TIME ZONE reads it as POSIX does, west.
+	switch zone, numeric, valid := row.ParseOffset(args[6].Str()); {
+	case valid:
+		return instantOf(t, zone)
+	case numeric || args[6].Str() != "" && isDigit(args[6].Str()[0]):
+		return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid numeric time zone: \"%s\"", args[6].Str())
+	}
+	return fromZone(args[6], t)
 }
 
 // makeInterval takes years, months, weeks, days, hours, mins, secs; missing ones are 0.
@@ -233,12 +180,13 @@ func makeInterval(args []row.Value) (row.Value, error) {
 	if len(args) > 6 {
 		secs = args[6].Float()
 	}
-	months, days := n[0]*12+n[1], n[2]*7+n[3]
-	micros := float64(n[4]*microsPerHour+n[5]*60*microsPerSecond) + math.RoundToEven(secs*1e6)
-	if months != int64(int32(months)) || days != int64(int32(days)) || math.IsNaN(micros) || math.Abs(micros) > math.MaxInt64 {
+	fraction := math.RoundToEven(secs * 1e6)
+	micros, ok := mul64(n[4]*60+n[5], 60*microsPerSecond)
+	micros, fits := add64(micros, int64(fraction))
+	if !ok || !fits || !(math.Abs(fraction) < math.MaxInt64) {
 		return row.Null, errIntervalRange
 	}
-	return row.NewInterval(int32(months), int32(days), n[4]*microsPerHour+n[5]*60*microsPerSecond+int64(math.RoundToEven(secs*1e6))), nil
+	return interval(n[0]*12+n[1], n[2]*7+n[3], micros)
 }
 
 func epochToTimestamp(a row.Value) (row.Value, error) {
@@ -250,10 +198,12 @@ func epochToTimestamp(a row.Value) (row.Value, error) {
 		return plusInfinity, nil
 	case math.IsInf(f, -1):
 		return minusInfinity, nil
-	case math.Abs(f) > 9.2e12:
+	case math.Abs(f) > 9.223372e12:
 		return row.Null, errs.SQL(codes.DatetimeFieldOverflow, "timestamp out of range: \"%g\"", f)
 	}
-	return timestamp(int64(math.RoundToEven(f * 1e6)))
+	// PostgreSQL computes from the year 2000, which decides how the last digit is rounded.
+	const epoch = 946684800
+	return timestamp(int64(math.RoundToEven((f-epoch)*1e6)) + epoch*microsPerSecond)
 }
 
 // dateBin is the start of t's interval of the stride's length counted from origin.
@@ -269,16 +219,23 @@ func dateBin(args []row.Value) (row.Value, error) {
 	if months != 0 {
 		return row.Null, errs.SQL(codes.FeatureNotSupported, "timestamps cannot be binned into intervals containing months or years")
 	}
-	stride := int64(days)*microsPerDay + micros
+	stride, ok := mul64(int64(days), microsPerDay)
+	stride, fits := add64(stride, micros)
+	if !ok || !fits {
+		return row.Null, errIntervalRange
+	}
 	if stride <= 0 {
 		return row.Null, errs.SQL(codes.DatetimeFieldOverflow, "stride must be greater than zero")
 	}
-	diff := t.Int() - origin.Int()
-	bin := diff - diff%stride
-	if diff%stride < 0 {
-		bin -= stride
+	diff, ok := add64(t.Int(), -origin.Int())
+	if !ok {
+		return row.Null, errIntervalRange
 	}
-	return timestamp(origin.Int() + bin)
+	past := diff % stride
+	if past < 0 {
+		past += stride
+	}
+	return shifted(t, -past, 1)
 }
 
 // overlaps is (s1, e1) OVERLAPS (s2, e2) with PostgreSQL's treatment of NULL and of swapped ends.

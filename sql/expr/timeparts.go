@@ -17,14 +17,20 @@ type clockParts struct {
 	hour, minute, second int
 }
 
-func partsOf(local int64) clockParts {
-	var p clockParts
-	p.day, p.micros = dayAndTime(local)
-	p.year, p.month, p.mday = row.CivilFromDate(p.day)
-	p.hour = int(p.micros / microsPerHour)
-	p.minute = int(p.micros / (60 * microsPerSecond) % 60)
-	p.second = int(p.micros / microsPerSecond % 60)
+// clockOf has no date, and any number of hours.
+func clockOf(micros int64) clockParts {
+	return clockParts{micros: micros, hour: int(micros / microsPerHour), minute: int(micros / (60 * microsPerSecond) % 60), second: int(micros / microsPerSecond % 60)}
+}
+
+func (p clockParts) on(day int64) clockParts {
+	p.day = day
+	p.year, p.month, p.mday = row.CivilFromDate(day)
 	return p
+}
+
+func partsOf(local int64) clockParts {
+	day, micros := dayAndTime(local)
+	return clockOf(micros).on(day)
 }
 
 // dayOfWeek is 0 for Sunday.
@@ -41,13 +47,17 @@ func isoWeek(day int64) (year, week int) {
 
 // dateField normalises the spelling of a field of EXTRACT or date_trunc; "" when there is none.
 func dateField(s string) string {
-	switch s = strings.ToLower(s); s {
-	case "microseconds", "milliseconds", "second", "minute", "hour", "day", "week", "month", "quarter", "year", "decade", "century",
-		"millennium", "dow", "isodow", "doy", "isoyear", "julian", "epoch", "timezone", "timezone_hour", "timezone_minute":
+	switch s = strings.ToLower(s[:min(len(s), 10)]); s { // PostgreSQL looks at ten letters
+	case "second", "minute", "hour", "day", "week", "month", "quarter", "year", "decade", "century",
+		"millennium", "dow", "isodow", "doy", "isoyear", "julian", "epoch", "timezone":
 		return s
-	case "microsecond", "us", "usec", "usecs", "usecond", "useconds", "microsecon":
+	case "timezone_h":
+		return "timezone_hour"
+	case "timezone_m":
+		return "timezone_minute"
+	case "us", "usec", "usecs", "usecond", "useconds", "microsecon":
 		return "microseconds"
-	case "millisecond", "ms", "msec", "msecs", "msecond", "mseconds", "millisecon":
+	case "ms", "msec", "msecs", "msecond", "mseconds", "millisecon":
 		return "milliseconds"
 	case "seconds", "s", "sec", "secs":
 		return "second"
@@ -88,8 +98,7 @@ func whole(n int) row.Value { return row.NewNumeric(int64(n), 0) }
 
 // extractLocal is EXTRACT over a local date and time; utc is the instant for epoch and offset the zone's, east, when
 // zoned.
-func extractLocal(field string, local int64, utc int64, offset int, zoned bool, typ string) (row.Value, error) {
-	p := partsOf(local)
+func extractLocal(field string, p clockParts, utc int64, offset int, zoned bool, typ string) (row.Value, error) {
 	secondMicros := p.micros % (60 * microsPerSecond)
 	switch dateField(field) {
 	case "microseconds":
@@ -106,7 +115,7 @@ func extractLocal(field string, local int64, utc int64, offset int, zoned bool, 
 		return row.NewNumeric(utc, 6), nil
 	case "julian":
 		whole := row.NewNumeric(p.day+2440588, 0)
-		part, err := numericDiv(row.NewNumeric(p.micros, 6), row.NewNumeric(86400000000, 6))
+		part, err := numericDiv(row.NewNumeric(p.micros, 0), row.NewNumeric(microsPerDay, 0))
 		if err != nil {
 			return row.Null, err
 		}
@@ -196,7 +205,7 @@ func extractTimestamp(field, v row.Value) (row.Value, error) {
 	if s := v.IsInf(); s != 0 {
 		return extractInfinite(field.Str(), s, typ)
 	}
-	return extractLocal(field.Str(), v.Int(), v.Int(), 0, false, typ)
+	return extractLocal(field.Str(), partsOf(v.Int()), v.Int(), 0, false, typ)
 }
 
 func extractZoned(ctx *Ctx, args []row.Value) (row.Value, error) {
@@ -206,13 +215,13 @@ func extractZoned(ctx *Ctx, args []row.Value) (row.Value, error) {
 		return extractInfinite(field, s, typ)
 	}
 	offset := row.ZoneOffset(v.Int(), ctx.location())
-	return extractLocal(field, v.Int()+int64(offset)*microsPerSecond, v.Int(), offset, true, typ)
+	return extractLocal(field, partsOf(v.Int()+int64(offset)*microsPerSecond), v.Int(), offset, true, typ)
 }
 
 func extractDate(field, v row.Value) (row.Value, error) {
 	name := dateField(field.Str())
-	if s := v.IsInf(); s != 0 {
-		return extractInfinite(field.Str(), s, "date")
+	if _, known := extractDay(name, clockParts{}); v.IsInf() != 0 && (known || name == "epoch" || name == "julian") {
+		return extractInfinite(field.Str(), v.IsInf(), "date")
 	}
 	switch name {
 	case "epoch":
@@ -220,7 +229,7 @@ func extractDate(field, v row.Value) (row.Value, error) {
 	case "julian":
 		return row.NewNumeric(v.Int()+2440588, 0), nil
 	}
-	if out, ok := extractDay(name, partsOf(v.Int()*microsPerDay)); ok {
+	if out, ok := extractDay(name, clockParts{}.on(v.Int())); ok {
 		return out, nil
 	}
 	return row.Null, noField(field.Str(), "date")
@@ -229,7 +238,7 @@ func extractDate(field, v row.Value) (row.Value, error) {
 func extractTime(field, v row.Value) (row.Value, error) {
 	switch dateField(field.Str()) {
 	case "microseconds", "milliseconds", "second", "minute", "hour", "epoch":
-		return extractLocal(field.Str(), v.Int(), v.Int(), 0, false, "")
+		return extractLocal(field.Str(), clockOf(v.Int()), v.Int(), 0, false, "")
 	}
 	return row.Null, noField(field.Str(), "time without time zone")
 }
@@ -237,7 +246,7 @@ func extractTime(field, v row.Value) (row.Value, error) {
 func extractTimeTZ(field, v row.Value) (row.Value, error) {
 	switch dateField(field.Str()) {
 	case "microseconds", "milliseconds", "second", "minute", "hour", "epoch", "timezone", "timezone_hour", "timezone_minute":
-		return extractLocal(field.Str(), v.Int(), v.Int()+int64(v.West())*microsPerSecond, -int(v.West()), true, "")
+		return extractLocal(field.Str(), clockOf(v.Int()), v.Int()+int64(v.West())*microsPerSecond, -int(v.West()), true, "")
 	}
 	return row.Null, noField(field.Str(), "time with time zone")
 }
@@ -345,6 +354,9 @@ func truncLocal(field string, local int64, typ string) (int64, error) {
 }
 
 func noUnit(name, typ string) error {
+	if strings.HasPrefix(dateField(name), "timezone") {
+		return noField(name, typ)
+	}
 	return errs.SQL(codes.InvalidParameterValue, "unit \"%s\" not recognized for type %s", name, typ)
 }
 
@@ -360,25 +372,27 @@ func truncTimestamp(field, v row.Value) (row.Value, error) {
 }
 
 func truncZoned(ctx *Ctx, args []row.Value) (row.Value, error) {
-	loc, v := ctx.location(), args[1]
+	zone, v := row.ZoneOf(ctx.location()), args[1]
 	if v.IsInf() != 0 {
 		return v, nil
 	}
 	if len(args) > 2 {
 		var err error
-		if loc, err = Zone(args[2].Str()); err != nil {
+		if zone, err = row.FindZone(args[2].Str()); err != nil {
 			return row.Null, err
 		}
 	}
-	n, err := truncLocal(args[0].Str(), row.UTCToLocal(v.Int(), loc), "timestamp with time zone")
+	zone = zone.Whole()
+	offset := int64(zone.OffsetAt(v.Int())) * microsPerSecond
+	n, err := truncLocal(args[0].Str(), v.Int()+offset, "timestamp with time zone")
 	if err != nil {
 		return row.Null, err
 	}
 	switch dateField(args[0].Str()) {
 	case "microseconds", "milliseconds", "second", "minute", "hour": // the offset stays, also in a repeated hour
-		return timestamp(n - int64(row.ZoneOffset(v.Int(), loc))*microsPerSecond)
+		return timestamp(n - offset)
 	}
-	return timestamp(row.LocalToUTC(n, loc))
+	return instantOf(row.NewTimestamp(n), zone)
 }
 
 func truncInterval(field, v row.Value) (row.Value, error) {

@@ -30,7 +30,7 @@ func dateAsTimestamp(v row.Value) row.Value {
 		return minusInfinity
 	}
 	if day := v.Int(); day > math.MaxInt64/microsPerDay-1 { // later than any timestamp: only comparisons ask
-		return row.NewTimestamp(math.MaxInt64 - 1)
+		return row.NewTimestamp(row.EndTimestamp)
 	}
 	return row.NewTimestamp(v.Int() * microsPerDay)
 }
@@ -43,14 +43,21 @@ func (c *Ctx) location() *time.Location {
 }
 
 // localToZoned reads a timestamp as local time in the session's zone.
-func localToZoned(ctx *Ctx, v row.Value) (row.Value, error) { return localIn(v, ctx.location()), nil }
-
-// localIn reads a timestamp without zone as local time in loc.
-func localIn(v row.Value, loc *time.Location) row.Value {
-	return row.NewTimestamp(row.LocalToUTC(v.Int(), loc))
+func localToZoned(ctx *Ctx, v row.Value) (row.Value, error) {
+	return instantOf(v, row.ZoneOf(ctx.location()))
 }
 
-// zonedToLocal shows a timestamptz as local time in loc.
+// instantOf reads a timestamp without zone as local time in a zone.
+func instantOf(local row.Value, zone row.Zone) (row.Value, error) {
+	return shifted(local, -int64(zone.OffsetOfLocal(local.Int())), microsPerSecond)
+}
+
+// localOf is the local time in a zone at an instant.
+func localOf(instant row.Value, zone row.Zone) (row.Value, error) {
+	return shifted(instant, int64(zone.OffsetAt(instant.Int())), microsPerSecond)
+}
+
+// zonedToLocal is localOf for a step of a computation: the result may be a little out of range.
 func zonedToLocal(v row.Value, loc *time.Location) row.Value {
 	return row.NewTimestamp(row.UTCToLocal(v.Int(), loc))
 }
@@ -60,9 +67,11 @@ func (c *Ctx) format() row.Format {
 	if c == nil {
 		return row.Format{}
 	}
-	f := row.Format{Location: c.Location, Dates: c.Dates, Style: c.Style}
+	f := row.Format{Location: c.Location, Dates: c.Dates, Style: c.Style, Released: c.Released}
 	if !c.Now.IsZero() {
 		f.Now = c.Now.UnixMicro()
 	}
 	return f
 }
+
+func (c *Ctx) released() bool { return c != nil && c.Released }

@@ -12,397 +12,252 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// numberTemplate is a parsed template of to_char and to_number for numbers (PostgreSQL 9.8.2).
-type numberTemplate struct {
-	parts                       []string // 9 0 . , D G S MI PL SG PR L TH th V EEEE RN, or "\x00"+literal
-	fill                        bool
-	before, after               int // digits on either side of the point
-	zeroFrom                    int // index among the digits before the point from which zeros are shown; -1: none
-	decimal, multiply           bool
-	sLead, sTrail, hasMI, hasSG bool
-	bracket, exponent           bool
-	roman, lower                bool
-	scaleDigits                 int
-}
+// digitsFunc returns a number as a template needs it: Roman, with an exponent, or shifted and rounded. It may shorten the template's fraction.
+type digitsFunc func(t *numberTemplate, v row.Value) (string, error)
 
-func parseNumberTemplate(s string) (*numberTemplate, error) {
-	t := &numberTemplate{zeroFrom: -1}
-	for s != "" {
-		word := ""
-		for _, w := range []string{"EEEE", "FM", "MI", "PL", "SG", "PR", "RN", "TH", "9", "0", ".", ",", "D", "G", "S", "L", "V", "B", "C"} {
-			if len(s) >= len(w) && strings.EqualFold(s[:len(w)], w) {
-				word = w
-				break
-			}
-		}
-		switch {
-		case s[0] == '"':
-			end := strings.IndexByte(s[1:], '"')
-			if end < 0 {
-				end = len(s) - 1
-			}
-			t.parts = append(t.parts, "\x00"+s[1:1+end])
-			s = s[min(end+2, len(s)):]
-			continue
-		case word == "":
-			t.parts = append(t.parts, "\x00"+s[:1])
-			s = s[1:]
-			continue
-		}
-		raw := s[:len(word)]
-		s = s[len(word):]
-		if err := t.add(word, raw); err != nil {
-			return nil, err
-		}
-	}
-	return t, nil
-}
-
-func (t *numberTemplate) add(word, raw string) error {
-	syntax := func(what string) error { return errs.SQL(codes.Syntax, "%s", what) }
-	switch word {
-	case "FM":
-		t.fill = true
-		return nil
-	case "9", "0":
-		if t.bracket {
-			return syntax("\"9\" must be ahead of \"PR\"")
-		}
-		switch {
-		case t.multiply:
-			t.scaleDigits++
-		case t.decimal:
-			t.after++
-		default:
-			if word == "0" && t.zeroFrom < 0 {
-				t.zeroFrom = t.before
-			}
-			t.before++
-		}
-	case ".", "D":
-		if t.decimal {
-			return syntax("multiple decimal points")
-		}
-		if t.multiply {
-			return syntax("cannot use \"V\" and decimal point together")
-		}
-		t.decimal = true
-	case "S":
-		if t.sLead || t.sTrail {
-			return syntax("cannot use \"S\" twice")
-		}
-		if t.before == 0 && !t.decimal {
-			t.sLead = true
-		} else {
-			t.sTrail = true
-		}
-	case "MI":
-		t.hasMI = true
-	case "SG":
-		t.hasSG = true
-	case "PR":
-		t.bracket = true
-	case "EEEE":
-		t.exponent = true
-	case "RN":
-		t.roman, t.lower = true, raw[0] == 'r'
-	case "V":
-		t.multiply = true
-	case "TH":
-		word = raw[:2]
-	}
-	t.parts = append(t.parts, word)
-	return nil
-}
-
-// toCharNumber is to_char of any number; v is numeric.
-func toCharNumber(v row.Value, template string) (row.Value, error) {
-	t, err := parseNumberTemplate(template)
-	if err != nil {
-		return row.Null, err
-	}
+func numericDigits(t *numberTemplate, v row.Value) (_ string, err error) {
 	switch {
 	case t.roman:
-		return row.NewText(t.romanText(v)), nil
+		n, err := numericToInt(v, 32)
+		return roman(float64(n.Int())), err
+	case t.exponent && !finite(v):
+		return t.noExponent(), nil
 	case t.exponent:
-		return t.scientific(v)
-	}
-	scale := int32(t.after)
-	if t.multiply {
-		v, err = numericMul(v, row.NewNumeric(int64(math.Pow10(t.scaleDigits)), 0))
-		if err != nil {
-			return row.Null, err
+		n, scale := bigOf(v)
+		digits, exponent := len(strings.TrimPrefix(n.String(), "-")), 0
+		if n.Sign() != 0 {
+			exponent = digits - 1 - int(scale)
 		}
-		t.before += t.scaleDigits
-	}
-	negative := numericSign(v) < 0 && !v.IsNaN()
-	if v, err = numericAbs(v); err != nil {
-		return row.Null, err
-	}
-	digits := ""
-	if finite(v) {
-		digits = string(row.RoundNumeric(v, scale).AppendNumeric(nil))
-	}
-	if negative && strings.Trim(digits, "0.") == "" && digits != "" {
-		negative = false
-	}
-	intPart, fracPart, _ := strings.Cut(digits, ".")
-	if intPart == "0" && t.zeroFrom < 0 {
-		intPart = "" // shown as blank, unless nothing else is
-		if t.before > 0 && t.after == 0 {
-			intPart = "0"
+		mantissa, err := fromBig(bigDivide(n, tenTo(int32(digits-1)), int32(t.after)), int32(t.after))
+		return fmt.Sprintf("%se%+03d", mantissa.AppendNumeric(nil), exponent), err
+	case t.shifts:
+		factor, _ := fromBig(tenTo(int32(t.shift)), 0)
+		if v, err = numericMul(v, factor); err != nil {
+			return "", err
 		}
 	}
-	if v.IsNaN() {
-		intPart = "NaN"
-	}
-	if t.fill && intPart == "" && t.before > 0 && strings.Trim(fracPart, "0") == "" && t.lastZeroAfter() == 0 {
-		intPart = "0"
-	}
-	overflow := len(intPart) > t.before || v.IsInf() != 0
-	return row.NewText(t.layout(intPart, fracPart, negative, overflow)), nil
+	return string(row.RoundNumeric(v, int32(min(t.after, maxResultScale))).AppendNumeric(nil)), nil
 }
 
-// layout writes the digits into the template. tidy: long: a case per template word, all moving one cursor over the digits.
-func (t *numberTemplate) layout(intPart, fracPart string, negative, overflow bool) string {
-	var out strings.Builder
-	pad := func() {
-		if !t.fill {
-			out.WriteByte(' ')
+func integerDigits(width int) digitsFunc {
+	return func(t *numberTemplate, v row.Value) (string, error) {
+		if t.exponent && width == 32 {
+			return floatDigits(15)(t, row.NewFloat(float64(v.Int())))
 		}
-	}
-	signed := t.sLead || t.sTrail || t.hasMI || t.hasSG || t.bracket
-	sign := "+"
-	if negative {
-		sign = "-"
-	}
-	// Where the sign stands among the digits: just before the first one shown.
-	signText, floating := "", false
-	switch {
-	case t.bracket:
-		floating = true
-		if negative {
-			signText = "<"
-		} else if !t.fill {
-			signText = " "
-		}
-	case t.sLead:
-		floating, signText = true, sign
-	case !signed:
-		floating = true
-		if negative {
-			signText = "-"
-		} else if !t.fill {
-			signText = " "
-		}
-	}
-	fracShown := fracPart
-	if t.fill {
-		// FM drops zeros after the point unless a 0 asks for them.
-		fracShown = strings.TrimRight(fracPart, "0")
-		if z := t.lastZeroAfter(); len(fracShown) < z {
-			fracShown = fracPart[:min(z, len(fracPart))]
-		}
-	}
-	lead := t.before - len(intPart)
-	at, frac, started, afterPoint := 0, 0, false, false
-	start := func() {
-		if !started {
-			started = true
-			if floating {
-				out.WriteString(signText)
+		if t.shifts && !t.roman {
+			factor, err := floatToInt(math.Pow10(t.shift), width)
+			if err == nil {
+				_, err = intMul(width)(v, factor)
+			}
+			if err != nil {
+				return "", err
 			}
 		}
+		return numericDigits(t, row.NumericFromInt(v.Int()))
 	}
-	for _, part := range t.parts {
-		switch part {
-		case "9", "0":
-			if afterPoint {
-				switch {
-				case overflow:
-					out.WriteByte('#')
-				case frac < len(fracShown):
-					out.WriteByte(fracShown[frac])
-				}
-				frac++
-				continue
+}
+
+// floatDigits shows no more of the fraction than the type's precision allows.
+func floatDigits(precision int) digitsFunc {
+	return func(t *numberTemplate, v row.Value) (string, error) {
+		f := v.Float()
+		text := func(f float64, decimals int) string {
+			if isInf(f) || f != f {
+				return row.NewFloat(f).Text(row.T(row.Float8))
 			}
-			switch {
-			case overflow:
-				start()
-				out.WriteByte('#')
-			case at >= lead:
-				start()
-				out.WriteByte(intPart[at-lead])
-			case t.zeroFrom >= 0 && at >= t.zeroFrom:
-				start()
-				out.WriteByte('0')
-			default:
-				pad()
-			}
-			at++
-		case ".", "D":
-			if intPart == "NaN" {
-				return out.String()
-			}
-			start()
-			afterPoint = true
-			out.WriteByte('.')
-		case ",", "G":
-			if started {
-				out.WriteByte(',')
-			} else {
-				pad()
-			}
-		case "S":
-			if t.sTrail {
-				out.WriteString(sign)
-			}
-		case "MI":
-			if negative {
-				out.WriteByte('-')
-			} else {
-				pad()
-			}
-		case "PL":
-			if negative {
-				pad()
-			} else {
-				out.WriteByte('+')
-			}
-		case "SG":
-			out.WriteString(sign)
-		case "PR":
-			start()
-			if negative {
-				out.WriteByte('>')
-			} else {
-				pad()
-			}
-		case "TH", "th":
-			if !negative && !afterPoint && !overflow && intPart != "" {
-				n := 0
-				fmt.Sscanf(intPart[max(0, len(intPart)-2):], "%d", &n)
-				out.WriteString(ordinal(n, part == "TH"))
-			}
-		case "L":
-			out.WriteByte(' ')
-		case "V", "B", "C":
+			return strconv.FormatFloat(f, 'f', decimals, 64)
+		}
+		switch {
+		case t.roman:
+			return roman(math.RoundToEven(f)), nil
+		case t.exponent && (isInf(f) || f != f):
+			return t.noExponent(), nil
+		case t.exponent:
+			return strconv.FormatFloat(f, 'e', t.after, 64), nil
+		case precision < 15:
+			f = float64(float32(f) * float32(math.Pow10(t.shift)))
 		default:
-			out.WriteString(part[1:])
+			f *= math.Pow10(t.shift)
 		}
+		t.after = max(min(t.after, precision-len(text(math.Abs(f), 0))), 0)
+		return text(f, t.after), nil
 	}
-	return out.String()
 }
 
-// lastZeroAfter is how many digits after the point a 0 in the template asks for.
-func (t *numberTemplate) lastZeroAfter() int {
-	n, last, after := 0, 0, false
-	for _, p := range t.parts {
-		switch p {
-		case ".", "D":
-			after = true
-		case "9", "0":
-			if after {
-				n++
-				if p == "0" {
-					last = n
-				}
-			}
-		}
-	}
-	return last
+func (t *numberTemplate) noExponent() string {
+	return strings.Repeat("#", t.before) + "." + strings.Repeat("#", t.after+4)
 }
 
-func (t *numberTemplate) scientific(v row.Value) (row.Value, error) {
-	if !finite(v) {
-		return row.NewText(strings.Repeat("#", t.before+t.after+6)), nil
-	}
-	n, scale := bigOf(v)
-	neg := n.Sign() < 0
-	text := n.Abs(n).String()
-	exponent := 0
-	if text != "0" {
-		exponent = len(text) - 1 - int(scale)
-	}
-	mantissa, err := fromBig(n, int32(len(text)-1))
-	if err != nil {
-		return row.Null, err
-	}
-	m := string(row.RoundNumeric(mantissa, int32(t.after)).AppendNumeric(nil))
-	if strings.HasPrefix(m, "10") {
-		exponent++
-		m = "1" + m[2:]
-		if t.after > 0 {
-			m = "1." + strings.Repeat("0", t.after)
-		}
-	}
-	sign := " "
-	if neg {
-		sign = "-"
-	} else if t.fill {
-		sign = ""
-	}
-	return row.NewText(fmt.Sprintf("%s%se%+03d", sign, m, exponent)), nil
-}
-
-func (t *numberTemplate) romanText(v row.Value) string {
-	n, _, ok := row.RoundNumeric(v, 0).Numeric()
-	if !ok || n < 1 || n > 3999 {
+func roman(f float64) string {
+	if !(f >= 1 && f <= 3999) {
 		return strings.Repeat("#", 15)
 	}
-	s := ""
-	for i, value := range []int64{1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1} {
-		for n >= value {
-			s += []string{"M", "CM", "D", "CD", "C", "XC", "L", "XL", "X", "IX", "V", "IV", "I"}[i]
-			n -= value
+	s, n := "", int(f)
+	for i, value := range []int{1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1} {
+		for ; n >= value; n -= value {
+			s += [...]string{"M", "CM", "D", "CD", "C", "XC", "L", "XL", "X", "IX", "V", "IV", "I"}[i]
 		}
 	}
-	if t.lower {
-		s = strings.ToLower(s)
-	}
-	if t.fill {
-		return s
-	}
-	return fmt.Sprintf("%15s", s)
+	return s
 }
 
-func toCharNumeric(a, b row.Value) (row.Value, error) { return toCharNumber(a, b.Str()) }
-
-func toCharInt(a, b row.Value) (row.Value, error) {
-	return toCharNumber(row.NumericFromInt(a.Int()), b.Str())
-}
-
-// toCharFloat rounds the float itself, half to even on its binary value, and only then writes digits.
-func toCharFloat(digits int) binaryFunc {
-	return func(a, b row.Value) (row.Value, error) {
-		f := a.Float()
-		t, err := parseNumberTemplate(b.Str())
-		if err != nil {
+// toCharNumber makes to_char of one type of number.
+func toCharNumber(digitsOf digitsFunc) binaryFunc {
+	return func(v, template row.Value) (row.Value, error) {
+		t, err := parseNumberTemplate(template.Str())
+		if err != nil || template.Str() == "" {
+			return row.NewText(""), err
+		}
+		digits, err := digitsOf(t, v)
+		switch {
+		case err != nil:
 			return row.Null, err
+		case t.exponent && digits[0] != '-':
+			return row.NewText(" " + digits), nil
+		case t.exponent:
+			return row.NewText(digits), nil
 		}
-		if t.exponent || t.multiply || isInf(f) || f != f || math.Abs(f) > 1e15 {
-			return toCharNumber(row.NumericFromFloat(f, digits), b.Str())
-		}
-		v, err := row.NumericFromString(strconv.FormatFloat(f, 'f', t.after, 64))
-		if err != nil {
-			return row.Null, err
-		}
-		return toCharNumber(v, b.Str())
+		return newNumberWriter(t, digits).write()
 	}
 }
 
-// templates holds the functions that format and read by a template (PostgreSQL 9.8).
-var templates = []def{
-	{"to_char(timestamp,text) text", stable, toCharTimestamp},
-	{"to_char(timestamptz,text) text", stable, toCharZoned},
-	{"to_char(interval,text) text", stable, toCharTimestamp},
-	{"to_char(numeric,text) text", stable, toCharNumeric},
-	{"to_char(int4,text) text", stable, toCharInt},
-	{"to_char(int8,text) text", stable, toCharInt},
-	{"to_char(float4,text) text", stable, toCharFloat(6)},
-	{"to_char(float8,text) text", stable, toCharFloat(15)},
-	{"to_date(text,text) date", stable, toDate},
-	{"to_timestamp(text,text) timestamptz", stable, toTimestamp},
-	{"to_number(text,text) numeric", stable, toNumber},
+// numberWriter lays digits into a template.
+type numberWriter struct {
+	*numberTemplate
+	digits string // with the point, without the sign
+	symbol byte   // + or -
+	// padding is the number of the template's places before the first digit.
+	padding int
+	// last is the index of the last digit that FM keeps, or -1.
+	last int
+	// place counts the template's digits and its point, and next is an index in digits. closeAt is the place that a closing sign follows.
+	place, next, closeAt            int
+	needsSign, signTrails, inNumber bool
+	out                             []byte
+}
+
+func newNumberWriter(t *numberTemplate, digits string) *numberWriter {
+	w := &numberWriter{numberTemplate: t, symbol: '+', last: -1, digits: digits}
+	if t.roman {
+		w.symbol = 0
+		return w
+	}
+	if digits[0] == '-' {
+		w.symbol, w.digits = '-', digits[1:]
+	}
+	t.before += t.shift
+	whole, _, _ := strings.Cut(w.digits, ".")
+	if w.padding = t.before - len(whole); w.padding < 0 {
+		w.padding, w.digits = 0, strings.Repeat("#", t.before)+"."+strings.Repeat("#", t.after)
+	}
+	w.needsSign = !t.minus && (t.plus || t.sign || !t.fill || w.symbol == '-')
+	t.brackets = t.brackets && (t.plus || t.minus || !t.fill || w.symbol == '-')
+	w.signTrails = t.sign && (t.signAt < 0 || t.signAt == t.before)
+	if t.fill && t.point && strings.Contains(w.digits, ".") {
+		w.last = max(len(strings.TrimRight(w.digits, "0"))-1, min(len(w.digits)-1, t.zeroTo-w.padding))
+	}
+	w.closeAt = t.before + t.after - 2
+	if w.needsSign || w.padding > 0 {
+		w.closeAt++
+	}
+	if t.point {
+		w.closeAt++
+	}
+	return w
+}
+
+// put writes c if it is wanted, and else a blank, which FM leaves out.
+func (w *numberWriter) put(c byte, wanted bool) {
+	if wanted {
+		w.out = append(w.out, c)
+	} else if !w.fill {
+		w.out = append(w.out, ' ')
+	}
+}
+
+func (w *numberWriter) write() (row.Value, error) {
+	for _, p := range w.parts {
+		switch p.word {
+		case "":
+			w.out = append(w.out, p.text...)
+		case "9", "0", ".", "D":
+			if !w.roman && !w.digit(p.word == "0") {
+				return row.NewText(string(w.out)), nil
+			}
+		case ",", "G":
+			w.put(',', w.inNumber)
+		case "L":
+			w.put(' ', true)
+		case "MI":
+			w.put('-', w.symbol == '-')
+		case "PL":
+			w.put('+', w.symbol == '+')
+		case "SG":
+			if w.roman {
+				return row.NewText(string(w.out)), nil
+			}
+			w.put(w.symbol, true)
+		case "RN":
+			for range 15 - len(w.digits) {
+				w.put(' ', false)
+			}
+			w.out = append(w.out, cased(p.text, w.digits)...)
+		case "TH":
+			if w.roman || w.digits[0] == '#' || w.symbol == '-' || w.point {
+				continue
+			}
+			if !isDigit(w.digits[len(w.digits)-1]) {
+				return row.Null, errs.SQL(codes.InvalidTextRepresentation, "\"%s\" is not a number", w.digits)
+			}
+			w.out = append(w.out, ordinal(w.digits, p.text)...)
+		}
+	}
+	return row.NewText(string(w.out)), nil
+}
+
+// digit fills one place, with the signs beside it. It reports false when the digits are used up, which ends the text.
+func (w *numberWriter) digit(forced bool) bool {
+	// The 0 of 0.5 is left out, unless FM leaves nothing else.
+	loneZero := !w.zeros && w.next == 0 && w.digits[0] == '0' && w.after != 0
+	onlyZero := w.last >= 0 && w.digits[w.last] == '.'
+	leadingZero := w.zeros && w.place >= w.zeroFrom
+	if w.needsSign && (w.place >= w.padding || leadingZero) && (!loneZero || onlyZero) && !w.signTrails {
+		if w.needsSign = false; w.brackets {
+			w.bracket('<')
+		} else {
+			w.put(w.symbol, w.sign || w.symbol == '-')
+		}
+	}
+	if w.inNumber = false; w.place < w.padding {
+		w.put('0', leadingZero)
+		w.inNumber = leadingZero
+	} else {
+		switch {
+		case w.last >= 0 && w.next > w.last && !forced:
+		case w.next >= len(w.digits):
+			return false
+		case loneZero:
+			w.put('0', onlyZero)
+		default:
+			w.put(w.digits[w.next], true)
+			w.inNumber = w.digits[w.next] != '.'
+		}
+		w.next = min(w.next+1, len(w.digits))
+	}
+	if w.place == w.closeAt && w.next != w.last {
+		if w.brackets && !w.needsSign {
+			w.bracket('>')
+		} else if w.signTrails {
+			w.put(w.symbol, true)
+		}
+	}
+	w.place++
+	return true
+}
+
+func (w *numberWriter) bracket(c byte) {
+	if w.symbol == '+' {
+		c = ' '
+	}
+	w.put(c, true)
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// numberReader reads a text by a template of to_number: each word of the template takes at most what it stands for.
+// numberReader reads a text by a template of to_number: each part of the template takes at most what it stands for.
 type numberReader struct {
-	t                  *numberTemplate
-	s                  string
-	sign               byte // 0: none was read
-	digits             []byte
-	before, after      int
-	point, signByWords bool
+	t             *numberTemplate
+	s             string
+	sign          byte // 0: none was read
+	digits        []byte
+	before, after int
+	point         bool
 }
 
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
@@ -30,113 +30,107 @@ func (r *numberReader) skip(n int) {
 	}
 }
 
-// digit reads what a 9, a 0 or a point stands for.
+// digit reads what a 9, a 0 or a point stands for, and leaves the last character of it.
 func (r *numberReader) digit(word string) {
-	if r.s[0] == ' ' {
-		if r.s = r.s[1:]; r.s == "" {
-			return
-		}
-	}
-	if r.sign == 0 && (word == "9" || word == "0") && len(r.digits) == 0 {
-		switch r.s[0] {
-		case '-', '<':
-			r.sign, r.s = '-', r.s[1:]
-		case '+':
-			r.sign, r.s = '+', r.s[1:]
-		}
-		if r.s == "" {
-			return
-		}
-	}
-	read := false
-	switch {
-	case isDigit(r.s[0]):
-		if r.point && r.after == r.t.after {
-			return
-		}
-		r.digits, read = append(r.digits, r.s[0]), true
-		if r.point {
-			r.after++
-		} else {
-			r.before++
-		}
-	case r.t.decimal && !r.point && r.s[0] == '.':
-		r.digits, r.point, read = append(r.digits, '.'), true, true
-	}
-	r.trailingSign(read)
-}
-
-// trailingSign reads a sign behind the last digit.
-func (r *numberReader) trailingSign(read bool) {
-	if r.sign != 0 || r.before+r.after == 0 && !r.point {
+	if r.s = strings.TrimPrefix(r.s, " "); r.s == "" {
 		return
 	}
-	signs := r.t.sLead || r.t.sTrail
+	if c := r.s[0]; r.sign == 0 && (word == "9" || word == "0") && r.before+r.after == 0 {
+		if c == '<' && r.t.brackets {
+			c = '-'
+		}
+		if c == '-' || c == '+' {
+			if r.sign, r.s = c, r.s[1:]; r.s == "" {
+				return
+			}
+		}
+	}
+	read := true
+	switch c := r.s[0]; {
+	case isDigit(c) && !r.point:
+		r.before++
+	case isDigit(c) && r.after == r.t.after:
+		return
+	case isDigit(c):
+		r.after++
+	case c == '.' && r.t.point && !r.point:
+		r.point = true
+	default:
+		read = false
+	}
+	if read {
+		r.digits = append(r.digits, r.s[0])
+	}
 	switch {
-	case signs && read && len(r.s) > 1 && (r.s[1] == '-' || r.s[1] == '+'):
+	case r.sign != 0 || r.before+r.after == 0:
+	case r.t.sign && read && len(r.s) > 1 && (r.s[1] == '-' || r.s[1] == '+'):
 		r.sign, r.s = r.s[1], r.s[1:]
-	case !signs && !read && !r.signByWords && (r.s[0] == '-' || r.s[0] == '+'):
+	case !read && (r.t.plus || r.t.minus) && (r.s[0] == '-' || r.s[0] == '+'):
 		r.sign = r.s[0]
 	}
 }
 
-// word reads what one word of the template stands for.
-func (r *numberReader) word(w string) {
-	switch w {
+// part reads what one part of the template stands for.
+func (r *numberReader) part(word string) {
+	switch word {
 	case "9", "0", ".", "D":
-		r.digit(w)
+		r.digit(word)
 		r.s = r.s[min(1, len(r.s)):]
 	case ",", "G":
-		r.s = strings.TrimPrefix(r.s, ",")
+		if !r.t.fill {
+			r.s = strings.TrimPrefix(r.s, ",")
+		}
 	case "MI", "PL", "SG":
 		c := r.s[0]
-		if c == '-' && w != "PL" || c == '+' && w != "MI" {
+		if c == '-' && word != "PL" || c == '+' && word != "MI" {
 			r.sign, r.s = c, r.s[1:]
 			return
 		}
 		r.skip(1)
 	case "L":
 		r.skip(1)
-	case "TH", "th":
-		r.skip(2)
-	case "S", "V", "B", "C", "PR":
-	default: // a literal takes as many characters, whatever they are
-		for range w[1:] {
-			_, n := utf8.DecodeRuneInString(r.s)
-			r.s = r.s[n:]
+	case "TH":
+		if !r.t.point {
+			r.skip(2)
 		}
+	case "": // a literal takes a character, whatever it is
+		_, n := utf8.DecodeRuneInString(r.s)
+		r.s = r.s[n:]
 	}
 }
 
 func toNumber(a, b row.Value) (row.Value, error) {
 	t, err := parseNumberTemplate(b.Str())
-	if err != nil {
+	if err != nil || b.Str() == "" {
 		return row.Null, err
 	}
 	if t.roman || t.exponent {
 		return row.Null, errs.SQL(codes.FeatureNotSupported, "\"%s\" not supported for input", map[bool]string{true: "RN", false: "EEEE"}[t.roman])
 	}
-	r := &numberReader{t: t, s: a.Str(), signByWords: t.hasMI || t.hasSG}
-	for _, w := range t.parts {
+	r := &numberReader{t: t, s: a.Str()}
+	for _, p := range t.parts {
 		if r.s == "" {
 			break
 		}
-		r.word(w)
+		r.part(p.word)
 	}
 	text := strings.TrimSuffix(string(r.digits), ".")
 	if text == "" {
 		return row.Null, errs.SQL(codes.InvalidTextRepresentation, "invalid input syntax for type numeric: \" \"")
 	}
+	if whole, _, _ := strings.Cut(strings.TrimLeft(text, "0"), "."); len(whole) > t.before+t.shift {
+		return row.Null, errs.SQL(codes.NumericValueOutOfRange, "numeric field overflow")
+	}
 	if r.sign == '-' {
 		text = "-" + text
 	}
 	v, err := row.NumericFromString(text)
+	if err != nil || !t.shifts {
+		return v, err
+	}
+	factor, err := numericPowerInt(row.NewNumeric(10, 0), -int64(t.shift))
 	if err != nil {
 		return row.Null, err
 	}
-	v = row.RoundNumeric(v, int32(t.after))
-	if t.multiply {
-		return numericMul(v, row.RoundNumeric(row.NewNumeric(1, int32(t.scaleDigits)), 16))
-	}
-	return v, nil
+	return numericMul(v, factor)
 }

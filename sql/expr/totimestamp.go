@@ -1,7 +1,7 @@
 package expr
 
 import (
-	"math"
+	"cmp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -12,432 +12,448 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// timeReader reads a text by a template.
+// blanks are the white space of C's isspace.
+const blanks = " \t\n\v\f\r"
+
+// timeReader reads a text by a template, for to_timestamp and to_date. A field of 0 counts as not given.
 type timeReader struct {
-	s                             string
-	year, month, day, doy, julian int
-	hour, minute, second, micros  int
-	week, monthWeek, weekday      int
-	century, yearDigits           int
-	iso, gregorian                bool
-	pm, twelve, bc, hasMeridiem   bool
-	hasSSSS                       bool
-	seconds                       int
-	offset                        int
-	hasZone                       bool
+	text, rest string
+	// spare counts the blanks skipped since the last field, beyond those of the template.
+	spare int
+	exact bool // FX
+
+	century, year, yearDigits, bc, month, day, yearDay, julian int
+	week, monthWeek, weekday                                   int
+	hour, pm, minute, second, daySeconds, millis, micros       int
+	zoneSign, zoneHour, zoneMinute                             int
+	precision                                                  int
+	twelve, iso, gregorian                                     bool
 }
 
-func (r *timeReader) number(width int, fixed bool) (int, bool) {
-	r.s = strings.TrimLeft(r.s, " ")
-	i := 0
-	if i < len(r.s) && (r.s[i] == '-' || r.s[i] == '+') {
-		i++
-	}
-	start := i
-	for i < len(r.s) && r.s[i] >= '0' && r.s[i] <= '9' && (!fixed || i-start < width) {
-		i++
-	}
-	if i == start {
-		return 0, false
-	}
-	n, err := strconv.Atoi(r.s[:i])
-	r.s = r.s[i:]
-	return n, err == nil
+func badFormat(format string, args ...any) *errs.Error {
+	return errs.SQL(codes.InvalidDatetimeFormat, format, args...)
 }
 
-// oneOf reads one of the names, in any case, by its whole length or, with short, its first three letters.
-func (r *timeReader) oneOf(names []string, short bool) (int, bool) {
-	for i, n := range names {
-		if short {
-			n = n[:3]
+func isSeparator(c byte) bool {
+	return c > ' ' && c < 0x7f && !isDigit(c) && (c|0x20 < 'a' || c|0x20 > 'z')
+}
+
+func (r *timeReader) skipBlanks() {
+	if !r.exact {
+		before := len(r.rest)
+		r.rest = strings.TrimLeft(r.rest, blanks)
+		r.spare += before - len(r.rest)
+	}
+}
+
+func (r *timeReader) skipCharacter() {
+	_, n := utf8.DecodeRuneInString(r.rest)
+	r.rest = r.rest[n:]
+}
+
+func (r *timeReader) read(template string) error {
+	parts, err := splitTemplate(template, dateWords, true)
+	for i := 0; err == nil && i < len(parts) && r.rest != ""; i++ {
+		p := parts[i]
+		if p.word != "FX" && (p.word != "" || i == 0) {
+			r.skipBlanks()
 		}
-		if len(r.s) >= len(n) && strings.EqualFold(r.s[:len(n)], n) {
-			r.s = r.s[len(n):]
-			return i, true
-		}
-	}
-	return 0, false
-}
-
-// parseTime is to_timestamp and to_date: local microseconds, and the offset east that the text gave.
-func parseTime(text, template string) (r timeReader, local int64, err error) {
-	r = timeReader{s: text}
-	parts := parseTemplate(template)
-	for i, p := range parts {
 		if p.word == "" {
-			r.skipLiteral(p.literal)
+			r.literal(p)
 			continue
 		}
-		if r.s == "" {
-			break
-		}
-		// A number takes a fixed width only when digits follow at once.
-		fixed := i+1 < len(parts) && parts[i+1].word != "" && isNumberWord(parts[i+1].word)
-		if p.fill {
-			fixed = false
-		}
-		if err := r.part(p.word, fixed); err != nil {
-			return r, 0, err
-		}
+		// A number takes a fixed width only where digits follow at once.
+		fixed := !p.fill && p.ordinal == "" && i+1 < len(parts) && parts[i+1].numeric()
+		err = r.field(p, fixed)
+		r.spare = 0
+		r.skipBlanks()
 	}
-	local, err = r.result(text)
-	return r, local, err
+	return err
 }
 
-func isNumberWord(w string) bool {
-	switch strings.ToUpper(w) {
-	case "MONTH", "MON", "DAY", "DY", "AM", "PM", "A.M.", "P.M.", "AD", "BC", "A.D.", "B.C.", "RM", "TZ", "TZH", "OF":
+func (p templatePart) numeric() bool {
+	switch p.word {
+	case "":
+		return isDigit(p.text[0])
+	case "MONTH", "MON", "DAY", "DY", "AM", "PM", "A.M.", "P.M.", "AD", "BC", "A.D.", "B.C.", "RM", "TZ", "TZH", "OF", "FX":
 		return false
 	}
 	return true
 }
 
-func (r *timeReader) skipLiteral(literal string) {
-	for _, c := range literal {
-		r.skipOne(c)
-	}
-}
-
-// skipOne follows PostgreSQL: a separator in the template matches any separator or nothing, spaces match any spaces,
-// other characters skip one of the text.
-func (r *timeReader) skipOne(c rune) {
-	if r.s == "" {
-		return
-	}
-	next, n := utf8.DecodeRuneInString(r.s)
-	separator := func(c rune) bool {
-		return c < 0x80 && c > ' ' && !(c >= '0' && c <= '9') && !(c|0x20 >= 'a' && c|0x20 <= 'z')
-	}
+// literal skips one character, whatever it is. Without FX, a separator skips only a separator, and other text may stand for a skipped blank.
+func (r *timeReader) literal(p templatePart) {
+	separates := func(s string) bool { return s != "" && (isSeparator(s[0]) || strings.IndexByte(blanks, s[0]) >= 0) }
 	switch {
-	case c == ' ':
-		r.s = strings.TrimLeft(r.s, " ")
-		if r.s != "" && len(r.s) > 1 && separator(rune(r.s[0])) && r.s[0] != '-' && r.s[0] != '+' {
-			r.s = r.s[1:]
+	case r.exact:
+		r.skipCharacter()
+	case !p.quoted && separates(p.text):
+		if separates(r.rest) {
+			r.rest = r.rest[1:]
+		} else {
+			r.spare--
 		}
-	case separator(c):
-		r.s = strings.TrimLeft(r.s, " ")
-		if r.s != "" && separator(rune(r.s[0])) {
-			r.s = r.s[1:]
-		}
+	case r.spare > 0:
+		r.spare--
 	default:
-		_ = next
-		r.s = r.s[n:]
+		r.skipCharacter()
 	}
 }
 
-func (r *timeReader) part(word string, fixed bool) error {
-	bad := func() error {
-		return errs.SQL(codes.InvalidDatetimeFormat, "invalid value \"%s\" for \"%s\"", r.s, word).WithDetail("Value must be an integer.")
+func setField(field *int, n int, p templatePart) error {
+	if *field != 0 && *field != n {
+		return badFormat("conflicting values for \"%s\" field in formatting string", p.text).
+			WithDetail("This value contradicts a previous setting for the same field type.")
 	}
-	read := func(to *int, width int) error {
-		n, ok := r.number(width, fixed)
-		if !ok {
-			return bad()
-		}
-		*to = n
-		return nil
-	}
-	switch strings.ToUpper(word) {
-	case "HH24":
-		return read(&r.hour, 2)
-	case "HH", "HH12":
-		r.twelve = true
-		if err := read(&r.hour, 2); err != nil {
-			return err
-		}
-		if r.hour < 1 || r.hour > 12 {
-			return errs.SQL(codes.InvalidDatetimeFormat, "hour \"%d\" is invalid for the 12-hour clock", r.hour).
-				WithHint("Use the 24-hour clock, or give an hour between 1 and 12.")
-		}
-	case "MI":
-		return read(&r.minute, 2)
-	case "SS":
-		return read(&r.second, 2)
-	case "MS", "US", "FF1", "FF2", "FF3", "FF4", "FF5", "FF6":
-		width := map[string]int{"MS": 3, "US": 6}[strings.ToUpper(word)]
-		if width == 0 {
-			width = int(word[2] - '0')
-		}
-		before := r.s
-		n, ok := r.number(width, true)
-		if !ok {
-			return bad()
-		}
-		for digits := len(before) - len(r.s); digits < 6; digits++ {
-			n *= 10
-		}
-		r.micros = n
-	case "SSSS", "SSSSS":
-		r.hasSSSS = true
-		return read(&r.seconds, 5)
-	case "AM", "PM", "A.M.", "P.M.":
-		for _, s := range []string{"a.m.", "p.m.", "am", "pm"} {
-			if len(r.s) >= len(s) && strings.EqualFold(r.s[:len(s)], s) {
-				r.hasMeridiem, r.pm = true, s[0] == 'p'
-				r.s = r.s[len(s):]
-				return nil
-			}
-		}
-		return errs.SQL(codes.InvalidDatetimeFormat, "invalid value \"%s\" for \"%s\"", r.s, word)
-	case "AD", "BC", "A.D.", "B.C.":
-		for _, s := range []string{"a.d.", "b.c.", "ad", "bc"} {
-			if len(r.s) >= len(s) && strings.EqualFold(r.s[:len(s)], s) {
-				r.bc = s[0] == 'b'
-				r.s = r.s[len(s):]
-				return nil
-			}
-		}
-		return errs.SQL(codes.InvalidDatetimeFormat, "invalid value \"%s\" for \"%s\"", r.s, word)
-	default:
-		return r.datePart(word, fixed, read)
-	}
+	*field = n
 	return nil
 }
 
-// datePart reads one word of the template. tidy: long: a case per word.
-func (r *timeReader) datePart(word string, fixed bool, read func(to *int, width int) error) error {
-	bad := func() error {
-		return errs.SQL(codes.InvalidDatetimeFormat, "invalid value \"%s\" for \"%s\"", r.s, word).
-			WithDetail("The given value did not match any of the allowed values for this field.")
+// integerLength is the length of the integer with which s begins, or 0.
+func integerLength(s string) int {
+	digits := s
+	if s != "" && (s[0] == '-' || s[0] == '+') {
+		digits = s[1:]
 	}
-	upper := strings.ToUpper(word)
-	switch {
-	case strings.HasPrefix(upper, "I"):
+	if rest := strings.TrimLeft(digits, "0123456789"); len(rest) < len(digits) {
+		return len(s) - len(rest)
+	}
+	return 0
+}
+
+// number reads a field and returns the characters that it took.
+func (r *timeReader) number(field *int, p templatePart, width int, fixed bool) (int, error) {
+	s := strings.TrimLeft(r.rest, blanks)
+	shown := s[:characters(s, int64(width))]
+	length := integerLength(s)
+	if fixed {
+		if len(s) < width {
+			return 0, badFormat("source string too short for \"%s\" formatting field", p.text).
+				WithHint("If your source string is not fixed-width, try using the \"FM\" modifier.")
+		}
+		length = integerLength(s[:width])
+	}
+	if length == 0 || fixed && length < width {
+		return 0, badFormat("invalid value \"%s\" for \"%s\"", shown, p.text).WithDetail("Value must be an integer of %d characters.", width)
+	}
+	n, err := strconv.ParseInt(s[:length], 10, 32)
+	if err != nil {
+		return 0, errs.SQL(codes.DatetimeFieldOverflow, "value for \"%s\" in source string is out of range", p.text)
+	}
+	taken := len(r.rest) - len(s) + length
+	r.rest = s[length:]
+	r.skipOrdinal(p)
+	return taken, setField(field, int(n), p)
+}
+
+func (r *timeReader) skipOrdinal(p templatePart) {
+	if p.ordinal != "" && !strings.HasPrefix(p.word, "TZ") {
+		r.skipCharacter()
+		r.skipCharacter()
+	}
+}
+
+// name reads the longest of the names, of which at most length letters count, and sets a field to its index plus first.
+func (r *timeReader) name(field *int, p templatePart, names []string, length, first int) error {
+	found, longest := -1, 0
+	for i, name := range names {
+		if n := min(len(name), length); n > longest && len(r.rest) >= n && strings.EqualFold(r.rest[:n], name[:n]) {
+			found, longest = i, n
+		}
+	}
+	if found < 0 {
+		word, _, _ := strings.Cut(r.rest, " ")
+		return badFormat("invalid value \"%s\" for \"%s\"", word, p.text).WithDetail("The given value did not match any of the allowed values for this field.")
+	}
+	r.rest = r.rest[longest:]
+	return setField(field, first+found, p)
+}
+
+func (r *timeReader) field(p templatePart, fixed bool) (err error) {
+	switch p.word {
+	case "IDDD", "ID", "IW", "IYYY", "IYY", "IY", "I":
 		r.iso = true
-	case strings.HasPrefix(upper, "Y"), upper == "CC", upper == "DDD", upper == "DD", upper == "D", upper == "WW", upper == "W",
-		upper == "MM", upper == "MON", upper == "MONTH", upper == "RM":
+	case "DDD", "DD", "D", "MM", "MONTH", "MON", "RM", "WW", "W", "Y,YYY", "YYYY", "YYY", "YY", "Y":
 		r.gregorian = true
 	}
 	if r.iso && r.gregorian {
-		return errs.SQL(codes.InvalidDatetimeFormat, "invalid combination of date conventions").
-			WithHint("Do not mix Gregorian and ISO week date conventions in a formatting template.")
+		return badFormat("invalid combination of date conventions").WithHint("Do not mix Gregorian and ISO week date conventions in a formatting template.")
 	}
-	switch upper {
-	case "YYYY", "IYYY", "YYY", "YY", "Y", "IYY", "IY", "I":
-		before := len(r.s)
-		var y int
-		if err := read(&y, len(word)); err != nil {
-			return err
-		}
-		if digits := before - len(r.s); digits < 4 && len(word) < 4 && y >= 0 {
-			switch { // years near 2020
-			case y < 70:
-				y += 2000
-			case y < 100:
-				y += 1900
-			case y < 520:
-				y += 2000
-			case y < 1000:
-				y += 1000
-			}
-		}
-		r.year, r.yearDigits = y, len(word)
-	case "Y,YYY":
-		var thousands, rest int
-		if err := read(&thousands, 1); err != nil {
-			return err
-		}
-		r.s = strings.TrimPrefix(r.s, ",")
-		if err := read(&rest, 3); err != nil {
-			return err
-		}
-		r.year = thousands*1000 + rest
-	case "CC":
-		return read(&r.century, 2)
-	case "MONTH", "MON":
-		m, ok := r.oneOf(monthNames, false)
-		if !ok || upper == "MON" && !ok {
-			if m, ok = r.oneOf(monthNames, true); !ok {
-				return bad()
-			}
-		}
-		r.month = m + 1
+	switch p.word {
+	case "FX":
+		r.exact = true
+	case "AM", "PM":
+		r.twelve = true
+		return r.name(&r.pm, p, []string{"am", "pm"}, 2, 0)
+	case "A.M.", "P.M.":
+		r.twelve = true
+		return r.name(&r.pm, p, []string{"a.m.", "p.m."}, 4, 0)
+	case "AD", "BC":
+		return r.name(&r.bc, p, []string{"ad", "bc"}, 2, 0)
+	case "A.D.", "B.C.":
+		return r.name(&r.bc, p, []string{"a.d.", "b.c."}, 4, 0)
+	case "MONTH":
+		return r.name(&r.month, p, monthNames, 9, 1)
+	case "MON":
+		return r.name(&r.month, p, monthNames, 3, 1)
 	case "RM":
-		for i := len(romans) - 1; i >= 0; i-- {
-			if n := len(romans[i]); len(r.s) >= n && strings.EqualFold(r.s[:n], romans[i]) && (len(r.s) == n || !strings.ContainsRune("IVXivx", rune(r.s[n]))) {
-				r.month, r.s = i+1, r.s[n:]
-				return nil
-			}
-		}
-		return bad()
-	case "MM":
-		return read(&r.month, 2)
-	case "DD":
-		return read(&r.day, 2)
-	case "DDD", "IDDD":
-		return read(&r.doy, 3)
+		return r.name(&r.month, p, romans, 4, 1)
 	case "DAY":
-		if _, ok := r.oneOf(dayNames, false); !ok {
-			return bad()
-		}
+		err = r.name(&r.weekday, p, dayNames, 9, 0)
+		r.weekday++
 	case "DY":
-		if _, ok := r.oneOf(dayNames, true); !ok {
-			return bad()
-		}
-	case "Q":
-		var ignored int
-		return read(&ignored, 1)
-	case "W":
-		return read(&r.monthWeek, 1)
-	case "D", "ID":
-		return read(&r.weekday, 1)
-	case "WW", "IW":
-		return read(&r.week, 2)
-	case "J":
-		return read(&r.julian, 7)
-	case "TZH", "OF":
-		r.hasZone = true
-		sign := 1
-		if strings.HasPrefix(r.s, "-") {
-			sign = -1
-		}
-		r.s = strings.TrimLeft(r.s, "+-")
-		n, ok := r.number(2, true)
-		if !ok {
-			return bad()
-		}
-		r.offset += sign * n * 3600
-		if upper == "OF" && strings.HasPrefix(r.s, ":") {
-			r.s = r.s[1:]
-			if n, ok = r.number(2, true); ok {
-				r.offset += sign * n * 60
-			}
-		}
+		err = r.name(&r.weekday, p, dayNames, 3, 0)
+		r.weekday++
+	case "TZ", "OF":
+		return errs.SQL(codes.FeatureNotSupported, "formatting field \"%s\" is only supported in to_char", p.text)
+	case "Y,YYY":
+		return r.yearWithComma(p)
+	default:
+		return r.numberField(p, fixed)
+	}
+	return err
+}
+
+func (r *timeReader) yearWithComma(p templatePart) error {
+	thousands, rest, ok := strings.Cut(strings.TrimLeft(r.rest, blanks), ",")
+	rest = strings.TrimLeft(rest, blanks)
+	length := integerLength(rest[:min(len(rest), 3)])
+	high, badHigh := strconv.ParseInt(thousands, 10, 21)
+	low, badLow := strconv.Atoi(rest[:length])
+	if !ok || badHigh != nil || badLow != nil {
+		return badFormat("invalid input string for \"Y,YYY\"")
+	}
+	r.rest, r.yearDigits = rest[length:], 4
+	r.skipOrdinal(p)
+	return setField(&r.year, int(high)*1000+low, p)
+}
+
+// place returns the field of a numeric pattern, and its width.
+func (r *timeReader) place(word string) (field *int, width int) {
+	switch word {
+	case "HH", "HH12", "HH24":
+		return &r.hour, 2
+	case "MI":
+		return &r.minute, 2
+	case "SS":
+		return &r.second, 2
+	case "SSSS", "SSSSS":
+		return &r.daySeconds, len(word)
+	case "MS":
+		return &r.millis, 3
+	case "US", "FF1", "FF2", "FF3", "FF4", "FF5", "FF6":
+		return &r.micros, fractionDigits(word)
+	case "TZH":
+		return &r.zoneHour, 2
 	case "TZM":
-		n, ok := r.number(2, true)
-		if !ok {
-			return bad()
-		}
-		if r.offset < 0 {
-			n = -n
-		}
-		r.offset += n * 60
-	case "TZ":
-		return errs.SQL(codes.FeatureNotSupported, "formatting field \"TZ\" is only supported in to_char")
+		return &r.zoneMinute, 2
+	case "CC":
+		return &r.century, 2
+	case "MM":
+		return &r.month, 2
+	case "DD":
+		return &r.day, 2
+	case "DDD", "IDDD":
+		return &r.yearDay, 3
+	case "D", "ID":
+		return &r.weekday, 1
+	case "WW", "IW":
+		return &r.week, 2
+	case "W":
+		return &r.monthWeek, 1
+	case "J":
+		return &r.julian, 1
+	case "Q":
+		return new(int), 1
 	}
-	return nil
+	return &r.year, len(word)
 }
 
-// result checks the fields and makes local microseconds.
-func (r *timeReader) result(text string) (int64, error) {
-	outOfRange := errs.SQL(codes.DatetimeFieldOverflow, "date/time field value out of range: \"%s\"", text)
-	if r.twelve || r.hasMeridiem {
-		if r.pm && r.hour < 12 {
-			r.hour += 12
-		} else if !r.pm && r.hour == 12 {
-			r.hour = 0
+func (r *timeReader) numberField(p templatePart, fixed bool) error {
+	if p.word == "TZH" {
+		r.readZoneSign()
+	}
+	field, width := r.place(p.word)
+	taken, err := r.number(field, p, width, fixed)
+	switch {
+	case p.word == "HH", p.word == "HH12":
+		r.twelve = true
+	case p.word == "ID":
+		if r.weekday++; r.weekday > 7 {
+			r.weekday = 1
+		}
+	case p.word == "TZM":
+		r.zoneSign = cmp.Or(r.zoneSign, 1)
+	case field == &r.millis:
+		r.millis *= int(powersOf10[max(3-taken, 0)])
+	case field == &r.micros:
+		if r.micros *= int(powersOf10[max(6-taken, 0)]); p.word != "US" {
+			r.precision = width
+		}
+	case field == &r.year:
+		if r.yearDigits = width; width < 4 && taken < 4 {
+			r.year = yearNear2020(r.year)
 		}
 	}
-	if r.hasSSSS {
-		r.hour, r.minute, r.second = r.seconds/3600, r.seconds/60%60, r.seconds%60
-	}
-	if r.hour < 0 || r.hour > 24 || r.minute < 0 || r.minute > 59 || r.second < 0 || r.second > 60 {
-		return 0, outOfRange
-	}
-	day, err := r.date()
-	if err != nil {
-		return 0, err
-	}
-	if day == invalidDay {
-		return 0, outOfRange
-	}
-	return day*microsPerDay + int64(r.hour)*microsPerHour + int64(r.minute)*60*microsPerSecond + int64(r.second)*microsPerSecond + int64(r.micros), nil
+	return err
 }
 
-// invalidDay is no day: a field is out of its range.
-const invalidDay = math.MinInt64
+// readZoneSign also takes a minus that was skipped as a separator which the template did not have.
+func (r *timeReader) readZoneSign() {
+	sign, done := byte('+'), len(r.text)-len(r.rest)
+	if r.rest != "" && strings.IndexByte("+- ", r.rest[0]) >= 0 {
+		sign, r.rest = r.rest[0], r.rest[1:]
+	} else if r.spare > 0 {
+		sign = r.text[done-1]
+	}
+	if r.zoneSign = 1; sign == '-' {
+		r.zoneSign = -1
+	}
+}
+
+func yearNear2020(year int) int {
+	switch {
+	case year < 70, year >= 100 && year < 520:
+		return year + 2000
+	case year < 100:
+		return year + 1900
+	case year < 1000:
+		return year + 1000
+	}
+	return year
+}
 
 // fullYear is the year by its century, its digits and its era, astronomically: 1 BC is 0.
 func (r *timeReader) fullYear() int {
 	year, century := r.year, r.century
+	if r.bc != 0 {
+		century = -century
+	}
 	switch {
-	case year != 0 && century != 0 && r.yearDigits <= 2:
-		if r.bc {
-			century = -century
-		}
-		if year %= 100; year == 0 {
-			return century * 100
-		}
-		if century >= 0 {
-			return year + (century-1)*100
-		}
-		return (century+1)*100 - year + 1
-	case year != 0:
-		if r.bc {
+	case year != 0 && (century == 0 || r.yearDigits > 2):
+		if r.bc != 0 {
 			year = -year
 		}
 		if year < 0 {
 			year++
 		}
 		return year
-	case century != 0 && r.bc:
-		return -century*100 + 1
-	case century != 0:
-		return (century-1)*100 + 1
+	case century == 0:
+		return 0
+	case century < 0 && year%100 == 0:
+		return century*100 + 1
+	case century < 0:
+		return (century+1)*100 - year%100 + 1
+	case year != 0 && year%100 == 0:
+		return century * 100
 	}
-	return 0
+	return (century-1)*100 + cmp.Or(year%100, 1)
 }
 
-// date is the day that the fields name, in days since 1970. What is finer wins only where it was not given: a day of the
-// year yields to month and day.
+func isoYearStart(year int) int64 {
+	fourth := row.DateFromCivil(year, 1, 4)
+	return fourth - int64(isoDayOfWeek(fourth)-1)
+}
+
+func (r *timeReader) outOfRange() error {
+	return errs.SQL(codes.DatetimeFieldOverflow, "date/time field value out of range: \"%s\"", r.text)
+}
+
+// date is the day that the fields name, in days since 1970. Month and day replace what a week or a Julian day says, and a day of the
+// year fills in those that are missing.
 func (r *timeReader) date() (int64, error) {
+	year, month, day, yearDay := r.fullYear(), 1, 1, r.yearDay
 	if r.julian != 0 {
-		return int64(r.julian) - 2440588, nil
+		year, month, day = row.CivilFromDate(int64(r.julian) + firstDate)
 	}
-	year, month, day := r.fullYear(), max(r.month, 1), max(r.day, 1)
-	if r.month < 0 || r.day < 0 {
-		return invalidDay, nil
+	if r.week != 0 && r.iso {
+		weekday := 0 // from Monday
+		if r.weekday > 1 {
+			weekday = r.weekday - 2
+		} else if r.weekday != 0 {
+			weekday = 6
+		}
+		year, month, day = row.CivilFromDate(isoYearStart(year) + int64((r.week-1)*7+weekday))
+	} else if r.week != 0 {
+		yearDay = (r.week-1)*7 + 1
 	}
-	switch {
-	case r.week != 0 && r.iso:
-		fourth := row.DateFromCivil(year, 1, 4)
-		return fourth - int64(isoDayOfWeek(fourth)-1) + int64(r.week-1)*7 + int64(max(r.weekday, 1)-1), nil
-	case r.week != 0:
-		r.doy = (r.week-1)*7 + 1
-	case r.monthWeek != 0 && r.day == 0:
+	if month, day = cmp.Or(r.month, month), cmp.Or(r.day, day); r.monthWeek != 0 {
 		day = (r.monthWeek-1)*7 + 1
 	}
-	if r.doy != 0 && (month <= 1 || day <= 1) {
+	if yearDay != 0 && (month <= 1 || day <= 1) {
+		y, m, d := row.CivilFromDate(row.DateFromCivil(year, 1, yearDay))
 		switch {
-		case year == 0 && !r.bc:
-			return 0, errs.SQL(codes.InvalidDatetimeFormat, "cannot calculate day of year without year information")
+		case year == 0 && r.bc == 0:
+			return 0, badFormat("cannot calculate day of year without year information")
 		case r.iso:
-			fourth := row.DateFromCivil(year, 1, 4)
-			return fourth - int64(isoDayOfWeek(fourth)-1) + int64(r.doy-1), nil
-		case r.doy < 1 || row.DateFromCivil(year, 1, 1)+int64(r.doy) > row.DateFromCivil(year+1, 1, 1):
-			return invalidDay, nil
+			return isoYearStart(year) + int64(yearDay-1), nil
+		case y != year:
+			return 0, r.outOfRange()
 		}
-		y, m, d := row.CivilFromDate(row.DateFromCivil(year, 1, 1) + int64(r.doy-1))
-		if month > 1 {
-			m = month
+		if month <= 1 {
+			month = m
 		}
-		if day > 1 {
-			d = day
+		if day <= 1 {
+			day = d
 		}
-		year, month, day = y, m, d
 	}
-	if month > 12 || day > row.DaysInMonth(year, month) {
-		return invalidDay, nil
+	if month < 1 || month > 12 || day < 1 || day > row.DaysInMonth(year, month) {
+		return 0, r.outOfRange()
 	}
 	return row.DateFromCivil(year, month, day), nil
 }
 
+// parse returns the day, and the microseconds since its midnight.
+func (r *timeReader) parse(text, template string) (day, micros int64, err error) {
+	r.text, r.rest = text, text
+	if err := r.read(template); err != nil {
+		return 0, 0, err
+	}
+	hour, minute, second := cmp.Or(r.hour, r.daySeconds/3600), cmp.Or(r.minute, r.daySeconds/60%60), cmp.Or(r.second, r.daySeconds%60)
+	if r.twelve {
+		if hour < 1 || hour > 12 {
+			return 0, 0, badFormat("hour \"%d\" is invalid for the 12-hour clock", hour).WithHint("Use the 24-hour clock, or give an hour between 1 and 12.")
+		}
+		hour = hour%12 + 12*r.pm
+	}
+	if day, err = r.date(); err != nil {
+		return 0, 0, err
+	}
+	fraction := r.millis*1000 + r.micros
+	if min(hour, minute, second, fraction) < 0 || hour > 23 || minute > 59 || second > 59 || fraction > 999_999 {
+		return 0, 0, r.outOfRange()
+	}
+	if min(r.zoneHour, r.zoneMinute) < 0 || r.zoneHour > 15 || r.zoneMinute > 59 {
+		return 0, 0, errs.SQL(codes.InvalidTimeZoneDisplacementValue, "time zone displacement out of range: \"%s\"", text)
+	}
+	return day, int64(hour*3600+minute*60+second)*microsPerSecond + int64(fraction), nil
+}
+
 func toDate(a, b row.Value) (row.Value, error) {
-	_, local, err := parseTime(a.Str(), b.Str())
+	var r timeReader
+	day, _, err := r.parse(a.Str(), b.Str())
 	if err != nil {
 		return row.Null, err
 	}
-	day, _ := dayAndTime(local)
 	return date(day)
 }
 
 func toTimestamp(ctx *Ctx, args []row.Value) (row.Value, error) {
-	r, local, err := parseTime(args[0].Str(), args[1].Str())
+	var r timeReader
+	day, micros, err := r.parse(args[0].Str(), args[1].Str())
 	if err != nil {
 		return row.Null, err
 	}
-	if r.hasZone {
-		return timestamp(local - int64(r.offset)*microsPerSecond)
+	if day < firstDate-1 || day >= row.EndTimestamp/microsPerDay {
+		return row.Null, errTimestampRange
 	}
-	return localToZoned(ctx, row.NewTimestamp(local))
+	zone := row.ZoneOf(ctx.location())
+	if r.zoneSign != 0 {
+		zone = row.FixedZone(r.zoneSign * (r.zoneHour*3600 + r.zoneMinute*60))
+	}
+	v, err := instantOf(row.NewTimestamp(day*microsPerDay+micros), zone)
+	if err != nil || r.precision == 0 {
+		return v, err
+	}
+	return row.ApplyTypmod(row.Type{OID: row.TimestampTZ, Mod: int32(r.precision) + 1}, v, true)
 }

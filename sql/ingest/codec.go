@@ -135,7 +135,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 		rules = &Rules{}
 	}
 	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.HasID(rel), format: formatOf(rel.Options["format"])}
-	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns))}
+	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: releasedText}
 	for i, col := range rel.Columns {
 		switch {
 		case i == c.rowID:
@@ -156,7 +156,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	switch rel.Mapping {
 	case 0:
 		c.released = newReleased(c, opts, w)
-	case catalog.CurrentMapping:
+	case 1, catalog.CurrentMapping:
 		c.mapped = newMapped(c, opts.Defaults, w)
 	default:
 		return nil, errs.New(errs.Corrupt, "%s was defined by a newer release: its mapping has version %d", rel.Name, rel.Mapping)

@@ -37,7 +37,7 @@ type Committed struct {
 func NewCommitted(rel *catalog.Relation) *Committed {
 	text := rel.RowSchema()
 	// A record lacks columns only when a later definition reads it, as in a repair.
-	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns))}
+	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: releasedText}
 	for i := range text.Columns {
 		text.Columns[i].NotNull, text.Columns[i].Type = false, text.Columns[i].Type.WithoutMod()
 		if v, err := rel.Columns[i].Missing(); err == nil && !rel.Columns[i].Dropped {
@@ -53,7 +53,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 		c.beside = jsonrow.NewVerbatimDecoder(beside, opts)
 	}
 	if rel.Keyed() {
-		c.key = jsonrow.NewKeyDecoder(text)
+		c.key = jsonrow.NewKeyDecoder(text, releasedText)
 	}
 	return c
 }

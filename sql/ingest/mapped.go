@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// mapped reads records by version 1 of the rules: docs/guides/records.md.
+// mapped reads records by versions 1 and 2 of the rules: docs/guides/records.md.
 type mapped struct {
 	*Codec
 	values *mapping.Mapper
@@ -26,7 +26,7 @@ type mapped struct {
 
 func newMapped(c *Codec, defaults row.Row, w Writers) *mapped {
 	rel := c.Relation
-	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0}
+	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping == 1}
 	m := &mapped{Codec: c}
 	for i, col := range rel.Columns {
 		if o.Columns = append(o.Columns, col.Options); col.NotNull {

@@ -17,6 +17,9 @@ import (
 
 // This file is version 0 of the rules, catalog.Relation.Mapping. Only replays use it, and it must never change.
 
+// releasedText also reads all that SQL has committed: the output of any release.
+var releasedText = row.Format{Released: true}
+
 // released reads records by version 0.
 type released struct {
 	*Codec
@@ -40,8 +43,8 @@ func newReleased(c *Codec, opts jsonrow.Options, w Writers) *released {
 	}
 	r := &released{Codec: c, json: jsonrow.NewDecoder(&filled, opts), framed: newFramed(w, &filled, opts)}
 	if c.Relation.Keyed() {
-		r.key = jsonrow.NewKeyDecoder(c.schema)
-		r.framedKey = newFramed(w, r.key.Schema(), jsonrow.Options{})
+		r.key = jsonrow.NewKeyDecoder(c.schema, releasedText)
+		r.framedKey = newFramed(w, r.key.Schema(), jsonrow.Options{Format: releasedText})
 	}
 	return r
 }

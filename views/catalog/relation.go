@@ -232,7 +232,7 @@ type Relation struct {
 }
 
 // CurrentMapping is the Mapping of every new definition.
-const CurrentMapping = 1
+const CurrentMapping = 2
 
 // Class is what its rights are called after.
 func (r *Relation) Class() Class {

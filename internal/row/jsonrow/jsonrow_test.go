@@ -126,7 +126,7 @@ func TestJSONReadsBack(t *testing.T) {
 	for name, texts := range roundTrips {
 		s := schema(t, "id "+name, "b int")
 		s.Key = []int{0}
-		d, k := NewDecoder(s, Options{}), NewKeyDecoder(s)
+		d, k := NewDecoder(s, Options{}), NewKeyDecoder(s, row.Format{})
 		typ := s.Columns[0].Type
 		for _, text := range texts {
 			v, err := row.ParseText(typ, text)
@@ -173,7 +173,7 @@ func TestArraysOfJSONReadBack(t *testing.T) {
 				t.Errorf("%s: %s came back as %v, %v; want %s", name, out, r, err, text)
 			}
 			key := AppendCanonicalKey(nil, s, row.Row{v})
-			if r, err := NewKeyDecoder(s).Decode(key); err != nil || r[0].Text(typ) != text {
+			if r, err := NewKeyDecoder(s, row.Format{}).Decode(key); err != nil || r[0].Text(typ) != text {
 				t.Errorf("%s: key %s came back as %v, %v; want %s", name, key, r, err, text)
 			}
 		}
@@ -199,7 +199,7 @@ func TestCanonicalKey(t *testing.T) {
 	if got := string(AppendCanonicalKey(nil, s, r)); got != `{"c":"x","a":1}` {
 		t.Error(got)
 	}
-	k := NewKeyDecoder(s)
+	k := NewKeyDecoder(s, row.Format{})
 	if got, err := k.Decode([]byte(`{"a":"1","z":0,"c":"x"}`)); err != nil || got[0].Str() != "x" || got[1].Int() != 1 {
 		t.Error(got, err)
 	}
@@ -261,7 +261,7 @@ func FuzzKey(f *testing.F) {
 	s := schema(f, "id text")
 	s.Key = []int{0}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		k := NewKeyDecoder(s)
+		k := NewKeyDecoder(s, row.Format{})
 		r, err := k.Decode(in)
 		if err != nil {
 			return

@@ -67,14 +67,14 @@ type KeyDecoder struct {
 }
 
 // NewKeyDecoder compiles a decoder for s.Key, which must not be empty.
-func NewKeyDecoder(s *row.Schema) *KeyDecoder {
+func NewKeyDecoder(s *row.Schema, f row.Format) *KeyDecoder {
 	key := &row.Schema{}
 	for _, k := range s.Key {
 		c := s.Columns[k]
 		c.NotNull = true
 		key.Columns = append(key.Columns, c)
 	}
-	return &KeyDecoder{column: key.Columns[0], single: len(key.Columns) == 1, decoder: NewDecoder(key, Options{}),
+	return &KeyDecoder{column: key.Columns[0], single: len(key.Columns) == 1, decoder: NewDecoder(key, Options{Format: f}),
 		one: make(row.Row, 1)}
 }
 

@@ -28,7 +28,7 @@ func TestEverySampleComesBack(t *testing.T) {
 				}
 			}
 			key := AppendCanonicalKey(nil, s, r)
-			if back, err := NewKeyDecoder(s).Decode(key); err != nil || row.CompareTyped(typ, back[0], v) != 0 {
+			if back, err := NewKeyDecoder(s, row.Format{}).Decode(key); err != nil || row.CompareTyped(typ, back[0], v) != 0 {
 				t.Errorf("%s: the key %s came back as %v: %v", typ, key, back, err)
 			}
 		}

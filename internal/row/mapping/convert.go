@@ -13,7 +13,9 @@ import (
 )
 
 // format lets records keep the names that an enum's labels had when they were written.
-func (m *Mapper) format() row.Format { return row.Format{Former: true, Growth: &m.growth} }
+func (m *Mapper) format() row.Format {
+	return row.Format{Former: true, Released: m.released, Growth: &m.growth}
+}
 
 // convert returns a datum as a value of a column. Strings are read as PostgreSQL reads them. Other values go where nothing is lost but
 // digits beyond a type's precision.
@@ -102,13 +104,13 @@ func (m *Mapper) fromScalar(c *column, d *datum) (row.Value, error) {
 		if err := checkText(v.Str()); err != nil {
 			return row.Null, err
 		}
-		return row.ParseText(c.typ, v.Str())
+		return m.format().ParseText(c.typ, v.Str())
 	case c.kind == row.KindText && from == row.KindBool && d.isJSON():
-		return row.ParseText(c.typ, strconv.FormatBool(v.Bool()))
+		return m.format().ParseText(c.typ, strconv.FormatBool(v.Bool()))
 	case c.kind == row.KindUUID && from == row.KindBytes && len(v.Str()) == 16:
 		return row.NewUUID([16]byte([]byte(v.Str()))), nil
 	case c.kind == row.KindText, isDated(c.kind) && isDated(from), c.kind == row.KindTimeTZ && from == row.KindTime:
-		return row.ParseText(c.typ, v.Text(row.T(d.oid)))
+		return m.format().ParseText(c.typ, v.Text(row.T(d.oid)))
 	}
 	return row.Null, mismatch(c, d)
 }

@@ -14,8 +14,8 @@
 // Flat JSON takes a shortcut through jsonrow, which needs no datums. Whatever the shortcut does not accept is read again by the
 // general rules, and a generated test compares the two.
 //
-// These rules are version 1 of catalog.Relation.Mapping. Stored records are decoded again by every replay, so a change of what a record
-// means needs a new version. Version 0 is jsonrow and schemarow with their default options.
+// These rules are version 2 of catalog.Relation.Mapping. Stored records are decoded again by every replay, so a change of what a record
+// means needs a new version. Version 1 differs only in Options.Released. Version 0 is jsonrow and schemarow, with row.Format.Released too.
 //
 // The package deliberately knows no registry, no topic and no constraint.
 package mapping

@@ -88,8 +88,8 @@ func mongoValue(d datum) datum {
 			}
 		}
 	}
-	if v, ok := f["$date"]; ok {
-		if t, err := row.ParseText(row.T(row.TimestampTZ), text(&v)); err == nil {
+	if v, ok := f["$date"]; ok { // ISO 8601, which every version of the rules reads alike
+		if t, err := (row.Format{Released: true}).ParseText(row.T(row.TimestampTZ), text(&v)); err == nil {
 			return scalar(row.TimestampTZ, t)
 		}
 		if n, err := strconv.ParseInt(numberText(&v), 10, 64); err == nil {

@@ -26,14 +26,14 @@ type Keys struct {
 
 // NewKeys returns a reader for s.Key, which must not be empty.
 func NewKeys(s *row.Schema, o Options) *Keys {
-	key, keyOptions := &row.Schema{}, Options{Relation: o.Relation}
+	key, keyOptions := &row.Schema{}, Options{Relation: o.Relation, Released: o.Released}
 	for n, i := range s.Key {
 		key.Columns, key.Key = append(key.Columns, s.Columns[i]), append(key.Key, n)
 		if keyOptions.Columns = append(keyOptions.Columns, nil); i < len(o.Columns) {
 			keyOptions.Columns[n] = o.Columns[i]
 		}
 	}
-	k := &Keys{Mapper: New(key, keyOptions), Format: o.Relation[KeyFormat], text: jsonrow.NewKeyDecoder(s)}
+	k := &Keys{Mapper: New(key, keyOptions), Format: o.Relation[KeyFormat], text: jsonrow.NewKeyDecoder(s, row.Format{Released: o.Released})}
 	if k.Format == "" {
 		k.Format = "auto"
 	}

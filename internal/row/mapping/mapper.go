@@ -29,6 +29,7 @@ type Mapper struct {
 	columns  []column
 	visible  int // columns that are neither dropped nor a row id
 	rowID    bool
+	released bool
 	envelope string
 	defaults row.Row
 	names    map[string]binding
@@ -51,7 +52,7 @@ type Mapper struct {
 // New returns a mapper for rows of s.
 func New(s *row.Schema, o Options) *Mapper {
 	n := len(s.Columns)
-	m := &Mapper{schema: s, columns: make([]column, n), rowID: o.RowID, envelope: o.Relation[Envelope], defaults: make(row.Row, n), values: make(row.Row, n)}
+	m := &Mapper{schema: s, columns: make([]column, n), rowID: o.RowID, released: o.Released, envelope: o.Relation[Envelope], defaults: make(row.Row, n), values: make(row.Row, n)}
 	copy(m.defaults, o.Defaults)
 	if m.envelope == "" {
 		m.envelope = "auto"

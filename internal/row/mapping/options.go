@@ -45,6 +45,8 @@ type Options struct {
 	Defaults row.Row
 	// RowID is set when the schema's key is a hidden row id. Such a table, like a stream, has no primary key that a change could name.
 	RowID bool
+	// Released selects version 1 of the rules, which reads texts with row.Format.Released.
+	Released bool
 }
 
 // Applies reports whether a column option can have an effect on values of a type.

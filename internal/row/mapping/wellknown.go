@@ -79,7 +79,7 @@ func (m *Mapper) wellKnown(d datum) (out datum, err error) {
 	if suffix == "" && l.as == row.TimestampTZ {
 		out.oid = row.Timestamp
 	}
-	out.value, err = row.ParseText(row.T(out.oid), s+suffix)
+	out.value, err = m.format().ParseText(row.T(out.oid), s+suffix)
 	return out, err
 }
 

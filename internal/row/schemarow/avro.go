@@ -209,7 +209,7 @@ func (r *avroReader) list(c *column, n *node) (row.Value, error) {
 			if err := r.json(item); err != nil {
 				return err
 			}
-			v, err := row.Format{Former: true}.ParseText(c.elem.typ, string(r.arena[from:]))
+			v, err := textFormat.ParseText(c.elem.typ, string(r.arena[from:]))
 			elems = append(elems, v)
 			return err
 		}

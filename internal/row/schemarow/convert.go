@@ -17,13 +17,13 @@ func convert(c *column, t row.Type, v row.Value) (row.Value, error) {
 		return v, nil
 	}
 	if c.json {
-		return row.ParseText(c.typ, string(jsonrow.AppendValue(nil, t, v)))
+		return textFormat.ParseText(c.typ, string(jsonrow.AppendValue(nil, t, v)))
 	}
 	switch from := v.Kind(); {
 	case from == c.kind:
 		return sameKind(c, v)
 	case from == row.KindText:
-		return row.Format{Former: true}.ParseText(c.typ, v.Str())
+		return textFormat.ParseText(c.typ, v.Str())
 	case c.kind == row.KindText && from == row.KindBytes:
 		s, err := text([]byte(v.Str()))
 		if err != nil {
@@ -31,13 +31,13 @@ func convert(c *column, t row.Type, v row.Value) (row.Value, error) {
 		}
 		return sameKind(c, s)
 	case c.kind == row.KindText:
-		return row.ParseText(c.typ, string(row.AppendText(nil, t, v)))
+		return textFormat.ParseText(c.typ, string(row.AppendText(nil, t, v)))
 	case c.kind == row.KindUUID && from == row.KindBytes && len(v.Str()) == 16:
 		return row.NewUUID([16]byte([]byte(v.Str()))), nil
 	case isNumber(c.kind) && isNumber(from):
 		return number(c, t, v)
 	case isTime(c.kind) && isTime(from):
-		return row.ParseText(c.typ, string(row.AppendText(nil, t, v)))
+		return textFormat.ParseText(c.typ, string(row.AppendText(nil, t, v)))
 	}
 	return row.Null, errs.SQL(codes.InvalidTextRepresentation, "a value of type %s is no value of type %s", t, c.typ)
 }
@@ -67,7 +67,7 @@ func sameKind(c *column, v row.Value) (row.Value, error) {
 		return v, nil
 	case row.KindText:
 		if c.typ.OID == row.Name || c.typ.OID == row.Char {
-			return row.ParseText(c.typ, v.Str())
+			return textFormat.ParseText(c.typ, v.Str())
 		}
 	}
 	if c.typ.Mod == 0 {
@@ -82,7 +82,7 @@ func number(c *column, t row.Type, v row.Value) (row.Value, error) {
 	}
 	s := string(row.AppendText(nil, t, v))
 	if c.kind != row.KindInt {
-		return row.ParseText(c.typ, s)
+		return textFormat.ParseText(c.typ, s)
 	}
 	n, err := row.NumericFromString(s)
 	if err != nil {
@@ -92,5 +92,8 @@ func number(c *column, t row.Type, v row.Value) (row.Value, error) {
 	if n.IsNaN() || n.IsInf() != 0 || row.Compare(whole, n) != 0 {
 		return row.Null, errs.SQL(codes.InvalidTextRepresentation, "invalid input syntax for type %s: \"%.64s\"", c.typ, s)
 	}
-	return row.ParseText(c.typ, string(whole.AppendNumeric(nil)))
+	return textFormat.ParseText(c.typ, string(whole.AppendNumeric(nil)))
 }
+
+// textFormat is part of version 0 of the rules.
+var textFormat = row.Format{Former: true, Released: true}

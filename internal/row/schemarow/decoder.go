@@ -125,7 +125,7 @@ func (d *Decoder) set(i int, t row.Type, v row.Value) error {
 
 // setJSON takes the JSON from a place of the arena on for column i.
 func (d *Decoder) setJSON(i, from int) error {
-	v, err := row.Format{Former: true}.ParseText(d.columns[i].typ, view(d.arena[from:]))
+	v, err := textFormat.ParseText(d.columns[i].typ, view(d.arena[from:]))
 	if err != nil {
 		return inColumn(&d.columns[i], err)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // clock reads HH:MM[:SS[.f]] or HHMM[SS[.f]].
-func (p *dateTime) clock(tok string) dateFault {
+func (p *releasedTime) clock(tok string) dateFault {
 	if p.hasTime {
 		return dateSyntax
 	}
@@ -55,7 +55,7 @@ func (p *dateTime) clock(tok string) dateFault {
 }
 
 // offset reads ±HH[MM[SS]] or with colons.
-func (p *dateTime) offset(tok string) dateFault {
+func (p *releasedTime) offset(tok string) dateFault {
 	if p.hasZone || !p.hasDate && !p.hasTime {
 		return dateSyntax
 	}
@@ -95,7 +95,7 @@ func (p *dateTime) offset(tok string) dateFault {
 }
 
 // word reads a word; month is not 0 when it names one.
-func (p *dateTime) word(tok string) (fault dateFault, month int) {
+func (p *releasedTime) word(tok string) (fault dateFault, month int) {
 	w := strings.ToLower(tok)
 	if m, ok := monthNames[w]; ok {
 		return dateOK, m
@@ -103,7 +103,7 @@ func (p *dateTime) word(tok string) (fault dateFault, month int) {
 	if weekdays[w] {
 		return dateOK, 0
 	}
-	if east, ok := zoneAbbreviations[w]; ok && !p.hasZone && (p.hasDate || p.hasTime) {
+	if east, ok := AbbreviatedZone(w); ok && !p.hasZone && (p.hasDate || p.hasTime) {
 		p.hasZone, p.east = true, east
 		return dateOK, 0
 	}
@@ -134,11 +134,11 @@ func (p *dateTime) word(tok string) (fault dateFault, month int) {
 	return dateOK, 0
 }
 
-func (p *dateTime) zoneName(tok string) dateFault {
+func (p *releasedTime) zoneName(tok string) dateFault {
 	if p.hasZone || !p.hasDate && !p.hasTime {
 		return dateSyntax
 	}
-	loc, ok := LoadZone(tok)
+	loc, ok := releasedZone(tok)
 	if !ok {
 		if strings.IndexByte(tok, '/') < 0 {
 			return dateSyntax
@@ -150,11 +150,11 @@ func (p *dateTime) zoneName(tok string) dateFault {
 	return dateOK
 }
 
-// zones keeps what LoadZone found: time.LoadLocation reads a file each time.
+// zones keeps what releasedZone found: time.LoadLocation reads a file each time.
 var zones sync.Map
 
-// LoadZone finds a time zone by its IANA name, in any case, as SET TimeZone and timestamps take it.
-func LoadZone(name string) (*time.Location, bool) {
+// releasedZone finds a time zone by its IANA name, in any case.
+func releasedZone(name string) (*time.Location, bool) {
 	if v, ok := zones.Load(name); ok {
 		return v.(*time.Location), true
 	}

@@ -1,0 +1,101 @@
+package expr
+
+import (
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// numberTemplate is a parsed template of to_char and to_number for numbers (PostgreSQL 9.8).
+type numberTemplate struct {
+	parts []templatePart
+	// before and after count the digits on either side of the point, and shift those behind a V.
+	before, after, shift int
+	// Leading zeros are shown from the digit zeroFrom on, if zeros is set, and FM keeps trailing zeros up to the digit zeroTo.
+	zeroFrom, zeroTo int
+	// signAt is the number of digits before an S that precedes the point, or -1.
+	signAt                                       int
+	fill, zeros, blank, point, shifts            bool
+	sign, minus, plus, brackets, roman, exponent bool // S, MI, PL, PR, RN, EEEE; SG is MI and PL
+}
+
+func parseNumberTemplate(s string) (*numberTemplate, error) {
+	parts, err := splitTemplate(s, numberWords, false)
+	t := &numberTemplate{parts: parts, signAt: -1}
+	for _, p := range parts {
+		if problem := t.conflict(p.word); problem != "" {
+			return nil, errs.SQL(codes.Syntax, "%s", problem)
+		}
+		t.add(p.word)
+	}
+	return t, err
+}
+
+// conflict says why a pattern cannot follow the earlier ones.
+func (t *numberTemplate) conflict(word string) string {
+	point, signs := word == "." || word == "D", t.sign || t.minus || t.plus
+	switch {
+	case word == "":
+	case t.exponent:
+		return `"EEEE" must be the last pattern used`
+	case (word == "9" || word == "0") && t.brackets:
+		return `"` + word + `" must be ahead of "PR"`
+	case point && t.point:
+		return "multiple decimal points"
+	case point && t.shifts, word == "V" && t.point:
+		return `cannot use "V" and decimal point together`
+	case word == "S" && t.sign:
+		return `cannot use "S" twice`
+	case word == "S" && (signs || t.brackets), (word == "MI" || word == "PL" || word == "SG") && t.sign:
+		return `cannot use "S" and "PL"/"MI"/"SG"/"PR" together`
+	case word == "PR" && signs:
+		return `cannot use "PR" and "S"/"PL"/"MI"/"SG" together`
+	case word == "EEEE" && (signs || t.blank || t.fill || t.brackets || t.roman || t.shifts):
+		return `"EEEE" is incompatible with other formats`
+	}
+	return ""
+}
+
+func (t *numberTemplate) add(word string) {
+	switch word {
+	case "9", "0":
+		if word == "0" && !t.zeros && !t.point {
+			t.zeros, t.zeroFrom = true, t.before
+		}
+		switch {
+		case t.shifts && word == "9":
+			t.shift++
+		case t.point:
+			t.after++
+		default:
+			t.before++
+		}
+		if word == "0" {
+			t.zeroTo = t.before + t.after
+		}
+	case "S":
+		if t.sign = true; !t.point {
+			t.signAt = t.before
+		}
+	case "B":
+		t.blank = t.blank || t.before+t.after == 0
+	case ".", "D":
+		t.point = true
+	case "FM":
+		t.fill = true
+	case "MI":
+		t.minus = true
+	case "PL":
+		t.plus = true
+	case "SG":
+		t.minus, t.plus = true, true
+	case "PR":
+		t.brackets = true
+	case "RN":
+		t.roman = true
+	case "V":
+		t.shifts = true
+	case "EEEE":
+		t.exponent = true
+	}
+}
