@@ -1,6 +1,7 @@
 package row
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 
@@ -34,6 +35,31 @@ func AppendKey(dst []byte, t Type, v Value, desc bool) []byte {
 	}
 	return dst
 }
+
+// AppendSortKey is AppendKey in the order of CompareTyped for arrays of several dimensions too. Other values have the same bytes in
+// both. The result cannot be decoded, and what follows it must not begin with 0xff.
+func AppendSortKey(dst []byte, t Type, v Value, desc bool) []byte {
+	if v.kind != KindList || !nested(v.List()) {
+		return AppendKey(dst, t, v, desc)
+	}
+	elements, dimensions := flatten(nil, v.List(), 1)
+	// The shape goes between the array of one dimension with these elements and every array with a further element.
+	if dst = AppendKey(dst, t, NewList(elements), desc); desc {
+		const longestRun = 32 // of bytes 0xff at the start of an element
+		dst = append(append(dst[:len(dst)-1], ^byte(keyValue)), bytes.Repeat([]byte{0xff}, longestRun)...)
+	} else {
+		dst = append(dst, 0xff)
+	}
+	dst = AppendKey(dst, T(Int4), NewInt(int64(dimensions)), desc)
+	for ; v.kind == KindList; v = v.List()[0] {
+		dst = AppendKey(dst, T(Int4), NewInt(int64(len(v.List()))), desc)
+	}
+	return dst
+}
+
+// KeysInOrder reports whether AppendKey has the order of CompareTyped for all values of a type. It compares the arrays of several
+// dimensions row by row, so its keys of arrays serve only for equality.
+func KeysInOrder(t Type) bool { return KindOf(t.OID) != KindList }
 
 func appendOrdered(dst []byte, n int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(n)^1<<63)

@@ -85,6 +85,11 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 	if err == nil {
 		err = a.growth.Parsed(base, v, len(c.Value.Str()))
 	}
+	if err != nil && (a.o.Stored || a.view != nil) { // an earlier release may have accepted it
+		if old, refused := (row.Format{Released: true}).ParseText(base, c.Value.Str()); refused == nil {
+			v, fixed, err = old, true, nil
+		}
+	}
 	if err != nil {
 		return nil, a.at(loc, err)
 	}

@@ -111,7 +111,7 @@ func match(key []int, conds []condition, unique bool) (a *access, score int, use
 			continue
 		}
 		for _, c := range conds {
-			if c.column != column {
+			if c.column != column || c.op != "in" && !row.KeysInOrder(c.value.Type()) {
 				continue
 			}
 			switch {
@@ -266,7 +266,7 @@ func (a *access) ordered(rel *catalog.Relation, keys []plan.SortKey) (reverse, o
 		if slices.Contains(key[:skip], column) {
 			continue // one value only
 		}
-		if at >= len(key) || key[at] != column || k.NullsFirst != k.Desc && (column < 0 || !rel.Columns[column].NotNull) {
+		if at >= len(key) || key[at] != column || !row.KeysInOrder(k.Expr.Type()) || k.NullsFirst != k.Desc && (column < 0 || !rel.Columns[column].NotNull) {
 			return false, false
 		}
 		if at == skip {

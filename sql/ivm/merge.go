@@ -41,7 +41,7 @@ func (g *grouping) endpoint(c *plan.AggregateCall, kind op.CallKind, call op.Cal
 		if args[1].IsNull() {
 			return row.Null, nil
 		}
-		key := row.AppendKey(row.AppendKey(make([]byte, 0, 48), types[1], args[1], false), types[0], args[0], false)
+		key := row.AppendSortKey(row.AppendSortKey(make([]byte, 0, 48), types[1], args[1], false), types[0], args[0], false)
 		return row.NewBytes(binary.BigEndian.AppendUint32(row.EncodeRow(key, args[:1]), uint32(len(key)))), nil
 	}}
 	at, err := g.columns(&expr.Call{Func: pack, Args: c.Args, Typ: row.T(row.Bytea)})

@@ -205,7 +205,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 			v := row.PeekArrow(rec.Column(s), i, m.types[k])
 			switch {
 			case !v.IsNull():
-				key = row.AppendKey(append(key, 1), m.types[k], v, m.desc[k])
+				key = row.AppendSortKey(append(key, 1), m.types[k], v, m.desc[k])
 			case m.first[k]:
 				key = append(key, 0)
 			default:

@@ -8,13 +8,15 @@ import (
 
 // IndexProgram is a relation's Exprs, checked and compiled: what the catalog computes entries with, and what conditions are compared to.
 type IndexProgram struct {
+	released bool // catalog.Relation.Released
+
 	Exprs []expr.Expr
 	eval  []expr.Evaluator
 }
 
 // NewIndexProgram compiles the checked expressions of a relation's indexes.
-func NewIndexProgram(exprs []expr.Expr) (*IndexProgram, error) {
-	p := &IndexProgram{Exprs: exprs, eval: make([]expr.Evaluator, len(exprs))}
+func NewIndexProgram(exprs []expr.Expr, released bool) (*IndexProgram, error) {
+	p := &IndexProgram{Exprs: exprs, released: released, eval: make([]expr.Evaluator, len(exprs))}
 	for i, e := range exprs {
 		var err error
 		if p.eval[i], err = expr.Compile(e); err != nil {
@@ -34,7 +36,7 @@ func (p *IndexProgram) Value(i int, r row.Row) row.Value {
 }
 
 // Try is Value with the reason why it fails: a row is let in only when it does not.
-func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) { return p.eval[i](&expr.Ctx{}, r) }
+func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) { return p.eval[i](&expr.Ctx{Released: p.released}, r) }
 
 // ProgramOf gives a relation's program; nil when its indexes have columns alone.
 func ProgramOf(r *catalog.Relation) *IndexProgram {

@@ -213,10 +213,18 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 // RaiseMappings gives the relations of an earlier release a definition with the current mapping. Their earlier records keep their meaning.
 func (s *Changer) RaiseMappings(ctx context.Context) error {
 	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return !hasRecords(r) || r.Mapping >= catalog.CurrentMapping })
+	if len(old) > 0 { // first, so that a crash cannot leave it out
+		if err := s.recomputeCorrected(ctx); err != nil {
+			return fmt.Errorf("upgrading materialized views: %w", err)
+		}
+	}
 	for some := range slices.Chunk(old, raiseBatch) {
 		def, err := s.defineShared(ctx)
 		for i := 0; i < len(some) && err == nil; i++ {
-			err = def.add(&catalog.Record{ID: some[i].ID, Relation: clone(some[i]), Topic: s.topicOf(some[i])})
+			var next *catalog.Relation
+			if next, err = def.raised(ctx, some[i]); err == nil {
+				err = def.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(some[i])})
+			}
 		}
 		if err == nil {
 			err = s.session.Commit(ctx)

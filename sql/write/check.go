@@ -26,7 +26,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if err != nil {
 			return nil, err
 		}
-		ectx := &expr.Ctx{}
+		ectx := &expr.Ctx{Released: rel.Released()}
 		cs[i] = ingest.Check{Name: check.Name, Holds: func(r row.Row) (bool, error) {
 			v, err := f(ectx, r)
 			return v.IsNull() || v.Bool(), err // NULL passes a CHECK
@@ -78,7 +78,7 @@ func Rules(rel *catalog.Relation) (*ingest.Rules, error) {
 		if err != nil {
 			return nil, err
 		}
-		ectx := &expr.Ctx{}
+		ectx := &expr.Ctx{Released: rel.Released()}
 		rules.Generated = append(rules.Generated, ingest.Generated{Column: i, Value: func(r row.Row) (row.Value, error) { return f(ectx, r) }})
 	}
 	return rules, nil

@@ -238,6 +238,11 @@ type Relation struct {
 // CurrentMapping is the Mapping of every new definition.
 const CurrentMapping = 2
 
+// Released reports whether an earlier release stored this definition of a table or stream. Its expressions are computed as that release did.
+func (r *Relation) Released() bool {
+	return (r.Kind == Table || r.Kind == Stream) && r.Version > 0 && r.Mapping < 2 && !r.Temporary()
+}
+
 // Class is what its rights are called after.
 func (r *Relation) Class() Class {
 	if r.Kind == Sequence {

@@ -1,0 +1,32 @@
+package expr
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// corrected are the functions that earlier releases computed differently for some arguments, besides those of regular expressions.
+var corrected = strings.Fields(`substring similar_to_escape initcap parse_ident format encode convert_to convert_from to_char to_date to_timestamp to_number
+	timezone make_timestamptz ^ pow power exp ln log log10 sin cos tan cot asin acos atan atan2 sind cosd tand degrees width_bucket pg_size_pretty
+	json_strip_nulls json_build_object jsonb_build_object`)
+
+// Corrected reports whether e itself, whatever its operands are, may have had another value in an earlier release.
+func Corrected(e Expr) bool {
+	switch e := e.(type) {
+	case *Call:
+		name := e.Func.Name
+		if name == "substring" && e.Func.Args[1] != row.Text {
+			return false
+		}
+		return slices.Contains(corrected, name) || strings.HasPrefix(name, "regexp_") || matchesRegexp(e.Func)
+	case *AnyAll:
+		return matchesRegexp(e.Op)
+	case *Cast:
+		return isString(e.Arg.Type().OID) && strings.IndexByte("DT", category(e.To.OID)) >= 0
+	}
+	return false
+}
+
+func matchesRegexp(f *Func) bool { return len(f.Args) == 2 && slices.Contains([]string{"~", "~*", "!~", "!~*"}, f.Name) }

@@ -1,0 +1,88 @@
+package schemachange
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// This file builds again, at the first start after an upgrade, what holds the results of functions that have been corrected.
+
+// raised returns the definition of an earlier release's relation under today's rules. Its indexes over corrected functions get new ids, so the heap fills them again.
+func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.Relation, error) {
+	next := clone(rel)
+	next.Mapping, next.Program = catalog.CurrentMapping, nil
+	if err := d.s.snapshot().Prepare(next); err != nil {
+		return nil, err
+	}
+	corrected := func(place int) (found bool) {
+		if place < 0 {
+			expr.Walk(plan.ProgramOf(next).Exprs[-1-place], func(e expr.Expr) bool {
+				found = found || expr.Corrected(e)
+				return !found
+			})
+		}
+		return found
+	}
+	for i := range next.Indexes {
+		x := &next.Indexes[i]
+		if !corrected(x.Where) && !slices.ContainsFunc(x.Columns, corrected) {
+			continue
+		}
+		if x.ID = d.id(); !x.Unique {
+			continue
+		}
+		// A unique entry leads to one row only. Where two rows have become equal, the index must give up uniqueness or lose one.
+		d.s.session.Tx().Checks(rel.ID, d.seen)
+		err := d.s.checkUnique(ctx, next, x)
+		if e := (*errs.Error)(nil); errors.As(err, &e) && e.State == codes.UniqueViolation {
+			comments := map[string]string{}
+			maps.Copy(comments, next.Comments)
+			comments["index "+x.Name] = "Not unique since an upgrade corrected a function of this index. " + comments["index "+x.Name]
+			next.Comments, x.Unique = comments, false
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return next, nil
+}
+
+// recomputeCorrected has the materialized views computed again that use a corrected function and still have all their input.
+func (s *Changer) recomputeCorrected(ctx context.Context) error {
+	all := s.db.o.Catalog.Current()
+	for _, view := range all.Relations() {
+		if view.Kind != catalog.MaterializedView || view.Final || all.Outlived(view) != nil {
+			continue
+		}
+		query, err := viewQuery(view, all)
+		if err != nil { // the view is stopped with that error
+			continue
+		}
+		corrected := false
+		plan.WalkAll(query, func(e expr.Expr, _ int) { corrected = corrected || expr.Corrected(e) })
+		if !corrected {
+			continue
+		}
+		next := clone(view)
+		next.Generation++
+		d, err := s.defineShared(ctx)
+		if err == nil {
+			err = d.add(&catalog.Record{ID: view.ID, Relation: next})
+		}
+		if err == nil {
+			err = s.session.Commit(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
