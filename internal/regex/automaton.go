@@ -4,6 +4,10 @@ import (
 	"encoding/binary"
 	"slices"
 	"unicode/utf8"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
 const (
@@ -11,6 +15,8 @@ const (
 	maxCached = 2 << 20
 	// checkEvery is the work between two calls of a match's check, in characters and instructions.
 	checkEvery = 1 << 17
+	// maxUnchecked bounds the work of a match that nobody can cancel, as in a constraint. It is some seconds, and four passes over the longest text.
+	maxUnchecked = 1 << 30
 )
 
 // class is the characters that no part of the pattern tells apart.
@@ -89,6 +95,8 @@ func (m *matcher) forget() {
 func (m *matcher) spend(work int) bool {
 	if m.work += work; m.work > checkEvery && m.check != nil && m.err == nil {
 		m.work, m.err = 0, m.check()
+	} else if m.work > maxUnchecked && m.err == nil {
+		m.err = errs.SQL(codes.ProgramLimitExceeded, "the regular expression takes too long on this text")
 	}
 	return m.err == nil
 }

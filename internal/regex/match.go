@@ -67,7 +67,7 @@ func (re *Regexp) matcher(text string, check func() error) *matcher {
 		m = &matcher{re: re}
 		m.forget()
 	}
-	m.text, m.check = text, check
+	m.text, m.check, m.work = text, check, 0
 	return m
 }
 

@@ -225,6 +225,15 @@ func TestHostilePatterns(t *testing.T) {
 	}
 }
 
+func TestWorkIsBoundedWithoutACheck(t *testing.T) {
+	re, _ := Compile("a|a*b", "")
+	m := re.matcher(strings.Repeat("a", 1000), nil)
+	m.work = maxUnchecked - 500
+	if m.end(re.tree, 0, longest, 0, 1000, nil); !errs.Is(m.release(), errs.Limit) {
+		t.Error("the match went on")
+	}
+}
+
 // Discarding states in the middle of a text changes no result.
 func TestManyStates(t *testing.T) {
 	g := generator{rand.New(rand.NewPCG(5, 6))}

@@ -24,6 +24,8 @@ type arrayParser struct {
 	dims []int
 	// declared are the lengths that subscripts before the braces state; -1: not a number.
 	declared []int
+	// deepest is set once an element has shown how many dimensions there are.
+	deepest bool
 }
 
 // parseArray reads an array of type t. Subscripts before the braces are accepted when they start at 1; arrays here have no
@@ -104,6 +106,9 @@ func (p *arrayParser) list(depth int) (Value, error) {
 		return Null, errs.SQL(codes.ProgramLimitExceeded, "number of array dimensions (%d) exceeds the maximum allowed (%d)", depth+1, maxArrayDims)
 	}
 	if depth == len(p.dims) {
+		if p.deepest && !p.f.Released {
+			return Null, p.ragged()
+		}
 		p.dims = append(p.dims, -1)
 	}
 	p.i++
@@ -124,6 +129,7 @@ func (p *arrayParser) list(depth int) (Value, error) {
 		if c == '{' {
 			v, err = p.list(depth + 1)
 		} else if err = p.f.Growth.Element(); err == nil {
+			p.deepest = true
 			v, err = p.element()
 		}
 		if err != nil {

@@ -107,7 +107,9 @@ func (p *pathParser) symbol(symbols ...string) string {
 
 func (p *pathParser) expect(symbol string) { p.require(p.symbol(symbol) != "") }
 
-func inPathName(c byte) bool { return strings.IndexByte("?%$.[]{}()|&!=<>@#,*:-+/\\\" \t\n\r\f", c) < 0 }
+func inPathName(c byte) bool {
+	return strings.IndexByte("?%$.[]{}()|&!=<>@#,*:-+/\\\" \t\n\r\f", c) < 0
+}
 
 func (p *pathParser) peekName() string { return p.s[:skipWhile(p.s, 0, inPathName, "")] }
 

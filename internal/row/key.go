@@ -51,7 +51,7 @@ func AppendSortKey(dst []byte, t Type, v Value, desc bool) []byte {
 		dst = append(dst, 0xff)
 	}
 	dst = AppendKey(dst, T(Int4), NewInt(int64(dimensions)), desc)
-	for ; v.kind == KindList; v = v.List()[0] {
+	for ; len(v.List()) > 0 && v.kind == KindList; v = v.List()[0] {
 		dst = AppendKey(dst, T(Int4), NewInt(int64(len(v.List()))), desc)
 	}
 	return dst

@@ -29,4 +29,6 @@ func Corrected(e Expr) bool {
 	return false
 }
 
-func matchesRegexp(f *Func) bool { return len(f.Args) == 2 && slices.Contains([]string{"~", "~*", "!~", "!~*"}, f.Name) }
+func matchesRegexp(f *Func) bool {
+	return len(f.Args) == 2 && slices.Contains([]string{"~", "~*", "!~", "!~*"}, f.Name)
+}

@@ -6,6 +6,9 @@ import "github.com/miracledb/miracledb/internal/row"
 // analytical engine gets, for each of the rows of its vectors.
 const maxFolded = 64 << 10
 
+// maxFoldChecks bounds the time of folding, in calls of Ctx.Check.
+const maxFoldChecks = 16
+
 // Fold replaces what can be computed at plan time by constants: immutable functions and casts of constants. What would
 // raise an error is left, to raise it when (and if) it is executed, and what is large is. The input is not changed.
 func Fold(e Expr) Expr {
@@ -45,7 +48,13 @@ func Fold(e Expr) Expr {
 	if err != nil {
 		return folded
 	}
-	v, err := eval(&Ctx{}, nil)
+	checks := 0
+	v, err := eval(&Ctx{Check: func() error { // what takes long is left to the statement, which can be cancelled
+		if checks++; checks > maxFoldChecks {
+			return errTooLarge
+		}
+		return nil
+	}}, nil)
 	if err != nil || (row.Row{v}).Bytes() > maxFolded {
 		return folded
 	}

@@ -36,7 +36,9 @@ func (p *IndexProgram) Value(i int, r row.Row) row.Value {
 }
 
 // Try is Value with the reason why it fails: a row is let in only when it does not.
-func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) { return p.eval[i](&expr.Ctx{Released: p.released}, r) }
+func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) {
+	return p.eval[i](&expr.Ctx{Released: p.released}, r)
+}
 
 // ProgramOf gives a relation's program; nil when its indexes have columns alone.
 func ProgramOf(r *catalog.Relation) *IndexProgram {
