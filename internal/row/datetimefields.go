@@ -250,7 +250,10 @@ func (p *timeReader) runTogether(s string, known timeFields) (timeFields, timeFa
 		return n
 	}
 	if point := strings.IndexByte(s, '.'); point >= 0 {
-		p.clock.micros, _ = fractionMicros(s[point:skipWhile(s, point+1, isDigit, "")])
+		var fault timeFault
+		if p.clock.micros, fault = fractionMicros(s[point:]); fault != timeOK {
+			return 0, fault
+		}
 		s = s[:point]
 	} else if n := len(s); known&hasDate != hasDate && n >= 6 {
 		p.year, p.month, p.day, p.shortYear = int(part(s[:n-4])), int(part(s[n-4:n-2])), int(part(s[n-2:])), p.shortYear || n == 6

@@ -31,6 +31,12 @@ func init() {
 	d = characters(Char, ArrowEquality|Portable, parseChar)
 	d.sqlName, d.Samples = `"char"`, []string{"", `"`, "a"}
 	d.text, d.binary = plainText(parseChar, appendChar), binaryCodec{receiveChar, sendChar}
+	d.text.parse = func(f Format, _ Type, s string) (Value, error) {
+		if s == `\000` && !f.Released {
+			s = ""
+		}
+		return parseChar(s)
+	}
 	register(d)
 
 	for _, oid := range []OID{Unknown, PgNodeTree, AclItem} {

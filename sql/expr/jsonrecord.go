@@ -35,6 +35,9 @@ func RecordFromJSON(name string, columns []row.Column) (*Func, error) {
 		}
 	}
 	record := func(ctx *Ctx, object string) (row.Row, error) {
+		if err := checkEscapes(ctx, object); err != nil {
+			return nil, err
+		}
 		r := make(row.Row, len(columns))
 		for i, c := range columns {
 			part, ok := jsonField(object, c.Name)

@@ -38,8 +38,12 @@ func compileSubquery(e *Subquery) (Evaluator, error) {
 		}, nil
 	case ArrayOf:
 		return func(ctx *Ctx, r row.Row) (row.Value, error) {
-			array := arrayAgg{list: []row.Value{}}
-			err := ctx.runSubplan(e, r, func(out row.Row) (bool, error) { return true, array.Add(ctx, out[:1]) })
+			array := nestedAgg{arrayAgg: arrayAgg{list: []row.Value{}}}
+			add := array.arrayAgg.Add
+			if row.IsArray(e.Plan.OutputTypes()[0].OID) {
+				add = array.Add
+			}
+			err := ctx.runSubplan(e, r, func(out row.Row) (bool, error) { return true, add(ctx, out[:1]) })
 			return row.NewList(array.list), err
 		}, nil
 	}
