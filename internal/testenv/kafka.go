@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -26,18 +27,32 @@ func Kafka(t testing.TB, settings ...string) (address string) {
 	return s.Address
 }
 
-// KafkaServer is a running broker in a directory of its own.
+// KafkaCluster starts n brokers, each also a controller, for the test. Kafka's own topics have a replica on each.
+func KafkaCluster(t testing.TB, n int, settings ...string) []*KafkaServer {
+	t.Helper()
+	replicated := []string{fmt.Sprint("offsets.topic.replication.factor=", n), fmt.Sprint("transaction.state.log.replication.factor=", n),
+		fmt.Sprint("transaction.state.log.min.isr=", n/2+1)}
+	servers, err := startCluster(Java(t), KafkaJars(t), n, append(replicated, settings...))
+	Need(t, "Apache Kafka", err)
+	for _, s := range servers {
+		t.Cleanup(s.Close)
+	}
+	return servers
+}
+
+// KafkaServer is a broker in a directory of its own.
 type KafkaServer struct {
-	Address string
-	dir     string
-	cmd     *exec.Cmd
-	done    chan struct{} // closed when the process has ended
-	out     lockedBuffer
+	Address         string
+	java, classpath string
+	dir             string
+	cmd             *exec.Cmd
+	done            chan struct{} // closed when the process has ended
+	out             lockedBuffer
 }
 
 const kafkaProperties = `process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:%[2]d
+node.id=%[4]d
+controller.quorum.voters=%[5]s
 listeners=PLAINTEXT://127.0.0.1:%[1]d,CONTROLLER://127.0.0.1:%[2]d
 advertised.listeners=PLAINTEXT://127.0.0.1:%[1]d
 controller.listener.names=CONTROLLER
@@ -60,80 +75,118 @@ var errEnded = errors.New("kafka ended at once")
 
 // StartKafka starts a broker with the class path of InstallKafka. Close it.
 func StartKafka(java, classpath string, settings ...string) (*KafkaServer, error) {
+	servers, err := startCluster(java, classpath, 1, settings)
+	if err != nil {
+		return nil, err
+	}
+	return servers[0], nil
+}
+
+func startCluster(java, classpath string, n int, settings []string) ([]*KafkaServer, error) {
 	// A port that was free may be taken by the time that Kafka binds it.
 	for try := 1; ; try++ {
-		s, err := startKafka(java, classpath, settings...)
+		servers := make([]*KafkaServer, n)
+		for i := range servers {
+			servers[i] = &KafkaServer{java: java, classpath: classpath}
+		}
+		err := format(servers, settings)
+		for _, step := range []func(*KafkaServer) error{(*KafkaServer).Launch, (*KafkaServer).Await} {
+			for i := 0; i < n && err == nil; i++ {
+				err = step(servers[i])
+			}
+		}
+		if err == nil {
+			return servers, nil
+		}
+		for _, s := range servers {
+			s.Close()
+		}
 		if try == 3 || !errors.Is(err, errEnded) {
-			return s, err
+			return nil, err
 		}
 	}
 }
 
-func startKafka(java, classpath string, settings ...string) (_ *KafkaServer, err error) {
-	dir, err := os.MkdirTemp("", "mdbkafka-")
-	if err != nil {
-		return nil, err
-	}
-	s := &KafkaServer{dir: dir}
-	defer func() {
-		if err != nil {
-			s.Close()
+// format gives each broker of a new cluster its ports and its directory.
+func format(servers []*KafkaServer, settings []string) (err error) {
+	ports, voters := make([][2]int, len(servers)), make([]string, len(servers))
+	for i := range ports {
+		for j := range ports[i] {
+			if ports[i][j], err = FreePort(); err != nil {
+				return err
+			}
 		}
-	}()
-	broker, err := FreePort()
-	if err != nil {
-		return nil, err
+		voters[i] = fmt.Sprintf("%d@127.0.0.1:%d", i+1, ports[i][1])
 	}
-	controller, err := FreePort()
-	if err != nil {
-		return nil, err
-	}
-	s.Address = net.JoinHostPort("127.0.0.1", strconv.Itoa(broker))
-	properties := fmt.Sprintf(kafkaProperties, broker, controller, dir)
-	for _, line := range settings {
-		properties += line + "\n"
-	}
-	file := filepath.Join(dir, "server.properties")
-	if err := os.WriteFile(file, []byte(properties), 0o644); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), kafkaStartTime)
 	defer cancel()
-	if err := run(ctx, dir, java, "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", classpath, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg",
-		"-c", file); err != nil {
-		return nil, err
+	for i, s := range servers {
+		if s.dir, err = os.MkdirTemp("", "mdbkafka-"); err != nil {
+			return err
+		}
+		s.Address = net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[i][0]))
+		properties := fmt.Sprintf(kafkaProperties, ports[i][0], ports[i][1], s.dir, i+1, strings.Join(voters, ",")) + strings.Join(settings, "\n")
+		if err := os.WriteFile(s.properties(), []byte(properties), 0o644); err != nil {
+			return err
+		}
+		err := run(ctx, s.dir, s.java, "-Xmx256m", quickStart, "-cp", s.classpath, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", s.properties())
+		if err != nil {
+			return err
+		}
 	}
-	s.cmd = exec.Command(java, "-Xmx512m", "-Xms256m", "-XX:+UseSerialGC", "-cp", classpath, "kafka.Kafka", file)
-	s.cmd.Dir = dir
-	s.cmd.Stdout, s.cmd.Stderr = &s.out, &s.out
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := s.cmd.Start(); err != nil {
-		return nil, err
+	return nil
+}
+
+const (
+	kafkaStartTime = 4 * time.Minute
+	// quickStart turns the optimizing compiler off, which costs a short-lived JVM more than it saves.
+	quickStart = "-XX:TieredStopAtLevel=1"
+)
+
+func (s *KafkaServer) properties() string { return filepath.Join(s.dir, "server.properties") }
+
+// Launch starts the process of a broker that is not running.
+func (s *KafkaServer) Launch() error {
+	cmd, done := exec.Command(s.java, "-Xmx512m", "-Xms256m", "-XX:+UseSerialGC", quickStart, "-cp", s.classpath, "kafka.Kafka", s.properties()), make(chan struct{})
+	cmd.Dir = s.dir
+	cmd.Stdout, cmd.Stderr = &s.out, &s.out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return err
 	}
-	s.done = make(chan struct{})
+	s.cmd, s.done = cmd, done
 	go func() {
-		_ = s.cmd.Wait()
-		close(s.done)
+		_ = cmd.Wait()
+		close(done)
 	}()
-	for {
+	return nil
+}
+
+// Await waits until the broker listens.
+func (s *KafkaServer) Await() error {
+	for until := time.Now().Add(kafkaStartTime); time.Now().Before(until); {
 		if c, err := net.DialTimeout("tcp", s.Address, time.Second); err == nil {
-			return s, c.Close()
+			return c.Close()
 		}
 		select {
 		case <-s.done:
-			return nil, fmt.Errorf("%w:\n%s", errEnded, s.out.tail(2000))
-		case <-ctx.Done():
-			return nil, errors.New("kafka did not listen within 4 minutes")
+			return fmt.Errorf("%w:\n%s", errEnded, s.out.tail(2000))
 		case <-time.After(100 * time.Millisecond):
 		}
+	}
+	return fmt.Errorf("kafka did not listen within %v", kafkaStartTime)
+}
+
+// Kill ends the broker with SIGKILL, and keeps its directory.
+func (s *KafkaServer) Kill() {
+	if s.done != nil {
+		_ = s.cmd.Process.Kill()
+		<-s.done
 	}
 }
 
 // Close ends the broker and removes its directory.
 func (s *KafkaServer) Close() {
-	if s.done != nil {
-		_ = s.cmd.Process.Kill()
-		<-s.done
-	}
+	s.Kill()
 	_ = os.RemoveAll(s.dir)
 }

@@ -32,8 +32,8 @@ var never = [][2]string{{"processors", "views"}, {"views", "processors"}}
 var only = map[string][]string{
 	"github.com/jackc/pglogrepl":           {"connectors/postgres"},
 	"github.com/duckdb/":                   {"sql/duck"},
-	"github.com/twmb/franz-go/pkg/kgo":     {"log/external", "server/cli", "server/bench"},
-	"github.com/twmb/franz-go/pkg/kadm":    {"log/external", "server/cli", "server/bench"},
+	"github.com/twmb/franz-go/pkg/kgo":     {"internal/testenv/kafkatest", "log/external", "server/cli", "server/bench"},
+	"github.com/twmb/franz-go/pkg/kadm":    {"internal/testenv/kafkatest", "log/external", "server/cli", "server/bench"},
 	"github.com/cockroachdb/pebble/v2/vfs": {"internal/vfs"},
 	"github.com/pganalyze/pg_query_go":     {"sql/parse", "sql/bind"},
 	"github.com/ThreeDotsLabs/watermill":   {"connectors/bus"},

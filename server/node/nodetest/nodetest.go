@@ -2,9 +2,13 @@
 //
 // A test package that uses it has a TestMain that calls Main, because the analytical engine's child process is the test
 // binary itself.
+//
+// With MIRACLEDB_TEST_LOG=kafka, each server that starts on a new directory has Apache Kafka as its log, and its Kafka address
+// is the broker's. kafka.txt lists the tests that cannot run so, and `make conformance-kafka` names the suites.
 package nodetest
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -17,6 +21,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/sql/duck"
 )
@@ -29,7 +34,9 @@ func Main(m *testing.M) {
 	if dir := os.Getenv(processEnv); dir != "" {
 		os.Exit(serve(dir))
 	}
-	os.Exit(m.Run())
+	code := m.Run()
+	kafkatest.StopAll()
+	os.Exit(code)
 }
 
 // spillEnv makes servers of tests put to disk what others hold in memory, so that any test is one of large transactions too.
@@ -47,11 +54,10 @@ type Server struct {
 	Data            string
 	Kafka, PG, HTTP string // addresses
 
-	cancel   context.CancelFunc
-	done     chan error
-	once     sync.Once
-	exempt   []string // see ExemptFromReplay
-	external bool     // the log is a Kafka cluster
+	cancel context.CancelFunc
+	done   chan error
+	once   sync.Once
+	exempt []string // see ExemptFromReplay
 }
 
 // Start runs a node on a new directory until the test ends.
@@ -77,10 +83,16 @@ func StartWith(t testing.TB, c node.Config) *Server {
 	}
 	c.PG, c.HTTP = free, free
 	spill(&c)
+	substituted := ""
+	if len(c.Brokers) == 0 {
+		if substituted = brokerFor(t, c.Data); substituted != "" {
+			c.Brokers = []string{substituted}
+		}
+	}
 	if len(c.Brokers) == 0 && c.Kafka.HostPort == "" {
 		c.Kafka = free
 	}
-	if c.TLS.Enabled() {
+	if c.TLS.Enabled() && len(c.Brokers) == 0 {
 		c.KafkaTLS = free
 	}
 	var out io.Writer = io.Discard
@@ -93,7 +105,7 @@ func StartWith(t testing.TB, c node.Config) *Server {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Server{Node: n, Data: c.Data, cancel: cancel, done: make(chan error, 1), external: len(c.Brokers) > 0}
+	s := &Server{Node: n, Data: c.Data, cancel: cancel, done: make(chan error, 1)}
 	go func() { s.done <- n.Run(ctx) }()
 	t.Cleanup(func() { s.Stop(t) })
 	select {
@@ -105,6 +117,7 @@ func StartWith(t testing.TB, c node.Config) *Server {
 		t.Fatal("the server is not ready after 3 minutes")
 	}
 	s.Kafka, s.PG, s.HTTP = n.Addresses()
+	s.Kafka = cmp.Or(substituted, s.Kafka)
 	return s
 }
 

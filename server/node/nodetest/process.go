@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -112,6 +113,7 @@ func (a Ahead) Now() time.Time { return time.Now().Add(time.Duration(a)) }
 type Process struct {
 	Kafka, PG, HTTP string
 	dir             string
+	broker          string // see brokerFor
 	cmd             *exec.Cmd
 	done            chan struct{} // closed when the process has ended
 }
@@ -129,7 +131,7 @@ func (p *Process) Await(t testing.TB) *Process {
 	for range 3600 {
 		if b, err := os.ReadFile(filepath.Join(p.dir, "addresses")); err == nil {
 			f := strings.Split(string(b), "\n")
-			p.Kafka, p.PG, p.HTTP = f[0], f[1], f[2]
+			p.Kafka, p.PG, p.HTTP = cmp.Or(p.broker, f[0]), f[1], f[2]
 			return p
 		}
 		select {
@@ -145,26 +147,32 @@ func (p *Process) Await(t testing.TB) *Process {
 // Launch is StartProcess that does not wait until the node is ready; its addresses are not known.
 func Launch(t testing.TB, dir string, brokers ...string) *Process {
 	t.Helper()
-	return launch(t, dir, brokersEnv+"="+strings.Join(brokers, ","))
+	substituted := ""
+	if len(brokers) == 0 {
+		substituted = brokerFor(t, dir)
+	}
+	p := launch(t, dir, brokersEnv+"="+substituted+strings.Join(brokers, ","))
+	p.broker = substituted
+	return p
 }
 
-// Restart kills a process with an embedded log and launches it again at the same addresses. It does not wait until it is ready.
+// Restart kills a process that was started without brokers, and launches it again at the same addresses. It does not wait until it is ready.
 func (p *Process) Restart(t testing.TB) *Process {
 	t.Helper()
 	p.Kill()
-	next := launch(t, p.dir, addressesEnv+"="+p.Kafka+" "+p.PG+" "+p.HTTP)
-	next.Kafka, next.PG, next.HTTP = p.Kafka, p.PG, p.HTTP
+	next := launch(t, p.dir, addressesEnv+"="+p.Kafka+" "+p.PG+" "+p.HTTP, brokersEnv+"="+p.broker)
+	next.Kafka, next.PG, next.HTTP, next.broker = p.Kafka, p.PG, p.HTTP, p.broker
 	return next
 }
 
-func launch(t testing.TB, dir, env string) *Process {
+func launch(t testing.TB, dir string, env ...string) *Process {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	_ = os.Remove(filepath.Join(dir, "addresses"))
 	p := &Process{dir: dir, cmd: exec.Command(os.Args[0]), done: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), processEnv+"="+dir, env)
+	p.cmd.Env = append(append(os.Environ(), processEnv+"="+dir), env...)
 	p.cmd.Stderr = os.Stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := p.cmd.Start(); err != nil {

@@ -107,5 +107,5 @@ func (s *Server) sampled(t testing.TB) bool {
 			records += b.End
 		}
 	}
-	return records <= sampledRecords && !s.external
+	return records <= sampledRecords
 }
