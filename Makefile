@@ -9,7 +9,7 @@ export GOFLAGS    := $(filter-out -gcflags=%,$(shell $(GO) env GOFLAGS)) -gcflag
 export CGO_CFLAGS := -O2 -g $(shell $(shell $(GO) env CC) -gtoggle -E -xc /dev/null >/dev/null 2>&1 && echo -gtoggle)
 VERSION ?= $(shell git log -1 --format=0.%cd+%h --date=format:%Y%m%d 2>/dev/null)
 
-.PHONY: package run build env test components lint lint-web check bench conformance race race-short fuzz clean
+.PHONY: package run build env test components lint lint-web check bench conformance conformance-kafka race race-short fuzz clean
 
 run: build ## build, serve, stream the flights sample, print what to try
 	@$(BIN) demo
@@ -38,9 +38,17 @@ check: lint ## lint, house rules, unit tests
 
 test: ## everything a clean machine can run; ends by listing what it skipped
 	@$(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GO) test -json -timeout 40m ./...
+	@$(OVER_KAFKA) -run '^(TestScripts|TestViewsEqualQueries|TestEventStream|TestLiveReplayedRestored)$$/^(references|seed_0)$$' ./sql/logictest ./connectors/websocket ./server/node
 
 conformance: ## the long suite: kills, cuts, thousands of generated queries, every client
 	@MIRACLEDB_CONFORMANCE=1 $(GO) test -timeout 120m ./...
+	@$(MAKE) -s conformance-kafka
+
+# server/node/nodetest/kafka.txt lists the exceptions. Each test that runs at a time needs a broker of its own.
+OVER_KAFKA = MIRACLEDB_TEST_LOG=kafka $(GO) test -p 1 -parallel 1 -timeout 60m
+conformance-kafka: ## the SQL, feed, view, backup and replay suites with Apache Kafka as the log
+	@$(OVER_KAFKA) ./sql/logictest ./sql/session ./connectors/websocket ./connectors/bus
+	@$(OVER_KAFKA) -run 'View|Window|Watermark|Tier|Produced|Constraint|Backup|Restore|Timelines|Replay|Kill' ./server/node
 
 FUZZTIME ?= 5s
 FUZZDIR  ?= .

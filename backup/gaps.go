@@ -36,7 +36,7 @@ func newGapFinder() gapFinder {
 }
 
 func (g *gapFinder) append(e *log.Entry) {
-	if !e.Thinned && !e.Purged {
+	if !e.Thinned && !e.Purged || e.Lacking != nil { // see named
 		return
 	}
 	at := e.Position.Sequence
@@ -83,7 +83,18 @@ func (g *gapFinder) blame(t *Topic, from uint64) {
 	if i == len(g.lacking) {
 		return
 	}
-	gap := Gap{max(from, g.lacking[i].From), g.lacking[len(g.lacking)-1].To, g.lacking[i].Time}
+	g.add(t, Gap{max(from, g.lacking[i].From), g.lacking[len(g.lacking)-1].To, g.lacking[i].Time})
+}
+
+// named takes in a topic that the log itself names as lacking records of an append. The offsets of a Kafka cluster do not tell: its markers leave gaps.
+func (g *gapFinder) named(t *Topic, e *log.Entry) {
+	if t != nil {
+		g.add(t, Gap{e.Position.Sequence, e.Position.Sequence, e.Time})
+	}
+}
+
+// add widens a topic's gap of this backup.
+func (g *gapFinder) add(t *Topic, gap Gap) {
 	if !g.found[t] {
 		t.Gaps, g.found[t] = append(t.Gaps, gap), true
 	}

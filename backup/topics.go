@@ -65,6 +65,9 @@ func (t *topics) observe(e *log.Entry) error {
 			}
 		}
 	}
+	for _, id := range e.Lacking {
+		t.gaps.named(t.byID[id], e)
+	}
 	for i := range e.Batches {
 		b := &e.Batches[i]
 		one := t.byID[b.Partition.Topic]

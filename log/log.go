@@ -128,7 +128,9 @@ type Entry struct {
 	// Thinned is set when records of the append are no longer kept: retention, a deletion or compaction has removed them.
 	Thinned bool
 	// Purged is set when the append wrote to a topic that was dropped since, and those batches are not kept.
-	Purged     bool
+	Purged bool
+	// Lacking names the topics that Thinned and Purged are about, where the log knows them.
+	Lacking    []TopicID
 	Attachment any
 }
 

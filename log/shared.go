@@ -14,12 +14,19 @@ type SharedLog interface {
 	CatchUp(ctx context.Context, topics ...TopicID) error
 	// Describe looks for a topic that the log does not have.
 	Describe(ctx context.Context, name string) (ClusterTopic, error)
+	// Undeclared lists the topics of the cluster that the log does not have, with their names and sizes only.
+	Undeclared(ctx context.Context) ([]ClusterTopic, error)
+	// Peek returns a topic of the cluster, and a Log from which its committed records can be read. They have no Positions. Errors: NotFound, Denied.
+	Peek(ctx context.Context, name string) (Log, Topic, error)
+	// LargestBatch is the size in bytes of the largest batch that a topic takes.
+	LargestBatch(TopicID) int
 }
 
 // ClusterTopic is what a SharedLog's cluster has under a name.
 type ClusterTopic struct {
 	Name       string
 	Partitions int32 // 0: there is no such topic
+	Records    int64 // about
 	// Own says that this database created the topic; Database names another one that did.
 	Own      bool
 	Database string
@@ -42,4 +49,6 @@ type Need struct {
 	Topics []TopicID
 	// Ready is closed when it is time to ask again.
 	Ready <-chan struct{}
+	// Mark, unless it is empty, is stored with the batch's topic no later than the batch is ordered.
+	Mark string
 }

@@ -10,10 +10,12 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // maxAppend bounds the body of an append, and so what one takes memory for.
@@ -83,7 +85,8 @@ func registerAppend(api huma.API, o Options) {
 		Summary: "Append records to topics, all of them or none, if what is expected holds", MaxBodyBytes: maxAppend,
 		Description: "The records are one entry of the log. 409: an expectation does not hold; errors[].value.actual is what does."},
 		func(ctx context.Context, in *appendInput) (*appendOutput, error) {
-			a := appending{may: func(name string) (log.Topic, error) { return o.topic(ctx, name, access.Write) }, log: o.Log, topics: map[string]log.Topic{}, names: map[log.TopicID]string{}, batch: map[log.Partition]int{}}
+			a := appending{may: func(name string) (log.Topic, error) { return o.topic(ctx, name, access.Write) }, log: o.Log, catalog: o.Catalog.Current(),
+				topics: map[string]log.Topic{}, names: map[log.TopicID]string{}, batch: map[log.Partition]int{}}
 			out, err := a.run(ctx, in)
 			if err != nil {
 				return nil, a.failure(err)
@@ -95,6 +98,7 @@ func registerAppend(api huma.API, o Options) {
 // appending makes one append of a request.
 type appending struct {
 	log      Log
+	catalog  *catalog.Snapshot
 	homes    map[topicKey]int32                   // see locate
 	may      func(name string) (log.Topic, error) // finds a topic that may be written
 	topics   map[string]log.Topic
@@ -219,7 +223,7 @@ func (a *appending) partition(topic string, index *int32, key []byte) (log.Parti
 		return log.Partition{Topic: t.ID, Index: home}, nil
 	}
 	if index == nil {
-		return log.Partition{Topic: t.ID, Index: partitionOf(&t, key)}, nil
+		return log.Partition{Topic: t.ID, Index: partitionOf(a.catalog, &t, key)}, nil
 	}
 	if *index >= t.Partitions {
 		return log.Partition{}, errs.New(errs.NotFound, "topic %s has no partition %d", topic, *index)
@@ -227,10 +231,13 @@ func (a *appending) partition(topic string, index *int32, key []byte) (log.Parti
 	return log.Partition{Topic: t.ID, Index: *index}, nil
 }
 
-// partitionOf is where Kafka's clients put a key.
-func partitionOf(t *log.Topic, key []byte) int32 {
+// partitionOf is where SQL puts a key.
+func partitionOf(snap *catalog.Snapshot, t *log.Topic, key []byte) int32 {
 	if key == nil {
 		return 0
+	}
+	if rel, ok := snap.ByTopic(t.ID); ok {
+		return ingest.PartitionBy(rel.Options[mapping.Partitioner], key, t.Partitions)
 	}
 	return ingest.PartitionOf(key, t.Partitions)
 }

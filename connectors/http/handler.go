@@ -52,6 +52,8 @@ type Options struct {
 	Registry http.Handler
 	// Schemas explains the records for which a table is proposed.
 	Schemas *schemas.Store
+	// LoadSchemas brings schemas into Schemas that only another registry has. It is for a log.SharedLog.
+	LoadSchemas func(ctx context.Context, ids []int32) error
 	// MCP serves assistants, under /mcp: it asks the door's other routes, which it is given.
 	MCP func(api http.Handler) http.Handler
 	// Backup makes a backup of this server's log in the repository of a name.

@@ -23,6 +23,7 @@ type topicRow struct {
 	Relation   string            `json:"relation,omitempty" doc:"that reads the topic by a schema"`
 	Kind       catalog.Kind      `json:"kind,omitempty"`
 	Internal   bool              `json:"internal,omitempty"`
+	Undeclared bool              `json:"undeclared,omitempty" doc:"a topic of the Kafka cluster that no relation reads; listed for superusers"`
 	Config     map[string]string `json:"config,omitempty" doc:"settings that are not the defaults"`
 }
 
@@ -60,21 +61,39 @@ func registerTopics(api huma.API, o Options) {
 				}
 				out.Body.Topics = append(out.Body.Topics, row)
 			}
+			if shared, ok := o.Log.(log.SharedLog); ok && v.Superuser() {
+				others, _ := shared.Undeclared(ctx) // during an outage the log's own are still listed
+				for _, t := range others {
+					out.Body.Topics = append(out.Body.Topics, topicRow{Topic: t.Name, Partitions: t.Partitions, Records: t.Records, Undeclared: true})
+				}
+			}
 			return out, nil
 		})
 	huma.Register(api, huma.Operation{OperationID: "records", Method: http.MethodGet, Path: "/v1/topics/{topic}/records",
 		Summary:     "Records of a topic: the newest first, or from an offset or instant on in their order",
 		Description: "Records of transactions that were aborted or have not ended are left out. An answer ends early after 16 MiB."},
 		func(ctx context.Context, in *recordsInput) (*historyOutput, error) {
-			t, err := o.topic(ctx, in.Topic, access.Read)
+			l, t, err := o.readable(ctx, in.Topic)
 			if err == nil {
 				out := &historyOutput{}
-				if out.Body.Records, err = topicRecords(ctx, o.Log, &t, in); err == nil {
+				if out.Body.Records, err = topicRecords(ctx, l, &t, in); err == nil {
 					return out, nil
 				}
 			}
 			return nil, failure(err)
 		})
+}
+
+// readable finds a topic that the request's role may read, and the log to read it from. A superuser may read the undeclared topics of
+// a Kafka cluster, as only the server's own Kafka user guards them.
+func (o *Options) readable(ctx context.Context, name string) (log.Log, log.Topic, error) {
+	t, err := o.topic(ctx, name, access.Read)
+	if shared, ok := o.Log.(log.SharedLog); ok && errs.Is(err, errs.NotFound) {
+		if v, unknown := o.viewer(ctx); unknown == nil && v.Superuser() {
+			return shared.Peek(ctx, name)
+		}
+	}
+	return o.Log, t, err
 }
 
 func topicRecords(ctx context.Context, l log.Log, t *log.Topic, in *recordsInput) ([]recordOut, error) {

@@ -55,32 +55,51 @@ func newLayout(rel *catalog.Relation, columns []column) (l *layout, err error) {
 var sourceFormat = row.Format{Former: true}
 
 // parse gives a copy of base with a tuple's values, or with those of the replica identity only. An unchanged TOAST value is base's.
-func (l *layout) parse(base row.Row, tuple []field, identityOnly bool) (row.Row, error) {
+func (to target) parse(base row.Row, tuple []field, identityOnly bool) (row.Row, error) {
 	r := slices.Clone(base)
-	return r, l.parseInto(r, tuple, identityOnly)
+	return r, to.parseInto(r, tuple, identityOnly)
 }
 
-func (l *layout) parseInto(r row.Row, tuple []field, identityOnly bool) (err error) {
+func (to target) parseInto(r row.Row, tuple []field, identityOnly bool) (err error) {
 	for i, f := range tuple {
-		switch place := l.places[i]; {
-		case place < 0 || identityOnly && !l.columns[i].identity:
+		switch place := to.places[i]; {
+		case place < 0 || identityOnly && !to.columns[i].identity:
 		case f.kind == fieldNull:
 			r[place] = row.Null
 		case f.kind == fieldText:
-			if r[place], err = sourceFormat.ParseText(l.rel.Columns[place].Type, f.text); err != nil {
-				return fmt.Errorf("column %q: %w", l.columns[i].Name, err)
+			if r[place], err = sourceFormat.ParseText(to.rel.Columns[place].Type, f.text); err != nil {
+				return fmt.Errorf("column %q: %w", to.columns[i].Name, err)
 			}
 		}
 	}
-	if r.Bytes() > int64(maxRecord/jsonGrowth) && len(jsonrow.NewEncoder(l.rel.RowSchema()).AppendJSON(nil, r)) > int(maxRecord) {
-		return fmt.Errorf("the row is larger than %v", maxRecord)
+	if r.Bytes() < smallRow {
+		return nil
+	}
+	most, key := to.largestRecord(), int64(0)
+	for _, place := range to.rel.Key {
+		key += r[place:place+1].Bytes() * jsonGrowth
+	}
+	if room := int64(most) - key; r.Bytes()*jsonGrowth > room && int64(len(jsonrow.NewEncoder(to.rel.RowSchema()).AppendJSON(nil, r))) > room {
+		return fmt.Errorf("the row is larger than %v", most)
 	}
 	return nil
+}
+
+// largestRecord bounds the key and value of a row's record.
+func (to target) largestRecord() limit.Bytes {
+	if batch := limit.Bytes(to.w.replica.LargestBatch(to.rel)); batch > 0 {
+		return min(maxRecord, batch-min(batch/4, recordExtras))
+	}
+	return maxRecord
 }
 
 const (
 	// maxRecord keeps a row's record within half a journal file, which is the most that the log takes.
 	maxRecord = 30 * limit.MiB
+	// recordExtras is left in a batch for its header and those of a record.
+	recordExtras = 16 * limit.KiB
+	// smallRow is the size of rows that any topic is taken to have room for.
+	smallRow = 2 << 10
 	// jsonGrowth is the most bytes that JSON needs for one.
 	jsonGrowth = 6
 	// maxRejected bounds the values of a rejected row.
@@ -88,17 +107,18 @@ const (
 )
 
 // record writes a tuple as the key and value of a record, with each value in its text form.
-func (l *layout) record(tuple []field) (key, value []byte) {
+func (to target) record(tuple []field) (key, value []byte) {
 	keys, values := map[string]*string{}, map[string]*string{}
+	most := min(maxRejected, int(to.largestRecord())/(2*jsonGrowth+1))
 	for i, f := range tuple {
-		name := l.columns[i].Name
+		name := to.columns[i].Name
 		switch f.kind {
 		case fieldText:
-			values[name] = new(f.text[:min(len(f.text), maxRejected/len(tuple))])
+			values[name] = new(f.text[:min(len(f.text), most/len(tuple))])
 		case fieldNull:
 			values[name] = nil
 		}
-		if slices.Contains(l.rel.Key, l.places[i]) {
+		if slices.Contains(to.rel.Key, to.places[i]) {
 			keys[name] = values[name]
 		}
 	}

@@ -134,6 +134,8 @@ func refuse(w http.ResponseWriter, err error) {
 		fail(w, status, int(r.Code), r.Message)
 	case errors.As(err, &large):
 		fail(w, http.StatusRequestEntityTooLarge, http.StatusRequestEntityTooLarge, fmt.Sprintf("the request has more than %d bytes", large.Limit))
+	case errs.Is(err, errs.Denied): // the topic is another registry's
+		fail(w, http.StatusUnprocessableEntity, int(schemas.CodeOperationNotPermitted), err.Error())
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		fail(w, http.StatusInternalServerError, int(schemas.CodeTimeout), "the operation was cut short")
 	default:

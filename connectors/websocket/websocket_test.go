@@ -226,6 +226,7 @@ func produce(t *testing.T, s *nodetest.Server, topic, value string) {
 	if err := c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
+	s.CatchUp(t)
 }
 
 // A topic without a schema gives the rows that SQL gives of it, with their headers.

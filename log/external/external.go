@@ -35,8 +35,10 @@ type Options struct {
 	Dir string
 	// Replication is the replication factor of the topics that the log creates. Default: 3, or the number of brokers if that is lower.
 	Replication int
-	// AcceptLoss clears the alarms about lost records, and opens a log whose __commits was compacted.
+	// AcceptLoss clears the alarms about lost records, and opens a log whose __commits was compacted or is damaged.
 	AcceptLoss bool
+	// CopiesSchemas keeps log.SchemasTopic apart from the topic of that name in the cluster, which may be another registry's.
+	CopiesSchemas bool
 	// Follow is told which cluster it is, and its id of __commits, before anything is changed there. Where the topic is missing, the id
 	// is zero, and Follow is called again once it exists. Its error is Open's.
 	Follow func(clusterID string, commits log.TopicID) error
@@ -71,8 +73,8 @@ type Lack struct {
 	Topic    log.TopicID
 	Position log.Position
 	Time     time.Time
-	// Compacted is set when compaction did it, and Own when this log wrote them.
-	Compacted, Own bool
+	// Compacted is set when compaction did it.
+	Compacted bool
 }
 
 func (o Options) withDefaults() Options {
@@ -287,9 +289,13 @@ func (l *Log) binding(p log.Partition) (binding, error) {
 
 // ours reports whether one of this log's producers wrote a batch.
 func (l *Log) ours(b record.Batch) bool {
+	return (b.Transactional() || b.Control()) && l.isProducer(b.ProducerID)
+}
+
+func (l *Log) isProducer(id int64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.mu.Ours[b.ProducerID] && (b.Transactional() || b.Control())
+	return l.mu.Ours[id]
 }
 
 func (l *Log) defined() log.Position {

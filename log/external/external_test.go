@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
@@ -69,45 +69,20 @@ func (in *instance) start(t *testing.T) *Log {
 
 func (in *instance) Stop() { in.stop() }
 
-// clean removes everything from a cluster that earlier tests have left.
-func clean(t *testing.T, brokers string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	defer cancel()
-	c, err := connect(ctx, []string{brokers}, Security{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.close()
-	topics, err := c.admin.ListTopics(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := &Log{cluster: c}
-	for _, topic := range topics {
-		if err := l.remove(ctx, binding{Name: topic.Topic, Cluster: log.TopicID(topic.ID)}); err != nil {
-			t.Fatal(err)
-		}
-	}
+func TestMain(m *testing.M) {
+	code := m.Run()
+	kafkatest.StopAll()
+	os.Exit(code)
 }
 
-// broker returns an empty cluster: the one that MIRACLEDB_TEST_KAFKA names, whose topics are all deleted, or else a new one.
-func broker(t *testing.T) string {
-	address := os.Getenv("MIRACLEDB_TEST_KAFKA")
-	if address == "" {
-		return testenv.Kafka(t)
-	}
-	clean(t, address)
-	return address
-}
+// broker returns an empty cluster.
+func broker(t *testing.T) string { return kafkatest.Borrow(t).Brokers[0] }
 
 // The contract holds over a real broker, for what is declared.
 func TestLog(t *testing.T) {
-	brokers := broker(t)
 	logtest.Run(t, logtest.Implementation{
 		Open: func(t *testing.T) logtest.Instance {
-			clean(t, brokers)
-			return &instance{t: t, brokers: brokers}
+			return &instance{t: t, brokers: broker(t)}
 		},
 		Can: capabilities,
 	})

@@ -200,7 +200,7 @@ func (w *writer) noteGap(c *scan, a arrival) {
 		return // our marker
 	case a.what == arrivedCut:
 		text = fmt.Sprintf("the cluster removed offsets %d to %d of partition %d of topic %s before they were read", from, a.end-1, c.partition.Index, name)
-	case name == w.log.opts.clusterTopic(log.SchemasTopic):
+	case topic.Name == log.SchemasTopic:
 		return
 	case !keptWhole(&topic):
 		text = fmt.Sprintf("the cluster compacted records of partition %d of topic %s, from offset %d on, before they were read", c.partition.Index, name, from)

@@ -145,6 +145,11 @@ func (w *writer) needs(ctx context.Context, c *scan, a arrival) bool {
 		w.flush(ctx) // its records may be what is needed
 	}
 	need := ask(ctx, Produced{Topic: c.partition.Topic, Batches: batches, Fetched: a.at, Defined: w.log.defined()})
+	if need.Mark != "" {
+		if note := markNote(w.properties, c.partition.Topic, need.Mark); note != nil {
+			w.note(*note)
+		}
+	}
 	h := &hold{ready: need.Ready, since: time.Now()}
 	if len(need.Topics) > 0 && need.Ready == nil {
 		for _, needed := range w.log.scanner.of(need.Topics...) {

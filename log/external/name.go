@@ -16,6 +16,9 @@ const DefaultName = "miracledb"
 // claimsTopic names the topics that a database has created, for other databases to see.
 const claimsTopic = "__topics"
 
+// copiesTopic is log.SchemasTopic under Options.CopiesSchemas.
+const copiesTopic = "__registry"
+
 // maxName keeps the names of internal topics within Kafka's 249 bytes.
 const maxName = 200
 
@@ -41,7 +44,7 @@ func isInternal(name string) bool { return strings.HasPrefix(name, "__") }
 
 // checkReserved refuses the names of the topics that Kafka and the log of any database keep for themselves. Errors: 42939.
 func checkReserved(name string) error {
-	for _, own := range []string{CommitsTopic, log.CatalogTopic, claimsTopic, "__transaction_state", "__cluster_metadata"} {
+	for _, own := range []string{CommitsTopic, log.CatalogTopic, claimsTopic, copiesTopic, "__transaction_state", "__cluster_metadata"} {
 		if name == own || strings.HasPrefix(name, own+".") {
 			return errs.SQL(codes.ReservedName, "topic %q is reserved", name).WithHint("Choose another name.")
 		}
@@ -52,6 +55,9 @@ func checkReserved(name string) error {
 // clusterTopic is the name in the cluster of a topic of this log. Internal topics and the schema registry's are one database's;
 // those of DefaultName have no suffix.
 func (o *Options) clusterTopic(name string) string {
+	if name == log.SchemasTopic && o.CopiesSchemas {
+		name = copiesTopic
+	}
 	if o.Name == DefaultName || !isInternal(name) && name != log.SchemasTopic {
 		return name
 	}
@@ -60,3 +66,13 @@ func (o *Options) clusterTopic(name string) string {
 
 // commitsPlace is where the cluster has CommitsTopic.
 func (o *Options) commitsPlace() place { return place{o.clusterTopic(CommitsTopic), 0} }
+
+// CopiesSchemas reports whether log.SchemasTopic has, or will have, copies from another registry: see Options.CopiesSchemas.
+func (l *Log) CopiesSchemas() bool {
+	t, ok := l.Topic(log.SchemasTopic)
+	if !ok {
+		return l.opts.CopiesSchemas
+	}
+	b, _ := l.binding(log.Partition{Topic: t.ID})
+	return strings.HasPrefix(b.Name, copiesTopic)
+}

@@ -97,26 +97,31 @@ func (l *Log) PositionAt(t time.Time) (_ log.Position, err error) {
 	return position(uint64(n)), err
 }
 
-// OffsetForTime: see log.Log. The cluster says where to begin looking; what it counts may be no record of this log.
+// OffsetForTime: see log.Log.
 func (l *Log) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int64, err error) {
+	b, err := l.binding(p)
+	if err != nil {
+		return 0, 0, err
+	}
+	return l.cluster.offsetForTime(l, b.Name, p, ms)
+}
+
+// offsetForTime asks the cluster where to begin looking in l: what it counts may be no record there.
+func (c *cluster) offsetForTime(l log.Log, topic string, p log.Partition, ms int64) (offset, timestamp int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	bounds, err := l.Bounds(p)
 	if err != nil {
 		return 0, 0, err
 	}
-	from, err := l.binding(p)
-	if err != nil {
-		return 0, 0, err
-	}
-	all, err := l.cluster.admin.ListOffsetsAfterMilli(ctx, max(ms, 0), from.Name)
+	all, err := c.admin.ListOffsetsAfterMilli(ctx, max(ms, 0), topic)
 	if err == nil {
 		err = all.Error()
 	}
 	if err != nil {
 		return 0, 0, err
 	}
-	begin, ok := all.Lookup(from.Name, p.Index)
+	begin, ok := all.Lookup(topic, p.Index)
 	if !ok || begin.Timestamp < 0 {
 		return -1, -1, nil // kadm gives the end when there is none
 	}

@@ -238,16 +238,15 @@ func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (
 // add reads one part of an append into its entry, as far as the cluster has it.
 func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	ps, _, err := h.log.state(r.partition)
-	if r.count == 0 || err != nil {
-		e.Purged = e.Purged || r.count > 0
+	if r.count == 0 {
 		return nil
 	}
 	pb := log.PartitionBatch{Partition: r.partition, BaseOffset: r.base, Records: int32(r.count)}
-	if r.kind != refPiecesEnd {
+	if err == nil && r.kind != refPiecesEnd {
 		pb.Batch, err = h.read(ctx, r, &ps)
 	}
 	if errors.Is(err, log.ErrUnknownPartition) {
-		e.Purged = true
+		e.Purged, e.Lacking = true, append(e.Lacking, r.partition.Topic)
 		return nil
 	}
 	want := r.records
@@ -263,8 +262,8 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 		want = r.count
 	}
 	if cut := h.log.start(r.partition) > r.base; countRecords(pb.Batch) < want || cut && r.kind == refForeign {
-		e.Thinned = true
-		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut, Own: r.own()})
+		e.Thinned, e.Lacking = true, append(e.Lacking, r.partition.Topic)
+		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut})
 	}
 	if len(pb.Batch) > 0 {
 		e.Batches = append(e.Batches, pb)

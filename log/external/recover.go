@@ -18,8 +18,12 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// thinnedProperty is set once the operator has accepted that compaction may have removed properties.
-const thinnedProperty = "kafka/compacted-commits"
+const (
+	// thinnedProperty is set once the operator has accepted that compaction may have removed properties.
+	thinnedProperty = "kafka/compacted-commits"
+	// damagedProperty is the summary's Damaged that the operator has accepted.
+	damagedProperty = "kafka/damaged-commits"
+)
 
 // recover claims the log and reads what the cluster has: __commits first, then the catalog's records that it names.
 func (l *Log) recover(ctx context.Context) error {
@@ -94,6 +98,10 @@ func (l *Log) readIndex(ctx context.Context) error {
 		if claimed {
 			return fencedError(w.producer.id)
 		}
+		if from.damaged > 0 {
+			l.mu.Damaged = from.damaged
+			return nil
+		}
 		claimed = c.writer == w.id
 		l.mu.Ours[from.producer], l.mu.Thinned = true, l.mu.Thinned || from.afterHole && !l.mu.Claimed
 		if want := l.mu.Sequence + 1; c.position.Sequence > 0 && (c.position.Sequence != want || c.position.Epoch != epoch) {
@@ -143,7 +151,19 @@ func (l *Log) noteAtStart(ctx context.Context) error {
 				WithHint("Restore a backup. Or start once with --brokers-accept-loss, and set the roles and passwords again: without them every client is a superuser.")
 		}
 	}
+	if damaged := fmt.Append(nil, l.mu.Damaged); l.mu.Damaged > 0 && string(l.mu.properties.Values[damagedProperty]) != string(damaged) {
+		if c.properties[damagedProperty] = damaged; !l.opts.AcceptLoss {
+			return errs.New(errs.Corrupt, "the record at offset %d of %s is damaged, and may have held a commit, roles or passwords", l.mu.Damaged, l.commits.topic.Name).
+				WithHint("Restore a backup. Or start once with --brokers-accept-loss, and check the roles and passwords: without them every client is a superuser.")
+		}
+	}
 	for name := range l.mu.properties.Values {
+		if rest, ok := strings.CutPrefix(name, markPrefix); ok {
+			id, _, _ := strings.Cut(rest, "/")
+			if topic, _ := topics.ParseID(id); l.mu.topics.ByID[topic] == nil {
+				c.properties[name] = nil
+			}
+		}
 		if id, ok := strings.CutPrefix(name, lossPrefix); ok {
 			if topic, _ := topics.ParseID(id); l.opts.AcceptLoss || l.mu.topics.ByID[topic] == nil {
 				c.properties[name] = nil
@@ -172,6 +192,8 @@ type source struct {
 	producer int64
 	// afterHole says that compaction has removed records before it.
 	afterHole bool
+	// damaged is the offset of a record that a writer of this log has written and that cannot be read; 0: it can. The first record is a claim.
+	damaged int64
 }
 
 // readCommits visits the committed records of __commits from an offset on, at least up to another, and returns the offset behind
@@ -203,7 +225,7 @@ func (l *Log) readCommits(ctx context.Context, from, to int64, visit func(*commi
 			hole = hole || b.BaseOffset > next || !b.Control() && b.Count < b.Offsets()
 			if !aborted.has(b) && b.Transactional() && b.LastOffset() >= next {
 				for err = it.Reset(b); err == nil && it.Next(); {
-					err = l.visitCommit(it.Record(), source{b.ProducerID, hole}, visit)
+					err = l.visitCommit(it.Record(), source{producer: b.ProducerID, afterHole: hole}, visit)
 				}
 			}
 			if err = cmp.Or(err, it.Err()); err != nil {
@@ -216,7 +238,12 @@ func (l *Log) readCommits(ctx context.Context, from, to int64, visit func(*commi
 
 func (l *Log) visitCommit(r record.Record, from source, visit func(*commit, source) error) error {
 	c, err := decodeCommit(r.Value)
-	if errs.Is(err, errs.Corrupt) || len(r.Key) != 8 && len(r.Key) != 16 {
+	keyed := (len(r.Key) == 8 || len(r.Key) == 16) && r.Key[0] == 0 // no key that SQL wrote begins so
+	if errs.Is(err, errs.Corrupt) && keyed && l.isProducer(from.producer) {
+		from.damaged = r.Offset
+		return visit(&c, from)
+	}
+	if errs.Is(err, errs.Corrupt) || !keyed {
 		l.opts.Warn(fmt.Sprintf("the record at offset %d of %s is not this log's, and is ignored", r.Offset, l.commits.topic.Name))
 		return nil
 	}

@@ -69,7 +69,7 @@ type arrival struct {
 	record.Batch // without Bytes: offsets only
 	base, end    int64
 	what         arrivalKind
-	at           time.Time // of the fetch
+	at           time.Time // of the answer: a fetch may wait for records that come after it began
 	// unread is for how long, at most, the records of a gap were in the cluster.
 	unread time.Duration
 }
@@ -293,7 +293,7 @@ func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	news := !c.seen || c.err != nil
+	news, answered := !c.seen || c.err != nil, time.Now()
 	c.seen, c.err, c.high = true, nil, max(c.high, got.end)
 	for _, a := range arrivals {
 		if a.end <= c.fetched && a.what != arrivedTruncated && (a.end > a.base || a.base < c.fetched) || c.bytes >= 2*s.room() {
@@ -308,7 +308,7 @@ func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
 		if a.what != arrivedOwn {
 			c.foreign = a.end
 		}
-		a.at, a.unread = at, at.Sub(c.current)
+		a.at, a.unread = answered, answered.Sub(c.current)
 		c.arrivals, c.bytes, news = append(c.arrivals, a), c.bytes+len(a.Bytes), true
 	}
 	if !c.lagging() {

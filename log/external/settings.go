@@ -180,6 +180,12 @@ func (l *Log) batchLimit(name string) int {
 	return min(cmp.Or(l.settingsOf(name).largest, defaultLargest), int(limit.KafkaRequest))
 }
 
+// LargestBatch implements log.SharedLog.
+func (l *Log) LargestBatch(id log.TopicID) int {
+	b, _ := l.binding(log.Partition{Topic: id})
+	return l.batchLimit(b.Name)
+}
+
 // describe asks for the settings of topics and remembers them. It leaves out those that are missing or denied. Errors: Unavailable.
 func (l *Log) describe(ctx context.Context, names ...string) (map[string]settings, error) {
 	out := map[string]settings{}

@@ -22,6 +22,7 @@ type summary struct {
 	Time       int64 // of the last append
 	Claimed    bool  // there was a record of version 2 or later
 	Thinned    bool  // records of version 1 were compacted
+	Damaged    int64 // the offset of the last record of ours that cannot be read; 0: none
 	Partitions map[log.Partition]*partition
 	Bindings   map[log.TopicID]binding
 	Ours       map[int64]bool          // producer ids of this log, now and before

@@ -22,6 +22,8 @@ type Options struct {
 	// Create makes the topic when the first schema is registered.
 	Create func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error)
 	Clock  clock.Clock
+	// ReadOnly, unless it is nil, is the error of every change but Copy.
+	ReadOnly error
 }
 
 // Store is the registry. All methods are safe for concurrent use. It starts nothing and holds no goroutine.
@@ -140,9 +142,20 @@ func (s *Store) Writer(ctx context.Context, id int32, before log.Position) (c *C
 // conflictPause is how long a write waits for the records of another writer to become durable.
 const conflictPause = 2 * time.Millisecond
 
-// write appends what decide makes of the state. The append is conditional on the offset up to which the state was read, so
-// that nobody's record comes between; decide is called anew when one has.
+// write is change for a client of the registry.
 func (s *Store) write(ctx context.Context, decide func(*state) ([]entry, error)) error {
+	return s.change(ctx, func(st *state) ([]entry, error) {
+		entries, err := decide(st)
+		if err == nil && len(entries) > 0 {
+			err = s.o.ReadOnly
+		}
+		return entries, err
+	})
+}
+
+// change appends what decide makes of the state. The append is conditional on the offset up to which the state was read, so
+// that nobody's record comes between; decide is called anew when one has.
+func (s *Store) change(ctx context.Context, decide func(*state) ([]entry, error)) error {
 	select {
 	case s.writing <- struct{}{}:
 		defer func() { <-s.writing }()

@@ -25,6 +25,8 @@ type FlightsOptions struct {
 	DataFile, AirportsFile string
 	// Rows bounds the flights; 0: all.
 	Rows int64
+	// KafkaJars is the class path of an Apache Kafka to repeat the main figure over; without one that is left out.
+	KafkaJars string
 	// Pprof is where the server answers the profiler, HOST:PORT; "": nowhere.
 	Pprof    string
 	Progress Progress
@@ -94,7 +96,7 @@ type flightsRun struct {
 // Flights produces flights as JSON through the Kafka port into a stream with three live views, and measures how long it
 // takes until all are in, durable, and every view equals DuckDB's answer over the Parquet file; then a restart after
 // kill -9, GROUP BY over the stream against DuckDB on the file, and the time from a write to its sight in a view. Last, the same flights
-// go into a new server as Avro.
+// go into a new server over Apache Kafka, and into another as Avro.
 func Flights(ctx context.Context, o FlightsOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -122,8 +124,9 @@ func Flights(ctx context.Context, o FlightsOptions) (*Result, error) {
 	}
 	defer func() { r.server.kill() }()
 	define := func(ctx context.Context) error { return r.defineAs(ctx, "json") }
+	overKafka := func(ctx context.Context) error { return r.overKafka(ctx, filepath.Join(dir, "brokers")) }
 	asAvro := func(ctx context.Context) error { return r.asAvro(ctx, filepath.Join(dir, "avro")) }
-	for _, step := range []func(context.Context) error{define, r.ingest, r.restart, r.groupBy, r.latency, r.finish, asAvro} {
+	for _, step := range []func(context.Context) error{define, r.ingest, r.restart, r.groupBy, r.latency, r.finish, overKafka, asAvro} {
 		if err := step(ctx); err != nil {
 			return nil, fmt.Errorf("%w\nthe server's last words: %s", err, r.server.output.String())
 		}

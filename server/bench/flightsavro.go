@@ -3,8 +3,6 @@ package bench
 import (
 	"context"
 	"encoding/binary"
-	"errors"
-	"time"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/twmb/franz-go/pkg/sr"
@@ -50,17 +48,10 @@ func (r *flightsRun) asAvro(ctx context.Context, dir string) error {
 	if err := r.defineAs(ctx, "avro"); err != nil {
 		return err
 	}
-	began, cpu := time.Now(), server.cpu()
-	if _, err := r.produce(ctx); err != nil {
-		return err
-	}
-	equal, faults, err := r.awaitViews(ctx)
+	figures, err := r.load(ctx, "views of Avro flights equal DuckDB")
 	if err != nil {
 		return err
 	}
-	total := equal.Sub(began)
-	r.result.check("views of Avro flights equal DuckDB", errors.Join(faults...))
-	r.result.Cases = append(r.result.Cases, Case{Name: "as Avro, until views equal", Figures: Figures{Seconds: seconds(total),
-		EventsPerSecond: round(float64(r.events.count) / total.Seconds()), PeakRSS: server.memory.peakMiB(), CPU: seconds(server.cpu() - cpu)}})
+	r.result.Cases = append(r.result.Cases, Case{Name: "as Avro, until views equal", Figures: figures})
 	return server.stop()
 }

@@ -34,9 +34,15 @@ func KafkaJars() (string, error) {
 	return filepath.Join(cache, "miracledb-test", "kafka-"+kafkaVersion, "lib", "*"), err
 }
 
+// hasKafka reports whether a class path has Apache Kafka's broker.
+func hasKafka(jars string) bool {
+	found, _ := filepath.Glob(filepath.Join(filepath.Dir(jars), "kafka_*.jar")) // the pattern is valid
+	return jars != "" && len(found) > 0
+}
+
 // startKafka formats a directory below dir and starts a broker on it. Close it.
 func startKafka(ctx context.Context, jars, dir string) (_ *kafka, err error) {
-	if found, _ := filepath.Glob(filepath.Join(filepath.Dir(jars), "kafka_*.jar")); len(found) == 0 {
+	if !hasKafka(jars) {
 		return nil, errs.New(errs.Unavailable, "Apache Kafka %s, the peer, is not in %s", kafkaVersion, jars).
 			WithHint("go run ./internal/testenv/install, or name its jars by --kafka-jars 'DIR/*'.")
 	}

@@ -28,6 +28,7 @@ type server struct {
 	dir             string
 	kafka, pg, http string
 	pprof           string // "": off
+	external        bool   // kafka is the address of a broker that is the log
 	cmd             *exec.Cmd
 	ended           chan struct{} // closed when the process is gone
 	fault           error         // why, once ended
@@ -38,13 +39,20 @@ type server struct {
 // startServer starts serve on dir and waits until it is ready; took is the time from the start of the process.
 func startServer(ctx context.Context, dir, pprof string) (s *server, took time.Duration, err error) {
 	s = &server{dir: dir, pprof: pprof}
-	for _, address := range []*string{&s.kafka, &s.pg, &s.http} {
+	if s.kafka, err = freeAddress(); err == nil {
+		took, err = s.launch(ctx)
+	}
+	return s, took, err
+}
+
+// launch is the first start, on free addresses.
+func (s *server) launch(ctx context.Context) (took time.Duration, err error) {
+	for _, address := range []*string{&s.pg, &s.http} {
 		if *address, err = freeAddress(); err != nil {
-			return nil, 0, err
+			return 0, err
 		}
 	}
-	took, err = s.start(ctx)
-	return s, took, err
+	return s.start(ctx)
 }
 
 // start runs the process again on the same directory and addresses.
@@ -53,7 +61,11 @@ func (s *server) start(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	s.cmd = exec.Command(self, "serve", "--data", s.dir, "--kafka", s.kafka, "--pg", s.pg, "--http", s.http)
+	kafka := "--kafka"
+	if s.external {
+		kafka = "--brokers"
+	}
+	s.cmd = exec.Command(self, "serve", "--data", s.dir, kafka, s.kafka, "--pg", s.pg, "--http", s.http)
 	if s.pprof != "" {
 		s.cmd.Args = append(s.cmd.Args, "--pprof", s.pprof)
 	}

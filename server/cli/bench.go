@@ -28,16 +28,20 @@ func newBenchFlights() *cobra.Command {
 		Long: `flights starts a server in a temporary directory, produces the flights of --data-file as JSON through its Kafka port
 into a stream with three live views, and measures until every view equals DuckDB's answer over the file; then a
 restart after kill -9, GROUP BY over the stream against DuckDB on the file (7 runs each, in turn), and the time from
-a write to its sight in a view at 1,000 writes a second. Last, it loads the same flights into a new server as Avro.
-A view that is not equal makes the exit status 1.`,
+a write to its sight in a view at 1,000 writes a second. Last, it loads the same flights into a new server
+over Apache Kafka (--brokers), if that is installed, and into another as Avro. A view that is not equal makes the exit status 1.`,
 		Example: "  miracledb bench flights --data-file flights-3m.parquet\n  miracledb bench flights --data-file flights-3m.parquet --rows 100000 --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.KafkaJars == "" {
+				o.KafkaJars, _ = bench.KafkaJars() // without a cache directory that part is left out
+			}
 			return runBench(cmd, &o, &o.Progress, bench.Flights)
 		},
 	}
 	cmd.Flags().StringVar(&o.DataFile, "data-file", "", "Parquet file of flights (default: 3,000,000 generated ones)")
 	cmd.Flags().StringVar(&o.AirportsFile, "airports-file", "", "CSV file of airports (default: airports.csv beside the flights)")
+	cmd.Flags().StringVar(&o.KafkaJars, "kafka-jars", "", "class path of Apache Kafka, DIR/* (default: where this project's tests install it)")
 	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "use only the first rows of the file")
 	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
 	addJSONFlag(cmd)

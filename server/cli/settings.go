@@ -40,6 +40,8 @@ var serveOptions = []option{
 	{"brokers-user", "", "who comes in at --brokers (default: nobody)"},
 	{"brokers-password-file", "", "file whose first line is the password of --brokers-user (default: MIRACLEDB_BROKERS_PASSWORD)"},
 	{"brokers-sasl-mechanism", "", "how --brokers-user authenticates: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 (default: SCRAM-SHA-256)"},
+	{"registry", "", "URL of the schema registry that the producers of --brokers use; it is only read (default: their topic _schemas)"},
+	{"registry-password-file", "", "file whose first line is the password of the user in --registry"},
 	{"pg", node.DefaultPG, "where PostgreSQL clients connect, HOST:PORT"},
 	{"http", node.DefaultHTTP, "where HTTP and WebSocket clients connect, HOST:PORT"},
 	{"trust", "", "networks whose PostgreSQL and HTTP clients need no password, as on this machine: CIDR,... (default: none)"},
@@ -186,7 +188,7 @@ func (s settings) apply(c *node.Config) error {
 		"data": &c.Data, "tls-cert": &c.TLS.Cert, "tls-key": &c.TLS.Key, "tls-client-ca": &c.TLS.ClientCA,
 		"brokers-tls-ca": &c.Cluster.TLS.CA, "brokers-tls-cert": &c.Cluster.TLS.Cert, "brokers-tls-key": &c.Cluster.TLS.Key,
 		"brokers-user": &c.Cluster.User, "brokers-sasl-mechanism": &c.Cluster.Mechanism, "bootstrap-user": &c.BootstrapUser,
-		"llm-url": &c.LLM.URL, "llm-model": &c.LLM.Model, "llm-key-file": &c.LLM.KeyFile,
+		"registry": &c.Registry.URL, "llm-url": &c.LLM.URL, "llm-model": &c.LLM.Model, "llm-key-file": &c.LLM.KeyFile,
 	}
 	for _, e := range s {
 		asked := e.Source != "default"
@@ -253,6 +255,10 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 	case "brokers-password-file":
 		if e.Value != "" {
 			c.Cluster.Password, err = passwordFrom(e.Value)
+		}
+	case "registry-password-file":
+		if e.Value != "" {
+			c.Registry.Password, err = passwordFrom(e.Value)
 		}
 	case "bootstrap-password-file":
 		if e.Value != "" {

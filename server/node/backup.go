@@ -16,6 +16,9 @@ import (
 
 // Backup makes a backup of the running node. Errors: those of backup.Create.
 func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Manifest, error) {
+	if err := n.Sequencer.CatchUp(ctx); err != nil { // a backup has every record that was acknowledged before it began
+		return nil, err
+	}
 	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.dir.meta.ClusterID, tool(), n.dir.paused, n.digests
 	if o.Clock == nil {
 		o.Clock = n.config.Log.Clock

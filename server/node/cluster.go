@@ -3,20 +3,18 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
-	"time"
 
+	"github.com/miracledb/miracledb/backup"
 	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/log/schemas"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const (
@@ -27,14 +25,6 @@ const (
 	signingKeyProperty = "kafka/signing-key"
 )
 
-// lacks are the topics whose records the cluster had removed when the stores needed them.
-type lacks struct {
-	mu struct {
-		sync.Mutex
-		topics map[log.TopicID]external.Lack // the last of each
-	}
-}
-
 // openCluster opens the log in a Kafka cluster.
 func (n *Node) openCluster() error {
 	options, err := n.config.Cluster.options()
@@ -43,10 +33,14 @@ func (n *Node) openCluster() error {
 	}
 	options.Brokers, options.Warn = n.config.Brokers, func(text string) { n.slog.Warn(text) }
 	options.Dir, options.Needs, options.Grown, options.Lacks = n.dir.dir(indexFolder), n.needs, n.grown, n.noteLack
+	options.CopiesSchemas, options.Clock = n.config.Registry.URL != "", n.config.Log.Clock
 	options.Follow = func(clusterID string, commits log.TopicID) error {
 		name := "kafka " + clusterID
 		if options.Name != "" && options.Name != external.DefaultName {
 			name += " database " + options.Name
+		}
+		if err := n.dir.rejoin(origin{name, commits.String()}); err != nil {
+			return err
 		}
 		if err := n.dir.follows(name); err != nil {
 			return err
@@ -73,6 +67,20 @@ func (n *Node) openCluster() error {
 	return nil
 }
 
+// rejoin lets the stores of a restored directory follow the log that they came from, in place of the restored copy of that log.
+func (d *dataDir) rejoin(cluster origin) error {
+	if d.meta.Restored == cluster {
+		d.meta.origin, d.meta.Restored, d.meta.Rebuilding = cluster, origin{}, true
+		if err := d.writeMeta(); err != nil {
+			return err
+		}
+	}
+	if d.meta.origin != cluster {
+		return nil
+	}
+	return os.RemoveAll(d.dir(backup.LogFolder))
+}
+
 // followsCommits refuses a database that was deleted in the cluster and created again.
 func (d *dataDir) followsCommits(id log.TopicID) error {
 	switch {
@@ -88,7 +96,7 @@ func (d *dataDir) followsCommits(id log.TopicID) error {
 	return d.writeMeta()
 }
 
-// endClusterRecovery stores the database's identity in a Kafka cluster, and raises alarms for what the replay has lacked.
+// endClusterRecovery stores the database's identity in a Kafka cluster, and judges what the replay has lacked.
 func (n *Node) endClusterRecovery(ctx context.Context) error {
 	l, ok := n.Log.(*external.Log)
 	if !ok {
@@ -107,107 +115,39 @@ func (n *Node) endClusterRecovery(ctx context.Context) error {
 		}
 		return map[string][]byte{clusterIDProperty: []byte(n.dir.meta.ClusterID), signingKeyProperty: key}, nil
 	})
-	n.lacks.mu.Lock()
-	lacking := n.lacks.mu.topics
-	n.lacks.mu.topics = nil
-	n.lacks.mu.Unlock()
-	for id, lack := range lacking {
-		if rel, ok := n.Catalog.Current().ByTopic(id); ok && err == nil && !n.config.Cluster.AcceptLoss && !n.dir.has(rebuildSignal) && n.matters(rel, lack) {
-			err = l.RaiseLoss(ctx, id, fmt.Sprintf("%s %q was computed without records that the cluster had removed from topic %s", rel.Kind, rel.Name, rel.TopicName))
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	return n.settleLacks(ctx, l, n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal))
 }
 
-// noteLack remembers records that are missing from an append which the stores do not have.
-func (n *Node) noteLack(lack external.Lack) {
-	if n.Sequencer == nil || n.Sequencer.HasApplied(lack.Position) {
-		return
+// openSchemas opens the schema registry. One that copies from another registry takes no schemas of its own, whose ids could collide.
+func (n *Node) openSchemas() (err error) {
+	o := schemas.Options{Log: n.Log, Clock: clock.System{},
+		Create: func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
+			return n.Database.CreateTopic(ctx, name, partitions, config)
+		}}
+	if l, ok := n.Log.(*external.Log); ok && l.CopiesSchemas() {
+		o.ReadOnly = errs.New(errs.Denied, "this registry has copies from another one (--registry), and is only read here").WithHint("Register the schema there.")
 	}
-	n.lacks.mu.Lock()
-	defer n.lacks.mu.Unlock()
-	if n.lacks.mu.topics == nil {
-		n.lacks.mu.topics = map[log.TopicID]external.Lack{}
-	}
-	lack.Compacted = lack.Compacted && (n.lacks.mu.topics[lack.Topic].Compacted || n.lacks.mu.topics[lack.Topic].Topic.IsZero())
-	n.lacks.mu.topics[lack.Topic] = lack
-}
-
-// matters reports whether a relation may have other rows for want of records. Compaction keeps a table's rows only if every last
-// record of a key was accepted.
-func (n *Node) matters(rel *catalog.Relation, lack external.Lack) bool {
-	snap := n.Catalog.Current()
-	switch {
-	case rel.Kind == catalog.Stream:
-		expired := rel.Retention > 0 && lack.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now())
-		return !expired || len(snap.Dependents(rel.ID)) > 0
-	case rel.Kind != catalog.Table:
-		return false
-	case !lack.Compacted || rel.Constrained() || len(snap.Referring(rel.ID)) > 0:
-		return true
-	}
-	rejected, ok := snap.RejectedOf(rel.ID)
-	if !ok {
-		return false
-	}
-	it := n.Tables.Scan(rejected.ID, nil, nil, false)
-	defer func() { _ = it.Close() }()
-	return it.Next()
-}
-
-// needs says what must come before produced records: the definitions that judge them, their schemas, and their parents.
-func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
-	if log.Recovering(n.recovered) != nil {
-		return log.Need{Ready: n.recovered}
-	}
-	if !n.Sequencer.HasApplied(p.Defined) {
-		applied := make(chan struct{})
-		go func() {
-			defer close(applied)
-			_ = n.Runner.WaitApplied(ctx, p.Defined) // after an error the log is stopped too
-		}()
-		return log.Need{Ready: applied}
-	}
-	rel, ok := n.Catalog.Current().ByTopic(p.Topic)
-	if !ok {
-		return need
-	}
-	need.Topics = n.Sequencer.MissingParents(rel, p.Batches)
-	if format := rel.Options["format"]; format == "" || format == "json" {
-		return need
-	}
-	if t, ok := n.Log.Topic(log.SchemasTopic); ok {
-		need.Topics = append(need.Topics, t.ID)
-	} else {
-		need.Ready = n.adoptSchemas(ctx)
-	}
-	return need
-}
-
-// adoptSchemas begins to read the topic of a registry in the cluster. It returns nil if there is none.
-func (n *Node) adoptSchemas(ctx context.Context) <-chan struct{} {
-	there, err := n.Log.(log.SharedLog).Describe(ctx, log.SchemasTopic)
-	if err == nil && there.Partitions == 0 || errs.Is(err, errs.Denied) {
+	if n.Schemas = schemas.New(o); n.config.Registry.URL == "" {
 		return nil
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err == nil {
-			_, err = n.Database.CreateTopic(ctx, log.SchemasTopic, there.Partitions, schemas.TopicConfig)
-		}
-		if err != nil && !errs.Is(err, errs.Exists) {
-			n.slog.Warn("records wait for the schemas in "+log.SchemasTopic, "error", err)
-			clock.Sleep(ctx, 5*time.Second)
-		}
-	}()
-	return done
+	if o.ReadOnly == nil {
+		return errs.New(errs.Invalid, "--registry cannot be added: this database has its schemas in topic %s, and their ids could collide", log.SchemasTopic).
+			WithHint("Start without --registry, or choose a new database with --brokers-name.")
+	}
+	n.remote, err = registry.NewRemote(n.config.Registry, n.Schemas)
+	return err
 }
 
 // grown takes in partitions that were added in the cluster.
 func (n *Node) grown(ctx context.Context, t log.Topic, partitions int32) error {
 	if log.Recovering(n.recovered) != nil {
 		return nil // the log asks again
+	}
+	if err := n.Log.(*external.Log).Mark(ctx, t.ID, regrownMark); err != nil {
+		return err
 	}
 	return n.Database.AlterTopic(ctx, t, func(t *log.Topic) error {
 		t.Partitions = max(t.Partitions, partitions)
@@ -238,6 +178,11 @@ func (n *Node) clusterAlarms(v doorhttp.Viewer, raise func(severity, message, hi
 	}
 	if err := l.Outage(); err != nil {
 		alarm(err)
+	}
+	if n.remote != nil && v.Monitors() {
+		if err := n.remote.Fault(); err != nil {
+			alarm(err)
+		}
 	}
 	for _, a := range l.Alarms() {
 		if v.Monitors() || v.SeesTopic(a.Topic.Name) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/mcp"
+	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/connectors/webhook"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -64,6 +65,8 @@ type Config struct {
 	Brokers []string
 	// Cluster is how the node comes into the cluster of Brokers.
 	Cluster Cluster
+	// Registry is the schema registry of the producers of Brokers.
+	Registry registry.RemoteOptions
 	// Log is the sizes of the log in Data, which gives its Dir.
 	Log broker.Options
 	// Memory is the budget of the server and its analytical engine together; 0: DefaultMemory.
@@ -221,6 +224,9 @@ func (c Config) Validate() error {
 // validateCluster gives what does not fit a log on a Kafka cluster, or the one that is none.
 func (c Config) validateCluster() error {
 	if len(c.Brokers) == 0 {
+		if c.Registry != (registry.RemoteOptions{}) {
+			return errs.New(errs.Invalid, "--registry is the schema registry of a Kafka cluster: name the cluster with --brokers")
+		}
 		if c.Cluster != (Cluster{}) {
 			return errs.New(errs.Invalid, "--brokers-name, -tls-*, -user, -password-file and -sasl-mechanism say how to come into a Kafka cluster: name it with --brokers")
 		}
@@ -246,7 +252,7 @@ func (c Config) validateCluster() error {
 		faults = append(faults, external.CheckName(c.Cluster.Name))
 	}
 	security := c.Cluster.security()
-	return errors.Join(append(faults, c.Cluster.TLS.Validate(), security.Validate())...)
+	return errors.Join(append(faults, c.Cluster.TLS.Validate(), security.Validate(), c.Registry.Validate())...)
 }
 
 // portsTried is how many ports after a taken one are tried.

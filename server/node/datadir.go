@@ -35,6 +35,16 @@ const (
 type meta struct {
 	Format    int    `json:"format"`
 	ClusterID string `json:"cluster_id"` // what Kafka clients know the cluster by
+	origin
+	// Restored is where the snapshot of a restored directory came from, until a server has started on it.
+	Restored origin `json:"restored,omitzero"`
+	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.
+	Rebuilding bool            `json:"rebuilding,omitempty"`
+	Lacks      map[string]lack `json:"lacks,omitempty"`
+}
+
+// origin is a log in a Kafka cluster.
+type origin struct {
 	// Log is the Kafka cluster whose log the stores follow; empty: the log is in the directory.
 	Log string `json:"log,omitempty"`
 	// Commits is that cluster's id of the database's __commits.
@@ -125,13 +135,18 @@ func (d *dataDir) readMeta() error {
 
 // follows says which log the stores of the directory follow. Errors: Invalid (they follow another one).
 func (d *dataDir) follows(cluster string) error {
-	if d.meta.Log == cluster {
+	if d.meta.Log == cluster && d.meta.Restored == (origin{}) {
 		return nil
+	}
+	if d.meta.Log == cluster { // its own log goes another way from here on
+		d.meta.Restored = origin{}
+		return d.writeMeta()
 	}
 	for _, name := range []string{backup.LogFolder, "tables"} {
 		if _, err := os.Stat(d.dir(name)); !errors.Is(err, os.ErrNotExist) {
 			return errs.New(errs.Invalid, "the data directory %s follows another log (%s)", d.path, cmp.Or(d.meta.Log, "its own")).
-				WithHint("Choose another directory with --data, or the --brokers that it was made with.")
+				WithHint("Choose another directory with --data, or the --brokers that it was made with. " +
+					"A restored directory can follow its Kafka cluster only after restore --to-latest, and before any other start.")
 		}
 	}
 	d.meta.Log = cluster

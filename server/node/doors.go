@@ -41,9 +41,9 @@ func (n *Node) routes() http.Handler {
 	return doorhttp.New(doorhttp.Options{Database: n.Database, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: n.ready, Outage: n.outage,
 		Backup: n.backupFor, Flow: n.flow, Health: n.health, Log: n.Log, Versions: n.Versions, Size: n.Database.Size, CreateTopic: n.Database.CreateTopic, Visible: n.visible,
 		Guard: n.Database.Guard(), Caller: n.Database.Caller, May: n.Database.May,
-		Registry:  registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), n.Database, n.Log),
-		MCP:       func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
-		Schemas:   n.Schemas,
+		Registry: registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), n.Database, n.Log),
+		MCP:      func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
+		Schemas:  n.Schemas, LoadSchemas: n.loadSchemas,
 		Subscribe: websocket.Handler(n.Bus.Feed)})
 }
 

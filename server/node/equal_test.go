@@ -105,7 +105,7 @@ func (h *history) step() {
 		h.backUp()
 	case n < 3:
 		h.note()
-	case n < 5:
+	case n < 5 && !nodetest.OverKafka(): // a cluster does not wait for the stores
 		h.clean(name)
 	case n < 12:
 		h.produce(name)

@@ -11,9 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/server/node"
@@ -21,10 +22,10 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 )
 
-// What other clients of the cluster do: transactions that go on and that abort show nowhere, and a record of a table that is not its
-// row's canonical key in its partition is rejected.
+// What other clients of the cluster do: transactions that go on and that abort show nowhere, and a record of a table counts with any
+// form of its key, in any partition.
 func TestExternalForeign(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := kafkatest.Borrow(t).Brokers[0]
 	s := nodetest.StartWith(t, node.Config{Brokers: []string{brokers}, Cluster: node.Cluster{Name: "orders"}})
 	c := s.Connect(t)
 	nodetest.Exec(t, c,
@@ -81,15 +82,14 @@ func TestExternalForeign(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT * FROM per_page ORDER BY page", "behind|1\ncommitted|1")
 	nodetest.Eventually(t, c, "SELECT * FROM pages ORDER BY id", "2|committed")
 
-	const wrongKey = `the record's key is not the row's canonical key "7"`
-	produce(plain, "pages", home("7"), "7", `{"id":7,"title":"right"}`)
-	produce(plain, "pages", home(`{"id":7}`), `{"id":7}`, `{"id":7,"title":"another form"}`)
-	produce(plain, "pages", home("7"), "", `{"id":7,"title":"no key"}`)
-	elsewhere := (home("7") + 1) % 3
-	produce(plain, "pages", elsewhere, "7", `{"id":7,"title":"elsewhere"}`)
-	nodetest.Eventually(t, c, "SELECT reason, _key FROM pages__rejected ORDER BY reason, _key",
-		fmt.Sprintf("the record stands in partition %d: of 3 partitions its key belongs in %d|7\n", elsewhere, home("7"))+wrongKey+"|{\"id\":7}\n"+wrongKey+"|")
-	nodetest.Eventually(t, c, "SELECT * FROM pages ORDER BY id", "2|committed\n7|right")
+	for _, key := range []string{"7", `{"id":7}`, ""} {
+		for partition := range int32(3) {
+			title := fmt.Sprint(len(key), partition)
+			produce(plain, "pages", partition, key, `{"id":7,"title":"`+title+`"}`)
+			nodetest.Eventually(t, c, "SELECT * FROM pages ORDER BY id", "2|committed\n7|"+title)
+		}
+	}
+	produce(plain, "pages", home("7"), "7", `{"id":8}`)
 	nodetest.Exec(t, c, "UPDATE pages SET title = 'ours' WHERE id = 7", "DELETE FROM pages WHERE id = 2")
 	const want = "7|ours"
 	nodetest.Eventually(t, c, "SELECT * FROM pages", want)
@@ -99,7 +99,7 @@ func TestExternalForeign(t *testing.T) {
 	again := nodetest.StartWith(t, node.Config{Brokers: []string{brokers}, Cluster: node.Cluster{Name: "orders"}})
 	d := again.Connect(t)
 	nodetest.Eventually(t, d, "SELECT * FROM pages", want)
-	nodetest.Eventually(t, d, "SELECT count(*) FROM pages__rejected", "3")
+	nodetest.Eventually(t, d, "SELECT count(*) FROM pages__rejected", "1")
 	nodetest.Eventually(t, d, "SELECT _value FROM raw ORDER BY _offset", "first\ncommitted\nbehind")
 
 	// So does a node of its own from a backup.
@@ -113,7 +113,7 @@ func TestExternalForeign(t *testing.T) {
 	}
 	e := nodetest.StartOn(t, restored).Connect(t)
 	nodetest.Eventually(t, e, "SELECT * FROM pages", want)
-	nodetest.Eventually(t, e, "SELECT count(*) FROM pages__rejected", "3")
+	nodetest.Eventually(t, e, "SELECT count(*) FROM pages__rejected", "1")
 	nodetest.Eventually(t, e, "SELECT _value FROM raw ORDER BY _offset", "first\ncommitted\nbehind")
 	again.Stop(t)
 
@@ -140,6 +140,9 @@ func TestExternalSettings(t *testing.T) {
 		"1 to 200 of":                  {Brokers: brokers, Cluster: node.Cluster{Name: "a/b"}},
 		"password go together":         {Brokers: brokers, Cluster: node.Cluster{User: "u"}},
 		"SCRAM-SHA-512":                {Brokers: brokers, Cluster: node.Cluster{User: "u", Password: "p", Mechanism: "GSSAPI"}},
+		"name the cluster with":        {Registry: registry.RemoteOptions{URL: "http://127.0.0.1:1"}},
+		"--registry must be":           {Brokers: brokers, Registry: registry.RemoteOptions{URL: "registry:8081"}},
+		"--registry-password-file":     {Brokers: brokers, Registry: registry.RemoteOptions{URL: "http://u:p@127.0.0.1:1"}},
 		"no authority":                 {Brokers: brokers, Cluster: node.Cluster{TLS: certs.Client{Cert: "c", Key: "k"}}},
 	} {
 		c.Data = filepath.Join(t.TempDir(), "data")

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/backup"
-	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
@@ -23,7 +23,7 @@ import (
 // Over a real Kafka: what a stock client produces there is in the views, SQL writes beside it, a kill loses and doubles
 // nothing, and a second node fences the first.
 func TestExternalLog(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := kafkatest.Borrow(t).Brokers[0]
 	dir := filepath.Join(t.TempDir(), "data")
 	p := nodetest.StartProcess(t, dir, brokers)
 	if p.Kafka != "" {
@@ -110,7 +110,7 @@ func TestExternalLog(t *testing.T) {
 
 // A node that is fenced ends with an error that says so, though nobody writes through it.
 func TestExternalZombie(t *testing.T) {
-	brokers := testenv.Kafka(t)
+	brokers := kafkatest.Borrow(t).Brokers[0]
 	open := func() (*node.Node, chan error) {
 		n, err := node.Open(node.Config{Data: filepath.Join(t.TempDir(), "data"), Brokers: []string{brokers},
 			PG: node.Address{HostPort: "127.0.0.1:0", Asked: true}, HTTP: node.Address{HostPort: "127.0.0.1:0", Asked: true}}, slog.New(slog.DiscardHandler))

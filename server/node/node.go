@@ -15,9 +15,9 @@ import (
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/postgres"
 	"github.com/miracledb/miracledb/connectors/publish"
+	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/internal/certs"
-	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
@@ -69,6 +69,8 @@ type Node struct {
 	publisher  *publish.Publisher
 	backups    backupState
 	lacks      lacks
+	remote     *registry.Remote // nil: there is no --registry
+	keyCodec   *ingest.Codec    // of the last call of fitKeys
 
 	gate      *access.Gate
 	audited   chan access.Event
@@ -116,6 +118,7 @@ func Open(c Config, l *slog.Logger) (_ *Node, err error) {
 
 func newNode(c Config, l *slog.Logger) *Node {
 	n := &Node{config: c, slog: l, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), audited: make(chan access.Event, auditPending), metrics: newMetrics(), started: time.Now()}
+	n.lacks.noted = make(chan struct{}, 1)
 	n.divideMemory()
 	return n
 }
@@ -217,10 +220,9 @@ func newCatalog() *catalog.Catalog {
 
 func (n *Node) openSQL() (err error) {
 	n.Catalog = newCatalog()
-	n.Schemas = schemas.New(schemas.Options{Log: n.Log, Clock: clock.System{},
-		Create: func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
-			return n.Database.CreateTopic(ctx, name, partitions, config)
-		}})
+	if err := n.openSchemas(); err != nil {
+		return err
+	}
 	if err := n.openChanges(); err != nil {
 		return err
 	}
@@ -254,7 +256,7 @@ func (n *Node) openSQL() (err error) {
 		Versions: n.Versions, Sequencer: n.Sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
 		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
-		CanonicalKeys: len(n.config.Brokers) > 0, Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()})
+		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()})
 	n.subscriber = postgres.New(postgres.Options{Database: n.Database, Catalog: n.Catalog, Secrets: n.Log, Paused: n.dir.paused, Dir: n.dir.dir("subscriptions"), Logger: n.slog})
 	n.Database.SetSubscriber(n.subscriber)
 	return nil
@@ -285,6 +287,9 @@ func (n *Node) defined(before, after *catalog.Relation) {
 			n.Log.Admit(before.Topic, nil)
 		}
 		return
+	}
+	if before != nil && before.Kind == catalog.Table && !ingest.SameKeys(before, after) {
+		n.lacks.rekeyed.Store(after.Topic, true)
 	}
 	var hook log.AdmissionHook
 	if after.Kind == catalog.Table || after.Options["on_fault"] == "refuse" {
@@ -459,6 +464,7 @@ func (n *Node) serveWhenReady(ctx context.Context, doors *group, started time.Ti
 	}
 	ps := pgwire.New(po)
 	doors.run("PostgreSQL", func(ctx context.Context) error { return ps.Serve(ctx, n.listeners.pg) })
+	doors.run("removed records", n.watchLacks)
 	doors.run("audit", n.writeAudit)
 	close(n.ready)
 	k, p, h := n.Addresses()

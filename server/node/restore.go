@@ -36,14 +36,20 @@ func Restore(ctx context.Context, o backup.RestoreOptions) (*backup.Result, erro
 		return nil
 	}
 	o.Finish = func(folder string, r *backup.Result) error {
-		b, err := json.Marshal(meta{Format: FormatVersion, ClusterID: r.ClusterID})
+		d, m := dataDir{path: folder}, meta{Format: FormatVersion, ClusterID: r.ClusterID}
+		if d.has(metaName) && o.Target.Latest && r.Omitted == nil {
+			if err := d.readMeta(); err != nil {
+				return err
+			}
+			m.Restored = d.meta.origin
+		}
+		b, err := json.Marshal(m)
 		if err != nil {
 			return err
 		}
 		if r.Omitted != nil {
 			err = dropOmittedUndo(folder, r.Omitted)
 		}
-		d := dataDir{path: folder}
 		for signal, set := range map[string]bool{pausedSignal: o.Paused, rebuildSignal: r.Incomplete} {
 			if set {
 				err = errors.Join(err, d.write(d.dir(signal), nil))

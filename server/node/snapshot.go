@@ -78,6 +78,11 @@ func (d *dataDir) snapshot(ctx context.Context, l log.Log, c clock.Clock, linkSt
 	if err := d.link(to, featuresFolder); err != nil {
 		return nil, err
 	}
+	if d.meta.Log != "" { // so that a restored directory can follow that log again
+		if err := vfs.LinkInto(vfs.Default, to.path, d.dir(metaName)); err != nil {
+			return nil, err
+		}
+	}
 	if s.Files, err = vfs.Walk(vfs.Default, to.path); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,12 @@ func (n *Node) openRowStores() error {
 	if err := n.openHeapsAndColumns(); err != nil {
 		return err
 	}
-	if together, err := n.checkStores(); err != nil || !together {
+	together, err := n.checkStores()
+	if err == nil && len(n.config.Brokers) > 0 && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
+		n.dir.meta.Rebuilding = true
+		err = n.dir.writeMeta()
+	}
+	if err != nil || !together {
 		return err
 	}
 	n.slog.Warn("a store is missing and rows expire, so all stores are rebuilt from the log")
@@ -83,6 +88,8 @@ func (n *Node) checkStores() (together bool, err error) {
 	case n.dir.has(rebuildSignal), n.config.Cluster.AcceptLoss:
 		n.slog.Warn("rebuilding from an incomplete log, as "+rebuildSignal+" allows", "error", err)
 		return false, nil
+	case len(n.config.Brokers) > 0:
+		return false, errs.New(errs.Corrupt, "%w", err).WithHint(rebuildFromCluster)
 	}
 	return false, errs.New(errs.Corrupt, "%w", err).WithHint("Put the folder back, or restore a backup into a new directory. "+
 		"To lose those rows and rebuild from what is left, remove tables, columnar, views and circuits, create the empty file %s, and start again.", n.dir.dir(rebuildSignal))

@@ -14,7 +14,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/runner"
@@ -76,7 +76,7 @@ func TestStoreWithoutAFileNamesTheRemedy(t *testing.T) {
 }
 
 func TestNoStoreIsRebuiltFromACutKafkaTopic(t *testing.T) {
-	brokers, dir := testenv.Kafka(t), filepath.Join(t.TempDir(), "data")
+	brokers, dir := kafkatest.Borrow(t).Brokers[0], filepath.Join(t.TempDir(), "data")
 	p := nodetest.StartProcess(t, dir, brokers)
 	if _, err := p.Connect(t).Exec(t.Context(), "CREATE TABLE y (id int PRIMARY KEY) WITH (topic = '_schemas.other')"); err == nil {
 		t.Error("a table has taken the registry's topic of another database")

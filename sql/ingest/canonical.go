@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
 
-// misplaced says why a record of a table with CanonicalKeys is a fault: two spellings of a key, or two partitions, would be two keys.
+// misplaced says why a record of a table with CanonicalKeys is a fault. Only a replay meets such a definition.
 // A row whose identity is its place has no key to spell.
 func (c *Codec) misplaced(r row.Row, key []byte, at Place) string {
 	n := c.Relation.CanonicalKeys

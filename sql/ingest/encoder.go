@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
+	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -39,6 +40,8 @@ type shape struct {
 	rel    *catalog.Relation
 	schema *row.Schema
 	json   *jsonrow.Encoder
+	// keyFormat and partitioner are those of a table; "" are the defaults.
+	keyFormat, partitioner string
 	// carried and carriedKey are the columns that valuesHeader has of a row and of a tombstone.
 	carried, carriedKey []int
 }
@@ -51,7 +54,10 @@ func shapeOf(rel *catalog.Relation) *shape {
 	s := slot.Load()
 	if s == nil || s.rel != rel {
 		schema := rel.RowSchema()
-		s = &shape{rel, schema, jsonrow.NewEncoder(schema), carriedColumns(schema), carriedKey(schema)}
+		s = &shape{rel, schema, jsonrow.NewEncoder(schema), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema)}
+		if s.keyFormat != "" { // Committed reads only canonical keys
+			s.carriedKey = schema.Key
+		}
 		slot.Store(s)
 	}
 	return s
@@ -133,11 +139,13 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 		if src == nil {
 			src = old
 		}
-		e.key = jsonrow.AppendCanonicalKey(e.key[:0], s.schema, src)
-		recordKey = e.key
+		if recordKey, err = appendKey(e.key[:0], s.schema, s.keyFormat, src); err != nil {
+			return 0, err
+		}
+		e.key = recordKey
 	}
 	p := log.Partition{Topic: rel.Topic}
-	p.Index = PartitionOf(recordKey, e.width)
+	p.Index = PartitionBy(s.partitioner, recordKey, e.width)
 	if r != nil {
 		e.buf = s.json.AppendJSON(e.buf[:0], r)
 		value = e.buf

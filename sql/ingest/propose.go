@@ -50,7 +50,10 @@ type proposer struct {
 func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.Topic) (Proposal, error) {
 	p := &proposer{survey: mapping.NewSurvey()}
 	p.schemas = registered{writers: registry, mapper: p.survey.Mapper}
-	records, err := sample(ctx, l, topic)
+	var records []record.Record
+	err := sample(ctx, l, topic, func(_ int32, r record.Record) {
+		records = append(records, record.Record{Timestamp: r.Timestamp, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)})
+	})
 	if err != nil {
 		return Proposal{}, err
 	}
@@ -79,36 +82,36 @@ func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.
 	return p.Proposal, nil
 }
 
-// sample returns the newest committed records of each partition, the oldest first.
-func sample(ctx context.Context, l log.Log, topic log.Topic) (records []record.Record, err error) {
+// sample visits the newest committed records of each partition, the oldest first.
+func sample(ctx context.Context, l log.Log, topic log.Topic, visit func(partition int32, r record.Record)) error {
 	var it record.Iterator
 	size := 0
 	for i := range topic.Partitions {
 		p := log.Partition{Topic: topic.ID, Index: i}
 		b, err := l.Bounds(p)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		r, err := record.ReadCommittedFrom(l, p, b.Stable-int64(max(sampleRecords/topic.Partitions, 4)))
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for size < sampleBytes && r.Next(ctx) {
 			if err := it.Reset(r.Batch()); err != nil {
-				return nil, err
+				return err
 			}
 			for size < sampleBytes && it.Next() {
 				if one := it.Record(); r.Within(one.Offset) {
 					size += len(one.Key) + len(one.Value)
-					records = append(records, record.Record{Timestamp: one.Timestamp, Key: slices.Clone(one.Key), Value: slices.Clone(one.Value)})
+					visit(i, one)
 				}
 			}
 		}
 		if err := r.Err(); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return records, nil
+	return nil
 }
 
 // open returns the reader of a value or key, nil for JSON, with the type of its schema and its payload.

@@ -137,6 +137,9 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		topic.ID = hex.EncodeToString(rel.Topic[:])
 	}
 	rel.TopicName = name
+	if err := d.followExisting(rel, topic); err != nil {
+		return err
+	}
 	if rel.Kind == catalog.Table {
 		// Its records are the rows, so neither age nor size removes any.
 		topic.Config = maps.Clone(topic.Config)
@@ -144,9 +147,6 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 			topic.Config = map[string]string{}
 		}
 		topic.Config[cleanupPolicy] = ""
-		if s.db.o.CanonicalKeys {
-			rel.CanonicalKeys = topic.Partitions
-		}
 	}
 	rejected := &catalog.Relation{ID: d.id(), Schema: rel.Schema, Name: rel.Name + catalog.RejectedSuffix,
 		Kind: catalog.Rejected, Columns: catalog.RejectedColumns, Key: catalog.RejectedKey, Of: rel.ID, Mapping: catalog.CurrentMapping}

@@ -36,8 +36,6 @@ type Options struct {
 	LastValue func(context.Context, *catalog.Relation) (int64, error)
 	// MaxTransaction bounds the bytes that a transaction holds in memory.
 	MaxTransaction limit.Bytes
-	// CanonicalKeys creates tables that demand them: see catalog.Relation.
-	CanonicalKeys bool
 }
 
 // Circuits is what definitions need from the keeper of materialized views.

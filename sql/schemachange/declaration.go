@@ -60,7 +60,7 @@ func (d *definer) keepTopic(rel *catalog.Relation) error {
 	maps.Copy(config, topic.Config)
 	if rel.Kind == catalog.Table {
 		config[cleanupPolicy] = ""
-	} else if config[retentionMS] == "" && !s.db.o.CanonicalKeys {
+	} else if config[retentionMS] == "" && !s.db.shared() {
 		config[retentionMS] = "-1"
 	}
 	topic.Config = config
@@ -108,7 +108,7 @@ const maxProbes = 64
 // foreignRecords returns the number of offsets of a topic that has records which SQL did not write into rel, and otherwise 0. It looks at
 // the ends of the partitions and at evenly spaced offsets between them. In doubt the records are foreign.
 func (s *Changer) foreignRecords(ctx context.Context, rel *catalog.Relation, t log.Topic) (total int64) {
-	l, foreign, probes := s.db.o.Log, rel.Starts != nil || rel.Kind == catalog.Raw || s.db.o.CanonicalKeys, 0
+	l, foreign, probes := s.db.o.Log, rel.Starts != nil || rel.Kind == catalog.Raw || s.db.shared(), 0
 	for i := range t.Partitions {
 		p := log.Partition{Topic: t.ID, Index: i}
 		b, err := l.Bounds(p)
@@ -212,11 +212,15 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 
 // RaiseMappings gives the relations of an earlier release a definition with the current mapping. Their earlier records keep their meaning.
 func (s *Changer) RaiseMappings(ctx context.Context) error {
-	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return !hasRecords(r) || r.Mapping >= catalog.CurrentMapping })
+	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool {
+		return !hasRecords(r) || r.Mapping >= catalog.CurrentMapping && r.CanonicalKeys == 0
+	})
 	for some := range slices.Chunk(old, raiseBatch) {
 		def, err := s.defineShared(ctx)
 		for i := 0; i < len(some) && err == nil; i++ {
-			err = def.add(&catalog.Record{ID: some[i].ID, Relation: clone(some[i]), Topic: s.topicOf(some[i])})
+			next := clone(some[i])
+			next.CanonicalKeys = 0
+			err = def.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(some[i])})
 		}
 		if err == nil {
 			err = s.session.Commit(ctx)

@@ -61,7 +61,7 @@ func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, fou
 		}
 	}
 	// In a Kafka cluster, that is the registry's topic of a database with a name.
-	if slices.Contains(reservedTopics, base) || d.s.db.o.CanonicalKeys && strings.HasPrefix(base, log.SchemasTopic+".") {
+	if slices.Contains(reservedTopics, base) || d.s.db.shared() && strings.HasPrefix(base, log.SchemasTopic+".") {
 		return "", t, false, errs.SQL(codes.ReservedName, "topic %q is the server's own", base).WithHint("Choose another name.")
 	}
 	for i := 1; ; i++ {

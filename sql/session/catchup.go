@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -12,28 +13,54 @@ import (
 )
 
 // catchUp waits for the records that a Kafka cluster has acknowledged: all of them with miracledb.read = latest, and otherwise those of
-// the table that a statement changes.
+// the tables that a statement changes and of those that foreign keys connect with them.
 func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
-	if _, shared := s.db.o.Log.(log.SharedLog); !shared {
+	if _, shared := s.db.o.Log.(log.SharedLog); !shared || !p.TakesSnapshot() {
 		return nil
 	}
-	var target *catalog.Relation
-	switch st := p.(type) {
-	case plan.Modification:
-		target = st.Target()
-	case *plan.Truncate, *plan.Refresh:
-		return s.db.o.Sequencer.CatchUp(ctx)
-	case *plan.Select, *plan.Copy, *plan.DeclareCursor:
-	default:
-		return nil
-	}
-	if s.settings.Value("miracledb.read") == "latest" {
+	defines := p.ChangesCatalog() && p.Input() == nil
+	if !defines && s.settings.Value("miracledb.read") == "latest" {
 		return s.db.o.Sequencer.CatchUp(ctx)
 	}
-	if target == nil || target.Kind != catalog.Table || target.Topic.IsZero() {
+	var topics []log.TopicID
+	add := func(rel *catalog.Relation) bool {
+		wanted := rel != nil && (rel.Kind == catalog.Table || defines) && !rel.Topic.IsZero() && !slices.Contains(topics, rel.Topic)
+		if wanted {
+			topics = append(topics, rel.Topic)
+		}
+		return wanted
+	}
+	snap, changed := s.snapshot(), plan.Targets(p)
+	for i := 0; i < len(changed); i++ { // actions of foreign keys go on to further tables
+		if add(changed[i]) {
+			changed = append(changed, snap.Referring(changed[i].ID)...)
+		}
+	}
+	for _, rel := range changed {
+		if rel == nil {
+			continue
+		}
+		for _, fk := range rel.ForeignKeys {
+			parent, _ := snap.ByID(fk.Table)
+			add(parent)
+		}
+	}
+	if len(topics) == 0 {
 		return nil
 	}
-	return s.db.o.Sequencer.CatchUp(ctx, target.Topic)
+	err := s.db.o.Sequencer.CatchUp(ctx, topics...)
+	if defines && ctx.Err() == nil {
+		return nil // a relation whose topic cannot be read can still be altered
+	}
+	return err
+}
+
+// LargestBatch is the size in bytes of the largest batch that a table's topic takes; 0: only the embedded log's own limit applies.
+func (r *Replica) LargestBatch(table *catalog.Relation) int {
+	if shared, ok := r.s.db.o.Log.(log.SharedLog); ok {
+		return shared.LargestBatch(table.Topic)
+	}
+	return 0
 }
 
 // boundCommit applies statement_timeout to a commit over a Kafka cluster, which may be down for any time. An implicit commit runs after

@@ -62,8 +62,6 @@ type Options struct {
 	SpillDir    string
 	// Memory is what all statements share; nil: there is no such limit.
 	Memory *limit.Pool
-	// CanonicalKeys makes tables that demand them: see catalog.Relation. A log on a Kafka cluster needs it.
-	CanonicalKeys bool
 	// Settings are values of fixed settings, in lower case, that the server was started with.
 	Settings map[string]string
 	// MaxSessions bounds open sessions; 0: 1000.
@@ -119,7 +117,7 @@ func New(o Options) *Database {
 	d.everybody.store = access.NewStore(o.Log)
 	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
 		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.everybody.store, Roles: d.everybody.current, Guard: d.Guard(),
-		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, CanonicalKeys: o.CanonicalKeys})
+		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction})
 	return d
 }
 

@@ -175,6 +175,9 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 		return s.done(p, s.closeCursor(st))
 	case *plan.Refresh:
 		// A view follows by itself: refreshed means that it has seen everything acknowledged until now.
+		if err := s.db.o.Sequencer.CatchUp(ctx); err != nil {
+			return nil, err
+		}
 		s.reader.Saw(s.db.o.Log.End())
 		return s.done(p, s.reader.AwaitViews(ctx))
 	case *plan.Lock:

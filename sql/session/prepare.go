@@ -266,6 +266,9 @@ func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.V
 		}
 		p = fresh
 	}
+	if err := s.catchUp(ctx, p.plan); err != nil {
+		return nil, err
+	}
 	return s.execute(ctx, p, values)
 }
 

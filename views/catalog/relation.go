@@ -194,7 +194,7 @@ type Relation struct {
 	Topic     log.TopicID `json:"-"`
 	TopicName string      `json:"topic_name,omitempty"`
 	// CanonicalKeys, when not 0, makes a record of a table a fault whose key is not the canonical one, or that does not stand where
-	// Kafka's clients put that key in a topic of so many partitions: a log on a Kafka cluster tells keys apart by their bytes.
+	// Kafka's clients put that key in a topic of so many partitions. Only definitions of earlier releases have it, and a start replaces them.
 	CanonicalKeys int32 `json:"canonical_keys,omitempty"`
 	// Mapping is the version of the rules by which produced records become rows of a table or stream. A replay reads each record by the
 	// definition in force at its Position, so a version changes no stored row. A Rejected relation with Mapping 0 may hold rows that SQL committed.

@@ -58,6 +58,8 @@ func (k *Keys) Decode(key []byte) (values row.Row, guessed bool, err error) {
 	switch {
 	case k.Format == "binary":
 		r, err = k.binary(key)
+	case k.Format == "json":
+		r, err = k.object(key)
 	case k.Format == "string" && single:
 		r, err = k.single(scalar(row.Text, row.NewText(view(key))))
 	case single && k.columns[0].json:

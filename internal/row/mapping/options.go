@@ -18,6 +18,8 @@ const (
 
 	Envelope  = "envelope"
 	KeyFormat = "key_format"
+	// Partitioner says how SQL spreads keys over partitions. It changes nothing in how records are read.
+	Partitioner = "partitioner"
 )
 
 // ColumnOptions and RelationOptions list the values of each option. A relation's value of a column option counts for the columns that have none.
@@ -31,8 +33,9 @@ var (
 		JSONLogicalTypes: {"standard", "all"},
 	}
 	RelationOptions = map[string][]string{
-		Envelope:  {"auto", "none", "connect", "debezium"},
-		KeyFormat: {"auto", "none", "string", "binary"},
+		Envelope:    {"auto", "none", "connect", "debezium"},
+		KeyFormat:   {"auto", "none", "string", "binary", "json"},
+		Partitioner: {"murmur2", "crc32", "fnv1a"},
 	}
 )
 

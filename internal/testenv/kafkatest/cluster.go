@@ -108,12 +108,21 @@ func (c *Cluster) Set(topic string, settings ...string) {
 		name, value, _ := strings.Cut(s, "=")
 		c.Until(func(ctx context.Context) error {
 			_, err := c.Admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
-			if got := c.Setting(topic, name); err == nil && got != value {
-				return fmt.Errorf("%s of topic %s is %s, not %s", name, topic, got, value)
-			}
 			return err
 		})
+		c.AwaitSetting(topic, name, value)
 	}
+}
+
+// AwaitSetting waits until a setting of a topic has a value.
+func (c *Cluster) AwaitSetting(topic, name, value string) {
+	c.t.Helper()
+	c.Until(func(context.Context) error {
+		if got := c.Setting(topic, name); got != value {
+			return fmt.Errorf("%s of topic %s is %s, not %s", name, topic, got, value)
+		}
+		return nil
+	})
 }
 
 // Setting returns one setting of a topic.

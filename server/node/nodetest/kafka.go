@@ -43,6 +43,14 @@ func brokerFor(t testing.TB, dir string) string {
 	return address
 }
 
+// CatchUp waits until the server has applied what Kafka has acknowledged. The embedded log needs no wait for the order of appends.
+func (s *Server) CatchUp(t testing.TB) {
+	t.Helper()
+	if err := s.Sequencer.CatchUp(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // exception returns why a test or subtest does not run over Apache Kafka; "": it does.
 func exception(test string) string {
 	for line := range strings.Lines(exceptions) {

@@ -1,0 +1,247 @@
+package node_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// A broker that times a transaction out raises the producer's epoch, as a second server would. Without such a server the first goes on.
+func TestFencedWithoutARival(t *testing.T) {
+	s := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+	s.kafka.Until(func(ctx context.Context) error {
+		answer, err := (&kmsg.InitProducerIDRequest{TransactionalID: new("miracledb"), TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}).RequestWith(ctx, s.kafka.Client())
+		if err == nil && answer.ErrorCode != 0 {
+			err = fmt.Errorf("error code %d", answer.ErrorCode)
+		}
+		return err
+	})
+	s.exec("INSERT INTO t VALUES (2)")
+	s.expect("SELECT count(*) FROM t", "2")
+}
+
+// mixedWriters are producers and SQL sessions that write the same keys of two tables.
+type mixedWriters struct {
+	t       *testing.T
+	kafka   *kafkatest.Cluster
+	server  *nodetest.Process
+	dir     string
+	dsn     atomic.Pointer[string]
+	next    atomic.Int64 // every written value is unique
+	commits atomic.Int64
+	// took is how long the last transaction ran, and refusal why one failed last.
+	took    atomic.Int64
+	refusal atomic.Pointer[error]
+	// outcomes has true for the values that were acknowledged, and false for those that were refused.
+	outcomes sync.Map
+}
+
+const mixedKeys = 40
+
+func (w *mixedWriters) produce(ctx context.Context, r *rand.Rand) {
+	k := w.kafka.Client()
+	defer k.Close() // no record is on its way afterwards
+	for ctx.Err() == nil {
+		v := w.next.Add(1)
+		record := &kgo.Record{Topic: choose(r, "a", "b"), Key: fmt.Append(nil, r.IntN(mixedKeys))}
+		if r.IntN(5) > 0 {
+			record.Value = fmt.Appendf(nil, `{"v":%d}`, v)
+		}
+		if k.ProduceSync(ctx, record).FirstErr() == nil && record.Value != nil {
+			w.outcomes.Store(v, true)
+		}
+		// A few records meet each transaction, however slow the machine is.
+		time.Sleep(time.Duration(r.Int64N(min(w.took.Load(), int64(time.Second))/4 + int64(5*time.Millisecond))))
+	}
+}
+
+// write runs transactions that change a row of each table, and note their value in a stream.
+func (w *mixedWriters) write(ctx context.Context, r *rand.Rand) {
+	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		c, err := pgx.Connect(ctx, *w.dsn.Load())
+		for err == nil && !c.IsClosed() && ctx.Err() == nil {
+			v, statements, began := w.next.Add(1), "", time.Now()
+			for _, table := range []string{"a", "b"} {
+				statements += fmt.Sprintf("INSERT INTO %s VALUES (%d, %d) ON CONFLICT (id) DO UPDATE SET v = excluded.v; ", table, r.IntN(mixedKeys), v)
+			}
+			_, err := c.Exec(ctx, statements+fmt.Sprintf("DELETE FROM b WHERE id = %d AND v <> %d; INSERT INTO commits VALUES (%[2]d)", r.IntN(4*mixedKeys), v))
+			if w.took.Store(int64(time.Since(began))); err != nil {
+				w.refusal.Store(&err)
+			}
+			switch e, answered := errors.AsType[*pgconn.PgError](err); {
+			case err == nil:
+				w.outcomes.Store(v, true)
+				w.commits.Add(1)
+			case answered && (e.Code == "40001" || e.Code == "40P01"):
+				w.outcomes.Store(v, false)
+			case answered:
+				w.t.Errorf("a transaction: %v", err)
+			}
+			time.Sleep(time.Duration(r.IntN(30)) * time.Millisecond)
+		}
+		if err == nil {
+			_ = c.Close(context.Background())
+		}
+	}
+}
+
+// awaitCommits waits until SQL has committed some more.
+func (w *mixedWriters) awaitCommits(n int64) {
+	w.t.Helper()
+	n += w.commits.Load()
+	w.kafka.Until(func(context.Context) error {
+		if w.commits.Load() < n {
+			return fmt.Errorf("SQL has committed %d times, not %d; its last error: %v", w.commits.Load(), n, *w.refusal.Load())
+		}
+		return nil
+	})
+}
+
+// compare checks each table against the last records of its topic, and the topics against what the writers were told.
+func (w *mixedWriters) compare(c *pgx.Conn) {
+	w.t.Helper()
+	nodetest.Exec(w.t, c, "SET miracledb.read = latest")
+	written := map[int64]int{}
+	for _, table := range []string{"a", "b"} {
+		last := map[string]string{}
+		for _, r := range w.kafka.Read(table) {
+			var value struct{ V int64 }
+			if delete(last, string(r.Key)); json.Unmarshal(r.Value, &value) == nil {
+				last[string(r.Key)] = fmt.Sprintf("%s|%d", r.Key, value.V)
+				written[value.V]++
+			}
+		}
+		want := strings.Join(slices.Sorted(maps.Values(last)), "\n")
+		nodetest.Expect(w.t, c, fmt.Sprintf(`SELECT r FROM (SELECT id || '|' || v AS r FROM %s) x ORDER BY r COLLATE "C"`, table), want)
+	}
+	w.outcomes.Range(func(v, acknowledged any) bool {
+		if n := written[v.(int64)]; n > 0 != acknowledged.(bool) {
+			w.t.Errorf("value %d was acknowledged: %v, and has %d records", v, acknowledged, n)
+		}
+		return true
+	})
+	both := 0
+	for _, n := range written {
+		both += n / 2
+	}
+	nodetest.Expect(w.t, c, "SELECT count(*), count(DISTINCT v) FROM commits", fmt.Sprintf("%d|%[1]d", both))
+	nodetest.Expect(w.t, c, "SELECT total = (SELECT sum(v) FROM a), (SELECT count(*) FROM a__rejected) FROM sums", "t|0")
+}
+
+// restart kills the server, if there is one, and starts another on w.dir.
+func (w *mixedWriters) restart() {
+	if w.server != nil {
+		w.server.Kill()
+	}
+	w.server = nodetest.StartProcess(w.t, w.dir, w.kafka.Brokers...)
+	w.dsn.Store(new(w.server.DSN()))
+}
+
+// start starts the server and the writers. finish stops them and compares, after a kill and then on a new directory.
+func (w *mixedWriters) start(seed uint64) (finish func()) {
+	w.dir = filepath.Join(w.t.TempDir(), "data")
+	w.refusal.Store(new(error))
+	w.restart()
+	nodetest.Exec(w.t, w.server.Connect(w.t), "CREATE TABLE a (id int PRIMARY KEY, v bigint) WITH (partitions = 3)",
+		"CREATE TABLE b (id int PRIMARY KEY, v bigint) WITH (partitions = 2)", "CREATE TABLE commits (v bigint) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW sums AS SELECT sum(v) AS total FROM a")
+	ctx, stop := context.WithCancel(w.t.Context())
+	var wg sync.WaitGroup
+	w.t.Cleanup(wg.Wait)
+	for i, writer := range []func(context.Context, *rand.Rand){w.produce, w.produce, w.write, w.write, w.write} {
+		wg.Go(func() { writer(ctx, rand.New(rand.NewPCG(seed, uint64(i)))) })
+	}
+	return func() {
+		stop()
+		wg.Wait()
+		for range 2 {
+			w.restart()
+			w.compare(w.server.Connect(w.t))
+			w.dir = filepath.Join(w.t.TempDir(), "data")
+		}
+		w.t.Logf("%d writes, of which %d are commits of SQL", w.next.Load(), w.commits.Load())
+	}
+}
+
+// TestThreeBrokers with one broker, which lives.
+func TestProducersAndSQLWriteTheSameKeys(t *testing.T) {
+	w := &mixedWriters{t: t, kafka: kafkatest.Borrow(t)}
+	finish := w.start(2)
+	w.awaitCommits(20)
+	w.restart()
+	w.awaitCommits(20)
+	finish()
+}
+
+// Producers and SQL write the same keys while brokers and the server are killed. Each table ends as the last records of its topic.
+func TestThreeBrokers(t *testing.T) {
+	if !testenv.Conformance() {
+		t.Skip("it takes minutes: make conformance runs it")
+	}
+	const seed = 1
+	brokers := testenv.KafkaCluster(t, 3, "broker.session.timeout.ms=4000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000")
+	w := &mixedWriters{t: t, kafka: kafkatest.Connect(t, brokers[0].Address, brokers[1].Address, brokers[2].Address)}
+	inSync := func(ctx context.Context) error {
+		m, err := w.kafka.Admin.Metadata(ctx)
+		whole := len(m.Brokers) == 3
+		m.Topics.EachPartition(func(p kadm.PartitionDetail) { whole = whole && len(p.ISR) == 3 })
+		if err == nil && !whole {
+			err = errors.New("the replicas are not in sync")
+		}
+		return err
+	}
+	w.kafka.Until(inSync)
+	finish := w.start(seed)
+	r := rand.New(rand.NewPCG(seed, 99))
+	for _, victim := range r.Perm(3) {
+		w.awaitCommits(10 + r.Int64N(20))
+		brokers[victim].Kill()
+		w.awaitCommits(10 + r.Int64N(20))
+		w.restart()
+		w.awaitCommits(10)
+		revive(t, brokers[victim])
+		w.kafka.Until(inSync)
+	}
+	// An outage that outlasts the timeout of the server's Kafka transaction.
+	brokers[0].Kill()
+	brokers[1].Kill()
+	time.Sleep(70 * time.Second)
+	if status, text := (&overKafka{Server: &nodetest.Server{HTTP: w.server.HTTP}, t: t}).request("", http.MethodGet, "/readyz", ""); status != http.StatusServiceUnavailable || !strings.Contains(text, "Kafka") {
+		t.Errorf("/readyz during the outage: %d %s", status, text)
+	}
+	revive(t, brokers[:2]...)
+	w.awaitCommits(20)
+	finish()
+}
+
+func revive(t *testing.T, brokers ...*testenv.KafkaServer) {
+	t.Helper()
+	for _, step := range []func(*testenv.KafkaServer) error{(*testenv.KafkaServer).Launch, (*testenv.KafkaServer).Await} {
+		for _, b := range brokers {
+			if err := step(b); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row/mapping"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/external"
+	"github.com/miracledb/miracledb/log/schemas"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// schemaPause is the time between two tries to get schemas that records wait for.
+const schemaPause = time.Second
+
+// needs says what must come before records that were produced to a Kafka cluster: the definitions that judge them, their schemas, and
+// their parents. Only the log's writer calls it.
+func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
+	if log.Recovering(n.recovered) != nil {
+		return log.Need{Ready: n.recovered}
+	}
+	if !n.Sequencer.HasApplied(p.Defined) {
+		return after(func() { _ = n.Runner.WaitApplied(ctx, p.Defined) }) // after an error the log is stopped too
+	}
+	rel, ok := n.Catalog.Current().ByTopic(p.Topic)
+	if !ok || rel.TopicName == log.SchemasTopic {
+		return need
+	}
+	if ids := n.unknownSchemas(ctx, rel, p); len(ids) > 0 {
+		t, followed := n.Log.Topic(log.SchemasTopic)
+		switch {
+		case n.remote == nil && followed:
+			need.Topics = append(need.Topics, t.ID)
+		case n.remote != nil || n.mayAdoptSchemas(ctx):
+			return after(func() {
+				if err := n.loadSchemas(ctx, ids); err != nil && ctx.Err() == nil {
+					n.slog.Warn("records wait for their schemas", "topic", rel.TopicName, "error", err)
+					clock.Sleep(ctx, schemaPause)
+				}
+			})
+		}
+	}
+	need.Topics = append(need.Topics, n.Sequencer.MissingParents(rel, p.Batches)...)
+	if len(need.Topics) > 0 { // records whose schemas are still to come do not tell their parents
+		for _, fk := range rel.ForeignKeys {
+			if parent, ok := n.Catalog.Current().ByID(fk.Table); ok && !slices.Contains(need.Topics, parent.Topic) {
+				need.Topics = append(need.Topics, parent.Topic)
+			}
+		}
+	}
+	need.Mark = string(n.fitKeys(rel, p.Batches))
+	return need
+}
+
+// after returns the Need for a function to have run.
+func after(f func()) log.Need {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	return log.Need{Ready: done}
+}
+
+// fitKeys returns the worst fit of the keys of records for a table.
+func (n *Node) fitKeys(rel *catalog.Relation, batches []log.PartitionBatch) (worst ingest.KeyFit) {
+	if rel.Kind != catalog.Table {
+		return ingest.KeysEqual
+	}
+	if n.keyCodec == nil || n.keyCodec.Relation != rel {
+		var err error
+		if n.keyCodec, err = ingest.New(rel, nil, nil); err != nil {
+			return ingest.KeysEqual // its records are rejected
+		}
+	}
+	t, _ := n.Log.TopicByID(rel.Topic)
+	for _, b := range batches {
+		worst = max(worst, n.keyCodec.FitKeys(b, t.Partitions))
+	}
+	return worst
+}
+
+// unknownSchemas returns the ids that records name, and that a registry may have although the log does not.
+func (n *Node) unknownSchemas(ctx context.Context, rel *catalog.Relation, p external.Produced) []int32 {
+	if format := rel.Options["format"]; n.remote == nil && rel.Kind == catalog.Stream && (format == "" || format == "json") {
+		return nil
+	}
+	ids, keys := ingest.SchemaIDs(p.Batches)
+	if format := rel.Options[mapping.KeyFormat]; rel.Kind != catalog.Stream && (format == "" || format == "auto") {
+		ids = append(ids, keys...)
+	}
+	return slices.DeleteFunc(ids, func(id int32) bool {
+		_, known, _ := n.Schemas.Writer(ctx, id, log.Position{})
+		return known || n.remote != nil && n.remote.Lacked(id, p.Fetched)
+	})
+}
+
+// mayAdoptSchemas reports whether the cluster may have the topic of a registry that the server can read.
+func (n *Node) mayAdoptSchemas(ctx context.Context) bool {
+	there, err := n.Log.(log.SharedLog).Describe(ctx, log.SchemasTopic)
+	return there.Partitions > 0 || err != nil && !errs.Is(err, errs.Denied)
+}
+
+// loadSchemas copies schemas from --registry, or else reads the topic of a registry in the cluster to its end.
+func (n *Node) loadSchemas(ctx context.Context, ids []int32) error {
+	if n.remote != nil {
+		return n.remote.Copy(ctx, ids)
+	}
+	shared := n.Log.(log.SharedLog)
+	t, followed := shared.Topic(log.SchemasTopic)
+	if !followed {
+		there, err := shared.Describe(ctx, log.SchemasTopic)
+		if err != nil || there.Partitions == 0 {
+			return err
+		}
+		if t, err = n.Database.CreateTopic(ctx, log.SchemasTopic, there.Partitions, schemas.TopicConfig); err != nil {
+			if t, followed = shared.Topic(log.SchemasTopic); !followed {
+				return err
+			}
+		}
+	}
+	return shared.CatchUp(ctx, t.ID)
+}

@@ -1,0 +1,194 @@
+package ingest
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"hash/crc32"
+	"hash/fnv"
+	"math"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/row/jsonrow"
+	"github.com/miracledb/miracledb/internal/row/mapping"
+	"github.com/miracledb/miracledb/internal/schema"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// PartitionBy returns the partition, of n, that one of mapping's partitioners chooses for a key.
+func PartitionBy(partitioner string, key []byte, n int32) int32 {
+	switch {
+	case n <= 1:
+		return 0
+	case partitioner == "crc32":
+		return int32(crc32.ChecksumIEEE(key) % uint32(n))
+	case partitioner == "fnv1a":
+		h := fnv.New32a()
+		_, _ = h.Write(key) // a hash takes everything
+		p := int32(h.Sum32()) % n
+		return max(p, -p)
+	}
+	return PartitionOf(key, n)
+}
+
+// writtenFormat is the key_format in which SQL writes a table's keys; "" is the canonical one.
+func writtenFormat(rel *catalog.Relation) string {
+	switch format := rel.Options[mapping.KeyFormat]; {
+	case !rel.Keyed() || rows.HasID(rel) >= 0:
+	case format == "json", format == "binary", format == "string" && len(rel.Key) == 1:
+		return format
+	}
+	return ""
+}
+
+// appendKey appends the key that SQL writes for a row. Errors: 0A000 when the format has none for the primary key.
+func appendKey(dst []byte, s *row.Schema, format string, r row.Row) ([]byte, error) {
+	switch format {
+	case "":
+		return jsonrow.AppendCanonicalKey(dst, s, r), nil
+	case "json":
+		return jsonrow.AppendKeyObject(dst, s, r), nil
+	}
+	t := s.Columns[s.Key[0]].Type
+	switch v := jsonrow.Canonical(t, r[s.Key[0]]); {
+	case len(s.Key) > 1:
+	case format == "string" || v.Kind() == row.KindText:
+		return row.AppendText(dst, t, v), nil
+	case t.OID == row.Int2:
+		return binary.BigEndian.AppendUint16(dst, uint16(v.Int())), nil
+	case t.OID == row.Int4:
+		return binary.BigEndian.AppendUint32(dst, uint32(v.Int())), nil
+	case t.OID == row.Int8:
+		return binary.BigEndian.AppendUint64(dst, uint64(v.Int())), nil
+	case t.OID == row.Float4:
+		return binary.BigEndian.AppendUint32(dst, math.Float32bits(float32(v.Float()))), nil
+	case t.OID == row.Float8:
+		return binary.BigEndian.AppendUint64(dst, math.Float64bits(v.Float())), nil
+	case t.OID == row.Bool && v.Bool():
+		return append(dst, 1), nil
+	case t.OID == row.Bool:
+		return append(dst, 0), nil
+	case t.OID == row.Bytea:
+		return append(dst, v.Str()...), nil
+	case t.OID == row.UUID:
+		id := v.UUID()
+		return append(dst, id[:]...), nil
+	}
+	return nil, errs.SQL(codes.FeatureNotSupported, "Kafka has no binary serializer for this primary key").
+		WithHint("key_format = 'binary' writes one column of an integer or floating-point type, boolean, text, bytea or uuid.")
+}
+
+// SameKeys reports whether SQL gives a row the same key and partition under two definitions of a table.
+func SameKeys(a, b *catalog.Relation) bool {
+	format := writtenFormat(a)
+	if format != writtenFormat(b) || a.Options[mapping.Partitioner] != b.Options[mapping.Partitioner] || len(a.Key) != len(b.Key) {
+		return false
+	}
+	for n := range a.Key {
+		if (format == "json" || len(a.Key) > 1) && a.Columns[a.Key[n]].Name != b.Columns[b.Key[n]].Name {
+			return false
+		}
+	}
+	return true
+}
+
+// KeyFit says how the keys of produced records compare with those that SQL writes. Kafka compacts by their bytes, in each partition.
+type KeyFit string
+
+// The fits, from the best to the worst. They are stored.
+const (
+	KeysEqual KeyFit = ""
+	// KeysRespelled name their rows in other bytes, or are in other partitions.
+	KeysRespelled KeyFit = "respelled-keys"
+	// KeysUnrelated do not name their rows.
+	KeysUnrelated KeyFit = "unrelated-keys"
+)
+
+// FitKeys returns the worst fit among a table's records, in a topic of n partitions. It reads no value.
+func (c *Codec) FitKeys(b log.PartitionBatch, n int32) (fit KeyFit) {
+	if c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
+		return KeysUnrelated
+	}
+	format, partitioner, into := writtenFormat(c.Relation), c.Relation.Options[mapping.Partitioner], make(row.Row, len(c.schema.Columns))
+	_ = eachRecord(&c.it, b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
+		_, _, framed := schema.Frame(r.Key)
+		switch {
+		case fit == KeysUnrelated:
+		case framed && c.mapped.keys.Format == "auto":
+			fit = KeysRespelled
+		case !c.readKey(into, r.Key):
+			fit = KeysUnrelated
+		case !c.spells(format, into, r.Key) || PartitionBy(partitioner, r.Key, n) != b.Partition.Index:
+			fit = KeysRespelled
+		}
+		return nil
+	})
+	return fit
+}
+
+// readKey fills the primary key of a row from a record's key, and reports whether it can.
+func (c *Codec) readKey(into row.Row, key []byte) bool {
+	if key == nil {
+		return false
+	}
+	values, _, err := c.mapped.keyValues(key)
+	for n := 0; err == nil && n < len(values); n++ {
+		into[c.Relation.Key[n]] = values[n]
+	}
+	return err == nil
+}
+
+// spells reports whether a format gives a row a key.
+func (c *Codec) spells(format string, r row.Row, key []byte) bool {
+	written, err := appendKey(c.canonical[:0], c.schema, format, r)
+	c.canonical = written
+	return err == nil && bytes.Equal(written, key)
+}
+
+// KeyOptions returns the values of key_format and partitioner that a table lacks for SQL to write keys as the newest records of
+// a topic have them, and the names of those options for which no value fits.
+func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Relation) (options map[string]string, unfit []string, err error) {
+	c, err := New(rel, nil, nil)
+	if err != nil || c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
+		return nil, nil, err
+	}
+	// The first candidate is the table's own.
+	candidates := map[string][]string{mapping.KeyFormat: {writtenFormat(rel), "json", "binary"}, mapping.Partitioner: {rel.Options[mapping.Partitioner], "crc32", "fnv1a"}}
+	keys, fitting, into := 0, map[string]*[3]int{mapping.KeyFormat: {}, mapping.Partitioner: {}}, make(row.Row, len(rel.Columns))
+	err = sample(ctx, l, topic, func(partition int32, r record.Record) {
+		if r.Key == nil {
+			return
+		}
+		keys++
+		read := c.readKey(into, r.Key)
+		for i := range 3 {
+			if read && c.spells(candidates[mapping.KeyFormat][i], into, r.Key) {
+				fitting[mapping.KeyFormat][i]++
+			}
+			if PartitionBy(candidates[mapping.Partitioner][i], r.Key, topic.Partitions) == partition {
+				fitting[mapping.Partitioner][i]++
+			}
+		}
+	})
+	options = map[string]string{}
+	for _, name := range []string{mapping.KeyFormat, mapping.Partitioner} {
+		best := 0
+		for i, n := range fitting[name] {
+			if n > fitting[name][best] && rel.Options[name] == "" {
+				best = i
+			}
+		}
+		if fitting[name][best]*10 < keys*9 { // a few stray records decide nothing
+			unfit = append(unfit, name)
+		} else if best > 0 {
+			options[name] = candidates[name][best]
+		}
+	}
+	return options, unfit, err
+}

@@ -1,0 +1,63 @@
+package schemachange
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// shared reports whether the log is a Kafka cluster.
+func (db *Database) shared() bool {
+	_, shared := db.o.Log.(log.SharedLog)
+	return shared
+}
+
+// followExisting makes a new relation fit the topic that a Kafka cluster already has for it: its partitions, and how its producers write keys.
+func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) error {
+	s, ctx := d.s, d.s.session.Context()
+	shared, ok := s.db.o.Log.(log.SharedLog)
+	if !ok {
+		return nil
+	}
+	if t, known := shared.Topic(topic.Name); known && t.ID != rel.Topic {
+		if rel.Options["partitions"] == "" { // this transaction drops it, and its place in the cluster cannot shrink
+			topic.Partitions = t.Partitions
+		}
+		return nil
+	}
+	l, t, err := shared.Peek(ctx, topic.Name)
+	if errs.Is(err, errs.NotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if rel.Options["partitions"] == "" {
+		topic.Partitions = t.Partitions
+	}
+	if cut, compact := t.Cleanup(); cut || compact {
+		s.notice(codes.SuccessfulCompletion, "the Kafka cluster removes records of topic %q: a new data directory may need a backup", t.Name)
+	}
+	if rel.Kind != catalog.Table {
+		return nil
+	}
+	rel.Mapping = catalog.CurrentMapping
+	options, unfit, err := ingest.KeyOptions(ctx, l, t, rel)
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		s.notice(codes.SuccessfulCompletion, "table %q gets %s = '%s', which the records of topic %q follow", rel.Name, name, options[name], t.Name)
+	}
+	for _, name := range unfit {
+		s.warn(codes.Warning, "the records of topic %q do not follow the %s of table %q: SQL would write a row under another key or to another partition", t.Name, name, rel.Name)
+	}
+	if len(options) > 0 {
+		maps.Copy(options, rel.Options)
+		rel.Options = options
+	}
+	return err
+}
