@@ -103,6 +103,8 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.naming = namingOf(g.node.Cols, set)
+	g.c.graph.Describe(s.wire, s.naming.describe)
 	for _, i := range set {
 		s.types = append(s.types, g.node.Groups[i].Type())
 	}
@@ -124,10 +126,10 @@ func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
 	var operator processors.Operator = a
 	switch t := g.c.time; {
 	case g.ofTier:
-		operator, err = t.tier.operator(a, g.in.appendOnly)
+		operator, err = t.tier.operator(a, g.in.appendOnly, t.zone)
 	case t.closer != nil:
 		var closing *op.Closing
-		if closing, err = t.closer.closing(g.node, a); closing != nil && (g.in.appendOnly || !closing.KeepLate) {
+		if closing, err = t.closer.closing(g.node, a, t.zone); closing != nil && (g.in.appendOnly || !closing.KeepLate) {
 			operator, label, s.appendOnly = closing, label+onClose, true
 		}
 	}
@@ -204,7 +206,8 @@ func (g *grouping) call(c *plan.AggregateCall) error {
 		if err != nil {
 			return err
 		}
-		call.Filter = at[0]
+		call.Filter, g.c.guard = at[0], g.in.column(at[0])
+		defer func() { g.c.guard = nil }()
 	}
 	if kind, ok := endpoints[c.Func.Name]; ok {
 		return g.endpoint(c, kind, call)

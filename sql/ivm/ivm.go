@@ -1,11 +1,13 @@
 package ivm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -48,6 +50,21 @@ type Options struct {
 	ForceRecompute bool
 	// Final is emit = 'on_window_close'.
 	Final bool
+	// Zone is the time zone of the view's expressions; nil: UTC.
+	Zone *time.Location
+	// Generation is catalog.Relation.Generation.
+	Generation uint64
+
+	// released leaves out the corrections that change the hash of a plan: see Program.Released.
+	released bool
+}
+
+// variant is the circuit.Graph.Variant of a view.
+func (o Options) variant() string {
+	if o.Zone == nil && o.Generation == 0 {
+		return ""
+	}
+	return fmt.Sprintf("zone %v generation %d", o.Zone, o.Generation)
 }
 
 // Input is a relation that a Program reads.
@@ -80,7 +97,20 @@ type Program struct {
 	graph             *circuit.Circuit
 	time              *timed
 	unboundedRetained []string
+	source            plan.Node
+	options           Options
 }
+
+// Released compiles the view again into the circuit that earlier releases made of it. That is for a view which cannot be computed
+// again, and whose checkpoint is of that plan.
+func (p *Program) Released(ctx context.Context) (*Program, error) {
+	o := p.options
+	o.released = true
+	return Compile(ctx, p.source, o)
+}
+
+// Zone returns the time zone of the view's expressions.
+func (p *Program) Zone() *time.Location { return cmp.Or(p.time.zone, time.UTC) }
 
 // Windowed reports whether the view is a tier or has final rows: what it says of a past window is meant to stay.
 func (p *Program) Windowed() bool { return p.time.tier != nil || p.time.closer != nil }
@@ -97,6 +127,15 @@ func unsupported(format string, args ...any) error {
 // Compile makes the Program of a plan. Errors are of plans with parameters, of columns that circuits cannot hold, the cause of ctx, and, when
 // Options have no Recompute, of what needs it.
 func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
+	p, err := compileAs(ctx, node, o)
+	if err == nil {
+		p.source, p.options = node, o
+	}
+	return p, err
+}
+
+// compileAs gives the plan the strongest class that fits.
+func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	p, err := compileIncremental(ctx, node, o)
 	var no *notIncremental
 	switch {
@@ -121,11 +160,12 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
 	}
-	node = plan.Rewrite(optimize.Decorrelate(node), withClock)
+	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
 	if err := checkFunctions(node); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{}}
+	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone}}
+	c.graph.Variant = o.variant()
 	if node = pushFunctions(node); o.Final {
 		c.time.closer = &closer{watermark: op.Watermark{Old: op.Before, New: op.Before}}
 	} else {
@@ -165,8 +205,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 
 // compileRecompute makes the circuit that runs the plan as a whole.
 func compileRecompute(node plan.Node, o Options, reason string) (*Program, error) {
-	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), time: &timed{}}
-	var g circuit.Graph
+	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), time: &timed{zone: o.Zone}}
+	g := circuit.Graph{Variant: o.variant()}
 	var wires []circuit.Wire
 	seen := map[delta.RelationID]bool{}
 	always := false

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -24,11 +23,11 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 		return errs.New(errs.Internal, "a view's query was run outside a tick, at %v", at)
 	}
 	now := v.reading.now
-	prepared, err := exec.Prepare(node)
+	prepared, err := exec.Prepare(withLivingIndexes(node, v.reading.catalog))
 	if err != nil {
 		return err
 	}
-	rows, err := prepared.Run(ctx, v.reading, &expr.Ctx{Now: now, StatementTime: now, Location: time.UTC}, ivm.RunOptions(ctx))
+	rows, err := prepared.Run(ctx, v.reading, &expr.Ctx{Now: now, StatementTime: now, Location: v.program.Zone()}, ivm.RunOptions(ctx))
 	if err != nil {
 		return err
 	}
