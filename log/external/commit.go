@@ -86,7 +86,7 @@ func (w *writer) writeCommits(ctx context.Context, commits []commit) error {
 		if c.position.Sequence == 0 { // no two records share a key, so compaction removes none
 			key = binary.BigEndian.AppendUint64(key, rand.Uint64())
 		}
-		b.Add(c.time/1e6, key, value)
+		b.Add(time.Now().UnixMilli(), key, value) // commit times never fall, and a broker refuses timestamps that are far ahead
 	}
 	if err := send(); err != nil {
 		return err

@@ -9,9 +9,10 @@ import (
 	"github.com/miracledb/miracledb/internal/testenv"
 )
 
-// Settings make a broker clean its topics at once, and create unknown ones as MiracleDB's own listener does.
+// Settings make a broker clean its topics at once, create unknown ones, and take any timestamp.
 var Settings = []string{"auto.create.topics.enable=true", "log.retention.ms=-1", "log.cleaner.enable=true", "log.cleaner.backoff.ms=300",
-	"log.cleaner.dedupe.buffer.size=8000000", "log.initial.task.delay.ms=300", "log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000"}
+	"log.cleaner.dedupe.buffer.size=8000000", "log.initial.task.delay.ms=300", "log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000",
+	"log.message.timestamp.after.max.ms=9223372036854775807"}
 
 // pool has the addresses of the brokers that no test uses.
 var pool = struct {
