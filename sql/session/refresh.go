@@ -25,6 +25,9 @@ func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 			s.refreshed = append(s.refreshed, v.ID)
 		}
 	}
+	if err := s.db.o.Sequencer.CatchUp(ctx); err != nil {
+		return err
+	}
 	s.reader.Saw(s.db.o.Log.End())
 	return s.reader.AwaitViews(ctx)
 }
