@@ -85,6 +85,7 @@ func (c Change) moved() bool { return c.Old.Schema != c.New.Schema || c.Old.Name
 func (c Change) respell(b *Bound, t *textEdits, how spelling) {
 	is := func(n *pg.RangeVar) bool { return n != nil && n.Schemaname == c.Old.Schema && n.Relname == c.Old.Name }
 	listed := map[int32]bool{} // the entries with a list of the old names
+	bare := map[int32]bool{}   // those inside a time window, where a relation has no alias
 	var unnamed []*pg.ColumnRef
 	b.walk(func(m protoreflect.Message) {
 		switch n := m.Interface().(type) {
@@ -95,6 +96,7 @@ func (c Change) respell(b *Bound, t *textEdits, how spelling) {
 			}
 		case *pg.RangeFunction:
 			if is(windowRelation(n)) && c.moved() {
+				bare[windowRelation(n).Location] = true
 				c.window(t, n)
 			}
 		case *pg.ResTarget:
@@ -112,12 +114,18 @@ func (c Change) respell(b *Bound, t *textEdits, how spelling) {
 		if u.of(c.Old) && !listed[in.at] && name == c.Old.Columns[u.place()].Name {
 			name = c.New.Columns[u.place()].Name
 		}
-		if u.entry == 0 && u.column > 0 {
-			if in.alias = b.text.Of.Name; u.of(c.Old) {
-				in.alias = c.New.Name
+		q := qualifier{text: parse.QuoteName(in.alias), wanted: how == qualified && in.alias != ""}
+		if own := u.entry == 0 && u.column > 0; own || bare[in.at] {
+			of := b.text.Of
+			if u.of(c.Old) {
+				of, q.changed = c.New, c.moved()
+			}
+			if q.text, q.wanted = parse.QuoteName(of.Name), how != renamed; own && how == aliased {
+				q.text = fullName(of) // a subquery may have its name as an alias
 			}
 		}
-		c.column(b, t, u, in.alias, name, how)
+		q.wanted = q.wanted || len(ref.Fields) > 1 && q.changed || len(ref.Fields) > 2 && u.of(c.Old) && (c.moved() || how == aliased)
+		b.respellColumn(t, u, q, name)
 		if _, last := t.dotted(u.at); name != u.name && b.named(u) && slices.Contains(unnamed, ref) && b.text.Part == QueryPart {
 			t.replace(last.End, last.End, " AS "+parse.QuoteName(u.name)) // the query around knows it by this name
 		}
@@ -134,22 +142,24 @@ func (c Change) respell(b *Bound, t *textEdits, how spelling) {
 	}
 }
 
-// column rewrites one reference. alias is the name that its entry of FROM is to have.
-func (c Change) column(b *Bound, t *textEdits, u use, alias, name string, how spelling) {
-	ref := b.refs[u.at]
-	// An expression's own relation has no alias that could keep its old name.
-	ownMoved := u.entry == 0 && u.of(c.Old) && c.moved()
+// qualifier is what names the entry of FROM in a column reference.
+type qualifier struct {
+	text string
+	// wanted says that the reference is to have it, and changed that the entry had another name.
+	wanted, changed bool
+}
+
+func (b *Bound) respellColumn(t *textEdits, u use, q qualifier, name string) {
 	switch _, last := t.dotted(u.at); {
-	case !b.named(u):
-		if last.Token == pg.Token_ASCII_42 && (ownMoved || len(ref.Fields) > 2) {
-			t.name(u.at, parse.QuoteName(alias)+".*")
-		} else if ownMoved {
-			t.name(u.at, parse.QuoteName(alias))
-		}
-	case alias != "" && (how == qualified || how == aliased && u.entry == 0 || len(ref.Fields) > 2 || ownMoved && len(ref.Fields) > 1):
-		t.name(u.at, parse.QuoteName(alias)+"."+parse.QuoteName(name))
-	case name != u.name:
+	case b.named(u) && q.wanted:
+		t.name(u.at, q.text+"."+parse.QuoteName(name))
+	case b.named(u) && name != u.name:
 		t.replace(last.Start, last.End, parse.QuoteName(name))
+	case b.named(u):
+	case last.Token != pg.Token_ASCII_42 && q.changed: // a whole row
+		t.name(u.at, q.text)
+	case len(b.refs[u.at].Fields) > 1 && q.wanted:
+		t.name(u.at, q.text+".*")
 	}
 }
 

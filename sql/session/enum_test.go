@@ -62,11 +62,14 @@ func TestEnumsInStoresAndViews(t *testing.T) {
 	nodetest.Exec(t, c, "ALTER TYPE m ADD VALUE 'c'")
 	produce(`{"n": 3, "x": "c", "xs": ["c"]}`)
 	nodetest.Expect(t, c, "SELECT * FROM texts ORDER BY 1", "a\na\nc")
-	nodetest.Refused(t, c, swapLabels, "2BP01")
 	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW texts")
-	for _, query := range []string{"SELECT to_jsonb(s) FROM s", "SELECT json_agg(x) FROM s", "SELECT n FROM s WHERE x || '' = 'a'", "SELECT array_to_string(xs, ',') FROM s"} {
+	for _, query := range []string{"SELECT x::text FROM s", "SELECT to_jsonb(s) FROM s", "SELECT json_agg(x ORDER BY n) FROM s", "SELECT n FROM s WHERE x || '' = 'a'",
+		"SELECT array_to_string(xs, ',') FROM s"} {
 		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW texts AS "+query)
-		nodetest.Refused(t, c, swapLabels, "2BP01")
+		for range 2 {
+			nodetest.Exec(t, c, swapLabels)
+			nodetest.Expect(t, c, "SELECT t::text FROM texts t ORDER BY 1", nodetest.Text(t, c, "SELECT t::text FROM ("+query+") t ORDER BY 1"))
+		}
 		nodetest.Exec(t, c, "DROP MATERIALIZED VIEW texts")
 	}
 	nodetest.Exec(t, c, swapLabels, "ALTER TYPE m RENAME TO mood")
