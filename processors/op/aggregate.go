@@ -383,6 +383,9 @@ func (a *Aggregate) Restore(in io.Reader) error {
 		}
 	}
 	a.touchedIn, a.tick = make([]uint32, n), 0
+	for i := range a.slabs { // a window may close before any row comes
+		a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
+	}
 	return r.Close()
 }
 

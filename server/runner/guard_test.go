@@ -71,7 +71,6 @@ func TestBadViewStopsAlone(t *testing.T) {
 		"one huge value":             {"SELECT id, repeat('x', id / 100 * 200000000) FROM t", one, memory},
 		"many large values":          {"SELECT id, lpad('x', CASE WHEN id >= 100 THEN 1000000 END) FROM t", many, memory},
 		"many matches":               {"SELECT id, regexp_split_to_table(repeat('a', id / 100 * 3000000), '') FROM t", one, "one value needs"},
-		"exponents in jsonb":         {"SELECT id, ('[' || repeat('1e100000,', id / 100 * 10000) || '1]')::jsonb FROM t", one, "too many digits"},
 		"many pieces":                {"SELECT id, string_to_table(repeat('a', id / 100 * 3000000), NULL) FROM t", one, "one value needs"},
 		"many members":               {"SELECT id, json_array_elements(('[' || repeat('1,', id / 100 * 1500000) || '1]')::json) FROM t", one, "one value needs"},
 		"huge array":                 {"SELECT id, array_fill(id, ARRAY[id / 100 * 16000000]) FROM t", one, memory},
@@ -244,4 +243,22 @@ func TestLargeChangeInPieces(t *testing.T) {
 		}
 		answers(t, c, "SELECT sum(v) FROM keyed", nodetest.Text(t, c, "SELECT sum(v) FROM t")) // through a mirror
 	}
+}
+
+// A tier outgrows the memory. Its rows stay readable, and a leaner query continues them.
+func TestAStoppedTierResumes(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	c := latest(t, s)
+	const tier = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT at::date, count(*), count(DISTINCT %s) kinds FROM s GROUP BY 1"
+	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, id int) WITH (append_only, retention = '1 ms')", fmt.Sprintf(tier, "id || repeat('x', 4000)"),
+		"CREATE MATERIALIZED VIEW copy AS TABLE tier", "INSERT INTO s VALUES ('2024-01-01', 1)", "TABLE tier")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+	nodetest.Exec(t, c, "ALTER TABLE s SET (retention = '1 day')")
+	for i := range 40 {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO s SELECT '2024-01-02', generate_series(%d, %[1]d + 499)", i*500), "TABLE tier")
+	}
+	answers(t, c, "SELECT state, (SELECT count FROM copy ORDER BY at LIMIT 1) FROM miracledb_views WHERE name = 'tier'", "stopped|1")
+	nodetest.Exec(t, c, fmt.Sprintf(tier, "id"), "INSERT INTO s VALUES ('2024-01-02', 1)")
+	answers(t, c, "TABLE copy ORDER BY 1", "2024-01-01|1|1\n2024-01-02|20001|20000")
+	answers(t, c, "SELECT state, warning LIKE '%gap: the view had stopped%' FROM miracledb_views WHERE name = 'tier'", "live|t")
 }

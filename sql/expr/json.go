@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -196,11 +197,17 @@ func jsonObject(binary bool) func([]row.Value) (row.Value, error) {
 	return func(args []row.Value) (row.Value, error) {
 		keys, values := args[0].List(), []row.Value(nil)
 		if len(args) > 1 {
+			if err := cmp.Or(oneDimensional(args[0]), oneDimensional(args[1])); err != nil {
+				return row.Null, err
+			}
 			if values = args[1].List(); len(values) != len(keys) {
 				return row.Null, errs.SQL(codes.ArraySubscript, "mismatched array dimensions")
 			}
 		} else {
 			flat := flatten(args[0])
+			if d := dimensions(args[0]); len(d) > 2 || len(d) == 2 && d[1] != 2 {
+				return row.Null, errs.SQL(codes.ArraySubscript, "array must have two columns")
+			}
 			if len(flat)%2 != 0 {
 				return row.Null, errs.SQL(codes.ArraySubscript, "array must have even number of elements")
 			}
@@ -330,7 +337,7 @@ func containsJSON(a, b row.Value) (row.Value, error) {
 }
 
 // jsons holds the JSON functions and operators (PostgreSQL 9.16), jsonpath excepted.
-var jsons = jsonDefs()
+var jsons = withEscapesChecked(jsonDefs())
 
 func jsonDefs() []def {
 	var defs []def
@@ -403,6 +410,9 @@ func stripNullsAs(binary bool) func(string) string {
 // compactJSON drops the blanks between tokens.
 func compactJSON(s string) string {
 	kind := jsonbKind(s)
+	if kind == "string" {
+		return jsonQuote(jsonUnquote(s))
+	}
 	if kind != "object" && kind != "array" {
 		return s
 	}

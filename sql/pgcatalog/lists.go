@@ -97,7 +97,7 @@ func pgDepend(c *scan) {
 			kind := byte('a')
 			if col.Identity != "" {
 				kind = 'i'
-			} else if col.Expression() != "" {
+			} else if hasDefault(col) {
 				def := object{attrdefOID, delta.RelationID(defaultOID(r, n)), 0}
 				depend(def, object{classOID, r.ID, n}, 'a')
 				for _, id := range col.Uses() {
@@ -187,13 +187,6 @@ func (c *scan) foreign() []*catalog.Relation {
 		}
 	}
 	return out
-}
-
-// pgExtension has the one that the log's foreign server belongs to: pg_dump leaves out what an extension brings, and the
-// built-in extensions themselves.
-func pgExtension(c *scan) {
-	c.add(fields{"oid": num(extensionOID), "extname": text("miracledb"), "extowner": num(ownerOID), "extnamespace": num(catalogOID),
-		"extrelocatable": boolean(false), "extversion": text("1")})
 }
 
 func pgForeignDataWrapper(c *scan) {

@@ -6,13 +6,21 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // defaultOf is a column's default or generation expression; empty for an identity column, which has none in PostgreSQL.
 func (d *describer) defaultOf(r *catalog.Relation, c *catalog.Column) printed {
-	if c.Identity != "" || c.Domain != nil && c.Domain.Default || c.Expression() == "" {
+	if !hasDefault(c) {
 		return printed{}
+	}
+	if c.Expression() == "" { // DEFAULT NULL over a domain
+		name, ok := d.typeName(c.Type.OID)
+		if !ok {
+			name = expr.BaseName(c.Type)
+		}
+		return printed{"NULL::" + name, "NULL::" + name}
 	}
 	if bind.NextValue(c) != nil { // most defaults are these, and are stored as they are printed
 		s := d.readable(c.Default)

@@ -131,8 +131,8 @@ func (d *definer) computeAgain(views []*catalog.Relation, before *catalog.Snapsh
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns of rows that materialized view %s stores in column %s", v.Name, v.Columns[i].Name).
 				WithHint("Drop it, and create it again after the change.")
 		}
-		if before.Outlived(v) != nil {
-			if p, err := InspectView(v, before); err == nil && p.Windowed() {
+		if before.Outlived(v) != nil || v.Temporal {
+			if p, err := InspectView(v, before); err == nil && (p.Windowed() || v.Temporal) {
 				continue
 			}
 		}

@@ -25,6 +25,9 @@ func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 			s.refreshed = append(s.refreshed, v.ID)
 		}
 	}
+	if err := s.db.o.Sequencer.CatchUp(ctx); err != nil {
+		return err
+	}
 	s.reader.Saw(s.db.o.Log.End())
 	return s.reader.AwaitViews(ctx)
 }
@@ -51,7 +54,7 @@ func (s *Session) behindOwnWrites(view *catalog.Relation, list []*catalog.Relati
 // canRun reports whether the query of a materialized view gives the view's rows when this session runs it.
 func (s *Session) canRun(view *catalog.Relation) bool {
 	snap := s.snapshot()
-	if view.Final || view.Expires() || snap.Outlived(view) != nil {
+	if view.Final || view.SkipsFaults() || view.Expires() || snap.Outlived(view) != nil {
 		return false
 	}
 	return schemachange.RunsIn(view, snap, s.Location())
