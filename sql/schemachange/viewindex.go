@@ -38,6 +38,9 @@ func (s *Changer) checkViewIndex(ctx context.Context, view *catalog.Relation, x 
 		for i := range keys {
 			groups[i] = fmt.Sprint(i + 1)
 		}
+		if x.NullsEqual {
+			known = []string{"count(*)"}
+		}
 		query = fmt.Sprintf("SELECT %s FROM %s GROUP BY %s HAVING %s > 1", strings.Join(keys, ", "), from, strings.Join(groups, ", "), strings.Join(known, " > 1 AND "))
 	} else if x.Where == 0 && slices.Min(x.Columns) >= 0 {
 		return nil
