@@ -288,7 +288,7 @@ func (j *judge) aggregate(f *expr.Func, args []string) {
 			if strings.Contains(c, "*") && !strings.Contains(c, "(*)") || c != call && !j.turn(2) {
 				continue
 			}
-			if j.statement("SELECT " + c + " FROM samples") && j.turn(3) {
+			if j.statement("SELECT "+c+" FROM samples") && j.turn(3) {
 				j.statement("SELECT id / 48, " + c + " FROM samples GROUP BY 1")
 			}
 		}

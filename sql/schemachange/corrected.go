@@ -74,7 +74,7 @@ func (s *Changer) recomputeCorrected(ctx context.Context) error {
 		next := clone(view)
 		next.Generation++
 		d, err := s.defineShared(ctx)
-		if err == nil {
+		if err == nil && d.recomputable(view) == nil { // a view whose states a tier has merged must not fail the start
 			err = d.add(&catalog.Record{ID: view.ID, Relation: next})
 		}
 		if err == nil {
