@@ -279,6 +279,9 @@ type jsonAgg struct {
 func (a *jsonAgg) Add(ctx *Ctx, args []row.Value) error {
 	if a.buf != nil {
 		a.buf = append(a.buf, ", "...)
+		if kind := args[0].Kind(); !a.object && (kind == row.KindRecord || kind == row.KindList) {
+			a.buf = append(a.buf, "\n "...)
+		}
 	} else if a.object {
 		a.buf = append(a.buf, "{ "...)
 	} else {

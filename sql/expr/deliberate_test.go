@@ -36,6 +36,8 @@ type difference struct {
 	// names are functions, operators or casts; "": any. The patterns are found in the SQL and in both answers.
 	names, sql, ours, theirs string
 	reason                   string
+	// rare is set if only the long form of the test meets it.
+	rare bool
 }
 
 const equalValues = `^=(-?0|0.00|1 day|24:00:00|abc *)$`
@@ -46,10 +48,10 @@ var deliberate = []difference{
 		reason: "stored rows, indexes and views hold the numbers of our own hash"},
 	{names: "+ -", sql: `time with(out)? time zone.*'2562047788|'2562047788.*time with|infinity.* - '-2147483648 days|inet - '-9223372036854775808`,
 		reason: "PostgreSQL 15 overflows in an operator without noticing"},
-	{names: "make_interval timezone to_char", sql: `2562047788:|'-?214748364[78]|e30[08]'`, ours: "^ERROR 2200[38]", reason: "it does so in a function, which fails here"},
-	{names: "to_char", sql: `'-?214748364[78] (days|months).*(IDDD|IW)`, reason: "it does so in the ISO week of a huge interval"},
+	{names: "make_interval timezone to_char", sql: `2562047788:|'-?214748364[78]|e30[08]'|1e15|9223372036854775807`, ours: "^ERROR 2200[38]", reason: "it does so in a function, which fails here"},
+	{names: "to_char", sql: `'-?214748364[78] (days|months).*(DDD|IW|IYY|Wth)`, reason: "it does so in the days and weeks of a huge interval"},
 	{names: "age", sql: "infinity", ours: "22008", reason: "it takes infinity for a date in the year 294277"},
-	{names: "width_bucket", sql: `e308|e320|e300|1e15|\d{19}`, ours: "^=", theirs: "^=", reason: "it rounds a value into the wrong bucket where the bounds are far apart"},
+	{names: "width_bucket", sql: `e308|e320|e300|1e15|\d{19}`, ours: "^=", theirs: "^=|22003", reason: "it rounds a value into the wrong bucket where the bounds are far apart"},
 	{names: "timezone", sql: "time with time zone", ours: "22009", reason: "no text of a timetz has an offset of 16 hours or more"},
 	{names: "generate_series", sql: `series\('-?infinity`, ours: "22023", reason: "a series that starts at infinity never ends"},
 	{names: "min max mode percentile_disc", ours: equalValues, theirs: equalValues, reason: "of equal values, any may be returned"},
@@ -60,6 +62,10 @@ var deliberate = []difference{
 	{sql: `oidvector|\[0:1\]`, theirs: `^=\[0:`, reason: "subscripts of arrays begin at 1"},
 	{sql: `'(abc'::name|YQ==YQ==|-nan|0x10)`, ours: "^ERROR|^=-1", theirs: "^=", reason: "spellings that PostgreSQL accepts by accident or for history"},
 	{names: "#> #>> json_extract_path json_extract_path_text", sql: `(u0000|ud83d").*NULL`, theirs: "^NULL", reason: "json's escapes are checked before a path's NULL"},
+	{names: "::jsonpath", sql: `\w/\*|^\('\(1 \+ \$\) ?[.[?]`, rare: true, reason: "PostgreSQL 15 drops a word before a comment, and the parentheses of an operand with accessors"},
+	{names: "::timetz", sql: `^\('\d{5,}-.*BC`, rare: true, reason: "it takes UTC for a day before its calendar begins"},
+	{names: "to_date to_timestamp", ours: "^ERROR 2200[78]", theirs: `^=(\d{4}-.* BC|\d{7}-|2000-01-15 )`, rare: true,
+		reason: "it makes a date of a negative or huge field, and of a day that its month lacks if no year is given"},
 	{names: "::xid", ours: "22P02", reason: "PostgreSQL 15 reads any text as an xid"},
 	{sql: `'(\+Infinity'\)::date|1 B')`, ours: "^=", theirs: "^ERROR", reason: "forms that PostgreSQL 16 added"},
 	{sql: `"char"\)::(char\(4\)|bpchar)|\\400`, reason: `a "char" that is no character`},

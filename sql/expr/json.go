@@ -201,6 +201,9 @@ func appendPair(ctx *Ctx, out []byte, kt row.Type, k row.Value, vt row.Type, v r
 	if k.IsNull() {
 		return nil, errs.SQL(codes.InvalidParameterValue, "argument %d cannot be null", n).WithHint("Object keys should be text.")
 	}
+	if k.Kind() == row.KindList || k.Kind() == row.KindRecord {
+		return nil, errs.SQL(codes.InvalidParameterValue, "key value must be scalar, not array, composite, or json")
+	}
 	key, err := wireText(ctx, kt, k)
 	if err != nil {
 		return nil, err

@@ -150,7 +150,7 @@ func TestAgainstPostgres(t *testing.T) {
 		whole = whole && ran
 	}
 	for _, d := range deliberate {
-		if whole && o.explained[d.reason] == 0 {
+		if whole && o.explained[d.reason] == 0 && (!d.rare || testenv.Conformance()) {
 			t.Errorf("no difference is left of: %s", d.reason)
 		}
 	}
