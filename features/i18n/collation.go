@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
+	"golang.org/x/text/cases"
 	"golang.org/x/text/collate"
 	"golang.org/x/text/language"
 
@@ -94,4 +96,23 @@ func (e *extreme) Result(*expr.Ctx) (row.Value, error) {
 		return row.Null, nil
 	}
 	return e.value, nil
+}
+
+// mapCase is upper, lower or initcap by Unicode's full rules and those of the collation's language.
+func mapCase(function, text, collation string) string {
+	tag := language.Make(strings.TrimSuffix(collation, suffix))
+	switch function {
+	case "upper":
+		return cases.Upper(tag).String(text)
+	case "lower":
+		return cases.Lower(tag).String(text)
+	}
+	afterDigit := false // ICU takes a digit as a word's first letter
+	return strings.Map(func(r rune) rune {
+		if afterDigit {
+			r = unicode.ToLower(r)
+		}
+		afterDigit = unicode.IsDigit(r)
+		return r
+	}, cases.Title(tag).String(text))
 }

@@ -65,9 +65,6 @@ func CanCast(from, to row.OID, context CastContext) bool {
 		return c <= context
 	}
 	if fe, te := row.ElementOf(from), row.ElementOf(to); fe != 0 && te != 0 {
-		if from == row.Int2Vector || from == row.OidVector { // binary coercible to their arrays
-			return fe == te || CanCast(fe, te, context)
-		}
 		if to != row.Int2Vector && to != row.OidVector {
 			return CanCast(fe, te, context)
 		}
@@ -117,6 +114,9 @@ func CommonType(types []row.Type, what string) (row.Type, error) {
 		if !CanCast(t.OID, common.OID, Implicit) {
 			return row.Type{}, errs.SQL(codes.CannotCoerce, "%s could not convert type %s to %s", what, BaseName(t), BaseName(common))
 		}
+	}
+	if common.HoldsRecords() {
+		return commonRecord(common.OID, types), nil
 	}
 	if !sameMod {
 		common.Mod = 0

@@ -131,6 +131,7 @@ func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
 		var closing *op.Closing
 		if closing, err = t.closer.closing(g.node, a, t.zone); closing != nil && (g.in.appendOnly || !closing.KeepLate) {
 			operator, label, s.appendOnly = closing, label+onClose, true
+			t.closer.wakes(closing.Due)
 		}
 	}
 	s.wire = g.c.graph.Add(operator, label, g.in.wire)
@@ -152,9 +153,12 @@ func (g *grouping) finish(s *stream, set []int, mask bool) (*stream, error) {
 			exprs = append(exprs, s.column(at))
 		}
 	}
-	for _, r := range g.results {
+	for k, r := range g.results {
 		cols := make([]expr.Expr, len(r.calls))
 		for i, call := range r.calls {
+			if t := g.node.Calls[k].Typ; t.HoldsRecords() && t.OID == s.types[len(set)+call].OID { // an Arrow field does not have the fields
+				s.types[len(set)+call] = t
+			}
 			cols[i] = s.column(len(set) + call)
 		}
 		e, err := r.build(cols)

@@ -129,6 +129,7 @@ func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 	if err := Following(h.Value, r.relations); err != nil {
 		return nil, errors.Join(version.Disclose(err, s.session.ReadsAll), h.Release())
 	}
+	s.warnOfStopped(h.Value, r.relations)
 	return h, nil
 }
 

@@ -45,7 +45,7 @@ func (b backfills) release() {
 // a view whose inputs the same transaction defines: the runner computes that one when it applies the commit.
 func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (started backfills, err error) {
 	for _, r := range defined {
-		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView {
+		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || s.starting {
 			continue
 		}
 		snap, committed := s.snapshot(), s.db.o.Catalog.Current().In(s.database)
@@ -98,11 +98,11 @@ func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
 	return list, lag
 }
 
-// ViewFaults implements pgcatalog.LiveViews.
+// ViewFaults implements pgcatalog.LiveViews. It waits until the views have every commit.
 func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fault {
-	held, err := e.s.db.o.Versions.Acquire(e.s.statementContext(), log.Position{})
+	held, err := e.s.reader.Durable(e.s.statementContext())
 	if err != nil {
-		return nil // the server is stopping
+		return nil // the statement is canceled, or the server is stopping
 	}
 	defer func() { _ = held.Release() }()
 	list, _ := version.Faults(held.Value.Views, view.ID, most) // reading the view reports damage

@@ -20,6 +20,7 @@ func (d *Database) Start(ctx context.Context) error {
 		}
 	}
 	s := d.internal()
+	s.starting = true
 	defer func() { _ = s.Close() }()
 	if err := s.changer.RaiseMappings(ctx); err != nil {
 		return err

@@ -53,6 +53,8 @@ type Domain struct {
 	// Default and Const are as those of a Column.
 	Default string  `json:"default,omitempty"`
 	Const   *string `json:"const,omitempty"`
+	// Collation is that of a column of the domain that names none.
+	Collation string `json:"collation,omitempty"`
 	// Checks are over a row of one column, value.
 	Checks []Check `json:"checks,omitempty"`
 }
@@ -119,6 +121,8 @@ type ColumnDomain struct {
 	Checks  []Check          `json:"checks,omitempty"`
 	// Default says that the column's default is the domain's.
 	Default bool `json:"default,omitempty"`
+	// NullDefault is set when the column says DEFAULT NULL, which overrides the domain's default.
+	NullDefault bool `json:"null_default,omitempty"`
 }
 
 // DomainID gives the OID of a new domain of 29 random bits.

@@ -33,6 +33,9 @@ func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
 	i := len(x.rel.Columns) - 1
 	col := &x.rel.Columns[i]
 	col.Before = col.Const
+	if d := col.Domain; d != nil && (d.NotNull || len(d.Checks) > 0) {
+		x.out.CheckDomains = append(x.out.CheckDomains, i)
+	}
 	if col.Default != "" && col.Const == nil {
 		return true, x.computedDefault(i)
 	}
@@ -182,7 +185,7 @@ func (x *alteration) dropIndexes(column int) {
 // retypeExprs checks the expressions of indexes against the columns' new types.
 func (x *alteration) retypeExprs() error {
 	for i := range x.rel.Exprs {
-		e, err := bind.StoredIndexExpr(x.rel.Exprs[i].Text, x.rel)
+		e, err := bind.StoredIndexExpr(x.rel.Exprs[i], x.rel)
 		if err != nil {
 			return parse.WithoutPosition(err)
 		}
@@ -220,6 +223,9 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 			return err
 		}
 	}
+	if err := x.retypeIdentity(i, t, def.TypeName); err != nil {
+		return err
+	}
 	alike := keepsValue(e, i, col.Type)
 	if col.Domain != nil && col.Domain.Default {
 		col.Default, col.Const = "", nil
@@ -229,6 +235,13 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 		return err
 	}
 	col.Type = t
+	before := col.Collation
+	if col.Collation, err = x.a.ColumnCollation(def, t); err != nil {
+		return err
+	}
+	if col.Collation != before && len(x.rel.Exprs)+len(x.rel.Checks) > 0 {
+		alike = false // their results may change
+	}
 	if u := x.a.DomainOf(def.TypeName); u != nil {
 		InDomain(col, u)
 		if e, err = bind.ToDomain(e, u, x.rel.Enums); err != nil {

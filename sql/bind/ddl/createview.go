@@ -107,6 +107,7 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	if err := a.sessionless(rel, q); err != nil {
 		return nil, err
 	}
+	rel.Temporal, _ = plan.Lookups(q)
 	if q = optimize.StorePartials(rel, q); plan.HasSecured(q) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would follow a table of which policies hide rows from you", rel.Name).
 			WithHint("Make a view, or have a role make it that sees all rows.")
@@ -182,10 +183,10 @@ func namedColumnsOf(rel *catalog.Relation, q plan.Node, aliases []string, tooMan
 		if rel.ColumnIndex(c.Name) >= 0 {
 			return errs.SQL(codes.DuplicateColumn, "column %q specified more than once", c.Name)
 		}
-		if pseudo(c.Type) {
-			return errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", c.Name, expr.BaseName(c.Type))
+		if err := storable(c, rel.Kind); err != nil {
+			return err
 		}
-		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type})
+		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type, Collation: c.Collation})
 	}
 	return nil
 }

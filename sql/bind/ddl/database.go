@@ -1,12 +1,18 @@
 package ddl
 
 import (
+	"cmp"
+	"slices"
+	"strings"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // databaseStatement checks a statement about databases; nil for another one.
@@ -30,9 +36,10 @@ func (a *checker) databaseStatement(n *pg.Node) (plan.Statement, error) {
 	return nil, nil
 }
 
-// createDatabase reads the options. Owners, encodings and locales that mean what there is are taken; text is always UTF8 in the order of its bytes.
+// createDatabase reads the options. Text is always UTF8, in the order of its bytes.
 func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 	d := &plan.Database{What: plan.CreateDatabase, Name: n.Dbname}
+	locales := map[string]string{}
 	for _, o := range n.Options {
 		def := o.GetDefElem()
 		v, _ := parse.DefText(def)
@@ -45,11 +52,60 @@ func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 			}
 		case "owner":
 			d.Owner = v
-		case "lc_collate", "lc_ctype", "locale", "locale_provider", "icu_locale", "collation_version", "connection_limit", "allow_connections",
-			"is_template", "strategy", "tablespace", "oid":
+		case "lc_collate", "lc_ctype", "locale", "icu_locale":
+			locales[def.Defname] = v
+		case "locale_provider", "collation_version", "connection_limit", "allow_connections", "is_template", "strategy", "tablespace", "oid":
 		default:
 			return nil, errs.SQL(codes.Syntax, "option %q not recognized", def.Defname).At(a.pos(def.Location))
 		}
 	}
+	if ctype := cmp.Or(locales["lc_ctype"], locales["locale"]); ctype == "C" || ctype == "POSIX" {
+		d.Ctype = ctype
+	}
+	order := cmp.Or(locales["icu_locale"], locales["lc_collate"], locales["locale"])
+	if language, _, _ := strings.Cut(order, "."); language != "C" && language != "POSIX" {
+		d.Unsorted = order
+	}
 	return d, nil
+}
+
+// createExtension checks CREATE EXTENSION. The functions are built in, so only pg_extension changes.
+func (a *checker) createExtension(name string) (plan.Statement, error) {
+	const word = "CREATE EXTENSION"
+	if name == catalog.OwnExtension { // a schema that was dumped from pg_extension names it
+		return &plan.Utility{Word: word}, nil
+	}
+	if !expr.IsExtension(name) {
+		return nil, errs.SQL(codes.FeatureNotSupported, "extension %q is not available", name).
+			WithHint("plpgsql, uuid-ossp, pgcrypto and unaccent are built in; there are no others.")
+	}
+	return a.extensions(word, func(names []string) []string {
+		if slices.Contains(names, name) {
+			return names
+		}
+		return append(names, name)
+	}), nil
+}
+
+// dropExtensions checks DROP EXTENSION.
+func (a *checker) dropExtensions(n *pg.DropStmt) (plan.Statement, error) {
+	dropped := parse.Names(n.Objects)
+	for _, name := range dropped {
+		if !n.MissingOk && !slices.Contains(a.o.Catalog.OwnDatabase().Extensions, name) {
+			return nil, errs.SQL(codes.UndefinedObject, "extension %q does not exist", name)
+		}
+	}
+	return a.extensions("DROP EXTENSION", func(names []string) []string {
+		return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(dropped, name) })
+	}), nil
+}
+
+// extensions changes the database's list of extensions. For a role without CREATE on the database it succeeds and changes nothing.
+func (a *checker) extensions(word string, change func([]string) []string) plan.Statement {
+	before := a.o.Catalog.OwnDatabase().Extensions
+	after := change(slices.Clone(before))
+	if slices.Equal(before, after) || a.databaseAllows(catalog.Create, "%s") != nil {
+		return &plan.Utility{Word: word}
+	}
+	return &plan.Extensions{Names: after, Word: word}
 }
