@@ -177,10 +177,11 @@ func appendPair(ctx *Ctx, out []byte, kt row.Type, k row.Value, vt row.Type, v r
 	if k.IsNull() {
 		return nil, errs.SQL(codes.InvalidParameterValue, "argument %d cannot be null", n).WithHint("Object keys should be text.")
 	}
-	if k.Kind() == row.KindList || k.Kind() == row.KindRecord {
+	if k.Kind() == row.KindList || k.Kind() == row.KindRecord || kt.OID == row.JSON || kt.OID == row.JSONB {
 		return nil, errs.SQL(codes.InvalidParameterValue, "key value must be scalar, not array, composite, or json")
 	}
-	key, err := wireText(ctx, kt, k)
+	from := len(out)
+	out, err := appendJSON(ctx, out, kt, k, compactStyle)
 	if err != nil {
 		return nil, err
 	}
