@@ -112,8 +112,7 @@ func LoadZone(name string) (*time.Location, bool) {
 	if name == "" || len(name) > 255 || strings.HasPrefix(lower, "local") {
 		return nil, false
 	}
-	_, _, hasOffset, rest := posixPart(name)
-	if fixed := hasOffset && rest == "" && !strings.Contains(name, "/"); !fixed && path.Clean(lower) == lower && isLetter(name[0]) {
+	if path.Clean(lower) == lower && isLetter(name[0]) {
 		for _, spelling := range zoneSpellings(name) {
 			if loc, err := time.LoadLocation(spelling); err == nil {
 				loadedZones.Store(strings.Clone(lower), loc)
