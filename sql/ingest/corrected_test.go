@@ -36,7 +36,7 @@ func TestCorrectedFunctionsKeepStoredRows(t *testing.T) {
 			}
 			s := connect(t, nodetest.StartWith(t, node.Config{Data: dir, Log: broker.Options{Clock: clock.NewManual(time.Date(2026, 12, 26, 5, 0, 0, 0, time.UTC))}}))
 			s.expect("SELECT id, slug, born, path FROM people ORDER BY id",
-				"1|Zo|2012-06-01 09:00:00+00|not a ( path\n2|Ren|2012-06-01 09:00:00+00|$.a\n3|AnnLi|2012-06-01 06:30:00+00|NULL")
+				"1|Zo|2012-06-01 09:00:00+00|not a ( path\n2|Ren|2012-06-01 09:00:00+00|$.a\n3|AnnLi|2012-06-01 06:30:00+00|")
 			s.expect("SELECT mark FROM marks ORDER BY id", "é\n!")
 			s.expect("SELECT count(*) FROM people__rejected", "1")
 

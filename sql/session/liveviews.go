@@ -45,7 +45,7 @@ func (b backfills) release() {
 // a view whose inputs the same transaction defines: the runner computes that one when it applies the commit.
 func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (started backfills, err error) {
 	for _, r := range defined {
-		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView {
+		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || s.starting {
 			continue
 		}
 		snap, committed := s.snapshot(), s.db.o.Catalog.Current().In(s.database)

@@ -29,6 +29,9 @@ import (
 
 // Session is one client's conversation. It implements sql.Session.
 type Session struct {
+	// starting is set for the session of Database.Start. It backfills no view: there is no version yet, and a failing view must not stop the start.
+	starting bool
+
 	db       *Database
 	database delta.RelationID
 	pid      int32
