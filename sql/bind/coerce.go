@@ -84,6 +84,7 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 		a.trace.userType(typeUse{at: loc, literal: label})
 		return label, nil
 	}
+	a.trace.literal(loc, base)
 	v, fixed, err := parseLiteral(c.Value, base)
 	if err == nil && !fixed {
 		v, fixed, err = a.sessionLiteral(c.Value, base, loc)

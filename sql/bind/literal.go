@@ -97,3 +97,18 @@ func (b *Binder) Zone() string {
 	l.Used = true
 	return l.Session.Location.String()
 }
+
+// WithTypedLiterals returns an expression with a cast behind each literal, so that it keeps its value when a column gets another type.
+func (b *Bound) WithTypedLiterals() (string, error) {
+	return b.edited(func(t *textEdits) {
+		for at, typ := range b.a.trace.typed {
+			i, ok := t.index(at)
+			if name := expr.FormatType(typ.OID, -1); ok && (i+1 == len(t.tokens) || t.tokens[i+1].Token != pg.Token_TYPECAST) {
+				if typ.OID == row.BPChar { // character alone means character(1)
+					name = "bpchar"
+				}
+				t.replace(t.tokens[i].End, t.tokens[i].End, "::"+name)
+			}
+		}
+	})
+}

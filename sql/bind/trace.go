@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -22,6 +23,8 @@ type trace struct {
 	outputs map[int32]int
 	// literals are the relations that regclass literals name, by location.
 	literals map[int32]*catalog.Relation
+	// typed are the types that literals without one have got, by location.
+	typed map[int32]row.Type
 	// keys are the tables whose primary key lets GROUP BY leave out their other columns.
 	keys []delta.RelationID
 	// lastName is the location of the latest relation name in FROM.
@@ -29,7 +32,8 @@ type trace struct {
 }
 
 func newTrace() *trace {
-	return &trace{entries: []entry{{at: -1}}, stars: map[int32]string{}, outputs: map[int32]int{}, literals: map[int32]*catalog.Relation{}}
+	return &trace{entries: []entry{{at: -1}}, stars: map[int32]string{}, outputs: map[int32]int{}, literals: map[int32]*catalog.Relation{},
+		typed: map[int32]row.Type{}}
 }
 
 // entry is an item of FROM. Entry 0 is the relation that a stored expression belongs to.
@@ -95,6 +99,12 @@ func (u use) of(r *catalog.Relation) bool { return u.column > 0 && u.relation ==
 func (t *trace) userType(u typeUse) {
 	if t != nil {
 		t.types = append(t.types, u)
+	}
+}
+
+func (t *trace) literal(at int32, typ row.Type) {
+	if t != nil {
+		t.typed[at] = typ
 	}
 }
 

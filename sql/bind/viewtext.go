@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -25,7 +26,16 @@ func (a *analyzer) queryText(query *pg.Node) (string, error) {
 		return "", err
 	}
 	a.canonicalEdits(t, query)
-	return strings.TrimSpace(t.text(from, to)), nil
+	text := strings.TrimSpace(t.text(from, to))
+	if with := query.GetSelectStmt().GetWithClause(); with != nil && with.Location < 0 { // the grammar has added it to CREATE RECURSIVE VIEW
+		cte := with.Ctes[0].GetCommonTableExpr()
+		columns := parse.Names(cte.Aliascolnames)
+		for i := range columns {
+			columns[i] = parse.QuoteName(columns[i])
+		}
+		text = fmt.Sprintf("WITH RECURSIVE %[1]s(%[2]s) AS (%[3]s\n) SELECT %[2]s FROM %[1]s", parse.QuoteName(cte.Ctename), strings.Join(columns, ", "), text)
+	}
+	return text, nil
 }
 
 // canonicalEdits make a traced text independent of the session and of columns that are added later: relations and types get their

@@ -79,7 +79,7 @@ func ReadsSettings(e Expr) (reads bool) {
 
 // sessionNames and sessionPrefixes name the functions that answer from the session or the catalog.
 var (
-	sessionNames = strings.Fields(`aclexplode col_description currval lastval nextval obj_description row_security_active session_user set_config setval
+	sessionNames = strings.Fields(`acldefault aclexplode col_description currval lastval nextval obj_description row_security_active session_user set_config setval
 		shobj_description txid_current verify_view`)
 	sessionPrefixes = []string{"current_", "has_", "pg_", "to_reg"}
 	// sessionless are the exceptions to the prefixes.

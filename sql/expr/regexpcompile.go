@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"regexp"
 	"strings"
 	"sync"
 
@@ -32,6 +33,9 @@ var regexps struct {
 	bytes int
 }
 
+// goSyntax finds the forms that PostgreSQL refuses and earlier releases accepted: flags in a group, named groups, \p, \Q, \z and large bounds.
+var goSyntax = regexp.MustCompile(`\(\?[imsU-]+[:)]|\(\?P?<\w|\\[pPQz]|[{,](25[6-9]|2[6-9]\d|[3-9]\d\d|1000)[,}]`)
+
 // compileRegexp is regex.Compile behind a cache.
 func compileRegexp(ctx *Ctx, pattern, flags string) (_ matcher, err error) {
 	regexps.RLock()
@@ -42,8 +46,10 @@ func compileRegexp(ctx *Ctx, pattern, flags string) (_ matcher, err error) {
 	}
 	if ctx.released() {
 		re, err = regex.CompileReleased(pattern, flags)
-	} else {
-		re, err = regex.Compile(pattern, flags)
+	} else if re, err = regex.Compile(pattern, flags); err != nil && goSyntax.MatchString(pattern) {
+		if earlier, refused := regex.CompileReleased(pattern, flags); refused == nil {
+			re, err = earlier, nil
+		}
 	}
 	if err != nil {
 		return nil, err

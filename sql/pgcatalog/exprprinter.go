@@ -267,6 +267,9 @@ func (p *exprPrinter) call(c *expr.Call) string {
 	case word == "POSITION":
 		return "POSITION((" + p.print(args[1]) + ") IN (" + p.print(args[0]) + "))"
 	}
+	if !strings.Contains(strings.ToLower(string(p.source)), name) && !strings.HasSuffix(name, "_escape") { // the binder's own, as for a collation
+		p.failed = true
+	}
 	return quote(name) + "(" + p.list(args) + ")"
 }
 

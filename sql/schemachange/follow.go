@@ -26,15 +26,19 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 		return err
 	}
 	var whole []*catalog.Relation
+	for _, view := range innermostFirst(c.Before.Dependents(old.ID)) {
+		reads, err := d.followView(&c, view)
+		if err != nil {
+			return err
+		}
+		if reads && !slices.EqualFunc(old.Shown(), next.Shown(), sameName) {
+			whole = append(whole, view)
+		}
+	}
 	for _, r := range c.Before.Relations() {
 		switch {
 		case r.ID == old.ID:
 			next.Policies, _, err = followPolicies(c, old, next.Policies)
-		case slices.Contains(r.DependsOn, old.ID):
-			var reads bool
-			if reads, err = d.followView(c, r); reads && !sameColumns(old, next) {
-				whole = append(whole, r)
-			}
 		case slices.ContainsFunc(r.Policies, func(p catalog.Policy) bool { return len(p.DependsOn) > 0 }):
 			other, changed := clone(r), false
 			if other.Policies, changed, err = followPolicies(c, r, r.Policies); changed && err == nil {
@@ -62,15 +66,35 @@ func (d *definer) replaceView(ctx context.Context, old, next *catalog.Relation) 
 }
 
 func sameNames(old, next *catalog.Relation) bool {
-	return old.Schema == next.Schema && old.Name == next.Name && sameColumns(old, next)
+	return old.Schema == next.Schema && old.Name == next.Name && slices.EqualFunc(old.Columns, next.Columns, sameName)
 }
 
-func sameColumns(old, next *catalog.Relation) bool {
-	return slices.EqualFunc(old.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Name == b.Name })
+func sameName(a, b catalog.Column) bool { return a.Name == b.Name }
+
+// innermostFirst returns the views of a list, each after those of the list that it reads.
+func innermostFirst(list []*catalog.Relation) (ordered []*catalog.Relation) {
+	waiting := map[delta.RelationID]*catalog.Relation{}
+	for _, r := range list {
+		waiting[r.ID] = r
+	}
+	var visit func(delta.RelationID)
+	visit = func(id delta.RelationID) {
+		if r := waiting[id]; r != nil && r.Query != "" {
+			delete(waiting, id)
+			for _, on := range r.DependsOn {
+				visit(on)
+			}
+			ordered = append(ordered, r)
+		}
+	}
+	for _, r := range list {
+		visit(r.ID)
+	}
+	return ordered
 }
 
-// followView rewrites a view if it must, and reports whether it reads whole rows of the relation.
-func (d *definer) followView(c bind.Change, view *catalog.Relation) (whole bool, _ error) {
+// followView rewrites a view if it must, also in c.After, and reports whether it reads whole rows of the relation.
+func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool, _ error) {
 	next, texts := bind.Texts(view)
 	b, err := texts[0].Bind(c.Before)
 	if err != nil {
@@ -86,6 +110,9 @@ func (d *definer) followView(c bind.Change, view *catalog.Relation) (whole bool,
 		}
 		if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {
 			return false, cannotFollow(c.Old, view.Kind.Word()+" "+view.Name, err)
+		}
+		if c.After, err = c.After.With(&catalog.Record{ID: view.ID, Version: next.Version, Relation: clone(next)}); err != nil {
+			return false, err
 		}
 	}
 	return b.ReadsWholeRows(c.Old), nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -25,6 +26,9 @@ func (s *Changer) UpgradeViews(ctx context.Context) error {
 	for some := range slices.Chunk(upgraded, raiseBatch) {
 		def, err := s.defineShared(ctx)
 		for i := 0; i < len(some) && err == nil; i++ {
+			if old, _ := all.ByID(some[i].ID); some[i].Generation != old.Generation && def.recomputable(old) != nil {
+				some[i].Generation = old.Generation
+			}
 			err = def.add(&catalog.Record{ID: some[i].ID, Relation: some[i]})
 		}
 		if err == nil {
@@ -51,7 +55,13 @@ func (s *Changer) upgraded(view *catalog.Relation, in *catalog.Snapshot) *catalo
 			next.Query, err = sql, nil
 		}
 	}
-	if err != nil || next.Query == view.Query {
+	if b != nil && view.Kind == catalog.MaterializedView && slices.ContainsFunc(view.DependsOn, func(id delta.RelationID) bool {
+		r, ok := in.ByID(id)
+		return ok && b.ReadsWholeRows(r) && s.db.o.Catalog.WidthFor(id, view) < len(r.Columns)
+	}) {
+		next.Generation++ // its rows lack a column
+	}
+	if err != nil || next.SameRows(view) {
 		return nil
 	}
 	next.Canonical, next.Respelled = true, cmp.Or(view.Respelled, view.Version)

@@ -27,6 +27,8 @@ var followedQueries = []string{
 	"SELECT x, sum(y) OVER (PARTITION BY x ORDER BY y) FROM a, LATERAL (SELECT y FROM b WHERE y < x) l",
 	"SELECT count(a) AS n FROM b AS a WHERE y > 0",
 	"SELECT window_start AS n, count(x) FROM tumble(a, at, interval '1 day') GROUP BY n",
+	"SELECT v0.x, a.id FROM v0 JOIN a USING (x)",
+	"SELECT * FROM v2",
 }
 
 // Random DDL with names that collide leaves the rows of every view and policy as they were, and each view can be created again from its printed query.
@@ -72,8 +74,8 @@ func TestDefinitionsFollowRandomDDL(t *testing.T) {
 	}
 	for i := range followedQueries {
 		view := fmt.Sprint("v", i)
-		nodetest.Exec(t, c, "CREATE OR REPLACE VIEW "+view+" AS "+nodetest.Text(t, c, "SELECT pg_get_viewdef('"+view+"')"))
-		if got := rowsOf(view); got != want[view] {
+		nodetest.Exec(t, c, "CREATE VIEW again_"+view+" AS "+nodetest.Text(t, c, "SELECT pg_get_viewdef('"+view+"')"))
+		if got := rowsOf("again_" + view); got != want[view] {
 			t.Errorf("created again, %s has\n%s\ninstead of\n%s", view, got, want[view])
 		}
 	}

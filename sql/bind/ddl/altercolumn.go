@@ -235,6 +235,7 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 		return err
 	}
 	col.Type = t
+	x.keepLiterals(i)
 	before := col.Collation
 	if col.Collation, err = x.a.ColumnCollation(def, t); err != nil {
 		return err
@@ -253,6 +254,22 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 		return nil
 	}
 	return x.compute(i, e)
+}
+
+// keepLiterals keeps the types of the literals in the checks of a column whose type has changed, where they can still be compared with it.
+func (x *alteration) keepLiterals(column int) {
+	for i := range x.rel.Checks {
+		check := &x.rel.Checks[i]
+		b, err := bind.Text{Part: bind.CheckPart, SQL: &check.Expr, Of: x.out.Old}.Bind(x.a.o.Catalog)
+		if err != nil || !b.Reads(x.out.Old, column) {
+			continue
+		}
+		if typed, err := b.WithTypedLiterals(); err == nil {
+			if _, err := bind.AnalyzeExpr(typed, x.rel); err == nil {
+				check.Expr = typed
+			}
+		}
+	}
 }
 
 // unreadType fails when a view or a policy reads the column.
