@@ -96,6 +96,7 @@ type analyzer struct {
 	// collations are those of checked expressions: see collationOf. collating is set once one of them is not the default.
 	collations map[expr.Expr]collation
 	collating  bool
+	ascii      *asciiCase
 	// comparisonsOnly lets collations decide only the comparisons of two texts: see catalog.Expr.Collated.
 	comparisonsOnly bool
 	// wholeRows are the columns of each reference to a whole row.
@@ -152,7 +153,8 @@ func newAnalyzer(st *parse.Statement, o Options) *analyzer {
 	if st != nil {
 		growth = row.StatementGrowth(len(st.Text()))
 	}
-	return &analyzer{st: st, o: o, enums: enums, growth: &growth, params: params, locations: map[expr.Expr]int32{},
+	ascii := asciiCaseOf(o.Catalog)
+	return &analyzer{st: st, o: o, ascii: ascii, collating: ascii != nil, enums: enums, growth: &growth, params: params, locations: map[expr.Expr]int32{},
 		wholeRows: map[expr.Expr]rowColumns{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
 }
 

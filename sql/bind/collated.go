@@ -87,7 +87,7 @@ func (a *analyzer) collatedCall(e *expr.Call, input collation) (expr.Expr, error
 	}
 	t := e.Args[0].Type()
 	name, err := a.required(input, t, operation)
-	switch {
+	switch name = a.ascii.collation(e.Func, name); {
 	case err != nil:
 		return nil, err
 	case a.comparisonsOnly && (!orders(e.Func) || row.KindOf(t.OID) != row.KindText):
@@ -124,7 +124,7 @@ func (a *analyzer) collatedAnyAll(e *expr.AnyAll, input collation) (expr.Expr, e
 	}
 	t := e.Left.Type()
 	name, err := a.required(input, t, operation)
-	switch {
+	switch name = a.ascii.collation(e.Op, name); {
 	case err != nil || a.comparisonsOnly:
 	case orders(e.Op) && expr.Reorders(t, name):
 		keys := expr.OrderKeys(withFieldsOf(e.Array, t.Array()), name)

@@ -28,6 +28,7 @@ func (a *analyzer) expression(s *scope, n *pg.Node, in place) (expr.Expr, error)
 	}
 	if err = shallow(e.Type()); err == nil {
 		e, err = a.collated(e)
+		a.ascii.note(n)
 	}
 	if err != nil {
 		return nil, a.at(parse.Location(n), err)

@@ -78,6 +78,7 @@ func (b *Binder) Respell(n *pg.Node) {
 			}
 		}
 	})
+	b.a.ascii.spell(n)
 }
 
 // ZoneOfView returns catalog.Relation.TimeZone for a zone.

@@ -229,7 +229,10 @@ func (a *analyzer) schemaAllows(name string, right catalog.Right) error {
 
 // inTheNameOf gives an analyzer of a view's query, which runs with the rights of the view's owner unless the view says otherwise.
 func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
-	if a.o.As == nil || v.Options["security_invoker"] == "true" || v.Options["security_invoker"] == "on" {
+	if a.o.As == nil || a.o.Stored { // a stored text is bound for its meaning, without roles
+		return nil
+	}
+	if v.Options["security_invoker"] == "true" || v.Options["security_invoker"] == "on" {
 		return nil
 	}
 	owner := a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase())
