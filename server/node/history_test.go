@@ -257,4 +257,10 @@ func TestAStoppedTierWithAFailingRowStaysReadable(t *testing.T) {
 	nodetest.Expect(t, c, shown, "25|stopped")
 	nodetest.Exec(t, c, "ALTER MATERIALIZED VIEW tier SET (on_fault = 'skip')", "INSERT INTO s (v) VALUES (2)")
 	nodetest.Expect(t, c, shown, "50|live")
+	const replace, gaps = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT ts::date, max(%d / nullif(v, 0)) FROM s GROUP BY 1",
+		"SELECT count(*), (SELECT max FROM tier) FROM miracledb_views WHERE warning LIKE '%gap:%'"
+	nodetest.Exec(t, c, fmt.Sprintf(replace, 100))
+	nodetest.Expect(t, c, gaps, "0|50")
+	nodetest.Exec(t, c, "INSERT INTO s (v) VALUES (1); "+fmt.Sprintf(replace, 101))
+	nodetest.Expect(t, c, gaps, "1|50")
 }

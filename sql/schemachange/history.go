@@ -151,28 +151,33 @@ func (d *definer) checkInputs(view *catalog.Relation) error {
 				WithDetail("A bucket of %q that lies in two of them would count in the first alone.", in.Name).
 				WithHint("Group a relation with finer buckets, such as days for months, in the same time zone.")
 		}
-		if source := d.shrinks(in, p, programOf); source != nil {
+	}
+	if slices.ContainsFunc(snap.Relations(), func(r *catalog.Relation) bool { return r.Retention > 0 }) {
+		for _, source := range d.shrinking(p, programOf) {
 			d.warnOfLoss(view, source)
 		}
 	}
 	return nil
 }
 
-// shrinks gives a relation whose retention deletes rows of in, as the program of a view that reads in sees it; nil: none.
-func (d *definer) shrinks(in *catalog.Relation, reader *ivm.Program, programOf func(*catalog.Relation) *ivm.Program) *catalog.Relation {
-	if in.Retention > 0 && losesExpired(reader, in) {
-		return in
-	}
-	if p := programOf(in); p != nil {
-		for _, input := range p.Inputs {
-			if below, ok := d.s.snapshot().ByID(input.Relation); ok {
-				if source := d.shrinks(below, p, programOf); source != nil {
-					return source
-				}
+// shrinking lists the relations whose retention takes rows from a view, or from one below it.
+func (d *definer) shrinking(view *ivm.Program, programOf func(*catalog.Relation) *ivm.Program) (sources []*catalog.Relation) {
+	readers := []*ivm.Program{view}
+	for i := 0; i < len(readers); i++ {
+		for _, input := range readers[i].Inputs {
+			in, ok := d.s.snapshot().ByID(input.Relation)
+			if !ok {
+				continue
+			}
+			if in.Retention > 0 && losesExpired(readers[i], in) && !slices.Contains(sources, in) {
+				sources = append(sources, in)
+			}
+			if p := programOf(in); p != nil && !slices.Contains(readers, p) {
+				readers = append(readers, p)
 			}
 		}
 	}
-	return nil
+	return sources
 }
 
 // losesExpired reports whether what expires from a relation leaves a view that reads it.

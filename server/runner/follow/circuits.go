@@ -148,7 +148,7 @@ func (f *follower) finish(ctx context.Context, v *view, t *tick.Tick, b *heap.Ba
 		if err := f.prepare(ctx, v); err != nil {
 			return f.fail(ctx, v, err)
 		}
-		if err = f.read(t, b, func(r *reading) { v.failed = errs.Guard(func() error { return f.recompute(ctx, v, r) }) }); err == nil {
+		if err = f.read(t, b, func(r *reading) { v.failed = errs.Guard(func() error { return f.recompute(ctx, v, t, r) }) }); err == nil {
 			f.computed(v, t)
 			if err = f.fail(ctx, v, v.failed); v.broken == nil {
 				f.rebase(v)

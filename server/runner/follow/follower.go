@@ -160,7 +160,8 @@ func (f *follower) start(ctx context.Context, rel *catalog.Relation, old *view, 
 	}
 	if v == nil {
 		v = f.open(new(view), rel)
-		if v.origin = f.originOf(rel, old, t); old != nil && old.rel.ID != rel.ID && old.history && b != nil {
+		v.origin, v.defined = f.originOf(rel, old, t), t.To
+		if old != nil && old.rel.ID != rel.ID && old.history && b != nil {
 			if err := f.inherit(ctx, v, old.rel, b); err != nil {
 				return err
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -67,7 +68,7 @@ const unknownAhead = 24 * time.Hour
 
 // recompute gives a view without state its circuit, and leaves in v.pending what its rows must change by. Stored rows whose input has
 // expired stay.
-func (f *follower) recompute(ctx context.Context, v *view, from *reading) error {
+func (f *follower) recompute(ctx context.Context, v *view, t *tick.Tick, from *reading) error {
 	if v.origin == created || !f.preserves(v) || !v.program.Lacks(from.expiry) {
 		return v.compare(ctx, from)
 	}
@@ -78,7 +79,7 @@ func (f *follower) recompute(ctx context.Context, v *view, from *reading) error 
 		return v.compare(ctx, from)
 	}
 	var gap time.Time
-	if v.origin == stateLost || v.origin == replacedStopped {
+	if v.missed = v.missed || v.misses(t); v.missed {
 		gap = from.now
 	}
 	if err := v.program.Continue(from.expiry, gap); err != nil {
@@ -99,6 +100,15 @@ func (f *follower) recompute(ctx context.Context, v *view, from *reading) error 
 	v.strict = v.origin == stateLost && !v.rel.SkipsFaults()
 	defer func() { v.strict = false }()
 	return v.compute(ctx, from, v.pending.addResult)
+}
+
+// misses reports whether the stored rows of a view that is computed in a tick may lack input that has come. The old query does not get
+// the rows of the transaction that replaces it, and a replay may compute the new one later.
+func (v *view) misses(t *tick.Tick) bool {
+	if v.origin == stateLost || v.origin == replacedStopped {
+		return true
+	}
+	return v.defined != log.Position{} && (v.defined != t.To || v.work(t.Deltas) > 0 || len(t.Large)+len(t.Bulk.Commits) > 0)
 }
 
 // inPlace reports whether a view must be computed in the tick of its definition, and not by a backfill. old is the view that it replaces.

@@ -66,6 +66,7 @@ func (f *follower) rebase(finer *view) {
 			if f.open(v, v.rel).origin = rebased; changed {
 				v.origin = replaced
 			}
+			v.missed = finer.missed
 		}
 	}
 }

@@ -33,6 +33,9 @@ type view struct {
 	// origin is why the circuit was empty, and continued says that its fill has kept stored rows.
 	origin    origin
 	continued bool
+	// defined is where a definition has emptied the circuit; missed says that the rows which it has kept may lack some input.
+	defined log.Position
+	missed  bool
 	// history says that the view has rows which its inputs may not give again.
 	history bool
 	// pending is what the circuit's result differs from the heap's rows; nil when they agree, as they do between ticks.
