@@ -135,7 +135,7 @@ var functionRules = func() map[string]string {
 		"tumble":          "SELECT * FROM tumble(vault.payments, at, '1 hour')",
 		"hop":             "SELECT * FROM hop(vault.payments, at, '1 hour', '2 hours')",
 		"session":         "SELECT * FROM session(vault.payments, at, '1 hour')",
-		"lookup":          "CREATE MATERIALIZED VIEW looked AS SELECT 1 FROM vault.payments, lookup(vault.cards)",
+		"lookup":          "CREATE MATERIALIZED VIEW looked AS SELECT c.number FROM vault.payments, lookup(vault.cards) c; TABLE looked; ROLLBACK",
 		"verify_view":     "SELECT verify_view('vault.live')",
 		"nl_query":        "SELECT * FROM nl_query('show all cards')",
 		"nl_to_sql":       "SELECT sql FROM nl_to_sql('show all cards') WHERE sql <> ''",
