@@ -110,7 +110,10 @@ func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
 // Following fails when a view that is read has stopped or has faults: its rows are old or incomplete, and nobody would see that.
 func Following(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
-		if err := v.Broken[rel.ID]; err != nil && !v.Readable[rel.ID] {
+		if v.Readable[rel.ID] { // with a warning
+			continue
+		}
+		if err := v.Broken[rel.ID]; err != nil {
 			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err).
 				WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
 		}
