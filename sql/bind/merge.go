@@ -69,7 +69,7 @@ func (a *analyzer) mergeInto(n *pg.MergeStmt, outer *scope) (*plan.Merge, error)
 
 // mergeSource joins what is merged with the table. It gives the scopes of rows that match and of those that do not, which see no row of the table.
 func (a *analyzer) mergeSource(out *plan.Merge, n *pg.MergeStmt, outer *scope) (both, alone *scope, err error) {
-	l := &queryLevel{}
+	l := &queryLevel{text: n}
 	a.target = a.pastBindings(n.Relation, outer)
 	target := &pg.Node{Node: &pg.Node_RangeVar{RangeVar: a.target}}
 	left, err := a.source(target, l, a.inside(outer))
@@ -131,6 +131,9 @@ func (a *analyzer) mergeInsert(out *plan.MergeAction, r *catalog.Relation, c *pg
 	for i, v := range c.Values {
 		if err := notGiven(&r.Columns[given[i].index], v, c.Override); err != nil {
 			return err
+		}
+		if overridden(&r.Columns[given[i].index], c.Override) {
+			v = &pg.Node{Node: &pg.Node_SetToDefault{SetToDefault: &pg.SetToDefault{}}}
 		}
 		e, err := a.cell(r, given[i].index, v, s, inValues)
 		if err != nil {

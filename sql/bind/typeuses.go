@@ -61,7 +61,7 @@ func (c TypeChange) respell(t *textEdits, u typeUse) {
 	}
 }
 
-func (c TypeChange) has(e expr.Expr) bool { return e != nil && e.Type().EnumOID() == c.New.OID() }
+func (c TypeChange) has(e expr.Expr) bool { return e != nil && e.Type().UsesEnum(c.New.OID()) }
 
 // converts reports whether a function or cast makes text of the enum's values, or makes such values of anything else.
 func (c TypeChange) converts(args []expr.Expr, result row.Type) bool {

@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -21,9 +22,6 @@ import (
 // element is the key of the aggregate's ORDER BY, the arguments' row, and the length of the key in four bytes; without
 // ORDER BY the elements stand in the order of their bytes.
 func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
-	if g.losesFields(c) {
-		return unsupported("%s of a row value", c.Func.Name)
-	}
 	direct := make([]row.Value, len(c.Direct))
 	types := make([]row.Type, 0, len(c.Direct)+len(c.Args))
 	for i, d := range c.Direct {
@@ -60,17 +58,6 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, describeTypes(types), c.Distinct, c.Typ.StoredName()))
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
 	return nil
-}
-
-// losesFields reports whether a call makes JSON of a row value, which a circuit holds as text. A tier keeps its circuit even so:
-// its rows cannot be computed again.
-func (g *grouping) losesFields(c *plan.AggregateCall) bool {
-	loses := (c.Typ.OID == row.JSON || c.Typ.OID == row.JSONB) && slices.ContainsFunc(c.Args, func(e expr.Expr) bool { return e.Type().OID == row.Record })
-	plan.EachNode(g.node, func(n plan.Node) {
-		scan, ok := n.(*plan.Scan)
-		loses = loses && !(ok && scan.Relation.Expires())
-	})
-	return loses
 }
 
 // widen adds the column of elements behind the input's.
@@ -158,12 +145,16 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 		acc := c.Func.NewAccumulator(types, c.Typ)
 		ctx := &expr.Ctx{MaxValue: meter.MaxValue(), Location: t.zone}
 		seen := map[string]bool{}
-		for i := range ends {
+		arguments := func(i int) []row.Value {
 			args := make([]row.Value, len(types))
 			copy(args, direct)
 			for k, col := range cols {
 				args[first+k] = row.FromArrow(col, i, types[first+k])
 			}
+			return args
+		}
+		for _, i := range inputOrder(c, types, len(ends), arguments) {
+			args := arguments(i)
 			if c.Distinct {
 				key := ""
 				for k := range cols {
@@ -192,6 +183,22 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 		row.Append(b, c.Typ, v)
 		return nil
 	}
+}
+
+// inputOrder lists the indexes of n elements in the order in which the aggregate takes them. They are in that of its ORDER BY already.
+func inputOrder(c *plan.AggregateCall, types []row.Type, n int, arguments func(i int) []row.Value) []int {
+	order := indexes(n)
+	if len(c.InputOrder()) == len(c.OrderBy) {
+		return order
+	}
+	keys := make([][]byte, n)
+	for i := range keys {
+		for k, v := range arguments(i) {
+			keys[i] = row.AppendKey(keys[i], types[k], v, false)
+		}
+	}
+	slices.SortFunc(order, func(a, b int) int { return bytes.Compare(keys[a], keys[b]) })
+	return order
 }
 
 // repeatsMetered is how many repetitions of one element are added between two calls of the meter.

@@ -138,6 +138,9 @@ func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 
 // compileAs gives the plan the strongest class that fits.
 func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
+	if !o.released {
+		node = optimize.ExplicitOrder(optimize.BreakTies(node))
+	}
 	p, err := compileIncremental(ctx, node, o)
 	var no *notIncremental
 	switch {
@@ -165,12 +168,15 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
 	}
+	if o.released {
+		node = withReleasedExprs(node)
+	}
 	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
 	if err := cmp.Or(checkFunctions(node), checkLookups(node, map[*plan.Binding]bool{})); err != nil {
 		return nil, err
 	}
 	c := &compiler{ctx: ctx, bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone}}
-	c.graph.Variant = o.variant()
+	c.graph.Variant, c.released = o.variant(), o.released
 	if node = pushFunctions(node); o.Final {
 		c.time.closer = &closer{watermark: op.Watermark{Old: op.Before, New: op.Before}}
 	} else {
@@ -261,6 +267,9 @@ func queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
 			size = 0
 			return flush()
 		})
+		if e := processors.DataError(err); e != nil && e.State == codes.StatementTooComplex {
+			return errs.New(errs.Limit, "%w", err) // it stops the view: each tick would run the endless recursion again
+		}
 		if err != nil {
 			return err
 		}

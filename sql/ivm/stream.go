@@ -45,6 +45,8 @@ type compiler struct {
 	time      *timed
 	// guard is, while the arguments of an aggregate are added, its FILTER: extend computes them only where that is true.
 	guard expr.Expr
+	// released is Options.released.
+	released bool
 }
 
 // local rewrites a plan operator's expression to the stream's columns.
@@ -133,10 +135,10 @@ func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stre
 	makers := make([]keyMaker, len(keys))
 	for i := range keys {
 		keyPlaces[i] = len(out.types)
-		makers[i] = newKeyMaker(&keys[i], sources[i], out.types)
+		makers[i] = c.newKeyMaker(&keys[i], sources[i], out.types)
 		out.types = append(out.types, row.T(row.Bytea))
 		fields = append(fields, arrow.Field{Name: fmt.Sprintf("k%d", i), Type: arrow.BinaryTypes.Binary, Nullable: true})
-		labels = append(labels, keys[i].String())
+		labels = append(labels, c.keyLabel(&keys[i]))
 	}
 	out.schema = arrow.NewSchema(fields, nil)
 	f := program.Eval
@@ -171,10 +173,10 @@ type keyMaker struct {
 	types   []row.Type
 }
 
-func newKeyMaker(k *keyColumn, sources []int, types []row.Type) keyMaker {
+func (c *compiler) newKeyMaker(k *keyColumn, sources []int, types []row.Type) keyMaker {
 	m := keyMaker{keyColumn: k, sources: sources}
 	for _, s := range sources {
-		m.types = append(m.types, types[s])
+		m.types = append(m.types, c.keyInput(k, types[s]))
 	}
 	return m
 }
@@ -215,7 +217,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 			v := row.PeekArrow(rec.Column(s), i, m.types[k])
 			switch {
 			case !v.IsNull():
-				key = row.AppendKey(append(key, 1), m.types[k], v, m.desc[k])
+				key = row.AppendSortKey(append(key, 1), m.types[k], v, m.desc[k])
 			case m.first[k]:
 				key = append(key, 0)
 			default:

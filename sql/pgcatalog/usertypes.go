@@ -38,7 +38,7 @@ func (c *scan) userTypes() {
 		f["oid"], f["typname"], f["typnamespace"] = num(u.ID), text(u.Name), num(namespaceNamed(c.snapshot, u.Schema))
 		f["typtype"], f["typbasetype"], f["typtypmod"] = char('d'), num(t.OID), num(u.Domain.Base.TypMod())
 		f["typarray"], f["typelem"], f["typsubscript"], f["typinput"] = num(0), num(0), num(0), num(procs["domain_in"])
-		f["typispreferred"] = boolean(false)
+		f["typispreferred"], f["typcollation"] = boolean(false), num(collationOf(&catalog.Column{Collation: u.Domain.Collation}, t.Collation))
 		f["typnotnull"], f["typdefault"] = boolean(u.Domain.NotNull), d.domainDefault(u)
 		f["typdefaultbin"] = f["typdefault"] // without it, pg_dump takes typdefault for a literal
 		c.add(f)
@@ -133,6 +133,19 @@ func isDomainConstraints(c *scan) {
 			c.add(fields{"constraint_catalog": c.here(), "constraint_schema": text(u.Schema), "constraint_name": text(k.Name),
 				"domain_catalog": c.here(), "domain_schema": text(u.Schema), "domain_name": text(u.Name),
 				"is_deferrable": yesNo(false), "initially_deferred": yesNo(false)})
+		}
+	}
+}
+
+func isColumnDomainUsage(c *scan) {
+	for _, r := range c.users() {
+		for _, col := range visibleColumns(r) {
+			if col.Domain != nil && c.visible(r) {
+				f := fields{"column_name": text(col.Name)}
+				c.inTable(f, r)
+				c.domainFields(col, f)
+				c.add(f)
+			}
 		}
 	}
 }

@@ -11,6 +11,9 @@ import (
 // DatabaseName is the database that every data directory has. Its objects name no database.
 const DatabaseName = "miracledb"
 
+// OwnExtension is the extension that every database has. Raw topics belong to it.
+const OwnExtension = "miracledb"
+
 // DatabaseID is its OID.
 const DatabaseID delta.RelationID = 5
 
@@ -20,6 +23,10 @@ type Database struct {
 	Name string           `json:"name"`
 	// Settings are those that its sessions begin with.
 	Settings map[string]string `json:"settings,omitempty"`
+	// Ctype is "C" or "POSIX" if only ASCII letters have a case there; "": all letters of Unicode have.
+	Ctype string `json:"ctype,omitempty"`
+	// Extensions are those that CREATE EXTENSION has named. Their functions exist without it.
+	Extensions []string `json:"extensions,omitempty"`
 	Access
 }
 
