@@ -69,7 +69,7 @@ func (k *bulk) Commit(a log.Append) (*log.Ticket, error) {
 		return nil, err
 	}
 	it.bulk, it.alone = k, true
-	return k.log.queue.await(k.ctx, it)
+	return k.log.enqueue(k.ctx, it)
 }
 
 // Abort implements log.Bulk.

@@ -46,6 +46,8 @@ type Options struct {
 	Needs func(context.Context, Produced) log.Need
 	// Grown is told of a topic that has more partitions in the cluster. They are read once an append has raised their number.
 	Grown func(ctx context.Context, t log.Topic, partitions int32) error
+	// Dropping is called before an append that drops a topic is queued. No pin keeps its records afterwards.
+	Dropping func(context.Context, log.TopicID)
 	// Lacks is told of each append that ReadFrom returns without some of its records; it must not wait.
 	Lacks func(Lack)
 	// Warn is told what the cluster's settings take from the durability of what is acknowledged, and from topics; it must not wait.
@@ -73,8 +75,8 @@ type Lack struct {
 	Topic    log.TopicID
 	Position log.Position
 	Time     time.Time
-	// Compacted is set when compaction did it.
-	Compacted bool
+	// Compacted is set when compaction did it, and Dropped when this log has dropped the topic.
+	Compacted, Dropped bool
 }
 
 func (o Options) withDefaults() Options {

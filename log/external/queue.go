@@ -183,6 +183,16 @@ func (l *Log) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) {
 	if err != nil {
 		return nil, err
 	}
+	return l.enqueue(ctx, it)
+}
+
+// enqueue announces the topics that an append drops, and waits until it is ordered.
+func (l *Log) enqueue(ctx context.Context, it *item) (*log.Ticket, error) {
+	for _, r := range it.topics {
+		if id, _ := topics.ParseID(r.ID); r.Dropped && l.opts.Dropping != nil {
+			l.opts.Dropping(ctx, id)
+		}
+	}
 	return l.queue.await(ctx, it)
 }
 

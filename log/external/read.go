@@ -247,6 +247,7 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	}
 	if errors.Is(err, log.ErrUnknownPartition) {
 		e.Purged, e.Lacking = true, append(e.Lacking, r.partition.Topic)
+		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Dropped: true})
 		return nil
 	}
 	want := r.records

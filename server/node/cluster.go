@@ -34,6 +34,7 @@ func (n *Node) openCluster() error {
 	options.Brokers, options.Warn = n.config.Brokers, func(text string) { n.slog.Warn(text) }
 	options.Dir, options.Needs, options.Grown, options.Lacks = n.dir.dir(indexFolder), n.needs, n.grown, n.noteLack
 	options.CopiesSchemas, options.Clock = n.config.Registry.URL != "", n.config.Log.Clock
+	options.Dropping = n.beforeDrop
 	options.Follow = func(clusterID string, commits log.TopicID) error {
 		name := "kafka " + clusterID
 		if options.Name != "" && options.Name != external.DefaultName {

@@ -158,3 +158,29 @@ func TestIdentityOutlastsTheDirectory(t *testing.T) {
 		t.Errorf("the cluster id was %s and is %s", first.ClusterID, second.ClusterID)
 	}
 }
+
+// DROP deletes a topic at once, so the rows that its table has let in must not depend on a replay. Where they do, there is an alarm.
+func TestDroppedParentOverKafka(t *testing.T) {
+	t.Setenv(nodetest.SteadyEnv, "1")
+	s := startOverKafka(t)
+	s.Stop(t)
+	p := nodetest.StartProcess(t, s.config.Data, s.config.Brokers...)
+	for _, child := range []string{"kept", "judged"} {
+		c := p.Connect(t)
+		nodetest.Exec(t, c, "SET miracledb.read = latest", "CREATE TABLE shops (id int PRIMARY KEY)", "INSERT INTO shops VALUES (1)",
+			"CREATE TABLE "+child+" (id int PRIMARY KEY, shop int CONSTRAINT shop REFERENCES shops)")
+		s.kafka.Produce(child, "1", `{"shop":1}`)
+		nodetest.Expect(t, c, "SELECT id FROM "+child, "1")
+		if child == "judged" {
+			nodetest.Exec(t, c, "ALTER TABLE judged DROP CONSTRAINT shop")
+		}
+		nodetest.Exec(t, c, "DROP TABLE shops CASCADE")
+		p.Kill()
+		p = nodetest.StartProcess(t, s.config.Data, s.config.Brokers...)
+		health := (&overKafka{Server: &nodetest.Server{HTTP: p.HTTP}, t: t}).get("/v1/health")
+		rows, alarm := nodetest.Text(t, p.Connect(t), "SELECT id FROM "+child), strings.Contains(health, child+`\" has records`)
+		if alarm == (rows == "1") || child == "kept" && alarm {
+			t.Errorf("%s has the rows %q, and the health is %s", child, rows, health)
+		}
+	}
+}

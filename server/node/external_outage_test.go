@@ -200,7 +200,7 @@ func TestThreeBrokers(t *testing.T) {
 		t.Skip("it takes minutes: make conformance runs it")
 	}
 	const seed = 1
-	brokers := testenv.KafkaCluster(t, 3, "broker.session.timeout.ms=4000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000")
+	brokers := testenv.KafkaCluster(t, 3)
 	w := &mixedWriters{t: t, kafka: kafkatest.Connect(t, brokers[0].Address, brokers[1].Address, brokers[2].Address)}
 	inSync := func(ctx context.Context) error {
 		m, err := w.kafka.Admin.Metadata(ctx)

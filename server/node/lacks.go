@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -19,8 +20,14 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// regrownMark marks a topic that has got more partitions, so that a key may be in two of them.
-const regrownMark = "added-partitions"
+const (
+	// regrownMark marks a topic that has got more partitions, so that a key may be in two of them.
+	regrownMark = "added-partitions"
+	// droppedTopics is the key in meta.Lacks for all topics that were dropped.
+	droppedTopics = "dropped"
+	// dropPatience bounds how long a DROP waits for its checkpoint: it may be what ends a slow view.
+	dropPatience = 20 * time.Second
+)
 
 // lack is what the stores have missed of a topic, because a Kafka cluster had removed it.
 type lack struct {
@@ -49,9 +56,13 @@ func (n *Node) noteLack(missing external.Lack) {
 	if n.dir.meta.Lacks == nil {
 		n.dir.meta.Lacks = map[string]lack{}
 	}
-	before, known := n.dir.meta.Lacks[missing.Topic.String()]
+	key := missing.Topic.String()
+	if missing.Dropped {
+		key = droppedTopics
+	}
+	before, known := n.dir.meta.Lacks[key]
 	now := lack{Cut: before.Cut || !missing.Compacted, Time: missing.Time}
-	if n.dir.meta.Lacks[missing.Topic.String()] = now; !known || now.Cut != before.Cut {
+	if n.dir.meta.Lacks[key] = now; !known || now.Cut != before.Cut {
 		if err := n.dir.writeMeta(); err != nil {
 			n.fatal(err)
 		}
@@ -59,6 +70,24 @@ func (n *Node) noteLack(missing external.Lack) {
 	select {
 	case n.lacks.noted <- struct{}{}:
 	default:
+	}
+}
+
+// beforeDrop checkpoints the stores before a table goes whose foreign keys have judged records of others, since a replay could not
+// judge them again. A crash before the next checkpoint raises an alarm for those that came in between.
+func (n *Node) beforeDrop(ctx context.Context, topic log.TopicID) {
+	snap := n.Catalog.Current()
+	if rel, ok := snap.ByTopic(topic); !ok || len(rel.ForeignKeys)+len(snap.Referring(rel.ID)) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, dropPatience)
+	defer cancel()
+	held, err := n.Versions.Acquire(ctx, n.Log.End())
+	if err == nil {
+		err = errors.Join(held.Release(), n.Runner.Checkpoint(ctx))
+	}
+	if err != nil {
+		n.slog.Warn("a table is dropped without a checkpoint before it", "error", err)
 	}
 }
 
@@ -91,9 +120,13 @@ func (n *Node) settleLacks(ctx context.Context, l *external.Log, accepted bool) 
 	if len(lacking) == 0 && !rebuilt {
 		return nil
 	}
+	judged := maps.Clone(lacking)
+	if rebuilt {
+		delete(judged, droppedTopics) // checkStores has looked at the whole catalog for those
+	}
 	var lost []string
 	for _, rel := range n.Catalog.Current().Relations() {
-		why, err := n.incomplete(l, rel, lacking)
+		why, err := n.incomplete(l, rel, judged)
 		if err == nil && why != "" && !accepted {
 			if lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why)); !rebuilt {
 				err = l.RaiseLoss(ctx, rel.Topic, lost[len(lost)-1])
@@ -126,6 +159,11 @@ func (n *Node) incomplete(l *external.Log, rel *catalog.Relation, lacking map[st
 			return "has rejected records whose schemas the cluster may have removed from topic " + log.SchemasTopic, err
 		}
 	}
+	if _, dropped := lacking[droppedTopics]; dropped {
+		if orphans, err := n.rejects(rel, func(r row.Row) bool { return byDroppedKey(rel, r[0].Str()) }); orphans || err != nil {
+			return "has records that a foreign key rejected in a replay without the dropped table that it referred to", err
+		}
+	}
 	missed, ok := lacking[rel.Topic.String()]
 	expired := rel.Retention > 0 && missed.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now())
 	switch {
@@ -138,6 +176,12 @@ func (n *Node) incomplete(l *external.Log, rel *catalog.Relation, lacking map[st
 		why = fmt.Sprintf("lacks records that compaction has removed from topic %s, and needs them because %s", rel.TopicName, why)
 	}
 	return why, err
+}
+
+// byDroppedKey reports whether the reason of a rejected record names a foreign key that its table does not have.
+func byDroppedKey(rel *catalog.Relation, reason string) bool {
+	name, violates := strings.CutPrefix(reason, "violates foreign key constraint ")
+	return violates && !slices.ContainsFunc(rel.ForeignKeys, func(fk catalog.ForeignKey) bool { return name == strconv.Quote(fk.Name) })
 }
 
 // uncompactable says why the last record of each key may not give a table's rows; "": it does.
