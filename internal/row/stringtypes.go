@@ -31,6 +31,12 @@ func init() {
 	d = characters(Char, ArrowEquality|Portable, parseChar)
 	d.sqlName, d.Samples = `"char"`, []string{"", `"`, "a"}
 	d.text, d.binary = plainText(parseChar, appendChar), binaryCodec{receiveChar, sendChar}
+	d.text.parse = func(f Format, _ Type, s string) (Value, error) {
+		if s == `\000` && !f.Released {
+			s = ""
+		}
+		return parseChar(s)
+	}
 	register(d)
 
 	for _, oid := range []OID{Unknown, PgNodeTree, AclItem} {
@@ -38,7 +44,8 @@ func init() {
 	}
 
 	d = characters(JSONPath, 0, anyString)
-	d.binary, d.Samples = versioned(anyString), []string{"$", `$."a"[*]`}
+	d.text.parse = func(f Format, _ Type, s string) (Value, error) { return f.parseJSONPath(s) }
+	d.binary, d.Samples = versioned(Format{}.parseJSONPath), []string{"$", `$."a"[*]`}
 	register(d)
 
 	d = characters(JSON, 0, parseJSON)

@@ -100,8 +100,17 @@ func NewCast(from, to row.Type, context CastContext) (CastFunc, error) {
 func pure(f unaryFunc) CastFunc { return func(_ *Ctx, v row.Value) (row.Value, error) { return f(v) } }
 
 func baseCast(from, to row.Type) (CastFunc, error) {
+	if from.OID == to.OID && !from.SameFields(to) {
+		if from.OID == row.Record {
+			return recordCast(from, to)
+		}
+		return arrayCast(from.Element(), to.Element())
+	}
 	if from.OID == to.OID || to.OID == AnyOID || to.OID == row.Unknown || to.OID == row.AnyArray {
 		return nil, nil
+	}
+	if from.OID == row.Unknown && to.OID == row.Interval { // whose fields say what a number means
+		return fromString(from.OID, to), nil
 	}
 	if isString(from.OID) || from.OID == row.PgNodeTree {
 		return fromString(from.OID, to.WithoutMod()), nil
@@ -215,7 +224,7 @@ func OutputText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
 
 // wireText is v's text form as a client sees it.
 func wireText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
-	if v.Kind() == row.KindText {
+	if v.Kind() == row.KindText && t.OID != row.Char {
 		return v.Str(), nil
 	}
 	if isOIDLike(t.OID) && t.OID != row.Oid && t.OID != row.XID {
@@ -260,19 +269,15 @@ func fromString(from row.OID, t row.Type) CastFunc {
 		if from == row.BPChar && to != row.BPChar {
 			return pure(func(v row.Value) (row.Value, error) { return stringAs(to, strings.TrimRight(v.Str(), " ")), nil })
 		}
-		if to == row.Char && from == row.Unknown {
+		if to == row.Char {
 			return func(_ *Ctx, v row.Value) (row.Value, error) { return row.Format{}.ParseText(row.T(to), v.Str()) }
 		}
-		if to == row.Name || to == row.Char {
+		if to == row.Name {
 			return pure(func(v row.Value) (row.Value, error) { return stringAs(to, v.Str()), nil })
 		}
 		return nil
 	case isOIDLike(to) && to != row.Oid && to != row.XID:
 		return func(ctx *Ctx, v row.Value) (row.Value, error) { return regIn(ctx, to, v.Str()) }
-	case to == row.Record:
-		return func(*Ctx, row.Value) (row.Value, error) {
-			return row.Null, errs.SQL(codes.FeatureNotSupported, "input of anonymous composite types is not implemented")
-		}
 	}
 	if e := row.ElementOf(to); isOIDLike(e) && e != row.Oid {
 		return func(ctx *Ctx, v row.Value) (row.Value, error) {
@@ -364,7 +369,7 @@ func regOut(ctx *Ctx, t row.OID, v row.Value) (string, error) {
 		if _, ok := row.Info(row.OID(v.Int())); ok && v.Int() < firstUserType {
 			return TypeName(row.OID(v.Int())), nil
 		}
-	case row.RegProc, RegProcedure:
+	case row.RegProc:
 		for _, f := range functions {
 			if f.OID == row.OID(v.Int()) && !f.IsOperator() {
 				return f.Name, nil

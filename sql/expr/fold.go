@@ -6,6 +6,9 @@ import "github.com/miracledb/miracledb/internal/row"
 // analytical engine gets, for each of the rows of its vectors.
 const maxFolded = 64 << 10
 
+// maxFoldChecks bounds the time of folding, in calls of Ctx.Check.
+const maxFoldChecks = 16
+
 // Fold replaces what can be computed at plan time by constants: immutable functions and casts of constants. What would
 // raise an error is left, to raise it when (and if) it is executed, and what is large is. The input is not changed.
 func Fold(e Expr) Expr {
@@ -45,7 +48,13 @@ func Fold(e Expr) Expr {
 	if err != nil {
 		return folded
 	}
-	v, err := eval(&Ctx{}, nil)
+	checks := 0
+	v, err := eval(&Ctx{Check: func() error { // what takes long is left to the statement, which can be cancelled
+		if checks++; checks > maxFoldChecks {
+			return errTooLarge
+		}
+		return nil
+	}}, nil)
 	if err != nil || (row.Row{v}).Bytes() > maxFolded {
 		return folded
 	}
@@ -73,6 +82,9 @@ func multiplies(c *Call) bool {
 // foldableCast reports whether a cast of a constant depends on nothing but the constant: not on the session's settings, the
 // transaction's time or the catalog.
 func foldableCast(c *Cast) bool {
+	if c.Arg.Type().HoldsRecords() || c.To.HoldsRecords() { // the fields may be of any type
+		return false
+	}
 	switch c.Arg.Type().OID {
 	case row.Interval, row.Float4, row.Float8, row.Bytea: // written in the session's style
 		if isString(c.To.OID) {
@@ -83,6 +95,10 @@ func foldableCast(c *Cast) bool {
 		switch t {
 		case row.TimestampTZ, row.TimeTZ, row.Timestamp, row.Date, row.Time:
 			return !isString(c.Arg.Type().OID) && c.Arg.Type().OID != row.TimestampTZ && c.To.OID != row.TimestampTZ && c.To.OID != row.TimeTZ
+		case row.Interval: // read in the session's style
+			if isString(c.Arg.Type().OID) {
+				return false
+			}
 		case row.Oid, row.XID:
 		default:
 			if isOIDLike(t) {

@@ -187,8 +187,11 @@ func checkReplaced(old, rel *catalog.Relation) error {
 		if rel.Columns[i].Name != c.Name {
 			return errs.SQL(codes.InvalidTableDefinition, "cannot change name of view column %q to %q", c.Name, rel.Columns[i].Name)
 		}
-		if rel.Columns[i].Type != c.Type {
+		if t := rel.Columns[i].Type; t != c.Type && !(t.HoldsRecords() && t.OID == c.Type.OID) { // the fields of rows follow their relation
 			return errs.SQL(codes.InvalidTableDefinition, "cannot change data type of view column %q from %s to %s", c.Name, c.Type, rel.Columns[i].Type)
+		}
+		if c.Collation != "" && rel.Columns[i].Collation != c.Collation { // views of earlier releases store none
+			return errs.SQL(codes.InvalidTableDefinition, "cannot change collation of view column %q", c.Name)
 		}
 	}
 	return nil

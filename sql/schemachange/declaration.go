@@ -215,12 +215,19 @@ func (s *Changer) RaiseMappings(ctx context.Context) error {
 	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool {
 		return !hasRecords(r) || r.Mapping >= catalog.CurrentMapping && r.CanonicalKeys == 0
 	})
+	if slices.ContainsFunc(old, func(r *catalog.Relation) bool { return r.Mapping < catalog.CurrentMapping }) { // first, so that a crash cannot leave it out
+		if err := s.recomputeCorrected(ctx); err != nil {
+			return fmt.Errorf("upgrading materialized views: %w", err)
+		}
+	}
 	for some := range slices.Chunk(old, raiseBatch) {
 		def, err := s.defineShared(ctx)
 		for i := 0; i < len(some) && err == nil; i++ {
-			next := clone(some[i])
-			next.CanonicalKeys = 0
-			err = def.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(some[i])})
+			var next *catalog.Relation
+			if next, err = def.raised(ctx, some[i]); err == nil {
+				next.CanonicalKeys = 0
+				err = def.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(some[i])})
+			}
 		}
 		if err == nil {
 			err = s.session.Commit(ctx)

@@ -26,7 +26,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if err != nil {
 			return nil, err
 		}
-		cs[i] = newCheck(check.Name, expr.ReadsSettings(e), func(ectx *expr.Ctx, r row.Row) (bool, error) {
+		cs[i] = newCheck(rel, check.Name, expr.ReadsSettings(e), func(ectx *expr.Ctx, r row.Row) (bool, error) {
 			v, err := f(ectx, r)
 			return v.IsNull() || v.Bool(), err // NULL passes a CHECK
 		})
@@ -40,7 +40,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if err != nil {
 			return nil, err
 		}
-		check := newCheck(c.Domain.Name, local, func(ectx *expr.Ctx, r row.Row) (bool, error) { return true, holds(ectx, r[i]) })
+		check := newCheck(rel, c.Domain.Name, local, func(ectx *expr.Ctx, r row.Row) (bool, error) { return true, holds(ectx, r[i]) })
 		check.Domain = true
 		cs = append(cs, check)
 	}
@@ -61,8 +61,8 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 }
 
 // newCheck makes a Check of a condition. local says that it depends on the settings of a session.
-func newCheck(name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
-	defaults := &expr.Ctx{}
+func newCheck(rel *catalog.Relation, name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
+	defaults := &expr.Ctx{Released: rel.Released()}
 	c := ingest.Check{Name: name, Holds: func(r row.Row) (bool, error) { return holds(defaults, r) }}
 	if local {
 		c.InSession = holds
@@ -98,7 +98,7 @@ func Rules(rel *catalog.Relation) (*ingest.Rules, error) {
 		if err != nil {
 			return nil, err
 		}
-		ectx := &expr.Ctx{}
+		ectx := &expr.Ctx{Released: rel.Released()}
 		rules.Generated = append(rules.Generated, ingest.Generated{Column: i, Value: func(r row.Row) (row.Value, error) { return f(ectx, r) }})
 	}
 	return rules, nil

@@ -21,6 +21,8 @@ func (a *checker) drop(n *pg.DropStmt) (plan.Statement, error) {
 	case pg.ObjectType_OBJECT_TYPE:
 		out.What = "TYPE"
 		return out, a.dropTypes(out, n)
+	case pg.ObjectType_OBJECT_EXTENSION:
+		return a.dropExtensions(n)
 	case pg.ObjectType_OBJECT_POLICY:
 		return a.dropPolicy(n)
 	case pg.ObjectType_OBJECT_DOMAIN:
@@ -89,7 +91,7 @@ func (a *checker) along(out *plan.Drop) error {
 // dropNothing answers DROP of the kinds of objects that there are none of: IF EXISTS is true.
 func (a *checker) dropNothing(n *pg.DropStmt) (plan.Statement, error) {
 	word := map[pg.ObjectType]string{pg.ObjectType_OBJECT_FUNCTION: "FUNCTION", pg.ObjectType_OBJECT_PROCEDURE: "PROCEDURE",
-		pg.ObjectType_OBJECT_TRIGGER: "TRIGGER", pg.ObjectType_OBJECT_EXTENSION: "EXTENSION"}[n.RemoveType]
+		pg.ObjectType_OBJECT_TRIGGER: "TRIGGER"}[n.RemoveType]
 	if word == "" || !n.MissingOk {
 		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", a.st.FirstWords())
 	}
