@@ -54,10 +54,11 @@ func TestAdoptedRetention(t *testing.T) {
 		}
 	}
 	forever := map[string]string{"retention.ms": "-1", "retention.bytes": "-1"}
-	there("cut", nil) // Kafka's default is a week
+	week := map[string]string{"retention.ms": "604800000"}
+	there("cut", week)
 	there("full", map[string]string{"retention.ms": "-1", "retention.bytes": "1000000"})
 	there("kept", forever)
-	there("stream", nil)
+	there("stream", week)
 	there("keys", map[string]string{"cleanup.policy": "compact"})
 	put(t, stock(t, brokers), "kept", "k", "before")
 
