@@ -38,7 +38,7 @@ check: lint ## lint, house rules, unit tests
 
 test: ## everything a clean machine can run; ends by listing what it skipped
 	@$(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GO) test -json -timeout 40m ./...
-	@$(OVER_KAFKA) -run '^(TestScripts|TestViewsEqualQueries|TestEventStream|TestLiveReplayedRestored)$$/^(references|seed_0)$$' ./sql/logictest ./connectors/websocket ./server/node
+	@$(OVER_KAFKA) -run '^(TestScripts|TestRecomputedViewsOverKill|TestEventStream|TestLiveReplayedRestored)$$/^(references|seed_0)$$/^row$$' ./sql/logictest ./connectors/websocket ./server/node
 
 conformance: ## the long suite: kills, cuts, thousands of generated queries, every client
 	@MIRACLEDB_CONFORMANCE=1 $(GO) test -timeout 120m ./...
