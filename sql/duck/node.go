@@ -234,23 +234,7 @@ func (t *translator) distinct(n *plan.Distinct, need []bool, outer *scope) *rel 
 	for i, e := range n.On {
 		on[i] = t.comparable(t.expr(e, s)).sql
 	}
-	order := r.order
-	text := r.selectText("SELECT DISTINCT ON (" + strings.Join(on, ", ") + ") ")
-	w := t.wrap(text, r.cols)
-	if order != "" {
-		w = t.resort(n, w, outer)
-	}
-	return w
-}
-
-// resort sorts the output of DISTINCT ON as its input was: its keys must be among the columns.
-func (t *translator) resort(n *plan.Distinct, w *rel, outer *scope) *rel {
-	sort, ok := n.Input.(*plan.Sort)
-	if !ok {
-		fail("DISTINCT ON over %T", n.Input)
-	}
-	w.order = t.orderBy(sort.Keys, &scope{w.cols, outer})
-	return w
+	return t.wrap(r.selectText("SELECT DISTINCT ON ("+strings.Join(on, ", ")+") "), r.cols)
 }
 
 func (t *translator) setOperation(n *plan.SetOperation, outer *scope) *rel {

@@ -25,7 +25,7 @@ var shapes = []string{
 	"SELECT g, v IS NULL, v > {1} FROM (SELECT id % 3 AS g, {a} AS v, row_number() OVER (PARTITION BY id % 3 ORDER BY {a}) AS n FROM samples) s WHERE n = 1",
 	"SELECT g, v IS NULL, v > {1} FROM (SELECT id % 5 AS g, {a} AS v, row_number() OVER (PARTITION BY id % 5 ORDER BY {a} DESC NULLS LAST) AS n FROM samples) s WHERE n <= 2",
 	"SELECT id, n FROM (SELECT id, row_number() OVER (ORDER BY {a} DESC NULLS LAST, id) AS n FROM samples) s WHERE n <= 1",
-	"SELECT DISTINCT ON ({a}) id FROM samples ORDER BY {a}, {b} DESC, id",
+	"SELECT DISTINCT ON ({a}) id FROM samples ORDER BY {a} DESC, {b} DESC, id" + inOrder,
 	"SELECT DISTINCT ON (id % 5) id, {a} FROM samples ORDER BY id % 5 DESC, {a}, id LIMIT 3" + inOrder,
 	"SELECT l.id, (SELECT r.id FROM samples r WHERE r.bool_c = l.bool_c ORDER BY r.{a}, r.id LIMIT 1) FROM samples l",
 	"SELECT l.id, r.n FROM samples l LEFT JOIN LATERAL (SELECT id AS n FROM samples WHERE bool_c = l.bool_c AND {a} <= l.{b} ORDER BY {a} DESC LIMIT 1) r ON true",

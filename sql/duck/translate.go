@@ -91,7 +91,7 @@ func endsInOrder(n plan.Node, projected bool) bool {
 	switch n := n.(type) {
 	case *plan.Sort:
 		return true
-	case *plan.With, *plan.Limit, *plan.Distinct:
+	case *plan.With, *plan.Limit:
 		return endsInOrder(n.Inputs()[0], projected)
 	case *plan.Project:
 		return !projected && !plan.HasSubquery(n) && endsInOrder(n.Input, true)

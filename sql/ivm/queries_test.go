@@ -50,6 +50,7 @@ var followedBy = []struct {
 		"select id, (select sum(g) from generate_series(1, v) g) from l",
 	}},
 	{Incremental, "top ", []string{
+		"select * from (select id, row_number() over () r from (select id from l order by v desc, id) x) y where r < 3",
 		"select * from (select id, k, row_number() over (partition by k order by v desc, id) r from l) x where r <= 3",
 		"select * from (select k, v, row_number() over (partition by k order by v) r from s) x where r < 6",
 		"select v from (select v, row_number() over (partition by n order by v) r from s) x where 4 >= r",
@@ -85,6 +86,7 @@ var followedBy = []struct {
 		"select id from l where b or v in (select id from r)",
 	}},
 	{ByGroup, "recompute affected groups", []string{
+		"select id, row_number() over () from (select id from l order by v desc, id) x",
 		"select id, sum(v) over (partition by k order by id), rank() over (partition by b order by v), count(*) over () from l",
 		"select id, lag(id, v) over (partition by k order by id), ntile(3) over (partition by k order by id) from s",
 		"select count(*) over (partition by k) from l",
@@ -104,8 +106,6 @@ var followedBy = []struct {
 		"select k, array_agg(id) from (select * from l order by v desc, id limit 9) x group by k",
 	}},
 	{Recompute, "recompute", []string{
-		"select id, row_number() over () from (select id from l order by v desc, id) x",
-		"select * from (select id, row_number() over () r from (select id from l order by v desc, id) x) y where r < 3",
 		"with recursive c as (select v from l union select v + 1 from c where v < 9) select * from c",
 		"select l.id, x.* from l, lateral (select v from r where r.k = l.k except select v from s where s.b = l.b) x",
 		"select id, to_json(lag(row(k, v)) over (order by id))::text from l",

@@ -59,6 +59,8 @@ func withAsOf(n plan.Node) plan.Node {
 		j.AsOf, j.Cond = true, &expr.Call{Func: compare, Args: []expr.Expr{n.Time, plan.Shift(time.Expr, len(j.Left.Columns()))}, Typ: row.T(row.Bool)}
 		if len(n.Order) > 1 { // the further keys decide between rows of one time
 			first := (&firstRows{rows: j.Right, order: n.Order[1:], count: 1}).ranked(append(slices.Clone(j.RightKeys), time.Expr))
+			// Nearly every row is alone at its time, so a sort is faster than the groups of firstOfEach, which takes only "<= 1".
+			first = &plan.Filter{Input: first.Inputs()[0], Cond: expr.Apply("<", lastColumn(first), expr.Bigint(2))}
 			j.Right = computing(first, plan.Identity(j.Right)...)
 		}
 		// DuckDB may give a partner to a row whose time is NULL. This key prevents that.
