@@ -83,14 +83,16 @@ func Compare(a, b Value) int {
 			return c
 		}
 		return cmp.Compare(au, bu)
-	case KindList, KindRecord:
+	case KindList:
 		return compareLists(Type{}, a.List(), b.List())
+	case KindRecord:
+		return compareRecords(Type{}, a, b)
 	}
 	return strings.Compare(a.s, b.s)
 }
 
 // compareLists compares elements, then lengths; t is the array's type. Arrays of several dimensions compare as the list of
-// all their elements, then by their number of dimensions.
+// all their elements, then by their number of dimensions, then by the lengths of those.
 func compareLists(t Type, a, b []Value) int {
 	e := t.Element()
 	if an, bn := nested(a), nested(b); an || bn {
@@ -99,7 +101,9 @@ func compareLists(t Type, a, b []Value) int {
 		if c := compareLists(t, fa, fb); c != 0 {
 			return c
 		}
-		return cmp.Compare(da, db)
+		for ; da == db && len(a) == len(b) && nested(a); a, b = a[0].List(), b[0].List() {
+		}
+		return cmp.Or(cmp.Compare(da, db), cmp.Compare(len(a), len(b)))
 	}
 	for i := range min(len(a), len(b)) {
 		et := e
@@ -172,6 +176,8 @@ func CompareTyped(t Type, a, b Value) int {
 			return strings.Compare(a.s, b.s)
 		case KindList:
 			return compareLists(t, a.List(), b.List())
+		case KindRecord:
+			return compareRecords(t, a, b)
 		}
 	}
 	return Compare(a, b)
@@ -280,7 +286,9 @@ func HashTyped(t Type, v Value) uint64 {
 	case KindInterval:
 		d, us := intervalSpan(v)
 		return mix(uint64(d)*0x9e3779b97f4a7c15 + uint64(us))
-	case KindList, KindRecord:
+	case KindRecord:
+		return hashRecord(t, v)
+	case KindList:
 		h := uint64(len(v.List())) + 0x1157
 		e := t.Element()
 		for _, x := range v.List() {

@@ -78,12 +78,17 @@ func TestCoarserTiersOutlastAFailingOne(t *testing.T) {
 }
 
 func TestAViewBetweenStreamAndTierIsNotComputedAgain(t *testing.T) {
-	c := nodetest.Start(t).Connect(t)
+	now := clock.NewManual(nextHour())
+	_, c := startAt(t, "", now)
 	const valid = "CREATE OR REPLACE MATERIALIZED VIEW valid AS SELECT ts, v FROM s WHERE v > 0"
 	changed := strings.Replace(valid, ">", ">=", 1)
 	nodetest.Exec(t, c, expiringStream, valid, "CREATE MATERIALIZED VIEW tier AS SELECT ts::date, sum(v) FROM valid GROUP BY 1")
-	wantStates(t, c, map[string]string{changed: "55000", "ALTER TABLE s RENAME v TO w": "55000"})
-	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW tier", changed)
+	nodetest.Exec(t, c, "INSERT INTO s (v) VALUES (1), (0)", "TABLE tier")
+	now.Advance(48 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+	nodetest.Refused(t, c, "ALTER TABLE s RENAME v TO w", "2BP01")
+	nodetest.Exec(t, c, changed, "INSERT INTO s (v) VALUES (2), (0)")
+	wantRows(t, c, "SELECT sum, (SELECT count(*) FROM valid) FROM tier", "3|3")
 }
 
 func TestATierOverASortedSubqueryExpires(t *testing.T) {

@@ -376,7 +376,7 @@ func TestViewText(t *testing.T) {
 		{"CREATE VIEW w AS SELECT \"odd Name\", t . * FROM t", "", "t"},
 		{"CREATE VIEW w AS SELECT * FROM t JOIN u USING (id)", `SELECT t.id, t."odd Name", u.x FROM public.t JOIN public.u USING (id)`, "t u"},
 		{"CREATE VIEW w AS SELECT j.* FROM (t JOIN u USING (id)) j", `SELECT j.id, j."odd Name", j.x FROM (public.t JOIN public.u USING (id)) j`, "t u"},
-		{"CREATE VIEW w AS WITH t AS (SELECT * FROM u) SELECT * FROM t", "WITH t AS (SELECT u.id, u.x FROM public.u) SELECT t.id, t.x FROM t", "u"},
+		{"CREATE VIEW w AS WITH t AS (SELECT * FROM u) SELECT * FROM t", "WITH t AS (SELECT u.id, u.x FROM public.u) SELECT * FROM t", "u"},
 		{"CREATE VIEW w AS WITH t AS (SELECT id FROM t) SELECT id FROM t", "WITH t AS (SELECT id FROM public.t) SELECT id FROM t", "t"},
 		{"CREATE VIEW w AS WITH RECURSIVE u AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM u WHERE n < 5) SELECT n FROM u",
 			"WITH RECURSIVE u AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM u WHERE n < 5) SELECT n FROM u", ""},

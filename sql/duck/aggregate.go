@@ -104,7 +104,7 @@ func (t *translator) aggregateCall(a plan.AggregateCall, s *scope) value {
 	if a.Distinct {
 		c.distinct = "DISTINCT "
 	}
-	if len(a.OrderBy) > 0 && (!orderless[a.Func.Name] || row.KindOf(a.Typ.OID) == row.KindFloat) {
+	if len(a.InputOrder()) > 0 && (!orderless[a.Func.Name] || row.KindOf(a.Typ.OID) == row.KindFloat) {
 		if a.Func.Name != "string_agg" || a.Distinct {
 			fail("%s with ORDER BY", a.Func.Name)
 		}

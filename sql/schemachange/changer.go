@@ -78,6 +78,8 @@ func (s *Changer) Execute(ctx context.Context, st plan.Statement) error {
 		return s.reassign(ctx, st)
 	case *plan.DropOwned:
 		return s.dropOwned(ctx, st)
+	case *plan.Extensions:
+		return s.extensions(ctx, st)
 	case *plan.Database:
 		return s.databases(ctx, st)
 	}

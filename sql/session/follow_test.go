@@ -54,7 +54,7 @@ func TestDefinitionsFollowRandomDDL(t *testing.T) {
 		statement := "ALTER TABLE " + tables[which] + " " + change
 		if _, err := c.Exec(context.Background(), statement); err != nil {
 			if strings.Contains(err.Error(), "cannot change") {
-				t.Fatalf("%s: %v", statement, err)
+				t.Fatalf("%s: %#v", statement, err)
 			}
 			continue
 		}

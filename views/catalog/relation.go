@@ -54,7 +54,7 @@ type Column struct {
 	Comment string   `json:"comment,omitempty"`
 	// Options say how records fill the column: see internal/row/mapping.
 	Options map[string]string `json:"options,omitempty"`
-	// Collation orders a text column's values; "" is the order of their bytes.
+	// Collation orders a text column's values; "" is the default, the order of their bytes.
 	Collation string `json:"collation,omitempty"`
 	// Identity is "a" for GENERATED ALWAYS AS IDENTITY, "d" for BY DEFAULT; its sequence is the first of Owns.
 	Identity string `json:"identity,omitempty"`
@@ -75,6 +75,8 @@ type Index struct {
 	// Columns are the places of its keys in the relation's rows; a negative one is an expression: see Relation.Exprs.
 	Columns []int `json:"columns"`
 	Unique  bool  `json:"unique,omitempty"`
+	// NullsEqual is NULLS NOT DISTINCT: a unique index treats NULL as one more value.
+	NullsEqual bool `json:"nulls_equal,omitempty"`
 	// Where is the expression (a negative place, too) that is true of the rows in the index; 0: all are.
 	Where int `json:"where,omitempty"`
 	// Include are columns that PostgreSQL keeps beside the keys. Here an index leads to the whole row: they stand in the definition only.
@@ -108,6 +110,8 @@ func (x *Index) Stored() bool {
 type Expr struct {
 	Text string   `json:"text"`
 	Type row.Type `json:"type"`
+	// Collated is false in the indexes of earlier releases, whose entries were computed with collations only in comparisons of two texts.
+	Collated bool `json:"collated,omitempty"`
 }
 
 // Program computes a relation's Exprs.
@@ -193,8 +197,10 @@ type Relation struct {
 	// Topic is the relation's topic (zero for views and system relations).
 	Topic     log.TopicID `json:"-"`
 	TopicName string      `json:"topic_name,omitempty"`
+	// Partitions is how many the topic has as of this definition.
+	Partitions int32 `json:"-"`
 	// CanonicalKeys, when not 0, makes a record of a table a fault whose key is not the canonical one, or that does not stand where
-	// Kafka's clients put that key in a topic of so many partitions: a log on a Kafka cluster tells keys apart by their bytes.
+	// Kafka's clients put that key in a topic of so many partitions. Only definitions of earlier releases have it, and a start replaces them.
 	CanonicalKeys int32 `json:"canonical_keys,omitempty"`
 	// Mapping is the version of the rules by which produced records become rows of a table or stream. A replay reads each record by the
 	// definition in force at its Position, so a version changes no stored row. A Rejected relation with Mapping 0 may hold rows that SQL committed.
@@ -212,6 +218,8 @@ type Relation struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// Enums are those that its types are bound to, and that its expressions name.
 	Enums Enums `json:"-"`
+	// Temporal is set for a materialized view that joins events with a table as it was when they arrived.
+	Temporal bool `json:"temporal,omitempty"`
 	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The
 	// records that the topic has from before are those of that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`
@@ -238,7 +246,12 @@ type Relation struct {
 }
 
 // CurrentMapping is the Mapping of every new definition.
-const CurrentMapping = 1
+const CurrentMapping = 2
+
+// Released reports whether an earlier release stored this definition of a table or stream. Its expressions are computed as that release did.
+func (r *Relation) Released() bool {
+	return (r.Kind == Table || r.Kind == Stream) && r.Version > 0 && r.Mapping < 2 && !r.Temporary()
+}
 
 // Class is what its rights are called after.
 func (r *Relation) Class() Class {
