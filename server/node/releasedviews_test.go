@@ -25,6 +25,8 @@ func TestViewsOfARelease(t *testing.T) {
 		nodetest.Expect(t, c, "SELECT * FROM ambiguous", "ann|2")
 		nodetest.Expect(t, c, "SELECT * FROM captured", "1")
 		nodetest.Expect(t, c, "SELECT * FROM intact", "1|1\n1|1")
+		nodetest.Expect(t, c, "SELECT bool_and(to_jsonb ? 'name') FROM whole", "t")
+		nodetest.Expect(t, c, "SELECT (SELECT count(*) FROM readings), v, count FROM latest, matched", "0|10|1") // their plans are corrected, but their input is gone
 		nodetest.Expect(t, c, "SELECT verify_view('captured') AND verify_view('days')", "t")
 		s.Stop(t)
 		s = nodetest.StartOn(t, dir)

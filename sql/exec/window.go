@@ -3,6 +3,7 @@ package exec
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -102,6 +103,19 @@ func (c *compiler) windowCall(p *plan.WindowCall) (*windowCall, error) {
 	return call, err
 }
 
+// pastMidnight fails if a time of day has wrapped around when an interval moved it. The frame then reaches the end of the day.
+func pastMidnight(t row.Type, op string, from, by, to row.Value) error {
+	_, _, micros := by.Interval()
+	order := row.CompareTyped(t, to, from)
+	switch {
+	case micros < 24*time.Hour.Microseconds() && (op == "+" && order >= 0 || op == "-" && order <= 0):
+		return nil
+	case t.OID == row.TimeTZ: // the day ends at another instant in each zone
+		return errs.SQL(codes.FeatureNotSupported, "a RANGE frame over time with time zone cannot reach past midnight")
+	}
+	return errs.SQL(codes.DatetimeFieldOverflow, "time out of range")
+}
+
 // rangeOffsets finds the + and - that move the order key.
 func (call *windowCall) rangeOffsets(p *plan.WindowCall) error {
 	if len(p.OrderBy) != 1 {
@@ -138,6 +152,9 @@ func (call *windowCall) rangeOffsets(p *plan.WindowCall) error {
 				}
 			}
 			v, err := eval(ctx, in)
+			if err == nil && (key.OID == row.Time || key.OID == row.TimeTZ) {
+				err = pastMidnight(key, op, in[0], in[1], v)
+			}
 			if err != nil || back == nil {
 				return v, err
 			}

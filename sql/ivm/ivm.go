@@ -103,8 +103,8 @@ type Program struct {
 	options           Options
 }
 
-// Released compiles the view again into the circuit that earlier releases made of it. That is for a view which cannot be computed
-// again, and whose checkpoint is of that plan.
+// Released compiles the view again into the circuit that earlier releases made of it. That is for a view whose input has
+// expired, and whose checkpoint is of that plan.
 func (p *Program) Released(ctx context.Context) (*Program, error) {
 	o := p.options
 	o.released = true

@@ -1,8 +1,11 @@
 package pgcatalog
 
 import (
+	"strings"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -66,6 +69,20 @@ func pgRewrite(c *scan) {
 				"ev_enabled": char('O'), "is_instead": boolean(true), "ev_qual": text("<>"), "ev_action": text("<>")})
 		}
 	}
+}
+
+// keysGroupedBy returns the primary keys without which a view's GROUP BY is invalid. A dump must create them first.
+func (c *scan) keysGroupedBy(view *catalog.Relation) (keys []delta.RelationID) {
+	if !strings.Contains(strings.ToLower(view.Query), "group") {
+		return nil
+	}
+	b, err := bind.Text{SQL: &view.Query, Of: view}.Bind(c.snapshot)
+	for _, id := range view.DependsOn {
+		if table, ok := c.snapshot.ByID(id); ok && err == nil && b.GroupsByKeyOf(table) {
+			keys = append(keys, table.KeyID)
+		}
+	}
+	return keys
 }
 
 func pgDepend(c *scan) {
@@ -134,6 +151,9 @@ func pgDepend(c *scan) {
 			depend(rule, relation, 'i')
 			for _, on := range r.DependsOn {
 				depend(rule, object{classOID, on, 0}, 'n')
+			}
+			for _, key := range c.keysGroupedBy(r) {
+				depend(rule, object{constraintOID, constraintOIDs + key, 0}, 'n')
 			}
 		case catalog.Rejected:
 			depend(relation, object{foreignServerOID, serverOID, 0}, 'n')

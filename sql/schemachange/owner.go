@@ -37,7 +37,9 @@ func objects(snap *catalog.Snapshot) (out []object) {
 		out = append(out, object{catalog.ClassPublication, p.ID, "publication " + p.Name, p.Name, p.Access, nil})
 	}
 	for _, n := range snap.Namespaces() {
-		out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil})
+		if n.Name != catalog.TemporarySchema { // it ends with the session
+			out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil})
+		}
 	}
 	for _, t := range snap.Types() {
 		out = append(out, object{catalog.ClassType, t.ID, "type " + t.Name, t.Name, t.Access, nil})
