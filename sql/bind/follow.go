@@ -70,7 +70,7 @@ func (b *Bound) MeansThe(same Text, in *catalog.Snapshot) error {
 func (b *Bound) resolved() (list []use) {
 	for _, u := range b.a.trace.uses {
 		switch {
-		case !b.named(u):
+		case !b.named(u) && !slices.Contains(b.a.trace.unnamed, u.at):
 		case u.column > 0:
 			list = append(list, use{entry: u.entry, column: u.column})
 		default:

@@ -19,6 +19,8 @@ type trace struct {
 	types   []typeUse
 	// stars are the columns of each *, by its location. TABLE t has the negated location of t.
 	stars map[int32]string
+	// unnamed are the locations of the stars whose columns cannot be written out.
+	unnamed []int32
 	// outputs are the positions in the select list of the output names in GROUP BY, ORDER BY and DISTINCT ON, by location.
 	outputs map[int32]int
 	// literals are the relations that regclass literals name, by location.
@@ -120,32 +122,56 @@ func (t *trace) output(at int32, index int) {
 	}
 }
 
-// star records the columns of the * at a location. It leaves out one whose columns cannot change, or cannot be named.
+// star records the columns of the * at a location, unless they cannot change.
 func (t *trace) star(s *scope, items []*item, at int32) {
 	if t == nil {
 		return
 	}
+	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.hidden })
+	if !slices.ContainsFunc(items, hasStoredColumns) {
+		return
+	}
 	var list []string
-	own := false
 	for _, it := range items {
-		for i := range it.columns {
-			c := &it.columns[i]
-			if it.hidden || c.unlisted {
-				continue
-			}
-			name := starName(s, it, c)
-			if slices.Contains(list, name) {
-				return
-			}
-			list, own = append(list, name), own || c.own || c.merged
+		names, ok := starNames(s, items, it)
+		switch {
+		case ok:
+			list = append(list, names...)
+		case it.alias != "" && !hasStoredColumns(it):
+			list = append(list, parse.QuoteName(it.alias)+".*")
+		default:
+			t.unnamed = append(t.unnamed, at)
+			return
 		}
 	}
 	if at < 0 {
 		at = -t.lastName
 	}
-	if own {
-		t.stars[at] = strings.Join(list, ", ")
+	t.stars[at] = strings.Join(list, ", ")
+}
+
+func hasStoredColumns(it *item) bool {
+	return slices.ContainsFunc(it.columns, func(c itemColumn) bool { return c.own || c.merged })
+}
+
+// starNames names the columns of one of the items of a *. ok is false if a name would be ambiguous.
+func starNames(s *scope, items []*item, it *item) (names []string, ok bool) {
+	for i := range it.columns {
+		c := &it.columns[i]
+		if c.unlisted {
+			continue
+		}
+		name := starName(s, it, c)
+		elsewhere := func(other *item) bool {
+			found, ambiguous := other.find(c.Name)
+			return ambiguous || found != nil && found != c
+		}
+		if slices.Contains(names, name) || name == parse.QuoteName(c.Name) && slices.ContainsFunc(items, elsewhere) {
+			return nil, false
+		}
+		names = append(names, name)
 	}
+	return names, true
 }
 
 // starName names a column of an item by the item's alias, or by that of the side of a join that it comes from.
