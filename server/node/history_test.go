@@ -220,7 +220,7 @@ func TestOtherViewsContinueTheirRows(t *testing.T) {
 	s, c = withoutCheckpoints(t, s, now)
 	nodetest.Exec(t, c, insert(4), "INSERT INTO s VALUES ('2024-01-01 10:01:00Z', 99)")
 	nodetest.Expect(t, c, "SELECT (SELECT sum(n) FROM closed), (SELECT count FROM days), (SELECT sum(avg) FROM means), (SELECT sum FROM running)", "3|5|10|6")
-	nodetest.Eventually(t, c, "SELECT name, state, warning LIKE '%resumed at%', warning LIKE '%cannot take them in%' FROM miracledb_views WHERE name IN ('means', 'running') ORDER BY 1",
+	nodetest.Eventually(t, c, "SELECT name, state, warning LIKE '%resumed at%', warning LIKE '%could not be continued%' FROM miracledb_views WHERE name IN ('means', 'running') ORDER BY 1",
 		"means|live|t|t\nrunning|stopped|f|f")
 	if w := warningsOf(t, s, "CREATE TABLE saved AS TABLE running", "DROP MATERIALIZED VIEW running"); !strings.Contains(w, "has stopped") {
 		t.Error(w)

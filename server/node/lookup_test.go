@@ -93,3 +93,17 @@ func TestTemporalJoinOfALargeTransaction(t *testing.T) {
 		"INSERT INTO s VALUES (1)")
 	wantRows(t, c, "TABLE v", "70001|40020")
 }
+
+// A replacement does not join old events with today's table.
+func TestReplacedTemporalJoin(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	const view = "MATERIALIZED VIEW v AS SELECT item, sum(price)%s FROM s JOIN lookup(p) USING (item) GROUP BY 1"
+	const final = "MATERIALIZED VIEW f WITH (emit = 'on_window_close') AS SELECT window_start, sum(price)%s FROM tumble(s, ts, '1 day') JOIN lookup(p) USING (item) GROUP BY 1"
+	nodetest.Exec(t, c, "CREATE TABLE p (item text PRIMARY KEY, price int)", "CREATE TABLE s (item text, ts timestamptz)"+watermarked, "INSERT INTO p VALUES ('jam', 9)",
+		"CREATE "+fmt.Sprintf(view, ""), "CREATE "+fmt.Sprintf(final, ""), "INSERT INTO s VALUES ('tea', '2026-01-01'), ('jam', '2026-01-01')",
+		"INSERT INTO p VALUES ('tea', 3)", "UPDATE p SET price = 100 WHERE item = 'jam'", "CREATE OR REPLACE "+fmt.Sprintf(view, ", max(price)"))
+	nodetest.Expect(t, c, "SELECT item, sum FROM v", "jam|9")
+	nodetest.Exec(t, c, "INSERT INTO s VALUES ('tea', '2026-01-01'), ('jam', '2026-01-01')")
+	nodetest.Expect(t, c, "SELECT item, sum FROM v ORDER BY 1", "jam|109\ntea|3")
+	nodetest.Refused(t, c, "CREATE OR REPLACE "+fmt.Sprintf(final, ", count(*)"), "55000")
+}

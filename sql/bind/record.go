@@ -107,6 +107,7 @@ func (a *analyzer) expandedRow(s *scope, n *pg.Node, in place) (names []string, 
 		if err != nil {
 			return nil, nil, true, err
 		}
+		a.trace.star(s, []*item{{alias: it.alias, columns: it.columns}}, parse.Location(n))
 		whole := a.columnsOf(it, depth, parse.Location(n))
 		return whole.names, whole.columns, true, nil
 	case ind == nil || ind.Indirection[len(ind.Indirection)-1].GetAStar() == nil:

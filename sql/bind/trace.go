@@ -104,6 +104,15 @@ func (t *trace) userType(u typeUse) {
 	}
 }
 
+// fields records the repeated names in a whole row of a join. In JSON, one such field hides the other.
+func (t *trace) fields(names []string) {
+	for i := 0; t != nil && i < len(names); i++ {
+		if slices.Contains(names[:i], names[i]) {
+			t.uses = append(t.uses, use{name: names[i], at: -1})
+		}
+	}
+}
+
 func (t *trace) literal(at int32, typ row.Type) {
 	if t != nil {
 		t.typed[at] = typ

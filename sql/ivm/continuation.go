@@ -35,6 +35,8 @@ type continuation struct {
 	top     plan.Node
 	// merges says that each group has exactly one row.
 	merges bool
+	// filtered says that a group may have no row.
+	filtered bool
 }
 
 func (p *Program) continuation() *continuation {
@@ -114,7 +116,7 @@ func (c *continuation) findGroups(n plan.Node) bool {
 				shown[col.Index] = true
 			}
 		}
-		c.columns, c.top, c.merges = columns, n, !filtered && len(shown) == groups
+		c.columns, c.top, c.merges, c.filtered = columns, n, !filtered && len(shown) == groups, filtered
 		return len(c.keys) > 0 || groups == 0
 	}
 	return false
@@ -146,6 +148,10 @@ func (p *Program) Continues(old *Program, columns int) error {
 	switch {
 	case was.shape == noShape:
 		return fmt.Errorf("its rows are neither groups nor single events, so old and new ones cannot be told apart")
+	case was.shape == groupedRows && was.filtered:
+		return fmt.Errorf("the groups that its HAVING leaves out have no stored row, and would be lost")
+	case was.shape == finalRows && len(old.time.lookingUp) > 0:
+		return fmt.Errorf("its open windows have no stored row, and their events cannot be looked up again")
 	case is.shape != was.shape || p.Zone().String() != old.Zone().String() || !slices.Equal(is.describeKeys(p), was.describeKeys(old)):
 		return fmt.Errorf("the new query has other buckets or groups, or another time zone")
 	}

@@ -54,6 +54,8 @@ type eventStream struct {
 	id       delta.RelationID
 	column   int
 	delay    int64
+	// lag is how far the stream must be past a window, because its rows join with earlier ones.
+	lag int64
 	// closes says that windows wait for the stream, joins that a join drops its late rows.
 	closes, joins bool
 	watermark     op.Watermark

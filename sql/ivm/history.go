@@ -174,6 +174,25 @@ func (p *Program) Keep(r row.Row, weight int64) bool {
 	return true
 }
 
+// Kept follows the last Keep. It notes a gap if the old circuit may have had state that no stored row shows: an open window with expired rows,
+// or a group with a fault.
+func (p *Program) Kept(expiry Expiry, hadFaults bool) {
+	h := p.time.history
+	lost := hadFaults
+	if h.shape == finalRows {
+		for _, s := range p.time.closer.awaited {
+			if !s.relation.Expires() {
+				continue
+			}
+			newest, some := expiry(s.relation, s.column)
+			lost = lost || some && !slices.ContainsFunc(h.floors, func(closed int64) bool { return newest < closed })
+		}
+	}
+	if lost {
+		h.setAside++
+	}
+}
+
 func timeOf(v row.Value) int64 {
 	if v.IsNull() {
 		return op.Never
@@ -373,7 +392,7 @@ func (h *history) warnings() (texts []string) {
 			time.UnixMicro(h.gap).UTC().Format(time.RFC3339), lacking)))
 	}
 	if h.setAside > 0 {
-		texts = append(texts, "gap: rows have come for groups whose earlier input has expired, and the stored values of those cannot take them in")
+		texts = append(texts, "gap: groups or windows whose input had expired may lack rows, because their stored values could not be continued")
 	}
 	return texts
 }

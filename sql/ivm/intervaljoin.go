@@ -117,6 +117,7 @@ func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2]
 		if b.line.wait == waitsNot {
 			s := closer.add(b.line)
 			s.joins, x.Watermark = true, &s.watermark
+			closer.holds = append(closer.holds, hold{own: eventsIn(n.Inputs()[side]), other: s, lag: max(b.slack, 0)})
 			watermarkAt = func(now int64) int64 { return s.behind(s.reachedAt(now)) }
 		}
 		var err error

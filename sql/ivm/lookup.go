@@ -5,11 +5,14 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 func misplacedLookup(detail string) error {
@@ -66,6 +69,33 @@ func checkLookups(n plan.Node, seen map[*plan.Binding]bool) error {
 	return nil
 }
 
+// eventsIn lists the streams that a plan reads.
+func eventsIn(n plan.Node) (streams []delta.RelationID) {
+	visitNodes(n, func(n plan.Node) {
+		switch n := n.(type) {
+		case *plan.Scan:
+			if n.Relation.Kind == catalog.Stream && !n.Lookup {
+				streams = append(streams, n.Relation.ID)
+			}
+		case *plan.CTEScan:
+			if n.Binding.Query != nil {
+				streams = append(streams, eventsIn(n.Binding.Query)...)
+			}
+		}
+	})
+	return streams
+}
+
+// withoutJoinedEvents hides the events of temporal joins from the fill of a view that continues its stored rows. They have met their tables.
+func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
+	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		if t.history != nil && slices.Contains(t.lookingUp, id) {
+			return nil
+		}
+		return read(id, columns, yield)
+	}
+}
+
 // joinOperator gives the operator of a join that time concerns, and completes its label and its output.
 func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int, out *stream, label *string) (processors.Operator, error) {
 	if !temporal(n) {
@@ -79,6 +109,7 @@ func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys
 	if !sides[0].appendOnly || delayed {
 		return nil, misplacedLookup("The rows of the left side are not single events: they may change, or appear later.")
 	}
+	c.time.lookingUp = append(c.time.lookingUp, eventsIn(n.Left)...)
 	out.appendOnly, *label = true, "lookup: "+*label
 	return &op.Lookup{Join: j}, nil
 }

@@ -47,7 +47,9 @@ type timed struct {
 	*circuit.Circuit
 	moment Moment
 	timing catalog.Timing
-	zone   *time.Location // Options.Zone
+	// lookingUp are the streams on the left of temporal joins.
+	lookingUp []delta.RelationID
+	zone      *time.Location // Options.Zone
 	// meter is that of the running step, for the functions that the compiler has put into operators.
 	meter processors.Meter
 

@@ -26,6 +26,15 @@ type closer struct {
 	filling bool
 	// waiting tell whether an operator has work at a time of the log, without any more rows.
 	waiting []func(now int64) bool
+	// holds are those of the joins that have been compiled.
+	holds []hold
+}
+
+// hold says that a join may pair a row of the streams own with one of other that is up to lag later.
+type hold struct {
+	own   []delta.RelationID
+	other *eventStream
+	lag   int64
 }
 
 // add returns the stream of a timeline.
@@ -36,12 +45,23 @@ func (c *closer) add(t *timeline) *eventStream {
 	return c.stream(t.relation.ID)
 }
 
-// follow makes windows wait for the stream of a timeline.
+// follow makes windows wait for the stream of a timeline, and for the partners that joins below may still find for its rows.
 func (c *closer) follow(t *timeline) *op.Watermark {
-	if s := c.add(t); !s.closes {
-		s.closes, c.awaited = true, append(c.awaited, s)
+	c.await(c.add(t), 0)
+	lag := int64(0)
+	for _, h := range c.holds { // in a chain of joins the lags add up
+		if slices.Contains(h.own, t.relation.ID) {
+			lag += h.lag
+			c.await(h.other, lag)
+		}
 	}
 	return &c.watermark
+}
+
+func (c *closer) await(s *eventStream, lag int64) {
+	if s.lag = max(s.lag, lag); !s.closes {
+		s.closes, c.awaited = true, append(c.awaited, s)
+	}
 }
 
 // wakes notes an operator that a watermark may give work.
@@ -61,7 +81,7 @@ func (c *closer) least(reached func(*eventStream) int64) int64 {
 	least := op.Never
 	for _, s := range c.streams {
 		if s.closes || len(c.awaited) == 0 {
-			least = min(least, s.behind(reached(s)))
+			least = min(least, max(s.behind(reached(s)), op.Before+s.lag)-s.lag)
 		}
 	}
 	return least
@@ -177,7 +197,7 @@ func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		}
 		s.watermark = op.Watermark{Old: s.watermark.New, New: s.behind(s.reached)}
 	}
-	c.watermark = op.Watermark{Old: c.watermark.New, New: c.current()}
+	c.watermark = op.Watermark{Old: c.watermark.New, New: max(c.watermark.New, c.current())}
 	return step(inputs)
 }
 

@@ -96,6 +96,7 @@ func (f *follower) recompute(ctx context.Context, v *view, t *tick.Tick, from *r
 	if err != nil {
 		return err
 	}
+	v.program.Kept(from.expiry, v.hadFaults)
 	// A fault would hide rows that can be read now, so the view stays stopped until its owner has decided.
 	v.strict = v.origin == stateLost && !v.rel.SkipsFaults()
 	defer func() { v.strict = false }()
