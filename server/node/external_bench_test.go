@@ -24,14 +24,12 @@ import (
 func BenchmarkAppendsOverKafka(b *testing.B) {
 	config := node.Config{Brokers: kafkatest.Borrow(b).Brokers, Data: filepath.Join(b.TempDir(), "data")}
 	for _, appends := range []uint64{100_000, 1_000_000} {
+		before := liveHeap() // the benchmark's cleanups keep the stopped servers
 		s := nodetest.StartWith(b, config)
 		nodetest.Exec(b, s.Connect(b), "CREATE TABLE IF NOT EXISTS t (id int PRIMARY KEY)")
 		appendUpTo(b, s, appends)
 		s.CatchUp(b)
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		b.ReportMetric(float64(m.HeapAlloc>>20), fmt.Sprint("heap-MiB@", appends))
+		b.ReportMetric((liveHeap()-before)/(1<<20), fmt.Sprint("heap-MiB@", appends))
 		s.Stop(b)
 		var starts []time.Duration
 		for range 7 {
@@ -52,6 +50,13 @@ func BenchmarkAppendsOverKafka(b *testing.B) {
 		b.ReportMetric(float64(kib>>10), fmt.Sprint("started-MiB@", appends))
 		p.Kill()
 	}
+}
+
+func liveHeap() float64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return float64(m.HeapAlloc)
 }
 
 // appendUpTo writes a thousand rows of table t again and again, until the log has so many appends.
