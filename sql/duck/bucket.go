@@ -18,7 +18,8 @@ const (
 
 func addBuckets() {
 	for _, f := range expr.Functions() {
-		if f.Name == "time_bucket" || f.Name == "date_bin" {
+		fromDate := len(f.Args) == 3 && f.Args[2] == row.Date // DuckDB's answers for this form have not been compared
+		if (f.Name == "time_bucket" || f.Name == "date_bin") && !fromDate {
 			addFunc(func(t *translator, args []value, es []expr.Expr) value { return t.bucket(f, args, es) }, signature(f))
 		}
 	}
@@ -67,6 +68,9 @@ func (t *translator) buckets(typ row.OID, width expr.Expr, options ...expr.Expr)
 	b, err := expr.NewBuckets(typ, values[0], values[1:]...)
 	if err != nil {
 		fail("%v", err)
+	}
+	if b.Zone != nil && !within(int64(row.ZoneOffset(0, b.Zone))*microsPerSecond, microsPerDay) {
+		fail("buckets in a zone that is a day or more from UTC") // floorInZone would miss changes of its clock
 	}
 	return b
 }
