@@ -1369,6 +1369,9 @@ components:
           type: string
         topic:
           type: string
+        undeclared:
+          description: a topic of the Kafka cluster that no relation reads; listed for superusers
+          type: boolean
       required:
         - topic
         - partitions
