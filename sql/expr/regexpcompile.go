@@ -33,8 +33,8 @@ var regexps struct {
 	bytes int
 }
 
-// goSyntax finds the forms that PostgreSQL refuses and earlier releases accepted: flags in a group, named groups and large bounds.
-var goSyntax = regexp.MustCompile(`\(\?[imsU-]+[:)]|\(\?P<\w|[{,](25[6-9]|2[6-9]\d|[3-9]\d\d|1000)[,}]`)
+// goSyntax finds the forms that PostgreSQL refuses and earlier releases accepted: flags in a group, named groups, [\w-.] and large bounds.
+var goSyntax = regexp.MustCompile(`\(\?[imsU-]+[:)]|\(\?P<\w|\\[wdsWDS]-[^\]]|[{,](25[6-9]|2[6-9]\d|[3-9]\d\d|1000)[,}]`)
 
 // compileRegexp is regex.Compile behind a cache.
 func compileRegexp(ctx *Ctx, pattern, flags string) (_ matcher, err error) {

@@ -153,7 +153,7 @@ func (f *follower) restore(m *manifest, dir string) error {
 		if earlier := m.Definitions[name]; errs.Is(err, errs.Conflict) && earlier != nil && f.openWith(v, earlier) == nil {
 			err = read()
 		}
-		if errs.Is(err, errs.Conflict) && f.catalog.Outlived(v.rel) != nil && v.openReleased() == nil {
+		if errs.Is(err, errs.Conflict) && (v.rel.Final || f.catalog.Outlived(v.rel) != nil) && v.openReleased() == nil {
 			err = read()
 		}
 		switch {

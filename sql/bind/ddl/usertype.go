@@ -8,6 +8,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -213,6 +214,11 @@ func (a *checker) renameType(path []string, schema, name string) (plan.Statement
 func (a *checker) storedText(n *pg.Node) (string, error) {
 	numbered := proto.Clone(n).(*pg.Node)
 	a.Respell(numbered)
+	parse.Walk(numbered.ProtoReflect(), func(m protoreflect.Message) { // LIKE copies the text to a table of another name
+		if ref, ok := m.Interface().(*pg.ColumnRef); ok && ref.Fields[len(ref.Fields)-1].GetString_() != nil {
+			ref.Fields = ref.Fields[len(ref.Fields)-1:]
+		}
+	})
 	if err := a.number(numbered); err != nil {
 		return "", err
 	}
