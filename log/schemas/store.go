@@ -154,7 +154,7 @@ func (s *Store) write(ctx context.Context, decide func(*state) ([]entry, error))
 }
 
 // change appends what decide makes of the state. The append is conditional on the offset up to which the state was read, so
-// that nobody's record comes between; decide is called anew when one has.
+// that nobody's record comes between; decide is called again when one has.
 func (s *Store) change(ctx context.Context, decide func(*state) ([]entry, error)) error {
 	select {
 	case s.writing <- struct{}{}:

@@ -36,3 +36,19 @@ func TestWindowsWaitForPartners(t *testing.T) {
 	nodetest.Exec(t, c, "INSERT INTO clicked VALUES (9, '2026-01-01 11:00')")
 	nodetest.Expect(t, c, "SELECT shown, clicked FROM rate ORDER BY b", "1|1\n1|0")
 }
+
+// A stored maximum cannot fall when the finer tier revises the row that it came from.
+func TestRetractedExtremeIsAGap(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	const coarse = "MATERIALIZED VIEW coarse AS SELECT time_bucket('100 years', ts) ts, max(a) FROM fine"
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz, v int) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW fine AS SELECT time_bucket('1 min', ts) ts, avg(v) a FROM s GROUP BY 1", "CREATE "+coarse+" GROUP BY 1",
+		"INSERT INTO s VALUES ('2020-01-01', 50)", "ALTER MATERIALIZED VIEW fine SET (retention = '1 day')")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM fine", "0")
+	const gaps = "SELECT count(*) FROM miracledb_views WHERE warning LIKE '%gap:%'"
+	nodetest.Exec(t, c, "CREATE OR REPLACE "+coarse+" WHERE a > 0 GROUP BY 1", "INSERT INTO s VALUES ('2090-01-01', 100)")
+	nodetest.Expect(t, c, "SELECT max::int FROM coarse", "100")
+	nodetest.Expect(t, c, gaps, "0")
+	nodetest.Exec(t, c, "INSERT INTO s VALUES ('2090-01-01', 0)")
+	nodetest.Eventually(t, c, gaps, "1")
+}

@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"errors"
 	"maps"
 	"slices"
 
@@ -123,17 +124,26 @@ func summed(column int, t row.Type) mergeRule {
 
 // extreme takes the value of the row that is greater (sign 1) or less (-1) in some columns.
 func extreme(column, sign int, by []int, types []row.Type) mergeRule {
-	return func(_ *merger, stored, _, now row.Row) (row.Value, error) {
+	beats := func(a, b row.Row) bool {
 		order := 0
-		for i := 0; i < len(by) && order == 0 && !now[by[i]].IsNull() && !stored[by[i]].IsNull(); i++ {
-			order = row.CompareTyped(types[i], now[by[i]], stored[by[i]])
+		for i := 0; i < len(by) && order == 0 && !a[by[i]].IsNull() && !b[by[i]].IsNull(); i++ {
+			order = row.CompareTyped(types[i], a[by[i]], b[by[i]])
 		}
-		if order*sign > 0 {
+		return order*sign > 0
+	}
+	return func(_ *merger, stored, old, now row.Row) (row.Value, error) {
+		if beats(now, stored) {
 			return now[column], nil
+		}
+		if !old[column].IsNull() && !beats(stored, old) && (now[column].IsNull() || beats(old, now)) {
+			return stored[column], errRetracted
 		}
 		return stored[column], nil
 	}
 }
+
+// errRetracted says that a stored extreme may be a value which the input has taken back. The next one is not known.
+var errRetracted = errors.New("the extreme was retracted")
 
 // binned adds to a histogram what its bins have gained.
 func binned(column int) mergeRule {
@@ -177,7 +187,9 @@ func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
 	for i, rule := range m.rules {
 		if stored[i].IsNull() {
 			whole = whole && now[i].IsNull()
-		} else if merged[i], err = rule(m, stored, old, now); err != nil {
+		} else if merged[i], err = rule(m, stored, old, now); errors.Is(err, errRetracted) {
+			whole = false
+		} else if err != nil {
 			return stored, false
 		}
 	}
