@@ -103,9 +103,9 @@ func TestArrowKeepsEveryValue(t *testing.T) {
 }
 
 func TestIntervalBeyondArrowIsEqual(t *testing.T) {
-	v := NewInterval(1, 2, math.MaxInt64)
-	x := monthDayNano(v)
-	if got := NewInterval(x.Months, x.Days, x.Nanoseconds/1000); Compare(v, got) != 0 {
-		t.Errorf("%s became %s", v.Text(T(Interval)), got.Text(T(Interval)))
+	for _, micros := range []int64{math.MaxInt64, math.MinInt64, mostArrowMicros, mostArrowMicros + 1, -mostArrowMicros - 1, mostArrowMicros + 999, mostArrowMicros + 1000} {
+		if x := monthDayNano(NewInterval(1, 2, micros)); x.Months != 1 || x.Days != 2 || arrowMicros(x.Nanoseconds) != micros {
+			t.Errorf("%d microseconds became %+v", micros, x)
+		}
 	}
 }
