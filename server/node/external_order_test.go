@@ -138,7 +138,7 @@ func TestBacklogIsMergedByTime(t *testing.T) {
 		s.kafka.Send(&kgo.Record{Topic: "e", Partition: int32(i % 4), Timestamp: at, Value: fmt.Appendf(nil, `{"ts":%q}`, at.Format(time.RFC3339))})
 	}
 	s.start()
-	s.expect("SELECT count(*), sum(n) FROM w", "6|60")
+	nodetest.Eventually(t, s.sql, "SELECT count(*), sum(n) FROM w", "6|60") // the last window waits until the slowest partition is idle
 }
 
 // Children that were produced after their parents are taken, live and from a backlog whose timestamps say the opposite.

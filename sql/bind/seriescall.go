@@ -2,6 +2,7 @@ package bind
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -92,7 +93,7 @@ func passesOver(parameter string, e expr.Expr) bool {
 	case "timezone":
 		if k, ok := e.(*expr.Const); ok && untyped(e) && !k.Value.IsNull() {
 			_, err := expr.Zone(k.Value.Str())
-			return err != nil && (reads(row.TimestampTZ) || reads(row.Interval))
+			return (err != nil || numberAndUnit.MatchString(k.Value.Str())) && (reads(row.TimestampTZ) || reads(row.Interval))
 		}
 		return untyped(e) || row.KindOf(e.Type().OID) != row.KindText
 	case "origin":
@@ -100,6 +101,9 @@ func passesOver(parameter string, e expr.Expr) bool {
 	}
 	return false
 }
+
+// numberAndUnit matches a length such as '15 minutes', which is also a POSIX time zone without a name.
+var numberAndUnit = regexp.MustCompile(`^\s*[-+@]?\s*[\d.:]+\s*\pL`)
 
 func isInteger(e expr.Expr) bool { return row.KindOf(e.Type().OID) == row.KindInt }
 

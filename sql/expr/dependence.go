@@ -95,11 +95,15 @@ func (f *Func) NeedsSession() bool {
 		slices.ContainsFunc(sessionPrefixes, func(p string) bool { return strings.HasPrefix(f.Name, p) }))
 }
 
-// CastNeedsSession reports whether a cast looks up the name of a relation, schema or role.
+// CastNeedsSession reports whether a cast looks up the name of a relation, a schema, a role or a user's type.
 func CastNeedsSession(c *Cast) bool {
 	named := func(t row.Type) bool {
 		return t.OID == row.RegClass || t.OID == row.RegNamespace || t.OID == row.RegRole
 	}
 	from := c.Arg.Type()
+	if name, ok := c.Arg.(*Const); ok && c.To.OID == row.RegType && from.OID == row.Unknown && !name.Value.IsNull() {
+		_, builtin, _ := regLookup(nil, row.RegType, name.Value.Str())
+		return !builtin
+	}
 	return named(c.To) && (isString(from.OID) || from.OID == row.Unknown) || named(from) && isString(c.To.OID)
 }

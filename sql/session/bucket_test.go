@@ -61,7 +61,11 @@ func TestTimeBucket(t *testing.T) {
 	}
 	nodetest.Exec(t, c, "CREATE TABLE m AS SELECT "+strings.Join(columns, ", "), "CREATE MATERIALIZED VIEW v AS SELECT "+strings.Join(calls, ", ")+" FROM m")
 	for i, call := range calls {
-		checkRoutes(t, c, "SELECT "+call+" FROM m", wants[i])
+		if query := "SELECT " + call + " FROM m"; strings.Contains(call, "origin => '2023-01-01'") { // DuckDB is not asked for dates from an origin
+			nodetest.Expect(t, c, query, wants[i])
+		} else {
+			checkRoutes(t, c, query, wants[i])
+		}
 		if got := nodetest.Text(t, c, fmt.Sprintf("SELECT b%d FROM v", i)); got != wants[i] {
 			t.Errorf("view of %s gives %s, want %s", call, got, wants[i])
 		}

@@ -160,7 +160,7 @@ func (f *follower) start(ctx context.Context, rel *catalog.Relation, old *view, 
 	}
 	if v == nil {
 		v = f.open(new(view), rel)
-		v.origin, v.defined, v.hadFaults = f.originOf(rel, old, t), t.To, old != nil && f.hasFaults(old)
+		v.origin, v.defined, v.hadFaults = f.originOf(rel, old, t), t.To, old != nil && !old.rel.SkipsFaults() && f.hasFaults(old)
 		if old != nil && old.rel.ID != rel.ID && old.history && b != nil {
 			if err := f.inherit(ctx, v, old.rel, b); err != nil {
 				return err

@@ -45,7 +45,7 @@ type view struct {
 	// faults is what the circuit's faults differ from the heap's. strict makes the first fault the circuit's error instead.
 	faults newFaults
 	strict bool
-	// hadFaults says that the view which this one replaces had faults.
+	// hadFaults says that the view which this one replaces had faults, and had not set them aside.
 	hadFaults bool
 	// reading is what the query of a recomputed view reads while its circuit runs.
 	reading *reading
