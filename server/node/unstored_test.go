@@ -39,7 +39,9 @@ func TestWindowsWaitForPartners(t *testing.T) {
 
 // A stored maximum cannot fall when the finer tier revises the row that it came from.
 func TestRetractedExtremeIsAGap(t *testing.T) {
-	c := nodetest.Start(t).Connect(t)
+	s := nodetest.Start(t)
+	s.ExemptFromReplay("coarse") // a replay does not have the gap
+	c := s.Connect(t)
 	const coarse = "MATERIALIZED VIEW coarse AS SELECT time_bucket('100 years', ts) ts, max(a) FROM fine"
 	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz, v int) WITH (append_only)",
 		"CREATE MATERIALIZED VIEW fine AS SELECT time_bucket('1 min', ts) ts, avg(v) a FROM s GROUP BY 1", "CREATE "+coarse+" GROUP BY 1",
