@@ -1,0 +1,67 @@
+package log
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// Addresses are where a member's listeners are reached, each as HOST:PORT. An empty one is a listener that the member lacks.
+type Addresses struct {
+	Cluster  string `json:"cluster,omitempty"`
+	Kafka    string `json:"kafka,omitempty"`
+	KafkaTLS string `json:"kafka_tls,omitempty"`
+	PG       string `json:"postgresql,omitempty"`
+	HTTP     string `json:"http,omitempty"`
+	// HTTPS is set when the HTTP listener accepts TLS.
+	HTTPS bool `json:"https,omitempty"`
+}
+
+// Member is one node of a cluster.
+type Member struct {
+	// ID is never reused, and is the node's Kafka broker id.
+	ID        uint64    `json:"id"`
+	Addresses Addresses `json:"addresses"`
+	// Voter is false for a member that is still catching up, and always for one that only follows.
+	Voter bool `json:"voter"`
+	// Follow is set for a member that never leads.
+	Follow bool `json:"follow,omitempty"`
+	// Version is the release that the member runs, and Level the newest kind of entries and definitions that this release reads.
+	Version string `json:"version,omitempty"`
+	Level   int    `json:"level,omitempty"`
+}
+
+// Role is a node's part in one term.
+type Role struct {
+	// Term is Kafka's leader epoch.
+	Term uint64
+	// Self is this node's member id.
+	Self uint64
+	// Leader has the id 0 while it is unknown.
+	Leader Member
+	// Leads is set once this node is the leader and has every append of earlier terms. It never returns within a term that it has left.
+	Leads bool
+	// Log is this term's handle, with all the methods of the log that returned it. Reads go to that log. Writes, which include properties,
+	// bulks and Kafka transactions, fail with ErrNotLeader unless Leads is set, and for ever once that leadership has ended.
+	Log Log
+}
+
+// Replicated is a Log of which other nodes may have copies. A single node always leads, and its handle is the log itself. In a cluster
+// the log itself only reads.
+type Replicated interface {
+	// Role returns the present role, and a channel that is closed when it or Members change.
+	Role() (Role, <-chan struct{})
+	// Members lists the cluster by id. A single node, and a follower of a Kafka cluster, has none.
+	Members() []Member
+	// Confirm waits until this node has every append that was acknowledged anywhere before the call, and returns a Position that covers
+	// them. Without a leader it waits until ctx ends.
+	Confirm(ctx context.Context) (Position, error)
+}
+
+var (
+	// ErrNotLeader is in the error of a write that certainly has no effect, because this node does not lead or another leader has replaced
+	// the write (Kafka NOT_LEADER_OR_FOLLOWER).
+	ErrNotLeader = errs.New(errs.Unavailable, "this node is not the leader")
+	// ErrUndecided is in the error of a write whose leader lost its majority before the outcome was known.
+	ErrUndecided = errs.New(errs.Unknown, "the leader changed, and the outcome of the write is not known")
+)
