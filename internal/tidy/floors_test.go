@@ -13,9 +13,9 @@ const module = "github.com/miracledb/miracledb/"
 // rows lists the packages floor by floor, and on each floor from left to right: a package imports lower floors, its own
 // tree's root, and packages left of it. "tree/..." stands for a package and all below it.
 var rows = [][]string{
-	{"internal/errs", "internal/regex", "internal/limit", "internal/clock", "internal/ratelimit", "internal/vfs", "internal/certs", "internal/replace", "internal/testenv/...", "internal/tidy"},
+	{"internal/errs", "internal/regex", "internal/limit", "internal/clock", "internal/ratelimit", "internal/vfs", "internal/certs", "internal/peers", "internal/replace", "internal/testenv/...", "internal/tidy"},
 	{"internal/schema", "internal/row", "internal/row/...", "internal/delta"},
-	{"log", "log/record", "log/topics", "log/admission", "log/aborted", "log/segment", "log/journal", "log/commits", "log/keys", "log/broker", "log/broker/brokertest", "log/external", "log/logtest", "log/anomaly", "log/group", "log/share", "log/access", "log/schemas", "log/kafka", "log/kafka/ecosystem"},
+	{"log", "log/record", "log/topics", "log/admission", "log/aborted", "log/segment", "log/journal", "log/raft", "log/commits", "log/keys", "log/broker", "log/broker/brokertest", "log/external", "log/logtest", "log/anomaly", "log/group", "log/share", "log/access", "log/schemas", "log/kafka", "log/kafka/ecosystem"},
 	{"processors", "processors/state", "processors/op", "processors/circuit"},
 	{"views", "views/catalog", "views/rows", "views/heap", "views/columnar", "views/version", "views/viewstest"},
 	{"sql", "sql/auth", "sql/parse", "sql/expr", "sql/plan", "sql/optimize", "sql/ingest", "sql/exec", "sql/ivm/vector", "sql/ivm", "sql/duck/...", "sql/bind", "sql/bind/ddl", "sql/txn", "sql/write", "sql/temporary", "sql/settings", "sql/pgcatalog", "sql/route", "sql/schemachange", "sql/session", "sql/pgwire", "sql/pgwire/programs", "sql/logictest"},
@@ -31,6 +31,8 @@ var never = [][2]string{{"processors", "views"}, {"views", "processors"}}
 // only lists modules that may be imported in few places (tests may import anything).
 var only = map[string][]string{
 	"github.com/jackc/pglogrepl":           {"connectors/postgres"},
+	"go.etcd.io/raft/v3":                   {"log/raft"},
+	"google.golang.org/grpc":               {"internal/peers"},
 	"github.com/duckdb/":                   {"sql/duck"},
 	"github.com/twmb/franz-go/pkg/kgo":     {"internal/testenv/kafkatest", "log/external", "server/cli", "server/bench"},
 	"github.com/twmb/franz-go/pkg/kadm":    {"internal/testenv/kafkatest", "log/external", "server/cli", "server/bench"},
