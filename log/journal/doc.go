@@ -1,8 +1,8 @@
 // Package journal is the one sequential file set that every partition of a node shares: what is in it after Sync is
 // durable, and nothing is acknowledged before.
 //
-// A journal is a chain of entries over numbered files of one size. Each entry carries a CRC, its term and index (so that
-// Raft can replicate it later in the same format), the CRC of the entry before it (the chain), the salt of its file, and
+// A journal is a chain of entries over numbered files of one size. Each entry carries a CRC, its term and index,
+// the CRC of the entry before it (the chain), the salt of its file, and
 // the place up to which the journal was synced when the entry was written. The last is what tells a power cut from
 // damage: see Open.
 //
@@ -15,6 +15,10 @@
 //
 // An error of Sync is final: the journal refuses everything after it. A failed Write (disk full) is not:
 // the entry is not in the journal and Write may be tried again.
+//
+// A single node appends to a Journal. A member of a cluster has a Log over the same files, whose entries also carry a kind
+// and the known commit index. Files stay append-only: an entry whose index is not above the last replaces that entry and
+// all later ones. A Log reads by index, and keeps released files for members that lag.
 //
 // docs/internals/format/journal.md draws the format. The package deliberately knows nothing of what an entry holds.
 package journal

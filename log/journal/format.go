@@ -5,14 +5,30 @@ import (
 	"hash/crc32"
 )
 
-// Version is the format version that this package writes.
-const Version = 1
+// The versions of the format. A Journal writes plain entries and a Log replicated ones, into the same files.
+const (
+	fileVersion       = 1
+	plainVersion      = 1
+	replicatedVersion = 2
+)
+
+// Kind says what a replicated entry is.
+type Kind uint8
+
+// The kinds. Votes and marks take no index.
+const (
+	KindData Kind = 1 + iota
+	KindMembers
+	kindVote
+	kindMark
+)
 
 // Sizes in bytes. An entry begins on a multiple of alignment.
 const (
-	fileHeaderSize  = 4096 // one block, so that no entry shares a block with the header
-	EntryHeaderSize = 56
-	alignment       = 8
+	fileHeaderSize       = 4096 // one block, so that no entry shares a block with the header
+	EntryHeaderSize      = 56
+	replicatedHeaderSize = 64
+	alignment            = 8
 )
 
 const (
@@ -36,7 +52,7 @@ func (h fileHeader) encode(p []byte) {
 	clear(p[:fileHeaderSize])
 	be := binary.BigEndian
 	copy(p, fileMagic)
-	be.PutUint32(p[8:], Version)
+	be.PutUint32(p[8:], fileVersion)
 	be.PutUint64(p[16:], h.number)
 	be.PutUint64(p[24:], h.salt)
 	be.PutUint64(p[32:], h.firstIndex)
@@ -48,7 +64,7 @@ func (h fileHeader) encode(p []byte) {
 
 func decodeFileHeader(p []byte) (h fileHeader, ok bool) {
 	be := binary.BigEndian
-	if len(p) < fileHeaderSize || string(p[:8]) != fileMagic || be.Uint32(p[8:]) != Version ||
+	if len(p) < fileHeaderSize || string(p[:8]) != fileMagic || be.Uint32(p[8:]) != fileVersion ||
 		be.Uint32(p[12:]) != crc32.Checksum(p[16:fileHeaderSize], castagnoli) {
 		return h, false
 	}
@@ -72,36 +88,63 @@ type entryHeader struct {
 	index  uint64
 	// What was durable when the entry was written: all before this place.
 	syncedFile, syncedOffset uint64
+	kind                     Kind   // 0: a plain entry
+	commit                   uint64 // the highest index that was known to be committed
 }
 
-// encode fills in p[4:EntryHeaderSize]. The CRC, which is over that and the payload, comes before it.
+func (h entryHeader) size() int64 {
+	if h.kind == 0 {
+		return EntryHeaderSize
+	}
+	return replicatedHeaderSize
+}
+
+// space is the distance to the next entry.
+func (h entryHeader) space() int64 { return aligned(h.size() + int64(h.length)) }
+
+func (h entryHeader) takesIndex() bool { return h.kind < kindVote }
+
+// next is the index of the entry that follows.
+func (h entryHeader) next() uint64 {
+	if h.takesIndex() {
+		return h.index + 1
+	}
+	return h.index
+}
+
+// continues reports whether the entry may be stored at a place. Only a replicated entry with an index may go back.
+func (h entryHeader) continues(p Place) bool {
+	return h.chain == p.Chain && (h.index == p.Index || h.kind != 0 && h.takesIndex() && h.index < p.Index)
+}
+
+// encode fills in p[4:h.size()]. The CRC, which is over that and the payload, comes before it.
 func (h entryHeader) encode(p []byte) {
 	be := binary.BigEndian
 	be.PutUint32(p[4:], h.length)
 	be.PutUint16(p[8:], entryMagic)
-	be.PutUint16(p[10:], Version)
+	p[10], p[11] = byte(h.kind), plainVersion
 	be.PutUint32(p[12:], h.chain)
 	be.PutUint64(p[16:], h.salt)
 	be.PutUint64(p[24:], h.term)
 	be.PutUint64(p[32:], h.index)
 	be.PutUint64(p[40:], h.syncedFile)
 	be.PutUint64(p[48:], h.syncedOffset)
+	if h.kind != 0 {
+		p[11] = replicatedVersion
+		be.PutUint64(p[56:], h.commit)
+	}
 }
 
-// decodeEntry reads the entry that begins p; ok only when its CRC holds.
-func decodeEntry(p []byte) (h entryHeader, payload []byte, ok bool) {
+// decodeHeader reads the header that begins p, and does not check the CRC.
+func decodeHeader(p []byte) (h entryHeader, ok bool) {
 	be := binary.BigEndian
-	if len(p) < EntryHeaderSize || be.Uint16(p[8:]) != entryMagic || be.Uint16(p[10:]) != Version {
-		return h, nil, false
+	if len(p) < EntryHeaderSize || be.Uint16(p[8:]) != entryMagic {
+		return h, false
 	}
-	length := be.Uint32(p[4:])
-	if uint64(length) > uint64(len(p)-EntryHeaderSize) {
-		return h, nil, false
-	}
-	end := EntryHeaderSize + int(length)
 	h = entryHeader{
 		crc:          be.Uint32(p),
-		length:       length,
+		length:       be.Uint32(p[4:]),
+		kind:         Kind(p[10]),
 		chain:        be.Uint32(p[12:]),
 		salt:         be.Uint64(p[16:]),
 		term:         be.Uint64(p[24:]),
@@ -109,10 +152,24 @@ func decodeEntry(p []byte) (h entryHeader, payload []byte, ok bool) {
 		syncedFile:   be.Uint64(p[40:]),
 		syncedOffset: be.Uint64(p[48:]),
 	}
-	if crc32.Checksum(p[4:end], castagnoli) != h.crc {
+	if h.kind == 0 {
+		return h, p[11] == plainVersion
+	}
+	if p[11] != replicatedVersion || h.kind > kindMark || len(p) < replicatedHeaderSize {
+		return h, false
+	}
+	h.commit = be.Uint64(p[56:])
+	return h, true
+}
+
+// decodeEntry reads the entry that begins p; ok only when its CRC holds.
+func decodeEntry(p []byte) (h entryHeader, payload []byte, ok bool) {
+	h, ok = decodeHeader(p)
+	end := h.size() + int64(h.length)
+	if !ok || end > int64(len(p)) || crc32.Checksum(p[4:end], castagnoli) != h.crc {
 		return h, nil, false
 	}
-	return h, p[EntryHeaderSize:end:end], true
+	return h, p[h.size():end:end], true
 }
 
 func aligned(n int64) int64 { return (n + alignment - 1) &^ (alignment - 1) }

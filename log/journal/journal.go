@@ -102,13 +102,18 @@ func (j *Journal) Write(term uint64, p []byte) error {
 // WritePieces is Write of an entry of size bytes that is put together meanwhile: the disk begins with a piece as soon as that is there. The
 // first has the room for the header at least.
 func (j *Journal) WritePieces(term uint64, size int, pieces iter.Seq[[]byte]) error {
+	return j.write(entryHeader{length: uint32(size - EntryHeaderSize), term: term, index: j.end.Index}, pieces)
+}
+
+// write completes the header with what the entry's place decides, and writes the entry.
+func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 	if j.failed != nil {
 		return j.failed
 	}
 	if j.closed {
 		return errs.New(errs.Unavailable, "the journal is closed")
 	}
-	space := aligned(int64(size))
+	space := h.space()
 	if j.end.Offset+space > int64(j.opts.FileSize) && j.end.Offset > fileHeaderSize {
 		if err := j.roll(); err != nil {
 			return err
@@ -117,20 +122,18 @@ func (j *Journal) WritePieces(term uint64, size int, pieces iter.Seq[[]byte]) er
 	if err := j.fill(j.end.Offset + space); err != nil {
 		return err
 	}
-	crc, err := j.put(entryHeader{
-		length: uint32(size - EntryHeaderSize), chain: j.end.Chain, salt: j.header.salt, term: term, index: j.end.Index,
-		syncedFile: j.synced.File, syncedOffset: uint64(j.synced.Offset),
-	}, pieces)
+	h.chain, h.salt, h.syncedFile, h.syncedOffset = j.end.Chain, j.header.salt, j.synced.File, uint64(j.synced.Offset)
+	crc, err := j.put(h, pieces)
 	if err != nil {
 		return fmt.Errorf("journal %s: write: %w", j.opts.name(j.header.number), err)
 	}
-	j.end = Place{j.header.number, j.end.Offset + space, j.end.Index + 1, crc}
+	j.end = Place{j.header.number, j.end.Offset + space, h.next(), crc}
 	return nil
 }
 
 // put writes an entry of one piece at once. Of one with more of them the CRC comes last: until then it is torn.
 func (j *Journal) put(h entryHeader, pieces iter.Seq[[]byte]) (crc uint32, err error) {
-	at, end := j.end.Offset, j.end.Offset+EntryHeaderSize+int64(h.length)
+	at, end := j.end.Offset, j.end.Offset+h.size()+int64(h.length)
 	for p := range pieces {
 		if at == j.end.Offset {
 			h.encode(p)
@@ -187,7 +190,7 @@ func (j *Journal) fill(end int64) error {
 	}
 	target := min((end+fillStep-1)/fillStep*fillStep, int64(j.opts.FileSize))
 	if j.zeros == nil {
-		j.zeros = make([]byte, min(1<<20, fillStep))
+		j.zeros = make([]byte, min(1<<20, j.opts.FileSize))
 	}
 	for at := max(j.filled, j.end.Offset); at < target; {
 		n := min(int64(len(j.zeros)), target-at)

@@ -17,6 +17,21 @@ import (
 // When a valid entry anywhere behind it, or the next file's header, says that the place was synced, it is damage:
 // errs.Corrupt with the file and the range of bytes, and nothing is opened. An error of visit ends Open.
 func Open(opts Options, from Place, visit func(Entry) error) (*Journal, error) {
+	return openFiles(opts, from, func(h entryHeader, payload []byte, end Place) error {
+		switch {
+		case h.kind != 0:
+			return errs.New(errs.Invalid, "journal file %s belongs to a member of a cluster", opts.name(end.File))
+		case h.length == 0:
+			return nil // a mark
+		}
+		return visit(Entry{Term: h.term, Index: h.index, Payload: payload, End: end})
+	})
+}
+
+// visitor gets every valid entry. The payload is valid only during the call.
+type visitor func(h entryHeader, payload []byte, end Place) error
+
+func openFiles(opts Options, from Place, visit visitor) (*Journal, error) {
 	if opts.FileSize == 0 {
 		opts.FileSize = defaultFileSize
 	}
@@ -33,16 +48,35 @@ func Open(opts Options, from Place, visit func(Entry) error) (*Journal, error) {
 	return j, nil
 }
 
-// Verify reads like Open and opens nothing; it writes nothing.
+// Verify reads like Open and opens nothing; it writes nothing. Of a Log it shows the data that is known to be committed.
 func Verify(opts Options, from Place, visit func(Entry) error) (end Place, err error) {
 	s := scan{opts: opts, place: from}
-	if _, err := s.run(visit); err != nil {
+	var undecided []Entry
+	_, err = s.run(func(h entryHeader, payload []byte, end Place) error {
+		for h.takesIndex() && len(undecided) > 0 && undecided[len(undecided)-1].Index >= h.index {
+			undecided = undecided[:len(undecided)-1]
+		}
+		switch e := (Entry{Term: h.term, Index: h.index, Payload: payload, End: end}); {
+		case h.length > 0 && h.kind == 0:
+			return visit(e)
+		case h.length > 0 && h.kind == KindData:
+			e.Payload = slices.Clone(payload)
+			undecided = append(undecided, e)
+		}
+		for ; len(undecided) > 0 && undecided[0].Index <= h.commit; undecided = undecided[1:] {
+			if err := visit(undecided[0]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
 		return Place{}, err
 	}
 	return s.place, nil
 }
 
-func (j *Journal) recover(from Place, visit func(Entry) error) error {
+func (j *Journal) recover(from Place, visit visitor) error {
 	s := scan{opts: j.opts, place: from}
 	current, err := s.run(visit)
 	if err != nil {
@@ -88,7 +122,7 @@ type scan struct {
 }
 
 // run reads every file; current says that the last one read can be appended to.
-func (s *scan) run(visit func(Entry) error) (current bool, err error) {
+func (s *scan) run(visit visitor) (current bool, err error) {
 	files, err := s.list()
 	if err != nil || len(files) == 0 {
 		return false, err
@@ -224,15 +258,14 @@ func (s *scan) nextBegins(number uint64) (int64, error) {
 }
 
 // entries reads the loaded file from place on: to end, which was synced, or as far as it goes when end is -1.
-func (s *scan) entries(end int64, visit func(Entry) error) error {
+func (s *scan) entries(end int64, visit visitor) error {
 	for s.place.Offset != end {
 		at := s.place.Offset
 		if at > s.size {
 			return s.damage(s.header.number, s.size, at, "the file is too short")
 		}
 		h, payload, ok := decodeEntry(s.data[at:])
-		if !ok || h.salt != s.header.salt || h.index != s.place.Index || h.chain != s.place.Chain ||
-			end >= 0 && at+aligned(EntryHeaderSize+int64(h.length)) > end {
+		if !ok || h.salt != s.header.salt || !h.continues(s.place) || end >= 0 && at+h.space() > end {
 			switch {
 			case end >= 0:
 				return s.damage(s.header.number, at, end, "the next file says that it was synced")
@@ -241,11 +274,8 @@ func (s *scan) entries(end int64, visit func(Entry) error) error {
 			}
 			return nil
 		}
-		s.place = Place{s.header.number, at + aligned(EntryHeaderSize+int64(h.length)), h.index + 1, h.crc}
-		if h.length == 0 {
-			continue // a mark
-		}
-		if err := visit(Entry{Term: h.term, Index: h.index, Payload: payload, End: s.place}); err != nil {
+		s.place = Place{s.header.number, at + h.space(), h.next(), h.crc}
+		if err := visit(h, payload, s.place); err != nil {
 			return err
 		}
 	}

@@ -41,12 +41,16 @@ func (j *Journal) recycle(name string) (vfs.File, error) {
 // Release says that recovery will start at p or later: the files before it are kept to be used again, but no more than Options.Spares.
 // What it gives removes the others, one file each, and may take long. It may be called while another goroutine writes.
 func (j *Journal) Release(p Place) (remove []func() error) {
+	return j.release(p.File, cmp.Or(j.opts.Spares, defaultSpares))
+}
+
+func (j *Journal) release(first uint64, spares int) (remove []func() error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for ; j.mu.first < p.File; j.mu.first++ {
+	for ; j.mu.first < first; j.mu.first++ {
 		j.mu.spares = append(j.mu.spares, j.mu.first)
 	}
-	n := max(0, len(j.mu.spares)-cmp.Or(j.opts.Spares, defaultSpares))
+	n := max(0, len(j.mu.spares)-spares)
 	for _, number := range j.mu.spares[:n] {
 		remove = append(remove, func() error {
 			if err := vfs.Remove(j.opts.FS, j.opts.name(number)); err != nil {
@@ -57,4 +61,14 @@ func (j *Journal) Release(p Place) (remove []func() error) {
 	}
 	j.mu.spares = j.mu.spares[n:]
 	return remove
+}
+
+// reclaim takes up to n of the spares that directly precede the needed files back into use, and returns the oldest file in use.
+func (j *Journal) reclaim(n uint64) uint64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for ; n > 0 && len(j.mu.spares) > 0 && j.mu.spares[len(j.mu.spares)-1] == j.mu.first-1; n-- {
+		j.mu.first, j.mu.spares = j.mu.first-1, j.mu.spares[:len(j.mu.spares)-1]
+	}
+	return j.mu.first
 }

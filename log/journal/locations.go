@@ -1,0 +1,114 @@
+package journal
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// anchorDistance bounds how far a read searches for its first entry. A GiB of entries has 2,048 anchors.
+const anchorDistance = 512 << 10
+
+// anchor says where an entry begins. The entries up to the next anchor follow it in the same file and have the same term.
+type anchor struct {
+	EntryID
+	file   uint64
+	offset int64
+}
+
+// ending is the Place after an entry, without what the anchors know.
+type ending struct{ offset, chain uint32 }
+
+// locations finds the entries of a Log by index.
+type locations struct {
+	base    EntryID // the entry before the first anchor
+	anchors []anchor
+	last    uint64
+	start   Place    // after the last released entry
+	endings []ending // of the entries from start.Index on
+}
+
+// add notes the entry that ends at a place, and forgets those that it replaces.
+func (l *locations) add(h entryHeader, end Place) {
+	replaces := h.index <= l.last
+	if replaces {
+		i, _ := slices.BinarySearchFunc(l.anchors, h.index, byIndex)
+		l.anchors, l.endings = l.anchors[:i], l.endings[:h.index-l.start.Index]
+	}
+	a := anchor{EntryID{h.index, h.term}, end.File, end.Offset - h.space()}
+	if n := len(l.anchors) - 1; replaces || n < 0 || l.anchors[n].Term != a.Term || l.anchors[n].file != a.file || a.offset-l.anchors[n].offset >= anchorDistance {
+		l.anchors = append(l.anchors, a)
+	}
+	l.last, l.endings = h.index, append(l.endings, ending{uint32(end.Offset / alignment), end.Chain})
+}
+
+// find returns the number of an entry's anchor, and -1 for an entry that is not after the base.
+func (l *locations) find(index uint64) int {
+	i, _ := slices.BinarySearchFunc(l.anchors, index+1, byIndex)
+	return i - 1
+}
+
+func (l *locations) term(index uint64) uint64 {
+	if i := l.find(index); i >= 0 {
+		return l.anchors[i].Term
+	}
+	return l.base.Term
+}
+
+func (l *locations) after(index uint64) Place {
+	if index+1 == l.start.Index {
+		return l.start
+	}
+	e := l.endings[index-l.start.Index]
+	return Place{l.anchors[l.find(index)].file, int64(e.offset) * alignment, index + 1, e.chain}
+}
+
+// advance moves the start after an entry, and never back.
+func (l *locations) advance(index uint64) {
+	if index >= l.start.Index {
+		l.start, l.endings = l.after(index), slices.Clone(l.endings[index+1-l.start.Index:])
+	}
+}
+
+// dropBefore forgets the entries of the files before one.
+func (l *locations) dropBefore(file uint64) {
+	for len(l.anchors) > 0 && l.anchors[0].file < file {
+		l.base = EntryID{l.last, l.anchors[0].Term}
+		if l.anchors = l.anchors[1:]; len(l.anchors) > 0 {
+			l.base.Index = l.anchors[0].Index - 1
+		}
+	}
+}
+
+// outline encodes the base and the anchors up to an entry.
+func (l *locations) outline(index uint64) []byte {
+	p := binary.AppendUvarint(binary.AppendUvarint(nil, l.base.Index), l.base.Term)
+	for _, a := range l.anchors[:l.find(index)+1] {
+		for _, n := range [...]uint64{a.Index, a.Term, a.file, uint64(a.offset)} {
+			p = binary.AppendUvarint(p, n)
+		}
+	}
+	return p
+}
+
+func (l *locations) restore(from Start) error {
+	*l = locations{base: from.EntryID, last: from.Index, start: from.Place}
+	l.start.Index = from.Index + 1
+	if len(from.Outline) == 0 {
+		return nil
+	}
+	var numbers []uint64
+	p := from.Outline
+	for n, size := binary.Uvarint(p); size > 0; n, size = binary.Uvarint(p) {
+		numbers, p = append(numbers, n), p[size:]
+	}
+	if len(p) > 0 || len(numbers)%4 != 2 {
+		return errs.New(errs.Corrupt, "the checkpoint's outline of the journal is damaged")
+	}
+	l.base = EntryID{numbers[0], numbers[1]}
+	for n := range slices.Chunk(numbers[2:], 4) {
+		l.anchors = append(l.anchors, anchor{EntryID{n[0], n[1]}, n[2], int64(n[3])})
+	}
+	return nil
+}
