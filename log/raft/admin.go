@@ -1,0 +1,208 @@
+package raft
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	etcd "go.etcd.io/raft/v3"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/peers"
+	"github.com/miracledb/miracledb/log"
+)
+
+const (
+	methodJoin     = "raft.Join"
+	methodTransfer = "raft.Transfer"
+	methodRemove   = "raft.Remove"
+
+	// The leader waits leaderPatience election timeouts for a request to become possible, and the caller callerPatience for a result.
+	leaderPatience = 3
+	callerPatience = 8
+	// joinAttempt bounds one request to join, and joinPause is the time between two rounds of them.
+	joinAttempt = 15 * time.Second
+	joinPause   = 250 * time.Millisecond
+)
+
+// request is an operator's request to the leader of a term.
+type request struct {
+	Cluster string `json:"cluster"`
+	Term    uint64 `json:"term"`
+	Member  uint64 `json:"member"`
+}
+
+type joinRequest struct {
+	Self  log.Member `json:"self"`
+	Nonce string     `json:"nonce"`
+	// Clock is the new member's time in Unix nanoseconds.
+	Clock     int64 `json:"clock"`
+	Forwarded bool  `json:"forwarded,omitempty"`
+}
+
+// Admission is a new member's id, and the member from which it takes its clone.
+type Admission struct {
+	ID     uint64     `json:"id"`
+	Leader log.Member `json:"leader"`
+}
+
+func (n *Node) handle() {
+	p := n.opts.Peers
+	if p == nil {
+		return
+	}
+	p.HandlePipe(methodMessages, n.accept)
+	p.Handle(methodJoin, n.serveJoin)
+	for _, method := range []string{methodTransfer, methodRemove} {
+		p.Handle(method, func(ctx context.Context, body []byte) ([]byte, error) {
+			var r request
+			if err := json.Unmarshal(body, &r); err != nil {
+				return nil, errs.New(errs.Invalid, "invalid request: %w", err)
+			}
+			return nil, n.serve(ctx, method, r)
+		})
+	}
+}
+
+// Join asks the members at some addresses until the cluster has admitted this node as a learner. Requests with the same nonce get the same
+// id. It returns an error that waiting cannot change, and reports the others through p.Warn.
+func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Member, nonce string) (a Admission, err error) {
+	if len(addresses) == 0 {
+		return a, errs.New(errs.Invalid, "joining needs the address of a member")
+	}
+	warned := warned{}
+	for {
+		for _, address := range addresses {
+			attempt, cancel := context.WithTimeout(ctx, joinAttempt)
+			answer, failure := p.Call(attempt, address, methodJoin, marshal(joinRequest{Self: self, Nonce: nonce, Clock: time.Now().UnixNano()}))
+			cancel()
+			switch kind := errs.KindOf(failure); {
+			case failure == nil:
+				return a, json.Unmarshal(answer, &a)
+			case kind != errs.Unavailable && kind != errs.Canceled:
+				return a, failure
+			case ctx.Err() == nil:
+				if err = failure; warned.due(err) {
+					p.Warn(errs.New(errs.Unavailable, "still trying to join through %s: %w", address, err))
+				}
+			}
+		}
+		if !clock.Sleep(ctx, joinPause) {
+			return a, errs.New(errs.Canceled, "this node was not admitted: %w", errors.Join(context.Cause(ctx), err))
+		}
+	}
+}
+
+func (n *Node) serveJoin(ctx context.Context, body []byte) ([]byte, error) {
+	var r joinRequest
+	if err := json.Unmarshal(body, &r); err != nil {
+		return nil, errs.New(errs.Invalid, "invalid request to join: %w", err)
+	}
+	skew := time.Until(time.Unix(0, r.Clock))
+	var a Admission
+	var self uint64
+	n.locked(func(c *core) { a.Leader, self = c.member(c.leader), c.self.ID })
+	switch {
+	case a.Leader.ID == 0 || a.Leader.ID != self && r.Forwarded:
+		return nil, errs.New(errs.Unavailable, "the cluster has no leader")
+	case a.Leader.ID != self:
+		r.Forwarded = true
+		return n.opts.Peers.Call(ctx, a.Leader.Addresses.Cluster, methodJoin, marshal(r))
+	}
+	err := n.persist(ctx, func(c *core) (done bool, err error) {
+		a.ID, err = c.admit(r.Self, r.Nonce, skew)
+		return a.ID != 0, err
+	})
+	return marshal(a), err
+}
+
+// persist repeats try, while this node is the leader, until it is done or waiting does not help.
+func (n *Node) persist(ctx context.Context, try func(*core) (done bool, err error)) error {
+	deadline := 0
+	return n.await(ctx, func(c *core) (bool, error) {
+		if c.role != etcd.StateLeader {
+			return false, notLeader()
+		}
+		if deadline == 0 {
+			deadline = c.now + leaderPatience*c.election
+		}
+		switch done, err := try(c); {
+		case done || err != nil && (!errs.Is(err, errs.Unavailable) || c.now > deadline):
+			return done, err
+		case c.now > deadline+c.election:
+			return false, notYet("the other members have not answered in time")
+		}
+		return false, nil
+	})
+}
+
+// serve carries out a request on the leader. A transfer that succeeds ends with log.ErrNotLeader.
+func (n *Node) serve(ctx context.Context, method string, r request) error {
+	return n.persist(ctx, func(c *core) (bool, error) {
+		switch {
+		case r.Cluster != c.cluster || r.Term != c.vote.Term:
+			return true, notLeader()
+		case method == methodRemove:
+			return c.remove(r.Member)
+		case r.Member == c.self.ID:
+			return true, nil
+		case c.transferee() != 0:
+			return false, nil
+		}
+		return false, c.transfer(r.Member)
+	})
+}
+
+// command sends a request to the leader, and again to each new one, until that has carried it out or reached is true.
+func (n *Node) command(parent context.Context, method string, id uint64, reached func(*core) bool) error {
+	ctx, cancel := context.WithTimeout(parent, n.timing.ticks(callerPatience*n.timing.election))
+	defer cancel()
+	for {
+		var r request
+		var leader log.Member
+		var done, local bool
+		err := n.await(ctx, func(c *core) (bool, error) {
+			r, leader, local = request{c.cluster, c.vote.Term, id}, c.member(c.leader), c.leader == c.self.ID
+			if p := c.peers[c.leader]; !c.leads() && (p == nil || p.note == nil || !p.note.Leads || p.note.Term != r.Term) {
+				return false, nil
+			}
+			done = reached(c)
+			return true, nil
+		})
+		switch {
+		case errs.Is(err, errs.Canceled) && parent.Err() == nil:
+			return errs.New(errs.Unavailable, "the cluster has no leader").WithHint(MajorityHint)
+		case err != nil || done:
+			return err
+		case local:
+			err = n.serve(ctx, method, r)
+		default:
+			_, err = n.opts.Peers.Call(ctx, leader.Addresses.Cluster, method, marshal(r))
+		}
+		if !errors.Is(err, log.ErrNotLeader) && !errors.Is(err, peers.ErrUnreachable) || !clock.Sleep(ctx, n.timing.tick/10) {
+			return err
+		}
+	}
+}
+
+// Transfer hands leadership to a voter that has caught up, or with 0 to the one that lags least. It returns when that member leads.
+func (n *Node) Transfer(ctx context.Context, id uint64) error {
+	var first uint64
+	return n.command(ctx, methodTransfer, id, func(c *core) bool {
+		if first == 0 {
+			first = c.leader
+		}
+		return c.leader == id || id == 0 && c.leader != first
+	})
+}
+
+// Remove removes a member for good, unless the rest would lack a live majority. The leader hands over first.
+func (n *Node) Remove(ctx context.Context, id uint64) error {
+	err := n.command(ctx, methodRemove, id, func(*core) bool { return false })
+	if errors.Is(err, ErrRemoved) && n.State().Self == id {
+		return nil
+	}
+	return err
+}

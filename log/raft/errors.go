@@ -1,0 +1,35 @@
+package raft
+
+import (
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+)
+
+const (
+	upgradeHint = "Start this node with the release that the other members run."
+	rejoinHint  = "To add this machine again, start it with an empty data directory and --join."
+	replaceHint = "Run `miracledb cluster remove %d` against another member, then start this node with an empty data directory and --join."
+)
+
+// The errors with which Run ends when this data directory cannot be a member any more.
+var (
+	ErrRemoved = errs.New(errs.Denied, "removed from the cluster")
+	ErrReset   = errs.New(errs.Denied, "the cluster was reset")
+	ErrStale   = errs.New(errs.Denied, "the data directory has less than it acknowledged")
+)
+
+var errStopped = errs.New(errs.Unavailable, "this node has stopped replicating")
+
+func removal(id uint64) error {
+	return errs.New(errs.Denied, "member %d was %w", id, ErrRemoved).WithHint(rejoinHint)
+}
+
+func notLeader() error { return errs.New(errs.Unavailable, "%w", log.ErrNotLeader) }
+
+// notYet is the error of a request that the leader may grant later.
+func notYet(format string, args ...any) *errs.Error {
+	return errs.New(errs.Unavailable, format, args...)
+}
+
+// MajorityHint says what to do about a cluster without a leader.
+const MajorityHint = "A majority of the voters must run and reach each other. If a majority is lost for good, stop a survivor and run `miracledb cluster reset` on its directory."

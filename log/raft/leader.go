@@ -1,0 +1,208 @@
+package raft
+
+import (
+	"cmp"
+	"time"
+
+	etcd "go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+const (
+	// maxLag is how far a member's tables may be behind for it to count as caught up. A new leader accepts no write until they have arrived.
+	maxLag = 5 * time.Second
+	// handOverPause is how many election timeouts pass between attempts to hand over, each of which may hold up writes for one.
+	handOverPause = 5
+	// stallPatience is how many election timeouts a leader waits for its disk while no majority does better.
+	stallPatience = 3
+)
+
+// leadership is what decides when a member takes or gives up the lead, beyond Raft's timeouts. Times are ticks.
+type leadership struct {
+	// elections counts the terms in which this member has known a leader, and elected is when it learned of the last.
+	elections, electedIn uint64
+	elected              int
+	// lost is the leader of the term lostIn, whose process seems to be gone. This member campaigns at campaignAt, until giveUpAt.
+	lost, lostIn         uint64
+	campaignAt, giveUpAt int
+	// outrun counts the ticks since the last write for which others have committed entries that this member has not synced.
+	outrun     int
+	handOverAt int
+	// changing is the last change of members that this member has proposed, in the term changingIn.
+	changing, changingIn uint64
+}
+
+func (c *core) countElection() {
+	if c.leader != 0 && c.electedIn != c.vote.Term {
+		c.elections, c.electedIn, c.elected = c.elections+1, c.vote.Term, c.now
+	}
+}
+
+// watchLeader replaces a leader that refuses connections, without waiting for the election timeout. This is safe and disturbs nobody:
+// pre-votes succeed only when a majority has forgotten the leader.
+func (c *core) watchLeader() {
+	if p := c.peers[c.leader]; p != nil && p.down != nil && c.now-p.heard > 2*c.heartbeat {
+		c.loseLeader()
+	} else if c.hurries() && c.now >= c.campaignAt {
+		c.campaignAt = c.now + c.heartbeat
+		_ = c.raft.Campaign() // a learner ignores it
+	}
+}
+
+func (c *core) loseLeader() {
+	rank := 0
+	for _, x := range c.members.Members {
+		if x.Voter && x.ID < c.self.ID && x.ID != c.leader && c.live(x.ID) {
+			rank++
+		}
+	}
+	if c.unfit() != "" || c.report.Lag > maxLag {
+		rank += 3 * c.heartbeat
+	}
+	c.lost, c.lostIn, c.campaignAt, c.giveUpAt = c.leader, c.vote.Term, c.now+1+rank, c.now+c.election
+	_ = c.raft.ForgetLeader() // fails only with leases
+}
+
+// hurries reports whether this member campaigns early. Once the term has risen an election is under way, which another one would disturb.
+func (c *core) hurries() bool {
+	return c.lost != 0 && c.leader == 0 && c.vote.Term == c.lostIn && c.now < c.giveUpAt
+}
+
+// admitsPreVote keeps two members that hurry from splitting the vote: the longer log goes first, then the lower id.
+func (c *core) admitsPreVote(m *pb.Message) bool {
+	if !c.hurries() {
+		return true
+	}
+	last := c.storage.id(c.storage.last)
+	order := cmp.Or(cmp.Compare(m.GetLogTerm(), last.Term), cmp.Compare(m.GetIndex(), last.Index))
+	if order == 0 && c.role == etcd.StatePreCandidate && m.GetFrom() > c.self.ID {
+		return false
+	}
+	if order >= 0 {
+		c.campaignAt = max(c.campaignAt, c.now+c.election/2)
+	}
+	return true
+}
+
+// stalledFor is the age of the oldest write.
+func (c *core) stalledFor() int {
+	if len(c.writes) == 0 {
+		return 0
+	}
+	return c.now - c.writes[0].began
+}
+
+// stalled reports whether this member takes no part in elections, and no entries, until its disk answers.
+func (c *core) stalled() bool { return c.stalledFor() > c.election }
+
+// watchDisk makes a leader step down whose write outlasts the election timeout: its heartbeats would keep it in office for ever. Where the
+// followers' disks are as slow, as on a loaded machine, an election gains nothing, and it waits longer.
+func (c *core) watchDisk() {
+	if len(c.writes) > 0 && c.commit > c.durable {
+		c.outrun++
+	}
+	if c.role != etcd.StateLeader || c.transferee() != 0 || c.outrun <= c.election && c.stalledFor() <= stallPatience*c.election {
+		return
+	}
+	if c.now >= c.handOverAt && c.transfer(0) == nil {
+		c.handOverAt = c.now + handOverPause*c.election
+		return
+	}
+	// Raft has no call for this. The first check marks all followers as silent, and the second finds no majority.
+	for range 2 {
+		c.step(&pb.Message{Type: pb.MsgCheckQuorum.Enum(), From: new(etcd.LocalAppendThread)})
+	}
+}
+
+// unfit is why this member should not lead.
+func (c *core) unfit() string {
+	switch {
+	case c.full:
+		return "its disk is full"
+	case c.stalled():
+		return "its disk does not answer"
+	case c.self.Follow:
+		return "it runs with --follow"
+	}
+	return c.report.Unfit
+}
+
+func (c *core) handOverIfUnfit() {
+	if c.unfit() != "" && c.now >= c.handOverAt && c.transferee() == 0 && c.transfer(0) == nil {
+		c.handOverAt = c.now + handOverPause*c.election
+	}
+}
+
+func (c *core) transferee() uint64 { return c.raft.BasicStatus().LeadTransferee }
+
+// transfer begins to hand over to a member, or with 0 to the voter that lags least.
+func (c *core) transfer(id uint64) (err error) {
+	if id != 0 {
+		err = c.mayLead(id)
+	} else if id, err = c.successor(); err != nil {
+		return errs.New(errs.KindOf(err), "no other member can lead: %w", err).WithHint("`miracledb cluster status` shows the state of each member.")
+	}
+	if err == nil {
+		c.raft.TransferLeader(id)
+	}
+	return err
+}
+
+func (c *core) successor() (best uint64, err error) {
+	err = errs.New(errs.Conflict, "member %d is the only voter", c.self.ID)
+	for _, x := range c.members.others(c.self.ID) {
+		if !x.Voter {
+			continue
+		}
+		if why := c.mayLead(x.ID); why != nil && !errs.Is(err, errs.Unavailable) {
+			err = why
+		} else if why == nil && (best == 0 || cmp.Or(cmp.Compare(c.lag(x.ID), c.lag(best)), cmp.Compare(c.match(best), c.match(x.ID))) < 0) {
+			best = x.ID
+		}
+	}
+	if best == 0 {
+		return 0, err
+	}
+	return best, nil
+}
+
+// mayLead says why this leader must not hand over to a member. The error is Unavailable if waiting may help.
+func (c *core) mayLead(id uint64) error {
+	x, present := c.members.find(id)
+	switch {
+	case !present:
+		return errs.New(errs.NotFound, "the cluster has no member %d", id).WithHint("`miracledb cluster status` lists the members.")
+	case x.Follow:
+		return errs.New(errs.Conflict, "member %d runs with --follow, so it never leads", id)
+	case !x.Voter:
+		return notYet("member %d is not a voter yet", id)
+	case c.peers[id].down != nil:
+		return errs.New(errs.Conflict, "member %d is not reachable", id)
+	case c.live(id) && c.peers[id].note.Report.Unfit != "":
+		return errs.New(errs.Conflict, "member %d should not lead: %s", id, c.peers[id].note.Report.Unfit)
+	}
+	return c.caughtUp(id)
+}
+
+func (c *core) caughtUp(id uint64) error {
+	switch {
+	case !c.live(id):
+		return notYet("member %d does not answer", id)
+	case c.lag(id) > maxLag || c.match(id) == 0 || c.behindFor(c.match(id)) > c.ticks(c.election/2):
+		return notYet("member %d has not caught up", id)
+	}
+	return nil
+}
+
+// match is the last entry that this leader knows a member to have.
+func (c *core) match(id uint64) (index uint64) {
+	c.raft.WithProgress(func(member uint64, _ etcd.ProgressType, p tracker.Progress) {
+		if member == id {
+			index = p.Match
+		}
+	})
+	return index
+}

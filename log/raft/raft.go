@@ -1,0 +1,89 @@
+package raft
+
+import (
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/peers"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/journal"
+)
+
+// MaxPayload bounds one entry. A message may have a further maxMessageEntries bytes of entries.
+const MaxPayload = peers.MaxMessage - 16*limit.MiB
+
+// Entry is a committed entry.
+type Entry struct {
+	Term, Index uint64
+	// Payload is empty for Raft's own entries. The machine may keep it, and never changes it.
+	Payload []byte
+}
+
+// Machine is the state that the members replicate. Its methods may call the Node's.
+type Machine interface {
+	// Apply gets every entry once, in order, when it is committed and synced locally. One goroutine calls it. It may block without stopping
+	// heartbeats or votes. An error ends Run.
+	Apply(entries []Entry) error
+	// Changed is called when the State changes, never concurrently with itself, and before Apply gets an entry of a new term. It is quick.
+	Changed(State)
+}
+
+// State is a member's view of its cluster.
+type State struct {
+	// Leader is 0 while it is unknown.
+	Term, Self, Leader uint64
+	// Leads becomes true after Apply has returned for the term's first entry, and false as soon as Raft steps down.
+	Leads bool
+	// Members are sorted by id.
+	Members []log.Member
+	// Level is one that every member reads. It never falls: a program with a lower one is refused.
+	Level int
+}
+
+// Report is what a member tells the others of its machine.
+type Report struct {
+	// Position is what the member's tables have applied, and Lag how far they are behind its log.
+	Position log.Position  `json:"position"`
+	Lag      time.Duration `json:"lag,omitempty"`
+	Age      time.Duration `json:"age,omitempty"`
+	// Unfit is why the member should not lead. An unfit leader hands over to a fit voter that has caught up.
+	Unfit string `json:"unfit,omitempty"`
+	// Notes mean nothing to this package. They do not change after they were reported.
+	Notes map[string]string `json:"notes,omitempty"`
+}
+
+// Options describe a member.
+type Options struct {
+	Journal journal.Options
+	From    Checkpoint
+	Machine Machine
+	// Peers gets its handlers from Open. The caller runs and closes it.
+	Peers *peers.Peers
+	// Self has the addresses, Follow, Version and Level as they are now. The leader updates the member's record when they differ.
+	Self log.Member
+	// Report is asked at each heartbeat; nil: the report is empty.
+	Report func() Report
+	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller pulls a clone meanwhile.
+	Behind func(leader log.Member)
+	// Warn hears of clock skew, refused connections and a full disk, at most once a minute of each.
+	Warn func(error)
+	// Keep is how much of the released journal stays readable for members that lag. Default 1 GiB.
+	Keep limit.Bytes
+	// Tick is the unit of all timeouts. Default 50 ms: a heartbeat every 200 ms, and an election after 2 to 4 s.
+	Tick time.Duration
+}
+
+const (
+	defaultKeep = limit.GiB
+	defaultTick = 50 * time.Millisecond
+)
+
+// timing has the length of a tick, and timeouts in ticks.
+type timing struct {
+	tick                time.Duration
+	heartbeat, election int
+}
+
+func timingOf(tick time.Duration) timing { return timing{tick: tick, heartbeat: 4, election: 40} }
+
+func (t timing) ticks(n int) time.Duration { return time.Duration(n) * t.tick }

@@ -1,0 +1,117 @@
+package raft
+
+import (
+	"encoding/binary"
+	"encoding/json"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// The kinds of messages.
+const (
+	wireNote = 1
+	wireRaft = 2
+)
+
+// sharedPayload is the size from which a payload is sent from where it is, not copied.
+const sharedPayload = 4 << 10
+
+// encode returns the parts of a message. Its connection tells sender and receiver.
+func (m message) encode() [][]byte {
+	p := binary.AppendUvarint(binary.AppendUvarint(make([]byte, 0, 128), m.acknowledged.Index), m.acknowledged.Term)
+	if m.note != nil {
+		return [][]byte{append(p, wireNote), marshal(m.note)}
+	}
+	r := m.raft
+	head, _ := proto.Marshal(&pb.Message{ // has no required field
+		Type: r.Type, Term: r.Term, LogTerm: r.LogTerm, Index: r.Index, Commit: r.Commit, Reject: r.Reject, RejectHint: r.RejectHint, Context: r.Context,
+		From: r.From,
+	})
+	p = append(binary.AppendUvarint(append(p, wireRaft), uint64(len(head))), head...)
+	var parts [][]byte
+	for _, e := range r.GetEntries() {
+		for _, n := range [...]uint64{uint64(e.GetType()), e.GetTerm(), e.GetIndex(), uint64(len(e.GetData()))} {
+			p = binary.AppendUvarint(p, n)
+		}
+		if len(e.GetData()) < sharedPayload {
+			p = append(p, e.GetData()...)
+		} else {
+			parts, p = append(parts, p, e.GetData()), nil
+		}
+	}
+	return append(parts, p)
+}
+
+// decoder reads numbers and bytes. After the first fault it returns zeros.
+type decoder struct {
+	p   []byte
+	bad bool
+}
+
+func (d *decoder) number() uint64 {
+	n, size := binary.Uvarint(d.p)
+	if size <= 0 {
+		d.p, d.bad = nil, true
+		return 0
+	}
+	d.p = d.p[size:]
+	return n
+}
+
+func (d *decoder) bytes() []byte {
+	n := d.number()
+	if n > uint64(len(d.p)) {
+		d.p, d.bad = nil, true
+		return nil
+	}
+	b := d.p[:n:n]
+	d.p = d.p[n:]
+	return b
+}
+
+// decodeMessage returns a message whose entries point into p.
+func decodeMessage(from, to uint64, p []byte) (m message, err error) {
+	d := decoder{p: p}
+	m.from, m.to, m.acknowledged.Index, m.acknowledged.Term = from, to, d.number(), d.number()
+	switch d.number() {
+	case wireNote:
+		m.note = &note{}
+		d.bad = json.Unmarshal(d.p, m.note) != nil
+	case wireRaft:
+		m.raft = &pb.Message{}
+		d.bad = proto.Unmarshal(d.bytes(), m.raft) != nil || d.bad
+		for m.raft.To = &to; len(d.p) > 0; {
+			kind, id := pb.EntryType(d.number()), [2]uint64{d.number(), d.number()}
+			m.raft.Entries = append(m.raft.Entries, &pb.Entry{Type: &kind, Term: &id[0], Index: &id[1], Data: d.bytes()})
+		}
+		d.bad = d.bad || !wellFormed(m.raft)
+	default:
+		d.bad = true
+	}
+	if d.bad {
+		return m, errs.New(errs.Invalid, "member %d has sent an invalid message", from)
+	}
+	return m, nil
+}
+
+// wellFormed reports whether a member may send a message. Raft takes its own checks for granted.
+func wellFormed(m *pb.Message) bool {
+	switch m.GetType() {
+	case pb.MsgApp:
+		for i, e := range m.GetEntries() {
+			if kind := e.GetType(); e.GetIndex() != m.GetIndex()+1+uint64(i) || kind != pb.EntryNormal && kind != pb.EntryConfChangeV2 {
+				return false
+			}
+		}
+	case pb.MsgReadIndex:
+		return len(m.GetEntries()) == 1
+	case pb.MsgAppResp, pb.MsgVote, pb.MsgVoteResp, pb.MsgPreVote, pb.MsgPreVoteResp, pb.MsgSnap, pb.MsgHeartbeat, pb.MsgHeartbeatResp,
+		pb.MsgTimeoutNow, pb.MsgReadIndexResp:
+	default:
+		return false
+	}
+	return m.GetTerm() > 0
+}
