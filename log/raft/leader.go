@@ -25,6 +25,8 @@ type leadership struct {
 	// elections counts the terms in which this member has known a leader, and elected is when it learned of the last.
 	elections, electedIn uint64
 	elected              int
+	// led is when the last heartbeat has arrived.
+	led int
 	// lost is the leader of the term lostIn, whose process seems to be gone. This member campaigns at campaignAt, until giveUpAt.
 	lost, lostIn         uint64
 	campaignAt, giveUpAt int
@@ -49,6 +51,8 @@ func (c *core) watchLeader() {
 	} else if c.hurries() && c.now >= c.campaignAt {
 		c.campaignAt = c.now + c.heartbeat
 		_ = c.raft.Campaign() // a learner ignores it
+	} else if c.role == etcd.StateFollower && c.now-max(c.led, c.elected) > 2*c.election {
+		_ = c.raft.ForgetLeader() // a learner has no election timeout
 	}
 }
 

@@ -3,6 +3,7 @@ package raft
 import (
 	"cmp"
 	"encoding/json"
+	"math"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/journal"
 )
 
 const (
@@ -148,6 +150,18 @@ func (c *core) forgetRemoved(index uint64) {
 		if c.durableMembers.removed(id) {
 			delete(c.peers, id)
 		}
+	}
+}
+
+// learnCommit is told of an entry that another member knows to be committed. Raft spreads commits only through a leader. Without one, a
+// member that knows of its own removal or demotion does not campaign, and with the longer log it refuses the vote that the others believe
+// they need.
+func (c *core) learnCommit(id journal.EntryID) {
+	if c.leader != 0 || id.Index <= c.commit || c.storage.id(id.Index) != id || id.Term == 0 {
+		return
+	}
+	if slices.ContainsFunc(c.storage.inMemory(c.commit+1, id.Index, math.MaxInt), func(e *pb.Entry) bool { return e.GetType() == pb.EntryConfChangeV2 }) {
+		c.step(&pb.Message{Type: pb.MsgHeartbeat.Enum(), Term: new(c.vote.Term), Commit: &id.Index}) // from nobody, so the leader stays unknown
 	}
 }
 

@@ -26,13 +26,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // testNode is a Node over loopback whose machine is the list of its payloads.
 type testNode struct {
 	*Node
-	t      *testing.T
-	opts   Options
-	dial   func(context.Context, string) (net.Conn, error)
-	stored image
-	cancel func()
-	ended  chan struct{}
-	err    error
+	t        testing.TB
+	opts     Options
+	stored   image
+	discards bool // payloads
+	cancel   func()
+	ended    chan struct{}
+	err      error
 
 	mu struct {
 		sync.Mutex
@@ -51,7 +51,7 @@ type image struct {
 	payloads []string
 }
 
-func newTestNode(t *testing.T) *testNode {
+func newTestNode(t testing.TB) *testNode {
 	n := &testNode{t: t}
 	n.opts = Options{
 		Journal: journal.Options{FS: vfs.NewMem(), Dir: "journal", FileSize: 64 * limit.KiB}, Machine: n, Tick: 25 * time.Millisecond,
@@ -81,7 +81,7 @@ func (n *testNode) Apply(entries []Entry) error {
 		if n.mu.Index++; e.Index != n.mu.Index {
 			return fmt.Errorf("entry %d in place of %d", e.Index, n.mu.Index)
 		}
-		if len(e.Payload) > 0 {
+		if len(e.Payload) > 0 && !n.discards {
 			n.mu.payloads = append(n.mu.payloads, string(e.Payload))
 		}
 	}
@@ -107,7 +107,7 @@ func (n *testNode) listen() {
 	l, err := net.Listen("tcp", n.address())
 	must(n.t, err)
 	n.opts.Self.Addresses.Cluster = l.Addr().String()
-	n.opts.Peers, err = peers.Open(peers.Options{Listener: l, Dial: n.dial})
+	n.opts.Peers, err = peers.Open(peers.Options{Listener: l})
 	must(n.t, err)
 }
 
@@ -162,7 +162,7 @@ func (n *testNode) refused(want error, hint string) {
 	wantError(n.t, n.stop(), want, hint)
 }
 
-func wantError(t *testing.T, err, want error, text string) {
+func wantError(t testing.TB, err, want error, text string) {
 	t.Helper()
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || want != nil && !errors.Is(err, want) || !strings.Contains(e.Error()+"\n"+e.Hint, text) {
@@ -218,13 +218,13 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func within(t *testing.T) context.Context {
+func within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
+func eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -253,7 +253,7 @@ func startCluster(t *testing.T, size int, prepare ...func(*testNode)) []*testNod
 	return nodes
 }
 
-func awaitVoters(t *testing.T, voters int, nodes ...*testNode) {
+func awaitVoters(t testing.TB, voters int, nodes ...*testNode) {
 	t.Helper()
 	for _, n := range nodes {
 		eventually(t, fmt.Sprintf("%d voters", voters), func() bool {
@@ -262,7 +262,7 @@ func awaitVoters(t *testing.T, voters int, nodes ...*testNode) {
 	}
 }
 
-func leaderOf(t *testing.T, nodes ...*testNode) (leader *testNode) {
+func leaderOf(t testing.TB, nodes ...*testNode) (leader *testNode) {
 	t.Helper()
 	eventually(t, "a node leads", func() bool {
 		i := slices.IndexFunc(nodes, func(n *testNode) bool { return n.state().Leads })

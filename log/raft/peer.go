@@ -206,6 +206,9 @@ func (c *core) receive(m message, clock time.Time) error {
 		if !c.stalled() && (r.GetType() != pb.MsgPreVote || c.admitsPreVote(r)) {
 			c.step(r)
 		}
+	case pb.MsgHeartbeat:
+		c.led = c.now
+		c.step(r)
 	case pb.MsgReadIndex:
 		if !c.unsureOfCommit() {
 			c.step(r)
@@ -226,6 +229,7 @@ func (c *core) receive(m message, clock time.Time) error {
 func (c *core) noted(id uint64, p *peer, n *note, clock time.Time) {
 	p.note = n
 	p.acknowledge(n.Synced)
+	c.learnCommit(n.Synced)
 	if sample := time.Duration(n.Clock - clock.UnixNano()); p.samples == 0 || sample > p.highestSample {
 		p.highestSample = sample
 	}
