@@ -2,6 +2,7 @@ package raft
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -45,6 +46,9 @@ type note struct {
 	Report Report     `json:"report"`
 	Term   uint64     `json:"term"`
 	Leads  bool       `json:"leads,omitempty"`
+	// Leader and LeaderAddress let a member that has moved find a leader that has joined while it was away.
+	Leader        uint64 `json:"leader,omitempty"`
+	LeaderAddress string `json:"leader_address,omitempty"`
 	// Synced is the last committed entry in the sender's journal, and Applied the last in its machine.
 	Synced  journal.EntryID `json:"synced"`
 	Applied uint64          `json:"applied"`
@@ -57,6 +61,8 @@ type peer struct {
 	acknowledged journal.EntryID
 	note         *note
 	heard        int
+	// introduced is the address of a leader that only others know as a member.
+	introduced string
 	// down is why the last attempt to connect has failed.
 	down error
 	// awaited is when a member that has not started last showed a sign of joining.
@@ -91,6 +97,8 @@ func (c *core) member(id uint64) log.Member {
 		x.Addresses = c.self.Addresses
 	} else if p := c.peers[id]; p != nil && p.note != nil {
 		x.ID, x.Addresses = id, p.note.Self.Addresses
+	} else if p != nil && x.ID == 0 {
+		x.ID, x.Addresses.Cluster = id, p.introduced
 	}
 	return x.Member
 }
@@ -163,9 +171,9 @@ func (c *core) send(m *pb.Message) {
 func (c *core) announce(report Report, clock time.Time) {
 	c.report = report
 	n := c.note(clock)
-	for _, x := range c.members.Members {
-		if x.ID != c.self.ID {
-			c.effects.messages = append(c.effects.messages, message{from: c.self.ID, to: x.ID, acknowledged: c.peers[x.ID].acknowledged, note: n})
+	for _, id := range slices.Sorted(maps.Keys(c.peers)) {
+		if !c.members.removed(id) {
+			c.effects.messages = append(c.effects.messages, message{from: c.self.ID, to: id, acknowledged: c.peers[id].acknowledged, note: n})
 		}
 	}
 }
@@ -173,7 +181,7 @@ func (c *core) announce(report Report, clock time.Time) {
 func (c *core) note(clock time.Time) *note {
 	n := &note{
 		Self: c.self, Report: c.report, Term: c.vote.Term, Leads: c.leads(), Applied: c.applied, Clock: clock.UnixNano(),
-		Synced: c.storage.id(min(c.commit, c.durable)),
+		Synced: c.storage.id(min(c.commit, c.durable)), Leader: c.leader, LeaderAddress: c.address(c.leader),
 	}
 	n.Report.Unfit = c.unfit()
 	return n
@@ -230,6 +238,9 @@ func (c *core) noted(id uint64, p *peer, n *note, clock time.Time) {
 	p.note = n
 	p.acknowledge(n.Synced)
 	c.learnCommit(n.Synced)
+	if n.Leader > c.members.HighestID && n.Leader != c.self.ID {
+		c.peer(n.Leader).introduced = n.LeaderAddress
+	}
 	if sample := time.Duration(n.Clock - clock.UnixNano()); p.samples == 0 || sample > p.highestSample {
 		p.highestSample = sample
 	}

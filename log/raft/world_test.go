@@ -582,6 +582,20 @@ func (w *world) grow(n int) {
 	})
 }
 
+// rescue takes a member back to its recorded address if all members that it knows have left. Nobody could find it.
+func (w *world) rescue(leader *host) {
+	for _, h := range w.hosts {
+		if !h.up() || h == leader || slices.ContainsFunc(h.members.others(h.id()), func(x member) bool { return w.member(x.ID) != nil }) {
+			continue
+		}
+		if address := leader.address(h.id()); address != h.self.Addresses.Cluster && address != "" {
+			h.kill()
+			h.self.Addresses.Cluster = address
+			h.start()
+		}
+	}
+}
+
 // settle waits until a new entry is committed, and applied by every running member.
 func (w *world) settle() {
 	var want, term uint64
@@ -590,6 +604,7 @@ func (w *world) settle() {
 		if leader == nil {
 			return false
 		}
+		w.rescue(leader)
 		if term != leader.vote.Term && leader.propose([]byte("last")) {
 			want, term = leader.storage.last, leader.vote.Term
 		}
