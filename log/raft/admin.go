@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	etcd "go.etcd.io/raft/v3"
@@ -16,6 +17,7 @@ import (
 
 const (
 	methodJoin     = "raft.Join"
+	methodCluster  = "raft.Cluster"
 	methodTransfer = "raft.Transfer"
 	methodRemove   = "raft.Remove"
 
@@ -55,6 +57,7 @@ func (n *Node) handle() {
 	}
 	p.HandlePipe(methodMessages, n.accept)
 	p.Handle(methodJoin, n.serveJoin)
+	p.Handle(methodCluster, func(context.Context, []byte) ([]byte, error) { return []byte(n.mu.core.cluster), nil }) // it never changes
 	for _, method := range []string{methodTransfer, methodRemove} {
 		p.Handle(method, func(ctx context.Context, body []byte) ([]byte, error) {
 			var r request
@@ -95,6 +98,24 @@ func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Memb
 	}
 }
 
+// checkJoin refuses a directory that is a member of one cluster, when the operator means it to join another. The members' own addresses are
+// not asked: another cluster there is the fault of that node.
+func (n *Node) checkJoin(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, n.timing.ticks(n.timing.election))
+	defer cancel()
+	s, _ := n.Status(ctx)
+	for _, address := range n.opts.Join {
+		if slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Addresses.Cluster == address }) {
+			continue
+		}
+		if id, err := n.opts.Peers.Call(ctx, address, methodCluster, nil); err == nil && string(id) != s.Cluster && !slices.Contains(n.opts.Former, string(id)) {
+			return errs.New(errs.Denied, "%w than the node at %s", ErrOtherCluster, address).
+				WithHint("To join that cluster, start with an empty data directory. To keep this one, start without that address in --join.")
+		}
+	}
+	return nil
+}
+
 func (n *Node) serveJoin(ctx context.Context, body []byte) ([]byte, error) {
 	var r joinRequest
 	if err := json.Unmarshal(body, &r); err != nil {
@@ -128,6 +149,7 @@ func (n *Node) persist(ctx context.Context, try func(*core) (done bool, err erro
 		if deadline == 0 {
 			deadline = c.now + leaderPatience*c.election
 		}
+		defer n.carryOut(c)
 		switch done, err := try(c); {
 		case done || err != nil && (!errs.Is(err, errs.Unavailable) || c.now > deadline):
 			return done, err

@@ -3,7 +3,6 @@ package raft
 import (
 	"crypto/rand"
 	"encoding/json"
-	"slices"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -24,10 +23,8 @@ type Checkpoint struct {
 
 // saved is a Checkpoint's State.
 type saved struct {
-	Version int    `json:"version"`
-	Cluster string `json:"cluster"`
-	// Former are the clusters that this one has replaced by a reset.
-	Former     []string     `json:"former,omitempty"`
+	Version    int          `json:"version"`
+	Cluster    string       `json:"cluster"`
 	Self       uint64       `json:"self"`
 	Vote       journal.Vote `json:"vote"`
 	Membership membership   `json:"membership"`
@@ -61,14 +58,10 @@ func marshal(v any) []byte {
 
 // Found returns the checkpoint of a new cluster, whose member 1 continues the journal that ends at a place. Its leaders' terms are above term.
 func Found(end journal.Place, term uint64, self log.Member) Checkpoint {
-	return found(end, term, self, nil)
-}
-
-func found(end journal.Place, term uint64, self log.Member, former []string) Checkpoint {
 	self.ID, self.Voter = 1, true
 	id := journal.EntryID{Index: max(end.Index, 1) - 1, Term: max(term, 1)}
 	return saved{
-		Cluster: rand.Text(), Former: former, Self: self.ID, Vote: journal.Vote{Term: id.Term}, Membership: membership{}.with(member{Member: self}),
+		Cluster: rand.Text(), Self: self.ID, Vote: journal.Vote{Term: id.Term}, Membership: membership{}.with(member{Member: self}),
 	}.at(journal.Start{EntryID: id, Place: end})
 }
 
@@ -93,7 +86,7 @@ func Describe(c Checkpoint) (cluster string, self uint64, members []log.Member, 
 
 // checkpoint describes the state after an applied entry.
 func (c *core) checkpoint(start journal.Start) Checkpoint {
-	s := saved{Cluster: c.cluster, Former: c.former, Self: c.self.ID, Vote: c.vote, Acknowledged: map[uint64]journal.EntryID{}}
+	s := saved{Cluster: c.cluster, Self: c.self.ID, Vote: c.vote, Acknowledged: map[uint64]journal.EntryID{}}
 	for _, change := range c.changes {
 		if change.index <= start.Index {
 			s.Membership = change.membership
@@ -131,9 +124,4 @@ func (c *core) adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) 
 	}
 	s.Self, s.Vote = c.self.ID, c.vote.Later(journal.Vote{Term: s.Vote.Term})
 	return s.at(journal.Start{EntryID: clone.id()}), true, nil
-}
-
-// reset returns the checkpoint of a new cluster of this member alone, whose journal ends at a place.
-func (c *core) reset(end journal.Place, self log.Member) Checkpoint {
-	return found(end, c.vote.Term, self, append(slices.Clone(c.former), c.cluster))
 }

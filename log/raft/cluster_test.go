@@ -218,6 +218,17 @@ func TestWipedMember(t *testing.T) {
 	awaitVoters(t, 3, wiped.join(leader))
 }
 
+func TestJoinOfAnotherClustersMember(t *testing.T) {
+	ours := startCluster(t, 1)[0]
+	theirs := newTestNode(t).found()
+	must(t, theirs.stop())
+	theirs.opts.Join = []string{theirs.address(), ours.address()}
+	theirs.start().refused(ErrOtherCluster, "empty data directory")
+	if theirs.state().Leads {
+		t.Error("it has led")
+	}
+}
+
 func TestLostMajority(t *testing.T) {
 	nodes := startCluster(t, 3, func(n *testNode) { n.opts.Tick = 10 * time.Millisecond })
 	survivor := leaderOf(t, nodes...)
@@ -237,7 +248,9 @@ func TestLostMajority(t *testing.T) {
 		t.Fatalf("a start applies %q", got)
 	}
 	must(t, survivor.Replay(func() bool { return true }))
-	survivor.stored = image{survivor.Reset(survivor.opts.Self), survivor.payloads()}
+	old, _, _, err := Describe(survivor.stored.Checkpoint)
+	must(t, err)
+	survivor.stored, survivor.opts.Former = image{Found(survivor.End(), survivor.State().Term, survivor.opts.Self), survivor.payloads()}, []string{old}
 	must(t, survivor.Close())
 	leaderOf(t, survivor.start()).write("b")
 	if s := survivor.state(); s.Term <= term || len(s.Members) != 1 {

@@ -75,10 +75,11 @@ type effects struct {
 }
 
 // newCore takes over a recovered journal. The entries that are known to be committed are decided, and wait for the machine.
-func newCore(from Checkpoint, s saved, r reader, vote journal.Vote, commit uint64, self log.Member, t timing, run uint64) (*core, error) {
+func newCore(o Options, s saved, r reader, vote journal.Vote, commit uint64, t timing, run uint64) (*core, error) {
+	from, self := o.From, o.Self
 	self.ID = s.Self
 	c := &core{
-		timing: t, cluster: s.Cluster, former: s.Former, self: self, run: run, storage: &storage{journal: r, terms: r.Terms()},
+		timing: t, cluster: s.Cluster, former: o.Former, self: self, run: run, storage: &storage{journal: r, terms: r.Terms()},
 		vote: s.Vote.Later(vote), commit: commit, decided: commit, applied: from.Index, released: from.Index, peers: map[uint64]*peer{},
 	}
 	_, c.storage.last = r.Bounds()

@@ -11,11 +11,12 @@ const (
 	replaceHint = "Run `miracledb cluster remove %d` against another member, then start this node with an empty data directory and --join."
 )
 
-// The errors with which Run ends when this data directory cannot be a member any more.
+// The errors with which Run ends when this data directory cannot be the member.
 var (
-	ErrRemoved = errs.New(errs.Denied, "removed from the cluster")
-	ErrReset   = errs.New(errs.Denied, "the cluster was reset")
-	ErrStale   = errs.New(errs.Denied, "the data directory has less than it acknowledged")
+	ErrRemoved      = errs.New(errs.Denied, "removed from the cluster")
+	ErrReset        = errs.New(errs.Denied, "the cluster was reset")
+	ErrOtherCluster = errs.New(errs.Denied, "the data directory belongs to another cluster")
+	ErrStale        = errs.New(errs.Denied, "the data directory has less than it acknowledged")
 )
 
 var errStopped = errs.New(errs.Unavailable, "this node has stopped replicating")

@@ -196,11 +196,12 @@ func (c *core) maintainMembers() {
 	if c.mayChange() != nil {
 		return
 	}
+	cloning := c.held || slices.ContainsFunc(c.members.others(c.self.ID), func(x member) bool { return c.live(x.ID) && c.peers[x.ID].note.Holds })
 	for _, x := range c.members.Members {
 		now := c.self
 		if x.ID != c.self.ID {
 			p := c.peers[x.ID]
-			if c.held {
+			if cloning {
 				p.awaited = c.now
 			}
 			if x.Nonce != "" && p.note == nil && c.ticks(c.now-max(p.awaited, c.elected)) > joinPatience {
@@ -287,7 +288,7 @@ func (c *core) admit(x log.Member, nonce string, skew time.Duration) (id uint64,
 	case x.Level < c.members.Level:
 		return 0, errOlder(x, c.members).WithHint(upgradeHint)
 	case skew.Abs() >= maxJoinSkew:
-		return 0, errs.New(errs.Invalid, "this node's clock differs from the leader's by %s", skew.Abs().Round(time.Second)).WithHint(clockHint)
+		return 0, errs.New(errs.Invalid, "this node's clock differs from the leader's by %s", skew.Abs().Round(time.Second)).WithHint(ClockHint)
 	}
 	x.ID, x.Voter = c.members.HighestID+1, false
 	for _, old := range c.members.Members {

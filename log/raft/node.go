@@ -83,7 +83,7 @@ func recoverCore(o Options, t timing, run uint64) (*core, *journal.Log, error) {
 		return nil, nil, err
 	}
 	vote, commit := l.Recovered()
-	c, err := newCore(o.From, s, l, vote, commit, o.Self, t, run)
+	c, err := newCore(o, s, l, vote, commit, t, run)
 	for err == nil && c.applied < commit {
 		var entries []*pb.Entry
 		if entries, err = read(l, c.applied+1, commit, maxApplyBytes); err == nil {
@@ -119,7 +119,7 @@ func (n *Node) locked(f func(*core)) {
 }
 
 // Replay applies further entries of the journal, one by one while more returns true, as if they were known to be committed. The caller has
-// proof of that, or is about to Reset. It is called before Run.
+// proof of that, or resets the cluster. It is called before Run.
 func (n *Node) Replay(more func() bool) error {
 	var entries []*pb.Entry
 	for c := n.mu.core; c.applied < c.storage.last && more(); entries = entries[1:] {
@@ -144,19 +144,16 @@ func (n *Node) Replay(more func() bool) error {
 // End is the place after the journal's last entry, before or after Run.
 func (n *Node) End() journal.Place { return n.log.End() }
 
-// Reset returns the checkpoint of a new cluster of this member alone, after Replay of the whole journal. Members of the old cluster that
-// reach the new one stop with ErrReset.
-func (n *Node) Reset(self log.Member) (c Checkpoint) {
-	n.locked(func(core *core) { c = core.reset(n.End(), self) })
-	return c
-}
-
-// Run replicates until ctx ends, and then returns nil. It returns ErrRemoved, ErrReset or ErrStale when this directory is no member any
-// more, and the errors of the machine and the journal.
+// Run replicates until ctx ends, and then returns nil. It returns ErrRemoved, ErrReset, ErrStale or ErrOtherCluster when this directory
+// cannot be the member, and the errors of the machine and the journal.
 func (n *Node) Run(parent context.Context) error {
 	ctx, stop := context.WithCancelCause(context.WithoutCancel(parent))
 	defer stop(nil)
 	defer context.AfterFunc(parent, func() { stop(errStopped) })()
+	if err := n.checkJoin(ctx); err != nil {
+		n.end(err)
+		return err
+	}
 	var workers sync.WaitGroup
 	run := func(loop func(context.Context) error) {
 		workers.Go(func() {
@@ -236,7 +233,6 @@ func (n *Node) try(c *core, w *waiter) bool {
 		return false
 	}
 	done, err := w.try(c)
-	n.carryOut(c)
 	if done || err != nil {
 		select {
 		case w.result <- err:
@@ -273,7 +269,7 @@ func (n *Node) carryOut(c *core) {
 	}
 }
 
-// await waits until try is done or fails. try may give the core input. A call before Run waits for it.
+// await waits until try is done or fails. If try gives the core input, it calls carryOut. A call before Run waits for it.
 func (n *Node) await(ctx context.Context, try func(*core) (done bool, err error)) error {
 	w := &waiter{try: try, result: make(chan error, 1)}
 	n.locked(func(*core) {
@@ -309,7 +305,10 @@ func (n *Node) Propose(ctx context.Context, term uint64, payloads [][]byte) erro
 			return errs.New(errs.Limit, "a replicated entry has between 1 byte and %s, not %d bytes", MaxPayload, len(p))
 		}
 	}
-	return n.await(ctx, func(c *core) (bool, error) { return c.propose(term, payloads) })
+	return n.await(ctx, func(c *core) (bool, error) {
+		defer n.carryOut(c)
+		return c.propose(term, payloads)
+	})
 }
 
 // Confirm returns when Apply has returned for every entry that was committed before the call. Without a leader it waits until ctx ends.
@@ -319,7 +318,7 @@ func (n *Node) Confirm(ctx context.Context) error {
 	return n.await(ctx, func(c *core) (bool, error) {
 		if number == 0 {
 			number = c.confirm()
-			n.carryOut(c) // a sole voter answers at once
+			n.carryOut(c)
 		}
 		if !answered && c.reads.answered >= number {
 			answered, index = true, c.reads.index

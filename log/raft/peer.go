@@ -15,12 +15,13 @@ import (
 )
 
 const (
-	// warnSkew is the difference between two members' clocks from which there is a warning.
-	warnSkew = time.Second
+	// WarnSkew is the difference between two members' clocks from which there is a warning.
+	WarnSkew = time.Second
 	// skewSamples is how many notes one estimate of the skew takes. Delay only lowers a sample, so the highest is the best.
 	skewSamples = 25
 
-	clockHint = "Synchronize the clocks of all nodes, for example with NTP."
+	// ClockHint says what to do about skew.
+	ClockHint = "Synchronize the clocks of all nodes, for example with NTP."
 )
 
 // greeting opens a connection between members.
@@ -46,6 +47,8 @@ type note struct {
 	Report Report     `json:"report"`
 	Term   uint64     `json:"term"`
 	Leads  bool       `json:"leads,omitempty"`
+	// Holds says that the sender is sending a clone.
+	Holds bool `json:"holds,omitempty"`
 	// Leader and LeaderAddress let a member that has moved find a leader that has joined while it was away.
 	Leader        uint64 `json:"leader,omitempty"`
 	LeaderAddress string `json:"leader_address,omitempty"`
@@ -112,7 +115,7 @@ func (c *core) greeting(to uint64) greeting {
 // greeted returns why a connection is refused.
 func (c *core) greeted(g greeting) error {
 	switch {
-	case slices.Contains(c.former, g.Cluster):
+	case g.Cluster != c.cluster && slices.Contains(c.former, g.Cluster):
 		return errs.New(errs.Denied, "%w, and member %d is not part of the new one", ErrReset, g.From).WithHint(rejoinHint)
 	case g.Cluster != c.cluster:
 		if g.Leads && c.members.HighestID == 1 {
@@ -180,7 +183,7 @@ func (c *core) announce(report Report, clock time.Time) {
 
 func (c *core) note(clock time.Time) *note {
 	n := &note{
-		Self: c.self, Report: c.report, Term: c.vote.Term, Leads: c.leads(), Applied: c.applied, Clock: clock.UnixNano(),
+		Self: c.self, Report: c.report, Term: c.vote.Term, Leads: c.leads(), Holds: c.held, Applied: c.applied, Clock: clock.UnixNano(),
 		Synced: c.storage.id(min(c.commit, c.durable)), Leader: c.leader, LeaderAddress: c.address(c.leader),
 	}
 	n.Report.Unfit = c.unfit()
@@ -247,7 +250,7 @@ func (c *core) noted(id uint64, p *peer, n *note, clock time.Time) {
 	if p.samples++; p.samples < skewSamples {
 		return
 	}
-	if p.skew, p.samples = p.highestSample, 0; p.skew.Abs() >= warnSkew {
-		c.warn(errs.New(errs.Invalid, "the clock of member %d differs from this node's by %s", id, p.skew.Abs().Round(time.Second)).WithHint(clockHint))
+	if p.skew, p.samples = p.highestSample, 0; p.skew.Abs() >= WarnSkew {
+		c.warn(errs.New(errs.Invalid, "the clock of member %d differs from this node's by %s", id, p.skew.Abs().Round(time.Second)).WithHint(ClockHint))
 	}
 }

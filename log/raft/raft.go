@@ -61,6 +61,10 @@ type Options struct {
 	Peers *peers.Peers
 	// Self has the addresses, Follow, Version and Level as they are now. The leader updates the member's record when they differ.
 	Self log.Member
+	// Join are the addresses that the operator has given for joining. Run refuses to start if they lead to another cluster.
+	Join []string
+	// Former are the ids of the clusters that this directory has left by a reset. Their members are told to stop.
+	Former []string
 	// Report is asked at each heartbeat; nil: the report is empty.
 	Report func() Report
 	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller pulls a clone meanwhile.

@@ -57,7 +57,7 @@ func TestStateOfVersion1(t *testing.T) {
 	c := Checkpoint{Index: 9, Term: 4, State: bytes.TrimSpace(state)}
 	got, err := c.decode()
 	want := saved{
-		Version: 1, Cluster: "NEW", Former: []string{"OLD"}, Self: 3, Vote: journal.Vote{Term: 5, For: 1}, Outline: []byte{9, 4},
+		Version: 1, Cluster: "NEW", Self: 3, Vote: journal.Vote{Term: 5, For: 1}, Outline: []byte{9, 4},
 		Acknowledged: map[uint64]journal.EntryID{1: {Index: 8, Term: 4}},
 		Membership: membership{HighestID: 4, Level: 1, Members: []member{
 			{Member: log.Member{ID: 1, Addresses: log.Addresses{Cluster: "db1:7400", PG: "db1:5432"}, Voter: true, Version: "1.0", Level: 1}},
