@@ -31,6 +31,13 @@ var serveOptions = []option{
 	{"data", "data", "data directory"},
 	{"kafka", node.DefaultKafka, "where Kafka clients connect, HOST:PORT"},
 	{"kafka-tls", "", "where Kafka clients that speak TLS connect, HOST:PORT (default: nowhere)"},
+	{"advertise", "", "host name that clients are given: in Kafka's metadata, and as the leader's address (default: the listener's address, or the host of --cluster)"},
+	{"cluster", "", "where the other members of a cluster connect, HOST:PORT; the first start with it creates a cluster of one (default: a single node)"},
+	{"join", "", "members of the cluster that an empty data directory joins: their --cluster addresses, HOST:PORT,..."},
+	{"follow", "false", "never lead: a read replica in a cluster, or over --brokers"},
+	{"cluster-tls-cert", "", "certificate that is shown to the other members, required beyond loopback: PEM file"},
+	{"cluster-tls-key", "", "private key of --cluster-tls-cert: PEM file"},
+	{"cluster-tls-ca", "", "authority that signs the certificates of all members: PEM file"},
 	{"brokers", "", "addresses of a Kafka cluster that is the log, HOST:PORT,... (default: the log is in the data directory)"},
 	{"brokers-name", external.DefaultName, "the database's name in that cluster: one of another name is another database"},
 	{"brokers-accept-loss", "false", "start although --brokers has removed records that are needed, and clear the alarms about them"},
@@ -110,6 +117,7 @@ func addServeFlags(cmd *cobra.Command) {
 	}
 	cmd.Flags().Lookup("without-views").NoOptDefVal = "true"
 	cmd.Flags().Lookup("brokers-accept-loss").NoOptDefVal = "true"
+	cmd.Flags().Lookup("follow").NoOptDefVal = "true"
 	cmd.Flags().String("config", "", "configuration file: lines of name = value")
 }
 
@@ -188,6 +196,8 @@ func (s settings) apply(c *node.Config) error {
 		"data": &c.Data, "tls-cert": &c.TLS.Cert, "tls-key": &c.TLS.Key, "tls-client-ca": &c.TLS.ClientCA,
 		"brokers-tls-ca": &c.Cluster.TLS.CA, "brokers-tls-cert": &c.Cluster.TLS.Cert, "brokers-tls-key": &c.Cluster.TLS.Key,
 		"brokers-user": &c.Cluster.User, "brokers-sasl-mechanism": &c.Cluster.Mechanism, "bootstrap-user": &c.BootstrapUser,
+		"advertise": &c.Advertise, "cluster": &c.ClusterAddress,
+		"cluster-tls-cert": &c.ClusterTLS.Cert, "cluster-tls-key": &c.ClusterTLS.Key, "cluster-tls-ca": &c.ClusterTLS.ClientCA,
 		"registry": &c.Registry.URL, "llm-url": &c.LLM.URL, "llm-model": &c.LLM.Model, "llm-key-file": &c.LLM.KeyFile,
 	}
 	for _, e := range s {
@@ -207,6 +217,8 @@ func (s settings) apply(c *node.Config) error {
 			c.HTTP = node.Address{HostPort: e.Value, Asked: asked}
 		case "brokers":
 			c.Brokers = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
+		case "join":
+			c.Join = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
 		case "webhook-hosts":
 			c.WebhookHosts = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
 		case "tls-client-auth":
@@ -308,7 +320,7 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 	return err
 }
 
-// parseResources is parse for the settings of memory and views.
+// parseResources is parse for the settings of memory, views and replication.
 func (e setting) parseResources(c *node.Config) (err error) {
 	switch {
 	case e.Name == "memory" && e.Value != "":
@@ -318,6 +330,10 @@ func (e setting) parseResources(c *node.Config) (err error) {
 	case e.Name == "brokers-accept-loss":
 		if c.Cluster.AcceptLoss, err = strconv.ParseBool(e.Value); err != nil {
 			return usage{fmt.Errorf("--brokers-accept-loss is true or false, not %q", e.Value)}
+		}
+	case e.Name == "follow":
+		if c.Follow, err = strconv.ParseBool(e.Value); err != nil {
+			return usage{fmt.Errorf("--follow is true or false, not %q", e.Value)}
 		}
 	case e.Name == "without-views":
 		if c.WithoutViews, err = strconv.ParseBool(e.Value); err != nil {

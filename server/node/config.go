@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -61,6 +62,18 @@ type Config struct {
 	EveryoneWithoutACL *bool
 	// BootstrapUser is made at the start when there is no user.
 	BootstrapUser, BootstrapPassword string
+	// ClusterAddress is where the other members of a Raft cluster connect, HOST:PORT; "": the node is not a member of one.
+	ClusterAddress string
+	// Join are addresses of members, at which a new member asks to be admitted.
+	Join []string
+	// Follow keeps the node from ever leading, in a Raft cluster or over Brokers.
+	Follow bool
+	// Advertise is the host name that clients are given; "": that of the listener, or of ClusterAddress.
+	Advertise string
+	// ClusterTLS is the certificate that members show each other. Its ClientCA is the cluster's authority.
+	ClusterTLS certs.Options
+	// ClusterDial connects to another member; nil: over TCP. Tests cut and slow links with it.
+	ClusterDial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
 	// Brokers are addresses of a Kafka cluster that is the log; none: the log is in Data, and Kafka clients connect to Kafka.
 	Brokers []string
 	// Cluster is how the node comes into the cluster of Brokers.
@@ -208,7 +221,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "--brokers %q is not HOST:PORT", b))
 		}
 	}
-	faults = append(faults, c.validateCluster(), c.LLM.validate(), c.WebhookHosts.Validate())
+	faults = append(faults, c.validateCluster(), c.validateMembership(), c.LLM.validate(), c.WebhookHosts.Validate())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
 	}

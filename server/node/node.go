@@ -418,7 +418,7 @@ func (n *Node) serveKafka(ctx context.Context, doors *group) error {
 	if !ok {
 		return nil
 	}
-	ks, err := kafka.Open(ctx, kafka.Options{Log: l, Catalog: n.Database, ClusterID: n.dir.meta.ClusterID, NodeID: 1, Report: n.report, Gate: n.gate,
+	ks, err := kafka.Open(ctx, kafka.Options{Log: l, Catalog: n.Database, ClusterID: n.dir.meta.ClusterID, NodeID: 1, AdvertisedHost: n.config.Advertise, Report: n.report, Gate: n.gate,
 		MaxConnections: connections(maxKafka), InflightBytes: n.budget.kafkaRequests(),
 		Authentication: n.config.KafkaAuth, SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
 		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: n.Database.Guard().Topic})

@@ -1,0 +1,105 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+)
+
+// clustered reports whether the node is a member of a Raft cluster.
+func (c Config) clustered() bool { return c.ClusterAddress != "" }
+
+// validateMembership returns every fault of the flags that make a node one of several.
+func (c Config) validateMembership() error {
+	var faults []error
+	invalid := func(format string, args ...any) { faults = append(faults, errs.New(errs.Invalid, format, args...)) }
+	if c.Advertise != "" && !validHost(c.Advertise) {
+		invalid("--advertise %q is not a host name or an address that clients can reach: give it without a port", c.Advertise)
+	}
+	files := c.ClusterTLS
+	anyTLS, wholeTLS := files.Enabled() || files.ClientCA != "", files.Cert != "" && files.Key != "" && files.ClientCA != ""
+	if !c.clustered() {
+		if len(c.Join) > 0 {
+			invalid("--join needs --cluster HOST:PORT, where the other members reach this one")
+		}
+		if anyTLS {
+			invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca need --cluster")
+		}
+		if c.Follow && len(c.Brokers) == 0 {
+			invalid("--follow needs a leader to follow: add --cluster and --join, or --brokers")
+		}
+		return errors.Join(faults...)
+	}
+	if len(c.Brokers) > 0 {
+		invalid("--cluster does not go with --brokers, where Kafka replicates the log: start a read replica with --brokers and --follow")
+	}
+	if anyTLS && !wholeTLS {
+		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca go together")
+	}
+	for i, address := range append([]string{c.ClusterAddress}, c.Join...) {
+		flag := "--join"
+		if i == 0 {
+			flag = "--cluster"
+		}
+		host, port, err := net.SplitHostPort(address)
+		number, _ := strconv.ParseUint(port, 10, 32)
+		switch {
+		case err != nil || number == 0 || number > 65535 || !validHost(host) && (i > 0 || !wildcard(host)):
+			invalid("%s %q is not HOST:PORT with a port from 1 to 65535", flag, address)
+		case wildcard(host) && c.Advertise == "":
+			invalid("--cluster %s does not say where the other members reach this one: add --advertise HOST", address)
+		case !loopback(host) && !anyTLS:
+			invalid("%s %s is beyond loopback, where members must authenticate each other: add --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca", flag, address)
+		}
+	}
+	return errors.Join(faults...)
+}
+
+// validHost accepts an IP address other than a wildcard, and what a host name can be.
+func validHost(host string) bool {
+	if a, err := netip.ParseAddr(host); err == nil {
+		return !a.IsUnspecified()
+	}
+	return host != "" && len(host) <= 253 && !strings.ContainsFunc(strings.ToLower(host), func(r rune) bool {
+		return (r < 'a' || r > 'z') && (r < '0' || r > '9') && !strings.ContainsRune(".-_", r)
+	})
+}
+
+func wildcard(host string) bool {
+	a, err := netip.ParseAddr(host)
+	return host == "" || err == nil && a.IsUnspecified()
+}
+
+func loopback(host string) bool {
+	a, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && a.IsLoopback()
+}
+
+// addresses returns where members and clients reach this node. Its listeners are open.
+func (n *Node) addresses() log.Addresses {
+	c := n.config
+	a := log.Addresses{Cluster: c.ClusterAddress, HTTPS: n.tls.http != nil}
+	clusterHost, clusterPort, _ := net.SplitHostPort(c.ClusterAddress)
+	if c.clustered() && wildcard(clusterHost) {
+		a.Cluster = net.JoinHostPort(c.Advertise, clusterPort)
+	}
+	reached := func(ln net.Listener) string {
+		if ln == nil {
+			return ""
+		}
+		// A listener that is bound to one address is reached there alone, whatever the host of --cluster is.
+		host, port, _ := net.SplitHostPort(ln.Addr().String())
+		if wildcard(host) {
+			host = cmp.Or(clusterHost, host)
+		}
+		return net.JoinHostPort(cmp.Or(c.Advertise, host), port)
+	}
+	a.Kafka, a.KafkaTLS, a.PG, a.HTTP = reached(n.listeners.kafka), reached(n.listeners.kafkaTLS), reached(n.listeners.pg), reached(n.listeners.http)
+	return a
+}
