@@ -76,7 +76,7 @@ type portal struct {
 }
 
 func newConn(s *Server, c net.Conn) *conn {
-	return &conn{server: s, net: c, in: bufio.NewReaderSize(c, readBuffer),
+	return &conn{server: s, net: c, in: bufio.NewReaderSize(c, readBuffer), ending: ending{socket: c},
 		portals: map[string]*portal{}}
 }
 
@@ -189,8 +189,9 @@ func isBroken(err error) bool {
 }
 
 func (c *conn) failed(err error) {
-	if c.ending.reason() != nil {
-		return // the last message says it
+	if c.ending.reason() != nil && !commitOutcome(err) {
+		c.ending.unanswered = true
+		return
 	}
 	c.notices()
 	c.writeError(err, "ERROR")

@@ -40,6 +40,9 @@ func (c *conn) complete(tag string) {
 
 // ready writes the settings that changed, notices and ReadyForQuery.
 func (c *conn) ready() {
+	if c.ending.unanswered { // ReadyForQuery without an error would acknowledge the request
+		return
+	}
 	c.notices()
 	c.reports()
 	c.notifications()

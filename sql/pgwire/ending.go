@@ -3,15 +3,38 @@ package pgwire
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"sync"
 	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ending is why a connection is to end, told by another one (pg_terminate_backend).
+// ending is why a connection is to end, told by another one (pg_terminate_backend) or by the server.
 type ending struct {
+	socket net.Conn // below TLS
+	// unanswered is set when a request has failed and only the last message will say so. It belongs to the connection's goroutine.
+	unanswered bool
+
 	mu  sync.Mutex
 	err error
+}
+
+// shutdownReason is what connections are told when the server's context has ended.
+func shutdownReason(ctx context.Context) error {
+	if e, ok := errors.AsType[*errs.Error](context.Cause(ctx)); ok && e.State != "" {
+		return e
+	}
+	return errs.SQL(codes.AdminShutdown, "terminating connection due to administrator command")
+}
+
+// commitOutcome reports whether err says what became of a commit, which a client needs to know even if its connection ends.
+func commitOutcome(err error) bool {
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && (e.Kind == errs.Unknown || e.State == codes.SerializationFailure)
 }
 
 func (e *ending) reason() error {
@@ -28,7 +51,7 @@ func (c *conn) terminate(reason error) {
 	c.ending.mu.Lock()
 	defer c.ending.mu.Unlock()
 	c.ending.err = reason
-	_ = c.net.SetReadDeadline(past)
+	_ = c.ending.socket.SetReadDeadline(past)
 }
 
 // limitRead bounds how long the next bytes may take; the zero Time: for ever.

@@ -25,6 +25,8 @@ type Options struct {
 	// StartupTimeout is how long a client may take until its session begins, TLS handshake and all; 0: 60 s
 	// (authentication_timeout).
 	StartupTimeout time.Duration
+	// Parting is how long connections get to answer a commit under way when Serve's context ends; 0: 2 s.
+	Parting time.Duration
 	// Gate decides who comes in; nil: everyone does, as whoever it says.
 	Gate *access.Gate
 	// TLS serves clients that ask for TLS; nil: they are told that there is none.
@@ -54,6 +56,9 @@ func New(o Options) *Server {
 	if o.StartupTimeout == 0 {
 		o.StartupTimeout = 60 * time.Second
 	}
+	if o.Parting == 0 {
+		o.Parting = 2 * time.Second
+	}
 	s := &Server{o: o}
 	s.mu.conns = map[net.Conn]struct{}{}
 	return s
@@ -62,14 +67,15 @@ func New(o Options) *Server {
 // acceptPause is how long Serve waits after a connection that could not be taken.
 const acceptPause = 50 * time.Millisecond
 
-// Serve accepts connections until ctx ends; when it returns every connection has ended.
+// Serve accepts connections until ctx ends; when it returns every connection has ended. Each is told 57P01, or the cause of ctx if that has a
+// SQLSTATE, after the outcome of its commit under way.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
-	stop := context.AfterFunc(ctx, func() {
-		_ = ln.Close()
-		s.closeAll()
-	})
-	defer stop()
-	defer s.wg.Wait()
+	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
+	defer func() {
+		late := time.AfterFunc(s.o.Parting, s.closeAll)
+		s.wg.Wait()
+		late.Stop()
+	}()
 	for {
 		c, err := ln.Accept()
 		if err != nil {
@@ -111,10 +117,17 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	}
 	cn := newConn(s, c)
 	defer cn.close()
-	if err := cn.startup(ctx); err != nil {
+	// The connection learns why it ends before its statement fails.
+	working, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() {
+		cn.terminate(shutdownReason(ctx))
+		cancel(shutdownReason(ctx))
+	})()
+	if err := cn.startup(working); err != nil {
 		return
 	}
-	cn.run(ctx)
+	cn.run(working)
 }
 
 func refuse(c net.Conn, err error) {

@@ -25,7 +25,7 @@ const (
 // startup reads what comes before the first query: encryption requests, a cancel request, or the
 // startup message. An error means that the connection is over.
 func (c *conn) startup(ctx context.Context) error {
-	_ = c.net.SetReadDeadline(time.Now().Add(c.server.o.StartupTimeout))
+	c.limitRead(time.Now().Add(c.server.o.StartupTimeout))
 	for range 3 {
 		code, body, err := c.readStartup()
 		if err != nil {
@@ -100,7 +100,7 @@ func (c *conn) welcome(ctx context.Context, code uint32, body []byte) error {
 	if err != nil {
 		return err
 	}
-	_ = c.net.SetReadDeadline(time.Time{})
+	c.limitRead(time.Time{})
 	c.role = role
 	if options := params["options"]; options != "" {
 		parseOptions(options, params)
