@@ -267,10 +267,22 @@ func transactionID(ctx *Ctx, args []row.Value) (row.Value, error) {
 	return row.NewInt(1), nil
 }
 
-// notRecovering is a function that PostgreSQL answers on a standby alone.
-func notRecovering([]row.Value) (row.Value, error) {
+// replayPaused is pg_is_wal_replay_paused(), which PostgreSQL answers on a standby alone.
+func replayPaused(ctx *Ctx, _ []row.Value) (row.Value, error) {
+	if follows, _ := inRecovery(ctx, nil); follows.Bool() {
+		return row.NewBool(false), nil
+	}
 	return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "recovery is not in progress").
 		WithHint("Recovery control functions can only be executed during recovery.")
+}
+
+// inRecovery is pg_is_in_recovery(): whether the node is a follower.
+func inRecovery(ctx *Ctx, _ []row.Value) (row.Value, error) {
+	if ctx.Env == nil {
+		return row.NewBool(false), nil
+	}
+	standby, _ := ctx.Env.Setting("in_hot_standby")
+	return row.NewBool(standby == "on"), nil
 }
 
 // transactionAge is age(xid): ids of transactions are never used again here, so that none grows old.
@@ -328,8 +340,8 @@ var systemFuncs = []def{
 	{"pg_size_pretty(numeric) text", 0, sizePretty},
 	{"pg_size_bytes(text) int8", 0, sizeBytes},
 	{"pg_sleep(float8) void", volatile, described("pg_sleep")},
-	{"pg_is_in_recovery() bool", volatile, constant(row.NewBool(false))},
-	{"pg_is_wal_replay_paused() bool", volatile, notRecovering},
+	{"pg_is_in_recovery() bool", volatile, inRecovery},
+	{"pg_is_wal_replay_paused() bool", volatile, replayPaused},
 	{"age(xid) int4", stable, transactionAge},
 	{"row_place(variadic any) tid", nullable | defaulted, rowPlace},
 	{"row_version(variadic any) xid", nullable | defaulted, rowVersion},

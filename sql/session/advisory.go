@@ -102,6 +102,8 @@ func (s *Session) advisory(function string, args []row.Value) (row.Value, error)
 			s.warn(codes.Warning, "you don't own a lock of type %s", map[txn.Mode]string{txn.Share: "ShareLock", txn.Exclusive: "ExclusiveLock"}[h.mode])
 		}
 		return row.NewBool(ok), nil
+	case s.db.o.Standby: // the lock would exclude nobody on other nodes
+		return row.Null, s.db.refuseOnStandby(function + "()")
 	case strings.HasPrefix(function, "pg_try_"):
 		err := locks.take(s.statementContext(), s, h, -1)
 		if e, is := err.(*errs.Error); is && (e.State == codes.LockNotAvailable || e.State == codes.DeadlockDetected) {

@@ -49,7 +49,7 @@ type counter struct {
 	}
 }
 
-// counter finds the counter of a sequence. At its first use since the start it goes on where the log says.
+// counter finds the counter of a sequence. At its first use in the term it goes on where the log says. A follower asks the log each time.
 func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter, error) {
 	id := rel.Sequence.Counter
 	d.counters.mu.Lock()
@@ -65,6 +65,9 @@ func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter
 	c.mu.last = rel.Sequence.First
 	if n, ok := d.o.Catalog.Count(id); ok {
 		c.mu.last, c.mu.called = n.Last, n.Called
+	}
+	if d.o.Standby {
+		return c, nil
 	}
 	d.counters.mu.Lock()
 	defer d.counters.mu.Unlock()
@@ -166,6 +169,17 @@ func (c *counter) set(ctx context.Context, d *Database, rel *catalog.Relation, l
 	return nil
 }
 
+// save writes where the counter is in place of the end of its block.
+func (c *counter) save(ctx context.Context, d *Database, rel *catalog.Relation) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.left == 0 {
+		return nil
+	}
+	c.mu.left = 0 // also after an error, since the record may have been written
+	return d.count(ctx, rel, catalog.Count{Counter: rel.Sequence.Counter, Last: c.mu.last, Called: c.mu.called})
+}
+
 func (c *counter) state() (last int64, called bool, left int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,8 +206,8 @@ func (d *Database) count(ctx context.Context, rel *catalog.Relation, n catalog.C
 	return t.Wait(ctx)
 }
 
-// SaveCounters gives back what is left of the blocks, so that sequences go on without a gap after an orderly stop. No
-// session is open any more.
+// SaveCounters gives back what is left of the blocks, so that sequences go on without a gap after an orderly stop or a
+// planned change of leader. Sessions may be open.
 func (d *Database) SaveCounters(ctx context.Context) error {
 	for _, rel := range d.o.Catalog.Current().Relations() {
 		if rel.Kind != catalog.Sequence {
@@ -205,10 +219,8 @@ func (d *Database) SaveCounters(ctx context.Context) error {
 		if c == nil {
 			continue
 		}
-		if last, called, left := c.state(); left > 0 {
-			if err := c.set(ctx, d, rel, last, called); err != nil {
-				return err
-			}
+		if err := c.save(ctx, d, rel); err != nil {
+			return err
 		}
 	}
 	return nil

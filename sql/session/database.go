@@ -74,6 +74,10 @@ type Options struct {
 	Disk Disk
 	// Recovered is closed when the log is replayed. Until then no session opens. nil: from the start.
 	Recovered <-chan struct{}
+	// Replication is nil on a node that is alone.
+	Replication Replication
+	// Standby makes the sessions those of a follower, which only read. It needs Replication.
+	Standby bool
 }
 
 // Database opens sessions. It implements sql.Database.

@@ -6,7 +6,10 @@ import (
 	"io"
 	"strings"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
@@ -113,6 +116,9 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 			continue
 		}
 		held, err := s.db.o.Versions.Acquire(ctx, pos)
+		if e, ok := errors.AsType[*errs.Error](context.Cause(ctx)); err != nil && ok && e.State == codes.AdminShutdown {
+			return nil // the session ends, and its last answer is that it has committed
+		}
 		if err != nil {
 			return err
 		}

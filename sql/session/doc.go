@@ -11,6 +11,7 @@
 //	nested.go              read-only queries that functions run
 //	cursor.go, changes.go, live.go   cursors, changes() and subscriptions to queries
 //	counter.go, sequence.go   the values of sequences
+//	standby.go             what a follower refuses, and how new its answers must be
 //	advisory.go, tablelocks.go   locks other than those of rows
 //
 // A small commit is acknowledged once it is durable; a statement that reads its tables waits until the heap has it. A query

@@ -55,7 +55,12 @@ func (e *environment) Describe(function string, args []row.Value) (row.Value, bo
 }
 
 // Settings are the rows of pg_settings.
-func (e *environment) Settings() *settings.Session { return e.s.settings }
+func (e *environment) Settings() *settings.Session {
+	if e.s.db.o.Standby {
+		e.s.settings.Fix(ageSetting, e.s.db.ageInMilliseconds())
+	}
+	return e.s.settings
+}
 
 // Activities are the rows of pg_stat_activity.
 func (e *environment) Activities() []pgcatalog.Activity { return e.s.db.Activities() }

@@ -26,7 +26,11 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 		return nil, errs.SQL(codes.ProtocolViolation, "bind message supplies %d parameters, but prepared statement requires %d", len(args), len(pr.params))
 	}
 	ctx, done := s.watch(ctx, pr.statement.Text())
-	r, err := s.runCurrent(ctx, pr, args)
+	var r *result
+	err := s.admit(ctx, pr.plan)
+	if err == nil {
+		r, err = s.runCurrent(ctx, pr, args)
+	}
 	if err != nil {
 		err = s.reason(ctx, err)
 		done()
@@ -118,6 +122,9 @@ func (w *watched) Close() error {
 func (s *Session) reason(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
+	}
+	if changed := leaderChanged(err); changed != nil {
+		return changed
 	}
 	err = s.conceal(err)
 	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // a commit that may have happened was not canceled

@@ -45,7 +45,7 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 		defer s.running.Unlock()
 		return row.NewText(s.running.seen.Query), true, nil
 	case "txid_current":
-		return row.NewInt(s.transactionID()), true, nil
+		return row.NewInt(s.transactionID()), true, s.db.refuseOnStandby("txid_current()")
 	case "pg_blocking_pids":
 		return row.NewList([]row.Value{}), true, nil
 	case "pg_notify":

@@ -68,6 +68,8 @@ type signalMark struct {
 // notify is NOTIFY and pg_notify(): equal notifications of one transaction are one.
 func (s *Session) notify(channel, payload string) error {
 	switch {
+	case s.db.o.Standby:
+		return s.db.refuseOnStandby("NOTIFY")
 	case channel == "":
 		return errs.SQL(codes.InvalidParameterValue, "channel name cannot be empty")
 	case len(channel) >= maxChannel:
@@ -230,6 +232,8 @@ func (s *Session) listenTo(_ context.Context, channel string, stop bool) error {
 	kind := listen
 	if stop {
 		kind = unlisten
+	} else if err := s.db.refuseOnStandby("LISTEN"); err != nil {
+		return err
 	}
 	s.ask(signal{kind: kind, channel: channel})
 	return nil

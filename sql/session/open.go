@@ -23,6 +23,11 @@ import (
 
 // Open starts a session. Every protocol opens its sessions here.
 func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error) {
+	if d.o.Standby {
+		if err := d.o.Replication.MayLogIn(); err != nil {
+			return nil, err
+		}
+	}
 	s, err := d.unlisted(o)
 	if err != nil {
 		return nil, err
@@ -89,6 +94,9 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 	for name, value := range d.o.Settings {
 		s.settings.Fix(name, value)
 	}
+	if d.o.Standby {
+		s.settings.Fix("in_hot_standby", "on")
+	}
 	if own, ok := d.o.Catalog.Current().DatabaseByID(database); ok && own.Ctype != "" {
 		s.settings.Fix("lc_ctype", own.Ctype)
 	}
@@ -142,7 +150,7 @@ func (d *Database) callerIn(database delta.RelationID, user string) (sql.Caller,
 		ns, ok := id.catalog.Namespace(schema)
 		return !ok || !id.now.May(&ns.Access, catalog.ClassSchema, catalog.Usage)
 	})
-	return sql.Caller{Role: id.now.Role.Name, ReadOnly: s.inReadOnly(), SearchPath: path}, nil
+	return sql.Caller{Role: id.now.Role.Name, ReadOnly: s.inPast() || s.ready().readOnly, SearchPath: path}, nil
 }
 
 // May is auth.Guard.May for a request of a user, whose role defaults apply as in a session. Errors: 28000, 42501, 25006.

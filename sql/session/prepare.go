@@ -74,7 +74,7 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 	if s.failed && !st.EndsBlock() {
 		return nil, errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 	}
-	p, err := s.prepare(ctx, ps, types)
+	p, err := s.prepareConfirmed(ctx, func() (*prepared, error) { return s.prepare(ctx, ps, types) })
 	if err != nil && len(types) == 0 && ddl.MayFitLater(ps, err) {
 		return &prepared{statement: ps, plan: &plan.Unbound{}}, nil
 	}

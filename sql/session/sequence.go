@@ -63,7 +63,7 @@ func (s *Session) mayCount(rel *catalog.Relation, function string) error {
 // count answers the functions that look at a sequence's counter.
 func (s *Session) count(ctx context.Context, function string, rel *catalog.Relation, args []row.Value) (row.Value, error) {
 	if s.inReadOnly() && function != "pg_sequence_last_value" {
-		return row.Null, errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s() in a read-only transaction", function)
+		return row.Null, s.refuseWrite(function + "()")
 	}
 	c, err := s.db.counter(ctx, rel)
 	if err != nil {

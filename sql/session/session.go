@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -281,7 +282,7 @@ func (s *Session) commit(ctx context.Context) error {
 	undo, err := s.changer.CommitRoles(ctx)
 	if err != nil {
 		s.endTx(false)
-		return err
+		return cmp.Or(leaderChanged(err), err)
 	}
 	if tx.Large() { // it takes its time: the client may still cancel it
 		var done func()
@@ -289,6 +290,9 @@ func (s *Session) commit(ctx context.Context) error {
 		defer done()
 	}
 	pos, err := s.append(ctx)
+	if s.changer.Roles() != nil && leaderChanged(err) != nil {
+		err = halfCommitted()
+	}
 	err = s.reason(ctx, err)
 	if err != nil {
 		undo()

@@ -89,6 +89,9 @@ func (s *Session) Setting(name string) (string, bool) {
 	if v, ok := s.mode(name); ok {
 		return v, true
 	}
+	if p := settings.Lookup(name); p != nil && p.Name == ageSetting {
+		return p.Show(s.db.ageInMilliseconds()), true
+	}
 	return s.settings.Get(name)
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // Start waits until recovery has reached the log's end, and marks the start in the log: from then on there is a version
-// to read, even of an empty database.
+// to read, even of an empty database. A follower that is promoted has a version already, and waits for its tables alone.
 func (d *Database) Start(ctx context.Context) error {
 	if err := d.o.WaitApplied(ctx, d.o.Log.End()); err != nil {
 		return err
@@ -34,6 +34,9 @@ func (d *Database) Start(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
+	}
+	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil {
+		return d.o.WaitApplied(ctx, ticket.Position)
 	}
 	held, err := d.o.Versions.Acquire(ctx, ticket.Position)
 	if err != nil {

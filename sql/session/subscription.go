@@ -20,11 +20,14 @@ type Subscriber interface {
 	Status(id delta.RelationID) pgcatalog.SubscriptionStatus
 }
 
-// SetSubscriber is called once, before the first session opens.
+// SetSubscriber is called once, before the first session opens, except on a follower.
 func (d *Database) SetSubscriber(s Subscriber) { d.subscriber = s }
 
 // SubscriptionStatus implements pgcatalog.Subscribed.
 func (e *environment) SubscriptionStatus(id delta.RelationID) pgcatalog.SubscriptionStatus {
+	if e.s.db.o.Standby {
+		return pgcatalog.SubscriptionStatus{State: "standby", Hint: "Subscriptions run on the leader."}
+	}
 	return e.s.db.subscriber.Status(id)
 }
 

@@ -17,11 +17,15 @@ func (s *Session) lockTables(ctx context.Context, st *plan.Lock) error {
 	if !s.inBlock() {
 		return errs.SQL(codes.NoActiveSQLTransaction, "LOCK TABLE can only be used in transaction blocks")
 	}
+	mode := txn.AccessShare + txn.Mode(st.Mode)
+	if err := s.db.refuseOnStandby("LOCK TABLE"); err != nil && mode > txn.RowExclusive {
+		return err
+	}
 	timeout := s.lockTimeout()
 	if st.NoWait {
 		timeout = -1
 	}
-	return s.lockAll(ctx, st.Tables, txn.AccessShare+txn.Mode(st.Mode), timeout, map[*catalog.Relation]bool{})
+	return s.lockAll(ctx, st.Tables, mode, timeout, map[*catalog.Relation]bool{})
 }
 
 // lockAll locks relations, and what views among them read; seen are those that are locked.
@@ -31,6 +35,7 @@ func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode tx
 			continue
 		}
 		seen[rel] = true
+		s.noteUsed(rel)
 		if err := s.begin().LockTable(ctx, rel.ID, mode, timeout); err != nil {
 			if e, ok := err.(*errs.Error); ok && timeout < 0 && e.State == codes.LockNotAvailable {
 				return errs.SQL(codes.LockNotAvailable, "could not obtain lock on relation %q", rel.Name)
@@ -56,6 +61,7 @@ func (s *Session) use(ctx context.Context, rel *catalog.Relation, mode txn.Mode)
 		return nil
 	}
 	if s.tx != nil {
+		s.noteUsed(rel)
 		return s.tx.LockTable(ctx, rel.ID, mode, s.lockTimeout())
 	}
 	if !s.db.o.Sequencer.Barred() {

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // transaction is the state of the session's transaction. The zero value is no transaction.
@@ -33,6 +34,7 @@ type transaction struct {
 	// refreshed is bind.Options.Refreshed. toldOfOldViews is set after the notice of noteOldViews.
 	refreshed      []delta.RelationID
 	toldOfOldViews bool
+	used           []*catalog.Relation // see noteUsed
 }
 
 // Group says that the statements up to the next Sync came as one text: see sql.Session.
@@ -219,6 +221,9 @@ func (s *Session) setMode(st *plan.Set) (set bool, err error) {
 }
 
 func (s *Session) setIsolation(level string) error {
+	if err := s.mayIsolate(level); err != nil {
+		return err
+	}
 	if level != s.level {
 		if s.queried {
 			return errs.SQL(codes.ActiveSQLTransaction, "SET TRANSACTION ISOLATION LEVEL must be called before any query")
@@ -232,6 +237,9 @@ func (s *Session) setIsolation(level string) error {
 }
 
 func (s *Session) setReadOnly(on bool) error {
+	if s.db.o.Standby && !on {
+		return s.db.needsLeader(codes.FeatureNotSupported, "cannot set transaction read-write mode during recovery")
+	}
 	if s.readOnly && !on {
 		if s.tx.HasSavepoint() {
 			return errs.SQL(codes.ActiveSQLTransaction, "cannot set transaction read-write mode inside a read-only transaction")
@@ -256,7 +264,7 @@ func (s *Session) endReadOnly(n int) {
 
 // inReadOnly reports whether the statement's transaction, open or not yet, is read-only.
 func (s *Session) inReadOnly() bool {
-	if s.inPast() {
+	if s.db.o.Standby || s.inPast() {
 		return true
 	}
 	if s.tx == nil {
@@ -270,6 +278,9 @@ func (s *Session) refuseWrite(what string) error {
 	err := errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", what)
 	if s.inPast() {
 		return err.WithHint("The session reads the past: RESET miracledb.as_of.")
+	}
+	if s.db.o.Standby {
+		return s.db.needsLeader(err.State, err.Message)
 	}
 	return err
 }

@@ -14,6 +14,7 @@ var descriptions = map[string]string{
 	"extra_float_digits":                  "Above 0, floats are printed exactly. Otherwise it is added to the 15 digits of float8 and the 6 of float4.",
 	"idle_in_transaction_session_timeout": "Ends a session that is silent this long inside a transaction block. 0 means never.",
 	"idle_session_timeout":                "Ends a session that is silent this long outside a transaction block. 0 means never.",
+	"in_hot_standby":                      "Whether this node is a follower.",
 	"IntervalStyle":                       "How intervals are printed.",
 	"lock_timeout":                        "Cancels a statement that waits this long for one lock. 0 means never.",
 	"row_security":                        "When off, a query fails if a policy would hide rows from it.",

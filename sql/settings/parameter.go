@@ -6,12 +6,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
 
 // ServerVersion is the PostgreSQL version that clients are told: they choose their catalog queries by it.
 const ServerVersion = "15.8 (MiracleDB)"
+
+// DefaultMaxAge is that of miracledb.max_age. It outlasts an election.
+const DefaultMaxAge = 10 * time.Second
 
 // Parameter describes one setting by the words of pg_settings.
 type Parameter struct {
@@ -47,6 +51,10 @@ var own = []*Parameter{
 	// session: own writes are seen, nobody waits for strangers; latest: what anyone was told is durable is seen, in tables and views.
 	{Name: "miracledb.read", Type: "enum", Context: "user", Values: []string{"session", "latest"}, Default: "session",
 		Category: "MiracleDB", Short: "What a query of views waits for: the session's own writes, or everybody's."},
+	{Name: "miracledb.age", Type: "integer", Unit: "ms", Context: "internal", Max: 1<<31 - 1, Default: "0", Category: "MiracleDB",
+		Short: "How long ago this follower last had all commits. 0 on a leader."},
+	{Name: "miracledb.max_age", Type: "integer", Unit: "ms", Context: "user", Max: 1<<31 - 1, Default: strconv.FormatInt(DefaultMaxAge.Milliseconds(), 10),
+		Category: "MiracleDB", Short: "A follower refuses queries while its age is above this. 0 means no limit."},
 	{Name: "miracledb.route", Type: "enum", Context: "user", Values: []string{"auto", "row", "analytic"}, Default: "auto",
 		Category: "MiracleDB", Short: "Which executor answers a query."},
 	// A time, or a Position of the log; "": the present.

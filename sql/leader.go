@@ -1,0 +1,22 @@
+package sql
+
+import (
+	"errors"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// ErrNeedsLeader is in the error of a request that a follower has refused before it had any effect.
+var ErrNeedsLeader = errors.New("only the leader does this")
+
+// NeedsLeader returns such an error. address is the leader's in the client's protocol; "": it is not known.
+func NeedsLeader(state codes.Code, message, address string) *errs.Error {
+	e := errs.New(errs.Invalid, "%w", ErrNeedsLeader)
+	e.State, e.Message, e.Detail = state, message, "This node is a follower."
+	if address == "" {
+		return e.WithHint("Connect to the leader. This node does not know its address now.")
+	}
+	return e.WithHint("Connect to the leader at %s.", address)
+}

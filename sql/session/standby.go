@@ -1,0 +1,154 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Replication connects the sessions of a node with the other copies of its log.
+type Replication interface {
+	// Leader is the member that takes writes; its id is 0 while none is known.
+	Leader() log.Member
+	// Confirm waits until the tables' heap has every append that was acknowledged anywhere before the call. Errors: Unavailable.
+	Confirm(context.Context) error
+	// Age is the time since the heap last had everything.
+	Age() time.Duration
+	// MayLogIn fails while the node's roles and passwords may be out of date. Errors: Unavailable.
+	MayLogIn() error
+}
+
+// ageSetting is computed when it is read.
+const ageSetting = "miracledb.age"
+
+// age is 0 on a leader.
+func (d *Database) age() time.Duration {
+	if !d.o.Standby {
+		return 0
+	}
+	return d.o.Replication.Age()
+}
+
+func (d *Database) ageInMilliseconds() string { return strconv.FormatInt(d.age().Milliseconds(), 10) }
+
+// refuseOnStandby returns PostgreSQL's error for what only the leader does, and nil on the leader.
+func (d *Database) refuseOnStandby(what string) error {
+	if !d.o.Standby {
+		return nil
+	}
+	return d.needsLeader(codes.ReadOnlySQLTransaction, "cannot execute "+what+" during recovery")
+}
+
+func (d *Database) needsLeader(state codes.Code, message string) error {
+	return sql.NeedsLeader(state, message, d.o.Replication.Leader().Addresses.PG)
+}
+
+// confirm waits, under miracledb.read = latest, until the node has what any node has acknowledged.
+func (s *Session) confirm(ctx context.Context) error {
+	if s.db.o.Replication == nil || !s.ready().Latest {
+		return nil
+	}
+	return s.db.o.Replication.Confirm(ctx)
+}
+
+// prepareConfirmed is prepare against a catalog that is as new as miracledb.read demands. A statement about the session itself needs no leader.
+func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepared, error)) (*prepared, error) {
+	p, err := prepare()
+	if s.db.o.Replication == nil || !s.ready().Latest || s.hasSnapshot() || err == nil && !p.plan.TakesSnapshot() {
+		return p, err
+	}
+	ctx, done := s.watch(ctx, s.activity().Query)
+	defer done()
+	if err := s.confirm(ctx); err != nil {
+		return nil, s.reason(ctx, err)
+	}
+	return prepare()
+}
+
+// hasSnapshot reports whether the transaction has chosen the version that all its statements read.
+func (s *Session) hasSnapshot() bool { return s.tx != nil && !s.tx.Snapshot.IsZero() }
+
+// admit decides whether this node's copy may answer a statement.
+func (s *Session) admit(ctx context.Context, st plan.Statement) error {
+	if s.db.o.Replication == nil || !st.TakesSnapshot() || s.db.o.Standby && !st.ReadOnly() { // execute refuses the write
+		return nil
+	}
+	if !s.hasSnapshot() {
+		if err := cmp.Or(s.confirm(ctx), s.checkAge()); err != nil {
+			return err
+		}
+	}
+	if !s.db.o.Standby {
+		return nil
+	}
+	level, _ := s.mode("transaction_isolation")
+	if err := s.mayIsolate(level); err != nil {
+		return err
+	}
+	return s.checkUsed()
+}
+
+// checkAge applies miracledb.max_age.
+func (s *Session) checkAge() error {
+	most, age := s.settings.Milliseconds("miracledb.max_age"), s.db.age()
+	if most == 0 || age <= most || s.ready().Latest {
+		return nil
+	}
+	return errs.SQL(codes.CannotConnectNow, "this follower's data is %v old, which is above miracledb.max_age", age.Round(time.Millisecond)).
+		WithHint("Connect to another node, or accept older data with SET miracledb.max_age = 0.")
+}
+
+// mayIsolate refuses SERIALIZABLE on a follower, which cannot take part in the leader's validation.
+func (s *Session) mayIsolate(level string) error {
+	if !s.db.o.Standby || isolation(level) != txn.Serializable {
+		return nil
+	}
+	return s.db.needsLeader(codes.FeatureNotSupported, "cannot use serializable mode in a hot standby")
+}
+
+// noteUsed remembers a relation that a follower's transaction has locked. The leader does not know of that lock.
+func (s *Session) noteUsed(rel *catalog.Relation) {
+	if s.db.o.Standby && s.tx != nil && !slices.Contains(s.used, rel) {
+		s.used = append(s.used, rel)
+	}
+}
+
+// checkUsed ends a transaction whose lock would have delayed the leader's DROP or rewrite. The table that now has the name would look empty in
+// the transaction's snapshot.
+func (s *Session) checkUsed() error {
+	for _, rel := range s.used {
+		if _, ok := s.snapshot().ByID(rel.ID); !ok {
+			return errs.SQL(codes.SerializationFailure, "canceling statement due to conflict with recovery").
+				WithDetail("The leader has dropped or rewritten %q, which this transaction uses.", rel.Name).WithHint("Retry the transaction.")
+		}
+	}
+	return nil
+}
+
+// leaderChanged gives the error of a write that the log has refused for a change of leader its SQLSTATE; nil: err is another error.
+func leaderChanged(err error) error {
+	if !errors.Is(err, log.ErrNotLeader) || errs.Is(err, errs.Unknown) {
+		return nil
+	}
+	e := errs.New(errs.Conflict, "%w", log.ErrNotLeader)
+	e.State, e.Message = codes.SerializationFailure, "could not commit because the leader changed"
+	return e.WithHint("Connect to the new leader and retry the transaction.")
+}
+
+// halfCommitted is the error of a transaction whose roles were committed, and cannot be taken back, when its leader changed.
+func halfCommitted() error {
+	return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the leader changed in the middle of the commit",
+		Detail: "The transaction's changes of roles have taken effect, and its other changes have not."}
+}
