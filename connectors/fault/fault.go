@@ -111,8 +111,10 @@ func New(err error) *Problem {
 }
 
 // Write answers a request with an error.
-func Write(w http.ResponseWriter, err error) {
-	p := New(err)
+func Write(w http.ResponseWriter, err error) { New(err).Write(w) }
+
+// Write answers a request with the problem.
+func (p *Problem) Write(w http.ResponseWriter) {
 	b, merr := json.Marshal(p)
 	if merr != nil {
 		p.Status = http.StatusInternalServerError

@@ -58,6 +58,12 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 // secretProperty is the log's property that keeps a subscriber from guessing the columns that a string key was made of.
 const secretProperty = "subscription-key"
 
+// CreateSecret creates that property ahead of its first use, which may be on a follower.
+func CreateSecret(ctx context.Context, l log.Log) error {
+	_, err := keySecret(ctx, l)
+	return err
+}
+
 // keySecret returns that property, which its first use creates.
 func keySecret(ctx context.Context, l log.Log) (secret []byte, err error) {
 	if secret = l.Properties().Values[secretProperty]; secret != nil {

@@ -138,7 +138,7 @@ func (a *appending) run(ctx context.Context, in *appendInput) (*appendOutput, er
 	}
 	ticket, err := a.log.Produce(ctx, app)
 	if err == nil {
-		err = ticket.Wait(ctx)
+		err = outcome(ctx, ticket)
 	}
 	if err != nil {
 		return nil, err
@@ -149,6 +149,22 @@ func (a *appending) run(ctx context.Context, in *appendInput) (*appendOutput, er
 		r.Offset += ticket.Offsets[a.batch[log.Partition{Topic: a.topics[r.Topic].ID, Index: r.Partition}]]
 	}
 	return out, nil
+}
+
+// outcomeGrace is how long an append is still waited for when its request was ended. It outlasts a change of leader.
+const outcomeGrace = 6 * time.Second
+
+// outcome waits for an append. A request that the server ends still learns whether its records were written.
+func outcome(ctx context.Context, t *log.Ticket) error {
+	if err := t.Wait(ctx); err == nil || ctx.Err() == nil {
+		return err
+	}
+	select {
+	case <-t.Done():
+		return t.Err()
+	case <-time.After(outcomeGrace):
+		return errs.New(errs.Unknown, "the outcome of the append is not known")
+	}
 }
 
 // within names the element of a list that an error is about. The error keeps its SQLSTATE.

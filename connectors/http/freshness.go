@@ -17,12 +17,12 @@ type Freshness struct {
 	FreshAt  time.Time `json:"fresh_as_of" doc:"everything that was appended until then is in them"`
 }
 
-// FreshnessOf tells how new a version is: as new as the moment, unless there are appends after it.
+// FreshnessOf tells how new a version is: as new as the moment, unless there are appends after it, or a follower may lack some.
 func FreshnessOf(ctx context.Context, l log.Log, at log.Position) Freshness {
-	f := Freshness{at.String(), time.Now().UTC()}
+	f := Freshness{at.String(), notAfterCurrent(ctx, time.Now())}
 	if at.Less(l.End()) {
 		if next, ok := timeOf(ctx, l, at); ok {
-			f.FreshAt = next.Add(-time.Microsecond).UTC()
+			f.FreshAt = notAfterCurrent(ctx, next.Add(-time.Microsecond))
 		}
 	}
 	return f

@@ -37,8 +37,8 @@ type Options struct {
 	Flow func(delta.RelationID) (_ Flow, ok bool)
 	// Health is the server's account of itself.
 	Health func(context.Context, Viewer) Health
-	// CreateTopic makes the topic of the history when there is something to note.
-	CreateTopic func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error)
+	// AppendHistory appends a batch to HistoryTopic, which it creates if necessary.
+	AppendHistory func(ctx context.Context, batch []byte) error
 	// Visible waits until tables and views have reached a Position, and gives the one that they have.
 	Visible func(context.Context, log.Position) (log.Position, error)
 	// Subscribe serves /v1/subscribe.
@@ -46,8 +46,8 @@ type Options struct {
 	Metrics   prometheus.Gatherer
 	// Ready is closed once recovery is over.
 	Ready <-chan struct{}
-	// Outage, when set, says why the log takes no writes; nil: it does.
-	Outage func() error
+	// Unready says why clients are better served elsewhere, or with leader why writes are. Anyone may read its errors.
+	Unready func(leader bool) error
 	// Registry serves the schema registry, under /registry.
 	Registry http.Handler
 	// Schemas explains the records for which a table is proposed.
@@ -70,11 +70,11 @@ func New(o Options) http.Handler {
 	mux.Handle("/mcp", o.MCP(mux))
 	mux.HandleFunc("GET /metrics", o.serveMetrics)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-o.Ready:
-			if o.Outage != nil && o.Outage() != nil {
-				http.Error(w, "the Kafka cluster is not available", http.StatusServiceUnavailable)
+			if err := o.Unready(r.URL.Query().Has("leader")); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 				return
 			}
 			_, _ = w.Write([]byte("ready\n"))

@@ -12,6 +12,7 @@ import (
 type Health struct {
 	Alarms  []Alarm    `json:"alarms" doc:"what needs somebody; empty: nothing does"`
 	Ready   bool       `json:"ready"`
+	Role    string     `json:"role" enum:"leader,follower" doc:"a single node is a leader"`
 	Version string     `json:"version"`
 	Started time.Time  `json:"started"`
 	Doors   []Door     `json:"doors"`

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -21,8 +20,8 @@ import (
 const (
 	// HistoryTopic holds the queries that came by POST /v1/query, each under its user's name; a tombstone hides those before it.
 	HistoryTopic = "__query_history"
-	// historyKept is how long they are kept: retention.ms of the topic.
-	historyKept = 30 * 24 * time.Hour
+	// HistoryKept is how long they are kept: retention.ms of the topic.
+	HistoryKept = 30 * 24 * time.Hour
 	// historyText bounds the text of a query in the history.
 	historyText = 64 << 10
 	// historyPending bounds the entries that wait for the disk; more are not noted.
@@ -41,7 +40,7 @@ type historyEntry struct {
 // historian writes the history, beside the answers: what waits is written together, and a fault loses entries, no answer.
 type historian struct {
 	log    log.Log
-	create func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error)
+	commit func(ctx context.Context, batch []byte) error
 	mu     struct {
 		sync.Mutex
 		pending []noted
@@ -115,13 +114,6 @@ func (h *historian) write() {
 }
 
 func (h *historian) append(ctx context.Context, list []noted) error {
-	t, ok := h.log.Topic(HistoryTopic)
-	if !ok {
-		var err error
-		if t, err = h.create(ctx, HistoryTopic, 1, map[string]string{"retention.ms": strconv.FormatInt(historyKept.Milliseconds(), 10)}); err != nil {
-			return err
-		}
-	}
 	var b record.Builder
 	for _, n := range list {
 		var value []byte
@@ -137,8 +129,7 @@ func (h *historian) append(ctx context.Context, list []noted) error {
 	if err != nil {
 		return err
 	}
-	_, err = log.Commit(ctx, h.log, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}}})
-	return err
+	return h.commit(ctx, batch)
 }
 
 type queriesInput struct {

@@ -74,7 +74,7 @@ type answers struct {
 }
 
 func registerQuery(api huma.API, o Options) {
-	r := &queries{database: o.Database, history: &historian{log: o.Log, create: o.CreateTopic}}
+	r := &queries{database: o.Database, history: &historian{log: o.Log, commit: o.AppendHistory}}
 	schemas := api.OpenAPI().Components.Schemas
 	huma.Register(api, huma.Operation{OperationID: "query", Method: http.MethodPost, Path: "/v1/query",
 		Summary: "Run SQL", MaxBodyBytes: 16 << 20,
@@ -147,7 +147,7 @@ func (q *queries) run(ctx context.Context, in *queryBody, to taker) error {
 		err = runStatements(ctx, s, in, to)
 	}
 	err = errors.Join(err, s.Close())
-	if !in.Unnoted {
+	if !leftToLeader(ctx, err) && !in.Unnoted {
 		e := &historyEntry{SQL: in.SQL, At: began.UTC(), Ms: float64(time.Since(began).Microseconds()) / 1000, Rows: to.count()}
 		if err != nil {
 			e.Error = err.Error()

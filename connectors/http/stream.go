@@ -152,7 +152,7 @@ func (l *lines) take(ctx context.Context, r sql.Result) error {
 	stats.Command, stats.Ms = r.Tag(), float64(time.Since(l.began).Microseconds())/1000
 	engine, at := r.Answered()
 	if stats.Engine = engine; engine != "" {
-		fresh := l.began.UTC()
+		fresh := notAfterCurrent(ctx, l.began)
 		if !at.IsZero() {
 			fresh = FreshnessOf(ctx, l.log, at).FreshAt
 		}

@@ -22,6 +22,10 @@ type Options struct {
 	Gate *access.Gate
 	// Hosts are names that the server is known by beside localhost and the machine's own; "*" is any.
 	Hosts []string
+	// Names are the server's own, as it gives them to clients. Unlike Hosts, they are no trusted origins.
+	Names []string
+	// Admit, unless it is nil, wraps what serves a login and an authenticated request.
+	Admit func(http.Handler) http.Handler
 	// Server keeps the cookies of several servers on one machine apart.
 	Server string
 }
@@ -33,6 +37,7 @@ type door struct {
 	sessions sessions
 	own      *http.ServeMux
 	next     http.Handler
+	admitted http.Handler // route behind Options.Admit
 }
 
 // New puts the checks before a handler.
@@ -40,6 +45,12 @@ func New(o Options, next http.Handler) http.Handler {
 	d := &door{o: o, hosts: map[string]bool{"localhost": true}, origins: http.NewCrossOriginProtection(), next: next, own: http.NewServeMux()}
 	d.sessions.init()
 	if name, err := os.Hostname(); err == nil {
+		d.hosts[strings.ToLower(name)] = true
+	}
+	if d.admitted = http.HandlerFunc(d.route); o.Admit != nil {
+		d.admitted = o.Admit(d.admitted)
+	}
+	for _, name := range o.Names {
 		d.hosts[strings.ToLower(name)] = true
 	}
 	for _, h := range o.Hosts {
@@ -72,9 +83,8 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, err)
 		return
 	}
-	handler, own := d.own.Handler(r)
-	if own == "POST /v1/login" {
-		handler.ServeHTTP(w, r)
+	if _, own := d.own.Handler(r); own == "POST /v1/login" {
+		d.admitted.ServeHTTP(w, r)
 		return
 	}
 	who, err := d.who(r, v)
@@ -86,11 +96,15 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	r = r.WithContext(access.WithRole(withVisitor(r.Context(), who), who.role.Name))
-	if own != "" {
+	d.admitted.ServeHTTP(w, d.rechecked(r, who))
+}
+
+func (d *door) route(w http.ResponseWriter, r *http.Request) {
+	if _, own := d.own.Handler(r); own != "" {
 		d.own.ServeHTTP(w, r)
 		return
 	}
-	d.next.ServeHTTP(w, d.rechecked(r, who))
+	d.next.ServeHTTP(w, r)
 }
 
 // unknown is why somebody has to say who it is; errors that are not are answered by their kind.

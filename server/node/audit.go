@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/netip"
-	"strconv"
 	"time"
 
 	"github.com/miracledb/miracledb/log"
@@ -20,6 +20,9 @@ const (
 	// auditPending bounds the events that wait for the disk; auditBatch is how many are written at once.
 	auditPending = 10_000
 	auditBatch   = 1000
+	// auditPatience is how long a batch waits for the disk or for a leader, and auditParting how long when the node stops.
+	auditPatience = 30 * time.Second
+	auditParting  = 3 * time.Second
 )
 
 // audit takes an event for writeAudit, and waits for nobody: of a flood that the disk cannot follow some are only in the server's messages.
@@ -27,12 +30,24 @@ func (n *Node) audit(e access.Event) {
 	select {
 	case n.audited <- e:
 	default:
-		n.slog.Warn("an event is missing in "+AuditTopic, "kind", e.Kind, "role", e.Role, "address", e.Address, "detail", e.Detail)
+		n.logEvent(e)
 	}
+}
+
+func (n *Node) logEvent(e access.Event) {
+	n.slog.Warn("an event is missing in "+AuditTopic, "kind", e.Kind, "role", e.Role, "address", e.Address, "detail", e.Detail)
 }
 
 // writeAudit writes events until ctx ends, and then those that are left.
 func (n *Node) writeAudit(ctx context.Context) error {
+	select {
+	case <-n.recovered:
+	case <-ctx.Done():
+	}
+	// A node without a leader must not take long to stop.
+	grace, giveUp := context.WithCancel(context.WithoutCancel(ctx))
+	defer giveUp()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(auditParting, giveUp) })()
 	for {
 		var list []access.Event
 		select {
@@ -46,22 +61,25 @@ func (n *Node) writeAudit(ctx context.Context) error {
 		if len(list) == 0 {
 			return ctx.Err()
 		}
-		writing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		if err := n.appendAudit(writing, list); err != nil {
-			n.slog.Error("events are missing in "+AuditTopic, "events", len(list), "error", err)
+		writing, cancel := context.WithTimeout(grace, auditPatience)
+		err := log.Recovering(n.recovered)
+		if err == nil {
+			err = n.appendAudit(writing, list)
 		}
 		cancel()
+		if err == nil {
+			continue
+		}
+		if !errors.Is(err, errNoPeers) {
+			n.slog.Error("events are missing in "+AuditTopic, "events", len(list), "error", err)
+		}
+		for _, e := range list {
+			n.logEvent(e)
+		}
 	}
 }
 
 func (n *Node) appendAudit(ctx context.Context, list []access.Event) error {
-	t, ok := n.Log.Topic(AuditTopic)
-	if !ok {
-		var err error
-		if t, err = n.Database.CreateTopic(ctx, AuditTopic, 1, map[string]string{"retention.ms": strconv.FormatInt(auditKept.Milliseconds(), 10)}); err != nil {
-			return err
-		}
-	}
 	var b record.Builder
 	for _, e := range list {
 		value, err := json.Marshal(e)
@@ -74,8 +92,7 @@ func (n *Node) appendAudit(ctx context.Context, list []access.Event) error {
 	if err != nil {
 		return err
 	}
-	_, err = log.Commit(ctx, n.Log, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}}})
-	return err
+	return n.appendOwn(ctx, AuditTopic, batch)
 }
 
 // auditStatement notes a statement of a session.

@@ -16,7 +16,11 @@ import (
 
 // Backup makes a backup of the running node. Errors: those of backup.Create.
 func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Manifest, error) {
-	if err := n.Sequencer.CatchUp(ctx); err != nil { // a backup has every record that was acknowledged before it began
+	catchUp := func(ctx context.Context) error { return n.term().sequencer.CatchUp(ctx) }
+	if n.replica != nil {
+		catchUp = n.replica.Confirm
+	}
+	if err := catchUp(ctx); err != nil { // a backup has every record that was acknowledged before it began
 		return nil, err
 	}
 	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.dir.meta.ClusterID, tool(), n.dir.paused, n.digests

@@ -10,7 +10,7 @@ import (
 // bootstrapUser makes the configured user when there is none, so that a server never answers strangers.
 func (n *Node) bootstrapUser(ctx context.Context) error {
 	name := n.config.BootstrapUser
-	users := access.NewStore(n.Log)
+	users := n.gate.Store
 	if name == "" || users.Current().HasUsers() {
 		return nil
 	}

@@ -15,11 +15,11 @@ import (
 // openChanges opens the change feed and what stands on it. It comes before the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
-		Caller: func(user string) (sql.Caller, error) { return n.Database.Caller(user) }})
+		Caller: func(user string) (sql.Caller, error) { return n.term().database.Caller(user) }})
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}
 	n.publisher, err = publish.Open(publish.Options{Log: n.Log, Catalog: n.Catalog, Views: n.Views, Bus: n.Bus, Schemas: n.Schemas, Hosts: n.config.WebhookHosts, Logger: n.slog,
 		Allowed: func(role uint32, rel *catalog.Relation, topic string) error {
-			return n.Database.MayPublish(role, rel, topic)
+			return n.term().database.MayPublish(role, rel, topic)
 		}})
 	n.Columnar.Hold(n.publisher.Sent)
 	return err

@@ -124,9 +124,9 @@ func (n *Node) endClusterRecovery(ctx context.Context) error {
 
 // openSchemas opens the schema registry. One that copies from another registry takes no schemas of its own, whose ids could collide.
 func (n *Node) openSchemas() (err error) {
-	o := schemas.Options{Log: n.Log, Clock: clock.System{},
+	o := schemas.Options{Log: termWriter{n.Log, n}, Clock: clock.System{},
 		Create: func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
-			return n.Database.CreateTopic(ctx, name, partitions, config)
+			return n.term().database.CreateTopic(ctx, name, partitions, config)
 		}}
 	if l, ok := n.Log.(*external.Log); ok && l.CopiesSchemas() {
 		o.ReadOnly = errs.New(errs.Denied, "this registry has copies from another one (--registry), and is only read here").WithHint("Register the schema there.")

@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/log/external"
@@ -74,6 +75,10 @@ type Config struct {
 	ClusterTLS certs.Options
 	// ClusterDial connects to another member; nil: over TCP. Tests cut and slow links with it.
 	ClusterDial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
+	// MaxAge is the default of miracledb.max_age, above which a follower also refuses logins; 0: 10 s. Tests change it.
+	MaxAge time.Duration
+	// replicate decides the roles of a node that is alone. Tests set it.
+	replicate func(Log) log.Replicated
 	// Brokers are addresses of a Kafka cluster that is the log; none: the log is in Data, and Kafka clients connect to Kafka.
 	Brokers []string
 	// Cluster is how the node comes into the cluster of Brokers.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"net"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/mcp"
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/connectors/websocket"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -29,27 +31,48 @@ const (
 // that the three doors together leave two fifths to files.
 func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
-// handler is the HTTP door.
-func (n *Node) handler() http.Handler {
-	n.metrics.observe(n)
+// handler serves HTTP for one term.
+func (n *Node) handler(t *term) http.Handler {
 	cluster := n.dir.meta.ClusterID
-	authenticated := identity.New(identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Server: cluster[:min(8, len(cluster))]}, n.routes())
-	return doorhttp.CrossOrigin(n.config.HTTPHosts, doorhttp.AfterRecovery(n.ready, authenticated))
+	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
+	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Server: cluster[:min(8, len(cluster))]}
+	if !t.leads {
+		o.Admit = func(next http.Handler) http.Handler { return doorhttp.OnFollower(n.replica, next) }
+	}
+	return doorhttp.CrossOrigin(n.config.HTTPHosts, doorhttp.AfterRecovery(t.ready, identity.New(o, n.routes(t))))
 }
 
-func (n *Node) routes() http.Handler {
-	return doorhttp.New(doorhttp.Options{Database: n.Database, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: n.ready, Outage: n.outage,
-		Backup: n.backupFor, Flow: n.flow, Health: n.health, Log: n.Log, Versions: n.Versions, Size: n.Database.Size, CreateTopic: n.Database.CreateTopic, Visible: n.visible,
-		Guard: n.Database.Guard(), Caller: n.Database.Caller, May: n.Database.May,
-		Registry: registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), n.Database, n.Log),
-		MCP:      func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
-		Schemas:  n.Schemas, LoadSchemas: n.loadSchemas,
+func (n *Node) routes(t *term) http.Handler {
+	d := t.database
+	return doorhttp.New(doorhttp.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.ready, Unready: n.unready,
+		Backup: n.backupFor, Flow: n.flow, Health: n.health, Log: t.log, Versions: n.Versions, Size: d.Size, Visible: n.visible,
+		Guard: d.Guard(), Caller: d.Caller, May: d.May,
+		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, doorhttp.HistoryTopic, batch) },
+		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), d, n.Log),
+		MCP:           func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
+		Schemas:       n.Schemas, LoadSchemas: n.loadSchemas,
 		Subscribe: websocket.Handler(n.Bus.Feed)})
+}
+
+// unready is doorhttp.Options.Unready.
+func (n *Node) unready(leader bool) error {
+	role, _ := n.role()
+	switch t := n.term(); {
+	case !t.continues(role):
+		return errs.New(errs.Unavailable, "the node's role is changing")
+	case !t.leads && leader:
+		return errs.New(errs.Unavailable, "this node is a follower")
+	case !t.leads:
+		return n.replica.unready()
+	case n.outage() != nil:
+		return errs.New(errs.Unavailable, "the Kafka cluster is not available")
+	}
+	return nil
 }
 
 // live plans a query that subscribers follow.
 func (n *Node) live(ctx context.Context, user, text string) (feed.Query, error) {
-	return n.Database.Live(ctx, user, text)
+	return n.term().database.Live(ctx, user, text)
 }
 
 // visible waits until there is a version at or after a Position.
@@ -91,5 +114,16 @@ func (m *metrics) observe(n *Node) {
 	gauge("miracledb_views_sequence", "Sequence up to which the published version of the views has followed.",
 		func() float64 { return float64(n.Runner.Published().Sequence) })
 	m.registry.MustRegister(viewFaults{n})
-	gauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.Database.Activities())) })
+	gauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().database.Activities())) })
+	if n.replica == nil {
+		return
+	}
+	gauge("miracledb_leader", "1 on the leader, 0 on a follower.", func() float64 {
+		if n.term().leads {
+			return 1
+		}
+		return 0
+	})
+	gauge("miracledb_age_seconds", "Time since this node's tables last had every commit, as a leader with a majority has confirmed.",
+		func() float64 { return n.replica.Age().Seconds() })
 }

@@ -58,10 +58,11 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 
 // health is the server's own account of itself, as far as a role may see it.
 func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
-	h := doorhttp.Health{Alarms: []doorhttp.Alarm{}, Version: tool(), Started: n.started, Groups: []doorhttp.Group{}}
+	t := n.term()
+	h := doorhttp.Health{Alarms: []doorhttp.Alarm{}, Role: t.role(), Version: tool(), Started: n.started, Groups: []doorhttp.Group{}}
 	select {
-	case <-n.ready:
-		h.Ready = true
+	case <-t.ready:
+		h.Ready = t.leads || log.Recovering(n.ready) == nil
 	default:
 		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: "the server is recovering", Hint: "It answers queries once it has read the log."})
 	}
@@ -72,10 +73,15 @@ func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
 	raise := func(severity, message, hint string) {
 		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
 	}
-	if h.Ready {
-		n.subscriber.Alarms(v.Superuser(), raise)
+	if h.Ready && t.leads {
+		t.subscriber.Alarms(v.Superuser(), raise)
 		n.publisher.Alarms(raise)
+	}
+	if h.Ready {
 		n.backupAlarms(raise)
+	}
+	if !t.leads {
+		n.replica.alarms(raise)
 	}
 	n.clusterAlarms(v, raise)
 	n.healthOfDisk(&h)
@@ -109,7 +115,7 @@ func (n *Node) healthOfDoors(h *doorhttp.Health, v doorhttp.Viewer) {
 			}
 		}
 	}
-	h.Doors = append(h.Doors, doorhttp.Door{Name: "PostgreSQL", Address: pg, Connections: count(int64(len(n.Database.Activities())))}, doorhttp.Door{Name: "HTTP", Address: http})
+	h.Doors = append(h.Doors, doorhttp.Door{Name: "PostgreSQL", Address: pg, Connections: count(int64(len(n.term().database.Activities())))}, doorhttp.Door{Name: "HTTP", Address: http})
 }
 
 func count(n int64) *int {

@@ -28,9 +28,11 @@ type httpLimits struct {
 // maxHTTPHeader bounds a request's header: what a browser sends has a few KiB, and each connection may hold so much.
 const maxHTTPHeader = 64 << 10
 
-// serveHTTP serves until ctx ends, or the listener fails; when it returns no connection is left.
+// serveHTTP serves until ctx ends, or the listener fails; when it returns no connection and no request is left.
 func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler, l httpLimits) error {
-	srv := &http.Server{Handler: tellTLS(stallingBodies(h, l.stall)), ConnContext: rememberConn, ReadHeaderTimeout: l.header, IdleTimeout: l.idle, MaxHeaderBytes: maxHTTPHeader,
+	var requests requests
+	defer requests.end()
+	srv := &http.Server{Handler: requests.count(tellTLS(stallingBodies(h, l.stall))), ConnContext: rememberConn, ReadHeaderTimeout: l.header, IdleTimeout: l.idle, MaxHeaderBytes: maxHTTPHeader,
 		BaseContext: func(net.Listener) context.Context { return ctx }}
 	limited := &limitedListener{Listener: ln, limits: l}
 	limited.mu.open = map[*limitedConn]struct{}{}
@@ -54,6 +56,22 @@ func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler, l httpLimit
 	}
 	return ctx.Err()
 }
+
+// requests counts the handlers that run, since http.Server waits for none once their connections are closed.
+type requests struct{ running sync.RWMutex }
+
+func (q *requests) count(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !q.running.TryRLock() {
+			panic(http.ErrAbortHandler)
+		}
+		defer q.running.RUnlock()
+		h.ServeHTTP(w, r)
+	})
+}
+
+// end waits for the handlers, and lets no other begin.
+func (q *requests) end() { q.running.Lock() }
 
 // limitedListener answers connections over the limit with 503, and closes those that take nothing of what is written to them.
 type limitedListener struct {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -13,10 +12,8 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/bus"
-	"github.com/miracledb/miracledb/connectors/postgres"
 	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/connectors/registry"
-	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -30,7 +27,6 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
-	"github.com/miracledb/miracledb/sql/pgwire"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/temporary"
@@ -60,10 +56,7 @@ type Node struct {
 	Versions   *views.Latest[*version.Version]
 	Runner     *runner.Runner
 	compaction *runner.Compaction
-	Sequencer  *txn.Sequencer
-	subscriber *postgres.Subscriber
 	Engine     *duck.Engine
-	Database   *session.Database
 	Schemas    *schemas.Store
 	Bus        *bus.Bus
 	publisher  *publish.Publisher
@@ -72,10 +65,20 @@ type Node struct {
 	remote     *registry.Remote // nil: there is no --registry
 	keyCodec   *ingest.Codec    // of the last call of fitKeys
 
+	// Sequencer and Database are those of a node that has one term. They are nil in a Raft cluster.
+	Sequencer *txn.Sequencer
+	Database  *session.Database
+
+	present     atomic.Pointer[term]
+	replica     *replica // nil: the node is alone
+	temporaries *temporary.Store
+
 	gate      *access.Gate
 	audited   chan access.Event
 	metrics   *metrics
 	started   time.Time
+	running   time.Time // since Run was called
+	announced sync.Once
 	kafka     atomic.Pointer[kafka.Server]                     // nil: its door is closed
 	listeners struct{ kafka, kafkaTLS, pg, http net.Listener } // kafkaTLS may be nil
 	tls       struct{ kafka, pg, http *certs.Files }           // nil: none
@@ -150,9 +153,6 @@ func (n *Node) listen() error {
 			n.slog.Warn(d.name+" moved: its usual port is taken", "usual", d.a.HostPort, "now", ln.Addr().String())
 		}
 	}
-	if n.tls.http != nil {
-		n.listeners.http = sniffingListener{n.listeners.http, n.tls.http.Config()}
-	}
 	return nil
 }
 
@@ -188,7 +188,8 @@ func (n *Node) openStores() (err error) {
 	}
 	n.onClose(n.Log.Close)
 	n.Log.RefuseUntil(n.recovered)
-	n.gate = access.NewGate(access.NewStore(n.Log), n.config.Trust)
+	n.openReplica()
+	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
 	n.gate.SetLimits(n.config.Limits)
 	n.gate.Audit = n.audit
 	n.metrics.registry.MustRegister(refusals{n.gate})
@@ -226,44 +227,39 @@ func (n *Node) openSQL() (err error) {
 	if err := n.openChanges(); err != nil {
 		return err
 	}
-	temporaries, err := temporary.Open(n.dir.dir("temporary"), n.fatal)
-	if err != nil {
+	if n.temporaries, err = temporary.Open(n.dir.dir("temporary"), n.fatal); err != nil {
 		return err
 	}
-	n.onClose(temporaries.Close)
-	tables := &temporary.Tables{Store: n.Tables, Temporary: temporaries}
-	hurry := func() { n.Runner.Hurry() }
-	n.Versions.Asked = hurry
-	if len(n.config.Brokers) > 0 {
-		hurry = nil // the cluster's clients write to tables past the sequencer
-	}
-	n.Sequencer = txn.New(txn.Options{Log: n.Log, Rows: tables, Catalog: n.Catalog, Codec: n.codec, Dir: n.dir.dir("transactions"), Spill: n.config.Spill.Transaction,
-		Memory: n.budget.statements, Hurry: hurry, WaitApplied: func(ctx context.Context, p log.Position) error { return n.Runner.WaitApplied(ctx, p) }})
+	n.onClose(n.temporaries.Close)
+	n.Versions.Asked = func() { n.Runner.Hurry() }
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
 	n.Runner, err = runner.Open(runner.Options{LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: n.markTime,
-		Codec: n.codec, Compile: n.compile, Applied: n.Sequencer.Applied, Defined: n.defined,
+		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
 		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace})
 	if err != nil {
 		return err
 	}
-	n.Log.AdmitTxns(n.Sequencer.AdmitTxn(func(id log.TopicID) *catalog.Relation {
+	table := func(id log.TopicID) *catalog.Relation {
 		rel, _ := n.Catalog.Current().ByTopic(id)
 		return rel
-	}))
-	n.Database = session.New(session.Options{Log: n.Log, Catalog: n.Catalog, Tables: tables, Temporary: temporaries, Views: n.Views,
-		Versions: n.Versions, Sequencer: n.Sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
-		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered,
-		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
-		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()})
-	n.subscriber = postgres.New(postgres.Options{Database: n.Database, Catalog: n.Catalog, Secrets: n.Log, Paused: n.dir.paused, Dir: n.dir.dir("subscriptions"), Logger: n.slog})
-	n.Database.SetSubscriber(n.subscriber)
+	}
+	n.Log.AdmitTxns(func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+		return n.term().sequencer.AdmitTxn(table)(ctx, batches, submit)
+	})
+	if t := n.openTerm(); !n.config.clustered() {
+		n.Sequencer, n.Database = t.sequencer, t.database
+	}
 	return nil
 }
 
 func (n *Node) markTime(ctx context.Context) error {
-	_, err := n.Database.MarkTime(ctx, "tick")
+	t := n.term()
+	if !t.leads {
+		return nil
+	}
+	_, err := t.database.MarkTime(ctx, "tick")
 	return err
 }
 
@@ -294,10 +290,13 @@ func (n *Node) defined(before, after *catalog.Relation) {
 	var hook log.AdmissionHook
 	if after.Kind == catalog.Table || after.Options["on_fault"] == "refuse" {
 		id := after.ID
-		hook = n.Sequencer.Admit(func() *catalog.Relation {
+		current := func() *catalog.Relation {
 			rel, _ := n.Catalog.Current().ByID(id)
 			return rel
-		})
+		}
+		hook = func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
+			return n.term().sequencer.Admit(current)(ctx, a, submit)
+		}
 	}
 	if t, ok := n.Log.TopicByID(after.Topic); ok {
 		if schemas.Validates(&t) {
@@ -327,7 +326,7 @@ func (n *Node) KafkaTLSAddress() string {
 	return n.listeners.kafkaTLS.Addr().String()
 }
 
-// Ready is closed once recovery is over and every door answers.
+// Ready is closed once recovery is over and every listener answers. A follower must also have caught up with a leader.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
 // group runs functions until the first of them fails or its context ends.
@@ -363,11 +362,11 @@ func (g *group) stop() {
 
 // Run serves until ctx ends or a part fails, and gives the fault.
 func (n *Node) Run(ctx context.Context) error {
-	started := time.Now()
+	n.running = time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	base := context.WithoutCancel(ctx)
-	ground, follow, doors := newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel))
+	ground, follow, records := newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel))
 	ground.run("memory", returnMemory)
 	ground.run("log", n.Log.Run)
 	ground.run("disk", n.disk.watch)
@@ -375,20 +374,17 @@ func (n *Node) Run(ctx context.Context) error {
 	follow.run("column store", n.Columnar.Run)
 	follow.run("mirrors of views", n.Mirrors.Run)
 	follow.run("views", n.Runner.Run)
-	doors.run("HTTP", func(ctx context.Context) error { // health is answered while recovery goes on
-		return serveHTTP(ctx, n.listeners.http, studio.Handler(n.handler()), httpLimits{connections: connections(maxHTTP),
-			header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute, parting: 2 * time.Second})
-	})
-	if err := n.serveWhenReady(ctx, doors, started); err != nil {
-		cancel(err)
+	follow.run("stores", n.awaitFatal)
+	if n.replica != nil {
+		follow.run("age", n.replica.watch)
 	}
-	select {
-	case <-ctx.Done():
-	case err := <-n.failed:
-		cancel(err)
+	records.run("audit", n.writeAudit)
+	n.metrics.observe(n)
+	n.serveTerms(ctx, cancel0(cancel))
+	records.stop()
+	if errors.Is(context.Cause(ctx), context.Canceled) {
+		n.resign()
 	}
-	doors.stop()
-	n.saveCounters(ctx)
 	follow.stop()
 	err := n.Runner.Close()
 	ground.stop()
@@ -398,86 +394,33 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// saveCounters lets sequences go on without a gap after an orderly stop. What it cannot write costs a gap.
-func (n *Node) saveCounters(ended context.Context) {
-	if cause := context.Cause(ended); !errors.Is(cause, context.Canceled) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	if err := n.Database.SaveCounters(ctx); err != nil {
-		n.slog.Warn("sequences will skip some values", "error", err)
+// awaitFatal returns the first fault of a store.
+func (n *Node) awaitFatal(ctx context.Context) error {
+	select {
+	case err := <-n.failed:
+		return err
+	case <-ctx.Done():
+		return nil
 	}
 }
 
 func cancel0(cancel context.CancelCauseFunc) func(error) { return func(err error) { cancel(err) } }
 
-// serveKafka opens the Kafka door; over a Kafka cluster there is none, clients go there.
-func (n *Node) serveKafka(ctx context.Context, doors *group) error {
-	l, ok := n.Log.(kafka.Log)
-	if !ok {
-		return nil
-	}
-	ks, err := kafka.Open(ctx, kafka.Options{Log: l, Catalog: n.Database, ClusterID: n.dir.meta.ClusterID, NodeID: 1, AdvertisedHost: n.config.Advertise, Report: n.report, Gate: n.gate,
-		MaxConnections: connections(maxKafka), InflightBytes: n.budget.kafkaRequests(),
-		Authentication: n.config.KafkaAuth, SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
-		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: n.Database.Guard().Topic})
-	if err != nil {
-		return err
-	}
-	n.kafka.Store(ks)
-	n.metrics.registry.MustRegister(kafkaMetrics{ks})
-	kafkaDoors := []net.Listener{n.listeners.kafka}
-	if n.listeners.kafkaTLS != nil {
-		kafkaDoors = append(kafkaDoors, tls.NewListener(n.listeners.kafkaTLS, n.tls.kafka.Config()))
-	}
-	doors.run("Kafka", func(ctx context.Context) error { return ks.Serve(ctx, kafkaDoors...) })
-	return nil
-}
-
-// serveWhenReady waits for recovery, then opens the doors.
-func (n *Node) serveWhenReady(ctx context.Context, doors *group, started time.Time) error {
-	if err := n.Database.Start(ctx); err != nil {
-		return err
-	}
-	if err := n.Sequencer.Recover(ctx); err != nil {
-		return err
-	}
-	if err := n.bootstrapUser(ctx); err != nil {
-		return err
-	}
-	if err := n.endClusterRecovery(ctx); err != nil {
-		return err
-	}
-	if err := n.endRebuild(ctx); err != nil {
-		return err
-	}
-	close(n.recovered)
-	if err := n.serveKafka(ctx, doors); err != nil {
-		return err
-	}
-	doors.run("publications", n.unlessPaused(n.publisher.Run))
-	doors.run("subscriptions", n.unlessPaused(n.subscriber.Run))
-	po := pgwire.Options{Database: n.Database, Gate: n.gate, Report: n.report, MaxConnections: connections(maxPG)}
-	if n.tls.pg != nil {
-		po.TLS = n.tls.pg.Config()
-	}
-	ps := pgwire.New(po)
-	doors.run("PostgreSQL", func(ctx context.Context) error { return ps.Serve(ctx, n.listeners.pg) })
-	doors.run("removed records", n.watchLacks)
-	doors.run("audit", n.writeAudit)
-	close(n.ready)
-	k, p, h := n.Addresses()
-	if len(n.config.Brokers) > 0 {
-		k = strings.Join(n.config.Brokers, ",")
-	}
-	told := []any{"kafka", k, "postgresql", p, "http", "http://" + h, "data", n.dir.path, "after", time.Since(started).Round(time.Millisecond).String()}
-	if a := n.KafkaTLSAddress(); a != "" {
-		told = append(told, "kafka-tls", a)
-	}
-	n.slog.Info("ready", told...)
-	n.tellWhoComesIn()
-	return nil
+// announce closes Ready and logs where clients connect. Only its first call does anything.
+func (n *Node) announce() {
+	n.announced.Do(func() {
+		close(n.ready)
+		k, p, h := n.Addresses()
+		if len(n.config.Brokers) > 0 {
+			k = strings.Join(n.config.Brokers, ",")
+		}
+		told := []any{"kafka", k, "postgresql", p, "http", "http://" + h, "data", n.dir.path, "after", time.Since(n.running).Round(time.Millisecond).String()}
+		if a := n.KafkaTLSAddress(); a != "" {
+			told = append(told, "kafka-tls", a)
+		}
+		n.slog.Info("ready", told...)
+		n.tellWhoComesIn()
+	})
 }
 
 func (n *Node) report(err error) { n.slog.Error("a connection failed", "error", err) }

@@ -50,7 +50,11 @@ type vault struct {
 
 func openVault(t *testing.T) *vault {
 	t.Helper()
-	s := nodetest.StartWith(t, node.Config{MCPWrites: true})
+	return fillVault(t, nodetest.StartWith(t, node.Config{MCPWrites: true}))
+}
+
+func fillVault(t *testing.T, s *nodetest.Server) *vault {
+	t.Helper()
 	v := &vault{s, s.Connect(t)}
 	if _, err := s.Database.CreateTopic(t.Context(), "payroll", 1, map[string]string{"miracle.key.index": "true"}); err != nil {
 		t.Fatal(err)

@@ -99,14 +99,7 @@ func sandboxDigests(ctx context.Context, data string, now time.Time) (_ []backup
 	ground.run("log", n.Log.Run)
 	follow.run("column store", n.Columnar.Run)
 	follow.run("views", n.Runner.Run)
-	follow.run("disk", func(ctx context.Context) error {
-		select {
-		case err := <-n.failed:
-			return err
-		case <-ctx.Done():
-			return nil
-		}
-	})
+	follow.run("disk", n.awaitFatal)
 	var digests []backup.Digest
 	if err = n.Database.Start(ctx); err == nil {
 		_, digests, err = n.digests(ctx, n.Log.End())

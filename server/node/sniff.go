@@ -14,6 +14,14 @@ type sniffingListener struct {
 	config *tls.Config
 }
 
+// sniffing returns the HTTP listener that takes TLS too, if the node has a certificate.
+func (n *Node) sniffing(ln net.Listener) net.Listener {
+	if n.tls.http == nil {
+		return ln
+	}
+	return sniffingListener{ln, n.tls.http.Config()}
+}
+
 func (l sniffingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {

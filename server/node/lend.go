@@ -1,0 +1,47 @@
+package node
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// lentListener is a listener for the server of one term. Closing it leaves the socket open, so clients that connect between two terms wait in the backlog.
+type lentListener struct {
+	*net.TCPListener
+	closed atomic.Bool
+	once   sync.Once
+}
+
+// lend lends a listener. The loan before it is closed, and its Accept has returned.
+func lend(ln net.Listener) net.Listener {
+	l := &lentListener{TCPListener: ln.(*net.TCPListener)}
+	_ = l.SetDeadline(time.Time{}) // Accept reports a closed socket
+	return l
+}
+
+func (l *lentListener) Accept() (net.Conn, error) {
+	c, err := l.TCPListener.Accept()
+	if err != nil && l.closed.Load() {
+		return nil, net.ErrClosed
+	}
+	return c, err
+}
+
+func (l *lentListener) Close() error {
+	l.once.Do(func() {
+		l.closed.Store(true)
+		_ = l.SetDeadline(time.Unix(1, 0))
+	})
+	return nil
+}
+
+// closeListeners closes the sockets of the clients' listeners. It may be called again.
+func (n *Node) closeListeners() {
+	for _, ln := range []net.Listener{n.listeners.kafka, n.listeners.kafkaTLS, n.listeners.pg, n.listeners.http} {
+		if ln != nil {
+			_ = ln.Close()
+		}
+	}
+}

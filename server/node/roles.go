@@ -1,0 +1,254 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/connectors/postgres"
+	"github.com/miracledb/miracledb/connectors/studio"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/pgwire"
+	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/sql/temporary"
+	"github.com/miracledb/miracledb/sql/txn"
+)
+
+// How long clients get to take their last answers when a term ends.
+const (
+	// followerParting delays a promotion, and a follower has no commit to answer.
+	followerParting = 200 * time.Millisecond
+	aloneParting    = 2 * time.Second
+	// leaderParting outlasts the log's wait for the outcome of a write.
+	leaderParting = 7 * time.Second
+)
+
+// resignWithin bounds saving the counters and handing over at an orderly stop.
+const resignWithin = 5 * time.Second
+
+// Why a term ends, as its clients are told.
+var (
+	errStopping    = errs.SQL(codes.AdminShutdown, "terminating connection due to administrator command")
+	errRoleChanged = errs.SQL(codes.AdminShutdown, "terminating connection because the node's role in the cluster has changed").WithHint("Connect again.")
+)
+
+// term is everything that writes, or serves clients. It lives as long as the node leads in one of the log's terms, or follows, whoever leads.
+// So work that began under one leadership is never submitted under another. A single node has one term.
+type term struct {
+	log    Log // the term's handle
+	number uint64
+	leads  bool
+
+	sequencer  *txn.Sequencer
+	database   *session.Database
+	subscriber *postgres.Subscriber // nil on a follower
+	ready      chan struct{}        // closed when clients are served
+}
+
+// continues reports whether the term goes on under a role.
+func (t *term) continues(r log.Role) bool {
+	return r.Leads == t.leads && (!t.leads || r.Term == t.number)
+}
+
+// role returns the log's present role, and a channel that is closed when it changes.
+func (n *Node) role() (log.Role, <-chan struct{}) {
+	if n.replica == nil {
+		return log.Role{Leads: true, Log: n.Log}, nil
+	}
+	return n.replica.log.Role()
+}
+
+func (n *Node) term() *term { return n.present.Load() }
+
+// openTerm replaces the present term, whose work has ended. It starts nothing.
+func (n *Node) openTerm() *term {
+	role, _ := n.role()
+	t := &term{log: role.Log.(Log), number: role.Term, leads: role.Leads, ready: make(chan struct{})}
+	tables := &temporary.Tables{Store: n.Tables, Temporary: n.temporaries}
+	hurry := n.Runner.Hurry
+	if len(n.config.Brokers) > 0 {
+		hurry = nil // the cluster's clients write to tables past the sequencer
+	}
+	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Catalog: n.Catalog, Codec: n.codec, Dir: n.dir.dir("transactions"), Spill: n.config.Spill.Transaction,
+		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied})
+	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
+		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
+		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads,
+		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
+		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()}
+	if n.replica != nil {
+		o.Replication, o.Settings["miracledb.max_age"] = n.replica, strconv.FormatInt(n.replica.maxAge.Milliseconds(), 10)
+	}
+	t.database = session.New(o)
+	if t.leads {
+		t.subscriber = postgres.New(postgres.Options{Database: t.database, Catalog: n.Catalog, Secrets: t.log, Paused: n.dir.paused, Dir: n.dir.dir("subscriptions"), Logger: n.slog})
+		t.database.SetSubscriber(t.subscriber)
+	}
+	n.present.Store(t)
+	return t
+}
+
+// serveTerms serves one term after another until ctx ends. fail ends the node.
+func (n *Node) serveTerms(ctx context.Context, fail func(error)) {
+	for t := n.term(); ; t = n.openTerm() {
+		n.serveTerm(ctx, t, fail)
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// serveTerm returns when the term or ctx has ended, and with it all the term's connections and goroutines.
+func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
+	lasts, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() {
+		for role, changed := n.role(); t.continues(role); role, changed = n.role() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				end(errStopping)
+				return
+			}
+		}
+		end(errRoleChanged)
+	})
+	failed := func(err error) {
+		// The log may refuse a write before it announces the next role.
+		if lasts.Err() == nil && (n.replica == nil || !t.leads || !errors.Is(err, log.ErrNotLeader) && !errors.Is(err, log.ErrUndecided)) {
+			fail(err)
+		}
+	}
+	parts := newGroup(lasts, failed)
+	parts.run("HTTP", func(ctx context.Context) error { // health is answered while recovery goes on
+		ln := lend(n.listeners.http)
+		defer func() { _ = ln.Close() }()
+		return serveHTTP(ctx, n.sniffing(ln), studio.Handler(n.handler(t)), httpLimits{connections: connections(maxHTTP),
+			header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute, parting: n.parting(t)})
+	})
+	err := n.startTerm(lasts, t)
+	if err == nil {
+		err = n.serveClients(t, parts)
+	}
+	if err != nil {
+		failed(err)
+	}
+	<-lasts.Done()
+	if parts.cancel(); ctx.Err() != nil {
+		n.closeListeners() // clients go to another node at once
+	}
+	parts.stop()
+}
+
+func (n *Node) parting(t *term) time.Duration {
+	switch {
+	case n.replica == nil:
+		return aloneParting
+	case t.leads:
+		return leaderParting
+	}
+	return followerParting
+}
+
+// startTerm waits for the tables to have the log, and does what a leader owes before its first client.
+func (n *Node) startTerm(ctx context.Context, t *term) error {
+	steps := []func(context.Context) error{func(ctx context.Context) error { return n.Runner.WaitApplied(ctx, n.Log.End()) }}
+	if t.leads {
+		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.prepareFeeds)
+	}
+	first := log.Recovering(n.recovered) != nil
+	if first {
+		steps = append(steps, n.endClusterRecovery, n.endRebuild)
+	}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if first {
+		close(n.recovered)
+	}
+	return nil
+}
+
+// prepareFeeds writes what the subscribers of followers need. Without it only those subscribers fail, so a full disk stops no start.
+func (n *Node) prepareFeeds(ctx context.Context) error {
+	if n.replica == nil && len(n.config.Brokers) == 0 {
+		return nil
+	}
+	if err := feed.CreateSecret(ctx, n.term().log); err != nil && ctx.Err() == nil {
+		n.slog.Warn("followers cannot serve subscriptions whose results lack a key", "error", err)
+	}
+	return nil
+}
+
+// serveClients starts the term's listeners and background writers.
+func (n *Node) serveClients(t *term, parts *group) error {
+	if err := n.serveKafka(t, parts); err != nil {
+		return err
+	}
+	if t.leads {
+		parts.run("publications", n.unlessPaused(n.publisher.Run))
+		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
+	}
+	o := pgwire.Options{Database: t.database, Gate: n.gate, Report: n.report, MaxConnections: connections(maxPG), Parting: n.parting(t)}
+	if n.tls.pg != nil {
+		o.TLS = n.tls.pg.Config()
+	}
+	parts.run("PostgreSQL", func(ctx context.Context) error {
+		ln := lend(n.listeners.pg)
+		defer func() { _ = ln.Close() }()
+		return pgwire.New(o).Serve(ctx, ln)
+	})
+	parts.run("removed records", n.watchLacks)
+	close(t.ready)
+	if t.leads {
+		n.announce()
+	}
+	if n.replica != nil {
+		n.slog.Info("serving as "+t.role(), "term", t.number)
+	}
+	return nil
+}
+
+func (t *term) role() string {
+	if t.leads {
+		return "leader"
+	}
+	return "follower"
+}
+
+// resign ends a leadership in order, after its clients have gone: sequences go on without a gap. What it cannot write costs a gap.
+func (n *Node) resign() {
+	t := n.term()
+	if role, _ := n.role(); !t.leads || !t.continues(role) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), resignWithin)
+	defer cancel()
+	if err := t.database.SaveCounters(ctx); err != nil {
+		n.slog.Warn("sequences will skip some values", "error", err)
+	}
+}
+
+// termWriter is the log of the parts that outlive terms: the schema registry and the store of roles. They write only for requests, which end with
+// their term, so the present handle is that of the request.
+type termWriter struct {
+	Log
+	n *Node
+}
+
+func (w termWriter) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) {
+	return w.n.term().log.Submit(ctx, a)
+}
+
+func (w termWriter) ChangeProperties(ctx context.Context, decide func(*log.Properties) (map[string][]byte, error)) error {
+	return w.n.term().log.ChangeProperties(ctx, decide)
+}
