@@ -2,6 +2,7 @@ package views
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -17,6 +18,7 @@ type Latest[V Snapshot] struct {
 	mu struct {
 		sync.Mutex
 		current *Held[V]
+		shared  *Held[V]      // the newest version that is not local
 		next    chan struct{} // closed and replaced at each Publish
 		closed  bool
 	}
@@ -32,28 +34,51 @@ type Held[V Snapshot] struct {
 
 // Publish makes v the newest version; Latest owns it from now on. Versions are published in the order of their
 // Positions.
-func (l *Latest[V]) Publish(v V) error {
+func (l *Latest[V]) Publish(v V) error { return l.publish(v, true) }
+
+// PublishLocal is Publish for a version at a Position that other replicas may have no version at.
+func (l *Latest[V]) PublishLocal(v V) error { return l.publish(v, false) }
+
+func (l *Latest[V]) publish(v V, shared bool) error {
 	l.mu.Lock()
 	if l.mu.closed {
 		l.mu.Unlock()
 		return v.Close()
 	}
-	old := l.mu.current
-	l.mu.current = &Held[V]{Value: v, latest: l, refs: 1}
+	old := [2]*Held[V]{l.mu.current}
+	if l.mu.current = (&Held[V]{Value: v, latest: l, refs: 1}); shared {
+		old[1], l.mu.shared = l.mu.shared, l.mu.current
+		l.mu.shared.refs++
+	}
 	if l.mu.next != nil {
 		close(l.mu.next)
 		l.mu.next = nil
 	}
 	l.mu.Unlock()
-	if old != nil {
-		return old.Release()
+	return release(old)
+}
+
+func release[V Snapshot](holds [2]*Held[V]) (err error) {
+	for _, h := range holds {
+		if h != nil {
+			err = errors.Join(err, h.Release())
+		}
 	}
-	return nil
+	return err
 }
 
 // Acquire gives the newest version at or after at, waiting for it to be published. The caller releases it.
 // Errors: Canceled when ctx ends first, Unavailable after Close.
 func (l *Latest[V]) Acquire(ctx context.Context, at delta.Position) (*Held[V], error) {
+	return l.acquire(ctx, at, &l.mu.current)
+}
+
+// AcquireShared is Acquire without the versions of PublishLocal.
+func (l *Latest[V]) AcquireShared(ctx context.Context, at delta.Position) (*Held[V], error) {
+	return l.acquire(ctx, at, &l.mu.shared)
+}
+
+func (l *Latest[V]) acquire(ctx context.Context, at delta.Position, newest **Held[V]) (*Held[V], error) {
 	for {
 		if l.Asked != nil {
 			l.Asked()
@@ -63,7 +88,7 @@ func (l *Latest[V]) Acquire(ctx context.Context, at delta.Position) (*Held[V], e
 			l.mu.Unlock()
 			return nil, errs.New(errs.Unavailable, "the server is stopping")
 		}
-		if h := l.mu.current; h != nil && !h.Value.Position().Less(at) {
+		if h := *newest; h != nil && !h.Value.Position().Less(at) {
 			h.refs++
 			l.mu.Unlock()
 			return h, nil
@@ -105,15 +130,12 @@ func (h *Held[V]) Release() error {
 func (l *Latest[V]) Close() error {
 	l.mu.Lock()
 	l.mu.closed = true
-	h := l.mu.current
-	l.mu.current = nil
+	old := [2]*Held[V]{l.mu.current, l.mu.shared}
+	l.mu.current, l.mu.shared = nil, nil
 	if l.mu.next != nil {
 		close(l.mu.next)
 		l.mu.next = nil
 	}
 	l.mu.Unlock()
-	if h != nil {
-		return h.Release()
-	}
-	return nil
+	return release(old)
 }

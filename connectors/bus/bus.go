@@ -88,8 +88,22 @@ func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
 	if s.held, err = s.bus.Versions.Acquire(ctx, to); err != nil {
 		return err
 	}
+	if v := s.held.Value; v.Replicated && s.hasView(v.Catalog) {
+		s.Close()
+		if s.held, err = s.bus.Versions.AcquireShared(ctx, to); err != nil {
+			return err
+		}
+	}
 	s.at, s.catalog = s.held.Value.At, s.held.Value.Catalog
 	return ctx.Err()
+}
+
+// hasView reports whether a source is a materialized view, whose changes the members of a replicated database read up to shared cuts.
+func (s *Subscription) hasView(snap *catalog.Snapshot) bool {
+	return slices.ContainsFunc(s.sources, func(source Source) bool {
+		rel, ok := snap.ByID(source.Relation)
+		return ok && rel.Kind == catalog.MaterializedView
+	})
 }
 
 // Position is the one up to which Next reads.

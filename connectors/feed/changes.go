@@ -2,6 +2,7 @@ package feed
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -41,7 +42,7 @@ type Change struct {
 	Shape *Shape
 	// Before is nil for Insert and Snapshot, After for Delete.
 	Before, After row.Row
-	// Position is that of the transaction; for a view, that of the last transaction in the tick.
+	// Position is that of the transaction; for a view, that of the last transaction in the tick, or of a shared cut.
 	Position log.Position
 	// Resume is the place behind this change. Its Skip is 0 for the last change at a Position.
 	Resume Place
@@ -98,7 +99,7 @@ func (s *Shape) project(r row.Row) row.Row {
 // Resume gives the place that a client's token stands for; that of a subscription's message inside a transaction stands for the transaction's start.
 // Errors: Invalid, and NotFound when the relation's state there is not known or its name meant another relation.
 func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (Place, error) {
-	t, err := f.token(text)
+	t, err := f.token(ctx, text)
 	switch {
 	case err != nil:
 		return Place{}, err
@@ -114,15 +115,19 @@ func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (
 // same changes again. Errors: NotFound when they are no longer kept, and what fn returns.
 func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, from Place, fn func(Change) error) error {
 	r, n := &reader{o: &f.o, rel: shape.Relation}, &numbering{shape: shape, place: from, skip: from.Skip, fn: fn}
-	if err := r.running(v); err != nil {
+	if err := cmp.Or(r.running(v), f.Continues(r.rel, from)); err != nil {
 		return err
 	}
 	n.place.Skip = 0
 	if from.Snapshot {
-		at, err := r.snapshotAt(v, from.After)
+		at, err := from.After, error(nil)
+		if from.Skip == 0 { // otherwise the place has the result
+			at, err = r.snapshotAt(v, at)
+		}
 		if err != nil {
 			return err
 		}
+		from.Skip = 0
 		from.After, n.place.After, n.place.Within = at, at, at
 		if err := r.rowsAt(ctx, v, from.After, func(_ origin, _, one row.Row) error { return n.add(from.After, nil, one) }); err != nil {
 			return err
@@ -131,7 +136,7 @@ func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, fr
 			return err
 		}
 	}
-	if err := r.history(ctx, v, from.After, func(o origin, before, after row.Row) error { return n.add(o.at, before, after) }); err != nil {
+	if err := r.history(ctx, v, from, func(o origin, before, after row.Row) error { return n.add(o.at, before, after) }); err != nil {
 		return err
 	}
 	return n.endPosition()

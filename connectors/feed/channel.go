@@ -128,7 +128,7 @@ func (c *channel) run(ctx context.Context) error {
 		next := at
 		next.Sequence++
 		patience, cancel := context.WithTimeout(ctx, checkEvery)
-		held, err := c.result.o.Versions.Acquire(patience, next)
+		held, err := c.result.o.acquire(patience, c.result.rel, next)
 		cancel()
 		if errs.Is(err, errs.Canceled) && ctx.Err() == nil {
 			if err := c.result.valid(ctx); err != nil {

@@ -38,7 +38,7 @@ func (f *Feed) plan(ctx context.Context, user, text string) (*result, log.Positi
 		if err != nil {
 			return nil, log.Position{}, err
 		}
-		held, err := f.o.Versions.Acquire(ctx, f.o.Log.End())
+		held, err := f.o.acquire(ctx, query.Relation(), f.o.Log.End())
 		if err != nil {
 			return nil, log.Position{}, err
 		}

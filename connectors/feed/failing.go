@@ -39,17 +39,25 @@ func (r *reader) outages(v *version.Version, after log.Position) (list []outage,
 // snapshotAt returns where the rows of a snapshot that was asked for at a Position are read: there, or at the end of the outage that it is in.
 func (r *reader) snapshotAt(v *version.Version, at log.Position) (log.Position, error) {
 	list, err := r.outages(v, at)
-	if err != nil || len(list) == 0 {
+	if err == nil && len(list) > 0 {
+		var failed bool
+		if failed, err = r.failedAt(v, at); failed {
+			at = list[0].to
+		}
+	}
+	if err != nil || !r.atCuts(v) {
 		return at, err
 	}
+	return r.nextCut(v, at, list)
+}
+
+func (r *reader) failedAt(v *version.Version, at log.Position) (bool, error) {
 	then, err := v.Views.AsOf(at)
 	if err != nil {
-		return at, err
+		return false, err
 	}
-	if failing, err := version.FailingOf(then, r.rel.ID); err != nil || failing.Origin == 0 {
-		return at, err
-	}
-	return list[0].to, nil
+	failing, err := version.FailingOf(then, r.rel.ID)
+	return failing.Origin != 0, err
 }
 
 var errOutage = errors.New("the history has reached an outage")
@@ -80,7 +88,7 @@ func (r *reader) storedHistory(v *version.Version, from log.Position, fn func(lo
 
 // readableFrom returns the Position of a version at or after another, and fails unless the relation can be read there.
 func (r *reader) readableFrom(ctx context.Context, at log.Position) (log.Position, error) {
-	held, err := r.o.Versions.Acquire(ctx, at)
+	held, err := r.o.acquire(ctx, r.rel, at)
 	if err != nil {
 		return at, err
 	}

@@ -110,7 +110,7 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	}
 	s := &Subscription{feed: f, request: q, result: result, checked: result.definition, at: token{from: at}}
 	if q.From != "" {
-		given, err := f.token(q.From)
+		given, err := f.token(ctx, q.From)
 		if err != nil {
 			return nil, err
 		}

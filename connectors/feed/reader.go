@@ -72,8 +72,17 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 	if r.rel.Kind != catalog.MaterializedView {
 		return nil
 	}
-	ok, err := r.o.Views.Marked(at)
-	if err == nil && !ok {
+	held, err := r.o.Versions.Acquire(ctx, at)
+	if err != nil {
+		return err
+	}
+	replicated := held.Value.Replicated
+	m, ok, err := r.o.Views.Marked(at)
+	switch err = errors.Join(err, held.Release()); {
+	case err != nil || at.IsZero():
+	case !m.Covers(r.rel.ID), replicated && (!ok || at.Less(r.o.Catalog.Created(r.rel))):
+		err = r.notKnown(at)
+	case !ok:
 		err = errs.New(errs.NotFound, "%w: what views held at %v is not known since a crash", log.ErrHistoryThinned, at)
 	}
 	return err
@@ -88,12 +97,16 @@ func (r *reader) difference(ctx context.Context, v *version.Version, from, to lo
 	return store.Changes(r.rel.ID, from, to, func(d heap.Difference) error { return r.changed(to, d, fn) })
 }
 
-// history visits the changes of each transaction after a Position, up to the version.
-func (r *reader) history(ctx context.Context, v *version.Version, from log.Position, fn visitor) error {
-	if r.store() == nil {
-		return r.appended(ctx, v, from, v.At, fn)
+// history visits the changes of each transaction after from.After, up to the version.
+func (r *reader) history(ctx context.Context, v *version.Version, from Place, fn visitor) error {
+	changed := func(at log.Position, d heap.Difference) error { return r.changed(at, d, fn) }
+	switch {
+	case r.store() == nil:
+		return r.appended(ctx, v, from.After, v.At, fn)
+	case r.atCuts(v):
+		return r.historyAtCuts(v, from, changed)
 	}
-	return r.storedHistory(v, from, func(at log.Position, d heap.Difference) error { return r.changed(at, d, fn) })
+	return r.storedHistory(v, from.After, changed)
 }
 
 // rowsAt visits the rows that the relation had at a Position, which is not after the version.

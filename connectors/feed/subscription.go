@@ -94,7 +94,7 @@ func (s *Subscription) resumable(ctx context.Context) error {
 
 // reading calls fn with a version at or after a Position.
 func (s *Subscription) reading(ctx context.Context, at log.Position, fn func(*version.Version) error) error {
-	held, err := s.feed.o.Versions.Acquire(ctx, at)
+	held, err := s.feed.o.acquire(ctx, s.result.rel, at)
 	if err != nil {
 		return err
 	}

@@ -1,12 +1,14 @@
 package feed
 
 import (
+	"context"
 	"strconv"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // token is a subscriber's place. Between transactions it is the Position from, so SQL and the other routes accept it too. Inside a span it is
@@ -78,9 +80,13 @@ func parseToken(text string) (t token, err error) {
 }
 
 // token reads a client's token. Errors: Invalid.
-func (f *Feed) token(text string) (token, error) {
+func (f *Feed) token(ctx context.Context, text string) (token, error) {
 	t, err := parseToken(text)
-	if err == nil && f.o.Log.End().Less(t.end()) {
+	if err != nil {
+		return t, err
+	}
+	reached, err := version.Reached(ctx, f.o.Log, t.end())
+	if err == nil && !reached {
 		err = errs.New(errs.Invalid, "token %q is ahead of the log", text)
 	}
 	return t, err

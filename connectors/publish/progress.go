@@ -96,7 +96,7 @@ func (l *ledger) of(m *catalog.Member) progress {
 }
 
 // commit writes the records of out and the progress that they make as one append. A nil progress removes its entry.
-func (l *ledger) commit(ctx context.Context, out *output, made map[delta.RelationID]*progress) error {
+func (l *ledger) commit(ctx context.Context, through log.Log, out *output, made map[delta.RelationID]*progress) error {
 	topic, err := findTopic(l.log, catalog.ProgressTopic)
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (l *ledger) commit(ctx context.Context, out *output, made map[delta.Relatio
 	if err != nil {
 		return err
 	}
-	ticket, err := l.log.Submit(ctx, log.Append{Batches: batches})
+	ticket, err := through.Submit(ctx, log.Append{Batches: batches})
 	if err != nil {
 		return err
 	}

@@ -43,19 +43,27 @@ type Options struct {
 	Logger  *slog.Logger
 }
 
+// Term is what a Publisher writes through while its node leads.
+type Term struct {
+	Log     log.Log
+	Schemas *schemas.Store
+}
+
 // Publisher runs all publications.
 type Publisher struct {
 	o      Options
 	ledger ledger
+	leads  atomic.Bool
 	mu     struct {
 		sync.Mutex
-		jobs map[delta.RelationID]*job // by publication; Run replaces the map and never changes it
+		jobs map[delta.RelationID]*job // by publication; Lead replaces the map and never changes it
 	}
 }
 
 // job runs one definition of a publication.
 type job struct {
 	*Publisher
+	term        Term
 	publication *catalog.Publication
 	members     []*catalog.Member
 	cancel      context.CancelFunc
@@ -86,6 +94,7 @@ func (p *Publisher) Cuts() (cuts []log.Position) {
 
 // Keep lowers the Position down to which the heaps keep their history to what publications need, and pins the log for published streams.
 func (p *Publisher) Keep(floor log.Position) log.Position {
+	p.follow()
 	floor, streams := p.places(floor)
 	if len(streams) == 0 {
 		p.o.Log.Unpin(pinHolder)
@@ -93,6 +102,13 @@ func (p *Publisher) Keep(floor log.Position) log.Position {
 		_ = p.o.Log.Pin(pinHolder, slices.MinFunc(streams, log.Position.Compare)) // the writer reports a Position that is gone
 	}
 	return floor
+}
+
+// follow reads the progress that another node has stored. After an error the places stay older, which only keeps more history.
+func (p *Publisher) follow() {
+	if !p.leads.Load() {
+		_ = p.ledger.load(context.Background())
+	}
 }
 
 // Floor is Keep without the pin.
@@ -125,12 +141,21 @@ func (p *Publisher) Sent(id delta.RelationID) (at log.Position, ok bool) {
 	return at, ok
 }
 
-// Run follows the catalog until ctx ends. Recovery must be over.
+// Run is Lead for a node that always leads.
 func (p *Publisher) Run(ctx context.Context) error {
+	return p.Lead(ctx, Term{Log: p.o.Log, Schemas: p.o.Schemas})
+}
+
+// Lead runs the publications of the catalog until ctx ends, from the places that the log has. Recovery must be over.
+func (p *Publisher) Lead(ctx context.Context, term Term) error {
+	p.follow()
+	p.leads.Store(true)
 	defer func() {
 		for _, j := range p.jobs() {
 			j.stop()
 		}
+		p.setJobs(nil)
+		p.leads.Store(false)
 	}()
 	defined := make(chan struct{}, 1)
 	defer p.o.Log.Notify([]log.Partition{{Topic: log.CatalogTopicID}}, defined)()
@@ -142,8 +167,8 @@ func (p *Publisher) Run(ctx context.Context) error {
 	for seen := (*catalog.Snapshot)(nil); err == nil; err = versions.Advance(ctx, false) {
 		if snap := versions.Catalog(); snap != seen {
 			seen = snap
-			p.reconcile(ctx, snap)
-			if err := p.sweep(ctx, snap); err != nil && ctx.Err() == nil {
+			p.reconcile(ctx, term, snap)
+			if err := p.sweep(ctx, term, snap); err != nil && ctx.Err() == nil {
 				p.o.Logger.Warn("what dropped publications have left is removed later", "error", err)
 			}
 		}
@@ -164,7 +189,7 @@ func (p *Publisher) jobs() map[delta.RelationID]*job {
 }
 
 // reconcile stops the jobs whose definition has changed and starts those that are missing.
-func (p *Publisher) reconcile(ctx context.Context, snap *catalog.Snapshot) {
+func (p *Publisher) reconcile(ctx context.Context, term Term, snap *catalog.Snapshot) {
 	jobs := map[delta.RelationID]*job{}
 	for id, j := range p.jobs() {
 		if j.definedBy(snap) {
@@ -178,20 +203,24 @@ func (p *Publisher) reconcile(ctx context.Context, snap *catalog.Snapshot) {
 			continue
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		j := &job{Publisher: p, publication: pub, members: snap.MembersOf(pub), cancel: cancel}
+		j := &job{Publisher: p, term: term, publication: pub, members: snap.MembersOf(pub), cancel: cancel}
 		j.running.Go(func() { j.repeat(ctx, j.write, &j.writeFault) })
 		if pub.Endpoint != "" {
 			j.running.Go(func() { j.repeat(ctx, j.send, &j.sendFault) })
 		}
 		jobs[pub.ID] = j
 	}
+	p.setJobs(jobs)
+}
+
+func (p *Publisher) setJobs(jobs map[delta.RelationID]*job) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.jobs = jobs
 }
 
 // sweep removes the progress and the endpoints of what was dropped.
-func (p *Publisher) sweep(ctx context.Context, snap *catalog.Snapshot) (err error) {
+func (p *Publisher) sweep(ctx context.Context, term Term, snap *catalog.Snapshot) (err error) {
 	gone := map[delta.RelationID]*progress{}
 	for id := range p.ledger.all() {
 		if snap.PublicationByID(id) == nil && snap.MemberByID(id) == nil {
@@ -199,7 +228,7 @@ func (p *Publisher) sweep(ctx context.Context, snap *catalog.Snapshot) (err erro
 		}
 	}
 	if len(gone) > 0 {
-		err = p.ledger.commit(ctx, newOutput(), gone)
+		err = p.ledger.commit(ctx, term.Log, newOutput(), gone)
 	}
 	stale := map[string][]byte{}
 	for name := range p.o.Log.Properties().Values {
@@ -210,7 +239,7 @@ func (p *Publisher) sweep(ctx context.Context, snap *catalog.Snapshot) (err erro
 	if len(stale) == 0 {
 		return err
 	}
-	return errors.Join(err, p.o.Log.ChangeProperties(ctx, func(*log.Properties) (map[string][]byte, error) { return stale, nil }))
+	return errors.Join(err, term.Log.ChangeProperties(ctx, func(*log.Properties) (map[string][]byte, error) { return stale, nil }))
 }
 
 func (j *job) definedBy(snap *catalog.Snapshot) bool {

@@ -177,5 +177,5 @@ func (s *sender) deliver(ctx context.Context) error {
 }
 
 func (s *sender) commit(ctx context.Context, out *output) error {
-	return s.ledger.commit(ctx, out, map[delta.RelationID]*progress{s.publication.ID: &s.progress})
+	return s.ledger.commit(ctx, s.term.Log, out, map[delta.RelationID]*progress{s.publication.ID: &s.progress})
 }

@@ -3,6 +3,7 @@ package publish
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -21,6 +22,7 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 	if pub.Option("topic") == "" {
 		return pgcatalog.PublicationStatus{State: "inactive"}
 	}
+	p.follow()
 	hook := p.ledger.get(pub.ID)
 	s := pgcatalog.PublicationStatus{State: "streaming", Position: end, Delivered: hook.Delivered, Dead: hook.Dead}
 	written := j.written.Load()
@@ -50,6 +52,26 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 		s.State, s.Error = "failing", (*err).Error()
 	}
 	return s
+}
+
+// Unfit returns why this node, which has become the leader, cannot continue a publication that another member could; nil if it can continue all.
+func (p *Publisher) Unfit(ctx context.Context) (err error) {
+	held, err := p.o.Bus.Versions.Acquire(ctx, p.o.Log.End())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, held.Release()) }()
+	p.follow()
+	snap := held.Value.Catalog
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
+		pub := snap.PublicationByID(m.Publication)
+		if rel, ok := snap.ByID(m.Relation); ok && pub != nil && pub.Is("enabled") {
+			if err := cmp.Or(held.Value.Broken[rel.ID], p.o.Bus.Feed.Continues(rel, p.ledger.of(m).Place)); err != nil {
+				return fmt.Errorf("publication %q cannot continue with %q on this node: %w", pub.Name, rel.Name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // Alarms calls fn for each publication that fails. The reason is left out, because not every role may see it.

@@ -155,7 +155,7 @@ func (w *writer) prepare(ctx context.Context, t *target, m *catalog.Member, shap
 	}
 	switch t.shape = shape; w.publication.Option("format") {
 	case "avro":
-		t.encoder, err = newAvro(ctx, w.o.Schemas, m.Topic, shape.Schema)
+		t.encoder, err = newAvro(ctx, w.term.Schemas, m.Topic, shape.Schema)
 	case "debezium":
 		database, _ := w.events.Catalog().DatabaseByID(max(w.publication.Database, catalog.DatabaseID))
 		t.encoder = newDebezium(w.publication.Name, database.Name, m.Tag, shape, w.timeOf)
@@ -188,5 +188,5 @@ func (w *writer) commit(ctx context.Context, out *output, counts map[int]int64) 
 			return err
 		}
 	}
-	return w.ledger.commit(ctx, out, made)
+	return w.ledger.commit(ctx, w.term.Log, out, made)
 }

@@ -12,6 +12,9 @@ import (
 // it holds.
 const defaultPace = 20 * time.Millisecond
 
+// gatheredEntries is the number of appends in one reading from which a follower counts as behind.
+const gatheredEntries = 1024
+
 // Hurry ends the applier's current pause, or else its next one.
 func (r *Runner) Hurry() {
 	select {
@@ -20,18 +23,19 @@ func (r *Runner) Hurry() {
 	}
 }
 
-// pause lets the next commits gather after entries that are all commits of SQL. Readers of the heap and of versions end it with Hurry.
+// pause lets the next commits gather after entries that are all commits of SQL, and on a follower after any. Readers
+// of the heap and of versions end it with Hurry.
 func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
-	size := 0
+	size, follows := 0, r.Follows()
 	for i := range applied {
-		if applied[i].Txn == 0 || applied[i].Attachment == nil {
+		if !follows && (applied[i].Txn == 0 || applied[i].Attachment == nil) {
 			return
 		}
 		for _, b := range applied[i].Batches {
 			size += len(b.Batch)
 		}
 	}
-	if size > apply.ReadBytes/4 {
+	if size > apply.ReadBytes/4 || follows && len(applied) > gatheredEntries {
 		return // more may be waiting
 	}
 	select {

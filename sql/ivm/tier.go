@@ -130,8 +130,10 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		return changes, err
 	}
 	defer changes.Release()
-	tier.forget(t.keptInput(tier.line.relation.ID))
-	t.history.forget(tier.forgotten)
+	if !t.moment.local() { // a late row begins a forgotten group again
+		tier.forget(t.keptInput(tier.line.relation.ID))
+		t.history.forget(tier.forgotten)
+	}
 	tier.expired.Release()
 	if tier.expired, err = joined(negated(gone), tier.part(changes, true)); err != nil {
 		return gone, err

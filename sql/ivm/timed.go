@@ -26,6 +26,8 @@ type Moment struct {
 	Catalog *catalog.Snapshot
 	// Ahead says that the view's definition is not in the log yet, so all rows count as older than the view.
 	Ahead bool
+	// Replicated says that other members compute the view with other ticks, and Shared that all of them end one here.
+	Replicated, Shared bool
 }
 
 // Append says that the rows of a stream's delta up to End had been committed at Time.

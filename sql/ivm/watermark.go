@@ -141,11 +141,11 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 			}
 			s.seen = a.End
 		}
-		if !a.More && !c.filling {
+		if !a.More && !c.filling && (!m.Replicated || c.staged()) {
 			c.commit(a.Time.UnixMicro())
 		}
 	}
-	if !m.Partial && !m.Ahead {
+	if !m.Partial && !m.Ahead && (!m.local() || c.filling || c.staged()) {
 		for _, s := range c.streams {
 			if c.filling {
 				s.begin(now)
@@ -173,6 +173,12 @@ func (c *closer) see(s *eventStream, a Append) (late int64) {
 	late = s.see(a, watermark)
 	c.late += late
 	return late
+}
+
+// staged reports whether the append that is being read has rows that may move a watermark. In a replicated database only those and
+// shared cuts let time pass: windows close at the end of a tick, and every member must end one there.
+func (c *closer) staged() bool {
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.staged) > 0 })
 }
 
 func (c *closer) commit(now int64) {

@@ -32,13 +32,14 @@ const snapshotTooOld codes.Code = "72000"
 const maxSince = 4_000_000
 
 // moment reads the setting: a time in the session's zone, or a Position.
-func (s *Reader) moment() (log.Position, error) {
+func (s *Reader) moment(ctx context.Context) (log.Position, error) {
 	text := s.session.Modes().AsOf
 	if p, err := delta.ParsePosition(text); err == nil {
-		if s.o.Log.End().Less(p) {
-			return p, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: position %s is still to come", text)
+		reached, err := version.Reached(ctx, s.o.Log, p)
+		if err == nil && !reached {
+			err = errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: position %s is still to come", text)
 		}
-		return p, nil
+		return p, err
 	}
 	format := s.session.Format()
 	format.Now = s.o.Clock.Now().UnixMicro()
@@ -51,7 +52,13 @@ func (s *Reader) moment() (log.Position, error) {
 	if at.After(s.o.Clock.Now().Add(time.Second)) {
 		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: %s is still to come", text)
 	}
+	end := s.o.Log.End()
 	p, err := s.o.Log.PositionAt(at)
+	if err == nil && !p.Less(end) { // the leader may have later appends from before that time
+		if _, err = version.Reached(ctx, s.o.Log, log.Position{Epoch: p.Epoch, Sequence: p.Sequence + 1}); err == nil {
+			p, err = s.o.Log.PositionAt(at)
+		}
+	}
 	if errs.Is(err, errs.NotFound) {
 		return p, s.tooEarly(log.Position{}, err)
 	}
@@ -60,7 +67,7 @@ func (s *Reader) moment() (log.Position, error) {
 
 // past gives the version that a statement reads in the past.
 func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
-	at, err := s.moment()
+	at, err := s.moment(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -74,13 +81,8 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 		}
 	}()
 	if r.views { // they know the ends of ticks
-		asked := at
-		if at, err = base.Value.Views.LastMark(at); err != nil {
-			return nil, s.tooEarly(at, err)
-		}
-		if at != asked && asked.Epoch < base.Value.At.Epoch { // a restore's replay ends its ticks elsewhere than the original did
-			return nil, errs.SQL(snapshotTooOld, "this server was restored from a backup, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
-				WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
+		if at, err = s.endOfTick(base.Value, r, at); err != nil {
+			return nil, err
 		}
 	}
 	for _, rel := range r.relations {
@@ -101,6 +103,25 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 	}
 	held, err := latest.Acquire(ctx, log.Position{})
 	return held, errors.Join(err, latest.Close()) // the last holder closes it
+}
+
+// endOfTick returns the last Position up to another at which the rows of views are known: in a replicated database, a shared cut.
+func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (log.Position, error) {
+	at, mark, err := v.Views.LastMark(asked)
+	if err != nil {
+		return at, s.tooEarly(at, err)
+	}
+	if at != asked && asked.Epoch < v.At.Epoch { // a restore's replay ends its ticks elsewhere than the original did
+		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
+			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
+	}
+	for _, rel := range r.relations {
+		if !mark.Covers(rel.ID) {
+			return at, errs.SQL(snapshotTooOld, "materialized view %q was stopped or recovering on this node at miracledb.as_of = %q", rel.Name, s.session.Modes().AsOf).
+				WithHint("Ask another member of the cluster.")
+		}
+	}
+	return at, nil
 }
 
 // tooEarly says how far back the past is kept.

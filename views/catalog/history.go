@@ -16,6 +16,8 @@ type history struct {
 	taken, vacated map[name]log.Position
 	// reshaped is when a relation last got other columns, a plain view another query, or an enum another name for a label.
 	reshaped map[delta.RelationID]log.Position
+	// created is when a materialized view got its first definition.
+	created map[delta.RelationID]log.Position
 	// widths are the numbers of columns that a view's relations had when its query was stored, for views that are not Canonical.
 	widths map[delta.RelationID]map[delta.RelationID]int
 }
@@ -53,6 +55,7 @@ func (c *Catalog) WidthFor(id delta.RelationID, view *Relation) int {
 func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	if h.taken == nil {
 		h.taken, h.vacated, h.reshaped = map[name]log.Position{}, map[name]log.Position{}, map[delta.RelationID]log.Position{}
+		h.created = map[delta.RelationID]log.Position{}
 	}
 	if was, is := old.types[id], s.types[id]; was != nil && is != nil && relabeled(was.Labels, is.Labels) {
 		h.reshaped[id] = at
@@ -69,7 +72,11 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	}
 	switch {
 	case before == nil:
+		if after != nil && after.Kind == MaterializedView {
+			h.created[id] = at
+		}
 	case after == nil:
+		delete(h.created, id)
 		delete(h.reshaped, id)
 	case !slices.EqualFunc(before.Columns, after.Columns, showAlike) || after.Kind == View && before.Query != after.Query:
 		h.reshaped[id] = at
@@ -92,6 +99,13 @@ func (c *Catalog) Vacated(r *Relation) log.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.history.vacated[r.key()]
+}
+
+// Created is the Position of a materialized view's first definition.
+func (c *Catalog) Created(r *Relation) log.Position {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.history.created[r.ID]
 }
 
 // Reshaped is the last Position at which a relation got its name, its key or other columns. Its stored rows have one form from there on.

@@ -19,6 +19,8 @@ import (
 type Append struct {
 	At  delta.Position
 	End int
+	// Time is when it was committed, in Unix microseconds. Only an aligned store needs it.
+	Time int64
 }
 
 // run is consecutive rows of a tail or segment that one append brought.
@@ -85,7 +87,7 @@ func (t *tail) place(tick delta.Position, c *RelationChange, skip int64) delta.P
 		if len(appends) == 1 {
 			tick = appends[0].At
 		}
-		appends = []Append{{tick, int(c.Rows.NumRows())}}
+		appends = []Append{{At: tick, End: int(c.Rows.NumRows())}}
 	}
 	from := 0
 	for _, a := range appends {

@@ -222,7 +222,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		s.apply.relations[r.id] = r
 	}
 	r.changed, r.dirty, r.mark = true, true, c.Mark
-	if c.Expire != 0 {
+	if c.Expire != 0 && s.apply.aligned {
+		r.expire(alignedExpiry(c.Expire, c.Time), c.Time, unheld)
+	} else if c.Expire != 0 {
 		r.expire(c.Expire, c.Time, s.held(r.id))
 	}
 	for _, key := range c.Deletes {
@@ -269,7 +271,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 	} else {
 		r.tail.memory += c.Rows.NumRows() * 64 // hashes and map
 	}
-	if c.Time != 0 {
+	if c.Time != 0 && s.apply.aligned {
+		r.tail.arriveAligned(c, int64(first), through)
+	} else if c.Time != 0 {
 		r.tail.arrivals = r.tail.arrivals.add(arrival{int64(first) + c.Rows.NumRows(), c.Time, c.Time, through, newestOf(c.Rows)})
 	}
 	return r.tail.append(c.Rows)

@@ -73,30 +73,37 @@ func (list arrivals) add(a arrival) arrivals {
 	if list = append(list, a); len(list) <= maxArrivals {
 		return list
 	}
-	var best arrival
-	at := -1
+	at, least := 0, int64(math.MaxInt64)
 	for i, next := range list[1:] {
-		both := arrival{next.End, min(list[i].First, next.First), max(list[i].Last, next.Last), later(list[i].Through, next.Through), nil}
-		if at < 0 || both.Last-both.First < best.Last-best.First {
-			best, at = both, i
+		if span := max(list[i].Last, next.Last) - min(list[i].First, next.First); span < least {
+			at, least = i, span
 		}
 	}
-	if a, b := list[at].Newest, list[at+1].Newest; a != nil && b != nil {
-		best.Newest = a.with(b)
+	return slices.Replace(list, at, at+2, list[at].with(list[at+1]))
+}
+
+// with joins an arrival and the next one.
+func (a arrival) with(next arrival) arrival {
+	both := arrival{next.End, min(a.First, next.First), max(a.Last, next.Last), later(a.Through, next.Through), nil}
+	if a.Newest != nil && next.Newest != nil {
+		both.Newest = a.Newest.with(next.Newest)
 	}
-	return slices.Replace(list, at, at+2, best)
+	return both
 }
 
 // arrivalsOf covers the living rows of sources, which make one segment. Rows of unknown age take that of the rows behind them.
-func arrivalsOf(sources []source) (list arrivals) {
-	base, covered := int64(0), int64(0)
+func arrivalsOf(sources []source, aligned bool) (list arrivals) {
+	base, covered, add := int64(0), int64(0), arrivals.add
+	if aligned {
+		add = arrivals.addAligned
+	}
 	for _, c := range sources {
 		for _, a := range c.arrivals {
 			if c.dead != nil {
 				a.End -= int64(c.dead.Rank(uint32(a.End - 1)))
 			}
 			if a.End += base; a.End > covered {
-				list, covered = list.add(a), a.End
+				list, covered = add(list, a), a.End
 			}
 		}
 		base += c.living()
@@ -151,14 +158,15 @@ func (d *deadRows) hasAll(from, to int64) bool {
 }
 
 // Expiring reports whether a RelationChange with this Expire would change the relation.
-func (s *Store) Expiring(id delta.RelationID, until int64) (due bool) {
+func (s *Store) Expiring(id delta.RelationID, until int64) bool {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	r := s.apply.relations[id]
-	if r == nil {
-		return false
-	}
-	r.expired(until, s.held(id), func(*deadRows, int64, arrival) { due = true })
+	return r != nil && r.expiring(until, s.held(id))
+}
+
+func (r *relation) expiring(until int64, held delta.Position) (due bool) {
+	r.expired(until, held, func(*deadRows, int64, arrival) { due = true })
 	return due || slices.ContainsFunc(r.segments, (*placed).undated)
 }
 
@@ -176,5 +184,8 @@ func (s *Store) held(id delta.RelationID) delta.Position {
 			return at
 		}
 	}
-	return delta.Position{Epoch: math.MaxUint32}
+	return unheld
 }
+
+// unheld is after every Position.
+var unheld = delta.Position{Epoch: math.MaxUint32}

@@ -164,7 +164,7 @@ func (s *Store) cutRelation(r *relation) (*job, error) {
 		}
 	}
 	j.sources = append(folded, j.sources...) // older rows first
-	j.arrivals = append(j.arrivals, arrivalsOf(j.sources))
+	j.arrivals = append(j.arrivals, arrivalsOf(j.sources, s.apply.aligned))
 	r.dirty = false
 	if n := livingRows(j.sources); n > 0 {
 		j.segment = s.newSegment(r.id, s.newFile(), admittingNulls(r.schema, j.sources), n)

@@ -106,6 +106,7 @@ type Store struct {
 		garbage   []*counted // named by the newest manifest, not by the next
 		memory    int64      // of all tails
 		hold      func(delta.RelationID) (delta.Position, bool)
+		aligned   bool // see Align
 		failed    error
 		flushErr  error // of the last flush
 	}

@@ -21,7 +21,7 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	if err != nil {
 		return wrap("read undo", err)
 	}
-	next := &successors{store: s, memory: map[string][]byte{}}
+	next := &successors{spillingMap{store: s, memory: map[string][]byte{}}}
 	defer func() { err = errors.Join(err, wrap("read undo", it.Close()), next.close()) }()
 	if err := next.link(it); err != nil {
 		return err
@@ -51,12 +51,15 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	return nil
 }
 
-// historyDir holds the successors that have outgrown memory.
+// historyDir holds the maps that have outgrown memory.
 func (s *Store) historyDir() string { return s.opts.FS.PathJoin(s.opts.Dir, "history") }
 
 // successors maps an undo record to the next one of the same row. An undo record holds only the row before a change, so its successor holds the row
 // after that change.
-type successors struct {
+type successors struct{ spillingMap }
+
+// spillingMap is a map that moves to disk when it outgrows a batch.
+type spillingMap struct {
 	store  *Store
 	memory map[string][]byte
 	size   int
@@ -93,21 +96,24 @@ func (n *successors) link(it *pebble.Iterator) error {
 	return wrap("read undo", it.Error())
 }
 
-func (n *successors) get(key []byte) (value []byte, found bool, err error) {
+func (n *spillingMap) get(key []byte) (value []byte, found bool, err error) {
 	if value, found = n.memory[string(key)]; found || n.disk == nil {
 		return value, found, nil
 	}
 	return n.disk.Get(key)
 }
 
-func (n *successors) put(key, value []byte) (err error) {
+func (n *spillingMap) put(key, value []byte) (err error) {
 	const entryBytes = 64 // what a map takes beside key and value
-	opts := &n.store.opts
 	n.memory[string(key)] = value
-	if n.size += len(key) + len(value) + entryBytes; n.size < int(opts.Batch) {
+	if n.size += len(key) + len(value) + entryBytes; n.size < int(n.store.opts.Batch) {
 		return nil
 	}
-	if n.disk == nil {
+	return n.spill()
+}
+
+func (n *spillingMap) spill() (err error) {
+	if opts := &n.store.opts; n.disk == nil {
 		if n.disk, err = NewScratch(opts.FS, opts.FS.PathJoin(n.store.historyDir(), rand.Text())); err != nil {
 			return err
 		}
@@ -122,7 +128,7 @@ func (n *successors) put(key, value []byte) (err error) {
 	return n.disk.Flush()
 }
 
-func (n *successors) close() error {
+func (n *spillingMap) close() error {
 	if n.disk == nil {
 		return nil
 	}

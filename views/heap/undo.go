@@ -43,8 +43,11 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 		return floor, nil
 	}
 	for rel := range s.undoRelations {
-		lo := appendPrefix(nil, spaceUndo, rel)
-		if err := b.b.DeleteRange(lo, appendUndoKey(nil, rel, after(wanted), nil), nil); err != nil {
+		lo, kept := appendPrefix(nil, spaceUndo, rel), after(wanted)
+		if rel == marks { // the state at the floor can still be read
+			kept = wanted
+		}
+		if err := b.b.DeleteRange(lo, appendUndoKey(nil, rel, kept, nil), nil); err != nil {
 			return floor, wrap("prune", err)
 		}
 	}
@@ -55,41 +58,6 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	// round takes: keep them until then.
 	s.undoWritten = 0
 	return wanted, nil
-}
-
-// marks is no relation: its undo records are the Positions that Mark was called at.
-const marks delta.RelationID = 0
-
-// Mark notes that the batch's Position is one that others may know the state of: for a store whose batches apply several appends.
-// What is applied again after a crash may be cut otherwise, and Changes from within a batch begin before it.
-func (b *Batch) Mark() error {
-	b.undo++
-	b.undone[marks] = struct{}{}
-	return b.fail(b.b.Set(appendUndoKey(nil, marks, b.pos, nil), []byte{0}, nil))
-}
-
-// Marked reports whether pos was marked, and is as far back as Changes reach.
-func (s *Store) Marked(pos delta.Position) (bool, error) {
-	_, found, err := get(s.db, nil, appendUndoKey(nil, marks, pos, nil))
-	return found || pos.IsZero(), err
-}
-
-// LastMark is the newest Position that was marked, at or before pos: there the store stood with what it follows. Errors: NotFound when
-// none is kept.
-func (s *Snapshot) LastMark(pos delta.Position) (delta.Position, error) {
-	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendPrefix(nil, spaceUndo, marks), UpperBound: appendUndoKey(nil, marks, after(pos), nil)})
-	if err != nil {
-		return pos, wrap("read marks", err)
-	}
-	defer it.Close()
-	if !it.Last() {
-		if err := it.Error(); err != nil {
-			return pos, wrap("read marks", err)
-		}
-		return pos, errs.New(errs.NotFound, "history thinned: nothing is known of position %v", pos)
-	}
-	at, _, _, err := splitUndo(it.Key(), []byte{0})
-	return at, err
 }
 
 // Difference is how one key's row differs between two Positions; Old or New is nil where the key is absent.

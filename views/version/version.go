@@ -27,6 +27,8 @@ type Version struct {
 	Broken map[delta.RelationID]error
 	// Readable are the views in Broken whose rows may be read all the same, because they exist nowhere else.
 	Readable map[delta.RelationID]bool
+	// Replicated says that other members compute the same relations: the past of views is then read at shared cuts only.
+	Replicated bool
 	// Of is set of a version of the past: the one that it was made from, whose snapshots it lives on.
 	Of *views.Held[*Version]
 }

@@ -52,11 +52,11 @@ func (a *Applier) growing(c *tick.Changes) {
 	}
 }
 
-// endAppend assigns the streams' new rows to the append at a Position.
-func (a *Applier) endAppend(at log.Position) {
+// endAppend assigns the streams' new rows to an append.
+func (a *Applier) endAppend(e *log.Entry) {
 	for _, c := range a.grown {
 		if n := len(c.Appends); c.Rows.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Rows.Len()) {
-			c.Appends = append(c.Appends, columnar.Append{At: at, End: c.Rows.Len()})
+			c.Appends = append(c.Appends, columnar.Append{At: e.Position, End: c.Rows.Len(), Time: e.Time.UnixMicro()})
 		}
 		c.Growing = false
 	}

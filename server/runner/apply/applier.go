@@ -48,6 +48,7 @@ type Applier struct {
 	noted    map[delta.RelationID]int
 	parts    []ivm.Append
 	temporal temporalTopics
+	common   commonEnds
 	// grown are the streams among open that the current append may have given rows.
 	grown []*tick.Changes
 	// referring counts the rows that refer to one, those of the batch less those that it took away, by foreign key and key.
@@ -92,6 +93,7 @@ func (a *Applier) Cut(entries []log.Entry) int {
 	}
 	var until time.Time
 	a.temporal.follow(a.o.Catalog.Current())
+	a.common.follow(a.o)
 	events := false
 	for i := range entries {
 		if !until.IsZero() && entries[i].Time.After(until) || events && writes(&entries[i], a.temporal.tables) {
@@ -106,7 +108,7 @@ func (a *Applier) Cut(entries []log.Entry) int {
 		if a.isLarge(&entries[i]) {
 			return max(i, 1)
 		}
-		if defines || len(a.cuts) > 0 && !entries[i].Position.Less(a.cuts[0]) {
+		if defines || writes(&entries[i], a.common.topics) || len(a.cuts) > 0 && !entries[i].Position.Less(a.cuts[0]) {
 			return i + 1
 		}
 	}
@@ -132,7 +134,10 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	if a.large = a.isLarge(&entries[0]); a.large {
 		defer a.o.Tables.Frugal()()
 	}
-	var err error
+	err := a.noteCut(t, &entries[len(entries)-1])
+	if err != nil {
+		return nil, err
+	}
 	if !replaying {
 		if a.batch, err = a.o.Tables.Begin(entries[0].Position); err != nil {
 			return nil, err
@@ -156,7 +161,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			return nil, fmt.Errorf("applying the append at %v: %w", entries[i].Position, err)
 		}
 		a.noteAppend(t, &entries[i])
-		a.endAppend(entries[i].Position)
+		a.endAppend(&entries[i])
 	}
 	if a.batch != nil {
 		err := a.batch.Commit()
@@ -164,6 +169,8 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 		if err != nil {
 			return nil, err
 		}
+	}
+	if !replaying || a.o.MayFollow() && a.o.Tables.Position() == to {
 		if t.Tables, err = a.o.Tables.Snapshot(); err != nil {
 			return nil, err
 		}

@@ -69,7 +69,7 @@ func (f *follower) columns(t *tick.Tick) []columnar.RelationChange {
 			cs = append(cs, c)
 		}
 	}
-	return cs
+	return append(cs, orderedExpirations(t)...) // last, since other members may have had the rows in an earlier tick
 }
 
 // last keeps the last version of each key of a table's delta: what was replaced inside a tick never enters the column

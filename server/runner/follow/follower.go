@@ -24,6 +24,9 @@ type follower struct {
 	// saved is the Position of the newest checkpoint.
 	saved log.Position
 	time  timekeeping
+	cuts  cutting
+	// checks are the versions that are kept for DigestsAt, the oldest first.
+	checks []check
 	// torn is set when a tick was interrupted: circuits may have parts of it, so no checkpoint must be written.
 	torn bool
 	// together is the highest Position of any store at Open. A tick that ends before it has a past that cannot be queried: one
@@ -81,6 +84,7 @@ func (f *follower) step(ctx context.Context, t *tick.Tick) (err error) {
 	}
 	f.pos, f.time.ended = t.To, f.o.Clock.Now()
 	f.records += t.Records
+	f.cuts.stepped(t, f.time.ended.Sub(f.time.began))
 	return nil
 }
 
@@ -108,10 +112,14 @@ func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 	if err == nil {
 		err = f.settleFaults(t, b)
 	}
-	if err != nil || !readable {
-		return err
+	switch {
+	case err != nil || b == nil:
+	case f.o.Replicated:
+		err = b.Mark(f.markOf(t))
+	case readable:
+		err = b.Mark(heap.Mark{})
 	}
-	return b.Mark()
+	return err
 }
 
 // redefine starts and ends views. A view with another query takes the circuit of its backfill, or else an empty one.
@@ -226,6 +234,7 @@ func (f *follower) arrange() {
 
 // close ends the backfills, and frees what an interrupted tick has left.
 func (f *follower) close() {
+	f.endChecks(0)
 	for len(f.backfills) > 0 {
 		_ = f.abandon(f.backfills[0]) // the next start removes what stays
 	}
@@ -237,11 +246,33 @@ func (f *follower) close() {
 // present reports whether every store is at the end of a tick, so that its relations can be read as of then.
 func (f *follower) present(t *tick.Tick) bool { return t.Tables != nil && !t.To.Less(f.together) }
 
+// errNotComputed is why a view cannot be read on a follower that has started without its state.
+var errNotComputed = errs.New(errs.Unavailable, "this node has just started, and computes the view with the next append")
+
+// uncomputed returns the views without state whose stored rows may be out of date, in a version that a start publishes without a new append.
+func (f *follower) uncomputed() (stale []*view, err error) {
+	if !f.o.MayFollow() || f.together.Less(f.pos) {
+		return nil, nil
+	}
+	m, found, err := f.o.Views.Marked(f.pos)
+	return slices.DeleteFunc(slices.Clone(f.views), func(v *view) bool { return v.synced || f.o.Replicated && found && m.Covers(v.rel.ID) }), err
+}
+
 // publish makes the follower's Position readable; the version owns tables.
 func (f *follower) publish(tables *heap.Snapshot) error {
-	v := &version.Version{At: f.pos, Time: f.time.moment.Now, Catalog: f.catalog, Tables: tables, Changed: maps.Clone(f.changed)}
+	v := &version.Version{At: f.pos, Time: f.time.moment.Now, Catalog: f.catalog, Tables: tables, Changed: maps.Clone(f.changed), Replicated: f.o.Replicated}
+	uncomputed, err := f.uncomputed()
+	if err == nil && f.mirrors.byID == nil && !f.o.WithoutViews {
+		err = f.mirrors.resume(f.catalog)
+	}
+	if err != nil {
+		return errors.Join(err, tables.Close())
+	}
 	for _, view := range f.views { // a view comes after those that it reads
 		err := view.broken
+		if err == nil && slices.Contains(uncomputed, view) {
+			err = errNotComputed
+		}
 		for _, id := range view.inputs {
 			if cause := v.Broken[id]; err == nil && cause != nil {
 				err = errs.New(errs.Unavailable, "it reads a view that has stopped: %w", cause)
@@ -261,5 +292,8 @@ func (f *follower) publish(tables *heap.Snapshot) error {
 		return err
 	}
 	f.mirrors.publish(v)
+	if f.o.Replicated && !f.time.moment.Shared {
+		return f.o.Versions.PublishLocal(v)
+	}
 	return f.o.Versions.Publish(v)
 }

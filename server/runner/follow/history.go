@@ -170,7 +170,7 @@ func placesIn(old, next *catalog.Relation) map[int]int {
 
 // readable reports whether the rows of a view that does not follow may be read: they are a history, or are computed of one.
 func (f *follower) readable(v *view, in *version.Version) bool {
-	if v.broken == errWithoutViews {
+	if v.broken == errWithoutViews || in.Broken[v.rel.ID] == errNotComputed {
 		return false
 	}
 	hidden := func(id delta.RelationID) bool { return in.Broken[id] != nil && !in.Readable[id] }

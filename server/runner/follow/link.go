@@ -92,9 +92,7 @@ const (
 // restoredCuts returns those Positions, as far as they lie after from.
 func (o *options) restoredCuts(from log.Position) (cuts []log.Position) {
 	forks := o.Log.History().Forks
-	l, dated := o.Log.(interface {
-		TimeOf(log.Position) (time.Time, error)
-	})
+	l, dated := o.Log.(datedLog)
 	if len(forks) == 0 || !forks[len(forks)-1].Resumed.IsZero() || !dated {
 		return nil
 	}

@@ -36,7 +36,7 @@ type timekeeping struct {
 func (f *follower) momentOf(t *tick.Tick, to log.Position) ivm.Moment {
 	m := f.time.moment
 	if to != t.To {
-		m = ivm.Moment{Now: m.Now, Partial: true}
+		m = ivm.Moment{Now: m.Now, Partial: true, Replicated: m.Replicated}
 	}
 	m.Reprieve, m.Catalog = f.o.Log.History().Reprieve(), f.catalog
 	return m
@@ -45,18 +45,27 @@ func (f *follower) momentOf(t *tick.Tick, to log.Position) ivm.Moment {
 // beat moves the log's time if that would change something.
 func (f *follower) beat(ctx context.Context) {
 	now := f.o.Clock.Now()
-	if now.Sub(f.time.moment.Now) < beatEvery || f.pos != f.o.Log.End() || f.o.WithoutViews {
-		return
-	}
-	rested := now.Sub(f.time.ended) >= restlessPause*f.time.ended.Sub(f.time.began)
-	due := slices.ContainsFunc(f.views, func(v *view) bool {
-		return v.broken == nil && (!v.synced || v.program.Restless && rested || v.program.Due(now))
-	})
-	// A view that has stopped between ticks is published as stopped with the next one.
-	if due || len(f.expirations(now)) > 0 || len(f.stopped) > 0 {
+	switch {
+	case f.o.term.Load() != nil:
+		f.cuts.wanted = f.cuts.wanted || time.Since(f.cuts.applied) >= idleCutEvery || f.idle(now) && (f.restless(now) || len(f.expirable(now)) > 0)
+	case f.o.MayFollow() || f.o.WithoutViews || !f.idle(now):
+	case f.restless(now) || len(f.expirations(now)) > 0:
 		f.time.expired = time.Time{}
 		_ = f.o.MarkTime(ctx) // a log that refuses appends has reported why, and the next beat tries again
 	}
+}
+
+// idle reports whether the log's time has stood still for a beat.
+func (f *follower) idle(now time.Time) bool {
+	return now.Sub(f.time.moment.Now) >= beatEvery && f.pos == f.o.Log.End()
+}
+
+// restless reports whether a tick without rows would change a view. One that has stopped between ticks is published as stopped with the next.
+func (f *follower) restless(now time.Time) bool {
+	rested := now.Sub(f.time.ended) >= restlessPause*f.time.ended.Sub(f.time.began)
+	return len(f.stopped) > 0 || slices.ContainsFunc(f.views, func(v *view) bool {
+		return v.broken == nil && (!v.synced || v.program.Restless && rested || v.program.Due(now))
+	})
 }
 
 // expirations are the changes that remove the rows of streams which have outlived their retention at a time.
@@ -72,7 +81,7 @@ func (f *follower) expirations(now time.Time) (changes []columnar.RelationChange
 // dueExpirations are the expirations of the current tick. Rows stay while a view has yet to be computed from them.
 func (f *follower) dueExpirations() []columnar.RelationChange {
 	now := f.time.moment.Now
-	if now.Sub(f.time.expired) < beatEvery || f.o.WithoutViews || slices.ContainsFunc(f.views, func(v *view) bool { return !v.synced && v.broken == nil }) {
+	if f.o.Replicated || now.Sub(f.time.expired) < beatEvery || f.o.WithoutViews || slices.ContainsFunc(f.views, func(v *view) bool { return !v.synced && v.broken == nil }) {
 		return nil
 	}
 	f.time.expired = now

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -18,7 +19,8 @@ import (
 type options struct {
 	tick.Options
 	watch    *watchdog
-	repaired bool // a start without views has come since the newest checkpoint
+	term     atomic.Pointer[term] // nil unless this node leads a replicated database
+	repaired bool                 // a start without views has come since the newest checkpoint
 }
 
 // Views runs the follower in the goroutine of Follow, and is how other goroutines reach it.
@@ -45,6 +47,9 @@ func Open(with tick.Options) (r *Views, err error) {
 	r = &Views{o: options{Options: with, watch: newWatchdog(with.Log)}, end: with.Log.End(), ticks: make(chan *tick.Tick, maxTicks),
 		tasks: make(chan func(context.Context)), stopped: make(chan struct{})}
 	o := &r.o
+	if o.Replicated {
+		o.Columnar.Align()
+	}
 	if err := errors.Join(o.FS.MkdirAll(o.Dir, 0o700), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, tick.ScratchName)), o.Views.UnstageAll(), o.noteRepair()); err != nil {
 		return nil, err
 	}
@@ -104,7 +109,32 @@ func (r *Views) Restore() error {
 	}
 	r.follower.arrange()
 	r.follower.describe()
+	if o.MayFollow() && r.start == r.end {
+		return r.follower.publishStored()
+	}
 	return nil
+}
+
+// publishStored publishes the first version of a start that has nothing to replay.
+func (f *follower) publishStored() error {
+	m, found, err := f.o.Views.Marked(f.pos)
+	if err != nil {
+		return err
+	}
+	f.time.moment.Shared = found && !m.Local
+	if l, ok := f.o.Log.(datedLog); ok {
+		f.time.moment.Now, _ = l.TimeOf(f.pos) // an empty log has no time
+	}
+	tables, err := f.o.Tables.Snapshot()
+	if err != nil {
+		return err
+	}
+	return f.publish(tables)
+}
+
+// datedLog tells when an append was made.
+type datedLog interface {
+	TimeOf(log.Position) (time.Time, error)
 }
 
 // Stop ends the follower's work after Follow has returned, and discards ticks until EndOfTicks.
@@ -134,6 +164,8 @@ func (r *Views) Follow(ctx context.Context) error {
 	defer timer.Stop()
 	beats := time.NewTicker(beatEvery)
 	defer beats.Stop()
+	cut := time.NewTimer(cutEvery)
+	defer cut.Stop()
 	began, replaying := r.o.Clock.Now(), r.follower.pos.Less(r.end)
 	for {
 		due := false
@@ -154,11 +186,16 @@ func (r *Views) Follow(ctx context.Context) error {
 			task(ctx)
 		case <-beats.C:
 			r.follower.beat(ctx)
+			r.follower.endChecks(maxChecks)
+		case <-cut.C:
 		case <-timer.C:
 			r.past.note(r.o.Clock.Now(), r.follower.pos, r.o.Window)
 			due = true
 		case <-ctx.Done():
 			return nil
+		}
+		if wait := r.follower.cut(ctx); wait > 0 {
+			cut.Reset(wait)
 		}
 		if due && !r.follower.pos.Less(r.end) {
 			if err := r.checkpoint(); err != nil {
@@ -194,7 +231,10 @@ func (r *Views) step(ctx context.Context, t *tick.Tick) error {
 	}
 	tables := t.Tables
 	t.Tables = nil // the version owns it now
-	return r.follower.publish(tables)
+	if err := r.follower.publish(tables); err != nil || !t.Orders.Check {
+		return err
+	}
+	return r.follower.keepForCheck()
 }
 
 // do runs a task in the follower's goroutine, between two ticks. The task gets the context of Run; ctx bounds the wait for its turn.

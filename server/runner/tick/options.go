@@ -37,7 +37,10 @@ type Options struct {
 	// incremental form.
 	Compile func(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error)
 
-	// MarkTime submits an event that carries the time into the log, and does not wait for it.
+	// Replicated says that other members apply the same log and must give the same answers. The runner then appends only through the handle
+	// that Lead gives it.
+	Replicated bool
+	// MarkTime submits an event that carries the time into a log that is not Replicated, and does not wait for it; nil: another node writes the log.
 	MarkTime func(context.Context) error
 
 	// Applied is told the Position of the tables' heap after each tick.
@@ -71,6 +74,9 @@ type Options struct {
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see follow/repair.go.
 	WithoutViews bool
 }
+
+// MayFollow reports whether another node may be the one that writes the log. No append then comes for this node's sake.
+func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
 
 // Patient does again what fails for want of what others may give back any moment, as again tells of an error.
 func (o *Options) Patient(ctx context.Context, again func(error) bool, do func() error) error {

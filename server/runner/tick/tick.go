@@ -32,6 +32,8 @@ type Tick struct {
 	Tables  *heap.Snapshot
 	Records int64
 	Moment  ivm.Moment
+	// Orders are those of the shared cut at which the tick ends.
+	Orders Orders
 }
 
 // Definition is one change of the catalog.

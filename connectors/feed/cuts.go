@@ -1,0 +1,85 @@
+package feed
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// The members of a replicated database know a view's rows at the same Positions only where those are shared cuts. So its changes go from one
+// cut to another, and its tokens and places are cuts. Tables and streams are known at every Position.
+
+// acquire returns a version at or after a Position, up to which the changes of a relation may be sent.
+func (o *Options) acquire(ctx context.Context, rel *catalog.Relation, at log.Position) (*views.Held[*version.Version], error) {
+	if rel.Kind == catalog.MaterializedView {
+		return o.Versions.AcquireShared(ctx, at)
+	}
+	return o.Versions.Acquire(ctx, at)
+}
+
+// atCuts reports whether the relation's past is read at shared cuts only.
+func (r *reader) atCuts(v *version.Version) bool {
+	return v.Replicated && r.rel.Kind == catalog.MaterializedView
+}
+
+// notKnown is the error for a Position at which the view was stopped or not computed on this node.
+func (r *reader) notKnown(at log.Position) error {
+	return errs.New(errs.NotFound, "%w: this node does not know what materialized view %q held at %v", log.ErrHistoryThinned, r.rel.Name, at)
+}
+
+// Continues fails with NotFound if this node cannot read a relation's changes from a place that another member has reached.
+func (f *Feed) Continues(rel *catalog.Relation, from Place) error {
+	if rel.Kind != catalog.MaterializedView || from.Snapshot && from.Skip == 0 {
+		return nil
+	}
+	needed := []log.Position{from.After}
+	if from.Skip > 0 {
+		needed = append(needed, from.Within)
+	}
+	for _, at := range needed {
+		if m, _, err := f.o.Views.Marked(at); err != nil {
+			return err
+		} else if !m.Covers(rel.ID) {
+			return (&reader{o: &f.o, rel: rel}).notKnown(at)
+		}
+	}
+	return nil
+}
+
+// nextCut returns the first shared cut at or after a Position at which the view has its result. The version is such a cut.
+func (r *reader) nextCut(v *version.Version, at log.Position, outages []outage) (log.Position, error) {
+	if created := r.o.Catalog.Created(r.rel); at.Less(created) { // a backfill's rows are older than their view
+		at = created
+	}
+	for {
+		cut, m, err := v.Views.NextMark(at)
+		if err != nil || cut.IsZero() {
+			return v.At, err
+		}
+		if m.Covers(r.rel.ID) && !slices.ContainsFunc(outages, func(o outage) bool { return o.from.Less(cut) && cut.Less(o.to) }) {
+			return cut, nil
+		}
+		at = log.Position{Epoch: cut.Epoch, Sequence: cut.Sequence + 1}
+	}
+}
+
+// historyAtCuts is storedHistory of a view in a replicated database. A place inside a span says where that span ends: the member that
+// began it may have left out cuts.
+func (r *reader) historyAtCuts(v *version.Version, from Place, fn func(log.Position, heap.Difference) error) error {
+	outages, err := r.outages(v, from.After)
+	if err != nil {
+		return err
+	}
+	return r.o.Views.HistoryInSpans(v.Views, r.rel.ID, from.After, func(at log.Position) (log.Position, error) {
+		if from.Skip > 0 && !from.Within.Less(at) {
+			return from.Within, nil
+		}
+		return r.nextCut(v, at, outages)
+	}, fn)
+}

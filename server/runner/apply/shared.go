@@ -1,0 +1,79 @@
+package apply
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// commonEnds tells where all members of a replicated database end a tick: at each shared cut, and at each append to a stream that
+// is among the ivm.Program.Triggers of a view.
+type commonEnds struct {
+	of     *catalog.Snapshot
+	time   log.TopicID
+	topics map[log.TopicID]bool
+	// triggers saves compiling a definition again.
+	triggers map[*catalog.Relation][]delta.RelationID
+}
+
+func (c *commonEnds) follow(o *tick.Options) {
+	snap := o.Catalog.Current()
+	if !o.Replicated || c.of == snap {
+		return
+	}
+	known := c.triggers
+	*c = commonEnds{of: snap, topics: map[log.TopicID]bool{}, triggers: map[*catalog.Relation][]delta.RelationID{}}
+	if t, ok := o.Log.Topic(catalog.TimeTopic); ok {
+		c.time, c.topics[t.ID] = t.ID, true
+	}
+	for _, view := range snap.Relations() {
+		if !view.Final && !view.Temporal || o.WithoutViews {
+			continue
+		}
+		streams, ok := known[view]
+		if !ok {
+			streams = triggersOf(o, view, snap)
+		}
+		c.triggers[view] = streams
+		for _, id := range streams {
+			if in, ok := snap.ByID(id); ok {
+				c.topics[in.Topic] = true
+			}
+		}
+	}
+}
+
+// triggersOf returns none for a view that does not compile: it does not run either.
+func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot) (streams []delta.RelationID) {
+	_ = errs.Guard(func() error {
+		p, err := o.Compile(view, snap, func(context.Context, plan.Node, log.Position, func(row.Row) error) error { return nil })
+		if err == nil {
+			streams = p.Triggers()
+		}
+		return err
+	})
+	return streams
+}
+
+// noteCut tells a tick whether its last append is a shared cut, and the leader's orders.
+func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
+	if t.Moment.Replicated = a.o.Replicated; !a.o.Replicated {
+		return nil
+	}
+	for _, b := range last.Batches {
+		switch b.Partition.Topic {
+		case log.CatalogTopicID:
+			t.Moment.Shared = true
+		case a.common.time:
+			t.Moment.Shared = true
+			t.Orders, err = tick.ReadOrders(b.Batch)
+		}
+	}
+	return err
+}

@@ -1,0 +1,61 @@
+package tick
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+// cutHeader is the header in which a record of catalog.TimeTopic has its Orders: docs/internals/format/cut.md.
+const cutHeader = "miracledb.cut"
+
+// Orders are what the leader has decided for all members at a shared cut.
+type Orders struct {
+	// Expire has, for some streams, the instant in Unix microseconds up to which their rows may expire.
+	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
+	// Check asks the members to keep their version of the cut for a comparison.
+	Check bool `json:"check,omitempty"`
+	// Backfill is the catalog.Record of a materialized view that is about to be committed, and Old the view whose state it may reuse.
+	Backfill json.RawMessage  `json:"backfill,omitempty"`
+	Old      delta.RelationID `json:"old,omitempty"`
+	// Abandon is a view whose announced backfill has ended.
+	Abandon delta.RelationID `json:"abandon,omitempty"`
+	// Start is set for the first cut of a leader. It is the key of the record.
+	Start bool `json:"-"`
+}
+
+// Batch returns the record batch of a cut.
+func (o *Orders) Batch(now time.Time) ([]byte, error) {
+	orders, err := json.Marshal(o)
+	if err != nil {
+		return nil, err
+	}
+	var b record.Builder
+	b.Add(now.UnixMilli(), []byte("cut"), []byte(now.UTC().Format(time.RFC3339Nano)), record.Header{Key: []byte(cutHeader), Value: orders})
+	return b.Build()
+}
+
+// ReadOrders reads a batch of catalog.TimeTopic.
+func ReadOrders(batches []byte) (o Orders, err error) {
+	var it record.Iterator
+	for b, err := range record.Batches(batches) {
+		if err == nil {
+			err = it.Reset(b)
+		}
+		for err == nil && it.Next() {
+			o.Start = string(it.Record().Key) == "start"
+			for _, h := range it.Record().Headers {
+				if string(h.Key) == cutHeader && json.Unmarshal(h.Value, &o) != nil {
+					err = errs.New(errs.Corrupt, "the orders of a shared cut are invalid")
+				}
+			}
+		}
+		if err != nil {
+			return o, err
+		}
+	}
+	return o, it.Err()
+}

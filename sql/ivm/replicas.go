@@ -1,0 +1,42 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// local reports whether other replicas may not end a tick at the moment. What cannot be undone then waits, unless rows cause it.
+func (m *Moment) local() bool { return m.Replicated && !m.Shared }
+
+// Volatile returns a function of the query whose result the log does not decide; "" if there is none.
+func (p *Program) Volatile() (name string) {
+	visitNodes(p.source, func(n plan.Node) {
+		for _, e := range plan.Exprs(n) {
+			has(e, func(x expr.Expr) bool {
+				if c, ok := x.(*expr.Call); ok && c.Func.Volat == expr.Volatile {
+					name = c.Func.Name
+				}
+				return name != ""
+			})
+		}
+	})
+	return name
+}
+
+// Triggers returns the streams whose events fix rows of the view for ever, with what its other inputs or the clock have at the end of the tick.
+// Replicas have the same rows only if they end a tick at each append to those.
+func (p *Program) Triggers() (streams []delta.RelationID) {
+	t := p.time
+	if t.clocked {
+		streams = slices.Clone(t.lookingUp)
+	}
+	if c := t.closer; c != nil && (t.clocked || slices.ContainsFunc(t.inputs, func(id delta.RelationID) bool { return c.stream(id) == nil })) {
+		for _, s := range c.streams {
+			streams = append(streams, s.id)
+		}
+	}
+	return streams
+}

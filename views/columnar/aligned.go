@@ -1,0 +1,107 @@
+package columnar
+
+import (
+	"math/bits"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Replicas must expire the same rows, although their ticks and segments differ. So an arrival stays within one cell of time, whose size
+// is a power of two, and rows expire up to the start of a cell. Cells grow with age, but those of arrivals more slowly than those of
+// expiry: no arrival has rows on both sides of a boundary at which rows may expire.
+const (
+	// finestCell is the size of the smallest cell as a power of two of microseconds: 131 ms.
+	finestCell = 17
+	// A row outlives its retention by at most 1/expiryCells of it, or by the finest cell.
+	expiryCells  = 16
+	arrivalCells = expiryCells + 1
+)
+
+// cell returns the exponent of the largest cell that is no larger than a duration in microseconds.
+func cell(most int64) int { return max(finestCell, bits.Len64(uint64(max(most, 1)))-1) }
+
+// alignedExpiry is the instant up to which rows expire at now, when those up to until may.
+func alignedExpiry(until, now int64) int64 {
+	size := cell((now - until) / expiryCells)
+	return until>>size<<size - 1
+}
+
+// Align makes expiry a function of the Times and Expires that the store is given, whatever its ticks and flushes are. Apply then ignores
+// Hold: Expirable takes it into account. Align is called before the first Apply.
+func (s *Store) Align() {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	s.apply.aligned = true
+}
+
+// Expirable lowers until to what Hold allows, and reports whether a change of an aligned store with that Expire and the Time now has any effect.
+func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due bool) {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	r := s.apply.relations[id]
+	if r == nil {
+		return until, false
+	}
+	held := s.held(id)
+	r.expired(now, unheld, func(_ *deadRows, _ int64, a arrival) {
+		if held.Less(a.Through) {
+			until = min(until, a.First-1)
+		}
+	})
+	return until, r.expiring(alignedExpiry(until, now), unheld)
+}
+
+// addAligned is add for an aligned store.
+func (list arrivals) addAligned(a arrival) arrivals {
+	if last := len(list) - 1; last >= 0 && list[last].sharesCell(a, finestCell) {
+		list[last] = list[last].with(a)
+		return list
+	}
+	if list = append(list, a); len(list) <= maxArrivals {
+		return list
+	}
+	newest := a.Last
+	for _, each := range list {
+		newest = max(newest, each.Last)
+	}
+	joined := list[:1]
+	for _, next := range list[1:] {
+		if last := &joined[len(joined)-1]; last.sharesCell(next, cell((newest-max(last.Last, next.Last))/arrivalCells)) {
+			*last = last.with(next)
+		} else {
+			joined = append(joined, next)
+		}
+	}
+	return joined
+}
+
+func (a arrival) sharesCell(b arrival, size int) bool {
+	return min(a.First, b.First)>>size == max(a.Last, b.Last)>>size
+}
+
+// arriveAligned notes the arrivals of the rows of c, which enter the tail at first. through is their last append.
+func (t *tail) arriveAligned(c *RelationChange, first int64, through delta.Position) {
+	note := func(rows arrow.Record, end int64, from, to Append) {
+		t.arrivals = t.arrivals.addAligned(arrival{first + end, from.Time, to.Time, to.At, newestOf(rows)})
+	}
+	if len(c.Appends) <= 1 { // its rows may be a part of the append
+		only := Append{At: through, Time: c.Time}
+		if len(c.Appends) == 1 {
+			only.Time = c.Appends[0].Time
+		}
+		note(c.Rows, c.Rows.NumRows(), only, only)
+		return
+	}
+	begin, start := 0, int64(0)
+	for i, a := range c.Appends {
+		if i+1 < len(c.Appends) && c.Appends[i+1].Time>>finestCell == a.Time>>finestCell {
+			continue
+		}
+		rows := c.Rows.NewSlice(start, int64(a.End))
+		note(rows, int64(a.End), c.Appends[begin], a)
+		rows.Release()
+		begin, start = i+1, int64(a.End)
+	}
+}

@@ -1,0 +1,108 @@
+package heap
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// marks is no relation: its undo records are the Positions that Mark was called at.
+const marks delta.RelationID = 0
+
+// Mark describes a Position at which a store's state is known. The zero Mark is one that every replica has.
+type Mark struct {
+	// Local says that other replicas may not know the state there.
+	Local bool
+	// Stale are the relations whose rows were out of date in this store.
+	Stale []delta.RelationID
+}
+
+// Covers reports whether a relation's rows were up to date at the mark.
+func (m Mark) Covers(rel delta.RelationID) bool { return !slices.Contains(m.Stale, rel) }
+
+func (m Mark) encode() []byte {
+	if !m.Local && len(m.Stale) == 0 {
+		return []byte{0}
+	}
+	b := []byte{1, 0}
+	if m.Local {
+		b[1] = 1
+	}
+	for _, id := range m.Stale {
+		b = binary.BigEndian.AppendUint32(b, uint32(id))
+	}
+	return b
+}
+
+func decodeMark(b []byte) (m Mark, err error) {
+	if len(b) == 1 && b[0] == 0 {
+		return m, nil
+	}
+	if len(b)%4 != 2 || b[0] != 1 || b[1] > 1 {
+		return m, errs.New(errs.Corrupt, "heap: a mark of %d bytes is damaged", len(b))
+	}
+	for m.Local, b = b[1] == 1, b[2:]; len(b) > 0; b = b[4:] {
+		m.Stale = append(m.Stale, delta.RelationID(binary.BigEndian.Uint32(b)))
+	}
+	return m, nil
+}
+
+// Mark notes that the batch's Position is one that others may know the state of: for a store whose batches apply several appends.
+// What is applied again after a crash may be cut otherwise, and Changes from within a batch begin before it.
+func (b *Batch) Mark(m Mark) error {
+	b.undo++
+	b.undone[marks] = struct{}{}
+	return b.fail(b.b.Set(appendUndoKey(nil, marks, b.pos, nil), m.encode(), nil))
+}
+
+// Marked returns the mark at pos; found is false if there is none as far back as Changes reach.
+func (s *Store) Marked(pos delta.Position) (m Mark, found bool, err error) {
+	b, found, err := get(s.db, nil, appendUndoKey(nil, marks, pos, nil))
+	if found {
+		m, err = decodeMark(b)
+	}
+	return m, found || pos.IsZero(), err
+}
+
+// LastMark returns the newest mark at or before pos that is not Local. Errors: NotFound when none is kept.
+func (s *Snapshot) LastMark(pos delta.Position) (delta.Position, Mark, error) {
+	at, m, err := s.findMark(delta.Position{}, pos, true)
+	if err == nil && at.IsZero() {
+		return pos, m, errs.New(errs.NotFound, "history thinned: nothing is known of position %v", pos)
+	}
+	return at, m, err
+}
+
+// NextMark returns the oldest mark at or after pos that is not Local; its Position is zero when there is none.
+func (s *Snapshot) NextMark(pos delta.Position) (delta.Position, Mark, error) {
+	if s.pos.Less(pos) {
+		return delta.Position{}, Mark{}, nil
+	}
+	return s.findMark(pos, s.pos, false)
+}
+
+func (s *Snapshot) findMark(from, to delta.Position, last bool) (at delta.Position, m Mark, err error) {
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marks, from, nil), UpperBound: appendUndoKey(nil, marks, after(to), nil)})
+	if err != nil {
+		return at, m, wrap("read marks", err)
+	}
+	defer it.Close()
+	first, next := it.First, it.Next
+	if last {
+		first, next = it.Last, it.Prev
+	}
+	for ok := first(); ok; ok = next() {
+		if m, err = decodeMark(it.Value()); err != nil {
+			return at, m, err
+		}
+		if !m.Local {
+			at, _, _, err = splitUndo(it.Key(), []byte{0})
+			return at, m, err
+		}
+	}
+	return at, Mark{}, wrap("read marks", it.Error())
+}

@@ -1,0 +1,114 @@
+package heap
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// HistoryInSpans is History with the changes of several Positions merged into one for each key. end returns the last Position of the span
+// that has a Position, and fn gets that.
+func (s *Store) HistoryInSpans(snap *Snapshot, rel delta.RelationID, from delta.Position, end func(delta.Position) (delta.Position, error),
+	fn func(delta.Position, Difference) error) (err error) {
+	var until delta.Position
+	var open *netChanges // nil while the span has had no change before its last Position
+	finish := func() (err error) {
+		if open != nil {
+			err = errors.Join(open.each(func(d Difference) error { return fn(until, d) }), open.close())
+		}
+		open = nil
+		return err
+	}
+	err = s.History(snap, rel, from, func(at delta.Position, d Difference) (err error) {
+		if until.Less(at) {
+			if err := finish(); err != nil {
+				return err
+			}
+			if until, err = end(at); err != nil {
+				return err
+			}
+		}
+		if open == nil && at == until {
+			return fn(at, d)
+		}
+		if open == nil {
+			open = &netChanges{spillingMap{store: s, memory: map[string][]byte{}}}
+		}
+		return open.add(d)
+	})
+	if err != nil && open != nil {
+		return errors.Join(err, open.close())
+	}
+	if err != nil {
+		return err
+	}
+	return finish()
+}
+
+// netChanges has the first Old and the last New of each key.
+type netChanges struct{ spillingMap }
+
+func (n *netChanges) add(d Difference) error {
+	key := append([]byte{spaceRow}, d.Key...) // a key may be empty
+	earlier, found, err := n.get(key)
+	if err != nil {
+		return err
+	}
+	if found {
+		d.Old, _ = cutRow(earlier)
+	}
+	return n.put(key, appendRow(appendRow(nil, d.Old), d.New))
+}
+
+// appendRow appends a row that may be absent.
+func appendRow(b, row []byte) []byte {
+	if row == nil {
+		return append(b, 0)
+	}
+	return append(binary.AppendUvarint(b, uint64(len(row))+1), row...)
+}
+
+func cutRow(b []byte) (row, rest []byte) {
+	size, n := binary.Uvarint(b)
+	if b = b[n:]; size == 0 {
+		return nil, b
+	}
+	return b[: size-1 : size-1], b[size-1:]
+}
+
+// each calls fn for the keys whose row has changed, in their order.
+func (n *netChanges) each(fn func(Difference) error) error {
+	visit := func(key, value []byte) error {
+		d := Difference{Key: key}
+		d.Old, value = cutRow(value)
+		if d.New, _ = cutRow(value); (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
+			return nil
+		}
+		return fn(d)
+	}
+	if n.disk == nil {
+		for _, key := range slices.Sorted(maps.Keys(n.memory)) {
+			if err := visit([]byte(key[1:]), n.memory[key]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err := n.spill()
+	next, done := n.disk.Cursor([]byte{spaceRow})
+	defer done()
+	for err == nil {
+		var key, value []byte
+		if key, value, err = next(); err == io.EOF {
+			return nil
+		} else if err == nil {
+			err = visit(bytes.Clone(key), bytes.Clone(value))
+		}
+	}
+	return err
+}

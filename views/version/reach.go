@@ -1,0 +1,27 @@
+package version
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+)
+
+// confirmWithin outlasts an election.
+const confirmWithin = 10 * time.Second
+
+// Reached reports whether the log has a Position. A client may have it from a member that is ahead of this one, so a replicated log first
+// catches up. Errors: Unavailable while there is no leader.
+func Reached(ctx context.Context, l log.Log, p log.Position) (bool, error) {
+	if r, ok := l.(log.Replicated); ok && l.End().Less(p) {
+		patience, cancel := context.WithTimeout(ctx, confirmWithin)
+		defer cancel()
+		if _, err := r.Confirm(patience); ctx.Err() != nil {
+			return false, context.Cause(ctx)
+		} else if err != nil {
+			return false, errs.New(errs.Unavailable, "this node is behind position %v and cannot reach a leader: %v", p, err)
+		}
+	}
+	return !l.End().Less(p), nil
+}
