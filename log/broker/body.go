@@ -6,7 +6,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/journal"
 	"github.com/miracledb/miracledb/log/record"
 )
 
@@ -175,7 +174,42 @@ func split(it *item, room int) ([][]log.PartitionBatch, error) {
 	return append(groups, all[begin:]), nil
 }
 
-// pieces collects the hidden parts of one append at recovery.
+// entryDecoder turns journal entries into items, for recovery, followers and Check.
+type entryDecoder struct {
+	term   uint64
+	hidden pieces
+}
+
+// decode visits the events of an entry, one in each item, and the appends that it completes. Batches may alias the payload.
+func (d *entryDecoder) decode(term, index uint64, payload []byte, visit func(*item) error) error {
+	if term != d.term { // a new leader came between the pieces of an append
+		*d = entryDecoder{term: term}
+	}
+	if len(payload) == 0 {
+		return nil // Raft's own
+	}
+	err := decodeBody(payload, func(kind byte, e log.Entry, ev event) error {
+		if ev != nil {
+			return visit(&item{events: []event{ev}})
+		}
+		e, whole := d.hidden.add(kind, e)
+		if !whole {
+			return nil
+		}
+		e.Term, e.Index = term, index
+		it, err := recovered(e)
+		if err != nil {
+			return err
+		}
+		return visit(it)
+	})
+	if err != nil {
+		return errs.New(errs.KindOf(err), "journal entry %d: %w", index, err)
+	}
+	return nil
+}
+
+// pieces collects the hidden parts of one append.
 type pieces struct {
 	entry log.Entry
 	begun bool
@@ -185,7 +219,7 @@ type pieces struct {
 // (a crash between two entries) are forgotten when another append comes.
 func (c *pieces) add(kind byte, e log.Entry) (log.Entry, bool) {
 	if kind == kindAppend {
-		c.begun = false
+		*c = pieces{}
 		return e, true
 	}
 	for i := range e.Batches {
@@ -200,15 +234,45 @@ func (c *pieces) add(kind byte, e log.Entry) (log.Entry, bool) {
 	if kind != kindLastPart || !c.begun {
 		return log.Entry{}, false
 	}
-	c.begun = false
-	return c.entry, true
+	e, *c = c.entry, pieces{}
+	return e, true
 }
 
-// newBody begins a payload in p's memory, behind the room for the entry's header.
-func newBody(p []byte) []byte {
-	if cap(p) < journal.EntryHeaderSize {
-		p = make([]byte, journal.EntryHeaderSize, 64<<10)
+// fitting returns how many of the items one entry takes, and the size of its payload. It returns 0 when the first is an append that is larger than
+// an entry. Events are never cut: an entry with more of them than fit is larger than others.
+func fitting(items []*item, most int) (n, size int) {
+	size = 1
+	if items[0].isAppend() && size+encodedSize(items[0]) > most {
+		return 0, 0
 	}
-	p = p[:journal.EntryHeaderSize]
-	return append(p, bodyVersion)
+	for ; n < len(items); n++ {
+		more := encodedSize(items[n])
+		if n > 0 && size+more > most {
+			break
+		}
+		size += more
+	}
+	return n, size
+}
+
+// encodeLarge encodes the entries of an append that is larger than one. Each is appended to what begin returns, and passed to write.
+func encodeLarge(it *item, most int, begin func() []byte, write func([]byte) error) error {
+	groups, err := split(it, batchRoom(most))
+	if err != nil {
+		return err
+	}
+	groups = append(groups, nil) // what completes the append brings its events, which may fit beside no batch
+	for i, batches := range groups {
+		p, kind := begin(), byte(kindPart)
+		switch i {
+		case 0:
+			kind = kindFirstPart
+		case len(groups) - 1:
+			p, kind = append(p, it.encoded...), kindLastPart
+		}
+		if err := write(encodeAppend(p, kind, &it.entry, batches)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

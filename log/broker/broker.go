@@ -15,12 +15,19 @@ import (
 )
 
 // Broker is the embedded log. Open recovers, Run makes appends durable until its context ends, Close lets go of the
-// files. Appends that are submitted before Run wait for it.
+// files. Appends that are submitted before Run wait for it. The handle of a term (log.Role) is a Broker with another leadership.
 type Broker struct {
+	*shared
+	leadership *leadership
+}
+
+// shared is what a log and its handles have in common.
+type shared struct {
 	opts     Options
 	dirs     directories
 	lock     io.Closer
-	journal  *journal.Journal
+	journal  *journal.Journal // of a single node
+	member   *member          // nil: a single node
 	commits  *commits.Index
 	sequence *sequencer
 	durable  *durable
@@ -28,13 +35,13 @@ type Broker struct {
 	flusher  *flusher
 	notify   admission.Notifications
 	hooks    admission.Hooks
-	ids      producerIDs
-	bulks    bulkIDs
 	pins     *pins
 	cleaner  *cleaner
 	openTxns openTxnLog
 	keys     *keyIndex
 	space    space
+	decoder  entryDecoder // of recovery, and then of a follower
+	replayed int64        // bytes that recovery has not flushed
 	running  atomic.Bool
 	wanted   atomic.Bool   // a checkpoint
 	ended    chan struct{} // closed when Run returns
@@ -42,7 +49,9 @@ type Broker struct {
 	prepared atomic.Bool   // it is: the committer begins it
 	unsaved  atomic.Int64  // replayWork since the last one
 	mending  sync.Mutex    // held by who makes aborted transactions again from records
-	closing  sync.Once
+	// publishing is held while the durable state moves, and while a checkpoint is cut and queued: see invariant 5.
+	publishing sync.Mutex
+	closing    sync.Once
 }
 
 var _ log.Log = (*Broker)(nil)
@@ -61,11 +70,17 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if err != nil {
 		return nil, err
 	}
-	if room := batchRoom(b.journal.MaxPayload()); it.largest > room {
+	if room := batchRoom(b.opts.maxPayload()); it.largest > room {
 		return nil, errs.New(errs.Limit, "%w: a record batch of %d bytes, over the limit of %v", log.ErrTooLarge, it.largest, limit.Bytes(room))
 	}
-	if err := b.space.check(); err != nil && !a.Reserve {
+	if err := b.sequence.accepts(b.leadership); err != nil {
 		return nil, err
+	}
+	if !a.Reserve {
+		if err := b.space.check(); err != nil {
+			return nil, err
+		}
+		b.member.pace(ctx)
 	}
 	if err := b.prepare(ctx, it, a.Expect); err != nil {
 		return nil, err
@@ -74,7 +89,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if err := b.budget.acquire(ctx, size); err != nil {
 		return nil, err
 	}
-	ticket, fresh, err := b.sequence.submit(it, a.Expect, a.After)
+	ticket, fresh, err := b.sequence.submit(b.leadership, it, a.Expect, a.After)
 	if err != nil || !fresh {
 		b.budget.release(size)
 		return ticket, err
@@ -133,6 +148,9 @@ func (b *Broker) Pin(holder string, p log.Position) error {
 	if !holds {
 		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)
 	}
+	if b.member != nil && strings.HasPrefix(holder, log.HoldPrefix) {
+		return b.member.changeHold(context.Background(), holdChanged{holder: holder, at: p})
+	}
 	b.pins.set(holder, p)
 	return nil
 }
@@ -164,10 +182,16 @@ func (b *Broker) Run(ctx context.Context) error {
 	cleaned.Go(func() { b.writeOutLoop(cleaning) })
 	cleaned.Go(func() { b.flusher.remove(cleaning) })
 	cleaned.Go(func() { b.space.run(cleaning) })
-	left := b.abandoned()
-	cleaned.Go(func() { b.expireTxns(cleaning, left) })
 	cleaned.Go(func() { b.buildKeys(cleaning) })
-	err := b.commitLoop(ctx, failed)
+	var err error
+	if b.member == nil {
+		b.leadership.abandoned = b.abandoned()
+		cleaned.Go(func() { b.expireTxns(cleaning) })
+		err = b.commitLoop(ctx, failed, &localWriter{broker: b})
+	} else {
+		cleaned.Go(func() { b.whileLeading(cleaning, (*Broker).expireTxns) })
+		err = b.member.run(ctx, failed)
+	}
 	stopCleaning()
 	stopping := errs.New(errs.Unavailable, "the log is stopping")
 	if err != nil {
@@ -195,19 +219,27 @@ func (b *Broker) fail(cause error) {
 
 // Close lets go of the files and the lock. Run must have returned.
 func (b *Broker) Close() error {
-	var first error
+	var err error
 	b.closing.Do(func() {
 		b.fail(errs.New(errs.Unavailable, "the log is closed"))
-		keep := func(err error) {
-			if first == nil {
-				first = err
-			}
-		}
-		keep(b.journal.Close())
-		keep(b.commits.Close())
-		keep(b.flusher.closeStores())
-		keep(b.keys.close())
-		keep(b.lock.Close())
+		err = cmp.Or(b.closeFiles(), b.lock.Close())
 	})
-	return first
+	return err
+}
+
+func (b *Broker) closeFiles() error {
+	if b.commits == nil {
+		return nil // it is opened first
+	}
+	return cmp.Or(b.closeJournal(), b.commits.Close(), b.flusher.closeStores(), b.keys.close())
+}
+
+func (b *Broker) closeJournal() error {
+	switch {
+	case b.member != nil && b.member.node != nil:
+		return b.member.node.Close()
+	case b.journal != nil:
+		return b.journal.Close()
+	}
+	return nil
 }

@@ -65,18 +65,18 @@ type bulk struct {
 
 // BeginBulk implements log.BulkLog.
 func (b *Broker) BeginBulk(ctx context.Context) (log.Bulk, error) {
-	k := &bulk{broker: b, number: b.bulks.take(), next: map[log.Partition]int32{}}
+	k := &bulk{broker: b, number: b.leadership.bulks.take(), next: map[log.Partition]int32{}}
 	k.id = fmt.Sprint(bulkPrefix, k.number)
 	var err error
 	if k.producer, err = b.initTxn(ctx, k.id, log.MaxTxnTimeout, log.NoProducer); err != nil {
-		b.bulks.free(k.number)
+		b.leadership.bulks.free(k.number)
 		return nil, err
 	}
 	return k, nil
 }
 
 // Piece implements log.Bulk. A batch has more bytes than its records.
-func (k *bulk) Piece() int { return min(1<<20, batchRoom(k.broker.journal.MaxPayload())/2) }
+func (k *bulk) Piece() int { return min(1<<20, batchRoom(k.broker.opts.maxPayload())/2) }
 
 // Write implements log.Bulk.
 func (k *bulk) Write(ctx context.Context, batches []log.PartitionBatch) error {
@@ -144,10 +144,10 @@ func (k *bulk) Abort(ctx context.Context) error {
 
 func (k *bulk) end() {
 	k.ended = true
-	k.broker.bulks.free(k.number)
+	k.broker.leadership.bulks.free(k.number)
 }
 
-// abandoned are the bulks that the last run of the program left open.
+// abandoned are the bulks that the last run of the program, or the last leader, left open.
 func (b *Broker) abandoned() (left []log.Txn) {
 	for _, t := range b.txns(true) {
 		if strings.HasPrefix(t.ID, bulkPrefix) {

@@ -190,21 +190,13 @@ func (r *Report) checkJournal(opts Options, dirs directories, snap *snapshot) {
 		}
 		return
 	}
-	var hidden pieces
+	var d entryDecoder
 	_, err = journal.Verify(journal.Options{FS: opts.FS, Dir: dirs.journal}, snap.journal, func(je journal.Entry) error {
 		r.JournalEntries++
-		return decodeBody(je.Payload, func(kind byte, e log.Entry, ev event) error {
-			if ev != nil {
-				return nil
+		return d.decode(je.Term, je.Index, je.Payload, func(it *item) error {
+			if it.isAppend() {
+				r.End = it.entry.Position
 			}
-			e, whole := hidden.add(kind, e)
-			if !whole {
-				return nil
-			}
-			if _, err := recovered(e); err != nil {
-				return err
-			}
-			r.End = e.Position
 			return nil
 		})
 	})

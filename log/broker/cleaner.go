@@ -52,6 +52,9 @@ func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
 func (c *cleaner) retention(ctx context.Context) error {
 	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.kept())
 	c.broker.boundHolds()
+	if c.broker.member != nil {
+		c.forgetPassed()
+	}
 	if c.crowded() || c.quiet() {
 		c.broker.requestCheckpoint()
 	}
@@ -67,7 +70,7 @@ func (c *cleaner) compaction(ctx context.Context) error {
 	if err := c.compact(ctx); err != nil {
 		return err
 	}
-	if err := c.forget(ctx); err != nil {
+	if err := c.forget(); err != nil {
 		return err
 	}
 	return c.thin(ctx)
@@ -87,6 +90,10 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 			c.broker.requestCheckpoint()
 		}
 	}()
+	leader := c.broker.leading()
+	if leader == nil {
+		return nil // a follower applies the leader's moves
+	}
 	var moves []event
 	now, kept := c.clock.Now(), c.broker.keptFor(c.broker.pins.lowestOf(false))
 	history := c.broker.History()
@@ -116,7 +123,7 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 			}
 		}
 	}
-	return c.broker.change(ctx, func(s *state) ([]event, error) {
+	return leader.change(ctx, func(s *state) ([]event, error) {
 		return slices.DeleteFunc(moves, func(m event) bool {
 			move := m.(startMoved)
 			p := s.partitions[move.partition]
@@ -161,18 +168,17 @@ func retained(age, size int64, infos []segment.Info, now time.Time, kept uint64)
 
 // retirable reports whether there are files of dropped topics, or segments whose records have all been given up.
 func (c *cleaner) retirable() bool {
-	d, kept, pinned := c.broker.durable, c.broker.kept(), c.broker.pins.kept()
+	d, kept, pinned, starts := c.broker.durable, c.broker.kept(), c.broker.pins.kept(), c.broker.removableBelow()
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	if dropped := d.mu.state.dropped; len(dropped) > 0 && dropped[0].at.Sequence <= pinned {
 		return true
 	}
 	for p, v := range d.mu.partitions {
-		ps := d.mu.state.partitions[p]
-		if ps == nil || v.store == nil || ps.start == 0 {
+		if v.store == nil || starts[p] == 0 {
 			continue
 		}
-		if infos, _ := v.store.Segments(); len(infos) > 0 && infos[0].Next <= ps.start && infos[0].Last <= kept {
+		if infos, _ := v.store.Segments(); len(infos) > 0 && infos[0].Next <= starts[p] && infos[0].Last <= kept {
 			return true
 		}
 	}
@@ -301,7 +307,7 @@ func (b *Broker) headerOf(sequence uint64) (log.Entry, error) {
 
 // change makes events durable that decide makes of the newest state.
 func (b *Broker) change(ctx context.Context, decide func(s *state) ([]event, error)) error {
-	ticket, err := b.sequence.change(decide)
+	ticket, err := b.sequence.change(b.leadership, decide)
 	if err != nil {
 		return err
 	}

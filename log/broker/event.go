@@ -26,6 +26,7 @@ const (
 	eventProperties eventKind = 5
 	eventForgotten  eventKind = 6
 	eventDated      eventKind = 7
+	eventHold       eventKind = 8
 )
 
 // producerIDsGiven allocates all producer ids below it.
@@ -50,7 +51,9 @@ func (m startMoved) apply(s *state) {
 func (m startMoved) move(s *state) {
 	if p := s.partitions[m.partition]; p != nil {
 		p.start = min(max(p.start, m.start), p.next)
-		p.forgetAborted(p.start)
+		if !s.lingers {
+			p.forgetAborted(p.start)
+		}
 	}
 }
 
@@ -62,7 +65,7 @@ func (m startMoved) encode(e *encoder) {
 }
 
 // abortedForgotten lets the aborted transactions of a partition go whose markers stand below an offset: compaction has
-// taken their records out.
+// taken their records out. Only earlier releases wrote it: compaction is local, and so is forgetting.
 type abortedForgotten struct {
 	partition log.Partition
 	below     int64
@@ -129,6 +132,8 @@ func decodeEvent(p []byte) (event, []byte, error) {
 		ev = decodeTxnOffsets(&d)
 	case eventProperties:
 		ev = decodePropertiesChanged(&d)
+	case eventHold:
+		ev = holdChanged{holder: d.string(), at: d.position(), released: d.uint() == 1}
 	case eventDated:
 		ev = decodeDated(&d)
 	default:

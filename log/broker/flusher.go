@@ -32,21 +32,26 @@ type checkpoint struct {
 	sequence uint64
 	state    *frozen
 	place    journal.Place
+	member   *membership // nil: a single node
 	dropped  []droppedTopic
 	waiters  []*waiter
 }
 
 // flusher writes durable entries behind to segments and commit index, and makes checkpoints.
 type flusher struct {
-	opts    Options
-	dirs    directories
-	durable *durable
-	commits *commits.Index
-	journal *journal.Journal
-	budget  *budget
-	pins    *pins
-	keys    *keyIndex
-	kept    func() uint64 // see Broker.kept
+	opts      Options
+	dirs      directories
+	durable   *durable
+	commits   *commits.Index
+	budget    *budget
+	pins      *pins
+	keys      *keyIndex
+	kept      func() uint64                  // see Broker.kept
+	removable func() map[log.Partition]int64 // see Broker.removableBelow
+	// release tells the journal of a durable checkpoint.
+	release func(*checkpoint) (remove []func() error)
+	// applied is the newest index that a member has applied.
+	applied func() uint64
 	wake    chan struct{}
 	// removing has capacity 1: there is something to remove.
 	removing chan struct{}
@@ -409,6 +414,9 @@ func (f *flusher) save(c *checkpoint) error {
 		return err
 	}
 	s := snapshot{journal: c.place, pins: f.pins.lasting(), commits: f.commits.State(), segments: map[log.Partition]segment.State{}}
+	if c.member != nil {
+		s.member = &membership{Checkpoint: c.member.Checkpoint, committed: f.applied()}
+	}
 	for p, store := range f.stores {
 		if !gone[p.Topic] {
 			s.segments[p] = store.State()
@@ -419,7 +427,7 @@ func (f *flusher) save(c *checkpoint) error {
 	}
 	f.number++
 	f.noteCleaned(&s, trimmed)
-	f.later(f.journal.Release(c.place)...)
+	f.later(f.release(c)...)
 	f.later(f.given...)
 	f.given = nil
 	c.notify(&s)

@@ -30,12 +30,12 @@ func TestCheckpointHoldsItsCut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var buffer []byte
+	w := &localWriter{broker: b}
 	for i := range 2 {
 		if _, err := b.Submit(context.Background(), log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, 1, "v")}}}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := b.commitGroup(b.sequence.take(), &buffer); err != nil {
+		if _, err := w.write(b.sequence.take()); err != nil {
 			t.Fatal(err)
 		}
 		if i == 0 {

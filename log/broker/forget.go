@@ -1,45 +1,86 @@
 package broker
 
-import (
-	"context"
-
-	"github.com/miracledb/miracledb/log"
-)
+import "github.com/miracledb/miracledb/log"
 
 // forget lets the aborted transactions go of which compaction has left no record, as Kafka's cleaner drops them from the
 // transaction index. Nobody may meet those records any more: neither a reader who asks from now on (the memory tail begins
 // behind them), nor one after a restart (a snapshot names the compacted segments and the trimmed key index), nor one who is
 // reading (log.Log.Aborted is asked before).
-func (c *cleaner) forget(ctx context.Context) error {
+func (c *cleaner) forget() error {
 	b := c.broker
-	var forgets []abortedForgotten
-	cleaned := b.flusher.cleanedTo()
-	for p, one := range cleaned {
+	for p, one := range b.flusher.cleanedTo() {
 		below := min(one.below, b.durable.tailBegin(p))
 		known, _, err := b.abortedIn(p, 0, below, 1)
 		if err != nil {
 			return err
 		}
-		if len(known) > 0 && known[0].Last < below {
-			forgets = append(forgets, abortedForgotten{p, below})
+		// A key index that is built since then may have their records from the tail.
+		if _, present := b.keys.get(p); len(known) > 0 && known[0].Last < below && present == one.keys {
+			b.durable.forgetAborted(p, below)
+			b.requestCheckpoint() // with which they leave the disk
 		}
 	}
-	if len(forgets) == 0 {
-		return nil
-	}
-	err := b.change(ctx, func(s *state) (events []event, err error) {
-		for _, f := range forgets {
-			// A key index that is built since then may have their records from the tail.
-			if _, present := b.keys.get(f.partition); s.partitions[f.partition] != nil && present == cleaned[f.partition].keys {
-				events = append(events, f)
-			}
+	return nil
+}
+
+// forgetPassed is what a single node does when a partition's start moves. A member does it once its readers have passed the move.
+func (c *cleaner) forgetPassed() {
+	b := c.broker
+	for p, start := range b.passedStarts() {
+		if b.durable.forgotten(p) < start {
+			b.keepAbortedKeys(p, start)
+			b.durable.forgetAborted(p, start)
 		}
-		return events, nil
-	})
-	if err == nil {
-		b.requestCheckpoint() // with which they leave the disk
 	}
-	return err
+}
+
+// passedStarts returns the offset below which each partition's files may go. On a single node that is its start. A member's readers may lag
+// behind the leader's, and a relation that was declared before a start moved reads the records below it.
+func (b *Broker) passedStarts() map[log.Partition]int64 {
+	pin, pinned := b.pins.lowestOf(false)
+	d := b.durable
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	starts := map[log.Partition]int64{}
+	for p, ps := range d.mu.state.partitions {
+		if ps.start > 0 {
+			starts[p] = ps.start
+		}
+	}
+	if b.member == nil || !pinned {
+		return starts
+	}
+	ahead := map[log.Partition]bool{}
+	for _, m := range slices.Backward(d.mu.state.history.Moves) {
+		switch {
+		case m.After > pin.Sequence:
+			ahead[m.Partition] = true
+			delete(starts, m.Partition)
+		case len(ahead) == 0:
+			return starts
+		case ahead[m.Partition]:
+			delete(ahead, m.Partition)
+			starts[m.Partition] = m.Start
+		}
+	}
+	return starts
+}
+
+// removableBelow is passedStarts, but on a member no further than the key index knows of the aborted transactions.
+func (b *Broker) removableBelow() map[log.Partition]int64 {
+	starts := b.passedStarts()
+	if b.member != nil {
+		for p, start := range starts {
+			starts[p] = min(start, b.durable.forgotten(p))
+		}
+	}
+	return starts
+}
+
+func (d *durable) forgetAborted(p log.Partition, below int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	abortedForgotten{p, below}.apply(d.mu.state)
 }
 
 // tailBegin is the offset of the first record of a partition that readers get from memory; the next one when there is none.

@@ -24,6 +24,9 @@ func (b *Broker) Release(ctx context.Context, repo string) error {
 	if _, held := b.pins.all()[log.HoldPrefix+repo]; !held {
 		return errs.New(errs.NotFound, "the log holds nothing for %s", repo).WithHint("`miracledb backup holds` lists the repositories.")
 	}
+	if b.member != nil {
+		return b.member.changeHold(ctx, holdChanged{holder: log.HoldPrefix + repo, released: true})
+	}
 	b.pins.remove(log.HoldPrefix + repo)
 	return b.Checkpoint(ctx)
 }
@@ -79,4 +82,81 @@ func (b *Broker) boundHolds() {
 			}
 		}
 	}
+}
+
+// holdChanged sets or releases a backup's hold on every member, so that the next backup leaves no gap on whichever it runs. Pins are no part
+// of the state: see pins.follow.
+type holdChanged struct {
+	holder   string
+	at       log.Position
+	released bool
+}
+
+func (holdChanged) apply(*state)    {}
+func (holdChanged) kind() eventKind { return eventHold }
+
+func (h holdChanged) encode(e *encoder) {
+	e.string(h.holder)
+	e.position(h.at)
+	if h.released {
+		e.uint(1)
+	} else {
+		e.uint(0)
+	}
+}
+
+// follow applies a durable event, if that is about a hold.
+func (p *pins) follow(ev event) {
+	switch h, ok := ev.(holdChanged); {
+	case ok && h.released:
+		p.remove(h.holder)
+	case ok:
+		p.set(h.holder, h.at)
+	}
+}
+
+const (
+	holdMethod = "log.hold"
+	// holdPatience is how long a change of a hold waits for a leader.
+	holdPatience = 15 * time.Second
+)
+
+// changeHold has the leader order h, and returns once this member has applied it.
+func (m *member) changeHold(ctx context.Context, h holdChanged) error {
+	ctx, cancel := context.WithTimeout(ctx, holdPatience)
+	defer cancel()
+	request := encodeEvents([]event{h})
+	for {
+		role, changed := m.role()
+		var err error = log.ErrNotLeader
+		if role.Leads {
+			_, err = m.orderHold(ctx, request)
+		} else if role.Leader.ID != 0 {
+			_, err = m.broker.opts.Cluster.Peers.Call(ctx, role.Leader.Addresses.Cluster, holdMethod, request)
+		}
+		if err == nil {
+			return m.node.Confirm(ctx)
+		}
+		select {
+		case <-changed:
+		case <-time.After(fullRetry):
+		case <-ctx.Done():
+			return errs.New(errs.Unavailable, "the cluster did not record the hold %q: %w", h.holder, err)
+		}
+	}
+}
+
+func (m *member) orderHold(ctx context.Context, request []byte) ([]byte, error) {
+	if len(request) == 0 {
+		return nil, errBody
+	}
+	ev, _, err := decodeEvent(request)
+	if _, ok := ev.(holdChanged); err != nil || !ok {
+		return nil, errBody
+	}
+	leader := m.broker.leading()
+	if leader == nil {
+		return nil, log.ErrNotLeader
+	}
+	return nil, leader.change(ctx, func(*state) ([]event, error) { return []event{ev}, nil })
 }

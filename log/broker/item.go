@@ -46,6 +46,18 @@ func newEvents(events ...event) *item {
 	return &item{events: events, encoded: encodeEvents(events)}
 }
 
+// complete tells the item's writer of the outcome, unless it has none or was told before.
+func (it *item) complete(err error) {
+	if it.ticket == nil {
+		return
+	}
+	select {
+	case <-it.ticket.Done():
+	default:
+		it.ticket.Complete(err)
+	}
+}
+
 func (it *item) isAppend() bool { return it.entry.Position.Sequence != 0 }
 
 // inspect parses the batches of a and checks everything about them that does not depend on the log's state.

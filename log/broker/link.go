@@ -68,6 +68,8 @@ type Linked struct {
 	At log.Position
 	// Term and Index are the place of the last journal entry that the files contain.
 	Term, Index uint64
+	// Member is Raft's state at that entry, of a cluster's member only. The files lack it: see Enlist.
+	Member Clone
 	// Files count up to their Size: the last ones of each partition and of the commit index keep growing.
 	Files []vfs.Extent
 
@@ -111,7 +113,11 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 	if s.sequence > 0 {
 		l.At = log.Position{Epoch: s.epochAt(s.sequence), Sequence: s.sequence}
 	}
-	saved.journal, saved.pins = journal.Place{Index: saved.journal.Index}, nil
+	if saved.member != nil {
+		l.Member = Clone{Checkpoint: saved.member.Checkpoint, Holds: maps.Clone(saved.pins)}
+		maps.DeleteFunc(l.Member.Holds, func(holder string, _ log.Position) bool { return !strings.HasPrefix(holder, log.HoldPrefix) })
+	}
+	saved.journal, saved.pins, saved.member = journal.Place{Index: saved.journal.Index}, nil, nil
 	data, dirs := saved.encode(s.freeze().encode()), to.directories()
 	l.Files = append(l.Files, vfs.Extent{Path: snapshotName(to.FS, dirs.state, 1), Size: int64(len(data))})
 	if err := to.FS.MkdirAll(dirs.state, 0o700); err != nil {

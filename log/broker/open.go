@@ -27,6 +27,11 @@ func Open(opts Options) (*Broker, error) {
 		return nil, err
 	}
 	b, err := recoverLog(opts, dirs)
+	if err == nil && opts.Cluster != nil && b.member == nil {
+		if err = b.found(); err == nil {
+			b, err = recoverLog(opts, dirs)
+		}
+	}
 	if err != nil {
 		lock.Close()
 		return nil, withRemedy(err)
@@ -89,24 +94,43 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 		}
 		snap = &snapshot{state: newState(), pins: map[string]log.Position{}}
 	}
+	if snap.member != nil && opts.Cluster == nil {
+		return nil, errs.New(errs.Invalid, "%w: %s", ErrMember, dirs.root).
+			WithHint("Start it with --cluster. If the cluster has lost its majority for good, run `miracledb cluster reset` first.")
+	}
 	b := assemble(opts, dirs, snap.state, snap.pins)
 	defer func() {
-		if err != nil && b.commits != nil {
-			b.commits.Close()
-			b.flusher.closeStores()
-			b.keys.close()
+		if err != nil {
+			_ = b.closeFiles() // the first error says more
 		}
 	}()
 	b.flusher.number = snap.number
 	if err := b.openFiles(snap); err != nil {
 		return nil, err
 	}
-	if err := b.replay(snap); err != nil {
+	if snap.member != nil {
+		err = b.openMember(snap.member)
+	} else {
+		b.journal, err = journal.Open(opts.journal(dirs), snap.journal, func(e journal.Entry) error { return b.replay(e.Term, e.Index, e.Payload) })
+	}
+	if err != nil {
 		return nil, err
 	}
-	b.sequence = newSequencer(b.durable.mu.state.clone(), opts.Clock, b.keys, b.durable.flushedTo)
+	return b, b.endReplay()
+}
+
+// endReplay makes the replayed entries readable, and gives the sequencer their state.
+func (b *Broker) endReplay() error {
+	if err := b.flusher.flush(); err != nil {
+		return err
+	}
+	b.durable.mu.flushed = b.durable.mu.state.sequence
+	b.sequence = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, b.keys, b.durable.flushedTo)
 	b.sequence.mu.pending.broker = b
-	return b, nil
+	if b.member == nil {
+		b.sequence.mu.leader = b.leadership
+	}
+	return nil
 }
 
 // checkUnbegun tells a log that has made no checkpoint yet from one that has lost its state, and from a restore that was
@@ -141,14 +165,15 @@ func checkNoPartitions(fs vfs.FS, dirs directories) error {
 
 // assemble wires the stages around a state.
 func assemble(opts Options, dirs directories, s *state, held map[string]log.Position) *Broker {
-	b := &Broker{opts: opts, dirs: dirs, ended: make(chan struct{}), due: make(chan struct{}, 1),
-		durable: newDurable(s, int64(opts.TailBytes)/keptShare), budget: newBudget(int64(opts.TailBytes)), pins: newPins(held)}
+	b := &Broker{leadership: &leadership{}, shared: &shared{opts: opts, dirs: dirs, ended: make(chan struct{}), due: make(chan struct{}, 1),
+		durable: newDurable(s, int64(opts.TailBytes)/keptShare), budget: newBudget(int64(opts.TailBytes)), pins: newPins(held)}}
 	b.space.opts = &b.opts
 	b.keys = newKeyIndex(opts.FS, dirs.keys)
 	b.flusher = &flusher{
 		opts: opts, dirs: dirs, durable: b.durable, budget: b.budget, pins: b.pins,
 		wake: make(chan struct{}, 1), removing: make(chan struct{}, 1), stores: map[log.Partition]*segment.Store{}, touched: map[log.Partition]*segment.Store{},
-		appended: s.sequence, finishAt: b.cut, kept: b.kept, keys: b.keys,
+		appended: s.sequence, finishAt: b.cut, kept: b.kept, keys: b.keys, removable: b.removableBelow,
+		release: func(c *checkpoint) []func() error { return b.journal.Release(c.place) },
 	}
 	b.cleaner = &cleaner{broker: b, every: opts.CleanInterval, clock: opts.Clock, damaged: map[log.Partition]bool{},
 		told: map[log.Partition]string{}, fences: map[log.Partition]map[int64]lastWrite{}}
@@ -208,72 +233,53 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 	return nil
 }
 
-// replay takes in the journal from the snapshot on: state, segments and commit index.
-func (b *Broker) replay(snap *snapshot) (err error) {
-	var hidden pieces
-	unflushed := int64(0)
-	b.journal, err = journal.Open(journal.Options{FS: b.opts.FS, Dir: b.dirs.journal, FileSize: b.opts.JournalFileSize, Spares: b.space.spares()}, snap.journal,
-		func(je journal.Entry) error {
-			err := decodeBody(je.Payload, func(kind byte, e log.Entry, ev event) error {
-				if ev != nil {
-					ev.apply(b.durable.mu.state)
-					return nil
-				}
-				e, whole := hidden.add(kind, e)
-				if !whole {
-					return nil
-				}
-				e.Term, e.Index = je.Term, je.Index
-				size, err := b.replayEntry(e)
-				unflushed += size
-				return err
-			})
-			if err == nil && unflushed > flushBytes {
-				// The payload is gone after this call, and buffers hold copies; flush bounds them.
-				unflushed = 0
-				err = b.flusher.flush()
-			}
-			if err != nil {
-				return errs.New(errs.KindOf(err), "journal entry %d: %w", je.Index, err)
-			}
+// replay applies one journal entry at recovery: to the state, the segments and the commit index.
+func (b *Broker) replay(term, index uint64, payload []byte) error {
+	err := b.decoder.decode(term, index, payload, func(it *item) error {
+		if !it.isAppend() {
+			b.durable.mu.state.apply(it)
+			b.pins.follow(it.events[0])
 			return nil
-		})
-	if err != nil {
+		}
+		return b.replayAppend(it)
+	})
+	if err == nil && b.replayed > flushBytes {
+		// The payload is gone after this call, and buffers hold copies; flush bounds them.
+		b.replayed = 0
+		err = b.flusher.flush()
+	}
+	return err
+}
+
+func (b *Broker) replayAppend(it *item) error {
+	s := b.durable.mu.state
+	if err := s.follows(&it.entry); err != nil {
 		return err
 	}
-	b.flusher.journal = b.journal
-	if err := b.flusher.flush(); err != nil {
-		b.journal.Close()
+	s.apply(it)
+	if err := b.flusher.refresh(); err != nil {
 		return err
 	}
-	b.durable.mu.flushed = b.durable.mu.state.sequence
+	if err := b.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
+		return err
+	}
+	b.flusher.appended, b.flusher.refs = s.sequence, b.flusher.refs[:0]
+	b.unsaved.Add(replayWork(&it.entry, it.size))
+	b.replayed += it.size
 	return nil
 }
 
-func (b *Broker) replayEntry(e log.Entry) (int64, error) {
-	s := b.durable.mu.state
+// follows checks that an append from the journal continues the state. Errors: Corrupt.
+func (s *state) follows(e *log.Entry) error {
 	if e.Position.Sequence != s.sequence+1 || e.Position.Epoch != s.epoch {
-		return 0, errs.New(errs.Corrupt, "append %v follows %d/%d", e.Position, s.epoch, s.sequence)
-	}
-	it, err := recovered(e)
-	if err != nil {
-		return 0, err
+		return errs.New(errs.Corrupt, "append %v follows %d/%d", e.Position, s.epoch, s.sequence)
 	}
 	for i := range e.Batches {
 		pb := &e.Batches[i]
 		if ps := s.partitions[pb.Partition]; ps != nil && pb.BaseOffset < ps.next {
-			return 0, errs.New(errs.Corrupt, "append %v writes offset %d of %s partition %d, which ends at %d",
+			return errs.New(errs.Corrupt, "append %v writes offset %d of %s partition %d, which ends at %d",
 				e.Position, pb.BaseOffset, pb.Partition.Topic, pb.Partition.Index, ps.next)
 		}
 	}
-	s.apply(it)
-	if err := b.flusher.refresh(); err != nil {
-		return 0, err
-	}
-	if err := b.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
-		return 0, err
-	}
-	b.flusher.appended, b.flusher.refs = e.Position.Sequence, b.flusher.refs[:0]
-	b.unsaved.Add(replayWork(&it.entry, it.size))
-	return it.size, nil
+	return nil
 }

@@ -55,6 +55,9 @@ type Options struct {
 	// again from the records, and nobody was told anything wrong. Default: nobody is told.
 	Mended func(topic string, partition int32, damage error)
 
+	// Cluster makes the log a member of a cluster: the first one, if it is no member yet. Default: a single node.
+	Cluster *Cluster
+
 	slotsPerFile int // of the commit index and of aborted transactions, for tests
 	roundKeys    int // of one round of compaction; default compactKeys
 	openFiles    int // of segments, after which a checkpoint closes them; default a fifth of the process's descriptors
@@ -62,6 +65,16 @@ type Options struct {
 
 // ByKey are Options.Rows where no topic is a table's.
 func ByKey(context.Context, log.Topic) (log.Rows, bool) { return nil, true }
+
+// journal returns the options of the journal.
+func (o Options) journal(dirs directories) journal.Options {
+	return journal.Options{FS: o.FS, Dir: dirs.journal, FileSize: o.JournalFileSize, Spares: (&space{opts: &o}).spares()}
+}
+
+// maxPayload is the size at which an append is cut into several journal entries.
+func (o *Options) maxPayload() int {
+	return int(min(o.JournalFileSize/2, limit.Journal)) - journal.EntryHeaderSize
+}
 
 // commits are the options of the commit index.
 func (o Options) commits(dirs directories) commits.Options {

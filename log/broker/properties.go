@@ -79,7 +79,7 @@ func (b *Broker) Properties() *log.Properties {
 
 // ChangeProperties: see log.PropertyStore.
 func (b *Broker) ChangeProperties(ctx context.Context, decide func(*log.Properties) (map[string][]byte, error)) error {
-	ticket, err := b.sequence.change(func(s *state) ([]event, error) {
+	ticket, err := b.sequence.change(b.leadership, func(s *state) ([]event, error) {
 		set, err := decide(s.properties)
 		if err != nil {
 			return nil, err

@@ -63,7 +63,7 @@ func (p *pins) lowestOf(holds bool) (lowest log.Position, ok bool) {
 	return lowest, ok
 }
 
-// producerBlock is how many producer ids one journal item allocates; what is left of a block at a restart is skipped.
+// producerBlock is how many producer ids one journal item allocates; what is left of a block at a restart or a change of leader is skipped.
 const producerBlock = 1000
 
 // producerIDs hands out ids from a block that is durably allocated.
@@ -78,7 +78,10 @@ type producerIDs struct {
 // NextProducerID gives an id for an idempotent producer that was never given before and never will be. It is durable:
 // a restart does not give it again.
 func (b *Broker) NextProducerID(ctx context.Context) (int64, error) {
-	ids := &b.ids
+	if err := b.sequence.accepts(b.leadership); err != nil {
+		return 0, err
+	}
+	ids := &b.leadership.ids
 	for {
 		ids.mu.Lock()
 		if ids.mu.next < ids.mu.limit {
@@ -99,7 +102,7 @@ func (b *Broker) NextProducerID(ctx context.Context) (int64, error) {
 		done := make(chan struct{})
 		ids.mu.refilling = done
 		ids.mu.Unlock()
-		first, ticket, err := b.sequence.allocate(producerBlock)
+		first, ticket, err := b.sequence.allocate(b.leadership, producerBlock)
 		if err == nil {
 			err = ticket.Wait(ctx)
 		}

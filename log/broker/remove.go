@@ -13,17 +13,11 @@ import (
 // retire gives up the segments below the starts of their partitions that nobody who holds a pin has to see. Replay moves
 // the starts again when the process ends before the snapshot.
 func (f *flusher) retire() (gone segment.Retired) {
-	starts := map[*segment.Store]int64{}
-	f.durable.mu.RLock()
-	for p, store := range f.stores {
-		if ps := f.durable.mu.state.partitions[p]; ps != nil && ps.start > 0 {
-			starts[store] = ps.start
+	starts, kept := f.removable(), f.kept()
+	for p, start := range starts {
+		if store := f.stores[p]; store != nil && start > 0 {
+			gone = append(gone, store.Retire(start, kept)...)
 		}
-	}
-	f.durable.mu.RUnlock()
-	kept := f.kept()
-	for store, start := range starts {
-		gone = append(gone, store.Retire(start, kept)...)
 	}
 	if len(gone) > 0 {
 		f.removals.Add(1)

@@ -65,16 +65,7 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 		b.pins.set(holder, at)
 	}
 	b.flusher.number = snap.number
-	defer func() {
-		if b.commits != nil {
-			b.commits.Close()
-		}
-		b.flusher.closeStores()
-		b.keys.close()
-		if b.journal != nil {
-			b.journal.Close()
-		}
-	}()
+	defer b.closeFiles()
 	if err := b.openFiles(snap); err != nil {
 		return end, err
 	}
@@ -90,7 +81,7 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 			return end, err
 		}
 	}
-	return r.finish(base.History)
+	return r.finish(base.History, journal.Place{})
 }
 
 // load returns the state that the entries continue.
@@ -213,8 +204,8 @@ func (r *restoring) topics(it *item) error {
 	return nil
 }
 
-// finish opens the next epoch and makes everything durable.
-func (r *restoring) finish(h log.History) (log.Position, error) {
+// finish opens the next epoch and makes everything durable. The journal continues from a place; the zero one begins it.
+func (r *restoring) finish(h log.History, from journal.Place) (log.Position, error) {
 	b, s := r.broker, r.broker.durable.mu.state
 	end := b.durable.end()
 	s.epoch++
@@ -237,11 +228,10 @@ func (r *restoring) finish(h log.History) (log.Position, error) {
 	b.durable.mu.flushed = s.sequence
 	var err error
 	b.journal, err = journal.Open(journal.Options{FS: b.opts.FS, Dir: b.dirs.journal, FileSize: b.opts.JournalFileSize, FirstIndex: r.index + 1, Spares: spareFiles},
-		journal.Place{}, func(journal.Entry) error { return nil })
+		from, func(journal.Entry) error { return nil })
 	if err != nil {
 		return log.Position{}, err
 	}
-	b.flusher.journal = b.journal
 	if err := b.flusher.save(b.cut()); err != nil {
 		return log.Position{}, err
 	}

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"context"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -19,7 +18,9 @@ type sequencer struct {
 
 	mu struct {
 		sync.Mutex
-		state   *state
+		state *state
+		// leader is the leadership whose writes are ordered; nil on a follower.
+		leader  *leadership
 		queue   []*item
 		pending pending // keys of what is queued, and of what the key index does not have yet
 		// durable is the sequence up to which tickets are done; waiting are tickets of duplicates whose first write is
@@ -45,10 +46,10 @@ func newSequencer(s *state, c clock.Clock, index *keyIndex, flushed func() uint6
 
 // submit checks the append against the state, gives it its place and queues it. fresh is false when nothing of it is
 // new: a retry of an idempotent producer.
-func (q *sequencer) submit(it *item, expect []log.Expect, after []*log.Ticket) (ticket *log.Ticket, fresh bool, err error) {
+func (q *sequencer) submit(l *leadership, it *item, expect []log.Expect, after []*log.Ticket) (ticket *log.Ticket, fresh bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := cmp.Or(q.mu.closed, log.Failed(after...)); err != nil {
+	if err := cmp.Or(q.acceptsLocked(l), log.Failed(after...)); err != nil {
 		return nil, false, err
 	}
 	s := q.mu.state
@@ -80,19 +81,18 @@ func (q *sequencer) submit(it *item, expect []log.Expect, after []*log.Ticket) (
 			next++
 		}
 	}
-	s.apply(it)
-	q.mu.pending.add(it)
+	q.applyLocked(it)
 	it.ticket = log.NewTicket(log.Appended{Position: it.entry.Position, Time: it.entry.Time, Offsets: offsets})
 	q.queueLocked(it)
 	return it.ticket, true, nil
 }
 
 // allocate queues the durable allocation of producer ids up to limit.
-func (q *sequencer) allocate(count int64) (first int64, ticket *log.Ticket, err error) {
+func (q *sequencer) allocate(l *leadership, count int64) (first int64, ticket *log.Ticket, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.closed != nil {
-		return 0, nil, q.mu.closed
+	if err := q.acceptsLocked(l); err != nil {
+		return 0, nil, err
 	}
 	first = q.mu.state.producerIDs
 	it := newEvents(producerIDsGiven(first + count))
@@ -103,11 +103,11 @@ func (q *sequencer) allocate(count int64) (first int64, ticket *log.Ticket, err 
 }
 
 // change queues the events that decide makes of the state that everything ordered leaves. No events: nothing to wait for.
-func (q *sequencer) change(decide func(s *state) ([]event, error)) (*log.Ticket, error) {
+func (q *sequencer) change(l *leadership, decide func(s *state) ([]event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.closed != nil {
-		return nil, q.mu.closed
+	if err := q.acceptsLocked(l); err != nil {
+		return nil, err
 	}
 	events, err := decide(q.mu.state)
 	if err != nil {
@@ -127,11 +127,11 @@ func (q *sequencer) change(decide func(s *state) ([]event, error)) (*log.Ticket,
 
 // transact queues an append and events, either may be missing, that decide makes of the state that everything ordered leaves. What a
 // has comes before.
-func (q *sequencer) transact(b *budget, a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
+func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.closed != nil {
-		return nil, q.mu.closed
+	if err := q.acceptsLocked(l); err != nil {
+		return nil, err
 	}
 	s := q.mu.state
 	now := max(q.clock.Now().UnixNano(), s.time)
@@ -162,9 +162,21 @@ func (q *sequencer) transact(b *budget, a log.Append, decide func(s *state, now 
 		it.ticket.Complete(nil)
 		return it.ticket, nil
 	}
-	s.apply(it)
+	q.applyLocked(it)
 	q.queueLocked(it)
 	return it.ticket, nil
+}
+
+// applyLocked adds an item to the state. That remembers an aborted transaction until its partition's next marker finds it beside segments.
+func (q *sequencer) applyLocked(it *item) {
+	for i := range it.parts {
+		if ps := q.mu.state.partitions[it.entry.Batches[i].Partition]; it.parts[i].marker.is && ps != nil && len(ps.aborted) > 0 {
+			flushed := q.mu.pending.flushed()
+			ps.dropAborted(sort.Search(len(ps.aborted), func(i int) bool { return ps.aborted[i].sequence > flushed }))
+		}
+	}
+	q.mu.state.apply(it)
+	q.mu.pending.add(it)
 }
 
 func (q *sequencer) queueLocked(it *item) {
@@ -253,13 +265,13 @@ func (q *sequencer) retryLocked(first rememberedWrite, offsets []int64) *log.Tic
 	return ticket
 }
 
-// take gives everything queued.
-func (q *sequencer) take() []*item {
+// take returns everything queued, and the leadership that queued it.
+func (q *sequencer) take() ([]*item, *leadership) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	items := q.mu.queue
 	q.mu.queue = nil
-	return items
+	return items, q.mu.leader
 }
 
 // done says that everything up to sequence is durable, and completes the tickets of retries of it.
@@ -282,7 +294,7 @@ func (q *sequencer) done(sequence uint64) {
 	}
 }
 
-// revert forgets everything ordered behind the durable state s: a full disk has refused it. refuse gets what was queued, and
+// revert forgets everything ordered behind the durable state s: a full disk or a new leader has refused it. refuse gets what was queued, and
 // runs before anything else is ordered, so that Append.After sees the failure.
 func (q *sequencer) revert(s *state, cause error, refuse func(queued []*item)) {
 	q.mu.Lock()
@@ -323,123 +335,4 @@ func (q *sequencer) abandon(cause error) {
 	for _, f := range waiting {
 		f.ticket.Complete(cause)
 	}
-}
-
-func (q *sequencer) expire() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.mu.state.expire()
-}
-
-// budget bounds the bytes of appends that are not yet in segments.
-type budget struct {
-	limit int64
-	line  chan struct{} // capacity 1: taken by the one who gets the next room
-
-	mu struct {
-		sync.Mutex
-		used    int64
-		waiting int
-		changed chan struct{}
-		full    error // why waiting is of no use now
-		stopped error // or ever
-	}
-}
-
-func newBudget(limit int64) *budget {
-	b := &budget{limit: limit, line: make(chan struct{}, 1)}
-	b.mu.changed = make(chan struct{})
-	return b
-}
-
-// acquire waits for room; an append larger than the whole budget goes when nothing else is on its way. Who has to wait holds up
-// those who come later: beside small appends without a pause a large one would never go.
-func (b *budget) acquire(ctx context.Context, n int64) error {
-	b.mu.Lock()
-	if b.mu.waiting == 0 && b.takeLocked(n) {
-		b.mu.Unlock()
-		return nil
-	}
-	b.mu.waiting++
-	b.mu.Unlock()
-	defer func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.mu.waiting--
-	}()
-	canceled := func() error { return errs.New(errs.Canceled, "waiting for the disk: %w", ctx.Err()) }
-	select {
-	case b.line <- struct{}{}:
-		defer func() { <-b.line }()
-	case <-ctx.Done():
-		return canceled()
-	}
-	for {
-		b.mu.Lock()
-		taken, changed, err := b.takeLocked(n), b.mu.changed, cmp.Or(b.mu.stopped, b.mu.full)
-		b.mu.Unlock()
-		if taken {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return canceled()
-		}
-	}
-}
-
-func (b *budget) takeLocked(n int64) bool {
-	fits := b.mu.used == 0 || b.mu.used+n <= b.limit
-	if fits {
-		b.mu.used += n
-	}
-	return fits
-}
-
-// force takes n whether there is room or not: for what must not wait, and is small.
-func (b *budget) force(n int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.mu.used += n
-}
-
-func (b *budget) release(n int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.mu.used -= n
-	b.signalLocked()
-}
-
-// taken is the bytes on their way to segments.
-func (b *budget) taken() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.mu.used
-}
-
-// full makes waiting an error while the disk is full (nil: no longer); fail does for good.
-func (b *budget) full(err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.mu.full == nil && err == nil {
-		return
-	}
-	b.mu.full = err
-	b.signalLocked()
-}
-
-func (b *budget) fail(err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.mu.stopped = err
-	b.signalLocked()
-}
-
-func (b *budget) signalLocked() {
-	close(b.mu.changed)
-	b.mu.changed = make(chan struct{})
 }

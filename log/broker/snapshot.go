@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/log/aborted"
 	"github.com/miracledb/miracledb/log/commits"
 	"github.com/miracledb/miracledb/log/journal"
+	"github.com/miracledb/miracledb/log/raft"
 	"github.com/miracledb/miracledb/log/segment"
 )
 
@@ -28,12 +29,22 @@ type snapshot struct {
 	pins     map[string]log.Position
 	commits  commits.State
 	segments map[log.Partition]segment.State
+	member   *membership // nil: a single node
+}
+
+// membership is what a member's snapshot has of Raft.
+type membership struct {
+	raft.Checkpoint
+	// committed is an index that is known to be committed. The snapshot's files and pins may show the effects of entries up to it.
+	committed uint64
 }
 
 const (
 	snapshotMagic   = "MDBSTAT\n"
 	snapshotVersion = 8 // older ones are read too
-	snapshotHeader  = 16
+	// memberVersion is a snapshot with a membership behind it. A release without replication must not open that.
+	memberVersion  = 9
+	snapshotHeader = 16
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -215,7 +226,16 @@ func (s *snapshot) encode(body []byte) []byte {
 			e.int(one.Slots)
 		}
 	}
+	if s.member != nil {
+		e.uint(s.member.Index)
+		e.uint(s.member.Term)
+		e.uint(s.member.committed)
+		e.bytes(s.member.State)
+	}
 	sealSnapshot(e.p)
+	if s.member != nil {
+		binary.BigEndian.PutUint32(e.p[8:], memberVersion)
+	}
 	return e.p
 }
 
@@ -234,7 +254,7 @@ func decodeSnapshot(p []byte) (*snapshot, error) {
 	switch {
 	case len(p) < snapshotHeader || string(p[:8]) != snapshotMagic:
 		return nil, errs.New(errs.Corrupt, "no snapshot header")
-	case version < 1 || version > snapshotVersion:
+	case version < 1 || version > memberVersion:
 		return nil, errs.New(errs.Unsupported, "snapshot format version %d is newer than this program", version)
 	case binary.BigEndian.Uint32(p[12:]) != crc32.Checksum(p[snapshotHeader:], castagnoli):
 		return nil, errs.New(errs.Corrupt, "CRC does not fit")
@@ -257,6 +277,10 @@ func decodeSnapshot(p []byte) (*snapshot, error) {
 	for range d.count() {
 		p := d.partition()
 		s.segments[p] = decodeSegments(d, version, s.state.sequence)
+	}
+	if version == memberVersion {
+		s.member = &membership{Checkpoint: raft.Checkpoint{Place: s.journal, Index: d.uint(), Term: d.uint()}, committed: d.uint()}
+		s.member.State = slices.Clone(d.take(d.count()))
 	}
 	return s, cmp.Or(inner.err, d.err)
 }

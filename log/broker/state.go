@@ -39,7 +39,8 @@ type state struct {
 	dropped []droppedTopic
 	// changes counts the changes of topics since the program began.
 	changes uint64
-	expired int64 // when expire last looked
+	// lingers is set on a member: a new start does not forget aborted transactions, which its own readers may still need.
+	lingers bool
 }
 
 // epochStart says that an epoch's first append has sequence First.
@@ -107,6 +108,9 @@ func (s *state) apply(it *item) {
 		return
 	}
 	e := &it.entry
+	if e.Time.UnixNano()/expiryInterval != s.time/expiryInterval {
+		defer s.expire()
+	}
 	s.sequence, s.time = e.Position.Sequence, e.Time.UnixNano()
 	s.noteResumed()
 	for _, t := range it.topics {
@@ -138,13 +142,9 @@ func (p *partitionState) remember(b producerBatch, w rememberedWrite) {
 	p.producers[b.id] = &producer{epoch: b.epoch, time: w.time, batches: slices.Concat(before, []rememberedWrite{w})}
 }
 
-// expire forgets producers that have not written for a day, and transactional ids not used for a week. It looks at all of them,
-// and so not each time that it is asked.
+// expire forgets producers that have not written for a day, and transactional ids not used for a week. It runs with the first append
+// of each expiryInterval of the log's time, so every member forgets at the same Position.
 func (s *state) expire() {
-	if s.time-s.expired < expiryInterval {
-		return
-	}
-	s.expired = s.time
 	for _, p := range s.partitions {
 		for id, k := range p.producers {
 			if s.time-k.time > producerExpiry {

@@ -284,24 +284,14 @@ func (b *Broker) transact(ctx context.Context, decide func(s *state, now int64) 
 	return ticket, ticket.Wait(ctx)
 }
 
-// order gives what decide makes of the newest state its place. The sequencer's state remembers an aborted transaction until its
-// partition's next marker finds it beside segments.
+// order gives what decide makes of the newest state its place.
 func (b *Broker) order(decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	return b.orderAppend(log.Append{}, decide)
 }
 
 // orderAppend is order with batches of an append's own before those that decide makes.
 func (b *Broker) orderAppend(a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
-	flushed := b.durable.flushedTo()
-	return b.sequence.transact(b.budget, a, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
-		batches, events, err := decide(s, now)
-		for i := range batches {
-			if ps := s.partitions[batches[i].Partition]; ps != nil {
-				ps.dropAborted(sort.Search(len(ps.aborted), func(i int) bool { return ps.aborted[i].sequence > flushed }))
-			}
-		}
-		return batches, events, err
-	})
+	return b.sequence.transact(b.leadership, b.budget, a, decide)
 }
 
 // AdmitTxns sets the hook that the commits of Kafka transactions go through which have records for a topic that has an
@@ -346,7 +336,7 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t := q.mu.state.txns[id]
-	if t == nil || q.mu.closed != nil {
+	if t == nil || q.acceptsLocked(b.leadership) != nil {
 		return nil, nil // who submits is told
 	}
 	for p := range t.partitions {
@@ -362,8 +352,8 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 }
 
 // expireTxns aborts the transactions that take longer than their timeout, until ctx ends. Their producers are fenced.
-func (b *Broker) expireTxns(ctx context.Context, left []log.Txn) {
-	for _, t := range left {
+func (b *Broker) expireTxns(ctx context.Context) {
+	for _, t := range b.leadership.abandoned {
 		_ = b.abortLate(ctx, t) // whoever takes its id aborts it too
 	}
 	ticker := time.NewTicker(min(txnTick, b.opts.CleanInterval))

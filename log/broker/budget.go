@@ -1,0 +1,114 @@
+package broker
+
+// budget bounds the bytes of appends that are not yet in segments.
+type budget struct {
+	limit int64
+	line  chan struct{} // capacity 1: taken by the one who gets the next room
+
+	mu struct {
+		sync.Mutex
+		used    int64
+		waiting int
+		changed chan struct{}
+		full    error // why waiting is of no use now
+		stopped error // or ever
+	}
+}
+
+func newBudget(limit int64) *budget {
+	b := &budget{limit: limit, line: make(chan struct{}, 1)}
+	b.mu.changed = make(chan struct{})
+	return b
+}
+
+// acquire waits for room; an append larger than the whole budget goes when nothing else is on its way. Who has to wait holds up
+// those who come later: beside small appends without a pause a large one would never go.
+func (b *budget) acquire(ctx context.Context, n int64) error {
+	b.mu.Lock()
+	if b.mu.waiting == 0 && b.takeLocked(n) {
+		b.mu.Unlock()
+		return nil
+	}
+	b.mu.waiting++
+	b.mu.Unlock()
+	defer func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.mu.waiting--
+	}()
+	canceled := func() error { return errs.New(errs.Canceled, "waiting for the disk: %w", ctx.Err()) }
+	select {
+	case b.line <- struct{}{}:
+		defer func() { <-b.line }()
+	case <-ctx.Done():
+		return canceled()
+	}
+	for {
+		b.mu.Lock()
+		taken, changed, err := b.takeLocked(n), b.mu.changed, cmp.Or(b.mu.stopped, b.mu.full)
+		b.mu.Unlock()
+		if taken {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return canceled()
+		}
+	}
+}
+
+func (b *budget) takeLocked(n int64) bool {
+	fits := b.mu.used == 0 || b.mu.used+n <= b.limit
+	if fits {
+		b.mu.used += n
+	}
+	return fits
+}
+
+// force takes n whether there is room or not: for what must not wait, and is small.
+func (b *budget) force(n int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.used += n
+}
+
+func (b *budget) release(n int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.used -= n
+	b.signalLocked()
+}
+
+// taken is the bytes on their way to segments.
+func (b *budget) taken() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.used
+}
+
+// full makes waiting an error while the disk is full (nil: no longer); fail does for good.
+func (b *budget) full(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.mu.full == nil && err == nil {
+		return
+	}
+	b.mu.full = err
+	b.signalLocked()
+}
+
+func (b *budget) fail(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.stopped = err
+	b.signalLocked()
+}
+
+func (b *budget) signalLocked() {
+	close(b.mu.changed)
+	b.mu.changed = make(chan struct{})
+}

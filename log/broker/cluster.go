@@ -1,0 +1,127 @@
+package broker
+
+import "github.com/miracledb/miracledb/log"
+
+// ErrMember is in the error of opening a member's log without Options.Cluster.
+var ErrMember = errs.New(errs.Invalid, "the log belongs to a member of a cluster")
+
+// Cluster are the options of Raft for a member. The log sets Journal, From and Machine, and adds a full disk to what Report returns.
+type Cluster = raft.Options
+
+// Raft returns a member's node, for its status and changes of membership; nil on a single node.
+func (b *Broker) Raft() *raft.Node {
+	if b.member == nil {
+		return nil
+	}
+	return b.member.node
+}
+
+// openMember recovers a member's journal, and applies what is known to be committed.
+func (b *Broker) openMember(from *membership) (err error) {
+	m := &member{broker: b, whole: from.Index, settled: make(chan struct{}, 1)}
+	m.applied.Store(from.Index)
+	m.mu.role.Log, m.mu.changed = b, make(chan struct{})
+	b.member, b.durable.mu.state.lingers = m, true
+	b.flusher.applied = m.applied.Load
+	b.flusher.release = func(c *checkpoint) []func() error { return m.node.Release(c.member.Checkpoint) }
+	o := *b.opts.Cluster
+	o.Journal, o.From, o.Machine = b.opts.journal(b.dirs), from.Checkpoint, m
+	o.Report = func() (r raft.Report) {
+		if report := b.opts.Cluster.Report; report != nil {
+			r = report()
+		}
+		if b.space.check() != nil {
+			r.Unfit = "its disk is full"
+		}
+		return r
+	}
+	if m.node, err = raft.Open(o); err != nil {
+		return err
+	}
+	m.Changed(m.node.State())
+	if o.Peers != nil {
+		o.Peers.Handle(holdMethod, m.orderHold)
+	}
+	return m.node.Replay(func() bool { return m.applied.Load() < from.committed })
+}
+
+// Prove tells a member, before Run, of a Position that one of its stores has applied. That append is committed, although a crash has left no
+// note of it in the journal.
+func (b *Broker) Prove(p log.Position) error {
+	if b.member == nil || !b.End().Less(p) {
+		return nil
+	}
+	if err := b.member.node.Replay(func() bool { return b.End().Less(p) }); err != nil {
+		return err
+	}
+	return b.endReplay()
+}
+
+// found makes a single node's log, which has just been recovered, the first member of a new cluster, and closes its files.
+func (b *Broker) found() error {
+	c := b.cut()
+	c.member = &membership{Checkpoint: raft.Found(c.place, uint64(b.LeaderEpoch()), b.opts.Cluster.Self)}
+	b.flusher.applied = func() uint64 { return c.member.Index }
+	return cmp.Or(b.flusher.save(c), b.closeFiles())
+}
+
+// IsMember reports whether the log in opts.Dir belongs to a member of a cluster.
+func IsMember(opts Options) (bool, error) {
+	opts = opts.withDefaults()
+	snap, err := loadSnapshot(opts.FS, opts.directories().state)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return snap != nil && snap.member != nil, err
+}
+
+// Clone is what a member needs beside the files of another member's Link.
+type Clone struct {
+	raft.Checkpoint
+	// Holds are the pins of backups.
+	Holds map[string]log.Position
+}
+
+// Enlist makes a copy of a Link's files in opts.Dir a member's log. c has the receiver's checkpoint, from raft.Admitted or Node.Adopt.
+func Enlist(opts Options, c Clone) error {
+	opts = opts.withDefaults()
+	dirs := opts.directories()
+	snap, err := loadSnapshot(opts.FS, dirs.state)
+	if err != nil {
+		return err
+	}
+	if snap == nil || snap.journal.Index != c.Index+1 {
+		return errs.New(errs.Corrupt, "the clone in %s is not the log at index %d", opts.Dir, c.Index)
+	}
+	snap.member, snap.pins = &membership{Checkpoint: c.Checkpoint, committed: c.Index}, c.Holds
+	return saveSnapshot(opts.FS, dirs.state, snap.number+1, snap.encode(snap.state.freeze().encode()))
+}
+
+// Reset makes a stopped member's log a single node's, with every append in its journal, committed or not. It returns the last of them. What is
+// appended afterwards is in a new epoch, as after a restore: other members may have had later appends. Errors: Invalid (it is no member's).
+func Reset(opts Options) (end log.Position, err error) {
+	if member, err := IsMember(opts); err != nil || !member {
+		return end, cmp.Or(err, error(errs.New(errs.Invalid, "the log in %s does not belong to a member of a cluster", opts.Dir)))
+	}
+	opts.Cluster = &Cluster{Self: log.Member{Level: math.MaxInt}}
+	b, err := Open(opts)
+	if err != nil {
+		return end, err
+	}
+	defer func() { err = cmp.Or(err, b.Close()) }()
+	node, s := b.member.node, b.durable.mu.state
+	if err := node.Replay(func() bool { return true }); err != nil {
+		return end, err
+	}
+	s.term = max(s.term, node.State().Term)
+	from := node.End()
+	if err := node.Close(); err != nil {
+		return end, err
+	}
+	b.member, s.lingers = nil, false
+	b.flusher.release = func(*checkpoint) []func() error { return nil }
+	h := b.History()
+	h.Forks = append(slices.Clone(h.Forks), log.Fork{Timeline: rand.Text()[:12], At: s.stamp(s.time)})
+	r := restoring{broker: b, producerIDs: s.producerIDs}
+	return r.finish(h, from)
+}

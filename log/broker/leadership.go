@@ -1,0 +1,146 @@
+package broker
+
+import "github.com/miracledb/miracledb/log"
+
+// leadership is one term in which this node leads. A single node has one, which never ends. A member's log has one that never begins.
+type leadership struct {
+	term  uint64
+	ids   producerIDs
+	bulks bulkIDs
+	// abandoned are the bulks that were open when it began.
+	abandoned []log.Txn
+
+	// The rest is a member's.
+	ended chan struct{} // closed when the node steps down
+	// proposed are the entries that Raft was given and that are not applied, in order. Broker.publishing guards it, and superseded.
+	proposed []proposal
+	// superseded is set once an entry of a later term is applied: nothing of this one can be committed any more.
+	superseded bool
+}
+
+var _ log.Replicated = (*Broker)(nil)
+
+// Role: see log.Replicated.
+func (b *Broker) Role() (log.Role, <-chan struct{}) {
+	if b.member != nil {
+		return b.member.role()
+	}
+	return log.Role{Term: uint64(b.LeaderEpoch()), Self: 1, Leader: log.Member{ID: 1, Voter: true}, Leads: true, Log: b}, nil
+}
+
+// Members: see log.Replicated.
+func (b *Broker) Members() []log.Member {
+	if b.member == nil {
+		return nil
+	}
+	b.member.mu.Lock()
+	defer b.member.mu.Unlock()
+	return b.member.mu.members
+}
+
+// Confirm: see log.Replicated.
+func (b *Broker) Confirm(ctx context.Context) (log.Position, error) {
+	if b.member != nil {
+		if err := b.member.node.Confirm(ctx); err != nil {
+			return log.Position{}, err
+		}
+	}
+	return b.End(), nil
+}
+
+// leading returns the handle that writes; nil on a follower.
+func (b *Broker) leading() *Broker {
+	if role, _ := b.Role(); role.Leads {
+		return role.Log.(*Broker)
+	}
+	return nil
+}
+
+// whileLeading runs work with the handle of each term in which this member leads, and ends its context with that leadership.
+func (b *Broker) whileLeading(ctx context.Context, work func(*Broker, context.Context)) {
+	for ctx.Err() == nil {
+		role, changed := b.Role()
+		if role.Leads {
+			leader := role.Log.(*Broker)
+			term, cancel := context.WithCancel(ctx)
+			go func() {
+				defer cancel()
+				select {
+				case <-leader.leadership.ended:
+				case <-term.Done():
+				}
+			}()
+			work(leader, term)
+			cancel()
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// accepts returns the reason why a leadership's writes are refused, if they are.
+func (q *sequencer) accepts(l *leadership) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.acceptsLocked(l)
+}
+
+func (q *sequencer) acceptsLocked(l *leadership) error {
+	if q.mu.closed == nil && q.mu.leader != l {
+		return log.ErrNotLeader
+	}
+	return q.mu.closed
+}
+
+// lead makes l the leadership whose writes are ordered, nil for none, and returns what the one before had queued.
+func (q *sequencer) lead(l *leadership) (queued []*item) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	queued, q.mu.queue, q.mu.leader = q.mu.queue, nil, l
+	return queued
+}
+
+// follow adds what another leader has ordered, so that the state is ready when this member is elected. Errors: Corrupt.
+func (q *sequencer) follow(term uint64, items []*item) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	s := q.mu.state
+	s.term = term
+	for _, it := range items {
+		if it.isAppend() {
+			if err := s.follows(&it.entry); err != nil {
+				return err
+			}
+			q.readKeysLocked(it)
+		}
+		q.applyLocked(it)
+	}
+	return nil
+}
+
+// readKeysLocked reads the keys of an append that another leader has accepted. Records that do not decode have none, as for the flusher.
+func (q *sequencer) readKeysLocked(it *item) {
+	o := &topics.Overlay{Set: q.mu.state.topics}
+	for i := range it.topics {
+		_ = o.Check(&it.topics[i])
+	}
+	for i := range it.entry.Batches {
+		pb := &it.entry.Batches[i]
+		if t := o.Topic(pb.Partition.Topic); t != nil {
+			_, indexed := q.mu.pending.index.get(pb.Partition)
+			_ = it.parts[i].readKeys(t, indexed != nil, pb.Batch)
+		}
+	}
+}
+
+// giveUpRetries completes the tickets of retries whose first write is not durable.
+func (q *sequencer) giveUpRetries(cause error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, f := range q.mu.waiting {
+		f.ticket.Complete(cause)
+	}
+	q.mu.waiting = nil
+}

@@ -1,0 +1,92 @@
+package broker
+
+// localWriter is the writer of a single node: a group is one journal entry and one sync.
+type localWriter struct {
+	broker *Broker
+	buffer []byte
+	// unmarked is set while nothing in the journal says that its last entry was synced.
+	unmarked bool
+}
+
+// write makes the first n items durable. On a full disk, or without file descriptors, it refuses all of them.
+func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
+	b, term := w.broker, uint64(w.broker.LeaderEpoch())
+	w.unmarked = true
+	if n, err = w.writeGroup(term, items); err == nil {
+		err = b.journal.Sync()
+	}
+	switch {
+	case err != nil && noRoom(err):
+		b.revert(items, roomError(b.opts.Dir, "nothing was written: %w", err))
+		return len(items), nil
+	case err != nil:
+		// The sync may have done its work: nobody knows (08007).
+		unknown := errs.New(errs.Unknown, "the outcome of the write is not known: %w", err)
+		for _, it := range items[:n] {
+			it.complete(unknown)
+		}
+		b.refuse(items[n:], errs.New(errs.Unavailable, "the log has stopped: %w", err))
+		return 0, err
+	}
+	for _, it := range items[:n] {
+		it.entry.Term, it.entry.Index = term, b.journal.End().Index-1
+	}
+	b.publishing.Lock()
+	defer b.publishing.Unlock()
+	b.publish(items[:n])
+	return n, nil
+}
+
+// writeGroup writes one entry with as many items as fit, or the entries of one append that is larger than an entry.
+func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) {
+	j, most := w.broker.journal, w.broker.opts.maxPayload()
+	n, size := fitting(items, most)
+	if n == 0 {
+		return 1, encodeLarge(items[0], most, w.begin, func(p []byte) error {
+			w.buffer = p
+			return j.Write(term, p)
+		})
+	}
+	return n, j.WritePieces(term, journal.EntryHeaderSize+size, func(yield func([]byte) bool) {
+		p := w.begin()
+		for _, it := range items[:n] {
+			if len(p) >= journal.PieceSize {
+				if !yield(p) {
+					return
+				}
+				p = p[:0]
+			}
+			p = encodeItem(p, it)
+		}
+		w.buffer = p
+		yield(p)
+	})
+}
+
+// begin begins a payload in the buffer, behind the room for the entry's header.
+func (w *localWriter) begin() []byte {
+	if cap(w.buffer) < journal.EntryHeaderSize {
+		w.buffer = make([]byte, journal.EntryHeaderSize, 64<<10)
+	}
+	return append(w.buffer[:journal.EntryHeaderSize], bodyVersion)
+}
+
+// idle writes a mark. That is not synced: it only helps to tell damage from a torn tail.
+func (w *localWriter) idle() error {
+	if !w.unmarked {
+		return nil
+	}
+	w.unmarked = false
+	if err := w.broker.journal.Mark(uint64(w.broker.LeaderEpoch())); err != nil && !noRoom(err) {
+		return err
+	}
+	return nil
+}
+
+func (w *localWriter) finish() error {
+	w.unmarked = true
+	if err := w.idle(); err != nil {
+		return err
+	}
+	return w.broker.journal.Sync()
+}

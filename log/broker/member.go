@@ -1,0 +1,214 @@
+package broker
+
+import "github.com/miracledb/miracledb/log"
+
+const (
+	// undecidedAfter is how long the writes of a deposed leader wait for their outcome.
+	undecidedAfter = 5 * time.Second
+	// tolerableLag is how far the best follower's tables may be behind before writers are slowed: it would take as long to take over.
+	tolerableLag = 5 * time.Second
+	// longestPause bounds what one append waits for that, so a follower that is stuck cannot stop the cluster.
+	longestPause = 500 * time.Millisecond
+)
+
+// member is the log as Raft's state machine.
+type member struct {
+	broker *Broker // the log itself, not a handle
+	node   *raft.Node
+	// live is set by run. Until then entries are applied as at recovery.
+	live bool
+	// stopping ends when the committer must not wait for Raft any more.
+	stopping context.Context
+	applied  atomic.Uint64 // index
+	pause    atomic.Int64  // nanoseconds that each append waits
+	// settled has capacity 1: a proposal was applied or refused.
+	settled chan struct{}
+
+	// last is this node's newest leadership, until it is superseded.
+	last atomic.Pointer[leadership]
+	// whole is the index of the last applied entry that leaves no append unfinished. Broker.publishing guards it.
+	whole uint64
+
+	mu struct {
+		sync.Mutex
+		role    log.Role
+		members []log.Member
+		changed chan struct{}
+		// current is the leadership under way, and patience the timer of the one before.
+		current  *leadership
+		patience *time.Timer
+	}
+}
+
+func (m *member) role() (log.Role, <-chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.role, m.mu.changed
+}
+
+// run runs Raft and the committer until ctx ends or one of them fails.
+func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
+	m.live = true
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	m.stopping = running
+	var nodeErr error
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		defer stop()
+		nodeErr = m.node.Run(running)
+	})
+	wg.Go(func() {
+		defer stop()
+		m.watch(ctx, running, flusherFailed)
+		m.broker.budget.fail(errs.New(errs.Unavailable, "the log is stopping")) // Apply may wait for it
+	})
+	err := m.broker.commitLoop(ctx, running.Done(), m)
+	stop()
+	wg.Wait()
+	m.Changed(raft.State{})
+	m.mu.Lock()
+	if m.mu.patience != nil {
+		m.mu.patience.Stop()
+	}
+	m.mu.Unlock()
+	m.giveUp(nil)
+	if errors.Is(nodeErr, context.Canceled) || errors.Is(nodeErr, errStopped) {
+		nodeErr = nil
+	}
+	return cmp.Or(err, nodeErr)
+}
+
+// watch keeps the pause of writers current. It returns when Raft is to stop: at the latest, stopPatience after ctx has ended.
+func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct{}) {
+	ticker := time.NewTicker(lullPeriod)
+	defer ticker.Stop()
+	for ending, deadline := ctx.Done(), (<-chan time.Time)(nil); ; {
+		select {
+		case <-ticker.C:
+			m.pause.Store(int64(min((m.node.FollowerLag()-tolerableLag)/20, longestPause)))
+		case <-ending:
+			ending, deadline = nil, time.After(stopPatience)
+		case <-deadline:
+			return
+		case <-running.Done():
+			return
+		case <-flusherFailed:
+			return
+		}
+	}
+}
+
+// pace slows a writer while no follower keeps up. m is nil on a single node.
+func (m *member) pace(ctx context.Context) {
+	if m != nil {
+		if d := m.pause.Load(); d > 0 {
+			clock.Sleep(ctx, time.Duration(d))
+		}
+	}
+}
+
+// Changed implements raft.Machine.
+func (m *member) Changed(s raft.State) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	b := m.broker
+	if l := m.mu.current; l != nil && (!s.Leads || s.Term != l.term) {
+		m.mu.current, m.mu.role.Log = nil, b
+		b.refuse(b.sequence.lead(nil), log.ErrNotLeader)
+		close(l.ended)
+		m.mu.patience = time.AfterFunc(undecidedAfter, func() { m.giveUp(l) })
+	}
+	if s.Leads && m.mu.current == nil {
+		l := &leadership{term: s.Term, abandoned: b.abandoned(), ended: make(chan struct{})}
+		m.mu.current, m.mu.role.Log = l, &Broker{shared: b.shared, leadership: l}
+		m.last.Store(l)
+		b.sequence.lead(l)
+	}
+	role := &m.mu.role
+	role.Leads, role.Leader = s.Leads, log.Member{}
+	if s.Self != 0 {
+		role.Term, role.Self, m.mu.members = s.Term, s.Self, s.Members
+	}
+	if i := slices.IndexFunc(s.Members, func(one log.Member) bool { return one.ID == s.Leader }); i >= 0 {
+		role.Leader = s.Members[i]
+	}
+	close(m.mu.changed)
+	m.mu.changed = make(chan struct{})
+}
+
+// errStopped ends Apply when the log stops while it waits.
+var errStopped = errs.New(errs.Unavailable, "the log has stopped")
+
+// Apply implements raft.Machine.
+func (m *member) Apply(entries []raft.Entry) error {
+	for i := range entries {
+		e := &entries[i]
+		apply := m.apply
+		if !m.live {
+			apply = m.replay
+		}
+		if err := apply(e); err != nil {
+			return err
+		}
+	}
+	if m.live {
+		m.broker.checkpointIfDue()
+	}
+	return nil
+}
+
+func (m *member) replay(e *raft.Entry) error {
+	b := m.broker
+	b.durable.mu.state.term = e.Term
+	if err := b.replay(e.Term, e.Index, e.Payload); err != nil {
+		return err
+	}
+	m.advance(e, !b.decoder.hidden.begun)
+	return nil
+}
+
+// advance notes an entry as applied. whole says that it leaves no append unfinished.
+func (m *member) advance(e *raft.Entry, whole bool) {
+	if m.applied.Store(e.Index); whole {
+		m.whole = e.Index
+	}
+}
+
+// apply applies an entry: this node's own from its items, another leader's from its bytes.
+func (m *member) apply(e *raft.Entry) error {
+	if own, err := m.applyOwn(e); own {
+		return err
+	}
+	b := m.broker
+	var items []*item
+	size := int64(0)
+	err := b.decoder.decode(e.Term, e.Index, e.Payload, func(it *item) error {
+		items, size = append(items, it), size+it.size
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for size > 0 && b.budget.acquire(m.stopping, size) != nil { // the disk is full
+		if clock.Sleep(m.stopping, fullRetry); m.stopping.Err() != nil {
+			return errStopped
+		}
+	}
+	if err := b.sequence.follow(e.Term, items); err != nil {
+		return errs.New(errs.KindOf(err), "journal entry %d: %w", e.Index, err)
+	}
+	b.publishing.Lock()
+	defer b.publishing.Unlock()
+	m.advance(e, !b.decoder.hidden.begun)
+	b.durable.setTerm(e.Term)
+	if len(items) > 0 {
+		b.publish(items)
+	}
+	return nil
+}
+
+func (d *durable) setTerm(term uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.state.term = term
+}

@@ -1,0 +1,181 @@
+package broker
+
+import "github.com/miracledb/miracledb/log"
+
+const (
+	// proposalSize is the size up to which items share an entry. Members write one entry while they receive the next.
+	proposalSize = 2 << 20
+	// proposalRounds is how many groups may wait for a majority. Meanwhile the next one gathers, as it does during a single node's sync.
+	proposalRounds = 2
+	// stopPatience is how long a member that stops waits for the outcome of its writes.
+	stopPatience = 2 * time.Second
+)
+
+// proposal is one entry that Raft was given.
+type proposal struct {
+	// items take effect with it. The pieces of a large append before its last have none.
+	items []*item
+	size  int  // of the payload
+	last  bool // of its group
+}
+
+// write implements writer: it proposes all the items, and returns when another group may follow.
+func (m *member) write(items []*item, l *leadership) (int, error) {
+	b := m.broker
+	proposals, payloads, err := encodeProposals(items, b.opts.maxPayload())
+	if err != nil {
+		b.refuse(items, err)
+		return 0, err
+	}
+	// They are noted first: Raft may apply them before Propose returns.
+	b.publishing.Lock()
+	superseded := l.superseded
+	if !superseded {
+		l.proposed = append(l.proposed, proposals...)
+	}
+	b.publishing.Unlock()
+	if superseded {
+		b.refuse(items, log.ErrNotLeader)
+		return len(items), nil
+	}
+	if err := m.node.Propose(m.stopping, l.term, payloads); err != nil { // none was taken
+		b.publishing.Lock()
+		defer b.publishing.Unlock()
+		if !l.superseded { // which has refused them
+			l.proposed = l.proposed[:len(l.proposed)-len(proposals)]
+			b.refuse(items, log.ErrNotLeader)
+		}
+		if !errors.Is(err, log.ErrNotLeader) && m.stopping.Err() == nil {
+			return 0, err
+		}
+		return len(items), nil
+	}
+	m.awaitRounds(l, proposalRounds-1)
+	return len(items), nil
+}
+
+func encodeProposals(items []*item, most int) (proposals []proposal, payloads [][]byte, err error) {
+	add := func(p []byte) error {
+		proposals, payloads = append(proposals, proposal{size: len(p)}), append(payloads, p)
+		return nil
+	}
+	for len(items) > 0 {
+		n, size := fitting(items, min(proposalSize, most))
+		if n == 0 {
+			n, size = fitting(items[:1], most)
+		}
+		if n == 0 {
+			n, err = 1, encodeLarge(items[0], most, func() []byte { return []byte{bodyVersion} }, add)
+		} else {
+			p := append(make([]byte, 0, size), bodyVersion)
+			for _, it := range items[:n] {
+				p = encodeItem(p, it)
+			}
+			err = add(p)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		proposals[len(proposals)-1].items, items = items[:n], items[n:]
+	}
+	proposals[len(proposals)-1].last = true
+	return proposals, payloads, nil
+}
+
+// awaitRounds waits until no more than so many groups of a leadership are undecided, or it has ended.
+func (m *member) awaitRounds(l *leadership, most int) {
+	for {
+		rounds := 0
+		m.broker.publishing.Lock()
+		for i := range l.proposed {
+			if l.proposed[i].last {
+				rounds++
+			}
+		}
+		m.broker.publishing.Unlock()
+		if rounds <= most {
+			return
+		}
+		select {
+		case <-m.settled:
+		case <-l.ended:
+			return
+		case <-m.stopping.Done():
+			return
+		}
+	}
+}
+
+// idle implements writer. Raft marks its journal itself.
+func (m *member) idle() error { return nil }
+
+// finish implements writer.
+func (m *member) finish() error {
+	if leader := m.broker.leading(); leader != nil {
+		m.awaitRounds(leader.leadership, 0)
+	}
+	return nil
+}
+
+// applyOwn applies an entry if this node has proposed it. Only one node proposes in a term, so the entries of that term come in the order of
+// the proposals, and the first entry of a later term proves that the rest will never come.
+func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
+	b := m.broker
+	b.publishing.Lock()
+	defer b.publishing.Unlock()
+	l := m.last.Load()
+	switch {
+	case l == nil:
+		return false, nil
+	case e.Term != l.term:
+		m.supersede(l)
+		return false, nil
+	case len(e.Payload) == 0:
+		m.advance(e, m.whole == e.Index-1)
+		return true, nil
+	case len(l.proposed) == 0 || l.proposed[0].size != len(e.Payload):
+		return true, errs.New(errs.Internal, "journal entry %d of term %d is not the one that this node proposed", e.Index, e.Term)
+	}
+	items := l.proposed[0].items
+	l.proposed[0] = proposal{}
+	l.proposed = l.proposed[1:]
+	for _, it := range items {
+		it.entry.Term, it.entry.Index = e.Term, e.Index
+	}
+	m.advance(e, len(items) > 0)
+	b.publish(items)
+	select {
+	case m.settled <- struct{}{}:
+	default:
+	}
+	return true, nil
+}
+
+// supersede refuses what is left of a leadership, and puts the sequencer back to the durable state. The caller holds publishing.
+func (m *member) supersede(l *leadership) {
+	lost := m.broker.sequence.lead(nil)
+	for _, p := range l.proposed {
+		lost = append(lost, p.items...)
+	}
+	l.proposed, l.superseded = nil, true
+	m.last.Store(nil)
+	m.broker.revert(lost, errs.New(errs.Unavailable, "a new leader has discarded the write: %w", log.ErrNotLeader))
+}
+
+// giveUp tells the writers of a leadership that has ended that their outcome is unknown; nil is the last one. Their entries may still be applied.
+func (m *member) giveUp(l *leadership) {
+	b := m.broker
+	b.publishing.Lock()
+	defer b.publishing.Unlock()
+	last := m.last.Load()
+	if last == nil || l != nil && l != last {
+		return
+	}
+	for _, p := range last.proposed {
+		for _, it := range p.items {
+			it.entry.Attachment = nil // its writer frees what it refers to
+			it.complete(log.ErrUndecided)
+		}
+	}
+	b.sequence.giveUpRetries(log.ErrUndecided)
+}
