@@ -72,12 +72,20 @@ func do(r *http.Request) (*http.Response, error) {
 	} else if l, _ := r.Context().Value(loginKey{}).(login); l.user != "" {
 		r.SetBasicAuth(l.user, l.password)
 	}
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := (&http.Client{CheckRedirect: followToLeader}).Do(r)
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "no server answers: %w", err).
 			WithHint("Start one with `miracledb serve`, or name another with --server http://HOST:PORT.")
 	}
 	return resp, nil
+}
+
+// followToLeader follows a follower's redirect, unless the credentials would be left out because it leads to another host. The answer then names the leader.
+func followToLeader(next *http.Request, via []*http.Request) error {
+	if len(via) > 3 || next.Header.Get("Authorization") != via[0].Header.Get("Authorization") {
+		return http.ErrUseLastResponse
+	}
+	return nil
 }
 
 // get asks the HTTP server for JSON.

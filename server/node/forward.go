@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"strconv"
@@ -15,8 +16,13 @@ import (
 // ownTopics are the topics in which every node records what its clients do, with their retention.
 var ownTopics = map[string]time.Duration{AuditTopic: auditKept, doorhttp.HistoryTopic: doorhttp.HistoryKept}
 
-// forwardPause is the time between two tries to reach a leader.
-const forwardPause = 100 * time.Millisecond
+const (
+	// forwardMethod takes the name of one of ownTopics, a newline, and a record batch.
+	forwardMethod = "node.Append"
+	// forwardWithin ends a call to a leader that may have been replaced, and forwardPause lies between two tries.
+	forwardWithin = 5 * time.Second
+	forwardPause  = 100 * time.Millisecond
+)
 
 // errNoPeers is the answer of a follower over a Kafka cluster, which has no connection to the writer.
 var errNoPeers = errs.New(errs.Unsupported, "a follower over a Kafka cluster writes nothing")
@@ -40,7 +46,7 @@ func (n *Node) appendOwn(ctx context.Context, topic string, batch []byte) error 
 }
 
 func (n *Node) appendOwnAsLeader(ctx context.Context, t *term, name string, batch []byte) error {
-	if n.replica != nil && log.Recovering(t.ready) != nil {
+	if n.replica != nil && (!t.leads || log.Recovering(t.ready) != nil) {
 		return log.ErrNotLeader
 	}
 	topic, ok := t.log.Topic(name)
@@ -54,4 +60,29 @@ func (n *Node) appendOwnAsLeader(ctx context.Context, t *term, name string, batc
 	return err
 }
 
-func (n *Node) forward(context.Context, string, []byte) error { return errNoPeers }
+// forward sends a batch to the leader, and waits until this node has it too.
+func (n *Node) forward(ctx context.Context, topic string, batch []byte) error {
+	if n.peers == nil {
+		return errNoPeers
+	}
+	leader := n.replica.Leader()
+	if leader.ID == 0 {
+		return errs.New(errs.Unavailable, "the cluster has no leader that this node knows")
+	}
+	ctx, cancel := context.WithTimeout(ctx, forwardWithin)
+	defer cancel()
+	if _, err := n.peers.Call(ctx, leader.Addresses.Cluster, forwardMethod, append([]byte(topic+"\n"), batch...)); err != nil {
+		return err
+	}
+	_, _ = n.replica.log.Confirm(ctx) // otherwise it shows here later
+	return nil
+}
+
+// takeForwarded answers forward.
+func (n *Node) takeForwarded(ctx context.Context, request []byte) ([]byte, error) {
+	topic, batch, _ := bytes.Cut(request, []byte("\n"))
+	if _, own := ownTopics[string(topic)]; !own {
+		return nil, errs.New(errs.Invalid, "members do not forward records of topic %.100q", topic)
+	}
+	return nil, n.appendOwnAsLeader(ctx, n.term(), string(topic), batch)
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/peers"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
@@ -72,6 +73,7 @@ type Node struct {
 	present     atomic.Pointer[term]
 	replica     *replica // nil: the node is alone
 	temporaries *temporary.Store
+	peers       *peers.Peers // nil outside a Raft cluster
 
 	gate      *access.Gate
 	audited   chan access.Event
@@ -233,8 +235,13 @@ func (n *Node) openSQL() (err error) {
 	n.onClose(n.temporaries.Close)
 	n.Versions.Asked = func() { n.Runner.Hurry() }
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
-	n.Runner, err = runner.Open(runner.Options{LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
-		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: n.markTime,
+	markTime := n.markTime
+	if n.replica != nil {
+		markTime = nil // a leader's runner gets the term's handle
+	}
+	n.Runner, err = runner.Open(runner.Options{Replicated: n.replica != nil && len(n.config.Brokers) == 0,
+		LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
+		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
 		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace})
@@ -255,11 +262,7 @@ func (n *Node) openSQL() (err error) {
 }
 
 func (n *Node) markTime(ctx context.Context) error {
-	t := n.term()
-	if !t.leads {
-		return nil
-	}
-	_, err := t.database.MarkTime(ctx, "tick")
+	_, err := n.term().database.MarkTime(ctx, "tick")
 	return err
 }
 
@@ -377,6 +380,9 @@ func (n *Node) Run(ctx context.Context) error {
 	follow.run("stores", n.awaitFatal)
 	if n.replica != nil {
 		follow.run("age", n.replica.watch)
+	}
+	if n.peers != nil {
+		n.peers.Handle(forwardMethod, n.takeForwarded)
 	}
 	records.run("audit", n.writeAudit)
 	n.metrics.observe(n)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/connectors/postgres"
+	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -145,6 +146,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 		n.closeListeners() // clients go to another node at once
 	}
 	parts.stop()
+	n.Runner.Lead(nil)
 }
 
 func (n *Node) parting(t *term) time.Duration {
@@ -195,7 +197,12 @@ func (n *Node) serveClients(t *term, parts *group) error {
 		return err
 	}
 	if t.leads {
-		parts.run("publications", n.unlessPaused(n.publisher.Run))
+		if n.replica != nil {
+			n.Runner.Lead(t.log)
+		}
+		parts.run("publications", n.unlessPaused(func(ctx context.Context) error {
+			return n.publisher.Lead(ctx, publish.Term{Log: t.log, Schemas: n.Schemas})
+		}))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}
 	o := pgwire.Options{Database: t.database, Gate: n.gate, Report: n.report, MaxConnections: connections(maxPG), Parting: n.parting(t)}
@@ -238,8 +245,8 @@ func (n *Node) resign() {
 	}
 }
 
-// termWriter is the log of the parts that outlive terms: the schema registry and the store of roles. They write only for requests, which end with
-// their term, so the present handle is that of the request.
+// termWriter is the log of the parts that outlive terms: the schema registry and the store of roles. They write only for callers that end with
+// their term, so the present handle is the caller's.
 type termWriter struct {
 	Log
 	n *Node
