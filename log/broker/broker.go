@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 

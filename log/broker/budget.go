@@ -1,5 +1,13 @@
 package broker
 
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
 // budget bounds the bytes of appends that are not yet in segments.
 type budget struct {
 	limit int64

@@ -1,6 +1,17 @@
 package broker
 
-import "github.com/miracledb/miracledb/log"
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/raft"
+)
 
 // ErrMember is in the error of opening a member's log without Options.Cluster.
 var ErrMember = errs.New(errs.Invalid, "the log belongs to a member of a cluster")

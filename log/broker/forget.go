@@ -1,6 +1,10 @@
 package broker
 
-import "github.com/miracledb/miracledb/log"
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/log"
+)
 
 // forget lets the aborted transactions go of which compaction has left no record, as Kafka's cleaner drops them from the
 // transaction index. Nobody may meet those records any more: neither a reader who asks from now on (the memory tail begins

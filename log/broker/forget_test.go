@@ -208,7 +208,7 @@ func TestAbortedInKeyIndex(t *testing.T) {
 	for _, trimmed := range []bool{false, true} {
 		if trimmed {
 			f.b.trimKeys(t.Context())
-			if err := f.b.cleaner.forget(t.Context()); err != nil {
+			if err := f.b.cleaner.forget(); err != nil {
 				t.Fatal(err)
 			}
 			again, _ := start(t, manually(mem.CrashClone(pebblevfs.CrashCloneCfg{})))

@@ -1,6 +1,11 @@
 package broker
 
-import "github.com/miracledb/miracledb/log"
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/topics"
+)
 
 // leadership is one term in which this node leads. A single node has one, which never ends. A member's log has one that never begins.
 type leadership struct {

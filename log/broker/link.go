@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
+	"strings"
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/errs"

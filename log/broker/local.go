@@ -1,5 +1,10 @@
 package broker
 
+import (
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/journal"
+)
+
 // localWriter is the writer of a single node: a group is one journal entry and one sync.
 type localWriter struct {
 	broker *Broker

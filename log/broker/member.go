@@ -1,6 +1,19 @@
 package broker
 
-import "github.com/miracledb/miracledb/log"
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/raft"
+)
 
 const (
 	// undecidedAfter is how long the writes of a deposed leader wait for their outcome.

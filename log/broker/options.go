@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/commits"
+	"github.com/miracledb/miracledb/log/journal"
 	"github.com/miracledb/miracledb/log/segment"
 )
 

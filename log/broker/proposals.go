@@ -1,6 +1,13 @@
 package broker
 
-import "github.com/miracledb/miracledb/log"
+import (
+	"errors"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/raft"
+)
 
 const (
 	// proposalSize is the size up to which items share an entry. Members write one entry while they receive the next.

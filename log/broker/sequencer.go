@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"sort"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/clock"
