@@ -255,12 +255,7 @@ func (s *Server) refused(r *request, q kmsg.Request) kmsg.Response {
 
 // refusal is why a request may not be made at all, 0: it may.
 func (s *Server) refusal(r *request, q kmsg.Request) (code int16, why *string) {
-	group := func(name string) int16 {
-		if s.mayGroup(r, name) {
-			return 0
-		}
-		return kerr.GroupAuthorizationFailed.Code
-	}
+	group := func(name string) int16 { return errorCode(s.groupFault(r, name)) }
 	subscriber := func(name string, topics []string) int16 {
 		code := group(name)
 		for _, topic := range topics {
@@ -270,12 +265,7 @@ func (s *Server) refusal(r *request, q kmsg.Request) (code int16, why *string) {
 		}
 		return code
 	}
-	txn := func(id string) int16 {
-		if s.mayTxn(r, id) {
-			return 0
-		}
-		return kerr.TransactionalIDAuthorizationFailed.Code
-	}
+	txn := func(id string) int16 { return errorCode(s.txnFault(r, id)) }
 	switch q := q.(type) {
 	case *kmsg.JoinGroupRequest:
 		code = group(q.Group)

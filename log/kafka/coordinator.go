@@ -61,6 +61,9 @@ func openCoordinator(ctx context.Context, o Options, rights func() rights, stopp
 	c.mu.machine = group.New(o.Group)
 	c.mu.waiting, c.mu.ending = map[group.Token]chan any{}, map[string]int{}
 	c.mu.machine.Step(c.clock.Now(), group.Tick{}) // the groups that are replayed are empty from now on
+	if !o.leads() {
+		return c, nil // a follower has no groups
+	}
 	return c, replay(ctx, c.log, log.OffsetsTopic, func(r record.Record) error { c.load(r); return nil })
 }
 

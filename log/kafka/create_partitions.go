@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,8 +39,8 @@ func (s *Server) morePartitions(ctx context.Context, r *request, want *kmsg.Crea
 			return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("%d assignments for %d new partitions", len(want.Assignment), want.Count-t.Partitions)}
 		}
 		for _, r := range want.Assignment {
-			if !slices.Equal(r.Replicas, []int32{s.options.NodeID}) {
-				return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("each partition has one replica, on node %d", s.options.NodeID)}
+			if !s.assignable(r.Replicas) {
+				return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("the replicas of a partition are among the nodes %v", s.voters())}
 			}
 		}
 		t.Partitions = want.Count

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,7 +35,7 @@ func (s *Server) createTopics(ctx context.Context, r *request, q *kmsg.CreateTop
 		if err != nil {
 			t.ErrorCode, t.ErrorMessage = errorCode(err), message(err)
 		} else {
-			t.TopicID, t.NumPartitions, t.ReplicationFactor = topic.ID, topic.Partitions, 1
+			t.TopicID, t.NumPartitions, t.ReplicationFactor = topic.ID, topic.Partitions, int16(len(s.voters()))
 			if s.may(r, access.DescribeConfigs, access.Topic, t.Topic) {
 				t.Configs = createdConfigs(topic)
 			} else {
@@ -74,7 +73,7 @@ func (s *Server) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequest
 	return s.options.Catalog.CreateTopic(ctx, want.Topic, partitions, config)
 }
 
-// partitionCount checks how many partitions and replicas are wanted: one node holds one replica.
+// partitionCount checks how many partitions and replicas are wanted: every voter holds one, however few are asked for.
 func (s *Server) partitionCount(want *kmsg.CreateTopicsRequestTopic) (int32, error) {
 	n := want.NumPartitions
 	if len(want.ReplicaAssignment) > 0 {
@@ -83,14 +82,14 @@ func (s *Server) partitionCount(want *kmsg.CreateTopicsRequestTopic) (int32, err
 		}
 		seen := make([]bool, len(want.ReplicaAssignment))
 		for _, r := range want.ReplicaAssignment {
-			if r.Partition < 0 || int(r.Partition) >= len(seen) || seen[r.Partition] || !slices.Equal(r.Replicas, []int32{s.options.NodeID}) {
-				return 0, &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("each partition from 0 on has one replica, on node %d", s.options.NodeID)}
+			if r.Partition < 0 || int(r.Partition) >= len(seen) || seen[r.Partition] || !s.assignable(r.Replicas) {
+				return 0, &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("each partition from 0 on has replicas among the nodes %v", s.voters())}
 			}
 			seen[r.Partition] = true
 		}
 		n = int32(len(seen))
-	} else if want.ReplicationFactor != 1 && want.ReplicationFactor != -1 {
-		return 0, &fault{kerr.InvalidReplicationFactor, fmt.Sprintf("replication factor %d, and there is one node: use 1 or -1", want.ReplicationFactor)}
+	} else if most := len(s.voters()); want.ReplicationFactor != -1 && (want.ReplicationFactor < 1 || int(want.ReplicationFactor) > most) {
+		return 0, &fault{kerr.InvalidReplicationFactor, fmt.Sprintf("replication factor %d: use -1, or up to the number of voting nodes, which is %d", want.ReplicationFactor, most)}
 	}
 	if n == -1 {
 		n = 1

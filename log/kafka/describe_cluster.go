@@ -7,10 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// describeCluster tells of the cluster's only node (KIP-700). There are no controllers to be asked for (KIP-919).
+// describeCluster lists the brokers (KIP-700). There are no controllers to be asked for (KIP-919).
 func (s *Server) describeCluster(_ context.Context, r *request, q *kmsg.DescribeClusterRequest) answer {
 	a := kmsg.NewPtrDescribeClusterResponse()
-	a.ClusterID, a.ControllerID = s.options.ClusterID, s.options.NodeID
+	l := s.layout(r.conn)
+	a.ClusterID, a.ControllerID = s.options.ClusterID, s.controller(&l)
 	if r.version >= 1 && q.EndpointType != 1 {
 		a.ErrorCode, a.ErrorMessage = kerr.UnsupportedEndpointType.Code, message(kerr.UnsupportedEndpointType)
 		return answer{response: a}
@@ -18,9 +19,10 @@ func (s *Server) describeCluster(_ context.Context, r *request, q *kmsg.Describe
 	if q.IncludeClusterAuthorizedOperations {
 		a.ClusterAuthorizedOperations = s.clusterOperations(r)
 	}
-	b := kmsg.NewDescribeClusterResponseBroker()
-	b.NodeID = s.options.NodeID
-	b.Host, b.Port = r.conn.advertised()
-	a.Brokers = append(a.Brokers, b)
+	for _, e := range l.brokers {
+		b := kmsg.NewDescribeClusterResponseBroker()
+		b.NodeID, b.Host, b.Port = e.id, e.host, e.port
+		a.Brokers = append(a.Brokers, b)
+	}
 	return answer{response: a}
 }

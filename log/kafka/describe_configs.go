@@ -75,7 +75,7 @@ func (s *Server) resourceConfigs(r *request, want *kmsg.DescribeConfigsRequestRe
 		largest, _ := log.Config("max.message.bytes")
 		add("auto.create.topics.enable", strconv.FormatBool(!s.options.NoAutoCreate), kmsg.ConfigSourceStaticBrokerConfig, kmsg.ConfigTypeBoolean, true)
 		add("broker.id", strconv.Itoa(int(s.options.NodeID)), kmsg.ConfigSourceStaticBrokerConfig, kmsg.ConfigTypeInt, true)
-		add("default.replication.factor", "1", kmsg.ConfigSourceDefaultConfig, kmsg.ConfigTypeInt, true)
+		add("default.replication.factor", strconv.Itoa(len(s.voters())), kmsg.ConfigSourceDefaultConfig, kmsg.ConfigTypeInt, true)
 		add("message.max.bytes", largest.Default, kmsg.ConfigSourceDefaultConfig, kmsg.ConfigTypeInt, true)
 		add("num.partitions", "1", kmsg.ConfigSourceDefaultConfig, kmsg.ConfigTypeInt, true)
 		retention := s.options.OffsetsRetention

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/miracledb/miracledb/log/access"
@@ -16,8 +15,7 @@ func (s *Server) describeGroups(_ context.Context, r *request, q *kmsg.DescribeG
 	a := kmsg.NewPtrDescribeGroupsResponse()
 	for _, name := range unique(q.Groups, itself) {
 		g := kmsg.NewDescribeGroupsResponseGroup()
-		if g.Group = name; !s.mayGroup(r, name) {
-			g.ErrorCode = kerr.GroupAuthorizationFailed.Code
+		if g.Group, g.ErrorCode = name, errorCode(s.groupFault(r, name)); g.ErrorCode != 0 {
 			a.Groups = append(a.Groups, g)
 			continue
 		}

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/miracledb/miracledb/log"
@@ -14,8 +13,9 @@ func (s *Server) describeShareGroupOffsets(_ context.Context, r *request, q *kms
 	a := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
 	for _, want := range q.Groups {
 		g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
-		if g.GroupID = want.GroupID; !s.mayGroup(r, want.GroupID) {
-			g.ErrorCode, g.ErrorMessage = kerr.GroupAuthorizationFailed.Code, message(kerr.GroupAuthorizationFailed)
+		g.GroupID = want.GroupID
+		if err := s.groupFault(r, want.GroupID); err != nil {
+			g.ErrorCode, g.ErrorMessage = errorCode(err), message(err)
 			a.Groups = append(a.Groups, g)
 			continue
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// electLeaders finds that this node leads every partition already (KIP-183, KIP-460). Like Kafka it names partitions that need no
+// electLeaders finds that every partition has its leader already (KIP-183, KIP-460). Like Kafka it names partitions that need no
 // election only to who asked for them one by one.
 func (s *Server) electLeaders(_ context.Context, _ *request, q *kmsg.ElectLeadersRequest) answer {
 	a := kmsg.NewPtrElectLeadersResponse()

@@ -232,7 +232,7 @@ func (f *fetching) end(b log.Bounds) int64 {
 }
 
 func (f *fetching) readOne(ctx context.Context, p *fetched, want *kmsg.FetchRequestTopicPartition, room int) {
-	p.records, p.file, p.aborted, p.diverging, p.code = nil, nil, nil, nil, epochFault(max(-1, want.CurrentLeaderEpoch), f.server.log.LeaderEpoch())
+	p.records, p.file, p.aborted, p.diverging, p.code = nil, nil, nil, nil, f.server.epochFault(max(-1, want.CurrentLeaderEpoch))
 	if p.code == 0 && want.LastFetchedEpoch >= 0 {
 		f.compare(ctx, p, want)
 	}
@@ -350,15 +350,4 @@ func (f *reading) take(ctx context.Context, n int) bool {
 	}
 	f.frame.reading += want
 	return true
-}
-
-// epochFault compares the leader epoch that a client believes in with ours; -1: it does not say.
-func epochFault(client, ours int32) int16 {
-	switch {
-	case client == -1 || client == ours:
-		return 0
-	case client < ours:
-		return kerr.FencedLeaderEpoch.Code
-	}
-	return kerr.UnknownLeaderEpoch.Code
 }

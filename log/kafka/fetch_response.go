@@ -11,7 +11,7 @@ import (
 // encode writes the body of a Fetch response, versions 4 to 17, around the log's own record bytes: kmsg would copy them.
 // A test holds it equal to kmsg's encoding.
 func (f *fetching) encode(version int16) answer {
-	e := fetchEncoder{encoder: encoder{flexible: version >= 12}, version: version, server: f.server}
+	e := fetchEncoder{encoder: encoder{flexible: version >= 12}, version: version, server: f.server, conn: f.frame.conn}
 	e.int32(0) // throttle
 	if version >= 7 {
 		e.int16(f.code)
@@ -40,8 +40,8 @@ func (f *fetching) encode(version int16) answer {
 		}
 		e.tags()
 	}
-	if e.leader {
-		e.endpoint(f.frame.conn)
+	if e.leader && e.layout().leader.id != noNode {
+		e.endpoint(e.layout().leader)
 	} else {
 		e.tags()
 	}
@@ -68,6 +68,8 @@ func (f *fetching) told() (topics int, partitions []int) {
 }
 
 type fetchEncoder struct {
+	conn    *conn
+	seen    *layout
 	encoder        // what is being written
 	out     answer // what is complete
 	server  *Server
@@ -112,24 +114,32 @@ func (e *fetchEncoder) partition(index int32, p *fetched) {
 		e.int64(p.diverging.end)
 		e.tags()
 	case e.version >= 16 && (p.code == kerr.NotLeaderForPartition.Code || p.code == kerr.FencedLeaderEpoch.Code):
-		e.leader = e.leader || p.code == kerr.FencedLeaderEpoch.Code // replicas know where nodes are
+		e.leader = e.leader || p.code == kerr.FencedLeaderEpoch.Code || e.server.options.Cluster != nil // replicas know where nodes are
 		e.b = append(e.b, 1, 1, 4+4+1)
-		e.int32(e.server.options.NodeID)
-		e.int32(e.server.log.LeaderEpoch())
+		e.int32(e.layout().leader.id)
+		e.int32(e.layout().epoch)
 		e.tags()
 	default:
 		e.tags()
 	}
 }
 
+// layout is the same for all partitions of an answer.
+func (e *fetchEncoder) layout() *layout {
+	if e.seen == nil {
+		l := e.server.layout(e.conn)
+		e.seen = &l
+	}
+	return e.seen
+}
+
 // endpoint writes the answer's tagged field that tells where the leader is (KIP-951).
-func (e *fetchEncoder) endpoint(c *conn) {
-	host, port := c.advertised()
+func (e *fetchEncoder) endpoint(leader endpoint) {
 	field := encoder{flexible: true}
 	field.length(1)
-	field.int32(e.server.options.NodeID)
-	field.text(host)
-	field.int32(port)
+	field.int32(leader.id)
+	field.text(leader.host)
+	field.int32(leader.port)
 	field.b = append(field.b, 0) // no rack
 	field.tags()
 	e.b = append(e.b, 1, 0)

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// findCoordinator names this node as the coordinator of every group and transactional id; many keys at once from version 4 on (KIP-699).
+// findCoordinator names the leader as the coordinator of every group and transactional id; many keys at once from version 4 on (KIP-699).
 func (s *Server) findCoordinator(_ context.Context, r *request, q *kmsg.FindCoordinatorRequest) answer {
 	a := kmsg.NewPtrFindCoordinatorResponse()
 	err := error(nil)
@@ -16,6 +16,7 @@ func (s *Server) findCoordinator(_ context.Context, r *request, q *kmsg.FindCoor
 	default:
 		err = &fault{kerr.InvalidRequest, "only consumer groups and transactions have a coordinator"}
 	}
+	leader := s.layout(r.conn).leader
 	place := func(key string) (node int32, host string, port int32, _ error) {
 		switch {
 		case err != nil:
@@ -24,9 +25,10 @@ func (s *Server) findCoordinator(_ context.Context, r *request, q *kmsg.FindCoor
 			return -1, "", -1, kerr.GroupAuthorizationFailed
 		case q.CoordinatorType == 1 && !s.mayTxn(r, key):
 			return -1, "", -1, kerr.TransactionalIDAuthorizationFailed
+		case leader.id == noNode:
+			return -1, "", -1, kerr.CoordinatorNotAvailable
 		}
-		host, port = r.conn.advertised()
-		return s.options.NodeID, host, port, nil
+		return leader.id, leader.host, leader.port, nil
 	}
 	if r.version < 4 {
 		node, host, port, err := place(q.CoordinatorKey)

@@ -109,6 +109,11 @@ func decoded[Q any, P interface {
 			return nil, errs.New(errs.Invalid, "kafka: decoding API key %d version %d: %w", r.key, r.version, err)
 		}
 		return func(ctx context.Context) (answer, error) {
+			if !r.forwarded && !s.options.leads() {
+				if a, err := s.asFollower(ctx, r, q); a != nil || err != nil {
+					return answer{response: a}, err
+				}
+			}
 			if a := s.refused(r, q); a != nil {
 				return answer{response: a}, nil
 			}

@@ -47,15 +47,15 @@ func (s *Server) listOffsets(_ context.Context, r *request, q *kmsg.ListOffsetsR
 			named[place] = 0
 			p := kmsg.NewListOffsetsResponseTopicPartition()
 			p.Partition, p.Timestamp, p.Offset, p.LeaderEpoch = want.Partition, -1, -1, -1
-			switch {
+			switch misled := s.epochFault(want.CurrentLeaderEpoch); {
 			case !knownIsolation(q.IsolationLevel):
 				p.ErrorCode = kerr.UnknownServerError.Code // as Kafka says it
 			case times > 1:
 				p.ErrorCode = kerr.InvalidRequest.Code
 			case !known || want.Partition < 0 || want.Partition >= topic.Partitions:
 				p.ErrorCode = absent
-			case epochFault(want.CurrentLeaderEpoch, s.log.LeaderEpoch()) != 0:
-				p.ErrorCode = epochFault(want.CurrentLeaderEpoch, s.log.LeaderEpoch())
+			case misled != 0:
+				p.ErrorCode = misled
 			default:
 				var err error
 				p.Offset, p.Timestamp, err = s.offsetAt(log.Partition{Topic: topic.ID, Index: want.Partition}, want.Timestamp, r.version, q.IsolationLevel)

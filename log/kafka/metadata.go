@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,19 +15,21 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// metadata tells who serves which partition: this node, all of them.
+// metadata tells who serves which partition: the leader, all of them.
 func (s *Server) metadata(ctx context.Context, r *request, q *kmsg.MetadataRequest) answer {
 	a := kmsg.NewPtrMetadataResponse()
-	broker := kmsg.NewMetadataResponseBroker()
-	broker.NodeID = s.options.NodeID
-	broker.Host, broker.Port = r.conn.advertised()
-	a.Brokers = append(a.Brokers, broker)
-	a.ClusterID, a.ControllerID = &s.options.ClusterID, s.options.NodeID
+	l := s.layout(r.conn)
+	for _, e := range l.brokers {
+		broker := kmsg.NewMetadataResponseBroker()
+		broker.NodeID, broker.Host, broker.Port = e.id, e.host, e.port
+		a.Brokers = append(a.Brokers, broker)
+	}
+	a.ClusterID, a.ControllerID = &s.options.ClusterID, s.controller(&l)
 	// All topics are asked for by null, and in version 0 by none (KIP-4 made the difference).
 	if q.Topics == nil || (r.version == 0 && len(q.Topics) == 0) {
 		for _, t := range s.log.Topics() {
 			if s.mayTopic(r, t.Name) {
-				a.Topics = append(a.Topics, s.describeTopic(t))
+				a.Topics = append(a.Topics, l.describeTopic(t))
 			}
 		}
 		s.tellOperations(r, q, a)
@@ -42,19 +45,19 @@ func (s *Server) metadata(ctx context.Context, r *request, q *kmsg.MetadataReque
 			a.Topics = append(a.Topics, refused)
 			continue
 		}
-		a.Topics = append(a.Topics, s.topicMetadata(ctx, r, &q.Topics[i], mayCreate))
+		a.Topics = append(a.Topics, s.topicMetadata(ctx, r, &l, &q.Topics[i], mayCreate))
 	}
 	s.tellOperations(r, q, a)
 	return answer{response: a}
 }
 
-func (s *Server) topicMetadata(ctx context.Context, r *request, want *kmsg.MetadataRequestTopic, mayCreate bool) kmsg.MetadataResponseTopic {
+func (s *Server) topicMetadata(ctx context.Context, r *request, l *layout, want *kmsg.MetadataRequestTopic, mayCreate bool) kmsg.MetadataResponseTopic {
 	missing := kmsg.NewMetadataResponseTopic()
 	missing.TopicID = want.TopicID
 	if want.Topic == nil || want.TopicID != (log.TopicID{}) {
 		topic, ok, absent := s.topicByID(r, log.TopicID(want.TopicID))
 		if ok {
-			return s.describeTopic(topic)
+			return l.describeTopic(topic)
 		}
 		missing.ErrorCode = absent
 		return missing
@@ -63,7 +66,7 @@ func (s *Server) topicMetadata(ctx context.Context, r *request, want *kmsg.Metad
 	topic, ok, absent := s.topic(r, *want.Topic)
 	switch {
 	case ok:
-		return s.describeTopic(topic)
+		return l.describeTopic(topic)
 	case absent == kerr.TopicAuthorizationFailed.Code, mayCreate && !s.mayCreate(r, *want.Topic):
 		missing.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		return missing
@@ -76,18 +79,26 @@ func (s *Server) topicMetadata(ctx context.Context, r *request, want *kmsg.Metad
 		missing.ErrorCode = kerr.UnknownTopicOrPartition.Code
 		return missing
 	}
-	topic, err := s.options.Catalog.CreateTopic(ctx, *want.Topic, 1, nil)
-	if errs.Is(err, errs.Exists) {
-		// Somebody else was faster.
-		if other, ok := s.log.Topic(*want.Topic); ok {
-			topic, err = other, nil
-		}
-	}
+	topic, err := s.autoCreate(ctx, r, *want.Topic)
 	if err != nil {
 		missing.ErrorCode = errorCode(err)
 		return missing
 	}
-	return s.describeTopic(topic)
+	return l.describeTopic(topic)
+}
+
+func (s *Server) autoCreate(ctx context.Context, r *request, name string) (log.Topic, error) {
+	if !r.forwarded && !s.options.leads() {
+		return s.createOnLeader(ctx, r, name)
+	}
+	topic, err := s.options.Catalog.CreateTopic(ctx, name, 1, nil)
+	if other, ok := s.log.Topic(name); ok && errs.Is(err, errs.Exists) {
+		return other, nil // somebody else was faster
+	}
+	if errors.Is(err, log.ErrNotLeader) || errors.Is(err, log.ErrUndecided) {
+		err = kerr.LeaderNotAvailable
+	}
+	return topic, err
 }
 
 // unique leaves out what is named again: an answer that repeats it could be as large as memory.
@@ -115,14 +126,16 @@ func (s *Server) tellOperations(r *request, q *kmsg.MetadataRequest, a *kmsg.Met
 	}
 }
 
-func (s *Server) describeTopic(t log.Topic) kmsg.MetadataResponseTopic {
+func (l *layout) describeTopic(t log.Topic) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
 	m.Topic, m.TopicID, m.IsInternal = &t.Name, t.ID, t.Internal
-	epoch, self := s.log.LeaderEpoch(), []int32{s.options.NodeID}
 	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, t.Partitions)
 	for i := range m.Partitions {
 		p := kmsg.NewMetadataResponseTopicPartition()
-		p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR = int32(i), s.options.NodeID, epoch, self, self
+		p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, p.OfflineReplicas = int32(i), l.leader.id, l.epoch, l.replicas, l.inSync, l.offline
+		if l.leader.id == noNode {
+			p.ErrorCode = kerr.LeaderNotAvailable.Code
+		}
 		m.Partitions[i] = p
 	}
 	return m

@@ -62,8 +62,7 @@ func refusedOffset(partition int32, code int16) kmsg.OffsetFetchResponseGroupTop
 func (s *Server) groupOffsets(r *request, want *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
 	g := kmsg.NewOffsetFetchResponseGroup()
 	g.Group = want.Group
-	if !s.mayGroup(r, want.Group) {
-		g.ErrorCode = kerr.GroupAuthorizationFailed.Code
+	if g.ErrorCode = errorCode(s.groupFault(r, want.Group)); g.ErrorCode != 0 {
 		return g
 	}
 	if g.ErrorCode = s.coordinator.mayFetch(want); g.ErrorCode != 0 {

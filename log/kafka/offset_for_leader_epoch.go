@@ -27,7 +27,7 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, r *request, q *kmsg.O
 			p.Partition, p.LeaderEpoch, p.EndOffset = want.Partition, -1, -1
 			if !known || want.Partition < 0 || want.Partition >= topic.Partitions {
 				p.ErrorCode = absent
-			} else if p.ErrorCode = epochFault(want.CurrentLeaderEpoch, s.log.LeaderEpoch()); p.ErrorCode == 0 {
+			} else if p.ErrorCode = s.epochFault(want.CurrentLeaderEpoch); p.ErrorCode == 0 {
 				var err error
 				p.LeaderEpoch, p.EndOffset, err = s.epochEnd(ctx, log.Partition{Topic: topic.ID, Index: want.Partition}, want.LeaderEpoch)
 				p.ErrorCode = errorCode(err)

@@ -55,6 +55,8 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 		refusal = kerr.InvalidRequiredAcks
 	case txn != "" && !s.mayTxn(r, txn):
 		refusal = kerr.TransactionalIDAuthorizationFailed
+	case !s.options.leads():
+		refusal = kerr.NotLeaderForPartition
 	}
 	for topics := w.length(flexible); topics > 0 && !w.bad; topics-- {
 		t := kmsg.NewProduceResponseTopic()

@@ -61,6 +61,8 @@ type Options struct {
 	// ClusterID is what clients know the cluster by; it must stay the same over restarts.
 	ClusterID string
 	NodeID    int32
+	// Cluster is nil for a single node.
+	Cluster *Cluster
 	// AdvertisedHost and AdvertisedPort are where clients reach this node. Empty: the address that a client has
 	// connected to.
 	AdvertisedHost string

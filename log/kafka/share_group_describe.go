@@ -42,8 +42,8 @@ func (s *Server) shareGroupDescribe(_ context.Context, r *request, q *kmsg.Share
 
 // describeMembers tells of a group of one of the newer types to who may know all of it.
 func (s *Server) describeMembers(r *request, name string, kind group.Type) (group.ConsumerGroup, error) {
-	if !s.mayGroup(r, name) {
-		return group.ConsumerGroup{}, kerr.GroupAuthorizationFailed
+	if err := s.groupFault(r, name); err != nil {
+		return group.ConsumerGroup{}, err
 	}
 	d, ok := s.coordinator.describeConsumers(name)
 	switch {

@@ -97,6 +97,9 @@ func (s *shares) drop(of placeOf) {
 func openShares(ctx context.Context, o Options, c *coordinator) (*shares, error) {
 	s := &shares{log: o.Log, catalog: o.Catalog, clock: o.Clock, coordinator: c, limits: o.Share, report: o.Report, waken: make(chan struct{}, 1)}
 	s.mu.places, s.mu.busy = map[string]map[log.Partition]*place{}, map[*place]struct{}{}
+	if !o.leads() {
+		return s, nil
+	}
 	if err := replay(ctx, o.Log, log.ShareTopic, s.load); err != nil {
 		return nil, err
 	}

@@ -34,6 +34,8 @@ func txnCode(err error, fenced bool) int16 {
 	switch {
 	case errors.Is(err, log.ErrProducerFenced) && fenced:
 		return kerr.ProducerFenced.Code
+	case errors.Is(err, log.ErrNotLeader), errors.Is(err, log.ErrUndecided):
+		return kerr.NotCoordinator.Code
 	case errs.Is(err, errs.Unavailable), errs.Is(err, errs.Unknown), errs.Is(err, errs.Canceled):
 		return kerr.CoordinatorNotAvailable.Code // asked again, the answer is the same
 	}
@@ -233,8 +235,8 @@ func (s *Server) describeTransactions(_ context.Context, r *request, q *kmsg.Des
 		i := slices.IndexFunc(txns, func(t log.Txn) bool { return t.ID == id })
 		if id == "" {
 			t.ErrorCode = kerr.InvalidRequest.Code
-		} else if !s.mayTxn(r, id) {
-			t.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
+		} else if err := s.txnFault(r, id); err != nil {
+			t.ErrorCode = errorCode(err)
 		} else if i < 0 {
 			t.ErrorCode = kerr.TransactionalIDNotFound.Code
 		} else {
@@ -280,7 +282,7 @@ func (s *Server) listTransactions(_ context.Context, r *request, q *kmsg.ListTra
 	}
 	for _, t := range s.log.Txns() {
 		switch {
-		case !s.mayTxn(r, t.ID),
+		case s.txnFault(r, t.ID) != nil,
 			len(q.StateFilters) > 0 && !slices.Contains(q.StateFilters, string(t.Status)),
 			len(q.ProducerIDFilters) > 0 && !slices.Contains(q.ProducerIDFilters, t.Producer.ID),
 			r.version >= 1 && q.DurationFilterMillis >= 0 && (t.Started.IsZero() || s.options.Clock.Now().Sub(t.Started).Milliseconds() < q.DurationFilterMillis):

@@ -1,0 +1,158 @@
+package kafka
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/miracledb/miracledb/log"
+)
+
+// Cluster makes a Server one of several brokers. One of them leads every partition and coordinates every group and transaction. A Server whose
+// Log is the handle of a leadership serves that term, and any other serves as a follower.
+type Cluster struct {
+	log.Replicated
+	// Forward calls Server.Forwarded on the leader.
+	Forward func(ctx context.Context, leader log.Member, request []byte) ([]byte, error)
+	// Offline lists the members that do not answer. Clients are not told of them, since some ask every broker.
+	Offline func() []uint64
+}
+
+// noNode is the id of a leader that is not known.
+const noNode = -1
+
+// leads reports whether the server leads now.
+func (o *Options) leads() bool {
+	if o.Cluster == nil {
+		return true
+	}
+	role, _ := o.Cluster.Role()
+	return role.Leads && role.Log == log.Log(o.Log)
+}
+
+// endpoint is where a client reaches a broker.
+type endpoint struct {
+	id   int32
+	host string
+	port int32
+}
+
+// layout is the cluster as one client sees it.
+type layout struct {
+	brokers []endpoint
+	leader  endpoint
+	epoch   int32
+	// replicas has the leader first.
+	replicas, inSync, offline []int32
+}
+
+// layout describes the cluster with the listeners of the kind that the client of c uses.
+func (s *Server) layout(c *conn) layout {
+	l := layout{leader: endpoint{id: noNode, port: -1}, epoch: s.log.LeaderEpoch()}
+	cluster := s.options.Cluster
+	if cluster == nil {
+		l.leader.id = s.options.NodeID
+		l.leader.host, l.leader.port = c.advertised()
+		l.brokers, l.replicas, l.inSync = []endpoint{l.leader}, []int32{l.leader.id}, []int32{l.leader.id}
+		return l
+	}
+	role, _ := cluster.Role()
+	offline := cluster.Offline()
+	_, encrypted := c.net.(*tls.Conn)
+	for _, m := range cluster.Members() {
+		e, listens := endpointOf(m, encrypted)
+		leads := m.ID == role.Leader.ID
+		up := listens && (leads || !slices.Contains(offline, m.ID))
+		if up {
+			l.brokers = append(l.brokers, e)
+		}
+		switch {
+		case leads && up:
+			l.leader, l.epoch = e, int32(role.Term)
+			l.replicas, l.inSync = slices.Insert(l.replicas, 0, e.id), slices.Insert(l.inSync, 0, e.id)
+		case m.Voter && up:
+			l.replicas, l.inSync = append(l.replicas, e.id), append(l.inSync, e.id)
+		case m.Voter:
+			l.replicas, l.offline = append(l.replicas, e.id), append(l.offline, e.id)
+		}
+	}
+	return l
+}
+
+func endpointOf(m log.Member, encrypted bool) (_ endpoint, ok bool) {
+	address := m.Addresses.Kafka
+	if encrypted {
+		address = m.Addresses.KafkaTLS
+	}
+	host, digits, err := net.SplitHostPort(address)
+	port, _ := strconv.ParseUint(digits, 10, 16)
+	return endpoint{int32(m.ID), host, int32(port)}, err == nil
+}
+
+// controller is where administrative requests go. Any member takes them, and waits for a leader.
+func (s *Server) controller(l *layout) int32 {
+	if l.leader.id == noNode {
+		return s.options.NodeID
+	}
+	return l.leader.id
+}
+
+// voters are the brokers that hold every partition.
+func (s *Server) voters() (ids []int32) {
+	if s.options.Cluster == nil {
+		return []int32{s.options.NodeID}
+	}
+	for _, m := range s.options.Cluster.Members() {
+		if m.Voter {
+			ids = append(ids, int32(m.ID))
+		}
+	}
+	return ids
+}
+
+// assignable reports whether a client may assign a partition to these replicas. All voters hold it whatever the assignment says.
+func (s *Server) assignable(replicas []int32) bool {
+	voters := s.voters()
+	return len(replicas) > 0 && len(slices.Compact(slices.Sorted(slices.Values(replicas)))) == len(replicas) &&
+		!slices.ContainsFunc(replicas, func(id int32) bool { return !slices.Contains(voters, id) })
+}
+
+// epochFault compares the leader epoch that a client believes in with ours; -1: it does not say.
+func (s *Server) epochFault(client int32) int16 {
+	switch ours := s.log.LeaderEpoch(); {
+	case !s.options.leads():
+		return kerr.NotLeaderForPartition.Code
+	case client == -1 || client == ours:
+		return 0
+	case client < ours:
+		return kerr.FencedLeaderEpoch.Code
+	}
+	return kerr.UnknownLeaderEpoch.Code
+}
+
+// groupFault is why the sender of a request gets no answer about a group here; nil: it does.
+func (s *Server) groupFault(r *request, name string) error {
+	if !s.mayGroup(r, name) {
+		return kerr.GroupAuthorizationFailed
+	}
+	return s.coordinates()
+}
+
+// txnFault is groupFault for a transactional id.
+func (s *Server) txnFault(r *request, id string) error {
+	if !s.mayTxn(r, id) {
+		return kerr.TransactionalIDAuthorizationFailed
+	}
+	return s.coordinates()
+}
+
+func (s *Server) coordinates() error {
+	if !s.options.leads() {
+		return kerr.NotCoordinator
+	}
+	return nil
+}

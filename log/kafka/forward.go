@@ -1,0 +1,182 @@
+package kafka
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/peers"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
+)
+
+const (
+	// forwardWithin is how long a forwarded request may take, the wait for a leader included, and forwardPause lies between two tries.
+	forwardWithin = 20 * time.Second
+	forwardPause  = 50 * time.Millisecond
+	// catchUpWithin is how long a follower waits to be current before it answers with what it has.
+	catchUpWithin = time.Second
+)
+
+// asFollower does what a follower owes a request before the common handler: clients send changes of the cluster to any broker, and expect to read
+// them back from any. A nil response leaves the request to the handler. After an error the outcome is not known, and the connection ends.
+func (s *Server) asFollower(ctx context.Context, r *request, q kmsg.Request) (kmsg.Response, error) {
+	switch q := q.(type) {
+	case *kmsg.CreateTopicsRequest, *kmsg.DeleteTopicsRequest, *kmsg.CreatePartitionsRequest, *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest,
+		*kmsg.AlterConfigsRequest, *kmsg.IncrementalAlterConfigsRequest, *kmsg.AlterClientQuotasRequest, *kmsg.AlterUserSCRAMCredentialsRequest:
+		return s.forward(ctx, r, q)
+	case *kmsg.InitProducerIDRequest:
+		if q.TransactionalID == nil {
+			return s.forward(ctx, r, q)
+		}
+	case *kmsg.MetadataRequest, *kmsg.FindCoordinatorRequest, *kmsg.DescribeClusterRequest, *kmsg.DescribeConfigsRequest, *kmsg.DescribeACLsRequest,
+		*kmsg.DescribeClientQuotasRequest, *kmsg.DescribeUserSCRAMCredentialsRequest:
+		s.catchUp(ctx)
+	case *kmsg.ShareFetchRequest:
+		return s.redirectShareFetch(r, q), nil
+	case *kmsg.ShareAcknowledgeRequest:
+		return s.redirectShareAcknowledge(r, q), nil
+	}
+	return nil, nil
+}
+
+func (s *Server) catchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	defer cancel()
+	_, _ = s.options.Cluster.Confirm(ctx)
+}
+
+// envelope is a request with its sender, whom the follower has authenticated. The leader authorizes it (KIP-590).
+type envelope struct {
+	Key, Version int16
+	Principal    access.Principal
+	Address      netip.AddrPort
+	Body         []byte
+}
+
+// forward has the leader answer a request, and waits until this node has its effect.
+func (s *Server) forward(ctx context.Context, r *request, q kmsg.Request) (kmsg.Response, error) {
+	address, _ := netip.ParseAddrPort(r.conn.net.RemoteAddr().String())
+	request, err := json.Marshal(envelope{q.Key(), q.GetVersion(), r.principal, address, q.AppendTo(nil)})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, forwardWithin)
+	defer cancel()
+	for ; ctx.Err() == nil && !r.conn.stopping(); clock.Sleep(ctx, forwardPause) {
+		role, _ := s.options.Cluster.Role()
+		if role.Leader.ID == 0 || role.Leader.ID == role.Self {
+			continue
+		}
+		body, err := s.options.Cluster.Forward(ctx, role.Leader, request)
+		if errors.Is(err, log.ErrNotLeader) || errors.Is(err, peers.ErrUnreachable) {
+			continue // it was not carried out
+		} else if err != nil {
+			return nil, err
+		}
+		s.catchUp(ctx)
+		a := q.ResponseKind()
+		return a, a.ReadFrom(body)
+	}
+	return nil, errs.New(errs.Unavailable, "kafka: no leader has taken a forwarded request")
+}
+
+// remote is the connection of a request that came by another member.
+type remote struct {
+	net.Conn
+	address netip.AddrPort
+}
+
+func (r remote) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(r.address) }
+
+// forwardable are the keys that asFollower and createOnLeader send.
+var forwardable = []kmsg.Key{kmsg.Metadata, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.CreateACLs, kmsg.DeleteACLs,
+	kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.InitProducerID}
+
+// Forwarded answers a request that a follower has forwarded. Errors: log.ErrNotLeader, Invalid.
+func (s *Server) Forwarded(ctx context.Context, message []byte) ([]byte, error) {
+	var e envelope
+	if json.Unmarshal(message, &e) != nil || !slices.Contains(forwardable, kmsg.Key(e.Key)) || e.Version < apis[e.Key].min || e.Version > apis[e.Key].max {
+		return nil, errs.New(errs.Invalid, "kafka: the forwarded request is not one that this release takes")
+	}
+	if s.options.Cluster == nil || !s.options.leads() {
+		return nil, log.ErrNotLeader
+	}
+	r := &request{key: e.Key, version: e.Version, body: e.Body, principal: e.Principal, forwarded: true, conn: &conn{server: s, net: remote{address: e.Address}}}
+	finish, err := apis[e.Key].begin(s, ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	a, err := finish(ctx)
+	if err != nil {
+		return nil, err
+	}
+	a.response.SetVersion(e.Version)
+	return a.response.AppendTo(nil), nil
+}
+
+// createOnLeader has the leader create a topic whose metadata a follower was asked for.
+func (s *Server) createOnLeader(ctx context.Context, r *request, name string) (log.Topic, error) {
+	q := kmsg.NewPtrMetadataRequest()
+	q.Version, q.AllowAutoTopicCreation, q.Topics = apis[q.Key()].max, true, []kmsg.MetadataRequestTopic{{Topic: &name}}
+	if role, _ := s.options.Cluster.Role(); role.Leader.ID != 0 {
+		if a, err := s.forward(ctx, r, q); err == nil {
+			if topics := a.(*kmsg.MetadataResponse).Topics; len(topics) == 1 && topics[0].ErrorCode != 0 {
+				return log.Topic{}, kerr.ErrorForCode(topics[0].ErrorCode)
+			}
+		}
+	}
+	if topic, ok := s.log.Topic(name); ok {
+		return topic, nil
+	}
+	return log.Topic{}, kerr.LeaderNotAvailable
+}
+
+// redirectShareFetch names the leader for each partition.
+func (s *Server) redirectShareFetch(r *request, q *kmsg.ShareFetchRequest) kmsg.Response {
+	a, l := kmsg.NewPtrShareFetchResponse(), s.layout(r.conn)
+	for _, want := range q.Topics {
+		t := kmsg.ShareFetchResponseTopic{TopicID: want.TopicID}
+		for _, p := range want.Partitions {
+			one := kmsg.NewShareFetchResponseTopicPartition()
+			one.Partition, one.ErrorCode, one.Records = p.Partition, kerr.NotLeaderForPartition.Code, []byte{}
+			if len(p.AcknowledgementBatches) > 0 {
+				one.AcknowledgeErrorCode = one.ErrorCode
+			}
+			one.CurrentLeader.LeaderID, one.CurrentLeader.LeaderEpoch = l.leader.id, l.epoch
+			t.Partitions = append(t.Partitions, one)
+		}
+		a.Topics = append(a.Topics, t)
+	}
+	if l.leader.id != noNode {
+		a.NodeEndpoints = []kmsg.ShareFetchResponseNodeEndpoint{{NodeID: l.leader.id, Host: l.leader.host, Port: l.leader.port}}
+	}
+	return a
+}
+
+func (s *Server) redirectShareAcknowledge(r *request, q *kmsg.ShareAcknowledgeRequest) kmsg.Response {
+	a, l := kmsg.NewPtrShareAcknowledgeResponse(), s.layout(r.conn)
+	for _, want := range q.Topics {
+		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: want.TopicID}
+		for _, p := range want.Partitions {
+			one := kmsg.NewShareAcknowledgeResponseTopicPartition()
+			one.Partition, one.ErrorCode = p.Partition, kerr.NotLeaderForPartition.Code
+			one.CurrentLeader.LeaderID, one.CurrentLeader.LeaderEpoch = l.leader.id, l.epoch
+			t.Partitions = append(t.Partitions, one)
+		}
+		a.Topics = append(a.Topics, t)
+	}
+	if l.leader.id != noNode {
+		a.NodeEndpoints = []kmsg.ShareAcknowledgeResponseNodeEndpoint{{NodeID: l.leader.id, Host: l.leader.host, Port: l.leader.port}}
+	}
+	return a
+}
