@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"os/signal"
 	"sync"
@@ -49,15 +48,13 @@ nodes on it only the one started last goes on. An address that was not asked for
 func serve(ctx context.Context, cmd *cobra.Command, c node.Config) error {
 	l := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 	c.LimitHeap()
-	n, err := node.Open(c, l)
-	if err != nil {
-		return err
-	}
-	following, stop := context.WithCancel(ctx)
-	var followed sync.WaitGroup
-	followed.Go(func() { followLimits(following, cmd, c.Limits, n.Limit, l) })
-	err = n.Run(ctx)
-	stop()
-	followed.Wait()
-	return errors.Join(err, n.Close())
+	c.Version = version()
+	return node.Serve(ctx, c, l, func(n *node.Node) error {
+		following, stop := context.WithCancel(ctx)
+		var followed sync.WaitGroup
+		defer followed.Wait()
+		defer stop()
+		followed.Go(func() { followLimits(following, cmd, c.Limits, n.Limit, l) })
+		return n.Run(ctx)
+	})
 }

@@ -73,6 +73,10 @@ type Config struct {
 	Advertise string
 	// ClusterTLS is the certificate that members show each other. Its ClientCA is the cluster's authority.
 	ClusterTLS certs.Options
+	// ClusterKeep is how much of its released journal a member keeps for others that lag; beyond it they need a clone. Default 1 GiB.
+	ClusterKeep limit.Bytes
+	// Version names the release to the other members.
+	Version string
 	// ClusterDial connects to another member; nil: over TCP. Tests cut and slow links with it.
 	ClusterDial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
 	// MaxAge is the default of miracledb.max_age, above which a follower also refuses logins; 0: 10 s. Tests change it.

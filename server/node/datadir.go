@@ -92,6 +92,9 @@ func openDataDir(path string) (*dataDir, error) {
 	if err = d.checkRestored(); err == nil {
 		err = d.readMeta()
 	}
+	if err == nil {
+		err = d.installClone()
+	}
 	if err != nil {
 		return nil, errors.Join(err, d.close())
 	}

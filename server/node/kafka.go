@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
@@ -14,7 +15,9 @@ func (n *Node) serveKafka(t *term, parts *group) error {
 	if !ok {
 		return nil
 	}
-	ks, err := kafka.Open(parts.ctx, kafka.Options{Log: l, Catalog: t.database, ClusterID: n.dir.meta.ClusterID, NodeID: 1, AdvertisedHost: n.config.Advertise, Report: n.report, Gate: n.gate,
+	role, _ := n.role()
+	ks, err := kafka.Open(parts.ctx, kafka.Options{Log: l, Catalog: t.database, ClusterID: n.dir.meta.ClusterID, NodeID: int32(role.Self), Cluster: n.kafkaCluster(),
+		AdvertisedHost: n.config.Advertise, Report: n.report, Gate: n.gate,
 		MaxConnections: connections(maxKafka), InflightBytes: n.budget.kafkaRequests(),
 		Authentication: n.config.KafkaAuth, SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
 		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: t.database.Guard().Topic})
@@ -33,4 +36,36 @@ func (n *Node) serveKafka(t *term, parts *group) error {
 		return ks.Serve(ctx, listeners...)
 	})
 	return nil
+}
+
+// kafkaMethod carries a Kafka request that a follower has forwarded.
+const kafkaMethod = "node.Kafka"
+
+func (n *Node) takeKafkaRequest(ctx context.Context, request []byte) ([]byte, error) {
+	ks := n.kafka.Load()
+	if ks == nil {
+		return nil, log.ErrNotLeader
+	}
+	return ks.Forwarded(ctx, request)
+}
+
+// kafkaCluster is nil outside a Raft cluster.
+func (n *Node) kafkaCluster() *kafka.Cluster {
+	node := n.raftNode()
+	if node == nil {
+		return nil
+	}
+	return &kafka.Cluster{Replicated: n.replica.log,
+		Forward: func(ctx context.Context, leader log.Member, request []byte) ([]byte, error) {
+			return n.peers.Call(ctx, leader.Addresses.Cluster, kafkaMethod, request)
+		},
+		Offline: func() (ids []uint64) {
+			s, _ := node.Status(context.Background())
+			for _, m := range s.Members {
+				if !m.Reachable {
+					ids = append(ids, m.ID)
+				}
+			}
+			return ids
+		}}
 }

@@ -74,6 +74,7 @@ type Node struct {
 	replica     *replica // nil: the node is alone
 	temporaries *temporary.Store
 	peers       *peers.Peers // nil outside a Raft cluster
+	cloning     cloning
 
 	gate      *access.Gate
 	audited   chan access.Event
@@ -91,7 +92,10 @@ type Node struct {
 }
 
 // Open opens the data directory and recovers; it listens, and answers nobody yet.
-func Open(c Config, l *slog.Logger) (_ *Node, err error) {
+func Open(c Config, l *slog.Logger) (*Node, error) { return open(context.Background(), c, l) }
+
+// open is Open with a context that ends the wait of a node that joins a cluster.
+func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	c = c.withDefaults()
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -110,6 +114,12 @@ func Open(c Config, l *slog.Logger) (_ *Node, err error) {
 		return nil, err
 	}
 	if err := n.listen(); err != nil {
+		return nil, err
+	}
+	if err := n.openPeers(); err != nil {
+		return nil, err
+	}
+	if err := n.enterCluster(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.openStores(); err != nil {
@@ -384,6 +394,10 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.peers != nil {
 		n.peers.Handle(forwardMethod, n.takeForwarded)
 	}
+	if n.peers != nil {
+		ground.run("cluster", n.peers.Run)
+		follow.run("clone", n.awaitClone)
+	}
 	records.run("audit", n.writeAudit)
 	n.metrics.observe(n)
 	n.serveTerms(ctx, cancel0(cancel))
@@ -394,6 +408,9 @@ func (n *Node) Run(ctx context.Context) error {
 	follow.stop()
 	err := n.Runner.Close()
 	ground.stop()
+	if failed := n.adoptClone(); failed != nil {
+		return errors.Join(failed, err)
+	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		err = errors.Join(cause, err)
 	}

@@ -60,7 +60,7 @@ func (t *term) continues(r log.Role) bool {
 // role returns the log's present role, and a channel that is closed when it changes.
 func (n *Node) role() (log.Role, <-chan struct{}) {
 	if n.replica == nil {
-		return log.Role{Leads: true, Log: n.Log}, nil
+		return log.Role{Self: 1, Leads: true, Log: n.Log}, nil
 	}
 	return n.replica.log.Role()
 }
@@ -243,6 +243,7 @@ func (n *Node) resign() {
 	if err := t.database.SaveCounters(ctx); err != nil {
 		n.slog.Warn("sequences will skip some values", "error", err)
 	}
+	n.handOver(ctx)
 }
 
 // termWriter is the log of the parts that outlive terms: the schema registry and the store of roles. They write only for callers that end with

@@ -22,6 +22,9 @@ func (n *Node) openRowStores() error {
 	if err := n.openHeapsAndColumns(); err != nil {
 		return err
 	}
+	if err := n.proveCommits(); err != nil {
+		return err
+	}
 	together, err := n.checkStores()
 	if err == nil && len(n.config.Brokers) > 0 && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
 		n.dir.meta.Rebuilding = true

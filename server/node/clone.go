@@ -1,0 +1,280 @@
+package node
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/broker"
+)
+
+const (
+	// cloneMethod streams a clone as JSON, and then its files in order: pieces that each begin with their CRC-32C.
+	cloneMethod = "node.Clone"
+	clonePiece  = 1 << 20
+	// cloneStall is how long either end waits without progress.
+	cloneStall = 10 * time.Minute
+	// cloneGrace is how long the sender keeps its journal after the last piece, while the receiver starts.
+	cloneGrace = 2 * time.Minute
+	// clonePause lies between two tries.
+	clonePause = 2 * time.Second
+)
+
+// cloneFolders are what a clone replaces.
+var cloneFolders = append([]string{backup.LogFolder, featuresFolder}, storeFolders...)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// clone is a snapshot for another member.
+type clone struct {
+	ClusterID string       `json:"cluster_id"`
+	Paused    bool         `json:"paused,omitempty"`
+	Log       broker.Clone `json:"log"`
+	// Files have paths within the data directory.
+	Files []vfs.Extent `json:"files,omitempty"`
+}
+
+// cloning is the state of a member that has fallen behind the leader's journal.
+type cloning struct {
+	behind chan log.Member // capacity 1: the leader
+	staged *clone
+}
+
+// sendClone answers cloneMethod.
+func (n *Node) sendClone(ctx context.Context, _ []byte, send func([]byte) error) error {
+	if err := log.Recovering(n.recovered); err != nil {
+		return err
+	}
+	release := n.raftNode().Hold()
+	s, err := n.Snapshot(ctx)
+	if err != nil {
+		release()
+		return err
+	}
+	// A send cannot be cancelled. Without its links the rest of the clone fails.
+	expiry := time.AfterFunc(cloneStall, func() {
+		release()
+		_ = s.Close()
+	})
+	err = n.sendSnapshot(s, func(p []byte) error {
+		expiry.Reset(cloneStall)
+		return send(p)
+	})
+	if err != nil {
+		expiry.Reset(0)
+	} else {
+		expiry.Reset(cloneGrace)
+	}
+	return errors.Join(err, s.Close())
+}
+
+func (n *Node) sendSnapshot(s *Snapshot, send func([]byte) error) error {
+	c := clone{ClusterID: n.dir.meta.ClusterID, Paused: n.dir.paused, Log: s.linked.Member}
+	for _, f := range s.Files {
+		info, err := os.Stat(f.Path)
+		if err != nil {
+			return err
+		}
+		if f.Derived {
+			f.Size = min(f.Size, info.Size())
+		}
+		if f.Path, err = filepath.Rel(s.Dir, f.Path); err != nil {
+			return err
+		}
+		c.Files = append(c.Files, f)
+	}
+	head, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	if err := send(head); err != nil {
+		return err
+	}
+	buffer := make([]byte, crc32.Size+clonePiece)
+	for _, f := range c.Files {
+		if err := sendFile(filepath.Join(s.Dir, f.Path), f.Size, buffer, send); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func sendFile(path string, size int64, buffer []byte, send func([]byte) error) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }()
+	for ; size > 0; size -= clonePiece {
+		piece := buffer[:crc32.Size+min(size, clonePiece)]
+		if _, err := io.ReadFull(file, piece[crc32.Size:]); err != nil {
+			return errs.New(errs.Corrupt, "clone: reading %s: %w", path, err)
+		}
+		binary.BigEndian.PutUint32(piece, crc32.Checksum(piece[crc32.Size:], castagnoli))
+		if err := send(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pullClone copies a member's clone into cloneFolder, durably. The node's own data stays as it is.
+func (n *Node) pullClone(ctx context.Context, from log.Member) (_ *clone, err error) {
+	r := cloneReceiver{dir: n.dir.dir(cloneFolder)}
+	if err := os.RemoveAll(r.dir); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stall := time.AfterFunc(cloneStall, func() { cancel(errs.New(errs.Unavailable, "nothing has arrived for %v", cloneStall)) })
+	defer stall.Stop()
+	began := time.Now()
+	n.slog.Info("copying a clone", "from", from.Addresses.Cluster)
+	err = n.peers.Stream(ctx, from.Addresses.Cluster, cloneMethod, nil, func(message []byte) error {
+		stall.Reset(cloneStall)
+		return r.take(message)
+	})
+	if err = errors.Join(err, r.finish(err == nil)); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(r.dir))
+	}
+	n.slog.Info("the clone has arrived", "bytes", r.bytes, "after", time.Since(began).Round(time.Millisecond).String())
+	return r.clone, nil
+}
+
+// cloneReceiver writes the messages of a clone to files.
+type cloneReceiver struct {
+	dir   string
+	clone *clone
+	rest  []vfs.Extent // files that are not begun
+	file  *os.File
+	left  int64 // of file
+	bytes int64
+}
+
+func (r *cloneReceiver) take(message []byte) error {
+	if r.clone == nil {
+		return r.begin(message)
+	}
+	if r.file == nil || len(message) <= crc32.Size || int64(len(message)-crc32.Size) > r.left ||
+		binary.BigEndian.Uint32(message) != crc32.Checksum(message[crc32.Size:], castagnoli) {
+		return errs.New(errs.Corrupt, "a piece of the clone is damaged")
+	}
+	written, err := r.file.Write(message[crc32.Size:])
+	if r.left, r.bytes = r.left-int64(written), r.bytes+int64(written); err != nil {
+		return err
+	}
+	return r.advance()
+}
+
+func (r *cloneReceiver) begin(head []byte) error {
+	c := &clone{}
+	if err := json.Unmarshal(head, c); err != nil {
+		return errs.New(errs.Corrupt, "the clone's list of files: %w", err)
+	}
+	for _, f := range c.Files {
+		if folder, _, _ := strings.Cut(filepath.Clean(f.Path), "/"); !filepath.IsLocal(f.Path) || !slices.Contains(cloneFolders, folder) || f.Size < 0 {
+			return errs.New(errs.Corrupt, "the clone has a file %q, which is not part of a database", f.Path)
+		}
+	}
+	for _, folder := range cloneFolders { // an empty one replaces the node's too
+		if err := os.MkdirAll(filepath.Join(r.dir, folder), 0o700); err != nil {
+			return err
+		}
+	}
+	r.clone, r.rest = c, c.Files
+	return r.advance()
+}
+
+// advance ends the file that is complete, and begins the next that has bytes.
+func (r *cloneReceiver) advance() (err error) {
+	for r.left == 0 {
+		if file := r.file; file != nil {
+			r.file = nil
+			if err := errors.Join(file.Sync(), file.Close()); err != nil {
+				return err
+			}
+		}
+		if len(r.rest) == 0 {
+			return nil
+		}
+		path := filepath.Join(r.dir, r.rest[0].Path)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			return err
+		}
+		if r.file, err = os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600); err != nil {
+			return err
+		}
+		r.left, r.rest = r.rest[0].Size, r.rest[1:]
+	}
+	return nil
+}
+
+// finish makes the directories durable if the stream has ended well.
+func (r *cloneReceiver) finish(ended bool) error {
+	if r.file != nil {
+		_ = r.file.Close()
+	}
+	switch {
+	case !ended:
+		return nil
+	case r.clone == nil || r.file != nil:
+		return errs.New(errs.Unavailable, "the clone was cut short")
+	}
+	return filepath.WalkDir(r.dir, func(path string, d os.DirEntry, err error) error {
+		if err == nil && d.IsDir() {
+			err = vfs.SyncDir(vfs.Default, path)
+		}
+		return err
+	})
+}
+
+func (n *Node) pauseAfter(ctx context.Context, failure error) {
+	if ctx.Err() == nil {
+		n.slog.Warn("the clone has failed, and is tried again", "error", failure)
+		clock.Sleep(ctx, clonePause)
+	}
+}
+
+// awaitClone pulls a clone when the leader's journal lacks what this member needs, and then ends the node. The member votes meanwhile.
+func (n *Node) awaitClone(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case leader := <-n.cloning.behind:
+			c, err := n.pullClone(ctx, leader)
+			if err == nil {
+				n.cloning.staged = c
+				return ErrReopen
+			}
+			n.pauseAfter(ctx, err)
+		}
+	}
+}
+
+// adoptClone completes a staged clone, once Raft has stopped, unless the member's own journal has caught up meanwhile.
+func (n *Node) adoptClone() error {
+	c := n.cloning.staged
+	if c == nil {
+		return nil
+	}
+	own, needed, err := n.raftNode().Adopt(c.Log.Checkpoint)
+	if err != nil || !needed {
+		return err
+	}
+	c.Log.Checkpoint = own
+	return n.dir.completeClone(c)
+}

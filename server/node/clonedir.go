@@ -1,0 +1,75 @@
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log/broker"
+)
+
+const (
+	// cloneFolder has a clone that is being received or installed.
+	cloneFolder = "clone"
+	// cloneComplete is written into it last. From then on the clone is the node's data, wherever its folders are.
+	cloneComplete = "complete.json"
+)
+
+// completeClone decides that the staged clone replaces the directory's data. c has this member's checkpoint.
+func (d *dataDir) completeClone(c *clone) error {
+	staged := &dataDir{path: d.dir(cloneFolder)}
+	if err := broker.Enlist(staged.logOptions(), c.Log); err != nil {
+		return err
+	}
+	b, err := json.Marshal(clone{ClusterID: c.ClusterID, Paused: c.Paused})
+	if err != nil {
+		return err
+	}
+	if err := vfs.SyncDir(vfs.Default, d.path); err != nil {
+		return err
+	}
+	return staged.write(staged.dir(cloneComplete), b)
+}
+
+// installClone moves a complete clone into place, and removes one that is not. It continues where a crash has left it.
+func (d *dataDir) installClone() error {
+	staged := &dataDir{path: d.dir(cloneFolder)}
+	b, err := os.ReadFile(staged.dir(cloneComplete))
+	if errors.Is(err, fs.ErrNotExist) {
+		return os.RemoveAll(staged.path)
+	} else if err != nil {
+		return err
+	}
+	var c clone
+	if err := json.Unmarshal(b, &c); err != nil {
+		return errs.New(errs.Corrupt, "%s: %w", staged.dir(cloneComplete), err)
+	}
+	for _, folder := range cloneFolders {
+		if !staged.has(folder) {
+			continue
+		}
+		if err := os.RemoveAll(d.dir(folder)); err != nil {
+			return err
+		}
+		if err := os.Rename(staged.dir(folder), d.dir(folder)); err != nil {
+			return err
+		}
+	}
+	if c.Paused {
+		if err := d.write(d.dir(pausedSignal), nil); err != nil {
+			return err
+		}
+		d.paused = true
+	}
+	d.meta.ClusterID = c.ClusterID
+	if err := d.writeMeta(); err != nil { // which syncs the directory
+		return err
+	}
+	if err := os.RemoveAll(staged.path); err != nil {
+		return err
+	}
+	return vfs.SyncDir(vfs.Default, d.path)
+}
