@@ -3,6 +3,8 @@
 // A test package that uses it has a TestMain that calls Main, because the analytical engine's child process is the test
 // binary itself.
 //
+// StartCluster runs the members of a Raft cluster as processes, whose links a test can cut or slow.
+//
 // With MIRACLEDB_TEST_LOG=kafka, each server that starts on a new directory has Apache Kafka as its log, and its Kafka address
 // is the broker's. kafka.txt lists the tests that cannot run so, and `make conformance-kafka` names the suites.
 package nodetest
@@ -33,6 +35,13 @@ func Main(m *testing.M) {
 	}
 	if dir := os.Getenv(processEnv); dir != "" {
 		os.Exit(serve(dir))
+	}
+	if spec := os.Getenv(memberEnv); spec != "" {
+		if err := serveMember(spec); err != nil {
+			slog.Error("the member has ended", "error", err)
+			os.Exit(1)
+		}
+		return
 	}
 	code := m.Run()
 	kafkatest.StopAll()

@@ -171,19 +171,27 @@ func launch(t testing.TB, dir string, env ...string) *Process {
 		t.Fatal(err)
 	}
 	_ = os.Remove(filepath.Join(dir, "addresses"))
-	p := &Process{dir: dir, cmd: exec.Command(os.Args[0]), done: make(chan struct{})}
-	p.cmd.Env = append(append(os.Environ(), processEnv+"="+dir), env...)
-	p.cmd.Stderr = os.Stderr
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = p.cmd.Wait()
-		close(p.done)
-	}()
+	p := &Process{dir: dir}
+	p.spawn(t, append(env, processEnv+"="+dir)...)
 	t.Cleanup(p.Kill)
 	return p
+}
+
+// spawn runs the test binary, which ends at the latest with the test's process.
+func (p *Process) spawn(t testing.TB, env ...string) {
+	t.Helper()
+	cmd, done := exec.Command(os.Args[0]), make(chan struct{})
+	cmd.Env = append(os.Environ(), env...)
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p.cmd, p.done = cmd, done
+	go func() {
+		_ = cmd.Wait()
+		close(done)
+	}()
 }
 
 // Kill ends the process with SIGKILL, the engine's with it, and waits.
