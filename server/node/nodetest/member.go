@@ -183,21 +183,17 @@ func serveMember(text string) error {
 	variants[spec.Variant](&c)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	return runMember(ctx, c, spec.Control)
+	return node.Serve(ctx, c, slog.Default(), func(n *node.Node) error { return runMember(ctx, n, spec.Control) })
 }
 
-func runMember(ctx context.Context, c node.Config, control string) error {
-	n, err := node.Open(c, slog.Default())
+func runMember(ctx context.Context, n *node.Node, control string) error {
+	ln, err := net.Listen("tcp", control)
 	if err != nil {
 		return err
 	}
-	ln, err := net.Listen("tcp", control)
-	if err != nil {
-		return errors.Join(err, n.Close())
-	}
 	server := &http.Server{Handler: controls(n)}
 	go func() { _ = server.Serve(ln) }()
-	return errors.Join(n.Run(ctx), server.Close(), n.Close())
+	return errors.Join(n.Run(ctx), server.Close())
 }
 
 // controls answers the test's process.
