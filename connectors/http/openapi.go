@@ -30,7 +30,7 @@ func describeOthers(doc *huma.OpenAPI) {
 		Responses: answer("text/event-stream", "events, until one side ends it")})
 	for _, one := range []struct{ id, path, summary, kind string }{
 		{"alive", "/healthz", "Whether the server runs", "text/plain"},
-		{"ready", "/readyz", "Whether it answers queries: 503 while it recovers", "text/plain"},
+		{"ready", "/readyz", "Whether it answers queries: 503 while it recovers or is too far behind; with ?leader, also on a follower", "text/plain"},
 		{"metrics", "/metrics", "Metrics for Prometheus", "text/plain"},
 	} {
 		doc.AddOperation(&huma.Operation{OperationID: one.id, Method: http.MethodGet, Path: one.path, Summary: one.summary, Responses: answer(one.kind, "the answer")})
