@@ -31,7 +31,8 @@ var errNoPeers = errs.New(errs.Unsupported, "a follower over a Kafka cluster wri
 func (n *Node) appendOwn(ctx context.Context, topic string, batch []byte) error {
 	for {
 		var err error
-		if t := n.term(); t.leads {
+		role, _ := n.role()
+		if t := n.term(); t.leads && t.continues(role) {
 			err = n.appendOwnAsLeader(ctx, t, topic, batch)
 			if n.replica == nil || !errors.Is(err, log.ErrNotLeader) && !errors.Is(err, log.ErrUndecided) {
 				return err

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -33,6 +34,7 @@ func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler, l httpLimit
 	var requests requests
 	defer requests.end()
 	srv := &http.Server{Handler: requests.count(tellTLS(stallingBodies(h, l.stall))), ConnContext: rememberConn, ReadHeaderTimeout: l.header, IdleTimeout: l.idle, MaxHeaderBytes: maxHTTPHeader,
+		ConnState:   func(c net.Conn, s http.ConnState) { c.(*limitedConn).used.Store(s != http.StateNew) },
 		BaseContext: func(net.Listener) context.Context { return ctx }}
 	limited := &limitedListener{Listener: ln, limits: l}
 	limited.mu.open = map[*limitedConn]struct{}{}
@@ -42,6 +44,7 @@ func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler, l httpLimit
 		// Subscriptions end with ctx; answers under way get a moment.
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.parting)
 		defer cancel()
+		limited.closeUnused()
 		if srv.Shutdown(end) != nil {
 			_ = srv.Close()
 		}
@@ -112,6 +115,17 @@ func (l *limitedListener) add(c *limitedConn) bool {
 	return true
 }
 
+// closeUnused closes the connections that have sent nothing, such as browsers open in advance. Shutdown would wait 5 s for them.
+func (l *limitedListener) closeUnused() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.mu.open {
+		if !c.used.Load() {
+			_ = c.Conn.Close()
+		}
+	}
+}
+
 // part waits until every connection has ended, those too that Shutdown does not know (WebSockets), and closes what is left when ctx ends.
 func (l *limitedListener) part(ctx context.Context) {
 	look := time.NewTicker(5 * time.Millisecond)
@@ -139,6 +153,7 @@ func (l *limitedListener) part(ctx context.Context) {
 type limitedConn struct {
 	net.Conn
 	from *limitedListener
+	used atomic.Bool
 }
 
 func (c *limitedConn) Write(b []byte) (int, error) {
