@@ -126,13 +126,46 @@ func TestDamagedLogIsRefused(t *testing.T) {
 	}
 }
 
-// A full disk refuses writes with 53100; reads go on, nothing acknowledged is lost, and with room again writes go on.
 func TestDiskFullGraceful(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=400m"); err != nil {
 		t.Skipf("a small disk cannot be made here: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	for name, run := range map[string]func(*testing.T, string){"single": fillSingleNode, "cluster": fillLeader} {
+		t.Run(name, func(t *testing.T) { run(t, dir) })
+		if err := errors.Join(os.RemoveAll(filepath.Join(dir, "data")), os.RemoveAll(filepath.Join(dir, "ballast"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A leader whose disk is full hands over, and catches up without a restart when it has room again.
+func fillLeader(t *testing.T, dir string) {
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Data: []string{filepath.Join(dir, "data")}})
+	full := cluster.Members[0]
+	nodetest.Exec(t, cluster.Connect(t), createWritten)
+	w := cluster.StartWriters(t, 2, "INSERT INTO written SELECT $1, string_agg(md5(random()::text), '') FROM generate_series(1, 300)")
+	w.Await(t, 20)
+	ballast, err := os.Create(filepath.Join(dir, "ballast"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for chunk := make([]byte, 64<<10); err == nil; {
+		_, err = ballast.Write(chunk)
+	}
+	nodetest.Until(t, "another leader", func() bool { return cluster.Leader(t) != full })
+	w.Await(t, 300)
+	if err := errors.Join(ballast.Close(), os.Remove(ballast.Name())); err != nil {
+		t.Fatal(err)
+	}
+	wantWritten(t, cluster, w)
+	full.Await(t)
+	nodetest.Expect(t, full.Connect(t), readsLatest+"; TABLE written_count", nodetest.Text(t, cluster.Connect(t), "SELECT count(*) FROM written"))
+}
+
+// A full disk refuses writes with 53100; reads go on, nothing acknowledged is lost, and with room again writes go on.
+func fillSingleNode(t *testing.T, dir string) {
 	s := nodetest.StartOn(t, filepath.Join(dir, "data"))
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)")

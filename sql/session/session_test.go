@@ -114,6 +114,31 @@ func TestRawTopicThenSchema(t *testing.T) {
 }
 
 func TestConcurrentWritesMVCC(t *testing.T) {
+	t.Run("single", incrementOnOneNode)
+	t.Run("cluster", incrementThroughFailover)
+}
+
+// Increments build on commits that are not durable yet. None is lost or repeated when their leader is cut off, or killed.
+func incrementThroughFailover(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{})
+	nodetest.Exec(t, cluster.Connect(t), "CREATE TABLE counter (id int PRIMARY KEY, n int, last int)", "INSERT INTO counter VALUES (1, 0)")
+	w := cluster.StartWriters(t, 100, "UPDATE counter SET n = n + 1, last = $1 WHERE id = 1")
+	for _, fail := range []func(*nodetest.Member){cluster.Isolate, (*nodetest.Member).Kill} {
+		w.Await(t, 500)
+		cluster.Heal()
+		fail(cluster.Leader(t))
+		cluster.Leader(t)
+	}
+	w.Await(t, 500)
+	counts := map[nodetest.Outcome]int{}
+	for _, outcome := range w.Stop() {
+		counts[outcome]++
+	}
+	least := counts[nodetest.Acknowledged]
+	nodetest.Expect(t, cluster.Connect(t), fmt.Sprintf("SELECT n FROM counter WHERE n NOT BETWEEN %d AND %d", least, least+counts[nodetest.Unknown]), "")
+}
+
+func incrementOnOneNode(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE counter (id int PRIMARY KEY, n int)", "INSERT INTO counter VALUES (1, 0)")

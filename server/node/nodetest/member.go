@@ -136,6 +136,7 @@ type View struct {
 	Leads              bool
 	Members            []log.Member
 	End                log.Position
+	Topics             []string
 }
 
 // View is zero while the member does not answer.
@@ -206,7 +207,11 @@ func controls(n *node.Node) http.Handler {
 	for path, answer := range map[string]func(*http.Request) (any, error){
 		"/view": func(*http.Request) (any, error) {
 			role, _ := l.Role()
-			return View{role.Term, role.Self, role.Leader.ID, role.Leads, l.Members(), n.Log.End()}, nil
+			v := View{role.Term, role.Self, role.Leader.ID, role.Leads, l.Members(), n.Log.End(), nil}
+			for _, topic := range n.Log.Topics() {
+				v.Topics = append(v.Topics, topic.Name)
+			}
+			return v, nil
 		},
 		"/confirm": func(r *http.Request) (any, error) { return l.Confirm(r.Context()) },
 		"/check": func(r *http.Request) (any, error) {

@@ -1,0 +1,11 @@
+import java.sql.DriverManager;
+
+/** Prints the first value of a query: Query URL SQL. */
+public class Query {
+    public static void main(String[] args) throws Exception {
+        try (var connection = DriverManager.getConnection(args[0]); var rows = connection.createStatement().executeQuery(args[1])) {
+            rows.next();
+            System.out.println(rows.getString(1));
+        }
+    }
+}
