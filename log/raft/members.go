@@ -3,6 +3,7 @@ package raft
 import (
 	"cmp"
 	"encoding/json"
+	"math"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/journal"
 )
 
 const (
@@ -151,6 +153,18 @@ func (c *core) forgetRemoved(index uint64) {
 	}
 }
 
+// learnCommit is told of an entry that another member knows to be committed. Raft spreads commits only through a leader. Without one, a
+// member that knows of its own removal or demotion does not campaign, and with the longer log it refuses the vote that the others believe
+// they need.
+func (c *core) learnCommit(id journal.EntryID) {
+	if c.leader != 0 || id.Index <= c.commit || c.storage.id(id.Index) != id || id.Term == 0 {
+		return
+	}
+	if slices.ContainsFunc(c.storage.inMemory(c.commit+1, id.Index, math.MaxInt), func(e *pb.Entry) bool { return e.GetType() == pb.EntryConfChangeV2 }) {
+		c.step(&pb.Message{Type: pb.MsgHeartbeat.Enum(), Term: new(c.vote.Term), Commit: &id.Index}) // from nobody, so the leader stays unknown
+	}
+}
+
 // mayChange returns an error unless the members can be changed now.
 func (c *core) mayChange() error {
 	switch {
@@ -182,11 +196,12 @@ func (c *core) maintainMembers() {
 	if c.mayChange() != nil {
 		return
 	}
+	cloning := c.held || slices.ContainsFunc(c.members.others(c.self.ID), func(x member) bool { return c.live(x.ID) && c.peers[x.ID].note.Holds })
 	for _, x := range c.members.Members {
 		now := c.self
 		if x.ID != c.self.ID {
 			p := c.peers[x.ID]
-			if c.held {
+			if cloning {
 				p.awaited = c.now
 			}
 			if x.Nonce != "" && p.note == nil && c.ticks(c.now-max(p.awaited, c.elected)) > joinPatience {
@@ -273,7 +288,7 @@ func (c *core) admit(x log.Member, nonce string, skew time.Duration) (id uint64,
 	case x.Level < c.members.Level:
 		return 0, errOlder(x, c.members).WithHint(upgradeHint)
 	case skew.Abs() >= maxJoinSkew:
-		return 0, errs.New(errs.Invalid, "this node's clock differs from the leader's by %s", skew.Abs().Round(time.Second)).WithHint(clockHint)
+		return 0, errs.New(errs.Invalid, "this node's clock differs from the leader's by %s", skew.Abs().Round(time.Second)).WithHint(ClockHint)
 	}
 	x.ID, x.Voter = c.members.HighestID+1, false
 	for _, old := range c.members.Members {

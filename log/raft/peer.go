@@ -2,6 +2,7 @@ package raft
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,12 +15,13 @@ import (
 )
 
 const (
-	// warnSkew is the difference between two members' clocks from which there is a warning.
-	warnSkew = time.Second
+	// WarnSkew is the difference between two members' clocks from which there is a warning.
+	WarnSkew = time.Second
 	// skewSamples is how many notes one estimate of the skew takes. Delay only lowers a sample, so the highest is the best.
 	skewSamples = 25
 
-	clockHint = "Synchronize the clocks of all nodes, for example with NTP."
+	// ClockHint says what to do about skew.
+	ClockHint = "Synchronize the clocks of all nodes, for example with NTP."
 )
 
 // greeting opens a connection between members.
@@ -45,6 +47,11 @@ type note struct {
 	Report Report     `json:"report"`
 	Term   uint64     `json:"term"`
 	Leads  bool       `json:"leads,omitempty"`
+	// Holds says that the sender is sending a clone.
+	Holds bool `json:"holds,omitempty"`
+	// Leader and LeaderAddress let a member that has moved find a leader that has joined while it was away.
+	Leader        uint64 `json:"leader,omitempty"`
+	LeaderAddress string `json:"leader_address,omitempty"`
 	// Synced is the last committed entry in the sender's journal, and Applied the last in its machine.
 	Synced  journal.EntryID `json:"synced"`
 	Applied uint64          `json:"applied"`
@@ -57,6 +64,8 @@ type peer struct {
 	acknowledged journal.EntryID
 	note         *note
 	heard        int
+	// introduced is the address of a leader that only others know as a member.
+	introduced string
 	// down is why the last attempt to connect has failed.
 	down error
 	// awaited is when a member that has not started last showed a sign of joining.
@@ -91,6 +100,8 @@ func (c *core) member(id uint64) log.Member {
 		x.Addresses = c.self.Addresses
 	} else if p := c.peers[id]; p != nil && p.note != nil {
 		x.ID, x.Addresses = id, p.note.Self.Addresses
+	} else if p != nil && x.ID == 0 {
+		x.ID, x.Addresses.Cluster = id, p.introduced
 	}
 	return x.Member
 }
@@ -104,7 +115,7 @@ func (c *core) greeting(to uint64) greeting {
 // greeted returns why a connection is refused.
 func (c *core) greeted(g greeting) error {
 	switch {
-	case slices.Contains(c.former, g.Cluster):
+	case g.Cluster != c.cluster && slices.Contains(c.former, g.Cluster):
 		return errs.New(errs.Denied, "%w, and member %d is not part of the new one", ErrReset, g.From).WithHint(rejoinHint)
 	case g.Cluster != c.cluster:
 		if g.Leads && c.members.HighestID == 1 {
@@ -163,17 +174,17 @@ func (c *core) send(m *pb.Message) {
 func (c *core) announce(report Report, clock time.Time) {
 	c.report = report
 	n := c.note(clock)
-	for _, x := range c.members.Members {
-		if x.ID != c.self.ID {
-			c.effects.messages = append(c.effects.messages, message{from: c.self.ID, to: x.ID, acknowledged: c.peers[x.ID].acknowledged, note: n})
+	for _, id := range slices.Sorted(maps.Keys(c.peers)) {
+		if !c.members.removed(id) {
+			c.effects.messages = append(c.effects.messages, message{from: c.self.ID, to: id, acknowledged: c.peers[id].acknowledged, note: n})
 		}
 	}
 }
 
 func (c *core) note(clock time.Time) *note {
 	n := &note{
-		Self: c.self, Report: c.report, Term: c.vote.Term, Leads: c.leads(), Applied: c.applied, Clock: clock.UnixNano(),
-		Synced: c.storage.id(min(c.commit, c.durable)),
+		Self: c.self, Report: c.report, Term: c.vote.Term, Leads: c.leads(), Holds: c.held, Applied: c.applied, Clock: clock.UnixNano(),
+		Synced: c.storage.id(min(c.commit, c.durable)), Leader: c.leader, LeaderAddress: c.address(c.leader),
 	}
 	n.Report.Unfit = c.unfit()
 	return n
@@ -206,6 +217,9 @@ func (c *core) receive(m message, clock time.Time) error {
 		if !c.stalled() && (r.GetType() != pb.MsgPreVote || c.admitsPreVote(r)) {
 			c.step(r)
 		}
+	case pb.MsgHeartbeat:
+		c.led = c.now
+		c.step(r)
 	case pb.MsgReadIndex:
 		if !c.unsureOfCommit() {
 			c.step(r)
@@ -226,13 +240,17 @@ func (c *core) receive(m message, clock time.Time) error {
 func (c *core) noted(id uint64, p *peer, n *note, clock time.Time) {
 	p.note = n
 	p.acknowledge(n.Synced)
+	c.learnCommit(n.Synced)
+	if n.Leader > c.members.HighestID && n.Leader != c.self.ID {
+		c.peer(n.Leader).introduced = n.LeaderAddress
+	}
 	if sample := time.Duration(n.Clock - clock.UnixNano()); p.samples == 0 || sample > p.highestSample {
 		p.highestSample = sample
 	}
 	if p.samples++; p.samples < skewSamples {
 		return
 	}
-	if p.skew, p.samples = p.highestSample, 0; p.skew.Abs() >= warnSkew {
-		c.warn(errs.New(errs.Invalid, "the clock of member %d differs from this node's by %s", id, p.skew.Abs().Round(time.Second)).WithHint(clockHint))
+	if p.skew, p.samples = p.highestSample, 0; p.skew.Abs() >= WarnSkew {
+		c.warn(errs.New(errs.Invalid, "the clock of member %d differs from this node's by %s", id, p.skew.Abs().Round(time.Second)).WithHint(ClockHint))
 	}
 }
