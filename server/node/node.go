@@ -75,6 +75,7 @@ type Node struct {
 	temporaries *temporary.Store
 	peers       *peers.Peers // nil outside a Raft cluster
 	cloning     cloning
+	passedOn    bool // see passOnIfUnfit
 
 	gate      *access.Gate
 	audited   chan access.Event
@@ -402,9 +403,6 @@ func (n *Node) Run(ctx context.Context) error {
 	n.metrics.observe(n)
 	n.serveTerms(ctx, cancel0(cancel))
 	records.stop()
-	if errors.Is(context.Cause(ctx), context.Canceled) {
-		n.resign()
-	}
 	follow.stop()
 	err := n.Runner.Close()
 	ground.stop()

@@ -30,8 +30,11 @@ const (
 	leaderParting = 7 * time.Second
 )
 
-// resignWithin bounds saving the counters and handing over at an orderly stop.
-const resignWithin = 5 * time.Second
+// At an orderly stop, a leader waits resignAfter for its clients, and has resignWithin to save the counters and hand over.
+const (
+	resignAfter  = 200 * time.Millisecond
+	resignWithin = 5 * time.Second
+)
 
 // Why a term ends, as its clients are told.
 var (
@@ -145,7 +148,15 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	if parts.cancel(); ctx.Err() != nil {
 		n.closeListeners() // clients go to another node at once
 	}
-	parts.stop()
+	drained := make(chan struct{})
+	go func() {
+		defer close(drained)
+		parts.stop()
+	}()
+	if errors.Is(context.Cause(ctx), context.Canceled) {
+		n.resign(t, drained)
+	}
+	<-drained
 	n.Runner.Lead(nil)
 }
 
@@ -201,6 +212,7 @@ func (n *Node) serveClients(t *term, parts *group) error {
 			n.Runner.Lead(t.log)
 		}
 		parts.run("publications", n.unlessPaused(func(ctx context.Context) error {
+			n.passOnIfUnfit(ctx)
 			return n.publisher.Lead(ctx, publish.Term{Log: t.log, Schemas: n.Schemas})
 		}))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
@@ -225,6 +237,24 @@ func (n *Node) serveClients(t *term, parts *group) error {
 	return nil
 }
 
+// passOnIfUnfit hands over when another member may be able to continue a publication that this one cannot. It does so once, since none may be.
+func (n *Node) passOnIfUnfit(ctx context.Context) {
+	if !n.config.clustered() {
+		return
+	}
+	switch unfit := n.publisher.Unfit(ctx); {
+	case ctx.Err() != nil:
+	case unfit == nil:
+		n.passedOn = false
+	case !n.passedOn:
+		n.passedOn = true
+		n.slog.Warn("another member is asked to lead", "reason", unfit)
+		handing, cancel := context.WithTimeout(context.WithoutCancel(ctx), resignWithin)
+		defer cancel()
+		n.handOver(handing)
+	}
+}
+
 func (t *term) role() string {
 	if t.leads {
 		return "leader"
@@ -232,9 +262,17 @@ func (t *term) role() string {
 	return "follower"
 }
 
-// resign ends a leadership in order, after its clients have gone: sequences go on without a gap. What it cannot write costs a gap.
-func (n *Node) resign() {
-	t := n.term()
+// resign ends a leadership in order, so that sequences go on without a gap. What it cannot write costs a gap. A cluster takes no writes
+// meanwhile, so it does not wait for slow clients.
+func (n *Node) resign(t *term, drained <-chan struct{}) {
+	var late <-chan time.Time
+	if n.replica != nil {
+		late = time.After(resignAfter)
+	}
+	select {
+	case <-drained:
+	case <-late:
+	}
 	if role, _ := n.role(); !t.leads || !t.continues(role) {
 		return
 	}
