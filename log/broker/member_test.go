@@ -272,7 +272,7 @@ func TestFailoversUnderLoad(t *testing.T) {
 	c := newTestCluster(t, func(o *Options) {
 		o.JournalFileSize, o.SegmentSize, o.TailBytes, o.CleanInterval = 64*limit.KiB, 256*limit.KiB, 256*limit.KiB, 50*time.Millisecond
 	})
-	topic := logtest.CreateTopic(t, c.leader(), "t", 3, nil)
+	topic := logtest.CreateTopic(t, c.leader(), "t", 3, map[string]string{"retention.ms": "-1"})
 	var handle atomic.Pointer[Broker]
 	var acknowledged atomic.Int64
 	handle.Store(c.leader())

@@ -24,6 +24,9 @@ type Metrics struct {
 	Groups     []GroupMetrics
 	// NumTopics, NumPartitions and NumGroups count all there are.
 	NumTopics, NumPartitions, NumGroups int
+	// Brokers counts the members that answer. Controllers is 1 on the leader. Only the leader counts UnderReplicated partitions, and each member
+	// counts the Leaderless ones.
+	Brokers, Controllers, UnderReplicated, Leaderless int
 	// LeftOut counts the partitions, and partitions of groups, that there are beyond the limit of either, and the groups
 	// whose name cannot be shown.
 	LeftOut int
@@ -102,7 +105,22 @@ func (s *Server) Metrics() Metrics {
 		}
 	}
 	s.groupMetrics(&out)
+	s.clusterMetrics(&out)
 	return out
+}
+
+func (s *Server) clusterMetrics(out *Metrics) {
+	if s.options.Cluster == nil {
+		out.Brokers, out.Controllers = 1, 1
+		return
+	}
+	l := s.layout(&conn{})
+	switch out.Brokers = len(l.brokers); {
+	case s.options.leads():
+		out.Controllers, out.UnderReplicated = 1, min(len(l.offline), 1)*out.NumPartitions
+	case l.leader.id == noNode:
+		out.Leaderless = out.NumPartitions
+	}
 }
 
 // groupMetrics adds the groups.

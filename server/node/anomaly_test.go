@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -27,6 +28,8 @@ type jepsen struct {
 	t     *testing.T
 	value atomic.Int64
 	ids   atomic.Int64 // of processes
+	// pause lies between two operations of a writer.
+	pause time.Duration
 
 	mu struct {
 		sync.Mutex
@@ -47,7 +50,8 @@ func (j *jepsen) record(p int32) (*kgo.Record, anomaly.Write) {
 }
 
 func (j *jepsen) client(p *nodetest.Process, options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(p.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(strings.Split(p.Kafka, ",")...), kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(time.Minute), kgo.RecordDeliveryTimeout(time.Minute), kgo.FetchMaxWait(50 * time.Millisecond),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted())}, options...)...)
 	if err != nil {
@@ -72,6 +76,7 @@ func (j *jepsen) produce(ctx context.Context, p *nodetest.Process) {
 			op.Writes[0].Offset = r.Offset
 		}
 		j.add(op)
+		time.Sleep(j.pause)
 	}
 }
 
@@ -146,6 +151,7 @@ func (j *jepsen) transact(ctx context.Context, p *nodetest.Process, id string) {
 		if err != nil {
 			return
 		}
+		time.Sleep(j.pause)
 	}
 }
 
@@ -269,11 +275,15 @@ func TestKillAnomalies(t *testing.T) {
 	if status[anomaly.OK] < 10*kills || status[anomaly.Failed] < kills {
 		t.Error("there was hardly any load")
 	}
+	j.check()
+}
+
+func (j *jepsen) check() {
 	for _, a := range anomaly.Check(j.mu.ops) {
 		if a.Kind == anomaly.G0 || a.Kind == anomaly.G1c {
-			t.Log(a.Kind)
+			j.t.Log(a.Kind)
 			continue
 		}
-		t.Error(a)
+		j.t.Error(a)
 	}
 }

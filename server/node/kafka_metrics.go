@@ -46,14 +46,14 @@ var serverSeries = []struct {
 	desc  *prometheus.Desc
 	value func(*kafka.Metrics) int
 }{
-	{desc("brokers", "Brokers of the cluster."), func(*kafka.Metrics) int { return 1 }},
+	{desc("brokers", "Brokers of the cluster."), func(m *kafka.Metrics) int { return m.Brokers }},
 	{desc("server_replicamanager_partitioncount", "Partitions."), func(m *kafka.Metrics) int { return m.NumPartitions }},
-	{desc("server_replicamanager_leadercount", "Partitions that this node leads."), func(m *kafka.Metrics) int { return m.NumPartitions }},
-	{desc("server_replicamanager_underreplicatedpartitions", "Partitions with replicas that are behind."), func(*kafka.Metrics) int { return 0 }},
+	{desc("server_replicamanager_leadercount", "Partitions that this node leads."), func(m *kafka.Metrics) int { return m.Controllers * m.NumPartitions }},
+	{desc("server_replicamanager_underreplicatedpartitions", "Partitions with replicas that are behind."), func(m *kafka.Metrics) int { return m.UnderReplicated }},
 	{desc("server_replicamanager_underminisrpartitioncount", "Partitions with fewer replicas in step than they need."), func(*kafka.Metrics) int { return 0 }},
 	{desc("server_replicamanager_offlinereplicacount", "Replicas on volumes that have failed."), func(*kafka.Metrics) int { return 0 }},
-	{desc("controller_kafkacontroller_activecontrollercount", "Whether this node is the controller."), func(*kafka.Metrics) int { return 1 }},
-	{desc("controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader."), func(*kafka.Metrics) int { return 0 }},
+	{desc("controller_kafkacontroller_activecontrollercount", "Whether this node is the controller."), func(m *kafka.Metrics) int { return m.Controllers }},
+	{desc("controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader."), func(m *kafka.Metrics) int { return m.Leaderless }},
 	{desc("controller_kafkacontroller_globaltopiccount", "Topics."), func(m *kafka.Metrics) int { return m.NumTopics }},
 	{desc("controller_kafkacontroller_globalpartitioncount", "Partitions of all topics."), func(m *kafka.Metrics) int { return m.NumPartitions }},
 	{desc("coordinator_group_groupmetadatamanager_numgroups", "Consumer groups."), func(m *kafka.Metrics) int { return m.NumGroups }},
