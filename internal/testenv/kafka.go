@@ -16,7 +16,7 @@ import (
 )
 
 // Kafka starts an Apache Kafka broker (KRaft, one node) for the test, stops it at its end, and gives its address. Settings
-// are server.properties lines after the test's own.
+// are server.properties lines after the test's own; log.dirs may name what an earlier broker has left.
 func Kafka(t testing.TB, settings ...string) (address string) {
 	t.Helper()
 	java := Java(t)
@@ -129,7 +129,7 @@ func format(servers []*KafkaServer, settings []string) (err error) {
 		if err := os.WriteFile(s.properties(), []byte(properties), 0o644); err != nil {
 			return err
 		}
-		err := run(ctx, s.dir, s.java, "-Xmx256m", quickStart, "-cp", s.classpath, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", s.properties())
+		err := run(ctx, s.dir, s.java, "-Xmx256m", quickStart, "-cp", s.classpath, "kafka.tools.StorageTool", "format", "--ignore-formatted", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", s.properties())
 		if err != nil {
 			return err
 		}

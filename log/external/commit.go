@@ -20,6 +20,8 @@ import (
 const (
 	// rivalGrace is how long a writer that was fenced waits for the claim of another one, before it blames a transaction timeout.
 	rivalGrace = 3 * time.Second
+	// backoffTime is Kafka's default of add.partitions.to.txn.retry.backoff.ms.
+	backoffTime = 20 * time.Millisecond
 	// outagePause is the time between two tries while the cluster fails.
 	outagePause = 250 * time.Millisecond
 	// saveEvery bounds the records of __commits that a start reads after a crash.
@@ -94,10 +96,32 @@ func (w *writer) writeCommits(ctx context.Context, commits []commit) error {
 	if err := w.producer.end(ctx, true); err != nil {
 		return err
 	}
-	w.offset = next
+	w.offset, w.committed = next, time.Now()
 	w.noteProducer()
 	w.log.status.fail(nil)
 	return nil
+}
+
+// awaitMarkers lets the cluster complete the last transaction, which it acknowledges before it writes the markers. A broker would hold
+// the next one for backoffTime if it came earlier. Meanwhile the next group gathers.
+func (w *writer) awaitMarkers() {
+	left := backoffTime - time.Since(w.committed)
+	if left <= 0 {
+		return
+	}
+	late, waited := time.NewTimer(left), false
+	defer late.Stop()
+	for w.log.scanner.state(w.log.commits).fetched <= w.offset {
+		select {
+		case <-w.log.scanner.marked:
+			waited = true
+		case <-late.C:
+			return
+		}
+	}
+	if waited { // the coordinator's own record follows the markers
+		time.Sleep(time.Since(w.committed) / 2)
+	}
 }
 
 // claim takes the transactional id and says so in __commits. All that was committed before lies below w.offset afterwards.

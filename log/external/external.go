@@ -77,6 +77,8 @@ type Lack struct {
 	Time     time.Time
 	// Compacted is set when compaction did it, and Dropped when this log has dropped the topic.
 	Compacted, Dropped bool
+	// Tombstones is how long compaction keeps the topic's deletes at least.
+	Tombstones time.Duration
 }
 
 func (o Options) withDefaults() Options {
@@ -140,6 +142,7 @@ func Open(ctx context.Context, o Options) (_ *Log, err error) {
 	}
 	l := &Log{opts: o, look: make(chan struct{}, 1)}
 	l.queue.wake, l.scanner.log, l.scanner.wake = make(chan struct{}, 1), l, make(chan struct{}, 1)
+	l.scanner.marked, l.scanner.mu.polls = make(chan struct{}, 1), map[int32]*polls{}
 	l.mu.summary, l.mu.topics, l.mu.changed = newSummary(log.TopicID{}), topics.NewSet(), make(chan struct{})
 	l.mu.settings, l.mu.gone = map[string]settings{}, map[log.TopicID]error{}
 	if l.cluster, err = connect(ctx, o.Brokers, o.Security); err != nil {

@@ -24,12 +24,14 @@ type instance struct {
 	fenced  bool   // its Run ends with ErrProducerFenced
 	stop    func()
 
+	replication int
+
 	mu     sync.Mutex
 	warned string
 }
 
 func (in *instance) options() Options {
-	return Options{Brokers: []string{in.brokers}, Name: in.name, Warn: func(text string) {
+	return Options{Brokers: []string{in.brokers}, Name: in.name, Replication: in.replication, Warn: func(text string) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.warned += text + "\n"

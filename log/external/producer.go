@@ -86,7 +86,7 @@ func (p *producer) join(ctx context.Context, batches map[place][]byte, out map[p
 		t.Topic, t.Partitions = name, ps
 		req.Topics = append(req.Topics, t)
 	}
-	began := time.Now()
+	var unknown time.Time
 	return p.cluster.retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, p.cluster.client)
 		if err != nil {
@@ -101,16 +101,21 @@ func (p *producer) join(ctx context.Context, batches map[place][]byte, out map[p
 				}
 			}
 		}
-		return unlessHopeless(err, began)
+		return unlessHopeless(err, &unknown)
 	})
 }
 
 // unknownTime is how long a broker may not know a topic that was just created.
 const unknownTime = 3 * time.Second
 
-// unlessHopeless ends the retries of a write that began at a time, if they cannot help.
-func unlessHopeless(err error, began time.Time) error {
-	if untakable(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && time.Since(began) > unknownTime {
+// unlessHopeless ends the retries of a write if they cannot help. unknown is since when its tries have met an unknown topic.
+func unlessHopeless(err error, unknown *time.Time) error {
+	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		*unknown = time.Time{}
+	} else if unknown.IsZero() {
+		*unknown = time.Now()
+	}
+	if untakable(err) || !unknown.IsZero() && time.Since(*unknown) > unknownTime {
 		return finalError{err}
 	}
 	return err
@@ -119,7 +124,7 @@ func unlessHopeless(err error, began time.Time) error {
 // produce writes one batch to each partition in the transaction and gives their base offsets, or what is wrong with each. The
 // batches are changed.
 func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[place]produced, error) {
-	out, left, began := map[place]produced{}, batches, time.Now()
+	out, left, unknown := map[place]produced{}, batches, time.Time{}
 	if err := p.join(ctx, batches, out); err != nil {
 		return out, err
 	}
@@ -148,7 +153,7 @@ func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[p
 		if left = again; len(left) > 0 && err == nil {
 			err = errs.New(errs.Internal, "the cluster says nothing of %d batches", len(left))
 		}
-		return unlessHopeless(err, began)
+		return unlessHopeless(err, &unknown)
 	})
 	return out, err
 }

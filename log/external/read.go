@@ -264,7 +264,8 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	}
 	if cut := h.log.start(r.partition) > r.base; countRecords(pb.Batch) < want || cut && r.kind == refForeign {
 		e.Thinned, e.Lacking = true, append(e.Lacking, r.partition.Topic)
-		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut})
+		b, _ := h.log.binding(r.partition)
+		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut, Tombstones: h.log.settingsOf(b.Name).tombstones})
 	}
 	if len(pb.Batch) > 0 {
 		e.Batches = append(e.Batches, pb)

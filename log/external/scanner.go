@@ -33,10 +33,13 @@ const (
 type scanner struct {
 	log  *Log
 	wake chan struct{} // capacity 1: there may be more to fetch
-	mu   struct {
+	// marked has capacity 1: a transaction has ended in __commits.
+	marked chan struct{}
+	mu     struct {
 		sync.Mutex
 		scans   map[log.Partition]*scan
-		written int64 // the end of the last batch of __commits that has records
+		polls   map[int32]*polls // by broker
+		written int64            // the end of the last batch of __commits that has records
 	}
 }
 
@@ -59,6 +62,9 @@ type inbox struct {
 	seen     bool  // it was fetched since the start
 	// current is the last time when the partition was fetched to its end.
 	current time.Time
+	// polled is when the last poll that has ended began. trusted is the broker whose high watermark cannot lag, if it is set.
+	polled  time.Time
+	trusted *int32
 	// err is the fault of the fetches from since on. The next one is due at retry.
 	err          error
 	since, retry time.Time
@@ -238,23 +244,8 @@ func (s *scanner) fail(c *scan, err error) {
 	if c.err == nil {
 		c.since = time.Now()
 	}
-	c.err, c.retry = err, time.Now().Add(faultPause)
+	c.err, c.retry, c.trusted = err, time.Now().Add(faultPause), nil
 	signal(s.log.queue.wake)
-}
-
-// poll fetches scans now, without waiting for news. A scan without room only learns its end.
-func (s *scanner) poll(ctx context.Context, scans []*scan) error {
-	var wg sync.WaitGroup
-	for broker, some := range s.byLeader(ctx, scans) {
-		wg.Go(func() { _ = s.fetch(ctx, s.log.cluster.client, broker, some, 0) })
-	}
-	wg.Wait()
-	for _, c := range scans {
-		if err := s.state(c).err; err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
 }
 
 // fetch asks one broker once, and puts what it returns into the inboxes.
@@ -302,6 +293,8 @@ func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
 		if c.fetched = max(c.fetched, a.end); c == s.log.commits {
 			if a.Bytes != nil && !a.Control() {
 				s.mu.written, news = a.end, true
+			} else {
+				signal(s.marked)
 			}
 			continue
 		}

@@ -43,7 +43,7 @@ func (l *Log) config(t log.Topic, replicas int) map[string]string {
 	config := maps.Clone(keeping)
 	config["unclean.leader.election.enable"] = "false"
 	if replicas > 0 {
-		config["min.insync.replicas"] = strconv.Itoa(replicas/2 + replicas%2)
+		config["min.insync.replicas"] = strconv.Itoa(max(min(replicas/2+1, replicas-1), 1)) // a majority, as long as one broker may fail
 	}
 	for name, v := range t.Config {
 		if v != "" {
@@ -121,12 +121,7 @@ func keptWhole(t *log.Topic) bool {
 // checkAtStart looks at all topics, corrects the cleanup policy of our own, and warns of weak durability.
 func (l *Log) checkAtStart(ctx context.Context) {
 	l.lookAtAll(ctx, true)
-	commits := l.opts.commitsPlace().topic
-	if s := l.settingsOf(commits); s.replicas == 1 {
-		l.opts.Warn("topic " + commits + " has one replica: what is acknowledged is lost with that broker's disk")
-	} else if s.insync == 1 {
-		l.opts.Warn("topic " + commits + " has min.insync.replicas=1: one broker's power cut can take what was acknowledged")
-	}
+	own := []string{l.commits.topic.Name, l.opts.clusterTopic(log.CatalogTopic)}
 	claims, _ := l.claims(ctx, l.opts.clusterTopic(claimsTopic))
 	var unclaimed []binding
 	for _, t := range l.Topics() {
@@ -134,7 +129,7 @@ func (l *Log) checkAtStart(ctx context.Context) {
 		if !b.Made || l.writable(t.ID) != nil {
 			continue
 		}
-		if claims[b.Name] == nil {
+		if own = append(own, b.Name); claims[b.Name] == nil {
 			unclaimed = append(unclaimed, b)
 		}
 		// An earlier release left the policy of streams to the brokers.
@@ -146,6 +141,31 @@ func (l *Log) checkAtStart(ctx context.Context) {
 		}
 	}
 	l.claimTopics(ctx, unclaimed...)
+	l.checkReplicas(own)
+}
+
+// checkReplicas warns of topics whose acknowledged records could be lost with one broker, or that have fewer replicas than asked for.
+func (l *Log) checkReplicas(names []string) {
+	weak := map[string][]string{}
+	for _, name := range names {
+		var why string
+		switch s := l.settingsOf(name); {
+		case s.replicas == 0:
+			continue
+		case s.replicas < l.opts.Replication:
+			why = fmt.Sprintf("fewer than %d replicas, which kafka-reassign-partitions.sh can add", l.opts.Replication)
+		case s.replicas == 1:
+			why = "one replica, so what is acknowledged is lost with that broker's disk"
+		case s.insync == 1:
+			why = "min.insync.replicas=1, so one broker's power cut can take what was acknowledged"
+		default:
+			continue
+		}
+		weak[why] = append(weak[why], name)
+	}
+	for why, names := range weak {
+		l.opts.Warn(fmt.Sprintf("%d topics have %s: %.500s", len(names), why, strings.Join(names, ", ")))
+	}
 }
 
 // settings are those of a topic of the cluster that matter here.

@@ -37,6 +37,21 @@ func TestSettingsOfOurs(t *testing.T) {
 	}
 }
 
+// The replication factor applies to each new topic, and a start names the older ones that have fewer replicas.
+func TestReplicationFactor(t *testing.T) {
+	in := &instance{t: t, brokers: broker(t)}
+	logtest.CreateTopic(t, in.start(t), "early", 1, nil)
+	in.Stop()
+	in.replication = 2
+	l := in.start(t)
+	if !strings.Contains(in.warned, "fewer than 2 replicas, which kafka-reassign-partitions.sh can add: __commits, __catalog, early") {
+		t.Errorf("the warnings: %s", in.warned)
+	}
+	if err := create(t, l, "late", nil); !strings.Contains(fmt.Sprint(err), `"late" with 2 replicas`) {
+		t.Errorf("two replicas on one broker: %v", err)
+	}
+}
+
 // A topic that the cluster cuts cannot become a table's; others are warned of, and so is one that is cut later.
 func TestAdoptedRetention(t *testing.T) {
 	brokers := broker(t)

@@ -145,6 +145,9 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 		case retriable(err):
 			tried = true
 			return err
+		case errors.Is(err, kerr.InvalidReplicationFactor), errors.Is(err, kerr.PolicyViolation):
+			return errs.New(errs.Invalid, "%w: topic %q with %d replicas: %s", log.ErrInvalidTopic, name, replicas, resp.ErrMessage).
+				WithHint("Choose a number of replicas that the cluster allows with --brokers-replication-factor, or create the topic there first.")
 		case errors.Is(err, kerr.InvalidTopicException):
 			return errs.New(errs.Invalid, "%w: topic %q: %s", log.ErrInvalidTopic, name, resp.ErrMessage).
 				WithHint("Kafka does not tell '.' from '_' in names. Name another topic with WITH (topic = '...').")

@@ -16,10 +16,11 @@ const stopGrace = 5 * time.Second
 
 // writer gives Positions and writes __commits, one Kafka transaction in each round. It belongs to one goroutine.
 type writer struct {
-	log      *Log
-	producer *producer
-	id       uint64 // in its claims
-	offset   int64  // the next one of __commits
+	log       *Log
+	producer  *producer
+	id        uint64    // in its claims
+	offset    int64     // the next one of __commits
+	committed time.Time // when the last Kafka transaction ended
 
 	// What the round has ordered, and the state behind it.
 	ordered    []*ordered
@@ -82,7 +83,7 @@ func (w *writer) work(ctx context.Context) error {
 
 // round orders what others have produced, then one group of ours, and commits both. An error ends the log.
 func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error) {
-	if w.log.scanner.watched() > w.offset {
+	if w.awaitMarkers(); w.log.scanner.watched() > w.offset {
 		if err := w.lookForRival(ctx); err != nil {
 			return false, err
 		}

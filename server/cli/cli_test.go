@@ -105,7 +105,7 @@ func TestClusterSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	flags := []string{"--brokers", "a:1,b:2", "--brokers-name", "orders", "--brokers-tls-ca", "ca.pem", "--brokers-tls-cert", "c.pem", "--brokers-tls-key", "k.pem",
-		"--brokers-user", "db", "--brokers-sasl-mechanism", "SCRAM-SHA-512"}
+		"--brokers-user", "db", "--brokers-sasl-mechanism", "SCRAM-SHA-512", "--brokers-replication-factor", "5"}
 	t.Setenv("MIRACLEDB_BROKERS_PASSWORD", "of the environment")
 	for password, more := range map[string][]string{"of the environment": nil, "of the file": {"--brokers-password-file", file}} {
 		cmd := newServe()
@@ -117,7 +117,7 @@ func TestClusterSettings(t *testing.T) {
 		if err == nil {
 			err = s.apply(&c)
 		}
-		want := node.Cluster{Name: "orders", TLS: certs.Client{CA: "ca.pem", Cert: "c.pem", Key: "k.pem"}, User: "db", Password: password, Mechanism: "SCRAM-SHA-512"}
+		want := node.Cluster{Name: "orders", TLS: certs.Client{CA: "ca.pem", Cert: "c.pem", Key: "k.pem"}, User: "db", Password: password, Mechanism: "SCRAM-SHA-512", Replication: 5}
 		if err != nil || c.Cluster != want || !slices.Equal(c.Brokers, []string{"a:1", "b:2"}) {
 			t.Errorf("%+v, %v, want %+v", c.Cluster, err, want)
 		}

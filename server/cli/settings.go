@@ -34,6 +34,7 @@ var serveOptions = []option{
 	{"brokers", "", "addresses of a Kafka cluster that is the log, HOST:PORT,... (default: the log is in the data directory)"},
 	{"brokers-name", external.DefaultName, "the database's name in that cluster: one of another name is another database"},
 	{"brokers-accept-loss", "false", "start although --brokers has removed records that are needed, and clear the alarms about them"},
+	{"brokers-replication-factor", "", "replicas of each topic that the server creates in --brokers (default: 3, or one on each broker if there are fewer)"},
 	{"brokers-tls-ca", "", "authority that signs the certificates of --brokers: PEM file, or system: the machine's (default: no TLS)"},
 	{"brokers-tls-cert", "", "certificate that is shown to --brokers: PEM file, read again for each connection"},
 	{"brokers-tls-key", "", "private key of --brokers-tls-cert: PEM file"},
@@ -318,6 +319,10 @@ func (e setting) parseResources(c *node.Config) (err error) {
 	case e.Name == "brokers-accept-loss":
 		if c.Cluster.AcceptLoss, err = strconv.ParseBool(e.Value); err != nil {
 			return usage{fmt.Errorf("--brokers-accept-loss is true or false, not %q", e.Value)}
+		}
+	case e.Name == "brokers-replication-factor" && e.Value != "":
+		if c.Cluster.Replication, err = strconv.Atoi(e.Value); err != nil || c.Cluster.Replication < 1 || c.Cluster.Replication > 100 {
+			return usage{fmt.Errorf("--brokers-replication-factor %q is not a number from 1 to 100", e.Value)}
 		}
 	case e.Name == "without-views":
 		if c.WithoutViews, err = strconv.ParseBool(e.Value); err != nil {

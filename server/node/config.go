@@ -106,6 +106,8 @@ type Cluster struct {
 	User, Password, Mechanism string
 	// AcceptLoss starts although the cluster has removed records that are needed, and clears the alarms about them.
 	AcceptLoss bool
+	// Replication is the replication factor of the topics that the node creates; 0: see external.Options.
+	Replication int
 }
 
 // LLM is an endpoint with OpenAI's chat completions API. It gets questions and the schema, and Rows rows of each table.
@@ -139,7 +141,7 @@ func (c *Cluster) security() external.Security {
 }
 
 func (c *Cluster) options() (o external.Options, err error) {
-	o = external.Options{Name: c.Name, AcceptLoss: c.AcceptLoss, Security: c.security()}
+	o = external.Options{Name: c.Name, AcceptLoss: c.AcceptLoss, Replication: c.Replication, Security: c.security()}
 	o.Security.TLS, err = c.TLS.Config()
 	return o, err
 }
@@ -228,7 +230,7 @@ func (c Config) validateCluster() error {
 			return errs.New(errs.Invalid, "--registry is the schema registry of a Kafka cluster: name the cluster with --brokers")
 		}
 		if c.Cluster != (Cluster{}) {
-			return errs.New(errs.Invalid, "--brokers-name, -tls-*, -user, -password-file and -sasl-mechanism say how to come into a Kafka cluster: name it with --brokers")
+			return errs.New(errs.Invalid, "--brokers-name and the other --brokers-* flags are about a Kafka cluster: name it with --brokers")
 		}
 		return nil
 	}

@@ -41,6 +41,8 @@ type meta struct {
 	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.
 	Rebuilding bool            `json:"rebuilding,omitempty"`
 	Lacks      map[string]lack `json:"lacks,omitempty"`
+	// Begun is when the tables' heap was last empty; zero: it came from a snapshot or an earlier release.
+	Begun time.Time `json:"begun,omitzero"`
 }
 
 // origin is a log in a Kafka cluster.

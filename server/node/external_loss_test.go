@@ -31,11 +31,12 @@ func (s *overKafka) compact(topic, key string) {
 // After compaction a new directory has the same rows, or is refused with the names of the relations that would not. A restored one catches up.
 func TestNewDirectoryAfterCompaction(t *testing.T) {
 	s, repo := startOverKafka(t), newRepo(t)
-	for _, name := range []string{"plain", "foreign_keys_only", "replaced", "respelled", "opaque", "repartitioned"} {
+	for _, name := range []string{"plain", "foreign_keys_only", "replaced", "respelled", "opaque", "repartitioned", "looked_up"} {
 		s.exec("CREATE TABLE " + name + " (id int PRIMARY KEY, v int)")
 	}
 	s.exec("CREATE TABLE constrained (id int PRIMARY KEY, v int UNIQUE)", "CREATE TABLE events (id int, v int) WITH (append_only)",
 		"CREATE MATERIALIZED VIEW total AS SELECT sum(v) FROM plain", "INSERT INTO plain VALUES (1, 0)", "INSERT INTO respelled VALUES (1, 0)",
+		"CREATE TABLE visits (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW seen AS SELECT sum(v) FROM visits JOIN lookup(looked_up) USING (id)",
 		"ALTER TABLE repartitioned SET (partitioner = 'crc32')")
 	produce := func(topic, key, last string) {
 		s.kafka.Produce(topic, key, `{"id":1,"v":1}`)
@@ -57,6 +58,7 @@ func TestNewDirectoryAfterCompaction(t *testing.T) {
 	produce("opaque", "shard-a", `{"id":2,"v":2}`)
 	produce("repartitioned", "1", second)
 	produce("constrained", "1", second)
+	produce("looked_up", "1", second)
 	produce("events", "1", second)
 	backUp(t, s.Server, repo)
 	s.exec("INSERT INTO replaced VALUES (5, 5)")
@@ -68,7 +70,7 @@ func TestNewDirectoryAfterCompaction(t *testing.T) {
 	for range 2 { // the first try leaves stores behind
 		why := s.refusal()
 		for name, want := range map[string]bool{"plain": false, "foreign_keys_only": false, "replaced": true, "respelled": true, "opaque": true,
-			"repartitioned": true, "constrained": true, "events": true} {
+			"repartitioned": true, "constrained": true, "events": true, "looked_up": true} {
 			if strings.Contains(why, `"`+name+`"`) != want {
 				t.Fatalf("%s is named: %v, in %q", name, !want, why)
 			}
@@ -88,6 +90,25 @@ func TestNewDirectoryAfterCompaction(t *testing.T) {
 	s.ExemptFromReplay("replaced", "opaque", "events")
 	s.expect(query, "6|3|19")
 	s.awaitHealth("lacks", false)
+}
+
+// Stores that have a row are refused once compaction may have removed its delete. Empty ones never see the row.
+func TestDeleteIsCompactedAway(t *testing.T) {
+	s, repo := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)"), newRepo(t)
+	backUp(t, s.Server, repo)
+	s.exec("DELETE FROM t")
+	s.kafka.Set("t", "delete.retention.ms=200")
+	for len(s.kafka.Read("t")) == 0 || string(s.kafka.Read("t")[0].Key) == "1" {
+		s.compact("t", "1")
+	}
+	s.Stop(t)
+	s.config.Data = restored(t, repo, time.Time{})
+	if why := s.refusal(); !strings.Contains(why, `table "t" may lack deletes`) {
+		t.Errorf("a snapshot with the deleted row: %q", why)
+	}
+	s.newDirectory()
+	s.start()
+	s.expect("SELECT id FROM t", "99")
 }
 
 // A restored directory follows the cluster only if that has everything since the snapshot, and if it has not gone its own way.

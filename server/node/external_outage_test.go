@@ -109,13 +109,15 @@ func (w *mixedWriters) write(ctx context.Context, r *rand.Rand) {
 // awaitCommits waits until SQL has committed some more.
 func (w *mixedWriters) awaitCommits(n int64) {
 	w.t.Helper()
-	n += w.commits.Load()
-	w.kafka.Until(func(context.Context) error {
-		if w.commits.Load() < n {
-			return fmt.Errorf("SQL has committed %d times, not %d; its last error: %v", w.commits.Load(), n, *w.refusal.Load())
-		}
-		return nil
-	})
+	for n += w.commits.Load(); w.commits.Load() < n; { // a slow machine has all the patience for each commit
+		before := w.commits.Load()
+		w.kafka.Until(func(context.Context) error {
+			if w.commits.Load() == before {
+				return fmt.Errorf("SQL has committed %d times, not %d; its last error: %v", before, n, *w.refusal.Load())
+			}
+			return nil
+		})
+	}
 }
 
 // compare checks each table against the last records of its topic, and the topics against what the writers were told.

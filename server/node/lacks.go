@@ -27,12 +27,16 @@ const (
 	droppedTopics = "dropped"
 	// dropPatience bounds how long a DROP waits for its checkpoint: it may be what ends a slow view.
 	dropPatience = 20 * time.Second
+	// rebuildGrace is how long a rebuild may take over a topic whose delete.retention.ms is too short for any reader.
+	rebuildGrace = time.Minute
 )
 
 // lack is what the stores have missed of a topic, because a Kafka cluster had removed it.
 type lack struct {
 	// Cut is set when retention or a deletion did it, and not only compaction.
 	Cut bool `json:"cut,omitempty"`
+	// Deletes is set when compaction may have removed the delete of a row that the stores have.
+	Deletes bool `json:"deletes,omitempty"`
 	// Time is that of the newest such append.
 	Time time.Time `json:"time"`
 }
@@ -61,8 +65,11 @@ func (n *Node) noteLack(missing external.Lack) {
 		key = droppedTopics
 	}
 	before, known := n.dir.meta.Lacks[key]
-	now := lack{Cut: before.Cut || !missing.Compacted, Time: missing.Time}
-	if n.dir.meta.Lacks[key] = now; !known || now.Cut != before.Cut {
+	// Compaction removes a delete no sooner than Tombstones after the row's earlier records, which stores that began later never saw.
+	at := orSystem(n.config.Log.Clock).Now()
+	overdue := at.Sub(missing.Time) >= missing.Tombstones && at.Sub(n.dir.meta.Begun) >= max(missing.Tombstones, rebuildGrace)
+	now := lack{Cut: before.Cut || !missing.Compacted, Deletes: before.Deletes || overdue, Time: missing.Time}
+	if n.dir.meta.Lacks[key] = now; !known || now.Cut != before.Cut || now.Deletes != before.Deletes {
 		if err := n.dir.writeMeta(); err != nil {
 			n.fatal(err)
 		}
@@ -171,6 +178,8 @@ func (n *Node) incomplete(l *external.Log, rel *catalog.Relation, lacking map[st
 		return "", nil
 	case missed.Cut || rel.Kind == catalog.Stream:
 		return "lacks records that the cluster has removed from topic " + rel.TopicName, nil
+	case missed.Deletes:
+		return fmt.Sprintf("may lack deletes: it is behind topic %s by more than that topic's delete.retention.ms", rel.TopicName), nil
 	}
 	if why, err = n.uncompactable(l, rel); why != "" {
 		why = fmt.Sprintf("lacks records that compaction has removed from topic %s, and needs them because %s", rel.TopicName, why)
@@ -187,7 +196,9 @@ func byDroppedKey(rel *catalog.Relation, reason string) bool {
 // uncompactable says why the last record of each key may not give a table's rows; "": it does.
 func (n *Node) uncompactable(l *external.Log, rel *catalog.Relation) (string, error) {
 	_, rekeyed := n.lacks.rekeyed.Load(rel.Topic)
-	switch {
+	switch view := readsEarlierRows(n.Catalog.Current(), rel); {
+	case view != nil:
+		return fmt.Sprintf("materialized view %q has joined events with its rows as they were then", view.Name), nil
 	case rel.Constrained() || len(n.Catalog.Current().Referring(rel.ID)) > 0:
 		return "UNIQUE or FOREIGN KEY constraints have judged other records by them", nil
 	case l.Marked(rel.Topic, string(ingest.KeysUnrelated)):
@@ -204,6 +215,21 @@ func (n *Node) uncompactable(l *external.Log, rel *catalog.Relation) (string, er
 		return "a rejected record may have replaced one with the same key", err
 	}
 	return "", nil
+}
+
+// readsEarlierRows returns a view over a relation, or over its views, whose rows depend on what the relation held in the past; nil: none.
+func readsEarlierRows(snap *catalog.Snapshot, rel *catalog.Relation) *catalog.Relation {
+	seen := map[*catalog.Relation]bool{}
+	for todo := snap.Dependents(rel.ID); len(todo) > 0; todo = todo[1:] {
+		view := todo[0]
+		if view.Temporal || view.Final {
+			return view
+		}
+		if !seen[view] {
+			seen[view], todo = true, append(todo, snap.Dependents(view.ID)...)
+		}
+	}
+	return nil
 }
 
 // rejects reports whether a relation has a rejected record that matches.

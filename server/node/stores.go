@@ -24,7 +24,9 @@ func (n *Node) openRowStores() error {
 	}
 	together, err := n.checkStores()
 	if err == nil && len(n.config.Brokers) > 0 && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
-		n.dir.meta.Rebuilding = true
+		if n.dir.meta.Rebuilding = true; together || n.Tables.Position().IsZero() {
+			n.dir.meta.Begun = orSystem(n.config.Log.Clock).Now()
+		}
 		err = n.dir.writeMeta()
 	}
 	if err != nil || !together {
