@@ -45,9 +45,11 @@ conformance: ## the long suite: kills, cuts, thousands of generated queries, eve
 	@$(MAKE) -s conformance-kafka
 
 # server/node/nodetest/kafka.txt lists the exceptions. Each test that runs at a time needs a broker of its own.
+# The scripts leave out the configurations that differ only in who reads the stores.
 OVER_KAFKA = MIRACLEDB_TEST_LOG=kafka $(GO) test -p 1 -parallel 1 -timeout 60m
 conformance-kafka: ## the SQL, feed, view, backup and replay suites with Apache Kafka as the log
-	@$(OVER_KAFKA) ./sql/logictest ./sql/session ./connectors/websocket ./connectors/bus
+	@$(OVER_KAFKA) -skip '//^(memory|segments|postgres)$$' ./sql/logictest
+	@$(OVER_KAFKA) ./sql/session ./connectors/websocket ./connectors/bus
 	@$(OVER_KAFKA) -run 'View|Window|Watermark|Tier|Produced|Constraint|Backup|Restore|Timelines|Replay|Kill' ./server/node
 
 FUZZTIME ?= 5s

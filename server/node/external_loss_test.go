@@ -151,6 +151,23 @@ func TestRestoredDirectoryOverKafka(t *testing.T) {
 	}
 }
 
+// A snapshot cannot catch up across the DROP of a table whose produced delete has cascaded since.
+func TestRestoredDirectoryMissesADroppedParent(t *testing.T) {
+	s, repo := startOverKafka(t, "CREATE TABLE shops (id int PRIMARY KEY)", "INSERT INTO shops VALUES (1)", "CREATE TABLE other (id int PRIMARY KEY)",
+		"CREATE TABLE sales (id int PRIMARY KEY, shop int REFERENCES shops ON DELETE CASCADE)", "INSERT INTO sales VALUES (1, 1)"), newRepo(t)
+	backUp(t, s.Server, repo)
+	s.kafka.Produce("shops", "1", "")
+	s.kafka.Produce("other", "1", "{}")
+	s.expect("SELECT count(*) FROM sales", "0")
+	s.exec("DROP TABLE shops CASCADE")
+	s.ExemptFromReplay("sales")
+	s.Stop(t)
+	s.config.Data = restored(t, repo, time.Time{})
+	if why := s.refusal(); !strings.Contains(why, `"sales" has records that were judged without the dropped table "shops"`) || strings.Contains(why, "other") {
+		t.Errorf("the refusal: %q", why)
+	}
+}
+
 // A directory is refused when its database was deleted and created again, however long the new log is.
 func TestDirectoryOfADeletedDatabase(t *testing.T) {
 	s := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")

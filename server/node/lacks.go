@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
+	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
@@ -37,8 +37,9 @@ type lack struct {
 	Cut bool `json:"cut,omitempty"`
 	// Deletes is set when compaction may have removed the delete of a row that the stores have.
 	Deletes bool `json:"deletes,omitempty"`
-	// Time is that of the newest such append.
-	Time time.Time `json:"time"`
+	// After is the Position before the first such append, and Time that of the newest.
+	After log.Position `json:"after,omitzero"`
+	Time  time.Time    `json:"time"`
 }
 
 // lacks guards meta.Lacks.
@@ -68,8 +69,11 @@ func (n *Node) noteLack(missing external.Lack) {
 	// Compaction removes a delete no sooner than Tombstones after the row's earlier records, which stores that began later never saw.
 	at := orSystem(n.config.Log.Clock).Now()
 	overdue := at.Sub(missing.Time) >= missing.Tombstones && at.Sub(n.dir.meta.Begun) >= max(missing.Tombstones, rebuildGrace)
-	now := lack{Cut: before.Cut || !missing.Compacted, Deletes: before.Deletes || overdue, Time: missing.Time}
-	if n.dir.meta.Lacks[key] = now; !known || now.Cut != before.Cut || now.Deletes != before.Deletes {
+	now := lack{Cut: before.Cut || !missing.Compacted, Deletes: before.Deletes || overdue, After: before.After, Time: missing.Time}
+	if after := (log.Position{Epoch: missing.Position.Epoch, Sequence: missing.Position.Sequence - 1}); !known || after.Less(now.After) {
+		now.After = after
+	}
+	if n.dir.meta.Lacks[key] = now; !known || now.After != before.After || now.Cut != before.Cut || now.Deletes != before.Deletes {
 		if err := n.dir.writeMeta(); err != nil {
 			n.fatal(err)
 		}
@@ -127,13 +131,19 @@ func (n *Node) settleLacks(ctx context.Context, l *external.Log, accepted bool) 
 	if len(lacking) == 0 && !rebuilt {
 		return nil
 	}
-	judged := maps.Clone(lacking)
-	if rebuilt {
-		delete(judged, droppedTopics) // checkStores has looked at the whole catalog for those
+	var decided map[log.TopicID]string
+	if dropped, ok := lacking[droppedTopics]; ok && !accepted {
+		var err error
+		if decided, err = runner.DecidedByDropped(ctx, l, dropped.After); err != nil {
+			return err
+		}
 	}
 	var lost []string
 	for _, rel := range n.Catalog.Current().Relations() {
-		why, err := n.incomplete(l, rel, judged)
+		why, err := n.incomplete(l, rel, lacking)
+		if dropped, ok := decided[rel.Topic]; ok && rel.Kind == catalog.Table {
+			why = fmt.Sprintf("has records that were judged without the dropped table %q, to which a foreign key connected it", dropped)
+		}
 		if err == nil && why != "" && !accepted {
 			if lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why)); !rebuilt {
 				err = l.RaiseLoss(ctx, rel.Topic, lost[len(lost)-1])
@@ -166,11 +176,6 @@ func (n *Node) incomplete(l *external.Log, rel *catalog.Relation, lacking map[st
 			return "has rejected records whose schemas the cluster may have removed from topic " + log.SchemasTopic, err
 		}
 	}
-	if _, dropped := lacking[droppedTopics]; dropped {
-		if orphans, err := n.rejects(rel, func(r row.Row) bool { return byDroppedKey(rel, r[0].Str()) }); orphans || err != nil {
-			return "has records that a foreign key rejected in a replay without the dropped table that it referred to", err
-		}
-	}
 	missed, ok := lacking[rel.Topic.String()]
 	expired := rel.Retention > 0 && missed.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now())
 	switch {
@@ -185,12 +190,6 @@ func (n *Node) incomplete(l *external.Log, rel *catalog.Relation, lacking map[st
 		why = fmt.Sprintf("lacks records that compaction has removed from topic %s, and needs them because %s", rel.TopicName, why)
 	}
 	return why, err
-}
-
-// byDroppedKey reports whether the reason of a rejected record names a foreign key that its table does not have.
-func byDroppedKey(rel *catalog.Relation, reason string) bool {
-	name, violates := strings.CutPrefix(reason, "violates foreign key constraint ")
-	return violates && !slices.ContainsFunc(rel.ForeignKeys, func(fk catalog.ForeignKey) bool { return name == strconv.Quote(fk.Name) })
 }
 
 // uncompactable says why the last record of each key may not give a table's rows; "": it does.

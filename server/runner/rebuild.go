@@ -107,7 +107,11 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 		}
 	}
 	decided, err := c.decidedByDropped(ctx)
-	if lost = append(lost, decided...); err != nil || len(lost) == 0 {
+	others := len(lost)
+	for id, dropped := range decided {
+		lost = append(lost, fmt.Sprintf("rows of table %q were decided by a foreign key with the dropped table %q", c.topics[id].name, dropped))
+	}
+	if slices.Sort(lost[others:]); err != nil || len(lost) == 0 {
 		return err
 	}
 	return errs.New(errs.NotFound, "%w: %s", ErrIncompleteLog, strings.Join(lost[:min(len(lost), 10)], "; "))
@@ -248,9 +252,25 @@ func (c *lineage) missing(ctx context.Context, id log.TopicID, kind catalog.Kind
 	return "", nil
 }
 
-// decidedByDropped names the tables whose rows depended on a dropped table that the log has lost. SQL writes the outcome of foreign
+// DecidedByDropped is for stores that have missed records of dropped tables after a Position. It returns the topics of the tables whose
+// rows may differ for that, each with the name of a dropped table.
+func DecidedByDropped(ctx context.Context, l log.Log, after log.Position) (map[log.TopicID]string, error) {
+	c, err := readLineage(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range c.links {
+		if k.from.Less(after) {
+			k.from = after
+		}
+	}
+	return c.decidedByDropped(ctx)
+}
+
+// decidedByDropped finds the tables whose rows depended on a dropped table that the log has lost. SQL writes the outcome of foreign
 // keys into the log, so only produced records count.
-func (c *lineage) decidedByDropped(ctx context.Context) (lost []string, err error) {
+func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string, error) {
+	lost := map[log.TopicID]string{}
 	for pair, k := range c.links {
 		for side, id := range pair {
 			other := pair[1-side]
@@ -272,11 +292,10 @@ func (c *lineage) decidedByDropped(ctx context.Context) (lost []string, err erro
 				return nil, err
 			}
 			if produced {
-				lost = append(lost, fmt.Sprintf("rows of table %q were decided by a foreign key with the dropped table %q", c.topics[id].name, c.topics[other].name))
+				lost[id] = max(lost[id], c.topics[other].name)
 			}
 		}
 	}
-	slices.Sort(lost)
 	return lost, nil
 }
 
