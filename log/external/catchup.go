@@ -2,6 +2,7 @@ package external
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -11,17 +12,20 @@ import (
 
 // CatchUp: see log.SharedLog. Without topics, one that cannot be read is left to its alarm.
 func (l *Log) CatchUp(ctx context.Context, topics ...log.TopicID) error {
-	if err := l.catchUp(ctx, topics); err != nil {
+	return l.catchUpWith(ctx, l.scanner.of(topics...), len(topics) > 0)
+}
+
+// catchUpWith is CatchUp for partitions. strict makes one that cannot be read an error.
+func (l *Log) catchUpWith(ctx context.Context, scans []*scan, strict bool) error {
+	if err := l.catchUp(ctx, scans, strict); err != nil {
 		return err
 	}
 	// The cluster acknowledges a commit before it has written the markers.
 	var open []int64
 	l.mu.RLock()
-	for p, ps := range l.mu.Partitions {
-		for producer := range ps.Open {
-			if len(topics) == 0 || slices.Contains(topics, p.Topic) {
-				open = append(open, producer)
-			}
+	for _, c := range scans {
+		if ps := l.mu.Partitions[c.partition]; ps != nil {
+			open = slices.AppendSeq(open, maps.Keys(ps.Open))
 		}
 	}
 	l.mu.RUnlock()
@@ -38,12 +42,12 @@ func (l *Log) CatchUp(ctx context.Context, topics ...log.TopicID) error {
 			break
 		}
 	}
-	return l.catchUp(ctx, topics)
+	return l.catchUp(ctx, scans, strict)
 }
 
-func (l *Log) catchUp(ctx context.Context, topics []log.TopicID) error {
+func (l *Log) catchUp(ctx context.Context, scans []*scan, strict bool) error {
 	goals := map[log.Partition]int64{}
-	for left := l.scanner.of(topics...); len(left) > 0; {
+	for left := scans; len(left) > 0; {
 		_ = l.scanner.poll(ctx, left)
 		if ctx.Err() != nil {
 			return canceled(ctx)
@@ -52,7 +56,7 @@ func (l *Log) catchUp(ctx context.Context, topics []log.TopicID) error {
 		for _, c := range left {
 			in := l.scanner.state(c)
 			switch lasting := l.unreadable(c.topic, in.err); {
-			case lasting != nil && len(topics) > 0:
+			case lasting != nil && strict:
 				return lasting
 			case in.err == nil:
 				goals[c.partition] = in.goal()
@@ -64,6 +68,12 @@ func (l *Log) catchUp(ctx context.Context, topics []log.TopicID) error {
 			clock.Sleep(ctx, faultPause)
 		}
 	}
+	return l.awaitScanned(ctx, goals)
+}
+
+// awaitScanned waits until partitions are ordered up to offsets.
+func (l *Log) awaitScanned(ctx context.Context, goals map[log.Partition]int64) error {
+	var again <-chan time.Time
 	for {
 		l.mu.RLock()
 		for p, goal := range goals {
@@ -76,8 +86,14 @@ func (l *Log) catchUp(ctx context.Context, topics []log.TopicID) error {
 		if len(goals) == 0 || stopped != nil {
 			return stopped
 		}
+		if l.follows && again == nil {
+			again = time.After(probePause)
+		}
 		select {
 		case <-changed:
+		case <-again: // what is left may be the writer's own
+			again = nil
+			_ = l.scanner.poll(ctx, slices.DeleteFunc(l.scanner.of(), func(c *scan) bool { return goals[c.partition] == 0 }))
 		case <-ctx.Done():
 			return canceled(ctx)
 		}

@@ -100,6 +100,15 @@ func connect(ctx context.Context, brokers []string, security Security) (*cluster
 	return c, nil
 }
 
+// id returns the cluster's own id. Errors: Unavailable.
+func (c *cluster) id(ctx context.Context) (string, error) {
+	all, err := c.admin.BrokerMetadata(ctx)
+	if err != nil {
+		return "", errs.New(errs.Unavailable, "the Kafka cluster does not report its id: %w", err)
+	}
+	return all.Cluster, nil
+}
+
 // leader returns the broker that leads a partition.
 func (c *cluster) leader(ctx context.Context, at place) (int32, error) {
 	c.mu.Lock()

@@ -104,7 +104,8 @@ type Log struct {
 	opts    Options
 	cluster *cluster
 	index   *index
-	writer  *writer
+	writer  *writer // nil in a Follower
+	follows bool
 	queue   queue
 	scanner scanner
 	commits *scan // of __commits, for the records of another writer
@@ -125,6 +126,7 @@ type Log struct {
 		tailBytes int64
 		changed   chan struct{} // closed when the end moves, or a scan
 		stopped   error         // why it will not move again
+		torn      bool          // the summary has a part of a fetch, and must not be saved
 	}
 }
 
@@ -132,7 +134,9 @@ var _ log.SharedLog = (*Log)(nil)
 
 // Open connects, becomes the writer, and reads what the cluster has. Errors: Unavailable (the cluster does not answer), Denied,
 // Corrupt (__commits has lost records).
-func Open(ctx context.Context, o Options) (_ *Log, err error) {
+func Open(ctx context.Context, o Options) (*Log, error) { return open(ctx, o, (*Log).recover) }
+
+func open(ctx context.Context, o Options, recover func(*Log, context.Context) error) (_ *Log, err error) {
 	o = o.withDefaults()
 	if len(o.Brokers) == 0 {
 		return nil, errs.New(errs.Invalid, "no brokers are named")
@@ -151,8 +155,7 @@ func Open(ctx context.Context, o Options) (_ *Log, err error) {
 	if o.Security.User != "" && o.Security.TLS == nil && o.Security.mechanism() == "PLAIN" {
 		o.Warn("the password of the Kafka cluster's user goes over the network in clear: PLAIN without TLS")
 	}
-	l.writer = newWriter(l)
-	if err := l.recover(ctx); err != nil {
+	if err := recover(l, ctx); err != nil {
 		if l.cluster.close(); l.index != nil {
 			_ = l.index.db.Close()
 		}
@@ -201,6 +204,9 @@ func (l *Log) changedLocked() {
 func (l *Log) save() (flushed <-chan struct{}, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	if l.mu.torn {
+		return nil, nil
+	}
 	return l.index.save(l.mu.summary)
 }
 
@@ -209,7 +215,7 @@ func (l *Log) Close() error {
 	l.fail(errs.New(errs.Unavailable, "the log is closed"))
 	l.cluster.close()
 	flushed, err := l.save()
-	if err == nil {
+	if flushed != nil {
 		select {
 		case <-flushed:
 		case <-time.After(stopGrace): // the next start reads more of __commits
@@ -295,6 +301,12 @@ func (l *Log) binding(p log.Partition) (binding, error) {
 // ours reports whether one of this log's producers wrote a batch.
 func (l *Log) ours(b record.Batch) bool {
 	return (b.Transactional() || b.Control()) && l.isProducer(b.ProducerID)
+}
+
+func (l *Log) noteProducer(id int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.Ours[id] = true
 }
 
 func (l *Log) isProducer(id int64) bool {

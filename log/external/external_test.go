@@ -25,13 +25,14 @@ type instance struct {
 	stop    func()
 
 	replication int
+	security    Security
 
 	mu     sync.Mutex
 	warned string
 }
 
 func (in *instance) options() Options {
-	return Options{Brokers: []string{in.brokers}, Name: in.name, Replication: in.replication, Warn: func(text string) {
+	return Options{Brokers: []string{in.brokers}, Name: in.name, Replication: in.replication, Security: in.security, Warn: func(text string) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.warned += text + "\n"

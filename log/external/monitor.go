@@ -41,6 +41,9 @@ func (l *Log) monitor(ctx context.Context) {
 				cancel()
 			}
 		}
+		if l.follows { // it learns where partitions begin, and whether they may be read
+			_ = l.scanner.poll(ctx, l.scanner.of())
+		}
 		if err := l.Outage(); err != nil && !told {
 			l.opts.Warn(err.Error())
 		} else if err == nil && told {
@@ -215,7 +218,7 @@ func (l *Log) Outage() error {
 		return nil
 	}
 	return errs.New(errs.Unavailable, "the Kafka cluster is not available since %s: %w", since.UTC().Format(time.RFC3339), cause).
-		WithHint("Writes wait, and the server continues when the cluster is back. Check the brokers, their in-sync replicas and the ACLs.")
+		WithHint("The server waits, and continues when the cluster is back. Check the brokers, their in-sync replicas and the ACLs.")
 }
 
 // Alarm is a lasting fault of a topic. Err has the remedy as its hint.

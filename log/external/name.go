@@ -64,6 +64,11 @@ func (o *Options) clusterTopic(name string) string {
 	return name + "." + o.Name
 }
 
+// ownTopics names __commits and __catalog in the cluster.
+func (o *Options) ownTopics() (commits, catalog binding) {
+	return binding{Name: o.clusterTopic(CommitsTopic)}, binding{ID: log.CatalogTopicID, Name: o.clusterTopic(log.CatalogTopic)}
+}
+
 // commitsPlace is where the cluster has CommitsTopic.
 func (o *Options) commitsPlace() place { return place{o.clusterTopic(CommitsTopic), 0} }
 

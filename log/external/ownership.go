@@ -16,19 +16,19 @@ import (
 
 // ensureOwn finds or creates __commits and __catalog, and makes sure that the cluster keeps their records.
 func (l *Log) ensureOwn(ctx context.Context) (commits, catalog binding, err error) {
-	all, err := l.cluster.admin.BrokerMetadata(ctx)
+	id, err := l.cluster.id(ctx)
 	if err != nil {
-		return commits, catalog, errs.New(errs.Unavailable, "the Kafka cluster does not report its id: %w", err)
+		return commits, catalog, err
 	}
-	commits, catalog = binding{Name: l.opts.clusterTopic(CommitsTopic)}, binding{ID: log.CatalogTopicID, Name: l.opts.clusterTopic(log.CatalogTopic)}
+	commits, catalog = l.opts.ownTopics()
 	for _, b := range []*binding{&commits, &catalog} {
 		d, err := l.cluster.find(ctx, b.Name)
 		if err == nil && b == &commits {
-			err = l.opts.Follow(all.Cluster, d.id)
+			err = l.opts.Follow(id, d.id)
 		}
 		if err == nil && d.partitions == 0 {
 			if d, err = l.create(ctx, b.Name, log.Topic{Partitions: 1}); err == nil && b == &commits {
-				err = l.opts.Follow(all.Cluster, d.id)
+				err = l.opts.Follow(id, d.id)
 			}
 		}
 		if b.Cluster = d.id; err == nil {

@@ -1,16 +1,12 @@
 package external
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -31,17 +27,11 @@ func (l *Log) recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := l.openIndex(commits.Cluster); err != nil {
+	if err := l.resumeIndex(ctx, commits, catalog); err != nil {
 		return err
 	}
-	w := l.writer
-	l.commits = &scan{topic: commits}
-	if l.mu.Bindings[log.CatalogTopicID] = catalog; l.mu.Offset > 0 {
-		if _, ends, err := l.cluster.offsets(ctx, commits.Name); err != nil || ends[0] < l.mu.Offset {
-			return cmp.Or(err, error(errs.New(errs.Corrupt, "%s ends at offset %d, and this data directory has read it up to %d: the cluster has lost records", commits.Name, ends[0], l.mu.Offset).
-				WithHint("Restore a backup, or start on a new data directory to go on with what the cluster has.")))
-		}
-	}
+	w := newWriter(l)
+	l.writer = w
 	if err := w.claim(ctx); err != nil {
 		return err
 	}
@@ -63,6 +53,23 @@ func (l *Log) recover(ctx context.Context) error {
 	l.removeAll(ctx, gone)
 	l.checkAtStart(ctx)
 	_, err = l.save()
+	return err
+}
+
+// resumeIndex opens the index, and checks that the cluster still has what that has read.
+func (l *Log) resumeIndex(ctx context.Context, commits, catalog binding) error {
+	if err := l.openIndex(commits.Cluster); err != nil {
+		return err
+	}
+	l.commits = &scan{topic: commits, inbox: inbox{fetched: l.mu.Offset}}
+	if l.mu.Bindings[log.CatalogTopicID] = catalog; l.mu.Offset == 0 {
+		return nil
+	}
+	var ends map[int32]int64
+	err := l.cluster.retry(ctx, func() (err error) { _, ends, err = l.cluster.offsets(ctx, commits.Name); return err })
+	if err == nil && ends[0] < l.mu.Offset {
+		return l.explainCommits(fetched{end: ends[0], err: kerr.OffsetOutOfRange}, l.mu.Offset)
+	}
 	return err
 }
 
@@ -98,20 +105,25 @@ func (l *Log) readIndex(ctx context.Context) error {
 		if claimed {
 			return fencedError(w.producer.id)
 		}
-		if from.damaged > 0 {
-			l.mu.Damaged = from.damaged
-			return nil
-		}
 		claimed = c.writer == w.id
-		l.mu.Ours[from.producer], l.mu.Thinned = true, l.mu.Thinned || from.afterHole && !l.mu.Claimed
-		if want := l.mu.Sequence + 1; c.position.Sequence > 0 && (c.position.Sequence != want || c.position.Epoch != epoch) {
-			return errs.New(errs.Corrupt, "%s has position %v where %d is due: the cluster has lost records, or two writers have used it", CommitsTopic, c.position, want).
-				WithHint("Restore a backup.")
-		}
-		return l.index.add(l.mu.summary, c)
+		return l.takeCommit(c, from)
 	})
 	w.offset, l.mu.Offset = next, next
 	return err
+}
+
+// takeCommit adds a record that was read from __commits to the index. The caller holds mu once the log runs.
+func (l *Log) takeCommit(c *commit, from source) error {
+	if from.damaged > 0 {
+		l.mu.Damaged = from.damaged
+		return nil
+	}
+	l.mu.Ours[from.producer], l.mu.Thinned = true, l.mu.Thinned || from.afterHole && !l.mu.Claimed
+	if want := l.mu.Sequence + 1; c.position.Sequence > 0 && (c.position.Sequence != want || c.position.Epoch != epoch) {
+		return errs.New(errs.Corrupt, "%s has position %v where %d is due: the cluster has lost records, or two writers have used it", CommitsTopic, c.position, want).
+			WithHint("Restore a backup.")
+	}
+	return l.index.add(l.mu.summary, c)
 }
 
 // recoverTopics applies the catalog's records, and returns the topics that were dropped and may still be in the cluster.
@@ -142,21 +154,31 @@ func (l *Log) recoverTopics(ctx context.Context) (gone []binding, err error) {
 	return gone, nil
 }
 
-// noteAtStart stores the cluster's ids of the topics that lack one, and what Options.AcceptLoss accepts.
-func (l *Log) noteAtStart(ctx context.Context) error {
-	c := commit{properties: map[string][]byte{}}
+// checkCommits refuses a __commits that has lost records, unless that was accepted. It returns the properties that accept it now.
+func (l *Log) checkCommits() (accepted map[string][]byte, err error) {
+	accepted = map[string][]byte{}
 	if l.mu.Thinned && l.mu.properties.Values[thinnedProperty] == nil {
-		if c.properties[thinnedProperty] = []byte("accepted"); !l.opts.AcceptLoss {
-			return errs.New(errs.Corrupt, "the cluster has compacted %s, which may have removed roles, passwords and sequences", l.commits.topic.Name).
+		if accepted[thinnedProperty] = []byte("accepted"); !l.opts.AcceptLoss {
+			return nil, errs.New(errs.Corrupt, "the cluster has compacted %s, which may have removed roles, passwords and sequences", l.commits.topic.Name).
 				WithHint("Restore a backup. Or start once with --brokers-accept-loss, and set the roles and passwords again: without them every client is a superuser.")
 		}
 	}
 	if damaged := fmt.Append(nil, l.mu.Damaged); l.mu.Damaged > 0 && string(l.mu.properties.Values[damagedProperty]) != string(damaged) {
-		if c.properties[damagedProperty] = damaged; !l.opts.AcceptLoss {
-			return errs.New(errs.Corrupt, "the record at offset %d of %s is damaged, and may have held a commit, roles or passwords", l.mu.Damaged, l.commits.topic.Name).
+		if accepted[damagedProperty] = damaged; !l.opts.AcceptLoss {
+			return nil, errs.New(errs.Corrupt, "the record at offset %d of %s is damaged, and may have held a commit, roles or passwords", l.mu.Damaged, l.commits.topic.Name).
 				WithHint("Restore a backup. Or start once with --brokers-accept-loss, and check the roles and passwords: without them every client is a superuser.")
 		}
 	}
+	return accepted, nil
+}
+
+// noteAtStart stores the cluster's ids of the topics that lack one, and what Options.AcceptLoss accepts.
+func (l *Log) noteAtStart(ctx context.Context) error {
+	accepted, err := l.checkCommits()
+	if err != nil {
+		return err
+	}
+	c := commit{properties: accepted}
 	for name := range l.mu.properties.Values {
 		if rest, ok := strings.CutPrefix(name, markPrefix); ok {
 			id, _, _ := strings.Cut(rest, "/")
@@ -185,94 +207,4 @@ func (l *Log) noteAtStart(ctx context.Context) error {
 		l.writer.note(c)
 	}
 	return nil
-}
-
-// source is where a record of __commits came from.
-type source struct {
-	producer int64
-	// afterHole says that compaction has removed records before it.
-	afterHole bool
-	// damaged is the offset of a record that a writer of this log has written and that cannot be read; 0: it can. The first record is a claim.
-	damaged int64
-}
-
-// readCommits visits the committed records of __commits from an offset on, at least up to another, and returns the offset behind
-// them. It passes over what no writer of a log can have written.
-func (l *Log) readCommits(ctx context.Context, from, to int64, visit func(*commit, source) error) (next int64, err error) {
-	var it record.Iterator
-	hole := false
-	for next = from; ; {
-		var got fetched
-		var batches []record.Batch
-		err := l.cluster.retry(ctx, func() (err error) {
-			if got, err = l.cluster.fetchOne(ctx, ask{l.commits.topic, 0, next, fetchBytes}, true); err != nil {
-				return err
-			}
-			if batches, err = wholeBatches(got.data); err == nil && len(batches) == 0 && next < to {
-				return fmt.Errorf("a transaction is open in %s: %w", l.commits.topic.Name, kerr.OffsetNotAvailable)
-			}
-			return err
-		})
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			return next, errs.New(errs.Corrupt, "%s has offsets %d to %d, and offset %d is needed: the cluster has removed records", l.commits.topic.Name, got.start, got.end, next).
-				WithHint("Restore a backup.")
-		}
-		if err != nil || len(batches) == 0 {
-			return next, err
-		}
-		aborted := newAbortedSet(got.aborted)
-		for _, b := range batches {
-			hole = hole || b.BaseOffset > next || !b.Control() && b.Count < b.Offsets()
-			if !aborted.has(b) && b.Transactional() && b.LastOffset() >= next {
-				for err = it.Reset(b); err == nil && it.Next(); {
-					err = l.visitCommit(it.Record(), source{producer: b.ProducerID, afterHole: hole}, visit)
-				}
-			}
-			if err = cmp.Or(err, it.Err()); err != nil {
-				return next, err
-			}
-			next = max(next, b.LastOffset()+1)
-		}
-	}
-}
-
-func (l *Log) visitCommit(r record.Record, from source, visit func(*commit, source) error) error {
-	c, err := decodeCommit(r.Value)
-	keyed := (len(r.Key) == 8 || len(r.Key) == 16) && r.Key[0] == 0 // no key that SQL wrote begins so
-	if errs.Is(err, errs.Corrupt) && keyed && l.isProducer(from.producer) {
-		from.damaged = r.Offset
-		return visit(&c, from)
-	}
-	if errs.Is(err, errs.Corrupt) || !keyed {
-		l.opts.Warn(fmt.Sprintf("the record at offset %d of %s is not this log's, and is ignored", r.Offset, l.commits.topic.Name))
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return visit(&c, from)
-}
-
-// abortedSet tells which batches of one fetch of committed records to leave out. It is asked in their order.
-type abortedSet struct {
-	coming []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	open   map[int64]bool
-}
-
-func newAbortedSet(all []kmsg.FetchResponseTopicPartitionAbortedTransaction) *abortedSet {
-	slices.SortFunc(all, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	return &abortedSet{all, map[int64]bool{}}
-}
-
-// has reports whether a batch is a marker, or was aborted.
-func (s *abortedSet) has(b record.Batch) bool {
-	for ; len(s.coming) > 0 && s.coming[0].FirstOffset <= b.LastOffset(); s.coming = s.coming[1:] {
-		s.open[s.coming[0].ProducerID] = true
-	}
-	if b.Control() {
-		delete(s.open, b.ProducerID)
-	}
-	return b.Control() || b.Transactional() && s.open[b.ProducerID]
 }

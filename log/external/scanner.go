@@ -193,7 +193,12 @@ func (s *scanner) run(ctx context.Context) {
 }
 
 // room is how many bytes one partition may hold. The caller holds mu.
-func (s *scanner) room() int { return min(max(scanBytes/(len(s.mu.scans)+1), leastScan), fetchBytes) }
+func (s *scanner) room() int {
+	if s.log.follows {
+		return probeBytes
+	}
+	return min(max(scanBytes/(len(s.mu.scans)+1), leastScan), fetchBytes)
+}
 
 // wanted returns the scans that have room, with that of __commits, and how long their fetch may wait.
 func (s *scanner) wanted() (out []*scan, wait time.Duration) {
@@ -263,7 +268,9 @@ func (s *scanner) fetch(ctx context.Context, via brokers, broker int32, scans []
 	}
 	for i, c := range scans {
 		fault := err
-		if err == nil {
+		if err == nil && s.log.follows {
+			fault = s.probed(c, asks[i].offset, got[i])
+		} else if err == nil {
 			fault = s.put(c, asks[i].offset, got[i], at)
 		}
 		if fault != nil {

@@ -232,17 +232,24 @@ func (l *Log) removeAll(ctx context.Context, gone []binding) {
 		used[l.bindingLocked(id).Name] = true
 	}
 	l.mu.RUnlock()
-	for _, b := range gone {
+	for i, b := range gone {
 		if b.Made && !used[b.Name] {
 			if err := l.remove(ctx, b); err != nil {
 				l.opts.Warn(fmt.Sprintf("topic %s was dropped and is still in the cluster, the next start tries again to delete it: %v", b.Name, err))
 				continue
 			}
 		}
-		l.mu.Lock()
+		l.forget(gone[i : i+1])
+	}
+}
+
+// forget drops what is known of dropped topics.
+func (l *Log) forget(gone []binding) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, b := range gone {
 		delete(l.mu.Bindings, b.ID)
 		delete(l.mu.gone, b.ID)
-		l.mu.Unlock()
 	}
 }
 

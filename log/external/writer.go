@@ -166,8 +166,4 @@ func (w *writer) rewind() {
 	l.scanner.reset()
 }
 
-func (w *writer) noteProducer() {
-	w.log.mu.Lock()
-	defer w.log.mu.Unlock()
-	w.log.mu.Ours[w.producer.who.ID] = true
-}
+func (w *writer) noteProducer() { w.log.noteProducer(w.producer.who.ID) }
