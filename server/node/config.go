@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -16,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/log/external"
@@ -61,6 +63,22 @@ type Config struct {
 	EveryoneWithoutACL *bool
 	// BootstrapUser is made at the start when there is no user.
 	BootstrapUser, BootstrapPassword string
+	// ClusterAddress is where the other members of a Raft cluster connect, HOST:PORT; "": the node is not a member of one.
+	ClusterAddress string
+	// Join are addresses of members, at which a new member asks to be admitted.
+	Join []string
+	// Follow keeps the node from ever leading, in a Raft cluster or over Brokers.
+	Follow bool
+	// Advertise is the host name that clients are given; "": that of the listener, or of ClusterAddress.
+	Advertise string
+	// ClusterTLS is the certificate that members show each other. Its ClientCA is the cluster's authority.
+	ClusterTLS certs.Options
+	// ClusterDial connects to another member; nil: over TCP. Tests cut and slow links with it.
+	ClusterDial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
+	// MaxAge is the default of miracledb.max_age, above which a follower also refuses logins; 0: 10 s. Tests change it.
+	MaxAge time.Duration
+	// replicate decides the roles of a node that is alone. Tests set it.
+	replicate func(Log) log.Replicated
 	// Brokers are addresses of a Kafka cluster that is the log; none: the log is in Data, and Kafka clients connect to Kafka.
 	Brokers []string
 	// Cluster is how the node comes into the cluster of Brokers.
@@ -210,7 +228,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "--brokers %q is not HOST:PORT", b))
 		}
 	}
-	faults = append(faults, c.validateCluster(), c.LLM.validate(), c.WebhookHosts.Validate())
+	faults = append(faults, c.validateCluster(), c.validateMembership(), c.LLM.validate(), c.WebhookHosts.Validate())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
 	}
