@@ -145,6 +145,9 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 		case retriable(err):
 			tried = true
 			return err
+		case errors.Is(err, kerr.InvalidReplicationFactor), errors.Is(err, kerr.PolicyViolation):
+			return errs.New(errs.Invalid, "%w: topic %q with %d replicas: %s", log.ErrInvalidTopic, name, replicas, resp.ErrMessage).
+				WithHint("Choose a number of replicas that the cluster allows with --brokers-replication-factor, or create the topic there first.")
 		case errors.Is(err, kerr.InvalidTopicException):
 			return errs.New(errs.Invalid, "%w: topic %q: %s", log.ErrInvalidTopic, name, resp.ErrMessage).
 				WithHint("Kafka does not tell '.' from '_' in names. Name another topic with WITH (topic = '...').")
@@ -229,17 +232,24 @@ func (l *Log) removeAll(ctx context.Context, gone []binding) {
 		used[l.bindingLocked(id).Name] = true
 	}
 	l.mu.RUnlock()
-	for _, b := range gone {
+	for i, b := range gone {
 		if b.Made && !used[b.Name] {
 			if err := l.remove(ctx, b); err != nil {
 				l.opts.Warn(fmt.Sprintf("topic %s was dropped and is still in the cluster, the next start tries again to delete it: %v", b.Name, err))
 				continue
 			}
 		}
-		l.mu.Lock()
+		l.forget(gone[i : i+1])
+	}
+}
+
+// forget drops what is known of dropped topics.
+func (l *Log) forget(gone []binding) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, b := range gone {
 		delete(l.mu.Bindings, b.ID)
 		delete(l.mu.gone, b.ID)
-		l.mu.Unlock()
 	}
 }
 
