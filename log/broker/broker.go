@@ -75,8 +75,10 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if room := batchRoom(b.opts.maxPayload()); it.largest > room {
 		return nil, errs.New(errs.Limit, "%w: a record batch of %d bytes, over the limit of %v", log.ErrTooLarge, it.largest, limit.Bytes(room))
 	}
-	if err := b.sequence.accepts(b.leadership); err != nil {
-		return nil, err
+	if b.member != nil { // a follower's refusal comes before all waits
+		if err := b.sequence.accepts(b.leadership); err != nil {
+			return nil, err
+		}
 	}
 	if !a.Reserve {
 		if err := b.space.check(); err != nil {

@@ -20,6 +20,8 @@ type Cluster struct {
 	Forward func(ctx context.Context, leader log.Member, request []byte) ([]byte, error)
 	// Offline lists the members that do not answer. Clients are not told of them, since some ask every broker.
 	Offline func() []uint64
+	// Stale fails while a follower's passwords, ACLs and metadata may be out of date. It then closes connections, so clients ask another broker.
+	Stale func() error
 }
 
 // noNode is the id of a leader that is not known.

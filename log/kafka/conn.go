@@ -258,6 +258,11 @@ func (c *conn) enqueue(ctx context.Context, r *request) (queued bool) {
 
 // begin decodes a request, and does what must be done in the order of arrival.
 func (c *conn) begin(ctx context.Context, r *request) (finisher, error) {
+	if o := &c.server.options; !o.leads() {
+		if err := o.Cluster.Stale(); err != nil {
+			return nil, err
+		}
+	}
 	if r.bare {
 		return c.server.beginToken(ctx, r), nil
 	}

@@ -34,7 +34,7 @@ func (s *Server) deleteRecords(ctx context.Context, r *request, q *kmsg.DeleteRe
 			p.Partition, p.LowWatermark = want.Partition, -1
 			if !known || want.Partition < 0 || want.Partition >= topic.Partitions {
 				p.ErrorCode = absent
-			} else {
+			} else if p.ErrorCode = s.epochFault(-1); p.ErrorCode == 0 {
 				start, err := s.deleteBefore(ctx, topic, want.Partition, offset)
 				if p.ErrorCode = errorCode(err); err == nil {
 					p.LowWatermark = start

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/miracledb/miracledb/backup"
@@ -19,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/log/raft"
 )
 
 const (
@@ -27,8 +29,6 @@ const (
 	clonePiece  = 1 << 20
 	// cloneStall is how long either end waits without progress.
 	cloneStall = 10 * time.Minute
-	// cloneGrace is how long the sender keeps its journal after the last piece, while the receiver starts.
-	cloneGrace = 2 * time.Minute
 	// clonePause lies between two tries.
 	clonePause = 2 * time.Second
 )
@@ -47,38 +47,75 @@ type clone struct {
 	Files []vfs.Extent `json:"files,omitempty"`
 }
 
-// cloning is the state of a member that has fallen behind the leader's journal.
+// cloning is a member's state as the receiver and the sender of clones.
 type cloning struct {
-	behind chan log.Member // capacity 1: the leader
+	behind chan log.Member // capacity 1: the leader, whose journal lacks what this member needs
 	staged *clone
+	mu     struct {
+		sync.Mutex
+		holds map[uint64]cloneHold // by receiver
+	}
 }
 
-// sendClone answers cloneMethod.
-func (n *Node) sendClone(ctx context.Context, _ []byte, send func([]byte) error) error {
+// sendClone answers cloneMethod. The request is the receiver's member id.
+func (n *Node) sendClone(ctx context.Context, request []byte, send func([]byte) error) error {
+	receiver, _ := binary.Uvarint(request)
 	if err := log.Recovering(n.recovered); err != nil {
 		return err
 	}
-	release := n.raftNode().Hold()
+	release := sync.OnceFunc(n.raftNode().Hold())
 	s, err := n.Snapshot(ctx)
 	if err != nil {
 		release()
 		return err
 	}
 	// A send cannot be cancelled. Without its links the rest of the clone fails.
-	expiry := time.AfterFunc(cloneStall, func() {
+	stall := time.AfterFunc(cloneStall, func() {
 		release()
 		_ = s.Close()
 	})
 	err = n.sendSnapshot(s, func(p []byte) error {
-		expiry.Reset(cloneStall)
+		stall.Reset(cloneStall)
 		return send(p)
 	})
-	if err != nil {
-		expiry.Reset(0)
+	if stall.Stop(); err != nil {
+		release()
 	} else {
-		expiry.Reset(cloneGrace)
+		n.cloning.await(receiver, cloneHold{release: release, index: s.Index, moved: time.Now()})
 	}
 	return errors.Join(err, s.Close())
+}
+
+// cloneHold keeps the sender's journal until the receiver of a clone has caught up.
+type cloneHold struct {
+	release func()
+	// index is the receiver's last applied entry, and moved is when that has last changed.
+	index uint64
+	moved time.Time
+}
+
+func (c *cloning) await(receiver uint64, h cloneHold) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if earlier, ok := c.mu.holds[receiver]; ok {
+		earlier.release()
+	}
+	c.mu.holds[receiver] = h
+}
+
+// releaseHolds ends the holds of receivers that have caught up, were removed, or make no progress.
+func (c *cloning) releaseHolds(members []raft.MemberStatus) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, h := range c.mu.holds {
+		i := slices.IndexFunc(members, func(m raft.MemberStatus) bool { return m.ID == id })
+		if i < 0 || time.Since(h.moved) > cloneStall || members[i].Applied >= h.index && members[i].Reachable && members[i].Lag < time.Second {
+			h.release()
+			delete(c.mu.holds, id)
+		} else if members[i].Applied > h.index {
+			c.mu.holds[id] = cloneHold{h.release, members[i].Applied, time.Now()}
+		}
+	}
 }
 
 func (n *Node) sendSnapshot(s *Snapshot, send func([]byte) error) error {
@@ -132,7 +169,7 @@ func sendFile(path string, size int64, buffer []byte, send func([]byte) error) e
 }
 
 // pullClone copies a member's clone into cloneFolder, durably. The node's own data stays as it is.
-func (n *Node) pullClone(ctx context.Context, from log.Member) (_ *clone, err error) {
+func (n *Node) pullClone(ctx context.Context, self uint64, from log.Member) (_ *clone, err error) {
 	r := cloneReceiver{dir: n.dir.dir(cloneFolder)}
 	if err := os.RemoveAll(r.dir); err != nil {
 		return nil, err
@@ -143,7 +180,7 @@ func (n *Node) pullClone(ctx context.Context, from log.Member) (_ *clone, err er
 	defer stall.Stop()
 	began := time.Now()
 	n.slog.Info("copying a clone", "from", from.Addresses.Cluster)
-	err = n.peers.Stream(ctx, from.Addresses.Cluster, cloneMethod, nil, func(message []byte) error {
+	err = n.peers.Stream(ctx, from.Addresses.Cluster, cloneMethod, binary.AppendUvarint(nil, self), func(message []byte) error {
 		stall.Reset(cloneStall)
 		return r.take(message)
 	})
@@ -248,14 +285,19 @@ func (n *Node) pauseAfter(ctx context.Context, failure error) {
 	}
 }
 
-// awaitClone pulls a clone when the leader's journal lacks what this member needs, and then ends the node. The member votes meanwhile.
-func (n *Node) awaitClone(ctx context.Context) error {
+// watchClones pulls a clone when the leader's journal lacks what this member needs, and then ends the node. The member votes meanwhile.
+func (n *Node) watchClones(ctx context.Context) error {
+	ticker := time.NewTicker(confirmEvery)
+	defer ticker.Stop()
 	for {
 		select {
+		case <-ticker.C:
+			s, _ := n.raftNode().Status(ctx)
+			n.cloning.releaseHolds(s.Members)
 		case <-ctx.Done():
 			return nil
 		case leader := <-n.cloning.behind:
-			c, err := n.pullClone(ctx, leader)
+			c, err := n.pullClone(ctx, n.raftNode().State().Self, leader)
 			if err == nil {
 				n.cloning.staged = c
 				return ErrReopen

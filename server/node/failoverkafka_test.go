@@ -22,6 +22,7 @@ import (
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -173,6 +174,24 @@ var _ = onFailover("share groups", func(t *testing.T, f *failover) {
 		}
 	}
 })
+
+var impatientFollowers = nodetest.NewVariant("impatient followers", func(c *node.Config) { c.MaxAge = 2 * time.Second })
+
+// A follower that is cut off may have old passwords and an old leader, so it tells Kafka clients nothing.
+func TestStaleFollowerClosesKafkaConnections(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Variant: impatientFollowers})
+	follower := cluster.Others(cluster.Leader(t))[0]
+	broker := clusterClient(t, []string{follower.Kafka}).SeedBrokers()[0]
+	answers := func() bool {
+		_, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), broker)
+		return err == nil
+	}
+	nodetest.Until(t, "an answer", answers)
+	cluster.Isolate(follower)
+	nodetest.Until(t, "a closed connection", func() bool { return !answers() })
+	cluster.Heal()
+	nodetest.Until(t, "an answer after the healing", answers)
+}
 
 // errorCodes lists the codes anywhere in a response, but for 0.
 func errorCodes(v reflect.Value) (codes []int16) {

@@ -55,7 +55,7 @@ func (n *Node) kafkaCluster() *kafka.Cluster {
 	if node == nil {
 		return nil
 	}
-	return &kafka.Cluster{Replicated: n.replica.log,
+	return &kafka.Cluster{Replicated: n.replica.log, Stale: n.replica.MayLogIn,
 		Forward: func(ctx context.Context, leader log.Member, request []byte) ([]byte, error) {
 			return n.peers.Call(ctx, leader.Addresses.Cluster, kafkaMethod, request)
 		},

@@ -57,7 +57,7 @@ func (n *Node) openPeers() error {
 		return errors.Join(err, ln.Close())
 	}
 	n.onClose(n.peers.Close)
-	n.cloning.behind = make(chan log.Member, 1)
+	n.cloning.behind, n.cloning.mu.holds = make(chan log.Member, 1), map[uint64]cloneHold{}
 	n.peers.HandleStream(cloneMethod, n.sendClone)
 	n.peers.Handle(kafkaMethod, n.takeKafkaRequest)
 	return nil
@@ -96,7 +96,7 @@ func (n *Node) enterCluster(ctx context.Context) error {
 			return err
 		}
 		n.slog.Info("admitted to the cluster", "member", a.ID)
-		c, err := n.pullClone(ctx, a.Leader)
+		c, err := n.pullClone(ctx, a.ID, a.Leader)
 		if err != nil {
 			if n.pauseAfter(ctx, err); ctx.Err() != nil {
 				return err

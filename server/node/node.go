@@ -397,7 +397,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	if n.peers != nil {
 		ground.run("cluster", n.peers.Run)
-		follow.run("clone", n.awaitClone)
+		follow.run("clone", n.watchClones)
 	}
 	records.run("audit", n.writeAudit)
 	n.metrics.observe(n)
