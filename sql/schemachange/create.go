@@ -119,6 +119,9 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 	}
 	topic := &log.TopicRecord{Name: name, Partitions: partitions}
 	if ok {
+		if err := s.equalOnMembers(rel, t); err != nil {
+			return err
+		}
 		owner, has := s.snapshot().ByTopic(t.ID)
 		topic.ID, topic.Partitions, topic.Config = t.ID.String(), max(t.Partitions, partitions), t.Config
 		rel.Topic, rel.Starts = t.ID, log.Starts(s.db.o.Log, t)

@@ -43,6 +43,8 @@ type Circuits interface {
 	// Try calls a function that may wait for the views, before the view old, which need not exist, is replaced. It cancels or skips the call, without an
 	// error, when the views cannot move before the replacement commits.
 	Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error
+	// Replicated reports whether the members of a cluster compute the same relations.
+	Replicated() bool
 }
 
 // Database is what the definitions of all sessions share.

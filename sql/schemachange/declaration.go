@@ -172,6 +172,9 @@ func (d *definer) redeclare(ctx context.Context, old, next *catalog.Relation) er
 	}
 	d.renumber(old, next)
 	if t, ok := s.db.o.Log.TopicByID(old.Topic); ok {
+		if err := s.equalOnMembers(next, t); err != nil {
+			return err
+		}
 		next.Starts = log.Starts(s.db.o.Log, t)
 		s.beginAtRekey(next, old.Rekeyed)
 	}

@@ -49,6 +49,9 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err := d.s.session.Tx().LockRelation(ctx, old.ID, d.s.session.LockTimeout()); err != nil {
 		return err
 	}
+	if err := d.s.restartEverywhere(ctx, old, rel); err != nil {
+		return err
+	}
 	sameID := slices.EqualFunc(old.Columns, rel.Columns, func(a, b catalog.Column) bool {
 		return a.Type == b.Type && a.Collation == b.Collation && a.Hidden == b.Hidden && reflect.DeepEqual(a.Partial, b.Partial)
 	}) && holdsKey(old, rel.Key)

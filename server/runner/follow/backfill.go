@@ -38,8 +38,10 @@ type backfill struct {
 	rel  *catalog.Relation
 	// replaces is set when the view's id is in use. The result then gathers in view.pending; else it is staged in the heap.
 	replaces bool
-	since    log.Position
-	cancel   context.CancelFunc
+	// announced says that the leader has asked for it, and outdated that rows have expired from its inputs since it began.
+	announced, outdated bool
+	since               log.Position
+	cancel              context.CancelFunc
 	// ended is done when the goroutine takes no more changes; ready is closed when it has caught up, done when it has returned err.
 	ended       context.Context
 	ready, done chan struct{}
@@ -95,6 +97,9 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 	if fill == nil {
 		return release, err
 	}
+	if r.o.Replicated {
+		r.o.announce(ctx, rel, old)
+	}
 	select {
 	case <-fill.ready:
 	case <-fill.done:
@@ -114,7 +119,12 @@ func (r *Views) release(fill *backfill) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = r.do(context.Background(), func(context.Context) error { return r.follower.abandon(fill) }) // a start removes what stays
+		_ = r.do(context.Background(), func(running context.Context) error { // a start removes what stays
+			if r.o.Replicated && slices.Contains(r.follower.backfills, fill) {
+				_, _ = r.o.submit(running, r.o.term.Load(), tick.Orders{Abandon: fill.rel.ID}) // so does the next leader's
+			}
+			return r.follower.abandon(fill)
+		})
 	}()
 	select {
 	case <-done:
@@ -138,7 +148,8 @@ func (f *follower) backfill(ctx context.Context, v *view, old delta.RelationID) 
 	if err != nil {
 		return nil, err
 	}
-	if from := f.find(old); from != nil && from.synced && from.broken == nil && !f.hasFaults(from) && v.account.SetState(from.account.State()) {
+	if from := f.find(old); from != nil && from.synced && from.broken == nil && !f.hasFaults(from) && !(f.o.Replicated && f.hasPast(from)) &&
+		v.account.SetState(from.account.State()) {
 		if err := errs.Guard(func() error { return v.program.Inherit(from.program) }); err != nil {
 			v.release()
 			return nil, errors.Join(err, held.Release())
@@ -171,7 +182,7 @@ func (f *follower) backfillOf(id delta.RelationID) *backfill {
 // adopt gives the view that a backfill has computed for a definition, at the start of the current tick; nil when there is none.
 func (f *follower) adopt(rel *catalog.Relation, b *heap.Batch) (*view, error) {
 	fill := f.backfillOf(rel.ID)
-	if fill == nil || !fill.view.computes(rel) {
+	if fill == nil || !f.fits(fill, rel) {
 		return nil, f.abandon(fill)
 	}
 	close(fill.news)

@@ -34,6 +34,10 @@ func (f *follower) circuits(ctx context.Context, t *tick.Tick, to log.Position, 
 				if err := f.finish(ctx, v, t, b); err != nil {
 					return err
 				}
+			} else if to == t.To && f.o.Replicated && f.present(t) && v.agreed == to && v.origin == created && v.broken == nil && !v.recomputed() {
+				if err := f.refill(ctx, v, t); err != nil {
+					return err
+				}
 			} else if v.due(t.To) && v.recomputed() && v.work(t.Deltas) > 0 {
 				f.open(v, v.rel) // a query cannot read half a tick: it is computed at the tick's end
 			}

@@ -28,6 +28,8 @@ type reading struct {
 	catalog       *catalog.Snapshot
 	tables, views heap.Reader
 	columnar      *columnar.Snapshot
+	// undone says that tables comes from undo records, and so has no indexes.
+	undone bool
 }
 
 func readingOf(v *version.Version) *reading {
@@ -35,12 +37,12 @@ func readingOf(v *version.Version) *reading {
 }
 
 // read calls fn with the state at the end of a tick that is present. b has the rows of the views that were stepped so far.
-func (f *follower) read(t *tick.Tick, b *heap.Batch, fn func(*reading)) error {
+func (f *follower) read(t *tick.Tick, b heap.Reader, fn func(*reading)) error {
 	snap, err := f.o.Columnar.Snapshot()
 	if err != nil {
 		return err
 	}
-	fn(&reading{at: t.To, now: t.Moment.Now, catalog: t.Catalog, tables: t.Tables, views: b, columnar: snap})
+	fn(&reading{at: t.To, now: t.Moment.Now, catalog: t.Catalog, tables: t.Tables, views: b, columnar: snap, undone: t.To.Less(f.tablesAt)})
 	return snap.Close()
 }
 

@@ -97,7 +97,7 @@ func (f *follower) expirable(now time.Time) map[delta.RelationID]int64 {
 		if f.pos != f.o.Log.End() { // the column store cannot tell whether later rows are held
 			until = min(until, f.time.moment.Now.UnixMicro()-1)
 		}
-		if until, due := f.o.Columnar.Expirable(rel.ID, until, now.UnixMicro()); due && !rel.Reprieved(f.o.Log.History().Reprieve(), now) {
+		if until, due := f.o.Columnar.Expirable(rel.ID, until, now.UnixMicro()); due && !f.backfillReads(rel.ID) && !rel.Reprieved(f.o.Log.History().Reprieve(), now) {
 			orders[rel.ID] = until
 		}
 	}

@@ -29,16 +29,17 @@ type follower struct {
 	checks []check
 	// torn is set when a tick was interrupted: circuits may have parts of it, so no checkpoint must be written.
 	torn bool
-	// together is the highest Position of any store at Open. A tick that ends before it has a past that cannot be queried: one
-	// store may have rows of later ticks already.
+	// together is the highest Position at Open of any store but the tables' heap. A tick that ends before it has a past that cannot be
+	// queried: one store may have rows of later ticks already.
 	together log.Position
-	// replayEnd is the log's end at Open.
-	replayEnd log.Position
+	// replayEnd is the log's end at Open, and tablesAt the Position of the tables' heap then.
+	replayEnd, tablesAt log.Position
 	// views are in dependency order: a view comes after the views that it reads.
 	views []*view
 	// levels groups the views. The views of one level read only those of the levels before it.
 	levels    [][]*view
 	backfills []*backfill
+	retries   map[delta.RelationID]retry
 	// stopped are the views whose checkpoints are still to be invalidated.
 	stopped []delta.RelationID
 	mirrors mirrors
@@ -90,6 +91,9 @@ func (f *follower) step(ctx context.Context, t *tick.Tick) (err error) {
 
 // apply is the work of a tick. b is nil when the heap of views has the tick already.
 func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
+	if err := f.endAnnounced(t); err != nil {
+		return err
+	}
 	if err := f.redefine(ctx, t, b); err != nil {
 		return err
 	}
@@ -99,6 +103,8 @@ func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 	readable := b != nil && f.present(t)
 	if !readable {
 		f.loosen(t)
+	} else if f.o.Replicated {
+		f.reopen(t)
 	}
 	if b == nil {
 		if err := f.recall(t); err != nil {
@@ -115,7 +121,9 @@ func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 	switch {
 	case err != nil || b == nil:
 	case f.o.Replicated:
-		err = b.Mark(f.markOf(t))
+		m := f.markOf(t)
+		f.stopOverStale(m.Stale)
+		err = b.Mark(m)
 	case readable:
 		err = b.Mark(heap.Mark{})
 	}
@@ -147,6 +155,7 @@ func (f *follower) redefine(ctx context.Context, t *tick.Tick, b *heap.Batch) er
 		if d.After != nil {
 			err = f.start(ctx, rel, cmp.Or(old, predecessor(rel, ended)), t, b)
 		} else if delete(f.changed, rel.ID); b != nil {
+			delete(f.retries, rel.ID)
 			f.mirrors.drop(rel.ID)
 			err = b.Drop(rel.ID)
 		}
@@ -174,6 +183,9 @@ func (f *follower) start(ctx context.Context, rel *catalog.Relation, old *view, 
 				return err
 			}
 		}
+	}
+	if old == nil || !old.computes(rel) {
+		v.agreed = t.To
 	}
 	f.computed(v, t)
 	f.views = append(f.views, v)
@@ -228,7 +240,7 @@ func (f *follower) arrange() {
 	f.arrangeTiers()
 	for _, v := range f.views {
 		v.history = f.preserves(v)
-		v.account.Spared = v.history
+		v.account.Spared = f.spared(v)
 	}
 }
 
@@ -251,7 +263,7 @@ var errNotComputed = errs.New(errs.Unavailable, "this node has just started, and
 
 // uncomputed returns the views without state whose stored rows may be out of date, in a version that a start publishes without a new append.
 func (f *follower) uncomputed() (stale []*view, err error) {
-	if !f.o.MayFollow() || f.together.Less(f.pos) {
+	if !f.o.MayFollow() || f.replayEnd.Less(f.pos) {
 		return nil, nil
 	}
 	m, found, err := f.o.Views.Marked(f.pos)

@@ -58,6 +58,7 @@ func (f *follower) breaks(v *view, err error) {
 		return
 	}
 	f.stopped = append(f.stopped, v.rel.ID)
+	f.retryLater(v, err)
 	f.status.stale.Store(true)
 	if f.o.Broken != nil && err != errSuperseded {
 		f.o.Broken(v.rel, err)

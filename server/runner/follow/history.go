@@ -69,6 +69,9 @@ const unknownAhead = 24 * time.Hour
 // recompute gives a view without state its circuit, and leaves in v.pending what its rows must change by. Stored rows whose input has
 // expired stay.
 func (f *follower) recompute(ctx context.Context, v *view, t *tick.Tick, from *reading) error {
+	if f.diverges(v, t, from) {
+		return errDiverges
+	}
 	if v.origin == created || !f.preserves(v) || !v.program.Lacks(from.expiry) {
 		return v.compare(ctx, from)
 	}
@@ -114,8 +117,9 @@ func (v *view) misses(t *tick.Tick) bool {
 
 // inPlace reports whether a view must be computed in the tick of its definition, and not by a backfill. old is the view that it replaces.
 // The rows of a temporal join depend on where it begins. A view with a history needs the stored rows, and coarser tiers need their turn.
+// Members must agree on which buckets of a finer tier had expired.
 func (f *follower) inPlace(v, old *view) bool {
-	return v.rel.Temporal || old != nil && (f.preserves(old) || len(f.coarser(old)) > 0 && (old.rel.Expires() || old.rel.Growing()))
+	return v.rel.Temporal || f.o.Replicated && f.readsExpiringTier(v) || old != nil && (f.preserves(old) || len(f.coarser(old)) > 0 && (old.rel.Expires() || old.rel.Growing()))
 }
 
 // predecessor is the view whose place a new one takes under another id; nil: none.

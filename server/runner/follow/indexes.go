@@ -233,21 +233,21 @@ func (w *indexWriter) describe(places []int, r row.Row) string {
 	return rows.Describe(names, types, values)
 }
 
-// withLivingIndexes returns a plan whose scans have only the indexes that a catalog still has. A recomputed view keeps its plan when an
+// withLivingIndexes returns a plan whose scans have only the indexes that a reading still has. A recomputed view keeps its plan when an
 // index of its inputs is dropped.
-func withLivingIndexes(node plan.Node, snap *catalog.Snapshot) plan.Node {
+func withLivingIndexes(node plan.Node, in *reading) plan.Node {
 	return plan.Rewrite(node, func(n plan.Node) plan.Node {
 		s, ok := n.(*plan.Scan)
 		if !ok {
 			return n
 		}
-		now, ok := snap.ByID(s.Relation.ID)
-		if !ok || now == s.Relation {
+		now, ok := in.catalog.ByID(s.Relation.ID)
+		if !ok || now == s.Relation && !in.undone {
 			return n
 		}
 		living := map[delta.RelationID]bool{}
 		for x := range now.HeapIndexes() {
-			living[x.ID] = true
+			living[x.ID] = !in.undone
 		}
 		scan, rel := *s, *s.Relation
 		rel.Indexes = slices.DeleteFunc(slices.Clone(rel.Indexes), func(x catalog.Index) bool { return !living[x.ID] })

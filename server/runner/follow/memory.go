@@ -102,7 +102,7 @@ func (f *follower) victim(all limit.Bytes) *view {
 	for _, v := range largest {
 		switch state := v.account.State(); {
 		case state == 0:
-		case !f.preserves(v) && (v == largest[0] || state > pool.Size/smallShare):
+		case !f.spared(v) && (v == largest[0] || state > pool.Size/smallShare):
 			return v
 		case last == nil && all > pool.Size && state > pool.Size/smallShare && state > v.loaded+v.loaded/4:
 			last = v
@@ -128,7 +128,7 @@ const smallShare = 64
 // admits reports whether a view's checkpoint should be loaded. It stops a view whose state would not fit and can be computed again.
 func (f *follower) admits(v *view, path string) bool {
 	info, err := f.o.FS.Stat(path)
-	if err != nil || v.account.SetState(limit.Bytes(info.Size())) || f.preserves(v) {
+	if err != nil || v.account.SetState(limit.Bytes(info.Size())) || f.spared(v) {
 		return true // reading reports a missing file
 	}
 	f.breaks(v, f.o.Memory.Exhausted("the view's state", limit.Bytes(info.Size())))

@@ -23,7 +23,7 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 		return errs.New(errs.Internal, "a view's query was run outside a tick, at %v", at)
 	}
 	now := v.reading.now
-	prepared, err := exec.Prepare(withLivingIndexes(node, v.reading.catalog))
+	prepared, err := exec.Prepare(withLivingIndexes(node, v.reading))
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (f *follower) rebase(finer *view) {
 			if f.open(v, v.rel).origin = rebased; changed {
 				v.origin = replaced
 			}
-			v.missed = finer.missed
+			v.missed, v.agreed = finer.missed, finer.agreed
 		}
 	}
 }

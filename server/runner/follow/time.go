@@ -64,7 +64,7 @@ func (f *follower) idle(now time.Time) bool {
 func (f *follower) restless(now time.Time) bool {
 	rested := now.Sub(f.time.ended) >= restlessPause*f.time.ended.Sub(f.time.began)
 	return len(f.stopped) > 0 || slices.ContainsFunc(f.views, func(v *view) bool {
-		return v.broken == nil && (!v.synced || v.program.Restless && rested || v.program.Due(now))
+		return f.retryDue(v, now) || v.broken == nil && (!v.synced || v.program.Restless && rested || v.program.Due(now))
 	})
 }
 

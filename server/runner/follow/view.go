@@ -36,12 +36,15 @@ type view struct {
 	// defined is where a definition has emptied the circuit; missed says that the rows which it has kept may lack some input.
 	defined log.Position
 	missed  bool
+	// agreed is the tick in which every member computes the view.
+	agreed log.Position
 	// history says that the view has rows which its inputs may not give again.
 	history bool
 	// pending is what the circuit's result differs from the heap's rows; nil when they agree, as they do between ticks.
 	pending *difference
 	// broken is why the view no longer follows; its rows stay as they were.
-	broken error
+	broken  error
+	retries bool // see retryLater
 	// faults is what the circuit's faults differ from the heap's. strict makes the first fault the circuit's error instead.
 	faults newFaults
 	strict bool
@@ -72,10 +75,13 @@ func (v *view) open(o *options, rel *catalog.Relation, snap *catalog.Snapshot) *
 	v.reset(o, rel)
 	v.definitions = definitionsRead(nil, rel, snap)
 	v.broken = errs.Guard(func() (err error) {
-		if v.program, err = o.Compile(rel, snap, v.query); err == nil {
-			v.inputs = v.program.Circuit.Inputs()
+		if v.program, err = o.Compile(rel, snap, v.query); err != nil {
+			return err
 		}
-		return err
+		if v.inputs = v.program.Circuit.Inputs(); o.Replicated && v.program.Volatile() != "" {
+			return volatileView(rel, v.program.Volatile())
+		}
+		return nil
 	})
 	return v
 }
@@ -111,6 +117,7 @@ func (v *view) work(deltas map[delta.RelationID]delta.Delta) (n int) {
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
 	v.failed = v.guarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.ahead
+		m.Shared = m.Shared && !v.ahead && v.agreed != to // a member without a backfill takes no step until after the definition
 		v.program.At(m, v.rel.Timing)
 		if v.out, err = v.program.Circuit.Step(ctx, deltas, to); err != nil || !encode {
 			return err

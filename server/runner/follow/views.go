@@ -32,6 +32,7 @@ type Views struct {
 	savedDir string
 	start    log.Position
 	stores   []log.Position // where the stores are at Open, rising
+	together log.Position   // see follower.together
 	end      log.Position   // the log's end at Open: recovery is over once a version at it is published
 	past     past
 	ticks    chan *tick.Tick
@@ -56,7 +57,7 @@ func Open(with tick.Options) (r *Views, err error) {
 	if r.saved, r.savedDir, err = newestManifest(o.FS, o.Dir); err != nil {
 		return nil, err
 	}
-	r.stores = append([]log.Position{o.Tables.Position(), o.Views.Position()}, o.Columnar.Positions()...)
+	r.stores = append([]log.Position{o.Views.Position()}, o.Columnar.Positions()...)
 	if r.saved != nil {
 		r.start = r.saved.position()
 		r.stores = append(r.stores, r.start)
@@ -69,6 +70,7 @@ func Open(with tick.Options) (r *Views, err error) {
 			r.start = p
 		}
 	}
+	r.together, r.stores = slices.MaxFunc(r.stores, log.Position.Compare), append(r.stores, o.Tables.Position())
 	slices.SortFunc(r.stores, log.Position.Compare)
 	r.stores = slices.Compact(r.stores)
 	return r, nil
@@ -91,8 +93,9 @@ func (r *Views) Cuts() []log.Position {
 // Restore compiles the views of the catalog and loads their checkpoints.
 func (r *Views) Restore() error {
 	o := &r.o
-	r.follower = &follower{o: o, pos: r.start, saved: r.start, together: r.stores[len(r.stores)-1], replayEnd: r.end, catalog: o.Catalog.Current(),
-		history: r.past.floor, changed: map[delta.RelationID]log.Position{}, mirrors: mirrors{o: o}}
+	r.follower = &follower{o: o, pos: r.start, saved: r.start, together: r.together, replayEnd: r.end, tablesAt: o.Tables.Position(),
+		catalog: o.Catalog.Current(),
+		history: r.past.floor, changed: map[delta.RelationID]log.Position{}, retries: map[delta.RelationID]retry{}, mirrors: mirrors{o: o}}
 	for _, rel := range o.Catalog.Current().Relations() {
 		if rel.Kind == catalog.MaterializedView {
 			r.follower.views = append(r.follower.views, r.follower.open(new(view), rel))
@@ -217,6 +220,11 @@ func (r *Views) checkpoint() error {
 
 func (r *Views) step(ctx context.Context, t *tick.Tick) error {
 	defer t.Release()
+	done, err := r.follower.inThePast(t)
+	if err != nil {
+		return err
+	}
+	defer done()
 	if err := r.follower.step(ctx, t); err != nil {
 		return err
 	}
@@ -231,8 +239,11 @@ func (r *Views) step(ctx context.Context, t *tick.Tick) error {
 	}
 	tables := t.Tables
 	t.Tables = nil // the version owns it now
-	if err := r.follower.publish(tables); err != nil || !t.Orders.Check {
+	if err := r.follower.publish(tables); err != nil {
 		return err
+	}
+	if r.follower.beginAnnounced(ctx, t); !t.Orders.Check {
+		return nil
 	}
 	return r.follower.keepForCheck()
 }

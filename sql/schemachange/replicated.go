@@ -1,0 +1,46 @@
+package schemachange
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// equalOnMembers refuses to declare a relation over records that each member of a cluster compacts at its own time. Only the last record of
+// a key counts for a table, unless a constraint judges it by other rows.
+func (s *Changer) equalOnMembers(rel *catalog.Relation, t log.Topic) error {
+	judged := len(rel.ForeignKeys) > 0 || slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool { return x.Unique })
+	if !s.db.o.Circuits.Replicated() || rel.Kind == catalog.Table && !judged {
+		return nil
+	}
+	_, compacts := t.Cleanup()
+	for i := range t.Partitions {
+		if b, err := s.db.o.Log.Bounds(log.Partition{Topic: t.ID, Index: i}); err == nil && b.Start < b.End && (compacts || b.Start < b.Clean) {
+			return errs.SQL(codes.FeatureNotSupported, "cannot declare %q over compacted topic %q in a cluster", rel.Name, t.Name).
+				WithDetail("Each member compacts the topic at its own time, so they would have different rows.").
+				WithHint("Declare a table with a primary key only, and add UNIQUE and FOREIGN KEY constraints afterwards.")
+		}
+	}
+	return nil
+}
+
+// restartEverywhere makes the replacement of a view that has stopped on the leader a new computation on all members, even with the same query.
+// Those on which it still runs would otherwise keep other rows.
+func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relation) error {
+	if !s.db.o.Circuits.Replicated() {
+		return nil
+	}
+	held, err := s.db.o.Versions.Acquire(ctx, log.Position{})
+	if err != nil {
+		return err
+	}
+	if rel.Generation = old.Generation; held.Value.Broken[old.ID] != nil {
+		rel.Generation++
+	}
+	return held.Release()
+}
