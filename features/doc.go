@@ -17,7 +17,8 @@
 // functions a range of OIDs of its own, so that deleting it changes no other. sql/expr/feature.go names the functions of all
 // features, so that a program without one says which feature a function belongs to.
 //
-// A function that is about records rather than rows, or keeps files, asks its Ctx.Env for expr.LogEnv.
+// A function that is about records rather than rows, or keeps files, asks its Ctx.Env for expr.LogEnv. Files that must be equal on the members
+// of a cluster are kept so by the feature's Member function.
 //
 // # Middleware
 //

@@ -18,7 +18,7 @@ import (
 const rootColumns = "topic text, partition int4, records int8, root bytea, checkpoint text, key text"
 
 func init() {
-	expr.Register(expr.Feature{Name: "zk", FirstOID: 15400, Functions: []expr.Definition{
+	expr.Register(expr.Feature{Name: "zk", FirstOID: 15400, Member: follow, Functions: []expr.Definition{
 		{Signature: "log_root() record", Volatility: expr.Volatile, Set: allRoots, Columns: rootColumns},
 		{Signature: "log_root(text) record", Volatility: expr.Volatile, Set: topicRoots, Columns: rootColumns},
 		{Signature: "log_proof(text,int4,int8) json", Volatility: expr.Volatile, Scalar: proof},
@@ -34,7 +34,15 @@ func storeOf(ctx *expr.Ctx) (context.Context, *merkle.Store, error) {
 	if !ok || env.Folder("zk") == "" {
 		return nil, nil, errs.SQL(codes.FeatureNotSupported, "the log's roots are not known here")
 	}
-	return env.Context(), &merkle.Store{Log: env.Log(), Dir: env.Folder("zk")}, nil
+	replicated, follows := env.Peers()
+	if follows && !replicated {
+		return nil, nil, errs.SQL(codes.FeatureNotSupported, "a read replica does not sign the log's roots").WithHint("Ask the server that writes.")
+	}
+	return env.Context(), &merkle.Store{Log: env.Log(), Dir: env.Folder("zk"), Shared: replicated}, nil
+}
+
+func follow(ctx context.Context, l log.Log, folder string) {
+	(&merkle.Store{Log: l, Dir: folder, Shared: true}).Follow(ctx)
 }
 
 func topicOf(l log.Log, name string) (log.Topic, error) {

@@ -1,11 +1,13 @@
 package expr
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 )
 
 // A Feature is an optional package that adds functions: package features tells its rules.
@@ -20,6 +22,8 @@ type Feature struct {
 	Collations func() []string
 	// MapCase is upper, lower or initcap, by that name, in one of those collations.
 	MapCase func(function, text, collation string) string
+	// Member runs on each member of a cluster until ctx ends, for a feature whose files must be equal on all of them. It may be nil.
+	Member func(ctx context.Context, l log.Log, folder string)
 }
 
 // Definition is a function that a feature adds. It has one of Scalar, Set and Aggregate.
@@ -74,6 +78,9 @@ func HasCollation(name string) bool {
 // Register adds a feature's functions. It is called from the init of the feature's package alone: the registry is read
 // without a lock once the program runs.
 func Register(f Feature) {
+	if f.Member != nil {
+		members[f.Name] = f.Member
+	}
 	if f.Collations != nil {
 		collations, mapCase = f.Collations, f.MapCase
 	}

@@ -23,6 +23,8 @@ import (
 type Circuits interface {
 	route.Circuits
 	schemachange.Circuits
+	// Follows reports whether another node writes the log.
+	Follows() bool
 	// Status tells what each view is doing.
 	Status() []version.Status
 	// Backfill computes a view of the catalog snap before its definition is committed, with what it can reuse of the view old. release is

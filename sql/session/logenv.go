@@ -40,6 +40,10 @@ func (r readable) Topics() []log.Topic {
 
 func (e *environment) Context() context.Context { return e.s.statementContext() }
 
+func (e *environment) Peers() (replicated, follows bool) {
+	return e.s.db.o.Circuits.Replicated(), e.s.db.o.Circuits.Follows()
+}
+
 func (e *environment) Folder(feature string) string {
 	if e.s.db.o.Features == "" {
 		return ""

@@ -5,6 +5,7 @@
 //	leaf.go        a record's bytes under its leaf
 //	tree.go        the tree of a partition: growing with it, its files
 //	proofs.go      what the tree proves
+//	members.go     equal trees and one key on the members of a cluster
 //	signer.go      the server's key
 //	checkpoint.go  a signed root
 //	document.go    proofs as a file, verified offline

@@ -29,6 +29,10 @@ func OpenKey(file string) (*Key, error) {
 	} else if err != nil {
 		return nil, errs.New(errs.Unavailable, "the key that signs the log's roots: %w", err)
 	}
+	return parseKey(b, file)
+}
+
+func parseKey(b []byte, from string) (*Key, error) {
 	if block, _ := pem.Decode(b); block != nil && block.Type == pemType {
 		if k, err := x509.ParsePKCS8PrivateKey(block.Bytes); err == nil {
 			if private, ok := k.(ed25519.PrivateKey); ok {
@@ -36,16 +40,22 @@ func OpenKey(file string) (*Key, error) {
 			}
 		}
 	}
-	return nil, errs.New(errs.Corrupt, "%s is no Ed25519 key in PEM (PKCS #8)", file).
+	return nil, errs.New(errs.Corrupt, "%s is no Ed25519 key in PEM (PKCS #8)", from).
 		WithHint("Put it back from a copy. Moved away, a new one is made, which nobody knows yet.")
 }
 
-func newKey(file string) (*Key, error) {
+// generateKey returns a new key in PEM.
+func generateKey() ([]byte, error) {
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(private)
+	return pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: der}), err
+}
+
+func newKey(file string) (*Key, error) {
+	text, err := generateKey()
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +66,7 @@ func newKey(file string) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = pem.Encode(f, &pem.Block{Type: pemType, Bytes: der}); err == nil {
+	if _, err = f.Write(text); err == nil {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -65,7 +75,10 @@ func newKey(file string) (*Key, error) {
 	if err := os.Rename(file+".new", file); err != nil {
 		return nil, err
 	}
-	return &Key{private}, vfs.SyncDir(vfs.Default, filepath.Dir(file))
+	if err := vfs.SyncDir(vfs.Default, filepath.Dir(file)); err != nil {
+		return nil, err
+	}
+	return parseKey(text, file)
 }
 
 // Verifier is the public key for the roots of one origin, as C2SP's signed-note writes it: NAME+HASH+KEY.

@@ -24,6 +24,8 @@ type Store struct {
 	Log log.Log
 	// Dir is the folder of the trees and the key.
 	Dir string
+	// Shared says that the log is a cluster's, whose members must sign the same roots.
+	Shared bool
 }
 
 // turns lets one caller at a time to a folder: a tree, or the key.
@@ -61,12 +63,18 @@ func turn(ctx context.Context, dir string) (done func(), err error) {
 }
 
 func (s *Store) key(ctx context.Context) (*Key, error) {
+	if shared, ok := s.Log.Properties().Values[keyProperty]; ok { // also in a restored copy of a cluster
+		return parseKey(shared, "property "+keyProperty)
+	}
+	if s.Shared {
+		return s.shareKey(ctx)
+	}
 	done, err := turn(ctx, s.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	return OpenKey(filepath.Join(s.Dir, "key.pem"))
+	return OpenKey(s.keyFile())
 }
 
 // Signed is a partition's newest root.
@@ -83,29 +91,45 @@ func (s *Store) with(ctx context.Context, t log.Topic, partition int32, f func(*
 	if err != nil {
 		return err
 	}
+	return s.grown(ctx, t, partition, func(tree *Tree) (err error) {
+		out := Signed{Root: tree.Root()}
+		origin := Origin(&t, partition)
+		if out.Verifier, err = key.Verifier(origin); err != nil {
+			return err
+		}
+		if out.Checkpoint, err = Sign(origin, out.Root, key); err != nil {
+			return err
+		}
+		return f(tree, out)
+	})
+}
+
+// grown is with, without the signature.
+func (s *Store) grown(ctx context.Context, t log.Topic, partition int32, f func(*Tree) error) error {
 	dir := filepath.Join(s.Dir, t.ID.String(), strconv.Itoa(int(partition)))
 	done, err := turn(ctx, dir)
 	if err != nil {
 		return err
 	}
 	defer done()
-	tree, err := Open(vfs.Default, dir)
-	if err != nil {
-		return err
+	for {
+		tree, err := Open(vfs.Default, dir)
+		if err != nil {
+			return err
+		}
+		if s.Shared {
+			err = s.growShared(ctx, tree, t, partition)
+		} else {
+			err = tree.Grow(ctx, s.Log, log.Partition{Topic: t.ID, Index: partition})
+		}
+		if err == nil {
+			err = f(tree)
+		}
+		_ = tree.Close() // what counts was synced
+		if err != errOvertaken {
+			return err
+		}
 	}
-	defer func() { _ = tree.Close() }() // what counts was synced
-	if err := tree.Grow(ctx, s.Log, log.Partition{Topic: t.ID, Index: partition}); err != nil {
-		return err
-	}
-	out := Signed{Root: tree.Root()}
-	origin := Origin(&t, partition)
-	if out.Verifier, err = key.Verifier(origin); err != nil {
-		return err
-	}
-	if out.Checkpoint, err = Sign(origin, out.Root, key); err != nil {
-		return err
-	}
-	return f(tree, out)
 }
 
 // Root signs the newest root of a partition. The first call reads all of the partition, later ones what is new.

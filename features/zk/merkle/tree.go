@@ -141,11 +141,17 @@ func (t *Tree) Grow(ctx context.Context, l log.Log, p log.Partition) error {
 	if b.Stable == t.head.Next || t.head.Next < 0 && b.Start == b.Stable {
 		return nil
 	}
-	r, err := record.ReadCommittedFrom(l, p, max(t.head.Next, b.Start))
+	return t.growWhile(ctx, l, p, nil)
+}
+
+// growWhile reads on. Unless valid is nil, it must succeed before what was read since the last head is kept.
+func (t *Tree) growWhile(ctx context.Context, l log.Log, p log.Partition, valid func() error) error {
+	r, err := record.ReadCommittedFrom(l, p, t.head.Next)
 	if err != nil {
 		return err
 	}
 	g := t.grow()
+	g.valid = valid
 	err = g.take(ctx, r)
 	if serr := g.save(r.Offset()); err == nil {
 		err = serr
@@ -159,6 +165,7 @@ type growth struct {
 	next         head
 	hashes, runs *bufio.Writer
 	it           record.Iterator
+	valid        func() error // see growWhile
 }
 
 // at writes to a file from an offset on.
@@ -181,17 +188,7 @@ func (t *Tree) grow() *growth {
 
 func (g *growth) take(ctx context.Context, r *record.Reader) error {
 	for r.Next(ctx) {
-		if err := g.it.Reset(r.Batch()); err != nil {
-			return err
-		}
-		for g.it.Next() {
-			if rec := g.it.Record(); r.Within(rec.Offset) {
-				if err := g.add(&rec); err != nil {
-					return err
-				}
-			}
-		}
-		if err := g.it.Err(); err != nil {
+		if err := g.batch(r); err != nil {
 			return err
 		}
 		if g.next.Records-g.t.head.Records >= saveEvery {
@@ -201,6 +198,21 @@ func (g *growth) take(ctx context.Context, r *record.Reader) error {
 		}
 	}
 	return r.Err()
+}
+
+// batch adds the records of the reader's batch.
+func (g *growth) batch(r *record.Reader) error {
+	if err := g.it.Reset(r.Batch()); err != nil {
+		return err
+	}
+	for g.it.Next() {
+		if rec := g.it.Record(); r.Within(rec.Offset) {
+			if err := g.add(&rec); err != nil {
+				return err
+			}
+		}
+	}
+	return g.it.Err()
 }
 
 // add appends a record's leaf and the subtrees that it completes, in the order of tlog.StoredHashes.
@@ -238,6 +250,11 @@ func (g *growth) save(next int64) error {
 	g.next.Root = rootOf(t.frontier)
 	if g.next == t.head {
 		return nil
+	}
+	if g.valid != nil {
+		if err := g.valid(); err != nil {
+			return err
+		}
 	}
 	if g.next.Records > t.head.Records {
 		if err := errors.Join(g.hashes.Flush(), g.runs.Flush()); err != nil {

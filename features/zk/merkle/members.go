@@ -1,0 +1,217 @@
+package merkle
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/mod/sumdb/tlog"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+// The members of a cluster sign with one key, and must never sign different histories. So the key and the beginning of each tree are
+// properties of the log, and from there a tree has a leaf for every record. A member that has missed a record signs nothing for that partition.
+const (
+	keyProperty = "zk/key"
+	// treeProperty, followed by a topic's id, has the base of each partition that has a tree.
+	treeProperty = "zk/tree/"
+	// pinHolder is the name under which the log keeps the records that have no leaf yet.
+	pinHolder = "merkle"
+	growEvery = time.Second
+)
+
+// base is what a partition's tree had when the cluster took it over. Its further leaves are the records from First on.
+type base struct {
+	Records int64     `json:"records,omitzero"`
+	Root    tlog.Hash `json:"root,omitzero"`
+	First   int64     `json:"first"`
+}
+
+func basesOf(p *log.Properties, topic log.TopicID) (bases map[int32]base, err error) {
+	bases = map[int32]base{}
+	if value, ok := p.Values[treeProperty+topic.String()]; ok && json.Unmarshal(value, &bases) != nil {
+		return nil, errs.New(errs.Corrupt, "property %s%v is invalid", treeProperty, topic)
+	}
+	return bases, nil
+}
+
+// onLeader explains the error of a follower that is the first to be asked.
+func onLeader(err error) error {
+	if errors.Is(err, log.ErrNotLeader) {
+		return errs.New(errs.Unavailable, "the first root of a partition is signed by the leader: %w", err).
+			WithHint("Call log_root for the topic on the leader once. Every member answers from then on.")
+	}
+	return err
+}
+
+// shareKey makes this node's key that of the cluster, unless it has one.
+func (s *Store) shareKey(ctx context.Context) (*Key, error) {
+	own, err := os.ReadFile(s.keyFile())
+	if errors.Is(err, os.ErrNotExist) {
+		own, err = generateKey()
+	}
+	if err == nil {
+		_, err = parseKey(own, s.keyFile())
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = s.Log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+		if shared, ok := p.Values[keyProperty]; ok {
+			own = shared
+		}
+		return map[string][]byte{keyProperty: own}, nil
+	})
+	if err != nil {
+		return nil, onLeader(err)
+	}
+	return parseKey(own, "property "+keyProperty)
+}
+
+// baseOf returns the base of a tree. The first call for a partition stores it, and removes those of dropped topics.
+func (s *Store) baseOf(ctx context.Context, tree *Tree, p log.Partition) (base, error) {
+	bases, err := basesOf(s.Log.Properties(), p.Topic)
+	if b, ok := bases[p.Index]; ok || err != nil {
+		return b, err
+	}
+	bounds, err := s.Log.Bounds(p)
+	if err != nil {
+		return base{}, err
+	}
+	b := base{Records: tree.head.Records, First: max(tree.head.Next, bounds.Start)}
+	if b.Records > 0 {
+		b.Root = tree.head.Root
+	}
+	changes := map[string][]byte{}
+	for _, topic := range treesOf(s.Log.Properties()) {
+		if _, ok := s.Log.TopicByID(topic); !ok {
+			changes[treeProperty+topic.String()] = nil
+		}
+	}
+	err = s.Log.ChangeProperties(ctx, func(now *log.Properties) (_ map[string][]byte, err error) {
+		if bases, err = basesOf(now, p.Topic); err != nil {
+			return nil, err
+		}
+		if _, ok := bases[p.Index]; !ok {
+			bases[p.Index] = b
+		}
+		changes[treeProperty+p.Topic.String()], err = json.Marshal(bases)
+		return changes, err
+	})
+	return bases[p.Index], onLeader(err)
+}
+
+// errMissed is why a member signs nothing for a partition.
+var errMissed = errs.New(errs.Unavailable, "this member lacks records that the partition's Merkle tree covers").
+	WithHint("Ask another member. To repair this one, remove it from the cluster and join it again.")
+
+// errOvertaken ends a reading that may have passed over records.
+var errOvertaken = errors.New("the partition's start has moved")
+
+// growShared is Tree.Grow on a member of a cluster. After an error the tree is to be opened again.
+func (s *Store) growShared(ctx context.Context, tree *Tree, t log.Topic, partition int32) error {
+	p := log.Partition{Topic: t.ID, Index: partition}
+	if _, compacts := t.Cleanup(); compacts {
+		return errs.New(errs.Unsupported, "topic %q is compacted by each member of the cluster at its own time, so they cannot agree on its root", t.Name)
+	}
+	from, err := s.baseOf(ctx, tree, p)
+	if err != nil {
+		return err
+	}
+	if h := &tree.head; h.Next <= from.First {
+		if h.Records != from.Records || h.Records > 0 && h.Root != from.Root {
+			return errMissed
+		}
+		h.Next = from.First
+	}
+	b, err := s.Log.Bounds(p)
+	if err != nil {
+		return err
+	}
+	if max(tree.head.Next, b.Start) < b.Clean {
+		return errs.New(errs.Unsupported, "topic %q was compacted, so the members of the cluster cannot agree on its root", t.Name)
+	}
+	if tree.head.Next < b.Start {
+		if err := tree.growGivenUp(ctx, s.Log, p, b.Start); err != nil {
+			return err
+		}
+	}
+	if b.Stable <= tree.head.Next { // a clone may have a tree that is ahead of its log
+		return nil
+	}
+	return tree.growWhile(ctx, s.Log, p, func() error {
+		if b, err := s.Log.Bounds(p); err != nil || max(b.Start, b.Clean) <= tree.head.Next {
+			return err
+		}
+		return errOvertaken
+	})
+}
+
+// growGivenUp takes in the records below a partition's start, which the pin has kept. The log does not tell which of them were aborted.
+func (t *Tree) growGivenUp(ctx context.Context, l log.Log, p log.Partition, start int64) error {
+	g, r, next := t.grow(), record.NewReader(l, p, t.head.Next, start).GivenUp(), t.head.Next
+	for ; r.Next(ctx); next = r.Offset() {
+		b := r.Batch()
+		if b.BaseOffset > next || b.Transactional() && !b.Control() {
+			return errMissed
+		}
+		if !b.Control() {
+			if err := g.batch(r); err != nil {
+				return err
+			}
+		}
+	}
+	if r.Err() != nil {
+		return r.Err()
+	}
+	if next < start {
+		return errMissed
+	}
+	return g.save(start)
+}
+
+// Follow grows the trees of a cluster's member until ctx ends, so that each record gets its leaf before the log removes it. The member
+// reports a tree's error when it is asked for the root.
+func (s *Store) Follow(ctx context.Context) {
+	grown := map[log.Partition]int64{} // the stable offset that a tree has reached, or has failed at
+	for ; ctx.Err() == nil; clock.Sleep(ctx, growEvery) {
+		end, properties := s.Log.End(), s.Log.Properties()
+		for _, id := range treesOf(properties) {
+			t, _ := s.Log.TopicByID(id)
+			bases, _ := basesOf(properties, id)
+			for partition := range bases {
+				p := log.Partition{Topic: id, Index: partition}
+				if b, err := s.Log.Bounds(p); err == nil && b.Stable != grown[p] {
+					_ = s.grown(ctx, t, partition, func(*Tree) error { return nil })
+					grown[p] = b.Stable
+				}
+			}
+		}
+		if ctx.Err() == nil {
+			_ = s.Log.Pin(pinHolder, end) // the log has its own end
+		}
+	}
+}
+
+func (s *Store) keyFile() string { return filepath.Join(s.Dir, "key.pem") }
+
+// treesOf lists the topics that have trees.
+func treesOf(p *log.Properties) (topics []log.TopicID) {
+	for name := range p.Values {
+		if text, ok := strings.CutPrefix(name, treeProperty); ok {
+			if id, err := hex.DecodeString(text); err == nil && len(id) == len(log.TopicID{}) {
+				topics = append(topics, log.TopicID(id))
+			}
+		}
+	}
+	return topics
+}
