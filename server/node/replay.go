@@ -21,7 +21,7 @@ import (
 func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]follow.Digest, err error) {
 	var opened Node // for its closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
-	o := runner.Options{FS: vfs.Default, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: newCatalog(), LargeTick: n.config.Spill.Tick,
+	o := runner.Options{Replicated: n.Runner.Replicated(), FS: vfs.Default, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: newCatalog(), LargeTick: n.config.Spill.Tick,
 		Versions: &views.Latest[*version.Version]{}, Codec: n.codec, Compile: n.compile, Memory: n.config.budget().views, MarkTime: func(context.Context) error { return nil }}
 	for name, store := range map[string]**heap.Store{"tables": &o.Tables, "views": &o.Views} {
 		if *store, err = heap.Open(heap.Options{Dir: filepath.Join(dir, name), Fatal: n.fatal}); err != nil {

@@ -3,7 +3,10 @@ package ivm
 import (
 	"slices"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -11,8 +14,9 @@ import (
 // local reports whether other replicas may not end a tick at the moment. What cannot be undone then waits, unless rows cause it.
 func (m *Moment) local() bool { return m.Replicated && !m.Shared }
 
-// Volatile returns a function of the query whose result the log does not decide; "" if there is none.
-func (p *Program) Volatile() (name string) {
+// Replicable fails if the query calls a function whose result the log does not decide.
+func (p *Program) Replicable() error {
+	name := ""
 	visitNodes(p.source, func(n plan.Node) {
 		for _, e := range plan.Exprs(n) {
 			has(e, func(x expr.Expr) bool {
@@ -23,7 +27,11 @@ func (p *Program) Volatile() (name string) {
 			})
 		}
 	})
-	return name
+	if name == "" {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "a materialized view in a cluster cannot call volatile function %s", name).
+		WithDetail("Each member would compute other rows.").WithHint("Store the function's result in a table, or use a plain view.")
 }
 
 // Triggers returns the streams whose events fix rows of the view for ever, with what its other inputs or the clock have at the end of the tick.

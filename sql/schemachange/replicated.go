@@ -29,6 +29,18 @@ func (s *Changer) equalOnMembers(rel *catalog.Relation, t log.Topic) error {
 	return nil
 }
 
+// replicable refuses a materialized view that the members of a cluster would compute differently.
+func (d *definer) replicable(view *catalog.Relation) error {
+	if !d.s.db.o.Circuits.Replicated() {
+		return nil
+	}
+	p, err := CompileView(view, d.s.snapshot(), neverRun)
+	if err != nil {
+		return err
+	}
+	return p.Replicable()
+}
+
 // restartEverywhere makes the replacement of a view that has stopped on the leader a new computation on all members, even with the same query.
 // Those on which it still runs would otherwise keep other rows.
 func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relation) error {

@@ -96,6 +96,9 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	if err := d.checkInputs(rel); err != nil {
 		return err
 	}
+	if err := d.replicable(rel); err != nil {
+		return err
+	}
 	if err := d.s.tryView(ctx, rel); err != nil {
 		return err
 	}

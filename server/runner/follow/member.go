@@ -21,12 +21,6 @@ import (
 var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, and computing it again could give other rows than the other members have: "+
 	"remove this member and join it again, or replace the view while it is stopped on the leader")
 
-// volatileView refuses a view whose rows the log does not decide.
-func volatileView(rel *catalog.Relation, function string) error {
-	return errs.SQL(codes.FeatureNotSupported, "materialized view %q calls volatile function %s, which would give each member of the cluster other rows", rel.Name, function).
-		WithHint("Store the function's result in a table, or use a plain view.")
-}
-
 // hasPast reports whether a view's rows may depend on when it was computed, and not only on what its inputs have now.
 func (f *follower) hasPast(v *view) bool {
 	return v.rel.Final || v.rel.Temporal || v.program != nil && !v.recomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {

@@ -78,8 +78,8 @@ func (v *view) open(o *options, rel *catalog.Relation, snap *catalog.Snapshot) *
 		if v.program, err = o.Compile(rel, snap, v.query); err != nil {
 			return err
 		}
-		if v.inputs = v.program.Circuit.Inputs(); o.Replicated && v.program.Volatile() != "" {
-			return volatileView(rel, v.program.Volatile())
+		if v.inputs = v.program.Circuit.Inputs(); o.Replicated { // the view may be older than the cluster
+			return v.program.Replicable()
 		}
 		return nil
 	})
