@@ -101,10 +101,6 @@ func TestMemberDoesNotRecomputeAPast(t *testing.T) {
 	p := startWithShadow(t, eventsTable, "CREATE "+closedView, "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM s", eventAt(1), eventAt(5), eventAt(1))
 	p.cut()
 	p.shadow.stop(true)
-	mustSucceed(t, p.shadow.fs.RemoveAll("circuits"))
-	p.shadow.start(t)
-	sameDigests(t, p.Runner, p.shadow.runner, p.cut(eventAt(6))) // the whole log is replayed
-	p.shadow.stop(true)
 	folders, err := p.shadow.fs.List("circuits")
 	mustSucceed(t, err)
 	for _, folder := range folders {

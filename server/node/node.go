@@ -25,6 +25,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
@@ -377,6 +378,9 @@ func (n *Node) Run(ctx context.Context) error {
 	follow.run("column store", n.Columnar.Run)
 	follow.run("mirrors of views", n.Mirrors.Run)
 	follow.run("views", n.Runner.Run)
+	if n.Runner.Replicated() {
+		follow.run("features", func(ctx context.Context) error { expr.RunMembers(ctx, n.Log, n.dir.dir(featuresFolder)); return nil })
+	}
 	follow.run("stores", n.awaitFatal)
 	if n.replica != nil {
 		follow.run("age", n.replica.watch)

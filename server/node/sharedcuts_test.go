@@ -52,7 +52,7 @@ var (
 		"skipping WITH (on_fault = 'skip') AS SELECT id, 100 / v AS r FROM t",
 		"priced " + finalView + "SELECT window_start, k, count(*) * w AS n FROM tumble(s, ts, '2 seconds') JOIN dim USING (k) GROUP BY window_start, k, w",
 		"labeled " + finalView + "SELECT window_start, k, n, w FROM (SELECT window_start, k, count(*) AS n FROM tumble(s, ts, '2 seconds') GROUP BY 1, 2) c JOIN dim USING (k)",
-		"looked AS SELECT k, sum(v * w) AS n FROM s JOIN lookup(dim) USING (k) GROUP BY k",
+		"looked AS SELECT e.k, sum(e.v * t.v) AS n FROM e JOIN lookup(t) ON t.id = e.k GROUP BY 1",
 		"fine WITH (retention = '4 seconds') AS SELECT k, time_bucket('1 second', ts) AS ts, sum(v) AS n FROM e GROUP BY 1, 2",
 		"coarse AS SELECT time_bucket('10 seconds', ts) AS ts, count(*) AS buckets, sum(n) AS n FROM fine GROUP BY 1",
 		"whole AS SELECT count(*) AS n, (WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < 2) SELECT max(i) FROM r) FROM e",
