@@ -56,6 +56,8 @@ type Options struct {
 	LoadSchemas func(ctx context.Context, ids []int32) error
 	// MCP serves assistants, under /mcp: it asks the door's other routes, which it is given.
 	MCP func(api http.Handler) http.Handler
+	// Cluster is nil unless the server is a member of one.
+	Cluster Cluster
 	// Backup makes a backup of this server's log in the repository of a name.
 	Backup func(context.Context, string, backup.CreateOptions) (*backup.Manifest, error)
 }
@@ -98,6 +100,7 @@ func declare(mux *http.ServeMux, o Options) huma.API {
 	registerPipeline(api, o)
 	registerHealth(api, o)
 	registerBackup(api, o)
+	registerCluster(api, o)
 	registerAppend(api, o)
 	registerRecords(api, o)
 	return api

@@ -10,7 +10,7 @@ import (
 // Event is something that an administrator wants to know of later: who came in, who did not, who changed what.
 type Event struct {
 	At      time.Time `json:"at"`
-	Kind    string    `json:"kind"` // login, refusal, grant, definition, backup, setting
+	Kind    string    `json:"kind"` // login, refusal, grant, definition, backup, setting, cluster
 	Role    string    `json:"role"`
 	Door    string    `json:"door,omitempty"`
 	Address string    `json:"address,omitempty"`

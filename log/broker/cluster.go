@@ -86,6 +86,16 @@ func IsMember(opts Options) (bool, error) {
 	return snap != nil && snap.member != nil, err
 }
 
+// ClusterID returns the id of the cluster that the log in opts.Dir belongs to; "" for a single node's.
+func ClusterID(opts Options) (id string, err error) {
+	opts = opts.withDefaults()
+	snap, err := loadSnapshot(opts.FS, opts.directories().state)
+	if err == nil && snap != nil && snap.member != nil {
+		id, _, _, err = raft.Describe(snap.member.Checkpoint)
+	}
+	return id, err
+}
+
 // Clone is what a member needs beside the files of another member's Link.
 type Clone struct {
 	raft.Checkpoint

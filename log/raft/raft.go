@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"context"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -69,6 +70,8 @@ type Options struct {
 	Report func() Report
 	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller pulls a clone meanwhile.
 	Behind func(leader log.Member)
+	// Resigning is called on the leader when it is asked to hand over, which may still be refused. It may write.
+	Resigning func(context.Context)
 	// Warn hears of clock skew, refused connections and a full disk, at most once a minute of each.
 	Warn func(error)
 	// Keep is how much of the released journal stays readable for members that lag. Default 1 GiB.

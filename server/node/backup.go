@@ -83,16 +83,21 @@ func ChangeUsersStopped(ctx context.Context, data string, f func(*access.Store) 
 	return withStopped(ctx, data, func(l *broker.Broker, _ *dataDir) error { return f(access.NewStore(l)) })
 }
 
-// withStopped runs f on the log of a server that does not run.
-func withStopped(ctx context.Context, data string, f func(*broker.Broker, *dataDir) error) (err error) {
+// openStopped opens the directory of a server that does not run, and has a log of its own.
+func openStopped(data string) (*dataDir, error) {
 	if _, err := os.Stat(filepath.Join(data, backup.LogFolder)); err != nil {
 		hint := "Name the server's data directory with --data."
 		if _, err := os.Stat(filepath.Join(data, storeFolders[0])); err == nil {
 			hint = "The log of a server with --brokers is in its Kafka cluster: start the server, and name it with --server."
 		}
-		return errs.New(errs.NotFound, "there is no log in %s: %w", data, err).WithHint("%s", hint)
+		return nil, errs.New(errs.NotFound, "there is no log in %s: %w", data, err).WithHint("%s", hint)
 	}
-	d, err := openDataDir(data)
+	return openDataDir(data)
+}
+
+// withStopped runs f on the log of a server that does not run.
+func withStopped(ctx context.Context, data string, f func(*broker.Broker, *dataDir) error) (err error) {
+	d, err := openStopped(data)
 	if err != nil {
 		return err
 	}

@@ -38,6 +38,8 @@ type meta struct {
 	origin
 	// Restored is where the snapshot of a restored directory came from, until a server has started on it.
 	Restored origin `json:"restored,omitzero"`
+	// FormerClusters are the ids of the Raft clusters that the directory has left by a reset.
+	FormerClusters []string `json:"former_clusters,omitempty"`
 	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.
 	Rebuilding bool            `json:"rebuilding,omitempty"`
 	Lacks      map[string]lack `json:"lacks,omitempty"`

@@ -117,9 +117,10 @@ func (n *Node) clusterOptions() *broker.Cluster {
 	}
 	var lag lagMeter
 	return &broker.Cluster{Peers: n.peers, Self: n.self(), Join: n.config.Join, Keep: n.config.ClusterKeep, Warn: n.warnOfCluster,
+		Former: n.dir.meta.FormerClusters, Resigning: n.saveCounters,
 		Report: func() raft.Report {
 			applied := n.Tables.Position()
-			return raft.Report{Position: applied, Lag: lag.measure(time.Now(), n.Log.End(), applied), Age: n.replica.Age()}
+			return raft.Report{Position: applied, Lag: lag.measure(time.Now(), n.Log.End(), applied), Age: n.replica.Age(), Notes: n.memberNotes()}
 		},
 		Behind: func(leader log.Member) {
 			select {

@@ -393,6 +393,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	if n.peers != nil {
 		n.peers.Handle(forwardMethod, n.takeForwarded)
+		n.openOperator()
 	}
 	if n.peers != nil {
 		ground.run("cluster", n.peers.Run)

@@ -240,9 +240,7 @@ func (n *Node) resign() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), resignWithin)
 	defer cancel()
-	if err := t.database.SaveCounters(ctx); err != nil {
-		n.slog.Warn("sequences will skip some values", "error", err)
-	}
+	n.saveCounters(ctx)
 	n.handOver(ctx)
 }
 

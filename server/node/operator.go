@@ -1,0 +1,292 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/connectors/identity"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/log/raft"
+)
+
+const (
+	// stoppedNote is the note with a member's stopped views, as a JSON array. The other notes are flags, under their names.
+	stoppedNote = "stopped"
+	// maxStopped bounds the names in it, since a report is sent five times a second.
+	maxStopped = 20
+	// warnLag is the lag of a member from which the status warns.
+	warnLag = 10 * time.Second
+)
+
+// operator implements doorhttp.Cluster.
+type operator struct {
+	n    *Node
+	raft *raft.Node
+}
+
+// clusterRoutes is nil outside a Raft cluster.
+func (n *Node) clusterRoutes() doorhttp.Cluster {
+	if node := n.raftNode(); node != nil {
+		return operator{n, node}
+	}
+	return nil
+}
+
+// openOperator adds a member's metrics, and its part in checks.
+func (n *Node) openOperator() {
+	if o, ok := n.clusterRoutes().(operator); ok {
+		n.metrics.registry.MustRegister(o)
+		o.serveChecks()
+	}
+}
+
+// sharedFlags are the flags that should be the same on all members, because a failover would otherwise change what clients may do.
+func (c Config) sharedFlags() map[string]string {
+	everyone := "unset"
+	if c.EveryoneWithoutACL != nil {
+		everyone = strconv.FormatBool(*c.EveryoneWithoutACL)
+	}
+	return map[string]string{
+		"--history":                    cmp.Or(c.History, time.Hour).String(),
+		"--trust":                      sortedList(c.Trust),
+		"--webhook-hosts":              sortedList(c.WebhookHosts),
+		"--super-users":                sortedList(c.SuperUsers),
+		"--kafka-auth":                 string(cmp.Or(c.KafkaAuth, kafka.AuthenticateWithUsers)),
+		"--allow-everyone-without-acl": everyone,
+		"--offsets-retention-minutes":  fmt.Sprint(cmp.Or(c.OffsetsRetention, 7*24*time.Hour).Minutes()),
+		"--mcp-writes":                 strconv.FormatBool(c.MCPWrites),
+		"--without-views":              strconv.FormatBool(c.WithoutViews),
+		"--tls-cert":                   map[bool]string{true: "set", false: "unset"}[c.TLS.Enabled()],
+	}
+}
+
+func sortedList[T any](values []T) string {
+	texts := make([]string, len(values))
+	for i, v := range values {
+		texts[i] = fmt.Sprint(v)
+	}
+	slices.Sort(texts)
+	return cmp.Or(strings.Join(texts, ","), "unset")
+}
+
+// memberNotes is raft.Report.Notes.
+func (n *Node) memberNotes() map[string]string {
+	notes := n.config.sharedFlags()
+	var stopped []string
+	for _, s := range n.Runner.Status() {
+		if s.Broken != nil && len(stopped) < maxStopped && !n.config.WithoutViews {
+			stopped = append(stopped, s.Relation.Schema+"."+s.Relation.Name)
+		}
+	}
+	if list, err := json.Marshal(stopped); err == nil && stopped != nil {
+		notes[stoppedNote] = string(list)
+	}
+	return notes
+}
+
+func stoppedViews(m raft.MemberStatus) (names []string) {
+	_ = json.Unmarshal([]byte(m.Report.Notes[stoppedNote]), &names) // without the note there are none
+	return names
+}
+
+// Status: see doorhttp.Cluster.
+func (o operator) Status(ctx context.Context) (doorhttp.ClusterStatus, error) {
+	s, err := o.raft.Status(ctx)
+	out := doorhttp.ClusterStatus{Leader: s.Leader, Term: s.Term, Self: s.Self, Warnings: []doorhttp.Alarm{}}
+	for _, m := range s.Members {
+		member := doorhttp.ClusterMember{ID: m.ID, Role: m.Role, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Shard: "1/1", StoppedViews: stoppedViews(m)}
+		if m.Heard {
+			member.Position, member.Lag = m.Report.Position.String(), new(m.Lag.Round(time.Millisecond).Seconds())
+		}
+		if m.Heard && m.Report.Age < unknownAge {
+			member.Age = new((m.Report.Age + m.Contact).Round(time.Millisecond).Seconds())
+		}
+		out.Members = append(out.Members, member)
+	}
+	raise := func(severity, message, hint string) {
+		out.Warnings = append(out.Warnings, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
+	}
+	if s.Leader == 0 {
+		raise("error", "the cluster has no leader that this member knows, so it accepts no writes", raft.MajorityHint)
+	}
+	memberWarnings(s, raise)
+	return out, err
+}
+
+// memberWarnings raises what is wrong with single members, and what differs between them.
+func memberWarnings(s raft.Status, raise func(severity, message, hint string)) {
+	voters := 0
+	for _, m := range s.Members {
+		if m.Voter {
+			voters++
+		}
+		warn := func(hint, format string, args ...any) {
+			raise("warning", fmt.Sprintf("member %d ", m.ID)+fmt.Sprintf(format, args...), hint)
+		}
+		hint := fmt.Sprintf("Start it again. If it is lost for good, run `miracledb cluster remove %d` before another node joins.", m.ID)
+		if e, ok := errors.AsType[*errs.Error](m.Problem); ok {
+			hint = cmp.Or(e.Hint, hint)
+		}
+		switch {
+		case m.Role == raft.RoleJoining:
+			warn("It is removed after ten minutes in which it copies nothing.", "was admitted and has not started yet")
+		case !m.Reachable:
+			warn(hint, "is not reachable: %v", cmp.Or(m.Problem, errors.New("it does not answer")))
+		case m.Problem != nil:
+			warn("", "has no vote: %v", m.Problem)
+		case m.Lag > warnLag:
+			warn("", "is %s behind", m.Lag.Round(time.Second))
+		}
+		if !m.Reachable {
+			continue
+		}
+		if m.Report.Unfit != "" && !m.Follow {
+			warn("", "should not lead: %s", m.Report.Unfit)
+		}
+		if m.Skew.Abs() >= raft.WarnSkew {
+			warn(raft.ClockHint, "has a clock that differs from member %d's by %s", s.Self, m.Skew.Abs().Round(time.Second))
+		}
+		if names := stoppedViews(m); names != nil {
+			warn("Its /v1/health has the reasons.", "has stopped the views %q", names)
+		}
+	}
+	if voters == 2 {
+		raise("warning", "the cluster has two voters, and stops when either fails", "Add a third node with --join.")
+	}
+	for _, d := range differences(s.Members) {
+		raise("warning", d, "Make them equal and restart one member at a time. Until then a failover changes the cluster's behavior.")
+	}
+}
+
+// differences describes each flag, and the version, that the reachable members do not agree on.
+func differences(members []raft.MemberStatus) (texts []string) {
+	values := map[string]map[string][]string{} // the ids by name and value
+	for _, m := range members {
+		settings := map[string]string{"the version": m.Version}
+		maps.Copy(settings, m.Report.Notes)
+		for name, value := range settings {
+			if name != stoppedNote && m.Reachable {
+				if values[name] == nil {
+					values[name] = map[string][]string{}
+				}
+				values[name][value] = append(values[name][value], strconv.FormatUint(m.ID, 10))
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		var groups []string
+		for value, ids := range values[name] {
+			groups = append(groups, fmt.Sprintf("on %s it is %s", strings.Join(ids, " and "), value))
+		}
+		if slices.Sort(groups); len(groups) > 1 {
+			texts = append(texts, fmt.Sprintf("%s differs between members: %s", name, strings.Join(groups, ", ")))
+		}
+	}
+	return texts
+}
+
+// memberAlarms raises the status's warnings in the health report. They have addresses, flags and names, so they are for roles that monitor.
+func (n *Node) memberAlarms(ctx context.Context, v doorhttp.Viewer, raise func(severity, message, hint string)) {
+	if node := n.raftNode(); node != nil && v.Monitors() {
+		s, _ := node.Status(ctx) // it asks nobody
+		memberWarnings(s, raise)
+	}
+}
+
+// Transfer: see doorhttp.Cluster.
+func (o operator) Transfer(ctx context.Context, to uint64) error {
+	err := o.raft.Transfer(ctx, to)
+	if err == nil {
+		o.audit(ctx, fmt.Sprintf("leadership was handed to member %d", o.raft.State().Leader))
+	}
+	return err
+}
+
+// saveCounters is raft.Options.Resigning: after a planned handover sequences go on without a gap.
+func (n *Node) saveCounters(ctx context.Context) {
+	t := n.term()
+	if role, _ := n.role(); !t.leads || !t.continues(role) || log.Recovering(t.ready) != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, resignWithin)
+	defer cancel()
+	if err := t.database.SaveCounters(ctx); err != nil {
+		n.slog.Warn("sequences will skip some values", "error", err)
+	}
+}
+
+// Remove: see doorhttp.Cluster.
+func (o operator) Remove(ctx context.Context, id uint64) error {
+	err := o.raft.Remove(ctx, id)
+	if err == nil {
+		o.audit(ctx, fmt.Sprintf("member %d was removed", id))
+	}
+	return err
+}
+
+func (o operator) audit(ctx context.Context, detail string) {
+	o.n.slog.Info(detail)
+	o.n.gate.Note(access.Event{Kind: "cluster", Role: access.RoleOf(ctx), Door: identity.Door, Detail: detail})
+}
+
+func memberDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("miracledb_cluster_member_"+name, help, []string{"member"}, nil)
+}
+
+var (
+	termDesc      = prometheus.NewDesc("miracledb_cluster_term", "Raft's term, which rises with each election.", nil, nil)
+	leaderDesc    = prometheus.NewDesc("miracledb_cluster_leader", "The leader's member id; 0 while this node knows none.", nil, nil)
+	electionsDesc = prometheus.NewDesc("miracledb_cluster_elections_total", "Leaders that this node has seen since its start.", nil, nil)
+	membersDesc   = prometheus.NewDesc("miracledb_cluster_members", "Members by role: leader, follower, learner or joining.", []string{"role"}, nil)
+	upDesc        = memberDesc("up", "1 if the member has reported to this node within the election timeout.")
+	lagDesc       = memberDesc("lag_seconds", "How far the member's tables are behind the commits that this node knows.")
+	skewDesc      = memberDesc("clock_skew_seconds", "How far the member's clock is ahead of this node's.")
+)
+
+// Describe is prometheus.Collector's.
+func (operator) Describe(c chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{termDesc, leaderDesc, electionsDesc, membersDesc, upDesc, lagDesc, skewDesc} {
+		c <- d
+	}
+}
+
+// Collect is prometheus.Collector's.
+func (o operator) Collect(c chan<- prometheus.Metric) {
+	s, err := o.raft.Status(context.Background())
+	if err != nil {
+		return
+	}
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	gauge(termDesc, float64(s.Term))
+	gauge(leaderDesc, float64(s.Leader))
+	c <- prometheus.MustNewConstMetric(electionsDesc, prometheus.CounterValue, float64(s.Elections))
+	roles := map[string]float64{raft.RoleLeader: 0, raft.RoleFollower: 0, raft.RoleLearner: 0, raft.RoleJoining: 0}
+	for _, m := range s.Members {
+		id := strconv.FormatUint(m.ID, 10)
+		roles[m.Role]++
+		gauge(upDesc, map[bool]float64{true: 1}[m.Reachable], id)
+		if m.Heard {
+			gauge(lagDesc, m.Lag.Seconds(), id)
+			gauge(skewDesc, m.Skew.Seconds(), id)
+		}
+	}
+	for role, n := range roles {
+		gauge(membersDesc, n, role)
+	}
+}

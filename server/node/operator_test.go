@@ -1,0 +1,67 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/raft"
+	"github.com/miracledb/miracledb/server/runner/follow"
+)
+
+func TestCompareDigests(t *testing.T) {
+	table := follow.Checked{ID: 1, Name: "table public.t", Digest: follow.Digest{Rows: 2, Hash: "a"}}
+	view := follow.Checked{ID: 2, Name: "view public.v", Digest: follow.Digest{Rows: 1, Hash: "b"}}
+	stopped := func(why string) follow.Checked { return follow.Checked{ID: 2, Name: view.Name, Stopped: why} }
+	otherRows, otherFaults := view, view
+	otherRows.Hash, otherFaults.Faults = "c", 1
+	for name, c := range map[string]struct {
+		first, second []follow.Checked
+		err           error
+		equal         bool
+		differences   int
+	}{
+		"equal":           {first: []follow.Checked{table, view}, second: []follow.Checked{view, table}, equal: true},
+		"other rows":      {first: []follow.Checked{table, view}, second: []follow.Checked{table, otherRows}, differences: 1},
+		"other faults":    {first: []follow.Checked{table, view}, second: []follow.Checked{table, otherFaults}, differences: 1},
+		"missing":         {first: []follow.Checked{table}, second: []follow.Checked{table, view}, differences: 1},
+		"stopped on one":  {first: []follow.Checked{table, view}, second: []follow.Checked{table, stopped("memory")}, differences: 1},
+		"stopped on both": {first: []follow.Checked{table, stopped("9 MiB")}, second: []follow.Checked{table, stopped("8 MiB")}, equal: true},
+		"no answer":       {first: []follow.Checked{table, view}, err: errors.New("down")},
+	} {
+		got := compareDigests(log.Position{Epoch: 1, Sequence: 9}, []memberDigests{{1, c.first, nil}, {2, c.second, c.err}})
+		if got.Equal != c.equal || got.Relations != 2 || len(got.Differences) != c.differences || c.differences > 0 && got.Differences[0].Relation != view.Name {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestMemberWarnings(t *testing.T) {
+	member := func(id uint64, c Config) raft.MemberStatus {
+		return raft.MemberStatus{Member: log.Member{ID: id, Voter: true, Version: "1"}, Reachable: true, Heard: true, Report: raft.Report{Notes: c.sharedFlags()}}
+	}
+	for want, change := range map[string]func(*raft.MemberStatus){
+		"": func(m *raft.MemberStatus) {
+			*m = member(3, Config{History: time.Hour, WebhookHosts: []string{"b", "a"}})
+		},
+		"member 3 is 11s behind":                                                          func(m *raft.MemberStatus) { m.Lag = 11 * time.Second },
+		"member 3 has a clock that differs from member 1's by 2s":                         func(m *raft.MemberStatus) { m.Skew = -2 * time.Second },
+		"member 3 should not lead: its disk is full":                                      func(m *raft.MemberStatus) { m.Report.Unfit = "its disk is full" },
+		`member 3 has stopped the views ["public.v"]`:                                     func(m *raft.MemberStatus) { m.Report.Notes[stoppedNote] = `["public.v"]` },
+		"the version differs between members: on 1 and 2 it is 1, on 3 it is 2":           func(m *raft.MemberStatus) { m.Version = "2" },
+		"--webhook-hosts differs between members: on 1 and 2 it is a,b, on 3 it is unset": func(m *raft.MemberStatus) { *m = member(3, Config{}) },
+		"member 3 is not reachable: it does not answer":                                   func(m *raft.MemberStatus) { m.Reachable, m.Version = false, "2" },
+	} {
+		c := Config{WebhookHosts: []string{"a", "b"}}
+		s := raft.Status{Self: 1, Leader: 1, Members: []raft.MemberStatus{member(1, c), member(2, c), member(3, c)}}
+		change(&s.Members[2])
+		var got []string
+		memberWarnings(s, func(_, message, _ string) { got = append(got, message) })
+		if strings.Join(got, "; ") != want {
+			t.Errorf("got %s, want %s", fmt.Sprint(got), want)
+		}
+	}
+}

@@ -1,0 +1,30 @@
+package node
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/broker"
+)
+
+// ResetCluster takes the directory of a stopped member out of its cluster, and returns its last append. Its next start with --cluster founds
+// a new cluster, which tells the members of the old one to stop. Errors: Invalid (it is no member's), and those of BackupStopped.
+func ResetCluster(data string) (end log.Position, err error) {
+	d, err := openStopped(data)
+	if err != nil {
+		return end, err
+	}
+	defer func() { err = errors.Join(err, d.close()) }()
+	options := d.logOptions()
+	id, err := broker.ClusterID(options)
+	if id != "" && !slices.Contains(d.meta.FormerClusters, id) {
+		d.meta.FormerClusters = append(d.meta.FormerClusters, id)
+		err = d.writeMeta()
+	}
+	if err != nil {
+		return end, err
+	}
+	options.Keeps = func(log.TopicID) bool { return true } // without the catalog any topic may be a stream's
+	return broker.Reset(options)
+}
