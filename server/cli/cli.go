@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miracledb/miracledb/features"
-	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/node"
 )
 
 // usage is an error of how the command was called.
@@ -27,9 +27,8 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return 0
 	}
 	fmt.Fprintln(stderr, "miracledb: "+err.Error())
-	var e *errs.Error
-	if errors.As(err, &e) && e.Hint != "" {
-		fmt.Fprintln(stderr, "hint: "+e.Hint)
+	if hint := node.Hint(err); hint != "" {
+		fmt.Fprintln(stderr, "hint: "+hint)
 	}
 	var u usage
 	if errors.As(err, &u) {

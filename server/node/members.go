@@ -61,7 +61,13 @@ func (n *Node) openPeers() error {
 	return nil
 }
 
-func (n *Node) warnOfCluster(err error) { n.slog.Warn("cluster", "error", err) }
+func (n *Node) warnOfCluster(err error) {
+	told := []any{"error", err}
+	if hint := Hint(err); hint != "" {
+		told = append(told, "hint", hint)
+	}
+	n.slog.Warn("cluster", told...)
+}
 
 func (n *Node) self() log.Member {
 	return log.Member{Addresses: n.addresses(), Follow: n.config.Follow, Version: n.config.Version, Level: level}

@@ -54,6 +54,16 @@ func (n *Node) openOperator() {
 	}
 }
 
+// Hint returns the outermost hint in an error. The parts that an error passes on its way up add none of their own.
+func Hint(err error) string {
+	for e, ok := errors.AsType[*errs.Error](err); ok; e, ok = errors.AsType[*errs.Error](e.Err) {
+		if e.Hint != "" {
+			return e.Hint
+		}
+	}
+	return ""
+}
+
 // sharedFlags are the flags that should be the same on all members, because a failover would otherwise change what clients may do.
 func (c Config) sharedFlags() map[string]string {
 	everyone := "unset"
@@ -137,10 +147,7 @@ func memberWarnings(s raft.Status, raise func(severity, message, hint string)) {
 		warn := func(hint, format string, args ...any) {
 			raise("warning", fmt.Sprintf("member %d ", m.ID)+fmt.Sprintf(format, args...), hint)
 		}
-		hint := fmt.Sprintf("Start it again. If it is lost for good, run `miracledb cluster remove %d` before another node joins.", m.ID)
-		if e, ok := errors.AsType[*errs.Error](m.Problem); ok {
-			hint = cmp.Or(e.Hint, hint)
-		}
+		hint := cmp.Or(Hint(m.Problem), fmt.Sprintf("Start it again. If it is lost for good, run `miracledb cluster remove %d` before another node joins.", m.ID))
 		switch {
 		case m.Role == raft.RoleJoining:
 			warn("It is removed after ten minutes in which it copies nothing.", "was admitted and has not started yet")
