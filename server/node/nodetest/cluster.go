@@ -182,6 +182,9 @@ func (c *Cluster) Check(t testing.TB) {
 	t.Helper()
 	c.Heal()
 	members := slices.DeleteFunc(slices.Clone(c.Members), func(m *Member) bool { return m.retired })
+	if len(members) == 0 {
+		return
+	}
 	for _, m := range members {
 		if !m.Running() {
 			if m.cmd.ProcessState.ExitCode() > 0 {
