@@ -63,7 +63,13 @@ func (n *Node) openPeers() error {
 	return nil
 }
 
-func (n *Node) warnOfCluster(err error) { n.slog.Warn("cluster", "error", err) }
+func (n *Node) warnOfCluster(err error) {
+	told := []any{"error", err}
+	if hint := Hint(err); hint != "" {
+		told = append(told, "hint", hint)
+	}
+	n.slog.Warn("cluster", told...)
+}
 
 func (n *Node) self() log.Member {
 	return log.Member{Addresses: n.addresses(), Follow: n.config.Follow, Version: n.config.Version, Level: level}
@@ -137,9 +143,10 @@ func (n *Node) clusterOptions() *broker.Cluster {
 	}
 	var lag lagMeter
 	return &broker.Cluster{Peers: n.peers, Self: n.self(), Join: n.config.Join, Keep: n.config.ClusterKeep, Warn: n.warnOfCluster,
+		Former: n.dir.meta.FormerClusters, Resigning: n.saveCounters,
 		Report: func() raft.Report {
 			applied := n.Tables.Position()
-			return raft.Report{Position: applied, Lag: lag.measure(time.Now(), n.Log.End(), applied), Age: n.replica.Age()}
+			return raft.Report{Position: applied, Lag: lag.measure(time.Now(), n.Log.End(), applied), Age: n.replica.Age(), Notes: n.memberNotes()}
 		},
 		Behind: func(leader log.Member) {
 			select {

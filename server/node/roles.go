@@ -278,9 +278,7 @@ func (n *Node) resign(t *term, drained <-chan struct{}) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), resignWithin)
 	defer cancel()
-	if err := t.database.SaveCounters(ctx); err != nil {
-		n.slog.Warn("sequences will skip some values", "error", err)
-	}
+	n.saveCounters(ctx)
 	n.handOver(ctx)
 }
 
