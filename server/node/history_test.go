@@ -210,7 +210,7 @@ func TestOtherViewsContinueTheirRows(t *testing.T) {
 	insert := func(minute int) string {
 		return fmt.Sprintf("INSERT INTO s VALUES ('2024-01-01 10:%02d:30Z', %[1]d)", minute)
 	}
-	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz, v int)"+watermarked, "ALTER TABLE s SET (retention = '1 day')", fmt.Sprintf(finalView, "closed", byMinutes),
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz, v int)"+watermarked, "ALTER TABLE s SET (retention = '1 day')", fmt.Sprintf(createFinal, "closed", byMinutes),
 		"CREATE MATERIALIZED VIEW valid AS SELECT * FROM s WHERE v > 0", "CREATE MATERIALIZED VIEW days AS SELECT ts::date, count(*) FROM valid GROUP BY 1",
 		"CREATE MATERIALIZED VIEW means AS SELECT date_trunc('minute', ts) ts, avg(v)::int FROM s GROUP BY 1",
 		"CREATE MATERIALIZED VIEW running AS SELECT ts::date, sum(sum(v)) OVER (ORDER BY ts::date) FROM s GROUP BY 1", insert(1), insert(2), "TABLE days")

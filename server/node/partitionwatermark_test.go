@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	finalView   = "CREATE MATERIALIZED VIEW %s WITH (emit = 'on_window_close') AS %s"
+	createFinal = "CREATE MATERIALIZED VIEW %s WITH (emit = 'on_window_close') AS %s"
 	byMinutes   = "SELECT window_start, count(*) n FROM tumble(s, ts, '1 min') GROUP BY 1"
 	readsLatest = "SET miracledb.read = latest"
 )
@@ -39,7 +39,7 @@ func TestWatermarksOfPartitions(t *testing.T) {
 	dir, now := t.TempDir(), clock.NewManual(nextHour())
 	s, c := startAt(t, dir, now)
 	nodetest.Exec(t, c, readsLatest, "CREATE TABLE s (k int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '5 s', partitions = 3)",
-		fmt.Sprintf(finalView, "closed", byMinutes))
+		fmt.Sprintf(createFinal, "closed", byMinutes))
 	const counts = "SELECT string_agg(n::text, ' ' ORDER BY window_start), (SELECT late_rows FROM miracledb_views) FROM closed"
 	produce := eventProducer(t, s.Kafka)
 
@@ -83,7 +83,7 @@ func TestWatermarksOfPartitions(t *testing.T) {
 func TestTheBoundOnFutureEvents(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '10 s', max_future = '5 min')",
-		fmt.Sprintf(finalView, "closed", byMinutes), "INSERT INTO s VALUES (now() + interval '2 h')", "INSERT INTO s VALUES (now())", "TABLE closed")
+		fmt.Sprintf(createFinal, "closed", byMinutes), "INSERT INTO s VALUES (now() + interval '2 h')", "INSERT INTO s VALUES (now())", "TABLE closed")
 	nodetest.Expect(t, c, "SELECT late_rows FROM miracledb_views", "0")
 	nodetest.Exec(t, c, "ALTER TABLE s RESET (max_future)", "INSERT INTO s VALUES (now() + interval '2 h')", "INSERT INTO s VALUES (now())", "TABLE closed")
 	nodetest.Expect(t, c, "SELECT late_rows FROM miracledb_views", "1")
@@ -113,7 +113,7 @@ func TestWatermarksFollowFromTheLog(t *testing.T) {
 			"JOIN (SELECT window_end, count(*) n FROM tumble(r, ts, '2 min') GROUP BY 1) b USING (window_end)"}, joinsOfStreams...)
 	all := "SELECT (SELECT string_agg(late_rows::text, ' ' ORDER BY name) FROM miracledb_views)"
 	for i, q := range queries {
-		nodetest.Exec(t, c, fmt.Sprintf(finalView, fmt.Sprint("v", i), q))
+		nodetest.Exec(t, c, fmt.Sprintf(createFinal, fmt.Sprint("v", i), q))
 		all += fmt.Sprintf(", (SELECT count(*) || md5(string_agg(x::text, '' ORDER BY x::text)) FROM v%d x)", i)
 	}
 	r, produce := rand.New(rand.NewPCG(21, 22)), eventProducer(t, p.Kafka)
@@ -148,7 +148,7 @@ func TestWatermarksFreeJoins(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE s (k int, ts timestamptz)"+watermarked, "CREATE TABLE r (LIKE s)"+watermarked,
 		"CREATE MATERIALIZED VIEW open AS "+joinsOfStreams[0])
 	for i, q := range joinsOfStreams {
-		nodetest.Exec(t, c, fmt.Sprintf(finalView, fmt.Sprint("v", i), q))
+		nodetest.Exec(t, c, fmt.Sprintf(createFinal, fmt.Sprint("v", i), q))
 	}
 	for step := range 40 {
 		for _, stream := range []string{"s", "r"} {
@@ -166,5 +166,5 @@ func TestWatermarksFreeJoins(t *testing.T) {
 	}
 	nodetest.Eventually(t, c, "SELECT max(state_entries) < 150, count(warning), sum(late_rows) FROM miracledb_views WHERE name <> 'open'", "t|0|0")
 	nodetest.Eventually(t, c, "SELECT state_entries, warning LIKE '%frees them in a view WITH (emit%' FROM miracledb_views WHERE name = 'open'", "2000|t")
-	nodetest.Refused(t, c, fmt.Sprintf(finalView, "x", "SELECT k FROM s JOIN r USING (k)"), "22023")
+	nodetest.Refused(t, c, fmt.Sprintf(createFinal, "x", "SELECT k FROM s JOIN r USING (k)"), "22023")
 }
