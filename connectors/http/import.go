@@ -2,39 +2,48 @@ package http
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"path"
-	"slices"
+	"reflect"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/connectors/fault"
 	"github.com/miracledb/miracledb/connectors/tabular"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// maxImport bounds an uploaded file, which waits on the disk while it is read.
-const maxImport = 16 << 30
+const (
+	// maxImport bounds an uploaded file, which waits on the disk while it is read.
+	maxImport = 16 << 30
+	// importReportEvery is the time between two reports of an import's progress.
+	importReportEvery = 250 * time.Millisecond
+)
 
 type importInput struct {
-	File      string `query:"file" doc:"the file's name: it names the table if you do not" example:"orders.csv"`
-	Table     string `query:"table" doc:"the table, with its schema if that is not in the search path; one that is not there is made" example:"orders"`
-	DryRun    bool   `query:"dry_run" doc:"read the file and tell what would come, without a change"`
-	Encoding  string `query:"encoding" doc:"of a text that does not tell it" example:"windows-1252"`
-	Delimiter string `query:"delimiter" doc:"between values: one character, or tab"`
-	Decimal   string `query:"decimal" doc:"the sign before a fraction: a point or a comma"`
-	Dates     string `query:"dates" doc:"the order of a date's numbers" enum:",dmy,mdy,ymd"`
-	Header    int    `query:"header" doc:"the line with the names; -1: there is none; default: it is found" minimum:"-1"`
-	Sheet     string `query:"sheet" doc:"of a workbook; default: the first with rows"`
+	Accept       string   `header:"Accept" doc:"application/x-ndjson: progress as it happens, see the answer"`
+	File         string   `query:"file" doc:"the file's name: it names the table if you do not" example:"orders.csv"`
+	Table        string   `query:"table" doc:"the table, with its schema if that is not in the search path; one that is not there is made" example:"orders"`
+	DryRun       bool     `query:"dry_run" doc:"read the file and check each value against its column's type, without a change"`
+	Encoding     string   `query:"encoding" doc:"of a text that does not tell it" example:"windows-1252"`
+	Delimiter    string   `query:"delimiter" doc:"between values: one character, or tab"`
+	Quote        string   `query:"quote" doc:"around values: one character, or none; default: the double quote"`
+	Decimal      string   `query:"decimal" doc:"the sign before a fraction: a point or a comma"`
+	Dates        string   `query:"dates" doc:"the order of a date's numbers" enum:",dmy,mdy,ymd"`
+	Header       int      `query:"header" doc:"the line with the names; -1: there is none; default: it is found" minimum:"-1"`
+	Sheet        string   `query:"sheet" doc:"of a workbook; default: the first visible one with rows"`
+	SuspectLines string   `query:"suspect_lines" doc:"what to do with lines that may be totals, units or notes; default: skip clear cases, fail at others" enum:",keep,skip"`
+	Types        []string `query:"type,explode" doc:"COLUMN=TYPE for a new table, in place of the inferred type"`
+	Key          []string `query:"key,explode" doc:"a column of a new table's primary key"`
 
 	body io.Reader
 }
@@ -45,59 +54,151 @@ func (i *importInput) Resolve(ctx huma.Context) []error {
 	return nil
 }
 
+func (i *importInput) options() (tabular.Options, error) {
+	o := tabular.Options{Name: i.File, Encoding: i.Encoding, Delimiter: i.Delimiter, Quote: i.Quote, Decimal: i.Decimal, Dates: i.Dates, Header: i.Header,
+		Sheet: i.Sheet, SuspectLines: i.SuspectLines, Types: map[string]row.Type{}}
+	for _, pair := range i.Types {
+		at := strings.LastIndexByte(pair, '=')
+		if at < 1 {
+			return o, errs.New(errs.Invalid, "invalid type option %q", pair).WithHint("Write COLUMN=TYPE, such as zip=text.")
+		}
+		t, ok := row.TypeByName(pair[at+1:])
+		if !ok {
+			return o, errs.New(errs.Invalid, "%q is not a built-in type", pair[at+1:]).WithHint("For a type of your own, create the table first.")
+		}
+		o.Types[pair[:at]] = t
+	}
+	return o, nil
+}
+
 type importColumn struct {
 	Name    string `json:"name"`
 	Type    string `json:"type"`
 	Nulls   int64  `json:"nulls,omitempty" doc:"rows without a value"`
-	Example string `json:"example,omitempty" doc:"a value as it stands in the file"`
+	Example string `json:"example,omitempty" doc:"a value as the file spells it"`
 }
 
-type importOutput struct {
-	Body struct {
-		Table    string         `json:"table"`
-		Exists   bool           `json:"exists" doc:"the table was there before"`
-		Format   string         `json:"format" example:"CSV"`
-		Details  []string       `json:"details,omitempty" doc:"how the file was read" example:"[\"separated by semicolon\"]"`
-		Columns  []importColumn `json:"columns"`
-		Rows     int64          `json:"rows"`
-		Sample   [][]*string    `json:"sample,omitempty" doc:"the first rows as they are, or would be, stored"`
-		Imported bool           `json:"imported"`
-	}
+type importCounts struct {
+	Unit     string `json:"unit" doc:"what is counted" enum:"line,row,object"`
+	Header   int64  `json:"header"`
+	Imported int64  `json:"imported"`
+	Refused  int64  `json:"refused" doc:"titles, units, totals and notes"`
+	Empty    int64  `json:"empty"`
 }
 
-// sampleRows are shown of a file.
-const sampleRows = 10
+type importLeftOut struct {
+	Line   int64  `json:"line"`
+	Reason string `json:"reason" example:"a total"`
+	Text   string `json:"text"`
+}
+
+type importResult struct {
+	Table    string          `json:"table"`
+	Exists   bool            `json:"exists" doc:"the table was there before"`
+	Format   string          `json:"format" example:"CSV"`
+	Details  []string        `json:"details,omitempty" doc:"how the file was read" example:"[\"separated by semicolon\"]"`
+	Sheets   []string        `json:"sheets,omitempty" doc:"all of a workbook"`
+	Columns  []importColumn  `json:"columns"`
+	Rows     int64           `json:"rows"`
+	Lines    importCounts    `json:"lines" doc:"each line of the file is counted once"`
+	LeftOut  []importLeftOut `json:"left_out,omitempty" doc:"the first 20 refused lines"`
+	Sample   [][]*string     `json:"sample,omitempty" doc:"the first rows as they are, or would be, stored"`
+	Imported bool            `json:"imported"`
+}
+
+type importProgress struct {
+	Phase string `json:"phase" enum:"reading,checking,importing,committing"`
+	Rows  int64  `json:"rows"`
+	Total int64  `json:"total,omitempty" doc:"rows of the file, once they are known"`
+}
+
+// importLine is one line of a streaming answer: one of its fields is there.
+type importLine struct {
+	Progress *importProgress `json:"progress,omitempty"`
+	Result   *importResult   `json:"result,omitempty"`
+	Error    *fault.Detail   `json:"error,omitempty"`
+}
 
 func registerImport(api huma.API, o *Options) {
+	schemas := api.OpenAPI().Components.Schemas
 	huma.Register(api, huma.Operation{OperationID: "import", Method: http.MethodPost, Path: "/v1/import", Summary: "Import a file as a table, or as more rows of one",
 		Description: "The body is the file as it is: CSV, TSV, JSON, JSON Lines, Parquet, Excel (.xlsx), also compressed with gzip. Format, encoding, separator, header and " +
-			"types are recognised. What can be read in two ways is refused, and the error names the value and the option that settles it. All rows come in, or none.",
-		RequestBody: &huma.RequestBody{Content: map[string]*huma.MediaType{"application/octet-stream": {}}}},
-		func(ctx context.Context, in *importInput) (*importOutput, error) {
-			out, err := importFile(ctx, o, in)
+			"types are recognised; an existing table's types decide. What can be read in two ways is refused, and the error names the value and the option that settles it. " +
+			"All rows come in, or none. With Accept: application/x-ndjson the answer has lines of progress, and then the result, or an error that follows progress.",
+		RequestBody: &huma.RequestBody{Content: map[string]*huma.MediaType{"application/octet-stream": {}}},
+		Responses: map[string]*huma.Response{"200": {Description: "what was, or would be, imported", Content: map[string]*huma.MediaType{
+			"application/json": {Schema: schemas.Schema(reflect.TypeFor[importResult](), true, "ImportResult")},
+			ndjson:             {Schema: schemas.Schema(reflect.TypeFor[importLine](), true, "ImportLine")}}}}},
+		func(ctx context.Context, in *importInput) (*huma.StreamResponse, error) {
+			if strings.Contains(in.Accept, ndjson) {
+				return &huma.StreamResponse{Body: func(h huma.Context) { streamImport(h, o, in) }}, nil
+			}
+			out, err := importFile(ctx, o, in, func(importProgress) {})
 			if err != nil {
 				return nil, failure(err)
 			}
-			return out, nil
+			return &huma.StreamResponse{Body: func(h huma.Context) {
+				h.SetHeader("Content-Type", "application/json")
+				_ = json.NewEncoder(h.BodyWriter()).Encode(out)
+			}}, nil
 		})
 }
 
-func importFile(ctx context.Context, o *Options, in *importInput) (*importOutput, error) {
+func streamImport(h huma.Context, o *Options, in *importInput) {
+	h.SetHeader("Content-Type", ndjson)
+	h.SetHeader("X-Accel-Buffering", "no")
+	out, last, sent := json.NewEncoder(h.BodyWriter()), time.Now(), false
+	result, err := importFile(h.Context(), o, in, func(p importProgress) {
+		if time.Since(last) < importReportEvery && !(sent && p.Phase == "committing") {
+			return
+		}
+		last, sent = time.Now(), true
+		_ = out.Encode(importLine{Progress: &p}) // a client that has gone cancels the context
+		if f, ok := h.BodyWriter().(http.Flusher); ok {
+			f.Flush()
+		}
+	})
+	switch {
+	case err == nil:
+		_ = out.Encode(importLine{Result: result})
+	case sent:
+		_ = out.Encode(importLine{Error: new(fault.Of(err))})
+	default:
+		h.SetHeader("Content-Type", "application/problem+json")
+		h.SetStatus(fault.Status(err))
+		_ = out.Encode(fault.New(err))
+	}
+}
+
+// receive stores a request's body in a file that lives as long as it is open.
+func receive(body io.Reader) (*os.File, error) {
 	f, err := os.CreateTemp("", "miracledb-import-")
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }()
-	if err := os.Remove(f.Name()); err != nil { // it lives as long as it is open
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	n, err := io.Copy(f, io.LimitReader(body, maxImport+1))
+	switch {
+	case err != nil:
+		err = errs.New(errs.Invalid, "reading the request: %w", err)
+	case n > maxImport:
+		err = errs.New(errs.Limit, "the file has more than %d GB: import it in parts", maxImport>>30)
+	default:
+		return f, nil
+	}
+	_ = f.Close()
+	return nil, err
+}
+
+func importFile(ctx context.Context, o *Options, in *importInput, report func(importProgress)) (*importResult, error) {
+	f, err := receive(in.body)
+	if err != nil {
 		return nil, err
 	}
-	if n, err := io.Copy(f, io.LimitReader(in.body, maxImport+1)); err != nil {
-		return nil, errs.New(errs.Invalid, "reading the request: %w", err)
-	} else if n > maxImport {
-		return nil, errs.New(errs.Limit, "the file has more than %d GB: import it in parts", maxImport>>30)
-	}
-	t, err := tabular.Open(ctx, f, tabular.Options{Name: in.File, Encoding: in.Encoding, Delimiter: in.Delimiter, Decimal: in.Decimal, Dates: in.Dates,
-		Header: in.Header, Sheet: in.Sheet})
+	defer func() { _ = f.Close() }()
+	options, err := in.options()
 	if err != nil {
 		return nil, err
 	}
@@ -105,189 +206,43 @@ func importFile(ctx context.Context, o *Options, in *importInput) (*importOutput
 	if err != nil {
 		return nil, err
 	}
-	i := &importing{table: t}
-	if err := i.find(o.Catalog.Current().In(catalog.DatabaseID), c.SearchPath, in); err != nil {
+	i := &importing{catalog: o.Catalog.Current().In(catalog.DatabaseID), report: report}
+	if err := i.find(c.SearchPath, in); err != nil {
 		return nil, err
 	}
-	out := &importOutput{}
-	b := &out.Body
-	b.Table, b.Format, b.Details, b.Rows = i.schema+"."+i.name, t.Format, t.Details, t.Rows
-	if b.Exists = i.exists != nil; b.Exists {
-		if !o.Guard.Sees(c.Role, i.exists) {
-			return nil, errs.SQL(codes.InsufficientPrivilege, "permission denied for table %s", i.name)
-		}
-		if err := i.match(); err != nil {
-			return nil, err
-		}
+	if i.exists != nil && !o.Guard.Sees(c.Role, i.exists) {
+		return nil, errs.SQL(codes.InsufficientPrivilege, "permission denied for table %s", i.name)
 	}
-	for _, c := range t.Columns {
-		b.Columns = append(b.Columns, importColumn{c.Name, expr.FormatType(c.Type, -1), c.Nulls, c.Example})
+	options.Into, options.Progress = i.target(), func(rows int64) { report(importProgress{Phase: "reading", Rows: rows}) }
+	if i.table, err = tabular.Open(ctx, f, options); err != nil {
+		return nil, err
 	}
-	if b.Sample, err = firstRows(ctx, t); err != nil || in.DryRun {
-		return out, err
+	if err := i.setKey(in.Key); err != nil {
+		return nil, err
 	}
 	s, err := o.Database.Open(ctx, sql.Options{User: caller(ctx), Settings: map[string]string{"application_name": "import"}})
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(i.run(ctx, s), s.Close())
-	b.Imported = err == nil
-	return out, err
-}
-
-var errSampled = errors.New("enough rows")
-
-func firstRows(ctx context.Context, t *tabular.Table) (out [][]*string, err error) {
-	err = t.Each(ctx, func(values []*string) error {
-		one := make([]*string, len(values))
-		for i, v := range values {
-			if v != nil {
-				text := *v
-				if len(text) > 200 {
-					text = strings.ToValidUTF8(text[:200], "") + "…"
-				}
-				one[i] = &text
-			}
-		}
-		if out = append(out, one); len(out) == sampleRows {
-			return errSampled
-		}
-		return nil
-	})
-	if errors.Is(err, errSampled) {
-		err = nil
+	run := i.run
+	if in.DryRun {
+		run = i.check
 	}
-	return out, err
-}
-
-// importing is a file on its way into a table.
-type importing struct {
-	table        *tabular.Table
-	schema, name string
-	exists       *catalog.Relation
-}
-
-// find resolves the table's name as a statement does: along the search path, whose first schema gets a new table.
-func (i *importing) find(snap *catalog.Snapshot, searchPath []string, in *importInput) error {
-	schema, name, _ := strings.Cut(in.Table, ".")
-	if name == "" {
-		name = schema
-	} else {
-		searchPath = []string{schema}
-	}
-	if name == "" {
-		base := path.Base(strings.ReplaceAll(strings.TrimSuffix(in.File, ".gz"), `\`, "/"))
-		name = tabular.Name(strings.TrimSuffix(base, path.Ext(base)), "imported")
-	}
-	if len(searchPath) == 0 {
-		return errs.SQL(codes.InvalidSchemaName, "no schema has been selected to create in").WithHint("Name the table with its schema.")
-	}
-	i.schema, i.name = searchPath[0], name
-	for _, schema := range searchPath {
-		if rel, ok := snap.Lookup(schema, name); ok {
-			i.schema, i.exists = schema, rel
-			break
-		}
-	}
-	return nil
-}
-
-// match finds a column of the table that is there for each of the file's.
-func (i *importing) match() error {
-	var missing []string
-	for _, c := range i.table.Columns {
-		if !slices.ContainsFunc(i.exists.Columns, func(have catalog.Column) bool { return have.Name == c.Name && !have.Hidden }) {
-			missing = append(missing, c.Name)
-		}
-	}
-	if len(missing) > 0 {
-		return errs.SQL(codes.UndefinedColumn, "%s.%s has no column %s", i.schema, i.name, strings.Join(missing, ", ")).
-			WithHint("Rename the columns in the file, or name another table.")
-	}
-	return nil
-}
-
-// run makes the table and copies the rows, as one transaction.
-func (i *importing) run(ctx context.Context, s sql.Session) error {
-	target := sql.Quote(i.schema) + "." + sql.Quote(i.name)
-	var names, definitions []string
-	for _, c := range i.table.Columns {
-		names = append(names, sql.Quote(c.Name))
-		definitions = append(definitions, sql.Quote(c.Name)+" "+expr.FormatType(c.Type, -1))
-	}
-	if i.exists == nil {
-		if r, err := execute(ctx, s, fmt.Sprintf("CREATE TABLE %s (%s)", target, strings.Join(definitions, ", "))); err != nil {
-			return err
-		} else if err := r.Close(); err != nil {
-			return err
-		}
-	}
-	r, err := execute(ctx, s, fmt.Sprintf("COPY %s (%s) FROM STDIN", target, strings.Join(names, ", ")))
-	if err != nil {
-		return err
-	}
-	if err := i.copy(ctx, s.Format(), r.Copy()); err != nil {
-		r.Copy().Fail(err)
-		return errors.Join(err, r.Close())
-	}
-	if err := r.Close(); err != nil {
-		return err
-	}
-	return s.Sync(ctx)
-}
-
-// execute runs one statement in the session's transaction.
-func execute(ctx context.Context, s sql.Session, text string) (sql.Result, error) {
-	list, err := s.Parse(text)
-	if err != nil {
+	if err := errors.Join(run(ctx, s), s.Close()); err != nil {
 		return nil, err
 	}
-	p, err := s.Prepare(ctx, list[0], nil)
-	if err != nil {
-		return nil, err
-	}
-	return s.Execute(ctx, p, nil)
+	return i.result(!in.DryRun), nil
 }
 
-// copy feeds the rows in batches.
-func (i *importing) copy(ctx context.Context, format row.Format, to *sql.Copy) error {
-	const batch = 1000
-	rows, n := make([]row.Row, 0, batch), int64(0)
-	growth := row.StatementGrowth(0)
-	flush := func() error {
-		err := to.Write(ctx, rows)
-		rows, growth = rows[:0], row.StatementGrowth(0)
-		return err
+func (i *importing) result(imported bool) *importResult {
+	t := i.table
+	out := &importResult{Table: i.schema + "." + i.name, Exists: i.exists != nil, Format: t.Format, Details: t.Details, Sheets: t.Sheets, Rows: t.Rows,
+		Lines: importCounts{t.Unit(), t.Lines.Header, t.Lines.Imported, t.Lines.Refused, t.Lines.Empty}, Sample: i.sample, Imported: imported}
+	for _, c := range t.Columns {
+		out.Columns = append(out.Columns, importColumn{c.Name, typeName(c.Type), c.Nulls, c.Example})
 	}
-	err := i.table.Each(ctx, func(values []*string) error {
-		one := make(row.Row, len(values))
-		n++
-		for c, v := range values {
-			if v == nil {
-				continue
-			}
-			var err error
-			if one[c], err = format.ParseText(to.Columns[c].Type, *v); err == nil {
-				err = growth.Parsed(to.Columns[c].Type, one[c], len(*v))
-			}
-			if err != nil {
-				var e *errs.Error
-				if errors.As(err, &e) && e.Detail == "" {
-					return e.WithDetail("Row %d of the file, column %s.", n, to.Columns[c].Name)
-				}
-				return err
-			}
-		}
-		if rows = append(rows, one); len(rows) == batch {
-			return flush()
-		}
-		return nil
-	})
-	if err == nil {
-		err = flush()
+	for _, l := range t.Lines.LeftOut {
+		out.LeftOut = append(out.LeftOut, importLeftOut(l))
 	}
-	if err != nil {
-		return err
-	}
-	return to.Done(ctx)
+	return out
 }

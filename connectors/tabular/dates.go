@@ -26,19 +26,22 @@ type moment struct {
 }
 
 var (
-	numeric  = regexp.MustCompile(`^(\d{1,4})([-/.])(\d{1,2})([-/.])(\d{1,4})$`)
-	dayMonth = regexp.MustCompile(`^(\d{1,2})[ -]([A-Za-z]{3,9})\.?,?[ -](\d{4})$`)
-	monthDay = regexp.MustCompile(`^([A-Za-z]{3,9})\.? (\d{1,2}),? (\d{4})$`)
-	clock    = regexp.MustCompile(`^(\d{1,2}):(\d{2})(?::(\d{2})([.,]\d{1,9})?)?(?: ?([AaPp])\.?[Mm]\.?)?(?: ?(Z|UTC|[+-]\d{2}(?::?\d{2})?))?$`)
+	numeric = regexp.MustCompile(`^(\d{1,4})([-/.])(\d{1,2})([-/.])(\d{1,4})$`)
+	// shortDate matches a date of digits whose year is not clearly first, anywhere in a value.
+	shortDate = regexp.MustCompile(`(^|[^-/.:\d])\d{1,2}[-/. ]\d{1,2}[-/. ]\d`)
+	dayMonth  = regexp.MustCompile(`^(\d{1,2})[ -]([A-Za-z]{3,9})\.?,?[ -](\d{4}|\d{2})$`)
+	monthDay  = regexp.MustCompile(`^([A-Za-z]{3,9})\.? (\d{1,2}),? (\d{4})$`)
+	clock     = regexp.MustCompile(`^(\d{1,2}):(\d{2})(?::(\d{2})([.,]\d{1,9})?)?(?: ?([AaPp])\.?[Mm]\.?)?(?: ?(Z|UTC|[+-]\d{2}(?::?\d{2})?))?$`)
 )
 
-// readMoment reads a date, a time or both, with the parts of a date of digits in that order.
-func readMoment(s string, o order) (m moment, ok bool) {
+// readMoment reads a date, a time or both, with the parts of a date of digits in that order. Unless the user has told the order,
+// spellings that are unusual for it are not read.
+func readMoment(s string, o order, told bool) (m moment, ok bool) {
 	if len(s) < 4 || len(s) > 45 || s[0] != '-' && !strings.ContainsAny(s[1:], "-/.: ") {
 		return m, false
 	}
 	date, rest := s, ""
-	if i := strings.IndexByte(s, 'T'); i == 10 {
+	if i := strings.IndexByte(s, 'T'); i == 10 && s[9] <= '9' && s[9] >= '0' {
 		date, rest = s[:i], s[i+1:]
 	} else if colon := strings.IndexByte(s, ':'); colon >= 0 {
 		if i = strings.LastIndexByte(s[:colon], ' '); i < 0 { // the time begins before its first colon
@@ -53,12 +56,12 @@ func readMoment(s string, o order) (m moment, ok bool) {
 		}
 	}
 	if date != "" {
-		m.date, ok = readDate(date, o)
+		m.date, ok = readDate(date, o, told)
 	}
 	return m, ok
 }
 
-func readDate(s string, o order) (string, bool) {
+func readDate(s string, o order, told bool) (string, bool) {
 	var y, mo, d string
 	if p := numeric.FindStringSubmatch(s); p != nil {
 		if p[2] != p[4] {
@@ -67,14 +70,18 @@ func readDate(s string, o order) (string, bool) {
 		switch {
 		case len(p[1]) == 4:
 			y, mo, d = p[1], p[3], p[5]
-		case len(p[5]) != 4 && len(p[5]) != 2, o == ymd, o == mdy && p[2] == ".": // nobody writes 12.31.2024
+		case o == ymd && len(p[1]) == 2 && len(p[5]) <= 2 && (told || p[2] == "-" && len(s) == 8):
+			y, mo, d = p[1], p[3], p[5]
+		case len(p[5]) != 4 && len(p[5]) != 2, len(p[1]) > 2, o == ymd:
+			return "", false
+		case !told && p[2] == "." && (o == mdy || len(p[5]) == 2 && len(s) < 8): // nobody writes 12.31.2024, and 1.2.10 is a version
 			return "", false
 		case o == dmy:
 			d, mo, y = p[1], p[3], p[5]
 		default:
 			mo, d, y = p[1], p[3], p[5]
 		}
-	} else if p := dayMonth.FindStringSubmatch(s); p != nil {
+	} else if p := dayMonth.FindStringSubmatch(s); p != nil && (len(p[3]) == 4 || o != ymd || !told) {
 		d, mo, y = p[1], p[2], p[3]
 	} else if p := monthDay.FindStringSubmatch(s); p != nil {
 		mo, d, y = p[1], p[2], p[3]
@@ -133,3 +140,14 @@ func readClock(s string) (clockText, zone string, ok bool) {
 	}
 	return out, zone, true
 }
+
+// dependsOnOrder reports whether a value begins with a date of digits whose year is not clearly first.
+func dependsOnOrder(s string) bool {
+	n := 0
+	for n < len(s) && s[n] >= '0' && s[n] <= '9' {
+		n++
+	}
+	return (n == 1 || n == 2) && n < len(s) && strings.IndexByte("-/.", s[n]) >= 0
+}
+
+func (m moment) String() string { return strings.TrimSpace(m.date + " " + m.time + m.zone) }

@@ -34,6 +34,8 @@ func openText(f *os.File, o *Options) (*text, error) {
 	head = head[:n]
 	little, big := unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
 	switch {
+	case bytes.HasPrefix(head, []byte("\xff\xfe\x00\x00")), bytes.HasPrefix(head, []byte("\x00\x00\xfe\xff")):
+		return nil, invalid("Save it in UTF-8.", "the file is in UTF-32")
 	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
 		t.skip = 3
 	case bytes.HasPrefix(head, []byte("\xff\xfe")):
@@ -44,17 +46,44 @@ func openText(f *os.File, o *Options) (*text, error) {
 		if t.enc, err = htmlindex.Get(o.Encoding); err != nil {
 			return nil, invalid("Names are those of the web, such as windows-1252, iso-8859-2, shift_jis.", "there is no encoding %q", o.Encoding)
 		}
-		t.name = o.Encoding
+		if t.name = o.Encoding; t.enc == unicode.UTF8 {
+			t.enc = nil
+		}
 	case zeros(head, 1) > n/4 && zeros(head, 0) < n/16:
 		t.enc, t.name = little, "UTF-16"
 	case zeros(head, 0) > n/4 && zeros(head, 1) < n/16:
 		t.enc, t.name = big, "UTF-16"
 	case bytes.IndexByte(head, 0) >= 0:
 		return nil, invalid("CSV, TSV, JSON, JSON Lines, Parquet and Excel (.xlsx) can be read.", "the file is no table in a known format")
-	default:
+	}
+	if given, _ := htmlindex.Get(o.Encoding); t.skip > 0 && o.Encoding != "" {
+		if name, _ := htmlindex.Name(given); !strings.HasPrefix(name, strings.ToLower(t.name)) {
+			return nil, invalid("Leave the encoding out.", "the file's byte-order mark says %s, not %s", t.name, o.Encoding)
+		}
+	}
+	switch {
+	case t.enc == nil:
 		return t, t.checkUTF8()
+	case !strings.HasPrefix(strings.ToUpper(t.name), "UTF"):
+		return t, t.checkDecoded()
 	}
 	return t, nil
+}
+
+// checkDecoded refuses bytes that the encoding lacks, which its decoder replaces with U+FFFD.
+func (t *text) checkDecoded() error {
+	for in, line := t.open(), 1; ; {
+		switch r, _, err := in.ReadRune(); {
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return err
+		case r == utf8.RuneError:
+			return invalid("Name another encoding.", "line %d is not in %s", line, t.name)
+		case r == '\n':
+			line++
+		}
+	}
 }
 
 // zeros counts zero bytes at even or odd places.

@@ -2,20 +2,16 @@ package tabular
 
 import (
 	"archive/zip"
-	"context"
 	"encoding/xml"
 	"errors"
-	"fmt"
 	"io"
-	"math"
 	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
 // workbook is a sheet of an Excel file (Office Open XML). The libraries for it lose what matters here: one gives numbers and dates as they
@@ -26,24 +22,17 @@ type workbook struct {
 	sheet   string // its name
 	file    string // its part of the zip file
 	strings []string
-	dates   []dateStyle // by a cell's style
-	shift   int         // days between the workbook's day 0 and the usual one
-
-	skipped int
-	header  int64
-	names   []string
+	styles  []style  // by a cell's s
+	shift   int      // days between the workbook's day 0 and the usual one
+	sheets  []string // the names of all
+	// uncomputed is the first formula that was saved without its result.
+	uncomputed string
 }
 
-// dateStyle says how numbers of a style are shown.
-type dateStyle byte
-
-const (
-	noDate dateStyle = iota
-	someDate
-	duration // hours beyond 24
-)
-
-func openExcel(f io.ReaderAt, size int64, o *Options) (*workbook, error) {
+func openExcel(f io.ReaderAt, size int64, o *Options) (source, error) {
+	if err := o.only("a workbook", "header", "sheet"); err != nil {
+		return nil, err
+	}
 	z, err := zip.NewReader(f, size)
 	if err != nil {
 		return nil, invalid("", "the file is damaged: %v", err)
@@ -54,8 +43,9 @@ func openExcel(f io.ReaderAt, size int64, o *Options) (*workbook, error) {
 			From1904 string `xml:"date1904,attr"`
 		} `xml:"workbookPr"`
 		Sheets []struct {
-			Name string     `xml:"name,attr"`
-			Attr []xml.Attr `xml:",any,attr"`
+			Name  string     `xml:"name,attr"`
+			State string     `xml:"state,attr"`
+			Attr  []xml.Attr `xml:",any,attr"`
 		} `xml:"sheets>sheet"`
 	}
 	if err := b.read("xl/workbook.xml", &book); errors.Is(err, errNoPart) {
@@ -73,26 +63,36 @@ func openExcel(f io.ReaderAt, size int64, o *Options) (*workbook, error) {
 	if err != nil {
 		return nil, err
 	}
-	var names []string
 	for _, s := range book.Sheets {
-		names = append(names, s.Name)
-		if o.Sheet != "" && !strings.EqualFold(o.Sheet, s.Name) {
+		b.sheets = append(b.sheets, s.Name)
+	}
+	for _, s := range book.Sheets {
+		if hidden := s.State != "" && s.State != "visible"; o.Sheet == "" && hidden || o.Sheet != "" && !strings.EqualFold(o.Sheet, s.Name) {
 			continue
 		}
+		b.sheet, b.file, b.uncomputed = s.Name, "", ""
 		for _, a := range s.Attr {
-			if a.Name.Local == "id" && targets[a.Value] != "" {
-				b.sheet, b.file = s.Name, targets[a.Value]
+			if a.Name.Local == "id" {
+				b.file = targets[a.Value]
 			}
 		}
-		err := b.findHeader(o)
-		if err == nil || o.Sheet != "" || !errors.Is(err, errNoRows) {
-			return b, err
+		if table, err := frame(b, o); o.Sheet != "" || !errors.Is(err, errNoRows) {
+			return table, b.naming(err)
 		}
 	}
 	if o.Sheet != "" {
-		return nil, invalid("There is "+strings.Join(names, ", ")+".", "there is no sheet %q", o.Sheet)
+		return nil, b.naming(invalid("", "there is no sheet %q", o.Sheet))
 	}
-	return nil, errNoRows
+	return nil, b.naming(invalid("", "no visible sheet has rows"))
+}
+
+// naming adds the names of the sheets to an error's hint.
+func (b *workbook) naming(err error) error {
+	var e *errs.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	return invalid(strings.TrimSpace(e.Hint+" The sheets are: "+strings.Join(b.sheets, ", ")+"."), "%s", e.Error())
 }
 
 var (
@@ -142,12 +142,6 @@ func (b *workbook) targets() (map[string]string, error) {
 	return out, err
 }
 
-var (
-	quotedParts = regexp.MustCompile(`"[^"]*"|\\.|_.|\*.`)
-	brackets    = regexp.MustCompile(`\[[^\]]*\]`)
-	elapsed     = regexp.MustCompile(`(?i)\[(h+|m+|s+)\]`)
-)
-
 // readParts reads styles and shared texts, which a workbook may lack.
 func (b *workbook) readParts() error {
 	var styles struct {
@@ -162,25 +156,16 @@ func (b *workbook) readParts() error {
 	if err := b.read("xl/styles.xml", &styles); err != nil && !errors.Is(err, errNoPart) {
 		return err
 	}
+	custom := map[int]style{}
+	for _, f := range styles.Formats {
+		custom[f.ID] = styleOf(f.Code)
+	}
 	for _, c := range styles.Cells {
-		style := noDate
-		if c.Format >= 14 && c.Format <= 22 || c.Format == 45 || c.Format == 47 {
-			style = someDate
-		} else if c.Format == 46 {
-			style = duration
+		s, ok := custom[c.Format]
+		if !ok {
+			s = builtInStyle(c.Format)
 		}
-		for _, f := range styles.Formats {
-			if f.ID != c.Format {
-				continue
-			}
-			code := quotedParts.ReplaceAllString(f.Code, "")
-			if elapsed.MatchString(code) {
-				style = duration
-			} else if strings.ContainsAny(strings.ToLower(strings.ReplaceAll(brackets.ReplaceAllString(code, ""), "General", "")), "dmyhs") {
-				style = someDate
-			}
-		}
-		b.dates = append(b.dates, style)
+		b.styles = append(b.styles, s)
 	}
 	r, err := b.open("xl/sharedStrings.xml")
 	if errors.Is(err, errNoPart) {
@@ -231,17 +216,20 @@ func (r *richText) String() string {
 var escapes = regexp.MustCompile(`_x[0-9A-Fa-f]{4}_`)
 
 type xmlCell struct {
-	Ref    string    `xml:"r,attr"`
-	Type   string    `xml:"t,attr"`
-	Style  int       `xml:"s,attr"`
-	Value  string    `xml:"v"`
-	Inline *richText `xml:"is"`
+	Ref     string    `xml:"r,attr"`
+	Type    string    `xml:"t,attr"`
+	Style   int       `xml:"s,attr"`
+	Value   string    `xml:"v"`
+	Inline  *richText `xml:"is"`
+	Formula *string   `xml:"f"`
 }
 
-// rows calls do for each row that is not empty, until it returns an error.
-func (b *workbook) rows(do func(at int64, cells []cell) error) error {
+// scan calls do for each row that is not empty.
+func (b *workbook) scan(do func(*record) error) error {
 	r, err := b.open(b.file)
-	if err != nil {
+	if errors.Is(err, errNoPart) {
+		return invalid("", "the file is damaged: sheet %s is missing", b.sheet)
+	} else if err != nil {
 		return err
 	}
 	defer func() { _ = r.Close() }()
@@ -286,7 +274,7 @@ func (b *workbook) rows(do func(at int64, cells []cell) error) error {
 			}
 		case xml.EndElement:
 			if e.Name.Local == "row" && slices.ContainsFunc(cells, func(c cell) bool { return c.is != missing }) {
-				if err := do(at, cells); err != nil {
+				if err := do(&record{at: at, lines: 1, cells: cells, ended: true}); err != nil {
 					return err
 				}
 			}
@@ -306,130 +294,15 @@ func columnOf(ref string) int {
 	return n - 1
 }
 
-func (b *workbook) value(c *xmlCell) (cell, error) {
-	switch c.Type {
-	case "s":
-		i, err := strconv.Atoi(strings.TrimSpace(c.Value))
-		if err != nil || i < 0 || i >= len(b.strings) {
-			return cell{}, fmt.Errorf("there is no text %q", c.Value)
-		}
-		return textCell(b.strings[i]), nil
-	case "inlineStr":
-		if c.Inline == nil {
-			return cell{}, nil
-		}
-		return textCell(c.Inline.String()), nil
-	case "b":
-		return cell{strconv.FormatBool(c.Value == "1"), exact}, nil
-	case "str", "e":
-		return textCell(c.Value), nil
-	case "d":
-		return cell{c.Value, exact}, nil
-	}
-	if c.Value == "" {
-		return cell{}, nil
-	}
-	v, err := strconv.ParseFloat(strings.TrimSpace(c.Value), 64)
-	if err != nil {
-		return cell{}, fmt.Errorf("%q is no number", c.Value)
-	}
-	style := noDate
-	if c.Style >= 0 && c.Style < len(b.dates) {
-		style = b.dates[c.Style]
-	}
-	if style == noDate {
-		// a workbook's numbers have 15 digits that count: 0.30000000000000004 is 0.3
-		v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'g', 15, 64), 64)
-		return cell{strconv.FormatFloat(v, 'f', -1, 64), exact}, nil
-	}
-	return b.date(v, style)
-}
+func (b *workbook) place() string { return "row" }
+func (b *workbook) ragged() bool  { return true }
 
-func textCell(s string) cell {
-	if s == "" {
-		return cell{}
+func (b *workbook) describe(t *Table) {
+	t.Format, t.Sheets, t.Details = "Excel", b.sheets, []string{"sheet " + b.sheet}
+	if others := slices.DeleteFunc(slices.Clone(b.sheets), func(s string) bool { return s == b.sheet }); len(others) > 0 {
+		t.Details[0] += " (not imported: " + strings.Join(others, ", ") + ")"
 	}
-	return cell{s, written}
-}
-
-// date reads a number of days. Excel counts a 29 February 1900, its day 60, which no calendar has.
-func (b *workbook) date(v float64, style dateStyle) (cell, error) {
-	if v < 0 || v > 2958466 {
-		return cell{}, fmt.Errorf("day %v is outside the calendar", v)
+	if b.uncomputed != "" {
+		t.Details = append(t.Details, "formulas that were saved without a result are NULL, such as "+b.uncomputed)
 	}
-	ms := int64(math.Round(v * 86400e3))
-	days, rest := ms/86400e3, ms%86400e3
-	at := time.UnixMilli(rest).UTC()
-	clock := strings.TrimSuffix(at.Format("15:04:05.000"), ".000")
-	if style == duration {
-		return cell{fmt.Sprintf("%d%s", days*24+int64(at.Hour()), clock[2:]), written}, nil
-	}
-	if days == 0 && rest > 0 && b.shift == 0 {
-		return cell{clock, exact}, nil
-	}
-	if days < 60 && b.shift == 0 {
-		days++
-	}
-	out := time.Date(1899, 12, 30+b.shift+int(days), 0, 0, 0, 0, time.UTC).Format(time.DateOnly)
-	if rest > 0 {
-		out += " " + clock
-	}
-	return cell{out, exact}, nil
-}
-
-var errEnough = errors.New("enough rows")
-
-func (b *workbook) findHeader(o *Options) error {
-	var records [][]string
-	var places []int64
-	err := b.rows(func(at int64, cells []cell) error {
-		record := make([]string, len(cells))
-		for i, c := range cells {
-			record[i] = c.text
-		}
-		records, places = append(records, record), append(places, at)
-		if len(records) == sample {
-			return errEnough
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, errEnough) {
-		return err
-	}
-	if len(records) == 0 {
-		return errNoRows
-	}
-	b.skipped, b.header, b.names, err = headerOf(records, places, b.place(), o)
-	return err
-}
-
-func (b *workbook) columns() ([]string, []row.OID) { return b.names, nil }
-func (b *workbook) place() string                  { return "row" }
-
-func (b *workbook) details() (string, []string) {
-	out := []string{"sheet " + b.sheet}
-	if b.header > 1 {
-		out = append(out, fmt.Sprintf("names in row %d", b.header))
-	} else if b.header == 0 {
-		out = append(out, "no names in the sheet")
-	}
-	return "Excel", out
-}
-
-func (b *workbook) each(ctx context.Context, do func(int64, []cell) error) error {
-	seen := 0
-	return b.rows(func(at int64, cells []cell) error {
-		if seen++; seen <= b.skipped {
-			return nil
-		}
-		if seen%1024 == 0 && ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		for i := len(b.names); i < len(cells); i++ {
-			if cells[i].is != missing {
-				return invalid("", "row %d has a value in column %d, and there are %d columns", at, i+1, len(b.names))
-			}
-		}
-		return do(at, cells[:min(len(cells), len(b.names))])
-	})
 }

@@ -52,7 +52,7 @@ func TestExcel(t *testing.T) {
 		t.Error("1904:", got)
 	}
 	cells := `<row><c t="b"><v>1</v></c><c><v>0.30000000000000004</v></c><c s="1"><v>59</v></c><c s="4"><v>1.5</v></c><c t="e"><v>#N/A</v></c><c s="2"><v>0.75</v></c></row>`
-	if got, want := shown(t, book(t, "", cells), Options{Header: -1}), "column1 boolean, column2 numeric, column3 date, column4 text, column5 text, column6 time without time zone\n"+
+	if got, want := shown(t, book(t, "", cells), Options{Header: -1}), "column1 boolean, column2 numeric, column3 date, column4 interval, column5 text, column6 time without time zone\n"+
 		"true|0.3|1900-02-28|36:00:00|#N/A|18:00:00"; got != want {
 		t.Error(got)
 	}

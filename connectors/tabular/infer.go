@@ -2,361 +2,258 @@ package tabular
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// reader gives a cell as PostgreSQL writes the value; ok is false for NULL.
-type reader func(cell) (text string, ok bool, err error)
+// nothing are words for a missing value. They count only where a column is not text: NA is also Namibia.
+var nothing = map[string]bool{"": true, "null": true, "na": true, "n/a": true, "#n/a": true, "nan": true, "-": true, `\n`: true, "none": true, ".": true,
+	"#value!": true, "#div/0!": true, "#ref!": true, "?": true}
 
-// nothing are words for a value that is not there. They count in columns of numbers and dates alone: NA is also Namibia.
-var nothing = map[string]bool{"null": true, "na": true, "n/a": true, "#n/a": true, "nan": true, "-": true, `\n`: true, "none": true, ".": true, "#value!": true, "#div/0!": true, "#ref!": true, "?": true}
+func isNothing(s string) bool {
+	return s == "" || len(s) <= 7 && (s[0] < '0' || s[0] > '9') && nothing[strings.ToLower(s)]
+}
+
+func isBoolean(s string) bool { return strings.EqualFold(s, "true") || strings.EqualFold(s, "false") }
+
+// telephone matches what is rather such a number than hundreds of millions, if a whole column does.
+var telephone = regexp.MustCompile(`^\d{3} \d{3} \d{3}$`)
 
 // column is what the values of one say.
 type column struct {
+	// given is the family of a type that is not inferred.
+	given family
+	// words counts the cells for which isNothing holds, and values the others.
 	values, words int64
 	example, word string
-	boolean       bool
-	point, comma  bool // all values are numbers with this sign before the fraction
-	whole         [2]bool
-	moment        [3]bool // all values are dates or times, with their parts in this order
-	date, time    int64   // values that have one
-	zone          int64
-	// odd are the first values that differ by how they are read.
-	oddNumber, oddDate doubt
+
+	booleans, durations, telephones int64
+	numbers, moments                ways
+	fraction                        [2]bool // some number is no bigint, by each way
+	date, time, zone                int64   // values that have one
+	// spoiler is the first value of no type, if several typed ones precede it.
+	spoiler witness
 }
 
-// doubt is a value that can be read in two ways.
-type doubt struct {
-	at    int64
-	value string
-}
-
-func (c *column) see(at int64, v cell) {
+func (c *column) see(at int64, v cell, dates *convention) {
 	s := strings.TrimSpace(v.text)
-	if v.is == written && nothing[strings.ToLower(s)] {
-		c.words++
-		c.word = s
+	if isNothing(s) && v.is != binary && (v.is != exact || c.given != numbers) && (c.given != numbers || !strings.EqualFold(s, "nan")) {
+		if c.words++; s != "" && c.word == "" {
+			c.word = strings.Clone(s)
+		}
 		return
 	}
-	if c.values++; c.values == 1 {
-		c.boolean, c.point, c.comma, c.whole, c.moment = true, true, true, [2]bool{true, true}, [3]bool{true, true, true}
+	if c.values++; c.values == 1 && v.is != binary {
+		c.example = excerpt(s)
 	}
-	if c.example == "" {
-		c.example = s[:min(len(s), 60)]
+	if c.given == unknown {
+		if isBoolean(s) {
+			c.booleans++
+		} else if v.is == elapsed {
+			c.durations++
+		} else if c.telephones == c.values-1 && telephone.MatchString(s) {
+			c.telephones++
+		}
 	}
-	if c.boolean {
-		c.boolean = strings.EqualFold(s, "true") || strings.EqualFold(s, "false")
+	wasTyped := c.numbers.foreign.at == 0 || c.moments.foreign.at == 0
+	if c.given == numbers || c.given == unknown && c.numbers.foreign.at == 0 {
+		var read [2]string
+		for way, point := range points {
+			if way > 0 && (v.is == exact || !strings.ContainsAny(s, ".,")) {
+				read[way], c.fraction[way] = read[0], c.fraction[way] || !isWhole(read[0])
+				break
+			}
+			read[way], _ = number(s, point, v.is == exact || c.given == numbers)
+			c.fraction[way] = c.fraction[way] || !isWhole(read[way])
+		}
+		c.numbers.see(at, s, read[:])
 	}
-	if c.point || c.comma {
-		c.seeNumber(at, v, s)
+	if c.given == moments || c.given == unknown && c.moments.foreign.at == 0 {
+		c.seeMoment(at, s, dates.told >= 0)
 	}
-	if c.moment[ymd] || c.moment[dmy] || c.moment[mdy] {
-		c.seeMoment(at, s)
+	if wasTyped && c.values > 2 && c.numbers.foreign.at > 0 && c.moments.foreign.at > 0 {
+		c.spoiler.keepFirst(at, s)
 	}
 }
 
-func (c *column) seeNumber(at int64, v cell, s string) {
-	a, okA := number(s, '.')
-	b, okB := number(s, ',')
-	if v.is == exact {
-		b, okB = a, okA
+func (c *column) seeMoment(at int64, s string, told bool) {
+	var read [3]string
+	var found moment
+	for way := range read {
+		if way > 0 && !dependsOnOrder(s) {
+			read[way] = read[0]
+		} else if m, ok := readMoment(s, order(way), told); ok {
+			read[way], found = m.String(), m
+		}
 	}
-	c.point, c.comma = c.point && okA, c.comma && okB
-	c.whole[0], c.whole[1] = c.whole[0] && isWhole(a), c.whole[1] && isWhole(b)
-	if okA && okB && a != b && c.oddNumber.at == 0 {
-		c.oddNumber = doubt{at, s}
+	c.moments.see(at, s, read[:])
+	if found.date != "" {
+		c.date++
+	}
+	if found.time != "" {
+		c.time++
+	}
+	if found.zone != "" {
+		c.zone++
 	}
 }
 
-func (c *column) seeMoment(at int64, s string) {
-	var found [3]moment
-	for o := range c.moment {
-		if c.moment[o] {
-			found[o], c.moment[o] = readMoment(s, order(o))
-		}
+// family is that of the given type, or the one that all values have.
+func (c *column) family() family {
+	switch {
+	case c.given != unknown:
+		return c.given
+	case c.values == 0, c.telephones == c.values:
+		return texts
+	case c.booleans == c.values, c.durations == c.values:
+		return others
+	case c.numbers.foreign.at == 0:
+		return numbers
+	case c.moments.foreign.at > 0, c.date > 0 && c.date < c.values, c.zone > 0 && c.zone < c.time:
+		return texts // also if some are times alone, or have no zone: they do not compare
 	}
-	for o := range c.moment {
-		if !c.moment[o] {
-			continue
-		}
-		if found[o].date != "" {
-			c.date++
-		}
-		if found[o].time != "" {
-			c.time++
-		}
-		if found[o].zone != "" {
-			c.zone++
-		}
-		break
+	return moments
+}
+
+// inferred is the type of a column whose numbers are read in that way.
+func (c *column) inferred(way int) row.OID {
+	switch f := c.family(); {
+	case f == texts:
+		return row.Text
+	case c.booleans > 0:
+		return row.Bool
+	case c.durations > 0:
+		return row.Interval
+	case f == numbers && c.fraction[way]:
+		return row.Numeric
+	case f == numbers:
+		return row.Int8
+	case c.date == 0:
+		return row.Time
+	case c.time == 0:
+		return row.Date
+	case c.zone > 0:
+		return row.TimestampTZ
 	}
-	if c.moment[dmy] && c.moment[mdy] && found[dmy].date != found[mdy].date && c.oddDate.at == 0 {
-		c.oddDate = doubt{at, s}
-	}
+	return row.Timestamp
+}
+
+// inference decides how the columns of a table are read.
+type inference struct {
+	*Table
+	decimal, dates convention
+	// notes are added to the table's details.
+	notes []string
 }
 
 // infer looks at all values and decides how each column is read.
 func (t *Table) infer(ctx context.Context, o *Options) error {
-	names, types := t.source.columns()
-	if len(names) > maxColumns {
-		return invalid("", "the file has %d columns: a table has at most %d", len(names), maxColumns)
+	in := &inference{Table: t, decimal: convention{option: "decimal", names: []string{".", ","}}, dates: convention{option: "dates", names: []string{"ymd", "dmy", "mdy"}}}
+	in.decimal.told, in.dates.told = slices.Index(in.decimal.names, o.Decimal), slices.Index(in.dates.names, o.Dates)
+	names, types, named := t.source.columns()
+	columns, err := declare(names, named, o)
+	if err != nil {
+		return err
 	}
 	list := make([]column, len(names))
-	err := t.source.each(ctx, func(at int64, cells []cell) error {
-		t.Rows++
-		for i := range list {
-			if i < len(cells) && cells[i].is != missing {
-				list[i].see(at, cells[i])
+	for i := range columns {
+		if columns[i].Type.OID == 0 && types != nil {
+			columns[i].Type = row.T(types[i])
+		}
+		list[i].given = familyOf(columns[i].Type)
+	}
+	if err := t.source.each(ctx, func(at int64, cells []cell) error {
+		if t.Rows++; t.Rows%4096 == 0 && o.Progress != nil {
+			o.Progress(t.Rows)
+		}
+		for i := range min(len(list), len(cells)) {
+			if cells[i].is != missing {
+				list[i].see(at, cells[i], &in.dates)
 			}
 		}
 		return nil
-	})
-	if errors.Is(err, errLazy) {
-		t.source.(*separated).lazy, t.Rows = true, 0
-		return t.infer(ctx, o)
-	}
-	if err != nil {
+	}); err != nil {
 		return err
 	}
-	point, dates, err := evidence(list, t.source, o)
-	if err != nil {
-		return err
+	t.source.describe(t)
+	if t.cell = keptColumns(list, names, named, o); len(t.cell) > maxColumns {
+		return invalid("", "the file has %d columns: a table has at most %d", len(t.cell), maxColumns)
 	}
-	taken := map[string]bool{}
-	for i := range list {
-		c := &list[i]
-		oid, read := row.Text, asText
-		if types != nil && types[i] != 0 {
-			oid, read = types[i], asText
-		} else if oid, read, err = c.reading(point, dates); err != nil {
-			return invalid(hintOf(err), "%s %d, column %s: %v", t.source.place(), atOf(err), nameOf(names[i], i, nil), err)
+	if o.Into != nil {
+		if err := o.Into.check(columns, names, t.cell, named); err != nil {
+			return err
 		}
-		if c.words > 0 && oid != row.Text {
-			t.Details = append(t.Details, fmt.Sprintf("%q in %s is NULL", c.word, nameOf(names[i], i, nil)))
-		}
-		nulls := t.Rows - c.values
-		if oid == row.Text {
-			nulls -= c.words
-		}
-		t.Columns = append(t.Columns, Column{Name: nameOf(names[i], i, taken), Type: oid, Nulls: nulls, Example: c.example})
-		t.read = append(t.read, read)
 	}
+	in.learn(list)
+	for _, i := range t.cell {
+		if err := in.add(columns[i], &list[i]); err != nil {
+			return err
+		}
+	}
+	t.Details = append(t.Details, in.notes...)
 	return nil
 }
 
-// evidence finds, for the whole file, the sign before fractions and the order of dates: one clear column tells it for the others.
-func evidence(list []column, s source, o *Options) (point byte, dates order, err error) {
-	dates = -1
-	switch o.Decimal {
-	case "":
-	case ".", ",":
-		point = o.Decimal[0]
-	default:
-		return 0, 0, invalid("It is a point or a comma.", "%q is no sign before a fraction", o.Decimal)
-	}
-	if o.Dates != "" {
-		known := false
-		if dates, known = orders[o.Dates]; !known {
-			return 0, 0, invalid("It is dmy, mdy or ymd.", "%q is no order of day, month and year", o.Dates)
+// keptColumns leaves out the columns that have neither a name nor a value. Without names, only the last ones can go.
+func keptColumns(list []column, names []string, named bool, o *Options) (kept []int) {
+	for i := len(list) - 1; i >= 0; i-- {
+		needed := !named && (len(kept) > 0 || o.Into != nil && i < len(o.Into.Columns))
+		if needed || list[i].values > 0 || list[i].word != "" || strings.TrimSpace(names[i]) != "" {
+			kept = append(kept, i)
 		}
 	}
+	slices.Reverse(kept)
+	return kept
+}
+
+// learn finds the conventions that some columns prove, for the others.
+func (in *inference) learn(list []column) {
 	for i := range list {
-		c := &list[i]
-		if point == 0 && c.point != c.comma && c.values > 0 {
-			if point = ','; c.point {
-				point = '.'
-			}
-		}
-		if dates < 0 && c.date > 0 && c.moment[dmy] != c.moment[mdy] {
-			if dates = mdy; c.moment[dmy] {
-				dates = dmy
-			}
+		switch c := &list[i]; c.family() {
+		case numbers:
+			in.decimal.learn(&c.numbers)
+		case moments:
+			in.dates.learn(&c.moments)
 		}
 	}
-	if text, ok := s.(*separated); ok && point == 0 && text.comma == ',' {
-		point = '.' // who writes fractions with a comma has another separator
+	if f, ok := in.source.(*framed); ok && in.decimal.shown == [3]bool{} {
+		text, ok := f.grid.(*separated)
+		in.decimal.shown[0] = ok && text.separator == "," // a file with decimal commas usually has another separator
+	} else if !ok {
+		in.decimal.shown[0] = true // programs write JSON and Parquet
 	}
-	return point, dates, nil
 }
 
-// unclear is a value that can be read in two ways, with what settles it.
-type unclear struct {
-	doubt
-	ways, hint string
-}
-
-func (u *unclear) Error() string { return fmt.Sprintf("%q can be read as %s", u.value, u.ways) }
-
-func hintOf(err error) string {
-	var u *unclear
-	if errors.As(err, &u) {
-		return u.hint
-	}
-	return ""
-}
-
-func atOf(err error) int64 {
-	var u *unclear
-	if errors.As(err, &u) {
-		return u.at
-	}
-	return 0
-}
-
-// reading decides how a column is read.
-func (c *column) reading(point byte, dates order) (row.OID, reader, error) {
-	switch {
-	case c.values == 0:
-		return row.Text, asText, nil
-	case c.boolean:
-		return row.Bool, func(v cell) (string, bool, error) {
-			s := strings.ToLower(strings.TrimSpace(v.text))
-			return s, !nothing[s], nil
-		}, nil
-	case c.point || c.comma:
-		if c.point != c.comma {
-			if point = ','; c.point {
-				point = '.'
-			}
-		}
-		if point == 0 {
-			if c.oddNumber.at > 0 {
-				a, _ := number(c.oddNumber.value, '.')
-				b, _ := number(c.oddNumber.value, ',')
-				return 0, nil, &unclear{c.oddNumber, a + " or as " + b, "Say which sign stands before a fraction: decimal . or decimal ,"}
-			}
-			point = '.'
-		}
-		oid, whole := row.Numeric, c.whole[0]
-		if point == ',' {
-			whole = c.whole[1]
-		}
-		if whole {
-			oid = row.Int8
-		}
-		return oid, asNumber(point), nil
-	case c.moment[ymd] || c.moment[dmy] || c.moment[mdy]:
-		return c.dates(dates)
-	}
-	return row.Text, asText, nil
-}
-
-func (c *column) dates(dates order) (row.OID, reader, error) {
-	if dates < 0 || !c.moment[dates] {
-		if c.moment[dmy] && c.moment[mdy] && c.oddDate.at > 0 && dates != ymd {
-			a, _ := readMoment(c.oddDate.value, dmy)
-			b, _ := readMoment(c.oddDate.value, mdy)
-			return 0, nil, &unclear{c.oddDate, a.date + " or as " + b.date, "Say in which order dates are written: dates dmy or dates mdy."}
-		}
-		for o := range c.moment {
-			if c.moment[o] {
-				dates = order(o)
-			}
-		}
+// add decides how a column is read, and appends it to the table.
+func (in *inference) add(out Column, c *column) error {
+	way, doubt := 0, (*unclear)(nil)
+	switch c.family() {
+	case numbers:
+		way, doubt = in.decimal.choose(&c.numbers)
+	case moments:
+		way, doubt = in.dates.choose(&c.moments)
 	}
 	switch {
-	case c.date > 0 && c.date < c.values, c.zone > 0 && c.zone < c.time:
-		return row.Text, asText, nil // some are times alone, or tell no zone: they do not compare
-	case c.date == 0:
-		return row.Time, asMoment(dates), nil
-	case c.time == 0:
-		return row.Date, asMoment(dates), nil
-	case c.zone > 0:
-		return row.TimestampTZ, asMoment(dates), nil
+	case doubt != nil && doubt.mixed && c.given == unknown:
+		out.Type, c.spoiler = row.T(row.Text), doubt.witness
+	case doubt != nil:
+		return invalid(doubt.hint, "%s %d, column %s: %q %s", in.source.place(), doubt.at, out.Name, doubt.value, doubt.fault)
+	case c.given == unknown:
+		out.Type = row.T(c.inferred(way))
 	}
-	return row.Timestamp, asMoment(dates), nil
-}
-
-func asText(v cell) (string, bool, error) { return v.text, true, nil }
-
-func asNumber(point byte) reader {
-	return func(v cell) (string, bool, error) {
-		s := strings.TrimSpace(v.text)
-		if nothing[strings.ToLower(s)] {
-			return "", false, nil
-		}
-		sign := point
-		if v.is == exact {
-			sign = '.'
-		}
-		out, ok := number(s, sign)
-		if !ok {
-			return "", false, fmt.Errorf("%q is no number", s)
-		}
-		return out, true, nil
+	out.Example, out.Nulls = c.example, in.Rows-c.values
+	if f := familyOf(out.Type); f == texts || f == documents {
+		out.Nulls -= c.words
+	} else if c.word != "" {
+		in.notes = append(in.notes, fmt.Sprintf("%q in %s is NULL", c.word, out.Name))
 	}
-}
-
-func asMoment(o order) reader {
-	return func(v cell) (string, bool, error) {
-		s := strings.TrimSpace(v.text)
-		if nothing[strings.ToLower(s)] {
-			return "", false, nil
-		}
-		m, ok := readMoment(s, o)
-		if !ok {
-			return "", false, fmt.Errorf("%q is no date or time", s)
-		}
-		return strings.TrimSpace(m.date + " " + m.time + m.zone), true, nil
+	if c.spoiler.at > 0 && out.Type.OID == row.Text {
+		in.notes = append(in.notes, fmt.Sprintf("%s is text because of %q in %s %d", out.Name, c.spoiler.value, in.source.place(), c.spoiler.at))
 	}
-}
-
-// Name makes a name easy to type in SQL: small letters, digits and _. other stands in for one without any.
-func Name(s, other string) string {
-	var b strings.Builder
-	for _, r := range strings.ToLower(strings.TrimSpace(s)) {
-		switch {
-		case r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsMark(r):
-			b.WriteRune(r)
-		case b.Len() > 0 && !strings.HasSuffix(b.String(), "_"):
-			b.WriteByte('_')
-		}
-	}
-	name := strings.TrimRight(b.String(), "_")
-	if name == "" {
-		name = other
-	}
-	if name[0] >= '0' && name[0] <= '9' {
-		name = "_" + name
-	}
-	for len(name) > 60 { // PostgreSQL's limit, with room for a number
-		_, last := utf8.DecodeLastRuneInString(name)
-		name = name[:len(name)-last]
-	}
-	return name
-}
-
-// nameOf is a column's name. taken holds the others' names.
-func nameOf(s string, i int, taken map[string]bool) string {
-	name := Name(s, fmt.Sprintf("column%d", i+1))
-	out := name
-	for n := 2; taken[out]; n++ {
-		out = fmt.Sprintf("%s_%d", name, n)
-	}
-	if taken != nil {
-		taken[out] = true
-	}
-	return out
-}
-
-// looksTyped reports whether a value is rather a number, date or truth value than a name.
-func looksTyped(s string) bool {
-	if _, ok := number(s, '.'); ok {
-		return true
-	}
-	if _, ok := number(s, ','); ok {
-		return true
-	}
-	for o := range 3 {
-		if _, ok := readMoment(s, order(o)); ok {
-			return true
-		}
-	}
-	return strings.EqualFold(s, "true") || strings.EqualFold(s, "false")
+	in.Columns, in.read = append(in.Columns, out), append(in.read, readerOf(out.Type, way, c.given != unknown, in.dates.told >= 0))
+	return nil
 }

@@ -1,12 +1,13 @@
 package tabular
 
 import (
-	"bytes"
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"regexp"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
@@ -18,6 +19,38 @@ type objects struct {
 	names []string
 	index map[string]int
 	kinds []jsonKinds
+	// fences are the lines of a Markdown code block around the JSON.
+	fences []LeftOut
+}
+
+// beginsJSON matches the start of an object with a field, or of an array of such.
+var beginsJSON = regexp.MustCompile(`^(\[\s*)?\{\s*"[^"]*"\s*:`)
+
+// unfenced reads a text without its lines that are code fences. No line of JSON begins like one.
+type unfenced struct {
+	in      *bufio.Reader
+	rest    []byte
+	line    int64
+	midLine bool
+	fences  []LeftOut
+}
+
+func (u *unfenced) Read(b []byte) (int, error) {
+	for len(u.rest) == 0 {
+		part, err := u.in.ReadSlice('\n')
+		if len(part) == 0 {
+			return 0, err
+		}
+		if u.rest = part; !u.midLine {
+			if u.line++; len(u.fences) < 2 && isFence(string(part[:min(len(part), 3)])) {
+				u.rest, u.fences = nil, append(u.fences, LeftOut{u.line, "a code fence", excerpt(strings.TrimSpace(string(part)))})
+			}
+		}
+		u.midLine = err == bufio.ErrBufferFull
+	}
+	n := copy(b, u.rest)
+	u.rest = u.rest[n:]
+	return n, nil
 }
 
 // jsonKinds are the kinds of values that a field has.
@@ -26,13 +59,13 @@ type jsonKinds struct{ texts, dates, others, nested bool }
 // isoDate begins the one spelling of dates that programs write into JSON.
 var isoDate = regexp.MustCompile(`^\d{4}-\d\d-\d\d`)
 
-func openJSON(t *text) (*objects, error) {
-	start, err := t.start()
-	if err != nil {
+func openJSON(t *text, o *Options) (*objects, error) {
+	if err := o.only("JSON", "encoding"); err != nil {
 		return nil, err
 	}
-	s := &objects{text: t, index: map[string]int{}, array: bytes.HasPrefix(bytes.TrimSpace([]byte(start)), []byte("["))}
-	err = s.objects(func(_ int64, name string, value json.RawMessage) error {
+	first, _ := json.NewDecoder(&unfenced{in: t.open()}).Token() // a fault is reported below
+	s := &objects{text: t, index: map[string]int{}, array: first == json.Delim('[')}
+	err := s.objects(func(_ int64, name string, value json.RawMessage) error {
 		i, ok := s.index[name]
 		if !ok {
 			if i = len(s.names); i == maxColumns {
@@ -50,7 +83,7 @@ func openJSON(t *text) (*objects, error) {
 			if err := json.Unmarshal(value, &v); err != nil {
 				return err
 			}
-			if _, ok := readMoment(v, ymd); ok && isoDate.MatchString(v) {
+			if _, ok := readMoment(v, ymd, false); ok && isoDate.MatchString(v) {
 				k.dates = true
 			} else {
 				k.texts = true
@@ -68,20 +101,21 @@ func openJSON(t *text) (*objects, error) {
 
 // objects calls field for each field of each object, and end after each object.
 func (s *objects) objects(field func(n int64, name string, value json.RawMessage) error, end func(n int64) error) error {
-	in := s.text.open()
+	in := &unfenced{in: s.text.open()}
+	defer func() { s.fences = in.fences }()
 	d := json.NewDecoder(in)
 	if s.array {
 		if _, err := d.Token(); err != nil {
-			return s.fault(1, err)
+			return fault(1, in.line, err)
 		}
 	}
 	for n := int64(1); ; n++ {
 		if s.array && !d.More() {
 			if _, err := d.Token(); err != nil {
-				return s.fault(n, err)
+				return fault(n, in.line, err)
 			}
 			if _, err := d.Token(); err != io.EOF {
-				return invalid("", "something stands behind the array's end")
+				return invalid("", "line %d has text after the array's end", in.line)
 			}
 			return nil
 		}
@@ -90,7 +124,7 @@ func (s *objects) objects(field func(n int64, name string, value json.RawMessage
 			return nil
 		}
 		if err != nil {
-			return s.fault(n, err)
+			return fault(n, in.line, err)
 		}
 		if t != json.Delim('{') {
 			return invalid("A table is made of objects: their fields are its columns.", "value %d is no object", n)
@@ -98,18 +132,18 @@ func (s *objects) objects(field func(n int64, name string, value json.RawMessage
 		for d.More() {
 			name, err := d.Token()
 			if err != nil {
-				return s.fault(n, err)
+				return fault(n, in.line, err)
 			}
 			var value json.RawMessage
 			if err := d.Decode(&value); err != nil {
-				return s.fault(n, err)
+				return fault(n, in.line, err)
 			}
 			if err := field(n, name.(string), value); err != nil {
 				return err
 			}
 		}
 		if _, err := d.Token(); err != nil {
-			return s.fault(n, err)
+			return fault(n, in.line, err)
 		}
 		if err := end(n); err != nil {
 			return err
@@ -117,14 +151,14 @@ func (s *objects) objects(field func(n int64, name string, value json.RawMessage
 	}
 }
 
-func (s *objects) fault(n int64, err error) error {
+func fault(n, line int64, err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
 		return invalid("Perhaps it was cut short.", "the file ends within object %d", n)
 	}
-	return invalid("", "object %d is no JSON: %v", n, err)
+	return invalid("", "invalid JSON in object %d, line %d: %v", n, line, err)
 }
 
-func (s *objects) columns() ([]string, []row.OID) {
+func (s *objects) columns() ([]string, []row.OID, bool) {
 	types := make([]row.OID, len(s.kinds))
 	for i, k := range s.kinds {
 		switch {
@@ -134,30 +168,34 @@ func (s *objects) columns() ([]string, []row.OID) {
 			types[i] = row.Text
 		}
 	}
-	return s.names, types
+	return s.names, types, true
 }
 
 func (s *objects) place() string { return "object" }
 
-func (s *objects) details() (string, []string) {
-	if s.array {
-		return "JSON", nil
+func (s *objects) describe(t *Table) {
+	if t.Format = "JSON Lines"; s.array {
+		t.Format = "JSON"
 	}
-	return "JSON Lines", nil
+	t.Lines = Lines{Imported: t.Rows, Refused: int64(len(s.fences)), LeftOut: s.fences}
 }
 
 func (s *objects) each(ctx context.Context, do func(int64, []cell) error) error {
 	cells := make([]cell, len(s.names))
-	return s.objects(func(_ int64, name string, value json.RawMessage) error {
+	return s.objects(func(n int64, name string, value json.RawMessage) error {
 		c := &cells[s.index[name]]
-		switch {
-		case value[0] == 'n':
-			*c = cell{}
-		case s.kinds[s.index[name]].nested || value[0] != '"':
-			*c = cell{string(value), exact}
-		default:
-			*c = cell{is: exact}
+		if c.is != missing {
+			return invalid("", "object %d has the field %q twice", n, name)
+		}
+		switch value[0] {
+		case 'n':
+		case '{', '[':
+			*c = cell{string(value), document}
+		case '"':
+			*c = cell{is: jsonString}
 			return json.Unmarshal(value, &c.text)
+		default:
+			*c = cell{string(value), exact}
 		}
 		return nil
 	}, func(n int64) error {

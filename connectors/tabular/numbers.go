@@ -1,12 +1,17 @@
 package tabular
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
 // number reads a number whose fraction stands after point, and gives it as PostgreSQL writes it. Digits may stand in groups of three,
-// apart by the other sign, a space or an apostrophe. What begins with 0 or + is rather a code or a telephone number.
-func number(s string, point byte) (string, bool) {
+// separated by the other sign, a space or an apostrophe. Unless it is known to be a number, 007, +49 and 1E5 are taken for codes.
+func number(s string, point byte, known bool) (string, bool) {
 	negative := false
 	switch {
+	case known && strings.HasPrefix(s, "+"):
+		s = s[1:]
 	case strings.HasPrefix(s, "-"), strings.HasPrefix(s, "\u2212"):
 		s, negative = strings.TrimPrefix(strings.TrimPrefix(s, "-"), "\u2212"), true
 	case strings.HasSuffix(s, "-"):
@@ -18,8 +23,7 @@ func number(s string, point byte) (string, bool) {
 	if i := strings.IndexAny(s, "eE"); i >= 0 {
 		mantissa, exponent = s[:i], s[i:]
 		digits := strings.TrimLeft(exponent[1:], "+-")
-		// 1E5 is a code; 1.5E5 and 1E+05 are numbers
-		if digits == "" || !isDigits(digits) || len(digits) > 3 || len(digits) == len(exponent)-1 && strings.IndexByte(mantissa, point) < 0 {
+		if digits == "" || !isDigits(digits) || len(digits) > 3 || len(exponent) > len(digits)+2 || !known && len(digits) == len(exponent)-1 && strings.IndexByte(mantissa, point) < 0 {
 			return "", false
 		}
 	}
@@ -31,7 +35,7 @@ func number(s string, point byte) (string, bool) {
 		}
 	}
 	whole, ok := ungrouped(whole, point)
-	if !ok || len(whole) > 1 && whole[0] == '0' {
+	if !ok || !known && len(whole) > 1 && whole[0] == '0' {
 		return "", false
 	}
 	if whole == "" {
@@ -68,7 +72,8 @@ func ungrouped(s string, point byte) (string, bool) {
 			return "", false
 		}
 		for i, g := range groups {
-			if !isDigits(g) || i > 0 && len(g) != 3 {
+			lakh := sign == "," && len(g) == 2 && i < len(groups)-1 && len(groups[0]) < 3 // India's 12,34,567
+			if !isDigits(g) || i > 0 && len(g) != 3 && !lakh {
 				return "", false
 			}
 		}
@@ -88,5 +93,9 @@ func isDigits(s string) bool {
 
 // isWhole reports whether a number that number gave is an integer of eight bytes.
 func isWhole(s string) bool {
-	return !strings.ContainsAny(s, ".eE") && len(strings.TrimPrefix(s, "-")) <= 18
+	if strings.ContainsAny(s, ".eE") {
+		return false
+	}
+	_, err := strconv.ParseInt(s, 10, 64)
+	return err == nil
 }

@@ -2,246 +2,275 @@ package tabular
 
 import (
 	"context"
-	"encoding/json"
+	endian "encoding/binary"
+	"errors"
 	"io"
-	"math/big"
-	"strconv"
-	"time"
+	"strings"
 
-	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// parquetFile is a Parquet file. Its fields are columns; those with parts of their own become JSON.
+const (
+	// maxFooterBytes bounds a Parquet file's metadata, and maxNesting the depth of its schema.
+	maxFooterBytes = 256 << 20
+	maxNesting     = 64
+)
+
+// parquetFile is a Parquet file. Its fields are columns; nested ones become JSON. The library decodes metadata, codecs and encodings. Pages
+// are walked and rows assembled here, because its reader refuses several valid layouts and loses the types of nested values.
 type parquetFile struct {
-	file   *parquet.File
-	names  []string
-	types  []row.OID
-	text   []func(parquet.Value) string // of the fields that are values
-	leaf   []int                        // the first column of each field in the file
-	nested bool
+	file io.ReaderAt
+	size int64
+	meta format.FileMetaData
+	root *field
 }
 
-func openParquet(f io.ReaderAt, size int64) (p *parquetFile, err error) {
-	defer damaged(&err)
-	file, err := parquet.OpenFile(f, size)
-	if err != nil {
-		return nil, invalid("", "the Parquet file cannot be read: %v", err)
+// field is a node of the schema.
+type field struct {
+	*format.SchemaElement
+	children []*field
+	// leaves are the columns below it, or itself.
+	leaves []*leaf
+	// definition and repetition are the levels of a value in which it is present.
+	definition, repetition byte
+}
+
+func (f *field) is(r format.FieldRepetitionType) bool {
+	return f.RepetitionType.Valid && f.RepetitionType.V == r
+}
+func (f *field) nested() bool { return len(f.children) > 0 || f.is(format.Repeated) }
+
+func openParquet(f io.ReaderAt, size int64, o *Options) (p *parquetFile, err error) {
+	if err := o.only("Parquet"); err != nil {
+		return nil, err
 	}
-	p = &parquetFile{file: file}
-	at := 0
-	for _, field := range file.Schema().Fields() {
-		oid, text := row.JSONB, func(parquet.Value) string { return "" }
-		if field.Leaf() && !field.Repeated() {
-			oid, text = parquetValue(field.Type())
-		} else {
-			p.nested = true
-		}
-		p.names, p.types, p.text, p.leaf = append(p.names, field.Name()), append(p.types, oid), append(p.text, text), append(p.leaf, at)
-		at += leaves(field)
+	defer damaged(&err)
+	p = &parquetFile{file: f, size: size}
+	if err := p.readFooter(); err != nil {
+		return nil, invalid("", "the Parquet file cannot be read: %v", err)
 	}
 	return p, nil
 }
 
-// damaged makes an error of a panic, with which the library ends at some damaged files.
+func (p *parquetFile) readFooter() error {
+	var tail [8]byte
+	if _, err := p.file.ReadAt(tail[:], p.size-8); err != nil {
+		return err
+	}
+	length := int64(endian.LittleEndian.Uint32(tail[:]))
+	if string(tail[4:]) == "PARE" {
+		return errors.New("it is encrypted")
+	} else if string(tail[4:]) != "PAR1" || length > min(p.size-12, maxFooterBytes) {
+		return errors.New("its end is missing")
+	}
+	footer := make([]byte, length)
+	if _, err := p.file.ReadAt(footer, p.size-8-length); err != nil {
+		return err
+	}
+	in := new(thrift.CompactProtocol).NewReaderFromBytes(footer)
+	if err := thrift.NewDecoder(in).Decode(&p.meta); err != nil {
+		return err
+	}
+	if p.meta.EncryptionAlgorithm.Value != nil {
+		return errors.New("it is encrypted")
+	}
+	elements := []format.SchemaElement(p.meta.Schema)
+	var err error
+	p.root, err = readField(&elements, &field{}, 0)
+	return err
+}
+
+// readField takes a field and those below it from the flattened schema.
+func readField(elements *[]format.SchemaElement, parent *field, depth int) (*field, error) {
+	if len(*elements) == 0 || depth > maxNesting {
+		return nil, errors.New("its schema is incomplete or too deep")
+	}
+	f := &field{SchemaElement: &(*elements)[0], definition: parent.definition, repetition: parent.repetition}
+	*elements = (*elements)[1:]
+	if depth > 0 && (f.is(format.Optional) || f.is(format.Repeated)) {
+		f.definition++
+	}
+	if depth > 0 && f.is(format.Repeated) {
+		f.repetition++
+	}
+	if f.NumChildren.V <= 0 {
+		l, err := newLeaf(f)
+		f.leaves = []*leaf{l}
+		return f, err
+	}
+	for range f.NumChildren.V {
+		child, err := readField(elements, f, depth+1)
+		if err != nil {
+			return nil, err
+		}
+		f.children, f.leaves = append(f.children, child), append(f.leaves, child.leaves...)
+	}
+	return f, nil
+}
+
+// damaged turns a panic into an error. The library panics at some damaged files, and so does a value that is shorter than its type.
 func damaged(err *error) {
 	if fault := recover(); fault != nil {
 		*err = invalid("", "the Parquet file is damaged: %v", fault)
 	}
 }
 
-func leaves(n parquet.Node) (all int) {
-	if n.Leaf() {
-		return 1
+func (p *parquetFile) columns() (names []string, types []row.OID, named bool) {
+	for _, f := range p.root.children {
+		oid := row.JSONB
+		if !f.nested() {
+			oid = f.leaves[0].oid
+		}
+		names, types = append(names, f.Name), append(types, oid)
 	}
-	for _, f := range n.Fields() {
-		all += leaves(f)
-	}
-	return all
+	return names, types, true
 }
 
-// parquetValue is a column's type, and how its values are written.
-func parquetValue(t parquet.Type) (row.OID, func(parquet.Value) string) {
-	var logical format.LogicalTypeValue
-	if l := t.LogicalType(); l != nil {
-		logical = l.Value
+func (p *parquetFile) place() string { return "row" }
+
+func (p *parquetFile) describe(t *Table) {
+	t.Format, t.Lines = "Parquet", Lines{Imported: t.Rows}
+	for _, l := range p.root.leaves {
+		if l.truncated {
+			t.Details = append(t.Details, "nanoseconds in "+l.field.Name+" are cut to microseconds")
+		}
 	}
-	switch l := logical.(type) {
-	case *format.DecimalType:
-		return row.Numeric, decimal(int(l.Scale))
-	case *format.DateType:
-		return row.Date, func(v parquet.Value) string { return time.Unix(int64(v.Int32())*86400, 0).UTC().Format(time.DateOnly) }
-	case *format.TimeType:
-		return row.Time, func(v parquet.Value) string { return instant(number64(v), &l.Unit).Format("15:04:05.999999") }
-	case *format.TimestampType:
-		if l.IsAdjustedToUTC {
-			return row.TimestampTZ, func(v parquet.Value) string {
-				return instant(v.Int64(), &l.Unit).Format("2006-01-02 15:04:05.999999+00")
+}
+
+func (p *parquetFile) each(ctx context.Context, do func(int64, []cell) error) error {
+	cells, n := make([]cell, len(p.root.children)), int64(0)
+	for i := range p.meta.RowGroups {
+		group := &p.meta.RowGroups[i]
+		if len(group.Columns) != len(p.root.leaves) {
+			return invalid("", "the Parquet file is damaged: a row group has %d of %d columns", len(group.Columns), len(p.root.leaves))
+		}
+		for c, l := range p.root.leaves {
+			l.begin(p.file, p.size, &group.Columns[c].MetaData)
+		}
+		for range group.NumRows {
+			if n++; n%1024 == 0 && ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			if err := p.fill(cells); err != nil {
+				return err
+			}
+			if err := do(n, cells); err != nil {
+				return err
 			}
 		}
-		return row.Timestamp, func(v parquet.Value) string { return instant(v.Int64(), &l.Unit).Format("2006-01-02 15:04:05.999999") }
-	case *format.JsonType:
-		return row.JSONB, func(v parquet.Value) string { return string(v.ByteArray()) }
-	case *format.StringType, *format.EnumType:
-		return row.Text, func(v parquet.Value) string { return string(v.ByteArray()) }
-	case *format.UUIDType:
-		return row.UUID, func(v parquet.Value) string { return hexOf(v.ByteArray()) }
-	case *format.IntType:
-		if !l.IsSigned {
-			return row.Numeric, func(v parquet.Value) string {
-				if v.Kind() == parquet.Int32 {
-					return strconv.FormatUint(uint64(v.Uint32()), 10)
-				}
-				return strconv.FormatUint(v.Uint64(), 10)
+		for _, l := range p.root.leaves {
+			if l.remaining > 0 && group.NumRows > 0 {
+				return invalid("", "the Parquet file is damaged: column %s has more values than rows", l.field.Name)
 			}
 		}
 	}
-	switch t.Kind() {
-	case parquet.Boolean:
-		return row.Bool, func(v parquet.Value) string { return strconv.FormatBool(v.Boolean()) }
-	case parquet.Int32, parquet.Int64:
-		return row.Int8, func(v parquet.Value) string { return strconv.FormatInt(number64(v), 10) }
-	case parquet.Int96:
-		return row.Timestamp, func(v parquet.Value) string { return julian(v.Int96()).Format("2006-01-02 15:04:05.999999") }
-	case parquet.Float:
-		return row.Float8, func(v parquet.Value) string { return strconv.FormatFloat(float64(v.Float()), 'g', -1, 32) }
-	case parquet.Double:
-		return row.Float8, func(v parquet.Value) string { return strconv.FormatFloat(v.Double(), 'g', -1, 64) }
-	}
-	return row.Bytea, func(v parquet.Value) string { return `\x` + hexOf(v.ByteArray()) }
+	return nil
 }
 
-func hexOf(b []byte) string {
-	const digits = "0123456789abcdef"
-	out := make([]byte, 0, 2*len(b))
-	for _, c := range b {
-		out = append(out, digits[c>>4], digits[c&15])
-	}
-	return string(out)
-}
-
-func number64(v parquet.Value) int64 {
-	if v.Kind() == parquet.Int32 {
-		return int64(v.Int32())
-	}
-	return v.Int64()
-}
-
-// instant reads a time since 1970, or since midnight.
-func instant(n int64, unit *format.TimeUnit) time.Time {
-	switch unit.Value.(type) {
-	case *format.MilliSeconds:
-		return time.UnixMilli(n).UTC()
-	case *format.MicroSeconds:
-		return time.UnixMicro(n).UTC()
-	}
-	return time.Unix(0, n).UTC()
-}
-
-// julian reads the time that older programs write: nanoseconds of a day, and the day by the Julian count.
-func julian(v deprecated.Int96) time.Time {
-	return time.Unix((int64(v[2])-2440588)*86400, int64(v[1])<<32|int64(v[0])).UTC()
-}
-
-func decimal(scale int) func(parquet.Value) string {
-	return func(v parquet.Value) string {
-		n := new(big.Int)
-		switch v.Kind() {
-		case parquet.Int32, parquet.Int64:
-			n.SetInt64(number64(v))
-		default:
-			b := v.ByteArray()
-			if n.SetBytes(b); len(b) > 0 && b[0] >= 0x80 {
-				n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-			}
-		}
-		s, sign := new(big.Int).Abs(n).String(), ""
-		if n.Sign() < 0 {
-			sign = "-"
-		}
-		if scale == 0 {
-			return sign + s
-		}
-		for len(s) <= scale {
-			s = "0" + s
-		}
-		return sign + s[:len(s)-scale] + "." + s[len(s)-scale:]
-	}
-}
-
-func (p *parquetFile) columns() ([]string, []row.OID) { return p.names, p.types }
-func (p *parquetFile) place() string                  { return "row" }
-func (p *parquetFile) details() (string, []string)    { return "Parquet", nil }
-
-func (p *parquetFile) each(ctx context.Context, do func(int64, []cell) error) (err error) {
+// fill reads the next row.
+func (p *parquetFile) fill(cells []cell) (err error) {
 	defer damaged(&err)
-	cells, n := make([]cell, len(p.names)), int64(0)
-	for _, group := range p.file.RowGroups() {
-		if err := p.group(ctx, group, func(r parquet.Row) error {
-			n++
-			if err := p.fill(cells, r); err != nil {
-				return err
-			}
-			return do(n, cells)
-		}); err != nil {
-			return err
+	for _, l := range p.root.leaves {
+		if _, repetition := l.levels(); repetition != 0 {
+			l.fail(errors.New("a row begins within a list"))
+		}
+	}
+	for i, f := range p.root.children {
+		switch {
+		case f.is(format.Optional) && f.absent():
+			cells[i] = cell{}
+		case f.nested():
+			cells[i] = cell{string(f.appendValue(nil)), document}
+		default:
+			cells[i] = f.leaves[0].take()
+		}
+	}
+	for _, l := range p.root.leaves {
+		if l.err != nil {
+			return invalid("", "the Parquet file cannot be read: column %s: %v", l.field.Name, l.err)
 		}
 	}
 	return nil
 }
 
-func (p *parquetFile) group(ctx context.Context, group parquet.RowGroup, do func(parquet.Row) error) error {
-	rows := group.Rows()
-	defer func() { _ = rows.Close() }()
-	buf := make([]parquet.Row, 256)
-	for {
-		n, err := rows.ReadRows(buf)
-		for _, r := range buf[:n] {
-			if err := do(r); err != nil {
-				return err
-			}
-		}
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return invalid("", "the Parquet file is damaged: %v", err)
-		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
+// absent reports whether the field is NULL or repeated zero times at this place, and then passes over it.
+func (f *field) absent() bool {
+	if definition, _ := f.leaves[0].levels(); definition >= f.definition {
+		return false
 	}
+	for _, l := range f.leaves {
+		l.take()
+	}
+	return true
 }
 
-// fill writes a row's cells.
-func (p *parquetFile) fill(cells []cell, r parquet.Row) error {
-	var whole map[string]any
-	if p.nested {
-		whole = map[string]any{}
-		if err := p.file.Schema().Reconstruct(&whole, r); err != nil {
-			return invalid("", "the Parquet file is damaged: %v", err)
+// appendValue appends the field's next value as JSON.
+func (f *field) appendValue(out []byte) []byte {
+	switch {
+	case f.is(format.Repeated):
+		return f.appendEach(out, "[]", f.appendContent)
+	case f.is(format.Optional) && f.absent():
+		return append(out, "null"...)
+	}
+	return f.appendContent(out)
+}
+
+// appendEach appends the repetitions of a field between two brackets.
+func (f *field) appendEach(out []byte, brackets string, one func([]byte) []byte) []byte {
+	if out = append(out, brackets[0]); f.absent() {
+		return append(out, brackets[1])
+	}
+	for first := f.leaves[0]; ; out = append(out, ',') {
+		if out = one(out); len(out) > maxRecord {
+			first.fail(errors.New("a value is larger than 64 MiB"))
+		}
+		if first.remaining == 0 {
+			break
+		}
+		if _, repetition := first.levels(); repetition != f.repetition {
+			break
 		}
 	}
-	clear(cells)
-	field := 0
-	for _, v := range r {
-		for field+1 < len(p.leaf) && v.Column() >= p.leaf[field+1] {
-			field++
+	return append(out, brackets[1])
+}
+
+// appendContent appends one occurrence of a field. Older layouts of lists and maps are read by the rules in Parquet's LogicalTypes.md.
+func (f *field) appendContent(out []byte) []byte {
+	if len(f.children) == 0 {
+		return f.leaves[0].appendJSON(out)
+	}
+	if inner := f.children[0]; len(f.children) == 1 && inner.is(format.Repeated) {
+		_, isList := f.LogicalType.Value.(*format.ListType)
+		_, isMap := f.LogicalType.Value.(*format.MapType)
+		if c := f.ConvertedType; c.Valid {
+			isList, isMap = isList || c.V == deprecated.List, isMap || c.V == deprecated.Map || c.V == deprecated.MapKeyValue
 		}
-		if p.types[field] != row.JSONB || whole == nil {
-			if !v.IsNull() {
-				cells[field] = cell{p.text[field](v), exact}
-			}
-		} else if one := whole[p.names[field]]; one != nil && cells[field].is == missing {
-			b, err := json.Marshal(one)
-			if err != nil {
-				return invalid("", "column %s is no JSON: %v", p.names[field], err)
-			}
-			cells[field] = cell{string(b), exact}
+		wraps := len(inner.children) == 1 && !inner.children[0].is(format.Repeated) && inner.Name != "array" && !strings.HasSuffix(inner.Name, "_tuple")
+		switch {
+		case isMap && len(inner.children) == 2:
+			return inner.appendEach(out, "{}", inner.appendPair)
+		case (isList || isMap) && wraps: // a map without values is a list of its keys
+			return inner.appendEach(out, "[]", inner.children[0].appendValue)
+		case isList:
+			return inner.appendValue(out)
 		}
 	}
-	return nil
+	for i, child := range f.children {
+		out = append(row.AppendJSONString(append(out, "{,"[min(i, 1)]), child.Name), ':')
+		out = child.appendValue(out)
+	}
+	return append(out, '}')
+}
+
+// appendPair appends a map's entry. A key that is no string becomes its JSON text.
+func (f *field) appendPair(out []byte) []byte {
+	key := f.children[0].appendValue(nil)
+	if key[0] != '"' {
+		key = row.AppendJSONString(nil, string(key))
+	}
+	return f.children[1].appendValue(append(append(out, key...), ':'))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// shown is a file's columns and rows in one text, or its error.
-func shown(t *testing.T, data []byte, o Options) string {
+// opened reads a file's bytes.
+func opened(t *testing.T, data []byte, o Options) (*Table, error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path, data, 0o600); err != nil {
@@ -27,17 +27,23 @@ func shown(t *testing.T, data []byte, o Options) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = f.Close() }()
-	table, err := Open(t.Context(), f, o)
+	t.Cleanup(func() { _ = f.Close() })
+	return Open(t.Context(), f, o)
+}
+
+// shown is a file's columns and rows in one text, or its error.
+func shown(t *testing.T, data []byte, o Options) string {
+	t.Helper()
+	table, err := opened(t, data, o)
 	if err != nil {
 		return "! " + err.Error()
 	}
 	var out []string
 	for _, c := range table.Columns {
-		out = append(out, c.Name+" "+expr.FormatType(c.Type, -1))
+		out = append(out, c.Name+" "+expr.FormatType(c.Type.OID, -1))
 	}
 	all, rows := strings.Join(out, ", "), int64(0)
-	if err := table.Each(t.Context(), func(values []*string) error {
+	if err := table.Each(t.Context(), func(_ int64, values []*string) error {
 		rows++
 		for i, v := range values {
 			if out[i] = "∅"; v != nil {
@@ -198,13 +204,13 @@ func FuzzOpen(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if err := table.Each(t.Context(), func(values []*string) error {
+		if err := table.Each(t.Context(), func(_ int64, values []*string) error {
 			for i, v := range values {
-				if v == nil || table.Columns[i].Type == row.Text {
+				if v == nil || table.Columns[i].Type.OID == row.Text || table.Format == "Parquet" {
 					continue
 				}
-				if _, err := row.ParseText(row.T(table.Columns[i].Type), *v); err != nil {
-					t.Fatalf("%s column: %q: %v", expr.FormatType(table.Columns[i].Type, -1), *v, err)
+				if _, err := row.ParseText(table.Columns[i].Type, *v); err != nil {
+					t.Fatalf("%s column: %q: %v", table.Columns[i].Type, *v, err)
 				}
 			}
 			return nil

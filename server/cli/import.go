@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miracledb/miracledb/connectors/fault"
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
@@ -24,7 +25,7 @@ func newImport() *cobra.Command {
 		Long: `import reads a file as people save it (CSV, TSV, JSON, JSON Lines, Parquet, Excel; also .gz) and makes a table of it, or adds its rows to
 one that is there. It recognises encoding, separator, header and types, and shows them. What can be read in two ways it refuses, and says
 which option settles it.`,
-		Example: "  miracledb import orders.csv --dry-run\n  miracledb import orders.xlsx --sheet 2024\n  miracledb import orders.csv shop.orders --dates dmy",
+		Example: "  miracledb import orders.csv --dry-run\n  miracledb import orders.xlsx --sheet 2024\n  miracledb import orders.csv shop.orders --dates dmy --key id --type zip=text",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
 				return usage{fmt.Errorf("%s takes a file and perhaps a table, got %d arguments", cmd.CommandPath(), len(args))}
@@ -46,23 +47,29 @@ which option settles it.`,
 				q.Set("table", args[1])
 			}
 			for flag, parameter := range map[string]string{"encoding": "encoding", "delimiter": "delimiter", "decimal": "decimal", "dates": "dates", "header": "header",
-				"sheet": "sheet", "dry-run": "dry_run"} {
+				"sheet": "sheet", "quote": "quote", "suspect-lines": "suspect_lines", "dry-run": "dry_run"} {
 				if f := cmd.Flags().Lookup(flag); f.Changed {
 					q.Set(parameter, f.Value.String())
 				}
 			}
+			q["type"], _ = cmd.Flags().GetStringArray("type") // both flags are declared below
+			q["key"], _ = cmd.Flags().GetStringSlice("key")
 			return importFile(cmd, server, q, f)
 		},
 	}
 	addServerFlag(cmd)
 	addJSONFlag(cmd)
-	cmd.Flags().Bool("dry-run", false, "show what would come, without a change")
+	cmd.Flags().Bool("dry-run", false, "show what would come and check the types, without a change")
 	cmd.Flags().String("encoding", "", "of a text that does not tell it, such as windows-1252")
 	cmd.Flags().String("delimiter", "", "between values: one character, or tab")
 	cmd.Flags().String("decimal", "", "the sign before a fraction: . or ,")
 	cmd.Flags().String("dates", "", "the order of a date's numbers: dmy, mdy, ymd")
 	cmd.Flags().Int("header", 0, "the line with the names; -1: there is none (default: it is found)")
-	cmd.Flags().String("sheet", "", "of a workbook (default: the first with rows)")
+	cmd.Flags().String("sheet", "", "of a workbook (default: the first visible one with rows)")
+	cmd.Flags().String("quote", "", "around values: one character, or none (default: the double quote)")
+	cmd.Flags().String("suspect-lines", "", "keep or skip lines that may be totals, units or notes (default: skip clear cases, fail at others)")
+	cmd.Flags().StringArray("type", nil, "COLUMN=TYPE for a new table, in place of the inferred type; may be repeated")
+	cmd.Flags().StringSlice("key", nil, "the columns of a new table's primary key")
 	return cmd
 }
 
@@ -76,23 +83,80 @@ type imported struct {
 	Rows     int64
 	Sample   [][]*string
 	Imported bool
+	Lines    struct {
+		Unit                             string
+		Header, Imported, Refused, Empty int64
+	}
+	LeftOut []struct {
+		Line         int64
+		Reason, Text string
+	} `json:"left_out"`
 }
 
-func importFile(cmd *cobra.Command, server string, q url.Values, f io.Reader) error {
-	r, err := http.NewRequestWithContext(cmd.Context(), http.MethodPost, server+"/v1/import?"+q.Encode(), f)
+// upload reports how much of a file has been sent.
+type upload struct {
+	file       io.Reader
+	bar        *progress
+	sent, size int64
+}
+
+func (u *upload) Read(b []byte) (int, error) {
+	n, err := u.file.Read(b)
+	u.sent += int64(n)
+	u.bar.set("sending", u.sent, u.size)
+	return n, err
+}
+
+// sendFile returns the server's result, and shows the progress until then.
+func sendFile(cmd *cobra.Command, server string, q url.Values, f *os.File) (json.RawMessage, error) {
+	info, err := f.Stat()
 	if err != nil {
-		return usage{err}
+		return nil, err
+	}
+	bar := newProgress(cmd.ErrOrStderr(), "sending")
+	defer bar.end()
+	r, err := http.NewRequestWithContext(cmd.Context(), http.MethodPost, server+"/v1/import?"+q.Encode(), &upload{file: f, bar: bar, size: info.Size()})
+	if err != nil {
+		return nil, usage{err}
 	}
 	r.Header.Set("Content-Type", "application/octet-stream")
+	r.Header.Set("Accept", "application/x-ndjson")
 	resp, err := do(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return refusal(server, resp)
+		return nil, refusal(server, resp)
 	}
-	body, err := io.ReadAll(resp.Body)
+	if resp.Header.Get("Content-Type") != "application/x-ndjson" { // a server of an earlier release
+		return io.ReadAll(resp.Body)
+	}
+	for lines := json.NewDecoder(resp.Body); ; {
+		var line struct {
+			Progress struct {
+				Phase       string
+				Rows, Total int64
+			}
+			Result json.RawMessage
+			Error  *fault.Detail
+		}
+		switch err := lines.Decode(&line); {
+		case err != nil:
+			return nil, errs.New(errs.Unknown, "the answer of %s ended early: %w", server, err).WithHint("The table has all rows of the file or none: look before you repeat.")
+		case line.Error != nil:
+			e := errs.New(errs.Invalid, "%s", line.Error.Message)
+			e.Detail, e.Hint = line.Error.Detail, line.Error.Hint
+			return nil, e
+		case line.Result != nil:
+			return append(line.Result, '\n'), nil
+		}
+		bar.set(line.Progress.Phase+" rows", line.Progress.Rows, line.Progress.Total)
+	}
+}
+
+func importFile(cmd *cobra.Command, server string, q url.Values, f *os.File) error {
+	body, err := sendFile(cmd, server, q, f)
 	if err != nil {
 		return err
 	}
@@ -132,7 +196,17 @@ func (in *imported) print(w io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(w, "\n%s\n", strings.Join(append([]string{in.Format}, in.Details...), ", "))
-	what := map[[2]bool]string{{true, false}: "are in the new table", {true, true}: "were added to", {false, false}: "would make the table", {false, true}: "would be added to"}
-	_, err := fmt.Fprintf(w, "%d rows %s %s\n", in.Rows, what[[2]bool{in.Imported, in.Exists}], in.Table)
+	for _, l := range in.LeftOut {
+		fmt.Fprintf(w, "left out line %d, %s: %q\n", l.Line, l.Reason, l.Text)
+	}
+	if l := in.Lines; l.Unit != "" {
+		fmt.Fprintf(w, "%ss: %d header, %d imported, %d refused, %d empty\n", l.Unit, l.Header, l.Imported, l.Refused, l.Empty)
+	}
+	rows, are, were := "rows", "are", "were"
+	if in.Rows == 1 {
+		rows, are, were = "row", "is", "was"
+	}
+	what := map[[2]bool]string{{true, false}: are + " in the new table", {true, true}: were + " added to", {false, false}: "would make the table", {false, true}: "would be added to"}
+	_, err := fmt.Fprintf(w, "%d %s %s %s\n", in.Rows, rows, what[[2]bool{in.Imported, in.Exists}], in.Table)
 	return err
 }

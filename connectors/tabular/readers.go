@@ -1,0 +1,149 @@
+package tabular
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// reader returns a cell as PostgreSQL writes the value; ok is false for NULL. The type's input function has the last word on it.
+type reader func(cell) (text string, ok bool, err error)
+
+// family is a group of types whose values are read alike.
+type family byte
+
+const (
+	unknown family = iota
+	texts          // the cell as it is
+	numbers
+	moments
+	documents
+	others
+)
+
+func familyOf(t row.Type) family {
+	switch t.OID {
+	case 0:
+		return unknown
+	case row.Int2, row.Int4, row.Int8, row.Numeric, row.Float4, row.Float8:
+		return numbers
+	case row.Date, row.Time, row.TimeTZ, row.Timestamp, row.TimestampTZ:
+		return moments
+	case row.JSON, row.JSONB:
+		return documents
+	}
+	if info, ok := t.Info(); t.OID == row.Bytea || row.IsEnum(t.OID) || ok && info.Category == 'S' {
+		return texts
+	}
+	return others
+}
+
+// readerOf reads values of a type, with numbers or dates in that way. given says that the type was not inferred, and told that the order of dates was not.
+func readerOf(t row.Type, way int, given, told bool) reader {
+	var read func(s string, is kind) (string, error)
+	switch f := familyOf(t); {
+	case f == texts:
+		return func(v cell) (string, bool, error) { return asText(v, t.OID) }
+	case f == documents:
+		return asDocument
+	case f == numbers:
+		read = func(s string, is kind) (string, error) { return asNumber(s, is, t.OID, points[way]) }
+	case f == moments:
+		read = func(s string, is kind) (string, error) { return asMoment(s, is, order(way), told) }
+	case t.OID == row.Bool:
+		read = func(s string, _ kind) (string, error) { return strings.ToLower(s), nil }
+	case row.IsArray(t.OID):
+		read = func(s string, _ kind) (string, error) { return asArray(s, familyOf(t.Element()) == documents, 1), nil }
+	default:
+		read = func(s string, _ kind) (string, error) { return s, nil }
+	}
+	hasNaN := given && (t.OID == row.Numeric || t.OID == row.Float4 || t.OID == row.Float8)
+	return func(v cell) (string, bool, error) {
+		s := strings.TrimSpace(v.text)
+		if v.is == binary && t.OID == row.UUID && len(v.text) == 16 {
+			return hex.EncodeToString([]byte(v.text)), true, nil
+		}
+		if isNothing(s) && !(hasNaN && strings.EqualFold(s, "nan")) {
+			return "", false, nil
+		}
+		out, err := read(s, v.is)
+		return out, err == nil, err
+	}
+}
+
+func asText(v cell, oid row.OID) (string, bool, error) {
+	switch {
+	case v.is == binary && oid == row.Bytea:
+		return `\x` + hex.EncodeToString([]byte(v.text)), true, nil
+	case v.is == binary && !utf8.ValidString(v.text):
+		return "", false, errors.New("the bytes are not text in UTF-8")
+	}
+	return v.text, true, nil
+}
+
+func asDocument(v cell) (string, bool, error) {
+	if v.is == jsonString {
+		return string(row.AppendJSONString(nil, v.text)), true, nil
+	}
+	return v.text, !v.blank(), nil
+}
+
+func asNumber(s string, is kind, oid row.OID, point byte) (string, error) {
+	if is == exact {
+		point = '.'
+	}
+	out, ok := number(s, point, true)
+	switch {
+	case !ok && point == ',' && strings.Contains(s, "."):
+		return "", fmt.Errorf("%q is not a number with a decimal comma", excerpt(s))
+	case !ok:
+		return s, nil // such as Infinity
+	case oid == row.Int2 || oid == row.Int4 || oid == row.Int8:
+		if whole, fraction, _ := strings.Cut(out, "."); strings.Trim(fraction, "0") == "" { // 5.0, as pandas writes a column with gaps
+			return whole, nil
+		}
+	}
+	return out, nil
+}
+
+func asMoment(s string, is kind, o order, told bool) (string, error) {
+	if m, ok := readMoment(s, o, told); ok {
+		return m.String(), nil
+	}
+	if is != exact && shortDate.MatchString(s) { // PostgreSQL would choose an order itself
+		return "", fmt.Errorf("%q is not a date in a known spelling and order", excerpt(s))
+	}
+	return s, nil
+}
+
+// asArray turns a JSON array into PostgreSQL's form, and returns any other text as it is. With ofDocuments its elements stay JSON.
+func asArray(s string, ofDocuments bool, depth int) string {
+	var elements []json.RawMessage
+	if s[0] != '[' || json.Unmarshal([]byte(s), &elements) != nil {
+		return s
+	}
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+	out := make([]string, len(elements))
+	for i, e := range elements {
+		text := string(e)
+		switch {
+		case bytes.Equal(e, []byte("null")):
+			out[i] = "NULL"
+			continue
+		case ofDocuments:
+		case e[0] == '[' && depth < 7: // an array has at most six dimensions
+			out[i] = asArray(text, false, depth+1)
+			continue
+		case e[0] == '"':
+			_ = json.Unmarshal(e, &text) // the whole array was valid
+		}
+		out[i] = `"` + escape.Replace(text) + `"`
+	}
+	return "{" + strings.Join(out, ",") + "}"
+}
