@@ -76,7 +76,11 @@ func openExcel(f io.ReaderAt, size int64, o *Options) (source, error) {
 				b.file = targets[a.Value]
 			}
 		}
-		if table, err := frame(b, o); o.Sheet != "" || !errors.Is(err, errNoRows) {
+		table, err := frame(b, o)
+		if err == nil && o.Sheet == "" && len(b.sheets) > 1 && table.likeCover() {
+			err = invalid("Name the sheet to import.", "the first sheet, %s, may be a cover: it has one column of text", b.sheet)
+		}
+		if o.Sheet != "" || !errors.Is(err, errNoRows) {
 			return table, b.naming(err)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+	"github.com/pierrec/lz4/v4"
 )
 
 // book writes a workbook of one sheet as Excel does; more are other parts.
@@ -17,10 +19,10 @@ func book(t *testing.T, properties, rows string) []byte {
 	z := zip.NewWriter(&b)
 	for name, text := range map[string]string{
 		"xl/workbook.xml": `<workbook xmlns="http://schemas.openxmlformats.org/spreadsheetml/2006/main" xmlns:r="http://schemas.openxmlformats.org/officeDocument/2006/relationships">` +
-			properties + `<sheets><sheet name="Staff" sheetId="1" r:id="rId7"/></sheets></workbook>`,
+			properties + `<sheets><sheet name="Old" state="hidden" r:id="rId1"/><sheet name="Staff" sheetId="1" r:id="rId7"/></sheets></workbook>`,
 		"xl/_rels/workbook.xml.rels": `<Relationships xmlns="http://schemas.openxmlformats.org/package/2006/relationships"><Relationship Id="rId7" Target="worksheets/sheet1.xml"/></Relationships>`,
-		"xl/styles.xml": `<styleSheet xmlns="http://schemas.openxmlformats.org/spreadsheetml/2006/main"><numFmts count="2"><numFmt numFmtId="164" formatCode="dd\.mm\.yyyy"/>
-			<numFmt numFmtId="165" formatCode="#,##0.00\ &quot;days&quot;"/></numFmts><cellXfs><xf numFmtId="0"/><xf numFmtId="164"/><xf numFmtId="22"/><xf numFmtId="165"/><xf numFmtId="46"/></cellXfs></styleSheet>`,
+		"xl/styles.xml": `<styleSheet xmlns="http://schemas.openxmlformats.org/spreadsheetml/2006/main"><numFmts><numFmt numFmtId="166" formatCode="00000"/><numFmt numFmtId="164" formatCode="dd\.mm\.yyyy"/>
+			<numFmt numFmtId="165" formatCode="#,##0.00\ &quot;days&quot;"/></numFmts><cellXfs><xf numFmtId="0"/><xf numFmtId="164"/><xf numFmtId="22"/><xf numFmtId="165"/><xf numFmtId="46"/><xf numFmtId="166"/><xf numFmtId="20"/></cellXfs></styleSheet>`,
 		"xl/sharedStrings.xml": `<sst xmlns="http://schemas.openxmlformats.org/spreadsheetml/2006/main"><si><t>id</t></si><si><t>name</t></si><si><t>born</t></si><si><t>pay</t></si><si><t>at</t></si>
 			<si><r><t>Z</t></r><r><rPr><b/></rPr><t>oë</t></r></si><si><t>O'Neill, Ann</t></si></sst>`,
 		"xl/worksheets/sheet1.xml": `<worksheet xmlns="http://schemas.openxmlformats.org/spreadsheetml/2006/main"><sheetData>` + rows + `</sheetData></worksheet>`,
@@ -56,6 +58,17 @@ func TestExcel(t *testing.T) {
 		"true|0.3|1900-02-28|36:00:00|#N/A|18:00:00"; got != want {
 		t.Error(got)
 	}
+	cells = `<row><c s="6"><v>0</v></c><c s="4"><v>-0.0625</v></c><c s="5"><v>2134</v></c><c t="s"/><c><v>1234567890123456</v></c><c s="1"><v>-1</v></c></row>`
+	if got, want := shown(t, book(t, "", cells), Options{Header: -1}), "column1 time without time zone, column2 interval, column3 text, column4 text, column5 bigint, column6 date\n"+
+		"00:00:00|-01:30:00|02134|∅|1234567890123456|1899-12-29"; got != want {
+		t.Error(got)
+	}
+	if got := shown(t, book(t, "", `<row><c t="s"><v>6</v></c></row>`), Options{}); !strings.HasPrefix(got, "! the first sheet, Staff, may be a cover") {
+		t.Error(got)
+	}
+	if table, err := opened(t, book(t, "", sheet), Options{}); err != nil || table.Details[0] != "sheet Staff (not imported: Old)" {
+		t.Error(table, err)
+	}
 	if got := shown(t, book(t, "", sheet), Options{Sheet: "Other"}); got != `! there is no sheet "Other"` {
 		t.Error(got)
 	}
@@ -88,5 +101,41 @@ func TestParquet(t *testing.T) {
 		`1|Zoë|1990-03-04|-1234.5|2024-01-02 10:00:00.000005+00|0.1|[{"X":1},{"X":2}]` + "\n2|Ann|1969-12-31|∅|2024-01-02 10:00:00.000005+00|1|"
 	if got := shown(t, b.Bytes(), Options{}); !strings.HasPrefix(got, want) {
 		t.Errorf("%s\nwant\n%s", got, want)
+	}
+}
+
+func TestNestedParquet(t *testing.T) {
+	type item struct {
+		Day  int32    `parquet:"day,date"`
+		Tags []string `parquet:"tags,list"`
+	}
+	type record struct {
+		Items map[int32]item `parquet:"items"`
+		Grid  [][]float64    `parquet:"grid,list"`
+		One   *item          `parquet:"one"`
+	}
+	rows := []record{{Items: map[int32]item{7: {19787, []string{"red", `"`}}}, Grid: [][]float64{{1.5}, {}, {2, 3}}}, {One: &item{Day: -719163}}}
+	want := "items jsonb, grid jsonb, one jsonb\n" + `{"7":{"day":"2024-03-05","tags":["red","\""]}}|[[1.5],[],[2,3]]|∅` + "\n" + `{}|[]|{"day":"0001-12-31 BC","tags":[]}`
+	for version := 1; version <= 2; version++ {
+		var b bytes.Buffer
+		if err := parquet.Write(&b, rows, parquet.DataPageVersion(version), parquet.Compression(&parquet.Lz4Raw), parquet.MaxRowsPerRowGroup(int64(version))); err != nil {
+			t.Fatal(err)
+		}
+		if got := shown(t, b.Bytes(), Options{}); got != want {
+			t.Errorf("%s\nwant\n%s", got, want)
+		}
+	}
+}
+
+func TestLegacyLZ4(t *testing.T) {
+	plain, block := bytes.Repeat([]byte("ab"), 100), make([]byte, 300)
+	n, err := lz4.CompressBlock(plain, block, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, data := range [][]byte{block[:n], append([]byte{0, 0, 0, 200, 0, 0, 0, byte(n)}, block[:n]...)} {
+		if got, err := decompress(format.Lz4, data, len(plain)); err != nil || !bytes.Equal(got, plain) {
+			t.Errorf("%x: %q, %v", data, got, err)
+		}
 	}
 }

@@ -54,7 +54,7 @@ func sampleOf(g grid, from int64) (records []*record, err error) {
 }
 
 // frame finds the table in a grid.
-func frame(g grid, o *Options) (source, error) {
+func frame(g grid, o *Options) (*framed, error) {
 	records, err := sampleOf(g, int64(o.Header))
 	if err != nil {
 		return nil, err
@@ -79,6 +79,7 @@ func frame(g grid, o *Options) (source, error) {
 		f.header, records, width = records[0], records[1:], len(records[0].cells)
 	}
 	f.names, f.typed = make([]string, width), typedColumns(records, width)
+	f.sampled = len(records)
 	if named {
 		for i := range f.names {
 			f.names[i] = f.header.cells[i].text
@@ -87,6 +88,11 @@ func frame(g grid, o *Options) (source, error) {
 		f.first = records[0].at
 	}
 	return f, nil
+}
+
+// likeCover reports whether the table is a few lines of text.
+func (f *framed) likeCover() bool {
+	return f.sampled < maxTitles && f.header != nil && f.header.values() == 1 && !slices.Contains(f.typed, true)
 }
 
 // findHeader returns the record with which the table begins, and whether it has names. Records above it are titles. None is passed over

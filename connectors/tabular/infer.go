@@ -35,7 +35,8 @@ type column struct {
 	numbers, moments                ways
 	fraction                        [2]bool // some number is no bigint, by each way
 	date, time, zone                int64   // values that have one
-	// spoiler is the first value of no type, if several typed ones precede it.
+	// spoiler is the first value of no type, if several typed ones precede it or the file's beginning has mostly such.
+	mostlyTyped bool
 	spoiler witness
 }
 
@@ -75,7 +76,7 @@ func (c *column) see(at int64, v cell, dates *convention) {
 	if c.given == moments || c.given == unknown && c.moments.foreign.at == 0 {
 		c.seeMoment(at, s, dates.told >= 0)
 	}
-	if wasTyped && c.values > 2 && c.numbers.foreign.at > 0 && c.moments.foreign.at > 0 {
+	if wasTyped && (c.values > 2 || c.mostlyTyped) && c.numbers.foreign.at > 0 && c.moments.foreign.at > 0 {
 		c.spoiler.keepFirst(at, s)
 	}
 }
@@ -164,7 +165,8 @@ func (t *Table) infer(ctx context.Context, o *Options) error {
 		if columns[i].Type.OID == 0 && types != nil {
 			columns[i].Type = row.T(types[i])
 		}
-		list[i].given = familyOf(columns[i].Type)
+		f, ok := t.source.(*framed)
+		list[i].given, list[i].mostlyTyped = familyOf(columns[i].Type), ok && f.typed[i]
 	}
 	if err := t.source.each(ctx, func(at int64, cells []cell) error {
 		if t.Rows++; t.Rows%4096 == 0 && o.Progress != nil {
@@ -251,7 +253,7 @@ func (in *inference) add(out Column, c *column) error {
 	} else if c.word != "" {
 		in.notes = append(in.notes, fmt.Sprintf("%q in %s is NULL", c.word, out.Name))
 	}
-	if c.spoiler.at > 0 && out.Type.OID == row.Text {
+	if c.spoiler.at > 0 && c.given == unknown && out.Type.OID == row.Text {
 		in.notes = append(in.notes, fmt.Sprintf("%s is text because of %q in %s %d", out.Name, c.spoiler.value, in.source.place(), c.spoiler.at))
 	}
 	in.Columns, in.read = append(in.Columns, out), append(in.read, readerOf(out.Type, way, c.given != unknown, in.dates.told >= 0))

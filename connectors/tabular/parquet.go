@@ -25,8 +25,28 @@ const (
 type parquetFile struct {
 	file io.ReaderAt
 	size int64
-	meta format.FileMetaData
+	meta footer
 	root *field
+}
+
+// footer is the part of a file's metadata that is needed. The library's own type requires fields that the format leaves optional.
+type footer struct {
+	Schema    []format.SchemaElement `thrift:"2,required"`
+	RowGroups []struct {
+		Columns []struct {
+			MetaData chunk `thrift:"3,optional"`
+		} `thrift:"1,required"`
+		NumRows int64 `thrift:"3,required"`
+	} `thrift:"4,required"`
+	EncryptionAlgorithm format.EncryptionAlgorithm `thrift:"8,optional"`
+}
+
+// chunk says where a column of a row group is.
+type chunk struct {
+	Codec                format.CompressionCodec `thrift:"4,required"`
+	NumValues            int64                   `thrift:"5,required"`
+	DataPageOffset       int64                   `thrift:"9,required"`
+	DictionaryPageOffset int64                   `thrift:"11,optional"`
 }
 
 // field is a node of the schema.
@@ -67,18 +87,18 @@ func (p *parquetFile) readFooter() error {
 	} else if string(tail[4:]) != "PAR1" || length > min(p.size-12, maxFooterBytes) {
 		return errors.New("its end is missing")
 	}
-	footer := make([]byte, length)
-	if _, err := p.file.ReadAt(footer, p.size-8-length); err != nil {
+	data := make([]byte, length)
+	if _, err := p.file.ReadAt(data, p.size-8-length); err != nil {
 		return err
 	}
-	in := new(thrift.CompactProtocol).NewReaderFromBytes(footer)
+	in := new(thrift.CompactProtocol).NewReaderFromBytes(data)
 	if err := thrift.NewDecoder(in).Decode(&p.meta); err != nil {
 		return err
 	}
 	if p.meta.EncryptionAlgorithm.Value != nil {
 		return errors.New("it is encrypted")
 	}
-	elements := []format.SchemaElement(p.meta.Schema)
+	elements := p.meta.Schema
 	var err error
 	p.root, err = readField(&elements, &field{}, 0)
 	return err

@@ -2,6 +2,7 @@ package tabular
 
 import (
 	"bufio"
+	"cmp"
 	endian "encoding/binary"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ type pages struct {
 	one     [1]parquet.Value
 }
 
-func (p *pages) begin(file io.ReaderAt, size int64, chunk *format.ColumnMetaData) {
+func (p *pages) begin(file io.ReaderAt, size int64, chunk *chunk) {
 	start := chunk.DataPageOffset
 	if d := chunk.DictionaryPageOffset; d > 0 && (d < start || start == 0) {
 		start = d
@@ -189,7 +190,7 @@ func decodeLevels(data []byte, most byte, count int) ([]byte, error) {
 	if len(levels) >= count { // bytes may follow the last run
 		return levels[:count], nil
 	}
-	return nil, errors.Join(errors.New("a page lacks levels"), err)
+	return nil, cmp.Or(err, errors.New("a page lacks levels"))
 }
 
 // decode makes count values the current ones.
