@@ -52,35 +52,47 @@ func (s *Frame) Within(ctx context.Context, held Version) (release func(), err e
 	return func() { _ = s.outer.Release() }, nil // nothing is written through it
 }
 
-// Open locks the relations of a query, chooses its executor and starts it.
+// Open locks the relations of a query, chooses its executor and starts it. Its error may be ErrRedefined.
 func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
 	for _, rel := range r.relations {
 		if err := s.session.Lock(ctx, rel, r.lock); err != nil {
 			return nil, err
 		}
 	}
+	if err := s.CheckDefinitions(r.relations...); err != nil {
+		return nil, err
+	}
+	if err := s.awaitDefinitions(ctx, r.relations); err != nil {
+		return nil, err
+	}
 	c, err := s.choose(r, args)
 	if err != nil {
 		return nil, err
 	}
-	return s.runChoice(ctx, r, c, args)
+	return s.runChoice(ctx, r, c, args, true)
 }
 
-// OpenByRow runs a route in the row executor alone.
+// OpenByRow runs a part of a statement that has begun, in the row executor alone.
 func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
-	return s.runChoice(ctx, r, choice{}, args)
+	return s.runChoice(ctx, r, choice{}, args, false)
 }
 
 // runChoice runs a route in the row executor, which takes the rows of delegated parts from the analytical engine.
-func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value) (_ *Rows, err error) {
+// With check, it fails when the plan is older than the state that it reads.
+func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value, check bool) (_ *Rows, err error) {
 	if c.delegation != nil {
 		if err := c.delegation.mirror(ctx); err != nil {
 			return nil, err
 		}
 	}
-	src, program := &source{s: s, single: r.single}, r.row
+	src, program := &source{s: s, single: r.single && (r.point || r.row.Locks())}, r.row
 	if src.held, err = s.version(ctx, r); err != nil {
 		return nil, err
+	}
+	if check && src.held != nil {
+		if err := s.CheckDefinitions(r.relations...); err != nil {
+			return nil, errors.Join(err, src.close())
+		}
 	}
 	rows := &Rows{src: src, engine: routeName(c)}
 	if c.delegation != nil {
@@ -101,10 +113,8 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	if err := src.catchUp(ctx, r); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
-	if r.pinned {
-		if err := src.pin(); err != nil {
-			return nil, errors.Join(err, src.close())
-		}
+	if err := src.fix(r, check); err != nil {
+		return nil, errors.Join(err, src.close())
 	}
 	modify := func(ctx context.Context, st plan.Statement, given exec.Given) ([]row.Row, error) {
 		inner := *s
@@ -115,6 +125,12 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 		Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite})
 	if err != nil {
 		return nil, errors.Join(err, src.close())
+	}
+	if src.unchecked {
+		rows.ahead = true
+		if rows.first, rows.firstErr = rows.rows.Next(); errors.Is(rows.firstErr, ErrRedefined) {
+			return nil, errors.Join(rows.firstErr, rows.Close())
+		}
 	}
 	return rows, nil
 }
@@ -149,6 +165,9 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 			}
 			s.pinned, s.session.Tx().Snapshot = h, h.Value.At
 		}
+		if err := s.checkSuccessors(s.pinned.Value, r.relations); err != nil {
+			return nil, err
+		}
 		return s.pinned.Retain(), nil
 	}
 	if !r.views && !r.columns && !r.queries {
@@ -166,10 +185,20 @@ type Rows struct {
 	src    *source
 	engine string
 	at     log.Position
+	// ahead says that first and firstErr are the result of the next call of Next.
+	ahead    bool
+	first    []row.Row
+	firstErr error
 }
 
 // Next returns the next batch, which is valid until the next call, or io.EOF.
-func (r *Rows) Next(context.Context) ([]row.Row, error) { return r.rows.Next() }
+func (r *Rows) Next(context.Context) ([]row.Row, error) {
+	if r.ahead {
+		r.ahead = false
+		return r.first, r.firstErr
+	}
+	return r.rows.Next()
+}
 
 // Answered returns the name of the executor, and the Position of the version that it reads. That is zero for the newest rows of tables.
 func (r *Rows) Answered() (engine string, at log.Position) { return r.engine, r.at }

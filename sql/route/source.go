@@ -22,8 +22,10 @@ type source struct {
 	held Version
 	// newest pins the tables' rows once something was scanned, so that one statement sees one state.
 	newest *heap.Snapshot
-	// single says that the statement reads one relation once: it needs no pin.
+	// single says that the statement reads one relation once, by key or under locks: it needs no pin.
 	single bool
+	// unchecked says that the definition is still to be checked, after the one read.
+	unchecked bool
 	// own are the transaction's changes when the statement began.
 	own txn.Frozen
 	// lent says that newest and own belong to the statement around this one.
@@ -33,12 +35,29 @@ type source struct {
 // past reports whether the statement reads an earlier moment.
 func (s *source) past() bool { return s.held != nil && s.held.Value.Of != nil }
 
-// pin makes the source read what is there now, however late its rows are fetched.
-func (s *source) pin() (err error) {
-	if s.held == nil && s.newest == nil {
-		s.newest, err = s.s.o.Tables.Snapshot()
+// fix makes the source read what is there now, however late its rows are fetched. A read by key goes without that, for speed.
+// With check, the route's definitions are checked once the state is fixed.
+func (s *source) fix(r *Route, check bool) (err error) {
+	switch {
+	case s.held != nil || s.newest != nil:
+		return nil
+	case !r.pinned && (s.single || len(r.relations) == 0):
+		s.unchecked = check && s.single && !r.row.Locks()
+		return nil
 	}
-	return err
+	if s.newest, err = s.s.o.Tables.Snapshot(); err != nil || !check {
+		return err
+	}
+	return s.s.CheckDefinitions(r.relations...)
+}
+
+// check follows the read of a source that has no fixed state.
+func (s *source) check(rel *catalog.Relation) error {
+	if !s.unchecked {
+		return nil
+	}
+	s.unchecked = false
+	return s.s.CheckDefinitions(rel)
 }
 
 var (
@@ -119,7 +138,11 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 			return r, err == nil, err
 		}
 	}
-	return h.Get(ctx, rel, key, want, lock)
+	r, found, err := h.Get(ctx, rel, key, want, lock)
+	if err == nil {
+		err = s.check(rel)
+	}
+	return r, found, err
 }
 
 // unpinned reports whether the source reads the heap as it is at each read.
@@ -133,7 +156,7 @@ func (s *source) catchUp(ctx context.Context, r *Route) error {
 		return nil
 	case r.pinned: // the statements of its WITH read other tables from the same snapshot
 		return s.s.o.Sequencer.AwaitAcknowledged(ctx)
-	case r.single || len(r.relations) == 0:
+	case s.single || len(r.relations) == 0:
 		return nil
 	}
 	return s.s.o.Sequencer.AwaitAcknowledged(ctx, r.relations...)
@@ -160,8 +183,11 @@ func (s *source) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 			return nil, err
 		}
 	}
-	s.single = s.single && q.Index == nil // its entries could be removed before they are read
+	s.single = s.single && q.Index == nil && !s.unchecked // an index's entries could be removed before they are read
 	h, err := s.heap(rel, q.Lock)
+	if err == nil {
+		err = s.check(rel)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -62,6 +62,8 @@ type Stores struct {
 	o       Options
 	images  images
 	spilled atomic.Int64 // bytes in SpillDir
+	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
+	applied atomic.Pointer[log.Position]
 	mu      struct {
 		sync.Mutex
 		exported map[string]Version

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -9,8 +10,10 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 )
 
 // Execute runs a prepared statement: see sql.Session.
@@ -29,7 +32,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	var r *result
 	err := s.admit(ctx, pr.plan)
 	if err == nil {
-		r, err = s.runCurrent(ctx, pr, args)
+		r, err = s.runReplanning(ctx, pr, args)
 	}
 	if err != nil {
 		err = s.reason(ctx, err)
@@ -54,6 +57,28 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	}
 	r.rows = &watched{rows: r.rows, s: s, ctx: ctx}
 	return r, nil
+}
+
+// runReplanning runs a statement again when a definition has overtaken its plan before it changed anything.
+func (s *Session) runReplanning(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
+	for {
+		catalog, changes := s.db.o.Catalog.Current(), s.changeCount()
+		r, err := s.runCurrent(ctx, p, args)
+		if !errors.Is(err, route.ErrRedefined) || s.changeCount() != changes || s.db.o.Catalog.Current() == catalog {
+			return r, err
+		}
+		if err := s.checkUsed(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// changeCount is the number of rows and definitions that the transaction has written.
+func (s *Session) changeCount() int {
+	if s.tx == nil {
+		return 0
+	}
+	return s.tx.Count() + len(s.tx.Records())
 }
 
 // runCurrent runs a statement with a plan of the catalog as it is now. A definition first waits for the catalog lock, so that
@@ -122,6 +147,9 @@ func (w *watched) Close() error {
 func (s *Session) reason(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
+	}
+	if e, ok := errors.AsType[*errs.Error](err); ok && s.db.o.Standby && errors.Is(err, log.ErrNotLeader) { // of a feature's function
+		return s.db.needsLeader(codes.ReadOnlySQLTransaction, e.Message)
 	}
 	if changed := leaderChanged(err); changed != nil {
 		return changed

@@ -1,7 +1,9 @@
 package session_test
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -43,5 +45,61 @@ func TestDefinitionBehindAnother(t *testing.T) {
 		}
 		nodetest.Exec(t, a, "DROP TABLE IF EXISTS t CASCADE")
 		nodetest.Expect(t, a, "SELECT count(*) FROM pg_matviews", "0")
+	}
+}
+
+// A statement that waits for a definition's lock reads and writes what that definition has committed.
+func TestStatementBehindDefinition(t *testing.T) {
+	s := nodetest.Start(t)
+	a, b := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, a, "CREATE TABLE copies (u int)")
+	for _, definition := range []string{
+		"LOCK t; ALTER TABLE t ALTER w TYPE bigint",
+		"LOCK t; DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, u int, w int); INSERT INTO t VALUES (1, 10), (2, 20)",
+		"LOCK t; DELETE FROM t; ALTER TABLE t RENAME TO gone; CREATE TABLE t (id int PRIMARY KEY, u int, w int); INSERT INTO t VALUES (1, 10), (2, 20)",
+	} {
+		for statement, want := range map[string]string{
+			"SELECT sum(u) FROM t":                                                  "30",
+			"SELECT u FROM t WHERE id = 2":                                          "20",
+			"SELECT count(*) FROM t x JOIN t y USING (id)":                          "2",
+			"SET LOCAL miracledb.route = analytic; SELECT sum(u) FROM t":            "30",
+			"SELECT u FROM t WHERE id = 1 FOR UPDATE":                               "10",
+			"UPDATE t SET u = u + 1 WHERE id = 1 RETURNING u":                       "11",
+			"DELETE FROM t WHERE u > 10 RETURNING id":                               "2",
+			"INSERT INTO t VALUES (3, 30) RETURNING u":                              "30",
+			"INSERT INTO copies SELECT u FROM t WHERE u > 10 RETURNING u":           "20",
+			"DECLARE c CURSOR FOR SELECT sum(u) FROM t; FETCH c":                    "30",
+			"WITH d AS (DELETE FROM t RETURNING u) SELECT sum(u) FROM d":            "30",
+			"SELECT (SELECT u FROM t WHERE id = n) FROM generate_series(2, 2) g(n)": "20",
+		} {
+			nodetest.Exec(t, a, "DROP TABLE IF EXISTS t, gone", "CREATE TABLE t (id int PRIMARY KEY, u int, w int)", "INSERT INTO t VALUES (1, 10), (2, 20)", "BEGIN", definition)
+			got := make(chan string)
+			go func() {
+				results, err := b.PgConn().Exec(t.Context(), statement).ReadAll()
+				if err != nil {
+					got <- err.Error()
+					return
+				}
+				got <- string(bytes.Join(slices.Concat(results[len(results)-1].Rows...), nil))
+			}()
+			time.Sleep(20 * time.Millisecond) // a statement that comes later must give the same
+			nodetest.Exec(t, a, "COMMIT")
+			if got := <-got; got != want {
+				t.Errorf("%s behind %s: %q, want %q", statement, definition, got, want)
+			}
+		}
+	}
+}
+
+// In PostgreSQL such a table looks empty.
+func TestSnapshotOlderThanRewrite(t *testing.T) {
+	s := nodetest.Start(t)
+	a, b := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, a, "CREATE TABLE t (id int PRIMARY KEY, u int)", "INSERT INTO t VALUES (1, 10)", "CREATE TABLE other (n int)")
+	nodetest.Exec(t, b, "BEGIN ISOLATION LEVEL REPEATABLE READ", "TABLE other")
+	nodetest.Exec(t, a, "ALTER TABLE t ALTER u TYPE bigint")
+	refusal := &pgconn.PgError{}
+	if _, err := b.Exec(t.Context(), "TABLE t"); !errors.As(err, &refusal) || refusal.Code != "40001" {
+		t.Errorf("%v, want 40001", err)
 	}
 }

@@ -42,6 +42,9 @@ func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error)
 	if err := s.use(s.statementContext(), rel, txn.RowExclusive); err != nil {
 		return nil, err
 	}
+	if err := s.db.stores.CheckDefinitions(rel); err != nil {
+		return nil, err
+	}
 	t, err := st.Table(rel)
 	return &writer{t, ectx}, err
 }

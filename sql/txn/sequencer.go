@@ -123,10 +123,10 @@ func (s *Sequencer) Settle(ctx context.Context) (p log.Position, err error) {
 	return p, s.o.WaitApplied(ctx, s.o.Log.End())
 }
 
-// Current waits until every change of a relation that was ordered before the call is applied; 0: of the catalog.
+// Current waits until every change of a relation's rows or definition that was ordered before the call is applied; 0: of the catalog.
 func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 	s.mu.Lock()
-	behind := s.mu.applied.Less(s.mu.written[rel])
+	behind := s.mu.applied.Less(s.mu.written[rel]) || s.o.Catalog.Current().Version(rel) < s.mu.defined[rel]
 	s.mu.Unlock()
 	if !behind {
 		return nil

@@ -73,19 +73,49 @@ func (c *Catalog) Current() *Snapshot { return c.current.Load() }
 // Bind binds an enum to its newest committed version.
 func (c *Catalog) Bind(t row.Type) row.Type { return c.Current().enums.Bind(t) }
 
-// Apply applies one record that stands at position p, and returns what changed: the relation's definition before and
-// after (nil: none). A version that was applied already changes nothing: a replay is harmless.
+// Change is a relation's definition before and after a record; nil: none.
+type Change struct{ Before, After *Relation }
+
+// Apply is ApplyAll for one record. It returns the definition of the record's relation before and after.
 func (c *Catalog) Apply(r *Record, p log.Position) (before, after *Relation, err error) {
+	before = c.Current().byID.at(r.ID)
+	_, err = c.ApplyAll(p, r)
+	return before, c.Current().byID.at(r.ID), err
+}
+
+// ApplyAll applies the records of the append at p, and returns the definitions that changed. Readers see all records or none. A version
+// that was applied already changes nothing: a replay is harmless.
+func (c *Catalog) ApplyAll(p log.Position, records ...*Record) (changes []Change, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	old := c.current.Load()
+	s := c.current.Load()
+	for _, r := range records {
+		old := s
+		if s, err = c.apply(old, r, p); err != nil {
+			return nil, err
+		}
+		if before, after := old.byID.at(r.ID), s.byID.at(r.ID); before != after {
+			changes = append(changes, Change{before, after})
+		}
+		if r.Type != nil {
+			for before, after := range s.ReboundSince(old) {
+				changes = append(changes, Change{before, after})
+			}
+		}
+	}
+	c.current.Store(s)
+	return changes, nil
+}
+
+// apply returns the snapshot after one record. The caller holds mu.
+func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, error) {
 	if r.Count != nil {
 		c.count(*r.Count)
-		return old.byID.at(r.ID), old.byID.at(r.ID), nil
+		return old, nil
 	}
 	s, err := old.With(r)
 	if err != nil || s == old {
-		return old.byID.at(r.ID), old.byID.at(r.ID), err
+		return old, err
 	}
 	s.position = p
 	if r.Type != nil && r.Type.enum != nil {
@@ -94,13 +124,16 @@ func (c *Catalog) Apply(r *Record, p log.Position) (before, after *Relation, err
 	if r.Member != nil {
 		r.Member.Since = p
 	}
-	if after = s.byID.at(r.ID); after != nil {
-		after.Since = p
+	before, after := old.byID.at(r.ID), s.byID.at(r.ID)
+	if after != nil {
+		after.Since, after.RowsSince = p, p
+		if before != nil && len(before.Indexes) < len(after.Indexes) && len(before.Columns) == len(after.Columns) { // readers do not wait while it is filled
+			after.RowsSince = before.RowsSince
+		}
 	}
-	c.forget(old.byID.at(r.ID), after)
+	c.forget(before, after)
 	c.mu.history.note(old, s, r.ID, p)
-	c.current.Store(s)
-	return old.byID.at(r.ID), after, nil
+	return s, nil
 }
 
 // Snapshot is the catalog at one Position. It is immutable.

@@ -171,6 +171,8 @@ type Relation struct {
 	Version uint64 `json:"version"`
 	// Since is where this definition stands in the log; zero in a transaction that has not committed it yet.
 	Since log.Position `json:"-"`
+	// RowsSince is the append that a store must have for its rows to fit this definition. It is Since, unless the append only added an index.
+	RowsSince log.Position `json:"-"`
 	// Database is the one that it is in; 0: DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Schema   string           `json:"schema"` // namespace: public, pg_catalog...

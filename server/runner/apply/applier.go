@@ -273,11 +273,9 @@ func (a *Applier) reader(rel *catalog.Relation) ingest.Reader {
 func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	for _, b := range e.Batches {
 		t.Records += int64(b.Records)
-		if b.Partition.Topic == log.CatalogTopicID {
-			if err := a.define(t, e.Position, b.Batch); err != nil {
-				return err
-			}
-		}
+	}
+	if err := a.define(t, e); err != nil {
+		return err
 	}
 	a.judged = false              // what a topic has from its past was produced
 	for _, d := range t.Changed { // only the last append of a tick has any

@@ -10,54 +10,56 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// define applies the catalog records of one batch.
-func (a *Applier) define(t *tick.Tick, pos log.Position, batch []byte) error {
-	for h, err := range record.Batches(batch) {
-		if err != nil {
-			return err
+// define applies the catalog records of an append.
+func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
+	var records []*catalog.Record
+	for _, b := range e.Batches {
+		if b.Partition.Topic != log.CatalogTopicID {
+			continue
 		}
-		err = applyDefinitions(a.o.Catalog, &a.it, h, pos, a.loading, func(before, after *catalog.Relation) error {
-			t.Changed = append(t.Changed, tick.Definition{Before: before, After: after})
-			return a.redefine(before, after)
-		})
-		if err != nil {
+		for h, err := range record.Batches(b.Batch) {
+			if err == nil {
+				records, err = appendDefinitions(records, &a.it, h)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	if len(records) == 0 {
+		return nil
+	}
+	for _, r := range records {
+		if r.Topic != nil && r.Relation == nil { // it may be for a table to come
+			a.loading[r.Topic.ID] = !r.Topic.Dropped
+		}
+	}
+	changes, err := a.o.Catalog.ApplyAll(e.Position, records...)
+	if err != nil {
+		return err
+	}
+	for _, c := range changes {
+		t.Changed = append(t.Changed, tick.Definition(c))
+		if err := a.redefine(c.Before, c.After); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// applyDefinitions applies the records of one batch of the catalog's topic, and calls changed for each that changed a definition. Topics that
-// are made for tables to come are noted in loading, where it is not nil.
-func applyDefinitions(c *catalog.Catalog, it *record.Iterator, h record.Batch, pos log.Position, loading map[string]bool, changed func(before, after *catalog.Relation) error) error {
+// appendDefinitions appends the records of one batch of the catalog's topic.
+func appendDefinitions(records []*catalog.Record, it *record.Iterator, h record.Batch) ([]*catalog.Record, error) {
 	if err := it.Reset(h); err != nil {
-		return err
+		return nil, err
 	}
 	for it.Next() {
 		r, err := catalog.DecodeRecord(it.Record().Value)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if loading != nil && r.Topic != nil && r.Relation == nil {
-			loading[r.Topic.ID] = !r.Topic.Dropped
-		}
-		old := c.Current()
-		before, after, err := c.Apply(r, pos)
-		if err == nil && before != after {
-			err = changed(before, after)
-		}
-		if r.Type != nil {
-			for before, after := range c.Current().ReboundSince(old) {
-				if err == nil {
-					err = changed(before, after)
-				}
-			}
-		}
-		if err != nil {
-			return err
-		}
+		records = append(records, r)
 	}
-	return it.Err()
+	return records, it.Err()
 }
 
 // redefine brings the heap of tables in line with a changed definition: a dropped table's rows and entries go, a new
@@ -119,14 +121,18 @@ func ReadCatalog(o *tick.Options, start log.Position) error {
 		if start.Less(at) {
 			return nil
 		}
-		err = applyDefinitions(o.Catalog, &it, reader.Batch(), at, nil, func(before, after *catalog.Relation) error {
-			if o.Defined != nil {
-				o.Defined(before, after)
-			}
-			return nil
-		})
+		records, err := appendDefinitions(nil, &it, reader.Batch())
 		if err != nil {
 			return err
+		}
+		changes, err := o.Catalog.ApplyAll(at, records...)
+		if err != nil {
+			return err
+		}
+		for _, c := range changes {
+			if o.Defined != nil {
+				o.Defined(c.Before, c.After)
+			}
 		}
 	}
 	return reader.Err()

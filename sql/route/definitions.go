@@ -1,0 +1,57 @@
+package route
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// A plan and the rows that it reads must be of one definition. The catalog shows an append before the stores have it, and a statement
+// may wait for a lock or a version after it was planned. So a query first waits until the heap has its definitions, then fixes the state
+// that it reads, and then checks that the catalog has not moved on.
+
+// ErrRedefined is in the error of a statement whose plan was overtaken by a committed definition. A new plan succeeds.
+var ErrRedefined = errors.New("the plan is out of date")
+
+// CheckDefinitions fails with 40001 and ErrRedefined when a relation has a newer committed definition.
+func (d *Stores) CheckDefinitions(relations ...*catalog.Relation) error {
+	now := d.o.Catalog.Current()
+	for _, rel := range relations {
+		if rel.Version < now.Version(rel.ID) {
+			e := errs.New(errs.Conflict, "%w", ErrRedefined)
+			e.State, e.Message = codes.SerializationFailure, `relation "`+rel.Name+`" was changed concurrently`
+			return e.WithHint("Retry the transaction.")
+		}
+	}
+	return nil
+}
+
+// awaitDefinitions waits until the tables' heap has the rows that were committed with the relations' definitions.
+func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Relation) error {
+	for _, rel := range relations {
+		if known := d.applied.Load(); known != nil && !known.Less(rel.RowsSince) {
+			continue
+		}
+		at := rel.RowsSince
+		if err := d.o.WaitApplied(ctx, at); err != nil {
+			return err
+		}
+		d.applied.Store(&at)
+	}
+	return nil
+}
+
+// checkSuccessors fails when a transaction's version is older than a relation's rewrite. The relation would look empty in it.
+func (d *Stores) checkSuccessors(v *version.Version, relations []*catalog.Relation) error {
+	for _, rel := range relations {
+		if rel.Replaces != 0 && v.Catalog.Version(rel.ID) == 0 && d.o.Catalog.Current().Version(rel.ID) != 0 {
+			return errs.SQL(codes.SerializationFailure, "relation %q was rewritten after the transaction took its snapshot", rel.Name).WithHint("Retry the transaction.")
+		}
+	}
+	return nil
+}
