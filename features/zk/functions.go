@@ -38,7 +38,7 @@ func storeOf(ctx *expr.Ctx) (context.Context, *merkle.Store, error) {
 	if follows && !replicated {
 		return nil, nil, errs.SQL(codes.FeatureNotSupported, "a read replica does not sign the log's roots").WithHint("Ask the server that writes.")
 	}
-	return env.Context(), &merkle.Store{Log: env.Log(), Dir: env.Folder("zk"), Shared: replicated}, nil
+	return env.Context(), &merkle.Store{Log: env.Log(), Dir: env.Folder("zk"), Shared: replicated, Follows: follows}, nil
 }
 
 func follow(ctx context.Context, l log.Log, folder string) {

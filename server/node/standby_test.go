@@ -94,7 +94,7 @@ var followerStatements = []string{"TABLE vault.live", "SELECT count(*) FROM vaul
 	"BEGIN; SET LOCAL miracledb.read = latest; TABLE keyless; COMMIT", "SELECT verify_view('vault.live')"}
 
 func needsLeader(call string) bool {
-	return slices.ContainsFunc([]string{"nextval", "setval", "pg_notify", "txid_current(", "pg_current_xact_id(", "advisory_lock", "advisory_xact_lock"},
+	return slices.ContainsFunc([]string{"nextval", "setval", "pg_notify", "txid_current(", "pg_current_xact_id(", "advisory_lock", "advisory_xact_lock", "log_root()", "log_consistency("},
 		func(name string) bool { return strings.Contains(call, name) })
 }
 

@@ -44,11 +44,16 @@ func basesOf(p *log.Properties, topic log.TopicID) (bases map[int32]base, err er
 	return bases, nil
 }
 
-// onLeader explains the error of a follower that is the first to be asked.
-func onLeader(err error) error {
+// changeProperties is Log.ChangeProperties, with an explanation on a follower.
+func (s *Store) changeProperties(ctx context.Context, change func(*log.Properties) (map[string][]byte, error)) error {
+	var err error = log.ErrNotLeader
+	if !s.Follows {
+		err = s.Log.ChangeProperties(ctx, change)
+	}
 	if errors.Is(err, log.ErrNotLeader) {
-		return errs.New(errs.Unavailable, "the first root of a partition is signed by the leader: %w", err).
-			WithHint("Call log_root for the topic on the leader once. Every member answers from then on.")
+		e := errs.New(errs.Unavailable, "%w", err)
+		e.Message = "the first root of a partition is signed by the leader, and every member answers from then on"
+		return e
 	}
 	return err
 }
@@ -65,14 +70,14 @@ func (s *Store) shareKey(ctx context.Context) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = s.Log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+	err = s.changeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		if shared, ok := p.Values[keyProperty]; ok {
 			own = shared
 		}
 		return map[string][]byte{keyProperty: own}, nil
 	})
 	if err != nil {
-		return nil, onLeader(err)
+		return nil, err
 	}
 	return parseKey(own, "property "+keyProperty)
 }
@@ -97,7 +102,7 @@ func (s *Store) baseOf(ctx context.Context, tree *Tree, p log.Partition) (base, 
 			changes[treeProperty+topic.String()] = nil
 		}
 	}
-	err = s.Log.ChangeProperties(ctx, func(now *log.Properties) (_ map[string][]byte, err error) {
+	err = s.changeProperties(ctx, func(now *log.Properties) (_ map[string][]byte, err error) {
 		if bases, err = basesOf(now, p.Topic); err != nil {
 			return nil, err
 		}
@@ -107,7 +112,7 @@ func (s *Store) baseOf(ctx context.Context, tree *Tree, p log.Partition) (base, 
 		changes[treeProperty+p.Topic.String()], err = json.Marshal(bases)
 		return changes, err
 	})
-	return bases[p.Index], onLeader(err)
+	return bases[p.Index], err
 }
 
 // errMissed is why a member signs nothing for a partition.

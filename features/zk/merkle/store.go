@@ -26,6 +26,8 @@ type Store struct {
 	Dir string
 	// Shared says that the log is a cluster's, whose members must sign the same roots.
 	Shared bool
+	// Follows says that this member cannot write to it.
+	Follows bool
 }
 
 // turns lets one caller at a time to a folder: a tree, or the key.
