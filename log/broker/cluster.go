@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -37,6 +38,7 @@ func (b *Broker) openMember(from *membership) (err error) {
 	b.flusher.release = func(c *checkpoint) []func() error { return m.node.Release(c.member.Checkpoint) }
 	o := *b.opts.Cluster
 	o.Journal, o.From, o.Machine = b.opts.journal(b.dirs), from.Checkpoint, m
+	o.Keep = cmp.Or(o.Keep, b.space.keptForMembers())
 	o.Report = func() (r raft.Report) {
 		if report := b.opts.Cluster.Report; report != nil {
 			r = report()
@@ -140,6 +142,11 @@ func Reset(opts Options) (end log.Position, err error) {
 		return end, err
 	}
 	b.member, s.lingers = nil, false
+	for holder := range b.pins.all() {
+		if !strings.HasPrefix(holder, log.HoldPrefix) { // some of these holders run on members only, and the others pin again
+			b.pins.remove(holder)
+		}
+	}
 	b.flusher.release = func(*checkpoint) []func() error { return nil }
 	h := b.History()
 	h.Forks = append(slices.Clone(h.Forks), log.Fork{Timeline: rand.Text()[:12], At: s.stamp(s.time)})

@@ -100,6 +100,15 @@ func (s *space) spares() int {
 	return int(min(max(u.TotalBytes/32/uint64(s.opts.JournalFileSize), 1), spareFiles))
 }
 
+// keptForMembers is how much released journal a member keeps for others that lag: 1 GiB, or a sixteenth of a small volume.
+func (s *space) keptForMembers() limit.Bytes {
+	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
+	if err != nil {
+		return limit.GiB
+	}
+	return min(limit.Bytes(u.TotalBytes/16), limit.GiB)
+}
+
 // check gives the error of an append when there is too little room.
 func (s *space) check() error {
 	if e := s.short.Load(); e != nil {

@@ -73,7 +73,7 @@ type Config struct {
 	Advertise string
 	// ClusterTLS is the certificate that members show each other. Its ClientCA is the cluster's authority.
 	ClusterTLS certs.Options
-	// ClusterKeep is how much of its released journal a member keeps for others that lag; beyond it they need a clone. Default 1 GiB.
+	// ClusterKeep is how much of its released journal a member keeps for others that lag; beyond it they need a clone. Default 1 GiB, or a sixteenth of a small volume.
 	ClusterKeep limit.Bytes
 	// Version names the release to the other members.
 	Version string
