@@ -1,5 +1,21 @@
 components:
   schemas:
+    Addresses:
+      additionalProperties: false
+      properties:
+        cluster:
+          type: string
+        http:
+          type: string
+        https:
+          type: boolean
+        kafka:
+          type: string
+        kafka_tls:
+          type: string
+        postgresql:
+          type: string
+      type: object
     Alarm:
       additionalProperties: false
       properties:
@@ -162,6 +178,154 @@ components:
           type: string
       required:
         - repo
+      type: object
+    ClusterCheck:
+      additionalProperties: false
+      properties:
+        compared:
+          description: the ids of the members that were compared
+          items:
+            format: int64
+            minimum: 0
+            type: integer
+          type:
+            - array
+            - "null"
+        differences:
+          items:
+            $ref: "#/components/schemas/ClusterDifference"
+          type:
+            - array
+            - "null"
+        equal:
+          description: every member was compared, and nothing differs
+          type: boolean
+        position:
+          type: string
+        relations:
+          format: int64
+          type: integer
+        skipped:
+          items:
+            $ref: "#/components/schemas/SkippedMember"
+          type:
+            - array
+            - "null"
+      required:
+        - position
+        - equal
+        - relations
+        - compared
+        - skipped
+        - differences
+      type: object
+    ClusterDifference:
+      additionalProperties: false
+      properties:
+        members:
+          items:
+            $ref: "#/components/schemas/MemberDigest"
+          type:
+            - array
+            - "null"
+        relation:
+          type: string
+      required:
+        - relation
+        - members
+      type: object
+    ClusterMember:
+      additionalProperties: false
+      properties:
+        addresses:
+          $ref: "#/components/schemas/Addresses"
+        age:
+          description: "seconds since its tables last had every commit; null: not known"
+          format: double
+          type:
+            - number
+            - "null"
+        id:
+          format: int64
+          minimum: 0
+          type: integer
+        lag:
+          description: "seconds for which the oldest commit that its tables lack has existed; null: not known"
+          format: double
+          type:
+            - number
+            - "null"
+        position:
+          description: "what its tables have applied; empty: not known"
+          type: string
+        reachable:
+          type: boolean
+        role:
+          description: a learner has no vote; a joining member has not started yet
+          enum:
+            - leader
+            - follower
+            - learner
+            - joining
+          type: string
+        shard:
+          description: every member holds everything, 1/1
+          type: string
+        stopped_views:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        version:
+          type: string
+      required:
+        - id
+        - role
+        - reachable
+        - addresses
+        - position
+        - age
+        - lag
+        - version
+        - shard
+      type: object
+    ClusterStatus:
+      additionalProperties: false
+      properties:
+        leader:
+          description: "its id; 0: this member knows none"
+          format: int64
+          minimum: 0
+          type: integer
+        members:
+          items:
+            $ref: "#/components/schemas/ClusterMember"
+          type:
+            - array
+            - "null"
+        self:
+          description: the id of the member that answers
+          format: int64
+          minimum: 0
+          type: integer
+        term:
+          format: int64
+          minimum: 0
+          type: integer
+        warnings:
+          description: "what needs an operator; empty: nothing does"
+          items:
+            $ref: "#/components/schemas/Alarm"
+          type:
+            - array
+            - "null"
+      required:
+        - leader
+        - term
+        - self
+        - members
+        - warnings
       type: object
     Column:
       additionalProperties: false
@@ -451,6 +615,12 @@ components:
           type: integer
         ready:
           type: boolean
+        role:
+          description: a single node is a leader
+          enum:
+            - leader
+            - follower
+          type: string
         started:
           format: date-time
           type: string
@@ -459,6 +629,7 @@ components:
       required:
         - alarms
         - ready
+        - role
         - version
         - started
         - doors
@@ -617,6 +788,31 @@ components:
       required:
         - topic_id
         - offsets
+      type: object
+    MemberDigest:
+      additionalProperties: false
+      properties:
+        faults:
+          description: the rows on which a view fails
+          format: int64
+          type: integer
+        hash:
+          description: "empty: the relation is missing or stopped there"
+          type: string
+        id:
+          format: int64
+          minimum: 0
+          type: integer
+        rows:
+          format: int64
+          type: integer
+        stopped:
+          description: why a view has stopped
+          type: string
+      required:
+        - id
+        - rows
+        - hash
       type: object
     PartitionOut:
       additionalProperties: false
@@ -1242,6 +1438,19 @@ components:
         - default
         - description
       type: object
+    SkippedMember:
+      additionalProperties: false
+      properties:
+        id:
+          format: int64
+          minimum: 0
+          type: integer
+        reason:
+          type: string
+      required:
+        - id
+        - reason
+      type: object
     Summary:
       additionalProperties: false
       properties:
@@ -1389,6 +1598,15 @@ components:
       required:
         - topics
       type: object
+    TransferBody:
+      additionalProperties: false
+      properties:
+        to:
+          description: the id of the new leader; without it, the voter that lags least
+          format: int64
+          minimum: 0
+          type: integer
+      type: object
     WaitOutputBody:
       additionalProperties: false
       properties:
@@ -1435,7 +1653,7 @@ paths:
               schema:
                 type: string
           description: the answer
-      summary: "Whether it answers queries: 503 while it recovers"
+      summary: "Whether it answers queries: 503 while it recovers or is too far behind; with ?leader, also on a follower"
   /v1/append:
     post:
       description: "The records are one entry of the log. 409: an expectation does not hold; errors[].value.actual is what does."
@@ -1525,6 +1743,89 @@ paths:
                 $ref: "#/components/schemas/Problem"
           description: Error
       summary: List what the log keeps for backups
+  /v1/cluster:
+    get:
+      description: Any member answers from what the others have reported, also without a leader.
+      operationId: cluster-status
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ClusterStatus"
+          description: OK
+        default:
+          content:
+            application/problem+json:
+              schema:
+                $ref: "#/components/schemas/Problem"
+          description: Error
+      summary: List the cluster's members, its leader and their lag
+  /v1/cluster/check:
+    post:
+      description: Each member reads all its rows as of one position. Writes go on meanwhile.
+      operationId: cluster-check
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ClusterCheck"
+          description: OK
+        default:
+          content:
+            application/problem+json:
+              schema:
+                $ref: "#/components/schemas/Problem"
+          description: Error
+      summary: Compare all relations between the members
+  /v1/cluster/members/{id}:
+    delete:
+      operationId: cluster-remove
+      parameters:
+        - in: path
+          name: id
+          required: true
+          schema:
+            format: int64
+            minimum: 1
+            type: integer
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ClusterStatus"
+          description: OK
+        default:
+          content:
+            application/problem+json:
+              schema:
+                $ref: "#/components/schemas/Problem"
+          description: Error
+      summary: Remove a member for good
+  /v1/cluster/transfer:
+    post:
+      operationId: cluster-transfer
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/TransferBody"
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ClusterStatus"
+          description: OK
+        default:
+          content:
+            application/problem+json:
+              schema:
+                $ref: "#/components/schemas/Problem"
+          description: Error
+      summary: Hand leadership to another member
   /v1/health:
     get:
       operationId: health

@@ -265,8 +265,10 @@ func TestClusterOverTLS(t *testing.T) {
 	launch(t, t.TempDir(), "", "--join", first.cluster).refused(t, "it requires TLS", "--cluster-tls-cert")
 
 	second := launch(t, t.TempDir(), "", flags(ours, ours, "second", "--join", first.cluster, "--follow", "--history", "2h")...)
-	s := awaitStatus(t, second.http, "a warning", warns("--history differs between members: on 1 it is 1h0m0s, on 2 it is 2h0m0s"))
-	if len(s.Members) != 2 || len(s.Warnings) != 1 || s.Members[1].Role != raft.RoleLearner || s.Members[1].Version != version() {
+	s := awaitStatus(t, second.http, "one warning", func(s doorhttp.ClusterStatus) bool {
+		return len(s.Warnings) == 1 && warns("--history differs between members: on 1 it is 1h0m0s, on 2 it is 2h0m0s")(s)
+	})
+	if len(s.Members) != 2 || s.Members[1].Role != raft.RoleLearner || s.Members[1].Version != version() {
 		t.Errorf("%+v", s)
 	}
 	says(t, clusterArgs(second.http, "check"), 0, "equal on 2 members")
