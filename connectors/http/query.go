@@ -14,6 +14,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/connectors/fault"
+	"github.com/miracledb/miracledb/connectors/tabular"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
@@ -38,7 +39,7 @@ type queryInput struct {
 
 type queryBody struct {
 	SQL     string            `json:"sql" doc:"one or more statements, which are one transaction unless they say otherwise" example:"SELECT 1" minLength:"1"`
-	Params  []json.RawMessage `json:"params,omitempty" doc:"values of $1, $2...: strings in PostgreSQL's text form, numbers, booleans, null"`
+	Params  []json.RawMessage `json:"params,omitempty" doc:"values of $1, $2...: strings in PostgreSQL's text form, numbers, booleans, null, lists for arrays"`
 	Rows    int               `json:"max_rows,omitempty" doc:"most rows to return of a statement; default: 10000, as NDJSON all" minimum:"1"`
 	AsOf    string            `json:"as_of,omitempty" doc:"read tables and views as they were then: a time or a position; nothing can be written" example:"2026-11-22 10:00"`
 	Reads   bool              `json:"read_only,omitempty" doc:"refuse whatever changes anything"`
@@ -222,6 +223,10 @@ func arguments(format row.Format, types []row.Type, params []json.RawMessage) ([
 		var s string
 		if json.Unmarshal(raw, &s) == nil {
 			text = s
+		} else if row.IsArray(types[i].OID) {
+			text = tabular.ArrayText(text, types[i])
+		} else if whole, fraction, _ := strings.Cut(text, "."); row.KindOf(types[i].OID) == row.KindInt && strings.Trim(fraction, "0") == "" {
+			text = whole // JSON does not tell 2.0 from 2
 		}
 		v, err := format.ParseText(types[i], text)
 		if err != nil {

@@ -147,6 +147,8 @@ type result struct {
 	Columns   []column          `json:"columns,omitempty"`
 	Rows      []json.RawMessage `json:"rows,omitempty"`
 	Truncated bool              `json:"truncated,omitempty"`
+	DryRun    bool              `json:"dry_run,omitempty"`
+	Note      string            `json:"note,omitempty"`
 }
 
 // run runs SQL and gives a result for each statement.

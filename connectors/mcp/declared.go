@@ -84,17 +84,12 @@ func (t *Tool) schema() map[string]any {
 }
 
 func (t *Tool) add(s *sdk.Server, api API) {
-	sdk.AddTool(s, &sdk.Tool{Name: t.Name, Description: t.Description, InputSchema: t.schema(), Annotations: &sdk.ToolAnnotations{ReadOnlyHint: !t.Writes, OpenWorldHint: new(bool)}},
-		func(ctx context.Context, _ *sdk.CallToolRequest, in map[string]any) (*sdk.CallToolResult, any, error) {
+	addTool(s, &sdk.Tool{Name: t.Name, Description: t.Description, InputSchema: t.schema(), Annotations: &sdk.ToolAnnotations{ReadOnlyHint: !t.Writes, OpenWorldHint: new(bool)}},
+		func(ctx context.Context, in *map[string]any) (any, error) {
 			params := make([]any, len(t.Params))
 			for i, p := range t.Params {
-				params[i] = in[p.Name]
+				params[i] = (*in)[p.Name]
 			}
-			out, err := one(api.run(ctx, &statement{SQL: t.SQL, Params: params, Rows: mostRows, Reads: !t.Writes, Unnoted: true}))
-			if err != nil {
-				return nil, nil, err
-			}
-			text, err := json.Marshal(out)
-			return &sdk.CallToolResult{Content: []sdk.Content{&sdk.TextContent{Text: string(text)}}}, nil, err
+			return one(api.run(ctx, &statement{SQL: t.SQL, Params: params, Rows: mostRows, Reads: !t.Writes, Unnoted: true}))
 		})
 }

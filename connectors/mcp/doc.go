@@ -5,6 +5,7 @@
 // /mcp asks the API beside it in the process; `miracledb mcp` asks it over the network.
 //
 //	server.go    the protocol's server: tools, resources
+//	handler.go   its endpoint over HTTP: cancellation, JSON-RPC errors
 //	tools.go     what each tool does
 //	declared.go  tools that an operator declares as parameterised SQL
 //	api.go       requests to the API and their answers

@@ -1,13 +1,17 @@
 package mcp_test
 
 import (
+	"context"
 	"encoding/json"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
@@ -126,11 +130,11 @@ func TestDeclaredToolsAndWrites(t *testing.T) {
 	}
 	before := count()
 	remove := map[string]any{"sql": "DELETE FROM customers WHERE id = 1"}
-	if text, failed := call(t, c, "execute", remove); failed || !strings.Contains(text, "DELETE 1") || count() != before {
+	if text, failed := call(t, c, "execute", remove); failed || !strings.Contains(text, `"DELETE 1","dry_run":true`) || count() != before {
 		t.Error("dry run:", text, count())
 	}
 	remove["dry_run"] = false
-	if text, failed := call(t, c, "execute", remove); failed || !strings.Contains(text, "DELETE 1") || !strings.Contains(count(), "[[2]]") {
+	if text, failed := call(t, c, "execute", remove); failed || text != `{"command":"DELETE 1"}` || !strings.Contains(count(), "[[2]]") {
 		t.Error("execute:", text, count())
 	}
 }
@@ -145,5 +149,78 @@ func TestOtherLanguage(t *testing.T) {
 	}
 	if err != nil || json.Unmarshal(out, &got) != nil || len(got.Tools) < 7 || len(got.Rows) != 3 {
 		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func TestValuesAndNames(t *testing.T) {
+	echo := mcp.Tool{Name: "echo", Description: "its argument", SQL: "SELECT $1::bigint", Params: []mcp.Parameter{{Name: "n", Type: "integer"}}}
+	s := start(t, node.Config{MCPTools: []mcp.Tool{echo}})
+	nodetest.Exec(t, s.Connect(t), `CREATE TABLE "order lines" (a int)`)
+	c := connect(t, s)
+	for _, x := range [][3]string{
+		{"echo", `{"n": 9007199254740993}`, `[["9007199254740993"]]`},
+		{"echo", `{"n": 2.0}`, `[["2"]]`},
+		{"query", `{"sql": "SELECT $1::numeric, $2::int8[]::text, $3::jsonb", "params": [0.1234567890123456789, [9007199254740993, null], [1.50]], "max_rows": 1.0}`,
+			`[["0.1234567890123456789","{9007199254740993,NULL}",[1.50]]]`},
+	} {
+		r, err := c.CallTool(t.Context(), &sdk.CallToolParams{Name: x[0], Arguments: json.RawMessage(x[1])})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := r.Content[0].(*sdk.TextContent).Text; !strings.Contains(text, x[2]) {
+			t.Errorf("%s: %s", x[1], text)
+		}
+	}
+	if _, err := c.ReadResource(t.Context(), &sdk.ReadResourceParams{URI: "miracledb://schema/public/order%20lines"}); err != nil {
+		t.Error(err)
+	}
+}
+
+// post sends a message as a client of the protocol's version 2025-06-18 does, and returns the answer and its session.
+func post(ctx context.Context, s *nodetest.Server, session, body string) (answer, newSession string) {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+s.HTTP+"/mcp", strings.NewReader(body))
+	r.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"}, "Mcp-Session-Id": {session}}
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return err.Error(), ""
+	}
+	defer func() { _ = resp.Body.Close() }()
+	b, _ := io.ReadAll(resp.Body)
+	return string(b), resp.Header.Get("Mcp-Session-Id")
+}
+
+func TestInvalidMessages(t *testing.T) {
+	s := nodetest.Start(t)
+	for body, want := range map[string]string{`{"jsonrpc":`: "-32700", `{"jsonrpc":"2.0","id":7,"method":"nope"}`: "-32601", `{"id":7}`: "-32600"} {
+		if answer, _ := post(t.Context(), s, "", body); !strings.HasPrefix(answer, `{"error":{"code":`+want) {
+			t.Errorf("%s: %s", body, answer)
+		}
+	}
+}
+
+// A cancellation ends its own client's query while the connection stays open, and not another client's with the same id.
+func TestCancellation(t *testing.T) {
+	s := nodetest.Start(t)
+	db := s.Connect(t)
+	await := func(want string) {
+		t.Helper()
+		for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+			got := nodetest.Text(t, db, `SELECT coalesce(string_agg(right(query, 1), '' ORDER BY query), '-') FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT count%'`)
+			if got == want {
+				return
+			} else if time.Now().After(end) {
+				t.Fatalf("running: %s, want %s", got, want)
+			}
+		}
+	}
+	var sessions [2]string
+	for i, name := range []string{"a", "b"} {
+		_, sessions[i] = post(t.Context(), s, "", `{"jsonrpc":"2.0","id":0,"method":"initialize","params":{"protocolVersion":"2025-06-18","capabilities":{},"clientInfo":{"name":"t","version":"1"}}}`)
+		go post(t.Context(), s, sessions[i], `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"query","arguments":{"sql":"SELECT count(*) FROM generate_series(1, 100000000000) `+name+`"}}}`)
+	}
+	await("ab")
+	for i, left := range []string{"b", "-"} {
+		post(t.Context(), s, sessions[i], `{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":1}}`)
+		await(left)
 	}
 }

@@ -3,7 +3,7 @@ package mcp
 import (
 	"context"
 	"encoding/json"
-	"net/http"
+	"net/url"
 	"strings"
 
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
@@ -46,6 +46,8 @@ func (o *Options) resource(ctx context.Context, r *sdk.ReadResourceRequest) (*sd
 	}
 	var found any = all
 	if schema, name, one := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(r.Params.URI, "miracledb://schema"), "/"), "/"); one {
+		schema, _ = url.PathUnescape(schema) // an invalid escape gives "", which names nothing
+		name, _ = url.PathUnescape(name)
 		rel := all.find(schema, name)
 		if rel == nil {
 			return nil, sdk.ResourceNotFoundError(r.Params.URI)
@@ -57,20 +59,4 @@ func (o *Options) resource(ctx context.Context, r *sdk.ReadResourceRequest) (*sd
 		return nil, err
 	}
 	return &sdk.ReadResourceResult{Contents: []*sdk.ResourceContents{{URI: r.Params.URI, MIMEType: "application/json", Text: string(text)}}}, nil
-}
-
-// Handler serves /mcp by the protocol's streamable HTTP. It keeps no sessions: each request stands alone. api is asked with the context
-// of the assistant's request, which says who is asking.
-func Handler(api http.Handler, writes bool, declared []Tool) http.Handler {
-	ask := Local(api)
-	return sdk.NewStreamableHTTPHandler(func(outer *http.Request) *sdk.Server {
-		return New(&Options{Writes: writes, Declared: declared, API: func(r *http.Request) (*http.Response, error) {
-			ctx, cancel := context.WithCancel(outer.Context())
-			defer cancel()
-			defer context.AfterFunc(r.Context(), cancel)()
-			r = r.WithContext(ctx)
-			r.Host, r.RemoteAddr = outer.Host, outer.RemoteAddr
-			return ask(r)
-		}})
-	}, &sdk.StreamableHTTPOptions{Stateless: true, JSONResponse: true, PropagateRequestCancellation: true, DisableLocalhostProtection: true}) // the HTTP door guards hosts for all routes
 }

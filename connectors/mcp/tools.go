@@ -1,6 +1,7 @@
 package mcp
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,7 +41,16 @@ func addTools(s *sdk.Server, o *Options) {
 
 // add adds a tool that answers with JSON in one text.
 func add[In any](s *sdk.Server, name, description string, hints *sdk.ToolAnnotations, do func(context.Context, *In) (any, error)) {
-	sdk.AddTool(s, &sdk.Tool{Name: name, Description: description, Annotations: hints}, func(ctx context.Context, _ *sdk.CallToolRequest, in In) (*sdk.CallToolResult, any, error) {
+	addTool(s, &sdk.Tool{Name: name, Description: description, Annotations: hints}, do)
+}
+
+func addTool[In any](s *sdk.Server, tool *sdk.Tool, do func(context.Context, *In) (any, error)) {
+	sdk.AddTool(s, tool, func(ctx context.Context, r *sdk.CallToolRequest, in In) (*sdk.CallToolResult, any, error) {
+		// The library has validated the arguments, but has passed their numbers through float64. They are read again with all digits.
+		// That fails only for a field such as an int written as 5.0, which keeps the library's value.
+		exact := json.NewDecoder(bytes.NewReader(r.Params.Arguments))
+		exact.UseNumber()
+		_ = exact.Decode(&in)
 		out, err := do(ctx, &in)
 		if err != nil {
 			return nil, nil, err
@@ -138,7 +148,7 @@ func (o *Options) named(ctx context.Context, name string) (*relation, error) {
 }
 
 type listInput struct {
-	Kind   string `json:"kind,omitempty" jsonschema:"table, stream, view, materialized view or topic"`
+	Kind   string `json:"kind,omitempty" jsonschema:"table, stream, view, materialized view or topic (listed as raw)"`
 	Search string `json:"search,omitempty" jsonschema:"a word in a name, a column or a comment"`
 }
 
@@ -156,6 +166,9 @@ func (o *Options) list(ctx context.Context, in *listInput) (any, error) {
 		return nil, err
 	}
 	word := strings.ToLower(in.Search)
+	if strings.EqualFold(in.Kind, "topic") {
+		in.Kind = "raw"
+	}
 	has := func(text string) bool { return strings.Contains(strings.ToLower(text), word) }
 	out := []listed{}
 	for _, r := range all {
@@ -188,7 +201,7 @@ func (o *Options) describe(ctx context.Context, in *nameInput) (any, error) {
 
 type queryInput struct {
 	SQL    string `json:"sql"`
-	Params []any  `json:"params,omitempty" jsonschema:"values of $1, $2, ..."`
+	Params []any  `json:"params,omitempty" jsonschema:"values of $1, $2, ...; a list for an array"`
 	Rows   int    `json:"max_rows,omitempty" jsonschema:"most rows of each statement: 100 unless you say, at most 5000"`
 }
 
@@ -281,10 +294,17 @@ func (o *Options) get(ctx context.Context, path string) (any, error) {
 
 type executeInput struct {
 	SQL    string `json:"sql"`
-	Params []any  `json:"params,omitempty" jsonschema:"values of $1, $2, ..."`
+	Params []any  `json:"params,omitempty" jsonschema:"values of $1, $2, ...; a list for an array"`
 	DryRun *bool  `json:"dry_run,omitempty" jsonschema:"true unless you say false"`
 }
 
 func (o *Options) execute(ctx context.Context, in *executeInput) (any, error) {
-	return one(o.API.run(ctx, &statement{SQL: in.SQL, Params: in.Params, Rows: usualRows, Trial: in.DryRun == nil || *in.DryRun}))
+	trial := in.DryRun == nil || *in.DryRun
+	all, err := o.API.run(ctx, &statement{SQL: in.SQL, Params: in.Params, Rows: usualRows, Trial: trial})
+	for i := range all {
+		if trial {
+			all[i].DryRun, all[i].Note = true, "Nothing was changed. To make the change, call execute again with dry_run false."
+		}
+	}
+	return one(all, err)
 }

@@ -55,7 +55,7 @@ func openText(f *os.File, o *Options) (*text, error) {
 		t.enc, t.name = big, "UTF-16"
 	case bytes.IndexByte(head, 0) >= 0:
 		return nil, invalid("CSV, TSV, JSON, JSON Lines, Parquet and Excel (.xlsx) can be read.", "the file is no table in a known format: line %d has a zero byte",
-1+bytes.Count(head[:bytes.IndexByte(head, 0)], []byte("\n")))
+			1+bytes.Count(head[:bytes.IndexByte(head, 0)], []byte("\n")))
 	}
 	if given, _ := htmlindex.Get(o.Encoding); t.skip > 0 && o.Encoding != "" {
 		if name, _ := htmlindex.Name(given); !strings.HasPrefix(name, strings.ToLower(t.name)) {

@@ -37,7 +37,7 @@ type column struct {
 	date, time, zone                int64   // values that have one
 	// spoiler is the first value of no type, if several typed ones precede it or the file's beginning has mostly such.
 	mostlyTyped bool
-	spoiler witness
+	spoiler     witness
 }
 
 func (c *column) see(at int64, v cell, dates *convention) {

@@ -25,7 +25,7 @@ type framed struct {
 	first    int64   // where the first row is, without a header
 	names    []string
 	typed    []bool // of each column
-	sampled int // rows in the sample
+	sampled  int    // rows in the sample
 	suspects string // Options.SuspectLines
 
 	surveyed bool

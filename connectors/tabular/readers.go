@@ -59,7 +59,7 @@ func readerOf(t row.Type, way int, given, told bool) reader {
 	case t.OID == row.Bool:
 		read = func(s string, _ kind) (string, error) { return strings.ToLower(s), nil }
 	case row.IsArray(t.OID):
-		read = func(s string, _ kind) (string, error) { return asArray(s, familyOf(t.Element()) == documents, 1), nil }
+		read = func(s string, _ kind) (string, error) { return ArrayText(s, t), nil }
 	default:
 		read = func(s string, _ kind) (string, error) { return s, nil }
 	}
@@ -122,10 +122,13 @@ func asMoment(s string, is kind, o order, told bool) (string, error) {
 	return s, nil
 }
 
-// asArray turns a JSON array into PostgreSQL's form, and returns any other text as it is. With ofDocuments its elements stay JSON.
+// ArrayText turns a JSON array into PostgreSQL's text form of an array type, and returns any other text as it is.
+func ArrayText(s string, t row.Type) string { return asArray(s, familyOf(t.Element()) == documents, 1) }
+
+// asArray writes one dimension. With ofDocuments its elements stay JSON.
 func asArray(s string, ofDocuments bool, depth int) string {
 	var elements []json.RawMessage
-	if s[0] != '[' || json.Unmarshal([]byte(s), &elements) != nil {
+	if !strings.HasPrefix(s, "[") || json.Unmarshal([]byte(s), &elements) != nil {
 		return s
 	}
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`)

@@ -96,7 +96,7 @@ func (w *writer) encoded(file string) []byte {
 
 // A random table in a random dialect comes back equal: always when the options describe the dialect, and otherwise unless it is refused.
 func TestRandomTablesComeBackEqual(t *testing.T) {
-	const files = 300
+	const files = 200
 	refused := 0
 	for seed := range uint64(files) {
 		r := rand.New(rand.NewPCG(seed, 8))

@@ -20,8 +20,8 @@ type record struct {
 	at, lines int64
 	cells     []cell
 	ended     bool // by a line break
-	// packed is set if a value follows a separator without a space.
-	packed bool
+	// packed is set if an unquoted value follows a separator without a space, and spaced if a space follows one.
+	packed, spaced bool
 }
 
 func (r *record) clone() *record {
@@ -113,9 +113,10 @@ func (s *scanner) next() (*record, error) {
 	r := &s.record
 	*r = record{at: s.line, cells: r.cells[:0]}
 	for more := true; more; {
-		if len(r.cells) > 0 && s.rest != "" && s.rest[0] != ' ' && !strings.HasPrefix(s.rest, s.separator) {
+		if len(r.cells) > 0 && s.rest != "" && s.rest[0] != ' ' && s.rest[0] != s.quote && !strings.HasPrefix(s.rest, s.separator) {
 			r.packed = true
 		}
+		r.spaced = r.spaced || len(r.cells) > 0 && strings.HasPrefix(s.rest, " ")
 		c, err := s.value()
 		if err != nil {
 			return nil, err

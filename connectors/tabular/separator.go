@@ -82,7 +82,7 @@ func (s *separated) try(separator string, o *Options) fit {
 	usual, fitting := usualWidth(split)
 	f.spaced = separator != " " && separator != "\t" && len(split) > 1 &&
 		!slices.ContainsFunc(split, func(r *record) bool { return r.packed && len(r.cells) == usual }) &&
-		slices.ContainsFunc(split, func(r *record) bool { return r.used() > 1 })
+		slices.ContainsFunc(split, func(r *record) bool { return r.spaced && len(r.cells) == usual })
 	cells, typed := 0, 0
 	for _, r := range split {
 		for i := range r.cells {

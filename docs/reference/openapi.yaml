@@ -704,7 +704,7 @@ components:
       additionalProperties: false
       properties:
         example:
-          description: a value as it stands in the file
+          description: a value as the file spells it
           type: string
         name:
           type: string
@@ -718,7 +718,85 @@ components:
         - name
         - type
       type: object
-    ImportOutputBody:
+    ImportCounts:
+      additionalProperties: false
+      properties:
+        empty:
+          format: int64
+          type: integer
+        header:
+          format: int64
+          type: integer
+        imported:
+          format: int64
+          type: integer
+        refused:
+          description: titles, units, totals and notes
+          format: int64
+          type: integer
+        unit:
+          description: what is counted
+          enum:
+            - line
+            - row
+            - object
+          type: string
+      required:
+        - unit
+        - header
+        - imported
+        - refused
+        - empty
+      type: object
+    ImportLeftOut:
+      additionalProperties: false
+      properties:
+        line:
+          format: int64
+          type: integer
+        reason:
+          examples:
+            - a total
+          type: string
+        text:
+          type: string
+      required:
+        - line
+        - reason
+        - text
+      type: object
+    ImportLine:
+      additionalProperties: false
+      properties:
+        error:
+          $ref: "#/components/schemas/Detail"
+        progress:
+          $ref: "#/components/schemas/ImportProgress"
+        result:
+          $ref: "#/components/schemas/ImportResult"
+      type: object
+    ImportProgress:
+      additionalProperties: false
+      properties:
+        phase:
+          enum:
+            - reading
+            - checking
+            - importing
+            - committing
+          type: string
+        rows:
+          format: int64
+          type: integer
+        total:
+          description: rows of the file, once they are known
+          format: int64
+          type: integer
+      required:
+        - phase
+        - rows
+      type: object
+    ImportResult:
       additionalProperties: false
       properties:
         columns:
@@ -745,6 +823,16 @@ components:
           type: string
         imported:
           type: boolean
+        left_out:
+          description: the first 20 refused lines
+          items:
+            $ref: "#/components/schemas/ImportLeftOut"
+          type:
+            - array
+            - "null"
+        lines:
+          $ref: "#/components/schemas/ImportCounts"
+          description: each line of the file is counted once
         rows:
           format: int64
           type: integer
@@ -761,6 +849,13 @@ components:
           type:
             - array
             - "null"
+        sheets:
+          description: all of a workbook
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         table:
           type: string
       required:
@@ -769,6 +864,7 @@ components:
         - format
         - columns
         - rows
+        - lines
         - imported
       type: object
     KeyOffsetsOutputBody:
@@ -1043,7 +1139,7 @@ components:
           description: leave the query out of the user's history
           type: boolean
         params:
-          description: "values of $1, $2...: strings in PostgreSQL's text form, numbers, booleans, null"
+          description: "values of $1, $2...: strings in PostgreSQL's text form, numbers, booleans, null, lists for arrays"
           items: {}
           type:
             - array
@@ -1896,9 +1992,15 @@ paths:
       summary: The user's queries of the last 30 days
   /v1/import:
     post:
-      description: "The body is the file as it is: CSV, TSV, JSON, JSON Lines, Parquet, Excel (.xlsx), also compressed with gzip. Format, encoding, separator, header and types are recognised. What can be read in two ways is refused, and the error names the value and the option that settles it. All rows come in, or none."
+      description: "The body is the file as it is: CSV, TSV, JSON, JSON Lines, Parquet, Excel (.xlsx), also compressed with gzip. Format, encoding, separator, header and types are recognised; an existing table's types decide. What can be read in two ways is refused, and the error names the value and the option that settles it. All rows come in, or none. With Accept: application/x-ndjson the answer has lines of progress, and then the result, or an error that follows progress."
       operationId: import
       parameters:
+        - description: "application/x-ndjson: progress as it happens, see the answer"
+          in: header
+          name: Accept
+          schema:
+            description: "application/x-ndjson: progress as it happens, see the answer"
+            type: string
         - description: "the file's name: it names the table if you do not"
           explode: false
           in: query
@@ -1917,12 +2019,12 @@ paths:
             examples:
               - orders
             type: string
-        - description: read the file and tell what would come, without a change
+        - description: read the file and check each value against its column's type, without a change
           explode: false
           in: query
           name: dry_run
           schema:
-            description: read the file and tell what would come, without a change
+            description: read the file and check each value against its column's type, without a change
             type: boolean
         - description: of a text that does not tell it
           explode: false
@@ -1939,6 +2041,13 @@ paths:
           name: delimiter
           schema:
             description: "between values: one character, or tab"
+            type: string
+        - description: "around values: one character, or none; default: the double quote"
+          explode: false
+          in: query
+          name: quote
+          schema:
+            description: "around values: one character, or none; default: the double quote"
             type: string
         - description: "the sign before a fraction: a point or a comma"
           explode: false
@@ -1968,13 +2077,46 @@ paths:
             format: int64
             minimum: -1
             type: integer
-        - description: "of a workbook; default: the first with rows"
+        - description: "of a workbook; default: the first visible one with rows"
           explode: false
           in: query
           name: sheet
           schema:
-            description: "of a workbook; default: the first with rows"
+            description: "of a workbook; default: the first visible one with rows"
             type: string
+        - description: "what to do with lines that may be totals, units or notes; default: skip clear cases, fail at others"
+          explode: false
+          in: query
+          name: suspect_lines
+          schema:
+            description: "what to do with lines that may be totals, units or notes; default: skip clear cases, fail at others"
+            enum:
+              - ""
+              - keep
+              - skip
+            type: string
+        - description: COLUMN=TYPE for a new table, in place of the inferred type
+          explode: true
+          in: query
+          name: type
+          schema:
+            description: COLUMN=TYPE for a new table, in place of the inferred type
+            items:
+              type: string
+            type:
+              - array
+              - "null"
+        - description: a column of a new table's primary key
+          explode: true
+          in: query
+          name: key
+          schema:
+            description: a column of a new table's primary key
+            items:
+              type: string
+            type:
+              - array
+              - "null"
       requestBody:
         content:
           application/octet-stream: {}
@@ -1983,8 +2125,11 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/ImportOutputBody"
-          description: OK
+                $ref: "#/components/schemas/ImportResult"
+            application/x-ndjson:
+              schema:
+                $ref: "#/components/schemas/ImportLine"
+          description: what was, or would be, imported
         default:
           content:
             application/problem+json:
