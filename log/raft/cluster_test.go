@@ -86,6 +86,7 @@ func TestLaggingMemberReadsKeptFilesOrClones(t *testing.T) {
 	}
 	lagging := nodes[2].start()
 	eventually(t, "the member is told to clone", func() (told bool) {
+		leader = leaderOf(t, nodes[:2]...) // on a busy machine it may change
 		lagging.with(func() { told = lagging.mu.behind.Addresses.Cluster == leader.address() })
 		return told
 	})

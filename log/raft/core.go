@@ -121,7 +121,11 @@ func (c *core) start() (err error) {
 		MaxSizePerMsg: maxMessageEntries, MaxCommittedSizePerReady: maxApplyBytes, MaxInflightMsgs: maxInflightMessages, MaxInflightBytes: maxInflightBytes,
 		AsyncStorageWrites: true, PreVote: true, CheckQuorum: true, DisableProposalForwarding: true, StepDownOnRemoval: true, ReadOnlyOption: etcd.ReadOnlySafe,
 	})
-	if err == nil && slices.Equal(s.members.Voters, []uint64{c.self.ID}) {
+	switch {
+	case err != nil || !slices.Equal(s.members.Voters, []uint64{c.self.ID}):
+	case c.members.HighestID == 1: // it may be a wiped member of another cluster, whose members connect within two heartbeats
+		c.lost, c.lostIn, c.campaignAt, c.giveUpAt = c.self.ID, c.vote.Term, c.now+5*c.heartbeat, c.now+c.election
+	default:
 		err = c.raft.Campaign()
 	}
 	return err

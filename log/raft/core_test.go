@@ -62,7 +62,8 @@ func TestFailoverAfterRefusedConnection(t *testing.T) {
 					x.do(func() { x.connected(1, errors.New("connection refused")) })
 				}
 			}
-			if took := w.timing.ticks(w.until("another member leads", 5, w.succeeded(h[0]))); took > 900*time.Millisecond || w.leader().vote.Term != term+1 {
+			// A late message of the dead leader costs two heartbeats more. The election timeout is 2 s.
+			if took := w.timing.ticks(w.until("another member leads", 5, w.succeeded(h[0]))); took > time.Second || w.leader().vote.Term != term+1 {
 				t.Errorf("seed %d: failover took %s and %d terms", seed, took, w.leader().vote.Term-term)
 			}
 		})
@@ -401,7 +402,7 @@ func TestDamagedReleasedFileCostsAClone(t *testing.T) {
 func TestStrangersAreRefused(t *testing.T) {
 	scenario(t, 15, 3, func(w *world, h []*host) {
 		c := h[1].core
-		wantError(t, c.greeted(greeting{Cluster: "other", From: 1, To: 2, Leads: true}), nil, "belongs to another cluster")
+		wantError(t, c.greeted(greeting{Cluster: "other", From: 1, To: 2}), nil, "belongs to another cluster")
 		wantError(t, c.greeted(greeting{Cluster: c.cluster, From: 1, To: 3}), nil, "is member 2, not member 3")
 		if _, _, err := c.adopt(Found(h[0].log.End(), 1, c.self)); !errs.Is(err, errs.Denied) || c.failure != nil {
 			t.Errorf("another cluster's clone: %v; failure: %v", err, c.failure)

@@ -29,7 +29,6 @@ type greeting struct {
 	Cluster string `json:"cluster"`
 	From    uint64 `json:"from"`
 	To      uint64 `json:"to"`
-	Leads   bool   `json:"leads,omitempty"`
 }
 
 // message goes from one member to another, with a message of Raft or a note.
@@ -109,7 +108,7 @@ func (c *core) member(id uint64) log.Member {
 func (c *core) address(id uint64) string { return c.member(id).Addresses.Cluster }
 
 func (c *core) greeting(to uint64) greeting {
-	return greeting{Cluster: c.cluster, From: c.self.ID, To: to, Leads: c.role == etcd.StateLeader}
+	return greeting{Cluster: c.cluster, From: c.self.ID, To: to}
 }
 
 // greeted returns why a connection is refused.
@@ -118,7 +117,7 @@ func (c *core) greeted(g greeting) error {
 	case g.Cluster != c.cluster && slices.Contains(c.former, g.Cluster):
 		return errs.New(errs.Denied, "%w, and member %d is not part of the new one", ErrReset, g.From).WithHint(rejoinHint)
 	case g.Cluster != c.cluster:
-		if g.Leads && c.members.HighestID == 1 {
+		if c.members.HighestID == 1 {
 			// A wiped member that was started without --join. Its clients must not get acknowledgements beside the real leader's.
 			c.failure = errs.New(errs.Denied, "%w: a running cluster knows this address as its member %d, but the directory has founded another cluster",
 				ErrStale, g.To).WithHint(replaceHint, g.To)

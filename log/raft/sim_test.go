@@ -174,7 +174,7 @@ func (w *world) operate() {
 	case leader == nil:
 	case choice == 3:
 		leader.do(func() { leader.remove(h.id()) })
-	case h != leader:
+	case h.id() != leader.id():
 		leader.do(func() { leader.transfer(h.id()) })
 	}
 }

@@ -229,7 +229,10 @@ func TestWrongDirectoriesAreRefused(t *testing.T) {
 	launch(t, stale, m.Cluster).refused(t, "less than it acknowledged", "older copy", remove)
 	launch(t, t.TempDir(), m.Cluster, "--join", leader.Cluster).refused(t, "whose data this directory does not have", remove)
 	founded := t.TempDir()
-	launch(t, founded, m.Cluster).refused(t, "has founded another cluster", remove)
+	founder := launch(t, founded, m.Cluster)
+	if founder.refused(t, "has founded another cluster", remove); strings.Contains(founder.output.String(), "serving as leader") {
+		t.Error("a wiped member has led before it was refused")
+	}
 	launch(t, founded, "", "--join", leader.Cluster).refused(t, "belongs to another cluster", "empty data directory")
 
 	older, err := peers.Open(peers.Options{})
