@@ -4,6 +4,9 @@
 //	                    systemctl enable --now miracledb. Settings go to /etc/default/miracledb.
 //	package.sh          builds a Debian package and an archive (make package)
 //	Containerfile       a container of that package; compose.yaml starts it with a volume and a password
+//	compose-cluster.yaml, kubernetes.yaml
+//	                    three such containers as a cluster; certificates.sh creates their certificates
+//	alerts-cluster.yaml Prometheus alert rules for a cluster
 //	grafana.json        a dashboard over /metrics
 //
 // There is no code here. The unit's test holds it against systemd's own checker, against the flags that the command line
