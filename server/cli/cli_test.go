@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(programEnv) != "" {
+	if os.Getenv(programEnv) != "" || len(os.Args) > 1 && os.Args[1] == "serve" { // the demo starts its own program
 		os.Unsetenv(programEnv) // the engine's process is this binary too
 		os.Exit(Main(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 	}

@@ -35,12 +35,16 @@ const demoView = `SELECT origin, flights, avg_delay, worst FROM delay_by_origin 
 
 func newDemo() *cobra.Command {
 	var rate int
+	var cluster bool
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a server and stream a sample of real flights into it",
 		Long: `demo runs a server like serve, makes a stream of flights with a live view over it, and produces the sample to it
-through the Kafka port, over and over, until Ctrl-C.`,
-		Example: "  miracledb demo\n  miracledb demo --rate 5000 --data /tmp/demo",
+through the Kafka port, over and over, until Ctrl-C.
+
+With --cluster it runs three nodes as processes on this machine, and says how to kill the leader. Their ports are the free ones from
+--kafka, --pg and --http on. A killed node starts again after ten seconds. Without --data the cluster's data is removed at the end.`,
+		Example: "  miracledb demo\n  miracledb demo --cluster\n  miracledb demo --rate 5000 --data /tmp/demo",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if rate < 1 {
@@ -51,18 +55,31 @@ through the Kafka port, over and over, until Ctrl-C.`,
 				return err
 			}
 			var c node.Config
-			s.apply(&c)
+			if err := s.apply(&c); err != nil {
+				return err
+			}
+			c.ClusterAddress = "" // the flag of that name has another meaning here
+			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+			defer stop()
+			if cluster {
+				flags, err := sharedDemoFlags(cmd, s)
+				if err != nil {
+					return err
+				}
+				return demoCluster(ctx, c, cmd.Flags().Changed("data"), flags, rate, cmd.OutOrStdout())
+			}
 			stopProfiler, err := startProfiler(s.value("pprof"))
 			if err != nil {
 				return err
 			}
 			defer stopProfiler()
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
-			defer stop()
 			return demo(ctx, c, rate, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	addServeFlags(cmd)
+	cmd.Flags().BoolVar(&cluster, "cluster", false, "run three nodes")
+	var serve cobra.Command
+	addServeFlags(&serve)
+	cmd.Flags().AddFlagSet(serve.Flags()) // but for its --cluster
 	cmd.Flags().IntVar(&rate, "rate", 500, "flights per second")
 	return cmd
 }
@@ -110,7 +127,7 @@ func show(ctx context.Context, n *node.Node, rate int, out io.Writer) error {
 	}
 	kafkaAddr, pgAddr, httpAddr := n.Addresses()
 	streamed := make(chan error, 1)
-	go func() { streamed <- stream(ctx, kafkaAddr, rate) }()
+	go func() { streamed <- stream(ctx, []string{kafkaAddr}, rate) }()
 	tell(out, kafkaAddr, pgAddr, httpAddr, rate)
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -217,12 +234,13 @@ func sampleLines() ([][]byte, error) {
 }
 
 // stream produces the sample through the Kafka port, over and over.
-func stream(ctx context.Context, broker string, rate int) error {
+func stream(ctx context.Context, brokers []string, rate int) error {
 	lines, err := sampleLines()
 	if err != nil {
 		return err
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.DefaultProduceTopic("flights"), kgo.ProducerLinger(20*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic("flights"), kgo.ProducerLinger(20*time.Millisecond),
+		kgo.MetadataMinAge(250*time.Millisecond)) // by default it looks for a new leader every five seconds
 	if err != nil {
 		return err
 	}
