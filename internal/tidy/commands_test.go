@@ -25,7 +25,8 @@ import (
 //   - on a page with a ```sql block that shows rows ("--> 1 | a | NULL"), each ```sql block runs in a psql session of its
 //     own, in UTC, and must print the rows that it shows;
 //   - <!-- test: skip reason --> just before a block leaves it out;
-//   - <!-- test: repeat --> just before a ```console block runs its commands again, for a minute, until they print what is shown.
+//   - <!-- test: repeat --> just before a ```console block runs its commands again, for a minute, until they succeed and print what is shown;
+//   - <!-- test: one shell --> just before a page's first block runs all its commands in one shell, and starts no server: see newShellReader.
 //
 // Default ports, bin/miracledb and /tmp are the test's own. $SOURCE is a PostgreSQL with testdata/source.sql.
 func TestCommands(t *testing.T) {
@@ -33,7 +34,7 @@ func TestCommands(t *testing.T) {
 		t.Skip("starts servers and clients")
 	}
 	testenv.Kcat(t)
-	for _, program := range []string{"psql", "curl"} {
+	for _, program := range []string{"psql", "curl", "openssl"} {
 		_, err := exec.LookPath(program)
 		testenv.Need(t, program, err)
 	}
@@ -58,7 +59,11 @@ func TestCommands(t *testing.T) {
 }
 
 func runPage(t *testing.T, bin string, found []block) {
-	r := newReader(t, bin)
+	open := newReader
+	if found[0].shell {
+		open = newShellReader
+	}
+	r := open(t, bin)
 	if slices.ContainsFunc(found, func(b block) bool { return strings.Contains(b.text, "$SOURCE") }) {
 		dsn := testenv.Postgres(t, "wal_level=logical")
 		if out, err := exec.Command("psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", "testdata/source.sql", dsn).CombinedOutput(); err != nil {
@@ -128,20 +133,30 @@ type reader struct {
 	dir  string
 	says *strings.Replacer // from the page's names to the test's
 	env  []string
+	// shell runs all commands; nil: each has a shell of its own.
+	shell *shell
 }
 
 // serverStart bounds the start of an empty server, and its end.
 const serverStart = 3 * time.Minute
 
-func newReader(t *testing.T, bin string) *reader {
+// emptyReader has a directory with the program in it.
+func emptyReader(t *testing.T, bin string) *reader {
 	t.Helper()
 	r := &reader{dir: t.TempDir()}
+	r.env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PG") }), "LC_ALL=C.UTF-8", "PAGER=cat")
 	if err := os.Mkdir(filepath.Join(r.dir, "bin"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Symlink(bin, filepath.Join(r.dir, "bin", "miracledb")); err != nil {
 		t.Fatal(err)
 	}
+	return r
+}
+
+func newReader(t *testing.T, bin string) *reader {
+	t.Helper()
+	r := emptyReader(t, bin)
 	cmd := exec.Command(bin, "serve", "--data", "data", "--kafka", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	cmd.Dir = r.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -171,8 +186,7 @@ func newReader(t *testing.T, bin string) *reader {
 		_, pgPort, _ := strings.Cut(a[1], ":")
 		r.says = strings.NewReplacer("127.0.0.1:9092", a[0], "127.0.0.1:5432", a[1], "127.0.0.1:8080", a[2], "-p 5432", "-p "+pgPort,
 			"/tmp/", t.TempDir()+"/")
-		r.env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PG") }), "PGPORT="+pgPort,
-			"LC_ALL=C.UTF-8", "PAGER=cat")
+		r.env = append(r.env, "PGPORT="+pgPort)
 	case <-time.After(serverStart):
 		t.Fatal("the server was not ready in time")
 	}
@@ -195,24 +209,31 @@ func listen(lines *bufio.Scanner, ready chan<- []string, said chan<- string) {
 
 func (r *reader) run(t *testing.T, file string, c command) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-c", r.says.Replace(c.text))
-	cmd.Dir, cmd.Env, cmd.WaitDelay = r.dir, r.env, time.Second
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Errorf("%s:%d: %s\n%v\n%s", file, c.line, c.text, err, out)
+	want := r.says.Replace(strings.Join(c.want, "\n"))
+	for ; ; time.Sleep(100 * time.Millisecond) {
+		out, err := r.output(t.Context(), r.says.Replace(c.text))
+		switch {
+		case err == nil && (len(c.want) == 0 || matches(trimLines(want), trimLines(string(out)))):
+		case time.Now().Before(c.until):
+			continue
+		case err != nil:
+			t.Errorf("%s:%d: %s\n%v\n%s", file, c.line, c.text, err, out)
+		default:
+			t.Errorf("%s:%d: %s\nprints\n%s\nnot\n%s", file, c.line, c.text, out, want)
+		}
 		return
 	}
-	want := r.says.Replace(strings.Join(c.want, "\n"))
-	if len(c.want) > 0 && !matches(trimLines(want), trimLines(string(out))) {
-		if time.Now().Before(c.until) {
-			time.Sleep(100 * time.Millisecond)
-			r.run(t, file, c)
-			return
-		}
-		t.Errorf("%s:%d: %s\nprints\n%s\nnot\n%s", file, c.line, c.text, out, want)
+}
+
+func (r *reader) output(ctx context.Context, script string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	if r.shell != nil {
+		return r.shell.output(ctx, script)
 	}
+	cmd := exec.CommandContext(ctx, "bash", "-c", script)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = r.dir, r.env, time.Second
+	return cmd.CombinedOutput()
 }
 
 // trimLines gives the lines without the blanks at their ends and the empty ones at the text's end, which a page cannot show.

@@ -19,6 +19,8 @@ type block struct {
 	skip string // the reason of a <!-- test: skip reason --> before it
 	// repeat is set by a <!-- test: repeat --> before it.
 	repeat bool
+	// shell is set by a <!-- test: one shell --> before it.
+	shell bool
 }
 
 // pages gives the repository's Markdown files, relative to the root.
@@ -53,7 +55,7 @@ func blocks(t *testing.T, file string) []block {
 	}
 	var found []block
 	var b *block
-	fence, skip, repeat := "", "", false
+	fence, before := "", "" // the last line outside a block that is not empty
 	for i, line := range strings.Split(string(text), "\n") {
 		trimmed := strings.TrimSpace(line)
 		switch {
@@ -65,13 +67,13 @@ func blocks(t *testing.T, file string) []block {
 		case strings.HasPrefix(trimmed, "```"):
 			lang := strings.TrimLeft(trimmed, "`")
 			fence = trimmed[:len(trimmed)-len(lang)]
-			b = &block{file: file, line: i + 2, lang: strings.TrimSpace(lang), skip: skip, repeat: repeat}
-			skip, repeat = "", false
-		case trimmed != "":
-			skip, repeat = "", trimmed == "<!-- test: repeat -->"
-			if reason, ok := strings.CutPrefix(trimmed, "<!-- test: skip "); ok {
-				skip = strings.TrimSuffix(reason, " -->")
+			b = &block{file: file, line: i + 2, lang: strings.TrimSpace(lang), repeat: before == "<!-- test: repeat -->", shell: before == "<!-- test: one shell -->"}
+			if reason, ok := strings.CutPrefix(before, "<!-- test: skip "); ok {
+				b.skip = strings.TrimSuffix(reason, " -->")
 			}
+			before = ""
+		case trimmed != "":
+			before = trimmed
 		}
 	}
 	if b != nil {

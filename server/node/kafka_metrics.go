@@ -40,8 +40,7 @@ var topicSeries = []struct {
 		func(c *kafka.TopicCounts) int64 { return c.FailedFetches }},
 }
 
-// serverSeries are gauges of the whole server. One node leads all partitions and is the only replica of each: none can be
-// under-replicated or without a leader while it answers.
+// serverSeries are gauges of the whole server. One node leads all partitions, and every member has a replica of each.
 var serverSeries = []struct {
 	desc  *prometheus.Desc
 	value func(*kafka.Metrics) int
