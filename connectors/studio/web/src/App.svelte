@@ -2,6 +2,7 @@
   import { onMount } from 'svelte'
   import DiagramPage from './graph/DiagramPage.svelte'
   import PipelinePage from './graph/PipelinePage.svelte'
+  import { cluster } from './lib/cluster.svelte'
   import { sleep } from './lib/follow'
   import { count } from './lib/format'
   import { route } from './lib/router.svelte'
@@ -13,6 +14,7 @@
   import { sample } from './lib/sample.svelte'
   import { signIn } from './lib/api'
   import BackupsPage from './server/BackupsPage.svelte'
+  import ClusterPage from './server/ClusterPage.svelte'
   import HealthPage from './server/HealthPage.svelte'
   import Past from './shell/Past.svelte'
   import SignIn from './shell/SignIn.svelte'
@@ -23,14 +25,15 @@
   import Keys from './shell/Keys.svelte'
   import Sidebar from './shell/Sidebar.svelte'
 
-  const pages = [
+  const pages = $derived([
     { path: '', title: 'Query' },
     { path: 'streams', title: 'Streams' },
     { path: 'pipeline', title: 'Pipeline' },
     { path: 'diagram', title: 'Diagram' },
     { path: 'backups', title: 'Backups' },
     { path: 'health', title: 'Health' },
-  ]
+    ...(cluster.now ? [{ path: 'cluster', title: 'Cluster' }] : []),
+  ])
 
   let sidebar = $state<Sidebar>()
   let reached = $state(true)
@@ -63,6 +66,7 @@
       history.refresh().catch(() => {})
     }
     me.refresh().catch(() => {}) // an older server has no users
+    void cluster.refresh() // whether there is one
     rest()
     const timer = setInterval(rest, 10_000)
     return () => ((on = false), clearInterval(timer))
@@ -134,6 +138,8 @@
       <BackupsPage />
     {:else if page === 'health'}
       <HealthPage />
+    {:else if page === 'cluster'}
+      <ClusterPage />
     {:else if page === 'api'}
       {#await import('./server/ApiPage.svelte') then { default: ApiPage }}<ApiPage />{/await}
     {:else}
