@@ -5,6 +5,8 @@
 //	GET, DELETE /v1/history                          the user's queries
 //	GET, PUT, DELETE /v1/saved[/{name}]              and those that were saved
 //	GET  /v1/schema                                  relations, their columns, sizes and last changes
+//	GET  /v1/schema/definition?name=                 the SQL that creates one
+//	POST /v1/import, /v1/export                      a file into a table; a query's rows as Parquet
 //	GET  /v1/schema/completion                       what an editor completes
 //	GET  /v1/subscribe                               see connectors/websocket
 //	/registry/...                                    see connectors/registry

@@ -34,6 +34,7 @@ type topicsOutput struct {
 }
 
 type recordsInput struct {
+	Search    string    `query:"search" doc:"only records whose key or value contains these bytes" maxLength:"1000"`
 	Topic     string    `path:"topic"`
 	Partition int32     `query:"partition" default:"-1" doc:"default: all of them"`
 	Offset    int64     `query:"offset" default:"-1" minimum:"-1" doc:"the first offset to give, with partition; default: the newest records"`
@@ -111,7 +112,8 @@ func topicRecords(ctx context.Context, l log.Log, t *log.Topic, in *recordsInput
 		if in.Partition >= 0 && in.Partition != i {
 			continue
 		}
-		part := partitionRecords{log: l, topic: t, partition: log.Partition{Topic: t.ID, Index: i}, limit: in.Limit, bytes: answerBytes / int(t.Partitions)}
+		part := partitionRecords{log: l, topic: t, partition: log.Partition{Topic: t.ID, Index: i}, limit: in.Limit, bytes: answerBytes / int(t.Partitions),
+			search: []byte(in.Search)}
 		var err error
 		switch {
 		case newest:
@@ -149,6 +151,8 @@ type partitionRecords struct {
 	limit, bytes int
 	// key, when not nil, leaves out records with another one, and all before the key's newest tombstone.
 	key []byte
+	// search leaves out records that have it in neither key nor value.
+	search []byte
 	// before, when above 0, leaves out records from that offset on.
 	before int64
 	found  []recordOut
@@ -202,6 +206,9 @@ func (r *partitionRecords) read(ctx context.Context, offset int64, last bool) er
 				return nil
 			}
 			if !reader.Within(rec.Offset) || r.key != nil && !bytes.Equal(r.key, rec.Key) {
+				continue
+			}
+			if !bytes.Contains(rec.Key, r.search) && !bytes.Contains(rec.Value, r.search) {
 				continue
 			}
 			if r.key != nil && rec.Value == nil {

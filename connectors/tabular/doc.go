@@ -1,4 +1,4 @@
-// Package tabular reads tables from files as people save them: CSV and its relatives, JSON, JSON Lines, Parquet and Excel.
+// Package tabular reads tables from files as people save them: CSV and its relatives, JSON, JSON Lines, Parquet and Excel. It writes Parquet.
 //
 // Open recognises the format, the encoding and the separator, accounts for every line, and looks at every value before it decides how a
 // column is read. A type that the caller gives is never overridden. What can be read in two ways (03/04/2024, 1.234, a code page, a line that
@@ -20,4 +20,5 @@
 //	json.go           JSON and JSON Lines
 //	excel.go          workbooks; excelcells.go: their values
 //	parquet.go        Parquet's schema and rows; parquetpages.go: its pages; parquetvalues.go: its types
+//	export.go         rows to Parquet
 package tabular

@@ -27,6 +27,8 @@ var routeRules = func() map[string]probe {
 		"POST /v1/tokens":                 {rule: refused, body: `{"role": "miracledb", "expires": "1h"}`},
 		"POST /v1/query":                  {rule: refused, body: `{"sql": "TABLE vault.cards"}`},
 		"POST /v1/append":                 {rule: refused, body: `{"records": [{"topic": "payroll", "value": "x"}]}`},
+		"POST /v1/export":                 {rule: refused, body: `{"sql": "TABLE vault.cards"}`},
+		"GET /v1/schema/definition":       {rule: refused, query: "schema=vault&name=cards"},
 		"POST /v1/import":                 {refused, "table=vault.cards", "id,number\n2,x\n"},
 		"GET /v1/backups/holds":           {rule: refused},
 		"DELETE /v1/backups/holds":        {rule: refused},

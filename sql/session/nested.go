@@ -120,6 +120,9 @@ func (s *Session) allowed(st plan.Statement) error {
 // functions that are not harmless: some change settings, sequences or other sessions.
 func onlyReads(st plan.Statement) error {
 	if e, ok := st.(*plan.Explain); ok && !e.Analyze {
+		if _, changes := e.Statement.(plan.Modification); changes {
+			return nil // only its plan is shown
+		}
 		st = e.Statement
 	}
 	sel, ok := st.(*plan.Select)

@@ -42,6 +42,24 @@ async function download(kind) {
   return readFile(await file.path())
 }
 
+/** sql runs a text beside the page, and returns the values of its last result. */
+async function sql(text) {
+  const sent = await fetch(address + '/v1/query', { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ sql: text, no_history: true }) })
+  const body = await sent.json()
+  if (!sent.ok) throw new Error(body.detail)
+  return body.results.at(-1).rows?.flatMap(Object.values)
+}
+
+const button = (name) => page.getByRole('button', { name, exact: true })
+const shot = (name) => process.env.SCREENSHOTS && page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png` })
+
+async function signIn(user) {
+  await page.getByLabel('User').fill(user)
+  await page.getByLabel('Password').fill('secret')
+  await button('Sign in').click()
+  await run.waitFor()
+}
+
 const tests = {
   async 'a file becomes a table, once its dates are clear'() {
     await page.goto(address + '/')
@@ -159,11 +177,111 @@ const tests = {
     await page.keyboard.press('Escape')
   },
 
+  async 'a file is imported with a type and a key'() {
+    await page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name: 'Import' }).click()
+    await page.locator('input[type=file]').setInputFiles({ name: 'towns.csv', mimeType: 'text/csv', buffer: Buffer.from("zip,name,size\n75001,Paris,2.5\n53111,Bonn,0.5\n11111,O'Hara,1\nTotal,,4\n") })
+    await page.getByText('Line 5 is left out, as a total').waitFor()
+    await page.getByLabel('Type of size').fill('double precision')
+    await page.getByLabel('zip is in the key').check()
+    await page.getByRole('columnheader', { name: 'double precision' }).waitFor()
+    await shot('import')
+    await button('Make the table').click()
+    await page.getByRole('tab', { name: 'Definition' }).click()
+    await page.locator('pre').getByText('size double precision,\n  CONSTRAINT towns_pkey PRIMARY KEY (zip)').waitFor()
+    await shot('definition')
+    await button('Make a live view').click()
+    await run.click()
+    await page.getByText('towns_by_name is made').waitFor()
+  },
+
+  async 'rows are sorted, filtered and edited'() {
+    await page.goto(address + '/relations/public/towns')
+    const first = grid.getByRole('row').nth(1)
+    await grid.getByRole('button', { name: 'size' }).click()
+    await first.getByText('Bonn').waitFor()
+    await grid.getByRole('button', { name: 'size' }).click()
+    await first.getByText('Paris').waitFor()
+    await page.getByLabel('Column').selectOption('name')
+    await page.getByLabel('Value').fill("o'h")
+    await button('Filter').click()
+    await first.getByText("O'Hara").dblclick()
+    await page.getByLabel(/^size/).fill('7')
+    await shot('edit')
+    await sql('UPDATE towns SET size = 3 WHERE zip = 11111')
+    await button('Save').click()
+    await page.getByText('has been changed or deleted meanwhile').waitFor()
+    await sql('UPDATE towns SET size = 1 WHERE zip = 11111')
+    await button('NULL for name').click()
+    await button('Save').click()
+    await page.getByText('No rows match').waitFor()
+    await button('Add a row').click()
+    await page.getByLabel(/^zip/).fill('9007199254740993')
+    await page.getByLabel(/^name/).fill("o'hare")
+    await button('Save').click()
+    await first.getByText("o'hare").dblclick()
+    same(await sql('SELECT count(*)::int FROM towns'), [4])
+    page.once('dialog', (d) => d.accept())
+    await button('Delete').click()
+    await page.getByText('No rows match').waitFor()
+    same(await sql('SELECT name, size FROM towns ORDER BY zip'), [null, 7, 'Bonn', 0.5, 'Paris', 2.5])
+  },
+
+  async 'a topic is searched'() {
+    await page.getByRole('tab', { name: 'Records' }).click()
+    await page.getByRole('grid').getByText('Paris').waitFor()
+    await page.getByLabel('Key or value contains').fill('Bonn')
+    await button('Go').click()
+    await page.getByRole('grid').getByText('Paris').waitFor({ state: 'detached' })
+    same(await page.getByRole('grid').getByRole('row').count(), 2)
+  },
+
+  async 'only Run changes data, and once'() {
+    await sql('CREATE TABLE once (n int); INSERT INTO once VALUES (0)')
+    await page.goto(address)
+    await write('DELETE FROM once; DELETE FROM once')
+    await page.keyboard.press('Control+a')
+    await button('Explain').click()
+    await page.locator('.plan').waitFor()
+    await write('EXPLAIN ANALYZE DELETE FROM once')
+    await button('Explain').click()
+    await page.getByRole('alert').getByText('read-only').waitFor()
+    await answer('WITH u AS (UPDATE once SET n = n + 1 RETURNING n) SELECT * FROM u')
+    await button('Keep live').click()
+    await page.getByRole('alert').getByText('read-only').waitFor()
+    await page.getByRole('button', { name: /now/ }).click()
+    await page.locator('#past-slider').fill('-0.25')
+    await page.getByRole('navigation', { name: 'Database' }).getByRole('link', { name: /^clicks/ }).first().click()
+    await page.getByRole('button', { name: 'Produce a record', disabled: true }).waitFor()
+    await page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name: 'Query' }).click()
+    await Promise.all([page.waitForResponse((r) => r.url().endsWith('/v1/query') && r.status() === 400), button('Back to now').click()])
+    same(await sql('TABLE once'), [1])
+  },
+
+  async 'exports keep names and numbers'() {
+    await answer(`SELECT 1; SELECT '{"p": 1.50}'::jsonb AS "=2+3", md5(n::text) FROM generate_series(1, 5000) n`)
+    await page.getByText('5,001 rows in').waitFor()
+    same(String(await download('CSV')).slice(0, 10), "'=2+3,md5\r")
+    same(String(await download('JSON')).slice(0, 21), '[\n{"=2+3":{"p":1.50},')
+    const back = await fetch(address + '/v1/import?table=back&dry_run=true', { method: 'POST', body: await download('Parquet') })
+    same((await back.json()).rows, 5000)
+  },
+
+  async 'a chart has a line for each host, and gaps'() {
+    await answer(`SELECT date '2024-01-01' + n AS day, host, nullif(n, 0) * length(host) AS cpu FROM generate_series(0, 9) n, unnest('{a,bb}'::text[]) host`)
+    await page.getByText('20 rows in').waitFor()
+    await button('Chart').click()
+    await page.locator('.u-legend').getByText('bb').waitFor()
+    await page.locator('.u-over').hover()
+    await page.locator('.u-legend .u-value').nth(2).getByText(/^(8|10)$/).waitFor()
+    await shot('chart')
+    await button('Chart').click()
+  },
+
   async 'both themes can be read, on a phone too'() {
     await page.setViewportSize({ width: 360, height: 740 })
     for (const colorScheme of ['dark', 'light']) {
       await page.emulateMedia({ colorScheme })
-      for (const path of ['/', '/streams', '/pipeline', '/diagram', '/backups', '/health']) {
+      for (const path of ['/', '/streams', '/import', '/pipeline', '/diagram', '/backups', '/health']) {
         await page.goto(address + path)
         await page.locator('main').waitFor()
         const { ratio, wide } = await page.evaluate(look)
@@ -171,6 +289,28 @@ const tests = {
         if (wide > 0) throw new Error(`${path} is ${wide} px wider than a phone`)
       }
     }
+  },
+
+  async 'tabs end with their user, on a phone too'() {
+    await sql(`CREATE USER ann PASSWORD 'secret'; CREATE USER bob PASSWORD 'secret'; ALTER ROLE miracledb PASSWORD 'secret'`)
+    const stored = () => page.evaluate(() => localStorage.getItem('miracledb.tabs') ?? '')
+    const keep = async (text) => (await write(text), page.waitForFunction((t) => localStorage.getItem('miracledb.tabs')?.includes(t), text))
+    await page.goto(address)
+    await signIn('ann')
+    same(await stored(), '')
+    await keep('SELECT 4711')
+    await page.reload()
+    await page.getByText('SELECT 4711').waitFor()
+    await context.clearCookies() // her session ends without a sign-out
+    await page.reload()
+    await signIn('bob')
+    same([await stored(), await page.getByText('4711').count()], ['', 0])
+    await keep('SELECT 4712')
+    const box = await button('Sign out').boundingBox()
+    same(box.x + box.width <= 360, true)
+    await button('Sign out').click()
+    await button('Sign in').waitFor()
+    same(await stored(), '')
   },
 }
 

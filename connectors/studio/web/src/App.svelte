@@ -20,6 +20,7 @@
   import SignIn from './shell/SignIn.svelte'
   import StreamsPage from './streams/StreamsPage.svelte'
   import { history } from './query/history.svelte'
+  import ImportPage from './query/ImportPage.svelte'
   import QueryPage from './query/QueryPage.svelte'
   import RelationPage from './relation/RelationPage.svelte'
   import Keys from './shell/Keys.svelte'
@@ -28,6 +29,7 @@
   const pages = $derived([
     { path: '', title: 'Query' },
     { path: 'streams', title: 'Streams' },
+    { path: 'import', title: 'Import' },
     { path: 'pipeline', title: 'Pipeline' },
     { path: 'diagram', title: 'Diagram' },
     { path: 'backups', title: 'Backups' },
@@ -40,6 +42,8 @@
   let drawer = $state(false)
   let keysShown = $state(false)
   let stranger = $state(false)
+  // The pages wait until it is known whose tabs they show.
+  let introduced = $state(false)
   signIn.needed = () => (stranger = true)
   const page = $derived(route.parts[0] ?? '')
 
@@ -65,7 +69,9 @@
       health.refresh().catch(() => {}) // the header tells that the server is away
       history.refresh().catch(() => {})
     }
-    me.refresh().catch(() => {}) // an older server has no users
+    me.refresh()
+      .catch(() => {}) // the tabs are then not stored
+      .finally(() => (introduced = true))
     void cluster.refresh() // whether there is one
     rest()
     const timer = setInterval(rest, 10_000)
@@ -103,7 +109,7 @@
 
 {#if stranger}
   <SignIn ondone={() => location.reload()} />
-{:else}
+{:else if introduced}
 <div class="app" class:drawer class:past={past.at}>
   <header>
     <button class="plain menu" aria-label="Tables and queries" aria-expanded={drawer} onclick={() => (drawer = !drawer)}>☰</button>
@@ -128,6 +134,8 @@
   <main>
     {#if page === 'relations'}
       {#key route.parts[1] + '/' + route.parts[2]}<RelationPage />{/key}
+    {:else if page === 'import'}
+      <ImportPage />
     {:else if page === 'pipeline'}
       <PipelinePage />
     {:else if page === 'diagram'}
@@ -149,7 +157,7 @@
   <footer>
     {#if health.now}
       {#each health.now.doors ?? [] as d (d.name)}
-        {#if d.name !== 'HTTP'}<span><span class="dot" class:still={!reached}></span> {d.name} {d.address}</span>{/if}
+        {#if d.name !== 'HTTP'}<span class="listener"><span class="dot" class:still={!reached}></span> {d.name} {d.address}</span>{/if}
       {/each}
       <span class="grow"></span>
       {#if health.now.alarms?.length}<a class="warn" href="/health">{health.now.alarms[0].message}</a>{/if}
@@ -194,6 +202,10 @@
     font-size: 11.5px;
     white-space: nowrap;
     overflow: hidden;
+  }
+  footer .warn {
+    overflow: hidden;
+    text-overflow: ellipsis;
   }
   .link {
     padding: 0 4px;
@@ -273,6 +285,7 @@
   }
   @media (max-width: 560px) {
     header nav,
+    .listener,
     .rate {
       display: none;
     }

@@ -108,14 +108,17 @@ export interface Question {
   max_rows?: number
   /** the page asks, not its user */
   no_history?: boolean
+  params?: Cell[]
+  /** the user has just asked for it to be run. Without this the server refuses any change. */
+  writes?: boolean
 }
 
 /** ask runs SQL and streams its answer into sink. Errors are thrown. */
-export async function ask(q: Question, sink: Sink, signal?: AbortSignal): Promise<void> {
+export async function ask({ writes, ...q }: Question, sink: Sink, signal?: AbortSignal): Promise<void> {
   const answer = await fetch('/v1/query', {
     method: 'POST',
     headers: { 'content-type': 'application/json', accept: 'application/x-ndjson' },
-    body: JSON.stringify(q),
+    body: JSON.stringify({ ...q, read_only: !writes }),
     signal,
   })
   if (!answer.headers.get('content-type')?.includes('ndjson')) throw await refused(answer)
@@ -147,10 +150,18 @@ interface Part {
   error?: Fault
 }
 
-/** exact keeps a number that JavaScript would round as its text. */
+// Browsers that give a reviver the source text also have these two.
+const raw = JSON as unknown as { rawJSON(text: string): object; isRawJSON?(value: unknown): boolean }
+
+/** isObject tells a JSON object from arrays, and from the numbers that exact keeps. */
+export function isObject(value: unknown): value is Record<string, Cell> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value) && !raw.isRawJSON?.(value)
+}
+
+/** exact keeps a number that JavaScript would change in a form that JSON.stringify writes with its own digits. */
 export function exact(_key: string, value: unknown, context?: { source?: string }): unknown {
   if (typeof value !== 'number' || !context?.source || /^-?\d{1,15}$/.test(context.source)) return value
-  return String(value) === context.source ? value : context.source
+  return String(value) === context.source ? value : raw.rawJSON(context.source)
 }
 
 export async function* lines(answer: Response): AsyncGenerator<string> {
@@ -167,8 +178,14 @@ export async function* lines(answer: Response): AsyncGenerator<string> {
 }
 
 /** table runs one query whose answer is small. */
-export async function table(sql: string, signal?: AbortSignal): Promise<{ columns: Column[]; rows: Cell[][] }> {
-  const out: { columns: Column[]; rows: Cell[][] } = { columns: [], rows: [] }
-  await ask({ sql, no_history: true }, { columns: (c) => (out.columns = c), rows: (r) => out.rows.push(...r), end: () => {} }, signal)
+export async function table(sql: string, more: Partial<Question> = {}): Promise<{ columns: Column[]; rows: Cell[][]; command?: string }> {
+  const out: { columns: Column[]; rows: Cell[][]; command?: string } = { columns: [], rows: [] }
+  await ask({ sql, no_history: true, ...more }, { columns: (c) => (out.columns = c), rows: (r) => out.rows.push(...r), end: (s) => (out.command = s.command) })
   return out
+}
+
+/** told puts an error into one text. */
+export function told(err: unknown): string {
+  const f = err instanceof ServerError ? err.fault : { message: 'The server did not answer.' }
+  return [f.message, f.detail, f.hint].filter(Boolean).join('\n')
 }

@@ -1,5 +1,6 @@
 // Results as files.
 
+import { request } from './api'
 import type { Cell, Column } from './api'
 import { isNumeric, text } from './format'
 
@@ -14,7 +15,7 @@ export function csv(t: Table): string {
   const field = (value: Cell, i: number): string => {
     if (value === null) return ''
     let s = text(value)
-    if (texts[i] && /^[=+\-@\t\r]/.test(s) && !/^[+-]?[\d.,]+$/.test(s)) s = "'" + s
+    if ((i < 0 || texts[i]) && /^[=+\-@\t\r]/.test(s) && !/^[+-]?[\d.,]+$/.test(s)) s = "'" + s
     return s === '' || /[",\r\n]/.test(s) ? '"' + s.replaceAll('"', '""') + '"' : s
   }
   const lines = [t.columns.map((c) => field(c.name, -1)).join(',')]
@@ -29,6 +30,12 @@ export function json(t: Table): string {
   return '[\n' + rows.join(',\n') + '\n]\n'
 }
 
+/** parquet has the server run a query again, read-only, and returns its rows as a file. */
+export async function parquet(sql: string, asOf?: string): Promise<Blob> {
+  const answer = await request('/v1/export', { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ sql, as_of: asOf }) })
+  return answer.blob()
+}
+
 export function markdown(t: Table): string {
   const cell = (s: string) => s.replaceAll('\\', '\\\\').replaceAll('|', '\\|').replace(/\r?\n/g, '<br>')
   const line = (cells: string[]) => '| ' + cells.map(cell).join(' | ') + ' |'
@@ -39,7 +46,7 @@ export function markdown(t: Table): string {
   ].join('\n')
 }
 
-export function distinct(columns: Column[]): string[] {
+function distinct(columns: Column[]): string[] {
   const seen = new Set<string>()
   return columns.map((c) => {
     let name = c.name

@@ -23,8 +23,8 @@ export async function follow(
       if (!on()) return
       const since = performance.now()
       if (reached !== position) {
-        position = reached
         await look(since)
+        position = reached
       }
       tell(null)
       const took = performance.now() - since

@@ -7,7 +7,7 @@ export interface Health {
   ready: boolean
   version: string
   started: string
-  doors: { name: string; address: string; connections: number }[] | null
+  doors: { name: string; address: string; connections?: number }[] | null
   groups: { group: string; members: number; lag: number; topics: { topic: string; lag: number }[] | null }[] | null
   backup?: { repo: string; id: string; until: string }
   disk: { path: string; total_bytes: number; free_bytes: number }

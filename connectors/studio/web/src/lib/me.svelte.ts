@@ -1,5 +1,6 @@
 // Who this page speaks for.
 
+import { tabs } from '../query/tabs.svelte'
 import { json, request } from './api'
 
 export interface Me {
@@ -17,8 +18,10 @@ export const me = {
   },
   async refresh(): Promise<void> {
     known = await json<Me>('/v1/me')
+    tabs.restore(known.user, known.by !== 'session')
   },
   async leave(): Promise<void> {
+    tabs.forget()
     await request('/v1/logout', { method: 'POST' })
     location.reload()
   },

@@ -24,7 +24,7 @@ export const sample = {
     const packed = await request('/studio/flights.jsonl.gz')
     const text = await new Response(packed.body!.pipeThrough(new DecompressionStream('gzip'))).text()
     const values = text.trim().split('\n')
-    await table('CREATE TABLE IF NOT EXISTS flights (date timestamp, delay int, distance int, origin text, destination text) WITH (append_only)')
+    await table('CREATE TABLE IF NOT EXISTS flights (date timestamp, delay int, distance int, origin text, destination text) WITH (append_only)', { writes: true })
     state.running = true
     await write(values)
     await refresh()

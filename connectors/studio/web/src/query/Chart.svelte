@@ -2,7 +2,7 @@
   import type { Cell, Column } from '../lib/api'
   import { isNumeric, isTime, number, text } from '../lib/format'
   import type uPlot from 'uplot'
-  import { choose } from './chart'
+  import { choose, linesOf, mostLines } from './chart'
   import type { Choice } from './chart'
 
   interface Props {
@@ -15,7 +15,7 @@
   const mostBars = 100
 
   // svelte-ignore state_referenced_locally
-  let choice = $state<Choice | undefined>(choose(columns))
+  let choice = $state<Choice | undefined>(choose(columns, rows))
   const numbers = $derived(columns.flatMap((c, i) => (isNumeric(c.type) ? [i] : [])))
   const ordered = $derived(columns.flatMap((c, i) => (isNumeric(c.type) || isTime(c.type) ? [i] : [])))
 
@@ -24,7 +24,7 @@
     const { x, y } = choice
     const list = rows.slice(0, Math.min(count, mostBars)).map((r, i) => ({
       name: x < 0 ? String(i + 1) : r[x] === null ? 'null' : text(r[x]),
-      value: r[y[0]] === null ? null : Number(r[y[0]]),
+      value: r[y[0]] === null ? null : Number(text(r[y[0]])),
       shown: r[y[0]] === null ? 'null' : number(text(r[y[0]])),
     }))
     const top = Math.max(0, ...list.map((b) => b.value ?? 0))
@@ -37,14 +37,7 @@
     }))
   })
 
-  function series(): number[][] {
-    const { x, y } = choice!
-    const of = (v: Cell, c: Column): number => (isTime(c.type) ? Date.parse(text(v).replace(' ', 'T').replace(/([+-]\d\d)$/, '$1:00')) / 1000 : Number(v))
-    const there = rows.slice(0, count).filter((r) => r[x] !== null)
-    const points = there.map((r) => [of(r[x], columns[x]), ...y.map((i) => (r[i] === null ? NaN : Number(r[i])))]).filter((p) => !Number.isNaN(p[0]))
-    points.sort((a, b) => a[0] - b[0])
-    return [0, ...y].map((_, i) => points.map((p) => p[i]))
-  }
+  const drawn = $derived(choice?.shape === 'lines' ? linesOf(columns, rows.slice(0, count), choice) : undefined)
 
   const ink = ['--accent', '--num', '--kw', '--bad']
 
@@ -55,12 +48,12 @@
     const observer = new ResizeObserver(() => plot?.setSize({ width: box.clientWidth, height: box.clientHeight - 30 }))
     void import('./lines').then(({ draw }) => {
       if (gone) return
-      plot = draw(box, columns[choice!.x], choice!.y.map((i, n) => ({ name: columns[i].name, ink: ink[n % ink.length] })), series())
+      plot = draw(box, columns[choice!.x], drawn!.names.map((name, n) => ({ name, ink: ink[n] })), drawn!.data)
       observer.observe(box)
     })
     $effect(() => {
-      const next = series()
-      plot?.setData(next as never)
+      const next = drawn?.data
+      if (next) plot?.setData(next as never)
     })
     return () => {
       gone = true
@@ -85,7 +78,7 @@
           value={choice.x}
           onchange={(e) => {
             const x = Number(e.currentTarget.value)
-            choice = { shape: ordered.includes(x) && choice!.shape === 'lines' ? 'lines' : isTime(columns[x].type) ? 'lines' : 'bars', x, y: choice!.y }
+            choice = { shape: ordered.includes(x) && choice!.shape === 'lines' ? 'lines' : isTime(columns[x].type) ? 'lines' : 'bars', x, y: choice!.y, split: choice!.split }
           }}
         >
           {#each columns as c, i (i)}<option value={i}>{c.name}</option>{/each}
@@ -98,9 +91,19 @@
           <option value="lines" disabled={!ordered.includes(choice.x)}>lines</option>
         </select>
       </label>
+      {#if choice.shape === 'lines'}
+        <label>
+          a line for each
+          <select value={choice.split ?? -1} onchange={(e) => (choice!.split = Number(e.currentTarget.value))}>
+            <option value={-1}>column of numbers</option>
+            {#each columns as c, i (i)}{#if i !== choice.x}<option value={i}>{c.name}</option>{/if}{/each}
+          </select>
+        </label>
+        {#if drawn && drawn.all > mostLines}<span class="warn">The first {mostLines} of {drawn.all} lines are drawn.</span>{/if}
+      {/if}
     </div>
     {#if choice.shape === 'lines'}
-      {#key choice.x + '/' + choice.y.join()}<div class="lines" role="img" aria-label="{columns[choice.y[0]].name} by {columns[choice.x]?.name}" {@attach lines}></div>{/key}
+      {#key JSON.stringify([choice.x, choice.y, drawn?.names])}<div class="lines" role="img" aria-label="{columns[choice.y[0]].name} by {columns[choice.x]?.name}" {@attach lines}></div>{/key}
     {:else}
       <ol class="bars">
         {#each bars as b, i (i)}

@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { closeCompletion } from '@codemirror/autocomplete'
   import type { EditorView } from '@codemirror/view'
   import { onMount, untrack } from 'svelte'
   import type { Fault } from '../lib/api'
@@ -48,6 +49,7 @@
 
   /** run runs the selection, or all. */
   export function run(): void {
+    closeCompletion(view!)
     const { from, to, empty } = view!.state.selection.main
     if (empty) onrun(view!.state.doc.toString(), 0)
     else onrun(view!.state.sliceDoc(from, to), from)
@@ -94,6 +96,7 @@
       view.dispatch({ effects: showFault.of(null) })
       return
     }
+    closeCompletion(view)
     const text = view.state.doc.toString()
     const at = Math.min(run.from + offset(run.sql, fault.position), text.length)
     const word = wordAt(text, at)

@@ -1,4 +1,15 @@
+<script lang="ts" module>
+  /** Controls let the owner of a grid sort its rows and open one. */
+  export interface Controls {
+    sorted?: { column: string; descending: boolean }
+    sort(column: string): void
+    /** replaces the view of a cell's whole value */
+    edit?: (row: Cell[]) => void
+  }
+</script>
+
 <script lang="ts">
+  import { exact } from '../lib/api'
   import type { Cell, Column } from '../lib/api'
   import { groups, isNumeric, number, text } from '../lib/format'
 
@@ -10,8 +21,9 @@
     label: string
     /** the rows that have just changed, by their index */
     changed?: Set<number>
+    controls?: Controls
   }
-  let { columns, rows, count, label, changed }: Props = $props()
+  let { columns, rows, count, label, changed, controls }: Props = $props()
 
   const height = 28
   const margin = 6 // rows drawn beyond the edges
@@ -51,7 +63,7 @@
 
   /** fitting measures a column by its name and its first rows. */
   function fitting(c: Column, i: number, _filled: boolean): number {
-    let chars = c.name.length + c.type.length * 0.85 + 2
+    let chars = c.name.length + c.type.length * 0.85 + (controls ? 4 : 2)
     for (let r = 0; r < Math.min(rows.length, 60); r++) chars = Math.max(chars, show(rows[r][i], i).length)
     return Math.round(Math.min(Math.max(chars * 7.4 + 26, 72), 380))
   }
@@ -101,13 +113,18 @@
     }
     const step = steps[e.key]
     if (step) move(at.row + step[0], at.column + step[1], e.shiftKey)
-    else if (e.key === 'Enter' && !end) open = true
+    else if (e.key === 'Enter' && !end) enter()
     else if (end && e.key === 'a') {
       anchor = { row: 0, column: 0 }
       at = { row: count - 1, column: columns.length - 1 }
     } else if (end && e.key === 'c') void copy()
     else return
     e.preventDefault()
+  }
+
+  function enter(): void {
+    if (controls?.edit && at.row < count) controls.edit(rows[at.row])
+    else open = true
   }
 
   /** copy takes the marked cells, as spreadsheets and psql read them. */
@@ -138,7 +155,7 @@
     if (value !== null && typeof value === 'object') return JSON.stringify(value, null, 2)
     const s = text(value)
     try {
-      if (/^[[{]/.test(s)) return JSON.stringify(JSON.parse(s), null, 2)
+      if (/^[[{]/.test(s)) return JSON.stringify(JSON.parse(s, exact), null, 2)
     } catch {
       // It only looks like JSON.
     }
@@ -170,8 +187,11 @@
   <div class="head" role="row" aria-rowindex="1" style:width="{width}px">
     <div class="cells" style:grid-template-columns={template} style:margin-left="{edges[visible.a]}px">
       {#each columns.slice(visible.a, visible.b) as c, i (visible.a + i)}
-        <div role="columnheader" aria-colindex={visible.a + i + 1} class:n={isNumeric(c.type)} title="{c.name} {c.type}">
-          <span class="name">{c.name}</span><small>{c.type}</small><span
+        {@const order = controls?.sorted?.column !== c.name ? undefined : controls.sorted.descending ? 'descending' : 'ascending'}
+        <div role="columnheader" aria-colindex={visible.a + i + 1} aria-sort={order} class:n={isNumeric(c.type)} title="{c.name} {c.type}">
+          {#if controls}<button class="plain name sort" title="Sort by {c.name}" onclick={() => controls.sort(c.name)} onkeydown={(e) => e.stopPropagation()}
+              >{c.name}{order && (order === 'ascending' ? ' ↑' : ' ↓')}</button
+            >{:else}<span class="name">{c.name}</span>{/if}<small>{c.type}</small><span
             class="handle"
             aria-hidden="true"
             onpointerdown={(e) => drag(e, visible.a + i)}
@@ -199,7 +219,7 @@
               class:null={value === null}
               class:at={r === at.row && c === at.column}
               onpointerdown={(e) => press(e, r, c)}
-              ondblclick={() => (open = true)}
+              ondblclick={enter}
             >
               {show(value, c)}
             </div>
@@ -228,6 +248,12 @@
 {/if}
 
 <style>
+  .sort {
+    padding: 0;
+    border: 0;
+    font: inherit;
+    font-weight: 600;
+  }
   .grid {
     height: 100%;
     overflow: auto;

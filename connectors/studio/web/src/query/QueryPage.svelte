@@ -1,6 +1,7 @@
 <script lang="ts">
   import { untrack } from 'svelte'
-  import { copy, csv, json, markdown, save } from '../lib/export'
+  import { told } from '../lib/api'
+  import { copy, csv, json, markdown, parquet, save } from '../lib/export'
   import { duration, lag, plural } from '../lib/format'
   import { past } from '../lib/past.svelte'
   import { go, route } from '../lib/router.svelte'
@@ -28,14 +29,19 @@
   const exports = [
     { title: 'CSV', does: () => save(file('csv'), [csv(shown!)], 'text/csv') },
     { title: 'JSON', does: () => save(file('json'), [json(shown!)], 'application/json') },
-    {
-      title: 'Parquet',
-      does: () => void import('../lib/parquet').then(({ parquet }) => save(file('parquet'), [parquet(shown!)], 'application/vnd.apache.parquet')),
-    },
+    { title: 'Parquet', does: () => void saveParquet(run!, shown!) },
     { title: 'Copy as Markdown', does: () => void copy(markdown(shown!)) },
     { title: 'Copy a link to the query', does: () => void copy(location.origin + '/#sql=' + encodeURIComponent(tabs.current.text)) },
   ]
   const file = (ending: string) => tabs.current.name.replace(/[^\p{L}\p{N}_-]+/gu, '_') + '.' + ending
+
+  async function saveParquet(of: Run, answer: Answer): Promise<void> {
+    try {
+      save(file('parquet'), [await parquet(of.statementOf(answer), of.asOf)], 'application/vnd.apache.parquet')
+    } catch (err) {
+      of.notices = [...of.notices, { severity: 'WARNING', message: `No Parquet file: ${told(err)}.`, hint: 'The export runs the query again, by itself and read-only.' }]
+    }
+  }
 
   // A link brings a text, and never runs it.
   $effect(() => {
@@ -46,7 +52,13 @@
 
   function explain(): void {
     drawn = false
-    editor.one((sql, from) => start(/^\s*explain\b/i.test(sql) ? sql : 'EXPLAIN ' + sql, from - 'EXPLAIN '.length))
+    editor.one((selected, from) => {
+      const first = statements(selected)[0]
+      if (!first) return
+      const sql = selected.slice(first.from, first.to)
+      const prefix = /^explain\b/i.test(sql) ? '' : 'EXPLAIN '
+      void start(prefix + sql, from + first.from - prefix.length, false)
+    })
   }
 
   async function keep(): Promise<void> {
@@ -62,14 +74,14 @@
     return () => (clearInterval(timer), (seconds = 0))
   })
 
-  async function start(sql: string, from: number): Promise<void> {
+  async function start(sql: string, from: number, byUser = true): Promise<void> {
     if (!sql.trim()) return
     tabs.run?.cancel()
     const next = new Run(sql, from, past.asOf)
     tabs.run = next
-    await next.start()
+    await next.start(byUser)
     history.refresh().catch(() => {}) // the server's absence is told elsewhere
-    if (/\b(create|alter|drop|truncate)\b/i.test(sql)) {
+    if (byUser && /\b(create|alter|drop|truncate)\b/i.test(sql)) {
       await refresh().catch(() => {})
       if (tabs.run === next && !next.fault && !next.canceled) show(next)
     }
@@ -107,11 +119,12 @@
     if (past.at === seen) return
     seen = past.at
     untrack(() => {
-      if (run && !run.running && reads(run.sql)) void start(run.sql, run.from)
+      if (run && !run.running && reads(run.sql)) void start(run.sql, run.from, false)
     })
   })
 
-  const reads = (sql: string) => /^\s*(select|with|table|values|\()/i.test(sql)
+  // This only decides what is worth asking again: the server refuses any change in it.
+  const reads = (sql: string) => statements(sql).every((s) => /^(select|with|table|values|\()/i.test(sql.slice(s.from, s.to)))
 
   function keys(e: KeyboardEvent): void {
     if (e.key === 'Escape' && (run?.running || run?.live)) run.cancel()

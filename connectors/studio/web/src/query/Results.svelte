@@ -4,6 +4,7 @@
   import Graph from '../graph/Graph.svelte'
   import Chart from './Chart.svelte'
   import Grid from './Grid.svelte'
+  import type { Controls } from './Grid.svelte'
   import { plan } from './plan'
   import type { Answer, Run } from './run.svelte'
 
@@ -12,8 +13,9 @@
     drawn?: boolean
     /** the answer that is shown */
     shown?: Answer
+    controls?: Controls
   }
-  let { run, drawn = false, shown = $bindable() }: Props = $props()
+  let { run, drawn = false, shown = $bindable(), controls }: Props = $props()
 
   let chosen = $state(0)
   // The last answer with columns is what most people ran the text for.
@@ -45,7 +47,7 @@
     </div>
   {/if}
   {#each run?.notices ?? [] as n, i (i)}
-    <p class="note dim">{n.message}{#if n.hint} {n.hint}{/if}</p>
+    <p class="note dim">{n.hint ? `${n.message.replace(/\.$/, '')}. ${n.hint}` : n.message}</p>
   {/each}
   {#if answers.length > 1}
     <div class="answers" role="tablist" aria-label="Answers">
@@ -63,7 +65,7 @@
         </div>
       {:else}{#key answer.columns}
         {#if drawn && !explained}<Chart columns={answer.columns} rows={answer.rows} {count} />{:else}
-        <Grid columns={answer.columns} rows={answer.rows} {count} label="Result" changed={run?.changed} />
+        <Grid columns={answer.columns} rows={answer.rows} {count} label="Result" changed={run?.changed} {controls} />
         {/if}
       {/key}{/if}
     </div>

@@ -4,8 +4,9 @@ import uPlot from 'uplot'
 import 'uplot/dist/uPlot.min.css'
 import type { Column } from '../lib/api'
 import { isTime } from '../lib/format'
+import type { Lines } from './chart'
 
-export function draw(box: HTMLElement, x: Column, y: { name: string; ink: string }[], data: number[][]): uPlot {
+export function draw(box: HTMLElement, x: Column, y: { name: string; ink?: string }[], data: Lines['data']): uPlot {
   const css = getComputedStyle(document.documentElement)
   const colour = (name: string) => resolve(box, css.getPropertyValue(name))
   const axis = { stroke: colour('--dim'), grid: { stroke: colour('--line'), width: 1 }, ticks: { stroke: colour('--line'), width: 1 } }
@@ -15,7 +16,7 @@ export function draw(box: HTMLElement, x: Column, y: { name: string; ink: string
       height: Math.max(120, box.clientHeight - 30),
       scales: { x: { time: isTime(x.type) } },
       axes: [axis, { ...axis, size: 64 }],
-      series: [{ label: x.name }, ...y.map((s) => ({ label: s.name, stroke: colour(s.ink), width: 1.5 }))],
+      series: [{ label: x.name }, ...y.map((s, n) => ({ label: s.name, stroke: s.ink && y.length <= 4 ? colour(s.ink) : `hsl(${(n * 150) % 360} 65% 48%)`, width: 1.5 }))],
     },
     data as uPlot.AlignedData,
     box,

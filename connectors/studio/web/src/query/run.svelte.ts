@@ -2,6 +2,7 @@
 
 import { ServerError, ask } from '../lib/api'
 import { follow } from '../lib/follow'
+import { statements } from '../lib/sqltext'
 import type { Cell, Column, Fault, Notice, Stats } from '../lib/api'
 
 export interface Answer {
@@ -37,11 +38,12 @@ export class Run {
     readonly asOf?: string,
   ) {}
 
-  async start(): Promise<void> {
+  /** start runs the text. Only a run that the user has asked for may change anything, and only that enters the history. */
+  async start(byUser = false): Promise<void> {
     let last: Answer | undefined
     try {
       await ask(
-        { sql: this.sql, max_rows: mostRows, as_of: this.asOf },
+        { sql: this.sql, max_rows: mostRows, as_of: this.asOf, writes: byUser, no_history: !byUser },
         {
           columns: (columns) => {
             last = { columns, rows: [] }
@@ -66,6 +68,14 @@ export class Run {
     }
     this.running = false
     this.ms = performance.now() - this.began
+  }
+
+  /** statementOf returns the text that gives an answer by itself, or all of it where that cannot be told. */
+  statementOf(answer: Answer): string {
+    const spans = statements(this.sql)
+    const alone = spans.length === this.answers.length && !this.answers.some((a) => /^(SET|RESET|ROLLBACK|BEGIN|START)/.test(a.stats?.command ?? ''))
+    const span = alone ? spans[this.answers.indexOf(answer)] : undefined
+    return span ? this.sql.slice(span.from, span.to) : this.sql
   }
 
   cancel(): void {
@@ -124,7 +134,7 @@ export class Run {
         this.waiting = err !== null && !(err instanceof ServerError)
         if (err instanceof ServerError) {
           this.fault = err.fault
-          this.live = false
+          this.live = this.running = false
         }
       },
     )

@@ -1,4 +1,4 @@
-// The query page's tabs. Their texts outlive the page: they stand in the browser's storage.
+// The query page's tabs. Their texts outlive the page: they are in the browser's storage until their user signs out or another one signs in.
 
 import type { Run } from './run.svelte'
 
@@ -9,30 +9,57 @@ export interface Tab {
 }
 
 interface Kept {
+  /** absent in what earlier releases stored */
+  user?: string
   tabs: Tab[]
   current: number
 }
 
 const key = 'miracledb.tabs'
 
-function load(): Kept {
+function load(): Kept | undefined {
   try {
     const kept = JSON.parse(localStorage.getItem(key) ?? '') as Kept
     if (kept.tabs.length && kept.tabs.every((t) => typeof t.text === 'string')) return kept
   } catch {
     // Nothing is kept yet, or nothing that can be read.
   }
-  return { tabs: [{ id: 1, name: 'Query 1', text: '' }], current: 1 }
+  return undefined
 }
 
-const state = $state(load())
+const state = $state<Kept>({ tabs: [{ id: 1, name: 'Query 1', text: '' }], current: 1 })
 
-let untouched = $state(!state.tabs.some((t) => t.text))
+let untouched = $state(true)
+
+// A sign-out in another window ends this one's tabs, too.
+addEventListener('storage', (e) => {
+  if (e.key !== key || e.newValue !== null) return
+  state.user = undefined
+  location.reload()
+})
 
 /** runs has the newest run of each tab */
 const runs = $state<Record<number, Run | undefined>>({})
 
 export const tabs = {
+  /** restore shows the stored tabs if they are this user's, and deletes any others. open says that nobody has to sign in. */
+  restore(user: string, open: boolean): void {
+    if (state.user === user) return
+    const kept = load()
+    if (kept && (kept.user ? kept.user === user : open)) Object.assign(state, kept)
+    else if (kept) this.forget()
+    state.user = user
+    untouched = !state.tabs.some((t) => t.text)
+  },
+  /** forget deletes the stored tabs, and stores no more. */
+  forget(): void {
+    state.user = undefined
+    try {
+      localStorage.removeItem(key)
+    } catch {
+      // Forbidden: nothing was stored.
+    }
+  },
   get all(): Tab[] {
     return state.tabs
   },
@@ -89,7 +116,7 @@ function save(): void {
   clearTimeout(due)
   due = setTimeout(() => {
     try {
-      localStorage.setItem(key, JSON.stringify(state))
+      if (state.user) localStorage.setItem(key, JSON.stringify(state))
     } catch {
       // Full or forbidden: the page works without.
     }

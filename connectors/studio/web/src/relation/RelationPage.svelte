@@ -1,15 +1,15 @@
 <script lang="ts">
+  import { json, told } from '../lib/api'
   import { count } from '../lib/format'
-  import { past } from '../lib/past.svelte'
   import { go, path, route } from '../lib/router.svelte'
   import { full, schema } from '../lib/schema.svelte'
-  import { Run } from '../query/run.svelte'
-  import Results from '../query/Results.svelte'
+  import type { Run } from '../query/run.svelte'
   import { tabs } from '../query/tabs.svelte'
   import Records from '../streams/Records.svelte'
   import Rejected from '../streams/Rejected.svelte'
-  import { definition, liveView } from './definition'
+  import { liveView } from './definition'
   import Proposal from './Proposal.svelte'
+  import Rows from './Rows.svelte'
 
   const names = $derived({ schema: route.parts[1] ?? '', name: route.parts[2] ?? '' })
   const rel = $derived(schema.find(names.schema, names.name))
@@ -24,20 +24,14 @@
   const view = $derived(route.parts[3] ?? views[0].id)
 
   let run = $state<Run>()
-  const sql = $derived(rel && !streaming ? `SELECT * FROM ${full(names)} LIMIT 1000` : '')
-  $effect(() => {
-    if (!sql || view !== 'data') return
-    const live = new Run(sql, 0, past.asOf)
-    run = live
-    void (past.at ? live.start() : live.follow())
-    return () => live.cancel()
-  })
+  // These stay equal when the list of relations is read again, so the request is not repeated.
+  const defined = $derived(!!rel && !['raw', 'rejected', 'sequence'].includes(rel.kind))
+  const address = $derived(String(new URLSearchParams(names)))
 
   function ask(text: string, name?: string): void {
     tabs.open(text, name)
     go('/')
   }
-  const source = $derived(rel ? definition(rel) : '')
 </script>
 
 {#if rel}
@@ -63,7 +57,7 @@
       {/each}
     </div>
     {#if view === 'data'}
-      <Results {run} />
+      <Rows relation={rel} bind:run />
     {:else if view === 'records' && rel.topic}
       {#key rel.topic}<Records topic={rel.topic} relation={rel} />{/key}
     {:else if view === 'declare' && rel.kind === 'raw' && rel.topic}
@@ -91,8 +85,14 @@
             {#each rel.indexes as x (x.name)}<span class="dim">{x.unique ? 'Unique index' : 'Index'}</span> {x.name} ({x.columns.join(', ')})<br />{/each}
           </p>
         {/if}
-        <pre>{source}</pre>
-        <button onclick={() => ask(source, rel.name)}>Open in the editor</button>
+        {#if defined}
+          {#await json<{ sql: string }>(`/v1/schema/definition?${address}`) then { sql }}
+            <pre>{sql}</pre>
+            <button onclick={() => ask(sql, rel.name)}>Open in the editor</button>
+          {:catch err}
+            <p class="bad" role="alert">{told(err)}</p>
+          {/await}
+        {/if}
       </div>
     {/if}
   </section>

@@ -4,28 +4,13 @@ import { isNumeric } from '../lib/format'
 import { full, quoted } from '../lib/schema.svelte'
 import type { Relation } from '../lib/schema.svelte'
 
-/** definition writes the statement that makes a relation like this one. */
-export function definition(r: Relation): string {
-  if (r.query) return `CREATE ${r.kind.toUpperCase()} ${full(r)} AS\n${r.query.trim().replace(/;$/, '')};`
-  const lines = (r.columns ?? []).map((c) => {
-    const rule = c.not_null && !c.key ? ' NOT NULL' : ''
-    return `  ${quoted(c.name)} ${c.type}${rule}${c.default ? ` DEFAULT ${c.default}` : ''}`
-  })
-  if (r.key?.length) lines.push(`  PRIMARY KEY (${r.key.map(quoted).join(', ')})`)
-  for (const f of r.references ?? []) {
-    const to = full({ schema: f.schema, name: f.table })
-    lines.push(`  FOREIGN KEY (${f.columns.map(quoted).join(', ')}) REFERENCES ${to} (${f.referred.map(quoted).join(', ')})`)
-  }
-  return `CREATE TABLE ${full(r)} (\n${lines.join(',\n')}\n)${r.kind === 'stream' ? ' WITH (append_only)' : ''};`
-}
-
 /** liveView proposes a view over a relation: counts, and an average where there is something to average. */
 export function liveView(r: Relation): string {
   const columns = r.columns ?? []
-  const by = columns.find((c) => /^(text|character|boolean)/.test(c.type) && !c.key) ?? columns[0]
-  const measure = columns.find((c) => c !== by && isNumeric(c.type) && !c.key)
+  const by = columns.find((c) => /^(text|character|boolean)/.test(c.type) && !c.type.endsWith('[]') && !c.key) ?? columns[0]
+  const measure = columns.find((c) => c !== by && isNumeric(c.type) && !/^(oid|money)/.test(c.type) && !c.key)
   const select = [quoted(by.name), 'count(*) AS total']
-  if (measure) select.push(`round(avg(${quoted(measure.name)}), 1) AS ${quoted('avg_' + measure.name)}`)
+  if (measure) select.push(`round(avg(${quoted(measure.name)})${/^(real|double)/.test(measure.type) ? '::numeric' : ''}, 1) AS ${quoted('avg_' + measure.name)}`)
   const name = full({ schema: r.schema, name: `${r.name}_by_${by.name}` })
   return `CREATE MATERIALIZED VIEW ${name} AS
 SELECT ${select.join(', ')}

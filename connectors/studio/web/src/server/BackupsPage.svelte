@@ -69,7 +69,7 @@
   <h2>Verify the newest</h2>
   <Command text="miracledb backup verify --repo {shell(repo)}" />
   <h2>Restore into a new directory, then serve it</h2>
-  <Command text="miracledb restore --repo {shell(repo)} --data ./restored" />
+  <Command text="miracledb restore --repo {shell(repo)} --data ./restored --to-latest" />
   <Command text="miracledb serve --data ./restored" />
 </section>
 

@@ -24,7 +24,7 @@
         <table>
           <tbody>
             {#each h.doors ?? [] as d (d.name)}
-              <tr><th>{d.name}</th><td class="mono">{d.address}</td><td class="num dim">{plural(d.connections, 'connection')}</td></tr>
+              <tr><th>{d.name}</th><td class="mono">{d.address}</td><td class="num dim">{d.connections === undefined ? '' : plural(d.connections, 'connection')}</td></tr>
             {/each}
           </tbody>
         </table>

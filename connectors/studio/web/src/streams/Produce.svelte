@@ -1,6 +1,7 @@
 <script lang="ts">
-  import { ServerError } from '../lib/api'
+  import { exact, isObject, told } from '../lib/api'
   import { isNumeric, number } from '../lib/format'
+  import { past } from '../lib/past.svelte'
   import type { Relation } from '../lib/schema.svelte'
   import { produce } from './records'
 
@@ -31,22 +32,22 @@
 
   async function send(e: SubmitEvent): Promise<void> {
     e.preventDefault()
+    if (past.at) return
     busy = true
     fault = said = ''
     try {
       let parsed: unknown = value
       try {
-        parsed = JSON.parse(value)
+        parsed = JSON.parse(value, exact)
         // JSON strings and numbers that would be rounded go as they were typed.
-        if (typeof parsed !== 'object' || /\d{16}/.test(value)) parsed = value
+        if ((parsed !== null && !isObject(parsed) && !Array.isArray(parsed)) || /\d{16}/.test(value)) parsed = value
       } catch {
         // A text is a value too.
       }
       const answer = await produce({ topic, key: key === '' ? undefined : key, value: parsed })
       said = `Written at offset ${number(answer.records[0].offset)}.`
     } catch (err) {
-      const f = err instanceof ServerError ? err.fault : { message: 'The server did not answer.' }
-      fault = [f.message, f.detail, f.hint].filter(Boolean).join('\n')
+      fault = told(err)
     }
     busy = false
   }
@@ -61,7 +62,7 @@
     <div class="row">
       <span class="grow" role="status">{said}</span>
       <button type="button" onclick={onclose}>Close</button>
-      <button class="go" disabled={busy}>Write it</button>
+      <button class="go" disabled={busy || !!past.at}>Write it</button>
     </div>
   </form>
 </dialog>

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { follow } from '../lib/follow'
   import type { Cell, Column } from '../lib/api'
+  import { past } from '../lib/past.svelte'
   import type { Relation } from '../lib/schema.svelte'
   import Grid from '../query/Grid.svelte'
   import Produce from './Produce.svelte'
@@ -17,6 +18,7 @@
   let place = $state.raw<Place>()
   let offset = $state('')
   let instant = $state('')
+  let search = $state('')
   let producing = $state(false)
   let changed = $state.raw(new Set<number>())
 
@@ -38,8 +40,12 @@
     let on = true
     const tell = (err: unknown) => (fault = err instanceof Error ? err.message : '')
     if (at) {
-      read(topic, at, most).then((r) => on && (show(r), tell(null)), tell)
-      return () => (on = false)
+      const abort = new AbortController() // a search may read the whole topic
+      read(topic, at, most, abort.signal).then(
+        (r) => on && (show(r), tell(null)),
+        (err) => on && tell(err),
+      )
+      return () => ((on = false), abort.abort())
     }
     let last = 0
     void follow(
@@ -55,26 +61,30 @@
     return () => (on = false)
   })
 
+  const numbered = $derived(String(offset ?? '') !== '')
+
   function jump(e: SubmitEvent): void {
     e.preventDefault()
-    if (offset) place = { offset: Number(offset), partition: 0 }
-    else if (instant) place = { at: new Date(instant).toISOString() }
-    else place = undefined
+    const wanted = search ? { search } : undefined
+    if (numbered) place = { ...wanted, offset: Number(offset), partition: 0 }
+    else if (instant) place = { ...wanted, at: new Date(instant).toISOString() }
+    else place = wanted
   }
 </script>
 
 <div class="records">
   <form class="bar" onsubmit={jump}>
     {#if place}
-      <button type="button" onclick={() => ((place = undefined), (offset = ''), (instant = ''))}>Newest</button>
+      <button type="button" onclick={() => ((place = undefined), (offset = ''), (instant = search = ''))}>Newest</button>
     {:else}
       <span class="live"><span class="dot"></span> newest first</span>
     {/if}
     <label>from offset <input type="number" min="0" bind:value={offset} oninput={() => (instant = '')} size="8" /></label>
     <label>or time <input type="datetime-local" step="1" bind:value={instant} oninput={() => (offset = '')} /></label>
-    <button disabled={!offset && !instant}>Go</button>
+    <input type="search" bind:value={search} placeholder="Key or value contains" aria-label="Key or value contains" />
+    <button disabled={!numbered && !instant && !search}>Go</button>
     <span class="grow"></span>
-    <button type="button" onclick={() => (producing = true)}>Produce a record</button>
+    <button type="button" disabled={!!past.at} title={past.at && 'Nothing can be written while the past is shown'} onclick={() => (producing = true)}>Produce a record</button>
   </form>
   {#if fault}<p class="note bad" role="alert">{fault}</p>{/if}
   {#if records.length}
@@ -82,7 +92,7 @@
       {#key columns}<Grid {columns} {rows} count={rows.length} label="Records of {topic}" {changed} />{/key}
     </div>
   {:else if loaded}
-    <p class="note dim">{place ? 'Nothing was written from there on.' : 'No records yet.'}</p>
+    <p class="note dim">{place?.search ? 'No record contains that.' : place ? 'Nothing was written from there on.' : 'No records yet.'}</p>
   {/if}
 </div>
 

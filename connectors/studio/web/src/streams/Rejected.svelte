@@ -1,5 +1,6 @@
 <script lang="ts">
   import { table } from '../lib/api'
+  import { past } from '../lib/past.svelte'
   import { full } from '../lib/schema.svelte'
   import type { Relation } from '../lib/schema.svelte'
   import Produce from './Produce.svelte'
@@ -48,7 +49,7 @@
             <span class="dim num">{r.time}, partition/offset {r.place}</span>
             <pre>{r.value === null ? 'null' : r.value.slice(0, 600)}</pre>
           </div>
-          <button onclick={() => (again = r)}>Mend and retry</button>
+          <button disabled={!!past.at} onclick={() => (again = r)}>Mend and retry</button>
         </li>
       {/each}
     </ul>

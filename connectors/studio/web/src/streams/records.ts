@@ -1,6 +1,6 @@
 // A topic's records as rows of a grid.
 
-import { exact, request, send } from '../lib/api'
+import { exact, isObject, request, send } from '../lib/api'
 import type { Cell, Column } from '../lib/api'
 
 export interface TopicRecord {
@@ -20,13 +20,15 @@ export interface Place {
   offset?: number
   /** an instant, in ISO 8601 */
   at?: string
+  /** a part of the key or the value */
+  search?: string
 }
 
 /** read gives the newest records, or those from a place on. */
-export async function read(topic: string, place: Place, limit: number): Promise<TopicRecord[]> {
+export async function read(topic: string, place: Place, limit: number, signal?: AbortSignal): Promise<TopicRecord[]> {
   const q = new URLSearchParams({ limit: String(limit) })
   for (const [name, value] of Object.entries(place)) if (value !== undefined) q.set(name, String(value))
-  const answer = await request(`/v1/topics/${encodeURIComponent(topic)}/records?${q}`)
+  const answer = await request(`/v1/topics/${encodeURIComponent(topic)}/records?${q}`, { signal })
   return (JSON.parse(await answer.text(), exact) as { records: TopicRecord[] }).records
 }
 
@@ -48,7 +50,7 @@ export function table(records: TopicRecord[], several: boolean): { columns: Colu
   const fields = new Map<string, string>()
   let plain = false
   for (const r of records) {
-    if (r.value !== null && typeof r.value === 'object' && !Array.isArray(r.value)) {
+    if (isObject(r.value)) {
       for (const [name, v] of Object.entries(r.value)) {
         if (v !== null && !fields.has(name) && fields.size < mostFields) fields.set(name, typeof v === 'number' ? 'number' : typeof v)
         else if (v === null && !fields.has(name) && fields.size < mostFields) fields.set(name, '')
@@ -65,7 +67,7 @@ export function table(records: TopicRecord[], several: boolean): { columns: Colu
   if (plain || !fields.size) columns.push({ name: 'value', type: '' })
   if (headed) columns.push({ name: 'headers', type: '' })
   const rows = records.map((r) => {
-    const object = r.value !== null && typeof r.value === 'object' && !Array.isArray(r.value) ? (r.value as Record<string, Cell>) : undefined
+    const object = isObject(r.value) ? r.value : undefined
     const row: Cell[] = [r.offset]
     if (several) row.push(r.partition)
     row.push(clock(r.timestamp))

@@ -1,0 +1,67 @@
+package tabular
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// ofCatalogs are types of system catalogs, into which nothing is imported.
+var ofCatalogs = []string{`"char"`, "int2vector", "oidvector", "pg_node_tree", "unknown", "aclitem"}
+
+// Each sample of each type, alone and in an array, is exported and imported again as an equal value.
+func TestExportComesBackEqual(t *testing.T) {
+	for _, d := range row.Descriptors() {
+		for _, sample := range d.Samples {
+			scalar := row.T(d.OID)
+			v, err := row.ParseText(scalar, sample)
+			if err != nil || scalar.NamesObjects() || slices.Contains(ofCatalogs, scalar.String()) {
+				continue // also a descriptor that several types share
+			}
+			columns, values := []Column{{Name: "z", Type: scalar}}, row.Row{v}
+			if array := scalar.Array(); array.OID != 0 && v.Kind() != row.KindList && sample != "null" {
+				columns, values = append(columns, Column{Name: "a", Type: array}), append(values, row.NewList([]row.Value{v, row.Null}))
+			}
+			table, err := opened(t, exportOf(t, columns, values), Options{Into: &Target{Name: "t", Columns: columns}})
+			if err == nil {
+				err = table.Each(t.Context(), func(at int64, texts []*string) error {
+					for i, text := range texts {
+						if (text == nil) != (at == 2) {
+							t.Errorf("%s %q: row %d has %v", columns[i].Type, sample, at, text)
+						} else if text == nil {
+							continue
+						} else if got, err := row.ParseText(columns[i].Type, *text); err != nil || row.CompareTyped(columns[i].Type, got, values[i]) != 0 {
+							t.Errorf("%s %q came back as %q: %v", columns[i].Type, sample, *text, err)
+						}
+					}
+					return nil
+				})
+			}
+			if err != nil || table.Rows != 2 {
+				t.Errorf("%s %q: %v", scalar, sample, err)
+			}
+		}
+	}
+}
+
+// exportOf returns a file with a row and a row of NULLs.
+func exportOf(t *testing.T, columns []Column, values row.Row) []byte {
+	t.Helper()
+	e, err := NewExport(columns, row.Format{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = e.Close() }()
+	for _, r := range []row.Row{values, make(row.Row, len(values))} {
+		if err := e.Add(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var b bytes.Buffer
+	if err := e.WriteParquet(t.Context(), &b); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
