@@ -84,9 +84,12 @@ func TestLaggingMemberReadsKeptFilesOrClones(t *testing.T) {
 		wantPayloads(t, want, n)
 		n.checkpoint()
 	}
+	eventually(t, "no entries wait for the member's connection", func() (none bool) {
+		leader.locked(func(*core) { none = leader.Node.mu.links[3].entries.queued.Load() == 0 })
+		return none
+	})
 	lagging := nodes[2].start()
 	eventually(t, "the member is told to clone", func() (told bool) {
-		leader = leaderOf(t, nodes[:2]...) // on a busy machine it may change
 		lagging.with(func() { told = lagging.mu.behind.Addresses.Cluster == leader.address() })
 		return told
 	})
