@@ -13,6 +13,9 @@ type TopicRecord struct {
 	Dropped    bool              `json:"dropped,omitempty"`
 	// Becomes is the name that a later record will give the topic: a Kafka cluster cannot rename one.
 	Becomes string `json:"becomes,omitempty"`
+	// Vacant says that a Kafka cluster had no topic of another program under the name when the declaration was checked. One that has appeared
+	// since is not taken over.
+	Vacant bool `json:"vacant,omitempty"`
 }
 
 // CatalogRecord is the envelope of a CatalogTopic record's value as the log sees it.

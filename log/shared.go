@@ -49,6 +49,30 @@ type Need struct {
 	Topics []TopicID
 	// Ready is closed when it is time to ask again.
 	Ready <-chan struct{}
-	// Mark, unless it is empty, is stored with the batch's topic no later than the batch is ordered.
-	Mark string
+	// Marks are stored with the batch's topic no later than the batch is ordered.
+	Marks Marks
 }
+
+// Marks say something lasting about a topic's records, by name. A mark that was given two values has MixedMark.
+type Marks map[string]string
+
+// Values of marks.
+const (
+	SetMark   = "\x01"
+	MixedMark = "mixed"
+)
+
+// Add gives a mark a value.
+func (m Marks) Add(name, value string) {
+	if before, has := m[name]; !has {
+		m[name] = value
+	} else if before != value {
+		m[name] = MixedMark
+	}
+}
+
+// Set adds a mark that needs no value.
+func (m Marks) Set(name string) { m.Add(name, SetMark) }
+
+// Has reports whether a mark has any value.
+func (m Marks) Has(name string) bool { return m[name] != "" }

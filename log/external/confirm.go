@@ -24,7 +24,7 @@ const (
 // Confirm implements log.Replicated. Records that the cluster has acknowledged to producers count too, so while there are some, it
 // waits for the writer. Only a relation that is still reading the records from before its declaration is left out.
 func (f *Follower) Confirm(ctx context.Context) (log.Position, error) {
-	if err := f.confirmCommits(ctx); err != nil {
+	if err := f.ConfirmCommits(ctx); err != nil {
 		return log.Position{}, err
 	}
 	err := f.catchUpWith(ctx, slices.DeleteFunc(f.scanner.of(), func(c *scan) bool {
@@ -36,14 +36,14 @@ func (f *Follower) Confirm(ctx context.Context) (log.Position, error) {
 
 // CatchUp: see log.SharedLog. It also waits for the appends that the writer has acknowledged.
 func (f *Follower) CatchUp(ctx context.Context, topics ...log.TopicID) error {
-	if err := f.confirmCommits(ctx); err != nil {
+	if err := f.ConfirmCommits(ctx); err != nil {
 		return err
 	}
 	return f.Log.CatchUp(ctx, topics...)
 }
 
-// confirmCommits waits until the follower has read __commits as far as that was acknowledged before the call.
-func (f *Follower) confirmCommits(ctx context.Context) error {
+// ConfirmCommits waits until the follower has read __commits as far as that was acknowledged before the call.
+func (f *Follower) ConfirmCommits(ctx context.Context) error {
 	for f.scanner.poll(ctx, []*scan{f.commits}) != nil {
 		if err := f.failed(); err != nil {
 			return err

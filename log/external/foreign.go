@@ -53,6 +53,9 @@ func (w *writer) take(ctx context.Context, c *scan, a arrival) (err error) {
 		w.log.scanner.fail(c, err)
 		return err
 	}
+	if a.Bytes != nil {
+		w.remember(c, a.Batch)
+	}
 	if w.log.scanner.pop(c); a.end > c.next {
 		c.next, c.afterOwn = a.end, false
 	}
@@ -77,7 +80,9 @@ func (w *writer) addToRun(ctx context.Context, c *scan, a arrival) error {
 	var err error
 	if a.what == arrivedUnreadable {
 		kind = refUnreadable
-		data, err = unreadableBatch(a.Batch)
+		if data, err = unreadableBatch(a.Batch); w.wantsMark(c, UnreadableMark) {
+			w.mark(c, log.Marks{UnreadableMark: log.SetMark})
+		}
 	} else {
 		data, err = cut(a.Batch, a.base, a.end, of)
 	}
@@ -144,6 +149,9 @@ func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) error {
 	r := ref{kind: refAbort, partition: c.partition, base: a.base, count: 1, producer: a.ProducerID, first: t.first}
 	e := &log.Entry{}
 	if commits(a.Batch) {
+		if err := w.markIfOvertaken(ctx, c, t, a); err != nil {
+			return err
+		}
 		r.kind, e.Commits = refCommit, []log.TxnRange{r.txnRange()}
 	}
 	marker, err := endBatch(r, a.Batch)

@@ -3,6 +3,7 @@ package external
 import (
 	"context"
 	"math"
+	"strings"
 
 	"github.com/miracledb/miracledb/log"
 )
@@ -10,23 +11,40 @@ import (
 // markPrefix begins the properties that say something lasting about a topic's records. Its id, a slash and the mark follow.
 const markPrefix = "kafka/mark/"
 
-// markNote returns the note that marks a topic; nil: it has the mark.
-func markNote(p *log.Properties, topic log.TopicID, mark string) *commit {
-	name := markPrefix + topic.String() + "/" + mark
-	if p.Values[name] != nil {
+func markName(topic log.TopicID, mark string) string { return markPrefix + topic.String() + "/" + mark }
+
+// markNote returns the note that adds marks to a topic; nil: they change nothing.
+func markNote(p *log.Properties, topic log.TopicID, marks log.Marks) *commit {
+	changes := map[string][]byte{}
+	for mark, value := range marks {
+		name := markName(topic, mark)
+		switch before := p.Values[name]; {
+		case before == nil:
+			changes[name] = []byte(value)
+		case string(before) != value && string(before) != log.MixedMark:
+			changes[name] = []byte(log.MixedMark)
+		}
+	}
+	if len(changes) == 0 {
 		return nil
 	}
-	return &commit{properties: map[string][]byte{name: {1}}}
+	return &commit{properties: changes}
 }
 
-// Mark stores a word with a topic, until the topic is dropped.
+// Mark sets a mark of a topic, until the topic is dropped.
 func (l *Log) Mark(ctx context.Context, topic log.TopicID, mark string) error {
-	return l.note(ctx, func(p *log.Properties) (*commit, error) { return markNote(p, topic, mark), nil })
+	return l.note(ctx, func(p *log.Properties) (*commit, error) { return markNote(p, topic, log.Marks{mark: log.SetMark}), nil })
 }
 
-// Marked reports whether Mark or a log.Need has stored a word with a topic.
-func (l *Log) Marked(topic log.TopicID, mark string) bool {
-	return markNote(l.Properties(), topic, mark) == nil
+// Marks returns what Mark, a log.Need and the log itself have stored with a topic.
+func (l *Log) Marks(topic log.TopicID) log.Marks {
+	marks, prefix := log.Marks{}, markName(topic, "")
+	for name, value := range l.Properties().Values {
+		if mark, ok := strings.CutPrefix(name, prefix); ok {
+			marks[mark] = string(value)
+		}
+	}
+	return marks
 }
 
 // Wrote reports whether this log has ever written records to a topic.

@@ -29,6 +29,7 @@ type cursor struct {
 	awaits    bool  // see partition.Awaited
 	fence     int64 // the offset of a batch of ours that is not ordered yet
 	open      map[int64]*openTxn
+	recent    recent
 	hold      *hold
 	met       int64  // the end of the last arrival whose needs are met
 	picked    uint64 // when it had its last turn
@@ -145,10 +146,8 @@ func (w *writer) needs(ctx context.Context, c *scan, a arrival) bool {
 		w.flush(ctx) // its records may be what is needed
 	}
 	need := ask(ctx, Produced{Topic: c.partition.Topic, Batches: batches, Fetched: a.at, Defined: w.log.defined()})
-	if need.Mark != "" {
-		if note := markNote(w.properties, c.partition.Topic, need.Mark); note != nil {
-			w.note(*note)
-		}
+	if a.Control() || !a.Transactional() { // those of a transaction count if it commits
+		w.mark(c, need.Marks)
 	}
 	h := &hold{ready: need.Ready, since: time.Now()}
 	if len(need.Topics) > 0 && need.Ready == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -22,6 +23,7 @@ import (
 func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begins []ref, err error) {
 	last := map[string]log.TopicRecord{}
 	for _, r := range it.topics {
+		r.Vacant = r.Vacant || last[r.ID].Vacant
 		last[r.ID] = r
 	}
 	for _, r := range it.topics {
@@ -41,7 +43,7 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 			continue
 		}
 		written := r.Becomes != "" || slices.ContainsFunc(it.partitions(), func(p log.Partition) bool { return p.Topic == id })
-		b, refs, err := l.ensure(ctx, t, written)
+		b, refs, err := l.ensure(ctx, t, written, r.Vacant)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -51,7 +53,8 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 }
 
 // ensure creates a topic in the cluster, or takes the one that is there. written says that its declaration comes with records.
-func (l *Log) ensure(ctx context.Context, t log.Topic, written bool) (b binding, begins []ref, err error) {
+// vacant: see log.TopicRecord.
+func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b binding, begins []ref, err error) {
 	b = binding{ID: t.ID, Name: l.opts.clusterTopic(t.Name), Made: true}
 	d, err := l.cluster.find(ctx, b.Name)
 	if err != nil {
@@ -66,7 +69,10 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written bool) (b binding,
 	}
 	replaces := l.made(b)
 	if b.Made = replaces || isInternal(b.Name) || l.maker(ctx, b) == l.opts.Name; b.Made && !replaces && l.isEmpty(ctx, b, d.partitions) && l.remove(ctx, b) == nil {
-		return l.ensure(ctx, t, written)
+		return l.ensure(ctx, t, written, vacant)
+	}
+	if vacant && !b.Made {
+		return b, nil, errAppeared(b.Name)
 	}
 	if d.partitions != t.Partitions && (!b.Made || d.partitions > t.Partitions) {
 		return b, nil, errs.New(errs.Invalid, "%w: the cluster has a topic %q with %d partitions, not %d", log.ErrInvalidTopic, t.Name, d.partitions, t.Partitions).
@@ -93,6 +99,10 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written bool) (b binding,
 		return b, nil, deniedError(b.Name)
 	}
 	return b, begins, l.adopt(ctx, t, b.Name)
+}
+
+func errAppeared(topic string) error {
+	return errs.New(errs.Conflict, "could not serialize access: another client has just created topic %s", topic).WithHint("Retry the transaction.")
 }
 
 // isEmpty reports whether a topic certainly has no committed record.
@@ -135,11 +145,11 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 	tried := false
 	err = l.cluster.retry(ctx, func() error {
 		resp, err := l.cluster.admin.CreateTopic(ctx, t.Partitions, int16(replicas), config, name)
-		switch again := tried; {
-		case err == nil, errors.Is(err, kerr.TopicAlreadyExists) && (again || isInternal(name)):
+		switch {
+		case err == nil, errors.Is(err, kerr.TopicAlreadyExists) && (isInternal(name) || tried && l.hasSettings(ctx, name, config)):
 			return nil
 		case errors.Is(err, kerr.TopicAlreadyExists):
-			return errs.New(errs.Conflict, "could not serialize access: another client has just created topic %s", name).WithHint("Retry the transaction.")
+			return errAppeared(name)
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
 			return errs.New(errs.Denied, "the Kafka cluster denies creating topic %s", name).WithHint("Allow Create on it, or create it in the cluster first.")
 		case retriable(err):
@@ -165,6 +175,21 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 	})
 	_, _ = l.describe(ctx, name) // without them the defaults are assumed
 	return d, err
+}
+
+// hasSettings reports whether a topic was given exactly some settings. That tells one whose creation was not answered from another program's.
+func (l *Log) hasSettings(ctx context.Context, name string, config map[string]*string) bool {
+	all, err := l.cluster.admin.DescribeTopicConfigs(ctx, name)
+	if err != nil || len(all) != 1 {
+		return false
+	}
+	given := map[string]*string{}
+	for _, v := range all[0].Configs {
+		if v.Source == kmsg.ConfigSourceDynamicTopicConfig && v.Value != nil {
+			given[v.Key] = v.Value
+		}
+	}
+	return maps.EqualFunc(given, config, func(a, b *string) bool { return *a == *b })
 }
 
 // made reports whether a topic of the cluster is one that this log made, for whatever topic of its own.

@@ -32,6 +32,7 @@ type writer struct {
 	notedAt    time.Time
 	picks      uint64 // see cursor.picked
 	kept       int64  // bytes of open foreign transactions in memory
+	recent     int64  // bytes in the cursors' recent
 	unsaved    int    // records of __commits since the index was saved
 }
 
@@ -162,7 +163,7 @@ func (w *writer) rewind() {
 	l.mu.RLock()
 	w.sequence, w.time, w.properties = l.mu.Sequence, max(w.time, l.mu.Time), l.mu.properties
 	l.mu.RUnlock()
-	w.ordered, w.bytes, w.run, w.kept = nil, 0, foreignRun{}, 0
+	w.ordered, w.bytes, w.run, w.kept, w.recent = nil, 0, foreignRun{}, 0, 0
 	l.scanner.reset()
 }
 

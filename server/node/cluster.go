@@ -48,11 +48,10 @@ func (n *Node) openCluster() error {
 		}
 		return n.dir.followsCommits(commits)
 	}
-	l, err := external.Open(context.Background(), options)
-	if err != nil {
+	if err := n.connectCluster(options); err != nil {
 		return err
 	}
-	n.Log = l
+	l := n.external
 	if id := string(l.Properties().Values[clusterIDProperty]); id != "" && id != n.dir.meta.ClusterID {
 		n.dir.meta.ClusterID = id
 		err = n.dir.writeMeta()
@@ -66,6 +65,21 @@ func (n *Node) openCluster() error {
 		return errors.Join(err, l.Close())
 	}
 	return nil
+}
+
+func (n *Node) connectCluster(o external.Options) error {
+	if n.config.Follow {
+		f, err := external.OpenFollower(context.Background(), o)
+		if err == nil {
+			n.Log, n.external = f, f.Log
+		}
+		return err
+	}
+	l, err := external.Open(context.Background(), o)
+	if err == nil {
+		n.Log, n.external = l, l
+	}
+	return err
 }
 
 // rejoin lets the stores of a restored directory follow the log that they came from, in place of the restored copy of that log.
@@ -97,10 +111,9 @@ func (d *dataDir) followsCommits(id log.TopicID) error {
 	return d.writeMeta()
 }
 
-// endClusterRecovery stores the database's identity in a Kafka cluster, and judges what the replay has lacked.
-func (n *Node) endClusterRecovery(ctx context.Context) error {
-	l, ok := n.Log.(*external.Log)
-	if !ok {
+// storeIdentity stores the database's id and signing key in a Kafka cluster that lacks them.
+func (n *Node) storeIdentity(ctx context.Context) error {
+	if n.external == nil {
 		return nil
 	}
 	if _, err := merkle.OpenKey(n.dir.dir(signingKey)); err != nil {
@@ -110,16 +123,12 @@ func (n *Node) endClusterRecovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = l.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+	return n.external.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		if p.Values[clusterIDProperty] != nil {
 			return nil, nil
 		}
 		return map[string][]byte{clusterIDProperty: []byte(n.dir.meta.ClusterID), signingKeyProperty: key}, nil
 	})
-	if err != nil {
-		return err
-	}
-	return n.settleLacks(ctx, l, n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal))
 }
 
 // openSchemas opens the schema registry. One that copies from another registry takes no schemas of its own, whose ids could collide.
@@ -128,10 +137,10 @@ func (n *Node) openSchemas() (err error) {
 		Create: func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
 			return n.term().database.CreateTopic(ctx, name, partitions, config)
 		}}
-	if l, ok := n.Log.(*external.Log); ok && l.CopiesSchemas() {
+	if n.external != nil && n.external.CopiesSchemas() {
 		o.ReadOnly = errs.New(errs.Denied, "this registry has copies from another one (--registry), and is only read here").WithHint("Register the schema there.")
 	}
-	if n.Schemas = schemas.New(o); n.config.Registry.URL == "" {
+	if n.Schemas = schemas.New(o); n.config.Registry.URL == "" || n.config.Follow {
 		return nil
 	}
 	if o.ReadOnly == nil {
@@ -147,7 +156,7 @@ func (n *Node) grown(ctx context.Context, t log.Topic, partitions int32) error {
 	if log.Recovering(n.recovered) != nil {
 		return nil // the log asks again
 	}
-	if err := n.Log.(*external.Log).Mark(ctx, t.ID, regrownMark); err != nil {
+	if err := n.external.Mark(ctx, t.ID, regrownMark); err != nil {
 		return err
 	}
 	return n.Database.AlterTopic(ctx, t, func(t *log.Topic) error {
@@ -158,16 +167,16 @@ func (n *Node) grown(ctx context.Context, t log.Topic, partitions int32) error {
 
 // outage is why a Kafka cluster takes no writes; nil: it does.
 func (n *Node) outage() error {
-	if l, ok := n.Log.(*external.Log); ok {
-		return l.Outage()
+	if n.external != nil {
+		return n.external.Outage()
 	}
 	return nil
 }
 
 // clusterAlarms raises those of a Kafka cluster that the viewer may see.
 func (n *Node) clusterAlarms(v doorhttp.Viewer, raise func(severity, message, hint string)) {
-	l, ok := n.Log.(*external.Log)
-	if !ok {
+	l := n.external
+	if l == nil {
 		return
 	}
 	alarm := func(err error) {

@@ -199,3 +199,26 @@ func TestWrittenKeysAreReadBack(t *testing.T) {
 		}
 	}
 }
+
+// A topic that appears between a declaration and its commit is not taken over: nobody has checked the privileges, partitions or keys for it.
+func TestTopicAppearsBeforeTheCommit(t *testing.T) {
+	s := startOverKafka(t, "CREATE ROLE clerk", "GRANT CREATE ON SCHEMA public TO clerk", "GRANT CREATE ON DATABASE miracledb TO clerk", "SET ROLE clerk",
+		"CREATE TABLE source (id int PRIMARY KEY)")
+	for i, declare := range []string{"CREATE TABLE %s (n int) WITH (append_only)", "CREATE TABLE %s (id int PRIMARY KEY); ALTER TABLE %[1]s ALTER id TYPE bigint",
+		"CREATE TABLE %s AS SELECT 1 AS n", "CREATE PUBLICATION p FOR TABLE source WITH (topic = '%s')"} {
+		topic := fmt.Sprint("theirs", i)
+		s.exec("BEGIN", fmt.Sprintf(declare, topic))
+		s.kafka.Create(topic, 1)
+		nodetest.Refused(t, s.sql, "COMMIT", "40001")
+		nodetest.Refused(t, s.sql, fmt.Sprintf(declare, topic), "42501")
+	}
+	// Nor is one that another program has created in the place of the role's own.
+	s.kafka.Delete("source")
+	s.kafka.Create("source", 1)
+	nodetest.Refused(t, s.sql, "DROP TABLE source; CREATE TABLE source (id int PRIMARY KEY)", "42501")
+	s.kafka.Produce("source", "1", "{}")
+	s.exec("DROP TABLE source")
+	if len(s.kafka.Read("source")) != 1 {
+		t.Error("DROP has deleted another program's topic")
+	}
+}

@@ -15,14 +15,11 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
 const (
-	// regrownMark marks a topic that has got more partitions, so that a key may be in two of them.
-	regrownMark = "added-partitions"
 	// droppedTopics is the key in meta.Lacks for all topics that were dropped.
 	droppedTopics = "dropped"
 	// dropPatience bounds how long a DROP waits for its checkpoint: it may be what ends a slow view.
@@ -46,14 +43,14 @@ type lack struct {
 type lacks struct {
 	sync.Mutex
 	noted chan struct{} // capacity 1
-	// rekeyed has the topics whose tables have changed the form of their keys.
-	rekeyed sync.Map
+	// needed says why a table needs all records of its topic, by the id of either: see noteDefinition.
+	needed sync.Map
 }
 
 // noteLack remembers records that are missing from an append which the stores do not have. The first ones of a topic are stored before
 // the stores move on, so that a crash does not hide them.
 func (n *Node) noteLack(missing external.Lack) {
-	if n.Sequencer == nil || n.Sequencer.HasApplied(missing.Position) {
+	if n.Runner == nil || n.Runner.HasApplied(missing.Position) {
 		return
 	}
 	n.lacks.Lock()
@@ -102,7 +99,7 @@ func (n *Node) beforeDrop(ctx context.Context, topic log.TopicID) {
 	}
 }
 
-// watchLacks raises alarms for records that the cluster removes after they were ordered and before they are applied.
+// watchLacks judges records that the cluster removes after they were ordered and before they are applied.
 func (n *Node) watchLacks(ctx context.Context) error {
 	for {
 		select {
@@ -110,52 +107,52 @@ func (n *Node) watchLacks(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if l, ok := n.Log.(*external.Log); ok {
-			err := n.Runner.WaitApplied(ctx, l.End())
-			if err == nil {
-				err = n.settleLacks(ctx, l, false)
-			}
-			if err != nil && ctx.Err() == nil {
-				n.slog.Warn("the next start raises the alarm about records that the Kafka cluster has removed", "error", err)
-			}
+		switch err := n.settleLacks(ctx, false); {
+		case err == nil || ctx.Err() != nil:
+		case n.config.Follow:
+			return err
+		default:
+			n.slog.Warn("the next start raises the alarm about records that the Kafka cluster has removed", "error", err)
 		}
 	}
 }
 
-// settleLacks judges what the stores have missed, unless the operator has accepted it. Stores that were rebuilt are refused; others
-// cannot be had in a better state, and get alarms. Errors: Corrupt (refused).
-func (n *Node) settleLacks(ctx context.Context, l *external.Log, accepted bool) error {
+func (n *Node) settleLacksAtStart(ctx context.Context) error {
+	return n.settleLacks(ctx, n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal))
+}
+
+// awaitReplacements waits until the tables have the log, and the records by which compaction may have replaced the missing ones. A follower
+// also learns of the DROP for which a topic was deleted.
+func (n *Node) awaitReplacements(ctx context.Context, lacking map[string]lack) error {
+	shared := n.Log.(log.SharedLog)
+	for key, missed := range lacking {
+		id, err := catalog.ParseTopicID(key)
+		if rel, ok := n.Catalog.Current().ByTopic(id); err != nil || !ok || missed.Cut || rel.Kind != catalog.Table {
+			id = log.CatalogTopicID
+		}
+		if shared.CatchUp(ctx, id) != nil && ctx.Err() != nil { // a topic that cannot be read has an alarm
+			return ctx.Err()
+		}
+	}
+	return n.Runner.WaitApplied(ctx, shared.End())
+}
+
+// settleLacks judges what the stores have missed, unless the operator has accepted it. Stores that were rebuilt are refused, and so are a
+// follower's. A writer's others cannot be had in a better state, and get alarms. Errors: Corrupt (refused).
+func (n *Node) settleLacks(ctx context.Context, accepted bool) error {
 	n.lacks.Lock()
 	lacking, rebuilt := maps.Clone(n.dir.meta.Lacks), n.dir.meta.Rebuilding
 	n.lacks.Unlock()
 	if len(lacking) == 0 && !rebuilt {
 		return nil
 	}
-	var decided map[log.TopicID]string
-	if dropped, ok := lacking[droppedTopics]; ok && !accepted {
-		var err error
-		if decided, err = runner.DecidedByDropped(ctx, l, dropped.After); err != nil {
+	if !accepted {
+		if err := n.awaitReplacements(ctx, lacking); err != nil {
 			return err
 		}
-	}
-	var lost []string
-	for _, rel := range n.Catalog.Current().Relations() {
-		why, err := n.incomplete(l, rel, lacking)
-		if dropped, ok := decided[rel.Topic]; ok && rel.Kind == catalog.Table {
-			why = fmt.Sprintf("has records that were judged without the dropped table %q, to which a foreign key connected it", dropped)
-		}
-		if err == nil && why != "" && !accepted {
-			if lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why)); !rebuilt {
-				err = l.RaiseLoss(ctx, rel.Topic, lost[len(lost)-1])
-			}
-		}
-		if err != nil {
+		if err := n.judgeLacks(ctx, lacking, rebuilt || n.config.Follow); err != nil {
 			return err
 		}
-	}
-	if rebuilt && len(lost) > 0 {
-		slices.Sort(lost)
-		return errs.New(errs.Corrupt, "cannot rebuild the data directory from the Kafka cluster: %s", strings.Join(lost, "; ")).WithHint(rebuildFromCluster)
 	}
 	n.lacks.Lock()
 	defer n.lacks.Unlock()
@@ -164,14 +161,56 @@ func (n *Node) settleLacks(ctx context.Context, l *external.Log, accepted bool) 
 	return n.dir.writeMeta()
 }
 
+// judgeLacks raises an alarm for each relation that may have other rows, or with refuse returns an error that names them all.
+func (n *Node) judgeLacks(ctx context.Context, lacking map[string]lack, refuse bool) error {
+	decided, err := n.decidedByDropped(ctx, lacking)
+	if err != nil {
+		return err
+	}
+	var lost []string
+	for _, rel := range n.Catalog.Current().Relations() {
+		why, err := n.incomplete(ctx, rel, lacking)
+		if dropped, ok := decided[rel.Topic]; ok && rel.Kind == catalog.Table {
+			why = fmt.Sprintf("has records that were judged without the dropped table %q, to which a foreign key connected it", dropped)
+		}
+		if err == nil && why != "" {
+			if lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why)); !refuse {
+				err = n.external.RaiseLoss(ctx, rel.Topic, lost[len(lost)-1])
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if slices.Sort(lost); refuse && len(lost) > 0 {
+		return errs.New(errs.Corrupt, "cannot rebuild the data directory from the Kafka cluster: %s", strings.Join(lost, "; ")).WithHint(rebuildFromCluster)
+	}
+	return nil
+}
+
+// decidedByDropped is runner.DecidedByDropped from the first missing record of a topic that the log does not have any more.
+func (n *Node) decidedByDropped(ctx context.Context, lacking map[string]lack) (map[log.TopicID]string, error) {
+	var first *log.Position
+	for key, missed := range lacking {
+		id, err := catalog.ParseTopicID(key)
+		if _, there := n.Log.TopicByID(id); (err != nil || !there) && (first == nil || missed.After.Less(*first)) {
+			first = &missed.After
+		}
+	}
+	if first == nil {
+		return nil, nil
+	}
+	return runner.DecidedByDropped(ctx, n.Log, *first)
+}
+
 const rebuildFromCluster = "Start on the earlier data directory, or on one that `miracledb restore --to-latest` has made. To go on with what is left, start once with --brokers-accept-loss."
 
 // incomplete says why a relation may have other rows for want of records; "": it has the right ones.
-func (n *Node) incomplete(l *external.Log, rel *catalog.Relation, lacking map[string]lack) (why string, err error) {
+func (n *Node) incomplete(ctx context.Context, rel *catalog.Relation, lacking map[string]lack) (why string, err error) {
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream {
 		return "", nil
 	}
-	if registry, ok := l.Topic(log.SchemasTopic); ok && lacking[registry.ID.String()] != (lack{}) {
+	if registry, ok := n.Log.Topic(log.SchemasTopic); ok && lacking[registry.ID.String()] != (lack{}) {
 		if unknown, err := n.rejects(rel, func(r row.Row) bool { return strings.Contains(r[0].Str(), "is not registered") }); unknown || err != nil {
 			return "has rejected records whose schemas the cluster may have removed from topic " + log.SchemasTopic, err
 		}
@@ -186,49 +225,10 @@ func (n *Node) incomplete(l *external.Log, rel *catalog.Relation, lacking map[st
 	case missed.Deletes:
 		return fmt.Sprintf("may lack deletes: it is behind topic %s by more than that topic's delete.retention.ms", rel.TopicName), nil
 	}
-	if why, err = n.uncompactable(l, rel); why != "" {
+	if why, err = n.uncompactable(ctx, rel); why != "" {
 		why = fmt.Sprintf("lacks records that compaction has removed from topic %s, and needs them because %s", rel.TopicName, why)
 	}
 	return why, err
-}
-
-// uncompactable says why the last record of each key may not give a table's rows; "": it does.
-func (n *Node) uncompactable(l *external.Log, rel *catalog.Relation) (string, error) {
-	_, rekeyed := n.lacks.rekeyed.Load(rel.Topic)
-	switch view := readsEarlierRows(n.Catalog.Current(), rel); {
-	case view != nil:
-		return fmt.Sprintf("materialized view %q has joined events with its rows as they were then", view.Name), nil
-	case rel.Constrained() || len(n.Catalog.Current().Referring(rel.ID)) > 0:
-		return "UNIQUE or FOREIGN KEY constraints have judged other records by them", nil
-	case l.Marked(rel.Topic, string(ingest.KeysUnrelated)):
-		return "the keys of its records do not name their rows", nil
-	case rekeyed || l.Marked(rel.Topic, regrownMark):
-		return "the form of its keys or the number of its partitions has changed", nil
-	case l.Marked(rel.Topic, string(ingest.KeysRespelled)):
-		t, _ := l.TopicByID(rel.Topic)
-		if both, err := l.Wrote(t); both || err != nil {
-			return "SQL and producers give a row different keys or partitions", err
-		}
-	}
-	if replaced, err := n.rejects(rel, func(r row.Row) bool { return !r[1].IsNull() }); replaced || err != nil {
-		return "a rejected record may have replaced one with the same key", err
-	}
-	return "", nil
-}
-
-// readsEarlierRows returns a view over a relation, or over its views, whose rows depend on what the relation held in the past; nil: none.
-func readsEarlierRows(snap *catalog.Snapshot, rel *catalog.Relation) *catalog.Relation {
-	seen := map[*catalog.Relation]bool{}
-	for todo := snap.Dependents(rel.ID); len(todo) > 0; todo = todo[1:] {
-		view := todo[0]
-		if view.Temporal || view.Final {
-			return view
-		}
-		if !seen[view] {
-			seen[view], todo = true, append(todo, snap.Dependents(view.ID)...)
-		}
-	}
-	return nil
 }
 
 // rejects reports whether a relation has a rejected record that matches.

@@ -24,7 +24,7 @@ func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
 	if log.Recovering(n.recovered) != nil {
 		return log.Need{Ready: n.recovered}
 	}
-	if !n.Sequencer.HasApplied(p.Defined) {
+	if !n.Runner.HasApplied(p.Defined) {
 		return after(func() { _ = n.Runner.WaitApplied(ctx, p.Defined) }) // after an error the log is stopped too
 	}
 	rel, ok := n.Catalog.Current().ByTopic(p.Topic)
@@ -53,7 +53,7 @@ func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
 			}
 		}
 	}
-	need.Mark = string(n.fitKeys(rel, p.Batches))
+	need.Marks = n.markKeys(rel, p.Batches)
 	return need
 }
 
@@ -67,22 +67,23 @@ func after(f func()) log.Need {
 	return log.Need{Ready: done}
 }
 
-// fitKeys returns the worst fit of the keys of records for a table.
-func (n *Node) fitKeys(rel *catalog.Relation, batches []log.PartitionBatch) (worst ingest.KeyFit) {
+// markKeys returns the marks of records for a table.
+func (n *Node) markKeys(rel *catalog.Relation, batches []log.PartitionBatch) log.Marks {
 	if rel.Kind != catalog.Table {
-		return ingest.KeysEqual
+		return nil
 	}
 	if n.keyCodec == nil || n.keyCodec.Relation != rel {
 		var err error
-		if n.keyCodec, err = ingest.New(rel, nil, nil); err != nil {
-			return ingest.KeysEqual // its records are rejected
+		if n.keyCodec, err = ingest.New(rel, nil, n.Schemas); err != nil {
+			return nil // its records are rejected
 		}
 	}
 	t, _ := n.Log.TopicByID(rel.Topic)
+	marks := log.Marks{}
 	for _, b := range batches {
-		worst = max(worst, n.keyCodec.FitKeys(b, t.Partitions))
+		n.keyCodec.MarkKeys(marks, b, t.Partitions)
 	}
-	return worst
+	return marks
 }
 
 // unknownSchemas returns the ids that records name, and that a registry may have although the log does not.
@@ -108,6 +109,9 @@ func (n *Node) mayAdoptSchemas(ctx context.Context) bool {
 
 // loadSchemas copies schemas from --registry, or else reads the topic of a registry in the cluster to its end.
 func (n *Node) loadSchemas(ctx context.Context, ids []int32) error {
+	if n.config.Follow {
+		return nil // it has those that the writer has needed
+	}
 	if n.remote != nil {
 		return n.remote.Copy(ctx, ids)
 	}

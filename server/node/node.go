@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/runner"
@@ -65,7 +66,8 @@ type Node struct {
 	backups    backupState
 	lacks      lacks
 	remote     *registry.Remote // nil: there is no --registry
-	keyCodec   *ingest.Codec    // of the last call of fitKeys
+	keyCodec   *ingest.Codec    // of the last call of markKeys
+	external   *external.Log    // Log, or the inside of a follower's; nil: there are no --brokers
 
 	// Sequencer and Database are those of a node that has one term. They are nil in a Raft cluster.
 	Sequencer *txn.Sequencer
@@ -299,8 +301,8 @@ func (n *Node) defined(before, after *catalog.Relation) {
 		}
 		return
 	}
-	if before != nil && before.Kind == catalog.Table && !ingest.SameKeys(before, after) {
-		n.lacks.rekeyed.Store(after.Topic, true)
+	if n.external != nil {
+		n.noteDefinition(before, after)
 	}
 	var hook log.AdmissionHook
 	if after.Kind == catalog.Table || after.Options["on_fault"] == "refuse" {

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/sql/settings"
 )
 
@@ -65,12 +66,15 @@ func since(t *time.Time) time.Duration {
 
 // MayLogIn looks at the log alone, which has the roles: tables that are busy with a large load lock nobody out.
 func (r *replica) MayLogIn() error {
-	const hint = "Connect to another node. `miracledb cluster status` shows the members."
+	hint := "Connect to another node. `miracledb cluster status` shows the members."
+	if r.n.external != nil {
+		hint = "It follows a Kafka cluster: /v1/health says what is wrong with that."
+	}
 	switch age := since(r.logged.Load()); {
 	case age == unknownAge:
-		return errs.SQL(codes.CannotConnectNow, "this follower has not caught up with a leader yet").WithHint(hint)
+		return errs.SQL(codes.CannotConnectNow, "this follower has not caught up with a leader yet").WithHint("%s", hint)
 	case age > r.maxAge:
-		return errs.SQL(codes.CannotConnectNow, "this follower has been out of touch with a leader for %v", age.Round(100*time.Millisecond)).WithHint(hint)
+		return errs.SQL(codes.CannotConnectNow, "this follower has been out of touch with a leader for %v", age.Round(100*time.Millisecond)).WithHint("%s", hint)
 	}
 	return nil
 }
@@ -83,11 +87,27 @@ func (r *replica) Confirm(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case err != nil && r.n.external != nil:
+		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest records: the Kafka cluster does not answer, or no writer has ordered them").
+			WithDetail("%v", err).WithHint("Check the server that runs without --follow, or accept older data with SET miracledb.read = session.")
 	case err != nil:
 		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest commits: no leader with a majority has answered").
 			WithDetail("%v", err).WithHint("Connect to another node, or accept older data with SET miracledb.read = session.")
 	}
-	return r.n.Runner.WaitApplied(ctx, at)
+	return r.await(ctx, at)
+}
+
+// await waits until the tables have a Position, with all the records that they need.
+func (r *replica) await(ctx context.Context, at log.Position) error {
+	if err := r.n.Runner.WaitApplied(ctx, at); err != nil || r.n.external == nil {
+		return err
+	}
+	select {
+	case <-r.n.term().ready: // the start has settled its own lacks, which the operator may have accepted
+		return r.n.settleLacks(ctx, false)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // confirmation is the answer to a Confirm, and when that began.
@@ -104,7 +124,7 @@ func (r *replica) watch(ctx context.Context) error {
 	defer close(newest)
 	applying.Go(func() {
 		for c := range newest {
-			if r.n.Runner.WaitApplied(ctx, c.at) != nil {
+			if r.await(ctx, c.at) != nil {
 				continue
 			}
 			r.applied.Store(&c.began)
@@ -113,6 +133,9 @@ func (r *replica) watch(ctx context.Context) error {
 			}
 		}
 	})
+	if f, ok := r.log.(*external.Follower); ok {
+		applying.Go(func() { r.watchCommits(ctx, f) })
+	}
 	for ; ctx.Err() == nil; clock.Sleep(ctx, confirmEvery) {
 		began := time.Now()
 		// An answer that comes late is old already, so the call is made again.
@@ -132,6 +155,15 @@ func (r *replica) watch(ctx context.Context) error {
 	return nil
 }
 
+// watchCommits keeps logins possible while producers' records wait for a writer: roles change only in __commits.
+func (r *replica) watchCommits(ctx context.Context, f *external.Follower) {
+	for clock.Sleep(ctx, confirmEvery) {
+		if began := time.Now(); since(r.logged.Load()) > 2*confirmEvery && f.ConfirmCommits(ctx) == nil {
+			r.logged.Store(&began)
+		}
+	}
+}
+
 // follows reports whether the node is up to date as a follower, and is not about to lead.
 func (r *replica) follows() bool {
 	role, _ := r.log.Role()
@@ -143,8 +175,12 @@ func (r *replica) unready() error {
 	if err := r.MayLogIn(); err != nil {
 		return err
 	}
+	hint := "Queries fail until it has caught up."
+	if r.n.external != nil {
+		hint += " It gets the records of producers only while a server runs without --follow."
+	}
 	if age := r.Age(); age > r.maxAge {
-		return errs.New(errs.Unavailable, "this follower's tables are behind the leader's by more than miracledb.max_age").WithHint("Queries fail until it has caught up.")
+		return errs.New(errs.Unavailable, "this follower's tables are behind the leader's by more than miracledb.max_age").WithHint("%s", hint)
 	}
 	return nil
 }

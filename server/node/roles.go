@@ -176,17 +176,21 @@ func (n *Node) startTerm(ctx context.Context, t *term) error {
 	if t.leads {
 		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.prepareFeeds)
 	}
-	first := log.Recovering(n.recovered) != nil
-	if first {
-		steps = append(steps, n.endClusterRecovery, n.endRebuild)
+	if log.Recovering(n.recovered) != nil {
+		if t.leads {
+			steps = append(steps, n.storeIdentity)
+		}
+		recovered := func(context.Context) error { close(n.recovered); return nil }
+		if n.external == nil {
+			steps = append(steps, n.endRebuild, recovered)
+		} else { // the judgment needs the records that producers have written meanwhile
+			steps = append(steps, recovered, n.settleLacksAtStart, n.endRebuild)
+		}
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
-	}
-	if first {
-		close(n.recovered)
 	}
 	return nil
 }

@@ -140,6 +140,13 @@ func (r *Runner) setApplied(p log.Position) {
 	r.mu.changed = make(chan struct{})
 }
 
+// HasApplied reports whether WaitApplied would return at once.
+func (r *Runner) HasApplied(p log.Position) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.mu.applied.Less(p)
+}
+
 // WaitApplied waits until the tables' heap has applied p.
 func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 	for {

@@ -14,7 +14,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/internal/row/mapping"
-	"github.com/miracledb/miracledb/internal/schema"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -96,40 +95,6 @@ func SameKeys(a, b *catalog.Relation) bool {
 		}
 	}
 	return true
-}
-
-// KeyFit says how the keys of produced records compare with those that SQL writes. Kafka compacts by their bytes, in each partition.
-type KeyFit string
-
-// The fits, from the best to the worst. They are stored.
-const (
-	KeysEqual KeyFit = ""
-	// KeysRespelled name their rows in other bytes, or are in other partitions.
-	KeysRespelled KeyFit = "respelled-keys"
-	// KeysUnrelated do not name their rows.
-	KeysUnrelated KeyFit = "unrelated-keys"
-)
-
-// FitKeys returns the worst fit among a table's records, in a topic of n partitions. It reads no value.
-func (c *Codec) FitKeys(b log.PartitionBatch, n int32) (fit KeyFit) {
-	if c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
-		return KeysUnrelated
-	}
-	format, partitioner, into := writtenFormat(c.Relation), c.Relation.Options[mapping.Partitioner], make(row.Row, len(c.schema.Columns))
-	_ = eachRecord(&c.it, b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
-		_, _, framed := schema.Frame(r.Key)
-		switch {
-		case fit == KeysUnrelated:
-		case framed && c.mapped.keys.Format == "auto":
-			fit = KeysRespelled
-		case !c.readKey(into, r.Key):
-			fit = KeysUnrelated
-		case !c.spells(format, into, r.Key) || PartitionBy(partitioner, r.Key, n) != b.Partition.Index:
-			fit = KeysRespelled
-		}
-		return nil
-	})
-	return fit
 }
 
 // readKey fills the primary key of a row from a record's key, and reports whether it can.

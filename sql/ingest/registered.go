@@ -98,6 +98,30 @@ func (r *registered) find(frame []byte, want schema.Type) (*mapping.Writer, []by
 	return c.Writer, payload, nil
 }
 
+// fields counts those of the Avro record or Protobuf message in a frame.
+func (r *registered) fields(frame []byte) (n int, known bool) {
+	id, payload, _ := schema.Frame(frame)
+	x, err := r.schema(id)
+	if err != nil || x.Type == schema.JSON {
+		return 0, false
+	}
+	if x.Type == schema.Avro {
+		if record, ok := x.Avro.(*avro.RecordSchema); ok {
+			return len(record.Fields()), true
+		}
+		return 1, true
+	}
+	indexes, _, err := schema.Indexes(payload)
+	if err != nil {
+		return 0, false
+	}
+	message, err := x.Message(indexes)
+	if err != nil {
+		return 0, false
+	}
+	return message.Fields().Len(), true
+}
+
 func (r *registered) schema(id int32) (x writerSchema, err error) {
 	if x, ok := r.known[id]; ok {
 		return x, nil

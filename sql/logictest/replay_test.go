@@ -16,9 +16,11 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/runner"
 )
 
 // replay answers queries on a replica that has computed its stores from a copy of the log. A new replica starts whenever the log has grown.
+// Over Apache Kafka it is a follower on a new directory.
 type replay struct {
 	direct
 	server *embedded
@@ -49,6 +51,9 @@ func (e *replay) query(r *run, c *pgconn.PgConn, m message) (answer, string) {
 			r.t.Fatalf("line %s: replaying the log: %v", m.line, err)
 		}
 	}
+	if e.dsn == "" {
+		return answer{}, "the cluster has deleted a topic that a replay needs"
+	}
 	// The replica's session gets the settings and the role of the script's.
 	state := r.must(c, `SELECT current_database()::text UNION ALL
 		SELECT format('SELECT set_config(%L, %L, false)', name, current_setting(name)) FROM pg_settings WHERE source = 'session' UNION ALL
@@ -59,19 +64,32 @@ func (e *replay) query(r *run, c *pgconn.PgConn, m message) (answer, string) {
 	}
 	defer hangUp(replica)
 	r.must(replica, strings.Join(state[1:], ";"))
-	return r.send(replica, m.text), ""
+	a := r.send(replica, m.text)
+	if pg, ok := errors.AsType[*pgconn.PgError](a.err); ok && pg.Detail == "This node is a follower." {
+		return answer{}, "needs the writer"
+	}
+	return a, ""
 }
 
 // start does not use nodetest, whose Stop would replay the log a second time.
 func (e *replay) start(t *testing.T) error {
 	e.stop = func() error { return nil }
 	dir := t.TempDir()
-	e.at = e.server.Log.End()
-	if err := copyLog(t.Context(), e.server.Log.(*broker.Broker), filepath.Join(dir, "links"), filepath.Join(dir, "data", backup.LogFolder)); err != nil {
-		return err
-	}
+	e.at, e.dsn = e.server.Log.End(), ""
 	free := node.Address{HostPort: "127.0.0.1:0", Asked: true}
-	n, err := node.Open(node.Config{Data: filepath.Join(dir, "data"), Kafka: free, PG: free, HTTP: free}, slog.New(slog.DiscardHandler))
+	c := node.Config{Data: filepath.Join(dir, "data"), PG: free, HTTP: free}
+	if b, embedded := e.server.Log.(*broker.Broker); embedded {
+		if err := copyLog(t.Context(), b, filepath.Join(dir, "links"), filepath.Join(c.Data, backup.LogFolder)); err != nil {
+			return err
+		}
+		c.Kafka = free
+	} else {
+		c.Brokers, c.Follow = []string{e.server.Kafka}, true
+	}
+	n, err := node.Open(c, slog.New(slog.DiscardHandler))
+	if c.Follow && errors.Is(err, runner.ErrIncompleteLog) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

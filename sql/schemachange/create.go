@@ -117,7 +117,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		}
 		partitions = int32(n)
 	}
-	topic := &log.TopicRecord{Name: name, Partitions: partitions}
+	topic := &log.TopicRecord{Name: name, Partitions: partitions, Vacant: slices.Contains(d.vacant, name)}
 	if ok {
 		if err := s.equalOnMembers(rel, t); err != nil {
 			return err

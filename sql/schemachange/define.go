@@ -24,6 +24,8 @@ type definer struct {
 	temporary bool
 	// continued are the materialized views that the statement may compute again, because they keep their history.
 	continued map[delta.RelationID]bool
+	// vacant are the names under which a Kafka cluster had no topic of another program: see log.TopicRecord.
+	vacant []string
 }
 
 // define starts the records of a statement: shared ones under the catalog lock, temporary ones without.

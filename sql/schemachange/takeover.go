@@ -25,21 +25,20 @@ func (d *definer) refuseOtherDatabase(name string) error {
 // mayTakeOver fails with 42501 unless the session's role may put a relation of its own over the topic of a name. A name that no topic has is free.
 func (d *definer) mayTakeOver(name string) error {
 	s := d.s
-	if s.who().Super {
-		return nil
-	}
 	t, exists := s.db.o.Log.Topic(name)
 	if own := s.session.Tx().Topic(t.ID); exists && own != nil && own.Dropped {
-		return nil
+		t, exists = log.Topic{}, false
 	}
 	if shared, ok := s.db.o.Log.(log.SharedLog); ok && !exists {
 		there, err := shared.Describe(s.session.Context(), name)
 		if err != nil {
 			return err
 		}
-		exists = there.Partitions > 0 && !there.Own
+		if exists = there.Partitions > 0 && !there.Own; !exists {
+			d.vacant = append(d.vacant, name)
+		}
 	}
-	if !exists && name != log.SchemasTopic { // the registry creates its topic when it first needs it
+	if s.who().Super || !exists && name != log.SchemasTopic { // the registry creates its topic when it first needs it
 		return nil
 	}
 	raw, _ := s.snapshot().ByTopic(t.ID)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -49,7 +50,8 @@ func (d *definer) addRawTopic(t log.Topic, owner uint32) error {
 	if _, taken := d.s.snapshot().Lookup(rel.Schema, rel.Name); taken {
 		return errs.SQL(codes.DuplicateRelation, "the name %q belongs to a relation without a topic of that name", t.Name).WithHint("Name another topic.")
 	}
-	return d.add(&catalog.Record{ID: rel.ID, Relation: rel, Topic: &log.TopicRecord{ID: rel.Topic.String(), Name: t.Name, Partitions: t.Partitions, Config: t.Config}})
+	topic := &log.TopicRecord{ID: rel.Topic.String(), Name: t.Name, Partitions: t.Partitions, Config: t.Config, Vacant: slices.Contains(d.vacant, t.Name)}
+	return d.add(&catalog.Record{ID: rel.ID, Relation: rel, Topic: topic})
 }
 
 // AlterTopic changes partitions and settings of a topic for a Kafka client. It is a commit of its own. The topic of a table

@@ -73,13 +73,6 @@ func (s *Sequencer) CatchUp(ctx context.Context, topics ...log.TopicID) error {
 	return s.o.WaitApplied(ctx, shared.End())
 }
 
-// HasApplied reports whether the heap has reached a Position.
-func (s *Sequencer) HasApplied(p log.Position) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return !s.mu.applied.Less(p)
-}
-
 // MissingParents returns the topics of the tables that may lack a row which produced batches of r refer to.
 func (s *Sequencer) MissingParents(r *catalog.Relation, batches []log.PartitionBatch) (topics []log.TopicID) {
 	if len(r.ForeignKeys) == 0 {

@@ -1,0 +1,189 @@
+package node_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/runner/follow"
+)
+
+// follower returns a read replica of the same database, which is not started yet.
+func (s *overKafka) follower() *overKafka {
+	f := &overKafka{t: s.t, kafka: s.kafka, config: s.config}
+	f.config.Follow = true
+	f.newDirectory()
+	return f
+}
+
+// digestsByName returns the digests of all relations, at or after a Position.
+func (s *overKafka) digestsByName(at log.Position) map[string]follow.Digest {
+	s.t.Helper()
+	held, err := s.Versions.Acquire(s.t.Context(), at)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer func() { _ = held.Release() }()
+	all, err := follow.Digests(s.t.Context(), held.Value)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	named := map[string]follow.Digest{}
+	for _, rel := range held.Value.Catalog.Relations() {
+		if d, ok := all[rel.ID]; ok {
+			named[rel.Name] = d
+		}
+	}
+	return named
+}
+
+// sameRowsAs compares a follower with a writer to which nobody writes.
+func (s *overKafka) sameRowsAs(writer *overKafka) {
+	s.t.Helper()
+	writer.CatchUp(s.t)
+	at := writer.Log.End()
+	if got, want := s.digestsByName(at), writer.digestsByName(at); len(want) == 0 || !maps.Equal(got, want) {
+		s.t.Fatalf("the follower has\n%v\nand the writer\n%v", got, want)
+	}
+}
+
+// clusterState describes the topics of the cluster, their ends, and the producers of its transactions.
+func (s *overKafka) clusterState() (state string) {
+	s.kafka.Until(func(ctx context.Context) error {
+		ends, err := s.kafka.Admin.ListEndOffsets(ctx)
+		if err != nil {
+			return err
+		}
+		transactions, err := s.kafka.Admin.DescribeTransactions(ctx, "miracledb")
+		state = fmt.Sprint(ends, transactions["miracledb"].ProducerID, transactions["miracledb"].ProducerEpoch)
+		return err
+	})
+	return state
+}
+
+func TestFollowerOverKafka(t *testing.T) {
+	w := newOverKafka(t)
+	f := w.follower()
+	if why := f.refusal(); !strings.Contains(why, "no database") {
+		t.Errorf("a follower without a writer: %q", why)
+	}
+	w.start("CREATE TABLE shops (id int PRIMARY KEY, name text UNIQUE) WITH (partitions = 2)", "CREATE TABLE sales (shop int, n int) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW sold AS SELECT name, sum(n) FROM sales JOIN shops ON id = shop GROUP BY name", "CREATE SEQUENCE numbers", "CREATE ROLE clerk LOGIN")
+	f.start()
+	txn := w.kafka.Client(kgo.TransactionalID("sales"))
+	for i := 1; i <= 8; i++ {
+		w.exec(fmt.Sprintf("INSERT INTO shops VALUES (%d, 'shop %[1]d')", i))
+		f.expect("SELECT count(*) FROM shops", fmt.Sprint(i))
+		if err := txn.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		write(t, txn, &kgo.Record{Topic: "sales", Value: fmt.Appendf(nil, `{"shop":%d,"n":100}`, i)})
+		if err := txn.EndTransaction(t.Context(), i%2 == 0); err != nil {
+			t.Fatal(err)
+		}
+		w.kafka.Produce("shops", "100", `{"name":"shop 1"}`)
+		w.kafka.Produce("sales", "", fmt.Sprintf(`{"shop":%d,"n":1}`, i))
+		f.expect("SELECT sum(sum), (SELECT count(*) FROM shops__rejected) FROM sold", fmt.Sprint(i+i/2*100, "|", i))
+		switch i {
+		case 2:
+			f.Stop(t)
+			w.exec("ALTER TABLE shops ADD opened date DEFAULT '2020-01-01'", "CREATE TABLE passing AS SELECT 1 AS n", "DROP TABLE passing")
+			f.start()
+		case 4:
+			w.Stop(t)
+			w.start()
+		case 6:
+			w.exec("CREATE TABLE again (id int PRIMARY KEY)", "INSERT INTO again VALUES (1)", "DROP TABLE again", "CREATE TABLE again (id int PRIMARY KEY)",
+				"INSERT INTO again VALUES (2)", "ALTER TABLE again ALTER id TYPE bigint")
+		}
+	}
+	f.sameRowsAs(w)
+	f.expect("SELECT pg_is_in_recovery(), current_setting('miracledb.age') IS NOT NULL", "t|t")
+	f.awaitHealth(`"role":"follower"`, true)
+
+	// Without a writer, whatever changes in the cluster is the follower's doing.
+	w.Stop(t)
+	before := w.clusterState()
+	f.Stop(t)
+	f.newDirectory()
+	f.start()
+	for _, statement := range []string{"INSERT INTO sales VALUES (1, 1)", "CREATE TABLE t (n int)", "DROP TABLE again", "CREATE ROLE r", "SELECT nextval('numbers')",
+		"CALL retry_rejected('shops')", "TRUNCATE shops"} {
+		nodetest.Refused(t, f.sql, statement, "25006")
+	}
+	for _, c := range [][2]string{{"/v1/query", `{"sql":"DELETE FROM shops"}`}, {"/registry/subjects/s/versions", `{"schema":"\"int\""}`}} {
+		if _, text := f.request("", http.MethodPost, c[0], c[1]); !strings.Contains(text, "25006") {
+			t.Errorf("POST %s: %s", c[0], text)
+		}
+	}
+	repo := newRepo(t)
+	backUp(t, f.Server, repo)
+	f.expect("SELECT sum(sum) FROM sold", "408")
+	f.Stop(t)
+	if after := w.clusterState(); after != before {
+		t.Errorf("the cluster was\n%s\nand is\n%s", before, after)
+	}
+
+	// The follower's directory becomes the writer's, and its backup a follower's.
+	w.config.Data, f.config.Data = f.config.Data, restored(t, repo, time.Time{})
+	w.start("INSERT INTO sales VALUES (1, 1000)")
+	f.start()
+	f.expect("SELECT sum(sum) FROM sold", "1408")
+	f.sameRowsAs(w)
+}
+
+// While records wait for a writer, the follower ages. Its roles are current, so clients still log in and may accept older rows.
+func TestFollowerOverKafkaAges(t *testing.T) {
+	w := startOverKafka(t, "CREATE TABLE e (n int) WITH (append_only)", "INSERT INTO e VALUES (1)")
+	f := w.follower()
+	f.config.MaxAge = time.Second
+	f.start()
+	w.Stop(t)
+	w.kafka.Produce("e", "", `{"n":2}`)
+	f.awaitHealth("miracledb.max_age", true)
+	if status, _ := f.request("", http.MethodGet, "/readyz", ""); status != http.StatusServiceUnavailable {
+		t.Errorf("/readyz answers %d", status)
+	}
+	c := f.Connect(t)
+	nodetest.Refused(t, c, "SELECT sum(n) FROM e", "57P03")
+	nodetest.Expect(t, c, "SET miracledb.max_age = 0; SELECT sum(n) FROM e", "1")
+	w.start()
+	f.expect("SELECT sum(n) FROM e", "3")
+	f.awaitHealth("miracledb.max_age", false)
+}
+
+// A follower never serves other rows than the writer for want of records, whether its directory is new or has only fallen behind.
+func TestFollowerOverKafkaLacksRecords(t *testing.T) {
+	w, repo := startOverKafka(t, "CREATE TABLE e (n int) WITH (append_only)", "CREATE TABLE whole (id int PRIMARY KEY)", "INSERT INTO e VALUES (1)"), newRepo(t)
+	f := w.follower()
+	f.start()
+	f.Stop(t)
+	w.exec("INSERT INTO e VALUES (2)", "INSERT INTO whole VALUES (1)")
+	w.kafka.Cut("e", 0, -1)
+	w.exec("INSERT INTO e VALUES (4)")
+	for _, f := range []*overKafka{f, f, w.follower()} {
+		if why := f.refusal(); !strings.Contains(why, `stream "e" lacks records`) || strings.Contains(why, "whole") {
+			t.Errorf("the refusal: %q", why)
+		}
+	}
+	f.config.Cluster.AcceptLoss = true
+	f.start()
+	f.expect("SELECT sum(n) FROM e", "5")
+	f.Stop(t)
+
+	backUp(t, w.Server, repo)
+	w.exec("INSERT INTO e VALUES (8)")
+	f = w.follower()
+	f.config.Data = restored(t, repo, time.Time{})
+	f.start()
+	f.sameRowsAs(w)
+	w.awaitHealth("lacks", false)
+}

@@ -1,0 +1,141 @@
+package ingest
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/row/mapping"
+	"github.com/miracledb/miracledb/internal/schema"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+// Kafka compacts by the bytes of keys, in each partition. These marks say where that may differ from compacting by rows. Their names are stored.
+const (
+	// KeysRespelled name their rows in other bytes than SQL's, or are in other partitions.
+	KeysRespelled = "respelled-keys"
+	// KeysUnrelated do not name their rows.
+	KeysUnrelated = "unrelated-keys"
+	// KeysUnjudged could not be compared with their rows for want of a schema.
+	KeysUnjudged = "unjudged-keys"
+	// keyForm has a value that, together with a row, determines the bytes of a key.
+	keyForm = "key-form"
+	// nullValues says that a producer has deleted a row.
+	nullValues = "null-values"
+	// misplacedBy, with a partitioner's name, says that a record is in another partition than that one chooses.
+	misplacedBy = "misplaced-by-"
+)
+
+var partitioners = []string{"murmur2", "crc32", "fnv1a"}
+
+// DeletesMayMiss reports whether producers may have deleted a row under another key, or in another partition, than one of its earlier records has.
+// That record stays when compaction removes the delete.
+func DeletesMayMiss(m log.Marks) bool {
+	placed := slices.ContainsFunc(partitioners, func(name string) bool { return !m.Has(misplacedBy + name) })
+	return m.Has(nullValues) && (m[keyForm] == log.MixedMark || !placed)
+}
+
+// MarkKeys adds the marks of a table's produced records, in a topic of n partitions.
+func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
+	if c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
+		marks.Set(KeysUnrelated)
+		return
+	}
+	c.mapped.begin(Place{})
+	own, into := writtenFormat(c.Relation), make(row.Row, len(c.schema.Columns))
+	var misplaced [3]bool
+	_ = eachRecord(&c.it, b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
+		if r.Value == nil {
+			marks.Set(nullValues)
+		}
+		for i, name := range partitioners {
+			misplaced[i] = misplaced[i] || PartitionBy(name, r.Key, n) != b.Partition.Index
+		}
+		if doubt := c.mapped.relate(into, &r); doubt != "" {
+			marks.Set(doubt)
+			marks.Set(KeysRespelled)
+			return nil
+		}
+		form := "own"
+		if !c.spells(own, into, r.Key) {
+			form = c.formOf(into, r.Key)
+		}
+		if marks.Add(keyForm, form); form != "own" || PartitionBy(c.Relation.Options[mapping.Partitioner], r.Key, n) != b.Partition.Index {
+			marks.Set(KeysRespelled)
+		}
+		return nil
+	})
+	for i, name := range partitioners {
+		if misplaced[i] {
+			marks.Set(misplacedBy + name)
+		}
+	}
+	if c.broken() != nil {
+		marks.Set(KeysUnjudged)
+	}
+}
+
+// relate fills the primary key of a row from a record's key. It returns KeysUnrelated or KeysUnjudged unless that is the row which the record writes.
+func (m *mapped) relate(into row.Row, r *record.Record) (doubt string) {
+	if r.Key == nil {
+		return KeysUnrelated
+	}
+	doubt = KeysUnrelated
+	if id, _, framed := schema.Frame(r.Key); framed && m.keys.Format == "auto" {
+		if _, err := m.keySchemas.schema(id); err != nil {
+			doubt = KeysUnjudged
+		}
+	}
+	values, guessed, err := m.keyValues(r.Key)
+	if err != nil {
+		return doubt
+	}
+	for n, i := range m.Relation.Key {
+		into[i] = values[n]
+	}
+	if !guessed || r.Value == nil { // a value that disagrees is rejected
+		return ""
+	}
+	v, err := m.value(r, false)
+	if err != nil {
+		return KeysUnjudged
+	}
+	for _, i := range m.Relation.Key {
+		if given := v.Row[i]; !given.IsNull() && given.Kind() != missing.Kind() && row.CompareTyped(m.schema.Columns[i].Type, given, into[i]) != 0 {
+			return doubt
+		}
+	}
+	return ""
+}
+
+// formOf returns the value of keyForm for the key of a row; log.MixedMark if the row may have other keys that look alike.
+func (c *Codec) formOf(r row.Row, key []byte) string {
+	for _, format := range []string{"json", "binary"} {
+		if c.spells(format, r, key) {
+			return format
+		}
+	}
+	if id, _, framed := schema.Frame(key); framed {
+		if fields, known := c.mapped.keySchemas.fields(key); known && fields > len(c.Relation.Key) {
+			return log.MixedMark
+		} else if known {
+			return fmt.Sprint("schema ", id)
+		}
+	}
+	// What is left of a text without the row's values.
+	rest := sha256.New()
+	for _, i := range slices.Backward(c.Relation.Key) {
+		c.canonical = row.AppendText(c.canonical[:0], c.schema.Columns[i].Type, r[i])
+		at := bytes.LastIndex(key, c.canonical)
+		if at < 0 {
+			return log.MixedMark
+		}
+		_, _ = fmt.Fprintf(rest, "%q", key[at+len(c.canonical):])
+		key = key[:at]
+	}
+	_, _ = rest.Write(key)
+	return fmt.Sprintf("%x", rest.Sum(nil)[:8])
+}
