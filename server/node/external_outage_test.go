@@ -43,13 +43,16 @@ func TestFencedWithoutARival(t *testing.T) {
 
 // mixedWriters are producers and SQL sessions that write the same keys of two tables.
 type mixedWriters struct {
-	t       *testing.T
-	kafka   *kafkatest.Cluster
-	server  *nodetest.Process
-	dir     string
-	dsn     atomic.Pointer[string]
-	next    atomic.Int64 // every written value is unique
-	commits atomic.Int64
+	t      *testing.T
+	kafka  *kafkatest.Cluster
+	server *nodetest.Process
+	dir    string
+	// follower outlives all brokers and writers, and killed is killed with each writer.
+	follower, killed *nodetest.Process
+	killedDir        string
+	dsn              atomic.Pointer[string]
+	next             atomic.Int64 // every written value is unique
+	commits          atomic.Int64
 	// took is how long the last transaction ran, and refusal why one failed last.
 	took    atomic.Int64
 	refusal atomic.Pointer[error]
@@ -158,13 +161,18 @@ func (w *mixedWriters) restart() {
 	}
 	w.server = nodetest.StartProcess(w.t, w.dir, w.kafka.Brokers...)
 	w.dsn.Store(new(w.server.DSN()))
+	if w.killed != nil {
+		w.killed.Kill()
+	}
+	w.killed = nodetest.StartFollower(w.t, w.killedDir, w.kafka.Brokers...)
 }
 
-// start starts the server and the writers. finish stops them and compares, after a kill and then on a new directory.
+// start starts the server and the writers. finish stops them and compares, after a kill on a new directory, and on the followers.
 func (w *mixedWriters) start(seed uint64) (finish func()) {
-	w.dir = filepath.Join(w.t.TempDir(), "data")
+	w.dir, w.killedDir = filepath.Join(w.t.TempDir(), "data"), w.t.TempDir()
 	w.refusal.Store(new(error))
 	w.restart()
+	w.follower = nodetest.StartFollower(w.t, w.t.TempDir(), w.kafka.Brokers...)
 	nodetest.Exec(w.t, w.server.Connect(w.t), "CREATE TABLE a (id int PRIMARY KEY, v bigint) WITH (partitions = 3)",
 		"CREATE TABLE b (id int PRIMARY KEY, v bigint) WITH (partitions = 2)", "CREATE TABLE commits (v bigint) WITH (append_only)",
 		"CREATE MATERIALIZED VIEW sums AS SELECT sum(v) AS total FROM a")
@@ -182,6 +190,8 @@ func (w *mixedWriters) start(seed uint64) (finish func()) {
 			w.compare(w.server.Connect(w.t))
 			w.dir = filepath.Join(w.t.TempDir(), "data")
 		}
+		w.compare(w.follower.Connect(w.t))
+		w.compare(w.killed.Connect(w.t))
 		w.t.Logf("%d writes, of which %d are commits of SQL", w.next.Load(), w.commits.Load())
 	}
 }

@@ -39,7 +39,7 @@ func serve(dir string) int {
 		c.Kafka.HostPort, c.PG.HostPort, c.HTTP.HostPort = same[0], same[1], same[2]
 	}
 	if b := os.Getenv(brokersEnv); b != "" {
-		c.Brokers, c.Kafka = strings.Split(b, ","), node.Address{}
+		c.Brokers, c.Kafka, c.Follow = strings.Split(b, ","), node.Address{}, os.Getenv(followEnv) != ""
 	}
 	spill(&c)
 	n, err := node.Open(c, slog.New(slog.NewTextHandler(os.Stderr, nil)))
@@ -70,6 +70,9 @@ const DefaultLogEnv = "MIRACLEDB_NODETEST_DEFAULT_LOG"
 
 // brokersEnv makes the server process run over a Kafka cluster.
 const brokersEnv = "MIRACLEDB_NODETEST_BROKERS"
+
+// followEnv makes it a read replica there.
+const followEnv = "MIRACLEDB_NODETEST_FOLLOW"
 
 // KafkaEnv is the address that a server process serves Kafka at: clients find it there again after a kill.
 const KafkaEnv = "MIRACLEDB_NODETEST_KAFKA"
@@ -123,6 +126,12 @@ type Process struct {
 func StartProcess(t testing.TB, dir string, brokers ...string) *Process {
 	t.Helper()
 	return Launch(t, dir, brokers...).Await(t)
+}
+
+// StartFollower is StartProcess for a read replica over a Kafka cluster.
+func StartFollower(t testing.TB, dir string, brokers ...string) *Process {
+	t.Helper()
+	return launch(t, dir, brokersEnv+"="+strings.Join(brokers, ","), followEnv+"=1").Await(t)
 }
 
 // Await waits until the process is ready, and learns its addresses.
