@@ -106,6 +106,7 @@ func TestOptions(t *testing.T) {
 		bench.PgbenchOptions{Scripts: []string{"tpcc"}}.Validate(),
 		bench.PgbenchOptions{Clients: []int{0}}.Validate(),
 		bench.PgbenchOptions{Rows: -1}.Validate(),
+		bench.ClusterOptions{Soak: -time.Second}.Validate(),
 		bench.PgbenchOptions{Duration: time.Millisecond}.Validate(),
 	} {
 		var e *errs.Error

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -19,7 +20,7 @@ import (
 // kafkaVersion is the version of Apache Kafka that is the log's peer.
 const kafkaVersion = "4.3.1"
 
-// kafka is a broker of Apache Kafka, one node in KRaft mode, in a process and a directory of its own, with the settings of
+// kafka is a broker of Apache Kafka, also a KRaft controller, in a process and a directory of its own, with the settings of
 // its own start script: 1 GiB of heap, G1, and no fsync by default.
 type kafka struct {
 	jars, dir, address string
@@ -40,54 +41,98 @@ func hasKafka(jars string) bool {
 	return jars != "" && len(found) > 0
 }
 
-// startKafka formats a directory below dir and starts a broker on it. Close it.
-func startKafka(ctx context.Context, jars, dir string) (_ *kafka, err error) {
-	if !hasKafka(jars) {
-		return nil, errs.New(errs.Unavailable, "Apache Kafka %s, the peer, is not in %s", kafkaVersion, jars).
-			WithHint("go run ./internal/testenv/install, or name its jars by --kafka-jars 'DIR/*'.")
+// startKafka starts a single broker. Close it.
+func startKafka(ctx context.Context, jars, dir string) (*kafka, error) {
+	// It is stopped for minutes while the other side is measured.
+	brokers, err := startKafkaCluster(ctx, jars, dir, 1, "broker.session.timeout.ms=3600000")
+	if err != nil {
+		return nil, err
 	}
-	k := &kafka{jars: jars, dir: filepath.Join(dir, "kafka")}
-	controller := ""
-	for _, a := range []*string{&k.address, &controller} {
-		if *a, err = freeAddress(); err != nil {
-			return nil, err
+	return brokers[0], nil
+}
+
+// needKafka fails unless a class path has Apache Kafka's broker.
+func needKafka(jars string) error {
+	if hasKafka(jars) {
+		return nil
+	}
+	return errs.New(errs.Unavailable, "Apache Kafka %s, the peer, is not in %s", kafkaVersion, jars).
+		WithHint("go run ./internal/testenv/install, or name its jars by --kafka-jars 'DIR/*'.")
+}
+
+// startKafkaCluster formats n directories below dir, and starts a broker on each. Their ids count from 1. Close each.
+func startKafkaCluster(ctx context.Context, jars, dir string, n int, setting string) (_ []*kafka, err error) {
+	if err := needKafka(jars); err != nil {
+		return nil, err
+	}
+	addresses, err := freeAddresses(2 * n)
+	if err != nil {
+		return nil, err
+	}
+	brokers, voters := make([]*kafka, n), make([]string, n)
+	for i := range n {
+		brokers[i] = &kafka{jars: jars, dir: filepath.Join(dir, fmt.Sprint("kafka", i+1)), address: addresses[i]}
+		voters[i] = fmt.Sprintf("%d@%s", i+1, addresses[n+i])
+	}
+	g, starting := errgroup.WithContext(ctx) // none answers before a majority runs
+	for i, k := range brokers {
+		g.Go(func() error {
+			properties := fmt.Sprintf(kafkaProperties, addresses[n+i], k.address, filepath.Join(k.dir, "data"), i+1, strings.Join(voters, ",")) + setting
+			if err := k.format(starting, properties); err != nil {
+				return err
+			}
+			return k.start(starting)
+		})
+	}
+	if err := g.Wait(); err != nil {
+		for _, k := range brokers {
+			k.close()
 		}
+		return nil, err
 	}
+	return brokers, nil
+}
+
+func (k *kafka) properties() string { return filepath.Join(k.dir, "server.properties") }
+
+func (k *kafka) format(ctx context.Context, properties string) error {
 	if err := os.MkdirAll(k.dir, 0o755); err != nil {
-		return nil, err
+		return err
 	}
-	properties := filepath.Join(k.dir, "server.properties")
-	if err := os.WriteFile(properties, []byte(fmt.Sprintf(kafkaProperties, controller, k.address, filepath.Join(k.dir, "data"))), 0o644); err != nil {
-		return nil, err
+	if err := os.WriteFile(k.properties(), []byte(properties), 0o644); err != nil {
+		return err
 	}
-	format := exec.CommandContext(ctx, "java", "-cp", jars, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qk", "-c", properties)
+	format := exec.CommandContext(ctx, "java", "-cp", k.jars, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qk", "-c", k.properties())
 	if out, err := format.CombinedOutput(); err != nil {
-		return nil, errs.New(errs.Unavailable, "formatting Kafka's directory: %w %s", err, out)
+		return errs.New(errs.Unavailable, "formatting Kafka's directory: %w %s", err, out)
 	}
-	k.cmd = exec.Command("java", "-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp", jars, "kafka.Kafka", properties)
-	k.cmd.Dir, k.cmd.Stdout, k.cmd.Stderr = k.dir, &k.output, &k.output
-	k.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the terminal's interrupt is for us
-	if err := k.cmd.Start(); err != nil {
-		return nil, err
+	return nil
+}
+
+// start runs the broker on its directory, and waits until it answers.
+func (k *kafka) start(ctx context.Context) error {
+	cmd := exec.Command("java", "-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp", k.jars, "kafka.Kafka", k.properties())
+	cmd.Dir, cmd.Stdout, cmd.Stderr = k.dir, &k.output, &k.output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the terminal's interrupt is for us
+	if err := cmd.Start(); err != nil {
+		return err
 	}
-	k.memory = sampleMemory(k.cmd.Process.Pid, nil)
+	k.cmd, k.memory = cmd, sampleMemory(cmd.Process.Pid, nil)
 	if err := waitKafka(ctx, k.address); err != nil {
-		k.close()
-		return nil, errs.New(errs.Unavailable, "Kafka did not start: %w: %s", err, k.output.String())
+		return errs.New(errs.Unavailable, "Kafka did not start: %w: %s", err, k.output.String())
 	}
-	return k, nil
+	return nil
 }
 
 const kafkaProperties = `process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@%[1]s
+node.id=%[4]d
+controller.quorum.voters=%[5]s
 listeners=PLAINTEXT://%[2]s,CONTROLLER://%[1]s
 advertised.listeners=PLAINTEXT://%[2]s
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
 inter.broker.listener.name=PLAINTEXT
 log.dirs=%[3]s
-broker.session.timeout.ms=3600000
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
 transaction.state.log.replication.factor=1
@@ -116,11 +161,14 @@ func waitKafka(ctx context.Context, address string) error {
 		return err
 	}
 	defer client.Close()
-	return client.Ping(ctx)
+	return until(ctx, "an answer", func() bool { return client.Ping(ctx) == nil })
 }
 
-// close ends the broker at once: its directory is thrown away.
+// close kills the broker, if it was started.
 func (k *kafka) close() {
+	if k.cmd == nil {
+		return
+	}
 	k.memory.stop()
 	_ = k.cmd.Process.Kill() // an error means that it is gone
 	_ = k.cmd.Wait()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
@@ -27,8 +28,9 @@ const readyTimeout = 2 * time.Minute
 type server struct {
 	dir             string
 	kafka, pg, http string
-	pprof           string // "": off
-	external        bool   // kafka is the address of a broker that is the log
+	pprof           string   // "": off
+	external        bool     // kafka is the address of a broker that is the log
+	flags           []string // further ones of serve
 	cmd             *exec.Cmd
 	ended           chan struct{} // closed when the process is gone
 	fault           error         // why, once ended
@@ -66,7 +68,7 @@ func (s *server) start(ctx context.Context) (time.Duration, error) {
 		kafka = "--brokers"
 	}
 	s.cmd = exec.Command(self, "serve", "--data", s.dir, kafka, s.kafka, "--pg", s.pg, "--http", s.http)
-	if s.pprof != "" {
+	if s.cmd.Args = append(s.cmd.Args, s.flags...); s.pprof != "" {
 		s.cmd.Args = append(s.cmd.Args, "--pprof", s.pprof)
 	}
 	s.cmd.Stderr = &s.output
@@ -134,11 +136,31 @@ func (s *server) connect(ctx context.Context) (*pgx.Conn, error) {
 
 // freeAddress is one of the loopback interface that was free a moment ago.
 func freeAddress() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
+	found, err := freeAddresses(1)
+	return strings.Join(found, ""), err
+}
+
+// freeAddresses returns n different ones.
+func freeAddresses(n int) (found []string, err error) {
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = l.Close() }() // nobody has connected
+		found = append(found, l.Addr().String())
 	}
-	return l.Addr().String(), l.Close()
+	return found, nil
+}
+
+// until waits for a condition, at most as long as for a start.
+func until(ctx context.Context, what string, holds func() bool) error {
+	for began := time.Now(); !holds(); {
+		if !clock.Sleep(ctx, 20*time.Millisecond) || time.Since(began) > readyTimeout {
+			return errs.New(errs.Unavailable, "waited %v in vain for %s", time.Since(began).Round(time.Second), what)
+		}
+	}
+	return nil
 }
 
 // tail keeps the end of what a process wrote.

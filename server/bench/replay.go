@@ -33,6 +33,7 @@ const (
 type replaying struct {
 	topic      string
 	partitions int32
+	only       []int32 // of those, the ones that get records; default all
 	recordSize int
 	batch      int   // bytes of a batch, at least a record; default replayBatch
 	records    int64 // in all; rounded up to whole requests
@@ -52,7 +53,7 @@ func replay(ctx context.Context, address string, want replaying) (*replayed, err
 		return nil, err
 	}
 	frame := produceFrame(want, batch)
-	perRequest := inBatch * int64(want.partitions)
+	perRequest := inBatch * int64(cmp.Or(len(want.only), int(want.partitions)))
 	var left atomic.Int64
 	left.Store((want.records + perRequest - 1) / perRequest)
 	out := &replayed{records: left.Load() * perRequest}
@@ -97,6 +98,9 @@ func produceFrame(want replaying, batch []byte) []byte {
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = want.topic
 	for i := range want.partitions {
+		if want.only != nil && !slices.Contains(want.only, i) {
+			continue
+		}
 		p := kmsg.NewProduceRequestTopicPartition()
 		p.Partition, p.Records = i, batch
 		t.Partitions = append(t.Partitions, p)
