@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -18,11 +19,15 @@ type Cluster struct {
 	log.Replicated
 	// Forward calls Server.Forwarded on the leader.
 	Forward func(ctx context.Context, leader log.Member, request []byte) ([]byte, error)
-	// Offline lists the members that do not answer. Clients are not told of them, since some ask every broker.
-	Offline func() []uint64
+	// Offline has the members that do not answer, and for how long each has been silent.
+	Offline func() map[uint64]time.Duration
 	// Stale fails while a follower's passwords, ACLs and metadata may be out of date. It then closes connections, so clients ask another broker.
 	Stale func() error
 }
+
+// listedFor is how long a silent member stays among the brokers. Some clients ask every broker, so it cannot stay for ever. But librdkafka hangs
+// when its coordinator leaves the list before it has found the next one.
+const listedFor = 20 * time.Second
 
 // noNode is the id of a leader that is not known.
 const noNode = -1
@@ -68,8 +73,9 @@ func (s *Server) layout(c *conn) layout {
 	for _, m := range cluster.Members() {
 		e, listens := endpointOf(m, encrypted)
 		leads := m.ID == role.Leader.ID
-		up := listens && (leads || !slices.Contains(offline, m.ID))
-		if up {
+		silence, silent := offline[m.ID]
+		up := listens && (leads || !silent)
+		if up || listens && silence < listedFor {
 			l.brokers = append(l.brokers, e)
 		}
 		switch {

@@ -78,6 +78,9 @@ func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Memb
 	warned := warned{}
 	for {
 		for _, address := range addresses {
+			if address == self.Addresses.Cluster && len(addresses) > 1 { // all members may be given one list
+				continue
+			}
 			attempt, cancel := context.WithTimeout(ctx, joinAttempt)
 			answer, failure := p.Call(attempt, address, methodJoin, marshal(joinRequest{Self: self, Nonce: nonce, Clock: time.Now().UnixNano()}))
 			cancel()

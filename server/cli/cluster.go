@@ -263,7 +263,7 @@ Choose the survivor with the highest position. Started with --cluster it is memb
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: acknowledged writes after position %v, which only other members had, are lost\n", end)
 			}
 			return tellChange(cmd, map[string]string{"position": end.String()}, err,
-				"%s has left its cluster at position %v. Start it with --cluster and without --join, and let the other nodes join with empty directories.", data, end)
+				"%s has left its cluster at position %v. Start it with --cluster and without --join, and let the other nodes join with empty directories. Without --cluster it is a single node.", data, end)
 		},
 	}
 	cmd.Flags().String("data", "", "data directory")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/kafka"
@@ -59,13 +60,16 @@ func (n *Node) kafkaCluster() *kafka.Cluster {
 		Forward: func(ctx context.Context, leader log.Member, request []byte) ([]byte, error) {
 			return n.peers.Call(ctx, leader.Addresses.Cluster, kafkaMethod, request)
 		},
-		Offline: func() (ids []uint64) {
+		Offline: func() map[uint64]time.Duration {
 			s, _ := node.Status(context.Background())
+			silent := map[uint64]time.Duration{}
 			for _, m := range s.Members {
-				if !m.Reachable {
-					ids = append(ids, m.ID)
+				if !m.Heard {
+					silent[m.ID] = unknownAge
+				} else if !m.Reachable {
+					silent[m.ID] = m.Contact
 				}
 			}
-			return ids
+			return silent
 		}}
 }

@@ -3,7 +3,7 @@ import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 bootstrap, topic = sys.argv[1:]
 reading = threading.Thread(target=sys.stdin.read, daemon=True)
@@ -12,6 +12,7 @@ producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic, 
 producer.init_transactions(120)
 consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": topic, "auto.offset.reset": "earliest", "isolation.level": "read_committed"})
 consumer.subscribe([topic])
+offsets = Consumer({"bootstrap.servers": bootstrap, "group.id": topic + "-offsets"})
 written, read = 0, set()
 while reading.is_alive() or len(read) < written:
     if reading.is_alive():
@@ -19,6 +20,7 @@ while reading.is_alive() or len(read) < written:
         for _ in range(5):
             producer.produce(topic, str(written))
             written += 1
+        producer.send_offsets_to_transaction([TopicPartition(topic, 0, written)], offsets.consumer_group_metadata())
         producer.commit_transaction()
     read.update(m.value() for m in consumer.consume(100, 0.05) if not m.error())
     time.sleep(0.05)
