@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,6 +31,10 @@ type table struct {
 	// altered says that the source's definition has changed, though the stream may never tell. No pass begins before retry.
 	altered bool
 	retry   time.Time
+	// confirmed is not nil while a table with a key is copied over older rows.
+	confirmed keySet
+	// check is the comparison with the source that a user waits for.
+	check *check
 }
 
 // target is a table that is open for writing tuples of one layout.
@@ -64,8 +69,14 @@ func (w *worker) apply(ctx context.Context, m *message) error {
 		if len(identity) == 0 {
 			identity = m.new
 		}
-		if old, err = to.find(ctx, identity); err != nil {
+		switch old, err = to.find(ctx, identity); {
+		case errors.Is(err, errAmbiguous):
+			to.ambiguous()
+			return nil
+		case err != nil:
 			return err
+		case old.row == nil:
+			to.missing()
 		}
 	}
 	if m.kind == pglogrepl.MessageTypeDelete {
@@ -98,7 +109,7 @@ func (w *worker) target(ctx context.Context, oid uint32) (_ target, ok bool, err
 		return target{}, false, nil
 	}
 	if t.layout == nil || t.layout.rel != rel {
-		if t.layout, err = newLayout(rel, t.announced); err != nil && sameShape(t.announced, t.Columns) {
+		if t.layout, err = newLayout(rel, t.identified()); err != nil && sameShape(t.announced, t.Columns) {
 			return target{}, false, err
 		}
 		if x := t.index; x != nil && (x.rel.ID != rel.ID || !slices.Equal(x.places, t.layout.identity)) {
@@ -109,11 +120,33 @@ func (w *worker) target(ctx context.Context, oid uint32) (_ target, ok bool, err
 	return target{writer, t.layout, w, t}, err == nil, err
 }
 
+// identified returns the announced columns with the replica identity that their tuples have.
+func (t *table) identified() []column {
+	if t.Identity == nil {
+		return t.announced
+	}
+	columns := slices.Clone(t.announced)
+	for i, c := range columns {
+		columns[i].identity = slices.ContainsFunc(t.Columns, func(known column) bool { return known.Name == c.Name && slices.Contains(t.Identity, known.Number) })
+	}
+	return columns
+}
+
+var errAmbiguous = errors.New("the replica identity does not identify a row")
+
+// loose reports whether rows that differ may have the same replica identity.
+func (to target) loose() bool {
+	return !to.byKey && len(to.identity) < len(to.columns) && (to.t.Ready || to.t.Identity != nil)
+}
+
 // find locks the row that an update or delete means, and takes it out of the table's index.
 func (to target) find(ctx context.Context, identity []field) (old found, err error) {
+	if len(to.identity) == 0 && to.loose() {
+		return found{}, errAmbiguous
+	}
 	probe, err := to.parse(to.blank, identity, true)
 	if err != nil { // the row was rejected, unless a label is new
-		return found{}, to.w.checkLabels(ctx, to.layout)
+		return found{}, to.w.checkLabels(ctx, to.t)
 	}
 	if to.byKey {
 		old.key = rows.Key(nil, to.rel, probe)
@@ -122,6 +155,9 @@ func (to target) find(ctx context.Context, identity []field) (old found, err err
 			if to.t.index, err = to.buildIndex(ctx, to.identity); err != nil {
 				return found{}, err
 			}
+		}
+		if to.loose() && to.t.index.count(probe) > 1 {
+			return found{}, errAmbiguous
 		}
 		old.key = to.t.index.take(probe)
 	}
@@ -169,6 +205,7 @@ func (to target) remove(ctx context.Context, old found) error {
 	if old.row == nil {
 		return nil
 	}
+	to.changed(old.row, nil)
 	return to.Delete(ctx, old.key, old.row)
 }
 
@@ -204,6 +241,10 @@ func (to target) insert(ctx context.Context, r row.Row, tuple []field) error {
 	}
 	inserted, err := to.Insert(ctx, r, &write.Conflict{Columns: to.rel.Key})
 	if inserted == nil && err == nil {
+		if to.t.Ready && !to.t.Partial && !to.t.omits("update", "delete", "truncate") {
+			to.alarm("the source inserted a row whose key was here already")
+		}
+		to.changed(r, r)
 		return to.overwrite(ctx, r, tuple)
 	}
 	return to.written(ctx, found{}, r, tuple, err)
@@ -226,14 +267,36 @@ func (to target) written(ctx context.Context, old found, r row.Row, tuple []fiel
 	if err == nil && to.t.index != nil {
 		to.t.index.add(r, rows.Key(nil, to.rel, r))
 	}
-	if err != nil && unfit(err) {
-		return to.reject(ctx, old, tuple, err)
+	if err == nil {
+		to.changed(old.row, r)
 	}
-	return err
+	if !unfit(err) {
+		return err
+	}
+	if relax := to.copiedRule(err); relax != nil {
+		return relax
+	}
+	return to.reject(ctx, old, tuple, err)
+}
+
+// changed tells a pass what the stream has done to a row. before or after may be nil.
+func (to target) changed(before, after row.Row) {
+	p := to.w.passOf(to.t)
+	later := p == nil || !p.snapshot.sees(to.w.tx.xid)
+	if !to.w.tx.open || !later {
+		return
+	}
+	if after != nil {
+		to.confirm(after)
+	}
+	if p != nil && p.check != nil {
+		p.expected.add(to, before, -1)
+		p.expected.add(to, after, 1)
+	}
 }
 
 func (to target) rejectUnparsed(ctx context.Context, old found, tuple []field, reason error) error {
-	if err := to.w.checkLabels(ctx, to.layout); err != nil {
+	if err := to.w.checkLabels(ctx, to.t); err != nil {
 		return err
 	}
 	return to.reject(ctx, old, tuple, reason)
@@ -244,6 +307,7 @@ func (to target) reject(ctx context.Context, old found, tuple []field, reason er
 	if err := to.removeKey(ctx, old.key); err != nil {
 		return err
 	}
+	to.alarm("a row was rejected (%.200s)", reason)
 	key, value := to.record(tuple)
 	return to.w.replica.Reject(to.rel, reason.Error(), key, value)
 }
@@ -253,7 +317,7 @@ func (to target) reject(ctx context.Context, old found, tuple []field, reason er
 func (to target) complete(ctx context.Context, m *message, old found) (exists bool, err error) {
 	lacks := false
 	for i := range m.new {
-		if m.new[i].kind == fieldUnchanged && len(m.old) > 0 && to.columns[i].identity {
+		if m.new[i].kind == fieldUnchanged && len(m.old) > 0 && m.old[i].kind == fieldText {
 			m.new[i] = m.old[i]
 		}
 		lacks = lacks || m.new[i].kind == fieldUnchanged
@@ -292,8 +356,12 @@ func (to target) reselect(ctx context.Context, tuple []field) (exists bool, err 
 	}
 	result := src.PgConn().ExecParams(ctx, "SELECT "+strings.Join(selected, ", ")+", pg_current_wal_insert_lsn() FROM "+from+
 		" WHERE "+strings.Join(conditions, " AND ")+" LIMIT 1", args, nil, nil, nil).Read()
-	if result.Err != nil || len(result.Rows) == 0 {
+	if result.Err != nil {
 		return false, result.Err
+	}
+	if to.w.touch(to.t); len(result.Rows) == 0 {
+		to.t.Reselected, err = src.queryLSN(ctx, "pg_current_wal_insert_lsn()")
+		return false, err
 	}
 	values := fieldsOf(nil, result.Rows[0])
 	for i := range tuple {
@@ -301,7 +369,6 @@ func (to target) reselect(ctx context.Context, tuple []field) (exists bool, err 
 			tuple[i] = values[i]
 		}
 	}
-	to.w.touch(to.t)
 	to.t.Reselected, err = pglogrepl.ParseLSN(values[len(tuple)].text)
 	return true, err
 }
@@ -310,10 +377,10 @@ func (w *worker) truncate(ctx context.Context, oids []uint32) error {
 	for _, oid := range oids {
 		to, ok, err := w.target(ctx, oid)
 		if ok {
-			err = to.each(ctx, func(key []byte, _ row.Row) error { return to.removeKey(ctx, key) })
 			w.abandonPass(to.t)
-			to.t.index = nil
-			if !to.t.Stale { // a stale table may wait for the values of a rewrite that comes after this
+			err = to.each(ctx, func(key []byte, _ row.Row) error { return to.removeKey(ctx, key) })
+			to.t.index, to.t.Truncated = nil, w.tx.xid
+			if w.touch(to.t); !to.t.Stale { // a stale table may wait for the values of a rewrite that comes after this
 				w.markReady(to.t) // the stream has every row that the table gets from here on
 			}
 		}

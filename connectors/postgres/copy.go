@@ -54,6 +54,11 @@ type pass struct {
 	cancel    context.CancelFunc
 	// followed says that the table has been altered to def. A pass without rows ends with that.
 	followed, withRows bool
+	// whole says that the pass reads all rows, from the first one.
+	whole bool
+	// check is set when the rows are compared instead of written. expected are those read so far, with the stream's changes since the snapshot.
+	check    *check
+	expected tally
 	// superseded are the keys of rows that the stream has changed since the snapshot.
 	superseded map[string]bool
 	// owed counts such rows whose keys are not known, by their values at the places of identity.
@@ -105,12 +110,16 @@ func (w *worker) leftToCopy(t *table) bool {
 func (to target) supersede(key []byte, identity row.Row) {
 	p := to.w.passOf(to.t)
 	switch {
-	case p == nil || p.snapshot.sees(to.w.tx.xid):
+	case p == nil || p.check != nil || p.snapshot.sees(to.w.tx.xid):
 	case len(p.superseded) >= maxSuperseded || p.identity != nil && !slices.Equal(p.identity, to.identity):
 		to.w.abandonPass(to.t)
 	case key == nil:
 		p.identity = to.identity
 		p.owed[digestOf(to.rel, p.identity, identity)]++
+	case to.loose(): // another row with this identity may be yet to come
+		p.identity = to.identity
+		p.owed[digestOf(to.rel, p.identity, identity)] += 0
+		p.superseded[string(key)] = true
 	case to.t.Key != nil:
 		p.superseded[string(key)] = true
 	}
@@ -126,10 +135,13 @@ func (w *worker) lookForWork(ctx context.Context) error {
 	var fingerprints map[uint32]string
 	w.status.update(func(v *statusValues) { fingerprints, v.fingerprints = v.fingerprints, nil })
 	for oid, now := range fingerprints {
-		if t := w.tables[oid]; t != nil {
+		if t := w.tables[oid]; t != nil && now == unpublished {
+			w.raise(t, false, "the source stopped publishing it")
+		} else if t != nil {
 			t.altered = now != t.Fingerprint
 		}
 	}
+	w.takeChecks()
 	if len(w.unseen) == 0 {
 		return nil
 	}
@@ -147,7 +159,7 @@ func (w *worker) nextPass(ctx context.Context) error {
 	for _, oid := range slices.Sorted(maps.Keys(w.tables)) {
 		t := w.tables[oid]
 		rel, ok := w.replica.Catalog().ByTopic(t.topic)
-		if !ok || t.Ready && !t.altered || time.Now().Before(t.retry) {
+		if !ok || t.Ready && !t.altered && t.check == nil || time.Now().Before(t.retry) {
 			continue
 		}
 		p := &pass{t: t, rel: rel, chunks: make(chan chunk, 1), superseded: map[string]bool{}, owed: map[digest]int{}}
@@ -168,6 +180,10 @@ func (w *worker) nextPass(ctx context.Context) error {
 
 func (w *worker) postpone(p *pass, err error) {
 	p.t.retry = time.Now().Add(retryCopy)
+	w.status.unblock(p.t.oid)
+	if stateOf(err) != codes.LockNotAvailable {
+		w.answer(p.t, fmt.Sprintf("cannot be compared with its source: %v", explain(err)))
+	}
 	if p.t.altered = false; !p.t.Ready {
 		w.status.setDelay(p.t, fmt.Sprintf("the copy of table %q is delayed: %v", p.rel.Name, explain(err)))
 	}
@@ -187,27 +203,45 @@ func (w *worker) takeSnapshot(ctx context.Context, p *pass) (ok bool, err error)
 	if err != nil {
 		return false, err
 	}
-	unpublished := errs.SQL(codes.UndefinedTable, "the source no longer publishes it")
 	if from == "" {
-		return false, unpublished
+		return false, errUnpublished
 	}
-	// The lock comes before the snapshot: a table that is truncated or rewritten after a snapshot looks empty in it.
-	if _, err := w.reader.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK "+from+" IN ACCESS SHARE MODE NOWAIT"); err != nil {
+	if err := w.beginReading(ctx, from, !p.t.Ready || p.t.check != nil); err != nil {
 		return false, err
 	}
 	if p.snapshot, err = w.reader.snapshot(ctx); err != nil {
 		return false, err
 	}
-	if w.unseen = slices.DeleteFunc(w.unseen, p.snapshot.sees); len(w.unseen) > 0 {
+	if w.unseen = slices.DeleteFunc(w.unseen, p.snapshot.sees); len(w.unseen) > 0 || p.t.check != nil && w.tx.xid != 0 && !p.snapshot.sees(w.tx.xid) {
 		return false, nil
 	}
 	defs, err := w.reader.describe(ctx, p.t.oid)
 	if err != nil || len(defs) == 0 || !defs[0].Published {
-		return false, cmp.Or(err, error(unpublished))
+		return false, cmp.Or(err, error(errUnpublished))
 	}
 	p.def = defs[0]
 	p.watermark, err = w.src.queryLSN(ctx, "pg_logical_emit_message(true, 'miracledb', 'heartbeat')")
 	return err == nil, err
+}
+
+var errUnpublished = errs.SQL(codes.UndefinedTable, "the source no longer publishes it")
+
+// beginReading opens the reader's transaction. A table that is truncated or rewritten after a snapshot looks empty in it, so the other
+// connection locks it until the reader has its snapshot and its own lock. LOCK would need a privilege on all columns.
+func (w *worker) beginReading(ctx context.Context, from string, withRows bool) (err error) {
+	begin := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = 50"
+	if withRows {
+		begin += "; SELECT FROM " + from + " LIMIT 0"
+		_, err = w.src.Exec(ctx, begin)
+		defer func() {
+			_, end := w.src.Exec(ctx, "ROLLBACK")
+			err = cmp.Or(err, end)
+		}()
+	}
+	if err == nil {
+		_, err = w.reader.Exec(ctx, begin)
+	}
+	return err
 }
 
 // pastHorizon reports whether all transactions before the horizon have ended.
@@ -231,8 +265,16 @@ func (w *worker) pastHorizon(ctx context.Context, p *pass) (bool, error) {
 func (w *worker) startPass(ctx context.Context, p *pass) error {
 	t, reader := p.t, w.reader
 	// The first chunk of a pass under a changed definition alters the table and ends the pass.
-	withRows := !t.Ready && sameShape(p.def.columns(), t.Columns) && (t.Key == nil || slices.Equal(t.Key, p.def.Key))
-	if withRows && t.Key == nil {
+	withRows := (!t.Ready || t.check != nil) && sameShape(p.def.columns(), t.Columns) && (t.Key == nil || slices.Equal(t.Key, p.def.Key))
+	if t.Stale && t.Key != nil && (t.confirmed == nil || t.After == nil) { // an earlier worker's confirmed keys are lost
+		t.confirmed, t.After, t.Copied = keySet{}, nil, 0
+	}
+	if p.whole = withRows && t.After == nil; p.whole {
+		t.Repairs = t.Ready || !t.Partial
+	}
+	if withRows && t.Ready {
+		p.check = t.check
+	} else if withRows && t.Key == nil {
 		to, err := w.passTarget(ctx, p)
 		if err != nil {
 			return err
@@ -260,7 +302,7 @@ func (w *worker) startPass(ctx context.Context, p *pass) error {
 // query selects the rows that are left, in the source's order of the key.
 func (p *pass) query() (text string, args [][]byte) {
 	text = "SELECT " + list(p.t.Columns, column.quoted) + " FROM " + p.def.from() + " WHERE (" + cmp.Or(p.def.Filter, "true") + ")"
-	if p.t.Key == nil {
+	if p.t.Key == nil || p.check != nil {
 		return text, nil
 	}
 	key := p.def.names(p.t.Key)
@@ -324,7 +366,7 @@ func (w *worker) stopCopying() {
 }
 
 func (w *worker) markReady(t *table) {
-	t.Ready, t.Stale, t.After = true, false, nil
+	t.Ready, t.Stale, t.Resync, t.After, t.confirmed = true, false, false, nil, nil
 	w.touch(t)
 }
 
@@ -347,9 +389,15 @@ func (w *worker) applyChunk(ctx context.Context, c chunk) (err error) {
 	}
 	if p.rel = rel; !p.followed {
 		p.followed, t.altered = true, false
+		if err := w.checkCoverage(ctx, p); err != nil {
+			return err
+		}
 		if err := w.follow(ctx, t, p.def, p.def.columns()); err != nil {
 			return err
 		}
+	}
+	if w.pass == p && p.check != nil && c.err == nil {
+		return w.compareChunk(ctx, p, c)
 	}
 	if w.pass == p && p.withRows {
 		if c, err = w.writeChunks(ctx, p, c); err != nil {
@@ -377,12 +425,11 @@ func (to target) copied(ctx context.Context, p *pass, c chunk) error {
 		}
 		return nil
 	}
-	w.markReady(t)
-	for key := range p.unconfirmed.all() {
-		if err := to.removeKey(ctx, key); err != nil {
-			return err
-		}
+	if err := to.sweep(ctx, p); err != nil {
+		return err
 	}
+	w.repaired(t)
+	w.markReady(t)
 	return nil
 }
 
@@ -391,13 +438,16 @@ func (to target) copyRow(ctx context.Context, p *pass, tuple []field) error {
 	if err != nil {
 		return to.rejectUnparsed(ctx, found{}, tuple, err)
 	}
-	if p.supersedes(r) {
+	if to.confirm(r); p.supersedes(r) {
 		return nil
 	}
 	if len(p.owed) > 0 {
-		if d := digestOf(to.rel, p.identity, r); p.owed[d] > 0 {
+		d := digestOf(to.rel, p.identity, r)
+		if n, named := p.owed[d]; n > 0 {
 			p.owed[d]--
 			return nil
+		} else if named && len(p.identity) < len(to.columns) {
+			to.ambiguous()
 		}
 	}
 	if key := p.unconfirmed.take(r); key != nil {

@@ -25,10 +25,13 @@ type definer struct {
 	src   *source
 	warn  func(message, hint string)
 	types map[typeKey]localType
+	// tables and links know the enums of the source: links has those that the transaction has met.
+	tables map[uint32]*table
+	links  []enumLink
 }
 
-func newDefiner(r *session.Replica, src *source, warn func(message, hint string)) *definer {
-	return &definer{r, src, warn, map[typeKey]localType{}}
+func newDefiner(p *progress, src *source, warn func(message, hint string)) *definer {
+	return &definer{Replica: p.replica, src: src, warn: warn, types: map[typeKey]localType{}, tables: p.tables}
 }
 
 // try runs DDL that replication can do without, such as a default that calls a function of the source.
@@ -87,7 +90,7 @@ var serials = map[string]string{"smallint": "smallserial", "integer": "serial", 
 
 // createTable tries the whole definition first. When an expression of it fails, it creates the bare table and adds the expressions one by one.
 func (d *definer) createTable(ctx context.Context, name string, def *definition) error {
-	listed := slices.ContainsFunc(def.Attributes, func(a attribute) bool { return !a.Published && !a.Dropped && !a.Generated })
+	listed := def.listed()
 	var whole, bare, later []string
 	for _, a := range def.Attributes {
 		if a.Dropped || !a.Published && listed {

@@ -41,6 +41,8 @@ type attribute struct {
 	Serial bool
 	// Expression is the default, or what generates the column.
 	Expression string
+	// Formula is the OID of the expression, which a rename keeps.
+	Formula uint32
 	// Missing is an array of one element: the value of the rows that are older than the column.
 	Missing *string
 }
@@ -59,6 +61,14 @@ type definition struct {
 	Estimate    int64
 	Fingerprint string
 	storage
+	// Inherited says that other tables inherit from it.
+	Inherited bool
+	// Identity is nil unless the table is partitioned. It has the attributes that are in the replica identity of every partition: the stream
+	// announces the root's identity, but sends the partition's.
+	Identity []int16
+	// Forms changes when the text form of a composite value does.
+	Forms    string
+	Coverage *coverage
 }
 
 // storage tells a rewrite of values from other changes. ALTER COLUMN ... TYPE ... USING changes both fields, also when the type stays.
@@ -71,8 +81,23 @@ type storage struct {
 
 const versionsSQL = `(SELECT hashtextextended(array_agg(xmin ORDER BY attnum)::text, 0)::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0)`
 
-// fingerprintSQL changes when the columns, the key or the storage of table c do.
-const fingerprintSQL = `hashtextextended(concat(c.relfilenode, ` + versionsSQL + `,
+// typesSQL has the composite attributes and the labels of the types that table c uses, however deeply.
+const typesSQL = `(WITH RECURSIVE used (oid) AS (SELECT atttypid FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND atttypid >= 16384
+		UNION SELECT unnest(ARRAY[typelem, typbasetype] || array(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0)) FROM used JOIN pg_type USING (oid))
+	SELECT (SELECT array_agg((attrelid, attnum, attisdropped) ORDER BY attrelid, attnum)::text FROM used JOIN pg_type USING (oid)
+			JOIN pg_attribute ON attrelid = typrelid AND attnum > 0) AS fields,
+		(SELECT array_agg((e.oid, enumlabel) ORDER BY e.oid)::text FROM used JOIN pg_enum e ON enumtypid = used.oid) AS labels)`
+
+// identitySQL is the Identity of table c.
+const identitySQL = `CASE WHEN c.relkind = 'p' THEN array(SELECT attnum FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND NOT EXISTS (
+	SELECT FROM ` + partitionsSQL + ` l JOIN pg_index ON indrelid = l.oid AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END
+	WHERE l.relkind = 'r' AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = l.oid AND attname = a.attname AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1])))
+	ORDER BY attnum) END`
+
+// fingerprintSQL changes when the columns, their types, the key, the storage or the coverage of table c do.
+const fingerprintSQL = `hashtextextended(concat(c.relfilenode, ` + versionsSQL + `, ` + identitySQL + `, (SELECT concat(fields, labels) FROM ` + typesSQL + ` t),
+	(SELECT array_agg(name ORDER BY name) FROM ` + membershipsSQL + ` m), (SELECT array_agg((oid, relfilenode, link) ORDER BY oid) FROM ` + partitionsSQL + ` l),
+	(SELECT array_agg(oid ORDER BY oid) FROM pg_attrdef WHERE adrelid = c.oid),
 	(SELECT array_agg((attname, atttypid, atttypmod, attnotnull) ORDER BY attnum) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 	(SELECT array_agg(indkey::text ORDER BY indexrelid) FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident))), 0)::text`
 
@@ -85,12 +110,16 @@ WITH published AS (
 	WHERE p.pubname = ANY($1) AND $2::oid IN (0, c.oid) GROUP BY c.oid)
 SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'partitioned', c.relkind = 'p',
 	'published', p.oid IS NOT NULL, 'filter', p.filter, 'file', c.relfilenode::int8, 'versions', ` + versionsSQL + `, 'fingerprint', ` + fingerprintSQL + `,
-	'readable', has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid),
+	'identity', ` + identitySQL + `, 'coverage', ` + coverageSQL + `,
+	'forms', (SELECT hashtextextended(coalesce(fields || coalesce(labels, ''), ''), 0)::text FROM ` + typesSQL + ` t),
+	'inherited', c.relkind = 'r' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid),
+	'readable', has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid) AND NOT EXISTS (SELECT FROM pg_attribute
+		WHERE attrelid = c.oid AND attnum > 0 AND attname = ANY(p.names) AND NOT has_column_privilege(c.oid, attnum, 'SELECT')),
 	'estimate', greatest(c.reltuples::int8, pg_stat_get_live_tuples(c.oid)),
 	'key', (SELECT (indkey::int2[])[0:indnkeyatts - 1] FROM pg_index
 		WHERE indrelid = c.oid AND indimmediate AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1),
 	'attributes', (SELECT json_agg(json_build_object('number', attnum, 'name', attname, 'type', atttypid::int8, 'mod', atttypmod,
-			'not_null', attnotnull, 'dropped', attisdropped, 'generated', attgenerated <> '', 'expression', pg_get_expr(adbin, adrelid),
+			'not_null', attnotnull, 'dropped', attisdropped, 'generated', attgenerated <> '', 'expression', pg_get_expr(adbin, adrelid), 'formula', pg_attrdef.oid::int8,
 			'serial', attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%',
 			'missing', CASE WHEN atthasmissing THEN attmissingval::text END,
 			'published', NOT attisdropped AND attname = ANY(p.names) AND (attgenerated = '' OR current_setting('server_version_num')::int >= 180000))
@@ -117,7 +146,7 @@ func (s *source) describe(ctx context.Context, oid uint32) ([]*definition, error
 
 // fingerprints gives the current Fingerprint of those tables that exist.
 func (s *source) fingerprints(ctx context.Context, oids ...uint32) (found map[uint32]string, err error) {
-	err = s.QueryRow(ctx, `SELECT coalesce(json_object_agg(oid, `+fingerprintSQL+`), '{}') FROM pg_class c WHERE oid = ANY($1)`, oids).Scan(&found)
+	err = s.QueryRow(ctx, `SELECT coalesce(json_object_agg(oid, `+fingerprintSQL+`), '{}') FROM pg_class c WHERE oid = ANY($2)`, s.sub.Publications, oids).Scan(&found)
 	return found, err
 }
 
@@ -129,6 +158,11 @@ func (d *definition) columns() (out []column) {
 		}
 	}
 	return out
+}
+
+// listed reports whether a column list leaves columns out.
+func (d *definition) listed() bool {
+	return slices.ContainsFunc(d.Attributes, func(a attribute) bool { return !a.Published && !a.Dropped && !a.Generated })
 }
 
 // from names the table in a query, without the tables that inherit from it.
@@ -146,10 +180,11 @@ func (d *definition) names(numbers []int16) string {
 
 // sourceType is a row of the source's pg_type.
 type sourceType struct {
+	OID uint32
 	// Text is how the source's SQL writes the type with its modifier; "" when the type was dropped.
 	Schema, Name, Text string
 	Enum               bool
-	Labels             []string
+	Labels             []label
 	// Element is set for an array, Base for a domain.
 	Element, Base uint32
 	BaseMod       int32
@@ -158,8 +193,8 @@ type sourceType struct {
 }
 
 func (s *source) describeType(ctx context.Context, oid uint32, mod int32) (t sourceType, err error) {
-	err = s.QueryRow(ctx, `SELECT coalesce((SELECT json_build_object('schema', nspname, 'name', typname, 'text', format_type(t.oid, $2),
-		'enum', typtype = 'e', 'labels', array(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
+	err = s.QueryRow(ctx, `SELECT coalesce((SELECT json_build_object('oid', t.oid::int8, 'schema', nspname, 'name', typname, 'text', format_type(t.oid, $2),
+		'enum', typtype = 'e', 'labels', array(SELECT json_build_object('oid', oid::int8, 'name', enumlabel) FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
 		'element', (SELECT e.oid::int8 FROM pg_type e WHERE e.oid = t.typelem AND e.typarray = t.oid), 'base', typbasetype::int8, 'basemod', typtypmod,
 		'rules', array(SELECT 'SET NOT NULL' WHERE typnotnull
 			UNION ALL SELECT 'SET DEFAULT ' || pg_get_expr(typdefaultbin, 0) WHERE typdefaultbin IS NOT NULL

@@ -1,8 +1,10 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -91,41 +93,43 @@ type alteration struct {
 
 // follow alters a table to have columns, which are def's or an earlier version of them.
 func (w *worker) follow(ctx context.Context, t *table, def *definition, columns []column) error {
-	a := &alteration{definer: newDefiner(w.replica, w.src, w.warn), t: t, def: def}
+	a := &alteration{definer: newDefiner(w.progress, w.src, w.warn), t: t, def: def}
 	before := a.relation()
 	if before == nil {
 		return nil
 	}
-	if err := w.settle(ctx); err != nil { // the alteration may read the table
+	if err := cmp.Or(w.settle(ctx), w.checkLabels(ctx, t)); err != nil { // the alteration may read the table
 		return err
 	}
-	a.recopy = t.Storage.Versions != "" && def.File != t.Storage.File && def.Versions != t.Storage.Versions
+	a.recopy = t.Storage.Versions != "" && def.File != t.Storage.File && def.Versions != t.Storage.Versions || t.Forms != "" && t.Forms != def.Forms
 	if err := a.run(ctx, columns); err != nil {
+		w.status.block(t.oid)
 		e := *explain(err)
 		e.Message = fmt.Sprintf("table %q cannot follow the source's ALTER TABLE: %s", before.Name, e.Message)
 		if !strings.HasPrefix(e.Hint, "Here:") {
-			e.Hint = "Here: drop the views or constraints that are in the way."
+			e.Hint = "Here: drop the views, constraints or publications that are in the way."
 		}
 		e.Hint += " Replication then continues by itself."
 		return &e
 	}
-	if a.relation() != before || !sameShape(columns, t.Columns) {
+	w.status.unblock(t.oid)
+	if a.relation() != before || !sameShape(columns, t.Columns) || !slices.Equal(t.Identity, def.Identity) {
 		w.abandonPass(t)
 		t.layout, t.index = nil, nil
 	}
-	t.Columns, t.Fingerprint, t.Storage = columns, "", def.storage
-	if sameShape(columns, def.columns()) {
+	t.Columns, t.Fingerprint, t.Storage, t.Identity, t.Forms = columns, "", def.storage, def.Identity, def.Forms
+	if sameShape(columns, def.columns()) && t.Coverage.equal(def.Coverage) { // otherwise a pass has more to follow
 		t.Fingerprint = def.Fingerprint
 	}
 	if len(columns) > 0 {
 		t.Attributes = max(t.Attributes, columns[len(columns)-1].Number)
 	}
-	if a.recopy && (!t.Partial || t.Key != nil) {
-		w.abandonPass(t)
-		t.Ready, t.Stale, t.After, t.Copied = false, true, nil, 0
+	_, stale, err := a.linkEnums(ctx, t)
+	if a.recopy || stale {
+		w.recopy(t)
 	}
 	w.touch(t)
-	return nil
+	return err
 }
 
 func (a *alteration) relation() *catalog.Relation {
@@ -147,11 +151,11 @@ func (a *alteration) alter(ctx context.Context, change string) error {
 }
 
 func (a *alteration) run(ctx context.Context, columns []column) error {
-	if rel := a.relation(); a.t.Key != nil && !slices.Equal(a.t.Key, a.def.Key) && rel != nil { // the old key may no longer be unique
-		if err := a.alter(ctx, "DROP CONSTRAINT IF EXISTS "+sql.Quote(rel.KeyName)); err != nil {
-			return err
-		}
-		a.t.Key, a.t.After = nil, nil
+	if err := a.followKey(ctx); err != nil {
+		return err
+	}
+	if err := a.followGenerated(ctx); err != nil {
+		return err
 	}
 	if err := a.dropAndRename(ctx, columns); err != nil {
 		return err
@@ -160,14 +164,32 @@ func (a *alteration) run(ctx context.Context, columns []column) error {
 		var err error
 		if i := numbered(a.t.Columns, c.Number); i >= 0 {
 			err = a.change(ctx, a.t.Columns[i], c)
-		} else {
+		} else if err = a.addGenerated(ctx, columns, c.Number); err == nil {
 			err = a.add(ctx, c)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
+	return a.addGenerated(ctx, columns, math.MaxInt16)
+}
+
+// followKey replaces the primary key, or drops it when the rows here do not have the source's new one: the old key may no longer be unique.
+func (a *alteration) followKey(ctx context.Context) error {
+	rel, t := a.relation(), a.t
+	if t.Key == nil || slices.Equal(t.Key, a.def.Key) || rel == nil {
+		return nil
+	}
+	drop := "DROP CONSTRAINT IF EXISTS " + sql.Quote(rel.KeyName)
+	t.Key, t.After, t.confirmed = nil, nil, nil
+	if a.def.Key != nil && !slices.ContainsFunc(a.def.Key, func(n int16) bool { return numbered(t.Columns, n) < 0 }) {
+		names := list(a.def.Key, func(n int16) string { return t.Columns[numbered(t.Columns, n)].quoted() })
+		if a.alter(ctx, drop+", ADD PRIMARY KEY ("+names+")") == nil {
+			t.Key = a.def.Key
+			return nil
+		}
+	}
+	return a.alter(ctx, drop)
 }
 
 // dropAndRename skips what a user has done here already.
@@ -195,7 +217,7 @@ func (a *alteration) dropAndRename(ctx context.Context, columns []column) error 
 // change follows a column's type and the end of its NOT NULL.
 func (a *alteration) change(ctx context.Context, old, c column) error {
 	clause := "ALTER COLUMN " + c.quoted()
-	if old.NotNull && !c.NotNull {
+	if old.NotNull && !c.NotNull && !slices.Contains(a.t.Key, c.Number) {
 		if err := a.alter(ctx, clause+" DROP NOT NULL"); err != nil {
 			return err
 		}
@@ -203,7 +225,7 @@ func (a *alteration) change(ctx context.Context, old, c column) error {
 	if old.Type == c.Type && old.Mod == c.Mod {
 		return nil
 	}
-	t, err := a.newType(ctx, c)
+	t, err := a.columnType(ctx, a.def, c)
 	if err != nil {
 		return err
 	}
@@ -221,28 +243,6 @@ func (a *alteration) change(ctx context.Context, old, c column) error {
 	return err
 }
 
-// newType is columnType for a column that gets its type now. It notes the labels of an enum.
-func (a *alteration) newType(ctx context.Context, c column) (localType, error) {
-	labels, err := a.src.labels(ctx, c.Type)
-	if err != nil {
-		return localType{}, err
-	}
-	a.t.noteLabels(c, labels)
-	return a.columnType(ctx, a.def, c)
-}
-
-// noteLabels reports whether the labels of a column's type differ from the stored ones.
-func (t *table) noteLabels(c column, labels []string) bool {
-	if slices.Equal(t.Labels[c.Type], labels) {
-		return false
-	}
-	if t.Labels == nil {
-		t.Labels = map[uint32][]string{}
-	}
-	t.Labels[c.Type] = labels
-	return true
-}
-
 // checkKey fails when the rows may have got other keys with a column's new type. Another copy would add each row a second time, and only the
 // user knows whether the rows here may be deleted.
 func (a *alteration) checkKey(ctx context.Context, c column, t localType) error {
@@ -253,8 +253,12 @@ func (a *alteration) checkKey(ctx context.Context, c column, t localType) error 
 	if filled, err := a.hasRows(ctx, rel); !filled {
 		return err
 	}
+	if a.t.Resync {
+		return a.Define(ctx, "DELETE FROM "+qualified(rel.Schema, rel.Name))
+	}
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "key column %q now has type %s, and the new keys of the rows are not known", c.Name, t.source).
-		WithHint("Here: ALTER TABLE %s ALTER %s TYPE %s USING ...; as on the source, or TRUNCATE %[1]s; to copy it again.", qualified(rel.Schema, rel.Name), c.quoted(), t.name)
+		WithHint("Here: ALTER TABLE %s ALTER %s TYPE %s USING ...; as on the source, or %[4]s or TRUNCATE %[1]s; to copy it again.",
+			qualified(rel.Schema, rel.Name), c.quoted(), t.name, resyncCall(rel))
 }
 
 // rewritten reports whether the source may have written the table anew since it was copied.
@@ -269,7 +273,7 @@ func (a *alteration) add(ctx context.Context, c column) error {
 		}
 		return nil
 	}
-	t, err := a.newType(ctx, c)
+	t, err := a.columnType(ctx, a.def, c)
 	if err != nil {
 		return err
 	}
@@ -300,67 +304,4 @@ func missingValue(array *string) string {
 		return literal((*array)[1 : len(*array)-1])
 	}
 	return literal(v.List()[0].Str())
-}
-
-// followEnums brings the labels of all replicated enums up to date. A label can be used only after the transaction that adds it, so this runs
-// when a worker starts, and a worker that meets a new label starts again.
-func (w *worker) followEnums(ctx context.Context) error {
-	d := newDefiner(w.replica, w.src, w.warn)
-	for _, t := range w.tables {
-		rel, ok := d.Catalog().ByTopic(t.topic)
-		for _, c := range t.Columns {
-			if !ok || placeOf(rel, c.Name) < 0 {
-				continue
-			}
-			enum, ok := enumOf(d.Catalog(), rel.Columns[placeOf(rel, c.Name)].Type)
-			if !ok {
-				continue
-			}
-			if err := w.followEnum(ctx, d, t, c, enum); err != nil {
-				return err
-			}
-		}
-	}
-	return d.Commit(ctx)
-}
-
-func (w *worker) followEnum(ctx context.Context, d *definer, t *table, c column, enum *catalog.UserType) (err error) {
-	labels, known := w.labels[c.Type]
-	if !known {
-		if labels, err = w.src.labels(ctx, c.Type); err != nil {
-			return err
-		}
-		w.labels[c.Type] = labels
-	}
-	if err := d.matchLabels(ctx, enum, labels, t.Labels[c.Type]); err != nil || !t.noteLabels(c, labels) {
-		return err
-	}
-	return w.storeTable(ctx, t)
-}
-
-// checkLabels gives errRestart when the source has changed an enum of a layout since followEnums.
-func (w *worker) checkLabels(ctx context.Context, l *layout) error {
-	for i, c := range l.columns {
-		known, followed := w.labels[c.Type]
-		if l.places[i] < 0 {
-			continue
-		}
-		enum, ok := enumOf(w.replica.Catalog(), l.rel.Columns[l.places[i]].Type)
-		if !ok {
-			continue
-		}
-		labels, err := w.src.labels(ctx, c.Type)
-		if err != nil {
-			return err
-		}
-		if !followed { // the column was added since
-			for _, label := range enum.Labels {
-				known = append(known, label.Name)
-			}
-		}
-		if slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(known, label) }) {
-			return errRestart
-		}
-	}
-	return nil
 }

@@ -1,15 +1,19 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -20,6 +24,8 @@ const (
 	tablesEvery  = 3 * time.Second
 	// monitorTimeout ends a look at a source that does not answer.
 	monitorTimeout = time.Minute
+	// maxNamed bounds the tables that an alarm lists.
+	maxNamed = 10
 	// defaultWALAlarm is PostgreSQL's default max_wal_size: the WAL that every source has room for.
 	defaultWALAlarm = int64(limit.GiB)
 )
@@ -27,8 +33,9 @@ const (
 // monitor watches a subscription's slot and tables at the source. It also runs while the subscription is disabled or failing, because
 // that is when the slot retains WAL.
 type monitor struct {
-	status *status
-	logger *slog.Logger
+	status  *status
+	logger  *slog.Logger
+	catalog *catalog.Catalog
 
 	// mark is an end of the source's WAL that the subscription has yet to reach, and markedAt when it was the end.
 	mark                 lsn
@@ -108,28 +115,56 @@ const oldestTransactionSQL = `SELECT coalesce((SELECT who FROM (
 	UNION ALL SELECT transaction, format('the prepared transaction %L of role %I. On the source: COMMIT PREPARED or ROLLBACK PREPARED it.', gid, owner)
 		FROM pg_prepared_xacts) t (xid, who) ORDER BY age(xid) DESC LIMIT 1), '')`
 
+// unpublished stands for the fingerprint of a table that no publication has.
+const unpublished = "unpublished"
+
+// publishedTable is a table of the publications or of the subscription.
+type publishedTable struct {
+	OID uint32
+	// Text is its name in the source's SQL, or its OID once it is dropped.
+	Schema, Name, Text string
+	Published          bool
+}
+
 // lookAtTables compares the publications' tables with the subscription's, and fetches the fingerprints for the worker.
 func (m *monitor) lookAtTables(ctx context.Context, src *source) error {
-	oids := []uint32{}
-	m.status.update(func(v *statusValues) { oids = slices.AppendSeq(oids, maps.Keys(v.tables)) })
-	var gone, added string
-	if err := src.QueryRow(ctx, `WITH published AS (SELECT relid FROM pg_publication, pg_get_publication_tables(pubname::text) WHERE pubname = ANY($1)),
-		ours AS (SELECT unnest($2::oid[]) AS relid)
-		SELECT array_to_string(array(SELECT relid::regclass FROM (TABLE ours EXCEPT TABLE published) t LIMIT 10), ', '),
-			array_to_string(array(SELECT relid::regclass FROM (TABLE published EXCEPT TABLE ours) t
-				WHERE NOT EXISTS (SELECT FROM pg_partition_ancestors(t.relid) a WHERE a.relid::oid = ANY($2)) LIMIT 10), ', ')`,
-		src.sub.Publications, oids).Scan(&gone, &added); err != nil {
+	oids, ours := []uint32{}, map[log.TopicID]uint32{}
+	m.status.update(func(v *statusValues) {
+		for oid, t := range v.tables {
+			oids, ours[t.Topic] = append(oids, oid), oid
+		}
+	})
+	rows, _ := src.Query(ctx, `WITH published AS (SELECT DISTINCT relid FROM pg_publication, pg_get_publication_tables(pubname::text) WHERE pubname = ANY($1))
+		SELECT relid, coalesce(nspname, ''), coalesce(relname, ''), relid::regclass::text, p.relid IS NOT NULL
+		FROM published p FULL JOIN unnest($2::oid[]) o (relid) USING (relid) LEFT JOIN pg_class c ON c.oid = relid LEFT JOIN pg_namespace n ON n.oid = relnamespace
+		WHERE o.relid IS NOT NULL OR NOT EXISTS (SELECT FROM pg_partition_ancestors(p.relid) a WHERE a.relid::oid = ANY($2)) ORDER BY 1`, src.sub.Publications, oids)
+	tables, err := pgx.CollectRows(rows, pgx.RowToStructByPos[publishedTable])
+	if err != nil {
 		return err
 	}
-	refresh := fmt.Sprintf("Here: ALTER SUBSCRIPTION %s REFRESH PUBLICATION;", sql.Quote(src.sub.Name))
-	if gone != "" {
-		gone = "the source no longer publishes " + gone + ". " + refresh
-	}
-	if added != "" {
-		added = "the source also publishes " + added + ". " + refresh
-	}
-	m.tableAlarm = joinAlarms(gone, added)
 	fingerprints, err := src.fingerprints(ctx, oids...)
+	if err != nil {
+		return err
+	}
+	var gone, added, replaced []string
+	snap := m.catalog.Current().In(src.sub.Database)
+	for _, t := range tables {
+		switch rel, named := snap.Lookup(cmp.Or(src.sub.Schema, t.Schema), t.Name); {
+		case !t.Published:
+			gone, fingerprints[t.OID] = append(gone, t.Text), unpublished
+		case named && ours[rel.Topic] != 0 && ours[rel.Topic] != t.OID:
+			replaced = append(replaced, fmt.Sprintf("table %q follows another table than the source's %s. Here: %s", rel.Name, t.Text, resyncCall(rel)))
+		case !slices.Contains(oids, t.OID):
+			added = append(added, t.Text)
+		}
+	}
+	refresh := func(what string, names []string) string {
+		if len(names) == 0 {
+			return ""
+		}
+		return fmt.Sprintf("the source %s %s. Here: ALTER SUBSCRIPTION %s REFRESH PUBLICATION;", what, strings.Join(names[:min(len(names), maxNamed)], ", "), sql.Quote(src.sub.Name))
+	}
+	m.tableAlarm = joinAlarms(append(replaced[:min(len(replaced), maxNamed)], refresh("no longer publishes", gone), refresh("also publishes", added))...)
 	m.status.update(func(v *statusValues) { v.fingerprints = fingerprints })
-	return err
+	return nil
 }

@@ -43,7 +43,14 @@ type tableState struct {
 	Fingerprint string `json:"fingerprint"`
 	// Storage is from the definition that was followed last.
 	Storage storage `json:"storage,omitzero"`
-	// Labels are those that the source's enums had when they were followed last, by a column's type.
+	// Identity, Forms and Coverage are those of that definition too. A release that did not store them leaves them zero.
+	Identity []int16   `json:"identity,omitzero"`
+	Forms    string    `json:"forms,omitempty"`
+	Coverage *coverage `json:"coverage,omitempty"`
+	// Generated are the source's generated columns that it does not send; nil: not known.
+	Generated []generated `json:"generated,omitzero"`
+	// Enums are the source's enums that the table has used. Labels is what earlier releases stored of them: the names, by a column's type.
+	Enums  []enumLink          `json:"enums,omitempty"`
 	Labels map[uint32][]string `json:"labels,omitempty"`
 	// Since is where the table joined the subscription.
 	Since lsn `json:"since"`
@@ -57,6 +64,14 @@ type tableState struct {
 	Estimate int64    `json:"estimate"`
 	// Reselected is the source's LSN at the newest reselect.
 	Reselected lsn `json:"reselected,omitempty"`
+	// Truncated is the source's transaction that truncated the table last.
+	Truncated uint32 `json:"truncated,omitempty"`
+	// Alarm says why the table may differ from its source. Repairs says that it ends with the copy that is under way.
+	Alarm   string `json:"alarm,omitempty"`
+	Repairs bool   `json:"repairs,omitempty"`
+	// Resync says that a user has asked for the copy, and Accepted that a user has accepted a difference.
+	Resync   bool `json:"resync,omitempty"`
+	Accepted bool `json:"accepted,omitempty"`
 }
 
 // progress is the content of a subscription's progress table.

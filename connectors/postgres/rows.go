@@ -161,6 +161,9 @@ func (x *rowIndex) add(r row.Row, key []byte) {
 	x.keys[d] = append(x.keys[d], key)
 }
 
+// count is the number of rows that are like r.
+func (x *rowIndex) count(r row.Row) int { return len(x.keys[digestOf(x.rel, x.places, r)]) }
+
 // take removes and gives the key of one row that is like r; nil when there is none.
 func (x *rowIndex) take(r row.Row) []byte {
 	if x.empty() {

@@ -29,9 +29,13 @@ func slotName(subscription string) string {
 }
 
 // createSlot waits for the source's running transactions, as PostgreSQL demands.
-func createSlot(ctx context.Context, repl *pgconn.PgConn, name string) error {
+func createSlot(ctx context.Context, repl *pgconn.PgConn, sub *catalog.Subscription) error {
+	name, options := sub.Slot, "(SNAPSHOT 'nothing')"
+	if sub.Failover {
+		options = "(SNAPSHOT 'nothing', FAILOVER)"
+	}
 	_, err := pglogrepl.CreateReplicationSlot(ctx, repl, sql.Quote(name), "pgoutput",
-		pglogrepl.CreateReplicationSlotOptions{Mode: pglogrepl.LogicalReplication, SnapshotAction: "NOEXPORT_SNAPSHOT"})
+		pglogrepl.CreateReplicationSlotOptions{Mode: pglogrepl.LogicalReplication, SnapshotAction: options})
 	switch state := stateOf(err); state {
 	case codes.DuplicateObject:
 		return errs.SQL(state, "replication slot %q already exists on the source", name).
@@ -41,6 +45,32 @@ func createSlot(ctx context.Context, repl *pgconn.PgConn, name string) error {
 			WithHint("On the source: SELECT pg_drop_replication_slot('...') for an unused one of pg_replication_slots, or raise max_replication_slots with ALTER SYSTEM SET and restart it.")
 	}
 	return err
+}
+
+// setFailover decides whether the source's standbys keep a copy of the slot.
+func setFailover(ctx context.Context, sub *catalog.Subscription, connection string, on bool) error {
+	src, err := connect(ctx, sub, connection)
+	if err != nil {
+		return err
+	}
+	defer hangUp(src)
+	if version, err := src.version(ctx); err != nil || version < failoverVersion && !on {
+		return err
+	}
+	if err := src.check(ctx); err != nil {
+		return err
+	}
+	repl, err := src.replication(ctx)
+	if err != nil {
+		return err
+	}
+	defer hangUp(repl)
+	for began := time.Now(); ; clock.Sleep(ctx, 20*time.Millisecond) {
+		err := repl.Exec(ctx, "ALTER_REPLICATION_SLOT "+sql.Quote(sub.Slot)+" (FAILOVER "+strconv.FormatBool(on)+")").Close()
+		if stateOf(err) != codes.ObjectInUse || time.Since(began) > releaseTime {
+			return err
+		}
+	}
 }
 
 // releaseTime is how long the source may take to notice that a slot's connection is closed.
@@ -64,7 +94,7 @@ func dropSlot(ctx context.Context, sub *catalog.Subscription, connection string)
 // gap is the error of a subscription that cannot continue without losing or inventing changes.
 func gap(sub *catalog.Subscription, format string, args ...any) error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, format, args...).
-		WithHint("The tables must be copied again. Here: DROP SUBSCRIPTION %s; TRUNCATE its tables; then CREATE SUBSCRIPTION again.", sql.Quote(sub.Name))
+		WithHint("The tables must be copied again. Here: DROP SUBSCRIPTION %s; CREATE SUBSCRIPTION again WITH (copy_data = false); then resync_table for each table.", sql.Quote(sub.Name))
 }
 
 // checkSlot fails unless the slot can deliver everything after p, and gives the slot's confirmed position. PostgreSQL itself would skip

@@ -46,8 +46,7 @@ func parseConnection(text string) (*pgx.ConnConfig, error) {
 	}
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, connectTimeout)
 	maps.Copy(config.RuntimeParams, sessionSettings)
-	delete(config.RuntimeParams, "replication")
-	return config, nil
+	return config, takeKeywords(config)
 }
 
 // keyword matches one keyword=value of a connection string.
@@ -154,8 +153,17 @@ func explain(err error) *errs.Error {
 	return errs.SQL(codes.ConnectionFailure, "replication was interrupted: %v", err)
 }
 
-// oldestVersion is the first PostgreSQL with row filters and column lists.
-const oldestVersion = 15
+// The first PostgreSQL with row filters and column lists, with the option origin, and with failover slots.
+const (
+	oldestVersion   = 15
+	originVersion   = 16
+	failoverVersion = 17
+)
+
+func (s *source) version(ctx context.Context) (major int, err error) {
+	err = s.QueryRow(ctx, "SELECT current_setting('server_version_num')::int / 10000").Scan(&major)
+	return major, err
+}
 
 // check fails when the source cannot serve the subscription's publications.
 func (s *source) check(ctx context.Context) error {
@@ -170,6 +178,9 @@ func (s *source) check(ctx context.Context) error {
 	}
 	if version < oldestVersion {
 		return errs.SQL(codes.FeatureNotSupported, "the source is PostgreSQL %d, and subscriptions need %d or later", version, oldestVersion)
+	}
+	if s.sub.Failover && version < failoverVersion || s.sub.LocalOrigin && version < originVersion {
+		return errs.SQL(codes.FeatureNotSupported, "the source is PostgreSQL %d: origin = none needs %d, and failover needs %d", version, originVersion, failoverVersion)
 	}
 	if level != "logical" {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "the source has wal_level = %s, and logical replication needs logical", level).

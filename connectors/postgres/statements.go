@@ -108,6 +108,7 @@ func (x *statement) configure() error {
 	sub.Name, sub.WALAlarm = cmp.Or(x.NewName, x.Name), cmp.Or(int64(x.WALAlarm), sub.WALAlarm)
 	sub.Enabled, sub.Streaming = x.Flag("enabled", sub.Enabled), x.Flag("streaming", sub.Streaming)
 	sub.DisableOnError = x.Flag("disable_on_error", sub.DisableOnError)
+	sub.Failover, sub.LocalOrigin = x.Flag("failover", sub.Failover), x.Flag("origin", sub.LocalOrigin)
 	if x.Slot != nil {
 		sub.Slot = *x.Slot
 	}
@@ -172,6 +173,14 @@ func (x *statement) alter(ctx context.Context) error {
 			return err
 		}
 	}
+	if x.What == plan.ResyncTable && !x.Flag("copy_data", true) {
+		return x.store(ctx, func(p *progress) error { return x.accept(ctx, p) })
+	}
+	if on, named := x.Flags["failover"]; named && x.sub.Slot != "" {
+		if err := setFailover(ctx, &x.sub, x.connection, on); err != nil {
+			return err
+		}
+	}
 	if x.What != plan.AlterSubscription && x.Flag("refresh", true) {
 		return x.refresh(ctx, false)
 	}
@@ -220,7 +229,7 @@ func (x *statement) refresh(ctx context.Context, createsSlot bool) error {
 	if !createsSlot {
 		return x.storeTables(ctx, src, repl)
 	}
-	if err := createSlot(ctx, repl, x.sub.Slot); err != nil {
+	if err := createSlot(ctx, repl, &x.sub); err != nil {
 		return err
 	}
 	if err = x.storeTables(ctx, src, repl); err == nil {
@@ -255,10 +264,13 @@ func (x *statement) storeTables(ctx context.Context, src *source, repl *pgconn.P
 				return err
 			}
 		}
+		d := newDefiner(p, src, x.warn)
+		if x.What == plan.ResyncTable {
+			return x.resync(ctx, d, p, defs, since)
+		}
 		if err := forgetTables(ctx, p, defs); err != nil {
 			return err
 		}
-		d := newDefiner(x.replica, src, x.warn)
 		for _, def := range defs {
 			if p.tables[def.OID] == nil {
 				if err := x.addTable(ctx, d, p, def, since); err != nil {
@@ -287,10 +299,10 @@ func forgetTables(ctx context.Context, p *progress, published []*definition) err
 func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *definition, since lsn) error {
 	copies := x.Flag("copy_data", true)
 	if copies && !def.Readable {
-		role := sql.Quote(d.src.Config().User)
-		return errs.SQL(codes.InsufficientPrivilege, "role %s cannot read all rows of table %q on the source", role, def.Name).
-			WithHint("On the source: GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s; and with row security ALTER ROLE %[2]s BYPASSRLS;",
-				sql.Quote(def.Schema), role, qualified(def.Schema, def.Name))
+		return d.src.unreadable(def)
+	}
+	if def.Inherited {
+		x.warn(fmt.Sprintf("table %q gets its own rows only, without those of the tables that inherit from it", def.Name), "Combine the tables in a view with UNION ALL.")
 	}
 	rel, err := d.table(ctx, def)
 	if err != nil {
@@ -298,26 +310,41 @@ func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *
 	}
 	if x.replicated(p, rel.Topic) {
 		return errs.SQL(codes.DuplicateRelation, "table %q already receives the rows of another source table or subscription", rel.Name).
-			WithHint("Here: give each source and each source schema a subscription WITH (schema = '...') of its own.")
+			WithHint("Here: give each source and each source schema a subscription WITH (schema = '...') of its own. If the source has replaced the table: %s", resyncCall(rel))
 	}
 	filled, err := d.hasRows(ctx, rel)
 	stale := copies && filled
 	switch {
 	case err != nil:
 		return err
+	case x.What == plan.ResyncTable:
 	case stale && keyless(rel):
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "table %q has rows and no primary key to match them with the source's", rel.Name).
-			WithHint("Here: TRUNCATE %s; or subscribe WITH (copy_data = false).", qualified(rel.Schema, rel.Name))
+			WithHint("Here: TRUNCATE %s; or subscribe WITH (copy_data = false) and then %s", qualified(rel.Schema, rel.Name), resyncCall(rel))
 	case stale:
 		x.warn(fmt.Sprintf("table %q has rows: the copy overwrites those with the source's keys and keeps the others", rel.Name), "")
 	}
 	t := &table{oid: def.OID, topic: rel.Topic, tableState: tableState{Topic: rel.Topic.String(), Columns: def.columns(), Attributes: int16(len(def.Attributes)),
-		File: def.File, Storage: def.storage, Fingerprint: def.Fingerprint, Since: since, Partial: !copies, Ready: !copies, Stale: stale, Estimate: def.Estimate}}
+		File: def.File, Storage: def.storage, Fingerprint: def.Fingerprint, Since: since, Partial: !copies, Ready: !copies, Stale: stale, Estimate: def.Estimate,
+		Identity: def.Identity, Forms: def.Forms, Coverage: def.Coverage, Generated: def.generated(rel), Resync: x.What == plan.ResyncTable}}
 	if !keyless(rel) {
 		t.Key = def.Key
 	}
 	p.tables[t.oid] = t
+	if _, _, err := d.linkEnums(ctx, t); err != nil {
+		return err
+	}
 	return p.storeTable(ctx, t)
+}
+
+func (s *source) unreadable(def *definition) error {
+	role, columns := sql.Quote(s.Config().User), ""
+	if def.listed() {
+		columns = " (" + list(def.columns(), column.quoted) + ")"
+	}
+	return errs.SQL(codes.InsufficientPrivilege, "role %s cannot read all rows of table %q on the source", role, def.Name).
+		WithHint("On the source: GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT%s ON %s TO %[2]s; and with row security ALTER ROLE %[2]s BYPASSRLS;",
+			sql.Quote(def.Schema), role, columns, qualified(def.Schema, def.Name))
 }
 
 // replicated reports whether a table has a source already. With two, the TRUNCATE or ALTER TABLE of one would destroy the other's rows.

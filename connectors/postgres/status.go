@@ -37,6 +37,12 @@ type statusValues struct {
 	delays map[uint32]string
 	// fingerprints go from the monitor to the worker.
 	fingerprints map[uint32]string
+	// verified says that the worker has found its position in the source's history.
+	verified bool
+	// blocked is a table that could not follow the source's definition. Its error stays until it has.
+	blocked uint32
+	// checks go from Verify to the worker.
+	checks map[uint32]*check
 }
 
 func (s *status) update(fn func(*statusValues)) {
@@ -57,7 +63,27 @@ func (s *status) load(p *progress) {
 }
 
 func (s *status) streaming() {
-	s.update(func(v *statusValues) { v.State, v.Error, v.Hint = stateStreaming, "", "" })
+	s.update(func(v *statusValues) {
+		v.verified = true
+		v.recover()
+	})
+}
+
+func (v *statusValues) recover() {
+	if v.verified && v.blocked == 0 {
+		v.State, v.Error, v.Hint = stateStreaming, "", ""
+	}
+}
+
+func (s *status) block(oid uint32) { s.update(func(v *statusValues) { v.blocked = oid }) }
+
+func (s *status) unblock(oid uint32) {
+	s.update(func(v *statusValues) {
+		if v.blocked == oid {
+			v.blocked = 0
+			v.recover()
+		}
+	})
 }
 
 // advance notes a durable position.
@@ -71,7 +97,7 @@ func (s *status) advance(p position) {
 }
 
 func (t *table) shown(copying bool) pgcatalog.SubscribedTable {
-	out := pgcatalog.SubscribedTable{Topic: t.topic, State: "waiting", Copied: t.Copied, Left: max(t.Estimate-t.Copied, 0)}
+	out := pgcatalog.SubscribedTable{Topic: t.topic, State: "waiting", Copied: t.Copied, Left: max(t.Estimate-t.Copied, 0), Alarm: t.Alarm}
 	if t.Ready {
 		out.State, out.Left = "ready", 0
 	} else if copying {

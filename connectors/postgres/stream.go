@@ -46,6 +46,9 @@ func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscrip
 	if sub.Streaming {
 		args = append(args, "streaming 'on'")
 	}
+	if sub.LocalOrigin {
+		args = append(args, "origin 'none'")
+	}
 	err := pglogrepl.StartReplication(ctx, conn, sql.Quote(sub.Slot), from, pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: args})
 	if stateOf(err) == codes.ObjectInUse {
 		err = explain(err).WithHint("If this lasts, another client reads the slot. On the source: SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s;", literal(sub.Slot))
@@ -92,7 +95,12 @@ func (s *stream) read() (batch []frame, err error) {
 			}
 			batch, size = append(batch, f), size+len(m.Data)
 		case *pgproto3.ErrorResponse:
-			return nil, pgconn.ErrorResponseToPgError(m)
+			err := pgconn.ErrorResponseToPgError(m)
+			if stateOf(err) == codes.UndefinedObject { // the source reads its publications as they were at each change
+				return nil, explain(err).WithHint("If the publication is newer than the subscription's position, here: ALTER SUBSCRIPTION ... DROP PUBLICATION ... " +
+					"WITH (refresh = false); and add it again once lag_bytes is 0.")
+			}
+			return nil, err
 		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 			return nil, errs.SQL(codes.ConnectionFailure, "the source has ended the replication stream")
 		}
@@ -137,7 +145,7 @@ func (s *stream) report(ctx context.Context) error {
 	var at lsn
 	s.status.update(func(v *statusValues) {
 		v.Received, v.Sent, v.Receipt, v.Reported = s.received.String(), s.sent, s.receipt, s.reportedAt
-		if v.State == stateStreaming { // until then the source's history is not known to be ours
+		if v.verified { // until then the source's history is not known to be ours
 			at = v.durable
 		}
 	})

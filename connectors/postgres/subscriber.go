@@ -57,8 +57,10 @@ type Subscriber struct {
 // running is the goroutines of one subscription.
 type running struct {
 	status status
-	cancel context.CancelFunc
-	done   chan struct{}
+	// comparing has room for the one Verify that may run.
+	comparing chan struct{}
+	cancel    context.CancelFunc
+	done      chan struct{}
 }
 
 // New makes a Subscriber, which does nothing before Run.
@@ -107,7 +109,7 @@ func (s *Subscriber) replica(sub *catalog.Subscription) *session.Replica {
 
 // start runs a subscription that is not running. Its tables are in its status when start returns.
 func (s *Subscriber) start(ctx context.Context, sub *catalog.Subscription) {
-	run := &running{done: make(chan struct{})}
+	run := &running{done: make(chan struct{}), comparing: make(chan struct{}, 1)}
 	if run.status.mu.State = stateDisabled; sub.Enabled {
 		run.status.mu.State = stateConnecting
 	}
@@ -130,7 +132,9 @@ func (s *Subscriber) start(ctx context.Context, sub *catalog.Subscription) {
 		logger := s.o.Logger.With("subscription", sub.Name)
 		var monitoring sync.WaitGroup
 		if watched {
-			monitoring.Go(func() { (&monitor{status: &run.status, logger: logger}).run(ctx, sub, s.connection(sub)) })
+			monitoring.Go(func() {
+				(&monitor{status: &run.status, logger: logger, catalog: s.o.Catalog}).run(ctx, sub, s.connection(sub))
+			})
 		}
 		if sub.Enabled {
 			s.supervise(ctx, sub, &run.status, logger)
@@ -175,7 +179,7 @@ func (s *Subscriber) supervise(ctx context.Context, sub *catalog.Subscription, s
 		if ctx.Err() != nil {
 			return
 		}
-		if st.read().Durable != before {
+		if st.update(func(v *statusValues) { v.verified = false }); st.read().Durable != before {
 			wait, logged = minRetry, ""
 		}
 		// A lost race with a user's transaction, or a slot that our last connection still holds, is an error only when it lasts.
@@ -215,7 +219,7 @@ func (s *Subscriber) work(ctx context.Context, sub *catalog.Subscription, st *st
 		return err
 	}
 	defer hangUp(src)
-	w := &worker{progress: p, src: src, status: st, logger: logger, dir: s.o.Dir, spools: map[uint32]*spool{}, labels: map[uint32][]string{}}
+	w := &worker{progress: p, src: src, status: st, logger: logger, dir: s.o.Dir, spools: map[uint32]*spool{}}
 	return w.run(ctx)
 }
 
@@ -231,10 +235,22 @@ func (s *Subscriber) disable(ctx context.Context, sub catalog.Subscription) erro
 
 // Status tells what a subscription is doing.
 func (s *Subscriber) Status(id delta.RelationID) pgcatalog.SubscriptionStatus {
-	if run := s.find(id); run != nil {
-		return run.status.read()
+	run := s.find(id)
+	if run == nil {
+		return pgcatalog.SubscriptionStatus{State: stateConnecting}
 	}
-	return pgcatalog.SubscriptionStatus{State: stateConnecting}
+	st, snap, dropped := run.status.read(), s.o.Catalog.Current(), 0
+	for i, t := range st.Tables {
+		if rel, ok := snap.ByTopic(t.Topic); !ok {
+			dropped, st.Tables[i].Alarm = dropped+1, ""
+		} else if t.Alarm != "" {
+			st.Tables[i].Alarm = fmt.Sprintf("table %q may differ from its source: %s. Here: %s", rel.Name, t.Alarm, resyncCall(rel))
+		}
+	}
+	if dropped > 0 {
+		st.Alarm = joinAlarms(st.Alarm, fmt.Sprintf("%d of its tables were dropped here and get no rows. Here: ALTER SUBSCRIPTION ... REFRESH PUBLICATION;", dropped))
+	}
+	return st
 }
 
 // Alarms calls fn for each thing that needs an operator. severity is error or warning. The details name hosts and roles of the source.
@@ -252,6 +268,11 @@ func (s *Subscriber) Alarms(details bool, fn func(severity, message, hint string
 		}
 		if st.Alarm != "" {
 			tell("warning", st.Alarm, "")
+		}
+		for _, t := range st.Tables {
+			if t.Alarm != "" {
+				tell("warning", t.Alarm, "")
+			}
 		}
 	}
 }

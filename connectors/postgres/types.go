@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // localType is the type that holds a source type's values here.
@@ -53,73 +52,6 @@ func (d *definer) typeOf(ctx context.Context, oid uint32, mod int32) (localType,
 		d.types[typeKey{oid, mod}] = t
 	}
 	return t, err
-}
-
-func (d *definer) enum(ctx context.Context, st sourceType) (localType, error) {
-	schema, err := d.schema(ctx, st.Schema)
-	if err != nil {
-		return localType{}, err
-	}
-	name := qualified(schema, st.Name)
-	if have, ok := d.Catalog().Type(schema, st.Name); ok {
-		return localType{name: name, base: name, oid: have.OID()}, d.matchLabels(ctx, have, st.Labels, nil)
-	}
-	if err := d.Define(ctx, "CREATE TYPE "+name+" AS ENUM ("+list(st.Labels, literal)+")"); err != nil {
-		return localType{}, err
-	}
-	made, _ := d.Catalog().Type(schema, st.Name)
-	return localType{name: name, base: name, oid: made.OID()}, nil
-}
-
-// matchLabels gives an enum the source's labels in the source's order. A former label of the source that it now lacks is taken for the
-// old name of a new label in its place, since PostgreSQL cannot drop labels. Labels that the source never had stay.
-func (d *definer) matchLabels(ctx context.Context, enum *catalog.UserType, labels, former []string) error {
-	var have []string
-	for _, l := range enum.Labels {
-		have = append(have, l.Name)
-	}
-	next := 0 // the index in have behind the previous label
-	for _, label := range labels {
-		if i := slices.Index(have, label); i >= 0 {
-			next = i + 1
-			continue
-		}
-		change := "ADD VALUE " + literal(label)
-		for next < len(have) && !slices.Contains(labels, have[next]) && !slices.Contains(former, have[next]) {
-			next++
-		}
-		switch {
-		case next == len(have):
-		case !slices.Contains(labels, have[next]):
-			change = "RENAME VALUE " + literal(have[next]) + " TO " + literal(label)
-			have = slices.Delete(have, next, next+1)
-		default:
-			change += " BEFORE " + literal(have[next])
-		}
-		if err := d.Define(ctx, "ALTER TYPE "+qualified(enum.Schema, enum.Name)+" "+change); err != nil {
-			return err
-		}
-		have, next = slices.Insert(have, next, label), next+1
-	}
-	return nil
-}
-
-// enumOf finds the enum of a column's type or of its elements.
-func enumOf(snap *catalog.Snapshot, t row.Type) (*catalog.UserType, bool) {
-	if e := t.Element(); e.OID != 0 {
-		t = e
-	}
-	return snap.TypeByID(t.OID)
-}
-
-// labels gives the labels of the enum beneath a type's arrays and domains.
-func (s *source) labels(ctx context.Context, oid uint32) ([]string, error) {
-	for {
-		st, err := s.describeType(ctx, oid, -1)
-		if oid = max(st.Element, st.Base); err != nil || oid == 0 {
-			return st.Labels, err
-		}
-	}
 }
 
 func (d *definer) domain(ctx context.Context, st sourceType) (localType, error) {

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"runtime/debug"
 	"sync"
@@ -43,7 +44,8 @@ type worker struct {
 	tx        transaction
 	spools    map[uint32]*spool
 	spooling  *spool
-	labels    map[uint32][]string // of the source's enums, by a column's type
+	// root is the table that the stream has just announced. A partition whose changes it sends under that name is announced next.
+	root *table
 
 	commits
 	copies
@@ -77,6 +79,7 @@ func (w *worker) run(ctx context.Context) error {
 	if err := w.followEnums(ctx); err != nil {
 		return err
 	}
+	w.retryBlocked()
 	// A source that was restored from a copy of its files has the slot too, and may have written other WAL past our position since.
 	from := w.position.end
 	if w.verifying = w.position.last >= confirmed; w.verifying {
@@ -97,6 +100,9 @@ func (w *worker) run(ctx context.Context) error {
 	w.replica.Close()
 	close(w.pending)
 	w.unsettled.Wait() // a failed commit is the cause of what the loop has met
+	if rule, ok := errors.AsType[*staleRule](err); ok {
+		err = w.dropRule(ctx, rule)
+	}
 	w.fail(err)
 	goroutines.Wait()
 	w.stopCopying()
@@ -104,6 +110,18 @@ func (w *worker) run(ctx context.Context) error {
 		s.close()
 	}
 	return context.Cause(ctx)
+}
+
+// retryBlocked has the definition followed first at which the previous worker failed.
+func (w *worker) retryBlocked() {
+	var oid uint32
+	w.status.update(func(v *statusValues) { oid = v.blocked })
+	if t := w.tables[oid]; t != nil {
+		if _, t.altered = w.replica.Catalog().ByTopic(t.topic); t.altered {
+			return
+		}
+	}
+	w.status.unblock(oid)
 }
 
 // loop alternates between the stream, the copy and periodic work. No transaction is open between its steps.
@@ -133,7 +151,7 @@ func (w *worker) loop(ctx context.Context) (err error) {
 		case c := <-w.dueChunks():
 			err = w.applyChunk(ctx, c)
 		case <-tick.C:
-			if err = w.lookForWork(ctx); err == nil && w.reached > w.position.end {
+			if err = w.lookForWork(ctx); err == nil && (w.reached > w.position.end || len(w.changed) > 0) {
 				err = w.commit(ctx)
 			}
 		case <-ctx.Done():
@@ -196,9 +214,12 @@ func (w *worker) takeMessage(ctx context.Context, data string) (err error) {
 	case pglogrepl.MessageTypeRelation:
 		if t := w.tables[m.relation]; t != nil {
 			t.announced, t.followed, t.layout = m.columns, false, nil
+		} else if w.root != nil && w.root.Identity != nil && w.tx.commit >= max(w.root.Since, w.reached) {
+			w.notePartition(w.root, m.relation)
 		}
+		w.root = w.tables[m.relation]
 	case pglogrepl.MessageTypeInsert, pglogrepl.MessageTypeUpdate, pglogrepl.MessageTypeDelete, pglogrepl.MessageTypeTruncate:
-		if w.tx.commit >= w.reached { // an earlier one was sent again for verifying
+		if w.root = nil; w.tx.commit >= w.reached { // an earlier one was sent again for verifying
 			w.tx.changes++
 			w.size += int64(len(data))
 			return w.apply(ctx, m)
@@ -251,7 +272,7 @@ func (w *worker) begin(m *message) error {
 		w.verifying = false
 		w.status.streaming()
 	}
-	w.tx = transaction{open: true, xid: m.xid, commit: m.commit, at: m.at}
+	w.root, w.tx = nil, transaction{open: true, xid: m.xid, commit: m.commit, at: m.at}
 	return nil
 }
 

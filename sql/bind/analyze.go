@@ -34,6 +34,8 @@ type Options struct {
 	Unlocked bool
 	// Refreshed are the materialized views that the transaction reads by running their queries, so that they show its own writes.
 	Refreshed []delta.RelationID
+	// RetypesViews lets a column that views read get another type of its kind. PostgreSQL refuses that, but a subscription must follow its source.
+	RetypesViews bool
 	// Definitions checks the statements that are neither queries, DML nor about the session: ddl.Analyze. Without it they are refused.
 	Definitions func(*Binder, *pg.Node) (plan.Statement, error)
 }

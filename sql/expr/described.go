@@ -228,7 +228,10 @@ var catalogFuncs = []def{
 	{"shobj_description(oid,name) text", stable, described("shobj_description")},
 }
 
-// viewFuncs are about materialized views.
+// viewFuncs are about materialized views and replicated tables.
 var viewFuncs = []def{
 	{"verify_view(regclass) bool", volatile, described("verify_view")},
+	{"verify_subscription(name) bool", volatile, described("verify_subscription")},
+	{"resync_table(regclass) void", volatile, described("resync_table")},
+	{"resync_table(regclass,bool) void", volatile, described("resync_table")},
 }

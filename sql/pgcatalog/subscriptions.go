@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -24,6 +25,7 @@ const subscriptionColumns = `15920 pg_catalog.miracledb_subscriptions v
  alarm text
  error text
  hint text
+ table_differs boolean
 `
 
 // Subscribed is a Session that knows what subscriptions are doing.
@@ -53,6 +55,8 @@ type SubscribedTable struct {
 	State string
 	// Left is an estimate.
 	Copied, Left int64
+	// Alarm says why the table may differ from its source.
+	Alarm string
 }
 
 func (c *scan) subscriptionStatus(id delta.RelationID) SubscriptionStatus {
@@ -116,6 +120,9 @@ func miracledbSubscriptions(c *scan) {
 			if rel, ok := c.snapshot.ByTopic(t.Topic); ok {
 				f["table_schema"], f["table_name"], f["table_state"] = text(rel.Schema), text(rel.Name), text(t.State)
 				f["rows_copied"], f["rows_left"] = num(t.Copied), num(t.Left)
+				if f["table_differs"] = boolean(t.Alarm != ""); c.session.Who().Super {
+					f["alarm"] = some(strings.TrimSpace(st.Alarm + "\n" + t.Alarm))
+				}
 				c.add(f)
 			}
 		}

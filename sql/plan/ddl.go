@@ -103,6 +103,8 @@ type Alter struct {
 	// is made with them. Rekeyed says that New's rows have another key.
 	Compute []SetColumn
 	Rekeyed bool
+	// RetypesViews says that views read a column whose type changes.
+	RetypesViews bool
 	// CheckNotNull lists columns (of New) that became NOT NULL and must be checked.
 	CheckNotNull []int
 	// CheckUnique lists the indexes, CheckRows the checks and CheckReferences the foreign keys of New that the rows which

@@ -42,12 +42,14 @@ type Subscription struct {
 	Connection    *string
 	Publications  []string
 	MissingOK     bool
-	// Flags are the Boolean options that the statement names.
+	// Flags are the Boolean options that the statement names. "origin" is true for none.
 	Flags map[string]bool
 	// Slot is nil when slot_name is not named, and points to "" for NONE.
 	Slot     *string
 	Schema   string
 	WALAlarm limit.Bytes
+	// Table is the argument of resync_table.
+	Table *catalog.Relation
 }
 
 // SubscriptionAction says what a Subscription statement does.
@@ -62,6 +64,8 @@ const (
 	SetPublications
 	AddPublications
 	DropPublications
+	// ResyncTable is a call of resync_table.
+	ResyncTable
 )
 
 // Tag is the command tag.

@@ -62,6 +62,12 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		rel.ID, rel.Key = old.ID, old.Key
 		return closesNoLoop(snap, rel)
 	}
+	return d.succeedView(old, rel)
+}
+
+// succeedView ends a materialized view, and gives rel a new id under which the view's readers read it.
+func (d *definer) succeedView(old, rel *catalog.Relation) error {
+	snap := d.s.snapshot()
 	if err := unpublished(snap, old); err != nil {
 		return err
 	}

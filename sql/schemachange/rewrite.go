@@ -67,11 +67,19 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 		return d.dropUnowned(ctx, st)
 	}
 	if st.Rewrites() {
-		if err := d.rewrite(ctx, st, old, next); err != nil {
-			return err
-		}
-		return d.dropUnowned(ctx, st)
+		err = d.rewrite(ctx, st, old, next)
+	} else {
+		err = d.alterInPlace(ctx, st, old, next)
 	}
+	if err == nil && st.RetypesViews {
+		err = d.retypeViews(ctx, next.ID)
+	}
+	return err
+}
+
+// alterInPlace changes a definition under which the stored rows stay as they are.
+func (d *definer) alterInPlace(ctx context.Context, st *plan.Alter, old, next *catalog.Relation) error {
+	s := d.s
 	next.ID = old.ID
 	d.number(next)
 	if len(st.CheckNotNull)+len(st.CheckDomains)+len(st.CheckUnique)+len(st.CheckRows)+len(st.CheckReferences) > 0 {
@@ -184,7 +192,10 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if err := s.checkAltered(ctx, &all, next); err != nil {
 		return err
 	}
-	return d.checkReferring(ctx, st, next, deferring)
+	if err := d.checkReferring(ctx, st, next, deferring); err != nil {
+		return err
+	}
+	return d.dropUnowned(ctx, st)
 }
 
 // renumber gives the successor of a relation, and its indexes and foreign keys, ids of their own.

@@ -58,6 +58,11 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	case "verify_view":
 		v, err := s.verifyView(delta.RelationID(args[0].Int()))
 		return v, true, err
+	case "verify_subscription":
+		v, err := s.verifySubscription(args[0].Str())
+		return v, true, err
+	case "resync_table":
+		return row.NewText(""), true, s.resyncTable(delta.RelationID(args[0].Int()), len(args) < 2 || args[1].Bool())
 	case "pg_export_snapshot":
 		id, err := s.reader.ExportSnapshot(s.pid)
 		return row.NewText(id), true, err

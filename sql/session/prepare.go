@@ -93,7 +93,7 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 		return p, nil
 	}
 	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze,
-		Literals: &bind.Literals{Session: s.expression(nil)}, Refreshed: s.refreshed}
+		Literals: &bind.Literals{Session: s.expression(nil)}, Refreshed: s.refreshed, RetypesViews: s.replicates}
 	if s.changer.Catalog() != nil {
 		o.Before = s.db.o.Catalog.Current()
 	}

@@ -22,7 +22,7 @@ type Replica struct {
 // Replica opens a session in the name of a role.
 func (d *Database) Replica(database delta.RelationID, role uint32) *Replica {
 	s := d.internal()
-	s.database, s.identity.login = database, role
+	s.database, s.identity.login, s.replicates = database, role, true
 	return &Replica{s: s}
 }
 

@@ -30,6 +30,8 @@ import (
 
 // Session is one client's conversation. It implements sql.Session.
 type Session struct {
+	// replicates is set for the session of a Replica.
+	replicates bool
 	// starting is set for the session of Database.Start. It backfills no view: there is no version yet, and a failing view must not stop the start.
 	starting bool
 

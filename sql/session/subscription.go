@@ -2,11 +2,13 @@ package session
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -18,6 +20,8 @@ type Subscriber interface {
 	// Execute runs a statement through r and commits it.
 	Execute(ctx context.Context, r *Replica, st *plan.Subscription) ([]sql.Notice, error)
 	Status(id delta.RelationID) pgcatalog.SubscriptionStatus
+	// Verify compares the tables of a subscription with the source's, and describes those that differ.
+	Verify(ctx context.Context, sub *catalog.Subscription) (differences []string, err error)
 }
 
 // SetSubscriber is called once, before the first session opens, except on a follower.
@@ -42,12 +46,69 @@ func (s *Session) subscription(ctx context.Context, st *plan.Subscription) error
 	if err := s.commit(ctx); err != nil { // releases the locks of earlier statements of the same message
 		return err
 	}
+	return s.executeSubscription(ctx, st)
+}
+
+func (s *Session) executeSubscription(ctx context.Context, st *plan.Subscription) error {
 	r := s.db.Replica(s.database, s.who().Role.OID)
 	defer r.Close()
 	notices, err := s.db.subscriber.Execute(ctx, r, st)
 	s.notices = append(s.notices, notices...)
 	s.reader.Saw(s.db.o.Log.End())
 	return err
+}
+
+// mayManage fails unless the session may call a function that waits for a subscription's worker, which may wait for the session's locks.
+func (s *Session) mayManage(function string) error {
+	if !s.who().Super {
+		return denied("must be superuser to call %s", function)
+	}
+	if err := s.db.refuseOnStandby(function); err != nil {
+		return err
+	}
+	if s.inReadOnly() {
+		return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", function)
+	}
+	if s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
+		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run in a transaction that has changed something", function)
+	}
+	return nil
+}
+
+// verifySubscription is verify_subscription(name).
+func (s *Session) verifySubscription(name string) (row.Value, error) {
+	if err := s.mayManage("verify_subscription()"); err != nil {
+		return row.Null, err
+	}
+	sub, ok := s.snapshot().Subscription(name)
+	if !ok {
+		return row.Null, errs.SQL(codes.UndefinedObject, "subscription %q does not exist", name)
+	}
+	differences, err := s.db.subscriber.Verify(s.statementContext(), sub)
+	for _, text := range differences {
+		s.warn(codes.Warning, "%s", text)
+	}
+	return row.NewBool(len(differences) == 0), err
+}
+
+// resyncTable is resync_table(regclass, copy_data).
+func (s *Session) resyncTable(id delta.RelationID, copies bool) error {
+	if err := s.mayManage("resync_table()"); err != nil {
+		return err
+	}
+	if s.block { // no rollback undoes it
+		return errs.SQL(codes.ActiveSQLTransaction, "resync_table() cannot run inside a transaction block")
+	}
+	rel, ok := s.snapshot().ByID(id)
+	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {
+		return errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)
+	}
+	for _, sub := range s.snapshot().Subscriptions() {
+		if slices.ContainsFunc(s.db.subscriber.Status(sub.ID).Tables, func(t pgcatalog.SubscribedTable) bool { return t.Topic == rel.Topic }) {
+			return s.executeSubscription(s.statementContext(), &plan.Subscription{What: plan.ResyncTable, Name: sub.Name, Table: rel, Flags: map[string]bool{"copy_data": copies}})
+		}
+	}
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "no subscription replicates %q", rel.Name).WithHint("ALTER SUBSCRIPTION ... REFRESH PUBLICATION adds tables.")
 }
 
 // PutSubscription defines a subscription. A new one gets its id, its database and its progress table.

@@ -24,6 +24,9 @@ type Subscription struct {
 	Enabled        bool   `json:"enabled,omitempty"`
 	Streaming      bool   `json:"streaming,omitempty"`
 	DisableOnError bool   `json:"disable_on_error,omitempty"`
+	// Failover says that the source's standbys keep a copy of the slot. LocalOrigin is origin = none.
+	Failover    bool `json:"failover,omitempty"`
+	LocalOrigin bool `json:"local_origin,omitempty"`
 	// WALAlarm is the number of bytes of WAL that the slot may retain before an alarm is raised.
 	WALAlarm int64 `json:"wal_alarm"`
 	// Progress is the table that holds the source's position and the state of each table. Its owner owns the subscription.

@@ -215,7 +215,7 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 	if err != nil {
 		return err
 	}
-	if err := x.unreadType(i); err != nil {
+	if err := x.unreadType(i, t); err != nil {
 		return err
 	}
 	if slices.Contains(x.rel.Key, i) || slices.ContainsFunc(x.rel.Indexes, func(k catalog.Index) bool { return slices.Contains(k.Columns, i) }) {
@@ -272,11 +272,22 @@ func (x *alteration) keepLiterals(column int) {
 	}
 }
 
-// unreadType fails when a view or a policy reads the column.
-func (x *alteration) unreadType(i int) error {
+// sameKind reports whether two types differ only in the range of their values.
+func sameKind(a, b row.Type) bool {
+	groups := [][]row.OID{{row.Int2, row.Int4, row.Int8, row.Numeric}, {row.Float4, row.Float8}, {row.Text, row.VarChar}}
+	return a.OID == b.OID || row.IsEnum(a.OID) && row.IsEnum(b.OID) ||
+		slices.ContainsFunc(groups, func(g []row.OID) bool { return slices.Contains(g, a.OID) && slices.Contains(g, b.OID) })
+}
+
+// unreadType fails when a view or a policy reads a column that gets the type t.
+func (x *alteration) unreadType(i int, t row.Type) error {
 	d := &dependency{a: x.a}
 	d.users(x.out.Old, "", func(b *bind.Bound) bool { return b.Reads(x.out.Old, i) })
 	name := x.rel.Columns[i].Name
+	if len(d.list) > 0 && x.a.o.RetypesViews && sameKind(x.rel.Columns[i].Type, t) {
+		x.out.RetypesViews = true
+		return nil
+	}
 	if at := slices.IndexFunc(d.list, func(one plan.Dependent) bool { return one.Policy == "" }); at >= 0 {
 		return errs.SQL(codes.FeatureNotSupported, "cannot alter type of a column used by a view or rule").
 			WithDetail("rule _RETURN on %s depends on column %q", d.list[at].Text, name)

@@ -16,7 +16,7 @@ import (
 )
 
 // alterableOptions are the options of a subscription that both CREATE and ALTER ... SET take.
-var alterableOptions = []string{"slot_name", "enabled", "streaming", "disable_on_error", "wal_alarm_mb", "binary", "synchronous_commit", "two_phase"}
+var alterableOptions = []string{"slot_name", "enabled", "streaming", "disable_on_error", "wal_alarm_mb", "binary", "synchronous_commit", "two_phase", "failover", "origin"}
 
 // subscriptionStatement checks a statement about subscriptions; nil for another one.
 func (a *checker) subscriptionStatement(n *pg.Node) (plan.Statement, error) {
@@ -107,6 +107,10 @@ func setSubscriptionOption(s *plan.Subscription, d *pg.DefElem) error {
 		n, err := strconv.ParseInt(v, 10, 32)
 		if s.WALAlarm = limit.Bytes(n) * limit.MiB; err != nil || n <= 0 {
 			return errs.SQL(codes.InvalidParameterValue, "invalid value for wal_alarm_mb: %q", v).WithHint("Give a positive number of MiB.")
+		}
+	case "origin":
+		if s.Flags["origin"] = strings.EqualFold(v, "none"); !s.Flags["origin"] && !strings.EqualFold(v, "any") {
+			return errs.SQL(codes.InvalidParameterValue, "unrecognized origin value: %q", v)
 		}
 	case "synchronous_commit": // every commit is durable
 	default:

@@ -1,0 +1,65 @@
+package schemachange
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// retypeViews gives the views over a table, direct or not, the column types that their queries have after a column of the table got a wider type.
+func (d *definer) retypeViews(ctx context.Context, table delta.RelationID) error {
+	all := d.s.snapshot().Dependents(table)
+	for i := 0; i < len(all); i++ {
+		all = append(all, slices.DeleteFunc(d.s.snapshot().Dependents(all[i].ID), func(r *catalog.Relation) bool { return slices.Contains(all, r) })...)
+	}
+	for _, view := range innermostFirst(all) {
+		now, _ := d.s.snapshot().ByID(view.ID) // it may read a successor by now
+		if err := d.retypeView(ctx, now); err != nil {
+			return errs.SQL(codes.DependentObjectsStillExist, "%s %q cannot take the new type: %v", view.Kind.Word(), view.Name, err)
+		}
+	}
+	return nil
+}
+
+func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error {
+	q, err := viewQuery(view, d.s.snapshot())
+	if err != nil {
+		return err
+	}
+	next := clone(view)
+	next.Columns = view.Shown()
+	for i, c := range q.Columns()[:len(next.Columns)] {
+		next.Columns[i].Type, next.Columns[i].Partial = c.Type, nil
+	}
+	if len(next.Columns) < len(view.Columns) || slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
+		q = optimize.StorePartials(next, q)
+	}
+	if slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {
+		return nil
+	}
+	storedAlike := slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type || isText(a.Type) && isText(b.Type) })
+	if view.Kind == catalog.MaterializedView && !storedAlike {
+		if next.Key, err = viewKey(ctx, q); err != nil {
+			return err
+		}
+		if err := d.s.session.Tx().LockRelation(ctx, view.ID, d.s.session.LockTimeout()); err != nil {
+			return err
+		}
+		if err := d.s.restartEverywhere(ctx, view, next); err != nil {
+			return err
+		}
+		if err := d.succeedView(view, next); err != nil {
+			return err
+		}
+	}
+	return d.add(&catalog.Record{ID: next.ID, Relation: next})
+}
+
+func isText(t row.Type) bool { return t.OID == row.Text || t.OID == row.VarChar }
