@@ -83,7 +83,8 @@ func ShapeOf(rel *catalog.Relation) *Shape {
 // SameColumns reports whether two definitions of one relation show the same columns, whatever their names.
 func (s *Shape) SameColumns(other *Shape) bool { return slices.Equal(s.visible, other.visible) }
 
-func (s *Shape) project(r row.Row) row.Row {
+// Project returns the visible columns of a stored row; nil for nil.
+func (s *Shape) Project(r row.Row) row.Row {
 	if r == nil {
 		return nil
 	}
@@ -161,7 +162,7 @@ func (n *numbering) add(at log.Position, before, after row.Row) error {
 	if n.place.Skip++; n.place.Skip <= n.skip {
 		return nil
 	}
-	c := Change{Op: Update, Shape: n.shape, Before: n.shape.project(before), After: n.shape.project(after), Position: at, Resume: n.place}
+	c := Change{Op: Update, Shape: n.shape, Before: n.shape.Project(before), After: n.shape.Project(after), Position: at, Resume: n.place}
 	switch {
 	case n.place.Snapshot:
 		c.Op = Snapshot

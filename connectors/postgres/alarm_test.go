@@ -72,6 +72,9 @@ func TestAlarmsLastUntilResync(t *testing.T) {
 			!strings.Contains(p.http("/v1/health", ""), `table \"gap\" may differ`) {
 			p.Fatal("an alarm has not survived the restart")
 		}
+		if want := `miracledb_subscription_differing_tables{database="miracledb",subscription="s"} 11`; !strings.Contains(p.http("/metrics", ""), want) {
+			p.Errorf("/metrics lacks %s", want)
+		}
 		p.local("ALTER TABLE rejected DROP CONSTRAINT positive", "SELECT resync_table(table_name::text::regclass) FROM miracledb_subscriptions")
 		p.sound(tables...)
 		p.await(p.here, "TABLE total", "2")

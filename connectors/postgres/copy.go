@@ -270,7 +270,7 @@ func (w *worker) startPass(ctx context.Context, p *pass) error {
 		t.confirmed, t.After, t.Copied = keySet{}, nil, 0
 	}
 	if p.whole = withRows && t.After == nil; p.whole {
-		t.Repairs = t.Ready || !t.Partial
+		t.Repairs = t.Ready || t.Resync || !t.Partial && p.def.Coverage.Omits == "" // a table that will differ again keeps its alarm
 	}
 	if withRows && t.Ready {
 		p.check = t.check

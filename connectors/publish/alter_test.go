@@ -33,8 +33,12 @@ func TestRewriteOfAPublishedTable(t *testing.T) {
 	if nodetest.Refused(t, c, "ALTER TABLE t DROP CONSTRAINT t_pkey", "55000"); warned != "" {
 		t.Errorf("nothing is lost, and yet: %s", warned)
 	}
-	if nodetest.Exec(t, c, "DELETE FROM t; ALTER TABLE t ALTER v TYPE int USING 1"); !strings.Contains(warned, "commit them first") {
-		t.Errorf("the delete is not sent, and the warning is %q", warned)
+	if nodetest.Exec(t, c, "DELETE FROM t; ALTER TABLE t ALTER v TYPE int USING 1"); warned != "" {
+		t.Errorf("nothing is lost, and yet: %s", warned)
+	}
+	nodetest.Expect(t, c, "SELECT _value::json->>'op' FROM out ORDER BY _offset", "r\nu\nd\n")
+	if nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled = false)", "INSERT INTO t VALUES (2, 2); ALTER TABLE t ALTER v TYPE text"); !strings.Contains(warned, "commit them first") {
+		t.Errorf("the insert is not sent as one, and the warning is %q", warned)
 	}
 }
 
@@ -46,14 +50,20 @@ func TestAvroOverANewType(t *testing.T) {
 		"CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', format = avro); COMMIT; ALTER TABLE t ALTER v TYPE text")
 	nodetest.Expect(t, c, "SELECT count(*) FROM out", "1")
 	nodetest.Eventually(t, c, "SELECT state FROM miracledb_publications", "failing")
-	answer, err := http.Get("http://" + s.HTTP + "/v1/health")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer answer.Body.Close()
-	if health, _ := io.ReadAll(answer.Body); !strings.Contains(string(health), `publication \"p\" is failing`) {
+	if health := get(t, s, "/v1/health"); !strings.Contains(health, `publication \"p\" is failing`) {
 		t.Errorf("no alarm in %s", health)
 	}
 	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (topic = 'next')")
 	nodetest.Eventually(t, c, "SELECT count(*) FROM next", "1")
+}
+
+func get(t *testing.T, s *nodetest.Server, path string) string {
+	t.Helper()
+	answer, err := http.Get("http://" + s.HTTP + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	body, _ := io.ReadAll(answer.Body)
+	return string(body)
 }

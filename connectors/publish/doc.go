@@ -5,6 +5,8 @@
 // the log alone. The history of a view also depends on where its ticks ended, which a replay does not repeat: the writer therefore flushes the
 // views' heap before it stores a place in a view.
 //
+// A rewritten table has no history across the rewrite, so the rewriting transaction writes the records of that one step itself (rewrite.go).
+//
 // A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back neither the topic nor the heaps' history.
 //
 // The package deliberately knows no SQL: sql/session defines publications and judges their rights.

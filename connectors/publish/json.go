@@ -2,6 +2,7 @@ package publish
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // encoder writes the changes of one shape in one format.
@@ -43,9 +45,15 @@ func (e *jsonEncoder) value(dst []byte, c *feed.Change, _ int64) []byte {
 	return e.rows.AppendJSON(dst, c.After)
 }
 
-// debeziumEncoder writes Debezium's envelope as Kafka Connect's JsonConverter does with schemas.enable=false.
+// debeziumEncoder writes Debezium's envelope as Kafka Connect's JsonConverter does.
 type debeziumEncoder struct {
 	*jsonEncoder
+	// typed is nil when values are those of the format json.
+	typed *connectRows
+	// keySchema and valueSchema stand before the payload; "": schemas.enable=false.
+	keySchema, valueSchema string
+	// former writes the old row of an update. It is another encoder only at a rewrite.
+	former *debeziumEncoder
 	tag    string
 	source []byte // the fields of "source" that all changes have
 	timeOf func(log.Position) time.Time
@@ -54,21 +62,46 @@ type debeziumEncoder struct {
 	commit   []byte
 }
 
-func newDebezium(publication, database, tag string, shape *feed.Shape, timeOf func(log.Position) time.Time) *debeziumEncoder {
+// tagField is what Debezium's topic routing adds to a key.
+const tagField = "__dbz__physicalTableIdentifier"
+
+func newDebezium(pub *catalog.Publication, database string, m *catalog.Member, shape *feed.Shape, timeOf func(log.Position) time.Time) *debeziumEncoder {
 	source := []byte(`,"source":{"connector":"miracledb"`)
-	for _, field := range [][2]string{{"name", publication}, {"db", database}, {"schema", shape.Relation.Schema}, {"table", shape.Relation.Name}} {
+	for _, field := range [][2]string{{"name", pub.Name}, {"db", database}, {"schema", shape.Relation.Schema}, {"table", shape.Relation.Name}} {
 		source = row.AppendJSONString(append(source, `,"`+field[0]+`":`...), field[1])
 	}
-	return &debeziumEncoder{jsonEncoder: newJSON(shape.Schema), tag: tag, source: source, timeOf: timeOf}
+	e := &debeziumEncoder{jsonEncoder: newJSON(shape.Schema), tag: m.Tag, source: source, timeOf: timeOf}
+	if e.former = e; pub.Option("types") == "debezium" {
+		e.typed = newConnectRows(shape.Schema, pub.Option("decimals"))
+	}
+	if pub.Is("schemas") {
+		e.keySchema, e.valueSchema = e.typed.keySchema(m.Topic, m.Tag != ""), e.typed.valueSchema(m.Topic)
+	}
+	return e
 }
 
 func (e *debeziumEncoder) key(dst []byte, r row.Row) []byte {
-	dst = jsonrow.AppendKeyObject(dst, e.schema, r)
-	if e.tag == "" {
+	if dst = append(dst, e.keySchema...); e.typed == nil {
+		dst = jsonrow.AppendKeyObject(dst, e.schema, r)
+	} else {
+		r = slices.Clone(r)
+		for _, i := range e.schema.Key {
+			r[i] = jsonrow.Canonical(e.schema.Columns[i].Type, r[i])
+		}
+		dst = e.typed.object(dst, r, e.schema.Key)
+	}
+	if e.tag != "" {
+		dst = append(row.AppendJSONString(append(dst[:len(dst)-1], `,"`+tagField+`":`...), e.tag), '}')
+	}
+	return e.end(dst)
+}
+
+// end closes the object of schema and payload.
+func (e *debeziumEncoder) end(dst []byte) []byte {
+	if e.valueSchema == "" {
 		return dst
 	}
-	// Debezium's topic routing adds a field of this name.
-	return append(row.AppendJSONString(append(dst[:len(dst)-1], `,"__dbz__physicalTableIdentifier":`...), e.tag), '}')
+	return append(dst, '}')
 }
 
 // maxImages bounds the two rows of an update, so that its record is one that the log takes.
@@ -81,8 +114,9 @@ func (e *debeziumEncoder) value(dst []byte, c *feed.Change, now int64) []byte {
 		e.position = c.Position
 		e.commit = fmt.Appendf(e.commit[:0], `,"ts_ms":%d,"lsn":%d,"position":"%v"`, e.timeOf(c.Position).UnixMilli(), c.Position.Sequence, c.Position)
 	}
+	dst = append(dst, e.valueSchema...)
 	start := len(dst)
-	dst = e.row(append(dst, `{"before":`...), c.Before)
+	dst = e.former.row(append(dst, `{"before":`...), c.Before)
 	dst = e.row(append(dst, `,"after":`...), c.After)
 	if c.Op == feed.Update && len(dst)-start > maxImages {
 		dst = e.row(append(dst[:start], `{"before":null,"after":`...), c.After)
@@ -90,12 +124,15 @@ func (e *debeziumEncoder) value(dst []byte, c *feed.Change, now int64) []byte {
 	dst = append(append(dst, e.source...), e.commit...)
 	dst = strconv.AppendBool(append(dst, `,"snapshot":"`...), c.Op == feed.Snapshot)
 	dst = append(append(dst, `"},"op":"`...), debeziumOps[c.Op])
-	return append(strconv.AppendInt(append(dst, `","ts_ms":`...), now, 10), '}')
+	return e.end(append(strconv.AppendInt(append(dst, `","ts_ms":`...), now, 10), '}'))
 }
 
 func (e *debeziumEncoder) row(dst []byte, r row.Row) []byte {
 	if r == nil {
 		return append(dst, "null"...)
+	}
+	if e.typed != nil {
+		return e.typed.object(dst, r, e.typed.all)
 	}
 	return e.rows.AppendJSON(dst, r)
 }

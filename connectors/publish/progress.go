@@ -29,6 +29,10 @@ type progress struct {
 	Topic            string `json:",omitzero"`
 	Offset, BatchEnd int64  `json:",omitzero"`
 	Delivered, Dead  int64  `json:",omitzero"`
+
+	// Settled of the Dead were replayed or discarded: those before DeadOffset in the topic with the id DeadTopic.
+	DeadTopic           string `json:",omitzero"`
+	Settled, DeadOffset int64  `json:",omitzero"`
 }
 
 // ledger is the durable progress of all publications.

@@ -53,8 +53,11 @@ type Term struct {
 type Publisher struct {
 	o      Options
 	ledger ledger
-	leads  atomic.Bool
-	mu     struct {
+	// term is nil unless the node leads.
+	term atomic.Pointer[Term]
+	// hooks is held while the progress of a webhook is changed, which its sender and SettleDeadLetters both do.
+	hooks sync.Mutex
+	mu    struct {
 		sync.Mutex
 		jobs map[delta.RelationID]*job // by publication; Lead replaces the map and never changes it
 	}
@@ -106,7 +109,7 @@ func (p *Publisher) Keep(floor log.Position) log.Position {
 
 // follow reads the progress that another node has stored. After an error the places stay older, which only keeps more history.
 func (p *Publisher) follow() {
-	if !p.leads.Load() {
+	if p.term.Load() == nil {
 		_ = p.ledger.load(context.Background())
 	}
 }
@@ -149,13 +152,13 @@ func (p *Publisher) Run(ctx context.Context) error {
 // Lead runs the publications of the catalog until ctx ends, from the places that the log has. Recovery must be over.
 func (p *Publisher) Lead(ctx context.Context, term Term) error {
 	p.follow()
-	p.leads.Store(true)
+	p.term.Store(&term)
 	defer func() {
 		for _, j := range p.jobs() {
 			j.stop()
 		}
 		p.setJobs(nil)
-		p.leads.Store(false)
+		p.term.Store(nil)
 	}()
 	defined := make(chan struct{}, 1)
 	defer p.o.Log.Notify([]log.Partition{{Topic: log.CatalogTopicID}}, defined)()
@@ -180,6 +183,13 @@ func (p *Publisher) Lead(ctx context.Context, term Term) error {
 		}
 	}
 	return err
+}
+
+func (p *Publisher) leading() (Term, error) {
+	if term := p.term.Load(); term != nil {
+		return *term, nil
+	}
+	return Term{}, errs.New(errs.Unavailable, "publications are not running on this server")
 }
 
 func (p *Publisher) jobs() map[delta.RelationID]*job {

@@ -3,6 +3,7 @@ package publish
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/webhook"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -24,7 +26,7 @@ import (
 const requestBytes = 512 << 10
 
 // Configure checks the webhook's options in pub and moves their secret parts to e. address is the new URL; "": it stays.
-func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, address string) (err error) {
+func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, address string) error {
 	for _, name := range []string{"backoff", "timeout"} {
 		if duration(pub, name) == 0 {
 			return errs.SQL(codes.InvalidParameterValue, "parameter %q must be between 1 millisecond and 1 hour", name)
@@ -39,9 +41,15 @@ func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, add
 	}
 	if secret, given := pub.Options["secret"]; given {
 		delete(pub.Options, "secret")
-		e.Key, err = webhook.Key(secret)
+		keys, err := webhook.ParseSecret(secret)
+		if err != nil {
+			return err
+		}
+		if e.Key, e.Secret = nil, secret; len(keys.Private) == 0 && len(keys.Shared) == 1 {
+			e.Key, e.Secret = keys.Shared[0], ""
+		}
 	}
-	return err
+	return nil
 }
 
 // duration reads an option that is an interval; 0: it is out of range.
@@ -65,6 +73,8 @@ type sender struct {
 	progress  progress
 	batch     []record.Record
 	size      int // of the batch's values
+	// epoch is that of the batch's last change.
+	epoch uint32
 }
 
 // send runs until it fails.
@@ -74,7 +84,14 @@ func (j *job) send(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	client, err := webhook.New(j.o.Hosts, endpoint.URL, endpoint.Key, duration(pub, "timeout"))
+	keys, err := webhook.ParseSecret(endpoint.Secret)
+	if err != nil {
+		return err
+	}
+	if len(endpoint.Key) > 0 {
+		keys.Shared = append(keys.Shared, endpoint.Key)
+	}
+	client, err := webhook.New(j.o.Hosts, endpoint.URL, keys, duration(pub, "timeout"))
 	if err != nil {
 		return err
 	}
@@ -88,9 +105,15 @@ func (j *job) send(ctx context.Context) error {
 		s.progress = progress{Topic: topic.ID.String()}
 	}
 	s.route = bus.Route{Backoff: duration(pub, "backoff"), Sink: func(ctx context.Context, m bus.Message) error {
+		if !clock.Sleep(ctx, time.Until(client.NotBefore())) {
+			return ctx.Err()
+		}
 		err := client.Post(ctx, m.ID, m.Payload)
 		if ctx.Err() == nil {
 			j.report(&j.sendFault, err)
+		}
+		if errors.Is(err, webhook.ErrGone) { // the changes wait in the queue for another definition
+			<-ctx.Done()
 		}
 		return err
 	}}
@@ -113,7 +136,7 @@ func (j *job) send(ctx context.Context) error {
 
 // catchUp sends the records that the topic has.
 func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
-	id, next := s.webhookID(), s.progress.Offset
+	id, next := webhookID(s.publication), s.progress.Offset
 	_, compacted := topic.Cleanup()
 	ours := func(h record.Header) bool { return string(h.Key) == webhookHeader && bytes.Equal(h.Value, id) }
 	end, err := readRecords(ctx, s.o.Log, topic.ID, next, func(r record.Record) error {
@@ -125,6 +148,8 @@ func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
 		if next = r.Offset + 1; r.Value == nil || !slices.ContainsFunc(r.Headers, ours) {
 			return nil
 		}
+		at, _ := delta.ParsePosition(string(r.Headers[0].Value)) // see recordHeaders
+		s.epoch = at.Epoch
 		s.batch = append(s.batch, record.Record{Offset: r.Offset, Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)})
 		if s.size += len(r.Value); len(s.batch) < s.batchSize && s.size < requestBytes && next != s.progress.BatchEnd {
 			return nil
@@ -147,6 +172,9 @@ func (s *sender) deliver(ctx context.Context) error {
 	s.batch, s.size = nil, 0
 	first, last := batch[0].Offset, batch[len(batch)-1].Offset
 	m := bus.Message{ID: fmt.Sprintf("msg_%s_%d_%d", s.progress.Topic, first, last), Payload: batch[0].Value}
+	if s.epoch > 1 { // after a restore, other changes get the same offsets
+		m.ID += fmt.Sprintf("_%d", s.epoch)
+	}
 	if s.batchSize > 1 {
 		m.Payload = []byte{'['}
 		for _, r := range batch {
@@ -164,7 +192,8 @@ func (s *sender) deliver(ctx context.Context) error {
 		dead, err := findTopic(s.o.Log, s.publication.Option("dead_letter_topic"))
 		out, counter = newOutput(), &s.progress.Dead
 		for _, r := range batch {
-			out.add(log.Partition{Topic: dead.ID}, r.Key, r.Value, record.Header{Key: []byte(errorHeader), Value: []byte(reason)})
+			out.add(log.Partition{Topic: dead.ID}, r.Key, r.Value, record.Header{Key: []byte(errorHeader), Value: []byte(reason)},
+				record.Header{Key: []byte(webhookHeader), Value: webhookID(s.publication)})
 		}
 		return err
 	})
@@ -177,5 +206,11 @@ func (s *sender) deliver(ctx context.Context) error {
 }
 
 func (s *sender) commit(ctx context.Context, out *output) error {
+	s.hooks.Lock()
+	defer s.hooks.Unlock()
+	stored := s.ledger.get(s.publication.ID)
+	if s.progress.DeadTopic, s.progress.DeadOffset = stored.DeadTopic, stored.DeadOffset; stored.Topic == s.progress.Topic {
+		s.progress.Settled = stored.Settled
+	}
 	return s.ledger.commit(ctx, s.term.Log, out, map[delta.RelationID]*progress{s.publication.ID: &s.progress})
 }

@@ -24,7 +24,7 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 	}
 	p.follow()
 	hook := p.ledger.get(pub.ID)
-	s := pgcatalog.PublicationStatus{State: "streaming", Position: end, Delivered: hook.Delivered, Dead: hook.Dead}
+	s := pgcatalog.PublicationStatus{State: "streaming", Position: end, Delivered: hook.Delivered, Dead: hook.Dead, Unsettled: hook.Dead - hook.Settled}
 	written := j.written.Load()
 	for _, m := range p.o.Catalog.Current().MembersOf(pub) {
 		stored := p.ledger.of(m)
@@ -74,11 +74,15 @@ func (p *Publisher) Unfit(ctx context.Context) (err error) {
 	return nil
 }
 
-// Alarms calls fn for each publication that fails. The reason is left out, because not every role may see it.
+// Alarms calls fn for each publication that fails or has dead letters. The reason is left out, because not every role may see it.
 func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 	for _, pub := range p.o.Catalog.Current().Publications() {
-		if p.Status(pub).Error != "" {
+		st := p.Status(pub)
+		if st.Error != "" {
 			fn("warning", fmt.Sprintf("publication %q is failing", pub.Name), "Its owner finds the reason in miracledb_publications.")
+		}
+		if st.Unsettled > 0 && pub.Endpoint != "" {
+			fn("warning", fmt.Sprintf("publication %q has %d dead letters", pub.Name, st.Unsettled), "Its owner calls replay_dead_letters or discard_dead_letters.")
 		}
 	}
 }

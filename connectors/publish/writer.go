@@ -3,16 +3,11 @@ package publish
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/bus"
-	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -40,13 +35,6 @@ type writer struct {
 	targets []target // by member
 	// stored is when the places of all members were stored last, flushed when the views' heap was flushed last.
 	stored, flushed time.Time
-}
-
-// target is where and how the events of one member are written.
-type target struct {
-	topic   log.Topic
-	shape   *feed.Shape
-	encoder encoder
 }
 
 // write runs until it fails; nil: the publication has another definition.
@@ -99,70 +87,25 @@ func (w *writer) catchUp(ctx context.Context) error {
 
 // encode adds the records of events to out, and counts the changes of each member.
 func (w *writer) encode(ctx context.Context, out *output, batch []bus.Event) (map[int]int64, error) {
-	pub, counts := w.publication, map[int]int64{}
-	wanted := map[feed.Op]bool{feed.Snapshot: true}
-	for _, op := range []feed.Op{feed.Insert, feed.Update, feed.Delete} {
-		wanted[op] = pub.Publishes(string(op))
-	}
-	headers := []record.Header{{Key: []byte(positionHeader)}}
-	if pub.Endpoint != "" {
-		headers = append(headers, record.Header{Key: []byte(webhookHeader), Value: w.webhookID()})
-	}
-	var at log.Position
-	key, buffer := []byte{}, []byte{}
+	wanted, counts, add := wantedOps(w.publication), map[int]int64{}, recordWriter(out.add)
 	for i := range batch {
 		e, t := &batch[i], &w.targets[batch[i].Source]
 		if !wanted[e.Op] {
 			continue
 		}
 		if counts[e.Source]++; counts[e.Source] == 1 {
-			if err := w.prepare(ctx, t, w.members[e.Source], e.Shape); err != nil {
+			m := w.members[e.Source]
+			err := w.o.Allowed(w.publication.OwnerID(), e.Shape.Relation, m.Topic)
+			if err == nil {
+				err = w.aim(ctx, t, m, e.Shape)
+			}
+			if err != nil {
 				return nil, fmt.Errorf("%s: %w", e.Shape.Relation.Name, err)
 			}
 		}
-		if e.Position != at {
-			at, headers[0].Value = e.Position, []byte(e.Position.String())
-		}
-		var recordKey []byte
-		if len(e.Shape.Schema.Key) > 0 {
-			key = t.encoder.key(key[:0], e.Row())
-			recordKey = key
-		}
-		partition := log.Partition{Topic: t.topic.ID}
-		if pub.Endpoint == "" { // a webhook reads one partition, also when the topic gets more
-			partition.Index = ingest.PartitionOf(recordKey, t.topic.Partitions)
-		}
-		value := t.encoder.value(buffer[:0], &e.Change, out.now)
-		if out.add(partition, recordKey, value, headers...); value != nil {
-			buffer = value
-		}
-		if e.Op == feed.Delete && value != nil && recordKey != nil && pub.Is("tombstones") {
-			out.add(partition, recordKey, nil, headers...)
-		}
+		t.write(add, &e.Change, out.now)
 	}
 	return counts, nil
-}
-
-func (j *job) webhookID() []byte { return strconv.AppendUint(nil, uint64(j.publication.ID), 10) }
-
-// prepare checks the owner's rights and brings a target up to date.
-func (w *writer) prepare(ctx context.Context, t *target, m *catalog.Member, shape *feed.Shape) (err error) {
-	if err := w.o.Allowed(w.publication.OwnerID(), shape.Relation, m.Topic); err != nil {
-		return err
-	}
-	if t.topic, err = findTopic(w.o.Log, m.Topic); err != nil || t.shape == shape {
-		return err
-	}
-	switch t.shape = shape; w.publication.Option("format") {
-	case "avro":
-		t.encoder, err = newAvro(ctx, w.term.Schemas, m.Topic, shape.Schema)
-	case "debezium":
-		database, _ := w.events.Catalog().DatabaseByID(max(w.publication.Database, catalog.DatabaseID))
-		t.encoder = newDebezium(w.publication.Name, database.Name, m.Tag, shape, w.timeOf)
-	default:
-		t.encoder = newJSON(shape.Schema)
-	}
-	return err
 }
 
 // commit appends the records together with the places of the members that they are of.

@@ -3,20 +3,14 @@ package webhook
 import (
 	"bytes"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/tls"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
-
-	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -26,37 +20,23 @@ const (
 	maxRedirects = 5
 	// maxAnswer is how much of an answer is read, so that its connection can be used again.
 	maxAnswer = 64 << 10
+	// maxRetryAfter bounds the pause that an endpoint can ask for.
+	maxRetryAfter = time.Hour
 )
 
-// Key gives the signing key of a secret: the base64 behind "whsec_", or else the text itself.
-func Key(secret string) ([]byte, error) {
-	encoded, ok := strings.CutPrefix(secret, "whsec_")
-	if !ok {
-		return []byte(secret), nil
-	}
-	key, err := base64.StdEncoding.DecodeString(encoded)
-	if err != nil || len(key) == 0 {
-		return nil, errs.SQL(codes.InvalidParameterValue, "a secret that begins with whsec_ must go on in base64")
-	}
-	return key, nil
-}
-
-func sign(key []byte, id, timestamp string, body []byte) string {
-	mac := hmac.New(sha256.New, key)
-	mac.Write([]byte(id + "." + timestamp + "."))
-	mac.Write(body)
-	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
-}
+// ErrGone is the answer 410, with which an endpoint asks for no more requests.
+var ErrGone = errors.New("the webhook answered 410 Gone, and gets no more requests until the publication is altered or the server restarts")
 
 // Client posts to one address.
 type Client struct {
-	address string
-	key     []byte
-	http    http.Client
+	address   string
+	keys      Keys
+	http      http.Client
+	notBefore time.Time
 }
 
-// New makes a client; the caller closes it. An empty key leaves requests unsigned. Errors: those of Hosts.Allow.
-func New(hosts Hosts, address string, key []byte, timeout time.Duration) (*Client, error) {
+// New makes a client; the caller closes it. Errors: those of Hosts.Allow.
+func New(hosts Hosts, address string, keys Keys, timeout time.Duration) (*Client, error) {
 	if _, err := hosts.Allow(address); err != nil {
 		return nil, err
 	}
@@ -70,7 +50,7 @@ func New(hosts Hosts, address string, key []byte, timeout time.Duration) (*Clien
 		return err
 	}
 	transport := &http.Transport{IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: maxAnswer}
-	return &Client{address, key, http.Client{Transport: transport, Timeout: timeout, CheckRedirect: redirect}}, nil
+	return &Client{address: address, keys: keys, http: http.Client{Transport: transport, Timeout: timeout, CheckRedirect: redirect}}, nil
 }
 
 // Post sends a JSON body once. Only a status of 2xx is a success.
@@ -81,8 +61,8 @@ func (c *Client) Post(ctx context.Context, id string, body []byte) error {
 	}
 	timestamp := strconv.FormatInt(time.Now().Unix(), 10)
 	request.Header = http.Header{"Content-Type": {"application/json"}, "User-Agent": {"MiracleDB"}, "Webhook-Id": {id}, "Webhook-Timestamp": {timestamp}}
-	if len(c.key) > 0 {
-		request.Header.Set("Webhook-Signature", sign(c.key, id, timestamp, body))
+	if signature := c.keys.sign(id, timestamp, body); signature != "" {
+		request.Header.Set("Webhook-Signature", signature)
 	}
 	answer, err := c.http.Do(request)
 	if err != nil {
@@ -90,10 +70,28 @@ func (c *Client) Post(ctx context.Context, id string, body []byte) error {
 	}
 	_, _ = io.CopyN(io.Discard, answer.Body, maxAnswer)
 	_ = answer.Body.Close()
+	if answer.StatusCode == http.StatusGone {
+		return ErrGone
+	}
 	if answer.StatusCode/100 != 2 {
+		c.notBefore = time.Now().Add(retryAfter(answer.Header.Get("Retry-After")))
 		return fmt.Errorf("the webhook answered %d %s", answer.StatusCode, http.StatusText(answer.StatusCode))
 	}
 	return nil
+}
+
+// NotBefore is the time that the last Retry-After has named.
+func (c *Client) NotBefore() time.Time { return c.notBefore }
+
+// retryAfter reads seconds or a date (RFC 9110, 10.2.3).
+func retryAfter(header string) time.Duration {
+	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil {
+		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
+	}
+	if at, err := http.ParseTime(header); err == nil {
+		return min(time.Until(at), maxRetryAfter)
+	}
+	return 0
 }
 
 // explain keeps of an error what quotes neither the address nor the answer.

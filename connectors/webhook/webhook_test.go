@@ -1,6 +1,8 @@
 package webhook
 
 import (
+	"crypto/ed25519"
+	"encoding/base64"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -36,9 +38,34 @@ func TestHosts(t *testing.T) {
 
 // The values are the test vector of the Standard Webhooks libraries.
 func TestSignature(t *testing.T) {
-	key, err := Key("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
-	if got := sign(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); err != nil || got != "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" {
+	keys, err := ParseSecret("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
+	if got := keys.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); err != nil || got != "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" {
 		t.Error(got, err)
+	}
+}
+
+func TestSeveralKeys(t *testing.T) {
+	public, private, _ := ed25519.GenerateKey(nil)
+	keys, err := ParseSecret("whsec_YQ whsec_YQ== whsk_" + base64.StdEncoding.EncodeToString(private))
+	got := strings.Fields(keys.sign("id", "1", []byte("{}")))
+	if err != nil || len(got) != 3 || got[0] != got[1] {
+		t.Fatal(got, err)
+	}
+	if signature, _ := base64.StdEncoding.DecodeString(strings.TrimPrefix(got[2], "v1a,")); !ed25519.Verify(public, []byte("id.1.{}"), signature) {
+		t.Errorf("%s does not verify", got[2])
+	}
+	for _, secret := range []string{"whsec_", "whsec_!", "whsk_YQ==", "whsec_YQ text", strings.Repeat("whsec_YQ ", 9)} {
+		if _, err := ParseSecret(secret); err == nil {
+			t.Errorf("%q is accepted", secret)
+		}
+	}
+}
+
+func TestRetryAfter(t *testing.T) {
+	for header, want := range map[string]time.Duration{"30": 30 * time.Second, "-1": 0, "soon": 0, "4000000000": time.Hour, "Fri, 31 Dec 9999 23:59:59 GMT": time.Hour} {
+		if got := retryAfter(header); got != want {
+			t.Errorf("%s: %v", header, got)
+		}
 	}
 }
 
@@ -61,7 +88,7 @@ func TestRedirects(t *testing.T) {
 		hosts         Hosts
 		status, fault string
 	}{{both[:1], "307", "not in --webhook-hosts"}, {both, "302", "answered 302"}, {both, "307", ""}} {
-		client, err := New(c.hosts, first.URL+"/hush?"+c.status, nil, time.Minute)
+		client, err := New(c.hosts, first.URL+"/hush?"+c.status, Keys{}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}

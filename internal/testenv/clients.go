@@ -103,6 +103,15 @@ func InstallPgjdbc() (classpath string, err error) {
 	return installJars("pgjdbc-"+PgjdbcVersion, "org.postgresql:postgresql:"+PgjdbcVersion)
 }
 
+// DebeziumConsumers gives a class path with Kafka Connect's JsonConverter, Debezium's transformations and Flink's JSON formats.
+func DebeziumConsumers(t testing.TB) string {
+	t.Helper()
+	classpath, err := installJars("debezium-consumers-1", "org.apache.kafka:connect-json:3.9.1", "org.apache.kafka:connect-transforms:3.9.1",
+		"io.debezium:debezium-core:3.1.3.Final", "org.apache.flink:flink-json:2.3.0", "org.apache.flink:flink-table-common:2.3.0")
+	Need(t, "Kafka Connect, Debezium and Flink", err)
+	return classpath
+}
+
 // installJars gives a class path with artifacts ("group:artifact:version") and all that they need.
 func installJars(name string, artifacts ...string) (classpath string, err error) {
 	dir, err := component(name, func(ctx context.Context, dir string) error {

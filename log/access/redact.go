@@ -14,8 +14,8 @@ const (
 // The first group of each pattern is the text before the secret. The statement may be mistyped.
 var (
 	rolePassword = regexp.MustCompile(`(?is)(\bpassword(?:\s|/\*.*?\*/|--[^\n]*)+)(?:` + quoted + `|\$\w*\$.*?\$\w*\$)`)
-	// connection matches the first string of a statement about a subscription.
-	connection = regexp.MustCompile(`(?is)(\b(?:create|alter)` + gap + `subscription\b(?:"[^"]*"|/\*.*?\*/|--[^\n]*|[^;'])*?)(?:` + anyString + `)`)
+	// connection matches the first string of a statement about a subscription, or one behind CONNECTION.
+	connection = regexp.MustCompile(`(?is)(\b(?:create|alter)` + gap + `subscription\b(?:"[^"]*"|/\*.*?\*/|--[^\n]*|[^;'])*?|\bconnection` + gap + `)(?:` + anyString + `)`)
 	// connectionAsName matches a connection string in double quotes.
 	connectionAsName = regexp.MustCompile(`(?is)(\bsubscription\b[^;']*?\bconnection` + gap + `)"[^"]*"?`)
 	webhookOption    = regexp.MustCompile(`(?is)([(,]` + gap + `"?(?:webhook|secret)\b"?` + gap + `=?` + gap + `)(?:` + anyString + `|(?:U&)?(?:"[^"]*"?)+|[^\s,)]+)`)

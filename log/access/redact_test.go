@@ -12,6 +12,9 @@ func TestRedactConnection(t *testing.T) {
 			t.Errorf("%s becomes %s", connection, got)
 		}
 	}
+	if got := Redact("CREATE SUBSCRIPTON s CONNECTION 'password=hush' PUBLICATION p"); strings.Contains(got, "hush") {
+		t.Errorf("a mistyped statement becomes %s", got)
+	}
 	if text := "ALTER SUBSCRIPTION s ENABLE; UPDATE subscription SET connection = 'x'"; Redact(text) != text {
 		t.Errorf("another statement was changed: %s", Redact(text))
 	}

@@ -113,7 +113,7 @@ func (m *metrics) observe(n *Node) {
 		func() float64 { return float64(n.Log.End().Sequence) })
 	gauge("miracledb_views_sequence", "Sequence up to which the published version of the views has followed.",
 		func() float64 { return float64(n.Runner.Published().Sequence) })
-	m.registry.MustRegister(viewFaults{n})
+	m.registry.MustRegister(viewFaults{n}, changeMetrics{n})
 	gauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().database.Activities())) })
 	if n.replica == nil {
 		return

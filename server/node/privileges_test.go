@@ -154,8 +154,14 @@ var functionRules = func() map[string]string {
 		uuid_generate_v1 uuid_generate_v1mc uuid_generate_v4 gen_random_bytes`) {
 		rules[name] = ""
 	}
+	for name := range refusedFunctions {
+		rules[name] = ""
+	}
 	return rules
 }()
+
+// refusedFunctions are for superusers and owners. Each has an argument.
+var refusedFunctions = map[string]string{"verify_subscription": "'any'", "resync_table": "1259", "replay_dead_letters": "'outgoing'", "discard_dead_letters": "'outgoing'"}
 
 func (v *vault) checkFunctions(t *testing.T) {
 	var own []string
@@ -168,7 +174,7 @@ func (v *vault) checkFunctions(t *testing.T) {
 		"SELECT DISTINCT proname FROM pg_proc WHERE proretset OR provolatile <> 'i' AND proname = ANY ('{"+strings.Join(own, ",")+"}')"))
 	wantRules(t, append(registered, bind.RelationFunctions()...), functionRules)
 	remember := "SET test.checkpoint = '" + nodetest.Text(t, v.admin, "SELECT checkpoint FROM log_root('vault.cards')") + "'"
-	nodetest.Exec(t, v.admin, remember)
+	nodetest.Exec(t, v.admin, remember, "CREATE PUBLICATION outgoing")
 	// Any function that takes a name may look it up.
 	byName := strings.Split(nodetest.Text(t, v.admin, `SELECT proname FROM pg_proc WHERE provolatile <> 'i' AND prokind = 'f' AND pronargs = 1
 		AND proargtypes[0] IN ('text'::regtype, 'regclass'::regtype, 'name'::regtype, 'oid'::regtype)`), "\n")
@@ -176,6 +182,9 @@ func (v *vault) checkFunctions(t *testing.T) {
 	for _, user := range outsiders {
 		c := connectAs(t, v.Server, user)
 		nodetest.Exec(t, c, remember)
+		for name, argument := range refusedFunctions {
+			nodetest.Refused(t, c, "SELECT "+name+"("+argument+")", "42501")
+		}
 		for _, name := range slices.Sorted(maps.Keys(functionRules)) {
 			if query := functionRules[name]; query != "" {
 				if nodetest.Text(t, v.admin, query) == "" {

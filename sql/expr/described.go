@@ -228,10 +228,12 @@ var catalogFuncs = []def{
 	{"shobj_description(oid,name) text", stable, described("shobj_description")},
 }
 
-// viewFuncs are about materialized views and replicated tables.
+// viewFuncs are about materialized views, subscriptions and publications.
 var viewFuncs = []def{
 	{"verify_view(regclass) bool", volatile, described("verify_view")},
 	{"verify_subscription(name) bool", volatile, described("verify_subscription")},
 	{"resync_table(regclass) void", volatile, described("resync_table")},
 	{"resync_table(regclass,bool) void", volatile, described("resync_table")},
+	{"replay_dead_letters(name) int8", volatile, described("replay_dead_letters")},
+	{"discard_dead_letters(name) int8", volatile, described("discard_dead_letters")},
 }

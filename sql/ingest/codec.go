@@ -84,7 +84,7 @@ type Decoded struct {
 	Faults  []Fault
 	// Placed is set by an Encoder: the changes are those of all batches of the append, validated before it.
 	Placed bool
-	// Incomplete is set by an Encoder that wrote Rejections: their faults are known only by decoding the records.
+	// Incomplete is set by an Encoder that wrote Rejections or RawRecords: their effects are known only by decoding the records.
 	Incomplete bool
 	// Retried are the copies of rejected records among them.
 	Retried []Retried

@@ -127,6 +127,8 @@ func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
 func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, err error) {
 	if rel == Rejections {
 		return e.rejection(r)
+	} else if rel == RawRecords {
+		return e.raw(r)
 	}
 	if e.shape == nil || e.shape.rel != rel {
 		e.shape, e.width = shapeOf(rel), e.partitions(rel.Topic)

@@ -25,6 +25,7 @@ const publicationColumns = `15420 pg_catalog.miracledb_publications v
  pending bigint
  error text
  options text[]
+ waiting_dead_letters bigint
 `
 
 // Publications is a Session that knows what the publications are doing.
@@ -42,7 +43,9 @@ type PublicationStatus struct {
 	Lag time.Duration
 	// Changes counts what was written to topics. Delivered and Dead count what the webhook took and what became dead letters, Pending the records before it.
 	Changes, Delivered, Dead, Pending int64
-	Error                             string
+	// Unsettled are the dead letters that were neither replayed nor discarded.
+	Unsettled int64
+	Error     string
 }
 
 func pgPublication(c *scan) {
@@ -96,6 +99,7 @@ func miracledbPublications(c *scan) {
 			"position": text(s.Position.String()), "lag_seconds": row.NewFloat(s.Lag.Seconds()), "changes": num(s.Changes), "options": texts(options)}
 		if p.Endpoint != "" {
 			f["webhook"], f["delivered"], f["dead_letters"], f["pending"] = text(p.Option("webhook")), num(s.Delivered), num(s.Dead), num(s.Pending)
+			f["waiting_dead_letters"] = num(s.Unsettled)
 		}
 		if c.who().SeesStatistics(c.roles().ByName(c.roles().Name(p.OwnerID()))) {
 			f["error"] = some(s.Error)

@@ -46,11 +46,16 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 	return ctx.Err()
 }
 
-// drain gives a member that ends time to send what is committed.
-func (d *definer) drain(ctx context.Context, p *catalog.Publication, m *catalog.Member) {
-	if m.Topic != "" && !m.Since.IsZero() && !d.s.db.o.Publisher.Drain(ctx, m) {
+// drain gives a member that ends time to send what is committed, and reports whether it has.
+func (d *definer) drain(ctx context.Context, p *catalog.Publication, m *catalog.Member) bool {
+	if m.Topic == "" || m.Since.IsZero() {
+		return false
+	}
+	drained := d.s.db.o.Publisher.Drain(ctx, m)
+	if !drained {
 		d.s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
 	}
+	return drained
 }
 
 func (d *definer) dropMembers(members ...*catalog.Member) error {
@@ -249,6 +254,11 @@ func (d *definer) joinPublications(r *catalog.Relation) error {
 // leavePublications takes a relation that ends out of its publications; its successor, unless nil, takes its place and is sent whole. The caller has
 // locked the relation. Its unsent changes end with it, so the publications get time to send them.
 func (d *definer) leavePublications(ctx context.Context, old, successor *catalog.Relation) error {
+	return d.passPublications(ctx, old, successor, false)
+}
+
+// passPublications is leavePublications. rewritten says that the transaction has all rows of the successor, so that only those are sent which differ.
+func (d *definer) passPublications(ctx context.Context, old, successor *catalog.Relation, rewritten bool) error {
 	snap := d.s.snapshot()
 	if old.TopicName != "" {
 		if p := snap.PublicationInto(old.TopicName); p != nil {
@@ -258,12 +268,18 @@ func (d *definer) leavePublications(ctx context.Context, old, successor *catalog
 	}
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == old.ID }) {
 		p := snap.PublicationByID(m.Publication)
-		if d.drain(ctx, p, m); m.Topic != "" && d.s.session.Tx().Changed(old.ID) {
+		var continues delta.RelationID
+		if drained := d.drain(ctx, p, m); rewritten && drained {
+			continues = old.ID
+		} else if rewritten && m.Since.IsZero() {
+			continues = m.Continues
+		}
+		if m.Topic != "" && continues == 0 && d.s.session.Tx().Changed(old.ID) {
 			d.s.warn(codes.Warning, "publication %q does not send this transaction's earlier changes of %q, such as deletes: commit them first", p.Name, old.Name)
 		}
 		err := d.dropMembers(m)
 		if err == nil && successor != nil {
-			err = d.succeedMember(p, m, successor)
+			err = d.succeedMember(p, m, successor, continues)
 		}
 		if err != nil {
 			return err
@@ -273,12 +289,13 @@ func (d *definer) leavePublications(ctx context.Context, old, successor *catalog
 }
 
 // succeedMember gives a rewritten relation the topic of its former member.
-func (d *definer) succeedMember(p *catalog.Publication, m *catalog.Member, r *catalog.Relation) error {
+func (d *definer) succeedMember(p *catalog.Publication, m *catalog.Member, r *catalog.Relation, continues delta.RelationID) error {
 	topic, _ := d.s.db.o.Log.Topic(m.Topic)
 	if err := cmp.Or(fitsFormat(p, r), fitsTopic(topic, r)); err != nil {
 		return err
 	}
-	next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: r.ID, Topic: m.Topic, Tag: m.Tag, Copy: r.Kind != catalog.Stream}
+	next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: r.ID, Topic: m.Topic, Tag: m.Tag, Continues: continues,
+		Copy: r.Kind != catalog.Stream && continues == 0 && resends(p)}
 	return d.add(&catalog.Record{ID: next.ID, Member: next})
 }
 

@@ -22,6 +22,8 @@ type Publisher interface {
 	Configure(p *catalog.Publication, e *catalog.Endpoint, address string) error
 	// Drain waits a limited time until a member has sent all that is committed, and reports whether it has.
 	Drain(ctx context.Context, m *catalog.Member) bool
+	// Difference prepares the records of a rewrite.
+	Difference(ctx context.Context, r Rewrite) (Difference, error)
 }
 
 // ownPublication finds a publication that the session may change.
@@ -72,7 +74,22 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	if st.Create && p.Option("topic") == "" {
 		s.notice(codes.SuccessfulCompletion, "publication %q sends nothing until it has the option \"topic\" or \"webhook\"", name)
 	}
-	return d.setMembers(ctx, &p, relations, p.Option("topic") != old.Option("topic") || p.Option("format") != old.Option("format"))
+	if err := checkTypes(&p); err != nil {
+		return err
+	}
+	changed := func(option string) bool { return p.Option(option) != old.Option(option) }
+	return d.setMembers(ctx, &p, relations, slices.ContainsFunc([]string{"topic", "format", "types", "schemas", "decimals"}, changed))
+}
+
+// checkTypes refuses options about values that would have no effect.
+func checkTypes(p *catalog.Publication) error {
+	switch {
+	case p.Option("types") == "debezium" && p.Option("format") != "debezium":
+		return errs.SQL(codes.InvalidParameterValue, "types = 'debezium' needs format = 'debezium'")
+	case p.Option("types") != "debezium" && (p.Is("schemas") || p.Option("decimals") != "precise"):
+		return errs.SQL(codes.InvalidParameterValue, "parameters \"schemas\" and \"decimals\" need types = 'debezium'")
+	}
+	return nil
 }
 
 // defineWebhook completes the options of a webhook and stores its endpoint. given are the options that the statement names.

@@ -153,6 +153,8 @@ func (d *Database) MayPublish(role uint32, rel *catalog.Relation, topic string) 
 type Publisher interface {
 	schemachange.Publisher
 	Status(p *catalog.Publication) pgcatalog.PublicationStatus
+	// SettleDeadLetters replays or discards the waiting dead letters of a webhook, and returns their number.
+	SettleDeadLetters(ctx context.Context, p *catalog.Publication, replay bool) (int64, error)
 }
 
 // CreateTopic creates a topic for a Kafka client: see schemachange.Changer.CreateTopic.

@@ -63,6 +63,9 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 		return v, true, err
 	case "resync_table":
 		return row.NewText(""), true, s.resyncTable(delta.RelationID(args[0].Int()), len(args) < 2 || args[1].Bool())
+	case "replay_dead_letters", "discard_dead_letters":
+		v, err := s.settleDeadLetters(function, args[0].Str())
+		return v, true, err
 	case "pg_export_snapshot":
 		id, err := s.reader.ExportSnapshot(s.pid)
 		return row.NewText(id), true, err

@@ -269,7 +269,7 @@ func (s *Session) commit(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.admitSignals(); err != nil {
+	if err := cmp.Or(s.admitSignals(), s.changer.PublishRewrites(ctx)); err != nil {
 		s.endTx(false)
 		return err
 	}

@@ -58,21 +58,25 @@ func (s *Session) executeSubscription(ctx context.Context, st *plan.Subscription
 	return err
 }
 
-// mayManage fails unless the session may call a function that waits for a subscription's worker, which may wait for the session's locks.
+// mayChangeAlone fails unless the session may call a function whose effects no rollback undoes, and which may wait for the session's locks.
+func (s *Session) mayChangeAlone(function string) error {
+	if err := s.db.refuseOnStandby(function); err != nil {
+		return err
+	}
+	if s.inReadOnly() || s.may != sql.ReadsWrites {
+		return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", function)
+	}
+	if s.block || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
+		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run inside a transaction block", function)
+	}
+	return nil
+}
+
 func (s *Session) mayManage(function string) error {
 	if !s.who().Super {
 		return denied("must be superuser to call %s", function)
 	}
-	if err := s.db.refuseOnStandby(function); err != nil {
-		return err
-	}
-	if s.inReadOnly() {
-		return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", function)
-	}
-	if s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
-		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run in a transaction that has changed something", function)
-	}
-	return nil
+	return s.mayChangeAlone(function)
 }
 
 // verifySubscription is verify_subscription(name).
@@ -95,9 +99,6 @@ func (s *Session) verifySubscription(name string) (row.Value, error) {
 func (s *Session) resyncTable(id delta.RelationID, copies bool) error {
 	if err := s.mayManage("resync_table()"); err != nil {
 		return err
-	}
-	if s.block { // no rollback undoes it
-		return errs.SQL(codes.ActiveSQLTransaction, "resync_table() cannot run inside a transaction block")
 	}
 	rel, ok := s.snapshot().ByID(id)
 	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {

@@ -18,3 +18,6 @@ func (tx *Tx) Rewrite(old, next delta.RelationID, move func() error) error {
 	tx.rewritten[next] = true
 	return nil
 }
+
+// OnlyRewrote reports whether all changes of a table are copies of its predecessor's rows.
+func (tx *Tx) OnlyRewrote(table delta.RelationID) bool { return tx.rewritten[table] }

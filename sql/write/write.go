@@ -142,20 +142,35 @@ func (s *Statement) Each(ctx context.Context, rel *catalog.Relation, fn func(row
 	if err := s.eachOwn(rel, fn); err != nil {
 		return err
 	}
+	return s.scan(ctx, rel, true, func(_ []byte, r row.Row) error { return fn(r) })
+}
+
+// EachCommitted calls fn with every row of a table, and its key, without the transaction's changes.
+func (s *Statement) EachCommitted(ctx context.Context, rel *catalog.Relation, fn func(key []byte, r row.Row) error) error {
+	if err := s.db.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
+		return err
+	}
+	return s.scan(ctx, rel, false, fn)
+}
+
+// scan reads the heap's rows; with unchanged, only those that the transaction has not changed.
+func (s *Statement) scan(ctx context.Context, rel *catalog.Relation, unchanged bool, fn func(key []byte, r row.Row) error) error {
 	it := s.db.o.Tables.Scan(rel.ID, nil, nil, false)
 	defer func() { _ = it.Close() }()
 	for it.Next() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if _, changed := s.tx.Own(rel.ID, it.Key()); changed {
-			continue
+		if unchanged {
+			if _, changed := s.tx.Own(rel.ID, it.Key()); changed {
+				continue
+			}
 		}
 		r, err := rows.Decode(rel, it.Value())
 		if err != nil {
 			return err
 		}
-		if err := fn(r); err != nil {
+		if err := fn(it.Key(), r); err != nil {
 			return err
 		}
 	}

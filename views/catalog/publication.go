@@ -35,7 +35,8 @@ type Publication struct {
 }
 
 var publicationDefaults = map[string]string{"format": "json", "publish": "insert, update, delete, truncate", "copy_data": "true", "enabled": "true",
-	"tombstones": "true", "partitions": "1", "batch_size": "1", "max_attempts": "15", "backoff": "1 second", "timeout": "15 seconds"}
+	"tombstones": "true", "partitions": "1", "batch_size": "1", "max_attempts": "15", "backoff": "1 second", "timeout": "15 seconds",
+	"types": "json", "schemas": "false", "decimals": "precise"}
 
 // Option is the value of an option, or its default.
 func (p *Publication) Option(name string) string {
@@ -55,6 +56,8 @@ type Endpoint struct {
 	URL string `json:"url"`
 	// Key signs the requests; empty: they are not signed.
 	Key []byte `json:"key,omitempty"`
+	// Secret has the keys instead when there are several, or one is asymmetric.
+	Secret string `json:"secret,omitempty"`
 }
 
 const endpointName = "webhook/%d/%d"
@@ -96,6 +99,8 @@ type Member struct {
 	Copy bool `json:"copy,omitempty"`
 	// Tag stands in the keys when other relations share the topic, so that compaction keeps their rows apart.
 	Tag string `json:"tag,omitempty"`
+	// Continues is the committed table that the open transaction has rewritten into Relation, and whose changes are all in the topic.
+	Continues delta.RelationID `json:"-"`
 	// Since is where the member's record stands in the log.
 	Since log.Position `json:"-"`
 }

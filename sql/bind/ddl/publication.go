@@ -16,6 +16,9 @@ import (
 var publicationOptions = map[string]option{
 	"topic":                      {kind: optionText},
 	"format":                     {kind: optionText, values: []string{"json", "avro", "debezium"}},
+	"types":                      {kind: optionText, values: []string{"json", "debezium"}},
+	"schemas":                    {kind: optionBool},
+	"decimals":                   {kind: optionText, values: []string{"precise", "string", "double"}},
 	"partitions":                 {kind: optionCount, max: maxPartitions},
 	"compact":                    {kind: optionBool},
 	"copy_data":                  {kind: optionBool},

@@ -1,0 +1,50 @@
+package ingest
+
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// RawRecords is the relation that a transaction appends the rows of RawRecord to. Like Rejections, whose id it shares, it is in no catalog, and
+// an Encoder writes each of its rows as a record.
+var RawRecords = &catalog.Relation{ID: Rejections.ID, Name: "raw records", Kind: catalog.Rejected, Columns: []catalog.Column{
+	{Name: "topic", Type: row.T(row.Bytea)},
+	{Name: "partition", Type: row.T(row.Int4)},
+	{Name: "key", Type: row.T(row.Bytea)},
+	{Name: "value", Type: row.T(row.Bytea)},
+	{Name: "headers", Type: row.T(row.Bytea).Array()}, // names and values in turn
+}}
+
+// RawRecord makes a row of RawRecords from copies of its arguments. The topic must not be a table's.
+func RawRecord(p log.Partition, key, value []byte, headers []record.Header) row.Row {
+	var list []row.Value
+	for _, h := range headers {
+		list = append(list, ownBytes(h.Key), ownBytes(h.Value))
+	}
+	return row.Row{ownBytes(p.Topic[:]), row.NewInt(int64(p.Index)), ownBytes(key), ownBytes(value), row.NewList(list)}
+}
+
+func ownBytes(b []byte) row.Value {
+	if b == nil {
+		return row.Null
+	}
+	return row.Own(row.NewBytes(b))
+}
+
+func nullableBytes(v row.Value) []byte {
+	if v.IsNull() {
+		return nil
+	}
+	return append([]byte{}, v.Str()...)
+}
+
+func (e *Encoder) raw(r row.Row) (index int32, err error) {
+	e.decoded.Incomplete = true
+	var headers []record.Header
+	for list := r[4].List(); len(list) > 0; list = list[2:] {
+		headers = append(headers, record.Header{Key: nullableBytes(list[0]), Value: nullableBytes(list[1])})
+	}
+	return e.add(log.Partition{Topic: log.TopicID([]byte(r[0].Str())), Index: int32(r[1].Int())}, nullableBytes(r[2]), nullableBytes(r[3]), headers...)
+}
