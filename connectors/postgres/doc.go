@@ -3,12 +3,14 @@
 //	subscriber.go  starts, stops and retries one worker for each subscription
 //	statements.go  CREATE, ALTER and DROP SUBSCRIPTION
 //	source.go      connections to the source, and its errors with advice; slot.go has the replication slot
-//	describe.go    the source's catalog; define.go and types.go create tables and types from it; follow.go alters them
+//	describe.go    the source's catalog; define.go and types.go create tables and types from it; follow.go alters them,
+//	               with enums.go, generated.go and rules.go for labels, generated columns and copied constraints
 //	stream.go      the replication connection; decode.go reads its messages; spool.go holds streamed transactions
 //	worker.go      the loop that takes transactions and chunks of a copy; apply.go and rows.go write their rows
 //	copy.go        the copy of a table's existing rows; load.go writes those of a large table in bulk
 //	progress.go    the stored position and table states; commit.go writes them with the rows
-//	monitor.go     lag and alarms
+//	monitor.go     lag, and the alarms of a subscription
+//	alarm.go       the lasting alarm of a table; coverage.go finds what the source did not send; verify.go and resync.go end it
 //
 // Exactly once: each source transaction is one transaction here, which also writes the source's position to the subscription's progress
 // table. The source hears of a position only when it is durable. A worker that meets an error is thrown away with its open transaction,

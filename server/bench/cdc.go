@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -43,7 +43,7 @@ type cdc struct {
 	result       *Result
 }
 
-// CDC measures a subscription to PostgreSQL 15: the first copy beside COPY TO, backlogs beside pg_recvlogical, and the delay from the source's
+// CDC measures a subscription to PostgreSQL 15: the first copy beside its own subscriber, backlogs beside pg_recvlogical, and the delay from the source's
 // commit to a view here. Ratios are of rates. The top level has the first backlog's rate and the delay.
 func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
@@ -130,20 +130,37 @@ func (c *cdc) compare(ctx context.Context, name string, events int64, peer, ours
 	return nil
 }
 
+const createOrders = "CREATE TABLE orders (id bigint PRIMARY KEY, customer int, status text, amount numeric(10, 2), placed timestamp, note text)"
+
 const insertOrders = `INSERT INTO orders SELECT i, i % 9973, 'new', i % 100000 / 100.0, timestamp '2026-01-01' + i * interval '1 second', md5(i::text) FROM generate_series`
 
 func (c *cdc) snapshot(ctx context.Context) error {
 	c.Progress("filling the source", 0, 0)
-	if err := c.source.exec(ctx, "CREATE TABLE orders (id bigint PRIMARY KEY, customer int, status text, amount numeric(10, 2), placed timestamp, note text)",
-		insertOrders+fmt.Sprintf("(1, %d) i", c.Rows), "VACUUM ANALYZE orders", "CHECKPOINT", "ALTER PUBLICATION p SET TABLE orders"); err != nil {
+	if err := c.source.exec(ctx, createOrders, insertOrders+fmt.Sprintf("(1, %d) i", c.Rows), "VACUUM ANALYZE orders", "CREATE DATABASE peer", "CHECKPOINT",
+		"ALTER PUBLICATION p SET TABLE orders", "SELECT pg_create_logical_replication_slot('peer', 'pgoutput')"); err != nil {
 		return err
 	}
-	return c.compare(ctx, "snapshot", c.Rows, func() error {
-		_, err := c.source.conn.PgConn().CopyTo(ctx, io.Discard, "COPY orders TO STDOUT")
+	conn, err := pgx.Connect(ctx, strings.Replace(c.dsn(), "/postgres?", "/peer?", 1))
+	if err != nil {
 		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	peer := &side{name: c.source.name, conn: conn}
+	if err := c.compare(ctx, "snapshot", c.Rows, func() error {
+		err := peer.exec(ctx, createOrders, "CREATE SUBSCRIPTION peer CONNECTION '"+c.dsn()+"' PUBLICATION p WITH (create_slot = false)")
+		for copied := false; err == nil && !copied; time.Sleep(10 * time.Millisecond) {
+			err = conn.QueryRow(ctx, "SELECT bool_and(srsubstate IN ('f', 's', 'r')) FROM pg_subscription_rel").Scan(&copied)
+		}
+		if err != nil {
+			return err
+		}
+		return peer.exec(ctx, "DROP SUBSCRIPTION peer")
 	}, func() error {
 		return c.subscribe(ctx)
-	})
+	}); err != nil {
+		return err
+	}
+	return peer.exec(ctx, "DROP TABLE orders")
 }
 
 func (c *cdc) subscribe(ctx context.Context) error {
