@@ -125,7 +125,9 @@ func findHeader(records []*record, place string, o *Options) (first int, named b
 		if isComment(r, len(occupied)) {
 			continue
 		}
-		if likeRow := typed[0] && looksTyped(r.text(0)); likeRow || evidence != clearNames && (r.values() > 1 || i >= maxTitles) {
+		// Above names that could be values, a line with all its separators is a title only if an empty one follows.
+		sparse := len(r.cells) >= len(occupied) && records[first].at == records[first-1].at+records[first-1].lines
+		if likeRow := typed[0] && looksTyped(r.text(0)); likeRow || evidence != clearNames && (r.values() > 1 || i >= maxTitles || sparse) {
 			return 0, false, invalid(fmt.Sprintf("Use header %d if the names are there, another number, or header -1 if there are none.", at),
 				"%s %d can be a title or a part of the table, whose names seem to be in %s %d", place, r.at, place, at)
 		}

@@ -270,7 +270,7 @@ func (s *survey) judge(r *record) verdict {
 	width, values := len(s.names), r.values()
 	switch {
 	case isComment(r, width):
-		return verdict{reason: "a comment", sure: len(r.cells) != width || values == 1}
+		return verdict{reason: "a comment", sure: len(r.cells) != width || s.typed[0]}
 	case s.closed:
 		return verdict{reason: "text after the code fence", sure: len(r.cells) != width}
 	case s.repeatsHeader(r):

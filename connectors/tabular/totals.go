@@ -116,6 +116,13 @@ func (t *totals) judge(r *record) verdict {
 		odd = odd || !gap && r.text(i) == ""
 	}
 	if !whole && !part && !odd {
+		if first := slices.Index(t.typed, true); first > at && t.all.rows > 2 { // one number is tried first, as this runs for most rows
+			if fits, _ := t.all.match(r, t.typed[:first+1]); fits {
+				if all, _ := t.all.match(r, t.typed); all {
+					return verdict{reason: "a total", atEnd: true}
+				}
+			}
+		}
 		return verdict{}
 	}
 	// bare is set if the record has nothing but numbers after its first value.

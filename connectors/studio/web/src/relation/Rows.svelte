@@ -79,7 +79,9 @@
 <style>
   .rows {
     display: flex;
+    flex: 1;
     flex-direction: column;
+    min-height: 0;
   }
   .rows > :global(.results) {
     flex: 1;
