@@ -140,6 +140,9 @@ func (s *backupStream) end(m *backup.Manifest, err error) {
 		s.write(BackupEvent{Backup: &m.Summary})
 		return
 	}
+	if errors.Is(err, context.Canceled) { // or the client has gone, and reads nothing
+		err = errs.New(errs.Unavailable, "the backup was interrupted: the server is stopping, or its role in the cluster has changed").WithHint("Make it again.")
+	}
 	out := BackupEvent{Error: err.Error()}
 	var e *errs.Error
 	if errors.As(err, &e) {

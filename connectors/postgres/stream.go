@@ -51,7 +51,7 @@ func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscrip
 	}
 	err := pglogrepl.StartReplication(ctx, conn, sql.Quote(sub.Slot), from, pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: args})
 	if stateOf(err) == codes.ObjectInUse {
-		err = explain(err).WithHint("If this lasts, another client reads the slot. On the source: SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s;", literal(sub.Slot))
+		err = explain(err).WithHint("If this lasts, another client reads the slot, or a former leader that hangs. On the source: SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s;", literal(sub.Slot))
 	}
 	return &stream{conn: conn, status: st, batches: make(chan []frame, queuedBatches), receipt: time.Now()}, err
 }

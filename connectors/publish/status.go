@@ -38,7 +38,9 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 			s.Position = at
 		}
 	}
-	if s.Position.Less(end) {
+	if p.term.Load() == nil { // the leader does not store a place at which nothing was sent
+		s.State = "standby"
+	} else if s.Position.Less(end) {
 		s.Lag = time.Since(p.timeOf(log.Position{Epoch: s.Position.Epoch, Sequence: s.Position.Sequence + 1}))
 	}
 	if topic, ok := p.o.Log.Topic(pub.Option("topic")); ok {

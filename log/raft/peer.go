@@ -196,7 +196,7 @@ func (c *core) receive(m message, clock time.Time) error {
 	}
 	if !c.storage.has(m.acknowledged) {
 		c.failure = errs.New(errs.Denied, "%w: member %d knows that member %d had entry %d, which is missing here, as in an older copy",
-			ErrStale, m.from, c.self.ID, m.acknowledged.Index).WithHint(replaceHint, c.self.ID)
+			ErrStale, m.from, c.self.ID, m.acknowledged.Index).WithHint("Do nothing more if the member runs on its newest directory. Otherwise: "+replaceHint, c.self.ID)
 		return c.failure
 	}
 	p := c.peer(m.from)

@@ -104,6 +104,10 @@ func withStopped(ctx context.Context, data string, f func(*broker.Broker, *dataD
 	defer func() { err = errors.Join(err, d.close()) }()
 	// Without the catalog any topic may be a stream's.
 	l, err := broker.Open(broker.Options{Dir: d.dir(backup.LogFolder), Keeps: func(log.TopicID) bool { return true }})
+	if errors.Is(err, broker.ErrMember) {
+		return errs.New(errs.Invalid, "%s belongs to a member of a cluster, and is not opened without the others", data).
+			WithHint("Give the command to a running member. Without one, copy the directory, run `miracledb cluster reset` on the copy, and use that.")
+	}
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,14 @@ var _ = onFailover("sequences", func(t *testing.T, f *failover) {
 	nodetest.Expect(t, f.Connect(t), "SELECT nextval('tickets') > 101, nextval('placed')", "t|501")
 })
 
+var _ = onFailover("unlogged tables", func(t *testing.T, f *failover) {
+	const query = readsLatest + "; SELECT relpersistence, (TABLE unlogged) FROM pg_class WHERE relname = 'unlogged'"
+	nodetest.Exec(t, f.Connect(t), "CREATE UNLOGGED TABLE unlogged AS SELECT 1 AS n")
+	nodetest.Expect(t, f.Others(f.old)[0].Connect(t), query, "p|1")
+	f.fail()
+	nodetest.Expect(t, f.Connect(t), query, "u|1")
+})
+
 var _ = onFailover("sessions", func(t *testing.T, f *failover) {
 	c := f.Connect(t)
 	nodetest.Exec(t, c, "CREATE TYPE shade AS ENUM ('dark'); CREATE TABLE held (id int PRIMARY KEY, s shade)", "INSERT INTO held VALUES (1, 'dark')",

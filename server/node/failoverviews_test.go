@@ -63,6 +63,7 @@ var _ = onFailover("publications", func(t *testing.T, f *failover) {
 		"CREATE PUBLICATION of_hook FOR TABLE sent WITH (webhook = '"+endpoint.URL+"')")
 	insertEach(t, c, "sent", 1, 10)
 	committedValues(t, f.Brokers(), "sent.view", 10)
+	nodetest.Expect(t, f.Others(f.old)[0].Connect(t), readsLatest+"; SELECT DISTINCT state, lag_seconds FROM miracledb_publications", "standby|0")
 	f.failAfter(func() { insertEach(t, c, "sent", 11, 30) })
 	insertEach(t, f.Connect(t), "sent", 31, 40)
 	for _, topic := range []string{"sent.table", "sent.view"} {

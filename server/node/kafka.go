@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/sql/session"
 )
 
 // serveKafka serves Kafka clients for one term. Over a Kafka cluster there is no such listener: clients go there.
@@ -65,7 +66,7 @@ func (n *Node) kafkaCluster() *kafka.Cluster {
 			silent := map[uint64]time.Duration{}
 			for _, m := range s.Members {
 				if !m.Heard {
-					silent[m.ID] = unknownAge
+					silent[m.ID] = session.UnknownAge
 				} else if !m.Reachable {
 					silent[m.ID] = m.Contact
 				}

@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/raft"
+	"github.com/miracledb/miracledb/sql/session"
 )
 
 const (
@@ -122,7 +123,7 @@ func (o operator) Status(ctx context.Context) (doorhttp.ClusterStatus, error) {
 		if m.Heard {
 			member.Position, member.Lag = m.Report.Position.String(), new(m.Lag.Round(time.Millisecond).Seconds())
 		}
-		if m.Heard && m.Report.Age < unknownAge {
+		if m.Heard && m.Report.Age < session.UnknownAge {
 			member.Age = new((m.Report.Age + m.Contact).Round(time.Millisecond).Seconds())
 		}
 		out.Members = append(out.Members, member)

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
+	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/settings"
 )
 
@@ -22,8 +23,6 @@ const (
 	confirmEvery = 200 * time.Millisecond
 	// confirmWithin is how long a statement waits for a leader. It outlasts an election.
 	confirmWithin = 10 * time.Second
-	// unknownAge is the age of a node that has not reached a leader since it started.
-	unknownAge = (1<<31 - 1) * time.Millisecond
 )
 
 // replica knows how far a node with peers is behind the leader. It implements session.Replication and http.Follower.
@@ -59,9 +58,9 @@ func (r *replica) Age() time.Duration { return since(r.applied.Load()) }
 
 func since(t *time.Time) time.Duration {
 	if t == nil {
-		return unknownAge
+		return session.UnknownAge
 	}
-	return min(time.Since(*t), unknownAge)
+	return min(time.Since(*t), session.UnknownAge)
 }
 
 // MayLogIn looks at the log alone, which has the roles: tables that are busy with a large load lock nobody out.
@@ -71,7 +70,7 @@ func (r *replica) MayLogIn() error {
 		hint = "It follows a Kafka cluster: /v1/health says what is wrong with that."
 	}
 	switch age := since(r.logged.Load()); {
-	case age == unknownAge:
+	case age == session.UnknownAge:
 		return errs.SQL(codes.CannotConnectNow, "this follower has not caught up with a leader yet").WithHint("%s", hint)
 	case age > r.maxAge:
 		return errs.SQL(codes.CannotConnectNow, "this follower has been out of touch with a leader for %v", age.Round(100*time.Millisecond)).WithHint("%s", hint)

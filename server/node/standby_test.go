@@ -58,7 +58,7 @@ func TestFollowerRefusals(t *testing.T) {
 	for what, answer := range asFollower {
 		want := "leader"
 		switch method, _, _ := strings.Cut(what, " "); {
-		case strings.Contains(what, "SERIALIZABLE") || strings.Contains(what, "READ WRITE"):
+		case strings.Contains(what, "SERIALIZABLE") || strings.Contains(what, "READ WRITE") || strings.Contains(what, "read_only = off"):
 			want += " 0A000"
 		case slices.Contains(leaderStatements, what) || slices.Contains(calls, what) && needsLeader(what):
 			want += " 25006"
@@ -81,7 +81,7 @@ var followerRequests = []string{"POST /v1/query", "DELETE /v1/query/{id}", "POST
 var leaderStatements = []string{"INSERT INTO keyless VALUES (2)", "UPDATE keyless SET n = 2", "DELETE FROM keyless", "TRUNCATE keyless", "COPY keyless FROM STDIN",
 	"MERGE INTO keyless USING (SELECT 1) s ON true WHEN MATCHED THEN DELETE", "WITH d AS (DELETE FROM keyless RETURNING *) TABLE d", "EXPLAIN ANALYZE DELETE FROM keyless",
 	"PREPARE p AS DELETE FROM keyless; EXECUTE p", "TABLE keyless FOR SHARE", "BEGIN; DECLARE c CURSOR FOR TABLE keyless FOR UPDATE", "BEGIN; LOCK keyless",
-	"SET transaction_read_only = off; BEGIN READ WRITE", "BEGIN READ WRITE", "BEGIN ISOLATION LEVEL SERIALIZABLE",
+	"SET transaction_read_only = off", "BEGIN READ WRITE", "BEGIN ISOLATION LEVEL SERIALIZABLE",
 	"CREATE TABLE u (n int)", "CREATE TEMP TABLE u (n int)", "SELECT 1 INTO u", "CREATE INDEX ON keyless (n)", "ALTER TABLE keyless ADD m int", "DROP TABLE keyless",
 	"CREATE MATERIALIZED VIEW u AS TABLE keyless", "REFRESH MATERIALIZED VIEW vault.live", "COMMENT ON TABLE keyless IS 'x'", "CREATE TYPE u AS ENUM ('a')",
 	"CREATE ROLE u", "ALTER ROLE nobody PASSWORD 'x'", "ALTER ROLE nobody SET work_mem = 100", "GRANT SELECT ON keyless TO nobody", "GRANT reader TO nobody",
@@ -94,7 +94,8 @@ var followerStatements = []string{"TABLE vault.live", "SELECT count(*) FROM vaul
 	"BEGIN; SET LOCAL miracledb.read = latest; TABLE keyless; COMMIT", "SELECT verify_view('vault.live')"}
 
 func needsLeader(call string) bool {
-	return slices.ContainsFunc([]string{"nextval", "setval", "pg_notify", "txid_current(", "pg_current_xact_id(", "advisory_lock", "advisory_xact_lock", "log_root()", "log_consistency("},
+	return slices.ContainsFunc([]string{"nextval", "setval", "pg_notify", "txid_current(", "pg_current_xact_id(", "advisory_lock", "advisory_xact_lock", "log_root()", "log_consistency(",
+		"resync_table", "verify_subscription"},
 		func(name string) bool { return strings.Contains(call, name) })
 }
 

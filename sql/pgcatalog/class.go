@@ -24,7 +24,7 @@ func pgClass(c *scan) {
 		for _, x := range indexesOf(r) {
 			c.add(fields{"oid": num(x.id), "relname": text(x.name), "relnamespace": num(namespaceOf(c.snapshot, r)),
 				"relowner": num(r.OwnerID()), "relam": num(methodOID(x.more.Method)), "relfilenode": num(x.id), "relpages": num(1),
-				"reltuples": row.NewFloat(float64(c.stored(r).rows)), "relpersistence": persistence(r), "relkind": char('i'),
+				"reltuples": row.NewFloat(float64(c.stored(r).rows)), "relpersistence": c.persistence(r), "relkind": char('i'),
 				"relnatts": num(len(x.columns)), "relispopulated": boolean(true), "relreplident": char('n')})
 		}
 	}
@@ -33,7 +33,7 @@ func pgClass(c *scan) {
 func (c *scan) addClass(r *catalog.Relation) {
 	f := fields{"oid": num(r.ID), "relname": text(r.Name), "relnamespace": num(namespaceOf(c.snapshot, r)),
 		"relowner": num(r.OwnerID()), "relacl": aclText(c.roles(), r.ACL), "relrowsecurity": boolean(r.Security.Enabled),
-		"relforcerowsecurity": boolean(r.Forced), "relpersistence": persistence(r), "relkind": char(relkind(r)),
+		"relforcerowsecurity": boolean(r.Forced), "relpersistence": c.persistence(r), "relkind": char(relkind(r)),
 		"relnatts": num(len(visibleColumns(r))), "relchecks": num(len(r.Checks)), "relhasindex": boolean(len(indexesOf(r)) > 0),
 		"relispopulated": boolean(true), "relreplident": char('n'), "reltuples": row.NewFloat(-1)}
 	switch relkind(r) {
@@ -63,11 +63,12 @@ func (c *scan) addClass(r *catalog.Relation) {
 	c.add(f)
 }
 
-func persistence(r *catalog.Relation) row.Value {
+// persistence calls an unlogged table permanent on a follower: pg_dump leaves out the rows of a standby's unlogged tables.
+func (c *scan) persistence(r *catalog.Relation) row.Value {
 	switch {
 	case r.Temporary():
 		return char('t')
-	case r.Unlogged:
+	case r.Unlogged && c.session.Settings().Value("in_hot_standby") != "on":
 		return char('u')
 	}
 	return char('p')

@@ -30,6 +30,9 @@ type Replication interface {
 	MayLogIn() error
 }
 
+// UnknownAge is the age of a node that has not caught up with a leader since it started.
+const UnknownAge = (1<<31 - 1) * time.Millisecond
+
 // ageSetting is computed when it is read.
 const ageSetting = "miracledb.age"
 
@@ -106,8 +109,11 @@ func (s *Session) checkAge() error {
 	if most == 0 || age <= most || s.ready().Latest {
 		return nil
 	}
-	return errs.SQL(codes.CannotConnectNow, "this follower's data is %v old, which is above miracledb.max_age", age.Round(time.Millisecond)).
-		WithHint("Connect to another node, or accept older data with SET miracledb.max_age = 0.")
+	e := errs.SQL(codes.CannotConnectNow, "this follower's data is %v old, which is above miracledb.max_age", age.Round(time.Millisecond))
+	if age >= UnknownAge {
+		e.Message = "this follower has not caught up with a leader since it started"
+	}
+	return e.WithHint("Connect to another node, or accept older data with SET miracledb.max_age = 0.")
 }
 
 // mayIsolate refuses SERIALIZABLE on a follower, which cannot take part in the leader's validation.

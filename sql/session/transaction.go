@@ -209,6 +209,8 @@ func (s *Session) setMode(st *plan.Set) (set bool, err error) {
 		return true, err
 	}
 	switch {
+	case name == "transaction_read_only" && value == "off" && s.db.o.Standby && !st.Default:
+		return true, s.setReadOnly(false)
 	case s.tx == nil: // the transaction is this statement
 		return true, nil
 	case name == "transaction_isolation":
