@@ -371,6 +371,15 @@ components:
         - types
         - settings
       type: object
+    DefinitionOutputBody:
+      additionalProperties: false
+      properties:
+        sql:
+          description: the statements that create the relation, with its indexes, policies and comments, and without privileges
+          type: string
+      required:
+        - sql
+      type: object
     Detail:
       additionalProperties: false
       properties:
@@ -487,6 +496,27 @@ components:
           type: string
       required:
         - topic
+      type: object
+    ExportInputBody:
+      additionalProperties: false
+      properties:
+        as_of:
+          description: "read tables and views as they were then: a time or a position"
+          type: string
+        params:
+          description: values of $1, $2..., as for /v1/query
+          items: {}
+          type:
+            - array
+            - "null"
+        sql:
+          description: one statement that only reads
+          examples:
+            - SELECT 1 AS n
+          minLength: 1
+          type: string
+      required:
+        - sql
       type: object
     ForeignKey:
       additionalProperties: false
@@ -1922,6 +1952,28 @@ paths:
                 $ref: "#/components/schemas/Problem"
           description: Error
       summary: Hand leadership to another member
+  /v1/export:
+    post:
+      description: Numbers, dates, times, bytes, UUIDs, JSON and arrays of them keep their types. A column of another type is text, and so is one with a value that Parquet cannot hold, such as an infinite date or a numeric of more than 38 digits.
+      operationId: export
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/ExportInputBody"
+        required: true
+      responses:
+        "200":
+          content:
+            application/vnd.apache.parquet: {}
+          description: the file
+        default:
+          content:
+            application/problem+json:
+              schema:
+                $ref: "#/components/schemas/Problem"
+          description: Error
+      summary: A query's rows as a Parquet file
   /v1/health:
     get:
       operationId: health
@@ -2339,6 +2391,38 @@ paths:
                 $ref: "#/components/schemas/Problem"
           description: Error
       summary: Functions, keywords, types and settings, for an editor's completion
+  /v1/schema/definition:
+    get:
+      operationId: definition
+      parameters:
+        - explode: false
+          in: query
+          name: schema
+          schema:
+            default: public
+            type: string
+        - explode: false
+          in: query
+          name: name
+          required: true
+          schema:
+            examples:
+              - orders
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/DefinitionOutputBody"
+          description: OK
+        default:
+          content:
+            application/problem+json:
+              schema:
+                $ref: "#/components/schemas/Problem"
+          description: Error
+      summary: The SQL that defines a table, stream or view
   /v1/schema/erd:
     get:
       operationId: erd
@@ -2658,6 +2742,14 @@ paths:
       description: Records of transactions that were aborted or have not ended are left out. An answer ends early after 16 MiB.
       operationId: records
       parameters:
+        - description: only records whose key or value contains these bytes
+          explode: false
+          in: query
+          name: search
+          schema:
+            description: only records whose key or value contains these bytes
+            maxLength: 1000
+            type: string
         - in: path
           name: topic
           required: true
