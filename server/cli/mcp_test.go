@@ -57,7 +57,7 @@ func TestImportWithPassword(t *testing.T) {
 	if err := os.WriteFile(file, []byte("id,name\n1,apple\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, fault := call(t, "import", file, "--server", "http://"+s.HTTP); code != 0 || !strings.Contains(out, "1 rows are in the new table public.fruit") {
+	if code, out, fault := call(t, "import", file, "--server", "http://"+s.HTTP); code != 0 || !strings.Contains(out, "1 row is in the new table public.fruit") {
 		t.Error(code, out, fault)
 	}
 }
