@@ -2,6 +2,7 @@ package sql
 
 import (
 	"context"
+	"crypto/tls"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +24,8 @@ type Options struct {
 	User     string
 	Database string
 	Remote   string
+	// TLS is nil for a connection in clear.
+	TLS *tls.ConnectionState
 	// Settings are the startup parameters by their PostgreSQL names (application_name, TimeZone, options...).
 	Settings map[string]string
 	// Mode is what the session's statements may do, whatever they say themselves.
@@ -80,6 +83,11 @@ type Session interface {
 	// Execute runs a prepared statement. Outside a transaction block it runs in an implicit one that ends at Sync: the
 	// write is durable, and seen by every later statement of the session, when Sync returns. An error puts the block in FailedTx.
 	Execute(ctx context.Context, p Prepared, args []row.Value) (Result, error)
+
+	// OnlyReads reports whether a statement changes nothing, in the database or in the session.
+	OnlyReads(s Statement) bool
+	// Wait calls wait before a statement. Cancel ends its context, and Wait then fails as the statement would; no timeout does.
+	Wait(ctx context.Context, s Statement, wait func(context.Context)) error
 
 	// Group says that the statements up to the next Sync came as one text: they are a transaction block of their own, unless they
 	// say otherwise by BEGIN, COMMIT or ROLLBACK.
@@ -145,6 +153,8 @@ type Statement interface {
 	Text() string
 	// EndsBlock reports whether it is COMMIT or ROLLBACK: allowed in a failed transaction.
 	EndsBlock() bool
+	// Resets reports whether it only controls the transaction, or gives up state of the session.
+	Resets() bool
 }
 
 // Column describes one column of a result.

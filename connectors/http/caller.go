@@ -15,6 +15,12 @@ import (
 // caller is the user whose request this is: the role of its session, and the owner of its history and saved queries.
 func caller(ctx context.Context) string { return cmp.Or(access.RoleOf(ctx), "miracledb") }
 
+// sessionOf describes the session of a request.
+func sessionOf(ctx context.Context, application string) sql.Options {
+	client := access.ClientOf(ctx)
+	return sql.Options{User: caller(ctx), Remote: client.Remote(), TLS: client.TLS, Settings: map[string]string{"application_name": application}}
+}
+
 // Viewer decides what a status report shows the role that asks for it.
 type Viewer struct {
 	sql.Caller

@@ -11,6 +11,7 @@ import (
 // Health is what the server tells of itself.
 type Health struct {
 	Alarms  []Alarm    `json:"alarms" doc:"what needs somebody; empty: nothing does"`
+	Open    []Alarm    `json:"open" doc:"what clients can do without credentials or TLS; alarms too, once the server has a password or a public listener"`
 	Ready   bool       `json:"ready"`
 	Role    string     `json:"role" enum:"leader,follower" doc:"a single node is a leader"`
 	Version string     `json:"version"`

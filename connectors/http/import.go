@@ -126,7 +126,7 @@ func importFile(ctx context.Context, o *Options, in *importInput) (*importOutput
 	if b.Sample, err = firstRows(ctx, t); err != nil || in.DryRun {
 		return out, err
 	}
-	s, err := o.Database.Open(ctx, sql.Options{User: caller(ctx), Settings: map[string]string{"application_name": "import"}})
+	s, err := o.Database.Open(ctx, sessionOf(ctx, "import"))
 	if err != nil {
 		return nil, err
 	}

@@ -136,7 +136,9 @@ func (q *queries) run(ctx context.Context, in *queryBody, to taker) error {
 	}
 	defer end()
 	began := time.Now()
-	s, err := q.database.Open(ctx, sql.Options{User: caller(ctx), Mode: in.mode(), Waiting: to.flush, Settings: map[string]string{"application_name": "http"}})
+	o := sessionOf(ctx, "http")
+	o.Mode, o.Waiting = in.mode(), to.flush
+	s, err := q.database.Open(ctx, o)
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,8 @@
 // them by access.RoleOf whose request it is.
 //
 //	identity.go  the order of the checks; health is answered to everybody
-//	origin.go    where a request comes from: proxies, foreign host names and foreign pages
+//	proxy.go     where a request comes from
+//	origin.go    foreign host names and foreign pages
 //	who.go       Authorization: Basic and Bearer, and the session's cookie
 //	session.go   /v1/login, /v1/logout and /v1/me, for pages
 //	tokens.go    /v1/tokens, for programs

@@ -1,11 +1,13 @@
 package identity
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"net/http"
+	"net/netip"
 	"os"
 	"strconv"
 	"strings"
@@ -24,6 +26,8 @@ type Options struct {
 	Hosts []string
 	// Names are the server's own, as it gives them to clients. Unlike Hosts, they are no trusted origins.
 	Names []string
+	// Proxies are the senders whose forwarding headers are believed; nil: this machine.
+	Proxies []netip.Prefix
 	// Admit, unless it is nil, wraps what serves a login and an authenticated request.
 	Admit func(http.Handler) http.Handler
 	// Server keeps the cookies of several servers on one machine apart.
@@ -44,6 +48,9 @@ type door struct {
 func New(o Options, next http.Handler) http.Handler {
 	d := &door{o: o, hosts: map[string]bool{"localhost": true}, origins: http.NewCrossOriginProtection(), next: next, own: http.NewServeMux()}
 	d.sessions.init()
+	if o.Proxies == nil {
+		d.o.Proxies = thisMachine
+	}
 	if name, err := os.Hostname(); err == nil {
 		d.hosts[strings.ToLower(name)] = true
 	}
@@ -74,29 +81,36 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		d.next.ServeHTTP(w, r)
 		return
 	}
-	v := visit(r)
-	if err := d.o.Gate.SpendAddress(Door, v.From); err != nil {
-		refuse(w, r, err)
+	v, client := d.visit(r)
+	ctx := access.WithClient(r.Context(), client)
+	err := d.foreign(r, v)
+	if _, own := d.own.Handler(r); err == nil && own == "POST /v1/login" {
+		d.admitted.ServeHTTP(w, r.WithContext(withVisitor(ctx, visitor{visit: v})))
 		return
 	}
-	if err := d.foreign(r, v); err != nil {
-		refuse(w, r, err)
-		return
-	}
-	if _, own := d.own.Handler(r); own == "POST /v1/login" {
-		d.admitted.ServeHTTP(w, r)
-		return
-	}
-	who, err := d.who(r, v)
+	var who visitor
 	if err == nil {
-		err = d.o.Gate.SpendUser(Door, who.role.Name)
+		who, err = d.who(r, v)
 	}
-	if err != nil {
+	if err = d.spend(v, who, err); err != nil {
 		refuse(w, r, err)
 		return
 	}
-	r = r.WithContext(access.WithRole(withVisitor(r.Context(), who), who.role.Name))
-	d.admitted.ServeHTTP(w, d.rechecked(r, who))
+	r, stop := d.rechecked(r.WithContext(access.WithRole(withVisitor(ctx, who), who.role.Name)), who)
+	defer stop()
+	d.admitted.ServeHTTP(w, r)
+}
+
+// spend takes a request from the rates of its role, and returns why it is refused. One that is refused already counts as nobody's, so
+// that it costs no role its share of the address.
+func (d *door) spend(v access.Visit, who visitor, refused error) error {
+	if refused != nil {
+		return cmp.Or(d.o.Gate.SpendAddress(Door, v.From), refused)
+	}
+	if err := d.o.Gate.SpendUser(Door, who.role.Name); err != nil {
+		return err
+	}
+	return d.o.Gate.SpendShare(Door, who.role.Name, v.From)
 }
 
 func (d *door) route(w http.ResponseWriter, r *http.Request) {

@@ -5,34 +5,12 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/access"
 )
-
-// forwarding are the headers that proxies add. Whoever sends one is not on this machine, or does not want to be.
-var forwarding = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"}
-
-// visit tells where a request comes from. Of the addresses that a proxy names the last one counts: it has seen that one itself.
-func visit(r *http.Request) access.Visit {
-	v := access.Visit{Door: Door}
-	if a, err := netip.ParseAddrPort(r.RemoteAddr); err == nil {
-		v.From = a.Addr()
-	}
-	for _, name := range forwarding {
-		if len(r.Header.Values(name)) == 0 {
-			continue
-		}
-		v.Proxy = v.From
-		named := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
-		if a, err := netip.ParseAddr(strings.TrimSpace(named[len(named)-1])); err == nil {
-			v.From = a
-		}
-		break
-	}
-	return v
-}
 
 // foreign refuses what a page of somebody else has a browser send. Errors: Denied.
 func (d *door) foreign(r *http.Request, v access.Visit) error {
@@ -40,6 +18,9 @@ func (d *door) foreign(r *http.Request, v access.Visit) error {
 	if !v.Proxy.IsValid() && d.o.Gate.Near(v.From) && !d.knows(host) {
 		return errs.New(errs.Denied, "this server is not known as %q, and from this machine a web page could have sent the request", host).
 			WithHint("Use localhost or the address, or start the server with --http-hosts %s.", host)
+	}
+	if d.portDropped(r) {
+		r.Header.Del("Origin")
 	}
 	if err := d.origins.Check(r); err != nil {
 		return errs.New(errs.Denied, "a page of another site (%q) may change nothing here", r.Header.Get("Origin")).WithHint("--http-hosts names sites that may.")
@@ -58,6 +39,13 @@ func (d *door) foreign(r *http.Request, v access.Visit) error {
 		return errs.New(errs.Denied, "a page of another site (%q) may not open a WebSocket here", origin).WithHint("--http-hosts names sites that may.")
 	}
 	return nil
+}
+
+// portDropped reports whether a request's origin is its own host, one of Options.Hosts, of which a proxy has left the port out.
+func (d *door) portDropped(r *http.Request) bool {
+	u, err := url.Parse(r.Header.Get("Origin"))
+	return err == nil && u.Port() != "" && strings.EqualFold(u.Hostname(), r.Host) &&
+		slices.ContainsFunc(d.o.Hosts, func(h string) bool { return strings.EqualFold(h, r.Host) })
 }
 
 // knows reports whether a host is the server's own: an address, which no name leads to, or a name that somebody on this machine has given it.

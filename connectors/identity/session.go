@@ -119,9 +119,9 @@ func (d *door) login(w http.ResponseWriter, r *http.Request) {
 	err := read(w, r, &who)
 	var v visitor
 	if err == nil {
-		v, err = d.byPassword(r.Context(), visit(r), who.User, who.Password)
+		v, err = d.byPassword(r.Context(), visitorOf(r).visit, who.User, who.Password)
 	}
-	if err != nil {
+	if err = d.spend(visitorOf(r).visit, v, err); err != nil {
 		refuse(w, r, err)
 		return
 	}

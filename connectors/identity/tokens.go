@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -17,6 +18,7 @@ type Token struct {
 	Expires time.Time `json:"expires"`
 	Comment string    `json:"comment,omitempty"`
 	Text    string    `json:"token,omitempty"`
+	Parent  string    `json:"parent,omitempty"` // the token that has created it, and with which it ends
 }
 
 // NewToken asks for a token.
@@ -38,7 +40,7 @@ func (d *door) listTokens(w http.ResponseWriter, r *http.Request) {
 	users, out := d.o.Gate.Store.Current(), []Token{}
 	for _, t := range users.Tokens() {
 		if role := users.RoleByOID(t.Role); role != nil && visitorOf(r).may(role.Name) == nil {
-			out = append(out, Token{t.ID, role.Name, t.Made, t.Expires, t.Comment, ""})
+			out = append(out, Token{t.ID, role.Name, t.Made, t.Expires, t.Comment, "", t.Parent})
 		}
 	}
 	answer(w, http.StatusOK, out)
@@ -61,13 +63,14 @@ func (d *door) createToken(w http.ResponseWriter, r *http.Request) {
 	var text string
 	var t access.Token
 	if err == nil {
-		text, t, err = d.o.Gate.Store.CreateToken(r.Context(), want.Role, want.Comment, lifetime)
+		text, t, err = d.o.Gate.Store.DeriveToken(r.Context(), who.token, want.Role, want.Comment, lifetime)
 	}
 	if err != nil {
 		refuse(w, r, err)
 		return
 	}
-	answer(w, http.StatusCreated, Token{t.ID, want.Role, t.Made, t.Expires, t.Comment, text})
+	d.o.Gate.NoteRequest(r.Context(), Door, "token", fmt.Sprintf("created token %s of role %q, until %s", t.ID, want.Role, t.Expires.Format(time.RFC3339)))
+	answer(w, http.StatusCreated, Token{t.ID, want.Role, t.Made, t.Expires, t.Comment, text, t.Parent})
 }
 
 func (d *door) revokeToken(w http.ResponseWriter, r *http.Request) {
@@ -85,5 +88,6 @@ func (d *door) revokeToken(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, err)
 		return
 	}
+	d.o.Gate.NoteRequest(r.Context(), Door, "token", "revoked token "+id)
 	w.WriteHeader(http.StatusNoContent)
 }

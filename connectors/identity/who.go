@@ -16,6 +16,7 @@ type visitor struct {
 	role  *access.Role
 	by    string
 	visit access.Visit
+	token string // its id
 }
 
 type visitorKey struct{}
@@ -41,18 +42,19 @@ func (d *door) who(r *http.Request, v access.Visit) (visitor, error) {
 		}
 		return d.byPassword(r.Context(), v, name, password)
 	case strings.EqualFold(scheme, "Bearer"):
-		role, err := d.o.Gate.Token(v, strings.TrimSpace(rest))
-		return visitor{role, "token", v}, asUnknown(err)
+		text := strings.TrimSpace(rest)
+		role, err := d.o.Gate.Token(v, text)
+		return visitor{role, "token", v, access.TokenID(text)}, asUnknown(err)
 	case scheme != "":
 		return visitor{}, unknown{errs.SQL(codes.InvalidAuthorizationSpecification, "authorization is Basic or Bearer")}
 	}
 	if role, ok := d.sessions.find(d.cookie(r), d.o.Gate.Store.Current()); ok {
-		return visitor{role, "session", v}, nil
+		return visitor{role: role, by: "session", visit: v}, nil
 	}
 	role, open := d.o.Gate.Who(v)
 	switch {
 	case open:
-		return visitor{role, "machine", v}, asUnknown(role.MayLogin())
+		return visitor{role: role, by: "machine", visit: v}, asUnknown(role.MayLogin())
 	case d.o.Gate.Closed(v) != nil:
 		err := d.o.Gate.Closed(v)
 		d.o.Gate.Failed(v, err)
@@ -66,10 +68,10 @@ func (d *door) who(r *http.Request, v access.Visit) (visitor, error) {
 func (d *door) byPassword(ctx context.Context, v access.Visit, name, password string) (visitor, error) {
 	v.Name = name
 	if role, open := d.o.Gate.Who(v); open {
-		return visitor{role, "machine", v}, asUnknown(role.MayLogin())
+		return visitor{role: role, by: "machine", visit: v}, asUnknown(role.MayLogin())
 	}
 	role, _, err := d.o.Gate.Password(ctx, v, password)
-	return visitor{role, "password", v}, asUnknown(access.Wrong(name, err))
+	return visitor{role: role, by: "password", visit: v}, asUnknown(access.Wrong(name, err))
 }
 
 // asUnknown marks errors of identity, so that the answer asks for another one: all but limits.

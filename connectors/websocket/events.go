@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/log/access"
 )
 
 // eventFormat makes server-sent events.
@@ -42,7 +43,9 @@ func serveEvents(w http.ResponseWriter, r *http.Request, relation string, s *fee
 		}
 		return c.Flush()
 	}
-	if err := s.Run(r.Context(), write); r.Context().Err() == nil && err != nil {
+	if err := s.Run(r.Context(), write); revoked(r) {
+		_ = write(failure(relation, access.ErrRevoked))
+	} else if r.Context().Err() == nil && err != nil {
 		_ = write(failure(relation, err))
 	}
 }

@@ -2,6 +2,7 @@ package websocket
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 	"strings"
@@ -121,6 +122,8 @@ func serveSocket(w http.ResponseWriter, r *http.Request, relation string, s *fee
 		return raw.send(batches)
 	})
 	switch {
+	case revoked(r):
+		err = access.ErrRevoked
 	case r.Context().Err() != nil:
 		err = errs.New(errs.Unavailable, "the server is stopping")
 	case ctx.Err() != nil:
@@ -129,6 +132,8 @@ func serveSocket(w http.ResponseWriter, r *http.Request, relation string, s *fee
 	}
 	part(conn, raw, relation, err)
 }
+
+func revoked(r *http.Request) bool { return errors.Is(context.Cause(r.Context()), access.ErrRevoked) }
 
 // failure is the message that says why a subscription ends.
 func failure(relation string, why error) *feed.Batch {

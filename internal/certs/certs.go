@@ -120,6 +120,16 @@ func (f *Files) Config() *tls.Config {
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return f.current(), nil }}
 }
 
+// Expires is when the certificate in force ends, or one of its chain that ends earlier.
+func (f *Files) Expires() (at time.Time) {
+	for _, der := range f.current().Certificates[0].Certificate {
+		if c, err := x509.ParseCertificate(der); err == nil && (at.IsZero() || c.NotAfter.Before(at)) {
+			at = c.NotAfter
+		}
+	}
+	return at
+}
+
 // current gives what the files say, or said last when what they say now is of no use.
 func (f *Files) current() *tls.Config {
 	f.mu.Lock()

@@ -1,6 +1,8 @@
 package access
 
 import (
+	"context"
+	"regexp"
 	"strings"
 	"time"
 
@@ -10,7 +12,7 @@ import (
 // Event is something that an administrator wants to know of later: who came in, who did not, who changed what.
 type Event struct {
 	At      time.Time `json:"at"`
-	Kind    string    `json:"kind"` // login, refusal, grant, definition, backup, setting, cluster
+	Kind    string    `json:"kind"` // login, refusal, token, grant, definition, backup, setting, cluster
 	Role    string    `json:"role"`
 	Door    string    `json:"door,omitempty"`
 	Address string    `json:"address,omitempty"`
@@ -20,9 +22,16 @@ type Event struct {
 // maxDetail bounds an event's detail: a statement may have megabytes.
 const maxDetail = 8 << 10
 
-// Note has Audit hear of an event. As long as nobody has a password there are only refusals: all others are everybody's.
+// Note has Audit hear of an event. Until a role has a password, only refusals, tokens and the setting of passwords are noted: all
+// other events are everybody's.
 func (g *Gate) Note(e Event) {
-	if g.Audit == nil || e.Kind != "refusal" && !g.Store.Current().AnyPassword() {
+	if g.Audit == nil {
+		return
+	}
+	if g.Store.Current().AnyPassword() {
+		g.guarded.Store(true)
+	}
+	if !g.Secure && !g.guarded.Load() && e.Kind != "refusal" && e.Kind != "token" && !setsPassword(e.Detail) {
 		return
 	}
 	if e.Detail = Redact(e.Detail); len(e.Detail) > maxDetail {
@@ -30,6 +39,17 @@ func (g *Gate) Note(e Event) {
 	}
 	e.At = clock.System{}.Now()
 	g.Audit(e)
+}
+
+var aboutRole = regexp.MustCompile(`(?i)^(?:create|alter)\s+(?:role|user)\b`)
+
+func setsPassword(statement string) bool {
+	return aboutRole.MatchString(statement) && rolePassword.MatchString(statement)
+}
+
+// NoteRequest notes an event of the HTTP request that ctx belongs to.
+func (g *Gate) NoteRequest(ctx context.Context, door, kind, detail string) {
+	g.audit(Visit{Door: door, Name: RoleOf(ctx), From: ClientOf(ctx).Address.Addr()}, kind, detail)
 }
 
 func (g *Gate) audit(v Visit, kind, detail string) {

@@ -48,6 +48,29 @@ type Credential struct {
 	Iterations int    `json:"iterations"`
 	StoredKey  []byte `json:"stored_key"`
 	ServerKey  []byte `json:"server_key"`
+	// Unprepared has the keys, under the same salt, of a password that SASLprep changes. Kafka's clients do not apply it.
+	Unprepared *Keys `json:"unprepared,omitempty"`
+}
+
+// Keys are what a salted password leaves on the server.
+type Keys struct {
+	StoredKey []byte `json:"stored_key"`
+	ServerKey []byte `json:"server_key"`
+}
+
+// keys lists those that a client may prove.
+func (c Credential) keys() []Keys {
+	all := []Keys{{c.StoredKey, c.ServerKey}}
+	if c.Unprepared != nil {
+		all = append(all, *c.Unprepared)
+	}
+	return all
+}
+
+func keysOf(m Mechanism, salted []byte) Keys {
+	stored := m.hash()()
+	stored.Write(keyed(m, salted, "Client Key"))
+	return Keys{stored.Sum(nil), keyed(m, salted, "Server Key")}
 }
 
 // NewCredential makes the credential of a password. Errors: see FromSalted.
@@ -74,10 +97,8 @@ func FromSalted(m Mechanism, salted, salt []byte, iterations int) (Credential, e
 	case len(salted) != size:
 		return Credential{}, errs.New(errs.Invalid, "a salted password of %d bytes, want %d for %s", len(salted), size, m)
 	}
-	clientKey := keyed(m, salted, "Client Key")
-	stored := m.hash()()
-	stored.Write(clientKey)
-	return Credential{Salt: salt, Iterations: iterations, StoredKey: stored.Sum(nil), ServerKey: keyed(m, salted, "Server Key")}, nil
+	k := keysOf(m, salted)
+	return Credential{Salt: salt, Iterations: iterations, StoredKey: k.StoredKey, ServerKey: k.ServerKey}, nil
 }
 
 // Mechanism tells which one the credential is for, by the length of its keys.
@@ -100,11 +121,7 @@ func (c Credential) equal(o *Credential) bool {
 // matches reports whether the credential is of a password.
 func (c Credential) matches(m Mechanism, password string) bool {
 	salted, err := saltPassword(m, password, c.Salt, c.Iterations)
-	if err != nil {
-		return false
-	}
-	other, err := FromSalted(m, salted, c.Salt, c.Iterations)
-	return err == nil && hmac.Equal(other.StoredKey, c.StoredKey)
+	return err == nil && hmac.Equal(keysOf(m, salted).StoredKey, c.StoredKey)
 }
 
 func saltPassword(m Mechanism, password string, salt []byte, iterations int) ([]byte, error) {

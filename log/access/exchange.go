@@ -86,6 +86,12 @@ func (s *Snapshot) opens(user string, m Mechanism) bool {
 	return slices.Contains(s.Role(user).doors, m)
 }
 
+// NeedsPlain reports whether a user's newest password can only be checked as such: Kafka's tools have set it for SCRAM-SHA-512 alone.
+func (s *Snapshot) NeedsPlain(user string) bool {
+	r := s.Role(user)
+	return r != nil && r.Password != nil && r.Password.Mechanism() == ScramSHA512
+}
+
 // nobody makes the credential of a user who does not exist.
 func (s *Snapshot) nobody(user string, m Mechanism) Credential {
 	size := m.hash()().Size()
@@ -101,12 +107,18 @@ func (e *Exchange) plain(token string) (user string, ok bool) {
 	return parts[1], e.users.proves(parts[1], parts[2], false)
 }
 
-// proves reports whether a password is a user's; everywhere asks for one that opens every door. It salts as often for users that do not
-// exist: a few milliseconds.
+// proves reports whether a password is a user's newest; everywhere asks for one that is valid in every protocol. It salts as often for users
+// that do not exist: a few milliseconds.
 func (s *Snapshot) proves(user, password string, everywhere bool) bool {
-	for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
+	mechanisms, valid := []Mechanism{ScramSHA512}, false
+	if r := s.Role(user); r != nil && len(r.doors) > 0 {
+		mechanisms, valid = r.doors[len(r.doors)-1:], true
+	} else if r != nil && !everywhere { // a user of an earlier release
+		mechanisms, valid = []Mechanism{ScramSHA256, ScramSHA512}, true
+	}
+	for _, m := range mechanisms {
 		c, ok := s.users[user][m]
-		if ok = ok && (!everywhere || s.opens(user, m)); !ok {
+		if ok = ok && valid; !ok {
 			c = s.nobody(user, m)
 		}
 		// Kafka's tools salt a password as it is.

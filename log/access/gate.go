@@ -3,6 +3,7 @@ package access
 import (
 	"net"
 	"net/netip"
+	"sync/atomic"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -15,17 +16,24 @@ type Gate struct {
 	Store *Store
 	// Trusted are addresses that count as this machine.
 	Trusted []netip.Prefix
+	// Secure trusts no address, not even loopback, and has the listeners require TLS.
+	Secure bool
 	// Audit hears of every event, and must not wait; nil: nobody does.
 	Audit func(Event)
 
-	limiter limiter
-	proofs  proofs
+	limiter  limiter
+	failures failures
+	proofs   proofs
+	uses     uses
+	// guarded is set once a role has had a password, so that the removal of the last one is audited too.
+	guarded atomic.Bool
 }
 
 // NewGate makes a gate.
 func NewGate(s *Store, trusted []netip.Prefix) *Gate {
 	g := &Gate{Store: s, Trusted: trusted}
 	g.limiter.init()
+	g.failures.init()
 	g.proofs.init()
 	return g
 }
@@ -37,6 +45,10 @@ type Visit struct {
 	From netip.Addr
 	// Proxy is who has handed the request on, and then From whom it names; invalid: nobody. Who comes by a proxy is never near.
 	Proxy netip.Addr
+	// Renews is set when an authenticated connection proves its password again. Failures of other connections do not refuse it.
+	Renews bool
+	// Repeats, unless it is nil, is asked after a wrong password whether the client has only repeated a login that is counted already.
+	Repeats func() bool
 }
 
 // connected is who has the connection.
@@ -49,6 +61,9 @@ func (v Visit) connected() netip.Addr {
 
 // Near reports whether an address is this machine's own, or trusted like it.
 func (g *Gate) Near(a netip.Addr) bool {
+	if g.Secure {
+		return false
+	}
 	a = a.Unmap().WithZone("")
 	if a.IsLoopback() {
 		return true
@@ -83,6 +98,10 @@ func (g *Gate) Closed(v Visit) error {
 	if now.AnyPassword() {
 		return nil
 	}
+	if g.Secure {
+		return errs.SQL(codes.InvalidAuthorizationSpecification, "no user has a password yet, and this server runs with --secure").
+			WithHint("Start it with --bootstrap-user %s --bootstrap-password-file FILE.", Bootstrap)
+	}
 	if v.Proxy.IsValid() {
 		return errs.SQL(codes.InvalidAuthorizationSpecification, "no user has a password yet, so this server takes nobody by a proxy").
 			WithHint("On the server's machine, `miracledb user create %s` sets a password.", Bootstrap)
@@ -90,6 +109,10 @@ func (g *Gate) Closed(v Visit) error {
 	return errs.SQL(codes.InvalidAuthorizationSpecification, "no user has a password yet, so this server takes nobody from %s", from.Unmap()).
 		WithHint("On the server's machine, `miracledb user create %s` sets a password; --trust %s lets its clients in without one.", Bootstrap, around(from))
 }
+
+// ErrClear refuses a client without TLS where the Gate is Secure.
+var ErrClear = errs.SQL(codes.InvalidAuthorizationSpecification, "this server requires TLS").
+	WithHint("Connect with sslmode=verify-full, or by https://.")
 
 // AnyPassword reports whether any role has a password that opens every door.
 func (s *Snapshot) AnyPassword() bool { return s.passwords }

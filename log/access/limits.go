@@ -2,6 +2,7 @@ package access
 
 import (
 	"errors"
+	"maps"
 	"math"
 	"net/netip"
 	"strconv"
@@ -28,19 +29,14 @@ type Limits struct {
 	CountOnly bool
 }
 
-// Failed logins that are taken in any minute, of one name from one address, and of all names from it.
-const (
-	failuresOfName    = 5
-	failuresOfAddress = 100
-)
-
 type limiter struct {
-	limits   atomic.Pointer[Limits]
-	buckets  *ratelimit.Buckets
-	failures *ratelimit.Windows
-	mu       struct {
+	limits     atomic.Pointer[Limits]
+	buckets    *ratelimit.Buckets
+	neighbours neighbours
+	mu         struct {
 		sync.Mutex
 		refused map[Refusals]int64
+		failed  map[string]int64
 	}
 }
 
@@ -52,8 +48,8 @@ type Refusals struct {
 
 func (l *limiter) init() {
 	l.limits.Store(&Limits{})
-	l.buckets, l.failures = ratelimit.NewBuckets(nil), ratelimit.NewWindows(time.Minute, nil)
-	l.mu.refused = map[Refusals]int64{}
+	l.buckets = ratelimit.NewBuckets(nil)
+	l.mu.refused, l.mu.failed = map[Refusals]int64{}, map[string]int64{}
 }
 
 // SetLimits changes the limits; they hold from the next request on.
@@ -63,11 +59,14 @@ func (g *Gate) SetLimits(l Limits) { g.limiter.limits.Store(&l) }
 func (g *Gate) Refused() map[Refusals]int64 {
 	g.limiter.mu.Lock()
 	defer g.limiter.mu.Unlock()
-	out := make(map[Refusals]int64, len(g.limiter.mu.refused))
-	for r, n := range g.limiter.mu.refused {
-		out[r] = n
-	}
-	return out
+	return maps.Clone(g.limiter.mu.refused)
+}
+
+// FailedLogins returns how many logins were refused, by protocol.
+func (g *Gate) FailedLogins() map[string]int64 {
+	g.limiter.mu.Lock()
+	defer g.limiter.mu.Unlock()
+	return maps.Clone(g.limiter.mu.failed)
 }
 
 // Limited is why a request is refused: the limit, and when to try again.
@@ -97,101 +96,102 @@ func (g *Gate) userRate(name string) float64 {
 	return g.limiter.limits.Load().User
 }
 
-// SpendUser takes one request of a role at a door. Errors: Limited.
-func (g *Gate) SpendUser(door, name string) error {
-	rate := g.userRate(name)
-	if wait := g.spend(door, "user", name, rate); wait > 0 {
-		return limited(rate, wait, "role %q may send %g statements a second", name, rate)
-	}
-	return nil
+// Rates returns the limits that hold for a role, so that a statement that waits can notice a change.
+func (g *Gate) Rates(name string) Limits {
+	l := *g.limiter.limits.Load()
+	l.User = g.userRate(name)
+	return l
 }
 
-// SpendAddress takes one request, or connection, of an address at a door. Errors: Limited.
-func (g *Gate) SpendAddress(door string, from netip.Addr) error {
-	rate := g.limiter.limits.Load().Address
+func never() bool  { return false }
+func always() bool { return true }
+
+// SpendUser takes one request from a role's own rate. Errors: Limited.
+func (g *Gate) SpendUser(door, name string) error { return g.byUser(door, name, never).orNil() }
+
+// SpendAddress takes one request or connection that is no role's yet from an address's rate. Errors: Limited.
+func (g *Gate) SpendAddress(door string, from netip.Addr) error { return g.SpendShare(door, "", from) }
+
+// SpendShare takes one request or connection from a role's share of an address's rate. Errors: Limited.
+func (g *Gate) SpendShare(door, name string, from netip.Addr) error {
+	return g.byAddress(door, name, from, never).orNil()
+}
+
+// Charge takes one request that is served in any case, and returns how long its client is not to be listened to afterwards.
+func (g *Gate) Charge(door, name string, from netip.Addr) time.Duration {
+	if over := g.Admit(door, name, from, always); over != nil {
+		return over.Wait
+	}
+	return 0
+}
+
+// Admit takes one request from the rates of a role and of its address, and returns nil if it is within both. Otherwise it calls owes: true
+// takes the request on credit, which is repaid after Wait; false refuses it.
+func (g *Gate) Admit(door, name string, from netip.Addr, owes func() bool) *Limited {
+	over := g.byUser(door, name, owes)
+	if over != nil && !owes() {
+		return over
+	}
+	if other := g.byAddress(door, name, from, owes); over == nil || other != nil && other.Wait > over.Wait {
+		return other
+	}
+	return over
+}
+
+func (l *Limited) orNil() error {
+	if l == nil {
+		return nil
+	}
+	return l
+}
+
+func (g *Gate) byUser(door, name string, owes func() bool) *Limited {
+	rate := g.userRate(name)
 	if rate == 0 {
 		return nil
 	}
-	network := networkOf(from).As16()
-	if wait := g.spend(door, "address", string(network[:]), rate); wait > 0 {
-		return limited(rate, wait, "%s may send %g requests a second", hostOf(from), rate)
+	counted, key := g.limiter.limits.Load().CountOnly, "user "+name
+	wait := g.limiter.buckets.Take(key, perSecond(rate), 1)
+	if wait == 0 {
+		return nil
 	}
-	return nil
+	if g.limiter.count(Refusals{door, "user", counted}); counted {
+		return nil
+	}
+	if owes() {
+		wait = g.limiter.buckets.Charge(key, perSecond(rate), 1)
+	}
+	return limited(rate, wait, "role %q may send %g statements a second", name, rate)
 }
 
-// Charge takes one request that is served in any case, and gives how long its client is not to be listened to afterwards.
-func (g *Gate) Charge(door, name string, from netip.Addr) time.Duration {
-	limits, b := g.limiter.limits.Load(), g.limiter.buckets
-	rate := g.userRate(name)
-	byUser := b.Charge("user "+name, ratelimit.Rate{PerSecond: rate, Burst: rate}, 1)
-	byAddress := time.Duration(0)
-	if limits.Address > 0 {
-		network := networkOf(from).As16()
-		byAddress = b.Charge("address "+string(network[:]), ratelimit.Rate{PerSecond: limits.Address, Burst: limits.Address}, 1)
+func (g *Gate) byAddress(door, name string, from netip.Addr, owes func() bool) *Limited {
+	l := g.limiter.limits.Load()
+	if l.Address == 0 {
+		return nil
 	}
-	wait, by := byUser, "user"
-	if byAddress > wait {
-		wait, by = byAddress, "address"
+	if l.CountOnly {
+		owes = never // counting leaves no debt
 	}
+	wait := g.limiter.share(from, name, l.Address, owes)
 	if wait == 0 {
-		return 0
+		return nil
 	}
-	g.limiter.count(Refusals{door, by, limits.CountOnly})
-	if limits.CountOnly {
-		return 0
+	if g.limiter.count(Refusals{door, "address", l.CountOnly}); l.CountOnly {
+		return nil
 	}
-	return wait
+	return limited(l.Address, wait, "%s may send %g requests a second", hostOf(from), l.Address)
 }
 
-// spend gives how long somebody is to wait who is over a limit; 0: it is within, or only counted.
-func (g *Gate) spend(door, by, key string, rate float64) time.Duration {
-	if rate == 0 {
-		return 0
-	}
-	wait := g.limiter.buckets.Take(by+" "+key, ratelimit.Rate{PerSecond: rate, Burst: rate}, 1)
-	if wait == 0 {
-		return 0
-	}
-	counted := g.limiter.limits.Load().CountOnly
-	g.limiter.count(Refusals{door, by, counted})
-	if counted {
-		return 0
-	}
-	return wait
+func (l *limiter) countFailure(door string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.failed[door]++
 }
 
 func (l *limiter) count(r Refusals) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.refused[r]++
-}
-
-// Try refuses who has failed too often to come in, before any password is looked at. Errors: Limited.
-func (g *Gate) Try(v Visit) error {
-	host := hostOf(v.From)
-	wait := max(g.limiter.failures.Full(host+" "+v.Name, failuresOfName), g.limiter.failures.Full(hostOf(v.connected()), failuresOfAddress))
-	if wait == 0 {
-		return nil
-	}
-	g.limiter.count(Refusals{Door: v.Door, By: "failed logins"})
-	return limited(0, wait, "too many failed logins of %q from %s", v.Name, host)
-}
-
-// Failed notes that somebody has not come in, and why. Only a wrong name or password (ErrAuthentication) counts as a failed login.
-func (g *Gate) Failed(v Visit, why error) {
-	if errors.Is(why, ErrAuthentication) {
-		host := hostOf(v.From)
-		g.limiter.failures.Take(host+" "+v.Name, failuresOfName)
-		g.limiter.failures.Take(hostOf(v.connected()), failuresOfAddress)
-	}
-	g.audit(v, "refusal", why.Error())
-}
-
-// Entered notes that somebody has come in.
-func (g *Gate) Entered(v Visit, role string) {
-	g.limiter.failures.Forget(hostOf(v.From) + " " + v.Name)
-	v.Name = role
-	g.audit(v, "login", "")
 }
 
 // networkOf is whom an address stands for: whoever has an IPv6 network has 2⁶⁴ addresses.
@@ -211,10 +211,24 @@ func hostOf(a netip.Addr) string {
 	return a.String()
 }
 
+// ParseRate reads a value of StatementsPerSecond. Errors: 22023.
+func ParseRate(text string) (float64, error) {
+	rate, err := strconv.ParseFloat(text, 64)
+	if err != nil || math.IsNaN(rate) || rate < 0 {
+		return 0, errs.SQL(codes.InvalidParameterValue, "invalid value for parameter %q: %q", StatementsPerSecond, text).
+			WithHint("It is a number of statements a second, or 0 for no limit.")
+	}
+	return rate, nil
+}
+
 // rateOf reads a role's StatementsPerSecond; nil: it has none that is a number.
 func rateOf(settings map[string]string) *float64 {
-	rate, err := strconv.ParseFloat(settings[StatementsPerSecond], 64)
-	if err != nil || math.IsNaN(rate) || rate < 0 {
+	text, ok := settings[StatementsPerSecond]
+	if !ok {
+		return nil
+	}
+	rate, err := ParseRate(text)
+	if err != nil {
 		return nil
 	}
 	return &rate

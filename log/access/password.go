@@ -3,6 +3,7 @@ package access
 import (
 	"encoding/base64"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -12,24 +13,64 @@ import (
 // Password is what is kept of a password: a credential for each mechanism by which it may be proven.
 type Password map[Mechanism]Credential
 
+// maxPassword is what fits every protocol's login.
+const maxPassword = 2048
+
+var md5Secret = regexp.MustCompile(`^md5[0-9a-f]{32}$`)
+
 // NewPassword makes the credentials of a password, which takes milliseconds. A text that is a credential already, as pg_dumpall
 // writes them, is taken as such. Errors: Invalid.
 func NewPassword(text string) (Password, error) {
 	if c, ok := parseVerifier(text); ok {
-		return Password{ScramSHA256: c}, nil
+		if c.Iterations > maxForeignIterations || len(c.Salt) > maxSalt {
+			return nil, errs.New(errs.Invalid, "a SCRAM secret has at most %d iterations and %d bytes of salt: set the password itself", maxForeignIterations, maxSalt)
+		}
+		return Password{c.Mechanism(): c}, nil
 	}
-	if text == "" {
-		return nil, errs.New(errs.Invalid, "a password is not empty")
+	if err := CheckPassword(text); err != nil {
+		return nil, err
 	}
-	p := Password{}
+	p, prepared := Password{}, Prepare(text)
 	for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
-		c, err := NewCredential(m, Prepare(text), DefaultIterations)
+		c, err := NewCredential(m, prepared, DefaultIterations)
 		if err != nil {
 			return nil, err
+		}
+		if prepared != text {
+			salted, err := saltPassword(m, text, c.Salt, c.Iterations)
+			if err != nil {
+				return nil, err
+			}
+			c.Unprepared = new(keysOf(m, salted))
 		}
 		p[m] = c
 	}
 	return p, nil
+}
+
+// CheckPassword refuses a password with which some protocol could not log in, and a stored secret in place of one. Errors: Invalid.
+func CheckPassword(text string) error {
+	_, verifier := parseVerifier(text)
+	switch {
+	case text == "":
+		return errs.New(errs.Invalid, "a password is not empty")
+	case len(text) > maxPassword || strings.Contains(text, "\x00"):
+		return errs.New(errs.Invalid, "a password has at most %d bytes, and no NUL", maxPassword)
+	case md5Secret.MatchString(text):
+		return errs.New(errs.Invalid, "MD5 secrets are not supported: set the password itself, or a SCRAM-SHA-256 secret")
+	case verifier:
+		return errs.New(errs.Invalid, "this is a SCRAM secret and not a password: set it with ALTER ROLE")
+	}
+	return nil
+}
+
+// Main is the credential that stands for the password in the catalogs.
+func (p Password) Main() *Credential {
+	c, ok := p[ScramSHA256]
+	if !ok {
+		c = p[ScramSHA512]
+	}
+	return &c
 }
 
 // Verifier is the credential as PostgreSQL spells it in pg_authid: SCRAM-SHA-256$ITERATIONS:SALT$STORED_KEY:SERVER_KEY.
@@ -38,10 +79,10 @@ func (c Credential) Verifier() string {
 	return fmt.Sprintf("%s$%d:%s$%s:%s", c.Mechanism(), c.Iterations, b(c.Salt), b(c.StoredKey), b(c.ServerKey))
 }
 
-// parseVerifier reads what Verifier gives of SCRAM-SHA-256.
+// parseVerifier reads what Verifier returns.
 func parseVerifier(text string) (c Credential, ok bool) {
 	parts := strings.Split(text, "$")
-	if len(parts) != 3 || parts[0] != string(ScramSHA256) {
+	if len(parts) != 3 {
 		return c, false
 	}
 	iterations, salt, _ := strings.Cut(parts[1], ":")
@@ -52,7 +93,7 @@ func parseVerifier(text string) (c Credential, ok bool) {
 	c.StoredKey, faults[2] = base64.StdEncoding.DecodeString(stored)
 	c.ServerKey, faults[3] = base64.StdEncoding.DecodeString(server)
 	size := c.Mechanism().hash()().Size()
-	return c, faults == [4]error{} && c.Iterations > 0 && c.Iterations <= maxForeignIterations && len(c.Salt) > 0 && len(c.Salt) <= maxSalt &&
+	return c, faults == [4]error{} && parts[0] == string(c.Mechanism()) && c.Iterations > 0 && len(c.Salt) > 0 &&
 		len(c.StoredKey) == size && len(c.ServerKey) == size
 }
 

@@ -1,6 +1,10 @@
 package access
 
-import "context"
+import (
+	"context"
+	"crypto/tls"
+	"net/netip"
+)
 
 // Principal is who is asking, in Kafka's form: "User:ann", "User:CN=ann,O=shop" by a certificate.
 type Principal string
@@ -22,4 +26,33 @@ func WithRole(ctx context.Context, name string) context.Context {
 func RoleOf(ctx context.Context) string {
 	name, _ := ctx.Value(roleKey{}).(string)
 	return name
+}
+
+// Client is where a request comes from.
+type Client struct {
+	// Address has the port 0 when a proxy has named it.
+	Address netip.AddrPort
+	// TLS is nil for a connection in clear.
+	TLS *tls.ConnectionState
+}
+
+// Remote is the address as HOST:PORT; "": it is not known.
+func (c Client) Remote() string {
+	if !c.Address.IsValid() {
+		return ""
+	}
+	return c.Address.String()
+}
+
+type clientKey struct{}
+
+// WithClient says where a request comes from.
+func WithClient(ctx context.Context, c Client) context.Context {
+	return context.WithValue(ctx, clientKey{}, c)
+}
+
+// ClientOf returns what WithClient has said, or the zero Client.
+func ClientOf(ctx context.Context) Client {
+	c, _ := ctx.Value(clientKey{}).(Client)
+	return c
 }

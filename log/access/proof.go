@@ -17,9 +17,10 @@ const maxProven = 1000
 
 // proofs checks passwords that come as such, a few at once.
 type proofs struct {
-	salting *semaphore.Weighted
-	key     [32]byte
-	mu      struct {
+	salting   *semaphore.Weighted
+	addresses turns
+	key       [32]byte
+	mu        struct {
 		sync.Mutex
 		// right are the credentials that passwords were right for, by a hash of name and password that only this process can make.
 		right map[[32]byte]*Credential
@@ -32,43 +33,67 @@ func (p *proofs) init() {
 	p.mu.right = map[[32]byte]*Credential{}
 }
 
-// Password lets a visitor in who gives a password as such. known says that it has come in by the same one before. Errors: Limited,
+// Password authenticates a visitor that sends its password. known says that the same one was right before. Errors: Limited,
 // ErrAuthentication, what Role.MayLogin gives, ctx's.
 func (g *Gate) Password(ctx context.Context, v Visit, password string) (role *Role, known bool, err error) {
 	p := &g.proofs
 	hash := sha256.Sum256(append(p.key[:], v.Name+"\x00"+password...))
-	users := g.Store.Current()
-	if role = users.Role(v.Name); role != nil && role.Password != nil {
-		p.mu.Lock()
-		c := p.mu.right[hash]
-		p.mu.Unlock()
-		if c != nil && c.equal(role.Password) {
-			return role, true, role.MayLogin()
+	err = g.Attempt(ctx, v, func() error {
+		users := g.Store.Current()
+		role = users.Role(v.Name)
+		if known = role != nil && p.remembers(hash, role.Password); known {
+			return role.MayLogin()
 		}
-	}
-	if err := p.salting.Acquire(ctx, 1); err != nil {
-		return nil, false, err
-	}
-	defer p.salting.Release(1)
-	if err := g.Try(v); err != nil {
-		return nil, false, err
-	}
-	err = ErrAuthentication
-	if users.proves(v.Name, password, true) {
-		err = role.MayLogin()
-	}
+		done, err := g.Salting(ctx, v)
+		if err != nil {
+			return err
+		}
+		defer done()
+		if !users.proves(v.Name, password, true) {
+			return ErrAuthentication
+		}
+		if err = role.MayLogin(); err == nil {
+			p.remember(hash, role.Password)
+		}
+		return err
+	})
 	if err != nil {
-		g.Failed(v, err)
 		return nil, false, err
 	}
+	if !known {
+		g.Entered(v, role.Name)
+	}
+	return role, known, nil
+}
+
+// Salting waits until a visitor's password may be salted, which takes milliseconds of a processor. An address has one place in the queue,
+// so its flood delays others by one salting.
+func (g *Gate) Salting(ctx context.Context, v Visit) (done func(), err error) {
+	p := &g.proofs
+	leave, err := p.addresses.take(ctx, v.origin())
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	if err := p.salting.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	return func() { p.salting.Release(1) }, nil
+}
+
+func (p *proofs) remembers(hash [32]byte, present *Credential) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return present != nil && present.Same(p.mu.right[hash])
+}
+
+func (p *proofs) remember(hash [32]byte, c *Credential) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.mu.right) >= maxProven {
 		clear(p.mu.right) // all are salted once more
 	}
-	p.mu.right[hash] = role.Password
-	g.Entered(v, role.Name)
-	return role, false, nil
+	p.mu.right[hash] = c
 }
 
 // Wrong is the error that a door tells for err: one for all wrong names and passwords.

@@ -1,6 +1,15 @@
 package access
 
-import "context"
+import (
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// ErrRevoked ends a request whose token or session has ended.
+var ErrRevoked = errs.SQL(codes.InvalidAuthorizationSpecification, "the request's token or session is not valid any more")
 
 type recheckKey struct{}
 

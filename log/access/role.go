@@ -76,7 +76,7 @@ func (r *Role) Clone() *Role {
 // roleRecord is a role's property.
 type roleRecord struct {
 	Role
-	// Doors are the mechanisms whose credentials open every door; others, of earlier releases, open Kafka's alone.
+	// Doors are the mechanisms that the newest password was set for, the last one last. Other credentials serve Kafka's SCRAM alone.
 	Doors []Mechanism `json:"password,omitempty"`
 }
 
@@ -95,6 +95,10 @@ func (s *Snapshot) complete(records map[string]*roleRecord) {
 			if c, ok := s.users[name][m]; ok && slices.Contains(r.Doors, m) {
 				r.Password, s.passwords = &c, true
 			}
+		}
+		if r.Password == nil && len(r.Doors) > 0 {
+			// The newest credential was deleted and an older one is left. The role needs a password, and none is right.
+			r.Password, s.passwords = new(s.nobody(name, ScramSHA256)), true
 		}
 		s.roles.add(&r.Role)
 	}

@@ -95,11 +95,13 @@ func (s *scramServer) end(message string) (final string, ok bool) {
 	signed := s.first + "," + s.challenge + "," + unproven
 	// The proof is the client's key, hidden under a signature that only who has the stored key can make.
 	key := make([]byte, len(proof))
-	subtle.XORBytes(key, proof, keyed(s.mechanism, s.credential.StoredKey, signed))
-	stored := s.mechanism.hash()()
-	stored.Write(key)
-	if !hmac.Equal(stored.Sum(nil), s.credential.StoredKey) || !s.exists {
-		return "", false
+	for _, k := range s.credential.keys() {
+		subtle.XORBytes(key, proof, keyed(s.mechanism, k.StoredKey, signed))
+		stored := s.mechanism.hash()()
+		stored.Write(key)
+		if hmac.Equal(stored.Sum(nil), k.StoredKey) && s.exists {
+			return "v=" + base64.StdEncoding.EncodeToString(keyed(s.mechanism, k.ServerKey, signed)), true
+		}
 	}
-	return "v=" + base64.StdEncoding.EncodeToString(keyed(s.mechanism, s.credential.ServerKey, signed)), true
+	return "", false
 }

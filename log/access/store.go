@@ -123,16 +123,18 @@ type CredentialChange struct {
 var ErrNoCredential = errs.New(errs.NotFound, "there is no such credential")
 
 // AlterCredentials makes changes, each for itself, and gives an error for each that was not made: ErrNoCredential, Invalid.
-// err is why none was. A new credential opens every door, and its user may log in. Who has lost the last one may not: without a
-// password it could come in from loopback.
+// err is why none was. The credentials that one call sets become their user's password in every protocol, and it may log in; a credential
+// of another mechanism stays valid for Kafka's SCRAM alone. A user that loses its last one loses its tokens and LOGIN: without a
+// password it could log in from loopback.
 func (s *Store) AlterCredentials(ctx context.Context, changes []CredentialChange) (faults []error, err error) {
 	err = s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
-		set := map[string][]byte{}
+		set, renewed := map[string][]byte{}, map[string]bool{}
 		faults = make([]error, len(changes))
 		for i, c := range changes {
 			one := map[string][]byte{}
-			if faults[i] = read(p.With(set)).alterCredential(one, c); faults[i] == nil {
+			if faults[i] = read(p.With(set)).alterCredential(one, c, renewed[c.User]); faults[i] == nil {
 				maps.Copy(set, one)
+				renewed[c.User] = renewed[c.User] || c.Credential != nil
 			}
 		}
 		return set, nil
@@ -140,7 +142,8 @@ func (s *Store) AlterCredentials(ctx context.Context, changes []CredentialChange
 	return faults, err
 }
 
-func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange) error {
+// alterCredential adds a change to set. renewed says that the same call has set a credential of the user before.
+func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, renewed bool) error {
 	if err := checkUser(c.User); err != nil {
 		return err
 	}
@@ -158,20 +161,31 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange) er
 		old = NewRole(c.User)
 		old.OID = s.roles.newOID()
 	}
-	r := roleRecord{Role: *old.Clone(), Doors: slices.Clone(old.doors)}
-	r.Doors = slices.DeleteFunc(r.Doors, func(m Mechanism) bool { return m == c.Mechanism })
-	if c.Credential != nil {
+	r := roleRecord{Role: *old.Clone(), Doors: old.doors}
+	others := slices.DeleteFunc(slices.Clone(r.Doors), func(m Mechanism) bool { return m == c.Mechanism })
+	ofUser := func(t Token) bool { return t.Role == r.OID }
+	switch {
+	case c.Credential != nil:
 		set[secretName] = s.secret
 		value, err := json.Marshal(c.Credential)
 		if err != nil {
 			return errs.New(errs.Internal, "credential: %w", err)
 		}
-		set[name], r.Login, r.Doors = value, true, append(r.Doors, c.Mechanism)
+		if !r.Login && len(s.users[c.User]) == 0 {
+			s.removeTokens(set, ofUser) // of a user that an earlier release has deleted
+		}
+		if !renewed {
+			others = nil
+		}
+		set[name], r.Login, r.Doors = value, true, append(others, c.Mechanism)
 		if r.expired() {
 			r.ValidUntil = nil // of the old password
 		}
-	} else if len(s.users[c.User]) == 1 && r.OID != BootstrapOID {
-		r.Login = false
+	case len(s.users[c.User]) == 1:
+		r.Doors, r.Login = nil, r.Login && r.OID == BootstrapOID
+		s.removeTokens(set, ofUser)
+	case len(others) > 0:
+		r.Doors = others
 	}
 	return r.set(set, c.User)
 }

@@ -7,8 +7,10 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -24,6 +26,10 @@ const (
 	tokenMark = "mdb_"
 	tokenID   = 12
 	maxTokens = 10_000
+	// maxAncestors bounds a chain of tokens that have created each other, which each request walks.
+	maxAncestors = 8
+	// auditUseEvery is how often the use of one token from one address is audited.
+	auditUseEvery = time.Hour
 )
 
 // Token lets programs in as a role at the HTTP door. Its text, mdb_ID_SECRET, is shown once; the log has a hash of it.
@@ -34,6 +40,8 @@ type Token struct {
 	Made    time.Time `json:"made"`
 	Expires time.Time `json:"expires"`
 	Comment string    `json:"comment,omitempty"`
+	// Parent is the id of the token that has created this one, and with which it ends; "": none has.
+	Parent string `json:"parent,omitempty"`
 }
 
 // ErrToken is why a token lets nobody in: it is unknown, expired or revoked.
@@ -42,11 +50,16 @@ var ErrToken = errs.SQL(codes.InvalidPassword, "this token is not, or no longer,
 
 // CreateToken makes a token of a role and gives its text, which nobody can read again. Errors: 42704, Invalid, Limit.
 func (s *Store) CreateToken(ctx context.Context, role, comment string, lifetime time.Duration) (text string, t Token, err error) {
+	return s.DeriveToken(ctx, "", role, comment, lifetime)
+}
+
+// DeriveToken is CreateToken for a request that the token with the id parent has authenticated. Errors: also ErrToken.
+func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, lifetime time.Duration) (text string, t Token, err error) {
 	if lifetime <= 0 || len(comment) > maxACLField {
 		return "", t, errs.New(errs.Invalid, "a token is for some time from now on, and its comment has at most %d bytes", maxACLField)
 	}
 	now := clock.System{}.Now().UTC().Truncate(time.Second)
-	t = Token{ID: strings.ToLower(rand.Text()[:tokenID]), Made: now, Expires: now.Add(lifetime), Comment: comment}
+	t = Token{ID: strings.ToLower(rand.Text()[:tokenID]), Made: now, Expires: now.Add(lifetime), Comment: comment, Parent: parent}
 	text = tokenMark + t.ID + "_" + strings.ToLower(rand.Text())
 	hash := sha256.Sum256([]byte(text))
 	t.Hash = hash[:]
@@ -57,12 +70,11 @@ func (s *Store) CreateToken(ctx context.Context, role, comment string, lifetime 
 			return nil, noRole(role)
 		}
 		t.Role = r.OID
-		set := map[string][]byte{}
-		for _, old := range all.Tokens() {
-			if old.Expires.Before(now) || all.RoleByOID(old.Role) == nil {
-				set[tokenPrefix+old.ID] = nil
-			}
+		if err := all.inherit(&t); err != nil {
+			return nil, err
 		}
+		set := map[string][]byte{}
+		all.removeTokens(set, func(old Token) bool { return !old.holds() || all.RoleByOID(old.Role) == nil })
 		if len(all.tokens)-len(set) >= maxTokens {
 			return nil, errs.New(errs.Limit, "there are %d tokens, and no more may be", maxTokens).WithHint("`miracledb token revoke ID` removes one.")
 		}
@@ -76,13 +88,45 @@ func (s *Store) CreateToken(ctx context.Context, role, comment string, lifetime 
 	return text, t, err
 }
 
-// RevokeToken removes a token. Errors: NotFound.
+// inherit ends a new token no later than its parent.
+func (s *Snapshot) inherit(t *Token) error {
+	if t.Parent == "" {
+		return nil
+	}
+	if _, err := s.TokenRole(t.Parent); err != nil {
+		return err
+	}
+	if until := s.tokens[t.Parent].Expires; until.Before(t.Expires) {
+		t.Expires = until
+	}
+	for id, n := t.Parent, 1; id != ""; id, n = s.tokens[id].Parent, n+1 {
+		if n > maxAncestors {
+			return errs.New(errs.Limit, "a token descends from at most %d others", maxAncestors).WithHint("Create it with a password.")
+		}
+	}
+	return nil
+}
+
+// removeTokens adds to set the removal of the chosen tokens and their descendants.
+func (s *Snapshot) removeTokens(set map[string][]byte, chosen func(Token) bool) {
+	for id := range s.tokens {
+		for t, ok := s.tokens[id]; ok; t, ok = s.tokens[t.Parent] {
+			if chosen(t) {
+				set[tokenPrefix+id] = nil
+			}
+		}
+	}
+}
+
+// RevokeToken removes a token and its descendants. Errors: NotFound.
 func (s *Store) RevokeToken(ctx context.Context, id string) error {
 	return s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		if p.Values[tokenPrefix+id] == nil {
 			return nil, errs.New(errs.NotFound, "there is no token %q", id).WithHint("`miracledb token list` shows them.")
 		}
-		return map[string][]byte{tokenPrefix + id: nil}, nil
+		set := map[string][]byte{tokenPrefix + id: nil}
+		read(p).removeTokens(set, func(t Token) bool { return t.ID == id })
+		return set, nil
 	})
 }
 
@@ -96,24 +140,71 @@ func (s *Snapshot) Tokens() []Token {
 	return all
 }
 
-// Token lets a visitor in by a token's text. Errors: ErrToken, Limited, what Role.MayLogin gives.
-func (g *Gate) Token(v Visit, text string) (*Role, error) {
-	now := g.Store.Current()
+// TokenID is the part of a token's text that is no secret.
+func TokenID(text string) string {
 	id, _, _ := strings.Cut(strings.TrimPrefix(text, tokenMark), "_")
-	t, hash := now.tokens[id], sha256.Sum256([]byte(text))
-	role := now.RoleByOID(t.Role)
-	if hmac.Equal(hash[:], t.Hash) && role != nil && t.holds() {
-		if !role.Login {
+	return id
+}
+
+// TokenRole returns the role of the token with an id, as long as it and its ancestors are valid. Errors: ErrToken, 28000.
+func (s *Snapshot) TokenRole(id string) (*Role, error) {
+	for t, ok := s.tokens[id]; ; t, ok = s.tokens[t.Parent] {
+		switch role := s.RoleByOID(t.Role); {
+		case !ok || role == nil || !t.holds():
+			return nil, ErrToken
+		case !role.Login:
 			return nil, role.MayLogin()
+		case t.Parent == "":
+			return s.RoleByOID(s.tokens[id].Role), nil
 		}
-		return role, nil
 	}
+}
+
+// Token authenticates a visitor by a token's text. A token cannot be guessed, so invalid ones never keep a valid token or a password
+// out: their limit only spares the audit. Errors: ErrToken, Limited, 28000.
+func (g *Gate) Token(v Visit, text string) (*Role, error) {
+	now, id, hash := g.Store.Current(), TokenID(text), sha256.Sum256([]byte(text))
 	v.Name = "token"
-	if err := g.Try(v); err != nil {
-		return nil, err
+	why := "unknown or revoked token"
+	var err error = ErrToken
+	if t := now.tokens[id]; hmac.Equal(hash[:], t.Hash) {
+		var role *Role
+		if role, err = now.TokenRole(id); err == nil {
+			if v.Name = role.Name; g.uses.first(id + v.origin()) {
+				g.audit(v, "token", "used token "+id)
+			}
+			return role, nil
+		}
+		why = "token " + id + " has expired, or its role may not log in"
 	}
-	g.Failed(v, errs.New(errs.Denied, "%w: unknown, revoked or expired token", ErrAuthentication))
-	return nil, ErrToken
+	if wait := g.failures.tokens.Take(v.origin(), failuresOfName); wait > 0 {
+		g.limiter.count(Refusals{Door: v.Door, By: "failed logins"})
+		return nil, limited(0, wait, "too many invalid tokens from %s", v.origin())
+	}
+	g.Failed(v, errors.New(why))
+	return nil, err
+}
+
+// uses remembers whose use of a token was audited.
+type uses struct {
+	mu struct {
+		sync.Mutex
+		since time.Time
+		seen  map[string]bool
+	}
+}
+
+// first reports whether a key is new in the present period.
+func (u *uses) first(key string) bool {
+	now := clock.System{}.Now()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if now.Sub(u.mu.since) >= auditUseEvery || len(u.mu.seen) >= 10*maxTokens {
+		u.mu.since, u.mu.seen = now, map[string]bool{}
+	}
+	seen := u.mu.seen[key]
+	u.mu.seen[key] = true
+	return !seen
 }
 
 func (t *Token) holds() bool { return clock.System{}.Now().Before(t.Expires) }

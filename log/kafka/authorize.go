@@ -386,8 +386,14 @@ var audited = map[int16]string{
 
 // note tells the gate of a request that may have changed something.
 func (s *Server) note(r *request) {
-	if kind := audited[r.key]; kind != "" && s.options.Gate != nil {
+	if kind := audited[r.key]; kind != "" && !r.noted {
+		s.noteAs(r, kind, kmsg.NameForKey(r.key))
+	}
+}
+
+func (s *Server) noteAs(r *request, kind, detail string) {
+	if s.options.Gate != nil {
 		s.options.Gate.Note(access.Event{Kind: kind, Role: strings.TrimPrefix(string(r.principal), "User:"), Door: Door,
-			Address: access.AddressOf(r.conn.net.RemoteAddr()).Unmap().String(), Detail: kmsg.NameForKey(r.key)})
+			Address: access.AddressOf(r.conn.net.RemoteAddr()).Unmap().String(), Detail: detail})
 	}
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -382,10 +383,17 @@ func (c *conn) sendToken(token []byte) error {
 	return err
 }
 
+const maxHostName = 253
+
 // advertised is where the client of this connection reaches us.
 func (c *conn) advertised() (host string, port int32) {
 	o := &c.server.options
 	host, port = o.AdvertisedHost, o.AdvertisedPort
+	if encrypted, ok := c.net.(*tls.Conn); ok {
+		// The certificate is valid for the name that the client has used, and seldom for the address.
+		name := encrypted.ConnectionState().ServerName
+		host, port = cmp.Or(o.AdvertisedTLSHost, host, name[:min(len(name), maxHostName)]), o.AdvertisedTLSPort
+	}
 	if host != "" && port != 0 {
 		return host, port
 	}

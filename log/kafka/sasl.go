@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"crypto/tls"
-	"runtime"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -87,9 +86,6 @@ func (c *conn) strangerUntil() time.Time {
 	return c.identity.strange.Add(c.server.options.StallTimeout)
 }
 
-// saltedAtOnce is how many passwords that PLAIN brings are salted at once: a few milliseconds of a processor each, for whoever asks.
-func saltedAtOnce() int64 { return int64(max(1, runtime.GOMAXPROCS(0)/2)) }
-
 // mayAsk refuses requests that come before or between authentication; the connection ends, as Kafka's does.
 func (c *conn) mayAsk(key int16) error {
 	switch {
@@ -166,21 +162,28 @@ func (s *Server) beginToken(ctx context.Context, r *request) finisher {
 const Door = "kafka"
 
 // prove steps the exchange, unless its user has failed too often, and tells the gate how it has ended.
-func (c *conn) prove(token []byte) (reply []byte, err error) {
-	gate, e := c.server.options.Gate, c.identity.exchange
-	v := access.Visit{Door: Door, Name: e.Claims(token), From: access.AddressOf(c.net.RemoteAddr())}
-	if gate != nil && v.Name != "" {
-		if err := gate.Try(v); err != nil {
-			return nil, err
+func (c *conn) prove(ctx context.Context, token []byte) (reply []byte, err error) {
+	gate, i := c.server.logins, &c.identity
+	v := access.Visit{Door: Door, Name: i.exchange.Claims(token), From: access.AddressOf(c.net.RemoteAddr())}
+	v.Renews = i.bySASL != "" && access.User(v.Name) == i.principal
+	step := func() (err error) {
+		if i.mechanism == access.Plain {
+			done, err := gate.Salting(ctx, v)
+			if err != nil {
+				return err
+			}
+			defer done()
 		}
+		reply, err = i.exchange.Step(token)
+		return err
 	}
-	reply, err = e.Step(token)
-	switch {
-	case gate == nil:
-	case err != nil:
+	if v.Name != "" && c.server.options.Gate != nil {
+		err = gate.Attempt(ctx, v, step)
+	} else if err = step(); err != nil {
 		gate.Failed(v, err)
-	case e.User() != "" && c.identity.bySASL == "": // not when it authenticates again
-		gate.Entered(v, e.User())
+	}
+	if user := i.exchange.User(); user != "" && i.bySASL == "" { // not when it authenticates again
+		gate.Entered(v, user)
 	}
 	return reply, err
 }
@@ -188,13 +191,7 @@ func (c *conn) prove(token []byte) (reply []byte, err error) {
 // authenticate steps the exchange; when it has ended well the connection speaks for its user.
 func (c *conn) authenticate(ctx context.Context, token []byte) (reply []byte, err error) {
 	i := &c.identity
-	if i.mechanism == access.Plain {
-		if err := c.server.salting.Acquire(ctx, 1); err != nil {
-			return nil, err
-		}
-		defer c.server.salting.Release(1)
-	}
-	if reply, err = c.prove(token); err != nil {
+	if reply, err = c.prove(ctx, token); err != nil {
 		return nil, err
 	}
 	user := i.exchange.User()

@@ -53,7 +53,7 @@ func (s *Server) describeScramCredentials(_ context.Context, _ *request, q *kmsg
 }
 
 // alterScramCredentials sets and removes credentials, each user's for itself. The client has salted the password.
-func (s *Server) alterScramCredentials(ctx context.Context, _ *request, q *kmsg.AlterUserSCRAMCredentialsRequest) answer {
+func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.AlterUserSCRAMCredentialsRequest) answer {
 	var changes []access.CredentialChange
 	faults, seen := map[string]error{}, map[access.CredentialChange]bool{}
 	add := func(user string, number int8, credential *access.Credential, err error) {
@@ -87,6 +87,8 @@ func (s *Server) alterScramCredentials(ctx context.Context, _ *request, q *kmsg.
 			faults[c.User] = err
 		case each[i] != nil:
 			faults[c.User] = each[i]
+		default:
+			s.noteCredential(r, c)
 		}
 	}
 	a := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
@@ -99,6 +101,15 @@ func (s *Server) alterScramCredentials(ctx context.Context, _ *request, q *kmsg.
 		a.Results = append(a.Results, r)
 	}
 	return answer{response: a}
+}
+
+func (s *Server) noteCredential(r *request, c access.CredentialChange) {
+	deed := "set"
+	if c.Credential == nil {
+		deed = "deleted"
+	}
+	r.noted = true
+	s.noteAs(r, "definition", fmt.Sprintf("AlterUserSCRAMCredentials: %s the %s credential of user %q", deed, c.Mechanism, c.User))
 }
 
 func credentialCode(err error) int16 {

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -67,6 +65,10 @@ type Options struct {
 	// connected to.
 	AdvertisedHost string
 	AdvertisedPort int32
+	// AdvertisedTLSHost and AdvertisedTLSPort are the same for clients that speak TLS. The host defaults to AdvertisedHost, and then to the name
+	// that the client has asked for.
+	AdvertisedTLSHost string
+	AdvertisedTLSPort int32
 	// NoAutoCreate refuses to make a topic that a client asks the metadata of and allows to be made
 	// (auto.create.topics.enable=false).
 	NoAutoCreate bool
@@ -144,10 +146,10 @@ type Server struct {
 	frames      *budget // bytes of requests that were not answered yet
 	decoding    *budget // bytes that decoding may take, see decodeFactor
 	sessions    *fetchSessions
-	fetches     *budget // bytes of answers to fetches that were not sent yet
-	salting     *semaphore.Weighted
-	buffers     buffers     // for what they read
-	inMemory    atomic.Bool // the file system cannot have its files sent
+	fetches     *budget      // bytes of answers to fetches that were not sent yet
+	logins      *access.Gate // Options.Gate, or one that only queues the salting of passwords
+	buffers     buffers      // for what they read
+	inMemory    atomic.Bool  // the file system cannot have its files sent
 	parting     time.Duration
 	// stopping is closed when Serve is told to end: no request is begun any more, and nobody waits for what others may do.
 	stopping chan struct{}
@@ -165,8 +167,11 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 	}
 	o = o.withDefaults()
 	s := &Server{options: o, log: o.Log, access: access.NewStore(o.Log), frames: newBudget(int64(o.InflightBytes)), fetches: newBudget(int64(o.InflightBytes)),
-		decoding: newBudget(decodeFactor * otherRequest), salting: semaphore.NewWeighted(saltedAtOnce()), meters: newMeters(), parting: parting,
+		decoding: newBudget(decodeFactor * otherRequest), meters: newMeters(), parting: parting,
 		stopping: make(chan struct{})}
+	if s.logins = o.Gate; o.Gate == nil {
+		s.logins = access.NewGate(s.access, nil)
+	}
 	s.sessions = newFetchSessions(o.Clock)
 	s.mu.conns = map[*conn]struct{}{}
 	var err error

@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,7 +29,6 @@ const dialTimeout = 5 * time.Second
 func addBrokersFlag(cmd *cobra.Command) {
 	cmd.Flags().String("brokers", "", "Kafka addresses, HOST:PORT,... (default: the configured one, else "+node.DefaultKafka+")")
 	addUserFlags(cmd)
-	cmd.Flags().String("tls-ca", "", "PEM file with the authority to trust; \"system\": the machine's (default: MIRACLEDB_TLS_CA, else no TLS)")
 }
 
 // addUserFlags adds the flags of who comes in, once.
@@ -36,6 +38,7 @@ func addUserFlags(cmd *cobra.Command) {
 	}
 	cmd.Flags().String("user", "", "who to come in as (default: MIRACLEDB_USER, else nobody)")
 	cmd.Flags().String("password-file", "", "file whose first line is the password (default: MIRACLEDB_PASSWORD)")
+	cmd.Flags().String("tls-ca", "", "PEM file with the authority to trust; \"system\": the machine's (default: MIRACLEDB_TLS_CA, else TLS only for https://)")
 }
 
 func addServerFlag(cmd *cobra.Command) {
@@ -49,7 +52,16 @@ func serverURL(cmd *cobra.Command) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	cmd.SetContext(context.WithValue(cmd.Context(), loginKey{}, login{user, password}))
+	config, err := clientTLS(cmd)
+	if err != nil {
+		return "", err
+	}
+	l := login{user: user, password: password}
+	if config != nil {
+		transport := http.DefaultTransport.(*http.Transport).Clone()
+		transport.TLSClientConfig, l.transport = config, transport
+	}
+	cmd.SetContext(context.WithValue(cmd.Context(), loginKey{}, l))
 	if f := cmd.Flags().Lookup("server"); f.Changed {
 		return strings.TrimSuffix(f.Value.String(), "/"), nil
 	}
@@ -57,22 +69,32 @@ func serverURL(cmd *cobra.Command) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if config != nil || s.secure() {
+		return "https://" + s.named(s.value("http")), nil
+	}
 	return "http://" + reachable(s.value("http")), nil
 }
 
 type loginKey struct{}
 
 // login is who a command's requests come in as; see serverURL.
-type login struct{ user, password string }
+type login struct {
+	user, password string
+	transport      http.RoundTripper // nil: the default
+}
 
 // do sends a request, with the token of MIRACLEDB_TOKEN, or the command's user and password.
 func do(r *http.Request) (*http.Response, error) {
+	l, _ := r.Context().Value(loginKey{}).(login)
 	if token := os.Getenv("MIRACLEDB_TOKEN"); token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
-	} else if l, _ := r.Context().Value(loginKey{}).(login); l.user != "" {
+	} else if l.user != "" {
 		r.SetBasicAuth(l.user, l.password)
 	}
-	resp, err := (&http.Client{CheckRedirect: followToLeader}).Do(r)
+	resp, err := (&http.Client{CheckRedirect: followToLeader, Transport: l.transport}).Do(r)
+	if refused := untrusted(err); refused != nil {
+		return nil, refused
+	}
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "no server answers: %w", err).
 			WithHint("Start one with `miracledb serve`, or name another with --server http://HOST:PORT.")
@@ -124,7 +146,36 @@ func brokers(cmd *cobra.Command) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.secure() {
+		return []string{s.named(cmp.Or(s.value("kafka-tls"), s.value("kafka")))}, nil
+	}
 	return []string{reachable(s.value("kafka"))}, nil
+}
+
+func (s settings) secure() bool {
+	on, _ := strconv.ParseBool(s.value("secure"))
+	return on
+}
+
+// named is the address of a listener under the name of --advertise, for which its certificate is valid.
+func (s settings) named(hostPort string) string {
+	host := s.value("advertise")
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	if _, port, err := net.SplitHostPort(hostPort); err == nil && host != "" {
+		return net.JoinHostPort(host, port)
+	}
+	return reachable(hostPort)
+}
+
+// untrusted explains an error about the server's certificate, and is nil for any other.
+func untrusted(err error) error {
+	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return errs.New(errs.Unavailable, "the server's certificate is not accepted: %w", e.Err).
+			WithHint("Name its authority with --tls-ca FILE, and connect by a name that it is valid for.")
+	}
+	return nil
 }
 
 // reachable is the address at which a server that listens on hostPort is met from this machine.
@@ -156,7 +207,13 @@ func kafkaClient(cmd *cobra.Command, options ...kgo.Opt) (*kgo.Client, error) {
 	err = client.Ping(ctx)
 	if errors.Is(err, kerr.SaslAuthenticationFailed) {
 		client.Close()
-		return nil, errs.New(errs.Denied, "%s: wrong user name or password", strings.Join(seeds, ","))
+		// The server says whether the password is wrong or a limit holds.
+		why, _, _ := strings.Cut(err.Error(), ": "+kerr.SaslAuthenticationFailed.Message)
+		return nil, errs.New(errs.Denied, "%s: %s", strings.Join(seeds, ","), strings.TrimPrefix(why, "authentication failed: "))
+	}
+	if refused := untrusted(err); refused != nil {
+		client.Close()
+		return nil, refused
 	}
 	if err != nil {
 		client.Close()

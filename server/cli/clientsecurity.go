@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"os"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/access"
 )
 
 // flagOrEnvironment is the value of a client's flag, else of its environment variable.
@@ -35,9 +37,9 @@ func credentials(cmd *cobra.Command) (user, password string, err error) {
 // clientSecurity is how a command's Kafka client comes in: see addBrokersFlag.
 func clientSecurity(cmd *cobra.Command) ([]kgo.Opt, error) {
 	var options []kgo.Opt
-	config, err := certs.Client{CA: flagOrEnvironment(cmd, "tls-ca")}.Config()
+	config, err := clientTLS(cmd)
 	if err != nil {
-		return nil, usage{fmt.Errorf("--tls-ca: %w", err)}
+		return nil, err
 	}
 	if config != nil {
 		options = append(options, kgo.DialTLSConfig(config))
@@ -49,7 +51,20 @@ func clientSecurity(cmd *cobra.Command) ([]kgo.Opt, error) {
 	if password == "" {
 		return nil, usage{fmt.Errorf("no password for user %s\nhint: --password-file FILE, or MIRACLEDB_PASSWORD", user)}
 	}
-	return append(options, kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha256Mechanism())), nil
+	auth := scram.Auth{User: user, Pass: password}
+	if access.Prepare(password) != password { // see newUserCreate
+		return append(options, kgo.SASL(auth.AsSha512Mechanism())), nil
+	}
+	return append(options, kgo.SASL(auth.AsSha256Mechanism())), nil
+}
+
+// clientTLS trusts the authority of --tls-ca, and is nil without one.
+func clientTLS(cmd *cobra.Command) (*tls.Config, error) {
+	config, err := certs.Client{CA: flagOrEnvironment(cmd, "tls-ca")}.Config()
+	if err != nil {
+		return nil, usage{fmt.Errorf("--tls-ca: %w", err)}
+	}
+	return config, nil
 }
 
 // passwordFrom is the first line of a file.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"fmt"
-	"net/netip"
 	"os"
 	"strconv"
 	"strings"
@@ -31,7 +30,7 @@ var serveOptions = []option{
 	{"data", "data", "data directory"},
 	{"kafka", node.DefaultKafka, "where Kafka clients connect, HOST:PORT"},
 	{"kafka-tls", "", "where Kafka clients that speak TLS connect, HOST:PORT (default: nowhere)"},
-	{"advertise", "", "host name that clients are given: in Kafka's metadata, and as the leader's address (default: the listener's address, or the host of --cluster)"},
+	{"advertise", "", "host name that clients are given in Kafka's metadata and as the leader's address, HOST or HOST:PORT with Kafka's mapped port (default: what a client has connected to; in a cluster, the listener's address or the host of --cluster)"},
 	{"cluster", "", "where the other members of a cluster connect, HOST:PORT; the first start with it creates a cluster of one (default: a single node)"},
 	{"join", "", "members of the cluster that an empty data directory joins: their --cluster addresses, HOST:PORT,..."},
 	{"follow", "false", "never lead: a read replica in a cluster, or over --brokers"},
@@ -52,6 +51,8 @@ var serveOptions = []option{
 	{"registry-password-file", "", "file whose first line is the password of the user in --registry"},
 	{"pg", node.DefaultPG, "where PostgreSQL clients connect, HOST:PORT"},
 	{"http", node.DefaultHTTP, "where HTTP and WebSocket clients connect, HOST:PORT"},
+	{"secure", "false", "require TLS and credentials on every listener, and trust no address, loopback included"},
+	{"trusted-proxies", "127.0.0.0/8,::1", "proxies whose forwarding headers are believed: CIDR,..., or none"},
 	{"trust", "", "networks whose PostgreSQL and HTTP clients need no password, as on this machine: CIDR,... (default: none)"},
 	{"http-hosts", "", "names that HTTP clients on this machine may call the server by, and origins whose pages may use it: NAME[:PORT],... (default: localhost and the machine's own)"},
 	{"webhook-hosts", "", "hosts that the webhooks of publications may call: HOST, HOST:PORT or *.DOMAIN,... (default: none)"},
@@ -118,6 +119,7 @@ func addServeFlags(cmd *cobra.Command) {
 	}
 	cmd.Flags().Lookup("without-views").NoOptDefVal = "true"
 	cmd.Flags().Lookup("brokers-accept-loss").NoOptDefVal = "true"
+	cmd.Flags().Lookup("secure").NoOptDefVal = "true"
 	cmd.Flags().Lookup("follow").NoOptDefVal = "true"
 	cmd.Flags().String("config", "", "configuration file: lines of name = value")
 }
@@ -197,7 +199,7 @@ func (s settings) apply(c *node.Config) error {
 		"data": &c.Data, "tls-cert": &c.TLS.Cert, "tls-key": &c.TLS.Key, "tls-client-ca": &c.TLS.ClientCA,
 		"brokers-tls-ca": &c.Cluster.TLS.CA, "brokers-tls-cert": &c.Cluster.TLS.Cert, "brokers-tls-key": &c.Cluster.TLS.Key,
 		"brokers-user": &c.Cluster.User, "brokers-sasl-mechanism": &c.Cluster.Mechanism, "bootstrap-user": &c.BootstrapUser,
-		"advertise": &c.Advertise, "cluster": &c.ClusterAddress,
+		"cluster":          &c.ClusterAddress,
 		"cluster-tls-cert": &c.ClusterTLS.Cert, "cluster-tls-key": &c.ClusterTLS.Key, "cluster-tls-ca": &c.ClusterTLS.ClientCA,
 		"registry": &c.Registry.URL, "llm-url": &c.LLM.URL, "llm-model": &c.LLM.Model, "llm-key-file": &c.LLM.KeyFile,
 	}
@@ -227,7 +229,7 @@ func (s settings) apply(c *node.Config) error {
 		case "kafka-auth":
 			c.KafkaAuth = kafka.Authentication(e.Value)
 		}
-		if err := cmp.Or(e.parse(c, asked), e.parseResources(c)); err != nil {
+		if err := cmp.Or(e.parse(c, asked), e.parseResources(c), e.parseAccess(c)); err != nil {
 			return err
 		}
 	}
@@ -240,17 +242,6 @@ func (s settings) apply(c *node.Config) error {
 // parse puts a setting into c whose value may be no good.
 func (e setting) parse(c *node.Config, asked bool) (err error) {
 	switch e.Name {
-	case "trust":
-		for one := range strings.FieldsFuncSeq(e.Value, func(r rune) bool { return r == ',' || r == ' ' }) {
-			p, perr := netip.ParsePrefix(one)
-			if a, aerr := netip.ParseAddr(one); aerr == nil {
-				p, perr = netip.PrefixFrom(a, a.BitLen()), nil
-			}
-			if perr != nil {
-				return usage{fmt.Errorf("--trust %q is no network such as 192.168.1.0/24", one)}
-			}
-			c.Trust = append(c.Trust, p.Masked())
-		}
 	case "http-hosts":
 		c.HTTPHosts = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
 	case "user-rate":

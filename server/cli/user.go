@@ -79,9 +79,16 @@ With --data the user is made in the directory of a server that does not run: tha
 			if cmd.Flags().Changed("data") {
 				return createStopped(cmd, args[0], password)
 			}
+			if err := access.CheckPassword(password); err != nil {
+				return err
+			}
+			// Kafka's admin call takes one form of a password for each mechanism. SQL clients apply SASLprep, and Kafka clients do not.
+			if access.Prepare(password) != password {
+				fmt.Fprintln(cmd.ErrOrStderr(), "notice: SASLprep changes this password, so Kafka clients need SCRAM-SHA-512 or PLAIN; ALTER ROLE ... PASSWORD sets it for SCRAM-SHA-256 too")
+			}
 			return alterUser(cmd, args[0], nil, []kadm.UpsertSCRAM{
 				{User: args[0], Mechanism: kadm.ScramSha256, Iterations: access.DefaultIterations, Password: access.Prepare(password)},
-				{User: args[0], Mechanism: kadm.ScramSha512, Iterations: access.DefaultIterations, Password: access.Prepare(password)}}, "made")
+				{User: args[0], Mechanism: kadm.ScramSha512, Iterations: access.DefaultIterations, Password: password}}, "made")
 		},
 	}
 	cmd.Flags().StringVar(&file, "new-password-file", "", "file whose first line is the user's password (default: the standard input)")

@@ -23,5 +23,8 @@ func (n *Node) bootstrapUser(ctx context.Context) error {
 		changes = append(changes, access.CredentialChange{User: name, Mechanism: m, Credential: &c})
 	}
 	faults, err := users.AlterCredentials(ctx, changes)
-	return errors.Join(append(faults, err)...)
+	if err = errors.Join(append(faults, err)...); err == nil {
+		n.gate.Note(access.Event{Kind: "definition", Role: name, Detail: "created by --bootstrap-user"})
+	}
+	return err
 }

@@ -43,6 +43,10 @@ type Config struct {
 	TLS certs.Options
 	// Trust are addresses whose SQL and HTTP clients come in as from this machine: without a password who has none.
 	Trust []netip.Prefix
+	// Secure requires TLS and credentials on every listener, and trusts no address.
+	Secure bool
+	// TrustedProxies are the senders whose forwarding headers are believed; nil: this machine.
+	TrustedProxies []netip.Prefix
 	// HTTPHosts are names that HTTP clients on this machine may call the server by, beside localhost and the machine's own.
 	HTTPHosts []string
 	// WebhookHosts are the hosts that webhooks may call; none by default.
@@ -71,6 +75,8 @@ type Config struct {
 	Follow bool
 	// Advertise is the host name that clients are given; "": that of the listener, or of ClusterAddress.
 	Advertise string
+	// AdvertisePort is the port that Kafka clients are given, for KafkaTLS if there is one; 0: the listener's.
+	AdvertisePort uint16
 	// ClusterTLS is the certificate that members show each other. Its ClientCA is the cluster's authority.
 	ClusterTLS certs.Options
 	// ClusterKeep is how much of its released journal a member keeps for others that lag; beyond it they need a clone. Default 1 GiB.
@@ -197,14 +203,6 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// kafkaDoor is a, or nowhere when Kafka clients go to the cluster itself.
-func (c Config) kafkaDoor(a Address) Address {
-	if len(c.Brokers) > 0 {
-		return Address{}
-	}
-	return a
-}
-
 // Validate gives every fault at once.
 func (c Config) Validate() error {
 	var faults []error
@@ -232,7 +230,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "--brokers %q is not HOST:PORT", b))
 		}
 	}
-	faults = append(faults, c.validateCluster(), c.validateMembership(), c.LLM.validate(), c.WebhookHosts.Validate())
+	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.WebhookHosts.Validate())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
 	}
@@ -262,7 +260,7 @@ func (c Config) validateCluster() error {
 		set  bool
 	}{{"--kafka", c.Kafka.Asked}, {"--kafka-tls", c.KafkaTLS.HostPort != ""}, {"--kafka-auth", c.KafkaAuth != "" && c.KafkaAuth != kafka.AuthenticateWithUsers},
 		{"--kafka-session", c.KafkaSession != 0}, {"--offsets-retention-minutes", c.OffsetsRetention != 0}, {"--super-users", c.SuperUsers != nil}, {"--allow-everyone-without-acl", c.EveryoneWithoutACL != nil},
-		{"--bootstrap-user", c.BootstrapUser != ""}, {"--tls-client-ca", c.TLS.ClientCA != ""}} {
+		{"--bootstrap-user", c.BootstrapUser != "" && !c.Secure}, {"--tls-client-ca", c.TLS.ClientCA != ""}} {
 		if f.set {
 			idle = append(idle, f.name)
 		}

@@ -13,10 +13,12 @@ import (
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/connectors/mcp"
 	"github.com/miracledb/miracledb/connectors/registry"
+	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/connectors/websocket"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -25,21 +27,30 @@ const (
 	maxKafka = 10_000
 	maxHTTP  = 10_000
 	maxPG    = 2_000
+	// sparePG is the share of further connections that may be starting, canceling or waiting for their refusal.
+	sparePG = 10
 )
 
 // connections is how many connections a door takes: at most so many, and at most a fifth of the process's file descriptors, so
 // that the three doors together leave two fifths to files.
 func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
+// maxSessions bounds the SQL sessions of all protocols.
+func maxSessions() int { return max(connections(maxPG), 2*session.ReservedSessions) }
+
 // handler serves HTTP for one term.
 func (n *Node) handler(t *term) http.Handler {
 	cluster := n.dir.meta.ClusterID
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
-	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Server: cluster[:min(8, len(cluster))]}
+	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Server: cluster[:min(8, len(cluster))]}
 	if !t.leads {
 		o.Admit = func(next http.Handler) http.Handler { return doorhttp.OnFollower(n.replica, next) }
 	}
-	return doorhttp.CrossOrigin(n.config.HTTPHosts, doorhttp.AfterRecovery(t.ready, identity.New(o, n.routes(t))))
+	h := studio.Handler(doorhttp.CrossOrigin(n.config.HTTPHosts, doorhttp.AfterRecovery(t.ready, identity.New(o, n.routes(t)))))
+	if n.config.Secure {
+		return identity.RequireTLS(h)
+	}
+	return h
 }
 
 func (n *Node) routes(t *term) http.Handler {
@@ -89,13 +100,17 @@ func (n *Node) visible(ctx context.Context, p log.Position) (log.Position, error
 type metrics struct {
 	registry        *prometheus.Registry
 	rejectedRecords *prometheus.CounterVec
+	failedBackups   prometheus.Counter
+	sql             *sqlMeter
 }
 
 func newMetrics() *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(),
 		rejectedRecords: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "miracledb_rejected_records_total",
 			Help: "Records that could not enter a relation and stand in its __rejected."}, []string{"relation"})}
-	m.registry.MustRegister(m.rejectedRecords, collectors.NewGoCollector(),
+	m.failedBackups = prometheus.NewCounter(prometheus.CounterOpts{Name: "miracledb_backup_failures_total", Help: "Backups that have failed."})
+	m.sql = newSQLMeter(m.registry)
+	m.registry.MustRegister(m.rejectedRecords, m.failedBackups, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
@@ -113,7 +128,7 @@ func (m *metrics) observe(n *Node) {
 		func() float64 { return float64(n.Log.End().Sequence) })
 	gauge("miracledb_views_sequence", "Sequence up to which the published version of the views has followed.",
 		func() float64 { return float64(n.Runner.Published().Sequence) })
-	m.registry.MustRegister(viewFaults{n})
+	m.registry.MustRegister(viewFaults{n}, resources{n})
 	gauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().database.Activities())) })
 	if n.replica == nil {
 		return

@@ -16,7 +16,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
@@ -43,9 +42,10 @@ func (n *Node) flow(id delta.RelationID) (doorhttp.Flow, bool) {
 func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOptions) (*backup.Manifest, error) {
 	m, err := n.Backup(ctx, o)
 	if err != nil {
+		n.metrics.failedBackups.Inc()
 		return nil, err
 	}
-	n.gate.Note(access.Event{Kind: "backup", Role: access.RoleOf(ctx), Door: identity.Door, Detail: m.ID + " in " + repo})
+	n.gate.NoteRequest(ctx, identity.Door, "backup", m.ID+" in "+repo)
 	b, merr := json.Marshal(doorhttp.Backup{Repo: repo, ID: m.ID, Until: m.ToTime})
 	if merr == nil {
 		merr = n.dir.write(n.dir.dir(lastBackupName), b)
@@ -88,6 +88,7 @@ func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
 	n.healthOfDisk(&h)
 	n.disk.alarms(v, raise)
 	n.healthOfViews(ctx, &h, v)
+	n.healthOfAccess(&h, v)
 	if b, err := os.ReadFile(n.dir.dir(lastBackupName)); err == nil {
 		if err := json.Unmarshal(b, &h.Backup); err != nil {
 			h.Backup = nil
@@ -106,7 +107,9 @@ func (n *Node) healthOfDoors(h *doorhttp.Health, v doorhttp.Viewer) {
 	kafkaAt, pg, http := n.Addresses()
 	if k := n.kafka.Load(); k != nil {
 		m := k.Metrics()
-		h.Doors = append(h.Doors, doorhttp.Door{Name: "Kafka", Address: kafkaAt, Connections: count(m.Listeners[0].Open)})
+		if kafkaAt != "" {
+			h.Doors = append(h.Doors, doorhttp.Door{Name: "Kafka", Address: kafkaAt, Connections: count(m.Listeners[0].Open)})
+		}
 		if tls := n.KafkaTLSAddress(); tls != "" {
 			h.Doors = append(h.Doors, doorhttp.Door{Name: "Kafka with TLS", Address: tls, Connections: count(m.Listeners[1].Open)})
 		}

@@ -16,15 +16,20 @@ func (n *Node) serveKafka(t *term, parts *group) error {
 		return nil
 	}
 	role, _ := n.role()
+	plainHost, plainPort := n.advertisedKafka(n.listeners.kafka)
+	tlsHost, tlsPort := n.advertisedKafka(n.listeners.kafkaTLS)
 	ks, err := kafka.Open(parts.ctx, kafka.Options{Log: l, Catalog: t.database, ClusterID: n.dir.meta.ClusterID, NodeID: int32(role.Self), Cluster: n.kafkaCluster(),
-		AdvertisedHost: n.config.Advertise, Report: n.report, Gate: n.gate,
+		AdvertisedHost: plainHost, AdvertisedPort: int32(plainPort), AdvertisedTLSHost: tlsHost, AdvertisedTLSPort: int32(tlsPort), Report: n.report, Gate: n.gate,
 		MaxConnections: connections(maxKafka), InflightBytes: n.budget.kafkaRequests(),
-		Authentication: n.config.KafkaAuth, SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
+		Authentication: n.config.kafkaAuthentication(), SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
 		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: t.database.Guard().Topic})
 	if err != nil {
 		return err
 	}
-	listeners := []net.Listener{lend(n.listeners.kafka)}
+	var listeners []net.Listener
+	if n.listeners.kafka != nil {
+		listeners = append(listeners, lend(n.listeners.kafka))
+	}
 	if n.listeners.kafkaTLS != nil {
 		listeners = append(listeners, tls.NewListener(lend(n.listeners.kafkaTLS), n.tls.kafka.Config()))
 	}
@@ -36,6 +41,18 @@ func (n *Node) serveKafka(t *term, parts *group) error {
 		return ks.Serve(ctx, listeners...)
 	})
 	return nil
+}
+
+// advertisedKafka is what --advertise says of a Kafka listener; zero values: nothing. The listener in clear keeps its port beside one with TLS, and
+// also its address if only the other one is public.
+func (n *Node) advertisedKafka(ln net.Listener) (host string, port uint16) {
+	switch encrypted := n.listeners.kafkaTLS; {
+	case encrypted == nil || ln == encrypted:
+		return n.config.Advertise, n.config.AdvertisePort
+	case public(encrypted) && !public(ln):
+		return "", 0
+	}
+	return n.config.Advertise, 0
 }
 
 // kafkaMethod carries a Kafka request that a follower has forwarded.

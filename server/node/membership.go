@@ -20,7 +20,7 @@ func (c Config) validateMembership() error {
 	var faults []error
 	invalid := func(format string, args ...any) { faults = append(faults, errs.New(errs.Invalid, format, args...)) }
 	if c.Advertise != "" && !validHost(c.Advertise) {
-		invalid("--advertise %q is not a host name or an address that clients can reach: give it without a port", c.Advertise)
+		invalid("--advertise %q is not a host name or an address that clients can reach", c.Advertise)
 	}
 	files := c.ClusterTLS
 	anyTLS, wholeTLS := files.Enabled() || files.ClientCA != "", files.Cert != "" && files.Key != "" && files.ClientCA != ""
@@ -100,6 +100,14 @@ func (n *Node) addresses() log.Addresses {
 		}
 		return net.JoinHostPort(cmp.Or(c.Advertise, host), port)
 	}
-	a.Kafka, a.KafkaTLS, a.PG, a.HTTP = reached(n.listeners.kafka), reached(n.listeners.kafkaTLS), reached(n.listeners.pg), reached(n.listeners.http)
+	reachedByKafka := func(ln net.Listener) string {
+		if host, port := n.advertisedKafka(ln); ln != nil && port != 0 {
+			return net.JoinHostPort(host, strconv.Itoa(int(port)))
+		} else if ln != nil && host == "" && c.Advertise != "" {
+			return ln.Addr().String()
+		}
+		return reached(ln)
+	}
+	a.Kafka, a.KafkaTLS, a.PG, a.HTTP = reachedByKafka(n.listeners.kafka), reachedByKafka(n.listeners.kafkaTLS), reached(n.listeners.pg), reached(n.listeners.http)
 	return a
 }

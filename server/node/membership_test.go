@@ -19,7 +19,7 @@ func TestMembershipFlags(t *testing.T) {
 		{node.Config{ClusterAddress: ":7400", Advertise: "db1.example", ClusterTLS: files}, ""},
 		{node.Config{Advertise: "2001:db8::1"}, ""},
 		{node.Config{Brokers: []string{"k:9092"}, Follow: true}, ""},
-		{node.Config{Advertise: "db1:9092"}, "without a port"},
+		{node.Config{Advertise: "db1:9092"}, "not a host name"},
 		{node.Config{Advertise: "0.0.0.0"}, "clients can reach"},
 		{node.Config{Follow: true}, "needs a leader"},
 		{node.Config{Join: []string{"127.0.0.1:7400"}}, "--join needs --cluster"},

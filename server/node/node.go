@@ -78,19 +78,20 @@ type Node struct {
 	cloning     cloning
 	passedOn    bool // see passOnIfUnfit
 
-	gate      *access.Gate
-	audited   chan access.Event
-	metrics   *metrics
-	started   time.Time
-	running   time.Time // since Run was called
-	announced sync.Once
-	kafka     atomic.Pointer[kafka.Server]                     // nil: its door is closed
-	listeners struct{ kafka, kafkaTLS, pg, http net.Listener } // kafkaTLS may be nil
-	tls       struct{ kafka, pg, http *certs.Files }           // nil: none
-	recovered chan struct{}                                    // closed when sessions and appends are admitted
-	ready     chan struct{}
-	failed    chan error
-	closers   []func() error
+	gate         *access.Gate
+	audited      chan access.Event
+	metrics      *metrics
+	started      time.Time
+	running      time.Time // since Run was called
+	announced    sync.Once
+	kafka        atomic.Pointer[kafka.Server]                     // nil: its door is closed
+	listeners    struct{ kafka, kafkaTLS, pg, http net.Listener } // kafkaTLS may be nil
+	tls          struct{ kafka, pg, http *certs.Files }           // nil: none
+	certificates []certificate
+	recovered    chan struct{} // closed when sessions and appends are admitted
+	ready        chan struct{}
+	failed       chan error
+	closers      []func() error
 }
 
 // Open opens the data directory and recovers; it listens, and answers nobody yet.
@@ -143,11 +144,12 @@ func newNode(c Config, l *slog.Logger) *Node {
 func (n *Node) onClose(f func() error) { n.closers = append(n.closers, f) }
 
 func (n *Node) listen() error {
+	plain, encrypted := n.config.kafkaListeners()
 	for _, d := range []struct {
 		name string
 		a    Address
 		ln   *net.Listener
-	}{{"Kafka", n.config.kafkaDoor(n.config.Kafka), &n.listeners.kafka}, {"Kafka with TLS", n.config.kafkaDoor(n.config.KafkaTLS), &n.listeners.kafkaTLS},
+	}{{"Kafka", plain, &n.listeners.kafka}, {"Kafka with TLS", encrypted, &n.listeners.kafkaTLS},
 		{"PostgreSQL", n.config.PG, &n.listeners.pg}, {"HTTP", n.config.HTTP, &n.listeners.http}} {
 		if d.a.HostPort == "" {
 			continue
@@ -172,6 +174,13 @@ func (n *Node) listen() error {
 
 // openTLS reads the certificate. PostgreSQL clients may show theirs in place of a password; none has to.
 func (n *Node) openTLS() (err error) {
+	if o := n.config.ClusterTLS; o.Enabled() {
+		files, err := certs.Open(o)
+		if err != nil {
+			return err
+		}
+		n.certificates = append(n.certificates, certificate{"cluster-tls-cert", files})
+	}
 	o := n.config.TLS
 	if !o.Enabled() {
 		return nil
@@ -183,6 +192,7 @@ func (n *Node) openTLS() (err error) {
 	if n.tls.http, err = certs.Open(certs.Options{Cert: o.Cert, Key: o.Key, Report: o.Report}); err != nil {
 		return err
 	}
+	n.certificates = append(n.certificates, certificate{"tls-cert", n.tls.http})
 	if o.ClientCA != "" && o.ClientAuth != certs.ClientNone {
 		o.ClientAuth = certs.ClientOffered
 	}
@@ -205,7 +215,7 @@ func (n *Node) openStores() (err error) {
 	n.openReplica()
 	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
 	n.gate.SetLimits(n.config.Limits)
-	n.gate.Audit = n.audit
+	n.gate.Audit, n.gate.Secure = n.audit, n.config.Secure
 	n.metrics.registry.MustRegister(refusals{n.gate})
 	if err := n.openRowStores(); err != nil {
 		return err
@@ -440,7 +450,11 @@ func (n *Node) announce() {
 		if len(n.config.Brokers) > 0 {
 			k = strings.Join(n.config.Brokers, ",")
 		}
-		told := []any{"kafka", k, "postgresql", p, "http", "http://" + h, "data", n.dir.path, "after", time.Since(n.running).Round(time.Millisecond).String()}
+		scheme := "http://"
+		if n.config.Secure {
+			scheme = "https://"
+		}
+		told := []any{"kafka", k, "postgresql", p, "http", scheme + h, "data", n.dir.path, "after", time.Since(n.running).Round(time.Millisecond).String()}
 		if a := n.KafkaTLSAddress(); a != "" {
 			told = append(told, "kafka-tls", a)
 		}

@@ -18,7 +18,6 @@ import (
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/raft"
 )
@@ -247,7 +246,7 @@ func (o operator) Remove(ctx context.Context, id uint64) error {
 
 func (o operator) audit(ctx context.Context, detail string) {
 	o.n.slog.Info(detail)
-	o.n.gate.Note(access.Event{Kind: "cluster", Role: access.RoleOf(ctx), Door: identity.Door, Detail: detail})
+	o.n.gate.NoteRequest(ctx, identity.Door, "cluster", detail)
 }
 
 func memberDesc(name, help string) *prometheus.Desc {

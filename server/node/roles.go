@@ -12,7 +12,6 @@ import (
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/connectors/postgres"
 	"github.com/miracledb/miracledb/connectors/publish"
-	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/pgwire"
@@ -85,7 +84,10 @@ func (n *Node) openTerm() *term {
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
 		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
-		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings()}
+		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings(), MaxSessions: maxSessions(), Meter: n.metrics.sql}
+	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
+		o.Settings["ssl"] = "on"
+	}
 	if n.replica != nil {
 		o.Replication, o.Settings["miracledb.max_age"] = n.replica, strconv.FormatInt(n.replica.maxAge.Milliseconds(), 10)
 	}
@@ -134,7 +136,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	parts.run("HTTP", func(ctx context.Context) error { // health is answered while recovery goes on
 		ln := lend(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		return serveHTTP(ctx, n.sniffing(ln), studio.Handler(n.handler(t)), httpLimits{connections: connections(maxHTTP),
+		return serveHTTP(ctx, n.sniffing(ln), n.handler(t), httpLimits{connections: connections(maxHTTP),
 			header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute, parting: n.parting(t)})
 	})
 	err := n.startTerm(lasts, t)
@@ -217,7 +219,7 @@ func (n *Node) serveClients(t *term, parts *group) error {
 		}))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}
-	o := pgwire.Options{Database: t.database, Gate: n.gate, Report: n.report, MaxConnections: connections(maxPG), Parting: n.parting(t)}
+	o := pgwire.Options{Database: t.database, Gate: n.gate, Report: n.report, MaxConnections: maxSessions() + max(1, maxSessions()/sparePG), Parting: n.parting(t)}
 	if n.tls.pg != nil {
 		o.TLS = n.tls.pg.Config()
 	}

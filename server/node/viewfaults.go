@@ -34,9 +34,14 @@ var (
 		[]string{"database", "relation"}, nil)
 	failingMetric = prometheus.NewDesc("miracledb_view_failing", "1 while a materialized view cannot be read, because of faults or because it has stopped.",
 		[]string{"database", "relation"}, nil)
+	stoppedMetric = prometheus.NewDesc("miracledb_view_stopped", "1 once a materialized view has stopped, until it is replaced.", []string{"database", "relation"}, nil)
 )
 
-func (viewFaults) Describe(to chan<- *prometheus.Desc) { to <- faultsMetric; to <- failingMetric }
+func (viewFaults) Describe(to chan<- *prometheus.Desc) {
+	to <- faultsMetric
+	to <- failingMetric
+	to <- stoppedMetric
+}
 
 // metricsPatience is how long a scrape waits for the first version during recovery.
 const metricsPatience = 10 * time.Millisecond
@@ -56,8 +61,12 @@ func (c viewFaults) Collect(to chan<- prometheus.Metric) {
 			continue
 		}
 		count, _ := v.Views.Count(version.FaultsOf(rel.ID))
-		failing := 0.0
-		if v.Broken[rel.ID] != nil || v.Failure(rel) != nil {
+		failing, stopped := 0.0, 0.0
+		if v.Broken[rel.ID] != nil {
+			stopped = 1
+		}
+		to <- prometheus.MustNewConstMetric(stoppedMetric, prometheus.GaugeValue, stopped, database.Name, rel.Schema+"."+rel.Name)
+		if stopped == 1 || v.Failure(rel) != nil {
 			failing = 1
 		}
 		to <- prometheus.MustNewConstMetric(faultsMetric, prometheus.GaugeValue, float64(count), database.Name, rel.Schema+"."+rel.Name)

@@ -1,38 +1,30 @@
 package node
 
 import (
-	"net"
-	"net/netip"
-	"strings"
-
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/sql/pgwire"
 )
 
-// tellWhoComesIn says what a start has opened to others than this machine.
+// tellWhoComesIn logs what a start has opened to others than this machine, and the certificates that end.
 func (n *Node) tellWhoComesIn() {
-	var doors []string
-	for _, d := range []struct {
-		name string
-		ln   net.Listener
-	}{{"PostgreSQL", n.listeners.pg}, {"HTTP", n.listeners.http}} {
-		if a, err := netip.ParseAddrPort(d.ln.Addr().String()); err != nil || !a.Addr().IsLoopback() {
-			doors = append(doors, d.name)
-		}
+	warnings := n.certificateAlarms()
+	if open, shared := n.openings(); shared {
+		warnings = append(warnings, open...)
 	}
-	if len(doors) > 0 {
-		who := "whoever has a password: `miracledb user list` shows them"
-		if !n.gate.Store.Current().AnyPassword() {
-			who = "nobody yet: `miracledb user create " + access.Bootstrap + "` sets the first password"
-		}
-		n.slog.Info("other machines reach "+strings.Join(doors, " and "), "who comes in", who)
-		if n.tls.pg == nil {
-			n.slog.Warn("other machines reach " + strings.Join(doors, " and ") + " without TLS: what they send can be read on the way; --tls-cert and --tls-key name a certificate")
-		}
+	for _, w := range warnings {
+		n.slog.Warn(w.Message, "hint", w.Hint)
 	}
-	if len(n.config.Trust) > 0 {
-		n.slog.Warn("clients of these networks come in without a password, as on this machine", "trust", n.config.Trust)
+	if n.gate.Store.Current().AnyPassword() {
+		return
+	}
+	if n.config.Secure {
+		n.slog.Warn("no user has a password, so nobody can log in", "hint", "Start with --bootstrap-user "+access.Bootstrap+" --bootstrap-password-file FILE.")
+	} else if public(n.listeners.pg) || public(n.listeners.http) {
+		n.slog.Info("other machines cannot log in to PostgreSQL and HTTP yet", "hint", "`miracledb user create "+access.Bootstrap+"` sets the first password.")
 	}
 }
 
@@ -45,11 +37,17 @@ type refusals struct{ gate *access.Gate }
 var refusalsDesc = prometheus.NewDesc("miracledb_limited_total", "Requests over a rate limit. counted: they were served all the same (--rate-limits count).",
 	[]string{"door", "by", "counted"}, nil)
 
+var failedLoginsDesc = prometheus.NewDesc("miracledb_failed_logins_total", "Logins and tokens that were refused.", []string{"door"}, nil)
+
 // Describe is prometheus.Collector's.
-func (r refusals) Describe(c chan<- *prometheus.Desc) { c <- refusalsDesc }
+func (r refusals) Describe(c chan<- *prometheus.Desc) { c <- refusalsDesc; c <- failedLoginsDesc }
 
 // Collect is prometheus.Collector's.
 func (r refusals) Collect(c chan<- prometheus.Metric) {
+	failed := r.gate.FailedLogins()
+	for _, door := range []string{kafka.Door, pgwire.Door, identity.Door} {
+		c <- prometheus.MustNewConstMetric(failedLoginsDesc, prometheus.CounterValue, float64(failed[door]), door)
+	}
 	for of, count := range r.gate.Refused() {
 		counted := "false"
 		if of.Counted {

@@ -40,6 +40,18 @@ func (s *Statement) EndsBlock() bool {
 	return false
 }
 
+// Resets reports whether the statement only controls the transaction, or gives up state of the session.
+func (s *Statement) Resets() bool {
+	switch n := s.Tree.GetNode().(type) {
+	case *pg.Node_TransactionStmt, *pg.Node_DiscardStmt, *pg.Node_DeallocateStmt, *pg.Node_ClosePortalStmt, *pg.Node_UnlistenStmt:
+		return true
+	case *pg.Node_VariableSetStmt:
+		kind := n.VariableSetStmt.Kind
+		return kind == pg.VariableSetKind_VAR_RESET || kind == pg.VariableSetKind_VAR_RESET_ALL || kind == pg.VariableSetKind_VAR_SET_DEFAULT
+	}
+	return false
+}
+
 // Position turns a tree's location into a 1-based character position in Source; 0: unknown.
 func (s *Statement) Position(location int32) int {
 	if s == nil || location < 0 || int(location) > len(s.Source) {

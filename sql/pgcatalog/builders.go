@@ -71,6 +71,7 @@ var builders = map[string]builder{
 	"pg_catalog.pg_stat_database":        {pgStatDatabase, live},
 	"pg_catalog.pg_stat_user_indexes":    {pgStatIndexes, live},
 	"pg_catalog.pg_stat_all_indexes":     {pgStatIndexes, live},
+	"pg_catalog.pg_stat_ssl":             {pgStatSSL, live},
 	"pg_catalog.pg_stat_sys_tables":      {pgStatTables, byRelation},
 	"pg_catalog.pg_stat_user_tables":     {pgStatTables, byRelation},
 	"pg_catalog.pg_tables":               {pgTables, byRelation},

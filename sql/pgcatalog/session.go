@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"crypto/tls"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -41,6 +42,8 @@ type Activity struct {
 	User, Application string
 	// Remote is the client's address as host:port, "" when it is not known.
 	Remote string
+	// TLS is nil for a connection in clear.
+	TLS *tls.ConnectionState
 	// Started is when the session began, TxStarted and QueryStarted when its transaction and newest statement did; zero:
 	// there is none.
 	Started, TxStarted, QueryStarted time.Time

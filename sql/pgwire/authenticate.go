@@ -2,17 +2,21 @@ package pgwire
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
-	"errors"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log/access"
 )
 
 // maxSASL bounds the messages of who has not come in yet (PostgreSQL's PG_MAX_SASL_MESSAGE_LENGTH).
 const maxSASL = 1024
+
+// maxPassword bounds a password that is sent as such.
+const maxPassword = 8 << 10
 
 // Door is what the gate knows PostgreSQL's door by.
 const Door = "postgresql"
@@ -20,6 +24,7 @@ const Door = "postgresql"
 // Codes of the Authentication message (PostgreSQL 55.7), and the mechanism that is bound to the TLS connection.
 const (
 	authenticated = 0
+	cleartext     = 3
 	saslBegins    = 10
 	saslGoesOn    = 11
 	saslEnds      = 12
@@ -27,40 +32,73 @@ const (
 )
 
 // enter gives the role that the client comes in as. An error means that the connection is over, and has been told.
-func (c *conn) enter(name string) (*access.Role, error) {
+func (c *conn) enter(ctx context.Context, name string) (*access.Role, error) {
 	gate := c.server.o.Gate
 	if gate == nil {
 		return &access.Role{Name: name, ConnectionLimit: -1}, nil
 	}
 	v := access.Visit{Door: Door, Name: name, From: access.AddressOf(c.net.RemoteAddr())}
+	v.Repeats = func() bool { return c.server.repeats(v, c.encrypted != nil) }
+	if gate.Secure && c.encrypted == nil {
+		gate.Failed(v, access.ErrClear)
+		return nil, c.fatal(access.ErrClear)
+	}
 	role, open := gate.Who(v)
+	audited := false
 	if !open && (role == nil || c.certified != role.Name) {
-		if err := c.prove(gate, v); err != nil {
+		var err error
+		if role, audited, err = c.prove(ctx, gate, v); err != nil {
 			return nil, err
 		}
 	} else if err := role.MayLogin(); err != nil {
 		gate.Failed(v, err)
 		return nil, c.fatal(err)
 	}
-	gate.Entered(v, role.Name)
+	// A connection counts once its role is known, so that a flood of one role refuses no other.
+	if err := gate.SpendShare(Door, role.Name, v.From); err != nil {
+		return nil, c.fatal(errs.SQL(codes.TooManyConnections, "%v", err))
+	}
+	if !audited {
+		gate.Entered(v, role.Name)
+	}
 	return role, nil
 }
 
-// prove has the client prove who it is.
-func (c *conn) prove(gate *access.Gate, v access.Visit) error {
-	err := gate.Try(v)
-	if err == nil {
+// prove has the client prove who it is. audited says that the gate has noted the login.
+func (c *conn) prove(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
+	if err = gate.Try(v); err == nil {
 		err = gate.Closed(v)
 	}
 	if err != nil {
 		gate.Failed(v, err)
-		return c.fatal(err)
+		return nil, false, c.fatal(err)
 	}
-	return c.scram(gate, v)
+	if gate.Store.Current().NeedsPlain(v.Name) && (c.encrypted != nil || v.From.IsLoopback()) {
+		return c.plain(ctx, gate, v)
+	}
+	role, err = c.scram(ctx, gate, v)
+	return role, false, err
+}
+
+// plain asks for the password itself, on a connection that nobody else can read.
+func (c *conn) plain(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
+	c.begin('R')
+	c.int32(cleartext)
+	c.end()
+	body, err := c.response(maxPassword)
+	if err != nil {
+		return nil, false, err
+	}
+	password, _ := cString(body)
+	role, known, err := gate.Password(ctx, v, password)
+	if err != nil {
+		return nil, false, c.fatal(access.Wrong(v.Name, err))
+	}
+	return role, !known, nil
 }
 
 // scram has the client prove that it knows the password of a user, whether there is one or not.
-func (c *conn) scram(gate *access.Gate, v access.Visit) error {
+func (c *conn) scram(ctx context.Context, gate *access.Gate, v access.Visit) (*access.Role, error) {
 	c.begin('R')
 	c.int32(saslBegins)
 	if c.binding != nil {
@@ -69,33 +107,30 @@ func (c *conn) scram(gate *access.Gate, v access.Visit) error {
 	c.string(string(access.ScramSHA256))
 	c.out = append(c.out, 0)
 	c.end()
-	first, err := c.saslResponse()
+	first, err := c.response(maxSASL)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	// The first one names the mechanism, and the length of its token: -1 is none.
 	mechanism, rest, _ := bytes.Cut(first, []byte{0})
 	bound := string(mechanism) == scramPlus
 	if !bound && string(mechanism) != string(access.ScramSHA256) || bound && c.binding == nil {
-		return c.fatal(errs.SQL(codes.ProtocolViolation, "client selected an invalid SASL authentication mechanism"))
+		return nil, c.fatal(errs.SQL(codes.ProtocolViolation, "client selected an invalid SASL authentication mechanism"))
 	}
 	if len(rest) < 4 || int64(binary.BigEndian.Uint32(rest)) != int64(len(rest)-4) {
-		return c.fatal(errs.SQL(codes.ProtocolViolation, "malformed SASL response"))
+		return nil, c.fatal(errs.SQL(codes.ProtocolViolation, "malformed SASL response"))
 	}
-	e := gate.Store.Current().BeginAs(v.Name, c.binding, bound)
+	users := gate.Store.Current()
+	e := users.BeginAs(v.Name, c.binding, bound)
 	token, answer := rest[4:], int32(saslGoesOn)
 	for {
-		// Others may have failed meanwhile: who tries many passwords at once has no more tries.
-		if err := gate.Try(v); err != nil {
-			return c.fatal(err)
-		}
-		reply, err := e.Step(token)
+		var reply []byte
+		err := gate.Attempt(ctx, v, func() (err error) {
+			reply, err = e.Step(token)
+			return err
+		})
 		if err != nil {
-			gate.Failed(v, err)
-			if errors.Is(err, access.ErrAuthentication) {
-				err = access.WrongPassword(v.Name)
-			}
-			return c.fatal(err)
+			return nil, c.fatal(access.Wrong(v.Name, err))
 		}
 		if e.User() != "" {
 			answer = saslEnds
@@ -105,17 +140,17 @@ func (c *conn) scram(gate *access.Gate, v access.Visit) error {
 		c.out = append(c.out, reply...)
 		c.end()
 		if answer == saslEnds {
-			return nil
+			return users.Role(v.Name), nil
 		}
-		if token, err = c.saslResponse(); err != nil {
-			return err
+		if token, err = c.response(maxSASL); err != nil {
+			return nil, err
 		}
 	}
 }
 
-// saslResponse reads the client's next token. A client that has no password, as psql before it asks for one, hangs up here.
-func (c *conn) saslResponse() ([]byte, error) {
-	tag, body, err := c.read(maxSASL)
+// response reads the client's next token. A client that has no password, as psql before it asks for one, hangs up here.
+func (c *conn) response(most limit.Bytes) ([]byte, error) {
+	tag, body, err := c.read(most)
 	if err == nil && tag != 'p' {
 		err = c.fatal(errs.SQL(codes.ProtocolViolation, "expected SASL response, got message type %d", tag))
 	}

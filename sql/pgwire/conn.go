@@ -3,6 +3,7 @@ package pgwire
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -35,8 +36,9 @@ type conn struct {
 	// binding is what a password can be bound to, nil: nothing; certified whom the client's certificate names, "": nobody.
 	binding   []byte
 	certified string
-	role      *access.Role // nil before the client has come in
-	spent     bool         // see spend
+	role      *access.Role         // nil before the client has come in
+	encrypted *tls.ConnectionState // nil: in clear
+	spent     spending
 	session   sql.Session
 	format    row.Format
 
@@ -91,7 +93,7 @@ func (c *conn) close() {
 func (c *conn) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.watch = newWatch(c.net, cancel)
+	c.watch = newWatch(c.ending.socket, cancel)
 	defer c.watch.rest()
 	defer c.idle.delivering.Wait()
 	defer cancel()
@@ -200,7 +202,8 @@ func (c *conn) failed(err error) {
 // sync ends an extended batch.
 func (c *conn) sync(ctx context.Context) {
 	failed := c.skipping
-	c.skipping, c.spent = false, false
+	c.skipping = false
+	c.settle()
 	if c.session.Status() == sql.Idle {
 		c.closePortals()
 	}
@@ -230,7 +233,7 @@ func (c *conn) query(ctx context.Context, body []byte) error {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "malformed query message"))
 	}
 	c.closePortals()
-	c.spent = false
+	defer c.settle()
 	err := c.statementsOf(ctx, text)
 	if isBroken(err) {
 		return err
@@ -265,7 +268,7 @@ func (c *conn) statementsOf(ctx context.Context, text string) error {
 		c.session.Group()
 	}
 	for i, st := range list {
-		if err := c.spend(); err != nil {
+		if err := c.spend(ctx, list[i:]...); err != nil {
 			return err
 		}
 		p, err := c.session.Prepare(ctx, st, nil)
@@ -496,7 +499,7 @@ func (c *conn) execute(ctx context.Context) error {
 		return nil
 	}
 	if p.result == nil {
-		if err := c.spend(); err != nil {
+		if err := c.spend(ctx, p.st.prepared.Statement()); err != nil {
 			return err
 		}
 		r, err := c.session.Execute(ctx, p.st.prepared, p.args)

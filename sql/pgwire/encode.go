@@ -63,11 +63,15 @@ func (c *conn) notices() {
 		return
 	}
 	for _, n := range c.session.Notices() {
-		c.begin('N')
-		c.fields('S', n.Severity, 'V', n.Severity, 'C', n.State, 'M', n.Message, 'D', n.Detail, 'H', n.Hint)
-		c.out = append(c.out, 0)
-		c.end()
+		c.notice(n)
 	}
+}
+
+func (c *conn) notice(n sql.Notice) {
+	c.begin('N')
+	c.fields('S', n.Severity, 'V', n.Severity, 'C', n.State, 'M', n.Message, 'D', n.Detail, 'H', n.Hint)
+	c.out = append(c.out, 0)
+	c.end()
 }
 
 // fields writes pairs of a field's letter and text; empty texts are left out.

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
@@ -20,7 +18,7 @@ import (
 // Options are a Server's parts.
 type Options struct {
 	Database sql.Database
-	// MaxConnections bounds open connections, before any of them has said who it is; 0: 2000.
+	// MaxConnections bounds open connections, with or without a session; 0: 2000. Above the Database's limit, it leaves room to cancel and to be told 53300.
 	MaxConnections int
 	// StartupTimeout is how long a client may take until its session begins, TLS handshake and all; 0: 60 s
 	// (authentication_timeout).
@@ -45,6 +43,9 @@ type Server struct {
 		sync.Mutex
 		conns  map[net.Conn]struct{}
 		closed bool
+		// starting are the connections without a session, and failed the last failed logins over TLS.
+		starting map[net.Conn]time.Time
+		failed   map[login]time.Time
 	}
 }
 
@@ -60,7 +61,7 @@ func New(o Options) *Server {
 		o.Parting = 2 * time.Second
 	}
 	s := &Server{o: o}
-	s.mu.conns = map[net.Conn]struct{}{}
+	s.mu.conns, s.mu.starting, s.mu.failed = map[net.Conn]struct{}{}, map[net.Conn]time.Time{}, map[login]time.Time{}
 	return s
 }
 
@@ -127,6 +128,7 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	if err := cn.startup(working); err != nil {
 		return
 	}
+	s.started(c)
 	cn.run(working)
 }
 
@@ -134,28 +136,6 @@ func refuse(c net.Conn, err error) {
 	cn := &conn{net: c}
 	cn.writeError(err, "FATAL")
 	_ = cn.flush()
-	_ = c.Close()
-}
-
-func (s *Server) add(c net.Conn) error {
-	if s.o.Gate != nil {
-		if err := s.o.Gate.SpendAddress(Door, access.AddressOf(c.RemoteAddr())); err != nil {
-			return errs.SQL(codes.TooManyConnections, "%v", err)
-		}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.closed || len(s.mu.conns) >= s.o.MaxConnections {
-		return errs.SQL(codes.TooManyConnections, "sorry, too many clients already")
-	}
-	s.mu.conns[c] = struct{}{}
-	return nil
-}
-
-func (s *Server) remove(c net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.mu.conns, c)
 	_ = c.Close()
 }
 

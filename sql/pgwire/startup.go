@@ -26,6 +26,11 @@ const (
 // startup message. An error means that the connection is over.
 func (c *conn) startup(ctx context.Context) error {
 	c.limitRead(time.Now().Add(c.server.o.StartupTimeout))
+	if first, err := c.in.Peek(1); err == nil && first[0] == handshakeRecord {
+		if err := c.encryptDirectly(ctx); err != nil {
+			return err
+		}
+	}
 	for range 3 {
 		code, body, err := c.readStartup()
 		if err != nil {
@@ -96,17 +101,19 @@ func (c *conn) welcome(ctx context.Context, code uint32, body []byte) error {
 			params["database"] = "" // the default one: a person typed psql and no more
 		}
 	}
-	role, err := c.enter(user)
+	role, err := c.enter(ctx, user)
 	if err != nil {
 		return err
 	}
 	c.limitRead(time.Time{})
 	c.role = role
 	if options := params["options"]; options != "" {
-		parseOptions(options, params)
 		delete(params, "options")
+		if err := parseOptions(options, params); err != nil {
+			return c.fatal(err)
+		}
 	}
-	s, err := c.server.o.Database.Open(ctx, sql.Options{User: role.Name, Database: params["database"],
+	s, err := c.server.o.Database.Open(ctx, sql.Options{User: role.Name, Database: params["database"], TLS: c.encrypted,
 		Remote: c.net.RemoteAddr().String(), Settings: params, End: c.terminate, Waiting: c.flush})
 	if err != nil {
 		return c.fatal(err)
@@ -158,24 +165,51 @@ func parseParameters(body []byte) (params map[string]string, unknown []string, o
 	}
 }
 
-// parseOptions reads the command line form of settings: -c name=value, --name=value.
-func parseOptions(options string, params map[string]string) {
-	words := strings.Fields(options)
+// parseOptions reads the command line form of settings: -c name=value, --name=value. A parameter of the startup message wins over it. Errors: 42601.
+func parseOptions(options string, params map[string]string) error {
+	given := map[string]bool{}
+	for name := range params {
+		given[strings.ToLower(name)] = true
+	}
+	words := splitOptions(options)
 	for i := 0; i < len(words); i++ {
 		w := words[i]
 		switch {
 		case w == "-c" && i+1 < len(words):
 			i++
 			w = words[i]
-		case strings.HasPrefix(w, "-c"):
-			w = w[2:]
-		case strings.HasPrefix(w, "--"):
+		case strings.HasPrefix(w, "-c"), strings.HasPrefix(w, "--"):
 			w = w[2:]
 		default:
-			continue
+			return errs.SQL(codes.Syntax, "invalid command-line argument for server process: %s", w).
+				WithHint("Options have the form -c name=value, with a backslash before each space in the value.")
 		}
-		if name, value, ok := strings.Cut(w, "="); ok {
-			params[strings.ReplaceAll(name, "-", "_")] = value
+		name, value, ok := strings.Cut(w, "=")
+		if !ok {
+			return errs.SQL(codes.Syntax, "-c %s requires a value", w)
+		}
+		if name = strings.ToLower(strings.ReplaceAll(name, "-", "_")); !given[name] {
+			params[name] = value
 		}
 	}
+	return nil
+}
+
+// splitOptions splits at white space. A backslash makes the next character part of the word.
+func splitOptions(options string) (words []string) {
+	var word []byte
+	for i := 0; i <= len(options); i++ {
+		switch {
+		case i == len(options) || strings.IndexByte(" \t\n\r\f\v", options[i]) >= 0:
+			if len(word) > 0 {
+				words, word = append(words, string(word)), word[:0]
+			}
+		case options[i] != '\\':
+			word = append(word, options[i])
+		case i+1 < len(options):
+			i++
+			word = append(word, options[i])
+		}
+	}
+	return words
 }

@@ -1,15 +1,51 @@
 package pgwire
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"io"
+	"net"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
+
+const (
+	// handshakeRecord is how a TLS connection begins. As the first byte of a startup message's length it would be far too large.
+	handshakeRecord = 0x16
+	// alpn names the protocol in a TLS handshake.
+	alpn = "postgresql"
+)
+
+// buffered is a connection of which some bytes are read already.
+type buffered struct {
+	net.Conn
+	in io.Reader
+}
+
+func (b buffered) Read(p []byte) (int, error) { return b.in.Read(p) }
+
+// encryptDirectly serves a client that begins with the TLS handshake (sslnegotiation=direct). It must name the protocol, so that nobody
+// can lead the connection of another protocol's client here.
+func (c *conn) encryptDirectly(ctx context.Context) error {
+	if c.server.o.TLS == nil {
+		return io.EOF // no message would be understood
+	}
+	begun, _ := c.in.Peek(c.in.Buffered())
+	if err := c.handshake(ctx, buffered{c.net, io.MultiReader(bytes.NewReader(bytes.Clone(begun)), c.net)}); err != nil {
+		return err
+	}
+	if c.encrypted.NegotiatedProtocol != alpn {
+		return c.fatal(errs.SQL(codes.ProtocolViolation, "received direct SSL connection request without ALPN protocol negotiation extension"))
+	}
+	return nil
+}
 
 // encrypt goes on under TLS.
 func (c *conn) encrypt(ctx context.Context) error {
@@ -24,6 +60,10 @@ func (c *conn) encrypt(ctx context.Context) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
+	return c.handshake(ctx, c.net)
+}
+
+func (c *conn) handshake(ctx context.Context, below net.Conn) error {
 	// The files may change meanwhile: what counts is the configuration that this handshake is given. A session that is resumed would bring
 	// the certificate of its beginning with it.
 	served := c.server.o.TLS
@@ -37,17 +77,20 @@ func (c *conn) encrypt(ctx context.Context) error {
 			served = now
 		}
 		served = served.Clone()
-		served.SessionTicketsDisabled = true
+		served.SessionTicketsDisabled, served.NextProtos = true, []string{alpn}
 		return served, nil
 	}
-	encrypted := tls.Server(c.net, config)
+	encrypted := tls.Server(below, config)
 	if err := encrypted.HandshakeContext(ctx); err != nil {
 		return err
 	}
 	c.net = encrypted
 	c.in.Reset(encrypted)
 	c.binding = endPoint(served)
-	c.certified = certified(served.ClientCAs, encrypted.ConnectionState().PeerCertificates)
+	c.encrypted = new(encrypted.ConnectionState())
+	if c.certified = certified(served.ClientCAs, c.encrypted.PeerCertificates); c.certified == "" {
+		c.encrypted.PeerCertificates = nil // pg_stat_ssl shows only what is verified
+	}
 	return nil
 }
 
@@ -63,16 +106,40 @@ func endPoint(served *tls.Config) []byte {
 	}
 	hash := crypto.SHA256 // in place of MD5 and SHA-1 too
 	switch cert.SignatureAlgorithm {
-	case x509.SHA384WithRSA, x509.ECDSAWithSHA384:
+	case x509.SHA384WithRSA, x509.SHA384WithRSAPSS, x509.ECDSAWithSHA384:
 		hash = crypto.SHA384
-	case x509.SHA512WithRSA, x509.ECDSAWithSHA512:
+	case x509.SHA512WithRSA, x509.SHA512WithRSAPSS, x509.ECDSAWithSHA512:
 		hash = crypto.SHA512
-	case x509.PureEd25519, x509.SHA256WithRSAPSS, x509.SHA384WithRSAPSS, x509.SHA512WithRSAPSS, x509.UnknownSignatureAlgorithm:
+	case x509.PureEd25519:
 		return nil
+	case x509.UnknownSignatureAlgorithm:
+		if hash = pssHash(cert.Raw); hash == 0 {
+			return nil
+		}
 	}
 	h := hash.New()
 	h.Write(cert.Raw)
 	return h.Sum(nil)
+}
+
+// pssHash is the hash of a certificate's RSA-PSS signature (RFC 4055), 0 for any other. crypto/x509 knows only those whose salt is as long as
+// the hash, and OpenSSL's is longer.
+func pssHash(der []byte) crypto.Hash {
+	var cert struct {
+		Signed    asn1.RawValue
+		Algorithm pkix.AlgorithmIdentifier
+	}
+	var parameters struct {
+		Hash pkix.AlgorithmIdentifier `asn1:"explicit,tag:0"`
+	}
+	if _, err := asn1.Unmarshal(der, &cert); err != nil || cert.Algorithm.Algorithm.String() != "1.2.840.113549.1.1.10" {
+		return 0
+	}
+	if _, err := asn1.Unmarshal(cert.Algorithm.Parameters.FullBytes, &parameters); err != nil {
+		return 0
+	}
+	const sha2 = "2.16.840.1.101.3.4.2."
+	return map[string]crypto.Hash{sha2 + "1": crypto.SHA256, sha2 + "2": crypto.SHA384, sha2 + "3": crypto.SHA512}[parameters.Hash.Algorithm.String()]
 }
 
 // certified is the common name of a client's certificate, when an authority of ours has signed it. libpq shows whatever lies in the user's

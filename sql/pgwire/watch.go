@@ -25,9 +25,6 @@ type watch struct {
 // newWatch watches c; cancel is called when it is found closed.
 func newWatch(c net.Conn, cancel context.CancelFunc) *watch {
 	w := &watch{cancel: cancel}
-	if t, ok := c.(interface{ NetConn() net.Conn }); ok { // TLS
-		c = t.NetConn()
-	}
 	if s, ok := c.(syscall.Conn); ok {
 		w.conn, _ = s.SyscallConn()
 	}

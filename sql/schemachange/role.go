@@ -221,8 +221,9 @@ func (e *roleEditor) options(r *access.Role, o *plan.RoleOptions) error {
 		return errs.SQL(codes.InvalidParameterValue, "%v", err)
 	}
 	e.passwords[r.OID] = p
-	c := p[access.ScramSHA256]
-	r.Password = &c
+	if r.Password = p.Main(); len(p) == 1 {
+		e.s.notice(codes.SuccessfulCompletion, "Kafka clients can log in as role %q by PLAIN and %s only: the other SCRAM mechanism needs the password itself", r.Name, r.Password.Mechanism())
+	}
 	return nil
 }
 

@@ -59,6 +59,11 @@ func (e *roleEditor) changeDefaults(old map[string]string, st *plan.Set) (map[st
 		delete(next, name)
 		return next, nil
 	}
+	if name == access.StatementsPerSecond {
+		if _, err := access.ParseRate(st.Value); err != nil {
+			return nil, err
+		}
+	}
 	next[name] = st.Value
 	return next, settings.New().Set(st.Name, st.Value, false)
 }

@@ -64,8 +64,10 @@ type Options struct {
 	Memory *limit.Pool
 	// Settings are values of fixed settings, in lower case, that the server was started with.
 	Settings map[string]string
-	// MaxSessions bounds open sessions; 0: 1000.
+	// MaxSessions bounds open sessions; 0: 1000. The last ReservedSessions of them are for superusers.
 	MaxSessions int
+	// Meter may be nil.
+	Meter Meter
 	// Audit hears of definitions, grants and settings that were changed, and by whom; nil: nobody does.
 	Audit func(kind, user, remote, statement string)
 	// Features is the folder under which functions keep files: see expr.LogEnv.
@@ -109,6 +111,9 @@ func New(o Options) *Database {
 	}
 	if o.MaxTransaction == 0 {
 		o.MaxTransaction = limit.Machine() / 8
+	}
+	if o.Meter == nil {
+		o.Meter = noMeter{}
 	}
 	if o.Clock == nil {
 		o.Clock = clock.System{}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -25,6 +26,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	if len(args) != len(pr.params) {
 		return nil, errs.SQL(codes.ProtocolViolation, "bind message supplies %d parameters, but prepared statement requires %d", len(args), len(pr.params))
 	}
+	began := time.Now()
 	ctx, done := s.watch(ctx, pr.statement.Text())
 	var r *result
 	err := s.admit(ctx, pr.plan)
@@ -34,6 +36,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	if err != nil {
 		err = s.reason(ctx, err)
 		done()
+		s.measure(began, err)
 		s.fail()
 		return nil, err
 	}
@@ -46,6 +49,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 			s.fail()
 		}
 		done()
+		s.measure(began, err)
 	}
 	if r.rows == nil && r.copy == nil {
 		r.end(nil)

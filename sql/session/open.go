@@ -21,6 +21,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// ReservedSessions is superuser_reserved_connections.
+const ReservedSessions = 3
+
 // Open starts a session. Every protocol opens its sessions here.
 func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error) {
 	if d.o.Standby {
@@ -37,7 +40,11 @@ func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error)
 	if len(d.mu.sessions) >= d.o.MaxSessions {
 		return nil, errs.SQL(codes.TooManyConnections, "sorry, too many clients already")
 	}
-	if err := d.crowdedBy(s.identify().session.Role); err != nil {
+	role := s.identify().session.Role
+	if !role.Superuser && len(d.mu.sessions) >= d.o.MaxSessions-ReservedSessions {
+		return nil, errs.SQL(codes.TooManyConnections, "remaining connection slots are reserved for superusers")
+	}
+	if err := d.crowdedBy(role); err != nil {
 		return nil, err
 	}
 	d.mu.sessions[s.pid] = s
@@ -67,6 +74,7 @@ func (d *Database) unlisted(o sql.Options) (*Session, error) {
 	s.remote, s.may, s.end, s.waiting = o.Remote, o.Mode, o.End, o.Waiting
 	s.statements, s.cursors = map[string]named{}, map[string]*cursor{}
 	s.running.seen.State, s.running.seen.User = "idle", role.Role.Name
+	s.running.seen.TLS = o.TLS
 	s.running.seen.Application = s.settings.Value("application_name")
 	// What was acknowledged to anyone before this session began is seen by it in views too.
 	s.reader.Saw(d.o.Log.End())
@@ -115,8 +123,7 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 		if err == nil {
 			err = s.startSetting(name, client[name])
 		}
-		// A client that asks for a role must not go on with the privileges of its login.
-		if errs.Is(err, errs.Invalid) && !namesRole(name) {
+		if errs.Is(err, errs.Invalid) && settings.Negotiated(name) {
 			s.warn(codes.InvalidParameterValue, "%v: its default is used", err)
 		} else if err != nil {
 			return nil, err

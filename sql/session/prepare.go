@@ -79,6 +79,7 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 		return &prepared{statement: ps, plan: &plan.Unbound{}}, nil
 	}
 	if err != nil {
+		s.db.o.Meter.Failed(err)
 		s.fail()
 		return nil, err
 	}

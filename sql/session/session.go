@@ -86,6 +86,7 @@ func (s *Session) Key() (int32, uint32) { return s.pid, s.secret }
 func (s *Session) Parse(text string) ([]sql.Statement, error) {
 	list, err := parse.Parse(text)
 	if err != nil {
+		s.db.o.Meter.Failed(err)
 		return nil, err
 	}
 	out := make([]sql.Statement, len(list))
@@ -179,10 +180,15 @@ func (s *Session) interrupt(err error) {
 
 // watch makes the context of one statement: Cancel and statement_timeout end it. done must be called.
 func (s *Session) watch(ctx context.Context, query string) (context.Context, func()) {
+	return s.watchFor(ctx, query, s.settings.Milliseconds("statement_timeout"))
+}
+
+// watchFor is watch with a timeout of its own; 0: none.
+func (s *Session) watchFor(ctx context.Context, query string, timeout time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := func() bool { return true }
-	if d := s.settings.Milliseconds("statement_timeout"); d > 0 {
-		t := time.AfterFunc(d, func() { cancel(errs.SQL(codes.QueryCanceled, "canceling statement due to statement timeout")) })
+	if timeout > 0 {
+		t := time.AfterFunc(timeout, func() { cancel(errs.SQL(codes.QueryCanceled, "canceling statement due to statement timeout")) })
 		stop = t.Stop
 	}
 	s.running.Lock()
@@ -241,7 +247,13 @@ func (s *Session) Sync(ctx context.Context) error {
 		s.advisoryTx.release()
 		return nil
 	}
-	return s.commit(ctx)
+	began := time.Now()
+	err := s.commit(ctx)
+	s.db.o.Meter.Committed(time.Since(began))
+	if err != nil {
+		s.db.o.Meter.Failed(err)
+	}
+	return err
 }
 
 // commit ends the transaction; what it wrote is durable, and visible to every later statement, afterwards.

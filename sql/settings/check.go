@@ -42,7 +42,9 @@ func only(value, reason string) func(string) (string, error) {
 }
 
 func encoding(v string) (string, error) {
-	switch strings.ToUpper(strings.NewReplacer("-", "", "_", "").Replace(v)) {
+	// Only the letters and digits of a name count.
+	words := strings.FieldsFunc(strings.ToUpper(v), func(c rune) bool { return (c < 'A' || c > 'Z') && (c < '0' || c > '9') })
+	switch strings.Join(words, "") {
 	case "UTF8", "UNICODE", "SQLASCII":
 		return "UTF8", nil
 	}

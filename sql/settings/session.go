@@ -328,3 +328,13 @@ func (s *Session) Reports() []Setting {
 	}
 	return out
 }
+
+// Negotiated reports whether a connection goes on with the default when the server does not support its value of a setting. Drivers send
+// these from their environment, and learn the outcome from ParameterStatus.
+func Negotiated(name string) bool {
+	switch Key(name) {
+	case "client_encoding", "datestyle":
+		return true
+	}
+	return false
+}

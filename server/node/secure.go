@@ -1,0 +1,145 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/internal/certs"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/kafka"
+)
+
+// validateSecure returns what contradicts Secure.
+func (c Config) validateSecure() error {
+	if !c.Secure {
+		return nil
+	}
+	var faults []error
+	for _, f := range []struct {
+		broken bool
+		why    string
+	}{
+		{!c.TLS.Enabled(), "needs a certificate: --tls-cert and --tls-key"},
+		{len(c.Trust) > 0, "trusts no address, so it does not go with --trust"},
+		{c.KafkaAuth == kafka.AuthenticateNever, "requires credentials, so it does not go with --kafka-auth none"},
+		{c.clustered() && !c.ClusterTLS.Enabled(), "with --cluster needs --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca"},
+	} {
+		if f.broken {
+			faults = append(faults, errs.New(errs.Invalid, "--secure %s", f.why))
+		}
+	}
+	return errors.Join(faults...)
+}
+
+// kafkaListeners are where Kafka clients connect in clear and with TLS. A secure node has one listener: KafkaTLS, or else Kafka.
+func (c Config) kafkaListeners() (plain, encrypted Address) {
+	switch {
+	case len(c.Brokers) > 0: // clients go to the cluster itself
+		return Address{}, Address{}
+	case !c.Secure:
+		return c.Kafka, c.KafkaTLS
+	case c.KafkaTLS.HostPort == "":
+		return Address{}, c.Kafka
+	}
+	return Address{}, c.KafkaTLS
+}
+
+func (c Config) kafkaAuthentication() kafka.Authentication {
+	if c.Secure {
+		return kafka.AuthenticateAlways
+	}
+	return c.KafkaAuth
+}
+
+// public reports whether other machines reach a listener, which may be nil.
+func public(ln net.Listener) bool {
+	if ln == nil {
+		return false
+	}
+	host, _, _ := net.SplitHostPort(ln.Addr().String())
+	return !loopback(host)
+}
+
+// openings lists what a client can do without credentials or TLS. shared says that the server is evidently more than one person's.
+func (n *Node) openings() (open []doorhttp.Alarm, shared bool) {
+	open = []doorhttp.Alarm{}
+	if n.config.Secure {
+		return open, false
+	}
+	warn := func(hint, format string, args ...any) {
+		open = append(open, doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf(format, args...), Hint: hint})
+	}
+	users, l := n.gate.Store.Current(), n.listeners
+	var free, inClear []string
+	for _, r := range users.Roles() {
+		if r.Login && r.Password == nil {
+			free = append(free, fmt.Sprintf("%q", r.Name))
+		}
+	}
+	if len(free) > 0 {
+		const named = 10
+		if len(free) > named {
+			free = append(free[:named], "others")
+		}
+		from := "this machine"
+		if len(n.config.Trust) > 0 {
+			from += fmt.Sprint(" and ", n.config.Trust)
+		}
+		warn("So can anybody behind a proxy or pooler there that adds no forwarding header. Set a password or NOLOGIN, or start with --secure.",
+			"clients of %s can log in without a password as %s", from, strings.Join(free, ", "))
+	}
+	auth := n.config.KafkaAuth
+	if (l.kafka != nil || l.kafkaTLS != nil && n.config.TLS.ClientCA == "") && (auth == kafka.AuthenticateNever || auth != kafka.AuthenticateAlways && !users.HasUsers()) {
+		warn("Create a user and leave --kafka-auth at auto, or start with --secure.", "Kafka clients need no credentials")
+	}
+	for name, ln := range []net.Listener{l.kafka, l.pg, l.http} {
+		if public(ln) {
+			inClear = append(inClear, []string{"Kafka", "PostgreSQL", "HTTP"}[name])
+		}
+	}
+	if len(inClear) > 0 {
+		warn("What they send can be read on the way. Start with --secure, --tls-cert and --tls-key.", "other machines can connect to %s without TLS", strings.Join(inClear, ", "))
+	}
+	return open, users.AnyPassword() || len(inClear) > 0 || public(l.kafkaTLS) || len(n.config.Trust) > 0
+}
+
+// healthOfAccess tells a role that monitors the server what is open, and anybody of certificates that end.
+func (n *Node) healthOfAccess(h *doorhttp.Health, v doorhttp.Viewer) {
+	h.Alarms, h.Open = append(h.Alarms, n.certificateAlarms()...), []doorhttp.Alarm{}
+	if !v.Monitors() {
+		return
+	}
+	open, shared := n.openings()
+	if h.Open = open; shared {
+		h.Alarms = append(h.Alarms, open...)
+	}
+}
+
+// expiring is how long before its end a certificate is an alarm.
+const expiring = 14 * 24 * time.Hour
+
+// certificate is one that the node shows, with the flag that names its file.
+type certificate struct {
+	flag  string
+	files *certs.Files
+}
+
+func (n *Node) certificateAlarms() (alarms []doorhttp.Alarm) {
+	for _, c := range n.certificates {
+		at := c.files.Expires()
+		a := doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf("the certificate of --%s expires at %s", c.flag, at.UTC().Format(time.RFC3339)),
+			Hint: "Replace its files; no restart is needed."}
+		switch left := time.Until(at); {
+		case left > expiring:
+			continue
+		case left < 0:
+			a.Severity, a.Message = "error", strings.Replace(a.Message, "expires", "has expired", 1)
+		}
+		alarms = append(alarms, a)
+	}
+	return alarms
+}

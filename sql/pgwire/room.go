@@ -1,0 +1,85 @@
+package pgwire
+
+import (
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/access"
+)
+
+// add admits a connection. When there is no room, the one that has been without a session for longest gives way, so that silent
+// sockets keep neither an administrator nor a cancel request out.
+func (s *Server) add(c net.Conn) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.closed || len(s.mu.conns) >= s.o.MaxConnections && !s.evict() {
+		return errs.SQL(codes.TooManyConnections, "sorry, too many clients already")
+	}
+	s.mu.conns[c], s.mu.starting[c] = struct{}{}, time.Now()
+	return nil
+}
+
+// evict closes the oldest connection without a session. The mutex is held.
+func (s *Server) evict() bool {
+	var oldest net.Conn
+	for c, since := range s.mu.starting {
+		if oldest == nil || since.Before(s.mu.starting[oldest]) {
+			oldest = c
+		}
+	}
+	if oldest != nil {
+		s.drop(oldest)
+	}
+	return oldest != nil
+}
+
+// started notes that a connection has its session.
+func (s *Server) started(c net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.mu.starting, c)
+}
+
+func (s *Server) remove(c net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.drop(c)
+}
+
+func (s *Server) drop(c net.Conn) {
+	delete(s.mu.conns, c)
+	delete(s.mu.starting, c)
+	_ = c.Close()
+}
+
+// With sslmode=prefer, libpq repeats in clear a login that has failed over TLS.
+const (
+	repeatWithin = 5 * time.Second
+	maxRepeats   = 10_000
+)
+
+type login struct {
+	from netip.Addr
+	name string
+}
+
+// repeats reports whether a failed login is such a repetition. Each failure over TLS excuses one.
+func (s *Server) repeats(v access.Visit, encrypted bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := login{v.From, v.Name[:min(len(v.Name), 255)]}
+	if !encrypted {
+		at := s.mu.failed[key]
+		delete(s.mu.failed, key)
+		return time.Since(at) < repeatWithin
+	}
+	if len(s.mu.failed) >= maxRepeats {
+		clear(s.mu.failed)
+	}
+	s.mu.failed[key] = time.Now()
+	return false
+}

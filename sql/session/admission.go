@@ -1,0 +1,61 @@
+package session
+
+import (
+	"context"
+	"sync"
+
+	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+)
+
+// changing are the names of the functions that may change something.
+var changing = sync.OnceValue(func() map[string]bool {
+	names := map[string]bool{}
+	for _, f := range expr.Functions() {
+		if f.Volat == expr.Volatile && !harmless[f.Name] {
+			names[f.Name] = true
+		}
+	}
+	return names
+})
+
+// OnlyReads implements sql.Session. It judges by the syntax, because a statement cannot be planned before those in front of it have run.
+func (s *Session) OnlyReads(st sql.Statement) bool {
+	ps, ok := st.(*parse.Statement)
+	if !ok || ps.Tree.GetSelectStmt() == nil && ps.Tree.GetVariableShowStmt() == nil {
+		return false
+	}
+	parse.Walk(ps.Tree.ProtoReflect(), func(m protoreflect.Message) {
+		switch n := m.Interface().(type) {
+		case *pg.IntoClause, *pg.LockingClause, *pg.InsertStmt, *pg.UpdateStmt, *pg.DeleteStmt, *pg.MergeStmt:
+			ok = false
+		case *pg.FuncCall:
+			ok = ok && !changing()[parse.LastName(n.Funcname)]
+		}
+	})
+	return ok
+}
+
+// Wait implements sql.Session.
+func (s *Session) Wait(ctx context.Context, st sql.Statement, wait func(context.Context)) error {
+	ctx, done := s.watchFor(ctx, st.Text(), 0)
+	defer done()
+	s.waitsFor("Timeout", "RateLimit")
+	defer s.waitsFor("", "")
+	wait(ctx)
+	err := s.reason(ctx, ctx.Err())
+	if err != nil {
+		s.fail()
+	}
+	return err
+}
+
+func (s *Session) waitsFor(kind, event string) {
+	s.running.Lock()
+	defer s.running.Unlock()
+	s.running.seen.WaitType, s.running.seen.Wait = kind, event
+}

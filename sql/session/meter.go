@@ -1,0 +1,26 @@
+package session
+
+import "time"
+
+// Meter hears of the statements of all sessions. Its methods are quick, and any goroutine calls them.
+type Meter interface {
+	// Ran is told how long a statement took, until its last row was taken.
+	Ran(time.Duration)
+	// Committed is told how long the commit of an implicit transaction took.
+	Committed(time.Duration)
+	// Failed is told each error of parsing, planning, running and committing.
+	Failed(error)
+}
+
+type noMeter struct{}
+
+func (noMeter) Ran(time.Duration)       {}
+func (noMeter) Committed(time.Duration) {}
+func (noMeter) Failed(error)            {}
+
+func (s *Session) measure(began time.Time, err error) {
+	s.db.o.Meter.Ran(time.Since(began))
+	if err != nil {
+		s.db.o.Meter.Failed(err)
+	}
+}
