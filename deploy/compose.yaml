@@ -7,6 +7,7 @@ services:
       context: ../bin
       dockerfile: ../deploy/Containerfile
     environment:
+      MIRACLEDB_ADVERTISE: localhost:9092 # where Kafka clients reach the mapped port
       MIRACLEDB_BOOTSTRAP_USER: miracledb
       MIRACLEDB_BOOTSTRAP_PASSWORD_FILE: /run/secrets/password
     secrets: [password]

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"mime"
 	"net/http"
+	"net/url"
 	"path"
 	"strconv"
 	"strings"
@@ -74,7 +75,7 @@ func newFile(name string, b []byte) *file {
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
-			if f := find(r.URL.Path); f != nil {
+			if f := find(r.URL); f != nil {
 				f.serve(w, r)
 				return
 			}
@@ -84,16 +85,28 @@ func Handler(next http.Handler) http.Handler {
 }
 
 // find gives the file of a URL's path, nil for one that is not the studio's.
-func find(url string) *file {
-	if name, ok := strings.CutPrefix(url, "/studio/"); ok {
+func find(u *url.URL) *file {
+	if name, ok := strings.CutPrefix(u.Path, "/studio/"); ok {
 		return files()[name]
 	}
-	first, _, _ := strings.Cut(strings.TrimPrefix(url, "/"), "/")
-	if pages[first] {
-		return files()["index.html"]
+	first, _, _ := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
+	if depth := strings.Count(u.EscapedPath(), "/") - 1; pages[first] && depth >= 0 && depth <= maxDepth {
+		return indexes()[depth]
 	}
 	return nil
 }
+
+// maxDepth bounds the parts of a page's path.
+const maxDepth = 15
+
+// indexes are index.html by the depth of a page's path. They name their files relatively, so a proxy may serve them under any path.
+var indexes = sync.OnceValue(func() (all [maxDepth + 1]*file) {
+	for depth := range all {
+		up := `="./` + strings.Repeat("../", depth) + "studio/"
+		all[depth] = newFile("index.html", bytes.ReplaceAll(files()["index.html"].plain, []byte(`="./`), []byte(up)))
+	}
+	return all
+})
 
 func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()

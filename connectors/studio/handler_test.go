@@ -46,6 +46,13 @@ func TestHandler(t *testing.T) {
 	}
 }
 
+func TestPageNamesItsFilesRelatively(t *testing.T) {
+	page, err := io.ReadAll(get(t, "GET", "/relations/public/a%2Fb").Body)
+	if want := `src="./../../studio/studio.js"`; err != nil || !strings.Contains(string(page), want) {
+		t.Errorf("%v\n%s\nwant %s", err, page, want)
+	}
+}
+
 func TestUnchangedFileIsNotSentAgain(t *testing.T) {
 	first := get(t, "GET", "/")
 	if again := get(t, "GET", "/", "If-None-Match", first.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
@@ -62,11 +69,11 @@ func TestFirstLoadIsSmall(t *testing.T) {
 	}
 	size := len(page)
 	for _, m := range regexp.MustCompile(`(?:src|href)="([^"]+)"`).FindAllStringSubmatch(string(page), -1) {
-		if !strings.HasPrefix(m[1], "/studio/") {
+		if !strings.HasPrefix(m[1], "./studio/") {
 			t.Errorf("the page loads %s", m[1])
 			continue
 		}
-		a := get(t, "GET", m[1], "Accept-Encoding", "gzip, br")
+		a := get(t, "GET", m[1][1:], "Accept-Encoding", "gzip, br")
 		packed, err := io.ReadAll(a.Body)
 		if err != nil || a.StatusCode != http.StatusOK {
 			t.Fatalf("%s: status %d, %v", m[1], a.StatusCode, err)

@@ -36,8 +36,11 @@ func TestFailedLoginsOfVisits(t *testing.T) {
 	for range failuresOfAddress {
 		g.Failed(Visit{Door: "x", Name: "many", From: from}, ErrAuthentication)
 	}
-	if g.Try(other) == nil {
-		t.Error("who tries many names is not limited")
+	if err := g.Try(other); err != nil {
+		t.Errorf("after the failures of another name: %v", err)
+	}
+	if g.Failed(other, ErrAuthentication); g.Try(other) == nil {
+		t.Error("an address with many failures has a second try of a name")
 	}
 	if err := g.Try(Visit{Door: "x", Name: "ann", From: netip.MustParseAddr("192.0.2.1")}); err != nil {
 		t.Errorf("from elsewhere: %v", err)

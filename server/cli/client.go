@@ -208,8 +208,8 @@ func kafkaClient(cmd *cobra.Command, options ...kgo.Opt) (*kgo.Client, error) {
 	if errors.Is(err, kerr.SaslAuthenticationFailed) {
 		client.Close()
 		// The server says whether the password is wrong or a limit holds.
-		why, _, _ := strings.Cut(err.Error(), ": "+kerr.SaslAuthenticationFailed.Message)
-		return nil, errs.New(errs.Denied, "%s: %s", strings.Join(seeds, ","), strings.TrimPrefix(why, "authentication failed: "))
+		_, why, _ := strings.Cut(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ")
+		return nil, errs.New(errs.Denied, "%s: %s", strings.Join(seeds, ","), cmp.Or(strings.TrimPrefix(why, "authentication failed: "), err.Error()))
 	}
 	if refused := untrusted(err); refused != nil {
 		client.Close()

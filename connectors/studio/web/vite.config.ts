@@ -4,7 +4,7 @@ import { defineConfig } from 'vite'
 // Names carry no hashes: the server sends an ETag, and a commit of dist shows which file changed.
 export default defineConfig({
   plugins: [svelte()],
-  base: '/studio/',
+  base: './', // the server leads the page to /studio/, under whatever path a proxy serves it
   build: {
     target: 'es2022',
     license: { fileName: 'licenses.txt' }, // of what is bundled, as their terms ask

@@ -4,6 +4,7 @@
   import PipelinePage from './graph/PipelinePage.svelte'
   import { sleep } from './lib/follow'
   import { count } from './lib/format'
+  import { root } from './lib/root'
   import { route } from './lib/router.svelte'
   import { refresh, schema } from './lib/schema.svelte'
   import { ago, bytes } from './lib/format'
@@ -103,10 +104,10 @@
 <div class="app" class:drawer class:past={past.at}>
   <header>
     <button class="plain menu" aria-label="Tables and queries" aria-expanded={drawer} onclick={() => (drawer = !drawer)}>☰</button>
-    <a class="brand" href="/">MiracleDB</a>
+    <a class="brand" href="{root}/">MiracleDB</a>
     <nav aria-label="Pages">
       {#each pages as p (p.path)}
-        <a href="/{p.path}" aria-current={p.path === page ? 'page' : undefined}>{p.title}</a>
+        <a href="{root}/{p.path}" aria-current={p.path === page ? 'page' : undefined}>{p.title}</a>
       {/each}
     </nav>
     <span class="grow"></span>
@@ -146,11 +147,11 @@
         {#if d.name !== 'HTTP'}<span><span class="dot" class:still={!reached}></span> {d.name} {d.address}</span>{/if}
       {/each}
       <span class="grow"></span>
-      {#if health.now.alarms?.length}<a class="warn" href="/health">{health.now.alarms[0].message}</a>{/if}
+      {#if health.now.alarms?.length}<a class="warn" href="{root}/health">{health.now.alarms[0].message}</a>{/if}
       {#if me.now?.by === 'session'}<span>{me.now.user} <button class="link" onclick={() => me.leave()}>Sign out</button></span>{/if}
-      <a href="/backups">{health.now.backup ? 'Last backup ' + ago(health.now.backup.until) : 'No backup yet'}</a>
-      <a href="/health">{bytes(health.now.disk.free_bytes)} free</a>
-      <a href="/api">HTTP API</a>
+      <a href="{root}/backups">{health.now.backup ? 'Last backup ' + ago(health.now.backup.until) : 'No backup yet'}</a>
+      <a href="{root}/health">{bytes(health.now.disk.free_bytes)} free</a>
+      <a href="{root}/api">HTTP API</a>
     {/if}
   </footer>
 </div>

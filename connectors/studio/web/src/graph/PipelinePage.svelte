@@ -2,6 +2,7 @@
   import { json } from '../lib/api'
   import { follow, sleep } from '../lib/follow'
   import { bytes, count, lag } from '../lib/format'
+  import { root } from '../lib/root'
   import { path } from '../lib/router.svelte'
   import Graph from './Graph.svelte'
 
@@ -69,7 +70,7 @@
   {#if nodes.length}
     <Graph {nodes} {edges} {measure} label="Streams, tables, and the views that follow them" />
   {:else if loaded}
-    <p class="dim">Nothing flows yet. A stream and a live view over it appear here. <a href="/">Begin with a query</a></p>
+    <p class="dim">Nothing flows yet. A stream and a live view over it appear here. <a href="{root}/">Begin with a query</a></p>
   {/if}
 </section>
 

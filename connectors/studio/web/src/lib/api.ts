@@ -1,5 +1,7 @@
 // The server's routes, as the pages call them.
 
+import { root } from './root'
+
 export interface Column {
   name: string
   type: string
@@ -41,7 +43,7 @@ export const signIn = { needed: () => {} }
 
 /** request is fetch with errors read: ServerError for an answer, TypeError when there is none. */
 export async function request(path: string, init: RequestInit = {}): Promise<Response> {
-  const answer = await fetch(path, init)
+  const answer = await fetch(root + path, init)
   if (answer.ok) return answer
   throw await refused(answer)
 }
@@ -112,7 +114,7 @@ export interface Question {
 
 /** ask runs SQL and streams its answer into sink. Errors are thrown. */
 export async function ask(q: Question, sink: Sink, signal?: AbortSignal): Promise<void> {
-  const answer = await fetch('/v1/query', {
+  const answer = await fetch(root + '/v1/query', {
     method: 'POST',
     headers: { 'content-type': 'application/json', accept: 'application/x-ndjson' },
     body: JSON.stringify(q),

@@ -4,6 +4,7 @@ import { json } from './api'
 
 export interface Health {
   alarms: { severity: 'error' | 'warning'; message: string; hint?: string }[] | null
+  open: { message: string; hint?: string }[] | null
   ready: boolean
   version: string
   started: string

@@ -1,11 +1,13 @@
 // Pages have paths, so that they can be linked to, reloaded and opened beside each other.
 
+import { root } from './root'
+
 const state = $state({ path: location.pathname, hash: location.hash })
 
 export const route = {
   /** the path's parts, decoded: /relations/public/flights is ['relations', 'public', 'flights'] */
   get parts(): string[] {
-    return state.path.split('/').filter(Boolean).map(decode)
+    return state.path.slice(root.length).split('/').filter(Boolean).map(decode)
   },
   get hash(): string {
     return state.hash
@@ -20,14 +22,16 @@ function decode(part: string): string {
   }
 }
 
+/** go takes a path with or without the root. */
 export function go(path: string): void {
+  if (!path.startsWith(root + '/')) path = root + path
   if (path !== location.pathname + location.hash) history.pushState(null, '', path)
   read()
 }
 
 /** path joins parts that are names of the user's. */
 export function path(...parts: string[]): string {
-  return '/' + parts.map(encodeURIComponent).join('/')
+  return root + '/' + parts.map(encodeURIComponent).join('/')
 }
 
 function read(): void {

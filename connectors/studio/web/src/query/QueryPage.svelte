@@ -3,6 +3,7 @@
   import { copy, csv, json, markdown, save } from '../lib/export'
   import { duration, lag, plural } from '../lib/format'
   import { past } from '../lib/past.svelte'
+  import { root } from '../lib/root'
   import { go, route } from '../lib/router.svelte'
   import { refresh, schema } from '../lib/schema.svelte'
   import { statements } from '../lib/sqltext'
@@ -33,7 +34,7 @@
       does: () => void import('../lib/parquet').then(({ parquet }) => save(file('parquet'), [parquet(shown!)], 'application/vnd.apache.parquet')),
     },
     { title: 'Copy as Markdown', does: () => void copy(markdown(shown!)) },
-    { title: 'Copy a link to the query', does: () => void copy(location.origin + '/#sql=' + encodeURIComponent(tabs.current.text)) },
+    { title: 'Copy a link to the query', does: () => void copy(location.origin + root + '/#sql=' + encodeURIComponent(tabs.current.text)) },
   ]
   const file = (ending: string) => tabs.current.name.replace(/[^\p{L}\p{N}_-]+/gu, '_') + '.' + ending
 

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { count } from '../lib/format'
   import { past } from '../lib/past.svelte'
+  import { root } from '../lib/root'
   import { go, path, route } from '../lib/router.svelte'
   import { full, schema } from '../lib/schema.svelte'
   import { Run } from '../query/run.svelte'
@@ -97,7 +98,7 @@
     {/if}
   </section>
 {:else if schema.loaded}
-  <p class="absent">There is no relation <b>{names.name}</b> any more. <a href="/">Back to the query</a></p>
+  <p class="absent">There is no relation <b>{names.name}</b> any more. <a href="{root}/">Back to the query</a></p>
 {/if}
 
 <style>

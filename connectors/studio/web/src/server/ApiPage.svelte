@@ -1,5 +1,6 @@
 <script lang="ts">
   // The HTTP API as the server itself describes it.
+  import { root } from '../lib/root'
   import { json } from '../lib/api'
 
   interface Schema {
@@ -79,7 +80,7 @@
 <section>
   <div class="row">
     <input type="search" placeholder="Find a route" aria-label="Find a route" bind:value={find} />
-    <a href="/openapi.json" download>OpenAPI</a>
+    <a href="{root}/openapi.json" download>OpenAPI</a>
   </div>
   {#await json<Document>('/openapi.json') then d}
     {#each operations(d) as { method, path, op } (method + path)}

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { ago, bytes, count, plural } from '../lib/format'
   import { health } from '../lib/health.svelte'
+  import { root } from '../lib/root'
   import { path } from '../lib/router.svelte'
 
   const h = $derived(health.now)
@@ -16,6 +17,9 @@
       </div>
     {:else}
       <p class="fine"><span class="dot"></span> Nothing needs you.</p>
+    {/each}
+    {#each (h.open ?? []).filter((o) => !h.alarms?.some((a) => a.message === o.message)) as o (o.message)}
+      <p class="dim">Open: {o.message}. {o.hint}</p>
     {/each}
 
     <div class="cards">
@@ -43,7 +47,7 @@
                 {Math.round(used * 100)} % used, {bytes(h.disk.free_bytes)} free at {h.disk.path}
               </td>
             </tr>
-            <tr><th>Last backup</th><td>{#if h.backup}<a href="/backups">{ago(h.backup.until)}</a>{:else}<a href="/backups">none yet</a>{/if}</td></tr>
+            <tr><th>Last backup</th><td>{#if h.backup}<a href="{root}/backups">{ago(h.backup.until)}</a>{:else}<a href="{root}/backups">none yet</a>{/if}</td></tr>
           </tbody>
         </table>
       </div>

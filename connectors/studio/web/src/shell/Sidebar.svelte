@@ -1,5 +1,6 @@
 <script lang="ts">
   import { count, lag } from '../lib/format'
+  import { root } from '../lib/root'
   import { go, path, route } from '../lib/router.svelte'
   import { schema } from '../lib/schema.svelte'
   import type { Kind, Relation } from '../lib/schema.svelte'
@@ -71,7 +72,7 @@
   </div>
   <div class="list" bind:this={list}>
     <div class="pages">
-      {#each pages as p (p.path)}<a class="entry" class:on={p.path === page} aria-current={p.path === page ? 'page' : undefined} href="/{p.path}">{p.title}</a>{/each}
+      {#each pages as p (p.path)}<a class="entry" class:on={p.path === page} aria-current={p.path === page ? 'page' : undefined} href="{root}/{p.path}">{p.title}</a>{/each}
     </div>
     {#each found as g (g.title)}
       {#if g.relations.length}

@@ -2,6 +2,7 @@
   import { json } from '../lib/api'
   import { follow } from '../lib/follow'
   import { count } from '../lib/format'
+  import { root } from '../lib/root'
   import { go, path, route } from '../lib/router.svelte'
   import { schema } from '../lib/schema.svelte'
   import { tabs } from '../query/tabs.svelte'
@@ -47,7 +48,7 @@
 {#if name}
   <section>
     <header>
-      <a href="/streams" aria-label="All topics">←</a>
+      <a href="{root}/streams" aria-label="All topics">←</a>
       <h1>{name}</h1>
       {#if topic}<span class="dim num">{count(topic.records)} records, {topic.partitions} {topic.partitions === 1 ? 'partition' : 'partitions'}</span>{/if}
       <span class="grow"></span>
