@@ -36,7 +36,7 @@ func TestStartupOptions(t *testing.T) {
 		{`-c statement_timeout`, "", "42601"},
 		{`-c`, "", "42601"},
 	} {
-		conn, err := pgx.Connect(t.Context(), s.DSN()+"&application_name=parameter&options="+url.PathEscape(c.options))
+		conn, err := pgx.Connect(t.Context(), s.DSN()+"&application_name=parameter&options="+strings.ReplaceAll(url.QueryEscape(c.options), "+", "%20"))
 		got := stateOf(err)
 		if err == nil {
 			got = nodetest.Text(t, conn, "SELECT current_setting('"+c.setting+"', true)")
