@@ -34,7 +34,7 @@ try {
   await page.reload()
   await page.getByRole('heading', { name: 'a/b' }).waitFor()
   await checkLinks()
-  for (const [path, text] of [['pipeline', 'notes'], ['streams', 'events'], ['api', '/v1/query'], ['health', 'the certificate of --tls-cert']]) {
+  for (const [path, text] of [['pipeline', 'events'], ['streams', 'events'], ['api', '/v1/query'], ['health', 'the certificate of --tls-cert']]) {
     await page.goto(`${address}/${path}`)
     await page.getByRole('main').getByText(text).first().waitFor()
     await checkLinks()

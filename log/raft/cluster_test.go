@@ -84,6 +84,10 @@ func TestLaggingMemberReadsKeptFilesOrClones(t *testing.T) {
 		wantPayloads(t, want, n)
 		n.checkpoint()
 	}
+	eventually(t, "no entries wait for the member's connection", func() (none bool) {
+		leader.locked(func(*core) { none = leader.Node.mu.links[3].entries.queued.Load() == 0 })
+		return none
+	})
 	lagging := nodes[2].start()
 	eventually(t, "the member is told to clone", func() (told bool) {
 		lagging.with(func() { told = lagging.mu.behind.Addresses.Cluster == leader.address() })
