@@ -271,6 +271,8 @@ func TestSecureServer(t *testing.T) {
 	}
 	contains(t, s.run("", s.bin, "token", "create", "--role", "ann", "--server", s.url()), "mdb_")
 	contains(t, s.run("", s.bin, "token", "list", "--server", s.url(), "--tls-ca", testenv.NewAuthority(t).File), "certificate is not accepted")
+	contains(t, s.run("", s.bin, "sql", "SELECT 'over ' || version FROM pg_stat_ssl", "--pg", "localhost:"+s.pg, "--tls-ca", s.ca.File), "over TLS")
+	contains(t, s.run("", s.bin, "sql", "SELECT 1", "--pg", "localhost:"+s.pg, "--tls-ca", testenv.NewAuthority(t).File), "certificate is not accepted")
 	audit := func() string { return s.sql("SELECT _value FROM __audit") }
 	s.until("the audit", func() bool { return strings.Contains(audit(), "created token") })
 	contains(t, audit(), `set the SCRAM-SHA-512 credential of user \\\"ann`, `\"address\":\"127.0.0.1\",\"detail\":\"CREATE USER free`)

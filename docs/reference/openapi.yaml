@@ -613,6 +613,13 @@ components:
           description: of the server's process
           format: int64
           type: integer
+        open:
+          description: what clients can do without credentials or TLS; alarms too, once the server has a password or a public listener
+          items:
+            $ref: "#/components/schemas/Alarm"
+          type:
+            - array
+            - "null"
         ready:
           type: boolean
         role:
@@ -628,6 +635,7 @@ components:
           type: string
       required:
         - alarms
+        - open
         - ready
         - role
         - version

@@ -110,6 +110,10 @@ func (c *conn) serve(serving context.Context) {
 	})
 	func() {
 		defer c.caught()
+		// Whose connection this is is not known yet, so over its address's rate it waits: a refusal would hit the offender's neighbours.
+		if gate := c.server.options.Gate; gate != nil && gate.SpendAddress(Door, access.AddressOf(c.net.RemoteAddr())) != nil {
+			c.pause(ctx, maxBusyThrottle)
+		}
 		if c.handshake(ctx) == nil {
 			c.read(ctx)
 		}

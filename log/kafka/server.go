@@ -250,7 +250,7 @@ func (s *Server) accept(ctx, answering context.Context, l net.Listener, serving 
 			continue
 		}
 		c := newConn(s, nc)
-		if s.options.Gate != nil && s.options.Gate.SpendAddress(Door, access.AddressOf(nc.RemoteAddr())) != nil || c.holdLittle() != nil || !s.add(c) {
+		if c.holdLittle() != nil || !s.add(c) {
 			nc.Close()
 			continue
 		}

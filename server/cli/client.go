@@ -69,7 +69,7 @@ func serverURL(cmd *cobra.Command) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if config != nil || s.secure() {
+	if wantsTLS(cmd, s) {
 		return "https://" + s.named(s.value("http")), nil
 	}
 	return "http://" + reachable(s.value("http")), nil
@@ -155,6 +155,12 @@ func brokers(cmd *cobra.Command) ([]string, error) {
 func (s settings) secure() bool {
 	on, _ := strconv.ParseBool(s.value("secure"))
 	return on
+}
+
+// wantsTLS reports whether a command reaches the configured HTTP or PostgreSQL listener by verified TLS. MIRACLEDB_TLS_CA alone may be
+// meant for Kafka.
+func wantsTLS(cmd *cobra.Command, s settings) bool {
+	return s.secure() || cmd.Flags().Changed("tls-ca")
 }
 
 // named is the address of a listener under the name of --advertise, for which its certificate is valid.

@@ -94,6 +94,7 @@ func statements(cmd *cobra.Command, file string) ([]string, error) {
 func addConnectFlags(cmd *cobra.Command) {
 	cmd.Flags().String("user", "miracledb", "user (default: MIRACLEDB_USER, else miracledb)")
 	cmd.Flags().String("password-file", "", "file whose first line is the password (default: MIRACLEDB_PASSWORD, else PGPASSWORD)")
+	cmd.Flags().String("tls-ca", "", "PEM file with the authority to trust; \"system\": the machine's (default: TLS where it is offered, unverified)")
 	cmd.Flags().String("database", "miracledb", "database")
 	cmd.Flags().String("pg", node.DefaultPG, "PostgreSQL address, HOST:PORT")
 }
@@ -135,6 +136,16 @@ func connect(cmd *cobra.Command) (*pgconn.PgConn, error) {
 	if err != nil {
 		return nil, usage{err}
 	}
+	if wantsTLS(cmd, s) {
+		verified, err := clientTLS(cmd)
+		if err != nil {
+			return nil, err
+		}
+		if config.Fallbacks = nil; verified != nil {
+			verified.ServerName, _, _ = net.SplitHostPort(s.named(address))
+			config.TLSConfig = verified
+		}
+	}
 	user, password, err := credentials(cmd)
 	if err != nil {
 		return nil, err
@@ -147,6 +158,9 @@ func connect(cmd *cobra.Command) (*pgconn.PgConn, error) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", n.Severity, n.Message)
 	}
 	conn, err := pgconn.ConnectConfig(cmd.Context(), &config.Config)
+	if err := untrusted(err); err != nil {
+		return nil, err
+	}
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) {
 		return nil, sqlError(err, "")

@@ -8,6 +8,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"github.com/pganalyze/pg_query_go/v6/parser"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -49,7 +50,24 @@ func (s *Statement) Resets() bool {
 		kind := n.VariableSetStmt.Kind
 		return kind == pg.VariableSetKind_VAR_RESET || kind == pg.VariableSetKind_VAR_RESET_ALL || kind == pg.VariableSetKind_VAR_SET_DEFAULT
 	}
-	return false
+	return strings.EqualFold(s.Text(), "SELECT pg_advisory_unlock_all()") // as the pools of asyncpg and Npgsql write it
+}
+
+// OnlyReads reports whether the statement is SHOW, or a query that neither writes, locks rows, nor calls one of the changing functions.
+func (s *Statement) OnlyReads(changing map[string]bool) bool {
+	reads := s.Tree.GetSelectStmt() != nil || s.Tree.GetVariableShowStmt() != nil
+	if !reads {
+		return false
+	}
+	Walk(s.Tree.ProtoReflect(), func(m protoreflect.Message) {
+		switch n := m.Interface().(type) {
+		case *pg.IntoClause, *pg.LockingClause, *pg.InsertStmt, *pg.UpdateStmt, *pg.DeleteStmt, *pg.MergeStmt:
+			reads = false
+		case *pg.FuncCall:
+			reads = reads && !changing[LastName(n.Funcname)]
+		}
+	})
+	return reads
 }
 
 // Position turns a tree's location into a 1-based character position in Source; 0: unknown.

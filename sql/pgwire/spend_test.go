@@ -76,7 +76,7 @@ func TestResetsAndCancelsPass(t *testing.T) {
 	c := connectAs(t, s, "app")
 	nodetest.Exec(t, c, "SET app.tenant = 'first'")
 	owe(t, c)
-	nodetest.Exec(t, c, "CLOSE ALL; UNLISTEN *; RESET ALL; DEALLOCATE ALL; SET SESSION AUTHORIZATION DEFAULT", "DISCARD ALL", "BEGIN")
+	nodetest.Exec(t, c, "SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL; DEALLOCATE ALL; SET SESSION AUTHORIZATION DEFAULT", "DISCARD ALL", "BEGIN")
 	waiting := func(statement string, release func()) error {
 		done := make(chan error, 1)
 		go func() { _, err := c.Exec(t.Context(), statement); done <- err }()

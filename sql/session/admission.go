@@ -4,9 +4,6 @@ import (
 	"context"
 	"sync"
 
-	pg "github.com/pganalyze/pg_query_go/v6"
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -26,18 +23,7 @@ var changing = sync.OnceValue(func() map[string]bool {
 // OnlyReads implements sql.Session. It judges by the syntax, because a statement cannot be planned before those in front of it have run.
 func (s *Session) OnlyReads(st sql.Statement) bool {
 	ps, ok := st.(*parse.Statement)
-	if !ok || ps.Tree.GetSelectStmt() == nil && ps.Tree.GetVariableShowStmt() == nil {
-		return false
-	}
-	parse.Walk(ps.Tree.ProtoReflect(), func(m protoreflect.Message) {
-		switch n := m.Interface().(type) {
-		case *pg.IntoClause, *pg.LockingClause, *pg.InsertStmt, *pg.UpdateStmt, *pg.DeleteStmt, *pg.MergeStmt:
-			ok = false
-		case *pg.FuncCall:
-			ok = ok && !changing()[parse.LastName(n.Funcname)]
-		}
-	})
-	return ok
+	return ok && ps.OnlyReads(changing())
 }
 
 // Wait implements sql.Session.
