@@ -36,7 +36,7 @@ try {
   await checkLinks()
   for (const [path, text] of [['pipeline', 'events'], ['streams', 'events'], ['api', '/v1/query'], ['health', 'the certificate of --tls-cert']]) {
     await page.goto(`${address}/${path}`)
-    await page.getByRole('main').getByText(text).first().waitFor()
+    await page.getByRole('main').getByText(text).filter({ visible: true }).first().waitFor()
     await checkLinks()
   }
   console.log(faults.length ? faults.join('\n') : 'the studio works')
