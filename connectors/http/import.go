@@ -220,7 +220,7 @@ func importFile(ctx context.Context, o *Options, in *importInput, report func(im
 	if err := i.setKey(in.Key); err != nil {
 		return nil, err
 	}
-	s, err := o.Database.Open(ctx, sql.Options{User: caller(ctx), Settings: map[string]string{"application_name": "import"}})
+	s, err := o.Database.Open(ctx, sessionOf(ctx, "import"))
 	if err != nil {
 		return nil, err
 	}
