@@ -143,13 +143,17 @@ func (b *Broker) LeaderEpoch() int32 {
 	return int32(b.durable.mu.state.term)
 }
 
+// InHistory reports whether p is the Position of an append that no restore or reset has undone.
+func (b *Broker) InHistory(p log.Position) bool {
+	b.durable.mu.RLock()
+	defer b.durable.mu.RUnlock()
+	return b.durable.mu.state.holds(p)
+}
+
 // Pin: see log.Log. Pins survive a restart from the next checkpoint on. Errors: ErrHistoryThinned when p is not in this
 // log's history.
 func (b *Broker) Pin(holder string, p log.Position) error {
-	b.durable.mu.RLock()
-	holds := b.durable.mu.state.holds(p)
-	b.durable.mu.RUnlock()
-	if !holds {
+	if !b.InHistory(p) {
 		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)
 	}
 	if b.member != nil && strings.HasPrefix(holder, log.HoldPrefix) {

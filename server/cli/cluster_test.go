@@ -293,6 +293,10 @@ func TestLostMajority(t *testing.T) {
 	says(t, []string{"cluster", "reset", "--data", survivor.Data}, 0, "warning: acknowledged writes after position", "without --join")
 	reset := launch(t, survivor.Data, survivor.Cluster)
 	awaitStatus(t, reset.http, "a new cluster", healthy(1))
+	says(t, []string{"sql", "--pg", reset.pg, "SET miracledb.as_of = '1/9999'; TABLE t"}, 1, "not in this log's history")
+	if answer := page(t, reset.http, "/v1/wait?position=1/9999"); !strings.Contains(answer, "not in this log's history") {
+		t.Error(answer)
+	}
 	launch(t, c.Members[0].Data, c.Members[0].Cluster).refused(t, "the cluster was reset", "empty data directory")
 
 	joined := launch(t, t.TempDir(), c.Members[0].Cluster, "--join", reset.cluster)

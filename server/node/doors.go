@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // The most connections of each door: Kafka's and HTTP's cost two goroutines and their buffers, PostgreSQL's a session.
@@ -93,7 +95,7 @@ func (n *Node) visible(ctx context.Context, p log.Position) (log.Position, error
 		return log.Position{}, err
 	}
 	at := held.Value.At
-	return at, held.Release()
+	return at, errors.Join(version.RefuseUndone(n.Log, p), held.Release())
 }
 
 // metrics are the node's, for /metrics.

@@ -1,8 +1,10 @@
 package route
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -46,12 +48,27 @@ func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Rela
 	return nil
 }
 
-// checkSuccessors fails when a transaction's version is older than a relation's rewrite. The relation would look empty in it.
-func (d *Stores) checkSuccessors(v *version.Version, relations []*catalog.Relation) error {
+// checkPinned fails when a name means another relation or column than in a transaction's version. The transaction would read rows that were
+// never there under that name, or none. What the transaction has defined itself does not count.
+func (d *Stores) checkPinned(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
-		if rel.Replaces != 0 && v.Catalog.Version(rel.ID) == 0 && d.o.Catalog.Current().Version(rel.ID) != 0 {
-			return errs.SQL(codes.SerializationFailure, "relation %q was rewritten after the transaction took its snapshot", rel.Name).WithHint("Retry the transaction.")
+		if v.Catalog.Version(rel.ID) == rel.Version || d.o.Catalog.Current().Version(rel.ID) != rel.Version {
+			continue
+		}
+		old, named := v.Catalog.In(cmp.Or(rel.Database, catalog.DatabaseID)).Lookup(rel.Schema, rel.Name)
+		if named && (old.ID != rel.ID || columnsMoved(old, rel)) || rel.Replaces != 0 && v.Catalog.Version(rel.ID) == 0 {
+			return errs.SQL(codes.SerializationFailure, "relation %q was replaced or altered after the transaction took its snapshot", rel.Name).WithHint("Retry the transaction.")
 		}
 	}
 	return nil
+}
+
+// columnsMoved reports whether a name means another column in the later definition of a relation.
+func columnsMoved(old, rel *catalog.Relation) bool {
+	for i := range old.Columns {
+		if at := slices.IndexFunc(rel.Columns, func(c catalog.Column) bool { return c.Name == old.Columns[i].Name }); at >= 0 && at != i {
+			return true
+		}
+	}
+	return false
 }

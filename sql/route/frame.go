@@ -165,7 +165,7 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 			}
 			s.pinned, s.session.Tx().Snapshot = h, h.Value.At
 		}
-		if err := s.checkSuccessors(s.pinned.Value, r.relations); err != nil {
+		if err := s.checkPinned(s.pinned.Value, r.relations); err != nil {
 			return nil, err
 		}
 		return s.pinned.Retain(), nil

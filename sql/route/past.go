@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -39,7 +40,7 @@ func (s *Reader) moment(ctx context.Context) (log.Position, error) {
 		if err == nil && !reached {
 			err = errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: position %s is still to come", text)
 		}
-		return p, err
+		return p, cmp.Or(err, version.RefuseUndone(s.o.Log, p))
 	}
 	format := s.session.Format()
 	format.Now = s.o.Clock.Now().UnixMicro()
@@ -112,7 +113,7 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		return at, s.tooEarly(at, err)
 	}
 	if at != asked && asked.Epoch < v.At.Epoch { // a restore's replay ends its ticks elsewhere than the original did
-		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
+		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup or reset, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
 	}
 	for _, rel := range r.relations {

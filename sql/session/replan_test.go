@@ -91,15 +91,31 @@ func TestStatementBehindDefinition(t *testing.T) {
 	}
 }
 
-// In PostgreSQL such a table looks empty.
-func TestSnapshotOlderThanRewrite(t *testing.T) {
+// A snapshot is never read through names that have got another meaning since. pg_dump relies on that.
+func TestSnapshotOlderThanDefinition(t *testing.T) {
 	s := nodetest.Start(t)
 	a, b := s.Connect(t), s.Connect(t)
-	nodetest.Exec(t, a, "CREATE TABLE t (id int PRIMARY KEY, u int)", "INSERT INTO t VALUES (1, 10)", "CREATE TABLE other (n int)")
-	nodetest.Exec(t, b, "BEGIN ISOLATION LEVEL REPEATABLE READ", "TABLE other")
-	nodetest.Exec(t, a, "ALTER TABLE t ALTER u TYPE bigint")
-	refusal := &pgconn.PgError{}
-	if _, err := b.Exec(t.Context(), "TABLE t"); !errors.As(err, &refusal) || refusal.Code != "40001" {
-		t.Errorf("%v, want 40001", err)
+	for definition, want := range map[string]string{
+		"ALTER TABLE t ALTER u TYPE bigint": "40001",
+		"CREATE TABLE next AS TABLE t; ALTER TABLE t RENAME TO gone; ALTER TABLE next RENAME TO t": "40001",
+		"DROP TABLE t; CREATE TABLE t AS SELECT 10 AS u":                                           "40001",
+		"ALTER TABLE t DROP u; ALTER TABLE t ADD u int DEFAULT 7":                                  "40001",
+		"ALTER TABLE t RENAME u TO w; ALTER TABLE t RENAME id TO u":                                "40001",
+		"ALTER TABLE t ADD w int; CREATE INDEX ON t (u); COMMENT ON TABLE t IS 'x'":                "10",
+		"TRUNCATE t": "10",
+	} {
+		nodetest.Exec(t, a, "DROP TABLE IF EXISTS t, gone", "CREATE TABLE t (id int PRIMARY KEY, u int)", "INSERT INTO t VALUES (1, 10)")
+		nodetest.Exec(t, b, "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT count(*) FROM t")
+		nodetest.Exec(t, a, definition)
+		got, err := nodetest.TextErr(t.Context(), b, "SELECT sum(u) FROM t")
+		if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+			got = refusal.Code
+		}
+		if nodetest.Exec(t, b, "ROLLBACK"); got != want {
+			t.Errorf("after %s: %q, want %s", definition, got, want)
+		}
 	}
+	nodetest.Exec(t, a, "DROP TABLE IF EXISTS t, gone", "CREATE TABLE t AS SELECT 10 AS u")
+	nodetest.Exec(t, b, "BEGIN ISOLATION LEVEL REPEATABLE READ", "CREATE TABLE next AS TABLE t", "ALTER TABLE t RENAME TO gone", "ALTER TABLE next RENAME TO t")
+	nodetest.Expect(t, b, "TABLE t UNION ALL TABLE gone", "10\n10")
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 )
@@ -24,4 +26,14 @@ func Reached(ctx context.Context, l log.Log, p log.Position) (bool, error) {
 		}
 	}
 	return !l.End().Less(p), nil
+}
+
+// RefuseUndone fails for a Position of an earlier epoch that a restore or the reset of a cluster has undone. It compares as less than the log's end,
+// although the log does not have it. Errors: Invalid.
+func RefuseUndone(l log.Log, p log.Position) error {
+	if h, ok := l.(interface{ InHistory(log.Position) bool }); ok && p.Epoch < l.End().Epoch && !h.InHistory(p) {
+		return errs.SQL(codes.InvalidParameterValue, "position %v is not in this log's history", p).
+			WithDetail("A restore or the reset of a cluster has continued from an earlier position.")
+	}
+	return nil
 }
