@@ -128,3 +128,17 @@ groups:
         annotations:
           summary: "Clients keep exceeding a rate limit."
           runbook: docs/operate/monitoring.md#miracledbratelimited
+      - alert: MiracleDBPublicationFailing
+        expr: miracledb_publication_state{state="failing"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Publication {{ $labels.publication }} is failing."
+          runbook: docs/operate/monitoring.md#miracledbpublicationfailing
+      - alert: MiracleDBSubscriptionFailing
+        expr: miracledb_subscription_state{state="error"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Subscription {{ $labels.subscription }} has an error."
+          runbook: docs/operate/monitoring.md#miracledbsubscriptionfailing

@@ -209,3 +209,27 @@ tests:
           - exp_labels: {severity: "warning", job: "miracledb", instance: "db", by: "user", counted: "false"}
             exp_annotations: {summary: "Clients keep exceeding a rate limit.", runbook: "docs/operate/monitoring.md#miracledbratelimited"}
       - {eval_time: 115m, alertname: MiracleDBRateLimited}
+  - interval: 1m
+    input_series:
+      - {series: 'miracledb_publication_state{publication="p",state="failing"}', values: '1x59 stale'}
+      - {series: 'miracledb_publication_state{publication="p",state="streaming"}', values: '_x60 1x59'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: MiracleDBPublicationFailing}
+      - eval_time: 55m
+        alertname: MiracleDBPublicationFailing
+        exp_alerts:
+          - exp_labels: {severity: "critical", publication: "p", state: "failing"}
+            exp_annotations: {summary: "Publication p is failing.", runbook: "docs/operate/monitoring.md#miracledbpublicationfailing"}
+      - {eval_time: 115m, alertname: MiracleDBPublicationFailing}
+  - interval: 1m
+    input_series:
+      - {series: 'miracledb_subscription_state{subscription="p",state="error"}', values: '1x59 stale'}
+      - {series: 'miracledb_subscription_state{subscription="p",state="streaming"}', values: '_x60 1x59'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: MiracleDBSubscriptionFailing}
+      - eval_time: 55m
+        alertname: MiracleDBSubscriptionFailing
+        exp_alerts:
+          - exp_labels: {severity: "critical", subscription: "p", state: "error"}
+            exp_annotations: {summary: "Subscription p has an error.", runbook: "docs/operate/monitoring.md#miracledbsubscriptionfailing"}
+      - {eval_time: 115m, alertname: MiracleDBSubscriptionFailing}

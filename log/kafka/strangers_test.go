@@ -3,6 +3,7 @@ package kafka
 import (
 	"encoding/binary"
 	"net"
+	"runtime"
 	"testing"
 	"time"
 
@@ -51,8 +52,13 @@ func TestPlainIsBounded(t *testing.T) {
 	}
 	server := open(t, l, catalog, superUser)
 	address := serveWith(t, listener, server)
-	if err := server.salting.Acquire(t.Context(), saltedAtOnce()); err != nil {
-		t.Fatal(err)
+	var salting []func()
+	for range max(1, runtime.GOMAXPROCS(0)/2) {
+		done, err := server.logins.Salting(t.Context(), access.Visit{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		salting = append(salting, done)
 	}
 	p := dial(t, address)
 	p.ask(handshake(1, "PLAIN"))
@@ -64,7 +70,9 @@ func TestPlainIsBounded(t *testing.T) {
 	if n, err := p.conn.Read(make([]byte, 1)); err == nil {
 		t.Errorf("%d bytes, while others salt", n)
 	}
-	server.salting.Release(saltedAtOnce())
+	for _, done := range salting {
+		done()
+	}
 	a := authenticate(1, "").ResponseKind()
 	p.receive(a, p.correlation)
 }
