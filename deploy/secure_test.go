@@ -144,8 +144,10 @@ func (s *site) serve(more ...string) {
 	s.t.Helper()
 	args := append(strings.Fields(s.printed("sh")), more...)
 	args[0] = s.bin
-	s.start(func() bool { return strings.HasPrefix(s.ask("GET", s.url()+"/readyz", ""), "200") }, args...)
+	s.start(s.ready, args...)
 }
+
+func (s *site) ready() bool { return strings.HasPrefix(s.ask("GET", s.url()+"/readyz", ""), "200") }
 
 // ask sends a request with headers "Name: value", and returns the status and the body, or the error.
 func (s *site) ask(method, url, body string, headers ...string) string {
@@ -282,7 +284,7 @@ func TestSecureServer(t *testing.T) {
 	contains(t, s.sql("SELEKT"), "42601")
 	contains(t, s.sql("INSERT INTO t VALUES (0)"), "200")
 	contains(t, s.ask("POST", s.url()+"/v1/backups", `{"repo":"`+s.dir+`/repo"}`, asRoot), "200")
-	contains(t, s.sql("CREATE TABLE e (n int) WITH (append_only); CREATE PUBLICATION p FOR TABLE t; ALTER ROLE ann SET miracledb.statements_per_second = 0.001"), "200")
+	contains(t, s.sql("CREATE TABLE e (n int) WITH (append_only); CREATE PUBLICATION p FOR TABLE t; CREATE USER watcher PASSWORD 'x'; ALTER ROLE ann SET miracledb.statements_per_second = 0.001"), "200")
 	s.psql(s.pg, "user=ann password=m²", "SELECT 1; SELECT 1;")
 	s.run("x\n", s.bin, "produce", "e", "--brokers", "localhost:"+s.kafka)
 	s.metricsFitRules()
@@ -296,6 +298,9 @@ func (s *site) metricsFitRules() {
 		return strings.Contains(metrics, `relation="public.v"} 1`) && strings.Contains(metrics, "miracledb_rejected_records_total{")
 	})
 	contains(t, metrics, `miracledb_sql_errors_total{class="22"} 1`, `miracledb_sql_errors_total{class="42"}`, `miracledb_view_stopped{database="miracledb",relation="public.v"} 0`)
+	if got := s.ask("GET", s.url()+"/metrics", "", basic("watcher", "x")); !strings.HasPrefix(got, "200") || strings.Contains(got, `publication="p"`) {
+		t.Errorf("a role that does not monitor the server gets %.200s", got)
+	}
 	rules, dashboard := contentOf(t, "alerts.yaml"), contentOf(t, "grafana.json")
 	for _, name := range regexp.MustCompile(`\b(miracledb|process|kafka_server|kafka_log)_\w+`).FindAllString(rules+dashboard, -1) {
 		if !regexp.MustCompile(`(?m)^`+name+`[ {]`).MatchString(metrics) && name != "miracledb_subscription_state" { // that one needs a PostgreSQL
@@ -360,4 +365,15 @@ func TestHealthTellsWhatIsOpen(t *testing.T) {
 	if got := s.ask("GET", s.url()+"/v1/health", "", basic("ann", "x")); strings.Contains(got, "without a password") {
 		t.Errorf("any role learns what is open: %s", got)
 	}
+}
+
+// Over a Kafka cluster there is no stopped directory to set the first password in, so --bootstrap-user does.
+func TestSecureOverBrokers(t *testing.T) {
+	testenv.Conformance(t)
+	s := newSite(t, testenv.NewAuthority(t))
+	command := strings.Replace(s.printed("sh"), "--kafka 127.0.0.1:"+s.kafka, "--brokers "+testenv.Kafka(t), 1)
+	s.start(s.ready, append([]string{s.bin}, strings.Fields(command)[1:]...)...)
+	contains(t, s.sql("CREATE USER free"), "200")
+	s.closed()
+	contains(t, s.ask("GET", s.url()+"/metrics", "", asRoot), "miracledb_disk_free_bytes", "miracledb_views_lag_seconds")
 }

@@ -37,7 +37,7 @@ func (v Viewer) seesSeries(m *dto.Metric) bool {
 		switch label.GetName() {
 		case "topic":
 			return label.GetValue() == "" || v.SeesTopic(label.GetValue())
-		case "relation", "view", "consumergroup", "repo":
+		case "relation", "view", "consumergroup", "repo", "publication", "subscription":
 			named = true
 		}
 	}

@@ -92,13 +92,22 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		who, err = d.who(r, v)
 	}
-	if err = d.spend(v, who, err); err != nil {
+	if err != nil || !stops(r) {
+		err = d.spend(v, who, err)
+	}
+	if err != nil {
 		refuse(w, r, err)
 		return
 	}
 	r, stop := d.rechecked(r.WithContext(access.WithRole(withVisitor(ctx, who), who.role.Name)), who)
 	defer stop()
 	d.admitted.ServeHTTP(w, r)
+}
+
+// stops reports whether a request cancels a query, revokes a token or signs out. No rate refuses these.
+func stops(r *http.Request) bool {
+	path := r.URL.Path
+	return path == "/v1/logout" || r.Method == http.MethodDelete && (strings.HasPrefix(path, "/v1/query/") || strings.HasPrefix(path, "/v1/tokens/"))
 }
 
 // spend takes a request from the rates of its role, and returns why it is refused. One that is refused already counts as nobody's, so

@@ -247,6 +247,7 @@ func TestLimits(t *testing.T) {
 	if n := count(there, right); n < 10 {
 		t.Errorf("%d of 20 requests of ann were refused", n)
 	}
+	d.want(d.ask(there, "DELETE", "/v1/query/mine", "", right), 200, "ann")
 	if n := count(here); n != 0 {
 		t.Errorf("%d of somebody else's", n)
 	}

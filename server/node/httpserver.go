@@ -208,6 +208,9 @@ type stallingBody struct {
 	begun bool // something was read, or asked for
 }
 
+// Close leaves the body open, so that its rest can be read. The server closes it in the end.
+func (b *stallingBody) Close() error { return nil }
+
 // pace gives the next reads so much time.
 func (b *stallingBody) pace() error { return b.conn.SetReadDeadline(time.Now().Add(b.stall)) }
 

@@ -124,6 +124,7 @@ func TestHTTPRefusesBodies(t *testing.T) {
 				t.Errorf("%s: %v", r.URL.Path, err)
 			}
 		}
+		_ = r.Body.Close() // as the API's routes do
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
 		_, _ = io.WriteString(w, "too large")
 	}, longLimits)
