@@ -369,7 +369,9 @@ func TestHealthTellsWhatIsOpen(t *testing.T) {
 
 // Over a Kafka cluster there is no stopped directory to set the first password in, so --bootstrap-user does.
 func TestSecureOverBrokers(t *testing.T) {
-	testenv.Conformance(t)
+	if !testenv.Conformance() {
+		t.Skip("starts Apache Kafka: make conformance")
+	}
 	s := newSite(t, testenv.NewAuthority(t))
 	command := strings.Replace(s.printed("sh"), "--kafka 127.0.0.1:"+s.kafka, "--brokers "+testenv.Kafka(t), 1)
 	s.start(s.ready, append([]string{s.bin}, strings.Fields(command)[1:]...)...)

@@ -18,7 +18,6 @@ import (
 	"github.com/miracledb/miracledb/connectors/tabular"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
