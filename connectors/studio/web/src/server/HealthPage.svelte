@@ -28,7 +28,7 @@
         <table>
           <tbody>
             {#each h.doors ?? [] as d (d.name)}
-              <tr><th>{d.name}</th><td class="mono">{d.address}</td><td class="num dim">{plural(d.connections, 'connection')}</td></tr>
+              <tr><th>{d.name}</th><td class="mono">{d.address}</td><td class="num dim">{d.connections === undefined ? '' : plural(d.connections, 'connection')}</td></tr>
             {/each}
           </tbody>
         </table>
@@ -44,7 +44,7 @@
               <th>Disk</th>
               <td class="num">
                 <meter min="0" max="1" high="0.9" value={used} aria-label="Disk used"></meter>
-                {Math.round(used * 100)} % used, {bytes(h.disk.free_bytes)} free at {h.disk.path}
+                {Math.round(used * 100)} % used, {bytes(h.disk.free_bytes)} free{h.disk.path && ' at ' + h.disk.path}
               </td>
             </tr>
             <tr><th>Last backup</th><td>{#if h.backup}<a href="{root}/backups">{ago(h.backup.until)}</a>{:else}<a href="{root}/backups">none yet</a>{/if}</td></tr>
