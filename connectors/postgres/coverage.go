@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -16,6 +17,8 @@ type coverage struct {
 	Omits string `json:"omits,omitempty"`
 	// Partitions are all those below a partitioned table, by OID.
 	Partitions map[uint32]partition `json:"partitions,omitempty"`
+	// Versions is that of the table's storage. When it changes with the files of partitions, ALTER TABLE has rewritten them.
+	Versions string `json:"versions"`
 }
 
 // partition is a partition of a table that is published through its root.
@@ -45,7 +48,7 @@ const partitionsSQL = `(WITH RECURSIVE tree AS (SELECT inhrelid, xmin::text::int
 	SELECT l.oid, l.relkind, l.relfilenode, l.relreplident, l.xmin::text::int8 AS changed, link FROM tree JOIN pg_class l ON l.oid = inhrelid)`
 
 // coverageSQL is the coverage of table c. ATTACH PARTITION writes the rows of all columns in pg_attribute again, except those of system columns.
-const coverageSQL = `(SELECT json_build_object('memberships', array_agg(name ORDER BY name),
+const coverageSQL = `(SELECT json_build_object('versions', ` + versionsSQL + `, 'memberships', array_agg(name ORDER BY name),
 	'whole', array_agg(name ORDER BY name) FILTER (WHERE NOT filtered AND pubinsert AND pubupdate AND pubdelete AND pubtruncate),
 	'omits', concat_ws(' ', CASE WHEN NOT bool_or(pubinsert) THEN 'insert' END, CASE WHEN NOT bool_or(pubupdate) THEN 'update' END,
 		CASE WHEN NOT bool_or(pubdelete) THEN 'delete' END, CASE WHEN NOT bool_or(pubtruncate) THEN 'truncate' END),
@@ -57,7 +60,7 @@ const coverageSQL = `(SELECT json_build_object('memberships', array_agg(name ORD
 func samePartition(a, b partition) bool { return a.File == b.File && a.Link == b.Link }
 
 func (c *coverage) equal(other *coverage) bool {
-	return c != nil && slices.Equal(c.Memberships, other.Memberships) && maps.EqualFunc(c.Partitions, other.Partitions, samePartition)
+	return c != nil && (c.Partitions == nil || c.Versions == other.Versions) && slices.Equal(c.Memberships, other.Memberships) && maps.EqualFunc(c.Partitions, other.Partitions, samePartition)
 }
 
 // continuedBy reports whether the publications have sent the same changes all the time between c and now.
@@ -77,6 +80,8 @@ func (w *worker) notePartition(t *table, oid uint32) {
 	w.touch(t)
 }
 
+const partitionRewritten = "a partition was truncated or rewritten on the source"
+
 // checkCoverage raises an alarm when the source has changed rows without sending them. The stream has passed the snapshot of the pass.
 func (w *worker) checkCoverage(ctx context.Context, p *pass) (err error) {
 	t, was, now := p.t, p.t.Coverage, p.def.Coverage
@@ -90,7 +95,9 @@ func (w *worker) checkCoverage(ctx context.Context, p *pass) (err error) {
 		}
 	}
 	w.raise(t, p.whole, "%s", reason)
-	if p.whole && !t.Ready && !t.Stale && t.Key != nil { // the stream may have brought rows that the source has lost since
+	copies := p.whole && !t.Ready
+	// A first copy does not look for rows that the stream has brought and the source has lost since.
+	if copies && !t.Stale && t.Key != nil || !copies && reason == partitionRewritten && was.Versions != now.Versions {
 		w.recopy(t)
 	}
 	return nil
@@ -113,7 +120,7 @@ func (w *worker) changedPartitions(ctx context.Context, p *pass, was *coverage) 
 		case !ok || old.Link != 0 && is.Link != old.Link:
 			reason = "a partition was dropped or detached on the source"
 		case is.File != old.File && is.Changed != p.t.Truncated:
-			reason = "a partition was truncated or rewritten on the source"
+			reason = cmp.Or(reason, partitionRewritten)
 		}
 	}
 	if reason == "" && len(attached) > 0 {

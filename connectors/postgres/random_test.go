@@ -93,12 +93,12 @@ func (r *randomSource) settles(table string, mayDiffer bool) {
 
 // A replica equals its source or says that it does not, and resync_table makes it equal.
 func TestRandomChanges(t *testing.T) {
-	seeds := 1
-	if testenv.Conformance() {
-		seeds = 12
+	if !testenv.Conformance() {
+		randomChanges(newPair(t), 7)
+		return
 	}
 	t.Parallel()
-	for seed := range uint64(seeds) {
+	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			onEachVersion(t, func(p *pair) { randomChanges(p, 2*seed+uint64(len(p.Name())%2)) })
 		})
