@@ -112,7 +112,8 @@ func TestChangesThatAreFollowed(t *testing.T) {
 		all := []string{"bills", "notes", "enums", "idle", "pairs", "stock", "prices", "keys"}
 		p.sound(all...)
 		p.equal("(SELECT min(a) FILTER (WHERE id > 1), min(c) FROM enums) e")
-		p.source("TRUNCATE notes; INSERT INTO notes VALUES (1)")
+		p.source("TRUNCATE notes; INSERT INTO notes VALUES (1)", "ALTER TABLE bills ADD g int GENERATED ALWAYS AS (id + 1) STORED")
+		p.equal("bills")
 		p.verified("t")
 		p.sound(all...)
 		p.shows("coalesce(alarm, '')", "")

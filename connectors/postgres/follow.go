@@ -101,6 +101,9 @@ func (w *worker) follow(ctx context.Context, t *table, def *definition, columns 
 	if err := cmp.Or(w.settle(ctx), w.checkLabels(ctx, t)); err != nil { // the alteration may read the table
 		return err
 	}
+	if t.Coverage == nil && def.Published { // what is omitted decides about alarms and copies from here on
+		t.Coverage = def.Coverage
+	}
 	a.recopy = t.Storage.Versions != "" && def.File != t.Storage.File && def.Versions != t.Storage.Versions || t.Forms != "" && t.Forms != def.Forms
 	if err := a.run(ctx, columns); err != nil {
 		w.status.block(t.oid)

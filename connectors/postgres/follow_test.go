@@ -45,4 +45,13 @@ func TestNewKeysDoNotDoubleRows(t *testing.T) {
 	p.shows("hint", "%TYPE uuid USING%TRUNCATE%")
 	p.local("TRUNCATE t")
 	p.equal("t")
+	p.source("ALTER TABLE t ALTER id TYPE bytea USING uuid_send(id)") // no row follows
+	p.shows("hint", "%TYPE bytea USING%resync_table%")
+	for range 30 {
+		if state := p.text(p.here, "SELECT state FROM miracledb_subscriptions, pg_sleep(0.1)"); state != "error" {
+			t.Fatalf("the state is %s while the table cannot follow", state)
+		}
+	}
+	p.local("SELECT resync_table('t')")
+	p.sound("t")
 }

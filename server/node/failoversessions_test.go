@@ -100,6 +100,8 @@ var _ = onFailover("subscription", func(t *testing.T, f *failover) {
 	c := f.Connect(t)
 	nodetest.Exec(t, c, "CREATE SUBSCRIPTION mirror CONNECTION '"+dsn+"' PUBLICATION p")
 	nodetest.Eventually(t, c, rows, "10")
+	nodetest.Exec(t, c, "INSERT INTO mirrored VALUES (0)")
+	nodetest.Expect(t, c, "SELECT verify_subscription('mirror')", "f")
 	nodetest.Expect(t, f.Others(f.old)[0].Connect(t), readsLatest+"; SELECT DISTINCT state FROM miracledb_subscriptions", "standby")
 	f.failAfter(func() {
 		for range 20 {
@@ -111,7 +113,10 @@ var _ = onFailover("subscription", func(t *testing.T, f *failover) {
 	nodetest.Exec(t, source, insert, "INSERT INTO mirrored VALUES (2)")
 	c = f.Connect(t)
 	nodetest.Eventually(t, c, "SELECT max(n) FROM mirrored", "2")
-	nodetest.Expect(t, c, rows, "221")
+	nodetest.Expect(t, c, rows, "222")
+	nodetest.Expect(t, c, "SELECT table_differs FROM miracledb_subscriptions", "t")
+	nodetest.Exec(t, c, "SELECT resync_table('mirrored')")
+	nodetest.Eventually(t, c, rows, "221")
 	nodetest.Exec(t, c, "DROP SUBSCRIPTION mirror")
 })
 

@@ -7,6 +7,7 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import org.apache.flink.api.common.functions.util.ListCollector;
+import org.apache.flink.api.common.typeinfo.TypeInformation;
 import org.apache.flink.formats.common.TimestampFormat;
 import org.apache.flink.formats.json.debezium.DebeziumJsonDeserializationSchema;
 import org.apache.flink.table.api.DataTypes;
@@ -43,7 +44,7 @@ public class Consumers {
 
     static void flink(byte[] value) throws Exception {
         var type = DataTypes.ROW(DataTypes.FIELD("price", DataTypes.DECIMAL(6, 2)), DataTypes.FIELD("at", DataTypes.TIMESTAMP_LTZ(6)), DataTypes.FIELD("raw", DataTypes.BYTES()));
-        var reader = new DebeziumJsonDeserializationSchema(type, List.of(), null, false, false, TimestampFormat.ISO_8601);
+        var reader = new DebeziumJsonDeserializationSchema(type, List.of(), TypeInformation.of(RowData.class), false, false, TimestampFormat.ISO_8601);
         reader.open(null);
         var rows = new ArrayList<RowData>();
         reader.deserialize(value, new ListCollector<>(rows));
