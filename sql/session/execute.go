@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -28,6 +29,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	if len(args) != len(pr.params) {
 		return nil, errs.SQL(codes.ProtocolViolation, "bind message supplies %d parameters, but prepared statement requires %d", len(args), len(pr.params))
 	}
+	began := time.Now()
 	ctx, done := s.watch(ctx, pr.statement.Text())
 	var r *result
 	err := s.admit(ctx, pr.plan)
@@ -37,6 +39,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	if err != nil {
 		err = s.reason(ctx, err)
 		done()
+		s.measure(began, err)
 		s.fail()
 		return nil, err
 	}
@@ -49,6 +52,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 			s.fail()
 		}
 		done()
+		s.measure(began, err)
 	}
 	if r.rows == nil && r.copy == nil {
 		r.end(nil)

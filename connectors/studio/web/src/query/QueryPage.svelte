@@ -4,6 +4,7 @@
   import { copy, csv, json, markdown, parquet, save } from '../lib/export'
   import { duration, lag, plural } from '../lib/format'
   import { past } from '../lib/past.svelte'
+  import { root } from '../lib/root'
   import { go, route } from '../lib/router.svelte'
   import { refresh, schema } from '../lib/schema.svelte'
   import { statements } from '../lib/sqltext'
@@ -31,7 +32,7 @@
     { title: 'JSON', does: () => save(file('json'), [json(shown!)], 'application/json') },
     { title: 'Parquet', does: () => void saveParquet(run!, shown!) },
     { title: 'Copy as Markdown', does: () => void copy(markdown(shown!)) },
-    { title: 'Copy a link to the query', does: () => void copy(location.origin + '/#sql=' + encodeURIComponent(tabs.current.text)) },
+    { title: 'Copy a link to the query', does: () => void copy(location.origin + root + '/#sql=' + encodeURIComponent(tabs.current.text)) },
   ]
   const file = (ending: string) => tabs.current.name.replace(/[^\p{L}\p{N}_-]+/gu, '_') + '.' + ending
 
