@@ -141,3 +141,6 @@ func (e *Exchange) Claims(token []byte) string {
 
 // User is who has come in; "" before the exchange has ended well.
 func (e *Exchange) User() string { return e.user }
+
+// Role is the role of User, as it was when the exchange began.
+func (e *Exchange) Role() *Role { return e.users.Role(e.user) }

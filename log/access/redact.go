@@ -14,6 +14,8 @@ const (
 // The first group of each pattern is the text before the secret. The statement may be mistyped.
 var (
 	rolePassword = regexp.MustCompile(`(?is)(\bpassword(?:\s|/\*.*?\*/|--[^\n]*)+)(?:` + quoted + `|\$\w*\$.*?\$\w*\$)`)
+	// mistypedPassword matches a misspelled keyword, or a password in double quotes, in a statement about a role.
+	mistypedPassword = regexp.MustCompile(`(?is)(\b(?:create|alter)\s+(?:role|user)\s+\S+\s(?:[^;']*?\s)?(?:pa?s+w\w*|pwd)\s+)(?:` + quoted + `|"[^"]*"?)`)
 	// connection matches the first string of a statement about a subscription, or one behind CONNECTION.
 	connection = regexp.MustCompile(`(?is)(\b(?:create|alter)` + gap + `subscription\b(?:"[^"]*"|/\*.*?\*/|--[^\n]*|[^;'])*?|\bconnection` + gap + `)(?:` + anyString + `)`)
 	// connectionAsName matches a connection string in double quotes.
@@ -29,7 +31,7 @@ func Redact(statement string) string {
 	if publicationWord.MatchString(statement) {
 		statement = webhookOption.ReplaceAllString(statement, hidden)
 	}
-	for _, secret := range []*regexp.Regexp{connectionAsName, connection, rolePassword} {
+	for _, secret := range []*regexp.Regexp{connectionAsName, connection, rolePassword, mistypedPassword} {
 		statement = secret.ReplaceAllString(statement, hidden)
 	}
 	return statement

@@ -39,3 +39,11 @@ func TestRedactRolePassword(t *testing.T) {
 		}
 	}
 }
+
+func TestRedactMistypedPassword(t *testing.T) {
+	for _, text := range []string{`ALTER ROLE w pasword 'hush'`, `create user w login passwd 'hush' valid until 'infinity'`, `ALTER USER w PASSWORD "hush"`} {
+		if got := Redact(text); strings.Contains(got, "hush") {
+			t.Errorf("%s becomes %s", text, got)
+		}
+	}
+}

@@ -50,6 +50,8 @@ type Role struct {
 	// DatabaseSettings are those of ALTER ROLE … IN DATABASE … SET, by the database's id. A Clone shares the inner maps.
 	DatabaseSettings map[uint32]map[string]string `json:"database_settings,omitempty"`
 	Comment          string                       `json:"comment,omitempty"`
+	// Deletions counts how often the role has lost its last credential to Kafka's admin call. Its Kafka connections end then.
+	Deletions int `json:"deletions,omitempty"`
 
 	doors    []Mechanism // see roleRecord
 	recorded bool
@@ -71,6 +73,34 @@ func (r *Role) Clone() *Role {
 	c := *r
 	c.MemberOf, c.Settings, c.DatabaseSettings = slices.Clone(r.MemberOf), maps.Clone(r.Settings), maps.Clone(r.DatabaseSettings)
 	return &c
+}
+
+// SameUser reports whether o is this role still, and has not been deleted as a user in between. o may be nil.
+func (r *Role) SameUser(o *Role) bool {
+	return o != nil && r.OID == o.OID && r.Deletions == o.Deletions
+}
+
+// SameLogin reports whether o is this role with all that Kafka's admin call can change unchanged. o may be nil.
+func (r *Role) SameLogin(o *Role) bool {
+	return r.SameUser(o) && r.Login == o.Login && r.Password.Same(o.Password) && slices.Equal(r.doors, o.doors)
+}
+
+// BecomesSuperuser reports whether a role is a superuser or a member of one.
+func (s *Snapshot) BecomesSuperuser(name string) bool {
+	seen := map[*Role]bool{nil: true}
+	for todo := []*Role{s.Role(name)}; len(todo) > 0; todo = todo[1:] {
+		r := todo[0]
+		if seen[r] {
+			continue
+		}
+		if seen[r] = true; r.Superuser {
+			return true
+		}
+		for _, m := range r.MemberOf {
+			todo = append(todo, s.RoleByOID(m.Role))
+		}
+	}
+	return false
 }
 
 // roleRecord is a role's property.

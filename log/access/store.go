@@ -123,7 +123,7 @@ type CredentialChange struct {
 var ErrNoCredential = errs.New(errs.NotFound, "there is no such credential")
 
 // AlterCredentials makes changes, each for itself, and gives an error for each that was not made: ErrNoCredential, Invalid.
-// err is why none was. The credentials that one call sets become their user's password in every protocol, and it may log in; a credential
+// err is why none was. The credentials that one call sets become their user's password in every protocol, and a first one lets it log in; a credential
 // of another mechanism stays valid for Kafka's SCRAM alone. A user that loses its last one loses its tokens and LOGIN: without a
 // password it could log in from loopback.
 func (s *Store) AlterCredentials(ctx context.Context, changes []CredentialChange) (faults []error, err error) {
@@ -158,6 +158,9 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		return nil // a user of an earlier release goes without a trace
 	}
 	if old == nil {
+		if c.User == "public" || c.User == "none" || strings.HasPrefix(c.User, "pg_") {
+			return errs.New(errs.Invalid, "role name %q is reserved", c.User)
+		}
 		old = NewRole(c.User)
 		old.OID = s.roles.newOID()
 	}
@@ -177,12 +180,15 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		if !renewed {
 			others = nil
 		}
-		set[name], r.Login, r.Doors = value, true, append(others, c.Mechanism)
+		// A rotation leaves NOLOGIN alone. The first role is the way back in after a lost password.
+		r.Login = r.Login || len(s.users[c.User]) == 0 || r.OID == BootstrapOID
+		set[name], r.Doors = value, append(others, c.Mechanism)
 		if r.expired() {
 			r.ValidUntil = nil // of the old password
 		}
 	case len(s.users[c.User]) == 1:
 		r.Doors, r.Login = nil, r.Login && r.OID == BootstrapOID
+		r.Deletions++
 		s.removeTokens(set, ofUser)
 	case len(others) > 0:
 		r.Doors = others

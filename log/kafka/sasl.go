@@ -48,6 +48,8 @@ type identity struct {
 	// bySASL is the mechanism that the client has authenticated with, expires when it must do so again (KIP-368).
 	bySASL  access.Mechanism
 	expires time.Time
+	// role is the one that it has authenticated as by SASL. Another may get its name later.
+	role *access.Role
 	// closing: the next answer is the last one.
 	closing bool
 	// strange is since when the client has to authenticate, zero: it need not, or it has done so.
@@ -88,7 +90,9 @@ func (c *conn) strangerUntil() time.Time {
 
 // mayAsk refuses requests that come before or between authentication; the connection ends, as Kafka's does.
 func (c *conn) mayAsk(key int16) error {
-	switch {
+	switch role := c.identity.role; {
+	case role != nil && !role.SameUser(c.server.access.Current().Role(role.Name)):
+		return errs.New(errs.Denied, "kafka: the connection's user was deleted, dropped or renamed")
 	case key == apiVersionsKey, key == saslHandshakeKey, key == saslAuthenticateKey:
 		return nil
 	case c.identity.mechanism != "":
@@ -202,7 +206,7 @@ func (c *conn) authenticate(ctx context.Context, token []byte) (reply []byte, er
 	if i.bySASL != "" && principal != i.principal {
 		return nil, errs.New(errs.Denied, "%w: a connection stays with its user", access.ErrAuthentication)
 	}
-	*i = identity{principal: principal, known: true, bySASL: i.mechanism}
+	*i = identity{principal: principal, known: true, bySASL: i.mechanism, role: i.exchange.Role()}
 	if lifetime := c.server.options.SessionLifetime; lifetime > 0 {
 		i.expires = c.server.options.Clock.Now().Add(lifetime)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -62,6 +63,8 @@ func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.
 		switch {
 		case !known:
 			err = &fault{kerr.UnsupportedSaslMechanism, fmt.Sprintf("mechanism %d is not known", number)}
+		case !s.mayAlterUser(r.principal, user):
+			err = &fault{kerr.ClusterAuthorizationFailed, fmt.Sprintf("only a super user changes the password of %s, which is a superuser in SQL", user)}
 		case seen[one]:
 			err = &fault{kerr.DuplicateResource, fmt.Sprintf("%s of user %s stands in the request more than once", mechanism, user)}
 		}
@@ -101,6 +104,13 @@ func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.
 		a.Results = append(a.Results, r)
 	}
 	return answer{response: a}
+}
+
+// mayAlterUser keeps an ACL on the cluster from leading to a superuser of SQL. A server that asks for no credentials lets anybody set the first ones.
+func (s *Server) mayAlterUser(who access.Principal, user string) bool {
+	users := s.access.Current()
+	return !users.BecomesSuperuser(user) || !s.mustAuthenticate() || slices.Contains(s.options.SuperUsers, who) ||
+		users.BecomesSuperuser(strings.TrimPrefix(string(who), "User:"))
 }
 
 func (s *Server) noteCredential(r *request, c access.CredentialChange) {

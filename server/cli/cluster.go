@@ -105,7 +105,7 @@ func writeClusterStatus(w io.Writer, s doorhttp.ClusterStatus) error {
 		if m.Age != nil {
 			age = time.Duration(*m.Age * float64(time.Second)).Round(10 * time.Millisecond).String()
 		}
-		t.add(fmt.Sprint(m.ID), m.Role, state, m.Position, age, m.Addresses.Cluster, m.Addresses.PG, m.Addresses.Kafka, m.Addresses.HTTP, m.Version)
+		t.add(fmt.Sprint(m.ID), m.Role, state, m.Position, age, m.Addresses.Cluster, m.Addresses.PG, cmp.Or(m.Addresses.Kafka, m.Addresses.KafkaTLS), m.Addresses.HTTP, m.Version)
 	}
 	_ = t.write(&b) // a Builder takes everything
 	for _, a := range s.Warnings {

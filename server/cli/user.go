@@ -150,7 +150,7 @@ func alterUser(cmd *cobra.Command, name string, gone []kadm.DeleteSCRAM, set []k
 			err = altered.Error()
 		}
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-			return errs.New(errs.Denied, "only who may alter the cluster changes users").WithHint("Come in as a super user: --user miracledb.")
+			return errs.New(errs.Denied, "only who may alter the cluster changes users, and only a super user changes a superuser").WithHint("Come in as a super user: --user miracledb.")
 		}
 		if err != nil {
 			return errs.New(errs.Invalid, "user %s was not %s: %w", name, done, err)

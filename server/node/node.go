@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -454,7 +455,7 @@ func (n *Node) announce() {
 		}
 		scheme := "http://"
 		if n.config.Secure {
-			scheme = "https://"
+			scheme, k = "https://", cmp.Or(k, n.KafkaTLSAddress())
 		}
 		told := []any{"kafka", k, "postgresql", p, "http", scheme + h, "data", n.dir.path, "after", time.Since(n.running).Round(time.Millisecond).String()}
 		if a := n.KafkaTLSAddress(); a != "" {

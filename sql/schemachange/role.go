@@ -18,6 +18,8 @@ import (
 
 // roleChanges are the roles as a transaction has made them. They reach the log with its commit. A roleChanges never changes: a savepoint keeps it.
 type roleChanges struct {
+	// base are the roles before the transaction's first change. Kafka's admin call takes no lock, so the log's may be newer.
+	base  *auth.Roles
 	roles *auth.Roles
 	// passwords are the new ones by the role's OID; an empty one takes the old away.
 	passwords map[uint32]access.Password
@@ -51,7 +53,8 @@ func (s *Changer) editRoles(ctx context.Context) (*roleEditor, error) {
 		return nil, err
 	}
 	e := &roleEditor{s: s, roleChanges: &roleChanges{roles: s.roles(), passwords: map[uint32]access.Password{}}, list: map[uint32]*access.Role{}}
-	if s.defining != nil {
+	if e.base = e.roles; s.defining != nil {
+		e.base = s.defining.base
 		maps.Copy(e.passwords, s.defining.passwords)
 	}
 	for _, r := range e.roles.List() {
@@ -71,38 +74,6 @@ func (e *roleEditor) change(r *access.Role) *access.Role {
 	c := e.list[r.OID].Clone()
 	e.list[r.OID] = c
 	return c
-}
-
-// CommitRoles brings the transaction's roles to the log; undo takes them back when the rest of the commit fails.
-func (s *Changer) CommitRoles(ctx context.Context) (undo func(), err error) {
-	if s.defining == nil {
-		return func() {}, nil
-	}
-	before, after := s.db.o.Roles(), s.defining
-	forth := differences(before, after.roles, after.passwords)
-	apply := func(ctx context.Context, list []access.RoleChange) error {
-		return s.db.o.Access.ChangeRoles(ctx, func(*access.Snapshot) ([]access.RoleChange, error) { return list, nil })
-	}
-	if len(forth) == 0 {
-		return func() {}, nil
-	}
-	return func() { _ = apply(context.WithoutCancel(ctx), differences(after.roles, before, nil)) }, apply(ctx, forth)
-}
-
-// differences are what makes the roles before those after.
-func differences(before, after *auth.Roles, passwords map[uint32]access.Password) (out []access.RoleChange) {
-	for _, old := range before.List() {
-		if now := after.ByOID(old.OID); now == nil || now.Name != old.Name {
-			out = append(out, access.RoleChange{Name: old.Name})
-		}
-	}
-	for _, now := range after.List() {
-		password, set := passwords[now.OID]
-		if old := before.ByOID(now.OID); !auth.Reserved(now.Name) && (old != now || set) {
-			out = append(out, access.RoleChange{Name: now.Name, Role: now, Password: password})
-		}
-	}
-	return out
 }
 
 // named finds a role that a statement names.
@@ -439,6 +410,7 @@ func (e *roleEditor) rename(r *access.Role, to string) error {
 	if err := e.free(to); err != nil {
 		return err
 	}
+	e.warnOfACLs(r)
 	e.change(r).Name = to
 	return nil
 }
@@ -475,6 +447,7 @@ func (s *Changer) dropRoles(ctx context.Context, st *plan.DropRole) error {
 		if err := s.unneeded(r); err != nil {
 			return err
 		}
+		e.warnOfACLs(r)
 		delete(e.list, r.OID)
 		for _, m := range e.list {
 			if slices.ContainsFunc(m.MemberOf, func(x access.Membership) bool { return x.Role == r.OID }) {
@@ -485,4 +458,13 @@ func (s *Changer) dropRoles(ctx context.Context, st *plan.DropRole) error {
 	}
 	e.done()
 	return nil
+}
+
+// warnOfACLs tells that Kafka's ACLs stay with a name that its role gives up.
+func (e *roleEditor) warnOfACLs(r *access.Role) {
+	all := access.Filter{Resource: access.ResourceAny, Pattern: access.PatternAny, Operation: access.OperationAny, Permission: access.PermissionAny,
+		Principal: new(string(access.User(r.Name)))}
+	if acls := e.roles.ACLs(); acls != nil && len(acls.ACLs(all)) > 0 {
+		e.s.warn(codes.Warning, "Kafka's ACLs of %s stay with that name, and apply to the next role that has it: remove or move them with kafka-acls.sh", *all.Principal)
+	}
 }

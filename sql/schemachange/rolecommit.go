@@ -1,0 +1,62 @@
+package schemachange
+
+import (
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/sql/auth"
+)
+
+// CommitRoles brings the transaction's roles to the log; undo takes them back when the rest of the commit fails.
+func (s *Changer) CommitRoles(ctx context.Context) (undo func(), err error) {
+	if s.defining == nil {
+		return func() {}, nil
+	}
+	before, after := s.defining.base, s.defining
+	forth := differences(before, after.roles, after.passwords)
+	if len(forth) == 0 {
+		return func() {}, nil
+	}
+	err = s.db.o.Access.ChangeRoles(ctx, func(now *access.Snapshot) ([]access.RoleChange, error) { return forth, overtaken(before, now, forth) })
+	return func() {
+		if err == nil {
+			_ = s.db.o.Access.ChangeRoles(context.WithoutCancel(ctx), func(*access.Snapshot) ([]access.RoleChange, error) {
+				return differences(after.roles, before, nil), nil
+			})
+		}
+	}, err
+}
+
+// overtaken fails with 40001 if Kafka's admin call has changed or created one of the roles that a transaction is about to write.
+func overtaken(before *auth.Roles, now *access.Snapshot, changes []access.RoleChange) error {
+	for _, c := range changes {
+		if c.Role == nil {
+			continue
+		}
+		was, named := before.ByOID(c.Role.OID), now.Role(c.Name)
+		if was != nil && !was.SameLogin(now.RoleByOID(was.OID)) || named != nil && before.ByOID(named.OID) == nil {
+			return errs.SQL(codes.SerializationFailure, "could not serialize access due to a concurrent change of role %q", c.Name).
+				WithHint("Its credentials were changed through Kafka meanwhile. Run the transaction again.")
+		}
+	}
+	return nil
+}
+
+// differences are what makes the roles before those after.
+func differences(before, after *auth.Roles, passwords map[uint32]access.Password) (out []access.RoleChange) {
+	for _, old := range before.List() {
+		if now := after.ByOID(old.OID); now == nil || now.Name != old.Name {
+			out = append(out, access.RoleChange{Name: old.Name})
+		}
+	}
+	for _, now := range after.List() {
+		password, set := passwords[now.OID]
+		if old := before.ByOID(now.OID); !auth.Reserved(now.Name) && (old != now || set) {
+			out = append(out, access.RoleChange{Name: now.Name, Role: now, Password: password})
+		}
+	}
+	return out
+}
