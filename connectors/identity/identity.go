@@ -28,6 +28,8 @@ type Options struct {
 	Names []string
 	// Proxies are the senders whose forwarding headers are believed; nil: this machine.
 	Proxies []netip.Prefix
+	// Connections is how many the listener takes, of which no role gets all; 0: any number.
+	Connections int
 	// Admit, unless it is nil, wraps what serves a login and an authenticated request.
 	Admit func(http.Handler) http.Handler
 	// Server keeps the cookies of several servers on one machine apart.
@@ -39,6 +41,7 @@ type door struct {
 	hosts    map[string]bool
 	origins  *http.CrossOriginProtection
 	sessions sessions
+	places   places
 	own      *http.ServeMux
 	next     http.Handler
 	admitted http.Handler // route behind Options.Admit
@@ -99,7 +102,17 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, err)
 		return
 	}
-	r, stop := d.rechecked(r.WithContext(access.WithRole(withVisitor(ctx, who), who.role.Name)), who)
+	if !stops(r) {
+		release, err := d.places.take(who.role, d.o.Connections)
+		if err != nil {
+			w.Header().Set("Connection", "close")
+			w.Header().Set("Retry-After", "1")
+			refuse(w, r, err)
+			return
+		}
+		defer release()
+	}
+	w, r, stop := d.rechecked(w, r.WithContext(access.WithRole(withVisitor(ctx, who), who.role.Name)), who)
 	defer stop()
 	d.admitted.ServeHTTP(w, r)
 }

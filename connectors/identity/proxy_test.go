@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 	"net/netip"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/miracledb/miracledb/log/access"
 )
@@ -79,5 +81,53 @@ func TestRequestEndsWithItsToken(t *testing.T) {
 	want := "token 127.0.0.1 created, token 192.0.2.7 used, token 192.0.2.7 created, token 192.0.2.7 used, token 127.0.0.1 revoked"
 	if got := strings.Join(events, ", "); got != want {
 		t.Errorf("the audit has\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestBodyAfterRevocation(t *testing.T) {
+	d := start(t, Options{})
+	var token Token
+	_ = json.Unmarshal(d.ask(here, "POST", "/v1/tokens", `{"expires":"1h"}`).Body.Bytes(), &token)
+	d.Handler = New(Options{Gate: d.gate}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		d.want(d.ask(here, "DELETE", "/v1/tokens/"+token.ID, ""), 204, "")
+		if b, err := io.ReadAll(r.Body); err == nil || len(b) > 0 {
+			t.Errorf("the route has read %q, %v", b, err)
+		}
+		http.Error(w, "unreadable", http.StatusInternalServerError)
+	}))
+	d.want(d.ask(there, "POST", "/x", "record", "Authorization: Bearer "+token.Text), 401, "not valid any more")
+}
+
+// A role that opens requests without end leaves room for others and for the superuser.
+func TestNoRoleTakesAllConnections(t *testing.T) {
+	d := start(t, Options{})
+	d.role("flood", "", nil)
+	d.role("ann", "", nil)
+	const flood, ann = "Authorization: Basic Zmxvb2Q6", "Authorization: Basic YW5uOg=="
+	open := 0
+	d.Handler = New(Options{Gate: d.gate, Connections: 50}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if access.RoleOf(r.Context()) != "flood" {
+			return
+		}
+		if open++; open < 100 && d.ask(here, "GET", "/x", "", flood).Code != http.StatusOK {
+			d.want(d.ask(here, "GET", "/x", "", ann), 200, "")
+			d.want(d.ask(here, "GET", "/x", ""), 200, "")
+		}
+	}))
+	for range 2 {
+		open = 0
+		if d.ask(here, "GET", "/x", "", flood); open != 45 {
+			t.Errorf("one role has %d of 50 connections", open)
+		}
+	}
+}
+
+func TestAuditHasOnlyText(t *testing.T) {
+	d := start(t, Options{})
+	var got access.Event
+	d.gate.Audit = func(e access.Event) { got = e }
+	d.ask(there, "POST", "/v1/login", `{"user":"a\u0000b`+strings.Repeat("é", 500)+`","password":"x"}`)
+	if !strings.HasPrefix(got.Role, "a\ufffdb") || len(got.Role) > 300 || !utf8.ValidString(got.Role) {
+		t.Errorf("%q", got.Role)
 	}
 }

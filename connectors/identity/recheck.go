@@ -2,7 +2,9 @@ package identity
 
 import (
 	"context"
+	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/log/access"
@@ -12,9 +14,9 @@ import (
 const recheckEvery = time.Second
 
 // rechecked ends a request's context with access.ErrRevoked when its token or session ends. A password is checked once, as in PostgreSQL.
-func (d *door) rechecked(r *http.Request, who visitor) (_ *http.Request, stop func()) {
+func (d *door) rechecked(w http.ResponseWriter, r *http.Request, who visitor) (_ http.ResponseWriter, _ *http.Request, stop func()) {
 	if who.by != "token" && who.by != "session" {
-		return r, func() {}
+		return w, r, func() {}
 	}
 	cookie := d.cookie(r)
 	check := func() error {
@@ -41,5 +43,62 @@ func (d *door) rechecked(r *http.Request, who visitor) (_ *http.Request, stop fu
 		}
 		cancel(access.ErrRevoked)
 	})
-	return r.WithContext(access.WithRecheck(ctx, check)), func() { watch.Stop(); cancel(nil) }
+	r = r.WithContext(access.WithRecheck(ctx, check))
+	if r.Method != http.MethodGet && r.Body != nil && r.Body != http.NoBody {
+		u := &upload{ResponseWriter: w, ReadCloser: r.Body, request: r, check: check}
+		w, r.Body = u, u
+	}
+	return w, r, func() { watch.Stop(); cancel(nil) }
 }
+
+// upload is the body of a request and the writer of its answer. No route gets bytes that arrive after the token has ended, and whatever
+// it answers to that is replaced by 401.
+type upload struct {
+	http.ResponseWriter
+	io.ReadCloser
+	request         *http.Request
+	check           func() error
+	revoked         atomic.Bool
+	begun, replaced bool
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	n, err := u.ReadCloser.Read(p)
+	if ended := u.check(); ended != nil {
+		u.revoked.Store(true)
+		return 0, ended
+	}
+	return n, err
+}
+
+// passes reports whether what the route writes reaches the client.
+func (u *upload) passes() bool {
+	if !u.begun && u.revoked.Load() {
+		u.replaced = true
+		refuse(u.ResponseWriter, u.request, unknown{access.ErrRevoked})
+	}
+	u.begun = true
+	return !u.replaced
+}
+
+func (u *upload) WriteHeader(status int) {
+	if u.passes() {
+		u.ResponseWriter.WriteHeader(status)
+	}
+}
+
+func (u *upload) Write(b []byte) (int, error) {
+	if !u.passes() {
+		return len(b), nil
+	}
+	return u.ResponseWriter.Write(b)
+}
+
+func (u *upload) Flush() {
+	if u.passes() {
+		_ = http.NewResponseController(u.ResponseWriter).Flush()
+	}
+}
+
+// Unwrap: see http.ResponseController.
+func (u *upload) Unwrap() http.ResponseWriter { return u.ResponseWriter }

@@ -34,11 +34,17 @@ func (g *Gate) Note(e Event) {
 	if !g.Secure && !g.guarded.Load() && e.Kind != "refusal" && e.Kind != "token" && !setsPassword(e.Detail) {
 		return
 	}
-	if e.Detail = Redact(e.Detail); len(e.Detail) > maxDetail {
-		e.Detail = strings.ToValidUTF8(e.Detail[:maxDetail], "") + "…"
-	}
+	e.Role, e.Detail = asText(e.Role, maxUserName), asText(Redact(e.Detail), maxDetail)
 	e.At = clock.System{}.Now()
 	g.Audit(e)
+}
+
+// asText makes what a client has sent a short text that SQL can read. One NUL would fail every query of the audit.
+func asText(s string, most int) string {
+	if len(s) > most {
+		s = strings.ToValidUTF8(s[:most], "") + "…"
+	}
+	return strings.ToValidUTF8(strings.ReplaceAll(s, "\x00", "\ufffd"), "\ufffd")
 }
 
 var aboutRole = regexp.MustCompile(`(?i)^(?:create|alter)\s+(?:role|user)\b`)

@@ -14,6 +14,9 @@ func (n *Node) bootstrapUser(ctx context.Context) error {
 	if name == "" || users.Current().HasUsers() {
 		return nil
 	}
+	if r := users.Current().Role(name); r != nil && !r.Login && (r.Deletions == 0 || r.OID == access.BootstrapOID) {
+		return nil // an operator has closed it
+	}
 	password, err := access.NewPassword(n.config.BootstrapPassword)
 	if err != nil {
 		return err

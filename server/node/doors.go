@@ -44,7 +44,7 @@ func maxSessions() int { return max(connections(maxPG), 2*session.ReservedSessio
 func (n *Node) handler(t *term) http.Handler {
 	cluster := n.dir.meta.ClusterID
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
-	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Server: cluster[:min(8, len(cluster))]}
+	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connections(maxHTTP), Server: cluster[:min(8, len(cluster))]}
 	if !t.leads {
 		o.Admit = func(next http.Handler) http.Handler { return doorhttp.OnFollower(n.replica, next) }
 	}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // httpLimits bound what HTTP clients may hold by doing nothing.
@@ -38,6 +40,8 @@ func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler, l httpLimit
 		BaseContext: func(net.Listener) context.Context { return ctx }}
 	limited := &limitedListener{Listener: ln, limits: l}
 	limited.mu.open = map[*limitedConn]struct{}{}
+	limited.refusing.SetLimit(maxRefusing)
+	defer func() { _ = limited.refusing.Wait() }()
 	ended := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(ended)
@@ -79,13 +83,17 @@ func (q *requests) end() { q.running.Lock() }
 // limitedListener answers connections over the limit with 503, and closes those that take nothing of what is written to them.
 type limitedListener struct {
 	net.Listener
-	limits httpLimits
+	limits   httpLimits
+	refusing errgroup.Group
 
 	mu struct {
 		sync.Mutex
 		open map[*limitedConn]struct{}
 	}
 }
+
+// maxRefusing bounds the connections over the limit that wait for their refusal.
+const maxRefusing = 8
 
 const tooManyConnections = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: text/plain\r\nRetry-After: 1\r\nContent-Length: 22\r\n\r\ntoo many connections.\n"
 
@@ -99,9 +107,21 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if l.add(c) {
 			return c, nil
 		}
-		_ = nc.SetWriteDeadline(time.Now().Add(time.Second)) // it fits into any socket's buffer
-		_, _ = io.WriteString(nc, tooManyConnections)
-		_ = nc.Close()
+		refuse := func() {
+			_ = nc.SetWriteDeadline(time.Now().Add(time.Second)) // it fits into any socket's buffer
+			_, _ = io.WriteString(nc, tooManyConnections)
+			_ = nc.Close()
+		}
+		if _, sniffed := nc.(*sniffedConn); !sniffed {
+			refuse()
+		} else if !l.refusing.TryGo(func() error { // a client that speaks TLS can read the answer only after the handshake
+			_ = nc.SetDeadline(time.Now().Add(time.Second))
+			_, _ = nc.Read(make([]byte, 4<<10))
+			refuse()
+			return nil
+		}) {
+			_ = nc.Close()
+		}
 	}
 }
 

@@ -268,7 +268,7 @@ func (c *conn) statementsOf(ctx context.Context, text string) error {
 		c.session.Group()
 	}
 	for i, st := range list {
-		if err := c.spend(ctx, list[i:]...); err != nil {
+		if err := c.spend(ctx, false, list[i:]...); err != nil {
 			return err
 		}
 		p, err := c.session.Prepare(ctx, st, nil)
@@ -499,7 +499,7 @@ func (c *conn) execute(ctx context.Context) error {
 		return nil
 	}
 	if p.result == nil {
-		if err := c.spend(ctx, p.st.prepared.Statement()); err != nil {
+		if err := c.spend(ctx, !c.syncFollows(), p.st.prepared.Statement()); err != nil {
 			return err
 		}
 		r, err := c.session.Execute(ctx, p.st.prepared, p.args)

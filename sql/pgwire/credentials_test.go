@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -144,4 +145,13 @@ func TestAdminCallObeysRoles(t *testing.T) {
 	if nodetest.Exec(t, c, "DROP ROLE bob, ann"); strings.Count(warned, "ACLs of User:") != 1 || !strings.Contains(warned, "User:ann") {
 		t.Errorf("DROP ROLE warns %q", warned)
 	}
+}
+
+func TestBootstrapLeavesAClosedRole(t *testing.T) {
+	config := node.Config{Data: t.TempDir(), BootstrapUser: "miracledb", BootstrapPassword: "old"}
+	s := nodetest.StartWith(t, config)
+	nodetest.Exec(t, connectAs(t, s, "miracledb:old"), "CREATE USER admin SUPERUSER", "ALTER ROLE miracledb NOLOGIN PASSWORD NULL")
+	s.Stop(t)
+	u := &users{Server: nodetest.StartWith(t, config), t: t}
+	u.opens("miracledb", "old", false)
 }

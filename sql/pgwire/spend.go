@@ -31,8 +31,8 @@ type spending struct {
 //   - A message that only reads, outside a transaction, is refused: leaving it out changes nothing.
 //   - Any other transaction waits before its first statement, while it holds no lock. Its further statements are owed.
 //
-// Errors: access.Limited, 57014.
-func (c *conn) spend(ctx context.Context, rest ...sql.Statement) error {
+// more says that statements which are not known yet may follow in the same batch. Errors: access.Limited, 57014.
+func (c *conn) spend(ctx context.Context, more bool, rest ...sql.Statement) error {
 	gate := c.server.o.Gate
 	if gate == nil {
 		return nil
@@ -46,7 +46,7 @@ func (c *conn) spend(ctx context.Context, rest ...sql.Statement) error {
 	if rates.User == 0 && rates.Address == 0 {
 		return nil
 	}
-	owes := before.begun
+	owes := before.begun || more
 	over := gate.Admit(Door, c.role.Name, access.AddressOf(c.net.RemoteAddr()), func() bool {
 		owes = owes || slices.ContainsFunc(rest, func(st sql.Statement) bool { return !c.session.OnlyReads(st) })
 		return owes
@@ -69,6 +69,12 @@ func (c *conn) spend(ctx context.Context, rest ...sql.Statement) error {
 			clock.Sleep(ctx, min(time.Until(until), ratesEvery))
 		}
 	})
+}
+
+// syncFollows reports whether the client's next message has arrived and ends the batch.
+func (c *conn) syncFollows() bool {
+	next, _ := c.in.Peek(min(1, c.in.Buffered()))
+	return len(next) == 1 && next[0] == 'S'
 }
 
 // settle begins the count again when a message or a batch has left no transaction open.

@@ -42,6 +42,9 @@ func owe(t *testing.T, c *pgx.Conn) {
 	t.Helper()
 	nodetest.Exec(t, c, "BEGIN;"+strings.Repeat("SELECT 1;", 3000)+"COMMIT")
 	nodetest.Refused(t, c, "SELECT 1", "53400")
+	if err := c.PgConn().ExecParams(t.Context(), "SELECT 1", nil, nil, nil, nil).Read().Err; stateOf(err) != "53400" {
+		t.Errorf("a query of the extended protocol: %v", err)
+	}
 }
 
 // A script has the same effect over the rate as without one, in the simple and the extended protocol.
@@ -66,7 +69,14 @@ func TestScriptOverTheRate(t *testing.T) {
 			}
 		}
 	}
-	nodetest.Expect(t, root, "SELECT count(*) FROM t WHERE id::text = tenant", "8")
+	var batch pgconn.Batch
+	batch.ExecParams("SELECT 1", nil, nil, nil, nil)
+	batch.ExecParams("INSERT INTO t VALUES (8, '8')", nil, nil, nil, nil)
+	nodetest.Exec(t, c, "BEGIN;"+strings.Repeat("SELECT 1;", 50)+"COMMIT")
+	if _, err := c.PgConn().ExecBatch(t.Context(), &batch).ReadAll(); err != nil {
+		t.Errorf("a batch that begins with a query: %v", err)
+	}
+	nodetest.Expect(t, root, "SELECT count(*) FROM t WHERE id::text = tenant", "9")
 }
 
 func TestResetsAndCancelsPass(t *testing.T) {

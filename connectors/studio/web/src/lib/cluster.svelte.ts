@@ -6,7 +6,7 @@ export interface Member {
   id: number
   role: 'leader' | 'follower' | 'learner' | 'joining'
   reachable: boolean
-  addresses: { cluster?: string; kafka?: string; postgresql?: string; http?: string; https?: boolean }
+  addresses: { cluster?: string; kafka?: string; kafka_tls?: string; postgresql?: string; http?: string; https?: boolean }
   position: string
   /** in seconds; null: not known */
   lag: number | null

@@ -51,7 +51,7 @@
                 <td class="num lag" class:dim={lag(m) === 'unknown'}>{lag(m)}</td>
                 <td class="num">{m.position}</td>
                 <td class="mono">{m.addresses.postgresql}</td>
-                <td class="mono">{m.addresses.kafka}</td>
+                <td class="mono">{m.addresses.kafka ?? m.addresses.kafka_tls}</td>
                 <td class="mono">{#if m.addresses.http}<a href={page(m)}>{m.addresses.http}</a>{/if}</td>
                 <td>{m.version}</td>
               </tr>
