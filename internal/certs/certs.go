@@ -130,6 +130,9 @@ func (f *Files) Expires() (at time.Time) {
 	return at
 }
 
+// Begins is when the certificate in force becomes valid.
+func (f *Files) Begins() time.Time { return f.current().Certificates[0].Leaf.NotBefore }
+
 // current gives what the files say, or said last when what they say now is of no use.
 func (f *Files) current() *tls.Config {
 	f.mu.Lock()

@@ -198,7 +198,7 @@ func (c *conn) read(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		r.conn, r.principal = c, c.identity.principal
+		r.conn, r.principal, r.role = c, c.identity.principal, c.identity.role
 		if !c.enqueue(ctx, r) {
 			return
 		}

@@ -187,9 +187,16 @@ func (f *fetching) read(ctx context.Context) {
 	f.frame.letGo()
 	next := 0
 	for i := range f.request.Topics {
+		revoked := false
 		for j := range f.request.Topics[i].Partitions {
 			p := &f.partitions[next]
 			next++
+			if j == 0 {
+				revoked = f.server.revoked(f.frame, p.partition.Topic)
+			}
+			if revoked {
+				*p = fetched{part: part{partition: p.partition}, meter: p.meter, name: p.name, code: kerr.TopicAuthorizationFailed.Code}
+			}
 			if p.known {
 				f.readOne(ctx, p, &f.request.Topics[i].Partitions[j], f.room()-f.bytes)
 			}

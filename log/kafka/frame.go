@@ -69,6 +69,7 @@ type request struct {
 	began        time.Time        // when it had been read
 	busy         time.Duration    // that the server has worked on it, without waiting
 	throttled    time.Duration    // for how long the client is not read on after it, if it is a Produce
+	role         *access.Role     // that the principal meant, if it came by SASL
 	noted        bool             // its handler has audited it
 	forwarded    bool             // by a follower
 	bare         bool             // a SASL token without a header: body is all of it

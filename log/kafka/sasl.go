@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 )
 
@@ -88,10 +89,27 @@ func (c *conn) strangerUntil() time.Time {
 	return c.identity.strange.Add(c.server.options.StallTimeout)
 }
 
+// ended reports whether the user that a client has authenticated as, if any, was deleted, dropped or renamed.
+func (s *Server) ended(role *access.Role) bool {
+	return role != nil && !role.SameUser(s.access.Current().Role(role.Name))
+}
+
+// recheckAfter is how long a fetch may have waited before its privileges are checked again.
+const recheckAfter = time.Second
+
+// revoked reports whether a fetch that has waited has lost its privilege on a topic meanwhile.
+func (s *Server) revoked(r *request, id log.TopicID) bool {
+	if (clock.System{}).Now().Sub(r.began) < recheckAfter {
+		return false
+	}
+	topic, ok := s.log.TopicByID(id)
+	return ok && (s.ended(r.role) || !s.mayTopic(r, topic.Name))
+}
+
 // mayAsk refuses requests that come before or between authentication; the connection ends, as Kafka's does.
 func (c *conn) mayAsk(key int16) error {
-	switch role := c.identity.role; {
-	case role != nil && !role.SameUser(c.server.access.Current().Role(role.Name)):
+	switch {
+	case c.server.ended(c.identity.role):
 		return errs.New(errs.Denied, "kafka: the connection's user was deleted, dropped or renamed")
 	case key == apiVersionsKey, key == saslHandshakeKey, key == saslAuthenticateKey:
 		return nil

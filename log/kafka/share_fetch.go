@@ -156,6 +156,9 @@ func (f *sharing) read(ctx context.Context) (told bool) {
 		return true // the member has begun anew elsewhere: there nobody would know of what it got here
 	}
 	for _, p := range f.shared {
+		if p.err == nil && f.server.revoked(f.frame, p.partition.Topic) {
+			p.err = kerr.TopicAuthorizationFailed
+		}
 		if p.err == nil && f.want.Records > 0 && f.room > 0 {
 			p.err = f.readOne(ctx, p)
 		}

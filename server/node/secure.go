@@ -133,7 +133,9 @@ func (n *Node) certificateAlarms() (alarms []doorhttp.Alarm) {
 		at := c.files.Expires()
 		a := doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf("the certificate of --%s expires at %s", c.flag, at.UTC().Format(time.RFC3339)),
 			Hint: "Replace its files; no restart is needed."}
-		switch left := time.Until(at); {
+		switch left, begins := time.Until(at), c.files.Begins(); {
+		case time.Until(begins) > 0:
+			a.Severity, a.Message = "error", fmt.Sprintf("the certificate of --%s is not valid before %s", c.flag, begins.UTC().Format(time.RFC3339))
 		case left > expiring:
 			continue
 		case left < 0:

@@ -3,6 +3,8 @@ package pgwire_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -154,4 +156,33 @@ func TestBootstrapLeavesAClosedRole(t *testing.T) {
 	s.Stop(t)
 	u := &users{Server: nodetest.StartWith(t, config), t: t}
 	u.opens("miracledb", "old", false)
+}
+
+func TestWaitingFetchIsAuthorizedAgain(t *testing.T) {
+	u := startUsers(t)
+	nodetest.Exec(t, u.root, "CREATE TABLE w (n int) WITH (append_only)", "GRANT SELECT ON w TO ann, bob")
+	topics, err := u.admin.ListTopics(t.Context(), "w")
+	if err != nil {
+		t.Fatal(err)
+	}
+	answers := make(chan string, 2)
+	for _, name := range []string{"ann", "bob"} {
+		q, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+		p.PartitionMaxBytes, q.MaxWaitMillis, q.MinBytes = 1<<20, 60_000, 1
+		q.Topics = []kmsg.FetchRequestTopic{{Topic: "w", TopicID: topics["w"].ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+		broker := u.kafka(name).SeedBrokers()[0]
+		go func() {
+			a, err := q.RequestWith(t.Context(), broker)
+			if err != nil {
+				answers <- err.Error()
+				return
+			}
+			got := a.Topics[0].Partitions[0]
+			answers <- fmt.Sprint(name, " ", got.ErrorCode, " ", len(got.RecordBatches) > 0)
+		}()
+	}
+	nodetest.Exec(t, u.root, "SELECT pg_sleep(1)", "REVOKE SELECT ON w FROM ann", "SELECT pg_sleep(1.1)", "INSERT INTO w VALUES (1)")
+	if got := slices.Sorted(slices.Values([]string{<-answers, <-answers})); !slices.Equal(got, []string{"ann 29 false", "bob 0 true"}) {
+		t.Errorf("%q", got)
+	}
 }
