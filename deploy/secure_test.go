@@ -287,6 +287,11 @@ func TestSecureServer(t *testing.T) {
 	contains(t, s.sql("CREATE TABLE e (n int) WITH (append_only); CREATE PUBLICATION p FOR TABLE t; CREATE USER watcher PASSWORD 'x'; ALTER ROLE ann SET miracledb.statements_per_second = 0.001"), "200")
 	s.psql(s.pg, "user=ann password=m²", "SELECT 1; SELECT 1;")
 	s.run("x\n", s.bin, "produce", "e", "--brokers", "localhost:"+s.kafka)
+	contains(t, s.sql(`CREATE SCHEMA a; CREATE SCHEMA "a.b"; CREATE MATERIALIZED VIEW a."b.c" AS TABLE t; CREATE MATERIALIZED VIEW "a.b".c AS TABLE t`), "200")
+	s.until("both views with dots", func() bool {
+		metrics := s.ask("GET", s.url()+"/metrics", "", asRoot)
+		return strings.Contains(metrics, `relation="a.b.c"`) && strings.Contains(metrics, `relation="\"a.b\".c"`)
+	})
 	s.metricsFitRules()
 }
 
@@ -348,6 +353,10 @@ func TestSecureCluster(t *testing.T) {
 	follower.until("the token", answers("200"))
 	contains(t, leader.ask("DELETE", leader.url()+"/v1/tokens/"+token.ID, "", asRoot), "204")
 	follower.until("the token's end", answers("4"))
+	member(newSite(t, ca), "--join", "127.0.0.1:"+leader.pooler, "--follow", "--secure=false")
+	leader.until("a warning about the open member", func() bool {
+		return strings.Contains(leader.run("", leader.bin, "cluster", "status", "--server", leader.url()), "--secure")
+	})
 }
 
 func TestHealthTellsWhatIsOpen(t *testing.T) {

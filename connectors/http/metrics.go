@@ -28,7 +28,7 @@ func (o *Options) serveMetrics(w http.ResponseWriter, r *http.Request) {
 			}), err
 		})
 	}
-	promhttp.HandlerFor(gather, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	promhttp.HandlerFor(gather, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }
 
 func (v Viewer) seesSeries(m *dto.Metric) bool {

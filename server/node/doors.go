@@ -118,7 +118,7 @@ func newMetrics() *metrics {
 }
 
 func (m *metrics) rejected(rel *catalog.Relation, records int) {
-	m.rejectedRecords.WithLabelValues(rel.Schema + "." + rel.Name).Add(float64(records))
+	m.rejectedRecords.WithLabelValues(relationLabel(rel)).Add(float64(records))
 }
 
 // observe adds the gauges that are read from the parts when asked.

@@ -43,6 +43,7 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 	m, err := n.Backup(ctx, o)
 	if err != nil {
 		n.metrics.failedBackups.Inc()
+		n.gate.NoteRequest(ctx, identity.Door, "backup", "failed in "+repo)
 		return nil, err
 	}
 	n.gate.NoteRequest(ctx, identity.Door, "backup", m.ID+" in "+repo)

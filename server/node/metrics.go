@@ -12,6 +12,8 @@ import (
 	"github.com/miracledb/miracledb/connectors/fault"
 	doorhttp "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // sqlMeter is the session.Meter of all terms.
@@ -113,4 +115,12 @@ func residentMemory(pid int) int64 {
 	}
 	pages, _ := strconv.ParseInt(fields[1], 10, 64)
 	return pages * int64(os.Getpagesize())
+}
+
+// relationLabel is SCHEMA.NAME. A schema with a dot or a quote is quoted, so that no two relations have one label.
+func relationLabel(rel *catalog.Relation) string {
+	if strings.ContainsAny(rel.Schema, `."`) {
+		return sql.Quote(rel.Schema) + "." + rel.Name
+	}
+	return rel.Schema + "." + rel.Name
 }

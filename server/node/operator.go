@@ -72,6 +72,8 @@ func (c Config) sharedFlags() map[string]string {
 	}
 	return map[string]string{
 		"--history":                    cmp.Or(c.History, time.Hour).String(),
+		"--secure":                     strconv.FormatBool(c.Secure),
+		"--trusted-proxies":            sortedList(c.TrustedProxies),
 		"--trust":                      sortedList(c.Trust),
 		"--webhook-hosts":              sortedList(c.WebhookHosts),
 		"--super-users":                sortedList(c.SuperUsers),

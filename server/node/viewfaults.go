@@ -65,11 +65,11 @@ func (c viewFaults) Collect(to chan<- prometheus.Metric) {
 		if v.Broken[rel.ID] != nil {
 			stopped = 1
 		}
-		to <- prometheus.MustNewConstMetric(stoppedMetric, prometheus.GaugeValue, stopped, database.Name, rel.Schema+"."+rel.Name)
+		to <- prometheus.MustNewConstMetric(stoppedMetric, prometheus.GaugeValue, stopped, database.Name, relationLabel(rel))
 		if stopped == 1 || v.Failure(rel) != nil {
 			failing = 1
 		}
-		to <- prometheus.MustNewConstMetric(faultsMetric, prometheus.GaugeValue, float64(count), database.Name, rel.Schema+"."+rel.Name)
-		to <- prometheus.MustNewConstMetric(failingMetric, prometheus.GaugeValue, failing, database.Name, rel.Schema+"."+rel.Name)
+		to <- prometheus.MustNewConstMetric(faultsMetric, prometheus.GaugeValue, float64(count), database.Name, relationLabel(rel))
+		to <- prometheus.MustNewConstMetric(failingMetric, prometheus.GaugeValue, failing, database.Name, relationLabel(rel))
 	}
 }

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"fmt"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miracledb/miracledb/connectors/identity"
@@ -29,7 +31,10 @@ func (n *Node) tellWhoComesIn() {
 }
 
 // Limit changes how much clients may do; it holds at once.
-func (n *Node) Limit(l access.Limits) { n.gate.SetLimits(l) }
+func (n *Node) Limit(l access.Limits) {
+	n.gate.SetLimits(l)
+	n.gate.Note(access.Event{Kind: "setting", Detail: fmt.Sprintf("user-rate %g, address-rate %g, only counted: %t", l.User, l.Address, l.CountOnly)})
+}
 
 // refusals are the requests over a limit, for /metrics.
 type refusals struct{ gate *access.Gate }
