@@ -188,7 +188,7 @@ func TestWiderColumnsUnderViews(t *testing.T) {
 	p.subscribe()
 	views := []string{"CREATE MATERIALIZED VIEW sums AS " + sums, "CREATE VIEW plain AS SELECT id, city, n FROM shops",
 		"CREATE MATERIALIZED VIEW above AS SELECT p.id, p.city, s.most + p.n AS n FROM plain p JOIN sums s USING (city)",
-		"CREATE MATERIALIZED VIEW cities AS SELECT city, count(*) FROM shops GROUP BY city"}
+		"CREATE MATERIALIZED VIEW cities AS SELECT city, count(*) FROM shops GROUP BY city", "CREATE MATERIALIZED VIEW cut AS SELECT id, city::varchar(5) FROM shops"}
 	p.local(views...)
 	p.local("CREATE PUBLICATION out FOR TABLE cities WITH (topic = 'out')", "CREATE ROLE ann", "GRANT SELECT ON sums TO ann")
 	p.refused("ALTER TABLE shops ALTER n TYPE int", "0A000", "used by a view")
@@ -197,9 +197,9 @@ func TestWiderColumnsUnderViews(t *testing.T) {
 	}
 	for _, step := range [][2]string{{"city TYPE varchar(50)", "2, 'Trondheim', 2, 2"}, {"n TYPE bigint", "3, 'Oslo', 5e12, 3"},
 		{"id TYPE bigint, ALTER price TYPE numeric(12,3), ALTER city TYPE text", "5e12, 'Oslo', 4, 123456.789"}} {
-		p.source("DROP VIEW above, sums, plain, cities; ALTER TABLE shops ALTER "+step[0]+"; INSERT INTO shops VALUES ("+step[1]+")",
+		p.source("DROP VIEW cut, above, sums, plain, cities; ALTER TABLE shops ALTER "+step[0]+"; INSERT INTO shops VALUES ("+step[1]+")",
 			strings.ReplaceAll(strings.Join(views, ";"), "MATERIALIZED", ""))
-		p.equal("shops", "sums", "plain", "above", "cities", `(SELECT attrelid::regclass, attname, format_type(atttypid, atttypmod) FROM pg_attribute
+		p.equal("shops", "cut", "sums", "plain", "above", "cities", `(SELECT attrelid::regclass, attname, format_type(atttypid, atttypmod) FROM pg_attribute
 			WHERE attrelid IN ('sums'::regclass, 'plain'::regclass, 'above'::regclass, 'cities'::regclass) AND attnum > 0) a`)
 	}
 	p.await(p.here, `SELECT bool_or(_value LIKE '%Trondheim%'), bool_or(_value LIKE '%"count":3%'), has_table_privilege('ann', 'sums', 'SELECT') FROM out`, "t|t|t")

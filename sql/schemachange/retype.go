@@ -3,6 +3,7 @@ package schemachange
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -41,7 +42,11 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 	if len(next.Columns) < len(view.Columns) || slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
 		q = optimize.StorePartials(next, q)
 	}
-	if slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {
+	// A running circuit has left out casts that had no effect under the old type. A view that keeps history continues unless it has such a cast.
+	keepsHistory := view.Temporal || d.s.snapshot().Outlived(view) != nil
+	if view.Kind == catalog.MaterializedView && (!keepsHistory || strings.Contains(strings.ToLower(view.Query), "char")) {
+		next.Generation++
+	} else if slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {
 		return nil
 	}
 	storedAlike := slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type || isText(a.Type) && isText(b.Type) })
@@ -50,9 +55,6 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 			return err
 		}
 		if err := d.s.session.Tx().LockRelation(ctx, view.ID, d.s.session.LockTimeout()); err != nil {
-			return err
-		}
-		if err := d.s.restartEverywhere(ctx, view, next); err != nil {
 			return err
 		}
 		if err := d.succeedView(view, next); err != nil {
