@@ -18,9 +18,9 @@ import (
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/raft"
+	"github.com/miracledb/miracledb/sql/session"
 )
 
 const (
@@ -122,7 +122,7 @@ func (o operator) Status(ctx context.Context) (doorhttp.ClusterStatus, error) {
 		if m.Heard {
 			member.Position, member.Lag = m.Report.Position.String(), new(m.Lag.Round(time.Millisecond).Seconds())
 		}
-		if m.Heard && m.Report.Age < unknownAge {
+		if m.Heard && m.Report.Age < session.UnknownAge {
 			member.Age = new((m.Report.Age + m.Contact).Round(time.Millisecond).Seconds())
 		}
 		out.Members = append(out.Members, member)
@@ -247,7 +247,7 @@ func (o operator) Remove(ctx context.Context, id uint64) error {
 
 func (o operator) audit(ctx context.Context, detail string) {
 	o.n.slog.Info(detail)
-	o.n.gate.Note(access.Event{Kind: "cluster", Role: access.RoleOf(ctx), Door: identity.Door, Detail: detail})
+	o.n.gate.NoteRequest(ctx, identity.Door, "cluster", detail)
 }
 
 func memberDesc(name, help string) *prometheus.Desc {

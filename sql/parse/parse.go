@@ -8,6 +8,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"github.com/pganalyze/pg_query_go/v6/parser"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -38,6 +39,35 @@ func (s *Statement) EndsBlock() bool {
 		return true
 	}
 	return false
+}
+
+// Resets reports whether the statement only controls the transaction, or gives up state of the session.
+func (s *Statement) Resets() bool {
+	switch n := s.Tree.GetNode().(type) {
+	case *pg.Node_TransactionStmt, *pg.Node_DiscardStmt, *pg.Node_DeallocateStmt, *pg.Node_ClosePortalStmt, *pg.Node_UnlistenStmt:
+		return true
+	case *pg.Node_VariableSetStmt:
+		kind := n.VariableSetStmt.Kind
+		return kind == pg.VariableSetKind_VAR_RESET || kind == pg.VariableSetKind_VAR_RESET_ALL || kind == pg.VariableSetKind_VAR_SET_DEFAULT
+	}
+	return strings.EqualFold(s.Text(), "SELECT pg_advisory_unlock_all()") // as the pools of asyncpg and Npgsql write it
+}
+
+// OnlyReads reports whether the statement is SHOW, or a query that neither writes, locks rows, nor calls one of the changing functions.
+func (s *Statement) OnlyReads(changing map[string]bool) bool {
+	reads := s.Tree.GetSelectStmt() != nil || s.Tree.GetVariableShowStmt() != nil
+	if !reads {
+		return false
+	}
+	Walk(s.Tree.ProtoReflect(), func(m protoreflect.Message) {
+		switch n := m.Interface().(type) {
+		case *pg.IntoClause, *pg.LockingClause, *pg.InsertStmt, *pg.UpdateStmt, *pg.DeleteStmt, *pg.MergeStmt:
+			reads = false
+		case *pg.FuncCall:
+			reads = reads && !changing[LastName(n.Funcname)]
+		}
+	})
+	return reads
 }
 
 // Position turns a tree's location into a 1-based character position in Source; 0: unknown.
