@@ -347,9 +347,13 @@ func (to target) reselect(ctx context.Context, tuple []field) (exists bool, err 
 		if k := slices.IndexFunc(to.t.Columns, func(known column) bool { return known.Name == c.Name }); k >= 0 {
 			name = names[to.t.Columns[k].Number-1]
 		}
-		if selected = append(selected, "NULL"); tuple[i].kind == fieldUnchanged {
+		switch selected = append(selected, "NULL"); {
+		case tuple[i].kind == fieldUnchanged:
 			selected[i] = name
-		} else if c.identity {
+		case !c.identity || to.byKey && len(to.identity) == len(to.columns) && !slices.Contains(to.rel.Key, to.places[i]):
+		case tuple[i].kind == fieldNull:
+			conditions = append(conditions, name+" IS NULL")
+		default:
 			args = append(args, []byte(tuple[i].text))
 			conditions = append(conditions, fmt.Sprintf("%s = $%d", name, len(args)))
 		}

@@ -32,6 +32,19 @@ func TestRewrittenValuesArrive(t *testing.T) {
 	p.equal("t")
 }
 
+// The catalog says FULL, but the backlog has the key only, and the large value must be read from the source.
+func TestIdentityOfAPartitionChangesInABacklog(t *testing.T) {
+	p := newPair(t)
+	p.source(`CREATE TABLE t (id int PRIMARY KEY, n int, m int, doc text) PARTITION BY LIST (id); CREATE TABLE leaf PARTITION OF t DEFAULT;
+		INSERT INTO t SELECT id, NULL, 0, ` + toasted + ` FROM generate_series(1, 2) id; CREATE PUBLICATION p FOR TABLE t WITH (publish_via_partition_root)`)
+	p.local(p.create())
+	p.ready()
+	p.local("ALTER SUBSCRIPTION s DISABLE", "SELECT resync_table('t')")
+	p.source("UPDATE t SET m = 1", "ALTER TABLE leaf REPLICA IDENTITY FULL")
+	p.local("ALTER SUBSCRIPTION s ENABLE")
+	p.sound("t")
+}
+
 func TestNewKeysDoNotDoubleRows(t *testing.T) {
 	p := newPair(t)
 	p.source("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
