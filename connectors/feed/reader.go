@@ -69,6 +69,9 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 			return err
 		}
 	}
+	if !at.IsZero() && at.Less(r.o.Catalog.Gap(r.rel)) {
+		return errs.New(errs.NotFound, "%w: compaction had removed records that %q held at %v before this node read them", log.ErrHistoryThinned, r.rel.Name, at)
+	}
 	if r.rel.Kind != catalog.MaterializedView {
 		return nil
 	}

@@ -113,7 +113,9 @@ func (t *transaction) sendBulk(ctx context.Context, k *bulk) error {
 			if err := t.orderBefore(ctx, s); err != nil {
 				return err
 			}
-			t.orderPiece(s)
+			if err := t.orderPiece(ctx, s); err != nil {
+				return err
+			}
 			s.batch = nil
 		}
 		t.sendings = nil

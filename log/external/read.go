@@ -262,7 +262,11 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	case refOwn, refOwnAhead, refPiece:
 		want = r.count
 	}
-	if cut := h.log.start(r.partition) > r.base; countRecords(pb.Batch) < want || cut && r.kind == refForeign {
+	cut := h.log.start(r.partition) > r.base
+	if r.kind == refCommit { // its records take effect now, also for a reader that had passed them
+		cut = h.log.start(r.partition) > r.first
+	}
+	if countRecords(pb.Batch) < want || cut && (r.kind == refForeign || r.kind == refCommit) {
 		e.Thinned, e.Lacking = true, append(e.Lacking, r.partition.Topic)
 		b, _ := h.log.binding(r.partition)
 		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut, Tombstones: h.log.settingsOf(b.Name).tombstones})

@@ -184,7 +184,9 @@ func (t *transaction) orderBelow(ctx context.Context) error {
 			return err
 		}
 		if split[s.partition] && t.log.scanner.get(s.partition) != nil {
-			t.orderPiece(s)
+			if err := t.orderPiece(ctx, s); err != nil {
+				return err
+			}
 		}
 	}
 	t.sendings = slices.DeleteFunc(t.sendings, func(s *sending) bool { return s.piece })
@@ -261,7 +263,10 @@ func errHistory(topic string) error {
 }
 
 // orderPiece gives one batch a Position of its own. Its records take effect with the group's append.
-func (t *transaction) orderPiece(s *sending) {
+func (t *transaction) orderPiece(ctx context.Context, s *sending) error {
+	if err := t.checkOpenKeys(ctx, s); err != nil {
+		return err
+	}
 	r := ref{kind: refPiece, partition: s.partition, base: s.base, count: s.count, producer: t.producer.who.ID}
 	i := slices.IndexFunc(t.pieces, func(p ref) bool { return p.partition == s.partition })
 	if i < 0 {
@@ -274,6 +279,7 @@ func (t *transaction) orderPiece(s *sending) {
 	o.own, o.absent = true, true
 	t.log.scanner.passed(s.partition, s.end(), false)
 	t.fence(s.partition, s.end())
+	return nil
 }
 
 // locate notes the first offset of each submitted batch that has records in s.

@@ -26,7 +26,7 @@ const (
 )
 
 // openCluster opens the log in a Kafka cluster.
-func (n *Node) openCluster() error {
+func (n *Node) openCluster(ctx context.Context) error {
 	options, err := n.config.Cluster.options()
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (n *Node) openCluster() error {
 		}
 		return n.dir.followsCommits(commits)
 	}
-	if err := n.connectCluster(options); err != nil {
+	if err := n.awaitCluster(ctx, options); err != nil {
 		return err
 	}
 	l := n.external
@@ -65,21 +65,6 @@ func (n *Node) openCluster() error {
 		return errors.Join(err, l.Close())
 	}
 	return nil
-}
-
-func (n *Node) connectCluster(o external.Options) error {
-	if n.config.Follow {
-		f, err := external.OpenFollower(context.Background(), o)
-		if err == nil {
-			n.Log, n.external = f, f.Log
-		}
-		return err
-	}
-	l, err := external.Open(context.Background(), o)
-	if err == nil {
-		n.Log, n.external = l, l
-	}
-	return err
 }
 
 // rejoin lets the stores of a restored directory follow the log that they came from, in place of the restored copy of that log.

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
 )
 
 // FormatVersion is that of the data directory as a whole; each store has its own besides.
@@ -43,6 +44,8 @@ type meta struct {
 	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.
 	Rebuilding bool            `json:"rebuilding,omitempty"`
 	Lacks      map[string]lack `json:"lacks,omitempty"`
+	// Gaps are the Positions from which tables have the right rows although they missed compacted records, by topic id.
+	Gaps map[string]log.Position `json:"gaps,omitempty"`
 	// Begun is when the tables' heap was last empty; zero: it came from a snapshot or an earlier release.
 	Begun time.Time `json:"begun,omitzero"`
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -30,6 +31,11 @@ const (
 // connections is how many connections a door takes: at most so many, and at most a fifth of the process's file descriptors, so
 // that the three doors together leave two fifths to files.
 func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
+
+// clientLimits are those of the HTTP listener.
+func clientLimits(parting time.Duration) httpLimits {
+	return httpLimits{connections: connections(maxHTTP), header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute, parting: parting}
+}
 
 // handler serves HTTP for one term.
 func (n *Node) handler(t *term) http.Handler {

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 // compactionCase writes the topic of a table (id int PRIMARY KEY, v int).
@@ -234,5 +237,37 @@ func TestCompactionByARecordThatIsNotOrdered(t *testing.T) {
 	s.newDirectory()
 	if why := s.refusal(); !strings.Contains(why, "a rejected record") {
 		t.Errorf("the refusal: %q", why)
+	}
+}
+
+// A rebuild has the right rows in the end. Where compaction has removed earlier ones, it has no past to show or to resume from.
+func TestPastOfACompactedTable(t *testing.T) {
+	s := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE whole (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW total AS SELECT sum(v) FROM t",
+		"INSERT INTO t VALUES (1, 1), (2, 2)", "INSERT INTO whole VALUES (1)")
+	early := s.Log.End()
+	s.exec("DELETE FROM t WHERE id = 1")
+	s.compactAll(false, "t")
+	s.CatchUp(t)
+	late := s.Log.End()
+	s.exec("INSERT INTO whole VALUES (2)")
+	s.Stop(t)
+	s.newDirectory()
+	for range 2 {
+		s.start()
+		c := s.Connect(t)
+		nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", early))
+		nodetest.Refused(t, c, "SELECT sum(v) FROM t", "72000")
+		nodetest.Refused(t, c, "TABLE total", "72000")
+		nodetest.Expect(t, c, "TABLE whole", "1")
+		rel, _ := s.Catalog.Current().Lookup("public", "t")
+		if _, err := s.Bus.Feed.Resume(t.Context(), rel, early.String()); !errs.Is(err, errs.NotFound) {
+			t.Errorf("a subscriber that would miss the delete resumes: %v", err)
+		}
+		if _, err := s.Bus.Feed.Resume(t.Context(), rel, late.String()); err != nil {
+			t.Errorf("a subscriber that has the last change: %v", err)
+		}
+		nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", late))
+		nodetest.Expect(t, c, "SELECT sum(v) FROM t", "2")
+		s.Stop(t)
 	}
 }

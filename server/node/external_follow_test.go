@@ -187,3 +187,34 @@ func TestFollowerOverKafkaLacksRecords(t *testing.T) {
 	f.sameRowsAs(w)
 	w.awaitHealth("lacks", false)
 }
+
+// A follower that catches up steps over many commits at once. It does not show a view's older rows for a moment between them.
+func TestFollowerOverKafkaShowsNoOlderPast(t *testing.T) {
+	w := startOverKafka(t, "CREATE TABLE e (n int) WITH (append_only)", "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM e", "INSERT INTO e VALUES (1)")
+	time.Sleep(1100 * time.Millisecond)
+	w.exec("INSERT INTO e VALUES (2)")
+	at := w.Log.End()
+	w.exec("INSERT INTO e VALUES (3)")
+	f := w.follower()
+	f.start(fmt.Sprintf("SET miracledb.as_of = '%v'", at))
+	f.expect("SELECT count(*) FROM e", "2")
+	if got, err := nodetest.TextErr(t.Context(), f.sql, "TABLE total"); got != "2" && !strings.Contains(fmt.Sprint(err), "72000") {
+		t.Errorf("the view had %q rows: %v", got, err)
+	}
+}
+
+// Records of a transaction that the follower had seen open are removed before it sees the commit.
+func TestFollowerOverKafkaLacksAnOpenTransaction(t *testing.T) {
+	w := startOverKafka(t, "CREATE TABLE e (v int) WITH (append_only)")
+	topic, f := topicWriter{w, "e"}, w.follower()
+	k := topic.begin("a", "1", valueOne)
+	f.start("SELECT count(*) FROM e")
+	f.Stop(t)
+	topic.end(k, true)
+	w.expect("SELECT count(*) FROM e", "1")
+	w.kafka.Cut("e", 0, 1)
+	w.ExemptFromReplay("e")
+	if why := f.refusal(); !strings.Contains(why, `stream "e" lacks records`) {
+		t.Errorf("the refusal: %q", why)
+	}
+}

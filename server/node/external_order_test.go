@@ -154,3 +154,16 @@ func TestParentsComeFirst(t *testing.T) {
 	s.start()
 	s.expect("SELECT count(*) FROM c", "60")
 }
+
+// However large a transaction is, it does not write a key that an open Kafka transaction would overwrite later.
+func TestLargeWriteMeetsAnOpenTransaction(t *testing.T) {
+	s := newOverKafka(t)
+	s.config.Spill = node.Spill{Transaction: 1, Tick: 1, Batch: 1000}
+	s.start("CREATE TABLE t (id int PRIMARY KEY, v int)")
+	w := topicWriter{s, "t"}
+	k := w.begin("a", "1", valueOne)
+	nodetest.Refused(t, s.sql, "INSERT INTO t SELECT n, 0 FROM generate_series(1, 2000) n", "40001")
+	s.exec("INSERT INTO t SELECT n, 0 FROM generate_series(2, 2000) n")
+	w.end(k, true)
+	s.expect("SELECT count(*), sum(v) FROM t", "2000|1")
+}

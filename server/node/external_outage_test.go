@@ -5,8 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -23,6 +26,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -256,4 +260,69 @@ func revive(t *testing.T, brokers ...*testenv.KafkaServer) {
 			}
 		}
 	}
+}
+
+// A server that is restarted during an outage waits for the cluster, and says so. One on a new directory may have the wrong address, and fails.
+func TestStartDuringAnOutage(t *testing.T) {
+	s := startOverKafka(t, "CREATE TABLE t AS SELECT 1 AS n")
+	s.Stop(t)
+	var addresses [2]string
+	for i := range addresses {
+		port, err := testenv.FreePort()
+		if err != nil {
+			t.Fatal(err)
+		}
+		addresses[i] = fmt.Sprint("127.0.0.1:", port)
+	}
+	c := s.config
+	c.Brokers, c.PG, c.HTTP = addresses[:1], node.Address{HostPort: "127.0.0.1:0", Asked: true}, node.Address{HostPort: addresses[1], Asked: true}
+	opened := make(chan error, 1)
+	go func() {
+		opened <- node.Serve(t.Context(), c, slog.New(slog.DiscardHandler), func(*node.Node) error { return errors.ErrUnsupported })
+	}()
+	s.kafka.Until(func(ctx context.Context) error {
+		if len(opened) > 0 {
+			t.Fatalf("the start has ended: %v", <-opened)
+		}
+		conn, err := net.Dial("tcp", addresses[1])
+		if err == nil {
+			err = conn.Close()
+		}
+		return err
+	})
+	s.HTTP = addresses[1]
+	for path, want := range map[string]int{"/healthz": http.StatusOK, "/readyz": http.StatusServiceUnavailable, "/v1/health": http.StatusServiceUnavailable} {
+		if status, text := s.request("", http.MethodGet, path, ""); status != want || want != http.StatusOK && !strings.Contains(text, "Kafka") {
+			t.Errorf("%s: %d %s", path, status, text)
+		}
+	}
+	fresh := &overKafka{t: t, config: c}
+	if fresh.newDirectory(); !strings.Contains(fresh.refusal(), "does not answer") {
+		t.Error("a new directory is not refused")
+	}
+	forward(t, addresses[0], s.config.Brokers[0])
+	if err := <-opened; !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("the start has ended with: %v", err)
+	}
+}
+
+// forward passes connections from one address to another until the test ends.
+func forward(t *testing.T, from, to string) {
+	ln, err := net.Listen("tcp", from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ln.Close() })
+	pass := func(from, to net.Conn) {
+		_, _ = io.Copy(to, from)
+		_ = to.Close()
+	}
+	go func() {
+		for in, err := ln.Accept(); err == nil; in, err = ln.Accept() {
+			if out, err := net.Dial("tcp", to); err == nil {
+				go pass(in, out)
+				go pass(out, in)
+			}
+		}
+	}()
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -156,9 +157,49 @@ func (n *Node) settleLacks(ctx context.Context, accepted bool) error {
 	}
 	n.lacks.Lock()
 	defer n.lacks.Unlock()
+	if err := n.noteGaps(lacking); err != nil {
+		return err
+	}
 	maps.DeleteFunc(n.dir.meta.Lacks, func(id string, now lack) bool { return lacking[id] == now })
 	n.dir.meta.Rebuilding = false
 	return n.dir.writeMeta()
+}
+
+// noteGaps ends the past of the tables that have missed records at their newest record, which may be the one that replaced them. The caller holds n.lacks.
+func (n *Node) noteGaps(lacking map[string]lack) error {
+	gaps := map[string]log.Position{}
+	for _, t := range n.Log.Topics() {
+		key := t.ID.String()
+		until := n.dir.meta.Gaps[key]
+		_, lacks := lacking[key]
+		if rel, ok := n.Catalog.Current().ByTopic(t.ID); !ok || rel.Kind != catalog.Table {
+			lacks = false
+		}
+		for i := int32(0); i < t.Partitions && lacks; i++ {
+			at, err := n.Log.PositionOf(log.Partition{Topic: t.ID, Index: i}, math.MaxInt64)
+			if err != nil && !errors.Is(err, log.ErrUnknownPartition) {
+				return err
+			}
+			if until.Less(at) {
+				until = at
+			}
+		}
+		if !until.IsZero() {
+			gaps[key] = until
+		}
+	}
+	n.dir.meta.Gaps = gaps
+	n.announceGaps()
+	return nil
+}
+
+// announceGaps tells the readers of the past about meta.Gaps.
+func (n *Node) announceGaps() {
+	for key, until := range n.dir.meta.Gaps {
+		if id, err := catalog.ParseTopicID(key); err == nil {
+			n.Catalog.SetGap(id, until)
+		}
+	}
 }
 
 // judgeLacks raises an alarm for each relation that may have other rows, or with refuse returns an error that names them all.

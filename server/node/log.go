@@ -18,7 +18,7 @@ type Log interface {
 	Close() error
 }
 
-func (n *Node) openLog() error {
+func (n *Node) openLog(ctx context.Context) error {
 	if len(n.config.Brokers) == 0 {
 		if err := n.dir.follows(""); err != nil {
 			return err
@@ -41,5 +41,5 @@ func (n *Node) openLog() error {
 		}
 		return err
 	}
-	return n.openCluster()
+	return n.openCluster(ctx)
 }

@@ -98,7 +98,7 @@ type Node struct {
 // Open opens the data directory and recovers; it listens, and answers nobody yet.
 func Open(c Config, l *slog.Logger) (*Node, error) { return open(context.Background(), c, l) }
 
-// open is Open with a context that ends the wait of a node that joins a cluster.
+// open is Open with a context that ends the wait of a node that joins a cluster, or whose Kafka cluster is down.
 func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	c = c.withDefaults()
 	if err := c.Validate(); err != nil {
@@ -126,7 +126,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	if err := n.enterCluster(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.openStores(); err != nil {
+	if err := n.openStores(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.openSQL(); err != nil {
@@ -192,14 +192,14 @@ func (n *Node) openTLS() (err error) {
 	return err
 }
 
-func (n *Node) openStores() (err error) {
+func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.openDisk(); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(n.dir.dir(linksFolder)); err != nil {
 		return err
 	}
-	if err := n.openLog(); err != nil {
+	if err := n.openLog(ctx); err != nil {
 		return err
 	}
 	n.onClose(n.Log.Close)
@@ -237,6 +237,7 @@ func newCatalog() *catalog.Catalog {
 
 func (n *Node) openSQL() (err error) {
 	n.Catalog = newCatalog()
+	n.announceGaps()
 	if err := n.openSchemas(); err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func sandboxDigests(ctx context.Context, data string, now time.Time) (_ []backup
 		return nil, err
 	}
 	n.onClose(n.dir.close)
-	if err := n.openStores(); err != nil {
+	if err := n.openStores(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.openSQL(); err != nil {

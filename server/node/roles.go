@@ -134,8 +134,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	parts.run("HTTP", func(ctx context.Context) error { // health is answered while recovery goes on
 		ln := lend(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		return serveHTTP(ctx, n.sniffing(ln), studio.Handler(n.handler(t)), httpLimits{connections: connections(maxHTTP),
-			header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute, parting: n.parting(t)})
+		return serveHTTP(ctx, n.sniffing(ln), studio.Handler(n.handler(t)), clientLimits(n.parting(t)))
 	})
 	err := n.startTerm(lasts, t)
 	if err == nil {

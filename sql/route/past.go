@@ -31,6 +31,9 @@ const snapshotTooOld codes.Code = "72000"
 // maxSince bounds the rows appended to a stream since the moment that is read: their hashes are held in memory.
 const maxSince = 4_000_000
 
+// longestTick is how much older than asked the state of a view may be, over a Kafka cluster.
+const longestTick = time.Second
+
 // moment reads the setting: a time in the session's zone, or a Position.
 func (s *Reader) moment(ctx context.Context) (log.Position, error) {
 	text := s.session.Modes().AsOf
@@ -115,6 +118,13 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
 	}
+	if _, shared := s.o.Log.(log.SharedLog); shared && at != asked { // followers and new directories catch up in long ticks
+		first, _ := s.TimeOf(at)
+		if last, _ := s.TimeOf(before(asked)); last.Sub(first) > longestTick {
+			return at, errs.SQL(snapshotTooOld, "this server was catching up, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
+				WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or ask the server that was writing then.")
+		}
+	}
 	for _, rel := range r.relations {
 		if !mark.Covers(rel.ID) {
 			return at, errs.SQL(snapshotTooOld, "materialized view %q was stopped or recovering on this node at miracledb.as_of = %q", rel.Name, s.session.Modes().AsOf).
@@ -158,6 +168,10 @@ func (s *Reader) TimeOf(p log.Position) (time.Time, bool) {
 
 // existed fails when a relation was not there at a Position, or had rows of another shape.
 func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+	if gap := s.o.Catalog.Gap(rel); at.Less(gap) {
+		return errs.SQL(snapshotTooOld, "the past of %q begins at position %v on this server", rel.Name, gap).
+			WithDetail("The Kafka cluster had compacted earlier records before the server read them.")
+	}
 	if rel.Kind == catalog.System || rel.Temporary() || !at.Less(rel.Since) {
 		return nil
 	}

@@ -28,6 +28,7 @@ type Catalog struct {
 		system  []*Relation
 		counts  map[uint64]Count
 		history history
+		gaps    map[log.TopicID]log.Position
 	}
 }
 
