@@ -69,11 +69,8 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 			return err
 		}
 	}
-	if !at.IsZero() && at.Less(r.o.Catalog.Gap(r.rel)) {
-		return errs.New(errs.NotFound, "%w: compaction had removed records that %q held at %v before this node read them", log.ErrHistoryThinned, r.rel.Name, at)
-	}
-	if r.rel.Kind != catalog.MaterializedView {
-		return nil
+	if err := r.behindGap(at); err != nil || r.rel.Kind != catalog.MaterializedView {
+		return err
 	}
 	held, err := r.o.Versions.Acquire(ctx, at)
 	if err != nil {
@@ -91,6 +88,15 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 	return err
 }
 
+// behindGap fails when this node's changes since a Position may lack deletes: see catalog.Catalog.Gap.
+func (r *reader) behindGap(at log.Position) error {
+	if at.IsZero() || !at.Less(r.o.Catalog.Gap(r.rel)) {
+		return nil
+	}
+	return errs.New(errs.NotFound, "%w: compaction had removed records that %q held at %v before this node read them", log.ErrHistoryThinned, r.rel.Name, at).
+		WithHint("Begin again with a snapshot. For a publication, drop the relation from it and add it again.")
+}
+
 // difference visits the net changes between two Positions, neither of which is after the version.
 func (r *reader) difference(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
 	store := r.store()
@@ -102,6 +108,9 @@ func (r *reader) difference(ctx context.Context, v *version.Version, from, to lo
 
 // history visits the changes of each transaction after from.After, up to the version.
 func (r *reader) history(ctx context.Context, v *version.Version, from Place, fn visitor) error {
+	if err := r.behindGap(from.After); err != nil {
+		return err
+	}
 	changed := func(at log.Position, d heap.Difference) error { return r.changed(at, d, fn) }
 	switch {
 	case r.store() == nil:

@@ -44,6 +44,9 @@ func (w *writer) commit(ctx context.Context) error {
 		w.log.status.fail(cause)
 		committed, err := w.resume(ctx, commits)
 		switch {
+		case errors.Is(err, log.ErrProducerFenced) && !committed: // the records would lie before the rival's claim
+			w.discard(errAborted(err))
+			return err
 		case err != nil:
 			return err
 		case committed:
@@ -74,7 +77,9 @@ func (w *writer) writeCommits(ctx context.Context, commits []commit) error {
 			return err
 		}
 		got, err := w.producer.produce(ctx, map[place][]byte{at: batch})
-		next = got[at].base + n
+		if next = got[at].base + n; err == nil && got[at].base < w.offset {
+			w.log.scanner.lostCommits.Store(true)
+		}
 		return err
 	}
 	for i := range commits {
@@ -124,13 +129,33 @@ func (w *writer) awaitMarkers() {
 	}
 }
 
+// takeOver claims the log at a start. The writer before may take the transactional id back until it has read a claim, so a try can fail.
+func (w *writer) takeOver(ctx context.Context) error {
+	for until := time.Now().Add(requestTimeout); ; {
+		w.id, w.producer.who = rand.Uint64()|1, log.NoProducer
+		err := w.claim(ctx, w.id)
+		switch {
+		case !slices.ContainsFunc([]error{errEpoch, kerr.InvalidTxnState, kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping},
+			func(lost error) bool { return errors.Is(err, lost) }):
+			return err
+		case time.Now().After(until):
+			return errs.New(errs.Unavailable, "another program keeps taking the transactional id %q: %w", w.producer.id, err).WithHint("Stop the other server of this database.")
+		case !clock.Sleep(ctx, retryPause):
+			return canceled(ctx)
+		}
+	}
+}
+
+// resumption is the claim of any writer after a fault. It ends no other writer: its own stops at the start's claim of a later one.
+const resumption = 2
+
 // claim takes the transactional id and says so in __commits. All that was committed before lies below w.offset afterwards.
-func (w *writer) claim(ctx context.Context) error {
+func (w *writer) claim(ctx context.Context, id uint64) error {
 	if err := w.producer.begin(ctx); err != nil {
 		return err
 	}
 	w.noteProducer()
-	return w.writeCommits(ctx, []commit{{time: w.log.opts.Clock.Now().UnixNano(), writer: w.id}})
+	return w.writeCommits(ctx, []commit{{time: w.log.opts.Clock.Now().UnixNano(), writer: id}})
 }
 
 // resume makes the producer usable after a fault, and reports whether the records in doubt were committed. Errors: ErrProducerFenced,
@@ -138,7 +163,7 @@ func (w *writer) claim(ctx context.Context) error {
 func (w *writer) resume(ctx context.Context, doubt []commit) (committed bool, err error) {
 	from := w.offset
 	for ; ctx.Err() == nil; clock.Sleep(ctx, outagePause) {
-		err := w.claim(ctx)
+		err := w.claim(ctx, resumption)
 		switch {
 		case err == nil:
 			committed, err = w.readOwn(ctx, from, w.offset, doubt)
@@ -147,7 +172,7 @@ func (w *writer) resume(ctx context.Context, doubt []commit) (committed bool, er
 			}
 		case errors.Is(err, errEpoch): // a rival, or the cluster has timed our transaction out
 			for until := time.Now().Add(rivalGrace); ; clock.Sleep(ctx, outagePause) {
-				if _, err = w.readOwn(ctx, from, 0, doubt); err != nil {
+				if committed, err = w.readOwn(ctx, from, 0, doubt); err != nil {
 					break
 				}
 				if time.Now().After(until) {
@@ -157,7 +182,7 @@ func (w *writer) resume(ctx context.Context, doubt []commit) (committed bool, er
 			}
 		}
 		if errors.Is(err, log.ErrProducerFenced) {
-			return false, err
+			return committed, err
 		}
 		if err != nil {
 			w.log.status.fail(err)
@@ -166,12 +191,12 @@ func (w *writer) resume(ctx context.Context, doubt []commit) (committed bool, er
 	return false, context.Cause(ctx)
 }
 
-// readOwn reads __commits from an offset on, at least up to another. It expects our claims and the records in doubt, and reports
+// readOwn reads __commits from an offset on, at least up to another. It expects resumptions and the records in doubt, and reports
 // whether those are there. Errors: ErrProducerFenced (there is another writer's).
 func (w *writer) readOwn(ctx context.Context, from, to int64, doubt []commit) (found bool, err error) {
 	_, err = w.log.readCommits(ctx, from, to, func(c *commit, _ source) error {
 		switch {
-		case c.writer == w.id:
+		case c.writer == resumption:
 		case len(doubt) > 0 && bytes.Equal(c.encode(nil), doubt[0].encode(nil)):
 			found, doubt = true, doubt[1:]
 		default:
@@ -186,7 +211,12 @@ func (w *writer) readOwn(ctx context.Context, from, to int64, doubt []commit) (f
 func (w *writer) lookForRival(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	next, err := w.log.readCommits(ctx, w.offset, 0, func(*commit, source) error { return fencedError(w.producer.id) })
+	next, err := w.log.readCommits(ctx, w.offset, 0, func(c *commit, _ source) error {
+		if c.writer == resumption {
+			return nil
+		}
+		return fencedError(w.producer.id)
+	})
 	if errors.Is(err, log.ErrProducerFenced) {
 		return err
 	}

@@ -246,6 +246,13 @@ func (l *Log) End() log.Position {
 	return l.mu.end()
 }
 
+// LastWriter identifies the last Open of the database, by any node; 0: that of an earlier release.
+func (l *Log) LastWriter() uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.mu.Writer
+}
+
 // Topics: see log.Log.
 func (l *Log) Topics() []log.Topic {
 	l.mu.RLock()

@@ -31,12 +31,19 @@ type ask struct {
 type fetched struct {
 	data       []byte // record batches; the last one may be cut short
 	start, end int64  // the first offset kept, the high watermark
-	aborted    []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	err        error
+	// diverged is where the partition stops being what was read of it, if that is below the offset; -1: it does not.
+	diverged int64
+	aborted  []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	err      error
 }
 
 // fetch reads partitions of one broker, waiting up to wait for something to be there. It answers in the order of asks.
 func (c *cluster) fetch(ctx context.Context, via brokers, broker int32, asks []ask, committed bool, wait time.Duration) ([]fetched, error) {
+	return c.fetchAfter(ctx, via, broker, asks, nil, committed, wait)
+}
+
+// fetchAfter is fetch with the leader epoch of the batch before each offset, or -1. By that a broker tells when it has lost records that were read.
+func (c *cluster) fetchAfter(ctx context.Context, via brokers, broker int32, asks []ask, epochs []int32, committed bool, wait time.Duration) ([]fetched, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, responseBytes
 	if committed {
@@ -63,6 +70,9 @@ func (c *cluster) fetch(ctx context.Context, via brokers, broker int32, asks []a
 		}
 		p, t := kmsg.NewFetchRequestTopicPartition(), &req.Topics[topics[a.topic]]
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = a.partition, a.offset, a.maxBytes
+		if epochs != nil {
+			p.LastFetchedEpoch = epochs[i]
+		}
 		t.Partitions, asked[k] = append(t.Partitions, p), i
 	}
 	timed, cancel := context.WithTimeout(ctx, wait+answerTime)
@@ -83,7 +93,8 @@ func (c *cluster) fetch(ctx context.Context, via brokers, broker int32, asks []a
 			if !ok {
 				continue
 			}
-			out[i] = fetched{data: p.RecordBatches, start: p.LogStartOffset, end: p.HighWatermark, aborted: p.AbortedTransactions, err: kerr.ErrorForCode(p.ErrorCode)}
+			out[i] = fetched{data: p.RecordBatches, start: p.LogStartOffset, end: p.HighWatermark, diverged: p.DivergingEpoch.EndOffset, aborted: p.AbortedTransactions,
+				err: kerr.ErrorForCode(p.ErrorCode)}
 			if errors.Is(out[i].err, kerr.OffsetOutOfRange) { // such an answer does not say where the partition is
 				starts, ends, err := c.offsets(ctx, asks[i].topic.Name)
 				if out[i].start, out[i].end = starts[p.Partition], ends[p.Partition]; err != nil {

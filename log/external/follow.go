@@ -3,6 +3,7 @@ package external
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -19,6 +20,9 @@ const (
 	followBytes = 1 << 20
 	followWait  = time.Second
 )
+
+// ErrNoDatabase is inside the error of a follower that has nothing to follow.
+var ErrNoDatabase = errors.New("the Kafka cluster has no database")
 
 // errFollows is the outcome of every write to a Follower.
 var errFollows = errs.New(errs.Unavailable, "%w: it follows a Kafka cluster (--follow)", log.ErrNotLeader).WithHint("Write to the server that runs without --follow.")
@@ -84,7 +88,7 @@ func (l *Log) findOwn(ctx context.Context) (commits, catalog binding, err error)
 	for _, b := range []*binding{&commits, &catalog} {
 		d, err := l.cluster.find(ctx, b.Name)
 		if b.Cluster = d.id; err == nil && d.partitions == 0 {
-			err = errs.New(errs.NotFound, "the Kafka cluster has no database %q to follow: topic %s does not exist", l.opts.Name, b.Name).
+			err = errs.New(errs.NotFound, "%w %q to follow: topic %s does not exist", ErrNoDatabase, l.opts.Name, b.Name).
 				WithHint("Start a server without --follow first, or check --brokers-name.")
 		}
 		if err != nil {

@@ -217,7 +217,12 @@ func (w *writer) noteGap(c *scan, a arrival) {
 	default:
 		text = fmt.Sprintf("partition %d of topic %s was not read for longer than its delete.retention.ms, so compaction may have removed deletes from offset %d on", c.partition.Index, name, from)
 	}
-	if c := lossNote(w.properties, c.partition.Topic, text); c != nil {
+	w.noteLoss(c.partition.Topic, text)
+}
+
+// noteLoss stores a lasting alarm about a topic, unless it has one. That of the catalog's topic is about the whole log.
+func (w *writer) noteLoss(topic log.TopicID, text string) {
+	if c := lossNote(w.properties, topic, text); c != nil {
 		w.log.opts.Warn(text)
 		w.note(*c)
 	}

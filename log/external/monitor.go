@@ -243,8 +243,11 @@ func (l *Log) Alarms() (out []Alarm) {
 			out = append(out, Alarm{t, fault})
 		}
 		if text := l.Properties().Values[lossPrefix+t.ID.String()]; text != nil {
-			out = append(out, Alarm{t, errs.New(errs.Corrupt, "%s", text).
-				WithHint("Rows may be missing or out of date. Drop the relation and declare it again, or restart once with --brokers-accept-loss to keep it as it is.")})
+			hint := "Rows may be missing or out of date. Drop the relation and declare it again, or restart once with --brokers-accept-loss to keep it as it is."
+			if t.ID == log.CatalogTopicID {
+				hint = "Only this data directory has the whole database: no new one and no follower can start. Make a backup or a dump now."
+			}
+			out = append(out, Alarm{t, errs.New(errs.Corrupt, "%s", text).WithHint("%s", hint)})
 		}
 		if s := l.settingsOf(b.Name); s.cut != "" && (keptWhole(&t) || t.ID == log.CatalogTopicID) {
 			out = append(out, Alarm{t, errs.New(errs.Invalid, "the cluster removes records of topic %s by time or size (%s), which must be kept", b.Name, s.cut).

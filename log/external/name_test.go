@@ -3,6 +3,7 @@ package external
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,4 +71,32 @@ func TestNameThatDoesNotFit(t *testing.T) {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
+}
+
+// The writer that starts last continues, however busy the one before it is. That one learns the outcome of all but its last commit.
+func TestTakeoverFromABusyWriter(t *testing.T) {
+	brokers := broker(t)
+	old := &instance{t: t, brokers: brokers}
+	l := old.start(t)
+	p := log.Partition{Topic: logtest.CreateTopic(t, l, "f", 1, nil).ID}
+	for round := range 12 {
+		write(t, l, p, "first")
+		ended := make(chan error, 1)
+		go func(l *Log, batch []byte) {
+			var err error
+			for err == nil {
+				_, err = log.Commit(t.Context(), l, log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: slices.Clone(batch)}}})
+			}
+			ended <- err
+		}(l, logtest.Batch(t, 1, "busy"))
+		next := &instance{t: t, brokers: brokers}
+		old.fenced = true
+		successor := next.start(t)
+		if err := <-ended; errs.Is(err, errs.Unknown) && successor.End() == l.End() {
+			t.Errorf("round %d: a commit without effect has ended with: %v", round, err)
+		}
+		old.Stop()
+		old, l = next, successor
+	}
+	write(t, l, p, "last")
 }

@@ -56,7 +56,7 @@ func (l *Log) keep(ctx context.Context, name string) error {
 
 // claimTopics tells other databases that this one has created topics. A database without access to its claimsTopic only warns.
 func (l *Log) claimTopics(ctx context.Context, bindings ...binding) {
-	bindings = slices.DeleteFunc(bindings, func(b binding) bool { return !b.Made || isInternal(b.Name) || b.Cluster.IsZero() })
+	bindings = slices.DeleteFunc(bindings, func(b binding) bool { return !b.Made || b.Cluster.IsZero() })
 	if len(bindings) == 0 {
 		return
 	}

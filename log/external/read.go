@@ -3,6 +3,7 @@ package external
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -205,9 +206,10 @@ type window struct {
 
 // history reads appends from the cluster.
 type history struct {
-	log     *Log
-	windows map[log.Partition]*window
-	bytes   int // of one fetch
+	log       *Log
+	windows   map[log.Partition]*window
+	bytes     int      // of one fetch
+	described []string // the topics whose settings were asked for
 }
 
 func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (out []log.Entry, err error) {
@@ -269,6 +271,10 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	if countRecords(pb.Batch) < want || cut && (r.kind == refForeign || r.kind == refCommit) {
 		e.Thinned, e.Lacking = true, append(e.Lacking, r.partition.Topic)
 		b, _ := h.log.binding(r.partition)
+		if !cut && !slices.Contains(h.described, b.Name) { // delete.retention.ms may have been lowered just now
+			h.described = append(h.described, b.Name)
+			_, _ = h.log.describe(ctx, b.Name) // the last ones stay
+		}
 		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut, Tombstones: h.log.settingsOf(b.Name).tombstones})
 	}
 	if len(pb.Batch) > 0 {

@@ -32,7 +32,7 @@ func (l *Log) recover(ctx context.Context) error {
 	}
 	w := newWriter(l)
 	l.writer = w
-	if err := w.claim(ctx); err != nil {
+	if err := w.takeOver(ctx); err != nil {
 		return err
 	}
 	if err := l.readIndex(ctx); err != nil {
@@ -102,10 +102,10 @@ func (l *Log) openIndex(commits log.TopicID) (err error) {
 func (l *Log) readIndex(ctx context.Context) error {
 	w, claimed := l.writer, false
 	next, err := l.readCommits(ctx, l.mu.Offset, w.offset, func(c *commit, from source) error {
-		if claimed {
+		if claimed && c.writer != resumption {
 			return fencedError(w.producer.id)
 		}
-		claimed = c.writer == w.id
+		claimed = claimed || c.writer == w.id
 		return l.takeCommit(c, from)
 	})
 	w.offset, l.mu.Offset = next, next

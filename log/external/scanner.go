@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -35,7 +36,9 @@ type scanner struct {
 	wake chan struct{} // capacity 1: there may be more to fetch
 	// marked has capacity 1: a transaction has ended in __commits.
 	marked chan struct{}
-	mu     struct {
+	// lostCommits is set when the cluster has lost acknowledged records of __commits.
+	lostCommits atomic.Bool
+	mu          struct {
 		sync.Mutex
 		scans   map[log.Partition]*scan
 		polls   map[int32]*polls // by broker
@@ -59,7 +62,10 @@ type inbox struct {
 	fetched  int64 // the next offset to ask for
 	high     int64 // the high watermark at the last fetch
 	foreign  int64 // the end of the last arrival that is not ours
-	seen     bool  // it was fetched since the start
+	// epoch is the leader epoch of the batch that ends at epochEnd; 0: none is known.
+	epoch    int32
+	epochEnd int64
+	seen     bool // it was fetched since the start
 	// current is the last time when the partition was fetched to its end.
 	current time.Time
 	// polled is when the last poll that has ended began. trusted is the broker whose high watermark cannot lag, if it is set.
@@ -88,7 +94,7 @@ const (
 	arrivedUnreadable
 	arrivedCut       // the partition begins behind these offsets
 	arrivedCompacted // these offsets, or some of the next batch's, have no records
-	arrivedTruncated // the partition ends below what was read
+	arrivedTruncated // the partition has lost offsets that were read
 )
 
 // follow brings the scans in line with the log's topics.
@@ -255,14 +261,17 @@ func (s *scanner) fail(c *scan, err error) {
 
 // fetch asks one broker once, and puts what it returns into the inboxes.
 func (s *scanner) fetch(ctx context.Context, via brokers, broker int32, scans []*scan, wait time.Duration) error {
-	asks := make([]ask, len(scans))
+	asks, epochs := make([]ask, len(scans)), make([]int32, len(scans))
 	s.mu.Lock()
 	for i, c := range scans {
+		if epochs[i] = -1; c.epochEnd > 0 && c.epochEnd == c.fetched {
+			epochs[i] = c.epoch
+		}
 		asks[i] = ask{topic: c.topic, partition: c.partition.Index, offset: c.fetched, maxBytes: int32(max(s.room()-c.bytes, 1))}
 	}
 	s.mu.Unlock()
 	at := time.Now()
-	got, err := s.log.cluster.fetch(ctx, via, broker, asks, false, wait)
+	got, err := s.log.cluster.fetchAfter(ctx, via, broker, asks, epochs, false, wait)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -283,6 +292,11 @@ func (s *scanner) fetch(ctx context.Context, via brokers, broker int32, scans []
 // put takes in what a fetch from an offset returned.
 func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
 	arrivals, err := s.classify(c, from, got)
+	if got.diverged >= 0 || errors.Is(got.err, kerr.OffsetOutOfRange) {
+		s.mu.Lock()
+		c.epochEnd = 0
+		s.mu.Unlock()
+	}
 	if err != nil && len(arrivals) == 0 {
 		return err
 	}
@@ -297,8 +311,13 @@ func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
 		if a.end <= c.fetched && a.what != arrivedTruncated && (a.end > a.base || a.base < c.fetched) || c.bytes >= 2*s.room() {
 			continue
 		}
+		if a.Bytes != nil {
+			c.epoch, c.epochEnd = a.LeaderEpoch, a.end
+		}
 		if c.fetched = max(c.fetched, a.end); c == s.log.commits {
-			if a.Bytes != nil && !a.Control() {
+			if a.what == arrivedTruncated {
+				s.lostCommits.Store(true)
+			} else if a.Bytes != nil && !a.Control() {
 				s.mu.written, news = a.end, true
 			} else {
 				signal(s.marked)
@@ -332,6 +351,8 @@ func (s *scanner) classify(c *scan, from int64, got fetched) (out []arrival, err
 		return []arrival{{base: got.end, end: from, what: arrivedTruncated}}, nil
 	case got.err != nil:
 		return nil, got.err
+	case got.diverged >= 0 && got.diverged < from:
+		return []arrival{{base: got.diverged, end: from, what: arrivedTruncated}}, nil
 	}
 	batches, err := wholeBatches(got.data)
 	var it record.Iterator

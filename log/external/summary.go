@@ -19,10 +19,11 @@ type summary struct {
 	Commits    log.TopicID // the cluster's id of __commits
 	Offset     int64       // the next one there
 	Sequence   uint64
-	Time       int64 // of the last append
-	Claimed    bool  // there was a record of version 2 or later
-	Thinned    bool  // records of version 1 were compacted
-	Damaged    int64 // the offset of the last record of ours that cannot be read; 0: none
+	Time       int64  // of the last append
+	Claimed    bool   // there was a record of version 2 or later
+	Writer     uint64 // the claim of the last start
+	Thinned    bool   // records of version 1 were compacted
+	Damaged    int64  // the offset of the last record of ours that cannot be read; 0: none
 	Partitions map[log.Partition]*partition
 	Bindings   map[log.TopicID]binding
 	Ours       map[int64]bool          // producer ids of this log, now and before
@@ -88,6 +89,9 @@ func (s *summary) partition(p log.Partition) *partition {
 func (s *summary) apply(c *commit) {
 	if s.Claimed = s.Claimed || c.version != 1; c.position.Sequence > 0 {
 		s.Sequence, s.Time = c.position.Sequence, c.time
+	}
+	if c.writer != 0 && c.writer != resumption {
+		s.Writer = c.writer
 	}
 	for _, b := range c.bindings {
 		s.Bindings[b.ID] = b

@@ -62,13 +62,13 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b 
 	}
 	if b.Cluster = d.id; d.partitions == 0 {
 		d, err = l.create(ctx, b.Name, t)
-		if b.Cluster = d.id; err == nil {
+		if b.Cluster = d.id; err == nil && (vacant || !isInternal(b.Name)) {
 			l.claimTopics(ctx, b)
 		}
 		return b, nil, err
 	}
 	replaces := l.made(b)
-	if b.Made = replaces || isInternal(b.Name) || l.maker(ctx, b) == l.opts.Name; b.Made && !replaces && l.isEmpty(ctx, b, d.partitions) && l.remove(ctx, b) == nil {
+	if b.Made = replaces || isInternal(b.Name) && !vacant || l.maker(ctx, b) == l.opts.Name; b.Made && !replaces && l.isEmpty(ctx, b, d.partitions) && l.remove(ctx, b) == nil {
 		return l.ensure(ctx, t, written, vacant)
 	}
 	if vacant && !b.Made {

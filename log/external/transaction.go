@@ -160,9 +160,13 @@ func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got ma
 			}
 			kind, fault = errs.Limit, fmt.Errorf("%w: %w", log.ErrTooLarge, fault)
 		}
+		refusal := errs.New(kind, "the Kafka cluster does not take a record for topic %s: %w", at.topic, fault)
+		if errors.Is(fault, kerr.InvalidRecord) && t.log.settingsOf(at.topic).compact {
+			refusal = refusal.WithHint("The topic is compacted, so it takes only records with keys. SQL writes none for a stream.")
+		}
 		for _, sp := range s.spans {
 			if sp.item.alone = true; s.spans[0].item == s.spans[len(s.spans)-1].item {
-				sp.item.refuse(errs.New(kind, "the Kafka cluster does not take a record for topic %s: %w", at.topic, fault))
+				sp.item.refuse(refusal)
 			}
 		}
 	}

@@ -3,7 +3,6 @@ package external
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -18,7 +17,7 @@ const stopGrace = 5 * time.Second
 type writer struct {
 	log       *Log
 	producer  *producer
-	id        uint64    // in its claims
+	id        uint64    // in the claim of its start; odd
 	offset    int64     // the next one of __commits
 	committed time.Time // when the last Kafka transaction ended
 
@@ -47,7 +46,7 @@ type ordered struct {
 }
 
 func newWriter(l *Log) *writer {
-	return &writer{log: l, id: rand.Uint64() | 1, producer: &producer{cluster: l.cluster, id: l.opts.transactionalID(), who: log.NoProducer}}
+	return &writer{log: l, producer: &producer{cluster: l.cluster, id: l.opts.transactionalID(), who: log.NoProducer}}
 }
 
 // work writes until ctx ends, and then what was submitted before.
@@ -99,6 +98,9 @@ func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error
 				return false, err
 			}
 		}
+	}
+	if w.log.scanner.lostCommits.Load() {
+		w.noteLoss(log.CatalogTopicID, "the cluster has lost acknowledged records of "+w.log.commits.topic.Name)
 	}
 	w.noteProgress(!scanning)
 	busy = busy || len(w.ordered) > 0

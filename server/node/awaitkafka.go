@@ -26,7 +26,8 @@ func (n *Node) awaitCluster(ctx context.Context, o external.Options) error {
 	if !known || !errs.Is(err, errs.Unavailable) {
 		return err
 	}
-	defer n.answerOutage(ctx)()
+	defer n.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the Kafka cluster is not available").
+		WithHint("The server starts when it is back. Its messages have the cause."))()
 	for told := (time.Time{}); errs.Is(err, errs.Unavailable); err = n.connectCluster(ctx, o) {
 		if time.Since(told) >= remindEvery {
 			told = time.Now()
@@ -54,8 +55,8 @@ func (n *Node) connectCluster(ctx context.Context, o external.Options) error {
 	return err
 }
 
-// answerOutage serves HTTP until stop is called. The roles are in the cluster, so nobody is authenticated and no detail is told.
-func (n *Node) answerOutage(ctx context.Context) (stop func()) {
+// answerWhileOpening gives HTTP clients a reason until stop is called. Nobody is authenticated yet, so it must tell no detail.
+func (n *Node) answerWhileOpening(ctx context.Context, reason error) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	answer := func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/healthz" {
@@ -63,13 +64,13 @@ func (n *Node) answerOutage(ctx context.Context) (stop func()) {
 			return
 		}
 		w.Header().Set("Retry-After", "1")
-		fault.Write(w, errs.New(errs.Unavailable, "the Kafka cluster is not available").WithHint("The server starts when it is back. Its messages have the cause."))
+		fault.Write(w, reason)
 	}
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		ln := lend(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		if err := serveHTTP(ctx, n.sniffing(ln), http.HandlerFunc(answer), clientLimits(aloneParting)); err != nil {
+		if err := serveHTTP(ctx, n.sniffing(ln), http.HandlerFunc(answer), clientLimits(aloneParting)); ctx.Err() == nil && err != nil {
 			n.report(err)
 		}
 	})

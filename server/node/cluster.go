@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -52,8 +53,12 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return err
 	}
 	l := n.external
-	if id := string(l.Properties().Values[clusterIDProperty]); id != "" && id != n.dir.meta.ClusterID {
-		n.dir.meta.ClusterID = id
+	before := n.dir.meta
+	if !n.config.Follow {
+		n.dir.meta.Writer = l.LastWriter()
+	}
+	n.dir.meta.ClusterID = cmp.Or(string(l.Properties().Values[clusterIDProperty]), before.ClusterID)
+	if n.dir.meta.ClusterID != before.ClusterID || n.dir.meta.Writer != before.Writer {
 		err = n.dir.writeMeta()
 	}
 	if key := l.Properties().Values[signingKeyProperty]; key != nil && err == nil && !n.dir.has(signingKey) {

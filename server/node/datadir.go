@@ -44,10 +44,14 @@ type meta struct {
 	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.
 	Rebuilding bool            `json:"rebuilding,omitempty"`
 	Lacks      map[string]lack `json:"lacks,omitempty"`
+	// Writer is external.Log.LastWriter of the last start that wrote the Kafka cluster from this directory.
+	Writer uint64 `json:"writer,omitempty,string"`
 	// Gaps are the Positions from which tables have the right rows although they missed compacted records, by topic id.
 	Gaps map[string]log.Position `json:"gaps,omitempty"`
 	// Begun is when the tables' heap was last empty; zero: it came from a snapshot or an earlier release.
 	Begun time.Time `json:"begun,omitzero"`
+	// Fresh is set from then until the stores have caught up for the first time.
+	Fresh bool `json:"fresh,omitempty"`
 }
 
 // origin is a log in a Kafka cluster.

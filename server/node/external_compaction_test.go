@@ -79,6 +79,14 @@ const (
 	valueTwo = `{"id":1,"v":2}`
 )
 
+// respellKey gives a row an equal key of another spelling, and deletes it.
+func respellKey(typ, first, second string) func(topicWriter) {
+	return func(w topicWriter) {
+		w.exec(fmt.Sprintf("DROP TABLE %s; CREATE TABLE %[1]s (id %s PRIMARY KEY); INSERT INTO %[1]s VALUES ('%[3]s')", w.topic, typ, first),
+			fmt.Sprintf("UPDATE %s SET id = '%s'", w.topic, second), "DELETE FROM "+w.topic)
+	}
+}
+
 var compactionCases = []compactionCase{
 	{"plain_inside", false, func(w topicWriter) { k := w.begin("a", "1", valueOne); w.put("1", valueTwo); w.end(k, true) }},
 	{"delete_inside", false, func(w topicWriter) { k := w.begin("a", "1", valueOne); w.put("1", ""); w.end(k, true) }},
@@ -156,6 +164,17 @@ var compactionCases = []compactionCase{
 		w.put("1", valueTwo)
 		w.exec("ALTER TABLE " + w.topic + " DROP CONSTRAINT u")
 	}},
+	{"relabeled", false, func(w topicWriter) {
+		w.exec("CREATE TYPE mood AS ENUM ('a', 'b')", "DROP TABLE relabeled", "CREATE TABLE relabeled (id mood PRIMARY KEY)", "INSERT INTO relabeled VALUES ('a')",
+			"ALTER TYPE mood RENAME VALUE 'a' TO 'c'", "ALTER TYPE mood RENAME VALUE 'b' TO 'a'", "INSERT INTO relabeled VALUES ('a')")
+	}},
+	{"relabeled_before", true, func(w topicWriter) {
+		w.exec("DROP TABLE relabeled_before", "CREATE TABLE relabeled_before (id mood PRIMARY KEY, v int)", "INSERT INTO relabeled_before VALUES ('a')", "UPDATE relabeled_before SET v = 1")
+	}},
+	{"equal_intervals", false, respellKey("interval", "1 day", "24 hours")},
+	{"equal_documents", false, respellKey("jsonb", "[1.0]", "[1]")},
+	{"equal_arrays", false, respellKey("numeric[]", "{1.0}", "{1}")},
+	{"equal_numbers", true, respellKey("numeric", "1.0", "1")},
 	{"declared_again", false, func(w topicWriter) {
 		w.exec("ALTER TABLE "+w.topic+" SET (keep_topic)", "DROP TABLE "+w.topic)
 		w.put("shard", valueOne)
@@ -243,7 +262,14 @@ func TestCompactionByARecordThatIsNotOrdered(t *testing.T) {
 // A rebuild has the right rows in the end. Where compaction has removed earlier ones, it has no past to show or to resume from.
 func TestPastOfACompactedTable(t *testing.T) {
 	s := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE whole (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW total AS SELECT sum(v) FROM t",
-		"INSERT INTO t VALUES (1, 1), (2, 2)", "INSERT INTO whole VALUES (1)")
+		"INSERT INTO t VALUES (1, 1), (2, 2)", "INSERT INTO whole VALUES (1)", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')")
+	s.kafka.Until(func(context.Context) error {
+		if len(s.kafka.Read("out")) < 2 {
+			return errors.New("the rows are not published")
+		}
+		return nil
+	})
+	s.exec("ALTER PUBLICATION p SET (enabled = false)")
 	early := s.Log.End()
 	s.exec("DELETE FROM t WHERE id = 1")
 	s.compactAll(false, "t")
@@ -268,6 +294,8 @@ func TestPastOfACompactedTable(t *testing.T) {
 		}
 		nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", late))
 		nodetest.Expect(t, c, "SELECT sum(v) FROM t", "2")
+		s.exec("ALTER PUBLICATION p SET (enabled = true)")
+		s.awaitHealth(`publication \"p\"`, true) // it cannot send the delete
 		s.Stop(t)
 	}
 }

@@ -218,3 +218,34 @@ func TestFollowerOverKafkaLacksAnOpenTransaction(t *testing.T) {
 		t.Errorf("the refusal: %q", why)
 	}
 }
+
+// A directory that lacks records does not become the writer, and its start leaves the writer alone.
+func TestRefusedStartFencesNobody(t *testing.T) {
+	w := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY, v int UNIQUE)", "INSERT INTO t VALUES (1)")
+	stale, fresh := w.follower(), w.follower()
+	stale.start()
+	stale.Stop(t)
+	w.exec("INSERT INTO u VALUES (1, 1)", "UPDATE u SET v = 2")
+	w.compactAll(false, "u")
+	stale.config.Follow, fresh.config.Follow = false, false
+	for i, other := range []*overKafka{stale, fresh} {
+		if why := other.refusal(); !strings.Contains(why, `table "u" lacks records`) {
+			t.Errorf("the refusal: %q", why)
+		}
+		w.exec(fmt.Sprintf("INSERT INTO t VALUES (%d)", i+2))
+	}
+	w.awaitHealth("lacks", false)
+}
+
+// However young a follower is, it may have rows whose deletes it misses.
+func TestYoungFollowerMissesADelete(t *testing.T) {
+	w := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+	f := w.follower()
+	f.start()
+	f.Stop(t)
+	w.exec("DELETE FROM t")
+	w.compactAll(true, "t")
+	if why := f.refusal(); !strings.Contains(why, `table "t" may lack deletes`) {
+		t.Errorf("the refusal: %q", why)
+	}
+}

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/testenv"
@@ -221,4 +223,37 @@ func TestTopicAppearsBeforeTheCommit(t *testing.T) {
 	if len(s.kafka.Read("source")) != 1 {
 		t.Error("DROP has deleted another program's topic")
 	}
+}
+
+// No relation or publication gets a topic that another database or program keeps for itself. Other names may begin with __.
+func TestInternalTopicsOfOthers(t *testing.T) {
+	s := startOverKafka(t, "CREATE TABLE __migrations (id int PRIMARY KEY)", "INSERT INTO __migrations VALUES (1)")
+	s.kafka.Create("__heartbeat", 1)
+	for _, topic := range []string{"__heartbeat", "__audit.other", "__time.other", "__subscription-7.other", "_schemas.other"} {
+		nodetest.Refused(t, s.sql, "CREATE TABLE t (n int) WITH (append_only, topic = '"+topic+"')", "42939")
+		nodetest.Refused(t, s.sql, "CREATE PUBLICATION p FOR TABLE __migrations WITH (topic = '"+topic+"')", "22023")
+	}
+	s.exec("DROP TABLE __migrations", "CREATE TABLE __migrations (id int PRIMARY KEY)")
+	s.expect("SELECT count(*) FROM __migrations", "0")
+}
+
+// Notices and hints tell what happens to another program's topic.
+func TestMessagesAboutForeignTopics(t *testing.T) {
+	s := startOverKafka(t)
+	s.kafka.Create("theirs", 1, "cleanup.policy=compact")
+	s.kafka.Produce("theirs", "1", `{"n":1}`)
+	s.exec("CREATE TABLE theirs (n int) WITH (append_only)")
+	s.expect("TABLE theirs", "1")
+	config := s.sql.Config()
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { t.Errorf("a notice: %s", n.Message) }
+	c, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close(t.Context()) }()
+	_, err = c.Exec(t.Context(), "INSERT INTO theirs VALUES (2)")
+	if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, "compacted") {
+		t.Errorf("a record without a key: %v", err)
+	}
+	nodetest.Exec(t, c, "DROP TABLE theirs")
 }

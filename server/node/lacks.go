@@ -66,7 +66,8 @@ func (n *Node) noteLack(missing external.Lack) {
 	before, known := n.dir.meta.Lacks[key]
 	// Compaction removes a delete no sooner than Tombstones after the row's earlier records, which stores that began later never saw.
 	at := orSystem(n.config.Log.Clock).Now()
-	overdue := at.Sub(missing.Time) >= missing.Tombstones && at.Sub(n.dir.meta.Begun) >= max(missing.Tombstones, rebuildGrace)
+	age := at.Sub(n.dir.meta.Begun)
+	overdue := at.Sub(missing.Time) >= missing.Tombstones && age >= missing.Tombstones && (!n.dir.meta.Fresh || age >= rebuildGrace)
 	now := lack{Cut: before.Cut || !missing.Compacted, Deletes: before.Deletes || overdue, After: before.After, Time: missing.Time}
 	if after := (log.Position{Epoch: missing.Position.Epoch, Sequence: missing.Position.Sequence - 1}); !known || after.Less(now.After) {
 		now.After = after
@@ -118,8 +119,11 @@ func (n *Node) watchLacks(ctx context.Context) error {
 	}
 }
 
+// acceptsLoss reports whether the operator lets this start go on with what is left.
+func (n *Node) acceptsLoss() bool { return n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal) }
+
 func (n *Node) settleLacksAtStart(ctx context.Context) error {
-	return n.settleLacks(ctx, n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal))
+	return n.settleLacks(ctx, n.acceptsLoss())
 }
 
 // awaitReplacements waits until the tables have the log, and the records by which compaction may have replaced the missing ones. A follower
@@ -161,7 +165,7 @@ func (n *Node) settleLacks(ctx context.Context, accepted bool) error {
 		return err
 	}
 	maps.DeleteFunc(n.dir.meta.Lacks, func(id string, now lack) bool { return lacking[id] == now })
-	n.dir.meta.Rebuilding = false
+	n.dir.meta.Rebuilding, n.dir.meta.Fresh = false, false
 	return n.dir.writeMeta()
 }
 

@@ -126,6 +126,9 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	if err := n.enterCluster(ctx); err != nil {
 		return nil, err
 	}
+	if err := n.rehearse(ctx); err != nil {
+		return nil, err
+	}
 	if err := n.openStores(ctx); err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ func (n *Node) openRowStores() error {
 	together, err := n.checkStores()
 	if err == nil && len(n.config.Brokers) > 0 && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
 		if n.dir.meta.Rebuilding = true; together || n.Tables.Position().IsZero() {
-			n.dir.meta.Begun = orSystem(n.config.Log.Clock).Now()
+			n.dir.meta.Begun, n.dir.meta.Fresh = orSystem(n.config.Log.Clock).Now(), true
 		}
 		err = n.dir.writeMeta()
 	}

@@ -24,6 +24,8 @@ func (n *Node) noteDefinition(before, after *catalog.Relation) {
 	case after.Kind != catalog.Table:
 	case after.Constrained():
 		n.lacks.needed.Store(after.Topic, constrained)
+	case !ingest.HasOneKeyPerRow(after):
+		n.lacks.needed.Store(after.Topic, "equal values of its primary key have several spellings")
 	case before != nil && before.Kind == catalog.Table && !ingest.SameKeys(before, after):
 		n.lacks.needed.Store(after.Topic, "the form of its keys has changed")
 	}
@@ -46,6 +48,9 @@ func (n *Node) uncompactable(ctx context.Context, rel *catalog.Relation) (string
 		}
 	}
 	t, _ := n.Log.TopicByID(rel.Topic)
+	if renamed, err := n.keysRelabeled(rel, t); renamed || err != nil {
+		return "a label of an enum in its primary key was renamed", err
+	}
 	marks, err := n.keyMarks(ctx, rel, t)
 	switch {
 	case err != nil:
@@ -67,6 +72,21 @@ func (n *Node) uncompactable(ctx context.Context, rel *catalog.Relation) (string
 		return "a rejected record may have replaced one with the same key", err
 	}
 	return "", nil
+}
+
+// keysRelabeled reports whether a table has records from before the last rename of a label that its keys may have.
+func (n *Node) keysRelabeled(rel *catalog.Relation, t log.Topic) (bool, error) {
+	var types []row.Type
+	for _, i := range rel.Key {
+		types = append(types, rel.Columns[i].Type)
+	}
+	renamed := n.Catalog.Redefined(nil, nil, types)
+	for i := int32(0); i < t.Partitions && !renamed.IsZero(); i++ {
+		if end, err := n.Log.EndAt(log.Partition{Topic: t.ID, Index: i}, renamed); end > 0 || err != nil {
+			return end > 0, err
+		}
+	}
+	return false, nil
 }
 
 // keyMarks returns the marks of a table's topic. Where records came before their schemas, those that are left are examined now.

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/schema"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // Kafka compacts by the bytes of keys, in each partition. These marks say where that may differ from compacting by rows. Their names are stored.
@@ -138,4 +139,18 @@ func (c *Codec) formOf(r row.Row, key []byte) string {
 	}
 	_, _ = rest.Write(key)
 	return fmt.Sprintf("%x", rest.Sum(nil)[:8])
+}
+
+// HasOneKeyPerRow reports whether SQL writes equal primary keys of a table as equal bytes. It does not for '1 day' and '24 hours', or for [1] and [1.0].
+func HasOneKeyPerRow(rel *catalog.Relation) bool {
+	return !slices.ContainsFunc(rel.Key, func(i int) bool {
+		t := rel.Columns[i].Type
+		if t.OID == row.Numeric || t.OID == row.BPChar || t.OID == row.Float4 || t.OID == row.Float8 { // see jsonrow.Canonical
+			return false
+		}
+		if row.IsArray(t.OID) {
+			t = t.Element()
+		}
+		return !row.IsEnum(t.OID) && t.OID != row.TimeTZ && row.KindOf(t.OID) != row.KindExtended && (!t.Has(row.ArrowEquality) || row.KindOf(t.OID) == row.KindFloat)
+	})
 }

@@ -39,9 +39,12 @@ func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) erro
 	if r.Topic = s.topicOf(rel); r.Topic != nil {
 		r.Topic.Dropped = true
 	}
-	if stored {
+	if stored && s.deletes(ctx, topic) {
 		if n := s.foreignRecords(ctx, rel, topic); n > 0 {
 			notice := errs.SQL(codes.SuccessfulCompletion, "drop deletes topic %q with about %d records, including events that table %q did not create", topic.Name, n, rel.Name)
+			if s.db.shared() { // it is not known who wrote them
+				notice.Message = fmt.Sprintf("drop deletes topic %q with about %d records", topic.Name, n)
+			}
 			if rel.Kind != catalog.Raw {
 				notice.Hint = "ALTER TABLE ... SET (keep_topic) before DROP TABLE keeps a table's topic."
 			}
@@ -49,6 +52,16 @@ func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) erro
 		}
 	}
 	return d.add(r)
+}
+
+// deletes reports whether dropping a topic removes its records. In a Kafka cluster, another program's topic stays.
+func (s *Changer) deletes(ctx context.Context, t log.Topic) bool {
+	shared, ok := s.db.o.Log.(log.SharedLog)
+	if !ok {
+		return true
+	}
+	there, err := shared.Describe(ctx, t.Name)
+	return err == nil && there.Own
 }
 
 // keepTopic gives the topic of a dropped relation a raw one, which only the owner may read.

@@ -41,7 +41,7 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	if rel.Options["partitions"] == "" {
 		topic.Partitions = t.Partitions
 	}
-	if cut, compact := t.Cleanup(); cut || compact {
+	if cut, compact := t.Cleanup(); cut && rel.Kind != catalog.Table || !cut && compact { // the commit refuses a table over retention
 		s.notice(codes.SuccessfulCompletion, "the Kafka cluster removes records of topic %q: a new data directory may need a backup", t.Name)
 	}
 	if rel.Kind != catalog.Table {

@@ -192,7 +192,7 @@ func (d *definer) memberTopic(p *catalog.Publication, name string) (log.Topic, e
 // targetTopic gives a topic that a publication may write to. A missing one is made as wanted and belongs to the publication's owner.
 func (d *definer) targetTopic(p *catalog.Publication, wanted log.Topic) (log.Topic, error) {
 	name := wanted.Name
-	if len(name) > maxTopicName || strings.Trim(name, ".") == "" || strings.HasPrefix(name, "__") || name == log.SchemasTopic ||
+	if len(name) > maxTopicName || strings.Trim(name, ".") == "" || strings.HasPrefix(name, "__") || name == log.SchemasTopic || d.reserved(name) ||
 		strings.ContainsFunc(name, func(r rune) bool { return !inTopicName(r) }) {
 		return wanted, errs.SQL(codes.InvalidParameterValue, "%.300q cannot be the topic of a publication", name).
 			WithHint("Use up to %d letters, digits, '.', '_' and '-', and {schema} and {table}. Names that begin with __ are the server's.", maxTopicName)

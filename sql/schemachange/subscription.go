@@ -35,7 +35,7 @@ func (s *Changer) PutSubscription(ctx context.Context, sub *catalog.Subscription
 func (d *definer) addProgress(sub *catalog.Subscription) error {
 	rel := &catalog.Relation{ID: sub.Progress, Schema: "pg_catalog", Name: fmt.Sprintf("miracledb_subscription_%d", sub.ID), Kind: catalog.Table,
 		Columns: []catalog.Column{{Name: "key", Type: row.T(row.Int8), NotNull: true}, {Name: "state", Type: row.T(row.Text), NotNull: true}},
-		Key:     []int{0}, Topic: newTopicID(), TopicName: fmt.Sprintf("__subscription-%d", sub.ID),
+		Key:     []int{0}, Topic: newTopicID(), TopicName: fmt.Sprintf("%s%d", subscriptionTopic, sub.ID),
 		Access: catalog.Access{Owner: d.s.who().Role.OID}} // with an owner named, default privileges do not apply
 	rel.KeyName = rel.Name + "_pkey"
 	d.number(rel)

@@ -46,8 +46,18 @@ func inTopicName(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
 }
 
+// subscriptionTopic begins the topic of a subscription's progress. Its id follows.
+const subscriptionTopic = "__subscription-"
+
 // reservedTopics are made by the server when it first needs them. A table that took one earlier would let its owner read and write the records.
 var reservedTopics = []string{catalog.ProgressTopic, catalog.TimeTopic, log.OffsetsTopic, log.ShareTopic, "__audit", "__query_history"}
+
+// reserved reports whether a topic is the server's own. In a Kafka cluster that includes those of the databases with names, which end with a dot and the name.
+func (d *definer) reserved(name string) bool {
+	own, _, named := strings.Cut(name, ".")
+	return slices.Contains(reservedTopics, name) ||
+		named && d.s.db.shared() && (slices.Contains(reservedTopics, own) || own == log.SchemasTopic || strings.HasPrefix(own, subscriptionTopic))
+}
 
 // topicFor finds the topic of a new table or stream: its name, and, when found, the raw topic that it takes over. A table that was renamed
 // keeps its topic, so the name of a new one may be taken: then it gets a number.
@@ -60,8 +70,7 @@ func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, fou
 			base = fmt.Sprintf("db%d.%s", db, base)
 		}
 	}
-	// In a Kafka cluster, that is the registry's topic of a database with a name.
-	if slices.Contains(reservedTopics, base) || d.s.db.shared() && strings.HasPrefix(base, log.SchemasTopic+".") {
+	if d.reserved(base) {
 		return "", t, false, errs.SQL(codes.ReservedName, "topic %q is the server's own", base).WithHint("Choose another name.")
 	}
 	for i := 1; ; i++ {
@@ -80,6 +89,9 @@ func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, fou
 		} else if !found {
 			if err = d.mayTakeOver(name); err == nil && asked == "" {
 				err = d.refuseOtherDatabase(name)
+			}
+			if err == nil && d.s.db.shared() && strings.HasPrefix(name, "__") && !slices.Contains(d.vacant, name) {
+				err = errs.SQL(codes.ReservedName, "topic %q is internal to another program", name).WithHint("Name another one with WITH (topic = '...').")
 			}
 			return name, t, false, err
 		} else if owner, has := d.s.snapshot().ByTopic(t.ID); !t.Internal && (!has || owner.Kind == catalog.Raw) {
