@@ -18,7 +18,6 @@ import (
 	"github.com/miracledb/miracledb/connectors/tabular"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -220,7 +219,7 @@ func importFile(ctx context.Context, o *Options, in *importInput, report func(im
 	if err := i.setKey(in.Key); err != nil {
 		return nil, err
 	}
-	s, err := o.Database.Open(ctx, sql.Options{User: caller(ctx), Settings: map[string]string{"application_name": "import"}})
+	s, err := o.Database.Open(ctx, sessionOf(ctx, "import"))
 	if err != nil {
 		return nil, err
 	}

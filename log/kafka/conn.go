@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -109,6 +110,10 @@ func (c *conn) serve(serving context.Context) {
 	})
 	func() {
 		defer c.caught()
+		// Whose connection this is is not known yet, so over its address's rate it waits: a refusal would hit the offender's neighbours.
+		if gate := c.server.options.Gate; gate != nil && gate.SpendAddress(Door, access.AddressOf(c.net.RemoteAddr())) != nil {
+			c.pause(ctx, maxBusyThrottle)
+		}
 		if c.handshake(ctx) == nil {
 			c.read(ctx)
 		}
@@ -382,10 +387,17 @@ func (c *conn) sendToken(token []byte) error {
 	return err
 }
 
+const maxHostName = 253
+
 // advertised is where the client of this connection reaches us.
 func (c *conn) advertised() (host string, port int32) {
 	o := &c.server.options
 	host, port = o.AdvertisedHost, o.AdvertisedPort
+	if encrypted, ok := c.net.(*tls.Conn); ok {
+		// The certificate is valid for the name that the client has used, and seldom for the address.
+		name := encrypted.ConnectionState().ServerName
+		host, port = cmp.Or(o.AdvertisedTLSHost, host, name[:min(len(name), maxHostName)]), o.AdvertisedTLSPort
+	}
 	if host != "" && port != 0 {
 		return host, port
 	}

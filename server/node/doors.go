@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"time"
@@ -14,11 +15,14 @@ import (
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/connectors/mcp"
 	"github.com/miracledb/miracledb/connectors/registry"
+	"github.com/miracledb/miracledb/connectors/studio"
 	"github.com/miracledb/miracledb/connectors/websocket"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // The most connections of each door: Kafka's and HTTP's cost two goroutines and their buffers, PostgreSQL's a session.
@@ -26,6 +30,8 @@ const (
 	maxKafka = 10_000
 	maxHTTP  = 10_000
 	maxPG    = 2_000
+	// sparePG is the share of further connections that may be starting, canceling or waiting for their refusal.
+	sparePG = 10
 )
 
 // connections is how many connections a door takes: at most so many, and at most a fifth of the process's file descriptors, so
@@ -37,15 +43,22 @@ func clientLimits(parting time.Duration) httpLimits {
 	return httpLimits{connections: connections(maxHTTP), header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute, parting: parting}
 }
 
+// maxSessions bounds the SQL sessions of all protocols.
+func maxSessions() int { return max(connections(maxPG), 2*session.ReservedSessions) }
+
 // handler serves HTTP for one term.
 func (n *Node) handler(t *term) http.Handler {
 	cluster := n.dir.meta.ClusterID
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
-	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Server: cluster[:min(8, len(cluster))]}
+	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Server: cluster[:min(8, len(cluster))]}
 	if !t.leads {
 		o.Admit = func(next http.Handler) http.Handler { return doorhttp.OnFollower(n.replica, next) }
 	}
-	return doorhttp.CrossOrigin(n.config.HTTPHosts, doorhttp.AfterRecovery(t.ready, identity.New(o, n.routes(t))))
+	h := studio.Handler(doorhttp.CrossOrigin(n.config.HTTPHosts, doorhttp.AfterRecovery(t.ready, identity.New(o, n.routes(t)))))
+	if n.config.Secure {
+		return identity.RequireTLS(h)
+	}
+	return h
 }
 
 func (n *Node) routes(t *term) http.Handler {
@@ -88,20 +101,24 @@ func (n *Node) visible(ctx context.Context, p log.Position) (log.Position, error
 		return log.Position{}, err
 	}
 	at := held.Value.At
-	return at, held.Release()
+	return at, errors.Join(version.RefuseUndone(n.Log, p), held.Release())
 }
 
 // metrics are the node's, for /metrics.
 type metrics struct {
 	registry        *prometheus.Registry
 	rejectedRecords *prometheus.CounterVec
+	failedBackups   prometheus.Counter
+	sql             *sqlMeter
 }
 
 func newMetrics() *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(),
 		rejectedRecords: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "miracledb_rejected_records_total",
 			Help: "Records that could not enter a relation and stand in its __rejected."}, []string{"relation"})}
-	m.registry.MustRegister(m.rejectedRecords, collectors.NewGoCollector(),
+	m.failedBackups = prometheus.NewCounter(prometheus.CounterOpts{Name: "miracledb_backup_failures_total", Help: "Backups that have failed."})
+	m.sql = newSQLMeter(m.registry)
+	m.registry.MustRegister(m.rejectedRecords, m.failedBackups, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
@@ -119,7 +136,7 @@ func (m *metrics) observe(n *Node) {
 		func() float64 { return float64(n.Log.End().Sequence) })
 	gauge("miracledb_views_sequence", "Sequence up to which the published version of the views has followed.",
 		func() float64 { return float64(n.Runner.Published().Sequence) })
-	m.registry.MustRegister(viewFaults{n}, changeMetrics{n})
+	m.registry.MustRegister(viewFaults{n}, changeMetrics{n}, resources{n})
 	gauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().database.Activities())) })
 	if n.replica == nil {
 		return

@@ -4,10 +4,11 @@ import { json } from './api'
 
 export interface Health {
   alarms: { severity: 'error' | 'warning'; message: string; hint?: string }[] | null
+  open: { message: string; hint?: string }[] | null
   ready: boolean
   version: string
   started: string
-  doors: { name: string; address: string; connections: number }[] | null
+  doors: { name: string; address: string; connections?: number }[] | null
   groups: { group: string; members: number; lag: number; topics: { topic: string; lag: number }[] | null }[] | null
   backup?: { repo: string; id: string; until: string }
   disk: { path: string; total_bytes: number; free_bytes: number }
