@@ -20,9 +20,11 @@ type item struct {
 	encoded []byte
 	join    bool // transactional batches may join their transactions unannounced
 	bulk    bool // see log.Append
-	size    int64
-	largest int // bytes of the largest record batch
-	ticket  *log.Ticket
+	// restored is set for an entry of a backup. One from a Kafka cluster may have several batches of a transaction in a partition.
+	restored bool
+	size     int64
+	largest  int // bytes of the largest record batch
+	ticket   *log.Ticket
 }
 
 // part is what the stages need of one PartitionBatch beyond its bytes.
@@ -121,7 +123,7 @@ func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, er
 			}
 		} else if b.ProducerID >= 0 {
 			// Kafka's rule: what a producer numbers is one batch per partition, so that a retry is whole.
-			if !first || len(next) > 0 {
+			if (!first || len(next) > 0) && !it.restored {
 				return errs.New(errs.Invalid, "%w: batch %d: an idempotent producer sends one batch per partition", log.ErrInvalidRecord, i)
 			}
 			pt.producer = producerBatch{b.ProducerID, b.ProducerEpoch, b.BaseSequence, b.LastSequence()}

@@ -132,7 +132,7 @@ func (r *restoring) add(e log.Entry) error {
 	}
 	s.term, r.index = max(s.term, e.Term), max(r.index, e.Index)
 	e.Batches = slices.Clone(e.Batches) // inspect fills in what it finds
-	it := &item{entry: e, parts: make([]part, len(e.Batches))}
+	it := &item{entry: e, parts: make([]part, len(e.Batches)), restored: true}
 	for i := range e.Batches {
 		if err := r.batch(it, i); err != nil {
 			return errs.New(errs.KindOf(err), "restore: append %v: %w", p, err)

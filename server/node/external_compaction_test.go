@@ -11,7 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -131,6 +133,18 @@ var compactionCases = []compactionCase{
 		w.add(k, "1", valueOne)
 		w.end(k, true)
 	}},
+	{"several_batches", true, func(w topicWriter) {
+		w.Stop(w.t)
+		for _, commit := range []bool{true, false} {
+			k := w.begin(fmt.Sprint(commit), "1", valueOne)
+			w.add(k, "2", `{}`)
+			w.add(k, "1", fmt.Sprintf(`{"v":%d}`, len(fmt.Sprint(commit))))
+			if err := k.EndTransaction(w.t.Context(), kgo.TransactionEndTry(commit)); err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		w.start()
+	}},
 	{"two_forms", true, func(w topicWriter) { w.put("1", valueOne); w.put("1", valueOne); w.put(`{"id":1}`, valueTwo) }},
 	{"deleted_in_another_form", false, func(w topicWriter) { w.put("1", valueOne); w.put(`{"id":1}`, "") }},
 	{"deleted_with_a_space", false, func(w topicWriter) { w.put(`{"id": 1}`, valueOne); w.put(`{"id":  1}`, "") }},
@@ -218,6 +232,16 @@ func (s *overKafka) compactAll(deletes bool, topics ...string) {
 	})
 }
 
+// checkBackup fails the test unless a backup can be restored, and then has the server's rows.
+func (s *overKafka) checkBackup() {
+	s.t.Helper()
+	repo := newRepo(s.t)
+	backUp(s.t, s.Server, repo)
+	if r, err := node.Verify(s.t.Context(), repo, backup.Sandbox, nil); err != nil || len(r.Faults) > 0 || r.Compared == 0 {
+		s.t.Errorf("a restore: %+v, %v", r, err)
+	}
+}
+
 // Where the last record of each key gives other rows, a new directory is refused. Elsewhere it is not, and has the same rows.
 func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 	s := startOverKafka(t)
@@ -231,6 +255,7 @@ func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 	}
 	s.CatchUp(t)
 	want := s.digestsByName(s.Log.End())
+	s.checkBackup()
 	s.Stop(t)
 	s.compactAll(true, tables...)
 
@@ -245,6 +270,7 @@ func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 		}
 	}
 	s.ExemptFromReplay(tables...)
+	s.checkBackup()
 }
 
 // Compaction can replace a row's record by one that has no Position yet, and that the table will reject.

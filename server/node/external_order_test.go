@@ -166,4 +166,5 @@ func TestLargeWriteMeetsAnOpenTransaction(t *testing.T) {
 	s.exec("INSERT INTO t SELECT n, 0 FROM generate_series(2, 2000) n")
 	w.end(k, true)
 	s.expect("SELECT count(*), sum(v) FROM t", "2000|1")
+	s.checkBackup()
 }
