@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -65,7 +66,8 @@ func (n *Node) noteLack(missing external.Lack) {
 	before, known := n.dir.meta.Lacks[key]
 	// Compaction removes a delete no sooner than Tombstones after the row's earlier records, which stores that began later never saw.
 	at := orSystem(n.config.Log.Clock).Now()
-	overdue := at.Sub(missing.Time) >= missing.Tombstones && at.Sub(n.dir.meta.Begun) >= max(missing.Tombstones, rebuildGrace)
+	age := at.Sub(n.dir.meta.Begun)
+	overdue := at.Sub(missing.Time) >= missing.Tombstones && age >= missing.Tombstones && (!n.dir.meta.Fresh || age >= rebuildGrace)
 	now := lack{Cut: before.Cut || !missing.Compacted, Deletes: before.Deletes || overdue, After: before.After, Time: missing.Time}
 	if after := (log.Position{Epoch: missing.Position.Epoch, Sequence: missing.Position.Sequence - 1}); !known || after.Less(now.After) {
 		now.After = after
@@ -117,8 +119,11 @@ func (n *Node) watchLacks(ctx context.Context) error {
 	}
 }
 
+// acceptsLoss reports whether the operator lets this start go on with what is left.
+func (n *Node) acceptsLoss() bool { return n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal) }
+
 func (n *Node) settleLacksAtStart(ctx context.Context) error {
-	return n.settleLacks(ctx, n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal))
+	return n.settleLacks(ctx, n.acceptsLoss())
 }
 
 // awaitReplacements waits until the tables have the log, and the records by which compaction may have replaced the missing ones. A follower
@@ -156,9 +161,49 @@ func (n *Node) settleLacks(ctx context.Context, accepted bool) error {
 	}
 	n.lacks.Lock()
 	defer n.lacks.Unlock()
+	if err := n.noteGaps(lacking); err != nil {
+		return err
+	}
 	maps.DeleteFunc(n.dir.meta.Lacks, func(id string, now lack) bool { return lacking[id] == now })
-	n.dir.meta.Rebuilding = false
+	n.dir.meta.Rebuilding, n.dir.meta.Fresh = false, false
 	return n.dir.writeMeta()
+}
+
+// noteGaps ends the past of the tables that have missed records at their newest record, which may be the one that replaced them. The caller holds n.lacks.
+func (n *Node) noteGaps(lacking map[string]lack) error {
+	gaps := map[string]log.Position{}
+	for _, t := range n.Log.Topics() {
+		key := t.ID.String()
+		until := n.dir.meta.Gaps[key]
+		_, lacks := lacking[key]
+		if rel, ok := n.Catalog.Current().ByTopic(t.ID); !ok || rel.Kind != catalog.Table {
+			lacks = false
+		}
+		for i := int32(0); i < t.Partitions && lacks; i++ {
+			at, err := n.Log.PositionOf(log.Partition{Topic: t.ID, Index: i}, math.MaxInt64)
+			if err != nil && !errors.Is(err, log.ErrUnknownPartition) {
+				return err
+			}
+			if until.Less(at) {
+				until = at
+			}
+		}
+		if !until.IsZero() {
+			gaps[key] = until
+		}
+	}
+	n.dir.meta.Gaps = gaps
+	n.announceGaps()
+	return nil
+}
+
+// announceGaps tells the readers of the past about meta.Gaps.
+func (n *Node) announceGaps() {
+	for key, until := range n.dir.meta.Gaps {
+		if id, err := catalog.ParseTopicID(key); err == nil {
+			n.Catalog.SetGap(id, until)
+		}
+	}
 }
 
 // judgeLacks raises an alarm for each relation that may have other rows, or with refuse returns an error that names them all.
