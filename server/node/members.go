@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -94,7 +92,7 @@ func (n *Node) enterCluster(ctx context.Context) error {
 		return errs.New(errs.Invalid, "--join needs an empty directory, and %s has a database that is no member of a cluster", n.dir.path).
 			WithHint("Choose another directory with --data. To make this database the first member of a new cluster, leave out --join.")
 	}
-	defer n.answerWhileJoining(ctx)()
+	defer n.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the node is joining a cluster").WithHint("It answers queries once it has copied the data."))()
 	for {
 		// The directory's random id makes the admission the same one after a crash.
 		a, err := raft.Join(ctx, n.peers, n.config.Join, n.self(), n.dir.meta.ClusterID)
@@ -117,23 +115,6 @@ func (n *Node) enterCluster(ctx context.Context) error {
 		}
 		return n.dir.installClone()
 	}
-}
-
-// answerWhileJoining says over HTTP that the node is alive and not ready, until stop is called. A clone may take hours.
-func (n *Node) answerWhileJoining(ctx context.Context) (stop func()) {
-	serving := newGroup(ctx, func(err error) { n.slog.Warn("health is not answered while the node joins", "error", err) })
-	serving.run("HTTP", func(ctx context.Context) error {
-		ln := lend(n.listeners.http)
-		defer func() { _ = ln.Close() }()
-		return serveHTTP(ctx, n.sniffing(ln), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/healthz" {
-				w.Header().Set("Retry-After", "1")
-				w.WriteHeader(http.StatusServiceUnavailable)
-			}
-			_, _ = io.WriteString(w, "joining a cluster\n")
-		}), httpLimits{connections: connections(maxHTTP), header: 10 * time.Second, idle: time.Minute, stall: time.Minute, parting: followerParting})
-	})
-	return serving.stop
 }
 
 // clusterOptions are nil for a single node.
