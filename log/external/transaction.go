@@ -160,9 +160,13 @@ func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got ma
 			}
 			kind, fault = errs.Limit, fmt.Errorf("%w: %w", log.ErrTooLarge, fault)
 		}
+		refusal := errs.New(kind, "the Kafka cluster does not take a record for topic %s: %w", at.topic, fault)
+		if errors.Is(fault, kerr.InvalidRecord) && t.log.settingsOf(at.topic).compact {
+			refusal = refusal.WithHint("The topic is compacted, so it takes only records with keys. SQL writes none for a stream.")
+		}
 		for _, sp := range s.spans {
 			if sp.item.alone = true; s.spans[0].item == s.spans[len(s.spans)-1].item {
-				sp.item.refuse(errs.New(kind, "the Kafka cluster does not take a record for topic %s: %w", at.topic, fault))
+				sp.item.refuse(refusal)
 			}
 		}
 	}
@@ -184,7 +188,9 @@ func (t *transaction) orderBelow(ctx context.Context) error {
 			return err
 		}
 		if split[s.partition] && t.log.scanner.get(s.partition) != nil {
-			t.orderPiece(s)
+			if err := t.orderPiece(ctx, s); err != nil {
+				return err
+			}
 		}
 	}
 	t.sendings = slices.DeleteFunc(t.sendings, func(s *sending) bool { return s.piece })
@@ -261,7 +267,10 @@ func errHistory(topic string) error {
 }
 
 // orderPiece gives one batch a Position of its own. Its records take effect with the group's append.
-func (t *transaction) orderPiece(s *sending) {
+func (t *transaction) orderPiece(ctx context.Context, s *sending) error {
+	if err := t.checkOpenKeys(ctx, s); err != nil {
+		return err
+	}
 	r := ref{kind: refPiece, partition: s.partition, base: s.base, count: s.count, producer: t.producer.who.ID}
 	i := slices.IndexFunc(t.pieces, func(p ref) bool { return p.partition == s.partition })
 	if i < 0 {
@@ -274,6 +283,7 @@ func (t *transaction) orderPiece(s *sending) {
 	o.own, o.absent = true, true
 	t.log.scanner.passed(s.partition, s.end(), false)
 	t.fence(s.partition, s.end())
+	return nil
 }
 
 // locate notes the first offset of each submitted batch that has records in s.

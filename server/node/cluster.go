@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -26,7 +27,7 @@ const (
 )
 
 // openCluster opens the log in a Kafka cluster.
-func (n *Node) openCluster() error {
+func (n *Node) openCluster(ctx context.Context) error {
 	options, err := n.config.Cluster.options()
 	if err != nil {
 		return err
@@ -48,12 +49,16 @@ func (n *Node) openCluster() error {
 		}
 		return n.dir.followsCommits(commits)
 	}
-	if err := n.connectCluster(options); err != nil {
+	if err := n.awaitCluster(ctx, options); err != nil {
 		return err
 	}
 	l := n.external
-	if id := string(l.Properties().Values[clusterIDProperty]); id != "" && id != n.dir.meta.ClusterID {
-		n.dir.meta.ClusterID = id
+	before := n.dir.meta
+	if !n.config.Follow {
+		n.dir.meta.Writer = l.LastWriter()
+	}
+	n.dir.meta.ClusterID = cmp.Or(string(l.Properties().Values[clusterIDProperty]), before.ClusterID)
+	if n.dir.meta.ClusterID != before.ClusterID || n.dir.meta.Writer != before.Writer {
 		err = n.dir.writeMeta()
 	}
 	if key := l.Properties().Values[signingKeyProperty]; key != nil && err == nil && !n.dir.has(signingKey) {
@@ -65,21 +70,6 @@ func (n *Node) openCluster() error {
 		return errors.Join(err, l.Close())
 	}
 	return nil
-}
-
-func (n *Node) connectCluster(o external.Options) error {
-	if n.config.Follow {
-		f, err := external.OpenFollower(context.Background(), o)
-		if err == nil {
-			n.Log, n.external = f, f.Log
-		}
-		return err
-	}
-	l, err := external.Open(context.Background(), o)
-	if err == nil {
-		n.Log, n.external = l, l
-	}
-	return err
 }
 
 // rejoin lets the stores of a restored directory follow the log that they came from, in place of the restored copy of that log.

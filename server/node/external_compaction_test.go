@@ -10,6 +10,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 // compactionCase writes the topic of a table (id int PRIMARY KEY, v int).
@@ -76,6 +81,14 @@ const (
 	valueTwo = `{"id":1,"v":2}`
 )
 
+// respellKey gives a row an equal key of another spelling, and deletes it.
+func respellKey(typ, first, second string) func(topicWriter) {
+	return func(w topicWriter) {
+		w.exec(fmt.Sprintf("DROP TABLE %s; CREATE TABLE %[1]s (id %s PRIMARY KEY); INSERT INTO %[1]s VALUES ('%[3]s')", w.topic, typ, first),
+			fmt.Sprintf("UPDATE %s SET id = '%s'", w.topic, second), "DELETE FROM "+w.topic)
+	}
+}
+
 var compactionCases = []compactionCase{
 	{"plain_inside", false, func(w topicWriter) { k := w.begin("a", "1", valueOne); w.put("1", valueTwo); w.end(k, true) }},
 	{"delete_inside", false, func(w topicWriter) { k := w.begin("a", "1", valueOne); w.put("1", ""); w.end(k, true) }},
@@ -120,6 +133,18 @@ var compactionCases = []compactionCase{
 		w.add(k, "1", valueOne)
 		w.end(k, true)
 	}},
+	{"several_batches", true, func(w topicWriter) {
+		w.Stop(w.t)
+		for _, commit := range []bool{true, false} {
+			k := w.begin(fmt.Sprint(commit), "1", valueOne)
+			w.add(k, "2", `{}`)
+			w.add(k, "1", fmt.Sprintf(`{"v":%d}`, len(fmt.Sprint(commit))))
+			if err := k.EndTransaction(w.t.Context(), kgo.TransactionEndTry(commit)); err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		w.start()
+	}},
 	{"two_forms", true, func(w topicWriter) { w.put("1", valueOne); w.put("1", valueOne); w.put(`{"id":1}`, valueTwo) }},
 	{"deleted_in_another_form", false, func(w topicWriter) { w.put("1", valueOne); w.put(`{"id":1}`, "") }},
 	{"deleted_with_a_space", false, func(w topicWriter) { w.put(`{"id": 1}`, valueOne); w.put(`{"id":  1}`, "") }},
@@ -153,6 +178,17 @@ var compactionCases = []compactionCase{
 		w.put("1", valueTwo)
 		w.exec("ALTER TABLE " + w.topic + " DROP CONSTRAINT u")
 	}},
+	{"relabeled", false, func(w topicWriter) {
+		w.exec("CREATE TYPE mood AS ENUM ('a', 'b')", "DROP TABLE relabeled", "CREATE TABLE relabeled (id mood PRIMARY KEY)", "INSERT INTO relabeled VALUES ('a')",
+			"ALTER TYPE mood RENAME VALUE 'a' TO 'c'", "ALTER TYPE mood RENAME VALUE 'b' TO 'a'", "INSERT INTO relabeled VALUES ('a')")
+	}},
+	{"relabeled_before", true, func(w topicWriter) {
+		w.exec("DROP TABLE relabeled_before", "CREATE TABLE relabeled_before (id mood PRIMARY KEY, v int)", "INSERT INTO relabeled_before VALUES ('a')", "UPDATE relabeled_before SET v = 1")
+	}},
+	{"equal_intervals", false, respellKey("interval", "1 day", "24 hours")},
+	{"equal_documents", false, respellKey("jsonb", "[1.0]", "[1]")},
+	{"equal_arrays", false, respellKey("numeric[]", "{1.0}", "{1}")},
+	{"equal_numbers", true, respellKey("numeric", "1.0", "1")},
 	{"declared_again", false, func(w topicWriter) {
 		w.exec("ALTER TABLE "+w.topic+" SET (keep_topic)", "DROP TABLE "+w.topic)
 		w.put("shard", valueOne)
@@ -196,6 +232,16 @@ func (s *overKafka) compactAll(deletes bool, topics ...string) {
 	})
 }
 
+// checkBackup fails the test unless a backup can be restored, and then has the server's rows.
+func (s *overKafka) checkBackup() {
+	s.t.Helper()
+	repo := newRepo(s.t)
+	backUp(s.t, s.Server, repo)
+	if r, err := node.Verify(s.t.Context(), repo, backup.Sandbox, nil); err != nil || len(r.Faults) > 0 || r.Compared == 0 {
+		s.t.Errorf("a restore: %+v, %v", r, err)
+	}
+}
+
 // Where the last record of each key gives other rows, a new directory is refused. Elsewhere it is not, and has the same rows.
 func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 	s := startOverKafka(t)
@@ -209,6 +255,7 @@ func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 	}
 	s.CatchUp(t)
 	want := s.digestsByName(s.Log.End())
+	s.checkBackup()
 	s.Stop(t)
 	s.compactAll(true, tables...)
 
@@ -223,6 +270,7 @@ func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 		}
 	}
 	s.ExemptFromReplay(tables...)
+	s.checkBackup()
 }
 
 // Compaction can replace a row's record by one that has no Position yet, and that the table will reject.
@@ -234,5 +282,46 @@ func TestCompactionByARecordThatIsNotOrdered(t *testing.T) {
 	s.newDirectory()
 	if why := s.refusal(); !strings.Contains(why, "a rejected record") {
 		t.Errorf("the refusal: %q", why)
+	}
+}
+
+// A rebuild has the right rows in the end. Where compaction has removed earlier ones, it has no past to show or to resume from.
+func TestPastOfACompactedTable(t *testing.T) {
+	s := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE whole (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW total AS SELECT sum(v) FROM t",
+		"INSERT INTO t VALUES (1, 1), (2, 2)", "INSERT INTO whole VALUES (1)", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')")
+	s.kafka.Until(func(context.Context) error {
+		if len(s.kafka.Read("out")) < 2 {
+			return errors.New("the rows are not published")
+		}
+		return nil
+	})
+	s.exec("ALTER PUBLICATION p SET (enabled = false)")
+	early := s.Log.End()
+	s.exec("DELETE FROM t WHERE id = 1")
+	s.compactAll(false, "t")
+	s.CatchUp(t)
+	late := s.Log.End()
+	s.exec("INSERT INTO whole VALUES (2)")
+	s.Stop(t)
+	s.newDirectory()
+	for range 2 {
+		s.start()
+		c := s.Connect(t)
+		nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", early))
+		nodetest.Refused(t, c, "SELECT sum(v) FROM t", "72000")
+		nodetest.Refused(t, c, "TABLE total", "72000")
+		nodetest.Expect(t, c, "TABLE whole", "1")
+		rel, _ := s.Catalog.Current().Lookup("public", "t")
+		if _, err := s.Bus.Feed.Resume(t.Context(), rel, early.String()); !errs.Is(err, errs.NotFound) {
+			t.Errorf("a subscriber that would miss the delete resumes: %v", err)
+		}
+		if _, err := s.Bus.Feed.Resume(t.Context(), rel, late.String()); err != nil {
+			t.Errorf("a subscriber that has the last change: %v", err)
+		}
+		nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", late))
+		nodetest.Expect(t, c, "SELECT sum(v) FROM t", "2")
+		s.exec("ALTER PUBLICATION p SET (enabled = true)")
+		s.awaitHealth(`publication \"p\"`, true) // it cannot send the delete
+		s.Stop(t)
 	}
 }
