@@ -39,6 +39,10 @@ func TestOrderedViewsOverKafka(t *testing.T) {
 	sell(1, 4, 5)
 	const want = "212|25|1|3"
 	s.expect(all, want)
+	f := s.follower()
+	f.start()
+	f.expect(all, want)
+	f.Stop(t)
 	s.Stop(t)
 
 	s.newDirectory()

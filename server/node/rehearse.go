@@ -66,6 +66,9 @@ func (n *Node) catchUpAndJudge(ctx context.Context) error {
 	if err == nil {
 		err = n.judgeLacks(ctx, lacking, true)
 	}
+	if err == nil {
+		_, err = n.visible(ctx, n.Log.End()) // so that the views get a checkpoint too
+	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
