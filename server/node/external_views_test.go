@@ -43,6 +43,14 @@ func TestOrderedViewsOverKafka(t *testing.T) {
 	f.start()
 	f.expect(all, want)
 	f.Stop(t)
+	for _, folder := range []string{"views", "columnar", "circuits"} { // as after a stop while it caught up
+		if err := os.RemoveAll(filepath.Join(f.config.Data, folder)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.start()
+	f.expect(all, want)
+	f.Stop(t)
 	s.Stop(t)
 
 	s.newDirectory()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -114,7 +115,11 @@ func expires(t *tick.Tick, v *view) bool {
 // inThePast gives a replayed tick with definitions its tables from undo records, if no other store is ahead of it. A view with a past is
 // then computed where the other members have computed it. The caller calls done after the tick.
 func (f *follower) inThePast(t *tick.Tick) (done func(), err error) {
-	if !f.o.Replicated || t.Tables != nil || len(t.Changed) == 0 || t.To.Less(f.together) {
+	if t.Tables != nil || len(t.Changed) == 0 || t.To.Less(f.together) {
+		return func() {}, nil
+	}
+	// Over a Kafka cluster, a new directory that is stopped while it catches up has its tables far ahead of its views.
+	if _, shared := f.o.Log.(log.SharedLog); !f.o.Replicated && (!shared || t.To.Less(f.o.Tables.UndoFloor())) {
 		return func() {}, nil
 	}
 	now, err := f.o.Tables.Snapshot()
