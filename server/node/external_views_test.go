@@ -39,6 +39,18 @@ func TestOrderedViewsOverKafka(t *testing.T) {
 	sell(1, 4, 5)
 	const want = "212|25|1|3"
 	s.expect(all, want)
+	f := s.follower()
+	f.start()
+	f.expect(all, want)
+	f.Stop(t)
+	for _, folder := range []string{"views", "columnar", "circuits"} { // as after a stop while it caught up
+		if err := os.RemoveAll(filepath.Join(f.config.Data, folder)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.start()
+	f.expect(all, want)
+	f.Stop(t)
 	s.Stop(t)
 
 	s.newDirectory()
