@@ -198,6 +198,7 @@ func (p *pages) decode(encoding format.Encoding, data []byte, count int) (err er
 	if p.reader, p.indexes = nil, nil; count == 0 {
 		return nil
 	}
+	//lint:ignore SA1019 older writers still use this encoding
 	if encoding == format.PlainDictionary || encoding == format.RLEDictionary {
 		if len(data) > 0 && data[0] == 0 { // indexes of zero bits
 			p.indexes = make([]int32, count)
