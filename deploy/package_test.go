@@ -149,11 +149,12 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// metrics are the names that a server gives which has met a group and a record that did not fit.
+// metrics are the names that a server gives which has a view, and has met a group, a record that did not fit and a role over its rate.
 func metrics(t *testing.T) []string {
 	t.Helper()
 	kcat := testenv.Kcat(t)
-	cmd := exec.Command(testenv.Build(t, "..", "./cmd/miracledb"), "serve", "--data", t.TempDir(), "--kafka", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	cmd := exec.Command(testenv.Build(t, "..", "./cmd/miracledb"), "serve", "--data", t.TempDir(), "--kafka", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--http", "127.0.0.1:0",
+		"--user-rate", "0.001", "--rate-limits", "count")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
@@ -167,6 +168,13 @@ func metrics(t *testing.T) []string {
 	address := ready(t, lines)
 	kafka := regexp.MustCompile(`kafka=(\S+)`).FindStringSubmatch(lines.Text())[1]
 	query(t, address) // makes the stream f
+	for _, text := range []string{"CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM f", "SELECT 1", "SELECT 1", "SELECT 1"} {
+		resp, err := http.Post(address+"/v1/query", "application/json", strings.NewReader(`{"sql": "`+text+`"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+	}
 	for _, args := range []string{"printf 'no row' | " + kcat + " -b $1 -P -t f", kcat + " -b $1 -q -e -X auto.offset.reset=earliest -G readers f"} {
 		if text, err := exec.Command("sh", "-c", args, "sh", kafka).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, text)
@@ -183,7 +191,7 @@ func metrics(t *testing.T) []string {
 			t.Fatal(err)
 		}
 		var names []string
-		for _, m := range regexp.MustCompile(`(?m)^# HELP (\S+)`).FindAllStringSubmatch(string(text), -1) {
+		for _, m := range regexp.MustCompile(`(?m)^(?:# HELP )?(\w+)`).FindAllStringSubmatch(string(text), -1) { // a histogram's series have other names than its help
 			names = append(names, m[1])
 		}
 		if slices.Contains(names, "miracledb_rejected_records_total") && slices.Contains(names, "kafka_consumergroup_lag") || time.Now().After(deadline) {

@@ -99,6 +99,10 @@ func (s *Session) allowed(st plan.Statement) error {
 	switch st := st.(type) {
 	case *plan.Show:
 		return nil
+	case *plan.Explain:
+		if _, changes := st.Statement.(plan.Modification); changes && !st.Analyze { // only its plan is shown
+			return nil
+		}
 	case *plan.Set:
 		if st.Name == "miracledb.as_of" { // reads, too
 			return nil
@@ -120,9 +124,6 @@ func (s *Session) allowed(st plan.Statement) error {
 // functions that are not harmless: some change settings, sequences or other sessions.
 func onlyReads(st plan.Statement) error {
 	if e, ok := st.(*plan.Explain); ok && !e.Analyze {
-		if _, changes := e.Statement.(plan.Modification); changes {
-			return nil // only its plan is shown
-		}
 		st = e.Statement
 	}
 	sel, ok := st.(*plan.Select)

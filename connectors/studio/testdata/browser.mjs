@@ -22,9 +22,10 @@ const run = page.getByRole('button', { name: 'Run', exact: true })
 const grid = page.getByRole('grid', { name: 'Result' })
 
 async function write(sql) {
-  await page.getByRole('textbox', { name: /^SQL/ }).click()
+  await page.getByRole('textbox', { name: /^SQL/ }).focus()
   await page.keyboard.press('Control+a')
   await page.keyboard.insertText(sql)
+  await page.keyboard.press('Control+End') // a moved cursor keeps the list of completions from opening over the next click
 }
 
 async function answer(sql) {
