@@ -27,7 +27,7 @@ type Cluster struct {
 
 // listedFor is how long a silent member stays among the brokers. Some clients ask every broker, so it cannot stay for ever. But librdkafka hangs
 // when its coordinator leaves the list before it has found the next one.
-const listedFor = 20 * time.Second
+const listedFor = 10 * time.Second
 
 // noNode is the id of a leader that is not known.
 const noNode = -1

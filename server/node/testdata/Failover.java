@@ -3,8 +3,10 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.ListGroupsOptions;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -47,7 +49,14 @@ public class Failover {
                 consumer.poll(Duration.ofMillis(50)).forEach(r -> read.add(r.value()));
                 Thread.sleep(50);
             }
-            admin.listGroups().all().get(); // asks every broker of the metadata
+            for (int tries = 1; ; tries++) { // it asks every broker of the metadata, which has a dead one for some seconds
+                try {
+                    admin.listGroups(new ListGroupsOptions().timeoutMs(5000)).all().get();
+                    break;
+                } catch (ExecutionException e) {
+                    if (tries == 12) throw e;
+                }
+            }
             System.out.println(written + " " + read.size());
         }
     }
