@@ -29,8 +29,8 @@ func newBudget(limit int64) *budget {
 	return b
 }
 
-// acquire waits for room; an append larger than the whole budget goes when nothing else is on its way. Who has to wait holds up
-// those who come later: beside small appends without a pause a large one would never go.
+// acquire waits for room; an append larger than the whole budget goes when nothing else is on its way. A waiting append holds up
+// later ones, so that a stream of small appends cannot starve a large one.
 func (b *budget) acquire(ctx context.Context, n int64) error {
 	b.mu.Lock()
 	if b.mu.waiting == 0 && b.takeLocked(n) {
@@ -98,7 +98,7 @@ func (b *budget) taken() int64 {
 	return b.mu.used
 }
 
-// full makes waiting an error while the disk is full (nil: no longer); fail does for good.
+// full makes waiting fail with err while the disk is full; nil ends that. fail does so permanently.
 func (b *budget) full(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -87,7 +87,7 @@ type Node struct {
 	started      time.Time
 	running      time.Time // since Run was called
 	announced    sync.Once
-	kafka        atomic.Pointer[kafka.Server]                     // nil: its door is closed
+	kafka        atomic.Pointer[kafka.Server]                     // nil while no Kafka server runs
 	listeners    struct{ kafka, kafkaTLS, pg, http net.Listener } // kafkaTLS may be nil
 	tls          struct{ kafka, pg, http *certs.Files }           // nil: none
 	certificates []certificate
