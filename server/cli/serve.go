@@ -41,6 +41,7 @@ nodes on it only the one started last goes on. An address that was not asked for
 		},
 	}
 	addServeFlags(cmd)
+	cmd.SetUsageFunc(groupedUsage)
 	return cmd
 }
 

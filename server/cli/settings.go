@@ -82,18 +82,6 @@ var serveOptions = []option{
 	{"pprof", "", "where the profiler answers, HOST:PORT (default: nowhere)"},
 }
 
-// Option is a setting of the server, for its documentation.
-type Option struct{ Name, Environment, Default, Help string }
-
-// Options are all settings of the server.
-func Options() []Option {
-	out := make([]Option, len(serveOptions))
-	for i, o := range serveOptions {
-		out[i] = Option{o.name, environment(o.name), o.value, o.help}
-	}
-	return out
-}
-
 // setting is an option's effective value and where it comes from.
 type setting struct {
 	Name   string `json:"name"`
