@@ -17,7 +17,7 @@ gzip -9n "$share"/man/man1/*.1
 cp deploy/miracledb.service "$root/deb/lib/systemd/system/"
 cp LICENSE "$share/doc/miracledb/copyright"
 deploy/notices.sh > "$share/doc/miracledb/THIRD_PARTY_NOTICES"
-cp -r docs README.md "$share/doc/miracledb/"
+cp -r docs README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md "$share/doc/miracledb/"
 
 cat > "$root/deb/DEBIAN/control" <<X
 Package: miracledb

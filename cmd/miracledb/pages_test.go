@@ -34,7 +34,7 @@ func TestPagesFromCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"openapi.yaml": string(api), "functions.md": functionsPage(), "errors.md": errorsPage(t), "config.md": configPage()} {
+	for name, want := range map[string]string{"openapi.yaml": string(api), "functions.md": functionsPage(t), "cli.md": commandsPage(), "errors.md": errorsPage(t), "config.md": configPage()} {
 		file := filepath.Join("../../docs/reference", name)
 		if *rewrite {
 			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
@@ -51,16 +51,16 @@ func TestPagesFromCode(t *testing.T) {
 // cell makes a text fit into a table.
 func cell(s string) string { return strings.NewReplacer("|", `\|`, "<", "&lt;", "\n", " ").Replace(s) }
 
-func functionsPage() string {
+func functionsPage(t *testing.T) string {
 	var b strings.Builder
-	b.WriteString("# Functions\n\nMade from the server's own registry, which the studio's completion reads too. Operators, casts and `pg_` functions of the system catalogs work as in\n" +
-		"PostgreSQL 15 and are left out. `SELECT proname FROM pg_proc` lists everything.\n")
+	b.WriteString("# Functions\n\nThis page is generated from the server's registry. It leaves out operators, casts and the functions of the system catalogs, which work as in\n" +
+		"PostgreSQL 15. `SELECT proname FROM pg_proc` lists them too.\n\n" +
+		"## MiracleDB's own\n\nEach name links to an example. A feature is an optional package, which the standard build includes.\n\n" + ownFunctions(t))
 	list := expr.Documented()
 	for _, part := range []struct {
 		title, intro string
 		has          func(expr.Documentation) bool
 	}{
-		{"MiracleDB's own", "A feature is an optional package: a binary may be built without it.", func(d expr.Documentation) bool { return d.Own && !d.Extension }},
 		{"Functions of PostgreSQL's extensions", "Those of uuid-ossp and a part of pgcrypto are built in.", func(d expr.Documentation) bool { return d.Extension }},
 		{"Aggregates of PostgreSQL", "", func(d expr.Documentation) bool { return !d.Own && d.Kind == "aggregate" }},
 		{"Window functions of PostgreSQL", "", func(d expr.Documentation) bool { return !d.Own && d.Kind == "window" }},
@@ -73,18 +73,9 @@ func functionsPage() string {
 		}
 		b.WriteString("| function | forms |\n|---|---|\n")
 		for _, d := range list {
-			if strings.HasPrefix(d.Name, "pg_") || strings.HasPrefix(d.Name, "has_") || strings.HasPrefix(d.Name, "_") || !part.has(d) {
-				continue
+			if listed(d) && part.has(d) {
+				b.WriteString("| `" + d.Name + "` | " + forms(d) + " |\n")
 			}
-			name := "`" + d.Name + "`"
-			if d.Feature != "" {
-				name += " (feature " + d.Feature + ")"
-			}
-			forms := make([]string, len(d.Signatures))
-			for i, s := range d.Signatures {
-				forms[i] = "`" + strings.TrimPrefix(s, d.Name) + "`"
-			}
-			b.WriteString("| " + name + " | " + strings.ReplaceAll(strings.Join(forms, "<br>"), "|", `\|`) + " |\n")
 		}
 	}
 	return b.String()
@@ -92,16 +83,20 @@ func functionsPage() string {
 
 func configPage() string {
 	var b strings.Builder
-	b.WriteString("# Configuration\n\nA flag of `miracledb serve` wins over its environment variable, that over a line `name = value` of the file that `--config` or `MIRACLEDB_CONFIG` names.\n" +
-		"`miracledb config` prints what is in force, and where each value comes from.\n\n| flag | environment | default | what it is |\n|---|---|---|---|\n")
-	for _, o := range cli.Options() {
-		def := "`" + o.Default + "`"
-		if o.Default == "" {
-			def = ""
+	b.WriteString("# Configuration\n\nEach option of `miracledb serve` is a flag, an environment variable, or a line `name = value` in the file that `--config` or `MIRACLEDB_CONFIG` names, in that order of precedence.\n" +
+		"`miracledb config` prints the effective values and their sources.\n\n" +
+		"```console\n$ echo 'memory = 2GB' > miracledb.conf && bin/miracledb config --config miracledb.conf | grep '^memory'\nmemory ... 2GB ... file miracledb.conf\n```\n")
+	for _, g := range cli.OptionGroups() {
+		b.WriteString("\n## " + g.Title + "\n\n| flag | environment | default | meaning |\n|---|---|---|---|\n")
+		for _, o := range g.Options {
+			def := "`" + o.Default + "`"
+			if o.Default == "" {
+				def = ""
+			}
+			fmt.Fprintf(&b, "| `--%s` | `%s` | %s | %s |\n", o.Name, o.Environment, cell(def), cell(o.Help))
 		}
-		fmt.Fprintf(&b, "| `--%s` | `%s` | %s | %s |\n", o.Name, o.Environment, cell(def), cell(o.Help))
 	}
-	b.WriteString("\n## Settings of a session\n\n`SET name = value`. Beside these there are PostgreSQL's own: `SELECT name, setting, short_desc FROM pg_settings`.\n\n| setting | values | default | what it is |\n|---|---|---|---|\n")
+	b.WriteString("\n## Session settings\n\nChange these with `SET name = value`. `pg_settings` also lists [PostgreSQL's settings](../guides/sql.md#settings).\n\n| setting | values | default | meaning |\n|---|---|---|---|\n")
 	for _, p := range settings.List {
 		if strings.HasPrefix(p.Name, "miracledb.") && p.Context == "user" {
 			fmt.Fprintf(&b, "| `%s` | %s | `%s` | %s |\n", p.Name, cell(strings.Join(p.Values, ", ")), p.Default, cell(p.Short))
@@ -151,18 +146,18 @@ func errorsPage(t *testing.T) string {
 		}
 	}
 	var b strings.Builder
-	b.WriteString("# Errors\n\nPostgreSQL clients get the SQLSTATE with message, detail, hint and position. HTTP answers have the status, and `code`, `detail`, `hint` and `position` in JSON\n" +
-		"([RFC 9457](https://www.rfc-editor.org/rfc/rfc9457)); what fails after the first row is the last line of a streaming answer.\n\n" +
+	b.WriteString("# Errors\n\nPostgreSQL clients get the SQLSTATE with message, detail, hint and position. HTTP responses have a status, and `code`, `detail`, `hint` and `position` in JSON\n" +
+		"([RFC 9457](https://www.rfc-editor.org/rfc/rfc9457)); an error after the first row is the last line of a streaming response.\n\n" +
 		"| kind | HTTP | what to do |\n|---|---|---|\n")
 	for _, k := range []struct {
 		kind errs.Kind
 		todo string
 	}{
-		{errs.Invalid, "correct the request: it never succeeds as it is"}, {errs.NotFound, "name something that is there"}, {errs.Exists, "choose another name"},
-		{errs.Conflict, "somebody was quicker: begin the transaction again"}, {errs.Constraint, "the data breaks a rule that the table declares"},
-		{errs.Limit, "ask for less, or raise the limit that the message names"}, {errs.Unsupported, "the hint says what works in its place"},
-		{errs.Denied, "ask who owns the object for the right"}, {errs.Unavailable, "try again soon"}, {errs.Canceled, "somebody has cancelled it, or a timeout has"},
-		{errs.Unknown, "the write may be durable or not: look before you repeat it"}, {errs.Corrupt, "restore a backup"}, {errs.Internal, "report it"},
+		{errs.Invalid, "correct the request"}, {errs.NotFound, "check the name"}, {errs.Exists, "choose another name"},
+		{errs.Conflict, "retry the transaction"}, {errs.Constraint, "correct the data, which violates a constraint"},
+		{errs.Limit, "request less, or raise the limit that the message names"}, {errs.Unsupported, "use the alternative in the hint"},
+		{errs.Denied, "ask the object's owner for the privilege"}, {errs.Unavailable, "try again soon"}, {errs.Canceled, "it was canceled or timed out: repeat it if needed"},
+		{errs.Unknown, "check whether the write took effect before you repeat it"}, {errs.Corrupt, "restore a backup"}, {errs.Internal, "report it"},
 	} {
 		fmt.Fprintf(&b, "| %s | %d | %s |\n", k.kind, fault.Status(errs.New(k.kind, "")), k.todo)
 	}

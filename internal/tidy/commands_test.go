@@ -64,6 +64,10 @@ func runPage(t *testing.T, bin string, found []block) {
 		open = newShellReader
 	}
 	r := open(t, bin)
+	if found[0].shell && !slices.ContainsFunc(found, func(b block) bool { return strings.Contains(b.text, "127.0.10.") }) {
+		// The page's one server has the default addresses.
+		r.run(t, found[0].file, command{text: "export MIRACLEDB_KAFKA=127.0.0.1:9092 MIRACLEDB_PG=127.0.0.1:5432 MIRACLEDB_HTTP=127.0.0.1:8080; export PGPORT=${MIRACLEDB_PG#*:}"})
+	}
 	if slices.ContainsFunc(found, func(b block) bool { return strings.Contains(b.text, "$SOURCE") }) {
 		dsn := testenv.Postgres(t, "wal_level=logical")
 		if out, err := exec.Command("psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", "testdata/source.sql", dsn).CombinedOutput(); err != nil {
