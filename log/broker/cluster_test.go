@@ -209,6 +209,7 @@ func describeState(s *state) string {
 func (c *testCluster) agree() {
 	c.t.Helper()
 	var first string
+	batches := map[log.Position]string{}
 	for _, m := range c.members {
 		if m.Broker == nil {
 			continue
@@ -225,11 +226,16 @@ func (c *testCluster) agree() {
 			c.t.Fatalf("the sequencer at %s has\n%s\nand its durable state is\n%s", m.address, ordered, got)
 		}
 		for _, e := range logtest.Entries(c.t, m, log.Position{}) {
-			got += fmt.Sprintln(e.Position, e.Term, e.Index, e.Time, e.Txn, e.Commits)
+			got += fmt.Sprintln(e.Position, e.Term, e.Index, e.Time, e.Txn)
+			if e.Thinned || e.Purged {
+				continue // each member deletes files in its own time, so another may still have these batches
+			}
+			has := fmt.Sprintln(e.Commits)
 			for _, b := range e.Batches {
-				if !e.Thinned && !e.Purged {
-					got += fmt.Sprintln(b.Partition, b.BaseOffset, b.Records, crc32.ChecksumIEEE(b.Batch))
-				}
+				has += fmt.Sprintln(b.Partition, b.BaseOffset, b.Records, crc32.ChecksumIEEE(b.Batch))
+			}
+			if batches[e.Position] = cmp.Or(batches[e.Position], has); has != batches[e.Position] {
+				c.t.Fatalf("at %s the member at %s has\n%s\nand an earlier one has\n%s", e.Position, m.address, has, batches[e.Position])
 			}
 		}
 		if first = cmp.Or(first, got); got != first {
