@@ -21,7 +21,7 @@ var built embed.FS
 
 // pages are the first parts of the paths that the application shows itself: all of them get the same index.html.
 var pages = map[string]bool{"": true, "relations": true, "streams": true, "pipeline": true, "diagram": true, "backups": true,
-	"health": true, "cluster": true, "import": true, "api": true}
+	"health": true, "cluster": true, "import": true, "cdc": true, "api": true}
 
 // policy lets the page load and call its own server only. Styles are inline because the editor writes its own.
 const policy = "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data: blob:; object-src 'none'; " +

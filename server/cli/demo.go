@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -23,12 +24,10 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// demoStatements make the demo's relations; they may be there from an earlier run.
-var demoStatements = []string{
-	`CREATE TABLE IF NOT EXISTS flights (date timestamp, delay int, distance int, origin text, destination text) WITH (append_only)`,
-	`CREATE MATERIALIZED VIEW IF NOT EXISTS delay_by_origin AS
-	 SELECT origin, count(*) AS flights, round(avg(delay), 1) AS avg_delay, max(delay) AS worst FROM flights GROUP BY origin`,
-}
+// demoStatements create the demo's relations.
+//
+//go:embed demo.sql
+var demoStatements string
 
 // demoView is what the demo shows.
 const demoView = `SELECT origin, flights, avg_delay, worst FROM delay_by_origin ORDER BY flights DESC, origin LIMIT 8`
@@ -39,8 +38,8 @@ func newDemo() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a server and stream a sample of real flights into it",
-		Long: `demo runs a server like serve, makes a stream of flights with a live view over it, and produces the sample to it
-through the Kafka port, over and over, until Ctrl-C.
+		Long: `demo runs a server like serve, creates a stream of flights, a table of airports and live views over both, and produces the
+sample to the stream through the Kafka port, in a loop, until Ctrl-C.
 
 With --cluster it runs three nodes as processes on this machine, and says how to kill the leader. Their ports are the free ones from
 --kafka, --pg and --http on. A killed node starts again after ten seconds. Without --data the cluster's data is removed at the end.`,
@@ -120,10 +119,8 @@ func show(ctx context.Context, n *node.Node, rate int, out io.Writer) error {
 		return err
 	}
 	defer func() { _ = s.Close() }()
-	for _, st := range demoStatements {
-		if _, err := runText(ctx, s, st); err != nil {
-			return err
-		}
+	if _, err := runText(ctx, s, demoStatements); err != nil {
+		return err
 	}
 	kafkaAddr, pgAddr, httpAddr := n.Addresses()
 	streamed := make(chan error, 1)
@@ -160,10 +157,11 @@ func tell(out io.Writer, kafkaAddr, pgAddr, httpAddr string, rate int) {
 	host, port, _ := strings.Cut(pgAddr, ":")
 	fmt.Fprintf(out, `http://%s/ shows MiracleDB at work: open it in a browser.
 
-%d real flights a second go into the stream "flights". A materialized view, delay_by_origin, follows them.
+%d real flights a second go into the stream "flights". Materialized views follow them: delay_by_origin, below;
+delay_by_state, a join with the table "airports"; the downsampling tiers delay_2s and delay_1m; and hub_delays, the chart.
 Or try, in another terminal:
 
-  kcat -b %s -C -t flights -o -5 -e
+  kcat -b %s -C -t flights -o -5 -c 5
   psql -h %s -p %s -U miracledb -c 'SELECT * FROM delay_by_origin ORDER BY avg_delay DESC LIMIT 5'
   curl -N 'http://%s/v1/subscribe?relation=delay_by_origin'
 
@@ -181,7 +179,7 @@ func draw(out io.Writer, rows [][]string) int {
 	return len(rows) + 1
 }
 
-// runText runs one statement and gives its rows as texts.
+// runText runs statements in one transaction and returns their rows as text.
 func runText(ctx context.Context, s sql.Session, text string) ([][]string, error) {
 	list, err := s.Parse(text)
 	if err != nil {
@@ -251,8 +249,10 @@ func stream(ctx context.Context, brokers []string, rate int) error {
 	failed := make(chan error, 1)
 	for i, due := 0, 0.0; ; {
 		due += float64(rate) / perSecond
+		reported := time.Now().UTC().Format(time.RFC3339Nano)
 		for ; due >= 1; due-- {
-			client.Produce(ctx, &kgo.Record{Value: lines[i%len(lines)]}, func(_ *kgo.Record, err error) {
+			value := fmt.Appendf(nil, `%s,"reported":%q}`, bytes.TrimSuffix(lines[i%len(lines)], []byte("}")), reported)
+			client.Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) {
 				if err != nil {
 					select {
 					case failed <- err:

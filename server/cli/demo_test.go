@@ -10,7 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 // output is a writer that a test may read while a command writes.
@@ -44,6 +47,18 @@ func TestDemo(t *testing.T) {
 		go func() { done <- demo(ctx, c, 2000, &out, &errOut) }()
 		for !strings.Contains(out.String(), "  origin ") && ctx.Err() == nil {
 			time.Sleep(50 * time.Millisecond)
+		}
+		if port := regexp.MustCompile(`psql -h \S+ -p (\d+)`).FindStringSubmatch(out.String()); port != nil {
+			db, err := pgx.Connect(ctx, "postgres://miracledb@127.0.0.1:"+port[1])
+			if err != nil {
+				t.Fatal(err)
+			}
+			// The join and both tiers account for every flight.
+			nodetest.Eventually(t, db, `SELECT (SELECT sum(flights) FROM delay_by_state) = (SELECT count(*) FROM flights)
+				AND (SELECT count(DISTINCT origin) FROM delay_1m) = (SELECT count(*) FROM delay_by_origin)
+				AND (SELECT count(DISTINCT city) FROM hub_delays) = 4
+				AND NOT EXISTS (SELECT FROM miracledb_views WHERE warning IS NOT NULL OR error IS NOT NULL)`, "t")
+			_ = db.Close(ctx)
 		}
 		cancel()
 		if err := <-done; err != nil {

@@ -107,7 +107,7 @@ func (d *clusterDemo) form(ctx context.Context) error {
 	}
 	var last error
 	err := d.await(ctx, func() bool {
-		_, last = d.query(ctx, strings.Join(demoStatements, ";"))
+		_, last = d.query(ctx, demoStatements)
 		return last == nil
 	})
 	if err != nil && last != nil {

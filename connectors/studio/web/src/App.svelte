@@ -15,6 +15,7 @@
   import { sample } from './lib/sample.svelte'
   import { signIn } from './lib/api'
   import BackupsPage from './server/BackupsPage.svelte'
+  import ChangesPage from './server/ChangesPage.svelte'
   import ClusterPage from './server/ClusterPage.svelte'
   import HealthPage from './server/HealthPage.svelte'
   import Past from './shell/Past.svelte'
@@ -33,6 +34,7 @@
     { path: 'import', title: 'Import' },
     { path: 'pipeline', title: 'Pipeline' },
     { path: 'diagram', title: 'Diagram' },
+    { path: 'cdc', title: 'CDC' },
     { path: 'backups', title: 'Backups' },
     { path: 'health', title: 'Health' },
     ...(cluster.now ? [{ path: 'cluster', title: 'Cluster' }] : []),
@@ -143,6 +145,8 @@
       <DiagramPage />
     {:else if page === 'streams'}
       <StreamsPage />
+    {:else if page === 'cdc'}
+      <ChangesPage />
     {:else if page === 'backups'}
       <BackupsPage />
     {:else if page === 'health'}

@@ -56,7 +56,7 @@
   function measure(id: string): string {
     const n = all.find((x) => x.id === id)
     if (!n) return ''
-    if (n.stopped) return 'stopped: ' + n.stopped.slice(0, 30)
+    if (n.stopped) return 'error: ' + n.stopped.slice(0, 30)
     const parts = [n.kind === 'view' ? '' : count(n.rows) + (n.rows === 1 ? ' row' : ' rows')]
     if (n.kind === 'materialized view') parts.unshift(lag(n.lag_ms) + ' behind')
     else if (n.kind !== 'view') parts.unshift(count(n.rate) + '/s')

@@ -23,7 +23,7 @@
 <aside aria-label="About {r.name}">
   <h2><a href={path('relations', r.schema, r.name)}>{r.name}</a></h2>
   {#if r.comment}<p class="dim">{r.comment}</p>{/if}
-  {#if r.stopped}<p class="bad">Stopped: {r.stopped}</p>{/if}
+  {#if r.stopped}<p class="bad">Error: {r.stopped}</p>{/if}
   <dl>
     {#each facts as [name, value] (name)}<dt>{name}</dt><dd class="num">{value}</dd>{/each}
     {#if r.rejected}<dt>Rejected</dt><dd><a class="warn" href={path('relations', r.schema, r.name, 'rejected')}>{count(r.rejected)}</a></dd>{/if}

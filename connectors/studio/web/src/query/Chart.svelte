@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { untrack } from 'svelte'
   import type { Cell, Column } from '../lib/api'
   import { isNumeric, isTime, number, text } from '../lib/format'
   import type uPlot from 'uplot'
@@ -14,8 +15,14 @@
 
   const mostBars = 100
 
-  // svelte-ignore state_referenced_locally
-  let choice = $state<Choice | undefined>(choose(columns, rows))
+  // A live result may begin without rows, so the choice follows them until the user changes it.
+  let choice = $state<Choice>()
+  let changed = false
+  $effect.pre(() => {
+    if (changed) return
+    const next = choose(columns, rows.slice(0, count))
+    if (JSON.stringify(next) !== untrack(() => JSON.stringify(choice))) choice = next
+  })
   const numbers = $derived(columns.flatMap((c, i) => (isNumeric(c.type) ? [i] : [])))
   const ordered = $derived(columns.flatMap((c, i) => (isNumeric(c.type) || isTime(c.type) ? [i] : [])))
 
@@ -65,7 +72,7 @@
 
 {#if choice}
   <div class="chart">
-    <div class="choices">
+    <div class="choices" onchangecapture={() => (changed = true)}>
       <label>
         Draw
         <select bind:value={choice.y[0]}>

@@ -8,7 +8,7 @@
   import { go, route } from '../lib/router.svelte'
   import { refresh, schema } from '../lib/schema.svelte'
   import { statements } from '../lib/sqltext'
-  import { most } from '../relation/definition'
+  import { isTimeSeries, most, newest } from '../relation/definition'
   import Menu from '../shell/Menu.svelte'
   import Beginnings from './Beginnings.svelte'
   import Beside from './Beside.svelte'
@@ -26,7 +26,10 @@
 
   const run = $derived(tabs.run)
   let shown = $state.raw<Answer>()
-  let drawn = $state(false)
+  let chosen = $state(false)
+  /** the run that the page has opened as a chart by itself */
+  let charted = $state.raw<Run>()
+  const drawn = $derived(chosen || (!!run && run === charted))
   const exports = [
     { title: 'CSV', does: () => save(file('csv'), [csv(shown!)], 'text/csv') },
     { title: 'JSON', does: () => save(file('json'), [json(shown!)], 'application/json') },
@@ -52,7 +55,7 @@
   })
 
   function explain(): void {
-    drawn = false
+    chosen = false
     editor.one((selected, from) => {
       const first = statements(selected)[0]
       if (!first) return
@@ -102,17 +105,25 @@
     void rows.follow()
   }
 
-  // Somebody's first visit opens with what moves: a live view, by its first measure.
+  // A first visit opens live views: one as a table, and one over time as a chart.
   $effect(() => {
-    const view = schema.definitions.find((r) => r.kind === 'materialized view')
-    if (!view || !tabs.untouched) return
+    const views = schema.definitions.filter((r) => r.kind === 'materialized view')
+    if (!views.length || !tabs.untouched) return
     untrack(() => {
-      tabs.open(most(view, 20), view.name)
-      const first = new Run(tabs.current.text, 0, past.asOf)
-      tabs.run = first
-      void first.follow()
+      const chart = views.find(isTimeSeries)
+      const listed = views.find((r) => r !== chart)
+      if (listed) openLive(most(listed, 20), listed.name)
+      if (chart) charted = openLive(newest(chart, 1000), chart.name)
     })
   })
+
+  function openLive(sql: string, name: string): Run {
+    tabs.open(sql, name)
+    const first = new Run(sql, 0, past.asOf)
+    tabs.run = first
+    void first.follow()
+    return first
+  }
 
   // The answer moves with the moment that the bar shows.
   let seen = past.at
@@ -194,7 +205,7 @@
     {/if}
     <span class="grow"></span>
     <span class="dim cut outcome" role="status">{outcome}</span>
-    <button aria-pressed={drawn} disabled={!shown?.columns.length} onclick={() => (drawn = !drawn)}>Chart</button>
+    <button aria-pressed={drawn} disabled={!shown?.columns.length} onclick={() => ((chosen = !drawn), (charted = undefined))}>Chart</button>
     <Menu title="Export" items={exports} disabled={!shown?.columns.length} />
     <button class="wide" disabled={!tabs.current.text.trim()} onclick={keep}>Save</button>
     <!-- svelte-ignore a11y_no_static_element_interactions -->

@@ -49,7 +49,7 @@
       {/if}
     </header>
     {#if rel.comment}<p class="comment dim">{rel.comment}</p>{/if}
-    {#if rel.stopped}<p class="comment bad">This view follows no more: {rel.stopped}</p>{/if}
+    {#if rel.stopped}<p class="comment bad">This view has an error: {rel.stopped}</p>{/if}
     <div class="views" role="tablist" aria-label="Parts">
       {#each views as v (v.id)}
         <a role="tab" aria-selected={v.id === view} href={path('relations', names.schema, names.name, v.id)}>

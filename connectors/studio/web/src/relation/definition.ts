@@ -1,6 +1,6 @@
 // Relations as SQL text.
 
-import { isNumeric } from '../lib/format'
+import { isNumeric, isTime } from '../lib/format'
 import { full, quoted } from '../lib/schema.svelte'
 import type { Relation } from '../lib/schema.svelte'
 
@@ -22,4 +22,15 @@ GROUP BY ${quoted(by.name)};`
 export function most(r: Relation, limit: number): string {
   const measure = r.columns?.find((c) => isNumeric(c.type) && !c.key)
   return `SELECT * FROM ${full(r)}${measure ? ` ORDER BY ${quoted(measure.name)} DESC` : ''} LIMIT ${limit}`
+}
+
+/** isTimeSeries reports whether a relation has a time as its first column, and a number. */
+export function isTimeSeries(r: Relation): boolean {
+  const columns = r.columns ?? []
+  return columns.some((c) => isNumeric(c.type)) && isTime(columns[0].type)
+}
+
+/** newest asks for the latest rows of a time series. */
+export function newest(r: Relation, limit: number): string {
+  return `SELECT * FROM ${full(r)} ORDER BY 1 DESC LIMIT ${limit}`
 }

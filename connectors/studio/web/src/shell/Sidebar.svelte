@@ -82,7 +82,7 @@
           <a class="entry" class:on aria-current={on ? 'page' : undefined} href={path('relations', r.schema, r.name)} title={r.comment ?? r.name}>
             <i aria-hidden="true">{g.sign}</i>
             <span class="cut">{r.schema === 'public' ? r.name : r.schema + '.' + r.name}</span>
-            {#if r.stopped}<small class="bad">stopped</small>
+            {#if r.stopped}<small class="bad" title={r.stopped}>error</small>
             {:else if r.rejected}<small class="warn num">{count(r.rejected)} rejected</small>
             {:else}<small class="num">{measure(r)}</small>{/if}
           </a>
