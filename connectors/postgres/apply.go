@@ -290,6 +290,7 @@ func (to target) changed(before, after row.Row) {
 		to.confirm(after)
 	}
 	if p != nil && p.check != nil {
+		to.layout, _ = newLayout(to.rel, p.columns()) // the pass ends when the table changes
 		p.expected.add(to, before, -1)
 		p.expected.add(to, after, 1)
 	}

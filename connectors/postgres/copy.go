@@ -59,6 +59,8 @@ type pass struct {
 	// check is set when the rows are compared instead of written. expected are those read so far, with the stream's changes since the snapshot.
 	check    *check
 	expected tally
+	// computed are the generated columns that a check compares beside those which the source sends.
+	computed []column
 	// superseded are the keys of rows that the stream has changed since the snapshot.
 	superseded map[string]bool
 	// owed counts such rows whose keys are not known, by their values at the places of identity.
@@ -124,6 +126,9 @@ func (to target) supersede(key []byte, identity row.Row) {
 		p.superseded[string(key)] = true
 	}
 }
+
+// columns are those that the pass reads.
+func (p *pass) columns() []column { return slices.Concat(p.t.Columns, p.computed) }
 
 func (p *pass) supersedes(r row.Row) bool {
 	return len(p.superseded) > 0 && p.superseded[string(rows.Key(nil, p.rel, r))]
@@ -273,7 +278,7 @@ func (w *worker) startPass(ctx context.Context, p *pass) error {
 		t.Repairs = t.Ready || t.Resync || !t.Partial && p.def.Coverage.Omits == "" // a table that will differ again keeps its alarm
 	}
 	if withRows && t.Ready {
-		p.check = t.check
+		p.check, p.computed = t.check, p.def.computed(p.rel)
 	} else if withRows && t.Key == nil {
 		to, err := w.passTarget(ctx, p)
 		if err != nil {
@@ -301,7 +306,7 @@ func (w *worker) startPass(ctx context.Context, p *pass) error {
 
 // query selects the rows that are left, in the source's order of the key.
 func (p *pass) query() (text string, args [][]byte) {
-	text = "SELECT " + list(p.t.Columns, column.quoted) + " FROM " + p.def.from() + " WHERE (" + cmp.Or(p.def.Filter, "true") + ")"
+	text = "SELECT " + list(p.columns(), column.quoted) + " FROM " + p.def.from() + " WHERE (" + cmp.Or(p.def.Filter, "true") + ")"
 	if p.t.Key == nil || p.check != nil {
 		return text, nil
 	}
@@ -371,7 +376,7 @@ func (w *worker) markReady(t *table) {
 }
 
 func (w *worker) passTarget(ctx context.Context, p *pass) (target, error) {
-	l, err := newLayout(p.rel, p.t.Columns)
+	l, err := newLayout(p.rel, p.columns())
 	if err != nil {
 		return target{}, err
 	}

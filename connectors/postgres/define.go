@@ -96,6 +96,13 @@ func (d *definer) createTable(ctx context.Context, name string, def *definition)
 		if a.Dropped || !a.Published && listed {
 			continue
 		}
+		if !a.Published {
+			if ok, err := d.computable(ctx, def, a); err != nil {
+				return err
+			} else if !ok {
+				continue
+			}
+		}
 		t, err := d.columnType(ctx, def, a.column)
 		if err != nil {
 			return err

@@ -41,6 +41,9 @@ type attribute struct {
 	Serial bool
 	// Expression is the default, or what generates the column.
 	Expression string
+	// Inputs are the attributes that a generated column reads. Collated says that it orders text or maps its case by other rules than are used here.
+	Inputs   []int16
+	Collated bool
 	// Formula is the OID of the expression, which a rename keeps.
 	Formula uint32
 	// Missing is an array of one element: the value of the rows that are older than the column.
@@ -101,6 +104,15 @@ const fingerprintSQL = `hashtextextended(concat(c.relfilenode, ` + versionsSQL +
 	(SELECT array_agg((attname, atttypid, atttypmod, attnotnull) ORDER BY attnum) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 	(SELECT array_agg(indkey::text ORDER BY indexrelid) FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident))), 0)::text`
 
+// collatedSQL is the Collated of the expression adbin. Text is ordered by code points here, and its case is mapped as by the C library
+// outside Turkish.
+const collatedSQL = `EXISTS (SELECT FROM regexp_matches(adbin::text, '(?:funcid (\d+)|minmaxtype|ROWCOMPAREEXPR)[^{]*:inputcollids? \D*([1-9]\d*)', 'g') m
+	LEFT JOIN pg_proc f ON f.oid = m[1]::oid JOIN pg_collation l ON l.oid = m[2]::oid JOIN pg_database d ON datname = current_database(),
+	LATERAL (SELECT CASE collprovider WHEN 'd' THEN datlocprovider ELSE collprovider END, CASE collprovider WHEN 'd' THEN datcollate ELSE collcollate END) k (provider, locale)
+	WHERE NOT collisdeterministic
+		OR (f.oid IS NULL OR proname ~ '^(text_|bpchar|name)(lt|le|gt|ge)$|^bt(text|name)cmp$') AND (provider = 'i' OR provider = 'c' AND locale !~ '^(C|POSIX)($|\.)')
+		OR proname ~ '^(upper|lower|initcap|casefold)$|ic(like|nlike|regex)' AND (provider = 'i' OR locale ~ '^(tr|az)_'))`
+
 // describeSQL describes table $2, or with 0 the tables of publications $1. A partition is left out when another publication has its root.
 const describeSQL = `
 WITH published AS (
@@ -121,6 +133,8 @@ SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.reln
 	'attributes', (SELECT json_agg(json_build_object('number', attnum, 'name', attname, 'type', atttypid::int8, 'mod', atttypmod,
 			'not_null', attnotnull, 'dropped', attisdropped, 'generated', attgenerated <> '', 'expression', pg_get_expr(adbin, adrelid), 'formula', pg_attrdef.oid::int8,
 			'serial', attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%',
+			'inputs', array(SELECT refobjsubid FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = pg_attrdef.oid AND refobjid = c.oid AND refobjsubid > 0),
+			'collated', attgenerated <> '' AND ` + collatedSQL + `,
 			'missing', CASE WHEN atthasmissing THEN attmissingval::text END,
 			'published', NOT attisdropped AND attname = ANY(p.names) AND (attgenerated = '' OR current_setting('server_version_num')::int >= 180000))
 		ORDER BY attnum) FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum WHERE attrelid = c.oid AND attnum > 0))

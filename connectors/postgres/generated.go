@@ -33,6 +33,39 @@ func (d *definition) generated(rel *catalog.Relation) []generated {
 	return out
 }
 
+// computable reports whether a formula gives the same values here as on the source, and warns when it may not.
+func (d *definer) computable(ctx context.Context, def *definition, a attribute) (bool, error) {
+	reason := ""
+	if a.Collated {
+		reason = "it depends on a collation of the source"
+	}
+	for _, number := range append(slices.Clip(a.Inputs), a.Number) {
+		input := def.Attributes[number-1]
+		t, err := d.typeOf(ctx, input.Type, input.Mod)
+		if err != nil {
+			return false, err
+		}
+		if t.lacking {
+			reason = "it uses the type " + t.source
+		}
+	}
+	if reason != "" {
+		d.warn(fmt.Sprintf("left out: generated column %q of table %q (%s)", a.Name, def.Name, reason),
+			"PostgreSQL 18 sends its values with the publication's option publish_generated_columns.")
+	}
+	return reason == "", nil
+}
+
+// computed lists the source's generated columns that a table computes here.
+func (d *definition) computed(rel *catalog.Relation) (columns []column) {
+	for _, g := range d.generated(rel) {
+		if g.Computed {
+			columns = append(columns, d.Attributes[g.Number-1].column)
+		}
+	}
+	return columns
+}
+
 // followGenerated renames generated columns, and drops those that are gone or have another formula. addGenerated adds the latter again.
 func (a *alteration) followGenerated(ctx context.Context) error {
 	if a.t.Generated == nil {
@@ -70,17 +103,27 @@ func (a *alteration) addGenerated(ctx context.Context, columns []column, before 
 		if g.Number >= before || slices.ContainsFunc(a.t.Generated, func(known generated) bool { return known.Number == g.Number }) {
 			continue
 		}
-		if at := a.def.Attributes[g.Number-1]; !a.def.listed() && !a.has(g.Name) {
-			t, err := a.columnType(ctx, a.def, at.column)
-			if err != nil {
+		if !a.def.listed() && !a.has(g.Name) {
+			var err error
+			if g.Computed, err = a.addFormula(ctx, a.def.Attributes[g.Number-1]); err != nil {
 				return err
-			}
-			err = a.alter(ctx, "ADD COLUMN "+at.quoted()+" "+t.name+" GENERATED ALWAYS AS ("+t.translate(at.Expression)+") STORED")
-			if g.Computed = err == nil; !g.Computed {
-				a.warn(fmt.Sprintf("left out: generated column %q of table %q (%v)", g.Name, a.def.Name, err), "")
 			}
 		}
 		a.t.Generated = append(a.t.Generated, g)
 	}
 	return nil
+}
+
+func (a *alteration) addFormula(ctx context.Context, at attribute) (added bool, _ error) {
+	if ok, err := a.computable(ctx, a.def, at); !ok {
+		return false, err
+	}
+	t, err := a.typeOf(ctx, at.Type, at.Mod)
+	if err != nil {
+		return false, err
+	}
+	if err = a.alter(ctx, "ADD COLUMN "+at.quoted()+" "+t.name+" GENERATED ALWAYS AS ("+t.translate(at.Expression)+") STORED"); err != nil {
+		a.warn(fmt.Sprintf("left out: generated column %q of table %q (%v)", at.Name, a.def.Name, err), "")
+	}
+	return err == nil, nil
 }

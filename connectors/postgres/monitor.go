@@ -158,6 +158,11 @@ func (m *monitor) lookAtTables(ctx context.Context, src *source) error {
 			added = append(added, t.Text)
 		}
 	}
+	namesakes, err := unpublishedNamesakes(ctx, src, snap, ours, tables)
+	if err != nil {
+		return err
+	}
+	replaced = append(replaced, namesakes...)
 	refresh := func(what string, names []string) string {
 		if len(names) == 0 {
 			return ""
@@ -167,4 +172,27 @@ func (m *monitor) lookAtTables(ctx context.Context, src *source) error {
 	m.tableAlarm = joinAlarms(append(replaced[:min(len(replaced), maxNamed)], refresh("no longer publishes", gone), refresh("also publishes", added))...)
 	m.status.update(func(v *statusValues) { v.fingerprints = fingerprints })
 	return nil
+}
+
+// unpublishedNamesakes has an alarm for each table that the source has renamed, and whose name it has given to one that is not published.
+func unpublishedNamesakes(ctx context.Context, src *source, snap *catalog.Snapshot, ours map[log.TopicID]uint32, known []publishedTable) (alarms []string, _ error) {
+	topics := map[uint32]log.TopicID{}
+	for topic, oid := range ours {
+		topics[oid] = topic
+	}
+	for _, t := range known {
+		topic, followed := topics[t.OID]
+		if rel, ok := snap.ByTopic(topic); followed && ok && t.Name != "" && rel.Name != t.Name {
+			var other uint32
+			if err := src.QueryRow(ctx, `SELECT coalesce((SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+				WHERE nspname = $1 AND relname = $2 AND relkind IN ('r', 'p')), 0)`, t.Schema, rel.Name).Scan(&other); err != nil {
+				return nil, err
+			}
+			if other != 0 && !slices.ContainsFunc(known, func(k publishedTable) bool { return k.OID == other && k.Published }) {
+				alarms = append(alarms, fmt.Sprintf("table %q follows the source's %s, and another table has its name there. On the source: "+
+					"ALTER PUBLICATION %s ADD TABLE %s; Here: %s", rel.Name, t.Text, sql.Quote(src.sub.Publications[0]), qualified(t.Schema, rel.Name), resyncCall(rel)))
+			}
+		}
+	}
+	return alarms, nil
 }

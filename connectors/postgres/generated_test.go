@@ -1,0 +1,35 @@
+package postgres_test
+
+import "testing"
+
+// A formula that would give other values here is left out, and a comparison covers those that are computed.
+func TestGeneratedColumnsEqualOrAbsent(t *testing.T) {
+	onEachVersion(t, func(p *pair) {
+		p.source(`CREATE TABLE t (id int PRIMARY KEY, paid money, due money, span int4range, a text COLLATE "tr-x-icu", b text,
+				settled bool GENERATED ALWAYS AS (paid >= due) STORED, low text GENERATED ALWAYS AS (lower(span)::text) STORED,
+				up text GENERATED ALWAYS AS (upper(a)) STORED, first text GENERATED ALWAYS AS (least(a, 'B')) STORED,
+				long bool GENERATED ALWAYS AS (length(a || b) > 3 AND a <> 'x') STORED, twice int GENERATED ALWAYS AS (id * 2) STORED);
+			INSERT INTO t VALUES (1, 100, 20, '[1,5)', 'istanbul', 'b'); CREATE PUBLICATION p FOR TABLE t`)
+		p.local(p.create())
+		p.noticed(`generated column "settled" of table "t" (it uses the type money)`)
+		p.ready()
+		p.source(`ALTER TABLE t ADD early bool GENERATED ALWAYS AS (b < 'c' COLLATE "de-x-icu") STORED, ADD next int GENERATED ALWAYS AS (id + 1) STORED`,
+			"INSERT INTO t (id) VALUES (2)")
+		p.await(p.here, "SELECT string_agg(attname, ' ' ORDER BY attnum) FROM pg_attribute WHERE attrelid = 't'::regclass AND attgenerated <> ''", "long twice next")
+		p.verified("t")
+		p.local("ALTER TABLE t DROP twice, ADD twice int GENERATED ALWAYS AS (id * 3) STORED")
+		p.verified("f")
+	})
+}
+
+func TestSwapWithAnUnpublishedTable(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE PUBLICATION p FOR TABLE t")
+	p.local(p.create())
+	p.ready()
+	p.source("CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO u VALUES (7); ALTER TABLE t RENAME TO old; ALTER TABLE u RENAME TO t")
+	p.shows("alarm", "%another table has its name there%")
+	p.source("ALTER PUBLICATION p ADD TABLE t")
+	p.local("SELECT resync_table('t')")
+	p.sound("t")
+}
