@@ -62,6 +62,14 @@ func TestKeysOfViews(t *testing.T) {
 	nodetest.Eventually(t, c, records("out")+" OFFSET 3", `{"g":null}|`)
 }
 
+func TestEqualKeyWithAnotherText(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (k interval PRIMARY KEY); INSERT INTO t VALUES ('1 day'); CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')")
+	settle(t, c)
+	nodetest.Exec(t, c, "UPDATE t SET k = '24 hours'")
+	nodetest.Eventually(t, c, "SELECT DISTINCT ON (_key) _value FROM out ORDER BY _key, _offset DESC", "\n"+`{"k":"24:00:00"}`)
+}
+
 func TestDebezium(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (1, 'a')",

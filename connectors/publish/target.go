@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"bytes"
 	"context"
 	"strconv"
 
@@ -75,6 +76,15 @@ func (t *target) keyOf(r row.Row) []byte {
 	}
 	t.key = t.encoder.key(t.key[:0], r)
 	return t.key
+}
+
+// movesKey reports whether an update gives its row another record key. Equal values may have different texts, as '1 day' and '24 hours' do.
+func (t *target) movesKey(c *feed.Change) bool {
+	if c.Op != feed.Update || c.Before == nil {
+		return false
+	}
+	t.buffer = append(t.buffer[:0], t.keyOf(c.Before)...)
+	return !bytes.Equal(t.buffer, t.keyOf(c.After))
 }
 
 // write adds the records of a change, if the publication wants it.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -102,6 +103,9 @@ func (w *writer) encode(ctx context.Context, out *output, batch []bus.Event) (ma
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", e.Shape.Relation.Name, err)
 			}
+		}
+		if t.movesKey(&e.Change) {
+			t.write(add, &feed.Change{Op: feed.Delete, Before: e.Before, Position: e.Change.Position}, out.now)
 		}
 		t.write(add, &e.Change, out.now)
 	}

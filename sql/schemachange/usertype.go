@@ -45,6 +45,7 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 	if now, _ := s.snapshot().TypeByID(st.Old.OID()); now != st.Old {
 		return errs.SQL(codes.SerializationFailure, "type %q was changed concurrently", st.Old.Name).WithHint("Retry the statement.")
 	}
+	s.warnOfPublishedLabels(st)
 	next := *st.New
 	records := []*catalog.Record{{ID: next.ID, Type: &next}}
 	for _, u := range st.Domains {
@@ -57,6 +58,19 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 		return err
 	}
 	return d.alterDomain(ctx, &next, st.CheckValues)
+}
+
+// warnOfPublishedLabels names the published relations that have an enum whose label is renamed.
+func (s *Changer) warnOfPublishedLabels(st *plan.AlterType) {
+	if len(st.Old.Labels) != len(st.New.Labels) || slices.EqualFunc(st.Old.Labels, st.New.Labels, func(a, b row.Label) bool { return a.Name == b.Name }) {
+		return
+	}
+	for _, m := range s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
+		rel, ok := s.snapshot().ByID(m.Relation)
+		if ok && slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return !c.Dropped && c.Type.OID == st.Old.OID() }) {
+			s.warn(codes.Warning, "the records of %q in topic %q keep the old label, in their keys too", rel.Name, m.Topic)
+		}
+	}
 }
 
 // dropTypes drops types, with CASCADE the columns of them too.
