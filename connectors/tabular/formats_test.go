@@ -3,13 +3,19 @@ package tabular
 import (
 	"archive/zip"
 	"bytes"
+	"encoding/base64"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/ipc"
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 	"github.com/pierrec/lz4/v4"
+
+	"github.com/miracledb/miracledb/internal/row"
 )
 
 // book writes a workbook of one sheet as Excel does; more are other parts.
@@ -101,6 +107,37 @@ func TestParquet(t *testing.T) {
 		`1|Zoë|1990-03-04|-1234.5|2024-01-02 10:00:00.000005+00|0.1|[{"X":1},{"X":2}]` + "\n2|Ann|1969-12-31|∅|2024-01-02 10:00:00.000005+00|1|"
 	if got := shown(t, b.Bytes(), Options{}); !strings.HasPrefix(got, want) {
 		t.Errorf("%s\nwant\n%s", got, want)
+	}
+}
+
+func TestArrowDurations(t *testing.T) {
+	var schema, b bytes.Buffer
+	fields := []arrow.Field{{Name: "n", Type: arrow.PrimitiveTypes.Int64}, {Name: "ms", Type: arrow.FixedWidthTypes.Duration_ms}, {Name: "ns", Type: arrow.FixedWidthTypes.Duration_ns}}
+	if err := ipc.NewWriter(&schema, ipc.WithSchema(arrow.NewSchema(fields, nil))).Close(); err != nil {
+		t.Fatal(err)
+	}
+	type record struct{ N, Ms, Ns int64 }
+	for length, want := range map[int]string{schema.Len(): "n bigint, ms interval, ns interval\n1|1500 ms|-2 us", 20: "n bigint, ms bigint, ns bigint\n1|1500|-2000"} {
+		b.Reset()
+		if err := parquet.Write(&b, []record{{1, 1500, -2000}}, parquet.KeyValueMetadata("ARROW:schema", base64.StdEncoding.EncodeToString(schema.Bytes()[:length]))); err != nil {
+			t.Fatal(err)
+		}
+		if got := shown(t, b.Bytes(), Options{}); got != want {
+			t.Errorf("%s\nwant\n%s", got, want)
+		}
+	}
+}
+
+func TestAssumptionsAreNoted(t *testing.T) {
+	into := Options{Into: &Target{Name: "t", Columns: []Column{{Name: "id", Type: row.T(row.Int4)}, {Name: "v", Type: row.T(row.Timestamp)}}}}
+	for _, c := range []fileCase{
+		{"id,v\n1,\"52,520\"\n2,\"13,405\"\n", Options{}, `"52,520" in v is read as 52520`},
+		{"id,v\n1,\"1,2\"\n2,\"10,11\"\n", Options{}, "v has decimal commas"},
+		{"id,v\n1,2024-01-01T10:00:00+05:00\n", into, "the time zones in v are dropped"},
+	} {
+		if table, err := opened(t, []byte(c.in), c.o); err != nil || !slices.Contains(table.Details, c.want) {
+			t.Errorf("%q: %v, %+v", c.in, err, table)
+		}
 	}
 }
 

@@ -20,8 +20,8 @@ func isNothing(s string) bool {
 
 func isBoolean(s string) bool { return strings.EqualFold(s, "true") || strings.EqualFold(s, "false") }
 
-// telephone matches what is rather such a number than hundreds of millions, if a whole column does.
-var telephone = regexp.MustCompile(`^\d{3} \d{3} \d{3}$`)
+// identifier matches a telephone number or an IPv4 address. A whole column of them is not taken for numbers in groups of three digits.
+var identifier = regexp.MustCompile(`^\d{3} \d{3} \d{3}$|^\d{1,3}(\.([01]\d\d|2[0-4]\d|25[0-5])){3}$`)
 
 // column is what the values of one say.
 type column struct {
@@ -30,11 +30,13 @@ type column struct {
 	// words counts the cells for which isNothing holds, and values the others.
 	values, words int64
 	example, word string
+	// grouped is the first number with a comma.
+	grouped string
 
-	booleans, durations, telephones int64
-	numbers, moments                ways
-	fraction                        [2]bool // some number is no bigint, by each way
-	date, time, zone                int64   // values that have one
+	booleans, durations, identifiers int64
+	numbers, moments                 ways
+	fraction                         [2]bool // some number is no bigint, by each way
+	date, time, zone                 int64   // values that have one
 	// spoiler is the first value of no type, if several typed ones precede it or the file's beginning has mostly such.
 	mostlyTyped bool
 	spoiler     witness
@@ -56,8 +58,8 @@ func (c *column) see(at int64, v cell, dates *convention) {
 			c.booleans++
 		} else if v.is == elapsed {
 			c.durations++
-		} else if c.telephones == c.values-1 && telephone.MatchString(s) {
-			c.telephones++
+		} else if c.identifiers == c.values-1 && identifier.MatchString(s) {
+			c.identifiers++
 		}
 	}
 	wasTyped := c.numbers.foreign.at == 0 || c.moments.foreign.at == 0
@@ -71,7 +73,9 @@ func (c *column) see(at int64, v cell, dates *convention) {
 			read[way], _ = number(s, point, v.is == exact || c.given == numbers)
 			c.fraction[way] = c.fraction[way] || !isWhole(read[way])
 		}
-		c.numbers.see(at, s, read[:])
+		if c.numbers.see(at, s, read[:]); c.grouped == "" && strings.Contains(s, ",") {
+			c.grouped = excerpt(s)
+		}
 	}
 	if c.given == moments || c.given == unknown && c.moments.foreign.at == 0 {
 		c.seeMoment(at, s, dates.told >= 0)
@@ -108,7 +112,7 @@ func (c *column) family() family {
 	switch {
 	case c.given != unknown:
 		return c.given
-	case c.values == 0, c.telephones == c.values:
+	case c.values == 0, c.identifiers == c.values:
 		return texts
 	case c.booleans == c.values, c.durations == c.values:
 		return others
@@ -247,6 +251,7 @@ func (in *inference) add(out Column, c *column) error {
 	case c.given == unknown:
 		out.Type = row.T(c.inferred(way))
 	}
+	in.noteLosses(out, c, way)
 	out.Example, out.Nulls = c.example, in.Rows-c.values
 	if f := familyOf(out.Type); f == texts || f == documents {
 		out.Nulls -= c.words
@@ -258,4 +263,20 @@ func (in *inference) add(out Column, c *column) error {
 	}
 	in.Columns, in.read = append(in.Columns, out), append(in.read, readerOf(out.Type, way, c.given != unknown, in.dates.told >= 0))
 	return nil
+}
+
+// noteLosses notes the readings that a user may not expect: a sign that was taken by convention, and the parts of times that a type drops.
+func (in *inference) noteLosses(out Column, c *column, way int) {
+	note := func(format string, args ...any) { in.notes = append(in.notes, fmt.Sprintf(format, args...)) }
+	switch f := familyOf(out.Type); {
+	case f == numbers && in.decimal.told < 0 && c.grouped != "" && len(in.decimal.left(&c.numbers)) > 1:
+		read, _ := number(c.grouped, points[way], true)
+		note("%q in %s is read as %s", c.grouped, out.Name, read)
+	case f == numbers && in.decimal.told < 0 && way > 0:
+		note("%s has decimal commas", out.Name)
+	case out.Type.OID == row.Date && c.time > 0:
+		note("the times of day in %s are dropped", out.Name)
+	case (out.Type.OID == row.Timestamp || out.Type.OID == row.Time) && c.zone > 0:
+		note("the time zones in %s are dropped", out.Name)
+	}
 }

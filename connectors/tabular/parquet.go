@@ -38,6 +38,10 @@ type footer struct {
 		} `thrift:"1,required"`
 		NumRows int64 `thrift:"3,required"`
 	} `thrift:"4,required"`
+	KeyValueMetadata []struct {
+		Key   string `thrift:"1,optional"`
+		Value string `thrift:"2,optional"`
+	} `thrift:"5,optional"`
 	EncryptionAlgorithm format.EncryptionAlgorithm `thrift:"8,optional"`
 }
 
@@ -73,6 +77,7 @@ func openParquet(f io.ReaderAt, size int64, o *Options) (p *parquetFile, err err
 	if err := p.readFooter(); err != nil {
 		return nil, invalid("", "the Parquet file cannot be read: %v", err)
 	}
+	p.findDurations()
 	return p, nil
 }
 

@@ -184,7 +184,8 @@ func (in *imported) print(w io.Writer) error {
 		cells := make([]string, len(r))
 		for i, v := range r {
 			if cells[i] = "NULL"; v != nil {
-				cells[i] = strings.Trim(strconv.Quote(*v), `"`)
+				cells[i] = strconv.Quote(*v) // control characters must not reach the terminal
+				cells[i] = strings.ReplaceAll(cells[i][1:len(cells[i])-1], `\"`, `"`)
 			}
 			if text := []rune(cells[i]); len(text) > 30 {
 				cells[i] = string(text[:29]) + "…"
