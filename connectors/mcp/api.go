@@ -178,6 +178,9 @@ func (a API) run(ctx context.Context, st *statement) ([]result, error) {
 		last.Rows = append(last.Rows, l.Rows...)
 		if l.Stats != nil {
 			last.Command, last.Truncated = l.Stats.Command, l.Stats.Truncated
+			if last.Truncated && strings.HasPrefix(last.Command, "SELECT") { // its count is that of the rows read so far
+				last.Command = "SELECT"
+			}
 		}
 	}
 	return all, lines.Err()

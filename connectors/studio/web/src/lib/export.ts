@@ -15,7 +15,7 @@ export function csv(t: Table): string {
   const field = (value: Cell, i: number): string => {
     if (value === null) return ''
     let s = text(value)
-    if ((i < 0 || texts[i]) && /^[=+\-@\t\r]/.test(s) && !/^[+-]?[\d.,]+$/.test(s)) s = "'" + s
+    if ((i < 0 || texts[i]) && /^(?: *[=+\-@]|[\t\r])/.test(s) && !/^[+-]?[\d.,]+$/.test(s)) s = "'" + s
     return s === '' || /[",\r\n]/.test(s) ? '"' + s.replaceAll('"', '""') + '"' : s
   }
   const lines = [t.columns.map((c) => field(c.name, -1)).join(',')]
@@ -37,7 +37,7 @@ export async function parquet(sql: string, asOf?: string): Promise<Blob> {
 }
 
 export function markdown(t: Table): string {
-  const cell = (s: string) => s.replaceAll('\\', '\\\\').replaceAll('|', '\\|').replace(/\r?\n/g, '<br>')
+  const cell = (s: string) => s.replace(/[\\|<[\]]/g, '\\$&').replace(/\r?\n/g, '<br>')
   const line = (cells: string[]) => '| ' + cells.map(cell).join(' | ') + ' |'
   return [
     line(t.columns.map((c) => c.name)),
