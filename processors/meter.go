@@ -63,6 +63,13 @@ func (m Meter) Keep(state limit.Bytes) error {
 	return m.account.Pool.Exhausted("the view's state", state)
 }
 
+// Shrink records that the circuit's state has become smaller, which leaves more room for the step.
+func (m Meter) Shrink(state limit.Bytes) {
+	if m.account != nil && state < m.account.State() {
+		m.account.SetState(state)
+	}
+}
+
 // Pool is the pool of the step's account; nil when there is no limit.
 func (m Meter) Pool() *limit.Pool {
 	if m.account == nil {

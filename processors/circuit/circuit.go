@@ -39,6 +39,8 @@ type node struct {
 	rows      int64       // put out in all ticks
 	inherited bool        // its state comes from another circuit
 	memory    limit.Bytes // of its state, when that was last measured
+	attached  bool        // it may have state on disk
+	resident  limit.Bytes // what stayed in memory at the last eviction
 }
 
 // Input adds the changes of a relation, with the given columns of it in that order (nil: all); label names it for EXPLAIN.
@@ -71,6 +73,8 @@ type Circuit struct {
 	merge    *op.Consolidator
 	step     op.Reporting
 	memory   limit.Bytes // of all nodes
+	disk     Disk
+	filling  bool
 }
 
 // New opens the circuit of a view: what stands on the output wire, whose columns are schema.
@@ -157,7 +161,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 		}
 		if meter.Reset(taken); changed || wires[i].Len() > 0 {
 			sizes[i] = wires[i].Bytes()
-			if err := meter.Take(sizes[i] + int(max(c.measure(n), 0))); err != nil {
+			if err := c.account(i, sizes[i]); err != nil {
 				return delta.Delta{}, err
 			}
 		}

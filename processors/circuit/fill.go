@@ -28,8 +28,9 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 		if r := recover(); r != nil {
 			err = errs.Recovered(r)
 		}
-		c.position, c.broken = at, err
+		c.position, c.broken, c.filling = at, err, false
 	}()
+	c.filling = true
 	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
 		held: map[Wire]*sum{}, waiting: map[Wire]*pieces{}}
 	c.beginStep(ctx)
@@ -108,10 +109,11 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 		}
 	}
 	if _, loaded := n.operator.(processors.Loader); loaded || n.inherited {
-		if err := n.operator.(processors.Replayer).Replay(push); err != nil {
-			return err
-		}
-		return f.keep(w)
+		taken := f.meter.Taken()
+		return cmp.Or(n.operator.(processors.Replayer).Replay(func(b processors.Batch) error {
+			f.meter.Reset(taken) // what the operator has read from disk is state now
+			return cmp.Or(f.keep(w), push(b))
+		}), f.keep(w))
 	}
 	if held := f.held[w]; held != nil {
 		delete(f.held, w)
@@ -150,9 +152,11 @@ func (f *filler) push(ctx context.Context, w Wire, b processors.Batch) error {
 func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error {
 	operator := f.nodes[w].operator
 	if l, ok := operator.(processors.Loader); ok {
+		taken := f.meter.Taken()
 		if err := l.Load(in); err != nil {
 			return err
 		}
+		f.meter.Reset(taken)
 		return f.keep(w)
 	}
 	s, stateful := operator.(processors.Stateful)
@@ -211,17 +215,27 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) error 
 	return f.keep(w)
 }
 
-// keep counts the state after an operator has taken input, together with the rows that wait between operators.
+// keep counts the state after an operator has taken input, together with the rows that wait between operators. It evicts what does not fit.
 func (f *filler) keep(w Wire) error {
 	f.measure(&f.nodes[w])
-	all := f.memory
+	var between limit.Bytes
 	for _, s := range f.held {
-		all += limit.Bytes(s.rows.Memory()) + limit.Bytes(8*cap(s.weights))
+		between += limit.Bytes(s.rows.Memory()) + limit.Bytes(8*cap(s.weights))
 	}
 	for _, p := range f.waiting {
-		all += limit.Bytes(p.bytes)
+		between += limit.Bytes(p.bytes)
 	}
-	return f.meter.Keep(all)
+	err := f.meter.Keep(f.memory + between)
+	if (err != nil || f.disk.Always) && f.Evictable() > 0 {
+		if err = f.Evict(); err != nil {
+			return err
+		}
+		err = f.meter.Keep(f.memory + between)
+	}
+	if err != nil && f.MayExceed(between) {
+		return nil
+	}
+	return err
 }
 
 // final reports whether the input that an operator still awaits cannot retract its output.

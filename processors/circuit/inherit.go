@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// Inherit copies into a new circuit the state of every sub-plan that old has too. old is not changed. Fill follows, at the Position of old.
+// Inherit copies into a new circuit the state of every sub-plan that old has too, unless it is on disk. old is not changed. Fill follows, at the Position of old.
 func (c *Circuit) Inherit(old *Circuit) error {
 	if old.broken != nil {
 		return nil
@@ -21,7 +21,7 @@ func (c *Circuit) Inherit(old *Circuit) error {
 	for i, signature := range c.signatures() {
 		to, ok := c.nodes[i].operator.(processors.Replayer)
 		at := slices.Index(theirs, signature)
-		if !ok || at < 0 || signature == (xxh3.Uint128{}) {
+		if !ok || at < 0 || signature == (xxh3.Uint128{}) || old.nodes[at].attached {
 			continue
 		}
 		if err := copyState(to, old.nodes[at].operator.(processors.Replayer)); err != nil {

@@ -46,6 +46,7 @@ type Aggregate struct {
 	distinct []*distinctSet
 	bytes    state.Arena
 	started  bool
+	cold     coldGroups
 
 	spellings spellings
 	respelled map[uint32][]byte // during emit: what groups showed before
@@ -215,17 +216,12 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 		}
 	} else {
 		a.keyCodec.Encode(columns(rec, a.spec.Keys), from, from+n, &a.keys)
+		a.cold.fetch(&a.keys, a.ids)
 		a.groups.Upsert(&a.keys, a.ids)
 	}
-	m := a.groups.IDs()
-	a.words, a.emitted, a.touchedIn = extend(a.words, m*a.stride), extend(a.emitted, m), extend(a.touchedIn, m)
-	for i := range a.slabs {
-		a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
-	}
-	if a.showCodec == nil || rec == nil {
+	if a.extendGroups(); a.showCodec == nil || rec == nil {
 		return
 	}
-	a.shown = extend(a.shown, m)
 	a.showCodec.Encode(columns(rec, a.spec.Show), from, from+n, &a.shows)
 	for i, g := range a.ids {
 		if b, p := a.shows.Row(i), a.shown[g]; p.ref == 0 {
@@ -233,6 +229,18 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 		} else if string(b) != string(a.bytes.At(p.ref, int(p.length))) {
 			a.spellings.add(g, string(b), processors.Batch{Weights: weights}.Weight(i))
 		}
+	}
+}
+
+// extendGroups makes room for the groups that were added to the table.
+func (a *Aggregate) extendGroups() {
+	m := a.groups.IDs()
+	a.words, a.emitted, a.touchedIn = extend(a.words, m*a.stride), extend(a.emitted, m), extend(a.touchedIn, m)
+	for i := range a.slabs {
+		a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
+	}
+	if a.showCodec != nil {
+		a.shown = extend(a.shown, m)
 	}
 }
 
@@ -258,7 +266,7 @@ func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error
 		c := &a.spec.Calls[i]
 		ws := a.callWeights(c, rec, from, n, weights)
 		if d := a.distinct[i]; d != nil {
-			ws = d.first(a.ids, rec.Column(c.DistinctArg), from, ws)
+			ws = d.first(&a.groups, a.ids, rec.Column(c.DistinctArg), from, ws)
 		}
 		var col arrow.Array
 		if c.Arg >= 0 {

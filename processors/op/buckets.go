@@ -20,6 +20,8 @@ type Buckets struct {
 
 	index     *timeIndex // nil until it is needed
 	retracted []uint32
+	// fetched is the time before which no group is on disk.
+	fetched int64
 }
 
 // Step implements processors.Operator.
@@ -61,17 +63,39 @@ func (b *Buckets) list(groups []uint32) {
 			fresh, keys = append(fresh, g), append(keys, b.groups.Key(g))
 		}
 	}
-	if len(fresh) == 0 {
-		return
-	}
-	rec := decodeRows(b.keyCodec, keys)
-	defer rec.Release()
-	for i, g := range fresh {
-		b.index.set(g, TimeAt(rec.Column(b.Time), i))
+	for i, t := range b.timesOf(keys) {
+		b.index.set(fresh[i], t)
 	}
 }
 
+func (b *Buckets) timesOf(keys [][]byte) []int64 {
+	if len(keys) == 0 {
+		return nil
+	}
+	rec := decodeRows(b.keyCodec, keys)
+	defer rec.Release()
+	times := make([]int64, len(keys))
+	for i := range times {
+		times[i] = TimeAt(rec.Column(b.Time), i)
+	}
+	return times
+}
+
+// between returns the groups in [from, to), and moves them into memory.
 func (b *Buckets) between(from, to int64) []uint32 {
+	if first := max(from, b.fetched); b.cold.Used() && first < to {
+		var groups []uint32
+		b.cold.TakeRange(appendTime(nil, first), appendTime(nil, to), func(key, group []byte) {
+			groups = append(groups, b.cold.install(b.cold.keyOf(key), group))
+		})
+		if b.list(groups); first == b.fetched {
+			b.fetched = to
+		}
+	}
+	return b.inMemory(from, to)
+}
+
+func (b *Buckets) inMemory(from, to int64) []uint32 {
 	if b.index == nil {
 		b.index = &timeIndex{}
 		b.list(allGroups(&b.groups))
@@ -80,7 +104,9 @@ func (b *Buckets) between(from, to int64) []uint32 {
 }
 
 // Has reports whether a group has a time in [from, to).
-func (b *Buckets) Has(from, to int64) bool { return len(b.between(from, to)) > 0 }
+func (b *Buckets) Has(from, to int64) bool {
+	return len(b.inMemory(from, to)) > 0 || b.cold.Used() && from < to && b.cold.Any(appendTime(nil, from), appendTime(nil, to))
+}
 
 // Retract makes the next Step, which must have no input, retract the rows of the groups in [from, to). The groups stay.
 func (b *Buckets) Retract(from, to int64) { b.retracted = b.between(from, to) }

@@ -18,6 +18,7 @@ type distinctSet struct {
 	weights []int64
 	zero    []uint32
 	counted []int32 // the rows of a chunk whose weight is not 0
+	cold    state.Cold
 }
 
 func newDistinctSet(schema *arrow.Schema, col int) (*distinctSet, error) {
@@ -32,7 +33,7 @@ const groupPrefix = 4
 
 // first gives the weights with which values come into sight (1) and go out of it (-1). A row whose weight is 0 (a null, or
 // filtered) has none.
-func (d *distinctSet) first(groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
+func (d *distinctSet) first(table *state.Table, groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
 	d.counted = d.counted[:0]
 	for i := range groups {
 		if weights == nil || weights[i] != 0 {
@@ -49,6 +50,7 @@ func (d *distinctSet) first(groups []uint32, col arrow.Array, from int, weights 
 	d.ids = extend(d.ids[:0], len(d.counted))
 	d.values.Upsert(&d.rows, d.ids)
 	d.counts = extend(d.counts, d.values.IDs())
+	d.fetch(table)
 	d.weights = extend(d.weights[:0], len(groups))
 	clear(d.weights)
 	for k, v := range d.ids {

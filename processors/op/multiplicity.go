@@ -54,6 +54,7 @@ type Multiplicity struct {
 	bytes  state.Arena
 
 	spellings spellings
+	cold      coldGroups
 
 	touchedIn []uint32
 	tick      uint32
@@ -99,9 +100,10 @@ func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 	m.keyCodec.Encode(columns(b.Rows, m.spec.Keys), from, from+n, &m.keys)
 	m.showCodec.Encode(columns(b.Rows, m.spec.Show), from, from+n, &m.shows)
 	m.ids = extend(m.ids[:0], n)
+	m.cold.fetch(&m.keys, m.ids)
 	m.rows.Upsert(&m.keys, m.ids)
-	ids, stride := m.rows.IDs(), m.spec.Inputs+1
-	m.counts, m.shown, m.touchedIn = extend(m.counts, ids*stride), extend(m.shown, ids), extend(m.touchedIn, ids)
+	m.extendRows()
+	stride := m.spec.Inputs + 1
 	for i, id := range m.ids {
 		if row, p := m.shows.Row(i), m.shown[id]; p.ref == 0 {
 			m.shown[id] = place{m.bytes.Add(row), uint32(len(row))}
@@ -114,6 +116,12 @@ func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 			m.touched = append(m.touched, id)
 		}
 	}
+}
+
+// extendRows makes room for the rows that were added to the table.
+func (m *Multiplicity) extendRows() {
+	n := m.rows.IDs()
+	m.counts, m.shown, m.touchedIn = extend(m.counts, n*(m.spec.Inputs+1)), extend(m.shown, n), extend(m.touchedIn, n)
 }
 
 func (m *Multiplicity) emit() processors.Batch {

@@ -44,9 +44,9 @@ func (a *Aggregate) Replays() bool { return true }
 
 // Replay implements processors.Replayer. It forgets what was put out for some groups, and puts them out again.
 func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
-	return inChunks(a.groups.IDs(), a.groups.Has, func(groups []uint32) error {
+	return a.cold.replay(&a.groups, func(groups []uint32, first bool) error {
 		for _, g := range groups {
-			if e := a.emitted[g]; e.ref != 0 {
+			if e := a.emitted[g]; first && e.ref != 0 {
 				a.bytes.Remove(e.ref, int(e.length))
 				a.emitted[g] = place{}
 			}
@@ -68,9 +68,11 @@ func (m *Multiplicity) Replays() bool { return true }
 
 // Replay implements processors.Replayer.
 func (m *Multiplicity) Replay(yield func(processors.Batch) error) error {
-	return inChunks(m.rows.IDs(), m.rows.Has, func(ids []uint32) error {
+	return m.cold.replay(&m.rows, func(ids []uint32, first bool) error {
 		for _, id := range ids {
-			m.counts[int(id)*(m.spec.Inputs+1)+m.spec.Inputs] = 0
+			if first {
+				m.countsOf(id)[m.spec.Inputs] = 0
+			}
 		}
 		m.touched = append(m.touched[:0], ids...)
 		return lend(m.emit(), yield)

@@ -35,6 +35,7 @@ type sortedGroups struct {
 	slots   []uint32 // by group: its index in touched plus 1, or 0
 	// failing are the groups of a Regroup with a margin on which its function fails. A checkpoint has them behind the first roots.
 	failing map[uint32]bool
+	cold    coldGroups
 
 	keys, encoded state.Rows
 	ids           []uint32
@@ -105,6 +106,7 @@ func (s *sortedGroups) stageChunk(r *sortedRows, b processors.Batch, from, to in
 	r.keyCodec.Encode(columns(b.Rows, r.Keys), from, to, &s.keys)
 	r.rowCodec.Encode(columns(b.Rows, r.Columns), from, to, &s.encoded)
 	s.ids = extend(s.ids[:0], to-from)
+	s.cold.fetch(&s.keys, s.ids)
 	s.groups.Upsert(&s.keys, s.ids)
 	s.slots = extend(s.slots, s.groups.IDs())
 	orders := b.Rows.Column(r.Order)

@@ -21,6 +21,9 @@ type Arrangement struct {
 	zero       []uint32 // entries that had weight zero since the last Sweep
 
 	keyIDs []uint32
+
+	cold    Cold
+	fetched Table // the keys that have nothing in cold
 }
 
 const (
@@ -28,8 +31,13 @@ const (
 	linkOffset = 2
 )
 
-// Lookup gives the key ids of keys, None for those without a row.
-func (a *Arrangement) Lookup(keys *Rows, ids []uint32) { a.keys.Lookup(keys, ids) }
+// Lookup gives the key ids of keys, None for those without a row. All their entries are in memory afterwards.
+func (a *Arrangement) Lookup(keys *Rows, ids []uint32) {
+	if a.cold.Used() {
+		a.fetch(keys, ids)
+	}
+	a.keys.Lookup(keys, ids)
+}
 
 // Update adds weights[i] (nil: 1) to row i of key i and puts the entries' ids into entries. rows' prefixes are filled here.
 func (a *Arrangement) Update(keys, rows *Rows, weights []int64, entries []uint32) {
@@ -132,7 +140,7 @@ func (a *Arrangement) Keys() int { return a.keys.Len() }
 
 // Memory is the bytes that the Arrangement takes.
 func (a *Arrangement) Memory() int64 {
-	return a.keys.Memory() + a.rows.Memory() + int64(cap(a.heads)+cap(a.next)+cap(a.prev))*4 + int64(cap(a.weights)+cap(a.degrees))*8
+	return a.keys.Memory() + a.rows.Memory() + a.fetched.Memory() + int64(cap(a.heads)+cap(a.next)+cap(a.prev))*4 + int64(cap(a.weights)+cap(a.degrees))*8
 }
 
 // Checkpoint writes the Arrangement; it must have been swept.

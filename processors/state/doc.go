@@ -5,6 +5,7 @@
 //	Codec        Arrow rows to byte strings and back, column by column
 //	Arrangement  a multimap from key to weighted rows, with a degree per row: the two sides of a join
 //	Ordered      many small ordered multisets: extremes under retraction, top-k
+//	Cold         what a structure has evicted to disk, through a Backing that the runner supplies
 //	Writer, Reader  the checkpoint form of all of these, with a checksum per section
 //
 // Values that belong to a key are the owner's own slices, indexed by the key's id. Ids are reused after Delete, so owners

@@ -235,6 +235,14 @@ func (o *Ordered) Ascend(t uint32, f func(n uint32, count int64) bool) bool {
 	return o.Ascend(o.nodes[t].right, f)
 }
 
+// Each calls f for all nodes in order, those of negative count too.
+func (o *Ordered) Each(t uint32, f func(n uint32, count int64)) {
+	for ; t != 0; t = o.nodes[t].right {
+		o.Each(o.nodes[t].left, f)
+		f(t, o.nodes[t].count)
+	}
+}
+
 // AscendFrom is Ascend over the keys at or above key.
 func (o *Ordered) AscendFrom(t uint32, key []byte, f func(n uint32, count int64) bool) bool {
 	for prefix := prefixOf(key); t != 0; t = o.nodes[t].right {

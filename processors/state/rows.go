@@ -15,6 +15,20 @@ func (r *Rows) Len() int { return max(len(r.Offsets)-1, 0) }
 // Row is the bytes of row i.
 func (r *Rows) Row(i int) []byte { return r.Data[r.Offsets[i]:r.Offsets[i+1]] }
 
+// Append adds a row after Reset(0). Hash must follow.
+func (r *Rows) Append(row []byte) {
+	r.Data = append(r.Data, row...)
+	r.Offsets = append(r.Offsets, uint32(len(r.Data)))
+}
+
+// Set makes r a copy of one row, with its hash.
+func (r *Rows) Set(row []byte) *Rows {
+	r.Reset(0)
+	r.Append(row)
+	r.Hash()
+	return r
+}
+
 // HashBytes is the hash of a key: it is part of the checkpoint format.
 func HashBytes(b []byte) uint64 { return xxh3.Hash(b) }
 

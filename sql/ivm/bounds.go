@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -61,6 +62,18 @@ func RunOptions(ctx context.Context) exec.Options {
 
 // Memory is the size of the program's state.
 func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.time.history.memory() }
+
+// UseDisk is circuit.Circuit.UseDisk.
+func (p *Program) UseDisk(d circuit.Disk, evicted bool) error { return p.graph.UseDisk(d, evicted) }
+
+// Evictable is circuit.Circuit.Evictable.
+func (p *Program) Evictable() limit.Bytes { return p.graph.Evictable() }
+
+// Evict is circuit.Circuit.Evict.
+func (p *Program) Evict() error { return p.graph.Evict() }
+
+// MayExceed is circuit.Circuit.MayExceed.
+func (p *Program) MayExceed() bool { return p.graph.MayExceed(p.time.history.memory()) }
 
 // Discard frees the state of a program that will not be stepped again. What describes the program stays.
 func (p *Program) Discard(reason error) {

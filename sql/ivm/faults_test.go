@@ -211,6 +211,11 @@ func TestFaultsDoNotDependOnTicks(t *testing.T) {
 			for seed := range uint64(4) {
 				rng := rand.New(rand.NewPCG(seed, 11))
 				ticks, each, other := shrinkingTicks(rng), newFaultyView(t, node), newFaultyView(t, node)
+				var disk *evicting
+				if seed == 3 {
+					disk = newEvicting(t, seed)
+				}
+				disk.use(other.p)
 				for at, cut := 1, 0; at <= len(ticks); at++ {
 					each.step(each.context(), ticks, at-1, at)
 					want, err := queryResult(t, oracle, each.now)
@@ -228,6 +233,7 @@ func TestFaultsDoNotDependOnTicks(t *testing.T) {
 					}
 					other.step(other.context(), ticks, cut, at)
 					filled := newFaultyView(t, node)
+					disk.use(filled.p)
 					filled.fill(each.now, at)
 					if other.String() != each.String() || filled.String() != each.String() {
 						t.Fatalf("seed %d, tick %d: tick by tick\n%v\nfrom tick %d\n%v\nfilled\n%v", seed, at, each, cut, other, filled)
@@ -235,7 +241,11 @@ func TestFaultsDoNotDependOnTicks(t *testing.T) {
 					if cut = at; rng.IntN(2) == 0 {
 						other = filled
 					}
+					old := other.p
+					disk.sometimes(old)
 					other.restart()
+					disk.use(other.p)
+					disk.restored(other.p, old)
 				}
 			}
 			if failed == 0 {

@@ -189,7 +189,7 @@ func randomTicks(rng *rand.Rand, n, most int) []tick {
 }
 
 // check runs a plan over a history cut every so many ticks and compares with the row executor after each.
-func check(t *testing.T, n plan.Node, want Class, ticks []tick, every int, restarts bool) {
+func check(t *testing.T, n plan.Node, want Class, ticks []tick, every int, restarts bool, disk *evicting) {
 	t.Helper()
 	var now relations
 	compile := func() *Program {
@@ -199,6 +199,7 @@ func check(t *testing.T, n plan.Node, want Class, ticks []tick, every int, resta
 		if err != nil {
 			t.Fatal(err)
 		}
+		disk.use(p)
 		return p
 	}
 	p := compile()
@@ -250,9 +251,11 @@ func check(t *testing.T, n plan.Node, want Class, ticks []tick, every int, resta
 			t.Fatalf("every %d, tick %d: view\n%v\nwant\n%v\n%s", every, last, view, expected, Explain(p))
 		}
 		checkKey(t, p, view)
+		disk.sometimes(p)
 		if restarts && at%3 == 0 {
 			next := compile()
 			refill(t, next, p, at%2 == 0, func(id delta.RelationID) []row.Row { return now[id] }, schema, expected)
+			disk.close(p)
 			p = next
 		}
 		if restarts {
@@ -260,10 +263,12 @@ func check(t *testing.T, n plan.Node, want Class, ticks []tick, every int, resta
 			if err := p.Circuit.Checkpoint(&b); err != nil {
 				t.Fatal(err)
 			}
+			old := p
 			p = compile()
 			if err := p.Circuit.Restore(&b); err != nil {
 				t.Fatal(err)
 			}
+			disk.restored(p, old)
 		}
 	}
 }
@@ -294,8 +299,9 @@ func TestViewsEqualRowExecutor(t *testing.T) {
 			for seed := range uint64(2) {
 				ticks := randomTicks(rand.New(rand.NewPCG(seed, 5)), 20, 10)
 				for _, every := range []int{1, 4, 20} {
-					check(t, q.node, q.class, ticks, every, seed%2 == 1)
+					check(t, q.node, q.class, ticks, every, seed%2 == 1, nil)
 				}
+				check(t, q.node, q.class, ticks, 1+int(seed), seed%2 == 1, newEvicting(t, seed))
 			}
 		})
 	}

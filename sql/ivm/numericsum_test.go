@@ -15,6 +15,8 @@ func TestNumericSumsAreExact(t *testing.T) {
 		if p, err := Compile(context.Background(), n, Options{}); err != nil || strings.Contains(Explain(p), "elements of") {
 			t.Errorf("an aggregate of %s reads its whole group: %v", value, err)
 		}
-		check(t, n, Incremental, randomTicks(rand.New(rand.NewPCG(3, 3)), 40, 10), 1, true)
+		ticks := randomTicks(rand.New(rand.NewPCG(3, 3)), 40, 10)
+		check(t, n, Incremental, ticks, 1, true, nil)
+		check(t, n, Incremental, ticks, 2, false, newEvicting(t, 3))
 	}
 }

@@ -121,7 +121,10 @@ func TestQueriesEqualRowExecutor(t *testing.T) {
 					t.Errorf("no operator %q in\n%s", kind.operator, Explain(p))
 				}
 				for seed, every := range []int{1, 1, 4, 20} {
-					check(t, n, kind.class, randomTicks(rand.New(rand.NewPCG(uint64(seed), 7)), 20, 10), every, seed == 2)
+					check(t, n, kind.class, randomTicks(rand.New(rand.NewPCG(uint64(seed), 7)), 20, 10), every, seed == 2, nil)
+				}
+				for seed := range uint64(2) {
+					check(t, n, kind.class, randomTicks(rand.New(rand.NewPCG(seed, 9)), 20, 10), 1+2*int(seed), seed == 1, newEvicting(t, seed))
 				}
 			})
 		}

@@ -1,0 +1,134 @@
+package circuit
+
+import (
+	"math"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// Disk is where a circuit puts the state that its memory has no room for.
+type Disk struct {
+	// Open returns the Backing, the same one at each call. It is not called while all state fits.
+	Open func() (state.Backing, error)
+	// Least is the smallest amount of state that is worth an eviction, and Large the size from which a group stays in memory.
+	Least, Large limit.Bytes
+	// Evicting, when set, is called before an eviction, and its result after it.
+	Evicting func() (done func())
+	// Always evicts all state after every operator's step. It is for tests.
+	Always bool
+}
+
+// UseDisk lets the circuit evict state. With evicted, which follows a Restore, the Backing has the rest of the checkpoint's state.
+func (c *Circuit) UseDisk(d Disk, evicted bool) error {
+	c.disk = d
+	for i := range c.nodes {
+		if e := c.nodes[i].evictor(); e != nil && evicted {
+			if err := c.attach(i); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (n *node) evictor() op.Evictor {
+	if e, ok := n.operator.(op.Evictor); ok && e.Evicts() {
+		return e
+	}
+	return nil
+}
+
+func (c *Circuit) attach(i int) error {
+	n := &c.nodes[i]
+	if n.attached {
+		return nil
+	}
+	backing, err := c.disk.Open()
+	if err == nil {
+		n.evictor().Attach(state.NewCold(backing, i, func(bytes int) error { return c.step.Meter.Take(bytes) }))
+		n.attached = true
+	}
+	return err
+}
+
+// evictable is about how much memory an eviction of a node frees. What stayed last time is encoded again, so the node must have outgrown it.
+func (c *Circuit) evictable(n *node) limit.Bytes {
+	if c.disk.Open == nil || n.evictor() == nil || n.inherited && c.filling || n.memory < n.resident+n.resident/2 {
+		return 0
+	}
+	return n.memory - n.resident
+}
+
+// Evictable is about how much memory Evict frees; 0 when that is not worth it.
+func (c *Circuit) Evictable() (sum limit.Bytes) {
+	for i := range c.nodes {
+		sum += c.evictable(&c.nodes[i])
+	}
+	if sum < c.disk.Least {
+		return 0
+	}
+	return sum
+}
+
+// MayExceed reports whether a new circuit may go on although other circuits have filled the pool. That is so while little of its state,
+// with other bytes, must stay in memory: the rest is evicted as soon as that is worth it, and theirs when the circuit joins them.
+func (c *Circuit) MayExceed(other limit.Bytes) bool {
+	fixed := c.memory + other
+	for i := range c.nodes {
+		fixed -= c.evictable(&c.nodes[i])
+	}
+	return fixed < c.disk.Least/2
+}
+
+// Evict moves the state of the circuit's large operators to disk, between steps. An error breaks the circuit.
+func (c *Circuit) Evict() error {
+	err := errs.Guard(func() error {
+		// A small operator, such as an aggregate over a large join, is likely to be read again at once.
+		small := c.Evictable() / limit.Bytes(4*len(c.nodes)+1)
+		for i := range c.nodes {
+			if c.evictable(&c.nodes[i]) > small {
+				if err := c.evict(i); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		c.broken = err
+	}
+	return err
+}
+
+func (c *Circuit) evict(i int) error {
+	if err := c.attach(i); err != nil {
+		return err
+	}
+	if c.disk.Evicting != nil {
+		defer c.disk.Evicting()()
+	}
+	n := &c.nodes[i]
+	n.evictor().Evict(int(min(c.disk.Large, math.MaxInt32)))
+	c.measure(n)
+	n.resident = n.memory
+	return nil
+}
+
+// account counts the output of a node's step and the growth of its state. It evicts the state when they do not fit.
+func (c *Circuit) account(i, output int) error {
+	n, meter := &c.nodes[i], c.step.Meter
+	taken := meter.Taken()
+	err := meter.Take(output + int(max(c.measure(n), 0)))
+	if err == nil && !c.disk.Always || c.evictable(n) < max(c.disk.Least, 1) {
+		return err
+	}
+	if err := c.evict(i); err != nil {
+		return err
+	}
+	meter.Reset(taken)
+	meter.Shrink(c.memory)
+	return meter.Take(output)
+}

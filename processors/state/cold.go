@@ -1,0 +1,211 @@
+package state
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// Backing is an ordered map on disk that holds what the operators of one circuit have evicted. Reads see the writes before the last Commit.
+// Arguments are borrowed, and so are the keys and values that a read yields.
+type Backing interface {
+	Put(key, value []byte) error
+	Delete(key []byte) error
+	// Add adds to the two sums of a key. Their value is two varints. It reads nothing.
+	Add(key []byte, a, b int64) error
+	Commit() error
+	// Get returns nil for a key that does not exist.
+	Get(key []byte) ([]byte, error)
+	// Scan yields the keys in each of several ascending ranges until yield returns false. It sees no write that is made meanwhile.
+	Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) error
+}
+
+// Cold is the evicted state of one structure. The structure's state is the sum of what it has in memory and what is here: reading moves
+// state into memory, and eviction moves it back. Nothing is in both places, so nothing needs a dirty mark.
+//
+// The zero Cold has nothing and must not be written. A failure of the Backing is a panic with an errs.Limit error, which ends the tick.
+type Cold struct {
+	backing Backing
+	// take counts the bytes that come into memory, and fails when they do not fit.
+	take   func(bytes int) error
+	prefix []byte
+	used   bool
+	key    []byte
+}
+
+// NewCold returns the evicted state of the operator with an index in its circuit.
+func NewCold(b Backing, operator int, take func(bytes int) error) Cold {
+	return Cold{backing: b, take: take, prefix: binary.BigEndian.AppendUint32(nil, uint32(operator))}
+}
+
+// Part returns one of the operator's structures.
+func (c Cold) Part(n int) Cold {
+	c.prefix, c.key = binary.BigEndian.AppendUint16(slices.Clip(c.prefix), uint16(n)), nil
+	c.used = c.Any(nil, nil)
+	return c
+}
+
+// Used reports whether anything may have been evicted.
+func (c *Cold) Used() bool { return c.used }
+
+func must(err error) {
+	if err != nil {
+		panic(endsTick(errs.SQL(codes.Io, "the view's state on disk cannot be used: %v", err)))
+	}
+}
+
+// endsTick gives an error the kind that errs.Recovered passes on.
+func endsTick(err error) error {
+	limited := errs.Error{Err: err}
+	if e, ok := errors.AsType[*errs.Error](err); ok {
+		limited = *e
+	}
+	limited.Kind = errs.Limit
+	return &limited
+}
+
+func (c *Cold) count(bytes int) {
+	// An entry takes this much in memory beside its bytes.
+	const overhead = 64
+	if err := c.take(bytes + overhead); err != nil {
+		panic(endsTick(err))
+	}
+}
+
+// full returns the Backing's key; it is valid until the next call.
+func (c *Cold) full(key []byte) []byte {
+	c.key = append(append(c.key[:0], c.prefix...), key...)
+	return c.key
+}
+
+// counter returns the Backing's key of one of a key's counters. The length keeps the counters of a key together.
+func (c *Cold) counter(key, name []byte) []byte {
+	c.key = append(append(binary.AppendUvarint(append(c.key[:0], c.prefix...), uint64(len(key))), key...), name...)
+	return c.key
+}
+
+// Put evicts a record. Commit must follow.
+func (c *Cold) Put(key, record []byte) {
+	c.used = true
+	must(c.backing.Put(c.full(key), record))
+}
+
+// Add evicts the change of a key's counter, which has two sums. Commit must follow before the same counter changes again.
+func (c *Cold) Add(key, name []byte, a, b int64) {
+	full := c.counter(key, name)
+	if c.used = true; a < 0 { // a counter that reaches zero must go
+		value, err := c.backing.Get(full)
+		must(err)
+		if stored, _ := sumsOf(value); stored+a == 0 {
+			must(c.backing.Delete(full))
+			return
+		}
+	}
+	must(c.backing.Add(full, a, b))
+}
+
+func sumsOf(value []byte) (a, b int64) {
+	a, n := binary.Varint(value)
+	b, _ = binary.Varint(value[n:])
+	return a, b
+}
+
+// Commit ends an eviction.
+func (c *Cold) Commit() { must(c.backing.Commit()) }
+
+// Take removes the records of keys and yields those that exist. It sorts keys.
+func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
+	slices.SortFunc(keys, bytes.Compare)
+	for _, key := range slices.CompactFunc(keys, bytes.Equal) {
+		record, err := c.backing.Get(c.full(key))
+		if must(err); record != nil {
+			c.count(len(key) + len(record))
+			must(c.backing.Delete(c.key))
+			yield(key, record)
+		}
+	}
+	c.Commit()
+}
+
+// TakeRange removes and yields the records in [from, to).
+func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte)) {
+	must(c.backing.Scan(c.bounds(from, to), func(_ int, key, record []byte) bool {
+		c.count(len(key) + len(record))
+		must(c.backing.Delete(key))
+		yield(key[len(c.prefix):], record)
+		return true
+	}))
+	c.Commit()
+}
+
+// TakeCounter removes one counter and returns its first sum. Commit must follow.
+func (c *Cold) TakeCounter(key, name []byte) int64 {
+	value, err := c.backing.Get(c.counter(key, name))
+	if must(err); value == nil {
+		return 0
+	}
+	a, _ := c.takeSums(c.key, value)
+	return a
+}
+
+// TakeCounters removes and yields all counters of different keys.
+func (c *Cold) TakeCounters(keys [][]byte, yield func(key, name []byte, a, b int64)) {
+	ranges := make([][2][]byte, len(keys))
+	for i, key := range keys {
+		from := slices.Clone(c.counter(key, nil))
+		ranges[i] = [2][]byte{from, after(from)}
+	}
+	slices.SortFunc(ranges, func(a, b [2][]byte) int { return bytes.Compare(a[0], b[0]) })
+	must(c.backing.Scan(ranges, func(i int, full, value []byte) bool {
+		end := len(ranges[i][0])
+		length, _ := binary.Uvarint(full[len(c.prefix):])
+		a, b := c.takeSums(full, value)
+		yield(full[end-int(length):end], full[end:], a, b)
+		return true
+	}))
+	c.Commit()
+}
+
+func (c *Cold) takeSums(full, value []byte) (a, b int64) {
+	c.count(len(full))
+	must(c.backing.Delete(full))
+	return sumsOf(value)
+}
+
+// Keys yields the keys of the records that exist now, until yield returns false. yield may take and put records.
+func (c *Cold) Keys(yield func(key []byte) bool) {
+	must(c.backing.Scan(c.bounds(nil, nil), func(_ int, key, _ []byte) bool { return yield(key[len(c.prefix):]) }))
+}
+
+// Any reports whether [from, to) may have a record; a nil bound is none. It does not panic: the next read reports the failure.
+func (c *Cold) Any(from, to []byte) (found bool) {
+	err := c.backing.Scan(c.bounds(from, to), func(int, []byte, []byte) bool {
+		found = true
+		return false
+	})
+	return found || err != nil
+}
+
+func (c *Cold) bounds(from, to []byte) [][2][]byte {
+	upper := after(c.prefix)
+	if to != nil {
+		upper = slices.Concat(c.prefix, to)
+	}
+	return [][2][]byte{{slices.Concat(c.prefix, from), upper}}
+}
+
+// after returns the least key above all that begin with prefix, which has a byte below 0xff.
+func after(prefix []byte) []byte {
+	end := len(prefix)
+	for prefix[end-1] == 0xff {
+		end--
+	}
+	next := slices.Clone(prefix[:end])
+	next[end-1]++
+	return next
+}
