@@ -124,6 +124,7 @@ type Spill struct {
 	Tick        int64       // records that take effect at once: see runner.Options
 	Batch       limit.Bytes // of what is written to a heap at once: see heap.Options
 	Query       limit.Bytes // of the rows that a query sorts, joins or groups: see exec.Options
+	State       bool        // views keep no state in memory between steps: see runner.Options
 }
 
 // Cluster is what a Kafka cluster knows a node by.

@@ -202,6 +202,9 @@ func (h *history) dump(c *pgx.Conn) string {
 			h.t.Fatalf("reading %s: %v\nafter\n%s", name, err, strings.Join(h.done, ";\n"))
 		} else if !h.raw(c, name) {
 			fmt.Fprintf(&all, "%s\n%s\n", name, sorted(rows))
+			if !strings.HasSuffix(name, "__rejected") {
+				nodetest.Expect(h.t, c, "SELECT f FROM jsonb_array_elements(check_relation('"+name+"')) f WHERE f->'unchecked' IS NULL", "")
+			}
 		}
 	}
 	return all.String()

@@ -228,7 +228,7 @@ var catalogFuncs = []def{
 	{"shobj_description(oid,name) text", stable, described("shobj_description")},
 }
 
-// viewFuncs are about materialized views, subscriptions and publications.
+// viewFuncs are about materialized views, subscriptions, publications, checks and undo.
 var viewFuncs = []def{
 	{"verify_view(regclass) bool", volatile, described("verify_view")},
 	{"verify_subscription(name) bool", volatile, described("verify_subscription")},
@@ -236,4 +236,9 @@ var viewFuncs = []def{
 	{"resync_table(regclass,bool) void", volatile, described("resync_table")},
 	{"replay_dead_letters(name) int8", volatile, described("replay_dead_letters")},
 	{"discard_dead_letters(name) int8", volatile, described("discard_dead_letters")},
+	{"check_relation(regclass) jsonb", volatile, described("check_relation")},
+	{"repair_relation(regclass) jsonb", volatile, described("repair_relation")},
+	{"table_transactions(regclass) jsonb", volatile, described("table_transactions")},
+	{"undo_transaction(text) jsonb", volatile, described("undo_transaction")},
+	{"undo_table(regclass,text) jsonb", volatile, described("undo_table")},
 }

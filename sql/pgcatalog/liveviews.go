@@ -29,6 +29,7 @@ const liveViewsColumns = `9001 pg_catalog.miracledb_views v
  warning text
  error text
  faults bigint
+ state_disk_bytes bigint
 `
 
 // LiveViews is a Session that knows what materialized views are doing, and how far they are behind the log.
@@ -58,7 +59,8 @@ func miracledbViews(c *scan) {
 			rows, _ := c.session.Stats(rel.ID)
 			f = fields{"schema": text(rel.Schema), "name": text(rel.Name), "state": text("live"), "class": some(v.Class), "reason": some(v.Reason),
 				"lag": row.NewInterval(0, 0, lag.Microseconds()), "rows": num(rows), "rows_per_second": row.NewFloat(v.Rate),
-				"faults": num(v.Faults), "state_entries": num(v.Entries), "state_bytes": num(v.Memory), "warning": some(strings.Join(v.Unbounded, "\n"))}
+				"faults": num(v.Faults), "state_entries": num(v.Entries), "state_bytes": num(v.Memory), "state_disk_bytes": num(v.Disk),
+				"warning": some(strings.Join(v.Unbounded, "\n"))}
 			all, byName[name] = append(all, f), f
 		}
 		f["backfill_rows"], f["backfill_total"], f["progress"] = num(v.Read), num(v.Total), row.NewFloat(1)

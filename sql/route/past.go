@@ -35,13 +35,12 @@ const maxSince = 4_000_000
 // longestTick is how much older than asked the state of a view may be, over a Kafka cluster.
 const longestTick = time.Second
 
-// moment reads the setting: a time in the session's zone, or a Position.
-func (s *Reader) moment(ctx context.Context) (log.Position, error) {
-	text := s.session.Modes().AsOf
+// Moment reads a time in the session's zone, or a Position. name is the setting or function that was given it.
+func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, error) {
 	if p, err := delta.ParsePosition(text); err == nil {
 		reached, err := version.Reached(ctx, s.o.Log, p)
 		if err == nil && !reached {
-			err = errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: position %s is still to come", text)
+			err = errs.SQL(codes.InvalidParameterValue, "%s: position %s is still to come", name, text)
 		}
 		return p, cmp.Or(err, version.RefuseUndone(s.o.Log, p))
 	}
@@ -49,12 +48,12 @@ func (s *Reader) moment(ctx context.Context) (log.Position, error) {
 	format.Now = s.o.Clock.Now().UnixMicro()
 	v, err := format.ParseText(row.T(row.TimestampTZ), text)
 	if err != nil {
-		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: %q is neither a time nor a position", text).
-			WithHint("Write it like '2026-11-22 10:00', or RESET miracledb.as_of to read the present.")
+		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "%s: %q is neither a time nor a position", name, text).
+			WithHint("Write it like '2026-11-22 10:00' or '1/42'.")
 	}
 	at := time.UnixMicro(v.Int())
 	if at.After(s.o.Clock.Now().Add(time.Second)) {
-		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: %s is still to come", text)
+		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "%s: %s is still to come", name, text)
 	}
 	end := s.o.Log.End()
 	p, err := s.o.Log.PositionAt(at)
@@ -71,7 +70,7 @@ func (s *Reader) moment(ctx context.Context) (log.Position, error) {
 
 // past gives the version that a statement reads in the past.
 func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
-	at, err := s.moment(ctx)
+	at, err := s.Moment(ctx, "miracledb.as_of", s.session.Modes().AsOf)
 	if err != nil {
 		return nil, err
 	}

@@ -58,6 +58,18 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	case "verify_view":
 		v, err := s.verifyView(delta.RelationID(args[0].Int()))
 		return v, true, err
+	case "check_relation", "repair_relation":
+		v, err := s.checkRelation(delta.RelationID(args[0].Int()), function == "repair_relation")
+		return v, true, err
+	case "undo_transaction":
+		v, err := s.undoTransaction(args[0].Str())
+		return v, true, err
+	case "undo_table":
+		v, err := s.undoTable(delta.RelationID(args[0].Int()), args[1].Str())
+		return v, true, err
+	case "table_transactions":
+		v, err := s.tableTransactions(delta.RelationID(args[0].Int()))
+		return v, true, err
 	case "verify_subscription":
 		v, err := s.verifySubscription(args[0].Str())
 		return v, true, err

@@ -32,6 +32,8 @@ type Circuits interface {
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
 	// Verify computes a view anew and counts the rows that the view lacks, and that it has too many.
 	Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error)
+	// Inspect compares the indexes of a relation, and the columns of a table, with its rows.
+	Inspect(ctx context.Context, at *version.Version, rel *catalog.Relation) ([]version.Finding, error)
 }
 
 // backfills are the release functions of a commit's backfills.
@@ -118,9 +120,9 @@ func (s *Session) readsAll(rel *catalog.Relation) bool { return s.who().ReadsAll
 
 // verifyView is verify_view(regclass). It compares the newest committed rows.
 func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
-	rel, ok := s.snapshot().ByID(id)
-	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {
-		return row.Null, errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)
+	rel, err := s.relationOf(id)
+	if err != nil {
+		return row.Null, err
 	}
 	if rel.Kind != catalog.MaterializedView {
 		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a materialized view", rel.Name)

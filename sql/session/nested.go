@@ -135,7 +135,7 @@ func onlyReads(st plan.Statement) error {
 
 // harmless are the volatile functions that change nothing.
 var harmless = map[string]bool{"random": true, "clock_timestamp": true, "timeofday": true, "gen_random_uuid": true, "uuid_generate_v1": true,
-	"uuid_generate_v1mc": true, "uuid_generate_v4": true, "gen_random_bytes": true, "verify_view": true}
+	"uuid_generate_v1mc": true, "uuid_generate_v4": true, "gen_random_bytes": true, "verify_view": true, "check_relation": true, "table_transactions": true}
 
 func readOnlyError(format string, args ...any) error {
 	return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute "+format+" in a read-only query", args...)

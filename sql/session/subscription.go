@@ -100,9 +100,9 @@ func (s *Session) resyncTable(id delta.RelationID, copies bool) error {
 	if err := s.mayManage("resync_table()"); err != nil {
 		return err
 	}
-	rel, ok := s.snapshot().ByID(id)
-	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {
-		return errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)
+	rel, err := s.relationOf(id)
+	if err != nil {
+		return err
 	}
 	for _, sub := range s.snapshot().Subscriptions() {
 		if slices.ContainsFunc(s.db.subscriber.Status(sub.ID).Tables, func(t pgcatalog.SubscribedTable) bool { return t.Topic == rel.Topic }) {

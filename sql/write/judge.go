@@ -37,6 +37,16 @@ func (s *Statement) End(ctx context.Context) error {
 	})
 }
 
+// EndWithoutActions is End that changes no further row: one that refers to a removed row is a violation, whatever its foreign key's action
+// is. No constraint is deferred.
+func (s *Statement) EndWithoutActions(ctx context.Context) error {
+	if err := s.db.o.Sequencer.Current(ctx, 0); err != nil || !s.related() {
+		return err
+	}
+	s.inert = true
+	return s.judge(ctx, func(bool, bool, delta.RelationID) bool { return true })
+}
+
 // related reports whether a changed table has constraints that hold for several rows together.
 func (s *Statement) related() bool {
 	if s.all {
@@ -189,7 +199,7 @@ func (s *Statement) distinct(ctx context.Context, rel *catalog.Relation, x *cata
 func (s *Statement) unreferenced(ctx context.Context, changes []txn.Change, ref reference, now due) error {
 	keys := lost(changes, ref)
 	for key, c := range keys {
-		if a := action(ref.fk, c.New); a == catalog.Cascade || a == catalog.SetNull {
+		if a := action(ref.fk, c.New); !s.inert && (a == catalog.Cascade || a == catalog.SetNull) {
 			delete(keys, key) // none refers to it any more
 			continue
 		}

@@ -98,6 +98,7 @@ type Statement struct {
 	removes bool
 	tables  []*catalog.Relation // that were opened for writing
 	all     bool                // others may have changed too
+	inert   bool                // the actions of foreign keys were not taken
 }
 
 // Statement begins one.

@@ -74,22 +74,27 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 		return err
 	}
 	defer snap.Close()
+	return snap.Changes(rel, from, to, fn)
+}
+
+// Changes is Store.Changes up to the snapshot's Position.
+func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	switch {
 	case to.Less(from):
 		return errs.New(errs.Invalid, "heap: changes from %v to %v", from, to)
-	case snap.pos.Less(to):
-		return errs.New(errs.Invalid, "heap: changes up to %v, but the store stands at %v", to, snap.pos)
+	case s.pos.Less(to):
+		return errs.New(errs.Invalid, "heap: changes up to %v, but the store stands at %v", to, s.pos)
 	}
-	if err := snap.checkKept(from); err != nil {
+	if err := s.checkKept(from); err != nil {
 		return err
 	}
-	before, err := snap.undo(rel, from, to)
+	before, err := s.undo(rel, from, to)
 	if err != nil || len(before) == 0 {
 		return err
 	}
 	later := map[string][]byte{}
-	if to.Less(snap.pos) {
-		if later, err = snap.undo(rel, to, snap.pos); err != nil {
+	if to.Less(s.pos) {
+		if later, err = s.undo(rel, to, s.pos); err != nil {
 			return err
 		}
 	}
@@ -101,7 +106,7 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 	for _, full := range keys {
 		now, changed := later[full]
 		if !changed {
-			if now, _, err = get(snap.s, nil, []byte(full)); err != nil {
+			if now, _, err = get(s.s, nil, []byte(full)); err != nil {
 				return err
 			}
 		}
@@ -114,6 +119,34 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 		}
 	}
 	return nil
+}
+
+// Appends calls fn with each kept append that changed rel and the number of its changed rows, the newest first, until fn returns false.
+func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, rows int64) bool) error {
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, delta.Position{}, nil), UpperBound: appendUndoKey(nil, rel, after(s.pos), nil)})
+	if err != nil {
+		return wrap("read undo", err)
+	}
+	defer it.Close()
+	var current delta.Position
+	rows := int64(0)
+	for it.Last(); it.Valid(); it.Prev() {
+		pos, _, _, err := splitUndo(it.Key(), it.Value())
+		if err != nil {
+			return err
+		}
+		if pos != current {
+			if rows > 0 && !fn(current, rows) || s.checkKept(pos) != nil {
+				return nil
+			}
+			current, rows = pos, 0
+		}
+		rows++
+	}
+	if rows > 0 && it.Error() == nil {
+		fn(current, rows)
+	}
+	return wrap("read undo", it.Error())
 }
 
 // ChangesAt calls fn for each key of rel that the append at pos changed, in key order: for appends whose changes are too many for memory.

@@ -25,6 +25,8 @@ type Status struct {
 	Entries   int
 	Memory    limit.Bytes
 	Unbounded []string
+	// Disk is the size of the state that was evicted from memory.
+	Disk limit.Bytes
 	// Watermark, in Unix microseconds, closes the windows of a view with final rows, and Late rows have come behind it. Both count if Closing.
 	Watermark, Late int64
 	Closing         bool

@@ -53,7 +53,7 @@ const spillEnv = "MIRACLEDB_TEST_SPILL"
 
 func spill(c *node.Config) {
 	if os.Getenv(spillEnv) != "" && c.Spill == (node.Spill{}) {
-		c.Spill = node.Spill{Transaction: 1, Tick: 1, Batch: 1000}
+		c.Spill = node.Spill{Transaction: 1, Tick: 1, Batch: 1000, State: true}
 	}
 }
 

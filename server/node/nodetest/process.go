@@ -29,6 +29,9 @@ func serve(dir string) int {
 	if os.Getenv(DefaultLogEnv) != "" {
 		c.Log = broker.Options{}
 	}
+	if os.Getenv(LeastMemoryEnv) != "" {
+		c.Memory = node.LeastMemory
+	}
 	if ahead, err := time.ParseDuration(os.Getenv(AheadEnv)); err == nil {
 		c.Log.Clock, c.Log.CleanInterval = Ahead(ahead), 20*time.Millisecond
 	}
@@ -67,6 +70,9 @@ func serve(dir string) int {
 
 // DefaultLogEnv gives the log of a server process its default sizes. The small ones refuse a record batch over 128 KiB.
 const DefaultLogEnv = "MIRACLEDB_NODETEST_DEFAULT_LOG"
+
+// LeastMemoryEnv gives a server process the smallest memory budget.
+const LeastMemoryEnv = "MIRACLEDB_NODETEST_LEAST_MEMORY"
 
 // brokersEnv makes the server process run over a Kafka cluster.
 const brokersEnv = "MIRACLEDB_NODETEST_BROKERS"

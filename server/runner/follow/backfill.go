@@ -307,7 +307,12 @@ func (b *backfill) step(ctx context.Context, t *tick.Tick) error {
 	if err := v.o.inPieces(ctx, d, b.keep); err != nil {
 		return err
 	}
-	if !v.settle() {
+	if !v.settle() && v.program.Evictable() > 0 {
+		if err := v.program.Evict(); err != nil {
+			return err
+		}
+	}
+	if !v.settle() && !v.program.MayExceed() {
 		return v.o.Memory.Exhausted("the view's state", v.account.State())
 	}
 	if b.replaces {

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -60,7 +61,7 @@ func (f *follower) checkpoint() error {
 			continue
 		}
 		name := circuitName(v.rel.ID)
-		sum, err := writeSummed(f.o.FS, f.o.FS.PathJoin(dir, name), v.save)
+		sum, err := v.save(f.o.FS.PathJoin(dir, name))
 		if f.stopsAtPanic(v, err) {
 			continue
 		}
@@ -136,6 +137,8 @@ func newestManifest(fs vfs.FS, dir string) (*manifest, string, error) {
 	return best, where, nil
 }
 
+var errNotAdmitted = errors.New("the checkpoint does not fit into memory")
+
 // restore brings the circuits to the newest checkpoint. A circuit whose file is missing, damaged or of another plan stays
 // empty and is synchronised later.
 func (f *follower) restore(m *manifest, dir string) error {
@@ -145,10 +148,17 @@ func (f *follower) restore(m *manifest, dir string) error {
 		}
 		name := circuitName(v.rel.ID)
 		sum, ok := m.Files[name]
-		if !ok || !f.admits(v, f.o.FS.PathJoin(dir, name)) {
+		if !ok {
 			continue
 		}
-		read := func() error { return readSummed(f.o.FS, f.o.FS.PathJoin(dir, name), sum, v.load) }
+		read := func() error {
+			return readSaved(f.o.FS, f.o.FS.PathJoin(dir, name), sum, func(s savedState) error {
+				if !f.admits(v, limit.Bytes(s.size)) {
+					return errNotAdmitted
+				}
+				return v.load(s)
+			})
+		}
 		err := read()
 		if earlier := m.Definitions[name]; errs.Is(err, errs.Conflict) && earlier != nil && f.openWith(v, earlier) == nil {
 			err = read()
@@ -159,7 +169,7 @@ func (f *follower) restore(m *manifest, dir string) error {
 		switch {
 		case err == nil:
 			v.synced = true
-		case f.stopsAtPanic(v, err):
+		case errors.Is(err, errNotAdmitted), f.stopsAtPanic(v, err):
 		case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
 			f.open(v, v.rel)
 		default:

@@ -64,6 +64,9 @@ func (f *follower) columns(t *tick.Tick) []columnar.RelationChange {
 			d.Rows.Retain()
 			cs = append(cs, columnar.RelationChange{Relation: id, Rows: d.Rows, Appends: t.Appends[id], Time: f.time.moment.Now.UnixMicro()})
 		case catalog.Table:
+			if rebuildsColumns(t, rel) {
+				continue
+			}
 			c := last(d, t.Keys[id], rel)
 			c.New = d.Weights == nil && !t.From.Less(f.replayEnd) // a crash may have left parts of a replayed tick
 			cs = append(cs, c)

@@ -56,7 +56,7 @@ func (v *view) compute(ctx context.Context, from *reading, yield func(delta.Delt
 	v.reading, v.faults.all = from, true
 	defer func() { v.reading = nil }()
 	read := func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
-		return from.scan(ctx, id, columns, v.o.pieceRows(), func(b processors.Batch) error {
+		return from.scan(ctx, id, columns, v.o.pieceRows(), v.o.pieceBytes(), func(b processors.Batch) error {
 			defer v.flow.read.Add(int64(b.Len()))
 			return yield(b)
 		})
@@ -84,8 +84,10 @@ func (v *view) compare(ctx context.Context, from *reading) error {
 // pieceRows is how many rows of a whole relation are in memory at once.
 func (o *options) pieceRows() int { return int(min(partRows, o.LargeTick)) }
 
+const maxPieceBytes = 16 << 20
+
 // pieceBytes ends a piece of wide rows early.
-const pieceBytes = 16 << 20
+func (o *options) pieceBytes() int { return int(min(maxPieceBytes, o.Memory.Limit()/32)) }
 
 // count is about how many rows a relation has.
 func (o *options) count(in *reading, id delta.RelationID) int64 {
@@ -95,8 +97,9 @@ func (o *options) count(in *reading, id delta.RelationID) int64 {
 	return o.Tables.Stats(id).Rows + o.Views.Stats(id).Rows
 }
 
-// scan reads an input of a circuit whole: the given columns (nil: all), in pieces of at most size rows, which yield borrows.
-func (r *reading) scan(ctx context.Context, id delta.RelationID, columns []int, size int, yield func(processors.Batch) error) error {
+// scan reads an input of a circuit whole: the given columns (nil: all), in pieces of at most size rows, or of a heap about so
+// many bytes, which yield borrows.
+func (r *reading) scan(ctx context.Context, id delta.RelationID, columns []int, size, pieceBytes int, yield func(processors.Batch) error) error {
 	rel, ok := r.catalog.ByID(id)
 	if !ok {
 		return errs.New(errs.Internal, "a view reads relation %d, which is not there", id)
@@ -105,7 +108,7 @@ func (r *reading) scan(ctx context.Context, id delta.RelationID, columns []int, 
 	case catalog.Stream:
 		return r.scanColumns(ctx, id, columns, size, yield)
 	case catalog.Table, catalog.Rejected, catalog.MaterializedView:
-		return r.scanRows(ctx, rel, columns, size, yield)
+		return r.scanRows(ctx, rel, columns, size, pieceBytes, yield)
 	}
 	return errs.SQL(codes.FeatureNotSupported, "a materialized view cannot read %s %q", rel.Kind, rel.Name)
 }
@@ -125,7 +128,7 @@ func (r *reading) scanColumns(ctx context.Context, id delta.RelationID, columns 
 	})
 }
 
-func (r *reading) scanRows(ctx context.Context, rel *catalog.Relation, columns []int, size int, yield func(processors.Batch) error) error {
+func (r *reading) scanRows(ctx context.Context, rel *catalog.Relation, columns []int, size, pieceBytes int, yield func(processors.Batch) error) error {
 	schema := rel.RowSchema()
 	if columns != nil {
 		schema = &row.Schema{Columns: pick(nil, schema.Columns, columns)}

@@ -31,7 +31,12 @@ func CheckpointDamage(fs vfs.FS, dir string) error {
 			return errs.New(errs.Corrupt, "checkpoint %s: %w", path, err)
 		}
 		for name, sum := range m.Files {
-			err := readSummed(fs, fs.PathJoin(dir, folder, name), sum, func(io.Reader) error { return nil })
+			err := readSaved(fs, fs.PathJoin(dir, folder, name), sum, func(s savedState) (err error) {
+				if s.pieces.list != nil {
+					_, err = io.Copy(io.Discard, s)
+				}
+				return err
+			})
 			if errs.Is(err, errs.Corrupt) && !errors.Is(err, stdfs.ErrNotExist) { // a view that stops removes its file
 				return err
 			}

@@ -110,7 +110,7 @@ func (d *difference) pieces(fn func(piece delta.Delta, last bool) error) error {
 		return fn(piece, last)
 	}
 	err := d.each(func(key []byte, r row.Row, weight int64) error {
-		full := len(minus)+len(plus) >= d.o.pieceRows() || bytesHeld >= pieceBytes
+		full := len(minus)+len(plus) >= d.o.pieceRows() || bytesHeld >= maxPieceBytes
 		if bytesHeld += r.Bytes(); full && (len(key) == 0 || !bytes.Equal(key, previous)) {
 			if err := flush(false); err != nil {
 				return err

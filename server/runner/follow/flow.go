@@ -93,6 +93,9 @@ func (f *follower) describe() {
 		if p := d.program; p != nil {
 			d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
 		}
+		if d.now.nodes != nil && v.store != nil {
+			d.Disk = v.store.Bytes()
+		}
 		for _, n := range d.now.nodes {
 			d.Entries, d.Memory = d.Entries+n.Entries, d.Memory+n.Memory
 		}

@@ -114,6 +114,9 @@ func (f *follower) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) error
 	if err := f.parts(ctx, t, b); err != nil {
 		return err
 	}
+	if err := f.rebuildColumns(ctx, t); err != nil {
+		return err
+	}
 	err := f.applyColumns(ctx, t, func() error { return f.circuits(ctx, t, t.To, b) })
 	if err == nil {
 		err = f.settleFaults(t, b)
@@ -251,7 +254,7 @@ func (f *follower) close() {
 		_ = f.abandon(f.backfills[0]) // the next start removes what stays
 	}
 	for _, v := range f.views {
-		v.release()
+		v.releaseMemory() // the last checkpoint needs the store
 	}
 }
 

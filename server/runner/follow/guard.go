@@ -3,7 +3,6 @@ package follow
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"strconv"
 
@@ -21,7 +20,8 @@ func (v *view) guarded(ctx context.Context, work func(context.Context) error) er
 	if !v.strict {
 		ctx = processors.WithFaults(ctx, v.noteFault)
 	}
-	defer v.o.watch.begin(v, cancel).end()
+	v.watched = v.o.watch.begin(v, cancel)
+	defer v.watched.end()
 	err := errs.Guard(func() error { return work(ctx) })
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -87,16 +87,3 @@ func (f *follower) invalidate() error {
 }
 
 func circuitName(id delta.RelationID) string { return strconv.FormatUint(uint64(id), 10) + ".circuit" }
-
-// save writes the circuit's checkpoint.
-func (v *view) save(w io.Writer) error {
-	return errs.Guard(func() error { return v.program.Circuit.Checkpoint(w) })
-}
-
-// load reads the circuit's checkpoint.
-func (v *view) load(r io.Reader) error {
-	err := errs.Guard(func() error { return v.program.Circuit.Restore(r) })
-	v.settle()
-	v.loaded = v.account.State()
-	return err
-}

@@ -35,14 +35,17 @@ func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err er
 		if m == nil {
 			return errors.Join(err, errs.New(errs.Unavailable, "the checkpoint in %s cannot be read", f.o.Dir))
 		}
-		paths := []string{fs.PathJoin(dir, manifestName)}
+		folder := fs.PathJoin(to.Circuits, fs.PathBase(dir))
 		for name := range m.Files {
-			if _, err := fs.Stat(fs.PathJoin(dir, name)); !errors.Is(err, os.ErrNotExist) { // its view has stopped since
-				paths = append(paths, fs.PathJoin(dir, name))
+			if _, err := fs.Stat(fs.PathJoin(dir, name)); errors.Is(err, os.ErrNotExist) { // its view has stopped since
+				continue
+			}
+			if err := linkSaved(fs, fs.PathJoin(dir, name), folder); err != nil {
+				return err
 			}
 		}
 		from = m.position()
-		return errors.Join(vfs.LinkInto(fs, fs.PathJoin(to.Circuits, fs.PathBase(dir)), paths...),
+		return errors.Join(vfs.LinkInto(fs, folder, fs.PathJoin(dir, manifestName)),
 			f.o.Tables.Link(to.Tables), f.o.Views.Link(to.Views), f.o.Columnar.Link(to.Columnar))
 	})
 	return from, err

@@ -50,11 +50,16 @@ func (o *options) inPieces(ctx context.Context, d delta.Delta, yield func(delta.
 // settle ends a step: the view's account holds its state and nothing else. It reports whether the state of all views fits.
 func (v *view) settle() (fits bool) {
 	v.account.SetWork(0)
-	return v.account.SetState(v.program.Memory())
+	return v.account.SetState(v.memory())
 }
 
 // release frees what the view holds beside its circuit, and returns its memory to the pool.
 func (v *view) release() {
+	v.closeStore()
+	v.releaseMemory()
+}
+
+func (v *view) releaseMemory() {
 	v.pending.close()
 	v.pending = nil
 	v.faults.close()
@@ -71,9 +76,11 @@ func (f *follower) trimBuffers(v *view) {
 	}
 }
 
-// fitState stops views until the state of the rest fits: first the largest that can be computed again.
+// fitState evicts state until the rest fits. When nothing more can be evicted it stops views, first the largest that can be computed again.
 func (f *follower) fitState() {
 	pool := f.o.Memory
+	for pool != nil && pool.Used() > pool.Size/2 && f.evictLargest(true) { // steps that read from disk need more room
+	}
 	for pool != nil && pool.Used() > pool.MaxState() {
 		var all limit.Bytes // without backfills, which fail by themselves
 		for _, v := range f.views {
@@ -81,6 +88,9 @@ func (f *follower) fitState() {
 		}
 		if all <= pool.MaxState() {
 			return
+		}
+		if f.evictLargest(false) {
+			continue
 		}
 		v := f.victim(all)
 		if v == nil {
@@ -125,12 +135,16 @@ func (f *follower) preserves(v *view) bool {
 // smallShare of the pool is too little state to stop a view for, while a larger view goes on.
 const smallShare = 64
 
-// admits reports whether a view's checkpoint should be loaded. It stops a view whose state would not fit and can be computed again.
-func (f *follower) admits(v *view, path string) bool {
-	info, err := f.o.FS.Stat(path)
-	if err != nil || v.account.SetState(limit.Bytes(info.Size())) || f.spared(v) {
-		return true // reading reports a missing file
+// admits reports whether a view's checkpoint should be loaded: it fits, or the view cannot do without it.
+func (f *follower) admits(v *view, size limit.Bytes) bool {
+	for !v.account.SetState(size) && f.evictLargest(false) {
 	}
-	f.breaks(v, f.o.Memory.Exhausted("the view's state", limit.Bytes(info.Size())))
+	if v.account.SetState(size) || f.spared(v) {
+		return true
+	}
+	if v.rel.Final || v.rel.Temporal || f.o.Replicated { // the others are computed again, and evict as they go
+		f.breaks(v, f.o.Memory.Exhausted("the view's state", size))
+	}
+	v.account.SetState(0)
 	return false
 }

@@ -208,7 +208,7 @@ func (m *mirror) change(key []byte, before, now int64, size int, appendRow func(
 			m.keys, m.rowBytes = append(m.keys, m.keyBytes[start:]), m.rowBytes+size
 			appendRow()
 		}
-		if len(m.keys)+len(m.deletes) >= mirrorRows || len(m.keyBytes)+m.rowBytes >= pieceBytes {
+		if len(m.keys)+len(m.deletes) >= mirrorRows || len(m.keyBytes)+m.rowBytes >= maxPieceBytes {
 			if err := m.write(); err != nil {
 				return err
 			}

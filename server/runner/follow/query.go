@@ -64,7 +64,7 @@ func (r *reading) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator,
 	}
 	it, schema := &pulled{}, q.Relation.RowSchema()
 	it.next, it.stop = iter.Pull(func(yield func([]row.Row) bool) {
-		it.err = r.scan(ctx, q.Relation.ID, nil, queryRows, func(b processors.Batch) error {
+		it.err = r.scan(ctx, q.Relation.ID, nil, queryRows, maxPieceBytes, func(b processors.Batch) error {
 			if !yield(row.AppendRecord(nil, b.Rows, schema)) {
 				return context.Canceled
 			}

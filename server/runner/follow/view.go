@@ -60,6 +60,12 @@ type view struct {
 	// account holds the circuit's state and the running step's memory; loaded is the state that came from a checkpoint.
 	account limit.Account
 	loaded  limit.Bytes
+	// watched is the running step, or else the last one.
+	watched *watchedStep
+	// store has the state that the circuit has evicted; nil while all of it fits into memory.
+	store *heap.Spill
+	// saved is where the pieces of its last checkpoint are.
+	saved pieces
 
 	// out and failed are the result of the last step; edits is out as the heap takes it, in the memory of encoded.
 	out             delta.Delta
@@ -78,10 +84,10 @@ func (v *view) open(o *options, rel *catalog.Relation, snap *catalog.Snapshot) *
 		if v.program, err = o.Compile(rel, snap, v.query); err != nil {
 			return err
 		}
-		if v.inputs = v.program.Circuit.Inputs(); o.Replicated { // the view may be older than the cluster
+		if v.inputs, err = v.program.Circuit.Inputs(), v.useDisk(); err == nil && o.Replicated { // the view may be older than the cluster
 			return v.program.Replicable()
 		}
-		return nil
+		return err
 	})
 	return v
 }

@@ -151,6 +151,11 @@ func (r *Views) Stop() {
 
 // Close writes a last checkpoint after Stop, unless a tick was interrupted or recovery did not finish.
 func (r *Views) Close() error {
+	defer func() {
+		for _, v := range r.follower.views {
+			v.closeStore()
+		}
+	}()
 	if r.follower.torn || r.follower.pos.Less(r.end) {
 		return nil
 	}

@@ -72,6 +72,22 @@ func (s *watchedStep) end() {
 	delete(s.w.mu.slow, s)
 }
 
+// pause keeps the time until resume from counting as that of a stalled step. It ignores nil.
+func (s *watchedStep) pause() (resume func()) {
+	if s == nil {
+		return func() {}
+	}
+	s.w.mu.Lock()
+	defer s.w.mu.Unlock()
+	blocks, since := s.blocks, time.Now()
+	s.blocks = false
+	return func() {
+		s.w.mu.Lock()
+		defer s.w.mu.Unlock()
+		s.blocks, s.began = blocks, s.began.Add(time.Since(since))
+	}
+}
+
 func (s *watchedStep) look() {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()

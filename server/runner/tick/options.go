@@ -71,6 +71,8 @@ type Options struct {
 
 	// Memory is what the state and the steps of all views share; nil: there is no limit.
 	Memory *limit.Pool
+	// EvictAlways moves all state of views to disk after every step. It is for tests.
+	EvictAlways bool
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see follow/repair.go.
 	WithoutViews bool
 }

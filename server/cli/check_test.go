@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// Two servers have the same history but for some values. One gets the other's derived stores, which are then wrong but undamaged.
+func TestCheckAndRepair(t *testing.T) {
+	build := func(values string) string {
+		s := nodetest.StartWith(t, node.Config{Data: filepath.Join(t.TempDir(), "data")})
+		nodetest.Exec(t, s.Connect(t), `CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE e (at timestamptz) WITH (append_only, retention = '1 day');
+			CREATE MATERIALIZED VIEW v AS SELECT n, count(*) FROM t GROUP BY n; CREATE INDEX ON v (count); CREATE MATERIALIZED VIEW over AS SELECT sum(n) FROM v;
+			CREATE MATERIALIZED VIEW tier AS SELECT time_bucket('1 hour', at), count(*) FROM e GROUP BY 1`, "INSERT INTO t VALUES "+values, "TABLE over")
+		s.ExemptFromReplay("t", "v", "over")
+		s.Stop(t)
+		return s.Data
+	}
+	data, other := build("(1, 10), (2, 20)"), build("(1, 10), (2, 21), (3, 30)")
+	for _, store := range []string{"views", "columnar", "circuits"} {
+		if err := os.RemoveAll(filepath.Join(data, store)); err != nil {
+			t.Fatal(err)
+		}
+		if out, err := exec.Command("cp", "-a", filepath.Join(other, store), data).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	s := nodetest.StartOn(t, data)
+	code, out, errOut := call(t, "check", "--pg", s.PG)
+	for _, want := range []string{"it has 3 rows and should have 2", "it lacks 1 rows of its query, and has 2 others", "not compared", "--repair"} {
+		if code == 0 || !strings.Contains(out+errOut, want) {
+			t.Errorf("exit %d, no %q in\n%s%s", code, want, out, errOut)
+		}
+	}
+	if out := must(t, "check", "--repair", "--pg", s.PG); strings.Count(out, "repaired") != 2 {
+		t.Errorf("the repair says\n%s", out)
+	}
+	s.Stop(t)
+	s = nodetest.StartOn(t, data)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "UPDATE t SET n = 5 WHERE id = 1", "SET miracledb.route = analytic")
+	nodetest.Expect(t, c, "SELECT sum(n) FROM t", "25")
+	nodetest.Exec(t, c, "RESET miracledb.route")
+	nodetest.Expect(t, c, "TABLE over", "25")
+	must(t, "check", "--pg", s.PG)
+
+	position := strings.Fields(strings.Split(must(t, "undo", "--table", "t", "--pg", s.PG), "\n")[2])[0]
+	must(t, "undo", "--transaction", position, "--dry-run", "--pg", s.PG)
+	nodetest.Expect(t, c, "SELECT sum(n) FROM t", "25")
+	must(t, "undo", "--transaction", position, "--pg", s.PG)
+	nodetest.Expect(t, c, "SELECT sum(n) FROM t", "30")
+}

@@ -1,0 +1,113 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/spf13/cobra"
+)
+
+func newUndo() *cobra.Command {
+	var transaction, name, timestamp string
+	var dry bool
+	cmd := &cobra.Command{
+		Use:   "undo",
+		Short: "Undo a transaction, or bring a table back to an earlier time",
+		Long: `undo writes the earlier rows again, as a new transaction. It reaches back as far as the server's --history.
+With --table alone it lists the table's newest transactions.`,
+		Example: `  miracledb undo --table orders
+  miracledb undo --transaction 1/4711 --dry-run
+  miracledb undo --table orders --to-timestamp '2026-11-22 10:00'`,
+		Args: noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if (transaction == "") == (name == "") || transaction != "" && timestamp != "" {
+				return usage{errors.New("give either --transaction, or --table with or without --to-timestamp")}
+			}
+			conn, err := connect(cmd)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = conn.Close(context.WithoutCancel(cmd.Context())) }() // which rolls a dry run back
+			switch {
+			case transaction != "":
+				return undo(cmd, conn, dry, "SELECT undo_transaction($1)", transaction)
+			case timestamp != "":
+				return undo(cmd, conn, dry, "SELECT undo_table($1::regclass, $2)", name, timestamp)
+			}
+			return listTransactions(cmd, conn, name)
+		},
+	}
+	cmd.Flags().StringVar(&transaction, "transaction", "", "position of the transaction, such as 1/4711")
+	cmd.Flags().StringVar(&name, "table", "", "table, as SQL names it")
+	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "time or position to bring the table back to (default zone: UTC)")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "count the rows and check the constraints, but change nothing")
+	addConnectFlags(cmd)
+	addJSONFlag(cmd)
+	return cmd
+}
+
+// queryJSON runs a query whose one value is JSON, and decodes it.
+func queryJSON(ctx context.Context, conn *pgconn.PgConn, into any, query string, args ...string) error {
+	values := make([][]byte, len(args))
+	for i, a := range args {
+		values[i] = []byte(a)
+	}
+	r := conn.ExecParams(ctx, query, values, nil, nil, nil).Read()
+	if r.Err != nil {
+		return sqlError(r.Err, "")
+	}
+	return json.Unmarshal(r.Rows[0][0], into)
+}
+
+func undo(cmd *cobra.Command, conn *pgconn.PgConn, dry bool, query string, args ...string) error {
+	var counts []struct {
+		Table    string `json:"table"`
+		Inserted int    `json:"inserted"`
+		Updated  int    `json:"updated"`
+		Deleted  int    `json:"deleted"`
+	}
+	if dry {
+		if err := conn.Exec(cmd.Context(), "BEGIN").Close(); err != nil {
+			return sqlError(err, "")
+		}
+	}
+	p := newProgress(cmd.ErrOrStderr(), "undoing")
+	err := queryJSON(cmd.Context(), conn, &counts, query, args...)
+	if p.end(); err != nil {
+		return err
+	}
+	if dry {
+		defer fmt.Fprintln(cmd.ErrOrStderr(), "dry run: nothing was changed")
+	}
+	if wantsJSON(cmd) {
+		return writeJSON(cmd.OutOrStdout(), counts)
+	}
+	t := table{header: []string{"table", "inserted", "updated", "deleted"}, right: []bool{false, true, true, true}}
+	for _, c := range counts {
+		t.add(c.Table, strconv.Itoa(c.Inserted), strconv.Itoa(c.Updated), strconv.Itoa(c.Deleted))
+	}
+	return t.write(cmd.OutOrStdout())
+}
+
+func listTransactions(cmd *cobra.Command, conn *pgconn.PgConn, name string) error {
+	var list []struct {
+		Position string `json:"position"`
+		Time     string `json:"time"`
+		Rows     int    `json:"rows"`
+	}
+	if err := queryJSON(cmd.Context(), conn, &list, "SELECT table_transactions($1::regclass)", name); err != nil {
+		return err
+	}
+	if wantsJSON(cmd) {
+		return writeJSON(cmd.OutOrStdout(), list)
+	}
+	t := table{header: []string{"transaction", "time", "rows"}, right: []bool{false, false, true}}
+	for _, one := range list {
+		t.add(one.Position, one.Time, strconv.Itoa(one.Rows))
+	}
+	return t.write(cmd.OutOrStdout())
+}

@@ -1,0 +1,188 @@
+package runner_test
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// wide is 1,024 characters that depend on a number.
+func wide(number string) string { return "repeat(md5((" + number + ")::text), 32)" }
+
+func evicted(t *testing.T, c *pgx.Conn, view string) {
+	t.Helper()
+	nodetest.Eventually(t, c, "SELECT state, state_disk_bytes > 0, error FROM miracledb_views WHERE name = '"+view+"'", "live|t|")
+}
+
+// A join of many rows with few holds several times the views' memory, ten times in the long suite. One view grows to that size and one
+// is created at it. Both stay equal to their queries through changes of both sides and kills.
+func TestJoinBeyondMemory(t *testing.T) {
+	const perBudget = 45_000 // rows that fill the views' memory
+	rows := 2 * perBudget
+	if testenv.Conformance() {
+		rows = 10 * perBudget
+	}
+	owners := rows / 30 // the last ones have no user at first
+	t.Setenv(nodetest.DefaultLogEnv, "1")
+	t.Setenv(nodetest.LeastMemoryEnv, "1")
+	p := nodetest.StartProcess(t, filepath.Join(t.TempDir(), "data"))
+	c := p.Connect(t)
+	const query = "SELECT u.region, count(*) AS n, sum(length(o.note) + length(u.name)) AS length, sum(ascii(o.note || u.name)) AS first " +
+		"FROM orders o LEFT JOIN users u ON u.id = o.owner AND o.note <> u.name GROUP BY 1"
+	nodetest.Exec(t, c, "CREATE TABLE users (id int PRIMARY KEY, region int, name text)", "CREATE TABLE orders (id int PRIMARY KEY, owner int, note text)",
+		fmt.Sprintf("INSERT INTO users SELECT i, i %% 7, 'u' || i FROM generate_series(0, %d) i", owners*9/10), "CREATE MATERIALIZED VIEW grown AS "+query)
+	for from := 0; from < rows; from += 3000 {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO orders SELECT i, i %% %d, %s FROM generate_series(%d, %[3]d + 2999) i", owners, wide("i"), from))
+	}
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW filled AS "+query)
+	rng := rand.New(rand.NewPCG(1, 2))
+	for round := range 3 {
+		for range 10 {
+			order, user := rng.IntN(rows), rng.IntN(owners)
+			nodetest.Exec(t, c, fmt.Sprintf("UPDATE orders SET note = 'x', owner = %d WHERE id BETWEEN %d AND %[2]d + 20", user, order),
+				fmt.Sprintf("DELETE FROM orders WHERE id BETWEEN %d + 15 AND %[1]d + 30", order),
+				fmt.Sprintf("INSERT INTO users VALUES (%d, 8, 'x') ON CONFLICT (id) DO UPDATE SET region = users.region + 1", user),
+				fmt.Sprintf("DELETE FROM users WHERE id = %d", rng.IntN(owners)))
+		}
+		p = p.Restart(t).Await(t)
+		c = p.Connect(t)
+		nodetest.Exec(t, c, "SET miracledb.read = latest", "UPDATE users SET name = name || "+strconv.Itoa(round)+" WHERE id % 300 = 1 AND id < 9000")
+		want := nodetest.Text(t, c, query+" ORDER BY 1")
+		for _, view := range []string{"grown", "filled"} {
+			answers(t, c, "TABLE "+view+" ORDER BY 1", want)
+			evicted(t, c, view)
+		}
+	}
+}
+
+// files returns the sizes of the files of the views' checkpoint, by inode.
+func files(t *testing.T, s *nodetest.Server) map[uint64]int64 {
+	t.Helper()
+	if err := s.Runner.Checkpoint(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	sizes, held := map[uint64]int64{}, t.TempDir()
+	err := filepath.Walk(filepath.Join(s.Data, "circuits"), func(path string, info fs.FileInfo, err error) error {
+		if err == nil && info.Name() == "scratch" {
+			return filepath.SkipDir
+		}
+		if err != nil || info.IsDir() {
+			return err
+		}
+		inode := info.Sys().(*syscall.Stat_t).Ino
+		sizes[inode] = info.Size()
+		return os.Link(path, filepath.Join(held, strconv.FormatUint(inode, 10))) // so the number is not used again
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sizes
+}
+
+func TestCheckpointWritesWhatChanged(t *testing.T) {
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data")}
+	s := nodetest.StartWith(t, config)
+	c := latest(t, s)
+	const query = "SELECT note, count(*) FROM t GROUP BY 1 HAVING count(*) > 1"
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, note text)", "INSERT INTO t SELECT i, "+wide("i")+" FROM generate_series(1, 30000) i",
+		"CREATE MATERIALIZED VIEW v AS "+query, "TABLE v")
+	before := files(t, s)
+	for i := range 3 {
+		if i == 2 {
+			s.Stop(t)
+			s = nodetest.StartWith(t, config)
+			c = latest(t, s)
+		}
+		nodetest.Exec(t, c, fmt.Sprintf("UPDATE t SET note = %s WHERE id = %d", wide("7"), 9000*i+10), "INSERT INTO t SELECT max(id) + 1, 'new' FROM t", "TABLE v")
+		after := files(t, s)
+		var all, written int64
+		for inode, size := range after {
+			if all += size; before[inode] == 0 {
+				written += size
+			}
+		}
+		if before = after; all < int64(20*limit.MiB) || written > all/6 {
+			t.Fatalf("round %d: a checkpoint of %d bytes wrote %d", i, all, written)
+		}
+		equals(t, c, "v", query)
+	}
+	answers(t, c, "SELECT backfill_rows FROM miracledb_views", "0") // it was restored, not computed
+}
+
+// A tier's buckets expire from disk, and the coarser tier keeps them. Its state is restored, since its input is gone.
+func TestEvictedTiersExpire(t *testing.T) {
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Spill: node.Spill{State: true}}
+	start := func(ahead time.Duration) (*nodetest.Server, *pgx.Conn) {
+		config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(ahead), 20*time.Millisecond
+		s := nodetest.StartWith(t, config)
+		return s, latest(t, s)
+	}
+	s, c := start(0)
+	nodetest.Exec(t, c, "CREATE TABLE e (at timestamptz, host int, n int) WITH (append_only, retention = '1 hour')",
+		"CREATE MATERIALIZED VIEW hours WITH (retention = '5 hours') AS SELECT host, time_bucket('1 hour', at) AS at, sum(n) AS n FROM e GROUP BY 1, 2",
+		"CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', at) AS at, sum(n) AS n FROM hours GROUP BY 1",
+		"INSERT INTO e SELECT now() + h * interval '10 hours', host, 1 FROM generate_series(0, 1) h, generate_series(1, 50) host", "TABLE days")
+	s.Stop(t)
+	s, c = start(8 * time.Hour)
+	evicted(t, c, "hours")
+	nodetest.Eventually(t, c, "SELECT count(*), (SELECT count(*) FROM e) FROM hours", "50|0")
+	nodetest.Exec(t, c, "INSERT INTO e SELECT at, host, 10 FROM hours", "INSERT INTO e VALUES (now(), 1, 1000)")
+	answers(t, c, "SELECT count(*), sum(n) FROM hours", "50|550")
+	answers(t, c, "SELECT sum(n) FROM days", "1600")
+	s.Stop(t)
+	_, c = start(20 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM hours", "0")
+	answers(t, c, "SELECT sum(n) FROM days", "1600")
+}
+
+// Whichever file of a checkpoint is damaged or missing, the view is right or says that it has stopped, and a restart repairs it.
+func TestDamagedEvictedState(t *testing.T) {
+	const query = "SELECT a.id, count(DISTINCT b.id) FROM t a JOIN t b ON a.id / 3 = b.id / 3 GROUP BY 1"
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Spill: node.Spill{State: true}}
+	s := nodetest.StartWith(t, config)
+	nodetest.Exec(t, latest(t, s), "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t SELECT generate_series(1, 300)", "CREATE MATERIALIZED VIEW v AS "+query, "TABLE v")
+	for i, pattern := range []string{"*.packs/*.pack", "*.store/*.sst", "*.store/MANIFEST*", "*.store/marker.manifest*", "*.store/*.sst"} {
+		s.Stop(t)
+		paths, _ := filepath.Glob(filepath.Join(s.Data, "circuits", "*", pattern))
+		if len(paths) == 0 {
+			t.Fatalf("no %s", pattern)
+		}
+		for _, path := range paths {
+			b, err := os.ReadFile(path)
+			if err = errors.Join(err, os.Remove(path)); err == nil && i < 3 && len(b) > 0 {
+				b[len(b)/8] ^= 1
+				err = os.WriteFile(path, b, 0o600)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		s = nodetest.StartWith(t, config)
+		c := latest(t, s)
+		nodetest.Exec(t, c, "UPDATE t SET id = id + 1000")
+		if _, err := nodetest.TextErr(t.Context(), c, "TABLE v"); err != nil {
+			if !strings.Contains(err.Error(), "55000") {
+				t.Fatal(err)
+			}
+			s.Stop(t)
+			s = nodetest.StartWith(t, config)
+			c = latest(t, s)
+		}
+		equals(t, c, "v", query)
+	}
+}

@@ -1,0 +1,171 @@
+package follow
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// A view's file in a checkpoint is the circuit's own checkpoint, or for a large state an index of two folders beside it:
+// docs/internals/format/circuit.md.
+const (
+	indexMagic               = "MIRACLEP\x01"
+	packsSuffix, storeSuffix = ".packs", ".store"
+	// indexFrom is the size of state from which a checkpoint writes only what has changed.
+	indexFrom = 4 * limit.MiB
+)
+
+// stateIndex follows indexMagic, as JSON.
+type stateIndex struct {
+	Pieces []piece `json:"pieces"`
+	// Store has the files of the evicted state.
+	Store map[string]storeFile `json:"store,omitempty"`
+}
+
+// storeFile has no Sum for a table, whose blocks have their own.
+type storeFile struct {
+	Size int64  `json:"size"`
+	Sum  uint64 `json:"sum,omitempty"`
+}
+
+// save writes the view's file of a checkpoint, and returns its sum.
+func (v *view) save(path string) (uint64, error) {
+	fs := v.o.FS
+	write := func(w io.Writer) error { return errs.Guard(func() error { return v.program.Circuit.Checkpoint(w) }) }
+	if v.store == nil && v.program.Memory() < indexFrom {
+		v.saved = pieces{}
+		return writeSummed(fs, path, write)
+	}
+	var err error
+	if v.saved, err = v.saved.next(fs, path+packsSuffix, write); err != nil {
+		return 0, err
+	}
+	index := stateIndex{Pieces: v.saved.list}
+	if v.store != nil {
+		if err := v.store.Checkpoint(path + storeSuffix); err != nil {
+			return 0, err
+		}
+		if index.Store, err = storeFiles(fs, path+storeSuffix); err != nil {
+			return 0, err
+		}
+	}
+	return writeSummed(fs, path, func(w io.Writer) error {
+		if _, err := io.WriteString(w, indexMagic); err != nil {
+			return err
+		}
+		return json.NewEncoder(w).Encode(index)
+	})
+}
+
+func storeFiles(fs vfs.FS, dir string) (map[string]storeFile, error) {
+	names, err := fs.List(dir)
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]storeFile{}
+	for _, name := range names {
+		if files[name], err = describeStoreFile(fs, fs.PathJoin(dir, name)); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+func describeStoreFile(fs vfs.FS, path string) (d storeFile, err error) {
+	if strings.HasSuffix(path, ".sst") {
+		info, err := fs.Stat(path)
+		if err != nil {
+			return d, err
+		}
+		return storeFile{Size: info.Size()}, nil
+	}
+	f, err := fs.Open(path)
+	if err != nil {
+		return d, err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	h := xxh3.New()
+	d.Size, err = io.Copy(h, f)
+	d.Sum = h.Sum64()
+	return d, err
+}
+
+// savedState is a view's file of a checkpoint, opened.
+type savedState struct {
+	// Reader has the circuit's own checkpoint, of size bytes.
+	io.Reader
+	size   int64
+	pieces pieces
+	// store are the paths of the evicted state's files.
+	store []string
+}
+
+// readSaved opens a view's file of a checkpoint, and what it names. Damage is Corrupt.
+func readSaved(fs vfs.FS, path string, sum uint64, read func(savedState) error) error {
+	return readSummed(fs, path, sum, func(file io.Reader) error {
+		r := bufio.NewReader(file)
+		if start, _ := r.Peek(len(indexMagic)); string(start) != indexMagic {
+			info, err := fs.Stat(path)
+			if err != nil {
+				return err
+			}
+			return read(savedState{Reader: r, size: info.Size()})
+		}
+		_, _ = r.Discard(len(indexMagic))
+		var index stateIndex
+		if err := json.NewDecoder(r).Decode(&index); err != nil {
+			return errs.New(errs.Corrupt, "checkpoint %s: %w", path, err)
+		}
+		s := savedState{pieces: pieces{dir: path + packsSuffix, list: index.Pieces}}
+		s.Reader, s.size = &pieceReader{fs: fs, pieces: s.pieces}, s.pieces.size()
+		for _, name := range slices.Sorted(maps.Keys(index.Store)) {
+			s.store = append(s.store, fs.PathJoin(path+storeSuffix, name))
+			if d, err := describeStoreFile(fs, s.store[len(s.store)-1]); vfs.Scarce(err) {
+				return err
+			} else if err != nil || d != index.Store[name] {
+				return errs.New(errs.Corrupt, "checkpoint %s is missing or damaged", s.store[len(s.store)-1])
+			}
+		}
+		return read(s)
+	})
+}
+
+// load continues the circuit from its checkpoint.
+func (v *view) load(s savedState) error {
+	err := errs.Guard(func() error {
+		if err := v.program.Circuit.Restore(s); err != nil {
+			return err
+		}
+		return v.useDisk(s.store...)
+	})
+	v.settle()
+	v.loaded, v.saved = v.account.State(), s.pieces
+	return err
+}
+
+// linkSaved links a view's file of a checkpoint, and the folders beside it, into another folder.
+func linkSaved(fs vfs.FS, path, to string) error {
+	for _, dir := range []string{path + packsSuffix, path + storeSuffix} {
+		names, err := fs.List(dir)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		for _, name := range names {
+			if err := vfs.LinkInto(fs, fs.PathJoin(to, fs.PathBase(dir)), fs.PathJoin(dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return vfs.LinkInto(fs, to, path)
+}

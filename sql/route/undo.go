@@ -1,0 +1,76 @@
+package route
+
+import (
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const restoreHint = "Restore the table from a backup: miracledb restore --table."
+
+// Undoable fails unless a version has the rows that a table had at a Position.
+func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.Relation, at log.Position) error {
+	if _, err := v.Tables.AsOf(at); errs.Is(err, errs.NotFound) {
+		e := errs.SQL(snapshotTooOld, "the past is not kept as far back as position %v", at).WithHint(restoreHint + " The server's --history says how much is kept.")
+		if t, ok := s.TimeOf(s.o.Tables.UndoFloor()); ok {
+			e.WithDetail("The earliest is %s.", t.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
+		}
+		return e
+	} else if err != nil {
+		return err
+	}
+	err := s.existed(ctx, rel, at)
+	if e, ok := err.(*errs.Error); ok {
+		if e.State == codes.UndefinedTable {
+			e.Message = "relation \"" + rel.Name + "\" did not exist then"
+		}
+		e.WithHint(restoreHint)
+	}
+	return err
+}
+
+// Transaction returns the tables that the append at a Position wrote, and the Position before it. others names what else it wrote.
+func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Position) (tables []*catalog.Relation, others []string, previous log.Position, _ error) {
+	entries, err := s.o.Log.ReadFrom(ctx, before(at), 1)
+	if errs.Is(err, errs.NotFound) || err == nil && (len(entries) == 0 || entries[0].Position != at) {
+		return nil, nil, at, errs.SQL(codes.InvalidParameterValue, "the log has no transaction at position %v", at)
+	} else if err != nil {
+		return nil, nil, at, err
+	}
+	e := &entries[0]
+	if e.Purged || e.Thinned {
+		return nil, nil, at, errs.SQL(snapshotTooOld, "the transaction at position %v wrote to a table that was dropped, or its records have been removed", at).WithHint(restoreHint)
+	}
+	seen := map[log.TopicID]bool{}
+	note := func(topic log.TopicID) bool {
+		rel, ok := v.Catalog.ByTopic(topic)
+		_, exists := s.o.Log.TopicByID(topic)
+		switch {
+		case seen[topic]:
+		case topic == log.CatalogTopicID:
+			others = append(others, "definitions or sequences")
+		case ok && rel.Kind == catalog.Table:
+			tables = append(tables, rel)
+		case ok:
+			others = append(others, "the records of \""+rel.Name+"\"")
+		}
+		seen[topic] = true
+		return exists || topic == log.CatalogTopicID
+	}
+	whole := true
+	for _, b := range e.Batches {
+		whole = note(b.Partition.Topic) && whole
+	}
+	for _, c := range e.Commits {
+		whole = note(c.Partition.Topic) && whole
+	}
+	if !whole {
+		return nil, nil, at, errs.SQL(snapshotTooOld, "the transaction at position %v wrote to a table that was dropped", at).WithHint(restoreHint)
+	}
+	return tables, others, before(at), nil
+}

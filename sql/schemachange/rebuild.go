@@ -1,0 +1,73 @@
+package schemachange
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Rebuild has the repairable parts of a relation built again when the transaction commits, on every member of a cluster. An index gets
+// a new id for that, and a table's columns or a view's rows another Generation.
+func (s *Changer) Rebuild(ctx context.Context, rel *catalog.Relation, findings []version.Finding) error {
+	d, err := s.defineShared(ctx)
+	if err != nil {
+		return err
+	}
+	if now, ok := s.snapshot().ByID(rel.ID); !ok || now.Version != rel.Version {
+		return errs.SQL(codes.SerializationFailure, "relation %q was changed concurrently", rel.Name).WithHint("Retry the statement.")
+	}
+	next := clone(rel)
+	changed := map[delta.RelationID]*catalog.Relation{rel.ID: next}
+	for _, f := range findings {
+		switch {
+		case !f.Repairable:
+		case f.Part == version.PartIndex:
+			err = d.renewIndex(ctx, changed, next, f.IndexID)
+		case f.Part == version.PartView:
+			next.Generation, err = rel.Generation+1, d.recomputable(rel)
+		default:
+			next.Generation = rel.Generation + 1
+		}
+		if err != nil {
+			return err
+		}
+	}
+	var records []*catalog.Record
+	for _, r := range changed {
+		records = append(records, &catalog.Record{ID: r.ID, Relation: r, Topic: s.topicOf(r)})
+	}
+	return d.add(records...)
+}
+
+// renewIndex gives an index or foreign key of rel a new id, in the foreign keys that refer to it too. changed has the new definitions.
+func (d *definer) renewIndex(ctx context.Context, changed map[delta.RelationID]*catalog.Relation, rel *catalog.Relation, old delta.RelationID) error {
+	id := d.id()
+	if i := slices.IndexFunc(rel.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.ID == old }); i >= 0 {
+		rel.ForeignKeys[i].ID = id
+		return nil
+	}
+	x := &rel.Indexes[slices.IndexFunc(rel.Indexes, func(x catalog.Index) bool { return x.ID == old })]
+	x.ID = id
+	for child, fk := range rows.Referring(d.s.snapshot(), rel) {
+		if fk.Index != old {
+			continue
+		}
+		if changed[child.ID] == nil {
+			changed[child.ID] = clone(child)
+		}
+		keys := changed[child.ID].ForeignKeys
+		keys[slices.IndexFunc(keys, func(other catalog.ForeignKey) bool { return other.Name == fk.Name })].Index = id
+	}
+	if !x.Unique || rel.Kind != catalog.Table {
+		return nil
+	}
+	d.s.session.Tx().Checks(rel.ID, d.seen)
+	return d.s.checkUnique(ctx, rel, x)
+}

@@ -1,0 +1,101 @@
+package session
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// relationOf finds the relation that a function's regclass argument names.
+func (s *Session) relationOf(id delta.RelationID) (*catalog.Relation, error) {
+	rel, ok := s.snapshot().ByID(id)
+	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {
+		return nil, errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)
+	}
+	return rel, nil
+}
+
+// jsonList returns a list as a jsonb array.
+func jsonList[T any](list []T) (row.Value, error) {
+	text, err := json.Marshal(append([]T{}, list...))
+	if err != nil {
+		return row.Null, err
+	}
+	return row.ParseText(row.T(row.JSONB), string(text))
+}
+
+// checkRelation is check_relation(regclass), and with repair repair_relation(regclass). Both return what they find in the committed rows.
+func (s *Session) checkRelation(id delta.RelationID, repair bool) (row.Value, error) {
+	if !s.who().Super {
+		return row.Null, denied("permission denied: only a superuser may check or repair a relation")
+	}
+	if repair && s.inReadOnly() {
+		return row.Null, s.refuseWrite("repair_relation()")
+	}
+	rel, err := s.relationOf(id)
+	if err != nil {
+		return row.Null, err
+	}
+	if !slices.Contains([]catalog.Kind{catalog.Table, catalog.Stream, catalog.MaterializedView}, rel.Kind) || rel.Temporary() {
+		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a permanent table, a stream or a materialized view", rel.Name)
+	}
+	ctx := s.statementContext()
+	rel, findings, err := s.inspect(ctx, rel)
+	if err == nil && repair && slices.ContainsFunc(findings, func(f version.Finding) bool { return f.Repairable }) {
+		if err = s.changer.Lock(ctx); err == nil {
+			err = s.use(ctx, rel, txn.Exclusive)
+		}
+		if err == nil {
+			err = s.changer.Rebuild(ctx, rel, findings)
+		}
+	}
+	if err != nil {
+		return row.Null, err
+	}
+	return jsonList(findings)
+}
+
+// inspect checks the newest committed version of a relation, and returns its definition there.
+func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed *catalog.Relation, findings []version.Finding, err error) {
+	held, err := s.reader.Durable(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { err = errors.Join(err, held.Release()) }()
+	v := held.Value
+	committed, ok := v.Catalog.ByID(rel.ID)
+	if !ok {
+		return nil, nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "%q has no committed rows to check", rel.Name)
+	}
+	if findings, err = s.db.o.Circuits.Inspect(ctx, v, committed); err != nil || rel.Kind != catalog.MaterializedView {
+		return committed, findings, err
+	}
+	f := version.Finding{Part: version.PartView, Repairable: !committed.Final && !committed.Temporal && v.Catalog.Outlived(committed) == nil}
+	switch stopped := v.Broken[rel.ID]; {
+	case stopped != nil:
+		f.Problem = "it has stopped: " + stopped.Error()
+	case !f.Repairable:
+		f.Problem, f.Unchecked = "its rows are history, which its query cannot give again", true
+	default:
+		missing, extra, err := s.db.o.Circuits.Verify(ctx, v, committed)
+		if errs.Is(err, errs.Corrupt) {
+			f.Problem, f.Repairable = err.Error(), false
+		} else if err != nil || missing+extra == 0 {
+			return committed, findings, err
+		} else {
+			f.Problem = fmt.Sprintf("it lacks %d rows of its query, and has %d others", missing, extra)
+		}
+	}
+	return committed, append(findings, f), nil
+}

@@ -1,0 +1,280 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// maxConflicts is how many changed rows a refused undo names.
+	maxConflicts = 20
+	// maxTransactions is how many transactions table_transactions lists.
+	maxTransactions = 100
+)
+
+// undone counts what an undo writes to one table.
+type undone struct {
+	Table    string `json:"table"`
+	Inserted int64  `json:"inserted"`
+	Updated  int64  `json:"updated"`
+	Deleted  int64  `json:"deleted"`
+}
+
+// differences yields the changes of a table that are to be undone. It is called more than once.
+type differences func(rel *catalog.Relation, yield func(heap.Difference) error) error
+
+// undoableTable checks that the role may rewrite any row of a table.
+func (s *Session) undoableTable(rel *catalog.Relation) error {
+	if err := s.who().MayAllRows(s.snapshot(), rel, catalog.Select|catalog.Insert|catalog.Update|catalog.Delete); err != nil {
+		return err
+	}
+	if rel.Kind != catalog.Table || rel.Temporary() {
+		return errs.SQL(codes.WrongObjectType, "%q is not a permanent table", rel.Name).WithDetail("Streams, views and sequences are not undone.")
+	}
+	return nil
+}
+
+// withDurable calls fn with a version that has every commit.
+func (s *Session) withDurable(ctx context.Context, fn func(*version.Version) (row.Value, error)) (_ row.Value, err error) {
+	held, err := s.reader.Durable(ctx)
+	if err != nil {
+		return row.Null, err
+	}
+	defer func() { err = errors.Join(err, held.Release()) }()
+	return fn(held.Value)
+}
+
+// undoTable is undo_table(regclass, moment). Other writers of the table wait until the transaction ends.
+func (s *Session) undoTable(id delta.RelationID, moment string) (row.Value, error) {
+	if s.inReadOnly() {
+		return row.Null, s.refuseWrite("undo_table()")
+	}
+	ctx := s.statementContext()
+	rel, err := s.relationOf(id)
+	if err != nil {
+		return row.Null, err
+	}
+	if err := s.undoableTable(rel); err != nil {
+		return row.Null, err
+	}
+	if s.begin().Changed(rel.ID) {
+		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "this transaction has changed %q already", rel.Name).WithHint("Roll it back or commit it first.")
+	}
+	at, err := s.reader.Moment(ctx, "undo_table", moment)
+	if err == nil {
+		err = s.use(ctx, rel, txn.Exclusive)
+	}
+	if err != nil {
+		return row.Null, err
+	}
+	return s.withDurable(ctx, func(v *version.Version) (row.Value, error) {
+		if err := s.reader.Undoable(ctx, v, rel, at); err != nil {
+			return row.Null, err
+		}
+		return s.undo(ctx, []*catalog.Relation{rel}, func(rel *catalog.Relation, yield func(heap.Difference) error) error {
+			return v.Tables.Changes(rel.ID, at, v.At, yield)
+		})
+	})
+}
+
+// errFound ends a search.
+var errFound = errors.New("found")
+
+// undoTransaction is undo_transaction(position).
+func (s *Session) undoTransaction(position string) (row.Value, error) {
+	if s.inReadOnly() {
+		return row.Null, s.refuseWrite("undo_transaction()")
+	}
+	ctx := s.statementContext()
+	if _, err := delta.ParsePosition(position); err != nil {
+		return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid position %q", position).WithHint("Write it like '1/4711'. table_transactions() lists positions.")
+	}
+	at, err := s.reader.Moment(ctx, "undo_transaction", position)
+	if err != nil {
+		return row.Null, err
+	}
+	return s.withDurable(ctx, func(v *version.Version) (row.Value, error) {
+		changes := func(rel *catalog.Relation, yield func(heap.Difference) error) error {
+			return v.Tables.ChangesAt(rel.ID, at, yield)
+		}
+		tables, err := s.writtenAt(ctx, v, at, changes)
+		if err != nil {
+			return row.Null, err
+		}
+		return s.undo(ctx, tables, changes)
+	})
+}
+
+// writtenAt returns the tables whose rows a transaction changed, and warns of what else it wrote.
+func (s *Session) writtenAt(ctx context.Context, v *version.Version, at log.Position, changes differences) ([]*catalog.Relation, error) {
+	tables, others, previous, err := s.reader.Transaction(ctx, v, at)
+	if err != nil {
+		return nil, err
+	}
+	if len(tables) == 0 {
+		return nil, errs.SQL(codes.InvalidParameterValue, "the transaction at position %v changed no table", at)
+	}
+	for i := 0; i < len(tables); i++ { // a produced record changes the tables that refer to its own, without a record of theirs
+		for child := range rows.Referring(v.Catalog, tables[i]) {
+			if !slices.Contains(tables, child) && changes(child, func(heap.Difference) error { return errFound }) != nil {
+				tables = append(tables, child)
+			}
+		}
+	}
+	for i, rel := range tables {
+		if tables[i], err = s.relationOf(rel.ID); err != nil {
+			return nil, errs.SQL(codes.UndefinedTable, "the transaction at position %v wrote to a table that this database does not have", at)
+		}
+		if err := s.undoableTable(tables[i]); err != nil {
+			return nil, err
+		}
+		if err := s.reader.Undoable(ctx, v, rel, previous); err != nil {
+			return nil, err
+		}
+	}
+	if len(others) > 0 {
+		s.warn(codes.Warning, "the transaction also wrote %s, which are not undone", strings.Join(others, " and "))
+	}
+	return tables, nil
+}
+
+// undo gives the changed rows their earlier values, as one statement. All rows are removed before any comes back, so unique values may
+// have moved between them. Foreign keys are checked at the end and cascade to nothing.
+func (s *Session) undo(ctx context.Context, tables []*catalog.Relation, changes differences) (row.Value, error) {
+	st := s.changes()
+	counts, writers := make([]undone, len(tables)), make([]*write.Table, len(tables))
+	var conflicts []string
+	for i, rel := range tables {
+		_, err := s.writer(rel, nil) // which locks the table and checks its definition
+		if err == nil {
+			writers[i], err = st.Table(rel)
+		}
+		if counts[i].Table = rel.Schema + "." + rel.Name; err == nil {
+			err = changes(rel, func(d heap.Difference) error { return takeBack(ctx, writers[i], d, &counts[i], &conflicts) })
+		}
+		if err != nil && err != errFound {
+			return row.Null, err
+		}
+	}
+	if len(conflicts) > 0 {
+		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "rows have changed since, so nothing was undone").
+			WithDetail("%s", strings.Join(conflicts, "\n")).WithHint("Undo the later transactions first, or bring the whole table back to a moment.")
+	}
+	for i, rel := range tables {
+		err := changes(rel, func(d heap.Difference) error {
+			if d.Old == nil {
+				return ctx.Err()
+			}
+			old, err := rows.Decode(rel, d.Old)
+			if err == nil {
+				_, err = writers[i].Insert(ctx, old, nil)
+			}
+			return err
+		})
+		if err != nil {
+			return row.Null, err
+		}
+	}
+	if err := st.EndWithoutActions(ctx); err != nil {
+		return row.Null, err
+	}
+	return jsonList(counts)
+}
+
+// takeBack locks and removes the row that a change has left, or notes that the row has changed again.
+func takeBack(ctx context.Context, t *write.Table, d heap.Difference, count *undone, conflicts *[]string) error {
+	rel, known := t.Relation, d.New
+	switch {
+	case d.New == nil:
+		count.Inserted, known = count.Inserted+1, d.Old
+	case d.Old == nil:
+		count.Deleted++
+	default:
+		count.Updated++
+	}
+	was, err := rows.Decode(rel, known)
+	if err != nil {
+		return err
+	}
+	now, exists, err := t.Current(ctx, d.Key, plan.ForUpdate)
+	switch {
+	case err != nil:
+		return err
+	case exists != (d.New != nil) || exists && !sameValues(rel, now, was):
+		if len(*conflicts) == maxConflicts {
+			return errFound
+		}
+		*conflicts = append(*conflicts, rel.Name+" "+describeRow(rel, was))
+	case exists:
+		return t.Delete(ctx, d.Key, now)
+	}
+	return ctx.Err()
+}
+
+func sameValues(rel *catalog.Relation, a, b row.Row) bool {
+	for i := range rel.Columns {
+		if !rel.Columns[i].Dropped && !bytes.Equal(rows.Encode(a[i:i+1]), rows.Encode(b[i:i+1])) {
+			return false
+		}
+	}
+	return true
+}
+
+// describeRow names a row by its primary key, or else by its values.
+func describeRow(rel *catalog.Relation, r row.Row) string {
+	var names []string
+	var types []row.Type
+	var values row.Row
+	for i, c := range rel.Columns {
+		if !c.Hidden && (!rel.HasVisibleKey() || slices.Contains(rel.Key, i)) {
+			names, types, values = append(names, c.Name), append(types, c.Type), append(values, r[i])
+		}
+	}
+	return rows.Describe(names, types, values)
+}
+
+// tableTransactions is table_transactions(regclass): the newest transactions that can be undone.
+func (s *Session) tableTransactions(id delta.RelationID) (row.Value, error) {
+	type transaction struct {
+		Position string    `json:"position"`
+		Time     time.Time `json:"time,omitzero"`
+		Rows     int64     `json:"rows"`
+	}
+	rel, err := s.relationOf(id)
+	if err == nil {
+		err = s.undoableTable(rel)
+	}
+	if err != nil {
+		return row.Null, err
+	}
+	return s.withDurable(s.statementContext(), func(v *version.Version) (row.Value, error) {
+		var list []transaction
+		err := v.Tables.Appends(rel.ID, func(at log.Position, rows int64) bool {
+			t, _ := s.reader.TimeOf(log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1})
+			list = append(list, transaction{at.String(), t.In(s.Location()), rows})
+			return len(list) < maxTransactions
+		})
+		if err != nil {
+			return row.Null, err
+		}
+		return jsonList(list)
+	})
+}
