@@ -8,9 +8,10 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// kind says what a ciphertext holds. It is the byte behind the magic.
+// kind says what a ciphertext holds. It is the byte after the magic.
 type kind uint8
 
 const (
@@ -34,7 +35,7 @@ func (k kind) scheme() *scheme {
 	return comparisons
 }
 
-// seeded kinds are fresh from the client: their second polynomial is made from a seed.
+// seeded kinds are fresh from the client: their second polynomial is derived from a seed.
 func (k kind) seeded() bool { return k == valueKind || k == columnKind }
 
 func (k kind) maxCount() uint32 {
@@ -69,7 +70,7 @@ type ciphertext struct {
 }
 
 const (
-	magic      = "MHE\x01"
+	magic      = expr.EncryptedPrefix
 	headerSize = 17
 	sumSize    = 8 // of the checksum
 )
@@ -87,11 +88,11 @@ func notOne(detail string, args ...any) error {
 	return errs.SQL(codes.InvalidBinaryRepresentation, "this is not an encrypted value, or it is damaged").WithDetail(detail, args...)
 }
 
-// parse reads foreign bytes. It takes no memory and costs the checksum.
+// parse reads untrusted bytes. It allocates nothing and verifies the checksum.
 func parse(b string) (ciphertext, error) {
 	c := ciphertext{bytes: b}
 	if len(b) < headerSize || b[:len(magic)] != magic {
-		return c, notOne("Encrypted values are made by `miracledb he encrypt` and begin with \\x%x.", magic)
+		return c, notOne("Encrypted values are created by `miracledb he encrypt` and begin with \\x%x.", magic)
 	}
 	c.kind = kind(b[4])
 	if c.kind < valueKind || c.kind >= kindsBehind {
@@ -102,17 +103,17 @@ func parse(b string) (ciphertext, error) {
 	}
 	end := len(b) - sumSize
 	if binary.BigEndian.Uint64([]byte(b[end:])) != xxh3.HashString(b[:end]) {
-		return c, notOne("Its checksum does not fit.")
+		return c, notOne("Its checksum does not match.")
 	}
 	copy(c.key[:], b[5:])
 	c.count = binary.BigEndian.Uint32([]byte(b[13:headerSize]))
 	if c.count == 0 || c.count > c.kind.maxCount() {
-		return c, notOne("It tells of %d values, where %d at most are possible.", c.count, c.kind.maxCount())
+		return c, notOne("It claims %d values, and at most %d are possible.", c.count, c.kind.maxCount())
 	}
 	return c, nil
 }
 
-// polynomials gives the checked coefficients.
+// polynomials returns the checked coefficients.
 func (c ciphertext) polynomials() (c0, c1 polynomial, err error) {
 	s := c.kind.scheme()
 	c0, c1 = make(polynomial, s.coefficients()), make(polynomial, s.coefficients())

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/features"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/sql/expr"
 )
 
 func init() { features.AddCommand(newCommand) }
@@ -25,8 +26,8 @@ const maxLine = 16 * limit.MiB
 func newCommand(t features.Tools) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "he", Short: "Encrypt integers that the server computes with and cannot read",
-		Long: `The key stays here. The server adds and compares encrypted values with he_add, he_sum, he_lt and he_eq, and what it answers
-is decrypted here.`,
+		Long: `The key stays here. The server adds and compares encrypted values with he_add, he_sum, he_lt and he_eq, and its results
+are decrypted here.`,
 		Example: "  miracledb he keygen --keys keys\n" +
 			"  echo 4200 | miracledb he encrypt --keys keys\n" +
 			"  psql -h 127.0.0.1 -U miracledb -Atc 'SELECT he_sum(salary) FROM payroll' | miracledb he decrypt --keys keys",
@@ -62,8 +63,8 @@ func withKeys(t features.Tools, cmd *cobra.Command, run func(cmd *cobra.Command,
 
 func newKeygen(t features.Tools) *cobra.Command {
 	return withKeys(t, &cobra.Command{
-		Use: "keygen --keys DIR", Short: "Make a key",
-		Long: `keygen makes a key and prints its id. Whoever has DIR/` + keyFile + ` can read all that is encrypted with it, and without it nobody can:
+		Use: "keygen --keys DIR", Short: "Create a key",
+		Long: `keygen creates a key and prints its id. Anyone with DIR/` + keyFile + ` can decrypt its values, and without it nobody can:
 keep a copy, and keep it off the server.`,
 		Example: "  miracledb he keygen --keys keys",
 	}, func(cmd *cobra.Command, dir string) error {
@@ -79,9 +80,9 @@ func newEncrypt(t features.Tools) *cobra.Command {
 	var purpose string
 	var perLine int
 	cmd := withKeys(t, &cobra.Command{
-		Use: "encrypt --keys DIR", Short: "Encrypt integers, a value a line",
-		Long: `encrypt reads integers (of PostgreSQL's type bigint) from the standard input, a value a line, and prints them encrypted, as psql takes
-bytea. An empty line, which is how psql prints NULL, stays empty.
+		Use: "encrypt --keys DIR", Short: "Encrypt integers, one per line",
+		Long: `encrypt reads integers (of PostgreSQL's type bigint) from the standard input, one per line, and prints them encrypted as bytea
+literals. An empty line, which is how psql prints NULL, stays empty; with --for compare that needs --per-line 1.
 
 --for sum      a line for each value; for he_add and he_sum
 --for compare  up to ` + strconv.Itoa(MaxPacked) + ` values in a line; for he_lt and he_eq, which compare the values of two lines in their order`,
@@ -156,6 +157,13 @@ func encryptColumns(k *keys, perLine int, in *bufio.Scanner, out *bufio.Writer) 
 		return err
 	}
 	for n := 1; in.Scan(); n++ {
+		if strings.TrimSpace(in.Text()) == "" {
+			if perLine > 1 {
+				return errs.New(errs.Invalid, "line %d: NULL cannot be packed with other values", n).WithHint("With --per-line 1 an empty line stays empty.")
+			}
+			fmt.Fprintln(out)
+			continue
+		}
 		v, err := integer(in.Text(), n)
 		if err != nil {
 			return err
@@ -194,8 +202,8 @@ func shorten(s string) string {
 func newDecrypt(t features.Tools) *cobra.Command {
 	return withKeys(t, &cobra.Command{
 		Use: "decrypt --keys DIR", Short: "Decrypt what the server computed",
-		Long: `decrypt reads lines as psql prints them and prints them with the values that are encrypted in them: an integer, or t and f for the result of
-a comparison. A line for each value where several are packed into one. What else is in a line stays as it is.`,
+		Long: `decrypt copies the output of psql, COPY or JSON, and replaces each encrypted value by its integer, or by t or f for the result of a
+comparison. A line with packed values is printed once for each. Everything else stays as it is.`,
 		Example: "  psql -h 127.0.0.1 -U miracledb -Atc 'SELECT department, he_sum(salary) FROM payroll GROUP BY 1' | miracledb he decrypt --keys keys",
 	}, func(cmd *cobra.Command, dir string) error {
 		m, err := readKey(dir)
@@ -206,42 +214,51 @@ a comparison. A line for each value where several are packed into one. What else
 	})
 }
 
-// encrypted finds ciphertexts in a line: bytea as PostgreSQL prints it.
-var encrypted = regexp.MustCompile(`\\x[0-9a-fA-F]*`)
+// hexBytes finds bytea in a line. COPY's text format and JSON double the backslash, and a record or an array in them doubles it again.
+var hexBytes = regexp.MustCompile(`\\+x([0-9a-fA-F]*)`)
 
+// decryptLines copies its input with each ciphertext replaced by its value. Other bytea, NULLs and text stay as they are.
 func decryptLines(k *keys, in *bufio.Scanner, out *bufio.Writer) error {
-	other := ""
-	found := false
 	for n := 1; in.Scan(); n++ {
 		line := in.Text()
-		places := encrypted.FindAllStringIndex(line, -1)
-		if len(places) == 0 {
-			if other == "" {
-				other = strings.TrimSpace(line)
+		var places [][]int
+		var values [][]string
+		for _, p := range hexBytes.FindAllStringSubmatchIndex(line, -1) {
+			digits := line[p[2]:p[3]]
+			if len(digits) < expr.MinEncrypted && !strings.HasPrefix(strings.ToLower(digits), hex.EncodeToString([]byte(magic))) {
+				continue
 			}
-			fmt.Fprintln(out, line)
-			continue
-		}
-		found = true
-		values := make([][]string, len(places))
-		for i, p := range places {
-			b, err := hex.DecodeString(line[p[0]+2 : p[1]])
+			b, err := hex.DecodeString(digits)
 			if err != nil {
 				return errs.New(errs.Invalid, "line %d: a value has an odd number of hexadecimal digits: it is cut off", n)
 			}
-			if values[i], err = k.decrypt(string(b)); err != nil {
+			if !strings.HasPrefix(string(b), magic) && !hasSize(len(b)) {
+				continue
+			}
+			list, err := k.decrypt(string(b))
+			if err != nil {
 				return fmt.Errorf("line %d: %w", n, err)
 			}
+			places, values = append(places, p), append(values, list)
+		}
+		if strings.Contains(line, `MHE\001`) || strings.Contains(line, `MHE\\001`) {
+			return errs.New(errs.Invalid, "line %d: an encrypted value is in bytea's escape format", n).WithHint("Run SET bytea_output = hex before the query.")
 		}
 		if err := writeLines(out, line, places, values); err != nil {
 			return fmt.Errorf("line %d: %w", n, err)
 		}
 	}
-	if !found && other != "" && in.Err() == nil {
-		return errs.New(errs.Invalid, "there is no encrypted value in the input, which begins %q", shorten(other)).
-			WithHint("Encrypted values are bytea in hexadecimal, \\x%x...", magic)
-	}
 	return nil
+}
+
+// hasSize reports whether a ciphertext of some kind has n bytes. Such a value without the magic is damaged, and not another bytea.
+func hasSize(n int) bool {
+	for k := valueKind; k < kindsBehind; k++ {
+		if k.size() == n {
+			return true
+		}
+	}
+	return false
 }
 
 // writeLines writes the line with the values in their places, as often as the longest list has values.

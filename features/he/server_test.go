@@ -134,7 +134,7 @@ func TestEncryptComputeDecrypt(t *testing.T) {
 	u.mustSQL(t, "UPDATE payroll SET department = 'd1' WHERE name = 'p0'; DELETE FROM payroll WHERE name = 'p1'; INSERT INTO payroll VALUES ('p6', 'd2', NULL)")
 	expect(t, "the changed view", u.reads(t, totals), "d0|9223372036854775824|2\nd1|9223372036854780006|3\nd2||1")
 	expect(t, "view and query", u.mustSQL(t, "SET miracledb.read = latest; SELECT count(*) FROM totals t JOIN (SELECT department, he_sum(salary) AS s FROM payroll GROUP BY 1) q "+
-		"ON t.department = q.department AND t.total IS NOT DISTINCT FROM q.s"), "3\n")
+		"ON t.department = q.department AND encode(t.total, 'hex') IS NOT DISTINCT FROM encode(q.s, 'hex')"), "3\n")
 	u.mustSQL(t, "DELETE FROM payroll")
 	expect(t, "the empty view", u.mustSQL(t, "SET miracledb.read = latest; SELECT count(*) FROM totals"), "0\n")
 }

@@ -12,10 +12,17 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// document is what strangers verify: records under a signed root, and what is claimed of the amounts that they hide.
+// document is a proof as a file: records under a signed root, and a claim about the amounts that they hide.
 type document struct {
 	merkle.Document
-	Claim *claim `json:"claim,omitempty"`
+	// Others are the further partitions that the claim covers, in ascending order.
+	Others []merkle.Document `json:"other_partitions,omitempty"`
+	Claim  *claim            `json:"claim,omitempty"`
+}
+
+// parts returns the proof of each partition.
+func (d *document) parts() []merkle.Document {
+	return append([]merkle.Document{d.Document}, d.Others...)
 }
 
 // claim is about the commitments of all the document's records. It has one of Sum and AtLeast, in decimal digits.
@@ -39,32 +46,47 @@ func parseDocument(text []byte) (*document, error) {
 	}
 	d := &document{}
 	if err := json.Unmarshal(text, d); err != nil {
-		return nil, errs.New(errs.Invalid, "this is no proof: %w", err)
+		return nil, errs.New(errs.Invalid, "invalid proof: %w", err)
 	}
 	return d, nil
 }
 
-// verify checks all that the document says; setup is needed only where it has a claim.
-func (d *document) verify(logKey string, setup *sealed.VerifyingKey) (merkle.Verified, error) {
-	v, err := d.Verify(logKey)
-	if err != nil || d.Claim == nil {
-		return v, err
+// verify checks everything that the document says. Only a claim needs setup.
+func (d *document) verify(logKey string, setup *sealed.VerifyingKey) (*proven, error) {
+	out := &proven{claim: d.Claim}
+	if d.Claim == nil && len(d.Others) > 0 {
+		return nil, errs.New(errs.Invalid, "only a claim can cover several partitions")
+	}
+	last := int32(-1)
+	for i, part := range d.parts() {
+		v, err := part.Verify(logKey)
+		if err != nil {
+			return nil, err
+		}
+		_, partition := v.Partition()
+		if i > 0 && (partition <= last || !merkle.SameTopic(v.Origin, out.parts[0].Origin)) {
+			return nil, errs.New(errs.Invalid, "the partitions of a claim must belong to one topic and be in ascending order")
+		}
+		last, out.parts = partition, append(out.parts, provenPart{v, part.Records})
+	}
+	if d.Claim == nil {
+		return out, nil
 	}
 	if setup == nil {
-		return v, errs.New(errs.Invalid, "the claim about hidden amounts needs the set-up's verifying key")
+		return nil, errs.New(errs.Invalid, "the claim about hidden amounts needs the set-up's verifying key")
 	}
-	c, err := d.statement(v.Checkpoint)
+	c, err := d.statement()
 	if err != nil {
-		return v, err
+		return nil, err
 	}
-	return v, setup.Verify(c, d.Claim.Proof)
+	return out, setup.Verify(c, d.Claim.Proof)
 }
 
 // maxDigits is the most digits of a sum.
 const maxDigits = 22
 
-// statement is the claim in the circuit's terms. Its context holds the root and the place of each record, so that the proof is good for nothing else.
-func (d *document) statement(c merkle.Checkpoint) (*sealed.Claim, error) {
+// statement is the claim in the circuit's terms. Its context has each root and the leaf of each record, so that the proof fits nothing else.
+func (d *document) statement() (*sealed.Claim, error) {
 	out := &sealed.Claim{AtLeast: d.Claim.AtLeast != ""}
 	digits := d.Claim.Sum + d.Claim.AtLeast
 	value, ok := new(big.Int), (d.Claim.Sum == "") == out.AtLeast && len(digits) <= maxDigits
@@ -75,25 +97,31 @@ func (d *document) statement(c merkle.Checkpoint) (*sealed.Claim, error) {
 		return nil, errs.New(errs.Invalid, "a claim has a sum or a bound, in decimal digits")
 	}
 	out.Value = value
-	out.Context = fmt.Appendf(nil, "miracledb claim 1\n%s\n%d\n%s\n", c.Origin, c.Records, c.Hash)
-	last := int64(-1)
-	for i := range d.Records {
-		r := &d.Records[i]
-		if r.Leaf <= last {
-			return nil, errs.New(errs.Invalid, "the records of a claim stand in the log's order, each once")
-		}
-		last = r.Leaf
-		one, err := commitmentOf(r)
+	for _, part := range d.parts() {
+		c, err := merkle.Claimed(part.Checkpoint)
 		if err != nil {
 			return nil, err
 		}
-		out.Commitments = append(out.Commitments, one)
-		out.Context = binary.BigEndian.AppendUint64(out.Context, uint64(r.Leaf))
+		out.Context = fmt.Appendf(out.Context, "miracledb claim 1\n%s\n%d\n%s\n", c.Origin, c.Records, c.Hash)
+		last := int64(-1)
+		for i := range part.Records {
+			r := &part.Records[i]
+			if r.Leaf <= last {
+				return nil, errs.New(errs.Invalid, "the records of a claim must be in the log's order, each once")
+			}
+			last = r.Leaf
+			one, err := commitmentOf(r)
+			if err != nil {
+				return nil, err
+			}
+			out.Commitments = append(out.Commitments, one)
+			out.Context = binary.BigEndian.AppendUint64(out.Context, uint64(r.Leaf))
+		}
 	}
 	return out, nil
 }
 
-// commitmentOf reads the commitment in a record: the member "commitment" of a JSON object, which is what a table's column of that name gives, or else the
+// commitmentOf reads the commitment in a record: the member "commitment" of a JSON object, which is what a table's column of that name produces, or else the
 // whole value.
 func commitmentOf(r *merkle.Record) (sealed.Commitment, error) {
 	text := string(r.Value)

@@ -1,13 +1,14 @@
-// Package zk lets a stranger check what a server says about its log, without the server and without the log.
+// Package zk lets an auditor verify what a server says about its log, without access to either.
 //
-//	functions.go  log_root, log_proof, log_consistency and zk_verify in SQL
-//	verify.go     miracledb zk verify: a proof's file against public keys
-//	claim.go      that file: records under a signed root, and a claim about the amounts that they hide
-//	prove.go      miracledb zk commit and prove: what the owner of the amounts does
-//	setup.go      miracledb zk setup: several people make the keys
+//	functions.go  log_root, log_proof, log_consistency, zk_verify and zk_claim in SQL
+//	claim.go      a proof's file: records under signed roots, and a claim about the amounts that they hide
+//	proven.go     what a verified file says, as text and as JSON
+//	verify.go     miracledb zk verify
+//	prove.go      miracledb zk commit and prove, for the owner of the amounts
+//	setup.go      miracledb zk setup, in which several people create the keys
 //
-// The trees, their signed roots and proofs of records are merkle's; commitments and zero-knowledge proofs are sealed's. They meet in claim.go: a
-// record is shown to be in the log, its value is a commitment, and the claim is about the amounts behind those.
+// Package merkle has the trees, signed roots and proofs of records. Package sealed has the commitments and zero-knowledge proofs. They meet
+// in claim.go: a record is proven to be in the log, its value is a commitment, and the claim is about the committed amounts.
 //
-// Nothing runs and no file is made before somebody asks for a root.
+// No record is hashed and no tree is created before the first request for a root.
 package zk

@@ -1,6 +1,7 @@
 package zk
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 
@@ -25,14 +26,16 @@ func init() {
 		{Signature: "log_proof(text,int4,int8,int8) json", Volatility: expr.Volatile, Scalar: proof},
 		{Signature: "log_consistency(text) json", Volatility: expr.Volatile, Scalar: consistency},
 		{Signature: "zk_verify(text,text,text) bool", Scalar: holds},
+		{Signature: "zk_claim(text,text) jsonb", Scalar: claimOf},
+		{Signature: "zk_claim(text,text,text) jsonb", Scalar: claimOf},
 	}})
 }
 
-// storeOf gives the trees of the server whose session calls, and the statement's context.
+// storeOf returns the trees of the calling session's server, and the statement's context.
 func storeOf(ctx *expr.Ctx) (context.Context, *merkle.Store, error) {
 	env, ok := ctx.Env.(expr.LogEnv)
 	if !ok || env.Folder("zk") == "" {
-		return nil, nil, errs.SQL(codes.FeatureNotSupported, "the log's roots are not known here")
+		return nil, nil, errs.SQL(codes.FeatureNotSupported, "the log's roots are not available here")
 	}
 	replicated, follows := env.Peers()
 	if follows && !replicated {
@@ -135,21 +138,43 @@ func answer(d *merkle.Document, err error) (row.Value, error) {
 	return row.NewText(string(b)), err
 }
 
-// holds is zk_verify: whether a document, under a log's public key and a set-up's verifying key, proves all that it says.
-func holds(_ *expr.Ctx, args []row.Value) (row.Value, error) {
+// verifyArguments verifies the proof in args by the log's public key and, if there is a third argument, a set-up's verifying key.
+// invalid says why the proof does not hold.
+func verifyArguments(args []row.Value) (p *proven, invalid, err error) {
 	if len(args[0].Str()) > int(maxFile) {
-		return row.Null, errs.SQL(codes.ProgramLimitExceeded, "a proof has at most %v", maxFile)
+		return nil, nil, errs.SQL(codes.ProgramLimitExceeded, "a proof has at most %v", maxFile)
 	}
-	setup := new(sealed.VerifyingKey)
-	if err := json.Unmarshal([]byte(args[2].Str()), setup); err != nil {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "the third argument is no verifying key of a set-up")
+	var setup *sealed.VerifyingKey
+	if len(args) > 2 {
+		if setup = new(sealed.VerifyingKey); json.Unmarshal([]byte(args[2].Str()), setup) != nil {
+			return nil, nil, errs.SQL(codes.InvalidParameterValue, "the third argument is not the verifying key of a set-up")
+		}
 	}
 	d, err := parseDocument([]byte(args[0].Str()))
 	if err == nil {
-		_, err = d.verify(args[1].Str(), setup)
+		p, err = d.verify(args[1].Str(), setup)
 	}
-	if err != nil && !errs.Is(err, errs.Invalid) {
+	if errs.Is(err, errs.Invalid) {
+		return nil, err, nil
+	}
+	return p, nil, err
+}
+
+// holds is zk_verify.
+func holds(_ *expr.Ctx, args []row.Value) (row.Value, error) {
+	_, invalid, err := verifyArguments(args)
+	return row.NewBool(invalid == nil), err
+}
+
+// claimOf is zk_claim. An invalid proof is an error, because NULL would pass a CHECK constraint.
+func claimOf(_ *expr.Ctx, args []row.Value) (row.Value, error) {
+	p, invalid, err := verifyArguments(args)
+	if err = cmp.Or(err, invalid); err != nil {
 		return row.Null, err
 	}
-	return row.NewBool(err == nil), nil
+	b, err := json.Marshal(p.summary())
+	if err != nil {
+		return row.Null, err
+	}
+	return row.ParseText(row.T(row.JSONB), string(b))
 }

@@ -11,6 +11,7 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,9 +30,9 @@ func newCommit(t features.Tools) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "commit",
 		Short: "Hide amounts behind commitments",
-		Long: `commit reads whole amounts from standard input, one a line, and prints a commitment for each, as psql takes a bytea. The amounts and
-what opens their commitments are added to the file of --openings. Keep that: nothing can be proven without it, and who has it knows the
-amounts. No server is asked.`,
+		Long: `commit reads whole amounts from standard input, one per line, and prints a commitment for each as a bytea literal. It appends the
+amounts and their openings to the file of --openings. Keep that file secret and safe: it reveals the amounts, and every proof needs it.
+The command works offline.`,
 		Example: `  echo 4200 | miracledb zk commit --openings secret.jsonl`,
 		Args:    noArgs(t),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -46,7 +47,7 @@ amounts. No server is asked.`,
 			for i, line := range strings.Split(strings.TrimSpace(string(in)), "\n") {
 				amount, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64)
 				if err != nil {
-					return errs.New(errs.Invalid, "line %d: %.80q is no whole amount from 0 to %d", i+1, line, int64(math.MaxInt64))
+					return errs.New(errs.Invalid, "line %d: %.80q is not a whole amount from 0 to %d", i+1, line, int64(math.MaxInt64))
 				}
 				o, err := sealed.Commit(amount)
 				if err != nil {
@@ -66,7 +67,7 @@ amounts. No server is asked.`,
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&openings, "openings", "", "file that keeps the amounts and what opens their commitments")
+	cmd.Flags().StringVar(&openings, "openings", "", "file that keeps the amounts and their openings")
 	return cmd
 }
 
@@ -92,14 +93,14 @@ func readOpenings(c *cobra.Command, name string) (map[sealed.Commitment]sealed.O
 	for s := bufio.NewScanner(bytes.NewReader(b)); s.Scan(); {
 		var o sealed.Opening
 		if err := json.Unmarshal(s.Bytes(), &o); err != nil {
-			return nil, errs.New(errs.Invalid, "%s has a line that is no opening: %w", name, err)
+			return nil, errs.New(errs.Invalid, "%s has a line that is not an opening: %w", name, err)
 		}
 		out[o.Commitment] = o
 	}
 	return out, nil
 }
 
-// prover is what prove is told.
+// prover has the flags of zk prove.
 type prover struct {
 	setup, openings  string
 	sum              bool
@@ -136,7 +137,8 @@ proof that zk verify checks. The amounts stay here: the server sees neither them
 			if err != nil {
 				return err
 			}
-			text, err := fetch(c.Context(), conn, args[0], p.partition, first, last)
+			several := !c.Flags().Changed("partition") && p.offsets == ""
+			d, err := fetch(c.Context(), conn, args[0], several, p.partition, first, last)
 			if cerr := conn.Close(context.WithoutCancel(c.Context())); err == nil {
 				err = cerr
 			}
@@ -144,7 +146,7 @@ proof that zk verify checks. The amounts stay here: the server sees neither them
 				return err
 			}
 			_, end := t.Progress(c, "proving")
-			d, err := p.prove(c, text)
+			err = p.prove(c, d)
 			end()
 			if err != nil {
 				return err
@@ -154,12 +156,12 @@ proof that zk verify checks. The amounts stay here: the server sees neither them
 			return e.Encode(d)
 		},
 	}
-	cmd.Flags().StringVar(&p.setup, "setup", "", "folder with the keys that zk setup finish made")
+	cmd.Flags().StringVar(&p.setup, "setup", "", "folder with the keys that zk setup finish created")
 	cmd.Flags().StringVar(&p.openings, "openings", "", "file that zk commit has filled")
 	cmd.Flags().BoolVar(&p.sum, "sum", false, "prove, and show, the sum of the amounts")
 	cmd.Flags().StringVar(&p.atLeast, "at-least", "", "prove that the amounts sum to this at least")
 	cmd.Flags().StringVar(&p.offsets, "offsets", "", "the records: OFFSET or FIRST-LAST (default: all)")
-	cmd.Flags().Int32Var(&p.partition, "partition", 0, "partition of the topic")
+	cmd.Flags().Int32Var(&p.partition, "partition", 0, "cover only this partition (default: all, or 0 with --offsets)")
 	t.ConnectFlags(cmd)
 	return cmd
 }
@@ -183,72 +185,89 @@ func offsetRange(s string) (first, last int64, err error) {
 	return first, last, nil
 }
 
-// fetch asks a server for records and their root.
-func fetch(ctx context.Context, conn *pgconn.PgConn, topic string, partition int32, first, last int64) ([]byte, error) {
-	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	r := conn.ExecParams(ctx, "SELECT log_proof($1::text, $2::int4, $3::int8, $4::int8)",
-		[][]byte{[]byte(topic), number(int64(partition)), number(first), number(last)}, nil, nil, nil).Read()
-	var refused *pgconn.PgError
-	if errors.As(r.Err, &refused) {
+// query runs a statement and returns its rows as text.
+func query(ctx context.Context, conn *pgconn.PgConn, sql string, args ...any) ([][][]byte, error) {
+	params := make([][]byte, len(args))
+	for i, a := range args {
+		params[i] = fmt.Append([]byte{}, a)
+	}
+	r := conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()
+	if refused, ok := errors.AsType[*pgconn.PgError](r.Err); ok {
 		return nil, errs.SQL(codes.Code(refused.Code), "%s", refused.Message).WithHint("%s", refused.Hint)
 	}
 	if r.Err != nil {
 		return nil, errs.New(errs.Unavailable, "%w", r.Err)
 	}
-	if len(r.Rows) != 1 || len(r.Rows[0]) != 1 {
-		return nil, errs.New(errs.Internal, "log_proof gave %d rows", len(r.Rows))
-	}
-	return r.Rows[0][0], nil
+	return r.Rows, nil
 }
 
-// prove adds the claim to what log_proof gave.
-func (p *prover) prove(c *cobra.Command, text []byte) (*document, error) {
-	d, err := parseDocument(text)
+// fetch gets records and their signed roots from a server: those of all partitions, or of one.
+func fetch(ctx context.Context, conn *pgconn.PgConn, topic string, all bool, partition int32, first, last int64) (*document, error) {
+	sql, args := "SELECT log_proof($1::text, $4::int4, $2::int8, $3::int8)", []any{topic, first, last, partition}
+	if all { // an empty partition is proven by its root
+		sql, args = "SELECT CASE WHEN records = 0 THEN checkpoint ELSE log_proof(topic, partition, $2::int8, $3::int8)::text END "+
+			"FROM log_root($1::text) ORDER BY partition", args[:3]
+	}
+	rows, err := query(ctx, conn, sql, args...)
 	if err != nil {
 		return nil, err
 	}
-	known, err := readOpenings(c, p.openings)
-	if err != nil {
-		return nil, err
-	}
-	var openings []sealed.Opening
-	sum := new(big.Int)
-	for i := range d.Records {
-		one, err := commitmentOf(&d.Records[i])
+	var parts []merkle.Document
+	for _, r := range rows {
+		d, err := parseDocument(r[0])
 		if err != nil {
 			return nil, err
 		}
-		o, ok := known[one]
-		if !ok {
-			return nil, errs.New(errs.NotFound, "%s does not open the commitment at offset %d", p.openings, d.Records[i].Offset).
-				WithHint("Choose records that are yours with --offsets.")
+		parts = append(parts, d.Document)
+	}
+	if !slices.ContainsFunc(parts, func(d merkle.Document) bool { return len(d.Records) > 0 }) {
+		return nil, errs.New(errs.NotFound, "topic %s has no records", topic)
+	}
+	return &document{Document: parts[0], Others: parts[1:]}, nil
+}
+
+// prove adds the claim to the records and roots of d.
+func (p *prover) prove(c *cobra.Command, d *document) error {
+	known, err := readOpenings(c, p.openings)
+	if err != nil {
+		return err
+	}
+	var openings []sealed.Opening
+	sum := new(big.Int)
+	for _, part := range d.parts() {
+		for i := range part.Records {
+			one, err := commitmentOf(&part.Records[i])
+			if err != nil {
+				return err
+			}
+			o, ok := known[one]
+			if !ok {
+				return errs.New(errs.NotFound, "%s does not open the commitment at offset %d", p.openings, part.Records[i].Offset).
+					WithHint("Choose your own records with --partition and --offsets.")
+			}
+			openings = append(openings, o)
+			sum.Add(sum, big.NewInt(o.Amount))
 		}
-		openings = append(openings, o)
-		sum.Add(sum, big.NewInt(o.Amount))
 	}
 	d.Claim = &claim{AtLeast: p.atLeast}
 	if p.sum {
 		d.Claim.Sum = sum.String()
 	}
-	root, err := merkle.Claimed(d.Checkpoint)
+	statement, err := d.statement()
 	if err != nil {
-		return nil, err
-	}
-	statement, err := d.statement(root)
-	if err != nil {
-		return nil, err
+		return err
 	}
 	keys, verifying, err := readKeys(c, p.setup)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if d.Claim.Proof, err = keys.Prove(statement, openings); err != nil {
-		return nil, err
+		return err
 	}
 	if err := verifying.Verify(statement, d.Claim.Proof); err != nil {
-		return nil, errs.New(errs.Invalid, "the keys in %s do not fit this program or each other: %w", p.setup, err)
+		return errs.New(errs.Invalid, "the keys in %s do not match this program or each other: %w", p.setup, err)
 	}
-	return d, nil
+	return nil
 }
 
 // readKeys reads the keys in a set-up's folder.
@@ -276,7 +295,7 @@ func readVerifyingKey(c *cobra.Command, name string) (*sealed.VerifyingKey, erro
 	}
 	vk := new(sealed.VerifyingKey)
 	if err := json.Unmarshal(b, vk); err != nil {
-		return nil, errs.New(errs.Invalid, "%s is no verifying key: %w", name, err)
+		return nil, errs.New(errs.Invalid, "%s is not a verifying key: %w", name, err)
 	}
 	return vk, nil
 }

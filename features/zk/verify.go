@@ -22,7 +22,7 @@ func init() {
 	features.AddCommand(func(t features.Tools) *cobra.Command {
 		cmd := &cobra.Command{
 			Use:   "zk",
-			Short: "Prove things about the log and about hidden amounts, and verify that offline",
+			Short: "Create and verify proofs about the log and about hidden amounts",
 			Example: `  miracledb zk verify proof.json --key payments.key
   echo 4200 | miracledb zk commit --openings secret.jsonl`,
 			Args: func(c *cobra.Command, args []string) error {
@@ -39,16 +39,17 @@ func init() {
 }
 
 func newVerify(t features.Tools) *cobra.Command {
-	var key, setup string
+	var key, setup, earlier string
 	cmd := &cobra.Command{
 		Use:   "verify [FILE]",
 		Short: "Verify a proof, or a signed root, without a server",
-		Long: `verify reads what log_root, log_proof, log_consistency or zk prove gave, from FILE or standard input, and says what is proven. It asks
-nobody: all that it trusts is the log's public key and, for claims about hidden amounts, the set-up's verifying key. Take those from the
-operator and from a contributor to the set-up, not from whom you got the proof.`,
+		Long: `verify reads the output of log_root, log_proof, log_consistency or zk prove from FILE or standard input, and prints what it proves. It
+works offline, and trusts only the log's public key and, for claims about hidden amounts, the set-up's verifying key. Get those from the
+operator and from a contributor to the set-up, not from the sender of the proof.`,
 		Example: `  psql -Atc "SELECT key FROM log_root('payments')" > payments.key
   psql -Atc "SELECT log_proof('payments', 0, 17)" > proof.json
   miracledb zk verify proof.json --key payments.key
+  miracledb zk verify since.json --key payments.key --earlier monday.root
   miracledb zk verify sum.json --key payroll.key --setup verifying.key`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -74,11 +75,21 @@ operator and from a contributor to the set-up, not from whom you got the proof.`
 					return err
 				}
 			}
-			return verify(c.OutOrStdout(), text, string(verifier), vk)
+			var own []byte
+			if c.Flags().Changed("earlier") {
+				if own, err = os.ReadFile(earlier); err != nil {
+					return errs.New(errs.NotFound, "%w", err)
+				}
+				if len(own) == 0 {
+					return errs.New(errs.Invalid, "%s is empty", earlier)
+				}
+			}
+			return verify(c.OutOrStdout(), text, string(verifier), vk, string(own))
 		},
 	}
 	cmd.Flags().StringVar(&key, "key", "", "file with the log's public key: the column key of log_root")
-	cmd.Flags().StringVar(&setup, "setup", "", "the set-up's "+verifyingFile+", or the folder that it is in")
+	cmd.Flags().StringVar(&earlier, "earlier", "", "file with a signed root that you kept: fail unless the proof extends it")
+	cmd.Flags().StringVar(&setup, "setup", "", "the set-up's "+verifyingFile+", or its folder")
 	return cmd
 }
 
@@ -103,36 +114,21 @@ func readFile(c *cobra.Command, name string) ([]byte, error) {
 	return b, nil
 }
 
-// verify says on out what a text proves.
-func verify(out io.Writer, text []byte, logKey string, setup *sealed.VerifyingKey) error {
+// verify prints what a text proves. earlier is the auditor's own signed root, or "".
+func verify(out io.Writer, text []byte, logKey string, setup *sealed.VerifyingKey, earlier string) error {
 	d, err := parseDocument(text)
 	if err != nil {
 		return err
 	}
-	c, err := d.verify(logKey, setup)
+	p, err := d.verify(logKey, setup)
+	if err == nil && earlier != "" {
+		err = p.extends(earlier, logKey)
+	}
 	if err != nil {
 		return err
 	}
 	w := &lines{out: out}
-	w.print("The root of %s over %d records is signed by the log's key.", c.Origin, c.Records)
-	if c.Earlier != nil {
-		w.print("It covers all %d records of the earlier root: none was changed or removed.", c.Earlier.Records)
-	}
-	for i := range d.Records {
-		r := &d.Records[i]
-		w.print("It covers the record at offset %d: key %s, value %s", r.Offset, r.Key, r.Value)
-	}
-	if d.Claim != nil {
-		which := "The root covers no other record."
-		if others := c.Records - int64(len(d.Records)); others > 0 {
-			which = fmt.Sprintf("The root covers %d other records.", others)
-		}
-		if len(d.Records) == 1 {
-			w.print("The amount hidden in this record is %s. %s", d.Claim, which)
-		} else {
-			w.print("The amounts hidden in these %d records sum to %s. %s", len(d.Records), d.Claim, which)
-		}
-	}
+	p.print(w, earlier != "")
 	return w.err
 }
 

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 func verdict(t *testing.T, text, key string) string {
 	t.Helper()
 	var out bytes.Buffer
-	if err := verify(&out, []byte(text), key, nil); err != nil {
+	if err := verify(&out, []byte(text), key, nil, ""); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
 	return out.String()

@@ -117,7 +117,7 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 			} else if i := slices.IndexFunc(infos, func(s segment.Info) bool { return s.Next > bounds.Stable }); i >= 0 {
 				infos = infos[:i] // a transaction that has not ended
 			}
-			if start := retained(age, t.Number("retention.bytes"), infos, now, kept); start >= 0 {
+			if start := retained(age, t.Number("retention.bytes"), infos, now, kept); start >= 0 && c.broker.beforeRemoval(ctx, p, start) == nil {
 				c.broker.keepAbortedKeys(p, start)
 				moves = append(moves, startMoved{p, start})
 			}
@@ -130,6 +130,13 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 			return p == nil || p.start >= move.start
 		}), nil
 	})
+}
+
+func (b *Broker) beforeRemoval(ctx context.Context, p log.Partition, below int64) error {
+	if b.opts.BeforeRemoval == nil {
+		return nil
+	}
+	return b.opts.BeforeRemoval(ctx, p, below)
 }
 
 // RetentionMS is the retention.ms in force for a topic: see Options.Keeps.
@@ -331,6 +338,9 @@ func (b *Broker) DeleteRecords(ctx context.Context, p log.Partition, before int6
 			log.ErrOffsetOutOfRange, before, p.Topic, p.Index, bounds.Start, bounds.End)
 	}
 	if before > bounds.Start {
+		if err := b.beforeRemoval(ctx, p, before); err != nil {
+			return -1, err
+		}
 		b.keepAbortedKeys(p, before)
 		err = b.change(ctx, func(s *state) ([]event, error) {
 			if s.partitions[p] == nil {

@@ -87,6 +87,9 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if !r.choose(infos, cleaned, c.broker.kept(), bounds.Stable) {
 		return nil
 	}
+	if err := c.broker.beforeRemoval(ctx, p, r.upTo); err != nil {
+		return err
+	}
 	r.aborted, r.observed = record.NewAbortedCursor(c.broker, p, r.upTo), map[int64]bool{}
 	r.producers, r.fences = c.broker.durable.lastWrites(p), map[int64]lastWrite{}
 	for id, f := range c.fences[p] {

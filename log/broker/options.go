@@ -43,6 +43,10 @@ type Options struct {
 	// Keeps reports whether a topic that states no retention.ms keeps its records instead of taking the default. Any goroutine may call it.
 	Keeps func(log.TopicID) bool
 
+	// BeforeRemoval is called before DeleteRecords, retention or compaction removes records of a partition below an offset. An error
+	// prevents the removal. Any goroutine may call it. It may be nil.
+	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
+
 	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
 	HoldLimit time.Duration
 	// Released is told of a hold that has passed a bound and was released. Default: nobody is told.

@@ -101,6 +101,11 @@ func (d *dataDir) followsCommits(id log.TopicID) error {
 	return d.writeMeta()
 }
 
+// trees are the Merkle trees of the log. There are none until a client asks for a root.
+func (n *Node) trees() *merkle.Store {
+	return &merkle.Store{Log: n.Log, Dir: filepath.Dir(n.dir.dir(signingKey)), Shared: n.Runner.Replicated(), External: n.dir.meta.Log != ""}
+}
+
 // storeIdentity stores the database's id and signing key in a Kafka cluster that lacks them.
 func (n *Node) storeIdentity(ctx context.Context) error {
 	if n.external == nil {

@@ -28,6 +28,9 @@ func (n *Node) openLog(ctx context.Context) error {
 		options.Rows = func(ctx context.Context, t log.Topic) (log.Rows, bool) { return n.compaction.Rows(ctx, t) } // asked once the log runs
 		options.Cluster = n.clusterOptions()
 		options.Keeps, options.Released = n.keeps, n.holdReleased
+		options.BeforeRemoval = func(ctx context.Context, p log.Partition, below int64) error {
+			return n.trees().BeforeRemoval(ctx, p, below)
+		}
 		options.Uncompacted = func(topic string, partition int32, err error) {
 			n.slog.Warn("a partition could not be compacted", "topic", topic, "partition", partition, "error", err)
 		}

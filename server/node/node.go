@@ -408,6 +408,8 @@ func (n *Node) Run(ctx context.Context) error {
 	follow.run("views", n.Runner.Run)
 	if n.Runner.Replicated() {
 		follow.run("features", func(ctx context.Context) error { expr.RunMembers(ctx, n.Log, n.dir.dir(featuresFolder)); return nil })
+	} else {
+		follow.run("Merkle trees", func(ctx context.Context) error { n.trees().Follow(ctx); return nil })
 	}
 	follow.run("stores", n.awaitFatal)
 	if n.replica != nil {

@@ -61,7 +61,10 @@ func Analyze(st *parse.Statement, o Options) (plan.Statement, []row.Type, error)
 	if err := a.checkEndless(s); err != nil {
 		return nil, nil, err
 	}
-	return s, a.params, a.allowed()
+	if err := a.allowed(); err != nil {
+		return s, a.params, err
+	}
+	return s, a.params, a.checkEncrypted(true, func(c *cipherCheck) { c.statement(s) })
 }
 
 // decided checks that every parameter has got a type, wherever it is used.
@@ -101,6 +104,9 @@ type analyzer struct {
 	ascii      *asciiCase
 	// comparisonsOnly lets collations decide only the comparisons of two texts: see catalog.Expr.Collated.
 	comparisonsOnly bool
+	// hasBytes and exempted are for checkEncrypted.
+	hasBytes bool
+	exempted []any
 	// wholeRows are the columns of each reference to a whole row.
 	wholeRows map[expr.Expr]rowColumns
 	// undecided is the error of a parameter that was to be text and something else.

@@ -108,10 +108,32 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	default:
 		e, err = a.expression(s, n, place(kind))
 	}
+	if err == nil {
+		err = b.checkOver(e, over, kind == IndexExpr)
+	}
 	if err != nil || kind == UsingExpr {
 		return e, err
 	}
 	return e, a.noParams(n)
+}
+
+// checkOver refuses an expression over a relation that compares an encrypted value, or that is one and is indexed.
+func (b *Binder) checkOver(e expr.Expr, over *catalog.Relation, indexed bool) error {
+	return b.a.checkEncrypted(false, func(c *cipherCheck) {
+		var in inputRows
+		if over != nil {
+			in = inputRows{c.relation(over)}
+		}
+		if from := c.expr(e, in); indexed {
+			c.use(&e, from, "index")
+		}
+	})
+}
+
+// Indexable refuses a column of an index that is known to be encrypted.
+func (b *Binder) Indexable(r *catalog.Relation, column int) error {
+	b.a.noteBytes(r.TypeOf(column))
+	return b.checkOver(&expr.Column{Index: column, Typ: r.TypeOf(column)}, r, true)
 }
 
 // noParams refuses parameters in a tree that is stored.
@@ -141,7 +163,13 @@ func (b *Binder) Qualify(n *pg.Node, ids []delta.RelationID) []delta.RelationID 
 func (b *Binder) Set(n *pg.VariableSetStmt) (plan.Statement, error) { return b.a.set(n) }
 
 // Query checks a query that runs once.
-func (b *Binder) Query(n *pg.SelectStmt) (plan.Node, error) { return b.a.query(n, nil, nil) }
+func (b *Binder) Query(n *pg.SelectStmt) (plan.Node, error) {
+	q, err := b.a.query(n, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	return q, b.a.checkEncrypted(true, func(c *cipherCheck) { c.node(q, nil) })
+}
 
 // ViewQuery checks the query of a view, and stores its text and dependencies in the view.
 func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error) {
@@ -150,6 +178,9 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 	q, err := a.query(n.GetSelectStmt(), nil, nil)
 	if err == nil {
 		err = a.noParams(n)
+	}
+	if err == nil {
+		err = a.checkEncrypted(false, func(c *cipherCheck) { c.node(q, nil) })
 	}
 	if err == nil {
 		view.Query, err = a.queryText(n)

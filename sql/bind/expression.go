@@ -26,6 +26,7 @@ func (a *analyzer) expression(s *scope, n *pg.Node, in place) (expr.Expr, error)
 	if err != nil {
 		return nil, err
 	}
+	a.noteBytes(e.Type())
 	if err = shallow(e.Type()); err == nil {
 		e, err = a.collated(e)
 		a.ascii.note(n)

@@ -296,6 +296,7 @@ func (g *grouping) dependent(c *expr.Column, depth int, message string) expr.Exp
 		own := *c
 		own.Depth = 0
 		g.groups = append(g.groups, &own)
+		g.a.exempt(&own)
 		for i := range g.sets {
 			g.sets[i] = append(slices.Clip(g.sets[i]), at)
 		}

@@ -16,6 +16,9 @@ import (
 // relation finds a relation by name (42P01), along the search path.
 func (a *analyzer) relation(rv *pg.RangeVar) (*catalog.Relation, error) {
 	if r, ok := a.lookupRelation(rv.Schemaname, rv.Relname); ok {
+		for i := range r.Columns {
+			a.noteBytes(r.Columns[i].Type)
+		}
 		if a.view == nil { // r may have been found through pg_rejected, which is not its schema
 			return r, a.schemaAllows(r.Schema, catalog.Usage)
 		}
@@ -105,6 +108,7 @@ func (a *analyzer) expandView(r *catalog.Relation) (plan.Node, error) {
 		}
 		n = optimize.WithPartials(n)
 	}
+	a.exempt(n)
 	return a.named(n, r)
 }
 

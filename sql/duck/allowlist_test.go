@@ -307,3 +307,9 @@ func (j *judge) walkShapes() {
 		}
 	}
 }
+
+// With a function over encrypted integers, the binder puts expr.NotEncrypted around the stored bytes that the judge compares.
+func init() {
+	expr.Register(expr.Feature{Name: "he", FirstOID: 15300, Functions: []expr.Definition{{Signature: "he_key(bytea) text", Encrypted: true,
+		Scalar: func(*expr.Ctx, []row.Value) (row.Value, error) { return row.Null, nil }}}})
+}

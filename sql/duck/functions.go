@@ -128,6 +128,9 @@ func addComparisons() {
 			addFunc(comparison(op), op+"("+s+")")
 		}
 	}
+	// The row executor repeats the query, and reports the error with its hint.
+	addRule(rule{text: fmt.Sprintf("CASE WHEN octet_length($1) >= %d AND starts_with(hex($1), '%X') THEN error('mdb:range:an encrypted value') ELSE $1 END",
+		expr.MinEncrypted, expr.EncryptedPrefix), raises: true}, signature(expr.NotEncrypted))
 }
 
 const divisionByZero = "error('mdb:22012:division by zero')"

@@ -36,6 +36,8 @@ type Definition struct {
 	Nullable bool
 	// Queries functions call Ctx.Env.Query. Env is nil where there is no session, as in views.
 	Queries bool
+	// Encrypted: see Func.Encrypted.
+	Encrypted bool
 
 	Scalar func(ctx *Ctx, args []row.Value) (row.Value, error)
 	// Set gives the rows of a set-returning function, whose columns are Columns: "name type, name type". Without Columns
@@ -55,7 +57,7 @@ func init() {
 		"dicom": "dicom_tags dicom_patient dicom_study dicom_series dicom_frames dicom_deidentify",
 		"i18n":  "format_number format_currency format_date format_percent parse_number unaccent collation_key collated_min collated_max",
 		"he":    "he_add he_sum he_lt he_eq he_key",
-		"zk":    "log_root log_proof log_consistency zk_verify",
+		"zk":    "log_root log_proof log_consistency zk_verify zk_claim",
 	} {
 		for _, name := range strings.Fields(names) {
 			featureFunctions[name] = feature
@@ -101,7 +103,8 @@ func Register(f Feature) {
 		if featureFunctions[fn.Name] != f.Name {
 			panic(fmt.Sprintf("expr: featureFunctions does not name %s of feature %s", fn.Name, f.Name))
 		}
-		fn.OID, fn.Queries = f.FirstOID+row.OID(i), d.Queries
+		fn.OID, fn.Queries, fn.Encrypted = f.FirstOID+row.OID(i), d.Queries, d.Encrypted
+		encrypts = encrypts || d.Encrypted
 		byName[fn.Name] = append(byName[fn.Name], fn)
 		functions = append(functions, fn)
 	}

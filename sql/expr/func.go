@@ -43,6 +43,8 @@ type Func struct {
 	Strict bool // NULL when an argument is NULL, without calling Eval
 	// Queries functions call Env.Query: the statement reads one version, which their queries read too.
 	Queries bool
+	// Encrypted says that its arguments and result of type bytea are encrypted integers.
+	Encrypted bool
 
 	// Eval computes a scalar function. Args are never changed and may be kept.
 	Eval func(ctx *Ctx, args []row.Value) (row.Value, error)

@@ -12,9 +12,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Document is what somebody without the log verifies: records and an older root that a signed root covers.
+// Document is a proof that can be verified without the log: records and an older root that a signed root covers.
 type Document struct {
-	// Checkpoint is the signed root that all else is held against.
+	// Checkpoint is the signed root that everything else is verified against.
 	Checkpoint string   `json:"checkpoint"`
 	Records    []Record `json:"records,omitempty"`
 	Earlier    *Earlier `json:"earlier,omitempty"`
@@ -76,7 +76,7 @@ func (d *Document) Verify(verifier string) (Verified, error) {
 		return v, err
 	}
 	if len(d.Records) > maxProven {
-		return v, errs.New(errs.Invalid, "a proof is of at most %d records", maxProven)
+		return v, errs.New(errs.Invalid, "a proof can have at most %d records", maxProven)
 	}
 	for i := range d.Records {
 		if err := d.Records[i].verify(c.Root); err != nil {
@@ -89,6 +89,9 @@ func (d *Document) Verify(verifier string) (Verified, error) {
 	old, err := OpenCheckpoint(d.Earlier.Checkpoint, verifier)
 	if err != nil {
 		return v, fmt.Errorf("the earlier root: %w", err)
+	}
+	if old.Origin != c.Origin {
+		return v, errs.New(errs.Invalid, "the earlier root belongs to %s, not to %s", old.Origin, c.Origin)
 	}
 	if err := checkExtends(d.Earlier.Path, c.Root, old.Root); err != nil {
 		return v, errs.New(errs.Invalid, "the root does not cover what the earlier one did: %w", err)
@@ -116,7 +119,7 @@ func (b Bytes) String() string {
 }
 
 // Bytes are a key or a value in JSON: a string where they are text, else {"base64": ...}; null is Kafka's null. Unlike record.Content
-// it gives back each byte, which hashes need.
+// it preserves every byte, which hashes need.
 type Bytes []byte
 
 type binary64 struct {

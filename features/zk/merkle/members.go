@@ -8,14 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 )
 
 // The members of a cluster sign with one key, and must never sign different histories. So the key and the beginning of each tree are
@@ -26,7 +23,6 @@ const (
 	treeProperty = "zk/tree/"
 	// pinHolder is the name under which the log keeps the records that have no leaf yet.
 	pinHolder = "merkle"
-	growEvery = time.Second
 )
 
 // base is what a partition's tree had when the cluster took it over. Its further leaves are the records from First on.
@@ -82,7 +78,7 @@ func (s *Store) shareKey(ctx context.Context) (*Key, error) {
 	return parseKey(own, "property "+keyProperty)
 }
 
-// baseOf returns the base of a tree. The first call for a partition stores it, and removes those of dropped topics.
+// baseOf returns the base of a tree. The first call for a partition stores it.
 func (s *Store) baseOf(ctx context.Context, tree *Tree, p log.Partition) (base, error) {
 	bases, err := basesOf(s.Log.Properties(), p.Topic)
 	if b, ok := bases[p.Index]; ok || err != nil {
@@ -96,13 +92,19 @@ func (s *Store) baseOf(ctx context.Context, tree *Tree, p log.Partition) (base, 
 	if b.Records > 0 {
 		b.Root = tree.head.Root
 	}
+	return s.storeBase(ctx, p, b)
+}
+
+// storeBase stores the base of a partition unless it has one, and returns the one in force. It removes those of dropped topics.
+func (s *Store) storeBase(ctx context.Context, p log.Partition, b base) (base, error) {
+	var bases map[int32]base
 	changes := map[string][]byte{}
 	for _, topic := range treesOf(s.Log.Properties()) {
 		if _, ok := s.Log.TopicByID(topic); !ok {
 			changes[treeProperty+topic.String()] = nil
 		}
 	}
-	err = s.changeProperties(ctx, func(now *log.Properties) (_ map[string][]byte, err error) {
+	err := s.changeProperties(ctx, func(now *log.Properties) (_ map[string][]byte, err error) {
 		if bases, err = basesOf(now, p.Topic); err != nil {
 			return nil, err
 		}
@@ -159,52 +161,6 @@ func (s *Store) growShared(ctx context.Context, tree *Tree, t log.Topic, partiti
 		}
 		return errOvertaken
 	})
-}
-
-// growGivenUp takes in the records below a partition's start, which the pin has kept. The log does not tell which of them were aborted.
-func (t *Tree) growGivenUp(ctx context.Context, l log.Log, p log.Partition, start int64) error {
-	g, r, next := t.grow(), record.NewReader(l, p, t.head.Next, start).GivenUp(), t.head.Next
-	for ; r.Next(ctx); next = r.Offset() {
-		b := r.Batch()
-		if b.BaseOffset > next || b.Transactional() && !b.Control() {
-			return errMissed
-		}
-		if !b.Control() {
-			if err := g.batch(r); err != nil {
-				return err
-			}
-		}
-	}
-	if r.Err() != nil {
-		return r.Err()
-	}
-	if next < start {
-		return errMissed
-	}
-	return g.save(start)
-}
-
-// Follow grows the trees of a cluster's member until ctx ends, so that each record gets its leaf before the log removes it. The member
-// reports a tree's error when it is asked for the root.
-func (s *Store) Follow(ctx context.Context) {
-	grown := map[log.Partition]int64{} // the stable offset that a tree has reached, or has failed at
-	for ; ctx.Err() == nil; clock.Sleep(ctx, growEvery) {
-		end, properties := s.Log.End(), s.Log.Properties()
-		for _, id := range treesOf(properties) {
-			t, _ := s.Log.TopicByID(id)
-			bases, _ := basesOf(properties, id)
-			for partition := range bases {
-				p := log.Partition{Topic: id, Index: partition}
-				if b, err := s.Log.Bounds(p); err == nil && b.Stable != grown[p] {
-					_ = s.grown(ctx, t, partition, func(*Tree) error { return nil })
-					grown[p] = b.Stable
-				}
-			}
-		}
-		if ctx.Err() == nil {
-			_ = s.Log.Pin(pinHolder, end) // the log has its own end
-		}
-	}
 }
 
 func (s *Store) keyFile() string { return filepath.Join(s.Dir, "key.pem") }

@@ -47,7 +47,7 @@ func (t *Tree) Extends(old Root) ([]tlog.Hash, error) {
 		return nil, err
 	}
 	if err := checkExtends(p, t.Root(), old); err != nil {
-		return nil, errs.New(errs.Conflict, "the older root is not of this log's history: %w", err)
+		return nil, errs.New(errs.Conflict, "the older root does not belong to this log's history: %w", err)
 	}
 	return p, nil
 }
@@ -63,7 +63,7 @@ func checkExtends(p []tlog.Hash, root, old Root) error {
 	return tlog.CheckTree(p, root.Records, root.Hash, old.Records, old.Hash)
 }
 
-// frontier gives the places of the roots of the full subtrees that n records make, the largest first.
+// frontier returns the indexes of the roots of the full subtrees that n records make, the largest first.
 func frontier(n int64) []int64 {
 	var out []int64
 	for done := int64(0); done < n; {

@@ -21,7 +21,7 @@ type Key struct{ private ed25519.PrivateKey }
 // pemType is that of RFC 5958's PKCS #8, which openssl reads.
 const pemType = "PRIVATE KEY"
 
-// OpenKey reads the key in a file; one that is not there is made, readable by its owner alone.
+// OpenKey reads the key in a file; a missing one is created with mode 0600.
 func OpenKey(file string) (*Key, error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
@@ -40,8 +40,8 @@ func parseKey(b []byte, from string) (*Key, error) {
 			}
 		}
 	}
-	return nil, errs.New(errs.Corrupt, "%s is no Ed25519 key in PEM (PKCS #8)", from).
-		WithHint("Put it back from a copy. Moved away, a new one is made, which nobody knows yet.")
+	return nil, errs.New(errs.Corrupt, "%s is not an Ed25519 key in PEM (PKCS #8)", from).
+		WithHint("Restore it from a backup. If you remove it, a new key is created, which auditors do not have.")
 }
 
 // generateKey returns a new key in PEM.

@@ -19,7 +19,7 @@ const (
 	maxProvenBytes = 16 * limit.MiB
 )
 
-// Store is the trees of a server's log and the key that signs their roots. It holds nothing open between calls; make one for each.
+// Store is the trees of a server's log and the key that signs their roots. It holds nothing open between calls; create one for each call.
 type Store struct {
 	Log log.Log
 	// Dir is the folder of the trees and the key.
@@ -28,9 +28,11 @@ type Store struct {
 	Shared bool
 	// Follows says that this member cannot write to it.
 	Follows bool
+	// External says that the log is in a Kafka cluster, which removes records without asking.
+	External bool
 }
 
-// turns lets one caller at a time to a folder: a tree, or the key.
+// turns admits one caller at a time to a folder: a tree, or the key.
 var turns struct {
 	sync.Mutex
 	taken map[string]chan struct{} // closed when the turn is over
@@ -87,28 +89,48 @@ type Signed struct {
 	Verifier string
 }
 
-// with brings a partition's tree up to date, signs its root and calls f before others come to the tree.
+// with is grown with a tree that was checked against the log, and its signed root.
 func (s *Store) with(ctx context.Context, t log.Topic, partition int32, f func(*Tree, Signed) error) error {
 	key, err := s.key(ctx)
 	if err != nil {
 		return err
 	}
 	return s.grown(ctx, t, partition, func(tree *Tree) (err error) {
+		if err := s.check(ctx, tree, t, partition); err != nil {
+			return err
+		}
 		out := Signed{Root: tree.Root()}
 		origin := Origin(&t, partition)
 		if out.Verifier, err = key.Verifier(origin); err != nil {
 			return err
 		}
-		if out.Checkpoint, err = Sign(origin, out.Root, key); err != nil {
+		if out.Checkpoint, err = Sign(origin, out.Root, key, extensions(t.Partitions, tree.head.Missed)...); err != nil {
 			return err
 		}
 		return f(tree, out)
 	})
 }
 
-// grown is with, without the signature.
+func (s *Store) folder(p log.Partition) string {
+	return filepath.Join(s.Dir, p.Topic.String(), strconv.Itoa(int(p.Index)))
+}
+
+// growAlone is Tree.Grow. A new tree begins where another server of the same Kafka cluster began its own.
+func (s *Store) growAlone(ctx context.Context, tree *Tree, p log.Partition) error {
+	bases, err := basesOf(s.Log.Properties(), p.Topic)
+	if err != nil {
+		return err
+	}
+	if b, ok := bases[p.Index]; ok && tree.head.Next < 0 {
+		tree.head.Next, tree.head.Missed = b.First, b.Records
+	}
+	return tree.Grow(ctx, s.Log, p)
+}
+
+// grown brings a partition's tree up to date, and calls f while it has the tree to itself.
 func (s *Store) grown(ctx context.Context, t log.Topic, partition int32, f func(*Tree) error) error {
-	dir := filepath.Join(s.Dir, t.ID.String(), strconv.Itoa(int(partition)))
+	p := log.Partition{Topic: t.ID, Index: partition}
+	dir := s.folder(p)
 	done, err := turn(ctx, dir)
 	if err != nil {
 		return err
@@ -119,15 +141,17 @@ func (s *Store) grown(ctx context.Context, t log.Topic, partition int32, f func(
 		if err != nil {
 			return err
 		}
+		before := tree.head
 		if s.Shared {
 			err = s.growShared(ctx, tree, t, partition)
 		} else {
-			err = tree.Grow(ctx, s.Log, log.Partition{Topic: t.ID, Index: partition})
+			err = s.growAlone(ctx, tree, p)
 		}
+		checks.grew(dir, before, tree.stored)
 		if err == nil {
 			err = f(tree)
 		}
-		_ = tree.Close() // what counts was synced
+		_ = tree.Close() // everything valid was synced
 		if err != errOvertaken {
 			return err
 		}
@@ -144,7 +168,7 @@ func (s *Store) Root(ctx context.Context, t log.Topic, partition int32) (out Sig
 }
 
 // Records proves that the records from one offset to another, both included, are in the log. Errors: NotFound (there is none), Limit, Corrupt (a
-// record is not the one that the root stands for).
+// record is not the one that the root covers).
 func (s *Store) Records(ctx context.Context, t log.Topic, partition int32, first, last int64) (*Document, error) {
 	d := &Document{}
 	err := s.with(ctx, t, partition, func(tree *Tree, r Signed) error {
@@ -157,12 +181,12 @@ func (s *Store) Records(ctx context.Context, t log.Topic, partition int32, first
 	})
 	if err == nil && len(d.Records) == 0 {
 		return nil, errs.New(errs.NotFound, "partition %d of %s has no record from offset %d to %d", partition, t.Name, first, last).
-			WithHint("Records that are no longer kept can be proven only with proofs that were made before.")
+			WithHint("A removed record can be proven only by a proof from before its removal.")
 	}
 	return d, err
 }
 
-// prove adds the records that the reader gives, up to the one at last.
+// prove adds the records that the reader returns, up to the one at last.
 func (d *Document) prove(ctx context.Context, tree *Tree, r *record.Reader, first, last int64) error {
 	var it record.Iterator
 	size := limit.Bytes(0)
@@ -195,7 +219,7 @@ func (d *Document) prove(ctx context.Context, tree *Tree, r *record.Reader, firs
 			}
 			d.Records = append(d.Records, one)
 			if size += limit.Bytes(len(rec.Key) + len(rec.Value)); size > maxProvenBytes || len(d.Records) > maxProven {
-				return errs.New(errs.Limit, "a proof is of at most %d records and %v", maxProven, maxProvenBytes).WithHint("Ask for fewer offsets.")
+				return errs.New(errs.Limit, "a proof can have at most %d records and %v", maxProven, maxProvenBytes).WithHint("Ask for fewer offsets.")
 			}
 		}
 		if err := it.Err(); err != nil {
@@ -218,7 +242,7 @@ func (s *Store) Since(ctx context.Context, checkpoint string) (*Document, error)
 	}
 	verifier, err := key.Verifier(old.Origin)
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "%q names no log", old.Origin)
+		return nil, errs.New(errs.Invalid, "invalid origin %q", old.Origin)
 	}
 	if old, err = OpenCheckpoint(checkpoint, verifier); err != nil {
 		return nil, err
@@ -226,7 +250,7 @@ func (s *Store) Since(ctx context.Context, checkpoint string) (*Document, error)
 	name, partition, id, ok := partitionOf(old.Origin)
 	t, there := s.Log.Topic(name)
 	if !ok || !there || t.ID.String() != id || partition >= t.Partitions {
-		return nil, errs.New(errs.NotFound, "the log has no longer the topic %q that the root is of", name)
+		return nil, errs.New(errs.NotFound, "topic %q, to which the root belongs, does not exist", name)
 	}
 	d := &Document{}
 	err = s.with(ctx, t, partition, func(tree *Tree, r Signed) error {

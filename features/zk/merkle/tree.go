@@ -33,31 +33,38 @@ const (
 	saveEvery = 1 << 20
 )
 
-// head says how much of the other files counts. What stands behind it is left of a crash and written over.
+// head says how much of the other files is valid. Anything beyond that is left from a crash and is overwritten.
 type head struct {
 	Format  int       `json:"format"`
 	Records int64     `json:"records"`
 	Runs    int64     `json:"runs"`
 	Next    int64     `json:"next"` // offset of the first record that is not covered
 	Root    tlog.Hash `json:"root"`
+	// Whole is the offset from which a record that the log has removed before it was hashed counts as missed.
+	Whole int64 `json:"whole,omitzero"`
+	// Missed is an upper bound of those records.
+	Missed int64 `json:"missed,omitzero"`
+	// Differs is one more than an offset at which the log was found to differ from the tree; 0: none.
+	Differs int64 `json:"differs,omitzero"`
 }
 
 // run is records with dense offsets: the one at Offset+i has the leaf Index+i, up to the next run.
 type run struct{ Offset, Index int64 }
 
-// Tree is the tree of one partition, opened for one question. It is not safe for concurrent use, nor are two trees of one folder.
+// Tree is the tree of one partition, opened for one call. It is not safe for concurrent use, nor are two trees of one folder.
 type Tree struct {
 	fs           vfs.FS
 	dir          string
 	hashes, runs vfs.File
 	head         head
+	stored       head // the head on disk
 
 	frontier []tlog.Hash // roots of the full subtrees that the tree is made of, the largest first
 	last     run         // the last run
 	buffer   []byte
 }
 
-// Open opens the tree in a folder; one that is not there is empty. Errors: Corrupt, when the files are not those that the head tells of.
+// Open opens the tree in a folder; a missing one is empty. Errors: Corrupt, when the files do not match the head.
 func Open(fs vfs.FS, dir string) (*Tree, error) {
 	t := &Tree{fs: fs, dir: dir}
 	if err := makeDir(fs, dir); err != nil {
@@ -89,6 +96,7 @@ func (t *Tree) open() (err error) {
 		return t.corrupt("its head cannot be read: %w", err)
 	}
 	h := &t.head
+	t.stored = *h
 	switch {
 	case h.Format > formatVersion:
 		return errs.New(errs.Unsupported, "the Merkle tree in %s has format %d, this program reads up to %d", t.dir, h.Format, formatVersion)
@@ -105,7 +113,7 @@ func (t *Tree) open() (err error) {
 		return err
 	}
 	if root := rootOf(t.frontier); root != h.Root {
-		return t.corrupt("its hashes do not give the root that was signed")
+		return t.corrupt("its hashes do not match the root that was signed")
 	}
 	return nil
 }
@@ -114,7 +122,7 @@ func (t *Tree) path(name string) string { return filepath.Join(t.dir, name) }
 
 func (t *Tree) corrupt(format string, args ...any) error {
 	return errs.New(errs.Corrupt, "the Merkle tree in "+t.dir+" is damaged: "+format, args...).
-		WithHint("Put the folder back from a copy. Without it a new tree begins at the first record that is still there, and older roots cannot be compared with its own.")
+		WithHint("Restore the folder from a backup. If you delete it, a new tree begins at the partition's first record, and earlier roots may not be consistent with it.")
 }
 
 // Close closes the files.
@@ -128,7 +136,7 @@ func (t *Tree) Close() error {
 	return err
 }
 
-// Grow takes in the records that have taken effect in the partition since the last time. Cancelled, it keeps what it has by then.
+// Grow hashes the records that were committed to the partition since the last call. A cancelled call keeps its progress.
 func (t *Tree) Grow(ctx context.Context, l log.Log, p log.Partition) error {
 	b, err := l.Bounds(p)
 	if err != nil {
@@ -136,15 +144,27 @@ func (t *Tree) Grow(ctx context.Context, l log.Log, p log.Partition) error {
 	}
 	if b.Stable < t.head.Next {
 		return errs.New(errs.Corrupt, "the partition ends at offset %d, a root that covers offset %d was signed", b.Stable, t.head.Next-1).
-			WithHint("The log has lost records, or was put back to an earlier state.")
+			WithHint("The log has lost records, or was restored to an earlier state.")
 	}
-	if b.Stable == t.head.Next || t.head.Next < 0 && b.Start == b.Stable {
+	h, whole := &t.head, max(b.Start, b.Clean)
+	if h.Next < 0 {
+		h.Next, h.Whole = b.Start, whole
+	}
+	if h.Next < b.Start { // a restore moves the start over records that it has stored
+		if err := t.growGivenUp(ctx, l, p, b.Start); err != nil && err != errMissed {
+			return err
+		}
+	}
+	if missed := whole - max(h.Next, h.Whole); missed > 0 {
+		h.Missed, h.Whole = h.Missed+missed, whole
+	}
+	if h.Next = max(h.Next, b.Start); *h == t.stored && h.Next == b.Stable {
 		return nil
 	}
 	return t.growWhile(ctx, l, p, nil)
 }
 
-// growWhile reads on. Unless valid is nil, it must succeed before what was read since the last head is kept.
+// growWhile hashes the new records. Unless valid is nil, it must succeed before what was read since the last head is kept.
 func (t *Tree) growWhile(ctx context.Context, l log.Log, p log.Partition, valid func() error) error {
 	r, err := record.ReadCommittedFrom(l, p, t.head.Next)
 	if err != nil {
@@ -159,7 +179,7 @@ func (t *Tree) growWhile(ctx context.Context, l log.Log, p log.Partition, valid 
 	return err
 }
 
-// growth writes behind the tree's head.
+// growth appends beyond the tree's head.
 type growth struct {
 	t            *Tree
 	next         head
@@ -187,7 +207,15 @@ func (t *Tree) grow() *growth {
 }
 
 func (g *growth) take(ctx context.Context, r *record.Reader) error {
-	for r.Next(ctx) {
+	for {
+		from := r.Offset()
+		more := r.Next(ctx)
+		if r.Offset() > from && !r.Within(from) { // the partition's start has overtaken the reader
+			g.next.Missed += r.Offset() - from
+		}
+		if !more {
+			return r.Err()
+		}
 		if err := g.batch(r); err != nil {
 			return err
 		}
@@ -197,7 +225,6 @@ func (g *growth) take(ctx context.Context, r *record.Reader) error {
 			}
 		}
 	}
-	return r.Err()
 }
 
 // batch adds the records of the reader's batch.
@@ -243,12 +270,12 @@ func (g *growth) add(rec *record.Record) error {
 	return err
 }
 
-// save makes what was added durable, and then the head that tells of it. Next is where the reader stands: behind records that have no leaf, too.
+// save makes what was added durable, and then the head. Next is the reader's offset, which also passes records without a leaf.
 func (g *growth) save(next int64) error {
 	t := g.t
 	g.next.Next = max(g.next.Next, next)
 	g.next.Root = rootOf(t.frontier)
-	if g.next == t.head {
+	if g.next == t.stored {
 		return nil
 	}
 	if g.valid != nil {
@@ -271,11 +298,11 @@ func (g *growth) save(next int64) error {
 	if err := writeFile(t.fs, t.path(headFile), append(b, '\n')); err != nil {
 		return err
 	}
-	t.head = g.next
+	t.head, t.stored = g.next, g.next
 	return nil
 }
 
-// makeDir makes a folder that a power cut does not take away, with those above it.
+// makeDir durably creates a folder and its parents.
 func makeDir(fs vfs.FS, dir string) error {
 	if _, err := fs.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -292,7 +319,7 @@ func makeDir(fs vfs.FS, dir string) error {
 	return vfs.SyncDir(fs, above)
 }
 
-// writeFile puts a small durable file in the place of another.
+// writeFile replaces a small file atomically and durably.
 func writeFile(fs vfs.FS, name string, b []byte) error {
 	f, err := fs.Create(name+".new", vfs.WriteCategory)
 	if err != nil {
@@ -320,28 +347,36 @@ func (t *Tree) run(i int64) (run, error) {
 	return run{int64(binary.BigEndian.Uint64(slot[:])), int64(binary.BigEndian.Uint64(slot[8:]))}, nil
 }
 
-// Index gives the leaf of the record at an offset; ok is false when the tree has none.
-func (t *Tree) Index(offset int64) (index int64, ok bool, err error) {
+// runsUpTo counts the runs that begin at or before an offset.
+func (t *Tree) runsUpTo(offset int64) (n int64, err error) {
 	at := sort.Search(int(t.head.Runs), func(i int) bool {
 		r, rerr := t.run(int64(i))
 		err = errors.Join(err, rerr)
 		return r.Offset > offset
 	})
-	if err != nil || at == 0 {
+	return int64(at), err
+}
+
+// runEnd returns the number of leaves in the first n runs.
+func (t *Tree) runEnd(n int64) (int64, error) {
+	if n >= t.head.Runs {
+		return t.head.Records, nil
+	}
+	next, err := t.run(n)
+	return next.Index, err
+}
+
+// Index returns the leaf of the record at an offset; ok is false when the tree has none.
+func (t *Tree) Index(offset int64) (index int64, ok bool, err error) {
+	n, err := t.runsUpTo(offset)
+	if err != nil || n == 0 {
 		return 0, false, err
 	}
-	r, err := t.run(int64(at - 1))
+	r, err := t.run(n - 1)
 	if err != nil {
 		return 0, false, err
 	}
-	end := t.head.Records
-	if int64(at) < t.head.Runs {
-		next, err := t.run(int64(at))
-		if err != nil {
-			return 0, false, err
-		}
-		end = next.Index
-	}
+	end, err := t.runEnd(n)
 	index = r.Index + offset - r.Offset
-	return index, index < end, nil
+	return index, index < end, err
 }

@@ -146,6 +146,9 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 		if place = r.ColumnIndex(el.Name); place < 0 || r.Columns[place].Hidden {
 			return "", errs.SQL(codes.UndefinedColumn, "column %q does not exist", el.Name)
 		}
+		if err := a.Indexable(r, place); err != nil {
+			return "", err
+		}
 		name = el.Name
 	}
 	t := r.TypeOf(place)

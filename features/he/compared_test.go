@@ -1,0 +1,147 @@
+package he_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// comparisons use the column x of the relation r as plain bytes.
+var comparisons = []string{
+	"SELECT id FROM r WHERE x = 't'",
+	"SELECT id FROM r WHERE x <> 't' AND id > 0",
+	"SELECT id FROM r WHERE x BETWEEN 'a' AND 'z'",
+	"SELECT id FROM r WHERE x IN ('t', 'f')",
+	"SELECT id FROM r WHERE 't' IN (x, 'f')",
+	"SELECT id FROM r WHERE (id, x) > (1, 't')",
+	"SELECT id FROM r WHERE x IS DISTINCT FROM 't'",
+	"SELECT id FROM r WHERE coalesce(x, 'f') = 't'",
+	"SELECT id FROM r WHERE 't'::bytea IN (SELECT x FROM r)",
+	"SELECT id FROM r WHERE 't' = (SELECT x FROM r i WHERE i.id = r.id)",
+	"SELECT id FROM r WHERE EXISTS (SELECT FROM r i WHERE r.x = 't')",
+	"SELECT r.id FROM r, LATERAL (SELECT r.x AS y) l WHERE y = 't'",
+	"SELECT CASE x WHEN 't' THEN 1 END FROM r",
+	"SELECT nullif(x, 't'), 1 AS n FROM r",
+	"SELECT greatest(x, 't') FROM r",
+	"SELECT id FROM r ORDER BY x",
+	"SELECT id, x FROM r ORDER BY 2 DESC LIMIT 1",
+	"SELECT count(*) FROM r GROUP BY x",
+	"SELECT count(*) FROM r GROUP BY ROLLUP (x)",
+	"SELECT count(DISTINCT x) FROM r",
+	"SELECT count(*) FILTER (WHERE x = 't') FROM r",
+	"SELECT array_agg(id ORDER BY x) FROM r",
+	"SELECT DISTINCT * FROM r",
+	"SELECT DISTINCT ON (x) id FROM r",
+	"SELECT rank() OVER (ORDER BY x) FROM r",
+	"SELECT count(*) OVER (PARTITION BY x) FROM r",
+	"SELECT x FROM r UNION SELECT x FROM r",
+	"SELECT 't'::bytea EXCEPT SELECT x FROM r",
+	"SELECT a.id FROM r a JOIN r b USING (x)",
+	"SELECT a.id FROM r a LEFT JOIN r b ON a.x < b.x",
+	"WITH w AS MATERIALIZED (SELECT 'f'::bytea AS y UNION ALL SELECT x FROM r) SELECT 1 AS n FROM w WHERE y = 't'",
+	"SELECT id FROM (SELECT id, lag(x) OVER (ORDER BY id) AS y FROM r) l WHERE y = 't'",
+	"SELECT id FROM r, unnest(ARRAY[x]) y WHERE y = 't'",
+}
+
+// harmless statements use x without comparing its bytes by accident.
+var harmless = []string{
+	"SELECT id, x FROM r WHERE x IS NOT NULL ORDER BY id",
+	"SELECT count(x), count(DISTINCT md5(x)) FROM r",
+	"SELECT id FROM r WHERE encode(x, 'hex') = '00' OR length(x) > 1 ORDER BY he_key(x)",
+	"SELECT x FROM r UNION ALL SELECT x FROM r",
+}
+
+func TestComparingCiphertextsIsRefused(t *testing.T) {
+	u, c := newUser(t), nodetest.Start(t).Connect(t)
+	a, b, n := u.encrypt(t, "keys", "compare", "1"), u.encrypt(t, "keys", "compare", "2"), u.encrypt(t, "keys", "sum", "3")
+	nodetest.Exec(t, c, "SET miracledb.read = latest", "CREATE TABLE t (id int PRIMARY KEY, a bytea, b bytea, n bytea, plain bytea)",
+		fmt.Sprintf("INSERT INTO t VALUES (1, '%s', '%s', '%s', 't'), (2, '%[2]s', '%[1]s', '%[3]s', 'f')", a, b, n))
+	refused := func(statement string) {
+		t.Helper()
+		_, err := c.Exec(t.Context(), statement)
+		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "42804" || !strings.Contains(e.Message, "encrypted") {
+			t.Errorf("%s: %v", statement, err)
+		}
+	}
+	for i, source := range []struct {
+		definition string
+		known      bool // by the definition alone
+	}{
+		{"CREATE VIEW r AS SELECT id, he_lt(a, b) AS x FROM t", true},
+		{"CREATE MATERIALIZED VIEW r AS SELECT id, he_sum(n) AS x FROM t GROUP BY id", true},
+		{"CREATE TABLE r (id int, x bytea CHECK (he_key(x) <> '')); INSERT INTO r SELECT id, a FROM t", true},
+		{"CREATE DOMAIN secret AS bytea CHECK (he_key(VALUE) <> ''); CREATE TABLE r (id int, x secret); INSERT INTO r SELECT id, a FROM t", true},
+		{"CREATE TABLE r (id int, n bytea, x bytea GENERATED ALWAYS AS (he_add(n, n)) STORED); INSERT INTO r SELECT id, n FROM t", true},
+		{"CREATE TABLE r AS SELECT id, he_eq(a, b) AS x FROM t", false},
+		{"CREATE VIEW r AS SELECT id, n AS x FROM t", false},
+	} {
+		t.Log(source.definition)
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE SCHEMA s%d; SET search_path = s%[1]d, public", i), source.definition)
+		for _, executor := range []string{"row", "duckdb"} {
+			nodetest.Exec(t, c, "SET miracledb.executor = "+executor)
+			for _, q := range comparisons {
+				refused(q)
+			}
+		}
+		nodetest.Exec(t, c, "RESET miracledb.executor")
+		nodetest.Exec(t, c, harmless...)
+		for _, q := range comparisons {
+			if source.known {
+				refused("CREATE MATERIALIZED VIEW v AS " + q)
+			}
+		}
+	}
+	for _, statement := range []string{
+		"SELECT id FROM t WHERE a < b",
+		"SELECT id FROM t WHERE he_lt(a, b)::text = 't'",
+		"EXPLAIN SELECT id FROM t ORDER BY he_lt(a, b)",
+		"DELETE FROM t WHERE he_lt(a, b) = 't'",
+		"UPDATE t SET id = CASE WHEN a < b THEN 3 ELSE 4 END",
+		"WITH gone AS (DELETE FROM t WHERE a = b RETURNING id) SELECT * FROM gone",
+		"MERGE INTO t USING (SELECT 1 AS k) s ON id = k WHEN MATCHED AND he_eq(a, b) = 't' THEN DELETE",
+		"COPY (SELECT id FROM t ORDER BY n) TO STDOUT",
+		"CREATE TABLE copy AS SELECT DISTINCT n FROM t",
+		"CREATE VIEW v AS SELECT id FROM t WHERE he_lt(a, b) = 't'",
+		"CREATE INDEX ON t (he_lt(a, b))",
+		"CREATE INDEX ON t (id) WHERE he_lt(a, b) = 't'",
+		"CREATE INDEX ON s2.r (x)",
+		"ALTER TABLE t ADD CHECK (he_lt(a, b) = 't')",
+		"CREATE POLICY p ON t USING (he_lt(a, b) = 't')",
+	} {
+		refused(statement)
+	}
+	nodetest.Exec(t, c, "SELECT id, a FROM t GROUP BY id", "SELECT * FROM verify_view('s1.r')")
+
+	// Other bytes are compared as before, in both executors.
+	nodetest.Exec(t, c, "CREATE VIEW public.bytes AS SELECT id, plain AS x FROM t")
+	for _, executor := range []string{"row", "duckdb"} {
+		nodetest.Exec(t, c, "SET miracledb.executor = "+executor)
+		expect(t, executor, nodetest.Text(t, c, "SELECT min(id) FROM bytes WHERE x < 't' GROUP BY x ORDER BY x"), "2")
+	}
+	nodetest.Exec(t, c, "RESET miracledb.executor", "CREATE SCHEMA plain; SET search_path = plain, public", "CREATE VIEW r AS SELECT * FROM bytes")
+	nodetest.Exec(t, c, comparisons...)
+}
+
+func TestDecryptKeepsTheRest(t *testing.T) {
+	u := newUser(t)
+	u.mustSQL(t, fmt.Sprintf("CREATE TABLE t (n bytea, other bytea); INSERT INTO t VALUES ('%s', 'ab')", u.encrypt(t, "keys", "sum", "42")))
+	for query, want := range map[string]string{
+		"SELECT 'none', he_sum(n) FROM t WHERE false":              "none|",
+		"SELECT other, n FROM t":                                   `\x6162|42`,
+		"COPY t TO STDOUT":                                         "42\t" + `\\x6162`,
+		"SELECT to_json(ARRAY[n]) FROM t":                          `["42"]`,
+		"COPY (SELECT json_build_object('n', n) FROM t) TO STDOUT": `{"n" : "42"}`,
+	} {
+		expect(t, query, u.reads(t, query), want)
+	}
+	if out, err := u.miracledb(t, u.mustSQL(t, "SET bytea_output = escape; SELECT n FROM t"), "he", "decrypt", "--keys", "keys"); err == nil {
+		t.Errorf("the escape format reads %.40q", out)
+	}
+	expect(t, "NULL among values", u.must(t, u.must(t, "1\n\n2\n", "he", "encrypt", "--keys", "keys", "--for", "compare", "--per-line", "1"),
+		"he", "decrypt", "--keys", "keys"), "1\n\n2\n")
+}

@@ -1,0 +1,189 @@
+package merkle
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+// How often Follow hashes new records. A single node calls BeforeRemoval, for which Follow only keeps the backlog short.
+const (
+	growEvery      = time.Second
+	growAloneEvery = 30 * time.Second
+)
+
+// BeforeRemoval hashes the records of a partition that has a tree, before the log removes those below an offset. An error means that they
+// must be kept for now.
+func (s *Store) BeforeRemoval(ctx context.Context, p log.Partition, below int64) error {
+	t, exists := s.Log.TopicByID(p.Topic)
+	if !exists || !s.hasTree(p) {
+		return nil
+	}
+	err := s.grown(ctx, t, p.Index, func(tree *Tree) error {
+		if err := s.check(ctx, tree, t, p.Index); err != nil {
+			return err
+		}
+		if below <= tree.head.Next {
+			return nil
+		}
+		return errs.New(errs.NotFound, "%w: topic %s has a signed root, so records from offset %d on are kept until their open transaction ends",
+			log.ErrOffsetOutOfRange, t.Name, tree.head.Next)
+	})
+	// A tree that cannot grow signs nothing, and a full disk needs the removal. Later roots report what was missed.
+	if err == errMissed || errs.Is(err, errs.Corrupt) || errs.Is(err, errs.Unsupported) || errors.Is(err, syscall.ENOSPC) {
+		return nil
+	}
+	return err
+}
+
+func (s *Store) hasTree(p log.Partition) bool {
+	bases, _ := basesOf(s.Log.Properties(), p.Topic)
+	if _, ok := bases[p.Index]; ok || s.Shared {
+		return ok
+	}
+	_, err := os.Stat(s.folder(p))
+	return !errors.Is(err, os.ErrNotExist)
+}
+
+// trees lists the partitions that have a tree, here or on another server of the log.
+func (s *Store) trees() (list []log.Partition) {
+	properties := s.Log.Properties()
+	for _, id := range treesOf(properties) {
+		bases, _ := basesOf(properties, id)
+		for index := range bases {
+			list = append(list, log.Partition{Topic: id, Index: index})
+		}
+	}
+	if s.Shared {
+		return list
+	}
+	topics, _ := os.ReadDir(s.Dir) // there is none before the first root
+	for _, topic := range topics {
+		id, err := hex.DecodeString(topic.Name())
+		if err != nil || len(id) != len(log.TopicID{}) {
+			continue
+		}
+		partitions, _ := os.ReadDir(filepath.Join(s.Dir, topic.Name()))
+		for _, partition := range partitions {
+			index, err := strconv.ParseInt(partition.Name(), 10, 32)
+			if p := (log.Partition{Topic: log.TopicID(id), Index: int32(index)}); err == nil && !slices.Contains(list, p) {
+				list = append(list, p)
+			}
+		}
+	}
+	return list
+}
+
+// Follow grows the existing trees until ctx ends. A server calls it once for each run of its log. A tree's error is reported when its root
+// is requested.
+func (s *Store) Follow(ctx context.Context) {
+	checks.forget(s.Dir)
+	every := growAloneEvery
+	if s.Shared || s.External {
+		every = growEvery
+	}
+	grown := map[log.Partition]int64{} // the stable offset that a tree has reached, or has failed at
+	for ; ctx.Err() == nil; clock.Sleep(ctx, every) {
+		end := s.Log.End()
+		for _, p := range s.trees() {
+			t, _ := s.Log.TopicByID(p.Topic)
+			b, err := s.Log.Bounds(p)
+			if reached, ok := grown[p]; err != nil || ok && reached == b.Stable {
+				continue
+			}
+			grown[p] = b.Stable
+			_ = s.grown(ctx, t, p.Index, func(tree *Tree) error {
+				if s.External && s.announce(ctx, tree, p) != nil {
+					delete(grown, p)
+				}
+				return nil
+			})
+		}
+		if s.Shared && ctx.Err() == nil {
+			_ = s.Log.Pin(pinHolder, end) // the log has its own end
+		}
+	}
+}
+
+// announce stores where a tree begins, so that the standby servers of a Kafka cluster build the same one.
+func (s *Store) announce(ctx context.Context, tree *Tree, p log.Partition) error {
+	bases, err := basesOf(s.Log.Properties(), p.Topic)
+	if _, known := bases[p.Index]; known || err != nil {
+		return err
+	}
+	first := run{Offset: tree.head.Next}
+	if tree.head.Records > 0 {
+		if first, err = tree.run(0); err != nil {
+			return err
+		}
+	}
+	_, err = s.storeBase(ctx, p, base{First: first.Offset})
+	return err
+}
+
+// growGivenUp hashes the records below a partition's start that are still stored. If some are not, it returns errMissed and changes nothing.
+func (t *Tree) growGivenUp(ctx context.Context, l log.Log, p log.Partition, start int64) error {
+	aborted, err := abortedGivenUp(ctx, l, p, t.head.Next, start)
+	if err != nil {
+		return err
+	}
+	g, r, next := t.grow(), record.NewReader(l, p, t.head.Next, start).GivenUp(), t.head.Next
+	for ; r.Next(ctx); next = r.Offset() {
+		b := r.Batch()
+		if b.BaseOffset > next {
+			return errOvertaken
+		}
+		if !b.Control() && !aborted[b.BaseOffset] {
+			if err := g.batch(r); err != nil {
+				return err
+			}
+		}
+	}
+	if r.Err() != nil {
+		return r.Err()
+	}
+	if next < start {
+		return errOvertaken
+	}
+	return g.save(start)
+}
+
+// abortedGivenUp returns the base offsets of the aborted batches in a range below a partition's start. It reads the markers, because the log
+// has forgotten those transactions. Errors: errMissed.
+func abortedGivenUp(ctx context.Context, l log.Log, p log.Partition, next, start int64) (map[int64]bool, error) {
+	bounds, err := l.Bounds(p)
+	if err != nil {
+		return nil, err
+	}
+	aborted, open := map[int64]bool{}, map[int64][]int64{}
+	r := record.NewReader(l, p, next, bounds.End).GivenUp()
+	for ; (next < start || len(open) > 0) && r.Next(ctx); next = r.Offset() {
+		switch b := r.Batch(); {
+		case b.BaseOffset > next && next < start, b.Count < b.Offsets() && b.BaseOffset < start:
+			return nil, errMissed
+		case b.Control():
+			_, commit, _ := record.Marker(b, p)
+			for _, offset := range open[b.ProducerID] {
+				aborted[offset] = !commit
+			}
+			delete(open, b.ProducerID)
+		case b.Transactional() && b.BaseOffset < start:
+			open[b.ProducerID] = append(open[b.ProducerID], b.BaseOffset)
+		}
+	}
+	if r.Err() == nil && (next < start || len(open) > 0) {
+		return nil, errMissed
+	}
+	return aborted, r.Err()
+}
