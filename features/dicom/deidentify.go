@@ -2,304 +2,239 @@ package dicom
 
 import (
 	"bytes"
-	"compress/flate"
-	"crypto/hmac"
-	"crypto/sha256"
-	_ "embed"
-	"encoding/binary"
-	"io"
-	"math/big"
+	"slices"
 	"strings"
-	"sync"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
-	"github.com/miracledb/miracledb/features/dicom/tag"
 
+	"github.com/miracledb/miracledb/features/dicom/tag"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-//go:embed profile.txt
-var profileText string
+func deidentifyValue(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
+	var o options
+	if len(args) > 1 {
+		o.secret = args[1].Str()
+	}
+	if len(args) > 2 {
+		if err := o.set(args[2].Str()); err != nil {
+			return row.Null, err
+		}
+	}
+	b, _, err := deidentify([]byte(args[0].Str()), o, check(ctx))
+	return row.NewBytes(b), err
+}
 
-// action is what becomes of an attribute.
-type action byte
+// pixelRisk says whether the pixels of a file identify the patient.
+type pixelRisk uint8
 
 const (
-	byType  action = iota
-	keep           // as it is; the items of a sequence are still cleaned
-	empty          // without a value
-	replace        // a value that says nothing
-	remove
+	cleanPixels   pixelRisk = iota
+	suspectPixels           // the file does not say, and its kind often has text
+	burnedIn
 )
 
-// profile gives the actions of keywords and of prefixes of keywords.
-var profile = sync.OnceValue(func() (p struct{ words, prefixes map[string]action }) {
-	p.words, p.prefixes = map[string]action{}, map[string]action{}
-	names := map[string]action{"keep": keep, "empty": empty, "replace": replace, "remove": remove}
-	for line := range strings.Lines(profileText) {
-		words := strings.Fields(line)
-		if len(words) == 0 || words[0] == "#" {
-			continue
-		}
-		for _, w := range words[1:] {
-			if prefix, ok := strings.CutSuffix(w, "*"); ok {
-				p.prefixes[prefix] = names[words[0]]
-			} else {
-				p.words[w] = names[words[0]]
-			}
-		}
-	}
-	return p
-})
-
-// dummies are values that say nothing, by type.
-var dummies = map[string]string{"DA": "19000101", "TM": "000000", "DT": "19000101000000", "AS": "000Y", "PN": "ANONYMOUS ", "UR": "about:blank "}
-
-func actionOf(t tag.Tag, vr string) action {
-	if tag.IsPrivate(t.Group) || t.Group&0xff00 == 0x5000 || t.Group&0xff00 == 0x6000 || t.Element == 0 {
-		return remove // group lengths would not be right any more
-	}
-	if info, ok := tag.Find(t); ok {
-		p := profile()
-		if a, ok := p.words[info.Keyword]; ok {
-			return a
-		}
-		for prefix, a := range p.prefixes {
-			if strings.HasPrefix(info.Keyword, prefix) {
-				return a
-			}
-		}
-	}
-	switch vr {
-	case "PN", "DA", "DT", "TM", "AE", "AS", "LO", "SH", "ST", "LT", "UT", "UC", "UR", "UN":
-		return remove
-	}
-	return keep
-}
-
-// deidentifier writes datasets again without what identifies a person.
+// deidentifier writes one file again under the Basic Profile (PS3.15, Annex E).
 type deidentifier struct {
-	key   []byte
+	options
 	check func() error
+	// out is the form that the transfer syntax prescribes.
+	out  form
+	days int
+	// top has the values of the file's top level.
+	top map[tag.Tag]string
 }
 
-// uid replaces a UID by one that is the same wherever it stood, and cannot be led back without the key.
-func (d *deidentifier) uid(old string) string {
-	if old == "" || strings.HasPrefix(old, "1.2.840.10008.") { // registered by the standard: no instance has one
-		return old
+// deidentify returns a file without the attributes that identify a person. It does not change pixels, and marks the file as de-identified
+// only if those are clean.
+func deidentify(b []byte, o options, check func() error) ([]byte, pixelRisk, error) {
+	if err := o.validate(); err != nil {
+		return nil, 0, err
 	}
-	h := hmac.New(sha256.New, d.key)
-	h.Write([]byte(old))
-	return "2.25." + new(big.Int).SetBytes(h.Sum(nil)[:16]).String() // PS3.5, B.2
-}
-
-func (d *deidentifier) uids(value []byte) []byte {
-	list := strings.Split(trimUID(value), "\\")
-	for i, u := range list {
-		list[i] = d.uid(strings.TrimSpace(u))
+	f, err := open(b)
+	if err != nil {
+		return nil, 0, err
 	}
-	return []byte(strings.Join(list, "\\"))
+	d := &deidentifier{options: o, check: check, top: map[tag.Tag]string{}}
+	d.out, _ = formOf(f.syntax)
+	risk, err := d.inspect(f)
+	if err != nil {
+		return nil, 0, err
+	}
+	var list []element // writeFile takes the first of a tag
+	pseudonym, days, err := o.patient(f)
+	if d.days = days; err != nil {
+		return nil, 0, err
+	}
+	if o.pseudonyms {
+		list = append(list, newElement(tag.PatientName, pseudonym+"^"), newElement(tag.PatientID, pseudonym))
+	}
+	pixels, hasPixels, err := f.cleanPixels()
+	switch _, document := d.top[tag.EncapsulatedDocument]; {
+	case err != nil:
+		return nil, 0, err
+	case !hasPixels && document:
+		risk, list = cleanPixels, append(list, newElement(tag.BurnedInAnnotation, "NO")) // the document is replaced
+	case hasPixels && pixels.tag == pixelData:
+		if f.implicit && !pixels.open {
+			pixels.vr = "OW" // PS3.5, A.1
+		}
+		list = append(list, pixels)
+	}
+	cleaned, err := d.dataset(&cursor{form: f.form, data: f.data}, d.top[tag.SOPClassUID], false)
+	if err != nil {
+		return nil, 0, err
+	}
+	out, err := writeFile(f.syntax, slices.Concat(list, d.marks(risk), cleaned))
+	return out, risk, err
 }
 
-// dataset appends the cleaned elements of c up to the pixel data, or to the end of an item.
-func (d *deidentifier) dataset(out []byte, c *cursor) ([]byte, error) {
+// textClasses are the SOP classes, below storageClasses, whose images often show text or faces: ultrasound, secondary capture and
+// visible light.
+var textClasses = []string{".3", ".6", ".7", ".77"}
+
+// inspect reads the top level of a file and judges its pixels.
+func (d *deidentifier) inspect(f *file) (risk pixelRisk, err error) {
+	again := false // an earlier pass has removed the evidence, such as an overlay
+	err = f.walk(func(_ *cursor, e element) error {
+		value := strings.TrimSpace(trimUID(e.value[:min(len(e.value), 256)]))
+		switch {
+		case e.tag == tag.DirectoryRecordSequence:
+			return errs.SQL(codes.FeatureNotSupported, "a DICOMDIR cannot be de-identified").WithHint("De-identify its files, and create the directory again.")
+		case e.tag == tag.BurnedInAnnotation || e.tag == tag.RecognizableVisualFeatures:
+			if value = strings.ToUpper(value); value != "" && value != "NO" {
+				risk = burnedIn
+			}
+		case e.tag.Group&0xff01 == 0x6000 && e.tag.Element == 0x0100 && len(e.value) == 2 && f.order.Uint16(e.value) > 1:
+			risk = burnedIn // an overlay in the unused bits of the pixels
+		case e.tag == tag.DeidentificationMethod && value == partlyCleaned:
+			again = true
+		}
+		if e.tag.Group <= tag.EncapsulatedDocument.Group && !tag.IsPrivate(e.tag.Group) {
+			d.top[e.tag] = value
+		}
+		return nil
+	})
+	class := strings.TrimPrefix(d.top[tag.SOPClassUID], storageClasses) + "."
+	often := slices.ContainsFunc(textClasses, func(c string) bool { return strings.HasPrefix(class, c+".") })
+	if _, image := d.top[tag.Rows]; risk == cleanPixels && ((often && image || again) && d.top[tag.BurnedInAnnotation] == "" || isOpaque(f.syntax)) {
+		risk = suspectPixels
+	}
+	return risk, err
+}
+
+const partlyCleaned = "Attributes cleaned, pixel data may identify the patient"
+
+// marks returns the attributes that say what was done (PS3.15, E.1.1).
+func (d *deidentifier) marks(risk pixelRisk) []element {
+	methods, dates := writeCode(nil, d.out, "113100", "Basic Application Confidentiality Profile"), "REMOVED"
+	if d.shiftDates {
+		methods, dates = writeCode(methods, d.out, "113107", "Retain Longitudinal Temporal Information Modified Dates Option"), "MODIFIED"
+	}
+	list := []element{newElement(tag.LongitudinalTemporalInformationModified, dates)}
+	if risk != cleanPixels {
+		return append(list, newElement(tag.PatientIdentityRemoved, "NO"),
+			newElement(tag.DeidentificationMethod, partlyCleaned))
+	}
+	return append(list, newElement(tag.PatientIdentityRemoved, "YES"), newElement(tag.DeidentificationMethod, "DICOM PS3.15 Basic Profile"),
+		newElement(tag.DeidentificationMethodCodeSequence, methods))
+}
+
+// dataset returns the cleaned elements of c up to the pixel data, or to the end of an item. See actionOf for the other arguments.
+func (d *deidentifier) dataset(c *cursor, context string, inDummy bool) (list []element, err error) {
 	for {
 		if t, ok := c.peek(); ok && t == pixelData && c.depth == 0 {
-			return out, nil
+			return list, nil
 		}
 		e, ok, err := c.next()
 		if err != nil || !ok {
-			return out, err
+			return list, err
 		}
 		if d.check != nil {
 			if err := d.check(); err != nil {
 				return nil, err
 			}
 		}
-		if out, err = d.element(out, c, e); err != nil {
-			return nil, err
+		if d.shiftDates && isShifted(e) && !inDummy {
+			if value, ok := shifted(e, d.days); ok {
+				list = append(list, element{tag: e.tag, vr: e.vr, value: value})
+				continue
+			}
 		}
-	}
-}
-
-func (d *deidentifier) element(out []byte, c *cursor, e element) ([]byte, error) {
-	switch actionOf(e.tag, e.vr) {
-	case remove:
-		return out, nil
-	case empty:
-		return write(out, c.form, e, nil), nil
-	case replace:
-		v, ok := dummies[e.vr]
-		switch {
-		case ok:
-		case e.vr == "UI":
-			return write(out, c.form, e, d.uids(e.value)), nil
-		case e.vr == "SQ":
-			return out, nil
-		default:
-			v = "ANONYMOUS "
-		}
-		return write(out, c.form, e, []byte(v)), nil
-	}
-	switch {
-	case e.vr == "UI":
-		return write(out, c.form, e, d.uids(e.value)), nil
-	case e.vr != "SQ":
-		return write(out, c.form, e, e.value), nil
-	case e.inner != c.form: // of unknown type, and written in another way than its surroundings
-		return out, nil
-	}
-	var items []byte
-	err := c.items(e, func(in *cursor) error {
-		b, err := d.dataset(nil, in)
-		items = appendTag(items, c.order, item)
-		items = c.order.(binary.AppendByteOrder).AppendUint32(items, uint32(len(b)))
-		items = append(items, b...)
-		return err
-	})
-	return write(out, c.form, e, items), err
-}
-
-func appendTag(out []byte, o binary.ByteOrder, t tag.Tag) []byte {
-	a := o.(binary.AppendByteOrder)
-	return a.AppendUint16(a.AppendUint16(out, t.Group), t.Element)
-}
-
-// write appends an element with another value, of an even length.
-func write(out []byte, f form, e element, value []byte) []byte {
-	out = appendTag(out, f.order, e.tag)
-	a := f.order.(binary.AppendByteOrder)
-	pad := len(value) % 2
-	n := len(value) + pad
-	switch {
-	case f.implicit:
-		out = a.AppendUint32(out, uint32(n))
-	case strings.Contains("OB OD OF OL OV OW SQ SV UC UN UR UT UV", e.vr):
-		out = a.AppendUint32(append(out, e.vr[0], e.vr[1], 0, 0), uint32(n))
-	default:
-		out = a.AppendUint16(append(out, e.vr...), uint16(n))
-	}
-	out = append(out, value...)
-	if pad == 1 {
-		fill := byte(' ')
-		if e.vr == "UI" || e.vr == "OB" || e.vr == "UN" {
-			fill = 0
-		}
-		out = append(out, fill)
-	}
-	return out
-}
-
-// marks says in the file what was done (PS3.15, E.1.1).
-func (d *deidentifier) marks(f form) []byte {
-	out := write(nil, f, element{tag: tag.PatientIdentityRemoved, vr: "CS"}, []byte("YES"))
-	return write(out, f, element{tag: tag.DeidentificationMethod, vr: "LO"}, []byte("DICOM PS3.15 Basic Profile"))
-}
-
-// clean is the dataset before the pixel data, with the marks at their place in the order of tags.
-func (d *deidentifier) clean(f *file) ([]byte, error) {
-	out, err := d.dataset(nil, &cursor{form: f.form, data: f.data})
-	if err != nil {
-		return nil, err
-	}
-	at := &cursor{form: f.form, data: out}
-	for {
-		start := at.at
-		t, ok := at.peek()
-		if !ok || t.Compare(tag.PatientIdentityRemoved) >= 0 {
-			marked := append(append(append([]byte{}, out[:start]...), d.marks(f.form)...), out[start:]...)
-			return marked, nil
-		}
-		if _, _, err := at.next(); err != nil {
-			return nil, err
-		}
-	}
-}
-
-func deidentifyValue(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
-	key := ""
-	if len(args) > 1 {
-		key = args[1].Str()
-	}
-	b, err := deidentify([]byte(args[0].Str()), key, check(ctx))
-	return row.NewBytes(b), err
-}
-
-// deidentify writes a file again under the Basic Profile. Pixels stay: what is burned into them does too.
-func deidentify(b []byte, key string, check func() error) ([]byte, error) {
-	f, err := open(b)
-	if err != nil {
-		return nil, err
-	}
-	d := &deidentifier{key: []byte(key), check: check}
-	data, err := d.clean(f)
-	if err != nil {
-		return nil, err
-	}
-	out := append(make([]byte, 128, len(b)+1024), "DICM"...)
-	out = append(out, d.meta(f)...)
-	e, _, ok, err := f.pixels()
-	if err != nil {
-		return nil, err
-	}
-	if ok {
-		data = writePixels(data, f.form, e)
-	}
-	if !f.deflated {
-		return append(out, data...), nil
-	}
-	var packed bytes.Buffer
-	z, err := flate.NewWriter(&packed, flate.DefaultCompression)
-	if err == nil {
-		_, err = io.Copy(z, bytes.NewReader(data))
-	}
-	if err == nil {
-		err = z.Close()
-	}
-	if err != nil {
-		return nil, errs.SQL(codes.Internal, "deflating a DICOM file: %v", err)
-	}
-	return append(out, packed.Bytes()...), nil
-}
-
-// writePixels appends the pixel data as it is; what follows it (signatures, padding) is left out.
-func writePixels(out []byte, f form, e element) []byte {
-	if !e.open {
-		return write(out, f, e, e.value)
-	}
-	out = appendTag(out, f.order, e.tag)
-	a := f.order.(binary.AppendByteOrder)
-	if !f.implicit {
-		out = append(out, e.vr[0], e.vr[1], 0, 0)
-	}
-	out = append(a.AppendUint32(out, undefined), e.value...)
-	return a.AppendUint32(appendTag(out, f.order, sequenceEnd), 0)
-}
-
-// meta is the file's head with its new instance UID.
-func (d *deidentifier) meta(f *file) []byte {
-	little := form{binary.LittleEndian, false}
-	var out []byte
-	hasSyntax := false
-	for _, e := range f.meta {
-		switch e.tag {
-		case tag.FileMetaInformationGroupLength:
-			continue
-		case tag.MediaStorageSOPInstanceUID:
-			e.value = d.uids(e.value)
-		case tag.FileMetaInformationVersion, tag.MediaStorageSOPClassUID, tag.ImplementationClassUID:
-		case syntaxElement:
-			hasSyntax = true
-		default: // who sent it, private parts
+		a := actionOf(e, context, inDummy)
+		if a == remove || e.tag == pixelData || e.inner.order != d.out.order { // an icon, or a sequence in another byte order
 			continue
 		}
-		out = write(out, little, e, e.value)
+		value, err := d.value(c, e, a, inDummy)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, element{tag: e.tag, vr: e.vr, value: value})
 	}
-	if !hasSyntax {
-		out = write(out, little, element{tag: syntaxElement, vr: "UI"}, []byte(f.syntax))
+}
+
+// value returns the new value of an element that stays.
+func (d *deidentifier) value(c *cursor, e element, a action, inDummy bool) (value []byte, err error) {
+	switch {
+	case a == empty || len(e.value) == 0:
+		return nil, nil
+	case e.vr == "UI" && !namesKind(e.tag):
+		return d.uids(e.value), nil
+	case e.tag == tag.ContentSequence:
+		return writeItem(nil, d.out, newElement(tag.RelationshipType, "CONTAINS"), newElement(tag.ValueType, "TEXT"), newElement(tag.TextValue, dummyText),
+			newElement(tag.ConceptNameCodeSequence, writeCode(nil, d.out, "121106", "Comment"))), nil
+	case e.tag == tag.EncapsulatedDocument:
+		return dummyDocument(d.top[tag.MIMETypeOfEncapsulatedDocument]), nil
+	case e.vr == "SQ":
+		err = c.items(e, func(in *cursor) error {
+			list, err := d.dataset(in, tag.Keyword(e.tag), a == replace)
+			if a == keep || value == nil {
+				value = writeItem(value, d.out, list...)
+			}
+			return err
+		})
+		return value, err
+	case a == keep, inDummy && basicProfile()[e.tag] == "" && slices.Contains([]string{"CS", "UI", "US", "IS"}, e.vr): // kinds and counts
+		return e.value, nil
 	}
-	length := binary.LittleEndian.AppendUint32(nil, uint32(len(out)))
-	return append(write(nil, little, element{tag: tag.FileMetaInformationGroupLength, vr: "UL"}, length), out...)
+	return dummy(e), nil
+}
+
+const dummyText = "ANONYMOUS"
+
+// dummies are the valid values that say nothing, by value representation and by keyword.
+var dummies = map[string]string{"DA": "19000101", "TM": "000000", "DT": "19000101000000", "AS": "000Y", "PN": dummyText + "^", "UR": "about:blank",
+	"DS": "0", "IS": "0", "CodingSchemeDesignator": "99ANON", "TimezoneOffsetFromUTC": "+0000", "ReasonForTheAttributeModification": "CORRECT"}
+
+func dummy(e element) []byte {
+	for _, key := range []string{tag.Keyword(e.tag), e.vr} {
+		if v, ok := dummies[key]; ok {
+			return []byte(v)
+		}
+	}
+	if _, number := numbers[e.vr]; number || e.vr[0] == 'O' || e.vr == "UN" {
+		return make([]byte, len(e.value))
+	}
+	return []byte(dummyText)
+}
+
+// emptyPDF is a document of one blank page.
+const emptyPDF = "%PDF-1.4\n1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj\n2 0 obj<</Type/Pages/Kids[3 0 R]/Count 1>>endobj\n" +
+	"3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 72 72]/Resources<<>>>>endobj\nxref\n0 4\n0000000000 65535 f \n0000000009 00000 n \n" +
+	"0000000052 00000 n \n0000000101 00000 n \ntrailer<</Size 4/Root 1 0 R>>\nstartxref\n176\n%%EOF\n"
+
+// dummyDocument returns an empty document of a MIME type, of an even length.
+func dummyDocument(mime string) []byte {
+	document := "# " + dummyText + "\n" // a comment in OBJ and MTL
+	switch strings.ToLower(mime) {
+	case "application/pdf":
+		document = emptyPDF
+	case "text/xml":
+		document = `<?xml version="1.0"?><ClinicalDocument xmlns="urn:hl7-org:v3"/>`
+	case "model/stl":
+		return make([]byte, 84) // a header and no triangles
+	}
+	return append([]byte(document), bytes.Repeat([]byte{'\n'}, len(document)%2)...)
 }

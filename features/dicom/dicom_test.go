@@ -141,7 +141,7 @@ func TestDeidentify(t *testing.T) {
 		files = append(files, phantoms[0].file(syntax, f))
 	}
 	for _, b := range files {
-		out, err := deidentify(b, "secret", nil)
+		out, _, err := deidentify(b, options{secret: "secret"}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,7 +172,7 @@ func TestDeidentify(t *testing.T) {
 	}
 	// The same study stays one study, and another secret makes another.
 	study := func(p phantom, key string) string {
-		b, err := deidentify(p.file("1.2.840.10008.1.2.1", explicit), key, nil)
+		b, _, err := deidentify(p.file("1.2.840.10008.1.2.1", explicit), options{secret: key}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -240,7 +240,7 @@ func FuzzOpen(f *testing.F) {
 		if _, err := header(b, nil); err != nil {
 			return
 		}
-		out, err := deidentify(b, "", nil)
+		out, _, err := deidentify(b, options{secret: "s", pseudonyms: true, shiftDates: true}, nil)
 		if err != nil {
 			return // its pixel data are damaged
 		}

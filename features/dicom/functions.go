@@ -19,6 +19,7 @@ func init() {
 		{Signature: "dicom_frames(bytea) record", Set: frameRows, Columns: "frame int4, data bytea"},
 		{Signature: "dicom_deidentify(bytea) bytea", Scalar: deidentifyValue},
 		{Signature: "dicom_deidentify(bytea,text) bytea", Scalar: deidentifyValue},
+		{Signature: "dicom_deidentify(bytea,text,text) bytea", Scalar: deidentifyValue},
 	}})
 }
 
@@ -64,8 +65,8 @@ var (
 		tag.BodyPartExamined, tag.ProtocolName, tag.Manufacturer, tag.ManufacturerModelName, tag.Laterality}
 )
 
-// summary gives a file's values of a level under their keywords, as SQL reads them: dates and times in ISO 8601, names as
-// "Family^Given". What the file has not is null.
+// summary returns a file's values of a level under their keywords, as SQL reads them: dates and times in ISO 8601, names as
+// "Family^Given". A missing value is null.
 func summary(want []tag.Tag) func(*expr.Ctx, []row.Value) (row.Value, error) {
 	return func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 		out, err := summarize([]byte(args[0].Str()), want)
@@ -81,12 +82,16 @@ func summarize(b []byte, want []tag.Tag) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return f.summary(want)
+}
+
+func (f *file) summary(want []tag.Tag) (map[string]any, error) {
 	out := map[string]any{}
 	for _, t := range want {
 		out[tag.Keyword(t)] = nil
 	}
 	var text texts
-	err = f.walk(func(_ *cursor, e element) error {
+	err := f.walk(func(_ *cursor, e element) error {
 		if e.tag == tag.SpecificCharacterSet {
 			text = newTexts(trimUID(e.value))
 		}
@@ -125,6 +130,9 @@ func plain(e element, text texts) any {
 
 // isoTime writes the date 20261221 as 2026-12-21 and the time 101500.5 as 10:15:00.5; what is neither stays as it is.
 func isoTime(vr, s string) string {
+	if vr == "DA" && len(s) == 10 && s[4] == '.' && s[7] == '.' { // ACR-NEMA
+		s = s[:4] + s[5:7] + s[8:]
+	}
 	digits, fraction, _ := strings.Cut(s, ".")
 	if strings.Trim(digits, "0123456789") != "" {
 		return s

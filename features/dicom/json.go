@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/features/dicom/tag"
 )
 
-// maxInline bounds binary values that stand in the JSON; larger ones are named without their value.
+// maxInline bounds binary values that the JSON includes; larger ones are named without their value.
 const maxInline = 1024
 
 // attribute is an element in the DICOM JSON Model (PS3.18, Annex F).
@@ -75,7 +75,7 @@ func attributeOf(c *cursor, e element, text texts, check func() error) (attribut
 // wordSize is how many bytes of a binary value change their order together.
 var wordSize = map[string]int{"OW": 2, "OF": 4, "OL": 4, "OD": 8, "OV": 8}
 
-// little gives a binary value in little endian, as the JSON Model has it.
+// little returns a binary value in little endian, as the JSON Model has it.
 func little(e element) []byte {
 	size := wordSize[e.vr]
 	if size == 0 || e.inner.order != binary.BigEndian {
@@ -153,7 +153,7 @@ func value(vr, s string) any {
 	case vr == "PN":
 		return personName(s)
 	case vr == "DS" || vr == "IS":
-		if n := json.Number(strings.TrimPrefix(s, "+")); json.Valid([]byte(n)) {
+		if n := json.Number(strings.TrimPrefix(s, "+")); json.Valid([]byte(n)) && strings.Trim(string(n), "0123456789+-.eE") == "" {
 			return n
 		}
 		if f, err := strconv.ParseFloat(s, 64); err == nil { // 007, .5
@@ -163,7 +163,7 @@ func value(vr, s string) any {
 	return s
 }
 
-// personName gives a name's groups: alphabetic, ideographic and phonetic.
+// personName returns a name's groups: alphabetic, ideographic and phonetic.
 func personName(s string) any {
 	out := map[string]string{}
 	for i, group := range strings.SplitN(s, "=", 3) {

@@ -42,7 +42,7 @@ type element struct {
 	tag   tag.Tag
 	vr    string
 	value []byte
-	// open is set where the file gives no length: value ends before the delimiter.
+	// open is set where the file states no length: value ends before the delimiter.
 	open bool
 	// inner is how the items of a sequence are written.
 	inner form
@@ -120,7 +120,7 @@ func (c *cursor) next() (e element, ok bool, err error) {
 		c.signed = c.order.Uint16(e.value) == 1
 	}
 	if e.vr == "UN" && !c.implicit && c.order == binary.LittleEndian {
-		// Who did not know the type has passed the value on as it stands in implicit little endian (PS3.5, 6.2.2, note 2).
+		// A writer that did not know the type has passed the value on in implicit little endian (PS3.5, 6.2.2, note 2).
 		if e.vr = c.dictionaryVR(e.tag); e.vr == "SQ" {
 			e.inner = form{binary.LittleEndian, true}
 		}
@@ -136,12 +136,11 @@ func (c *cursor) head(e *element) (length uint32, err error) {
 		c.at += 8
 		return length, nil
 	}
-	e.vr = string(c.data[c.at+4 : c.at+6])
-	switch e.vr {
-	case "AE", "AS", "AT", "CS", "DA", "DS", "DT", "FD", "FL", "IS", "LO", "LT", "PN", "SH", "SL", "SS", "ST", "TM", "UI", "UL", "US":
+	switch e.vr = string(c.data[c.at+4 : c.at+6]); {
+	case hasShortLength(e.vr):
 		length = uint32(c.order.Uint16(c.data[c.at+6:]))
 		c.at += 8
-	case "OB", "OD", "OF", "OL", "OV", "OW", "SQ", "SV", "UC", "UN", "UR", "UT", "UV":
+	case hasLongLength(e.vr):
 		if len(c.data)-c.at < 12 {
 			return 0, c.short("an element")
 		}
@@ -153,7 +152,24 @@ func (c *cursor) head(e *element) (length uint32, err error) {
 	return length, nil
 }
 
-// open passes over the items of a sequence without a length, or over the fragments of compressed pixel data, and gives
+// hasShortLength and hasLongLength report whether a value representation has a length of 16 or of 32 bits.
+func hasShortLength(vr string) bool {
+	switch vr {
+	case "AE", "AS", "AT", "CS", "DA", "DS", "DT", "FD", "FL", "IS", "LO", "LT", "PN", "SH", "SL", "SS", "ST", "TM", "UI", "UL", "US":
+		return true
+	}
+	return false
+}
+
+func hasLongLength(vr string) bool {
+	switch vr {
+	case "OB", "OD", "OF", "OL", "OV", "OW", "SQ", "SV", "UC", "UN", "UR", "UT", "UV":
+		return true
+	}
+	return false
+}
+
+// open passes over the items of a sequence without a length, or over the fragments of compressed pixel data, and returns
 // their bytes.
 func (c *cursor) open(inner form, fragments bool) ([]byte, error) {
 	start := c.at
@@ -194,7 +210,7 @@ func (c *cursor) open(inner form, fragments bool) ([]byte, error) {
 
 func (c *cursor) within(data []byte, f form) (*cursor, error) {
 	if c.depth >= maxDepth {
-		return nil, errs.SQL(codes.ProgramLimitExceeded, "a DICOM file may have %d sequences within each other", maxDepth)
+		return nil, errs.SQL(codes.ProgramLimitExceeded, "a DICOM file can have at most %d nested sequences", maxDepth)
 	}
 	return &cursor{form: f, data: data, depth: c.depth + 1, signed: c.signed}, nil
 }
@@ -253,8 +269,9 @@ func (c *cursor) items(e element, f func(*cursor) error) error {
 
 // file is a file's parts.
 type file struct {
-	meta   []element
 	syntax string
+	// guessed says that the file names no transfer syntax.
+	guessed bool
 	form
 	deflated bool
 	// data is the dataset; of a deflated file as much as has been inflated, which holds all before the pixel data.
@@ -263,17 +280,49 @@ type file struct {
 	packed []byte
 }
 
-// open finds the parts of a file and looks through the elements before its pixel data.
+// start returns where the elements of a file begin; ok is false if it is not DICOM. A file may lack the preamble, the letters DICM or the
+// file meta information. It then begins with a known element of group 2 or 8.
+func start(b []byte) (at int, ok bool) {
+	switch {
+	case len(b) >= 132 && string(b[128:132]) == "DICM":
+		return 132, true
+	case bytes.HasPrefix(b, []byte("DICM\x02\x00")):
+		return 4, true
+	}
+	f := guessForm(b)
+	t, ok := (&cursor{form: f, data: b}).peek()
+	_, known := tag.Find(t)
+	if !ok || !known || t.Group != 2 && t.Group != 8 {
+		return 0, false
+	}
+	const longestFirst = 1024 // the attributes that can come first are short
+	if !f.implicit {
+		return 0, true
+	}
+	length := f.order.Uint32(b[4:])
+	return 0, f.order == binary.LittleEndian && length <= longestFirst && (t.Element != 0 || length == 4)
+}
+
+// guessForm returns the form of a dataset by its first element.
+func guessForm(b []byte) form {
+	if len(b) < 6 {
+		return metaForm
+	}
+	f := form{binary.LittleEndian, !hasShortLength(string(b[4:6])) && !hasLongLength(string(b[4:6]))}
+	if b[0] == 0 && b[1] != 0 && !f.implicit {
+		f.order = binary.BigEndian
+	}
+	return f
+}
+
+// open finds the parts of a file and validates the elements before its pixel data.
 func open(b []byte) (*file, error) {
-	at := 132
-	if len(b) < 132 || string(b[128:132]) != "DICM" {
-		if !bytes.HasPrefix(b, []byte{2, 0, 0, 0, 'U', 'L'}) { // written without the preamble
-			return nil, errs.SQL(codes.InvalidBinaryRepresentation, "this is no DICOM file: the letters DICM are missing at byte 128")
-		}
-		at = 0
+	at, ok := start(b)
+	if !ok {
+		return nil, errs.SQL(codes.InvalidBinaryRepresentation, "not a DICOM file: it has no DICM at byte 128, and does not begin with an element")
 	}
 	f := &file{}
-	c := &cursor{form: form{binary.LittleEndian, false}, data: b, at: at}
+	c := &cursor{form: form{binary.LittleEndian, guessForm(b[at:]).implicit}, data: b, at: at}
 	for {
 		t, ok := c.peek()
 		if !ok || t.Group != 2 {
@@ -286,36 +335,41 @@ func open(b []byte) (*file, error) {
 		if e.tag == syntaxElement {
 			f.syntax = trimUID(e.value)
 		}
-		f.meta = append(f.meta, e)
 	}
-	if err := f.choose(b[c.at:]); err != nil {
-		return nil, err
-	}
+	f.choose(b[c.at:])
 	if f.deflated {
 		return f, f.inflate()
 	}
 	return f, f.walk(func(*cursor, element) error { return nil })
 }
 
-// choose sets how the dataset is written by the transfer syntax (PS3.5, Annex A).
-func (f *file) choose(data []byte) error {
-	f.form, f.data = form{binary.LittleEndian, false}, data
-	untyped := len(data) >= 6 && (data[4] < 'A' || data[4] > 'Z' || data[5] < 'A' || data[5] > 'Z')
-	switch f.syntax {
-	case "1.2.840.10008.1.2":
-		f.implicit = true
-	case "1.2.840.10008.1.2.2":
-		f.order = binary.BigEndian
-	case "1.2.840.10008.1.2.1.99", "1.2.840.10008.1.2.4.95":
-		f.deflated, f.packed, f.data = true, data, nil
-	case "": // it must be there, and old programs left it out
-		f.syntax = "1.2.840.10008.1.2.1"
-		if untyped {
-			f.syntax = "1.2.840.10008.1.2"
-		}
+// The transfer syntaxes that only say how elements are written.
+const (
+	implicitLittle = "1.2.840.10008.1.2"
+	explicitLittle = "1.2.840.10008.1.2.1"
+	explicitBig    = "1.2.840.10008.1.2.2"
+)
+
+// formOf returns how a transfer syntax writes a dataset (PS3.5, Annex A).
+func formOf(syntax string) (f form, deflated bool) {
+	if syntax == explicitBig {
+		return form{binary.BigEndian, false}, false
 	}
-	f.implicit = f.implicit || untyped && !f.deflated // some programs name the wrong syntax
-	return nil
+	return form{binary.LittleEndian, syntax == implicitLittle},
+		syntax == "1.2.840.10008.1.2.1.99" || syntax == "1.2.840.10008.1.2.4.95" || syntax == "1.2.840.10008.1.2.4.205"
+}
+
+// choose sets how the dataset is read.
+func (f *file) choose(data []byte) {
+	seen := guessForm(data)
+	if f.guessed = f.syntax == ""; f.guessed {
+		f.syntax = map[form]string{{binary.LittleEndian, true}: implicitLittle, metaForm: explicitLittle, {binary.BigEndian, false}: explicitBig}[seen]
+	}
+	if f.form, f.deflated = formOf(f.syntax); f.deflated {
+		f.packed = data
+	} else if f.data = data; len(data) >= 6 {
+		f.implicit = seen.implicit // some programs name the wrong syntax
+	}
 }
 
 // inflate gets as much of a deflated dataset as holds the elements before the pixel data.
@@ -328,11 +382,13 @@ func (f *file) inflate() error {
 			return errs.SQL(codes.InvalidBinaryRepresentation, "invalid DICOM file: its deflated data is damaged")
 		}
 		f.data = buf.Bytes()
-		if err = f.walk(func(*cursor, element) error { return nil }); err == nil || n < size || !errors.Is(err, errShort) {
+		end := 0
+		err = f.walk(func(c *cursor, _ element) error { end = c.at; return nil })
+		if more := errors.Is(err, errShort) || err == nil && end == len(f.data); n < size || !more {
 			return err
 		}
 		if int64(buf.Len()) > int64(maxHeader) {
-			return errs.SQL(codes.ProgramLimitExceeded, "a deflated DICOM file may have %s before its pixel data", maxHeader)
+			return errs.SQL(codes.ProgramLimitExceeded, "a deflated DICOM file can have at most %s before its pixel data", maxHeader)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/features"
 )
 
-// phantom is a made-up examination of nobody: what `dicom sample` writes and tests read.
+// phantom is an invented examination, which `dicom sample` writes and tests read.
 type phantom struct {
 	patient, name, modality, date string
 	study, instance               int
@@ -64,6 +64,7 @@ func (p phantom) file(syntax string, f form) []byte {
 	number(tag.BitsStored, 8)
 	number(tag.HighBit, 7)
 	number(tag.PixelRepresentation, 0)
+	add(tag.BurnedInAnnotation, "NO")
 	pixels := make([]byte, side*side)
 	for i := range pixels { // a ball
 		x, y := float64(i%side)-side/2, float64(i/side)-side/2
@@ -83,7 +84,7 @@ func (p phantom) file(syntax string, f form) []byte {
 func newSample(t features.Tools) *cobra.Command {
 	return &cobra.Command{
 		Use:     "sample DIR",
-		Short:   "Write a few small images of a test object, to try things with",
+		Short:   "Write a few small images of a test object",
 		Example: "  miracledb dicom sample scans",
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) != 1 {

@@ -46,7 +46,7 @@ func newTexts(value string) texts {
 	return texts{sets.Alphabetic}
 }
 
-// decode gives a text as valid UTF-8 without padding.
+// decode returns a text as valid UTF-8 without padding.
 func (t texts) decode(raw []byte) string {
 	s := strings.TrimRight(string(raw), "\x00 ")
 	if strings.IndexByte(s, 0x1b) < 0 {

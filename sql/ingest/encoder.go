@@ -95,7 +95,14 @@ func (e *Encoder) add(p log.Partition, key, value []byte, headers ...record.Head
 	return s.records - 1, nil
 }
 
+// hugeBatch is the size from which a batch is always compressed. The log takes batches below 32 MiB, and JSON doubles a bytea.
+const hugeBatch = 31 << 20
+
 func (s *stream) cut() error {
+	if codec := s.builder.Codec; codec == record.None && s.builder.Size() > hugeBatch {
+		s.builder.Codec = record.Gzip // the other codecs do not shrink random hexadecimal digits
+		defer func() { s.builder.Codec = codec }()
+	}
 	b, err := s.builder.Build()
 	s.batches = append(s.batches, b)
 	return err
