@@ -30,7 +30,7 @@ const (
 	countSlot    = MaxPacked * packedStride
 )
 
-// columnSlots packs integers. A single one stands at every place, so that it can be compared with any number of others.
+// columnSlots packs integers. A single one is repeated in every position, so that it can be compared with any number of others.
 func columnSlots(values []int64) []uint64 {
 	slots := make([]uint64, countSlot+1)
 	slots[countSlot] = uint64(len(values))
@@ -87,7 +87,7 @@ func resultOf(k kind, slots []uint64, count uint32) (values []bool, ok bool) {
 	return values, true
 }
 
-// used tells whether a slot says something in the result of a comparison of count pairs.
+// used reports whether a slot says something in the result of a comparison of count pairs.
 func used(k kind, slot int, count uint32) bool {
 	if slot >= int(count)*packedStride {
 		return false
@@ -98,7 +98,7 @@ func used(k kind, slot int, count uint32) bool {
 // encoders are lattigo's encoders of packed values, which have buffers: one is used by one goroutine at a time.
 var encoders = sync.Pool{New: func() any { return bgv.NewEncoder(comparisons.params()) }}
 
-// compare gives a function that compares two ciphertexts pair by pair.
+// compare returns a function that compares two ciphertexts pair by pair.
 func compare(result kind, name string) func(*expr.Ctx, []row.Value) (row.Value, error) {
 	return func(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 		if err := check(ctx); err != nil {
@@ -133,9 +133,9 @@ func operand(name, b string) (ciphertext, error) {
 	return c, err
 }
 
-// masked computes mask * (b - a - 1), or mask * (b - a) where slots tell of equality.
+// masked computes mask * (b - a - 1), or mask * (b - a) where slots test equality.
 //
-// The mask is made from the arguments, so that the function is immutable and live views may call it. Whoever could compute the mask
+// The mask is derived from the arguments, so that the function is immutable and live views may call it. Whoever could compute the mask
 // has the arguments and the key already, and with them the values.
 func masked(result kind, a, b ciphertext, count uint32) ([]byte, error) {
 	s, params := comparisons, comparisons.params()
@@ -195,7 +195,7 @@ func latticeOf(c ciphertext) (*rlwe.Ciphertext, error) {
 	return c.kind.scheme().lattice(c0, c1), nil
 }
 
-// flat gives lattigo's polynomial as ours.
+// flat returns lattigo's polynomial as ours.
 func (s *scheme) flat(p ring.Poly) polynomial {
 	out := make(polynomial, 0, s.coefficients())
 	for _, c := range p.Coeffs {

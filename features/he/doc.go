@@ -1,9 +1,9 @@
 // Package he computes on encrypted integers: the data's owner keeps the key and encrypts and decrypts with `miracledb he`; the
-// server has no key of any sort, and adds (he_add, he_sum) and compares (he_lt, he_eq) what it cannot read. docs/features/he.md is the page.
+// server has no key, and adds (he_add, he_sum) and compares (he_lt, he_eq) what it cannot read. docs/features/he.md is the page.
 //
 // The scheme is BGV of lattigo, in two fixed parameter sets (scheme.go). Both have ciphertexts to which nothing is ever done but
 // additions and, once at the end, a multiplication by a mask that the server knows. So there are no evaluation keys, and the
-// noise of a ciphertext is bounded by what its header tells, for the worst case: no result can be drowned in noise unseen.
+// noise of a ciphertext is bounded by the count in its header, for the worst case: noise never corrupts a result unnoticed.
 //
 // # Sums
 //
@@ -23,5 +23,5 @@
 // codec.go reads and writes the bytes, and ciphertexts are added here. Golden files hold the format still, and with it the
 // order in which lattigo samples from the stream of a seed.
 //
-// The package deliberately knows no relation and no session: a ciphertext is a bytea, wherever it stands.
+// The package deliberately knows no relation and no session: a ciphertext is a bytea, wherever it is stored. sql/bind refuses to compare its bytes.
 package he

@@ -19,7 +19,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// keyFile is the one file of a directory of keys: a line of keyPrefix and the master secret in hexadecimal. All else is made
+// keyFile is the one file of a directory of keys: a line of keyPrefix and the master secret in hexadecimal. Everything else is derived
 // from the secret, so that it can be kept on paper.
 const (
 	keyFile   = "secret.key"
@@ -29,7 +29,7 @@ const (
 // master is the secret of a client.
 type master [32]byte
 
-// derive makes what is called by a name from the secret.
+// derive returns the seed of a name, derived from the secret.
 func (m master) derive(name string) seed {
 	return sha256.Sum256(append([]byte("miracledb he "+name+"\x00"), m[:]...))
 }
@@ -40,7 +40,7 @@ func (m master) id() (id keyID) {
 	return id
 }
 
-// secret makes the scheme's secret polynomial, whose coefficients are -1, 0 and 1.
+// secret creates the scheme's secret polynomial, whose coefficients are -1, 0 and 1.
 func (m master) secret(s *scheme, name string) *rlwe.SecretKey {
 	params := s.params()
 	key := rlwe.NewSecretKey(params)
@@ -59,7 +59,7 @@ func (m master) secret(s *scheme, name string) *rlwe.SecretKey {
 	return key
 }
 
-// generate makes a new key in dir, which must have none.
+// generate creates a new key in dir, which must have none.
 func generate(dir string) (master, error) {
 	var m master
 	if _, err := rand.Read(m[:]); err != nil {
@@ -83,7 +83,7 @@ func readKey(dir string) (m master, err error) {
 	name := filepath.Join(dir, keyFile)
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return m, errs.New(errs.NotFound, "%s has no key", dir).WithHint("miracledb he keygen --keys %s makes one.", dir)
+		return m, errs.New(errs.NotFound, "%s has no key", dir).WithHint("miracledb he keygen --keys %s creates one.", dir)
 	}
 	if err != nil {
 		return m, err
@@ -146,7 +146,7 @@ func (c *client) slots(from ciphertext) ([]uint64, error) {
 	return out, c.encoder.Decode(c.decryptor.DecryptNew(ct), out)
 }
 
-// keys are the clients of one master secret, made when they are needed.
+// keys are the clients of one master secret, created when they are needed.
 type keys struct {
 	master master
 	made   map[*scheme]*client
@@ -170,7 +170,7 @@ func (k *keys) encryptColumn(values []int64) ([]byte, error) {
 	return k.client(comparisons).encrypt(columnKind, uint32(len(values)), columnSlots(values))
 }
 
-// decrypt gives the values of a ciphertext as text: an integer, or t and f.
+// decrypt returns the values of a ciphertext as text: an integer, or t and f.
 func (k *keys) decrypt(b string) ([]string, error) {
 	c, err := parse(b)
 	if err != nil {

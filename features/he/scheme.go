@@ -95,7 +95,7 @@ func (s stream) uniform(q uint64, out []uint64) {
 	}
 }
 
-// expand makes the random polynomial of a seed.
+// expand creates the random polynomial of a seed.
 func (s *scheme) expand(from seed, p polynomial) {
 	random := newStream(from)
 	for i, q := range s.q {
@@ -103,7 +103,7 @@ func (s *scheme) expand(from seed, p polynomial) {
 	}
 }
 
-// lattice gives a ciphertext as lattigo has it: c0 + c1*secret = plaintext/t + noise.
+// lattice returns a ciphertext as lattigo has it: c0 + c1*secret = plaintext/t + noise.
 func (s *scheme) lattice(c0, c1 polynomial) *rlwe.Ciphertext {
 	params := s.params()
 	ct := bgv.NewCiphertext(params, 1, params.MaxLevel())

@@ -111,9 +111,9 @@ func (s *sum) ResultOf(words []int64) (row.Value, error) {
 	return row.NewBytes(encode(sumKind, key, uint32(n), seed{}, c[:1<<sumsLogSize], c[1<<sumsLogSize:])), nil
 }
 
-// errKeys: values of several keys were to be computed with.
-var errKeys = errs.SQL(codes.InvalidParameterValue, "values that are encrypted with different keys cannot be computed with").
-	WithHint("he_key(value) tells the key of a value.")
+// errKeys: values of several keys were to be combined.
+var errKeys = errs.SQL(codes.InvalidParameterValue, "values that are encrypted with different keys cannot be combined").
+	WithHint("he_key(value) returns the key of a value.")
 
 // Add implements expr.Accumulator.
 func (s *sum) Add(ctx *expr.Ctx, args []row.Value) error {
@@ -134,7 +134,7 @@ func (s *sum) Result(*expr.Ctx) (row.Value, error) {
 	return s.ResultOf(s.words)
 }
 
-// check tells whether the statement is to end. Each ciphertext takes long enough to ask.
+// check reports whether the statement is to end. Each ciphertext takes long enough to ask.
 func check(ctx *expr.Ctx) error {
 	if ctx == nil || ctx.Check == nil {
 		return nil
@@ -152,10 +152,10 @@ func add(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	return s.Result(ctx)
 }
 
-// digits is how many slots an integer takes in a sum; the next one counts, and those behind it are 0.
+// digits is how many slots an integer takes in a sum; the next one counts, and those after it are 0.
 const digits = 64
 
-// sumSlots gives the slots of an integer.
+// sumSlots returns the slots of an integer.
 func sumSlots(v int64) []uint64 {
 	slots := make([]uint64, digits+1)
 	for i := range digits {

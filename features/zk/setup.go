@@ -41,7 +41,7 @@ func newSetup(t features.Tools) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Make the keys for proofs of hidden amounts, several people together",
-		Long: `setup makes the keys that zk prove and zk verify need. Whoever knows all the secrets that went into them can prove false sums. So several people who
+		Long: `setup creates the keys that zk prove and zk verify need. Whoever knows all the secrets that went into them can prove false sums. So several people who
 do not all trust each other add a secret each, in two phases, and forget it: one honest contributor is enough. A folder goes from hand to hand.`,
 		Example: `  miracledb zk setup contribute keys --name ann --amounts 16
   miracledb zk setup contribute keys --name bob
@@ -82,7 +82,7 @@ it, so that everybody can see that yours went in. The second phase begins once a
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&name, "name", "", "who contributes")
+	cmd.Flags().StringVar(&name, "name", "", "name of the contributor")
 	cmd.Flags().IntVar(&amounts, "amounts", 0, fmt.Sprintf("the most amounts of a proof, 1 to %d: the first contributor says", sealed.MaxAmounts))
 	cmd.Flags().IntVar(&phase, "phase", 1, "1, then 2")
 	return cmd
@@ -91,8 +91,8 @@ it, so that everybody can see that yours went in. The second phase begins once a
 func newFinish(t features.Tools) *cobra.Command {
 	return &cobra.Command{
 		Use:   "finish DIR",
-		Short: "Check all contributions and make the keys",
-		Long: `finish checks every contribution and makes proving.key and verifying.key of them. Where the keys are there it checks that they are those: anybody who has the folder can do
+		Short: "Check all contributions and create the keys",
+		Long: `finish checks every contribution and derives proving.key and verifying.key from them. If the keys exist it verifies them: anybody who has the folder can do
 that.`,
 		Example: "  miracledb zk setup finish keys",
 		Args:    oneDir(t),
@@ -147,7 +147,7 @@ func openSetup(c *cobra.Command, dir string, amounts int) (*setup, error) {
 	return s, nil
 }
 
-// read gives the contributions of a phase.
+// read returns the contributions of a phase.
 func (s *setup) read(c *cobra.Command, phase int) ([][]byte, error) {
 	out := make([][]byte, len(s.phases[phase]))
 	for i, name := range s.phases[phase] {
@@ -205,7 +205,7 @@ func (s *setup) contribute(c *cobra.Command, phase int, name string) (said strin
 	return fmt.Sprintf("%s contributed to phase %d: SHA-256 %x", name, phase, sha256.Sum256(b)), nil
 }
 
-// finish makes the keys, or checks them, and says what they are made of.
+// finish creates the keys, or checks them, and says what they are made of.
 func (s *setup) finish(c *cobra.Command) (said string, err error) {
 	ceremony, err := sealed.NewCeremony(s.amounts)
 	if err != nil {
@@ -253,8 +253,8 @@ func (s *setup) keep(c *cobra.Command, name string, b []byte) error {
 		}
 		return nil
 	case err == nil && !bytes.Equal(there, b):
-		return errs.New(errs.Conflict, "%s is not the key that the contributions give", name).
-			WithHint("Do not use it: whoever made it may be able to prove false sums.")
+		return errs.New(errs.Conflict, "%s is not the key that the contributions produce", name).
+			WithHint("Do not use it: its creator may be able to prove false sums.")
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A Ceremony makes the keys for proofs of so many amounts: several people add a secret each, twice. The first phase knows only the circuit's
+// A Ceremony creates the keys for proofs of so many amounts: several people add a secret each, twice. The first phase knows only the circuit's
 // size, the second the circuit. What a contribution says is checked against the one before it, so nobody has to trust anybody but himself.
 type Ceremony struct {
 	amounts int
@@ -30,7 +30,7 @@ func NewCeremony(amounts int) (*Ceremony, error) {
 	return &Ceremony{amounts, system, ecc.NextPowerOfTwo(uint64(system.GetNbConstraints()))}, nil
 }
 
-// updateSize is the bytes of the proof that a contributor knows his secret.
+// updateSize is the bytes of the proof that a contributor knows their secret.
 const updateSize = g1Size + g2Size
 
 // First adds a secret to the last contribution of the first phase; nil: to nothing.
@@ -46,7 +46,7 @@ func (c *Ceremony) First(last []byte) ([]byte, error) {
 	return write(p)
 }
 
-// Second adds a secret to the last contribution of the second phase. The first contributor gives nil, and checks the first phase.
+// Second adds a secret to the last contribution of the second phase. The first contributor passes nil, and checks the first phase.
 func (c *Ceremony) Second(first [][]byte, last []byte) ([]byte, error) {
 	p := new(mpcsetup.Phase2)
 	if last != nil {
@@ -64,11 +64,11 @@ func (c *Ceremony) Second(first [][]byte, last []byte) ([]byte, error) {
 	return write(p)
 }
 
-// Finish checks every contribution of both phases and gives the keys: the same to everybody who does so.
+// Finish checks every contribution of both phases and returns the keys, which are the same for everybody.
 func (c *Ceremony) Finish(first, second [][]byte) (*ProvingKey, *VerifyingKey, error) {
 	if len(first) < 2 || len(second) < 2 {
 		return nil, nil, errs.New(errs.Invalid, "the phases have %d and %d contributions: each needs two at least", len(first), len(second)).
-			WithHint("Who made the keys alone could prove false sums.")
+			WithHint("A single contributor could prove false sums.")
 	}
 	commons, err := c.sealFirst(first)
 	if err != nil {
@@ -119,7 +119,7 @@ func (c *Ceremony) readFirst(b []byte) (*mpcsetup.Phase1, error) {
 	n := int(c.domain)
 	size := at + 8 + g2Size + (2*n-2)*g1Size + (n-1)*g2Size + 2*n*g1Size + challengeSize
 	if len(b) != size || binary.BigEndian.Uint64(b[at:]) != c.domain || b[size-challengeSize] != challengeSize-1 {
-		return nil, errs.New(errs.Invalid, "this is no contribution to the first phase for %d amounts, or it was cut short", c.amounts)
+		return nil, errs.New(errs.Invalid, "this is not a contribution to the first phase for %d amounts, or it was cut short", c.amounts)
 	}
 	p := new(mpcsetup.Phase1)
 	return p, readPoints(p, b)
@@ -135,14 +135,14 @@ func (c *Ceremony) readSecond(p *mpcsetup.Phase2, b []byte) error {
 	size := atPowers + 4 + powers*g1Size + g2Size + updateSize + challengeSize
 	if len(b) != size || be.Uint16(b) != 0 || be.Uint32(b[atPrivate:]) != uint32(private) || be.Uint32(b[atPowers:]) != uint32(powers) ||
 		b[size-challengeSize] != challengeSize-1 {
-		return errs.New(errs.Invalid, "this is no contribution to the second phase for %d amounts, or it was cut short", c.amounts)
+		return errs.New(errs.Invalid, "this is not a contribution to the second phase for %d amounts, or it was cut short", c.amounts)
 	}
 	return readPoints(p, b)
 }
 
 func readPoints(p io.ReaderFrom, b []byte) error {
 	if n, err := p.ReadFrom(bytes.NewReader(b)); err != nil || n != int64(len(b)) {
-		return errs.New(errs.Invalid, "a contribution's bytes are no points of the curve: %w", err)
+		return errs.New(errs.Invalid, "a contribution's bytes are not points of the curve: %w", err)
 	}
 	return nil
 }

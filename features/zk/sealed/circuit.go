@@ -70,7 +70,7 @@ func (c *circuit) Define(api frontend.API) error {
 // quiet keeps gnark from logging to standard output.
 var quiet = sync.OnceFunc(logger.Disable)
 
-// compile gives the constraints for n amounts.
+// compile returns the constraints for n amounts.
 func compile(n int) (*cs.R1CS, error) {
 	if n < 1 || n > MaxAmounts {
 		return nil, errs.New(errs.Invalid, "a proof is of 1 to %d amounts, not %d", MaxAmounts, n)

@@ -15,7 +15,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Poseidon2's parameters: a state of two elements, and the rounds that gnark-crypto takes for BN254.
+// Poseidon2's parameters: a state of two elements, and gnark-crypto's default rounds for BN254. They have no security margin
+// (docs/features/zk.md), but stored commitments depend on them.
 const (
 	hashWidth         = 2
 	hashFullRounds    = 6
@@ -25,7 +26,7 @@ const (
 // amountBits bounds an amount: SQL's bigint without its sign.
 const amountBits = 63
 
-// amountTag stands above the amount in what is hashed, so that a commitment is no hash of anything else.
+// amountTag is added to the amount before hashing, so that a commitment is never the hash of anything else.
 var amountTag = new(big.Int).Lsh(new(big.Int).SetBytes([]byte("miracledb amount")), 64)
 
 var permutation = sync.OnceValue(func() *poseidon2.Permutation {
@@ -63,7 +64,7 @@ func (o *Opening) commitment() (c Commitment, err error) {
 	b := left.Bytes()
 	out, err := permutation().Compress(b[:], o.Blind[:])
 	if err != nil {
-		return c, errs.New(errs.Invalid, "%s is no blind", o.Blind)
+		return c, errs.New(errs.Invalid, "%s is not a blind", o.Blind)
 	}
 	return Commitment(out), nil
 }
@@ -79,12 +80,12 @@ func (o *Opening) Check() error {
 // String is the commitment as PostgreSQL writes a bytea.
 func (c Commitment) String() string { return `\x` + hex.EncodeToString(c[:]) }
 
-// ParseCommitment reads what String gives; \x may be missing. Errors: Invalid.
+// ParseCommitment reads what String returns; \x may be missing. Errors: Invalid.
 func ParseCommitment(s string) (c Commitment, err error) {
 	b, err := hex.DecodeString(strings.TrimPrefix(s, `\x`))
 	var e fr.Element
 	if err != nil || len(b) != len(c) || e.SetBytesCanonical(b) != nil {
-		return c, errs.New(errs.Invalid, "%.80q is no commitment: \\x and 64 hexadecimal digits", s)
+		return c, errs.New(errs.Invalid, "%.80q is not a commitment: \\x and 64 hexadecimal digits", s)
 	}
 	return Commitment(b), nil
 }

@@ -5,7 +5,7 @@
 //	circuit.go     what is proven, as constraints
 //	proof.go       proving and verifying a claim
 //	keys.go        the set-up keys and their bytes
-//	ceremony.go    how several people make them
+//	ceremony.go    how several people create them
 //
 // # Commitments
 //
@@ -14,13 +14,13 @@
 //
 // # What binds a proof to a log
 //
-// The circuit knows no log. Its public inputs are the commitments themselves, which the verifier takes from records that are proven to stand
+// The circuit knows no log. Its public inputs are the commitments themselves, which the verifier takes from records that are proven to be
 // under a signed root, and a context: the hash of that root and of everything else that was claimed. A proof for one root fits no other.
 //
 // # Who could cheat
 //
-// Whoever knows the secrets of a set-up can prove false sums. So keys are made by several people one after the other, and one of
-// them who forgets his secret is enough (BGM17, https://eprint.iacr.org/2017/1050). No keys come with the program, and none are made by one alone.
+// Whoever knows the secrets of a set-up can prove false sums. So several people create the keys in turn, and it is enough that one
+// of them discards their secret (BGM17, https://eprint.iacr.org/2017/1050). No keys come with the program, and one person cannot create any.
 //
 // The package deliberately knows no server, topic or record.
 package sealed

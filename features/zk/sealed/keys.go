@@ -51,17 +51,17 @@ func (k *VerifyingKey) UnmarshalJSON(p []byte) error {
 	switch {
 	case f.Amounts < 1 || f.Amounts > MaxAmounts, len(f.Key) != head+4+inputs*g1Size+8,
 		binary.BigEndian.Uint32(f.Key[head:]) != uint32(inputs), !bytes.Equal(f.Key[len(f.Key)-8:], make([]byte, 8)):
-		return errs.New(errs.Invalid, "this is no verifying key for %d amounts", f.Amounts)
+		return errs.New(errs.Invalid, "this is not a verifying key for %d amounts", f.Amounts)
 	}
 	quiet()
 	k.Amounts = f.Amounts
 	if n, err := k.key.ReadFrom(bytes.NewReader(f.Key)); err != nil || n != int64(len(f.Key)) {
-		return errs.New(errs.Invalid, "the verifying key's bytes are no points of the curve: %w", err)
+		return errs.New(errs.Invalid, "the verifying key's bytes are not points of the curve: %w", err)
 	}
 	return nil
 }
 
-// ProvingKey makes proofs of up to so many amounts. It holds no secret.
+// ProvingKey creates proofs of up to so many amounts. It holds no secret.
 type ProvingKey struct {
 	amounts int
 	key     groth16.ProvingKey
@@ -81,7 +81,7 @@ func (k *ProvingKey) MarshalBinary() ([]byte, error) {
 
 // UnmarshalBinary implements encoding.BinaryUnmarshaler.
 func (k *ProvingKey) UnmarshalBinary(p []byte) error {
-	notOne := errs.New(errs.Invalid, "this is no proving key, or a damaged one")
+	notOne := errs.New(errs.Invalid, "this is not a proving key, or a damaged one")
 	body, ok := bytes.CutPrefix(p, []byte(provingMagic))
 	if !ok || len(body) < 4 {
 		return notOne
@@ -93,7 +93,7 @@ func (k *ProvingKey) UnmarshalBinary(p []byte) error {
 	quiet()
 	k.amounts = int(amounts)
 	if _, err := k.key.ReadFrom(bytes.NewReader(body[4:])); err != nil {
-		return errs.New(errs.Invalid, "the proving key's bytes are no points of the curve: %w", err)
+		return errs.New(errs.Invalid, "the proving key's bytes are not points of the curve: %w", err)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (c *Claim) inputs(n int) (fr.Vector, error) {
 		return nil, errs.New(errs.Invalid, "the set-up is for 1 to %d amounts, the claim is about %d", n, len(c.Commitments))
 	}
 	if c.Value == nil || c.Value.Sign() < 0 || c.Value.BitLen() > moreBits {
-		return nil, errs.New(errs.Invalid, "%v is no sum of amounts", c.Value)
+		return nil, errs.New(errs.Invalid, "%v is not a sum of amounts", c.Value)
 	}
 	in := make(fr.Vector, 0, publicInputs(n))
 	add := func(b []byte) { in = append(in, *new(fr.Element).SetBytes(b)) }
@@ -94,7 +94,7 @@ func (k *ProvingKey) Prove(c *Claim, openings []Opening) ([]byte, error) {
 	return k.prove(a)
 }
 
-// prove makes the proof of an assignment; it fails when that breaks a constraint.
+// prove creates the proof of an assignment; it fails when that breaks a constraint.
 func (k *ProvingKey) prove(a *circuit) ([]byte, error) {
 	system, err := compile(k.amounts)
 	if err != nil {
@@ -131,7 +131,7 @@ func (k *VerifyingKey) Verify(c *Claim, proof []byte) error {
 	quiet()
 	var p groth16.Proof
 	if n, err := p.ReadFrom(bytes.NewReader(proof)); err != nil || n != proofSize {
-		return errs.New(errs.Invalid, "the proof's bytes are no points of the curve: %w", err)
+		return errs.New(errs.Invalid, "the proof's bytes are not points of the curve: %w", err)
 	}
 	if err := groth16.Verify(&p, &k.key, in); err != nil {
 		return errs.New(errs.Invalid, "the proof does not prove the claim: %w", err)
