@@ -206,7 +206,8 @@ const dummyText = "ANONYMOUS"
 
 // dummies are the valid values that say nothing, by value representation and by keyword.
 var dummies = map[string]string{"DA": "19000101", "TM": "000000", "DT": "19000101000000", "AS": "000Y", "PN": dummyText + "^", "UR": "about:blank",
-	"DS": "0", "IS": "0", "CodingSchemeDesignator": "99ANON", "TimezoneOffsetFromUTC": "+0000", "ReasonForTheAttributeModification": "CORRECT"}
+	"DS": "0", "IS": "0", "CodingSchemeDesignator": "99ANON", "LongCodeValue": "ANONYMOUS LONG CODE", "URNCodeValue": "urn:oid:2.25.0",
+	"TimezoneOffsetFromUTC": "+0000", "ReasonForTheAttributeModification": "CORRECT"}
 
 func dummy(e element) []byte {
 	for _, key := range []string{tag.Keyword(e.tag), e.vr} {

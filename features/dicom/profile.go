@@ -72,6 +72,9 @@ var technical = strings.Fields(`AcquisitionDeviceProcessingCode AcquisitionMode 
 	ReferencedOpticalPathIdentifier RescaleType ScatterCorrectionMethod SegmentAlgorithmName SegmentLabel SequenceName SoftwareVersions
 	SourceIsotopeName StackID TransmitCoilName URNCodeValue UnitsOfMeasure WindowCenterWidthExplanation`)
 
+// referenceTerms are the values of Position Reference Indicator that some objects require.
+var referenceTerms = []string{"SLIDE_CORNER", "CORNEAL_VERTEX_L", "CORNEAL_VERTEX_R"}
+
 // dropped are removed whatever the tables say. They may be present only beside an attribute that the profile removes or empties, hold the
 // original values, or are written again.
 var dropped = strings.Fields(`ClinicalTrialProtocolEthicsCommitteeName ResponsiblePersonRole PatientAlternativeCalendar
@@ -121,6 +124,10 @@ func actionOf(e element, context string, inDummy bool) action {
 	case !known, repeating, e.tag.Element == 0, e.tag.Group < 8, slices.Contains(dropped, info.Keyword):
 		return remove
 	case code == "X" && required == "1C": // the condition is that another removed attribute is present
+		return remove
+	case info.Keyword == "PositionReferenceIndicator" && slices.Contains(referenceTerms, trimUID(e.value)):
+		return keep
+	case inDummy && (strings.HasPrefix(info.Keyword, "ContextGroup") || info.Keyword == "MappingResource"): // a dummy code is in no group
 		return remove
 	case inDummy:
 		return least(required)

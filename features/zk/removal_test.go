@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
@@ -123,9 +124,9 @@ func TestRootsSurviveAFailover(t *testing.T) {
 
 // A Kafka cluster removes records without asking. A server that takes over builds the same tree, or says what it lacks.
 func TestRootsOverBrokers(t *testing.T) {
-	cluster := nodetest.Start(t)
-	client := kafka(t, []string{cluster.Kafka})
-	start := func() *nodetest.Server { return nodetest.StartWith(t, node.Config{Brokers: []string{cluster.Kafka}}) }
+	cluster := kafkatest.Borrow(t)
+	client := kafka(t, cluster.Brokers)
+	start := func() *nodetest.Server { return nodetest.StartWith(t, node.Config{Brokers: cluster.Brokers}) }
 	first := start()
 	c := first.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE votes (id int) WITH (append_only)", "INSERT INTO votes VALUES (1), (2)")
