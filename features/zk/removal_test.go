@@ -92,6 +92,9 @@ func TestRootsCoverRemovedRecords(t *testing.T) {
 		}
 		id, _ := s.Log.Topic(topic)
 		nodetest.Until(t, "the records of "+topic+" to be removed", func() bool {
+			if err := s.Runner.Checkpoint(t.Context()); err != nil { // the log keeps what the views have not saved
+				t.Fatal(err)
+			}
 			b, err := s.Log.Bounds(log.Partition{Topic: id.ID})
 			return err == nil && max(b.Start, b.Clean) == 4
 		})
