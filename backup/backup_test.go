@@ -605,7 +605,7 @@ func TestOpen(t *testing.T) {
 			t.Fatal(in, err)
 		}
 	}
-	for in, kind := range map[string]errs.Kind{"": errs.Invalid, "s3://bucket/x": errs.Unsupported, "file://var/b": errs.Invalid, "gs://b": errs.Unsupported} {
+	for in, kind := range map[string]errs.Kind{"": errs.Invalid, "s3://": errs.Invalid, "s3://id:secret@b": errs.Invalid, "s3://b?endpoint=nowhere": errs.Invalid, "s3://b?regoin=x": errs.Invalid, "file://var/b": errs.Invalid, "gs://b": errs.Unsupported} {
 		if _, err := Open(in); !errs.Is(err, kind) {
 			t.Fatal(in, err)
 		}

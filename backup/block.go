@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync"
@@ -142,6 +143,8 @@ func decodeItem(p []byte) (it item, rest []byte, err error) {
 type Block struct {
 	// SHA256 is the digest of the stored bytes in hex: the block's name.
 	SHA256 string `json:"sha256"`
+	// Object is the block's name in the store, where that is not made of SHA256 alone.
+	Object string `json:"object,omitempty"`
 	// XXH3 is the 64-bit digest of the contents in hex.
 	XXH3 string `json:"xxh3"`
 	// Size is the stored bytes, Raw those of the contents.
@@ -154,10 +157,20 @@ type Block struct {
 	LastTime  time.Time `json:"last_time,omitzero"`
 }
 
-const blockFolder = "blocks/"
+const (
+	blockFolder = "blocks/"
+	blockSuffix = ".zst"
+)
 
 // object is the name of the block in its store: folders of one 256th keep directories small.
-func (b *Block) object() string { return blockFolder + b.SHA256[:2] + "/" + b.SHA256 + ".zst" }
+func (b *Block) object() string {
+	if b.Object != "" {
+		return b.Object
+	}
+	return blockObject(b.SHA256)
+}
+
+func blockObject(stem string) string { return blockFolder + stem[:2] + "/" + stem + blockSuffix }
 
 func (b *Block) String() string {
 	if b.Last.IsZero() {
@@ -169,6 +182,9 @@ func (b *Block) String() string {
 func (b *Block) validate() error {
 	if err := validDigest(b.SHA256); err != nil {
 		return err
+	}
+	if b.Object != "" && (!fs.ValidPath(b.Object) || !strings.HasSuffix(b.Object, blockSuffix)) {
+		return errs.New(errs.Corrupt, "block %s has the invalid name %.200q", b.SHA256, b.Object)
 	}
 	if b.Raw <= 0 || b.Raw > maxBlock || b.Size <= 0 || b.Size > maxBlock {
 		return errs.New(errs.Corrupt, "block %s of %d bytes, %d unpacked", b.SHA256, b.Size, b.Raw)

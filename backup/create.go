@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"slices"
 
@@ -19,6 +20,8 @@ const readBytes = blockSize
 type CreateOptions struct {
 	Log   log.Log
 	Store Store
+	// Key opens a Store that is not unlocked yet, and encrypts an empty one.
+	Key Key
 	// ClusterID names the cluster: a repository holds the backups of one.
 	ClusterID string
 	// Tool names the program in the manifest.
@@ -36,8 +39,12 @@ type CreateOptions struct {
 	Clock clock.Clock
 	// Progress is told how many appends are done, of how many. It is called from one goroutine.
 	Progress func(done, total int64)
+	// FileProgress is told the same of the snapshot's bytes, which come first.
+	FileProgress func(done, total int64)
 
 	blockSize, perList int // for tests; 0: the constants
+	// suffix ends the names of new blocks. Under a lease it is random: a prune that was paused may yet delete any name that was unused.
+	suffix string
 }
 
 // Create makes a backup: a snapshot, and the log up to it. It takes over the blocks of the newest backup that this log
@@ -50,6 +57,21 @@ func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 		o.Clock = clock.System{}
 	}
 	o.blockSize, o.perList = cmp.Or(o.blockSize, blockSize), cmp.Or(o.perList, blocksPerList)
+	if _, unlocked := o.Store.(*encrypted); !unlocked {
+		if o.Store, err = Unlock(ctx, o.Store, o.Key, true); err != nil {
+			return nil, err
+		}
+	}
+	if m, err = o.create(ctx); errors.Is(err, errLeaseLost) {
+		m, err = o.create(ctx)
+	}
+	return m, err
+}
+
+func (o *CreateOptions) create(ctx context.Context) (m *Manifest, err error) {
+	if o.Store.Leased() {
+		o.suffix = "-" + rand.Text()[:10]
+	}
 	release, err := o.Store.Lock(ctx)
 	if err != nil {
 		return nil, err
@@ -134,12 +156,12 @@ func (o *CreateOptions) inherit(ctx context.Context, m, prev *Manifest) (*origin
 	if err != nil {
 		return nil, err
 	}
-	from := &origin{known: &known{blocks: map[string]bool{}}, files: map[string]*File{}}
+	from := &origin{known: &known{blocks: map[string]string{}}, files: map[string]*File{}}
 	for _, b := range slices.Concat(blocks, prev.Snapshot.blocks(), x.blocks()) {
 		if err := b.present(sizes); err != nil {
 			return nil, err
 		}
-		from.blocks[b.SHA256] = true
+		from.blocks[b.SHA256] = b.object()
 	}
 	for i := range x.Files {
 		from.files[x.Files[i].Name] = &x.Files[i]
@@ -287,6 +309,9 @@ func (o *CreateOptions) finish(ctx context.Context, m *Manifest, x *Index) error
 		return errs.New(errs.Internal, "the new manifest: %w", err)
 	}
 	data, err := encodeManifest(m)
+	if err == nil {
+		err = o.Store.Held(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,26 @@ func (d *Directory) path(name string) string {
 }
 
 // Put: see Store. The object is written beside the others, synced, and renamed into place.
-func (d *Directory) Put(ctx context.Context, name string, data []byte) (err error) {
+func (d *Directory) Put(ctx context.Context, name string, data []byte) error {
+	return d.place(ctx, name, data, d.fs.Rename)
+}
+
+// Create: see Store. A hard link, unlike a rename, does not replace a file.
+func (d *Directory) Create(ctx context.Context, name string, data []byte) error {
+	if d.fs == vfs.Default {
+		vfs.CreatePrivately()
+	}
+	return d.place(ctx, name, data, func(temp, final string) error {
+		if err := d.fs.Link(temp, final); errors.Is(err, os.ErrExist) {
+			return errs.New(errs.Exists, "%s already has the object %s", d.URL(), name)
+		} else if err != nil {
+			return err
+		}
+		return d.remove(temp)
+	})
+}
+
+func (d *Directory) place(ctx context.Context, name string, data []byte, move func(temp, final string) error) (err error) {
 	defer func() { err = d.wrap("writing", name, err) }()
 	if err := ctx.Err(); err != nil {
 		return err
@@ -55,7 +74,7 @@ func (d *Directory) Put(ctx context.Context, name string, data []byte) (err erro
 	if err := d.write(temp, data); err != nil {
 		return errors.Join(err, d.remove(temp))
 	}
-	if err := d.fs.Rename(temp, final); err != nil {
+	if err := move(temp, final); err != nil {
 		return errors.Join(err, d.remove(temp))
 	}
 	return vfs.SyncDir(d.fs, d.fs.PathDir(final))
@@ -226,6 +245,12 @@ func (d *Directory) Lock(context.Context) (release func() error, err error) {
 	}
 	return held.Close, nil
 }
+
+// Leased: see Store. The operating system releases the lock when its holder ends, and not before.
+func (d *Directory) Leased() bool { return false }
+
+// Held: see Store.
+func (d *Directory) Held(context.Context) error { return nil }
 
 func (d *Directory) exists(path string) bool {
 	_, err := d.fs.Stat(path)

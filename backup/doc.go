@@ -10,8 +10,8 @@
 // over the blocks of the one before and adds those that are new. A backup counts once its manifest is
 // there; one that was cut short leaves blocks that nothing names, which Prune removes.
 //
-// Create, List, Verify, Prune and Restore work on a Store: four operations on named objects, and a lock that keeps
-// writers apart. Directory is the one built; object stores fit the same interface and format.
+// Create, List, Verify, Prune and Restore work on a Store: named objects, and a lock that keeps
+// writers apart. It is a Directory or a Bucket, and Unlock adds encryption to either.
 //
 // docs/internals/format/backup.md draws the format, DESIGN.md says why it is so. The package deliberately knows no SQL, no view and
 // nothing of a data directory beyond where the log is in it.

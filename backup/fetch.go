@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"iter"
-	"runtime"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -57,7 +56,7 @@ func fetchAll(ctx context.Context, s Store, blocks []Block) iter.Seq[contents] {
 	return func(yield func(contents) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		ahead := runtime.GOMAXPROCS(0) + 1
+		ahead := blocksAtOnce(s)
 		queue := make([]chan contents, 0, ahead)
 		for next := 0; next < len(blocks) || len(queue) > 0; {
 			for ; next < len(blocks) && len(queue) < ahead; next++ {

@@ -110,13 +110,13 @@ func (l *BlockList) decode(data []byte) ([]Block, error) {
 
 // known are the blocks that backups of a repository name, as far as their lists can be read.
 type known struct {
-	blocks map[string]bool // by SHA-256
+	blocks map[string]string // their objects, by SHA-256
 	// cuts are the appends that end a block of the newest backup.
 	cuts map[log.Position]bool
 }
 
 func readKnown(ctx context.Context, s Store, whole []*Manifest) (*known, error) {
-	k := &known{map[string]bool{}, map[log.Position]bool{}}
+	k := &known{map[string]string{}, map[log.Position]bool{}}
 	lists := newBlockLists(s)
 	for i, m := range whole {
 		blocks, err := lists.all(ctx, m)
@@ -128,11 +128,11 @@ func readKnown(ctx context.Context, s Store, whole []*Manifest) (*known, error) 
 		}
 		if x, err := m.index(ctx, s); err == nil && i == 0 {
 			for _, b := range x.blocks() {
-				k.blocks[b.SHA256] = true
+				k.blocks[b.SHA256] = b.object()
 			}
 		}
 		for j := range blocks {
-			k.blocks[blocks[j].SHA256] = true
+			k.blocks[blocks[j].SHA256] = blocks[j].object()
 			if last := blocks[j].Last; i == 0 && (j+1 == len(blocks) || blocks[j+1].First != last) {
 				k.cuts[last.Position] = true
 			}

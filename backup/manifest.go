@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -259,8 +260,14 @@ func readManifests(ctx context.Context, s Store) (whole []*Manifest, damaged []d
 			continue
 		}
 		data, err := s.Get(ctx, o.Name, maxManifest)
-		if errs.Is(err, errs.Canceled) {
+		if errs.Is(err, errs.Canceled) || errs.Is(err, errs.Unavailable) && s.Leased() {
 			return nil, nil, err
+		}
+		if errs.Is(err, errs.NotFound) { // pruned since the listing
+			continue
+		}
+		if err == nil && bytes.HasPrefix(data, []byte(cipherMagic)) {
+			return nil, nil, errs.New(errs.Denied, "%s is encrypted, and was opened without a key or has lost its object %q", s.URL(), keyObject)
 		}
 		var m *Manifest
 		if err == nil {

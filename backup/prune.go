@@ -21,6 +21,8 @@ type PruneOptions struct {
 	DryRun bool
 	// Clock tells the age. Default: the system's.
 	Clock clock.Clock
+	// Progress is told how many objects are deleted, of how many. It may be nil.
+	Progress func(done, total int64)
 
 	latest *Manifest
 }
@@ -30,7 +32,9 @@ type Pruned struct {
 	Backups []string `json:"backups"`
 	Blocks  int      `json:"blocks"`
 	Bytes   int64    `json:"bytes"`
-	DryRun  bool     `json:"dry_run,omitempty"`
+	// Pending is the size of the unused objects that stay in an object store until a prune a day later.
+	Pending int64 `json:"pending,omitempty"`
+	DryRun  bool  `json:"dry_run,omitempty"`
 }
 
 // Prune removes backups, and the blocks that no backup names any more: manifests first, so that one that is there can
@@ -71,10 +75,10 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 		}
 		p.Backups = append(p.Backups, m.ID)
 	}
-	if _, _, err := o.sweep(ctx, listFolder, named); err != nil {
-		return p, err
+	unused, err := o.unused(ctx, named)
+	if err == nil {
+		err = o.sweep(ctx, unused, &p)
 	}
-	p.Blocks, p.Bytes, err = o.sweep(ctx, blockFolder, named)
 	return p, err
 }
 
@@ -104,23 +108,16 @@ func (o *PruneOptions) named(ctx context.Context, whole []*Manifest) (map[string
 	return named, nil
 }
 
-// sweep removes the objects of a folder that are not named.
-func (o *PruneOptions) sweep(ctx context.Context, folder string, named map[string]bool) (n int, size int64, err error) {
-	objects, err := o.Store.List(ctx, folder)
-	if err != nil {
-		return 0, 0, err
-	}
-	for _, obj := range objects {
-		if named[obj.Name] {
-			continue
+// unused lists the objects that are not named.
+func (o *PruneOptions) unused(ctx context.Context, named map[string]bool) (unused []Object, err error) {
+	for _, folder := range []string{listFolder, blockFolder} {
+		objects, err := o.Store.List(ctx, folder)
+		if err != nil {
+			return nil, err
 		}
-		if err := o.remove(ctx, obj.Name); err != nil {
-			return n, size, err
-		}
-		n++
-		size += obj.Size
+		unused = append(unused, slices.DeleteFunc(objects, func(obj Object) bool { return named[obj.Name] })...)
 	}
-	return n, size, nil
+	return unused, nil
 }
 
 // goes decides on the backup that is the i-th newest.
@@ -129,11 +126,4 @@ func (o *PruneOptions) goes(i int, m *Manifest) bool {
 		return false
 	}
 	return i >= o.Keep && o.Clock.Now().Sub(m.Created) >= o.OlderThan
-}
-
-func (o *PruneOptions) remove(ctx context.Context, name string) error {
-	if o.DryRun {
-		return nil
-	}
-	return o.Store.Delete(ctx, name)
 }

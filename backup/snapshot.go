@@ -74,6 +74,7 @@ func (o *CreateOptions) copySnapshot(ctx context.Context, m *Manifest, x *Index,
 	defer up.stop()
 	x.Covered = image.Covered
 	slices.Sort(image.CoveredPaths)
+	report := o.fileProgress(image.Files)
 	for _, e := range image.Files {
 		name, err := filepath.Rel(image.Dir, e.Path)
 		if err != nil {
@@ -81,7 +82,7 @@ func (o *CreateOptions) copySnapshot(ctx context.Context, m *Manifest, x *Index,
 		}
 		f := File{Name: name, Standalone: slices.Contains(image.Standalone, name)}
 		_, f.Covered = slices.BinarySearch(image.CoveredPaths, e.Path)
-		if err := o.copyFile(up, e, &f, from.files[name]); err != nil {
+		if err := o.copyFile(up, e, &f, from.files[name], report); err != nil {
 			return end, up.failure(err)
 		}
 		x.Files = append(x.Files, f)
@@ -93,6 +94,19 @@ func (o *CreateOptions) copySnapshot(ctx context.Context, m *Manifest, x *Index,
 		blocks = blocks[n:]
 	}
 	return end, err
+}
+
+// fileProgress returns a function that counts bytes of the files as done.
+func (o *CreateOptions) fileProgress(files []vfs.Extent) func(bytes int64) {
+	var done, total int64
+	for _, e := range files {
+		total += e.Size
+	}
+	return func(bytes int64) {
+		if done += bytes; o.FileProgress != nil {
+			o.FileProgress(done, total)
+		}
+	}
 }
 
 // starts records the starts of a log that does not record their moves.
@@ -110,7 +124,7 @@ func starts(l log.Log, at log.Stamp) (moves []log.StartMove) {
 
 // copyFile hands the blocks of a file to up, and leaves room for them in f. A file that has not changed since the last snapshot is
 // not read; of one that has, the blocks that are equal are not packed again.
-func (o *CreateOptions) copyFile(up *uploads, e vfs.Extent, f, before *File) error {
+func (o *CreateOptions) copyFile(up *uploads, e vfs.Extent, f, before *File, report func(bytes int64)) error {
 	file, err := os.Open(e.Path)
 	if err != nil {
 		return err
@@ -134,6 +148,7 @@ func (o *CreateOptions) copyFile(up *uploads, e vfs.Extent, f, before *File) err
 			up.reuse(b)
 		}
 		f.Blocks = make([]Block, len(before.Blocks))
+		report(f.Size)
 		return nil
 	}
 	for left := f.Size; left > 0; f.Blocks = append(f.Blocks, Block{}) {
@@ -142,6 +157,7 @@ func (o *CreateOptions) copyFile(up *uploads, e vfs.Extent, f, before *File) err
 			return &os.PathError{Op: "read", Path: e.Path, Err: err}
 		}
 		left -= int64(len(raw))
+		report(int64(len(raw)))
 		if i := len(f.Blocks); i < len(before.Blocks) && before.Blocks[i].Raw == int64(len(raw)) && before.Blocks[i].XXH3 == hexXXH3(raw) {
 			up.reuse(before.Blocks[i])
 		} else if err := up.add(Block{}, raw); err != nil {

@@ -16,6 +16,8 @@ type Store interface {
 	// Put writes a whole object: when it returns nil the object is durable, and at no moment can another reader see a
 	// part of it. An object of the same name is replaced.
 	Put(ctx context.Context, name string, data []byte) error
+	// Create is Put unless the name exists. Of several writers one succeeds. Errors: Exists.
+	Create(ctx context.Context, name string, data []byte) error
 	// Get reads a whole object. Errors: NotFound, Limit (larger than maxBytes).
 	Get(ctx context.Context, name string, maxBytes int64) ([]byte, error)
 	// Stat describes one object. Errors: NotFound.
@@ -26,6 +28,10 @@ type Store interface {
 	Delete(ctx context.Context, name string) error
 	// Lock keeps other writers out until release, or until the process ends. Errors: Unavailable (somebody has it).
 	Lock(ctx context.Context) (release func() error, err error)
+	// Leased reports whether the lock is a lease: it outlasts a killed writer for a while, and a paused writer can lose it.
+	Leased() bool
+	// Held confirms that the lock is still held. Errors: Unavailable.
+	Held(ctx context.Context) error
 	// URL names the store to people.
 	URL() string
 }
@@ -37,7 +43,8 @@ type Object struct {
 	Modified time.Time
 }
 
-// Open gives the store of a URL: file:///path or a plain path. Errors: Invalid (no URL), Unsupported (other schemes).
+// Open gives the store of a URL: s3://bucket/prefix, file:///path or a plain path. It neither reads nor decrypts: see Unlock.
+// Errors: Invalid (no URL), Unsupported (other schemes).
 func Open(rawURL string) (Store, error) {
 	if rawURL == "" {
 		return nil, errs.New(errs.Invalid, "no backup repository is named").WithHint("Give one, such as file:///var/backups/miracledb.")
@@ -49,10 +56,16 @@ func Open(rawURL string) (Store, error) {
 	u, err := url.Parse(rawURL)
 	switch {
 	case err != nil:
-		return nil, errs.New(errs.Invalid, "backup repository %q: %w", rawURL, err)
+		return nil, errs.New(errs.Invalid, "invalid URL of the backup repository: %w", cause(err))
+	case scheme == "s3":
+		b, err := openBucket(u)
+		if err != nil {
+			return nil, err
+		}
+		return b, nil
 	case scheme != "file":
-		return nil, errs.New(errs.Unsupported, "backup repository %q: %s is not supported yet", rawURL, scheme).
-			WithHint("Use a directory: file:///path.")
+		return nil, errs.New(errs.Unsupported, "backup repository %q: %s is not supported", u.Redacted(), scheme).
+			WithHint("Use file:///path, or s3://bucket/prefix for S3 and compatible servers.")
 	case u.Host != "" && u.Host != "localhost":
 		return nil, errs.New(errs.Invalid, "backup repository %q names the host %q", rawURL, u.Host).
 			WithHint("A path has three slashes: file:///path.")

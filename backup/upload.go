@@ -10,13 +10,15 @@ import (
 
 // uploads packs and writes blocks on all processors, and keeps their order. Memory is a block for each worker.
 type uploads struct {
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	store  Store
-	there  map[string]bool // blocks that some backup names, so that they are durable
-	slots  chan struct{}
-	wg     sync.WaitGroup
-	mu     struct {
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	store   Store
+	there   map[string]string          // see known.blocks
+	rewrite bool                       // those too are written
+	name    func(digest string) string // of a new block's object
+	slots   chan struct{}
+	wg      sync.WaitGroup
+	mu      struct {
 		sync.Mutex
 		blocks       []Block
 		written      int
@@ -25,12 +27,18 @@ type uploads struct {
 }
 
 func (o *CreateOptions) newUploads(ctx context.Context, from *origin) *uploads {
-	u := &uploads{store: o.Store, slots: make(chan struct{}, runtime.GOMAXPROCS(0)+1)}
-	if !o.Full {
-		u.there = from.blocks
-	}
+	u := &uploads{store: o.Store, there: from.blocks, rewrite: o.Full, name: func(digest string) string { return blockObject(digest + o.suffix) },
+		slots: make(chan struct{}, blocksAtOnce(o.Store))}
 	u.ctx, u.cancel = context.WithCancelCause(ctx)
 	return u
+}
+
+// blocksAtOnce is how many blocks are on their way to or from a store: enough for the processors, and for an object store's latency.
+func blocksAtOnce(s Store) int {
+	if s.Leased() {
+		return max(runtime.GOMAXPROCS(0)+1, 8)
+	}
+	return runtime.GOMAXPROCS(0) + 1
 }
 
 // add hands one block to a worker, once one is free. An error is that of any worker.
@@ -62,8 +70,14 @@ func (u *uploads) reuse(b Block) {
 
 func (u *uploads) upload(at int, b Block, raw []byte) error {
 	stored := b.seal(raw)
-	there := u.there[b.SHA256]
-	if there {
+	object, there := u.there[b.SHA256]
+	if !there {
+		object = u.name(publicDigest(u.store, b.SHA256))
+	}
+	if object != b.object() {
+		b.Object = object
+	}
+	if there = there && !u.rewrite; there {
 		o, err := u.store.Stat(u.ctx, b.object())
 		if err != nil && !errs.Is(err, errs.NotFound) {
 			return err

@@ -153,10 +153,10 @@ func (v *verifying) damage(n *needed, err error) {
 func (v *verifying) need(m *Manifest, blocks []Block, appends bool) {
 	for i := range blocks {
 		b := &blocks[i]
-		n := v.needed[b.SHA256]
+		n := v.needed[b.object()]
 		if n == nil {
 			n = &needed{block: b, backup: m.ID, appends: appends}
-			v.needed[b.SHA256] = n
+			v.needed[b.object()] = n
 			v.order = append(v.order, n)
 			v.Blocks++
 			v.Bytes += b.Size
@@ -214,14 +214,17 @@ func (v *verifying) contents(ctx context.Context) error {
 	done := int64(0)
 	for c := range fetchAll(ctx, v.store, blocks) {
 		err := c.err
-		if err == nil && v.needed[c.block.SHA256].appends {
+		if err == nil && v.needed[c.block.object()].appends {
 			err = c.block.visit(c.raw, checkBatches)
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		if errs.Is(err, errs.Unavailable) && v.store.Leased() { // a store that is down says nothing about its objects
+			return err
+		}
 		if err != nil {
-			v.damage(v.needed[c.block.SHA256], err)
+			v.damage(v.needed[c.block.object()], err)
 		}
 		done += c.block.Size
 		v.progress(done, v.Bytes)

@@ -23,11 +23,15 @@ type backupInput struct {
 	Body struct {
 		Repo string `json:"repo" doc:"the repository, as the server reaches it" example:"file:///var/backups/miracledb" minLength:"1"`
 		Full bool   `json:"full,omitempty" doc:"read the whole log again and write every block anew"`
+		Key  []byte `json:"key,omitempty" doc:"the 32 bytes that open an encrypted repository, or encrypt a new one"`
 	}
 }
 
 // BackupEvent is one line of the answer to POST /v1/backups. The last one has Backup or Error.
 type BackupEvent struct {
+	// BytesDone and BytesTotal count the snapshot, which comes first.
+	BytesDone  int64 `json:"bytes_done,omitempty"`
+	BytesTotal int64 `json:"bytes_total,omitempty"`
 	// Done and Total count appends.
 	Done   int64           `json:"done,omitempty"`
 	Total  int64           `json:"total,omitempty"`
@@ -53,7 +57,9 @@ func registerBackup(api huma.API, o Options) {
 			return &huma.StreamResponse{Body: func(h huma.Context) {
 				h.SetHeader("Content-Type", "application/x-ndjson")
 				s := backupStream{out: h}
-				m, err := o.Backup(h.Context(), in.Body.Repo, backup.CreateOptions{Store: store, Full: in.Body.Full, Progress: s.progress})
+				m, err := o.Backup(h.Context(), in.Body.Repo, backup.CreateOptions{Store: store, Key: in.Body.Key, Full: in.Body.Full,
+					Progress:     func(done, total int64) { s.progress(BackupEvent{Done: done, Total: total}) },
+					FileProgress: func(done, total int64) { s.progress(BackupEvent{BytesDone: done, BytesTotal: total}) }})
 				s.end(m, err)
 			}}, nil
 		})
@@ -127,12 +133,12 @@ type backupStream struct {
 	last time.Time
 }
 
-func (s *backupStream) progress(done, total int64) {
+func (s *backupStream) progress(e BackupEvent) {
 	if time.Since(s.last) < progressEvery {
 		return
 	}
 	s.last = time.Now()
-	s.write(BackupEvent{Done: done, Total: total})
+	s.write(e)
 }
 
 func (s *backupStream) end(m *backup.Manifest, err error) {

@@ -31,7 +31,7 @@ func TestBackup(t *testing.T) {
 		text   string
 	}{
 		`{"repo":""}`:              {422, "repo"},
-		`{"repo":"s3://b"}`:        {404, "s3 is not supported yet"},
+		`{"repo":"gs://b"}`:        {404, "gs is not supported"},
 		`{"repo":"file://h/x"}`:    {400, "three slashes"},
 		`{}`:                       {422, "repo"},
 		`{"repo":"/proc/nowhere"}`: {200, `"error":"`},

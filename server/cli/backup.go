@@ -25,11 +25,12 @@ import (
 
 func newBackup() *cobra.Command {
 	return parent("backup", "Make, list, verify and prune backups", newBackupCreate(), newBackupList(), newBackupVerify(), newBackupPrune(),
-		newBackupHolds(), newBackupForget())
+		newBackupHolds(), newBackupForget(), newBackupRekey())
 }
 
 func addRepoFlag(cmd *cobra.Command) {
-	cmd.Flags().String("repo", "", "backup repository, file:///path")
+	cmd.Flags().String("repo", "", "backup repository: file:///path or s3://bucket/prefix")
+	cmd.Flags().String("repo-key-file", "", "file with the 32 bytes that open an encrypted repository, or encrypt a new one (default: MIRACLEDB_REPO_KEY_FILE)")
 }
 
 // repository is the address that --repo gives: a path is made absolute, since a server has another working directory.
@@ -51,7 +52,15 @@ func openRepository(cmd *cobra.Command) (backup.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return backup.Open(repo)
+	store, err := backup.Open(repo)
+	if err != nil {
+		return nil, err
+	}
+	key, err := repositoryKey(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return backup.Unlock(cmd.Context(), store, key, false)
 }
 
 func newBackupCreate() *cobra.Command {
@@ -120,8 +129,13 @@ func backupStopped(cmd *cobra.Command, repo string, full bool, p *progress) (*ba
 	if err != nil {
 		return nil, err
 	}
-	m, err := node.BackupStopped(cmd.Context(), settings.value("data"), backup.CreateOptions{Store: store, Full: full,
-		Progress: func(done, total int64) { p.set("backing up, appends", done, total) }})
+	key, err := repositoryKey(cmd)
+	if err != nil {
+		return nil, err
+	}
+	m, err := node.BackupStopped(cmd.Context(), settings.value("data"), backup.CreateOptions{Store: store, Key: key, Full: full,
+		FileProgress: func(done, total int64) { p.set("backing up, snapshot", done, total) },
+		Progress:     func(done, total int64) { p.set("backing up, appends", done, total) }})
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +148,13 @@ func backupRunning(cmd *cobra.Command, repo string, full bool, p *progress) (*ba
 	if err != nil {
 		return nil, err
 	}
-	body, err := json.Marshal(map[string]any{"repo": repo, "full": full})
+	request := map[string]any{"repo": repo, "full": full}
+	if key, err := keyForServer(cmd, server); err != nil {
+		return nil, err
+	} else if key != nil {
+		request["key"] = key
+	}
+	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
@@ -158,8 +178,11 @@ func backupRunning(cmd *cobra.Command, repo string, full bool, p *progress) (*ba
 			return e.Backup, nil
 		case e.Error != "":
 			return nil, &errs.Error{Kind: errs.Unavailable, Message: e.Error, Hint: e.Hint}
+		case e.BytesTotal > 0:
+			p.set("backing up, snapshot", e.BytesDone, e.BytesTotal)
+		default:
+			p.set("backing up, appends", e.Done, e.Total)
 		}
-		p.set("backing up, appends", e.Done, e.Total)
 	}
 	return nil, errs.New(errs.Unknown, "%s went away before the backup ended: %w", server, errors.Join(lines.Err(), io.ErrUnexpectedEOF)).
 		WithHint("`miracledb backup list` shows whether it is there.")
@@ -334,7 +357,10 @@ The newest backup always stays. With neither, only what was left by backups that
 			if o.Store, err = openRepository(cmd); err != nil {
 				return err
 			}
+			p := newProgress(cmd.ErrOrStderr(), "pruning")
+			o.Progress = func(done, total int64) { p.set("pruning", done, total) }
 			gone, err := backup.Prune(cmd.Context(), o)
+			p.end()
 			if err != nil {
 				return err
 			}
@@ -349,6 +375,9 @@ The newest backup always stays. With neither, only what was left by backups that
 				fmt.Fprintf(cmd.OutOrStdout(), "%s backup %s\n", verb, id)
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s and %s (%v)\n", verb, plural(len(gone.Backups), "backup"), plural(gone.Blocks, "block"), limit.Bytes(gone.Bytes))
+			if gone.Pending > 0 {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%v are unused: a prune removes them a day after it first found them\n", limit.Bytes(gone.Pending))
+			}
 			return err
 		},
 	}

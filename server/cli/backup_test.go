@@ -103,7 +103,7 @@ func TestBackupFaults(t *testing.T) {
 		{"backup create --repo r --data d --server http://x", 2, "give one of them"},
 		{"backup create --repo r --server http://127.0.0.1:1", 1, "hint: Start one"},
 		{"backup create --repo " + dir + " --data /nonexistent", 1, "hint: Name the server's data directory"},
-		{"backup list --repo s3://bucket", 1, "s3 is not supported yet"},
+		{"backup list --repo gs://bucket", 1, "gs is not supported"},
 		{"backup verify --repo " + filepath.Join(t.TempDir(), "none"), 1, "has no backup"},
 		{"backup verify --repo r --level deep", 2, "hint: Use quick, full or sandbox"},
 		{"backup prune --repo r --older-than soon", 2, "is no age"},
