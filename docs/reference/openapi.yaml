@@ -153,6 +153,12 @@ components:
       properties:
         backup:
           $ref: "#/components/schemas/Summary"
+        bytes_done:
+          format: int64
+          type: integer
+        bytes_total:
+          format: int64
+          type: integer
         done:
           format: int64
           type: integer
@@ -170,6 +176,10 @@ components:
         full:
           description: read the whole log again and write every block anew
           type: boolean
+        key:
+          contentEncoding: base64
+          description: the 32 bytes that open an encrypted repository, or encrypt a new one
+          type: string
         repo:
           description: the repository, as the server reaches it
           examples:
