@@ -121,7 +121,7 @@ func TestBackupFaults(t *testing.T) {
 		}
 	}
 	server(t)
-	if code, _, fault := call(t, "backup", "create", "--repo", "gs://bucket"); code != 1 || !strings.Contains(fault, "gs is not supported yet") || !strings.Contains(fault, "hint: Use a directory") {
+	if code, _, fault := call(t, "backup", "create", "--repo", "gs://bucket"); code != 1 || !strings.Contains(fault, "gs is not supported") || !strings.Contains(fault, "hint: Use file:///path, or s3:") {
 		t.Error(code, fault)
 	}
 	if code, _, fault := call(t, "backup", "create", "--repo", "/proc/nowhere"); code != 1 || !strings.Contains(fault, "/proc/nowhere") {
