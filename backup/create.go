@@ -45,6 +45,10 @@ type CreateOptions struct {
 	blockSize, perList int // for tests; 0: the constants
 	// suffix ends the names of new blocks. Under a lease it is random: a prune that was paused may yet delete any name that was unused.
 	suffix string
+	role   role
+	// segment begins the names of the blocks of an archive's segment, which ends after about maxBytes.
+	segment  string
+	maxBytes int
 }
 
 // Create makes a backup: a snapshot, and the log up to it. It takes over the blocks of the newest backup that this log
@@ -79,7 +83,8 @@ func (o *CreateOptions) create(ctx context.Context) (m *Manifest, err error) {
 	defer func() { err = errors.Join(err, release()) }()
 	now := o.Clock.Now().UTC()
 	m = &Manifest{Summary: Summary{ID: newID(now), ClusterID: o.ClusterID, Tool: o.Tool, Created: now, Covered: now, Paused: o.Paused}, format: manifestFormat}
-	from, err := o.begin(ctx, m)
+	x := &Index{}
+	from, err := o.begin(ctx, m, x)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +94,6 @@ func (o *CreateOptions) create(ctx context.Context) (m *Manifest, err error) {
 		return nil, err
 	}
 	defer o.Log.Unpin(running)
-	x := &Index{}
 	end, err := o.copySnapshot(ctx, m, x, from)
 	if err == nil {
 		err = o.copyLog(ctx, m, from, end)
@@ -99,6 +103,9 @@ func (o *CreateOptions) create(ctx context.Context) (m *Manifest, err error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if o.role == folding { // the hold follows the segments
+		return m, nil
 	}
 	return m, o.Log.Pin(log.HoldPrefix+o.Store.URL(), m.To.Position)
 }
@@ -110,20 +117,34 @@ type origin struct {
 	files  map[string]*File // of the snapshot before
 }
 
-// begin finds the backup to continue and takes over its blocks. When there is none it returns the blocks that are there.
-func (o *CreateOptions) begin(ctx context.Context, m *Manifest) (*origin, error) {
-	whole, _, err := readManifests(ctx, o.Store)
-	if err != nil {
-		return nil, err
-	}
-	for _, prev := range whole {
+func (o *CreateOptions) checkCluster(r *inventory) error {
+	for _, prev := range r.backups {
 		if prev.ClusterID != o.ClusterID {
-			return nil, errs.New(errs.Conflict, "%s holds backups of cluster %s, this is %s", o.Store.URL(), prev.ClusterID, o.ClusterID).
+			return errs.New(errs.Conflict, "%s holds backups of cluster %s, this is %s", o.Store.URL(), prev.ClusterID, o.ClusterID).
 				WithHint("Use a repository of its own for each cluster.")
 		}
 	}
-	for _, prev := range whole {
-		if o.Full {
+	return nil
+}
+
+// begin finds the backup to continue and takes over its blocks. When there is none it returns the blocks that are there.
+func (o *CreateOptions) begin(ctx context.Context, m *Manifest, x *Index) (*origin, error) {
+	r, err := readRepository(ctx, o.Store)
+	if err == nil {
+		err = o.checkCluster(r)
+	}
+	if err == nil && o.role == beginning {
+		err = o.beginChain(m, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if o.role == folding {
+		return o.fold(ctx, m, x, r)
+	}
+	_, shared := o.Log.(log.SharedLog)
+	for _, prev := range r.all {
+		if o.Full || shared && prev.trimmed() { // a snapshot without the log needs all appends
 			break
 		}
 		goesOn, err := o.continues(ctx, prev)
@@ -138,7 +159,7 @@ func (o *CreateOptions) begin(ctx context.Context, m *Manifest) (*origin, error)
 			return from, err
 		}
 	}
-	known, err := readKnown(ctx, o.Store, whole)
+	known, err := readKnown(ctx, o.Store, r.backups)
 	return &origin{known: known}, err
 }
 
@@ -166,7 +187,9 @@ func (o *CreateOptions) inherit(ctx context.Context, m, prev *Manifest) (*origin
 	for i := range x.Files {
 		from.files[x.Files[i].Name] = &x.Files[i]
 	}
-	m.Previous = prev.ID
+	if m.Previous, m.Points = prev.ID, slices.Clone(prev.Points); prev.chain != nil {
+		m.Previous = prev.chain.base.ID
+	}
 	m.From, m.Prior, m.To = prev.From, prev.Prior, prev.To
 	m.FromTime, m.ToTime, m.Appends = prev.FromTime, prev.ToTime, prev.Appends
 	m.Lists, m.Blocks = slices.Clone(prev.Lists), slices.Clone(prev.Blocks)
@@ -234,7 +257,7 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 	start := m.To.Sequence
 	_, shared := o.Log.(log.SharedLog)
 	offsets := renumbering{state, map[producerIn]int64{}}
-	for m.To.Sequence < end.Sequence {
+	for read := 0; m.To.Sequence < end.Sequence && (o.maxBytes == 0 || read < o.maxBytes); {
 		entries, err := o.Log.ReadFrom(up.ctx, m.To.Position, readBytes)
 		if err != nil {
 			return up.failure(err)
@@ -257,6 +280,7 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 				return up.failure(err)
 			}
 			m.note(e)
+			read += encodedSize(e)
 		}
 		if o.Progress != nil {
 			o.Progress(int64(m.To.Sequence-start), int64(end.Sequence-start))
@@ -270,8 +294,8 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 		return err
 	}
 	m.Blocks = append(m.Blocks, blocks...)
-	state.findTails(o.Log, end)
-	m.Topics = state.snapshot()
+	state.findTails(o.Log, m.To.Position)
+	m.Topics, m.Points = state.snapshot(), append(m.Points, state.points...)
 	return nil
 }
 
@@ -301,6 +325,13 @@ func (o *CreateOptions) finish(ctx context.Context, m *Manifest, x *Index) error
 	}
 	if m.Forks = x.History.Forks; len(m.Forks) > 0 {
 		m.Timeline = m.Forks[len(m.Forks)-1].Timeline
+	}
+	if o.role == beginning {
+		m.Archive.Prior, m.Archive.To, m.Archive.ToTime, m.Archive.Covered = m.Prior, m.To, m.ToTime, m.Covered
+		x.Archive = &LinkState{m.Topics, x.History}
+	}
+	if m.Archive != nil || m.trimmed() || slices.ContainsFunc(slices.Concat(m.Blocks, x.blocks()), func(b Block) bool { return b.Object != "" }) {
+		m.format = archiveFormat
 	}
 	if err := errors.Join(m.packLists(ctx, o.Store, o.perList), m.putIndex(ctx, o.Store, x)); err != nil {
 		return err

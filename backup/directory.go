@@ -71,6 +71,9 @@ func (d *Directory) place(ctx context.Context, name string, data []byte, move fu
 	var id [8]byte
 	_, _ = rand.Read(id[:])
 	temp := d.path(unfinishedFolder + "/" + hex.EncodeToString(id[:]))
+	if strings.HasPrefix(name, archiveFolder) || strings.HasPrefix(name, archiveBlockFolder) {
+		temp = final + "." + hex.EncodeToString(id[:]) // an archive is written without the lock, whose taker empties that folder
+	}
 	if err := d.write(temp, data); err != nil {
 		return errors.Join(err, d.remove(temp))
 	}

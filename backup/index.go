@@ -21,6 +21,8 @@ type Index struct {
 	History log.History `json:"history"`
 	// Digests are those of the relations at the manifest's To.
 	Digests []Digest `json:"digests,omitempty"`
+	// Archive is the state at the manifest's Archive.
+	Archive *LinkState `json:"archive,omitempty"`
 }
 
 // File is one file of a snapshot.
@@ -73,6 +75,9 @@ func (m *Manifest) putIndex(ctx context.Context, s Store, x *Index) error {
 
 // index reads the backup's Index. That of an older format has the properties alone. Errors: Corrupt.
 func (m *Manifest) index(ctx context.Context, s Store) (*Index, error) {
+	if c := m.chain; c != nil {
+		return &Index{Files: c.index.Files, History: c.History}, nil
+	}
 	if m.format < manifestFormat {
 		return &Index{History: log.History{Properties: m.Properties, Unrecorded: log.Stamp{After: m.To.Sequence, Time: m.Covered}}}, nil
 	}

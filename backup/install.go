@@ -36,7 +36,9 @@ func (o *RestoreOptions) install(ctx context.Context, p *plan, folder string, pr
 	if p.base != nil && p.base.format < manifestFormat {
 		err = w.unpackTar(ctx, p.base.Snapshot.Blocks)
 	}
-	if err == nil {
+	if p.image != nil {
+		err = w.link(ctx, p.image)
+	} else if err == nil {
 		err = w.unpack(ctx, p.files)
 	}
 	w.syncs.Wait()
@@ -94,19 +96,28 @@ func writeBlocks(f vfs.File, size int64, next func() (contents, bool)) error {
 	return nil
 }
 
+// makeDir creates a directory, and notes it and its parents for the sync at the end.
+func (w *installer) makeDir(dir string) error {
+	if w.dirs[dir] {
+		return nil
+	}
+	if err := w.o.FS.MkdirAll(w.o.FS.PathJoin(w.folder, dir), 0o700); err != nil {
+		return err
+	}
+	for ; !w.dirs[dir]; dir = path.Dir(dir) {
+		w.dirs[dir] = true
+	}
+	return nil
+}
+
 // write creates a file, which fill writes.
 func (w *installer) write(name string, fill func(vfs.File) error) error {
 	if !fs.ValidPath(name) {
 		return errs.New(errs.Corrupt, "the snapshot has a file %.200q, which is outside the data directory", name)
 	}
 	disk := w.o.FS
-	if dir := path.Dir(name); !w.dirs[dir] {
-		if err := disk.MkdirAll(disk.PathJoin(w.folder, dir), 0o700); err != nil {
-			return err
-		}
-		for ; !w.dirs[dir]; dir = path.Dir(dir) {
-			w.dirs[dir] = true
-		}
+	if err := w.makeDir(path.Dir(name)); err != nil {
+		return err
 	}
 	f, err := disk.Create(disk.PathJoin(w.folder, name), vfs.WriteCategory)
 	if err != nil {

@@ -20,6 +20,8 @@ import (
 const (
 	// Format 1 is the log alone, 2 adds a tar archive of the stores, 3 has an Index and the gaps of its topics.
 	manifestFormat = 3
+	// archiveFormat may belong to an archive, lack the beginning of the log, and have blocks with names of their own.
+	archiveFormat  = 4
 	manifestFolder = "manifests/"
 	manifestSuffix = ".json"
 	// maxManifest bounds one manifest or list: some ten thousand lists, and a million partitions.
@@ -54,8 +56,13 @@ type Manifest struct {
 	Index string `json:"index,omitempty"`
 	// Forks are the restores that the log descends from, oldest first.
 	Forks []log.Fork `json:"forks,omitempty"`
+	// Points are the restore points among the appends.
+	Points []Point `json:"points,omitempty"`
+	// Archive is the last segment that the backup has taken over; nil: no archive continues it.
+	Archive *Link `json:"archive,omitempty"`
 
 	format int
+	chain  *chain // set for an archive, which has no manifest
 }
 
 // Summary is what people are told of a backup.
@@ -69,6 +76,8 @@ type Summary struct {
 	// Timeline names the restore that the log came from last; empty: none. Paused says that the server was a paused copy.
 	Timeline string `json:"timeline,omitempty"`
 	Paused   bool   `json:"paused,omitempty"`
+	// Continuous says that this is the archive after the backup Previous.
+	Continuous bool `json:"continuous,omitempty"`
 
 	// From and To are the first and last append held, Prior the one before To. All are zero when the log was empty.
 	From  Position `json:"from"`
@@ -113,23 +122,24 @@ type envelope struct {
 	Manifest json.RawMessage `json:"manifest"`
 }
 
-func encodeManifest(m *Manifest) ([]byte, error) {
-	body, err := json.Marshal(m)
+func encodeManifest(m *Manifest) ([]byte, error) { return encodeEnvelope(m.format, m) }
+
+func encodeEnvelope(format int, contents any) ([]byte, error) {
+	body, err := json.Marshal(contents)
 	if err != nil {
 		return nil, err
 	}
-	out, err := json.Marshal(envelope{m.format, hexSum(body), body})
+	out, err := json.Marshal(envelope{format, hexSum(body), body})
 	return append(out, '\n'), err
 }
 
-// decodeManifest reads and checks a manifest's file. Errors: Corrupt, Unsupported (a newer format).
-func decodeManifest(data []byte) (*Manifest, error) {
+func decodeEnvelope(data []byte) (*envelope, error) {
 	var env envelope
 	if err := json.Unmarshal(data, &env); err != nil {
 		return nil, errs.New(errs.Corrupt, "no manifest: %w", err)
 	}
-	if env.Format > manifestFormat {
-		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, manifestFormat).
+	if env.Format > archiveFormat {
+		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, archiveFormat).
 			WithHint("Use a newer miracledb.")
 	}
 	if env.Format < 1 {
@@ -138,6 +148,15 @@ func decodeManifest(data []byte) (*Manifest, error) {
 	// The decoder keeps a raw value's bytes, but not the space around it; neither does the encoder write any.
 	if sum := hexSum(env.Manifest); sum != env.SHA256 {
 		return nil, errs.New(errs.Corrupt, "its SHA-256 is %s, want %.80q", sum, env.SHA256)
+	}
+	return &env, nil
+}
+
+// decodeManifest reads and checks a manifest's file. Errors: Corrupt, Unsupported (a newer format).
+func decodeManifest(data []byte) (*Manifest, error) {
+	env, err := decodeEnvelope(data)
+	if err != nil {
+		return nil, err
 	}
 	m := &Manifest{format: env.Format}
 	if err := json.Unmarshal(env.Manifest, m); err != nil {
@@ -168,7 +187,10 @@ func (m *Manifest) validate() error {
 			return err
 		}
 	}
-	if m.format >= manifestFormat {
+	if m.Archive != nil && m.Snapshot == nil {
+		return errs.New(errs.Corrupt, "it belongs to an archive and has no snapshot")
+	}
+	if m.format >= manifestFormat && m.chain == nil {
 		if err := validDigest(m.Index); err != nil {
 			return err
 		}
@@ -227,14 +249,14 @@ type damagedManifest struct {
 	err error
 }
 
-// List gives the backups of a repository, newest first. When some manifests cannot be read it gives the others and an
+// List gives the backups and archives of a repository, newest first. When some manifests cannot be read it gives the others and an
 // error that names each (Corrupt, Unsupported).
 func List(ctx context.Context, s Store) ([]*Manifest, error) {
-	whole, damaged, err := readManifests(ctx, s)
+	r, err := readRepository(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	return whole, damageOf(damaged)
+	return r.all, damageOf(slices.Concat(r.damaged, r.broken))
 }
 
 func damageOf(damaged []damagedManifest) error {
@@ -254,12 +276,19 @@ func readManifests(ctx context.Context, s Store) (whole []*Manifest, damaged []d
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, o := range slices.Backward(objects) {
+	read, failed := make([][]byte, len(objects)), make([]error, len(objects))
+	if err := inParallel(ctx, len(objects), func(ctx context.Context, i int) error {
+		read[i], failed[i] = s.Get(ctx, objects[i].Name, maxManifest)
+		return nil
+	}); err != nil {
+		return nil, nil, errs.New(errs.Canceled, "%w", err)
+	}
+	for i, o := range slices.Backward(objects) {
 		id, ok := strings.CutSuffix(strings.TrimPrefix(o.Name, manifestFolder), manifestSuffix)
 		if !ok {
 			continue
 		}
-		data, err := s.Get(ctx, o.Name, maxManifest)
+		data, err := read[i], failed[i]
 		if errs.Is(err, errs.Canceled) || errs.Is(err, errs.Unavailable) && s.Leased() {
 			return nil, nil, err
 		}

@@ -24,6 +24,7 @@ type plan struct {
 	// base is the backup whose snapshot is installed, files are its files; nil: the log is replayed from its beginning.
 	base       *Manifest
 	files      []File
+	image      *Image // set instead of files for a branch
 	covered    *Covered
 	history    log.History // at the moment
 	incomplete bool
@@ -84,10 +85,11 @@ type planner struct {
 // plan finds the newest backup that has the target whole, or asks only the named one. Errors: NotFound (none has), Conflict (timelines
 // compete), Corrupt (a manifest that it needs is damaged).
 func (o *RestoreOptions) plan(ctx context.Context) (*plan, error) {
-	whole, damaged, err := readManifests(ctx, o.Store)
+	r, err := readRepository(ctx, o.Store)
 	if err != nil {
 		return nil, err
 	}
+	whole, damaged := r.all, slices.Concat(r.damaged, r.broken)
 	candidates := whole
 	if o.Backup != "" {
 		candidates = slices.DeleteFunc(slices.Clone(whole), func(m *Manifest) bool { return m.ID != o.Backup })
@@ -150,6 +152,9 @@ func (q *planner) choose(ctx context.Context, backups []*Manifest) (*plan, error
 		if p.at.Epoch != first.at.Epoch || m.timelineAt(p.at.Sequence) != first.manifest.timelineAt(first.at.Sequence) {
 			continue // another server's state at that time or offset
 		}
+		if q.Target.Point != "" && p.at != first.at {
+			continue // an earlier point of that name
+		}
 		if err := q.route(ctx, p, false); !errs.Is(err, errs.NotFound) {
 			return p, err
 		} else if refusal == nil {
@@ -186,12 +191,15 @@ func (q *planner) checkRivals(ctx context.Context, p *plan, rivals []*Manifest) 
 // locate finds the target among the appends of a backup. Errors: NotFound.
 func (q *planner) locate(ctx context.Context, m *Manifest) (p *plan, err error) {
 	p = &plan{manifest: m}
-	if p.blocks, err = q.lists.all(ctx, m); err != nil {
+	if p.blocks, err = q.stitch(ctx, m); err != nil {
 		return nil, errs.New(errs.KindOf(err), "backup %s: %w", m.ID, err)
 	}
 	switch {
 	case q.Target.Latest:
 		p.at, p.time, p.moment = m.To.Position, m.ToTime, log.Stamp{After: m.To.Sequence, Time: m.Covered}
+	case q.Target.Point != "":
+		err = p.findPoint(q.Target.Point)
+		p.moment = log.Stamp{After: p.at.Sequence, Time: p.time}
 	case len(q.Target.Offsets) > 0:
 		err = q.locateOffsets(ctx, p)
 		p.moment = log.Stamp{After: p.at.Sequence, Time: p.time}

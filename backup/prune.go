@@ -17,6 +17,8 @@ type PruneOptions struct {
 	Keep int
 	// OlderThan removes only backups older than it; 0: no such rule. With both, a backup goes when both say so.
 	OlderThan time.Duration
+	// Reach removes the backups of archives that no restore to a time within it needs; 0: no such rule.
+	Reach time.Duration
 	// DryRun finds what would go and removes nothing.
 	DryRun bool
 	// Clock tells the age. Default: the system's.
@@ -55,19 +57,23 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 		return p, err
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	whole, err := List(ctx, o.Store)
+	r, err := readRepository(ctx, o.Store)
 	if err != nil {
+		return p, err
+	}
+	if err := damageOf(r.damaged); err != nil {
 		return p, errs.New(errs.KindOf(err), "nothing was removed: %w", err).WithHint("Remove what cannot be read by hand, and prune again.")
 	}
-	if len(whole) > 0 {
-		o.latest, _ = preferred(whole)
-	}
-	named, err := o.named(ctx, whole)
+	doomed := o.doomed(r)
+	named, err := o.named(ctx, r.backups, doomed)
 	if err != nil {
 		return p, errs.New(errs.KindOf(err), "nothing was removed: %w", err).WithHint("Run backup verify.")
 	}
-	for i, m := range whole {
-		if !o.goes(i, m) {
+	if err := o.removeEndedChains(ctx, r, doomed); err != nil {
+		return p, err
+	}
+	for _, m := range slices.Backward(r.backups) { // the oldest first, so that what is left has no hole
+		if !doomed[m] {
 			continue
 		}
 		if err := o.remove(ctx, m.object()); err != nil {
@@ -75,7 +81,8 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 		}
 		p.Backups = append(p.Backups, m.ID)
 	}
-	unused, err := o.unused(ctx, named)
+	slices.Reverse(p.Backups)
+	unused, err := o.unused(ctx, named, spent(r, doomed))
 	if err == nil {
 		err = o.sweep(ctx, unused, &p)
 	}
@@ -83,10 +90,10 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 }
 
 // named gives the objects that the backups which stay need.
-func (o *PruneOptions) named(ctx context.Context, whole []*Manifest) (map[string]bool, error) {
+func (o *PruneOptions) named(ctx context.Context, whole []*Manifest, doomed map[*Manifest]bool) (map[string]bool, error) {
 	named, lists := map[string]bool{}, newBlockLists(o.Store)
-	for i, m := range whole {
-		if o.goes(i, m) {
+	for _, m := range whole {
+		if doomed[m] {
 			continue
 		}
 		blocks, err := lists.all(ctx, m)
@@ -109,13 +116,14 @@ func (o *PruneOptions) named(ctx context.Context, whole []*Manifest) (map[string
 }
 
 // unused lists the objects that are not named.
-func (o *PruneOptions) unused(ctx context.Context, named map[string]bool) (unused []Object, err error) {
-	for _, folder := range []string{listFolder, blockFolder} {
+func (o *PruneOptions) unused(ctx context.Context, named map[string]bool, spent func(name string) bool) (unused []Object, err error) {
+	for _, folder := range []string{listFolder, blockFolder, archiveFolder, archiveBlockFolder} {
 		objects, err := o.Store.List(ctx, folder)
 		if err != nil {
 			return nil, err
 		}
-		unused = append(unused, slices.DeleteFunc(objects, func(obj Object) bool { return named[obj.Name] })...)
+		archived := folder == archiveFolder || folder == archiveBlockFolder
+		unused = append(unused, slices.DeleteFunc(objects, func(obj Object) bool { return named[obj.Name] || archived && !spent(obj.Name) })...)
 	}
 	return unused, nil
 }

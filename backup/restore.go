@@ -108,22 +108,30 @@ func Restore(ctx context.Context, o RestoreOptions) (*Result, error) {
 	if o.DryRun {
 		return r, nil
 	}
+	if err := o.carryOut(ctx, p, r, there); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// carryOut builds the data directory. After an error it removes what it has made, and Data itself unless that was there.
+func (o *RestoreOptions) carryOut(ctx context.Context, p *plan, r *Result, there bool) error {
 	if o.FS == vfs.Default {
 		vfs.CreatePrivately()
 		vfs.MakePrivate(o.Data)
 	}
 	staging := o.FS.PathJoin(o.Data, StagingFolder)
 	if err := o.FS.MkdirAll(staging, 0o700); err != nil {
-		return nil, errs.New(errs.Unavailable, "restore: %w", err)
+		return errs.New(errs.Unavailable, "restore: %w", err)
 	}
 	if err := o.build(ctx, p, r, staging); err != nil {
 		err = errors.Join(err, o.FS.RemoveAll(staging))
 		if !there {
 			err = errors.Join(err, o.FS.Remove(o.Data))
 		}
-		return nil, err
+		return err
 	}
-	return r, o.publish(staging)
+	return o.publish(staging)
 }
 
 // checkEmpty reports whether Data is there, and refuses one with anything in it.
@@ -226,6 +234,9 @@ func (p *plan) topics(l log.Log) (out []Topic, err error) {
 // entries returns the appends that follow the installed log, up to the target.
 func (p *plan) entries(ctx context.Context, s Store, progress func(*Block)) iter.Seq2[log.Entry, error] {
 	return func(yield func(log.Entry, error) bool) {
+		if p.image != nil {
+			return
+		}
 		for e, err := range entries(ctx, s, p.replay(), progress) {
 			if err == nil && e.Position.Sequence <= p.installed() {
 				continue

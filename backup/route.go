@@ -30,12 +30,15 @@ func (q *planner) route(ctx context.Context, p *plan, force bool) error {
 	if p.base, err = q.base(ctx, p, &x.History, until); err != nil {
 		return err
 	}
+	if p.base == nil && m.trimmed() {
+		return errs.New(errs.NotFound, "cannot restore append %v of %s: the snapshots before it were pruned. %s", p.at, instant(p.time), q.ranges(m, topics))
+	}
 	lacks := p.lacks(topics, &x.History, until)
 	if len(lacks) > 0 && !force {
 		return errs.New(errs.NotFound, "cannot restore append %v of %s: %s. %s", p.at, instant(p.time), strings.Join(lacks, "; "), q.ranges(m, topics)).
 			WithHint("Choose a target in that range, or restore what is left with --allow-incomplete.")
 	}
-	p.incomplete, p.warnings, p.history = len(lacks) > 0, lacks, x.History.Until(until)
+	p.incomplete, p.warnings, p.history = len(lacks) > 0, append(p.warnings, lacks...), x.History.Until(until)
 	if x.History.Unrecorded.Later(until) {
 		p.warnings = append(p.warnings, "roles, passwords and ACLs are later than the target: the release that wrote the log then kept no history of them")
 	}
@@ -45,7 +48,7 @@ func (q *planner) route(ctx context.Context, p *plan, force bool) error {
 // snapshots returns the backups with a snapshot that may lie in the history of m, the newest snapshot first.
 func (q *planner) snapshots(m *Manifest) []*Manifest {
 	all := slices.DeleteFunc(slices.Clone(q.all), func(b *Manifest) bool {
-		return b.Snapshot == nil || b != m && (b.To.Sequence > m.To.Sequence || b.Created.After(m.Created) || !m.shares(b))
+		return b.Snapshot == nil || b != m && (b.To.Sequence > m.To.Sequence || b.Snapshot.At.Sequence+1 < m.From.Sequence || b.Created.After(m.Created) || !m.shares(b))
 	})
 	slices.SortStableFunc(all, func(a, b *Manifest) int { return cmp.Compare(b.Snapshot.At.Sequence, a.Snapshot.At.Sequence) })
 	return all
@@ -113,7 +116,10 @@ func (p *plan) lacks(topics []Topic, h *log.History, until log.Stamp) (lacks []s
 
 // ranges says which times of m's history can be restored: from the beginning and from each snapshot, up to the next gap.
 func (q *planner) ranges(m *Manifest, topics []Topic) string {
-	bases := append(q.snapshots(m), nil)
+	bases := q.snapshots(m)
+	if !m.trimmed() {
+		bases = append(bases, nil)
+	}
 	var texts []string
 	reached := uint64(0)
 	for _, b := range slices.Backward(bases) {

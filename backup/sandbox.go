@@ -12,14 +12,13 @@ import (
 	"github.com/miracledb/miracledb/log/broker"
 )
 
-// sandbox restores what --to-latest would, checks the log's files, compares where it ends, and starts it.
-func (v *verifying) sandbox(ctx context.Context, o *VerifyOptions, whole []*Manifest) (err error) {
+// sandbox restores the end of a backup, checks the log's files, compares where it ends, and starts it.
+func (v *verifying) sandbox(ctx context.Context, o *VerifyOptions, m *Manifest) (err error) {
 	dir, err := os.MkdirTemp("", "miracledb-verify-")
 	if err != nil {
 		return errs.New(errs.Unavailable, "verify: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	m, _ := preferred(whole)
 	data := filepath.Join(dir, "data")
 	r, err := o.Restore(ctx, RestoreOptions{Store: v.store, Backup: m.ID, Data: data, Target: Target{Latest: true}, Paused: true, Progress: v.progress})
 	if errs.Is(err, errs.Corrupt) || errs.Is(err, errs.Invalid) || errs.Is(err, errs.NotFound) {
@@ -70,7 +69,7 @@ func (v *verifying) compare(opts broker.Options, m *Manifest) (err error) {
 			got, err := l.Bounds(log.Partition{Topic: id, Index: int32(p)})
 			if err != nil {
 				v.fault(errs.New(errs.Corrupt, "the log restored from backup %s: %w", m.ID, err))
-			} else if got.End < want.End || got.End > want.End && m.Snapshot == nil { // a snapshot knows of records that have all expired
+			} else if got.End < want.End || got.End > want.End && m.Snapshot == nil && m.chain == nil { // a snapshot knows of records that have all expired
 				v.fault(errs.New(errs.Corrupt, "the log restored from backup %s ends at offset %d of %s partition %d, want %d", m.ID, got.End, t.Name, p, want.End))
 			}
 		}
@@ -92,7 +91,7 @@ func (v *verifying) compareDigests(ctx context.Context, o *VerifyOptions, data s
 		v.fault(errs.New(errs.Corrupt, "the copy restored from backup %s does not start or cannot be read: %w", m.ID, err))
 		return nil
 	}
-	v.Relations = len(got)
+	v.Relations = max(v.Relations, len(got))
 	byID := map[uint64]Digest{}
 	for _, d := range got {
 		byID[d.ID] = d

@@ -13,12 +13,14 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Target says up to where a restore goes: exactly one of the three.
+// Target says up to where a restore goes: exactly one of the four.
 type Target struct {
 	// Latest is the newest position in the repository.
 	Latest bool
 	// Time is the last append committed at or before it.
 	Time time.Time
+	// Point is the newest restore point with this name.
+	Point string
 	// Offsets is the last append that writes to one of the partitions, before the first that would take any of them over
 	// its offset. An append is atomic: it counts by its first offset in the partition.
 	Offsets []TargetOffset
@@ -39,6 +41,8 @@ func (t Target) String() string {
 	switch {
 	case t.Latest:
 		return "the newest position"
+	case t.Point != "":
+		return fmt.Sprintf("restore point %q", t.Point)
 	case !t.Time.IsZero():
 		return t.Time.Format(time.RFC3339Nano)
 	}
@@ -60,7 +64,7 @@ func ParseTarget(offset, timestamp string, latest bool) (Target, error) {
 	}
 	if given != 1 {
 		return Target{}, errs.New(errs.Invalid, "a restore needs one target, %d are given", given).
-			WithHint("Give one of --to-latest, --to-offset topic/partition=offset, --to-timestamp 2026-11-22T10:00:00Z.")
+			WithHint("Give one of --to-latest, --to-offset topic/partition=offset, --to-timestamp 2026-11-22T10:00:00Z, --to-point NAME.")
 	}
 	if latest {
 		return Target{Latest: true}, nil
@@ -81,6 +85,17 @@ func ParseTarget(offset, timestamp string, latest bool) (Target, error) {
 		target.Offsets = append(target.Offsets, one)
 	}
 	return target, nil
+}
+
+// ParseTargetOrPoint is ParseTarget with a fourth form, the name of a restore point.
+func ParseTargetOrPoint(offset, timestamp, point string, latest bool) (Target, error) {
+	if point == "" {
+		return ParseTarget(offset, timestamp, latest)
+	}
+	if offset != "" || timestamp != "" || latest {
+		return Target{}, errs.New(errs.Invalid, "a restore needs one target, and a restore point is given with another")
+	}
+	return Target{Point: point}, nil
 }
 
 func parseOffset(text string) (t TargetOffset, err error) {
@@ -124,6 +139,24 @@ func (p *plan) findTime(ctx context.Context, s Store, t time.Time) error {
 	})
 }
 
+// findPoint finds the newest restore point with a name.
+func (p *plan) findPoint(name string) error {
+	found := 0
+	for _, point := range p.manifest.Points {
+		if point.Name == name {
+			p.at, p.time, found = point.At.Position, point.Time, found+1
+		}
+	}
+	if found == 0 {
+		return errs.New(errs.NotFound, "the repository has no restore point %q from %s to %s", name, instant(p.manifest.FromTime), instant(p.manifest.Covered)).
+			WithHint("`miracledb backup points` lists them.")
+	}
+	if found > 1 {
+		p.warnings = append(p.warnings, fmt.Sprintf("%d restore points are named %q; the newest is used", found, name))
+	}
+	return nil
+}
+
 // appendAt reads the Position and commit time of the append with a sequence; ok is false when the blocks do not have it.
 func (p *plan) appendAt(ctx context.Context, s Store, sequence uint64) (e log.Entry, ok bool, err error) {
 	n := sort.Search(len(p.blocks), func(i int) bool { return p.blocks[i].Last.Sequence >= sequence })
@@ -152,21 +185,36 @@ func instant(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 // findOffsets reads the history until one of the partitions would pass its offset.
 func (p *plan) findOffsets(ctx context.Context, s Store, limits map[log.Partition]int64, progress func(done, total int64)) error {
 	m := p.manifest
-	done := int64(0)
+	// Without the log's beginning, a partition may have passed its offset before the first block. begins has where each stood then.
+	begins := map[log.Partition]int64{}
+	done, passed := int64(0), false
 	for e, err := range entries(ctx, s, p.blocks, func(b *Block) { done += b.Raw; progress(done, m.Raw) }) {
 		if err != nil {
 			return err
 		}
 		names := false
-		for i := range e.Batches {
-			most, named := limits[e.Batches[i].Partition]
-			if named && e.Batches[i].BaseOffset > most {
-				return nil
+		for _, b := range e.Batches {
+			most, named := limits[b.Partition]
+			if _, seen := begins[b.Partition]; named && !seen {
+				begins[b.Partition] = b.BaseOffset
 			}
-			names = names || named
+			passed, names = passed || named && b.BaseOffset > most, names || named
 		}
-		if names {
+		if passed && (!m.trimmed() || len(begins) == len(limits)) {
+			break
+		}
+		if names && !passed {
 			p.at, p.time = e.Position, e.Time
+		}
+	}
+	for partition, most := range limits {
+		t := &m.Topics[slices.IndexFunc(m.Topics, func(t Topic) bool { return t.ID == partition.Topic.String() })]
+		begin, seen := begins[partition]
+		if !seen {
+			begin = t.Partitions[partition.Index].End
+		}
+		if m.trimmed() && (begin > most+1 || begin > most && p.at.IsZero()) {
+			return errs.New(errs.NotFound, "the history in the repository begins at offset %d of %s partition %d, the target is %d", begin, t.Name, partition.Index, most)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // maxPartitions bounds the partitions of one topic, as a catalog record names them.
@@ -20,6 +21,8 @@ type topics struct {
 	list []*Topic // in order of creation
 	byID map[log.TopicID]*Topic
 	gaps gapFinder
+	// points are those that it has seen.
+	points []Point
 }
 
 func newTopics(from []Topic) (*topics, error) {
@@ -78,6 +81,11 @@ func (t *topics) observe(e *log.Entry) error {
 		if b.BaseOffset < r.End {
 			return errs.New(errs.Corrupt, "append %v: offset %d of %s partition %d, which ends at %d", e.Position, b.BaseOffset, one.Name, b.Partition.Index, r.End)
 		}
+		if one.Name == catalog.TimeTopic {
+			if err := t.notePoints(e, b.Batch); err != nil {
+				return err
+			}
+		}
 		t.gaps.batch(one, e, b, r.End)
 		if r.End == 0 {
 			r.Start = b.BaseOffset
@@ -85,6 +93,15 @@ func (t *topics) observe(e *log.Entry) error {
 		r.End = b.BaseOffset + int64(b.Records)
 	}
 	return nil
+}
+
+func (t *topics) notePoints(e *log.Entry, batches []byte) error {
+	return eachRecord(batches, func(r record.Record) error {
+		if name, ok := strings.CutPrefix(string(r.Key), catalog.RestorePointKey); ok {
+			t.points = append(t.points, Point{name, Position{e.Position}, e.Time})
+		}
+		return nil
+	})
 }
 
 // catalog takes in the topic records of catalog batches.

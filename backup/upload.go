@@ -29,6 +29,9 @@ type uploads struct {
 func (o *CreateOptions) newUploads(ctx context.Context, from *origin) *uploads {
 	u := &uploads{store: o.Store, there: from.blocks, rewrite: o.Full, name: func(digest string) string { return blockObject(digest + o.suffix) },
 		slots: make(chan struct{}, blocksAtOnce(o.Store))}
+	if o.segment != "" {
+		u.name = func(digest string) string { return o.segment + "-" + digest + blockSuffix }
+	}
 	u.ctx, u.cancel = context.WithCancelCause(ctx)
 	return u
 }

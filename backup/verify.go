@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -82,14 +83,15 @@ func VerifyWith(ctx context.Context, o VerifyOptions) (Report, error) {
 	}
 	s, level := o.Store, o.Level
 	v := verifying{store: s, progress: o.Progress, needed: map[string]*needed{}}
-	whole, damaged, err := readManifests(ctx, s)
+	r, err := readRepository(ctx, s)
 	if err != nil {
 		return v.Report, err
 	}
+	whole, damaged := r.all, slices.Concat(r.damaged, r.broken)
 	for i := range damaged {
 		v.fault(damaged[i].err)
 	}
-	v.Backups = len(whole)
+	v.Backups = len(r.backups)
 	lists := newBlockLists(s)
 	for _, m := range whole {
 		blocks, err := lists.all(ctx, m)
@@ -116,7 +118,13 @@ func VerifyWith(ctx context.Context, o VerifyOptions) (Report, error) {
 		}
 	}
 	if level >= Sandbox && len(whole) > 0 && len(v.Faults) == 0 {
-		err = v.sandbox(ctx, &o, whole)
+		m, _ := preferred(whole)
+		if m.chain != nil { // its base has the digests
+			err = v.sandbox(ctx, &o, m.chain.base)
+		}
+		if err == nil {
+			err = v.sandbox(ctx, &o, m)
+		}
 	}
 	return v.Report, err
 }
@@ -169,12 +177,17 @@ func (v *verifying) need(m *Manifest, blocks []Block, appends bool) {
 
 // blockSizes lists the blocks of a store, by their objects' names.
 func blockSizes(ctx context.Context, s Store) (map[string]int64, error) {
-	objects, err := s.List(ctx, blockFolder)
-	sizes := make(map[string]int64, len(objects))
-	for _, o := range objects {
-		sizes[o.Name] = o.Size
+	sizes := map[string]int64{}
+	for _, folder := range []string{blockFolder, archiveBlockFolder} {
+		objects, err := s.List(ctx, folder)
+		if err != nil {
+			return nil, err
+		}
+		for _, o := range objects {
+			sizes[o.Name] = o.Size
+		}
 	}
-	return sizes, err
+	return sizes, nil
 }
 
 // present looks for the block among blockSizes. Errors: Corrupt.
@@ -200,7 +213,11 @@ func (v *verifying) presence(ctx context.Context) error {
 		}
 		delete(sizes, n.block.object())
 	}
-	v.Unused = len(sizes)
+	for name := range sizes {
+		if strings.HasPrefix(name, blockFolder) {
+			v.Unused++
+		}
+	}
 	return nil
 }
 

@@ -64,6 +64,7 @@ func registerBackup(api huma.API, o Options) {
 			}}, nil
 		})
 	registerHolds(api, o)
+	registerBranch(api, o)
 }
 
 // mayBackUp checks the caller: a backup has everybody's rows.

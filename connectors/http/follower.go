@@ -38,7 +38,7 @@ func OnFollower(f Follower, next http.Handler) http.Handler {
 	serve(s.always, "GET /v1/health", "GET /metrics", "GET /v1/me", "POST /v1/logout", "DELETE /v1/query/{id}")
 	serve(s.always, "GET /v1/cluster", "GET /v1/cluster/", "POST /v1/cluster/", "DELETE /v1/cluster/")
 	serve(s.read, "GET /", "POST /v1/login", "POST /registry/subjects/{subject}", "POST /registry/compatibility/")
-	serve(s.read, "POST /v1/backups", "DELETE /v1/backups/holds") // the log forwards holds to the leader
+	serve(s.read, "POST /v1/backups", "POST /v1/branches", "DELETE /v1/backups/holds") // the log forwards holds to the leader
 	serve(s.try, "POST /v1/query", "POST /v1/export", "POST /mcp")
 	serve(s.redirect, "/")
 	return mux

@@ -60,6 +60,8 @@ type Options struct {
 	Cluster Cluster
 	// Backup makes a backup of this server's log in the repository of a name.
 	Backup func(context.Context, string, backup.CreateOptions) (*backup.Manifest, error)
+	// Branch copies the database into a directory: as it is now if the target is nil.
+	Branch func(ctx context.Context, data string, target *backup.Target) (*backup.Result, error)
 }
 
 // New gives the door's handler.

@@ -19,6 +19,7 @@ type Health struct {
 	Doors   []Door     `json:"doors"`
 	Groups  []Group    `json:"groups" doc:"Kafka's consumer groups"`
 	Backup  *Backup    `json:"backup,omitempty" doc:"the last one that this server made"`
+	Archive *Archive   `json:"archive,omitempty" doc:"of a leader with --archive"`
 	Disk    Disk       `json:"disk"`
 	Memory  int64      `json:"memory_bytes" doc:"of the server's process"`
 	FreshAt *time.Time `json:"fresh_as_of,omitempty" doc:"tables and views have seen everything until then"`
@@ -57,6 +58,16 @@ type Backup struct {
 	Repo  string    `json:"repo"`
 	ID    string    `json:"id"`
 	Until time.Time `json:"until" doc:"it has everything that was appended until then"`
+}
+
+// Archive is the state of the continuous archive.
+type Archive struct {
+	Repo      string    `json:"repo"`
+	From      time.Time `json:"from,omitzero" doc:"every time from then to until can be restored; absent before the first snapshot"`
+	Until     time.Time `json:"until,omitzero"`
+	Snapshot  time.Time `json:"snapshot,omitzero" doc:"when the newest snapshot was taken"`
+	Lag       float64   `json:"lag_seconds" doc:"for how long commits have been waiting for their upload"`
+	Encrypted bool      `json:"encrypted,omitempty"`
 }
 
 // Disk is the volume of the data directory, in bytes; -1: not known.

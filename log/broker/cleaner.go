@@ -101,10 +101,7 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 		if cut, compact := t.Cleanup(); !cut || compact != compacted || t.ID == log.CatalogTopicID {
 			continue
 		}
-		age := c.broker.RetentionMS(&t)
-		if since := history.Reprieve(); !since.IsZero() && now.Sub(since).Milliseconds() < age {
-			age = -1
-		}
+		expired := c.broker.expiry(&t, now, &history, kept)
 		for i := range t.Partitions {
 			p := log.Partition{Topic: t.ID, Index: i}
 			store := c.broker.durable.store(p)
@@ -117,7 +114,7 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 			} else if i := slices.IndexFunc(infos, func(s segment.Info) bool { return s.Next > bounds.Stable }); i >= 0 {
 				infos = infos[:i] // a transaction that has not ended
 			}
-			if start := retained(age, t.Number("retention.bytes"), infos, now, kept); start >= 0 {
+			if start := expired(infos); start >= 0 {
 				c.broker.keepAbortedKeys(p, start)
 				moves = append(moves, startMoved{p, start})
 			}

@@ -43,6 +43,11 @@ type Options struct {
 	// Keeps reports whether a topic that states no retention.ms keeps its records instead of taking the default. Any goroutine may call it.
 	Keeps func(log.TopicID) bool
 
+	// Cut returns the Position up to which a topic without compaction gives up its segments, whatever its retention; zero: none. Any
+	// goroutine may call it. CutRoll bounds the age of the segments of topics that state retention.ms=-1, so that a cut finds whole ones.
+	Cut     func(log.TopicID) log.Position
+	CutRoll time.Duration
+
 	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
 	HoldLimit time.Duration
 	// Released is told of a hold that has passed a bound and was released. Default: nobody is told.

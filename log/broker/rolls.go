@@ -41,7 +41,9 @@ func (f *flusher) refresh() error {
 	for id, t := range s.topics.ByID {
 		r := f.rolls[id]
 		if r.of != t { // a topic's description is replaced, never changed
-			r = rollOf(t)
+			if r = rollOf(t); f.opts.CutRoll > 0 && t.Config["retention.ms"] == "-1" && !t.Internal {
+				r.age = min(r.age, f.opts.CutRoll)
+			}
 			f.rolls[id] = r
 		}
 		for i := int32(0); r.keys && i < t.Partitions; i++ {

@@ -25,7 +25,7 @@ import (
 
 func newBackup() *cobra.Command {
 	return parent("backup", "Make, list, verify and prune backups", newBackupCreate(), newBackupList(), newBackupVerify(), newBackupPrune(),
-		newBackupHolds(), newBackupForget(), newBackupRekey())
+		newBackupHolds(), newBackupForget(), newBackupRekey(), newBackupPoints())
 }
 
 func addRepoFlag(cmd *cobra.Command) {
@@ -260,7 +260,9 @@ func tellBackups(cmd *cobra.Command, whole []*backup.Manifest) error {
 	t := table{header: []string{"backup", "kind", "reaches", "position", "appends", "new", "size", "timeline"}, right: []bool{false, false, false, true, true, true, true, false}}
 	for _, m := range whole {
 		kind := "full"
-		if m.Previous != "" {
+		if m.Continuous {
+			kind = "archive"
+		} else if m.Previous != "" {
 			kind = "incremental"
 		}
 		t.add(m.ID, kind, m.Covered.Format(time.RFC3339), m.To.String(), strconv.FormatUint(m.Appends, 10),

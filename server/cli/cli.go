@@ -63,7 +63,7 @@ query tables and live views with psql, follow changes over WebSocket, restore to
 	})
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(newServe(), newDemo(), newProduce(), newConsume(), newTopic(), newGroup(), newUser(), newToken(), newSQL(), newLog(), newConfig(),
-		newBackup(), newRestore(), newBench(), newMCP(), newImport(), newCluster())
+		newBackup(), newRestore(), newBranch(), newBench(), newMCP(), newImport(), newCluster())
 	root.AddCommand(features.Commands(features.Tools{
 		ConnectFlags: addConnectFlags,
 		Connect:      connect,

@@ -16,6 +16,7 @@ var optionGroups = []struct {
 	patterns []string
 }{
 	{"Data and resources", []string{"data", "memory", "history", "offsets-retention-minutes"}},
+	{"Archive", []string{"archive*", "snapshot-every", "repo-key-file", "table-log-retention"}},
 	{"Listeners", []string{"kafka", "kafka-tls", "pg", "http", "advertise", "http-hosts", "trusted-proxies"}},
 	{"Authentication and TLS", []string{"secure", "bootstrap-*", "trust", "tls-*", "kafka-auth", "kafka-session", "super-users", "allow-everyone-without-acl"}},
 	{"Rate limits", []string{"*-rate", "rate-limits"}},

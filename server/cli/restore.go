@@ -15,11 +15,11 @@ import (
 
 func newRestore() *cobra.Command {
 	var o backup.RestoreOptions
-	var offset, timestamp string
+	var offset, timestamp, point string
 	var latest bool
 	cmd := &cobra.Command{
 		Use:   "restore",
-		Short: "Build a data directory from a backup, as of any offset or time",
+		Short: "Build a data directory from a backup, as of any offset, time or restore point",
 		Long: `restore builds a new data directory that serve can be started on. --to-latest is the newest position in the repository;
 --to-timestamp the last atomic append at or before a time; --to-offset the last append before any of the partitions would
 pass its offset. Committed offsets of consumer groups that lie beyond what was restored are set to its end. The server
@@ -32,7 +32,7 @@ starts from the newest snapshot at or before the target, and replays the rest. A
 			if o.Data == "" {
 				return usage{fmt.Errorf("restore needs --data\nhint: name a directory that is not there yet")}
 			}
-			if o.Target, err = backup.ParseTarget(offset, timestamp, latest); err != nil {
+			if o.Target, err = backup.ParseTargetOrPoint(offset, timestamp, point, latest); err != nil {
 				return wrongUsage(err)
 			}
 			if o.Store, err = openRepository(cmd); err != nil {
@@ -52,6 +52,7 @@ starts from the newest snapshot at or before the target, and replays the rest. A
 	cmd.Flags().BoolVar(&latest, "to-latest", false, "restore to the newest position in the repository")
 	cmd.Flags().StringVar(&offset, "to-offset", "", "restore to an offset: topic/partition=offset,...")
 	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "restore to a time, RFC 3339")
+	cmd.Flags().StringVar(&point, "to-point", "", "restore to the restore point that create_restore_point gave this name")
 	cmd.Flags().StringVar(&o.Backup, "backup", "", "restore from this backup (default: the newest that reaches the target)")
 	cmd.Flags().BoolVar(&o.Paused, "paused", false, "for a rehearsal: the copy runs no subscriptions, publications or webhooks")
 	cmd.Flags().BoolVar(&o.WithoutHistory, "without-history", false,

@@ -69,6 +69,13 @@ var serveOptions = []option{
 	{"kafka-session", "0", "how long an authentication of a Kafka client holds, such as 1h (default: as long as its connection)"},
 	{"offsets-retention-minutes", "10080", "how long offsets are kept that groups have committed and nobody uses: Kafka's offsets.retention.minutes"},
 	{"history", "1h", "how far back queries can read with miracledb.as_of, such as 24h: what changes within it is kept twice"},
+	{"archive", "", "repository that the log is archived to continuously: file:///path or s3://bucket/prefix (default: none)"},
+	{"archive-every", "5s", "time between two uploads to --archive: about what a lost disk costs"},
+	{"archive-keep", "30d", "how far back --archive can restore; older snapshots and appends are pruned, or forever"},
+	{"archive-max-lag", "", "how much of expired records the log keeps while --archive fails, such as 10GB (default and most: a quarter of the volume)"},
+	{"snapshot-every", "6h", "time between two snapshots into --archive"},
+	{"repo-key-file", "", "file with the 32 bytes that encrypt --archive (default: it is not encrypted)"},
+	{"table-log-retention", "", "how long the topics of tables keep records that are applied and archived, such as 7d, or forever (default: 7d with --archive, otherwise forever)"},
 	{"memory", "", "memory budget of the server and its analytical engine, such as 2GB or 512MiB (default: four fifths of the machine's or the container's limit)"},
 	{"without-views", "false", "start for repairs: no materialized view is computed or read, and any can be dropped or replaced"},
 	{"bootstrap-user", "", "a user that is made at the start when there is none"},
@@ -220,6 +227,9 @@ func (s settings) apply(c *node.Config) error {
 		if err := cmp.Or(e.parse(c, asked), e.parseResources(c), e.parseAccess(c)); err != nil {
 			return err
 		}
+	}
+	if err := s.applyArchive(c); err != nil {
+		return err
 	}
 	if c.Cluster.User != "" && c.Cluster.Password == "" {
 		c.Cluster.Password = os.Getenv(environment("brokers-password"))

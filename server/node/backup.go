@@ -23,6 +23,21 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 	if err := catchUp(ctx); err != nil { // a backup has every record that was acknowledged before it began
 		return nil, err
 	}
+	m, err := backup.Create(ctx, n.backupOptions(o))
+	if err != nil {
+		return nil, err
+	}
+	n.backups.released.Delete(o.Store.URL())
+	if l, ok := n.Log.(*broker.Broker); ok {
+		if err := l.Checkpoint(ctx); err != nil {
+			n.slog.Warn("the backup is made, but a crash now would lose its hold on the log", "error", err)
+		}
+	}
+	return m, nil
+}
+
+// backupOptions adds what a backup needs to know of the running node.
+func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
 	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.dir.meta.ClusterID, tool(), n.dir.paused, n.digests
 	if o.Clock == nil {
 		o.Clock = n.config.Log.Clock
@@ -34,17 +49,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 		}
 		return &s.Image, nil
 	}
-	m, err := backup.Create(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-	n.backups.released.Delete(o.Store.URL())
-	if l, ok := n.Log.(*broker.Broker); ok {
-		if err := l.Checkpoint(ctx); err != nil {
-			n.slog.Warn("the backup is made, but a crash now would lose its hold on the log", "error", err)
-		}
-	}
-	return m, nil
+	return o
 }
 
 // tool is this program, as a backup's manifest names it.

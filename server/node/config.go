@@ -61,6 +61,10 @@ type Config struct {
 	OffsetsRetention time.Duration
 	// History is how far back tables and views can be read; 0: 1 h.
 	History time.Duration
+	// Archive is the continuous archive; its zero value is none.
+	Archive Archive
+	// TableLogRetention is how long the topics of tables keep records that the stores have applied; 0: for ever.
+	TableLogRetention time.Duration
 	// SuperUsers may do everything (super.users); nil: the user miracledb.
 	SuperUsers []access.Principal
 	// EveryoneWithoutACL: see kafka.Options.
@@ -231,6 +235,7 @@ func (c Config) Validate() error {
 		}
 	}
 	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.WebhookHosts.Validate())
+	faults = append(faults, c.validateArchive())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
 	}

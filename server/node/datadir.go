@@ -126,9 +126,7 @@ func (d *dataDir) readMeta() error {
 	b, err := os.ReadFile(file)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		var id [16]byte
-		_, _ = rand.Read(id[:])
-		d.meta = meta{Format: FormatVersion, ClusterID: base64.RawURLEncoding.EncodeToString(id[:])}
+		d.meta = meta{Format: FormatVersion, ClusterID: newClusterID()}
 		b, err := json.Marshal(d.meta)
 		if err != nil {
 			return err
@@ -203,3 +201,9 @@ func (d *dataDir) has(name string) bool {
 }
 
 func (d *dataDir) close() error { return d.lock.Close() }
+
+func newClusterID() string {
+	var id [16]byte
+	_, _ = rand.Read(id[:])
+	return base64.RawURLEncoding.EncodeToString(id[:])
+}

@@ -64,7 +64,7 @@ func (n *Node) handler(t *term) http.Handler {
 func (n *Node) routes(t *term) http.Handler {
 	d := t.database
 	return doorhttp.New(doorhttp.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.ready, Unready: n.unready,
-		Backup: n.backupFor, Flow: n.flow, Health: n.health, Log: t.log, Versions: n.Versions, Size: d.Size, Visible: n.visible,
+		Backup: n.backupFor, Branch: n.Branch, Flow: n.flow, Health: n.health, Log: t.log, Versions: n.Versions, Size: d.Size, Visible: n.visible,
 		Guard: d.Guard(), Caller: d.Caller, May: d.May, Cluster: n.clusterRoutes(),
 		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, doorhttp.HistoryTopic, batch) },
 		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), d, n.Log),

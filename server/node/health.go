@@ -40,6 +40,9 @@ func (n *Node) flow(id delta.RelationID) (doorhttp.Flow, bool) {
 
 // backupFor makes a backup for a client, and remembers it.
 func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOptions) (*backup.Manifest, error) {
+	if a := &n.archive; o.Key == nil && a.store != nil && a.store.URL() == o.Store.URL() {
+		o.Key = a.key
+	}
 	m, err := n.Backup(ctx, o)
 	if err != nil {
 		n.metrics.failedBackups.Inc()
@@ -47,6 +50,11 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 		return nil, err
 	}
 	n.gate.NoteRequest(ctx, identity.Door, "backup", m.ID+" in "+repo)
+	n.rememberBackup(repo, m)
+	return m, nil
+}
+
+func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
 	b, merr := json.Marshal(doorhttp.Backup{Repo: repo, ID: m.ID, Until: m.ToTime})
 	if merr == nil {
 		merr = n.dir.write(n.dir.dir(lastBackupName), b)
@@ -54,7 +62,6 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 	if merr != nil {
 		n.slog.Warn("the backup is made, but /v1/health will not know of it", "error", merr)
 	}
-	return m, nil
 }
 
 // health is the server's own account of itself, as far as a role may see it.
@@ -80,6 +87,7 @@ func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
 	}
 	if h.Ready {
 		n.backupAlarms(raise)
+		h.Archive = n.healthOfArchive(v, raise)
 	}
 	if !t.leads {
 		n.replica.alarms(raise)

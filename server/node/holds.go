@@ -45,7 +45,7 @@ func (n *Node) holdReleased(h log.Hold) {
 // backupAlarms raises the alarms about holds and a paused copy. They name no repository, since roles without privileges see them too.
 func (n *Node) backupAlarms(raise func(severity, message, hint string)) {
 	if n.dir.paused {
-		raise("warning", "this restored copy is paused: it runs no subscriptions, publications or webhooks",
+		raise("warning", "this restored copy is paused: it runs no subscriptions, publications or webhooks, and no archive",
 			"To resume them, remove "+pausedSignal+" from the data directory and restart the server.")
 	}
 	for _, at := range n.backups.released.Range {
@@ -59,7 +59,10 @@ func (n *Node) backupAlarms(raise func(severity, message, hint string)) {
 		return
 	}
 	for _, h := range holder.Holds() {
-		_, gone := os.Stat(strings.TrimPrefix(h.Repo, "file://"))
+		var gone error
+		if path, ok := strings.CutPrefix(h.Repo, "file://"); ok {
+			_, gone = os.Stat(path)
+		}
 		if h.Bytes > int64(largeHold) || h.Bytes > 0 && (gone != nil || orSystem(n.config.Log.Clock).Now().Sub(h.Since) > staleHold) {
 			raise("warning", fmt.Sprintf("the log keeps %v of expired records for the next backup, since %s", limit.Bytes(h.Bytes), h.Since.Format(time.RFC3339)),
 				"Make a backup, or release the hold: `miracledb backup holds`, `miracledb backup forget --repo URL`.")

@@ -28,6 +28,9 @@ func (n *Node) openLog(ctx context.Context) error {
 		options.Rows = func(ctx context.Context, t log.Topic) (log.Rows, bool) { return n.compaction.Rows(ctx, t) } // asked once the log runs
 		options.Cluster = n.clusterOptions()
 		options.Keeps, options.Released = n.keeps, n.holdReleased
+		if retention := n.config.TableLogRetention; retention > 0 {
+			options.Cut, options.CutRoll = n.cutOf, retention/cutSteps
+		}
 		options.Uncompacted = func(topic string, partition int32, err error) {
 			n.slog.Warn("a partition could not be compacted", "topic", topic, "partition", partition, "error", err)
 		}

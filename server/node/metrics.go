@@ -90,6 +90,7 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 		backedUp = st.ModTime().Unix() // the backup's own time is that of the last append, which is old on an idle server
 	}
 	gauge(backupMetric, backedUp)
+	n.collectArchive(to)
 	for _, c := range n.certificates {
 		gauge(certificateMetric, c.files.Expires().Unix(), c.flag)
 	}

@@ -65,6 +65,7 @@ type Node struct {
 	Bus        *bus.Bus
 	publisher  *publish.Publisher
 	backups    backupState
+	archive    archiveState
 	lacks      lacks
 	remote     *registry.Remote // nil: there is no --registry
 	keyCodec   *ingest.Codec    // of the last call of markKeys
@@ -116,6 +117,9 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 		return nil, err
 	}
 	n.onClose(n.dir.close)
+	if err := n.openArchive(); err != nil {
+		return nil, err
+	}
 	if err := n.openTLS(); err != nil {
 		return nil, err
 	}
@@ -425,6 +429,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.metrics.observe(n)
 	n.serveTerms(ctx, cancel0(cancel))
 	records.stop()
+	n.finishArchive(ctx)
 	follow.stop()
 	err := n.Runner.Close()
 	ground.stop()

@@ -33,6 +33,7 @@ var routeRules = func() map[string]probe {
 		"GET /v1/backups/holds":           {rule: refused},
 		"DELETE /v1/backups/holds":        {rule: refused},
 		"POST /v1/backups":                {rule: refused, body: `{"repo": "nowhere://"}`},
+		"POST /v1/branches":               {rule: refused, body: `{"data": "nowhere"}`},
 		"GET /v1/cluster":                 {rule: refused},
 		"POST /v1/cluster/check":          {rule: refused},
 		"POST /v1/cluster/transfer":       {rule: refused},

@@ -161,7 +161,7 @@ var functionRules = func() map[string]string {
 }()
 
 // refusedFunctions are for superusers and owners. Each has an argument.
-var refusedFunctions = map[string]string{"verify_subscription": "'any'", "resync_table": "1259", "replay_dead_letters": "'outgoing'", "discard_dead_letters": "'outgoing'"}
+var refusedFunctions = map[string]string{"create_restore_point": "'any'", "verify_subscription": "'any'", "resync_table": "1259", "replay_dead_letters": "'outgoing'", "discard_dead_letters": "'outgoing'"}
 
 func (v *vault) checkFunctions(t *testing.T) {
 	var own []string

@@ -17,6 +17,11 @@ import (
 
 // Restore builds a data directory that a server can be started on. Errors: those of backup.Restore.
 func Restore(ctx context.Context, o backup.RestoreOptions) (*backup.Result, error) {
+	return backup.Restore(ctx, forServer(ctx, o))
+}
+
+// forServer adds the checks and files that a server needs of a restore.
+func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptions {
 	o.Check = func(l log.Log, r *backup.Result) error {
 		if r.Omitted != nil {
 			return checkOmitted(ctx, l, r.Omitted)
@@ -57,7 +62,7 @@ func Restore(ctx context.Context, o backup.RestoreOptions) (*backup.Result, erro
 		}
 		return errors.Join(err, d.write(d.dir(metaName), append(b, '\n')))
 	}
-	return backup.Restore(ctx, o)
+	return o
 }
 
 // unlessPaused returns run, or on a paused copy a function that only waits.

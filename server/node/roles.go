@@ -82,7 +82,7 @@ func (n *Node) openTerm() *term {
 		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
-		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads,
+		Publisher: n.publisher, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
 		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings(), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
@@ -220,6 +220,7 @@ func (n *Node) serveClients(t *term, parts *group) error {
 			n.passOnIfUnfit(ctx)
 			return n.publisher.Lead(ctx, publish.Term{Log: t.log, Schemas: n.Schemas})
 		}))
+		parts.run("archive", n.unlessPaused(n.runArchive))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}
 	o := pgwire.Options{Database: t.database, Gate: n.gate, Report: n.report, MaxConnections: maxSessions() + max(1, maxSessions()/sparePG), Parting: n.parting(t)}

@@ -74,7 +74,7 @@ func TestFollowerRefusals(t *testing.T) {
 }
 
 // followerRequests are those that a follower serves beside GET.
-var followerRequests = []string{"POST /v1/export", "POST /v1/query", "DELETE /v1/query/{id}", "POST /v1/login", "POST /v1/logout", "POST /v1/backups", "DELETE /v1/backups/holds",
+var followerRequests = []string{"POST /v1/export", "POST /v1/query", "DELETE /v1/query/{id}", "POST /v1/login", "POST /v1/logout", "POST /v1/backups", "POST /v1/branches", "DELETE /v1/backups/holds",
 	"POST /v1/cluster/check", "POST /v1/cluster/transfer", "DELETE /v1/cluster/members/{id}",
 	"POST /registry/subjects/{subject}", "POST /registry/compatibility/subjects/{subject}/versions", "POST /registry/compatibility/subjects/{subject}/versions/{version}"}
 
@@ -95,7 +95,7 @@ var followerStatements = []string{"TABLE vault.live", "SELECT count(*) FROM vaul
 
 func needsLeader(call string) bool {
 	return slices.ContainsFunc([]string{"nextval", "setval", "pg_notify", "txid_current(", "pg_current_xact_id(", "advisory_lock", "advisory_xact_lock", "log_root()", "log_consistency(",
-		"resync_table", "verify_subscription"},
+		"resync_table", "verify_subscription", "create_restore_point"},
 		func(name string) bool { return strings.Contains(call, name) })
 }
 

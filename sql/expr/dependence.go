@@ -80,7 +80,7 @@ func ReadsSettings(e Expr) (reads bool) {
 // sessionNames and sessionPrefixes name the functions that answer from the session or the catalog.
 var (
 	sessionNames = strings.Fields(`acldefault aclexplode col_description currval lastval nextval obj_description row_security_active session_user set_config setval
-		shobj_description txid_current verify_view verify_subscription resync_table replay_dead_letters discard_dead_letters`)
+		create_restore_point shobj_description txid_current verify_view verify_subscription resync_table replay_dead_letters discard_dead_letters`)
 	sessionPrefixes = []string{"current_", "has_", "pg_", "to_reg"}
 	// sessionless are the exceptions to the prefixes.
 	sessionless = strings.Fields("pg_char_to_encoding pg_column_size pg_encoding_to_char pg_get_keywords pg_sleep pg_timezone_abbrevs pg_timezone_names pg_typeof")

@@ -236,4 +236,5 @@ var viewFuncs = []def{
 	{"resync_table(regclass,bool) void", volatile, described("resync_table")},
 	{"replay_dead_letters(name) int8", volatile, described("replay_dead_letters")},
 	{"discard_dead_letters(name) int8", volatile, described("discard_dead_letters")},
+	{"create_restore_point(text) text", volatile, described("create_restore_point")},
 }

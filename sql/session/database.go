@@ -48,6 +48,8 @@ type Options struct {
 	WaitApplied func(ctx context.Context, p log.Position) error
 	// Circuits keeps the materialized views current.
 	Circuits Circuits
+	// Storage lists what uses the disk. It may be nil.
+	Storage func() []pgcatalog.Stored
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
 	// Publisher runs the publications.

@@ -66,6 +66,9 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	case "replay_dead_letters", "discard_dead_letters":
 		v, err := s.settleDeadLetters(function, args[0].Str())
 		return v, true, err
+	case "create_restore_point":
+		v, err := s.createRestorePoint(args[0].Str())
+		return v, true, err
 	case "pg_export_snapshot":
 		id, err := s.reader.ExportSnapshot(s.pid)
 		return row.NewText(id), true, err

@@ -75,3 +75,6 @@ func (s *Snapshot) OwnDatabase() *Database {
 
 // TimeTopic carries time into the log. It has an event for each start of the server, and one whenever the time alone changes a view.
 const TimeTopic = "__time"
+
+// RestorePointKey begins the key of the event in TimeTopic that is a restore point. Its name follows.
+const RestorePointKey = "restore point "

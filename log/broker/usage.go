@@ -1,0 +1,88 @@
+package broker
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/segment"
+)
+
+// expiry returns the function that gives the offset below which a partition of t may give up its segments, if nobody needs the appends up
+// to kept; -1: none. Compaction does not count.
+func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
+	deletes, compacts := t.Cleanup()
+	if !deletes || t.ID == log.CatalogTopicID {
+		return func([]segment.Info) int64 { return -1 }
+	}
+	age, cut := b.RetentionMS(t), uint64(0)
+	if since := history.Reprieve(); !since.IsZero() && now.Sub(since).Milliseconds() < age {
+		age = -1
+	}
+	if b.opts.Cut != nil && !compacts {
+		cut = min(kept, b.keptFor(b.opts.Cut(t.ID), true))
+	}
+	return func(infos []segment.Info) int64 {
+		start := retained(age, t.Number("retention.bytes"), infos, now, kept)
+		if cut > 0 {
+			start = max(start, retained(-1, 0, infos, now, cut))
+		}
+		return start
+	}
+}
+
+// Usage is the size of a topic's segments.
+type Usage struct {
+	Topic   log.Topic
+	Dropped bool
+	Bytes   int64
+	// Held are the bytes that would be removed but for a pin. Holder is that of the lowest one.
+	Held   int64
+	Holder string
+}
+
+// Usage describes the topics, and those that were dropped and still have files.
+func (b *Broker) Usage() (all []Usage) {
+	pins, holder := b.pins.all(), ""
+	for _, name := range slices.Sorted(maps.Keys(pins)) {
+		if holder == "" || pins[name].Less(pins[holder]) {
+			holder = name
+		}
+	}
+	now, history, kept := b.opts.Clock.Now(), b.History(), b.kept()
+	for _, t := range b.Topics() {
+		u, expired := Usage{Topic: t}, b.expiry(&t, now, &history, math.MaxUint64)
+		for i := range t.Partitions {
+			p := log.Partition{Topic: t.ID, Index: i}
+			store := b.durable.store(p)
+			bounds, err := b.Bounds(p)
+			if store == nil || err != nil {
+				continue
+			}
+			infos, _ := store.Segments()
+			start := max(bounds.Start, expired(infos))
+			for _, s := range infos {
+				if u.Bytes += s.Size; s.Next <= start && s.Last > kept {
+					u.Held, u.Holder = u.Held+s.Size, holder
+				}
+			}
+		}
+		all = append(all, u)
+	}
+	b.durable.mu.RLock()
+	dropped := slices.Clone(b.durable.mu.state.dropped)
+	b.durable.mu.RUnlock()
+	for _, d := range dropped {
+		u := Usage{Topic: d.topic, Dropped: true}
+		for i := range d.topic.Partitions {
+			u.Bytes += b.Size(log.Partition{Topic: d.topic.ID, Index: i})
+		}
+		if d.at.Sequence > b.pins.kept() {
+			u.Held, u.Holder = u.Bytes, holder
+		}
+		all = append(all, u)
+	}
+	return all
+}

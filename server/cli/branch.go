@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	doorhttp "github.com/miracledb/miracledb/connectors/http"
+)
+
+func newBranch() *cobra.Command {
+	var r doorhttp.BranchRequest
+	cmd := &cobra.Command{
+		Use: "branch", Short: "Copy a running database into a new data directory", Args: noArgs,
+		Long: `branch asks a server for a copy of its database, in a directory on the server's machine. On the same volume most files are
+hard links, so it is quick and takes little space. With a target the copy comes from the server's --archive. A branch has a
+cluster id and a signing key of its own, and starts paused: it runs no subscriptions, publications or webhooks.`,
+		Example: "  miracledb branch --data /var/lib/miracledb-trial\n  miracledb branch --data ./yesterday --to-timestamp 2026-11-22T10:00:00Z",
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if r.Data == "" {
+				return usage{fmt.Errorf("branch needs --data\nhint: name a directory that is not there yet")}
+			}
+			if r.Data, err = filepath.Abs(r.Data); err != nil {
+				return err
+			}
+			p := newProgress(cmd.ErrOrStderr(), "branching")
+			b, err := askForBranch(cmd, r)
+			if p.end(); err != nil {
+				return err
+			}
+			for _, warning := range b.Warnings {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
+			}
+			if wantsJSON(cmd) {
+				return writeJSON(cmd.OutOrStdout(), b)
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "branched at %s, %s\nstart it with: miracledb serve --data %s\n", b.Position, b.Time.Format(time.RFC3339Nano), b.Data)
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&r.Data, "data", "", "the new data directory, on the server's machine")
+	cmd.Flags().StringVar(&r.Timestamp, "to-timestamp", "", "branch at a time, RFC 3339 (default: now)")
+	cmd.Flags().StringVar(&r.Offset, "to-offset", "", "branch at an offset: topic/partition=offset,...")
+	cmd.Flags().StringVar(&r.Point, "to-point", "", "branch at a restore point")
+	addServerFlag(cmd)
+	addJSONFlag(cmd)
+	return cmd
+}
+
+func askForBranch(cmd *cobra.Command, request doorhttp.BranchRequest) (b doorhttp.Branch, err error) {
+	server, err := serverURL(cmd)
+	if err != nil {
+		return b, err
+	}
+	body, err := json.Marshal(request)
+	if err != nil {
+		return b, err
+	}
+	r, err := http.NewRequestWithContext(cmd.Context(), http.MethodPost, server+"/v1/branches", bytes.NewReader(body))
+	if err != nil {
+		return b, usage{err}
+	}
+	r.Header.Set("Content-Type", "application/json")
+	resp, err := do(r)
+	if err != nil {
+		return b, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return b, refusal(server, resp)
+	}
+	return b, json.NewDecoder(resp.Body).Decode(&b)
+}

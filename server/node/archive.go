@@ -1,0 +1,221 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miracledb/miracledb/backup"
+	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+const (
+	defaultArchiveEvery  = 5 * time.Second
+	defaultSnapshotEvery = 6 * time.Hour
+	// lateArchive is the lag, beyond one interval, that is an alarm.
+	lateArchive = 30 * time.Second
+	// lastUpload is how long a server that stops waits for the store.
+	lastUpload = 5 * time.Second
+	// cutSteps is into how many segments at least a table's topic is divided over TableLogRetention.
+	cutSteps = 4
+)
+
+// Archive configures the continuous archive: see backup.ArchiveOptions.
+type Archive struct {
+	// URL is the repository, KeyFile the file with its key; "": it is not encrypted.
+	URL, KeyFile string
+	// Every is 5 s by default, and SnapshotEvery 6 h. With Keep 0 nothing is pruned.
+	Every, SnapshotEvery, Keep time.Duration
+	MaxLag                     limit.Bytes
+}
+
+func (c Config) validateArchive() error {
+	switch {
+	case len(c.Brokers) == 0:
+	case c.Archive.URL != "":
+		return errs.New(errs.Invalid, "--archive cannot be used with --brokers or --shard: the log is in the Kafka cluster").
+			WithHint("Rely on that cluster's replication, and run `miracledb backup create` on a schedule.")
+	case c.TableLogRetention > 0:
+		return errs.New(errs.Invalid, "--table-log-retention cannot be used with --brokers: the Kafka cluster decides what its topics keep")
+	}
+	return nil
+}
+
+type archiveState struct {
+	store backup.Store // nil: there is no --archive
+	key   backup.Key
+	// running is the archiver of the node's last term as a leader.
+	running atomic.Pointer[backup.Archiver]
+}
+
+// openArchive checks the URL and reads the key. A store that fails never stops a server.
+func (n *Node) openArchive() (err error) {
+	c := n.config.Archive
+	if c.URL == "" {
+		return nil
+	}
+	if c.KeyFile != "" {
+		if n.archive.key, err = backup.ReadKey(c.KeyFile); err != nil {
+			return err
+		}
+	}
+	n.archive.store, err = backup.Open(c.URL)
+	return err
+}
+
+// runArchive archives for one term as a leader.
+func (n *Node) runArchive(ctx context.Context) error {
+	c, store := n.config.Archive, n.archive.store
+	if store == nil {
+		<-ctx.Done()
+		return nil
+	}
+	o := backup.ArchiveOptions{Backup: n.backupOptions(backup.CreateOptions{Store: store, Key: n.archive.key}), Keep: c.Keep, MaxLag: int64(c.MaxLag),
+		Every: cmp.Or(c.Every, defaultArchiveEvery), SnapshotEvery: cmp.Or(c.SnapshotEvery, defaultSnapshotEvery)}
+	if n.replica != nil {
+		o.Confirm = func(ctx context.Context) error { // unlike a reader, it does not wait for the stores
+			ctx, cancel := context.WithTimeout(ctx, confirmWithin)
+			defer cancel()
+			_, err := n.replica.log.Confirm(ctx)
+			return err
+		}
+	}
+	o.Snapshotted = func(m *backup.Manifest, err error) {
+		if err != nil {
+			n.metrics.failedBackups.Inc()
+			n.slog.Warn("a snapshot into the archive has failed", "error", err)
+			return
+		}
+		n.slog.Info("a snapshot is archived", "backup", m.ID, "new", limit.Bytes(m.NewBytes).String())
+		n.rememberBackup(store.URL(), m)
+		n.backups.released.Delete(store.URL())
+	}
+	o.Changed = func(err error) {
+		if err != nil {
+			n.slog.Error("the archive fails; commits continue", "error", err)
+		} else {
+			n.slog.Info("the archive works again")
+		}
+	}
+	a := backup.NewArchiver(o)
+	n.archive.running.Store(a)
+	return a.Run(ctx)
+}
+
+// archiver returns the archiver; nil: the node does not archive now.
+func (n *Node) archiver() *backup.Archiver {
+	if !n.term().leads {
+		return nil
+	}
+	return n.archive.running.Load()
+}
+
+// finishArchive uploads the last commits of a single node that stops in order. In a cluster the next leader does.
+func (n *Node) finishArchive(ctx context.Context) {
+	a := n.archiver()
+	if a == nil || !errors.Is(context.Cause(ctx), context.Canceled) {
+		return
+	}
+	if n.replica != nil {
+		if role, _ := n.role(); !role.Leads {
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastUpload)
+	defer cancel()
+	if err := a.Upload(ctx); err != nil {
+		n.slog.Warn("the last commits are not archived until the next start", "error", err)
+	}
+}
+
+// healthOfArchive raises the archive's alarms. Only roles that monitor see the repository and its errors.
+func (n *Node) healthOfArchive(v doorhttp.Viewer, raise func(severity, message, hint string)) *doorhttp.Archive {
+	a := n.archiver()
+	if a == nil {
+		return nil
+	}
+	s := a.Status()
+	h := &doorhttp.Archive{From: s.From, Until: s.Until, Snapshot: s.Snapshot.Time, Lag: s.Lag.Seconds(), Encrypted: n.archive.key != nil}
+	if v.Monitors() {
+		h.Repo = n.archive.store.URL()
+	}
+	failure := func(severity, message string, err error) {
+		hint := "The server's log has the reason."
+		if v.Monitors() {
+			message, hint = message+": "+err.Error(), "Commits continue, and the server tries again."
+			if e, ok := errors.AsType[*errs.Error](err); ok && e.Hint != "" {
+				hint = e.Hint
+			}
+		}
+		raise(severity, message, hint)
+	}
+	switch lag := s.Lag.Round(time.Second); {
+	case s.Err != nil:
+		failure("error", fmt.Sprintf("the archive fails, and is %v behind", lag), s.Err)
+	case s.Lag <= lateArchive+cmp.Or(n.config.Archive.Every, defaultArchiveEvery):
+	case s.From.IsZero():
+		raise("warning", fmt.Sprintf("the archive has no snapshot yet after %v", lag), "Nothing can be restored from it until the first one is uploaded.")
+	default:
+		raise("warning", fmt.Sprintf("the archive is %v behind", lag), "Its store is too slow for the rate of writes.")
+	}
+	if s.SnapshotErr != nil {
+		failure("warning", "the archive's last snapshot or prune has failed", s.SnapshotErr)
+	}
+	if !s.Gap.IsZero() && orSystem(n.config.Log.Clock).Now().Sub(s.Gap) < releaseAlarm {
+		raise("warning", "the archive has a gap: records left the log before their upload", "Times in the gap cannot be restored. The archive continues with a new snapshot.")
+	}
+	return h
+}
+
+var (
+	archiveLagMetric     = prometheus.NewDesc("miracledb_archive_lag_seconds", "For how long commits have been waiting for their upload to the archive.", nil, nil)
+	archiveFailingMetric = prometheus.NewDesc("miracledb_archive_failing", "1 while uploads, snapshots or prunes of the archive fail.", nil, nil)
+)
+
+func (n *Node) collectArchive(to chan<- prometheus.Metric) {
+	a := n.archiver()
+	if a == nil {
+		return
+	}
+	s, failing := a.Status(), 0.0
+	if s.Err != nil || s.SnapshotErr != nil {
+		failing = 1
+	}
+	to <- prometheus.MustNewConstMetric(archiveLagMetric, prometheus.GaugeValue, s.Lag.Seconds())
+	to <- prometheus.MustNewConstMetric(archiveFailingMetric, prometheus.GaugeValue, failing)
+}
+
+// cutOf is broker.Options.Cut: the topic of a table gives up what is older than TableLogRetention and in the stores of an archived
+// snapshot. The log itself keeps what the running stores, publications and holds need.
+func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
+	if log.Recovering(n.recovered) != nil {
+		return cut
+	}
+	rel, ok := n.Catalog.Current().ByTopic(topic)
+	if t, _ := n.Log.TopicByID(topic); !ok || rel.Kind != catalog.Table || t.Internal {
+		return cut
+	}
+	before := orSystem(n.config.Log.Clock).Now().Add(-n.config.TableLogRetention)
+	old, err := n.Log.PositionAt(before)
+	if err != nil || n.Log.History().Reprieve().After(before) {
+		return cut
+	}
+	if n.archive.store == nil {
+		return old
+	}
+	if a := n.archiver(); a != nil {
+		if cut = a.Status().Snapshot.From.Position; old.Less(cut) {
+			return old
+		}
+	}
+	return cut
+}

@@ -1,0 +1,69 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/connectors/identity"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// Branch builds a paused copy with an identity of its own in the directory data: of the present if target is nil, and otherwise from the
+// archive. Errors: Invalid, Unsupported, and those of backup.Restore.
+func (n *Node) Branch(ctx context.Context, data string, target *backup.Target) (r *backup.Result, err error) {
+	switch inside, _ := filepath.Rel(n.dir.path, data); {
+	case len(n.config.Brokers) > 0:
+		return nil, errs.New(errs.Unsupported, "a server with --brokers cannot be branched: its log is in the Kafka cluster").
+			WithHint("Make a backup, and restore it with --paused.")
+	case !filepath.IsAbs(data) || filepath.IsLocal(inside):
+		return nil, errs.New(errs.Invalid, "a branch needs an absolute path outside the server's data directory, not %.200q", data)
+	case target != nil && n.archive.store == nil:
+		return nil, errs.New(errs.Invalid, "a branch of the past needs a server with --archive").WithHint("Or restore a backup with --paused.")
+	}
+	if n.replica != nil {
+		if err := n.replica.Confirm(ctx); err != nil {
+			return nil, err
+		}
+	}
+	o := backup.RestoreOptions{Data: data, Paused: true, Target: backup.Target{Latest: true}}
+	if target == nil {
+		r, err = backup.Branch(ctx, asBranch(forServer(ctx, o)), n.Log, n.backupOptions(backup.CreateOptions{}).Snapshot)
+	} else {
+		o.Target = *target
+		r, err = n.branchFromArchive(ctx, asBranch(forServer(ctx, o)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	n.gate.NoteRequest(ctx, identity.Door, "branch", r.Position.String()+" in "+data)
+	return r, nil
+}
+
+func (n *Node) branchFromArchive(ctx context.Context, o backup.RestoreOptions) (_ *backup.Result, err error) {
+	if a := n.archiver(); a != nil {
+		if err := a.Upload(ctx); err != nil { // so that the last seconds can be a target too
+			return nil, err
+		}
+	}
+	if o.Store, err = backup.Unlock(ctx, n.archive.store, n.archive.key, false); err != nil {
+		return nil, err
+	}
+	return backup.Restore(ctx, o)
+}
+
+// asBranch makes a restore give the copy a new cluster id and no signing key. So it can neither write into the original's repository nor sign for it.
+func asBranch(o backup.RestoreOptions) backup.RestoreOptions {
+	finish := o.Finish
+	o.Finish = func(folder string, r *backup.Result) error {
+		if err := os.Remove(filepath.Join(folder, signingKey)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		r.ClusterID = newClusterID()
+		return finish(folder, r)
+	}
+	return o
+}

@@ -1,0 +1,82 @@
+package node
+
+import (
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// otherFiles are the folders that belong to no one relation. The stores' entry has what their relations do not account for.
+var otherFiles = []struct {
+	name    string
+	folders []string
+}{
+	{"journal", []string{backup.LogFolder + "/journal", backup.LogFolder + "/state"}},
+	{"commit index", []string{backup.LogFolder + "/commits"}},
+	{"key indexes", []string{backup.LogFolder + "/keys"}},
+	{"view checkpoints", []string{"circuits"}},
+	{"temporary files", []string{"engine", "spill", "subscriptions", "temporary", "transactions"}},
+	{"features", []string{featuresFolder}},
+}
+
+// storage is session.Options.Storage.
+func (n *Node) storage() (all []pgcatalog.Stored) {
+	var topics []broker.Usage
+	if l, ok := n.Log.(*broker.Broker); ok {
+		topics = l.Usage()
+	}
+	snap, byTopic := n.Catalog.Current(), map[log.TopicID]int{}
+	rest := n.dir.size("tables", "views", "columnar")
+	for _, rel := range snap.Relations() {
+		if rel.Kind != catalog.Table && rel.Kind != catalog.Stream && rel.Kind != catalog.MaterializedView && rel.Kind != catalog.Rejected {
+			continue
+		}
+		if owner, ok := snap.ByTopic(rel.Topic); ok && owner.ID == rel.ID {
+			byTopic[rel.Topic] = len(all)
+		}
+		_, size := n.term().database.Size(rel)
+		all, rest = append(all, pgcatalog.Stored{Relation: rel, Store: size}), rest-size
+	}
+	for _, u := range topics {
+		i, ok := byTopic[u.Topic.ID]
+		if !ok {
+			i, all = len(all), append(all, pgcatalog.Stored{Kind: "topic", Name: u.Topic.Name})
+		}
+		if all[i].Log, all[i].Held, all[i].HeldBy = u.Bytes, u.Held, u.Holder; u.Dropped {
+			all[i].Kind = "dropped topic"
+		}
+		if strings.HasPrefix(u.Holder, log.TransientPrefix) {
+			all[i].HeldBy = "a running snapshot"
+		}
+	}
+	all = append(all, pgcatalog.Stored{Kind: "files", Name: "undo records and other files of the stores", Store: max(rest, 0)})
+	for _, f := range otherFiles {
+		s := pgcatalog.Stored{Kind: "files", Name: f.name, Store: n.dir.size(f.folders...)}
+		if strings.HasPrefix(f.folders[0], backup.LogFolder) {
+			s.Store, s.Log = 0, s.Store
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// size is that of the files in folders. Those that vanish meanwhile do not count.
+func (d *dataDir) size(folders ...string) (size int64) {
+	for _, folder := range folders {
+		_ = filepath.WalkDir(d.dir(folder), func(_ string, e fs.DirEntry, err error) error {
+			if err == nil && !e.IsDir() {
+				if info, err := e.Info(); err == nil {
+					size += info.Size()
+				}
+			}
+			return nil
+		})
+	}
+	return size
+}
