@@ -10,6 +10,8 @@
 // over the blocks of the one before and adds those that are new. A backup counts once its manifest is
 // there; one that was cut short leaves blocks that nothing names, which Prune removes.
 //
+// An Archiver adds segments with the newest appends to a backup, every few seconds. Readers see them as one more backup.
+//
 // Create, List, Verify, Prune and Restore work on a Store: named objects, and a lock that keeps
 // writers apart. It is a Directory or a Bucket, and Unlock adds encryption to either.
 //

@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: "A backup has failed."
           runbook: docs/operate/monitoring.md#miracledbbackupfailed
+      - alert: MiracleDBArchiveBehind
+        expr: miracledb_archive_lag_seconds > 60 or miracledb_archive_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive is behind, or fails."
+          runbook: docs/operate/monitoring.md#miracledbarchivebehind
       - alert: MiracleDBCertificateExpiring
         expr: miracledb_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m

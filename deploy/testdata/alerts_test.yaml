@@ -141,6 +141,17 @@ tests:
       - {eval_time: 115m, alertname: MiracleDBBackupFailed}
   - interval: 1m
     input_series:
+      - {series: 'miracledb_archive_lag_seconds{job="miracledb",instance="db"}', values: '0x9 120x49 0x59'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: MiracleDBArchiveBehind}
+      - eval_time: 55m
+        alertname: MiracleDBArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "miracledb", instance: "db"}
+            exp_annotations: {summary: "The archive is behind, or fails.", runbook: "docs/operate/monitoring.md#miracledbarchivebehind"}
+      - {eval_time: 115m, alertname: MiracleDBArchiveBehind}
+  - interval: 1m
+    input_series:
       - {series: 'miracledb_certificate_expiry_timestamp_seconds{certificate="tls-cert",job="miracledb",instance="db"}', values: '259200x59 7776000x59'}
     alert_rule_test:
       - {eval_time: 0m, alertname: MiracleDBCertificateExpiring}

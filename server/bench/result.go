@@ -17,6 +17,7 @@ type Figures struct {
 	P99             float64 `json:"p99_ms,omitempty"`
 	PeakRSS         float64 `json:"peak_rss_mb,omitempty"` // MiB
 	Seconds         float64 `json:"seconds,omitempty"`
+	Size            float64 `json:"size_mb,omitempty"` // MiB on disk
 	// CPU is the processor time that the server with its children took, in seconds: what a busy machine does not change.
 	CPU float64 `json:"cpu_s,omitempty"`
 }

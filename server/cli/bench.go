@@ -16,7 +16,7 @@ import (
 )
 
 func newBench() *cobra.Command {
-	return parent("bench", "Run a benchmark beside its peer", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH(),
+	return parent("bench", "Run a benchmark beside its peer", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchRestore(), newBenchTimeseries(), newBenchTPCH(),
 		newBenchNexmark(), newBenchState(), newBenchTPCHViews())
 }
 
@@ -150,7 +150,10 @@ func printBench(cmd *cobra.Command, r *bench.Result) error {
 	for _, c := range cases {
 		peer := ""
 		if c.Peer != nil {
-			peer = number(cmp.Or(c.Peer.Seconds+c.Peer.QPS, c.Peer.EventsPerSecond)) // one of them
+			peer = number(cmp.Or(c.Peer.Seconds+c.Peer.QPS, c.Peer.EventsPerSecond, c.Peer.Size)) // one of them
+		}
+		if c.Size > 0 {
+			c.Name += ": " + number(c.Size) + " MiB"
 		}
 		t.add(c.Name, number(c.Seconds), number(c.EventsPerSecond), number(c.QPS), number(c.P50), number(c.P99), number(c.PeakRSS), number(c.CPU), peer, number(c.Ratio))
 	}

@@ -182,11 +182,10 @@ var (
 )
 
 func (n *Node) collectArchive(to chan<- prometheus.Metric) {
-	a := n.archiver()
-	if a == nil {
-		return
+	s, failing := backup.ArchiveStatus{}, 0.0
+	if a := n.archiver(); a != nil {
+		s = a.Status()
 	}
-	s, failing := a.Status(), 0.0
 	if s.Err != nil || s.SnapshotErr != nil {
 		failing = 1
 	}

@@ -52,9 +52,6 @@ func awaitAlarm(t *testing.T, address, text string, want bool) {
 }
 
 func startArchiving(t *testing.T, data, repo string, change ...func(*node.Config)) *nodetest.Server {
-	if nodetest.OverKafka() {
-		t.Skip("a server with --brokers has no archive and no branches")
-	}
 	c := node.Config{Data: data, Archive: node.Archive{URL: repo, Every: 50 * time.Millisecond}}
 	for _, f := range change {
 		f(&c)

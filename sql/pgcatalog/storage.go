@@ -47,7 +47,7 @@ func miracledbStorage(c *scan) {
 		f := fields{"schema": row.Null, "name": text(u.Name), "kind": text(u.Kind), "held_by": row.Null,
 			"total_bytes": num(u.Store + u.Log), "store_bytes": num(u.Store), "log_bytes": num(u.Log), "held_bytes": num(u.Held)}
 		if rel != nil {
-			f["schema"], f["name"], f["kind"] = text(rel.Schema), text(rel.Name), text(rel.Kind.String())
+			f["schema"], f["name"], f["kind"] = text(rel.Schema), text(rel.Name), text(string(rel.Kind))
 		}
 		if monitors {
 			f["held_by"] = some(u.HeldBy)

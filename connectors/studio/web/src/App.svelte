@@ -167,7 +167,7 @@
       <span class="grow"></span>
       {#if health.now.alarms?.length}<a class="warn" href="{root}/health">{health.now.alarms[0].message}</a>{/if}
       {#if me.now?.by === 'session'}<span>{me.now.user} <button class="link" onclick={() => me.leave()}>Sign out</button></span>{/if}
-      <a href="{root}/backups">{health.now.backup ? 'Last backup ' + ago(health.now.backup.until) : 'No backup yet'}</a>
+      <a href="{root}/backups">{health.now.archive?.until ? 'Archived ' + ago(health.now.archive.until) : health.now.backup ? 'Last backup ' + ago(health.now.backup.until) : 'No backup yet'}</a>
       <a href="{root}/health">{bytes(health.now.disk.free_bytes)} free</a>
       <a href="{root}/api">HTTP API</a>
     {/if}

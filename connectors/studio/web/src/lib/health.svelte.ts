@@ -11,6 +11,7 @@ export interface Health {
   doors: { name: string; address: string; connections?: number }[] | null
   groups: { group: string; members: number; lag: number; topics: { topic: string; lag: number }[] | null }[] | null
   backup?: { repo: string; id: string; until: string }
+  archive?: { repo: string; from?: string; until?: string; snapshot?: string; lag_seconds: number; encrypted?: boolean }
   disk: { path: string; total_bytes: number; free_bytes: number }
   memory_bytes: number
   fresh_as_of?: string

@@ -5,10 +5,15 @@
   import Command from '../shell/Command.svelte'
 
   const last = $derived(health.now?.backup)
+  const archive = $derived(health.now?.archive)
+  const alarms = $derived(health.now?.alarms?.filter((a) => a.message.startsWith('the archive')) ?? [])
   let typed = $state<string>()
-  const repo = $derived(typed ?? last?.repo ?? 'file:///var/backups/miracledb')
+  const repo = $derived(typed ?? (archive?.repo || last?.repo || 'file:///var/backups/miracledb'))
+  const flags = $derived(`--repo ${shell(repo)}` + (archive?.encrypted && repo === archive.repo ? ' --repo-key-file KEY' : ''))
 
   interface Event {
+    bytes_done?: number
+    bytes_total?: number
     done?: number
     total?: number
     backup?: { id: string }
@@ -37,11 +42,26 @@
     }
     running = false
   }
-  const shell = (s: string) => (/^[\w@%+=:,./-]+$/.test(s) ? s : "'" + s.replaceAll("'", "'\\''") + "'")
+  function shell(s: string): string {
+    return /^[\w@%+=:,./-]+$/.test(s) ? s : "'" + s.replaceAll("'", "'\\''") + "'"
+  }
+  /** second is a time in UTC, rounded so that it stays inside the range. */
+  function second(time: string, round: (ms: number) => number): string {
+    return new Date(round(Date.parse(time) / 1000) * 1000).toISOString().replace('.000', '')
+  }
 </script>
 
 <section>
-  {#if last}
+  {#if archive}
+    {#if archive.from && archive.until}
+      <p class="big">Any moment from <b>{second(archive.from, Math.ceil)}</b> to <b>{second(archive.until, Math.floor)}</b> can be restored.</p>
+      <p>{archive.lag_seconds === 0 ? 'The archive has every commit.' : `The archive is ${number(Math.ceil(archive.lag_seconds))} s behind.`} Its last snapshot was taken {ago(archive.snapshot ?? archive.from)}.</p>
+    {:else}
+      <p class="big">The archive has no snapshot yet, so nothing can be restored from it.</p>
+    {/if}
+    <p class="dim">{archive.repo}{archive.encrypted ? ' (encrypted)' : ''}</p>
+    {#each alarms as alarm (alarm.message)}<p class="bad" role="alert">{[alarm.message, alarm.hint].filter(Boolean).join('\n')}</p>{/each}
+  {:else if last}
     <p class="big">The last backup has everything until <b>{ago(last.until)}</b>.</p>
     <p class="dim">{last.id} in {last.repo}</p>
   {:else if health.now}
@@ -57,6 +77,8 @@
   </form>
   {#if running && progress?.total}
     <p role="status"><progress max={progress.total} value={progress.done}></progress> {number(progress.done ?? 0)} of {number(progress.total)} appends</p>
+  {:else if running && progress?.bytes_total}
+    <p role="status"><progress max={progress.bytes_total} value={progress.bytes_done}></progress> Copying the snapshot</p>
   {:else if running}
     <p role="status" class="dim">Reading the log…</p>
   {:else if progress?.backup}
@@ -65,11 +87,12 @@
   {#if fault}<p class="bad" role="alert">{fault}</p>{/if}
 
   <h2>See what there is</h2>
-  <Command text="miracledb backup list --repo {shell(repo)}" />
+  <Command text="miracledb backup list {flags}" />
   <h2>Verify the newest</h2>
-  <Command text="miracledb backup verify --repo {shell(repo)}" />
+  <Command text="miracledb backup verify {flags}" />
   <h2>Restore into a new directory, then serve it</h2>
-  <Command text="miracledb restore --repo {shell(repo)} --data ./restored --to-latest" />
+  <Command text="miracledb restore {flags} --data ./restored --to-latest" />
+  {#if archive?.until}<Command text="miracledb restore {flags} --data ./restored --to-timestamp {second(archive.until, Math.floor)}" />{/if}
   <Command text="miracledb serve --data ./restored" />
 </section>
 
