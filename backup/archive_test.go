@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 	"github.com/miracledb/miracledb/log/record"
@@ -338,4 +339,61 @@ func FuzzSegment(f *testing.F) {
 			t.Fatal(c.Number)
 		}
 	})
+}
+
+// The golden archive is encrypted. It was rekeyed while its archiver ran.
+func TestGoldenArchive(t *testing.T) {
+	const dir = "testdata/v4"
+	write := func(dir string) {
+		raw, s := NewDirectory(vfs.Default, dir), startSource(t)
+		a, b := s.fill(3)
+		archiver := s.archiver(raw, 0)
+		archiver.o.Backup.Key = testKey(1)
+		must(t, archiver.step())
+		store, err := Unlock(ctx, raw, testKey(1), false)
+		must(t, errors.Join(err, Rekey(ctx, store, testKey(2))))
+		for i := range 3 {
+			s.more(a, b, 3)
+			if must(t, archiver.step()); i == 1 {
+				must(t, archiver.Snapshot(ctx))
+			}
+		}
+		must(t, errors.Join(os.Remove(filepath.Join(dir, lockName)), os.RemoveAll(filepath.Join(dir, unfinishedFolder))))
+	}
+	if *rewrite {
+		must(t, os.RemoveAll(dir))
+		write(dir)
+	}
+	fresh := t.TempDir()
+	write(fresh)
+	for _, dir := range []string{dir, fresh} {
+		store, err := Unlock(ctx, NewDirectory(vfs.Default, dir), testKey(2), false)
+		must(t, err)
+		if r := verify(t, store, Sandbox); len(r.Faults) > 0 || r.Backups != 2 || r.Position.Sequence != 14 {
+			t.Fatalf("%s: %+v", dir, r)
+		}
+		if r, _ := restore(t, store, Target{Time: epochStart.Add(5 * time.Second)}); r.Position.Sequence != 7 {
+			t.Fatalf("%s: %+v", dir, r)
+		}
+	}
+}
+
+// An idle log costs few segments, and still the range reaches nearly to the present.
+func TestIdleArchive(t *testing.T) {
+	store, _ := repository(t)
+	s := startSource(t)
+	s.fill(1)
+	archiver, began := s.archiver(store, 0), s.clock.Now()
+	must(t, archiver.step())
+	for range 120 {
+		s.clock.Advance(5 * time.Second)
+		must(t, archiver.step())
+		now, status := s.clock.Now(), archiver.Status()
+		if late := now.Sub(status.Until); late > min(now.Sub(began)/4, idleSegment) || status.Lag != 0 {
+			t.Fatalf("after %v the archive is %v behind: %+v", now.Sub(began), late, status)
+		}
+	}
+	if n := archiver.mu.chain.Number; n > 25 {
+		t.Errorf("%d segments", n)
+	}
 }

@@ -93,7 +93,7 @@ func NewArchiver(o ArchiveOptions) *Archiver {
 	}
 	o.Backup.blockSize = cmp.Or(o.Backup.blockSize, blockSize)
 	a := &Archiver{o: o}
-	a.status.complete = a.now()
+	a.status.complete, a.mu.active = a.now(), a.now()
 	return a
 }
 
@@ -214,11 +214,7 @@ func (a *Archiver) load(ctx context.Context) (err error) {
 		}
 		a.mu.chain = nil
 	}
-	*o = a.o.Backup
-	if o.Store, err = Unlock(ctx, o.Store, o.Key, true); err != nil {
-		return err
-	}
-	r, err := readRepository(ctx, o.Store)
+	r, err := a.open(ctx)
 	if err == nil {
 		err = o.checkCluster(r)
 	}
@@ -241,6 +237,23 @@ func (a *Archiver) load(ctx context.Context) (err error) {
 	return nil
 }
 
+// open unlocks and reads the repository. After a Rekey it goes on with the repository's own key, as long as that decrypts a backup.
+func (a *Archiver) open(ctx context.Context) (*inventory, error) {
+	o := a.o.Backup
+	store, err := Unlock(ctx, o.Store, o.Key, true)
+	if before := a.mu.backup.Store; errs.Is(err, errs.Denied) && before != nil && o.Key != nil {
+		if r, rerr := readRepository(ctx, before); rerr != nil || len(r.backups) > 0 {
+			return r, rerr
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	a.mu.backup = o
+	a.mu.backup.Store = store
+	return readRepository(ctx, store)
+}
+
 // begin takes the snapshot at which a chain begins. No segment is written meanwhile, so its number stays the highest.
 func (a *Archiver) begin(ctx context.Context) error {
 	a.mu.Lock()
@@ -248,7 +261,7 @@ func (a *Archiver) begin(ctx context.Context) error {
 	o := a.mu.backup
 	o.role, o.Full = beginning, a.mu.rebuild
 	m, err := Create(ctx, o)
-	if a.mu.chain = nil; errors.Is(err, errBegun) {
+	if a.mu.chain, a.mu.active = nil, a.now(); errors.Is(err, errBegun) {
 		return nil
 	}
 	a.mu.rebuild = err != nil && (o.Full || errs.Is(err, errs.Corrupt))

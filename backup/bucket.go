@@ -81,6 +81,13 @@ func openBucket(u *url.URL) (*Bucket, error) {
 
 // cause removes the library's wrapper, which repeats the URL or the object's name.
 func cause(err error) error {
+	var request interface {
+		error
+		Operation() string
+	}
+	if errors.As(err, &request) {
+		return request
+	}
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner
 	}
