@@ -98,7 +98,7 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 	now, kept := c.clock.Now(), c.broker.keptFor(c.broker.pins.lowestOf(false))
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
-		if cut, compact := t.Cleanup(); !cut || compact != compacted || t.ID == log.CatalogTopicID {
+		if cut, compact := t.Cleanup(); !cut && c.broker.opts.Cut == nil || compact != compacted || t.ID == log.CatalogTopicID {
 			continue
 		}
 		expired := c.broker.expiry(&t, now, &history, kept)

@@ -44,7 +44,7 @@ type Options struct {
 	Keeps func(log.TopicID) bool
 
 	// Cut returns the Position up to which a topic without compaction gives up its segments, whatever its retention; zero: none. Any
-	// goroutine may call it. CutRoll bounds the age of the segments of topics that state retention.ms=-1, so that a cut finds whole ones.
+	// goroutine may call it. CutRoll bounds the age of the segments of topics without a cleanup policy, so that a cut finds whole ones.
 	Cut     func(log.TopicID) log.Position
 	CutRoll time.Duration
 

@@ -41,7 +41,8 @@ func (f *flusher) refresh() error {
 	for id, t := range s.topics.ByID {
 		r := f.rolls[id]
 		if r.of != t { // a topic's description is replaced, never changed
-			if r = rollOf(t); f.opts.CutRoll > 0 && t.Config["retention.ms"] == "-1" && !t.Internal {
+			r = rollOf(t)
+			if deletes, compacts := t.Cleanup(); f.opts.CutRoll > 0 && !deletes && !compacts {
 				r.age = min(r.age, f.opts.CutRoll)
 			}
 			f.rolls[id] = r

@@ -14,7 +14,7 @@ import (
 // to kept; -1: none. Compaction does not count.
 func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
 	deletes, compacts := t.Cleanup()
-	if !deletes || t.ID == log.CatalogTopicID {
+	if t.ID == log.CatalogTopicID {
 		return func([]segment.Info) int64 { return -1 }
 	}
 	age, cut := b.RetentionMS(t), uint64(0)
@@ -25,7 +25,10 @@ func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept 
 		cut = min(kept, b.keptFor(b.opts.Cut(t.ID), true))
 	}
 	return func(infos []segment.Info) int64 {
-		start := retained(age, t.Number("retention.bytes"), infos, now, kept)
+		start := int64(-1)
+		if deletes {
+			start = retained(age, t.Number("retention.bytes"), infos, now, kept)
+		}
 		if cut > 0 {
 			start = max(start, retained(-1, 0, infos, now, cut))
 		}

@@ -194,7 +194,7 @@ func TestBranch(t *testing.T) {
 	repo := filepath.Join(t.TempDir(), "repo")
 	s := startArchiving(t, "", repo, func(c *node.Config) { c.Log.SegmentSize = limit.MiB })
 	c := s.Connect(t)
-	nodetest.Exec(t, c, tableWithView, "CREATE TABLE e (n int) WITH (append_only)", "INSERT INTO e VALUES (1)", "CREATE PUBLICATION p FOR TABLE e WITH (topic = 'sent')")
+	nodetest.Exec(t, c, tableWithView, "CREATE TABLE e (n int) WITH (append_only)", "CREATE PUBLICATION p FOR TABLE e WITH (topic = 'sent')", "INSERT INTO e VALUES (1)")
 	rewriteRows(t, s, 3)
 	nodetest.Eventually(t, c, "SELECT count(*) FROM sent", "1")
 	awaitArchived(t, s.HTTP, time.Now())

@@ -38,7 +38,7 @@ func TestHistoryDoesNotAccumulate(t *testing.T) {
 			if err != nil {
 				return false // a prune overtook it
 			}
-			sizes = [2]int64{bytesBelow(s.Data, "journal", "snapshots"), r.Bytes}
+			sizes = [2]int64{bytesWithout(s.Data, "journal", "snapshots"), r.Bytes}
 			t.Log(sizes)
 			return nodetest.Text(t, c, "SELECT log_bytes < 1e5 FROM miracledb_storage WHERE name = 't'") == "t" && sizes[1] < sizes[0]*11/10 &&
 				sizes[0] <= within[0] && sizes[1] <= within[1]
@@ -52,7 +52,7 @@ func TestHistoryDoesNotAccumulate(t *testing.T) {
 	wantRows(t, restoreTarget(t, openRepo(t, repo, nil), backup.Target{Latest: true}).Connect(t), "SELECT (TABLE v), sum(n) FROM t", "1450000|1450000")
 }
 
-func bytesBelow(dir string, without ...string) (size int64) {
+func bytesWithout(dir string, without ...string) (size int64) {
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		if err != nil {
 			return nil // a running server's files come and go
