@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"slices"
 
@@ -19,6 +20,8 @@ const readBytes = blockSize
 type CreateOptions struct {
 	Log   log.Log
 	Store Store
+	// Key opens a Store that is not unlocked yet, and encrypts an empty one.
+	Key Key
 	// ClusterID names the cluster: a repository holds the backups of one.
 	ClusterID string
 	// Tool names the program in the manifest.
@@ -36,8 +39,16 @@ type CreateOptions struct {
 	Clock clock.Clock
 	// Progress is told how many appends are done, of how many. It is called from one goroutine.
 	Progress func(done, total int64)
+	// FileProgress is told the same of the snapshot's bytes, which come first.
+	FileProgress func(done, total int64)
 
 	blockSize, perList int // for tests; 0: the constants
+	// suffix ends the names of new blocks. Under a lease it is random: a prune that was paused may yet delete any name that was unused.
+	suffix string
+	role   role
+	// segment begins the names of the blocks of an archive's segment, which ends after about maxBytes.
+	segment  string
+	maxBytes int
 }
 
 // Create makes a backup: a snapshot, and the log up to it. It takes over the blocks of the newest backup that this log
@@ -50,6 +61,21 @@ func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 		o.Clock = clock.System{}
 	}
 	o.blockSize, o.perList = cmp.Or(o.blockSize, blockSize), cmp.Or(o.perList, blocksPerList)
+	if _, unlocked := o.Store.(*encrypted); !unlocked {
+		if o.Store, err = Unlock(ctx, o.Store, o.Key, true); err != nil {
+			return nil, err
+		}
+	}
+	if m, err = o.create(ctx); errors.Is(err, errLeaseLost) {
+		m, err = o.create(ctx)
+	}
+	return m, err
+}
+
+func (o *CreateOptions) create(ctx context.Context) (m *Manifest, err error) {
+	if o.Store.Leased() {
+		o.suffix = "-" + rand.Text()[:10]
+	}
 	release, err := o.Store.Lock(ctx)
 	if err != nil {
 		return nil, err
@@ -57,7 +83,8 @@ func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 	defer func() { err = errors.Join(err, release()) }()
 	now := o.Clock.Now().UTC()
 	m = &Manifest{Summary: Summary{ID: newID(now), ClusterID: o.ClusterID, Tool: o.Tool, Created: now, Covered: now, Paused: o.Paused}, format: manifestFormat}
-	from, err := o.begin(ctx, m)
+	x := &Index{}
+	from, err := o.begin(ctx, m, x)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +94,6 @@ func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 		return nil, err
 	}
 	defer o.Log.Unpin(running)
-	x := &Index{}
 	end, err := o.copySnapshot(ctx, m, x, from)
 	if err == nil {
 		err = o.copyLog(ctx, m, from, end)
@@ -77,6 +103,9 @@ func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if o.role == folding { // the hold follows the segments
+		return m, nil
 	}
 	return m, o.Log.Pin(log.HoldPrefix+o.Store.URL(), m.To.Position)
 }
@@ -88,20 +117,34 @@ type origin struct {
 	files  map[string]*File // of the snapshot before
 }
 
-// begin finds the backup to continue and takes over its blocks. When there is none it returns the blocks that are there.
-func (o *CreateOptions) begin(ctx context.Context, m *Manifest) (*origin, error) {
-	whole, _, err := readManifests(ctx, o.Store)
-	if err != nil {
-		return nil, err
-	}
-	for _, prev := range whole {
+func (o *CreateOptions) checkCluster(r *inventory) error {
+	for _, prev := range r.backups {
 		if prev.ClusterID != o.ClusterID {
-			return nil, errs.New(errs.Conflict, "%s holds backups of cluster %s, this is %s", o.Store.URL(), prev.ClusterID, o.ClusterID).
+			return errs.New(errs.Conflict, "%s holds backups of cluster %s, this is %s", o.Store.URL(), prev.ClusterID, o.ClusterID).
 				WithHint("Use a repository of its own for each cluster.")
 		}
 	}
-	for _, prev := range whole {
-		if o.Full {
+	return nil
+}
+
+// begin finds the backup to continue and takes over its blocks. When there is none it returns the blocks that are there.
+func (o *CreateOptions) begin(ctx context.Context, m *Manifest, x *Index) (*origin, error) {
+	r, err := readRepository(ctx, o.Store)
+	if err == nil {
+		err = o.checkCluster(r)
+	}
+	if err == nil && o.role == beginning {
+		err = o.beginChain(m, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if o.role == folding {
+		return o.fold(ctx, m, x, r)
+	}
+	_, shared := o.Log.(log.SharedLog)
+	for _, prev := range r.all {
+		if o.Full || shared && prev.trimmed() { // a snapshot without the log needs all appends
 			break
 		}
 		goesOn, err := o.continues(ctx, prev)
@@ -116,7 +159,7 @@ func (o *CreateOptions) begin(ctx context.Context, m *Manifest) (*origin, error)
 			return from, err
 		}
 	}
-	known, err := readKnown(ctx, o.Store, whole)
+	known, err := readKnown(ctx, o.Store, r.backups)
 	return &origin{known: known}, err
 }
 
@@ -134,17 +177,19 @@ func (o *CreateOptions) inherit(ctx context.Context, m, prev *Manifest) (*origin
 	if err != nil {
 		return nil, err
 	}
-	from := &origin{known: &known{blocks: map[string]bool{}}, files: map[string]*File{}}
+	from := &origin{known: &known{blocks: map[string]string{}}, files: map[string]*File{}}
 	for _, b := range slices.Concat(blocks, prev.Snapshot.blocks(), x.blocks()) {
 		if err := b.present(sizes); err != nil {
 			return nil, err
 		}
-		from.blocks[b.SHA256] = true
+		from.blocks[b.SHA256] = b.object()
 	}
 	for i := range x.Files {
 		from.files[x.Files[i].Name] = &x.Files[i]
 	}
-	m.Previous = prev.ID
+	if m.Previous, m.Points = prev.ID, slices.Clone(prev.Points); prev.chain != nil {
+		m.Previous = prev.chain.base.ID
+	}
 	m.From, m.Prior, m.To = prev.From, prev.Prior, prev.To
 	m.FromTime, m.ToTime, m.Appends = prev.FromTime, prev.ToTime, prev.Appends
 	m.Lists, m.Blocks = slices.Clone(prev.Lists), slices.Clone(prev.Blocks)
@@ -212,7 +257,7 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 	start := m.To.Sequence
 	_, shared := o.Log.(log.SharedLog)
 	offsets := renumbering{state, map[producerIn]int64{}}
-	for m.To.Sequence < end.Sequence {
+	for read := 0; m.To.Sequence < end.Sequence && (o.maxBytes == 0 || read < o.maxBytes); {
 		entries, err := o.Log.ReadFrom(up.ctx, m.To.Position, readBytes)
 		if err != nil {
 			return up.failure(err)
@@ -235,6 +280,7 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 				return up.failure(err)
 			}
 			m.note(e)
+			read += encodedSize(e)
 		}
 		if o.Progress != nil {
 			o.Progress(int64(m.To.Sequence-start), int64(end.Sequence-start))
@@ -248,8 +294,8 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 		return err
 	}
 	m.Blocks = append(m.Blocks, blocks...)
-	state.findTails(o.Log, end)
-	m.Topics = state.snapshot()
+	state.findTails(o.Log, m.To.Position)
+	m.Topics, m.Points = state.snapshot(), append(m.Points, state.points...)
 	return nil
 }
 
@@ -280,6 +326,13 @@ func (o *CreateOptions) finish(ctx context.Context, m *Manifest, x *Index) error
 	if m.Forks = x.History.Forks; len(m.Forks) > 0 {
 		m.Timeline = m.Forks[len(m.Forks)-1].Timeline
 	}
+	if o.role == beginning {
+		m.Archive.Prior, m.Archive.To, m.Archive.ToTime, m.Archive.Covered = m.Prior, m.To, m.ToTime, m.Covered
+		x.Archive = &LinkState{m.Topics, x.History}
+	}
+	if m.Archive != nil || m.trimmed() || slices.ContainsFunc(slices.Concat(m.Blocks, x.blocks()), func(b Block) bool { return b.Object != "" }) {
+		m.format = archiveFormat
+	}
 	if err := errors.Join(m.packLists(ctx, o.Store, o.perList), m.putIndex(ctx, o.Store, x)); err != nil {
 		return err
 	}
@@ -287,6 +340,9 @@ func (o *CreateOptions) finish(ctx context.Context, m *Manifest, x *Index) error
 		return errs.New(errs.Internal, "the new manifest: %w", err)
 	}
 	data, err := encodeManifest(m)
+	if err == nil {
+		err = o.Store.Held(ctx)
+	}
 	if err != nil {
 		return err
 	}

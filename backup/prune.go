@@ -17,10 +17,14 @@ type PruneOptions struct {
 	Keep int
 	// OlderThan removes only backups older than it; 0: no such rule. With both, a backup goes when both say so.
 	OlderThan time.Duration
+	// Reach removes the backups of archives that no restore to a time within it needs; 0: no such rule.
+	Reach time.Duration
 	// DryRun finds what would go and removes nothing.
 	DryRun bool
 	// Clock tells the age. Default: the system's.
 	Clock clock.Clock
+	// Progress is told how many objects are deleted, of how many. It may be nil.
+	Progress func(done, total int64)
 
 	latest *Manifest
 }
@@ -30,7 +34,9 @@ type Pruned struct {
 	Backups []string `json:"backups"`
 	Blocks  int      `json:"blocks"`
 	Bytes   int64    `json:"bytes"`
-	DryRun  bool     `json:"dry_run,omitempty"`
+	// Pending is the size of the unused objects that stay in an object store until a prune a day later.
+	Pending int64 `json:"pending,omitempty"`
+	DryRun  bool  `json:"dry_run,omitempty"`
 }
 
 // Prune removes backups, and the blocks that no backup names any more: manifests first, so that one that is there can
@@ -51,19 +57,23 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 		return p, err
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	whole, err := List(ctx, o.Store)
+	r, err := readRepository(ctx, o.Store)
 	if err != nil {
+		return p, err
+	}
+	if err := damageOf(r.damaged); err != nil {
 		return p, errs.New(errs.KindOf(err), "nothing was removed: %w", err).WithHint("Remove what cannot be read by hand, and prune again.")
 	}
-	if len(whole) > 0 {
-		o.latest, _ = preferred(whole)
-	}
-	named, err := o.named(ctx, whole)
+	doomed := o.doomed(r)
+	named, err := o.named(ctx, r.backups, doomed)
 	if err != nil {
 		return p, errs.New(errs.KindOf(err), "nothing was removed: %w", err).WithHint("Run backup verify.")
 	}
-	for i, m := range whole {
-		if !o.goes(i, m) {
+	if err := o.removeEndedChains(ctx, r, doomed); err != nil {
+		return p, err
+	}
+	for _, m := range slices.Backward(r.backups) { // the oldest first, so that what is left has no hole
+		if !doomed[m] {
 			continue
 		}
 		if err := o.remove(ctx, m.object()); err != nil {
@@ -71,18 +81,19 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 		}
 		p.Backups = append(p.Backups, m.ID)
 	}
-	if _, _, err := o.sweep(ctx, listFolder, named); err != nil {
-		return p, err
+	slices.Reverse(p.Backups)
+	unused, err := o.unused(ctx, named, spent(r, doomed))
+	if err == nil {
+		err = o.sweep(ctx, unused, &p)
 	}
-	p.Blocks, p.Bytes, err = o.sweep(ctx, blockFolder, named)
 	return p, err
 }
 
 // named gives the objects that the backups which stay need.
-func (o *PruneOptions) named(ctx context.Context, whole []*Manifest) (map[string]bool, error) {
+func (o *PruneOptions) named(ctx context.Context, whole []*Manifest, doomed map[*Manifest]bool) (map[string]bool, error) {
 	named, lists := map[string]bool{}, newBlockLists(o.Store)
-	for i, m := range whole {
-		if o.goes(i, m) {
+	for _, m := range whole {
+		if doomed[m] {
 			continue
 		}
 		blocks, err := lists.all(ctx, m)
@@ -104,23 +115,17 @@ func (o *PruneOptions) named(ctx context.Context, whole []*Manifest) (map[string
 	return named, nil
 }
 
-// sweep removes the objects of a folder that are not named.
-func (o *PruneOptions) sweep(ctx context.Context, folder string, named map[string]bool) (n int, size int64, err error) {
-	objects, err := o.Store.List(ctx, folder)
-	if err != nil {
-		return 0, 0, err
-	}
-	for _, obj := range objects {
-		if named[obj.Name] {
-			continue
+// unused lists the objects that are not named.
+func (o *PruneOptions) unused(ctx context.Context, named map[string]bool, spent func(name string) bool) (unused []Object, err error) {
+	for _, folder := range []string{listFolder, blockFolder, archiveFolder, archiveBlockFolder} {
+		objects, err := o.Store.List(ctx, folder)
+		if err != nil {
+			return nil, err
 		}
-		if err := o.remove(ctx, obj.Name); err != nil {
-			return n, size, err
-		}
-		n++
-		size += obj.Size
+		archived := folder == archiveFolder || folder == archiveBlockFolder
+		unused = append(unused, slices.DeleteFunc(objects, func(obj Object) bool { return named[obj.Name] || archived && !spent(obj.Name) })...)
 	}
-	return n, size, nil
+	return unused, nil
 }
 
 // goes decides on the backup that is the i-th newest.
@@ -129,11 +134,4 @@ func (o *PruneOptions) goes(i int, m *Manifest) bool {
 		return false
 	}
 	return i >= o.Keep && o.Clock.Now().Sub(m.Created) >= o.OlderThan
-}
-
-func (o *PruneOptions) remove(ctx context.Context, name string) error {
-	if o.DryRun {
-		return nil
-	}
-	return o.Store.Delete(ctx, name)
 }

@@ -47,6 +47,11 @@ type Options struct {
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
+	// Cut returns the Position up to which a topic without compaction gives up its segments, whatever its retention; zero: none. Any
+	// goroutine may call it. CutRoll bounds the age of the segments of topics without a cleanup policy, so that a cut finds whole ones.
+	Cut     func(log.TopicID) log.Position
+	CutRoll time.Duration
+
 	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
 	HoldLimit time.Duration
 	// Released is told of a hold that has passed a bound and was released. Default: nobody is told.

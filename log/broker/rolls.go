@@ -42,6 +42,9 @@ func (f *flusher) refresh() error {
 		r := f.rolls[id]
 		if r.of != t { // a topic's description is replaced, never changed
 			r = rollOf(t)
+			if deletes, compacts := t.Cleanup(); f.opts.CutRoll > 0 && !deletes && !compacts {
+				r.age = min(r.age, f.opts.CutRoll)
+			}
 			f.rolls[id] = r
 		}
 		for i := int32(0); r.keys && i < t.Partitions; i++ {

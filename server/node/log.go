@@ -31,6 +31,9 @@ func (n *Node) openLog(ctx context.Context) error {
 		options.BeforeRemoval = func(ctx context.Context, p log.Partition, below int64) error {
 			return n.trees().BeforeRemoval(ctx, p, below)
 		}
+		if retention := n.config.TableLogRetention; retention > 0 {
+			options.Cut, options.CutRoll = n.cutOf, retention/cutSteps
+		}
 		options.Uncompacted = func(topic string, partition int32, err error) {
 			n.slog.Warn("a partition could not be compacted", "topic", topic, "partition", partition, "error", err)
 		}

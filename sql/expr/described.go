@@ -241,4 +241,5 @@ var viewFuncs = []def{
 	{"table_transactions(regclass) jsonb", volatile, described("table_transactions")},
 	{"undo_transaction(text) jsonb", volatile, described("undo_transaction")},
 	{"undo_table(regclass,text) jsonb", volatile, described("undo_table")},
+	{"create_restore_point(text) text", volatile, described("create_restore_point")},
 }
