@@ -4,3 +4,6 @@ import "strings"
 
 // Quote writes a name so that any text can be one.
 func Quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+// Literal writes a text as a string constant, for a session with standard_conforming_strings.
+func Literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

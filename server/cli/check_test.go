@@ -11,6 +11,27 @@ import (
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
+func TestRestoreOfOneTable(t *testing.T) {
+	s, repo := nodetest.Start(t), t.TempDir()
+	c := s.Connect(t)
+	nodetest.Exec(t, c, `CREATE TYPE mood AS ENUM ('ok'); CREATE SCHEMA "s'"; CREATE TABLE "s'"."T" (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, gone int,
+			note text, m mood[], f float8, at timestamptz, b bytea, n numeric(5, 2)); ALTER TABLE "s'"."T" DROP gone`,
+		`INSERT INTO "s'"."T" (note, m, f, at, b, n) VALUES (E'a",\n\\.\n', '{ok}', 0.1 + 0.2::float8, now(), '\x00', 1.5), ('', NULL, 'NaN', 'infinity', '', NULL), (NULL, NULL, NULL, NULL, NULL, NULL)`)
+	want := nodetest.Text(t, c, `SELECT to_json(t) FROM "s'"."T" t ORDER BY id`)
+	must(t, "backup", "create", "--server", "http://"+s.HTTP, "--repo", repo)
+	nodetest.Exec(t, c, `DROP TABLE "s'"."T"`)
+	restore := []string{"restore", "--repo", repo, "--to-latest", "--pg", s.PG, "--data", t.TempDir(), "--table"}
+	must(t, append(restore, `"s'"."T"`, "--into", "Old")...)
+	nodetest.Expect(t, c, "SELECT to_json(t) FROM old t ORDER BY id", want)
+	nodetest.Refused(t, c, "INSERT INTO old (id) VALUES (1)", "23505")
+	for _, wrong := range [][]string{{`"s'"."T"`, "--into", "old"}, {"missing", "--into", "other"}} {
+		if code, _, _ := call(t, append(restore, wrong...)...); code == 0 {
+			t.Errorf("%v succeeds", wrong)
+		}
+	}
+	nodetest.Refused(t, c, "TABLE other", "42P01")
+}
+
 // Two servers have the same history but for some values. One gets the other's derived stores, which are then wrong but undamaged.
 func TestCheckAndRepair(t *testing.T) {
 	build := func(values string) string {

@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/connectors/studio"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/sql"
 )
@@ -177,44 +176,6 @@ func draw(out io.Writer, rows [][]string) int {
 		fmt.Fprintf(out, "  %-8s %10s %10s %8s\n", r[0], r[1], r[2], r[3])
 	}
 	return len(rows) + 1
-}
-
-// runText runs statements in one transaction and returns their rows as text.
-func runText(ctx context.Context, s sql.Session, text string) ([][]string, error) {
-	list, err := s.Parse(text)
-	if err != nil {
-		return nil, err
-	}
-	var out [][]string
-	for _, st := range list {
-		p, err := s.Prepare(ctx, st, nil)
-		if err != nil {
-			return nil, err
-		}
-		r, err := s.Execute(ctx, p, nil)
-		if err != nil {
-			return nil, err
-		}
-		for {
-			batch, err := r.Next(ctx)
-			if err == io.EOF {
-				break
-			}
-			if err != nil {
-				return nil, errors.Join(err, r.Close())
-			}
-			for _, in := range batch {
-				line := make([]string, len(in))
-				for i, v := range in {
-					if !v.IsNull() {
-						line[i] = string(row.AppendText(nil, r.Columns()[i].Type, v))
-					}
-				}
-				out = append(out, line)
-			}
-		}
-	}
-	return out, s.Sync(ctx)
 }
 
 // sampleLines unpacks the sample.

@@ -15,7 +15,7 @@ import (
 
 func newRestore() *cobra.Command {
 	var o backup.RestoreOptions
-	var offset, timestamp, point string
+	var offset, timestamp, point, table, into string
 	var latest bool
 	cmd := &cobra.Command{
 		Use:   "restore",
@@ -26,10 +26,14 @@ pass its offset. Committed offsets of consumer groups that lie beyond what was r
 starts from the newest snapshot at or before the target, and replays the rest. A target that the repository does not have whole is refused.`,
 		Example: `  miracledb restore --repo file:///var/backups/miracledb --data ./restored --to-latest
   miracledb restore --repo /mnt/backups --data ./restored --to-timestamp 2026-11-22T10:00:00Z --dry-run
-  miracledb restore --repo /mnt/backups --data ./restored --to-offset orders/0=1234,orders/1=980`,
+  miracledb restore --repo /mnt/backups --data ./restored --to-offset orders/0=1234,orders/1=980
+  miracledb restore --repo /mnt/backups --to-latest --table orders --into orders_old`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if o.Data == "" {
+			if (table == "") != (into == "") || table != "" && o.DryRun {
+				return usage{errors.New("--table and --into go together, and not with --dry-run")}
+			}
+			if o.Data == "" && table == "" {
 				return usage{fmt.Errorf("restore needs --data\nhint: name a directory that is not there yet")}
 			}
 			if o.Target, err = backup.ParseTargetOrPoint(offset, timestamp, point, latest); err != nil {
@@ -37,6 +41,9 @@ starts from the newest snapshot at or before the target, and replays the rest. A
 			}
 			if o.Store, err = openRepository(cmd); err != nil {
 				return err
+			}
+			if table != "" {
+				return restoreTable(cmd, o, table, into)
 			}
 			p := newProgress(cmd.ErrOrStderr(), "restoring")
 			o.Progress = func(done, total int64) { p.set("restoring", done, total) }
@@ -48,7 +55,10 @@ starts from the newest snapshot at or before the target, and replays the rest. A
 			return tellRestored(cmd, o.Data, r)
 		},
 	}
-	cmd.Flags().StringVar(&o.Data, "data", "", "the new data directory")
+	cmd.Flags().StringVar(&o.Data, "data", "", "the new data directory; with --table, the folder for a temporary one")
+	cmd.Flags().StringVar(&table, "table", "", "copy only this table, stream or view into a running server")
+	cmd.Flags().StringVar(&into, "into", "", "the new table for --table")
+	addConnectFlags(cmd)
 	cmd.Flags().BoolVar(&latest, "to-latest", false, "restore to the newest position in the repository")
 	cmd.Flags().StringVar(&offset, "to-offset", "", "restore to an offset: topic/partition=offset,...")
 	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "restore to a time, RFC 3339")

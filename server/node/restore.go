@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/sql"
 )
 
 // Restore builds a data directory that a server can be started on. Errors: those of backup.Restore.
@@ -81,20 +82,43 @@ func Verify(ctx context.Context, s backup.Store, level backup.Level, progress fu
 	return backup.VerifyWith(ctx, backup.VerifyOptions{Store: s, Level: level, Progress: progress, Restore: Restore, Digest: sandboxDigests})
 }
 
-// sandboxDigests recovers a data directory without listeners, subscriptions or publications, and reads its relations. The clock
-// stands at now, so nothing expires and no view moves.
-func sandboxDigests(ctx context.Context, data string, now time.Time) (_ []backup.Digest, err error) {
+// sandboxDigests reads the relations of a restored directory.
+func sandboxDigests(ctx context.Context, data string, now time.Time) (digests []backup.Digest, err error) {
+	err = inSandbox(ctx, data, now, func(ctx context.Context, n *Node) (err error) {
+		_, digests, err = n.digests(ctx, n.Log.End())
+		return err
+	})
+	return digests, err
+}
+
+// Query calls fn with a session of the first role in a restored directory, which inSandbox opens.
+func Query(ctx context.Context, data string, now time.Time, database string, fn func(context.Context, sql.Session) error) error {
+	return inSandbox(ctx, data, now, func(ctx context.Context, n *Node) error {
+		if _, err := n.visible(ctx, n.Log.End()); err != nil {
+			return err
+		}
+		s, err := n.Database.Open(ctx, sql.Options{Database: database})
+		if err != nil {
+			return err
+		}
+		return errors.Join(fn(ctx, s), s.Close())
+	})
+}
+
+// inSandbox recovers a data directory without listeners, subscriptions or publications, and calls fn. The clock stands at now, so
+// nothing expires and no view moves.
+func inSandbox(ctx context.Context, data string, now time.Time, fn func(context.Context, *Node) error) (err error) {
 	n := newNode(Config{Data: data, Log: broker.Options{Clock: clock.NewManual(now)}}.withDefaults(), slog.New(slog.DiscardHandler))
 	defer func() { err = errors.Join(err, n.Close()) }()
 	if n.dir, err = openDataDir(data); err != nil {
-		return nil, err
+		return err
 	}
 	n.onClose(n.dir.close)
 	if err := n.openStores(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := n.openSQL(); err != nil {
-		return nil, err
+		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -105,12 +129,11 @@ func sandboxDigests(ctx context.Context, data string, now time.Time) (_ []backup
 	follow.run("column store", n.Columnar.Run)
 	follow.run("views", n.Runner.Run)
 	follow.run("disk", n.awaitFatal)
-	var digests []backup.Digest
 	if err = n.Database.Start(ctx); err == nil {
-		_, digests, err = n.digests(ctx, n.Log.End())
+		err = fn(ctx, n)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	return digests, err
+	return err
 }
