@@ -9,5 +9,8 @@
 //
 // A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back neither the topic nor the heaps' history.
 //
+// A publication with format = 'iceberg' has an exporter (export.go) instead of a writer. Its tables know their own Positions, so its stored
+// progress only lets the rows of streams expire.
+//
 // The package deliberately knows no SQL: sql/session defines publications and judges their rights.
 package publish

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/iceberg"
 	"github.com/miracledb/miracledb/connectors/webhook"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
@@ -38,7 +39,10 @@ type Options struct {
 	Bus     *bus.Bus
 	Schemas *schemas.Store
 	Hosts   webhook.Hosts
-	// Allowed fails unless a role may send the changes of a relation to a topic.
+	// Iceberg is the catalog of exports, and ExportDir a directory for their local files.
+	Iceberg   iceberg.Config
+	ExportDir string
+	// Allowed fails unless a role may send the changes of a relation to a topic; "": to Iceberg.
 	Allowed func(role uint32, rel *catalog.Relation, topic string) error
 	Logger  *slog.Logger
 }
@@ -71,6 +75,8 @@ type job struct {
 	members     []*catalog.Member
 	cancel      context.CancelFunc
 	running     sync.WaitGroup
+	// hurry makes an export commit now.
+	hurry chan struct{}
 
 	// written is the Position up to which all changes are in the topics, sent the offset that the webhook has reached. Both also move while there is
 	// nothing to store.
@@ -136,9 +142,13 @@ func (p *Publisher) places(floor log.Position) (_ log.Position, streams []log.Po
 
 // Sent returns the Position up to which all publications have written a relation's changes; ok is false when none publishes it.
 func (p *Publisher) Sent(id delta.RelationID) (at log.Position, ok bool) {
-	for _, m := range p.o.Catalog.Current().Members(func(m *catalog.Member) bool { return m.Topic != "" && m.Relation == id }) {
-		if place := p.ledger.of(m).Place.After; !ok || place.Less(at) {
-			at, ok = place, true
+	for _, m := range p.o.Catalog.Current().Members(func(m *catalog.Member) bool { return (m.Topic != "" || m.Table != "") && m.Relation == id }) {
+		place := p.ledger.of(m).Place
+		if m.Table != "" && place.Snapshot { // an export begins with the rows that exist
+			return log.Position{}, true
+		}
+		if !ok || place.After.Less(at) {
+			at, ok = place.After, true
 		}
 	}
 	return at, ok
@@ -171,7 +181,7 @@ func (p *Publisher) Lead(ctx context.Context, term Term) error {
 		if snap := versions.Catalog(); snap != seen {
 			seen = snap
 			p.reconcile(ctx, term, snap)
-			if err := p.sweep(ctx, term, snap); err != nil && ctx.Err() == nil {
+			if err := errors.Join(p.sweep(ctx, term, snap), p.sweepExports(snap)); err != nil && ctx.Err() == nil {
 				p.o.Logger.Warn("what dropped publications have left is removed later", "error", err)
 			}
 		}
@@ -209,12 +219,16 @@ func (p *Publisher) reconcile(ctx context.Context, term Term, snap *catalog.Snap
 		}
 	}
 	for _, pub := range snap.Publications() {
-		if jobs[pub.ID] != nil || pub.Option("topic") == "" || !pub.Is("enabled") {
+		if jobs[pub.ID] != nil || !pub.Active() || !pub.Is("enabled") {
 			continue
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		j := &job{Publisher: p, term: term, publication: pub, members: snap.MembersOf(pub), cancel: cancel}
-		j.running.Go(func() { j.repeat(ctx, j.write, &j.writeFault) })
+		j := &job{Publisher: p, term: term, publication: pub, members: snap.MembersOf(pub), cancel: cancel, hurry: make(chan struct{}, 1)}
+		work := j.write
+		if pub.Exports() {
+			work = j.export
+		}
+		j.running.Go(func() { j.repeat(ctx, work, &j.writeFault) })
 		if pub.Endpoint != "" {
 			j.running.Go(func() { j.repeat(ctx, j.send, &j.sendFault) })
 		}

@@ -19,7 +19,7 @@ const drainWithin = 30 * time.Second
 // Status tells what a publication is doing.
 func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus {
 	end, j := p.o.Log.End(), cmp.Or(p.jobs()[pub.ID], &job{})
-	if pub.Option("topic") == "" {
+	if !pub.Active() {
 		return pgcatalog.PublicationStatus{State: "inactive"}
 	}
 	p.follow()
@@ -101,7 +101,7 @@ func (p *Publisher) timeOf(at log.Position) time.Time {
 	return time.Now()
 }
 
-// Drain waits until a member's topic has all that is committed. It gives up on a publication that is disabled, fails or takes too long.
+// Drain waits until a member's topic or Iceberg table has all that is committed. It gives up on a publication that is disabled, fails or takes too long.
 func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
@@ -116,6 +116,10 @@ func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
 		}
 		if j.writeFault.Load() != nil {
 			break
+		}
+		select {
+		case j.hurry <- struct{}{}:
+		default:
 		}
 	}
 	return false

@@ -56,6 +56,9 @@ var serveOptions = []option{
 	{"trust", "", "networks whose PostgreSQL and HTTP clients need no password, as on this machine: CIDR,... (default: none)"},
 	{"http-hosts", "", "names that HTTP clients on this machine may call the server by, and origins whose pages may use it: NAME[:PORT],... (default: localhost and the machine's own)"},
 	{"webhook-hosts", "", "hosts that the webhooks of publications may call: HOST, HOST:PORT or *.DOMAIN,... (default: none)"},
+	{"iceberg-catalog", "", "catalog that publications with format = 'iceberg' write to: the URL of a REST catalog, or file:///path (default: none)"},
+	{"iceberg-warehouse", "", "warehouse of --iceberg-catalog, if it has several"},
+	{"iceberg-credential-file", "", "file with credentials and other properties of --iceberg-catalog and its object store, NAME=VALUE on each line"},
 	{"user-rate", "0", "how many statements and requests a second each user may send, that has no miracledb.statements_per_second (default: any number)"},
 	{"address-rate", "0", "how many requests and connections a second may come from each address (default: any number)"},
 	{"rate-limits", "enforce", "what happens over --user-rate and --address-rate: enforce, or count (in /metrics, and nobody is refused)"},
@@ -224,6 +227,12 @@ func (s settings) apply(c *node.Config) error {
 			c.Join = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
 		case "webhook-hosts":
 			c.WebhookHosts = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
+		case "iceberg-catalog":
+			c.Iceberg.Catalog = e.Value
+		case "iceberg-warehouse":
+			c.Iceberg.Warehouse = e.Value
+		case "iceberg-credential-file":
+			c.Iceberg.CredentialFile = e.Value
 		case "tls-client-auth":
 			c.TLS.ClientAuth = certs.ClientAuth(e.Value)
 		case "kafka-auth":

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miracledb/miracledb/connectors/iceberg"
 	"github.com/miracledb/miracledb/connectors/mcp"
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/connectors/webhook"
@@ -51,6 +52,8 @@ type Config struct {
 	HTTPHosts []string
 	// WebhookHosts are the hosts that webhooks may call; none by default.
 	WebhookHosts webhook.Hosts
+	// Iceberg is the catalog that publications export to; none by default.
+	Iceberg iceberg.Config
 	// Limits are how much clients may do.
 	Limits access.Limits
 	// KafkaAuth says when Kafka clients must authenticate; "": as soon as there is a user.
@@ -230,7 +233,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "--brokers %q is not HOST:PORT", b))
 		}
 	}
-	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.WebhookHosts.Validate())
+	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.WebhookHosts.Validate(), c.Iceberg.Validate())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
 	}

@@ -76,6 +76,8 @@ func (c Config) sharedFlags() map[string]string {
 		"--trusted-proxies":            sortedList(c.TrustedProxies),
 		"--trust":                      sortedList(c.Trust),
 		"--webhook-hosts":              sortedList(c.WebhookHosts),
+		"--iceberg-catalog":            c.Iceberg.Catalog,
+		"--iceberg-warehouse":          c.Iceberg.Warehouse,
 		"--super-users":                sortedList(c.SuperUsers),
 		"--kafka-auth":                 string(cmp.Or(c.KafkaAuth, kafka.AuthenticateWithUsers)),
 		"--allow-everyone-without-acl": everyone,

@@ -48,7 +48,7 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 
 // drain gives a member that ends time to send what is committed, and reports whether it has.
 func (d *definer) drain(ctx context.Context, p *catalog.Publication, m *catalog.Member) bool {
-	if m.Topic == "" || m.Since.IsZero() {
+	if m.Topic == "" && m.Table == "" || m.Since.IsZero() {
 		return false
 	}
 	drained := d.s.db.o.Publisher.Drain(ctx, m)
@@ -87,7 +87,11 @@ func fitsFormat(p *catalog.Publication, r *catalog.Relation) error {
 // addMember adds a relation and makes its topic. several says that the publication has other relations too.
 func (d *definer) addMember(p *catalog.Publication, r *catalog.Relation, copyData, several bool) error {
 	m := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: r.ID, Copy: copyData && r.Kind != catalog.Stream}
-	if pattern := p.Option("topic"); pattern != "" {
+	if p.Exports() {
+		if err := d.aimExport(p, m, r); err != nil {
+			return err
+		}
+	} else if pattern := p.Option("topic"); pattern != "" {
 		m.Topic = strings.NewReplacer("{schema}", TopicName("public", r.Schema), "{table}", TopicName("public", r.Name)).Replace(pattern)
 		others := d.s.snapshot().Members(func(o *catalog.Member) bool { return o.Topic == m.Topic })
 		if len(others) > 0 || (several || p.AllTables) && !strings.Contains(pattern, "{table}") {
@@ -148,7 +152,7 @@ func feeds(snap *catalog.Snapshot, topic string, id delta.RelationID, seen map[d
 // publicationTopics makes the topics that a publication needs whatever its members are.
 func (d *definer) publicationTopics(p *catalog.Publication) error {
 	name, dead := p.Option("topic"), p.Option("dead_letter_topic")
-	if name == "" {
+	if !p.Active() {
 		return nil
 	}
 	if d.topicRelation(catalog.ProgressTopic) == nil {
@@ -268,6 +272,12 @@ func (d *definer) passPublications(ctx context.Context, old, successor *catalog.
 	}
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == old.ID }) {
 		p := snap.PublicationByID(m.Publication)
+		if m.Table != "" {
+			if err := d.passExport(ctx, p, m, old, successor); err != nil {
+				return err
+			}
+			continue
+		}
 		var continues delta.RelationID
 		if drained := d.drain(ctx, p, m); rewritten && drained {
 			continues = old.ID

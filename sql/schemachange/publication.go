@@ -20,6 +20,8 @@ import (
 type Publisher interface {
 	// Configure checks the webhook's options in p and moves their secret parts to e. address is the new URL; "": it stays.
 	Configure(p *catalog.Publication, e *catalog.Endpoint, address string) error
+	// CheckExport checks the options of a publication to Iceberg. starts says that the statement gives it that format.
+	CheckExport(p *catalog.Publication, starts bool) error
 	// Drain waits a limited time until a member has sent all that is committed, and reports whether it has.
 	Drain(ctx context.Context, m *catalog.Member) bool
 	// Difference prepares the records of a rewrite.
@@ -58,6 +60,9 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	p.Name, p.Options = name, map[string]string{}
 	maps.Copy(p.Options, old.Options)
 	maps.Copy(p.Options, st.Options)
+	if err := d.defineExport(&p, st.Options); err != nil {
+		return err
+	}
 	if err := d.defineWebhook(ctx, &p, st.Options); err != nil {
 		return err
 	}
@@ -71,14 +76,14 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	if err != nil {
 		return err
 	}
-	if st.Create && p.Option("topic") == "" {
+	if st.Create && !p.Active() {
 		s.notice(codes.SuccessfulCompletion, "publication %q sends nothing until it has the option \"topic\" or \"webhook\"", name)
 	}
 	if err := checkTypes(&p); err != nil {
 		return err
 	}
 	changed := func(option string) bool { return p.Option(option) != old.Option(option) }
-	return d.setMembers(ctx, &p, relations, slices.ContainsFunc([]string{"topic", "format", "types", "schemas", "decimals"}, changed))
+	return d.setMembers(ctx, &p, relations, slices.ContainsFunc([]string{"topic", "format", "types", "schemas", "decimals", "namespace"}, changed))
 }
 
 // checkTypes refuses options about values that would have no effect.

@@ -36,7 +36,7 @@ type Publication struct {
 
 var publicationDefaults = map[string]string{"format": "json", "publish": "insert, update, delete, truncate", "copy_data": "true", "enabled": "true",
 	"tombstones": "true", "partitions": "1", "batch_size": "1", "max_attempts": "15", "backoff": "1 second", "timeout": "15 seconds",
-	"types": "json", "schemas": "false", "decimals": "precise"}
+	"types": "json", "schemas": "false", "decimals": "precise", "commit_every": "1 minute", "on_unsupported": "error"}
 
 // Option is the value of an option, or its default.
 func (p *Publication) Option(name string) string {
@@ -45,6 +45,12 @@ func (p *Publication) Option(name string) string {
 
 // Is reports whether a Boolean option is true.
 func (p *Publication) Is(name string) bool { return p.Option(name) == "true" }
+
+// Exports reports whether the publication writes Iceberg tables instead of topics.
+func (p *Publication) Exports() bool { return p.Option("format") == "iceberg" }
+
+// Active reports whether the publication has somewhere to send changes to.
+func (p *Publication) Active() bool { return p.Option("topic") != "" || p.Exports() }
 
 // Publishes reports whether the option "publish" lists an operation.
 func (p *Publication) Publishes(operation string) bool {
@@ -93,8 +99,11 @@ type Member struct {
 	ID          delta.RelationID `json:"id"`
 	Publication delta.RelationID `json:"publication"`
 	Relation    delta.RelationID `json:"relation"`
-	// Topic receives the changes; "": the publication is a definition only.
+	// Topic receives the changes; "": the publication is a definition only, or exports.
 	Topic string `json:"topic,omitempty"`
+	// Table is the Iceberg table of an export, with its namespace. Origin is the relation that it began with, which rewrites may have replaced.
+	Table  string           `json:"table,omitempty"`
+	Origin delta.RelationID `json:"origin,omitempty"`
 	// Copy sends the rows that exist at Since before the changes.
 	Copy bool `json:"copy,omitempty"`
 	// Tag stands in the keys when other relations share the topic, so that compaction keeps their rows apart.
@@ -131,7 +140,7 @@ func (s *Snapshot) PublicationInto(topic string) *Publication {
 			return p
 		}
 	}
-	if members := s.Members(func(m *Member) bool { return m.Topic == topic }); len(members) > 0 {
+	if members := s.Members(func(m *Member) bool { return m.Topic == topic && m.Table == "" }); len(members) > 0 {
 		return s.publications[members[0].Publication]
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 
 var publicationOptions = map[string]option{
 	"topic":                      {kind: optionText},
-	"format":                     {kind: optionText, values: []string{"json", "avro", "debezium"}},
+	"format":                     {kind: optionText, values: []string{"json", "avro", "debezium", "iceberg"}},
 	"types":                      {kind: optionText, values: []string{"json", "debezium"}},
 	"schemas":                    {kind: optionBool},
 	"decimals":                   {kind: optionText, values: []string{"precise", "string", "double"}},
@@ -32,6 +32,10 @@ var publicationOptions = map[string]option{
 	"batch_size":                 {kind: optionCount, max: 10_000},
 	"max_attempts":               {kind: optionCount, max: 1_000_000_000},
 	"backoff":                    {kind: optionInterval},
+	"namespace":                  {kind: optionText},
+	"commit_every":               {kind: optionInterval},
+	"on_unsupported":             {kind: optionText, values: []string{"error", "null"}},
+	"take_over":                  {kind: optionText},
 	"timeout":                    {kind: optionInterval},
 }
 

@@ -1,0 +1,27 @@
+package feed
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// StreamRows calls fn with the stored rows that a stream got after a Position and up to a version; after the zero Position, with all that it has.
+// A row lasts until fn returns. Rows up to needed may have expired. Errors: NotFound when later ones have, and what fn returns.
+func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.Relation, after, needed log.Position, fn func(row.Row) error) error {
+	of, ok := v.Columnar.Relation(rel.ID)
+	if !ok {
+		return nil // it has had no rows
+	}
+	visit := (&reader{o: &f.o, rel: rel}).inserted(func(_ origin, _, one row.Row) error { return fn(one) })
+	switch {
+	case after.IsZero():
+		return of.RowsAt(ctx, v.At, visit)
+	case !needed.Less(of.History.Expired):
+		return of.Living(ctx, after, v.At, visit)
+	}
+	return of.Appended(ctx, after, v.At, visit)
+}

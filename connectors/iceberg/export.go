@@ -1,0 +1,242 @@
+package iceberg
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	ice "github.com/apache/iceberg-go"
+	icecatalog "github.com/apache/iceberg-go/catalog"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// catalogTimeout bounds connecting and loading a table. stallTimeout bounds any later time without progress.
+	catalogTimeout, stallTimeout = 20 * time.Second, 5 * time.Minute
+)
+
+// The properties of an exported table: see docs/internals/format/iceberg.md.
+const (
+	sourceProperty   = "miracledb.source"
+	positionProperty = "miracledb.position"
+	relationProperty = "miracledb.relation"
+	originProperty   = "miracledb.origin"
+	ownerProperty    = "miracledb.owner"
+	streamProperty   = "miracledb.stream"
+	fieldsProperty   = "miracledb.fields"
+)
+
+// Source identifies the database that writes a table. A restored copy is another source than its original.
+type Source struct {
+	// Database is random, and Forks are the restores that its log descends from.
+	Database string
+	Forks    []log.Fork
+}
+
+func (s Source) String() string {
+	if len(s.Forks) == 0 {
+		return s.Database
+	}
+	return s.Database + "/" + s.Forks[len(s.Forks)-1].Timeline
+}
+
+// left returns the last sequence that this source shares with another; ok is false unless it descends from that one.
+func (s Source) left(other string) (sequence uint64, ok bool) {
+	for i, f := range s.Forks {
+		if (Source{s.Database, s.Forks[:i]}).String() == other {
+			return f.At.After, true
+		}
+	}
+	return 0, false
+}
+
+// Target says which table a member of a publication is exported to, and how.
+type Target struct {
+	Member *catalog.Member
+	Source Source
+	Owner  uint32
+	// TakeOver is another source whose table may be continued.
+	TakeOver string
+	// Nulls writes NULL for a value that Iceberg cannot store, instead of failing.
+	Nulls bool
+	// Dir is a local directory for this member alone. Losing it costs one export of all rows.
+	Dir string
+}
+
+// Exporter exports one relation. It is for one goroutine at a time.
+type Exporter struct {
+	lake   *Lake
+	feed   *feed.Feed
+	target Target
+	rel    *catalog.Relation
+
+	manifests []manifest
+	mirror    *mirrorState // nil: it is read from Dir
+	// keep is the most snapshots to keep, and unexpired how many the last expiry left.
+	keep, unexpired int
+}
+
+// NewExporter starts nothing.
+func NewExporter(lake *Lake, changes *feed.Feed, target Target) *Exporter {
+	return &Exporter{lake: lake, feed: changes, target: target, keep: keepSnapshots}
+}
+
+// Export brings the table to a version, and returns the number of changes that it wrote. After an error the table is at that version or where
+// it was. A view's rows at the version must be durable.
+func (e *Exporter) Export(ctx context.Context, v *version.Version, rel *catalog.Relation) (changes int64, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := errs.New(errs.Unavailable, "the Iceberg catalog or its object store does not answer")
+	timeout := time.AfterFunc(catalogTimeout, func() { cancel(stalled) })
+	defer timeout.Stop()
+	defer func() {
+		if err != nil && context.Cause(ctx) == error(stalled) {
+			err = stalled
+		}
+	}()
+	e.rel = rel
+	if ctx, err = e.lake.connect(ctx); err != nil {
+		return 0, err
+	}
+	c := &commit{Exporter: e, removed: map[string]bool{}, alive: func() { timeout.Reset(stallTimeout) }}
+	if err := c.open(ctx); err != nil {
+		return 0, err
+	}
+	defer c.discard()
+	c.alive()
+	at, err := c.exported(v)
+	if err != nil {
+		return 0, err
+	}
+	if rel.Kind == catalog.Stream {
+		changes, err = c.exportStream(ctx, v, at)
+	} else {
+		changes, err = c.exportMirror(ctx, v)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return changes, c.expire(ctx)
+}
+
+// claim returns the properties that say whose table it is.
+func (e *Exporter) claim() ice.Properties {
+	return ice.Properties{sourceProperty: e.target.Source.String(), relationProperty: fmt.Sprint(e.rel.ID), originProperty: fmt.Sprint(e.target.Member.Origin),
+		ownerProperty: fmt.Sprint(e.target.Owner), streamProperty: fmt.Sprint(e.rel.Kind == catalog.Stream)}
+}
+
+// is reports whether a property of the table has the value that this exporter gives it.
+func (c *commit) is(property string) bool {
+	return c.table.Properties()[property] == c.claim()[property]
+}
+
+// current reports whether the table needs no commit for its schema or properties.
+func (c *commit) current() bool {
+	_, updates := c.nextSchema()
+	return len(updates) == 0 && c.is(sourceProperty) && c.is(relationProperty) && c.is(originProperty) && c.is(ownerProperty) &&
+		c.table.Properties()[fieldsProperty] == c.layout.ids()
+}
+
+// open loads the table, or creates it.
+func (c *commit) open(ctx context.Context) (err error) {
+	name := strings.Split(c.target.Member.Table, ".")
+	if c.layout = layoutOf(c.rel, ice.NewSchema(0), nil, 0); len(c.layout) == 0 {
+		return errs.New(errs.Unsupported, "an Iceberg table needs at least one column")
+	}
+	c.table, err = c.lake.catalog.LoadTable(ctx, name)
+	if errors.Is(err, icecatalog.ErrNoSuchTable) || errors.Is(err, icecatalog.ErrNoSuchNamespace) {
+		c.table, err = c.createTable(ctx, name)
+	}
+	if err != nil {
+		return errs.New(errs.Unavailable, "opening Iceberg table %s: %w", c.target.Member.Table, err)
+	}
+	fs, err := c.table.FS(ctx)
+	if err != nil {
+		return err
+	}
+	var ok bool
+	if c.fs, ok = fs.(iceio.WriteFileIO); !ok {
+		return errs.New(errs.Unsupported, "cannot write to %s", c.table.Location())
+	}
+	var ids map[int]int
+	if text := c.table.Properties()[fieldsProperty]; text != "" && c.is(relationProperty) {
+		if err := json.Unmarshal([]byte(text), &ids); err != nil {
+			return errs.New(errs.Corrupt, "table property %s: %w", fieldsProperty, err)
+		}
+	}
+	c.layout = layoutOf(c.rel, c.table.Schema(), ids, c.table.Metadata().LastColumnID())
+	return nil
+}
+
+func (c *commit) createTable(ctx context.Context, name table.Identifier) (*table.Table, error) {
+	var refused error
+	for depth := 1; depth < len(name); depth++ { // a catalog may refuse this although the namespace exists
+		if refused = c.lake.catalog.CreateNamespace(ctx, name[:depth], nil); errors.Is(refused, icecatalog.ErrNamespaceAlreadyExists) {
+			refused = nil
+		}
+	}
+	properties := c.claim()
+	properties[table.PropertyFormatVersion] = fmt.Sprint(formatVersion)
+	properties[table.MetadataDeleteAfterCommitEnabledKey], properties[table.MetadataPreviousVersionsMaxKey] = "true", "20"
+	created, err := c.lake.catalog.CreateTable(ctx, name, c.layout.schema(0), icecatalog.WithProperties(properties))
+	if err != nil {
+		return nil, errors.Join(refused, err)
+	}
+	return created, nil
+}
+
+// exported checks that this member may write the table, and returns the Position up to which the table has this source's commits.
+func (c *commit) exported(v *version.Version) (at log.Position, err error) {
+	properties, name := c.table.Properties(), c.target.Member.Table
+	refuse := func(format string, args ...any) (log.Position, error) {
+		return at, errs.New(errs.Conflict, "table %s of the Iceberg catalog %s: drop or rename it there, or set another namespace", name, fmt.Sprintf(format, args...))
+	}
+	text := properties[positionProperty]
+	for s := c.table.CurrentSnapshot(); s != nil; s = c.table.SnapshotByID(*s.ParentSnapshotID) { // somebody may have rolled the table back
+		if s.Summary != nil && s.Summary.Properties[positionProperty] != "" {
+			text = s.Summary.Properties[positionProperty]
+			break
+		} else if s.ParentSnapshotID == nil {
+			break
+		}
+	}
+	if text != "" {
+		if at, err = delta.ParsePosition(text); err != nil {
+			return refuse("has an invalid %s", positionProperty)
+		}
+	}
+	source, stream := properties[sourceProperty], properties[streamProperty] == "true"
+	forked, descends := c.target.Source.left(source)
+	related := (descends || c.is(sourceProperty)) && (c.is(relationProperty) || c.is(originProperty))
+	switch {
+	case source == "":
+		return refuse("was not created by a publication")
+	case c.table.Metadata().Version() != formatVersion:
+		return refuse("has format version %d", c.table.Metadata().Version())
+	case !c.is(sourceProperty) && source != c.target.TakeOver:
+		return at, errs.New(errs.Conflict, "table %s of the Iceberg catalog belongs to another database, or to the original of this restored copy: "+
+			"set another namespace or, if that one has stopped for good, take_over = '%s'", name, source)
+	case stream && !related && text != "":
+		return refuse("has the rows of another stream")
+	case !related && !c.is(ownerProperty):
+		return refuse("was written for another role")
+	case !related:
+		return log.Position{}, nil
+	case descends:
+		at.Sequence = min(at.Sequence, forked)
+	case v.At.Less(at):
+		return at, errs.New(errs.Conflict, "table %s of the Iceberg catalog is at position %v, ahead of this server", name, at)
+	}
+	return at, nil
+}

@@ -1,0 +1,163 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/connectors/iceberg"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// sourceProperty is the property of the log with iceberg.Source.Database.
+const sourceProperty = "iceberg/source"
+
+// CheckExport checks the options of a publication to Iceberg. starts says that the statement gives it that format.
+func (p *Publisher) CheckExport(pub *catalog.Publication, starts bool) error {
+	if starts && p.o.Iceberg.Catalog == "" {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "format = 'iceberg' needs a catalog").
+			WithHint("Start the server with --iceberg-catalog URL, or with --iceberg-catalog file:///path for a local folder.")
+	}
+	if duration(pub, "commit_every") == 0 {
+		return errs.SQL(codes.InvalidParameterValue, "parameter \"commit_every\" must be between 1 millisecond and 1 hour")
+	}
+	return nil
+}
+
+// exporter exports a job's members to Iceberg. A member that fails does not hold up the others.
+type exporter struct {
+	*job
+	lake    *iceberg.Lake
+	tables  []*iceberg.Exporter // by member
+	unsaved []int64             // changes that the ledger does not count yet
+	stored  time.Time
+}
+
+// export runs until ctx ends or the publication has another definition.
+func (j *job) export(ctx context.Context) error {
+	source, err := j.source(ctx)
+	if err != nil {
+		return err
+	}
+	pub := j.publication
+	e := &exporter{job: j, lake: &iceberg.Lake{Config: j.o.Iceberg}, unsaved: make([]int64, len(j.members))}
+	defer e.lake.Close()
+	for _, m := range j.members {
+		e.tables = append(e.tables, iceberg.NewExporter(e.lake, j.o.Bus.Feed, iceberg.Target{Member: m, Source: source, Owner: pub.OwnerID(),
+			TakeOver: pub.Option("take_over"), Nulls: pub.Option("on_unsupported") == "null", Dir: filepath.Join(j.o.ExportDir, fmt.Sprint(m.ID))}))
+	}
+	for pause := firstPause; ; {
+		began := time.Now()
+		defined, err := e.round(ctx)
+		if !defined || ctx.Err() != nil {
+			return err
+		}
+		wait := duration(pub, "commit_every") - time.Since(began)
+		if j.report(&j.writeFault, err); err == nil {
+			pause = firstPause
+		} else {
+			e.lake.Close()
+			wait, pause = pause+time.Since(began), min(2*pause, max(longestPause, wait))
+		}
+		select {
+		case <-time.After(wait):
+		case <-j.hurry:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// source identifies this database to Iceberg tables.
+func (j *job) source(ctx context.Context) (s iceberg.Source, err error) {
+	if s.Database = string(j.o.Log.Properties().Values[sourceProperty]); s.Database == "" {
+		err = j.term.Log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+			s.Database = cmp.Or(string(p.Values[sourceProperty]), rand.Text()[:12])
+			return map[string][]byte{sourceProperty: []byte(s.Database)}, nil
+		})
+	}
+	s.Forks = j.o.Log.History().Forks
+	return s, err
+}
+
+// round exports all members at one Position. defined is false when the job must end or start again.
+func (e *exporter) round(ctx context.Context) (defined bool, err error) {
+	held, err := e.o.Bus.Versions.AcquireShared(ctx, e.o.Log.End())
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, held.Release()) }()
+	v := held.Value
+	if !e.definedBy(v.Catalog) {
+		return false, nil
+	}
+	all, made := time.Since(e.stored) >= storeEvery, map[delta.RelationID]*progress{}
+	var failed error
+	for i, m := range e.members {
+		stored := e.ledger.of(m)
+		err := guarded(ctx, func(ctx context.Context) error { return e.exportMember(ctx, v, i) })
+		if err != nil && failed == nil && ctx.Err() == nil {
+			failed = err
+			e.report(&e.writeFault, err) // the other members may take as long to fail
+		} else if err == nil && (all || e.unsaved[i] > 0 || stored.Place.Snapshot) {
+			made[m.ID] = &progress{Place: feed.Place{After: v.At}, Changes: stored.Changes + e.unsaved[i]}
+			e.unsaved[i] = 0
+		}
+	}
+	if len(made) > 0 {
+		if err := e.ledger.commit(ctx, e.term.Log, newOutput(), made); err != nil {
+			return false, err
+		}
+	}
+	if all {
+		e.stored = time.Now()
+	}
+	if failed == nil && ctx.Err() == nil {
+		e.written.Store(new(v.At))
+	}
+	return true, failed
+}
+
+func (e *exporter) exportMember(ctx context.Context, v *version.Version, i int) error {
+	rel, ok := v.Catalog.ByID(e.members[i].Relation)
+	if !ok {
+		return errs.New(errs.Internal, "relation %d of a publication does not exist", e.members[i].Relation)
+	}
+	err := e.o.Allowed(e.publication.OwnerID(), rel, "")
+	if err == nil && rel.Kind == catalog.MaterializedView && e.o.Views.DurablePosition().Less(v.Changed[rel.ID]) {
+		err = e.o.Views.Flush()
+	}
+	if err == nil {
+		var changes int64
+		changes, err = e.tables[i].Export(ctx, v, rel)
+		e.unsaved[i] += changes
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", rel.Name, err)
+	}
+	return nil
+}
+
+// sweepExports removes the local files of members that were dropped.
+func (p *Publisher) sweepExports(snap *catalog.Snapshot) (err error) {
+	entries, _ := os.ReadDir(p.o.ExportDir) // most servers have none
+	for _, e := range entries {
+		if id, invalid := strconv.ParseUint(e.Name(), 10, 32); invalid == nil && snap.MemberByID(delta.RelationID(id)) == nil {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(p.o.ExportDir, e.Name())))
+		}
+	}
+	return err
+}

@@ -1,0 +1,89 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// exportOptions belong to format = 'iceberg' alone.
+var exportOptions = []string{"namespace", "commit_every", "on_unsupported", "take_over"}
+
+var validNamespace = regexp.MustCompile(`^[\pL\pN_-]{1,63}(\.[\pL\pN_-]{1,63}){0,7}$`)
+
+// defineExport checks and completes the options of a publication to Iceberg. given are the options that the statement names.
+func (d *definer) defineExport(p *catalog.Publication, given map[string]string) error {
+	if !p.Exports() {
+		for _, name := range exportOptions {
+			if given[name] != "" {
+				return errs.SQL(codes.InvalidParameterValue, "parameter %q needs format = 'iceberg'", name)
+			}
+			delete(p.Options, name)
+		}
+		return nil
+	}
+	plain := &catalog.Publication{}
+	for _, name := range slices.Sorted(maps.Keys(p.Options)) {
+		if name != "format" && name != "enabled" && name != "publish_via_partition_root" && !slices.Contains(exportOptions, name) && p.Option(name) != plain.Option(name) {
+			return errs.SQL(codes.InvalidParameterValue, "parameter %q cannot be used with format = 'iceberg'", name)
+		}
+	}
+	if p.Options["namespace"] = cmp.Or(p.Options["namespace"], icebergName(p.Name)); !validNamespace.MatchString(p.Options["namespace"]) {
+		return errs.SQL(codes.InvalidParameterValue, "invalid Iceberg namespace %.300q", p.Options["namespace"]).
+			WithHint("Use up to 63 letters, digits, '_' and '-', and '.' between levels.")
+	}
+	return d.s.db.o.Publisher.CheckExport(p, given["format"] != "")
+}
+
+// icebergName keeps to what all catalogs and engines accept without quotes.
+func icebergName(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
+		}
+		return '_'
+	}, name)
+}
+
+// aimExport gives a new member its Iceberg table.
+func (d *definer) aimExport(p *catalog.Publication, m *catalog.Member, r *catalog.Relation) error {
+	if r.Options["shard_key"] != "" {
+		return errs.SQL(codes.FeatureNotSupported, "sharded stream %q cannot be exported to Iceberg", r.Name)
+	}
+	name := r.Name
+	if r.Schema != "public" {
+		name = r.Schema + "_" + name
+	}
+	m.Table, m.Origin, m.Copy = p.Option("namespace")+"."+icebergName(name), r.ID, true
+	if len(d.s.snapshot().Members(func(o *catalog.Member) bool { return strings.EqualFold(o.Table, m.Table) })) > 0 {
+		return errs.SQL(codes.DuplicateRelation, "cannot export %q: another relation or publication already writes Iceberg table %s", r.Name, m.Table).
+			WithHint("Use another namespace, or drop the other relation from its publication. A renamed relation keeps its Iceberg table.")
+	}
+	return nil
+}
+
+// passExport ends the export of a relation. Its successor, unless nil, replaces the rows of the same Iceberg table.
+func (d *definer) passExport(ctx context.Context, p *catalog.Publication, m *catalog.Member, old, successor *catalog.Relation) error {
+	if successor == nil {
+		d.drain(ctx, p, m)
+		return d.dropMembers(m)
+	}
+	if old.Kind == catalog.Stream && old.Expires() {
+		return errs.SQL(codes.DependentObjectsStillExist, "cannot rewrite stream %q because Iceberg table %s may have rows that have expired here", old.Name, m.Table).
+			WithHint("Drop it from publication %q first, and export it to another namespace afterwards.", p.Name)
+	}
+	if err := d.dropMembers(m); err != nil {
+		return err
+	}
+	next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: successor.ID, Table: m.Table, Origin: m.Origin, Copy: true}
+	return d.add(&catalog.Record{ID: next.ID, Member: next})
+}
