@@ -45,6 +45,8 @@ func main() {
 	report("Python's linter and type checker", path, err)
 	path, err = testenv.InstallPython(testenv.PythonDuckDB...)
 	report("Python DuckDB", path, err)
+	path, err = testenv.InstallPython(testenv.PythonIceberg...)
+	report("pyiceberg", path, err)
 	path, err = testenv.InstallNode(testenv.Mermaid...)
 	report("Mermaid", path, err)
 	path, err = testenv.InstallNode(testenv.WebLint...)
