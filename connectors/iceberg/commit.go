@@ -2,11 +2,10 @@ package iceberg
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
-	mathrand "math/rand/v2"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	ice "github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
 
 	"github.com/miracledb/miracledb/log"
 )
@@ -64,8 +64,9 @@ func (u *upload) Close() error {
 	return u.file.Close()
 }
 
-func (c *commit) create(folder, suffix string) (*upload, error) {
-	u := &upload{path: fmt.Sprintf("%s/%s/%s-%s", strings.TrimSuffix(c.table.Location(), "/"), folder, strings.ToLower(rand.Text()), suffix), alive: c.alive}
+// create begins a file with a UUID in its name. Some catalogs accept only the forms of names that Java's library gives.
+func (c *commit) create(prefix, suffix string) (*upload, error) {
+	u := &upload{path: strings.TrimSuffix(c.table.Location(), "/") + "/" + prefix + uuid.NewString() + suffix, alive: c.alive}
 	var err error
 	if u.file, err = c.fs.Create(u.path); err == nil {
 		c.uploads = append(c.uploads, u)
@@ -123,7 +124,7 @@ func (c *commit) readManifests() error {
 	return nil
 }
 
-// files lists the data and delete files of the current snapshot, oldest first.
+// files lists the data and delete files of the current snapshot.
 func (c *commit) files() (files []ice.DataFile) {
 	for _, m := range c.manifests {
 		for _, e := range m.entries {
@@ -176,7 +177,7 @@ func (c *commit) writeManifest(id int64, schema *ice.Schema, specID int, content
 	if spec == nil {
 		return nil, fmt.Errorf("the table has no partition spec %d", specID)
 	}
-	out, err := c.create("metadata", "manifest.avro")
+	out, err := c.create("metadata/", "-m0.avro")
 	if err != nil {
 		return nil, err
 	}
@@ -250,7 +251,7 @@ func (c *commit) propose(ctx context.Context, operation table.Operation, at log.
 	c.added = slices.DeleteFunc(c.added, func(f ice.DataFile) bool { return c.removed[f.FilePath()] })
 	meta := c.table.Metadata()
 	schema, updates := c.nextSchema()
-	s := &table.Snapshot{SnapshotID: mathrand.Int64(), SequenceNumber: meta.LastSequenceNumber() + 1, TimestampMs: max(time.Now().UnixMilli(), meta.LastUpdatedMillis()),
+	s := &table.Snapshot{SnapshotID: rand.Int64(), SequenceNumber: meta.LastSequenceNumber() + 1, TimestampMs: max(time.Now().UnixMilli(), meta.LastUpdatedMillis()),
 		SchemaID: &schema.ID, Summary: &table.Summary{Operation: operation, Properties: c.summary(at)}}
 	if parent := c.table.CurrentSnapshot(); parent != nil {
 		s.ParentSnapshotID = &parent.SnapshotID
@@ -259,7 +260,7 @@ func (c *commit) propose(ctx context.Context, operation table.Operation, at log.
 	if err != nil {
 		return err
 	}
-	out, err := c.create("metadata", "snapshot.avro")
+	out, err := c.create(fmt.Sprintf("metadata/snap-%d-0-", s.SnapshotID), ".avro")
 	if err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func (c *commit) createParquet(schema *ice.Schema, kind string) (*parquetFile, e
 		return nil, err
 	}
 	f := &parquetFile{schema: schema, builder: array.NewRecordBuilder(memory.DefaultAllocator, fields)}
-	if f.out, err = c.create("data", kind+".parquet"); err != nil {
+	if f.out, err = c.create("data/", "-"+kind+".parquet"); err != nil {
 		return nil, err
 	}
 	properties := parquet.NewWriterProperties(parquet.WithCompression(compress.Codecs.Zstd), parquet.WithStoreDecimalAsInteger(true))

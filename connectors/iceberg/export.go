@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -24,6 +25,8 @@ import (
 const (
 	// catalogTimeout bounds connecting and loading a table. stallTimeout bounds any later time without progress.
 	catalogTimeout, stallTimeout = 20 * time.Second, 5 * time.Minute
+	// recheckEvery is how often the table of a relation without changes is loaded, which finds what others have done to it.
+	recheckEvery = 10 * time.Minute
 )
 
 // The properties of an exported table: see docs/internals/format/iceberg.md.
@@ -81,20 +84,49 @@ type Exporter struct {
 	target Target
 	rel    *catalog.Relation
 
+	// at is the Position that the table is known to have, and checked when it was last loaded. An error makes checked zero.
+	at      log.Position
+	checked time.Time
+
 	manifests []manifest
 	mirror    *mirrorState // nil: it is read from Dir
-	// keep is the most snapshots to keep, and unexpired how many the last expiry left.
-	keep, unexpired int
+	// unexpired is how many snapshots the last expiry left: tags can keep more than are wanted.
+	unexpired int
 }
 
 // NewExporter starts nothing.
 func NewExporter(lake *Lake, changes *feed.Feed, target Target) *Exporter {
-	return &Exporter{lake: lake, feed: changes, target: target, keep: keepSnapshots}
+	return &Exporter{lake: lake, feed: changes, target: target}
 }
 
 // Export brings the table to a version, and returns the number of changes that it wrote. After an error the table is at that version or where
 // it was. A view's rows at the version must be durable.
 func (e *Exporter) Export(ctx context.Context, v *version.Version, rel *catalog.Relation) (changes int64, err error) {
+	checked := e.checked
+	if e.checked = (time.Time{}); rel == e.rel && time.Since(checked) < recheckEvery && e.unchanged(ctx, v) {
+		err = e.mirror.advance(e.target.Dir, v.At)
+	} else {
+		e.rel, checked = rel, time.Now()
+		changes, err = e.export(ctx, v)
+	}
+	if err == nil {
+		e.at, e.checked = v.At, checked
+	}
+	return changes, err
+}
+
+var errChanged = errors.New("the relation has changed")
+
+// unchanged reports whether the relation is known to have had no change since the last export.
+func (e *Exporter) unchanged(ctx context.Context, v *version.Version) bool {
+	if e.rel.Kind == catalog.Stream {
+		return e.feed.StreamRows(ctx, v, e.rel, e.at, e.at, func(row.Row) error { return errChanged }) == nil
+	}
+	from, err := e.feed.Resume(ctx, e.rel, e.at.String())
+	return err == nil && e.feed.Changes(ctx, v, feed.ShapeOf(e.rel), from, func(feed.Change) error { return errChanged }) == nil
+}
+
+func (e *Exporter) export(ctx context.Context, v *version.Version) (changes int64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stalled := errs.New(errs.Unavailable, "the Iceberg catalog or its object store does not answer")
@@ -105,7 +137,6 @@ func (e *Exporter) Export(ctx context.Context, v *version.Version, rel *catalog.
 			err = stalled
 		}
 	}()
-	e.rel = rel
 	if ctx, err = e.lake.connect(ctx); err != nil {
 		return 0, err
 	}
@@ -119,7 +150,7 @@ func (e *Exporter) Export(ctx context.Context, v *version.Version, rel *catalog.
 	if err != nil {
 		return 0, err
 	}
-	if rel.Kind == catalog.Stream {
+	if e.rel.Kind == catalog.Stream {
 		changes, err = c.exportStream(ctx, v, at)
 	} else {
 		changes, err = c.exportMirror(ctx, v)

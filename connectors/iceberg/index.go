@@ -26,6 +26,8 @@ const (
 	stateName    = "state"
 	hashBytes    = 12
 	entryBytes   = hashBytes + 4
+	// saveEvery is how often the state of a mirror without changes is stored.
+	saveEvery = time.Minute
 )
 
 // rowHash stands for all values of a row. Equal rows are interchangeable, so a relation needs no key.
@@ -102,6 +104,17 @@ func (s *mirrorState) save(dir string) error {
 		return err
 	}
 	return os.Rename(name+".new", name)
+}
+
+// advance notes that the rows are the same at a later Position, which outlives the history of the earlier one. s may be nil.
+func (s *mirrorState) advance(dir string, at log.Position) error {
+	if s == nil {
+		return nil
+	}
+	if s.Position = at; time.Since(s.saved) < saveEvery {
+		return nil
+	}
+	return s.save(dir)
 }
 
 // sweep removes the files of dir that the state does not name. s may be nil.

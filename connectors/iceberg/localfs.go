@@ -60,6 +60,14 @@ func (s syncedFS) WriteFile(name string, content []byte) error {
 	return errors.Join(err, f.Close())
 }
 
+// Remove accepts a missing file: each expiry removes all that its snapshots mention, also as deleted.
+func (s syncedFS) Remove(name string) error {
+	if err := os.Remove(name); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
 func (s syncedFS) RenameNoReplace(from, to string) error {
 	if err := s.LocalFS.RenameNoReplace(from, to); err != nil {
 		return err

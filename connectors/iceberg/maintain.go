@@ -12,10 +12,12 @@ import (
 const (
 	// mergeFiles is how many small files of about one size are merged, so that a row is written a few times at most.
 	mergeFiles = 8
-	// Snapshots expire after keepFor, and beyond keepSnapshots: the table's metadata lists them all, and each commit writes it whole.
-	keepFor       = 24 * time.Hour
-	keepSnapshots = 1500
+	// keepFor is how long a snapshot stays readable.
+	keepFor = 24 * time.Hour
 )
+
+// keepSnapshots bounds their number: the table's metadata lists them all, and each commit writes it whole.
+var keepSnapshots = 1500
 
 // toMerge returns the small files of one size class if there are enough of them; otherwise none.
 func toMerge[F any](files []F, measure func(F) (rows, bytes int64)) []F {
@@ -45,7 +47,7 @@ func (c *commit) expire(ctx context.Context) error {
 	slices.Sort(ages)
 	// A snapshot is kept for a day after the next one has replaced it: a query may have begun until then.
 	keep, _ := slices.BinarySearch(ages, keepFor)
-	keep = min(keep+1, c.keep)
+	keep = min(keep+1, keepSnapshots)
 	if len(ages)-keep <= keep/20 || len(ages) == c.unexpired {
 		return nil
 	}

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"time"
 
 	ice "github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -23,8 +22,6 @@ const (
 	pendingBytes = 16 << 20
 	// deadShare is the share of deleted rows, as a divisor, from which a file is written again.
 	deadShare = 4
-	// saveEvery is how often the state of a mirror without changes is stored.
-	saveEvery = time.Minute
 )
 
 // errStale says that a mirror cannot be continued from its state.
@@ -90,11 +87,8 @@ func (c *commit) writeMirror(ctx context.Context, v *version.Version, s mirrorSt
 	if err != nil {
 		return 0, err
 	}
-	if s.Position = v.At; changes == 0 && !from.Snapshot && c.current() {
-		if c.mirror = &s; time.Since(s.saved) < saveEvery {
-			return 0, nil
-		}
-		return 0, s.save(c.target.Dir)
+	if changes == 0 && !from.Snapshot && c.current() {
+		return 0, c.mirror.advance(c.target.Dir, v.At)
 	}
 	for _, step := range []func() error{w.apply, w.close, func() error { return w.compact(ctx) }, w.writeDeletes, c.readManifests} {
 		if err := step(); err != nil {
@@ -111,7 +105,7 @@ func (c *commit) writeMirror(ctx context.Context, v *version.Version, s mirrorSt
 	if err := c.propose(ctx, operation, v.At); err != nil {
 		return 0, err
 	}
-	s.Files, s.Snapshot, c.mirror = w.files, c.table.CurrentSnapshot().SnapshotID, &s
+	s.Position, s.Files, s.Snapshot, c.mirror = v.At, w.files, c.table.CurrentSnapshot().SnapshotID, &s
 	return changes, s.save(c.target.Dir)
 }
 

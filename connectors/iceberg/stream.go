@@ -20,12 +20,11 @@ func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.
 		return 0, err
 	}
 	operation := table.OpAppend
-	if retyped := slices.IndexFunc(c.layout, func(c column) bool { return c.retyped }); !c.is(relationProperty) || from.IsZero() || retyped >= 0 {
-		if c.is(relationProperty) && retyped >= 0 && c.rel.Expires() && len(c.files()) > 0 {
-			return 0, errs.New(errs.Conflict, "column %q has another type in Iceberg table %s: set another namespace", c.layout[retyped].Name, c.target.Member.Table)
-		}
+	if !c.is(relationProperty) || from.IsZero() {
 		from = log.Position{}
 		c.clear()
+	} else if i := slices.IndexFunc(c.layout, func(c column) bool { return c.retyped }); i >= 0 {
+		return 0, errs.New(errs.Conflict, "column %q has another type in Iceberg table %s: set another namespace", c.layout[i].Name, c.target.Member.Table)
 	} else if slices.ContainsFunc(c.layout, func(c column) bool { return c.fresh && c.Before != nil }) {
 		if err := c.fillDefaults(ctx); err != nil {
 			return 0, err

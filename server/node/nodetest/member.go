@@ -35,7 +35,7 @@ type memberSpec struct {
 // Variant names a change of the members' configuration.
 type Variant string
 
-var variants = map[Variant]func(*node.Config){"": func(*node.Config) {}}
+var variants = map[Variant]func(*node.Config){"": exportTo}
 
 // NewVariant is called in the declaration of a package-level variable, so that the members' processes run it too.
 func NewVariant(name string, configure func(*node.Config)) Variant {

@@ -12,6 +12,7 @@ package nodetest
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"io"
 	"log/slog"
 	"os"
@@ -55,6 +56,13 @@ func spill(c *node.Config) {
 	if os.Getenv(spillEnv) != "" && c.Spill == (node.Spill{}) {
 		c.Spill = node.Spill{Transaction: 1, Tick: 1, Batch: 1000}
 	}
+}
+
+// IcebergEnv has node.Config.Iceberg of server processes and members, as JSON.
+const IcebergEnv = "MIRACLEDB_NODETEST_ICEBERG"
+
+func exportTo(c *node.Config) {
+	_ = json.Unmarshal([]byte(os.Getenv(IcebergEnv)), &c.Iceberg) // most tests have none
 }
 
 // Server is a running node.

@@ -42,6 +42,7 @@ func serve(dir string) int {
 		c.Brokers, c.Kafka, c.Follow = strings.Split(b, ","), node.Address{}, os.Getenv(followEnv) != ""
 	}
 	spill(&c)
+	exportTo(&c)
 	n, err := node.Open(c, slog.New(slog.NewTextHandler(os.Stderr, nil)))
 	if err != nil {
 		slog.Error("opening", "error", err)
