@@ -12,6 +12,7 @@ import (
 	"time"
 
 	ice "github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/catalog/rest"
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/google/uuid"
@@ -26,6 +27,9 @@ const (
 	// rowsKind ends the names of the data files that this package writes.
 	rowsKind = "miracledb"
 )
+
+// refusals are the errors after which a commit has certainly not taken effect.
+var refusals = []error{table.ErrCommitFailed, rest.ErrBadRequest, rest.ErrUnauthorized, rest.ErrForbidden}
 
 // commit is the next snapshot of a table while it is being built.
 type commit struct {
@@ -277,6 +281,7 @@ func (c *commit) propose(ctx context.Context, operation table.Operation, at log.
 	c.proposed = true
 	next, location, err := c.lake.catalog.CommitTable(ctx, c.table.Identifier(), requirements, updates)
 	if err != nil {
+		c.proposed = !slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 		return fmt.Errorf("committing to the Iceberg catalog: %w", err)
 	}
 	c.discard()

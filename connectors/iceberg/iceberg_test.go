@@ -247,6 +247,7 @@ func TestRefusals(t *testing.T) {
 		create + "commit_every = '2 hours')":             "22023",
 		create + "namespace = 'shop')":                   "42P07",
 		"CREATE PUBLICATION q WITH (namespace = 'a')":    "22023",
+		"ALTER TABLE e SET (format = 'avro')":             "2BP01",
 		`ALTER PUBLICATION p ADD TABLE "T"`:              "42P07",
 		"ALTER PUBLICATION p SET (on_unsupported = 'a')": "22023",
 	} {
