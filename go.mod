@@ -186,4 +186,5 @@ require (
 replace (
 	github.com/DataDog/zstd => ./internal/replace/zstd
 	github.com/goccy/go-json => ./internal/replace/gojson
+	github.com/substrait-io/substrait => ./internal/replace/substrait
 )

@@ -1,2 +1,2 @@
-// Package replace holds two small modules that go.mod puts in the place of dependencies of Pebble and Arrow, and tests them through those libraries.
+// Package replace holds small modules that go.mod puts in the place of dependencies of Pebble, Arrow and iceberg-go, and tests them through those libraries.
 package replace
