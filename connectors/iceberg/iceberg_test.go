@@ -91,7 +91,7 @@ func changeAndAlter(t *testing.T, c *pgx.Conn, check func(relations ...string)) 
 		{"ALTER TABLE t RENAME v TO tmp; ALTER TABLE t RENAME n TO v; ALTER TABLE t RENAME tmp TO n; ALTER TABLE e RENAME x TO y; DELETE FROM t WHERE id = 1", "t e"},
 		{"ALTER TABLE t DROP v; ALTER TABLE t ADD v int; ALTER TABLE e DROP a; ALTER TABLE e ADD a text", "t e"},
 		{"ALTER TABLE t ALTER id TYPE text", "t"},
-		{"ALTER TABLE t ALTER price TYPE numeric", "t"},
+		{"ALTER TABLE t ALTER price TYPE numeric; UPDATE t SET price = price / 3 WHERE price < 5", "t"},
 		{"INSERT INTO e (y) VALUES (3); BEGIN; DELETE FROM t; ALTER TABLE t ADD never int; ROLLBACK", "t e"},
 		{"CREATE OR REPLACE MATERIALIZED VIEW halves AS SELECT x / 3 h FROM bag", "halves"},
 		{"TRUNCATE bag", "bag sums halves"},

@@ -76,7 +76,8 @@ def with_spark():
                  ".rest-metrics-reporting-enabled": "false"}
     settings = {"spark.sql.catalog.lake" + name: value for name, value in lake.items()} | {
         "spark.driver.extraClassPath": jars + "/*", "spark.driver.memory": "512m", "spark.driver.host": "127.0.0.1", "spark.driver.bindAddress": "127.0.0.1",
-        "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC", "spark.ui.enabled": "false", "spark.log.level": "ERROR",
+        "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC", "spark.ui.enabled": "false", "spark.ui.showConsoleProgress": "false",
+        "spark.log.level": "ERROR",
         "spark.sql.parquet.outputTimestampType": "TIMESTAMP_MICROS", "spark.sql.parquet.datetimeRebaseModeInWrite": "CORRECTED"}
     spark = SparkSession.builder.master("local[1]").config(map=settings).getOrCreate()
 

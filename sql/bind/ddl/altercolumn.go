@@ -226,7 +226,8 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 	if err := x.retypeIdentity(i, t, def.TypeName); err != nil {
 		return err
 	}
-	alike := keepsValue(e, i, col.Type)
+	// numeric has the values of numeric(p, s), but the column store keeps them in another form.
+	alike := keepsValue(e, i, col.Type) && row.ArrowType(col.Type).Fingerprint() == row.ArrowType(t).Fingerprint()
 	if col.Domain != nil && col.Domain.Default {
 		col.Default, col.Const = "", nil
 	}
