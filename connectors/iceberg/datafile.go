@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -181,7 +182,15 @@ func (w *rowWriter) copyFile(ctx context.Context, path string, keep func(positio
 		return err
 	}
 	defer func() { _ = in.Close() }() // it was only read
-	footer, err := file.NewParquetReader(in)
+	source := parquet.ReaderAtSeeker(in)
+	if info, err := in.Stat(); err == nil && info.Size() < fileBytes/4 { // otherwise each column of each row group costs a request
+		whole := make([]byte, info.Size())
+		if _, err := io.ReadFull(in, whole); err != nil {
+			return err
+		}
+		source = bytes.NewReader(whole)
+	}
+	footer, err := file.NewParquetReader(source)
 	if err != nil {
 		return errs.New(errs.Corrupt, "reading %s: %w", path, err)
 	}

@@ -56,9 +56,6 @@ func icebergName(name string) string {
 
 // aimExport gives a new member its Iceberg table.
 func (d *definer) aimExport(p *catalog.Publication, m *catalog.Member, r *catalog.Relation) error {
-	if r.Options["shard_key"] != "" {
-		return errs.SQL(codes.FeatureNotSupported, "sharded stream %q cannot be exported to Iceberg", r.Name)
-	}
 	name := r.Name
 	if r.Schema != "public" {
 		name = r.Schema + "_" + name
