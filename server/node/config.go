@@ -69,6 +69,8 @@ type Config struct {
 	BootstrapUser, BootstrapPassword string
 	// ClusterAddress is where the other members of a Raft cluster connect, HOST:PORT; "": the node is not a member of one.
 	ClusterAddress string
+	// Shard is the part of each sharded stream that a node with Brokers and ClusterAddress holds; zero: 1/1.
+	Shard log.Shard
 	// Join are addresses of members, at which a new member asks to be admitted.
 	Join []string
 	// Follow keeps the node from ever leading, in a Raft cluster or over Brokers.

@@ -1,0 +1,63 @@
+package log
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// MaxShards bounds the shards of one set.
+const MaxShards = 1024
+
+// Shard is a node's part of each sharded topic: the Index-th of Count, from 1. The zero Shard is that of a node outside a sharded
+// cluster, and holds everything.
+type Shard struct{ Index, Count int32 }
+
+// ParseShard reads "i/n". Errors: Invalid.
+func ParseShard(text string) (Shard, error) {
+	index, count, _ := strings.Cut(text, "/")
+	i, _ := strconv.ParseUint(index, 10, 16)
+	n, _ := strconv.ParseUint(count, 10, 16)
+	if i < 1 || i > n || n > MaxShards {
+		return Shard{}, errs.New(errs.Invalid, "a shard is I/N with 1 <= I <= N <= %d, such as 1/2: not %.40q", MaxShards, text)
+	}
+	return Shard{int32(i), int32(n)}, nil
+}
+
+// ShardOf returns the shard, out of count, that holds a partition.
+func ShardOf(partition, count int32) Shard { return Shard{partition%count + 1, count} }
+
+// Holds reports whether a partition of a sharded topic belongs to the shard.
+func (s Shard) Holds(partition int32) bool { return s.Whole() || ShardOf(partition, s.Count) == s }
+
+// Whole reports whether the shard has all partitions.
+func (s Shard) Whole() bool { return s.Count <= 1 }
+
+// IsZero reports whether the node is outside a sharded cluster.
+func (s Shard) IsZero() bool { return s.Count == 0 }
+
+func (s Shard) String() string { return fmt.Sprintf("%d/%d", max(s.Index, 1), max(s.Count, 1)) }
+
+// MarshalText implements encoding.TextMarshaler.
+func (s Shard) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (s *Shard) UnmarshalText(text []byte) (err error) {
+	*s, err = ParseShard(string(text))
+	return err
+}
+
+// ShardMember is a running node of a sharded cluster.
+type ShardMember struct {
+	// Member.ID is drawn at random for each data directory.
+	Member
+	Shard Shard `json:"shard"`
+	// Self marks the node that was asked, and Writer the one that writes the log.
+	Self, Writer bool `json:"-"`
+	// Reachable is set if it has answered this node within the last two seconds. Serving is set if it is reachable and has caught up.
+	Reachable, Serving bool `json:"-"`
+	// Applied is the Position of its newest version when it last answered.
+	Applied Position `json:"-"`
+}
