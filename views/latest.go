@@ -3,7 +3,9 @@ package views
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -14,14 +16,23 @@ import (
 type Latest[V Snapshot] struct {
 	// Asked, when set, is called whenever a reader looks for a version. It must not block.
 	Asked func()
+	// Keep is how long AcquireAt still finds a shared version after the next one was published.
+	Keep time.Duration
 
 	mu struct {
 		sync.Mutex
 		current *Held[V]
 		shared  *Held[V]      // the newest version that is not local
+		recent  []kept[V]     // earlier shared versions, oldest first
 		next    chan struct{} // closed and replaced at each Publish
 		closed  bool
 	}
+}
+
+// kept is a shared version that has been replaced.
+type kept[V Snapshot] struct {
+	held  *Held[V]
+	until time.Time
 }
 
 // Held is one reader's hold on a version.
@@ -45,9 +56,10 @@ func (l *Latest[V]) publish(v V, shared bool) error {
 		l.mu.Unlock()
 		return v.Close()
 	}
-	old := [2]*Held[V]{l.mu.current}
+	old := []*Held[V]{l.mu.current}
 	if l.mu.current = (&Held[V]{Value: v, latest: l, refs: 1}); shared {
-		old[1], l.mu.shared = l.mu.shared, l.mu.current
+		old = l.retire(old)
+		l.mu.shared = l.mu.current
 		l.mu.shared.refs++
 	}
 	if l.mu.next != nil {
@@ -58,7 +70,20 @@ func (l *Latest[V]) publish(v V, shared bool) error {
 	return release(old)
 }
 
-func release[V Snapshot](holds [2]*Held[V]) (err error) {
+// retire keeps the shared version for a while, and appends to old those whose time is over.
+func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
+	if l.Keep == 0 || l.mu.shared == nil {
+		return append(old, l.mu.shared)
+	}
+	now := time.Now()
+	for len(l.mu.recent) > 0 && l.mu.recent[0].until.Before(now) {
+		old, l.mu.recent = append(old, l.mu.recent[0].held), l.mu.recent[1:]
+	}
+	l.mu.recent = append(l.mu.recent, kept[V]{l.mu.shared, now.Add(l.Keep)})
+	return old
+}
+
+func release[V Snapshot](holds []*Held[V]) (err error) {
 	for _, h := range holds {
 		if h != nil {
 			err = errors.Join(err, h.Release())
@@ -76,6 +101,27 @@ func (l *Latest[V]) Acquire(ctx context.Context, at delta.Position) (*Held[V], e
 // AcquireShared is Acquire without the versions of PublishLocal.
 func (l *Latest[V]) AcquireShared(ctx context.Context, at delta.Position) (*Held[V], error) {
 	return l.acquire(ctx, at, &l.mu.shared)
+}
+
+// AcquireAt is AcquireShared that prefers the version at exactly that Position, if it is still kept.
+func (l *Latest[V]) AcquireAt(ctx context.Context, at delta.Position) (*Held[V], error) {
+	newest, err := l.AcquireShared(ctx, at)
+	if err != nil || newest.Value.Position() == at {
+		return newest, err
+	}
+	l.mu.Lock()
+	i := slices.IndexFunc(l.mu.recent, func(k kept[V]) bool { return k.held.Value.Position() == at })
+	if i < 0 {
+		l.mu.Unlock()
+		return newest, nil
+	}
+	found := l.mu.recent[i].held
+	found.refs++
+	l.mu.Unlock()
+	if err := newest.Release(); err != nil {
+		return nil, errors.Join(err, found.Release())
+	}
+	return found, nil
 }
 
 func (l *Latest[V]) acquire(ctx context.Context, at delta.Position, newest **Held[V]) (*Held[V], error) {
@@ -130,8 +176,11 @@ func (h *Held[V]) Release() error {
 func (l *Latest[V]) Close() error {
 	l.mu.Lock()
 	l.mu.closed = true
-	old := [2]*Held[V]{l.mu.current, l.mu.shared}
-	l.mu.current, l.mu.shared = nil, nil
+	old := []*Held[V]{l.mu.current, l.mu.shared}
+	for _, k := range l.mu.recent {
+		old = append(old, k.held)
+	}
+	l.mu.current, l.mu.shared, l.mu.recent = nil, nil, nil
 	if l.mu.next != nil {
 		close(l.mu.next)
 		l.mu.next = nil

@@ -22,38 +22,56 @@ import (
 
 // connection is a client of one address. It is closed at its first failure, so gRPC's pauses between attempts never apply.
 type connection struct {
-	peers   *Peers
-	address string
-	client  *grpc.ClientConn
+	peers *Peers
+	sharing
+	client *grpc.ClientConn
 	// failure is that of the last dial or handshake, which gRPC only keeps as text.
 	failure atomic.Pointer[error]
 }
 
-// connect returns a new connection, or with shared the one that calls use.
-func (p *Peers) connect(address string, shared bool) (c *connection, err error) {
+// purpose says which exchanges share a connection.
+type purpose uint8
+
+const (
+	forOneStream purpose = iota
+	forCalls
+	forServices
+)
+
+type sharing struct {
+	address string
+	purpose purpose
+}
+
+// connect returns the connection for a purpose.
+func (p *Peers) connect(address string, use purpose) (c *connection, err error) {
+	key, streamWindow := sharing{address, use}, int32(window)
+	if use == forServices {
+		streamWindow = serviceWindow
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.closed {
 		return nil, errs.New(errs.Unavailable, "%w: this node is stopping", ErrUnreachable)
 	}
-	if c := p.mu.shared[address]; shared && c != nil {
+	if c := p.mu.shared[key]; c != nil {
 		return c, nil
 	}
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return nil, errs.New(errs.Invalid, "a node's address is HOST:PORT: %w", err)
 	}
-	c = &connection{peers: p, address: address}
+	c = &connection{peers: p, sharing: key}
 	// The dialer does the TLS handshake itself, with the certificates of the moment.
 	c.client, err = grpc.NewClient("passthrough:///peer", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(c.dial),
 		grpc.WithDisableServiceConfig(), grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec{}), grpc.MaxCallRecvMsgSize(int(MaxMessage)), grpc.MaxCallSendMsgSize(int(MaxMessage))),
-		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window), grpc.WithReadBufferSize(bufferSize), grpc.WithWriteBufferSize(bufferSize),
+		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(window), grpc.WithReadBufferSize(bufferSize), grpc.WithWriteBufferSize(bufferSize),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingInterval, PermitWithoutStream: true}))
 	if err != nil {
 		return nil, errs.New(errs.Internal, "connect to %s: %w", address, err)
 	}
-	if p.mu.open[c] = true; shared {
-		p.mu.shared[address] = c
+	if p.mu.open[c] = true; use != forOneStream {
+		p.mu.shared[key] = c
 	}
 	return c, nil
 }
@@ -62,8 +80,8 @@ func (c *connection) close() {
 	p := c.peers
 	p.mu.Lock()
 	delete(p.mu.open, c)
-	if p.mu.shared[c.address] == c {
-		delete(p.mu.shared, c.address)
+	if p.mu.shared[c.sharing] == c {
+		delete(p.mu.shared, c.sharing)
 	}
 	p.mu.Unlock()
 	c.client.Close()
@@ -135,8 +153,16 @@ func (c *connection) begin(ctx context.Context, method string, request []byte) (
 	if len(request) > int(MaxMessage) {
 		return nil, errs.New(errs.Limit, "a message of %d bytes is larger than %s", len(request), MaxMessage)
 	}
+	s, err := c.open(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, service+method)
+	if err == nil {
+		s.SendMsg(borrowed(request)) // the next RecvMsg returns its error
+	}
+	return s, err
+}
+
+func (c *connection) open(ctx context.Context, desc *grpc.StreamDesc, method string) (grpc.ClientStream, error) {
 	ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs(protocolHeader, strconv.Itoa(c.peers.protocol)))
-	s, err := c.client.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, service+method)
+	s, err := c.client.NewStream(ctx, desc, method)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil, errs.New(errs.Canceled, "%w at %s: %w", ErrUnreachable, c.address, context.Cause(ctx))
@@ -144,7 +170,6 @@ func (c *connection) begin(ctx context.Context, method string, request []byte) (
 		c.close()
 		return nil, c.unreachable(ctx, err)
 	}
-	s.SendMsg(borrowed(request)) // the next RecvMsg returns its error
 	return s, nil
 }
 
@@ -172,7 +197,7 @@ func (c *connection) exchange(ctx context.Context, method string, request []byte
 
 // Call returns the answer of the node at an address. An error with ErrUnreachable says that no handler has got the request.
 func (p *Peers) Call(ctx context.Context, address, method string, request []byte) (answer []byte, err error) {
-	c, err := p.connect(address, true)
+	c, err := p.connect(address, forCalls)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +210,7 @@ func (p *Peers) Call(ctx context.Context, address, method string, request []byte
 
 // Stream passes the answers of the node at an address to receive, which owns them. An error of receive ends the stream and is returned.
 func (p *Peers) Stream(ctx context.Context, address, method string, request []byte, receive func([]byte) error) error {
-	c, err := p.connect(address, false)
+	c, err := p.connect(address, forOneStream)
 	if err != nil {
 		return err
 	}

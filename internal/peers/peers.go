@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -61,19 +62,19 @@ type Peers struct {
 	mu struct {
 		sync.Mutex
 		handlers map[string]handler
-		shared   map[string]*connection // of calls, by address
+		shared   map[sharing]*connection
 		open     map[*connection]bool
 		closed   bool
 	}
 }
 
-// handler serves an exchange whose first message is request.
-type handler func(request []byte, s grpc.ServerStream) error
+// handler serves an exchange.
+type handler func(s grpc.ServerStream) error
 
 // Open checks the options and reads the certificates. Errors: Invalid, NotFound.
 func Open(o Options) (*Peers, error) {
 	p := &Peers{opts: o, protocol: protocol}
-	p.mu.handlers, p.mu.shared, p.mu.open = map[string]handler{}, map[string]*connection{}, map[*connection]bool{}
+	p.mu.handlers, p.mu.shared, p.mu.open = map[string]handler{}, map[sharing]*connection{}, map[*connection]bool{}
 	switch {
 	case o.TLS.Enabled() || o.TLS.ClientCA != "":
 		if o.TLS.Cert == "" || o.TLS.Key == "" || o.TLS.ClientCA == "" {
@@ -159,10 +160,17 @@ func (p *Peers) HandleStream(method string, h func(ctx context.Context, request 
 	})
 }
 
-func (p *Peers) register(method string, h handler) {
+// register passes h the first message of each exchange.
+func (p *Peers) register(method string, h func(request []byte, s grpc.ServerStream) error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.handlers[method] = h
+	p.mu.handlers[method] = func(s grpc.ServerStream) error {
+		var request []byte
+		if err := s.RecvMsg(&request); err != nil {
+			return err
+		}
+		return h(request, s)
+	}
 }
 
 func (p *Peers) serve(_ any, s grpc.ServerStream) error {
@@ -179,18 +187,14 @@ func (p *Peers) serve(_ any, s grpc.ServerStream) error {
 		if h == nil {
 			return errs.New(errs.Unavailable, "%w: it does not serve %q yet", ErrUnreachable, method)
 		}
-		var request []byte
-		if err := s.RecvMsg(&request); err != nil {
-			return err
-		}
-		return h(request, s)
+		return h(s)
 	}))
 }
 
 // borrowed is a message whose bytes change after it is sent. gRPC writes them later, so they are copied.
 type borrowed []byte
 
-// codec sends bytes as they are.
+// codec sends bytes as they are, and the messages of generated services as protocol buffers.
 type codec struct{}
 
 func (codec) Name() string { return "bytes" }
@@ -198,6 +202,10 @@ func (codec) Name() string { return "bytes" }
 func (codec) Marshal(v any) (mem.BufferSlice, error) {
 	if message, ok := v.(borrowed); ok {
 		return mem.BufferSlice{mem.Copy(message, mem.DefaultBufferPool())}, nil
+	}
+	if message, ok := v.(proto.Message); ok {
+		b, err := proto.Marshal(message)
+		return mem.BufferSlice{mem.SliceBuffer(b)}, err
 	}
 	parts := v.([][]byte)
 	buffers := make(mem.BufferSlice, len(parts))
@@ -208,6 +216,9 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 func (codec) Unmarshal(data mem.BufferSlice, v any) error {
+	if message, ok := v.(proto.Message); ok {
+		return proto.Unmarshal(data.Materialize(), message)
+	}
 	*v.(*[]byte) = data.Materialize()
 	return nil
 }

@@ -54,7 +54,7 @@ func (p *Peers) HandlePipe(method string, accept func(greeting []byte) (receive 
 // Pipe opens a pipe to the node at an address. Once that has accepted it, feed runs until its context ends or send fails. send takes the
 // parts of one message, which never change afterwards, and waits while the receiver is behind. Pipe returns why the pipe has ended.
 func (p *Peers) Pipe(ctx context.Context, address, method string, greeting []byte, feed func(ctx context.Context, send func(parts [][]byte) error)) error {
-	c, err := p.connect(address, false)
+	c, err := p.connect(address, forOneStream)
 	if err != nil {
 		return err
 	}

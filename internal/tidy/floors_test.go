@@ -18,7 +18,7 @@ var rows = [][]string{
 	{"log", "log/record", "log/topics", "log/admission", "log/aborted", "log/segment", "log/journal", "log/raft", "log/commits", "log/keys", "log/broker", "log/broker/brokertest", "log/external", "log/logtest", "log/anomaly", "log/group", "log/share", "log/access", "log/schemas", "log/kafka", "log/kafka/ecosystem"},
 	{"processors", "processors/state", "processors/op", "processors/circuit"},
 	{"views", "views/catalog", "views/rows", "views/heap", "views/columnar", "views/version", "views/viewstest"},
-	{"sql", "sql/auth", "sql/parse", "sql/expr", "sql/plan", "sql/optimize", "sql/ingest", "sql/exec", "sql/ivm/vector", "sql/ivm", "sql/duck/...", "sql/bind", "sql/bind/ddl", "sql/txn", "sql/write", "sql/temporary", "sql/settings", "sql/pgcatalog", "sql/route", "sql/schemachange", "sql/session", "sql/pgwire", "sql/pgwire/programs", "sql/logictest"},
+	{"sql", "sql/auth", "sql/parse", "sql/expr", "sql/plan", "sql/optimize", "sql/ingest", "sql/exec", "sql/ivm/vector", "sql/ivm", "sql/duck/...", "sql/dist", "sql/bind", "sql/bind/ddl", "sql/txn", "sql/write", "sql/temporary", "sql/settings", "sql/pgcatalog", "sql/route", "sql/schemachange", "sql/session", "sql/pgwire", "sql/pgwire/programs", "sql/logictest"},
 	{"backup"},
 	{"connectors/...", "features/..."},
 	{"deploy", "server/runner/tick", "server/runner/apply", "server/runner/follow", "server/runner", "server/node", "server/node/nodetest", "server/bench/flights", "server/bench", "server/cli"},
@@ -49,7 +49,13 @@ var only = map[string][]string{
 var banned = map[string]string{
 	"log":          "use errors, and log/slog where logging is allowed",
 	"database/sql": "tests only, as stdsql",
+
+	"github.com/apache/arrow/go/v17/arrow/flight":            flightConflict,
+	"github.com/apache/arrow/go/v17/arrow/flight/flightsql":  flightConflict,
+	"github.com/apache/arrow/go/v17/arrow/flight/gen/flight": flightConflict,
 }
+
+const flightConflict = "use the Flight of arrow-go/v18: both register Flight.proto, so a program with both panics at its start"
 
 type goPackage struct {
 	ImportPath, Dir, Doc string

@@ -214,8 +214,8 @@ func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*sou
 		return nil, err
 	}
 	it := relationItem(r, alias)
-	if r.Kind == catalog.View || a.unfilled(r) {
-		n, err := a.expandView(r)
+	if r.Kind == catalog.View || a.unfilled(r) || r.Merged() {
+		n, err := a.expandView(r, it.alias)
 		if err != nil {
 			return nil, err
 		}

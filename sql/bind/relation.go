@@ -8,6 +8,8 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -80,7 +82,7 @@ func (a *analyzer) inItsZone(view *catalog.Relation, query plan.Node) error {
 }
 
 // expandView checks a view's query and gives it the view's column names.
-func (a *analyzer) expandView(r *catalog.Relation) (plan.Node, error) {
+func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, error) {
 	if a.nesting >= maxViews {
 		return nil, errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", r.Name)
 	}
@@ -90,6 +92,9 @@ func (a *analyzer) expandView(r *catalog.Relation) (plan.Node, error) {
 	inner, sel, err := a.viewAnalyzer(r)
 	if err != nil {
 		return nil, err
+	}
+	if r.Merged() && !a.unfilled(r) {
+		return a.mergedView(r, alias, inner, sel)
 	}
 	inner.expanded, inner.demands, inner.defining = a.expanded, a.demands, a.defining
 	if err := inner.inTheNameOf(r); err != nil {
@@ -103,9 +108,32 @@ func (a *analyzer) expandView(r *catalog.Relation) (plan.Node, error) {
 		if err := a.inItsZone(r, n); err != nil {
 			return nil, err
 		}
-		n = optimize.WithPartials(n)
+		if n = optimize.WithPartials(n); r.Merged() {
+			n = dist.Padded(n, r)
+		}
 	}
 	return a.named(n, r)
+}
+
+// mergedView reads a materialized view of which the shards store partial results. Its query is bound only for how to merge them, so
+// the reader needs no privilege on what that names.
+func (a *analyzer) mergedView(r *catalog.Relation, alias string, inner *analyzer, sel *pg.SelectStmt) (plan.Node, error) {
+	inner.o.Stored, inner.o.As, inner.defining = true, auth.NewRoles(nil).Root(), true
+	n, err := inner.query(sel, nil, nil)
+	if err != nil {
+		return nil, inView(r, err)
+	}
+	scan := &plan.Scan{Output: plan.Output{Cols: relationColumns(r)}, Relation: r, Alias: alias}
+	if n, err = dist.MergedQuery(scan, optimize.WithPartials(n), a.o.Catalog); err != nil {
+		return nil, err
+	}
+	if l := a.o.Literals; l != nil && plan.ReadsZone(n) {
+		if l.Used = true; ZoneOfView(l.Session.Location) != r.TimeZone {
+			return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is merged from its shards in time zone %q", r.Name, cmp.Or(r.TimeZone, "UTC")).
+				WithHint("SET TIME ZONE to that zone, or leave the expressions over the view's groups to the query.")
+		}
+	}
+	return a.named(dist.Padded(n, r), r)
 }
 
 // inView takes the position, which is one in the view's text, from an error.

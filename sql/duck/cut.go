@@ -22,10 +22,8 @@ type Cutter struct {
 func (c *Cutter) Cut(n plan.Node) plan.Node {
 	c.Context = c.Context.of(n)
 	own := plan.Rewrite(n, func(n plan.Node) plan.Node { return n }) // copies the bindings, which cut changes in place
-	return c.cut(own, allColumns(own))
+	return c.cut(own, plan.AllColumns(own))
 }
-
-func allColumns(n plan.Node) []bool { return slices.Repeat([]bool{true}, len(n.Columns())) }
 
 func (c *Cutter) cut(n plan.Node, need []bool) plan.Node {
 	if part := c.part(n, need); part != nil {
@@ -37,12 +35,12 @@ func (c *Cutter) cut(n plan.Node, need []bool) plan.Node {
 	if w, ok := n.(*plan.With); ok {
 		for _, b := range w.Bindings {
 			if b.Query != nil {
-				b.Query = c.cut(b.Query, allColumns(b.Query))
+				b.Query = c.cut(b.Query, plan.AllColumns(b.Query))
 			}
 		}
 	}
 	inputs := slices.Clone(n.Inputs())
-	for i, needed := range inputNeeds(n, need) {
+	for i, needed := range plan.InputNeeds(n, need) {
 		if j, ok := n.(*plan.Join); !ok || !j.Lateral || i == 0 {
 			inputs[i] = c.cut(inputs[i], needed)
 		}
@@ -67,7 +65,7 @@ func (c *Cutter) subqueries(e expr.Expr) expr.Expr {
 			return e
 		}
 		cut, n := *s, s.Plan.(plan.Node)
-		cut.Plan = c.cut(n, allColumns(n))
+		cut.Plan = c.cut(n, plan.AllColumns(n))
 		return &cut
 	})
 }
@@ -100,7 +98,7 @@ func (c *Cutter) splitCondition(n plan.Node, need []bool) plan.Node {
 		input = &plan.Filter{Input: input, Cond: &expr.And{Args: below}}
 	}
 	need = slices.Clone(need)
-	markColumns(need, above...)
+	plan.MarkColumns(need, above...)
 	part := c.part(input, need)
 	if part == nil {
 		return nil
@@ -111,7 +109,7 @@ func (c *Cutter) splitCondition(n plan.Node, need []bool) plan.Node {
 // harmless reports whether DuckDB can evaluate a condition over any row of input without an error.
 func (c *Cutter) harmless(input plan.Node, term expr.Expr) (ok bool) {
 	need := make([]bool, len(input.Columns()))
-	markColumns(need, term)
+	plan.MarkColumns(need, term)
 	_ = attempt(c.Context, func(t *translator) { // a term without a translation is not harmless
 		s := &scope{cols: t.open(t.node(input, need, nil)).cols}
 		t.mayRaise = false
@@ -119,45 +117,4 @@ func (c *Cutter) harmless(input plan.Node, term expr.Expr) (ok bool) {
 		ok = !t.mayRaise
 	})
 	return ok
-}
-
-// markColumns marks the columns of the input row that expressions of any kind read.
-func markColumns(need []bool, es ...expr.Expr) {
-	plan.WalkAll(&plan.Values{Rows: [][]expr.Expr{es}}, func(e expr.Expr, depth int) {
-		if c, ok := e.(*expr.Column); ok && c.Depth == depth {
-			need[c.Index] = true
-		}
-	})
-}
-
-// inputNeeds says which columns of each input the row executor reads to give the needed columns of n.
-func inputNeeds(n plan.Node, need []bool) (needs [][]bool) {
-	for _, in := range n.Inputs() {
-		needs = append(needs, allColumns(in))
-	}
-	switch n := n.(type) {
-	case *plan.Filter, *plan.Sort, *plan.Limit, *plan.Window, *plan.With:
-		copy(needs[0], need)
-		markColumns(needs[0], plan.Exprs(n)...)
-	case *plan.Aggregate:
-		clear(needs[0])
-		markColumns(needs[0], plan.Exprs(n)...)
-	case *plan.Project, *plan.ProjectSet:
-		clear(needs[0])
-		for i, e := range plan.Exprs(n) {
-			if _, passed := e.(*expr.Column); !passed || need[i] {
-				markColumns(needs[0], e)
-			}
-		}
-	case *plan.Join:
-		if width := len(needs[0]); !n.Lateral {
-			both := make([]bool, width+len(needs[1]))
-			copy(both, need)
-			markColumns(both, n.Cond)
-			needs[0], needs[1] = both[:width], both[width:]
-			markColumns(needs[0], n.LeftKeys...)
-			markColumns(needs[1], n.RightKeys...)
-		}
-	}
-	return needs
 }

@@ -32,7 +32,7 @@ type Context struct {
 // Translate writes a plan as DuckDB SQL. The error is *Unsupported when a node, function or value has no translation that
 // gives exactly PostgreSQL's answer.
 func Translate(n plan.Node, c Context) (*Translated, error) {
-	return translate(n, allColumns(n), c.of(n))
+	return translate(n, plan.AllColumns(n), c.of(n))
 }
 
 // of completes the context for the parts of a statement's plan.

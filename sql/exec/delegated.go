@@ -23,6 +23,8 @@ type Delegated struct {
 	Fallback func() plan.Node
 	// MayDeclineLate says that ErrDeclined may follow rows, so no row is passed on before all have come.
 	MayDeclineLate bool
+	// Repeated says that the leaf may be read many times in one run. Its rows are then fetched once and kept.
+	Repeated bool
 }
 
 // Inputs hides the sub-plan.
@@ -40,6 +42,9 @@ type delegatedOp struct {
 }
 
 func (op *delegatedOp) open(x *execution) (cursor, error) {
+	if op.node.Repeated {
+		return op.kept(x)
+	}
 	c, err := op.start(x)
 	if !errors.Is(err, ErrDeclined) {
 		return c, err
@@ -49,6 +54,24 @@ func (op *delegatedOp) open(x *execution) (cursor, error) {
 		return nil, err
 	}
 	return fallback.open(x)
+}
+
+func (op *delegatedOp) kept(x *execution) (cursor, error) {
+	if x.fetched[op.node] == nil {
+		c, err := op.start(x)
+		if err != nil {
+			return nil, err
+		}
+		all, err := spoolOf(x, opened{c})
+		if err != nil {
+			return nil, err
+		}
+		if x.fetched == nil {
+			x.fetched = map[*Delegated]*spool{}
+		}
+		x.fetched[op.node] = all
+	}
+	return x.fetched[op.node].open(x)
 }
 
 func (op *delegatedOp) start(x *execution) (cursor, error) {

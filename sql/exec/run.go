@@ -159,6 +159,7 @@ type shared struct {
 	spill                    Spill
 	files                    map[*spillFile]struct{}
 	delegated                []Rows
+	fetched                  map[*Delegated]*spool
 	ctes                     map[*plan.Binding]*cteRows
 	results                  map[*subplan]*subplanRows
 	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.

@@ -101,6 +101,9 @@ func init() {
 // Functions are all functions, operators' functions among them, in no useful order.
 func Functions() []*Func { return slices.Clone(functions) }
 
+// Overloads are the functions of a name, in an order that is the same in every process of one program. The caller does not change them.
+func Overloads(name string) []*Func { return byName[name] }
+
 // HasFunction reports whether a function of that name exists.
 func HasFunction(name string) bool { return len(byName[name]) > 0 }
 

@@ -36,11 +36,15 @@ type choice struct {
 	analytic   bool // the analytical engine answers the whole plan
 	reason     string
 	delegation *delegation // nil: the row executor answers alone
+	// spread says that parts run in the shards. The plan is split once its version is known.
+	spread bool
 }
 
 func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	forced := s.session.Modes().Route
 	switch {
+	case s.spreads(r):
+		return choice{spread: true, reason: "this node has one of several shards"}, s.checkSpread(r)
 	case s.session.Modes().AsOf != "":
 		return choice{reason: "miracledb.as_of: the past is read row by row"}, nil
 	case r.secured:

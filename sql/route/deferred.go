@@ -41,7 +41,7 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 			return nil, nil, err
 		}
 	}
-	rows, err := s.OpenByRow(ctx, d.route, args)
+	rows, err := s.runChoice(ctx, d.route, choice{}, args, false) // its evaluators are compiled, so no part of it can go to the shards
 	if err != nil {
 		return nil, nil, err
 	}

@@ -150,8 +150,14 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 	sources := make([]*duck.Source, len(t.Relations))
 	for i, rel := range t.Relations {
 		d.s.read(rel)
+		if err := d.s.mayScan(rel); err != nil {
+			return nil, err
+		}
 		if sources[i], err = d.s.source(ctx, d.version, rel, t.Bounds(i)); err != nil {
 			return nil, err
+		}
+		if d.s.effort != nil {
+			d.s.effort.Read += rowsIn(sources[i])
 		}
 	}
 	rows, err := d.s.o.Engine.Query(ctx, t, sources)

@@ -1,10 +1,15 @@
 package route
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -13,6 +18,7 @@ import (
 
 // Explain describes how a statement would run: the executor and its reason, the plan, and how the views in it are maintained.
 func (s *Frame) Explain(st plan.Statement, args []row.Value) ([]string, error) {
+	s.shares = &[]share{}
 	switch st := st.(type) {
 	case *plan.Select:
 		return s.explainQuery(st.Query, args)
@@ -43,6 +49,13 @@ func (s *Frame) explainQuery(query plan.Node, args []row.Value) (lines []string,
 		by = indexes(r.row)
 	}
 	lines = append(lines, planLines(r.optimized, by)...)
+	if c.spread {
+		g := s.split(r, args, &source{s: s})
+		c.delegation = g.delegation
+		for i, part := range g.scattered {
+			lines = append(append(lines, fmt.Sprintf("Part %d, in %s:", i+1, shardsOf(part))), indent(planLines(part.Plan, nil))...)
+		}
+	}
 	if !c.analytic && c.delegation != nil {
 		for _, part := range c.delegation.parts {
 			lines = append(append(lines, "In the analytical engine:"), indent(planLines(part, nil))...)
@@ -51,7 +64,44 @@ func (s *Frame) explainQuery(query plan.Node, args []row.Value) (lines []string,
 	return append(lines, s.circuits(r)...), nil
 }
 
+func shardsOf(part *dist.Part) string {
+	switch {
+	case part.Partitions == nil:
+		return "every shard"
+	case len(part.Partitions) == 1:
+		return fmt.Sprintf("the shard of partition %d", part.Partitions[0])
+	}
+	return fmt.Sprintf("the shards of partitions %v", part.Partitions)
+}
+
+// share is what a worker has done for a numbered part.
+type share struct {
+	part int
+	dist.Share
+}
+
+func (s *Frame) noteShare(part int, done dist.Share) {
+	for _, warning := range done.Warnings {
+		s.session.Warn(codes.Warning, "%s (shard %v)", warning, done.Shard)
+	}
+	if s.shares != nil {
+		*s.shares = append(*s.shares, share{part, done})
+	}
+}
+
+// Workers describes what the shards have done since Explain.
+func (s *Frame) Workers() (lines []string) {
+	slices.SortStableFunc(*s.shares, func(a, b share) int { return cmp.Compare(a.part, b.part) })
+	for _, w := range *s.shares {
+		lines = append(lines, fmt.Sprintf("Worker: part %d, shard %v on %s (%s): %d rows read, %d rows sent", w.part, w.Shard, cmp.Or(w.Address, "this node"), w.Executor, w.Read, w.Sent))
+	}
+	return lines
+}
+
 func routeName(c choice) string {
+	if c.spread {
+		return "shards and row executor"
+	}
 	if c.analytic {
 		return "analytical engine"
 	}
@@ -64,6 +114,8 @@ func routeName(c choice) string {
 // reads says which state the query would read.
 func (s *Frame) reads(r *Route, c choice) string {
 	switch {
+	case c.spread && s.pinned == nil:
+		return fmt.Sprintf("one shared cut at or after %v, in every shard", s.wanted(r.views))
 	case s.pinned != nil:
 		return fmt.Sprintf("the transaction's version at %v", s.pinned.Value.At)
 	case r.views:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -35,6 +36,10 @@ type Frame struct {
 	around *source
 	// given are the rows of the earlier data-modifying parts of that WITH.
 	given exec.Given
+	// effort is set in a worker, which reads its own shard for a coordinator.
+	effort *dist.Effort
+	// shares collects what the workers have done, for EXPLAIN ANALYZE; it may be nil.
+	shares *[]share
 }
 
 // Frame starts a statement.
@@ -74,7 +79,7 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 
 // OpenByRow runs a part of a statement that has begun, in the row executor alone.
 func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
-	return s.runChoice(ctx, r, choice{}, args, false)
+	return s.runChoice(ctx, r, choice{spread: s.spreads(r)}, args, false)
 }
 
 // runChoice runs a route in the row executor, which takes the rows of delegated parts from the analytical engine.
@@ -88,6 +93,12 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	src, program := &source{s: s, single: r.single && (r.point || r.row.Locks())}, r.row
 	if src.held, err = s.version(ctx, r); err != nil {
 		return nil, err
+	}
+	if c.spread {
+		src.single = false
+		if c.delegation, err = s.distribute(ctx, r, args, src); err != nil {
+			return nil, errors.Join(err, src.close())
+		}
 	}
 	if check && src.held != nil {
 		if err := s.CheckDefinitions(r.relations...); err != nil {
@@ -116,14 +127,7 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	if err := src.fix(r, check); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
-	modify := func(ctx context.Context, st plan.Statement, given exec.Given) ([]row.Row, error) {
-		inner := *s
-		inner.around, inner.given = cmp.Or(s.around, src), given
-		return s.statement.Modify(ctx, inner, st, args)
-	}
-	rows.rows, err = program.Run(ctx, src, s.statement.Expression(args, src.held), exec.Options{Modify: modify, Given: s.given,
-		Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite})
-	if err != nil {
+	if err := s.start(ctx, r, program, args, rows); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
 	if src.unchecked {
@@ -133,6 +137,24 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 		}
 	}
 	return rows, nil
+}
+
+// start runs a compiled plan over the source of rows.
+func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, args []row.Value, rows *Rows) (err error) {
+	src := rows.src
+	modify := func(ctx context.Context, st plan.Statement, given exec.Given) ([]row.Row, error) {
+		inner := *s
+		inner.around, inner.given = cmp.Or(s.around, src), given
+		return s.statement.Modify(ctx, inner, st, args)
+	}
+	ectx := s.statement.Expression(args, src.held)
+	o := exec.Options{Modify: modify, Given: s.given, Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite}
+	if src.cut == nil || plan.Modifies(r.node) {
+		rows.rows, err = program.Run(ctx, src, ectx, o)
+	} else {
+		rows.rows, err = restartable(func() (exec.Rows, error) { return program.Run(ctx, src, ectx, o) })
+	}
+	return err
 }
 
 // version gives the version that a statement must read; nil when the newest rows of tables will do: with miracledb.read = latest
@@ -159,7 +181,7 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 	}
 	if s.session.Tx() != nil && s.session.InBlock() && s.session.Tx().Isolation != txn.ReadCommitted {
 		if s.pinned == nil {
-			h, err := s.o.Versions.Acquire(ctx, s.o.Log.End())
+			h, err := s.snapshot(ctx)
 			if err != nil {
 				return nil, err
 			}
@@ -169,6 +191,11 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 			return nil, err
 		}
 		return s.pinned.Retain(), nil
+	}
+	if spreads := s.spreads(r); spreads && s.around != nil && s.around.cut != nil {
+		return s.around.held.Retain(), nil
+	} else if spreads || r.queries && s.anySharded() {
+		return s.acquireCut(ctx, r.views)
 	}
 	if !r.views && !r.columns && !r.queries {
 		if s.session.Modes().Latest {

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -60,6 +61,8 @@ type Reader struct {
 	pinned Version
 	// exports name the versions that the transaction lets others read.
 	exports []string
+	// cuts keep the transaction's versions on the other shards.
+	cuts []*dist.Cut
 }
 
 // Reader returns the Reader of a new session.
@@ -78,6 +81,10 @@ func (s *Reader) EndTransaction() {
 		_ = s.pinned.Release()
 		s.pinned = nil
 	}
+	for _, cut := range s.cuts {
+		cut.Release()
+	}
+	s.cuts = nil
 	s.endExports()
 }
 
@@ -89,18 +96,22 @@ func (s *Reader) Spill() exec.Spill {
 	return exec.Spill{Dir: s.o.SpillDir, Limit: s.session.Modes().TempFileLimit, Total: &s.spilled}
 }
 
-// acquire waits for a version: with views in it one at or after what this session has written or read, else one at or
-// after everything that was durable when the statement began.
-func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
+// wanted is the Position that a version must have: with views in it what this session has written or read, else everything that was
+// durable when the statement began. What the statement was planned against may be newer than either.
+func (s *Reader) wanted(withViews bool) log.Position {
 	at := s.seen
-	if !withViews || s.session.Modes().Latest {
-		at = s.o.Log.End()
+	if end := s.o.Log.End(); (!withViews || s.session.Modes().Latest) && at.Less(end) {
+		at = end
 	}
-	// What the statement was planned against may be newer than what the session has read.
 	if p := s.o.Catalog.Current().Position(); at.Less(p) {
 		at = p
 	}
-	h, err := s.o.Versions.Acquire(ctx, at)
+	return at
+}
+
+// acquire waits for a version at or after the Position that is wanted.
+func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
+	h, err := s.o.Versions.Acquire(ctx, s.wanted(withViews))
 	if err == nil && s.seen.Less(h.Value.At) {
 		s.seen = h.Value.At
 	}

@@ -39,12 +39,16 @@ type Route struct {
 
 // Prepare optimizes a query and compiles it for the row executor. The Route may be shared by sessions.
 func Prepare(n plan.Node) (*Route, error) {
-	r := &Route{node: n, point: true, pinned: plan.Modifies(n), lock: txn.AccessShare}
 	optimized, correlated := optimize.OptimizeBoth(n)
-	r.optimized = optimize.BreakTies(optimized)
-	if r.correlated = r.optimized; correlated != optimized {
-		r.correlated = optimize.BreakTies(correlated)
+	final := optimize.BreakTies(optimized)
+	if correlated == optimized {
+		return prepare(n, final, final)
 	}
+	return prepare(n, final, optimize.BreakTies(correlated))
+}
+
+func prepare(n, optimized, correlated plan.Node) (*Route, error) {
+	r := &Route{node: n, optimized: optimized, correlated: correlated, point: true, pinned: plan.Modifies(n), lock: txn.AccessShare}
 	r.secured = plan.HasSecured(n)
 	if plan.LockOf(n) != plan.NoLock {
 		r.lock = txn.RowShare

@@ -55,6 +55,9 @@ func (s *source) acquire(ctx context.Context, rel *catalog.Relation, key []byte,
 
 // LockRow locks a row that was read: see exec.RowLocker.
 func (s *source) LockRow(ctx context.Context, rel *catalog.Relation, seen row.Row, strength plan.LockStrength, wait plan.WaitPolicy) (newest row.Row, changed, ok bool, err error) {
+	if err := s.s.mayScan(rel); err != nil {
+		return nil, false, false, err
+	}
 	key := rows.Key(nil, rel, seen)
 	encoded, own, found, ok, err := s.acquire(ctx, rel, key, strength, wait)
 	if err != nil || !ok {

@@ -18,7 +18,7 @@ func (s *Reader) ExportSnapshot(pid int32) (string, error) {
 		held.Retain()
 	} else {
 		var err error
-		if held, err = s.o.Versions.Acquire(s.session.Context(), s.o.Log.End()); err != nil {
+		if held, err = s.snapshot(s.session.Context()); err != nil {
 			return "", err
 		}
 		if s.session.InBlock() && s.session.Tx().Isolation != txn.ReadCommitted {
@@ -55,6 +55,7 @@ func (s *Reader) ImportSnapshot(id string) error {
 			WithDetail("A snapshot lasts as long as the transaction that exported it.")
 	}
 	s.pinned, s.session.Tx().Snapshot = e.Retain(), e.Value.At
+	s.holdEverywhere(e)
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -20,6 +21,8 @@ type source struct {
 	s *Frame
 	// held is the version that the statement reads; nil: the newest rows of tables.
 	held Version
+	// cut keeps that version on the other shards; nil: they are not read.
+	cut *dist.Cut
 	// newest pins the tables' rows once something was scanned, so that one statement sees one state.
 	newest *heap.Snapshot
 	// single says that the statement reads one relation once, by key or under locks: it needs no pin.
@@ -75,6 +78,10 @@ func (s *source) close() error {
 		s.own.Close()
 	}
 	s.newest, s.own = nil, txn.Frozen{}
+	if s.cut != nil {
+		s.cut.Release()
+		s.cut = nil
+	}
 	if s.held != nil {
 		err = errors.Join(err, s.held.Release())
 		s.held = nil
@@ -116,6 +123,9 @@ func (s *source) heap(rel *catalog.Relation, lock plan.LockStrength) (*exec.Heap
 
 // Get reads one row by its primary key.
 func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value, want []int, lock plan.LockStrength) (row.Row, bool, error) {
+	if err := s.s.mayScan(rel); err != nil {
+		return nil, false, err
+	}
 	h, err := s.heap(rel, lock)
 	if err != nil {
 		return nil, false, err
@@ -142,6 +152,9 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	if err == nil {
 		err = s.check(rel)
 	}
+	if found && s.s.effort != nil {
+		s.s.effort.Read++
+	}
 	return r, found, err
 }
 
@@ -164,6 +177,17 @@ func (s *source) catchUp(ctx context.Context, r *Route) error {
 
 // Scan reads the rows within a request's bounds.
 func (s *source) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
+	if err := s.s.mayScan(q.Relation); err != nil {
+		return nil, err
+	}
+	it, err := s.scan(ctx, q)
+	if err == nil && s.s.effort != nil {
+		it = counted{it, s.s.effort}
+	}
+	return it, err
+}
+
+func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
 	rel := q.Relation
 	s.s.read(rel)
 	switch rel.Kind {

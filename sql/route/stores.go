@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/temporary"
@@ -44,6 +45,9 @@ type Options struct {
 	SpillDir    string
 	// Memory is what all statements share, or nil for no limit.
 	Memory *limit.Pool
+	// Shards is nil outside a sharded cluster. Standby says that another node writes the log.
+	Shards  *dist.Cluster
+	Standby bool
 }
 
 // Circuits is what queries need from the keeper of materialized views.
@@ -64,6 +68,7 @@ type Stores struct {
 	spilled atomic.Int64 // bytes in SpillDir
 	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
 	applied atomic.Pointer[log.Position]
+	sharded atomic.Pointer[shardedStreams]
 	mu      struct {
 		sync.Mutex
 		exported map[string]Version

@@ -31,6 +31,9 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 
 // EachStored calls fn with every committed row of a stream.
 func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) (err error) {
+	if err := s.Whole(rel, "a change that checks or rewrites the stored rows"); err != nil && !s.uncommitted(rel) {
+		return err
+	}
 	held, err := s.acquire(ctx, false)
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -41,6 +42,11 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 	}
 	if len(next.Columns) < len(view.Columns) || slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
 		q = optimize.StorePartials(next, q)
+	}
+	if view.Spread != nil {
+		if q, err = dist.DefineView(next, q, d.s.snapshot()); err != nil {
+			return err
+		}
 	}
 	// A running circuit has left out casts that had no effect under the old type. A view that keeps history continues unless it has such a cast.
 	keepsHistory := view.Temporal || d.s.snapshot().Outlived(view) != nil

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/optimize"
@@ -33,7 +34,10 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 			return nil, err
 		}
 	}
-	return compileCircuit(context.Background(), optimize.WithPartials(q), o)
+	if q, err = dist.StoredQuery(rel, optimize.WithPartials(q), snap); err != nil {
+		return nil, err
+	}
+	return compileCircuit(context.Background(), q, o)
 }
 
 // RunsIn reports whether a session in a time zone can run the query of a materialized view to get the view's rows.

@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
@@ -80,6 +81,8 @@ type Options struct {
 	Replication Replication
 	// Standby makes the sessions those of a follower, which only read. It needs Replication.
 	Standby bool
+	// Shards is nil outside a sharded cluster.
+	Shards *dist.Cluster
 }
 
 // Database opens sessions. It implements sql.Database.
@@ -122,13 +125,18 @@ func New(o Options) *Database {
 	d := &Database{o: o, plans: newPlanCache(), writes: writes, started: o.Clock.Now()}
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
-		QueryMemory: o.QueryMemory, SpillDir: o.SpillDir, Memory: o.Memory})
+		QueryMemory: o.QueryMemory, SpillDir: o.SpillDir, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby})
 	d.mu.sessions = map[int32]*Session{}
 	d.everybody.store = access.NewStore(o.Log)
 	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
 		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.everybody.store, Roles: d.everybody.current, Guard: d.Guard(),
 		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction})
 	return d
+}
+
+// Work runs a part of another session's query over this node's shard.
+func (d *Database) Work(ctx context.Context, v dist.Version, task *dist.Task) (dist.Rows, error) {
+	return d.stores.Work(ctx, v, task)
 }
 
 // Cancel asks a session's running statement to end.

@@ -29,6 +29,7 @@ func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args
 				return nil, err
 			}
 		}
+		lines = append(lines, s.reads.Workers()...)
 		lines = append(lines, fmt.Sprintf("Execution: %s, %.3f ms", r.Tag(), float64(s.db.o.Clock.Now().Sub(start).Microseconds())/1000))
 	}
 	out := make([][]string, len(lines))

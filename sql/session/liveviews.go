@@ -142,6 +142,9 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if err := route.Following(held.Value, []*catalog.Relation{committed}); err != nil {
 		return row.Null, version.Disclose(err, s.readsAll)
 	}
+	if s.reader.Whole(rel, "") != nil {
+		s.warn(codes.Warning, "verify_view checks only this node's shard of materialized view %q", rel.Name)
+	}
 	missing, extra, err := s.db.o.Circuits.Verify(ctx, held.Value, committed)
 	if err == nil && missing+extra > 0 {
 		s.warn(codes.Warning, "materialized view %q differs from its query at position %v: %d rows are missing, %d are extra", rel.Name, held.Value.At, missing, extra)

@@ -222,6 +222,8 @@ type Relation struct {
 	Enums Enums `json:"-"`
 	// Temporal is set for a materialized view that joins events with a table as it was when they arrived.
 	Temporal bool `json:"temporal,omitempty"`
+	// Spread is set for a materialized view that reads a sharded relation.
+	Spread *Spread `json:"spread,omitempty"`
 	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The
 	// records that the topic has from before are those of that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`

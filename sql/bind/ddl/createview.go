@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -111,6 +112,9 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	if q = optimize.StorePartials(rel, q); plan.HasSecured(q) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would follow a table of which policies hide rows from you", rel.Name).
 			WithHint("Make a view, or have a role make it that sees all rows.")
+	}
+	if q, err = dist.DefineView(rel, q, a.Options().Catalog); err != nil {
+		return nil, err
 	}
 	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
 }

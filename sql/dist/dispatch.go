@@ -1,0 +1,357 @@
+package dist
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/peers"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// KeepCuts is how long a node keeps a shared cut after the next one, for coordinators that are behind it.
+	KeepCuts = 5 * time.Second
+	// patience is how long a statement waits for one worker, or for the largest set of shards, when there is another.
+	patience = 2 * time.Second
+	// maxWait is how long it waits for a shard whose replicas are all behind.
+	maxWait = 10 * time.Second
+	// linger is how long holds outlast their last statement, for the next one at the same cut.
+	linger = time.Second
+	// holdAgain is the least time before a node is asked again for a hold that has failed.
+	holdAgain = 200 * time.Millisecond
+)
+
+// Version is a held version of a node's stores.
+type Version = *views.Held[*version.Version]
+
+// Options are a node's place in a sharded cluster.
+type Options struct {
+	Shard log.Shard
+	Peers *peers.Peers
+	// Members lists the running nodes without waiting.
+	Members  func() []log.ShardMember
+	Versions *views.Latest[*version.Version]
+	Catalog  *catalog.Catalog
+	// Work runs a task over this node's rows.
+	Work func(context.Context, Version, *Task) (Rows, error)
+}
+
+// Cluster is a node's end of distributed queries, as coordinator and as worker.
+type Cluster struct {
+	o       Options
+	holding sync.WaitGroup
+	mu      struct {
+		sync.Mutex
+		cuts map[log.Position]*Cut
+		// slow are the members that have kept a statement waiting. Nobody waits for them until they answer in time again.
+		slow map[member]bool
+		// lent counts the holds of other nodes on each version.
+		lent   map[Version]int
+		closed bool
+	}
+}
+
+// member is a node as a worker; this node has no address.
+type member struct {
+	address string
+	shard   log.Shard
+}
+
+// Open starts to answer other nodes.
+func Open(o Options) *Cluster {
+	c := &Cluster{o: o}
+	c.mu.cuts, c.mu.slow, c.mu.lent = map[log.Position]*Cut{}, map[member]bool{}, map[Version]int{}
+	c.serve()
+	return c
+}
+
+// Close ends this node's holds.
+func (c *Cluster) Close() error {
+	c.mu.Lock()
+	c.mu.closed = true
+	for _, cut := range c.mu.cuts {
+		cut.end()
+	}
+	c.mu.Unlock()
+	c.holding.Wait()
+	return nil
+}
+
+// Partial reports whether this node has only a part of each sharded relation. A nil Cluster has all.
+func (c *Cluster) Partial() bool { return c != nil && !c.o.Shard.Whole() }
+
+// Cut is the holds of this node's statements on one shared cut. Cluster.mu guards it.
+type Cut struct {
+	c     *Cluster
+	at    log.Position
+	ctx   context.Context
+	end   context.CancelFunc
+	users int
+	holds map[member]*hold
+	// changed is closed and replaced when a hold's state changes.
+	changed chan struct{}
+	idle    *time.Timer
+}
+
+// hold is pending while it is not held and has no error.
+type hold struct {
+	held   bool
+	err    error
+	failed time.Time
+}
+
+// At returns the holds on a shared cut. The caller releases them.
+func (c *Cluster) At(p log.Position) *Cut {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cut := c.mu.cuts[p]
+	if cut == nil {
+		cut = &Cut{c: c, at: p, holds: map[member]*hold{}, changed: make(chan struct{})}
+		cut.ctx, cut.end = context.WithCancel(context.Background())
+		cut.idle, c.mu.cuts[p] = time.AfterFunc(linger, cut.expire), cut
+	}
+	cut.users++
+	return cut
+}
+
+// Release ends one use.
+func (cut *Cut) Release() {
+	cut.c.mu.Lock()
+	defer cut.c.mu.Unlock()
+	if cut.users--; cut.users == 0 {
+		cut.idle.Reset(linger)
+	}
+}
+
+func (cut *Cut) expire() {
+	cut.c.mu.Lock()
+	defer cut.c.mu.Unlock()
+	if cut.users == 0 && cut.c.mu.cuts[cut.at] == cut {
+		delete(cut.c.mu.cuts, cut.at)
+		cut.end()
+	}
+}
+
+// HoldAll asks every node to keep the version, for a transaction whose queries are not known yet. It does not wait.
+func (cut *Cut) HoldAll() { cut.ask(cut.c.sets(nil)) }
+
+// set is the shards of one count that a part needs, with the replicas of each.
+type set struct {
+	shards   []log.Shard
+	replicas map[log.Shard][]member
+	// complete says that each shard of that count has a replica that has caught up.
+	complete bool
+}
+
+// sets returns the ways to read some partitions, the best first: complete sets before others, and larger before smaller.
+func (c *Cluster) sets(partitions []int32) (sets []set) {
+	own := c.o.Shard
+	replicas, serving, counts := map[log.Shard][]member{own: {{shard: own}}}, map[log.Shard]bool{own: true}, []int32{own.Count}
+	for _, m := range c.o.Members() {
+		if !m.Self {
+			replicas[m.Shard], serving[m.Shard] = append(replicas[m.Shard], member{m.Addresses.Cluster, m.Shard}), serving[m.Shard] || m.Serving
+			counts = append(counts, m.Shard.Count)
+		}
+	}
+	slices.Sort(counts)
+	var incomplete []set
+	for _, count := range slices.Backward(slices.Compact(counts)) {
+		s := set{replicas: replicas, complete: true}
+		for i := range count {
+			shard := log.ShardOf(i, count)
+			if s.complete = s.complete && serving[shard]; partitions == nil || slices.ContainsFunc(partitions, shard.Holds) {
+				s.shards = append(s.shards, shard)
+			}
+		}
+		switch {
+		case s.shards == nil: // no row can pass, but an aggregate of none has a result
+			return []set{{shards: []log.Shard{own}, replicas: replicas}}
+		case s.complete:
+			sets = append(sets, s)
+		case count == own.Count: // an error names the shard that this node's own set lacks
+			incomplete = slices.Insert(incomplete, 0, s)
+		default:
+			incomplete = append(incomplete, s)
+		}
+	}
+	return append(sets, incomplete...)
+}
+
+// ask starts the holds that are missing.
+func (cut *Cut) ask(sets []set) {
+	c := cut.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range sets {
+		for _, shard := range s.shards {
+			if shard == c.o.Shard {
+				continue
+			}
+			for _, m := range s.replicas[shard] {
+				if h := cut.holds[m]; !c.mu.closed && (h == nil || h.err != nil && time.Since(h.failed) > holdAgain) {
+					h = &hold{}
+					cut.holds[m] = h
+					c.holding.Go(func() { cut.keep(m, h) })
+				}
+			}
+		}
+	}
+}
+
+func (cut *Cut) keep(m member, h *hold) {
+	began := time.Now()
+	err := cut.c.keep(cut.ctx, m, cut.at, func() {
+		cut.update(func() {
+			if h.held = true; time.Since(began) < patience {
+				delete(cut.c.mu.slow, m)
+			}
+		})
+	})
+	cut.update(func() { *h = hold{err: err, failed: time.Now()} })
+}
+
+func (cut *Cut) update(change func()) {
+	cut.c.mu.Lock()
+	defer cut.c.mu.Unlock()
+	change()
+	close(cut.changed)
+	cut.changed = make(chan struct{})
+}
+
+// lose notes that a worker has failed in a query.
+func (cut *Cut) lose(m member, err error) {
+	cut.update(func() { cut.holds[m] = &hold{err: err, failed: time.Now()} })
+}
+
+// Passed is the error of a worker that has left the statement's version behind. It has Newest.
+type Passed struct{ Newest log.Position }
+
+func (p *Passed) Error() string { return fmt.Sprintf("it is at position %v already", p.Newest) }
+
+// assignment is the worker of a shard. spare says that another replica holds the version too.
+type assignment struct {
+	member
+	spare bool
+}
+
+// Await waits until a part can run. Errors: 57P03 when a shard has no replica that answers; 40001 with a *Passed when a later
+// version might do.
+func (cut *Cut) Await(ctx context.Context, part *Part) error {
+	_, err := cut.assign(ctx, part)
+	return err
+}
+
+func (cut *Cut) assign(ctx context.Context, part *Part) ([]assignment, error) {
+	sets, began := cut.c.sets(part.Partitions), time.Now()
+	cut.ask(sets)
+	for {
+		waited := time.Since(began)
+		cut.c.mu.Lock()
+		workers, err := cut.choose(sets, waited)
+		changed := cut.changed
+		cut.c.mu.Unlock()
+		if workers != nil || err != nil {
+			return workers, err
+		}
+		select {
+		case <-changed:
+		case <-time.After(patience - waited%patience):
+		case <-ctx.Done():
+			return nil, errs.New(errs.Canceled, "waiting for the shards to reach position %v: %w", cut.at, ctx.Err())
+		}
+	}
+}
+
+// choose returns neither workers nor an error when the statement should wait.
+func (cut *Cut) choose(sets []set, waited time.Duration) (_ []assignment, failure error) {
+	hope := false
+	for _, s := range sets {
+		workers, pending, err := cut.cover(s, waited)
+		if err == nil && pending == nil {
+			return workers, nil
+		}
+		if _, passed := errors.AsType[*Passed](err); failure == nil || passed {
+			failure = err
+		}
+		hope = hope || err == nil
+		if err != nil || !s.complete {
+			continue
+		}
+		if waited < patience && slices.ContainsFunc(pending, func(m member) bool { return !cut.c.mu.slow[m] }) {
+			return nil, nil
+		}
+		for _, m := range pending {
+			cut.c.mu.slow[m] = true
+		}
+	}
+	if hope {
+		return nil, nil
+	}
+	return nil, failure
+}
+
+// cover assigns the shards of a set. pending are the replicas that have yet to answer for shards without a worker.
+func (cut *Cut) cover(s set, waited time.Duration) (workers []assignment, pending []member, _ error) {
+	for _, shard := range s.shards {
+		if shard == cut.c.o.Shard {
+			workers = append(workers, assignment{member: member{shard: shard}})
+			continue
+		}
+		var ready, waiting []member
+		for _, m := range s.replicas[shard] {
+			if h := cut.holds[m]; h != nil && h.held {
+				ready = append(ready, m)
+			} else if h != nil && h.err == nil && waited < maxWait {
+				waiting = append(waiting, m)
+			}
+		}
+		switch {
+		case ready != nil:
+			workers = append(workers, assignment{ready[rand.IntN(len(ready))], len(ready)+len(waiting) > 1})
+		case waiting != nil:
+			pending = append(pending, waiting...)
+		default:
+			return nil, nil, cut.unavailable(shard, s.replicas[shard])
+		}
+	}
+	return workers, pending, nil
+}
+
+func (cut *Cut) unavailable(shard log.Shard, replicas []member) error {
+	var causes []string
+	for _, m := range replicas {
+		cause := fmt.Errorf("it has not reached position %v within %v", cut.at, maxWait)
+		if h := cut.holds[m]; h != nil && h.err != nil {
+			cause = h.err
+		}
+		if _, passed := errors.AsType[*Passed](cause); passed {
+			return causedBy(errRetry("no replica of shard %v has the statement's snapshot any more", shard), cause)
+		}
+		causes = append(causes, fmt.Sprintf("Node %s: %v.", m.address, cause))
+	}
+	return errs.SQL(codes.CannotConnectNow, "shard %v has no replica that can answer", shard).
+		WithDetail("%s", cmp.Or(strings.Join(causes, " "), "No running node has that shard.")).WithHint("Start a node with --shard %v, and retry.", shard)
+}
+
+func errRetry(format string, args ...any) *errs.Error {
+	return errs.SQL(codes.SerializationFailure, format, args...).WithHint("Retry the transaction.")
+}
+
+// causedBy lets errors.Is find a cause that the message does not show.
+func causedBy(e *errs.Error, cause error) error {
+	e.Err = errs.New(e.Kind, "%w", cause).Err
+	return e
+}

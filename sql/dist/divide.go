@@ -1,0 +1,113 @@
+package dist
+
+import (
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// division is an operator in two halves: lower runs in each shard, and upper over the rows of all.
+type division struct {
+	lower plan.Node
+	// of is the placement of the input of lower.
+	of placement
+	// order is that of each shard's rows, which upper needs of all together.
+	order []plan.SortKey
+	upper func(rows plan.Node) plan.Node
+}
+
+func unchanged(n plan.Node) plan.Node { return n }
+
+func over(n plan.Node) func(plan.Node) plan.Node {
+	return func(in plan.Node) plan.Node { return n.WithInputs([]plan.Node{in}) }
+}
+
+// divide returns nil when the shards can do no part of n. place finds the placement of an input.
+func (p *placer) divide(n plan.Node, place func(plan.Node) placement) *division {
+	switch n := n.(type) {
+	case *plan.Limit:
+		return p.divideLimit(n, place)
+	case *plan.Distinct:
+		d := p.sortedOrNot(n.Input, n.On != nil, place)
+		if d == nil || p.evaluated(n, d.of, nil).site != Shards {
+			return nil
+		}
+		d.lower, d.upper = n, over(n)
+		return d
+	case *plan.Sort:
+		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards {
+			return &division{lower: n, of: in, order: n.Keys, upper: unchanged}
+		}
+	case *plan.Aggregate:
+		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards {
+			if partial, final := optimize.InTwoSteps(n, func(e expr.Expr) bool { return p.relies(in.isKey(e, 0)) }); partial != nil {
+				return &division{lower: partial, of: in, upper: final}
+			}
+		}
+	}
+	return nil
+}
+
+// sortedOrNot is the division of rows that are in the shards, or of a sort of those.
+func (p *placer) sortedOrNot(n plan.Node, needsOrder bool, place func(plan.Node) placement) *division {
+	if _, sorts := n.(*plan.Sort); sorts {
+		return p.divide(n, place)
+	}
+	if in := place(n); in.site == Shards && (p.values != nil || !needsOrder) { // the placement of a view's rows ignores their order
+		return &division{lower: n, of: in, upper: unchanged}
+	}
+	return nil
+}
+
+// sortsBelow reports whether n is a sort, or projects the rows of one.
+func sortsBelow(n plan.Node) bool {
+	if project, ok := n.(*plan.Project); ok {
+		return sortsBelow(project.Input)
+	}
+	_, sorts := n.(*plan.Sort)
+	return sorts
+}
+
+// divideLimit has each shard send only as many rows as the limit may reach.
+func (p *placer) divideLimit(n *plan.Limit, place func(plan.Node) placement) *division {
+	count, ok := p.bound(n.Count)
+	offset, known := p.bound(n.Offset)
+	if n.Count == nil || !ok || !known || count > math.MaxInt64-offset {
+		return nil
+	}
+	above, in := []plan.Node{n}, n.Input
+	for project, ok := in.(*plan.Project); ok && sortsBelow(in) && !n.WithTies; project, ok = in.(*plan.Project) {
+		above, in = append(above, project), project.Input
+	}
+	d := p.sortedOrNot(in, true, place)
+	if d == nil || n.WithTies && d.order == nil {
+		return nil
+	}
+	d.lower = &plan.Limit{Input: in, Count: expr.Bigint(count + offset), WithTies: n.WithTies, Keys: n.Keys}
+	d.upper = func(rows plan.Node) plan.Node {
+		for _, operator := range slices.Backward(above) {
+			rows = over(operator)(rows)
+		}
+		return rows
+	}
+	return d
+}
+
+// bound evaluates a count or an offset; none is 0.
+func (p *placer) bound(e expr.Expr) (int64, bool) {
+	if e == nil {
+		return 0, true
+	}
+	v, ok := expr.KnownValue(e)
+	if !ok {
+		v, ok = p.constant(e)
+	}
+	if !ok || v.Kind() != row.KindInt {
+		return 0, false
+	}
+	return v.Int(), v.Int() >= 0
+}

@@ -1,0 +1,162 @@
+package dist
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Part is a sub-plan that runs in each shard.
+type Part struct {
+	Plan plan.Node
+	// Order is that of each shard's rows, by columns. The merged rows keep it.
+	Order []plan.SortKey
+	// Partitions are those that may have rows; nil: all.
+	Partitions []int32
+	// Repeated says that the rest of the plan may read the part many times.
+	Repeated bool
+}
+
+// Splitter finds the largest sub-plans that run in the shards. An operator that it does not know stays with the coordinator.
+type Splitter struct {
+	// Site says where a scan's rows are.
+	Site func(*plan.Scan) Site
+	// Keyed reports whether the rows of one shard key of a relation are in one partition.
+	Keyed func(*catalog.Relation) bool
+	// Values is the statement's context, for its parameters and constants.
+	Values *expr.Ctx
+	// Leaf gives the operator that stands for a part.
+	Leaf func(*Part) plan.Node
+}
+
+// Split gives a copy of an optimized plan in which no scan of Shards is left.
+func (s *Splitter) Split(n plan.Node) plan.Node {
+	c := splitting{placer: &placer{site: s.Site, keyed: s.Keyed, values: s.Values}, leaf: s.Leaf}
+	own := c.withSessionValues(n) // copies the bindings, which split changes in place
+	return c.split(own, plan.AllColumns(own))
+}
+
+type splitting struct {
+	*placer
+	leaf     func(*Part) plan.Node
+	repeated bool
+}
+
+func (c splitting) whole(n plan.Node) placement { return c.place(n, nil) }
+
+// again is c for a sub-plan that may run many times.
+func (c splitting) again(repeated bool) splitting {
+	c.repeated = c.repeated || repeated
+	return c
+}
+
+// split may leave the columns that are not needed NULL.
+func (c splitting) split(n plan.Node, need []bool) plan.Node {
+	switch at := c.whole(n); at.site {
+	case Anywhere:
+		return n
+	case Shards:
+		return c.gather(&division{lower: n, of: at}, need)
+	}
+	if d := c.divide(n, c.whole); d != nil {
+		return c.finish(d, need)
+	}
+	if f, ok := n.(*plan.Filter); ok {
+		n = c.withPortableBelow(f)
+	}
+	if w, ok := n.(*plan.With); ok {
+		for _, b := range w.Bindings {
+			if b.Query != nil {
+				b.Query = c.split(b.Query, plan.AllColumns(b.Query))
+			}
+			if b.Recursive != nil {
+				b.Recursive = c.again(true).split(b.Recursive, plan.AllColumns(b.Recursive))
+			}
+		}
+	}
+	inputs := slices.Clone(n.Inputs())
+	_, relocks := n.(*plan.LockRows)
+	for i, needed := range plan.InputNeeds(n, need) {
+		inputs[i] = c.again(plan.InputLevel(n, i) > 0 || relocks && i > 0).split(inputs[i], needed)
+	}
+	return n.WithInputs(inputs).MapExprs(c.subqueries)
+}
+
+// finish puts the upper half of a division over the gathered rows of the lower.
+func (c splitting) finish(d *division, need []bool) plan.Node {
+	var above []plan.Node
+	for n := d.upper(d.lower); n != d.lower; n = n.Inputs()[0] {
+		above, need = append(above, n), plan.InputNeeds(n, need)[0]
+	}
+	rows := c.gather(d, need)
+	for _, n := range slices.Backward(above) {
+		rows = over(n)(rows).MapExprs(c.subqueries)
+	}
+	return rows
+}
+
+func (c splitting) subqueries(e expr.Expr) expr.Expr {
+	return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
+		s, ok := e.(*expr.Subquery)
+		if !ok {
+			return e
+		}
+		own, n := *s, s.Plan.(plan.Node)
+		own.Plan = c.again(s.Correlated).split(n, plan.AllColumns(n))
+		return &own
+	})
+}
+
+// withPortableBelow divides a filter into the terms that the shards can apply, and the others above them.
+func (c splitting) withPortableBelow(f *plan.Filter) plan.Node {
+	in := c.whole(f.Input)
+	var below, above []expr.Expr
+	for _, term := range expr.Conjuncts(f.Cond) {
+		if in.site == Shards && c.portable(term, in, nil) && (above == nil || harmless(term)) {
+			below = append(below, term)
+		} else {
+			above = append(above, term)
+		}
+	}
+	if below == nil || above == nil {
+		return f
+	}
+	return &plan.Filter{Input: &plan.Filter{Input: f.Input, Cond: expr.Conjunction(below)}, Cond: expr.Conjunction(above)}
+}
+
+// gather makes a part that sends the needed columns and the sort keys, and gives its rows with the columns of the lower half.
+func (c splitting) gather(d *division, need []bool) plan.Node {
+	sent := &plan.Project{Input: d.lower}
+	send := func(e expr.Expr, name string) expr.Expr {
+		at := slices.IndexFunc(sent.Exprs, func(have expr.Expr) bool { return expr.Equal(have, e) })
+		if at < 0 {
+			at, sent.Exprs, sent.Cols = len(sent.Exprs), append(sent.Exprs, e), append(sent.Cols, plan.Column{Name: name, Type: e.Type()})
+		}
+		return plan.ColumnAt(sent, at)
+	}
+	wide := &plan.Project{Output: plan.Output{Cols: d.lower.Columns()}}
+	for i, column := range wide.Cols {
+		if need[i] {
+			wide.Exprs = append(wide.Exprs, send(plan.ColumnAt(d.lower, i), column.Name))
+		} else {
+			wide.Exprs = append(wide.Exprs, &expr.Const{Value: row.Null, Typ: column.Type})
+		}
+	}
+	part := &Part{Plan: sent, Partitions: d.of.only, Repeated: c.repeated}
+	for _, key := range d.order {
+		key.Expr = send(key.Expr, "sort key")
+		part.Order = append(part.Order, key)
+	}
+	if len(sent.Exprs) == 0 {
+		send(expr.Bigint(1), "row")
+	}
+	if len(sent.Exprs) == len(need) && !slices.Contains(need, false) {
+		part.Plan = d.lower
+		return c.leaf(part)
+	}
+	wide.Input = c.leaf(part)
+	return wide
+}

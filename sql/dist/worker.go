@@ -1,0 +1,193 @@
+package dist
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/flight"
+	"github.com/apache/arrow-go/v18/arrow/ipc"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// Task is a part with what its expressions and its executor need of the session.
+type Task struct {
+	Plan   plan.Node
+	Params []row.Value
+	// Now and StatementTime are in Unix microseconds.
+	Now, StatementTime int64
+	Zone               string
+	Dates              row.DateOrder
+	Style              row.Style
+	// Route is miracledb.route.
+	Route         string
+	TempFileLimit int64
+}
+
+// NewTask returns a task without a plan for a statement's context.
+func NewTask(c *expr.Ctx) Task {
+	return Task{Params: c.Params, Now: c.Now.UnixMicro(), StatementTime: c.StatementTime.UnixMicro(), Zone: c.Location.String(), Dates: c.Dates, Style: c.Style}
+}
+
+// Context is the inverse of NewTask.
+func (t *Task) Context() (*expr.Ctx, error) {
+	zone, err := expr.Zone(t.Zone)
+	return &expr.Ctx{Params: t.Params, Now: time.UnixMicro(t.Now), StatementTime: time.UnixMicro(t.StatementTime), Location: zone, Dates: t.Dates, Style: t.Style}, err
+}
+
+// Rows are those of a task in one shard.
+type Rows interface {
+	exec.Rows
+	// Effort is what the worker has done so far.
+	Effort() Effort
+}
+
+// Effort is what a worker reports with each batch.
+type Effort struct {
+	// Read counts the rows that were scanned. For DuckDB these are all rows of the files that it was given.
+	Read     int64
+	Executor string
+	Warnings []string `json:",omitempty"`
+}
+
+// holdAction is the Flight action that keeps a version for as long as its stream is open.
+const holdAction = "hold"
+
+// request begins a ticket and is the body of a holdAction.
+type request struct {
+	Dialect uint64
+	Shard   log.Shard
+	At      log.Position
+}
+
+func (r request) encode() []byte {
+	b, _ := binary.Append(nil, binary.BigEndian, r) // numbers of fixed sizes
+	return b
+}
+
+// worker is a node's Flight service.
+type worker struct {
+	flight.BaseFlightServer
+	c *Cluster
+}
+
+// acquire returns the version that a request asks for, or a later one if that is gone, and the bytes after the request.
+func (w *worker) acquire(ctx context.Context, b []byte) (v Version, r request, rest []byte, err error) {
+	n, err := binary.Decode(b, binary.BigEndian, &r)
+	switch own := w.c.o.Shard; {
+	case err != nil || r.Dialect != dialect():
+		return nil, r, nil, errs.New(errs.Unavailable, "it runs a release whose query plans differ from this node's")
+	case r.Shard != own:
+		return nil, r, nil, errs.New(errs.Unavailable, "it has shard %v and not %v", own, r.Shard)
+	}
+	w.c.mu.Lock()
+	for held := range w.c.mu.lent {
+		if held.Value.At == r.At {
+			v = held.Retain()
+			break
+		}
+	}
+	w.c.mu.Unlock()
+	if v == nil {
+		v, err = w.c.o.Versions.AcquireAt(ctx, r.At)
+	}
+	return v, r, b[n:], err
+}
+
+// DoAction answers a hold with the Position of the version that it keeps.
+func (w *worker) DoAction(action *flight.Action, stream flight.FlightService_DoActionServer) error {
+	if action.Type != holdAction {
+		return errs.New(errs.Unsupported, "unknown action %.40q", action.Type)
+	}
+	v, r, _, err := w.acquire(stream.Context(), action.Body)
+	if err != nil {
+		return err
+	}
+	defer w.c.lend(v)()
+	asked := r.At
+	r.At = v.Value.At
+	if err := stream.Send(&flight.Result{Body: r.encode()}); err != nil || r.At != asked {
+		return err
+	}
+	<-stream.Context().Done()
+	return nil
+}
+
+// lend lets tickets find a version until end is called, which releases it.
+func (c *Cluster) lend(v Version) (end func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.lent[v]++
+	return func() {
+		c.mu.Lock()
+		if c.mu.lent[v]--; c.mu.lent[v] == 0 {
+			delete(c.mu.lent, v)
+		}
+		c.mu.Unlock()
+		_ = v.Release() // nothing is written through it
+	}
+}
+
+// DoGet runs a task. The header goes out at once, so that the coordinator can tell a slow query from a stalled node.
+func (w *worker) DoGet(ticket *flight.Ticket, stream flight.FlightService_DoGetServer) (err error) {
+	if err := stream.SendHeader(nil); err != nil {
+		return err
+	}
+	v, r, rest, err := w.acquire(stream.Context(), ticket.Ticket)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, v.Release()) }()
+	if v.Value.At != r.At {
+		return errs.New(errs.Unavailable, "it does not have position %v any more", r.At)
+	}
+	task, err := decodeTask(rest, v.Value.Catalog, w.c.o.Catalog.Current())
+	if err != nil {
+		return err
+	}
+	rows, err := w.c.o.Work(stream.Context(), v, task)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	return send(stream, task.Plan.Columns(), rows)
+}
+
+// send ends with a batch that may be empty, which carries the final Effort.
+func send(stream flight.DataStreamWriter, columns []plan.Column, rows Rows) error {
+	schema := schemaOf(columns)
+	b := batcher{RecordBuilder: array.NewRecordBuilder(memory.DefaultAllocator, schema)}
+	defer b.Release()
+	out := flight.NewRecordWriter(stream, ipc.WithSchema(schema))
+	flush := func() error {
+		rec := b.take()
+		defer rec.Release()
+		effort, _ := json.Marshal(rows.Effort()) // numbers and texts
+		return out.WriteWithAppMetadata(rec, effort)
+	}
+	for {
+		batch, err := rows.Next()
+		if err == io.EOF {
+			return errors.Join(flush(), out.Close())
+		}
+		for i := 0; i < len(batch) && err == nil; i++ {
+			if b.add(batch[i]) {
+				err = flush()
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package optimize
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// InTwoSteps divides an Aggregate whose input lies in several places. partial runs in each place, and final gives the Aggregate's rows from
+// those of all places. apart reports whether equal values of an expression are always in one place. partial is nil when a call does not merge.
+func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.Aggregate, final func(partials plan.Node) plan.Node) {
+	groups := slices.Clone(agg.Groups)
+	grouped := func(e expr.Expr) expr.Expr {
+		if e == nil || !plan.ReadsFrom(0, []expr.Expr{e}) {
+			return e
+		}
+		at := slices.IndexFunc(groups, func(g expr.Expr) bool { return plan.Same(g, e) })
+		if at < 0 {
+			at, groups = len(groups), append(groups, e)
+		}
+		return &expr.Column{Index: at, Typ: e.Type()}
+	}
+	first, second := make([]*staged, len(agg.Calls)), make([]*staged, len(agg.Calls))
+	for i, c := range agg.Calls {
+		if first[i] = mergeableStages(c, apart); first[i] != nil {
+			continue
+		}
+		if !c.Distinct || len(c.OrderBy)+len(c.Direct) > 0 {
+			return nil, nil
+		}
+		c.Args, c.Filter = slices.Clone(c.Args), grouped(c.Filter) // each place sends its distinct arguments as groups
+		for j, arg := range c.Args {
+			c.Args[j] = grouped(arg)
+		}
+		second[i] = newStaged(nil, c)
+	}
+	partial = groupedBy(agg.Input, groups)
+	for i, s := range first {
+		if s == nil {
+			continue
+		}
+		second[i] = s.merging(s.addTo(partial), nil, false)
+		if slices.ContainsFunc(second[i].calls, func(c plan.AggregateCall) bool { return c.Func == nil }) {
+			return nil, nil
+		}
+	}
+	return partial, func(partials plan.Node) plan.Node {
+		merge := groupedBy(partials, plan.Identity(partial)[:len(agg.Groups)])
+		merge.Sets = agg.Sets
+		return finished(merge, second, agg.Cols)
+	}
+}
+
+// mergeableStages is stagesOf for a state that any grouping can merge.
+func mergeableStages(c plan.AggregateCall, apart func(expr.Expr) bool) *staged {
+	name := c.Func.Name
+	if c.Distinct && name == "count" && len(c.Args) == 1 && len(c.OrderBy) == 0 && apart(c.Args[0]) {
+		return newStaged(nil, c)
+	}
+	switch {
+	case len(c.Args) < 2, name == "first", name == "last":
+	case name != "approx_percentile" || plan.ReadsFrom(0, c.Args[1:]):
+		return nil
+	}
+	return stagesOf(c)
+}

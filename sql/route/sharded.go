@@ -1,0 +1,247 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A node with one of several shards reads a sharded relation only as a worker. As a coordinator it replaces each scan by a part that
+// sql/dist gathers, and a scan that is left fails in Frame.mayScan.
+
+// cutPatience is how long a follower waits for a shared cut that covers all it has. No cut comes while a new writer is elected.
+const cutPatience = time.Second
+
+// partial reports whether this node has only some of a relation's rows.
+func (s *Reader) partial(rel *catalog.Relation) bool {
+	return s.o.Shards.Partial() && (s.session.Catalog().Sharded(rel) || rel.Spread != nil)
+}
+
+// Whole fails if this node has only some of a relation's rows. what is the subject of "... is not supported". Errors: 0A000.
+func (s *Reader) Whole(rel *catalog.Relation, what string) error {
+	if !s.partial(rel) {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "%s is not supported for sharded relation %q", what, rel.Name).WithDetail("Each node has only its shard of the rows.")
+}
+
+// mayScan guards every read of stored rows. A relation that the transaction has created has no stored rows in any shard.
+func (s *Frame) mayScan(rel *catalog.Relation) error {
+	if s.effort != nil || !s.o.Shards.Partial() || s.uncommitted(rel) {
+		return nil
+	}
+	return s.Whole(rel, "a row lock, or a subquery in RETURNING, ON CONFLICT or an action of MERGE,")
+}
+
+func (s *Reader) uncommitted(rel *catalog.Relation) bool {
+	return rel.Replaces == 0 && s.o.Catalog.Current().Version(rel.ID) == 0
+}
+
+// spreads reports whether this node is the coordinator of a query.
+func (s *Frame) spreads(r *Route) bool {
+	return s.effort == nil && s.o.Shards.Partial() && slices.ContainsFunc(r.relations, s.partial)
+}
+
+// anySharded reports whether a query that is not known yet may need other shards.
+func (d *Stores) anySharded() bool {
+	if !d.o.Shards.Partial() {
+		return false
+	}
+	snap := d.o.Catalog.Current()
+	known := d.sharded.Load()
+	if known == nil || known.in != snap {
+		known = &shardedStreams{snap, slices.ContainsFunc(snap.Relations(), func(rel *catalog.Relation) bool { _, ok := rel.ShardKey(); return ok })}
+		d.sharded.Store(known)
+	}
+	return known.any
+}
+
+type shardedStreams struct {
+	in  *catalog.Snapshot
+	any bool
+}
+
+// snapshot takes the version of a transaction. Where streams are sharded that is a shared cut, which all nodes keep until it ends.
+func (s *Reader) snapshot(ctx context.Context) (Version, error) {
+	if !s.anySharded() {
+		return s.o.Versions.Acquire(ctx, s.o.Log.End())
+	}
+	h, err := s.acquireCut(ctx, false)
+	if err == nil {
+		s.holdEverywhere(h)
+	}
+	return h, err
+}
+
+func (s *Reader) holdEverywhere(v Version) {
+	if s.anySharded() {
+		cut := s.o.Shards.At(v.Value.At)
+		cut.HoldAll()
+		s.cuts = append(s.cuts, cut)
+	}
+}
+
+// acquireCut is acquire for a version that every node has.
+func (s *Reader) acquireCut(ctx context.Context, withViews bool) (h Version, err error) {
+	least, wanted := s.wanted(true), s.wanted(withViews)
+	if s.o.Standby && least.Less(wanted) {
+		patient, cancel := context.WithTimeout(ctx, cutPatience)
+		h, _ = s.o.Versions.AcquireShared(patient, wanted)
+		cancel()
+		wanted = least
+	}
+	if h == nil {
+		if h, err = s.o.Versions.AcquireShared(ctx, wanted); err != nil {
+			return nil, err
+		}
+	}
+	s.Saw(h.Value.At)
+	return h, nil
+}
+
+// checkSpread refuses what cannot be answered from several nodes, or from views that rely on a placement which has ended.
+func (s *Frame) checkSpread(r *Route) error {
+	for _, rel := range r.relations {
+		var what string
+		switch tx := s.session.Tx(); {
+		case !s.partial(rel):
+			continue
+		case s.session.Modes().AsOf != "":
+			what = "miracledb.as_of"
+		case tx != nil && tx.Isolation == txn.Serializable:
+			what = "isolation level SERIALIZABLE"
+		case !s.uncommitted(rel) && s.redefined(rel):
+			what = "a query in the transaction that has altered it"
+		case rel.Spread != nil && rel.Spread.ByKey && !s.o.Catalog.Current().PlacedByKey(rel.ID):
+			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q relies on the shard key of a stream whose topic has got more partitions", rel.Name).
+				WithHint("Drop the view and create it again.")
+		default:
+			continue
+		}
+		return s.Whole(rel, what)
+	}
+	return nil
+}
+
+// redefined reports whether the transaction has its own definition of a relation.
+func (s *Reader) redefined(rel *catalog.Relation) bool {
+	return s.o.Catalog.Current().Version(rel.ID) < rel.Version
+}
+
+// site says which nodes have the rows that this session sees in a scan.
+func (s *Frame) site(scan *plan.Scan) dist.Site {
+	switch rel := scan.Relation; {
+	case scan.Lock != plan.NoLock || s.redefined(rel):
+		return dist.Coordinator
+	case s.partial(rel):
+		return dist.Shards
+	case s.inVersion(rel):
+		return dist.Anywhere
+	}
+	return dist.Coordinator
+}
+
+// gathering is one run of a plan whose parts run in the shards.
+type gathering struct {
+	*delegation
+	task      dist.Task
+	scattered []*dist.Part
+}
+
+// split makes the plan of a coordinator. src is read when the plan runs.
+func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
+	g, ectx := &gathering{delegation: s.newDelegation(r, r.optimized, args)}, s.statement.Expression(args, src.held)
+	g.task = dist.NewTask(ectx)
+	g.task.Route, g.task.TempFileLimit = s.session.Modes().Route, int64(s.session.Modes().TempFileLimit)
+	now := s.o.Catalog.Current()
+	splitter := dist.Splitter{Site: s.site, Values: ectx, Keyed: func(rel *catalog.Relation) bool { return now.PlacedByKey(rel.ID) }}
+	splitter.Leaf = func(part *dist.Part) plan.Node {
+		g.scattered = append(g.scattered, part)
+		number := len(g.scattered)
+		return &exec.Delegated{Node: part.Plan, Repeated: part.Repeated, Start: func(ctx context.Context) (exec.Rows, error) {
+			return src.cut.Run(ctx, src.held, part, g.task, func(share dist.Share) { s.noteShare(number, share) })
+		}}
+	}
+	if g.plan = splitter.Split(s.withOwnRows(r.optimized, src)); g.task.Route != "row" && !r.secured && len(s.given) == 0 && s.cuttable(r) {
+		g.plan = g.cut(g.plan, false)
+	}
+	return g
+}
+
+// distribute splits a plan and waits for its workers. A statement that may choose its version moves on to a later one that they have.
+func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src *source) (*delegation, error) {
+	for attempt := 0; ; attempt++ {
+		if err := s.checkSpread(r); err != nil {
+			return nil, err
+		}
+		src.cut = s.o.Shards.At(src.held.Value.At)
+		g := s.split(r, args, src)
+		var err error
+		for i := 0; i < len(g.scattered) && err == nil; i++ {
+			err = src.cut.Await(ctx, g.scattered[i])
+		}
+		passed, _ := errors.AsType[*dist.Passed](err)
+		if passed == nil || attempt == dist.Retries || s.outer != nil || s.pinned != nil || s.around != nil {
+			return g.delegation, err
+		}
+		s.Saw(passed.Newest)
+		if err = src.close(); err == nil {
+			src.held, err = s.version(ctx, r)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// withOwnRows adds the rows that the transaction has inserted to each scan of a sharded stream. Filters stay next to the scan.
+func (s *Frame) withOwnRows(n plan.Node, src *source) plan.Node {
+	tx, unions := s.session.Tx(), map[plan.Node]bool{}
+	if tx == nil {
+		return n
+	}
+	return plan.Rewrite(n, func(n plan.Node) plan.Node {
+		switch n := n.(type) {
+		case *plan.Scan:
+			if s.site(n) == dist.Shards && tx.Changed(n.Relation.ID) {
+				own := &exec.Delegated{Node: n, Start: func(context.Context) (exec.Rows, error) {
+					return insertedRows{&ownRows{changes: src.own.Read(n.Relation.ID)}}, nil
+				}}
+				union := &plan.SetOperation{Output: n.Output, Kind: plan.Union, All: true, Left: n, Right: own}
+				unions[union] = true
+				return union
+			}
+		case *plan.Filter:
+			if in := n.Input.Inputs(); unions[n.Input] && !expr.HasSubquery(n.Cond) {
+				return n.Input.WithInputs([]plan.Node{n.WithInputs(in[:1]), n.WithInputs(in[1:])})
+			}
+		}
+		return n
+	})
+}
+
+// insertedRows are a transaction's own rows as those of a leaf.
+type insertedRows struct{ own *ownRows }
+
+func (r insertedRows) Next() ([]row.Row, error) {
+	rows, err := r.own.Next()
+	if len(rows) == 0 && err == nil {
+		return nil, io.EOF
+	}
+	return rows, err
+}
+
+func (insertedRows) Close() error { return nil }

@@ -1,0 +1,123 @@
+package route
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Work runs a coordinator's task over this node's rows in a version, with the executor that a query of its own would get.
+func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Rows, error) {
+	ectx, err := task.Context()
+	if err != nil {
+		return nil, err
+	}
+	r, err := prepare(task.Plan, task.Plan, task.Plan)
+	if err != nil {
+		return nil, err
+	}
+	w := &work{ctx: ctx, ectx: ectx, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
+	s := &Frame{Reader: d.Reader(w), statement: w, outer: v, effort: &w.effort}
+	c, err := s.choose(r, task.Params)
+	if errs.Is(err, errs.Unsupported) { // miracledb.route = analytic holds for the parts that DuckDB can run
+		w.modes.Route = "auto"
+		c, err = s.choose(r, task.Params)
+	}
+	if err == nil {
+		w.rows, err = s.runChoice(ctx, r, c, task.Params, false)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+// work is a running task. It stands in the place of the Session and the Statement, which are on the coordinator.
+type work struct {
+	ctx     context.Context
+	ectx    *expr.Ctx
+	catalog *catalog.Snapshot
+	modes   Modes
+	rows    *Rows
+	effort  dist.Effort
+}
+
+var errNoSession = errs.New(errs.Internal, "a worker was given a plan that needs its session")
+
+func (w *work) Next() ([]row.Row, error) { return w.rows.Next(w.ctx) }
+func (w *work) Close() error             { return w.rows.Close() }
+
+func (w *work) Effort() dist.Effort {
+	w.effort.Executor = w.rows.engine
+	return w.effort
+}
+
+func (w *work) Warn(_ codes.Code, format string, args ...any) {
+	w.effort.Warnings = append(w.effort.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (w *work) Expression([]row.Value, Version) *expr.Ctx { return w.ectx }
+func (w *work) Catalog() *catalog.Snapshot                { return w.catalog }
+func (w *work) Modes() *Modes                             { return &w.modes }
+func (w *work) Context() context.Context                  { return w.ctx }
+func (*work) Tx() *txn.Tx                                 { return nil }
+func (*work) Begin() *txn.Tx                              { return nil }
+func (*work) InBlock() bool                               { return false }
+func (*work) LockTimeout() time.Duration                  { return 0 }
+func (*work) ReadsAll(*catalog.Relation) bool             { return false }
+func (*work) Format() row.Format                          { return row.Format{} }
+
+func (*work) Lock(context.Context, *catalog.Relation, txn.Mode) error { return errNoSession }
+
+func (*work) Computed(context.Context, *catalog.Relation) ([]row.Row, error) {
+	return nil, errNoSession
+}
+
+func (*work) Changes(context.Context, row.Row, []row.Type) (exec.Iterator, error) {
+	return nil, errNoSession
+}
+
+func (*work) Modify(context.Context, Frame, plan.Statement, []row.Value) ([]row.Row, error) {
+	return nil, errNoSession
+}
+
+// counted adds the rows of a scan to a worker's effort.
+type counted struct {
+	exec.Iterator
+	effort *dist.Effort
+}
+
+func (c counted) Next() ([]row.Row, error) {
+	rows, err := c.Iterator.Next()
+	c.effort.Read += int64(len(rows))
+	return rows, err
+}
+
+// rowsIn counts the rows that the analytical engine is given.
+func rowsIn(src *duck.Source) (n int64) {
+	for _, segment := range src.Segments {
+		n += segment.Rows
+	}
+	for _, tail := range src.Tails {
+		n += tail.Rows
+	}
+	for _, inline := range src.Inline {
+		for _, rec := range inline.Records {
+			n += rec.NumRows()
+		}
+	}
+	return n
+}
