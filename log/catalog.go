@@ -16,6 +16,8 @@ type TopicRecord struct {
 	// Vacant says that a Kafka cluster had no topic of another program under the name when the declaration was checked. One that has appeared
 	// since is not taken over.
 	Vacant bool `json:"vacant,omitempty"`
+	// Sharded creates a Topic that is Sharded. Later records cannot change that.
+	Sharded bool `json:"sharded,omitempty"`
 }
 
 // CatalogRecord is the envelope of a CatalogTopic record's value as the log sees it.

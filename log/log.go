@@ -29,6 +29,8 @@ type Topic struct {
 	Config map[string]string
 	// Internal topics begin with "__": Kafka clients may read them and never write them.
 	Internal bool
+	// Sharded is set for the topic of a sharded stream. A SharedLog's entries have only the partitions of the node's Shard.
+	Sharded bool
 }
 
 // Partition names one partition of one topic incarnation.

@@ -51,7 +51,7 @@ func (s *Shard) UnmarshalText(text []byte) (err error) {
 
 // ShardMember is a running node of a sharded cluster.
 type ShardMember struct {
-	// Member.ID is drawn at random for each data directory.
+	// Member.ID is derived from its cluster address.
 	Member
 	Shard Shard `json:"shard"`
 	// Self marks the node that was asked, and Writer the one that writes the log.

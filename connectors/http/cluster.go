@@ -31,14 +31,14 @@ type ClusterStatus struct {
 // ClusterMember is a member as of its last report.
 type ClusterMember struct {
 	ID           uint64        `json:"id"`
-	Role         string        `json:"role" enum:"leader,follower,learner,joining" doc:"a learner has no vote; a joining member has not started yet"`
+	Role         string        `json:"role" enum:"leader,follower,learner,joining" doc:"a learner has no vote; a joining member has not started yet, or in a sharded cluster has not caught up"`
 	Reachable    bool          `json:"reachable"`
 	Addresses    log.Addresses `json:"addresses"`
 	Position     string        `json:"position" doc:"what its tables have applied; empty: not known"`
 	Age          *float64      `json:"age" doc:"seconds since its tables last had every commit; null: not known"`
 	Lag          *float64      `json:"lag" doc:"seconds for which the oldest commit that its tables lack has existed; null: not known"`
 	Version      string        `json:"version"`
-	Shard        string        `json:"shard" doc:"every member holds everything, 1/1"`
+	Shard        string        `json:"shard" doc:"its part of each sharded stream; 1/1: everything"`
 	StoppedViews []string      `json:"stopped_views,omitempty"`
 }
 

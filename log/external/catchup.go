@@ -12,7 +12,10 @@ import (
 
 // CatchUp: see log.SharedLog. Without topics, one that cannot be read is left to its alarm.
 func (l *Log) CatchUp(ctx context.Context, topics ...log.TopicID) error {
-	return l.catchUpWith(ctx, l.scanner.of(topics...), len(topics) > 0)
+	if err := l.catchUpWith(ctx, l.scanner.of(topics...), len(topics) > 0); err != nil {
+		return err
+	}
+	return l.catchUpRanges(ctx, l.sharded(topics...), len(topics) > 0, true)
 }
 
 // catchUpWith is CatchUp for partitions. strict makes one that cannot be read an error.
@@ -86,7 +89,7 @@ func (l *Log) awaitScanned(ctx context.Context, goals map[log.Partition]int64) e
 		if len(goals) == 0 || stopped != nil {
 			return stopped
 		}
-		if l.follows && again == nil {
+		if l.follows.Load() && again == nil {
 			again = time.After(probePause)
 		}
 		select {

@@ -31,6 +31,9 @@ func (f *Follower) Confirm(ctx context.Context) (log.Position, error) {
 		ps, _, _ := f.state(c.partition)
 		return ps.Mark < ps.Adopted
 	}), false)
+	if err == nil {
+		err = f.catchUpRanges(ctx, f.sharded(), false, false)
+	}
 	return f.End(), err
 }
 
@@ -52,7 +55,11 @@ func (f *Follower) ConfirmCommits(ctx context.Context) error {
 			return canceled(ctx)
 		}
 	}
-	for goal := f.scanner.state(f.commits).high; ; {
+	goal, pause := f.scanner.state(f.commits).high, faultPause
+	if !f.follows.Load() { // a Member that writes does not read its own markers, but may have a successor
+		goal, pause = min(goal, f.scanner.watched()), retryPause
+	}
+	for {
 		f.mu.RLock()
 		offset, changed, stopped := f.mu.Offset, f.mu.changed, f.mu.stopped
 		f.mu.RUnlock()
@@ -61,8 +68,10 @@ func (f *Follower) ConfirmCommits(ctx context.Context) error {
 		}
 		select {
 		case <-changed:
-		case <-time.After(faultPause):
-			goal = f.withoutOpenTransaction(ctx, goal)
+		case <-time.After(pause):
+			if f.follows.Load() {
+				goal = f.withoutOpenTransaction(ctx, goal)
+			}
 		case <-ctx.Done():
 			return canceled(ctx)
 		}

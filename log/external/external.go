@@ -50,6 +50,12 @@ type Options struct {
 	Dropping func(context.Context, log.TopicID)
 	// Lacks is told of each append that ReadFrom returns without some of its records; it must not wait.
 	Lacks func(Lack)
+	// Shard selects the partitions of sharded topics that entries have. Default: all.
+	Shard log.Shard
+	// Ranging is called before ranges of a sharded topic are ordered, which wait for it. defined is the last append to the catalog's topic.
+	Ranging func(ctx context.Context, topic log.TopicID, defined log.Position) error
+	// Expired is asked before ReadFrom returns an append without records of a sharded topic. Its error, such as cause, is ReadFrom's.
+	Expired func(lack Lack, cause *errs.Error) error
 	// Warn is told what the cluster's settings take from the durability of what is acknowledged, and from topics; it must not wait.
 	Warn func(text string)
 	// Clock gives the commit times. Default: the system's.
@@ -105,7 +111,9 @@ type Log struct {
 	cluster *cluster
 	index   *index
 	writer  *writer // nil in a Follower
-	follows bool
+	follows atomic.Bool
+	ranger  ranger
+	ahead   readAhead
 	queue   queue
 	scanner scanner
 	commits *scan // of __commits, for the records of another writer
@@ -148,6 +156,7 @@ func open(ctx context.Context, o Options, recover func(*Log, context.Context) er
 	l.queue.wake, l.scanner.log, l.scanner.wake = make(chan struct{}, 1), l, make(chan struct{}, 1)
 	l.scanner.marked, l.scanner.mu.polls = make(chan struct{}, 1), map[int32]*polls{}
 	l.mu.summary, l.mu.topics, l.mu.changed = newSummary(log.TopicID{}), topics.NewSet(), make(chan struct{})
+	l.ranger.init()
 	l.mu.settings, l.mu.gone = map[string]settings{}, map[log.TopicID]error{}
 	if l.cluster, err = connect(ctx, o.Brokers, o.Security); err != nil {
 		return nil, err
@@ -172,13 +181,23 @@ func (l *Log) Run(ctx context.Context) error {
 	}
 	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { l.scanner.run(reading) })
 	wg.Go(func() { l.monitor(reading) })
-	err := l.writer.work(ctx)
+	err := l.write(ctx)
 	l.fail(cmp.Or(err, error(errs.New(errs.Unavailable, "the log is stopping"))))
 	stop()
 	wg.Wait()
 	return err
+}
+
+// write runs the writer, and what reads the cluster for it.
+func (l *Log) write(ctx context.Context) error {
+	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() { l.scanner.run(reading) })
+	wg.Go(func() { l.watchRanges(reading) })
+	return l.writer.work(ctx)
 }
 
 // fail refuses everything from now on and ends every wait.

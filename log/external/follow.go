@@ -39,17 +39,18 @@ var (
 // Errors: those of Open, NotFound (the cluster does not have the database).
 func OpenFollower(ctx context.Context, o Options) (*Follower, error) {
 	o.Grown, o.Dropping = nil, nil
-	l, err := open(ctx, o, (*Log).recoverAsFollower)
+	l, err := open(ctx, o, func(l *Log, ctx context.Context) error { return l.recoverAsFollower(ctx, l.findOwn, errFollows) })
 	if err != nil {
 		return nil, err
 	}
 	return &Follower{l}, nil
 }
 
-func (l *Log) recoverAsFollower(ctx context.Context) error {
-	l.follows = true
-	l.queue.close(errFollows)
-	commits, catalog, err := l.findOwn(ctx)
+// recoverAsFollower reads what is committed in the topics that own finds. Writes fail with refusal.
+func (l *Log) recoverAsFollower(ctx context.Context, own func(context.Context) (commits, catalog binding, err error), refusal error) error {
+	l.follows.Store(true)
+	l.queue.close(refusal)
+	commits, catalog, err := own(ctx)
 	if err == nil {
 		err = l.resumeIndex(ctx, commits, catalog)
 	}
@@ -61,12 +62,7 @@ func (l *Log) recoverAsFollower(ctx context.Context) error {
 		return err
 	}
 	l.forget(gone)
-	var stable int64
-	err = l.cluster.retry(ctx, func() (err error) { stable, err = l.stableCommits(ctx); return err })
-	for err == nil && l.mu.Offset < stable {
-		err = l.cluster.retry(ctx, func() error { _, err := l.advance(ctx); return err })
-	}
-	if err == nil {
+	if err = l.ReadCommitted(ctx); err == nil {
 		_, err = l.checkCommits()
 	}
 	if err != nil {
@@ -75,6 +71,24 @@ func (l *Log) recoverAsFollower(ctx context.Context) error {
 	l.scanner.follow()
 	l.lookAtAll(ctx, true)
 	_, err = l.save()
+	return err
+}
+
+// ReadCommitted reads what is committed in __commits by now. It is for a log that follows, before it runs.
+func (l *Log) ReadCommitted(ctx context.Context) error {
+	var stable int64
+	err := l.cluster.retry(ctx, func() (err error) { stable, err = l.stableCommits(ctx); return err })
+	if err != nil {
+		return err
+	}
+	return l.advanceTo(ctx, stable)
+}
+
+// advanceTo takes in __commits up to an offset.
+func (l *Log) advanceTo(ctx context.Context, offset int64) (err error) {
+	for err == nil && l.mu.Offset < offset {
+		err = l.cluster.retry(ctx, func() error { _, err := l.advance(ctx); return err })
+	}
 	return err
 }
 

@@ -10,7 +10,11 @@ import (
 )
 
 // formatVersion is the first byte of a value of __commits: see docs/internals/format/external.md.
-const formatVersion = 2
+// Only a record with a refRange has rangeVersion, so that earlier releases read every database without sharded topics.
+const (
+	formatVersion = 2
+	rangeVersion  = 3
+)
 
 // refKind is what a ref stands for.
 type refKind byte
@@ -36,6 +40,9 @@ const (
 	refScanned
 	// refAdopted is where the partition ended when its topic was declared. Our own records below it count as another producer's.
 	refAdopted
+	// refRange is offsets of a sharded topic below the stable one. All committed records of other producers in them take effect. An append
+	// with one has no other kind.
+	refRange
 )
 
 // ref is a part of an append in one partition.
@@ -76,8 +83,12 @@ type commit struct {
 	writer     uint64            // of the note by which a writer claims the log
 }
 
+func (c *commit) ranges() bool { return len(c.refs) > 0 && c.refs[0].kind == refRange }
+
 func (c *commit) encode(p []byte) []byte {
-	p = append(p, formatVersion)
+	if p = append(p, formatVersion); c.ranges() {
+		p[len(p)-1] = rangeVersion
+	}
 	p = binary.AppendUvarint(p, uint64(c.position.Epoch))
 	p = binary.AppendUvarint(p, c.position.Sequence)
 	p = binary.AppendVarint(p, c.time)
@@ -197,7 +208,7 @@ func (d *decoder) ref(version byte) (r ref) {
 	for range d.count(2) {
 		r.opens = append(r.opens, opening{d.int(), d.offset()})
 	}
-	d.bad = d.bad || r.kind > refAdopted || r.end() < r.base
+	d.bad = d.bad || r.kind > refRange || r.kind == refRange && version < rangeVersion || r.end() < r.base
 	return r
 }
 
@@ -206,8 +217,8 @@ func decodeCommit(p []byte) (c commit, err error) {
 	if len(p) == 0 || p[0] == 0 || p[0] >= ' ' { // no version looks like text
 		return c, errs.New(errs.Corrupt, "a record of %s has no version", CommitsTopic)
 	}
-	if c.version = p[0]; c.version > formatVersion {
-		return commit{}, errs.New(errs.Unsupported, "a record of %s has version %d, this program reads up to %d", CommitsTopic, p[0], formatVersion).
+	if c.version = p[0]; c.version > rangeVersion {
+		return commit{}, errs.New(errs.Unsupported, "a record of %s has version %d, this program reads up to %d", CommitsTopic, p[0], rangeVersion).
 			WithHint("Start a newer miracledb.")
 	}
 	d := &decoder{p: p[1:]}

@@ -140,7 +140,7 @@ func (s *stretch) encode() []byte {
 func decodeStretch(p []byte) (s stretch) {
 	d := &decoder{p: p}
 	s.sequence, s.stable = d.uint(), d.offset()
-	s.ref = d.ref(formatVersion)
+	s.ref = d.ref(rangeVersion)
 	return s
 }
 

@@ -33,7 +33,7 @@ func (l *Log) monitor(ctx context.Context) {
 	told := false
 	for i := 1; ; i++ {
 		for id, partitions := range l.lookAtAll(ctx, i%settingsEvery == 0) {
-			if t, ok := l.TopicByID(id); ok && l.opts.Grown != nil {
+			if t, ok := l.TopicByID(id); ok && l.opts.Grown != nil && !l.follows.Load() {
 				timed, cancel := context.WithTimeout(ctx, requestTimeout)
 				if err := l.opts.Grown(timed, t, partitions); err != nil && ctx.Err() == nil {
 					l.opts.Warn(fmt.Sprintf("topic %s has %d partitions in the cluster, of which the first %d are read: %v", t.Name, partitions, t.Partitions, err))
@@ -41,7 +41,7 @@ func (l *Log) monitor(ctx context.Context) {
 				cancel()
 			}
 		}
-		if l.follows { // it learns where partitions begin, and whether they may be read
+		if l.follows.Load() { // it learns where partitions begin, and whether they may be read
 			_ = l.scanner.poll(ctx, l.scanner.of())
 		}
 		if err := l.Outage(); err != nil && !told {
@@ -238,6 +238,9 @@ func (l *Log) Alarms() (out []Alarm) {
 			if fault = cmp.Or(fault, l.unreadable(b, in.err)); fault == nil && in.err != nil && !outage && time.Since(in.since) > answerTime {
 				fault = errs.New(errs.Unavailable, "partition %d of topic %s cannot be read: %w", c.partition.Index, b.Name, in.err).WithHint("Check its brokers.")
 			}
+		}
+		if fault == nil && !outage && !l.follows.Load() {
+			fault = l.ranger.fault(t)
 		}
 		if fault != nil {
 			out = append(out, Alarm{t, fault})

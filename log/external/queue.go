@@ -82,6 +82,7 @@ type queue struct {
 		sync.Mutex
 		items  []*item
 		closed error
+		term   uint64 // of a Member
 	}
 }
 
@@ -112,11 +113,21 @@ func (q *queue) close(cause error) {
 	}
 }
 
+// open takes the items of a Member's new term.
+func (q *queue) open(term uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.closed, q.mu.term = nil, term
+}
+
 // await queues an item and waits until it is ordered. If ctx ends first, it never will be.
 func (q *queue) await(ctx context.Context, it *item) (*log.Ticket, error) {
 	it.ctx, it.answered = ctx, make(chan struct{})
 	q.mu.Lock()
 	closed := q.mu.closed
+	if term, ok := ctx.Value(termKey{}).(uint64); ok && closed == nil && term != q.mu.term {
+		closed = errNotWriter
+	}
 	if q.mu.items = slices.DeleteFunc(q.mu.items, (*item).isAnswered); closed == nil {
 		q.mu.items = append(q.mu.items, it)
 	}

@@ -86,6 +86,9 @@ func (l *Log) Read(ctx context.Context, p log.Partition, offset int64, lim log.R
 	if lim.MaxBytes <= 0 {
 		lim.MaxBytes = defaultReadBytes
 	}
+	if !lim.GivenUp && l.isSharded(p.Topic) {
+		return l.readSharded(ctx, p, offset, ps.End, lim.MaxBytes)
+	}
 	var out []byte
 	var last *stretch
 	for size := lim.MaxBytes; offset < ps.End && len(out) == 0; size = max(size, defaultReadBytes/16) {
@@ -140,6 +143,8 @@ func show(b record.Batch, r ref, from, to int64) ([]byte, error) {
 	case refCommit, refAbort, refPiecesMarker:
 		marker, err := endBatch(r, b)
 		return marker.Batch, err
+	case refRange: // only ReadFrom knows what is committed in it
+		return nil, nil
 	case refUnreadable:
 		return unreadableBatch(b)
 	case refPiece:
@@ -158,6 +163,9 @@ func (l *Log) ReadFrom(ctx context.Context, after log.Position, maxBytes int) ([
 	}
 	if err := checkEpoch(after); err != nil {
 		return nil, err
+	}
+	if before := l.ranger.read.Load(); after.Sequence > before && l.ranger.read.CompareAndSwap(before, after.Sequence) && l.ranger.waits.Load() {
+		signal(l.queue.wake)
 	}
 	for {
 		l.mu.RLock()
@@ -224,17 +232,33 @@ func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (
 	for i := range commits {
 		c := &commits[i]
 		e := log.Entry{Position: c.position, Term: 1, Index: c.position.Sequence, Time: unixNano(c.time), Txn: c.txn}
-		for _, r := range c.refs {
-			if err := h.add(ctx, &e, r); err != nil {
-				return nil, err
-			}
+		if err := h.fill(ctx, &e, c); err != nil {
+			return nil, err
 		}
-		if size += entryBytes(&e); len(out) > 0 && size > int64(maxBytes) {
+		if size += entryBytes(&e); len(out) > 0 && size > int64(maxBytes) && !c.ranges() { // ranges would be fetched again
 			break
 		}
-		out = append(out, e)
+		if out = append(out, e); size > int64(maxBytes) {
+			break
+		}
 	}
 	return out, nil
+}
+
+// fill reads the parts of an append that this node holds into its entry.
+func (h *history) fill(ctx context.Context, e *log.Entry, c *commit) error {
+	if c.ranges() {
+		return h.log.readRanges(ctx, e, c.refs)
+	}
+	for _, r := range c.refs {
+		if !h.log.opts.Shard.Holds(r.partition.Index) && h.log.isSharded(r.partition.Topic) {
+			continue
+		}
+		if err := h.add(ctx, e, r); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // add reads one part of an append into its entry, as far as the cluster has it.
@@ -268,7 +292,10 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	if r.kind == refCommit { // its records take effect now, also for a reader that had passed them
 		cut = h.log.start(r.partition) > r.first
 	}
-	if countRecords(pb.Batch) < want || cut && (r.kind == refForeign || r.kind == refCommit) {
+	lacks := countRecords(pb.Batch) < want || cut && (r.kind == refForeign || r.kind == refCommit)
+	if lacks && err == nil && h.log.isSharded(r.partition.Topic) {
+		err = h.log.lackOfSharded(ctx, e, r, !cut)
+	} else if lacks {
 		e.Thinned, e.Lacking = true, append(e.Lacking, r.partition.Topic)
 		b, _ := h.log.binding(r.partition)
 		if !cut && !slices.Contains(h.described, b.Name) { // delete.retention.ms may have been lowered just now

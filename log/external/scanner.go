@@ -51,8 +51,9 @@ type scan struct {
 	partition log.Partition
 	topic     binding
 	adopted   int64
-	inbox     // guarded by the scanner
-	cursor    // the writer's
+	probe     bool // it is a follower's, and keeps no records
+	inbox          // guarded by the scanner
+	cursor         // the writer's
 }
 
 // inbox is what has been fetched of a partition.
@@ -106,11 +107,11 @@ func (s *scanner) follow() {
 	defer l.mu.Unlock()
 	scans := map[log.Partition]*scan{}
 	for id, t := range l.mu.topics.ByID {
-		for i := int32(0); i < t.Partitions && !t.Internal; i++ {
+		for i := int32(0); i < t.Partitions && !t.Internal && !t.Sharded; i++ {
 			p, b := log.Partition{Topic: id, Index: i}, l.bindingLocked(id)
 			if scans[p] = s.mu.scans[p]; scans[p] == nil || scans[p].topic != b {
 				ps := l.mu.partition(p)
-				scans[p] = &scan{partition: p, topic: b, adopted: ps.Adopted, cursor: newCursor(ps),
+				scans[p] = &scan{partition: p, topic: b, adopted: ps.Adopted, probe: l.follows.Load(), cursor: newCursor(ps),
 					inbox: inbox{fetched: ps.Mark, current: unixNano(l.mu.Time)}}
 			}
 		}
@@ -200,7 +201,7 @@ func (s *scanner) run(ctx context.Context) {
 
 // room is how many bytes one partition may hold. The caller holds mu.
 func (s *scanner) room() int {
-	if s.log.follows {
+	if s.log.follows.Load() {
 		return probeBytes
 	}
 	return min(max(scanBytes/(len(s.mu.scans)+1), leastScan), fetchBytes)
@@ -277,7 +278,7 @@ func (s *scanner) fetch(ctx context.Context, via brokers, broker int32, scans []
 	}
 	for i, c := range scans {
 		fault := err
-		if err == nil && s.log.follows {
+		if err == nil && (c.probe || c == s.log.commits && s.log.follows.Load()) {
 			fault = s.probed(c, asks[i].offset, got[i])
 		} else if err == nil {
 			fault = s.put(c, asks[i].offset, got[i], at)

@@ -42,6 +42,7 @@ type partition struct {
 	// Mark is the offset below which everything is ordered. AfterOwn says that a record of ours ends there, so our marker follows.
 	Mark     int64
 	AfterOwn bool
+	Ranged   int64           // replaces Mark in a sharded topic, where only the records of other producers move it
 	Adopted  int64           // see refAdopted
 	Open     map[int64]int64 // first offset of the transactions that have not ended, by producer
 	Awaited  *awaited
@@ -131,6 +132,9 @@ func (s *summary) place(r *stretch) {
 		if r.count == 0 {
 			p.Start = max(p.Start, r.base)
 		}
+		fallthrough
+	case refRange:
+		p.Ranged = max(p.Ranged, r.end())
 	}
 	if r.kind != refOwnAhead && r.end() >= p.Mark {
 		p.Mark, p.AfterOwn, p.scanned = r.end(), r.own(), max(p.scanned, r.end())

@@ -23,7 +23,7 @@ import (
 func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begins []ref, err error) {
 	last := map[string]log.TopicRecord{}
 	for _, r := range it.topics {
-		r.Vacant = r.Vacant || last[r.ID].Vacant
+		r.Vacant, r.Sharded = r.Vacant || last[r.ID].Vacant, r.Sharded || last[r.ID].Sharded
 		last[r.ID] = r
 	}
 	for _, r := range it.topics {
@@ -32,7 +32,7 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 			continue
 		}
 		id, _ := topics.ParseID(r.ID)
-		t := log.Topic{ID: id, Name: cmp.Or(r.Becomes, r.Name), Partitions: r.Partitions, Config: r.Config}
+		t := log.Topic{ID: id, Name: cmp.Or(r.Becomes, r.Name), Partitions: r.Partitions, Config: r.Config, Sharded: r.Sharded}
 		if err := cmp.Or(checkReserved(t.Name), checkSettings(t)); err != nil {
 			return nil, nil, err
 		}
@@ -41,6 +41,10 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 				return nil, nil, err
 			}
 			continue
+		}
+		if t.Sharded && l.CopiesSchemas() {
+			return nil, nil, errs.New(errs.Unsupported, "a sharded stream is not supported with --registry").
+				WithDetail("The writer does not read its records, so it cannot copy the schemas that they name.")
 		}
 		written := r.Becomes != "" || slices.ContainsFunc(it.partitions(), func(p log.Partition) bool { return p.Topic == id })
 		b, refs, err := l.ensure(ctx, t, written, r.Vacant)

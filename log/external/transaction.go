@@ -237,10 +237,10 @@ func (t *transaction) orderBefore(ctx context.Context, s *sending) error {
 
 // checkUnscanned refuses an append that writes behind foreign records of a topic that it declares itself: they could get no earlier Position.
 func (t *transaction) checkUnscanned(ctx context.Context, s, before *sending) error {
-	if isInternal(s.at.topic) {
+	it := s.spans[0].item
+	if isInternal(s.at.topic) || t.log.isSharded(s.partition.Topic) {
 		return nil
 	}
-	it := s.spans[0].item
 	b, _ := t.log.Bounds(s.partition)
 	for _, r := range it.begins {
 		if r.partition == s.partition {

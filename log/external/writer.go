@@ -29,10 +29,11 @@ type writer struct {
 	properties *log.Properties
 	run        foreignRun
 	notedAt    time.Time
-	picks      uint64 // see cursor.picked
-	kept       int64  // bytes of open foreign transactions in memory
-	recent     int64  // bytes in the cursors' recent
-	unsaved    int    // records of __commits since the index was saved
+	picks      uint64   // see cursor.picked
+	kept       int64    // bytes of open foreign transactions in memory
+	recent     int64    // bytes in the cursors' recent
+	backlog    []uint64 // sequences of the unread appends that had only a part of the new ranges
+	unsaved    int      // records of __commits since the index was saved
 }
 
 // ordered is a record of __commits that is not durable yet.
@@ -90,6 +91,7 @@ func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error
 	}
 	if scanning {
 		busy = w.merge(ctx)
+		busy = w.orderRanges() || busy
 	}
 	if group := w.pick(ctx); len(group) > 0 {
 		busy = true
@@ -166,6 +168,7 @@ func (w *writer) rewind() {
 	w.sequence, w.time, w.properties = l.mu.Sequence, max(w.time, l.mu.Time), l.mu.properties
 	l.mu.RUnlock()
 	w.ordered, w.bytes, w.run, w.kept, w.recent = nil, 0, foreignRun{}, 0, 0
+	w.backlog = nil
 	l.scanner.reset()
 }
 

@@ -45,7 +45,8 @@ func (s Set) Apply(r log.TopicRecord) (before *log.Topic) {
 		delete(s.Names, before.Name)
 	}
 	if !r.Dropped {
-		s.put(log.Topic{ID: id, Name: r.Name, Partitions: r.Partitions, Config: r.Config, Internal: strings.HasPrefix(r.Name, "__")})
+		s.put(log.Topic{ID: id, Name: r.Name, Partitions: r.Partitions, Config: r.Config, Internal: strings.HasPrefix(r.Name, "__"),
+			Sharded: before == nil && r.Sharded || before != nil && before.Sharded})
 	}
 	return before
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -97,13 +98,26 @@ func writeClusterStatus(w io.Writer, s doorhttp.ClusterStatus) error {
 		fmt.Fprintf(&b, "member %d knows no leader in term %d\n\n", s.Self, s.Term)
 	}
 	t := table{header: []string{"id", "role", "state", "position", "age", "cluster", "postgresql", "kafka", "http", "version"}, right: []bool{true, false, false, true, true}}
+	sharded := slices.ContainsFunc(s.Members, func(m doorhttp.ClusterMember) bool {
+		return m.Shard != "" && m.Addresses.Kafka+m.Addresses.KafkaTLS == ""
+	})
+	if sharded {
+		t = table{header: []string{"id", "shard", "role", "state", "position", "lag", "age", "cluster", "postgresql", "http", "version"}, right: []bool{true, false, false, false, true, true, true}}
+	}
+	seconds := func(s *float64) string {
+		if s == nil {
+			return ""
+		}
+		return time.Duration(*s * float64(time.Second)).Round(10 * time.Millisecond).String()
+	}
 	for _, m := range s.Members {
-		state, age := "down", ""
+		state, age := "down", seconds(m.Age)
 		if m.Reachable {
 			state = "up"
 		}
-		if m.Age != nil {
-			age = time.Duration(*m.Age * float64(time.Second)).Round(10 * time.Millisecond).String()
+		if sharded {
+			t.add(fmt.Sprint(m.ID), m.Shard, m.Role, state, m.Position, seconds(m.Lag), age, m.Addresses.Cluster, m.Addresses.PG, m.Addresses.HTTP, m.Version)
+			continue
 		}
 		t.add(fmt.Sprint(m.ID), m.Role, state, m.Position, age, m.Addresses.Cluster, m.Addresses.PG, cmp.Or(m.Addresses.Kafka, m.Addresses.KafkaTLS), m.Addresses.HTTP, m.Version)
 	}

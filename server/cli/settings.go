@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/log/kafka"
@@ -31,7 +32,8 @@ var serveOptions = []option{
 	{"kafka", node.DefaultKafka, "where Kafka clients connect, HOST:PORT"},
 	{"kafka-tls", "", "where Kafka clients that speak TLS connect, HOST:PORT (default: nowhere)"},
 	{"advertise", "", "host name that clients are given in Kafka's metadata and as the leader's address, HOST or HOST:PORT with Kafka's mapped port (default: what a client has connected to; in a cluster, the listener's address or the host of --cluster)"},
-	{"cluster", "", "where the other members of a cluster connect, HOST:PORT; the first start with it creates a cluster of one (default: a single node)"},
+	{"cluster", "", "where the other members of a cluster connect, HOST:PORT; without --brokers, the first start with it creates a cluster of one (default: a single node)"},
+	{"shard", "", "with --brokers and --cluster, the part of each sharded stream that this node holds, I/N; nodes with the same one are replicas (default: 1/1)"},
 	{"join", "", "members of the cluster that an empty data directory joins: their --cluster addresses, HOST:PORT,..."},
 	{"follow", "false", "never lead: a read replica in a cluster, or over --brokers"},
 	{"cluster-tls-cert", "", "certificate that is shown to the other members, required beyond loopback: PEM file"},
@@ -326,6 +328,10 @@ func (e setting) parseResources(c *node.Config) (err error) {
 	case e.Name == "brokers-replication-factor" && e.Value != "":
 		if c.Cluster.Replication, err = strconv.Atoi(e.Value); err != nil || c.Cluster.Replication < 1 || c.Cluster.Replication > 100 {
 			return usage{fmt.Errorf("--brokers-replication-factor %q is not a number from 1 to 100", e.Value)}
+		}
+	case e.Name == "shard" && e.Value != "":
+		if c.Shard, err = log.ParseShard(e.Value); err != nil {
+			return usage{fmt.Errorf("--shard: %w", err)}
 		}
 	case e.Name == "follow":
 		if c.Follow, err = strconv.ParseBool(e.Value); err != nil {

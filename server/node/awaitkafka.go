@@ -41,6 +41,9 @@ func (n *Node) awaitCluster(ctx context.Context, o external.Options) error {
 }
 
 func (n *Node) connectCluster(ctx context.Context, o external.Options) error {
+	if n.config.sharded() {
+		return n.openMember(ctx, o)
+	}
 	if n.config.Follow {
 		f, err := external.OpenFollower(ctx, o)
 		if err == nil {

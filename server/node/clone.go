@@ -7,6 +7,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -43,6 +44,11 @@ type clone struct {
 	ClusterID string       `json:"cluster_id"`
 	Paused    bool         `json:"paused,omitempty"`
 	Log       broker.Clone `json:"log"`
+	// At, Shard, Origin and Gaps are those of a sharded cluster's member, whose clone has no log.
+	At     log.Position            `json:"at,omitzero"`
+	Shard  log.Shard               `json:"shard,omitzero"`
+	Origin origin                  `json:"origin,omitzero"`
+	Gaps   map[string]log.Position `json:"gaps,omitempty"`
 	// Files have paths within the data directory.
 	Files []vfs.Extent `json:"files,omitempty"`
 }
@@ -63,7 +69,12 @@ func (n *Node) sendClone(ctx context.Context, request []byte, send func([]byte) 
 	if err := log.Recovering(n.recovered); err != nil {
 		return err
 	}
-	release := sync.OnceFunc(n.raftNode().Hold())
+	release := func() {}
+	if node := n.raftNode(); node != nil {
+		release = sync.OnceFunc(node.Hold())
+	} else if err := log.Recovering(n.ready); err != nil { // it may be reading the same records as the receiver would
+		return err
+	}
 	s, err := n.Snapshot(ctx)
 	if err != nil {
 		release()
@@ -74,11 +85,11 @@ func (n *Node) sendClone(ctx context.Context, request []byte, send func([]byte) 
 		release()
 		_ = s.Close()
 	})
-	err = n.sendSnapshot(s, func(p []byte) error {
+	err = n.sendSnapshot(ctx, s, func(p []byte) error {
 		stall.Reset(cloneStall)
 		return send(p)
 	})
-	if stall.Stop(); err != nil {
+	if stall.Stop(); err != nil || n.config.sharded() {
 		release()
 	} else {
 		n.cloning.await(receiver, cloneHold{release: release, index: s.Index, moved: time.Now()})
@@ -118,9 +129,20 @@ func (c *cloning) releaseHolds(members []raft.MemberStatus) {
 	}
 }
 
-func (n *Node) sendSnapshot(s *Snapshot, send func([]byte) error) error {
+func (n *Node) sendSnapshot(ctx context.Context, s *Snapshot, send func([]byte) error) error {
 	c := clone{ClusterID: n.dir.meta.ClusterID, Paused: n.dir.paused, Log: s.linked.Member}
+	if n.config.sharded() {
+		if err := n.settleLacks(ctx, false); err != nil {
+			return err
+		}
+		n.lacks.Lock()
+		c.At, c.Shard, c.Origin, c.Gaps = s.At.Position, n.config.Shard, n.dir.meta.origin, maps.Clone(n.dir.meta.Gaps)
+		n.lacks.Unlock()
+	}
 	for _, f := range s.Files {
+		if f.Path == filepath.Join(s.Dir, metaName) { // the receiver has its own
+			continue
+		}
 		info, err := os.Stat(f.Path)
 		if err != nil {
 			return err

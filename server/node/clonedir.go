@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/broker"
@@ -21,10 +22,16 @@ const (
 // completeClone decides that the staged clone replaces the directory's data. c has this member's checkpoint.
 func (d *dataDir) completeClone(c *clone) error {
 	staged := &dataDir{path: d.dir(cloneFolder)}
-	if err := broker.Enlist(staged.logOptions(), c.Log); err != nil {
+	var err error
+	if c.Shard.IsZero() {
+		err = broker.Enlist(staged.logOptions(), c.Log)
+	} else {
+		err = os.RemoveAll(staged.dir(backup.LogFolder))
+	}
+	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(clone{ClusterID: c.ClusterID, Paused: c.Paused})
+	b, err := json.Marshal(clone{ClusterID: c.ClusterID, Paused: c.Paused, Gaps: c.Gaps})
 	if err != nil {
 		return err
 	}
@@ -64,7 +71,7 @@ func (d *dataDir) installClone() error {
 		}
 		d.paused = true
 	}
-	d.meta.ClusterID = c.ClusterID
+	d.meta.ClusterID, d.meta.Gaps = c.ClusterID, c.Gaps
 	if err := d.writeMeta(); err != nil { // which syncs the directory
 		return err
 	}

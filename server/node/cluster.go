@@ -35,7 +35,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	options.Brokers, options.Warn = n.config.Brokers, func(text string) { n.slog.Warn(text) }
 	options.Dir, options.Needs, options.Grown, options.Lacks = n.dir.dir(indexFolder), n.needs, n.grown, n.noteLack
 	options.CopiesSchemas, options.Clock = n.config.Registry.URL != "", n.config.Log.Clock
-	options.Dropping = n.beforeDrop
+	options.Dropping, options.Shard, options.Ranging, options.Expired = n.beforeDrop, n.config.Shard, n.beforeRanges, n.expired
 	options.Follow = func(clusterID string, commits log.TopicID) error {
 		name := "kafka " + clusterID
 		if options.Name != "" && options.Name != external.DefaultName {
@@ -53,8 +53,11 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return err
 	}
 	l := n.external
+	if err := n.takeShard(); err != nil {
+		return errors.Join(err, l.Close())
+	}
 	before := n.dir.meta
-	if !n.config.Follow {
+	if !n.config.Follow && !n.config.sharded() {
 		n.dir.meta.Writer = l.LastWriter()
 	}
 	n.dir.meta.ClusterID = cmp.Or(string(l.Properties().Values[clusterIDProperty]), before.ClusterID)
@@ -143,13 +146,13 @@ func (n *Node) openSchemas() (err error) {
 
 // grown takes in partitions that were added in the cluster.
 func (n *Node) grown(ctx context.Context, t log.Topic, partitions int32) error {
-	if log.Recovering(n.recovered) != nil {
+	if log.Recovering(n.recovered) != nil || !n.admits() {
 		return nil // the log asks again
 	}
 	if err := n.external.Mark(ctx, t.ID, regrownMark); err != nil {
 		return err
 	}
-	return n.Database.AlterTopic(ctx, t, func(t *log.Topic) error {
+	return n.term().database.AlterTopic(ctx, t, func(t *log.Topic) error {
 		t.Partitions = max(t.Partitions, partitions)
 		return nil
 	})

@@ -27,14 +27,14 @@ const (
 )
 
 // serveChecks answers the member that runs a check. The runner is open.
-func (o operator) serveChecks() {
-	o.n.peers.Handle(cutMethod, func(ctx context.Context, _ []byte) ([]byte, error) { return answerOf(o.n.Runner.Check(ctx)) })
-	o.n.peers.Handle(digestsMethod, func(ctx context.Context, request []byte) ([]byte, error) {
+func (n *Node) serveChecks() {
+	n.peers.Handle(cutMethod, func(ctx context.Context, _ []byte) ([]byte, error) { return answerOf(n.Runner.Check(ctx)) })
+	n.peers.Handle(digestsMethod, func(ctx context.Context, request []byte) ([]byte, error) {
 		var at log.Position
 		if err := json.Unmarshal(request, &at); err != nil {
 			return nil, errs.New(errs.Invalid, "invalid position: %w", err)
 		}
-		return answerOf(o.digests(ctx, at))
+		return answerOf(n.checkedAt(ctx, at))
 	})
 }
 
@@ -45,10 +45,10 @@ func answerOf(value any, err error) ([]byte, error) {
 	return json.Marshal(value)
 }
 
-func (o operator) call(ctx context.Context, m raft.MemberStatus, method string, request, answer any) error {
+func (n *Node) call(ctx context.Context, m log.Member, method string, request, answer any) error {
 	body, err := json.Marshal(request)
 	if err == nil {
-		body, err = o.n.peers.Call(ctx, m.Addresses.Cluster, method, body)
+		body, err = n.peers.Call(ctx, m.Addresses.Cluster, method, body)
 	}
 	if err != nil {
 		return err
@@ -56,70 +56,77 @@ func (o operator) call(ctx context.Context, m raft.MemberStatus, method string, 
 	return json.Unmarshal(body, answer)
 }
 
-func (o operator) digests(ctx context.Context, at log.Position) ([]follow.Checked, error) {
+func (n *Node) checkedAt(ctx context.Context, at log.Position) ([]follow.Checked, error) {
 	waiting, cancel := context.WithTimeout(ctx, reachCutWithin)
 	defer cancel()
-	if _, err := o.n.visible(waiting, at); err != nil {
+	if _, err := n.visible(waiting, at); err != nil {
 		return nil, errs.New(errs.Unavailable, "it has not reached position %v: %w", at, err)
 	}
-	return o.n.Runner.DigestsAt(ctx, at)
+	return n.Runner.DigestsAt(ctx, at)
 }
 
-// cut has the leader append the position of a check. It waits for a leader as a statement does.
-func (o operator) cut(parent context.Context) (at log.Position, err error) {
+// checkCut has the leader append the position of a check. It waits for a leader as a statement does.
+func (n *Node) checkCut(parent context.Context, hint string) (at log.Position, err error) {
 	ctx, cancel := context.WithTimeout(parent, confirmWithin)
 	defer cancel()
 	for ok := true; ok; ok = clock.Sleep(ctx, confirmEvery) {
-		s, err := o.raft.Status(ctx)
-		switch i := slices.IndexFunc(s.Members, func(m raft.MemberStatus) bool { return m.ID == s.Leader }); {
-		case err != nil:
-		case i < 0:
+		switch role, _ := n.role(); role.Leader.ID {
+		case 0:
 			continue
-		case s.Leader == s.Self:
-			at, err = o.n.Runner.Check(ctx)
+		case role.Self:
+			at, err = n.Runner.Check(ctx)
 		default:
-			err = o.call(ctx, s.Members[i], cutMethod, nil, &at)
+			err = n.call(ctx, role.Leader, cutMethod, nil, &at)
 		}
 		if ctx.Err() == nil && !errors.Is(err, log.ErrNotLeader) && !errors.Is(err, log.ErrUndecided) && !errors.Is(err, peers.ErrUnreachable) {
 			return at, err
 		}
 	}
-	return at, errs.New(errs.Unavailable, "the check needs a leader, and none has answered").WithHint(raft.MajorityHint)
+	return at, errs.New(errs.Unavailable, "the check needs a leader, and none has answered").WithHint("%s", hint)
 }
 
 // Check: see doorhttp.Cluster.
 func (o operator) Check(ctx context.Context) (c doorhttp.ClusterCheck, err error) {
-	at, err := o.cut(ctx)
+	at, err := o.n.checkCut(ctx, raft.MajorityHint)
 	if err != nil {
 		return c, err
 	}
-	s, err := o.raft.Status(ctx)
-	if err != nil {
-		return c, err
-	}
-	results := make([]memberDigests, len(s.Members))
+	return compareDigests(at, o.n.gatherDigests(ctx, at, o.n.replica.log.Members())), ctx.Err()
+}
+
+// gatherDigests asks all members at once.
+func (n *Node) gatherDigests(ctx context.Context, at log.Position, members []log.Member) []memberDigests {
+	role, _ := n.role()
+	results := make([]memberDigests, len(members))
 	var asking sync.WaitGroup
-	for i, m := range s.Members {
+	for i, m := range members {
 		r := &results[i]
 		switch r.id = m.ID; {
-		case m.ID == s.Self:
-			asking.Go(func() { r.relations, r.err = o.digests(ctx, at) })
+		case m.ID == role.Self:
+			asking.Go(func() { r.relations, r.err = n.checkedAt(ctx, at) })
 		default:
-			asking.Go(func() { r.err = o.call(ctx, m, digestsMethod, at, &r.relations) })
+			asking.Go(func() { r.err = n.call(ctx, m, digestsMethod, at, &r.relations) })
 		}
 	}
 	asking.Wait()
-	return compareDigests(at, results), ctx.Err()
+	return results
 }
 
 // memberDigests is one member's answer to a check.
 type memberDigests struct {
 	id        uint64
+	shard     log.Shard
 	relations []follow.Checked
 	err       error
 }
 
 func compareDigests(at log.Position, results []memberDigests) doorhttp.ClusterCheck {
+	return compareShards(at, results, func(delta.RelationID) bool { return false })
+}
+
+// compareShards compares a relation for which sharded is true only between the replicas of each shard.
+func compareShards(at log.Position, results []memberDigests, sharded func(delta.RelationID) bool) doorhttp.ClusterCheck {
+	shards := map[uint64]log.Shard{}
 	c := doorhttp.ClusterCheck{Position: at.String(), Compared: []uint64{}, Skipped: []doorhttp.SkippedMember{}, Differences: []doorhttp.ClusterDifference{}}
 	relations := map[delta.RelationID]map[uint64]follow.Checked{} // by member
 	for _, r := range results {
@@ -127,7 +134,7 @@ func compareDigests(at log.Position, results []memberDigests) doorhttp.ClusterCh
 			c.Skipped = append(c.Skipped, doorhttp.SkippedMember{ID: r.id, Reason: r.err.Error()})
 			continue
 		}
-		c.Compared = append(c.Compared, r.id)
+		c.Compared, shards[r.id] = append(c.Compared, r.id), r.shard
 		for _, rel := range r.relations {
 			if relations[rel.ID] == nil {
 				relations[rel.ID] = map[uint64]follow.Checked{}
@@ -137,7 +144,7 @@ func compareDigests(at log.Position, results []memberDigests) doorhttp.ClusterCh
 	}
 	for _, id := range slices.Sorted(maps.Keys(relations)) {
 		var d doorhttp.ClusterDifference
-		states := map[follow.Checked]bool{}
+		states, differs := map[log.Shard]follow.Checked{}, false
 		for _, member := range c.Compared {
 			rel, present := relations[id][member]
 			if present {
@@ -147,9 +154,14 @@ func compareDigests(at log.Position, results []memberDigests) doorhttp.ClusterCh
 			if rel.Stopped != "" {
 				rel.Stopped = "stopped" // the reasons may have sizes in them
 			}
-			states[rel] = true
+			var shard log.Shard
+			if sharded(id) {
+				shard = shards[member]
+			}
+			other, seen := states[shard]
+			states[shard], differs = rel, differs || seen && other != rel
 		}
-		if len(states) > 1 {
+		if differs {
 			c.Differences = append(c.Differences, d)
 		}
 	}

@@ -67,7 +67,7 @@ type Config struct {
 	EveryoneWithoutACL *bool
 	// BootstrapUser is made at the start when there is no user.
 	BootstrapUser, BootstrapPassword string
-	// ClusterAddress is where the other members of a Raft cluster connect, HOST:PORT; "": the node is not a member of one.
+	// ClusterAddress is where the other members of a cluster connect, HOST:PORT; "": the node is not a member of one.
 	ClusterAddress string
 	// Shard is the part of each sharded stream that a node with Brokers and ClusterAddress holds; zero: 1/1.
 	Shard log.Shard
@@ -189,6 +189,9 @@ const DefaultSuperUser = "User:miracledb"
 func (c Config) withDefaults() Config {
 	if c.Data == "" {
 		c.Data = "data"
+	}
+	if c.sharded() && c.Shard.IsZero() {
+		c.Shard = log.Shard{Index: 1, Count: 1}
 	}
 	if c.SuperUsers == nil && len(c.Brokers) == 0 {
 		c.SuperUsers = []access.Principal{DefaultSuperUser}

@@ -21,6 +21,9 @@ import (
 // FormatVersion is that of the data directory as a whole; each store has its own besides.
 const FormatVersion = 1
 
+// shardedFormat is that of a directory with a shard, which a release without shards must not open.
+const shardedFormat = 2
+
 // metaName is the file of a data directory that says what it is.
 const metaName = "miracledb.json"
 
@@ -37,6 +40,8 @@ type meta struct {
 	Format    int    `json:"format"`
 	ClusterID string `json:"cluster_id"` // what Kafka clients know the cluster by
 	origin
+	// Shard is what the stores hold of sharded relations; zero: the node is no member of a sharded cluster.
+	Shard log.Shard `json:"shard,omitzero"`
 	// Restored is where the snapshot of a restored directory came from, until a server has started on it.
 	Restored origin `json:"restored,omitzero"`
 	// FormerClusters are the ids of the Raft clusters that the directory has left by a reset.
@@ -140,8 +145,8 @@ func (d *dataDir) readMeta() error {
 	if err := json.Unmarshal(b, &d.meta); err != nil {
 		return errs.New(errs.Corrupt, "%s: %w", file, err)
 	}
-	if d.meta.Format > FormatVersion {
-		return errs.New(errs.Unsupported, "%s has format %d, this program reads up to %d", d.path, d.meta.Format, FormatVersion).
+	if d.meta.Format > shardedFormat {
+		return errs.New(errs.Unsupported, "%s has format %d, this program reads up to %d", d.path, d.meta.Format, shardedFormat).
 			WithHint("Start a newer miracledb.")
 	}
 	return nil

@@ -111,7 +111,7 @@ func (n *Node) watchLacks(ctx context.Context) error {
 		}
 		switch err := n.settleLacks(ctx, false); {
 		case err == nil || ctx.Err() != nil:
-		case n.config.Follow:
+		case n.replica != nil:
 			return err
 		default:
 			n.slog.Warn("the next start raises the alarm about records that the Kafka cluster has removed", "error", err)
@@ -155,7 +155,7 @@ func (n *Node) settleLacks(ctx context.Context, accepted bool) error {
 		if err := n.awaitReplacements(ctx, lacking); err != nil {
 			return err
 		}
-		if err := n.judgeLacks(ctx, lacking, rebuilt || n.config.Follow); err != nil {
+		if err := n.judgeLacks(ctx, lacking, rebuilt || n.replica != nil); err != nil {
 			return err
 		}
 	}

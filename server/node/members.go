@@ -78,7 +78,7 @@ func (d *dataDir) logOptions() broker.Options { return broker.Options{Dir: d.dir
 
 // enterCluster makes sure that the directory is a member's, or may become the first one. With --join it is admitted and pulls a clone.
 func (n *Node) enterCluster(ctx context.Context) error {
-	if !n.config.clustered() {
+	if !n.config.raft() {
 		return nil
 	}
 	switch member, err := broker.IsMember(n.dir.logOptions()); {
@@ -119,7 +119,7 @@ func (n *Node) enterCluster(ctx context.Context) error {
 
 // clusterOptions are nil for a single node.
 func (n *Node) clusterOptions() *broker.Cluster {
-	if !n.config.clustered() {
+	if !n.config.raft() {
 		return nil
 	}
 	var lag lagMeter

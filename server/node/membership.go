@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// clustered reports whether the node is a member of a Raft cluster.
+// clustered reports whether the node is a member of a Raft cluster or a sharded one.
 func (c Config) clustered() bool { return c.ClusterAddress != "" }
 
 // validateMembership returns every fault of the flags that make a node one of several.
@@ -24,6 +24,9 @@ func (c Config) validateMembership() error {
 	}
 	files := c.ClusterTLS
 	anyTLS, wholeTLS := files.Enabled() || files.ClientCA != "", files.Cert != "" && files.Key != "" && files.ClientCA != ""
+	if !c.Shard.IsZero() && !c.sharded() {
+		invalid("--shard needs --brokers and --cluster: only a database in a Kafka cluster is sharded")
+	}
 	if !c.clustered() {
 		if len(c.Join) > 0 {
 			invalid("--join needs --cluster HOST:PORT, where the other members reach this one")
@@ -36,8 +39,8 @@ func (c Config) validateMembership() error {
 		}
 		return errors.Join(faults...)
 	}
-	if len(c.Brokers) > 0 {
-		invalid("--cluster does not go with --brokers, where Kafka replicates the log: start a read replica with --brokers and --follow")
+	if c.sharded() && len(c.Join) > 0 {
+		invalid("--join does not go with --brokers, where the members find each other through Kafka")
 	}
 	if anyTLS && !wholeTLS {
 		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca go together")

@@ -24,6 +24,9 @@ func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
 	if log.Recovering(n.recovered) != nil {
 		return log.Need{Ready: n.recovered}
 	}
+	if !n.admits() {
+		return after(func() { clock.Sleep(ctx, admitPause) })
+	}
 	if !n.Runner.HasApplied(p.Defined) {
 		return after(func() { _ = n.Runner.WaitApplied(ctx, p.Defined) }) // after an error the log is stopped too
 	}
@@ -45,7 +48,7 @@ func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
 			})
 		}
 	}
-	need.Topics = append(need.Topics, n.Sequencer.MissingParents(rel, p.Batches)...)
+	need.Topics = append(need.Topics, n.term().sequencer.MissingParents(rel, p.Batches)...)
 	if len(need.Topics) > 0 { // records whose schemas are still to come do not tell their parents
 		for _, fk := range rel.ForeignKeys {
 			if parent, ok := n.Catalog.Current().ByID(fk.Table); ok && !slices.Contains(need.Topics, parent.Topic) {
@@ -109,7 +112,7 @@ func (n *Node) mayAdoptSchemas(ctx context.Context) bool {
 
 // loadSchemas copies schemas from --registry, or else reads the topic of a registry in the cluster to its end.
 func (n *Node) loadSchemas(ctx context.Context, ids []int32) error {
-	if n.config.Follow {
+	if !n.term().leads {
 		return nil // it has those that the writer has needed
 	}
 	if n.remote != nil {
@@ -122,7 +125,7 @@ func (n *Node) loadSchemas(ctx context.Context, ids []int32) error {
 		if err != nil || there.Partitions == 0 {
 			return err
 		}
-		if t, err = n.Database.CreateTopic(ctx, log.SchemasTopic, there.Partitions, schemas.TopicConfig); err != nil {
+		if t, err = n.term().database.CreateTopic(ctx, log.SchemasTopic, there.Partitions, schemas.TopicConfig); err != nil {
 			if t, followed = shared.Topic(log.SchemasTopic); !followed {
 				return err
 			}

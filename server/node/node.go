@@ -70,16 +70,18 @@ type Node struct {
 	keyCodec   *ingest.Codec    // of the last call of markKeys
 	external   *external.Log    // Log, or the inside of a follower's; nil: there are no --brokers
 
-	// Sequencer and Database are those of a node that has one term. They are nil in a Raft cluster.
+	// Sequencer and Database are those of a node that has one term. They are nil in a cluster.
 	Sequencer *txn.Sequencer
 	Database  *session.Database
 
 	present     atomic.Pointer[term]
 	replica     *replica // nil: the node is alone
 	temporaries *temporary.Store
-	peers       *peers.Peers // nil outside a Raft cluster
+	peers       *peers.Peers // nil outside a cluster
 	cloning     cloning
-	passedOn    bool // see passOnIfUnfit
+	reports     reports // of a sharded cluster
+	rehearses   bool    // see rehearse
+	passedOn    bool    // see passOnIfUnfit
 
 	gate         *access.Gate
 	audited      chan access.Event
@@ -116,6 +118,9 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 		return nil, err
 	}
 	n.onClose(n.dir.close)
+	if err := n.dir.checkShard(c.Shard); err != nil {
+		return nil, err
+	}
 	if err := n.openTLS(); err != nil {
 		return nil, err
 	}
@@ -217,6 +222,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	n.onClose(n.Log.Close)
+	if err := n.cloneShard(ctx); err != nil {
+		return err
+	}
 	n.Log.RefuseUntil(n.recovered)
 	n.openReplica()
 	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
@@ -268,7 +276,7 @@ func (n *Node) openSQL() (err error) {
 	if n.replica != nil {
 		markTime = nil // a leader's runner gets the term's handle
 	}
-	n.Runner, err = runner.Open(runner.Options{Replicated: n.replica != nil && len(n.config.Brokers) == 0,
+	n.Runner, err = runner.Open(runner.Options{Replicated: n.replica != nil && (len(n.config.Brokers) == 0 || n.config.sharded()),
 		LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
@@ -419,7 +427,11 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	if n.peers != nil {
 		ground.run("cluster", n.peers.Run)
+	}
+	if n.config.raft() {
 		follow.run("clone", n.watchClones)
+	} else if n.config.sharded() {
+		follow.run("members", n.watchMembers)
 	}
 	records.run("audit", n.writeAudit)
 	n.metrics.observe(n)

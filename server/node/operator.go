@@ -38,8 +38,11 @@ type operator struct {
 	raft *raft.Node
 }
 
-// clusterRoutes is nil outside a Raft cluster.
+// clusterRoutes is nil outside a cluster.
 func (n *Node) clusterRoutes() doorhttp.Cluster {
+	if n.member() != nil {
+		return shardOperator{n}
+	}
 	if node := n.raftNode(); node != nil {
 		return operator{n, node}
 	}
@@ -50,8 +53,8 @@ func (n *Node) clusterRoutes() doorhttp.Cluster {
 func (n *Node) openOperator() {
 	if o, ok := n.clusterRoutes().(operator); ok {
 		n.metrics.registry.MustRegister(o)
-		o.serveChecks()
 	}
+	n.serveChecks()
 }
 
 // Hint returns the outermost hint in an error. The parts that an error passes on its way up add none of their own.
@@ -213,6 +216,8 @@ func (n *Node) memberAlarms(ctx context.Context, v doorhttp.Viewer, raise func(s
 	if node := n.raftNode(); node != nil && v.Monitors() {
 		s, _ := node.Status(ctx) // it asks nobody
 		memberWarnings(s, raise)
+	} else if n.member() != nil && v.Monitors() {
+		shardOperator{n}.warnings(raise)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestCompareDigests(t *testing.T) {
 		"stopped on both": {first: []follow.Checked{table, stopped("9 MiB")}, second: []follow.Checked{table, stopped("8 MiB")}, equal: true},
 		"no answer":       {first: []follow.Checked{table, view}, err: errors.New("down")},
 	} {
-		got := compareDigests(log.Position{Epoch: 1, Sequence: 9}, []memberDigests{{1, c.first, nil}, {2, c.second, c.err}})
+		got := compareDigests(log.Position{Epoch: 1, Sequence: 9}, []memberDigests{{id: 1, relations: c.first}, {id: 2, relations: c.second, err: c.err}})
 		if got.Equal != c.equal || got.Relations != 2 || len(got.Differences) != c.differences || c.differences > 0 && got.Differences[0].Relation != view.Name {
 			t.Errorf("%s: %+v", name, got)
 		}

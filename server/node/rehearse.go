@@ -12,13 +12,13 @@ import (
 // rehearse lets a directory that was not the last writer's catch up as a follower, before it fences that writer. So a start that is refused
 // leaves the other server running, and one that succeeds interrupts writes only briefly.
 func (n *Node) rehearse(ctx context.Context) (err error) {
-	if len(n.config.Brokers) == 0 || n.config.Follow || n.acceptsLoss() {
+	if len(n.config.Brokers) == 0 || n.config.Follow || n.config.sharded() || n.acceptsLoss() {
 		return nil
 	}
 	c := n.config
 	c.Follow = true
 	f := newNode(c, n.slog)
-	f.dir, f.listeners, f.tls = n.dir, n.listeners, n.tls
+	f.dir, f.listeners, f.tls, f.rehearses = n.dir, n.listeners, n.tls, true
 	defer func() { err = errors.Join(err, f.Close()) }()
 	if err := f.openCluster(ctx); errors.Is(err, external.ErrNoDatabase) {
 		return nil

@@ -13,7 +13,6 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/settings"
 )
@@ -132,7 +131,7 @@ func (r *replica) watch(ctx context.Context) error {
 			}
 		}
 	})
-	if f, ok := r.log.(*external.Follower); ok {
+	if f, ok := r.log.(commitsFollower); ok {
 		applying.Go(func() { r.watchCommits(ctx, f) })
 	}
 	for ; ctx.Err() == nil; clock.Sleep(ctx, confirmEvery) {
@@ -154,8 +153,13 @@ func (r *replica) watch(ctx context.Context) error {
 	return nil
 }
 
+// commitsFollower is an external.Follower or an external.Member.
+type commitsFollower interface {
+	ConfirmCommits(context.Context) error
+}
+
 // watchCommits keeps logins possible while producers' records wait for a writer: roles change only in __commits.
-func (r *replica) watchCommits(ctx context.Context, f *external.Follower) {
+func (r *replica) watchCommits(ctx context.Context, f commitsFollower) {
 	for clock.Sleep(ctx, confirmEvery) {
 		if began := time.Now(); since(r.logged.Load()) > 2*confirmEvery && f.ConfirmCommits(ctx) == nil {
 			r.logged.Store(&began)
@@ -187,7 +191,11 @@ func (r *replica) unready() error {
 // alarms raises those of a follower.
 func (r *replica) alarms(raise func(severity, message, hint string)) {
 	if role, _ := r.log.Role(); role.Self != 0 && role.Leader.ID == 0 {
-		raise("error", "the cluster has no leader that this node knows", "Writes need a majority of the voters. `miracledb cluster status` shows which are missing.")
+		hint := "Writes need a majority of the voters. `miracledb cluster status` shows which are missing."
+		if r.n.config.sharded() {
+			hint = noWriterHint
+		}
+		raise("error", "the cluster has no leader that this node knows", hint)
 	}
 	if e, ok := errors.AsType[*errs.Error](r.unready()); ok {
 		raise("error", e.Message, e.Hint)

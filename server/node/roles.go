@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/connectors/postgres"
 	"github.com/miracledb/miracledb/connectors/publish"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/pgwire"
@@ -127,6 +128,9 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 		end(errRoleChanged)
 	})
 	failed := func(err error) {
+		if n.config.sharded() && t.leads { // a writer that is fenced fails its appends first
+			clock.Sleep(lasts, time.Second)
+		}
 		// The log may refuse a write before it announces the next role.
 		if lasts.Err() == nil && (n.replica == nil || !t.leads || !errors.Is(err, log.ErrNotLeader) && !errors.Is(err, log.ErrUndecided)) {
 			fail(err)
@@ -176,6 +180,9 @@ func (n *Node) startTerm(ctx context.Context, t *term) error {
 	steps := []func(context.Context) error{func(ctx context.Context) error { return n.Runner.WaitApplied(ctx, n.Log.End()) }}
 	if t.leads {
 		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.prepareFeeds)
+	}
+	if t.leads && n.config.sharded() {
+		steps = append(steps, n.markSharded, n.storeIdentity)
 	}
 	if log.Recovering(n.recovered) != nil {
 		if t.leads {
@@ -244,7 +251,7 @@ func (n *Node) serveClients(t *term, parts *group) error {
 
 // passOnIfUnfit hands over when another member may be able to continue a publication that this one cannot. It does so once, since none may be.
 func (n *Node) passOnIfUnfit(ctx context.Context) {
-	if !n.config.clustered() {
+	if !n.config.raft() {
 		return
 	}
 	switch unfit := n.publisher.Unfit(ctx); {

@@ -1,9 +1,177 @@
 package node
 
-import "github.com/miracledb/miracledb/log"
+import (
+	"cmp"
+	"context"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/external"
+)
+
+const (
+	// shardedProperty marks a database that a sharded cluster writes. It has the level of the newest writer.
+	shardedProperty = "kafka/sharded"
+	// fitLag is how far behind a member may be to become the writer.
+	fitLag = 5 * time.Second
+	// admitPause is how long produced records wait for a new writer's start before it is asked again.
+	admitPause = 10 * time.Millisecond
+)
 
 // sharded reports whether the node is a member of a sharded cluster over Kafka.
-func (c Config) sharded() bool { return c.ClusterAddress != "" && len(c.Brokers) > 0 }
+func (c Config) sharded() bool { return c.clustered() && len(c.Brokers) > 0 }
 
-// shardMembers lists the members of a sharded cluster by shard, this node among them. Outside one it returns nil. It asks nobody.
-func (n *Node) shardMembers() []log.ShardMember { return nil }
+// raft reports whether the node is a member of a Raft cluster.
+func (c Config) raft() bool { return c.clustered() && len(c.Brokers) == 0 }
+
+// member returns the log of a sharded cluster's node; nil: the node is not one.
+func (n *Node) member() *external.Member {
+	m, _ := n.Log.(*external.Member)
+	return m
+}
+
+// openMember opens the log of a sharded cluster's node.
+func (n *Node) openMember(ctx context.Context, o external.Options) error {
+	self := n.self()
+	self.ID = uint64(max(crc32.ChecksumIEEE([]byte(self.Addresses.Cluster)), 1))
+	var lag lagMeter
+	m, err := external.OpenMember(ctx, o, self, func() bool {
+		return log.Recovering(n.recovered) == nil && log.Recovering(n.term().ready) == nil && n.replica.MayLogIn() == nil &&
+			lag.measure(time.Now(), n.Log.End(), n.Tables.Position()) < fitLag
+	})
+	if err == nil {
+		n.Log, n.external = m, m.Log
+	}
+	return err
+}
+
+// checkShard refuses a directory that was made for another shard, before anything is opened.
+func (d *dataDir) checkShard(shard log.Shard) error {
+	switch was := d.meta.Shard; {
+	case was == shard || was.IsZero() || !d.has("tables"):
+		return nil
+	case shard.IsZero():
+		return errs.New(errs.Invalid, "the data directory %s holds shard %v of a sharded cluster", d.path, was).
+			WithHint("Start it with --brokers, --cluster and --shard %v.", was)
+	default:
+		return errs.New(errs.Invalid, "the data directory %s holds shard %v, and cannot become shard %v", d.path, was, shard).
+			WithHint("Start it with --shard %v, or choose a new directory with --data.", was)
+	}
+}
+
+// takeShard makes the directory remember its shard, unless the node does not fit the database in the Kafka cluster.
+func (n *Node) takeShard() error {
+	marked, shard := n.external.Properties().Values[shardedProperty], n.config.Shard
+	needed, _ := strconv.Atoi(string(marked))
+	switch {
+	case needed > level:
+		return errs.New(errs.Unsupported, "the database is written by a newer release than %s: its level is %d, and this program reads up to %d", n.config.Version, needed, level).
+			WithHint("Start a newer miracledb.")
+	case marked != nil && shard.IsZero() && (!n.config.Follow || n.rehearses):
+		return errs.New(errs.Invalid, "the database is written by a sharded cluster, whose members choose the writer").
+			WithHint("Join it with --cluster and --shard, or start a read replica with --follow.")
+	case n.dir.meta.Shard == shard:
+		return nil
+	case !shard.Whole() && n.dir.has("tables") && slices.ContainsFunc(n.Log.Topics(), func(t log.Topic) bool { return t.Sharded }):
+		return errs.New(errs.Invalid, "the data directory %s holds all rows of the sharded streams, and cannot become shard %v", n.dir.path, shard).
+			WithHint("Start it with --shard 1/1, or choose a new directory with --data.")
+	}
+	if n.dir.meta.Shard, n.dir.meta.Format = shard, FormatVersion; !shard.IsZero() {
+		n.dir.meta.Format = shardedFormat
+	}
+	return n.dir.writeMeta()
+}
+
+// markSharded keeps servers without --cluster, and older releases, from writing the database.
+func (n *Node) markSharded(ctx context.Context) error {
+	return n.term().log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+		if before, _ := strconv.Atoi(string(p.Values[shardedProperty])); before >= level {
+			return nil, nil
+		}
+		return map[string][]byte{shardedProperty: []byte(strconv.Itoa(level))}, nil
+	})
+}
+
+// admits reports whether the sequencer is that of the log's present writer, so that produced records may be ordered.
+func (n *Node) admits() bool {
+	if !n.config.sharded() {
+		return true
+	}
+	role, _ := n.role()
+	t := n.term()
+	return t.leads && t.continues(role) && log.Recovering(t.ready) == nil
+}
+
+// beforeRanges is external.Options.Ranging. The writer does not see which schemas the records name, so it reads all that are registered by now.
+func (n *Node) beforeRanges(ctx context.Context, topic log.TopicID, defined log.Position) error {
+	for log.Recovering(n.recovered) != nil || !n.admits() {
+		if !clock.Sleep(ctx, admitPause) {
+			return ctx.Err()
+		}
+	}
+	if err := n.Runner.WaitApplied(ctx, defined); err != nil {
+		return err
+	}
+	if rel, ok := n.Catalog.Current().ByTopic(topic); !ok || cmp.Or(rel.Options["format"], "json") == "json" {
+		return nil
+	}
+	if _, followed := n.Log.Topic(log.SchemasTopic); !followed && !n.mayAdoptSchemas(ctx) {
+		return nil
+	}
+	return n.loadSchemas(ctx, nil)
+}
+
+// expired is external.Options.Expired. It stops the node before its stores pass records that they need, since its answers would lack them.
+func (n *Node) expired(missing external.Lack, cause *errs.Error) error {
+	if n.Runner == nil || n.Runner.HasApplied(missing.Position) || n.acceptsLoss() {
+		return nil
+	}
+	snap := n.Catalog.Current()
+	if rel, ok := snap.ByTopic(missing.Topic); ok && rel.Retention > 0 && len(snap.Dependents(rel.ID)) == 0 &&
+		missing.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now()) {
+		return nil // their rows have expired too
+	}
+	return cause.WithHint("Start on an empty directory, which copies a running replica of the shard, or on one that `miracledb restore --to-latest` has made. " +
+		"To go on without those records, start once with --brokers-accept-loss.")
+}
+
+// cloneShard fills an empty directory from a running replica of its shard. Without one, the node reads the Kafka cluster from the beginning.
+func (n *Node) cloneShard(ctx context.Context) error {
+	if !n.config.sharded() || n.dir.has("tables") {
+		return nil
+	}
+	defer n.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the node is joining a cluster").WithHint("It answers queries once it has copied the data."))()
+	others, err := n.member().Others(ctx)
+	for _, other := range others {
+		if other.Shard != n.config.Shard {
+			continue
+		}
+		c, failure := n.pullClone(ctx, 0, other.Member)
+		if failure != nil {
+			if ctx.Err() != nil {
+				return failure
+			}
+			n.slog.Warn("a replica of the shard gives no clone", "replica", other.Addresses.Cluster, "error", failure)
+			continue
+		}
+		if c.Shard != n.config.Shard || c.Origin != n.dir.meta.origin {
+			return errs.New(errs.Invalid, "the node at %s holds shard %v of %s, which is not this node's", other.Addresses.Cluster, c.Shard, c.Origin.Log)
+		}
+		if err := n.dir.completeClone(c); err != nil {
+			return err
+		}
+		if err := n.dir.installClone(); err != nil {
+			return err
+		}
+		for err = n.external.ReadCommitted(ctx); err == nil && n.Log.End().Less(c.At); err = n.external.ReadCommitted(ctx) {
+			clock.Sleep(ctx, admitPause) // the markers of the sender's last append are on their way
+		}
+		return err
+	}
+	return err
+}

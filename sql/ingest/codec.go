@@ -127,6 +127,7 @@ type Codec struct {
 	// generated says that the row decoded last has a _rowid made of its place.
 	generated bool
 	retried   []Retried
+	placement placement
 	canonical []byte // scratch
 	it        record.Iterator
 }
@@ -137,7 +138,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	if rules == nil {
 		rules = &Rules{}
 	}
-	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.HasID(rel), format: formatOf(rel.Options["format"])}
+	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.HasID(rel), placement: placementOf(rel), format: formatOf(rel.Options["format"])}
 	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: releasedText}
 	for i, col := range rel.Columns {
 		switch {
@@ -229,7 +230,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decod
 			return nil
 		}
 		if reason == "" {
-			reason = c.misplaced(row, r.Key, at)
+			reason = cmp.Or(c.misplaced(row, r.Key, at), c.placement.fault(row, at.Partition))
 		}
 		if reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
@@ -278,6 +279,9 @@ func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults 
 			row, reason = c.mapped.direct(&r, at)
 		default:
 			row, reason = c.released.direct(&r, at)
+		}
+		if reason == "" && row != nil {
+			reason = c.placement.fault(row, at.Partition)
 		}
 		if reason != "" {
 			faults = append(faults, NewFault(index, r, reason))

@@ -40,6 +40,9 @@ type shape struct {
 	rel    *catalog.Relation
 	schema *row.Schema
 	json   *jsonrow.Encoder
+	// shardKey is the column by which the rows of a sharded stream are placed in shardPartitions partitions; -1: none.
+	shardKey        int
+	shardPartitions int32
 	// keyFormat and partitioner are those of a table; "" are the defaults.
 	keyFormat, partitioner string
 	// carried and carriedKey are the columns that valuesHeader has of a row and of a tombstone.
@@ -54,7 +57,8 @@ func shapeOf(rel *catalog.Relation) *shape {
 	s := slot.Load()
 	if s == nil || s.rel != rel {
 		schema := rel.RowSchema()
-		s = &shape{rel, schema, jsonrow.NewEncoder(schema), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema)}
+		shardKey, _ := rel.ShardKey()
+		s = &shape{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema)}
 		if s.keyFormat != "" { // Committed reads only canonical keys
 			s.carriedKey = schema.Key
 		}
@@ -148,6 +152,10 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	}
 	p := log.Partition{Topic: rel.Topic}
 	p.Index = PartitionBy(s.partitioner, recordKey, e.width)
+	if s.shardKey >= 0 && r != nil {
+		e.key = AppendShardKey(e.key[:0], s.schema.Columns[s.shardKey].Type, r[s.shardKey])
+		recordKey, p.Index = e.key, PartitionOf(e.key, s.shardPartitions)
+	}
 	if r != nil {
 		e.buf = s.json.AppendJSON(e.buf[:0], r)
 		value = e.buf

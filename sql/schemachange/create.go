@@ -143,6 +143,13 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 	if err := d.followExisting(rel, topic); err != nil {
 		return err
 	}
+	var before *log.Topic
+	if ok {
+		before = &t
+	}
+	if err := d.shardTopic(rel, topic, before); err != nil {
+		return err
+	}
 	if rel.Kind == catalog.Table {
 		// Its records are the rows, so neither age nor size removes any.
 		topic.Config = maps.Clone(topic.Config)

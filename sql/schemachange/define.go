@@ -69,6 +69,9 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.keepsReferred(r.Relation); err != nil {
 			return err
 		}
+		if err := d.keepsShards(r); err != nil {
+			return err
+		}
 		if err := d.mayShadow(r.Relation); err != nil {
 			return err
 		}

@@ -60,6 +60,11 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	if err := d.follow(old, next); err != nil {
 		return err
 	}
+	if hasRecords(old) && (st.Rewrites() || formatOf(old) != formatOf(next)) {
+		if err := s.snapshot().RefuseSharded(old, "an ALTER TABLE that writes all rows again"); err != nil {
+			return err
+		}
+	}
 	if hasRecords(old) && formatOf(old) != formatOf(next) {
 		if err := d.redeclare(ctx, old, next); err != nil {
 			return err

@@ -59,7 +59,7 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{options: o, dir: t.TempDir(), network: network, subnet: fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256))}
+	c := &Cluster{options: o, dir: t.TempDir(), network: network, subnet: newSubnet()}
 	t.Cleanup(func() { c.end(t) })
 	c.Add(t, false).Await(t)
 	for range cmp.Or(o.Voters, 3) - 1 {
@@ -84,9 +84,24 @@ func (c *Cluster) Add(t testing.TB, follows bool) *Member {
 	if i < len(c.options.Data) {
 		s.Data = c.options.Data[i]
 	}
+	for _, other := range c.Members {
+		s.Join = append(s.Join, other.Cluster)
+	}
+	m := newMember(t, s, fmt.Sprint(c.subnet, i+1))
+	c.network.change(func() { c.network.mu.members[m.Cluster] = true })
+	m.Start(t)
+	c.Members = append(c.Members, m)
+	return m
+}
+
+func newSubnet() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256)) }
+
+// newMember gives a member free ports of a host.
+func newMember(t testing.TB, s memberSpec, host string) *Member {
+	t.Helper()
 	var reserved []net.Listener
 	for _, address := range []*string{&s.Cluster, &s.Kafka, &s.PG, &s.HTTP, &s.Control} {
-		ln, err := net.Listen("tcp", fmt.Sprint(c.subnet, i+1, ":0"))
+		ln, err := net.Listen("tcp", host+":0")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,25 +110,23 @@ func (c *Cluster) Add(t testing.TB, follows bool) *Member {
 	for _, ln := range reserved {
 		_ = ln.Close()
 	}
-	for _, other := range c.Members {
-		s.Join = append(s.Join, other.Cluster)
-	}
-	c.network.change(func() { c.network.mu.members[s.Cluster] = true })
-	m := &Member{Process: &Process{Kafka: s.Kafka, PG: s.PG, HTTP: s.HTTP, dir: s.Data}, Data: s.Data, Cluster: s.Cluster, spec: s}
-	m.Start(t)
-	c.Members = append(c.Members, m)
-	return m
+	return &Member{Process: &Process{Kafka: s.Kafka, PG: s.PG, HTTP: s.HTTP, dir: s.Data}, Data: s.Data, Cluster: s.Cluster, spec: s}
 }
 
 // Leader waits for a member that takes writes, and that a majority confirms.
-func (c *Cluster) Leader(t testing.TB) (leader *Member) {
+func (c *Cluster) Leader(t testing.TB) *Member {
+	t.Helper()
+	return awaitLeader(t, c.Members)
+}
+
+func awaitLeader(t testing.TB, members []*Member) (leader *Member) {
 	t.Helper()
 	Until(t, "a leader", func() bool {
-		i := slices.IndexFunc(c.Members, func(m *Member) bool {
+		i := slices.IndexFunc(members, func(m *Member) bool {
 			return m.Running() && m.View().Leads && get(m.spec.Control, "/confirm", probePatience, nil) == nil && get(m.HTTP, "/readyz?leader", probePatience, nil) == nil
 		})
 		if i >= 0 {
-			leader = c.Members[i]
+			leader = members[i]
 		}
 		return i >= 0
 	})
@@ -219,16 +232,19 @@ func (c *Cluster) Check(t testing.TB) {
 	}
 }
 
+// killAll also shows what the members have logged if the test has failed.
+func killAll(t testing.TB, members []*Member) {
+	for _, m := range members {
+		if m.Kill(); t.Failed() {
+			messages := m.Messages()
+			t.Logf("the %v has logged:\n%s", m, messages[max(0, len(messages)-6000):])
+		}
+	}
+}
+
 func (c *Cluster) end(t testing.TB) {
 	defer c.network.close()
-	defer func() {
-		for _, m := range c.Members {
-			if m.Kill(); t.Failed() {
-				messages := m.Messages()
-				t.Logf("the %v has logged:\n%s", m, messages[max(0, len(messages)-6000):])
-			}
-		}
-	}()
+	defer killAll(t, c.Members)
 	if !t.Failed() && !t.Skipped() {
 		c.Check(t)
 	}

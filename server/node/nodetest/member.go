@@ -30,6 +30,10 @@ type memberSpec struct {
 	Join                              []string
 	Follow                            bool
 	Variant                           Variant
+	// Those of a sharded cluster.
+	Brokers []string
+	Name    string
+	Shard   log.Shard `json:",omitzero"`
 }
 
 // Variant names a change of the members' configuration.
@@ -180,11 +184,18 @@ func serveMember(text string) error {
 	at := func(address string) node.Address { return node.Address{HostPort: address, Asked: true} }
 	c := node.Config{Data: spec.Data, Kafka: at(spec.Kafka), PG: at(spec.PG), HTTP: at(spec.HTTP), MCPWrites: true,
 		ClusterAddress: spec.Cluster, Join: spec.Join, Follow: spec.Follow, ClusterDial: dialThrough(spec.Proxy, spec.Cluster)}
+	if spec.Brokers != nil {
+		c.Brokers, c.Cluster.Name, c.Shard, c.Kafka, c.ClusterDial = spec.Brokers, spec.Name, spec.Shard, node.Address{}, nil
+	}
 	spill(&c)
 	variants[spec.Variant](&c)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	return node.Serve(ctx, c, slog.Default(), func(n *node.Node) error { return runMember(ctx, n, spec.Control) })
+	err = node.Serve(ctx, c, slog.Default(), func(n *node.Node) error { return runMember(ctx, n, spec.Control) })
+	if err != nil {
+		slog.Error("ended", "error", err, "hint", node.Hint(err))
+	}
+	return err
 }
 
 func runMember(ctx context.Context, n *node.Node, control string) error {
@@ -210,6 +221,25 @@ func controls(n *node.Node) http.Handler {
 			return v, nil
 		},
 		"/confirm": func(r *http.Request) (any, error) { return l.Confirm(r.Context()) },
+		"/stored": func(r *http.Request) (any, error) {
+			at, err := l.Confirm(r.Context())
+			if err != nil {
+				return nil, err
+			}
+			held, err := n.Versions.Acquire(r.Context(), at)
+			if err != nil {
+				return nil, err
+			}
+			defer func() { _ = held.Release() }()
+			rel, ok := held.Value.Catalog.Lookup("public", r.FormValue("relation"))
+			if !ok {
+				return nil, errors.New("there is no such relation")
+			}
+			if stored, ok := held.Value.Columnar.Relation(rel.ID); ok {
+				return stored.Rows, nil
+			}
+			return 0, nil
+		},
 		"/check": func(r *http.Request) (any, error) {
 			at, err := n.Runner.Check(r.Context())
 			return at.String(), err

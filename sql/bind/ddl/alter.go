@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -383,7 +384,7 @@ func (x *alteration) dropConstraint(c *pg.AlterTableCmd) (bool, error) {
 }
 
 // fixedOptions are those that say what the topic holds: they stay as the table was created.
-var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption}
+var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption, catalog.ShardKeyOption}
 
 func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	list := c.Def.GetList().GetItems()
@@ -458,7 +459,7 @@ func (x *alteration) finishAlter() error {
 			return err
 		}
 	}
-	return parse.WithoutPosition(eventTime(x.rel))
+	return parse.WithoutPosition(cmp.Or(shardKey(x.rel), eventTime(x.rel)))
 }
 
 // rekey gives a table that has lost its primary key the hidden one, and takes that from one that has got a key.

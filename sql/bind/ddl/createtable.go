@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -150,7 +151,10 @@ func (a *checker) complete(rel *catalog.Relation) error {
 	if err := putInForce(rel, rel.Options); err != nil {
 		return err
 	}
-	return eventTime(rel)
+	if i, ok := rel.ShardKey(); ok { // as a primary key's
+		rel.Columns[i].NotNull = true
+	}
+	return cmp.Or(shardKey(rel), eventTime(rel))
 }
 
 // definition gathers the columns and constraints of a table that is created or altered.

@@ -48,21 +48,22 @@ const maxPartitions = 10000
 
 // relationOptions are what WITH (…) takes of a relation: options of our own, and PostgreSQL's storage options, which change nothing here.
 var relationOptions = withMapping(map[string]option{
-	catalog.KeepTopic:   {kind: optionBool, kinds: tables},
-	"append_only":       {kind: optionBool, kinds: tables},
-	"topic":             {kind: optionText, kinds: tables},
-	"format":            {kind: optionText, values: []string{"json", "avro", "protobuf"}, kinds: tables},
-	"partitions":        {kind: optionCount, max: maxPartitions, kinds: tables},
-	"event_time":        {kind: optionColumn, kinds: streamOnly},
-	"watermark":         {kind: optionInterval, kinds: streamOnly},
-	"idle_timeout":      {kind: optionInterval, kinds: streamOnly},
-	"max_future":        {kind: optionInterval, kinds: streamOnly},
-	"on_fault":          {kind: optionText, values: []string{"reject", "refuse"}, kinds: stored},
-	"retention":         {kind: optionInterval, kinds: stored},
-	"emit":              {kind: optionText, values: []string{"on_change", "on_window_close"}, kinds: viewOnly},
-	timeZoneOption:      {kind: optionText, kinds: viewOnly},
-	"fillfactor":        {kind: optionIgnored, kinds: stored},
-	catalog.CheckOption: {kind: optionText, values: []string{"local", "cascaded"}, kinds: []catalog.Kind{catalog.View}},
+	catalog.KeepTopic:      {kind: optionBool, kinds: tables},
+	"append_only":          {kind: optionBool, kinds: tables},
+	"topic":                {kind: optionText, kinds: tables},
+	"format":               {kind: optionText, values: []string{"json", "avro", "protobuf"}, kinds: tables},
+	"partitions":           {kind: optionCount, max: maxPartitions, kinds: tables},
+	catalog.ShardKeyOption: {kind: optionColumn, kinds: streamOnly},
+	"event_time":           {kind: optionColumn, kinds: streamOnly},
+	"watermark":            {kind: optionInterval, kinds: streamOnly},
+	"idle_timeout":         {kind: optionInterval, kinds: streamOnly},
+	"max_future":           {kind: optionInterval, kinds: streamOnly},
+	"on_fault":             {kind: optionText, values: []string{"reject", "refuse"}, kinds: stored},
+	"retention":            {kind: optionInterval, kinds: stored},
+	"emit":                 {kind: optionText, values: []string{"on_change", "on_window_close"}, kinds: viewOnly},
+	timeZoneOption:         {kind: optionText, kinds: viewOnly},
+	"fillfactor":           {kind: optionIgnored, kinds: stored},
+	catalog.CheckOption:    {kind: optionText, values: []string{"local", "cascaded"}, kinds: []catalog.Kind{catalog.View}},
 	// About what users may see: there are none to hide rows from.
 	"security_barrier": {kind: optionBool, kinds: []catalog.Kind{catalog.View}},
 	"security_invoker": {kind: optionBool, kinds: []catalog.Kind{catalog.View}},
@@ -88,6 +89,9 @@ func (a *checker) optionsOf(list []*pg.Node, kind catalog.Kind) (map[string]stri
 		}
 		if _, again := out[d.Defname]; again {
 			return nil, errs.SQL(codes.InvalidParameterValue, "parameter %q specified more than once", d.Defname)
+		}
+		if d.Defname == catalog.ShardKeyOption && kind == catalog.Table {
+			return nil, errs.SQL(codes.FeatureNotSupported, "a table cannot be sharded").WithHint("Add append_only: only streams have a shard_key, and every node holds all tables.")
 		}
 		if !slices.Contains(known.kinds, kind) {
 			return nil, errs.SQL(codes.InvalidParameterValue, "parameter %q does not apply to a %s", d.Defname, kind)

@@ -95,8 +95,10 @@ func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
 // renameIn gives a column another name. Records may go on using the old one.
 func renameIn(r *catalog.Relation, i int, name string) {
 	c := &r.Columns[i]
-	if r.Options["event_time"] == c.Name {
-		r.Options["event_time"] = name
+	for _, option := range []string{"event_time", catalog.ShardKeyOption} {
+		if r.Options[option] == c.Name {
+			r.Options[option] = name
+		}
 	}
 	if r.Kind == catalog.Table || r.Kind == catalog.Stream {
 		c.Former = slices.DeleteFunc(append(slices.Clone(c.Former), c.Name), func(was string) bool { return was == name })

@@ -1,0 +1,295 @@
+package external
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+)
+
+// The writer does not fetch the records that producers write to a sharded topic. It asks for the partitions' stable offsets, and an
+// append names the new ranges.
+const (
+	// rangeEvery is the time between two such questions.
+	rangeEvery = 50 * time.Millisecond
+	// rangeBytes is about what one append gives each shard. The size of records is learned from those that this node reads, and
+	// firstOffsets is the bound until then.
+	rangeBytes   = int64(8 * limit.MiB)
+	firstOffsets = 512
+	leastOffsets = 8
+	mostOffsets  = 1 << 16
+	// rangesAhead bounds the appends of a backlog that this node has not read, since its own writes wait behind them.
+	rangesAhead = 3
+)
+
+// ranger holds the stable offsets of sharded topics for the writer.
+type ranger struct {
+	// read is the highest sequence after which somebody has asked for appends.
+	read atomic.Uint64
+	// waits is set while the writer waits for that.
+	waits atomic.Bool
+	mu    struct {
+		sync.Mutex
+		stable map[log.Partition]int64
+		sizes  map[log.TopicID]int64 // bytes of an offset
+		faults map[log.TopicID]rangeFault
+		// held are the stable offsets that a transaction has kept below the end for longer than markerWait.
+		held map[log.Partition]int64
+	}
+}
+
+type rangeFault struct {
+	err   error
+	since time.Time
+}
+
+func (r *ranger) init() {
+	r.mu.stable, r.mu.sizes, r.mu.faults, r.mu.held = map[log.Partition]int64{}, map[log.TopicID]int64{}, map[log.TopicID]rangeFault{}, map[log.Partition]int64{}
+}
+
+// sharded returns the sharded ones of some topics; without topics, all.
+func (l *Log) sharded(ids ...log.TopicID) (out []log.Topic) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for id, t := range l.mu.topics.ByID {
+		if t.Sharded && (len(ids) == 0 || slices.Contains(ids, id)) {
+			out = append(out, *t)
+		}
+	}
+	return out
+}
+
+func (l *Log) isSharded(id log.TopicID) bool {
+	t, _ := l.TopicByID(id)
+	return t.Sharded
+}
+
+// listOffsets returns an offset of each partition that the cluster has of a topic.
+func (l *Log) listOffsets(ctx context.Context, t log.Topic, list func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[log.Partition]int64, error) {
+	b, err := l.binding(log.Partition{Topic: t.ID})
+	if err = cmp.Or(err, l.unreadable(b, nil)); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	all, err := list(ctx, b.Name)
+	out := map[log.Partition]int64{}
+	for index, o := range all[b.Name] {
+		if o.Err == nil {
+			out[log.Partition{Topic: t.ID, Index: index}] = o.Offset
+		}
+	}
+	if err = cmp.Or(err, all.Error()); isUnknown(err) {
+		signal(l.look)
+	}
+	return out, cmp.Or(l.unreadable(b, err), err)
+}
+
+// watchRanges follows the stable offsets until ctx ends.
+func (l *Log) watchRanges(ctx context.Context) {
+	for clock.Sleep(ctx, rangeEvery) {
+		for _, t := range l.sharded() {
+			l.ranger.fail(t.ID, l.findRanges(ctx, t))
+		}
+	}
+}
+
+// findRanges gives the writer the stable offsets of a topic's partitions. Those that answer do not wait for the others.
+func (l *Log) findRanges(ctx context.Context, t log.Topic) error {
+	stable, fault := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
+	for p, offset := range stable {
+		ps, _, err := l.state(p)
+		switch {
+		case err != nil && l.opts.Grown != nil: // producers may place keys by the new number already, so the definition comes first
+			signal(l.look)
+			return errs.New(errs.Unavailable, "its new partition %d is not declared yet", p.Index)
+		case offset < ps.Ranged:
+			fault = errs.New(errs.Unavailable, "partition %d has lost its records from offset %d on, and new ones below offset %d are not read", p.Index, offset, ps.Ranged)
+		}
+		if err != nil || offset <= ps.Ranged {
+			delete(stable, p)
+		}
+	}
+	if len(stable) == 0 {
+		return fault
+	}
+	if l.opts.Ranging != nil {
+		if err := l.opts.Ranging(ctx, t.ID, l.defined()); err != nil {
+			return err
+		}
+	}
+	l.ranger.mu.Lock()
+	defer l.ranger.mu.Unlock()
+	maps.Copy(l.ranger.mu.stable, stable)
+	signal(l.queue.wake)
+	return fault
+}
+
+func (r *ranger) fail(topic log.TopicID, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if before, failed := r.mu.faults[topic]; err == nil {
+		delete(r.mu.faults, topic)
+	} else if failed {
+		r.mu.faults[topic] = rangeFault{err, before.since}
+	} else {
+		r.mu.faults[topic] = rangeFault{err, time.Now()}
+	}
+}
+
+// fault returns why a topic's ranges have not been found for some time.
+func (r *ranger) fault(t log.Topic) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if f, ok := r.mu.faults[t.ID]; ok && time.Since(f.since) > answerTime {
+		return errs.New(errs.Unavailable, "new records of topic %s cannot be read: %w", t.Name, f.err).WithHint("Check its brokers and ACLs.")
+	}
+	return nil
+}
+
+// measured notes the size of some offsets of a topic. Larger records count at once.
+func (r *ranger) measured(topic log.TopicID, bytes, offsets int64) {
+	if bytes == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.sizes[topic] = max(bytes/offsets, r.mu.sizes[topic]*3/4, 1)
+}
+
+// takeRanges returns the ranges of one append, and whether more are left. Each partition of a backlog advances by the same fraction, which
+// keeps their times close.
+func (l *Log) takeRanges() (refs []ref, more bool) {
+	r, shards := &l.ranger, max(l.opts.Shard.Count, 1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	load, most := map[log.Shard]float64{}, 1.0 // in appends
+	for p, stable := range r.mu.stable {
+		ps, _, err := l.state(p)
+		if err != nil || stable <= ps.Ranged {
+			delete(r.mu.stable, p)
+			continue
+		}
+		offsets, shard := int64(firstOffsets), log.ShardOf(p.Index, shards)
+		if size := r.mu.sizes[p.Topic]; size > 0 {
+			offsets = min(max(rangeBytes/size, leastOffsets), mostOffsets)
+		}
+		load[shard] += float64(stable-ps.Ranged) / float64(offsets)
+		refs, most = append(refs, ref{kind: refRange, partition: p, base: ps.Ranged, count: stable - ps.Ranged}), max(most, load[shard])
+	}
+	for i := range refs {
+		refs[i].count = max(int64(float64(refs[i].count)/most), 1)
+	}
+	slices.SortFunc(refs, func(a, b ref) int {
+		return cmp.Or(slices.Compare(a.partition.Topic[:], b.partition.Topic[:]), cmp.Compare(a.partition.Index, b.partition.Index))
+	})
+	return refs, most > 1
+}
+
+// orderRanges gives the new ranges one Position, and reports whether there were any.
+func (w *writer) orderRanges() bool {
+	read := w.log.ranger.read.Load()
+	w.backlog = slices.DeleteFunc(w.backlog, func(sequence uint64) bool { return sequence <= read })
+	if w.log.ranger.waits.Store(len(w.backlog) >= rangesAhead); len(w.backlog) >= rangesAhead {
+		return false
+	}
+	refs, more := w.log.takeRanges()
+	if len(refs) == 0 {
+		return false
+	}
+	e := &log.Entry{}
+	for _, r := range refs {
+		e.Batches = append(e.Batches, log.PartitionBatch{Partition: r.partition})
+	}
+	if w.order(e, refs, nil); more {
+		w.backlog = append(w.backlog, w.sequence)
+	}
+	return true
+}
+
+// catchUpRanges waits until appends name what producers have committed to sharded topics. strict makes one that cannot be read an error.
+// backlog also waits for the records from before a topic was declared.
+func (l *Log) catchUpRanges(ctx context.Context, topics []log.Topic, strict, backlog bool) error {
+	goals := map[log.Partition]int64{}
+	for _, t := range topics {
+		for {
+			some, err := l.rangeGoals(ctx, t)
+			if maps.Copy(goals, some); err == nil || !l.isSharded(t.ID) {
+				break
+			}
+			if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Denied) {
+				if strict {
+					return err
+				}
+				break
+			}
+			if !clock.Sleep(ctx, faultPause) {
+				return canceled(ctx)
+			}
+		}
+	}
+	for {
+		l.mu.RLock()
+		maps.DeleteFunc(goals, func(p log.Partition, goal int64) bool {
+			ps := l.mu.Partitions[p]
+			return l.mu.topics.ByID[p.Topic] == nil || l.mu.gone[p.Topic] != nil || goal == 0 || ps != nil && (ps.Ranged >= goal || !backlog && ps.Ranged < ps.Adopted)
+		})
+		changed, stopped := l.mu.changed, l.mu.stopped
+		l.mu.RUnlock()
+		if len(goals) == 0 || stopped != nil {
+			return stopped
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return canceled(ctx)
+		}
+	}
+}
+
+// rangeGoals returns stable offsets that cover what is acknowledged. A transaction that is about to end, as the writer's own are, keeps
+// them below that, so it is waited for once.
+func (l *Log) rangeGoals(ctx context.Context, t log.Topic) (map[log.Partition]int64, error) {
+	ends, err := l.listOffsets(ctx, t, l.cluster.admin.ListEndOffsets)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(ends, func(p log.Partition, end int64) bool { ps, _, _ := l.state(p); return end <= ps.Ranged })
+	for began := time.Now(); len(ends) > 0; clock.Sleep(ctx, retryPause) {
+		stable, err := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
+		if err != nil {
+			return nil, err
+		}
+		if l.ranger.settle(ends, stable, time.Since(began)) {
+			break
+		}
+	}
+	return ends, nil
+}
+
+// settle lowers ends to the stable offsets and returns true, unless an open transaction is still worth waiting for.
+func (r *ranger) settle(ends, stable map[log.Partition]int64, waited time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for p, end := range ends {
+		if held, known := r.mu.held[p]; stable[p] < end && waited < markerWait && (!known || held != stable[p] || waited < 2*rangeEvery) {
+			return false
+		}
+	}
+	for p, end := range ends {
+		if delete(r.mu.held, p); stable[p] < end {
+			ends[p], r.mu.held[p] = stable[p], stable[p]
+		}
+	}
+	return true
+}
