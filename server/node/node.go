@@ -26,6 +26,7 @@ import (
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -77,7 +78,8 @@ type Node struct {
 	present     atomic.Pointer[term]
 	replica     *replica // nil: the node is alone
 	temporaries *temporary.Store
-	peers       *peers.Peers // nil outside a cluster
+	shards      *dist.Cluster // nil outside a sharded cluster
+	peers       *peers.Peers  // nil outside a cluster
 	cloning     cloning
 	reports     reports // of a sharded cluster
 	rehearses   bool    // see rehearse
@@ -260,6 +262,7 @@ func newCatalog() *catalog.Catalog {
 func (n *Node) openSQL() (err error) {
 	n.Catalog = newCatalog()
 	n.announceGaps()
+	n.openShards()
 	if err := n.openSchemas(); err != nil {
 		return err
 	}

@@ -50,7 +50,10 @@ func TestGenerated(t *testing.T) {
 
 // generateScript returns a script without answers: one query of each shape, asked again after each round of changes.
 func generateScript(seed uint64) string {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
+	return generateOver(&generator{Rand: rand.New(rand.NewPCG(seed, 0))}, seed)
+}
+
+func generateOver(g *generator, seed uint64) string {
 	var b strings.Builder
 	step := func(directive string, lines ...string) {
 		fmt.Fprintf(&b, "%s\n%s\n----\n\n", directive, strings.Join(lines, "\n"))
@@ -59,10 +62,15 @@ func generateScript(seed uint64) string {
 	step("exec", "SET timezone = '"+[]string{"UTC", "UTC", "Europe/Berlin"}[seed%3]+"'", "CREATE TYPE mood AS ENUM ('sad', 'ok', 'glad')",
 		"CREATE TABLE a (id int PRIMARY KEY, "+definitions+")", "CREATE TABLE b (id int PRIMARY KEY, "+definitions+")",
 		g.query("CREATE INDEX ON b ({k, |}{col})", 0))
-	events := "CREATE TABLE events (id int, " + definitions + ")"
-	step("exec skip=postgres why=(it has no streams)", events+" WITH (append_only)")
-	step("exec skip=(row, memory, segments, view, replay) why=(they have a stream)", events)
-	step("exec", g.insert(12, "a", "b", "events")...)
+	for i, name := range g.streams() {
+		stream, options := "CREATE TABLE "+name+" (id int, "+definitions+")", "append_only"
+		if g.sharded { // both by the column of most joins, or one by another
+			options += ", partitions = 5, shard_key = '" + []string{"k", "k", "id"}[uint64(i)*(seed+1)%3] + "'"
+		}
+		step("exec skip=postgres why=(it has no streams)", stream+" WITH ("+options+")")
+		step("exec skip=(row, memory, segments, view, replay) why=(they have a stream)", stream)
+	}
+	step("exec", g.insert(12)...)
 	var queries []string
 	for _, shape := range shapes {
 		queries = append(queries, g.query(shape.template, g.IntN(3))+" /* "+shape.name+" */")

@@ -108,6 +108,15 @@ var shapes = []struct{ name, template string }{
 type generator struct {
 	*rand.Rand
 	lastID int
+	// sharded makes most relations sharded streams, whose column k is never NULL.
+	sharded bool
+}
+
+func (g *generator) streams() []string {
+	if g.sharded {
+		return []string{"events", "others"}
+	}
+	return []string{"events"}
 }
 
 func pick[T any](g *generator, list []T) T { return list[g.IntN(len(list))] }
@@ -145,6 +154,9 @@ func (g *generator) fill(p string, depth int, named map[string]column) string {
 	switch kind {
 	case "rel":
 		if depth == 0 || g.IntN(2) == 0 {
+			if g.sharded {
+				return pick(g, []string{"a", "events", "events", "others"})
+			}
 			return pick(g, []string{"a", "a", "b", "b", "events"})
 		}
 		return "(" + g.expand(pick(g, relations), depth-1) + ")"
@@ -177,12 +189,17 @@ func eachColumn(f func(column) string) string {
 	return strings.Join(list, ", ")
 }
 
-// insert adds the same new ids to each table.
-func (g *generator) insert(rows int, tables ...string) (statements []string) {
-	for _, table := range tables {
+// insert adds the same new ids to each table and stream.
+func (g *generator) insert(rows int) (statements []string) {
+	for _, table := range append([]string{"a", "b"}, g.streams()...) {
 		list := make([]string, rows)
 		for i := range list {
-			list[i] = fmt.Sprintf("(%d, %s)", g.lastID+1+i, eachColumn(g.value))
+			list[i] = fmt.Sprintf("(%d, %s)", g.lastID+1+i, eachColumn(func(c column) string {
+				if g.sharded && c.name == "k" && len(table) > 1 {
+					return pick(g, strings.Split(c.values, "|"))
+				}
+				return g.value(c)
+			}))
 		}
 		statements = append(statements, "INSERT INTO "+table+" VALUES "+strings.Join(list, ", "))
 	}
@@ -197,5 +214,5 @@ func (g *generator) change() []string {
 		sets := eachColumn(func(c column) string { return c.name + " = " + pick(g, []string{c.name, c.name, g.value(c)}) })
 		statements = append(statements, "UPDATE "+table+" SET "+sets+those, g.query("DELETE FROM "+table+" t WHERE id % 2 = {0|1} AND {test t}", 0))
 	}
-	return append(append(statements, g.insert(2, "a", "b", "events")...), "COMMIT")
+	return append(append(statements, g.insert(2)...), "COMMIT")
 }
