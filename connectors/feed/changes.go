@@ -116,7 +116,7 @@ func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (
 // same changes again. Errors: NotFound when they are no longer kept, and what fn returns.
 func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, from Place, fn func(Change) error) error {
 	r, n := &reader{o: &f.o, rel: shape.Relation}, &numbering{shape: shape, place: from, skip: from.Skip, fn: fn}
-	if err := cmp.Or(r.running(v), f.Continues(r.rel, from)); err != nil {
+	if err := cmp.Or(v.Catalog.RefuseSharded(r.rel, "reading changes"), r.running(v), f.Continues(r.rel, from)); err != nil {
 		return err
 	}
 	n.place.Skip = 0

@@ -35,6 +35,9 @@ func (f *Feed) plan(ctx context.Context, user, text string) (*result, log.Positi
 		if err == nil {
 			_, err = follow(query.Relation())
 		}
+		if err == nil {
+			err = before.RefuseSharded(query.Relation(), "a subscription to changes")
+		}
 		if err != nil {
 			return nil, log.Position{}, err
 		}

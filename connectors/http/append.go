@@ -37,7 +37,7 @@ func (k KeyIn) bytes() []byte {
 // recordIn has key and value as answers have them: what was read can be appended.
 type recordIn struct {
 	Topic     string `json:"topic" minLength:"1"`
-	Partition *int32 `json:"partition,omitempty" doc:"default: that of the key's last record if expect names the key, else as Kafka's clients choose it by the key; without a key the first" minimum:"0"`
+	Partition *int32 `json:"partition,omitempty" doc:"default: that of a sharded stream's shard key, or of the key's last record if expect names the key, else as Kafka's clients choose it by the key; without a key the first" minimum:"0"`
 	record.Content
 	Headers   map[string]any `json:"headers,omitempty" doc:"texts by name; a list of them to have a name more than once"`
 	Timestamp time.Time      `json:"timestamp,omitempty" doc:"default: now"`
@@ -86,7 +86,7 @@ func registerAppend(api huma.API, o Options) {
 		Description: "The records are one entry of the log. 409: an expectation does not hold; errors[].value.actual is what does."},
 		func(ctx context.Context, in *appendInput) (*appendOutput, error) {
 			a := appending{may: func(name string) (log.Topic, error) { return o.topic(ctx, name, access.Write) }, log: o.Log, catalog: o.Catalog.Current(),
-				topics: map[string]log.Topic{}, names: map[log.TopicID]string{}, batch: map[log.Partition]int{}}
+				topics: map[string]log.Topic{}, names: map[log.TopicID]string{}, batch: map[log.Partition]int{}, codecs: map[log.TopicID]*ingest.Codec{}}
 			out, err := a.run(ctx, in)
 			if err != nil {
 				return nil, a.failure(err)
@@ -103,7 +103,8 @@ type appending struct {
 	may      func(name string) (log.Topic, error) // finds a topic that may be written
 	topics   map[string]log.Topic
 	names    map[log.TopicID]string
-	batch    map[log.Partition]int // index of the partition's batch
+	batch    map[log.Partition]int         // index of the partition's batch
+	codecs   map[log.TopicID]*ingest.Codec // of sharded streams
 	order    []log.Partition
 	builders []*record.Builder
 }
@@ -184,6 +185,9 @@ func (a *appending) add(r *recordIn) (placeOut, error) {
 	if err != nil {
 		return placeOut{}, err
 	}
+	if r.Partition == nil {
+		p.Index = a.routed(p, record.Record{Key: key, Value: value})
+	}
 	i, known := a.batch[p]
 	if !known {
 		i = len(a.order)
@@ -203,6 +207,25 @@ func (a *appending) add(r *recordIn) (placeOut, error) {
 	}
 	a.builders[i].Add(at.UnixMilli(), key, value, headers...)
 	return placeOut{r.Topic, p.Index, int64(a.builders[i].Count() - 1)}, nil
+}
+
+// routed returns the partition of a record's shard key if the topic is a sharded stream's, and otherwise p's.
+func (a *appending) routed(p log.Partition, r record.Record) int32 {
+	rel, ok := a.catalog.ByTopic(p.Topic)
+	if !ok || !rel.PlacedByKey() {
+		return p.Index
+	}
+	if a.codecs[p.Topic] == nil {
+		codec, err := ingest.New(rel, nil, nil)
+		if err != nil {
+			return p.Index // its records are rejected
+		}
+		a.codecs[p.Topic] = codec
+	}
+	if index, ok := a.codecs[p.Topic].Route(r); ok {
+		return index
+	}
+	return p.Index
 }
 
 func (a *appending) expect(e *expectIn) (log.Expect, error) {

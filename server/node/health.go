@@ -85,6 +85,7 @@ func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
 		n.replica.alarms(raise)
 	}
 	n.clusterAlarms(v, raise)
+	n.shardAlarms(v, raise)
 	n.memberAlarms(ctx, v, raise)
 	n.healthOfDisk(&h)
 	n.disk.alarms(v, raise)

@@ -204,6 +204,16 @@ func (o shardOperator) warnings(raise func(severity, message, hint string)) {
 	}
 }
 
+// shardAlarms names the sharded streams whose topics have got more partitions.
+func (n *Node) shardAlarms(v doorhttp.Viewer, raise func(severity, message, hint string)) {
+	for _, rel := range n.Catalog.Current().Relations() {
+		if _, sharded := rel.ShardKey(); sharded && !rel.PlacedByKey() && v.Sees(rel) {
+			raise("warning", fmt.Sprintf("sharded stream %q was declared with %d partitions, and its topic has %d: rows with one key may be in several shards", rel.Name, rel.ShardPartitions(), rel.Partitions),
+				"No row is lost, but every query now asks all shards. To end that, copy the rows into a new stream.")
+		}
+	}
+}
+
 // shardList prints some shards of one set.
 type shardList []log.Shard
 

@@ -31,6 +31,8 @@ type Committed struct {
 	carried      []int
 	header       row.Row // scratch
 	it           record.Iterator
+	// placement is for the raw records that a transaction may have beside its rows.
+	placement placement
 }
 
 // NewCommitted compiles the reader of one version of a relation.
@@ -44,7 +46,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 			opts.Defaults[i], opts.HasDefault[i] = v, true
 		}
 	}
-	c := &Committed{Relation: rel, text: jsonrow.NewVerbatimDecoder(text, opts), carried: carriedColumns(text)}
+	c := &Committed{Relation: rel, text: jsonrow.NewVerbatimDecoder(text, opts), carried: carriedColumns(text), placement: placementOf(rel)}
 	if len(c.carried) > 0 {
 		beside := &row.Schema{Columns: slices.Clone(text.Columns)}
 		for _, i := range c.carried {
@@ -92,9 +94,13 @@ func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) {
 }
 
 // DecodeColumns implements Reader.
-func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, _ Place) (faults []Fault, err error) {
+func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
 	err = eachRecord(&c.it, batches, func(index int32, r record.Record) error {
-		if borrowed, reason := c.row(r); reason != "" {
+		borrowed, reason := c.row(r)
+		if reason == "" {
+			reason = c.placement.fault(borrowed, at.Partition)
+		}
+		if reason != "" {
 			faults = append(faults, NewFault(index, r, reason))
 		} else {
 			b.AppendRow(borrowed)

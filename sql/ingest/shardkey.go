@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -58,4 +59,18 @@ func (p *placement) fault(r row.Row, partition int32) string {
 			"and the murmur2 partitioner (librdkafka needs partitioner=murmur2_random)", partition, p.key, want, p.partitions)
 	}
 	return ""
+}
+
+// Route returns the partition in which a record becomes a row of the codec's sharded stream. ok is false if it would be rejected in any.
+func (c *Codec) Route(r record.Record) (partition int32, ok bool) {
+	column, sharded := c.Relation.ShardKey()
+	if !sharded || c.mapped == nil {
+		return 0, false
+	}
+	c.mapped.begin(Place{})
+	decoded, _, reason := c.decode(r, Place{})
+	if reason != "" || decoded == nil {
+		return 0, false
+	}
+	return ShardPartition(c.Relation, decoded[column]), true
 }

@@ -18,6 +18,9 @@ func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*r
 	if s.block || s.tx != nil && s.tx.Dirty() {
 		return nil, errs.SQL(codes.ActiveSQLTransaction, "retry_rejected cannot run inside a transaction block")
 	}
+	if err := s.snapshot().RefuseSharded(st.Table, "retry_rejected"); err != nil {
+		return nil, err
+	}
 	repaired, err := s.repairLost(ctx, st.Table)
 	if err != nil {
 		return nil, err
