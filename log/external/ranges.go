@@ -109,11 +109,7 @@ func (l *Log) findRanges(ctx context.Context, t log.Topic) error {
 	stable, fault := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
 	for p, offset := range stable {
 		ps, _, err := l.state(p)
-		switch {
-		case err != nil && l.opts.Grown != nil: // producers may place keys by the new number already, so the definition comes first
-			signal(l.look)
-			return errs.New(errs.Unavailable, "its new partition %d is not declared yet", p.Index)
-		case offset < ps.Ranged:
+		if offset < ps.Ranged {
 			fault = errs.New(errs.Unavailable, "partition %d has lost its records from offset %d on, and new ones below offset %d are not read", p.Index, offset, ps.Ranged)
 		}
 		if err != nil || offset <= ps.Ranged {
@@ -122,6 +118,9 @@ func (l *Log) findRanges(ctx context.Context, t log.Topic) error {
 	}
 	if len(stable) == 0 {
 		return fault
+	}
+	if err := l.awaitsGrowth(ctx, t); err != nil {
+		return err
 	}
 	if l.opts.Ranging != nil {
 		if err := l.opts.Ranging(ctx, t.ID, l.defined()); err != nil {
@@ -133,6 +132,21 @@ func (l *Log) findRanges(ctx context.Context, t log.Topic) error {
 	maps.Copy(l.ranger.mu.stable, stable)
 	signal(l.queue.wake)
 	return fault
+}
+
+// awaitsGrowth fails while the cluster has more partitions of a topic than the log. Producers may have placed the records that were just
+// listed by the new number, so the definition must come first.
+func (l *Log) awaitsGrowth(ctx context.Context, t log.Topic) error {
+	b, err := l.binding(log.Partition{Topic: t.ID})
+	if err != nil || l.opts.Grown == nil {
+		return err
+	}
+	d, err := l.cluster.find(ctx, b.Name)
+	if err == nil && d.partitions > t.Partitions {
+		signal(l.look)
+		return errs.New(errs.Unavailable, "its %d partitions are not declared yet", d.partitions)
+	}
+	return err
 }
 
 func (r *ranger) fail(topic log.TopicID, err error) {

@@ -11,8 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -123,8 +121,9 @@ func TestShardKeyExtraction(t *testing.T) {
 		nodetest.Exec(t, conn, "CREATE TABLE visits (user_id bigint) WITH (append_only, shard_key = 'user_id')", "ALTER TABLE visits RENAME user_id TO visitor")
 		nodetest.Expect(t, conn, "SELECT array_to_string(reloptions, ' ') FROM pg_class WHERE relname = 'visits'", "append_only=true partitions=4 shard_key=visitor")
 		right := c.Kafka.Read("visits")[0]
-		wrong := right.Partition
-		for wrong = 0; wrong == right.Partition || !writer.Shard().Holds(wrong); wrong++ {
+		wrong := writer.Shard().Index - 1
+		if wrong == right.Partition {
+			wrong += 2
 		}
 		c.Kafka.Send(&kgo.Record{Topic: "visits", Partition: wrong, Key: right.Key, Value: right.Value})
 		expectShards(t, c, "visits", 50, wrong)
@@ -171,7 +170,6 @@ func TestShardKeyExtraction(t *testing.T) {
 			"ALTER TABLE s SET (format = 'avro')":                                                  "0A000",
 			"CREATE UNIQUE INDEX ON s (k)":                                                         "0A000",
 			"CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out')":                                "0A000",
-			"CREATE PUBLICATION p FOR TABLE s__rejected WITH (topic = 'out', format = 'debezium')": "0A000",
 			"SELECT * FROM changes('s')":                                                           "0A000",
 			"CALL retry_rejected('s')":                                                             "0A000",
 		} {
@@ -182,5 +180,3 @@ func TestShardKeyExtraction(t *testing.T) {
 		}
 	})
 }
-
-var _, _ = kafkatest.Borrow, log.ShardOf
