@@ -19,6 +19,8 @@ type Figures struct {
 	Seconds         float64 `json:"seconds,omitempty"`
 	// CPU is the processor time that the server with its children took, in seconds: what a busy machine does not change.
 	CPU float64 `json:"cpu_s,omitempty"`
+	// MiB is an amount of data that the case names.
+	MiB float64 `json:"mib,omitempty"`
 }
 
 // Case is one part of a bench.

@@ -16,7 +16,7 @@ import (
 )
 
 func newBench() *cobra.Command {
-	return parent("bench", "Run a benchmark beside its peer", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH(),
+	return parent("bench", "Run a benchmark beside its peer", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchShards(), newBenchTimeseries(), newBenchTPCH(),
 		newBenchNexmark(), newBenchState(), newBenchTPCHViews())
 }
 
@@ -141,8 +141,8 @@ func runBench[O interface{ Validate() error }](cmd *cobra.Command, o *O, told *b
 }
 
 func printBench(cmd *cobra.Command, r *bench.Result) error {
-	t := table{header: []string{r.Bench, "seconds", "events/s", "qps", "p50 ms", "p99 ms", "peak MiB", "cpu s", "peer", "ratio"},
-		right: []bool{false, true, true, true, true, true, true, true, true, true}}
+	t := table{header: []string{r.Bench, "seconds", "events/s", "qps", "p50 ms", "p99 ms", "peak MiB", "cpu s", "MiB", "peer", "ratio"},
+		right: []bool{false, true, true, true, true, true, true, true, true, true, true}}
 	cases := r.Cases
 	if len(cases) == 0 {
 		cases = []bench.Case{{Name: "all", Figures: r.Figures, Peer: r.Peer, Ratio: r.Ratio}}
@@ -152,7 +152,7 @@ func printBench(cmd *cobra.Command, r *bench.Result) error {
 		if c.Peer != nil {
 			peer = number(cmp.Or(c.Peer.Seconds+c.Peer.QPS, c.Peer.EventsPerSecond)) // one of them
 		}
-		t.add(c.Name, number(c.Seconds), number(c.EventsPerSecond), number(c.QPS), number(c.P50), number(c.P99), number(c.PeakRSS), number(c.CPU), peer, number(c.Ratio))
+		t.add(c.Name, number(c.Seconds), number(c.EventsPerSecond), number(c.QPS), number(c.P50), number(c.P99), number(c.PeakRSS), number(c.CPU), number(c.MiB), peer, number(c.Ratio))
 	}
 	out := cmd.OutOrStdout()
 	if err := t.write(out); err != nil {

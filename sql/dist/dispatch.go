@@ -159,9 +159,12 @@ type set struct {
 // sets returns the ways to read some partitions, the best first: complete sets before others, and larger before smaller.
 func (c *Cluster) sets(partitions []int32) (sets []set) {
 	own := c.o.Shard
+	if partitions != nil && len(partitions) == 0 { // no row can pass, but an aggregate of none has a result
+		return []set{{shards: []log.Shard{own}}}
+	}
 	replicas, serving, counts := map[log.Shard][]member{own: {{shard: own}}}, map[log.Shard]bool{own: true}, []int32{own.Count}
 	for _, m := range c.o.Members() {
-		if !m.Self {
+		if !m.Self && !m.Shard.IsZero() {
 			replicas[m.Shard], serving[m.Shard] = append(replicas[m.Shard], member{m.Addresses.Cluster, m.Shard}), serving[m.Shard] || m.Serving
 			counts = append(counts, m.Shard.Count)
 		}
@@ -177,8 +180,6 @@ func (c *Cluster) sets(partitions []int32) (sets []set) {
 			}
 		}
 		switch {
-		case s.shards == nil: // no row can pass, but an aggregate of none has a result
-			return []set{{shards: []log.Shard{own}, replicas: replicas}}
 		case s.complete:
 			sets = append(sets, s)
 		case count == own.Count: // an error names the shard that this node's own set lacks

@@ -93,7 +93,8 @@ func (s *Frame) noteShare(part int, done dist.Share) {
 func (s *Frame) Workers() (lines []string) {
 	slices.SortStableFunc(*s.shares, func(a, b share) int { return cmp.Compare(a.part, b.part) })
 	for _, w := range *s.shares {
-		lines = append(lines, fmt.Sprintf("Worker: part %d, shard %v on %s (%s): %d rows read, %d rows sent", w.part, w.Shard, cmp.Or(w.Address, "this node"), w.Executor, w.Read, w.Sent))
+		lines = append(lines, fmt.Sprintf("Execution of part %d in shard %v by %s (%s): %d rows read, %d rows sent",
+			w.part, w.Shard, cmp.Or(w.Address, "this node"), w.Executor, w.Read, w.Sent))
 	}
 	return lines
 }

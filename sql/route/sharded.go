@@ -47,7 +47,7 @@ func (s *Frame) mayScan(rel *catalog.Relation) error {
 }
 
 func (s *Reader) uncommitted(rel *catalog.Relation) bool {
-	return rel.Replaces == 0 && s.o.Catalog.Current().Version(rel.ID) == 0
+	return rel.Since.IsZero() && rel.Replaces == 0 && s.o.Catalog.Current().Version(rel.ID) == 0
 }
 
 // spreads reports whether this node is the coordinator of a query.
