@@ -21,6 +21,8 @@ type CreateOptions struct {
 	Store Store
 	// ClusterID names the cluster: a repository holds the backups of one.
 	ClusterID string
+	// Shard is the node's: a repository holds the backups of one.
+	Shard log.Shard
 	// Tool names the program in the manifest.
 	Tool string
 	// Full reads the whole log again and writes every block anew. It cuts where the newest backup does, so that this
@@ -57,6 +59,9 @@ func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 	defer func() { err = errors.Join(err, release()) }()
 	now := o.Clock.Now().UTC()
 	m = &Manifest{Summary: Summary{ID: newID(now), ClusterID: o.ClusterID, Tool: o.Tool, Created: now, Covered: now, Paused: o.Paused}, format: manifestFormat}
+	if m.Shard = o.Shard; !m.Shard.IsZero() {
+		m.format = shardFormat
+	}
 	from, err := o.begin(ctx, m)
 	if err != nil {
 		return nil, err
@@ -98,6 +103,10 @@ func (o *CreateOptions) begin(ctx context.Context, m *Manifest) (*origin, error)
 		if prev.ClusterID != o.ClusterID {
 			return nil, errs.New(errs.Conflict, "%s holds backups of cluster %s, this is %s", o.Store.URL(), prev.ClusterID, o.ClusterID).
 				WithHint("Use a repository of its own for each cluster.")
+		}
+		if prev.Shard.String() != o.Shard.String() {
+			return nil, errs.New(errs.Conflict, "%s holds backups of shard %v, this is shard %v", o.Store.URL(), prev.Shard, o.Shard).
+				WithHint("Use a repository of its own for each shard.")
 		}
 	}
 	for _, prev := range whole {

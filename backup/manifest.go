@@ -19,6 +19,8 @@ import (
 const (
 	// Format 1 is the log alone, 2 adds a tar archive of the stores, 3 has an Index and the gaps of its topics.
 	manifestFormat = 3
+	// shardFormat is 3 with a Shard, so that a release without shards does not restore a part as if it were the whole.
+	shardFormat    = 4
 	manifestFolder = "manifests/"
 	manifestSuffix = ".json"
 	// maxManifest bounds one manifest or list: some ten thousand lists, and a million partitions.
@@ -63,6 +65,8 @@ type Summary struct {
 	ClusterID string    `json:"cluster_id"`
 	Tool      string    `json:"tool"` // the program that wrote it
 	Created   time.Time `json:"created"`
+	// Shard is the part of the sharded relations that the backup has; zero: it is not of a sharded cluster.
+	Shard log.Shard `json:"shard,omitzero"`
 	// Previous is the backup whose blocks this one took over; empty: a full one.
 	Previous string `json:"previous,omitempty"`
 	// Timeline names the restore that the log came from last; empty: none. Paused says that the server was a paused copy.
@@ -127,8 +131,8 @@ func decodeManifest(data []byte) (*Manifest, error) {
 	if err := json.Unmarshal(data, &env); err != nil {
 		return nil, errs.New(errs.Corrupt, "no manifest: %w", err)
 	}
-	if env.Format > manifestFormat {
-		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, manifestFormat).
+	if env.Format > shardFormat {
+		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, shardFormat).
 			WithHint("Use a newer miracledb.")
 	}
 	if env.Format < 1 {

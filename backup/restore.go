@@ -52,6 +52,8 @@ type RestoreOptions struct {
 type Result struct {
 	Backup    string `json:"backup"`
 	ClusterID string `json:"cluster_id"`
+	// Shard is the part of the sharded relations that was restored.
+	Shard log.Shard `json:"shard,omitzero"`
 	// Position and Time are the last append's.
 	Position Position  `json:"position"`
 	Time     time.Time `json:"time"`
@@ -97,7 +99,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*Result, error) {
 	if o.WithoutHistory {
 		omitted = p.omitHistory()
 	}
-	r := &Result{Backup: p.manifest.ID, ClusterID: p.manifest.ClusterID, Position: Position{p.at}, Time: p.time, Appends: p.appends(),
+	r := &Result{Backup: p.manifest.ID, ClusterID: p.manifest.ClusterID, Shard: p.manifest.Shard, Position: Position{p.at}, Time: p.time, Appends: p.appends(),
 		Incomplete: p.incomplete, Warnings: p.warnings, Omitted: omitted, DryRun: o.DryRun}
 	if p.base != nil {
 		r.Snapshot = p.base.ID

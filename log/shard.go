@@ -1,7 +1,9 @@
 package log
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -60,4 +62,11 @@ type ShardMember struct {
 	Reachable, Serving bool `json:"-"`
 	// Applied is the Position of its newest version when it last answered.
 	Applied Position `json:"-"`
+}
+
+// SortShardMembers orders members by set, shard and address.
+func SortShardMembers(members []ShardMember) {
+	slices.SortFunc(members, func(a, b ShardMember) int {
+		return cmp.Or(cmp.Compare(a.Shard.Count, b.Shard.Count), cmp.Compare(a.Shard.Index, b.Shard.Index), cmp.Compare(a.Addresses.Cluster, b.Addresses.Cluster))
+	})
 }

@@ -1,7 +1,6 @@
 package external
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -259,12 +258,6 @@ func (c *cluster) members(ctx context.Context, group string) (members []log.Shar
 			members = append(members, c.ShardMember)
 		}
 	}
-	sortMembers(members)
+	log.SortShardMembers(members)
 	return members, g.State == "Stable" || len(g.Members) == 0, nil
-}
-
-func sortMembers(members []log.ShardMember) {
-	slices.SortFunc(members, func(a, b log.ShardMember) int {
-		return cmp.Or(cmp.Compare(a.Shard.Count, b.Shard.Count), cmp.Compare(a.Shard.Index, b.Shard.Index), cmp.Compare(a.Addresses.Cluster, b.Addresses.Cluster))
-	})
 }

@@ -208,7 +208,7 @@ func (m *Member) Shards() []log.ShardMember {
 	for i := range members {
 		members[i].Self, members[i].Writer = members[i].ID == e.self.ID, members[i].ID == e.mu.verdict.Writer.ID
 	}
-	sortMembers(members)
+	log.SortShardMembers(members)
 	return members
 }
 

@@ -41,7 +41,7 @@ func (n *Node) awaitCluster(ctx context.Context, o external.Options) error {
 }
 
 func (n *Node) connectCluster(ctx context.Context, o external.Options) error {
-	if n.config.sharded() {
+	if n.config.kafkaMember() {
 		return n.openMember(ctx, o)
 	}
 	if n.config.Follow {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -24,6 +25,9 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 		return nil, err
 	}
 	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.dir.meta.ClusterID, tool(), n.dir.paused, n.digests
+	if o.Shard = n.config.Shard; n.config.kafkaMember() { // nodes that started together drew ids of their own
+		o.ClusterID = cmp.Or(string(n.external.Properties().Values[clusterIDProperty]), o.ClusterID)
+	}
 	if o.Clock == nil {
 		o.Clock = n.config.Log.Clock
 	}
@@ -60,6 +64,7 @@ func tool() string {
 func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m *backup.Manifest, err error) {
 	err = withStopped(ctx, data, func(l *broker.Broker, d *dataDir) error {
 		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.meta.ClusterID, tool(), d.paused, d.storedDigests(l)
+		o.Shard = d.meta.Shard
 		o.Snapshot = func(ctx context.Context) (*backup.Image, error) {
 			s, err := d.snapshot(ctx, l, o.Clock, d.linkStores)
 			if err != nil {

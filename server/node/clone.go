@@ -69,6 +69,9 @@ func (n *Node) sendClone(ctx context.Context, request []byte, send func([]byte) 
 	if err := log.Recovering(n.recovered); err != nil {
 		return err
 	}
+	if n.config.restoredSet() {
+		return errRestoredSet
+	}
 	release := func() {}
 	if node := n.raftNode(); node != nil {
 		release = sync.OnceFunc(node.Hold())

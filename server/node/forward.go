@@ -63,7 +63,7 @@ func (n *Node) appendOwnAsLeader(ctx context.Context, t *term, name string, batc
 
 // forward sends a batch to the leader, and waits until this node has it too.
 func (n *Node) forward(ctx context.Context, topic string, batch []byte) error {
-	if n.peers == nil {
+	if n.peers == nil || n.config.restoredSet() {
 		return errNoPeers
 	}
 	leader := n.replica.Leader()

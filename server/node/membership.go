@@ -24,8 +24,8 @@ func (c Config) validateMembership() error {
 	}
 	files := c.ClusterTLS
 	anyTLS, wholeTLS := files.Enabled() || files.ClientCA != "", files.Cert != "" && files.Key != "" && files.ClientCA != ""
-	if !c.Shard.IsZero() && !c.sharded() {
-		invalid("--shard needs --brokers and --cluster: only a database in a Kafka cluster is sharded")
+	if !c.Shard.IsZero() && (!c.sharded() || c.restoredSet() && !c.Follow) {
+		invalid("--shard needs --brokers and --cluster: only a database in a Kafka cluster is sharded, and its restored backups are read with --cluster and --follow")
 	}
 	if !c.clustered() {
 		if len(c.Join) > 0 {
@@ -39,7 +39,7 @@ func (c Config) validateMembership() error {
 		}
 		return errors.Join(faults...)
 	}
-	if c.sharded() && len(c.Join) > 0 {
+	if c.kafkaMember() && len(c.Join) > 0 {
 		invalid("--join does not go with --brokers, where the members find each other through Kafka")
 	}
 	if anyTLS && !wholeTLS {

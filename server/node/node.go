@@ -118,7 +118,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 		return nil, err
 	}
 	n.onClose(n.dir.close)
-	if err := n.dir.checkShard(c.Shard); err != nil {
+	if err := cmp.Or(n.dir.checkShard(c.Shard), n.checkRestoredSet()); err != nil {
 		return nil, err
 	}
 	if err := n.openTLS(); err != nil {
@@ -277,7 +277,7 @@ func (n *Node) openSQL() (err error) {
 		markTime = nil // a leader's runner gets the term's handle
 	}
 	n.Runner, err = runner.Open(runner.Options{Replicated: n.replica != nil && (len(n.config.Brokers) == 0 || n.config.sharded()),
-		LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
+		Frozen: n.config.restoredSet(), LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
@@ -414,7 +414,7 @@ func (n *Node) Run(ctx context.Context) error {
 	follow.run("column store", n.Columnar.Run)
 	follow.run("mirrors of views", n.Mirrors.Run)
 	follow.run("views", n.Runner.Run)
-	if n.Runner.Replicated() {
+	if n.Runner.Replicated() && !n.config.restoredSet() {
 		follow.run("features", func(ctx context.Context) error { expr.RunMembers(ctx, n.Log, n.dir.dir(featuresFolder)); return nil })
 	}
 	follow.run("stores", n.awaitFatal)

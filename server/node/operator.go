@@ -40,7 +40,7 @@ type operator struct {
 
 // clusterRoutes is nil outside a cluster.
 func (n *Node) clusterRoutes() doorhttp.Cluster {
-	if n.member() != nil {
+	if n.config.sharded() {
 		return shardOperator{n}
 	}
 	if node := n.raftNode(); node != nil {
@@ -216,7 +216,7 @@ func (n *Node) memberAlarms(ctx context.Context, v doorhttp.Viewer, raise func(s
 	if node := n.raftNode(); node != nil && v.Monitors() {
 		s, _ := node.Status(ctx) // it asks nobody
 		memberWarnings(s, raise)
-	} else if n.member() != nil && v.Monitors() {
+	} else if n.config.sharded() && v.Monitors() {
 		shardOperator{n}.warnings(raise)
 	}
 }

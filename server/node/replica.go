@@ -38,6 +38,8 @@ func (n *Node) openReplica() {
 	l, _ := n.Log.(log.Replicated)
 	if n.config.replicate != nil {
 		l = n.config.replicate(n.Log)
+	} else if n.config.restoredSet() {
+		l = frozenLog{n.Log, n}
 	} else if !n.config.clustered() && !n.config.Follow {
 		return
 	}

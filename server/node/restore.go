@@ -36,7 +36,10 @@ func Restore(ctx context.Context, o backup.RestoreOptions) (*backup.Result, erro
 		return nil
 	}
 	o.Finish = func(folder string, r *backup.Result) error {
-		d, m := dataDir{path: folder}, meta{Format: FormatVersion, ClusterID: r.ClusterID}
+		d, m := dataDir{path: folder}, meta{Format: FormatVersion, ClusterID: r.ClusterID, Shard: r.Shard}
+		if !r.Shard.IsZero() {
+			m.Format = shardedFormat
+		}
 		if d.has(metaName) && o.Target.Latest && r.Omitted == nil {
 			if err := d.readMeta(); err != nil {
 				return err

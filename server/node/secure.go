@@ -38,7 +38,7 @@ func (c Config) validateSecure() error {
 // kafkaListeners are where Kafka clients connect in clear and with TLS. A secure node has one listener: KafkaTLS, or else Kafka.
 func (c Config) kafkaListeners() (plain, encrypted Address) {
 	switch {
-	case len(c.Brokers) > 0: // clients go to the cluster itself
+	case len(c.Brokers) > 0 || c.restoredSet(): // clients go to the cluster itself
 		return Address{}, Address{}
 	case !c.Secure:
 		return c.Kafka, c.KafkaTLS

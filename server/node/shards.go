@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -23,11 +24,14 @@ const (
 	admitPause = 10 * time.Millisecond
 )
 
-// sharded reports whether the node is a member of a sharded cluster over Kafka.
-func (c Config) sharded() bool { return c.clustered() && len(c.Brokers) > 0 }
+// sharded reports whether the node is a member of a sharded cluster: one over Kafka, or a restored one.
+func (c Config) sharded() bool { return c.kafkaMember() || c.restoredSet() }
+
+// kafkaMember reports whether the node is a member of a sharded cluster over Kafka.
+func (c Config) kafkaMember() bool { return c.clustered() && len(c.Brokers) > 0 }
 
 // raft reports whether the node is a member of a Raft cluster.
-func (c Config) raft() bool { return c.clustered() && len(c.Brokers) == 0 }
+func (c Config) raft() bool { return c.clustered() && !c.sharded() }
 
 // member returns the log of a sharded cluster's node; nil: the node is not one.
 func (n *Node) member() *external.Member {
@@ -35,12 +39,18 @@ func (n *Node) member() *external.Member {
 	return m
 }
 
+func memberID(address string) uint64 { return uint64(max(crc32.ChecksumIEEE([]byte(address)), 1)) }
+
+func (n *Node) shardSelf() log.Member {
+	self := n.self()
+	self.ID = memberID(self.Addresses.Cluster)
+	return self
+}
+
 // openMember opens the log of a sharded cluster's node.
 func (n *Node) openMember(ctx context.Context, o external.Options) error {
-	self := n.self()
-	self.ID = uint64(max(crc32.ChecksumIEEE([]byte(self.Addresses.Cluster)), 1))
 	var lag lagMeter
-	m, err := external.OpenMember(ctx, o, self, func() bool {
+	m, err := external.OpenMember(ctx, o, n.shardSelf(), func() bool {
 		return log.Recovering(n.recovered) == nil && log.Recovering(n.term().ready) == nil && n.replica.MayLogIn() == nil &&
 			lag.measure(time.Now(), n.Log.End(), n.Tables.Position()) < fitLag
 	})
@@ -53,8 +63,13 @@ func (n *Node) openMember(ctx context.Context, o external.Options) error {
 // checkShard refuses a directory that was made for another shard, before anything is opened.
 func (d *dataDir) checkShard(shard log.Shard) error {
 	switch was := d.meta.Shard; {
-	case was == shard || was.IsZero() || !d.has("tables"):
+	case was == shard || was.IsZero() || !d.has("tables") && !d.has(backup.LogFolder):
 		return nil
+	case shard.IsZero() && d.has(backup.LogFolder) && was.Whole():
+		return nil // a restored copy of everything
+	case shard.IsZero() && d.has(backup.LogFolder):
+		return errs.New(errs.Invalid, "the data directory %s is a restored backup of shard %v, and lacks the other shards' rows", d.path, was).
+			WithHint("Start it with --cluster, --shard %v, --follow and --join with the other restored shards. After restore --to-latest it can instead rejoin with --brokers.", was)
 	case shard.IsZero():
 		return errs.New(errs.Invalid, "the data directory %s holds shard %v of a sharded cluster", d.path, was).
 			WithHint("Start it with --brokers, --cluster and --shard %v.", was)
@@ -142,7 +157,7 @@ func (n *Node) expired(missing external.Lack, cause *errs.Error) error {
 
 // cloneShard fills an empty directory from a running replica of its shard. Without one, the node reads the Kafka cluster from the beginning.
 func (n *Node) cloneShard(ctx context.Context) error {
-	if !n.config.sharded() || n.dir.has("tables") {
+	if !n.config.kafkaMember() || n.dir.has("tables") {
 		return nil
 	}
 	defer n.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the node is joining a cluster").WithHint("It answers queries once it has copied the data."))()

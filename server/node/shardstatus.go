@@ -32,6 +32,10 @@ type shardReport struct {
 	raft.Report
 	Shard   log.Shard `json:"shard"`
 	Serving bool      `json:"serving"`
+	// Member, ClusterID and End are for restored shards, which have no consumer group.
+	Member    log.Member   `json:"member"`
+	ClusterID string       `json:"cluster_id"`
+	End       log.Position `json:"end"`
 }
 
 // heard is a member's last report, and why the last call has failed.
@@ -52,7 +56,8 @@ type reports struct {
 }
 
 func (n *Node) ownReport(ctx context.Context) shardReport {
-	r := shardReport{Shard: n.config.Shard, Report: raft.Report{Age: n.replica.Age(), Notes: n.memberNotes()}}
+	r := shardReport{Shard: n.config.Shard, Member: n.shardSelf(), ClusterID: n.dir.meta.ClusterID, End: n.Log.End(),
+		Report: raft.Report{Age: n.replica.Age(), Notes: n.memberNotes()}}
 	if log.Recovering(n.recovered) != nil {
 		return r
 	}
@@ -71,7 +76,7 @@ func (n *Node) watchMembers(ctx context.Context) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	for r := &n.reports; ctx.Err() == nil; clock.Sleep(ctx, reportEvery) {
-		members := n.member().Shards()
+		members := n.roster()
 		r.mu.Lock()
 		known := map[uint64]heard{}
 		for _, m := range members {
@@ -95,7 +100,9 @@ func (n *Node) askMember(ctx context.Context, m log.ShardMember) {
 	var err error
 	if m.Self {
 		report = n.ownReport(ctx)
-	} else if err = n.call(ctx, m.Member, reportMethod, nil, &report); err == nil && report.Shard != m.Shard {
+	} else if err = n.call(ctx, m.Member, reportMethod, nil, &report); err == nil && n.config.restoredSet() {
+		err = n.sameRestore(&report)
+	} else if err == nil && report.Shard != m.Shard {
 		err = errs.New(errs.Unavailable, "the node at its address holds shard %v", report.Shard)
 	}
 	r := &n.reports
@@ -114,12 +121,20 @@ func (r *reports) of(id uint64) heard {
 	return r.mu.heard[id]
 }
 
+// roster lists the members, and leaves out how far they are. A restored shard that has not answered yet has the zero Shard.
+func (n *Node) roster() []log.ShardMember {
+	if m := n.member(); m != nil {
+		return m.Shards()
+	}
+	return frozenLog{n.Log, n}.roster()
+}
+
 // shardMembers lists the members of a sharded cluster by shard, this node among them. Outside one it returns nil. It asks nobody.
 func (n *Node) shardMembers() []log.ShardMember {
-	if n.member() == nil {
+	if !n.config.sharded() {
 		return nil
 	}
-	members := n.member().Shards()
+	members := n.roster()
 	for i := range members {
 		m, h := &members[i], n.reports.of(members[i].ID)
 		m.Reachable = m.Self || h.fault == nil && time.Since(h.at) < silentAfter+reportEvery
@@ -133,8 +148,11 @@ type shardOperator struct{ n *Node }
 
 // Status: see doorhttp.Cluster.
 func (o shardOperator) Status(context.Context) (doorhttp.ClusterStatus, error) {
-	term, writer := o.n.member().Writer()
-	out := doorhttp.ClusterStatus{Leader: writer.ID, Term: term, Warnings: []doorhttp.Alarm{}}
+	out, group := doorhttp.ClusterStatus{Warnings: []doorhttp.Alarm{}}, o.n.member()
+	if group != nil {
+		term, writer := group.Writer()
+		out.Term, out.Leader = term, writer.ID
+	}
 	for _, m := range o.n.shardMembers() {
 		h := o.n.reports.of(m.ID)
 		member := doorhttp.ClusterMember{ID: m.ID, Role: raft.RoleFollower, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Shard: m.Shard.String(),
@@ -158,7 +176,7 @@ func (o shardOperator) Status(context.Context) (doorhttp.ClusterStatus, error) {
 	raise := func(severity, message, hint string) {
 		out.Warnings = append(out.Warnings, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
 	}
-	if writer.ID == 0 {
+	if out.Leader == 0 && group != nil {
 		raise("error", "the cluster has no writer that this member knows, so it accepts no writes", noWriterHint)
 	}
 	o.warnings(raise)
@@ -169,8 +187,10 @@ const noWriterHint = "A member without --follow becomes the writer once it has c
 
 // warnings raises what is wrong with members and shards.
 func (o shardOperator) warnings(raise func(severity, message, hint string)) {
-	if err := o.n.member().GroupFault(); err != nil {
-		raise("error", err.Error(), Hint(err))
+	if group := o.n.member(); group != nil {
+		if err := group.GroupFault(); err != nil {
+			raise("error", err.Error(), Hint(err))
+		}
 	}
 	members := o.n.shardMembers()
 	var statuses []raft.MemberStatus
@@ -179,7 +199,7 @@ func (o shardOperator) warnings(raise func(severity, message, hint string)) {
 		s := raft.MemberStatus{Member: m.Member, Reachable: m.Reachable, Report: h.Report}
 		statuses = append(statuses, s)
 		warn := func(hint, format string, args ...any) {
-			raise("warning", fmt.Sprintf("member %d (shard %v) ", m.ID, m.Shard)+fmt.Sprintf(format, args...), hint)
+			raise("warning", fmt.Sprintf("member %d at %s ", m.ID, m.Addresses.Cluster)+fmt.Sprintf(format, args...), hint)
 		}
 		switch {
 		case !m.Reachable:
@@ -239,7 +259,7 @@ func missingShards(members []log.ShardMember) (missing []shardList, complete boo
 	for _, m := range members {
 		counts, served[m.Shard] = append(counts, m.Shard.Count), served[m.Shard] || m.Serving
 	}
-	for _, count := range slices.Compact(counts) {
+	for _, count := range slices.DeleteFunc(slices.Compact(counts), func(count int32) bool { return count == 0 }) {
 		var lacking shardList
 		for i := range count {
 			if s := log.ShardOf(i, count); !served[s] {
@@ -265,6 +285,9 @@ func (shardOperator) Remove(context.Context, uint64) error {
 
 // Check compares the replicas of each shard, and all members in the relations that are not sharded.
 func (o shardOperator) Check(ctx context.Context) (doorhttp.ClusterCheck, error) {
+	if o.n.config.restoredSet() {
+		return doorhttp.ClusterCheck{}, errs.New(errs.Unsupported, "cluster check is not supported on restored shards").WithHint("Use `miracledb backup verify`.")
+	}
 	at, err := o.n.checkCut(ctx, noWriterHint)
 	if err != nil {
 		return doorhttp.ClusterCheck{}, err

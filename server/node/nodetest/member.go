@@ -187,6 +187,9 @@ func serveMember(text string) error {
 	if spec.Brokers != nil {
 		c.Brokers, c.Cluster.Name, c.Shard, c.Kafka, c.ClusterDial = spec.Brokers, spec.Name, spec.Shard, node.Address{}, nil
 	}
+	if spec.Brokers == nil && !spec.Shard.IsZero() {
+		c.Shard, c.ClusterDial = spec.Shard, nil
+	}
 	spill(&c)
 	variants[spec.Variant](&c)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)

@@ -66,6 +66,27 @@ func (c *Sharded) AddOn(t testing.TB, shard, data string) *Member {
 	return m
 }
 
+// StartRestored serves the restored backups of shards 1 to n together, and waits until each answers.
+func StartRestored(t testing.TB, dirs ...string) (nodes []*Member) {
+	t.Helper()
+	subnet, messages := newSubnet(), t.TempDir()
+	var addresses []string
+	for i, dir := range dirs {
+		s := memberSpec{Data: dir, Messages: filepath.Join(messages, fmt.Sprint(i)), Follow: true, Shard: log.ShardOf(int32(i), int32(len(dirs)))}
+		nodes = append(nodes, newMember(t, s, fmt.Sprint(subnet, i+1)))
+		addresses = append(addresses, nodes[i].Cluster)
+	}
+	for _, m := range nodes {
+		m.spec.Join = addresses
+		m.Start(t)
+	}
+	t.Cleanup(func() { killAll(t, nodes) })
+	for _, m := range nodes {
+		m.Await(t)
+	}
+	return nodes
+}
+
 // Running lists the nodes whose processes have not ended.
 func (c *Sharded) Running() []*Member {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(m *Member) bool { return !m.Running() })

@@ -66,6 +66,7 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	if t.Moment.Replicated = a.o.Replicated; !a.o.Replicated {
 		return nil
 	}
+	t.Moment.Shared = a.o.Frozen && last.Position == a.o.Log.End()
 	for _, b := range last.Batches {
 		switch b.Partition.Topic {
 		case log.CatalogTopicID:

@@ -124,7 +124,7 @@ func (f *follower) publishStored() error {
 	if err != nil {
 		return err
 	}
-	f.time.moment.Shared = found && !m.Local
+	f.time.moment.Shared = found && !m.Local || f.o.Frozen && f.pos == f.o.Log.End()
 	if l, ok := f.o.Log.(datedLog); ok {
 		f.time.moment.Now, _ = l.TimeOf(f.pos) // an empty log has no time
 	}

@@ -40,6 +40,8 @@ type Options struct {
 	// Replicated says that other members apply the same log and must give the same answers. The runner then appends only through the handle
 	// that Lead gives it.
 	Replicated bool
+	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut.
+	Frozen bool
 	// MarkTime submits an event that carries the time into a log that is not Replicated, and does not wait for it; nil: another node writes the log.
 	MarkTime func(context.Context) error
 

@@ -1,0 +1,205 @@
+package node_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// expectEqualReplicas runs `cluster check`.
+func expectEqualReplicas(t *testing.T, c *nodetest.Sharded) {
+	t.Helper()
+	if status, answer := askNode(t, c.Running()[0], "POST", "/v1/cluster/check", "{}"); status != 200 || !strings.Contains(answer, `"equal":true`) {
+		t.Errorf("the check gives %d: %s", status, answer)
+	}
+}
+
+// expectEnd checks that a node ends by itself, and what it says.
+func expectEnd(t *testing.T, m *nodetest.Member, message string) {
+	t.Helper()
+	if status := m.Wait(t); status == 0 || !strings.Contains(m.Messages(), message) {
+		t.Errorf("the %v has ended with status %d, and has not said %q:\n%s", m, status, message, m.Messages())
+	}
+}
+
+// insertUntil inserts one row after another into both relations, through whichever node writes, and returns the acknowledged ones.
+func insertUntil(ctx context.Context, nodes []*nodetest.Member) (acknowledged []string) {
+	for i := 0; ctx.Err() == nil; i++ {
+		attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+		if conn, err := pgx.Connect(attempt, nodes[i%len(nodes)].DSN()); err == nil {
+			if _, err = conn.Exec(attempt, fmt.Sprintf("INSERT INTO orders VALUES (%d); INSERT INTO events VALUES (%[1]d, 'sql')", i)); err == nil {
+				acknowledged = append(acknowledged, fmt.Sprint(i))
+			}
+			_ = conn.Close(attempt)
+		}
+		cancel()
+		time.Sleep(20 * time.Millisecond)
+	}
+	return acknowledged
+}
+
+// The subtests share one cluster, and each goes on from the one before.
+func TestShardedCluster(t *testing.T) {
+	c := nodetest.StartSharded(t, "1/2", "2/2")
+	k, total := c.Kafka.Client(), 0
+	nodetest.Exec(t, c.Connect(t), "CREATE TABLE events (user_id int, url text) WITH (append_only, partitions = 8, shard_key = 'user_id')",
+		"CREATE TABLE orders (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW per_user AS SELECT user_id, count(*) AS n FROM events GROUP BY user_id")
+	produce := func(t *testing.T, n int) {
+		produceUsers(t, k, "events", total, total+n)
+		total += n
+	}
+	step := func(name string, f func(*testing.T)) {
+		if !t.Run(name, f) {
+			t.FailNow()
+		}
+	}
+	produce(t, 3000)
+
+	step("a replica is a clone", func(t *testing.T) {
+		for _, shard := range []string{"1/2", "2/2"} {
+			c.Add(t, shard)
+		}
+		c.Await(t)
+		for _, m := range c.Nodes[2:] {
+			if !strings.Contains(m.Messages(), "the clone has arrived") {
+				t.Errorf("the %v is no clone:\n%s", m, m.Messages())
+			}
+		}
+		expectShards(t, c, "events", total)
+		if s := c.Nodes[3].Status(); len(s.Members) != 4 || s.Members[1].Shard != "1/2" || s.Members[2].Shard != "2/2" || s.Members[0].Lag == nil || s.Leader == 0 {
+			t.Errorf("the status is %+v", s)
+		}
+	})
+
+	step("another node writes after a pause, a kill and a stop", func(t *testing.T) { total += testWriterFailover(t, c, produce) })
+
+	var repos []string
+	var before time.Time
+	var rowsBefore int
+	step("backups", func(t *testing.T) {
+		expectShards(t, c, "events", total)
+		before, rowsBefore = time.Now(), total
+		produce(t, 500)
+		for _, shard := range []string{"1/2", "2/2"} {
+			repos = append(repos, filepath.Join(filepath.Dir(c.Nodes[0].Data), "repo"+shard[:1]))
+			for _, m := range c.Holding(shard) { // either replica continues the repository
+				if status, answer := askNode(t, m, "POST", "/v1/backups", fmt.Sprintf(`{"repo": %q}`, repos[len(repos)-1])); status != 200 || strings.Contains(answer, `"error"`) {
+					t.Fatal(status, answer)
+				}
+			}
+		}
+		if _, answer := askNode(t, c.Holding("2/2")[0], "POST", "/v1/backups", fmt.Sprintf(`{"repo": %q}`, repos[0])); !strings.Contains(answer, "holds backups of shard 1/2") {
+			t.Errorf("a backup into another shard's repository gives %s", answer)
+		}
+	})
+
+	step("restored shards are read together", func(t *testing.T) {
+		var dirs []string
+		for _, repo := range repos {
+			dirs = append(dirs, restoreShard(t, repo, backup.Target{Time: before}))
+		}
+		if _, err := node.Open(node.Config{Data: dirs[0]}, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "restored backup of shard 1/2") {
+			t.Fatalf("one shard alone starts with %v", err)
+		}
+		for _, m := range nodetest.StartRestored(t, dirs...) {
+			conn := m.Connect(t)
+			nodetest.Eventually(t, conn, "SELECT count(*), (SELECT sum(n) FROM per_user) FROM events", fmt.Sprintf("%d|%[1]d", rowsBefore))
+			nodetest.Refused(t, conn, "INSERT INTO orders VALUES (-1)", "25006")
+		}
+	})
+
+	step("from two shards to four", func(t *testing.T) {
+		old := c.Running()
+		for _, m := range old[2:] {
+			m.Stop(t)
+		}
+		for i := range 4 {
+			c.Add(t, fmt.Sprintf("%d/4", i+1))
+			produce(t, 100)
+		}
+		c.Await(t)
+		expectShards(t, c, "events", total)
+		for _, m := range old[:2] {
+			m.Stop(t)
+		}
+		nodetest.Exec(t, c.Connect(t), "INSERT INTO events VALUES (1, 'grown')")
+		total++
+		expectShards(t, c, "events", total)
+		expectEqualReplicas(t, c)
+	})
+
+	step("the wrong shard, and expired records", func(t *testing.T) {
+		expectEnd(t, c.AddOn(t, "2/2", c.Nodes[0].Data), "holds shard 1/2, and cannot become shard 2/2")
+		_, err := node.Open(node.Config{Data: t.TempDir(), Brokers: c.Kafka.Brokers, Cluster: node.Cluster{Name: c.Name}, PG: anyPort, HTTP: anyPort}, slog.New(slog.DiscardHandler))
+		if err == nil || !strings.Contains(err.Error(), "written by a sharded cluster") {
+			t.Errorf("a server without --cluster starts with %v", err)
+		}
+		c.Kafka.Cut("events", 0, 5)
+		expectEnd(t, c.Add(t, "1/8"), "has removed records of partition 0 of topic events")
+		restored := c.AddOn(t, "1/2", restoreShard(t, repos[0], backup.Target{Latest: true}))
+		restored.Await(t)
+		if got, want := restored.Stored(t, "events"), c.Holding("1/4")[0].Stored(t, "events")+c.Holding("3/4")[0].Stored(t, "events"); got != want {
+			t.Errorf("the restored shard has %d rows, want %d", got, want)
+		}
+		restored.Kill()
+	})
+}
+
+func restoreShard(t *testing.T, repo string, target backup.Target) string {
+	t.Helper()
+	store, err := backup.Open(repo)
+	if err != nil {
+		t.Fatal(err)
+	}
+	data := filepath.Join(t.TempDir(), "restored")
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: store, Data: data, Target: target}); err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// testWriterFailover returns how many rows SQL has added to events.
+func testWriterFailover(t *testing.T, c *nodetest.Sharded, produce func(*testing.T, int)) (added int) {
+	ctx, stop := context.WithCancel(t.Context())
+	var acknowledged []string
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer stop()
+	writing.Go(func() { acknowledged = insertUntil(ctx, c.Nodes) })
+	for _, how := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL, syscall.SIGTERM} {
+		old, began := c.Writer(t), time.Now()
+		old.Signal(how)
+		produce(t, 200)
+		nodetest.Until(t, "another writer", func() bool { return c.Writer(t) != old })
+		t.Logf("after %v another node writes within %v", how, time.Since(began))
+		if how == syscall.SIGSTOP {
+			old.Signal(syscall.SIGCONT)
+			nodetest.Until(t, "the fenced writer to follow", func() bool { v := old.View(); return v.Self != 0 && !v.Leads })
+		} else {
+			old.Wait(t)
+			old.Start(t)
+		}
+		c.Await(t)
+	}
+	stop()
+	writing.Wait()
+	conn := c.Connect(t)
+	nodetest.Expect(t, conn, fmt.Sprintf("SELECT count(*), count(*) > 0 FROM orders WHERE id = ANY ('{%s}')", strings.Join(acknowledged, ",")), fmt.Sprint(len(acknowledged), "|t"))
+	expectEqualReplicas(t, c)
+	if err := conn.QueryRow(t.Context(), "SELECT count(*) FROM orders").Scan(&added); err != nil {
+		t.Fatal(err)
+	}
+	return added
+}
