@@ -18,6 +18,8 @@ type SharedLog interface {
 	Undeclared(ctx context.Context) ([]ClusterTopic, error)
 	// Peek returns a topic of the cluster, and a Log from which its committed records can be read. They have no Positions. Errors: NotFound, Denied.
 	Peek(ctx context.Context, name string) (Log, Topic, error)
+	// Holds reports whether entries have a partition's records: not if its topic is Sharded and it belongs to another Shard.
+	Holds(Partition) bool
 	// LargestBatch is the size in bytes of the largest batch that a topic takes.
 	LargestBatch(TopicID) int
 }

@@ -39,7 +39,7 @@ func FuzzCommit(f *testing.F) {
 		if err != nil {
 			return
 		}
-		c.version = formatVersion
+		c.version = c.encode(nil)[0]
 		again, err := decodeCommit(c.encode(nil))
 		if err != nil || !reflect.DeepEqual(again, c) {
 			t.Fatalf("%+v, then %+v, %v", c, again, err)

@@ -74,6 +74,11 @@ func (l *Log) isSharded(id log.TopicID) bool {
 	return t.Sharded
 }
 
+// Holds reports whether this node's entries have the records of a partition.
+func (l *Log) Holds(p log.Partition) bool {
+	return l.opts.Shard.Holds(p.Index) || !l.isSharded(p.Topic)
+}
+
 // listOffsets returns an offset of each partition that the cluster has of a topic.
 func (l *Log) listOffsets(ctx context.Context, t log.Topic, list func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[log.Partition]int64, error) {
 	b, err := l.binding(log.Partition{Topic: t.ID})

@@ -143,14 +143,12 @@ func show(b record.Batch, r ref, from, to int64) ([]byte, error) {
 	case refCommit, refAbort, refPiecesMarker:
 		marker, err := endBatch(r, b)
 		return marker.Batch, err
-	case refRange: // only ReadFrom knows what is committed in it
-		return nil, nil
 	case refUnreadable:
 		return unreadableBatch(b)
 	case refPiece:
 		b.BaseSequence = 0
 		return cut(b, from, to, log.TxnProducer{ID: r.producer})
-	case refForeign:
+	case refForeign, refRange:
 		return cut(b, from, to, producerOf(b))
 	}
 	return cut(b, from, to, log.NoProducer)
@@ -251,7 +249,7 @@ func (h *history) fill(ctx context.Context, e *log.Entry, c *commit) error {
 		return h.log.readRanges(ctx, e, c.refs)
 	}
 	for _, r := range c.refs {
-		if !h.log.opts.Shard.Holds(r.partition.Index) && h.log.isSharded(r.partition.Topic) {
+		if !h.log.Holds(r.partition) {
 			continue
 		}
 		if err := h.add(ctx, e, r); err != nil {

@@ -151,7 +151,7 @@ func (n *Node) settleLacks(ctx context.Context, accepted bool) error {
 	if len(lacking) == 0 && !rebuilt {
 		return nil
 	}
-	if !accepted {
+	if !accepted && !(n.config.kafkaMember() && n.acceptsLossOfShard()) {
 		if err := n.awaitReplacements(ctx, lacking); err != nil {
 			return err
 		}

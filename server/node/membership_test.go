@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/certs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 )
 
@@ -24,7 +25,10 @@ func TestMembershipFlags(t *testing.T) {
 		{node.Config{Follow: true}, "needs a leader"},
 		{node.Config{Join: []string{"127.0.0.1:7400"}}, "--join needs --cluster"},
 		{node.Config{ClusterTLS: files}, "need --cluster"},
-		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}}, "does not go with --brokers"},
+		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}, Shard: log.Shard{Index: 1, Count: 2}}, ""},
+		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}, Join: []string{"127.0.0.1:7401"}}, "does not go with --brokers"},
+		{node.Config{ClusterAddress: "127.0.0.1:7400", Shard: log.Shard{Index: 1, Count: 2}}, "--shard needs --brokers"},
+		{node.Config{Brokers: []string{"k:9092"}, Shard: log.Shard{Index: 1, Count: 2}}, "--shard needs --brokers and --cluster"},
 		{node.Config{ClusterAddress: "db1"}, "is not HOST:PORT"},
 		{node.Config{ClusterAddress: "127.0.0.1:0"}, "is not HOST:PORT"},
 		{node.Config{ClusterAddress: "127.0.0.1:7400", Join: []string{":7401"}}, `--join ":7401" is not HOST:PORT`},

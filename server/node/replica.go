@@ -88,8 +88,12 @@ func (r *replica) Confirm(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil && r.n.external != nil:
+		writer := "the server that runs without --follow"
+		if r.n.config.sharded() {
+			writer = "`miracledb cluster status`"
+		}
 		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest records: the Kafka cluster does not answer, or no writer has ordered them").
-			WithDetail("%v", err).WithHint("Check the server that runs without --follow, or accept older data with SET miracledb.read = session.")
+			WithDetail("%v", err).WithHint("Check %s, or accept older data with SET miracledb.read = session.", writer)
 	case err != nil:
 		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest commits: no leader with a majority has answered").
 			WithDetail("%v", err).WithHint("Connect to another node, or accept older data with SET miracledb.read = session.")

@@ -83,7 +83,7 @@ func (n *Node) openTerm() *term {
 		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
-		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shards: n.shards,
+		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shard: n.config.Shard, Shards: n.shards,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
 		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings(), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {

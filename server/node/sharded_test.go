@@ -93,7 +93,7 @@ func TestShardKeyExtraction(t *testing.T) {
 	t.Run("every way to write", func(t *testing.T) {
 		nodetest.Exec(t, conn, "CREATE TABLE clicks (user_id int, url text) WITH (append_only, partitions = 6, shard_key = 'user_id')",
 			"INSERT INTO clicks VALUES (1, 'a')", "BEGIN; INSERT INTO clicks VALUES (2, 'b'); ROLLBACK")
-		const copied = 150_000 // a bulk
+		const copied = 150_000
 		source := pgx.CopyFromSlice(copied, func(i int) ([]any, error) { return []any{i, "/a/long/path/that/makes/the/transaction/large"}, nil })
 		if _, err := conn.CopyFrom(t.Context(), pgx.Identifier{"clicks"}, []string{"user_id", "url"}, source); err != nil {
 			t.Fatal(err)
@@ -113,6 +113,49 @@ func TestShardKeyExtraction(t *testing.T) {
 			}
 		}
 		expectShards(t, c, "clicks", 1+copied+3+5000+100)
+		nodetest.Expect(t, conn, "SELECT pg_stat_get_live_tuples('clicks'::regclass) BETWEEN 140000 AND 170000", "t")
+
+		// A large transaction of SQL does not wait for a producer's that is open below it.
+		if err := transactional.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		produceUsers(t, transactional, "clicks", 0, 100)
+		nodetest.Exec(t, conn, "INSERT INTO clicks SELECT i, repeat('x', 1000) FROM generate_series(1, 20000) i", "CREATE TABLE copies WITH (append_only, partitions = 4, shard_key = 'k') AS SELECT generate_series(1, 30) AS k")
+		nodetest.Expect(t, conn, "SELECT count(*) FROM clicks", fmt.Sprint(1+copied+3+5000+100+20000))
+		if err := transactional.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
+			t.Fatal(err)
+		}
+		expectShards(t, c, "clicks", 1+copied+3+5000+200+20000)
+		expectShards(t, c, "copies", 30)
+	})
+
+	t.Run("Avro", func(t *testing.T) {
+		schema := `{"schema": "{\"type\": \"record\", \"name\": \"r\", \"fields\": [{\"name\": \"k\", \"type\": \"int\"}]}"}`
+		if status, answer := askNode(t, writer, "POST", "/subjects/framed-value/versions", schema); status != 200 {
+			t.Fatal(status, answer)
+		}
+		nodetest.Exec(t, conn, "CREATE TABLE framed (k int) WITH (append_only, partitions = 4, shard_key = 'k', format = 'avro')")
+		for i := range byte(20) {
+			if err := k.ProduceSync(t.Context(), &kgo.Record{Topic: "framed", Key: fmt.Append(nil, i), Value: []byte{0, 0, 0, 0, 1, 2 * i}}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expectShards(t, c, "framed", 20)
+	})
+
+	t.Run("a stream is dropped before a node has read it", func(t *testing.T) {
+		behind := c.Nodes[0]
+		if behind == writer {
+			behind = c.Nodes[1]
+		}
+		behind.Stop(t)
+		produceUsers(t, k, "clicks", 0, 100)
+		writer.Stored(t, "clicks")
+		nodetest.Exec(t, conn, "INSERT INTO clicks SELECT generate_series(1, 20)", "DROP TABLE clicks",
+			"CREATE TABLE clicks (user_id int) WITH (append_only, partitions = 6, shard_key = 'user_id')", "INSERT INTO clicks SELECT generate_series(1, 20)")
+		behind.Start(t)
+		c.Await(t)
+		expectShards(t, c, "clicks", 20)
 	})
 
 	t.Run("a record in the wrong partition, and added partitions", func(t *testing.T) {
@@ -170,8 +213,10 @@ func TestShardKeyExtraction(t *testing.T) {
 			"ALTER TABLE s SET (format = 'avro')":                                             "0A000",
 			"CREATE UNIQUE INDEX ON s (k)":                                                    "0A000",
 			"CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out')":                           "0A000",
-			"SELECT * FROM changes('s')":                                                      "0A000",
-			"CALL retry_rejected('s')":                                                        "0A000",
+			"TRUNCATE s":                         "0A000",
+			"ALTER TABLE s ALTER n SET NOT NULL": "0A000",
+			"SELECT * FROM changes('s')":         "0A000",
+			"CALL retry_rejected('s')":           "0A000",
 		} {
 			nodetest.Refused(t, conn, statement, state)
 		}

@@ -50,6 +50,8 @@ func insertUntil(ctx context.Context, nodes []*nodetest.Member) (acknowledged []
 	return acknowledged
 }
 
+var acceptLoss = nodetest.NewVariant("accept loss", func(c *node.Config) { c.Cluster.AcceptLoss = true })
+
 // The subtests share one cluster, and each goes on from the one before.
 func TestShardedCluster(t *testing.T) {
 	c := nodetest.StartSharded(t, "1/2", "2/2")
@@ -147,13 +149,24 @@ func TestShardedCluster(t *testing.T) {
 			t.Errorf("a server without --cluster starts with %v", err)
 		}
 		c.Kafka.Cut("events", 0, 5)
-		expectEnd(t, c.Add(t, "1/8"), "has removed records of partition 0 of topic events")
+		expectEnd(t, c.Add(t, "1/8"), "lacks records from offset 0 to before 5 of partition 0")
 		restored := c.AddOn(t, "1/2", restoreShard(t, repos[0], backup.Target{Latest: true}))
 		restored.Await(t)
 		if got, want := restored.Stored(t, "events"), c.Holding("1/4")[0].Stored(t, "events")+c.Holding("3/4")[0].Stored(t, "events"); got != want {
 			t.Errorf("the restored shard has %d rows, want %d", got, want)
 		}
-		restored.Kill()
+		restored.Stop(t)
+
+		c.Kafka.Produce("events", "", "removed before it is read")
+		c.Holding("1/4")[0].Stored(t, "events")
+		c.Kafka.Cut("events", 0, -1)
+		restored.Start(t)
+		expectEnd(t, restored, "has removed records of partition 0 of topic events")
+		accepting := *c
+		accepting.Variant = acceptLoss
+		m := accepting.AddOn(t, "1/2", restored.Data)
+		defer m.Kill()
+		m.Await(t)
 	})
 }
 

@@ -143,7 +143,7 @@ func (n *Node) beforeRanges(ctx context.Context, topic log.TopicID, defined log.
 
 // expired is external.Options.Expired. It stops the node before its stores pass records that they need, since its answers would lack them.
 func (n *Node) expired(missing external.Lack, cause *errs.Error) error {
-	if n.Runner == nil || n.Runner.HasApplied(missing.Position) || n.acceptsLoss() {
+	if n.Runner == nil || n.Runner.HasApplied(missing.Position) || n.acceptsLossOfShard() {
 		return nil
 	}
 	snap := n.Catalog.Current()
@@ -153,6 +153,11 @@ func (n *Node) expired(missing external.Lack, cause *errs.Error) error {
 	}
 	return cause.WithHint("Start on an empty directory, which copies a running replica of the shard, or on one that `miracledb restore --to-latest` has made. " +
 		"To go on without those records, start once with --brokers-accept-loss.")
+}
+
+// acceptsLossOfShard is acceptsLoss until the node has caught up for the first time. The writer may name removed records only after the start.
+func (n *Node) acceptsLossOfShard() bool {
+	return n.acceptsLoss() && (!n.config.kafkaMember() || n.replica.applied.Load() == nil)
 }
 
 // cloneShard fills an empty directory from a running replica of its shard. Without one, the node reads the Kafka cluster from the beginning.

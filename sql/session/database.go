@@ -81,6 +81,8 @@ type Options struct {
 	Replication Replication
 	// Standby makes the sessions those of a follower, which only read. It needs Replication.
 	Standby bool
+	// Shard is the node's part of each sharded relation.
+	Shard log.Shard
 	// Shards is nil outside a sharded cluster.
 	Shards *dist.Cluster
 }

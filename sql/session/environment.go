@@ -110,5 +110,5 @@ func (e *environment) Stats(id delta.RelationID) (rows, bytes int64) {
 	if !ok {
 		return 0, 0
 	}
-	return e.s.db.stores.Estimate(rel), e.s.db.stores.Size(rel)
+	return e.s.db.Size(rel)
 }

@@ -74,5 +74,9 @@ func (s *Session) inPast() bool { return s.ready().AsOf != "" }
 
 // Size returns the approximate number of rows and bytes of a relation.
 func (d *Database) Size(rel *catalog.Relation) (rows, bytes int64) {
-	return d.stores.Estimate(rel), d.stores.Size(rel)
+	rows, bytes = d.stores.Estimate(rel), d.stores.Size(rel)
+	if d.o.Shard.Whole() || rel.Merged() || !d.o.Catalog.Current().Sharded(rel) { // each shard may have all groups of a merged view
+		return rows, bytes
+	}
+	return rows * int64(d.o.Shard.Count), bytes * int64(d.o.Shard.Count)
 }
