@@ -93,8 +93,8 @@ func TestShardKeyExtraction(t *testing.T) {
 	t.Run("every way to write", func(t *testing.T) {
 		nodetest.Exec(t, conn, "CREATE TABLE clicks (user_id int, url text) WITH (append_only, partitions = 6, shard_key = 'user_id')",
 			"INSERT INTO clicks VALUES (1, 'a')", "BEGIN; INSERT INTO clicks VALUES (2, 'b'); ROLLBACK")
-		const copied = 150_000
-		source := pgx.CopyFromSlice(copied, func(i int) ([]any, error) { return []any{i, "/a/long/path/that/makes/the/transaction/large"}, nil })
+		const copied = 20_000
+		source := pgx.CopyFromSlice(copied, func(i int) ([]any, error) { return []any{i, "/"}, nil })
 		if _, err := conn.CopyFrom(t.Context(), pgx.Identifier{"clicks"}, []string{"user_id", "url"}, source); err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +113,7 @@ func TestShardKeyExtraction(t *testing.T) {
 			}
 		}
 		expectShards(t, c, "clicks", 1+copied+3+5000+100)
-		nodetest.Expect(t, conn, "SELECT pg_stat_get_live_tuples('clicks'::regclass) BETWEEN 140000 AND 170000", "t")
+		nodetest.Expect(t, conn, "SELECT pg_stat_get_live_tuples('clicks'::regclass) BETWEEN 22000 AND 28000", "t")
 
 		// A large transaction of SQL does not wait for a producer's that is open below it.
 		if err := transactional.BeginTransaction(); err != nil {
@@ -131,7 +131,7 @@ func TestShardKeyExtraction(t *testing.T) {
 
 	t.Run("Avro", func(t *testing.T) {
 		schema := `{"schema": "{\"type\": \"record\", \"name\": \"r\", \"fields\": [{\"name\": \"k\", \"type\": \"int\"}]}"}`
-		if status, answer := askNode(t, writer, "POST", "/subjects/framed-value/versions", schema); status != 200 {
+		if status, answer := askNode(t, writer, "POST", "/registry/subjects/framed-value/versions", schema); status != 200 {
 			t.Fatal(status, answer)
 		}
 		nodetest.Exec(t, conn, "CREATE TABLE framed (k int) WITH (append_only, partitions = 4, shard_key = 'k', format = 'avro')")

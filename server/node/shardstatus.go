@@ -25,6 +25,8 @@ const (
 	// reportEvery is how often a node asks each member, and silentAfter how long an answer counts.
 	reportEvery = 500 * time.Millisecond
 	silentAfter = 2 * time.Second
+	// awaitEvery replaces reportEvery for a member that does not serve.
+	awaitEvery = 100 * time.Millisecond
 )
 
 // shardReport is what a member of a sharded cluster says of itself.
@@ -75,13 +77,13 @@ func (n *Node) watchMembers(ctx context.Context) error {
 	n.peers.Handle(reportMethod, func(ctx context.Context, _ []byte) ([]byte, error) { return json.Marshal(n.ownReport(ctx)) })
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	for r := &n.reports; ctx.Err() == nil; clock.Sleep(ctx, reportEvery) {
+	for r := &n.reports; ctx.Err() == nil; clock.Sleep(ctx, awaitEvery) {
 		members := n.roster()
 		r.mu.Lock()
 		known := map[uint64]heard{}
 		for _, m := range members {
 			h := r.mu.heard[m.ID]
-			if !h.asking {
+			if !h.asking && (h.fault != nil || !h.Serving || time.Since(h.at) >= reportEvery) {
 				h.asking = true
 				asking.Go(func() { n.askMember(ctx, m) })
 			}

@@ -66,7 +66,7 @@ func (c *Sharded) AddOn(t testing.TB, shard, data string) *Member {
 	return m
 }
 
-// StartRestored serves the restored backups of shards 1 to n together, and waits until each answers.
+// StartRestored serves the restored backups of shards 1 to n together, and waits until each sees the others.
 func StartRestored(t testing.TB, dirs ...string) (nodes []*Member) {
 	t.Helper()
 	subnet, messages := newSubnet(), t.TempDir()
@@ -83,6 +83,7 @@ func StartRestored(t testing.TB, dirs ...string) (nodes []*Member) {
 	t.Cleanup(func() { killAll(t, nodes) })
 	for _, m := range nodes {
 		m.Await(t)
+		Until(t, "the "+m.String()+" to see all shards", func() bool { s := m.Status(); return s.Self != 0 && len(s.Warnings) == 0 })
 	}
 	return nodes
 }
