@@ -23,7 +23,7 @@ const aheadBytes = 2 * scanBytes
 // rangeWindow is what a fetch of committed records returned of a partition between two offsets.
 type rangeWindow struct {
 	from, to int64
-	batches  []record.Batch // of producers
+	batches  []record.Batch
 	// hole is the end of the last offsets that compaction has removed.
 	hole int64
 }
@@ -136,12 +136,17 @@ func (l *Log) advanceRange(r *rangeRead) error {
 	}
 	to := min(w.to, r.end())
 	r.compacted = r.compacted || w.hole > r.next
+	ps, _, _ := l.state(r.partition)
 	for ; len(w.batches) > 0 && w.batches[0].BaseOffset < to; w.batches = w.batches[1:] {
 		b := w.batches[0]
 		if b.LastOffset() < r.next {
 			continue
 		}
-		shown, err := showCommitted(b, r.next, to)
+		var shown []byte
+		var err error
+		if !l.isOwn(&ps, b) { // only now is it known: a fetch may run ahead of the record of __commits that has the writer's new producer id
+			shown, err = showCommitted(b, r.next, to)
+		}
 		for one, damage := range record.Batches(shown) {
 			r.out, err = append(r.out, one), cmp.Or(err, damage)
 		}
@@ -221,21 +226,20 @@ func (l *Log) takeFetch(ctx context.Context, r *rangeRead, got fetched) (err err
 		return cmp.Or(l.unreadable(r.topic, got.err), got.err)
 	default:
 		l.cut(r.partition, got.start)
-		ps, _, _ := l.state(r.partition)
-		r.window, err = committedWindow(got, r.next, func(b record.Batch) bool { return !l.isOwn(&ps, b) })
+		r.window, err = committedWindow(got, r.next)
 	}
 	return err
 }
 
-// committedWindow returns the wanted batches of a fetch of committed records from an offset.
-func committedWindow(got fetched, from int64, wanted func(record.Batch) bool) (rangeWindow, error) {
+// committedWindow returns the batches with records of a fetch of committed records from an offset.
+func committedWindow(got fetched, from int64) (rangeWindow, error) {
 	batches, err := wholeBatches(got.data)
 	w, aborted := rangeWindow{from: from, to: from}, newAbortedSet(got.aborted)
 	for _, b := range batches {
 		if b.BaseOffset > w.to || !b.Control() && b.Count < b.Offsets() {
 			w.hole = b.LastOffset() + 1
 		}
-		if w.to = max(w.to, b.LastOffset()+1); !aborted.has(b) && wanted(b) {
+		if w.to = max(w.to, b.LastOffset()+1); !aborted.has(b) {
 			w.batches = append(w.batches, b)
 		}
 	}
@@ -317,12 +321,15 @@ func (l *Log) readSharded(ctx context.Context, p log.Partition, offset, end int6
 		if l.cut(p, got.start); errors.Is(err, kerr.OffsetOutOfRange) {
 			return nil, admission.OutOfRange(p, offset, got.start, got.end)
 		} else if err == nil {
-			w, err = committedWindow(got, offset, func(b record.Batch) bool { return b.BaseOffset < end })
+			w, err = committedWindow(got, offset)
 		}
 		if w.to <= offset {
 			break
 		}
 		for _, batch := range w.batches {
+			if batch.BaseOffset >= end {
+				break
+			}
 			shown, fault := showCommitted(batch, batch.BaseOffset, end)
 			out, err = append(out, shown...), cmp.Or(err, fault)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/log/topics"
 )
 
@@ -45,6 +46,31 @@ func TestABacklogIsBoundedForEachShard(t *testing.T) {
 	}
 	if want := [][4]int64{{750, 125, 250, 1}, {750, 125, 250, 0}, {750, 125, 250, 0}, {750, 125, 250, 0}}; !reflect.DeepEqual(rounds, want) {
 		t.Errorf("the appends have %v offsets, want %v", rounds, want)
+	}
+}
+
+func TestRecordsOfANewProducerIDAreNotReadTwice(t *testing.T) {
+	l, p := &Log{}, log.Partition{Topic: log.TopicID{9}}
+	l.mu.summary, l.mu.topics = newSummary(log.TopicID{}), topics.NewSet()
+	var data []byte
+	for offset, producer := range []int64{5, 7} {
+		var b record.Builder
+		b.Add(0, nil, []byte("x"))
+		one, err := b.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		record.SetProducer(one, log.TxnProducer{ID: producer}, 0, true)
+		record.SetBaseOffset(one, int64(offset))
+		data = append(data, one...)
+	}
+	r := &rangeRead{ref: ref{partition: p, count: 2}, topic: binding{Name: "t"}}
+	if err := l.takeFetch(t.Context(), r, fetched{data: data}); err != nil {
+		t.Fatal(err)
+	}
+	l.noteProducer(7)
+	if err := l.advanceRange(r); err != nil || len(r.out) != 1 || r.out[0].BaseOffset != 0 {
+		t.Errorf("the range has %d batches, want the other producer's alone: %v", len(r.out), err)
 	}
 }
 
