@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/miracledb/miracledb/sql/dist"
 )
@@ -12,7 +13,8 @@ func (n *Node) openShards() {
 		return
 	}
 	n.Versions.Keep = dist.KeepCuts
-	n.shards = dist.Open(dist.Options{Shard: n.config.Shard, Peers: n.peers, Members: n.shardMembers, Versions: n.Versions, Catalog: n.Catalog,
+	n.shards = dist.Open(dist.Options{Database: fmt.Sprint(n.dir.meta.origin), Shard: n.config.Shard, Peers: n.peers,
+		Members: n.shardMembers, Versions: n.Versions, Catalog: n.Catalog,
 		Work: func(ctx context.Context, v dist.Version, task *dist.Task) (dist.Rows, error) {
 			return n.term().database.Work(ctx, v, task)
 		}})

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -13,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -26,11 +27,12 @@ type twins struct {
 func startTwins(t *testing.T, shards ...string) *twins {
 	w := &twins{Sharded: nodetest.StartSharded(t, shards...), single: nodetest.Start(t).Connect(t)}
 	w.conn = w.Connect(t)
-	w.exec(t, `CREATE TABLE clicks (user_id int, id int, url text, cents numeric(9,2), at timestamptz) WITH (append_only, partitions = 12, shard_key = 'user_id');
-		CREATE TABLE users (id int PRIMARY KEY, country text)`,
+	w.exec(t, createClicks+"; CREATE TABLE users (id int PRIMARY KEY, country text)",
 		`INSERT INTO users SELECT i, (ARRAY['de', 'fr', NULL])[i % 3 + 1] FROM generate_series(20, 60) i; `+moreClicks(1, 1000))
 	return w
 }
+
+const createClicks = "CREATE TABLE clicks (user_id int, id int, url text, cents numeric(9,2), at timestamptz) WITH (append_only, partitions = 12, shard_key = 'user_id')"
 
 func moreClicks(from, to int) string {
 	return fmt.Sprintf(`INSERT INTO clicks SELECT i %% 50, i, nullif('/' || i %% 7, '/3'), nullif(i %% 11, 0) * 1.25, timestamptz '2026-01-01Z' + i * interval '7 min'
@@ -207,6 +209,21 @@ func TestResultMerge(t *testing.T) {
 	})
 
 	t.Run("live views", func(t *testing.T) { liveViewsOverShards(t, w) })
+
+	t.Run("tiers and final windows", func(t *testing.T) {
+		w.exec(t, `CREATE TABLE readings (device int, at timestamptz, v int)
+			WITH (append_only, partitions = 3, shard_key = 'device', event_time = 'at', watermark = '1 second', idle_timeout = '200 milliseconds')`)
+		const windows = "window_start, count(*) FROM tumble(readings, at, '1 hour') GROUP BY window_start, window_end"
+		nodetest.Refused(t, w.conn, "CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT "+windows, "0A000")
+		w.exec(t, "CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT device, "+windows+", device;"+
+			"CREATE MATERIALIZED VIEW hourly WITH (retention = '100 years') AS SELECT time_bucket('1 hour', at) AS hour, downsample(v, 'avg') AS v FROM readings GROUP BY 1",
+			"INSERT INTO readings SELECT i % 9, timestamptz '2020-01-01Z' + i * interval '1 min' * (1 + i / 300), i FROM generate_series(0, 599) i",
+			"INSERT INTO readings SELECT i, '2020-01-03Z', 0 FROM generate_series(0, 8) i")
+		w.same(t, "SELECT * FROM hourly ORDER BY 1", "SELECT time_bucket('1 day', hour), downsample(v, 'avg') FROM hourly GROUP BY 1 ORDER BY 1")
+		nodetest.Eventually(t, w.conn, "SELECT sum(count) FROM closed WHERE window_start < '2020-01-03Z'", "600")
+		nodetest.Exec(t, w.conn, "ALTER MATERIALIZED VIEW hourly SET (retention = '1 day')")
+		nodetest.Eventually(t, w.conn, "SELECT count(*) FROM hourly", "0")
+	})
 }
 
 func liveViewsOverShards(t *testing.T, w *twins) {
@@ -272,6 +289,23 @@ func TestCrossShardJoin(t *testing.T) {
 		joined("users l, LATERAL (SELECT id FROM clicks r WHERE r.user_id = l.id ORDER BY at DESC LIMIT 1) r"),
 		"SELECT user_id FROM clicks EXCEPT SELECT user_id FROM refunds ORDER BY 1", "SELECT user_id FROM clicks INTERSECT SELECT user_id FROM orders ORDER BY 1",
 		"SELECT count(*) FROM (SELECT id FROM clicks UNION ALL SELECT id FROM users) u")
+
+	t.Run("after partitions were added, a key may be in any shard", func(t *testing.T) {
+		nodetest.Exec(t, w.conn, "CREATE MATERIALIZED VIEW by_key AS SELECT user_id, count(*) FROM orders GROUP BY 1; CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM orders")
+		k := w.Kafka.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		if _, err := kadm.NewClient(k).CreatePartitions(t.Context(), 1, "orders"); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.Until(t, "a key to ask both shards", func() bool { return len(fanoutOf(t, w.conn, "SELECT id FROM orders WHERE user_id = 1").shards) == 2 })
+		for partition := range int32(2) {
+			if err := k.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: partition, Value: []byte(`{"user_id": 1, "id": 0}`)}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		nodetest.Eventually(t, w.conn, "TABLE n", "122")
+		nodetest.Expect(t, w.conn, "SELECT user_id, count(*) FROM orders JOIN clicks USING (user_id) WHERE user_id = 1 GROUP BY 1", "1|40")
+		nodetest.Refused(t, w.conn, "TABLE by_key", "55000")
+	})
 }
 
 // manyRows is more than the buffers between a worker and a client hold.
@@ -288,45 +322,41 @@ func expectState(t *testing.T, rows pgx.Rows, state string) {
 }
 
 func TestNodeFailureFallback(t *testing.T) {
-	w := startTwins(t, "1/2", "2/2", "2/2", "2/2", "2/2")
-	c, replicas := w.Nodes[0].Connect(t), w.Holding("2/2")
+	cluster := nodetest.StartSharded(t, "1/2") // it stays the writer
+	first, second := cluster.Add(t, "2/2"), cluster.Add(t, "2/2")
+	cluster.Await(t)
+	c, watcher := cluster.Connect(t), cluster.Connect(t)
+	nodetest.Exec(t, c, createClicks, moreClicks(1, 999))
 	const count = "SELECT count(*), sum(id) FROM clicks"
-	nodetest.Eventually(t, c, count, "1000|500500")
-	// only pauses the other replicas while a statement starts, so that it asks this one.
-	only := func(m *nodetest.Member, statement func()) {
-		others := slices.DeleteFunc(w.Holding("2/2"), func(other *nodetest.Member) bool { return other == m })
-		for _, other := range others {
-			other.Signal(syscall.SIGSTOP)
-			defer other.Signal(syscall.SIGCONT)
-		}
-		statement()
-	}
 
-	t.Run("frozen replicas", func(t *testing.T) {
-		only(replicas[0], func() { nodetest.Expect(t, c, count, "1000|500500") })
-	})
-
-	t.Run("before a query", func(t *testing.T) {
-		replicas[0].Kill()
+	t.Run("a frozen replica, and a kill before the first row", func(t *testing.T) {
+		nodetest.Expect(t, c, count, "999|499500")
+		second.Signal(syscall.SIGSTOP)
+		defer second.Signal(syscall.SIGCONT)
 		for range 5 {
-			nodetest.Expect(t, c, count, "1000|500500")
+			nodetest.Expect(t, c, count, "999|499500")
 		}
-	})
-
-	t.Run("during a query that has returned no row", func(t *testing.T) {
-		// The coordinator reads a first row and then sleeps, while the worker has most rows still to send.
-		gate := w.Nodes[0].Connect(t)
-		slow := "SELECT count(*) FROM (" + manyRows + ") c (id, filler) WHERE length(filler) > 0 AND (SELECT pg_sleep(3) IS NOT NULL) AND random() < length(filler)"
-		answer := make(chan string)
+		nodetest.Exec(t, c, moreClicks(1000, 1000)) // only the first replica has the next position
+		// The coordinator reads one row and then sleeps, while the worker has most rows still to send.
+		slow := "SELECT count(*) FROM (" + manyRows + ") c (id, filler) WHERE CASE WHEN random() < length(filler) THEN (SELECT pg_sleep(2) IS NOT NULL) END"
+		answer := make(chan string, 1)
 		go func() {
-			text, err := nodetest.TextErr(context.WithoutCancel(t.Context()), c, slow)
+			text, err := nodetest.TextErr(t.Context(), c, slow)
 			answer <- fmt.Sprint(text, " ", err)
 		}()
-		nodetest.Eventually(t, gate, "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE '%filler%' AND clock_timestamp() - query_start > '1 s' AND pid <> pg_backend_pid()", "1")
-		replicas[1].Kill()
-		replicas[2].Kill()
+		nodetest.Until(t, "the query to run for a second", func() bool {
+			return len(answer) > 0 || nodetest.Text(t, watcher, "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND clock_timestamp() - query_start > '1 s'") != "0"
+		})
+		second.Signal(syscall.SIGCONT)
+		first.Kill()
 		if got := <-answer; got != "200000 <nil>" {
 			t.Errorf("the query gives %s", got)
+		}
+	})
+
+	t.Run("a dead replica", func(t *testing.T) {
+		for range 5 {
+			nodetest.Expect(t, c, count, "1000|500500")
 		}
 	})
 
@@ -335,7 +365,7 @@ func TestNodeFailureFallback(t *testing.T) {
 		if err != nil || !rows.Next() {
 			t.Fatal(err, rows.Err())
 		}
-		replicas[3].Kill()
+		second.Kill()
 		expectState(t, rows, "40001")
 		_, err = nodetest.TextErr(t.Context(), c, count)
 		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "57P03" || !strings.Contains(e.Message, "shard 2/2") {

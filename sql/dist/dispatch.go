@@ -32,6 +32,8 @@ const (
 	linger = time.Second
 	// holdAgain is the least time before a node is asked again for a hold that has failed.
 	holdAgain = 200 * time.Millisecond
+	// remembered is how long a node is still asked after it has left the list of members, as one does that has only lost its session with Kafka.
+	remembered = time.Minute
 )
 
 // Version is a held version of a node's stores.
@@ -39,8 +41,10 @@ type Version = *views.Held[*version.Version]
 
 // Options are a node's place in a sharded cluster.
 type Options struct {
-	Shard log.Shard
-	Peers *peers.Peers
+	// Database tells this cluster from another one that may use a former member's address.
+	Database string
+	Shard    log.Shard
+	Peers    *peers.Peers
 	// Members lists the running nodes without waiting.
 	Members  func() []log.ShardMember
 	Versions *views.Latest[*version.Version]
@@ -58,6 +62,8 @@ type Cluster struct {
 		cuts map[log.Position]*Cut
 		// slow are the members that have kept a statement waiting. Nobody waits for them until they answer in time again.
 		slow map[member]bool
+		// listed is when each member was last among Options.Members.
+		listed map[member]time.Time
 		// lent counts the holds of other nodes on each version.
 		lent   map[Version]int
 		closed bool
@@ -74,6 +80,7 @@ type member struct {
 func Open(o Options) *Cluster {
 	c := &Cluster{o: o}
 	c.mu.cuts, c.mu.slow, c.mu.lent = map[log.Position]*Cut{}, map[member]bool{}, map[Version]int{}
+	c.mu.listed = map[member]time.Time{}
 	c.serve()
 	return c
 }
@@ -156,18 +163,39 @@ type set struct {
 	complete bool
 }
 
+// others returns the other nodes by shard, and the shards of which one has caught up.
+func (c *Cluster) others() (replicas map[log.Shard][]member, serving map[log.Shard]bool) {
+	members, now := c.o.Members(), time.Now()
+	replicas, serving = map[log.Shard][]member{}, map[log.Shard]bool{}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, m := range members {
+		if !m.Self && !m.Shard.IsZero() {
+			c.mu.listed[member{m.Addresses.Cluster, m.Shard}], serving[m.Shard] = now, serving[m.Shard] || m.Serving
+		}
+	}
+	for m, last := range c.mu.listed {
+		if now.Sub(last) < remembered {
+			replicas[m.shard] = append(replicas[m.shard], m)
+		} else {
+			delete(c.mu.listed, m)
+			delete(c.mu.slow, m)
+		}
+	}
+	return replicas, serving
+}
+
 // sets returns the ways to read some partitions, the best first: complete sets before others, and larger before smaller.
 func (c *Cluster) sets(partitions []int32) (sets []set) {
 	own := c.o.Shard
 	if partitions != nil && len(partitions) == 0 { // no row can pass, but an aggregate of none has a result
 		return []set{{shards: []log.Shard{own}}}
 	}
-	replicas, serving, counts := map[log.Shard][]member{own: {{shard: own}}}, map[log.Shard]bool{own: true}, []int32{own.Count}
-	for _, m := range c.o.Members() {
-		if !m.Self && !m.Shard.IsZero() {
-			replicas[m.Shard], serving[m.Shard] = append(replicas[m.Shard], member{m.Addresses.Cluster, m.Shard}), serving[m.Shard] || m.Serving
-			counts = append(counts, m.Shard.Count)
-		}
+	replicas, serving := c.others()
+	serving[own] = true
+	counts := []int32{own.Count}
+	for shard := range replicas {
+		counts = append(counts, shard.Count)
 	}
 	slices.Sort(counts)
 	var incomplete []set

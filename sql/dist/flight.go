@@ -23,7 +23,7 @@ func (c *Cluster) client(m member) service.FlightServiceClient {
 
 // keep has a member hold a version until ctx ends or the connection does. It calls held once the member has it.
 func (c *Cluster) keep(ctx context.Context, m member, at log.Position, held func()) error {
-	stream, err := c.client(m).DoAction(ctx, &flight.Action{Type: holdAction, Body: request{dialect(), m.shard, at}.encode()})
+	stream, err := c.client(m).DoAction(ctx, &flight.Action{Type: holdAction, Body: c.request(m.shard, at).encode()})
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ var errSilent = errs.New(errs.Unavailable, "it has not answered for %v", patienc
 func (c *Cluster) get(ctx context.Context, m member, at log.Position, task []byte) (_ *remote, err error) {
 	r := &remote{}
 	ctx, r.cancel = context.WithCancelCause(ctx)
-	if r.stream, err = c.client(m).DoGet(ctx, &flight.Ticket{Ticket: append(request{dialect(), m.shard, at}.encode(), task...)}); err != nil {
+	if r.stream, err = c.client(m).DoGet(ctx, &flight.Ticket{Ticket: append(c.request(m.shard, at).encode(), task...)}); err != nil {
 		r.cancel(err)
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/flight"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -66,9 +67,13 @@ const holdAction = "hold"
 
 // request begins a ticket and is the body of a holdAction.
 type request struct {
-	Dialect uint64
-	Shard   log.Shard
-	At      log.Position
+	Dialect, Database uint64
+	Shard             log.Shard
+	At                log.Position
+}
+
+func (c *Cluster) request(shard log.Shard, at log.Position) request {
+	return request{dialect(), xxh3.HashString(c.o.Database), shard, at}
 }
 
 func (r request) encode() []byte {
@@ -85,11 +90,13 @@ type worker struct {
 // acquire returns the version that a request asks for, or a later one if that is gone, and the bytes after the request.
 func (w *worker) acquire(ctx context.Context, b []byte) (v Version, r request, rest []byte, err error) {
 	n, err := binary.Decode(b, binary.BigEndian, &r)
-	switch own := w.c.o.Shard; {
-	case err != nil || r.Dialect != dialect():
+	switch own := w.c.request(w.c.o.Shard, r.At); {
+	case err != nil || r.Dialect != own.Dialect:
 		return nil, r, nil, errs.New(errs.Unavailable, "it runs a release whose query plans differ from this node's")
-	case r.Shard != own:
-		return nil, r, nil, errs.New(errs.Unavailable, "it has shard %v and not %v", own, r.Shard)
+	case r.Database != own.Database:
+		return nil, r, nil, errs.New(errs.Unavailable, "it belongs to another database")
+	case r.Shard != own.Shard:
+		return nil, r, nil, errs.New(errs.Unavailable, "it has shard %v and not %v", own.Shard, r.Shard)
 	}
 	w.c.mu.Lock()
 	for held := range w.c.mu.lent {
