@@ -216,10 +216,10 @@ func TestResultMerge(t *testing.T) {
 		const windows = "window_start, count(*) FROM tumble(readings, at, '1 hour') GROUP BY window_start, window_end"
 		nodetest.Refused(t, w.conn, "CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT "+windows, "0A000")
 		w.exec(t, "CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT device, "+windows+", device;"+
-			"CREATE MATERIALIZED VIEW hourly WITH (retention = '100 years') AS SELECT time_bucket('1 hour', at) AS hour, downsample(v, 'avg') AS v FROM readings GROUP BY 1",
+			"CREATE MATERIALIZED VIEW hourly WITH (retention = '100 years') AS SELECT time_bucket('1 hour', at) AS hour, downsample(v, '1 hour', 'mean') AS v FROM readings GROUP BY 1",
 			"INSERT INTO readings SELECT i % 9, timestamptz '2020-01-01Z' + i * interval '1 min' * (1 + i / 300), i FROM generate_series(0, 599) i",
 			"INSERT INTO readings SELECT i, '2020-01-03Z', 0 FROM generate_series(0, 8) i")
-		w.same(t, "SELECT * FROM hourly ORDER BY 1", "SELECT time_bucket('1 day', hour), downsample(v, 'avg') FROM hourly GROUP BY 1 ORDER BY 1")
+		w.same(t, "SELECT * FROM hourly ORDER BY 1", "SELECT time_bucket('1 day', hour), downsample(v, '1 day', 'mean') FROM hourly GROUP BY 1 ORDER BY 1")
 		nodetest.Eventually(t, w.conn, "SELECT sum(count) FROM closed WHERE window_start < '2020-01-03Z'", "600")
 		nodetest.Exec(t, w.conn, "ALTER MATERIALIZED VIEW hourly SET (retention = '1 day')")
 		nodetest.Eventually(t, w.conn, "SELECT count(*) FROM hourly", "0")
