@@ -20,7 +20,7 @@ import (
 const (
 	// Format 1 is the log alone, 2 adds a tar archive of the stores, 3 has an Index and the gaps of its topics.
 	manifestFormat = 3
-	// archiveFormat may belong to an archive, lack the beginning of the log, and have blocks with names of their own.
+	// archiveFormat may belong to an archive, lack the beginning of the log, have blocks with names of their own, or hold only one shard.
 	archiveFormat  = 4
 	manifestFolder = "manifests/"
 	manifestSuffix = ".json"
@@ -71,6 +71,8 @@ type Summary struct {
 	ClusterID string    `json:"cluster_id"`
 	Tool      string    `json:"tool"` // the program that wrote it
 	Created   time.Time `json:"created"`
+	// Shard is the part of the sharded relations that the backup has; zero: it is not of a sharded cluster.
+	Shard log.Shard `json:"shard,omitzero"`
 	// Previous is the backup whose blocks this one took over; empty: a full one.
 	Previous string `json:"previous,omitempty"`
 	// Timeline names the restore that the log came from last; empty: none. Paused says that the server was a paused copy.

@@ -26,6 +26,7 @@ import (
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -71,16 +72,19 @@ type Node struct {
 	keyCodec   *ingest.Codec    // of the last call of markKeys
 	external   *external.Log    // Log, or the inside of a follower's; nil: there are no --brokers
 
-	// Sequencer and Database are those of a node that has one term. They are nil in a Raft cluster.
+	// Sequencer and Database are those of a node that has one term. They are nil in a cluster.
 	Sequencer *txn.Sequencer
 	Database  *session.Database
 
 	present     atomic.Pointer[term]
 	replica     *replica // nil: the node is alone
 	temporaries *temporary.Store
-	peers       *peers.Peers // nil outside a Raft cluster
+	shards      *dist.Cluster // nil outside a sharded cluster
+	peers       *peers.Peers  // nil outside a cluster
 	cloning     cloning
-	passedOn    bool // see passOnIfUnfit
+	reports     reports // of a sharded cluster
+	rehearses   bool    // see rehearse
+	passedOn    bool    // see passOnIfUnfit
 
 	gate         *access.Gate
 	audited      chan access.Event
@@ -118,6 +122,9 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	}
 	n.onClose(n.dir.close)
 	if err := n.openArchive(); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(n.dir.checkShard(c.Shard), n.checkRestoredSet()); err != nil {
 		return nil, err
 	}
 	if err := n.openTLS(); err != nil {
@@ -221,6 +228,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	n.onClose(n.Log.Close)
+	if err := n.cloneShard(ctx); err != nil {
+		return err
+	}
 	n.Log.RefuseUntil(n.recovered)
 	n.openReplica()
 	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
@@ -256,6 +266,7 @@ func newCatalog() *catalog.Catalog {
 func (n *Node) openSQL() (err error) {
 	n.Catalog = newCatalog()
 	n.announceGaps()
+	n.openShards()
 	if err := n.openSchemas(); err != nil {
 		return err
 	}
@@ -272,8 +283,8 @@ func (n *Node) openSQL() (err error) {
 	if n.replica != nil {
 		markTime = nil // a leader's runner gets the term's handle
 	}
-	n.Runner, err = runner.Open(runner.Options{Replicated: n.replica != nil && len(n.config.Brokers) == 0,
-		EvictAlways: n.config.Spill.State, LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
+	n.Runner, err = runner.Open(runner.Options{Replicated: n.replica != nil && (len(n.config.Brokers) == 0 || n.config.sharded()),
+		EvictAlways: n.config.Spill.State, Frozen: n.config.restoredSet(), LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
@@ -410,7 +421,7 @@ func (n *Node) Run(ctx context.Context) error {
 	follow.run("column store", n.Columnar.Run)
 	follow.run("mirrors of views", n.Mirrors.Run)
 	follow.run("views", n.Runner.Run)
-	if n.Runner.Replicated() {
+	if n.Runner.Replicated() && !n.config.restoredSet() {
 		follow.run("features", func(ctx context.Context) error { expr.RunMembers(ctx, n.Log, n.dir.dir(featuresFolder)); return nil })
 	} else {
 		follow.run("Merkle trees", func(ctx context.Context) error { n.trees().Follow(ctx); return nil })
@@ -425,7 +436,11 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	if n.peers != nil {
 		ground.run("cluster", n.peers.Run)
+	}
+	if n.config.raft() {
 		follow.run("clone", n.watchClones)
+	} else if n.config.sharded() {
+		follow.run("members", n.watchMembers)
 	}
 	records.run("audit", n.writeAudit)
 	n.metrics.observe(n)

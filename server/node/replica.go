@@ -13,7 +13,6 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/settings"
 )
@@ -39,6 +38,8 @@ func (n *Node) openReplica() {
 	l, _ := n.Log.(log.Replicated)
 	if n.config.replicate != nil {
 		l = n.config.replicate(n.Log)
+	} else if n.config.restoredSet() {
+		l = frozenLog{n.Log, n}
 	} else if !n.config.clustered() && !n.config.Follow {
 		return
 	}
@@ -87,8 +88,12 @@ func (r *replica) Confirm(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil && r.n.external != nil:
+		writer := "the server that runs without --follow"
+		if r.n.config.sharded() {
+			writer = "`miracledb cluster status`"
+		}
 		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest records: the Kafka cluster does not answer, or no writer has ordered them").
-			WithDetail("%v", err).WithHint("Check the server that runs without --follow, or accept older data with SET miracledb.read = session.")
+			WithDetail("%v", err).WithHint("Check %s, or accept older data with SET miracledb.read = session.", writer)
 	case err != nil:
 		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest commits: no leader with a majority has answered").
 			WithDetail("%v", err).WithHint("Connect to another node, or accept older data with SET miracledb.read = session.")
@@ -132,7 +137,7 @@ func (r *replica) watch(ctx context.Context) error {
 			}
 		}
 	})
-	if f, ok := r.log.(*external.Follower); ok {
+	if f, ok := r.log.(commitsFollower); ok {
 		applying.Go(func() { r.watchCommits(ctx, f) })
 	}
 	for ; ctx.Err() == nil; clock.Sleep(ctx, confirmEvery) {
@@ -154,8 +159,13 @@ func (r *replica) watch(ctx context.Context) error {
 	return nil
 }
 
+// commitsFollower is an external.Follower or an external.Member.
+type commitsFollower interface {
+	ConfirmCommits(context.Context) error
+}
+
 // watchCommits keeps logins possible while producers' records wait for a writer: roles change only in __commits.
-func (r *replica) watchCommits(ctx context.Context, f *external.Follower) {
+func (r *replica) watchCommits(ctx context.Context, f commitsFollower) {
 	for clock.Sleep(ctx, confirmEvery) {
 		if began := time.Now(); since(r.logged.Load()) > 2*confirmEvery && f.ConfirmCommits(ctx) == nil {
 			r.logged.Store(&began)
@@ -187,7 +197,11 @@ func (r *replica) unready() error {
 // alarms raises those of a follower.
 func (r *replica) alarms(raise func(severity, message, hint string)) {
 	if role, _ := r.log.Role(); role.Self != 0 && role.Leader.ID == 0 {
-		raise("error", "the cluster has no leader that this node knows", "Writes need a majority of the voters. `miracledb cluster status` shows which are missing.")
+		hint := "Writes need a majority of the voters. `miracledb cluster status` shows which are missing."
+		if r.n.config.sharded() {
+			hint = noWriterHint
+		}
+		raise("error", "the cluster has no leader that this node knows", hint)
 	}
 	if e, ok := errors.AsType[*errs.Error](r.unready()); ok {
 		raise("error", e.Message, e.Hint)
