@@ -169,3 +169,27 @@ func TestAskCommand(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestModelRefusesOptions: a request is repeated without the options that an endpoint refuses, and a lasting refusal shows its reason.
+func TestModelRefusesOptions(t *testing.T) {
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var request map[string]json.RawMessage
+		if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+			t.Error(err)
+		}
+		for _, option := range []string{"temperature", "response_format", "model"} {
+			if request[option] != nil && bytes.Contains(request["messages"], []byte("dislikes_"+option)) {
+				w.WriteHeader(http.StatusBadRequest)
+				_, _ = io.WriteString(w, `{"error": {"message": "this value is not supported"}}`)
+				return
+			}
+		}
+		_, _ = io.WriteString(w, `{"choices": [{"message": {"content": "{\"sql\": \"SELECT 1 AS n\"}"}}]}`)
+	}))
+	defer endpoint.Close()
+	c := nodetest.StartWith(t, node.Config{LLM: node.LLM{URL: endpoint.URL, Model: "small"}}).Connect(t)
+	checkQuestions(t, c, []asked{{"dislikes_temperature", `{"n": 1}`}, {"dislikes_response_format", `{"n": 1}`}, {"dislikes_temperature dislikes_response_format", `{"n": 1}`}})
+	if _, err := c.Exec(t.Context(), "SELECT nl_query('dislikes_model')"); err == nil || !strings.Contains(err.Error(), "400 Bad Request: this value is not supported") {
+		t.Error(err)
+	}
+}

@@ -18,9 +18,9 @@ import (
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
-// corpus has the questions of question/testdata/corpus.txt by schema.
-type entry struct{ set, question, want string }
+type entry struct{ question, want string }
 
+// corpus returns the questions of question/testdata/corpus.txt by schema.
 func corpus(t *testing.T) map[string][]entry {
 	t.Helper()
 	text, err := os.ReadFile("question/testdata/corpus.txt")
@@ -28,17 +28,17 @@ func corpus(t *testing.T) map[string][]entry {
 		t.Fatal(err)
 	}
 	found := map[string][]entry{}
-	schema, set, asked := "", "", ""
+	schema, asked := "", ""
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		switch {
 		case line == "" || line[0] == '#':
 		case strings.HasPrefix(line, "== "):
-			schema, set, _ = strings.Cut(line[3:], " ")
+			schema = line[3:]
 		case asked == "":
 			asked = line
 		default:
-			found[schema] = append(found[schema], entry{set, asked, line})
+			found[schema] = append(found[schema], entry{asked, line})
 			asked = ""
 		}
 	}
@@ -145,29 +145,17 @@ func includes(got, want [][]string) bool {
 	return try()
 }
 
-// TestCorpus asks every question: nine of ten must be right in each schema, and none may be wrong and certain.
+// unanswered are the questions that have an answer, but get none.
+var unanswered = []string{"where do flights from ATL go?"}
+
 func TestCorpus(t *testing.T) {
 	for schema, entries := range corpus(t) {
 		t.Run(schema, func(t *testing.T) {
 			c := nodetest.Start(t).Connect(t)
 			load(t, c, schema)
-			right, all := map[string]int{}, map[string]int{}
 			for _, e := range entries {
-				all[e.set]++
-				ok, confidence, said := judge(t, c, e)
-				if ok {
-					right[e.set]++
-					continue
-				}
-				t.Logf("%s: %s\n%s\nwant %s", e.set, e.question, said, e.want)
-				if confidence >= question.Certain {
-					t.Errorf("wrong, and certain: %s", e.question)
-				}
-			}
-			for set, n := range all {
-				t.Logf("%s: %d of %d", set, right[set], n)
-				if right[set]*10 < n*9 {
-					t.Errorf("%s: only %d of %d are right", set, right[set], n)
+				if ok, confidence, said := judge(t, c, e); !ok && (confidence >= question.Certain || !slices.Contains(unanswered, e.question)) {
+					t.Errorf("%s\n%s, confidence %v\nwant %s", e.question, said, confidence, e.want)
 				}
 			}
 		})

@@ -1,38 +1,30 @@
 package nlp
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
+	"slices"
 	"strconv"
 	"strings"
-	"time"
-
-	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/features/nlp/question"
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
 const (
-	modelTimeout = 30 * time.Second
-	// maxSchema bounds what is sent of a schema, maxReply what is read of an answer.
+	// maxSchema bounds what is sent of a schema.
 	maxSchema = 48 * limit.KiB
-	maxReply  = limit.MiB
 	// modelConfidence is that of a model's answer: it runs, but nothing has proven that it means the question.
 	modelConfidence = 0.5
 )
 
 // model is an OpenAI-compatible endpoint. Only the operator names it: its settings are fixed for sessions.
 type model struct {
-	url, name, keyFile string
+	endpoint
+	name string
 	// rows is how many rows of each table are sent as examples; 0: none.
 	rows int
 }
@@ -43,7 +35,7 @@ func modelOf(env expr.Env) *model {
 		v, _ := env.Setting("miracledb.llm_" + name)
 		return v
 	}
-	m := &model{url: get("url"), name: get("model"), keyFile: get("key_file")}
+	m := &model{endpoint: endpoint{url: get("url"), keyFile: get("key_file"), what: "language model", flag: "--llm-url", keyFlag: "--llm-key-file"}, name: get("model")}
 	m.rows, _ = strconv.Atoi(get("rows")) // checked when the server started
 	if m.url == "" {
 		return nil
@@ -71,7 +63,7 @@ Write every value of the question as a parameter ($1, $2...) and list the values
 If the question cannot be answered from it, leave sql empty and list the words that have no meaning there in unexplained.
 Answer with JSON alone: {"sql": "...", "params": ["..."], "unexplained": ["..."]}`
 
-// answer asks the model. What it says is checked as any query of a function is; an error of it is shown to the model once.
+// answer asks the model. Its query is checked like that of any function; an error is shown to the model once.
 func (m *model) answer(ctx *expr.Ctx, schema *question.Schema, text string, guess question.Answer) (question.Answer, error) {
 	described, err := m.describe(ctx, schema)
 	if err != nil {
@@ -144,80 +136,25 @@ func unfenced(s string) string {
 	return strings.TrimSpace(strings.TrimSuffix(s, "```"))
 }
 
-// ask sends one request and waits, as long as the statement may.
+// ask sends the conversation. Endpoints differ in the options that they accept, so a refused request is repeated with fewer.
 func (m *model) ask(ctx *expr.Ctx, talk []message) (string, error) {
-	bounded, cancel := context.WithTimeout(context.Background(), modelTimeout)
-	defer cancel()
-	type result struct {
-		text string
-		err  error
-	}
-	done := make(chan result, 1)
-	go func() {
-		text, err := m.send(bounded, talk)
-		done <- result{text, err}
-	}()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
+	request := map[string]any{"model": m.name, "messages": talk, "temperature": 0, "response_format": map[string]string{"type": "json_object"}}
+	options := []string{"response_format", "temperature"}
 	for {
-		select {
-		case r := <-done:
-			return r.text, r.err
-		case <-tick.C:
-			if ctx.Check == nil {
-				continue
-			}
-			if err := ctx.Check(); err != nil {
-				cancel()
-				<-done
-				return "", err
-			}
+		var out struct{ Choices []struct{ Message message } }
+		err := m.post(ctx, request, &out)
+		var refused *refusal
+		switch {
+		case errors.As(err, &refused) && (refused.code == http.StatusBadRequest || refused.code == http.StatusUnprocessableEntity) && len(options) > 0:
+			i := max(0, slices.IndexFunc(options, func(o string) bool { return strings.Contains(refused.reason, o) }))
+			delete(request, options[i])
+			options = slices.Delete(options, i, i+1)
+		case err != nil:
+			return "", m.failure(err)
+		case len(out.Choices) == 0:
+			return "", m.failure(errors.New("its answer does not follow the chat completions API"))
+		default:
+			return out.Choices[0].Message.Content, nil
 		}
 	}
-}
-
-func (m *model) send(ctx context.Context, talk []message) (string, error) {
-	body, err := json.Marshal(map[string]any{"model": m.name, "temperature": 0, "messages": talk, "response_format": map[string]string{"type": "json_object"}})
-	if err != nil {
-		return "", err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, m.url, bytes.NewReader(body))
-	if err != nil {
-		return "", err
-	}
-	req.Close = true // questions are rare
-	req.Header.Set("Content-Type", "application/json")
-	if m.keyFile != "" {
-		key, err := os.ReadFile(m.keyFile)
-		if err != nil {
-			return "", errs.SQL(codes.ConfigFile, "the language model's key cannot be read").WithHint("See --llm-key-file.")
-		}
-		req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(key)))
-	}
-	// What it answers is read from the address that was configured: no redirect takes the schema elsewhere.
-	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	resp, err := client.Do(req)
-	if err != nil {
-		return "", unavailable(err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	data, err := io.ReadAll(io.LimitReader(resp.Body, int64(maxReply)))
-	if err != nil {
-		return "", unavailable(err)
-	}
-	var out struct {
-		Choices []struct{ Message message }
-	}
-	if resp.StatusCode != http.StatusOK {
-		return "", unavailable(errors.New(resp.Status))
-	}
-	if err := json.Unmarshal(data, &out); err != nil || len(out.Choices) == 0 {
-		return "", unavailable(errors.New("its answer is none of the chat completions API"))
-	}
-	return out.Choices[0].Message.Content, nil
-}
-
-func unavailable(err error) error {
-	return errs.SQL(codes.FdwUnableToEstablishConnection, "the language model does not answer: %v", err).
-		WithHint("The server's --llm-url names it.")
 }

@@ -1,26 +1,32 @@
 package question
 
 import (
+	"cmp"
 	"slices"
 	"time"
-
 	"unicode/utf8"
 )
 
-// MaxQuestion bounds a question in bytes: more is a document.
+// MaxQuestion bounds a question in bytes.
 const MaxQuestion = 2000
 
-// Certain is the least confidence of an answer that nothing was guessed for.
+// Certain is the least confidence of an answer for which nothing was guessed.
 const Certain = 0.8
 
-// Answer is a query, or what kept the question from having one.
+// Two readings whose costs differ by less than tie are equally good. Within near, the better one is a guess.
+const (
+	tie  = 0.05
+	near = 0.15
+)
+
+// Answer is a query, or the reason why the question has none.
 type Answer struct {
 	SQL        string // "" when there is none
 	Params     []Param
 	Confidence float64
 	// Unexplained are the words that have no meaning here, or more than one.
 	Unexplained []string
-	// Changes is the word by which the question asks to change something: such questions have no answer.
+	// Changes is the word by which the question asks to change something. Such questions have no answer.
 	Changes string
 }
 
@@ -29,134 +35,97 @@ func Ask(s *Schema, query Query, question string, now time.Time) (Answer, error)
 	if len(question) > MaxQuestion || !utf8.ValidString(question) {
 		return Answer{Unexplained: []string{"(the question is too long)"}}, nil
 	}
-	items := s.items(tokens(question), now)
-	for _, it := range items {
-		if it.kind == changing {
-			return Answer{Changes: it.text, Unexplained: []string{it.text}}, nil
+	p := newParser(s, question, now)
+	if len(p.tokens) == 0 {
+		return Answer{Unexplained: []string{"(what is asked for)"}}, nil
+	}
+	for i, c := range p.chart {
+		if p.senses(at{i: i}, "change") != nil && len(c.tables)+len(c.columns) == 0 && (i == 0 || p.tokens[i].text == p.tokens[i].word || !p.explained[0]) {
+			return Answer{Changes: p.tokens[i].text, Unexplained: []string{p.tokens[i].text}}, nil
 		}
 	}
-	items, err := s.values(items, query)
-	if err != nil {
+	a, err := p.answer(query)
+	if err == nil && a.SQL == "" && !p.searchedValues { // a known word may be a value as well
+		p = newParser(s, question, now)
+		p.retry = true
+		return p.answer(query)
+	}
+	return a, err
+}
+
+func (p *parser) answer(query Query) (Answer, error) {
+	if err := p.lookUp(query); err != nil {
 		return Answer{}, err
 	}
-	r := &reader{schema: s, now: now, items: items, trust: 1}
-	r.read()
-	if len(r.failed) > 0 {
-		return Answer{Unexplained: r.failed}, nil
+	p.farthest = 0
+	var readings []*resolver
+	for _, q := range p.questions() {
+		readings = append(readings, p.resolve(q))
 	}
-	text, b := r.sql(r.main)
-	for _, t := range b.lost {
-		r.failed = append(r.failed, r.word(t))
+	if p.work > maxWork {
+		return Answer{Unexplained: []string{"(the question is too complex)"}}, nil
 	}
-	if len(r.failed) > 0 {
-		return Answer{Unexplained: r.failed}, nil
+	if len(readings) == 0 {
+		return Answer{Unexplained: p.unexplained()}, nil
 	}
-	return Answer{SQL: text, Params: b.params, Confidence: r.trust}, nil
-}
-
-// word is how the question names a table, or something of it.
-func (r *reader) word(t *Table) string {
-	for _, it := range r.items {
-		if it.table == t || slices.ContainsFunc(it.columns, func(c candidate) bool { return c.table == t }) {
-			return it.text
+	slices.SortStableFunc(readings, func(a, b *resolver) int { return cmp.Compare(a.state.cost, b.state.cost) })
+	first := readings[0]
+	if readings = slices.DeleteFunc(readings, func(r *resolver) bool { return r.fault != "" }); len(readings) == 0 {
+		return Answer{Unexplained: []string{first.fault}}, nil
+	}
+	best := readings[0]
+	a := Answer{Confidence: best.state.trust}
+	a.SQL, a.Params = best.sql()
+	for _, r := range readings[1:] {
+		if r.state.cost >= best.state.cost+near {
+			break
+		}
+		if text, params := r.sql(); text == a.SQL && slices.Equal(params, a.Params) {
+			continue
+		}
+		if a.Confidence = min(a.Confidence, guess); r.state.cost < best.state.cost+tie {
+			return Answer{Unexplained: p.ambiguous()}, nil
 		}
 	}
-	return t.bare
+	return a, nil
 }
 
-// finish settles what needs the whole question: the base, which is in main afterwards, groups, and the columns of times.
-func (r *reader) finish() {
-	if len(r.failed) > 0 {
-		return
+// unexplained returns the words that nothing knows, or else the word at which all readings end.
+func (p *parser) unexplained() (words []string) {
+	for i, t := range p.tokens {
+		verb := slices.ContainsFunc(p.schema.Tables, func(table *Table) bool {
+			return len(table.columns(func(c *Column) bool { return hasRoot(c.words, root(t.word)) })) > 0
+		})
+		if !p.explained[i] && !verb && !slices.Contains(words, t.text) {
+			words = append(words, t.text)
+		}
 	}
-	if r.ranked != "" {
-		r.failed = append(r.failed, r.ranked)
+	if words == nil {
+		words = []string{p.tokens[min(p.farthest, len(p.tokens)-1)].text}
 	}
-	if r.not {
-		r.failed = append(r.failed, "not")
-	}
-	if len(r.measures) == 0 && len(r.groups) > 0 && r.target != nil { // customers by country
-		r.measures = []measure{{op: "count", of: ref{table: r.target}}}
-		r.target = nil
-		r.trust *= 0.75
-	}
-	if len(r.measures) == 0 && len(r.groups) > 0 && len(r.shown) == 1 && r.shown[0].column.Kind == Number { // revenue per month
-		r.measures, r.shown = []measure{{op: "sum", of: r.shown[0]}}, nil
-		r.trust *= 0.75
-	}
-	switch {
-	case len(r.measures) > 0:
-		r.gather()
-	case r.target != nil:
-		r.main = r.target
-	case len(r.shown) > 0:
-		r.main = r.shown[0].table
-		for _, c := range r.shown {
-			if c.table != r.main && len(c.table.paths(r.main)) > 0 {
-				r.main = c.table
+	return words
+}
+
+// ambiguous returns the phrases that several columns have as a value, or else as a name.
+func (p *parser) ambiguous() []string {
+	var values, names []string
+	for _, c := range p.chart {
+		for _, v := range c.values {
+			if len(v.in) > 1 {
+				values = append(values, v.text)
 			}
 		}
-		r.distinct = r.distinct || len(r.order) == 0
-	default:
-		r.failed = append(r.failed, "(what is asked for)")
-		return
-	}
-	r.dates()
-	for _, o := range r.order {
-		if len(r.groups) > 0 && o.measure < 0 && !slices.ContainsFunc(r.groups, func(g group) bool { return g.of == o.of }) {
-			r.failed = append(r.failed, o.of.column.bare) // the oldest order of each customer
-		}
-	}
-}
-
-// gather finds the base of measures, and groups what is shown beside them.
-func (r *reader) gather() {
-	r.main = r.measures[0].of.table
-	for _, m := range r.measures {
-		if m.of.table != r.main {
-			r.failed = append(r.failed, m.of.table.bare)
-		}
-	}
-	if r.target != nil && r.target != r.main {
-		r.groups = append(r.groups, group{of: ref{table: r.target}})
-	}
-	for _, c := range r.shown {
-		if c.column.Kind != Text && len(r.order) == 0 { // delay and number of flights
-			r.failed = append(r.failed, c.column.bare)
-		}
-		if !slices.ContainsFunc(r.groups, func(g group) bool { return g.of == c }) {
-			r.groups = append(r.groups, group{of: c})
-		}
-	}
-}
-
-// dates gives times and their parts the column that they are about.
-func (r *reader) dates() {
-	of := r.when
-	if of.column == nil {
-		of = ref{r.main, r.main.date()}
-		if !slices.Contains(r.named, r.main) || of.column == nil {
-			for _, t := range r.named { // revenue of orders in 1995
-				if c := t.date(); c != nil {
-					of = ref{t, c}
-					break
-				}
+		for _, m := range c.columns {
+			if len(m.candidates) > 1 {
+				names = append(names, m.text)
 			}
 		}
 	}
-	for i := range r.where {
-		if c := &r.where[i]; c.span != nil && c.of.column == nil {
-			if c.of = of; of.column == nil {
-				r.failed = append(r.failed, "(which date)")
-			}
-		}
+	if values == nil {
+		values = names
 	}
-	for i := range r.groups {
-		if g := &r.groups[i]; g.grain != "" {
-			if g.of = of; of.column == nil {
-				r.failed = append(r.failed, "(which date)")
-			}
-		}
+	if values == nil {
+		return []string{"(the question has several meanings)"}
 	}
-	r.failed = slices.Compact(r.failed)
+	return values
 }

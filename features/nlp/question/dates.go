@@ -69,7 +69,7 @@ func within(unit string, at time.Time) span {
 	return span{from, add(from, unit, 1)}
 }
 
-// readTime reads a time at the beginning of ts and tells how many tokens it takes; 0: there is none.
+// readTime reads a time at the beginning of ts and returns how many tokens it takes; 0: there is none.
 func readTime(ts []token, now time.Time) (span, int) {
 	for _, read := range []func([]token, time.Time) (span, int){readNumeric, readNamed, readRelative} {
 		if s, n := read(ts, now); n > 0 {
@@ -159,7 +159,7 @@ func readNamed(ts []token, now time.Time) (span, int) {
 	return within("month", at), i + 1
 }
 
-// readRelative reads times that are told from today: yesterday, last week, the last 7 days (whole ones, today left out).
+// readRelative reads times that are relative to today: yesterday, last week, the last 7 days (whole ones, today left out).
 func readRelative(ts []token, now time.Time) (span, int) {
 	switch ts[0].word {
 	case "today":
@@ -169,8 +169,8 @@ func readRelative(ts []token, now time.Time) (span, int) {
 	case "tomorrow":
 		return within("day", now.AddDate(0, 0, 1)), 1
 	}
-	if len(ts) > 2 && ts[0].number != "" && slices.Contains(timeUnits, ts[1].stem) && ts[2].word == "ago" {
-		return within("day", add(now, ts[1].stem, -int(min(parseFloat(ts[0].number), 1e4)))), 3
+	if len(ts) > 2 && steps(ts[0]) > 0 && slices.Contains(timeUnits, ts[1].stem) && ts[2].word == "ago" {
+		return within(ts[1].stem, add(begin(now, ts[1].stem), ts[1].stem, -steps(ts[0]))), 3
 	}
 	step, ok := map[string]int{"last": -1, "past": -1, "previous": -1, "this": 0, "current": 0, "next": 1}[ts[0].word]
 	if !ok || len(ts) < 2 {
@@ -178,15 +178,18 @@ func readRelative(ts []token, now time.Time) (span, int) {
 	}
 	if ts[0].word == "past" && slices.Contains(timeUnits, ts[1].word) { // the past week: seven days
 		start := begin(now, "day")
+		if ts[1].word == "hour" {
+			start = now.Truncate(time.Second)
+		}
 		return span{add(start, ts[1].word, -1), start}, 2
 	}
 	if slices.Contains(timeUnits, ts[1].word) {
 		return within(ts[1].word, add(begin(now, ts[1].word), ts[1].word, step)), 2
 	}
-	if len(ts) < 3 || ts[1].number == "" || step == 0 || !slices.Contains(timeUnits, ts[2].stem) {
+	if len(ts) < 3 || steps(ts[1]) == 0 || step == 0 || !slices.Contains(timeUnits, ts[2].stem) {
 		return span{}, 0
 	}
-	n, unit := int(min(parseFloat(ts[1].number), 1e4)), ts[2].stem
+	n, unit := steps(ts[1]), ts[2].stem
 	start := begin(now, "day")
 	if unit == "hour" {
 		start = now.Truncate(time.Second)
@@ -195,4 +198,12 @@ func readRelative(ts []token, now time.Time) (span, int) {
 		return span{add(start, unit, -n), start}, 3
 	}
 	return span{start, add(start, unit, n)}, 3
+}
+
+// steps is the number of units in "3 days"; 0: it is not a whole number up to 10,000.
+func steps(t token) int {
+	if n, err := strconv.Atoi(t.number); err == nil && n > 0 && n <= 1e4 {
+		return n
+	}
+	return 0
 }

@@ -1,6 +1,8 @@
 package question
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,24 +15,26 @@ func shop(text string, params ...string) ([][]string, error) {
 		var rows [][]string
 		for i, c := range []string{"id integer", "name text", "city text", "born date"} {
 			name, typ, _ := strings.Cut(c, " ")
-			rows = append(rows, []string{"1", "customers", "customers", "r", "client", string(rune('1' + i)), name, name, typ, ""})
+			rows = append(rows, []string{"1", "customers", "customers", "r", "client", string(rune('1' + i)), name, name, typ, "", ""})
 		}
 		for i, c := range []string{"id integer", "customer_id integer", "amount numeric", "ordered timestamp without time zone", "origin text", "destination text", "late integer"} {
 			name, typ, _ := strings.Cut(c, " ")
-			rows = append(rows, []string{"2", "orders", "orders", "r", "", string(rune('1' + i)), name, name, typ, map[string]string{"late": "delay, in minutes"}[name]})
+			rows = append(rows, []string{"2", "orders", "orders", "r", "", string(rune('1' + i)), name, name, typ, map[string]string{"late": "delay, in minutes"}[name], ""})
 		}
 		return rows, nil
 	case strings.Contains(text, "pg_constraint"):
 		return [][]string{{"1", "p", "0", "1", ""}, {"2", "p", "0", "1", ""}, {"2", "f", "1", "2", "1"}}, nil
 	}
 	// Whatever is looked up is a city and a destination.
-	row := make([]string, strings.Count(text, "FILTER"))
-	for i := range row {
-		if strings.Contains(text, "destination") != (i < len(params)) {
-			row[i] = params[i%len(params)]
-		}
+	column := "2"
+	if strings.Contains(text, "destination") {
+		column = "5"
 	}
-	return [][]string{row}, nil
+	var rows [][]string
+	for _, p := range params {
+		rows = append(rows, []string{column, p})
+	}
+	return rows, nil
 }
 
 // FuzzAsk: no question ends the process, an answer has a parameter for each value, and no text of the question is in its SQL.
@@ -47,7 +51,7 @@ func FuzzAsk(f *testing.F) {
 	words := strings.Fields(strings.NewReplacer("|", " ", ":", " ").Replace(lexicon) + " customers orders amount city late ordered origin Bonn 5 2024 2024-01-02 ,")
 	now := time.Date(2026, 12, 21, 18, 0, 0, 0, time.UTC)
 	f.Fuzz(func(t *testing.T, q string) {
-		for _, text := range []string{q, phrase(q, words)} {
+		for _, text := range []string{q, madeUp(q, words)} {
 			a, err := Ask(s, shop, text, now)
 			if err != nil {
 				t.Fatal(err)
@@ -62,11 +66,46 @@ func FuzzAsk(f *testing.F) {
 	})
 }
 
-// phrase makes a question of known words: each byte chooses one.
-func phrase(q string, words []string) string {
+// madeUp makes a question of known words: each byte chooses one.
+func madeUp(q string, words []string) string {
 	var out []string
 	for i := 0; i+1 < len(q) && len(out) < 20; i += 2 {
 		out = append(out, words[(int(q[i])<<8|int(q[i+1]))%len(words)])
 	}
 	return strings.Join(out, " ")
+}
+
+// TestNoWordIsDropped puts a word that changes the meaning at each place of a question: the answer must change, or there is none.
+func TestNoWordIsDropped(t *testing.T) {
+	s, err := Load(shop)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ask := func(words []string) string {
+		a, err := Ask(s, func(text string, params ...string) ([][]string, error) {
+			if !slices.Contains(params, "bonn") || strings.Contains(text, "destination") {
+				return nil, nil
+			}
+			return [][]string{{"2", "Bonn"}}, nil
+		}, strings.Join(words, " "), time.Date(2026, 12, 21, 18, 0, 0, 0, time.UTC))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint(a.SQL, a.Params)
+	}
+	for _, q := range []string{"how many customers have orders in 2024", "names of customers from Bonn with more than 2 orders", "average amount of orders per city",
+		"which customer has the most orders", "orders with an amount over 10 sorted by amount descending", "customers who have no orders"} {
+		words := strings.Fields(q)
+		plain := ask(words)
+		if !strings.HasPrefix(plain, "SELECT") {
+			t.Errorf("%q has no answer", q)
+		}
+		for _, extra := range strings.Fields("not never no only without except or half second almost unless if 7 ! % - ~ + *") {
+			for i := range words {
+				if changed := slices.Insert(slices.Clone(words), i, extra); ask(changed) == plain {
+					t.Errorf("%q is read as %q", strings.Join(changed, " "), q)
+				}
+			}
+		}
+	}
 }

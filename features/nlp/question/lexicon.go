@@ -1,140 +1,161 @@
 package question
 
 import (
+	"slices"
 	"strings"
 	"sync"
 )
 
-// sense is what a phrase of the lexicon asks for.
+// sense is one meaning of a phrase of the lexicon.
 type sense struct {
-	kind kind
-	// op is an aggregate, a comparison, a direction or a unit, by kind.
+	class string
+	// op is an aggregate, a comparison, a direction or a unit, depending on the class.
 	op string
-	// hints are words that name the column that is meant, when no other word does: "cheapest" is about a price.
+	// hints name the column that is meant when no other word does: "cheapest" is about a price.
 	hints string
 }
 
-// kind is the part that a phrase plays in a question.
-type kind uint8
-
-const (
-	unknown    kind = iota
-	filler          // adds nothing
-	counting        // how many
-	aggregate       // average
-	extreme         // highest: an aggregate, or an order
-	comparing       // more than
-	timing          // before: a comparison of times
-	between         // between A and B
-	by              // by: groups, orders, or measures
-	per             // for each
-	ordering        // sorted by
-	direction       // descending
-	top             // top 5
-	distinct        // different
-	negating        // not
-	without         // without orders
-	with            // with more than 10 orders
-	place           // from, to: which of two columns a value belongs to
-	moving          // flying: fits where rows have an origin and a destination
-	asking          // how long: which column is wanted
-	which           // which: what follows is listed
-	and             // and, a comma
-	or              // or
-	grain           // day, month: a part of a time
-	changing        // delete: never answered
-	number          // a number
-	moment          // a time
-	tableName       // a table
-	columnName      // a column
-	value           // a value of a text column
-	unitName        // minutes
-)
-
-// lexicon has a line for each sense: kind, operation, hints, then its phrases.
-const lexicon = `filler - -: the|a|an|all|any|some|is|are|was|were|be|been|there|do|does|did|we|us|our|i|you|me|my|it|its|they|their|show|list|give|display|find|get|gets|got|tell|can|could|please|want to see|want to know|want|would like to see|see|that|those|these|this is|in|at|for|of|on|have|has|had|right now|currently|in total|altogether|made|only|just|exist|exists|whose|as|also|named|called
-which - -: which|what|who
-counting - -: how many|number of|total number of|the number of|count|count of|how often|number of different
-aggregate avg -: average|avg|mean|on average|average of|mean of
-aggregate sum -: total|sum|sum of|total of|sum up|overall|combined
-aggregate max -: maximum|max
-aggregate min -: minimum|min
-extreme desc -: highest|biggest|largest|greatest|most|top|maximal
-extreme asc -: lowest|smallest|least|fewest|minimal
+// lexicon has a line for each sense: class, operation, hints, then its phrases. The grammar says where each class may appear.
+const lexicon = `polite - -: please|can you|could you|also|and|then
+lead - -: show|show me|show us|list|list out|list of|a list of|the list of|give|give me|display|find|find out|get|get me|tell me|return|report|retrieve|compute|calculate|select|output|provide|state|identify|count|i want|i want to see|i want to know|i would like to see|what is|what are|what was|what were|which is|which are|who is|who are|who was|who were|which|what|which of|in which|from which|for which|in what
+the - -: the|a|an
+all - -: all|all the|all of the|those|these|all those|our|all our|every|each
+some - -: any|some|any of the|at least one|one or more|at least 1
+their - -: their|its|his|her|his or her|the corresponding|corresponding|their corresponding|its corresponding|their respective|the respective
+of - -: of|for|among|across|from|in|about|regarding|corresponding to
+everything - -: information|info|details|all information|all details|data|records|rows
+kindOf - -: kinds of|kind of|types of|type of
+idle - -: are there|is there|were there|was there|there are|exist|exists|do we have|did we have|we have|did we get|in total|altogether|overall|right now|currently|are listed|listed|are recorded|on record|in the database|in our records|in the record|in the records|please|respectively
+count - -: how many|number of|total number of|count|count of|count the number of|total count of|numbers of|from how many|in how many
+tally - -: count|counts|number|total number|frequency|how many there are
+aggregate avg -: average|avg|mean|average of|mean of
+aggregate sum -: total|sum|sum of|total of|sum up|overall|combined|total amount of|total number of|total sum of
+aggregate max -: maximum|max|maximal|maximum of
+aggregate min -: minimum|min|minimal|minimum of
+amountOf - -: number of|amount of|value of|values of
+extreme desc -: highest|biggest|largest|greatest|top|maximal|maximum|max
+extreme asc -: lowest|smallest|minimal|minimum|min
 extreme desc price,cost,value,amount: most expensive|priciest|costliest
 extreme asc price,cost,value,amount: cheapest|least expensive
 extreme desc distance,length,duration,long: longest|farthest|furthest
-extreme asc distance,length,duration,long: shortest|nearest|closest
-extreme desc date,time: latest|newest|most recent|last
-extreme desc age: oldest
-extreme asc age: youngest
-extreme asc date,time: oldest|earliest|first
+extreme asc distance,length,duration,long,height: shortest
+extreme asc distance: nearest|closest
+extreme desc date: latest|newest|most recent|last|most recently
+extreme asc date: oldest|earliest|first
+extreme desc age: oldest|eldest|old
+extreme asc age: youngest|young
+extreme asc birth,dob: oldest|eldest
+extreme desc birth,dob: youngest
 extreme desc weight: heaviest
 extreme asc weight: lightest
-extreme desc rows: busiest|most frequent|most common
-comparing > -: more than|over|above|greater than|larger than|bigger than|higher than|exceeding|exceeds|exceed|beyond|>
-comparing < -: less than|under|below|fewer than|lower than|smaller than|<
-comparing >= -: at least|no less than|not less than|no fewer than|>=|minimum of
-comparing <= -: at most|no more than|not more than|up to|<=|maximum of
-comparing = -: exactly|equal to|equals|=
-comparing > distance,length,duration,long: longer than|farther than
-comparing < distance,length,duration,long: shorter than
-comparing > price,cost,value,amount: more expensive than|worth more than|worth over|worth at over|cost more than|costs more than|costing more than|costing over
-comparing < price,cost,value,amount: cheaper than|less expensive than|worth less than|worth under|cost less than|costs less than|costing less than|costing under
-comparing >= price,cost,value,amount: worth at least|costing at least
-comparing > age: older than
-comparing < age: younger than
+extreme desc height: tallest
+extreme desc population: most populous|most populated
+extreme asc population: least populous|least populated
+most desc -: most|most number of|largest number of|highest number of|greatest number of|maximum number of|biggest number of
+most asc -: fewest|least|least number of|fewest number of|smallest number of|lowest number of|minimum number of
+common desc -: busiest|most frequent|most common
+common asc -: least frequent|least common|rarest
+top - -: top
+compare > -: more than|over|above|greater than|larger than|bigger than|higher than|exceeding|exceeds|exceed|beyond|>
+compare < -: less than|under|below|fewer than|lower than|smaller than|<
+compare >= -: at least|no less than|no fewer than|>=|≥|minimum of|greater than or equal to|more than or equal to
+compare <= -: at most|no more than|up to|<=|≤|maximum of|less than or equal to|no greater than|no higher than
+compare = -: exactly|equal to|equals|equal|equals to|=|==|only|just
+compare <> -: !=|<>|≠|unequal to|other than|different from
+compare > distance,length,duration,long: longer than|farther than
+compare < distance,length,duration,long,height: shorter than
+compare > price,cost,value,amount: more expensive than|worth more than|worth over|cost more than|costs more than|costing more than|costing over
+compare < price,cost,value,amount: cheaper than|less expensive than|worth less than|worth under|cost less than|costs less than|costing less than|costing under
+compare >= price,cost,value,amount: worth at least|costing at least
+compare > age: older than
+compare < age: younger than
+compare > weight: heavier than
+compare < weight: lighter than
+compare > height: taller than
+orMore >= -: or more|or higher|or above|or greater|or over|and above|and over
+orMore <= -: or less|or fewer|or lower|or below|or under|and below|and under
+orMore >= age: or older
+orMore <= age: or younger
+yearsOld - age: years old|years of age
 timing < -: before|earlier than|prior to
-timing >= -: after|later than|since|starting from
-timing <= -: until|till|up until
-timing in -: during|within
+timing > -: after|later than
+timing >= -: since|starting from|on or after|in or after
+timing <= -: until|till|up until|on or before|in or before
+during - -: in|on|during|within|of|for|from|at
+theYear - -: the|year|the year|the year of|years|the years
 between - -: between
-by - -: by|grouped by|broken down by|split by|according to
-per - -: per|for each|for every|in each|in every|each|every|of each|by each|from each|at each
-ordering - -: sorted by|ordered by|order by|sort by|ranked by|sorted on|sort them by|order them by|sorted|ordered
-direction desc -: descending|desc|highest first|largest first|biggest first|most first|in descending order|from highest to lowest|newest first|latest first
-direction asc -: ascending|asc|lowest first|smallest first|in ascending order|from lowest to highest|oldest first|alphabetically
+until - -: to|until|till|through
+like %s% -: contains|contain|containing|includes|include|including|having the substring|has the substring|have the substring|with the substring
+like s% -: starts with|start with|starting with|begins with|begin with|beginning with
+like %s -: ends with|end with|ending with|ends in|ending in
+fragment - -: the word|the letter|the substring|the string|the text|letter|word|substring|a substring|the character
+by - -: by|according to
+each - -: per|for each|for every|in each|in every|each|every|of each|by each|from each|at each|on each|with each|grouped by|broken down by|split by|for different|in different|of different
+sort - -: sorted|ordered|order|sort|ranked|sort them|order them|list them|order the results|sort the results|order the result|sort the result|listed|arranged|show the results
+sortKey - -: by|of|on|according to
+inOrder - -: in order|in the order
+direction desc -: descending|desc|decreasing|highest first|largest first|biggest first|most first|from high to low|from highest to lowest|from the highest to the lowest|from most to least|from largest to smallest|reverse alphabetical|descending alphabetical|reversed lexicographical|descending lexicographical
+direction asc -: ascending|asc|increasing|lowest first|smallest first|from low to high|from lowest to highest|from the lowest to the highest|from least to most|from smallest to largest|alphabetically|alphabetical|alphabetic|ascending alphabetical|lexicographical|lexicographic
+direction desc date: newest first|latest first
+direction asc date: oldest first|chronologically|chronological
+order - -: order
+in - -: in|in the|in an|in a|by
+from - -: from
 distinct - -: different|distinct|unique
-negating - -: not|except|excluding|other than|except for|not in
-without - -: without|with no|have no|has no|had no|having no|without any|that have no|who have no|do not have|does not have|do not have any|that never had|lacking
-with - -: with|having|that have|who have|which have|that had|who had|with a|with an
-place from origin,source,departure,sender,start: from|leaving|left|leave|leaves|departing|departed|depart|starting in|started in|started at|starting at|start in|originating in|out of|left from|leaving from|departing from
-place to destination,target,arrival,receiver,recipient: to|arriving at|arriving in|arrived at|arrived in|arrive at|arrive in|arriving|landing at|landing in|landed in|landed at|into|bound for|go to|going to|went to|fly to|flying to|flew to|headed to
-moving - -: fly|flown|flew|flying|go|goes|going|went|travel|travelled|traveled|run|ran
-asking - distance,length,duration,long: how long|how far
-asking - price,cost,value,amount: how expensive
-asking - date,time: when
-asking - age: how old
-and - -: and|as well as|plus|,|, and|and also|and the|together with
+relative - -: who|that|which|whose|where|for which|in which|whom
+be - -: is|are|was|were|be|been|being|do|does|did|has|have|had|can|ever|currently|also|either
+is - -: is|are|was|were|of|as|being|is either|are either|either|named|called|is named|is called
+not - -: not|never|except|excluding|except for|other than|outside|outside of
+without - -: without|without any|with no|have no|has no|had no|having no|lacking
+no - -: no
+verb have -: have|has|had|having|with|get|gets|got|belong to|belongs to|belonging to|contain|contains|containing|include|includes|associated with|related to|linked to|corresponding to|correspond to|corresponds to
+verb event -: place|placed|make|makes|made|held|hold|holds|happen|happened|occur|occurred|took place|recorded|created|played
+verb reside -: live|lives|living|located|based|situated|come|comes|coming|reside|resides|residing
+verb act -: own|owns|owned|use|uses|used|using|take|takes|took|taken|work|works|worked|working|attend|attends|attended|enrolled|play|plays|playing|participate|participates|participated|offer|offers|offered|produce|produces|produced|provide|provides|provided|perform|performs|performed|involve|involves|involved|operate|operates|operated|bought|buy|purchased|shared|speak|speaks|spoken|written|wrote|teach|teaches|taught|assigned to|appear|appears|appeared
+verb named name,title,label: named|called|titled|entitled
+preposition - -: in|at|on|of|for|by|with
+place from origin,source,departure,sender,start: from
+place - origin,source,departure,sender,start: leaving|left|leave|leaves|departing|departed|depart|starting in|started in|started at|starting at|start in|originating in|out of|left from|leaving from|leave from|departing from|departed from|depart from
+place - destination,target,arrival,receiver,recipient: to|arriving at|arriving in|arrived at|arrived in|arrive at|arrive in|arriving|landing at|landing in|landed in|landed at|land in|into|bound for|headed to
+moving - -: fly|flown|flew|flying|go|goes|going|went|travel|travelled|traveled|leave
+ask - distance,length,duration,long: how long|how far
+ask - price,cost,value,amount: how expensive
+ask - date: when
+ask - age: how old
+and - -: and|as well as|,|, and|and also|together with|along with|, as well as|, along with
+with - -: with
+also - -: and|but|, and|, but|,
 or - -: or|, or
+they - -: they|it|that they|which they|he or she
+times - -: times|often|frequently
+inside - -: in|in their|in its|in the
+comma - -: ,
+stop - -: .
 grain hour -: hour|hourly
 grain day -: day|daily
 grain week -: week|weekly
 grain month -: month|monthly
 grain quarter -: quarter|quarterly
 grain year -: year|yearly|annual|annually
-unitName second -: second|seconds|sec
-unitName minute -: minute|minutes|min
-unitName hour -: hours
-unitName mile -: mile|miles|mi
-unitName kilometre -: kilometres|kilometers|km
-unitName dollar -: dollar|dollars|usd
-unitName euro -: euro|euros|eur
-changing - -: delete|drop|remove|update|insert|truncate|alter|erase|destroy|wipe|overwrite|grant|revoke|rename|cancel|purge|modify|edit|add`
+unit second -: second|seconds|sec
+unit minute -: minute|minutes|min
+unit hour -: hour|hours
+unit day -: day|days
+unit mile -: mile|miles|mi
+unit kilometre -: kilometres|kilometers|km
+unit dollar -: dollar|dollars|usd
+unit euro -: euro|euros|eur
+change - -: delete|drop|remove|update|insert|truncate|alter|erase|destroy|wipe|overwrite|grant|revoke|rename|cancel|purge|modify|edit|add`
 
-// maxPhrase is the longest phrase of the lexicon, in words.
-const maxPhrase = 5
+// maxPhrase is the length of the longest phrase that is looked for, in words.
+const maxPhrase = 6
 
 var senses = sync.OnceValue(func() map[string][]sense {
-	kinds := map[string]kind{"filler": filler, "which": which, "counting": counting, "aggregate": aggregate, "extreme": extreme, "comparing": comparing,
-		"timing": timing, "between": between, "by": by, "per": per, "ordering": ordering, "direction": direction, "distinct": distinct, "negating": negating,
-		"without": without, "with": with, "place": place, "moving": moving, "asking": asking, "and": and, "or": or, "grain": grain, "unitName": unitName,
-		"changing": changing}
 	m := map[string][]sense{}
 	for line := range strings.Lines(lexicon) {
 		head, phrases, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		f := strings.Fields(head)
-		s := sense{kinds[f[0]], f[1], strings.TrimPrefix(f[2], "-")}
+		s := sense{f[0], strings.TrimPrefix(f[1], "-"), strings.TrimPrefix(f[2], "-")}
 		for p := range strings.SplitSeq(phrases, "|") {
 			m[p] = append(m[p], s)
 		}
@@ -143,4 +164,7 @@ var senses = sync.OnceValue(func() map[string][]sense {
 })
 
 // unitSeconds are the units that are converted into each other.
-var unitSeconds = map[string]float64{"second": 1, "minute": 60, "hour": 3600, "day": 86400}
+var unitSeconds = map[string]int64{"second": 1, "minute": 60, "hour": 3600, "day": 86400}
+
+// among reports whether a word is in a list that is separated by commas.
+func among(word, list string) bool { return slices.Contains(strings.Split(list, ","), word) }

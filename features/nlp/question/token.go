@@ -1,97 +1,126 @@
 package question
 
 import (
+	"math/big"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 )
 
-// token is a word, a number or a quoted text.
+// token is a word, a number, a quoted text or a sign.
 type token struct {
-	text   string // as it was written, without quotes
-	word   string // in lower case
-	stem   string
-	number string // in SQL's form; "" when it is none
-	quoted bool
-	// capitals says that a word that adds nothing may be a name here: IT, US.
+	text     string // as it was written, without quotes
+	word     string // in lower case
+	stem     string
+	number   string // in SQL's form; "" if it is not a number
+	from, to int    // its bytes in the question
+	quoted   bool
+	// capitals is set for a word such as IT or A, which is a name even if the lexicon has it.
 	capitals bool
 }
 
-var tokenPattern = once(`'[^']*'|"[^"]*"|“[^”]*”|\d{4}-\d{1,2}-\d{1,2}(?:[T ]\d{1,2}:\d\d(?::\d\d)?)?|[<>]=?|=|,|[^\s,"<>=]+`)
+// plural reports whether the token is a noun in the plural.
+func (t token) plural() bool { return singular(t.word) != t.word }
 
-var numberPattern = once(`^[$€£]?(-?\d{1,3}(?:,\d{3})+(?:\.\d+)?|-?\d+(?:\.\d+)?)(k|m)?$`)
+// The last alternative makes a token of every other character, so that none is dropped.
+var tokenPattern = once(`'[^']*'|"[^"]*"|“[^”]*”|‘[^']*'|\d{4}-\d{1,2}-\d{1,2}(?:[T ]\d{1,2}:\d\d(?::\d\d)?)?|[$€£]?-?\d{1,3}(?:,\d{3})+(?:\.\d+)?\b|` +
+	`[!<>=]=|<>|[$€£]?-?\.?[\pL\pN][\pL\pN\pM]*(?:[-_.'#@/&:+]+[\pL\pN\pM]+)*(?:'\B)?|\S`)
 
-var groupedDigits = once(`(\d),(\d{3})\b`)
+var numberPattern = once(`^[$€£]?(-?(?:\d{1,3}(?:,\d{3})+|\d{1,30})(?:\.\d+)?|-?\.\d+)(k)?$`)
 
-// once compiles a pattern when it is first used: a server that is asked no question does not pay for it.
+// once compiles a pattern when it is first used.
 func once(pattern string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }
 
-var contractions = strings.NewReplacer("what's", "what is", "who's", "who is", "where's", "where is", "don't", "do not", "didn't", "did not", "isn't", "is not",
-	"aren't", "are not", "weren't", "were not", "’", "'")
+var contractions = map[string]string{"what's": "what is", "who's": "who is", "where's": "where is", "cannot": "can not", "can't": "can not", "won't": "will not"}
 
-// tokens cuts a question into tokens; a comma between digits belongs to the number.
+// tokens cuts a question into tokens. The end of a sentence is the token ".", except at the end of the question.
 func tokens(question string) []token {
-	question = contractions.Replace(question)
 	var out []token
-	grouped := groupedDigits()
-	for grouped.MatchString(question) {
-		question = grouped.ReplaceAllString(question, "$1$2")
-	}
-	for _, s := range tokenPattern().FindAllString(question, -1) {
-		if strings.ContainsRune(`'"“`, []rune(s)[0]) && len([]rune(s)) > 1 {
-			text := strings.Trim(s, `'"“”`)
-			out = append(out, token{text: text, word: strings.ToLower(text), quoted: true})
+	shouted := question == strings.ToUpper(question)
+	for _, m := range tokenPattern().FindAllStringIndex(question, -1) {
+		t := token{text: question[m[0]:m[1]], from: m[0], to: m[1]}
+		if r := []rune(t.text); len(r) > 1 && strings.ContainsRune(`'"“‘`, r[0]) {
+			t.text, t.quoted = string(r[1:len(r)-1]), true
+			t.word = strings.ToLower(t.text)
+			out = append(out, t)
 			continue
 		}
-		s = strings.Trim(s, "?!.;:()'")
-		s = strings.TrimSuffix(s, "'s")
-		if s == "" {
+		words := strings.ToLower(t.text)
+		switch verb, negated := strings.CutSuffix(words, "n't"); {
+		case contractions[words] != "":
+			words = contractions[words]
+		case words == "once" || words == "twice":
+			words = map[string]string{"once": "one times", "twice": "two times"}[words]
+		case negated:
+			words = verb + " not"
+		case words == "(" || words == ")":
+			continue
+		case words == "?" || words == ";" || words == "!" && strings.Trim(question[t.to:], "!?. ") == "":
+			words = "."
+		case strings.HasSuffix(words, "'s") || strings.HasSuffix(words, "s'"):
+			t.text = strings.TrimSuffix(strings.TrimSuffix(t.text, "'s"), "'")
+			t.to, words = t.from+len(t.text), strings.ToLower(t.text)
+		}
+		first := len(out) == 0 || out[len(out)-1].word == "."
+		t.capitals = !shouted && t.text == strings.ToUpper(t.text) && (t.text == "A" && !first || len(t.text) == 2 && t.text != "ID" && t.text != strings.ToLower(t.text))
+		if t.text[0] >= '0' && t.text[0] <= '9' {
+			out = appendWord(out, t, words) // a timestamp has a blank
 			continue
 		}
-		t := token{text: s, word: strings.ToLower(s)}
-		t.stem = stem(t.word)
-		if m := numberPattern().FindStringSubmatch(t.word); m != nil {
-			t.number = strings.ReplaceAll(m[1], ",", "")
-			if f := map[string]float64{"k": 1e3, "m": 1e6}[m[2]]; f > 0 {
-				t.number = formatFloat(parseFloat(t.number) * f)
-			}
-		} else if n, ok := numberWords[t.word]; ok {
-			t.number = strconv.Itoa(n)
+		for w := range strings.FieldsSeq(words) {
+			out = appendWord(out, t, w)
 		}
-		out = append(out, t)
 	}
-	shouted := !slices.ContainsFunc(out, func(t token) bool { return t.text != strings.ToUpper(t.text) })
-	for i := range out {
-		t := &out[i]
-		list := senses()[t.word]
-		t.capitals = !shouted && len(t.text) > 1 && t.text == strings.ToUpper(t.text) && list != nil && list[0].kind == filler
+	for len(out) > 0 && out[len(out)-1].word == "." && !out[len(out)-1].quoted {
+		out = out[:len(out)-1]
 	}
 	return out
 }
 
-var numberWords = map[string]int{"zero": 0, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "seven": 7, "eight": 8, "nine": 9, "ten": 10,
-	"eleven": 11, "twelve": 12, "fifteen": 15, "twenty": 20, "thirty": 30, "forty": 40, "fifty": 50, "hundred": 100, "thousand": 1000}
-
-func parseFloat(s string) float64 {
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil {
-		return 0
+// appendWord adds a word, or multiplies the number before it by "million" and the like.
+func appendWord(out []token, t token, word string) []token {
+	t.word, t.stem = word, stem(word)
+	if m := numberPattern().FindStringSubmatch(word); m != nil {
+		if t.number = scaled(strings.ReplaceAll(m[1], ",", ""), 1, 1); m[2] != "" {
+			t.number = scaled(t.number, 1000, 1)
+		}
+	} else if n, ok := numberWords[word]; ok {
+		t.number = strconv.Itoa(n)
+		if last := len(out) - 1; n >= 100 && last >= 0 && out[last].number != "" {
+			out[last].number, out[last].to = scaled(out[last].number, int64(n), 1), t.to
+			out[last].text += " " + t.text
+			return out
+		}
 	}
-	return f
+	return append(out, t)
 }
 
-func formatFloat(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
+var numberWords = map[string]int{"zero": 0, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "seven": 7, "eight": 8, "nine": 9, "ten": 10,
+	"eleven": 11, "twelve": 12, "fifteen": 15, "twenty": 20, "thirty": 30, "forty": 40, "fifty": 50, "hundred": 100, "thousand": 1e3, "million": 1e6, "billion": 1e9}
 
-// stem takes the plural off a word.
-func stem(w string) string {
+// scaled returns a decimal number times a fraction.
+func scaled(number string, times, over int64) string {
+	r, ok := new(big.Rat).SetString(number)
+	if !ok {
+		return number
+	}
+	digits, exact := r.Mul(r, big.NewRat(times, over)).FloatPrec()
+	if !exact {
+		digits += 16
+	}
+	return r.FloatString(digits)
+}
+
+var irregular = map[string]string{"people": "person", "children": "child", "men": "man", "women": "woman", "ids": "id", "series": "series", "criteria": "criterion"}
+
+func singular(w string) string {
 	switch {
+	case irregular[w] != "":
+		return irregular[w]
 	case len(w) < 4 || strings.HasSuffix(w, "ss") || strings.HasSuffix(w, "us") || strings.HasSuffix(w, "is") || !strings.HasSuffix(w, "s"):
-		return w
-	case w == "series" || w == "sales":
 		return w
 	case strings.HasSuffix(w, "ies"):
 		return w[:len(w)-3] + "y"
@@ -101,23 +130,37 @@ func stem(w string) string {
 	return w[:len(w)-1]
 }
 
-func stems(words []string) []string {
-	out := make([]string, len(words))
-	for i, w := range words {
-		out[i] = stem(w)
+// stem is equal for a noun's singular and plural, also for movie and movies, status and statuses.
+func stem(w string) string {
+	w = singular(w)
+	if base, ok := strings.CutSuffix(w, "ie"); ok {
+		return base + "y"
 	}
-	return out
-}
-
-// verb takes the participle's ending off a word: delayed is of delay.
-func verb(w string) string {
-	for _, end := range []string{"ed", "ing"} {
-		if b, ok := strings.CutSuffix(w, end); ok && len(b) > 2 {
-			if n := len(b); b[n-1] == b[n-2] && b[n-1] != 's' {
-				return b[:n-1]
-			}
-			return b
-		}
+	if strings.HasSuffix(w, "use") {
+		return w[:len(w)-1]
 	}
 	return w
+}
+
+var irregularRoots = map[string]string{"born": "birth", "written": "writ", "wrote": "writ", "built": "build", "sold": "sale", "paid": "pay", "taught": "teach",
+	"won": "win", "made": "mak", "took": "tak", "taken": "tak", "died": "death", "spent": "spend", "sent": "send", "weight": "weigh", "aged": "age"}
+
+// root is equal for a verb's forms and the nouns that derive from it: directed, director.
+func root(w string) string {
+	if r := irregularRoots[w]; r != "" {
+		return r
+	}
+	w = singular(w)
+	for _, end := range []string{"ment", "ation", "ion", "ing", "ed", "er", "or", "e"} {
+		if base, ok := strings.CutSuffix(w, end); ok && len(base) > 2 {
+			if n := len(base); base[n-1] == base[n-2] && base[n-1] != 's' {
+				return base[:n-1]
+			}
+			if end == "ed" && strings.HasSuffix(base, "er") { // ordered, as order
+				return root(base)
+			}
+			return strings.TrimSuffix(base, "at")
+		}
+	}
+	return strings.TrimSuffix(w, "l")
 }

@@ -1,0 +1,504 @@
+package question
+
+import (
+	"cmp"
+	"slices"
+)
+
+// output is a resolved term. Without a column it is the number of rows, or the rows themselves.
+type output struct {
+	field
+	op, grain string
+	// measure is an aggregate for each row of the base, which a subquery computes.
+	measure *measure
+}
+
+func (o output) equal(x output) bool {
+	return o.field.equal(x.field) && o.op == x.op && o.grain == x.grain && o.measure == x.measure
+}
+
+// filter is a set of rows that a path leads to from the base.
+type filter struct {
+	path path
+	rows rows
+}
+
+type sortKey struct {
+	output
+	desc bool
+}
+
+// statement is a query whose names are resolved. Its paths begin at base.
+type statement struct {
+	base          *Table
+	filters       []filter
+	shown, groups []output
+	having        []groupTest
+	order         []sortKey
+	limit         string
+	// ties keeps all rows that are equal to the first.
+	ties, distinct bool
+}
+
+// groupTest is a condition on an aggregate of each group.
+type groupTest struct {
+	output
+	test
+	not bool
+}
+
+// resolver turns a query into a statement.
+type resolver struct {
+	statement
+	*parser
+	q     query
+	state at
+	// fault is the phrase that has no meaning here, or several.
+	fault string
+}
+
+func (r *resolver) fail(phrase string)  { r.fault = cmp.Or(r.fault, phrase) }
+func (r *resolver) doubt(trust float64) { r.state = r.state.doubt(trust) }
+
+func (p *parser) resolve(s read[query]) *resolver {
+	r := &resolver{parser: p, q: s.v, state: s.at}
+	r.q.sets, r.limit, r.distinct = slices.Clone(r.q.sets), r.q.limit, r.q.distinct
+	r.sortByMeasure()
+	r.chooseBase()
+	if r.fault != "" {
+		return r
+	}
+	for _, t := range r.q.groups {
+		r.groups = append(r.groups, r.output(t, true))
+	}
+	for _, t := range r.q.shown {
+		if o := r.output(t, false); !slices.ContainsFunc(r.shown, o.equal) {
+			r.shown = append(r.shown, o)
+		}
+	}
+	if r.fault != "" {
+		return r
+	}
+	r.groupByColumns()
+	r.impliedAggregate()
+	r.gather()
+	r.rankAndSort()
+	r.check()
+	return r
+}
+
+// sortByMeasure makes a rank of "the top 5 customers by number of orders", where no aggregate is shown.
+func (r *resolver) sortByMeasure() {
+	main := &r.q.sets[r.q.main]
+	if len(r.q.order) != 1 || r.q.order[0].term == nil || r.q.order[0].term.op == "" || r.q.aggregates() || main.rank != nil || len(r.q.groups) > 0 {
+		return
+	}
+	t := r.q.order[0].term
+	m := measure{op: t.op, of: rows{table: t.counted}}
+	if t.mention != nil {
+		f, ok := r.best(r.fields(r.state, t.mention, main.table, 1), t.mention)
+		if !ok {
+			return
+		}
+		m.column, m.of.table = f.v.column, f.v.table(main.table)
+	}
+	if m.of.table == nil {
+		return
+	}
+	way, trust := r.route(main.table, m.of.table, link{})
+	if trust == 0 || len(way) > 0 && way.toOne() {
+		r.fail(m.of.table.bare)
+		return
+	}
+	r.doubt(trust)
+	if m.path = way; main.limit == "" && r.limit == "" {
+		main.limit = everything
+	}
+	main.rank, r.q.order = &rank{measure: &m, desc: r.q.order[0].desc}, nil
+}
+
+// everything is the limit of a rank that only sorts.
+const everything = "all"
+
+// chooseBase finds the table whose rows are aggregated or listed, and the paths to the other sets.
+func (r *resolver) chooseBase() {
+	main := r.q.sets[r.q.main]
+	r.base = main.table
+	if m := main.groupMeasure(); m != nil {
+		r.base = m.of.table
+	}
+	for i, set := range r.q.sets {
+		way, trust := r.route(r.base, set.table, link{})
+		if trust == 0 {
+			r.fail(set.table.bare)
+		}
+		// Two sets of one table are one, unless each has conditions of its own.
+		for _, o := range r.q.sets[:i] {
+			if o.table == set.table && (!set.implied && !o.implied && r.q.aggregates() && len(set.where)+len(o.where) > 0 || len(set.where) > 0 && len(o.where) > 0) {
+				r.fail(set.table.bare)
+			}
+		}
+		if way.repeats() && !way.links() {
+			trust = guess
+		}
+		r.doubt(trust)
+		r.filters = append(r.filters, filter{way, set})
+	}
+}
+
+// groupMeasure returns the aggregate by which the values of a column are compared, as in "cities with more than 2 customers".
+func (r rows) groupMeasure() *measure {
+	var found *measure
+	for _, c := range r.where {
+		found = cmp.Or(found, c.measure)
+	}
+	if r.rank != nil {
+		found = cmp.Or(found, r.rank.measure)
+	}
+	if found != nil && (r.implied || len(found.path) == 0) {
+		return found
+	}
+	return nil
+}
+
+// best returns the cheapest column; two that cost the same are a fault.
+func (r *resolver) best(list []read[field], m *mention) (read[field], bool) {
+	slices.SortStableFunc(list, func(a, b read[field]) int { return cmp.Compare(a.cost, b.cost) })
+	if len(list) == 0 || slices.ContainsFunc(list, func(o read[field]) bool { return o.cost < list[0].cost+tie && !o.v.equal(list[0].v) }) {
+		r.fail(m.text)
+		return read[field]{}, false
+	}
+	return list[0], true
+}
+
+// output resolves a term. A column without an owner may belong to any set, and first to a group's.
+func (r *resolver) output(t term, group bool) output {
+	o := output{op: t.op, grain: t.grain}
+	if t.set > 0 {
+		o.path = r.filters[t.set-1].path
+	}
+	if t.grain != "" {
+		c, trust := r.base.date()
+		if c == nil || c.Kind != Time {
+			r.fail(t.grain)
+		}
+		r.doubt(trust)
+		t.fixed = c
+	}
+	if o.column = t.fixed; t.mention == nil {
+		return o
+	}
+	var list []read[field]
+	for i, f := range r.filters {
+		a, foreign := r.state, guess
+		grouped := slices.ContainsFunc(r.q.groups, func(g term) bool { return g.set == i+1 })
+		switch {
+		case t.set > 0 && t.set != i+1:
+			continue
+		case t.set == 0 && grouped != (t.op == "" && !group), t.set == 0 && !grouped && i != r.q.main:
+			a = a.pay(0.3)
+		}
+		if group || t.op == "" && (r.q.aggregates() || f.rows.implied) {
+			foreign = likely
+		}
+		for _, c := range r.fields(a, t.mention, f.rows.table, foreign) {
+			if t.op == "" || c.v.path.toOne() {
+				c.v.path = simplified(slices.Concat(f.path, c.v.path))
+				list = append(list, c)
+			}
+		}
+	}
+	if f, ok := r.best(list, t.mention); ok {
+		o.field, r.state = f.v, f.at
+		if t.set == 0 && t.mention.generic && len(r.q.groups) == 0 && slices.ContainsFunc(r.q.shown, func(o term) bool { return o.mention != nil && !o.mention.generic }) &&
+			len(f.v.path) > 0 {
+			r.doubt(guess) // it may belong to the column before it
+		}
+		if t.op == "count" && f.v.column.Kind != Text && !t.distinct { // "how many seats" may ask for a sum
+			r.fail(t.mention.text)
+		}
+	}
+	return o
+}
+
+// simplified drops the steps that go back.
+func simplified(p path) (out path) {
+	for _, s := range p {
+		if n := len(out); n > 0 && out[n-1].ref == s.ref && out[n-1].up != s.up {
+			out = out[:n-1]
+		} else {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// groupByColumns handles the questions that compare the values of a column by an aggregate of their rows.
+func (r *resolver) groupByColumns() {
+	main := &r.filters[r.q.main].rows
+	if r.q.common != "" {
+		count := output{op: "count"}
+		r.shown, r.order = append(r.shown, count), []sortKey{{count, r.q.common == "desc"}}
+		return
+	}
+	first := main.groupMeasure()
+	if first == nil {
+		return
+	}
+	aggregate := func(m *measure) output {
+		if m.of.table != r.base || m != first && len(m.of.where)+len(first.of.where) > 0 || m.path.repeats() {
+			r.fail(m.of.table.bare)
+		}
+		return output{field: field{column: m.column}, op: m.op}
+	}
+	// Groups come from the rows that are counted, so those without any are missing.
+	sparse := len(first.path) > 0 || len(first.of.where) > 0 || slices.ContainsFunc(main.where, func(c condition) bool { return c.measure == nil })
+	var where []condition
+	for _, c := range main.where {
+		if c.measure == nil {
+			where = append(where, c)
+			continue
+		}
+		r.having = append(r.having, groupTest{aggregate(c.measure), c.test, c.not})
+		if sparse && (c.not || c.op != ">" && c.op != ">=" && (c.op != "=" || c.values[0] == "0")) {
+			r.fail(first.of.table.bare)
+		}
+	}
+	if k := main.rank; k != nil && k.measure != nil {
+		o := aggregate(k.measure)
+		if r.order = []sortKey{{o, k.desc}}; !slices.ContainsFunc(r.shown, o.equal) {
+			r.shown = append(r.shown, o)
+		}
+		if sparse && (!k.desc || main.limit == everything) {
+			r.doubt(guess)
+		}
+		r.limitOf(*main)
+		main.rank, main.limit = nil, ""
+	}
+	if main.where = where; !slices.ContainsFunc(r.shown, func(o output) bool { return o.column != nil && o.op == "" }) {
+		r.fail(main.table.bare)
+	}
+	r.filters = append(r.filters, filter{rows: first.of})
+}
+
+// limitOf takes the limit of ranked rows. "Which cities have the most" asks for all that share the first place.
+func (r *resolver) limitOf(set rows) {
+	switch r.limit = cmp.Or(r.limit, set.limit); r.limit {
+	case everything:
+		r.limit = ""
+	case "":
+		if r.limit, r.ties = "1", set.plural; r.ties {
+			r.doubt(likely)
+		}
+	}
+}
+
+func (r *resolver) aggregates() bool {
+	return len(r.having) > 0 || slices.ContainsFunc(r.shown, func(o output) bool { return o.op != "" })
+}
+
+// impliedAggregate guesses the aggregate of "customers by country" and "revenue per month".
+func (r *resolver) impliedAggregate() {
+	if len(r.groups) == 0 || r.aggregates() {
+		return
+	}
+	own := func(o output) bool { return slices.Equal(o.path, r.groups[0].path) }
+	switch o := &r.shown[0]; {
+	case len(r.groups) == 1 && r.groups[0].column == nil && !slices.ContainsFunc(r.shown, func(o output) bool { return !own(o) }):
+		r.groups = nil // for each customer, the name
+		r.state = r.state.pay(1)
+	case len(r.shown) == 1 && o.column == nil:
+		o.op = "count"
+		r.doubt(guess)
+	case len(r.shown) == 1 && o.column.Kind == Number && len(o.path) == 0:
+		o.op = "sum"
+		r.doubt(guess)
+	default:
+		r.fail("(which aggregate)")
+	}
+}
+
+// gather makes groups of what is shown beside aggregates, and shows the groups.
+func (r *resolver) gather() {
+	if !r.aggregates() {
+		return
+	}
+	named := len(r.groups) > 0 || len(r.having) > 0 || len(r.order) > 0
+	var missing []output
+	for _, g := range r.groups {
+		if !slices.ContainsFunc(r.shown, func(o output) bool {
+			return o.op == "" && (o.equal(g) || g.column == nil && slices.Equal(o.path, g.path))
+		}) {
+			missing = append(missing, g)
+		}
+	}
+	for _, o := range r.shown {
+		if o.op != "" || slices.ContainsFunc(r.groups, o.equal) {
+			continue
+		}
+		ofGroup := slices.ContainsFunc(r.groups, func(g output) bool { return g.column == nil && slices.Equal(g.path, o.path) })
+		switch {
+		case ofGroup:
+		case len(o.path) == 0 && o.column == nil, !named && slices.ContainsFunc(r.shown, func(x output) bool { return x.op == "min" || x.op == "max" }),
+			!named && o.column != nil && o.column.Kind == Number && len(o.path) == 0 && !o.column.mentions("id,year,code"):
+			r.fail("(what is aggregated)")
+		case len(r.q.groups) > 0, !named && len(o.path) == 0 && (o.column.Kind != Text || r.base.identifies(o.column)):
+			r.doubt(guess)
+		}
+		if o.column != nil && len(o.path) > 0 && o.table(r.base).identifies(o.column) { // two customers may have one name
+			r.groups = append(r.groups, output{field: field{path: o.path}})
+		}
+		r.groups = append(r.groups, o)
+	}
+	r.shown = append(missing, r.shown...)
+}
+
+// rankAndSort turns the rank of the listed rows into the order, and resolves the sort keys.
+func (r *resolver) rankAndSort() {
+	main := &r.filters[r.q.main].rows
+	if k := main.rank; k != nil && !r.aggregates() && len(r.q.order) == 0 && !r.multiplies() {
+		o := output{field: k.field, measure: k.measure}
+		if r.order = []sortKey{{o, k.desc}}; k.measure != nil && len(r.shown) == 1 && r.shown[0].column == nil {
+			r.shown = append(r.shown, o)
+		}
+		r.limitOf(*main)
+		main.rank, main.limit = nil, ""
+	}
+	if len(r.order) > 0 && len(r.q.order) > 0 {
+		r.fail("(which order)")
+	}
+	for _, s := range r.q.order {
+		r.order = append(r.order, sortKey{r.sortedBy(s), s.desc})
+	}
+	if main.rank == nil && main.limit != "" {
+		r.limit, main.limit = main.limit, ""
+	}
+	if r.limit != "" && len(r.order) == 0 {
+		r.fail(r.limit)
+	}
+}
+
+func (r *resolver) sortedBy(s sorting) (o output) {
+	aggregates := slices.DeleteFunc(slices.Clone(r.shown), func(o output) bool { return o.op == "" })
+	switch t := s.term; {
+	case t == nil && s.byTime:
+		c, trust := r.base.date()
+		if o.column = c; c == nil {
+			r.fail("(which date)")
+		}
+		r.doubt(trust)
+	case t == nil && len(aggregates) == 1 && !slices.ContainsFunc(r.tokens, func(t token) bool { return among(t.word, "alphabetical,alphabetically,alphabetic") }):
+		return aggregates[0]
+	case t == nil:
+		if o = r.shown[0]; o.column == nil {
+			if o.column = o.table(r.base).label(); o.column == nil {
+				r.fail("(which order)")
+			}
+		}
+		if len(r.shown) > 1 {
+			r.doubt(guess)
+		}
+	case t.mention == nil:
+		if o.op = "count"; t.counted != nil && t.counted != r.base || !r.aggregates() {
+			r.fail("(what is counted)")
+		}
+	default:
+		o = r.output(*t, false)
+		if i := slices.IndexFunc(aggregates, func(a output) bool { return a.field.equal(o.field) }); i >= 0 && o.op == "" {
+			o = aggregates[i]
+		}
+		if o.column != nil && s.byTime && o.column.Kind != Time && !o.column.year() || o.op != "" && !r.aggregates() {
+			r.fail(t.mention.text)
+		}
+	}
+	return o
+}
+
+// multiplies reports whether a row of the base may be joined with several others.
+func (r *resolver) multiplies() bool { return len(r.branches()) > 0 }
+
+// branches returns the first steps down of all joined paths.
+func (r *resolver) branches() (out []step) {
+	add := func(p path) {
+		if i := slices.IndexFunc(p, func(s step) bool { return !s.up }); i >= 0 && !slices.Contains(out, p[i]) {
+			out = append(out, p[i])
+		}
+	}
+	for _, f := range r.filters {
+		add(f.path)
+	}
+	for _, o := range slices.Concat(r.shown, r.groups) {
+		add(o.path)
+	}
+	return out
+}
+
+// check refuses what SQL would answer differently from what was asked.
+func (r *resolver) check() {
+	if b := r.branches(); len(b) > 1 {
+		r.fail(b[1].to().bare)
+	}
+	for _, o := range r.shown {
+		switch {
+		case o.op == "count" && o.column != nil && !r.filters[r.q.main].rows.admits(condition{field: o.field, test: test{op: "="}}):
+			r.fail(o.column.bare) // it has one value
+		case o.op == "count" && o.column == nil && len(o.path) > 0, o.op != "" && !o.path.toOne():
+			r.fail(o.table(r.base).bare)
+		case (o.op == "sum" || o.op == "avg") && len(o.path) > 0 && !o.path.extends():
+			r.fail(o.column.bare) // it would count once for each row of the base
+		case o.op != "" && o.op != "min" && o.op != "max" && r.multiplies():
+			r.doubt(guess)
+		}
+	}
+	for _, k := range r.order {
+		grouped := k.op != "" || slices.ContainsFunc(r.groups, func(g output) bool { return g.equal(k.output) })
+		if k.column != nil && (r.aggregates() && !grouped || !k.path.toOne() && !r.multiplies()) {
+			r.fail(k.column.bare)
+		}
+		if r.distinct && !slices.ContainsFunc(r.shown, k.equal) {
+			r.distinct = false
+			r.doubt(guess)
+		}
+	}
+	for i, f := range r.filters {
+		r.checkRows(f.rows, i == r.q.main)
+		if f.rows.rank != nil && slices.ContainsFunc(r.groups, func(g output) bool { return len(f.path) == 0 || !slices.Equal(g.path, f.path) }) { // the oldest order of each customer
+			r.fail(f.rows.table.bare)
+		}
+	}
+	main, one := r.filters[r.q.main].rows, len(r.shown) == 1 && r.shown[0].column != nil
+	if main.distinct || main.implied && one && len(r.order) == 0 && r.shown[0].column.Kind == Text && !r.base.identifies(r.shown[0].column) {
+		r.distinct = len(r.order) == 0 && r.shown[0].column != nil || r.distinct
+	}
+	if main.distinct && r.shown[0].op == "count" && r.shown[0].column == nil && len(r.base.Key) != 1 {
+		r.doubt(guess) // rows may repeat
+	}
+}
+
+// checkRows checks a set and those in its conditions.
+func (r *resolver) checkRows(set rows, main bool) {
+	if set.rank != nil && len(set.table.Key) != 1 || set.rank == nil && set.limit != "" || set.groupMeasure() != nil {
+		r.fail(set.table.bare)
+	}
+	if set.rank != nil && set.plural && set.limit == "" {
+		r.doubt(guess)
+	}
+	for _, c := range set.where {
+		for _, c := range append(c.any[:len(c.any):len(c.any)], c) {
+			switch {
+			case c.related != nil:
+				r.checkRows(*c.related, false)
+			case c.measure != nil && len(c.measure.path) == 0:
+				r.fail(set.table.bare)
+			case c.measure != nil:
+				r.checkRows(c.measure.of, false)
+			case c.average && len(set.where) > 1:
+				r.doubt(guess) // the average of all rows, or of these?
+			}
+			// "Cities without orders" asks about all rows of each city.
+			if o := r.shown[0]; main && set.implied && c.not && !c.path.toOne() && o.op == "" && !set.table.identifies(o.column) {
+				r.fail(c.table(set.table).bare)
+			}
+		}
+	}
+}
