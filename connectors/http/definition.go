@@ -188,7 +188,11 @@ func (d *definer) columns(ctx context.Context) (out []string) {
 			rule = " DEFAULT " + expression
 		}
 		if typ += optionList("OPTIONS", " ", c.Options); c.Collation != "" {
-			typ += " COLLATE " + sql.Quote(c.Collation)
+			name := sql.Quote(c.Collation)
+			if id := catalog.CollationID(c.Collation); id != 0 {
+				name = strings.Join(d.list(ctx, fmt.Sprintf("SELECT concat(collnamespace::regnamespace, '.', quote_ident(collname)) FROM pg_collation WHERE oid = %d", id)), "")
+			}
+			typ += " COLLATE " + name
 		}
 		out = append(out, r[1]+" "+typ+r[4]+rule)
 	}

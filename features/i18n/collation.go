@@ -9,7 +9,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	"golang.org/x/text/cases"
-	"golang.org/x/text/collate"
 	"golang.org/x/text/language"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -19,60 +18,64 @@ import (
 
 const suffix = "-x-icu" // as PostgreSQL names ICU's collations
 
-// collationNames are those that golang.org/x/text has rules or the root's order for: every locale of ours, and its own.
-var collationNames = sync.OnceValue(func() []string {
-	names := []string{"und" + suffix}
-	for _, tag := range collate.Supported() {
-		if s := tag.String(); !strings.Contains(s, "-u-") && s != "und" {
-			names = append(names, s+suffix)
+var collationNames = sync.OnceValue(func() (names []string) {
+	for name := range orderFiles() {
+		if !strings.Contains(name, "@") {
+			names = append(names, name+suffix)
 		}
 	}
-	for l := range cldr().Locales {
-		names = append(names, l+suffix)
-	}
 	slices.Sort(names)
-	return slices.Compact(names)
+	return names
 })
 
-// collators holds a pool of collators for each collation: one collator serves one goroutine.
+// maxLocale keeps "LOCALE@ID" within the 63 bytes of an identifier.
+const maxLocale = 52
+
+// canonicalLocale checks the locale of CREATE COLLATION.
+func canonicalLocale(locale string) (string, error) {
+	_, canonical, err := newCollator(locale)
+	if len(canonical) > maxLocale {
+		return "", errs.SQL(codes.ProgramLimitExceeded, "locale %q has too many options", locale)
+	}
+	return canonical, err
+}
+
+// localeOf returns the locale in a collation's name: de-x-icu, or LOCALE@ID for a user's.
+func localeOf(collation string) string {
+	locale, _, _ := strings.Cut(strings.TrimSuffix(collation, suffix), "@")
+	return locale
+}
+
+// collators has the collator of each locale that was used.
 var collators sync.Map
 
-type collator struct {
-	c   *collate.Collator
-	buf collate.Buffer
+func collatorOf(collation string) (*collator, error) {
+	locale := localeOf(collation)
+	if c, ok := collators.Load(locale); ok && locale != collation {
+		return c.(*collator), nil
+	}
+	c, canonical, err := newCollator(locale)
+	if err != nil || canonical != locale || locale == collation {
+		return nil, errs.SQL(codes.UndefinedObject, "collation %q for encoding \"UTF8\" does not exist", collation)
+	}
+	collators.Store(locale, c)
+	return c, nil
 }
 
-func collatorsOf(name string) (*sync.Pool, error) {
-	if p, ok := collators.Load(name); ok {
-		return p.(*sync.Pool), nil
-	}
-	if _, found := slices.BinarySearch(collationNames(), name); !found {
-		return nil, errs.SQL(codes.UndefinedObject, "collation %q for encoding \"UTF8\" does not exist", name)
-	}
-	tag, err := language.Parse(strings.TrimSuffix(name, suffix))
-	if err != nil {
-		return nil, errs.SQL(codes.UndefinedObject, "collation %q for encoding \"UTF8\" does not exist", name)
-	}
-	p, _ := collators.LoadOrStore(name, &sync.Pool{New: func() any { return &collator{c: collate.New(tag)} }})
-	return p.(*sync.Pool), nil
-}
-
-// key gives bytes that compare as the texts do in the collation. Equal keys of different texts are told apart by the texts'
-// bytes, as PostgreSQL does in deterministic collations.
+// key returns bytes that compare as texts do in a collation.
 func key(s, collation string) ([]byte, error) {
-	pool, err := collatorsOf(collation)
+	c, err := collatorOf(collation)
 	if err != nil {
 		return nil, err
 	}
-	c := pool.Get().(*collator)
-	defer pool.Put(c)
-	c.buf.Reset()
-	k := c.c.KeyFromString(&c.buf, s)
-	return append(append(bytes.Clone(k), 0), s...), nil
+	return c.key(s), nil
 }
 
-func collationKey(_ *expr.Ctx, args []row.Value) (row.Value, error) {
+func collationKey(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	k, err := key(args[0].Str(), args[1].Str())
+	if err == nil && ctx != nil && ctx.Released {
+		k = releasedKey(args[0].Str(), args[1].Str())
+	}
 	return row.NewBytes(k), err
 }
 
@@ -100,7 +103,7 @@ func (e *extreme) Result(*expr.Ctx) (row.Value, error) {
 
 // mapCase is upper, lower or initcap by Unicode's full rules and those of the collation's language.
 func mapCase(function, text, collation string) string {
-	tag := language.Make(strings.TrimSuffix(collation, suffix))
+	tag := language.Make(localeOf(collation))
 	switch function {
 	case "upper":
 		return cases.Upper(tag).String(text)

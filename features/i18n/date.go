@@ -24,7 +24,7 @@ func formatDate(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	}
 	pattern, ok := l.Dates[style]
 	if !ok {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "there is no date style %q", args[2].Str()).WithHint("Give short, medium, long or full.")
+		return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid date style %q", args[2].Str()).WithHint("Give short, medium, long or full.")
 	}
 	v := args[0]
 	switch v.IsInf() {

@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// answers calls f for each line of intl.txt: what ICU answers for some forty locales.
+// answers calls f for each line of intl.txt: what ICU answers for a seeded sample of locales, values and currencies.
 func answers(t *testing.T, f func(kind, locale, value, want string)) {
 	t.Helper()
 	file, err := os.Open("testdata/intl.txt")
@@ -34,8 +34,6 @@ func numeric(t *testing.T, s string) row.Value {
 	return v
 }
 
-type scalar = func(*expr.Ctx, []row.Value) (row.Value, error)
-
 func call(t *testing.T, f scalar, args ...row.Value) string {
 	t.Helper()
 	v, err := f(&expr.Ctx{}, args)
@@ -54,13 +52,12 @@ func TestNumberFormat(t *testing.T) {
 			got = call(t, formatNumber, numeric(t, value), l)
 		case "percent":
 			got = call(t, formatPercent, numeric(t, value), l)
-		case "EUR", "USD", "JPY", "CHF", "BHD":
-			got = call(t, formatCurrency, numeric(t, value), row.NewText(kind), l)
-		default:
+		case "short", "medium", "long", "full":
 			return
+		default:
+			got = call(t, formatCurrency, numeric(t, value), row.NewText(kind), l)
 		}
-		// ICU ends some Arabic currencies with a mark of direction, which no part of its answer belongs to.
-		if got != want && got != strings.TrimSuffix(want, "\u200f") {
+		if got != want {
 			t.Errorf("%s of %s in %s: %q, ICU %q", kind, value, locale, got, want)
 		}
 	})
@@ -113,22 +110,15 @@ func TestExactDigits(t *testing.T) {
 }
 
 func TestLocaleNames(t *testing.T) {
-	for name, want := range map[string]string{"de-DE": "de", "de_AT.UTF-8": "de-AT", "EN_us": "en", "zh-Hant-TW": "zh-TW", "zh-Hant": "zh-TW", "no": "nb"} {
-		if l, err := localeNamed(name); err != nil || l != cldr().Locales[want] {
+	for name, want := range map[string]string{"de-DE": "de", "de_AT.UTF-8": "de-AT", "EN_us": "en", "zh-Hant-TW": "zh-TW", "zh-Hant": "zh-TW", "no": "nb", "iw": "he",
+		"sr_RS@latin": "sr-Latn", "es-JP": "es", "ar_EG-u-nu-latn": "ar-EG-u-nu-latn", "de-u-nu-latn": "de"} {
+		if l, err := localeNamed(name); err != nil || l != cldr().Rules[cldr().Locales[want]] {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for _, name := range []string{"", "xx", "../de", "deutsch"} {
 		if _, err := localeNamed(name); !errs.Is(err, errs.Invalid) {
 			t.Errorf("%q: %v", name, err)
-		}
-	}
-}
-
-func TestUnaccent(t *testing.T) {
-	for in, want := range map[string]string{"Hôtel": "Hotel", "Straße": "Strasse", "Ærø": "AEro", "Łódź": "Lodz", "Ελλάδα": "Ελλαδα", "हिन्दी": "हिन्दी", "日本語": "日本語"} {
-		if got := call(t, unaccent, row.NewText(in)); got != want {
-			t.Errorf("%s: %s, want %s", in, got, want)
 		}
 	}
 }

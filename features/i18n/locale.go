@@ -1,10 +1,11 @@
 package i18n
 
 import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
 	_ "embed"
 	"encoding/json"
-	"slices"
-	"strings"
 	"sync"
 	_ "time/tzdata" // time zones, on machines that have none
 
@@ -13,28 +14,29 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-//go:embed locales.json
-var localesText []byte
+//go:embed locales.json.gz
+var localesData []byte
 
-// locale is how a language in a country writes. In patterns # stands for the number and ¤ for the currency; the second
-// pattern is that of negative numbers.
+// locale is how a language is written in a country.
 type locale struct {
 	Zero string
-	// Primary is the size of the group next to the decimal separator; Least is how many digits must stand before the first
-	// separator.
-	Primary, Least int
-	// Plain, Amount and Share are the separators of numbers, of money and of percentages.
-	Plain, Amount, Share marks
-	Negative             string
-	Money, Code, Percent [2]string
-	Dates                map[string]datePattern
-	Symbols              map[string]string
+	// Least is how many digits must precede the first separator of groups.
+	Least int
+	// Sign is the style of amounts whose currency has a sign next to the number, as in US$; Code is that of the others.
+	Number, Percent, Sign, Code style
+	// Exceptions are the currencies with a style of their own, and Symbols those with another symbol than the usual one.
+	Exceptions map[string]style
+	Symbols    map[string]string
+	Dates      map[string]datePattern
 }
 
-// marks are separators; Secondary is the size of the groups beyond the first.
-type marks struct {
+// style is a format of numbers.
+type style struct {
+	// Patterns are those of positive and negative numbers, with # for the number and ¤ for the currency.
+	Patterns       [2]string
 	Decimal, Group string
-	Secondary      int
+	// Primary is the size of the group next to the decimal separator, and Secondary that of the others.
+	Primary, Secondary int
 }
 
 type datePattern struct {
@@ -47,49 +49,44 @@ type currency struct {
 	Digits int
 }
 
-type table struct {
+// localeData is what generate/locales.js writes.
+type localeData struct {
 	Version    string
 	Currencies map[string]currency
-	Locales    map[string]*locale
+	// Aliases are the former codes of languages.
+	Aliases map[string]string
+	// Locales has the index of each locale's Rules.
+	Locales map[string]int
+	Rules   []*locale
 }
 
 // cldr is read when the first function is called.
-var cldr = sync.OnceValue(func() *table {
-	t := &table{}
-	if err := json.Unmarshal(localesText, t); err != nil {
-		panic("i18n: locales.json: " + err.Error())
-	}
-	return t
+var cldr = sync.OnceValue(func() *localeData {
+	d := &localeData{}
+	return must(d, json.NewDecoder(must(gzip.NewReader(bytes.NewReader(localesData)))).Decode(d))
 })
 
-// localeNamed finds a locale by its name in BCP 47 or POSIX (de-AT, de_AT.UTF-8); one that is not there takes its
-// language's.
+// localeNamed finds a locale by its name. An unknown region has the rules of its language.
 func localeNamed(name string) (*locale, error) {
-	plain, _, _ := strings.Cut(name, ".")
-	parts := strings.Split(strings.ReplaceAll(plain, "_", "-"), "-")
-	parts[0] = strings.ToLower(parts[0])
-	t := cldr()
-	if last := len(parts) - 1; last > 0 { // the country, behind a script or not
-		if l := t.Locales[parts[0]+"-"+strings.ToUpper(parts[last])]; l != nil {
-			return l, nil
+	d := cldr()
+	if i, ok := d.Locales[name]; ok {
+		return d.Rules[i], nil
+	}
+	t := parseTag(name)
+	if alias := d.Aliases[t.parts[0]]; alias != "" {
+		t.parts = append(parseTag(alias).parts, t.parts[1:]...)
+	}
+	if digits, calendar := cmp.Or(t.keywords["nu"], "latn"), cmp.Or(t.keywords["ca"], "gregory"); digits != "latn" || calendar != "gregory" {
+		return nil, errs.SQL(codes.FeatureNotSupported, "the numbering system or calendar of locale %q is not supported", name).
+			WithHint("The options are -u-nu-latn and -u-ca-gregory.")
+	}
+	for _, name := range t.fallbacks() {
+		if i, ok := d.Locales[name+"-u-nu-"+t.keywords["nu"]]; ok {
+			return d.Rules[i], nil
 		}
-		if parts[0] == "zh" && strings.EqualFold(parts[1], "Hant") {
-			return t.Locales["zh-TW"], nil
-		}
-	}
-	if parts[0] == "no" {
-		parts[0] = "nb"
-	}
-	if l := t.Locales[parts[0]]; l != nil {
-		return l, nil
-	}
-	var languages []string
-	for l := range t.Locales {
-		if !strings.Contains(l, "-") {
-			languages = append(languages, l)
+		if i, ok := d.Locales[name]; ok {
+			return d.Rules[i], nil
 		}
 	}
-	slices.Sort(languages)
-	return nil, errs.SQL(codes.InvalidParameterValue, "locale %q is not known", name).
-		WithHint("Give a language and, if you like, a country: de, de-AT. Languages: %s.", strings.Join(languages, " "))
+	return nil, errs.SQL(codes.InvalidParameterValue, "locale %q is not known", name).WithHint("Give a language and, optionally, a country: de, de-AT.")
 }

@@ -1,6 +1,7 @@
 package i18n
 
 import (
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -12,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// special gives the text of a numeric that has no digits.
+// special returns the text of a numeric, and whether it has no digits.
 func special(v row.Value) (string, bool) {
 	s := string(v.AppendNumeric(nil))
 	switch s {
@@ -27,13 +28,13 @@ func special(v row.Value) (string, bool) {
 }
 
 // digits writes a number without its sign.
-func (l *locale) digits(s string, m marks) string {
+func (l *locale) digits(s string, m style) string {
 	whole, fraction, _ := strings.Cut(s, ".")
 	var out strings.Builder
-	grouped := len(whole) >= l.Primary+l.Least
+	grouped := len(whole) >= m.Primary+l.Least
 	for i := range len(whole) {
 		left := len(whole) - i
-		if i > 0 && grouped && l.Primary > 0 && (left == l.Primary || left > l.Primary && (left-l.Primary)%m.Secondary == 0) {
+		if i > 0 && grouped && m.Primary > 0 && (left == m.Primary || left > m.Primary && (left-m.Primary)%m.Secondary == 0) {
 			out.WriteString(m.Group)
 		}
 		l.digit(&out, whole[i])
@@ -53,12 +54,12 @@ func (l *locale) digit(out *strings.Builder, c byte) {
 }
 
 // fill puts a number into the pattern of its sign.
-func (l *locale) fill(patterns [2]string, s string, m marks) string {
-	pattern := patterns[0]
+func (l *locale) fill(m style, s string) string {
+	pattern := m.Patterns[0]
 	if rest, negative := strings.CutPrefix(s, "-"); negative {
 		s = rest
 		if strings.Trim(s, "0.") != "" {
-			pattern = patterns[1]
+			pattern = m.Patterns[1]
 		}
 	}
 	return strings.Replace(pattern, "#", l.digits(s, m), 1)
@@ -71,7 +72,7 @@ func formatNumber(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	}
 	s, done := special(args[0])
 	if !done {
-		s = l.fill([2]string{"#", l.Negative}, s, l.Plain)
+		s = l.fill(l.Number, s)
 	}
 	return row.NewText(s), nil
 }
@@ -83,12 +84,12 @@ func formatPercent(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	}
 	s, done := special(args[0])
 	if done {
-		return row.NewText(strings.Replace(l.Percent[0], "#", s, 1)), nil
+		return row.NewText(strings.Replace(l.Percent.Patterns[0], "#", s, 1)), nil
 	}
-	return row.NewText(l.fill(l.Percent, hundredfold(s), l.Share)), nil
+	return row.NewText(l.fill(l.Percent, hundredfold(s))), nil
 }
 
-// hundredfold moves the point of a decimal two digits to the right and drops zeros that say nothing.
+// hundredfold moves the point of a decimal two digits to the right and drops needless zeros.
 func hundredfold(s string) string {
 	digits, negative := strings.CutPrefix(s, "-")
 	whole, fraction, _ := strings.Cut(digits, ".")
@@ -115,7 +116,7 @@ func formatCurrency(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	}
 	code := strings.ToUpper(args[1].Str())
 	if len(code) != 3 || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
-		return row.Null, errs.SQL(codes.InvalidParameterValue, "%q is no currency", args[1].Str()).
+		return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid currency %q", args[1].Str()).
 			WithHint("Give its three letters of ISO 4217, such as EUR.")
 	}
 	c, known := cldr().Currencies[code]
@@ -126,28 +127,48 @@ func formatCurrency(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	if own := l.Symbols[code]; own != "" {
 		symbol = own
 	}
-	patterns := l.Money
-	next, _ := utf8.DecodeLastRuneInString(symbol)
-	if strings.Index(patterns[0], "#") < strings.Index(patterns[0], "¤") {
-		next, _ = utf8.DecodeRuneInString(symbol)
-	}
-	if unicode.IsLetter(next) || next == '.' { // letters stand apart from the number
-		patterns = l.Code
-	}
+	m := l.styleOf(code, symbol)
 	s, done := special(args[0])
 	if done {
-		s = strings.Replace(patterns[0], "#", s, 1)
+		s = strings.Replace(m.Patterns[0], "#", s, 1)
 	} else {
-		s = l.fill(patterns, string(row.RoundNumeric(args[0], int32(c.Digits)).AppendNumeric(nil)), l.Amount)
+		s = l.fill(m, string(row.RoundNumeric(args[0], int32(c.Digits)).AppendNumeric(nil)))
 	}
 	return row.NewText(strings.Replace(s, "¤", symbol, 1)), nil
+}
+
+func (l *locale) styleOf(code, symbol string) style {
+	if own, ok := l.Exceptions[code]; ok {
+		return own
+	}
+	next, _ := utf8.DecodeRuneInString(symbol)
+	if p := l.Code.Patterns[0]; strings.Index(p, "¤") < strings.Index(p, "#") {
+		next, _ = utf8.DecodeLastRuneInString(symbol)
+	}
+	if unicode.IsSymbol(next) {
+		return l.Sign
+	}
+	return l.Code
+}
+
+type scalar = func(*expr.Ctx, []row.Value) (row.Value, error)
+
+// ofFloat makes a function of a numeric take a float of that many bits, with the fewest digits that identify it.
+func ofFloat(bits int, f scalar) scalar {
+	return func(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
+		n, err := row.NumericFromString(strings.Replace(strconv.FormatFloat(args[0].Float(), 'f', -1, bits), "Inf", "Infinity", 1))
+		if err != nil {
+			return row.Null, err
+		}
+		return f(ctx, append([]row.Value{n}, args[1:]...))
+	}
 }
 
 // maxNumber bounds a number's text, above the digits that numeric has.
 const maxNumber = 200_000
 
-// parseNumber reads a number as the locale writes it. Separators of groups must stand where they belong: 1.5 is no number
-// in German, and 1,5 none in English.
+// parseNumber reads a number as the locale writes it. Separators of groups must be in their places: 1.5 is invalid
+// in German, and 1,5 in English.
 func parseNumber(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	l, err := localeNamed(args[1].Str())
 	if err != nil {
@@ -158,8 +179,14 @@ func parseNumber(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	if len(text) > maxNumber {
 		return row.Null, bad
 	}
-	s := strings.TrimSpace(plainDigits(text))
-	decimal, group := plainDigits(l.Plain.Decimal), plainDigits(l.Plain.Group)
+	zero, _ := utf8.DecodeRuneInString(l.Zero) // its script may be newer than Go's tables
+	s := strings.TrimSpace(plainDigits(strings.Map(func(r rune) rune {
+		if zero <= r && r < zero+10 {
+			return '0' + r - zero
+		}
+		return r
+	}, text)))
+	decimal, group := plainDigits(l.Number.Decimal), plainDigits(l.Number.Group)
 	negative := false
 	if rest, ok := strings.CutPrefix(s, "-"); ok {
 		s, negative = strings.TrimSpace(rest), true
@@ -171,11 +198,11 @@ func parseNumber(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	whole, fraction, pointed := strings.Cut(s, decimal)
 	parts := strings.Split(whole, group)
 	for i, p := range parts {
-		size := l.Plain.Secondary
+		size := l.Number.Secondary
 		if i == len(parts)-1 {
-			size = l.Primary
+			size = l.Number.Primary
 		}
-		if strings.Trim(p, "0123456789") != "" || len(parts) > 1 && (i > 0 && len(p) != size || i == 0 && (p == "" || len(p) > l.Plain.Secondary)) {
+		if strings.Trim(p, "0123456789") != "" || len(parts) > 1 && (i > 0 && len(p) != size || i == 0 && (p == "" || len(p) > l.Number.Secondary)) {
 			return row.Null, bad
 		}
 	}
@@ -206,11 +233,18 @@ func plainDigits(s string) string {
 		case '\u200e', '\u200f', '\u061c':
 			return -1
 		}
-		for _, zero := range []rune{'\u0660', '\u06f0', '\u0966', '\u09e6', '\uff10'} {
-			if r >= zero && r < zero+10 {
-				return '0' + r - zero
-			}
-		}
-		return r
+		return asciiDigit(r)
 	}, s)
+}
+
+// asciiDigit maps a decimal digit of any script to ASCII's. Unicode encodes them in whole runs from 0 to 9.
+func asciiDigit(r rune) rune {
+	if !unicode.IsDigit(r) {
+		return r
+	}
+	zero := r
+	for unicode.IsDigit(zero - 1) {
+		zero--
+	}
+	return '0' + (r-zero)%10
 }

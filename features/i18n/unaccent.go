@@ -1,40 +1,53 @@
 package i18n
 
 import (
+	_ "embed"
 	"strings"
-	"unicode"
+	"sync"
+	"unicode/utf8"
 
-	"golang.org/x/text/unicode/norm"
+	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// letters are what PostgreSQL's unaccent writes for letters that have no mark to take off.
-var letters = strings.NewReplacer("ß", "ss", "ẞ", "SS", "æ", "ae", "Æ", "AE", "œ", "oe", "Œ", "OE", "ø", "o", "Ø", "O", "đ", "d", "Đ", "D", "ł", "l", "Ł", "L",
-	"ħ", "h", "Ħ", "H", "ı", "i", "ĸ", "q", "ŋ", "N", "Ŋ", "N", "þ", "th", "Þ", "TH", "ð", "d", "Ð", "D", "ŧ", "t", "Ŧ", "T", "ŀ", "l", "Ŀ", "L", "ŉ", "'n",
-	"ĳ", "ij", "Ĳ", "IJ", "ſ", "s", "–", "-", "—", "-", "‘", "'", "’", "'", "“", "\"", "”", "\"", "«", "<<", "»", ">>", "…", "...", "№", "No")
+// unaccentRules is the table of PostgreSQL 15's extension, which derives it from Unicode and CLDR: a character, and what replaces it.
+//
+//go:embed unaccent.rules
+var unaccentRules string
 
-// unaccent takes accents off Latin, Greek and Cyrillic letters; other scripts keep their marks, which are vowels there.
-func unaccent(_ *expr.Ctx, args []row.Value) (row.Value, error) {
-	s := args[0].Str()
-	ascii := true
-	for i := range len(s) {
-		ascii = ascii && s[i] < 0x80
+var replacements = sync.OnceValue(func() map[rune]string {
+	m := map[rune]string{}
+	for line := range strings.Lines(unaccentRules) {
+		r, size := utf8.DecodeRuneInString(line)
+		if words := strings.Fields(line[size:]); len(words) <= 1 { // PostgreSQL skips the others too
+			m[r] = strings.Join(words, "")
+		}
 	}
-	if ascii {
-		return args[0], nil
+	return m
+})
+
+// unaccent takes the text as its last argument. A first one names the dictionary, of which there is one.
+func unaccent(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
+	if name := args[0].Str(); len(args) == 2 && name[strings.LastIndexByte(name, '.')+1:] != "unaccent" {
+		return row.Null, errs.SQL(codes.UndefinedObject, "text search dictionary %q does not exist", name)
+	}
+	s := args[len(args)-1].Str()
+	if !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf }) {
+		return args[len(args)-1], nil
+	}
+	if ctx != nil && ctx.Released {
+		return row.NewText(releasedUnaccent(s)), nil
 	}
 	var out strings.Builder
-	plain := false // whether the letter before can lose its marks
-	for _, r := range norm.NFD.String(s) {
-		if unicode.Is(unicode.Mn, r) && plain {
-			continue
+	for _, r := range s {
+		if text, ok := replacements()[r]; ok {
+			out.WriteString(text)
+		} else {
+			out.WriteRune(r)
 		}
-		if !unicode.Is(unicode.Mn, r) {
-			plain = unicode.In(r, unicode.Latin, unicode.Greek, unicode.Cyrillic)
-		}
-		out.WriteRune(r)
 	}
-	return row.NewText(letters.Replace(norm.NFC.String(out.String()))), nil
+	return row.NewText(out.String()), nil
 }

@@ -76,6 +76,9 @@ var serveOptions = []option{
 	{"llm-url", "", "language model for questions in English that the rules do not explain: OpenAI-compatible, http://HOST:PORT/v1 (default: none)"},
 	{"llm-model", "", "the model's name at --llm-url"},
 	{"llm-key-file", "", "file with the API key of --llm-url"},
+	{"ner-model", "", "model of ner(text, 'model'): a folder with a BERT or DistilBERT model, or the URL of an inference endpoint (default: none)"},
+	{"sentiment-model", "", "model of sentiment(text, 'model'): a folder or a URL, as for --ner-model (default: none)"},
+	{"text-model-key-file", "", "file with the API key of the URLs in --ner-model and --sentiment-model"},
 	{"llm-rows", "0", "how many rows of each table --llm-url may see as examples"},
 	{"mcp-tools", "", "file that declares tools for assistants at /mcp (default: the built-in ones alone)"},
 	{"mcp-writes", "false", "whether assistants at /mcp may change data, with the tool execute: true, false"},
@@ -202,6 +205,7 @@ func (s settings) apply(c *node.Config) error {
 		"cluster":          &c.ClusterAddress,
 		"cluster-tls-cert": &c.ClusterTLS.Cert, "cluster-tls-key": &c.ClusterTLS.Key, "cluster-tls-ca": &c.ClusterTLS.ClientCA,
 		"registry": &c.Registry.URL, "llm-url": &c.LLM.URL, "llm-model": &c.LLM.Model, "llm-key-file": &c.LLM.KeyFile,
+		"ner-model": &c.TextModels.NER, "sentiment-model": &c.TextModels.Sentiment, "text-model-key-file": &c.TextModels.KeyFile,
 	}
 	for _, e := range s {
 		asked := e.Source != "default"

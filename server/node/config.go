@@ -114,6 +114,8 @@ type Config struct {
 	MCPWrites bool
 	// LLM is a language model that questions in English may be given to; the zero value: none.
 	LLM LLM
+	// TextModels are the models that ner() and sentiment() use on request.
+	TextModels TextModels
 	// EngineCommand starts the analytical engine's process; nil: this binary.
 	EngineCommand []string
 }
@@ -230,7 +232,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "--brokers %q is not HOST:PORT", b))
 		}
 	}
-	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.WebhookHosts.Validate())
+	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.TextModels.validate(), c.WebhookHosts.Validate())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
 	}

@@ -84,7 +84,7 @@ func (n *Node) openTerm() *term {
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
 		Publisher: n.publisher, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
-		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.LLM.settings(), MaxSessions: maxSessions(), Meter: n.metrics.sql}
+		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
 	}

@@ -111,6 +111,10 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	if err != nil || kind == UsingExpr {
 		return e, err
 	}
+	if name := expr.AsksModel(e); name != "" && kind != PolicyExpr {
+		return nil, errs.SQL(codes.InvalidObjectDefinition, "a stored definition cannot depend on the answer of a model: %s()", name).
+			WithHint("Store the answer in a column, with INSERT or UPDATE.")
+	}
 	return e, a.noParams(n)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // This file derives the collation of every expression by the rules of PostgreSQL 24.2.2; collated.go applies it. An expression's collation
@@ -78,11 +79,52 @@ func (a *analyzer) collation(list []*pg.Node, loc int32, t row.Type) (string, er
 	if expr.OrdersBytes(name) {
 		return name, nil
 	}
+	if u := a.userCollation(parse.Names(list)); u != nil {
+		a.trace.userType(typeUse{at: loc, named: u})
+		return u.CollationName(), nil
+	}
+	if locale, _, _ := strings.Cut(name, "@"); len(list) == 1 && catalog.CollationID(name) != 0 { // as a stored expression spells it
+		_, err := expr.CollationLocale(locale)
+		return name, a.at(loc, err)
+	}
 	if path := parse.Names(list); len(path) > 2 || len(path) == 2 && path[0] != "pg_catalog" || !expr.HasCollation(name) {
 		e := errs.SQL(codes.UndefinedObject, "collation \"%s\" for encoding \"UTF8\" does not exist", strings.Join(path, "."))
 		return "", a.at(loc, e.WithHint("Texts are ordered by their bytes, or by a collation of pg_collation such as \"de-x-icu\"."))
 	}
 	return name, nil
+}
+
+// userCollation finds a collation of CREATE COLLATION along the search path; nil: there is none.
+func (a *analyzer) userCollation(path []string) *catalog.UserType {
+	name := path[len(path)-1]
+	if a.o.Catalog == nil || len(path) > 2 || len(path) == 1 && (expr.HasCollation(name) || expr.OrdersBytes(name)) {
+		return nil
+	}
+	if u, ok := a.o.Catalog.CollationOf(name); ok && len(path) == 1 {
+		return u
+	}
+	schemas := a.usable(a.o.SearchPath)
+	if len(path) == 2 {
+		schemas = path[:1]
+	}
+	for _, s := range schemas {
+		if u, ok := a.o.Catalog.Collation(s, name); ok {
+			return u
+		}
+	}
+	return nil
+}
+
+// UserCollation finds a collation of CREATE COLLATION along the search path; nil: there is none.
+func (b *Binder) UserCollation(path []string) *catalog.UserType { return b.a.userCollation(path) }
+
+// qualifyCollations gives the users' collations in a traced text their schemas.
+func (a *analyzer) qualifyCollations(t *textEdits) {
+	for _, u := range a.trace.types {
+		if i, ok := t.index(u.at); ok && u.named != nil && u.named.Locale != "" && i+1 < len(t.tokens) { // the location is that of COLLATE
+			t.name(t.tokens[i+1].Start, parse.QuoteName(u.named.Schema)+"."+parse.QuoteName(u.named.Name))
+		}
+	}
 }
 
 // definedCollation is that of a column's definition: its COLLATE, or else its domain's.
@@ -161,7 +203,7 @@ func (a *analyzer) combined(x, y collation) (collation, error) {
 	case x.derivation == implicit:
 		return collation{x.name, conflicting, y.name}, nil
 	case x.derivation == explicit && !a.stored():
-		return x, errs.SQL(codes.CollationMismatch, "collation mismatch between explicit collations %q and %q", spelled(x.name), spelled(y.name))
+		return x, errs.SQL(codes.CollationMismatch, "collation mismatch between explicit collations %q and %q", a.collationName(x.name), a.collationName(y.name))
 	}
 	return x, nil
 }
@@ -170,9 +212,13 @@ func (a *analyzer) combined(x, y collation) (collation, error) {
 // in it, so the first one wins where that would be an error.
 func (a *analyzer) stored() bool { return a.o.Stored || a.view != nil || len(a.guarding) > 0 }
 
-func spelled(name string) string {
+// collationName is a collation's name as users know it.
+func (a *analyzer) collationName(name string) string {
 	if name == "" {
 		return "default"
+	}
+	if a.o.Catalog != nil {
+		_, name = a.o.Catalog.CollationPath(name)
 	}
 	return name
 }
@@ -182,7 +228,7 @@ func (a *analyzer) mismatch(c collation) error {
 	if c.derivation != conflicting || a.stored() {
 		return nil
 	}
-	return errs.SQL(codes.CollationMismatch, "collation mismatch between implicit collations %q and %q", c.name, c.rival).
+	return errs.SQL(codes.CollationMismatch, "collation mismatch between implicit collations %q and %q", a.collationName(c.name), a.collationName(c.rival)).
 		WithHint("You can choose the collation by applying the COLLATE clause to one or both expressions.")
 }
 
@@ -220,7 +266,7 @@ func (c *calling) collationFor() (expr.Expr, error) {
 		return nil, errs.SQL(codes.DatatypeMismatch, "collations are not supported by type %s", expr.BaseName(e.Type()))
 	}
 	if found := c.a.collationOf(e); found.derivation == implicit || found.derivation == explicit {
-		out.Value = row.NewText(parse.QuoteName(spelled(found.name)))
+		out.Value = row.NewText(parse.QuoteName(c.a.collationName(found.name)))
 	}
 	return out, nil
 }

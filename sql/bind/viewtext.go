@@ -44,6 +44,7 @@ func (a *analyzer) canonicalEdits(t *textEdits, tree *pg.Node) {
 	w := &nameWalker{a: a}
 	w.walk(tree.ProtoReflect(), nil)
 	t.edits = append(t.edits, w.edits...)
+	a.qualifyCollations(t)
 	for at, text := range a.spelled {
 		t.literal(at, text)
 	}

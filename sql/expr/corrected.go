@@ -10,7 +10,7 @@ import (
 // corrected are the functions that earlier releases computed differently for some arguments, besides those of regular expressions.
 var corrected = strings.Fields(`substring similar_to_escape initcap parse_ident format encode convert_to convert_from to_char to_date to_timestamp to_number
 	timezone make_timestamptz ^ pow power exp ln log log10 sin cos tan cot asin acos atan atan2 sind cosd tand degrees width_bucket pg_size_pretty
-	json_strip_nulls json_build_object jsonb_build_object`)
+	json_strip_nulls json_build_object jsonb_build_object unaccent format_number format_percent format_currency format_date parse_number sentiment detect_language`)
 
 // Corrected reports whether e itself, whatever its operands are, may have had another value in an earlier release.
 func Corrected(e Expr) bool {
@@ -20,7 +20,9 @@ func Corrected(e Expr) bool {
 		if name == "substring" && e.Func.Args[1] != row.Text {
 			return false
 		}
-		return slices.Contains(corrected, name) || strings.HasPrefix(name, "regexp_") || matchesRegexp(e.Func)
+		return slices.Contains(corrected, name) || name == "collation_key" || strings.HasPrefix(name, "regexp_") || matchesRegexp(e.Func)
+	case *Const: // the name of a collation is an argument of all that depends on its order
+		return e.Typ.OID == row.Text && !e.Value.IsNull() && HasCollation(e.Value.Str())
 	case *AnyAll:
 		return matchesRegexp(e.Op)
 	case *Cast:

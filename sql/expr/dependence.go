@@ -95,6 +95,17 @@ func (f *Func) NeedsSession() bool {
 		slices.ContainsFunc(sessionPrefixes, func(p string) bool { return strings.HasPrefix(f.Name, p) }))
 }
 
+// AsksModel returns the name of a function in e whose answer comes from the operator's model, or "".
+func AsksModel(e Expr) (name string) {
+	Walk(e, func(e Expr) bool {
+		if c, ok := e.(*Call); ok && c.Func.Queries && featureFunctions[c.Func.Name] == "nlp" {
+			name = c.Func.Name
+		}
+		return name == ""
+	})
+	return name
+}
+
 // CastNeedsSession reports whether a cast looks up the name of a relation, a schema, a role or a user's type.
 func CastNeedsSession(c *Cast) bool {
 	named := func(t row.Type) bool {

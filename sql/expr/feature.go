@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 )
@@ -20,6 +23,8 @@ type Feature struct {
 	Functions []Definition
 	// Collations names the collations that the feature's function collation_key(text, text) knows.
 	Collations func() []string
+	// Locale checks the locale of a user's collation and returns its canonical form. collation_key knows it as "LOCALE@ID".
+	Locale func(locale string) (string, error)
 	// MapCase is upper, lower or initcap, by that name, in one of those collations.
 	MapCase func(function, text, collation string) string
 	// Member runs on each member of a cluster until ctx ends, for a feature whose files must be equal on all of them. It may be nil.
@@ -36,6 +41,8 @@ type Definition struct {
 	Nullable bool
 	// Queries functions call Ctx.Env.Query. Env is nil where there is no session, as in views.
 	Queries bool
+	// ExactFirst functions are chosen only for a first argument of exactly their type, so that they take no call from another overload.
+	ExactFirst bool
 
 	Scalar func(ctx *Ctx, args []row.Value) (row.Value, error)
 	// Set gives the rows of a set-returning function, whose columns are Columns: "name type, name type". Without Columns
@@ -75,6 +82,14 @@ func HasCollation(name string) bool {
 	return found
 }
 
+// collationLocale is Locale of the feature that has the collations.
+var collationLocale = func(string) (string, error) {
+	return "", errs.SQL(codes.FeatureNotSupported, "this program was built without the feature i18n")
+}
+
+// CollationLocale checks the locale of a user's collation and returns its canonical form.
+func CollationLocale(locale string) (string, error) { return collationLocale(locale) }
+
 // Register adds a feature's functions. It is called from the init of the feature's package alone: the registry is read
 // without a lock once the program runs.
 func Register(f Feature) {
@@ -82,7 +97,7 @@ func Register(f Feature) {
 		members[f.Name] = f.Member
 	}
 	if f.Collations != nil {
-		collations, mapCase = f.Collations, f.MapCase
+		collations, mapCase, collationLocale = f.Collations, f.MapCase, f.Locale
 	}
 	for i, d := range f.Functions {
 		def := def{sig: d.Signature, traits: map[Volatility]traits{Stable: stable, Volatile: volatile}[d.Volatility]}
@@ -101,7 +116,7 @@ func Register(f Feature) {
 		if featureFunctions[fn.Name] != f.Name {
 			panic(fmt.Sprintf("expr: featureFunctions does not name %s of feature %s", fn.Name, f.Name))
 		}
-		fn.OID, fn.Queries = f.FirstOID+row.OID(i), d.Queries
+		fn.OID, fn.Queries, fn.exactFirst = f.FirstOID+row.OID(i), d.Queries, d.ExactFirst
 		byName[fn.Name] = append(byName[fn.Name], fn)
 		functions = append(functions, fn)
 	}

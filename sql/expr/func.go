@@ -61,6 +61,8 @@ type Func struct {
 	bind          binder
 	bindSet       func(args []row.Type, result row.Type) func(ctx *Ctx, args []row.Value) ([]row.Row, error)
 	bindAggregate aggregate
+	// exactFirst is Definition.ExactFirst.
+	exactFirst bool
 }
 
 // Accumulator is the state of one aggregate over one group.

@@ -191,7 +191,7 @@ func (c *candidate) accepts(args []row.Type) bool {
 func choose(all []candidate, args []row.Type) (*candidate, error) {
 	var fit []candidate
 	for _, c := range all {
-		if c.accepts(args) {
+		if c.accepts(args) && (!c.f.exactFirst || c.args[0] == args[0].OID) {
 			fit = append(fit, c)
 		}
 	}

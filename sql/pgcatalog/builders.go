@@ -28,7 +28,7 @@ var builders = map[string]builder{
 	"pg_catalog.pg_available_extensions": {pgAvailableExtensions, live},
 	"pg_catalog.pg_cast":                 {given, constant},
 	"pg_catalog.pg_class":                {pgClass, byRelation},
-	"pg_catalog.pg_collation":            {pgCollation, constant},
+	"pg_catalog.pg_collation":            {pgCollation, live},
 	"pg_catalog.pg_constraint":           {pgConstraint, live},
 	"pg_catalog.pg_cursors":              {pgCursors, live},
 	"pg_catalog.pg_database":             {pgDatabase, live},

@@ -93,7 +93,8 @@ func isColumns(c *scan) {
 			c.identityFields(col, f)
 			c.domainFields(col, f)
 			if col.Collation != "" {
-				f["collation_catalog"], f["collation_schema"], f["collation_name"] = c.here(), text("pg_catalog"), text(col.Collation)
+				schema, name := c.snapshot.CollationPath(col.Collation)
+				f["collation_catalog"], f["collation_schema"], f["collation_name"] = c.here(), text(schema), text(name)
 			}
 			f["is_generated"], f["is_updatable"] = text("NEVER"), yesNo(i < len(writable) && writable[i])
 			if f["generation_expression"] = row.Null; col.Generated != "" {

@@ -42,10 +42,16 @@ func pgCollation(c *scan) {
 			"collprovider": text("i"), "collisdeterministic": boolean(true), "collencoding": num(-1),
 			"colliculocale": text(strings.TrimSuffix(name, "-x-icu"))})
 	}
+	for _, u := range c.snapshot.TypesAndCollations() {
+		if u.Locale != "" {
+			c.add(fields{"oid": num(u.OID()), "collname": text(u.Name), "collnamespace": num(namespaceNamed(c.snapshot, u.Schema)), "collowner": num(u.Owner),
+				"collprovider": text("i"), "collisdeterministic": boolean(true), "collencoding": num(-1), "colliculocale": text(u.Locale)})
+		}
+	}
 }
 
 // firstCollation numbers the collations that features add.
-const firstCollation = 15600
+const firstCollation = 14000
 
 // collationOf is the OID of a column's collation; the default one of its type.
 func collationOf(col *catalog.Column, of row.OID) int {
@@ -58,6 +64,9 @@ func collationOf(col *catalog.Column, of row.OID) int {
 	default:
 		if i, found := slices.BinarySearch(expr.Collations(), col.Collation); found {
 			return firstCollation + i
+		}
+		if id := catalog.CollationID(col.Collation); id != 0 {
+			return int(id)
 		}
 	}
 	return int(of)

@@ -210,6 +210,9 @@ type AlterType struct {
 
 // Tag is the command tag.
 func (s *CreateType) Tag() string {
+	if s.Type.Locale != "" {
+		return "CREATE COLLATION"
+	}
 	if s.Type.Domain != nil {
 		return "CREATE DOMAIN"
 	}

@@ -127,7 +127,7 @@ func (s *Changer) dropDatabase(ctx context.Context, d *definer, old *catalog.Dat
 			return err
 		}
 	}
-	for _, t := range s.snapshot().In(old.ID).Types() {
+	for _, t := range s.snapshot().In(old.ID).TypesAndCollations() {
 		if err := d.add(&catalog.Record{ID: t.ID, Type: t, Dropped: true}); err != nil {
 			return err
 		}

@@ -41,8 +41,8 @@ func objects(snap *catalog.Snapshot) (out []object) {
 			out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil})
 		}
 	}
-	for _, t := range snap.Types() {
-		out = append(out, object{catalog.ClassType, t.ID, "type " + t.Name, t.Name, t.Access, nil})
+	for _, t := range snap.TypesAndCollations() {
+		out = append(out, object{catalog.ClassType, t.ID, t.Class() + " " + t.Name, t.Name, t.Access, nil})
 	}
 	return out
 }

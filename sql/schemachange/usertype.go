@@ -22,8 +22,12 @@ func (s *Changer) createType(ctx context.Context, st *plan.CreateType) error {
 		return err
 	}
 	next := *st.Type
-	if _, taken := s.snapshot().Type(next.Schema, next.Name); taken {
-		return errs.SQL(codes.DuplicateObject, "type %q already exists", next.Name)
+	find := s.snapshot().Type
+	if next.Locale != "" {
+		find = s.snapshot().Collation
+	}
+	if _, taken := find(next.Schema, next.Name); taken {
+		return errs.SQL(codes.DuplicateObject, "%s %q already exists", next.Class(), next.Name)
 	}
 	for next.ID = 0; next.ID == 0 || s.snapshot().Version(next.ID) != 0; {
 		if next.ID = delta.RelationID(row.EnumOID(rand.Uint32())); next.Domain != nil {
@@ -70,8 +74,8 @@ func (d *definer) dropTypes(ctx context.Context, types []*catalog.UserType, casc
 		}
 		for rel, col := d.typeColumn(t); rel != nil; rel, col = d.typeColumn(t) {
 			if !cascade {
-				return errs.SQL(codes.DependentObjectsStillExist, "cannot drop type %s because other objects depend on it", t.Name).
-					WithDetail("column %s of %s %s depends on type %s", col.Name, rel.Kind, rel.Name, t.Name).
+				return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s %s because other objects depend on it", t.Class(), t.Name).
+					WithDetail("column %s of %s %s depends on %s %s", col.Name, rel.Kind, rel.Name, t.Class(), t.Name).
 					WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
 			}
 			name := sql.Quote(rel.Schema) + "." + sql.Quote(rel.Name)
@@ -98,8 +102,8 @@ func (d *definer) dropTypes(ctx context.Context, types []*catalog.UserType, casc
 func (d *definer) dropTextsOf(ctx context.Context, t *catalog.UserType, cascade bool) error {
 	for what, drop := d.typeUser(t); what != ""; what, drop = d.typeUser(t) {
 		if !cascade {
-			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop type %s because other objects depend on it", t.Name).
-				WithDetail("%s depends on type %s", what, t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s %s because other objects depend on it", t.Class(), t.Name).
+				WithDetail("%s depends on %s %s", what, t.Class(), t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
 		}
 		d.s.notice(codes.SuccessfulCompletion, "drop cascades to %s", what)
 		if err := d.s.session.Run(ctx, drop); err != nil {
@@ -165,12 +169,12 @@ func ownerOfText(t bind.Text) (what, drop string) {
 // dropDomainsOf drops the domains that are made of a type.
 func (d *definer) dropDomainsOf(ctx context.Context, t *catalog.UserType, cascade bool) error {
 	for _, u := range d.s.snapshot().Types() {
-		if u.Domain == nil || u.Domain.Of != t.ID && u.Domain.Base.OID != t.OID() {
+		if u.Domain == nil || u.Domain.Of != t.ID && u.Domain.Base.OID != t.OID() && catalog.CollationID(u.Domain.Collation) != t.ID {
 			continue
 		}
 		if !cascade {
-			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop type %s because other objects depend on it", t.Name).
-				WithDetail("type %s depends on type %s", u.Name, t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s %s because other objects depend on it", t.Class(), t.Name).
+				WithDetail("type %s depends on %s %s", u.Name, t.Class(), t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
 		}
 		if err := d.dropTypes(ctx, []*catalog.UserType{u}, true); err != nil {
 			return err
@@ -192,7 +196,8 @@ func (d *definer) typeColumn(t *catalog.UserType) (*catalog.Relation, *catalog.C
 // typeColumn is a column of a relation that has a type or arrays of it; nil: there is none.
 func typeColumn(rel *catalog.Relation, t *catalog.UserType) *catalog.Column {
 	for i := range rel.Columns {
-		if c := &rel.Columns[i]; !c.Dropped && (c.Type.OID == t.OID() || c.Type.Element().OID == t.OID() || c.Domain != nil && c.Domain.ID == t.ID) {
+		if c := &rel.Columns[i]; !c.Dropped && (c.Type.OID == t.OID() || c.Type.Element().OID == t.OID() || c.Domain != nil && c.Domain.ID == t.ID ||
+			catalog.CollationID(c.Collation) == t.ID) {
 			return c
 		}
 	}

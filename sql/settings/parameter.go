@@ -63,6 +63,9 @@ var own = []*Parameter{
 	{Name: "miracledb.llm_url", Type: "string", Context: "internal", Category: "MiracleDB", Short: "Where a language model answers."},
 	{Name: "miracledb.llm_model", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The name of that model."},
 	{Name: "miracledb.llm_key_file", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The file with its key."},
+	{Name: "miracledb.ner_model", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The folder or URL of the model of ner()."},
+	{Name: "miracledb.sentiment_model", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The folder or URL of the model of sentiment()."},
+	{Name: "miracledb.text_model_key_file", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The file with the key of those URLs."},
 	{Name: "miracledb.llm_rows", Type: "integer", Context: "internal", Max: 1 << 31, Default: "0", Category: "MiracleDB", Short: "How many rows it may see."},
 	// PostgreSQL does not list these.
 	{Name: "is_superuser", Type: "bool", Context: "internal", Default: "on", Unlisted: true},

@@ -22,6 +22,8 @@ type UserType struct {
 	Domain *Domain `json:"domain,omitempty"`
 	// StoredName is an enum's name before its first rename: see row.Enum.
 	StoredName string `json:"stored_name,omitempty"`
+	// Locale is set for a collation, which is stored like a domain of text but is not a type: see collation.go.
+	Locale string `json:"locale,omitempty"`
 	Access
 
 	enum *row.Enum // set by the snapshot
@@ -64,6 +66,9 @@ func (t *UserType) OID() row.OID { return row.OID(t.ID) }
 
 // Word is what messages call it.
 func (t *UserType) Word() string {
+	if t.Locale != "" {
+		return "collation"
+	}
 	if t.Domain != nil {
 		return "domain"
 	}
@@ -90,6 +95,11 @@ func (s *Snapshot) withType(r *Record) {
 
 // Types lists the types that users made, by id.
 func (s *Snapshot) Types() []*UserType {
+	return slices.DeleteFunc(s.TypesAndCollations(), func(t *UserType) bool { return t.Locale != "" })
+}
+
+// TypesAndCollations lists the types and collations that users created, by id.
+func (s *Snapshot) TypesAndCollations() []*UserType {
 	list := slices.SortedFunc(maps.Values(s.types), func(a, b *UserType) int { return int(int64(a.ID) - int64(b.ID)) })
 	if s.scoped {
 		list = slices.DeleteFunc(list, func(t *UserType) bool { return t.Database != s.database })
@@ -100,7 +110,7 @@ func (s *Snapshot) Types() []*UserType {
 // Type finds a user's type by schema and name.
 func (s *Snapshot) Type(schema, name string) (*UserType, bool) {
 	for _, t := range s.types {
-		if t.Name == name && t.Schema == schema && t.Database == s.database {
+		if t.Name == name && t.Schema == schema && t.Database == s.database && t.Locale == "" {
 			return t, true
 		}
 	}

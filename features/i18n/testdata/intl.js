@@ -1,21 +1,22 @@
-// Writes intl.txt, what ICU answers through JavaScript's Intl: node intl.js > intl.txt
+// Writes what JavaScript's Intl answers for a seeded sample: node intl.js [SEED [LOCALES]] > intl.txt
 'use strict';
-const locales = 'af ar ar-EG bg bn cs da de de-AT de-CH el en en-GB en-IN es es-MX et fa fi fr fr-CH he hi hu id it ja ko lt nb nl pl pt pt-PT ro ru sv th tr uk vi zh zh-TW'.split(' ');
-const numbers = ['0', '7', '1234', '-1234.5', '1234567.891', '12345678', '-0.75', '999999.999'];
-const days = ['2026-01-05', '2026-03-31', '2026-12-24', '1999-07-11'];
+let [seed = 1, count = 250] = process.argv.slice(2).map(Number);
+const random = n => (seed = seed * 48271 % 2147483647) % n;
+const pick = list => list[random(list.length)];
+const all = Object.keys(JSON.parse(require('node:zlib').gunzipSync(require('node:fs').readFileSync(__dirname + '/../locales.json.gz'))).locales);
+const number = () => pick(['', '-']) + (1 + random(10 ** (1 + random(9)))) + pick(['', '.5', '.' + random(100) + '7']);
 const line = (...cells) => console.log(cells.join('\t'));
-for (const l of locales) {
-  for (const n of numbers) {
-    line('number', l, n, new Intl.NumberFormat(l, { maximumFractionDigits: 3 }).format(n));
-    line('percent', l, n, new Intl.NumberFormat(l, { style: 'percent', maximumFractionDigits: 3 }).format(n));
-    for (const currency of ['EUR', 'USD', 'JPY', 'CHF', 'BHD']) {
-      line(currency, l, n, new Intl.NumberFormat(l, { style: 'currency', currency }).format(n));
-    }
+for (const l of ['es-US', 'es-MX', 'en-SG', 'my', 'ar-EG', 'de-CH', 'hi', 'pt-CV', 'de-JP', ...Array.from({ length: count }, () => pick(all))]) {
+  for (const n of [number(), number()]) line('number', l, n, new Intl.NumberFormat(l, { maximumFractionDigits: 3 }).format(n));
+  const n = number();
+  line('percent', l, n, new Intl.NumberFormat(l, { style: 'percent', maximumFractionDigits: 3 }).format(n));
+  for (const currency of [pick(['EUR', 'USD', 'MXN', 'CVE']), pick(['JPY', 'CHF', 'LYD']), pick(Intl.supportedValuesOf('currency'))]) {
+    const n = number();
+    line(currency, l, n, new Intl.NumberFormat(l, { style: 'currency', currency }).format(n));
   }
-  for (const d of days) {
-    for (const dateStyle of ['short', 'medium', 'long', 'full']) {
-      line(dateStyle, l, d, new Intl.DateTimeFormat(l + '-u-ca-gregory', { dateStyle, timeZone: 'UTC' }).formatToParts(new Date(d))
-        .map(p => p.value).join('')); // format() writes other blanks than ICU
-    }
+  for (const dateStyle of ['short', 'medium', 'long', 'full']) {
+    const day = new Date(random(40000) * 864e5);
+    line(dateStyle, l, day.toISOString().slice(0, 10), new Intl.DateTimeFormat(l, { dateStyle, calendar: 'gregory', timeZone: 'UTC' }).formatToParts(day)
+      .map(p => p.value).join('')); // format() replaces ICU's narrow spaces
   }
 }

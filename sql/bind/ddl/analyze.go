@@ -66,6 +66,8 @@ func (a *checker) definition(n *pg.Node) (plan.Statement, error) {
 		return a.refresh(t.RefreshMatViewStmt)
 	case *pg.Node_CreateEnumStmt:
 		return a.createEnum(t.CreateEnumStmt)
+	case *pg.Node_DefineStmt:
+		return a.createCollation(t.DefineStmt)
 	case *pg.Node_CreateDomainStmt:
 		return a.createDomain(t.CreateDomainStmt)
 	case *pg.Node_AlterDomainStmt:

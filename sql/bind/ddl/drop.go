@@ -25,6 +25,9 @@ func (a *checker) drop(n *pg.DropStmt) (plan.Statement, error) {
 		return a.dropExtensions(n)
 	case pg.ObjectType_OBJECT_POLICY:
 		return a.dropPolicy(n)
+	case pg.ObjectType_OBJECT_COLLATION:
+		out.What = "COLLATION"
+		return out, a.dropCollations(out, n)
 	case pg.ObjectType_OBJECT_DOMAIN:
 		out.What = "DOMAIN"
 		return out, a.dropTypes(out, n)
@@ -70,9 +73,9 @@ func (a *checker) along(out *plan.Drop) error {
 			d.list = append(d.list, plan.Dependent{Text: text, Relation: r, On: "schema " + parse.QuoteName(name)})
 			d.relation(r, text)
 		}
-		for _, u := range a.o.Catalog.Types() {
+		for _, u := range a.o.Catalog.TypesAndCollations() {
 			if u.Schema == name {
-				d.list = append(d.list, plan.Dependent{Text: "type " + parse.QuoteName(u.Name), On: "schema " + parse.QuoteName(name)})
+				d.list = append(d.list, plan.Dependent{Text: u.Class() + " " + parse.QuoteName(u.Name), On: "schema " + parse.QuoteName(name)})
 				out.Types = append(out.Types, u)
 			}
 		}

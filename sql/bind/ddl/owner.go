@@ -34,6 +34,9 @@ func (a *checker) ownerStatement(n *pg.Node) (plan.Statement, error) {
 
 // setOwner checks ALTER ... OWNER TO of what is no relation.
 func (a *checker) setOwner(s *pg.AlterOwnerStmt) (plan.Statement, error) {
+	if s.ObjectType == pg.ObjectType_OBJECT_COLLATION {
+		return a.collationOwner(s)
+	}
 	word := map[pg.ObjectType]string{pg.ObjectType_OBJECT_SCHEMA: "SCHEMA", pg.ObjectType_OBJECT_DATABASE: "DATABASE", pg.ObjectType_OBJECT_TYPE: "TYPE",
 		pg.ObjectType_OBJECT_DOMAIN: "DOMAIN"}[s.ObjectType]
 	if word == "" {

@@ -235,6 +235,11 @@ func (a *checker) number(n *pg.Node) error {
 			c.TypeName.Names = []*pg.Node{pg.MakeStrNode(strconv.FormatUint(uint64(u.ID), 10))}
 		}
 	}
+	if c := n.GetCollateClause(); c != nil {
+		if u := a.UserCollation(parse.Names(c.Collname)); u != nil {
+			c.Collname = []*pg.Node{pg.MakeStrNode(u.CollationName())}
+		}
+	}
 	if err := a.numberRelation(n); err != nil {
 		return err
 	}
