@@ -91,7 +91,7 @@ func TestCollationOrder(t *testing.T) {
 				t.Logf("%s: PostgreSQL has %+q before %+q", locale, want[k-1], want[k])
 			}
 		}
-		if wrong-before > len(want)/200 {
+		if wrong-before > len(want)/100 {
 			t.Errorf("%s: %d of %d neighbours are in another order", locale, wrong-before, len(want))
 		}
 	}

@@ -81,7 +81,7 @@ func newCollator(locale string) (*collator, string, error) {
 		file = orderFiles()["en-US-u-va-posix"]
 	}
 	if variant := t.keywords["co"]; variant != "" {
-		if file = orderFiles()[t.parts[0]+"@"+variant]; file == "" {
+		if file = cmp.Or(orderFiles()[canonical+"@"+variant], orderFiles()[t.parts[0]+"@"+variant]); file == "" {
 			return nil, "", errs.SQL(codes.FeatureNotSupported, "the collation type %q of locale %q is not supported", variant, locale)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 	"github.com/jonreiter/govader"
 
+	"github.com/miracledb/miracledb/features/nlp/language"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -23,24 +24,25 @@ func init() {
 		{Signature: "sentiment(text) float8", Scalar: sentiment},
 		{Signature: "detect_language(text) text", Scalar: detectLanguage},
 		{Signature: "summarize_entities(text) jsonb", Aggregate: func() expr.Accumulator { return &summary{} }},
+		// Queries keeps these out of views and other stored definitions.
+		{Signature: "ner(text,text) record", Volatility: expr.Stable, Queries: true, Set: nerBy, Columns: "entity text, label text, first int4, last int4"},
+		{Signature: "sentiment(text,text) float8", Volatility: expr.Stable, Queries: true, Scalar: sentimentBy},
 	}})
 }
 
-// pieceBytes is how much of a text is read between two looks at whether the statement was cancelled.
+// pieceBytes is how much of a text is read between two checks for cancellation.
 const pieceBytes = 32 << 10
 
-// pieces calls f with a text's parts, cut at line ends or blanks, and the characters that stand before each.
-func pieces(ctx *expr.Ctx, text string, f func(piece string, before int)) error {
+// pieces calls f with a text's parts of at most size bytes, cut at line ends or blanks, and the number of characters before each.
+func pieces(ctx *expr.Ctx, text string, size int, f func(piece string, before int) error) error {
 	before := 0
 	for len(text) > 0 {
-		if ctx != nil && ctx.Check != nil {
-			if err := ctx.Check(); err != nil {
-				return err
-			}
+		if err := check(ctx); err != nil {
+			return err
 		}
 		n := len(text)
-		if n > pieceBytes {
-			n = pieceBytes
+		if n > size {
+			n = size
 			if i := strings.LastIndexByte(text[:n], '\n'); i > 0 {
 				n = i + 1
 			} else if i := strings.LastIndexByte(text[:n], ' '); i > 0 {
@@ -50,7 +52,9 @@ func pieces(ctx *expr.Ctx, text string, f func(piece string, before int)) error 
 				n--
 			}
 		}
-		f(text[:n], before)
+		if err := f(text[:n], before); err != nil {
+			return err
+		}
 		before += utf8.RuneCountInString(text[:n])
 		text = text[n:]
 	}
@@ -58,22 +62,28 @@ func pieces(ctx *expr.Ctx, text string, f func(piece string, before int)) error 
 }
 
 func ner(ctx *expr.Ctx, args []row.Value) ([]row.Row, error) {
-	var rows []row.Row
-	err := pieces(ctx, args[0].Str(), func(piece string, before int) {
-		at := 0 // bytes whose characters before counts
-		for _, e := range entitiesOf(piece) {
+	return entityRows(ctx, args[0].Str(), pieceBytes, func(piece string) ([]entity, error) { return entitiesOf(piece), nil })
+}
+
+// entityRows returns the rows of ner. find returns the entities of a piece, in their order.
+func entityRows(ctx *expr.Ctx, text string, size int, find func(piece string) ([]entity, error)) (rows []row.Row, err error) {
+	err = pieces(ctx, text, size, func(piece string, before int) error {
+		found, err := find(piece)
+		at := 0 // the bytes that before has counted
+		for _, e := range found {
 			before += utf8.RuneCountInString(piece[at:e.from])
 			at = e.from
 			text := piece[e.from:e.to]
 			rows = append(rows, row.Row{row.NewText(text), row.NewText(e.label),
 				row.NewInt(int64(before + 1)), row.NewInt(int64(before + utf8.RuneCountInString(text)))})
 		}
+		return err
 	})
 	return rows, err
 }
 
 func detectLanguage(_ *expr.Ctx, args []row.Value) (row.Value, error) {
-	code := languageOf(args[0].Str())
+	code := language.Of(args[0].Str())
 	if code == "" {
 		return row.Null, nil
 	}
@@ -82,21 +92,22 @@ func detectLanguage(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 
 var vader = sync.OnceValue(govader.NewSentimentIntensityAnalyzer)
 
-// sentiment is VADER's compound score; of a long text the mean of its parts' by their length. It knows English alone.
+// typography replaces what keyboards and editors type by the ASCII that VADER knows.
+var typography = strings.NewReplacer("’", "'", "‘", "'", "ʼ", "'", "´", "'", "`", "'", "“", `"`, "”", `"`, "…", "... ", "—", " - ", "–", " - ", "！", "!", "\u200b", "")
+
+// sentiment is VADER's compound score, which is for English. That of a long text is the mean of its parts', by their length.
 func sentiment(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	text := args[0].Str()
-	if code := languageOf(text); code != "en" && code != "" {
+	if language.Foreign(text) {
 		return row.Null, nil
 	}
 	sum := 0.0
-	err := pieces(ctx, text, func(piece string, _ int) {
-		// The analyser knows no other blank than the space.
-		sum += vader().PolarityScores(strings.Join(strings.Fields(piece), " ")).Compound * float64(len(piece))
+	err := pieces(ctx, text, pieceBytes, func(piece string, _ int) error {
+		// The analyzer splits at spaces only.
+		sum += vader().PolarityScores(strings.Join(strings.Fields(typography.Replace(piece)), " ")).Compound * float64(len(piece))
+		return nil
 	})
-	if text == "" {
-		return row.NewFloat(0), err
-	}
-	return row.NewFloat(sum / float64(len(text))), err
+	return row.NewFloat(sum / float64(max(len(text), 1))), err
 }
 
 // maxEntities bounds what one summary holds.
@@ -112,10 +123,7 @@ func (s *summary) Add(ctx *expr.Ctx, args []row.Value) error {
 	if s.counts == nil {
 		s.counts = map[string]map[string]int{}
 	}
-	err := pieces(ctx, args[0].Str(), func(piece string, _ int) {
-		if s.n > maxEntities {
-			return
-		}
+	return pieces(ctx, args[0].Str(), pieceBytes, func(piece string, _ int) error {
 		for _, e := range entitiesOf(piece) {
 			of := s.counts[e.label]
 			if of == nil {
@@ -128,12 +136,12 @@ func (s *summary) Add(ctx *expr.Ctx, args []row.Value) error {
 			}
 			of[name]++
 		}
+		if s.n > maxEntities {
+			return errs.SQL(codes.ProgramLimitExceeded, "summarize_entities: more than %d different entities", maxEntities).
+				WithHint("Summarize fewer rows at a time, such as by GROUP BY.")
+		}
+		return nil
 	})
-	if err == nil && s.n > maxEntities {
-		err = errs.SQL(codes.ProgramLimitExceeded, "summarize_entities: more than %d different entities", maxEntities).
-			WithHint("Summarise fewer rows at a time, such as by GROUP BY.")
-	}
-	return err
 }
 
 func (s *summary) Result(*expr.Ctx) (row.Value, error) {

@@ -16,7 +16,8 @@ func mood(t *testing.T, text string) float64 {
 }
 
 func TestSentimentPositive(t *testing.T) {
-	for _, text := range []string{"I love this product, it works great!", "Thank you, that was a wonderful evening.", "good", "not bad at all", "Best\nsupport\never :)"} {
+	for _, text := range []string{"I love this product, it works great!", "Thank you, that was a wonderful evening.", "good", "not bad at all", "Best\nsupport\never :)",
+		"Service is excellent", "nice", "super fun", "ok", "Excellent espresso", "fantastic pasta", "lovely hotel in Amsterdam", "LOVE IT", "perfect"} {
 		if m := mood(t, text); m <= 0.1 || m > 1 {
 			t.Errorf("%q: %v", text, m)
 		}
@@ -24,7 +25,8 @@ func TestSentimentPositive(t *testing.T) {
 }
 
 func TestSentimentNegative(t *testing.T) {
-	for _, text := range []string{"Terrible service, I want my money back.", "The screen broke and nobody helped me.", "This is not good.", "awful"} {
+	for _, text := range []string{"Terrible service, I want my money back.", "The screen broke and nobody helped me.", "This is not good.", "awful",
+		"Food is terrible", "so bad", "I don’t like it", "wasn´t good", "horrible pizza", "worst hotel ever", "rude staff", "Bad sushi", "Terrible…never again", "ugh, nasty burrito"} {
 		if m := mood(t, text); m >= -0.1 || m < -1 {
 			t.Errorf("%q: %v", text, m)
 		}

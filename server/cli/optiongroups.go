@@ -21,7 +21,7 @@ var optionGroups = []struct {
 	{"Rate limits", []string{"*-rate", "rate-limits"}},
 	{"Cluster", []string{"cluster*", "join", "follow", "shard*"}},
 	{"External Kafka as the log", []string{"brokers*", "registry*"}},
-	{"Integrations", []string{"webhook-hosts", "llm-*", "mcp-*"}},
+	{"Integrations", []string{"webhook-hosts", "llm-*", "ner-model", "sentiment-model", "text-model-key-file", "mcp-*"}},
 	{"Repair and diagnosis", []string{"without-views", "pprof"}},
 }
 

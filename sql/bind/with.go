@@ -266,7 +266,7 @@ func (a *analyzer) recursiveTerm(b *plan.Binding, sel *pg.SelectStmt, right *out
 		}
 		if overall != c.Collation && !a.stored() {
 			return nil, errs.SQL(codes.CollationMismatch, "recursive query %q column %d has collation %q in non-recursive term but collation %q overall",
-				b.Name, i+1, spelled(c.Collation), spelled(overall)).WithHint("Use the COLLATE clause to set the collation of the non-recursive term.").
+				b.Name, i+1, a.collationName(c.Collation), a.collationName(overall)).WithHint("Use the COLLATE clause to set the collation of the non-recursive term.").
 				At(a.pos(firstLocation(sel.Larg, i)))
 		}
 		if c.Type.HoldsRecords() && !untyped(right.exprs[i]) {

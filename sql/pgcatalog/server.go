@@ -44,7 +44,7 @@ func pgCollation(c *scan) {
 	}
 	for _, u := range c.snapshot.TypesAndCollations() {
 		if u.Locale != "" {
-			c.add(fields{"oid": num(u.OID()), "collname": text(u.Name), "collnamespace": num(namespaceNamed(c.snapshot, u.Schema)), "collowner": num(u.Owner),
+			c.add(fields{"oid": num(u.OID()), "collname": text(u.Name), "collnamespace": num(namespaceNamed(c.snapshot, u.Schema)), "collowner": num(u.OwnerID()),
 				"collprovider": text("i"), "collisdeterministic": boolean(true), "collencoding": num(-1), "colliculocale": text(u.Locale)})
 		}
 	}

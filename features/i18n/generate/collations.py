@@ -18,7 +18,8 @@ ICU = 72
 LIBRARIES = [ctypes.CDLL(f"libicu{part}.so.{ICU}") for part in ("i18n", "uc")]
 # EXTRA are names that MiracleDB has and PostgreSQL has not.
 EXTRA = "aa nso ssy tn zh-HK zh-TW".split()
-VARIANTS = {"phonebook": "phonebk", "traditional": "trad", "dictionary": "dict"} | {v: v for v in ("standard", "pinyin", "stroke", "phonetic", "compat", "reformed")}
+VARIANTS = {"phonebook": "phonebk", "traditional": "trad", "dictionary": "dict"}
+VARIANTS |= {v: v for v in ("standard", "pinyin", "stroke", "phonetic", "compat", "reformed")}
 BACKWARDS, ALTERNATE, CASE_FIRST, NORMALIZATION, NUMERIC = 0, 1, 2, 4, 7
 ON, SHIFTED, NON_IGNORABLE, UPPER_FIRST = 17, 20, 21, 25
 
@@ -132,17 +133,17 @@ def encode(collator: Collator, table: Table, samples: list[str]) -> bytes:
 
 
 def locales() -> dict[str, str]:
-    """ICU's id of each name: the locales, then the variants of each language."""
+    """ICU's id of each name: the locales, then the variants of each language. Austria has a phone book of its own."""
     names, tag = {"und": "root"} | {name: name.replace("-", "_") for name in EXTRA}, ctypes.create_string_buffer(100)
     for i in range(call("uloc_countAvailable", ctypes.c_int, status=False)):
         locale = call("uloc_getAvailable", ctypes.c_char_p, i, status=False)
         call("uloc_toLanguageTag", ctypes.c_int, locale, tag, 100, 1)
         names[tag.value.decode()] = locale.decode()
-    for language in [name for name in names if "-" not in name]:
-        variants = call("ucol_getKeywordValuesForLocale", ctypes.c_void_p, b"collation", language.encode(), 0)
+    for language in [name for name in names if "-" not in name or name == "de-AT"]:
+        variants = call("ucol_getKeywordValuesForLocale", ctypes.c_void_p, b"collation", names[language].encode(), 0)
         while variant := call("uenum_next", ctypes.c_char_p, variants, None):
             if variant.decode() in VARIANTS:
-                names[f"{language}@{VARIANTS[variant.decode()]}"] = f"{language}@collation={variant.decode()}"
+                names[f"{language}@{VARIANTS[variant.decode()]}"] = f"{names[language]}@collation={variant.decode()}"
     return names
 
 

@@ -14,7 +14,8 @@
 //	predicate.go   the grammar of one condition
 //	operand.go     what a column is compared with
 //	query.go       what a question means
-//	resolve.go     the checks that need the whole question
+//	resolve.go     the columns, joins and groups, which need the whole question
+//	check.go       the readings that SQL would answer wrongly
 //	sql.go         the SQL text
 //
 // # Invariants

@@ -148,7 +148,11 @@ func (p *parser) modifiers(s read[rows], a at) (out []read[rows]) {
 	if n := len(s.v.where); n > 0 && s.v.where[n-1].nested() && a.i == s.i {
 		a = a.pay(0.6) // the nearer noun is preferred
 	}
-	for _, c := range p.predicates(a, s.v) {
+	list := p.predicates(a, s.v)
+	if n := len(s.v.where); a.i > s.i && n > 0 && s.v.where[n-1].related != nil && !s.v.where[n-1].not && p.words(a, "the") != nil && p.tokens[a.i].word != "the" {
+		list = append(list, p.onRelated(read[link]{a.pay(1), link{words: 1, class: "have"}}, s.v)...) // with an open order and a paid order
+	}
+	for _, c := range list {
 		if s.v.admits(c.v) {
 			out = append(out, read[rows]{c.at, s.v.with(c.v)})
 		}

@@ -71,7 +71,7 @@ func (p *parser) verbs(s read[link]) (out []read[link]) {
 	}
 	t := p.tokens[s.i]
 	inflected := strings.HasSuffix(t.word, "ed") || strings.HasSuffix(t.word, "ing") || irregularRoots[t.word] != ""
-	if l := s.v; !t.quoted && (inflected && len(p.chart[s.i].lexicon) == 0 || !p.explained[s.i]) {
+	if l := s.v; !t.quoted && (inflected && (len(p.chart[s.i].lexicon) == 0 || t.word == "ordered") || !p.explained[s.i]) {
 		l.verb = root(t.word)
 		out = append(out, read[link]{s.skip(1), l})
 	}

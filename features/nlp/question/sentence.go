@@ -78,12 +78,21 @@ func (p *parser) itemLists(s read[query]) (out []read[query]) {
 		for _, q := range cheapest(open) {
 			out = append(out, q)
 			for _, b := range p.words(q.at, "and") {
-				next = append(next, p.items(read[query]{b, q.v})...)
+				if p.startsItem(b, q.v) {
+					next = append(next, p.items(read[query]{b, q.v})...)
+				}
 			}
 		}
 		open = next
 	}
 	return out
+}
+
+// startsItem reports whether what follows an "and" can be shown. After a condition it needs an article, because in "without email and phone"
+// it continues the condition.
+func (p *parser) startsItem(a at, q query) bool {
+	conditional := slices.ContainsFunc(q.sets, func(r rows) bool { return len(r.where) > 0 || r.rank != nil })
+	return !conditional || p.words(a, "their|count") != nil || a.i < len(p.tokens) && p.tokens[a.i].word == "the"
 }
 
 // items reads one thing to show: columns or aggregates with their owner, a number of rows, or rows.
@@ -108,6 +117,11 @@ func (p *parser) items(s read[query]) (out []read[query]) {
 			}
 		}
 		for _, n := range slices.Concat(p.subjects(a), after(p, a.pay(0.5), p.subjects, "everything", "of", "the|all?")) {
+			if len(s.v.shown) > 0 && p.words(s.at, "their") == nil { // "customers and orders" does not say how they belong together
+				if n.at = n.doubt(guess); len(n.v.where) > 0 || s.v.aggregates() {
+					continue
+				}
+			}
 			withSet(n.pay(0.2), s.v, n.v, term{})
 		}
 		for _, q := range p.prefixes(read[query]{a, s.v}) {
@@ -153,6 +167,9 @@ func (p *parser) prefixes(s read[query]) []read[query] {
 // terms reads a column, "first and last name", or aggregates of a column.
 func (p *parser) terms(a at) (out []read[[]term]) {
 	for _, m := range p.mentions(a) {
+		if slices.ContainsFunc(p.words(a, "aggregate|count"), func(b at) bool { return b.i > m.i }) { // "the total of orders" may be a sum
+			m.at = m.doubt(guess)
+		}
 		out = append(out, read[[]term]{m.at, []term{{mention: m.v}}})
 	}
 	for _, m := range after(p, a, p.mentions, "kindOf") {
@@ -252,7 +269,8 @@ func (p *parser) withSubject(s read[query], first int) (out []read[query]) {
 		}
 	}
 	// "Names of orders" are not those of another table.
-	if t.mention == nil || t.mention.generic && after(p, s.at, p.subjects, "of", "the|all?") != nil {
+	owners := after(p, s.at, p.subjects, "of", "the|all?")
+	if t.mention == nil || t.mention.generic && owners != nil {
 		return out
 	}
 	var tables []*Table
@@ -266,6 +284,11 @@ func (p *parser) withSubject(s read[query], first int) (out []read[query]) {
 		q.shown = slices.Clone(q.shown)
 		if q.shown[i].set = len(q.sets); c.table.view {
 			a = a.pay(1)
+		}
+		if owners != nil && p.tokens[s.i].word == "of" {
+			if way, _ := p.route(c.table, owners[0].v.table, link{}); !way.toOne() {
+				a = a.doubt(guess)
+			}
 		}
 		if slices.Contains(p.named, c.table) {
 			a = a.pay(-0.4)
@@ -337,6 +360,9 @@ func (p *parser) more(s read[query]) (out []read[query]) {
 			continue
 		}
 		q := s.v
+		if p.words(b.skip(-1), "and") != nil && !p.startsItem(b, q) {
+			continue
+		}
 		if p.tokens[s.i].word == "." && len(q.shown) == 1 && q.shown[0].mention == nil && q.shown[0].op == "" {
 			q.shown = nil // the second sentence says what to show of the rows
 		} else if p.tokens[s.i].word == "." && !q.sets[q.main].implied {

@@ -163,6 +163,10 @@ func (s *scope) condition(at path, c condition, t *Table) (text string) {
 		return "EXISTS " + s.subquery(at, c.path, r, func(*scope, path) string { return "1" })
 	}
 	switch {
+	case len(c.any) == 1:
+		one := c.any[0]
+		one.not = one.not != c.not
+		return s.condition(at, one, t)
 	case c.any != nil:
 		parts := make([]string, len(c.any))
 		for i, one := range c.any {
@@ -233,6 +237,8 @@ func (s *scope) output(o output) string {
 	switch {
 	case o.measure != nil:
 		return s.measure(nil, o.measure)
+	case o.key != nil:
+		return "count(DISTINCT " + s.column(nil, o.key) + ")"
 	case o.column == nil:
 		return "count(*)"
 	case o.op == "count":

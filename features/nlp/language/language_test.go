@@ -1,9 +1,15 @@
-package nlp
+package language
 
-import "testing"
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
 
 func TestLanguageDetection(t *testing.T) {
-	wrong := 0
 	for text, want := range map[string]string{
 		"Where is the nearest train station?":                  "en",
 		"The shipment was late and nobody answered the phone.": "en",
@@ -46,12 +52,47 @@ func TestLanguageDetection(t *testing.T) {
 		"Πού είναι ο πλησιέστερος σταθμός;":                     "el",
 		"איפה התחנה הקרובה?":                                    "he",
 		"สถานีที่ใกล้ที่สุดอยู่ที่ไหน":                          "th",
+		"नजिकको स्टेशन कहाँ छ? मेरो समय छैन।":                   "ne", "Food is terrible": "en",
 		"": "", "42": "", "xkcd": "", "!?": "",
 	} {
-		if got := languageOf(text); got != want {
+		if got := Of(text); got != want {
 			t.Errorf("%q: %q, want %q", text, got, want)
-			wrong++
 		}
 	}
-	t.Log(wrong, "wrong")
+}
+
+var lingua = flag.String("lingua", "", "the folder cmd/language-testdata of github.com/pemistahl/lingua-go, for BenchmarkAccuracy")
+
+// BenchmarkAccuracy measures the share of right answers on Lingua's test data, for the languages that Of knows.
+func BenchmarkAccuracy(b *testing.B) {
+	known := slices.Clone(trained().codes)
+	for _, s := range scripts {
+		known = append(known, s.language)
+	}
+	slices.Sort(known)
+	for _, kind := range []string{"sentences", "word-pairs", "single-words"} {
+		right, all := 0, 0
+		for _, code := range slices.Compact(slices.Clone(known)) {
+			text, err := os.ReadFile(filepath.Join(*lingua, kind, code+".txt"))
+			if err != nil {
+				continue
+			}
+			own, n, foreign, want := 0, 0, 0, strings.NewReplacer("nb", "no", "nn", "no").Replace(code)
+			for line := range strings.Lines(string(text)) {
+				if n++; Of(line) == want {
+					own++
+				}
+				if code == "en" && Foreign(line) {
+					foreign++
+				}
+			}
+			if right, all = right+own, all+n; code == "en" {
+				b.ReportMetric(100*float64(foreign)/float64(n), "%English-"+kind+"-foreign")
+			}
+			if kind == "sentences" && own*100 < n*97 {
+				b.Logf("%s: %d of %d", code, own, n)
+			}
+		}
+		b.ReportMetric(100*float64(right)/float64(max(all, 1)), "%"+kind)
+	}
 }
