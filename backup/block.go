@@ -182,7 +182,7 @@ func (b *Block) validate() error {
 // validDigest refuses what is no SHA-256 in hex: it is used as a name.
 func validDigest(s string) error {
 	if d, err := hex.DecodeString(s); err != nil || len(d) != sha256.Size || strings.ToLower(s) != s {
-		return errs.New(errs.Corrupt, "%.80q is no SHA-256", s)
+		return errs.New(errs.Corrupt, "invalid SHA-256 %.80q", s)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ type Omitted struct {
 // omitHistory takes the covered files out of the plan. It returns nil for a snapshot that does not say which they are.
 func (p *plan) omitHistory() *Omitted {
 	if p.covered == nil {
-		p.warnings = append(p.warnings, "the history is restored whole: it can be left out only from the snapshot of a running server with its own log")
+		p.warnings = append(p.warnings, "the history is restored in full: it can be left out only for the backup of a running server with its own log")
 		return nil
 	}
 	o := &Omitted{Covered: *p.covered}

@@ -97,7 +97,7 @@ func (o *CreateOptions) begin(ctx context.Context, m *Manifest) (*origin, error)
 	for _, prev := range whole {
 		if prev.ClusterID != o.ClusterID {
 			return nil, errs.New(errs.Conflict, "%s holds backups of cluster %s, this is %s", o.Store.URL(), prev.ClusterID, o.ClusterID).
-				WithHint("Use a repository of its own for each cluster.")
+				WithHint("Use a separate repository for each cluster.")
 		}
 	}
 	for _, prev := range whole {

@@ -6,9 +6,9 @@
 // A backup has every append with its Position, commit time and transaction, in order, cut into blocks of about 4 MiB. Its snapshot is
 // a list of files that a server can start from. The server replays what lies between the snapshot and the target.
 //
-// A manifest names every block that its state needs, so no backup depends on another one. An incremental backup takes
-// over the blocks of the one before and adds those that are new. A backup counts once its manifest is
-// there; one that was cut short leaves blocks that nothing names, which Prune removes.
+// A manifest names every block that its state needs, so no backup depends on another one. An incremental backup takes over the blocks of
+// the one before and adds those that are new. A backup exists once its manifest is written; an interrupted one leaves unreferenced
+// blocks, which Prune removes.
 //
 // Create, List, Verify, Prune and Restore work on a Store: four operations on named objects, and a lock that keeps
 // writers apart. Directory is the one built; object stores fit the same interface and format.

@@ -107,7 +107,7 @@ func entries(ctx context.Context, s Store, blocks []Block, progress func(*Block)
 			progress(c.block)
 		}
 		if j.inside {
-			yield(log.Entry{}, errs.New(errs.Corrupt, "append %v is cut short at the end of the last block", j.entry.Position))
+			yield(log.Entry{}, errs.New(errs.Corrupt, "append %v is truncated at the end of the last block", j.entry.Position))
 		}
 	}
 }

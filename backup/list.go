@@ -93,7 +93,7 @@ func (l *BlockList) decode(data []byte) ([]Block, error) {
 	}
 	var blocks []Block
 	if err := json.Unmarshal(data, &blocks); err != nil {
-		return nil, errs.New(errs.Corrupt, "no list: %w", err)
+		return nil, errs.New(errs.Corrupt, "invalid block list: %w", err)
 	}
 	if len(blocks) == 0 || len(blocks) != l.Blocks {
 		return nil, errs.New(errs.Corrupt, "it has %d blocks, want %d", len(blocks), l.Blocks)

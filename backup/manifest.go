@@ -125,7 +125,7 @@ func encodeManifest(m *Manifest) ([]byte, error) {
 func decodeManifest(data []byte) (*Manifest, error) {
 	var env envelope
 	if err := json.Unmarshal(data, &env); err != nil {
-		return nil, errs.New(errs.Corrupt, "no manifest: %w", err)
+		return nil, errs.New(errs.Corrupt, "invalid manifest: %w", err)
 	}
 	if env.Format > manifestFormat {
 		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, manifestFormat).
@@ -140,7 +140,7 @@ func decodeManifest(data []byte) (*Manifest, error) {
 	}
 	m := &Manifest{format: env.Format}
 	if err := json.Unmarshal(env.Manifest, m); err != nil {
-		return nil, errs.New(errs.Corrupt, "no manifest: %w", err)
+		return nil, errs.New(errs.Corrupt, "invalid manifest: %w", err)
 	}
 	return m, m.validate()
 }
@@ -206,7 +206,7 @@ func follow(spans []span, from, to Position) error {
 		}
 	}
 	if first, last := spans[0].first, spans[len(spans)-1].last; first != from || last != to {
-		return errs.New(errs.Corrupt, "it is said to hold appends %v to %v, its blocks hold %v to %v", from, to, first, last)
+		return errs.New(errs.Corrupt, "it declares appends %v to %v, but its blocks hold %v to %v", from, to, first, last)
 	}
 	return nil
 }
@@ -267,7 +267,7 @@ func readManifests(ctx context.Context, s Store) (whole []*Manifest, damaged []d
 			m, err = decodeManifest(data)
 		}
 		if err == nil && m.ID != id {
-			err = errs.New(errs.Corrupt, "it is of backup %.80q", m.ID)
+			err = errs.New(errs.Corrupt, "it belongs to backup %.80q", m.ID)
 		}
 		if err != nil {
 			damaged = append(damaged, damagedManifest{id, errs.New(errs.KindOf(err), "manifest of backup %s: %w", id, err)})

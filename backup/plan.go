@@ -117,7 +117,7 @@ func (o *RestoreOptions) plan(ctx context.Context) (*plan, error) {
 func newerDamage(damaged []damagedManifest, id string) error {
 	damaged = slices.DeleteFunc(slices.Clone(damaged), func(d damagedManifest) bool { return d.id < id })
 	if err := damageOf(damaged); err != nil {
-		return errs.New(errs.KindOf(err), "%w", err).WithHint("Name the whole backup %s to restore from it all the same.", id)
+		return errs.New(errs.KindOf(err), "%w", err).WithHint("To restore from it anyway, name backup %s explicitly.", id)
 	}
 	return nil
 }

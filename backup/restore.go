@@ -137,7 +137,7 @@ func (o *RestoreOptions) checkEmpty() (there bool, err error) {
 	}
 	for _, name := range names {
 		if name == StagingFolder {
-			return true, errs.New(errs.Exists, "a restore into %s is under way, or was cut short", o.Data).
+			return true, errs.New(errs.Exists, "a restore into %s is in progress, or was interrupted", o.Data).
 				WithHint("If none is running, remove %s and restore again.", o.Data)
 		}
 		if name != "lost+found" { // the root of a file system of its own

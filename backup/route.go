@@ -37,7 +37,7 @@ func (q *planner) route(ctx context.Context, p *plan, force bool) error {
 	}
 	p.incomplete, p.warnings, p.history = len(lacks) > 0, lacks, x.History.Until(until)
 	if x.History.Unrecorded.Later(until) {
-		p.warnings = append(p.warnings, "roles, passwords and ACLs are later than the target: the release that wrote the log then kept no history of them")
+		p.warnings = append(p.warnings, "roles, passwords and ACLs are newer than the target: the release that wrote the log kept no history of them")
 	}
 	return q.chooseFiles(ctx, p, x)
 }

@@ -59,7 +59,7 @@ func ParseTarget(offset, timestamp string, latest bool) (Target, error) {
 		}
 	}
 	if given != 1 {
-		return Target{}, errs.New(errs.Invalid, "a restore needs one target, %d are given", given).
+		return Target{}, errs.New(errs.Invalid, "a restore needs exactly one target, got %d", given).
 			WithHint("Give one of --to-latest, --to-offset topic/partition=offset, --to-timestamp 2026-11-22T10:00:00Z.")
 	}
 	if latest {
@@ -68,7 +68,7 @@ func ParseTarget(offset, timestamp string, latest bool) (Target, error) {
 	if timestamp != "" {
 		t, err := time.Parse(time.RFC3339, timestamp)
 		if err != nil {
-			return Target{}, errs.New(errs.Invalid, "%.80q is no RFC 3339 time", timestamp).WithHint("Write it like 2026-11-22T10:00:00Z or 2026-11-22T11:00:00.5+01:00.")
+			return Target{}, errs.New(errs.Invalid, "invalid RFC 3339 time %.80q", timestamp).WithHint("Write it like 2026-11-22T10:00:00Z or 2026-11-22T11:00:00.5+01:00.")
 		}
 		return Target{Time: t}, nil
 	}
@@ -95,7 +95,7 @@ func parseOffset(text string) (t TargetOffset, err error) {
 		}
 	}
 	if !ok || slash <= 0 || err != nil || t.Partition < 0 || t.Offset < 0 {
-		return t, errs.New(errs.Invalid, "%.80q is no offset", text).WithHint("Write topic/partition=offset, such as orders/0=1234.")
+		return t, errs.New(errs.Invalid, "invalid offset %.80q", text).WithHint("Write topic/partition=offset, such as orders/0=1234.")
 	}
 	return t, nil
 }

@@ -74,7 +74,7 @@ func ambiguous(backups ...*Manifest) error {
 		texts = append(texts, fmt.Sprintf("%s (backup %s, which reaches %s)", origin, m.ID, instant(m.Covered)))
 	}
 	return errs.New(errs.Conflict, "the repository has timelines of servers that ran side by side: %s", strings.Join(texts, "; ")).
-		WithHint("Choose one with --backup ID, and give a rehearsal's copy a repository of its own.")
+		WithHint("Choose one with --backup ID, and use a separate repository for a test copy.")
 }
 
 // shares reports whether the snapshot of base was taken on m's timeline, or on an ancestor before m's left it.

@@ -43,7 +43,7 @@ func newTopics(from []Topic) (*topics, error) {
 
 func parseTopicID(text string) (id log.TopicID, err error) {
 	if n, err := hex.Decode(id[:], []byte(text[:min(len(text), 2*len(id))])); err != nil || n != len(id) || len(text) != 2*len(id) {
-		return id, errs.New(errs.Corrupt, "%.80q is no topic id", text)
+		return id, errs.New(errs.Corrupt, "invalid topic id %.80q", text)
 	}
 	return id, nil
 }

@@ -34,7 +34,7 @@ func ParseLevel(s string) (Level, error) {
 			return Level(i), nil
 		}
 	}
-	return 0, errs.New(errs.Invalid, "%.80q is no level of verification", s).WithHint("Use quick, full or sandbox.")
+	return 0, errs.New(errs.Invalid, "invalid verification level %.80q", s).WithHint("Use quick, full or sandbox.")
 }
 
 // Report is what Verify found.

@@ -1,6 +1,6 @@
 # One server with its data in a volume: make package, write a password into deploy/password.txt, then
 #   podman-compose -f deploy/compose.yaml up      (or: docker compose)
-# From outside the container nobody comes in without a password: the user is miracledb.
+# From outside the container, log in as miracledb with that password.
 services:
   miracledb:
     build:

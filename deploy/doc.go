@@ -9,6 +9,6 @@
 //	alerts-cluster.yaml Prometheus alert rules for a cluster
 //	grafana.json        a dashboard over /metrics
 //
-// There is no code here. The unit's test holds it against systemd's own checker, against the flags that the command line
-// has, and runs its command with its privileges, analytical engine included. The package is built and run in a root of its own.
+// There is no code here. The unit's test checks it with systemd-analyze and against the program's flags, and runs its command with its
+// privileges, analytical engine included. The package is built and run in a root of its own.
 package deploy

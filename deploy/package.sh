@@ -28,7 +28,7 @@ Installed-Size: $(du -sk "$root/deb/usr" | cut -f1)
 Depends: libc6 (>= 2.36), libstdc++6 (>= 12), tzdata
 Section: database
 Priority: optional
-Description: a Kafka, a PostgreSQL and an analytics engine over one log
+Description: a streaming database with Kafka and PostgreSQL protocols
  Produce events with any Kafka client, query tables and live views with psql
  or JDBC, follow changes over WebSocket, restore to any offset.
 X

@@ -256,7 +256,7 @@ func (s *site) closed() {
 func TestSecureServer(t *testing.T) {
 	s := newSite(t, testenv.NewAuthority(t))
 	for flags, want := range map[string]string{"--trust 10.0.0.0/8": "--trust", "--kafka-auth none": "--kafka-auth", "--pprof 127.0.0.1:0": "--pprof",
-		"--cluster 127.0.0.1:1": "--cluster-tls-cert", "--tls-cert= --tls-key=": "needs a certificate", "--advertise localhost:0": "1 to 65535", "--trusted-proxies x": "no network"} {
+		"--cluster 127.0.0.1:1": "--cluster-tls-cert", "--tls-cert= --tls-key=": "needs a certificate", "--advertise localhost:0": "1 to 65535", "--trusted-proxies x": "not a network"} {
 		args := append(strings.Fields(s.printed("sh")+" --data "+s.dir+"/unused"), strings.Fields(flags)...)
 		contains(t, s.run("", append([]string{s.bin}, args[1:]...)...), want, "exit status")
 	}
@@ -265,7 +265,7 @@ func TestSecureServer(t *testing.T) {
 	s.closed()
 	contains(t, s.brokersOf(s.overTLS(), rootSASL), "localhost:"+s.kafka)
 
-	contains(t, s.run("m²\n", s.bin, "user", "create", "ann", "--brokers", "localhost:"+s.kafka), "notice", "made user ann")
+	contains(t, s.run("m²\n", s.bin, "user", "create", "ann", "--brokers", "localhost:"+s.kafka), "notice", "created user ann")
 	contains(t, s.psql(s.pg, "user=ann password=m²", "SELECT current_user;"), "ann")
 	contains(t, s.run("", s.bin, "topic", "list", "--brokers", "localhost:"+s.kafka, "--user", "ann", "--password-file", s.write("ann.txt", "m²"), "--json"), "[]")
 	for _, want := range []string{"wrong user name", "wrong user name", "wrong user name", "wrong user name", "wrong user name", "too many failed logins"} {

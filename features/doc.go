@@ -1,5 +1,5 @@
-// Package features is the place of optional parts of the product: each is a package below this one (features/i18n,
-// features/dicom...) that adds SQL functions, or a middleware of the HTTP door, or both, and that one commit can delete.
+// Package features holds the optional parts of the product: each is a package below this one (features/i18n,
+// features/dicom...) that adds SQL functions, or a middleware for the HTTP listener, or both, and that one commit can delete.
 //
 // # SQL functions
 //
@@ -22,19 +22,19 @@
 //
 // # Middleware
 //
-// The HTTP door is an http.Handler that server/node builds (doors.go). A middleware is a func(http.Handler) http.Handler
+// The HTTP listener serves an http.Handler that server/node builds (doors.go). A middleware is a func(http.Handler) http.Handler
 // that server/node puts around it.
 //
 // # Commands
 //
-// A command stands under `miracledb` once the feature's init has called AddCommand.
+// A command appears under `miracledb` once the feature's init has called AddCommand.
 //
 // # Linking and deleting
 //
-// Only cmd/miracledb imports a feature with functions, for its init (import _); only server/node imports one with a
-// middleware. Nothing else may: internal/tidy places features on the floor of the doors, below server/node, and no door
-// may import a package to its right. To delete a feature is to delete its directory and that one import line; what its
-// functions were used for then fails with "function ... does not exist" (42883), as any unknown function does.
+// Only cmd/miracledb imports a feature with functions, for its init (import _); only server/node imports one with a middleware. Nothing
+// else may: internal/tidy places features in the layer of the connectors, below server/node, and no connector may import a feature. To
+// delete a feature is to delete its directory and that one import line; what its functions were used for then fails with "function ...
+// does not exist" (42883), as any unknown function does.
 //
 // A feature has its own tests, its dependencies are named in docs/internals/dependencies.md with it, and a stored view that calls
 // its functions names them as text, so that data outlives the feature.

@@ -42,9 +42,9 @@ func (u Unmet) String() string {
 	case u.Expect.Key == nil:
 		return fmt.Sprintf("the next offset is %d, expected %d", u.Actual, u.Expect.NextOffset)
 	case u.Open:
-		return fmt.Sprintf("the key's last record, at offset %d, is of a transaction that has not ended", u.Actual)
+		return fmt.Sprintf("the key's last record, at offset %d, belongs to an open transaction", u.Actual)
 	case u.Actual < 0:
-		return fmt.Sprintf("the key has no record, expected is its last at offset %d", u.Expect.LastOffset)
+		return fmt.Sprintf("the key has no record, expected its last at offset %d", u.Expect.LastOffset)
 	case u.Ambiguous:
 		return fmt.Sprintf("the key's last record is at offset %d of partition %d, and an earlier one may have that offset in another: name the partition", u.Actual, u.ActualPartition)
 	case u.Expect.LastOffset >= 0 && u.ActualPartition != u.Expect.Partition.Index:
@@ -114,7 +114,7 @@ var (
 	ErrTxnTimeout = errs.New(errs.Invalid, "invalid transaction timeout")
 	// ErrProducerMapping: the transactional id is not known, or stands for another producer (Kafka
 	// INVALID_PRODUCER_ID_MAPPING).
-	ErrProducerMapping = errs.New(errs.Conflict, "the producer is not that of the transactional id")
+	ErrProducerMapping = errs.New(errs.Conflict, "the producer does not own the transactional id")
 	// ErrInvalidConfig: a topic setting that does not exist or has a wrong value (Kafka INVALID_CONFIG).
 	ErrInvalidConfig = errs.New(errs.Invalid, "invalid topic config")
 )

@@ -47,7 +47,7 @@ func (p *Properties) Check(changes map[string][]byte) error {
 	}
 	for name, value := range changes {
 		if name == "" || len(name) > maxPropertyName {
-			return errs.New(errs.Limit, "the name of a property has 1 to %d bytes", maxPropertyName)
+			return errs.New(errs.Limit, "a property name must have 1 to %d bytes", maxPropertyName)
 		}
 		if len(value) > maxPropertyValue {
 			return errs.New(errs.Limit, "property %s has %d bytes, the limit is %d", name, len(value), maxPropertyValue)

@@ -15,5 +15,5 @@
 // as rows of a relation.
 //
 // It deliberately knows no SQL and no storage: computations of a query (expressions, conditions) enter operators as
-// functions over Arrow records, and who keeps a checkpoint's bytes is the caller's business.
+// functions over Arrow records, and the caller stores checkpoints.
 package processors

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrNeedsLeader is in the error of a request that a follower has refused before it had any effect.
-var ErrNeedsLeader = errors.New("only the leader does this")
+var ErrNeedsLeader = errors.New("this request needs the leader")
 
 // NeedsLeader returns such an error. address is the leader's in the client's protocol; "": it is not known.
 func NeedsLeader(state codes.Code, message, address string) *errs.Error {

@@ -1,4 +1,4 @@
-// Package bus gives parts of the server the changes of tables, streams and materialized views as typed events, and carries messages to sinks
+// Package bus provides the changes of tables, streams and materialized views as typed events, and carries messages to sinks
 // outside the server.
 //
 //	s, err := b.Subscribe(ctx, bus.Source{Relation: orders.ID, Now: true})
@@ -11,10 +11,10 @@
 //	}
 //
 // Subscribers pull. Each reads connectors/feed at its own pace, so a slow one fills no queue, loses nothing within the kept history, and delays
-// nobody. Events of several relations are merged in commit order. Every event has the place from which a later subscription goes on behind it.
+// nobody. Events of several relations are merged in commit order. Every event carries the place from which a later subscription can resume.
 //
-// A Route (route.go) gives one message at a time to a Sink through Watermill's middleware: retries with back-off, then the dead letters. Events do
+// A Route (route.go) passes one message at a time to a Sink through Watermill's middleware: retries with back-off, then the dead letters. Events do
 // not pass Watermill's router or channels, which start a goroutine for each message and so lose the order.
 //
-// The package deliberately knows no rights, no record format and no protocol.
+// The package deliberately knows no privileges, no record format and no protocol.
 package bus

@@ -1,4 +1,4 @@
-// Package fault is how HTTP tells an error: its status, the same on every route, and its parts as JSON.
+// Package fault defines how HTTP reports an error: its status, the same on every route, and its parts as JSON.
 //
 // It deliberately knows no route.
 package fault

@@ -1,4 +1,4 @@
-// Package feed reports what changes in a relation, or in the result of a query over one. Subscriptions of all protocols are made of it.
+// Package feed reports what changes in a relation, or in the result of a query over one. Subscriptions of all protocols are built on it.
 //
 //	s, err := f.Open(ctx, feed.Request{Relation: "orders", Snapshot: true})
 //	err = s.Run(ctx, func(batches ...*feed.Batch) error { return write(batches, format) })

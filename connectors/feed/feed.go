@@ -92,7 +92,7 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	text := q.Query
 	switch {
 	case q.Relation != "" && text != "":
-		return nil, errs.New(errs.Invalid, "relation and query do not go together")
+		return nil, errs.New(errs.Invalid, "relation and query cannot be used together")
 	case text == "":
 		c, err := f.o.Caller(q.User)
 		if err != nil {
@@ -124,7 +124,7 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 // find looks a relation up by [schema.]name.
 func find(snap *catalog.Snapshot, searchPath []string, name string) (*catalog.Relation, error) {
 	if name == "" {
-		return nil, errs.New(errs.Invalid, "which relation? add ?relation=NAME")
+		return nil, errs.New(errs.Invalid, "no relation given: add ?relation=NAME")
 	}
 	for _, schema := range searchPath {
 		if rel, ok := snap.Lookup(schema, name); ok {
@@ -143,7 +143,7 @@ func follow(rel *catalog.Relation) (*catalog.Relation, error) {
 	switch rel.Kind {
 	case catalog.System, catalog.View, catalog.Sequence:
 		return nil, errs.New(errs.Unsupported, "changes of %s %q cannot be followed", rel.Kind, rel.Name).
-			WithHint("Make it a materialized view.")
+			WithHint("Create a materialized view of it.")
 	}
 	return rel, nil
 }

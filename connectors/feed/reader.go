@@ -83,7 +83,7 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 	case !m.Covers(r.rel.ID), replicated && (!ok || at.Less(r.o.Catalog.Created(r.rel))):
 		err = r.notKnown(at)
 	case !ok:
-		err = errs.New(errs.NotFound, "%w: what views held at %v is not known since a crash", log.ErrHistoryThinned, at)
+		err = errs.New(errs.NotFound, "%w: the rows of views at %v were lost in a crash", log.ErrHistoryThinned, at)
 	}
 	return err
 }

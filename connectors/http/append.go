@@ -24,7 +24,7 @@ const maxAppend = 32 << 20
 // KeyIn is a key in a request: a text, or bytes in base64. It is exported because huma looks into such embedded structs only.
 type KeyIn struct {
 	Key       *string `json:"key,omitempty" doc:"the record's key"`
-	KeyBinary []byte  `json:"key_base64,omitempty" doc:"the key when it is no text" encoding:"base64"`
+	KeyBinary []byte  `json:"key_base64,omitempty" doc:"the key, if it is not text" encoding:"base64"`
 }
 
 func (k KeyIn) bytes() []byte {
@@ -37,9 +37,9 @@ func (k KeyIn) bytes() []byte {
 // recordIn has key and value as answers have them: what was read can be appended.
 type recordIn struct {
 	Topic     string `json:"topic" minLength:"1"`
-	Partition *int32 `json:"partition,omitempty" doc:"default: that of the key's last record if expect names the key, else as Kafka's clients choose it by the key; without a key the first" minimum:"0"`
+	Partition *int32 `json:"partition,omitempty" doc:"default: the partition of the key's last record if expect names the key, else the one that Kafka's clients choose for the key; without a key, the first" minimum:"0"`
 	record.Content
-	Headers   map[string]any `json:"headers,omitempty" doc:"texts by name; a list of them to have a name more than once"`
+	Headers   map[string]any `json:"headers,omitempty" doc:"strings by name; a list repeats a header"`
 	Timestamp time.Time      `json:"timestamp,omitempty" doc:"default: now"`
 }
 
@@ -53,8 +53,8 @@ type expectIn struct {
 
 type appendInput struct {
 	Body struct {
-		Records []recordIn `json:"records" minItems:"1" doc:"appended together or not at all, whatever their topics"`
-		Expect  []expectIn `json:"expect,omitempty" doc:"what must hold just before"`
+		Records []recordIn `json:"records" minItems:"1" doc:"appended atomically, across topics"`
+		Expect  []expectIn `json:"expect,omitempty" doc:"conditions that must hold immediately before the append"`
 	}
 }
 
@@ -66,9 +66,9 @@ type placeOut struct {
 
 type appendOutput struct {
 	Body struct {
-		Position string     `json:"position" doc:"the place of the append in the log's order: for /v1/wait" example:"1/42"`
+		Position string     `json:"position" doc:"the append's position in the log, for /v1/wait" example:"1/42"`
 		Time     time.Time  `json:"time"`
-		Records  []placeOut `json:"records" doc:"where each record stands, in the request's order"`
+		Records  []placeOut `json:"records" doc:"the location of each record, in the request's order"`
 	}
 }
 
@@ -77,13 +77,13 @@ type unmetOut struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Key       []byte `json:"key_base64,omitempty"`
-	Actual    int64  `json:"actual" doc:"the next offset, or the last of the key, -1: none"`
+	Actual    int64  `json:"actual" doc:"the next offset, or the key's last offset; -1 if it has none"`
 }
 
 func registerAppend(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "append", Method: http.MethodPost, Path: "/v1/append",
-		Summary: "Append records to topics, all of them or none, if what is expected holds", MaxBodyBytes: maxAppend,
-		Description: "The records are one entry of the log. 409: an expectation does not hold; errors[].value.actual is what does."},
+		Summary: "Append records to topics atomically, with optional conditions", MaxBodyBytes: maxAppend,
+		Description: "The records are one entry of the log. 409: a condition does not hold, and errors[].value.actual has the actual offset."},
 		func(ctx context.Context, in *appendInput) (*appendOutput, error) {
 			a := appending{may: func(name string) (log.Topic, error) { return o.topic(ctx, name, access.Write) }, log: o.Log, catalog: o.Catalog.Current(),
 				topics: map[string]log.Topic{}, names: map[log.TopicID]string{}, batch: map[log.Partition]int{}}
@@ -195,7 +195,7 @@ func (a *appending) add(r *recordIn) (placeOut, error) {
 	}
 	const after = "message.timestamp.after.max.ms"
 	if t := a.topics[r.Topic]; time.Until(at).Milliseconds() > t.Number(after) { // retention would keep everything behind it
-		return placeOut{}, errs.New(errs.Invalid, "timestamp %s is further ahead than topic %s takes: %s", at.Format(time.RFC3339), r.Topic, after)
+		return placeOut{}, errs.New(errs.Invalid, "timestamp %s is further ahead than topic %s allows: %s", at.Format(time.RFC3339), r.Topic, after)
 	}
 	headers, err := record.ParseHeaders(r.Headers)
 	if err != nil {
@@ -211,7 +211,7 @@ func (a *appending) expect(e *expectIn) (log.Expect, error) {
 	case e.NextOffset == nil && e.LastOffset == nil:
 		return out, errs.New(errs.Invalid, "neither next_offset nor last_offset is given")
 	case (out.Key == nil) != (e.LastOffset == nil):
-		return out, errs.New(errs.Invalid, "last_offset is that of a key: give both or neither")
+		return out, errs.New(errs.Invalid, "key and last_offset must be given together")
 	}
 	var err error
 	if out.Partition, err = a.partition(e.Topic, e.Partition, out.Key); err != nil {

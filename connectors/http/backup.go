@@ -21,8 +21,8 @@ const progressEvery = 200 * time.Millisecond
 
 type backupInput struct {
 	Body struct {
-		Repo string `json:"repo" doc:"the repository, as the server reaches it" example:"file:///var/backups/miracledb" minLength:"1"`
-		Full bool   `json:"full,omitempty" doc:"read the whole log again and write every block anew"`
+		Repo string `json:"repo" doc:"the repository's address on the server" example:"file:///var/backups/miracledb" minLength:"1"`
+		Full bool   `json:"full,omitempty" doc:"read the whole log again and rewrite every block"`
 	}
 }
 
@@ -38,8 +38,8 @@ type BackupEvent struct {
 
 func registerBackup(api huma.API, o Options) {
 	schema := api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[BackupEvent](), true, "BackupEvent")
-	huma.Register(api, huma.Operation{OperationID: "backup", Method: http.MethodPost, Path: "/v1/backups", Summary: "Make a backup",
-		Description: "Answers with JSON lines: the progress while it runs, then the backup or an error. Without the last line the outcome is not known.",
+	huma.Register(api, huma.Operation{OperationID: "backup", Method: http.MethodPost, Path: "/v1/backups", Summary: "Create a backup",
+		Description: "Returns JSON lines: progress, and then the backup or an error. Without the last line, the outcome is unknown.",
 		Responses: map[string]*huma.Response{"200": {Description: "progress and outcome", Content: map[string]*huma.MediaType{
 			"application/x-ndjson": {Schema: schema}}}}},
 		func(ctx context.Context, in *backupInput) (*huma.StreamResponse, error) {
@@ -99,7 +99,7 @@ func registerHolds(api huma.API, o Options) {
 			return &holds{HoldsOf(o.Log)}, nil
 		})
 	type repo struct {
-		Repo string `query:"repo" doc:"the repository, as the server reaches it"`
+		Repo string `query:"repo" doc:"the repository's address on the server"`
 	}
 	huma.Register(api, huma.Operation{OperationID: "release-backup-hold", Method: http.MethodDelete, Path: "/v1/backups/holds", Summary: "Release what the log keeps for a repository"},
 		func(ctx context.Context, in *repo) (*struct{}, error) {
@@ -141,7 +141,7 @@ func (s *backupStream) end(m *backup.Manifest, err error) {
 		return
 	}
 	if errors.Is(err, context.Canceled) { // or the client has gone, and reads nothing
-		err = errs.New(errs.Unavailable, "the backup was interrupted: the server is stopping, or its role in the cluster has changed").WithHint("Make it again.")
+		err = errs.New(errs.Unavailable, "the backup was interrupted: the server is stopping, or its role in the cluster has changed").WithHint("Run the backup again.")
 	}
 	out := BackupEvent{Error: err.Error()}
 	var e *errs.Error

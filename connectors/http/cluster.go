@@ -21,11 +21,11 @@ type Cluster interface {
 
 // ClusterStatus is a cluster as one member knows it.
 type ClusterStatus struct {
-	Leader   uint64          `json:"leader" doc:"its id; 0: this member knows none"`
+	Leader   uint64          `json:"leader" doc:"the leader's id; 0 if this member knows none"`
 	Term     uint64          `json:"term"`
 	Self     uint64          `json:"self" doc:"the id of the member that answers"`
 	Members  []ClusterMember `json:"members"`
-	Warnings []Alarm         `json:"warnings" doc:"what needs an operator; empty: nothing does"`
+	Warnings []Alarm         `json:"warnings" doc:"problems that need an operator"`
 }
 
 // ClusterMember is a member as of its last report.
@@ -36,7 +36,7 @@ type ClusterMember struct {
 	Addresses    log.Addresses `json:"addresses"`
 	Position     string        `json:"position" doc:"what its tables have applied; empty: not known"`
 	Age          *float64      `json:"age" doc:"seconds since its tables last had every commit; null: not known"`
-	Lag          *float64      `json:"lag" doc:"seconds for which the oldest commit that its tables lack has existed; null: not known"`
+	Lag          *float64      `json:"lag" doc:"age in seconds of the oldest commit that its tables lack; null if unknown"`
 	Version      string        `json:"version"`
 	Shard        string        `json:"shard" doc:"every member holds everything, 1/1"`
 	StoppedViews []string      `json:"stopped_views,omitempty"`
@@ -123,13 +123,13 @@ func registerCluster(api huma.API, o Options) {
 	type member struct {
 		ID uint64 `path:"id" minimum:"1"`
 	}
-	huma.Register(api, huma.Operation{OperationID: "cluster-remove", Method: http.MethodDelete, Path: "/v1/cluster/members/{id}", Summary: "Remove a member for good"},
+	huma.Register(api, huma.Operation{OperationID: "cluster-remove", Method: http.MethodDelete, Path: "/v1/cluster/members/{id}", Summary: "Remove a member permanently"},
 		func(ctx context.Context, in *member) (*status, error) {
 			return answer(ctx, func(ctx context.Context) error { return o.Cluster.Remove(ctx, in.ID) })
 		})
 	type check struct{ Body ClusterCheck }
 	huma.Register(api, huma.Operation{OperationID: "cluster-check", Method: http.MethodPost, Path: "/v1/cluster/check", Summary: "Compare all relations between the members",
-		Description: "Each member reads all its rows as of one position. Writes go on meanwhile."},
+		Description: "Each member reads all its rows at one position. Writes continue meanwhile."},
 		func(ctx context.Context, _ *struct{}) (c *check, err error) {
 			if c, err = new(check), o.mayOperate(ctx, true); err == nil {
 				c.Body, err = o.Cluster.Check(ctx)

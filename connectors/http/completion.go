@@ -39,7 +39,7 @@ type completionOutput struct {
 func registerCompletion(api huma.API) {
 	words := sync.OnceValue(completionWords)
 	huma.Register(api, huma.Operation{OperationID: "completion", Method: http.MethodGet, Path: "/v1/schema/completion",
-		Summary: "Functions, keywords, types and settings, for an editor's completion", Description: "The same as long as the server runs."},
+		Summary: "Functions, keywords, types and settings, for an editor's completion", Description: "The response does not change while the server runs."},
 		func(context.Context, *struct{}) (*completionOutput, error) {
 			return &completionOutput{"max-age=300", words()}, nil
 		})

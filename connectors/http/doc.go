@@ -1,4 +1,4 @@
-// Package http is the HTTP door: SQL over POST, the schema, subscriptions, health and metrics.
+// Package http is the HTTP API: SQL over POST, the schema, subscriptions, health and metrics.
 //
 //	POST /v1/query {"sql": "...", "params": [...]}   rows as JSON, or as they come (Accept: application/x-ndjson)
 //	DELETE /v1/query/{id}                            cancels
@@ -13,10 +13,10 @@
 //	POST /v1/append {"records": [...], "expect": [...]}  records of many topics, all or none, on conditions
 //	GET  /v1/schema/erd?format=mermaid|svg|json      tables and references, drawn
 //	GET  /v1/pipeline                                topics, streams and views with their rates and lag
-//	GET  /v1/health                                  alarms, doors, consumer groups, backups, disk
+//	GET  /v1/health                                  alarms, listeners, consumer groups, backups, disk
 //	GET  /v1/topics, /v1/topics/{topic}/records      topics, and their records
 //	GET  /v1/topics/{topic}/keys/{key}[/history]     a key's last record, its history; ?as_of=
-//	GET  /v1/topics/{topic}/key-offsets?key=&partition=  where a key's records stand
+//	GET  /v1/topics/{topic}/key-offsets?key=&partition=  the offsets of a key's records
 //	GET  /v1/topics/{topic}/proposal                     a CREATE TABLE for its records
 //	GET  /v1/topics/{topic}?as_of=                   a cut over the partitions at one Position
 //	GET  /v1/wait?position=                          until tables and views have reached a Position
@@ -25,5 +25,5 @@
 //
 // Routes are declared with huma, which checks inputs and writes the OpenAPI description from the same types.
 //
-// The package deliberately knows no SQL: it drives a sql.Database as the PostgreSQL door does.
+// The package deliberately knows no SQL: it drives a sql.Database as the PostgreSQL listener does.
 package http

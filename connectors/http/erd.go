@@ -23,7 +23,7 @@ type erdOutput struct {
 
 func registerERD(api huma.API, o Options) {
 	text := &huma.Schema{Type: "string"}
-	huma.Register(api, huma.Operation{OperationID: "erd", Method: http.MethodGet, Path: "/v1/schema/erd", Summary: "The tables and their references, drawn",
+	huma.Register(api, huma.Operation{OperationID: "erd", Method: http.MethodGet, Path: "/v1/schema/erd", Summary: "A diagram of the tables and their foreign keys",
 		Responses: map[string]*huma.Response{"200": {Description: "the diagram", Content: map[string]*huma.MediaType{
 			"text/vnd.mermaid": {Schema: text}, "image/svg+xml": {Schema: text},
 			"application/json": {Schema: api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[erd.Diagram](), true, "Diagram")}}}}},

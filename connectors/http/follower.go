@@ -87,7 +87,7 @@ func (s *standby) redirect(w http.ResponseWriter, r *http.Request) {
 			origin = "https://" + leader.HTTP
 		}
 	}
-	p := fault.New(sql.NeedsLeader(codes.ReadOnlySQLTransaction, "this node is a follower, and only the leader does this", origin))
+	p := fault.New(sql.NeedsLeader(codes.ReadOnlySQLTransaction, "this node is a follower, and this request needs the leader", origin))
 	p.Status = http.StatusTemporaryRedirect
 	switch {
 	case origin == "":

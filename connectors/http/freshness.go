@@ -14,7 +14,7 @@ import (
 // Freshness says which appends an answer has seen.
 type Freshness struct {
 	Position string    `json:"position" doc:"the last append that tables and views have seen" example:"1/42"`
-	FreshAt  time.Time `json:"fresh_as_of" doc:"everything that was appended until then is in them"`
+	FreshAt  time.Time `json:"fresh_as_of" doc:"all appends up to this time are visible"`
 }
 
 // FreshnessOf tells how new a version is: as new as the moment, unless there are appends after it, or a follower may lack some.

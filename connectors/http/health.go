@@ -10,7 +10,7 @@ import (
 
 // Health is what the server tells of itself.
 type Health struct {
-	Alarms  []Alarm    `json:"alarms" doc:"what needs somebody; empty: nothing does"`
+	Alarms  []Alarm    `json:"alarms" doc:"problems that need an operator"`
 	Open    []Alarm    `json:"open" doc:"what clients can do without credentials or TLS; alarms too, once the server has a password or a public listener"`
 	Ready   bool       `json:"ready"`
 	Role    string     `json:"role" enum:"leader,follower" doc:"a single node is a leader"`
@@ -18,9 +18,9 @@ type Health struct {
 	Started time.Time  `json:"started"`
 	Doors   []Door     `json:"doors"`
 	Groups  []Group    `json:"groups" doc:"Kafka's consumer groups"`
-	Backup  *Backup    `json:"backup,omitempty" doc:"the last one that this server made"`
+	Backup  *Backup    `json:"backup,omitempty" doc:"this server's latest backup"`
 	Disk    Disk       `json:"disk"`
-	Memory  int64      `json:"memory_bytes" doc:"of the server's process"`
+	Memory  int64      `json:"memory_bytes" doc:"memory of the server's process"`
 	FreshAt *time.Time `json:"fresh_as_of,omitempty" doc:"tables and views have seen everything until then"`
 }
 
@@ -35,7 +35,7 @@ type Alarm struct {
 type Door struct {
 	Name        string `json:"name" example:"PostgreSQL"`
 	Address     string `json:"address"`
-	Connections *int   `json:"connections,omitempty" doc:"open ones, where they are counted"`
+	Connections *int   `json:"connections,omitempty" doc:"open connections, where they are counted"`
 }
 
 // Group is a consumer group.
@@ -56,7 +56,7 @@ type GroupLag struct {
 type Backup struct {
 	Repo  string    `json:"repo"`
 	ID    string    `json:"id"`
-	Until time.Time `json:"until" doc:"it has everything that was appended until then"`
+	Until time.Time `json:"until" doc:"it contains all appends up to this time"`
 }
 
 // Disk is the volume of the data directory, in bytes; -1: not known.
@@ -70,7 +70,7 @@ type healthOutput struct{ Body Health }
 
 func registerHealth(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "health", Method: http.MethodGet, Path: "/v1/health",
-		Summary: "How the server is: alarms, doors, consumer groups, backups, disk"},
+		Summary: "Server health: alarms, listeners, consumer groups, backups and disk"},
 		func(ctx context.Context, _ *struct{}) (*healthOutput, error) {
 			v, err := o.viewer(ctx)
 			if err != nil {

@@ -29,11 +29,11 @@ const (
 )
 
 type historyEntry struct {
-	ID    int64     `json:"id" doc:"for before="`
+	ID    int64     `json:"id" doc:"pass it as before= for the next page"`
 	SQL   string    `json:"sql"`
 	At    time.Time `json:"at" doc:"when the query began"`
 	Ms    float64   `json:"ms"`
-	Rows  int       `json:"rows" doc:"that were sent"`
+	Rows  int       `json:"rows" doc:"rows sent"`
 	Error string    `json:"error,omitempty"`
 }
 
@@ -134,7 +134,7 @@ func (h *historian) append(ctx context.Context, list []noted) error {
 
 type queriesInput struct {
 	Limit  int   `query:"limit" minimum:"1" maximum:"1000" default:"100"`
-	Before int64 `query:"before" default:"-1" minimum:"-1" doc:"only entries older than the one with this id: to go on"`
+	Before int64 `query:"before" default:"-1" minimum:"-1" doc:"only entries older than this id, for paging"`
 }
 
 type queriesOutput struct {
@@ -145,7 +145,7 @@ type queriesOutput struct {
 
 func registerHistory(api huma.API, h *historian) {
 	huma.Register(api, huma.Operation{OperationID: "history", Method: http.MethodGet, Path: "/v1/history",
-		Summary: "The user's queries of the last 30 days", Description: "Those that came by POST /v1/query. Passwords in them are left out."},
+		Summary: "The user's queries of the last 30 days", Description: "Lists queries sent to POST /v1/query, without passwords."},
 		func(ctx context.Context, in *queriesInput) (*queriesOutput, error) {
 			out := &queriesOutput{}
 			out.Body.Entries = []historyEntry{}

@@ -29,17 +29,17 @@ const (
 )
 
 type importInput struct {
-	Accept       string   `header:"Accept" doc:"application/x-ndjson: progress as it happens, see the answer"`
-	File         string   `query:"file" doc:"the file's name: it names the table if you do not" example:"orders.csv"`
-	Table        string   `query:"table" doc:"the table, with its schema if that is not in the search path; one that is not there is made" example:"orders"`
+	Accept       string   `header:"Accept" doc:"application/x-ndjson streams progress"`
+	File         string   `query:"file" doc:"the file's name, which is also the default table name" example:"orders.csv"`
+	Table        string   `query:"table" doc:"the table, with its schema if that is not in the search path; it is created if it does not exist" example:"orders"`
 	DryRun       bool     `query:"dry_run" doc:"read the file and check each value against its column's type, without a change"`
-	Encoding     string   `query:"encoding" doc:"of a text that does not tell it" example:"windows-1252"`
-	Delimiter    string   `query:"delimiter" doc:"between values: one character, or tab"`
-	Quote        string   `query:"quote" doc:"around values: one character, or none; default: the double quote"`
-	Decimal      string   `query:"decimal" doc:"the sign before a fraction: a point or a comma"`
-	Dates        string   `query:"dates" doc:"the order of a date's numbers" enum:",dmy,mdy,ymd"`
-	Header       int      `query:"header" doc:"the line with the names; -1: there is none; default: it is found" minimum:"-1"`
-	Sheet        string   `query:"sheet" doc:"of a workbook; default: the first visible one with rows"`
+	Encoding     string   `query:"encoding" doc:"character encoding of a text file" example:"windows-1252"`
+	Delimiter    string   `query:"delimiter" doc:"field delimiter: one character, or tab"`
+	Quote        string   `query:"quote" doc:"quote character, or none; default: the double quote"`
+	Decimal      string   `query:"decimal" doc:"decimal separator: a point or a comma"`
+	Dates        string   `query:"dates" doc:"order of day, month and year in dates" enum:",dmy,mdy,ymd"`
+	Header       int      `query:"header" doc:"line number of the header, or -1 for none; default: detected" minimum:"-1"`
+	Sheet        string   `query:"sheet" doc:"sheet of a workbook; default: the first visible one with rows"`
 	SuspectLines string   `query:"suspect_lines" doc:"what to do with lines that may be totals, units or notes; default: skip clear cases, fail at others" enum:",keep,skip"`
 	Types        []string `query:"type,explode" doc:"COLUMN=TYPE for a new table, in place of the inferred type"`
 	Key          []string `query:"key,explode" doc:"a column of a new table's primary key"`
@@ -93,10 +93,10 @@ type importLeftOut struct {
 
 type importResult struct {
 	Table    string          `json:"table"`
-	Exists   bool            `json:"exists" doc:"the table was there before"`
+	Exists   bool            `json:"exists" doc:"whether the table already existed"`
 	Format   string          `json:"format" example:"CSV"`
 	Details  []string        `json:"details,omitempty" doc:"how the file was read" example:"[\"separated by semicolon\"]"`
-	Sheets   []string        `json:"sheets,omitempty" doc:"all of a workbook"`
+	Sheets   []string        `json:"sheets,omitempty" doc:"all sheets of a workbook"`
 	Columns  []importColumn  `json:"columns"`
 	Rows     int64           `json:"rows"`
 	Lines    importCounts    `json:"lines" doc:"each line of the file is counted once"`
@@ -120,10 +120,10 @@ type importLine struct {
 
 func registerImport(api huma.API, o *Options) {
 	schemas := api.OpenAPI().Components.Schemas
-	huma.Register(api, huma.Operation{OperationID: "import", Method: http.MethodPost, Path: "/v1/import", Summary: "Import a file as a table, or as more rows of one",
+	huma.Register(api, huma.Operation{OperationID: "import", Method: http.MethodPost, Path: "/v1/import", Summary: "Import a file into a new or existing table",
 		Description: "The body is the file as it is: CSV, TSV, JSON, JSON Lines, Parquet, Excel (.xlsx), also compressed with gzip. Format, encoding, separator, header and " +
-			"types are recognised; an existing table's types decide. What can be read in two ways is refused, and the error names the value and the option that settles it. " +
-			"All rows come in, or none. With Accept: application/x-ndjson the answer has lines of progress, and then the result, or an error that follows progress.",
+			"types are detected; an existing table's types take precedence. Ambiguous input is refused, and the error names the value and the option that resolves it. " +
+			"The import is atomic. With Accept: application/x-ndjson the response has lines of progress, followed by the result or an error.",
 		RequestBody: &huma.RequestBody{Content: map[string]*huma.MediaType{"application/octet-stream": {}}},
 		Responses: map[string]*huma.Response{"200": {Description: "what was, or would be, imported", Content: map[string]*huma.MediaType{
 			"application/json": {Schema: schemas.Schema(reflect.TypeFor[importResult](), true, "ImportResult")},

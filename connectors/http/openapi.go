@@ -25,11 +25,11 @@ func describeOthers(doc *huma.OpenAPI) {
 		Summary: "Follow the changes of a relation, or of a query over one",
 		Description: "As WebSocket, or else as server-sent events. Each message is a JSON object: type is snapshot, change (op insert, update or delete, with before and after), " +
 			"progress, must_resnapshot or error. key identifies the row, end marks the last message of a snapshot or a transaction, and token is where to resume.",
-		Parameters: []*huma.Param{text("relation", "[schema.]name of a table, stream, materialized view or topic"), text("query", "in its place: a filter and a projection over one"),
-			{Name: "snapshot", In: "query", Description: "begin with the rows there are", Schema: &huma.Schema{Type: huma.TypeBoolean}}, text("from", "a token: go on from there")},
-		Responses: answer("text/event-stream", "events, until one side ends it")})
+		Parameters: []*huma.Param{text("relation", "[schema.]name of a table, stream, materialized view or topic"), text("query", "instead of relation: a query that filters and projects one relation"),
+			{Name: "snapshot", In: "query", Description: "send the existing rows first", Schema: &huma.Schema{Type: huma.TypeBoolean}}, text("from", "a token to resume from")},
+		Responses: answer("text/event-stream", "events, until either side disconnects")})
 	for _, one := range []struct{ id, path, summary, kind string }{
-		{"alive", "/healthz", "Whether the server runs", "text/plain"},
+		{"alive", "/healthz", "Whether the server is running", "text/plain"},
 		{"ready", "/readyz", "Whether it answers queries: 503 while it recovers or is too far behind; with ?leader, also on a follower", "text/plain"},
 		{"metrics", "/metrics", "Metrics for Prometheus", "text/plain"},
 	} {

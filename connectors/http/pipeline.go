@@ -18,20 +18,20 @@ const rateWindow = 10 * time.Second
 
 // Flow is what a materialized view does.
 type Flow struct {
-	Class   string  `json:"class,omitempty" doc:"how it is kept: incremental, recompute by group, or recompute"`
-	Rate    float64 `json:"rate" doc:"records, or changed rows, a second over the last ten"`
-	Entries int     `json:"state_entries,omitempty" doc:"what the circuit remembers"`
+	Class   string  `json:"class,omitempty" doc:"how it is maintained: incremental, recompute by group, or recompute"`
+	Rate    float64 `json:"rate" doc:"records or changed rows per second, over the last ten seconds"`
+	Entries int     `json:"state_entries,omitempty" doc:"entries in the view's state"`
 	State   int64   `json:"state_bytes,omitempty"`
 }
 
 type pipelineNode struct {
 	ID      string       `json:"id"`
-	Schema  string       `json:"schema,omitempty" doc:"of a relation"`
+	Schema  string       `json:"schema,omitempty" doc:"the relation's schema"`
 	Name    string       `json:"name"`
 	Kind    catalog.Kind `json:"kind" doc:"topic, stream, table, materialized view or view"`
 	Rows    int64        `json:"rows"`
-	Lag     int64        `json:"lag_ms" doc:"how old the oldest append is that it has not seen; 0: it has seen all"`
-	Stopped string       `json:"stopped,omitempty" doc:"why it follows no more"`
+	Lag     int64        `json:"lag_ms" doc:"age of the oldest append that it has not applied; 0 if there is none"`
+	Stopped string       `json:"stopped,omitempty" doc:"why it has stopped"`
 	Flow
 }
 

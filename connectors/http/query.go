@@ -33,17 +33,17 @@ const (
 )
 
 type queryInput struct {
-	Accept string `header:"Accept" doc:"application/x-ndjson: rows as they come, see the answer"`
+	Accept string `header:"Accept" doc:"application/x-ndjson streams the rows"`
 	Body   queryBody
 }
 
 type queryBody struct {
 	SQL     string            `json:"sql" doc:"one or more statements, which are one transaction unless they say otherwise" example:"SELECT 1" minLength:"1"`
 	Params  []json.RawMessage `json:"params,omitempty" doc:"values of $1, $2...: strings in PostgreSQL's text form, numbers, booleans, null, lists for arrays"`
-	Rows    int               `json:"max_rows,omitempty" doc:"most rows to return of a statement; default: 10000, as NDJSON all" minimum:"1"`
+	Rows    int               `json:"max_rows,omitempty" doc:"maximum rows per statement; default: 10000, or unlimited with NDJSON" minimum:"1"`
 	AsOf    string            `json:"as_of,omitempty" doc:"read tables and views as they were then: a time or a position; nothing can be written" example:"2026-11-22 10:00"`
-	Reads   bool              `json:"read_only,omitempty" doc:"refuse whatever changes anything"`
-	Trial   bool              `json:"dry_run,omitempty" doc:"change rows, check constraints, tell the result, and undo it all; sequences go on"`
+	Reads   bool              `json:"read_only,omitempty" doc:"refuse any change"`
+	Trial   bool              `json:"dry_run,omitempty" doc:"run the statements and check constraints, then roll back; sequences still advance"`
 	Unnoted bool              `json:"no_history,omitempty" doc:"leave the query out of the user's history"`
 	ID      string            `json:"id,omitempty" doc:"a name for DELETE /v1/query/{id}, which cancels the query" maxLength:"200"`
 }
@@ -79,8 +79,8 @@ func registerQuery(api huma.API, o Options) {
 	schemas := api.OpenAPI().Components.Schemas
 	huma.Register(api, huma.Operation{OperationID: "query", Method: http.MethodPost, Path: "/v1/query",
 		Summary: "Run SQL", MaxBodyBytes: 16 << 20,
-		Description: "With Accept: application/x-ndjson the answer is a line of JSON for each event, as it happens: for each statement its columns, rows and stats. " +
-			"An error is the last line; its status is that of the answer if no row was sent before.",
+		Description: "With Accept: application/x-ndjson the response streams one line of JSON per event: the columns, rows and stats of each statement. " +
+			"An error is the last line, and sets the response's status if no row was sent before it.",
 		Responses: map[string]*huma.Response{"200": {Description: "the results", Content: map[string]*huma.MediaType{
 			"application/json": {Schema: schemas.Schema(reflect.TypeFor[answers](), true, "Answers")},
 			ndjson:             {Schema: schemas.Schema(reflect.TypeFor[queryLine](), true, "QueryLine")}}}}},
@@ -89,7 +89,7 @@ func registerQuery(api huma.API, o Options) {
 				return &huma.StreamResponse{Body: func(h huma.Context) { streamQuery(h, r, &in.Body) }}, nil
 			}
 			if in.Body.Rows > maxRows {
-				return nil, huma.Error422UnprocessableEntity("max_rows is at most 100000 in one piece: ask for more as " + ndjson)
+				return nil, huma.Error422UnprocessableEntity("max_rows is at most 100000 without streaming: for more rows, request " + ndjson)
 			}
 			c := &collector{most: in.Body.Rows}
 			if c.most == 0 {
@@ -202,7 +202,7 @@ func runStatements(ctx context.Context, s sql.Session, in *queryBody, to taker) 
 	}
 	if s.Status() != sql.Idle {
 		to.notices([]sql.Notice{{Severity: "WARNING", State: string(codes.ActiveSQLTransaction),
-			Message: "the transaction is rolled back: it ends with its request", Hint: "Send BEGIN, the statements and COMMIT together."}})
+			Message: "the transaction was rolled back because its request ended", Hint: "Send BEGIN, the statements and COMMIT together."}})
 	}
 	return s.Sync(ctx)
 }
@@ -210,7 +210,7 @@ func runStatements(ctx context.Context, s sql.Session, in *queryBody, to taker) 
 // arguments reads the JSON values of parameters as PostgreSQL texts.
 func arguments(format row.Format, types []row.Type, params []json.RawMessage) ([]row.Value, error) {
 	if len(types) != len(params) {
-		return nil, errs.SQL(codes.ProtocolViolation, "the statement has %d parameters, the request gives %d", len(types), len(params))
+		return nil, errs.SQL(codes.ProtocolViolation, "the statement has %d parameters, but the request has %d", len(types), len(params))
 	}
 	values, size := make([]row.Value, len(types)), 0
 	for _, raw := range params {

@@ -31,13 +31,13 @@ type KeyInput struct {
 	Topic     string    `path:"topic"`
 	Key       string    `path:"key" doc:"percent-encoded"`
 	Partition int32     `query:"partition" default:"-1" doc:"default: all of them"`
-	AsOf      time.Time `query:"as_of" doc:"what was there at this instant (RFC 3339)"`
+	AsOf      time.Time `query:"as_of" doc:"the state at this time (RFC 3339)"`
 }
 
 type historyInput struct {
 	KeyInput
 	Limit  int   `query:"limit" minimum:"1" maximum:"10000" default:"100"`
-	Before int64 `query:"before" default:"-1" minimum:"-1" doc:"only records of a partition below this offset: with partition, to go on"`
+	Before int64 `query:"before" default:"-1" minimum:"-1" doc:"only records below this offset of the given partition, for paging"`
 }
 
 // recordOut is one record.
@@ -48,7 +48,7 @@ type recordOut struct {
 	Position  string    `json:"position"`
 	Timestamp time.Time `json:"timestamp"`
 	record.Content
-	Headers map[string]any `json:"headers,omitempty" doc:"by name; a list where a name is there more than once"`
+	Headers map[string]any `json:"headers,omitempty" doc:"by name; a repeated header is a list"`
 }
 
 func newRecordOut(topic string, partition int32, at log.Position, r record.Record) recordOut {
@@ -102,19 +102,19 @@ type keyOffsetsInput struct {
 	Key       string `query:"key" doc:"default: the empty key"`
 	Partition int32  `query:"partition" minimum:"0"`
 	Limit     int    `query:"limit" minimum:"1" maximum:"100000" default:"1000"`
-	Before    int64  `query:"before" default:"-1" minimum:"-1" doc:"only offsets below this one: to go on"`
+	Before    int64  `query:"before" default:"-1" minimum:"-1" doc:"only offsets below this one, for paging"`
 }
 
 type keyOffsetsOutput struct {
 	Body struct {
-		TopicID string  `json:"topic_id" doc:"as Kafka's Metadata tells it, in hexadecimal: whether this is the topic that was meant"`
+		TopicID string  `json:"topic_id" doc:"the id from Kafka's Metadata response, in hexadecimal, to check that this is the intended topic"`
 		Offsets []int64 `json:"offsets" doc:"the newest first"`
 	}
 }
 
 func registerKeyOffsets(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "key-offsets", Method: http.MethodGet, Path: "/v1/topics/{topic}/key-offsets",
-		Summary: "Where the committed records with a key stand in a partition", Description: "For who reads them by Fetch. Needs a topic with miracle.key.index=true."},
+		Summary: "The offsets of a key's committed records in a partition", Description: "For clients that read the records with Fetch. Needs a topic with miracle.key.index=true."},
 		func(ctx context.Context, in *keyOffsetsInput) (*keyOffsetsOutput, error) {
 			t, err := o.topic(ctx, in.Topic, access.Read)
 			if err != nil {
@@ -198,7 +198,7 @@ type topicInput struct {
 type topicOutput struct {
 	Body struct {
 		Topic      string         `json:"topic"`
-		Position   string         `json:"position" doc:"the last append that is in it"`
+		Position   string         `json:"position" doc:"the last append that it includes"`
 		Partitions []partitionOut `json:"partitions"`
 	}
 }
@@ -212,7 +212,7 @@ type partitionOut struct {
 
 func registerTopic(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "topic", Method: http.MethodGet, Path: "/v1/topics/{topic}",
-		Summary: "A topic's partitions, now or as they were: a cut over all of them at one Position"},
+		Summary: "The offsets of a topic's partitions at one position, current or past"},
 		func(ctx context.Context, in *topicInput) (*topicOutput, error) {
 			t, err := o.topic(ctx, in.Topic, access.Read)
 			if err != nil {
@@ -236,19 +236,19 @@ func registerTopic(api huma.API, o Options) {
 }
 
 type waitInput struct {
-	Position string  `query:"position" required:"true" doc:"of an append, or a subscription's token" example:"1/42"`
+	Position string  `query:"position" required:"true" doc:"an append's position, or a subscription's token" example:"1/42"`
 	Timeout  float64 `query:"timeout" default:"10" minimum:"0" maximum:"300" doc:"seconds"`
 }
 
 type waitOutput struct {
 	Body struct {
-		Position string `json:"position" doc:"that views and readers have reached"`
+		Position string `json:"position" doc:"the position that views and readers have reached"`
 	}
 }
 
 func registerWait(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "wait", Method: http.MethodGet, Path: "/v1/wait",
-		Summary: "Wait until an append is visible in tables and views", Description: "504: not within the timeout; it may be later."},
+		Summary: "Wait until an append is visible in tables and views", Description: "504: it did not become visible within the timeout, but may later."},
 		func(ctx context.Context, in *waitInput) (*waitOutput, error) {
 			p, err := delta.ParsePosition(in.Position)
 			if err != nil {

@@ -58,7 +58,7 @@ func (r *running) cancel(key runningKey) error {
 }
 
 type cancelInput struct {
-	ID string `path:"id" doc:"that the query was given" maxLength:"200"`
+	ID string `path:"id" doc:"the id given with the query" maxLength:"200"`
 }
 
 func registerCancel(api huma.API, r *running) {

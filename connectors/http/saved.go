@@ -25,7 +25,7 @@ const (
 type savedQuery struct {
 	Name  string          `json:"name"`
 	SQL   string          `json:"sql"`
-	Chart json.RawMessage `json:"chart,omitempty" doc:"what the studio draws of it"`
+	Chart json.RawMessage `json:"chart,omitempty" doc:"the studio's chart settings"`
 }
 
 type saveInput struct {
@@ -75,7 +75,7 @@ func registerSaved(api huma.API, l log.Log) {
 			}
 			return out, nil
 		})
-	huma.Register(api, huma.Operation{OperationID: "save-query", Method: http.MethodPut, Path: "/v1/saved/{name}", Summary: "Save a query, in the place of one of that name"},
+	huma.Register(api, huma.Operation{OperationID: "save-query", Method: http.MethodPut, Path: "/v1/saved/{name}", Summary: "Save a query, replacing one of the same name"},
 		func(ctx context.Context, in *saveInput) (*savedOutput, error) {
 			q := savedQuery{in.Name, in.Body.SQL, in.Body.Chart}
 			value, err := json.Marshal(q)

@@ -26,12 +26,12 @@ type relation struct {
 	// References are foreign keys.
 	References []foreignKey `json:"references,omitempty"`
 	Reads      []string     `json:"reads,omitempty" doc:"the relations that a view reads"`
-	Internal   bool         `json:"internal,omitempty" doc:"the server's own"`
-	Rows       *int64       `json:"rows,omitempty" doc:"about; absent where it is not counted"`
+	Internal   bool         `json:"internal,omitempty" doc:"whether the server uses it internally"`
+	Rows       *int64       `json:"rows,omitempty" doc:"an estimate; absent where rows are not counted"`
 	Bytes      int64        `json:"bytes,omitempty"`
 	Changed    *time.Time   `json:"changed,omitempty" doc:"when a row changed last"`
-	Rejected   *int64       `json:"rejected,omitempty" doc:"records that could not enter the relation: they stand in its __rejected"`
-	Stopped    string       `json:"stopped,omitempty" doc:"why a materialized view follows no more"`
+	Rejected   *int64       `json:"rejected,omitempty" doc:"number of records in the relation's __rejected"`
+	Stopped    string       `json:"stopped,omitempty" doc:"why a materialized view has stopped"`
 }
 
 type schemaColumn struct {

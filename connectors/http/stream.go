@@ -35,10 +35,10 @@ type queryNotice struct {
 
 type queryStats struct {
 	Command   string     `json:"command" doc:"the command tag" example:"SELECT 1"`
-	Rows      int        `json:"rows" doc:"that were sent"`
+	Rows      int        `json:"rows" doc:"rows sent"`
 	Ms        float64    `json:"ms" doc:"milliseconds since the statement began"`
-	Engine    string     `json:"engine,omitempty" doc:"who gave the rows, as EXPLAIN names it: row executor or analytical engine"`
-	FreshAt   *time.Time `json:"fresh_as_of,omitempty" doc:"everything that was appended until then is in them"`
+	Engine    string     `json:"engine,omitempty" doc:"the executor, as EXPLAIN names it: row executor or analytical engine"`
+	FreshAt   *time.Time `json:"fresh_as_of,omitempty" doc:"all appends up to this time are visible"`
 	Truncated bool       `json:"truncated" doc:"there are more rows than max_rows"`
 }
 

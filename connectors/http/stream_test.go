@@ -92,7 +92,7 @@ SELECT 1 1 false
 BEGIN 0 false
 {"columns":[]}
 DELETE 2 0 false
-{"notice":{"severity":"WARNING","code":"25001","message":"the transaction is rolled back: it ends with its request","hint":"Send BEGIN, the statements and COMMIT together."}}`},
+{"notice":{"severity":"WARNING","code":"25001","message":"the transaction was rolled back because its request ended","hint":"Send BEGIN, the statements and COMMIT together."}}`},
 		{`{"sql":"SELECT count(*) FROM t"}`, `200
 {"columns":[{"name":"count","type":"bigint"}]}
 {"rows":[["2"]]}

@@ -19,8 +19,8 @@ import (
 type topicRow struct {
 	Topic      string            `json:"topic"`
 	Partitions int32             `json:"partitions"`
-	Records    int64             `json:"records" doc:"about: what compaction has removed counts"`
-	Relation   string            `json:"relation,omitempty" doc:"that reads the topic by a schema"`
+	Records    int64             `json:"records" doc:"an estimate that includes records removed by compaction"`
+	Relation   string            `json:"relation,omitempty" doc:"the relation that is declared over the topic"`
 	Kind       catalog.Kind      `json:"kind,omitempty"`
 	Internal   bool              `json:"internal,omitempty"`
 	Undeclared bool              `json:"undeclared,omitempty" doc:"a topic of the Kafka cluster that no relation reads; listed for superusers"`
@@ -37,7 +37,7 @@ type recordsInput struct {
 	Search    string    `query:"search" doc:"only records whose key or value contains these bytes" maxLength:"1000"`
 	Topic     string    `path:"topic"`
 	Partition int32     `query:"partition" default:"-1" doc:"default: all of them"`
-	Offset    int64     `query:"offset" default:"-1" minimum:"-1" doc:"the first offset to give, with partition; default: the newest records"`
+	Offset    int64     `query:"offset" default:"-1" minimum:"-1" doc:"the first offset to return from the given partition; default: the newest records"`
 	At        time.Time `query:"at" doc:"records with this timestamp and later (RFC 3339)"`
 	Limit     int       `query:"limit" minimum:"1" maximum:"1000" default:"50"`
 }
@@ -71,8 +71,8 @@ func registerTopics(api huma.API, o Options) {
 			return out, nil
 		})
 	huma.Register(api, huma.Operation{OperationID: "records", Method: http.MethodGet, Path: "/v1/topics/{topic}/records",
-		Summary:     "Records of a topic: the newest first, or from an offset or instant on in their order",
-		Description: "Records of transactions that were aborted or have not ended are left out. An answer ends early after 16 MiB."},
+		Summary:     "Records of a topic: newest first, or in order from an offset or a time",
+		Description: "Records of aborted and open transactions are omitted. A response ends after 16 MiB."},
 		func(ctx context.Context, in *recordsInput) (*historyOutput, error) {
 			l, t, err := o.readable(ctx, in.Topic)
 			if err == nil {
@@ -102,9 +102,9 @@ func topicRecords(ctx context.Context, l log.Log, t *log.Topic, in *recordsInput
 	case in.Partition >= t.Partitions:
 		return nil, errs.New(errs.NotFound, "topic %s has no partition %d", t.Name, in.Partition)
 	case in.Offset >= 0 && in.Partition < 0:
-		return nil, errs.New(errs.Invalid, "an offset is one of a partition: name it")
+		return nil, errs.New(errs.Invalid, "offset requires a partition")
 	case in.Offset >= 0 && !in.At.IsZero():
-		return nil, errs.New(errs.Invalid, "offset and at do not go together")
+		return nil, errs.New(errs.Invalid, "offset and at cannot be used together")
 	}
 	newest := in.Offset < 0 && in.At.IsZero()
 	all := []recordOut{}

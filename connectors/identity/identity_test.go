@@ -103,7 +103,7 @@ func TestWhoComesIn(t *testing.T) {
 	d.want(d.ask("[::1]", "GET", "/x", ""), 200, "miracledb")
 	d.want(d.ask("198.51.100.9", "GET", "/x", ""), 200, "miracledb")
 	d.want(d.ask(there, "GET", "/x", ""), 403, "miracledb user create")
-	d.want(d.ask(here, "GET", "/x", "", "X-Forwarded-For: 127.0.0.1"), 403, "by a proxy")
+	d.want(d.ask(here, "GET", "/x", "", "X-Forwarded-For: 127.0.0.1"), 403, "through a proxy")
 	d.want(d.ask(there, "GET", "/healthz", ""), 200, "")
 	d.want(d.ask(there, "GET", "/readyz", ""), 200, "")
 
@@ -111,11 +111,11 @@ func TestWhoComesIn(t *testing.T) {
 	for _, from := range []string{here, there} {
 		d.want(d.ask(from, "GET", "/x", "", right), 200, "ann")
 		d.want(d.ask(from, "GET", "/x", "", wrong), 401, `password authentication failed for user \"ann\"`)
-		d.want(d.ask(from, "GET", "/x", "", "Authorization: Basic !"), 401, "no user and password")
+		d.want(d.ask(from, "GET", "/x", "", "Authorization: Basic !"), 401, "no valid user name and password")
 		d.want(d.ask(from, "GET", "/x", "", "Authorization: Digest x"), 401, "Basic or Bearer")
 	}
 	d.want(d.ask(here, "GET", "/x", ""), 200, "miracledb")
-	d.want(d.ask(there, "GET", "/x", ""), 401, "asked for")
+	d.want(d.ask(there, "GET", "/x", ""), 401, "are required")
 	if got := d.ask(there, "GET", "/x", "").Header().Get("WWW-Authenticate"); !strings.HasPrefix(got, "Basic ") {
 		t.Error(got)
 	}
@@ -123,7 +123,7 @@ func TestWhoComesIn(t *testing.T) {
 		t.Errorf("a page's request brings up the browser's own window: %s", got)
 	}
 	d.role(access.Bootstrap, "first", nil)
-	d.want(d.ask(here, "GET", "/x", ""), 401, "asked for")
+	d.want(d.ask(here, "GET", "/x", ""), 401, "are required")
 	d.role("staff", "", func(r *access.Role) { r.Login = false })
 	d.want(d.ask(here, "GET", "/x", "", "Authorization: Basic c3RhZmY6"), 401, "not permitted to log in")
 }
@@ -167,26 +167,26 @@ func TestTokens(t *testing.T) {
 	bearer := "Authorization: Bearer " + token.Text
 	d.want(d.ask(there, "GET", "/x", "", bearer), 200, "ann")
 	d.want(d.ask(there, "GET", "/v1/me", "", bearer), 200, `{"user":"ann","superuser":false,"by":"token"}`)
-	d.want(d.ask(there, "GET", "/x", "", bearer+"x"), 401, "not, or no longer")
-	d.want(d.ask(there, "GET", "/x", "", "Authorization: Bearer mdb__"), 401, "not, or no longer")
+	d.want(d.ask(there, "GET", "/x", "", bearer+"x"), 401, "unknown, expired or revoked")
+	d.want(d.ask(there, "GET", "/x", "", "Authorization: Bearer mdb__"), 401, "unknown, expired or revoked")
 	if list := d.ask(here, "GET", "/v1/tokens", "").Body.String(); strings.Contains(list, token.Text) || !strings.Contains(list, token.ID) {
 		t.Errorf("the list: %s", list)
 	}
 	make(`{"role":"miracledb","expires":"1h"}`, "only a superuser", 403, right)
 	make(`{"role":"nobody","expires":"1h"}`, "does not exist", 404)
 	make(`{"expires":"soon"}`, "such as 720h", 400)
-	make(`{"expires":"-1h"}`, "from now on", 400)
-	make(strings.Repeat(" ", maxLogin+1), "no JSON", 400)
+	make(`{"expires":"-1h"}`, "in the future", 400)
+	make(strings.Repeat(" ", maxLogin+1), "invalid JSON", 400)
 	brief := make(`{"expires":"1ns"}`, "token", 201)
 	time.Sleep(time.Millisecond)
-	d.want(d.ask(there, "GET", "/x", "", "Authorization: Bearer "+brief.Text), 401, "no longer")
+	d.want(d.ask(there, "GET", "/x", "", "Authorization: Bearer "+brief.Text), 401, "unknown, expired or revoked")
 	other := start(t, Options{})
-	other.want(other.ask(here, "GET", "/x", "", bearer), 401, "not, or no longer") // of another server
+	other.want(other.ask(here, "GET", "/x", "", bearer), 401, "unknown, expired or revoked") // of another server
 
 	first := make(`{"expires":"1h"}`, "token", 201)
 	d.want(d.ask(here, "DELETE", "/v1/tokens/"+first.ID, "", right), 403, "only a superuser")
 	d.want(d.ask(here, "DELETE", "/v1/tokens/"+token.ID, "", right), 204, "")
-	d.want(d.ask(there, "GET", "/x", "", bearer), 401, "no longer")
+	d.want(d.ask(there, "GET", "/x", "", bearer), 401, "unknown, expired or revoked")
 	d.want(d.ask(here, "DELETE", "/v1/tokens/"+token.ID, ""), 404, "no token")
 }
 
@@ -205,7 +205,7 @@ func TestSessions(t *testing.T) {
 		return "Cookie: " + value
 	}
 	d.want(d.ask(there, "POST", "/v1/login", `{"user":"ann","password":"no"}`), 401, "28P01")
-	d.want(d.ask(there, "POST", "/v1/login", `{`), 400, "no JSON")
+	d.want(d.ask(there, "POST", "/v1/login", `{`), 400, "invalid JSON")
 	d.want(d.ask(there, "POST", "/v1/login", `{"user":"ann","password":"ä :1"}`, "Origin: http://evil.example"), 403, "another site")
 	cookie := login()
 	d.want(d.ask(there, "GET", "/x", "", cookie), 200, "ann")

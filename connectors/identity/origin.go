@@ -16,14 +16,14 @@ import (
 func (d *door) foreign(r *http.Request, v access.Visit) error {
 	host := hostName(r.Host)
 	if !v.Proxy.IsValid() && d.o.Gate.Near(v.From) && !d.knows(host) {
-		return errs.New(errs.Denied, "this server is not known as %q, and from this machine a web page could have sent the request", host).
+		return errs.New(errs.Denied, "host name %q is not allowed for requests from this machine, because a web page could have sent them", host).
 			WithHint("Use localhost or the address, or start the server with --http-hosts %s.", host)
 	}
 	if d.portDropped(r) {
 		r.Header.Del("Origin")
 	}
 	if err := d.origins.Check(r); err != nil {
-		return errs.New(errs.Denied, "a page of another site (%q) may change nothing here", r.Header.Get("Origin")).WithHint("--http-hosts names sites that may.")
+		return errs.New(errs.Denied, "a page of another site (%q) may not make changes", r.Header.Get("Origin")).WithHint("List allowed sites in --http-hosts.")
 	}
 	// A WebSocket begins with a GET, and no browser keeps its answers from a page of another site.
 	origin := r.Header.Get("Origin")
@@ -36,7 +36,7 @@ func (d *door) foreign(r *http.Request, v access.Visit) error {
 	case err == nil && d.hosts[strings.ToLower(u.Host)]:
 		r.Header.Del("Origin") // whoever opens the socket would compare it with the host once more
 	default:
-		return errs.New(errs.Denied, "a page of another site (%q) may not open a WebSocket here", origin).WithHint("--http-hosts names sites that may.")
+		return errs.New(errs.Denied, "a page of another site (%q) may not open a WebSocket here", origin).WithHint("List allowed sites in --http-hosts.")
 	}
 	return nil
 }

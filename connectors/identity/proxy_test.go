@@ -95,7 +95,7 @@ func TestBodyAfterRevocation(t *testing.T) {
 		}
 		http.Error(w, "unreadable", http.StatusInternalServerError)
 	}))
-	d.want(d.ask(there, "POST", "/x", "record", "Authorization: Bearer "+token.Text), 401, "not valid any more")
+	d.want(d.ask(there, "POST", "/x", "record", "Authorization: Bearer "+token.Text), 401, "no longer valid")
 }
 
 // A role that opens requests without end leaves room for others and for the superuser.

@@ -108,7 +108,7 @@ func (v visitor) account() account { return account{v.role.Name, v.role.Superuse
 // read reads a request's JSON.
 func read(w http.ResponseWriter, r *http.Request, into any) error {
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxLogin)).Decode(into); err != nil {
-		return errs.New(errs.Invalid, "the request's body is no JSON of this route: %w", err)
+		return errs.New(errs.Invalid, "invalid JSON body for this route: %w", err)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func (v visitor) may(role string) error {
 	if v.role.Superuser || v.role.Name == role {
 		return nil
 	}
-	return errs.New(errs.Denied, "only a superuser manages the tokens of others")
+	return errs.New(errs.Denied, "only a superuser can manage the tokens of other roles")
 }
 
 func (d *door) listTokens(w http.ResponseWriter, r *http.Request) {
@@ -57,7 +57,7 @@ func (d *door) createToken(w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil {
 		if lifetime, err = time.ParseDuration(want.Expires); err != nil {
-			err = errs.New(errs.Invalid, "expires is a duration such as 720h, not %q", want.Expires)
+			err = errs.New(errs.Invalid, "expires must be a duration such as 720h, not %q", want.Expires)
 		}
 	}
 	var text string

@@ -38,7 +38,7 @@ func (d *door) who(r *http.Request, v access.Visit) (visitor, error) {
 	case strings.EqualFold(scheme, "Basic"):
 		name, password, ok := r.BasicAuth()
 		if !ok {
-			return visitor{}, unknown{errs.SQL(codes.InvalidAuthorizationSpecification, "the Authorization header is no user and password")}
+			return visitor{}, unknown{errs.SQL(codes.InvalidAuthorizationSpecification, "the Authorization header has no valid user name and password")}
 		}
 		return d.byPassword(r.Context(), v, name, password)
 	case strings.EqualFold(scheme, "Bearer"):
@@ -46,7 +46,7 @@ func (d *door) who(r *http.Request, v access.Visit) (visitor, error) {
 		role, err := d.o.Gate.Token(v, text)
 		return visitor{role, "token", v, access.TokenID(text)}, asUnknown(err)
 	case scheme != "":
-		return visitor{}, unknown{errs.SQL(codes.InvalidAuthorizationSpecification, "authorization is Basic or Bearer")}
+		return visitor{}, unknown{errs.SQL(codes.InvalidAuthorizationSpecification, "the authorization scheme must be Basic or Bearer")}
 	}
 	if role, ok := d.sessions.find(d.cookie(r), d.o.Gate.Store.Current()); ok {
 		return visitor{role: role, by: "session", visit: v}, nil
@@ -60,8 +60,8 @@ func (d *door) who(r *http.Request, v access.Visit) (visitor, error) {
 		d.o.Gate.Failed(v, err)
 		return visitor{}, err
 	}
-	return visitor{}, unknown{errs.SQL(codes.InvalidAuthorizationSpecification, "a user and its password are asked for").
-		WithHint("curl -u USER, or Authorization: Bearer TOKEN; `miracledb user create` and `miracledb token create` make them.")}
+	return visitor{}, unknown{errs.SQL(codes.InvalidAuthorizationSpecification, "a user name and password are required").
+		WithHint("Use curl -u USER, or Authorization: Bearer TOKEN. `miracledb user create` and `miracledb token create` create them.")}
 }
 
 // byPassword lets in who knows a user's password, or who needs none.

@@ -50,7 +50,7 @@ func (a *answer) Write(b []byte) (int, error) {
 	return a.body.Write(b)
 }
 
-var errTooLong = fmt.Errorf("the answer is longer than %d MB: ask for less", maxAnswer>>20)
+var errTooLong = fmt.Errorf("the response is larger than %d MB: request less", maxAnswer>>20)
 
 // ask sends a request and gives the answer's body if it went well.
 func (a API) ask(ctx context.Context, method, path string, body any) ([]byte, error) {

@@ -55,7 +55,7 @@ func Declared(path string) ([]Tool, error) {
 		t := &in.Tools[i]
 		switch {
 		case !toolName.MatchString(t.Name):
-			return nil, fmt.Errorf("%s: a tool's name has letters, digits, _ and -, at most 64: %q", path, t.Name)
+			return nil, fmt.Errorf("%s: a tool's name must have at most 64 letters, digits, _ and -: %q", path, t.Name)
 		case slices.Contains(seen, t.Name):
 			return nil, fmt.Errorf("%s: there are two tools called %s", path, t.Name)
 		case t.SQL == "" || t.Description == "":

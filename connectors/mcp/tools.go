@@ -34,7 +34,7 @@ func addTools(s *sdk.Server, o *Options) {
 	add(s, "read_events", "Records of a topic with key, headers and time: the newest, or from an offset or an instant on.", reads, o.events)
 	add(s, "view_status", "How fresh tables and live views are: rates, lag, size of state, and why one has stopped.", reads, o.status)
 	if o.Writes {
-		add(s, "execute", "Run SQL that changes data or definitions, as one transaction. dry_run, which is on unless you turn it off, tells the result of "+
+		add(s, "execute", "Run SQL that changes data or definitions, as one transaction. dry_run, which is on unless you turn it off, reports the result of "+
 			"INSERT, UPDATE, DELETE and MERGE and undoes them.", &sdk.ToolAnnotations{OpenWorldHint: new(bool)}, o.execute)
 	}
 }
@@ -142,9 +142,9 @@ func (o *Options) named(ctx context.Context, name string) (*relation, error) {
 		}
 	}
 	if len(near) > 0 {
-		return nil, fmt.Errorf("there is no %s; there is %s", name, strings.Join(near[:min(len(near), 5)], ", "))
+		return nil, fmt.Errorf("%s does not exist; similar: %s", name, strings.Join(near[:min(len(near), 5)], ", "))
 	}
-	return nil, fmt.Errorf("there is no %s: list_objects tells what there is", name)
+	return nil, fmt.Errorf("%s does not exist: list_objects lists what does", name)
 }
 
 type listInput struct {
@@ -202,7 +202,7 @@ func (o *Options) describe(ctx context.Context, in *nameInput) (any, error) {
 type queryInput struct {
 	SQL    string `json:"sql"`
 	Params []any  `json:"params,omitempty" jsonschema:"values of $1, $2, ...; a list for an array"`
-	Rows   int    `json:"max_rows,omitempty" jsonschema:"most rows of each statement: 100 unless you say, at most 5000"`
+	Rows   int    `json:"max_rows,omitempty" jsonschema:"maximum rows per statement: default 100, at most 5000"`
 }
 
 func (o *Options) query(ctx context.Context, in *queryInput) (any, error) {
@@ -241,7 +241,7 @@ func (o *Options) explain(ctx context.Context, in *explainInput) (any, error) {
 
 type sampleInput struct {
 	nameInput
-	Limit int `json:"limit,omitempty" jsonschema:"how many: 5 unless you say, at most 100"`
+	Limit int `json:"limit,omitempty" jsonschema:"number of rows: default 5, at most 100"`
 }
 
 func (o *Options) sample(ctx context.Context, in *sampleInput) (any, error) {
@@ -258,9 +258,9 @@ func (o *Options) sample(ctx context.Context, in *sampleInput) (any, error) {
 type eventsInput struct {
 	Topic     string `json:"topic"`
 	Partition *int32 `json:"partition,omitempty"`
-	Offset    *int64 `json:"offset,omitempty" jsonschema:"the first to read, with partition; the newest records unless you say"`
+	Offset    *int64 `json:"offset,omitempty" jsonschema:"the first offset to read from the given partition; default: the newest records"`
 	At        string `json:"at,omitempty" jsonschema:"an instant in RFC 3339: records from then on"`
-	Limit     int    `json:"limit,omitempty" jsonschema:"how many: 20 unless you say, at most 500"`
+	Limit     int    `json:"limit,omitempty" jsonschema:"number of records: default 20, at most 500"`
 }
 
 func (o *Options) events(ctx context.Context, in *eventsInput) (any, error) {
@@ -295,7 +295,7 @@ func (o *Options) get(ctx context.Context, path string) (any, error) {
 type executeInput struct {
 	SQL    string `json:"sql"`
 	Params []any  `json:"params,omitempty" jsonschema:"values of $1, $2, ...; a list for an array"`
-	DryRun *bool  `json:"dry_run,omitempty" jsonschema:"true unless you say false"`
+	DryRun *bool  `json:"dry_run,omitempty" jsonschema:"default: true"`
 }
 
 func (o *Options) execute(ctx context.Context, in *executeInput) (any, error) {

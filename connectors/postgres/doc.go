@@ -13,12 +13,12 @@
 //	alarm.go       the lasting alarm of a table; coverage.go finds what the source did not send; verify.go and resync.go end it
 //
 // Exactly once: each source transaction is one transaction here, which also writes the source's position to the subscription's progress
-// table. The source hears of a position only when it is durable. A worker that meets an error is thrown away with its open transaction,
+// table. A position is confirmed to the source only when it is durable. A worker that meets an error is discarded with its open transaction,
 // and the next one starts from the progress table, exactly as after a crash.
 //
 // Copies need no slot or exported snapshot of their own. A pass reads a table under an ordinary snapshot, and its chunks wait until the stream
 // has passed a watermark written after that snapshot. From then on a copied row is current unless a transaction that the snapshot does not see
-// has changed it, and the stream has delivered those. A pass can be abandoned at any time: the next one continues behind the last stored key.
+// has changed it, and the stream has delivered those. A pass can be abandoned at any time: the next one continues after the last stored key.
 //
 // The package does not know how rows are stored or who reads them.
 package postgres

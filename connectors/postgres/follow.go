@@ -110,7 +110,7 @@ func (w *worker) follow(ctx context.Context, t *table, def *definition, columns 
 		e := *explain(err)
 		e.Message = fmt.Sprintf("table %q cannot follow the source's ALTER TABLE: %s", before.Name, e.Message)
 		if !strings.HasPrefix(e.Hint, "Here:") {
-			e.Hint = "Here: drop the views, constraints or publications that are in the way."
+			e.Hint = "Here: drop the views, constraints or publications that block it."
 		}
 		e.Hint += " Replication then continues by itself."
 		return &e

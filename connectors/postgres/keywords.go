@@ -50,7 +50,7 @@ func takeKeywords(config *pgx.ConnConfig) error {
 			return errs.SQL(codes.Syntax, "hostaddr must be one numeric IP address")
 		}
 		if strings.HasPrefix(config.Host, "/") { // pgx has chosen a socket's directory, and with it no TLS
-			return errs.SQL(codes.Syntax, "hostaddr needs host beside it").WithHint("Write host=%s.", address)
+			return errs.SQL(codes.Syntax, "hostaddr requires host").WithHint("Write host=%s.", address)
 		}
 		config.LookupFunc = func(context.Context, string) ([]string, error) { return []string{address}, nil }
 	}

@@ -137,7 +137,7 @@ func refuse(w http.ResponseWriter, err error) {
 	case errs.Is(err, errs.Denied): // the topic is another registry's
 		fail(w, http.StatusUnprocessableEntity, int(schemas.CodeOperationNotPermitted), err.Error())
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		fail(w, http.StatusInternalServerError, int(schemas.CodeTimeout), "the operation was cut short")
+		fail(w, http.StatusInternalServerError, int(schemas.CodeTimeout), "the operation was interrupted")
 	default:
 		fail(w, http.StatusInternalServerError, int(schemas.CodeStore), err.Error())
 	}
@@ -212,7 +212,7 @@ func decode(r *http.Request, into any) error {
 		if errors.Is(err, io.EOF) { // nothing at all is one that breaks a constraint, not one that cannot be read
 			return bad(http.StatusUnprocessableEntity, "the request has no body")
 		}
-		return bad(http.StatusBadRequest, "the request is not the JSON that is expected: %v", err)
+		return bad(http.StatusBadRequest, "invalid JSON in the request: %v", err)
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func openText(f *os.File, o *Options) (*text, error) {
 		t.enc, t.skip, t.name = big, 2, "UTF-16"
 	case o.Encoding != "":
 		if t.enc, err = htmlindex.Get(o.Encoding); err != nil {
-			return nil, invalid("Names are those of the web, such as windows-1252, iso-8859-2, shift_jis.", "there is no encoding %q", o.Encoding)
+			return nil, invalid("Use a standard name, such as windows-1252, iso-8859-2 or shift_jis.", "unknown encoding %q", o.Encoding)
 		}
 		if t.name = o.Encoding; t.enc == unicode.UTF8 {
 			t.enc = nil
@@ -54,7 +54,7 @@ func openText(f *os.File, o *Options) (*text, error) {
 	case zeros(head, 0) > n/4 && zeros(head, 1) < n/16:
 		t.enc, t.name = big, "UTF-16"
 	case bytes.IndexByte(head, 0) >= 0:
-		return nil, invalid("CSV, TSV, JSON, JSON Lines, Parquet and Excel (.xlsx) can be read.", "the file is no table in a known format: line %d has a zero byte",
+		return nil, invalid("CSV, TSV, JSON, JSON Lines, Parquet and Excel (.xlsx) can be read.", "the file is not a table in a known format: line %d has a zero byte",
 			1+bytes.Count(head[:bytes.IndexByte(head, 0)], []byte("\n")))
 	}
 	if given, _ := htmlindex.Get(o.Encoding); t.skip > 0 && o.Encoding != "" {
@@ -153,7 +153,7 @@ func undecided(n int, line []byte) error {
 			shown = append(shown, fmt.Sprintf("%s (%s)", e.name, s))
 		}
 	}
-	return invalid("Say which one reads right: "+strings.Join(shown, ", ")+".", "line %d is not in UTF-8, and the file does not tell its encoding", n)
+	return invalid("Choose the encoding that reads correctly: "+strings.Join(shown, ", ")+".", "line %d is not in UTF-8, and the file does not declare its encoding", n)
 }
 
 // open reads the text from its start, as UTF-8.

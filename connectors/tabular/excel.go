@@ -49,7 +49,7 @@ func openExcel(f io.ReaderAt, size int64, o *Options) (source, error) {
 		} `xml:"sheets>sheet"`
 	}
 	if err := b.read("xl/workbook.xml", &book); errors.Is(err, errNoPart) {
-		return nil, invalid("Unpack it, and import its files one by one.", "the file is a zip archive and no workbook")
+		return nil, invalid("Unpack it, and import its files one by one.", "the file is a zip archive, not a workbook")
 	} else if err != nil {
 		return nil, err
 	}

@@ -127,7 +127,7 @@ func (s *objects) objects(field func(n int64, name string, value json.RawMessage
 			return fault(n, in.line, err)
 		}
 		if t != json.Delim('{') {
-			return invalid("A table is made of objects: their fields are its columns.", "value %d is no object", n)
+			return invalid("A table is made of objects: their fields are its columns.", "value %d is not an object", n)
 		}
 		for d.More() {
 			name, err := d.Token()
@@ -153,7 +153,7 @@ func (s *objects) objects(field func(n int64, name string, value json.RawMessage
 
 func fault(n, line int64, err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
-		return invalid("Perhaps it was cut short.", "the file ends within object %d", n)
+		return invalid("The file may be truncated.", "the file ends within object %d", n)
 	}
 	return invalid("", "invalid JSON in object %d, line %d: %v", n, line, err)
 }

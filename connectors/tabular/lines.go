@@ -226,7 +226,7 @@ func (s *survey) accept(r *record) error {
 		if before+len(r.cells) == width+1 {
 			s.cut = invalid("A line break within a value needs quotes around the value. "+keep, "line %d seems to continue the line before it", r.at)
 		} else if !r.ended && s.short == 1 {
-			s.cut = invalid("Perhaps the file was cut short. "+keep, "the file ends within line %d, after %d of %d values", r.at, len(r.cells), width)
+			s.cut = invalid("The file may be truncated. "+keep, "the file ends within line %d, after %d of %d values", r.at, len(r.cells), width)
 		}
 	}
 	s.rows++

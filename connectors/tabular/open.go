@@ -150,13 +150,13 @@ func (o *Options) validate() error {
 	_, knownOrder := orders[o.Dates]
 	switch {
 	case o.Decimal != "" && o.Decimal != "." && o.Decimal != ",":
-		return invalid("It is a point or a comma.", "invalid decimal sign %q", o.Decimal)
+		return invalid("Use a point or a comma.", "invalid decimal separator %q", o.Decimal)
 	case o.Dates != "" && !knownOrder:
-		return invalid("It is dmy, mdy or ymd.", "invalid order of dates %q", o.Dates)
+		return invalid("Use dmy, mdy or ymd.", "invalid order of dates %q", o.Dates)
 	case o.SuspectLines != "" && o.SuspectLines != "keep" && o.SuspectLines != "skip":
-		return invalid("It is keep or skip.", "invalid choice for suspect lines %q", o.SuspectLines)
+		return invalid("Use keep or skip.", "invalid choice for suspect lines %q", o.SuspectLines)
 	case o.Header < -1:
-		return invalid("It is a line's number, or -1 for none.", "invalid header %d", o.Header)
+		return invalid("Use a line number, or -1 for none.", "invalid header %d", o.Header)
 	}
 	return nil
 }
@@ -263,7 +263,7 @@ func unpacked(f *os.File, o *Options) (source, error) {
 		return nil, invalid("", "the compressed file cannot be read: %v", err)
 	}
 	if n > most {
-		return nil, invalid("Unpack it yourself if it is right.", "the file becomes more than %d times as large when unpacked", mostUnpacked)
+		return nil, invalid("If that is expected, unpack it before the import.", "the file becomes more than %d times as large when unpacked", mostUnpacked)
 	}
 	return recognise(temp, o, false)
 }

@@ -36,7 +36,7 @@ func openSeparated(t *text, o *Options) (source, error) {
 	case len(o.Quote) == 1 && !strings.ContainsAny(o.Quote, "\r\n "):
 		s.quote = o.Quote[0]
 	case o.Quote != "":
-		return nil, invalid("It is one character, or none.", "invalid quote %q", o.Quote)
+		return nil, invalid("Use one character, or none.", "invalid quote %q", o.Quote)
 	}
 	start, err := t.start()
 	if err != nil {
@@ -47,7 +47,7 @@ func openSeparated(t *text, o *Options) (source, error) {
 		s.separator = "\t"
 	case o.Delimiter != "":
 		if utf8.RuneCountInString(o.Delimiter) != 1 || strings.ContainsAny(o.Delimiter, "\r\n"+string(s.quote)) {
-			return nil, invalid("It is one character other than the quote, or tab.", "invalid delimiter %q", o.Delimiter)
+			return nil, invalid("Use one character other than the quote, or tab.", "invalid delimiter %q", o.Delimiter)
 		}
 	case declared != nil:
 		s.separator = declared[1]

@@ -154,7 +154,7 @@ func TestDoubt(t *testing.T) {
 	}{
 		{"d,n\n03/04/2024,1\n", `line 2, column d: "03/04/2024" can be read as 2024-04-03 or as 2024-03-04`, Options{Dates: "dmy"}, "d date, n bigint\n2024-04-03|1"},
 		{"d;n\n1;1.234\n", `line 2, column n: "1.234" can be read as 1.234 or as 1234`, Options{Decimal: ","}, "d bigint, n bigint\n1|1234"},
-		{"name,n\nZo\xeb,1\n", "line 2 is not in UTF-8, and the file does not tell its encoding", Options{Encoding: "windows-1252"}, "name text, n bigint\nZoë|1"},
+		{"name,n\nZo\xeb,1\n", "line 2 is not in UTF-8, and the file does not declare its encoding", Options{Encoding: "windows-1252"}, "name text, n bigint\nZoë|1"},
 		{"land,2019,2020\nDE,1,2\n", "the years in line 1 can be names of columns or values", Options{Header: 1}, "land text, _2019 bigint, _2020 bigint\nDE|1|2"},
 		{"a,b\n1,2\n3,4,5\n", "line 3 has 3 values, and there are 2 columns", Options{Header: 1, Delimiter: "|"}, "a_b text\n1,2\n3,4,5"},
 	} {
@@ -176,9 +176,9 @@ func TestRefused(t *testing.T) {
 		"\xd0\xcf\x11\xe0aaaa":                "the file is a workbook in the format of Excel before 2007",
 		"PK\x03\x04aaaa":                      "the file is damaged",
 		"PAR1aaaa":                            "the Parquet file cannot be read",
-		"\x00\x01\x02\x00\x00\x05":            "the file is no table in a known format",
+		"\x00\x01\x02\x00\x00\x05":            "the file is not a table in a known format",
 		`{"a":1}{"a":`:                        "the file ends within object 2",
-		`[1,2]`:                               "value 1 is no object",
+		`[1,2]`:                               "value 1 is not an object",
 		"a,b\n\"x,1\ny,2\n":                   "a quote in line 2 does not end",
 		strings.Repeat("x,", 1700) + "x\n1\n": "the file has 1701 columns",
 	} {

@@ -97,7 +97,7 @@ func (c *convention) choose(w *ways) (int, *unclear) {
 	left := c.left(w)
 	if len(left) == 0 {
 		last := slices.MaxFunc(w.against[:], func(a, b witness) int { return int(a.at - b.at) })
-		return 0, &unclear{last, "is written in another way than the values above it", "Write all values in one way.", true}
+		return 0, &unclear{last, "has another format than the values above it", "Write all values in one format.", true}
 	}
 	proven := slices.DeleteFunc(slices.Clone(left), func(way int) bool { return !c.shown[way] })
 	if len(proven) == 1 {
@@ -107,7 +107,7 @@ func (c *convention) choose(w *ways) (int, *unclear) {
 		for _, j := range left[n+1:] {
 			if w.between[i][j].at > 0 {
 				return 0, &unclear{witness: w.between[i][j], fault: fmt.Sprintf("can be read as %s or as %s", w.readings[i][j][0], w.readings[i][j][1]),
-					hint: fmt.Sprintf("Say which is right: %s %s or %s %s", c.option, c.names[i], c.option, c.names[j])}
+					hint: fmt.Sprintf("Choose one: %s %s or %s %s", c.option, c.names[i], c.option, c.names[j])}
 			}
 		}
 	}

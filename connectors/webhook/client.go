@@ -108,7 +108,7 @@ func (c *Client) explain(err error) error {
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return fmt.Errorf("the webhook cannot be trusted: %w", e)
 	}
-	return errors.New("the webhook gave no valid HTTP answer")
+	return errors.New("the webhook sent no valid HTTP response")
 }
 
 // Close ends the connections.

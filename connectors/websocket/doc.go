@@ -4,6 +4,6 @@
 //	GET /v1/subscribe?relation=NAME[&snapshot=true][&from=TOKEN]
 //	GET /v1/subscribe?query=SELECT...
 //
-// What it sends is connectors/feed's; this package puts that on connections. All subscribers of one subject get the same bytes, which are made once:
-// one system call sends a version's frames, however many they are.
+// The messages come from connectors/feed; this package writes them to connections. They are encoded once for all subscribers of a
+// subject, and one system call sends all frames of a version.
 package websocket

@@ -70,13 +70,13 @@ func (o Options) Validate() error {
 	_, known := clientAuth[o.ClientAuth]
 	switch {
 	case (o.Cert == "") != (o.Key == ""):
-		return errs.New(errs.Invalid, "a TLS certificate and its key go together: one of them is not named")
+		return errs.New(errs.Invalid, "a TLS certificate and its key must be given together")
 	case !known:
-		return errs.New(errs.Invalid, "client certificates are none, requested or required, not %q", o.ClientAuth)
+		return errs.New(errs.Invalid, "client certificate mode must be none, requested or required, not %q", o.ClientAuth)
 	case o.ClientAuth != ClientNone && o.ClientCA == "":
-		return errs.New(errs.Invalid, "client certificates are %s, and no authority is named that signs them", o.ClientAuth)
+		return errs.New(errs.Invalid, "client certificates are %s, but no certificate authority is given for them", o.ClientAuth)
 	case o.ClientCA != "" && !o.Enabled():
-		return errs.New(errs.Invalid, "an authority of client certificates is named, and no certificate of the server")
+		return errs.New(errs.Invalid, "a certificate authority for clients is given, but no server certificate")
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (f *Files) current() *tls.Config {
 	}
 	f.mu.seen = seen
 	if config, err := f.read(); err != nil {
-		f.o.Report(errs.New(errs.KindOf(err), "the TLS files have changed and the new ones are of no use, the old ones stay: %w", err))
+		f.o.Report(errs.New(errs.KindOf(err), "the changed TLS files are invalid, so the previous ones remain in use: %w", err))
 	} else {
 		f.mu.config = config
 	}
@@ -176,11 +176,11 @@ func (f *Files) read() (*tls.Config, error) {
 	}
 	pem, err := os.ReadFile(f.o.ClientCA)
 	if err != nil {
-		return nil, errs.New(errs.NotFound, "authorities of client certificates: %w", err)
+		return nil, errs.New(errs.NotFound, "certificate authorities for clients: %w", err)
 	}
 	config.ClientCAs = x509.NewCertPool()
 	if !config.ClientCAs.AppendCertsFromPEM(pem) {
-		return nil, errs.New(errs.Invalid, "%s has no certificate of an authority", f.o.ClientCA)
+		return nil, errs.New(errs.Invalid, "%s has no CA certificate", f.o.ClientCA)
 	}
 	return config, nil
 }

@@ -75,7 +75,7 @@ func TestRenewal(t *testing.T) {
 	}
 	now.Advance(2 * time.Second)
 	want("first")
-	if len(reports) != 1 || !strings.Contains(reports[0].Error(), "old ones stay") {
+	if len(reports) != 1 || !strings.Contains(reports[0].Error(), "previous ones remain") {
 		t.Fatalf("reports: %v", reports)
 	}
 	if err := os.WriteFile(key, append(fresh, '\n'), 0o600); err != nil {
@@ -134,13 +134,13 @@ func TestOptionsThatDoNotFit(t *testing.T) {
 	cert, key := ca.Issue(pkix.Name{CommonName: "server"})
 	_, other := ca.Issue(pkix.Name{CommonName: "other"})
 	for want, o := range map[string]Options{
-		"go together":                {Cert: cert},
-		"no authority is named":      {Cert: cert, Key: key, ClientAuth: ClientRequired},
-		"no certificate of the serv": {ClientCA: ca.File},
-		"not \"maybe\"":              {Cert: cert, Key: key, ClientAuth: "maybe"},
-		"no such file":               {Cert: cert, Key: key + "x"},
-		"does not match":             {Cert: cert, Key: other},
-		"has no certificate of an":   {Cert: cert, Key: key, ClientCA: key},
+		"given together":           {Cert: cert},
+		"no certificate authority": {Cert: cert, Key: key, ClientAuth: ClientRequired},
+		"no server certificate":    {ClientCA: ca.File},
+		"not \"maybe\"":            {Cert: cert, Key: key, ClientAuth: "maybe"},
+		"no such file":             {Cert: cert, Key: key + "x"},
+		"does not match":           {Cert: cert, Key: other},
+		"has no CA certificate":    {Cert: cert, Key: key, ClientCA: key},
 	} {
 		if _, err := Open(o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)

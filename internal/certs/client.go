@@ -23,9 +23,9 @@ type Client struct {
 func (c Client) Validate() error {
 	switch {
 	case (c.Cert == "") != (c.Key == ""):
-		return errs.New(errs.Invalid, "a TLS certificate and its key go together: one of them is not named")
+		return errs.New(errs.Invalid, "a TLS certificate and its key must be given together")
 	case c.Cert != "" && c.CA == "":
-		return errs.New(errs.Invalid, "a certificate of the client is named, and no authority that signs the server's")
+		return errs.New(errs.Invalid, "a client certificate is given, but no certificate authority for the server")
 	}
 	return nil
 }

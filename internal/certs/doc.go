@@ -1,8 +1,7 @@
 // Package certs is a server's TLS certificate, from files that may be replaced while it runs.
 //
-// Whoever renews certificates (certbot, cert-manager) replaces the files; nobody has to tell the server. A handshake that
-// comes more than a second after the last look has the files looked at again, and what has changed is read. New files
-// that do not fit (a certificate without its key, in the midst of a renewal) leave the old ones in force, and are reported.
+// A renewal (certbot, cert-manager) only replaces the files. A handshake checks them for changes at most once a second. New files that do
+// not match, such as a certificate without its key during a renewal, are reported, and the old ones remain in use.
 //
 // Connections that are open keep the certificate that they began with.
 //

@@ -1,4 +1,4 @@
-// Package clock is the only place where wall time enters: who needs the time holds a Clock, so that tests hold still.
+// Package clock is the only place where wall time enters: code that needs the time holds a Clock, so that tests can control it.
 package clock
 
 import (

@@ -1,10 +1,10 @@
 // Package delta is where processors and views meet: a change of one relation as Arrow columns with a weight per row,
 // over a range of log Positions.
 //
-// A delta is a Z-set (DBSP, section 2): weight +1 inserts a row, -1 deletes one, an update is both. The same row may
-// stand in it several times; its weights add up. Rows whose weights add up to zero may be left in or out.
+// A delta is a Z-set (DBSP, section 2): weight +1 inserts a row, -1 deletes one, an update is both. The same row may appear in it several
+// times; its weights add up. Rows whose weights add up to zero may be left in or out.
 //
-// It deliberately knows neither SQL nor storage: who makes a delta and who keeps it is the business of its callers.
+// It deliberately knows neither SQL nor storage: its callers create and store deltas.
 package delta
 
 import (

@@ -1,6 +1,6 @@
-// Package errs is the closed set of error kinds that cross package borders.
+// Package errs is the closed set of error kinds that cross package boundaries.
 //
-// An error is made where the fault is understood, wrapped with the operation on its way up, and mapped exactly once
+// An error is created where the fault is understood, wrapped with the operation on its way up, and mapped exactly once
 // at each edge: to a SQLSTATE by sql/pgwire, to a Kafka error code by log/kafka, to an HTTP status by connectors.
 // What the user reads is Message (what happened, to which object) and Hint (what to do).
 //

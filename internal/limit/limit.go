@@ -1,5 +1,5 @@
-// Package limit holds the named budgets over what a client may choose: a length, a count or a nesting passes one of
-// them before memory is taken for it. Each constant stands beside its reason.
+// Package limit holds the named budgets over what a client may choose: a length, a count or a nesting is checked against one of them
+// before memory is allocated for it. Each constant documents its reason.
 //
 // It also counts memory against the server's budget (pool.go) and finds how much the process can use (machine.go).
 //

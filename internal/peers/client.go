@@ -40,7 +40,7 @@ func (p *Peers) connect(address string, shared bool) (c *connection, err error) 
 		return c, nil
 	}
 	if _, _, err := net.SplitHostPort(address); err != nil {
-		return nil, errs.New(errs.Invalid, "a node's address is HOST:PORT: %w", err)
+		return nil, errs.New(errs.Invalid, "a node's address must be HOST:PORT: %w", err)
 	}
 	c = &connection{peers: p, address: address}
 	// The dialer does the TLS handshake itself, with the certificates of the moment.

@@ -44,7 +44,7 @@ func (s *Schema) readAvro() (err error) {
 func importAvro(cache *avro.SchemaCache, imports []Import, done map[*Schema]bool) error {
 	for _, im := range imports {
 		if im.Schema.Type != Avro {
-			return errs.New(errs.Invalid, "reference %q is no Avro schema", im.Name)
+			return errs.New(errs.Invalid, "reference %q is not an Avro schema", im.Name)
 		}
 		if done[im.Schema] {
 			continue

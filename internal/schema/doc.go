@@ -1,5 +1,5 @@
 // Package schema reads the schemas of records: Avro, JSON Schema and Protobuf, in the forms in which clients of Confluent's
-// Schema Registry write them, tells which texts are the same schema, and which schemas may follow each other.
+// Schema Registry write them, and decides which texts are the same schema and which schemas are compatible.
 //
 // Parse bounds a text (bytes, nesting) before a library sees it, and never loads anything: what a schema refers to comes
 // with it. Follow applies a registry's level to a subject's history, comparing schemas as a reader and a writer within a

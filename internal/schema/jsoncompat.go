@@ -32,7 +32,7 @@ func (c *jsonComparison) allows(reader, writer any) []fault {
 		return nil
 	}
 	if reader == false {
-		return []fault{here("nothing is allowed any more")}
+		return []fault{here("no value is allowed any more")}
 	}
 	r, w := c.follow(c.reader, reader), c.follow(c.writer, writer)
 	if len(r) == 0 {

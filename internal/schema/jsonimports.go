@@ -24,7 +24,7 @@ type jsonImport struct {
 func (m *jsonImports) add(imports []Import, base string) error {
 	for _, im := range imports {
 		if im.Schema.Type != JSON {
-			return errs.New(errs.Invalid, "reference %q is no JSON schema", im.Name)
+			return errs.New(errs.Invalid, "reference %q is not a JSON schema", im.Name)
 		}
 		address := resolveURL(base, im.Name)
 		one := m.byName[im.Name]
@@ -86,7 +86,7 @@ func (m *jsonImports) Load(address string) (any, error) {
 	if one := m.find(address); one != nil {
 		return one.value, nil
 	}
-	return nil, fmt.Errorf("%q is no reference of the schema", address)
+	return nil, fmt.Errorf("%q is not a reference of the schema", address)
 }
 
 // importsKeyword is where a bundle has the schemas that it refers to, by their names.

@@ -191,7 +191,7 @@ type protobufFiles struct {
 func (f *protobufFiles) add(imports []Import) error {
 	for _, im := range imports {
 		if im.Schema.Type != Protobuf {
-			return errs.New(errs.Invalid, "reference %q is no Protobuf schema", im.Name)
+			return errs.New(errs.Invalid, "reference %q is not a Protobuf schema", im.Name)
 		}
 		if f.imports[im.Name] == nil {
 			f.imports[im.Name] = im.Schema

@@ -51,7 +51,7 @@ func compile(text string, sources map[string]string) (protoreflect.FileDescripto
 func importProtobuf(sources map[string]string, imports []Import, depth int) error {
 	for _, im := range imports {
 		if im.Schema.Type != Protobuf {
-			return errs.New(errs.Invalid, "reference %q is no Protobuf schema", im.Name)
+			return errs.New(errs.Invalid, "reference %q is not a Protobuf schema", im.Name)
 		}
 		if _, done := sources[im.Name]; done {
 			continue

@@ -93,7 +93,7 @@ func read(into *Schema, text string) (s *Schema, err error) {
 	case Protobuf:
 		err = s.parseProtobuf()
 	default:
-		err = errs.New(errs.Invalid, "unknown schema type %q: there are AVRO, JSON and PROTOBUF", string(t))
+		err = errs.New(errs.Invalid, "unknown schema type %q: use AVRO, JSON or PROTOBUF", string(t))
 	}
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@
 // ahead of time. What needs the system's package manager (postgresql-15, kcat, a JDK with Maven, python3-venv, Node.js
 // with npm) is only looked for: .ci/run installs it.
 //
-// A component that cannot be had skips the test with the reason and the way to get it. Where CI=true it fails the test
+// A missing component skips the test with the reason and the way to get it. Where CI=true it fails the test
 // instead, so that a green run has really run it. `go test -short` never installs.
 //
 // Disk is an ext4 file system whose power can be cut. It takes root and loop devices, which nobody can install: without them

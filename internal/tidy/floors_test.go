@@ -100,7 +100,7 @@ func TestFloors(t *testing.T) {
 		pkg := strings.TrimPrefix(p.ImportPath, module)
 		floor, column := place(pkg)
 		if floor < 0 {
-			t.Errorf("%s has no place in the floors: see internal/tidy and ARCHITECTURE.md", pkg)
+			t.Errorf("%s has no place in the layers: see internal/tidy and ARCHITECTURE.md", pkg)
 			continue
 		}
 		for _, imp := range p.Imports {

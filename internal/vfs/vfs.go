@@ -1,4 +1,4 @@
-// Package vfs is the seam to files: everything durable is written through an FS, so that a test can give one in memory,
+// Package vfs abstracts the file system: everything durable is written through an FS, so that a test can supply one in memory,
 // one that loses what was not synced at a crash, or one that fails on demand.
 //
 // The interface and its memory, crash and error implementations are Pebble's, which the row store needs anyway; this

@@ -97,7 +97,7 @@ func (x *Index) fences(f *file, r *strideReader) ([]fence, error) {
 			return nil, err
 		}
 		if !validHeader(p, f.state.First) {
-			return nil, f.damage(0, headerSize, errs.New(errs.Corrupt, "it is no header of such a file"))
+			return nil, f.damage(0, headerSize, errs.New(errs.Corrupt, "invalid file header"))
 		}
 		f.checked = true
 	}

@@ -134,19 +134,19 @@ func (a ACL) Check() error {
 	kind, name, found := strings.Cut(a.Principal, ":")
 	switch {
 	case !target || !pattern:
-		return errs.New(errs.Invalid, "ACLs are about a topic, group, cluster or transactional id, by a literal or prefixed name")
+		return errs.New(errs.Invalid, "an ACL must apply to a topic, group, cluster or transactional id, by a literal or prefixed name")
 	case a.Name == "" || len(a.Name) > maxACLField:
-		return errs.New(errs.Invalid, "an ACL is about a name of 1 to %d bytes", maxACLField)
+		return errs.New(errs.Invalid, "an ACL's resource name must have 1 to %d bytes", maxACLField)
 	case a.Resource == Cluster && (a.Pattern != Literal || a.Name != ClusterName && a.Name != wildcard):
 		return errs.New(errs.Invalid, "the cluster's name is %s, not %q", ClusterName, a.Name)
 	case !found || kind == "" || name == "" || len(a.Principal) > maxACLField:
-		return errs.New(errs.Invalid, "a principal is TYPE:NAME, such as User:ann, not %q", a.Principal)
+		return errs.New(errs.Invalid, "a principal must be TYPE:NAME, such as User:ann, not %q", a.Principal)
 	case a.Host == "" || len(a.Host) > maxACLField:
-		return errs.New(errs.Invalid, "an ACL's host is an address, or * for all")
+		return errs.New(errs.Invalid, "an ACL's host must be an address, or * for all")
 	case a.Operation != All && !slices.Contains(Operations[a.Resource], a.Operation):
-		return errs.New(errs.Invalid, "operation %d is none of %s", a.Operation, resourceWords[a.Resource])
+		return errs.New(errs.Invalid, "operation %d does not apply to %s", a.Operation, resourceWords[a.Resource])
 	case a.Permission != Allow && a.Permission != Deny:
-		return errs.New(errs.Invalid, "an ACL allows or denies")
+		return errs.New(errs.Invalid, "an ACL must allow or deny")
 	}
 	return nil
 }

@@ -91,9 +91,9 @@ func FromSalted(m Mechanism, salted, salt []byte, iterations int) (Credential, e
 	case m != ScramSHA256 && m != ScramSHA512:
 		return Credential{}, errs.New(errs.Invalid, "%w: %q", ErrMechanism, m)
 	case iterations < MinIterations || iterations > MaxIterations:
-		return Credential{}, errs.New(errs.Invalid, "%d iterations: a credential has %d to %d", iterations, MinIterations, MaxIterations)
+		return Credential{}, errs.New(errs.Invalid, "%d iterations: a credential must have %d to %d", iterations, MinIterations, MaxIterations)
 	case len(salt) == 0 || len(salt) > maxSalt:
-		return Credential{}, errs.New(errs.Invalid, "a salt of %d bytes: it has 1 to %d", len(salt), maxSalt)
+		return Credential{}, errs.New(errs.Invalid, "a salt of %d bytes: it must have 1 to %d", len(salt), maxSalt)
 	case len(salted) != size:
 		return Credential{}, errs.New(errs.Invalid, "a salted password of %d bytes, want %d for %s", len(salted), size, m)
 	}
@@ -141,7 +141,7 @@ func keyed(m Mechanism, key []byte, text string) []byte {
 // checkUser refuses names that nobody can have. Errors: Invalid.
 func checkUser(name string) error {
 	if name == "" || len(name) > maxUserName || !utf8.ValidString(name) {
-		return errs.New(errs.Invalid, "a user's name has 1 to %d bytes of UTF-8", maxUserName)
+		return errs.New(errs.Invalid, "a user name must have 1 to %d bytes of UTF-8", maxUserName)
 	}
 	return nil
 }

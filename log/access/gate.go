@@ -103,11 +103,11 @@ func (g *Gate) Closed(v Visit) error {
 			WithHint("Start it with --bootstrap-user %s --bootstrap-password-file FILE.", Bootstrap)
 	}
 	if v.Proxy.IsValid() {
-		return errs.SQL(codes.InvalidAuthorizationSpecification, "no user has a password yet, so this server takes nobody by a proxy").
+		return errs.SQL(codes.InvalidAuthorizationSpecification, "no user has a password yet, so this server accepts no logins through a proxy").
 			WithHint("On the server's machine, `miracledb user create %s` sets a password.", Bootstrap)
 	}
-	return errs.SQL(codes.InvalidAuthorizationSpecification, "no user has a password yet, so this server takes nobody from %s", from.Unmap()).
-		WithHint("On the server's machine, `miracledb user create %s` sets a password; --trust %s lets its clients in without one.", Bootstrap, around(from))
+	return errs.SQL(codes.InvalidAuthorizationSpecification, "no user has a password yet, so this server accepts no logins from %s", from.Unmap()).
+		WithHint("On the server's machine, `miracledb user create %s` sets a password; --trust %s accepts its clients without one.", Bootstrap, around(from))
 }
 
 // ErrClear refuses a client without TLS where the Gate is Secure.
@@ -120,7 +120,7 @@ func (s *Snapshot) AnyPassword() bool { return s.passwords }
 // WrongPassword is SQL's and HTTP's word for ErrAuthentication. Errors: 28P01.
 func WrongPassword(name string) error {
 	return errs.SQL(codes.InvalidPassword, "password authentication failed for user %q", name).
-		WithHint("`miracledb user create NAME` makes a user, or gives it a new password.")
+		WithHint("`miracledb user create NAME` creates a user, or sets a new password.")
 }
 
 // around is an address's network as one would write it in --trust.

@@ -216,7 +216,7 @@ func ParseRate(text string) (float64, error) {
 	rate, err := strconv.ParseFloat(text, 64)
 	if err != nil || math.IsNaN(rate) || rate < 0 {
 		return 0, errs.SQL(codes.InvalidParameterValue, "invalid value for parameter %q: %q", StatementsPerSecond, text).
-			WithHint("It is a number of statements a second, or 0 for no limit.")
+			WithHint("Use a number of statements per second, or 0 for no limit.")
 	}
 	return rate, nil
 }

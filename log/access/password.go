@@ -53,9 +53,9 @@ func CheckPassword(text string) error {
 	_, verifier := parseVerifier(text)
 	switch {
 	case text == "":
-		return errs.New(errs.Invalid, "a password is not empty")
+		return errs.New(errs.Invalid, "a password must not be empty")
 	case len(text) > maxPassword || strings.Contains(text, "\x00"):
-		return errs.New(errs.Invalid, "a password has at most %d bytes, and no NUL", maxPassword)
+		return errs.New(errs.Invalid, "a password must have at most %d bytes, and no NUL", maxPassword)
 	case md5Secret.MatchString(text):
 		return errs.New(errs.Invalid, "MD5 secrets are not supported: set the password itself, or a SCRAM-SHA-256 secret")
 	case verifier:

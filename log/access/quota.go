@@ -93,14 +93,14 @@ type QuotaChange struct {
 // Check refuses what no quota can be. Errors: Invalid.
 func (c QuotaChange) Check() error {
 	if c.Entity == (QuotaEntity{}) || len(c.Entity.User) > maxUserName || len(c.Entity.ClientID) > maxUserName {
-		return errs.New(errs.Invalid, "a quota is for a user, a client id, or both, of at most %d bytes", maxUserName)
+		return errs.New(errs.Invalid, "a quota must name a user, a client id, or both, of at most %d bytes", maxUserName)
 	}
 	for key, v := range c.Set {
 		if !slices.Contains(QuotaKeys, key) {
-			return errs.New(errs.Invalid, "there is no quota %q: there are %s", key, strings.Join(QuotaKeys, ", "))
+			return errs.New(errs.Invalid, "unknown quota %q: use one of %s", key, strings.Join(QuotaKeys, ", "))
 		}
 		if v != nil && (math.IsNaN(*v) || math.IsInf(*v, 0) || *v <= 0) {
-			return errs.New(errs.Invalid, "quota %s is to be above zero", key)
+			return errs.New(errs.Invalid, "quota %s must be greater than zero", key)
 		}
 	}
 	return nil

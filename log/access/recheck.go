@@ -9,7 +9,7 @@ import (
 )
 
 // ErrRevoked ends a request whose token or session has ended.
-var ErrRevoked = errs.SQL(codes.InvalidAuthorizationSpecification, "the request's token or session is not valid any more")
+var ErrRevoked = errs.SQL(codes.InvalidAuthorizationSpecification, "the request's token or session is no longer valid")
 
 type recheckKey struct{}
 

@@ -45,8 +45,8 @@ type Token struct {
 }
 
 // ErrToken is why a token lets nobody in: it is unknown, expired or revoked.
-var ErrToken = errs.SQL(codes.InvalidPassword, "this token is not, or no longer, one of this server's").
-	WithHint("`miracledb token create` makes one.")
+var ErrToken = errs.SQL(codes.InvalidPassword, "the token is unknown, expired or revoked").
+	WithHint("`miracledb token create` creates one.")
 
 // CreateToken makes a token of a role and gives its text, which nobody can read again. Errors: 42704, Invalid, Limit.
 func (s *Store) CreateToken(ctx context.Context, role, comment string, lifetime time.Duration) (text string, t Token, err error) {
@@ -56,7 +56,7 @@ func (s *Store) CreateToken(ctx context.Context, role, comment string, lifetime 
 // DeriveToken is CreateToken for a request that the token with the id parent has authenticated. Errors: also ErrToken.
 func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, lifetime time.Duration) (text string, t Token, err error) {
 	if lifetime <= 0 || len(comment) > maxACLField {
-		return "", t, errs.New(errs.Invalid, "a token is for some time from now on, and its comment has at most %d bytes", maxACLField)
+		return "", t, errs.New(errs.Invalid, "a token must expire in the future, and its comment must have at most %d bytes", maxACLField)
 	}
 	now := clock.System{}.Now().UTC().Truncate(time.Second)
 	t = Token{ID: strings.ToLower(rand.Text()[:tokenID]), Made: now, Expires: now.Add(lifetime), Comment: comment, Parent: parent}
@@ -76,7 +76,7 @@ func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, l
 		set := map[string][]byte{}
 		all.removeTokens(set, func(old Token) bool { return !old.holds() || all.RoleByOID(old.Role) == nil })
 		if len(all.tokens)-len(set) >= maxTokens {
-			return nil, errs.New(errs.Limit, "there are %d tokens, and no more may be", maxTokens).WithHint("`miracledb token revoke ID` removes one.")
+			return nil, errs.New(errs.Limit, "the limit of %d tokens is reached", maxTokens).WithHint("`miracledb token revoke ID` removes one.")
 		}
 		value, err := json.Marshal(t)
 		set[tokenPrefix+t.ID] = value

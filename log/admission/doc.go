@@ -1,5 +1,5 @@
-// Package admission is what stands between foreign writers and any Log, and between a Log and those who wait for news: the
-// admission hooks of topics, what a produced batch must hold, and notifications.
+// Package admission holds what every Log does for external producers and waiting readers: the admission hooks of topics, the validation
+// of produced batches, and notifications.
 //
 // It deliberately knows neither how appends are ordered nor where they are kept.
 package admission

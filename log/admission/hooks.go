@@ -168,6 +168,6 @@ func UnknownPartition(p log.Partition) error {
 
 // OutOfRange is the error of a read outside of what a partition keeps.
 func OutOfRange(p log.Partition, offset, start, end int64) error {
-	return errs.New(errs.NotFound, "%w: offset %d of %s partition %d, kept are %d to %d",
+	return errs.New(errs.NotFound, "%w: offset %d of %s partition %d, which has offsets %d to %d",
 		log.ErrOffsetOutOfRange, offset, p.Topic, p.Index, start, end)
 }

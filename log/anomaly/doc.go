@@ -1,4 +1,4 @@
-// Package anomaly checks a history of what clients of a partitioned log did and were told, for the anomalies of Jepsen's
+// Package anomaly checks a history of the requests and responses of a partitioned log's clients, for the anomalies of Jepsen's
 // Kafka workload (jepsen/src/jepsen/tests/kafka.clj): lost writes, aborted reads, inconsistent offsets, duplicates, polls and
 // sends that go back or leave something out, and cycles of dependencies (Adya's G0 and G1c).
 //

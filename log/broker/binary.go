@@ -31,7 +31,7 @@ type decoder struct {
 
 func (d *decoder) fail() {
 	if d.err == nil {
-		d.err = errs.New(errs.Corrupt, "cut short or malformed")
+		d.err = errs.New(errs.Corrupt, "truncated or malformed")
 	}
 	d.p = nil
 }

@@ -122,7 +122,7 @@ func (k *bulk) Flush(ctx context.Context) error {
 // Commit implements log.Bulk.
 func (k *bulk) Commit(a log.Append) (*log.Ticket, error) {
 	if len(k.written) > 0 {
-		return nil, errs.New(errs.Internal, "a bulk is committed that was not flushed")
+		return nil, errs.New(errs.Internal, "a bulk append was committed before it was flushed")
 	}
 	end := ending{id: k.id, producer: k.producer, commit: true, fresh: -1}
 	t, err := k.broker.orderAppend(a, end.decide)

@@ -323,11 +323,11 @@ func (b *Broker) DeleteRecords(ctx context.Context, p log.Partition, before int6
 	case err != nil:
 		return -1, err
 	case p.Topic == log.CatalogTopicID:
-		return -1, errs.New(errs.Denied, "the topic %s is never cut", log.CatalogTopic)
+		return -1, errs.New(errs.Denied, "records of topic %s cannot be deleted", log.CatalogTopic)
 	case before == -1:
 		before = bounds.End
 	case before < 0 || before > bounds.End:
-		return -1, errs.New(errs.NotFound, "%w: offset %d of %s partition %d, kept are %d to %d",
+		return -1, errs.New(errs.NotFound, "%w: offset %d of %s partition %d, which has offsets %d to %d",
 			log.ErrOffsetOutOfRange, before, p.Topic, p.Index, bounds.Start, bounds.End)
 	}
 	if before > bounds.Start {

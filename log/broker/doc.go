@@ -7,11 +7,10 @@
 //	          offsets,     write+sync   see it     commit index,
 //	          Position     (group)                 checkpoints
 //
-// The sequencer holds the state that every ordered append leads to (topics, next offsets, producers) and gives an append
-// its place before it is durable. The committer takes all that waits, writes one journal entry, syncs once and completes
-// the tickets. The durable stage holds the same state as of the durable end, and the newest entries in memory. The
-// flusher writes them behind to segments and commit index; now and then it syncs those, writes a state
-// snapshot and releases the journal files that recovery no longer needs.
+// The sequencer holds the state that every ordered append leads to (topics, next offsets, producers) and orders an append before it is
+// durable. The committer takes all that waits, writes one journal entry, syncs once and completes the tickets. The durable stage holds
+// the same state as of the durable end, and the newest entries in memory. The flusher writes them behind to segments and commit index;
+// now and then it syncs those, writes a state snapshot and releases the journal files that recovery no longer needs.
 //
 // On a member of a cluster the committer proposes its groups to Raft, and entries enter the durable stage when they are committed.
 // A follower decodes the leader's entries into both states, so it can lead at once. Writes go through the handle of one term.

@@ -133,7 +133,7 @@ func TestNoDescriptors(t *testing.T) {
 	}
 	none.Store(true)
 	for deadline := time.Now().Add(time.Minute); n < 60 || denied.Load() == 0; {
-		if err := put(); err != nil && (!errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "no file descriptors")) || time.Now().After(deadline) {
+		if err := put(); err != nil && (!errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "out of file descriptors")) || time.Now().After(deadline) {
 			t.Fatalf("append %d, %d descriptors denied: %v", n, denied.Load(), err)
 		}
 	}

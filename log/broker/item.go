@@ -65,7 +65,7 @@ func (it *item) isAppend() bool { return it.entry.Position.Sequence != 0 }
 // inspect parses the batches of a and checks everything about them that does not depend on the log's state.
 func inspect(a log.Append) (*item, error) {
 	if len(a.Batches) == 0 {
-		return nil, errs.New(errs.Invalid, "an append names at least one partition")
+		return nil, errs.New(errs.Invalid, "an append must name at least one partition")
 	}
 	it := &item{
 		entry: log.Entry{Txn: a.Txn, Batches: a.Batches, Attachment: a.Attachment},

@@ -22,7 +22,7 @@ func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []lo
 		return txns, upTo, damage // mended meanwhile
 	}
 	if err := b.mendAborted(p); err != nil {
-		return nil, from, errs.New(errs.Corrupt, "%w; they cannot be made again: %w", damage, err)
+		return nil, from, errs.New(errs.Corrupt, "%w; they cannot be rebuilt: %w", damage, err)
 	}
 	if topic, ok := b.TopicByID(p.Topic); ok && b.opts.Mended != nil {
 		b.opts.Mended(topic.Name, p.Index, damage)

@@ -96,7 +96,7 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 	}
 	if snap.member != nil && opts.Cluster == nil {
 		return nil, errs.New(errs.Invalid, "%w: %s", ErrMember, dirs.root).
-			WithHint("Start it with --cluster. If the cluster has lost its majority for good, run `miracledb cluster reset` first.")
+			WithHint("Start it with --cluster. If the cluster has lost its majority permanently, run `miracledb cluster reset` first.")
 	}
 	b := assemble(opts, dirs, snap.state, snap.pins)
 	defer func() {
@@ -157,7 +157,7 @@ func checkNoPartitions(fs vfs.FS, dirs directories) error {
 		return fmt.Errorf("log: %w", err)
 	}
 	if len(partitions) > 0 {
-		return errs.New(errs.Corrupt, "the log in %s has data and no state: a restore was cut short, or files are missing", dirs.root).
+		return errs.New(errs.Corrupt, "the log in %s has data and no state: a restore was interrupted, or files are missing", dirs.root).
 			WithHint("Remove the directory and restore again.")
 	}
 	return nil

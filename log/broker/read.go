@@ -200,7 +200,7 @@ func commitsOf(e *log.Entry) (out []log.TxnRange) {
 // readHistory reads entries through the commit index.
 func (b *Broker) readHistory(sequence uint64, maxBytes int) ([]log.Entry, error) {
 	if first, _ := b.commits.Bounds(); sequence < first {
-		return nil, errs.New(errs.NotFound, "%w: append %d is asked, the first kept is %d", log.ErrHistoryThinned, sequence, first)
+		return nil, errs.New(errs.NotFound, "%w: append %d was requested, and the oldest retained is %d", log.ErrHistoryThinned, sequence, first)
 	}
 	got, err := b.commits.Read(sequence, historyAppends)
 	if err != nil {

@@ -115,7 +115,7 @@ func (r *restoring) add(e log.Entry) error {
 	switch {
 	case !r.begun:
 		if p.Epoch == 0 || p.Sequence == 0 {
-			return errs.New(errs.Invalid, "restore: %v is no position of an append", p)
+			return errs.New(errs.Invalid, "restore: %v is not the position of an append", p)
 		}
 		r.begun = true
 		s.epoch, s.epochs, s.sequence = p.Epoch, []epochStart{{p.Epoch, p.Sequence}}, p.Sequence-1
@@ -169,7 +169,7 @@ func (r *restoring) batch(it *item, i int) error {
 	}
 	// Compaction may have taken records, and whole record batches, out.
 	if end := first.BaseOffset + int64(pb.Records); first.BaseOffset < pb.BaseOffset || end > pb.BaseOffset+int64(taken) {
-		return errs.New(errs.Invalid, "batches of offsets %d to %d are said to be at %d", first.BaseOffset, end, pb.BaseOffset)
+		return errs.New(errs.Invalid, "batches of offsets %d to %d are declared to be at %d", first.BaseOffset, end, pb.BaseOffset)
 	}
 	pb.Records = taken
 	if id := it.parts[i].producer.id; id >= r.producerIDs {

@@ -257,7 +257,7 @@ func decodeSnapshot(p []byte) (*snapshot, error) {
 	case version < 1 || version > memberVersion:
 		return nil, errs.New(errs.Unsupported, "snapshot format version %d is newer than this program", version)
 	case binary.BigEndian.Uint32(p[12:]) != crc32.Checksum(p[snapshotHeader:], castagnoli):
-		return nil, errs.New(errs.Corrupt, "CRC does not fit")
+		return nil, errs.New(errs.Corrupt, "CRC mismatch")
 	}
 	d := &decoder{p: p[snapshotHeader:]}
 	inner := &decoder{p: d.take(d.count())}

@@ -52,7 +52,7 @@ func (s *space) forNew() error {
 	if !ok || free >= reserve {
 		return nil
 	}
-	e := errs.New(errs.Unavailable, "a new data directory needs %v free on the volume of %s, where %v are", reserve, s.opts.Dir, free).
+	e := errs.New(errs.Unavailable, "a new data directory needs %v free on the volume of %s, which has %v", reserve, s.opts.Dir, free).
 		WithHint("Free space there, or choose another directory with --data, and start again.")
 	e.State = codes.DiskFull
 	return e
@@ -64,7 +64,7 @@ func (s *space) look() {
 		return
 	}
 	if free < reserve {
-		e := errs.New(errs.Unavailable, "the disk is full: %v are free, and %v are kept for what follows the log", free, reserve).
+		e := errs.New(errs.Unavailable, "the disk is full: %v are free, and %v are reserved for the stores", free, reserve).
 			WithHint("Free space on the volume of %s, or DROP or TRUNCATE a table; no restart is needed.", s.opts.Dir)
 		e.State = codes.DiskFull
 		s.short.Store(e)
@@ -76,8 +76,8 @@ func (s *space) look() {
 // roomError is the error for what noRoom says of err; format has one %w for it.
 func roomError(dir, format string, err error) *errs.Error {
 	if vfs.NoDescriptors(err) {
-		return errs.New(errs.Unavailable, "there are no file descriptors: "+format, err).
-			WithHint("Raise the limit (ulimit -n) or let others close files; no restart is needed.")
+		return errs.New(errs.Unavailable, "out of file descriptors: "+format, err).
+			WithHint("Raise the limit (ulimit -n) or close other files; no restart is needed.")
 	}
 	return errs.New(errs.Unavailable, "the disk is full: "+format, err).
 		WithHint("Free space on the volume of %s; no restart is needed.", dir)

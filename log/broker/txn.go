@@ -32,10 +32,10 @@ func (b *Broker) InitTxn(ctx context.Context, id string, timeout time.Duration, 
 
 func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, current log.TxnProducer) (next log.TxnProducer, err error) {
 	if id == "" || len(id) > maxTxnID {
-		return log.NoProducer, errs.New(errs.Invalid, "a transactional id has 1 to %d bytes", maxTxnID)
+		return log.NoProducer, errs.New(errs.Invalid, "a transactional id must have 1 to %d bytes", maxTxnID)
 	}
 	if timeout <= 0 || timeout > log.MaxTxnTimeout {
-		return log.NoProducer, errs.New(errs.Invalid, "%w: a transaction's timeout of %v, the longest is %v", log.ErrTxnTimeout, timeout, log.MaxTxnTimeout)
+		return log.NoProducer, errs.New(errs.Invalid, "%w: the transaction timeout %v exceeds the maximum of %v", log.ErrTxnTimeout, timeout, log.MaxTxnTimeout)
 	}
 	fresh := int64(-1)
 	for {
@@ -49,7 +49,7 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 				next = t.producer // a retry: of what may not be durable yet
 				return nil, []event{txnChanged{t.txnHeader}}, nil
 			case t == nil && len(s.txns) >= maxTxns:
-				return nil, nil, errs.New(errs.Limit, "there are %d transactional ids, the limit", maxTxns)
+				return nil, nil, errs.New(errs.Limit, "the limit of %d transactional ids is reached", maxTxns)
 			}
 			h := txnHeader{id: id, status: log.TxnEmpty, previous: current, timeout: timeout.Milliseconds(), updated: now}
 			if t != nil {

@@ -212,7 +212,7 @@ func (m *Machine) consumer(g *group, in ConsumerHeartbeat) (*consumer, *Fault) {
 	if in.Epoch == joinEpoch {
 		switch {
 		case c == nil && len(k.order) >= m.options.MaxMembers:
-			return nil, &Fault{groupFull, "the group has as many members as it may have"}
+			return nil, &Fault{groupFull, "the group has reached its maximum size"}
 		case c == nil && k.members[in.Member] != nil:
 			return nil, &Fault{fencedInstance, "member " + in.Member + " is another instance"}
 		case c == nil:

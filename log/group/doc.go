@@ -7,18 +7,18 @@
 // came with. Nothing in here waits, reads a clock or draws a random number: a test is a text of inputs and their effects.
 //
 // A classic group goes Empty → PreparingRebalance (members join) → CompletingRebalance (the leader assigns) → Stable, and back to
-// PreparingRebalance whenever a member comes, goes, or changes what it wants. Each completed join is a new generation;
-// what a member says under an older one is refused.
+// PreparingRebalance whenever a member joins, leaves or changes its subscription. Each completed join is a new generation;
+// a request with an older one is refused.
 //
 //	Empty ──join──▶ PreparingRebalance ──all joined, or time is up──▶ CompletingRebalance ──leader's sync──▶ Stable
 //	  ▲                 ▲   │ nobody is left                               │ join, leave, expiry                │
 //	  └─────────────────┼───┘                                              │                                    │
 //	                    └──────────────────────────────────────────────────┴────────────────────────────────────┘
 //
-// In a consumer group the server assigns (assign.go) and each member says all by heartbeats. Whatever changes who should have
-// what, a member or the topics, makes a new epoch with a target for every member. Each is brought to its target by itself
-// (reconcile.go): asked to give up what it shall not have, which it confirms by what it says that it owns, then given what
-// others have given up, and so moved to the group's epoch. A member that speaks under another epoch than its own is fenced.
+// In a consumer group the server assigns (assign.go) and members communicate only through heartbeats. A change of members or topics
+// starts a new epoch with a target assignment for every member. Each member is reconciled separately (reconcile.go): it is asked to
+// revoke the partitions that it loses, confirms that by reporting what it owns, receives those that others have released, and so reaches
+// the group's epoch. A member that sends another epoch than its own is fenced.
 //
 //	          epoch below the group's                   owns none of it any more
 //	Stable ───────────────────────────▶ revoking ──────────────────────────────────▶ at the group's epoch ──▶ Stable
@@ -29,9 +29,9 @@
 // A commit of offsets is a Store effect: the driver makes the records durable and says so with Stored; only then are the
 // offsets seen by Offset and acknowledged. Load replays them at start.
 //
-// The members are not stored: after a restart they are unknown, and rejoin. A member id is never given twice, so that
-// nothing said under one from before the restart is taken for a new member's. Consumers make their ids themselves and keep them:
-// what they had said before the restart ended with its connection.
+// The members are not stored: after a restart they are unknown, and rejoin. A member id is never assigned twice, so a request from before
+// the restart cannot be mistaken for a new member's. KIP-848 consumers generate and keep their own ids, but their earlier requests ended
+// with their connections.
 //
 // The package deliberately knows no log, no wire format and no connection: log/kafka drives it.
 package group

@@ -3,7 +3,7 @@
 //
 // A journal is a chain of entries over numbered files of one size. Each entry carries a CRC, its term and index,
 // the CRC of the entry before it (the chain), the salt of its file, and
-// the place up to which the journal was synced when the entry was written. The last is what tells a power cut from
+// the place up to which the journal was synced when the entry was written. The last is what distinguishes a power cut from
 // damage: see Open.
 //
 // Files are zero-filled ahead of use and recycled under a new salt, so that in the steady state a sync changes no
@@ -11,7 +11,7 @@
 // file is left only when all of it is synced. So only the last file can have a torn tail.
 //
 // What remains of a failed or torn write is never erased: the next entry overwrites its beginning, and the chain makes
-// whatever valid-looking entry stands behind it unacceptable.
+// whatever valid-looking entry follows it unacceptable.
 //
 // An error of Sync is final: the journal refuses everything after it. A failed Write (disk full) is not:
 // the entry is not in the journal and Write may be tried again.

@@ -77,7 +77,7 @@ func alterEach(config map[string]string, changes []kmsg.IncrementalAlterConfigsR
 			config[c.Name] = *c.Value
 			continue
 		case def.Kind != log.ConfigList:
-			return &fault{kerr.InvalidConfig, "topic config " + c.Name + " is no list: it can be set, not appended to"}
+			return &fault{kerr.InvalidConfig, "topic config " + c.Name + " is not a list: it can be set, not appended to"}
 		}
 		topic := log.Topic{Config: config}
 		list := strings.FieldsFunc(topic.Setting(c.Name), func(r rune) bool { return r == ',' || r == ' ' })
@@ -98,7 +98,7 @@ func (s *Server) alterTopicConfig(ctx context.Context, r *request, kind kmsg.Con
 		if !s.mayCluster(r) {
 			return kerr.ClusterAuthorizationFailed
 		}
-		return &fault{kerr.InvalidRequest, fmt.Sprintf("only the settings of topics and, one by one, of groups can be changed, not those of a %v", kind)}
+		return &fault{kerr.InvalidRequest, fmt.Sprintf("only the settings of topics and of individual groups can be changed, not those of a %v", kind)}
 	}
 	topic, err := s.findTopic(r, name)
 	if err != nil {

@@ -119,7 +119,7 @@ func quotaChange(e *kmsg.AlterClientQuotasRequestEntry) (c access.QuotaChange, e
 			return c, &fault{kerr.UnsupportedVersion, fmt.Sprintf("quotas are for a user or a client-id, not a %q", part.Type)}
 		}
 		if name == "" || *to != "" {
-			return c, &fault{kerr.InvalidRequest, fmt.Sprintf("an entity has one %s with a name", part.Type)}
+			return c, &fault{kerr.InvalidRequest, fmt.Sprintf("an entity must have one %s with a name", part.Type)}
 		}
 		*to = name
 	}

@@ -362,7 +362,7 @@ func (c *conn) answer(ctx, serving context.Context, p pending) error {
 }
 
 // errLast ends a connection after its last answer.
-var errLast = errs.New(errs.Denied, "kafka: that was the last answer")
+var errLast = errs.New(errs.Denied, "kafka: closing after the last response")
 
 func (c *conn) sendAnswer(ctx context.Context, p pending, a answer) error {
 	if a.bare {

@@ -33,14 +33,14 @@ func (s *Server) morePartitions(ctx context.Context, r *request, want *kmsg.Crea
 	}
 	alter := func(t *log.Topic) error {
 		if want.Count <= t.Partitions || want.Count > topicPartitions {
-			return &fault{kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions: it can have more, up to %d", t.Name, t.Partitions, topicPartitions)}
+			return &fault{kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions: the new count must be greater, and at most %d", t.Name, t.Partitions, topicPartitions)}
 		}
 		if want.Assignment != nil && len(want.Assignment) != int(want.Count-t.Partitions) {
 			return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("%d assignments for %d new partitions", len(want.Assignment), want.Count-t.Partitions)}
 		}
 		for _, r := range want.Assignment {
 			if !s.assignable(r.Replicas) {
-				return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("the replicas of a partition are among the nodes %v", s.voters())}
+				return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("the replicas of a partition must be among the nodes %v", s.voters())}
 			}
 		}
 		t.Partitions = want.Count

@@ -26,7 +26,7 @@ func (s *Server) createTopics(ctx context.Context, r *request, q *kmsg.CreateTop
 		t.Topic, t.NumPartitions, t.ReplicationFactor = q.Topics[i].Topic, -1, -1
 		topic, err := log.Topic{}, error(nil)
 		if times[t.Topic] > 1 {
-			err = &fault{kerr.InvalidRequest, "the topic stands in the request more than once"}
+			err = &fault{kerr.InvalidRequest, "the topic appears in the request more than once"}
 		} else if !s.mayCreate(r, t.Topic) {
 			err = kerr.TopicAuthorizationFailed
 		} else {
@@ -78,12 +78,12 @@ func (s *Server) partitionCount(want *kmsg.CreateTopicsRequestTopic) (int32, err
 	n := want.NumPartitions
 	if len(want.ReplicaAssignment) > 0 {
 		if n != -1 || want.ReplicationFactor != -1 {
-			return 0, &fault{kerr.InvalidRequest, "both an assignment of replicas and their number"}
+			return 0, &fault{kerr.InvalidRequest, "a replica assignment and a replication factor cannot be used together"}
 		}
 		seen := make([]bool, len(want.ReplicaAssignment))
 		for _, r := range want.ReplicaAssignment {
 			if r.Partition < 0 || int(r.Partition) >= len(seen) || seen[r.Partition] || !s.assignable(r.Replicas) {
-				return 0, &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("each partition from 0 on has replicas among the nodes %v", s.voters())}
+				return 0, &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("each partition from 0 on must have replicas among the nodes %v", s.voters())}
 			}
 			seen[r.Partition] = true
 		}
@@ -95,7 +95,7 @@ func (s *Server) partitionCount(want *kmsg.CreateTopicsRequestTopic) (int32, err
 		n = 1
 	}
 	if n < 1 || n > topicPartitions {
-		return 0, &fault{kerr.InvalidPartitions, fmt.Sprintf("%d partitions: a topic has 1 to %d", n, topicPartitions)}
+		return 0, &fault{kerr.InvalidPartitions, fmt.Sprintf("%d partitions: a topic must have 1 to %d", n, topicPartitions)}
 	}
 	return n, nil
 }

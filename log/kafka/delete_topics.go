@@ -28,7 +28,7 @@ func (s *Server) deleteTopics(ctx context.Context, r *request, q *kmsg.DeleteTop
 			case topic.Internal:
 				err = &fault{kerr.InvalidTopicException, "topic " + topic.Name + " is internal"}
 			case topic.Name == log.SchemasTopic:
-				err = &fault{kerr.TopicDeletionDisabled, "topic " + topic.Name + " says what the records of other topics mean: delete schemas through the registry"}
+				err = &fault{kerr.TopicDeletionDisabled, "topic " + topic.Name + " defines the records of other topics: delete schemas through the registry"}
 			default:
 				err = s.options.Catalog.DropTopic(ctx, topic)
 			}

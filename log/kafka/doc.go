@@ -10,22 +10,22 @@
 //	              └── all others: decoded request ────▶ queue ──▶ writer: serve, answer
 //
 // Record batches pass through untouched: produce checks each batch's header and CRC and hands the log the very bytes that
-// came in, fetch writes the log's bytes to the socket. What the log has in memory goes by one write; what stands in a segment
+// came in, fetch writes the log's bytes to the socket. What the log has in memory goes by one write; what is in a segment
 // is checked a piece at a time, in the processor's cache, and then sent by the kernel from the file (sendfile), unless the
 // connection is encrypted. Nothing is done per record.
 //
 // Consumer groups are log/group's state machine; coordinator.go drives it, stores committed offsets as records of
 // __consumer_offsets in Kafka's own format, and replays them in Open.
 //
-// Every length that a client writes passes a limit before memory is taken for it: frames grow as their bytes arrive
+// Every length that a client writes is checked against a limit before memory is allocated for it: frames grow as their bytes arrive
 // under a budget of the whole server, and decoding has a budget of its own (frame.go). Bad bytes cost their own
 // connection only.
 //
-// Topics are catalog objects: they are made and dropped through the Catalog of the Options, which gives them ids that are
+// Topics are catalog objects: they are created and dropped through the Catalog of the Options, which gives them ids that are
 // never used twice.
 //
 // Open recovers; Serve owns all goroutines and returns when the last one has ended, so that there is nothing to close.
 //
-// The package deliberately knows no SQL and no schema (a topic's admission hook stands behind
-// Log.Produce), keeps nothing of transactions (they are the log's), and knows no other broker: it is the leader of everything.
+// The package deliberately knows no SQL and no schema (a topic's admission hook runs behind
+// Log.Produce), and keeps no transaction state, which belongs to the log.
 package kafka

@@ -20,7 +20,7 @@ const (
 // expire is expireOffsets for who runs the coordinator.
 func (c *coordinator) expire(ctx context.Context) {
 	if err := c.expireOffsets(ctx); err != nil && ctx.Err() == nil {
-		c.report(errs.New(errs.KindOf(err), "kafka: forgetting offsets that nobody uses, tried again in %v: %w", offsetsCheck, err))
+		c.report(errs.New(errs.KindOf(err), "kafka: expiring unused offsets, retrying in %v: %w", offsetsCheck, err))
 	}
 }
 

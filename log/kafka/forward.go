@@ -87,7 +87,7 @@ func (s *Server) forward(ctx context.Context, r *request, q kmsg.Request) (kmsg.
 		a := q.ResponseKind()
 		return a, a.ReadFrom(body)
 	}
-	return nil, errs.New(errs.Unavailable, "kafka: no leader has taken a forwarded request")
+	return nil, errs.New(errs.Unavailable, "kafka: no leader has accepted a forwarded request")
 }
 
 // remote is the connection of a request that came by another member.
@@ -106,7 +106,7 @@ var forwardable = []kmsg.Key{kmsg.Metadata, kmsg.CreateTopics, kmsg.DeleteTopics
 func (s *Server) Forwarded(ctx context.Context, message []byte) ([]byte, error) {
 	var e envelope
 	if json.Unmarshal(message, &e) != nil || !slices.Contains(forwardable, kmsg.Key(e.Key)) || e.Version < apis[e.Key].min || e.Version > apis[e.Key].max {
-		return nil, errs.New(errs.Invalid, "kafka: the forwarded request is not one that this release takes")
+		return nil, errs.New(errs.Invalid, "kafka: this release does not support the forwarded request")
 	}
 	if s.options.Cluster == nil || !s.options.leads() {
 		return nil, log.ErrNotLeader

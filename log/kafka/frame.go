@@ -217,7 +217,7 @@ func parseHeader(frame []byte) (*request, error) {
 		w.tags()
 	}
 	if w.bad {
-		return nil, errs.New(errs.Invalid, "kafka: a request header is cut short")
+		return nil, errs.New(errs.Invalid, "kafka: a request header is truncated")
 	}
 	r.body = w.b
 	return r, nil

@@ -80,7 +80,7 @@ var groupConfigs = []groupConfig{
 func notHere(name string) string {
 	switch {
 	case strings.HasPrefix(name, "streams."):
-		return name + " is a setting of streams groups (KIP-1071), which are not here: Kafka Streams works with group.protocol=classic"
+		return name + " is a setting of streams groups (KIP-1071), which are not supported: Kafka Streams works with group.protocol=classic"
 	case strings.HasPrefix(name, "errors.deadletterqueue."):
 		return name + " would do nothing: share groups have no dead-letter queue here (KIP-1191)"
 	case strings.HasSuffix(name, ".assignment.interval.ms"), strings.HasSuffix(name, ".assignor.offload.enable"):
@@ -98,7 +98,7 @@ func (s *Server) alterGroupConfig(ctx context.Context, r *request, want *kmsg.In
 		return kerr.GroupAuthorizationFailed
 	}
 	if want.ResourceName == "" {
-		return &fault{kerr.InvalidRequest, "a group has a name"}
+		return &fault{kerr.InvalidRequest, "a group name is required"}
 	}
 	changes := map[string][]byte{}
 	for _, c := range want.Configs {
@@ -113,7 +113,7 @@ func (s *Server) alterGroupConfig(ctx context.Context, r *request, want *kmsg.In
 		case c.Op == kmsg.IncrementalAlterConfigOpDelete:
 			changes[property] = nil
 		case c.Op != kmsg.IncrementalAlterConfigOpSet || c.Value == nil:
-			return &fault{kerr.InvalidConfig, "group config " + c.Name + " can be set to a value, and deleted"}
+			return &fault{kerr.InvalidConfig, "group config " + c.Name + " can only be set or deleted"}
 		default:
 			if err := groupConfigs[i].check(*c.Value); err != nil {
 				return err
@@ -142,7 +142,7 @@ func (g *groupConfig) check(value string) error {
 		ok, want = err == nil && g.least <= n && n <= g.most, fmt.Sprintf("a number from %d to %d", g.least, g.most)
 	}
 	if !ok {
-		return &fault{kerr.InvalidConfig, fmt.Sprintf("group config %s is %s, not %q", g.name, want, value)}
+		return &fault{kerr.InvalidConfig, fmt.Sprintf("group config %s must be %s, not %q", g.name, want, value)}
 	}
 	return nil
 }

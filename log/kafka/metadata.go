@@ -151,9 +151,9 @@ func validTopicName(name string) bool {
 func checkTopicName(name string) error {
 	switch {
 	case !validTopicName(name):
-		return &fault{kerr.InvalidTopicException, "a topic's name has 1 to 249 characters of a-z, A-Z, 0-9, '.', '_' and '-'"}
+		return &fault{kerr.InvalidTopicException, "a topic name must have 1 to 249 characters of a-z, A-Z, 0-9, '.', '_' and '-'"}
 	case strings.HasPrefix(name, "__"):
-		return &fault{kerr.InvalidTopicException, "names that begin with __ are the server's own"}
+		return &fault{kerr.InvalidTopicException, "names that begin with __ are reserved for the server"}
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 		w.tags()
 	}
 	if w.bad {
-		return nil, errs.New(errs.Invalid, "kafka: a Produce request is cut short")
+		return nil, errs.New(errs.Invalid, "kafka: a Produce request is truncated")
 	}
 	return p.finish, nil
 }

@@ -114,7 +114,7 @@ func (c *conn) mayAsk(key int16) error {
 	case key == apiVersionsKey, key == saslHandshakeKey, key == saslAuthenticateKey:
 		return nil
 	case c.identity.mechanism != "":
-		return errs.New(errs.Denied, "kafka: API key %d in the midst of authentication", key)
+		return errs.New(errs.Denied, "kafka: API key %d during authentication", key)
 	case !c.identity.expires.IsZero() && !c.server.options.Clock.Now().Before(c.identity.expires):
 		return errs.New(errs.Denied, "kafka: the session has expired")
 	case c.stranger():
@@ -222,7 +222,7 @@ func (c *conn) authenticate(ctx context.Context, token []byte) (reply []byte, er
 	}
 	principal := access.User(user)
 	if i.bySASL != "" && principal != i.principal {
-		return nil, errs.New(errs.Denied, "%w: a connection stays with its user", access.ErrAuthentication)
+		return nil, errs.New(errs.Denied, "%w: a connection cannot change its user", access.ErrAuthentication)
 	}
 	*i = identity{principal: principal, known: true, bySASL: i.mechanism, role: i.exchange.Role()}
 	if lifetime := c.server.options.SessionLifetime; lifetime > 0 {

@@ -37,7 +37,7 @@ func (s *Server) describeScramCredentials(_ context.Context, _ *request, q *kmsg
 		credentials := current.Credentials(name)
 		switch {
 		case times[name] > 1:
-			r.ErrorCode, r.ErrorMessage = kerr.DuplicateResource.Code, message(fmt.Errorf("user %s stands in the request more than once", name))
+			r.ErrorCode, r.ErrorMessage = kerr.DuplicateResource.Code, message(fmt.Errorf("user %s appears in the request more than once", name))
 		case len(credentials) == 0:
 			r.ErrorCode, r.ErrorMessage = kerr.ResourceNotFound.Code, message(fmt.Errorf("there is no user %q", name))
 		}
@@ -64,9 +64,9 @@ func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.
 		case !known:
 			err = &fault{kerr.UnsupportedSaslMechanism, fmt.Sprintf("mechanism %d is not known", number)}
 		case !s.mayAlterUser(r.principal, user):
-			err = &fault{kerr.ClusterAuthorizationFailed, fmt.Sprintf("only a super user changes the password of %s, which is a superuser in SQL", user)}
+			err = &fault{kerr.ClusterAuthorizationFailed, fmt.Sprintf("only a super user can change the password of %s, which is a superuser in SQL", user)}
 		case seen[one]:
-			err = &fault{kerr.DuplicateResource, fmt.Sprintf("%s of user %s stands in the request more than once", mechanism, user)}
+			err = &fault{kerr.DuplicateResource, fmt.Sprintf("%s of user %s appears in the request more than once", mechanism, user)}
 		}
 		seen[one] = true
 		if _, has := faults[user]; !has || err != nil {

@@ -148,7 +148,7 @@ func (l *left) sent(p []byte, n int) error {
 }
 
 // errChanged ends a connection whose answer cannot be completed: its beginning has been sent.
-var errChanged = errs.New(errs.NotFound, "kafka: records are not as they were when their size was told")
+var errChanged = errs.New(errs.NotFound, "kafka: the records changed after their size was sent")
 
 // sendLeft sends what is left of a buffer, and holds memory only while the client reads.
 func (c *conn) sendLeft(ctx context.Context, r *request, l *left, end time.Time) error {

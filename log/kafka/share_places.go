@@ -128,7 +128,7 @@ func (s *shares) run(ctx context.Context) {
 			busy = s.tick(ctx)
 		case <-check.C:
 			if err := s.sweep(ctx); err != nil && ctx.Err() == nil {
-				s.report(errs.New(errs.KindOf(err), "kafka: forgetting where share groups were in dropped topics, tried again in %v: %w", offsetsCheck, err))
+				s.report(errs.New(errs.KindOf(err), "kafka: removing share group offsets of dropped topics, retrying in %v: %w", offsetsCheck, err))
 			}
 		}
 	}

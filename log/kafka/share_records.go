@@ -81,7 +81,7 @@ func parsePlaceValue(value []byte) (s share.State, err error) {
 	}
 	w.tags()
 	if w.bad {
-		return s, errs.New(errs.Corrupt, "kafka: a share group's snapshot is cut short")
+		return s, errs.New(errs.Corrupt, "kafka: a share group's snapshot is truncated")
 	}
 	return s, nil
 }

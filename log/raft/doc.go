@@ -5,7 +5,7 @@
 // have lost entries. A Node drives one core with a journal, connections and a Machine, and the simulation in the tests drives several.
 //
 // An entry reaches the Machine when it is committed and synced locally. A commit costs each member one sync, and the leader sends while
-// it syncs. A member that lacks entries which the leader has released is told so, and its caller installs a clone.
+// it syncs. A member that lacks entries which the leader has released is notified, and its caller installs a clone.
 //
 // DESIGN.md has the files and the reasons. The package deliberately knows nothing of what an entry or a clone holds.
 package raft

@@ -33,4 +33,4 @@ func notYet(format string, args ...any) *errs.Error {
 }
 
 // MajorityHint says what to do about a cluster without a leader.
-const MajorityHint = "A majority of the voters must run and reach each other. If a majority is lost for good, stop a survivor and run `miracledb cluster reset` on its directory."
+const MajorityHint = "A majority of the voters must run and reach each other. If a majority is lost permanently, stop a survivor and run `miracledb cluster reset` on its directory."

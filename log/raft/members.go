@@ -105,7 +105,7 @@ func (c *core) decide(e *pb.Entry) bool {
 	var m membership
 	cc := &pb.ConfChangeV2{}
 	if proto.Unmarshal(e.GetData(), cc) != nil || json.Unmarshal(cc.GetContext(), &m) != nil {
-		c.failure = errs.New(errs.Corrupt, "journal entry %d is no valid list of members", e.GetIndex())
+		c.failure = errs.New(errs.Corrupt, "journal entry %d is not a valid list of members", e.GetIndex())
 		return false
 	}
 	if c.raft != nil {

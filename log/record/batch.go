@@ -83,7 +83,7 @@ func (b *Batch) LastSequence() int32 {
 // of which only the beginning is there. Bytes is set only when the whole batch is in p. Errors are ErrCorruptBatch.
 func ParseHeader(p []byte) (Batch, error) {
 	if len(p) < HeaderSize {
-		return Batch{}, corrupt("%d bytes are no batch header", len(p))
+		return Batch{}, corrupt("%d bytes are too few for a batch header", len(p))
 	}
 	be := binary.BigEndian
 	b := Batch{
@@ -128,7 +128,7 @@ func Parse(p []byte) (b Batch, rest []byte, err error) {
 		return Batch{}, nil, err
 	}
 	if b.Bytes == nil {
-		return Batch{}, nil, corrupt("cut short: %d of %d bytes", len(p), Size(p))
+		return Batch{}, nil, corrupt("truncated: %d of %d bytes", len(p), Size(p))
 	}
 	want := binary.BigEndian.Uint32(b.Bytes[atCRC:])
 	if got := crc32.Checksum(b.Bytes[atAttributes:], castagnoli); got != want {
@@ -141,7 +141,7 @@ func Parse(p []byte) (b Batch, rest []byte, err error) {
 func ParseUnverified(p []byte) (b Batch, rest []byte, err error) {
 	b, err = ParseHeader(p)
 	if err == nil && b.Bytes == nil {
-		err = corrupt("cut short: %d of %d bytes", len(p), Size(p))
+		err = corrupt("truncated: %d of %d bytes", len(p), Size(p))
 	}
 	if err != nil {
 		return b, nil, err

@@ -106,7 +106,7 @@ func decompress(dst []byte, c Codec, p []byte) ([]byte, error) {
 	}
 	switch {
 	case err == errBomb:
-		return dst, errs.New(errs.Limit, "%w: the %s batch of %d bytes unfolds to more than %v", log.ErrTooLarge, c, len(p), limit.Decompressed)
+		return dst, errs.New(errs.Limit, "%w: the %s batch of %d bytes decompresses to more than %v", log.ErrTooLarge, c, len(p), limit.Decompressed)
 	case err != nil:
 		return dst, corrupt("%s: %v", c, err)
 	}
@@ -133,7 +133,7 @@ func (b *Batch) ValidateFrame() error {
 	frame := b.Bytes[HeaderSize:]
 	switch {
 	case len(frame) < lz4DescriptorWithoutSizes || binary.LittleEndian.Uint32(frame) != lz4Magic:
-		return invalid("the records are no lz4 frame")
+		return invalid("the records are not an lz4 frame")
 	case frame[4]&lz4FlagsMask != lz4Flags || frame[5]&lz4BlockMask != lz4Block:
 		return invalid("the lz4 frame has dependent blocks, a dictionary or block sizes that Kafka's clients cannot read (flags %02x %02x)", frame[4], frame[5])
 	}

@@ -9,9 +9,9 @@ import (
 // Content is a record's key and value inside JSON, so that each comes back as it was; only the spaces of JSON may differ.
 type Content struct {
 	Key         *string         `json:"key" required:"false"`
-	KeyBinary   []byte          `json:"key_base64,omitempty" doc:"the key when it is no text" encoding:"base64"`
+	KeyBinary   []byte          `json:"key_base64,omitempty" doc:"the key, if it is not text" encoding:"base64"`
 	Value       json.RawMessage `json:"value" required:"false" doc:"the value where it is JSON; else a string of its text, also where that is itself a JSON string or null; null: a tombstone"`
-	ValueBinary []byte          `json:"value_base64,omitempty" doc:"the value when it is no text" encoding:"base64"`
+	ValueBinary []byte          `json:"value_base64,omitempty" doc:"the value, if it is not text" encoding:"base64"`
 }
 
 // NewContent keeps key and value as long as it is used; nil is Kafka's null.

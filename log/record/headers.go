@@ -58,7 +58,7 @@ func ParseHeaders(object map[string]any) ([]Header, error) {
 			case string:
 				h.Value = unreadable(v)
 			default:
-				return nil, errs.New(errs.Invalid, "header %q: a value is a string or null, or a list of those", name)
+				return nil, errs.New(errs.Invalid, "header %q: a value must be a string, null, or a list of those", name)
 			}
 			out = append(out, h)
 		}

@@ -65,7 +65,7 @@ func (it *Iterator) Next() bool {
 	}
 	size, n := binary.Varint(it.rest)
 	if n <= 0 || size < 0 || size > int64(len(it.rest)-n) {
-		it.err = corrupt("record with %d more to come is cut short", it.left)
+		it.err = corrupt("record with %d more to come is truncated", it.left)
 		return false
 	}
 	body := it.rest[n : n+int(size)]

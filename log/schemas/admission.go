@@ -81,7 +81,7 @@ func (s *Store) validate(ctx context.Context, t *log.Topic, batches []byte) erro
 		}
 	}
 	if len(refused) > 0 {
-		return errs.New(errs.Constraint, "topic %s wants records with a schema: %w", t.Name, refused)
+		return errs.New(errs.Constraint, "topic %s requires records with a schema: %w", t.Name, refused)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (s *Store) reason(ctx context.Context, t *log.Topic, p part, b []byte) (str
 		}
 		name := recordName(c, payload)
 		if name == "" {
-			return fmt.Sprintf("names schema id %d, which is of no named record", id), nil
+			return fmt.Sprintf("names schema id %d, which is not a named record", id), nil
 		}
 		subject = name
 		if p.strategy == log.SubjectOfTopicAndRecord {

@@ -301,7 +301,7 @@ func (s *state) propose(name string, p *Proposal, refs []Reference, x *schema.Sc
 			last = sub.versions[len(sub.versions)-1].Number
 		}
 		if last == math.MaxInt32 {
-			return nil, refuse(CodeOperationNotPermitted, "Subject %s has a version %d: there is no number after it", name, last)
+			return nil, refuse(CodeOperationNotPermitted, "Subject %s has reached the highest version, %d", name, last)
 		}
 		number = last + 1
 	} else if s.version(name, number) != nil {

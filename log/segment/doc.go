@@ -2,16 +2,15 @@
 // are named by their first offset.
 //
 // A Store is written behind the journal, from memory, by one goroutine (Append, Flush), and synced before the journal
-// that holds the same bytes is given up (Sync). Until then a crash may leave anything in the files; recovery opens the
-// Store at a State that was synced and writes again what came after. Files are therefore never cut: what is behind the
-// State's size is not there.
+// that holds the same bytes is released (Sync). Until then a crash may leave anything in the files; recovery opens the
+// Store at a State that was synced and writes again what came after. Files are therefore never truncated: bytes beyond the State's size are ignored.
 //
-// Beside each file of batches stands a sparse index: one entry about every IndexInterval bytes, or every SequenceStride
+// Each file of batches has a sparse index: one entry about every IndexInterval bytes, or every SequenceStride
 // appends of the whole log, with the file position, the highest timestamp before it, and the sequence of the append. So
 // it answers three questions: where is an offset, which is the first record at or after a time, and around which append
 // was an offset written.
 //
-// The aborted transactions that ended in the partition stand beside, in the same life (package aborted).
+// The aborted transactions that ended in the partition are stored with it, and share its lifecycle (package aborted).
 //
 // Every batch read is checked by its CRC: a mismatch is errs.Corrupt with the file and the range.
 //

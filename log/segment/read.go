@@ -387,7 +387,7 @@ func (s *Store) Check(found func(error), visit func(record.Batch)) {
 				if errs.Is(err, errs.Corrupt) {
 					format = "segment index %s is damaged in %w (it can be rebuilt)"
 				}
-				found(errs.New(errs.Corrupt, format, f.indexName(), err).WithHint("No record is lost: the server makes the index from the records."))
+				found(errs.New(errs.Corrupt, format, f.indexName(), err).WithHint("No record is lost: the server rebuilds the index from the records."))
 			}
 		}
 		f.mu.Unlock()

@@ -1,5 +1,4 @@
-// Package topics is what every Log makes of the records of its catalog topic: which topics there are, and which changes
-// of them an append may ask for.
+// Package topics interprets the records of a Log's catalog topic: which topics exist, and which changes to them an append may request.
 //
-// It is a plain data structure: no lock, no file. It deliberately knows neither offsets nor who stores the records.
+// It is a plain data structure: no lock, no file. It deliberately knows neither offsets nor where the records are stored.
 package topics

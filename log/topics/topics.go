@@ -92,7 +92,7 @@ func (o *Overlay) Check(r *log.TopicRecord) error {
 	}
 	switch {
 	case !topicName.MatchString(r.Name) || r.Name == "." || r.Name == "..":
-		return errs.New(errs.Invalid, "%w: %q is no topic name: 1 to 249 of a-z, A-Z, 0-9, '.', '_', '-'", log.ErrInvalidTopic, r.Name)
+		return errs.New(errs.Invalid, "%w: invalid topic name %q: use 1 to 249 of a-z, A-Z, 0-9, '.', '_', '-'", log.ErrInvalidTopic, r.Name)
 	case !holder.IsZero() && holder != id:
 		return errs.New(errs.Exists, "%w: %q", log.ErrTopicExists, r.Name)
 	case r.Partitions < 1 || r.Partitions > maxPartitions:
@@ -133,7 +133,7 @@ func (o *Overlay) Topic(id log.TopicID) *log.Topic {
 func ParseID(text string) (id log.TopicID, err error) {
 	n, err := hex.Decode(id[:], []byte(text[:min(len(text), 2*len(id))]))
 	if err != nil || n != len(id) || len(text) != 2*len(id) || id.IsZero() {
-		return log.TopicID{}, errs.New(errs.Invalid, "%w: %q is no topic id: want 32 hex digits", log.ErrInvalidTopic, text)
+		return log.TopicID{}, errs.New(errs.Invalid, "%w: invalid topic id %q: want 32 hex digits", log.ErrInvalidTopic, text)
 	}
 	return id, nil
 }

@@ -72,7 +72,7 @@ func (c *Circuit) Restore(in io.Reader) error {
 	r := bufio.NewReaderSize(in, 256<<10)
 	start := make([]byte, len(magic)+1)
 	if _, err := io.ReadFull(r, start); err != nil || string(start[:len(magic)]) != magic {
-		return errs.New(errs.Corrupt, "this is no circuit's checkpoint")
+		return errs.New(errs.Corrupt, "not a circuit checkpoint")
 	}
 	if v := start[len(magic)]; v != formatVersion {
 		return errs.New(errs.Conflict, "a circuit's checkpoint of format %d, want %d", v, formatVersion)
@@ -84,7 +84,7 @@ func (c *Circuit) Restore(in io.Reader) error {
 		return err
 	}
 	if plan != c.plan {
-		return errs.New(errs.Conflict, "the checkpoint is of another plan of the view")
+		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
 	position, err := delta.DecodePosition(at)
 	if err != nil {
@@ -100,7 +100,7 @@ func (c *Circuit) Restore(in io.Reader) error {
 		}
 	}
 	if _, err := r.ReadByte(); err != io.EOF {
-		return errs.New(errs.Corrupt, "a circuit's checkpoint has bytes behind its end")
+		return errs.New(errs.Corrupt, "a circuit's checkpoint has trailing bytes")
 	}
 	c.position, c.broken = position, nil
 	return nil

@@ -4,14 +4,14 @@
 //	Expand                   no state: any number of rows for each row
 //	Join                     inner, left, right, full, semi and anti; equal keys and a condition
 //	Aggregate                counts, sums, extremes, folds per group; DISTINCT and FILTER
-//	Multiplicity             DISTINCT, UNION, INTERSECT, EXCEPT: a function of how often a row stands in each input
+//	Multiplicity             DISTINCT, UNION, INTERSECT, EXCEPT: a function of how often a row occurs in each input
 //	TopK                     the first rows of each group in an order: LIMIT, DISTINCT ON, row_number() <= k
 //	AsOf                     each left row with the next right row of its key in an order
 //	Regroup                  any function of a group, run again for the groups, or the parts of them, that a tick touches
 //	Constant                 rows that are there from the first tick on
 //	Recompute                a whole query again each tick, and the difference
 //
-// An operator gets its input as it is, with weights not added up, and gives a batch in which it has added up what it could
+// An operator gets its input as it is, with weights not added up, and returns a batch in which it has added up what it could
 // cheaply. Rows of a table that are inserted and deleted within one tick may come in any order: weights may be below zero
 // in between, at the end of a tick never.
 //

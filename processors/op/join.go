@@ -442,7 +442,7 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 
 // CheckJoinRows fails when one operator has made too many rows in one tick.
 func CheckJoinRows(n int) error {
-	return limit.Check("the number of rows that a join of a materialized view makes from one change", int64(n), maxJoinRows)
+	return limit.Check("the number of rows that a join of a materialized view produces from one change", int64(n), maxJoinRows)
 }
 
 // Size implements processors.Stateful.

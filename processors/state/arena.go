@@ -162,7 +162,7 @@ func (a *Arena) Restore(r *Reader) {
 		}
 		if len(c) < size { // the rest of the chunk being filled
 			if size > chunkSize {
-				r.fail("a chunk of %d bytes is cut short", size)
+				r.fail("a chunk of %d bytes is truncated", size)
 				return
 			}
 			c = append(make([]byte, 0, size), c...)[:size]

@@ -135,7 +135,7 @@ func (r *Reader) read(b []byte) bool {
 		return false
 	}
 	if _, err := io.ReadFull(r.r, b); err != nil {
-		r.fail("cut short: %w", err)
+		r.fail("truncated: %w", err)
 		return false
 	}
 	_, _ = r.sum.Write(b)
@@ -149,7 +149,7 @@ func (r *Reader) Uint(limit uint64) uint64 {
 	}
 	u := binary.LittleEndian.Uint64(r.b[:])
 	if u > limit {
-		r.fail("%d where at most %d can stand", u, limit)
+		r.fail("%d exceeds the maximum of %d", u, limit)
 		return 0
 	}
 	return u
@@ -188,7 +188,7 @@ func (r *Reader) Close() error {
 	}
 	want := r.sum.Sum64()
 	if _, err := io.ReadFull(r.r, r.b[:]); err != nil {
-		r.fail("cut short: %w", err)
+		r.fail("truncated: %w", err)
 	} else if binary.LittleEndian.Uint64(r.b[:]) != want {
 		r.fail("checksum mismatch")
 	}

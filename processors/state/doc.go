@@ -16,5 +16,5 @@
 // A state that outgrows its addresses (32 GiB of bytes or 2^32-2 entries in one structure) panics with an errs.Limit error,
 // which the circuit's tick turns into its own error.
 //
-// The package deliberately knows neither weights' meaning nor what a row is made for.
+// The package deliberately knows neither what weights mean nor what a row is used for.
 package state

@@ -317,7 +317,7 @@ func (o *Ordered) Restore(r *Reader) {
 			switch {
 			case c == 0:
 			case int(c) >= len(o.nodes), parents[c], priority(c) > priority(uint32(i)), c == uint32(i):
-				r.fail("an ordered multiset is no tree")
+				r.fail("an ordered multiset is not a tree")
 				return
 			default:
 				parents[c] = true

@@ -245,7 +245,7 @@ func (t *Table) Restore(r *Reader) {
 		return
 	}
 	if len(t.entries)%entrySize != 0 {
-		r.fail("a table's entries are cut short")
+		r.fail("a table's entries are truncated")
 		return
 	}
 	used := 0

@@ -43,7 +43,7 @@ func same(got, want [][]string, keys int) error {
 	for _, row := range got {
 		other, ok := wanted[strings.Join(row[:keys], "\x00")]
 		if !ok {
-			return fmt.Errorf("row %v is not wanted, or twice there", row)
+			return fmt.Errorf("row %v is unexpected or duplicated", row)
 		}
 		for i := keys; i < len(row); i++ {
 			if !sameValue(row[i], other[i]) {

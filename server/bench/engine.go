@@ -158,7 +158,7 @@ func onFreshServer(ctx context.Context, pprof string, f func(*server, *pgx.Conn)
 		err = f(s, conn)
 	}
 	if err != nil {
-		return fmt.Errorf("%w\nthe server's last words: %s", err, s.output.String())
+		return fmt.Errorf("%w\nthe server's last output: %s", err, s.output.String())
 	}
 	return nil
 }

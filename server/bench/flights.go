@@ -128,7 +128,7 @@ func Flights(ctx context.Context, o FlightsOptions) (*Result, error) {
 	asAvro := func(ctx context.Context) error { return r.asAvro(ctx, filepath.Join(dir, "avro")) }
 	for _, step := range []func(context.Context) error{define, r.ingest, r.restart, r.groupBy, r.latency, r.finish, overKafka, asAvro} {
 		if err := step(ctx); err != nil {
-			return nil, fmt.Errorf("%w\nthe server's last words: %s", err, r.server.output.String())
+			return nil, fmt.Errorf("%w\nthe server's last output: %s", err, r.server.output.String())
 		}
 	}
 	return &r.result, nil
@@ -180,7 +180,7 @@ func (r *flightsRun) defineAs(ctx context.Context, format string) (err error) {
 	}
 	file, err := os.Open(r.o.AirportsFile)
 	if err != nil {
-		return errs.New(errs.NotFound, "%w", err).WithHint("The views join airports.csv, which is looked for beside the flights.")
+		return errs.New(errs.NotFound, "%w", err).WithHint("The views join airports.csv, which must be in the same directory as the flights.")
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	if _, err := r.conn.PgConn().CopyFrom(ctx, file, `COPY airports FROM STDIN (FORMAT csv, HEADER)`); err != nil {

@@ -97,7 +97,7 @@ func findFlightColumns(schema *parquet.Schema) (c flightColumns, err error) {
 	}
 	date, _ := schema.Lookup("date")
 	if t := date.Node.Type().LogicalType(); t == nil || !isMicros(t.Value) {
-		return c, errors.New("its column date is no timestamp in microseconds")
+		return c, errors.New("its column date is not a timestamp in microseconds")
 	}
 	return c, nil
 }
@@ -120,7 +120,7 @@ func (e *events) add(r parquet.Row, c flightColumns, encode flightEncoder) error
 	}
 	origin, destination := r[c.origin].ByteArray(), r[c.destination].ByteArray()
 	if !isCode(origin) || !isCode(destination) {
-		return errs.New(errs.Invalid, "row %d: %q to %q are no airport codes", e.count, origin, destination)
+		return errs.New(errs.Invalid, "row %d: %q to %q are not airport codes", e.count, origin, destination)
 	}
 	b := encode(e.pieces[last], r, c)
 	e.pieces[last] = b

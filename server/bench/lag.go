@@ -157,7 +157,7 @@ func (l *lagging) take(answer []byte, at time.Time, next int64) (int64, error) {
 		}
 		for ; next <= b.LastOffset(); next++ {
 			if next >= int64(len(l.sent)) {
-				return 0, errs.New(errs.Corrupt, "offset %d came of %d records", next, len(l.sent))
+				return 0, errs.New(errs.Corrupt, "received offset %d of %d records", next, len(l.sent))
 			}
 			l.had = append(l.had, at)
 		}

@@ -43,7 +43,7 @@ func (o LogOptions) Validate() error {
 	}
 	for _, name := range o.Parts {
 		if !slices.Contains(LogParts(), name) {
-			faults = append(faults, errs.New(errs.Invalid, "--parts: there is no %q; there are %s", name, strings.Join(LogParts(), ", ")))
+			faults = append(faults, errs.New(errs.Invalid, "--parts: unknown part %q; choose from %s", name, strings.Join(LogParts(), ", ")))
 		}
 	}
 	return errors.Join(faults...)
@@ -167,7 +167,7 @@ func Log(ctx context.Context, o LogOptions) (*Result, error) {
 	}
 	for _, step := range steps {
 		if err := step(b, ctx); err != nil {
-			return b.result, fmt.Errorf("%w\nthe server's last words: %s", err, own.output.String())
+			return b.result, fmt.Errorf("%w\nthe server's last output: %s", err, own.output.String())
 		}
 	}
 	b.result.PeakRSS = own.memory.peakMiB()

@@ -41,7 +41,7 @@ func TestSame(t *testing.T) {
 		{[][]string{{"a", "1", "0.333333333333333"}, {"b", "2", "0.0"}}, "want"},
 		{[][]string{{"a", "1", "0.333333333333333"}}, "1 rows"},
 		{[][]string{{"a", "1", "0.333333333333333"}, {"a", "1", "0.333333333333333"}}, "twice"},
-		{[][]string{{"a", "1", "0.333333333333333"}, {"c", "2", ""}}, "not wanted"},
+		{[][]string{{"a", "1", "0.333333333333333"}, {"c", "2", ""}}, "unexpected"},
 	} {
 		err := same(c.got, want, 1)
 		if (err == nil) != (c.fault == "") || err != nil && !strings.Contains(err.Error(), c.fault) {

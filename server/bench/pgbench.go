@@ -256,7 +256,7 @@ var (
 func parsePgbench(summary []byte, dir string) (r pgbenchRun, err error) {
 	m := tpsLine.FindSubmatch(summary)
 	if m == nil {
-		return r, errs.New(errs.Internal, "pgbench said no tps:\n%s", summary)
+		return r, errs.New(errs.Internal, "pgbench printed no tps:\n%s", summary)
 	}
 	if r.tps, err = strconv.ParseFloat(string(m[1]), 64); err != nil {
 		return r, err

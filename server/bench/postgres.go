@@ -31,7 +31,7 @@ type postgres struct {
 // startPostgres makes a cluster in a directory of its own and starts it. Close it.
 func startPostgres(ctx context.Context, settings ...string) (_ *postgres, err error) {
 	if _, err := os.Stat(filepath.Join(postgresBin, "postgres")); err != nil {
-		return nil, errs.New(errs.Unavailable, "PostgreSQL 15, the peer, is not there: %w", err).WithHint("apt-get install postgresql-15")
+		return nil, errs.New(errs.Unavailable, "PostgreSQL 15, the peer, is not installed: %w", err).WithHint("apt-get install postgresql-15")
 	}
 	attributes, owner, err := unprivileged()
 	if err != nil {

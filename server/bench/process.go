@@ -157,7 +157,7 @@ func freeAddresses(n int) (found []string, err error) {
 func until(ctx context.Context, what string, holds func() bool) error {
 	for began := time.Now(); !holds(); {
 		if !clock.Sleep(ctx, 20*time.Millisecond) || time.Since(began) > readyTimeout {
-			return errs.New(errs.Unavailable, "waited %v in vain for %s", time.Since(began).Round(time.Second), what)
+			return errs.New(errs.Unavailable, "timed out after %v waiting for %s", time.Since(began).Round(time.Second), what)
 		}
 	}
 	return nil

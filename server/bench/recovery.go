@@ -90,7 +90,7 @@ func (r *recovering) run(ctx context.Context, data string) error {
 }
 
 func (r *recovering) lastWords(err error) error {
-	return fmt.Errorf("%w\nthe server's last words: %s", err, r.server.output.String())
+	return fmt.Errorf("%w\nthe server's last output: %s", err, r.server.output.String())
 }
 
 func (r *recovering) broker() *broker {

@@ -48,7 +48,7 @@ func besidePostgres(ctx context.Context, pprof string, run func(sides [2]*side, 
 	}
 	defer func() { _ = theirs.conn.Close(ctx) }()
 	if err := run([2]*side{ours, theirs}, dir); err != nil {
-		return fmt.Errorf("%w\nthe server's last words: %s", err, own.output.String())
+		return fmt.Errorf("%w\nthe server's last output: %s", err, own.output.String())
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func TPCH(ctx context.Context, o TPCHOptions) (*Result, error) {
 		err = r.measure(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\nthe server's last words: %s", err, s.output.String())
+		return nil, fmt.Errorf("%w\nthe server's last output: %s", err, s.output.String())
 	}
 	r.result.PeakRSS = s.memory.peakMiB()
 	return &r.result, nil

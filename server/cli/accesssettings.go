@@ -15,11 +15,11 @@ func (e setting) parseAccess(c *node.Config) (err error) {
 	switch e.Name {
 	case "secure":
 		if c.Secure, err = strconv.ParseBool(e.Value); err != nil {
-			return usage{fmt.Errorf("--secure is true or false, not %q", e.Value)}
+			return usage{fmt.Errorf("--secure must be true or false, not %q", e.Value)}
 		}
 	case "pprof":
 		if c.Secure && e.Value != "" {
-			return usage{fmt.Errorf("--secure does not go with --pprof, which has neither TLS nor credentials")}
+			return usage{fmt.Errorf("--secure cannot be used with --pprof, which has neither TLS nor credentials")}
 		}
 	case "trust":
 		c.Trust, err = e.networks()
@@ -53,7 +53,7 @@ func (e setting) networks() (list []netip.Prefix, _ error) {
 			p, err = netip.PrefixFrom(a, a.BitLen()), nil
 		}
 		if err != nil {
-			return nil, usage{fmt.Errorf("--%s %q is no network such as 192.168.1.0/24", e.Name, one)}
+			return nil, usage{fmt.Errorf("--%s %q is not a network such as 192.168.1.0/24", e.Name, one)}
 		}
 		list = append(list, p.Masked())
 	}

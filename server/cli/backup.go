@@ -24,7 +24,7 @@ import (
 )
 
 func newBackup() *cobra.Command {
-	return parent("backup", "Make, list, verify and prune backups", newBackupCreate(), newBackupList(), newBackupVerify(), newBackupPrune(),
+	return parent("backup", "Create, list, verify and prune backups", newBackupCreate(), newBackupList(), newBackupVerify(), newBackupPrune(),
 		newBackupHolds(), newBackupForget())
 }
 
@@ -58,9 +58,9 @@ func newBackupCreate() *cobra.Command {
 	var full bool
 	cmd := &cobra.Command{
 		Use:   "create",
-		Short: "Make a backup",
+		Short: "Create a backup",
 		Long: `create copies a snapshot and the log to a repository. It writes only what has changed since the newest backup there. A running
-server is asked over HTTP and writes to the repository itself; with --data a stopped server's directory is read.`,
+server receives the request over HTTP and writes to the repository itself. --data reads a stopped server's directory instead.`,
 		Example: "  miracledb backup create --repo file:///var/backups/miracledb\n  miracledb backup create --repo /mnt/backups --data /var/lib/miracledb",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -89,7 +89,7 @@ server is asked over HTTP and writes to the repository itself; with --data a sto
 	addRepoFlag(cmd)
 	addDataFlags(cmd)
 	addServerFlag(cmd)
-	cmd.Flags().BoolVar(&full, "full", false, "read the whole log again and write every block anew, which repairs damaged ones")
+	cmd.Flags().BoolVar(&full, "full", false, "read the whole log again and rewrite every block, which repairs damaged ones")
 	return cmd
 }
 
@@ -97,7 +97,7 @@ server is asked over HTTP and writes to the repository itself; with --data a sto
 func stopped(cmd *cobra.Command) (bool, error) {
 	offline := cmd.Flags().Changed("data")
 	if offline && cmd.Flags().Changed("server") {
-		return false, usage{fmt.Errorf("--data is for a stopped server, --server for a running one: give one of them")}
+		return false, usage{fmt.Errorf("--data and --server cannot be used together: --data is for a stopped server, --server for a running one")}
 	}
 	return offline, nil
 }
@@ -151,7 +151,7 @@ func backupRunning(cmd *cobra.Command, repo string, full bool, p *progress) (*ba
 	for lines.Scan() {
 		var e doorhttp.BackupEvent
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
-			return nil, errs.New(errs.Internal, "%s answers with no JSON lines: %w", server, err)
+			return nil, errs.New(errs.Internal, "the response of %s is not JSON lines: %w", server, err)
 		}
 		switch {
 		case e.Backup != nil:
@@ -161,8 +161,8 @@ func backupRunning(cmd *cobra.Command, repo string, full bool, p *progress) (*ba
 		}
 		p.set("backing up, appends", e.Done, e.Total)
 	}
-	return nil, errs.New(errs.Unknown, "%s went away before the backup ended: %w", server, errors.Join(lines.Err(), io.ErrUnexpectedEOF)).
-		WithHint("`miracledb backup list` shows whether it is there.")
+	return nil, errs.New(errs.Unknown, "the connection to %s was lost before the backup ended: %w", server, errors.Join(lines.Err(), io.ErrUnexpectedEOF)).
+		WithHint("`miracledb backup list` shows whether it was created.")
 }
 
 func post(ctx context.Context, url string, body []byte) (*http.Response, error) {
@@ -195,7 +195,7 @@ func refusal(server string, resp *http.Response) error {
 	e := errs.New(errs.Invalid, "%s", told.Detail)
 	e.Hint = told.Hint
 	if resp.StatusCode == http.StatusUnauthorized {
-		e.Hint = "Come in as a user: --user NAME with --password-file FILE, or MIRACLEDB_USER with MIRACLEDB_PASSWORD, or MIRACLEDB_TOKEN."
+		e.Hint = "Authenticate with --user NAME and --password-file FILE, with MIRACLEDB_USER and MIRACLEDB_PASSWORD, or with MIRACLEDB_TOKEN."
 	}
 	for _, d := range told.Errors {
 		if d.Location == "hint" {
@@ -309,7 +309,7 @@ func tellVerified(cmd *cobra.Command, repo string, r *backup.Report) error {
 	}
 	if err == nil && len(r.Faults) > 0 {
 		return errs.New(errs.Corrupt, "%s is damaged in %s", repo, plural(len(r.Faults), "place")).
-			WithHint("`miracledb backup create --full` writes again what the log still has.")
+			WithHint("`miracledb backup create --full` rewrites what the log still has.")
 	}
 	return err
 }
@@ -320,8 +320,8 @@ func newBackupPrune() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune",
 		Short: "Remove old backups, and blocks that no backup needs",
-		Long: `prune keeps the newest --keep backups, and all that are younger than --older-than; with both, a backup goes when both say so.
-The newest backup always stays. With neither, only what was left by backups that were cut short goes.`,
+		Long: `prune keeps the newest --keep backups, and all that are younger than --older-than. With both, it removes a backup only if neither keeps it.
+The newest backup is always kept. With neither, it removes only the remains of interrupted backups.`,
 		Example: "  miracledb backup prune --repo file:///var/backups/miracledb --keep 7 --dry-run\n  miracledb backup prune --repo /mnt/backups --older-than 30d",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -352,9 +352,9 @@ The newest backup always stays. With neither, only what was left by backups that
 			return err
 		},
 	}
-	cmd.Flags().IntVar(&o.Keep, "keep", 0, "how many of the newest backups stay")
+	cmd.Flags().IntVar(&o.Keep, "keep", 0, "number of newest backups to keep")
 	cmd.Flags().StringVar(&age, "older-than", "", "remove only backups older than this: 12h, 30d")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would go, and remove nothing")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be removed, and remove nothing")
 	addRepoFlag(cmd)
 	addJSONFlag(cmd)
 	return cmd
@@ -372,7 +372,7 @@ func parseAge(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 {
-		return 0, fmt.Errorf("--older-than %q is no age\nhint: write it like 12h or 30d", text)
+		return 0, fmt.Errorf("--older-than %q is not a duration\nhint: write it like 12h or 30d", text)
 	}
 	return d, nil
 }

@@ -16,7 +16,7 @@ import (
 )
 
 func newBench() *cobra.Command {
-	return parent("bench", "Run a benchmark beside its peer", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH(),
+	return parent("bench", "Run a benchmark against a comparable system", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchTimeseries(), newBenchTPCH(),
 		newBenchNexmark(), newBenchState(), newBenchTPCHViews())
 }
 
@@ -26,10 +26,10 @@ func newBenchFlights() *cobra.Command {
 		Use:   "flights",
 		Short: "Flights through the Kafka port into three live views, beside DuckDB",
 		Long: `flights starts a server in a temporary directory, produces the flights of --data-file as JSON through its Kafka port
-into a stream with three live views, and measures until every view equals DuckDB's answer over the file; then a
-restart after kill -9, GROUP BY over the stream against DuckDB on the file (7 runs each, in turn), and the time from
-a write to its sight in a view at 1,000 writes a second. Last, it loads the same flights into a new server
-over Apache Kafka (--brokers), if that is installed, and into another as Avro. A view that is not equal makes the exit status 1.`,
+into a stream with three live views, and measures the time until every view equals DuckDB's result over the file. It then
+measures a restart after kill -9, GROUP BY over the stream against DuckDB on the file (7 runs each, alternating), and the time
+until a write is visible in a view at 1,000 writes a second. Last, it loads the same flights into a new server over
+Apache Kafka (--brokers), if that is installed, and into another as Avro. The exit status is 1 if a view differs.`,
 		Example: "  miracledb bench flights --data-file flights-3m.parquet\n  miracledb bench flights --data-file flights-3m.parquet --rows 100000 --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -43,7 +43,7 @@ over Apache Kafka (--brokers), if that is installed, and into another as Avro. A
 	cmd.Flags().StringVar(&o.AirportsFile, "airports-file", "", "CSV file of airports (default: airports.csv beside the flights)")
 	cmd.Flags().StringVar(&o.KafkaJars, "kafka-jars", "", "class path of Apache Kafka, DIR/* (default: where this project's tests install it)")
 	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "use only the first rows of the file")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }
@@ -53,10 +53,10 @@ func newBenchLog() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
 		Short: "The log beside Apache Kafka, by Kafka's own tools",
-		Long: `log starts a server and an Apache Kafka of one node, and runs against both in turn: Kafka's producer and consumer
-performance tools, its end-to-end latency tool, a producer that sends ready-made batches and a consumer that only reads
-bytes, transactions, and a producer beside compaction. A ratio is ours to Kafka's: of rates over 1 is better, of p99, CPU and memory under 1.
-Kafka acknowledges before its disk has the records, this log after; where it says flush.messages=1 both wait.`,
+		Long: `log starts a server and a single-node Apache Kafka, and runs against each in turn: Kafka's producer and consumer
+performance tools, its end-to-end latency tool, a producer of prebuilt batches, a consumer that only reads bytes,
+transactions, and a producer during compaction. Ratios are MiracleDB to Kafka: higher is better for rates, and lower for p99, CPU and memory.
+Kafka acknowledges before the records are on disk, and MiracleDB afterwards. With flush.messages=1, both wait for the disk.`,
 		Example: "  miracledb bench log\n  miracledb bench log --records 500000 --runs 1 --json\n  miracledb bench log --parts lean,transactions",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -67,7 +67,7 @@ Kafka acknowledges before its disk has the records, this log after; where it say
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: "+strings.Join(bench.LogParts(), ", "))
 	cmd.Flags().StringVar(&o.Jars, "kafka-jars", "", "class path of Apache Kafka, DIR/* (default: where this project's tests install it)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }
@@ -91,7 +91,7 @@ The ratio is ours to PostgreSQL's rate.`,
 	cmd.Flags().IntSliceVar(&o.Clients, "clients", nil, "numbers of clients (default 8)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().DurationVar(&o.Duration, "duration", 0, "length of a run (default 10s)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }
@@ -111,7 +111,7 @@ topic of many partitions. Seconds are from the start of the process until it is 
 	}
 	cmd.Flags().Int64Var(&o.Bytes, "bytes", 0, "size of the log (default 10000000000)")
 	cmd.Flags().Int32Var(&o.Partitions, "partitions", 0, "partitions of the topic (default 10000)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }

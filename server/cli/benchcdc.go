@@ -20,7 +20,7 @@ pg_recvlogical, and the delay from the source's commit to a view at 2,000 change
 		},
 	}
 	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "rows of the table; the backlogs change 30 % and 15 % as many (default 1000000)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }

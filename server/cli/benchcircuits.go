@@ -26,7 +26,7 @@ exit status 1.`,
 	cmd.Flags().StringSliceVar(&o.Queries, "queries", nil, "run only these, such as q4,q101")
 	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: engine, flink (with the engine), server")
 	cmd.Flags().StringVar(&o.FlinkJars, "flink-jars", "", "class path of Apache Flink, DIR/* (default: where this project's tests install it)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }
@@ -48,7 +48,7 @@ own tables to ours. A view that differs from DuckDB's answer, or is not incremen
 	cmd.Flags().Float64Var(&o.Scale, "sf", 0, "scale factor (default 0.1: 600,000 line items)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "timed changes (default 3)")
 	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: engine, server")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }

@@ -22,7 +22,7 @@ compares their rows. The ratio is ours to PostgreSQL's rate.`,
 	cmd.Flags().Float64Var(&o.Scale, "sf", 0, "scale factor: 1 is 6 million rows (default 1)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().BoolVar(&o.Shuffled, "shuffled", false, "send the rows in a random order instead of the key's")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }

@@ -26,7 +26,7 @@ compared with one computed from the generated data. Events are metrics. A ratio 
 	cmd.Flags().BoolVar(&o.Stream, "stream", false, "load an append-only stream instead of a table with a key")
 	cmd.Flags().BoolVar(&o.NoPeer, "no-peer", false, "run without QuestDB")
 	cmd.Flags().StringVar(&o.Jar, "questdb-jar", "", "QuestDB's jar (default: where this project's tests install it)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }

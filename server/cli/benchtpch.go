@@ -22,7 +22,7 @@ DuckDB's makes the exit status 1. The generated rows stay in the user's cache di
 	}
 	cmd.Flags().Float64Var(&o.Scale, "sf", 0, "scale factor (default 1: six million line items)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each query after the first (default 3)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "where the server answers the profiler, HOST:PORT")
+	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
 }

@@ -43,7 +43,7 @@ func Root() *cobra.Command { return newRoot() }
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "miracledb",
-		Short: "A Kafka, a PostgreSQL and an analytics engine over one log",
+		Short: "A streaming database with Kafka and PostgreSQL protocols over one log",
 		Long: `MiracleDB is a stream-processing-first, event-sourced database: produce events with any Kafka client,
 query tables and live views with psql, follow changes over WebSocket, restore to any offset.`,
 		Example:       "  miracledb serve\n  psql -h 127.0.0.1 -U miracledb miracledb",
@@ -52,7 +52,7 @@ query tables and live views with psql, follow changes over WebSocket, restore to
 		SilenceUsage:  true,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usage{fmt.Errorf("there is no command %q\nhint: see miracledb --help", args[0])}
+				return usage{fmt.Errorf("unknown command %q\nhint: see miracledb --help", args[0])}
 			}
 			return nil
 		},

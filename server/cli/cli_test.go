@@ -78,7 +78,7 @@ func TestCommands(t *testing.T) {
 		says string
 	}{
 		{"", 0, ""},
-		{"nonsense", 2, `there is no command "nonsense"`},
+		{"nonsense", 2, `unknown command "nonsense"`},
 		{"topic nonsense", 2, `has no command "nonsense"`},
 		{"topic create", 2, "takes one argument, TOPIC"},
 		{"topic list --nonsense", 2, "unknown flag"},
@@ -92,7 +92,7 @@ func TestCommands(t *testing.T) {
 		{"log dump --data /nonexistent", 1, "there is no log"},
 		{"produce t --file /nonexistent --brokers 127.0.0.1:1", 1, "no such file"},
 		{"serve --data /nonexistent/x --brokers 127.0.0.1:1 --brokers-user u", 1, "hint: --brokers-user with --brokers-password-file"},
-		{"serve --data /nonexistent/x --brokers 127.0.0.1:1 --kafka-auth required", 1, "does not go with --kafka-auth"},
+		{"serve --data /nonexistent/x --brokers 127.0.0.1:1 --kafka-auth required", 1, "cannot be used with --kafka-auth"},
 		{"serve --data /nonexistent/x --brokers-user u", 1, "name it with --brokers"},
 		{"config --config /nonexistent", 1, "configuration file"},
 	} {
@@ -224,7 +224,7 @@ func TestKeyOf(t *testing.T) {
 		{`{"a": "x", "b": 7}`, "b", `7`, ""},
 		{`{"a": "{x"}`, "a", `"{x"`, ""},
 		{`{"a": "x", "b": 7}`, "b,a", `{"b":7,"a":"x"}`, ""},
-		{`{"a": null}`, "a", "", "no field"},
+		{`{"a": null}`, "a", "", "no key field"},
 		{`[1]`, "a", "", "needs JSON objects"},
 	} {
 		got, err := keyOf([]byte(c.line), strings.Split(c.fields, ","))

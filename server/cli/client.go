@@ -36,9 +36,9 @@ func addUserFlags(cmd *cobra.Command) {
 	if cmd.Flags().Lookup("user") != nil {
 		return
 	}
-	cmd.Flags().String("user", "", "who to come in as (default: MIRACLEDB_USER, else nobody)")
+	cmd.Flags().String("user", "", "user to authenticate as (default: MIRACLEDB_USER, else none)")
 	cmd.Flags().String("password-file", "", "file whose first line is the password (default: MIRACLEDB_PASSWORD)")
-	cmd.Flags().String("tls-ca", "", "PEM file with the authority to trust; \"system\": the machine's (default: MIRACLEDB_TLS_CA, else TLS only for https://)")
+	cmd.Flags().String("tls-ca", "", "CA certificate to trust: a PEM file, or \"system\" (default: MIRACLEDB_TLS_CA, else TLS only for https://)")
 }
 
 func addServerFlag(cmd *cobra.Command) {
@@ -125,7 +125,7 @@ func get(ctx context.Context, server, path string, into any) error {
 		return refusal(server, resp)
 	}
 	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
-		return errs.New(errs.Internal, "%s answers with no JSON: %w", server, err)
+		return errs.New(errs.Internal, "the response of %s is not JSON: %w", server, err)
 	}
 	return nil
 }
@@ -179,7 +179,7 @@ func (s settings) named(hostPort string) string {
 func untrusted(err error) error {
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return errs.New(errs.Unavailable, "the server's certificate is not accepted: %w", e.Err).
-			WithHint("Name its authority with --tls-ca FILE, and connect by a name that it is valid for.")
+			WithHint("Name its certificate authority with --tls-ca FILE, and connect by a host name that the certificate covers.")
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func kafkaClient(cmd *cobra.Command, options ...kgo.Opt) (*kgo.Client, error) {
 	if err != nil {
 		client.Close()
 		return nil, errs.New(errs.Unavailable, "no Kafka server answers at %s: %w", strings.Join(seeds, ","), err).
-			WithHint("Start one with `miracledb serve`, or name another with --brokers HOST:PORT. If it wants a user or TLS: --user, --tls-ca.")
+			WithHint("Start one with `miracledb serve`, or name another with --brokers HOST:PORT. If it requires a user or TLS, add --user or --tls-ca.")
 	}
 	return client, nil
 }
@@ -242,7 +242,7 @@ func withAdmin(cmd *cobra.Command, f func(context.Context, *kadm.Client) error) 
 // noTopic is the error of a topic that is not there.
 func noTopic(name string) error {
 	return errs.New(errs.NotFound, "there is no topic %q", name).
-		WithHint("`miracledb topic list` shows what there is; `miracledb topic create %s` makes it.", name)
+		WithHint("`miracledb topic list` lists the topics; `miracledb topic create %s` creates it.", name)
 }
 
 // oneArg asks for exactly one argument of a name.

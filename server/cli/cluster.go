@@ -74,7 +74,7 @@ func askCluster(ctx context.Context, server, method, path string, body, answer a
 func newClusterStatus() *cobra.Command {
 	return askingMember(&cobra.Command{
 		Use: "status", Short: "List the members, the leader and what needs attention", Args: noArgs,
-		Long: `status shows the cluster as the asked member knows it, also when there is no leader. A member's age is the time since its tables last had
+		Long: `status shows the cluster as the contacted member knows it, even without a leader. A member's age is the time since its tables last had
 every commit. Warnings name members that are down or behind, stopped views, and flags, versions or clocks that differ.`,
 		Example: "  miracledb cluster status\n  miracledb cluster status --json --server http://db2:8080",
 	}, func(cmd *cobra.Command, server string, _ []string) error {
@@ -179,7 +179,7 @@ The clients of the old and the new leader are disconnected. No acknowledged writ
 
 func newClusterRemove() *cobra.Command {
 	return askingMember(&cobra.Command{
-		Use: "remove ID", Short: "Remove a member for good", Args: memberArg(false),
+		Use: "remove ID", Short: "Remove a member permanently", Args: memberArg(false),
 		Long: `remove takes a member out of the cluster, whether it runs or not. A running one stops, and the leader hands over first. Its id is never
 used again, and its machine can return only with an empty directory and --join. A removal that would leave no running majority is refused.`,
 		Example: "  miracledb cluster remove 3",
@@ -203,8 +203,8 @@ func tellChange(cmd *cobra.Command, s any, err error, format string, args ...any
 func newClusterCheck() *cobra.Command {
 	return askingMember(&cobra.Command{
 		Use: "check", Short: "Compare every relation between the members", Args: noArgs,
-		Long: `check has each member read all its tables, streams and views as of one position, and compares their digests. Writes go on meanwhile.
-It ends with status 1 if a relation differs, or a member could not be compared.`,
+		Long: `check has each member read all its tables, streams and views at one position, and compares their digests. Writes continue meanwhile.
+The exit status is 1 if a relation differs, or a member could not be compared.`,
 		Example: "  miracledb cluster check",
 	}, func(cmd *cobra.Command, server string, _ []string) error {
 		var c doorhttp.ClusterCheck
@@ -248,10 +248,10 @@ func describeCheck(c doorhttp.ClusterCheck) string {
 
 func newClusterReset() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reset --data DIR", Short: "Make a stopped survivor of a lost majority a new cluster", Args: noArgs,
-		Long: `reset is the last resort when a majority of the voters is lost for good. It keeps everything that this member has, and leaves the old cluster.
+		Use: "reset --data DIR", Short: "Turn a stopped survivor of a lost majority into a new cluster", Args: noArgs,
+		Long: `reset is the last resort when a majority of the voters is permanently lost. It keeps everything that this member has, and leaves the old cluster.
 Acknowledged writes that reached only the lost members are lost, and writes that were never acknowledged may appear.
-Choose the survivor with the highest position. Started with --cluster it is member 1 of a new cluster, which the others join with empty directories.`,
+Choose the survivor with the highest position. Started with --cluster, it is member 1 of a new cluster, which the others join with empty directories.`,
 		Example: "  miracledb cluster reset --data /var/lib/miracledb",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("data") {

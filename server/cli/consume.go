@@ -48,18 +48,15 @@ func newConsume() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
 		Short: "Print the records of a topic",
-		Long: `consume prints the value of each record on a line of its own, from the start of the topic or --from, up to the end
-that it has now; with --follow it waits for more. With --as-of the topic ends where it ended at that instant, in all
-partitions at one point of the log's order.
+		Long: `consume prints each record's value on a line, from the start of the topic or --from to its current end. With --follow
+it waits for more. With --as-of it stops where the topic ended at that time, at one log position for all partitions.
 
-With --json each line is an object with topic, partition, offset, timestamp, key, value and headers: a value that is a JSON
-object, array, number or boolean as it is, another text as a string, and what is no text in base64 (key_base64, value_base64);
-null is a tombstone. Headers are an object; where a name is there more than once it has a list of its values, in their order.
-produce --records reads such lines.
+With --json each line is an object with topic, partition, offset, timestamp, key, value and headers. A JSON object, array,
+number or boolean is printed as it is, other text as a string, and binary data in base64 (key_base64, value_base64).
+A null value is a tombstone. Headers are an object, in which a repeated header is a list. produce --records reads this format.
 
-Records of Kafka transactions are printed as they were written, those of open and aborted ones too; with --key and
---as-of only committed ones. --key does not read the topic where it has a key index (miracle.key.index=true) and the
-server answers over HTTP too.`,
+Records of open and aborted Kafka transactions are printed too, except with --key or --as-of. --key avoids scanning
+the topic if it has a key index (miracle.key.index=true) and the server is also reachable over HTTP.`,
 		Example: `  miracledb consume flights --from -5
   miracledb consume flights --from 2026-11-22T10:00:00Z --follow --json
   miracledb consume flights --key UA1 --as-of 2026-11-22T10:00:00Z`,
@@ -78,10 +75,10 @@ server answers over HTTP too.`,
 			}
 			if asOf != "" {
 				if c.asOf, err = time.Parse(time.RFC3339, asOf); err != nil {
-					return usage{fmt.Errorf("--as-of %q is no time such as 2026-11-22T10:00:00Z", asOf)}
+					return usage{fmt.Errorf("--as-of %q is not a time such as 2026-11-22T10:00:00Z", asOf)}
 				}
 				if follow {
-					return usage{errors.New("--as-of names an end, --follow has none: give one of them")}
+					return usage{errors.New("--as-of and --follow cannot be used together")}
 				}
 			}
 			return c.run(cmd)
@@ -91,9 +88,9 @@ server answers over HTTP too.`,
 	cmd.Flags().Int32Var(&partition, "partition", -1, "only this partition (-1: all)")
 	cmd.Flags().BoolVar(&follow, "follow", false, "wait for more at the end, until Ctrl-C")
 	cmd.Flags().StringVar(&key, "key", "", "print only committed records with this key")
-	cmd.Flags().StringVar(&asOf, "as-of", "", "end where the topic ended at this time in RFC 3339 (asks the server over HTTP too)")
+	cmd.Flags().StringVar(&asOf, "as-of", "", "stop where the topic ended at this RFC 3339 time (also needs the server's HTTP address)")
 	addServerFlag(cmd)
-	cmd.Flags().Int64Var(&most, "max", 0, "stop after so many records (0: no bound)")
+	cmd.Flags().Int64Var(&most, "max", 0, "stop after this many records (0: no limit)")
 	addBrokersFlag(cmd)
 	addJSONFlag(cmd)
 	return cmd
@@ -213,7 +210,7 @@ func (c *consumption) spans(ctx context.Context, admin *kadm.Client) (map[int32]
 		s.next = max(s.next, first[c.topic][p].Offset)
 		if s.next > s.end && c.from.offset > 0 {
 			return nil, errs.New(errs.NotFound, "partition %d of %s ends at offset %d, --from is %d", p, c.topic, s.end, c.from.offset).
-				WithHint("Ask for an offset up to the end, or a negative one to count from it.")
+				WithHint("Use an offset up to the end, or a negative one to count back from it.")
 		}
 		spans[p] = s
 	}

@@ -85,7 +85,7 @@ func (c *consumption) keyOffsets(ctx context.Context, server string, id kadm.Top
 			return nil, err
 		}
 		if told.TopicID != log.TopicID(id).String() {
-			return nil, usage{fmt.Errorf("--server %s has another topic %s than --brokers", server, c.topic)}
+			return nil, usage{fmt.Errorf("--server %s has a different topic %s than --brokers", server, c.topic)}
 		}
 		for _, offset := range told.Offsets {
 			if offset >= s.next {

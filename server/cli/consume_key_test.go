@@ -175,7 +175,7 @@ func TestConsumeKey(t *testing.T) {
 		fmt.Fprint(w, `{"topic_id": "00", "offsets": [0, 1]}`)
 	}))
 	defer other.Close()
-	if code, _, fault := call(t, "consume", "k", "--key", "hot", "--server", other.URL); code != 2 || !strings.Contains(fault, "another topic") {
+	if code, _, fault := call(t, "consume", "k", "--key", "hot", "--server", other.URL); code != 2 || !strings.Contains(fault, "different topic") {
 		t.Errorf("%d %s", code, fault)
 	}
 	want := must(t, "consume", "k", "--key", "rare", "--json")

@@ -131,7 +131,7 @@ func TestDemoClusterRefusals(t *testing.T) {
 	demo := func(flags string) []string {
 		return strings.Fields("demo --cluster --kafka 127.0.0.1:0 --pg 127.0.0.1:0 --http 127.0.0.1:0 " + flags)
 	}
-	says(t, demo("--follow"), 2, "does not go with --follow")
+	says(t, demo("--follow"), 2, "cannot be used with --follow")
 	says(t, demo("--history soon"), 2, "--history")
 	says(t, demo("--pg 5432"), 2, "not HOST:PORT")
 	says(t, demo("--pg "+taken.Addr().String()), 1, "no free ports from "+taken.Addr().String())

@@ -118,7 +118,7 @@ func newGroupDelete() *cobra.Command {
 					return noGroup(args[0])
 				case errors.Is(err, kerr.NonEmptyGroup):
 					return errs.New(errs.Conflict, "group %q has members", args[0]).
-						WithHint("Stop them first: `miracledb group describe %s` shows who they are.", args[0])
+						WithHint("Stop them first: `miracledb group describe %s` lists them.", args[0])
 				case err != nil:
 					return fmt.Errorf("group %s was not deleted: %w", args[0], err)
 				}
@@ -133,7 +133,7 @@ func newGroupDelete() *cobra.Command {
 
 // noGroup is the error of a group that is not there.
 func noGroup(name string) error {
-	return errs.New(errs.NotFound, "there is no group %q", name).WithHint("`miracledb group list` shows what there is.")
+	return errs.New(errs.NotFound, "there is no group %q", name).WithHint("`miracledb group list` lists the groups.")
 }
 
 // groups describes groups of all types with their committed offsets and lag.

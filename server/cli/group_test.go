@@ -170,9 +170,9 @@ func resets(t *testing.T, name string) {
 	for args, says := range map[string]string{
 		"":                                  "give one of --to-earliest",
 		"--to-earliest --to-latest":         "give one of --to-earliest",
-		"--to-earliest --execute --dry-run": "give one of them",
-		"--to-datetime yesterday":           "is no time such as",
-		"--to-latest --topic t:x":           "is no partition",
+		"--to-earliest --execute --dry-run": "cannot be used together",
+		"--to-datetime yesterday":           "is not a time such as",
+		"--to-latest --topic t:x":           "invalid partition",
 		"--to-latest --topic t:7":           "has no partition 7",
 		"--to-latest --topic nope":          `there is no topic "nope"`,
 	} {

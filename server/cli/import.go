@@ -21,14 +21,13 @@ import (
 func newImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE [TABLE]",
-		Short: "Bring a file in as a table",
-		Long: `import reads a file as people save it (CSV, TSV, JSON, JSON Lines, Parquet, Excel; also .gz) and makes a table of it, or adds its rows to
-one that is there. It recognises encoding, separator, header and types, and shows them. What can be read in two ways it refuses, and says
-which option settles it.`,
+		Short: "Import a file into a table",
+		Long: `import reads a CSV, TSV, JSON, JSON Lines, Parquet or Excel file, optionally compressed with gzip, into a new or existing table.
+It detects and shows the encoding, delimiter, header and types. It refuses ambiguous input, and names the option that resolves it.`,
 		Example: "  miracledb import orders.csv --dry-run\n  miracledb import orders.xlsx --sheet 2024\n  miracledb import orders.csv shop.orders --dates dmy --key id --type zip=text",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return usage{fmt.Errorf("%s takes a file and perhaps a table, got %d arguments", cmd.CommandPath(), len(args))}
+				return usage{fmt.Errorf("%s takes a file and optionally a table, got %d arguments", cmd.CommandPath(), len(args))}
 			}
 			return nil
 		},
@@ -59,14 +58,14 @@ which option settles it.`,
 	}
 	addServerFlag(cmd)
 	addJSONFlag(cmd)
-	cmd.Flags().Bool("dry-run", false, "show what would come and check the types, without a change")
-	cmd.Flags().String("encoding", "", "of a text that does not tell it, such as windows-1252")
-	cmd.Flags().String("delimiter", "", "between values: one character, or tab")
-	cmd.Flags().String("decimal", "", "the sign before a fraction: . or ,")
-	cmd.Flags().String("dates", "", "the order of a date's numbers: dmy, mdy, ymd")
-	cmd.Flags().Int("header", 0, "the line with the names; -1: there is none (default: it is found)")
-	cmd.Flags().String("sheet", "", "of a workbook (default: the first visible one with rows)")
-	cmd.Flags().String("quote", "", "around values: one character, or none (default: the double quote)")
+	cmd.Flags().Bool("dry-run", false, "show the result and check the types, without importing")
+	cmd.Flags().String("encoding", "", "character encoding of a text file, such as windows-1252")
+	cmd.Flags().String("delimiter", "", "field delimiter: one character, or tab")
+	cmd.Flags().String("decimal", "", "decimal separator: . or ,")
+	cmd.Flags().String("dates", "", "order of day, month and year in dates: dmy, mdy, ymd")
+	cmd.Flags().Int("header", 0, "line number of the header, or -1 for none (default: detected)")
+	cmd.Flags().String("sheet", "", "sheet of a workbook (default: the first visible one with rows)")
+	cmd.Flags().String("quote", "", "quote character, or none (default: the double quote)")
 	cmd.Flags().String("suspect-lines", "", "keep or skip lines that may be totals, units or notes (default: skip clear cases, fail at others)")
 	cmd.Flags().StringArray("type", nil, "COLUMN=TYPE for a new table, in place of the inferred type; may be repeated")
 	cmd.Flags().StringSlice("key", nil, "the columns of a new table's primary key")
@@ -143,7 +142,7 @@ func sendFile(cmd *cobra.Command, server string, q url.Values, f *os.File) (json
 		}
 		switch err := lines.Decode(&line); {
 		case err != nil:
-			return nil, errs.New(errs.Unknown, "the answer of %s ended early: %w", server, err).WithHint("The table has all rows of the file or none: look before you repeat.")
+			return nil, errs.New(errs.Unknown, "the answer of %s ended early: %w", server, err).WithHint("The table has either all rows of the file or none: check before you retry.")
 		case line.Error != nil:
 			e := errs.New(errs.Invalid, "%s", line.Error.Message)
 			e.Detail, e.Hint = line.Error.Detail, line.Error.Hint
@@ -166,7 +165,7 @@ func importFile(cmd *cobra.Command, server string, q url.Values, f *os.File) err
 	}
 	var in imported
 	if err := json.Unmarshal(body, &in); err != nil {
-		return errs.New(errs.Internal, "%s answers with no JSON: %w", server, err)
+		return errs.New(errs.Internal, "the response of %s is not JSON: %w", server, err)
 	}
 	return in.print(cmd.OutOrStdout())
 }
@@ -206,7 +205,7 @@ func (in *imported) print(w io.Writer) error {
 	if in.Rows == 1 {
 		rows, are, were = "row", "is", "was"
 	}
-	what := map[[2]bool]string{{true, false}: are + " in the new table", {true, true}: were + " added to", {false, false}: "would make the table", {false, true}: "would be added to"}
+	what := map[[2]bool]string{{true, false}: are + " in the new table", {true, true}: were + " added to", {false, false}: "would create the table", {false, true}: "would be added to"}
 	_, err := fmt.Fprintf(w, "%d %s %s %s\n", in.Rows, rows, what[[2]bool{in.Imported, in.Exists}], in.Table)
 	return err
 }

@@ -47,7 +47,7 @@ func followLimits(ctx context.Context, cmd *cobra.Command, now access.Limits, li
 			err = s.apply(&c)
 		}
 		if err != nil {
-			l.Warn("the configuration has changed and is of no use, the old rate limits stay", "error", err)
+			l.Warn("the changed configuration is invalid, so the previous rate limits remain in use", "error", err)
 		} else if c.Limits != now {
 			now = c.Limits
 			limit(now)

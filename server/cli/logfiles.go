@@ -21,7 +21,7 @@ import (
 )
 
 func newLog() *cobra.Command {
-	return parent("log", "Look at the files of a stopped server's log", newLogCheck(), newLogDump())
+	return parent("log", "Inspect the log files of a stopped server", newLogCheck(), newLogDump())
 }
 
 // logOptions names the log in the data directory that the command is for.
@@ -60,9 +60,9 @@ type checked struct {
 func newLogCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Read every byte of the log and report damage with its place",
-		Long: `check reads journal, segments, their aborted transactions and commit index, compares checksums and what each says of
-the others, and changes nothing. Damage makes the exit status 1. No server may use the directory.`,
+		Short: "Read the whole log and report the location of any damage",
+		Long: `check reads the journal, the segments, their aborted transactions and the commit index, verifies checksums and cross-references,
+and changes nothing. The exit status is 1 if it finds damage. The server must be stopped.`,
 		Example: "  miracledb log check --data /var/lib/miracledb",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -126,8 +126,8 @@ func newLogDump() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dump",
 		Short: "Print the log's records in their order",
-		Long: `dump prints each record of each append, from the oldest one kept or --from: sequence, commit time, topic, partition,
-offset, key and value. It recovers the log first as serve does. No server may use the directory.`,
+		Long: `dump prints each record of each append, from the oldest retained one or --from: sequence, commit time, topic, partition,
+offset, key and value. It first recovers the log, as serve does. The server must be stopped.`,
 		Example: "  miracledb log dump --data /var/lib/miracledb --topic flights --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -140,7 +140,7 @@ offset, key and value. It recovers the log first as serve does. No server may us
 			}
 			b, err := broker.Open(o)
 			if errors.Is(err, syscall.EROFS) {
-				return errs.New(errs.Unavailable, "%w", err).WithHint("Copy the data directory to where it can be written: the log is recovered before it is read.")
+				return errs.New(errs.Unavailable, "%w", err).WithHint("Copy the data directory to a writable location: the log is recovered before it is read.")
 			}
 			if err != nil {
 				return err
@@ -150,7 +150,7 @@ offset, key and value. It recovers the log first as serve does. No server may us
 			return errors.Join(d.run(cmd, from), out.Flush(), b.Close())
 		},
 	}
-	cmd.Flags().Uint64Var(&from, "from", 0, "first append's sequence")
+	cmd.Flags().Uint64Var(&from, "from", 0, "sequence of the first append to print")
 	cmd.Flags().StringVar(&name, "topic", "", "only this topic")
 	addDataFlags(cmd)
 	return cmd

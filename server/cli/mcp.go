@@ -16,9 +16,9 @@ import (
 func newMCP() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "mcp",
-		Short: "Let an AI assistant ask a running server, over standard input and output",
-		Long: `mcp speaks the Model Context Protocol on standard input and output, for assistants that start their tools as programs. It asks a running
-server. Assistants that speak HTTP need no command: they connect to the server's /mcp.`,
+		Short: "Connect an AI assistant to a running server over standard input and output",
+		Long: `mcp serves the Model Context Protocol on standard input and output, for assistants that start their tools as programs. It forwards
+requests to a running server. Assistants that support HTTP can connect to the server's /mcp directly.`,
 		Example: "  miracledb mcp --server http://127.0.0.1:8080",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -28,7 +28,7 @@ server. Assistants that speak HTTP need no command: they connect to the server's
 			}
 			base, err := url.Parse(server)
 			if err != nil || base.Host == "" {
-				return usage{errs.New(errs.Invalid, "--server %q is no address such as http://127.0.0.1:8080", server)}
+				return usage{errs.New(errs.Invalid, "--server %q is not an address such as http://127.0.0.1:8080", server)}
 			}
 			writes, err := cmd.Flags().GetBool("writes")
 			if err != nil {

@@ -29,12 +29,12 @@ func newProduce() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC",
 		Short: "Produce lines, one record each, to a topic",
-		Long: `produce sends each line of standard input or of --file as a record's value and returns when all are durable. A topic
-that is not there is made. Empty lines are skipped. With --key a line must be a JSON object: the named field (or
-fields, a,b) is the record's key, a string as it is, a number as its digits, several as a JSON object.
+		Long: `produce sends each line of standard input or of --file as a record's value, and returns when all are durable. It creates a
+missing topic, and skips empty lines. With --key each line must be a JSON object, and the named field is the record's key:
+a string as it is, a number as its digits, and several fields (a,b) as a JSON object.
 
-With --records a line is a whole record as consume --json prints it: an object with key, value, headers and timestamp, all of
-which may be missing. Without a value, or with null, it deletes its key. Topic, partition and offset are not looked at.`,
+With --records each line is a whole record as consume --json prints it: an object with an optional key, value, headers and
+timestamp. A missing or null value deletes the key. Topic, partition and offset are ignored.`,
 		Example: `  echo '{"id": 1, "name": "Ada"}' | miracledb produce people --key id
   miracledb produce flights --file flights.jsonl
   miracledb consume flights --json | miracledb produce copy --records`,
@@ -52,7 +52,7 @@ which may be missing. Without a value, or with null, it deletes its key. Topic, 
 			parse := func(line []byte) (*kgo.Record, error) { return &kgo.Record{Value: bytes.Clone(line)}, nil }
 			switch {
 			case records && key != "":
-				return usage{errors.New("--key names a field of values, --records lines have keys: give one of them")}
+				return usage{errors.New("--key and --records cannot be used together")}
 			case records:
 				parse = parseRecord
 			case key != "":
@@ -154,7 +154,7 @@ func parseRecord(line []byte) (*kgo.Record, error) {
 	d.DisallowUnknownFields() // a value alone would be taken for a tombstone
 	err := d.Decode(&c)
 	if _, end := d.Token(); err == nil && end != io.EOF {
-		err = errors.New("the line goes on behind the object")
+		err = errors.New("the line has text after the object")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--records needs records as consume --json prints them: %w", err)
@@ -179,7 +179,7 @@ func keyOf(line []byte, fields []string) ([]byte, error) {
 	}
 	for _, f := range fields {
 		if v, ok := object[f]; !ok || string(v) == "null" {
-			return nil, fmt.Errorf("the object has no field %q to be the key", f)
+			return nil, fmt.Errorf("the object has no key field %q", f)
 		}
 	}
 	if len(fields) == 1 {
@@ -208,11 +208,11 @@ func produceError(out *produced, err error) error {
 	e := errs.New(errs.KindOf(err), "producing to %s%s: %w", out.Topic, after, err)
 	switch {
 	case errors.Is(err, kerr.InvalidTopicException):
-		return e.WithHint("A topic's name has 1 to 249 characters of a-z, A-Z, 0-9, '.', '_' and '-', and does not begin with __.")
+		return e.WithHint("A topic name must have 1 to 249 characters of a-z, A-Z, 0-9, '.', '_' and '-', and must not begin with __.")
 	case errors.Is(err, kerr.MessageTooLarge):
 		return e.WithHint("Send smaller records, or create the topic with a larger max.message.bytes.")
 	case errors.Is(err, kerr.InvalidRecord):
-		return e.WithHint("A compacted topic takes no record without a key: give --key. If it is a relation's, compare the record with \\d in psql.")
+		return e.WithHint("A compacted topic refuses records without a key: add --key. If the topic belongs to a relation, compare the record with \\d in psql.")
 	}
 	return e
 }

@@ -13,7 +13,7 @@ import (
 func TestProducePart(t *testing.T) {
 	server(t)
 	file := filepath.Join(t.TempDir(), "lines")
-	for what, line := range map[string]string{"the object has no field": `{"n": 1}`, "longer than": `{"id": "` + strings.Repeat("x", 2<<20) + `"}`} {
+	for what, line := range map[string]string{"the object has no key field": `{"n": 1}`, "longer than": `{"id": "` + strings.Repeat("x", 2<<20) + `"}`} {
 		if err := os.WriteFile(file, []byte("{\"id\": 1}\n\n{\"id\": 2}\n\n"+line+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -23,7 +23,7 @@ func TestProducePart(t *testing.T) {
 		}
 	}
 	must(t, "topic", "create", "newest", "--config", "cleanup.policy=compact")
-	if code, _, fault := call(t, "produce", "newest", "--file", file); code != 1 || !strings.Contains(fault, "without a key: give --key") {
+	if code, _, fault := call(t, "produce", "newest", "--file", file); code != 1 || !strings.Contains(fault, "without a key: add --key") {
 		t.Errorf("%d %s", code, fault)
 	}
 	if code, _, fault := call(t, "topic", "create", "t", "--partitions", "-1"); code != 2 || !strings.Contains(fault, "--partitions -1") {

@@ -39,9 +39,9 @@ func newGroupResetOffsets() *cobra.Command {
 	var execute, dryRun bool
 	cmd := &cobra.Command{
 		Use: "reset-offsets GROUP", Short: "Move a group's committed offsets", Args: oneArg("GROUP"),
-		Long: `reset-offsets moves the committed offsets of a group that has no members. It prints what it would do; with --execute it
-does it. Without --topic it is about the partitions that the group has committed. An offset beyond a partition's bounds becomes
-the bound; a time after the last record becomes the end.`,
+		Long: `reset-offsets moves the committed offsets of a group that has no members. It only prints the plan unless --execute is given.
+Without --topic it applies to the partitions for which the group has committed offsets. An offset outside a partition's range
+becomes the nearest end, and a time after the last record becomes the end.`,
 		Example: `  miracledb group reset-offsets billing --to-earliest
   miracledb group reset-offsets billing --topic orders:0,2 --shift-by -100 --execute
   miracledb group reset-offsets billing --to-datetime 2026-11-22T10:00:00Z --execute`,
@@ -50,7 +50,7 @@ the bound; a time after the last record becomes the end.`,
 				return err
 			}
 			if execute && dryRun {
-				return usage{errors.New("--execute does it, --dry-run does not: give one of them")}
+				return usage{errors.New("--execute and --dry-run cannot be used together")}
 			}
 			chosen, err := parsePartitions(topics)
 			if err != nil {
@@ -62,12 +62,12 @@ the bound; a time after the last record becomes the end.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringArrayVar(&topics, "topic", nil, "this topic, or TOPIC:0,2 for some of its partitions (again for more topics)")
-	f.BoolVar(&r.earliest, "to-earliest", false, "to the first offset that is kept")
+	f.StringArrayVar(&topics, "topic", nil, "a topic, or TOPIC:0,2 for some of its partitions; may be repeated")
+	f.BoolVar(&r.earliest, "to-earliest", false, "to the oldest retained offset")
 	f.BoolVar(&r.latest, "to-latest", false, "to the end")
 	f.Int64Var(&offset, "to-offset", 0, "to this offset")
 	f.StringVar(&instant, "to-datetime", "", "to the first record at or after this time in RFC 3339")
-	f.Int64Var(&shift, "shift-by", 0, "by so many offsets from where the group is; negative: back")
+	f.Int64Var(&shift, "shift-by", 0, "by this many offsets from the committed one; negative moves back")
 	f.BoolVar(&execute, "execute", false, "do it")
 	f.BoolVar(&dryRun, "dry-run", false, "only print what would be done (the default)")
 	addBrokersFlag(cmd)
@@ -94,7 +94,7 @@ func (r *reset) parse(given func(flag string) bool, offset, shift int64, instant
 	case "to-datetime":
 		at, err := time.Parse(time.RFC3339, instant)
 		if err != nil {
-			return usage{fmt.Errorf("--to-datetime %q is no time such as 2026-11-22T10:00:00Z", instant)}
+			return usage{fmt.Errorf("--to-datetime %q is not a time such as 2026-11-22T10:00:00Z", instant)}
 		}
 		r.at = &at
 	}
@@ -113,7 +113,7 @@ func parsePartitions(texts []string) (map[string][]int32, error) {
 		for _, one := range strings.Split(list, ",") {
 			p, err := strconv.ParseInt(one, 10, 32)
 			if err != nil || p < 0 {
-				return nil, usage{fmt.Errorf("--topic %q: %q is no partition", text, one)}
+				return nil, usage{fmt.Errorf("--topic %q: invalid partition %q", text, one)}
 			}
 			out[name] = append(out[name], int32(p))
 		}
@@ -131,7 +131,7 @@ func (r *reset) run(ctx context.Context, cmd *cobra.Command, admin *kadm.Client,
 		return err
 	}
 	if len(plan) == 0 {
-		return errs.New(errs.NotFound, "group %q has committed no offsets", name).WithHint("Name what it shall read with --topic TOPIC.")
+		return errs.New(errs.NotFound, "group %q has committed no offsets", name).WithHint("Name a topic with --topic TOPIC.")
 	}
 	if execute {
 		if err := commitOffsets(ctx, admin, name, plan); err != nil {
@@ -228,7 +228,7 @@ func commitOffsets(ctx context.Context, admin *kadm.Client, name string, plan []
 	}
 	err := admin.CommitAllOffsets(ctx, name, offsets)
 	if errors.Is(err, kerr.UnknownMemberID) {
-		return errs.New(errs.Conflict, "group %q has members: they would go on where they are", name).
+		return errs.New(errs.Conflict, "group %q has members, which would keep their current offsets", name).
 			WithHint("Stop them first; `miracledb group describe %s` shows them.", name)
 	}
 	return err

@@ -20,17 +20,17 @@ func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore",
 		Short: "Build a data directory from a backup, as of any offset or time",
-		Long: `restore builds a new data directory that serve can be started on. --to-latest is the newest position in the repository;
---to-timestamp the last atomic append at or before a time; --to-offset the last append before any of the partitions would
-pass its offset. Committed offsets of consumer groups that lie beyond what was restored are set to its end. The server
-starts from the newest snapshot at or before the target, and replays the rest. A target that the repository does not have whole is refused.`,
+		Long: `restore builds a new data directory for serve. --to-latest restores the newest position in the repository, --to-timestamp
+the last append at or before a time, and --to-offset the last append before any of the partitions would pass its offset.
+Committed offsets of consumer groups beyond the restored end are set to that end. The server starts from the newest
+snapshot at or before the target, and replays the rest. A target for which the repository lacks records is refused.`,
 		Example: `  miracledb restore --repo file:///var/backups/miracledb --data ./restored --to-latest
   miracledb restore --repo /mnt/backups --data ./restored --to-timestamp 2026-11-22T10:00:00Z --dry-run
   miracledb restore --repo /mnt/backups --data ./restored --to-offset orders/0=1234,orders/1=980`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if o.Data == "" {
-				return usage{fmt.Errorf("restore needs --data\nhint: name a directory that is not there yet")}
+				return usage{fmt.Errorf("restore needs --data\nhint: name a directory that does not exist yet")}
 			}
 			if o.Target, err = backup.ParseTarget(offset, timestamp, latest); err != nil {
 				return wrongUsage(err)
@@ -55,9 +55,9 @@ starts from the newest snapshot at or before the target, and replays the rest. A
 	cmd.Flags().StringVar(&o.Backup, "backup", "", "restore from this backup (default: the newest that reaches the target)")
 	cmd.Flags().BoolVar(&o.Paused, "paused", false, "for a rehearsal: the copy runs no subscriptions, publications or webhooks")
 	cmd.Flags().BoolVar(&o.WithoutHistory, "without-history", false,
-		"faster: leave out the earlier records of tables' topics and the past of miracledb.as_of; the rows are the same")
+		"restore faster by omitting the earlier records of tables' topics and the history for miracledb.as_of; the rows are the same")
 	cmd.Flags().BoolVar(&o.AllowIncomplete, "allow-incomplete", false, "restore what is left of a target whose records the repository lacks")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would be restored, and restore nothing")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be restored, and restore nothing")
 	addRepoFlag(cmd)
 	addJSONFlag(cmd)
 	return cmd

@@ -28,58 +28,58 @@ type option struct {
 
 var serveOptions = []option{
 	{"data", "data", "data directory"},
-	{"kafka", node.DefaultKafka, "where Kafka clients connect, HOST:PORT"},
-	{"kafka-tls", "", "where Kafka clients that speak TLS connect, HOST:PORT (default: nowhere)"},
-	{"advertise", "", "host name that clients are given in Kafka's metadata and as the leader's address, HOST or HOST:PORT with Kafka's mapped port (default: what a client has connected to; in a cluster, the listener's address or the host of --cluster)"},
-	{"cluster", "", "where the other members of a cluster connect, HOST:PORT; the first start with it creates a cluster of one (default: a single node)"},
-	{"join", "", "members of the cluster that an empty data directory joins: their --cluster addresses, HOST:PORT,..."},
-	{"follow", "false", "never lead: a read replica in a cluster, or over --brokers"},
-	{"cluster-tls-cert", "", "certificate that is shown to the other members, required beyond loopback: PEM file"},
+	{"kafka", node.DefaultKafka, "Kafka listener, HOST:PORT"},
+	{"kafka-tls", "", "Kafka listener with TLS, HOST:PORT (default: none)"},
+	{"advertise", "", "host name that clients receive in Kafka's metadata and as the leader's address: HOST, or HOST:PORT for a mapped Kafka port (default: the address that the client connected to; in a cluster, the listener's address or the host of --cluster)"},
+	{"cluster", "", "listener for the other cluster members, HOST:PORT; the first start with it creates a cluster of one (default: a single node)"},
+	{"join", "", "--cluster addresses of the members through which an empty data directory joins, HOST:PORT,..."},
+	{"follow", "false", "run as a read replica that never leads, in a cluster or with --brokers"},
+	{"cluster-tls-cert", "", "this member's certificate, required beyond loopback: PEM file"},
 	{"cluster-tls-key", "", "private key of --cluster-tls-cert: PEM file"},
-	{"cluster-tls-ca", "", "authority that signs the certificates of all members: PEM file"},
-	{"brokers", "", "addresses of a Kafka cluster that is the log, HOST:PORT,... (default: the log is in the data directory)"},
-	{"brokers-name", external.DefaultName, "the database's name in that cluster: one of another name is another database"},
-	{"brokers-accept-loss", "false", "start although --brokers has removed records that are needed, and clear the alarms about them"},
+	{"cluster-tls-ca", "", "CA certificate that signs the certificates of all members: PEM file"},
+	{"brokers", "", "bootstrap servers of an external Kafka cluster that stores the log, HOST:PORT,... (default: the log is in the data directory)"},
+	{"brokers-name", external.DefaultName, "name of this database in that cluster, so that several can share it"},
+	{"brokers-accept-loss", "false", "start even though --brokers has removed needed records, and clear the alarms about them"},
 	{"brokers-replication-factor", "", "replicas of each topic that the server creates in --brokers (default: 3, or one on each broker if there are fewer)"},
-	{"brokers-tls-ca", "", "authority that signs the certificates of --brokers: PEM file, or system: the machine's (default: no TLS)"},
-	{"brokers-tls-cert", "", "certificate that is shown to --brokers: PEM file, read again for each connection"},
+	{"brokers-tls-ca", "", "CA certificate for --brokers: a PEM file, or system (default: no TLS)"},
+	{"brokers-tls-cert", "", "client certificate for --brokers: PEM file, reloaded for each connection"},
 	{"brokers-tls-key", "", "private key of --brokers-tls-cert: PEM file"},
-	{"brokers-user", "", "who comes in at --brokers (default: nobody)"},
+	{"brokers-user", "", "SASL user for --brokers (default: none)"},
 	{"brokers-password-file", "", "file whose first line is the password of --brokers-user (default: MIRACLEDB_BROKERS_PASSWORD)"},
-	{"brokers-sasl-mechanism", "", "how --brokers-user authenticates: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 (default: SCRAM-SHA-256)"},
+	{"brokers-sasl-mechanism", "", "SASL mechanism for --brokers: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 (default: SCRAM-SHA-256)"},
 	{"registry", "", "URL of the schema registry that the producers of --brokers use; it is only read (default: their topic _schemas)"},
 	{"registry-password-file", "", "file whose first line is the password of the user in --registry"},
-	{"pg", node.DefaultPG, "where PostgreSQL clients connect, HOST:PORT"},
-	{"http", node.DefaultHTTP, "where HTTP and WebSocket clients connect, HOST:PORT"},
+	{"pg", node.DefaultPG, "PostgreSQL listener, HOST:PORT"},
+	{"http", node.DefaultHTTP, "HTTP and WebSocket listener, HOST:PORT"},
 	{"secure", "false", "require TLS and credentials on every listener, and trust no address, loopback included"},
-	{"trusted-proxies", "127.0.0.0/8,::1", "proxies whose forwarding headers are believed: CIDR,..., or none"},
+	{"trusted-proxies", "127.0.0.0/8,::1", "proxies whose forwarding headers are trusted: CIDR,..., or none"},
 	{"trust", "", "networks whose PostgreSQL and HTTP clients need no password, as on this machine: CIDR,... (default: none)"},
-	{"http-hosts", "", "names that HTTP clients on this machine may call the server by, and origins whose pages may use it: NAME[:PORT],... (default: localhost and the machine's own)"},
+	{"http-hosts", "", "host names allowed in requests from this machine, and web origins allowed to use the API: NAME[:PORT],... (default: localhost and the machine's name)"},
 	{"webhook-hosts", "", "hosts that the webhooks of publications may call: HOST, HOST:PORT or *.DOMAIN,... (default: none)"},
-	{"user-rate", "0", "how many statements and requests a second each user may send, that has no miracledb.statements_per_second (default: any number)"},
-	{"address-rate", "0", "how many requests and connections a second may come from each address (default: any number)"},
-	{"rate-limits", "enforce", "what happens over --user-rate and --address-rate: enforce, or count (in /metrics, and nobody is refused)"},
-	{"tls-cert", "", "certificate of --kafka-tls, and of PostgreSQL and HTTP clients that speak TLS: PEM file, read again when it changes"},
+	{"user-rate", "0", "statements and requests per second for each user without miracledb.statements_per_second (default: no limit)"},
+	{"address-rate", "0", "requests and connections per second for each client address (default: no limit)"},
+	{"rate-limits", "enforce", "enforce --user-rate and --address-rate, or only count violations in /metrics: enforce, count"},
+	{"tls-cert", "", "server certificate for --kafka-tls, PostgreSQL and HTTP: PEM file, reloaded when it changes"},
 	{"tls-key", "", "private key of --tls-cert: PEM file"},
-	{"tls-client-ca", "", "authorities that sign the certificates of Kafka and PostgreSQL clients: PEM file"},
-	{"tls-client-auth", "", "whether Kafka clients show a certificate: none, requested, required (default: required with --tls-client-ca)"},
-	{"kafka-auth", "auto", "when Kafka clients must authenticate: auto (as soon as there is a user), required, none"},
-	{"super-users", node.DefaultSuperUser, "who may do everything, as in Kafka's super.users: User:NAME;User:NAME"},
-	{"allow-everyone-without-acl", "auto", "whether everyone may do what no ACL is about: true, false, auto (as long as nobody must authenticate)"},
-	{"kafka-session", "0", "how long an authentication of a Kafka client holds, such as 1h (default: as long as its connection)"},
-	{"offsets-retention-minutes", "10080", "how long offsets are kept that groups have committed and nobody uses: Kafka's offsets.retention.minutes"},
-	{"history", "1h", "how far back queries can read with miracledb.as_of, such as 24h: what changes within it is kept twice"},
-	{"memory", "", "memory budget of the server and its analytical engine, such as 2GB or 512MiB (default: four fifths of the machine's or the container's limit)"},
-	{"without-views", "false", "start for repairs: no materialized view is computed or read, and any can be dropped or replaced"},
-	{"bootstrap-user", "", "a user that is made at the start when there is none"},
+	{"tls-client-ca", "", "CA certificates that sign the certificates of Kafka and PostgreSQL clients: PEM file"},
+	{"tls-client-auth", "", "whether Kafka clients must present a certificate: none, requested, required (default: required with --tls-client-ca)"},
+	{"kafka-auth", "auto", "when Kafka clients must authenticate: auto (once a user has a password), required, none"},
+	{"super-users", node.DefaultSuperUser, "principals that bypass ACLs, as in Kafka's super.users: User:NAME;User:NAME"},
+	{"allow-everyone-without-acl", "auto", "allow access to resources that have no ACL: true, false, auto (while authentication is not required)"},
+	{"kafka-session", "0", "time after which a Kafka client must authenticate again, such as 1h (default: never)"},
+	{"offsets-retention-minutes", "10080", "minutes until unused committed offsets expire, as in Kafka's offsets.retention.minutes"},
+	{"history", "1h", "how far back queries can read with miracledb.as_of, such as 24h; the previous versions of rows are kept this long"},
+	{"memory", "", "memory budget of the server and its analytical engine, such as 2GB or 512MiB (default: 80% of the machine's or container's limit)"},
+	{"without-views", "false", "start without computing materialized views, so that a faulty one can be dropped or replaced"},
+	{"bootstrap-user", "", "user to create at startup if no user has a password"},
 	{"bootstrap-password-file", "", "file whose first line is the password of --bootstrap-user"},
-	{"llm-url", "", "language model for questions in English that the rules do not explain: OpenAI-compatible, http://HOST:PORT/v1 (default: none)"},
-	{"llm-model", "", "the model's name at --llm-url"},
+	{"llm-url", "", "OpenAI-compatible endpoint for questions in English that the built-in rules cannot answer, http://HOST:PORT/v1 (default: none)"},
+	{"llm-model", "", "model name for --llm-url"},
 	{"llm-key-file", "", "file with the API key of --llm-url"},
-	{"llm-rows", "0", "how many rows of each table --llm-url may see as examples"},
-	{"mcp-tools", "", "file that declares tools for assistants at /mcp (default: the built-in ones alone)"},
+	{"llm-rows", "0", "sample rows of each table to send to --llm-url"},
+	{"mcp-tools", "", "file that declares additional tools for assistants at /mcp"},
 	{"mcp-writes", "false", "whether assistants at /mcp may change data, with the tool execute: true, false"},
-	{"pprof", "", "where the profiler answers, HOST:PORT (default: nowhere)"},
+	{"pprof", "", "listener for Go's profiler, HOST:PORT (default: none)"},
 }
 
 // setting is an option's effective value and where it comes from.
@@ -170,7 +170,7 @@ func readConfig(path string) (map[string]string, error) {
 		name, value, ok := strings.Cut(line, "=")
 		name = strings.TrimSpace(name)
 		if !ok || !known[name] {
-			faults = append(faults, fmt.Sprintf("line %d: %q is no option", n, name))
+			faults = append(faults, fmt.Sprintf("line %d: unknown option %q", n, name))
 			continue
 		}
 		values[name] = strings.Trim(strings.TrimSpace(value), `"`)
@@ -238,7 +238,7 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 		c.Limits.Address, err = e.rate()
 	case "rate-limits":
 		if c.Limits.CountOnly = e.Value == "count"; !c.Limits.CountOnly && e.Value != "enforce" {
-			return usage{fmt.Errorf("--rate-limits is enforce or count, not %q", e.Value)}
+			return usage{fmt.Errorf("--rate-limits must be enforce or count, not %q", e.Value)}
 		}
 	case "brokers-name":
 		if asked {
@@ -266,32 +266,32 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 		if e.Value != "auto" {
 			everyone, perr := strconv.ParseBool(e.Value)
 			if perr != nil {
-				return usage{fmt.Errorf("--allow-everyone-without-acl is true, false or auto, not %q", e.Value)}
+				return usage{fmt.Errorf("--allow-everyone-without-acl must be true, false or auto, not %q", e.Value)}
 			}
 			c.EveryoneWithoutACL = &everyone
 		}
 	case "kafka-session":
 		if c.KafkaSession, err = time.ParseDuration(e.Value); err != nil || c.KafkaSession < 0 {
-			return usage{fmt.Errorf("--kafka-session %q is no duration such as 1h", e.Value)}
+			return usage{fmt.Errorf("--kafka-session %q is not a duration such as 1h", e.Value)}
 		}
 	case "llm-rows":
 		if c.LLM.Rows, err = strconv.Atoi(e.Value); err != nil || c.LLM.Rows < 0 || c.LLM.Rows > 100 {
-			return usage{fmt.Errorf("--llm-rows %q is no number from 0 to 100", e.Value)}
+			return usage{fmt.Errorf("--llm-rows %q is not a number from 0 to 100", e.Value)}
 		}
 	case "history":
 		if c.History, err = time.ParseDuration(e.Value); err != nil || c.History < time.Minute {
-			return usage{fmt.Errorf("--history %q is no duration of a minute or more, such as 24h", e.Value)}
+			return usage{fmt.Errorf("--history %q is not a duration of a minute or more, such as 24h", e.Value)}
 		}
 	case "mcp-tools":
 		c.MCPTools, err = mcp.Declared(e.Value)
 	case "mcp-writes":
 		if c.MCPWrites, err = strconv.ParseBool(e.Value); err != nil {
-			return usage{fmt.Errorf("--mcp-writes is true or false, not %q", e.Value)}
+			return usage{fmt.Errorf("--mcp-writes must be true or false, not %q", e.Value)}
 		}
 	case "offsets-retention-minutes":
 		minutes, perr := strconv.ParseInt(e.Value, 10, 32)
 		if perr != nil || minutes < 1 {
-			return usage{fmt.Errorf("--offsets-retention-minutes %q is no number of minutes from 1 on", e.Value)}
+			return usage{fmt.Errorf("--offsets-retention-minutes %q is not a positive number of minutes", e.Value)}
 		}
 		if asked {
 			c.OffsetsRetention = time.Duration(minutes) * time.Minute
@@ -309,7 +309,7 @@ func (e setting) parseResources(c *node.Config) (err error) {
 		}
 	case e.Name == "brokers-accept-loss":
 		if c.Cluster.AcceptLoss, err = strconv.ParseBool(e.Value); err != nil {
-			return usage{fmt.Errorf("--brokers-accept-loss is true or false, not %q", e.Value)}
+			return usage{fmt.Errorf("--brokers-accept-loss must be true or false, not %q", e.Value)}
 		}
 	case e.Name == "brokers-replication-factor" && e.Value != "":
 		if c.Cluster.Replication, err = strconv.Atoi(e.Value); err != nil || c.Cluster.Replication < 1 || c.Cluster.Replication > 100 {
@@ -317,11 +317,11 @@ func (e setting) parseResources(c *node.Config) (err error) {
 		}
 	case e.Name == "follow":
 		if c.Follow, err = strconv.ParseBool(e.Value); err != nil {
-			return usage{fmt.Errorf("--follow is true or false, not %q", e.Value)}
+			return usage{fmt.Errorf("--follow must be true or false, not %q", e.Value)}
 		}
 	case e.Name == "without-views":
 		if c.WithoutViews, err = strconv.ParseBool(e.Value); err != nil {
-			return usage{fmt.Errorf("--without-views is true or false, not %q", e.Value)}
+			return usage{fmt.Errorf("--without-views must be true or false, not %q", e.Value)}
 		}
 	}
 	return nil
@@ -331,7 +331,7 @@ func (e setting) parseResources(c *node.Config) (err error) {
 func (e setting) rate() (float64, error) {
 	rate, err := strconv.ParseFloat(e.Value, 64)
 	if err != nil || !(rate >= 0) || rate > 1e9 {
-		return 0, usage{fmt.Errorf("--%s %q is no number a second, such as 100", e.Name, e.Value)}
+		return 0, usage{fmt.Errorf("--%s %q is not a rate per second, such as 100", e.Name, e.Value)}
 	}
 	return rate, nil
 }

@@ -30,9 +30,9 @@ func newSQL() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sql [STATEMENT]",
 		Short: "Run SQL and print its rows",
-		Long: `sql sends a statement to a server and prints what it gives. Several statements of one argument are one transaction,
-as in psql -c; those of -f or of standard input are sent one after the other, and the first that fails ends it. For
-work by hand psql has more: psql -h 127.0.0.1 -U miracledb miracledb.`,
+		Long: `sql sends a statement to a server and prints the result. Several statements in one argument are one transaction, as with
+psql -c. Statements from -f or standard input run one by one, up to the first error. For interactive work, use
+psql -h 127.0.0.1 -U miracledb.`,
 		Example: `  miracledb sql 'SELECT origin, count(*) FROM flights GROUP BY 1'
   miracledb sql --json 'SELECT 1 AS one'
   miracledb sql -f schema.sql`,
@@ -94,7 +94,7 @@ func statements(cmd *cobra.Command, file string) ([]string, error) {
 func addConnectFlags(cmd *cobra.Command) {
 	cmd.Flags().String("user", "miracledb", "user (default: MIRACLEDB_USER, else miracledb)")
 	cmd.Flags().String("password-file", "", "file whose first line is the password (default: MIRACLEDB_PASSWORD, else PGPASSWORD)")
-	cmd.Flags().String("tls-ca", "", "PEM file with the authority to trust; \"system\": the machine's (default: TLS where it is offered, unverified)")
+	cmd.Flags().String("tls-ca", "", "CA certificate to trust: a PEM file, or \"system\" (default: unverified TLS if the server offers it)")
 	cmd.Flags().String("database", "miracledb", "database")
 	cmd.Flags().String("pg", node.DefaultPG, "PostgreSQL address, HOST:PORT")
 }
@@ -177,7 +177,7 @@ func sqlError(err error, text string) error {
 	var e *pgconn.PgError
 	if !errors.As(err, &e) {
 		return errs.New(errs.Unavailable, "the connection was lost: %w", err).
-			WithHint("Whether the statement took effect is not known: look before you repeat it.")
+			WithHint("The statement may or may not have taken effect: check before you retry.")
 	}
 	out := errs.SQL(codes.Code(e.Code), "%s: %s (SQLSTATE %s)%s", e.Severity, e.Message, e.Code, place(text, int(e.Position)))
 	if e.Detail != "" {

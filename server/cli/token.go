@@ -16,15 +16,15 @@ import (
 )
 
 func newToken() *cobra.Command {
-	return parent("token", "Make, list and revoke tokens, by which programs come in at the HTTP door", newTokenCreate(), newTokenList(), newTokenRevoke())
+	return parent("token", "Create, list and revoke HTTP API tokens", newTokenCreate(), newTokenList(), newTokenRevoke())
 }
 
 func newTokenCreate() *cobra.Command {
 	var want identity.NewToken
 	cmd := &cobra.Command{
-		Use: "create", Short: "Make a token", Args: noArgs,
-		Long: `create prints a token that lets a program in as a role, in the header "Authorization: Bearer TOKEN". It is shown this once: the server keeps
-a hash of it. A superuser makes tokens of every role, others of their own.`,
+		Use: "create", Short: "Create a token", Args: noArgs,
+		Long: `create prints a token with which a program authenticates as a role, in the header "Authorization: Bearer TOKEN". The token is shown only once,
+because the server stores its hash. A superuser can create tokens for any role, and other roles for themselves.`,
 		Example: "  miracledb token create --role ann --expires 30d --comment \"nightly report\"\n  curl -H \"Authorization: Bearer $TOKEN\" http://db.example:8080/v1/schema",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			lifetime, err := parseLifetime(want.Expires)
@@ -40,14 +40,14 @@ a hash of it. A superuser makes tokens of every role, others of their own.`,
 			if wantsJSON(cmd) {
 				return writeJSON(cmd.OutOrStdout(), made)
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "token %s of %s, until %s; it is shown this once:\n", made.ID, made.Role, made.Expires.Format(time.RFC3339))
+			fmt.Fprintf(cmd.ErrOrStderr(), "token %s of %s, until %s; it is shown only once:\n", made.ID, made.Role, made.Expires.Format(time.RFC3339))
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), made.Text)
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&want.Role, "role", "", "whose token it is (default: who asks)")
-	cmd.Flags().StringVar(&want.Expires, "expires", "90d", "for how long it lets in, such as 12h or 30d")
-	cmd.Flags().StringVar(&want.Comment, "comment", "", "what it is for")
+	cmd.Flags().StringVar(&want.Role, "role", "", "role of the token (default: the caller)")
+	cmd.Flags().StringVar(&want.Expires, "expires", "90d", "token lifetime, such as 12h or 30d")
+	cmd.Flags().StringVar(&want.Comment, "comment", "", "note on the token's purpose")
 	addServerFlag(cmd)
 	addJSONFlag(cmd)
 	return cmd
@@ -100,7 +100,7 @@ func parseLifetime(text string) (time.Duration, error) {
 	} else if d, err := time.ParseDuration(text); err == nil && d > 0 {
 		return d, nil
 	}
-	return 0, usage{fmt.Errorf("--expires %q is no duration such as 12h or 30d", text)}
+	return 0, usage{fmt.Errorf("--expires %q is not a duration such as 12h or 30d", text)}
 }
 
 // tokens asks a route under /v1/tokens.

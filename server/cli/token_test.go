@@ -20,7 +20,7 @@ func TestTokensOfPrograms(t *testing.T) {
 	}
 	id := strings.Split(text, "_")[1]
 	must(t, "token", "revoke", id)
-	if code, _, says := call(t, "token", "list"); code != 1 || !strings.Contains(says, "no longer, one of this server's") || !strings.Contains(says, "--user") {
+	if code, _, says := call(t, "token", "list"); code != 1 || !strings.Contains(says, "unknown, expired or revoked") || !strings.Contains(says, "--user") {
 		t.Errorf("by a revoked token: %d %s", code, says)
 	}
 	t.Setenv("MIRACLEDB_TOKEN", "")

@@ -19,7 +19,7 @@ import (
 )
 
 func newTopic() *cobra.Command {
-	return parent("topic", "List, make, describe, change and delete topics", newTopicList(), newTopicCreate(), newTopicDescribe(), newTopicAlter(), newTopicDelete(), newTopicPropose())
+	return parent("topic", "List, create, describe, change and delete topics", newTopicList(), newTopicCreate(), newTopicDescribe(), newTopicAlter(), newTopicDelete(), newTopicPropose())
 }
 
 // partition is a partition's place in the log.
@@ -94,7 +94,7 @@ func newTopicList() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&internal, "internal", false, "the server's own topics too")
+	cmd.Flags().BoolVar(&internal, "internal", false, "include the server's internal topics")
 	addBrokersFlag(cmd)
 	addJSONFlag(cmd)
 	return cmd
@@ -104,7 +104,7 @@ func newTopicCreate() *cobra.Command {
 	var partitions int32
 	var config []string
 	cmd := &cobra.Command{
-		Use: "create TOPIC", Short: "Make a topic", Args: oneArg("TOPIC"),
+		Use: "create TOPIC", Short: "Create a topic", Args: oneArg("TOPIC"),
 		Example: "  miracledb topic create clicks --partitions 6 --config retention.ms=86400000",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			values, err := parseConfigs(config)
@@ -112,7 +112,7 @@ func newTopicCreate() *cobra.Command {
 				return err
 			}
 			if partitions < 1 { // -1 asks Kafka for as many as it likes
-				return usage{fmt.Errorf("--partitions %d: a topic has one at least", partitions)}
+				return usage{fmt.Errorf("--partitions %d: a topic needs at least one", partitions)}
 			}
 			return withAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
 				made, err := admin.CreateTopic(ctx, partitions, -1, values, args[0]) // -1: as many replicas as the cluster makes
@@ -124,9 +124,9 @@ func newTopicCreate() *cobra.Command {
 					if made.ErrMessage != "" {
 						err = errors.New(made.ErrMessage)
 					}
-					return errs.New(errs.Invalid, "topic %s was not made: %w", args[0], err)
+					return errs.New(errs.Invalid, "topic %s was not created: %w", args[0], err)
 				}
-				_, err = fmt.Fprintf(cmd.ErrOrStderr(), "made topic %s with %s\n", args[0], plural(int(partitions), "partition"))
+				_, err = fmt.Fprintf(cmd.ErrOrStderr(), "created topic %s with %s\n", args[0], plural(int(partitions), "partition"))
 				return err
 			})
 		},
@@ -213,8 +213,8 @@ func newTopicAlter() *cobra.Command {
 	var set, unset []string
 	cmd := &cobra.Command{
 		Use: "alter TOPIC", Short: "Change a topic's settings and add partitions", Args: oneArg("TOPIC"),
-		Long: `alter sets --config, puts --unset back to its default, and adds partitions up to --partitions. A topic never has fewer
-partitions than before, and records stay where they are: keys go to other partitions from then on.`,
+		Long: `alter sets --config, resets --unset to its default, and adds partitions up to --partitions. Partitions cannot be removed.
+Existing records stay in their partitions, so a key's new records may go to another one.`,
 		Example: "  miracledb topic alter clicks --config retention.ms=86400000 --unset segment.bytes\n  miracledb topic alter clicks --partitions 12",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			values, err := parseConfigs(set)
@@ -236,9 +236,9 @@ partitions than before, and records stay where they are: keys go to other partit
 			})
 		},
 	}
-	cmd.Flags().IntVar(&partitions, "partitions", 0, "number of partitions that it shall have")
+	cmd.Flags().IntVar(&partitions, "partitions", 0, "new total number of partitions")
 	cmd.Flags().StringArrayVar(&set, "config", nil, "setting by its Kafka name, name=value; may be repeated")
-	cmd.Flags().StringArrayVar(&unset, "unset", nil, "setting that shall have its default again; may be repeated")
+	cmd.Flags().StringArrayVar(&unset, "unset", nil, "setting to reset to its default; may be repeated")
 	addBrokersFlag(cmd)
 	return cmd
 }

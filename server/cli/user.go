@@ -16,7 +16,7 @@ import (
 )
 
 func newUser() *cobra.Command {
-	return parent("user", "List, make and delete users", newUserList(), newUserCreate(), newUserDelete())
+	return parent("user", "List, create and delete users", newUserList(), newUserCreate(), newUserDelete())
 }
 
 // user is a user with its credentials.
@@ -62,11 +62,11 @@ func newUserList() *cobra.Command {
 func newUserCreate() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
-		Use: "create USER", Short: "Make a user, or give it a new password", Args: oneArg("USER"),
-		Long: `create makes a user whose password is the first line of the standard input, or of --new-password-file. The user can
-authenticate by PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512; the server gets salted keys, never the password.
-As soon as there is a user Kafka clients must authenticate. The first one should be miracledb, the super user.
-With --data the user is made in the directory of a server that does not run: that is how a lost password is replaced.`,
+		Use: "create USER", Short: "Create a user, or set a new password", Args: oneArg("USER"),
+		Long: `create creates a user whose password is the first line of standard input or of --new-password-file. The user can
+authenticate with PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. The server receives salted keys, never the password.
+Once a user has a password, Kafka clients must authenticate, so begin with miracledb, the super user.
+--data changes the directory of a stopped server, which is how to replace a lost password.`,
 		Example: "  miracledb user create miracledb --data /var/lib/miracledb < password.txt\n  miracledb user create miracledb < password.txt\n  miracledb user create ann --new-password-file ann.txt --user miracledb --password-file password.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			password, err := firstLine(cmd.InOrStdin(), "the standard input")
@@ -93,7 +93,7 @@ With --data the user is made in the directory of a server that does not run: tha
 	}
 	cmd.Flags().StringVar(&file, "new-password-file", "", "file whose first line is the user's password (default: the standard input)")
 	addBrokersFlag(cmd)
-	cmd.Flags().String("data", "", "data directory of a server that does not run (default: a running server is asked)")
+	cmd.Flags().String("data", "", "data directory of a stopped server (default: use a running server)")
 	return cmd
 }
 
@@ -112,7 +112,7 @@ func createStopped(cmd *cobra.Command, name, text string) error {
 		return errors.Join(append(faults, err)...)
 	})
 	if err == nil {
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "made user %s\n", name)
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "created user %s\n", name)
 	}
 	return err
 }
@@ -132,7 +132,7 @@ func newUserDelete() *cobra.Command {
 					gone = append(gone, kadm.DeleteSCRAM{User: args[0], Mechanism: c.Mechanism})
 				}
 				if len(gone) == 0 {
-					return errs.New(errs.NotFound, "there is no user %q", args[0]).WithHint("`miracledb user list` shows who there is.")
+					return errs.New(errs.NotFound, "there is no user %q", args[0]).WithHint("`miracledb user list` lists the users.")
 				}
 				return alterUser(cmd, args[0], gone, nil, "deleted")
 			})
@@ -150,7 +150,7 @@ func alterUser(cmd *cobra.Command, name string, gone []kadm.DeleteSCRAM, set []k
 			err = altered.Error()
 		}
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-			return errs.New(errs.Denied, "only who may alter the cluster changes users, and only a super user changes a superuser").WithHint("Come in as a super user: --user miracledb.")
+			return errs.New(errs.Denied, "changing a user needs the Alter permission on the cluster, and changing a superuser needs a super user").WithHint("Authenticate as a super user: --user miracledb.")
 		}
 		if err != nil {
 			return errs.New(errs.Invalid, "user %s was not %s: %w", name, done, err)

@@ -27,11 +27,11 @@ func (n *Node) awaitCluster(ctx context.Context, o external.Options) error {
 		return err
 	}
 	defer n.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the Kafka cluster is not available").
-		WithHint("The server starts when it is back. Its messages have the cause."))()
+		WithHint("The server starts when the cluster is back. Its log has the cause."))()
 	for told := (time.Time{}); errs.Is(err, errs.Unavailable); err = n.connectCluster(ctx, o) {
 		if time.Since(told) >= remindEvery {
 			told = time.Now()
-			n.slog.Warn("the start waits for the Kafka cluster", "error", err)
+			n.slog.Warn("startup is waiting for the Kafka cluster", "error", err)
 		}
 		if !clock.Sleep(ctx, reconnectPause) {
 			break

@@ -41,7 +41,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 	n.backups.released.Delete(o.Store.URL())
 	if l, ok := n.Log.(*broker.Broker); ok {
 		if err := l.Checkpoint(ctx); err != nil {
-			n.slog.Warn("the backup is made, but a crash now would lose its hold on the log", "error", err)
+			n.slog.Warn("the backup succeeded, but a crash now would lose its hold on the log", "error", err)
 		}
 	}
 	return m, nil
@@ -105,8 +105,8 @@ func withStopped(ctx context.Context, data string, f func(*broker.Broker, *dataD
 	// Without the catalog any topic may be a stream's.
 	l, err := broker.Open(broker.Options{Dir: d.dir(backup.LogFolder), Keeps: func(log.TopicID) bool { return true }})
 	if errors.Is(err, broker.ErrMember) {
-		return errs.New(errs.Invalid, "%s belongs to a member of a cluster, and is not opened without the others", data).
-			WithHint("Give the command to a running member. Without one, copy the directory, run `miracledb cluster reset` on the copy, and use that.")
+		return errs.New(errs.Invalid, "%s belongs to a member of a cluster, and cannot be opened on its own", data).
+			WithHint("Send the command to a running member. If there is none, copy the directory, run `miracledb cluster reset` on the copy, and use that.")
 	}
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ func TestUnfinishedRestoreIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := node.Open(node.Config{Data: data}, slog.New(slog.DiscardHandler))
-	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "was cut short") {
+	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "was interrupted") {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(data, "log")); err == nil {

@@ -12,7 +12,7 @@ import (
 // LeastMemory is the smallest memory budget.
 const LeastMemory = 128 * limit.MiB
 
-// budget divides Config.Memory. docs/operate/operations.md has the same table.
+// budget divides Config.Memory. docs/operate/sizing.md has the same table.
 type budget struct {
 	total limit.Bytes
 	// views and statements are shared by their holders, which ask before they allocate. Everything else has a fixed size.

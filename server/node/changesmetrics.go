@@ -26,7 +26,7 @@ var (
 	publicationState      = publicationMetric("miracledb_publication_state", "1 for the state that a publication is in.", "state")
 	publicationLag        = publicationMetric("miracledb_publication_lag_seconds", "Age of the oldest commit that a publication has yet to write.")
 	publicationPending    = publicationMetric("miracledb_publication_pending_records", "Records that wait in a webhook's queue.")
-	publicationDelivered  = publicationMetric("miracledb_publication_delivered_total", "Changes that a webhook has taken.")
+	publicationDelivered  = publicationMetric("miracledb_publication_delivered_total", "Changes that a webhook has accepted.")
 	publicationDead       = publicationMetric("miracledb_publication_dead_letters", "Dead letters that were neither replayed nor discarded.")
 )
 

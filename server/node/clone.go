@@ -268,7 +268,7 @@ func (r *cloneReceiver) finish(ended bool) error {
 	case !ended:
 		return nil
 	case r.clone == nil || r.file != nil:
-		return errs.New(errs.Unavailable, "the clone was cut short")
+		return errs.New(errs.Unavailable, "the clone is truncated")
 	}
 	return filepath.WalkDir(r.dir, func(path string, d os.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
@@ -280,7 +280,7 @@ func (r *cloneReceiver) finish(ended bool) error {
 
 func (n *Node) pauseAfter(ctx context.Context, failure error) {
 	if ctx.Err() == nil {
-		n.slog.Warn("the clone has failed, and is tried again", "error", failure)
+		n.slog.Warn("the clone has failed, and will be retried", "error", failure)
 		clock.Sleep(ctx, clonePause)
 	}
 }

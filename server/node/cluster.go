@@ -128,7 +128,7 @@ func (n *Node) openSchemas() (err error) {
 			return n.term().database.CreateTopic(ctx, name, partitions, config)
 		}}
 	if n.external != nil && n.external.CopiesSchemas() {
-		o.ReadOnly = errs.New(errs.Denied, "this registry has copies from another one (--registry), and is only read here").WithHint("Register the schema there.")
+		o.ReadOnly = errs.New(errs.Denied, "this registry mirrors another one (--registry), and is read-only").WithHint("Register the schema there.")
 	}
 	if n.Schemas = schemas.New(o); n.config.Registry.URL == "" || n.config.Follow {
 		return nil

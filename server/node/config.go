@@ -153,12 +153,12 @@ func (l LLM) settings() map[string]string {
 func (l LLM) validate() error {
 	if l.URL == "" {
 		if l != (LLM{}) {
-			return errs.New(errs.Invalid, "--llm-model, --llm-key-file and --llm-rows are about --llm-url: name it")
+			return errs.New(errs.Invalid, "--llm-model, --llm-key-file and --llm-rows require --llm-url")
 		}
 		return nil
 	}
 	if u, err := url.Parse(l.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return errs.New(errs.Invalid, "--llm-url %q is no address such as http://127.0.0.1:11434/v1", l.URL)
+		return errs.New(errs.Invalid, "--llm-url %q is not an address such as http://127.0.0.1:11434/v1", l.URL)
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func (c Config) Validate() error {
 	switch c.KafkaAuth {
 	case "", kafka.AuthenticateWithUsers, kafka.AuthenticateAlways, kafka.AuthenticateNever:
 	default:
-		faults = append(faults, errs.New(errs.Invalid, "--kafka-auth is auto, required or none, not %q", c.KafkaAuth))
+		faults = append(faults, errs.New(errs.Invalid, "--kafka-auth must be auto, required or none, not %q", c.KafkaAuth))
 	}
 	for _, b := range c.Brokers {
 		if _, _, err := net.SplitHostPort(b); err != nil {
@@ -232,7 +232,7 @@ func (c Config) Validate() error {
 	}
 	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.WebhookHosts.Validate())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
-		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file go together"))
+		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file must be given together"))
 	}
 	if c.Memory != 0 && c.Memory < LeastMemory {
 		faults = append(faults, errs.New(errs.Invalid, "--memory is %v, and must be at least %v", c.Memory, LeastMemory))
@@ -250,7 +250,7 @@ func (c Config) validateCluster() error {
 			return errs.New(errs.Invalid, "--registry is the schema registry of a Kafka cluster: name the cluster with --brokers")
 		}
 		if c.Cluster != (Cluster{}) {
-			return errs.New(errs.Invalid, "--brokers-name and the other --brokers-* flags are about a Kafka cluster: name it with --brokers")
+			return errs.New(errs.Invalid, "--brokers-name and the other --brokers-* flags require a Kafka cluster: name it with --brokers")
 		}
 		return nil
 	}
@@ -267,7 +267,7 @@ func (c Config) validateCluster() error {
 	}
 	var faults []error
 	if len(idle) > 0 {
-		faults = append(faults, errs.New(errs.Invalid, "--brokers closes the Kafka port of this server, so that it does not go with %s: Kafka clients connect to the cluster, which has its own users and ACLs",
+		faults = append(faults, errs.New(errs.Invalid, "--brokers closes this server's Kafka port, so it cannot be used with %s: Kafka clients connect to the cluster, which has its own users and ACLs",
 			strings.Join(idle, ", ")))
 	}
 	if c.Cluster.Name != "" {
@@ -288,7 +288,7 @@ func listen(a Address) (net.Listener, error) {
 	}
 	if a.Asked {
 		return nil, errs.New(errs.Unavailable, "cannot listen on %s: %w", a.HostPort, err).
-			WithHint("Another program has the port: stop it, or choose another address.")
+			WithHint("Another program is using the port: stop it, or choose another address.")
 	}
 	host, port, serr := net.SplitHostPort(a.HostPort)
 	first, perr := strconv.Atoi(port)

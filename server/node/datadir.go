@@ -79,7 +79,7 @@ func openDataDir(path string) (*dataDir, error) {
 	vfs.CreatePrivately()
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, errs.New(errs.Unavailable, "data directory: %w", err).
-			WithHint("Choose a directory that can be written with --data.")
+			WithHint("Choose a writable directory with --data.")
 	}
 	d := &dataDir{path: path}
 	d.lock, err = os.OpenFile(filepath.Join(path, "LOCK"), os.O_CREATE|os.O_RDWR|unix.O_CLOEXEC, 0o600)
@@ -115,7 +115,7 @@ func openDataDir(path string) (*dataDir, error) {
 // checkRestored refuses what a restore has begun and not finished.
 func (d *dataDir) checkRestored() error {
 	if _, err := os.Stat(d.dir(backup.StagingFolder)); !errors.Is(err, os.ErrNotExist) {
-		return errs.New(errs.Unavailable, "a restore into %s is under way, or was cut short", d.path).
+		return errs.New(errs.Unavailable, "a restore into %s is in progress, or was interrupted", d.path).
 			WithHint("If none is running, remove the directory and restore again.")
 	}
 	return nil
@@ -159,7 +159,7 @@ func (d *dataDir) follows(cluster string) error {
 	for _, name := range []string{backup.LogFolder, "tables"} {
 		if _, err := os.Stat(d.dir(name)); !errors.Is(err, os.ErrNotExist) {
 			return errs.New(errs.Invalid, "the data directory %s follows another log (%s)", d.path, cmp.Or(d.meta.Log, "its own")).
-				WithHint("Choose another directory with --data, or the --brokers that it was made with. " +
+				WithHint("Choose another directory with --data, or the --brokers that it was created with. " +
 					"A restored directory can follow its Kafka cluster only after restore --to-latest, and before any other start.")
 		}
 	}

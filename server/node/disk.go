@@ -46,7 +46,7 @@ func (n *Node) openDisk() error {
 	n.disk = &disk{n: n, circuits: follow.CheckpointDamage(vfs.Default, n.dir.dir("circuits"))}
 	n.disk.removeBallast()
 	if u, err := vfs.Default.GetDiskUsage(n.dir.path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
-		return fmt.Errorf("a start needs %v, and %v are free: %w", startSpace, limit.Bytes(u.AvailBytes), syscall.ENOSPC)
+		return fmt.Errorf("startup needs %v, and %v are free: %w", startSpace, limit.Bytes(u.AvailBytes), syscall.ENOSPC)
 	}
 	return nil
 }

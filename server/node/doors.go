@@ -115,7 +115,7 @@ type metrics struct {
 func newMetrics() *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(),
 		rejectedRecords: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "miracledb_rejected_records_total",
-			Help: "Records that could not enter a relation and stand in its __rejected."}, []string{"relation"})}
+			Help: "Records that a relation has rejected, which are in its __rejected."}, []string{"relation"})}
 	m.failedBackups = prometheus.NewCounter(prometheus.CounterOpts{Name: "miracledb_backup_failures_total", Help: "Backups that have failed."})
 	m.sql = newSQLMeter(m.registry)
 	m.registry.MustRegister(m.rejectedRecords, m.failedBackups, collectors.NewGoCollector(),

@@ -163,7 +163,7 @@ func TestRestoredDirectoryMissesADroppedParent(t *testing.T) {
 	s.ExemptFromReplay("sales")
 	s.Stop(t)
 	s.config.Data = restored(t, repo, time.Time{})
-	if why := s.refusal(); !strings.Contains(why, `"sales" has records that were judged without the dropped table "shops"`) || strings.Contains(why, "other") {
+	if why := s.refusal(); !strings.Contains(why, `"sales" has records that were checked without the dropped table "shops"`) || strings.Contains(why, "other") {
 		t.Errorf("the refusal: %q", why)
 	}
 }

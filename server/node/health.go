@@ -52,7 +52,7 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 		merr = n.dir.write(n.dir.dir(lastBackupName), b)
 	}
 	if merr != nil {
-		n.slog.Warn("the backup is made, but /v1/health will not know of it", "error", merr)
+		n.slog.Warn("the backup succeeded, but /v1/health will not show it", "error", merr)
 	}
 	return m, nil
 }
@@ -153,7 +153,7 @@ func (n *Node) healthOfDisk(h *doorhttp.Health) {
 		h.Disk.Total, h.Disk.Free = int64(u.TotalBytes), int64(u.AvailBytes)
 	}
 	if d := h.Disk; d.Total > 0 && float64(d.Free) < littleSpace*float64(d.Total) {
-		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf("%d %% of the data directory's volume are free", 100*d.Free/d.Total),
+		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf("%d %% of the data directory's volume is free", 100*d.Free/d.Total),
 			Hint: "Writes are refused when it is full: free some space, or shorten the retention of topics."})
 	}
 }

@@ -50,7 +50,7 @@ func (n *Node) backupAlarms(raise func(severity, message, hint string)) {
 	}
 	for _, at := range n.backups.released.Range {
 		if time.Since(at.(time.Time)) < releaseAlarm {
-			raise("warning", "a backup's hold on the log has passed its bound and was released", "Make a backup: times since the last one may not be restorable.")
+			raise("warning", "a backup's hold on the log has exceeded its limit and was released", "Make a backup: times since the last one may not be restorable.")
 			break
 		}
 	}

@@ -49,7 +49,7 @@ var serverSeries = []struct {
 	{desc("server_replicamanager_partitioncount", "Partitions."), func(m *kafka.Metrics) int { return m.NumPartitions }},
 	{desc("server_replicamanager_leadercount", "Partitions that this node leads."), func(m *kafka.Metrics) int { return m.Controllers * m.NumPartitions }},
 	{desc("server_replicamanager_underreplicatedpartitions", "Partitions with replicas that are behind."), func(m *kafka.Metrics) int { return m.UnderReplicated }},
-	{desc("server_replicamanager_underminisrpartitioncount", "Partitions with fewer replicas in step than they need."), func(*kafka.Metrics) int { return 0 }},
+	{desc("server_replicamanager_underminisrpartitioncount", "Partitions with fewer in-sync replicas than they need."), func(*kafka.Metrics) int { return 0 }},
 	{desc("server_replicamanager_offlinereplicacount", "Replicas on volumes that have failed."), func(*kafka.Metrics) int { return 0 }},
 	{desc("controller_kafkacontroller_activecontrollercount", "Whether this node is the controller."), func(m *kafka.Metrics) int { return m.Controllers }},
 	{desc("controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader."), func(m *kafka.Metrics) int { return m.Leaderless }},
@@ -61,10 +61,10 @@ var serverSeries = []struct {
 var (
 	requestsTotal = desc("network_requestmetrics_requests_total", "Requests that were answered.", "request", "version")
 	requestTime   = desc("network_requestmetrics_totaltimems", "Milliseconds from when a request was read until its answer was sent, waits included.", "request")
-	throttleTime  = desc("network_requestmetrics_throttletimems", "Milliseconds that clients were told not to send for, by quotas.", "request")
+	throttleTime  = desc("network_requestmetrics_throttletimems", "Milliseconds for which quotas have throttled clients.", "request")
 
 	connectionCount    = desc("server_socket_server_metrics_connection_count", "Open connections.", "listener")
-	connectionsCreated = desc("server_socket_server_metrics_connection_creation_total", "Connections that were taken.", "listener")
+	connectionsCreated = desc("server_socket_server_metrics_connection_creation_total", "Connections that were accepted.", "listener")
 
 	topicPartitions = desc("topic_partitions", "Partitions of a topic.", "topic")
 	logSize         = desc("log_log_size", "Bytes of a partition's records on the disk.", "topic", "partition")
@@ -73,11 +73,11 @@ var (
 
 	groupMembers = desc("consumergroup_members", "Members of a group.", "consumergroup")
 	groupOffset  = desc("consumergroup_current_offset", "The offset that a group has committed.", "consumergroup", "topic", "partition")
-	groupLag     = desc("consumergroup_lag", "Offsets of a partition from the one that a group has committed on.", "consumergroup", "topic", "partition")
+	groupLag     = desc("consumergroup_lag", "Offsets from a group's committed offset to the end of the partition.", "consumergroup", "topic", "partition")
 	groupLagSum  = desc("consumergroup_lag_sum", "The lag of a group over all partitions of a topic.", "consumergroup", "topic")
 
 	seriesLeftOut = prometheus.NewDesc("miracledb_kafka_series_left_out",
-		"Partitions, groups and partitions of groups that /metrics does not show: there are too many, or their names are no text.", nil, nil)
+		"Partitions, groups and partitions of groups that /metrics omits: there are too many, or their names are not text.", nil, nil)
 )
 
 // Describe: see prometheus.Collector.

@@ -216,7 +216,7 @@ func (n *Node) judgeLacks(ctx context.Context, lacking map[string]lack, refuse b
 	for _, rel := range n.Catalog.Current().Relations() {
 		why, err := n.incomplete(ctx, rel, lacking)
 		if dropped, ok := decided[rel.Topic]; ok && rel.Kind == catalog.Table {
-			why = fmt.Sprintf("has records that were judged without the dropped table %q, to which a foreign key connected it", dropped)
+			why = fmt.Sprintf("has records that were checked without the dropped table %q, to which a foreign key connected it", dropped)
 		}
 		if err == nil && why != "" {
 			if lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why)); !refuse {
@@ -248,7 +248,7 @@ func (n *Node) decidedByDropped(ctx context.Context, lacking map[string]lack) (m
 	return runner.DecidedByDropped(ctx, n.Log, *first)
 }
 
-const rebuildFromCluster = "Start on the earlier data directory, or on one that `miracledb restore --to-latest` has made. To go on with what is left, start once with --brokers-accept-loss."
+const rebuildFromCluster = "Start on the earlier data directory, or on one from `miracledb restore --to-latest`. To continue with what is left, start once with --brokers-accept-loss."
 
 // incomplete says why a relation may have other rows for want of records; "": it has the right ones.
 func (n *Node) incomplete(ctx context.Context, rel *catalog.Relation, lacking map[string]lack) (why string, err error) {

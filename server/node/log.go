@@ -32,7 +32,7 @@ func (n *Node) openLog(ctx context.Context) error {
 			n.slog.Warn("a partition could not be compacted", "topic", topic, "partition", partition, "error", err)
 		}
 		options.Mended = func(topic string, partition int32, damage error) {
-			n.slog.Warn("damage on the disk was mended: what is remembered of aborted transactions was made again from the records",
+			n.slog.Warn("repaired damage on disk: the index of aborted transactions was rebuilt from the records",
 				"topic", topic, "partition", partition, "damage", damage)
 		}
 		l, err := broker.Open(options)

@@ -85,11 +85,11 @@ func (n *Node) enterCluster(ctx context.Context) error {
 	case err != nil || member:
 		return err
 	case len(n.config.Join) == 0 && n.config.Follow:
-		return errs.New(errs.Invalid, "the first member of a cluster cannot only follow").WithHint("Add --join, or leave out --follow.")
+		return errs.New(errs.Invalid, "the first member of a cluster cannot run with --follow").WithHint("Add --join, or leave out --follow.")
 	case len(n.config.Join) == 0:
 		return nil
 	case n.dir.has(backup.LogFolder) || slices.ContainsFunc(storeFolders, n.dir.has):
-		return errs.New(errs.Invalid, "--join needs an empty directory, and %s has a database that is no member of a cluster", n.dir.path).
+		return errs.New(errs.Invalid, "--join needs an empty directory, and %s has a database that is not a member of a cluster", n.dir.path).
 			WithHint("Choose another directory with --data. To make this database the first member of a new cluster, leave out --join.")
 	}
 	defer n.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the node is joining a cluster").WithHint("It answers queries once it has copied the data."))()

@@ -37,10 +37,10 @@ func (c Config) validateMembership() error {
 		return errors.Join(faults...)
 	}
 	if len(c.Brokers) > 0 {
-		invalid("--cluster does not go with --brokers, where Kafka replicates the log: start a read replica with --brokers and --follow")
+		invalid("--cluster cannot be used with --brokers, where Kafka replicates the log: start a read replica with --brokers and --follow")
 	}
 	if anyTLS && !wholeTLS {
-		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca go together")
+		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca must be given together")
 	}
 	for i, address := range append([]string{c.ClusterAddress}, c.Join...) {
 		flag := "--join"

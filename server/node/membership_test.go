@@ -24,7 +24,7 @@ func TestMembershipFlags(t *testing.T) {
 		{node.Config{Follow: true}, "needs a leader"},
 		{node.Config{Join: []string{"127.0.0.1:7400"}}, "--join needs --cluster"},
 		{node.Config{ClusterTLS: files}, "need --cluster"},
-		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}}, "does not go with --brokers"},
+		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}}, "cannot be used with --brokers"},
 		{node.Config{ClusterAddress: "db1"}, "is not HOST:PORT"},
 		{node.Config{ClusterAddress: "127.0.0.1:0"}, "is not HOST:PORT"},
 		{node.Config{ClusterAddress: "127.0.0.1:7400", Join: []string{":7401"}}, `--join ":7401" is not HOST:PORT`},
@@ -32,7 +32,7 @@ func TestMembershipFlags(t *testing.T) {
 		{node.Config{ClusterAddress: "0.0.0.0:7400", Advertise: "localhost"}, "beyond loopback"},
 		{node.Config{ClusterAddress: "127.0.0.1:7400", Join: []string{"db1:7400"}}, "--join db1:7400 is beyond loopback"},
 		{node.Config{ClusterAddress: "0.0.0.0:7400", ClusterTLS: files}, "add --advertise"},
-		{node.Config{ClusterAddress: "db1:7400", ClusterTLS: certs.Options{Cert: "c.pem", Key: "k.pem"}}, "go together"},
+		{node.Config{ClusterAddress: "db1:7400", ClusterTLS: certs.Options{Cert: "c.pem", Key: "k.pem"}}, "given together"},
 	} {
 		err := c.config.Validate()
 		if (err == nil) != (c.fault == "") || err != nil && !strings.Contains(err.Error(), c.fault) {

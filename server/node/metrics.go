@@ -26,7 +26,7 @@ func newSQLMeter(r *prometheus.Registry) *sqlMeter {
 	buckets := []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60}
 	m := &sqlMeter{
 		statements: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "miracledb_sql_statement_duration_seconds", Buckets: buckets,
-			Help: "Time from the start of a statement until its last row was taken."}),
+			Help: "Time from the start of a statement until its last row was fetched."}),
 		commits: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "miracledb_sql_autocommit_duration_seconds", Buckets: buckets,
 			Help: "Time of the commit that follows statements outside a transaction block."}),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "miracledb_sql_errors_total",
@@ -53,10 +53,10 @@ var (
 	budgetMetric       = prometheus.NewDesc("miracledb_memory_budget_bytes", "The value of --memory.", nil, nil)
 	engineMemoryMetric = prometheus.NewDesc("miracledb_engine_resident_memory_bytes", "Resident memory of the analytical engine's process.", nil, nil)
 	poolUsedMetric     = prometheus.NewDesc("miracledb_memory_pool_used_bytes", "Memory that views, or queries and transactions, hold.", []string{"pool"}, nil)
-	poolLimitMetric    = prometheus.NewDesc("miracledb_memory_pool_limit_bytes", "What they may hold; for views, their state.", []string{"pool"}, nil)
+	poolLimitMetric    = prometheus.NewDesc("miracledb_memory_pool_limit_bytes", "Their memory limit; for views, the limit of their state.", []string{"pool"}, nil)
 	lagMetric          = prometheus.NewDesc("miracledb_views_lag_seconds", "Age of the oldest append that the views have not followed.", nil, nil)
 	backupMetric       = prometheus.NewDesc("miracledb_backup_last_success_timestamp_seconds", "When this node last made a backup; 0: never.", nil, nil)
-	certificateMetric  = prometheus.NewDesc("miracledb_certificate_expiry_timestamp_seconds", "When a certificate in force expires.", []string{"certificate"}, nil)
+	certificateMetric  = prometheus.NewDesc("miracledb_certificate_expiry_timestamp_seconds", "When a certificate in use expires.", []string{"certificate"}, nil)
 	maxSessionsMetric  = prometheus.NewDesc("miracledb_sessions_limit", "How many SQL sessions may be open.", nil, nil)
 )
 

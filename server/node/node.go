@@ -339,7 +339,7 @@ func (n *Node) defined(before, after *catalog.Relation) {
 }
 
 func (n *Node) delayed(err error) {
-	n.slog.Warn("the views wait until the system gives what they need, and try again", "error", err)
+	n.slog.Warn("the views are waiting for system resources, and will retry", "error", err)
 }
 
 // Addresses are where the doors listen.
@@ -382,7 +382,7 @@ func (g *group) run(name string, f func(context.Context) error) {
 		if err := f(g.ctx); err != nil && !errors.Is(err, context.Canceled) {
 			g.fail(errs.New(errs.KindOf(err), "%s: %w", name, err))
 		} else if g.ctx.Err() == nil {
-			g.fail(errs.New(errs.Internal, "%s ended by itself", name))
+			g.fail(errs.New(errs.Internal, "%s ended unexpectedly", name))
 		}
 	}()
 }

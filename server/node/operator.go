@@ -149,7 +149,7 @@ func memberWarnings(s raft.Status, raise func(severity, message, hint string)) {
 		warn := func(hint, format string, args ...any) {
 			raise("warning", fmt.Sprintf("member %d ", m.ID)+fmt.Sprintf(format, args...), hint)
 		}
-		hint := cmp.Or(Hint(m.Problem), fmt.Sprintf("Start it again. If it is lost for good, run `miracledb cluster remove %d` before another node joins.", m.ID))
+		hint := cmp.Or(Hint(m.Problem), fmt.Sprintf("Start it again. If it is permanently lost, run `miracledb cluster remove %d` before another node joins.", m.ID))
 		switch {
 		case m.Role == raft.RoleJoining:
 			warn("It is removed after ten minutes in which it copies nothing.", "was admitted and has not started yet")

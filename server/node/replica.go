@@ -73,7 +73,7 @@ func (r *replica) MayLogIn() error {
 	case age == session.UnknownAge:
 		return errs.SQL(codes.CannotConnectNow, "this follower has not caught up with a leader yet").WithHint("%s", hint)
 	case age > r.maxAge:
-		return errs.SQL(codes.CannotConnectNow, "this follower has been out of touch with a leader for %v", age.Round(100*time.Millisecond)).WithHint("%s", hint)
+		return errs.SQL(codes.CannotConnectNow, "this follower has had no contact with a leader for %v", age.Round(100*time.Millisecond)).WithHint("%s", hint)
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ func (c Config) validateSecure() error {
 		why    string
 	}{
 		{!c.TLS.Enabled(), "needs a certificate: --tls-cert and --tls-key"},
-		{len(c.Trust) > 0, "trusts no address, so it does not go with --trust"},
-		{c.KafkaAuth == kafka.AuthenticateNever, "requires credentials, so it does not go with --kafka-auth none"},
+		{len(c.Trust) > 0, "trusts no address, so it cannot be used with --trust"},
+		{c.KafkaAuth == kafka.AuthenticateNever, "requires credentials, so it cannot be used with --kafka-auth none"},
 		{c.clustered() && !c.ClusterTLS.Enabled(), "with --cluster needs --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca"},
 	} {
 		if f.broken {
@@ -102,7 +102,7 @@ func (n *Node) openings() (open []doorhttp.Alarm, shared bool) {
 		}
 	}
 	if len(inClear) > 0 {
-		warn("What they send can be read on the way. Start with --secure, --tls-cert and --tls-key.", "other machines can connect to %s without TLS", strings.Join(inClear, ", "))
+		warn("Their traffic can be read in transit. Start with --secure, --tls-cert and --tls-key.", "other machines can connect to %s without TLS", strings.Join(inClear, ", "))
 	}
 	return open, users.AnyPassword() || len(inClear) > 0 || public(l.kafkaTLS) || len(n.config.Trust) > 0
 }

@@ -190,7 +190,7 @@ func TestAgeOfAFollower(t *testing.T) {
 		t.Errorf("a login: %v, want 57P03", err)
 	}
 	for path, want := range map[string]int{"/v1/schema": 503, "/v1/subscribe?relation=t": 503, "/healthz": 200, "/metrics": 200, "/v1/health": 200} {
-		if status, answer := request(t, f.Server, "", "GET", path, ""); status != want || path == "/v1/health" && !strings.Contains(answer, "out of touch") {
+		if status, answer := request(t, f.Server, "", "GET", path, ""); status != want || path == "/v1/health" && !strings.Contains(answer, "no contact") {
 			t.Errorf("%s: %d %.300s, want %d", path, status, answer, want)
 		}
 	}

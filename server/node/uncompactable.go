@@ -17,7 +17,7 @@ const regrownMark = "added-partitions"
 
 // noteDefinition remembers what makes a table depend on all records of its topic. That lasts when the definition changes again.
 func (n *Node) noteDefinition(before, after *catalog.Relation) {
-	const constrained = "UNIQUE or FOREIGN KEY constraints have judged other records by them"
+	const constrained = "UNIQUE or FOREIGN KEY constraints have checked other records against them"
 	switch {
 	case after.Kind == catalog.Raw || after.Kind == catalog.Stream:
 		n.lacks.needed.Store(after.Topic, "the topic had another relation before, whose keys were not examined")

@@ -39,7 +39,7 @@ func (n *Node) Limit(l access.Limits) {
 // refusals are the requests over a limit, for /metrics.
 type refusals struct{ gate *access.Gate }
 
-var refusalsDesc = prometheus.NewDesc("miracledb_limited_total", "Requests over a rate limit. counted: they were served all the same (--rate-limits count).",
+var refusalsDesc = prometheus.NewDesc("miracledb_limited_total", "Requests over a rate limit. counted: they were served anyway (--rate-limits count).",
 	[]string{"door", "by", "counted"}, nil)
 
 var failedLoginsDesc = prometheus.NewDesc("miracledb_failed_logins_total", "Logins and tokens that were refused.", []string{"door"}, nil)

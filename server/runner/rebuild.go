@@ -20,7 +20,7 @@ import (
 )
 
 // ErrIncompleteLog is inside the error of a rebuild that would lose rows.
-var ErrIncompleteLog = errors.New("the log no longer has all that the rows came from")
+var ErrIncompleteLog = errors.New("the log no longer has all records that the rows came from")
 
 // CheckStores refuses to rebuild a missing store from a log that lacks some of its records. together is set when the other stores must be
 // rebuilt with it: a replay beside stores that have dropped expired rows neither sees those rows nor expires them. Of o it uses FS, Dir, Log,

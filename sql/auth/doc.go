@@ -1,10 +1,10 @@
 // Package auth answers what a role may do with an object.
 //
-// Roles are who there is at one moment: those of the log (package access), those that an open transaction makes, and the
-// predefined ones (pg_monitor...). Who is one of them with all that it inherits. Rights stand with the objects, in the catalog.
+// Roles holds the roles at one moment: those of the log (package access), those that an open transaction creates, and the predefined ones
+// such as pg_monitor. The type Who is one role with everything that it inherits. Privileges are stored with their objects, in the
+// catalog.
 //
-// The planner asks here for every object that a statement names, and so does Guard for the doors that have no statement: Kafka, subscriptions,
-// backups.
+// The binder checks every object that a statement names here. Guard does the same for requests without a statement: Kafka, subscriptions and backups.
 //
 // The package knows no SQL text and changes nothing.
 package auth

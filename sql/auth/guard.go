@@ -106,5 +106,5 @@ func (g *Guard) MayAny(role string, op access.Operation) error {
 	if g.Superuser(role) || g.Roles().ACLs().MayAny(access.Policy{Judge: g.Topic}, access.User(role), "", op, access.Topic) {
 		return nil
 	}
-	return denied("permission denied: role %q has the privilege on no topic", role)
+	return denied("permission denied: role %q has that privilege on no topic", role)
 }

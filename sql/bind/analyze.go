@@ -45,7 +45,7 @@ type Options struct {
 // Errors carry PostgreSQL's SQLSTATE and, where it gives one, the position in the text.
 func Analyze(st *parse.Statement, o Options) (plan.Statement, []row.Type, error) {
 	if o.As == nil {
-		return nil, nil, errs.New(errs.Internal, "a statement is checked in nobody's name")
+		return nil, nil, errs.New(errs.Internal, "a statement was checked without a role")
 	}
 	a := newAnalyzer(st, o)
 	s, err := a.statement(st.Tree)

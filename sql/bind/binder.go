@@ -161,7 +161,7 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 	stored, err := Text{SQL: &view.Query, Of: view}.Bind(a.o.Catalog)
 	if err != nil {
 		return nil, errs.SQL(codes.FeatureNotSupported, "the query of view %q cannot be stored", view.Name).WithDetail("%v", err).
-			WithHint("Give each column of its subqueries a name of its own.")
+			WithHint("Give each column of its subqueries a distinct name.")
 	}
 	if view.Schema == catalog.TemporarySchema || slices.ContainsFunc(view.DependsOn, catalog.IsTemporary) {
 		view.Query = qualifiedQuery(stored) // the DDL of other sessions cannot rewrite it

@@ -27,7 +27,7 @@ func (a *analyzer) declareCursor(n *pg.DeclareCursorStmt) (plan.Statement, error
 	}
 	sel := n.Query.GetSelectStmt()
 	if sel == nil {
-		return nil, errs.SQL(codes.InvalidCursorDefinition, "cannot open a cursor on a statement that is no query")
+		return nil, errs.SQL(codes.InvalidCursorDefinition, "cannot open a cursor on a statement that is not a query")
 	}
 	if into := parse.IntoOf(sel); into != nil {
 		return nil, errs.SQL(codes.Syntax, "SELECT INTO is not allowed here").At(a.pos(into.Rel.Location))

@@ -71,7 +71,7 @@ func (a *analyzer) writable(rv *pg.RangeVar, verb writeVerb) (*catalog.Relation,
 			WithHint("Declare its schema first: CREATE TABLE ... WITH (append_only, topic = '%s').", r.TopicName)
 	case r.Kind == catalog.Rejected:
 		return nil, errs.SQL(codes.WrongObjectType, "cannot change relation %q", r.Name).
-			WithDetail("It holds the records that could not enter their table.")
+			WithDetail("It holds the records that its table has rejected.")
 	}
 	return nil, errs.SQL(codes.WrongObjectType, "cannot change %s %q", r.Kind, r.Name)
 }

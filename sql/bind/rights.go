@@ -238,7 +238,7 @@ func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
 	owner := a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase())
 	if owner == nil {
 		return errs.SQL(codes.UndefinedObject, "the owner of %s %q does not exist any more", v.Kind.Word(), v.Name).
-			WithHint("Give it another: ALTER VIEW ... OWNER TO.")
+			WithHint("Assign a new owner with ALTER VIEW ... OWNER TO.")
 	}
 	a.o.As = owner
 	return nil

@@ -107,7 +107,7 @@ func hoursOf(interval string) (string, error) {
 	months, days, micros := v.Interval()
 	if months != 0 || days != 0 {
 		return "", errs.SQL(codes.InvalidParameterValue, "invalid value for parameter \"TimeZone\": \"%s\"", interval).
-			WithDetail("An interval that is a time zone has neither months nor days.")
+			WithDetail("An interval that is used as a time zone cannot have months or days.")
 	}
 	return strconv.FormatFloat(float64(micros)/3600e6, 'f', -1, 64), nil
 }

@@ -8,7 +8,7 @@
 //
 // The story of a query:
 //
-//	Translate(plan)           SQL in fragments; between two fragments stands the scan of a relation
+//	Translate(plan)           SQL in fragments; between two fragments goes the scan of a relation
 //	Engine.Query(t, sources)  takes an idle slot (a socket pair with one DuckDB connection at its other end), sends the
 //	                          fragments and, per relation, what this snapshot of it consists of (Source)
 //	child                     puts the relations into the text: read_parquet over segments, our own table function over
@@ -26,10 +26,10 @@
 // allow-list of their own (internal/worker/optimizers.go).
 //
 // TestAllowList compares each entry with the row executor, for every type and in every storage. A new function, cast or type is
-// found by itself; a new expression or operator needs a template in the test. With MIRACLEDB_CONFORMANCE=1 nothing takes turns.
+// found by itself; a new expression or operator needs a template in the test. MIRACLEDB_CONFORMANCE=1 runs all combinations.
 //
 // A data error of DuckDB is not final, because it may come from a deleted row or from an operand that PostgreSQL would skip. The
 // caller repeats the query in the row executor; Translated.FailsLate tells it when rows must be held back for that (fallible.go).
 //
-// The package deliberately knows no session, no catalog and no store: whoever calls it turns a snapshot into Sources.
+// The package deliberately knows no session, no catalog and no store: its caller turns a snapshot into Sources.
 package duck

@@ -174,7 +174,7 @@ func (c *gapFillCursor) beginRange(first, last int64) (err error) {
 		return nil
 	}
 	if width := c.buckets.Width; width > 0 && uint64(last-first)/uint64(width) >= maxBuckets {
-		return errs.SQL(codes.ProgramLimitExceeded, "time_bucket_gapfill would make more than %d buckets for a series", maxBuckets).
+		return errs.SQL(codes.ProgramLimitExceeded, "time_bucket_gapfill would produce more than %d buckets for a series", maxBuckets).
 			WithHint("Use wider buckets or a shorter range.")
 	}
 	c.until = last

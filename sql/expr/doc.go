@@ -3,7 +3,7 @@
 //
 // The tree is the meeting point of three executors: the row executor evaluates it here, sql/ivm evaluates it over Arrow
 // columns, sql/duck writes it as DuckDB SQL where DuckDB gives PostgreSQL's answer. One tree, one answer: a differential
-// test holds them together with PostgreSQL.
+// test compares them with each other and with PostgreSQL.
 //
 // The package deliberately knows no relation, no plan (a subquery is an opaque Subplan) and no session beyond Env.
 package expr

@@ -48,7 +48,7 @@ func timeSeriesDefs() []def {
 
 // ErrNoGapFill is the error of a gap-filling function that stands where no gaps are filled.
 var ErrNoGapFill = errs.SQL(codes.FeatureNotSupported,
-	"time_bucket_gapfill must be a GROUP BY expression, and gap_fill, locf and interpolate must stand above the aggregates of such a query")
+	"time_bucket_gapfill must be a GROUP BY expression, and gap_fill, locf and interpolate must be applied to the aggregates of such a query")
 
 // planned stands for the functions that become a plan.GapFill.
 func planned([]row.Value) (row.Value, error) { return row.Null, ErrNoGapFill }

@@ -1,14 +1,14 @@
-// Package ingest is the border between a relation's rows and its topic's records, in both directions.
+// Package ingest converts between a relation's rows and its topic's records.
 //
-// A Codec belongs to one version of one relation. It decodes what Kafka clients produced (JSON values driven by the
-// schema, keys in every spelling) into typed rows, and says which records are faults and why: a fault is data too, it
-// stands in t__rejected. An Encoder writes what SQL changed as records, with the canonical key, and keeps the typed form
-// beside them so that nobody decodes them again. A replay has only the records: Committed reads them back exactly, without any rule.
+// A Codec belongs to one version of one relation. It decodes what Kafka clients produced (JSON values driven by the schema, keys in every
+// spelling) into typed rows, and says which records are faults and why: a fault is data too, it is stored in t__rejected. An Encoder
+// writes what SQL changed as records, with the canonical key, and keeps the typed form beside them so that nobody decodes them again. A
+// replay has only the records: Committed reads them back exactly, without any rule.
 //
 // Avro and Protobuf values, and keys of any relation, name the schema that they were written with by an id (registered.go). A schema
 // counts when it was registered before the append that the record takes effect with; else the record is a fault: waiting
-// for a schema would stop everybody, and a clock would decide. Rows that SQL writes are JSON: relations of the other formats
-// refuse SQL's rows (sql/plan) and take its deletes.
+// for a schema would block all relations, and make the result depend on timing. Rows that SQL writes are JSON: relations of the other formats
+// refuse SQL's rows (sql/bind) and accept its deletes.
 //
 // The rules have a version, catalog.Relation.Mapping: mapped.go is the current one, and released.go reads what earlier releases stored.
 // Retry produces rejected records again, and Propose writes a declaration for a topic.

@@ -31,8 +31,8 @@ type Proposal struct {
 	SQL   string   `json:"sql" doc:"a CREATE TABLE statement, after the notes as comments"`
 	Notes []string `json:"notes,omitempty" doc:"which fields have no column, and what is a guess"`
 	// Sampled and Unreadable count the records that were looked at, and those of them that no declaration would read.
-	Sampled    int `json:"sampled" doc:"how many of the newest records were looked at"`
-	Unreadable int `json:"unreadable" doc:"how many of them no declaration would read"`
+	Sampled    int `json:"sampled" doc:"number of newest records that were examined"`
+	Unreadable int `json:"unreadable" doc:"how many of them no declaration can read"`
 }
 
 // proposer gathers what the records of a topic say.

@@ -75,7 +75,7 @@ func (t *timed) outline() [3]int64 {
 func (t *timed) fields(f fields) error {
 	outline := t.outline()
 	if f.words(&outline[0], &outline[1], &outline[2]); outline != t.outline() {
-		return errs.New(errs.Conflict, "the checkpoint is of another plan of the view")
+		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
 	if f.words(&t.now); t.tier != nil {
 		f.words(&t.tier.horizon, &t.tier.forgotten)
@@ -109,7 +109,7 @@ func (t *timed) fields(f fields) error {
 func (h *history) fields(f fields) error {
 	f.words(&h.gap, &h.setAside)
 	if f.count(len(h.floors), maxListed) != len(h.floors) {
-		return errs.New(errs.Conflict, "the checkpoint is of another plan of the view")
+		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
 	for i := range h.floors {
 		f.words(&h.floors[i])

@@ -71,7 +71,7 @@ func (g *growth) endless(n plan.Node) (stream *catalog.Relation) {
 		if t := thresholdOf(n); t == nil {
 			g.join(n, streams)
 		} else if stream != nil && !t.rises() {
-			g.warn("a temporal filter keeps rows of stream %q for ever, since its limit may fall: compare with now() less an interval without months", stream.Name)
+			g.warn("a temporal filter keeps rows of stream %q for ever, because its limit may decrease: compare with now() minus an interval without months", stream.Name)
 		} else if t.test[0] == '>' {
 			return nil
 		}

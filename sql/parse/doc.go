@@ -6,7 +6,7 @@
 // names, dollar quotes and comments as PostgreSQL's scanner does, so that what looks like text to one looks like text
 // to the other. Text that C would read otherwise than we do (a NUL byte, bytes that are not UTF-8) is refused.
 //
-// Errors are PostgreSQL's own message with SQLSTATE 42601 and a position in characters; a passed limit is 54001.
+// Errors are PostgreSQL's own message with SQLSTATE 42601 and a position in characters; an exceeded limit is 54001.
 //
-// The package deliberately knows no names, types or plans: that is sql/plan.
+// The package deliberately knows no names, types or plans: that is sql/bind.
 package parse

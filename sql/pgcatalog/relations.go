@@ -61,7 +61,7 @@ var secret = map[string]bool{"pg_authid": true, "pg_shadow": true, "pg_statistic
 func number(s string) uint64 {
 	n, err := strconv.ParseUint(s, 10, 32)
 	if err != nil {
-		panic(fmt.Sprintf("pgcatalog: %q is no number", s))
+		panic(fmt.Sprintf("pgcatalog: %q is not a number", s))
 	}
 	return n
 }

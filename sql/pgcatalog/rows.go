@@ -14,7 +14,7 @@ import (
 func Rows(s Session, rel *catalog.Relation) ([]row.Row, error) {
 	r, ok := relationOf[rel.ID]
 	if !ok {
-		return nil, errs.New(errs.Internal, "%q is no system relation", rel.Name)
+		return nil, errs.New(errs.Internal, "%q is not a system relation", rel.Name)
 	}
 	c := &scan{session: s, snapshot: s.Snapshot(), rel: r}
 	if r.builder.kind != live {

@@ -2,10 +2,10 @@
 //
 //	server.go   listener, limits, life of connections
 //	startup.go  SSLRequest, CancelRequest, StartupMessage, first ReadyForQuery; tls.go the handshake
-//	authenticate.go  who comes in: passwords by SCRAM-SHA-256, bound to TLS where there is some, and certificates
+//	authenticate.go  SCRAM-SHA-256, with channel binding over TLS, and client certificates
 //	conn.go     the message loop: simple and extended protocol, skip until Sync
 //	buffer.go   messages in and out of the connection
-//	ending.go   connections that are ended from outside, or by the session's patience
+//	ending.go   connections that are ended from outside, or by a session timeout
 //	encode.go   RowDescription, DataRow, ErrorResponse into one buffer
 //	copy.go     COPY in and out; copytext.go, copycsv.go, copybinary.go its formats
 //

@@ -52,7 +52,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	case r.rowOnly:
 		return s.chooseCut(r, args, "system catalogs, raw topics and rejected records are read row by row"), nil
 	case len(s.given) > 0:
-		return choice{reason: "the rows of a data-modifying WITH are at hand"}, nil
+		return choice{reason: "the rows of a data-modifying WITH are already in memory"}, nil
 	case s.o.Engine == nil:
 		return choice{reason: "there is no analytical engine"}, nil
 	case s.session.Tx() != nil && s.dirty(r):

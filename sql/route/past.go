@@ -41,7 +41,7 @@ func (s *Reader) moment(ctx context.Context) (log.Position, error) {
 	if p, err := delta.ParsePosition(text); err == nil {
 		reached, err := version.Reached(ctx, s.o.Log, p)
 		if err == nil && !reached {
-			err = errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: position %s is still to come", text)
+			err = errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: position %s is in the future", text)
 		}
 		return p, cmp.Or(err, version.RefuseUndone(s.o.Log, p))
 	}
@@ -54,7 +54,7 @@ func (s *Reader) moment(ctx context.Context) (log.Position, error) {
 	}
 	at := time.UnixMicro(v.Int())
 	if at.After(s.o.Clock.Now().Add(time.Second)) {
-		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: %s is still to come", text)
+		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "miracledb.as_of: %s is in the future", text)
 	}
 	end := s.o.Log.End()
 	p, err := s.o.Log.PositionAt(at)
@@ -141,7 +141,7 @@ func (s *Reader) tooEarly(at log.Position, cause error) error {
 		return cause
 	}
 	e := errs.SQL(snapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
-		WithHint("Restore a backup beside this server to see what is older. The server's --history says how much is kept.")
+		WithHint("Restore a backup to read older data. The server's --history sets how much is kept.")
 	floor := s.o.Tables.UndoFloor()
 	if f := s.o.Views.UndoFloor(); floor.Less(f) {
 		floor = f
@@ -184,11 +184,11 @@ func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Posi
 	when := made.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00")
 	switch {
 	case first == 1 && rel.Replaces != 0:
-		return errs.SQL(snapshotTooOld, "the rows of %q were written anew at %s: its past begins there", rel.Name, when)
+		return errs.SQL(snapshotTooOld, "the rows of %q were rewritten at %s: its history begins there", rel.Name, when)
 	case first == 1:
-		return errs.SQL(codes.UndefinedTable, "relation %q did not exist at %s", rel.Name, s.session.Modes().AsOf).WithDetail("It was made at %s.", when)
+		return errs.SQL(codes.UndefinedTable, "relation %q did not exist at %s", rel.Name, s.session.Modes().AsOf).WithDetail("It was created at %s.", when)
 	case (rel.Kind == catalog.MaterializedView || rel.Kind == catalog.Stream) && at.Less(s.o.Catalog.Reshaped(rel)):
-		return errs.SQL(snapshotTooOld, "the definition of %q has changed at %s: its past begins there", rel.Name, when)
+		return errs.SQL(snapshotTooOld, "the definition of %q changed at %s: its history begins there", rel.Name, when)
 	}
 	return nil
 }

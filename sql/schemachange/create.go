@@ -155,7 +155,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		Kind: catalog.Rejected, Columns: catalog.RejectedColumns, Key: catalog.RejectedKey, Of: rel.ID, Mapping: catalog.CurrentMapping}
 	if _, taken := s.snapshot().Lookup(rejected.Schema, rejected.Name); taken {
 		return errs.SQL(codes.DuplicateRelation, "relation %q already exists", rejected.Name).
-			WithDetail("It is where the records go that cannot enter %q.", rel.Name)
+			WithDetail("It holds the records that %q has rejected.", rel.Name)
 	}
 	return d.add(&catalog.Record{ID: rel.ID, Relation: rel, Topic: topic},
 		&catalog.Record{ID: rejected.ID, Relation: rejected})
@@ -166,7 +166,7 @@ func followable(snap *catalog.Snapshot, view *catalog.Relation) error {
 	for _, id := range view.DependsOn {
 		rel, ok := snap.ByID(id)
 		if !ok {
-			return errs.New(errs.Internal, "view %q reads relation %d, which is not there", view.Name, id)
+			return errs.New(errs.Internal, "view %q reads relation %d, which does not exist", view.Name, id)
 		}
 		switch rel.Kind {
 		case catalog.Raw:

@@ -97,7 +97,7 @@ func (s *Changer) templated(name string) error {
 	for _, r := range s.snapshot().In(t.ID).Relations() {
 		if r.Kind != catalog.System {
 			return errs.SQL(codes.FeatureNotSupported, "copying database %q is not supported", name).
-				WithHint("Make an empty database, and fill it with pg_dump and psql.")
+				WithHint("Create an empty database, and fill it with pg_dump and psql.")
 		}
 	}
 	return nil

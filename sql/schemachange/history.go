@@ -98,7 +98,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: the new query does not read %q.", in.Name)
 	}
 	if old.Retention > 0 && rel.Retention == 0 {
-		d.s.warn(codes.Warning, "materialized view %q loses its retention, because the statement gives none", old.Name)
+		d.s.warn(codes.Warning, "materialized view %q loses its retention, because the statement specifies none", old.Name)
 	}
 	d.continued = map[delta.RelationID]bool{old.ID: true}
 	if err := d.continueReaders(old, successor, programOf); err != nil {

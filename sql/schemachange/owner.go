@@ -70,7 +70,7 @@ func (s *Changer) find(o plan.Object) (object, error) {
 			catalog.ClassType: "type "}[o.Class] + o.Name, o.Name, a, nil}, nil
 	}
 	if r, ok := snap.ByID(o.ID); ok && r.Kind == catalog.System {
-		return object{}, errs.SQL(codes.FeatureNotSupported, "rights on system catalog %q cannot be changed", r.Name)
+		return object{}, errs.SQL(codes.FeatureNotSupported, "privileges on system catalog %q cannot be changed", r.Name)
 	}
 	return object{}, errs.SQL(codes.UndefinedObject, "%q does not exist any more", o.Name)
 }

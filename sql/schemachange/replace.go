@@ -40,7 +40,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	}
 	if m := followerOf(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot replace %s %q because materialized view %q reads it", old.Kind, old.Name, m.Name).
-			WithHint("Drop materialized view %q first, and make it again afterwards.", m.Name)
+			WithHint("Drop materialized view %q first, and create it again afterwards.", m.Name)
 	}
 	if rel.Kind == catalog.View {
 		return nil
@@ -147,7 +147,7 @@ func checkFollowers(snap *catalog.Snapshot, rel *catalog.Relation) error {
 		}
 		if err != nil {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot replace materialized view %q because materialized view %q reads it", rel.Name, v.Name).
-				WithDetail("%v", err).WithHint("Drop materialized view %q first, and make it again afterwards.", v.Name)
+				WithDetail("%v", err).WithHint("Drop materialized view %q first, and create it again afterwards.", v.Name)
 		}
 	}
 	return nil

@@ -71,7 +71,7 @@ func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, fou
 		}
 	}
 	if d.reserved(base) {
-		return "", t, false, errs.SQL(codes.ReservedName, "topic %q is the server's own", base).WithHint("Choose another name.")
+		return "", t, false, errs.SQL(codes.ReservedName, "topic %q is reserved for the server", base).WithHint("Choose another name.")
 	}
 	for i := 1; ; i++ {
 		name = base

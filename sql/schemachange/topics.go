@@ -38,7 +38,7 @@ func (s *Changer) CreateTopic(ctx context.Context, name string, partitions int32
 	}
 	t, ok := s.db.o.Log.Topic(name)
 	if !ok {
-		return log.Topic{}, errs.New(errs.Internal, "topic %q was created and is not there", name)
+		return log.Topic{}, errs.New(errs.Internal, "topic %q was created but cannot be found", name)
 	}
 	return t, nil
 }
@@ -99,20 +99,20 @@ func (s *Changer) checkCleanup(rel *catalog.Relation, t *log.Topic, compacted bo
 		t.Config[cleanupPolicy] = ""
 	}
 	refuse := func(why string) error {
-		return errs.New(errs.Invalid, "%w: topic %q is that of table %q, and %s", log.ErrInvalidConfig, t.Name, rel.Name, why)
+		return errs.New(errs.Invalid, "%w: topic %q belongs to table %q, and %s", log.ErrInvalidConfig, t.Name, rel.Name, why)
 	}
 	cut, compact := t.Cleanup()
 	if cut {
-		return refuse("its records are the rows: nothing cuts them, cleanup.policy may be compact or empty")
+		return refuse("its records are the rows: they cannot be deleted, and cleanup.policy may only be compact or empty")
 	}
 	if !compact || compacted {
 		return nil
 	}
 	if rel.Constrained() {
-		return refuse("cannot be compacted while it has UNIQUE or FOREIGN KEY constraints: which records they let in depends on those that would go")
+		return refuse("cannot be compacted while it has UNIQUE or FOREIGN KEY constraints: which records they accept depends on those that compaction would remove")
 	}
 	if referring := s.snapshot().Referring(rel.ID); len(referring) > 0 {
-		return refuse(fmt.Sprintf("cannot be compacted while table %q refers to it: which of that one's records are let in depends on those that would go", referring[0].Name))
+		return refuse(fmt.Sprintf("cannot be compacted while table %q refers to it: which of that table's records are accepted depends on those that compaction would remove", referring[0].Name))
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func (s *Changer) DropTopic(ctx context.Context, topic log.Topic) error {
 		return errs.New(errs.NotFound, "topic %q does not exist", topic.Name)
 	}
 	if rel.Kind != catalog.Raw {
-		return errs.New(errs.Denied, "topic %q is that of %s %q: use DROP TABLE", topic.Name, rel.Kind, rel.Name)
+		return errs.New(errs.Denied, "topic %q belongs to %s %q: use DROP TABLE", topic.Name, rel.Kind, rel.Name)
 	}
 	if err := def.unread(rel); err != nil {
 		return err

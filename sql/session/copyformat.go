@@ -92,7 +92,7 @@ func copyOption(f *sql.CopyFormat, name, value string) error {
 	case "encoding":
 		if _, fault := settings.Lookup("client_encoding").Parse(value); fault != nil {
 			err = errs.SQL(codes.InvalidParameterValue, "argument to option %q must be a valid encoding name", name).
-				WithHint("Texts are UTF8: convert the file first, for example with iconv -t UTF-8.")
+				WithHint("Text is always UTF8: convert the file first, for example with iconv -t UTF-8.")
 		}
 	default:
 		err = errs.SQL(codes.Syntax, "option %q not recognized", name)

@@ -27,7 +27,7 @@ func (d *Database) findDatabase(name string) (*catalog.Database, error) {
 		}
 	}
 	return nil, errs.SQL(codes.InvalidCatalogName, "database %q does not exist", name).
-		WithHint("Connect to %q, and make it with CREATE DATABASE.", catalog.DatabaseName)
+		WithHint("Connect to %q, and create it with CREATE DATABASE.", catalog.DatabaseName)
 }
 
 // database is the name of the session's database.

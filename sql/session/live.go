@@ -90,7 +90,7 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 		return nil, err
 	}
 	if len(list) != 1 {
-		return nil, errs.SQL(codes.Syntax, "a live query is one statement, not %d", len(list))
+		return nil, errs.SQL(codes.Syntax, "a live query must be one statement, not %d", len(list))
 	}
 	prep, err := s.Prepare(ctx, list[0], nil)
 	if err != nil {
@@ -102,7 +102,7 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 	case !ok:
 		return nil, errs.SQL(codes.FeatureNotSupported, "%s cannot be kept live, only a query can", p.plan.Tag())
 	case len(p.params) > 0:
-		return nil, errs.SQL(codes.FeatureNotSupported, "a live query has no parameters")
+		return nil, errs.SQL(codes.FeatureNotSupported, "a live query cannot have parameters")
 	}
 	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login, role: s.who().Role.OID}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
@@ -183,7 +183,7 @@ func (l *Live) shownKey() []int {
 
 func notLive(reason string) error {
 	return errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: %s", reason).
-		WithHint("Make it a materialized view, and follow SELECT * of that.")
+		WithHint("Create a materialized view of it, and follow SELECT * of that.")
 }
 
 func reasonNotLive(n plan.Node) string {
@@ -199,7 +199,7 @@ func reasonNotLive(n plan.Node) string {
 	case *plan.Distinct:
 		return "it has DISTINCT"
 	case *plan.SetOperation:
-		return "it puts several queries together"
+		return "it combines several queries"
 	case *plan.Values, *plan.Function:
 		return "it reads no table or view"
 	}

@@ -54,7 +54,7 @@ func (e *environment) Query(text string, params []string) ([]row.Column, []row.R
 			all = append(all, append(row.Row(nil), one...))
 		}
 		if err == nil && size > int64(nestedBytes) {
-			err = errs.SQL(codes.ProgramLimitExceeded, "the query gives more than %s of rows", nestedBytes)
+			err = errs.SQL(codes.ProgramLimitExceeded, "the query returns more than %s of rows", nestedBytes)
 		}
 		if err != nil {
 			return nil, nil, errors.Join(s.reason(ctx, err), r.Close())
@@ -114,7 +114,7 @@ func (s *Session) allowed(st plan.Statement) error {
 			return nil
 		case *plan.Select, *plan.Explain:
 		default:
-			return errs.SQL(codes.FeatureNotSupported, "%s cannot be tried without effect", st.Tag())
+			return errs.SQL(codes.FeatureNotSupported, "%s is not possible in a dry run", st.Tag())
 		}
 	}
 	return onlyReads(st)

@@ -128,7 +128,7 @@ func (s *Session) admitSignals() error {
 		for _, box := range e.mu.listeners[x.channel] {
 			if x.kind == notify && box.size > int(maxWaiting) {
 				return errs.SQL(codes.ProgramLimitExceeded, "too many notifications in the NOTIFY queue").
-					WithDetail("A session that listens to %q has not ended its transaction for long.", x.channel)
+					WithDetail("A session that listens to %q has been in a transaction for a long time.", x.channel)
 			}
 		}
 	}

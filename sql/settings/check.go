@@ -48,7 +48,7 @@ func encoding(v string) (string, error) {
 	case "UTF8", "UNICODE", "SQLASCII":
 		return "UTF8", nil
 	}
-	return "", errs.SQL(codes.InvalidParameterValue, "Texts are always UTF8.")
+	return "", errs.SQL(codes.InvalidParameterValue, "Text is always UTF8.")
 }
 
 // dateStyle reads DateStyle's two words: dates are written as ISO 8601 has them, and read in the order of the second.
@@ -64,7 +64,7 @@ func dateStyle(v string) (string, error) {
 		case word == "ymd":
 			order = "YMD"
 		case word == "sql", word == "german", strings.HasPrefix(word, "postgres"):
-			return "", errs.SQL(codes.InvalidParameterValue, "Dates are always written as ISO 8601 has them.")
+			return "", errs.SQL(codes.InvalidParameterValue, "Dates are always written in ISO 8601 format.")
 		default:
 			return "", errs.SQL(codes.InvalidParameterValue, "Unrecognized key word: %q.", word)
 		}

@@ -1,4 +1,4 @@
-// Package settings holds the run-time settings of a session: which there are, what values they take, and what they are now.
+// Package settings holds the run-time settings of a session: their definitions, valid values and current values.
 //
 //	parameter.go  Parameter: PostgreSQL 15's pg_settings (postgres.txt) and our own
 //	describe.go   what each of PostgreSQL's settings does here
@@ -6,8 +6,8 @@
 //	check.go      the settings whose values need more than a type
 //	session.go    Session: one session's values through transactions, savepoints and RESET
 //
-// Most settings of PostgreSQL change nothing here, such as those of its planner. They are taken, checked, kept and shown all the same:
+// Most settings of PostgreSQL change nothing here, such as those of its planner. They are still validated, stored and shown, because
 // programs set them when they connect, and read them back. Those that PostgreSQL reads at its start only keep their defaults.
 //
-// The package does not know what a setting does: who needs one asks for it.
+// The package does not know what a setting does: its users look it up.
 package settings

@@ -50,7 +50,7 @@ var postgresText string
 var own = []*Parameter{
 	// session: own writes are seen, nobody waits for strangers; latest: what anyone was told is durable is seen, in tables and views.
 	{Name: "miracledb.read", Type: "enum", Context: "user", Values: []string{"session", "latest"}, Default: "session",
-		Category: "MiracleDB", Short: "What a query of views waits for: the session's own writes, or everybody's."},
+		Category: "MiracleDB", Short: "What a query of views waits for: the session's own writes, or all acknowledged writes."},
 	{Name: "miracledb.age", Type: "integer", Unit: "ms", Context: "internal", Max: 1<<31 - 1, Default: "0", Category: "MiracleDB",
 		Short: "How long ago this follower last had all commits. 0 on a leader."},
 	{Name: "miracledb.max_age", Type: "integer", Unit: "ms", Context: "user", Max: 1<<31 - 1, Default: strconv.FormatInt(DefaultMaxAge.Milliseconds(), 10),
@@ -60,10 +60,10 @@ var own = []*Parameter{
 	// A time, or a Position of the log; "": the present.
 	{Name: "miracledb.as_of", Type: "string", Context: "user", Category: "MiracleDB", Short: "The moment that queries read: a time, or a position of the log."},
 	// A language model that features/nlp may ask: the server's flags name it, no session can.
-	{Name: "miracledb.llm_url", Type: "string", Context: "internal", Category: "MiracleDB", Short: "Where a language model answers."},
+	{Name: "miracledb.llm_url", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The endpoint of the language model."},
 	{Name: "miracledb.llm_model", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The name of that model."},
 	{Name: "miracledb.llm_key_file", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The file with its key."},
-	{Name: "miracledb.llm_rows", Type: "integer", Context: "internal", Max: 1 << 31, Default: "0", Category: "MiracleDB", Short: "How many rows it may see."},
+	{Name: "miracledb.llm_rows", Type: "integer", Context: "internal", Max: 1 << 31, Default: "0", Category: "MiracleDB", Short: "How many sample rows it receives."},
 	// PostgreSQL does not list these.
 	{Name: "is_superuser", Type: "bool", Context: "internal", Default: "on", Unlisted: true},
 	{Name: "session_authorization", Type: "string", Context: "user", Unlisted: true},

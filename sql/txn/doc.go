@@ -1,14 +1,13 @@
 // Package txn orders the writes to tables. One node has one Sequencer.
 //
-// A transaction (Tx) gathers row changes in memory, each under a row lock. Commit takes the sequencer's mutex, checks
-// what must hold, submits one append to the log, shows the rows as pending to the writers that come after, lets go of
-// the locks, and only then waits for the disk: a hot row is limited by the mutex, not by one commit per fsync. The next
-// writer may build on a pending row, because its own entry comes later in the same journal and cannot be durable
-// without it; everybody else reads durable rows. A small commit is acknowledged before the heap has it, so readers of the
-// heap ask the sequencer first (pending.go).
+// A transaction (Tx) gathers row changes in memory, each under a row lock. Commit takes the sequencer's mutex, checks what must hold,
+// submits one append to the log, shows the rows as pending to the writers that come after, releases the locks, and only then waits for
+// the disk: a hot row is limited by the mutex, not by one commit per fsync. The next writer may build on a pending row, because its own
+// entry comes later in the same journal and cannot be durable without it; everybody else reads durable rows. A small commit is
+// acknowledged before the heap has it, so readers of the heap ask the sequencer first (pending.go).
 //
-// A transaction that is too large for memory goes on on disk (spill.go): its changes in a file, and an ordered map that finds the last one of
-// each row, its unique values and its locks, which others are shown when they ask. Its commit (large.go) is a log.Bulk.
+// A transaction that is too large for memory continues on disk (spill.go): its changes in a file, and an ordered map that finds the last one of
+// each row, its unique values and its locks, which other transactions consult. Its commit (large.go) is a log.Bulk.
 // New rows with rising keys skip the map (load.go), and the applier reads the rows from the file (committed.go).
 //
 // A record produced by a Kafka client into a table's topic takes its place in the same order (Admit): it waits for no
@@ -17,6 +16,6 @@
 // The locks are a stepped state machine (locks.go): no goroutine, no clock. They have PostgreSQL's four strengths: rows that refer to
 // another one (FOREIGN KEY) hold it by the weakest, which only its deletion and a change of its key wait for. Whole relations have
 // PostgreSQL's eight modes (tables.go); those that statements take by themselves cost nothing as long as nobody asks for a stronger one.
-// All locks of a session, advisory ones too, are one party to deadlocks. The package deliberately
+// All locks of a session, advisory ones too, count as one owner in deadlock detection. The package deliberately
 // does not know SQL text, how a statement runs or how a row is encoded in a record: sql/ingest does.
 package txn

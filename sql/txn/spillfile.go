@@ -95,7 +95,7 @@ func (d *spilled) flush() error {
 	return d.space.Flush()
 }
 
-var errSpilled = errs.New(errs.Corrupt, "what a large transaction has put on disk is damaged")
+var errSpilled = errs.New(errs.Corrupt, "the temporary file of a large transaction is damaged")
 
 // parse reads a record's body. Its memory is the caller's.
 func parse(p []byte, at place) (r stored, err error) {

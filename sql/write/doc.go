@@ -1,5 +1,5 @@
-// Package write changes rows of tables inside a transaction, under the tables' constraints. It knows no SQL text and no session: statements
-// of SQL come here, and so does whatever else writes rows.
+// Package write changes rows of tables inside a transaction, under the tables' constraints. It knows no SQL text and no session: SQL
+// statements use it, and so does everything else that writes rows.
 //
 //	all := db.Transaction(tx, write.Settings{Catalog: catalog.Current})
 //	st := all.Statement()
@@ -9,11 +9,12 @@
 //	err = all.End(ctx)
 //	_, err = tx.Commit(ctx, now)
 //
-// A Statement is what constraints mean by "the statement": FOREIGN KEY and deferrable UNIQUE are judged when all its rows are there, and
-// CASCADE and the other actions change the rows that refer to them. Both happen in End. Deferred constraints wait for the end of the Transaction. After an error the caller rolls back, at least to where the statement began.
+// A Statement is what constraints mean by "the statement": FOREIGN KEY and deferrable UNIQUE are checked once all its rows are written,
+// and CASCADE and the other actions change the rows that refer to them. Both happen in End. Deferred constraints wait for the end of the
+// Transaction. After an error the caller rolls back, at least to where the statement began.
 //
-// Rows are found by their heap key. Whoever changes one first takes its lock, with Table.Current, and builds on the version that it gives.
-// What a produced record does is judged in server/runner, by the same rules of views/rows.
+// Rows are found by their heap key. A writer first locks a row with Table.Current, and builds on the version that it returns. Produced
+// records are checked in server/runner, by the same rules of views/rows.
 package write
 
 import ()

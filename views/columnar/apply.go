@@ -175,7 +175,7 @@ func (s *Store) stands(id delta.RelationID) delta.Position {
 // check finds every fault of a change before anything is changed.
 func (s *Store) check(pos delta.Position, c *RelationChange) error {
 	if at := s.stands(c.Relation); s.apply.position.Less(at) && at.Less(pos) {
-		return errs.New(errs.Invalid, "columnar: the tick from %v to %v goes across %v, where relation %d stands", s.apply.position, pos, at, c.Relation)
+		return errs.New(errs.Invalid, "columnar: the tick from %v to %v crosses %v, the position of relation %d", s.apply.position, pos, at, c.Relation)
 	}
 	if c.Drop && (c.Rows != nil || c.Deletes != nil) {
 		return errs.New(errs.Invalid, "columnar: relation %d is dropped and changed", c.Relation)

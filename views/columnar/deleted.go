@@ -79,7 +79,7 @@ func decodeDeleted(b []byte) ([]vector, error) {
 		b = b[size:]
 	}
 	if len(b) > 0 {
-		return nil, fmt.Errorf("%d bytes stand after its end", len(b))
+		return nil, fmt.Errorf("it has %d trailing bytes", len(b))
 	}
 	return vectors, nil
 }

@@ -6,13 +6,13 @@
 // the tail is frozen, a new one takes over, the live rows of the frozen one are written, the manifest is replaced, and only then the
 // frozen tail goes. Readers are never blocked: they hold versions, and a file is removed when no version names it.
 //
-// A row that is replaced or deleted is marked dead where it stands (a bitmap per segment and tail); nothing is updated in
-// place. Where a key's row stands is found in the tail's hash map or in the segments' key files (sorted hashes, written
+// A row that is replaced or deleted is marked dead in place (a bitmap per segment and tail); nothing is updated in
+// place. A key's row is located in the tail's hash map or in the segments' key files (sorted hashes, written
 // with the segment, mapped). A key file is part of its segment, so the index is right after every crash by construction; an
 // index in the heap's Pebble would be ahead of or behind the manifest and would need an undo of its own.
 // A flush folds in small segments and those with many dead rows, so compaction is not a second mechanism.
 //
-// One goroutine, the applier, calls Apply once per tick with everything that changed. The store stands at one Position
+// One goroutine, the applier, calls Apply once per tick with everything that changed. The store is at one Position
 // while it runs; on disk each relation has its own, that of its last flush. After a restart the applier replays from
 // DurablePosition and ends a tick at each of Positions; what a relation already has is skipped here.
 //

@@ -107,7 +107,7 @@ func decodeManifest(b []byte) (*manifest, error) {
 	for _, r := range m.Relations {
 		for _, s := range r.Segments {
 			if s.Schema < 0 || s.Schema >= len(r.Schemas) || s.Rows < 0 || s.Rows > maxSegmentRows || s.Number >= m.NextFile || r.Keyed != (s.Keys != nil) {
-				return nil, fmt.Errorf("segment %d of relation %d makes no sense", s.Number, r.ID)
+				return nil, fmt.Errorf("segment %d of relation %d is invalid", s.Number, r.ID)
 			}
 		}
 		if len(r.Schemas) == 0 {

@@ -55,7 +55,7 @@ func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 		if failed != nil {
 			return nil, failed
 		}
-		return nil, errs.New(errs.Invalid, "heap: batch at %v, but the store stands at %v", pos, at)
+		return nil, errs.New(errs.Invalid, "heap: batch at %v, but the store is at %v", pos, at)
 	}
 	return &Batch{
 		store: s, b: s.db.NewBatch(), pos: pos,

@@ -22,6 +22,5 @@
 // Many changes in key order go straight into sorted files (Batch.Load).
 //
 // docs/internals/format/heap.md is the format. The package deliberately knows no types: keys are bytes in order-preserving
-// encoding, rows are bytes, both made by internal/row; it knows no catalog, and who is asked for an index entry is
-// the caller's business.
+// encoding, rows are bytes, both made by internal/row; it knows no catalog, and its caller computes index entries.
 package heap

@@ -121,7 +121,7 @@ func (s *Scratch) Close() error {
 
 func scratchError(err error) error {
 	if vfs.Scarce(err) {
-		return errs.New(errs.Unavailable, "no space for what is too large for memory: %w", err)
+		return errs.New(errs.Unavailable, "no disk space for data that is too large for memory: %w", err)
 	}
 	return wrap("scratch space", err)
 }

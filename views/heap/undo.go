@@ -78,7 +78,7 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 	case to.Less(from):
 		return errs.New(errs.Invalid, "heap: changes from %v to %v", from, to)
 	case snap.pos.Less(to):
-		return errs.New(errs.Invalid, "heap: changes up to %v, but the store stands at %v", to, snap.pos)
+		return errs.New(errs.Invalid, "heap: changes up to %v, but the store is at %v", to, snap.pos)
 	}
 	if err := snap.checkKept(from); err != nil {
 		return err

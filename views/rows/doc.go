@@ -1,5 +1,5 @@
-// Package rows says how a relation's rows stand in the heap: a row's key and its bytes, and its entries in the relation's indexes. Whoever
-// writes the heap, reads it, or locks what is in it asks here, so that all of them mean the same bytes.
+// Package rows defines how a relation's rows are stored in the heap: a row's key and its bytes, and its entries in the relation's
+// indexes. Writers, readers and locks all use it, so that they agree on the bytes.
 //
 // A row's key is the primary key's columns by row.AppendKey, which keeps their order. An index entry is the index's columns in the same way; unless
 // the index is unique and no column NULL, the row's key follows. The row itself is row.EncodeRow of all its columns. A row that was

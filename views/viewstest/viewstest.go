@@ -1,7 +1,7 @@
 // Package viewstest is the suite that every store of views must pass: it equals a model at each Position, its snapshots
-// do not change, and after a power cut it is exactly the state at its DurablePosition, from which a replay leads on.
+// do not change, and after a power cut it is exactly the state at its DurablePosition, from which a replay continues.
 //
-// It deliberately knows no store: each gives a Subject, which says in its own terms what one tick does and what is there.
+// It deliberately knows no store: each supplies a Subject, which applies a tick and reads the contents in its own terms.
 package viewstest
 
 import (

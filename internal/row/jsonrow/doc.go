@@ -11,7 +11,7 @@
 //	text types              a string; a number or boolean gives its JSON text, an object or array is a fault
 //	dates and times         a string, ISO 8601 or PostgreSQL's form; a number is a fault (epochs come in four units)
 //	all other scalars       a string in PostgreSQL's form (bytea "\\x00ff")
-//	json, jsonb             any value, as it stands; a string is a JSON string
+//	json, jsonb             any value, unchanged; a string is a JSON string
 //	arrays                  a JSON array, nested for more dimensions, or a string in PostgreSQL's form
 //
 // null is NULL in every column. A field that no column has is checked as JSON and ignored; of equal names the last counts,

@@ -1,7 +1,7 @@
 // Package mapping turns records into rows by one set of rules for JSON, Avro and Protobuf. docs/guides/records.md states them for users.
 //
 // A format only says what a record contains. Its reader (json.go, avro.go, protobuf.go) yields datums: scalars with their type, and
-// records, maps and lists whose bytes are opened when somebody asks. A datum may have a shape, which is its part of the writer's
+// records, maps and lists whose bytes are decoded on demand. A datum may have a shape, which is its part of the writer's
 // schema: Avro's, Protobuf's, or the schema part of Kafka Connect's JSON (connect.go). Everything else is written once, over datums:
 //
 //	names.go     which field fills which column

@@ -1,4 +1,4 @@
-// Package brokertest starts a log for the tests of those who stand above it.
+// Package brokertest starts a log for the tests of higher layers.
 //
 // It deliberately knows nothing of what a log must do: that is logtest's.
 package brokertest

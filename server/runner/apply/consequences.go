@@ -147,7 +147,7 @@ func (e *effects) children(child *catalog.Relation, fk *catalog.ForeignKey, key 
 				return err
 			}
 			if !found {
-				return errs.New(errs.Corrupt, "the index of %q has a row that is not there", fk.Name)
+				return errs.New(errs.Corrupt, "the index of %q refers to a missing row", fk.Name)
 			}
 			if r, err = rows.Decode(child, encoded); err != nil {
 				return err

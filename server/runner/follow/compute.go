@@ -99,7 +99,7 @@ func (o *options) count(in *reading, id delta.RelationID) int64 {
 func (r *reading) scan(ctx context.Context, id delta.RelationID, columns []int, size int, yield func(processors.Batch) error) error {
 	rel, ok := r.catalog.ByID(id)
 	if !ok {
-		return errs.New(errs.Internal, "a view reads relation %d, which is not there", id)
+		return errs.New(errs.Internal, "a view reads relation %d, which does not exist", id)
 	}
 	switch rel.Kind {
 	case catalog.Stream:

@@ -11,7 +11,7 @@ import (
 )
 
 // errStateLost stops a view that cannot be computed again. Its rows stay readable, since they may exist nowhere else.
-var errStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed of have expired, and its rows are neither groups nor events that can be continued: "+
+var errStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired, and its rows are neither groups nor events that can be continued: "+
 	"restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
 // arrangeTiers finds the streams that expire, and tells each tier the ones that it stands on.

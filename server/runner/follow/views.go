@@ -64,7 +64,7 @@ func Open(with tick.Options) (r *Views, err error) {
 	}
 	for _, p := range []log.Position{o.Tables.Position(), o.Views.Position(), o.Columnar.DurablePosition()} {
 		if r.end.Less(p) {
-			return nil, errs.New(errs.Corrupt, "a view stands at %v, past the log's end at %v: remove the data directory's views and start again", p, r.end)
+			return nil, errs.New(errs.Corrupt, "a view is at %v, past the log's end at %v: remove the data directory's views and start again", p, r.end)
 		}
 		if p.Less(r.start) {
 			r.start = p

@@ -391,7 +391,7 @@ func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	unset := map[string]string{}
 	for _, n := range list {
 		if name := n.GetDefElem().GetDefname(); slices.Contains(fixedOptions, name) {
-			return errs.SQL(codes.FeatureNotSupported, "parameter %q cannot be changed", name).WithHint("It is given when the relation is created.")
+			return errs.SQL(codes.FeatureNotSupported, "parameter %q cannot be changed", name).WithHint("It can be set only when the relation is created.")
 		} else if reset {
 			delete(x.rel.Options, name)
 			unset[name] = ""

@@ -195,7 +195,7 @@ func (d *definition) addKey(k keyDefinition, at []int) error {
 	if k.primary {
 		if k.source.GetInitdeferred() {
 			return errs.SQL(codes.FeatureNotSupported, "a primary key that is INITIALLY DEFERRED is not supported").At(d.a.pos(k.loc)).
-				WithHint("Rows are kept by their key. A UNIQUE constraint can be deferred.")
+				WithHint("Rows are stored by their key. A UNIQUE constraint can be deferred.")
 		}
 		d.rel.Key, d.rel.KeyName = at, name
 		return nil

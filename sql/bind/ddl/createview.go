@@ -109,8 +109,8 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	}
 	rel.Temporal, _ = plan.Lookups(q)
 	if q = optimize.StorePartials(rel, q); plan.HasSecured(q) {
-		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would follow a table of which policies hide rows from you", rel.Name).
-			WithHint("Make a view, or have a role make it that sees all rows.")
+		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would read a table whose policies hide rows from you", rel.Name).
+			WithHint("Create a plain view, or create it as a role that sees all rows.")
 	}
 	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
 }

@@ -48,7 +48,7 @@ func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 			d.Template = v
 		case "encoding":
 			if v != "" && v != "utf8" && v != "UTF8" && v != "UTF-8" && v != "utf-8" && v != "6" && v != "unicode" && v != "UNICODE" {
-				return nil, errs.SQL(codes.FeatureNotSupported, "encoding %q is not supported: texts are UTF8", v).At(a.pos(def.Location))
+				return nil, errs.SQL(codes.FeatureNotSupported, "encoding %q is not supported: text is always UTF8", v).At(a.pos(def.Location))
 			}
 		case "owner":
 			d.Owner = v

@@ -26,7 +26,7 @@ func (a *checker) grant(n *pg.GrantStmt) (*plan.Grant, error) {
 	out := &plan.Grant{Revoke: !n.IsGrant, Class: grantClasses[n.Objtype], To: roleSpecs(n.Grantees), Option: n.GrantOption,
 		Cascade: n.Behavior == pg.DropBehavior_DROP_CASCADE}
 	if out.Class == 0 {
-		return nil, errs.SQL(codes.FeatureNotSupported, "rights on this kind of object are not supported")
+		return nil, errs.SQL(codes.FeatureNotSupported, "privileges on this kind of object are not supported")
 	}
 	if n.Grantor != nil {
 		by := roleSpec(n.Grantor)

@@ -50,7 +50,7 @@ func (a *checker) relationOwner(r *catalog.Relation, cmds []*pg.Node, tag string
 	case i < 0:
 		return nil, nil
 	case len(cmds) > 1:
-		return nil, errs.SQL(codes.FeatureNotSupported, "OWNER TO beside other changes is not supported").WithHint("Use a statement of its own.")
+		return nil, errs.SQL(codes.FeatureNotSupported, "OWNER TO together with other changes is not supported").WithHint("Use a separate statement.")
 	}
 	if t, _, ok := a.o.Catalog.OwnerOf(r.ID); ok {
 		return nil, errs.SQL(codes.FeatureNotSupported, "cannot change owner of sequence %q", r.Name).

@@ -59,7 +59,7 @@ func (a *checker) alterRoleSet(n *pg.AlterRoleSetStmt) (plan.Statement, error) {
 	}
 	set, ok := st.(*plan.Set)
 	if !ok || set.Next != nil {
-		return nil, errs.SQL(codes.FeatureNotSupported, "this setting cannot be a role's")
+		return nil, errs.SQL(codes.FeatureNotSupported, "this parameter cannot be set for a role")
 	}
 	out.Set = set
 	return out, nil
@@ -78,7 +78,7 @@ func (a *checker) grantRole(n *pg.GrantRoleStmt) (plan.Statement, error) {
 		d := o.GetDefElem()
 		if d.Defname != "admin" {
 			return nil, errs.SQL(codes.FeatureNotSupported, "GRANT ... WITH %s is not supported", strings.ToUpper(d.Defname)).At(a.pos(d.Location)).
-				WithHint("Whether a role has the rights of those that it is a member of is decided by ALTER ROLE ... INHERIT.")
+				WithHint("ALTER ROLE ... INHERIT decides whether a role has the privileges of the roles that it is a member of.")
 		}
 		out.Admin = n.IsGrant && d.Arg.GetBoolean().GetBoolval() || !n.IsGrant
 	}

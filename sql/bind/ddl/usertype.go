@@ -117,7 +117,7 @@ func (a *checker) alterEnum(n *pg.AlterEnumStmt) (plan.Statement, error) {
 	out := &plan.AlterType{Old: u, New: &next}
 	exists := labelIndex(u, n.NewVal) >= 0
 	if i := slices.IndexFunc(u.Labels, func(l row.Label) bool { return l.Name != n.OldVal && l.StillSpelled(n.NewVal) }); i >= 0 && !exists {
-		return nil, errs.SQL(codes.DependentObjectsStillExist, "enum label \"%s\" may still stand for \"%s\" in stored rows and definitions", n.NewVal, u.Labels[i].Name).
+		return nil, errs.SQL(codes.DependentObjectsStillExist, "enum label \"%s\" may still mean \"%s\" in stored rows and definitions", n.NewVal, u.Labels[i].Name).
 			WithDetail("An earlier release renamed it without rewriting them.").WithHint("Choose another label.")
 	}
 	if n.OldVal != "" {

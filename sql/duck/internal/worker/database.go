@@ -25,7 +25,7 @@ type database struct{ handle C.duckdb_database }
 func openDatabase(config wire.Config) (*database, error) {
 	var options C.duckdb_config
 	if C.duckdb_create_config(&options) != C.DuckDBSuccess {
-		return nil, errs.New(errs.Internal, "duckdb: cannot make a configuration")
+		return nil, errs.New(errs.Internal, "duckdb: cannot create a configuration")
 	}
 	defer C.duckdb_destroy_config(&options)
 	for _, o := range [][2]string{

@@ -9,7 +9,7 @@
 //	batches.go, cache.go          Arrow batches converted to DuckDB chunks; what is kept between queries, by key
 //	columncache.go, columnload.go columns of segments that are read often, kept as DuckDB's own tables
 //
-// Non-obvious: a batch has at most 2048 rows (a larger chunk crashes joins); a chunk's Arrow memory hangs on its first
+// Non-obvious: a batch has at most 2048 rows (a larger chunk crashes joins); a chunk's Arrow memory is owned by its first
 // column, so the chunk is kept, never single vectors; FetchChunk gives NULL for the end and for an error.
 //
 // The package deliberately trusts its parent: the messages come from the same binary, over a socket nobody else has.

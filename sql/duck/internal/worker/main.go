@@ -98,7 +98,7 @@ func socket(fd int) (*net.UnixConn, error) {
 	}
 	u, ok := c.(*net.UnixConn)
 	if !ok {
-		return nil, errs.New(errs.Internal, "descriptor %d is no unix socket", fd)
+		return nil, errs.New(errs.Internal, "descriptor %d is not a Unix socket", fd)
 	}
 	return u, nil
 }
