@@ -68,7 +68,7 @@ const tests = {
     await page.getByRole('alert').getByText('2024-04-03 or as 2024-03-04').waitFor()
     await page.getByLabel('Dates').selectOption('dmy')
     await page.getByRole('grid', { name: 'The first rows' }).getByText('2024-04-03').waitFor()
-    await page.getByRole('button', { name: 'Make the table' }).click()
+    await page.getByRole('button', { name: 'Create the table' }).click()
     await page.waitForURL('**/relations/public/sales')
     const drop = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"sql": "DROP TABLE sales", "no_history": true}' }
     same((await fetch(address + '/v1/query', drop)).status, 200)
@@ -78,7 +78,7 @@ const tests = {
     await page.goto(address + '/')
     await page.getByRole('button', { name: 'Start the flights' }).click()
     await page.getByRole('grid', { name: 'Records of flights' }).getByText('ATL').first().waitFor()
-    await page.getByRole('button', { name: 'Make a live view' }).click()
+    await page.getByRole('button', { name: 'Create a live view' }).click()
     await run.click()
     await grid.getByRole('gridcell').first().waitFor()
     await page.getByRole('button', { name: 'Chart' }).click()
@@ -142,7 +142,7 @@ const tests = {
     })
     await page.goto(address + '/relations/public/clicks/rejected')
     await page.locator('pre').getByText('many').waitFor()
-    await page.getByRole('button', { name: 'Mend and retry' }).click()
+    await page.getByRole('button', { name: 'Correct and retry' }).click()
     await page.getByRole('textbox', { name: 'Value' }).fill('{"page": "/", "ms": 7}')
     await page.getByRole('button', { name: 'Write it' }).click()
     await page.getByText('Written at offset').waitFor()
@@ -186,13 +186,13 @@ const tests = {
     await page.getByLabel('zip is in the key').check()
     await page.getByRole('columnheader', { name: 'double precision' }).waitFor()
     await shot('import')
-    await button('Make the table').click()
+    await button('Create the table').click()
     await page.getByRole('tab', { name: 'Definition' }).click()
     await page.locator('pre').getByText('size double precision,\n  CONSTRAINT towns_pkey PRIMARY KEY (zip)').waitFor()
     await shot('definition')
-    await button('Make a live view').click()
+    await button('Create a live view').click()
     await run.click()
-    await page.getByText('towns_by_name is made').waitFor()
+    await page.getByText('towns_by_name was created').waitFor()
   },
 
   async 'rows are sorted, filtered and edited'() {

@@ -123,12 +123,12 @@
       {/each}
     </nav>
     <span class="grow"></span>
-    {#if sample.running}<button class="plain" title="The flights sample is written by this page" onclick={() => sample.stop()}>Stop the flights</button>{/if}
+    {#if sample.running}<button class="plain" title="This page is writing the flights sample" onclick={() => sample.stop()}>Stop the flights</button>{/if}
     <Past />
     {#if !reached}
-      <span class="warn" role="status">The server is away. Trying again…</span>
+      <span class="warn" role="status">The server is unreachable. Retrying…</span>
     {:else if schema.rate >= 0}
-      <span class="num rate" title="Records that streams take"><span class="dot" class:still={schema.rate < 0.5}></span> {count(schema.rate)} events/s</span>
+      <span class="num rate" title="Records written to streams"><span class="dot" class:still={schema.rate < 0.5}></span> {count(schema.rate)} events/s</span>
     {/if}
     <button class="plain small" aria-label="Light or dark" title="Light or dark" onclick={theme}>◐</button>
     <button class="plain small" aria-label="Keys" title="Keys" onclick={() => (keysShown = true)}>?</button>

@@ -48,7 +48,7 @@
 
 <section>
   <header>
-    <h1>Tables and what they refer to</h1>
+    <h1>Tables and foreign keys</h1>
     {#if all.length > tables.length}<span class="dim">{tables.length} of {all.length}</span>{/if}
     <span class="grow"></span>
     <span class="dim" role="status">{said}</span>
@@ -59,7 +59,7 @@
     {#if nodes.length}
       <Graph {nodes} {edges} label="Tables and their references" />
     {:else if schema.loaded}
-      <p class="dim">There are no tables yet. CREATE TABLE with a PRIMARY KEY makes one.</p>
+      <p class="dim">There are no tables yet. CREATE TABLE with a PRIMARY KEY creates one.</p>
     {/if}
   </div>
 </section>

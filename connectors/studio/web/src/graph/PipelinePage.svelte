@@ -70,7 +70,7 @@
   {#if nodes.length}
     <Graph {nodes} {edges} {measure} label="Streams, tables, and the views that follow them" />
   {:else if loaded}
-    <p class="dim">Nothing flows yet. A stream and a live view over it appear here. <a href="{root}/">Begin with a query</a></p>
+    <p class="dim">No pipeline yet. Streams and their live views appear here. <a href="{root}/">Begin with a query</a></p>
   {/if}
 </section>
 

@@ -141,7 +141,7 @@ export async function ask({ writes, ...q }: Question, sink: Sink, signal?: Abort
       sink.end(part.stats)
     }
   }
-  if (!ended) throw new TypeError('the answer broke off')
+  if (!ended) throw new TypeError('the response was interrupted')
 }
 
 interface Part {

@@ -27,17 +27,17 @@
   <h1>This database is empty. Three ways to begin:</h1>
   <div class="ways">
     <div>
-      <h2>See it move</h2>
+      <h2>Try the sample</h2>
       <p class="dim">Real US flights, written to a stream a few hundred a second while this page is open.</p>
       <button class="go" disabled={busy} onclick={begin}>Start the flights</button>
       {#if fault}<p class="bad" role="alert">{fault}</p>{/if}
     </div>
     <div>
-      <h2>Bring a file</h2>
+      <h2>Import a file</h2>
       <FileDrop />
     </div>
     <div>
-      <h2>Connect what you have</h2>
+      <h2>Connect a client</h2>
       <p class="dim">A Kafka producer, or psql and any PostgreSQL driver:</p>
       <Command text={`echo '{"page":"/home"}' | kcat -b ${kafka} -P -t clicks`} />
       <Command text={`psql -h ${pg.slice(0, -1).join(':')} -p ${pg.at(-1)} -U miracledb`} />

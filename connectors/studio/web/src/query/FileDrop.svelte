@@ -69,7 +69,7 @@
         if (progress) busy = `${progress.phase} row ${number(progress.rows)}${progress.total ? ` of ${number(progress.total)}` : ''}…`
         else return result
       }
-      throw new TypeError('the answer broke off')
+      throw new TypeError('the response was interrupted')
     } catch (err) {
       if (!signal.aborted) fault = told(err)
       return undefined
@@ -140,12 +140,12 @@
           <label>Sheet <input bind:value={options.sheet} list="sheets" placeholder="the first" size="12" onchange={reread} /></label>
           <datalist id="sheets">{#each found?.sheets ?? [] as s (s)}<option value={s}></option>{/each}</datalist>
         {/if}
-        <label title="-1: the file has no names">Names in line <input bind:value={options.header} placeholder="as found" size="7" inputmode="numeric" onchange={reread} /></label>
+        <label title="-1: the file has no header">Header line <input bind:value={options.header} placeholder="detected" size="7" inputmode="numeric" onchange={reread} /></label>
         {#each choices as [option, label, values] (option)}
           <label>
             {label}
             <select bind:value={options[option]} onchange={option === 'delimiter' ? reread : preview}>
-              <option value="">as found</option>
+              <option value="">detected</option>
               {#each Object.entries(values) as [value, title] (value)}<option {value}>{title}</option>{/each}
             </select>
           </label>
@@ -182,7 +182,7 @@
         </span>
         <span class="grow"></span>
         <button type="button" onclick={close}>Cancel</button>
-        <button class="go" disabled={!!busy || !found || !!fault || !!past.at}>{found?.exists ? 'Add them to the table' : 'Make the table'}</button>
+        <button class="go" disabled={!!busy || !found || !!fault || !!past.at}>{found?.exists ? 'Add them to the table' : 'Create the table'}</button>
       </div>
     </form>
   </dialog>

@@ -100,7 +100,7 @@
     const view = name[2] ? schema.find(plain(name[1]), plain(name[2])) : schema.relations.find((r) => r.name === plain(name[1]) && r.kind === 'materialized view')
     if (!view) return
     const rows = new Run(most(view, 1000), 0)
-    rows.notices = [{ severity: 'INFO', message: `${view.name} is made, and follows every change from now on. These are its rows.` }]
+    rows.notices = [{ severity: 'INFO', message: `${view.name} was created, and follows every change from now on. These are its rows.` }]
     tabs.run = rows
     void rows.follow()
   }
@@ -201,7 +201,7 @@
       <button class="plain live" aria-pressed="true" title="Stop following (Esc)" onclick={() => run.cancel()}><span class="dot"></span> Live</button>
       <span class="dim num cut">{run.waiting ? 'waiting for the server' : `${run.rate < 10 ? run.rate.toFixed(1) : Math.round(run.rate)} changes/s, ${lag(run.behind)} behind`}</span>
     {:else if followable}
-      <button aria-pressed="false" title="Keep this result up with the database" onclick={() => run!.follow()}>Keep live</button>
+      <button aria-pressed="false" title="Keep this result up to date" onclick={() => run!.follow()}>Keep live</button>
     {/if}
     <span class="grow"></span>
     <span class="dim cut outcome" role="status">{outcome}</span>

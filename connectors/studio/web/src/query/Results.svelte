@@ -70,7 +70,7 @@
       {/key}{/if}
     </div>
     {#if answer.stats?.truncated}
-      <p class="note warn">Cut after {plural(count, 'row')}: there are more. A condition or an aggregate shows what matters.</p>
+      <p class="note warn">Truncated after {plural(count, 'row')}. Add a condition or an aggregate to narrow the result.</p>
     {:else if answer.stats && !count}
       <p class="note dim">No rows match.</p>
     {/if}

@@ -45,7 +45,7 @@
       <span class="grow"></span>
       <button onclick={() => ask(`SELECT * FROM ${full(rel)} LIMIT 100`, rel.name)}>Query</button>
       {#if rel.kind !== 'view' && rel.kind !== 'raw' && rel.columns?.length}
-        <button onclick={() => ask(liveView(rel), `${rel.name}, live`)}>Make a live view</button>
+        <button onclick={() => ask(liveView(rel), `${rel.name}, live`)}>Create a live view</button>
       {/if}
     </header>
     {#if rel.comment}<p class="comment dim">{rel.comment}</p>{/if}

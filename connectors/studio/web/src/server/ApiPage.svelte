@@ -88,7 +88,7 @@
         <summary><b>{method}</b> <span class="mono">{path}</span> <span class="dim">{op.summary ?? ''}</span></summary>
         {#if op.description}<p>{op.description}</p>{/if}
         {#if op.parameters?.length}
-          <h3>In the address</h3>
+          <h3>URL parameters</h3>
           {@render table(op.parameters.filter((p) => p.in !== 'header').map((p) => ({ name: p.name, type: typeOf(d, p.schema), needed: !!p.required, description: p.description ?? p.schema?.description ?? '' })))}
         {/if}
         {#if fields(d, first(op.requestBody?.content)).length}
@@ -101,7 +101,7 @@
         {/each}
       </details>
     {:else}
-      <p class="dim">No route has these words.</p>
+      <p class="dim">No route matches.</p>
     {/each}
   {:catch err}
     <p class="bad" role="alert">{(err as Error).message}</p>

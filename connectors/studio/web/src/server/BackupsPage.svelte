@@ -30,7 +30,7 @@
         progress = JSON.parse(line) as Event
         if (progress.error) fault = [progress.error, progress.hint].filter(Boolean).join('\n')
       }
-      if (!progress?.backup && !fault) fault = 'The answer broke off: list the backups to see whether it was made.'
+      if (!progress?.backup && !fault) fault = 'The response was interrupted: list the backups to see whether it was created.'
       await health.refresh()
     } catch (err) {
       fault = err instanceof ServerError ? [err.fault.message, err.fault.hint].filter(Boolean).join('\n') : 'The server did not answer.'
@@ -50,7 +50,7 @@
 
   <form onsubmit={make}>
     <label>
-      Where to, as the server reaches it
+      Repository path on the server
       <input value={repo} oninput={(e) => (typed = e.currentTarget.value)} required spellcheck="false" />
     </label>
     <button class="go" disabled={running}>Back up now</button>
@@ -64,7 +64,7 @@
   {/if}
   {#if fault}<p class="bad" role="alert">{fault}</p>{/if}
 
-  <h2>See what there is</h2>
+  <h2>List the backups</h2>
   <Command text="miracledb backup list --repo {shell(repo)}" />
   <h2>Verify the newest</h2>
   <Command text="miracledb backup verify --repo {shell(repo)}" />

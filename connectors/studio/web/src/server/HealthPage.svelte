@@ -16,7 +16,7 @@
         {#if a.hint}<p>{a.hint}</p>{/if}
       </div>
     {:else}
-      <p class="fine"><span class="dot"></span> Nothing needs you.</p>
+      <p class="fine"><span class="dot"></span> No alarms.</p>
     {/each}
     {#each (h.open ?? []).filter((o) => !h.alarms?.some((a) => a.message === o.message)) as o (o.message)}
       <p class="dim">Open: {o.message}. {o.hint}</p>
@@ -24,7 +24,7 @@
 
     <div class="cards">
       <div>
-        <h2>Doors</h2>
+        <h2>Listeners</h2>
         <table>
           <tbody>
             {#each h.doors ?? [] as d (d.name)}
@@ -56,7 +56,7 @@
     <h2>Consumer groups</h2>
     {#if h.groups?.length}
       <table class="groups">
-        <thead><tr><th>Group</th><th>Members</th><th>Behind</th><th>Topics</th></tr></thead>
+        <thead><tr><th>Group</th><th>Members</th><th>Lag</th><th>Topics</th></tr></thead>
         <tbody>
           {#each h.groups as g (g.group)}
             <tr>

@@ -6,9 +6,9 @@
     ['Ctrl Enter', 'Run the selection, or all'],
     ['Shift Ctrl Enter', 'Run the statement under the cursor'],
     ['Esc', 'Cancel; stop following'],
-    ['↑ ↓ ← →', 'Move in a result; with Shift, mark'],
+    ['↑ ↓ ← →', 'Move in a result; with Shift, select'],
     ['Enter', 'Show the whole value'],
-    ['Ctrl C', 'Copy what is marked'],
+    ['Ctrl C', 'Copy the selection'],
     ['?', 'This list'],
   ]
 </script>

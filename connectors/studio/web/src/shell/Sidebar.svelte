@@ -107,7 +107,7 @@
         </button>
       {/each}
     {/if}
-    {#if nothing}<p class="dim">Nothing is called that.</p>{/if}
+    {#if nothing}<p class="dim">No matches.</p>{/if}
   </div>
 </nav>
 

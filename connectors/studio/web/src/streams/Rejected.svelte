@@ -40,7 +40,7 @@
 <div class="rejected">
   {#if fault}<p class="bad" role="alert">{fault}</p>{/if}
   {#if rows?.length}
-    <p class="dim">These records could not enter {relation.name}. They are kept in {name}; mend one and write it again.</p>
+    <p class="dim">These records were rejected by {relation.name}. They are kept in {name}; correct one and write it again.</p>
     <ul>
       {#each rows as r (r.place)}
         <li>
@@ -49,12 +49,12 @@
             <span class="dim num">{r.time}, partition/offset {r.place}</span>
             <pre>{r.value === null ? 'null' : r.value.slice(0, 600)}</pre>
           </div>
-          <button disabled={!!past.at} onclick={() => (again = r)}>Mend and retry</button>
+          <button disabled={!!past.at} onclick={() => (again = r)}>Correct and retry</button>
         </li>
       {/each}
     </ul>
   {:else if rows}
-    <p class="dim">Every record fits. One that does not would stand here with the reason.</p>
+    <p class="dim">No rejected records. A record that does not fit appears here with the reason.</p>
   {/if}
 </div>
 

@@ -64,7 +64,7 @@
     <header>
       <h1>Streams and other topics</h1>
       <span class="grow"></span>
-      <label class="dim"><input type="checkbox" bind:checked={internal} /> the server's own</label>
+      <label class="dim"><input type="checkbox" bind:checked={internal} /> internal topics</label>
       <button onclick={() => (tabs.open(example, 'New stream'), go('/'))}>New stream</button>
     </header>
     <div class="fill list">
@@ -83,7 +83,7 @@
           </tbody>
         </table>
       {:else if loaded}
-        <p class="dim note">No topics yet. A Kafka producer makes one by writing to it.</p>
+        <p class="dim note">No topics yet. A Kafka producer creates one by writing to it.</p>
       {/if}
     </div>
   </section>
