@@ -75,14 +75,14 @@ components:
       additionalProperties: false
       properties:
         expect:
-          description: what must hold just before
+          description: conditions that must hold immediately before the append
           items:
             $ref: "#/components/schemas/ExpectIn"
           type:
             - array
             - "null"
         records:
-          description: appended together or not at all, whatever their topics
+          description: appended atomically, across topics
           items:
             $ref: "#/components/schemas/RecordIn"
           minItems: 1
@@ -96,12 +96,12 @@ components:
       additionalProperties: false
       properties:
         position:
-          description: "the place of the append in the log's order: for /v1/wait"
+          description: the append's position in the log, for /v1/wait
           examples:
             - 1/42
           type: string
         records:
-          description: where each record stands, in the request's order
+          description: the location of each record, in the request's order
           items:
             $ref: "#/components/schemas/PlaceOut"
           type:
@@ -140,7 +140,7 @@ components:
         repo:
           type: string
         until:
-          description: it has everything that was appended until then
+          description: it contains all appends up to this time
           format: date-time
           type: string
       required:
@@ -168,10 +168,10 @@ components:
       additionalProperties: false
       properties:
         full:
-          description: read the whole log again and write every block anew
+          description: read the whole log again and rewrite every block
           type: boolean
         repo:
-          description: the repository, as the server reaches it
+          description: the repository's address on the server
           examples:
             - file:///var/backups/miracledb
           minLength: 1
@@ -250,7 +250,7 @@ components:
           minimum: 0
           type: integer
         lag:
-          description: "seconds for which the oldest commit that its tables lack has existed; null: not known"
+          description: age in seconds of the oldest commit that its tables lack; null if unknown
           format: double
           type:
             - number
@@ -294,7 +294,7 @@ components:
       additionalProperties: false
       properties:
         leader:
-          description: "its id; 0: this member knows none"
+          description: the leader's id; 0 if this member knows none
           format: int64
           minimum: 0
           type: integer
@@ -314,7 +314,7 @@ components:
           minimum: 0
           type: integer
         warnings:
-          description: "what needs an operator; empty: nothing does"
+          description: problems that need an operator
           items:
             $ref: "#/components/schemas/Alarm"
           type:
@@ -443,7 +443,7 @@ components:
         address:
           type: string
         connections:
-          description: open ones, where they are counted
+          description: open connections, where they are counted
           format: int64
           type: integer
         name:
@@ -474,7 +474,7 @@ components:
           type: string
         key_base64:
           contentEncoding: base64
-          description: the key when it is no text
+          description: the key, if it is not text
           type: string
         last_offset:
           description: "the offset of the last record with the key, -1: there is none; the topic needs miracle.key.index=true"
@@ -611,7 +611,7 @@ components:
       additionalProperties: false
       properties:
         alarms:
-          description: "what needs somebody; empty: nothing does"
+          description: problems that need an operator
           items:
             $ref: "#/components/schemas/Alarm"
           type:
@@ -619,7 +619,7 @@ components:
             - "null"
         backup:
           $ref: "#/components/schemas/Backup"
-          description: the last one that this server made
+          description: this server's latest backup
         disk:
           $ref: "#/components/schemas/Disk"
         doors:
@@ -640,7 +640,7 @@ components:
             - array
             - "null"
         memory_bytes:
-          description: of the server's process
+          description: memory of the server's process
           format: int64
           type: integer
         open:
@@ -685,14 +685,14 @@ components:
         error:
           type: string
         id:
-          description: for before=
+          description: pass it as before= for the next page
           format: int64
           type: integer
         ms:
           format: double
           type: number
         rows:
-          description: that were sent
+          description: rows sent
           format: int64
           type: integer
         sql:
@@ -853,7 +853,7 @@ components:
             - array
             - "null"
         exists:
-          description: the table was there before
+          description: whether the table already existed
           type: boolean
         format:
           examples:
@@ -888,7 +888,7 @@ components:
             - array
             - "null"
         sheets:
-          description: all of a workbook
+          description: all sheets of a workbook
           items:
             type: string
           type:
@@ -917,7 +917,7 @@ components:
             - array
             - "null"
         topic_id:
-          description: "as Kafka's Metadata tells it, in hexadecimal: whether this is the topic that was meant"
+          description: the id from Kafka's Metadata response, in hexadecimal, to check that this is the intended topic
           type: string
       required:
         - topic_id
@@ -987,7 +987,7 @@ components:
       additionalProperties: false
       properties:
         class:
-          description: "how it is kept: incremental, recompute by group, or recompute"
+          description: "how it is maintained: incremental, recompute by group, or recompute"
           type: string
         id:
           type: string
@@ -995,30 +995,30 @@ components:
           description: topic, stream, table, materialized view or view
           type: string
         lag_ms:
-          description: "how old the oldest append is that it has not seen; 0: it has seen all"
+          description: age of the oldest append that it has not applied; 0 if there is none
           format: int64
           type: integer
         name:
           type: string
         rate:
-          description: records, or changed rows, a second over the last ten
+          description: records or changed rows per second, over the last ten seconds
           format: double
           type: number
         rows:
           format: int64
           type: integer
         schema:
-          description: of a relation
+          description: the relation's schema
           type: string
         state_bytes:
           format: int64
           type: integer
         state_entries:
-          description: what the circuit remembers
+          description: entries in the view's state
           format: int64
           type: integer
         stopped:
-          description: why it follows no more
+          description: why it has stopped
           type: string
       required:
         - id
@@ -1125,14 +1125,14 @@ components:
             - array
             - "null"
         sampled:
-          description: how many of the newest records were looked at
+          description: number of newest records that were examined
           format: int64
           type: integer
         sql:
           description: a CREATE TABLE statement, after the notes as comments
           type: string
         unreadable:
-          description: how many of them no declaration would read
+          description: how many of them no declaration can read
           format: int64
           type: integer
       required:
@@ -1162,14 +1162,14 @@ components:
             - 2026-11-22 10:00
           type: string
         dry_run:
-          description: change rows, check constraints, tell the result, and undo it all; sequences go on
+          description: run the statements and check constraints, then roll back; sequences still advance
           type: boolean
         id:
           description: a name for DELETE /v1/query/{id}, which cancels the query
           maxLength: 200
           type: string
         max_rows:
-          description: "most rows to return of a statement; default: 10000, as NDJSON all"
+          description: "maximum rows per statement; default: 10000, or unlimited with NDJSON"
           format: int64
           minimum: 1
           type: integer
@@ -1183,7 +1183,7 @@ components:
             - array
             - "null"
         read_only:
-          description: refuse whatever changes anything
+          description: refuse any change
           type: boolean
         sql:
           description: one or more statements, which are one transaction unless they say otherwise
@@ -1249,10 +1249,10 @@ components:
             - SELECT 1
           type: string
         engine:
-          description: "who gave the rows, as EXPLAIN names it: row executor or analytical engine"
+          description: "the executor, as EXPLAIN names it: row executor or analytical engine"
           type: string
         fresh_as_of:
-          description: everything that was appended until then is in them
+          description: all appends up to this time are visible
           format: date-time
           type: string
         ms:
@@ -1260,7 +1260,7 @@ components:
           format: double
           type: number
         rows:
-          description: that were sent
+          description: rows sent
           format: int64
           type: integer
         truncated:
@@ -1277,7 +1277,7 @@ components:
       properties:
         headers:
           additionalProperties: {}
-          description: texts by name; a list of them to have a name more than once
+          description: strings by name; a list repeats a header
           type: object
         key:
           type:
@@ -1285,10 +1285,10 @@ components:
             - "null"
         key_base64:
           contentEncoding: base64
-          description: the key when it is no text
+          description: the key, if it is not text
           type: string
         partition:
-          description: "default: that of the key's last record if expect names the key, else as Kafka's clients choose it by the key; without a key the first"
+          description: "default: the partition of the key's last record if expect names the key, else the one that Kafka's clients choose for the key; without a key, the first"
           format: int32
           minimum: 0
           type: integer
@@ -1303,7 +1303,7 @@ components:
           description: "the value where it is JSON; else a string of its text, also where that is itself a JSON string or null; null: a tombstone"
         value_base64:
           contentEncoding: base64
-          description: the value when it is no text
+          description: the value, if it is not text
           type: string
       required:
         - topic
@@ -1313,7 +1313,7 @@ components:
       properties:
         headers:
           additionalProperties: {}
-          description: by name; a list where a name is there more than once
+          description: by name; a repeated header is a list
           type: object
         key:
           type:
@@ -1321,7 +1321,7 @@ components:
             - "null"
         key_base64:
           contentEncoding: base64
-          description: the key when it is no text
+          description: the key, if it is not text
           type: string
         offset:
           format: int64
@@ -1340,7 +1340,7 @@ components:
           description: "the value where it is JSON; else a string of its text, also where that is itself a JSON string or null; null: a tombstone"
         value_base64:
           contentEncoding: base64
-          description: the value when it is no text
+          description: the value, if it is not text
           type: string
       required:
         - topic
@@ -1401,7 +1401,7 @@ components:
             - array
             - "null"
         internal:
-          description: the server's own
+          description: whether the server uses it internally
           type: boolean
         key:
           items:
@@ -1429,17 +1429,17 @@ components:
             - array
             - "null"
         rejected:
-          description: "records that could not enter the relation: they stand in its __rejected"
+          description: number of records in the relation's __rejected
           format: int64
           type: integer
         rows:
-          description: about; absent where it is not counted
+          description: an estimate; absent where rows are not counted
           format: int64
           type: integer
         schema:
           type: string
         stopped:
-          description: why a materialized view follows no more
+          description: why a materialized view has stopped
           type: string
         topic:
           type: string
@@ -1480,7 +1480,7 @@ components:
       additionalProperties: false
       properties:
         chart:
-          description: what the studio draws of it
+          description: the studio's chart settings
         name:
           type: string
         sql:
@@ -1530,7 +1530,7 @@ components:
       additionalProperties: false
       properties:
         fresh_as_of:
-          description: everything that was appended until then is in them
+          description: all appends up to this time are visible
           format: date-time
           type: string
         position:
@@ -1679,7 +1679,7 @@ components:
             - array
             - "null"
         position:
-          description: the last append that is in it
+          description: the last append that it includes
           type: string
         topic:
           type: string
@@ -1704,11 +1704,11 @@ components:
           format: int32
           type: integer
         records:
-          description: "about: what compaction has removed counts"
+          description: an estimate that includes records removed by compaction
           format: int64
           type: integer
         relation:
-          description: that reads the topic by a schema
+          description: the relation that is declared over the topic
           type: string
         topic:
           type: string
@@ -1745,7 +1745,7 @@ components:
       additionalProperties: false
       properties:
         position:
-          description: that views and readers have reached
+          description: the position that views and readers have reached
           type: string
       required:
         - position
@@ -1765,7 +1765,7 @@ paths:
               schema:
                 type: string
           description: the answer
-      summary: Whether the server runs
+      summary: Whether the server is running
   /metrics:
     get:
       operationId: metrics
@@ -1790,7 +1790,7 @@ paths:
       summary: "Whether it answers queries: 503 while it recovers or is too far behind; with ?leader, also on a follower"
   /v1/append:
     post:
-      description: "The records are one entry of the log. 409: an expectation does not hold; errors[].value.actual is what does."
+      description: "The records are one entry of the log. 409: a condition does not hold, and errors[].value.actual has the actual offset."
       operationId: append
       requestBody:
         content:
@@ -1811,10 +1811,10 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: Append records to topics, all of them or none, if what is expected holds
+      summary: Append records to topics atomically, with optional conditions
   /v1/backups:
     post:
-      description: "Answers with JSON lines: the progress while it runs, then the backup or an error. Without the last line the outcome is not known."
+      description: "Returns JSON lines: progress, and then the backup or an error. Without the last line, the outcome is unknown."
       operationId: backup
       requestBody:
         content:
@@ -1835,17 +1835,17 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: Make a backup
+      summary: Create a backup
   /v1/backups/holds:
     delete:
       operationId: release-backup-hold
       parameters:
-        - description: the repository, as the server reaches it
+        - description: the repository's address on the server
           explode: false
           in: query
           name: repo
           schema:
-            description: the repository, as the server reaches it
+            description: the repository's address on the server
             type: string
       responses:
         "204":
@@ -1897,7 +1897,7 @@ paths:
       summary: List the cluster's members, its leader and their lag
   /v1/cluster/check:
     post:
-      description: Each member reads all its rows as of one position. Writes go on meanwhile.
+      description: Each member reads all its rows at one position. Writes continue meanwhile.
       operationId: cluster-check
       responses:
         "200":
@@ -1937,7 +1937,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: Remove a member for good
+      summary: Remove a member permanently
   /v1/cluster/transfer:
     post:
       operationId: cluster-transfer
@@ -1998,7 +1998,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: "How the server is: alarms, doors, consumer groups, backups, disk"
+      summary: "Server health: alarms, listeners, consumer groups, backups and disk"
   /v1/history:
     delete:
       description: Its records leave the log when they are 30 days old.
@@ -2014,7 +2014,7 @@ paths:
           description: Error
       summary: Clear the user's history
     get:
-      description: Those that came by POST /v1/query. Passwords in them are left out.
+      description: Lists queries sent to POST /v1/query, without passwords.
       operationId: history
       parameters:
         - explode: false
@@ -2026,13 +2026,13 @@ paths:
             maximum: 1000
             minimum: 1
             type: integer
-        - description: "only entries older than the one with this id: to go on"
+        - description: only entries older than this id, for paging
           explode: false
           in: query
           name: before
           schema:
             default: -1
-            description: "only entries older than the one with this id: to go on"
+            description: only entries older than this id, for paging
             format: int64
             minimum: -1
             type: integer
@@ -2052,30 +2052,30 @@ paths:
       summary: The user's queries of the last 30 days
   /v1/import:
     post:
-      description: "The body is the file as it is: CSV, TSV, JSON, JSON Lines, Parquet, Excel (.xlsx), also compressed with gzip. Format, encoding, separator, header and types are recognised; an existing table's types decide. What can be read in two ways is refused, and the error names the value and the option that settles it. All rows come in, or none. With Accept: application/x-ndjson the answer has lines of progress, and then the result, or an error that follows progress."
+      description: "The body is the file as it is: CSV, TSV, JSON, JSON Lines, Parquet, Excel (.xlsx), also compressed with gzip. Format, encoding, separator, header and types are detected; an existing table's types take precedence. Ambiguous input is refused, and the error names the value and the option that resolves it. The import is atomic. With Accept: application/x-ndjson the response has lines of progress, followed by the result or an error."
       operationId: import
       parameters:
-        - description: "application/x-ndjson: progress as it happens, see the answer"
+        - description: application/x-ndjson streams progress
           in: header
           name: Accept
           schema:
-            description: "application/x-ndjson: progress as it happens, see the answer"
+            description: application/x-ndjson streams progress
             type: string
-        - description: "the file's name: it names the table if you do not"
+        - description: the file's name, which is also the default table name
           explode: false
           in: query
           name: file
           schema:
-            description: "the file's name: it names the table if you do not"
+            description: the file's name, which is also the default table name
             examples:
               - orders.csv
             type: string
-        - description: the table, with its schema if that is not in the search path; one that is not there is made
+        - description: the table, with its schema if that is not in the search path; it is created if it does not exist
           explode: false
           in: query
           name: table
           schema:
-            description: the table, with its schema if that is not in the search path; one that is not there is made
+            description: the table, with its schema if that is not in the search path; it is created if it does not exist
             examples:
               - orders
             type: string
@@ -2086,63 +2086,63 @@ paths:
           schema:
             description: read the file and check each value against its column's type, without a change
             type: boolean
-        - description: of a text that does not tell it
+        - description: character encoding of a text file
           explode: false
           in: query
           name: encoding
           schema:
-            description: of a text that does not tell it
+            description: character encoding of a text file
             examples:
               - windows-1252
             type: string
-        - description: "between values: one character, or tab"
+        - description: "field delimiter: one character, or tab"
           explode: false
           in: query
           name: delimiter
           schema:
-            description: "between values: one character, or tab"
+            description: "field delimiter: one character, or tab"
             type: string
-        - description: "around values: one character, or none; default: the double quote"
+        - description: "quote character, or none; default: the double quote"
           explode: false
           in: query
           name: quote
           schema:
-            description: "around values: one character, or none; default: the double quote"
+            description: "quote character, or none; default: the double quote"
             type: string
-        - description: "the sign before a fraction: a point or a comma"
+        - description: "decimal separator: a point or a comma"
           explode: false
           in: query
           name: decimal
           schema:
-            description: "the sign before a fraction: a point or a comma"
+            description: "decimal separator: a point or a comma"
             type: string
-        - description: the order of a date's numbers
+        - description: order of day, month and year in dates
           explode: false
           in: query
           name: dates
           schema:
-            description: the order of a date's numbers
+            description: order of day, month and year in dates
             enum:
               - ""
               - dmy
               - mdy
               - ymd
             type: string
-        - description: "the line with the names; -1: there is none; default: it is found"
+        - description: "line number of the header, or -1 for none; default: detected"
           explode: false
           in: query
           name: header
           schema:
-            description: "the line with the names; -1: there is none; default: it is found"
+            description: "line number of the header, or -1 for none; default: detected"
             format: int64
             minimum: -1
             type: integer
-        - description: "of a workbook; default: the first visible one with rows"
+        - description: "sheet of a workbook; default: the first visible one with rows"
           explode: false
           in: query
           name: sheet
           schema:
-            description: "of a workbook; default: the first visible one with rows"
+            description: "sheet of a workbook; default: the first visible one with rows"
             type: string
         - description: "what to do with lines that may be totals, units or notes; default: skip clear cases, fail at others"
           explode: false
@@ -2196,7 +2196,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: Import a file as a table, or as more rows of one
+      summary: Import a file into a new or existing table
   /v1/pipeline:
     get:
       operationId: pipeline
@@ -2216,14 +2216,14 @@ paths:
       summary: Topics, the tables and streams that read them, and the views over those, with their rates and lag
   /v1/query:
     post:
-      description: "With Accept: application/x-ndjson the answer is a line of JSON for each event, as it happens: for each statement its columns, rows and stats. An error is the last line; its status is that of the answer if no row was sent before."
+      description: "With Accept: application/x-ndjson the response streams one line of JSON per event: the columns, rows and stats of each statement. An error is the last line, and sets the response's status if no row was sent before it."
       operationId: query
       parameters:
-        - description: "application/x-ndjson: rows as they come, see the answer"
+        - description: application/x-ndjson streams the rows
           in: header
           name: Accept
           schema:
-            description: "application/x-ndjson: rows as they come, see the answer"
+            description: application/x-ndjson streams the rows
             type: string
       requestBody:
         content:
@@ -2253,12 +2253,12 @@ paths:
       description: "It ends with SQLSTATE 57014. 404: it is not running, or is another user's."
       operationId: cancel-query
       parameters:
-        - description: that the query was given
+        - description: the id given with the query
           in: path
           name: id
           required: true
           schema:
-            description: that the query was given
+            description: the id given with the query
             maxLength: 200
             type: string
       responses:
@@ -2359,7 +2359,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: Save a query, in the place of one of that name
+      summary: Save a query, replacing one of the same name
   /v1/schema:
     get:
       operationId: schema
@@ -2379,7 +2379,7 @@ paths:
       summary: List relations, their columns, sizes and last changes
   /v1/schema/completion:
     get:
-      description: The same as long as the server runs.
+      description: The response does not change while the server runs.
       operationId: completion
       responses:
         "200":
@@ -2468,7 +2468,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: The tables and their references, drawn
+      summary: A diagram of the tables and their foreign keys
   /v1/subscribe:
     get:
       description: "As WebSocket, or else as server-sent events. Each message is a JSON object: type is snapshot, change (op insert, update or delete, with before and after), progress, must_resnapshot or error. key identifies the row, end marks the last message of a snapshot or a transaction, and token is where to resume."
@@ -2479,17 +2479,17 @@ paths:
           name: relation
           schema:
             type: string
-        - description: "in its place: a filter and a projection over one"
+        - description: "instead of relation: a query that filters and projects one relation"
           in: query
           name: query
           schema:
             type: string
-        - description: begin with the rows there are
+        - description: send the existing rows first
           in: query
           name: snapshot
           schema:
             type: boolean
-        - description: "a token: go on from there"
+        - description: a token to resume from
           in: query
           name: from
           schema:
@@ -2500,7 +2500,7 @@ paths:
             text/event-stream:
               schema:
                 type: string
-          description: events, until one side ends it
+          description: events, until either side disconnects
       summary: Follow the changes of a relation, or of a query over one
   /v1/topics:
     get:
@@ -2549,10 +2549,10 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: "A topic's partitions, now or as they were: a cut over all of them at one Position"
+      summary: The offsets of a topic's partitions at one position, current or past
   /v1/topics/{topic}/key-offsets:
     get:
-      description: For who reads them by Fetch. Needs a topic with miracle.key.index=true.
+      description: For clients that read the records with Fetch. Needs a topic with miracle.key.index=true.
       operationId: key-offsets
       parameters:
         - in: path
@@ -2583,13 +2583,13 @@ paths:
             maximum: 100000
             minimum: 1
             type: integer
-        - description: "only offsets below this one: to go on"
+        - description: only offsets below this one, for paging
           explode: false
           in: query
           name: before
           schema:
             default: -1
-            description: "only offsets below this one: to go on"
+            description: only offsets below this one, for paging
             format: int64
             minimum: -1
             type: integer
@@ -2606,7 +2606,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: Where the committed records with a key stand in a partition
+      summary: The offsets of a key's committed records in a partition
   /v1/topics/{topic}/keys/{key}:
     get:
       description: Needs a topic with miracle.key.index=true. A tombstone is a record, with the value null.
@@ -2633,12 +2633,12 @@ paths:
             description: "default: all of them"
             format: int32
             type: integer
-        - description: what was there at this instant (RFC 3339)
+        - description: the state at this time (RFC 3339)
           explode: false
           in: query
           name: as_of
           schema:
-            description: what was there at this instant (RFC 3339)
+            description: the state at this time (RFC 3339)
             format: date-time
             type: string
       responses:
@@ -2680,12 +2680,12 @@ paths:
             description: "default: all of them"
             format: int32
             type: integer
-        - description: what was there at this instant (RFC 3339)
+        - description: the state at this time (RFC 3339)
           explode: false
           in: query
           name: as_of
           schema:
-            description: what was there at this instant (RFC 3339)
+            description: the state at this time (RFC 3339)
             format: date-time
             type: string
         - explode: false
@@ -2697,13 +2697,13 @@ paths:
             maximum: 10000
             minimum: 1
             type: integer
-        - description: "only records of a partition below this offset: with partition, to go on"
+        - description: only records below this offset of the given partition, for paging
           explode: false
           in: query
           name: before
           schema:
             default: -1
-            description: "only records of a partition below this offset: with partition, to go on"
+            description: only records below this offset of the given partition, for paging
             format: int64
             minimum: -1
             type: integer
@@ -2747,7 +2747,7 @@ paths:
       summary: A CREATE TABLE for a topic
   /v1/topics/{topic}/records:
     get:
-      description: Records of transactions that were aborted or have not ended are left out. An answer ends early after 16 MiB.
+      description: Records of aborted and open transactions are omitted. A response ends after 16 MiB.
       operationId: records
       parameters:
         - description: only records whose key or value contains these bytes
@@ -2772,13 +2772,13 @@ paths:
             description: "default: all of them"
             format: int32
             type: integer
-        - description: "the first offset to give, with partition; default: the newest records"
+        - description: "the first offset to return from the given partition; default: the newest records"
           explode: false
           in: query
           name: offset
           schema:
             default: -1
-            description: "the first offset to give, with partition; default: the newest records"
+            description: "the first offset to return from the given partition; default: the newest records"
             format: int64
             minimum: -1
             type: integer
@@ -2812,19 +2812,19 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: "Records of a topic: the newest first, or from an offset or instant on in their order"
+      summary: "Records of a topic: newest first, or in order from an offset or a time"
   /v1/wait:
     get:
-      description: "504: not within the timeout; it may be later."
+      description: "504: it did not become visible within the timeout, but may later."
       operationId: wait
       parameters:
-        - description: of an append, or a subscription's token
+        - description: an append's position, or a subscription's token
           explode: false
           in: query
           name: position
           required: true
           schema:
-            description: of an append, or a subscription's token
+            description: an append's position, or a subscription's token
             examples:
               - 1/42
             type: string
