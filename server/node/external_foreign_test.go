@@ -143,7 +143,7 @@ func TestExternalSettings(t *testing.T) {
 		"name the cluster with":        {Registry: registry.RemoteOptions{URL: "http://127.0.0.1:1"}},
 		"--registry must be":           {Brokers: brokers, Registry: registry.RemoteOptions{URL: "registry:8081"}},
 		"--registry-password-file":     {Brokers: brokers, Registry: registry.RemoteOptions{URL: "http://u:p@127.0.0.1:1"}},
-		"no authority":                 {Brokers: brokers, Cluster: node.Cluster{TLS: certs.Client{Cert: "c", Key: "k"}}},
+		"no certificate authority":     {Brokers: brokers, Cluster: node.Cluster{TLS: certs.Client{Cert: "c", Key: "k"}}},
 	} {
 		c.Data = filepath.Join(t.TempDir(), "data")
 		_, err := node.Open(c, slog.New(slog.DiscardHandler))
