@@ -75,7 +75,7 @@ func TestMCPTools(t *testing.T) {
 		{"list_objects", nil, `{"name":"public.customers","kind":"table","rows":3,"comment":"who buys"}`, false},
 		{"list_objects", map[string]any{"search": "NAME"}, `"matching_columns":["name"]`, false},
 		{"describe_object", map[string]any{"name": "customers"}, `"key":["id"]`, false},
-		{"describe_object", map[string]any{"name": "customer"}, `there is public.customers`, true},
+		{"describe_object", map[string]any{"name": "customer"}, `similar: public.customers`, true},
 		{"query", map[string]any{"sql": "SELECT id, name FROM customers WHERE id <= $1 ORDER BY id", "params": []any{2}}, `"rows":[[1,"Ann"],[2,"Bo"]]`, false},
 		{"query", map[string]any{"sql": "SELECT id FROM customers", "max_rows": 1}, `"truncated":true`, false},
 		{"query", map[string]any{"sql": "SELECT nam FROM customers"}, `column "nam" does not exist (SQLSTATE 42703) at character 8`, true},
