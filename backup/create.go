@@ -126,11 +126,11 @@ func (o *CreateOptions) checkCluster(r *inventory) error {
 	for _, prev := range r.backups {
 		if prev.ClusterID != o.ClusterID {
 			return errs.New(errs.Conflict, "%s holds backups of cluster %s, this is %s", o.Store.URL(), prev.ClusterID, o.ClusterID).
-				WithHint("Use a repository of its own for each cluster.")
+				WithHint("Use a separate repository for each cluster.")
 		}
 		if prev.Shard.String() != o.Shard.String() {
 			return errs.New(errs.Conflict, "%s holds backups of shard %v, this is shard %v", o.Store.URL(), prev.Shard, o.Shard).
-				WithHint("Use a repository of its own for each shard.")
+				WithHint("Use a separate repository for each shard.")
 		}
 	}
 	return nil

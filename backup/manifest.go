@@ -138,7 +138,7 @@ func encodeEnvelope(format int, contents any) ([]byte, error) {
 func decodeEnvelope(data []byte) (*envelope, error) {
 	var env envelope
 	if err := json.Unmarshal(data, &env); err != nil {
-		return nil, errs.New(errs.Corrupt, "no manifest: %w", err)
+		return nil, errs.New(errs.Corrupt, "invalid manifest: %w", err)
 	}
 	if env.Format > archiveFormat {
 		return nil, errs.New(errs.Unsupported, "format %d, this program reads up to %d", env.Format, archiveFormat).
@@ -162,7 +162,7 @@ func decodeManifest(data []byte) (*Manifest, error) {
 	}
 	m := &Manifest{format: env.Format}
 	if err := json.Unmarshal(env.Manifest, m); err != nil {
-		return nil, errs.New(errs.Corrupt, "no manifest: %w", err)
+		return nil, errs.New(errs.Corrupt, "invalid manifest: %w", err)
 	}
 	return m, m.validate()
 }
@@ -231,7 +231,7 @@ func follow(spans []span, from, to Position) error {
 		}
 	}
 	if first, last := spans[0].first, spans[len(spans)-1].last; first != from || last != to {
-		return errs.New(errs.Corrupt, "it is said to hold appends %v to %v, its blocks hold %v to %v", from, to, first, last)
+		return errs.New(errs.Corrupt, "it declares appends %v to %v, but its blocks hold %v to %v", from, to, first, last)
 	}
 	return nil
 }
@@ -305,7 +305,7 @@ func readManifests(ctx context.Context, s Store) (whole []*Manifest, damaged []d
 			m, err = decodeManifest(data)
 		}
 		if err == nil && m.ID != id {
-			err = errs.New(errs.Corrupt, "it is of backup %.80q", m.ID)
+			err = errs.New(errs.Corrupt, "it belongs to backup %.80q", m.ID)
 		}
 		if err != nil {
 			damaged = append(damaged, damagedManifest{id, errs.New(errs.KindOf(err), "manifest of backup %s: %w", id, err)})

@@ -40,10 +40,10 @@ func (c Config) validateMembership() error {
 		return errors.Join(faults...)
 	}
 	if c.kafkaMember() && len(c.Join) > 0 {
-		invalid("--join does not go with --brokers, where the members find each other through Kafka")
+		invalid("--join cannot be used with --brokers, where the members find each other through Kafka")
 	}
 	if anyTLS && !wholeTLS {
-		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca go together")
+		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca must be given together")
 	}
 	for i, address := range append([]string{c.ClusterAddress}, c.Join...) {
 		flag := "--join"

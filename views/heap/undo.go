@@ -83,7 +83,7 @@ func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn fun
 	case to.Less(from):
 		return errs.New(errs.Invalid, "heap: changes from %v to %v", from, to)
 	case s.pos.Less(to):
-		return errs.New(errs.Invalid, "heap: changes up to %v, but the store stands at %v", to, s.pos)
+		return errs.New(errs.Invalid, "heap: changes up to %v, but the store is at %v", to, s.pos)
 	}
 	if err := s.checkKept(from); err != nil {
 		return err
