@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -157,10 +159,14 @@ func memberID(args []string) uint64 {
 // changeCluster sends a request until it has an answer, or done says that the cluster has changed as it should.
 func changeCluster(ctx context.Context, server, method, path string, body any, done func(before, now doorhttp.ClusterStatus) bool) (now doorhttp.ClusterStatus, err error) {
 	var before doorhttp.ClusterStatus
-	if _, err := askCluster(ctx, server, http.MethodGet, "", nil, &before); err != nil {
+	lost, err := askCluster(ctx, server, http.MethodGet, "", nil, &before)
+	for attempt := 0; lost && connectionEnded(err) && attempt < changeAttempts && clock.Sleep(ctx, changePause); attempt++ {
+		lost, err = askCluster(ctx, server, http.MethodGet, "", nil, &before)
+	}
+	if err != nil {
 		return now, err
 	}
-	lost, err := askCluster(ctx, server, method, path, body, &now)
+	lost, err = askCluster(ctx, server, method, path, body, &now)
 	for attempt := 0; lost && attempt < changeAttempts && clock.Sleep(ctx, changePause); attempt++ {
 		if _, unavailable := askCluster(ctx, server, http.MethodGet, "", nil, &now); unavailable != nil {
 			continue
@@ -174,6 +180,11 @@ func changeCluster(ctx context.Context, server, method, path string, body any, d
 		err = errs.New(errs.Unknown, "the outcome is not known: %w", err).WithHint("Run `miracledb cluster status` against another member.")
 	}
 	return now, err
+}
+
+// connectionEnded reports whether a server has accepted a request's connection and closed it, as it does when its role changes.
+func connectionEnded(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
 func newClusterTransfer() *cobra.Command {
