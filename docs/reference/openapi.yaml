@@ -261,7 +261,7 @@ components:
         reachable:
           type: boolean
         role:
-          description: a learner has no vote; a joining member has not started yet
+          description: a learner has no vote; a joining member has not started yet, or in a sharded cluster has not caught up
           enum:
             - leader
             - follower
@@ -269,7 +269,7 @@ components:
             - joining
           type: string
         shard:
-          description: every member holds everything, 1/1
+          description: "its part of each sharded stream; 1/1: everything"
           type: string
         stopped_views:
           items:
@@ -1288,7 +1288,7 @@ components:
           description: the key when it is no text
           type: string
         partition:
-          description: "default: that of the key's last record if expect names the key, else as Kafka's clients choose it by the key; without a key the first"
+          description: "default: that of a sharded stream's shard key, or of the key's last record if expect names the key, else as Kafka's clients choose it by the key; without a key the first"
           format: int32
           minimum: 0
           type: integer
@@ -1622,6 +1622,8 @@ components:
         raw:
           format: int64
           type: integer
+        shard:
+          type: string
         stored:
           format: int64
           type: integer
