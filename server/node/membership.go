@@ -40,7 +40,7 @@ func (c Config) validateMembership() error {
 		return errors.Join(faults...)
 	}
 	if c.kafkaMember() && len(c.Join) > 0 {
-		invalid("--join does not go with --brokers, where the members find each other through Kafka")
+		invalid("--join cannot be used with --brokers, where the members find each other through Kafka")
 	}
 	if anyTLS && !wholeTLS {
 		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca go together")

@@ -26,7 +26,7 @@ func TestMembershipFlags(t *testing.T) {
 		{node.Config{Join: []string{"127.0.0.1:7400"}}, "--join needs --cluster"},
 		{node.Config{ClusterTLS: files}, "need --cluster"},
 		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}, Shard: log.Shard{Index: 1, Count: 2}}, ""},
-		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}, Join: []string{"127.0.0.1:7401"}}, "does not go with --brokers"},
+		{node.Config{ClusterAddress: "127.0.0.1:7400", Brokers: []string{"k:9092"}, Join: []string{"127.0.0.1:7401"}}, "--join cannot be used with --brokers"},
 		{node.Config{ClusterAddress: "127.0.0.1:7400", Shard: log.Shard{Index: 1, Count: 2}}, "--shard needs --brokers"},
 		{node.Config{Brokers: []string{"k:9092"}, Shard: log.Shard{Index: 1, Count: 2}}, "--shard needs --brokers and --cluster"},
 		{node.Config{ClusterAddress: "db1"}, "is not HOST:PORT"},

@@ -21,8 +21,13 @@ import (
 // expectEqualReplicas runs `cluster check`.
 func expectEqualReplicas(t *testing.T, c *nodetest.Sharded) {
 	t.Helper()
-	if status, answer := askNode(t, c.Running()[0], "POST", "/v1/cluster/check", "{}"); status != 200 || !strings.Contains(answer, `"equal":true`) {
-		t.Errorf("the check gives %d: %s", status, answer)
+	var answer string
+	nodetest.Until(t, "a check of all members", func() bool { // one that has stopped is listed for a moment
+		_, answer = askNode(t, c.Running()[0], "POST", "/v1/cluster/check", "{}")
+		return strings.Contains(answer, `"skipped":[]`)
+	})
+	if !strings.Contains(answer, `"equal":true`) {
+		t.Errorf("the check gives %s", answer)
 	}
 }
 
