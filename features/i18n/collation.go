@@ -73,7 +73,7 @@ func key(s, collation string) ([]byte, error) {
 
 func collationKey(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	k, err := key(args[0].Str(), args[1].Str())
-	if err == nil && ctx != nil && ctx.Released {
+	if err == nil && ctx != nil && ctx.ReleasedLocales {
 		k = releasedKey(args[0].Str(), args[1].Str())
 	}
 	return row.NewBytes(k), err

@@ -126,7 +126,7 @@ func TestUnaccent(t *testing.T) {
 // TestReleasedResults: the definitions of earlier releases are replayed with the results of those.
 func TestReleasedResults(t *testing.T) {
 	for released, want := range map[bool]string{true: "true чаиныи", false: "false чайный"} {
-		ctx, name := &expr.Ctx{Released: released}, row.NewText("nb-x-icu")
+		ctx, name := &expr.Ctx{ReleasedLocales: released}, row.NewText("nb-x-icu")
 		a, _ := collationKey(ctx, []row.Value{row.NewText("Ås"), name})
 		b, _ := collationKey(ctx, []row.Value{row.NewText("Berg"), name})
 		bare, _ := unaccent(ctx, []row.Value{row.NewText("чайный")})

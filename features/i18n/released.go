@@ -12,7 +12,7 @@ import (
 )
 
 // This file has the results of earlier releases. A replay needs them for the checks, generated columns and unique indexes of the
-// definitions that those releases stored (expr.Ctx.Released), so that each old record keeps its row or its rejection.
+// definitions that those releases stored (expr.Ctx.ReleasedLocales), so that each old record keeps its row or its rejection.
 
 var releasedCollators sync.Map // a collation's name to a pool, because a collator serves one goroutine
 

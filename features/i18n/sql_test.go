@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	_ "github.com/miracledb/miracledb/features/nlp" // a view of the upgrade has its functions
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
@@ -36,7 +37,7 @@ func TestOverloadsKeepDigits(t *testing.T) {
 		"SELECT format_number(1.5::float8, 'de'), format_number(0.1::real, 'de'), format_number('-inf'::float8, 'de'), format_percent(0.07::float8, 'en')", "1,5|0,1|-∞|7%",
 		"SELECT format_currency(1e15::float8, 'USD', 'en'), format_number(NULL::float8, 'en') IS NULL", "$1,000,000,000,000,000.00|t",
 		"SELECT format_number(9007199254740993, 'en'), format_number('9007199254740993.10', 'en')", "9,007,199,254,740,993|9,007,199,254,740,993.10",
-		"SELECT unaccent('unaccent', 'Hôtel'), public.unaccent('public.unaccent', 'é')", "Hotel|e")
+		"SELECT unaccent('unaccent', 'Hôtel'), unaccent('public.unaccent', 'é')", "Hotel|e")
 	for _, sql := range []string{"CREATE COLLATION c (provider = icu, locale = 'und-u-ks-level2', deterministic = false)", "CREATE COLLATION c (locale = 'de_DE')",
 		"CREATE COLLATION c (provider = icu, locale = 'en-u-kr-grek')", "SELECT format_date(current_date, 'th-u-ca-buddhist')"} {
 		_, err := c.Exec(t.Context(), sql)
@@ -46,7 +47,7 @@ func TestOverloadsKeepDigits(t *testing.T) {
 	}
 }
 
-// Release f0cf5df wrote this directory. It sorted Å as A in Norwegian, and took the breve off й:
+// A build with catalog.CurrentMapping 2 wrote this directory. It sorted Å as A in Norwegian, and took the breve off й:
 //
 //	w (id, name COLLATE "nb-x-icu", note, bare GENERATED AS (unaccent(note))), with indexes on unaccent(note), on collation_key(name, …) and WHERE name > 'C'
 //	the materialized views v1 (min, max), v2 (the first two), v3 (unaccent, format_currency), v4 (string_agg) and v5 (rank)

@@ -38,7 +38,7 @@ func unaccent(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	if !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		return args[len(args)-1], nil
 	}
-	if ctx != nil && ctx.Released {
+	if ctx != nil && ctx.ReleasedLocales {
 		return row.NewText(releasedUnaccent(s)), nil
 	}
 	var out strings.Builder

@@ -64,7 +64,7 @@ func ask(cmd *cobra.Command, conn *pgconn.PgConn, question string, onlySQL bool)
 	d := json.NewDecoder(strings.NewReader(string(read[1])))
 	d.UseNumber()
 	if err := d.Decode(&params); err != nil {
-		return errs.New(errs.Internal, "the parameters are no JSON: %w", err)
+		return errs.New(errs.Internal, "the parameters are not valid JSON: %w", err)
 	}
 	values := make([][]byte, len(params))
 	for i, p := range params {

@@ -26,7 +26,7 @@ const (
 	currency = `(?:usd|eur|gbp|chf|jpy|cny|inr|cad|aud|sek|nok|dkk|pln|dollars?|euros?|pounds?|yen|rupees?|francs?|cents?)`
 )
 
-// patterns are the entities that their form tells, the stronger first: what one has found no later one takes.
+// patterns match the entities that have a fixed form. Text that one has matched is not available to later ones.
 var patterns = []struct{ label, expression string }{
 	{"URL", `\b(?:https?://|www\.)[^\s<>"]*[^\s<>".,;:!?)\]]`},
 	{"EMAIL", `\b[\p{L}\d._%+-]+@[\p{L}\d-]+(?:\.[\p{L}\d-]+)+\b`},
@@ -48,7 +48,7 @@ type pattern struct {
 	*regexp.Regexp
 }
 
-// names knows words by what they are a sign of.
+// names has the words that indicate a kind of entity.
 type names struct {
 	patterns []pattern
 	lists    map[string]map[string]bool
@@ -109,15 +109,15 @@ func entitiesOf(text string) []entity {
 	return found
 }
 
-// wordy tells what looks like a date but is a verb or a name: "may 5" is one, "mar" and "sun" alone are none.
+// wordy reports whether what looks like a date is a verb or a name: "may 5" is a date, "mar" and "sun" alone are not.
 func wordy(label, s string) bool {
 	return label == "DATE" && strings.HasPrefix(s, "may ") && !unicode.IsDigit(rune(s[4]))
 }
 
-// word is a word of a run of capitalised ones.
+// word is a word of a run of capitalized ones.
 type word struct{ from, to int }
 
-// capitalRuns gives the sequences of capitalised words, with "of", "de", "van"... and initials between them.
+// capitalRuns returns the sequences of capitalized words, with "of", "de", "van"... and initials between them.
 func capitalRuns(text string, taken []bool) [][]word {
 	var runs [][]word
 	var run []word
@@ -167,12 +167,12 @@ func possessive(rest string) bool {
 	return strings.HasPrefix(rest, "s") && (len(rest) == 1 || !unicode.IsLetter(rune(rest[1])))
 }
 
-// name labels a run of capitalised words, or the parts of it that are known.
+// name labels a run of capitalized words, or the parts of it that are known.
 func (n *names) name(text string, run []word, add func(label string, from, to int)) {
 	at := func(i int) string { return text[run[i].from:run[i].to] }
 	for i := 0; i < len(run); {
 		last := len(run) - 1
-		// An organisation ends in its kind (Acme Corp) or begins with it (Bank of America).
+		// An organization ends in its kind (Acme Corp) or begins with it (Bank of America).
 		suffix := -1
 		for j := i + 1; j <= last; j++ {
 			if n.is("SUFFIX", at(j)) {

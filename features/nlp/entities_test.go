@@ -3,6 +3,8 @@ package nlp
 import (
 	"strings"
 	"testing"
+
+	"github.com/miracledb/miracledb/features/nlp/language"
 )
 
 // marked shows a text's entities as LABEL=entity.
@@ -73,6 +75,6 @@ func FuzzEntities(f *testing.F) {
 			}
 			end = e.to
 		}
-		languageOf(text)
+		language.Of(text)
 	})
 }

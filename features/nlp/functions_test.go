@@ -20,7 +20,7 @@ func TestTextFunctions(t *testing.T) {
 		{"SELECT detect_language('Wo ist der Bahnhof?'), detect_language('123') IS NULL", "de|t"},
 		{"SELECT sentiment('Das ist schlecht und nicht gut') IS NULL, sentiment(''), sentiment(NULL) IS NULL", "t|0|t"},
 		{"SELECT found, glad FROM people", `{"ORG": {"Siemens AG": 1}, "PLACE": {"Zürich": 1}, "PERSON": {"Ada Lovelace": 2}}|1`},
-		{"SELECT count(*) FROM pg_proc WHERE oid BETWEEN 15000 AND 15099 AND proname IN ('ner', 'sentiment', 'detect_language', 'summarize_entities')", "4"},
+		{"SELECT count(*) FROM pg_proc WHERE oid BETWEEN 15000 AND 15099 AND proname IN ('ner', 'sentiment', 'detect_language', 'summarize_entities')", "6"},
 		{"SELECT ner('Ada Lovelace') IS NOT NULL", "t"},
 	} {
 		if got := nodetest.Text(t, c, step.sql); got != step.want {

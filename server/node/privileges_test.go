@@ -150,7 +150,7 @@ var functionRules = func() map[string]string {
 	for _, name := range strings.Fields(`generate_series generate_subscripts pg_get_keywords aclexplode pg_show_all_settings pg_options_to_table unnest
 		pg_timezone_abbrevs regexp_matches regexp_split_to_table pg_timezone_names pg_listening_channels jsonb_each jsonb_array_elements
 		pg_partition_ancestors jsonb_array_elements_text jsonb_object_keys jsonb_each_text json_array_elements json_object_keys json_each json_each_text
-		json_array_elements_text string_to_table _pg_expandarray dicom_frames ner format_date
+		json_array_elements_text string_to_table _pg_expandarray dicom_frames ner sentiment format_date
 		uuid_generate_v1 uuid_generate_v1mc uuid_generate_v4 gen_random_bytes`) {
 		rules[name] = ""
 	}

@@ -138,7 +138,7 @@ func CompileIndexes(r *catalog.Relation) (*plan.IndexProgram, error) {
 			return nil, errs.New(errs.Corrupt, "index expression %q of %q: %w", x.Text, r.Name, err)
 		}
 	}
-	return plan.NewIndexProgram(exprs, r.Released())
+	return plan.NewIndexProgram(exprs, r.Released(), r.ReleasedLocales())
 }
 
 // indexExpr checks an expression whose value must be the same whenever it is computed.

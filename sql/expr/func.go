@@ -120,6 +120,8 @@ type Ctx struct {
 	In func(p Subplan, values row.Row) (v row.Value, known bool, err error)
 	// Released computes as earlier releases did where their records are replayed: regular expressions, text input and escapes in json.
 	Released bool
+	// ReleasedLocales does the same for the order of collations and for unaccent.
+	ReleasedLocales bool
 	// Env answers what only a session knows: settings, names, privileges. Nil in views and in constraints.
 	Env Env
 }

@@ -10,7 +10,8 @@ import (
 
 // IndexProgram is a relation's Exprs, checked and compiled: what the catalog computes entries with, and what conditions are compared to.
 type IndexProgram struct {
-	released bool // catalog.Relation.Released
+	// released and releasedLocales are those of catalog.Relation.
+	released, releasedLocales bool
 
 	Exprs []expr.Expr
 	eval  []expr.Evaluator
@@ -25,8 +26,8 @@ func (p *IndexProgram) Serves(x *catalog.Index) bool {
 }
 
 // NewIndexProgram compiles the checked expressions of a relation's indexes.
-func NewIndexProgram(exprs []expr.Expr, released bool) (*IndexProgram, error) {
-	p := &IndexProgram{Exprs: exprs, released: released, eval: make([]expr.Evaluator, len(exprs))}
+func NewIndexProgram(exprs []expr.Expr, released, releasedLocales bool) (*IndexProgram, error) {
+	p := &IndexProgram{Exprs: exprs, released: released, releasedLocales: releasedLocales, eval: make([]expr.Evaluator, len(exprs))}
 	for i, e := range exprs {
 		p.local = append(p.local, expr.ReadsSettings(e))
 		var err error
@@ -48,7 +49,7 @@ func (p *IndexProgram) Value(i int, r row.Row) row.Value {
 
 // Try is Value with the reason why it fails: a row is let in only when it does not.
 func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) {
-	return p.eval[i](&expr.Ctx{Released: p.released}, r)
+	return p.eval[i](&expr.Ctx{Released: p.released, ReleasedLocales: p.releasedLocales}, r)
 }
 
 // ProgramOf gives a relation's program; nil when its indexes have columns alone.

@@ -62,7 +62,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 
 // newCheck makes a Check of a condition. local says that it depends on the settings of a session.
 func newCheck(rel *catalog.Relation, name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
-	defaults := &expr.Ctx{Released: rel.Released()}
+	defaults := &expr.Ctx{Released: rel.Released(), ReleasedLocales: rel.ReleasedLocales()}
 	c := ingest.Check{Name: name, Holds: func(r row.Row) (bool, error) { return holds(defaults, r) }}
 	if local {
 		c.InSession = holds
@@ -98,7 +98,7 @@ func Rules(rel *catalog.Relation) (*ingest.Rules, error) {
 		if err != nil {
 			return nil, err
 		}
-		ectx := &expr.Ctx{Released: rel.Released()}
+		ectx := &expr.Ctx{Released: rel.Released(), ReleasedLocales: rel.ReleasedLocales()}
 		rules.Generated = append(rules.Generated, ingest.Generated{Column: i, Value: func(r row.Row) (row.Value, error) { return f(ectx, r) }})
 	}
 	return rules, nil

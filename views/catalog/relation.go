@@ -247,12 +247,15 @@ type Relation struct {
 	Timing
 }
 
-// CurrentMapping is the Mapping of every new definition.
-const CurrentMapping = 2
+// CurrentMapping is the Mapping of every new definition. Version 3 differs from 2 only in collations and unaccent.
+const CurrentMapping = 3
 
 // Released reports whether an earlier release stored this definition of a table or stream. Its expressions are computed as that release did.
-func (r *Relation) Released() bool {
-	return (r.Kind == Table || r.Kind == Stream) && r.Version > 0 && r.Mapping < 2 && !r.Temporary()
+func (r *Relation) Released() bool { return r.ReleasedLocales() && r.Mapping < 2 }
+
+// ReleasedLocales is Released for the order of collations and for unaccent.
+func (r *Relation) ReleasedLocales() bool {
+	return (r.Kind == Table || r.Kind == Stream) && r.Version > 0 && r.Mapping < 3 && !r.Temporary()
 }
 
 // Class is what its rights are called after.
