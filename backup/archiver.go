@@ -92,6 +92,14 @@ func NewArchiver(o ArchiveOptions) *Archiver {
 		o.Backup.Clock = clock.System{}
 	}
 	o.Backup.blockSize = cmp.Or(o.Backup.blockSize, blockSize)
+	if snapshot := o.Backup.Snapshot; o.Confirm != nil { // a backup, too, says until when it knows the log
+		o.Backup.Snapshot = func(ctx context.Context) (*Image, error) {
+			if err := o.Confirm(ctx); err != nil {
+				return nil, errs.New(errs.Unavailable, "%w", err)
+			}
+			return snapshot(ctx)
+		}
+	}
 	a := &Archiver{o: o}
 	a.status.complete, a.mu.active = a.now(), a.now()
 	return a

@@ -115,6 +115,32 @@ components:
         - time
         - records
       type: object
+    Archive:
+      additionalProperties: false
+      properties:
+        encrypted:
+          type: boolean
+        from:
+          description: every time from then to until can be restored; absent before the first snapshot
+          format: date-time
+          type: string
+        lag_seconds:
+          description: for how long commits have been waiting for their upload
+          format: double
+          type: number
+        repo:
+          type: string
+        snapshot:
+          description: when the newest snapshot was taken
+          format: date-time
+          type: string
+        until:
+          format: date-time
+          type: string
+      required:
+        - repo
+        - lag_seconds
+      type: object
     Attribute:
       additionalProperties: false
       properties:
@@ -188,6 +214,51 @@ components:
           type: string
       required:
         - repo
+      type: object
+    Branch:
+      additionalProperties: false
+      properties:
+        cluster_id:
+          type: string
+        data:
+          type: string
+        position:
+          description: its last append
+          type: string
+        time:
+          format: date-time
+          type: string
+        warnings:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+      required:
+        - data
+        - cluster_id
+        - position
+        - time
+      type: object
+    BranchRequest:
+      additionalProperties: false
+      properties:
+        data:
+          description: "the new data directory: an absolute path on the server's machine"
+          minLength: 1
+          type: string
+        to_offset:
+          examples:
+            - orders/0=1234
+          type: string
+        to_point:
+          description: the name of a restore point
+          type: string
+        to_timestamp:
+          description: RFC 3339
+          type: string
+      required:
+        - data
       type: object
     ClusterCheck:
       additionalProperties: false
@@ -627,6 +698,9 @@ components:
           type:
             - array
             - "null"
+        archive:
+          $ref: "#/components/schemas/Archive"
+          description: of a leader with --archive
         backup:
           $ref: "#/components/schemas/Backup"
           description: the last one that this server made
@@ -1604,6 +1678,8 @@ components:
           type: integer
         cluster_id:
           type: string
+        continuous:
+          type: boolean
         covered:
           format: date-time
           type: string
@@ -1887,6 +1963,29 @@ paths:
                 $ref: "#/components/schemas/Problem"
           description: Error
       summary: List what the log keeps for backups
+  /v1/branches:
+    post:
+      operationId: branch
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/BranchRequest"
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Branch"
+          description: OK
+        default:
+          content:
+            application/problem+json:
+              schema:
+                $ref: "#/components/schemas/Problem"
+          description: Error
+      summary: Make a paused copy of the database in a new data directory
   /v1/cluster:
     get:
       description: Any member answers from what the others have reported, also without a leader.
