@@ -39,7 +39,7 @@ func (p *placer) divide(n plan.Node, place func(plan.Node) placement) *division 
 		d.lower, d.upper = n, over(n)
 		return d
 	case *plan.Sort:
-		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards {
+		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards && !mayBeSorted(n.Input) {
 			return &division{lower: n, of: in, order: n.Keys, upper: unchanged}
 		}
 	case *plan.Aggregate:
@@ -50,6 +50,21 @@ func (p *placer) divide(n plan.Node, place func(plan.Node) placement) *division 
 		}
 	}
 	return nil
+}
+
+// mayBeSorted reports whether rows may have an order, which decides the ties of a sort above them and which a merge would lose.
+func mayBeSorted(n plan.Node) bool {
+	switch n := n.(type) {
+	case *plan.Sort:
+		return true
+	case *plan.Aggregate:
+		return false
+	case *plan.CTEScan:
+		return n.Binding.Query != nil && mayBeSorted(n.Binding.Query)
+	case *plan.Join:
+		return mayBeSorted(n.Left)
+	}
+	return slices.ContainsFunc(n.Inputs(), mayBeSorted)
 }
 
 // sortedOrNot is the division of rows that are in the shards, or of a sort of those.
