@@ -109,8 +109,6 @@ func (d *definer) list(ctx context.Context, query string) (out []string) {
 	return out
 }
 
-func literal(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
-
 // optionList writes a clause of options; "" if there are none.
 func optionList(keyword, equals string, options map[string]string) string {
 	var list []string
@@ -118,7 +116,7 @@ func optionList(keyword, equals string, options map[string]string) string {
 		if value := options[name]; value == "" {
 			list = append(list, name)
 		} else {
-			list = append(list, name+equals+literal(value))
+			list = append(list, name+equals+sql.Literal(value))
 		}
 	}
 	if list == nil {
@@ -156,11 +154,11 @@ func (d *definer) statements(ctx context.Context) string {
 			' USING (' || pg_get_expr(polqual, polrelid, true) || ')', ' WITH CHECK (' || pg_get_expr(polwithcheck, polrelid, true) || ')')
 		FROM pg_policy WHERE polrelid = $rel ORDER BY polname`)...)
 	if d.rel.Comment != "" {
-		all = append(all, fmt.Sprintf("COMMENT ON %s %s IS %s", kind, name, literal(d.rel.Comment)))
+		all = append(all, fmt.Sprintf("COMMENT ON %s %s IS %s", kind, name, sql.Literal(d.rel.Comment)))
 	}
 	for _, c := range d.rel.Columns {
 		if c.Comment != "" && !c.Hidden {
-			all = append(all, fmt.Sprintf("COMMENT ON COLUMN %s.%s IS %s", name, sql.Quote(c.Name), literal(c.Comment)))
+			all = append(all, fmt.Sprintf("COMMENT ON COLUMN %s.%s IS %s", name, sql.Quote(c.Name), sql.Literal(c.Comment)))
 		}
 	}
 	return strings.Join(all, ";\n") + ";"

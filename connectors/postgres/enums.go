@@ -101,7 +101,7 @@ func (d *definer) enumNamed(ctx context.Context, st sourceType) (*catalog.UserTy
 			return nil, err
 		}
 	}
-	err = d.Define(ctx, "CREATE TYPE "+name+" AS ENUM ("+list(st.Labels, func(l label) string { return literal(l.Name) })+")")
+	err = d.Define(ctx, "CREATE TYPE "+name+" AS ENUM ("+list(st.Labels, func(l label) string { return sql.Literal(l.Name) })+")")
 	made, _ := d.Catalog().Type(schema, st.Name)
 	return made, err
 }
@@ -152,11 +152,11 @@ func (d *definer) renameLabels(ctx context.Context, oid row.OID, names map[int64
 				blocked = true
 				continue
 			}
-			if err := d.alterEnum(ctx, enum, fmt.Sprintf("RENAME VALUE %s TO 'miracledb_renaming_%d'", literal(name), holder)); err != nil {
+			if err := d.alterEnum(ctx, enum, fmt.Sprintf("RENAME VALUE %s TO 'miracledb_renaming_%d'", sql.Literal(name), holder)); err != nil {
 				return false, err
 			}
 		}
-		if err := d.alterEnum(ctx, enum, "RENAME VALUE "+literal(enum.Labels[own].Name)+" TO "+literal(name)); err != nil {
+		if err := d.alterEnum(ctx, enum, "RENAME VALUE "+sql.Literal(enum.Labels[own].Name)+" TO "+sql.Literal(name)); err != nil {
 			return false, err
 		}
 	}
@@ -168,11 +168,11 @@ func (d *definer) addLabels(ctx context.Context, oid row.OID, labels []label) er
 	before := ""
 	for _, l := range slices.Backward(labels) {
 		if enum, _ := d.Catalog().TypeByID(oid); labelNamed(enum, l.Name) < 0 {
-			if err := d.alterEnum(ctx, enum, "ADD VALUE "+literal(l.Name)+before); err != nil {
+			if err := d.alterEnum(ctx, enum, "ADD VALUE "+sql.Literal(l.Name)+before); err != nil {
 				return err
 			}
 		}
-		before = " BEFORE " + literal(l.Name)
+		before = " BEFORE " + sql.Literal(l.Name)
 	}
 	enum, _ := d.Catalog().TypeByID(oid)
 	if !slices.IsSortedFunc(labels, func(a, b label) int { return labelNamed(enum, a.Name) - labelNamed(enum, b.Name) }) {

@@ -304,7 +304,7 @@ func missingValue(array *string) string {
 	}
 	v, err := row.ParseText(row.T(row.Text).Array(), *array)
 	if err != nil || len(v.List()) != 1 { // only box has another delimiter than the comma, and it needs no quotes
-		return literal((*array)[1 : len(*array)-1])
+		return sql.Literal((*array)[1 : len(*array)-1])
 	}
-	return literal(v.List()[0].Str())
+	return sql.Literal(v.List()[0].Str())
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 func resyncCall(rel *catalog.Relation) string {
-	return "SELECT resync_table(" + literal(qualified(rel.Schema, rel.Name)) + ");"
+	return "SELECT resync_table(" + sql.Literal(qualified(rel.Schema, rel.Name)) + ");"
 }
 
 // resynced finds the table that resync_table names.

@@ -39,7 +39,7 @@ func createSlot(ctx context.Context, repl *pgconn.PgConn, sub *catalog.Subscript
 	switch state := stateOf(err); state {
 	case codes.DuplicateObject:
 		return errs.SQL(state, "replication slot %q already exists on the source", name).
-			WithHint("Here: add WITH (slot_name = 'another') or WITH (create_slot = false). Or on the source: SELECT pg_drop_replication_slot(%s);", literal(name))
+			WithHint("Here: add WITH (slot_name = 'another') or WITH (create_slot = false). Or on the source: SELECT pg_drop_replication_slot(%s);", sql.Literal(name))
 	case codes.ConfigurationLimitExceeded:
 		return errs.SQL(state, "all replication slots of the source are in use").
 			WithHint("On the source: SELECT pg_drop_replication_slot('...') for an unused one of pg_replication_slots, or raise max_replication_slots with ALTER SYSTEM SET and restart it.")
@@ -111,7 +111,7 @@ func (s *source) checkSlot(ctx context.Context, repl *pgconn.PgConn, p *position
 	switch gone := errors.Is(err, pgx.ErrNoRows); {
 	case gone && p.end == 0:
 		return 0, errs.SQL(codes.UndefinedObject, "replication slot %q does not exist on the source", name).
-			WithHint("On the source: SELECT pg_create_logical_replication_slot(%s, 'pgoutput');", literal(name))
+			WithHint("On the source: SELECT pg_create_logical_replication_slot(%s, 'pgoutput');", sql.Literal(name))
 	case gone:
 		return 0, gap(s.sub, "replication slot %q no longer exists on the source", name)
 	case err != nil:

@@ -234,8 +234,6 @@ func (s *source) queryLSN(ctx context.Context, expression string) (at lsn, err e
 	return at, err
 }
 
-func literal(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
-
 func qualified(schema, name string) string { return sql.Quote(schema) + "." + sql.Quote(name) }
 
 // list joins the texts of items with commas.

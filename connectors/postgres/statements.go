@@ -368,7 +368,7 @@ func (x *statement) replicated(p *progress, topic log.TopicID) bool {
 }
 
 func (x *statement) dropSlotHint() string {
-	return fmt.Sprintf("On the source: SELECT pg_drop_replication_slot(%s);", literal(x.sub.Slot))
+	return fmt.Sprintf("On the source: SELECT pg_drop_replication_slot(%s);", sql.Literal(x.sub.Slot))
 }
 
 func (x *statement) drop(ctx context.Context) error {

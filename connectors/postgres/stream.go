@@ -42,7 +42,7 @@ type stream struct {
 }
 
 func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscription, from lsn, st *status) (*stream, error) {
-	args := []string{"proto_version '2'", "publication_names " + literal(list(sub.Publications, sql.Quote))}
+	args := []string{"proto_version '2'", "publication_names " + sql.Literal(list(sub.Publications, sql.Quote))}
 	if sub.Streaming {
 		args = append(args, "streaming 'on'")
 	}
@@ -51,7 +51,7 @@ func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscrip
 	}
 	err := pglogrepl.StartReplication(ctx, conn, sql.Quote(sub.Slot), from, pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: args})
 	if stateOf(err) == codes.ObjectInUse {
-		err = explain(err).WithHint("If this lasts, another client reads the slot, or a former leader that hangs. On the source: SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s;", literal(sub.Slot))
+		err = explain(err).WithHint("If this lasts, another client reads the slot, or a former leader that hangs. On the source: SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s;", sql.Literal(sub.Slot))
 	}
 	return &stream{conn: conn, status: st, batches: make(chan []frame, queuedBatches), receipt: time.Now()}, err
 }

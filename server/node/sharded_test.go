@@ -217,6 +217,7 @@ func TestShardKeyExtraction(t *testing.T) {
 			"ALTER TABLE s ALTER n SET NOT NULL": "0A000",
 			"SELECT * FROM changes('s')":         "0A000",
 			"CALL retry_rejected('s')":           "0A000",
+			"SELECT repair_relation('s')":        "0A000",
 		} {
 			nodetest.Refused(t, conn, statement, state)
 		}

@@ -50,6 +50,11 @@ func (s *Session) checkRelation(id delta.RelationID, repair bool) (row.Value, er
 	if !slices.Contains([]catalog.Kind{catalog.Table, catalog.Stream, catalog.MaterializedView}, rel.Kind) || rel.Temporary() {
 		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a permanent table, a stream or a materialized view", rel.Name)
 	}
+	if partial := s.reader.Whole(rel, "repair_relation()"); partial != nil && repair {
+		return row.Null, partial
+	} else if partial != nil {
+		s.warn(codes.Warning, "check_relation checks only this node's shard of %q", rel.Name)
+	}
 	ctx := s.statementContext()
 	rel, findings, err := s.inspect(ctx, rel)
 	if err == nil && repair && slices.ContainsFunc(findings, func(f version.Finding) bool { return f.Repairable }) {

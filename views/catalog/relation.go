@@ -216,7 +216,7 @@ type Relation struct {
 	Canonical bool `json:"canonical,omitempty"`
 	// TimeZone is the zone in which a materialized view computes; "": UTC.
 	TimeZone string `json:"time_zone,omitempty"`
-	// Generation counts the changes of other definitions that gave the same Query other rows, such as a renamed label that it shows as text.
+	// Generation counts repairs, and changes elsewhere that gave the same Query other rows, such as a renamed label that it shows as text.
 	Generation uint64 `json:"generation,omitempty"`
 	// Enums are those that its types are bound to, and that its expressions name.
 	Enums Enums `json:"-"`
