@@ -90,6 +90,7 @@ type Store struct {
 	// What the applier alone touches.
 	undoRelations map[delta.RelationID]struct{} // have undo records above floor
 	undoWritten   int                           // since the last removal
+	undoLeft      delta.Position                // up to which that may have left records; zero: it has not
 }
 
 // Open opens the store in opts.Dir, creating it when there is none. Errors: Corrupt when what is there is damaged or of

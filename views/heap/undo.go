@@ -39,7 +39,9 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	if b.pos.Less(wanted) {
 		wanted = b.pos
 	}
-	if b.spilled != nil || !floor.Less(wanted) || s.undoWritten < s.opts.UndoBatch {
+	// What a removal had to leave goes once the floor has passed it. Otherwise the records of a burst would stay until the next one.
+	enough, passed := s.undoWritten >= s.opts.UndoBatch, !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
+	if b.spilled != nil || !floor.Less(wanted) || !enough && !passed {
 		return floor, nil
 	}
 	for rel := range s.undoRelations {
@@ -56,7 +58,9 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	}
 	// Relations that are written to come back; the others have nothing left but what is above the floor, which a later
 	// round takes: keep them until then.
-	s.undoWritten = 0
+	if s.undoLeft = (delta.Position{}); enough {
+		s.undoWritten, s.undoLeft = 0, b.pos
+	}
 	return wanted, nil
 }
 

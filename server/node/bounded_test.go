@@ -1,0 +1,69 @@
+package node_test
+
+import (
+	"io/fs"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// Ten times the history leaves the data directory, and what a restore reads, within 1.5 times. The journal is left out: it has a fixed bound,
+// which the short history does not reach.
+func TestHistoryDoesNotAccumulate(t *testing.T) {
+	if !testenv.Conformance() {
+		t.Skip("make conformance runs it")
+	}
+	repo := filepath.Join(t.TempDir(), "repo")
+	s := startArchiving(t, "", repo, func(c *node.Config) {
+		c.TableLogRetention, c.History, c.Log.CleanInterval = time.Second, time.Second, 100*time.Millisecond
+		c.Archive.SnapshotEvery, c.Archive.Keep = 2*time.Second, 2*time.Second
+	})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, tableWithView, "INSERT INTO t SELECT i, 0, md5(i::text) || md5((-i)::text) FROM generate_series(1, 50000) i")
+	measure := func(updates int, within [2]int64) (sizes [2]int64) {
+		for range updates {
+			nodetest.Exec(t, c, "UPDATE t SET n = n + 1")
+		}
+		nodetest.Until(t, "the history to go", func() bool {
+			nodetest.Exec(t, c, "UPDATE t SET n = n WHERE id = 1", "SELECT pg_sleep(1)") // a server in use
+			if a := healthAt(t, s.HTTP).Archive; a == nil || a.Snapshot.IsZero() {
+				return false
+			}
+			r, err := node.Restore(t.Context(), backup.RestoreOptions{Store: openRepo(t, repo, nil), Data: t.TempDir(), Target: backup.Target{Latest: true}, DryRun: true})
+			if err != nil {
+				return false // a prune overtook it
+			}
+			sizes = [2]int64{bytesWithout(s.Data, "journal", "snapshots"), r.Bytes}
+			t.Log(sizes)
+			return nodetest.Text(t, c, "SELECT log_bytes < 1e5 FROM miracledb_storage WHERE name = 't'") == "t" && sizes[1] < sizes[0]*11/10 &&
+				sizes[0] <= within[0] && sizes[1] <= within[1]
+		})
+		return sizes
+	}
+	short := measure(2, [2]int64{1 << 40, 1 << 40})
+	long := measure(27, [2]int64{short[0] * 3 / 2, short[1] * 3 / 2})
+	t.Logf("directory %d and %d bytes; restore %d and %d bytes", short[0], long[0], short[1], long[1])
+	s.Stop(t)
+	wantRows(t, restoreTarget(t, openRepo(t, repo, nil), backup.Target{Latest: true}).Connect(t), "SELECT (TABLE v), sum(n) FROM t", "1450000|1450000")
+}
+
+func bytesWithout(dir string, without ...string) (size int64) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return nil // a running server's files come and go
+		}
+		for _, name := range without {
+			if info.Name() == name {
+				return filepath.SkipDir
+			}
+		}
+		size += info.Size()
+		return nil
+	})
+	return size
+}
