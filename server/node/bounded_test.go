@@ -29,7 +29,7 @@ func TestHistoryDoesNotAccumulate(t *testing.T) {
 		for range updates {
 			nodetest.Exec(t, c, "UPDATE t SET n = n + 1")
 		}
-		nodetest.Until(t, "the history to go", func() bool {
+		settled := func() bool {
 			nodetest.Exec(t, c, "UPDATE t SET n = n WHERE id = 1", "SELECT pg_sleep(1)") // a server in use
 			if a := healthAt(t, s.HTTP).Archive; a == nil || a.Snapshot.IsZero() {
 				return false
@@ -39,10 +39,14 @@ func TestHistoryDoesNotAccumulate(t *testing.T) {
 				return false // a prune overtook it
 			}
 			sizes = [2]int64{bytesWithout(s.Data, "journal", "snapshots"), r.Bytes}
-			t.Log(sizes)
 			return nodetest.Text(t, c, "SELECT log_bytes < 1e5 FROM miracledb_storage WHERE name = 't'") == "t" && sizes[1] < sizes[0]*11/10 &&
 				sizes[0] <= within[0] && sizes[1] <= within[1]
-		})
+		}
+		for deadline := time.Now().Add(10 * time.Minute); !settled(); { // undo records go at the pace of checkpoints
+			if time.Now().After(deadline) {
+				t.Fatalf("the directory and a restore have %v bytes, want at most %v", sizes, within)
+			}
+		}
 		return sizes
 	}
 	short := measure(2, [2]int64{1 << 40, 1 << 40})
