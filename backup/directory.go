@@ -229,8 +229,10 @@ func (d *Directory) Lock(context.Context) (release func() error, err error) {
 		vfs.CreatePrivately()
 		vfs.MakePrivate(d.root, manifestFolder, listFolder, blockFolder, lockName)
 	}
-	if err := d.makeFolder(d.root); err != nil {
-		return nil, d.wrap("locking", "the repository", err)
+	if err := d.makeFolder(d.root); errors.Is(err, os.ErrNotExist) {
+		return nil, errs.New(errs.NotFound, "cannot create the directory of %s: %w", d.URL(), err).WithHint("Name a directory that the server can write to.")
+	} else if err != nil {
+		return nil, d.wrap("creating", "the directory", err)
 	}
 	held, err := d.fs.Lock(d.path(lockName))
 	if err != nil {
@@ -244,7 +246,7 @@ func (d *Directory) Lock(context.Context) (release func() error, err error) {
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(d.wrap("locking", "the repository", err), held.Close())
+		return nil, errors.Join(d.wrap("locking", "the directory", err), held.Close())
 	}
 	return held.Close, nil
 }

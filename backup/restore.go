@@ -151,7 +151,7 @@ func (o *RestoreOptions) checkEmpty() (there bool, err error) {
 				WithHint("If none is running, remove %s and restore again.", o.Data)
 		}
 		if name != "lost+found" { // the root of a file system of its own
-			return true, errs.New(errs.Exists, "%s is not empty", o.Data).WithHint("Restore into a new directory.")
+			return true, errs.New(errs.Exists, "directory %q is not empty", o.Data).WithHint("Restore into a new directory.")
 		}
 	}
 	return true, nil

@@ -121,7 +121,7 @@ func (p *plan) findTime(ctx context.Context, s Store, t time.Time) error {
 	switch {
 	case t.After(m.Covered):
 		return errs.New(errs.NotFound, "the repository reaches %s, the target is %s", instant(m.Covered), instant(t)).
-			WithHint("Restore to the newest position, or make a newer backup.")
+			WithHint("Restore to the newest position with --to-latest, or make a newer backup.")
 	case len(p.blocks) == 0 || t.Before(m.FromTime):
 		return errs.New(errs.NotFound, "the history in the repository begins at %s, the target is %s", instant(m.FromTime), instant(t))
 	}

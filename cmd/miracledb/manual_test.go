@@ -108,6 +108,7 @@ func commandsPage() string {
 	var b strings.Builder
 	b.WriteString("# Commands\n\n`miracledb COMMAND --help` describes a command's flags, and [Configuration](config.md) has those of `serve`. The exit status is 0 on success, 1 on failure and 2 for wrong usage.\n\n" +
 		"Commands reach a running server at its default addresses, or at `--pg`, `--brokers` or `--server`, depending on their protocol.\n" +
+		"Without the flag, they take the address as `serve` does: from `MIRACLEDB_PG`, `MIRACLEDB_KAFKA` or `MIRACLEDB_HTTP`, or from the file that `MIRACLEDB_CONFIG` names.\n" +
 		"They take credentials from `MIRACLEDB_USER`, `MIRACLEDB_PASSWORD` and `MIRACLEDB_TLS_CA`.\n\n| command | what it does | example |\n|---|---|---|\n")
 	var list func(*cobra.Command)
 	list = func(c *cobra.Command) {

@@ -89,11 +89,12 @@ func configPage() string {
 	for _, g := range cli.OptionGroups() {
 		b.WriteString("\n## " + g.Title + "\n\n| flag | environment | default | meaning |\n|---|---|---|---|\n")
 		for _, o := range g.Options {
-			def := "`" + o.Default + "`"
+			def, help := "`"+o.Default+"`", o.Help
 			if o.Default == "" {
-				def = ""
+				help, def, _ = strings.Cut(help, " (default: ")
+				def = strings.TrimSuffix(def, ")")
 			}
-			fmt.Fprintf(&b, "| `--%s` | `%s` | %s | %s |\n", o.Name, o.Environment, cell(def), cell(o.Help))
+			fmt.Fprintf(&b, "| `--%s` | `%s` | %s | %s |\n", o.Name, o.Environment, cell(def), cell(help))
 		}
 	}
 	b.WriteString("\n## Session settings\n\nChange these with `SET name = value`. `pg_settings` also lists [PostgreSQL's settings](../guides/sql.md#settings).\n\n| setting | values | default | meaning |\n|---|---|---|---|\n")
@@ -161,6 +162,11 @@ func errorsPage(t *testing.T) string {
 	} {
 		fmt.Fprintf(&b, "| %s | %d | %s |\n", k.kind, fault.Status(errs.New(k.kind, "")), k.todo)
 	}
+	b.WriteString("\nThese cases differ from what the tables suggest:\n\n" +
+		"- A request with missing or wrong credentials gets 401, and one over a [rate limit](../operate/security.md#limits) gets 429 with `Retry-After`.\n" +
+		"- 404 with `0A000` means that the query or feature is not supported, not that a name is wrong.\n" +
+		"- `58030` is an I/O error on the server, although its status is 400. The request is not at fault: check the server's disk.\n" +
+		"- `/v1/subscribe?relation=NAME` reports a missing relation as `42704`, where SQL reports `42P01`.\n")
 	b.WriteString("\n## SQLSTATE\n\n| code | condition | kind | HTTP |\n|---|---|---|---|\n")
 	states := make([]string, 0, len(used))
 	for state := range used {

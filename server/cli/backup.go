@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -96,10 +97,16 @@ server receives the request over HTTP and writes to the repository itself. --dat
 		},
 	}
 	addRepoFlag(cmd)
-	addDataFlags(cmd)
+	addStoppedFlags(cmd)
 	addServerFlag(cmd)
 	cmd.Flags().BoolVar(&full, "full", false, "read the whole log again and rewrite every block, which repairs damaged ones")
 	return cmd
+}
+
+// addStoppedFlags adds the flags of a command that asks the running server unless it is given a data directory.
+func addStoppedFlags(cmd *cobra.Command) {
+	cmd.Flags().String("data", "", "data directory of a stopped server (default: use a running server)")
+	addJSONFlag(cmd)
 }
 
 // stopped reports whether a command is about a stopped server's directory.
@@ -266,7 +273,7 @@ func tellBackups(cmd *cobra.Command, whole []*backup.Manifest) error {
 			kind = "incremental"
 		}
 		t.add(m.ID, kind, m.Covered.Format(time.RFC3339), m.To.String(), strconv.FormatUint(m.Appends, 10),
-			limit.Bytes(m.NewBytes).String(), limit.Bytes(m.Stored).String(), m.Timeline)
+			limit.Bytes(m.NewBytes).String(), limit.Bytes(m.Stored).String(), cmp.Or(m.Timeline, "original"))
 	}
 	return t.write(cmd.OutOrStdout())
 }

@@ -39,7 +39,8 @@ cluster id and a signing key of its own, and starts paused: it runs no subscript
 			if wantsJSON(cmd) {
 				return writeJSON(cmd.OutOrStdout(), b)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "branched at %s, %s\nstart it with: miracledb serve --data %s\n", b.Position, b.Time.Format(time.RFC3339Nano), b.Data)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "branched at %s, %s\nstart it with: miracledb serve --data %s\n%s\n",
+				b.Position, b.Time.Format(time.RFC3339Nano), b.Data, optionsNotCopied)
 			return err
 		},
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return 0
 	}
 	fmt.Fprintln(stderr, "miracledb: "+err.Error())
-	if hint := node.Hint(err); hint != "" {
+	if hint := cmp.Or(node.Hint(err), aclHint(err)); hint != "" {
 		fmt.Fprintln(stderr, "hint: "+hint)
 	}
 	var u usage

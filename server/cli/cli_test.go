@@ -87,6 +87,7 @@ func TestCommands(t *testing.T) {
 		{"sql a b", 2, "takes one statement"},
 		{"config x", 2, "takes no arguments"},
 		{"topic list --brokers 127.0.0.1:1", 1, "hint: Start one with `miracledb serve`"},
+		{"token list --server 127.0.0.1:1", 2, "hint: write http://HOST:PORT"},
 		{"sql --pg 127.0.0.1:1 x", 1, "no PostgreSQL server answers"},
 		{"log check --data /nonexistent", 1, "hint: Name the server's data directory"},
 		{"log dump --data /nonexistent", 1, "there is no log"},

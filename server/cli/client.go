@@ -27,23 +27,23 @@ import (
 const dialTimeout = 5 * time.Second
 
 func addBrokersFlag(cmd *cobra.Command) {
-	cmd.Flags().String("brokers", "", "Kafka addresses, HOST:PORT,... (default: the configured one, else "+node.DefaultKafka+")")
-	addUserFlags(cmd)
+	cmd.Flags().String("brokers", "", "Kafka addresses, HOST:PORT,... (default: MIRACLEDB_KAFKA, else kafka in the file MIRACLEDB_CONFIG, else "+node.DefaultKafka+")")
+	addUserFlags(cmd, "no TLS")
 }
 
-// addUserFlags adds the flags of who comes in, once.
-func addUserFlags(cmd *cobra.Command) {
+// addUserFlags adds the flags for authentication, once. withoutCA says what the command does when no CA is named.
+func addUserFlags(cmd *cobra.Command, withoutCA string) {
 	if cmd.Flags().Lookup("user") != nil {
 		return
 	}
 	cmd.Flags().String("user", "", "user to authenticate as (default: MIRACLEDB_USER, else none)")
 	cmd.Flags().String("password-file", "", "file whose first line is the password (default: MIRACLEDB_PASSWORD)")
-	cmd.Flags().String("tls-ca", "", "CA certificate to trust: a PEM file, or \"system\" (default: MIRACLEDB_TLS_CA, else TLS only for https://)")
+	cmd.Flags().String("tls-ca", "", "CA certificate to trust: a PEM file, or \"system\" (default: MIRACLEDB_TLS_CA, else "+withoutCA+")")
 }
 
 func addServerFlag(cmd *cobra.Command) {
-	addUserFlags(cmd)
-	cmd.Flags().String("server", "", "address of the running server (default: the configured one, else http://"+node.DefaultHTTP+")")
+	addUserFlags(cmd, "system for an https:// server")
+	cmd.Flags().String("server", "", "URL of the running server (default: from MIRACLEDB_HTTP, else http in the file MIRACLEDB_CONFIG, else http://"+node.DefaultHTTP+")")
 }
 
 // serverURL is the address of the HTTP server that this command asks. Its requests come in as the command's user from then on.
@@ -63,6 +63,9 @@ func serverURL(cmd *cobra.Command) (string, error) {
 	}
 	cmd.SetContext(context.WithValue(cmd.Context(), loginKey{}, l))
 	if f := cmd.Flags().Lookup("server"); f.Changed {
+		if !strings.Contains(f.Value.String(), "://") {
+			return "", usage{fmt.Errorf("--server %q is not a URL\nhint: write http://HOST:PORT or https://HOST:PORT", f.Value)}
+		}
 		return strings.TrimSuffix(f.Value.String(), "/"), nil
 	}
 	s, err := loadSettings(cmd)
@@ -223,10 +226,32 @@ func kafkaClient(cmd *cobra.Command, options ...kgo.Opt) (*kgo.Client, error) {
 	}
 	if err != nil {
 		client.Close()
-		return nil, errs.New(errs.Unavailable, "no Kafka server answers at %s: %w", strings.Join(seeds, ","), err).
-			WithHint("Start one with `miracledb serve`, or name another with --brokers HOST:PORT. If it requires a user or TLS, add --user or --tls-ca.")
+		return nil, notConnected(strings.Join(seeds, ","), err)
 	}
 	return client, nil
+}
+
+// notConnected distinguishes an address without a server from a server that ends the connection.
+func notConnected(address string, err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || errors.Is(err, context.DeadlineExceeded) {
+		return errs.New(errs.Unavailable, "no Kafka server answers at %s: %w", address, err).
+			WithHint("Start one with `miracledb serve`, or name another with --brokers HOST:PORT.")
+	}
+	return errs.New(errs.Unavailable, "the server at %s did not accept the Kafka connection: %w", address, err).
+		WithHint("If it requires a user, add --user. Give --tls-ca if it uses TLS, and only then. Check that this is its Kafka port.")
+}
+
+// aclHint says what to do about a Kafka authorization error, and is empty for any other error.
+func aclHint(err error) string {
+	switch {
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		return "This needs a permission on the cluster. Authenticate as a super user (--user miracledb), or ask one for an ACL."
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return "Check the topic's name, and ask its owner for GRANT SELECT to read it or GRANT INSERT to write it. Other operations need an ACL or a super user."
+	case errors.Is(err, kerr.GroupAuthorizationFailed):
+		return "Ask a super user for an ACL on the consumer group: a grant in SQL covers only topics."
+	}
+	return ""
 }
 
 // withAdmin runs f with an admin client.

@@ -43,7 +43,7 @@ func newBackupHolds() *cobra.Command {
 			return t.write(cmd.OutOrStdout())
 		},
 	}
-	addDataFlags(cmd)
+	addStoppedFlags(cmd)
 	addServerFlag(cmd)
 	return cmd
 }
@@ -75,7 +75,7 @@ The repository is not touched. A later backup into it still works, but times bet
 		},
 	}
 	addRepoFlag(cmd)
-	addDataFlags(cmd)
+	addStoppedFlags(cmd)
 	addServerFlag(cmd)
 	return cmd
 }

@@ -61,7 +61,7 @@ snapshot at or before the target, and replays the rest. A target for which the r
 	addConnectFlags(cmd)
 	cmd.Flags().BoolVar(&latest, "to-latest", false, "restore to the newest position in the repository")
 	cmd.Flags().StringVar(&offset, "to-offset", "", "restore to an offset: topic/partition=offset,...")
-	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "restore to a time, RFC 3339")
+	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "restore to a time in RFC 3339, such as 2026-11-22T10:00:00Z")
 	cmd.Flags().StringVar(&point, "to-point", "", "restore to the restore point that create_restore_point gave this name")
 	cmd.Flags().StringVar(&o.Backup, "backup", "", "restore from this backup (default: the newest that reaches the target)")
 	cmd.Flags().BoolVar(&o.Paused, "paused", false, "for a rehearsal: the copy runs no subscriptions, publications or webhooks")
@@ -82,6 +82,9 @@ func wrongUsage(err error) error {
 	}
 	return usage{err}
 }
+
+// optionsNotCopied follows the command that starts a restored directory or a branch.
+const optionsNotCopied = "the copy does not have the original's options: add those it needs, such as --secure and --tls-cert"
 
 func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
 	w := cmd.OutOrStdout()
@@ -107,7 +110,7 @@ func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
 		fmt.Fprintf(w, "this is shard %v: restore the other shards with --to-timestamp %s, and read them together with\n"+
 			"  miracledb serve --data %s --cluster HOST:PORT --shard %[1]v --follow --join OTHERS\n", r.Shard, r.Time.Format(time.RFC3339Nano), data)
 	} else if !r.DryRun {
-		fmt.Fprintf(w, "start it with: miracledb serve --data %s\n", data)
+		fmt.Fprintf(w, "start it with: miracledb serve --data %s\n%s\n", data, optionsNotCopied)
 	}
 	return nil
 }

@@ -59,6 +59,13 @@ func newUserList() *cobra.Command {
 	return cmd
 }
 
+// What a command reports before "user NAME".
+const (
+	userCreated     = "created"
+	userDeleted     = "deleted"
+	passwordChanged = "changed the password of"
+)
+
 func newUserCreate() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
@@ -88,7 +95,7 @@ Once a user has a password, Kafka clients must authenticate, so begin with mirac
 			}
 			return alterUser(cmd, args[0], nil, []kadm.UpsertSCRAM{
 				{User: args[0], Mechanism: kadm.ScramSha256, Iterations: access.DefaultIterations, Password: access.Prepare(password)},
-				{User: args[0], Mechanism: kadm.ScramSha512, Iterations: access.DefaultIterations, Password: password}}, "made")
+				{User: args[0], Mechanism: kadm.ScramSha512, Iterations: access.DefaultIterations, Password: password}})
 		},
 	}
 	cmd.Flags().StringVar(&file, "new-password-file", "", "file whose first line is the user's password (default: the standard input)")
@@ -107,12 +114,16 @@ func createStopped(cmd *cobra.Command, name, text string) error {
 	for m, c := range password {
 		changes = append(changes, access.CredentialChange{User: name, Mechanism: m, Credential: &c})
 	}
+	done := userCreated
 	err = node.ChangeUsersStopped(cmd.Context(), cmd.Flag("data").Value.String(), func(users *access.Store) error {
+		if len(users.Current().Credentials(name)) > 0 {
+			done = passwordChanged
+		}
 		faults, err := users.AlterCredentials(cmd.Context(), changes)
 		return errors.Join(append(faults, err)...)
 	})
 	if err == nil {
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "created user %s\n", name)
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%s user %s\n", done, name)
 	}
 	return err
 }
@@ -134,7 +145,7 @@ func newUserDelete() *cobra.Command {
 				if len(gone) == 0 {
 					return errs.New(errs.NotFound, "there is no user %q", args[0]).WithHint("`miracledb user list` lists the users.")
 				}
-				return alterUser(cmd, args[0], gone, nil, "deleted")
+				return alterUser(cmd, args[0], gone, nil)
 			})
 		},
 	}
@@ -143,8 +154,14 @@ func newUserDelete() *cobra.Command {
 }
 
 // alterUser changes one user's credentials and says so.
-func alterUser(cmd *cobra.Command, name string, gone []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM, done string) error {
+func alterUser(cmd *cobra.Command, name string, gone []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
 	return withAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
+		done := userCreated
+		if len(set) == 0 {
+			done = userDeleted
+		} else if before, err := admin.DescribeUserSCRAMs(ctx, name); err == nil && len(before[name].CredInfos) > 0 { // the change reports a refusal
+			done = passwordChanged
+		}
 		altered, err := admin.AlterUserSCRAMs(ctx, gone, set)
 		if err == nil {
 			err = altered.Error()
@@ -153,7 +170,7 @@ func alterUser(cmd *cobra.Command, name string, gone []kadm.DeleteSCRAM, set []k
 			return errs.New(errs.Denied, "changing a user needs the Alter permission on the cluster, and changing a superuser needs a super user").WithHint("Authenticate as a super user: --user miracledb.")
 		}
 		if err != nil {
-			return errs.New(errs.Invalid, "user %s was not %s: %w", name, done, err)
+			return errs.New(errs.Invalid, "cannot change user %s: %w", name, err)
 		}
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%s user %s\n", done, name)
 		return err

@@ -114,3 +114,11 @@ func (n *Node) addresses() log.Addresses {
 	a.Kafka, a.KafkaTLS, a.PG, a.HTTP = reachedByKafka(n.listeners.kafka), reachedByKafka(n.listeners.kafkaTLS), reached(n.listeners.pg), reached(n.listeners.http)
 	return a
 }
+
+// advertised returns a listener's address under the host name of --advertise, which its certificate covers.
+func (n *Node) advertised(address string) string {
+	if _, port, err := net.SplitHostPort(address); err == nil && n.config.Advertise != "" {
+		return net.JoinHostPort(n.config.Advertise, port)
+	}
+	return address
+}

@@ -53,7 +53,7 @@ var (
 	budgetMetric       = prometheus.NewDesc("miracledb_memory_budget_bytes", "The value of --memory.", nil, nil)
 	engineMemoryMetric = prometheus.NewDesc("miracledb_engine_resident_memory_bytes", "Resident memory of the analytical engine's process.", nil, nil)
 	poolUsedMetric     = prometheus.NewDesc("miracledb_memory_pool_used_bytes", "Memory that views, or queries and transactions, hold.", []string{"pool"}, nil)
-	poolLimitMetric    = prometheus.NewDesc("miracledb_memory_pool_limit_bytes", "Their memory limit; for views, the limit of their state.", []string{"pool"}, nil)
+	poolLimitMetric    = prometheus.NewDesc("miracledb_memory_pool_limit_bytes", "Memory limit of the pool; for views, the limit of their state.", []string{"pool"}, nil)
 	lagMetric          = prometheus.NewDesc("miracledb_views_lag_seconds", "Age of the oldest append that the views have not followed.", nil, nil)
 	backupMetric       = prometheus.NewDesc("miracledb_backup_last_success_timestamp_seconds", "When this node last made a backup; 0: never.", nil, nil)
 	certificateMetric  = prometheus.NewDesc("miracledb_certificate_expiry_timestamp_seconds", "When a certificate in use expires.", []string{"certificate"}, nil)

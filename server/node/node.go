@@ -481,7 +481,7 @@ func (n *Node) announce() {
 		}
 		scheme := "http://"
 		if n.config.Secure {
-			scheme, k = "https://", cmp.Or(k, n.KafkaTLSAddress())
+			scheme, k, h = "https://", cmp.Or(k, n.KafkaTLSAddress()), n.advertised(h)
 		}
 		told := []any{"kafka", k, "postgresql", p, "http", scheme + h, "data", n.dir.path, "after", time.Since(n.running).Round(time.Millisecond).String()}
 		if a := n.KafkaTLSAddress(); a != "" {

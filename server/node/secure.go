@@ -89,7 +89,7 @@ func (n *Node) openings() (open []doorhttp.Alarm, shared bool) {
 		if len(n.config.Trust) > 0 {
 			from += fmt.Sprint(" and ", n.config.Trust)
 		}
-		warn("So can anybody behind a proxy or pooler there that adds no forwarding header. Set a password or NOLOGIN, or start with --secure.",
+		warn("Give these roles a password or NOLOGIN, or start with --secure. Clients of a proxy or pooler at those addresses need no password either, unless it adds a forwarding header.",
 			"clients of %s can log in without a password as %s", from, strings.Join(free, ", "))
 	}
 	auth := n.config.KafkaAuth

@@ -106,12 +106,16 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 	}
 	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login, role: s.who().Role.OID}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
+	l.path = s.identify().path
+	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
 	if err := l.compile(optimize.Optimize(sel.Query)); err != nil {
+		if i := slices.IndexFunc(l.named, (*catalog.Relation).Merged); i >= 0 {
+			return nil, errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: materialized view %q is merged from its shards when it is read", l.named[i].Name).
+				WithHint("Views over sharded streams have no subscriptions. Repeat the query instead.")
+		}
 		return nil, err
 	}
 	slices.Reverse(l.steps)
-	l.path = s.identify().path
-	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
 	l.key, l.grant.meaning = l.shownKey(), l.meaningIn(s)
 	return l, nil
 }

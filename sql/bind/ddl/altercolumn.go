@@ -84,6 +84,9 @@ func (x *alteration) dropColumn(c *pg.AlterTableCmd) (bool, error) {
 		return false, err
 	}
 	what := "column " + parse.QuoteName(c.Name) + " of " + x.a.Describe(x.out.Old)
+	if key, sharded := x.rel.ShardKey(); sharded && key == i {
+		return false, errs.SQL(codes.UndefinedColumn, "cannot drop %s because it is the shard key", what)
+	}
 	d := &dependency{a: x.a, gone: []*catalog.Relation{x.out.Old}}
 	if slices.Contains(x.rel.Key, i) {
 		d.foreignKeys(x.out.Old, what)
