@@ -77,7 +77,7 @@ var serveOptions = []option{
 	{"archive", "", "repository that the log is archived to continuously: file:///path or s3://bucket/prefix (default: none)"},
 	{"archive-every", "5s", "time between two uploads to --archive; if the disk is lost, so are the writes since the last upload"},
 	{"archive-keep", "30d", "how far back --archive can restore; older snapshots and appends are pruned, or forever"},
-	{"archive-max-lag", "", "how much of expired records the log keeps while --archive fails, such as 10GB; at most a quarter of the volume (default: that quarter)"},
+	{"archive-max-lag", "", "how much of expired records the log keeps while --archive fails, such as 10GB; it cannot exceed the default (default: a quarter of the volume)"},
 	{"snapshot-every", "6h", "time between two snapshots into --archive"},
 	{"repo-key-file", "", "file with the 32 bytes that encrypt --archive (default: it is not encrypted)"},
 	{"table-log-retention", "", "how long the topics of tables keep records that are applied and archived, such as 7d, or forever (default: 7d with --archive, otherwise forever)"},
