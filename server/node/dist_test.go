@@ -190,6 +190,7 @@ func TestResultMerge(t *testing.T) {
 				"SELECT i FROM clicks, generate_series(id * 40, id * 40 + 39) i ORDER BY 1 DESC", "SELECT url FROM clicks ORDER BY url FETCH FIRST 3 ROWS WITH TIES",
 				"SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY id), string_agg(url, '' ORDER BY id), round(stddev(cents), 9) FROM clicks",
 				"SELECT count(*), count(n), sum(n), avg(n), max(k::text), count(DISTINCT n) FROM nothing", "SELECT n, count(*) FROM nothing GROUP BY ROLLUP (n)",
+				"SELECT count(DISTINCT url), count(DISTINCT user_id) FROM clicks", "SELECT url, count(DISTINCT user_id) FROM clicks GROUP BY ROLLUP (url) ORDER BY 1, 2",
 				"SELECT avg(n), min(n), count(*) FROM lone", "SELECT id FROM clicks LIMIT 0", "SELECT id FROM clicks ORDER BY id LIMIT NULL OFFSET 995")
 			w.pushed(t, 27, "SELECT id, cents FROM clicks ORDER BY cents DESC NULLS LAST, id LIMIT 5 OFFSET 4", "SELECT count(*) FROM (SELECT FROM clicks LIMIT 9) c",
 				"SELECT url, count(cents), avg(cents), avg(id), sum(id) FILTER (WHERE id > 500), min(at), last(id, at), count(DISTINCT user_id) FROM clicks GROUP BY 1 ORDER BY 1",

@@ -84,6 +84,7 @@ var shapes = []struct{ name, template string }{
 	{"collated extremes", "SELECT k, min(v), max(v), string_agg(v, ',' ORDER BY v) FROM (SELECT k, {local|word COLLATE \"de-x-icu\"|greatest(local, 'b')} AS v FROM {rel} t) t GROUP BY k"},
 	{"collated union", "SELECT local FROM {rel} t UNION {|ALL} SELECT local FROM {rel} t ORDER BY 1 " + direction + " LIMIT 4"},
 	{"aggregates", "SELECT {plain}, count(DISTINCT {col}), sum({num}), round(avg({num}), 8), sum(f), {min|max}({price|f|word|day|at|mood}) FROM {rel} t GROUP BY 1 {|HAVING count(*) > 1}"},
+	{"distinct aggregates", "SELECT count(DISTINCT k), count(DISTINCT id), {count(DISTINCT word)|max(DISTINCT price)|count(*)} FROM {rel} t GROUP BY {ok|ROLLUP (ok)|CUBE (ok, mood)}"},
 	{"groups", "SELECT min(id), count(*) FILTER (WHERE {test t}) FROM {rel} t GROUP BY {col}, {col}"},
 	{"guarded aggregates", "SELECT ok, sum(100 / {num_x}) FILTER (WHERE {num_x} <> 0), count(1 / (k - 1)) FILTER (WHERE k > 1) FROM {rel} t GROUP BY ok"},
 	{"set operation", "SELECT count(*) FROM (SELECT {col_x}, ok FROM {rel} t {UNION|INTERSECT|EXCEPT} {|ALL} SELECT {like_x}, ok FROM {rel} t) s"},

@@ -21,6 +21,10 @@ func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.
 		}
 		return &expr.Column{Index: at, Typ: e.Type()}
 	}
+	// Counts of distinct values add up over places, but not over finer groups, which can share a value.
+	if agg.Sets != nil || slices.ContainsFunc(agg.Calls, func(c plan.AggregateCall) bool { return mergeableStages(c, apart) == nil }) {
+		apart = func(expr.Expr) bool { return false }
+	}
 	first, second := make([]*staged, len(agg.Calls)), make([]*staged, len(agg.Calls))
 	for i, c := range agg.Calls {
 		if first[i] = mergeableStages(c, apart); first[i] != nil {
