@@ -16,7 +16,7 @@ import (
 func newBranch() *cobra.Command {
 	var r doorhttp.BranchRequest
 	cmd := &cobra.Command{
-		Use: "branch", Short: "Copy a running database into a new data directory", Args: noArgs,
+		Use: "branch", Short: "Copy a running database into a new data directory", Args: noArgs, PreRunE: refuseEmptyTargets,
 		Long: `branch asks a server for a copy of its database, in a directory on the server's machine. On the same volume most files are
 hard links, so it is quick and takes little space. With a target the copy comes from the server's --archive. A branch has a
 cluster id and a signing key of its own, and starts paused: it runs no subscriptions, publications or webhooks.`,

@@ -69,7 +69,7 @@ func checkAll(cmd *cobra.Command, conn *pgconn.PgConn, relations []string, repai
 		for _, name := range relations {
 			found, err := findings(cmd.Context(), conn, "check_relation", name)
 			if err != nil {
-				return nil, err
+				return nil, fmt.Errorf("check %s: %w", name, err)
 			}
 			mayRepair := repair && round < maxRepairRounds && failed[name] == "" && slices.ContainsFunc(found, func(f finding) bool { return f.Repairable })
 			if mayRepair {

@@ -77,6 +77,16 @@ query tables and live views with psql, follow changes over WebSocket, restore to
 	return root
 }
 
+// refuseEmptyTargets keeps an unset shell variable from choosing another moment or table than the caller meant.
+func refuseEmptyTargets(c *cobra.Command, _ []string) error {
+	for _, name := range []string{"to-timestamp", "to-point", "to-position", "to-offset", "transaction", "table"} {
+		if f := c.Flag(name); f != nil && f.Changed && f.Value.String() == "" {
+			return usage{fmt.Errorf("--%s is empty", name)}
+		}
+	}
+	return nil
+}
+
 // noArgs refuses arguments with a usage error.
 func noArgs(c *cobra.Command, args []string) error {
 	if len(args) > 0 {

@@ -15,6 +15,7 @@ const progressAfter = 2 * time.Second
 type progress struct {
 	w    io.Writer
 	stop chan struct{}
+	once sync.Once
 	done sync.WaitGroup
 
 	mu struct {
@@ -24,7 +25,7 @@ type progress struct {
 	}
 }
 
-// newProgress begins; stop ends it and wipes the line.
+// newProgress starts a bar, which the caller must end.
 func newProgress(w io.Writer, label string) *progress {
 	p := &progress{w: w, stop: make(chan struct{})}
 	p.mu.label = label
@@ -42,8 +43,9 @@ func (p *progress) set(label string, done, total int64) {
 	p.mu.label, p.mu.done, p.mu.total = label, done, total
 }
 
+// end wipes the line. It may be called more than once.
 func (p *progress) end() {
-	close(p.stop)
+	p.once.Do(func() { close(p.stop) })
 	p.done.Wait()
 }
 

@@ -92,9 +92,9 @@ func statements(cmd *cobra.Command, file string) ([]string, error) {
 }
 
 func addConnectFlags(cmd *cobra.Command) {
-	cmd.Flags().String("user", "miracledb", "user (default: MIRACLEDB_USER, else miracledb)")
+	cmd.Flags().String("user", "", "user (default: MIRACLEDB_USER, else miracledb)")
 	cmd.Flags().String("password-file", "", "file whose first line is the password (default: MIRACLEDB_PASSWORD, else PGPASSWORD)")
-	cmd.Flags().String("tls-ca", "", "CA certificate to trust: a PEM file, or \"system\" (default: unverified TLS if the server offers it)")
+	cmd.Flags().String("tls-ca", "", "CA certificate to trust: a PEM file, or \"system\" (default: TLS if the server offers it, verified by MIRACLEDB_TLS_CA if set)")
 	cmd.Flags().String("database", "miracledb", "database")
 	cmd.Flags().String("pg", node.DefaultPG, "PostgreSQL address, HOST:PORT")
 }
@@ -132,19 +132,21 @@ func connect(cmd *cobra.Command) (*pgconn.PgConn, error) {
 	if err != nil {
 		return nil, usage{fmt.Errorf("--pg %q is not HOST:PORT", address)}
 	}
-	config, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=%s sslmode=prefer", host, port))
+	config, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=%s", host, port))
 	if err != nil {
 		return nil, usage{err}
 	}
-	if wantsTLS(cmd, s) {
-		verified, err := clientTLS(cmd)
-		if err != nil {
-			return nil, err
-		}
-		if config.Fallbacks = nil; verified != nil {
-			verified.ServerName, _, _ = net.SplitHostPort(s.named(address))
-			config.TLSConfig = verified
-		}
+	verified, err := clientTLS(cmd)
+	if err != nil {
+		return nil, err
+	}
+	mayBePlain := !wantsTLS(cmd, s) && (config.TLSConfig == nil || len(config.Fallbacks) > 0)
+	if verified != nil {
+		verified.ServerName, _, _ = net.SplitHostPort(s.named(address))
+		config.TLSConfig = verified
+	}
+	if verified != nil || !mayBePlain {
+		config.Fallbacks = nil // they also follow a certificate that was not accepted
 	}
 	user, password, err := credentials(cmd)
 	if err != nil {
@@ -158,6 +160,10 @@ func connect(cmd *cobra.Command) (*pgconn.PgConn, error) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", n.Severity, n.Message)
 	}
 	conn, err := pgconn.ConnectConfig(cmd.Context(), &config.Config)
+	if err != nil && mayBePlain && strings.Contains(err.Error(), "server refused TLS connection") { // pgconn has no value for it
+		config.TLSConfig = nil
+		conn, err = pgconn.ConnectConfig(cmd.Context(), &config.Config)
+	}
 	if err := untrusted(err); err != nil {
 		return nil, err
 	}

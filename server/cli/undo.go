@@ -21,8 +21,9 @@ func newUndo() *cobra.Command {
 With --table alone it lists the table's newest transactions.`,
 		Example: `  miracledb undo --table orders
   miracledb undo --transaction 1/4711 --dry-run
-  miracledb undo --table orders --to-timestamp '2026-11-22 10:00'`,
-		Args: noArgs,
+  miracledb undo --table orders --to-timestamp 2026-11-22T10:00:00Z`,
+		Args:    noArgs,
+		PreRunE: refuseEmptyTargets,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (transaction == "") == (name == "") || transaction != "" && timestamp != "" {
 				return usage{errors.New("give either --transaction, or --table with or without --to-timestamp")}
