@@ -89,6 +89,11 @@ func TestUndoRefusals(t *testing.T) {
 	nodetest.Exec(t, c, "BEGIN", "SELECT undo_transaction('"+updated+"')", "ROLLBACK")
 	nodetest.Expect(t, c, "SELECT sum(n), (SELECT count(*) FROM kids) FROM p", "15|1")
 
+	for range 10 { // the listed time of a transaction includes it
+		nodetest.Exec(t, c, "UPDATE p SET n = n + 1 WHERE id = 3", "SELECT undo_table('p', table_transactions('p')->0->>'time')")
+	}
+	nodetest.Expect(t, c, "SELECT n FROM p WHERE id = 3", "13")
+
 	nodetest.Exec(t, c, "DELETE FROM kids; DELETE FROM p WHERE id = 1", "ALTER TABLE p ADD later int DEFAULT 5")
 	nodetest.Expect(t, c, "SELECT undo_table('p', '"+first+"')", `[{"table": "public.p", "deleted": 2, "updated": 1, "inserted": 1}]`)
 	nodetest.Expect(t, c, "TABLE p", "1|1|5\n2|2|5")

@@ -96,6 +96,8 @@ func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed
 		missing, extra, err := s.db.o.Circuits.Verify(ctx, v, committed)
 		if errs.Is(err, errs.Corrupt) {
 			f.Problem, f.Repairable = err.Error(), false
+		} else if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.OutOfMemory {
+			f.Problem, f.Repairable, f.Unchecked = err.Error(), false, true
 		} else if err != nil || missing+extra == 0 {
 			return committed, findings, err
 		} else {

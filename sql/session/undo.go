@@ -47,7 +47,7 @@ func (s *Session) undoableTable(rel *catalog.Relation) error {
 		return err
 	}
 	if rel.Kind != catalog.Table || rel.Temporary() {
-		return errs.SQL(codes.WrongObjectType, "%q is not a permanent table", rel.Name).WithDetail("Streams, views and sequences are not undone.")
+		return errs.SQL(codes.WrongObjectType, "changes of %q cannot be undone", rel.Name).WithDetail("Undo applies to tables, not to streams, views or temporary tables.")
 	}
 	return nil
 }
@@ -269,6 +269,7 @@ func (s *Session) tableTransactions(id delta.RelationID) (row.Value, error) {
 		var list []transaction
 		err := v.Tables.Appends(rel.ID, func(at log.Position, rows int64) bool {
 			t, _ := s.reader.TimeOf(log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1})
+			t = t.Add(time.Microsecond - 1).Truncate(time.Microsecond) // the first timestamp that includes it
 			list = append(list, transaction{at.String(), t.In(s.Location()), rows})
 			return len(list) < maxTransactions
 		})
