@@ -80,7 +80,7 @@ func (c *Circuit) MayExceed(other limit.Bytes) bool {
 	for i := range c.nodes {
 		fixed -= c.evictable(&c.nodes[i])
 	}
-	return fixed < c.disk.Least/2
+	return fixed < 2*c.disk.Least
 }
 
 // Evict moves the state of the circuit's large operators to disk, between steps. An error breaks the circuit.

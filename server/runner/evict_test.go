@@ -70,6 +70,29 @@ func TestJoinBeyondMemory(t *testing.T) {
 	}
 }
 
+// Views that are each small beside the pool fill it together. They leave room for each other's steps, and for a check.
+func TestManyViewsBeyondMemory(t *testing.T) {
+	t.Setenv(nodetest.DefaultLogEnv, "1")
+	t.Setenv(nodetest.LeastMemoryEnv, "1")
+	c := nodetest.StartProcess(t, filepath.Join(t.TempDir(), "data")).Connect(t)
+	nodetest.Exec(t, c, "SET miracledb.read = latest", "CREATE TABLE o (id int PRIMARY KEY, u int, g int, note text); CREATE TABLE u (id int PRIMARY KEY, name text)")
+	queries := []string{"SELECT o.id, note, name FROM o LEFT JOIN u ON o.u = u.id", "SELECT g, min(note), count(DISTINCT note) FROM o GROUP BY g",
+		"SELECT id, lag(note) OVER (PARTITION BY u ORDER BY id) FROM o", "SELECT note FROM o WHERE id % 2 = 0 EXCEPT SELECT name FROM u",
+		"SELECT id, note FROM o WHERE NOT EXISTS (SELECT FROM u WHERE u.id = o.u)"}
+	for i, q := range queries {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS %s", i, q))
+	}
+	nodetest.Exec(t, c, "INSERT INTO u SELECT i, md5(i::text) FROM generate_series(1, 9000) i")
+	for from := 0; from < 40_000; from += 2000 {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO o SELECT i, i %% 10000, i %% 7000, repeat(md5(i::text), 5) FROM generate_series(%d, %[1]d + 1999) i", from),
+			"SELECT FROM v0 LIMIT 1")
+	}
+	nodetest.Expect(t, c, "SELECT string_agg(DISTINCT state, ','), bool_or(state_disk_bytes > 0), string_agg(error, '; ') FROM miracledb_views", "live|t|")
+	for i := range queries {
+		nodetest.Expect(t, c, fmt.Sprintf("SELECT check_relation('v%d')", i), "[]")
+	}
+}
+
 // files returns the sizes of the files of the views' checkpoint, by inode.
 func files(t *testing.T, s *nodetest.Server) map[uint64]int64 {
 	t.Helper()

@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -125,8 +126,11 @@ func Following(v *version.Version, relations []*catalog.Relation) error {
 			continue
 		}
 		if err := v.Broken[rel.ID]; err != nil {
-			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err).
-				WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
+			stopped := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err)
+			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.OutOfMemory {
+				return stopped.WithHint("Raise --memory, or correct the data or the query. Then run CREATE OR REPLACE MATERIALIZED VIEW.")
+			}
+			return stopped.WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
 		}
 		if err := v.Failure(rel); err != nil {
 			return err

@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
-	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -39,10 +38,10 @@ func OpenSpill(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) 
 	s := &Spill{fs: fs, dir: dir, memTable: max(int(memory/3), 256<<10), ended: make(chan struct{})}
 	err := fs.MkdirAll(dir, 0o700)
 	for _, path := range checkpoint {
-		if to := fs.PathJoin(dir, fs.PathBase(path)); err == nil && strings.HasSuffix(path, ".sst") {
-			err = pebblefs.LinkOrCopy(fs, path, to)
+		if err == nil && strings.HasSuffix(path, ".sst") {
+			err = vfs.LinkInto(fs, dir, path)
 		} else if err == nil {
-			err = pebblefs.Copy(fs, path, to)
+			err = copyInto(fs, dir, path)
 		}
 	}
 	if err == nil {
@@ -213,4 +212,18 @@ func (m *sums) MergeOlder(value []byte) error { return m.MergeNewer(value) }
 
 func (m *sums) Finish(bool) ([]byte, io.Closer, error) {
 	return binary.AppendVarint(binary.AppendVarint(nil, m[0]), m[1]), nil, nil
+}
+
+// copyInto copies a file that Pebble may change, so that a link would change the checkpoint too.
+func copyInto(fs vfs.FS, dir, path string) error {
+	from, err := fs.Open(path)
+	if err != nil {
+		return err
+	}
+	to, err := fs.Create(fs.PathJoin(dir, fs.PathBase(path)), "")
+	if err == nil {
+		_, err = io.Copy(to, from)
+		err = errors.Join(err, to.Close())
+	}
+	return errors.Join(err, from.Close())
 }

@@ -67,13 +67,14 @@ type Applier struct {
 	filling atomic.Pointer[filling] // the index that is being filled; nil: none
 	// newUnique are the unique indexes that the append has filled from stored rows.
 	newUnique []newUnique
+	widths    widths
 }
 
 // New returns an applier that continues after start, and ends a tick at each of the cuts.
 func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 	return &Applier{o: o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
 		committed: map[delta.RelationID]*ingest.Committed{}, open: map[delta.RelationID]*tick.Changes{}, touched: map[delta.RelationID]*catalog.Relation{},
-		referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}}
+		referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}, widths: widths{}}
 }
 
 // Next reads what is there, at least one entry.
@@ -94,8 +95,11 @@ func (a *Applier) Cut(entries []log.Entry) int {
 	var until time.Time
 	a.temporal.follow(a.o.Catalog.Current())
 	a.common.follow(a.o)
-	events := false
+	events, room := false, int64(a.o.Memory.Limit()/tickShare)
 	for i := range entries {
+		if room -= a.widths.bytes(&entries[i]); room < 0 && i > 0 {
+			return i
+		}
 		if !until.IsZero() && entries[i].Time.After(until) || events && writes(&entries[i], a.temporal.tables) {
 			return i
 		}
@@ -193,6 +197,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 		}
 	}
 	t.Catalog = a.o.Catalog.Current()
+	a.widths.learn(t)
 	a.pos = to
 	return t, nil
 }

@@ -31,6 +31,9 @@ func (f *follower) circuits(ctx context.Context, t *tick.Tick, to log.Position, 
 		}
 		for _, v := range level {
 			if to == t.To && b != nil && f.present(t) {
+				if !v.synced && v.broken == nil {
+					f.fitState() // of the views that were computed before it
+				}
 				if err := f.finish(ctx, v, t, b); err != nil {
 					return err
 				}

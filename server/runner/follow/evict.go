@@ -62,12 +62,12 @@ func (v *view) evictable() limit.Bytes {
 	return v.program.Evictable()
 }
 
-// evictLargest moves the state of one view to disk, and reports whether there was one that can. With again, only a view that has done so before.
-func (f *follower) evictLargest(again bool) bool {
+// evictLargest moves the state of one view to disk, and reports whether there was one that can.
+func (f *follower) evictLargest() bool {
 	var v *view
 	most := limit.Bytes(0)
 	for _, other := range f.views {
-		if (!again || other.store != nil) && other.evictable() > most {
+		if other.evictable() > most {
 			v, most = other, other.evictable()
 		}
 	}

@@ -49,6 +49,7 @@ func (o *options) inPieces(ctx context.Context, d delta.Delta, yield func(delta.
 
 // settle ends a step: the view's account holds its state and nothing else. It reports whether the state of all views fits.
 func (v *view) settle() (fits bool) {
+	v.worked = max(v.account.Work(), v.worked/2)
 	v.account.SetWork(0)
 	return v.account.SetState(v.memory())
 }
@@ -79,7 +80,7 @@ func (f *follower) trimBuffers(v *view) {
 // fitState evicts state until the rest fits. When nothing more can be evicted it stops views, first the largest that can be computed again.
 func (f *follower) fitState() {
 	pool := f.o.Memory
-	for pool != nil && pool.Used() > pool.Size/2 && f.evictLargest(true) { // steps that read from disk need more room
+	for pool != nil && pool.Used() > pool.Size/2 && f.needsRoom() && f.evictLargest() {
 	}
 	for pool != nil && pool.Used() > pool.MaxState() {
 		var all limit.Bytes // without backfills, which fail by themselves
@@ -89,7 +90,7 @@ func (f *follower) fitState() {
 		if all <= pool.MaxState() {
 			return
 		}
-		if f.evictLargest(false) {
+		if f.evictLargest() {
 			continue
 		}
 		v := f.victim(all)
@@ -98,6 +99,17 @@ func (f *follower) fitState() {
 		}
 		f.breaks(v, pool.Exhausted("the view's state", v.account.State()))
 	}
+}
+
+// needsRoom reports whether steps may need more than the pool has free. Those that read from disk do.
+func (f *follower) needsRoom() bool {
+	var work limit.Bytes
+	for _, v := range f.views {
+		if work += v.worked; v.store != nil {
+			return true
+		}
+	}
+	return f.o.Memory.Used()+3*work > f.o.Memory.Size
 }
 
 // victim is the view to stop when the state of all views is too large; nil when none should be.
@@ -137,7 +149,7 @@ const smallShare = 64
 
 // admits reports whether a view's checkpoint should be loaded: it fits, or the view cannot do without it.
 func (f *follower) admits(v *view, size limit.Bytes) bool {
-	for !v.account.SetState(size) && f.evictLargest(false) {
+	for !v.account.SetState(size) && f.evictLargest() {
 	}
 	if v.account.SetState(size) || f.spared(v) {
 		return true

@@ -53,6 +53,8 @@ type view struct {
 	// reading is what the query of a recomputed view reads while its circuit runs.
 	reading *reading
 
+	// worked is about the working memory of the latest steps.
+	worked limit.Bytes
 	// beside says that the view is computed beside the follower, by a backfill or to verify it.
 	beside bool
 	// ahead says that its definition is not in the log yet.

@@ -1,0 +1,43 @@
+package apply
+
+import (
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/tick"
+)
+
+const (
+	// tickShare of the views' memory bounds the rows of appends that are merged into one tick. ReadBytes does not, since the log is compressed.
+	tickShare = 32
+	// unknownWidth is assumed for the records of a topic that has given no rows yet.
+	unknownWidth = 1024
+)
+
+// widths are the bytes of a decoded row in each topic's latest tick.
+type widths map[log.TopicID]int64
+
+func (w widths) of(topic log.TopicID) int64 {
+	if width, ok := w[topic]; ok {
+		return width
+	}
+	return unknownWidth
+}
+
+// bytes estimates the rows that an append gives.
+func (w widths) bytes(e *log.Entry) (n int64) {
+	for i := range e.Batches {
+		n += int64(e.Batches[i].Records) * w.of(e.Batches[i].Partition.Topic)
+	}
+	for _, r := range e.Commits {
+		n += (r.Marker - r.First) * w.of(r.Partition.Topic)
+	}
+	return n
+}
+
+func (w widths) learn(t *tick.Tick) {
+	for id, d := range t.Deltas {
+		if rel, ok := t.Catalog.ByID(id); ok && d.Len() > 0 {
+			w[rel.Topic] = int64(processors.Batch{Rows: d.Rows}.Bytes() / d.Len())
+		}
+	}
+}
