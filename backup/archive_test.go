@@ -225,6 +225,12 @@ func TestDamagedArchive(t *testing.T) {
 			if r, _, err := tryRestore(t, store, Target{Latest: true}); !errs.Is(err, errs.Corrupt) || len(verify(t, store, Quick).Faults) == 0 {
 				t.Fatalf("%+v, %v", r, err)
 			}
+			if strings.HasSuffix(name, "segment") {
+				r, err := Restore(ctx, RestoreOptions{Store: store, Target: Target{Latest: true}, AllowIncomplete: true, DryRun: true, Data: t.TempDir()})
+				if err != nil || !r.Incomplete || len(r.Warnings) == 0 {
+					t.Fatalf("what is left: %+v, %v", r, err)
+				}
+			}
 			// The next snapshot finds the damage, and the archive begins again.
 			s.append(b, 0, "x")
 			if err := archiver.Snapshot(ctx); !errs.Is(err, errs.Corrupt) {
@@ -234,7 +240,9 @@ func TestDamagedArchive(t *testing.T) {
 			s.more(a, b, 3)
 			must(t, archiver.step())
 			_, data := restore(t, store, Target{Latest: true})
-			same(t, data, logtest.Entries(t, s, log.Position{}))
+			if same(t, data, logtest.Entries(t, s, log.Position{})); archiver.Status().Restarted.IsZero() {
+				t.Error("the status does not say that the archive has begun again")
+			}
 		})
 	}
 }

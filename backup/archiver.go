@@ -54,6 +54,8 @@ type ArchiveStatus struct {
 	Lag time.Duration
 	// Gap is when the log was last found to have lost records before their upload; zero: never.
 	Gap time.Time
+	// Restarted is when the archive was last found emptied or damaged, and so had to begin again; zero: never.
+	Restarted time.Time
 	// Err is why the last upload has failed, SnapshotErr why the last snapshot or prune has.
 	Err, SnapshotErr error
 }
@@ -234,7 +236,12 @@ func (a *Archiver) load(ctx context.Context) (err error) {
 	}
 	c := r.chains[timelineOf(o.Log)]
 	if c == nil || c.damage != nil || a.mu.rebuild {
-		a.status.change(func() { a.status.From, a.status.Until = time.Time{}, time.Time{} })
+		a.status.change(func() {
+			if !a.status.From.IsZero() {
+				a.status.Restarted = a.now()
+			}
+			a.status.From, a.status.Until = time.Time{}, time.Time{}
+		})
 		return errs.New(errs.NotFound, "%s has no whole archive of this server", o.Store.URL())
 	}
 	if err := o.checkChain(ctx, c); err != nil {

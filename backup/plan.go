@@ -112,7 +112,17 @@ func (o *RestoreOptions) plan(ctx context.Context) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	return p, newerDamage(damaged, p.manifest.ID)
+	short := newerDamage(damaged, p.manifest.ID)
+	if short != nil && !o.AllowIncomplete {
+		return p, short
+	}
+	if c := p.manifest.chain; c != nil && c.damage != nil {
+		short = c.damage
+	}
+	if short != nil && o.Target.Latest {
+		p.incomplete, p.warnings = true, append(p.warnings, "later commits may be lost: "+short.Error())
+	}
+	return p, nil
 }
 
 // newerDamage refuses a backup when one that was made after it cannot be read: that one may reach further.

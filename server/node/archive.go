@@ -173,6 +173,10 @@ func (n *Node) healthOfArchive(v doorhttp.Viewer, raise func(severity, message, 
 	if !s.Gap.IsZero() && orSystem(n.config.Log.Clock).Now().Sub(s.Gap) < releaseAlarm {
 		raise("warning", "the archive has a gap: records left the log before their upload", "Times in the gap cannot be restored. The archive continues with a new snapshot.")
 	}
+	if !s.Restarted.IsZero() && orSystem(n.config.Log.Clock).Now().Sub(s.Restarted) < releaseAlarm {
+		raise("error", "the archive was found emptied or damaged, and has begun again",
+			"Run `miracledb backup verify`: earlier times may be lost. A new repository has the key that this server started with.")
+	}
 	return h
 }
 

@@ -116,7 +116,10 @@ func (d damage) remedy(path string) string {
 	if d.folder == "circuits" {
 		return "Check the disk. The views are computed again; restore a backup if miracledb_views shows one as stopped or with a gap."
 	}
-	return views.Remedy(path)
+	if d.folder == "tables" {
+		return views.Remedy(path)
+	}
+	return "Run `miracledb check --repair`; a restart then clears this alarm. If it cannot repair the damage: " + views.Remedy(path)
 }
 
 // watch logs damage, once for each store and partition, and keeps the ballast in place.
