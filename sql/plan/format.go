@@ -174,6 +174,8 @@ func (p *planPrinter) title(n Node) string {
 		return s
 	case *With:
 		return "With"
+	case *Secured:
+		return "Row Security"
 	case *CTEScan:
 		return "CTE Scan on " + n.Binding.Name
 	}
