@@ -272,7 +272,7 @@ func (in *inference) noteLosses(out Column, c *column, way int) {
 	case f == numbers && in.decimal.told < 0 && c.grouped != "" && len(in.decimal.left(&c.numbers)) > 1:
 		read, _ := number(c.grouped, points[way], true)
 		note("%q in %s is read as %s", c.grouped, out.Name, read)
-	case f == numbers && in.decimal.told < 0 && way > 0:
+	case f == numbers && in.decimal.told < 0 && way > 0 && c.fraction[way]:
 		note("%s has decimal commas", out.Name)
 	case out.Type.OID == row.Date && c.time > 0:
 		note("the times of day in %s are dropped", out.Name)

@@ -100,6 +100,7 @@ func Query(ctx context.Context, data string, now time.Time, database string, fn 
 		if _, err := n.visible(ctx, n.Log.End()); err != nil {
 			return err
 		}
+		close(n.recovered) // which admits sessions
 		s, err := n.Database.Open(ctx, sql.Options{Database: database})
 		if err != nil {
 			return err
