@@ -61,12 +61,16 @@ type instance struct {
 	// content is the file as it would be stored; nil if it is too large.
 	content []byte
 	risk    pixelRisk
+	ending  ending
 }
 
 // fileError is a fault of one file, after which the import continues.
 type fileError struct{ error }
 
-var errNotDICOM = errors.New("not a DICOM file")
+var (
+	errNotDICOM = errors.New("not a DICOM file")
+	errLargeRow = fileError{fmt.Errorf("its row would be larger than %s", maxRow)}
+)
 
 func (m *importer) report(path string, what any) {
 	fmt.Fprintf(m.stderr, "%s: %v\n", printable(path), what)
@@ -96,7 +100,9 @@ func (m *importer) list(dir string) (files []string, err error) {
 			if info, err = os.Stat(path); err == nil && info.Mode().IsRegular() {
 				files = append(files, path)
 			} else if err == nil {
-				m.others++
+				if m.others++; info.IsDir() {
+					m.report(path, "warning: a link to a folder is not followed")
+				}
 			}
 		}
 		if err != nil {
@@ -120,7 +126,7 @@ func (m *importer) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := m.conn.Prepare(ctx, "stored", "SELECT md5(content) FROM "+table+" WHERE instance = $1", nil); err != nil {
+	if _, err := m.conn.Prepare(ctx, "stored", "SELECT md5(content), bytes > $2, bytes > $2 AND tags @> $3 FROM "+table+" WHERE instance = $1", nil); err != nil {
 		return err
 	}
 	// A row without content keeps the stored one, and an unchanged row is not written.
@@ -172,9 +178,26 @@ func (m *importer) file(ctx context.Context, path string) error {
 
 // store writes an instance's row. If the table has another version of its file, that is replaced too, so that content and tags agree.
 func (m *importer) store(ctx context.Context, in instance) error {
-	stored := m.conn.ExecPrepared(ctx, "stored", in.fields[:1], nil, nil).Read()
+	size, tags := in.fields[len(in.fields)-2], in.fields[len(in.fields)-1]
+	if len(tags) > int(maxRow) {
+		return errLargeRow
+	}
+	params := [][]byte{in.fields[0], size, nil}
+	if in.ending == withoutPixels {
+		params[2] = tags
+	}
+	stored := m.conn.ExecPrepared(ctx, "stored", params, nil, nil).Read()
 	if stored.Err != nil {
-		return stored.Err
+		return m.blame(stored.Err)
+	}
+	if len(stored.Rows) == 1 {
+		shorter, part := string(stored.Rows[0][1]) == "t", string(stored.Rows[0][2]) == "t"
+		if in.ending == strippedOfImage && shorter || in.ending == withoutPixels && part {
+			return fileError{errors.New("it may be truncated: it has no pixel data and is shorter than the imported file, whose row is kept")}
+		}
+	}
+	if in.ending == strippedOfImage {
+		m.report(in.path, "warning: the image has no pixel data, so the file may be truncated")
 	}
 	var content []byte
 	has := len(stored.Rows) == 1 && stored.Rows[0][0] != nil
@@ -188,58 +211,65 @@ func (m *importer) store(ctx context.Context, in instance) error {
 	}
 	values, formats := append(slices.Clip(in.fields), content), make([]int16, len(columns))
 	formats[len(formats)-1] = 1 // binary
-	if size := len(content) + len(in.fields[len(in.fields)-1]); size > int(maxRow) {
-		return fileError{fmt.Errorf("its row would be larger than %s", maxRow)}
+	if len(content)+len(tags) > int(maxRow) {
+		return errLargeRow
 	}
 	for attempt := 1; ; attempt++ {
 		err := m.conn.ExecPrepared(ctx, "upsert", values, formats, nil).Read().Err
-		refused, ok := errors.AsType[*pgconn.PgError](err)
-		if !ok || m.conn.IsClosed() {
-			return err
-		}
-		switch class := refused.Code[:min(2, len(refused.Code))]; {
-		case class == "40" && attempt < attempts:
-		case class == "22" || class == "23" || class == "40" || class == "54" || refused.Code == "53200": // the row's values or size
-			return fileError{err}
-		default:
-			return err
+		if refused, ok := errors.AsType[*pgconn.PgError](err); !ok || m.conn.IsClosed() || !strings.HasPrefix(refused.Code, "40") || attempt == attempts {
+			return m.blame(err)
 		}
 	}
 }
 
-// load returns the bytes of a DICOM file that the import needs, and the file's size.
-func (m *importer) load(path string) (b []byte, size int64, err error) {
+// blame makes a fileError of a statement's error that is due to the row's values or size.
+func (m *importer) blame(err error) error {
+	refused, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || m.conn.IsClosed() {
+		return err
+	}
+	if class := refused.Code[:min(2, len(refused.Code))]; class == "22" || class == "23" || class == "40" || class == "54" || refused.Code == "53200" {
+		return fileError{err}
+	}
+	return err
+}
+
+// load returns the bytes of a DICOM file that the import needs, the file's size and what it ends with.
+func (m *importer) load(path string) (b []byte, size int64, end ending, err error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, 0, err
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	head := make([]byte, 132)
 	n, err := f.ReadAt(head, 0)
 	if err != nil && err != io.EOF {
-		return nil, 0, err
+		return nil, 0, 0, err
 	}
 	if _, ok := start(head[:n]); !ok {
-		return nil, 0, errNotDICOM
+		return nil, 0, 0, errNotDICOM
 	}
 	info, err := f.Stat()
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, 0, err
 	}
 	most := maxRead
 	if size = info.Size(); m.deidentify {
 		if most = maxDeidentified; size > int64(most) {
-			return nil, 0, fmt.Errorf("it is larger than the %s that can be de-identified", most)
+			return nil, 0, 0, fmt.Errorf("it is larger than the %s that can be de-identified", most)
 		}
 	}
 	b = make([]byte, min(size, int64(most)))
-	_, err = io.ReadFull(f, b)
-	return b, size, err
+	if _, err = io.ReadFull(f, b); err == nil {
+		end, err = endingOf(b, f, size)
+	}
+	return b, size, end, err
 }
 
 // read returns a file's row.
 func (m *importer) read(path string) (in instance, err error) {
-	b, size, err := m.load(path)
+	b, size, end, err := m.load(path)
+	in.path, in.ending = path, end
 	shown := strings.ToValidUTF8(path, "\uFFFD")
 	if err == nil && m.deidentify {
 		b, in.risk, err = deidentify(b, m.options, nil)

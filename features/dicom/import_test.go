@@ -89,3 +89,45 @@ func endOf(t *testing.T, s *nodetest.Server, topic log.TopicID) int64 {
 	}
 	return b.End
 }
+
+// No beginning of a file replaces the row of the whole one, wherever it is cut.
+func TestImportKeepsTheRowOfATruncatedFile(t *testing.T) {
+	s, dir := nodetest.Start(t), t.TempDir()
+	c := s.Connect(t)
+	run := func(table string, b []byte, flags ...string) (int, string) {
+		if err := os.WriteFile(filepath.Join(dir, "file"), b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out bytes.Buffer
+		return cli.Main(t.Context(), append([]string{"dicom", "import", "--pg", s.PG, "--table", table, dir}, flags...), &out, &out), out.String()
+	}
+	image := phantoms[0].file(explicitLittle, explicit)
+	header := image[:len(image)-side*side-12]
+	compressed := append(bytes.Clone(header), "\xe0\x7f\x10\x00OB\x00\x00\xff\xff\xff\xff"+"\xfe\xff\x00\xe0\x00\x00\x00\x00"+
+		"\xfe\xff\x00\xe0\x04\x00\x00\x00abcd"+"\xfe\xff\xdd\xe0\x00\x00\x00\x00"...)
+	report := build(t, explicitLittle, newElement(tag.SOPClassUID, storageClasses+".88.11"), newElement(tag.SOPInstanceUID, "2.1"), newElement(tag.PatientID, "P-17"))
+	beforePatient := bytes.Index(image, []byte("\x10\x00\x10\x00PN"))
+	for table, test := range map[string]struct {
+		file []byte
+		cuts []int
+	}{
+		"native":     {image, []int{len(image) - 1, len(image) - 300, len(header) + 12, len(header) + 9, len(header), beforePatient}},
+		"compressed": {compressed, []int{len(compressed) - 1, len(compressed) - 8, len(compressed) - 10}},
+		"report":     {report, []int{len(report) - 12}},
+	} {
+		if status, out := run(table, test.file, "--content"); status != 0 {
+			t.Fatalf("%s: %s", table, out)
+		}
+		for _, n := range test.cuts {
+			status, out := run(table, test.file[:n])
+			if got := nodetest.Text(t, c, "SELECT length(content) FROM "+table); status != 1 || got != fmt.Sprint(len(test.file)) {
+				t.Errorf("%s cut at %d: status %d, %s bytes stored: %s", table, n, status, got, out)
+			}
+		}
+	}
+	for n, want := range map[int]int{len(image) - 300: 1, beforePatient: 0, len(header): 0} {
+		if status, out := run(fmt.Sprint("first", n), image[:n]); status != want || !strings.Contains(out, "file: ") {
+			t.Errorf("first import of %d bytes: status %d: %s", n, status, out)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package he_test
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -46,7 +47,19 @@ var comparisons = []string{
 	"WITH w AS MATERIALIZED (SELECT 'f'::bytea AS y UNION ALL SELECT x FROM r) SELECT 1 AS n FROM w WHERE y = 't'",
 	"SELECT id FROM (SELECT id, lag(x) OVER (ORDER BY id) AS y FROM r) l WHERE y = 't'",
 	"SELECT id FROM r, unnest(ARRAY[x]) y WHERE y = 't'",
+	"SELECT id FROM r ORDER BY row(x, id)",
+	"SELECT id FROM r ORDER BY ARRAY[x]",
+	"SELECT id FROM r ORDER BY x::text",
+	"SELECT id FROM r ORDER BY x || ''",
+	"SELECT id FROM r ORDER BY to_jsonb(x)",
+	"SELECT id FROM r ORDER BY upper(format('%s', x))",
+	"SELECT id FROM r WHERE concat(x) = 't'",
+	"SELECT id FROM (SELECT id, to_jsonb(x) AS y FROM r) l WHERE y = 'true'",
+	"SELECT id FROM r GROUP BY id ORDER BY array_agg(x)",
 }
+
+// rowsOnly matches the comparisons that DuckDB is not given.
+var rowsOnly = regexp.MustCompile(`(?i)array|row\(|::text|to_jsonb|format\(|concat\(`)
 
 // harmless statements use x without comparing its bytes by accident.
 var harmless = []string{
@@ -54,6 +67,8 @@ var harmless = []string{
 	"SELECT count(x), count(DISTINCT md5(x)) FROM r",
 	"SELECT id FROM r WHERE encode(x, 'hex') = '00' OR length(x) > 1 ORDER BY he_key(x)",
 	"SELECT x FROM r UNION ALL SELECT x FROM r",
+	"SELECT x::text, to_jsonb(x), row(x, id) FROM r WHERE length(x::text) > 1 ORDER BY sha256(x)",
+	"SELECT id FROM r WHERE to_jsonb(r)->>'id' = '1'",
 }
 
 func TestComparingCiphertextsIsRefused(t *testing.T) {
@@ -85,7 +100,7 @@ func TestComparingCiphertextsIsRefused(t *testing.T) {
 		for _, executor := range []string{"row", "analytic"} {
 			nodetest.Exec(t, c, "SET miracledb.route = "+executor)
 			for _, q := range comparisons {
-				if executor == "row" || !source.known && !strings.Contains(strings.ToLower(q), "array") { // DuckDB has no arrays
+				if executor == "row" || !source.known && !rowsOnly.MatchString(q) {
 					refused(q)
 				}
 			}
@@ -127,6 +142,25 @@ func TestComparingCiphertextsIsRefused(t *testing.T) {
 	}
 	nodetest.Exec(t, c, "RESET miracledb.route", "CREATE SCHEMA plain; SET search_path = plain, public", "CREATE VIEW r AS SELECT * FROM bytes")
 	nodetest.Exec(t, c, comparisons...)
+}
+
+func TestViewFailsOnCiphertextsThatArriveLater(t *testing.T) {
+	u, c := newUser(t), nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "SET miracledb.read = latest", "CREATE TABLE e (id int PRIMARY KEY, s bytea)",
+		"CREATE MATERIALIZED VIEW first AS SELECT id FROM e ORDER BY s LIMIT 1",
+		"CREATE MATERIALIZED VIEW wrapped AS SELECT id FROM e ORDER BY s::text LIMIT 1",
+		"CREATE MATERIALIZED VIEW ranked AS SELECT id FROM (SELECT id, row_number() OVER (ORDER BY s) AS n FROM e) r WHERE n = 1",
+		"INSERT INTO e VALUES (1, 'b'), (2, 'a')", fmt.Sprintf("INSERT INTO e VALUES (3, '%s')", u.encrypt(t, "keys", "sum", "3")))
+	views := []string{"first", "wrapped", "ranked"}
+	for _, view := range views {
+		if got, err := nodetest.TextErr(t.Context(), c, "SELECT * FROM "+view); err == nil || !strings.Contains(err.Error(), "encrypted") {
+			t.Errorf("%s: %s, %v", view, got, err)
+		}
+	}
+	nodetest.Exec(t, c, "DELETE FROM e WHERE id = 3")
+	for _, view := range views {
+		expect(t, view, nodetest.Text(t, c, "SELECT * FROM "+view), "2")
+	}
 }
 
 func TestDecryptKeepsTheRest(t *testing.T) {

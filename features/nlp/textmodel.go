@@ -224,6 +224,9 @@ func sentimentBy(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	err = pieces(ctx, args[0].Str(), m.pieceBytes(), func(piece string, _ int) (err error) {
 		if m.local == nil {
 			list, err := m.predict(ctx, piece, map[string]any{"top_k": 5})
+			if err == nil && len(list) == 0 && strings.TrimSpace(piece) != "" {
+				return m.failure(errors.New("its answer has no label"))
+			}
 			return cmp.Or(err, add(list, len(strings.TrimSpace(piece))))
 		}
 		failed := m.windows(ctx, piece, func(words []bert.Word, probabilities [][]float32) {

@@ -23,6 +23,7 @@ func TestTextModelEndpoint(t *testing.T) {
 		"outside":                    `[{"entity_group": "PER", "start": 2, "end": 99}]`,
 		"meh":                        `[[{"label": "NEGATIVE", "score": 0.75}, {"label": "POSITIVE", "score": 0.25}]]`,
 		"unnamed":                    `[{"label": "LABEL_1", "score": 1}]`,
+		"empty":                      `[]`,
 		"object":                     `{"label": "POSITIVE"}`,
 	}
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -48,6 +49,7 @@ func TestTextModelEndpoint(t *testing.T) {
 	}
 	for sql, want := range map[string]string{
 		"SELECT ner('outside', 'model')": "HV00N", "SELECT sentiment('down', 'model')": "HV00N", "SELECT sentiment('object', 'model')": "HV00N",
+		"SELECT sentiment('empty', 'model')":   "HV00N",
 		"SELECT sentiment('unnamed', 'model')": "F0000", "SELECT sentiment('meh', 'other')": "22023", "SET miracledb.ner_model = 'x'": "55P02",
 		"CREATE MATERIALIZED VIEW v AS SELECT sentiment(body, 'model') FROM notes":                 "0A000",
 		"CREATE MATERIALIZED VIEW v AS SELECT entity FROM notes, ner(body, 'model')":               "0A000",

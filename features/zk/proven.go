@@ -95,6 +95,13 @@ func (p *proven) print(w *lines, own bool) {
 
 // scope says what a claim leaves out.
 func (p *proven) scope(c coverage) string {
+	if c.missed > 0 {
+		return fmt.Sprintf("%s The claim is incomplete: it leaves out up to %d removed records.", p.scopeOfRoots(c), c.missed)
+	}
+	return p.scopeOfRoots(c)
+}
+
+func (p *proven) scopeOfRoots(c coverage) string {
 	roots, others := "The root covers", "no other record"
 	if len(p.parts) > 1 {
 		roots = "The roots cover"
@@ -121,7 +128,8 @@ func (p *proven) scope(c coverage) string {
 func (p *proven) summary() map[string]any {
 	c := p.coverage()
 	topic, _ := p.parts[0].Partition()
-	out := map[string]any{"topic": topic, "records": c.shown, "complete": c.others == 0 && c.missed == 0 && int(c.partitions) == len(p.parts)}
+	out := map[string]any{"topic": topic, "records": c.shown, "missed": c.missed,
+		"complete": c.others == 0 && c.missed == 0 && int(c.partitions) == len(p.parts)}
 	var parts []map[string]any
 	for _, part := range p.parts {
 		_, index := part.Partition()

@@ -175,3 +175,62 @@ func TestEarlierRootIsTheAuditors(t *testing.T) {
 		t.Errorf("zk_claim of a forged root: SQLSTATE %s", got)
 	}
 }
+
+func TestAddedPartitionsAreCovered(t *testing.T) {
+	s := nodetest.Start(t)
+	c, client := s.Connect(t), kafka(t, []string{s.Kafka})
+	create(t, client, "gifts", 1, nil)
+	newAuditor(t, c, "gifts")
+	admin := kadm.NewClient(client)
+	if _, err := admin.UpdatePartitions(t.Context(), 2, "gifts"); err != nil {
+		t.Fatal(err)
+	}
+	produce(t, kafka(t, []string{s.Kafka}), "gifts", 1, "a", "b")
+	var offsets kadm.Offsets
+	offsets.AddOffset("gifts", 1, 1, -1)
+	if done, err := admin.DeleteRecords(t.Context(), offsets); err != nil || done.Error() != nil {
+		t.Fatal(err, done)
+	}
+	if got := nodetest.Text(t, c, "SELECT records FROM log_root('gifts') WHERE partition = 1"); got != "2" {
+		t.Errorf("the root of the new partition covers %s records, want 2", got)
+	}
+}
+
+func TestRemovalBeforeTheFirstRootIsNotComplete(t *testing.T) {
+	s := nodetest.Start(t)
+	c, client := s.Connect(t), kafka(t, []string{s.Kafka})
+	create(t, client, "gifts", 1, nil)
+	produce(t, client, "gifts", 0, "a", "b")
+	deleteAll(t, client, "gifts")
+	produce(t, client, "gifts", 0, "c")
+	claim := "zk_claim(log_proof('gifts', 0, 0, 9)::text, key)"
+	if nodetest.Text(t, c, "SELECT "+claim+` @> '{"complete": false, "missed": 2}' FROM log_root('gifts')`) != "t" {
+		t.Error(nodetest.Text(t, c, "SELECT "+claim+" FROM log_root('gifts')"))
+	}
+}
+
+func TestAddedPartitionsAreCoveredInACluster(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{})
+	client := kafka(t, cluster.Brokers())
+	create(t, client, "gifts", 1, nil)
+	newAuditor(t, cluster.Connect(t), "gifts")
+	admin, leader := kadm.NewClient(client), cluster.Leader(t)
+	if _, err := admin.UpdatePartitions(t.Context(), 2, "gifts"); err != nil {
+		t.Fatal(err)
+	}
+	topic, _ := leader.Log.Topic("gifts")
+	nodetest.Until(t, "the new partition's tree to begin", func() bool {
+		return bytes.Contains(leader.Log.Properties().Values["zk/tree/"+topic.ID.String()], []byte(`"1":`))
+	})
+	produce(t, kafka(t, cluster.Brokers()), "gifts", 1, "a", "b")
+	var offsets kadm.Offsets
+	offsets.AddOffset("gifts", 1, 1, -1)
+	if done, err := admin.DeleteRecords(t.Context(), offsets); err != nil || done.Error() != nil {
+		t.Fatal(err, done)
+	}
+	leader.Stop(t)
+	cluster.Leader(t)
+	if got := nodetest.Text(t, cluster.Connect(t), "SELECT records, checkpoint LIKE '%missed%' FROM log_root('gifts') WHERE partition = 1"); got != "2|f" {
+		t.Errorf("records, and whether some were missed: %s", got)
+	}
+}

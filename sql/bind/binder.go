@@ -201,6 +201,7 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 	if view.Schema == catalog.TemporarySchema || slices.ContainsFunc(view.DependsOn, catalog.IsTemporary) {
 		view.Query = qualifiedQuery(stored) // the DDL of other sessions cannot rewrite it
 	}
+	view.GuardsOrder = view.Kind == catalog.MaterializedView && a.hasBytes && expr.HasEncryption() && GuardOrder(stored.query)
 	plan.EachNode(q, func(n plan.Node) {
 		if s, ok := n.(*plan.Scan); ok {
 			view.DependsOn = appendID(view.DependsOn, s.Relation.ID)

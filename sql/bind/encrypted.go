@@ -14,50 +14,6 @@ import (
 // that no executor is given such a comparison. One that is known to be of an encrypted value is refused. Where a stored column may hold
 // one, the statement checks each value. Stored definitions are only followed, because earlier releases accepted them.
 
-// secrecy says whether a value is encrypted. The greater one wins.
-type secrecy uint8
-
-const (
-	plainValue secrecy = iota
-	maybeEncrypted
-	encrypted
-)
-
-// lineage computes a value's secrecy when it is compared, since that may bind a definition. nil is plainValue.
-type lineage func() secrecy
-
-func (o lineage) secrecy() secrecy {
-	if o == nil {
-		return plainValue
-	}
-	return o()
-}
-
-func anyOf(list ...lineage) lineage {
-	if list = slices.DeleteFunc(slices.Clone(list), func(o lineage) bool { return o == nil }); len(list) == 0 {
-		return nil
-	}
-	return lazily(func() (s secrecy) {
-		for _, o := range list {
-			s = max(s, o())
-		}
-		return s
-	})
-}
-
-func lazily(compute func() secrecy) lineage {
-	var known *secrecy
-	return func() secrecy {
-		if known == nil {
-			known = new(compute())
-		}
-		return *known
-	}
-}
-
-func isEncrypted() secrecy    { return encrypted }
-func mayBeEncrypted() secrecy { return maybeEncrypted }
-
 // inputRows are the lineages of the input row's columns at each query level, the innermost last.
 type inputRows [][]lineage
 
@@ -69,9 +25,11 @@ type cipherCheck struct {
 	// guards lets it put expr.NotEncrypted into the plan. A definition is stored as text, which would lose that.
 	guards bool
 	// stored is set inside a stored definition.
-	stored   bool
-	bindings map[*plan.Binding][]lineage
-	err      error
+	stored bool
+	// orderOnly is set for GuardOrder, and guarded once the plan was changed.
+	orderOnly, guarded bool
+	bindings           map[*plan.Binding][]lineage
+	err                error
 }
 
 // exempt notes a stored view's plan, or a column that is grouped only because it depends on a key.
@@ -85,10 +43,6 @@ func (a *analyzer) exempt(part any) {
 func (a *analyzer) noteBytes(t row.Type) { a.hasBytes = a.hasBytes || isBytes(t) }
 
 func isBytes(t row.Type) bool { return t.OID == row.Bytea || row.ElementOf(t.OID) == row.Bytea }
-
-func holdsBytes(t row.Type) bool {
-	return isBytes(t) || t.OID == row.Record || row.ElementOf(t.OID) == row.Record
-}
 
 // checkEncrypted calls walk unless the statement cannot have an encrypted value, and returns the first fault.
 func (a *analyzer) checkEncrypted(guards bool, walk func(*cipherCheck)) error {
@@ -139,17 +93,20 @@ func (c *cipherCheck) statement(s plan.Statement) {
 	}
 }
 
+const sorting = "sort by"
+
 // use checks an operand whose bytes an operation compares.
 func (c *cipherCheck) use(e *expr.Expr, from lineage, operation string) {
-	if c.stored || c.err != nil {
+	if c.stored || c.err != nil || c.orderOnly && operation != sorting {
 		return
 	}
 	switch from.secrecy() {
 	case encrypted:
 		c.err = expr.ErrEncrypted(operation)
-	case maybeEncrypted:
-		if call, ok := (*e).(*expr.Call); c.guards && (*e).Type().OID == row.Bytea && (!ok || call.Func != expr.NotEncrypted) {
-			*e = &expr.Call{Func: expr.NotEncrypted, Args: []expr.Expr{*e}, Typ: (*e).Type()}
+	case maybeEncrypted, maybeIndexed:
+		if c.guards {
+			from.guard()
+			c.guard(e)
 		}
 	}
 }
@@ -173,7 +130,7 @@ func (c *cipherCheck) operand(e *expr.Expr, in inputRows, operation string) line
 
 func (c *cipherCheck) keys(keys []plan.SortKey, in inputRows) {
 	for i := range keys {
-		c.operand(&keys[i].Expr, in, "sort by")
+		c.operand(&keys[i].Expr, in, sorting)
 	}
 }
 
@@ -222,7 +179,7 @@ func (c *cipherCheck) operator(n plan.Node, outer inputRows) []lineage {
 	case *plan.Function:
 		from, out := anyOf(c.exprs(n.Calls, outer.with(nil))...), make([]lineage, len(n.Cols))
 		for i, column := range n.Cols {
-			out[i] = ifBytes(from, column.Type)
+			out[i] = carried(from, column.Type)
 		}
 		return out
 	case *plan.Join:
@@ -296,7 +253,7 @@ func either(a, b []lineage) []lineage {
 }
 
 func ifBytes(o lineage, t row.Type) lineage {
-	if holdsBytes(t) {
+	if isBytes(t) || t.OID == row.Record || row.ElementOf(t.OID) == row.Record {
 		return o
 	}
 	return nil
@@ -318,7 +275,7 @@ func (c *cipherCheck) binding(b *plan.Binding, outer inputRows) []lineage {
 	case b.Modify != nil:
 		c.statement(b.Modify)
 		for i, column := range b.Cols {
-			out[i] = ifBytes(mayBeEncrypted, column.Type)
+			out[i] = ifBytes(fixedLineage(maybeEncrypted), column.Type)
 		}
 	case b.Recursive != nil && !b.UnionAll:
 		either(either(out, c.rows(&b.Query, outer, "compare")), c.rows(&b.Recursive, outer, "compare"))
@@ -342,15 +299,28 @@ func (c *cipherCheck) relation(r *catalog.Relation) []lineage {
 		}
 		out[i] = lazily(func() secrecy {
 			switch {
+			case c.orderOnly:
 			case c.declared(r, i):
 				return encrypted
 			case slices.Contains(r.Key, i), slices.ContainsFunc(r.Indexes, func(x catalog.Index) bool { return slices.Contains(x.Columns, i) }):
 				return plainValue
+			case indexNames(r, r.Columns[i].Name):
+				return maybeIndexed
 			}
 			return maybeEncrypted
 		})
 	}
 	return out
+}
+
+// indexNames reports whether the text of an index's expression contains a name.
+func indexNames(r *catalog.Relation, name string) bool {
+	for i := range r.Exprs {
+		if strings.Contains(r.Exprs[i].Text, name) {
+			return true
+		}
+	}
+	return false
 }
 
 // declared reports whether a relation's definition shows that a column is encrypted: it is computed so, or a constraint requires it.
@@ -396,28 +366,6 @@ func (c *cipherCheck) exprs(list []expr.Expr, in inputRows) []lineage {
 	return out
 }
 
-// comparers are the functions and operators that compare their arguments.
-var comparers = strings.Fields("= <> < <= > >= ~~ !~~ ~~* !~~* ~ !~ @> <@ && min max mode array_position array_positions array_remove array_replace")
-
-// call checks the arguments of a function and returns the lineage of its result. Only a polymorphic function passes its arguments on: others,
-// such as encode and length, are about the bytes.
-func (c *cipherCheck) call(f *expr.Func, args []expr.Expr, result row.Type, in inputRows) lineage {
-	if f == nil {
-		return nil
-	}
-	if slices.Contains(comparers, f.Name) {
-		return ifBytes(anyOf(c.operands(args, in, "compare")...), result)
-	}
-	from := anyOf(c.exprs(args, in)...)
-	switch {
-	case f.Encrypted:
-		return ifBytes(isEncrypted, result)
-	case f.Ret == row.Bytea && f != expr.NotEncrypted:
-		return nil
-	}
-	return ifBytes(from, result)
-}
-
 // expr checks an expression, which may be nil, and returns the lineage of its value.
 func (c *cipherCheck) expr(e expr.Expr, in inputRows) lineage {
 	switch e := e.(type) {
@@ -431,7 +379,11 @@ func (c *cipherCheck) expr(e expr.Expr, in inputRows) lineage {
 	case *expr.Call:
 		return c.call(e.Func, e.Args, e.Typ, in)
 	case *expr.Cast: // as text it is no easier to compare
-		return c.expr(e.Arg, in)
+		return c.converted(&e.Arg, in)
+	case *expr.Record:
+		return c.allConverted(e.Fields, in)
+	case *expr.Array:
+		return c.allConverted(e.Elems, in)
 	case *expr.Case:
 		out := c.expr(e.Else, in)
 		for _, w := range e.Whens {
@@ -460,13 +412,13 @@ func (c *cipherCheck) expr(e expr.Expr, in inputRows) lineage {
 		}
 		// The record may have an encrypted field beside this one.
 		if from := ifBytes(c.expr(e.Arg, in), e.Typ); from != nil {
-			return func() secrecy { return min(from(), maybeEncrypted) }
+			return lazily(func() secrecy { return min(from.secrecy(), maybeEncrypted) })
 		}
 		return nil
 	case *expr.Subquery:
 		return c.subquery(e, in)
 	}
-	return ifBytes(anyOf(c.exprs(expr.Children(e), in)...), e.Type())
+	return carried(anyOf(c.exprs(expr.Children(e), in)...), e.Type())
 }
 
 func (c *cipherCheck) subquery(e *expr.Subquery, in inputRows) lineage {

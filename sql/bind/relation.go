@@ -116,6 +116,7 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 		}
 	}
 	a.exempt(n)
+	a.hasBytes = a.hasBytes || inner.hasBytes
 	return a.named(n, r)
 }
 

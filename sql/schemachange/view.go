@@ -63,6 +63,9 @@ func viewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error)
 	if !ok {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is a %s", rel.Name, st.Tag())
 	}
+	if rel.GuardsOrder {
+		bind.GuardOrder(sel.Query)
+	}
 	return sel.Query, nil
 }
 

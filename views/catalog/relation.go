@@ -214,6 +214,9 @@ type Relation struct {
 	Respelled uint64 `json:"respelled,omitempty"`
 	// Canonical says that Query means the same under every search path. Earlier releases did not set it.
 	Canonical bool `json:"canonical,omitempty"`
+	// GuardsOrder is set if a materialized view checks that the bytes that it sorts by are not encrypted. The check is part of its plan, to
+	// which its state belongs, so views of earlier releases run without it.
+	GuardsOrder bool `json:"guards_order,omitempty"`
 	// TimeZone is the zone in which a materialized view computes; "": UTC.
 	TimeZone string `json:"time_zone,omitempty"`
 	// Generation counts repairs, and changes elsewhere that gave the same Query other rows, such as a renamed label that it shows as text.

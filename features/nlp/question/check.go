@@ -21,6 +21,9 @@ func (r *resolver) branches() (out []step) {
 	return out
 }
 
+// scales name the columns whose texts have an order that is not the alphabet's: low, medium, high.
+const scales = "priority,severity,urgency,importance,difficulty,level,size,rank,risk"
+
 // check refuses what SQL would answer differently from what was asked.
 func (r *resolver) check() {
 	if b := r.branches(); len(b) > 1 {
@@ -42,6 +45,9 @@ func (r *resolver) check() {
 		grouped := k.op != "" || slices.ContainsFunc(r.groups, func(g output) bool { return g.equal(k.output) })
 		if k.column != nil && (r.aggregates() && !grouped || !k.path.toOne() && !r.multiplies()) {
 			r.fail(k.column.bare)
+		}
+		if c := k.column; c != nil && k.op == "" && c.Kind == Text && !c.enum && c.called(scales) && !r.alphabetical() {
+			r.fail(c.bare)
 		}
 		if r.distinct && !slices.ContainsFunc(r.shown, k.equal) {
 			r.distinct = false

@@ -34,11 +34,6 @@ func (r rows) with(c condition) rows {
 	return r
 }
 
-// admits reports whether a further condition can hold: no flight is from LAX and from ORD.
-func (r rows) admits(c condition) bool {
-	return !c.settles() || !c.path.toOne() || !slices.ContainsFunc(r.where, func(o condition) bool { return o.settles() && o.field.equal(c.field) })
-}
-
 // adjectives reads the words before a noun, which is word number head.
 func (p *parser) adjectives(s read[rows], head int) (out []read[rows]) {
 	if s.i >= head {
@@ -153,6 +148,9 @@ func (p *parser) modifiers(s read[rows], a at) (out []read[rows]) {
 		list = append(list, p.onRelated(read[link]{a.pay(1), link{words: 1, class: "have"}}, s.v)...) // with an open order and a paid order
 	}
 	for _, c := range list {
+		if n := len(s.v.where); a.i > s.i && n > 0 && c.v.strays(s.v.where[n-1]) {
+			continue
+		}
 		if s.v.admits(c.v) {
 			out = append(out, read[rows]{c.at, s.v.with(c.v)})
 		}
@@ -160,7 +158,7 @@ func (p *parser) modifiers(s read[rows], a at) (out []read[rows]) {
 			continue
 		}
 		for _, o := range after(p, c.at, func(b at) []read[condition] { return p.predicates(b, s.v) }, "or") {
-			if (c.v.measure == nil && o.v.measure == nil) || !s.v.implied {
+			if (c.v.measure == nil && o.v.measure == nil || !s.v.implied) && !o.v.strays(c.v) {
 				out = append(out, read[rows]{o.pay(0.5), s.v.with(condition{any: []condition{c.v, o.v}})})
 			}
 		}

@@ -1,6 +1,7 @@
 package question
 
 import (
+	"math/big"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,12 +36,31 @@ func (p *parser) amounts(a at, c *Column) (out []read[string]) {
 		out = append(out, n)
 		for _, u := range p.senses(n.at, "unit") {
 			if text, ok := converted(n.v, u.v.op, c); ok {
-				out = append(out, read[string]{u.at, text})
+				out = append(out, p.durations(read[string]{u.at, text}, u.v.op, c)...)
 			}
 		}
 		if c.called("age") {
 			for _, b := range p.words(n.at, "yearsOld") {
 				out = append(out, read[string]{b, n.v})
+			}
+		}
+	}
+	return out
+}
+
+// durations returns an amount in a unit, and its sums with the smaller parts that follow: "1 hour 30 minutes".
+func (p *parser) durations(first read[string], unit string, c *Column) []read[string] {
+	out := []read[string]{first}
+	for _, n := range after(p, first.at, p.numbers, "and?") {
+		for _, u := range p.senses(n.at, "unit") {
+			part, fits := converted(n.v, u.v.op, c)
+			if seconds := unitSeconds[u.v.op]; !fits || seconds == 0 || seconds >= unitSeconds[unit] {
+				continue
+			}
+			a, okA := new(big.Rat).SetString(first.v)
+			b, okB := new(big.Rat).SetString(part)
+			if okA && okB && a.Sign() >= 0 && b.Sign() >= 0 {
+				out = append(out, p.durations(read[string]{u.at, scaled(a.Add(a, b).String(), 1, 1)}, u.v.op, c)...)
 			}
 		}
 	}

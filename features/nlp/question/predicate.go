@@ -218,7 +218,7 @@ func (p *parser) onNumbers(l read[link], t *Table) (out []read[condition]) {
 			case last.number == "" && (among(last.word, "old,age,older,younger") || c.Unit != "" && p.senses(one.skip(-1), "unit") != nil):
 				add(c, []read[test]{one}, 1)
 			case one.v.op != "=" && slices.Contains(amounts, c) && yearOf(last) == 0 && len(amounts) == 1:
-				add(c, []read[test]{{one.pay(2), one.v}}, likely)
+				out = append(out, read[condition]{one.pay(2).doubt(likely), condition{field: field{column: c}, test: one.v, unnamed: true}})
 			}
 		}
 	}
@@ -264,7 +264,7 @@ func (p *parser) onTimes(l read[link], r rows) (out []read[condition]) {
 			tests = p.yearTests
 		}
 		for _, test := range tests(a) {
-			out = append(out, read[condition]{test.at, condition{field: field{column: c}, test: test.v}})
+			out = append(out, read[condition]{test.at, condition{field: field{column: c}, test: test.v, unnamed: l.v.verb == ""}})
 		}
 	}
 	return out

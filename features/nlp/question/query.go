@@ -35,6 +35,8 @@ type condition struct {
 	related *rows // at the end of path
 	measure *measure
 	not     bool
+	// unnamed is set if no word says which column is meant: "in March", "over 100".
+	unnamed bool
 }
 
 // test is what a value is compared with.

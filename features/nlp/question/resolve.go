@@ -66,6 +66,7 @@ func (p *parser) resolve(s read[query]) *resolver {
 	r := &resolver{parser: p, q: s.v, state: s.at}
 	r.q.sets, r.limit, r.distinct = slices.Clone(r.q.sets), r.q.limit, r.q.distinct
 	r.sortByMeasure()
+	r.rankBeforeAggregate()
 	r.chooseBase()
 	if r.fault != "" {
 		return r
@@ -118,6 +119,21 @@ func (r *resolver) sortByMeasure() {
 		main.limit = everything
 	}
 	main.rank, r.q.order = &rank{measure: &m, desc: r.q.order[0].desc}, nil
+}
+
+// rankBeforeAggregate makes a rank of the order in "total price of the top 2 products by price", which chooses the rows to aggregate.
+func (r *resolver) rankBeforeAggregate() {
+	main := &r.q.sets[r.q.main]
+	if main.limit == "" || main.rank != nil || !r.q.aggregates() || len(r.q.groups) > 0 || len(r.q.order) != 1 {
+		return
+	}
+	s := r.q.order[0]
+	if s.term == nil || s.term.mention == nil || s.term.op != "" || s.byTime || slices.ContainsFunc(r.q.shown, func(t term) bool { return t.op == "" }) {
+		return
+	}
+	if f, ok := r.best(r.fields(r.state, s.term.mention, main.table, guess), s.term.mention); ok && f.v.path.toOne() && f.v.column.Kind != Text {
+		r.state, main.rank, r.q.order = f.at, &rank{field: f.v, desc: s.desc}, nil
+	}
 }
 
 // everything is the limit of a rank that only sorts.
@@ -321,6 +337,11 @@ func (r *resolver) impliedAggregate() {
 	}
 }
 
+// names reports whether an output tells a reader which row at the end of a path is meant.
+func (r *resolver) names(o output, way path) bool {
+	return o.op == "" && slices.Equal(o.path, way) && (o.column == nil || o.table(r.base).identifies(o.column))
+}
+
 // gather makes groups of what is shown beside aggregates, and shows the groups.
 func (r *resolver) gather() {
 	if !r.aggregates() {
@@ -330,7 +351,7 @@ func (r *resolver) gather() {
 	var missing []output
 	for _, g := range r.groups {
 		if !slices.ContainsFunc(r.shown, func(o output) bool {
-			return o.op == "" && (o.equal(g) || g.column == nil && slices.Equal(o.path, g.path))
+			return o.op == "" && (o.equal(g) || g.column == nil && r.names(o, g.path))
 		}) {
 			missing = append(missing, g)
 		}
@@ -343,7 +364,8 @@ func (r *resolver) gather() {
 		switch {
 		case ofGroup:
 		case len(o.path) == 0 && o.column == nil, !named && slices.ContainsFunc(r.shown, func(x output) bool { return x.op == "min" || x.op == "max" }),
-			!named && o.column != nil && o.column.Kind == Number && len(o.path) == 0 && !o.column.mentions("id,year,code"):
+			!named && o.column != nil && o.column.Kind == Number && !o.column.mentions("id,year,code") &&
+				(len(o.path) == 0 || !slices.ContainsFunc(r.shown, func(x output) bool { return r.names(x, o.path) })):
 			r.fail("(what is aggregated)")
 		case len(r.q.groups) > 0, !named && len(o.path) == 0 && (o.column.Kind != Text || r.base.identifies(o.column)):
 			r.doubt(guess)
@@ -374,11 +396,19 @@ func (r *resolver) rankAndSort() {
 		r.order = append(r.order, sortKey{r.sortedBy(s), s.desc})
 	}
 	if main.rank == nil && main.limit != "" {
+		// A LIMIT applies after aggregation, so it counts these rows only if each is a group, or if they are just the values of a column.
+		if r.aggregates() && !main.implied && !slices.ContainsFunc(r.groups, func(g output) bool { return len(g.path) == 0 && (g.column == nil || r.base.identifies(g.column)) }) {
+			r.fail(main.limit)
+		}
 		r.limit, main.limit = main.limit, ""
 	}
-	if r.limit != "" && len(r.order) == 0 {
+	if r.limit != "" && (len(r.order) == 0 || r.aggregates() && len(r.groups) == 0) {
 		r.fail(r.limit)
 	}
+}
+
+func (r *resolver) alphabetical() bool {
+	return slices.ContainsFunc(r.tokens, func(t token) bool { return among(t.word, "alphabetical,alphabetically,alphabetic") })
 }
 
 func (r *resolver) sortedBy(s sorting) (o output) {
@@ -390,7 +420,7 @@ func (r *resolver) sortedBy(s sorting) (o output) {
 			r.fail("(which date)")
 		}
 		r.doubt(trust)
-	case t == nil && len(aggregates) == 1 && !slices.ContainsFunc(r.tokens, func(t token) bool { return among(t.word, "alphabetical,alphabetically,alphabetic") }):
+	case t == nil && len(aggregates) == 1 && !r.alphabetical():
 		return aggregates[0]
 	case t == nil:
 		if o = r.shown[0]; o.column == nil {

@@ -25,6 +25,7 @@ type Column struct {
 	Unit string // singular, "" when no comment states it
 	// Comment is the catalog's.
 	Comment string
+	enum    bool
 	bare    string
 	words   []string // the stems of its name and of the names in its comment
 	said    []name
@@ -84,7 +85,7 @@ func Load(query Query) (*Schema, error) {
 		}
 		c := &Column{Name: r[6], Type: r[8], Kind: kindOf(r[8]), Comment: r[9], bare: r[7]}
 		if r[10] == "E" || r[10] == "S" { // an enum, or a domain of texts
-			c.Kind = Text
+			c.Kind, c.enum = Text, r[10] == "E"
 		}
 		t.Columns = append(t.Columns, c)
 		columns[r[0]+"."+r[5]] = c

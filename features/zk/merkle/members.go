@@ -140,6 +140,9 @@ func (s *Store) growShared(ctx context.Context, tree *Tree, t log.Topic, partiti
 		}
 		h.Next = from.First
 	}
+	if from.Records == 0 {
+		tree.head.Begins = from.First + 1
+	}
 	b, err := s.Log.Bounds(p)
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"syscall"
 	"time"
 
@@ -23,11 +22,11 @@ const (
 	growAloneEvery = 30 * time.Second
 )
 
-// BeforeRemoval hashes the records of a partition that has a tree, before the log removes those below an offset. An error means that they
+// BeforeRemoval hashes the records of a partition whose topic has a tree, before the log removes those below an offset. An error means that they
 // must be kept for now.
 func (s *Store) BeforeRemoval(ctx context.Context, p log.Partition, below int64) error {
 	t, exists := s.Log.TopicByID(p.Topic)
-	if !exists || !s.hasTree(p) {
+	if !exists || !s.hasTree(p.Topic) {
 		return nil
 	}
 	err := s.grown(ctx, t, p.Index, func(tree *Tree) error {
@@ -47,39 +46,30 @@ func (s *Store) BeforeRemoval(ctx context.Context, p log.Partition, below int64)
 	return err
 }
 
-func (s *Store) hasTree(p log.Partition) bool {
-	bases, _ := basesOf(s.Log.Properties(), p.Topic)
-	if _, ok := bases[p.Index]; ok || s.Shared {
-		return ok
+// hasTree reports whether some partition of a topic has a tree. All are then hashed, also those that are added later.
+func (s *Store) hasTree(topic log.TopicID) bool {
+	if bases, _ := basesOf(s.Log.Properties(), topic); len(bases) > 0 || s.Shared {
+		return len(bases) > 0
 	}
-	_, err := os.Stat(s.folder(p))
+	_, err := os.Stat(filepath.Join(s.Dir, topic.String()))
 	return !errors.Is(err, os.ErrNotExist)
 }
 
-// trees lists the partitions that have a tree, here or on another server of the log.
+// trees lists all partitions of the topics that have a tree, here or on another server of the log.
 func (s *Store) trees() (list []log.Partition) {
-	properties := s.Log.Properties()
-	for _, id := range treesOf(properties) {
-		bases, _ := basesOf(properties, id)
-		for index := range bases {
-			list = append(list, log.Partition{Topic: id, Index: index})
-		}
-	}
-	if s.Shared {
-		return list
-	}
-	topics, _ := os.ReadDir(s.Dir) // there is none before the first root
-	for _, topic := range topics {
-		id, err := hex.DecodeString(topic.Name())
-		if err != nil || len(id) != len(log.TopicID{}) {
-			continue
-		}
-		partitions, _ := os.ReadDir(filepath.Join(s.Dir, topic.Name()))
-		for _, partition := range partitions {
-			index, err := strconv.ParseInt(partition.Name(), 10, 32)
-			if p := (log.Partition{Topic: log.TopicID(id), Index: int32(index)}); err == nil && !slices.Contains(list, p) {
-				list = append(list, p)
+	ids := treesOf(s.Log.Properties())
+	if !s.Shared {
+		folders, _ := os.ReadDir(s.Dir) // there is none before the first root
+		for _, folder := range folders {
+			if id, err := hex.DecodeString(folder.Name()); err == nil && len(id) == len(log.TopicID{}) && !slices.Contains(ids, log.TopicID(id)) {
+				ids = append(ids, log.TopicID(id))
 			}
+		}
+	}
+	for _, id := range ids {
+		t, _ := s.Log.TopicByID(id) // a dropped topic has no partitions
+		for index := range t.Partitions {
+			list = append(list, log.Partition{Topic: id, Index: index})
 		}
 	}
 	return list
@@ -95,25 +85,45 @@ func (s *Store) Follow(ctx context.Context) {
 	}
 	grown := map[log.Partition]int64{} // the stable offset that a tree has reached, or has failed at
 	for ; ctx.Err() == nil; clock.Sleep(ctx, every) {
-		end := s.Log.End()
+		end, waits := s.Log.End(), false
 		for _, p := range s.trees() {
 			t, _ := s.Log.TopicByID(p.Topic)
 			b, err := s.Log.Bounds(p)
 			if reached, ok := grown[p]; err != nil || ok && reached == b.Stable {
 				continue
 			}
+			if s.External && !s.begun(ctx, p, b) {
+				continue
+			}
 			grown[p] = b.Stable
-			_ = s.grown(ctx, t, p.Index, func(tree *Tree) error {
+			err = s.grown(ctx, t, p.Index, func(tree *Tree) error {
 				if s.External && s.announce(ctx, tree, p) != nil {
 					delete(grown, p)
 				}
 				return nil
 			})
+			if errors.Is(err, log.ErrNotLeader) { // the leader has yet to begin this partition's tree
+				delete(grown, p)
+				waits = true
+			}
 		}
-		if s.Shared && ctx.Err() == nil {
+		if s.Shared && !waits && ctx.Err() == nil {
 			_ = s.Log.Pin(pinHolder, end) // the log has its own end
 		}
 	}
+}
+
+// begun reports whether it is settled where a partition's tree begins. The writer of a Kafka cluster settles it, and standby servers wait.
+func (s *Store) begun(ctx context.Context, p log.Partition, b log.Bounds) bool {
+	bases, _ := basesOf(s.Log.Properties(), p.Topic)
+	if _, known := bases[p.Index]; known {
+		return true
+	}
+	if _, err := os.Stat(s.folder(p)); err == nil {
+		return true
+	}
+	_, err := s.storeBase(ctx, p, base{First: b.Start})
+	return err == nil
 }
 
 // announce stores where a tree begins, so that the standby servers of a Kafka cluster build the same one.
@@ -127,6 +137,9 @@ func (s *Store) announce(ctx context.Context, tree *Tree, p log.Partition) error
 		if first, err = tree.run(0); err != nil {
 			return err
 		}
+	}
+	if begins := tree.head.Begins; begins > 0 {
+		first.Offset = min(first.Offset, begins-1)
 	}
 	_, err = s.storeBase(ctx, p, base{First: first.Offset})
 	return err

@@ -104,11 +104,25 @@ func (s *Store) with(ctx context.Context, t log.Topic, partition int32, f func(*
 		if out.Verifier, err = key.Verifier(origin); err != nil {
 			return err
 		}
-		if out.Checkpoint, err = Sign(origin, out.Root, key, extensions(t.Partitions, tree.head.Missed)...); err != nil {
+		missed, err := s.missed(tree, t)
+		if err != nil {
+			return err
+		}
+		if out.Checkpoint, err = Sign(origin, out.Root, key, extensions(t.Partitions, missed)...); err != nil {
 			return err
 		}
 		return f(tree, out)
 	})
+}
+
+// missed returns an upper bound of the partition's records that have no leaf.
+func (s *Store) missed(tree *Tree, t log.Topic) (int64, error) {
+	before, err := tree.beginning()
+	missed := before + tree.head.Missed
+	if _, compacts := t.Cleanup(); compacts && s.External { // a Kafka cluster does not report what it has compacted, so each gap counts
+		missed = max(missed, tree.last.Offset-tree.last.Index)
+	}
+	return missed, err
 }
 
 func (s *Store) folder(p log.Partition) string {
@@ -122,7 +136,7 @@ func (s *Store) growAlone(ctx context.Context, tree *Tree, p log.Partition) erro
 		return err
 	}
 	if b, ok := bases[p.Index]; ok && tree.head.Next < 0 {
-		tree.head.Next, tree.head.Missed = b.First, b.Records
+		tree.head.Next, tree.head.Begins = b.First, b.First+1
 	}
 	return tree.Grow(ctx, s.Log, p)
 }

@@ -44,6 +44,8 @@ type head struct {
 	Whole int64 `json:"whole,omitzero"`
 	// Missed is an upper bound of those records.
 	Missed int64 `json:"missed,omitzero"`
+	// Begins is one more than the offset below which the log had removed records when the tree was created; 0: unknown.
+	Begins int64 `json:"begins,omitzero"`
 	// Differs is one more than an offset at which the log was found to differ from the tree; 0: none.
 	Differs int64 `json:"differs,omitzero"`
 }
@@ -148,7 +150,7 @@ func (t *Tree) Grow(ctx context.Context, l log.Log, p log.Partition) error {
 	}
 	h, whole := &t.head, max(b.Start, b.Clean)
 	if h.Next < 0 {
-		h.Next, h.Whole = b.Start, whole
+		h.Next, h.Whole, h.Begins = b.Start, whole, whole+1
 	}
 	if h.Next < b.Start { // a restore moves the start over records that it has stored
 		if err := t.growGivenUp(ctx, l, p, b.Start); err != nil && err != errMissed {
@@ -162,6 +164,19 @@ func (t *Tree) Grow(ctx context.Context, l log.Log, p log.Partition) error {
 		return nil
 	}
 	return t.growWhile(ctx, l, p, nil)
+}
+
+// beginning returns an upper bound of the records that were removed before the tree was created. A tree that has not noted it counts every
+// offset before its first leaf.
+func (t *Tree) beginning() (int64, error) {
+	switch h := &t.head; {
+	case h.Begins > 0:
+		return h.Begins - 1, nil
+	case h.Records == 0:
+		return max(h.Next, h.Whole), nil
+	}
+	first, err := t.run(0)
+	return max(first.Offset, t.head.Whole), err
 }
 
 // growWhile hashes the new records. Unless valid is nil, it must succeed before what was read since the last head is kept.
