@@ -218,9 +218,10 @@ func TestAddedPartitionsAreCoveredInACluster(t *testing.T) {
 	if _, err := admin.UpdatePartitions(t.Context(), 2, "gifts"); err != nil {
 		t.Fatal(err)
 	}
-	topic, _ := leader.Log.Topic("gifts")
-	nodetest.Until(t, "the new partition's tree to begin", func() bool {
-		return bytes.Contains(leader.Log.Properties().Values["zk/tree/"+topic.ID.String()], []byte(`"1":`))
+	follower := cluster.Others(leader)[0].Connect(t)
+	nodetest.Until(t, "the new partition's tree to begin", func() bool { // a follower cannot begin one
+		got, _ := nodetest.TextErr(t.Context(), follower, "SELECT count(*) FROM log_root('gifts')")
+		return got == "2"
 	})
 	produce(t, kafka(t, cluster.Brokers()), "gifts", 1, "a", "b")
 	var offsets kadm.Offsets

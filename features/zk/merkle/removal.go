@@ -96,7 +96,7 @@ func (s *Store) Follow(ctx context.Context) {
 				continue
 			}
 			grown[p] = b.Stable
-			err = s.grown(ctx, t, p.Index, func(tree *Tree) error {
+			err = s.inTerm().grown(ctx, t, p.Index, func(tree *Tree) error {
 				if s.External && s.announce(ctx, tree, p) != nil {
 					delete(grown, p)
 				}
@@ -113,6 +113,18 @@ func (s *Store) Follow(ctx context.Context) {
 	}
 }
 
+// inTerm returns the store over the handle through which a leader writes, or else the store itself.
+func (s *Store) inTerm() *Store {
+	if replicated, ok := s.Log.(log.Replicated); ok {
+		if role, _ := replicated.Role(); role.Log != nil {
+			leading := *s
+			leading.Log = role.Log
+			return &leading
+		}
+	}
+	return s
+}
+
 // begun reports whether it is settled where a partition's tree begins. The writer of a Kafka cluster settles it, and standby servers wait.
 func (s *Store) begun(ctx context.Context, p log.Partition, b log.Bounds) bool {
 	bases, _ := basesOf(s.Log.Properties(), p.Topic)
@@ -122,7 +134,7 @@ func (s *Store) begun(ctx context.Context, p log.Partition, b log.Bounds) bool {
 	if _, err := os.Stat(s.folder(p)); err == nil {
 		return true
 	}
-	_, err := s.storeBase(ctx, p, base{First: b.Start})
+	_, err := s.inTerm().storeBase(ctx, p, base{First: b.Start})
 	return err == nil
 }
 
