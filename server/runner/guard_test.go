@@ -245,11 +245,11 @@ func TestLargeChangeInPieces(t *testing.T) {
 	}
 }
 
-// A tier outgrows the memory. Its rows stay readable, and a leaner query continues them.
+// A group of a tier outgrows the memory, and cannot move to disk. Its rows stay readable, and a leaner query continues them.
 func TestAStoppedTierResumes(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
 	c := latest(t, s)
-	const tier = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT at::date, count(*), count(DISTINCT %s) kinds FROM s GROUP BY 1"
+	const tier = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT at::date, count(*), length(mode() WITHIN GROUP (ORDER BY %s)) FROM s GROUP BY 1"
 	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, id int) WITH (append_only, retention = '1 ms')", fmt.Sprintf(tier, "id || repeat('x', 4000)"),
 		"CREATE MATERIALIZED VIEW copy AS TABLE tier", "INSERT INTO s VALUES ('2024-01-01', 1)", "TABLE tier")
 	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
@@ -258,7 +258,7 @@ func TestAStoppedTierResumes(t *testing.T) {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO s SELECT '2024-01-02', generate_series(%d, %[1]d + 499)", i*500), "TABLE tier")
 	}
 	answers(t, c, "SELECT state, (SELECT count FROM copy ORDER BY at LIMIT 1) FROM miracledb_views WHERE name = 'tier'", "stopped|1")
-	nodetest.Exec(t, c, fmt.Sprintf(tier, "id"), "INSERT INTO s VALUES ('2024-01-02', 1)")
-	answers(t, c, "TABLE copy ORDER BY 1", "2024-01-01|1|1\n2024-01-02|20001|20000")
+	nodetest.Exec(t, c, fmt.Sprintf(tier, "id::text"), "INSERT INTO s VALUES ('2024-01-02', 1)")
+	answers(t, c, "TABLE copy ORDER BY 1", "2024-01-01|1|4001\n2024-01-02|20001|1")
 	answers(t, c, "SELECT state, warning LIKE '%gap: the view had stopped%' FROM miracledb_views WHERE name = 'tier'", "live|t")
 }

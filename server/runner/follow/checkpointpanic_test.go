@@ -36,11 +36,11 @@ func TestPanicInCheckpointStopsOneView(t *testing.T) {
 		f.views = []*view{f.open(new(view), &catalog.Relation{ID: 1}), f.open(new(view), &catalog.Relation{ID: 2}), f.open(new(view), &catalog.Relation{ID: 3})}
 	}
 	open()
-	sum, err := writeSummed(o.FS, circuitName(1), f.views[0].save)
+	sum, err := f.views[0].save(circuitName(1))
 	if err != nil || o.FS.Link(circuitName(1), circuitName(2)) != nil {
 		t.Fatal(err)
 	}
-	if _, err := writeSummed(o.FS, "other", f.views[1].save); !f.stopsAtPanic(f.views[1], err) {
+	if _, err := f.views[1].save("other"); !f.stopsAtPanic(f.views[1], err) {
 		t.Errorf("writing gives %v", err)
 	}
 	open()
