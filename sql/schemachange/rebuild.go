@@ -2,6 +2,7 @@ package schemachange
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -39,10 +40,12 @@ func (s *Changer) Rebuild(ctx context.Context, rel *catalog.Relation, findings [
 			return err
 		}
 	}
+	delete(changed, rel.ID) // it comes last, when no foreign key refers to its old indexes
 	var records []*catalog.Record
-	for _, r := range changed {
-		records = append(records, &catalog.Record{ID: r.ID, Relation: r, Topic: s.topicOf(r)})
+	for _, id := range slices.Sorted(maps.Keys(changed)) {
+		records = append(records, &catalog.Record{ID: id, Relation: changed[id], Topic: s.topicOf(changed[id])})
 	}
+	records = append(records, &catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(next)})
 	return d.add(records...)
 }
 
