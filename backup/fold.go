@@ -13,7 +13,7 @@ import (
 type role int
 
 const (
-	ordinary role = iota
+	_ role = iota // an ordinary backup
 	// beginning is an ordinary backup at whose end a chain of segments begins.
 	beginning
 	// folding takes over the appends of the segments since the last such backup, and no earlier ones. So a prune frees them with it.

@@ -192,6 +192,8 @@ func restoreShard(t *testing.T, repo string, target backup.Target) string {
 func testWriterFailover(t *testing.T, c *nodetest.Sharded, produce func(*testing.T, int)) (added int) {
 	ctx, stop := context.WithCancel(t.Context())
 	var acknowledged []string
+	// A restore from before the first snapshot refuses a partition that begins with an aborted transaction.
+	nodetest.Exec(t, c.Connect(t), "INSERT INTO orders VALUES (-2); INSERT INTO events VALUES (0, 'sql')")
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer stop()
