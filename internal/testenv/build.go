@@ -3,6 +3,7 @@ package testenv
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,10 +37,16 @@ func Build(t testing.TB, root, pkg string) string {
 		t.Fatal(err)
 	}
 	bin := filepath.Join(dir, filepath.Base(pkg))
-	cmd := exec.Command("go", "build", "-o", bin, pkg) // leaves a file that is up to date alone
+	linked, next := bin+".linked", bin+".next"
+	cmd := exec.Command("go", "build", "-o", linked, pkg) // leaves a file that is up to date alone
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build %s: %v\n%s", pkg, err, tail(out, 4000))
+	}
+	// Other tests may be starting the program, so it is replaced at once and never written in place.
+	_ = os.Remove(next) // a rename between two names of one file leaves both
+	if err := errors.Join(os.Link(linked, next), os.Rename(next, bin)); err != nil {
+		t.Fatal(err)
 	}
 	return bin
 }
