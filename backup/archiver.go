@@ -134,7 +134,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 				continue
 			}
 			a.report(ctx, err)
-			sleep(ctx, pause)
+			clock.Sleep(ctx, pause)
 			pause = min(2*pause, longestRetry)
 			continue
 		}
@@ -152,13 +152,6 @@ func (a *Archiver) Run(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 func (a *Archiver) report(ctx context.Context, err error) {
@@ -420,7 +413,7 @@ func (a *Archiver) takeSnapshots(ctx context.Context, due <-chan struct{}) {
 		if err := a.Snapshot(ctx); err == nil {
 			pause = a.o.Every
 		} else {
-			sleep(ctx, pause)
+			clock.Sleep(ctx, pause)
 			pause = min(2*pause, longestRetry)
 		}
 	}
