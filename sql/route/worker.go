@@ -45,7 +45,7 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 	return w, nil
 }
 
-// work is a running task. It stands in the place of the Session and the Statement, which are on the coordinator.
+// work is a running task. It replaces the Session and the Statement, which are on the coordinator.
 type work struct {
 	ctx     context.Context
 	ectx    *expr.Ctx
