@@ -17,6 +17,9 @@ import org.apache.kafka.common.serialization.StringSerializer;
 // It handles no error: the client must find the leader by itself.
 public class Failover {
     public static void main(String[] args) throws Exception {
+        // The client library logs to standard output, for example when a commit of offsets meets the failover.
+        var result = System.out;
+        System.setOut(System.err);
         String topic = args[1];
         var ended = new AtomicBoolean();
         var input = new Thread(() -> {
@@ -57,7 +60,7 @@ public class Failover {
                     if (tries == 12) throw e;
                 }
             }
-            System.out.println(written + " " + read.size());
+            result.println(written + " " + read.size());
         }
     }
 }
