@@ -151,11 +151,7 @@ type aggregateOp struct {
 }
 
 func (c *compiler) aggregate(n *plan.Aggregate) (operator, error) {
-	reads := [][]expr.Expr{n.Groups}
-	for _, call := range n.Calls {
-		reads = append(reads, call.Args, call.Direct, sortExprs(call.OrderBy), []expr.Expr{call.Filter})
-	}
-	input, err := c.inputOf(n.Input, reads...)
+	input, err := c.compile(n.Input)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +173,11 @@ func (c *compiler) aggregate(n *plan.Aggregate) (operator, error) {
 			op.stateBytes += 8 * int64(a.Words())
 		}
 	}
-	return op, nil
+	return c.inRuns(n, input, func(in operator) operator {
+		each := *op
+		each.input = in
+		return &each
+	})
 }
 
 // grouping is the groups of one grouping set.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/physical"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -26,6 +27,9 @@ type Delegated struct {
 	// Repeated says that the leaf may be read many times in one run. Its rows are then fetched once and kept.
 	Repeated bool
 }
+
+// Replaced implements physical.Opaque.
+func (d *Delegated) Replaced() plan.Node { return d.Node }
 
 // Inputs hides the sub-plan.
 func (*Delegated) Inputs() []plan.Node { return nil }
@@ -49,7 +53,9 @@ func (op *delegatedOp) open(x *execution) (cursor, error) {
 	if !errors.Is(err, ErrDeclined) {
 		return c, err
 	}
-	fallback, err := op.compiler.compile(op.node.Fallback())
+	late := *op.compiler
+	late.plan = physical.Choose(op.node.Fallback(), late.env)
+	fallback, err := late.compile(late.plan.Root)
 	if err != nil {
 		return nil, err
 	}

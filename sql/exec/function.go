@@ -32,7 +32,6 @@ func (c *compiler) setCall(e expr.Expr) (*setCall, error) {
 	for i, a := range call.Args {
 		types[i] = a.Type()
 	}
-	c.generates = c.generates || call.Func.Series != nil
 	args, err := c.exprs(call.Args)
 	return &setCall{args: args, set: call.Func.BindSet(types, call.Typ), strict: call.Func.Strict, spread: call.VariadicArray,
 		series: call.Func.Series, columns: len(call.Func.SetColumns)}, err

@@ -50,8 +50,9 @@ func (s *HeapSource) lock(ctx context.Context, rel *catalog.Relation, key []byte
 func (s *HeapSource) Scan(ctx context.Context, q *ScanRequest) (Iterator, error) {
 	it := &heapIterator{source: s, ctx: ctx, q: *q, size: batchRows}
 	if q.Few {
-		it.size = 16
+		it.size = 1
 	}
+	it.covered = q.Index != nil && q.Lock == plan.NoLock && rows.Covers(q.Relation, q.Index, q.Columns)
 	lower, upper := q.keyBounds()
 	if q.Index != nil {
 		it.it = s.Reader.IndexScan(q.Index.ID, lower, upper, q.Reverse)
@@ -102,6 +103,8 @@ type heapIterator struct {
 	it     *heap.Iterator
 	size   int
 	out    []row.Row
+	// covered says that the index entries have all wanted columns.
+	covered bool
 }
 
 func (h *heapIterator) Next() ([]row.Row, error) {
@@ -115,7 +118,7 @@ func (h *heapIterator) Next() ([]row.Row, error) {
 			h.out = append(h.out, r)
 		}
 	}
-	h.size = batchRows
+	h.size = min(2*h.size, batchRows)
 	return h.out, h.it.Err()
 }
 
@@ -124,6 +127,10 @@ func (h *heapIterator) current() (row.Row, int64, error) {
 	rel := h.q.Relation
 	value := h.it.Value()
 	key := h.it.Key()
+	if h.covered {
+		r, err := rows.DecodeCovered(rel, h.q.Index, key, value, h.q.Columns)
+		return r, 1, err
+	}
 	if h.q.Index != nil {
 		key = value
 	}

@@ -17,8 +17,8 @@ type joinOp struct {
 	unhashed              []unhashed
 	lateral               bool
 	leftWidth, rightWidth int
-	// lookup, when not nil, reads the right side's rows of one left row by key: for few left rows over a large table.
-	lookup *lookupPlan
+	// ordered says that the left rows must keep their order: the join fails with errNoRoom instead of spilling.
+	ordered bool
 	// level is how often the two sides were partitioned on disk.
 	level int
 }
@@ -43,11 +43,19 @@ func (u *unhashed) holds(ectx *expr.Ctx, l, r row.Row) (bool, error) {
 }
 
 func (c *compiler) join(n *plan.Join) (operator, error) {
-	op := &joinOp{kind: n.Kind, lateral: n.Lateral, leftWidth: len(n.Left.Columns()), rightWidth: len(n.Right.Columns())}
-	var err error
-	if op.left, err = c.compile(n.Left); err != nil {
+	left, err := c.compile(n.Left)
+	if err != nil {
 		return nil, err
 	}
+	if a := c.step(n).Adaptive; a != nil {
+		return c.adaptive(left, a)
+	}
+	return c.joinTo(left, n)
+}
+
+// joinTo compiles a join whose left side is compiled.
+func (c *compiler) joinTo(left operator, n *plan.Join) (op *joinOp, err error) {
+	op = &joinOp{kind: n.Kind, left: left, lateral: n.Lateral, leftWidth: len(n.Left.Columns()), rightWidth: len(n.Right.Columns())}
 	if op.right, err = c.compile(n.Right); err != nil {
 		return nil, err
 	}
@@ -75,59 +83,8 @@ func (c *compiler) join(n *plan.Join) (operator, error) {
 	if op.rightKeys, err = c.exprs(rightKeys); err != nil {
 		return nil, err
 	}
-	if op.cond, err = c.predicate(n.Cond); err != nil {
-		return nil, err
-	}
-	if n.Kind != plan.Right && n.Kind != plan.Full && !n.Lateral {
-		op.lookup, err = c.lookupPlan(n, leftKeys, rightKeys)
-	}
-	if right, ok := op.right.(*scanOp); ok && op.lookup != nil {
-		right.read.Lookup = !right.read.Few
-		right.read.Few = true // as few as the left side's rows
-	}
+	op.cond, err = c.predicate(n.Cond)
 	return op, err
-}
-
-// lookupRows is the number of left rows up to which a join reads the right table by key instead of whole.
-const lookupRows = 256
-
-// lookupPlan reads the right side, a scan of a table whose primary key is among the join's keys, row by row.
-type lookupPlan struct {
-	scan *plan.Scan
-	// key gives for each primary key column the index of the join key that is it.
-	key  []int
-	cond expr.Predicate
-}
-
-func (c *compiler) lookupPlan(n *plan.Join, leftKeys, rightKeys []expr.Expr) (*lookupPlan, error) {
-	node := n.Right
-	if d, ok := node.(*Delegated); ok {
-		node = d.Node
-	}
-	var cond expr.Expr
-	if f, ok := node.(*plan.Filter); ok {
-		node, cond = f.Input, f.Cond
-	}
-	s, ok := node.(*plan.Scan)
-	if !ok || !bounded(s.Relation) || cond != nil && hasSubquery(cond) {
-		return nil, nil
-	}
-	p := &lookupPlan{scan: s}
-	for _, column := range s.Relation.Key {
-		at := -1
-		for i, e := range rightKeys {
-			if k, ok := keyColumn(e); ok && k == column && comparable(s.Relation.Columns[column].Type, leftKeys[i].Type()) {
-				at = i
-			}
-		}
-		if at < 0 {
-			return nil, nil
-		}
-		p.key = append(p.key, at)
-	}
-	var err error
-	p.cond, err = c.predicate(cond)
-	return p, err
 }
 
 func (op *joinOp) open(x *execution) (cursor, error) {
@@ -135,14 +92,15 @@ func (op *joinOp) open(x *execution) (cursor, error) {
 	if err != nil {
 		return nil, err
 	}
+	return op.over(x, left)
+}
+
+// over starts the join of some left rows.
+func (op *joinOp) over(x *execution, left cursor) (cursor, error) {
 	c := &joinCursor{op: op, x: x, left: left, mem: reservation{s: x.shared}}
 	if op.lateral {
+		c.inner = x.nested(nil)
 		return c, nil
-	}
-	if op.lookup != nil {
-		if done, err := c.byLookup(); err != nil || done {
-			return c, err
-		}
 	}
 	right, err := op.right.open(x)
 	if err != nil {
@@ -150,7 +108,11 @@ func (op *joinOp) open(x *execution) (cursor, error) {
 		return nil, err
 	}
 	rows, ended, err := readWhileRoom(right, &c.mem, op.entryBytes())
-	if !ended {
+	if !ended && op.ordered {
+		right.close()
+		c.close()
+		return nil, errNoRoom
+	} else if !ended {
 		right = &prefixed{rows: rows, cursor: right}
 		if len(op.rightKeys) > 0 && op.level < joinLevels {
 			return op.partitioned(x, c.left, right, &c.mem)
@@ -178,14 +140,12 @@ type joinCursor struct {
 	left cursor
 	mem  reservation
 
-	// ahead are left rows that were read before the join's way was chosen.
-	ahead []row.Row
+	// inner is where a lateral right side runs.
+	inner *execution
 	// lefts are those of the left side's last batch that are still to be joined: each may find many.
 	lefts []row.Row
 	// paused is the lateral right side of lefts[0], after it has filled a batch.
 	paused cursor
-	// lookup says that right rows are read by key.
-	lookup bool
 
 	rows    []row.Row // the right side
 	table   *table
@@ -197,26 +157,6 @@ type joinCursor struct {
 
 	tail bool // the left side is done, unmatched right rows are being sent
 	at   int
-}
-
-// byLookup reads a first part of the left side; when that is all of it, the right side is read by key.
-func (c *joinCursor) byLookup() (bool, error) {
-	for len(c.ahead) <= lookupRows {
-		rows, err := c.left.next()
-		if err != nil {
-			return false, err
-		}
-		if len(rows) == 0 {
-			c.left.close()
-			c.left = &listCursor{rows: c.ahead}
-			c.ahead, c.lookup = nil, true
-			return true, nil
-		}
-		c.ahead = append(c.ahead, rows...)
-	}
-	c.left = &prefixed{rows: c.ahead, cursor: c.left}
-	c.ahead = nil
-	return false, nil
 }
 
 // prefixed yields rows that were read ahead, then the rest.
@@ -384,10 +324,7 @@ func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
 
 // candidates tries the right rows that may join with l.
 func (c *joinCursor) candidates(l row.Row, try func(r row.Row, index int) (bool, error)) error {
-	switch {
-	case c.lookup:
-		return c.lookupRow(l, try)
-	case c.table == nil:
+	if c.table == nil {
 		for i, r := range c.rows {
 			if i&0xFFF == 0xFFF {
 				if err := c.x.check(); err != nil {
@@ -433,7 +370,8 @@ func (c *joinCursor) leftKey(l row.Row) (row.Row, error) {
 func (c *joinCursor) lateralRows(l row.Row, try func(r row.Row, index int) (bool, error), full func() bool) (err error) {
 	right := c.paused
 	if c.paused = nil; right == nil {
-		if right, err = c.op.right.open(c.x.nested(l)); err != nil {
+		c.inner.ectx.Outer[len(c.inner.ectx.Outer)-1] = l
+		if right, err = c.op.right.open(c.inner); err != nil {
 			return err
 		}
 	}
@@ -450,41 +388,6 @@ func (c *joinCursor) lateralRows(l row.Row, try func(r row.Row, index int) (bool
 	}
 	c.paused = right
 	return nil
-}
-
-// lookupRow reads the right row of a left row by primary key, then checks all join keys.
-func (c *joinCursor) lookupRow(l row.Row, try func(r row.Row, index int) (bool, error)) error {
-	p := c.op.lookup
-	key, err := c.leftKey(l)
-	if err != nil || key == nil {
-		return err
-	}
-	primary := make([]row.Value, len(p.key))
-	for i, at := range p.key {
-		primary[i] = key[at]
-	}
-	r, found, err := c.x.src.Get(c.x.ctx, p.scan.Relation, primary, nil, p.scan.Lock)
-	if err != nil || !found {
-		return err
-	}
-	if p.cond != nil {
-		if ok, err := p.cond(c.x.ectx, r); err != nil || !ok {
-			return err
-		}
-	}
-	if len(key) > len(primary) {
-		right, err := evalRow(c.x.ectx, c.op.rightKeys, r)
-		if err != nil {
-			return err
-		}
-		for i := range key {
-			if right[i].IsNull() || row.CompareTyped(c.op.keyTypes[i], key[i], right[i]) != 0 {
-				return nil
-			}
-		}
-	}
-	_, err = try(r, 0)
-	return err
 }
 
 func (c *joinCursor) close() {

@@ -39,7 +39,7 @@ func (op *joinOp) partitioned(x *execution, left, right cursor, mem *reservation
 			return nil, nil
 		}
 		part := *op
-		part.left, part.right, part.lookup, part.level = &lefts.runs[at], &rights.runs[at], nil, op.level+1
+		part.left, part.right, part.level = &lefts.runs[at], &rights.runs[at], op.level+1
 		at++
 		return part.open(x)
 	}}, nil

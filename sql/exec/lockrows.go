@@ -36,34 +36,31 @@ func (c *compiler) lockRows(n *plan.LockRows) (operator, error) {
 
 // lockedPoint gives a query that locks one row, found by its key, in the form of a point read: nothing else can be locked by locking
 // before reading.
-func lockedPoint(n plan.Node) plan.Node {
+func lockedPoint(n plan.Node) (plan.Node, plan.LockStrength) {
 	top, ok := n.(*plan.Project)
 	if !ok {
-		return n
+		return n, plan.NoLock
 	}
 	locks, ok := top.Input.(*plan.LockRows)
 	if !ok || len(locks.Leaves) != 1 || locks.Leaves[0].Wait != plan.Wait {
-		return n
+		return n, plan.NoLock
 	}
 	list, ok := locks.Input.(*plan.Project)
 	if !ok {
-		return n
+		return n, plan.NoLock
 	}
 	filter, ok := list.Input.(*plan.Filter)
 	if !ok {
-		return n
+		return n, plan.NoLock
 	}
-	scan, ok := filter.Input.(*plan.Scan)
-	if !ok || columnsOnly(top.Exprs) == nil {
-		return n
+	if _, ok := filter.Input.(*plan.Scan); !ok || columnsOnly(top.Exprs) == nil {
+		return n, plan.NoLock
 	}
-	locked := *scan
-	locked.Lock = locks.Leaves[0].Lock
-	out := &plan.Project{Output: top.Output, Input: &plan.Filter{Input: &locked, Cond: filter.Cond}}
+	out := &plan.Project{Output: top.Output, Input: filter}
 	for _, i := range columnsOnly(top.Exprs) {
 		out.Exprs = append(out.Exprs, list.Exprs[i])
 	}
-	return out
+	return out, locks.Leaves[0].Lock
 }
 
 func (op *lockRowsOp) open(x *execution) (cursor, error) {

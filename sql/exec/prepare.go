@@ -1,13 +1,12 @@
 package exec
 
 import (
-	"slices"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/physical"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -17,38 +16,11 @@ type Prepared struct {
 	point    *pointPlan
 	subplans map[expr.Subplan]*subplan
 	columns  []plan.Column
-	reads    []*Read
-	traits
+	plan     *physical.Plan
 }
 
-// traits are what compiling finds out about a plan, subqueries included.
-type traits struct{ locksRows, generates bool }
-
-// Read is one place where a plan reads a relation. Few says that it looks at few rows whatever the relation's size: by key,
-// by equality on an index, or the first rows in a key's order.
-type Read struct {
-	Scan *plan.Scan
-	Few  bool
-	// Index names the index or key by which it finds rows, "": it reads all.
-	Index string
-	// Lookup says that a join reads it by key when the other side has few rows, and whole otherwise.
-	Lookup bool
-	// Seek says that it takes the first rows from a place in the index, once for each surrounding row.
-	Seek bool
-	// List says that it makes one request for each value of a list.
-	List bool
-}
-
-// Reads are the places where the plan, subqueries included, reads relations.
-func (p *Prepared) Reads() []*Read { return p.reads }
-
-// Locks reports whether the plan locks rows.
-func (p *Prepared) Locks() bool {
-	return p.locksRows || slices.ContainsFunc(p.reads, func(r *Read) bool { return r.Scan.Lock != plan.NoLock })
-}
-
-// Generates reports whether the plan has a series or a recursion, which may give any number of rows without reading one.
-func (p *Prepared) Generates() bool { return p.generates }
+// Plan is what the planner has decided.
+func (p *Prepared) Plan() *physical.Plan { return p.plan }
 
 // Columns are the columns of the result.
 func (p *Prepared) Columns() []plan.Column { return p.columns }
@@ -71,22 +43,22 @@ type subplanRows struct {
 // compiler compiles one statement.
 type compiler struct {
 	subplans map[expr.Subplan]*subplan
-	reads    []*Read
-	traits
+	env      physical.Environment
+	plan     *physical.Plan
 }
 
-// Prepare compiles a plan. Errors: 0A000 for what the row executor cannot run.
-func Prepare(node plan.Node) (*Prepared, error) {
-	c := &compiler{subplans: map[expr.Subplan]*subplan{}}
-	p := &Prepared{subplans: c.subplans, columns: node.Columns()}
-	var err error
-	if p.point, err = c.pointPlan(lockedPoint(node)); err != nil {
-		return nil, err
+func (c *compiler) step(n plan.Node) physical.Step { return c.plan.Step(n) }
+
+// Prepare plans and compiles a query without statistics. Errors: 0A000 for what the row executor cannot run.
+func Prepare(node plan.Node) (*Prepared, error) { return PrepareIn(node, nil) }
+
+// PrepareIn is Prepare with statistics. The result may run only where its Plan holds.
+func PrepareIn(node plan.Node, env physical.Environment) (_ *Prepared, err error) {
+	c := &compiler{subplans: map[expr.Subplan]*subplan{}, env: env, plan: physical.Choose(node, env)}
+	p := &Prepared{subplans: c.subplans, columns: node.Columns(), plan: c.plan}
+	if p.point, err = c.pointPlan(c.plan.Root); err == nil && p.point == nil {
+		p.root, err = c.compile(c.plan.Root)
 	}
-	if p.point == nil {
-		p.root, err = c.compile(node)
-	}
-	p.reads, p.traits = c.reads, c.traits
 	return p, err
 }
 
@@ -94,7 +66,7 @@ func Prepare(node plan.Node) (*Prepared, error) {
 func (c *compiler) compile(node plan.Node) (operator, error) {
 	switch n := node.(type) {
 	case *plan.Scan:
-		return c.scan(n, nil, nil)
+		return c.scan(n, nil)
 	case *plan.Values:
 		return c.values(n)
 	case *plan.Function:
@@ -114,7 +86,7 @@ func (c *compiler) compile(node plan.Node) (operator, error) {
 	case *plan.Window:
 		return c.window(n)
 	case *plan.Sort:
-		return c.sort(n)
+		return c.sort(n, nil)
 	case *plan.Limit:
 		return c.limit(n)
 	case *plan.Distinct:
@@ -124,7 +96,6 @@ func (c *compiler) compile(node plan.Node) (operator, error) {
 	case *plan.With:
 		return c.with(n)
 	case *plan.LockRows:
-		c.locksRows = true
 		return c.lockRows(n)
 	case *plan.Secured:
 		return c.compile(n.Input)
@@ -181,9 +152,6 @@ func (c *compiler) subqueries(e expr.Expr) error {
 		if _, ok := c.subplans[s.Plan]; ok {
 			return nil
 		}
-		if s.Kind == expr.Exists {
-			node = withoutOrder(node)
-		}
 		op, err := c.compile(node)
 		if err != nil {
 			return err
@@ -191,14 +159,6 @@ func (c *compiler) subqueries(e expr.Expr) error {
 		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !recursing(node), hashable: hashableIn(s)}
 		return nil
 	})
-}
-
-// withoutOrder drops a sort that EXISTS does not see.
-func withoutOrder(n plan.Node) plan.Node {
-	if s, ok := n.(*plan.Sort); ok {
-		return s.Input
-	}
-	return n
 }
 
 // walk visits e and what is below it, without going into the plans of subqueries.

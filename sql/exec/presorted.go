@@ -5,28 +5,24 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// presortedOp sorts an input that is in the order of the first keys already. It reads one run of equal first keys at a time.
+// presortedOp runs a sort or a grouping over an input that is in the order of its first keys already, for one run of equal keys at a time.
 type presortedOp struct {
-	input       operator
-	first, keys *sortKeys
+	input operator
+	first *sortKeys
+	over  func(run operator) operator
+	// sorts says that a run of one row is its own result.
+	sorts bool
 }
 
-// presorted compiles a sort whose first keys an index provides; nil when none does.
-func (c *compiler) presorted(n *plan.Sort) (operator, error) {
-	for length := len(n.Keys); length > 0; length-- {
-		input, err := c.orderedScan(n.Input, n.Keys[:length], true)
-		if err != nil || input != nil && length == len(n.Keys) {
-			return input, err
-		}
-		if input != nil {
-			op := &presortedOp{input: input}
-			if op.first, err = c.sortKeys(n.Keys[:length]); err == nil {
-				op.keys, err = c.sortKeys(n.Keys)
-			}
-			return op, err
-		}
+// inRuns returns the operator that over makes, over all of an input or over each of its runs, as the plan says.
+func (c *compiler) inRuns(n plan.Node, input operator, over func(operator) operator) (operator, error) {
+	runs := c.step(n).Runs
+	if runs == nil {
+		return over(input), nil
 	}
-	return nil, nil
+	first, err := c.sortKeys(runs)
+	_, sorts := n.(*plan.Sort)
+	return &presortedOp{input, first, over, sorts}, err
 }
 
 func (op *presortedOp) open(x *execution) (cursor, error) {
@@ -52,10 +48,11 @@ func (c *presortedCursor) next() (rows []row.Row, err error) {
 			c.sorted.close()
 		}
 		c.sorted, c.runs.key = nil, nil
-		if rows, err = c.runs.next(); err != nil || len(rows) == 0 || len(rows) == 1 && len(c.runs.rest) > 0 {
-			return rows, err // a run of one row needs no sort
+		if rows, err = c.runs.next(); err != nil || len(rows) == 0 || c.op.sorts && len(rows) == 1 && len(c.runs.rest) > 0 {
+			return rows, err
 		}
-		if c.sorted, err = (&sortOp{opened{&prefixed{rows: rows, cursor: &c.runs}}, c.op.keys}).open(c.runs.x); err != nil {
+		if c.sorted, err = c.op.over(opened{&prefixed{rows: rows, cursor: &c.runs}}).open(c.runs.x); err != nil {
+			c.sorted = nil
 			return nil, err
 		}
 	}

@@ -168,7 +168,9 @@ type shared struct {
 	ticks  uint
 	// scanned counts the rows that were read from the source, recursed the work of deep rounds of recursions.
 	scanned, recursed int
-	finite            bool
+	// read is scanned with the rows that were read by key.
+	read   int
+	finite bool
 	// argument is where an aggregate of one argument gets it.
 	argument [1]row.Value
 }

@@ -3,199 +3,133 @@ package exec
 import (
 	"context"
 	"io"
-	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/physical"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
-// scanOp reads a relation within bounds and keeps the rows that pass cond.
+// scanOp reads the ranges of a path, and keeps the rows that pass their conditions.
 type scanOp struct {
-	node             *plan.Scan
-	index            *catalog.Index
-	equal            []expr.Evaluator
-	in               expr.Evaluator
-	low, high        expr.Evaluator
-	lowEx, highEx    bool
-	cond             expr.Predicate
-	columns          []int
-	ordered, reverse bool
-	few              bool
-	read             *Read
+	path   *physical.Path
+	ranges []*rangeOp
 }
 
-// scan compiles a scan with the condition above it. needed are the columns read above; nil: all.
-func (c *compiler) scan(n *plan.Scan, cond expr.Expr, needed []int) (*scanOp, error) {
-	op, _, err := c.scanBy(n, cond, chooseAccess(n.Relation, cond))
-	if err == nil && n.Lock == plan.NoLock {
-		op.columns = needed
+// scan compiles a scan with the condition above it, which may be nil.
+func (c *compiler) scan(n *plan.Scan, cond expr.Expr) (operator, error) {
+	op := &scanOp{path: c.step(n).Path}
+	if op.path == nil { // in an expression that the planner has not entered
+		op.path = &physical.Path{Of: n, Ranges: []*physical.Range{{Rest: cond}}}
 	}
-	return op, err
-}
-
-func (c *compiler) scanBy(n *plan.Scan, cond expr.Expr, a *access) (*scanOp, *access, error) {
-	op := &scanOp{node: n, read: &Read{Scan: n}}
-	c.reads = append(c.reads, op.read)
-	rest := cond
-	var err error
-	if a != nil {
-		op.read.Few = len(a.equal) > 0 || a.in != nil
-		op.read.List = a.in != nil
-		rest = a.rest
-		op.index, op.read.Index = a.index, a.name(n.Relation)
-		if op.equal, err = c.exprs(a.equal); err != nil {
-			return nil, nil, err
+	for _, r := range op.path.Ranges {
+		compiled, err := c.scanRange(r)
+		if err != nil {
+			return nil, err
 		}
-		if a.in != nil {
-			if op.in, err = c.expr(a.in); err != nil {
-				return nil, nil, err
-			}
-		}
-		if a.low != nil {
-			op.lowEx = a.low.exclusive
-			if op.low, err = c.expr(a.low.e); err != nil {
-				return nil, nil, err
-			}
-		}
-		if a.high != nil {
-			op.highEx = a.high.exclusive
-			if op.high, err = c.expr(a.high.e); err != nil {
-				return nil, nil, err
-			}
-		}
+		op.ranges = append(op.ranges, compiled)
 	}
-	op.cond, err = c.predicate(rest)
-	return op, a, err
+	if op.path.Skip {
+		return skipScanOf(op.path), nil
+	}
+	return op, nil
 }
 
 func (op *scanOp) open(x *execution) (cursor, error) {
-	base := ScanRequest{Relation: op.node.Relation, Index: op.index, Ordered: op.ordered, Reverse: op.reverse,
-		Columns: op.columns, Few: op.few, Lock: op.node.Lock, Wait: op.node.Wait}
-	c := &scanCursor{op: op, x: x}
-	for _, e := range op.equal {
-		v, err := e(x.ectx, nil)
-		if err != nil || v.IsNull() { // nothing equals NULL
-			return c, err
-		}
-		base.Equal = append(base.Equal, v)
-	}
-	bound := func(e expr.Evaluator, exclusive bool) (b *Bound, null bool, err error) {
-		if e == nil {
-			return nil, false, nil
-		}
-		v, err := e(x.ectx, nil)
-		return &Bound{v, exclusive}, v.IsNull(), err
-	}
-	var null bool
-	var err error
-	if base.Low, null, err = bound(op.low, op.lowEx); err != nil || null {
-		return c, err
-	}
-	if base.High, null, err = bound(op.high, op.highEx); err != nil || null {
-		return c, err
-	}
-	if op.in == nil {
-		c.requests = []ScanRequest{base}
-		return c, nil
-	}
-	list, err := op.in(x.ectx, nil)
-	if err != nil {
-		return nil, err
-	}
-	key := base.Key()
-	t := op.node.Relation.TypeOf(key[len(base.Equal)])
-	values := slices.Clone(flatList(list))
-	slices.SortFunc(values, func(a, b row.Value) int { return row.CompareTyped(t, a, b) })
-	for i, v := range values {
-		if v.IsNull() || i > 0 && row.CompareTyped(t, v, values[i-1]) == 0 {
-			continue
-		}
-		r := base
-		r.Equal = append(base.Equal[:len(base.Equal):len(base.Equal)], v)
-		r.Few = true
-		c.requests = append(c.requests, r)
+	s := op.path.Of
+	c := &scanCursor{x: x, ranges: op.ranges, base: ScanRequest{Relation: s.Relation, Columns: op.path.Columns, Few: op.path.Few, Lock: s.Lock, Wait: s.Wait}}
+	if op.path.Overlap {
+		c.seen = map[string]struct{}{}
 	}
 	return c, nil
 }
 
-func flatList(v row.Value) []row.Value {
-	var out []row.Value
-	for _, e := range v.List() {
-		if e.Kind() == row.KindList {
-			out = append(out, flatList(e)...)
-		} else {
-			out = append(out, e)
-		}
-	}
-	return out
-}
-
 type scanCursor struct {
-	op       *scanOp
-	x        *execution
-	requests []ScanRequest
-	it       Iterator
-	out      []row.Row
+	x    *execution
+	base ScanRequest
+	// ranges are those that have not begun, and passes is the current one.
+	ranges []*rangeOp
+	passes passes
+	it     Iterator
+	out    []row.Row
+	// seen, if not nil, has the keys of the rows that were returned.
+	seen map[string]struct{}
 }
 
-func (c *scanCursor) next() ([]row.Row, error) {
+func (c *scanCursor) next() (rows []row.Row, err error) {
 	for {
 		if c.it == nil {
-			if len(c.requests) == 0 {
-				return nil, nil
-			}
-			if err := c.start(); err != nil {
+			var more bool
+			if rows, more, err = c.start(); !more {
 				return nil, err
 			}
-			if len(c.out) > 0 {
-				return c.out, nil
-			}
-			continue
+		} else if rows, err = c.it.Next(); err == nil && len(rows) == 0 {
+			c.it.Close()
+			c.it = nil
+		} else {
+			c.x.scanned += len(rows)
 		}
-		rows, err := c.it.Next()
+		if err == nil {
+			err = c.x.check()
+		}
 		if err != nil {
 			return nil, err
 		}
-		if err := c.x.check(); err != nil {
-			return nil, err
-		}
-		if c.x.scanned += len(rows); len(rows) == 0 {
-			c.close()
-			continue
-		}
+		c.x.read += len(rows)
 		if rows, err = c.keep(rows); err != nil || len(rows) > 0 {
 			return rows, err
 		}
 	}
 }
 
-// start begins the next request; one for a whole primary key is answered at once, in c.out.
-func (c *scanCursor) start() error {
-	r := c.requests[0]
-	c.requests = c.requests[1:]
-	c.out = c.out[:0]
-	if r.Index == nil && len(r.Equal) > 0 && len(r.Equal) == len(r.Relation.Key) {
-		found, ok, err := c.x.src.Get(c.x.ctx, r.Relation, r.Equal, r.Columns, r.Lock)
-		if err != nil || !ok {
-			return err
+// start begins the next request, if there is one. That for a whole primary key is answered at once.
+func (c *scanCursor) start() (rows []row.Row, more bool, err error) {
+	q, ok, err := c.passes.next()
+	for ; !ok && err == nil && len(c.ranges) > 0; c.ranges = c.ranges[1:] {
+		if err = c.passes.start(c.x, c.ranges[0], c.base); err == nil {
+			q, ok, err = c.passes.next()
 		}
-		c.out, err = c.keep([]row.Row{found})
-		return err
 	}
-	var err error
-	c.it, err = c.x.src.Scan(c.x.ctx, &r)
-	return err
+	if !ok || err != nil {
+		return nil, false, err
+	}
+	if q.Index != nil || len(q.Equal) == 0 || len(q.Equal) < len(q.Relation.Key) || anyNull(q.Equal) {
+		request := q
+		c.it, err = c.x.src.Scan(c.x.ctx, &request)
+		return nil, err == nil, err
+	}
+	r, found, err := c.x.src.Get(c.x.ctx, q.Relation, q.Equal, q.Columns, q.Lock)
+	if found {
+		rows = append(c.out[:0], r)
+		c.out = rows
+	}
+	return rows, err == nil, err
 }
 
-func (c *scanCursor) keep(rows []row.Row) ([]row.Row, error) {
-	if c.op.cond == nil {
-		return rows, nil
+func (c *scanCursor) keep(in []row.Row) (_ []row.Row, err error) {
+	cond := c.passes.op.cond
+	if cond == nil && c.seen == nil {
+		return in, nil
 	}
+	var key []byte
 	c.out = c.out[:0]
-	for _, r := range rows {
-		ok, err := c.op.cond(c.x.ectx, r)
+	for _, r := range in {
+		if c.seen != nil {
+			key = rows.Key(key[:0], c.base.Relation, r)
+			if _, again := c.seen[string(key)]; again {
+				continue
+			}
+		}
+		ok := true
+		if cond != nil {
+			ok, err = cond(c.x.ectx, r)
+		}
+		if ok && err == nil && c.seen != nil && len(c.ranges) > 0 {
+			c.seen[string(key)] = struct{}{}
+			err = c.passes.mem.hold(int64(len(key)) + 48)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -210,6 +144,9 @@ func (c *scanCursor) close() {
 	if c.it != nil {
 		c.it.Close()
 		c.it = nil
+	}
+	if c.passes.mem.n > 0 {
+		c.passes.mem.release()
 	}
 }
 
@@ -228,6 +165,7 @@ type pointPlan struct {
 
 // pointPlan compiles node as a point read; nil when it is none.
 func (c *compiler) pointPlan(node plan.Node) (*pointPlan, error) {
+	node, lock := lockedPoint(node)
 	project, _ := node.(*plan.Project)
 	if project != nil {
 		node = project.Input
@@ -240,46 +178,25 @@ func (c *compiler) pointPlan(node plan.Node) (*pointPlan, error) {
 	if !ok {
 		return nil, nil
 	}
-	a := chooseAccess(scan.Relation, filter.Cond)
-	if a == nil || a.index != nil || len(a.equal) != len(scan.Relation.Key) {
+	path := c.step(scan).Path
+	if !path.Point() || expr.HasSubquery(filter.Cond) || project != nil && plan.HasSubquery(project) {
 		return nil, nil
 	}
-	exprs := append([]expr.Expr{a.rest}, a.equal...)
-	if project != nil {
-		exprs = append(exprs, project.Exprs...)
-	}
-	for _, e := range exprs {
-		if hasSubquery(e) {
-			return nil, nil
-		}
-	}
-	p := &pointPlan{rel: scan.Relation, lock: scan.Lock}
-	c.reads = append(c.reads, &Read{Scan: scan, Few: true, Index: a.name(scan.Relation)})
-	var err error
-	if p.key, err = c.exprs(a.equal); err != nil {
+	p := &pointPlan{rel: scan.Relation, lock: max(lock, scan.Lock)}
+	r, err := c.scanRange(path.Ranges[0])
+	if err != nil {
 		return nil, err
 	}
-	if p.cond, err = c.predicate(a.rest); err != nil || project == nil {
-		return p, err
+	if p.key, p.cond = r.equal, r.cond; project == nil {
+		return p, nil
 	}
-	if scan.Lock == plan.NoLock {
-		p.want = neededColumns(project.Exprs, []expr.Expr{a.rest})
+	if p.lock == plan.NoLock {
+		p.want = path.Columns
 	}
 	if p.columns = columnsOnly(project.Exprs); p.columns == nil {
 		p.exprs, err = c.exprs(project.Exprs)
 	}
 	return p, err
-}
-
-func hasSubquery(e expr.Expr) bool {
-	found := false
-	walk(e, func(e expr.Expr) error {
-		if _, ok := e.(*expr.Subquery); ok {
-			found = true
-		}
-		return nil
-	})
-	return found
 }
 
 // columnsOnly gives the columns when all expressions are input columns.

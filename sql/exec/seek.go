@@ -8,9 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/optimize"
-	"github.com/miracledb/miracledb/sql/plan"
-	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/sql/physical"
 )
 
 // seekOp is the sorted input of a correlated LIMIT for which no index has the order (optimize.Seek). The first surrounding rows run
@@ -35,32 +33,10 @@ type seekIndex struct {
 	disk   *seekFile
 }
 
-// seeking compiles the sort below a limit.
-func (c *compiler) seeking(sorted *plan.Sort, l *plan.Limit) (operator, error) {
-	before := len(c.reads)
-	s := optimize.SeekOf(sorted)
-	var written operator
-	var err error
-	if s != nil && len(s.From) > 0 { // an index on the time serves, although further keys break its ties
-		written, err = c.presorted(sorted)
-	}
-	if written == nil && err == nil {
-		written, err = c.top(sorted, l)
-	}
-	if err != nil || s == nil || recursing(sorted) {
-		return written, err
-	}
-	if scan := orderedScanOf(written); scan != nil && len(scan.equal) >= len(s.Keys) {
-		scan.read.Seek = scan.cond == nil
-		return written, nil
-	}
-	op := &seekOp{written: written, patience: lookupRows}
-	if slices.ContainsFunc(c.reads[before:], func(r *Read) bool { return !r.Few }) {
-		op.patience = 1
-	}
-	// The relations are the same as written's, which decide the route.
-	defer func(reads []*Read) { c.reads = reads }(slices.Clip(c.reads))
-	if op.rows, err = c.inputOf(s.Rows, s.Keys, sortExprs(s.Order), s.Rest, s.Outputs); err != nil {
+// seek compiles the alternative to the input of a limit.
+func (c *compiler) seek(written operator, s *physical.Seek) (_ operator, err error) {
+	op := &seekOp{written: written, patience: s.Patience}
+	if op.rows, err = c.compile(s.Rows); err != nil {
 		return nil, err
 	}
 	for _, k := range s.Keys {
@@ -79,23 +55,6 @@ func (c *compiler) seeking(sorted *plan.Sort, l *plan.Limit) (operator, error) {
 	}
 	op.order, err = c.sortKeys(s.Order)
 	return op, err
-}
-
-// orderedScanOf is the scan of an operator that reads in the order of an index, else nil.
-func orderedScanOf(op operator) *scanOp {
-	if p, ok := op.(*presortedOp); ok {
-		op = p.input
-	}
-	if p, ok := op.(*projectOp); ok {
-		op = p.input
-	}
-	scan, _ := op.(*scanOp)
-	return scan
-}
-
-// OnlySeeks reports whether the plan reads a relation only by seeks in an index, so that the relation's size hardly matters.
-func (p *Prepared) OnlySeeks(rel *catalog.Relation) bool {
-	return !slices.ContainsFunc(p.reads, func(r *Read) bool { return r.Scan.Relation == rel && !r.Seek })
 }
 
 func (op *seekOp) open(x *execution) (cursor, error) {

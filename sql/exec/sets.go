@@ -16,9 +16,6 @@ type distinctOp struct {
 }
 
 func (c *compiler) distinct(n *plan.Distinct) (operator, error) {
-	if op, err := c.skipScan(n); op != nil || err != nil {
-		return op, err
-	}
 	input, err := c.compile(n.Input)
 	if err != nil {
 		return nil, err
@@ -29,9 +26,15 @@ func (c *compiler) distinct(n *plan.Distinct) (operator, error) {
 		for i, e := range n.On {
 			op.types[i] = e.Type()
 		}
-		op.on, err = c.exprs(n.On)
+		if op.on, err = c.exprs(n.On); err != nil {
+			return nil, err
+		}
 	}
-	return op, err
+	return c.inRuns(n, input, func(in operator) operator {
+		each := *op
+		each.input = in
+		return &each
+	})
 }
 
 func (op *distinctOp) open(x *execution) (cursor, error) {

@@ -60,7 +60,7 @@ type filterOp struct {
 
 func (c *compiler) filter(n *plan.Filter) (operator, error) {
 	if s, ok := n.Input.(*plan.Scan); ok {
-		return c.scan(s, n.Cond, nil)
+		return c.scan(s, n.Cond)
 	}
 	input, err := c.compile(n.Input)
 	if err != nil {
@@ -116,25 +116,12 @@ type projectOp struct {
 }
 
 func (c *compiler) project(n *plan.Project) (operator, error) {
-	input, err := c.inputOf(n.Input, n.Exprs)
+	input, err := c.compile(n.Input)
 	if err != nil {
 		return nil, err
 	}
 	exprs, err := c.exprs(n.Exprs)
 	return &projectOp{input, exprs}, err
-}
-
-// inputOf compiles an input of which only some columns are read.
-func (c *compiler) inputOf(n plan.Node, reads ...[]expr.Expr) (operator, error) {
-	switch in := n.(type) {
-	case *plan.Scan:
-		return c.scan(in, nil, neededColumns(reads...))
-	case *plan.Filter:
-		if s, ok := in.Input.(*plan.Scan); ok {
-			return c.scan(s, in.Cond, neededColumns(append(reads, []expr.Expr{in.Cond})...))
-		}
-	}
-	return c.compile(n)
 }
 
 func (op *projectOp) open(x *execution) (cursor, error) {
@@ -194,9 +181,12 @@ func (c *compiler) limit(n *plan.Limit) (operator, error) {
 	op := &limitOp{}
 	var err error
 	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {
-		op.input, err = c.seeking(s, n)
+		op.input, err = c.sort(s, op)
 	} else {
 		op.input, err = c.compile(n.Input)
+	}
+	if s := c.step(n.Input).Seek; err == nil && s != nil && !recursing(n.Input) {
+		op.input, err = c.seek(op.input, s)
 	}
 	if err != nil {
 		return nil, err

@@ -1,12 +1,8 @@
 package exec
 
 import (
-	"slices"
-
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/plan"
-	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/sql/physical"
 )
 
 // skipScanOp reads the first row of each value of an index's first column, and jumps over the others. It answers
@@ -16,73 +12,24 @@ type skipScanOp struct {
 	column  int
 }
 
-// skipScan compiles a DISTINCT ON over a whole relation as a skip scan; nil when no index has its order.
-func (c *compiler) skipScan(n *plan.Distinct) (operator, error) {
-	sort, ok := n.Input.(*plan.Sort)
-	if !ok || len(n.On) != 1 || len(sort.Keys) < 2 {
-		return nil, nil
-	}
-	in, keys := sort.Input, slices.Clone(sort.Keys)
-	project, _ := in.(*plan.Project)
-	if project != nil {
-		columns := columnsOnly(sortExprs(keys))
-		if in = project.Input; columns == nil {
-			return nil, nil
-		}
-		for i, column := range columns {
-			keys[i].Expr = project.Exprs[column]
-		}
-	}
-	scan, ok := in.(*plan.Scan)
-	if !ok || !bounded(scan.Relation) || scan.Lock != plan.NoLock {
-		return nil, nil
-	}
-	skip := skipScanOf(scan.Relation, keys)
-	if skip == nil {
-		return nil, nil
-	}
-	// Each jump is a scan of its own. A plan with several reads gets one snapshot for all of them.
-	read := &Read{Scan: scan, Few: true, Index: (&access{index: skip.request.Index}).name(scan.Relation)}
-	c.reads = append(c.reads, read, read)
-	op := &sortOp{input: skip}
-	if project != nil {
-		exprs, err := c.exprs(project.Exprs)
-		if err != nil {
-			return nil, err
-		}
-		op.input = &projectOp{skip, exprs}
-	}
-	var err error
-	op.keys, err = c.sortKeys(sort.Keys)
-	return op, err
-}
-
-// skipScanOf finds an index for an order whose first key may go in either direction. That column must be NOT NULL: a jump is a
-// bound, and bounds exclude NULLs.
-func skipScanOf(rel *catalog.Relation, keys []plan.SortKey) *skipScanOp {
-	first, ok := keys[0].Expr.(*expr.Column)
-	if !ok || first.Depth != 0 || !rel.Columns[first.Index].NotNull {
-		return nil
-	}
-	keys[0].Desc = keys[1].Desc
-	for _, index := range slices.AppendSeq([]*catalog.Index{nil}, rel.HeapIndexes()) {
-		if reverse, ok := (&access{index: index}).ordered(rel, keys); ok && (index == nil || index.Where == 0) {
-			if q := (ScanRequest{Relation: rel, Index: index, Ordered: true, Reverse: reverse, Few: true}); len(q.Key()) > 1 {
-				return &skipScanOp{q, first.Index}
-			}
-		}
-	}
-	return nil
+func skipScanOf(path *physical.Path) *skipScanOp {
+	r := path.Ranges[0]
+	q := ScanRequest{Relation: path.Of.Relation, Index: r.Index, Ordered: true, Reverse: r.Order[0].Desc, Few: true}
+	return &skipScanOp{q, q.Key()[0]}
 }
 
 func (op *skipScanOp) open(x *execution) (cursor, error) {
-	return &skipScanCursor{op: op, scan: scanCursor{op: &scanOp{}, x: x, requests: []ScanRequest{op.request}}}, nil
+	it, err := x.src.Scan(x.ctx, &op.request)
+	return &skipScanCursor{op: op, x: x, it: it}, err
 }
 
 type skipScanCursor struct {
 	op   *skipScanOp
-	scan scanCursor
+	x    *execution
+	it   Iterator
 	last row.Value // the column's value in the last row that was given
+	// passed counts the rows with that value since then.
+	passed int
 }
 
 // skipAfter is the number of rows of one value after which a jump costs less than reading on.
@@ -91,28 +38,41 @@ const skipAfter = 8
 func (c *skipScanCursor) next() (out []row.Row, _ error) {
 	typ := c.op.request.Relation.TypeOf(c.op.column)
 	for len(out) == 0 {
-		rows, err := c.scan.next()
+		rows, err := c.it.Next()
+		if err == nil {
+			err = c.x.check()
+		}
 		if err != nil || len(rows) == 0 {
 			return nil, err
 		}
-		passed := 0
+		c.x.scanned += len(rows)
 		for _, r := range rows {
-			if passed++; c.last.IsNull() || row.CompareTyped(typ, r[c.op.column], c.last) != 0 {
-				out, c.last, passed = append(out, r), r[c.op.column], 0
+			if c.passed++; c.last.IsNull() || row.CompareTyped(typ, r[c.op.column], c.last) != 0 {
+				out, c.last, c.passed = append(out, r), r[c.op.column], 0
 			}
 		}
-		if passed >= skipAfter {
-			q, beyond := c.op.request, &Bound{c.last, true}
-			if q.Reverse {
-				q.High = beyond
-			} else {
-				q.Low = beyond
+		if c.passed >= skipAfter {
+			if err := c.jump(); err != nil {
+				return nil, err
 			}
-			c.scan.close()
-			c.scan.requests = []ScanRequest{q}
 		}
 	}
 	return out, nil
 }
 
-func (c *skipScanCursor) close() { c.scan.close() }
+func (c *skipScanCursor) jump() error {
+	q, beyond := c.op.request, &Bound{c.last, true}
+	if q.Reverse {
+		q.High = beyond
+	} else {
+		q.Low = beyond
+	}
+	it, err := c.x.src.Scan(c.x.ctx, &q)
+	if err == nil {
+		c.it.Close()
+		c.it = it
+	}
+	return err
+}
+
+func (c *skipScanCursor) close() { c.it.Close() }

@@ -75,59 +75,22 @@ type sortOp struct {
 	keys  *sortKeys
 }
 
-func (c *compiler) sort(n *plan.Sort) (operator, error) {
-	if op, err := c.orderedScan(n.Input, n.Keys, false); err != nil || op != nil {
-		return op, err
-	}
+// sort compiles a sort. limit, if not nil, is the one directly above it.
+func (c *compiler) sort(n *plan.Sort, limit *limitOp) (operator, error) {
 	input, err := c.compile(n.Input)
 	if err != nil {
 		return nil, err
 	}
 	keys, err := c.sortKeys(n.Keys)
-	return &sortOp{input, keys}, err
-}
-
-// orderedScan compiles an input so that it comes in order by itself; nil when it cannot.
-func (c *compiler) orderedScan(n plan.Node, keys []plan.SortKey, few bool) (operator, error) {
-	var project *plan.Project
-	if p, ok := n.(*plan.Project); ok {
-		// The keys are over the projection's columns: over the scan they are its expressions.
-		project, n = p, p.Input
-		mapped := make([]plan.SortKey, len(keys))
-		for i, k := range keys {
-			column, ok := k.Expr.(*expr.Column)
-			if !ok || column.Depth != 0 {
-				return nil, nil
-			}
-			mapped[i] = k
-			mapped[i].Expr = p.Exprs[column.Index]
-		}
-		keys = mapped
-	}
-	var cond expr.Expr
-	if f, ok := n.(*plan.Filter); ok {
-		cond, n = f.Cond, f.Input
-	}
-	s, ok := n.(*plan.Scan)
-	if !ok || !searchable(s.Relation) {
-		return nil, nil
-	}
-	a := chooseAccess(s.Relation, cond)
-	reverse, ok := a.ordered(s.Relation, keys)
-	if !ok {
-		return nil, nil
-	}
-	scan, _, err := c.scanBy(s, cond, a)
 	if err != nil {
 		return nil, err
 	}
-	scan.ordered, scan.reverse, scan.few = true, reverse, few
-	scan.read.Few = scan.read.Few || few
-	if project == nil {
-		return scan, nil
-	}
-	exprs, err := c.exprs(project.Exprs)
-	return &projectOp{scan, exprs}, err
+	return c.inRuns(n, input, func(in operator) operator {
+		if limit != nil {
+			return &topOp{sortOp{in, keys}, limit}
+		}
+		return &sortOp{in, keys}
+	})
 }
 
 func (op *sortOp) open(x *execution) (cursor, error) {
@@ -146,28 +109,6 @@ type topOp struct {
 
 // maxTop is the limit up to which rows are kept in a heap instead of being sorted whole.
 const maxTop = 10_000
-
-// top compiles the sort below a limit.
-func (c *compiler) top(s *plan.Sort, l *plan.Limit) (operator, error) {
-	if op, err := c.orderedScan(s.Input, s.Keys, true); err != nil || op != nil {
-		return op, err
-	}
-	input, err := c.compile(s.Input)
-	if err != nil {
-		return nil, err
-	}
-	op := &topOp{sortOp: sortOp{input: input}, bounds: &limitOp{}}
-	if op.keys, err = c.sortKeys(s.Keys); err != nil {
-		return nil, err
-	}
-	if op.bounds.count, err = c.expr(l.Count); err != nil {
-		return nil, err
-	}
-	if l.Offset != nil {
-		op.bounds.offset, err = c.expr(l.Offset)
-	}
-	return op, err
-}
 
 func (op *topOp) open(x *execution) (cursor, error) {
 	count, offset, err := op.bounds.limits(x.ectx)

@@ -39,7 +39,6 @@ func (c *compiler) with(n *plan.With) (operator, error) {
 			}
 		}
 		if b.Recursive != nil {
-			c.generates = true
 			if e.recursive, err = c.compile(b.Recursive); err != nil {
 				return nil, err
 			}

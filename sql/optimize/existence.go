@@ -230,7 +230,7 @@ func liftedJoin(n *plan.Join) (plan.Node, []expr.Expr) {
 	for _, c := range more {
 		conds = append(conds, plan.Shift(c, width))
 	}
-	outside, own := split(joinConds(n), exprReaches)
+	outside, own := split(n.Conditions(), exprReaches)
 	j.LeftKeys, j.RightKeys, j.Eq, j.Cond = nil, nil, nil, nil
 	setKeys(&j, own)
 	return &j, append(conds, outside...)

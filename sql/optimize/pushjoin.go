@@ -1,7 +1,6 @@
 package optimize
 
 import (
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -28,16 +27,6 @@ func sidesOf(cond expr.Expr, width int) sides {
 	return s
 }
 
-// joinConds are all conditions of a join over both sides' columns, its keys among them.
-func joinConds(j *plan.Join) []expr.Expr {
-	width := len(j.Left.Columns())
-	var out []expr.Expr
-	for i, l := range j.LeftKeys {
-		out = append(out, &expr.Call{Func: j.Eq[i], Args: []expr.Expr{l, plan.Shift(j.RightKeys[i], width)}, Typ: row.T(row.Bool)})
-	}
-	return append(out, expr.Conjuncts(j.Cond)...)
-}
-
 // pushJoin pushes conditions into a join and gives it its keys.
 func pushJoin(j *plan.Join, conds []expr.Expr) plan.Node {
 	j = reduced(j, conds)
@@ -60,7 +49,7 @@ func pushJoin(j *plan.Join, conds []expr.Expr) plan.Node {
 			above = append(above, c)
 		}
 	}
-	for _, c := range joinConds(j) { // its own
+	for _, c := range j.Conditions() { // its own
 		s := sidesOf(c, width)
 		switch {
 		case plan.Volatile(c):

@@ -24,7 +24,7 @@ func (g *joinGroup) flatten(n plan.Node) []expr.Expr {
 	case *plan.Join:
 		if reorderable(n) {
 			cols := append(g.flatten(n.Left), g.flatten(n.Right)...)
-			g.add(joinConds(n), cols)
+			g.add(n.Conditions(), cols)
 			return cols
 		}
 	case *plan.Filter:
@@ -136,10 +136,14 @@ func pushInner(j *plan.Join, conds []expr.Expr) plan.Node {
 	for i, c := range above {
 		above[i] = moved(c)
 	}
-	n = filtered(n, above)
-	p := &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: n}
+	return b.restored(filtered(n, above), j.Output, cols)
+}
+
+// restored gives the joined leaves the columns of the original join, which are expressions over the group's row.
+func (b *joinBuilder) restored(n plan.Node, output plan.Output, cols []expr.Expr) plan.Node {
+	p := &plan.Project{Output: output, Input: n}
 	for _, c := range cols {
-		p.Exprs = append(p.Exprs, moved(c))
+		p.Exprs = append(p.Exprs, plan.Substitute(c, b.moved))
 	}
 	if isIdentity(p) {
 		return n
@@ -167,21 +171,20 @@ func (b *joinBuilder) build() plan.Node {
 	n := b.g.leaves[first]
 	b.done = []int{first}
 	for len(b.done) < len(b.g.leaves) {
-		next := b.next()
-		right := b.g.leaves[next]
-		b.at[next] = len(n.Columns())
-		b.done = append(b.done, next)
-		j := &plan.Join{Kind: plan.Inner, Left: n, Right: right}
-		j.Cols = append(append(j.Cols, n.Columns()...), right.Columns()...)
-		ready, rest := split(b.rest, func(c expr.Expr) bool { return !b.waits(c) })
-		b.rest = rest
-		for i, c := range ready {
-			ready[i] = plan.Substitute(c, b.moved)
-		}
-		setKeys(j, ready)
-		n = j
+		n = b.add(n, b.next())
 	}
 	return n
+}
+
+// add joins one more leaf, by the conditions that can be computed then.
+func (b *joinBuilder) add(n plan.Node, leaf int) plan.Node {
+	b.at[leaf], b.done = len(n.Columns()), append(b.done, leaf)
+	ready, rest := split(b.rest, func(c expr.Expr) bool { return !b.waits(c) })
+	b.rest = rest
+	for i, c := range ready {
+		ready[i] = plan.Substitute(c, b.moved)
+	}
+	return Joined(plan.Inner, n, b.g.leaves[leaf], ready)
 }
 
 // first is the leaf to begin with: the one whose rows are found best, so that the others can be looked up from there.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
@@ -128,4 +129,14 @@ func (c *AggregateCall) InputOrder() []SortKey {
 		keys[i].Expr = e
 	}
 	return keys
+}
+
+// Conditions are all conditions of a join over the columns of both sides, its keys among them.
+func (j *Join) Conditions() []expr.Expr {
+	width := len(j.Left.Columns())
+	var out []expr.Expr
+	for i, l := range j.LeftKeys {
+		out = append(out, &expr.Call{Func: j.Eq[i], Args: []expr.Expr{l, Shift(j.RightKeys[i], width)}, Typ: row.T(row.Bool)})
+	}
+	return append(out, expr.Conjuncts(j.Cond)...)
 }

@@ -3,19 +3,27 @@ package route
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/physical"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// fewRows is how many rows a query may have to look at for the row executor to be the faster one: below it, the analytical
-// engine's fixed cost of about 0.2 ms and the making of column images weigh more than its speed.
+// fewRows is the size of relations below which the row executor always answers.
 const fewRows = 5000
+
+// The cost of the analytical engine, in the microseconds of physical.Plan: for each relation, and for each of its rows.
+const engineStart, engineRow = 1500, 0.005
+
+// indexedAllowance is how many times the engine's cost a plan may have that reads no large relation whole. The engine has to wait for
+// a version, and the cost of such a plan does not grow with the relations.
+const indexedAllowance = 4
 
 // maxImage is how many rows a relation may have for the analytical engine to get an image of it.
 const maxImage = 1_000_000
@@ -51,7 +59,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 		return choice{reason: "row security decides row by row"}, nil
 	case forced == "row":
 		return choice{reason: "SET miracledb.route = row"}, nil
-	case r.point && len(r.relations) > 0 && forced != "analytic" && !s.crowded(r):
+	case r.point && len(r.relations) > 0 && forced != "analytic":
 		return choice{reason: "every relation is reached by its key"}, nil
 	case r.rowOnly:
 		return s.chooseCut(r, args, "system catalogs, raw topics and rejected records are read row by row"), nil
@@ -65,15 +73,16 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	total := int64(0)
 	for _, rel := range r.relations {
 		n := s.Estimate(rel)
-		if r.row.OnlySeeks(rel) && !rel.Temporary() {
-			continue
-		}
 		if total += n; rel.Temporary() && n > maxImage {
 			return choice{reason: "a temporary table is too large for an image in memory"}, nil
 		}
 	}
 	if total < fewRows && forced != "analytic" {
 		return choice{reason: fmt.Sprintf("about %d rows to look at", total)}, nil
+	}
+	budget := engineStart*float64(len(r.relations)) + engineRow*float64(total)
+	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.large(p) }) && r.row.Plan().Cost < indexedAllowance*budget && forced != "analytic" {
+		return choice{reason: "indexes lead to few rows"}, nil
 	}
 	if r.single && listsView(r.optimized) && forced != "analytic" {
 		return choice{reason: "the view's rows are returned as they are read"}, nil
@@ -97,18 +106,6 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	}
 	d.plan = d.leaf(d.plan, t, r.optimized)
 	return choice{analytic: true, reason: fmt.Sprintf("about %d rows to look at", total), delegation: d}, nil
-}
-
-// crowded tells whether a read by a foreign key finds many rows: it has an index also where few parents share them all.
-func (s *Reader) crowded(r *Route) bool {
-	for _, read := range r.row.Reads() {
-		for _, fk := range read.Scan.Relation.ForeignKeys {
-			if parent, ok := s.session.Catalog().ByID(fk.Table); ok && fk.Name == read.Index && s.Estimate(read.Scan.Relation)/max(1, s.Estimate(parent)) >= fewRows {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 func (s *Reader) dirty(r *Route) bool {

@@ -24,10 +24,12 @@ func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err 
 	for _, e := range exprs {
 		values.Cols, values.Rows[0] = append(values.Cols, plan.Column{Type: e.Type()}), append(values.Rows[0], plan.Raise(e, 1))
 	}
-	d := &Deferred{}
-	if d.route, err = Prepare(&plan.With{Bindings: with, Body: values}); err != nil {
+	r := Prepare(&plan.With{Bindings: with, Body: values})
+	program, err := exec.Prepare(r.optimized)
+	if err != nil {
 		return nil, err
 	}
+	d := &Deferred{route: r.with(program)}
 	d.route.pinned, d.route.single = true, false
 	d.route.row, d.Evaluators, err = d.route.row.Deferred()
 	return d, err

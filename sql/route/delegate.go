@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/physical"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -53,14 +54,14 @@ func (s *Frame) chooseCut(r *Route, args []row.Value, reason string) choice {
 // cuttable reports whether a plan only reads, and scans a large relation. A plan that locks or changes rows must read the newest
 // ones, which a version does not have.
 func (s *Frame) cuttable(r *Route) bool {
-	return s.o.Engine != nil && s.around == nil && !r.queries && !r.row.Locks() && !plan.Modifies(r.node) &&
-		slices.ContainsFunc(r.row.Reads(), func(read *exec.Read) bool { return !read.Few && s.large(read) })
+	return s.o.Engine != nil && s.around == nil && !r.queries && !r.locks && !plan.Modifies(r.node) &&
+		slices.ContainsFunc(r.paths, s.large)
 }
 
-// large reports whether the row executor may read all of a large relation here, and the engine could do that instead.
-func (s *Reader) large(read *exec.Read) bool {
-	rel := read.Scan.Relation
-	return read.Index == "" && !read.Seek && (!read.Few || read.Lookup) && s.inVersion(rel) && s.Estimate(rel) >= fewRows
+// large reports whether the row executor may read much of a large relation here, and the engine could do that instead.
+func (s *Reader) large(path *physical.Path) bool {
+	rel := path.Of.Relation
+	return (path.Whole() || path.Cost > indexedAllowance*engineStart) && s.inVersion(rel) && s.Estimate(rel) >= fewRows
 }
 
 // inVersion reports whether a version gives the engine all rows that this session sees of a relation.
@@ -73,7 +74,7 @@ func (s *Reader) inVersion(rel *catalog.Relation) bool {
 func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
 	cutter := duck.Cutter{Context: d.context}
 	cutter.Worth = func(scan *plan.Scan) bool {
-		return slices.ContainsFunc(d.r.row.Reads(), func(read *exec.Read) bool { return read.Scan == scan && d.s.large(read) })
+		return slices.ContainsFunc(d.r.paths, func(path *physical.Path) bool { return path.Of == scan && d.s.large(path) })
 	}
 	cutter.Delegate = func(part plan.Node, t *duck.Translated) plan.Node {
 		if t.Fallible && cautious || t.FailsLate && projectsScan(part) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.s.inVersion(rel) }) {
@@ -136,14 +137,14 @@ func (d *delegation) mirror(ctx context.Context) error {
 }
 
 // prepare compiles the plan, and gives src a version if it has none.
-func (d *delegation) prepare(ctx context.Context, src *source) (_ *exec.Prepared, err error) {
+func (d *delegation) prepare(ctx context.Context, src *source, args []row.Value) (_ *exec.Prepared, err error) {
 	if src.held == nil {
 		if src.held, err = d.s.acquire(ctx, d.r.views); err != nil {
 			return nil, err
 		}
 	}
 	d.version = src.held.Value
-	return exec.Prepare(d.plan)
+	return exec.PrepareIn(d.plan, &environment{s: d.s, ctx: ctx, route: d.r, args: args})
 }
 
 func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows, err error) {

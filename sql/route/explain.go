@@ -11,7 +11,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
-	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -23,19 +22,18 @@ func (s *Frame) Explain(st plan.Statement, args []row.Value) ([]string, error) {
 	case *plan.Select:
 		return s.explainQuery(st.Query, args)
 	case plan.Modification:
-		source := optimize.Optimize(st.Input())
-		p, err := exec.Prepare(source)
+		r, err := s.Plan(s.session.Context(), Prepare(st.Input()), args)
 		if err != nil {
 			return nil, err
 		}
 		title := st.Tag()[:1] + strings.ToLower(st.Tag()[1:]) + " on " + st.Target().Name
-		return append([]string{"Route: row executor, then one append to the log", title}, indent(planLines(source, indexes(p)))...), nil
+		return append([]string{"Route: row executor, then one append to the log", title}, indent(planLines(r.row.Plan().Root, indexes(r.row)))...), nil
 	}
 	return []string{"Utility: " + st.Tag()}, nil
 }
 
 func (s *Frame) explainQuery(query plan.Node, args []row.Value) (lines []string, err error) {
-	r, err := Prepare(query)
+	r, err := s.Plan(s.session.Context(), Prepare(query), args)
 	if err != nil {
 		return nil, err
 	}
@@ -44,11 +42,11 @@ func (s *Frame) explainQuery(query plan.Node, args []row.Value) (lines []string,
 		return nil, err
 	}
 	lines = append(lines, "Route: "+routeName(c)+" ("+c.reason+")", "Reads: "+s.reads(r, c))
-	var by map[*plan.Scan]string
-	if !c.analytic {
-		by = indexes(r.row)
+	if c.analytic {
+		lines = append(lines, planLines(r.optimized, nil)...)
+	} else {
+		lines = append(lines, planLines(r.row.Plan().Root, indexes(r.row))...)
 	}
-	lines = append(lines, planLines(r.optimized, by)...)
 	if c.spread {
 		g := s.split(r, args, &source{s: s})
 		c.delegation = g.delegation
@@ -145,9 +143,11 @@ func (s *Frame) circuits(r *Route) []string {
 // indexes names those by which the row executor finds rows.
 func indexes(p *exec.Prepared) map[*plan.Scan]string {
 	by := map[*plan.Scan]string{}
-	for _, read := range p.Reads() {
-		by[read.Scan] = read.Index
-	}
+	plan.EachNode(p.Plan().Root, func(n plan.Node) {
+		if s, ok := n.(*plan.Scan); ok {
+			by[s] = strings.Join(p.Plan().Step(s).Path.IndexNames(), ", ")
+		}
+	})
 	return by
 }
 

@@ -70,6 +70,10 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	if err := s.awaitDefinitions(ctx, r.relations); err != nil {
 		return nil, err
 	}
+	r, err := s.Plan(ctx, r, args)
+	if err != nil {
+		return nil, err
+	}
 	c, err := s.choose(r, args)
 	if err != nil {
 		return nil, err
@@ -79,6 +83,10 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 
 // OpenByRow runs a part of a statement that has begun, in the row executor alone.
 func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
+	r, err := s.Plan(ctx, r, args)
+	if err != nil {
+		return nil, err
+	}
 	return s.runChoice(ctx, r, choice{spread: s.spreads(r)}, args, false)
 }
 
@@ -90,7 +98,7 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 			return nil, err
 		}
 	}
-	src, program := &source{s: s, single: r.single && (r.point || r.row.Locks())}, r.row
+	src, program := &source{s: s, single: r.single && (r.point || r.locks)}, r.row
 	if src.held, err = s.version(ctx, r); err != nil {
 		return nil, err
 	}
@@ -108,7 +116,7 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	rows := &Rows{src: src, engine: routeName(c)}
 	if c.delegation != nil {
 		c.delegation.rows = rows
-		if program, err = c.delegation.prepare(ctx, src); err != nil {
+		if program, err = c.delegation.prepare(ctx, src, args); err != nil {
 			return nil, errors.Join(err, src.close())
 		}
 	}

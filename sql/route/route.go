@@ -6,6 +6,7 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/physical"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -17,13 +18,18 @@ type Route struct {
 	optimized plan.Node
 	// correlated is the form that the analytical engine prefers: see optimize.OptimizeBoth.
 	correlated plan.Node
-	row        *exec.Prepared
 	// relations are those that the plan reads, subqueries included.
 	relations []*catalog.Relation
-	// point says that every relation is reached by key: the row executor needs no estimate.
+	plans     *plans
+	// row is nil until Frame.Plan has chosen a plan. That also sets paths, point and single.
+	row   *exec.Prepared
+	paths []*physical.Path
+	// point says that the plan reads few rows, whatever the size of the relations.
 	point bool
 	// single says that one relation is read, once.
 	single bool
+	// locks says that rows are locked, and generates that a series or a recursion may give any number of rows without reading one.
+	locks, generates bool
 	// views, columns and rowOnly say whether materialized views, streams, and relations that only the row executor
 	// reads are among the relations.
 	views, columns, rowOnly bool
@@ -37,8 +43,8 @@ type Route struct {
 	secured bool
 }
 
-// Prepare optimizes a query and compiles it for the row executor. The Route may be shared by sessions.
-func Prepare(n plan.Node) (*Route, error) {
+// Prepare optimizes a query. The Route may be shared by sessions.
+func Prepare(n plan.Node) *Route {
 	optimized, correlated := optimize.OptimizeBoth(n)
 	final := optimize.BreakTies(optimized)
 	if correlated == optimized {
@@ -47,46 +53,60 @@ func Prepare(n plan.Node) (*Route, error) {
 	return prepare(n, final, optimize.BreakTies(correlated))
 }
 
-func prepare(n, optimized, correlated plan.Node) (*Route, error) {
-	r := &Route{node: n, optimized: optimized, correlated: correlated, point: true, pinned: plan.Modifies(n), lock: txn.AccessShare}
+func prepare(n, optimized, correlated plan.Node) *Route {
+	r := &Route{node: n, optimized: optimized, correlated: correlated, plans: new(plans), pinned: plan.Modifies(n), lock: txn.AccessShare}
 	r.secured = plan.HasSecured(n)
 	if plan.LockOf(n) != plan.NoLock {
 		r.lock = txn.RowShare
 	}
-	var err error
-	if r.row, err = exec.Prepare(r.optimized); err != nil {
-		return nil, err
-	}
-	for _, read := range r.row.Reads() {
-		r.point = r.point && read.Few
-		rel := read.Scan.Relation
-		if slices.Contains(r.relations, rel) {
-			continue
+	plan.EachNode(optimized, func(n plan.Node) {
+		switch n := n.(type) {
+		case *plan.Scan:
+			r.reads(n.Relation)
+		case *plan.LockRows:
+			r.locks = true
+		case *plan.With:
+			r.generates = r.generates || slices.ContainsFunc(n.Bindings, func(b *plan.Binding) bool { return b.Recursive != nil })
 		}
-		r.relations = append(r.relations, rel)
-		switch rel.Kind {
-		case catalog.MaterializedView:
-			r.views = true
-		case catalog.Stream:
-			r.columns = true
-		case catalog.System, catalog.Raw, catalog.Rejected, catalog.Sequence:
-			r.rowOnly = true
-		}
-	}
-	r.single = len(r.row.Reads()) == 1 && !r.row.Reads()[0].List && (r.row.Locks() || overScan(r.optimized))
+	})
 	plan.WalkAll(r.optimized, func(e expr.Expr, _ int) {
 		call, ok := e.(*expr.Call)
 		r.queries = r.queries || ok && call.Func.Queries
+		r.generates = r.generates || ok && call.Func.Series != nil
 	})
-	return r, nil
+	return r
+}
+
+func (r *Route) reads(rel *catalog.Relation) {
+	if slices.Contains(r.relations, rel) {
+		return
+	}
+	r.relations = append(r.relations, rel)
+	switch rel.Kind {
+	case catalog.MaterializedView:
+		r.views = true
+	case catalog.Stream:
+		r.columns = true
+	case catalog.System, catalog.Raw, catalog.Rejected, catalog.Sequence:
+		r.rowOnly = true
+	}
+}
+
+// with returns the route with a plan for the row executor.
+func (r *Route) with(program *exec.Prepared) *Route {
+	c := *r
+	c.row, c.paths = program, program.Plan().Paths()
+	c.point = program.Plan().Cost < engineStart && !slices.ContainsFunc(c.paths, (*physical.Path).Whole)
+	c.single = len(c.paths) == 1 && c.paths[0].OneRequest() && overScan(program.Plan().Root)
+	return &c
 }
 
 // Query returns the plan that the route was prepared for.
 func (r *Route) Query() plan.Node { return r.node }
 
-// Few reports whether the query is known to return few rows.
+// Few reports whether a route from Frame.Plan is expected to return few rows.
 func (r *Route) Few() bool {
-	return (r.point || len(r.relations) == 0 && !r.queries) && !r.row.Generates()
+	return (r.point && len(r.relations) > 0 || len(r.relations) == 0 && !r.queries) && !r.generates
 }
 
 // Pinned returns a route whose rows are those of the moment when it is opened, however late they are fetched.
@@ -98,7 +118,7 @@ func (r *Route) Pinned() *Route {
 
 // overScan reports whether a plan is a chain of operators over a scan. A scan in a join or a subquery may be read many times.
 func overScan(n plan.Node) bool {
-	for len(n.Inputs()) == 1 {
+	for _, locks := n.(*plan.LockRows); locks || len(n.Inputs()) == 1; _, locks = n.(*plan.LockRows) {
 		n = n.Inputs()[0]
 	}
 	_, ok := n.(*plan.Scan)

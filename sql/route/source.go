@@ -45,7 +45,7 @@ func (s *source) fix(r *Route, check bool) (err error) {
 	case s.held != nil || s.newest != nil:
 		return nil
 	case !r.pinned && (s.single || len(r.relations) == 0):
-		s.unchecked = check && s.single && !r.row.Locks()
+		s.unchecked = check && s.single && !r.locks
 		return nil
 	}
 	if s.newest, err = s.s.o.Tables.Snapshot(); err != nil || !check {

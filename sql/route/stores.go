@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/statistics"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
@@ -63,9 +64,10 @@ type Version = *views.Held[*version.Version]
 
 // Stores is what the queries of all sessions share.
 type Stores struct {
-	o       Options
-	images  images
-	spilled atomic.Int64 // bytes in SpillDir
+	o          Options
+	images     images
+	statistics *statistics.Cache
+	spilled    atomic.Int64 // bytes in SpillDir
 	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
 	applied atomic.Pointer[log.Position]
 	sharded atomic.Pointer[shardedStreams]
@@ -77,10 +79,16 @@ type Stores struct {
 }
 
 // New returns the Stores of a server.
-func New(o Options) *Stores { return &Stores{o: o} }
+func New(o Options) *Stores { return &Stores{o: o, statistics: statistics.NewCache(o.Catalog)} }
 
 // Forget frees what is cached of a dropped temporary table.
-func (d *Stores) Forget(table delta.RelationID) { d.images.forget(table) }
+func (d *Stores) Forget(table delta.RelationID) {
+	d.images.forget(table)
+	d.statistics.Forget(table)
+}
+
+// Analyze makes later queries sample their relations again.
+func (d *Stores) Analyze() { d.statistics.ForgetAll() }
 
 // Estimate is about how many rows a relation has.
 func (d *Stores) Estimate(rel *catalog.Relation) int64 {
@@ -130,8 +138,12 @@ const statsWait = time.Second
 
 // tableStats counts a table's rows and bytes, acknowledged commits included.
 func (d *Stores) tableStats(rel *catalog.Relation) heap.Stats {
-	ctx, cancel := context.WithTimeout(context.Background(), statsWait)
-	defer cancel()
-	_ = d.o.Sequencer.AwaitAcknowledged(ctx, rel)
+	d.awaitSizes(context.Background(), rel)
 	return d.o.Tables.Stats(rel.ID)
+}
+
+func (d *Stores) awaitSizes(ctx context.Context, tables ...*catalog.Relation) {
+	ctx, cancel := context.WithTimeout(ctx, statsWait)
+	defer cancel()
+	_ = d.o.Sequencer.AwaitAcknowledged(ctx, tables...)
 }

@@ -25,12 +25,12 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 	if err != nil {
 		return nil, err
 	}
-	r, err := prepare(task.Plan, task.Plan, task.Plan)
+	w := &work{ctx: ctx, ectx: ectx, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
+	s := &Frame{Reader: d.Reader(w), statement: w, outer: v, effort: &w.effort}
+	r, err := s.Plan(ctx, prepare(task.Plan, task.Plan, task.Plan), task.Params)
 	if err != nil {
 		return nil, err
 	}
-	w := &work{ctx: ctx, ectx: ectx, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
-	s := &Frame{Reader: d.Reader(w), statement: w, outer: v, effort: &w.effort}
 	c, err := s.choose(r, task.Params)
 	if errs.Is(err, errs.Unsupported) { // miracledb.route = analytic holds for the parts that DuckDB can run
 		w.modes.Route = "auto"

@@ -60,11 +60,7 @@ func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, source stri
 	// The cursor outlives this statement's context: it ends with the transaction.
 	query, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancelWith(ctx, cancel)()
-	r, err := route.Prepare(st.Query)
-	if err != nil {
-		return err
-	}
-	rows, err := s.reads.Open(query, r.Pinned(), args)
+	rows, err := s.reads.Open(query, route.Prepare(st.Query).Pinned(), args)
 	if err != nil {
 		return err
 	}

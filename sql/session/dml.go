@@ -209,22 +209,29 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 // before runs a plan and calls fn with every row, as they are before fn changes any: so INSERT ... SELECT from the same table ends. Few rows
 // are read first, many while fn works, out of a state that is held.
 func (s *frame) before(ctx context.Context, p *prepared, n plan.Node, args []row.Value, fn func(row.Row) error) error {
-	r, err := p.route(n)
+	r, err := s.reads.Plan(ctx, p.route(n), args)
 	if err != nil {
 		return err
 	}
-	if r.Few() || plan.Modifies(n) {
-		all, err := s.collect(ctx, p, n, args)
-		for i := 0; i < len(all) && err == nil; i++ {
-			err = fn(all[i])
-		}
-		return err
+	if !r.Few() && !plan.Modifies(n) {
+		r = r.Pinned()
 	}
-	rs, err := s.reads.Open(ctx, r.Pinned(), args)
+	rs, err := s.reads.Open(ctx, r, args)
 	if err != nil {
 		return err
 	}
-	return drain(ctx, rs, fn)
+	if !r.Few() && !plan.Modifies(n) {
+		return drain(ctx, rs, fn)
+	}
+	var all []row.Row
+	err = drain(ctx, rs, func(r row.Row) error {
+		all = append(all, append(row.Row(nil), r...))
+		return nil
+	})
+	for i := 0; i < len(all) && err == nil; i++ {
+		err = fn(all[i])
+	}
+	return err
 }
 
 // collect runs a plan and keeps its rows.

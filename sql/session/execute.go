@@ -230,6 +230,9 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	case *plan.Notify:
 		return s.done(p, s.notify(st.Channel, st.Payload))
 	case *plan.Utility:
+		if st.Word == "ANALYZE" || st.Word == "VACUUM" {
+			s.db.stores.Analyze()
+		}
 		return command(st.Tag()), nil
 	}
 	return s.done(p, s.changer.Execute(ctx, p.plan))

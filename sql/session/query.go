@@ -25,24 +25,20 @@ func (s *frame) query(ctx context.Context, p *prepared, n plan.Node, args []row.
 
 // open starts a query of the statement p, which may be nil.
 func (s *frame) open(ctx context.Context, p *prepared, n plan.Node, args []row.Value) (*route.Rows, error) {
-	r, err := p.route(n)
-	if err != nil {
-		return nil, err
-	}
-	return s.reads.Open(ctx, r, args)
+	return s.reads.Open(ctx, p.route(n), args)
 }
 
 // route returns the route of the statement's query, which is prepared once. p may be nil.
-func (p *prepared) route(n plan.Node) (_ *route.Route, err error) {
+func (p *prepared) route(n plan.Node) *route.Route {
 	if p == nil {
 		return route.Prepare(n)
 	}
 	p.once.Lock()
 	defer p.once.Unlock()
 	if p.once.route == nil || p.once.route.Query() != n {
-		p.once.route, err = route.Prepare(n)
+		p.once.route = route.Prepare(n)
 	}
-	return p.once.route, err
+	return p.once.route
 }
 
 // reading is the session as its route.Reader sees it.

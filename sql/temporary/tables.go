@@ -14,8 +14,8 @@ type Tables struct {
 
 var _ heap.Reader = (*Tables)(nil)
 
-// of gives the heap that has the rows or entries of an id.
-func (t *Tables) of(id delta.RelationID) *heap.Store {
+// Of gives the heap that has the rows or entries of an id.
+func (t *Tables) Of(id delta.RelationID) *heap.Store {
 	if catalog.IsTemporary(id) {
 		if h := t.Temporary.heap(); h != nil {
 			return h
@@ -26,22 +26,22 @@ func (t *Tables) of(id delta.RelationID) *heap.Store {
 
 // Get reads a row.
 func (t *Tables) Get(rel delta.RelationID, key []byte) ([]byte, bool, error) {
-	return t.of(rel).Get(rel, key)
+	return t.Of(rel).Get(rel, key)
 }
 
 // GetIndex reads the primary key that an index entry names.
 func (t *Tables) GetIndex(index delta.RelationID, entry []byte) ([]byte, bool, error) {
-	return t.of(index).GetIndex(index, entry)
+	return t.Of(index).GetIndex(index, entry)
 }
 
 // Scan iterates over keys and rows of a table.
 func (t *Tables) Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *heap.Iterator {
-	return t.of(rel).Scan(rel, lower, upper, reverse)
+	return t.Of(rel).Scan(rel, lower, upper, reverse)
 }
 
 // IndexScan iterates over the entries of an index.
 func (t *Tables) IndexScan(index delta.RelationID, lower, upper []byte, reverse bool) *heap.Iterator {
-	return t.of(index).IndexScan(index, lower, upper, reverse)
+	return t.Of(index).IndexScan(index, lower, upper, reverse)
 }
 
 // HasIndex tells whether the entries of an index of a temporary table are there: those of a new one come with its transaction's commit.
@@ -52,4 +52,4 @@ func (t *Tables) HasIndex(index delta.RelationID) bool {
 }
 
 // Stats gives what is counted of a table.
-func (t *Tables) Stats(rel delta.RelationID) heap.Stats { return t.of(rel).Stats(rel) }
+func (t *Tables) Stats(rel delta.RelationID) heap.Stats { return t.Of(rel).Stats(rel) }

@@ -22,7 +22,7 @@ type Batch struct {
 	// overlay holds what the batch wrote, by full key: a hash map, because an indexed Pebble batch costs a skip list
 	// insertion per write and a merging iterator per read.
 	overlay map[string]*written
-	stats   map[delta.RelationID]Stats
+	stats   map[delta.RelationID]*counts
 	undone  map[delta.RelationID]struct{}
 	undo    int
 	drops   bool // a relation
@@ -59,7 +59,7 @@ func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 	}
 	return &Batch{
 		store: s, b: s.db.NewBatch(), pos: pos,
-		overlay: map[string]*written{}, stats: map[delta.RelationID]Stats{}, undone: map[delta.RelationID]struct{}{},
+		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID]struct{}{},
 	}, nil
 }
 
@@ -174,7 +174,7 @@ func (b *Batch) Drop(rel delta.RelationID) error {
 			return err
 		}
 	}
-	b.stats[rel], b.drops = Stats{}, true
+	b.stats[rel], b.drops = &counts{}, true
 	return nil
 }
 
@@ -215,10 +215,12 @@ func (b *Batch) Commit() error {
 	s.mu.position = b.pos
 	s.mu.floor = floor
 	for rel, st := range b.stats {
-		if st == (Stats{}) {
+		if st.Stats == (Stats{}) {
 			delete(s.mu.stats, rel)
+			delete(s.mu.written, rel)
 		} else {
-			s.mu.stats[rel] = st
+			s.mu.stats[rel] = st.Stats
+			s.mu.written[rel] += st.written
 		}
 	}
 	for rel := range b.undone {
@@ -245,7 +247,7 @@ func (b *Batch) seal() error {
 	for rel, st := range b.stats {
 		key := binary.BigEndian.AppendUint32(slices.Clone(metaStats), uint32(rel))
 		var err error
-		if st == (Stats{}) {
+		if st.Stats == (Stats{}) {
 			err = b.b.Delete(key, nil)
 		} else {
 			err = b.b.Set(key, st.append(nil), nil)
@@ -340,12 +342,19 @@ func (b *Batch) fullKey(space byte, id delta.RelationID, key []byte) []byte {
 	return b.scratch
 }
 
+// counts are a relation's Stats after a batch, and the number of the batch's changes to its rows.
+type counts struct {
+	Stats
+	written int64
+}
+
 func (b *Batch) count(rel delta.RelationID, rows int64, bytes int) {
-	st, ok := b.stats[rel]
-	if !ok {
-		st = b.store.Stats(rel)
+	st := b.stats[rel]
+	if st == nil {
+		st = &counts{Stats: b.store.Stats(rel)}
+		b.stats[rel] = st
 	}
-	b.stats[rel] = Stats{st.Rows + rows, st.Bytes + int64(bytes)}
+	st.Rows, st.Bytes, st.written = st.Rows+rows, st.Bytes+int64(bytes), st.written+max(1, rows, -rows)
 }
 
 func (b *Batch) fail(err error) error {

@@ -77,6 +77,7 @@ type Store struct {
 		sync.RWMutex
 		position delta.Position
 		stats    map[delta.RelationID]Stats
+		written  map[delta.RelationID]int64
 		// wanted is the floor last asked for, floor the one whose removal was committed.
 		wanted, floor delta.Position
 		failed        error // of a commit: the state in memory is no longer known to be that on disk
@@ -98,7 +99,7 @@ type Store struct {
 func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, ended: make(chan struct{}), undoRelations: map[delta.RelationID]struct{}{}}
-	s.mu.stats = map[delta.RelationID]Stats{}
+	s.mu.stats, s.mu.written = map[delta.RelationID]Stats{}, map[delta.RelationID]int64{}
 	s.rows.limit = int(opts.Rows / cacheShards)
 	o := s.pebbleOptions()
 	s.cache = pebble.NewCache(o.CacheSize)

@@ -1,0 +1,106 @@
+package exec
+
+import (
+	"errors"
+	"math"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/physical"
+)
+
+// adaptiveOp joins its first left rows by lookups, and the others by a hash table: see physical.Adaptive.
+type adaptiveOp struct {
+	lookups, hash *joinOp
+	patience      float64
+}
+
+// errNoRoom says that a join which must keep its order cannot hold its right side in memory.
+var errNoRoom = errors.New("the hash table does not fit in memory")
+
+func (c *compiler) adaptive(left operator, a *physical.Adaptive) (_ operator, err error) {
+	op := &adaptiveOp{patience: a.Patience}
+	if op.lookups, err = c.joinTo(left, a.Lookups); err != nil {
+		return nil, err
+	}
+	if op.hash, err = c.joinTo(left, a.Hash); err != nil {
+		return nil, err
+	}
+	op.hash.ordered = a.Ordered
+	return op, nil
+}
+
+func (op *adaptiveOp) open(x *execution) (cursor, error) {
+	left, err := op.lookups.left.open(x)
+	if err != nil {
+		return nil, err
+	}
+	c := &adaptiveCursor{op: op, left: meteredLeft{x: x, in: left, patience: op.patience, size: 1}}
+	if c.join, err = op.lookups.over(x, &c.left); err != nil {
+		left.close()
+		return nil, err
+	}
+	return c, nil
+}
+
+type adaptiveCursor struct {
+	op   *adaptiveOp
+	left meteredLeft
+	join cursor
+}
+
+func (c *adaptiveCursor) next() (rows []row.Row, err error) {
+	l := &c.left
+	for {
+		l.mark = l.x.read
+		rows, err = c.join.next()
+		if l.read += l.x.read - l.mark; err != nil || len(rows) > 0 || !l.impatient {
+			return rows, err
+		}
+		c.join.close()
+		l.impatient, l.patience, l.size = false, math.Inf(1), batchRows
+		if c.join, err = c.op.hash.over(l.x, l); errors.Is(err, errNoRoom) {
+			c.join, err = c.op.lookups.over(l.x, l)
+		}
+		if err != nil {
+			c.join = &listCursor{}
+			return nil, err
+		}
+	}
+}
+
+func (c *adaptiveCursor) close() {
+	c.join.close()
+	c.left.in.close()
+}
+
+// meteredLeft passes on left rows until their lookups have cost too much. It then ends early, and sets impatient.
+type meteredLeft struct {
+	x    *execution
+	in   cursor
+	rest []row.Row
+	size int
+	// given counts the rows passed on, and read the rows that their lookups have read before mark, a value of shared.read.
+	given, read, mark int
+	patience          float64
+	impatient         bool
+}
+
+func (l *meteredLeft) next() (rows []row.Row, err error) {
+	l.read += l.x.read - l.mark
+	if len(l.rest) == 0 {
+		l.rest, err = l.in.next()
+	}
+	if l.mark = l.x.read; err != nil || len(l.rest) == 0 {
+		return nil, err
+	}
+	if l.impatient = physical.LookupCost(l.given, l.read) >= l.patience; l.impatient {
+		return nil, nil
+	}
+	n := min(l.size, len(l.rest))
+	rows, l.rest, l.given = l.rest[:n:n], l.rest[n:], l.given+n
+	l.size = max(l.size, min(2*l.size, 64))
+	return rows, nil
+}
+
+// close leaves the input open for the join's next method.
+func (l *meteredLeft) close() {}

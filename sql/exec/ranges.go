@@ -1,0 +1,225 @@
+package exec
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/physical"
+)
+
+// rangeOp is a compiled physical.Range.
+type rangeOp struct {
+	*physical.Range
+	// equal has nil for IS NULL and for a subquery.
+	equal     []expr.Evaluator
+	low, high expr.Evaluator
+	cond      expr.Predicate
+}
+
+func (c *compiler) scanRange(r *physical.Range) (op *rangeOp, err error) {
+	op = &rangeOp{Range: r, equal: make([]expr.Evaluator, len(r.Equal))}
+	if op.cond, err = c.predicate(r.Rest); err != nil {
+		return nil, err
+	}
+	for i, m := range r.Equal {
+		if query, ok := m.Value.(*expr.Subquery); ok && m.List && query.Kind == expr.AnyOf {
+			err = c.subqueries(m.Value)
+		} else if m.Value != nil {
+			op.equal[i], err = c.expr(m.Value)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if op.low, err = c.bound(r.Low); err == nil {
+		op.high, err = c.bound(r.High)
+	}
+	return op, err
+}
+
+func (c *compiler) bound(b *physical.Bound) (expr.Evaluator, error) {
+	if b == nil || b.Value == nil {
+		return nil, nil
+	}
+	return c.expr(b.Value)
+}
+
+// passes turns a range into requests, one at a time and in the range's order.
+type passes struct {
+	x    *execution
+	op   *rangeOp
+	base ScanRequest
+	// lists are the values of each column of Equal, in order, and at the next combination of them; nil: there is none.
+	lists [][]row.Value
+	at    []int
+	// parts is what remains of the current combination, last first. Only an order with mixed directions has several.
+	parts []ScanRequest
+	mem   reservation
+}
+
+// start evaluates the range's bounds. A range that has a NULL where a value must be has no request.
+func (p *passes) start(x *execution, op *rangeOp, base ScanRequest) error {
+	p.x, p.op, p.base, p.lists, p.at, p.mem.s = x, op, base, nil, nil, x.shared
+	p.base.Index, p.base.Ordered = op.Index, op.Order != nil
+	var empty bool
+	var err error
+	if p.base.Low, empty, err = p.limit(op.Low, op.low); empty || err != nil {
+		return err
+	}
+	if p.base.High, empty, err = p.limit(op.High, op.high); empty || err != nil {
+		return err
+	}
+	for i, m := range op.Equal {
+		values := []row.Value{row.Null}
+		if m.List {
+			values, err = p.list(i)
+		} else if m.Value != nil {
+			values[0], err = op.equal[i](x.ectx, nil)
+		}
+		if err != nil || len(values) == 0 || m.Value != nil && values[0].IsNull() {
+			return err
+		}
+		p.lists = append(p.lists, values)
+	}
+	p.at = make([]int, len(p.lists))
+	return nil
+}
+
+func (p *passes) limit(b *physical.Bound, value expr.Evaluator) (_ *Bound, empty bool, _ error) {
+	if b == nil {
+		return nil, false, nil
+	} else if value == nil {
+		return belowNull, false, nil
+	}
+	v, err := value(p.x.ectx, nil)
+	if err != nil && b.Loose {
+		return nil, false, p.x.check()
+	} else if err != nil || v.IsNull() {
+		return nil, true, err
+	}
+	if b.Derive != nil {
+		v = b.Derive(v)
+	}
+	return &Bound{v, b.Exclusive}, false, nil
+}
+
+// belowNull is the upper bound that excludes only NULLs.
+var belowNull = &Bound{row.Null, true}
+
+// list returns the distinct values of a column's array or subquery, without NULL.
+func (p *passes) list(column int) (values []row.Value, err error) {
+	if query, ok := p.op.Equal[column].Value.(*expr.Subquery); ok && query.Kind == expr.AnyOf {
+		err = p.x.runSubplan(p.x.ectx, query.Plan, func(r row.Row) (bool, error) {
+			values = append(values, r[0])
+			return true, p.mem.hold(r.Bytes())
+		})
+	} else {
+		var array row.Value
+		array, err = p.op.equal[column](p.x.ectx, nil)
+		values = flatList(nil, array)
+	}
+	t := p.base.Relation.TypeOf(p.base.Key()[column])
+	values = slices.DeleteFunc(values, row.Value.IsNull)
+	slices.SortFunc(values, func(a, b row.Value) int { return row.CompareTyped(t, a, b) })
+	values = slices.CompactFunc(values, func(a, b row.Value) bool { return row.CompareTyped(t, a, b) == 0 })
+	if column < len(p.op.Order) && p.op.Order[column].Desc {
+		slices.Reverse(values)
+	}
+	return values, err
+}
+
+func flatList(out []row.Value, v row.Value) []row.Value {
+	for _, e := range v.List() {
+		if e.Kind() == row.KindList {
+			out = flatList(out, e)
+		} else {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// next returns the next request; ok is false after the last.
+func (p *passes) next() (q ScanRequest, ok bool, err error) {
+	for !ok && err == nil {
+		if last := len(p.parts) - 1; last >= 0 {
+			q, p.parts = p.parts[last], p.parts[:last]
+		} else if p.at == nil {
+			return q, false, nil
+		} else {
+			q = p.combination()
+		}
+		ok, err = p.direct(&q)
+	}
+	return q, ok, err
+}
+
+// combination returns the request for the next values of Equal.
+func (p *passes) combination() ScanRequest {
+	q := p.base
+	q.Equal = make([]row.Value, len(p.lists))
+	for i, values := range p.lists {
+		q.Equal[i] = values[p.at[i]]
+	}
+	for i := len(p.at) - 1; i >= 0; i-- {
+		if p.at[i]++; p.at[i] < len(p.lists[i]) {
+			return q
+		}
+		p.at[i] = 0
+	}
+	p.at = nil
+	return q
+}
+
+// direct gives a request its direction, if one pass has the range's order. Otherwise it divides the request into parts: the NULLs of
+// its next column and the rest, or the first value of that column and the rest.
+func (p *passes) direct(q *ScanRequest) (ok bool, err error) {
+	order := p.op.Order[min(len(q.Equal), len(p.op.Order)):]
+	if len(order) == 0 {
+		return true, nil
+	}
+	bounded := q.Low != nil || q.High != nil
+	if q.Reverse = order[0].Desc; physical.Uniform(order[1:], q.Reverse) && (bounded || order[0].NullsFirst == q.Reverse) {
+		return true, nil
+	}
+	group, rest := *q, *q
+	group.Low, group.High, group.Equal = nil, nil, append(slices.Clip(q.Equal), row.Null)
+	if !bounded {
+		if rest.High = belowNull; order[0].NullsFirst {
+			p.parts = append(p.parts, rest, group)
+		} else {
+			p.parts = append(p.parts, group, rest)
+		}
+		return false, nil
+	}
+	first, err := p.first(*q)
+	if first == nil {
+		return false, err
+	}
+	value := q.Relation.Value(q.Key()[len(q.Equal)], first)
+	if group.Equal[len(q.Equal)] = value; q.Reverse {
+		rest.High = &Bound{value, true}
+	} else {
+		rest.Low = &Bound{value, true}
+	}
+	p.parts = append(p.parts, rest, group)
+	return false, p.x.check()
+}
+
+// first returns the first row of a request, or nil.
+func (p *passes) first(q ScanRequest) (row.Row, error) {
+	if q.Few, q.Columns = true, nil; q.Key()[len(q.Equal)] >= 0 {
+		q.Columns = []int{q.Key()[len(q.Equal)]}
+	}
+	it, err := p.x.src.Scan(p.x.ctx, &q)
+	if err != nil {
+		return nil, err
+	}
+	defer it.Close()
+	rows, err := it.Next()
+	if len(rows) == 0 {
+		return nil, err
+	}
+	return rows[0], err
+}

@@ -1,0 +1,69 @@
+package optimize
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// This file has the rewrites of optimized plans that a planner with statistics chooses among.
+
+// Narrowed returns a plan as it reads from some query levels further in, with conditions on its columns as far down as they can stand.
+// No condition calls a volatile function. The plan given is not changed.
+func Narrowed(n plan.Node, levels int, conds []expr.Expr) plan.Node {
+	if levels == 0 {
+		n = plan.Rewrite(n, func(n plan.Node) plan.Node { return n }) // copies the bindings, which push changes in place
+	}
+	return push(raiseLevel(n, levels), conds)
+}
+
+// Joined joins two plans by conditions over the columns of both.
+func Joined(kind plan.JoinKind, left, right plan.Node, conds []expr.Expr) *plan.Join {
+	j := &plan.Join{Output: plan.Output{Cols: slices.Concat(left.Columns(), right.Columns())}, Kind: kind, Left: left, Right: right}
+	setKeys(j, conds)
+	return j
+}
+
+// JoinGroup is a tree of inner joins taken apart. Its row has the columns of its inputs, one after the other.
+type JoinGroup struct {
+	group   joinGroup
+	output  plan.Output
+	columns []expr.Expr
+}
+
+// GroupOf returns nil for a join whose inputs must keep their places.
+func GroupOf(j *plan.Join) *JoinGroup {
+	if !reorderable(j) {
+		return nil
+	}
+	g := &JoinGroup{output: j.Output}
+	if g.columns = g.group.flatten(j); slices.ContainsFunc(g.group.conds, plan.Volatile) {
+		return nil
+	}
+	return g
+}
+
+// Inputs are the operators that are joined.
+func (g *JoinGroup) Inputs() []plan.Node { return g.group.leaves }
+
+// Conditions are over the group's row.
+func (g *JoinGroup) Conditions() []expr.Expr { return g.group.conds }
+
+// Column returns the place in the group's row of a column of the join, or -1.
+func (g *JoinGroup) Column(i int) int {
+	if c, ok := g.columns[i].(*expr.Column); ok && c.Depth == 0 {
+		return c.Index
+	}
+	return -1
+}
+
+// InOrder joins the inputs in the given order. The result has the columns of the original join.
+func (g *JoinGroup) InOrder(order []int) plan.Node {
+	b := &joinBuilder{g: &g.group, rest: g.group.conds, at: make([]int, len(order)), done: []int{order[0]}}
+	n := g.group.leaves[order[0]]
+	for _, next := range order[1:] {
+		n = b.add(n, next)
+	}
+	return b.restored(n, g.output, g.columns)
+}

@@ -1,0 +1,156 @@
+package physical
+
+import (
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// maxReordered is the most inputs and conditions whose order is chosen by cost.
+const maxReordered = 32
+
+// search compares the orders of a group of inner joins. It starts once from each input, and adds the cheapest next one until all are joined.
+type search struct {
+	*planner
+	inputs  []plan.Node
+	offsets []int
+	edges   []edge
+	// whole is the cost of reading all of each input; lookups that of reading an input for one row, by a set of edges.
+	whole   []float64
+	lookups map[[2]uint64]float64
+}
+
+// reordered plans a tree of inner joins in its cheapest order. chosen is false if the order is not open.
+func (p *planner) reordered(j *plan.Join, w want) (_ *option, chosen bool) {
+	if p.env == nil || p.settled[j] || !p.spare(j) {
+		return nil, false
+	}
+	group := optimize.GroupOf(j)
+	if group == nil || len(group.Inputs()) > maxReordered || len(group.Conditions()) > 2*maxReordered || readsCatalog(j) {
+		return nil, false
+	}
+	s := &search{planner: p, inputs: group.Inputs(), lookups: map[[2]uint64]float64{}}
+	s.edges = p.edges(s.inputs, group.Conditions())
+	offset := 0
+	for _, in := range s.inputs {
+		s.offsets, offset = append(s.offsets, offset), offset+len(in.Columns())
+		s.whole = append(s.whole, p.plan(in, all(plan.AllColumns(in))).cost)
+	}
+	order := s.best(group, w)
+	if order == nil {
+		return nil, true
+	}
+	n := group.InOrder(order)
+	for at := n; !slices.Contains(s.inputs, at); at = at.Inputs()[0] {
+		p.settled[at] = true
+	}
+	return p.plan(n, w), true
+}
+
+// readsCatalog reports whether a plan reads a relation whose size is not known.
+func readsCatalog(n plan.Node) (found bool) {
+	plan.Walk(n, func(n plan.Node) bool {
+		s, ok := n.(*plan.Scan)
+		found = found || ok && (s.Relation.Kind == catalog.System || s.Relation.Kind == catalog.Raw)
+		return !found
+	})
+	return found
+}
+
+// best returns the cheapest order, or nil if none provides the wanted order of rows.
+func (s *search) best(group *optimize.JoinGroup, w want) (order []int) {
+	least := math.Inf(1)
+	for first, in := range s.inputs {
+		if first > 0 && optimize.Presorted(s.inputs[0]) {
+			break // the rows of a sorted subquery keep their order
+		}
+		own := want{need: plan.AllColumns(in), fraction: w.fraction}
+		own.order, own.partial = mapOrder(w, func(column int) expr.Expr {
+			if at := group.Column(column) - s.offsets[first]; at >= 0 && at < len(in.Columns()) {
+				return plan.ColumnAt(in, at)
+			}
+			return nil
+		})
+		start := s.whole[first]
+		if own.order != nil && len(own.order) == 0 {
+			continue
+		} else if own.order != nil || w.fraction < 1 {
+			o := s.plan(in, own)
+			if o == nil {
+				continue
+			}
+			start = o.cost
+		}
+		if from, cost := s.from(first, w.fraction); order == nil || clearlyLess(start+cost, least) {
+			order, least = from, start+cost
+		}
+	}
+	return order
+}
+
+// from returns the order that starts with an input, and the cost of its joins.
+func (s *search) from(first int, fraction float64) (order []int, total float64) {
+	order = []int{first}
+	done, rows := uint64(1)<<first, s.rows(s.inputs[first])
+	for len(order) < len(s.inputs) {
+		next, least, cost, after := -1, 0.0, 0.0, 0.0
+		for i := range s.inputs {
+			if done&(1<<i) != 0 {
+				continue
+			}
+			c, r, connected := s.add(done, i, rows, fraction)
+			rank := c + r*fraction*getCost*float64(len(s.inputs)-len(order)-1) // later joins pay for each row
+			if !connected && s.rows(s.inputs[i]) > 1 {
+				rank = rank*1e3 + 1e6
+			}
+			if next < 0 || clearlyLess(rank, least) {
+				next, least, cost, after = i, rank, c, r
+			}
+		}
+		order, done, rows, total = append(order, next), done|1<<next, after, total+cost
+	}
+	return order, total
+}
+
+// add estimates the join of one more input to some rows.
+func (s *search) add(done uint64, input int, rows, fraction float64) (cost, after float64, connected bool) {
+	bit, size := uint64(1)<<input, s.rows(s.inputs[input])
+	var edges []edge
+	var set uint64
+	for i, e := range s.edges {
+		if e.inputs&bit != 0 && e.inputs&^(done|bit) == 0 {
+			edges, set = append(edges, e), set|1<<i
+		}
+	}
+	share, keys := joinShare(edges, bit)
+	probes := max(1, rows*fraction)
+	cost = s.whole[input] + size*hashCost + probes*probeEach(keys > 0, size)
+	if edges != nil && probes*getCost < cost {
+		cost = min(cost, probes*s.lookup(input, set, edges))
+	}
+	after = min(max(1, rows*size*share), 1e18)
+	return cost + after*fraction*joinedCost, after, edges != nil
+}
+
+func (s *search) lookup(input int, set uint64, edges []edge) float64 {
+	key, in := [2]uint64{uint64(input), set}, s.inputs[input]
+	cost, known := s.lookups[key]
+	if known {
+		return cost
+	}
+	if cost = math.Inf(1); hasIndex(in) && s.spare(in) && repeatable(in) {
+		var conds []expr.Expr
+		for _, e := range edges {
+			if !expr.HasSubquery(e.cond) {
+				conds = append(conds, e.cond)
+			}
+		}
+		cost = openCost + s.plan(parameterized(in, s.offsets[input], conds), all(plan.AllColumns(in))).cost
+	}
+	s.lookups[key] = cost
+	return cost
+}

@@ -1,0 +1,227 @@
+package physical
+
+import (
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// mapOrder gives the first keys of a wanted order over an operator's input. column returns nil for a column that the input lacks.
+// The result is empty, and not nil, if an order is wanted and none of it can be asked for.
+func mapOrder(w want, column func(int) expr.Expr) (order []plan.SortKey, partial bool) {
+	if w.order == nil {
+		return nil, false
+	}
+	order = []plan.SortKey{}
+	for _, k := range w.order {
+		ok := !expr.HasSubquery(k.Expr)
+		k.Expr = plan.Substitute(k.Expr, func(c *expr.Column) expr.Expr {
+			if e := column(c.Index); e != nil {
+				return e
+			}
+			ok = false
+			return c
+		})
+		if !ok || plan.Volatile(k.Expr) || expr.HasSubquery(k.Expr) {
+			return order, true
+		}
+		order = append(order, k)
+	}
+	return order, w.partial
+}
+
+func (p *planner) sort(n *plan.Sort, w want) *option {
+	need, rows := plan.InputNeeds(n, w.need)[0], p.rows(n)
+	kept := rows
+	if w.top != nil {
+		kept *= w.fraction
+	}
+	best := p.over(n, rows, sortCost(rows, kept)/rows, p.plan(n.Input, all(need)))
+	if !p.spare(n) {
+		return best
+	}
+	w.need, w.order = need, n.Keys
+	in := p.plan(n.Input, w)
+	if in == nil {
+		return best
+	}
+	if in.sorted < len(n.Keys) {
+		sorted := in.sorted
+		in = p.over(n, rows*w.fraction, openCost+hashCost, in)
+		p.step(in.node).Runs = n.Keys[:sorted]
+	}
+	in.sorted = 0
+	return in.cheaper(best)
+}
+
+func (p *planner) limit(n *plan.Limit, w want) *option {
+	count, offset := p.amount(n.Count, math.Inf(1)), p.amount(n.Offset, 0)
+	rows := p.rows(n.Input)
+	in := want{need: plan.InputNeeds(n, w.need)[0], fraction: min(1, max(1, offset+min(count, rows)*w.fraction)/rows)}
+	if n.Count != nil && !n.WithTies && fixed(n.Count) && !expr.HasSubquery(n.Count) {
+		if n.Offset == nil {
+			in.top = n.Count
+		} else if sum, ok := expr.Fold(expr.Apply("+", bigint(n.Count), bigint(n.Offset))).(*expr.Const); ok {
+			in.top = sum
+		}
+	}
+	o := p.plan(n.Input, in)
+	if sorted, ok := n.Input.(*plan.Sort); ok && n.Count != nil && !n.WithTies {
+		p.addSeek(sorted, o)
+	}
+	return p.over(n, 1, 0, o)
+}
+
+func bigint(e expr.Expr) expr.Expr { return expr.Convert(e, row.T(row.Int8)) }
+
+// addSeek lets a correlated sort give way to one sort of all rows, once that would have been cheaper.
+func (p *planner) addSeek(sorted *plan.Sort, written *option) {
+	if _, remains := written.node.(*plan.Sort); !remains && written.cost < 4*seekCost {
+		return
+	}
+	s := optimize.SeekOf(sorted)
+	if s == nil || !p.spare(sorted) {
+		return
+	}
+	need := make([]bool, len(s.Rows.Columns()))
+	plan.MarkColumns(need, slices.Concat(s.Keys, plan.SortExprs(s.Order), s.From, s.Until, s.Rest, s.Outputs)...)
+	rows, source := p.rows(s.Rows), p.plan(s.Rows, all(need))
+	s.Rows = source.node
+	for _, list := range [][]expr.Expr{s.Rest, s.Outputs} {
+		if slices.ContainsFunc(list, expr.HasSubquery) {
+			copy(list, plan.Exprs(p.over(&plan.Values{Rows: [][]expr.Expr{list}}, 0, 0).node))
+		}
+	}
+	patience := 1.0
+	if written.cost < source.cost/2 {
+		patience = (source.cost + sortCost(rows, rows)) / written.cost
+	}
+	p.step(written.node).Seek = &Seek{*s, int(min(patience, math.MaxInt32))}
+}
+
+// mergedUnion provides the first rows of a UNION ALL in an order from the first rows of each side.
+func (p *planner) mergedUnion(n *plan.SetOperation, w want) *option {
+	if w.top == nil || w.partial || slices.ContainsFunc(plan.SortExprs(w.order), func(e expr.Expr) bool { return plan.Volatile(e) || expr.HasSubquery(e) }) {
+		return nil
+	}
+	first := func(side plan.Node) plan.Node {
+		return &plan.Limit{Input: &plan.Sort{Input: side, Keys: w.order}, Count: w.top}
+	}
+	both := n.WithInputs([]plan.Node{first(n.Left), first(n.Right)})
+	o := p.over(&plan.Sort{Input: both, Keys: w.order}, p.rows(both), hashCost, p.plan(both, all(plan.AllColumns(both))))
+	o.sorted = len(w.order)
+	return o
+}
+
+// inRuns plans a grouping over an input in the order of some of its keys, so that it returns groups before it has read all rows.
+func (p *planner) inRuns(n plan.Node, w want, column func(int) expr.Expr, each float64) *option {
+	input := n.Inputs()[0]
+	order, _ := mapOrder(w, column)
+	if len(order) == 0 {
+		return nil
+	}
+	in := p.plan(input, want{need: plan.InputNeeds(n, w.need)[0], order: order, partial: true, fraction: w.fraction})
+	if in == nil {
+		return nil
+	}
+	o := p.over(n, p.rows(input)*w.fraction, each, in)
+	o.cost, o.sorted = o.cost+p.rows(n)*w.fraction*2*openCost, in.sorted
+	p.step(o.node).Runs = order[:in.sorted]
+	return o
+}
+
+func (p *planner) aggregate(n *plan.Aggregate, w want) *option {
+	each := exprCost*float64(len(n.Calls)) + probeCost*float64(len(n.Groups))
+	if w.order != nil {
+		return p.inRuns(n, w, func(column int) expr.Expr {
+			if column < len(n.Groups) && n.Sets == nil {
+				return n.Groups[column]
+			}
+			return nil
+		}, each)
+	}
+	need := plan.InputNeeds(n, w.need)[0]
+	best := p.over(n, p.rows(n.Input), each, p.plan(n.Input, all(need)))
+	if ends := extremes(n); ends != nil && p.spare(n) && hasIndex(n.Input) && repeatable(n.Input) {
+		if o := p.over(n, float64(len(n.Calls)), each, p.plan(ends, all(need))); o.cost < best.cost/2 {
+			return o
+		}
+	}
+	return best
+}
+
+// extremes returns the rows that an aggregate of min and max alone needs: the first one in the order of each call. Otherwise it returns nil.
+func extremes(n *plan.Aggregate) (ends plan.Node) {
+	if len(n.Groups) > 0 || n.Sets != nil {
+		return nil
+	}
+	for _, call := range n.Calls {
+		desc := call.Func.Name == "max"
+		if !desc && call.Func.Name != "min" || len(call.Args) != 1 || call.Filter != nil || plan.Volatile(call.Args[0]) || expr.HasSubquery(call.Args[0]) {
+			return nil
+		}
+		if t := call.Args[0].Type(); !row.KeysInOrder(t) || row.KindOf(t.OID) == row.KindRecord {
+			return nil
+		}
+		rows := optimize.Narrowed(n.Input, 0, []expr.Expr{expr.IsNotNull(call.Args[0])})
+		var end plan.Node = &plan.Limit{Input: &plan.Sort{Input: rows, Keys: []plan.SortKey{{Expr: call.Args[0], Desc: desc, NullsFirst: desc}}}, Count: expr.Bigint(1)}
+		if ends != nil {
+			end = &plan.SetOperation{Output: plan.Output{Cols: end.Columns()}, Kind: plan.Union, All: true, Left: ends, Right: end}
+		}
+		ends = end
+	}
+	return ends
+}
+
+func (p *planner) distinct(n *plan.Distinct, w want) *option {
+	if w.order != nil {
+		if n.On != nil {
+			return nil
+		}
+		return p.inRuns(n, w, func(column int) expr.Expr { return plan.ColumnAt(n, column) }, probeCost)
+	}
+	in := p.plan(n.Input, want{need: plan.AllColumns(n), fraction: w.fraction})
+	return p.over(n, p.rows(n.Input)*w.fraction, hashCost, in).cheaper(p.skipScan(n))
+}
+
+// skipScan answers DISTINCT ON (k) … ORDER BY k, ts DESC over a whole relation with an index (k, ts), in time proportional to the number of
+// values of k. That column must be NOT NULL: a jump is a bound, and bounds exclude NULLs.
+func (p *planner) skipScan(n *plan.Distinct) *option {
+	sorted, ok := n.Input.(*plan.Sort)
+	if !ok || len(n.On) != 1 || len(sorted.Keys) < 2 {
+		return nil
+	}
+	in, keys := sorted.Input, slices.Clone(sorted.Keys)
+	project, _ := in.(*plan.Project)
+	if project != nil {
+		in = project.Input
+		keys, _ = mapOrder(want{order: keys}, func(column int) expr.Expr { return project.Exprs[column] })
+	}
+	s, ok := in.(*plan.Scan)
+	if !ok || len(keys) < len(sorted.Keys) || !s.Relation.Keyed() {
+		return nil
+	}
+	first, ok := keys[0].Expr.(*expr.Column)
+	if !ok || first.Depth != 0 || !s.Relation.Columns[first.Index].NotNull {
+		return nil
+	}
+	keys[0].Desc = keys[1].Desc
+	for _, x := range indexesOf(s.Relation) {
+		r := &Range{Index: x}
+		if r.sortBy(s.Relation, nil, keys) < len(keys) || len(r.Order) < 2 || !Uniform(r.Order, keys[0].Desc) || r.Bounded() || !p.readable(s.Relation, x) {
+			continue
+		}
+		own, values := *s, p.distinctAt(s.Relation, first.Index)
+		o := &option{node: &own, cost: min(values*(seekCost+16*rowCost), p.size(s.Relation)*rowCost) * (1 + 3*number(x != nil))}
+		*p.step(o.node) = Step{Rows: values, Path: &Path{Of: s, Ranges: []*Range{r}, Few: true, Skip: true, Cost: o.cost}}
+		if project != nil {
+			o = p.over(project, values, exprCost, o)
+		}
+		return p.over(n, values, probeCost, p.over(sorted, values, hashCost, o))
+	}
+	return nil
+}

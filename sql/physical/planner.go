@@ -1,0 +1,321 @@
+package physical
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// maxWork is how many operators the planner visits before it stops comparing alternatives for whole subqueries.
+const maxWork = 5000
+
+type planner struct {
+	env         Environment // nil: nothing is known
+	answers     map[question]float64
+	assumptions []assumption
+	// blind says that estimates ignore the values in conditions.
+	blind   bool
+	values  map[expr.Expr]early
+	counted map[plan.Node]float64
+	steps   map[plan.Node]*Step
+	// queries are the plans of subqueries, and bindings those of WITH queries. Each is planned once.
+	queries  map[expr.Subplan]*option
+	bindings map[*plan.Binding][2]*option
+	// recursing is the binding whose recursive term is being planned.
+	recursing *plan.Binding
+	// settled are the inner joins whose order has been chosen.
+	settled map[plan.Node]bool
+	work    int
+}
+
+// want is what an operator asks of its input.
+type want struct {
+	need []bool // the columns that are read
+	// order, if not nil, asks for a plan that provides at least its first key without sorting all rows.
+	order []plan.SortKey
+	// partial says that the rows which are equal in that order are read together.
+	partial bool
+	// fraction is the part of the rows that will be read. top, if not nil, is the most that will be.
+	fraction float64
+	top      expr.Expr
+}
+
+func all(need []bool) want { return want{need: need, fraction: 1} }
+
+// option is one way to run an operator.
+type option struct {
+	node plan.Node
+	cost float64 // of the fraction that is wanted
+	// sorted is the number of first keys of the wanted order that the rows have.
+	sorted int
+}
+
+// cheaper returns the better of two options, either of which may be nil. The first one wins a tie.
+func (o *option) cheaper(other *option) *option {
+	if o == nil || other != nil && other.cost < o.cost {
+		return other
+	}
+	return o
+}
+
+// Choose plans an optimized query. Without an environment it assumes relations of middling size and keeps the order of joins, and the plan
+// holds everywhere.
+func Choose(n plan.Node, env Environment) *Plan {
+	p := &planner{env: env, answers: map[question]float64{}, values: map[expr.Expr]early{}, counted: map[plan.Node]float64{}, steps: map[plan.Node]*Step{},
+		queries: map[expr.Subplan]*option{}, bindings: map[*plan.Binding][2]*option{}, settled: map[plan.Node]bool{}}
+	n = plan.Rewrite(n, func(n plan.Node) plan.Node { // also copies the bindings, which are changed below
+		if f, ok := n.(*plan.Filter); ok {
+			return belowPolicies(f.MapExprs(p.settle).(*plan.Filter))
+		}
+		return n
+	})
+	best := p.plan(n, all(plan.AllColumns(n)))
+	for b, planned := range p.bindings {
+		if b.Query = planned[0].node; planned[1] != nil {
+			b.Recursive = planned[1].node
+		}
+	}
+	out := &Plan{Root: best.node, Cost: best.cost, steps: map[plan.Node]*Step{}, assumptions: p.assumptions}
+	p.keep(out, out.Root)
+	return out
+}
+
+// keep copies the steps of the chosen operators, so that the plan does not hold the others.
+func (p *planner) keep(out *Plan, root plan.Node) {
+	plan.EachNode(root, func(n plan.Node) {
+		s := p.steps[n]
+		if s == nil || out.steps[n] != nil {
+			return
+		}
+		if out.steps[n] = s; s.Adaptive != nil {
+			p.keep(out, s.Adaptive.Lookups)
+			p.keep(out, s.Adaptive.Hash)
+		}
+		if s.Seek != nil {
+			p.keep(out, s.Seek.Rows)
+		}
+	})
+}
+
+func (p *planner) step(n plan.Node) *Step {
+	if p.steps[n] == nil {
+		p.steps[n] = &Step{}
+	}
+	return p.steps[n]
+}
+
+// spare reports whether the planner can afford to plan an operator in one more way.
+func (p *planner) spare(n plan.Node) bool {
+	for len(n.Inputs()) == 1 {
+		n = n.Inputs()[0]
+	}
+	return p.work < maxWork || len(n.Inputs()) == 0 && p.work < 20*maxWork
+}
+
+// plan returns the cheapest way to run an operator. It returns nil only if an order is wanted.
+func (p *planner) plan(n plan.Node, w want) *option {
+	p.work++
+	o := p.operator(n, w)
+	if o != nil {
+		p.step(o.node).Rows = p.rows(n)
+	}
+	return o
+}
+
+func (p *planner) operator(node plan.Node, w want) *option {
+	switch n := node.(type) {
+	case *plan.Scan:
+		return p.scan(n, nil, w)
+	case *plan.Filter:
+		if s, ok := n.Input.(*plan.Scan); ok {
+			return p.scan(s, n, w)
+		}
+		if below := belowPolicies(n); below != node {
+			return p.plan(below, w)
+		}
+		w.top = nil
+		return p.passing(n, w)
+	case *plan.Project:
+		w.order, w.partial = mapOrder(w, func(column int) expr.Expr { return n.Exprs[column] })
+		return p.passing(n, w)
+	case *plan.Secured:
+		defer p.blindIf(true)()
+		return p.passing(n, w)
+	case *plan.With:
+		return p.with(n, w)
+	case *plan.Join:
+		return p.join(n, w)
+	case *plan.Aggregate:
+		return p.aggregate(n, w)
+	case *plan.Distinct:
+		return p.distinct(n, w)
+	case *plan.SetOperation:
+		if n.Kind == plan.Union && n.All && w.order != nil {
+			return p.mergedUnion(n, w)
+		}
+	}
+	if w.order != nil {
+		return nil
+	}
+	switch n := node.(type) {
+	case *plan.Sort:
+		return p.sort(n, w)
+	case *plan.Limit:
+		return p.limit(n, w)
+	}
+	return p.plain(node, w)
+}
+
+// passing plans an operator that keeps the order of its input, and reads it as far as it is read itself.
+func (p *planner) passing(n plan.Node, w want) *option {
+	if w.order != nil && len(w.order) == 0 {
+		return nil
+	}
+	if w.partial {
+		w.top = nil
+	}
+	w.need = plan.InputNeeds(n, w.need)[0]
+	in := p.plan(n.Inputs()[0], w)
+	if in == nil {
+		return nil
+	}
+	o := p.over(n, p.rows(n.Inputs()[0])*w.fraction, exprCost*float64(len(plan.Exprs(n))), in)
+	o.sorted = in.sorted
+	return o
+}
+
+// plain plans an operator that has no choice of its own.
+func (p *planner) plain(n plan.Node, w want) *option {
+	fraction, each := 1.0, hashCost
+	switch n := n.(type) {
+	case *plan.Values, *plan.Function, *plan.CTEScan, *plan.ProjectSet, *plan.LockRows:
+		fraction, each = w.fraction, exprCost
+	case *plan.SetOperation:
+		if n.Kind == plan.Union && n.All {
+			fraction, each = w.fraction, 0
+		}
+	case *plan.Window:
+		each = sortCost(p.rows(n), p.rows(n)) / p.rows(n)
+	}
+	var inputs []*option
+	for i, need := range plan.InputNeeds(n, w.need) {
+		inputs = append(inputs, p.plan(n.Inputs()[i], want{need: need, fraction: fraction}))
+	}
+	return p.over(n, p.rows(n)*fraction, each, inputs...)
+}
+
+// over puts an operator above planned inputs. It evaluates its expressions for some rows, at a cost for each.
+func (p *planner) over(n plan.Node, rows, each float64, inputs ...*option) *option {
+	o := &option{}
+	var nodes []plan.Node
+	for _, in := range inputs {
+		nodes, o.cost = append(nodes, in.node), o.cost+in.cost
+	}
+	var queries subqueryCost
+	o.node = n.WithInputs(nodes).MapExprs(func(e expr.Expr) expr.Expr { return p.subqueries(e, &queries) })
+	o.cost += queries.once + rows*(each+queries.each)
+	return o
+}
+
+// subqueryCost is the cost of the subqueries that run once, and of those that run for each row.
+type subqueryCost struct{ once, each float64 }
+
+// subqueries plans those of an expression.
+func (p *planner) subqueries(e expr.Expr, cost *subqueryCost) expr.Expr {
+	if e == nil {
+		return nil
+	}
+	return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
+		s, ok := e.(*expr.Subquery)
+		if !ok {
+			return e
+		}
+		o := p.queries[s.Plan]
+		if o == nil {
+			o = p.subquery(s)
+			p.queries[s.Plan] = o
+		}
+		if s.Correlated {
+			cost.each += openCost + o.cost
+		} else {
+			cost.once += o.cost
+		}
+		planned := *s
+		planned.Plan = o.node
+		return &planned
+	})
+}
+
+func (p *planner) subquery(s *expr.Subquery) *option {
+	n := s.Plan.(plan.Node)
+	if s.Kind == expr.Exists {
+		if sorted, ok := n.(*plan.Sort); ok {
+			n = sorted.Input
+		}
+		n = &plan.Limit{Input: n, Count: expr.Bigint(1)}
+		return p.plan(n, all(make([]bool, len(n.Columns()))))
+	}
+	o := p.plan(n, all(plan.AllColumns(n)))
+	p.counted[o.node] = p.rows(n)
+	return o
+}
+
+func (p *planner) with(n *plan.With, w want) *option {
+	cost := 0.0
+	for _, b := range n.Bindings {
+		if b.Query == nil {
+			continue
+		}
+		planned, done := p.bindings[b]
+		if !done {
+			planned[0] = p.plan(b.Query, all(plan.AllColumns(b.Query)))
+			if outer := p.recursing; b.Recursive != nil {
+				p.recursing = b
+				planned[1] = p.plan(b.Recursive, all(plan.AllColumns(b.Recursive)))
+				p.recursing = outer
+			}
+			p.bindings[b] = planned
+		}
+		if cost += planned[0].cost; planned[1] != nil {
+			cost += defaultList * planned[1].cost
+		}
+	}
+	o := p.passing(n, w)
+	if o != nil {
+		o.cost += cost
+	}
+	return o
+}
+
+// belowPolicies moves the comparisons of plain columns below the policies of a table, where they can bound an index. They cannot fail on a
+// row, so they tell nothing about the hidden ones.
+func belowPolicies(f *plan.Filter) plan.Node {
+	secured, ok := f.Input.(*plan.Secured)
+	if !ok {
+		return f
+	}
+	policies, ok := secured.Input.(*plan.Filter)
+	if !ok {
+		return f
+	}
+	s, ok := policies.Input.(*plan.Scan)
+	if !ok {
+		return f
+	}
+	conjuncts := expr.Conjuncts(f.Cond)
+	var safe []expr.Expr
+	for _, t := range termsOf(s.Relation, conjuncts) {
+		if t.place >= 0 && !t.Loose && !expr.HasSubquery(t.of) {
+			safe = append(safe, t.of)
+		}
+	}
+	if safe == nil {
+		return f
+	}
+	out := &plan.Secured{Input: &plan.Filter{Input: s, Cond: expr.Conjunction(slices.Concat(expr.Conjuncts(policies.Cond), safe))}}
+	if rest := without(conjuncts, safe); rest != nil {
+		return &plan.Filter{Input: out, Cond: rest}
+	}
+	return out
+}

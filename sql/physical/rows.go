@@ -1,0 +1,260 @@
+package physical
+
+import (
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// Opaque is a leaf whose rows another executor computes.
+type Opaque interface {
+	// Replaced is the plan that the leaf stands for.
+	Replaced() plan.Node
+}
+
+// rows estimates how many rows an operator returns.
+func (p *planner) rows(n plan.Node) float64 {
+	rows, known := p.counted[n]
+	if !known {
+		rows = min(max(1, p.count(n)), 1e18)
+		p.counted[n] = rows
+	}
+	return rows
+}
+
+func (p *planner) count(node plan.Node) float64 {
+	switch n := node.(type) {
+	case *plan.Scan:
+		return p.size(n.Relation)
+	case *plan.Filter:
+		conjuncts := expr.Conjuncts(n.Cond)
+		if s, ok := n.Input.(*plan.Scan); ok && uniqueRange(s.Relation, conjuncts) != nil {
+			return 1
+		}
+		return p.rows(n.Input) * p.selectivity(n.Input, conjuncts)
+	case *plan.Secured:
+		defer p.blindIf(true)()
+		return p.rows(n.Input)
+	case *plan.Values:
+		return float64(len(n.Rows))
+	case *plan.Function:
+		return p.setRows(n.Calls)
+	case *plan.ProjectSet:
+		return p.rows(n.Input) * p.setRows(n.Exprs)
+	case *plan.Join:
+		return p.joinRows(n)
+	case *plan.Aggregate:
+		return p.groups(n.Input, n.Groups) * float64(max(1, len(n.Sets)))
+	case *plan.Distinct:
+		if n.On == nil {
+			return p.groups(n.Input, plan.Identity(n.Input))
+		}
+		return p.groups(n.Input, n.On)
+	case *plan.Limit:
+		return min(p.rows(n.Input)-p.amount(n.Offset, 0), p.amount(n.Count, math.Inf(1)))
+	case *plan.SetOperation:
+		if n.Kind == plan.Union {
+			return p.rows(n.Left) + p.rows(n.Right)
+		}
+	case *plan.CTEScan:
+		if n.Binding.Query == nil {
+			return defaultList
+		}
+		return p.rows(n.Binding.Query) * (1 + (defaultList-1)*number(n.Binding.Recursive != nil && p.recursing != n.Binding))
+	case Opaque:
+		return p.rows(n.Replaced())
+	}
+	if inputs := node.Inputs(); len(inputs) > 0 {
+		return p.rows(inputs[0])
+	}
+	return 1
+}
+
+// amount is the value of a LIMIT or an OFFSET; absent is that of none.
+func (p *planner) amount(e expr.Expr, absent float64) float64 {
+	if e == nil {
+		return absent
+	}
+	if c, ok := e.(*expr.Const); ok && !c.Value.IsNull() {
+		return float64(max(0, c.Value.Int()))
+	}
+	value := earlyValue(e, expr.Stable)
+	if value == nil {
+		return defaultList
+	}
+	return p.assume(question{kind: "amount", a: e}, defaultList, func(env Environment) float64 {
+		if v, ok := value(env); ok && !v.IsNull() {
+			return float64(max(0, v.Int()))
+		}
+		return absent
+	})
+}
+
+// setRows estimates the rows of set-returning functions that are called side by side.
+func (p *planner) setRows(calls []expr.Expr) float64 {
+	most := 1.0
+	for _, e := range calls {
+		switch call := expr.SetCallOf(e); {
+		case call == nil:
+		case call.Func.Name == "unnest" && row.KindOf(call.Args[0].Type().OID) == row.KindList:
+			most = max(most, p.listLength(call.Args[0]))
+		case call.Func.Name == "generate_series" && len(call.Args) == 2 && row.KindOf(call.Typ.OID) == row.KindInt:
+			most = max(most, 1+p.amount(call.Args[1], 0)-p.amount(call.Args[0], 0))
+		default:
+			most = max(most, 100)
+		}
+	}
+	return most
+}
+
+// groups estimates the number of different combinations of some values among an operator's rows.
+func (p *planner) groups(n plan.Node, keys []expr.Expr) float64 {
+	rows, combinations := p.rows(n), 1.0
+	for _, e := range keys {
+		if combinations < 100*rows && rows > 1 {
+			combinations *= p.spread(n, e).distinct
+		}
+	}
+	return max(1, min(rows, combinations))
+}
+
+// spread describes the values of an expression in the relation that they come from, before conditions on other columns.
+type spread struct{ distinct, rows float64 }
+
+func (p *planner) spread(node plan.Node, e expr.Expr) spread {
+	if fixed(e) {
+		return spread{1, 1}
+	}
+	if s, ok := node.(*plan.Scan); ok {
+		if place, ok := placeOf(s.Relation, e); ok {
+			return spread{p.distinctAt(s.Relation, place), p.size(s.Relation)}
+		}
+	}
+	if f, ok := node.(*plan.Filter); ok {
+		if slices.ContainsFunc(expr.Conjuncts(f.Cond), func(c expr.Expr) bool { return fixes(c, e) }) {
+			return spread{1, 1}
+		}
+		return p.spread(f.Input, e)
+	}
+	if column, ok := columnOf(e); ok {
+		if in, from := origin(node, column); in != nil {
+			return p.spread(in, from)
+		}
+	}
+	return spread{p.rows(node), p.rows(node)}
+}
+
+// fixes reports whether a condition gives e one value.
+func fixes(cond, e expr.Expr) bool {
+	call := expr.CallOf(cond, "=")
+	return call != nil && (expr.Equal(call.Args[0], e) && fixed(call.Args[1]) || expr.Equal(call.Args[1], e) && fixed(call.Args[0]))
+}
+
+// origin returns the input of an operator that a column comes from, and the column over that input; nil if there is none.
+func origin(node plan.Node, column int) (plan.Node, expr.Expr) {
+	switch n := node.(type) {
+	case *plan.Project:
+		return n.Input, n.Exprs[column]
+	case *plan.Aggregate:
+		if column < len(n.Groups) {
+			return n.Input, n.Groups[column]
+		}
+	case *plan.Join:
+		if width := len(n.Left.Columns()); column >= width {
+			return n.Right, plan.ColumnAt(n.Right, column-width)
+		}
+		return n.Left, plan.ColumnAt(n.Left, column)
+	case *plan.Sort, *plan.Limit, *plan.Distinct, *plan.Window, *plan.With, *plan.Secured, *plan.LockRows, *plan.SetOperation:
+		if in := n.Inputs()[0]; column < len(in.Columns()) {
+			return in, plan.ColumnAt(in, column)
+		}
+	}
+	return nil, nil
+}
+
+// edge is a join condition as the estimates see it. Sets of inputs are bit masks.
+type edge struct {
+	cond   expr.Expr
+	inputs uint64
+	// sides are the arguments of an equality that can be hashed; share is the selectivity of any other condition.
+	sides []side
+	share float64
+}
+
+type side struct {
+	inputs uint64
+	spread
+}
+
+// edges describes conditions over the columns of several inputs, one after the other.
+func (p *planner) edges(inputs []plan.Node, conds []expr.Expr) []edge {
+	read := func(e expr.Expr) (mask uint64, last, offset int) {
+		plan.EachColumn(e, func(c *expr.Column) {
+			for last, offset = 0, 0; c.Index >= offset+len(inputs[last].Columns()); last++ {
+				offset += len(inputs[last].Columns())
+			}
+			mask |= 1 << last
+		})
+		return mask, last, offset
+	}
+	edges := make([]edge, len(conds))
+	for i, c := range conds {
+		e := &edges[i]
+		e.cond, e.share = c, p.otherShare(nil, c)
+		e.inputs, _, _ = read(c)
+		if call, ok := c.(*expr.Call); ok && call.Func.Hashable() && !expr.HasSubquery(c) {
+			for _, arg := range call.Args {
+				mask, input, offset := read(arg)
+				s := side{mask, spread{1, 1}}
+				if mask == 1<<input {
+					s.spread = p.spread(inputs[input], plan.Shift(arg, -offset))
+				}
+				e.sides = append(e.sides, s)
+			}
+		}
+	}
+	return edges
+}
+
+// joinShare is the fraction of all pairs that pass some conditions, when one input is joined to others. keys is the number of
+// different join keys in that input, and 0 if no condition can be hashed.
+func joinShare(edges []edge, input uint64) (share, keys float64) {
+	share = 1
+	own, others := spread{1, 1}, spread{1, 1}
+	for _, e := range edges {
+		at := slices.IndexFunc(e.sides, func(s side) bool { return s.inputs == input })
+		if at < 0 || e.sides[1-at].inputs&input != 0 || e.sides[1-at].inputs == 0 {
+			share *= e.share
+			continue
+		}
+		own = spread{own.distinct * e.sides[at].distinct, max(own.rows, e.sides[at].rows)}
+		others = spread{others.distinct * e.sides[1-at].distinct, max(others.rows, e.sides[1-at].rows)}
+		keys = min(own.distinct, own.rows)
+	}
+	return share / max(1, keys, min(others.distinct, others.rows)), keys
+}
+
+func (p *planner) joinRows(j *plan.Join) float64 {
+	left, right := p.rows(j.Left), p.rows(j.Right)
+	share, keys := joinShare(p.edges(j.Inputs(), j.Conditions()), 2)
+	pairs := left * right * share
+	if keys > 0 {
+		right = min(right, keys)
+	}
+	switch matched := min(1, right*share); j.Kind {
+	case plan.Semi:
+		return left * matched
+	case plan.Anti:
+		return left * max(0.1, 1-matched)
+	case plan.Left:
+		return max(pairs, left)
+	case plan.Right:
+		return max(pairs, p.rows(j.Right))
+	case plan.Full:
+		return max(pairs, left, p.rows(j.Right))
+	}
+	return pairs
+}

@@ -1,0 +1,323 @@
+package physical
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// searchable reports whether a relation has a key or an index to read by. A materialized view may have indexes and no key.
+func searchable(rel *catalog.Relation) bool {
+	return (rel.Kind == catalog.Table || rel.Kind == catalog.MaterializedView) && rel.Keyed() || len(rel.Indexes) > 0
+}
+
+// access is a candidate for a scan's path.
+type access struct {
+	ranges  []*Range
+	overlap bool
+	cost    float64
+	sorted  int
+}
+
+// cheaper returns the better of two candidates, either of which may be nil. The first one wins a tie.
+func (a *access) cheaper(b *access) *access {
+	if a == nil || b != nil && b.cost < a.cost {
+		return b
+	}
+	return a
+}
+
+// scan plans a scan with the filter above it, which may be nil.
+func (p *planner) scan(s *plan.Scan, filter *plan.Filter, w want) *option {
+	var conjuncts []expr.Expr
+	var queries subqueryCost
+	if filter != nil {
+		conjuncts = expr.Conjuncts(p.subqueries(filter.Cond, &queries))
+	}
+	var best *access
+	if r := uniqueRange(s.Relation, conjuncts); r != nil && p.readable(s.Relation, r.Index) {
+		best = &access{ranges: []*Range{r}, cost: getCost + seekCost*number(r.Index != nil), sorted: len(w.order)}
+	} else if best = p.bestAccess(s, conjuncts, w); best == nil {
+		return nil
+	}
+	path := &Path{Of: s, Ranges: best.ranges, Overlap: best.overlap, Few: w.fraction < 0.5, Cost: best.cost}
+	path.Columns = columnsRead(w.need, best.ranges...)
+	if best.overlap {
+		path.Columns = nil
+	}
+	own := *s
+	o := &option{node: &own, cost: best.cost + queries.once, sorted: best.sorted}
+	p.step(o.node).Path = path
+	if filter != nil {
+		o.node = &plan.Filter{Input: o.node, Cond: expr.Conjunction(conjuncts)}
+		o.cost += queries.each * p.rowsBefore(s, conjuncts, queries) * w.fraction
+	}
+	return o
+}
+
+// rowsBefore estimates the rows for which a filter runs its correlated subqueries.
+func (p *planner) rowsBefore(s *plan.Scan, conjuncts []expr.Expr, queries subqueryCost) float64 {
+	if queries.each == 0 {
+		return 0
+	}
+	return p.rows(&plan.Filter{Input: s, Cond: expr.Conjunction(slices.DeleteFunc(slices.Clone(conjuncts), expr.HasSubquery))})
+}
+
+// columnsRead lists the needed columns and those that the ranges' conditions read; nil: all.
+func columnsRead(need []bool, ranges ...*Range) []int {
+	need = slices.Clone(need)
+	for _, r := range ranges {
+		if r.Rest != nil {
+			plan.MarkColumns(need, r.Rest)
+		}
+	}
+	if !slices.Contains(need, false) {
+		return nil
+	}
+	columns := []int{}
+	for i, needed := range need {
+		if needed {
+			columns = append(columns, i)
+		}
+	}
+	return columns
+}
+
+// indexesOf returns the indexes of a relation that a query may use, after nil for the primary key.
+func indexesOf(rel *catalog.Relation) []*catalog.Index {
+	indexes := []*catalog.Index{nil}
+	if searchable(rel) {
+		for x := range rel.HeapIndexes() {
+			if plan.ProgramOf(rel).Serves(x) {
+				indexes = append(indexes, x)
+			}
+		}
+	}
+	return indexes
+}
+
+// uniqueRange returns the range of one row that the conjuncts name by a unique key, or nil. It needs no statistics.
+func uniqueRange(rel *catalog.Relation, conjuncts []expr.Expr) *Range {
+	if len(conjuncts) == 0 || !searchable(rel) {
+		return nil
+	}
+	terms := termsOf(rel, conjuncts)
+	for _, x := range indexesOf(rel) {
+		if x != nil && (!x.Unique || x.Where != 0) {
+			continue
+		}
+		r := &Range{Index: x}
+		var used []expr.Expr
+		for _, place := range r.Key(rel) {
+			if t := find(terms, place, equals); t != nil {
+				r.Equal, used = append(r.Equal, Match{Value: t.Value}), append(used, t.of)
+			}
+		}
+		if r.unique(rel) {
+			r.Rest = without(conjuncts, used)
+			return r
+		}
+	}
+	return nil
+}
+
+func without(conjuncts, used []expr.Expr) expr.Expr {
+	return expr.Conjunction(slices.DeleteFunc(slices.Clone(conjuncts), func(c expr.Expr) bool { return slices.Contains(used, c) }))
+}
+
+// readable reports whether the statement finds an index's entries. Without them, each pass over the index reads the whole relation.
+func (p *planner) readable(rel *catalog.Relation, x *catalog.Index) bool {
+	return x == nil || p.require(question{rel: rel, place: int(x.ID), kind: "indexed"}, 1, func(env Environment) float64 { return number(env.Indexed(rel, x)) }) == 1
+}
+
+// bestAccess returns the cheapest way to find the rows that pass the conjuncts, or nil if none gives any of the order that is wanted.
+func (p *planner) bestAccess(s *plan.Scan, conjuncts []expr.Expr, w want) *access {
+	best := p.bestRange(s, conjuncts, w)
+	if !searchable(s.Relation) {
+		return best
+	}
+	for i, c := range conjuncts {
+		if or, ok := c.(*expr.Or); ok {
+			best = best.cheaper(p.union(s, conjuncts[:i], or, conjuncts[i+1:], w))
+		}
+	}
+	return best
+}
+
+// bestRange is bestAccess for one range.
+func (p *planner) bestRange(s *plan.Scan, conjuncts []expr.Expr, w want) (best *access) {
+	var terms []term
+	if searchable(s.Relation) {
+		terms = termsOf(s.Relation, conjuncts)
+	}
+	for _, x := range indexesOf(s.Relation) {
+		if x != nil && !slices.ContainsFunc(terms, func(t term) bool { return t.place == x.Columns[0] }) && x.Where == 0 && w.order == nil {
+			continue
+		}
+		if x == nil || p.includes(s.Relation, x, conjuncts) {
+			if a := p.byIndex(s, x, conjuncts, terms, w); best.cheaper(a) != best && p.readable(s.Relation, x) {
+				best = a
+			}
+		}
+	}
+	return best
+}
+
+// predicate returns the conjuncts of a partial index's WHERE.
+func predicate(rel *catalog.Relation, x *catalog.Index) []expr.Expr {
+	if x == nil || x.Where == 0 {
+		return nil
+	}
+	return expr.Conjuncts(plan.ProgramOf(rel).Exprs[-1-x.Where])
+}
+
+// includes reports whether an index has all rows that pass the conjuncts, with the statement's parameters.
+func (p *planner) includes(rel *catalog.Relation, x *catalog.Index, conjuncts []expr.Expr) bool {
+	for _, part := range predicate(rel, x) {
+		if !plan.Implies(conjuncts, part) && !slices.ContainsFunc(conjuncts, func(c expr.Expr) bool { return p.impliesNow(c, part) }) {
+			return false
+		}
+	}
+	return true
+}
+
+func (p *planner) impliesNow(cond, part expr.Expr) bool {
+	call, ok := cond.(*expr.Call)
+	other, comparable := part.(*expr.Call)
+	if !ok || !comparable || len(call.Args) != 2 || len(other.Args) != 2 || !expr.Equal(call.Args[0], other.Args[0]) {
+		return false
+	}
+	value := earlyValue(call.Args[1], expr.Immutable)
+	return value != nil && p.require(question{kind: "implies", a: cond, b: part}, 0, func(env Environment) float64 {
+		v, ok := value(env)
+		known := &expr.Call{Func: call.Func, Args: []expr.Expr{call.Args[0], &expr.Const{Value: v, Typ: call.Args[1].Type()}}, Typ: call.Typ}
+		return number(ok && plan.Implies([]expr.Expr{known}, part))
+	}) == 1
+}
+
+// bounds makes the range that the terms give in an index. It also returns the conjuncts that bound it, those among them that it
+// covers exactly, and the number of passes over the index.
+func (p *planner) bounds(rel *catalog.Relation, x *catalog.Index, terms []term) (r *Range, bounding, exact []expr.Expr, passes float64) {
+	r, passes = &Range{Index: x}, 1
+	use := func(t *term) {
+		if bounding = append(bounding, t.of); !t.Loose {
+			exact = append(exact, t.of)
+		}
+	}
+	left := p.size(rel)
+	for _, place := range r.Key(rel) {
+		t := matchOf(terms, place)
+		if t != nil && t.kind == among {
+			if length := p.listLength(t.Value); passes == 1 || passes*length < left {
+				passes *= length
+			} else {
+				break // more passes than rows
+			}
+		}
+		if t == nil {
+			low, high := p.tightest(rel, terms, place)
+			if low != nil {
+				use(low)
+				r.Low = &low.Bound
+			}
+			if high != nil && (high.Value != nil || place < 0 || !rel.Columns[place].NotNull) {
+				use(high)
+				r.High = &high.Bound
+			}
+			break
+		}
+		use(t)
+		r.Equal, left = append(r.Equal, Match{t.Value, t.kind == among}), left*p.matchShare(rel, t)
+	}
+	return r, bounding, exact, passes
+}
+
+// byIndex estimates a scan of one index, or of the relation itself.
+func (p *planner) byIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr.Expr, terms []term, w want) *access {
+	rel := s.Relation
+	r, bounding, exact, passes := p.bounds(rel, x, terms)
+	a := &access{ranges: []*Range{r}}
+	if w.order != nil {
+		if a.sorted = r.sortBy(rel, terms, w.order); a.sorted == 0 {
+			return nil
+		}
+	}
+	for _, part := range predicate(rel, x) {
+		bounding = append(bounding, part)
+		exact = append(exact, slices.DeleteFunc(slices.Clone(conjuncts), func(c expr.Expr) bool { return !expr.Equal(c, part) })...)
+	}
+	r.Rest = without(conjuncts, exact)
+	entries := p.size(rel) * p.selectivity(s, bounding)
+	whole := len(r.Equal) == len(r.Key(rel)) && len(r.Equal) > 0
+	if whole && (x == nil || x.Unique) && !slices.Contains(r.Equal, Match{}) {
+		entries = min(entries, passes)
+	} else if !r.Bounded() && r.Order == nil {
+		entries = max(entries, leastScan)
+	}
+	each, start := rowCost, seekCost
+	switch columns := columnsRead(w.need, r); {
+	case x == nil && whole:
+		start = getCost
+	case x != nil && rows.Covers(rel, x, columns):
+		each = entryCost
+	case x != nil:
+		each = fetchCost
+	}
+	fraction := w.fraction
+	if w.order != nil && (w.partial || a.sorted < len(w.order)) { // the run that the last row is in is read to its end
+		fraction += 1 / p.groups(&plan.Filter{Input: s, Cond: expr.Conjunction(conjuncts)}, plan.SortExprs(w.order[:a.sorted]))
+	}
+	if r.Rest != nil && fraction < 1 {
+		fraction *= 1 + 2*(1-p.selectivity(s, expr.Conjuncts(r.Rest))) // rows that pass may lie together, far from the start
+	}
+	passes += p.jumps(rel, r, entries)
+	fraction = min(1, fraction)
+	a.cost = start*max(1, passes*fraction) + entries*fraction*(each+exprCost*float64(len(expr.Conjuncts(r.Rest))))
+	return a
+}
+
+// jumps estimates the further passes that an order with mixed directions takes: two for each value before a change of direction.
+func (p *planner) jumps(rel *catalog.Relation, r *Range, entries float64) float64 {
+	values := 0.0
+	for i := len(r.Equal); i+1 < len(r.Order) && !Uniform(r.Order[i+1:], r.Order[i].Desc); i++ {
+		values = min(entries, max(1, values)*p.distinctAt(rel, r.Key(rel)[i]))
+	}
+	return 2 * values
+}
+
+// sortBy sets the range's order, and returns how many of the first keys that provides.
+func (r *Range) sortBy(rel *catalog.Relation, terms []term, keys []plan.SortKey) int {
+	if !searchable(rel) {
+		return 0
+	}
+	index := r.Key(rel)
+	constant := func(place int) bool { return find(terms, place, equals) != nil }
+	unique := len(index) > 0 && (r.Index == nil || r.Index.Unique && !r.Index.Deferrable)
+	for i, k := range keys {
+		place, ok := placeOf(rel, k.Expr)
+		if fixed(k.Expr) || ok && (constant(place) || slices.Contains(index[:len(r.Order)], place)) {
+			continue
+		}
+		order := r.Order
+		for len(order) < len(index) && constant(index[len(order)]) {
+			order = append(order, Direction{k.Desc, k.Desc})
+		}
+		at := len(order)
+		if !ok || at == len(index) || index[at] != place || !row.KeysInOrder(k.Expr.Type()) {
+			return i
+		}
+		d, notNull := Direction{k.Desc, k.NullsFirst}, place >= 0 && rel.Columns[place].NotNull
+		if notNull || at == len(r.Equal) && (r.Low != nil || r.High != nil) {
+			d.NullsFirst = d.Desc
+		}
+		r.Order, unique = append(order, d), unique && (r.Index == nil || notNull)
+		if unique && len(r.Order) == len(index) && !slices.ContainsFunc(terms, func(t term) bool { return t.kind == equals && t.Value == nil }) {
+			break // no two rows are equal so far
+		}
+	}
+	return len(keys)
+}

@@ -1,0 +1,231 @@
+package physical
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// term is what a conjunct says about one column or indexed expression, in a form that can bound an index.
+type term struct {
+	of    expr.Expr // the conjunct
+	place int
+	kind  termKind
+	Bound
+}
+
+type termKind uint8
+
+const (
+	equals termKind = iota // with a nil Value: IS NULL
+	among
+	above
+	below // with a nil Value: IS NOT NULL
+)
+
+var mirrored = map[string]string{"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+
+func termsOf(rel *catalog.Relation, conjuncts []expr.Expr) (terms []term) {
+	for _, c := range conjuncts {
+		for _, t := range termsIn(rel, c) {
+			t.of = c
+			terms = append(terms, t)
+		}
+	}
+	return terms
+}
+
+func termsIn(rel *catalog.Relation, cond expr.Expr) []term {
+	on := func(e expr.Expr, kind termKind, value expr.Expr, typ row.Type) []term {
+		if place, ok := placeOf(rel, e); ok && sameKeys(rel.TypeOf(place), typ) {
+			return []term{{place: place, kind: kind, Bound: Bound{Value: value, Exclusive: kind == below}}}
+		}
+		return nil
+	}
+	is := func(e expr.Expr, v row.Value) []term {
+		return on(e, equals, &expr.Const{Value: v, Typ: row.T(row.Bool)}, row.T(row.Bool))
+	}
+	switch e := cond.(type) {
+	case *expr.Column:
+		return is(e, row.NewBool(true))
+	case *expr.Not:
+		return is(e.Arg, row.NewBool(false))
+	case *expr.BoolTest:
+		if !e.Negated && !e.Value.IsNull() {
+			return is(e.Arg, e.Value)
+		}
+	case *expr.IsNull:
+		if e.Negated && !e.Fields {
+			return on(e.Arg, below, nil, e.Arg.Type())
+		} else if !e.Fields {
+			return on(e.Arg, equals, nil, e.Arg.Type())
+		}
+	case *expr.AnyAll:
+		if elem := e.Array.Type().Element().WithoutMod(); !e.All && e.Op.Name == "=" && fixed(e.Array) {
+			return on(e.Left, among, e.Array, elem)
+		}
+	case *expr.Subquery:
+		if e.Kind == expr.AnyOf && !e.Correlated && len(e.Left) == 1 && e.Ops[0].Hashable() {
+			return on(e.Left[0], among, e, e.Plan.OutputTypes()[0])
+		}
+	case *expr.Call:
+		return callTerms(rel, e)
+	}
+	return nil
+}
+
+func callTerms(rel *catalog.Relation, call *expr.Call) []term {
+	if len(call.Args) != 2 {
+		return nil
+	}
+	for side, op := range []string{call.Func.Name, mirrored[call.Func.Name]} {
+		place, ok := placeOf(rel, call.Args[side])
+		value := call.Args[1-side]
+		if !ok || !fixed(value) {
+			continue
+		}
+		switch typ := rel.TypeOf(place); {
+		case op == "~~" && plainText(typ):
+			return prefixTerms(place, value, likePrefix)
+		case (op == "starts_with" || op == "^@") && plainText(typ):
+			return prefixTerms(place, value, func(s string) string { return s })
+		case mirrored[op] == "":
+		case !sameKeys(typ, value.Type()):
+			return timeTerms(place, typ, op, value)
+		case op == "=":
+			return []term{{place: place, kind: equals, Bound: Bound{Value: value}}}
+		case row.KeysInOrder(typ):
+			return []term{{place: place, kind: map[byte]termKind{'>': above, '<': below}[op[0]], Bound: Bound{Value: value, Exclusive: len(op) == 1}}}
+		}
+	}
+	return nil
+}
+
+// prefixTerms bound the texts that begin with a prefix. No text has the byte 0xff.
+func prefixTerms(place int, pattern expr.Expr, prefix func(string) string) []term {
+	if c, ok := pattern.(*expr.Const); ok && prefix(c.Value.Str()) == "" {
+		return nil
+	}
+	bound := func(kind termKind, suffix string) term {
+		return term{place: place, kind: kind, Bound: Bound{Value: pattern, Loose: true, Derive: func(v row.Value) row.Value { return row.NewText(prefix(v.Str()) + suffix) }}}
+	}
+	return []term{bound(above, ""), bound(below, "\xff")}
+}
+
+// likePrefix is the text before the first wildcard of a LIKE pattern.
+func likePrefix(pattern string) string {
+	var prefix strings.Builder
+	for i := 0; i < len(pattern) && pattern[i] != '%' && pattern[i] != '_'; i++ {
+		if pattern[i] == '\\' {
+			if i++; i == len(pattern) {
+				break
+			}
+		}
+		prefix.WriteByte(pattern[i])
+	}
+	return prefix.String()
+}
+
+// timeTerms bound a date or timestamp by a value of another of these types. The bounds may be too wide.
+func timeTerms(place int, column row.Type, op string, value expr.Expr) (terms []term) {
+	times := []row.OID{row.Date, row.Timestamp, row.TimestampTZ}
+	if !slices.Contains(times, column.OID) || !slices.Contains(times, value.Type().OID) {
+		return nil
+	}
+	bound := func(kind termKind) term {
+		at := value
+		if value.Type().OID == row.TimestampTZ {
+			at = localTime(value, kind == above)
+		}
+		return term{place: place, kind: kind, Bound: Bound{Value: expr.Convert(at, row.T(column.OID)), Loose: true}}
+	}
+	if op[0] != '<' {
+		terms = append(terms, bound(above))
+	}
+	if op[0] != '>' {
+		terms = append(terms, bound(below))
+	}
+	return terms
+}
+
+// localTime is the earliest or latest local time of a moment, under the offsets that the session's zone has within two days of it.
+func localTime(moment expr.Expr, earliest bool) expr.Expr {
+	local := row.T(row.Timestamp)
+	span := &expr.Const{Value: row.NewInterval(0, 0, 48*3600e6), Typ: row.T(row.Interval)}
+	shifted := func(there, back string) expr.Expr {
+		return expr.Apply(back, expr.Convert(expr.Apply(there, moment, span), local), span)
+	}
+	return &expr.MinMax{Args: []expr.Expr{expr.Convert(moment, local), shifted("-", "+"), shifted("+", "-")}, Least: earliest, Typ: local}
+}
+
+// placeOf says which column or indexed expression of a relation e is.
+func placeOf(rel *catalog.Relation, e expr.Expr) (int, bool) {
+	if column, ok := columnOf(e); ok {
+		return column, true
+	}
+	place := plan.IndexExprPlace(rel, e)
+	return place, place != 0
+}
+
+// columnOf is the column that an expression is, seen through casts that change nothing.
+func columnOf(e expr.Expr) (int, bool) {
+	if c, ok := e.(*expr.Cast); ok && c.To.OID == row.Text && c.To.Mod == 0 {
+		if from := c.Arg.Type().OID; from == row.VarChar || from == row.Name {
+			e = c.Arg
+		}
+	} else if ok && c.Context == expr.Implicit && row.SameLayout(c.Arg.Type().OID, c.To.OID) {
+		e = c.Arg
+	}
+	c, ok := e.(*expr.Column)
+	if !ok || c.Depth != 0 {
+		return 0, false
+	}
+	return c.Index, true
+}
+
+func plainText(t row.Type) bool {
+	return t.OID == row.Text || t.OID == row.VarChar || t.OID == row.Name
+}
+
+// sameKeys reports whether values of another type have the same order and key encoding as the column's.
+func sameKeys(column, other row.Type) bool {
+	if column.OID == other.OID {
+		return column.OID != row.JSON
+	}
+	kind := row.KindOf(column.OID)
+	if kind != row.KindOf(other.OID) || column.OID == row.JSONB || other.OID == row.JSONB {
+		return false
+	}
+	return kind == row.KindInt || kind == row.KindFloat || kind == row.KindExtended && row.SameLayout(column.OID, other.OID) || plainText(column) && plainText(other)
+}
+
+// fixed reports whether an expression has one value for a whole scan.
+func fixed(e expr.Expr) bool {
+	ok := true
+	expr.Walk(e, func(e expr.Expr) bool {
+		switch e := e.(type) {
+		case *expr.Column:
+			ok = ok && e.Depth > 0
+		case *expr.Call:
+			ok = ok && e.Func.Volat != expr.Volatile
+		case *expr.Subquery:
+			ok = ok && !e.Correlated
+		}
+		return ok
+	})
+	return ok
+}
+
+// find returns the first term of a kind on a place, or nil.
+func find(terms []term, place int, kind termKind) *term {
+	for i, t := range terms {
+		if t.place == place && t.kind == kind {
+			return &terms[i]
+		}
+	}
+	return nil
+}

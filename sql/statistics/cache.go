@@ -1,0 +1,158 @@
+package statistics
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+const (
+	sampleRows = 5000
+	// leastRows is the size below which a relation is not sampled: any plan is fast.
+	leastRows = 10
+	// After changes that leave a relation's size as it was, the next sample waits this many times as long as the last one took.
+	restFactor = 200
+)
+
+// Cache keeps the statistics of relations. It is safe for several goroutines.
+type Cache struct {
+	catalog *catalog.Catalog
+	entries sync.Map // of *entry, by delta.RelationID
+	added   atomic.Int64
+}
+
+// NewCache returns an empty Cache for the relations of a catalog.
+func NewCache(c *catalog.Catalog) *Cache { return &Cache{catalog: c} }
+
+type entry struct {
+	sampling sync.Mutex
+	table    atomic.Pointer[table]
+}
+
+// table is the summary of one sample.
+type table struct {
+	rel           *catalog.Relation
+	columns       map[int]*Column // by place
+	rows, written int64
+	rests         time.Time
+}
+
+// Forget drops the statistics of a relation.
+func (c *Cache) Forget(id delta.RelationID) { c.entries.Delete(id) }
+
+// ForgetAll makes later queries sample again.
+func (c *Cache) ForgetAll() { c.entries.Clear() }
+
+// Column returns the statistics of a column or an indexed expression of a relation in a store, or nil if there are none. The caller that
+// finds them outdated takes a new sample, while others go on with the old one.
+func (c *Cache) Column(ctx context.Context, store *heap.Store, rel *catalog.Relation, place int) *Column {
+	size := store.Stats(rel.ID).Rows
+	if size < leastRows || !summarized(rel.TypeOf(place)) {
+		return nil
+	}
+	e := c.entry(rel.ID)
+	t := e.table.Load()
+	if t == nil {
+		e.sampling.Lock()
+	} else if !t.outdated(c.committed(rel), size, store.Written(rel.ID)) || !e.sampling.TryLock() {
+		return t.column(rel, place)
+	}
+	defer e.sampling.Unlock()
+	if e.table.Load() == t {
+		if fresh := c.sample(ctx, store, rel); fresh != nil {
+			e.table.Store(fresh)
+		}
+	}
+	return e.table.Load().column(rel, place)
+}
+
+func (c *Cache) entry(id delta.RelationID) *entry {
+	e, found := c.entries.Load(id)
+	if found {
+		return e.(*entry)
+	}
+	if e, _ = c.entries.LoadOrStore(id, &entry{}); c.added.Add(1)%64 == 0 {
+		c.entries.Range(func(key, _ any) bool {
+			if _, exists := c.catalog.Current().ByID(key.(delta.RelationID)); !exists && !catalog.IsTemporary(key.(delta.RelationID)) {
+				c.entries.Delete(key)
+			}
+			return true
+		})
+	}
+	return e.(*entry)
+}
+
+// committed is the definition that the stored rows have, or nil.
+func (c *Cache) committed(rel *catalog.Relation) *catalog.Relation {
+	if rel.Temporary() {
+		return rel
+	}
+	now, _ := c.catalog.Current().ByID(rel.ID)
+	return now
+}
+
+func (t *table) outdated(now *catalog.Relation, size, written int64) bool {
+	return now != t.rel || size > 2*t.rows || 2*size < t.rows || written-t.written > 50+t.rows/10 && time.Now().After(t.rests)
+}
+
+func (t *table) column(rel *catalog.Relation, place int) *Column {
+	if t == nil {
+		return nil
+	}
+	c := t.columns[place]
+	if c == nil || c.Type != rel.TypeOf(place) || place < 0 && t.rel.NameOf(place) != rel.NameOf(place) {
+		return nil
+	}
+	return c
+}
+
+// summarized reports whether a type's values are compared by the conditions that statistics serve.
+func summarized(t row.Type) bool {
+	kind := row.KindOf(t.OID)
+	return kind != row.KindList && kind != row.KindRecord && t.OID != row.JSON && t.OID != row.JSONB
+}
+
+// sample returns nil if it fails. The query itself then reports what is wrong with the store.
+func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Relation) *table {
+	rel, began := c.committed(asked), time.Now()
+	if rel == nil || !rel.Temporary() && store.Position().Less(rel.Since) {
+		return nil
+	}
+	t := &table{rel: rel, rows: store.Stats(rel.ID).Rows, written: store.Written(rel.ID), columns: map[int]*Column{}}
+	values, err := store.Sample(ctx, rel.ID, sampleRows)
+	if err != nil || c.committed(asked) != rel {
+		return nil
+	}
+	sample := make([]row.Row, len(values))
+	for i, value := range values {
+		if !rel.Keyed() {
+			_, value, err = heap.SplitWeight(value)
+		}
+		if err == nil {
+			sample[i], err = rows.Decode(rel, value)
+		}
+		if err != nil {
+			return nil
+		}
+	}
+	for place := -len(rel.Exprs); place < len(rel.Columns) && len(sample) > 0; place++ {
+		if typ := rel.TypeOf(place); summarized(typ) && (place >= 0 || rel.Program != nil) {
+			var keys []string
+			for _, r := range sample {
+				if v := rel.Value(place, r); !v.IsNull() {
+					keys = append(keys, keyOf(typ, v))
+				}
+			}
+			t.columns[place] = summarize(typ, keys, float64(len(sample)), float64(max(t.rows, int64(len(sample)))))
+		}
+	}
+	t.rests = time.Now().Add(restFactor * time.Since(began))
+	return t
+}

@@ -1,0 +1,149 @@
+package statistics
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+const (
+	// buckets is the size of a histogram, and the most common values that are kept.
+	buckets = 100
+	// keyBytes is how much of a value is compared.
+	keyBytes = 96
+)
+
+// Column summarizes one column or indexed expression. Shares are fractions of all rows of the relation.
+type Column struct {
+	Type row.Type
+	// Nulls is the share of NULLs, and Distinct the number of other values.
+	Nulls, Distinct float64
+	// common and bounds are in key order. The values that are not common have the share other, evenly divided among the buckets between bounds.
+	common []commonValue
+	bounds []string
+	other  float64
+	// unseen is the share of what the sample may have missed.
+	unseen float64
+}
+
+type commonValue struct {
+	key   string
+	share float64
+}
+
+func keyOf(t row.Type, v row.Value) string {
+	var stack [keyBytes]byte
+	key := row.AppendKey(stack[:0], t, v, false)
+	return string(key[:min(len(key), keyBytes)])
+}
+
+// summarize describes a column of a relation with total rows. keys are the sampled values that are not NULL, of sampled rows.
+func summarize(t row.Type, keys []string, sampled, total float64) *Column {
+	slices.Sort(keys)
+	c := &Column{Type: t, Nulls: 1 - float64(len(keys))/sampled, unseen: 0.3 / sampled}
+	var values []commonValue
+	for _, key := range keys {
+		if n := len(values); n == 0 || values[n-1].key != key {
+			values = append(values, commonValue{key: key})
+		}
+		values[len(values)-1].share++
+	}
+	once := 0.0
+	for _, v := range values {
+		if v.share == 1 {
+			once++
+		}
+	}
+	n := float64(len(keys))
+	c.Distinct = max(1, n*float64(len(values))/max(1e-9, n-once+once*sampled/total)) // the estimator of Haas and Stokes
+	if len(values) > buckets {
+		mean := n / c.Distinct
+		values = slices.DeleteFunc(values, func(v commonValue) bool { return v.share < mean+4*math.Sqrt(mean)+3 }) // chance explains these
+		slices.SortStableFunc(values, func(a, b commonValue) int { return int(b.share - a.share) })
+		values = values[:min(len(values), buckets)]
+		slices.SortFunc(values, func(a, b commonValue) int { return strings.Compare(a.key, b.key) })
+	}
+	for _, v := range values {
+		c.common = append(c.common, commonValue{v.key, v.share / sampled})
+	}
+	keys = slices.DeleteFunc(keys, func(key string) bool { _, common := c.find(key); return common })
+	c.other = float64(len(keys)) / sampled
+	for i, count := 0, min(buckets, len(keys)-1); i <= count; i++ {
+		c.bounds = append(c.bounds, keys[i*(len(keys)-1)/max(1, count)])
+	}
+	return c
+}
+
+func (c *Column) find(key string) (int, bool) {
+	return slices.BinarySearchFunc(c.common, key, func(v commonValue, key string) int { return strings.Compare(v.key, key) })
+}
+
+// Equal is the share of the rows that have a value. For NULL it is that of IS NULL.
+func (c *Column) Equal(v row.Value) float64 {
+	if v.IsNull() {
+		return max(c.Nulls, c.unseen)
+	}
+	if at, common := c.find(keyOf(c.Type, v)); common {
+		return c.common[at].share
+	}
+	return max(c.other, c.unseen) / max(1, c.Distinct-float64(len(c.common)))
+}
+
+// Typical is Equal for a value that is not known.
+func (c *Column) Typical() float64 { return max(1-c.Nulls, c.unseen) / c.Distinct }
+
+// Limit is one end of a range. A NULL leaves that end open.
+type Limit struct {
+	Value     row.Value
+	Exclusive bool
+}
+
+// Between is the share of the rows with a value in a range.
+func (c *Column) Between(low, high Limit) float64 {
+	share := 1 - c.Nulls
+	if !high.Value.IsNull() {
+		share = c.below(high.Value, !high.Exclusive)
+	}
+	if !low.Value.IsNull() {
+		share -= c.below(low.Value, low.Exclusive)
+	}
+	if share <= 0 {
+		return c.unseen
+	}
+	return share
+}
+
+func (c *Column) below(v row.Value, inclusive bool) (share float64) {
+	key := keyOf(c.Type, v)
+	for _, common := range c.common {
+		if common.key < key || inclusive && common.key == key {
+			share += common.share
+		}
+	}
+	switch at := sort.SearchStrings(c.bounds, key); at {
+	case 0:
+		return share
+	case len(c.bounds):
+		return share + c.other
+	default:
+		return share + c.other*(float64(at-1)+interpolate(c.bounds[at-1], c.bounds[at], key))/float64(len(c.bounds)-1)
+	}
+}
+
+// interpolate says where a key lies between two others, from 0 to 1, by the first bytes in which these differ.
+func interpolate(low, high, key string) float64 {
+	same := 0
+	for same < min(len(low), len(high), len(key)) && low[same] == high[same] {
+		same++
+	}
+	number := func(key string) uint64 {
+		var b [8]byte
+		copy(b[:], key[same:])
+		return binary.BigEndian.Uint64(b[:])
+	}
+	return float64(number(key)-number(low)) / max(1, float64(number(high)-number(low)))
+}

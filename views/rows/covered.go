@@ -1,0 +1,47 @@
+package rows
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// decodable returns the first places of a key whose values the key has exactly. It lacks the scale of a numeric, for example.
+func decodable(rel *catalog.Relation, key []int) []int {
+	for i, place := range key {
+		if place < 0 {
+			return key[:i]
+		}
+		switch rel.Columns[place].Type.OID {
+		case row.Bool, row.Int2, row.Int4, row.Int8, row.Date, row.Timestamp, row.TimestampTZ, row.UUID, row.Text, row.VarChar:
+		default:
+			return key[:i]
+		}
+	}
+	return key
+}
+
+// Covers reports whether an index entry and the primary key that it names have the wanted columns of a row; nil: all.
+func Covers(rel *catalog.Relation, x *catalog.Index, want []int) bool {
+	if want == nil || !rel.Keyed() {
+		return false
+	}
+	entry, key := decodable(rel, x.Columns), decodable(rel, rel.Key)
+	return !slices.ContainsFunc(want, func(column int) bool { return !slices.Contains(entry, column) && !slices.Contains(key, column) })
+}
+
+// DecodeCovered is DecodeWanted from an index entry and a primary key, for columns that they cover.
+func DecodeCovered(rel *catalog.Relation, x *catalog.Index, entry, key []byte, want []int) (r row.Row, err error) {
+	r = make(row.Row, len(rel.Columns))
+	for i, places := range [][]int{x.Columns, rel.Key} {
+		rest := [][]byte{entry, key}[i]
+		for _, place := range decodable(rel, places) {
+			if len(want) == 0 || err != nil {
+				return r, err
+			}
+			r[place], rest, err = row.DecodeKey(rest, rel.Columns[place].Type, false)
+		}
+	}
+	return r, err
+}
