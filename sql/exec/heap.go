@@ -13,9 +13,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// HeapSource is a Source over the heap: its newest rows, a snapshot, or a batch with a transaction's own writes.
+// HeapSource is a Source over the heap: its newest rows, a snapshot, or a batch.
 type HeapSource struct {
 	Reader heap.Reader
+	// Own are the changes that scans lay over the rows of their relation; nil: none.
+	Own OwnRows
 	// Lock locks a row by its key before it is read; ok is false when it is skipped. nil: locks are 0A000.
 	Lock func(ctx context.Context, rel *catalog.Relation, key []byte, strength plan.LockStrength, wait plan.WaitPolicy) (ok bool, err error)
 }
@@ -52,11 +54,24 @@ func (s *HeapSource) Scan(ctx context.Context, q *ScanRequest) (Iterator, error)
 	if q.Few {
 		it.size = 16
 	}
+	if q.Index != nil && q.Index.Inverted {
+		if groups := q.terms(); len(groups) > 0 {
+			it.it = s.Reader.IndexScan(q.Index.ID, nil, nil, false)
+			it.rows = newCandidates(ctx, q.Index, groups, it.it, s.Own)
+			return it, nil
+		}
+		it.q.Index = nil // every row is a candidate
+	}
+	q = &it.q
 	lower, upper := q.keyBounds()
 	if q.Index != nil {
 		it.it = s.Reader.IndexScan(q.Index.ID, lower, upper, q.Reverse)
 	} else {
 		it.it = s.Reader.Scan(q.Relation.ID, lower, upper, q.Reverse)
+	}
+	stored := storedRows{it.it, q.Index != nil}
+	if it.rows = stored; s.Own != nil {
+		it.rows = &overlaidRows{ctx: ctx, q: q, stored: stored, own: s.Own, lower: lower, upper: upper, take: fewEntries}
 	}
 	return it, nil
 }
@@ -100,14 +115,20 @@ type heapIterator struct {
 	ctx    context.Context
 	q      ScanRequest
 	it     *heap.Iterator
+	rows   finder // reads it
+	ended  bool
 	size   int
 	out    []row.Row
 }
 
 func (h *heapIterator) Next() ([]row.Row, error) {
 	h.out = h.out[:0]
-	for len(h.out) < h.size && h.it.Next() {
-		r, times, err := h.current()
+	for len(h.out) < h.size && !h.ended {
+		found, ok, err := h.rows.next()
+		if h.ended = !ok; h.ended {
+			return h.out, err
+		}
+		r, times, err := h.read(found)
 		if err != nil {
 			return nil, err
 		}
@@ -116,17 +137,15 @@ func (h *heapIterator) Next() ([]row.Row, error) {
 		}
 	}
 	h.size = batchRows
-	return h.out, h.it.Err()
+	return h.out, nil
 }
 
-// current decodes the iterator's row and says how often it counts: 0 when it has gone meanwhile.
-func (h *heapIterator) current() (row.Row, int64, error) {
-	rel := h.q.Relation
-	value := h.it.Value()
-	key := h.it.Key()
-	if h.q.Index != nil {
-		key = value
+// read decodes a row and says how often it counts: 0 when it has gone meanwhile.
+func (h *heapIterator) read(found hit) (row.Row, int64, error) {
+	if found.own != nil { // the transaction has its lock
+		return found.own, 1, nil
 	}
+	rel, key, value := h.q.Relation, found.key, found.stored
 	if h.q.Lock != plan.NoLock {
 		key = append([]byte(nil), key...)
 		if ok, err := h.source.lock(h.ctx, rel, key, h.q.Lock, h.q.Wait); err != nil || !ok {
@@ -134,9 +153,9 @@ func (h *heapIterator) current() (row.Row, int64, error) {
 		}
 	}
 	if h.q.Index != nil || h.q.Lock != plan.NoLock {
-		var found bool
+		var ok bool
 		var err error
-		if value, found, err = h.source.Reader.Get(rel.ID, key); err != nil || !found {
+		if value, ok, err = h.source.Reader.Get(rel.ID, key); err != nil || !ok {
 			return nil, 0, err
 		}
 	}

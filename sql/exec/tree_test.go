@@ -70,7 +70,7 @@ func fill(t testing.TB, n, m int) (*HeapSource, map[*catalog.Relation][]row.Row)
 				t.Fatal(err)
 			}
 			for _, index := range rel.Indexes {
-				if err := b.SetIndex(index.ID, rows.StoredEntry(rel, &index, r, key), key); err != nil {
+				if err := b.SetIndex(index.ID, rows.Entries(rel, &index, r, key)[0], key); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -1,8 +1,9 @@
 package route
 
 import (
+	"bytes"
 	"context"
-	"sort"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/exec"
@@ -11,83 +12,92 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// merge puts the transaction's own rows in the place of those that they replace. Without the request's index it reads the whole relation.
-func (s *source) merge(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest, indexed bool) (exec.Iterator, error) {
-	all := *q
-	all.Columns = nil // a row's key is needed to know whether it was changed
-	m := &merged{rel: q.Relation, own: &s.own}
-	if !indexed {
-		all, m.within = exec.ScanRequest{Relation: q.Relation, Lock: q.Lock}, q
+// withOwn scans the heap with the transaction's own rows in the place of those that they replace.
+func (s *source) withOwn(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
+	rel := q.Relation
+	if !s.own.Changed(rel.ID) {
+		return h.Scan(ctx, q)
 	}
-	var err error
-	if m.it, err = h.Scan(ctx, &all); err != nil {
-		return nil, err
+	if h.Own = s.own.Table(rel); q.Ordered || !q.Whole() || !s.own.Large(rel.ID) {
+		return h.Scan(ctx, q)
 	}
-	both := &chained{first: &ownRows{s.own.Read(q.Relation.ID), q.Within}, second: m}
+	// All rows in any order: those on disk are read as the file has them, which needs no sort.
+	h.Own = hiding{h.Own}
+	it, err := h.Scan(ctx, q)
+	return &chained{first: &ownRows{s.own.Read(rel.ID)}, second: it}, err
+}
+
+// hiding takes the changed rows out of a scan, and adds none.
+type hiding struct{ exec.OwnRows }
+
+func (hiding) Entries(*catalog.Index, []byte, []byte, bool, int) ([]rows.Pair, error) {
+	return nil, nil
+}
+
+// withoutIndex answers a request for an index that the heap lacks: it reads the whole relation, and sorts if it must.
+func (s *source) withoutIndex(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
+	all, err := s.withOwn(ctx, h, &exec.ScanRequest{Relation: q.Relation, Ordered: q.Ordered, Lock: q.Lock, Wait: q.Wait})
+	if err != nil || q.Index.Inverted {
+		return all, err
+	}
+	it := &bounded{Iterator: all, q: q}
 	if !q.Ordered {
-		return both, nil
+		return it, nil
 	}
-	// The order must hold over both: such a scan is small or reads all anyway.
-	defer func() { _ = both.Close() }()
-	var added []row.Row
+	defer func() { _ = it.Close() }()
+	type sortable struct {
+		entry []byte
+		row   row.Row
+	}
+	var found []sortable
 	for {
-		batch, err := both.Next()
+		batch, err := it.Next()
 		if err != nil {
 			return nil, err
 		}
 		if len(batch) == 0 {
 			break
 		}
-		added = append(added, batch...)
-	}
-	keys := q.Key()
-	sort.SliceStable(added, func(i, j int) bool {
-		a, b := string(rows.Order(nil, q.Relation, keys, added[i])), string(rows.Order(nil, q.Relation, keys, added[j]))
-		if q.Reverse {
-			return a > b
+		for _, r := range batch {
+			entry, _ := rows.Entry(q.Relation, q.Index, r)
+			found = append(found, sortable{entry, r})
 		}
-		return a < b
-	})
-	return &rowsIterator{added}, nil
+	}
+	slices.SortStableFunc(found, func(a, b sortable) int { return bytes.Compare(a.entry, b.entry) })
+	sorted := make([]row.Row, len(found))
+	for i, f := range found {
+		sorted[i] = f.row
+	}
+	if q.Reverse {
+		slices.Reverse(sorted)
+	}
+	return &rowsIterator{sorted}, nil
 }
 
-// merged yields the rows that the transaction did not change.
-type merged struct {
-	it  exec.Iterator
-	rel *catalog.Relation
-	own *txn.Frozen
-	// within, when not nil, are the bounds that it did not have.
-	within *exec.ScanRequest
-	key    []byte
-	batch  []row.Row
+// bounded yields the rows that are in a request's index and within its bounds.
+type bounded struct {
+	exec.Iterator
+	q     *exec.ScanRequest
+	batch []row.Row
 }
 
-func (m *merged) Next() ([]row.Row, error) {
-	for {
-		next, err := m.it.Next()
+func (b *bounded) Next() ([]row.Row, error) {
+	for b.batch = b.batch[:0]; len(b.batch) == 0; {
+		next, err := b.Iterator.Next()
 		if err != nil || len(next) == 0 {
 			return nil, err
 		}
-		m.batch = m.batch[:0]
 		for _, r := range next {
-			m.key = rows.Key(m.key[:0], m.rel, r)
-			if _, changed := m.own.Own(m.rel.ID, m.key); !changed && (m.within == nil || m.within.Within(r)) {
-				m.batch = append(m.batch, r)
+			if b.q.Relation.In(b.q.Index, r) && b.q.Within(r) {
+				b.batch = append(b.batch, r)
 			}
 		}
-		if len(m.batch) > 0 {
-			return m.batch, nil
-		}
 	}
+	return b.batch, nil
 }
 
-func (m *merged) Close() error { return m.it.Close() }
-
-// ownRows yields the rows that the transaction has written, those within a request's bounds; nil: all.
-type ownRows struct {
-	changes *txn.Reader
-	within  func(row.Row) bool
-}
+// ownRows yields the rows that the transaction has written.
+type ownRows struct{ changes *txn.Reader }
 
 func (o *ownRows) Next() ([]row.Row, error) {
 	for {
@@ -97,7 +107,7 @@ func (o *ownRows) Next() ([]row.Row, error) {
 		}
 		var rows []row.Row
 		for _, c := range cs {
-			if c.New != nil && (o.within == nil || o.within(c.New)) {
+			if c.New != nil {
 				rows = append(rows, c.New)
 			}
 		}

@@ -215,11 +215,10 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	if err != nil {
 		return nil, err
 	}
-	indexed := q.Index == nil || !s.past() && s.s.o.Indexed(h.Reader, rel, q.Index.ID)
-	if !s.own.Changed(rel.ID) && indexed {
-		return h.Scan(ctx, q)
+	if q.Index != nil && (s.past() || !s.s.o.Indexed(h.Reader, rel, q.Index.ID)) {
+		return s.withoutIndex(ctx, h, q)
 	}
-	return s.merge(ctx, h, q, indexed)
+	return s.withOwn(ctx, h, q)
 }
 
 // Changes opens changes(): see exec.ChangeSource.

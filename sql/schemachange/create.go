@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // CreateRelation is CREATE TABLE, VIEW and MATERIALIZED VIEW; made is false when it was there already.
@@ -254,7 +255,7 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 	if err != nil {
 		return err
 	}
-	if !x.Stored() {
+	if !x.Stored() && !(x.Inverted && slices.ContainsFunc(x.Columns, func(place int) bool { return rows.HasTerms(next.TypeOf(place)) })) {
 		s.notice(codes.SuccessfulCompletion, "index %q is a definition only: queries read the table", x.Name)
 	}
 	if x.Unique && !view {

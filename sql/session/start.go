@@ -28,6 +28,9 @@ func (d *Database) Start(ctx context.Context) error {
 	if err := s.changer.UpgradeViews(ctx); err != nil {
 		return err
 	}
+	if err := s.changer.UpgradeIndexes(ctx); err != nil {
+		return err
+	}
 	ticket, err := d.MarkTime(ctx, "start")
 	if err == nil {
 		err = ticket.Wait(ctx)

@@ -129,7 +129,7 @@ func (s *Store) Drop(tables ...*catalog.Relation) error {
 			if err := b.Drop(t.ID); err != nil {
 				return err
 			}
-			for x := range t.HeapIndexes() {
+			for x := range t.IndexesWithEntries() {
 				delete(s.mu.indexes, x.ID)
 				if err := b.DropIndex(x.ID); err != nil {
 					return err
@@ -146,11 +146,11 @@ func (s *Store) Define(old, next *catalog.Relation) error {
 	defer s.mu.Unlock()
 	had := map[delta.RelationID]bool{}
 	if old != nil {
-		for x := range old.HeapIndexes() {
+		for x := range old.IndexesWithEntries() {
 			had[x.ID] = true
 		}
 	}
-	for x := range next.HeapIndexes() {
+	for x := range next.IndexesWithEntries() {
 		if had[x.ID] {
 			delete(had, x.ID)
 			continue
@@ -188,7 +188,7 @@ func (s *Store) fill(rel *catalog.Relation, x *catalog.Index) (err error) {
 				if err != nil {
 					return err
 				}
-				if entry := rows.StoredEntry(rel, x, r, it.Key()); entry != nil {
+				for _, entry := range rows.Entries(rel, x, r, it.Key()) {
 					if err := b.SetIndex(x.ID, entry, it.Key()); err != nil {
 						return err
 					}
@@ -241,8 +241,8 @@ func remove(b *heap.Batch, c *txn.Change) error {
 	if err != nil {
 		return err
 	}
-	for x := range c.Relation.HeapIndexes() {
-		if entry := rows.StoredEntry(c.Relation, x, before, c.Key); entry != nil {
+	for x := range c.Relation.IndexesWithEntries() {
+		for _, entry := range rows.Entries(c.Relation, x, before, c.Key) {
 			if err := b.DeleteIndex(x.ID, entry); err != nil {
 				return err
 			}
@@ -259,8 +259,8 @@ func add(b *heap.Batch, c *txn.Change) error {
 	if _, _, err := b.Set(c.Relation.ID, c.Key, rows.Encode(c.New)); err != nil {
 		return err
 	}
-	for x := range c.Relation.HeapIndexes() {
-		if entry := rows.StoredEntry(c.Relation, x, c.New, c.Key); entry != nil {
+	for x := range c.Relation.IndexesWithEntries() {
+		for _, entry := range rows.Entries(c.Relation, x, c.New, c.Key) {
 			if err := b.SetIndex(x.ID, entry, c.Key); err != nil {
 				return err
 			}

@@ -3,7 +3,6 @@ package txn
 import (
 	"io"
 	"iter"
-	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -31,7 +30,7 @@ func (tx *Tx) Since(n int, fn func([]Change) error) error {
 
 // Last gives the last version of the row of a change that Since gave; nil: it is deleted.
 func (tx *Tx) Last(c *Change) row.Row {
-	if _, again := tx.latest[Resource{c.Relation.ID, string(c.Key)}]; !again && c.Relation.Keyed() && tx.disk != nil && !tx.disk.wrote[c.Relation.ID] {
+	if _, again := tx.recent.latest[Resource{c.Relation.ID, string(c.Key)}]; !again && c.Relation.Keyed() && tx.disk != nil && !tx.disk.wrote[c.Relation.ID] {
 		return c.New
 	}
 	r, _ := tx.Own(c.Relation.ID, c.Key)
@@ -98,12 +97,7 @@ func (tx *Tx) Relations() iter.Seq[*catalog.Relation] {
 
 // Changed reports whether rows of a relation have changed.
 func (tx *Tx) Changed(rel delta.RelationID) bool {
-	for r := range tx.Relations() {
-		if r.ID == rel {
-			return true
-		}
-	}
-	return false
+	return tx.recent.changed(rel, len(tx.changes)) || tx.disk != nil && tx.disk.changed[rel] && !tx.disk.dropped[rel]
 }
 
 // Each calls fn with this transaction's last change of every row of a keyed relation that it changed, and every row that it appended to
@@ -130,13 +124,13 @@ type Frozen struct {
 	tx      *Tx
 	older   int // how many were on disk
 	changes []Change
-	latest  map[Resource]int // of changes, once tx has others
+	recent  *recent // of changes, and maybe of later ones
 }
 
 // Freeze gives the changes so far, to be closed when they are no longer read.
 func (tx *Tx) Freeze() Frozen {
 	tx.frozen++
-	f := Frozen{tx: tx, changes: tx.changes}
+	f := Frozen{tx: tx, changes: tx.changes, recent: tx.recent}
 	if tx.disk != nil {
 		f.older = tx.disk.count
 	}
@@ -156,25 +150,12 @@ func (f *Frozen) Dirty() bool { return f.older+len(f.changes) > 0 }
 
 // Changed reports whether there are changes of a relation.
 func (f *Frozen) Changed(rel delta.RelationID) bool {
-	return f.Large(rel) || slices.ContainsFunc(f.changes, func(c Change) bool { return c.Relation.ID == rel })
+	return f.Large(rel) || f.tx != nil && f.recent.changed(rel, len(f.changes))
 }
 
 // Large reports whether there are changes of a relation on disk: more than should be gathered.
 func (f *Frozen) Large(rel delta.RelationID) bool {
-	return f.older > 0 && slices.ContainsFunc(f.tx.disk.relations, func(r *catalog.Relation) bool { return r.ID == rel })
-}
-
-// last is the index of the last change of a row among those that were in memory.
-func (f *Frozen) last(res Resource) (int, bool) {
-	if now := f.tx.changes; f.latest == nil && len(now) == len(f.changes) && (len(now) == 0 || &now[0] == &f.changes[0]) {
-		i, ok := f.tx.latest[res]
-		return i, ok
-	}
-	if f.latest == nil {
-		f.latest = lastChanges(map[Resource]int{}, f.changes)
-	}
-	i, ok := f.latest[res]
-	return i, ok
+	return f.older > 0 && f.tx.disk.changed[rel]
 }
 
 // Own is Tx.Own.
@@ -182,14 +163,13 @@ func (f *Frozen) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool)
 	if f.tx == nil {
 		return nil, false
 	}
-	res := Resource{rel, string(key)}
-	if i, ok := f.last(res); ok {
+	if i, ok := f.recent.last(rel, key, len(f.changes)); ok {
 		return f.changes[i].New, true
 	}
-	if f.older == 0 {
+	if !f.Large(rel) {
 		return nil, false
 	}
-	last, ok := f.tx.onDisk(res, f.older)
+	last, ok := f.tx.onDisk(Resource{rel, string(key)}, f.older)
 	return last.change.New, ok
 }
 
@@ -228,7 +208,7 @@ func (r *Reader) Next() ([]Change, error) {
 			continue
 		}
 		if c.Relation.Keyed() {
-			if last, _ := r.f.last(Resource{c.Relation.ID, string(c.Key)}); last != i {
+			if last, _ := r.f.recent.last(r.rel, c.Key, len(r.f.changes)); last != i {
 				continue
 			}
 		}
@@ -252,7 +232,7 @@ func (r *Reader) fromDisk() ([]Change, error) {
 			continue
 		}
 		if next.change.Relation.Keyed() {
-			if _, again := r.f.last(next.resource); again {
+			if _, again := r.f.recent.last(r.rel, next.key, len(r.f.changes)); again {
 				continue
 			}
 			if d.wrote[next.resource.ID] {
@@ -268,14 +248,4 @@ func (r *Reader) fromDisk() ([]Change, error) {
 		out = append(out, next.change)
 	}
 	return out, nil
-}
-
-// lastChanges notes the last change of each row.
-func lastChanges(latest map[Resource]int, changes []Change) map[Resource]int {
-	for i, c := range changes {
-		if c.Relation.Keyed() {
-			latest[Resource{c.Relation.ID, string(c.Key)}] = i
-		}
-	}
-	return latest
 }

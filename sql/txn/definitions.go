@@ -48,7 +48,7 @@ func (tx *Tx) forget(id delta.RelationID) {
 		tx.claimed[i].at -= gone
 	}
 	tx.changes = slices.DeleteFunc(tx.changes, of)
-	tx.index()
+	tx.indexChanges()
 }
 
 // widen brings the changes of the defined relation to its new definition. Savepoints keep the changes as they were.
@@ -57,6 +57,7 @@ func (tx *Tx) widen(r *catalog.Record) (err error) {
 		return nil
 	}
 	tx.detachChanges()
+	tx.indexChanges()
 	for i := range tx.changes {
 		c := &tx.changes[i]
 		if c.Relation.ID != r.ID {

@@ -10,6 +10,8 @@
 // each row, its unique values and its locks, which other transactions consult. Its commit (large.go) is a log.Bulk.
 // New rows with rising keys skip the map (load.go), and the applier reads the rows from the file (committed.go).
 //
+// Scans read a transaction's own rows in the order of any index (ordered.go), as they were when the statement began (Frozen).
+//
 // A record produced by a Kafka client into a table's topic takes its place in the same order (Admit): it waits for no
 // lock, and a transaction that had locked the row it replaces ends with 40001.
 //

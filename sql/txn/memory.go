@@ -8,7 +8,7 @@ const leastSpill = 8
 // bound brings the changes to disk when they are too many, for the transaction or for the pool that it shares. A transaction that
 // cannot spill fails with 53200 when the pool is short.
 func (tx *Tx) bound() error {
-	size, most := limit.Bytes(tx.size), tx.seq.o.Spill
+	size, most := limit.Bytes(tx.size+tx.recent.orderBytes()), tx.seq.o.Spill
 	short := tx.memory.SetWork(size) && size >= most/leastSpill
 	switch {
 	case size < most && !short:

@@ -81,8 +81,8 @@ var (
 // anyUsed reports whether the transaction has changed or claimed one of the keys, or has its lock on disk.
 func (tx *Tx) anyUsed(sets []keySet) (used bool, err error) {
 	for _, set := range sets {
-		for i := 0; i < len(set.sorted) && len(tx.latest)+len(tx.claims) > 0; i++ {
-			_, changed := tx.latest[Resource{set.id, string(set.sorted[i])}]
+		for i := 0; i < len(set.sorted) && len(tx.recent.latest)+len(tx.claims) > 0; i++ {
+			_, changed := tx.recent.latest[Resource{set.id, string(set.sorted[i])}]
 			if _, claimed := tx.claims[Resource{set.id, string(set.sorted[i])}]; changed || claimed {
 				return true, nil
 			}

@@ -62,15 +62,22 @@ func (tx *Tx) RollbackTo(name string) error {
 	}
 	sp := tx.savepoints[i]
 	tx.savepoints = tx.savepoints[:i+1]
+	if sp.records < len(tx.records) {
+		tx.forgetOrders()
+	}
 	if tx.disk != nil {
 		tx.disk.define(tx.records[:sp.records])
 		if sp.at != tx.disk.end() {
 			return tx.rollbackSpilled(sp)
 		}
 	}
+	all := tx.changes
 	tx.changes, tx.records, tx.size = sp.changes, tx.records[:sp.records], sp.size
-	if tx.frozen > 0 {
+	if tx.frozen > 0 || sp.redefined {
 		tx.changes = slices.Clip(tx.changes) // what comes next must not take the place of what is read
+		tx.indexChanges()
+	} else {
+		tx.recent.truncate(all, len(sp.changes))
 	}
 	for _, c := range slices.Backward(tx.claimed[len(sp.claimed):]) {
 		if c.had {
@@ -80,7 +87,6 @@ func (tx *Tx) RollbackTo(name string) error {
 		}
 	}
 	tx.claimed = sp.claimed
-	tx.index()
 	return nil
 }
 
@@ -98,7 +104,7 @@ func (tx *Tx) rollbackSpilled(sp savepoint) error {
 	for _, c := range tx.claimed {
 		tx.claims[c.entry] = c.now
 	}
-	tx.index()
+	tx.indexChanges()
 	return tx.rollbackDisk(sp.at)
 }
 
@@ -119,12 +125,6 @@ func (tx *Tx) rollbackDisk(to place) error {
 	defer tx.seq.mu.Unlock()
 	tx.disk.loaded.truncate(tx.disk.size) // the ordered map has their locks now
 	return nil
-}
-
-// index finds the last change of each row anew.
-func (tx *Tx) index() {
-	clear(tx.latest)
-	lastChanges(tx.latest, tx.changes)
 }
 
 // Release forgets a savepoint and those after it.

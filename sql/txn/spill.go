@@ -31,8 +31,11 @@ type spilled struct {
 	relations []*catalog.Relation
 	original  []*catalog.Relation // what relations were when changes were written
 	dropped   map[delta.RelationID]bool
-	wrote     map[delta.RelationID]bool   // relations with changes in the file: whether a row changed twice
-	highest   map[delta.RelationID]string // the highest key that has an entry or was loaded
+	wrote     map[delta.RelationID]bool       // relations with changes in the file: whether a row changed twice
+	highest   map[delta.RelationID]string     // the highest key that has an entry or was loaded
+	changed   map[delta.RelationID]bool       // the ids of relations
+	orders    map[delta.RelationID]*diskOrder // by order.id
+	prefixes  uint32                          // how many orders there have been
 	loaded    loaded
 	staged    staged
 	encoded   []byte // the row that was appended last
@@ -64,7 +67,7 @@ func newSpilled(fs vfs.FS, dir string, sortBytes int) (*spilled, error) {
 		return nil, errs.New(errs.Unavailable, "space for a large transaction: %w", err)
 	}
 	return &spilled{fs: fs, dir: dir, space: space, file: f, wrote: map[delta.RelationID]bool{}, highest: map[delta.RelationID]string{},
-		loaded: loaded{sorter: space.NewSorter("loaded", sortBytes)}}, nil
+		changed: map[delta.RelationID]bool{}, orders: map[delta.RelationID]*diskOrder{}, loaded: loaded{sorter: space.NewSorter("loaded", sortBytes)}}, nil
 }
 
 func (d *spilled) close() {
@@ -148,6 +151,11 @@ func (d *spilled) rollback(to place) error {
 		}
 	}
 	d.count, d.size = to.ordinal, to.offset
+	for _, o := range d.orders {
+		if o.end.offset > to.offset {
+			o.end = to
+		}
+	}
 	for len(d.starts) > 0 && d.starts[len(d.starts)-1].offset > d.size {
 		d.starts = d.starts[:len(d.starts)-1]
 	}
@@ -198,7 +206,7 @@ func (tx *Tx) spill() error {
 func (tx *Tx) moveToDisk() error {
 	d := tx.disk
 	d.starts = append(d.starts, d.end())
-	known := make(map[Resource]entry, len(tx.latest))
+	known := make(map[Resource]entry, len(tx.recent.latest))
 	look := func(r Resource) (entry, error) {
 		e, ok := known[r]
 		if !ok {
@@ -256,6 +264,6 @@ func (tx *Tx) moveToDisk() error {
 	}
 	tx.dropFromMemory(held)
 	tx.changes, tx.claimed, tx.claims, tx.size = nil, nil, nil, 0
-	clear(tx.latest)
+	tx.indexChanges()
 	return nil
 }

@@ -74,6 +74,7 @@ func (d *spilled) change(c *Change, before entry) place {
 	}
 	if n := len(d.relations); n == 0 || d.relations[n-1] != c.Relation {
 		d.relations, d.original = append(d.relations, c.Relation), append(d.original, c.Relation)
+		d.changed[c.Relation.ID] = true
 	}
 	if before.last != nowhere {
 		d.wrote[c.Relation.ID] = true
@@ -194,7 +195,7 @@ func (d *spilled) last(res Resource, n int) (r noted, ok bool, err error) {
 		}
 		e = r.before
 	}
-	return r, false, err
+	return noted{}, false, err
 }
 
 // scanner reads the records of the file in their order.

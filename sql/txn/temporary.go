@@ -10,13 +10,13 @@ import (
 // to no log. It is called once, right before Commit.
 func (tx *Tx) TakeTemporary() (defined []*catalog.Record, changed []Change) {
 	for i, c := range tx.changes {
-		if c.Relation.Temporary() && tx.latest[Resource{c.Relation.ID, string(c.Key)}] == i {
+		if c.Relation.Temporary() && tx.recent.latest[Resource{c.Relation.ID, string(c.Key)}] == i {
 			changed = append(changed, c)
 		}
 	}
 	if len(changed) > 0 {
 		tx.changes = slices.DeleteFunc(slices.Clone(tx.changes), func(c Change) bool { return c.Relation.Temporary() })
-		tx.index()
+		tx.indexChanges()
 	}
 	var rest []*catalog.Record
 	for _, r := range tx.records {

@@ -37,17 +37,17 @@ type Tx struct {
 	// Snapshot is where a REPEATABLE READ or SERIALIZABLE transaction reads; zero for READ COMMITTED.
 	Snapshot log.Position
 
-	changes    []Change         // those after what is on disk
-	disk       *spilled         // nil: all are in memory
-	temporary  bool             // some are of temporary tables: those go to no disk but their own
-	reserve    bool             // see UseReserve
-	early      bool             // the commit does not wait for the heap
-	bases      []*log.Ticket    // see buildsOn
-	broken     error            // of the disk: it cannot go on
-	size       int64            // see Size
-	memory     limit.Account    // see bound
-	latest     map[Resource]int // index of the last change of a row
-	frozen     int              // how many read the changes as they were: see Freeze
+	changes    []Change      // those after what is on disk
+	disk       *spilled      // nil: all are in memory
+	temporary  bool          // some are of temporary tables: those go to no disk but their own
+	reserve    bool          // see UseReserve
+	early      bool          // the commit does not wait for the heap
+	bases      []*log.Ticket // see buildsOn
+	broken     error         // of the disk: it cannot go on
+	size       int64         // see Size
+	memory     limit.Account // see bound
+	recent     *recent       // of changes
+	frozen     int           // how many read the changes as they were: see Freeze
 	records    []*catalog.Record
 	savepoints []savepoint
 	fits       *catalog.Snapshot                 // see Fits
@@ -81,7 +81,8 @@ func (s *Sequencer) Begin(iso Isolation) *Tx {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.nextTx++
-	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, latest: map[Resource]int{}, party: &Party{}, memory: limit.Account{Pool: s.o.Memory}}
+	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, party: &Party{}, memory: limit.Account{Pool: s.o.Memory}}
+	tx.indexChanges()
 	s.enter(tx)
 	return tx
 }
@@ -133,7 +134,7 @@ func (tx *Tx) Lock(ctx context.Context, rel delta.RelationID, key []byte, streng
 	if err := tx.lock(ctx, res, Mode(strength), timeout); err != nil {
 		return nil, nil, false, err
 	}
-	if i, has := tx.latest[res]; has {
+	if i, has := tx.recent.latest[res]; has {
 		c := tx.changes[i]
 		return nil, c.New, c.New != nil, nil
 	}
@@ -203,9 +204,7 @@ func (tx *Tx) lock(ctx context.Context, res Resource, mode Mode, timeout time.Du
 // Write notes a row's change; the caller holds the row's lock. Errors are Unavailable, when a large transaction finds no space.
 func (tx *Tx) Write(c Change) error {
 	delete(tx.rewritten, c.Relation.ID)
-	if c.Relation.Keyed() {
-		tx.latest[Resource{c.Relation.ID, string(c.Key)}] = len(tx.changes)
-	}
+	tx.recent.add(&c)
 	tx.changes = append(tx.changes, c)
 	tx.size += int64(len(c.Key))
 	for _, r := range []row.Row{c.Old, c.New} {
@@ -230,7 +229,7 @@ func (tx *Tx) Size() int64 { return tx.size }
 // Own gives this transaction's version of a row; changed is false when it has none.
 func (tx *Tx) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
 	res := Resource{rel, string(key)}
-	if i, ok := tx.latest[res]; ok {
+	if i, ok := tx.recent.latest[res]; ok {
 		return tx.changes[i].New, true
 	}
 	if tx.disk == nil {
@@ -286,10 +285,10 @@ func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
 func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
 	res := Resource{rel, string(key)}
 	if tx.disk == nil {
-		i, ok := tx.latest[res]
+		i, ok := tx.recent.latest[res]
 		return ok && i >= n
 	}
-	if i, ok := tx.latest[res]; ok && tx.disk.count+i >= n {
+	if i, ok := tx.recent.latest[res]; ok && tx.disk.count+i >= n {
 		return true
 	}
 	r, ok := tx.onDisk(res, tx.disk.count)
@@ -372,7 +371,7 @@ func (tx *Tx) encode(now time.Time) (log.Append, *ingest.Decoded, error) {
 	}
 	// Only a row's last version in the transaction is an event.
 	for i, c := range tx.changes {
-		if c.Relation.Keyed() && tx.latest[Resource{c.Relation.ID, string(c.Key)}] != i {
+		if c.Relation.Keyed() && tx.recent.latest[Resource{c.Relation.ID, string(c.Key)}] != i {
 			continue
 		}
 		if err := enc.Row(c.Relation, c.Key, c.Old, c.New); err != nil {

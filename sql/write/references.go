@@ -2,6 +2,7 @@ package write
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -162,10 +163,10 @@ func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn f
 	}
 	const lookup = 10 // rows that are read while one is looked up
 	tables := s.db.o.Tables
-	if !s.db.Indexed(tables, ref.child, ref.fk.ID) || int64(len(keys))*lookup > tables.Stats(ref.child.ID).Rows {
+	if !s.db.Indexed(tables, ref.child, ref.fk.ID) || int64(len(keys))*lookup > tables.Stats(ref.child.ID).Rows+int64(s.tx.Count()) {
 		return s.Each(ctx, ref.child, match)
 	}
-	if err := s.eachOwn(ref.child, match); err != nil {
+	if err := s.ownChildren(ctx, ref, keys, fn); err != nil {
 		return err
 	}
 	for key, c := range keys {
@@ -174,6 +175,39 @@ func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn f
 		}
 		if err := s.lookup(ref, []byte(key), func(child []byte) error { return fn(child, c) }); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// ownChildren is children among the rows that the transaction has written.
+func (s *Statement) ownChildren(ctx context.Context, ref reference, keys loss, fn func(key []byte, c txn.Change) error) error {
+	if !s.tx.Changed(ref.child.ID) {
+		return nil
+	}
+	const chunk = 256
+	frozen := s.tx.Freeze()
+	defer frozen.Close()
+	own, index := frozen.Table(ref.child), &catalog.Index{ID: ref.fk.ID, Columns: ref.fk.Key}
+	for key, c := range keys {
+		for lower, more := []byte(key), true; more; {
+			entries, err := own.Entries(index, lower, row.After([]byte(key)), false, chunk)
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return err
+			}
+			for _, e := range entries {
+				if r, _ := own.Row(e.Key); r == nil {
+					continue
+				} else if referred, ok := rows.Referred(ref.child, ref.parent, ref.fk, r); !ok || string(referred) != key {
+					continue
+				}
+				if err := fn(e.Key, c); err != nil {
+					return err
+				}
+			}
+			if more = len(entries) == chunk; more {
+				lower = append(bytes.Clone(entries[chunk-1].Entry), 0)
+			}
 		}
 	}
 	return nil

@@ -205,7 +205,7 @@ func (d *Database) Indexed(r heap.Reader, rel *catalog.Relation, index delta.Rel
 	if since.IsZero() { // this transaction's definition
 		since = now.Since
 	}
-	for x := range now.HeapIndexes() {
+	for x := range now.IndexesWithEntries() {
 		if x.ID == index {
 			return !r.Position().Less(since)
 		}

@@ -87,6 +87,9 @@ type Index struct {
 	Classes []string `json:"classes,omitempty"`
 	// Method is the access method that was asked for; "": btree.
 	Method string `json:"method,omitempty"`
+	// Inverted is set for a gin index that has entries, one for each term of a value (rows.Match). Those of earlier releases have none until
+	// a start replaces them.
+	Inverted bool `json:"inverted,omitempty"`
 	// Constraint is set when the index belongs to a UNIQUE constraint.
 	Constraint bool `json:"constraint,omitempty"`
 	// Deferrable makes a UNIQUE constraint hold at a statement's end, Deferred at the transaction's unless SET CONSTRAINTS says otherwise.
@@ -96,8 +99,8 @@ type Index struct {
 	Foreign bool `json:"-"`
 }
 
-// Stored reports whether the heap keeps entries of the index. Those of methods that look into a value (gin, gist) are definitions only:
-// queries read the table.
+// Stored reports whether the heap keeps an entry for each row, in the order of the index's keys. An index that is neither that nor Inverted is
+// a definition only.
 func (x *Index) Stored() bool {
 	switch x.Method {
 	case "", "btree", "hash", "brin":
@@ -316,7 +319,19 @@ func (r *Relation) In(x *Index, of row.Row) bool {
 // Keyed reports whether the relation's rows have an identity: writes to it are upserts.
 func (r *Relation) Keyed() bool { return len(r.Key) > 0 }
 
-// HeapIndexes yields the indexes that the heap keeps of a table: Indexes, and those of its foreign keys.
+// IndexesWithEntries yields every index that a change of a row must maintain: HeapIndexes and the inverted ones.
+func (r *Relation) IndexesWithEntries() iter.Seq[*Index] {
+	return func(yield func(*Index) bool) {
+		for i := range r.Indexes {
+			if r.Indexes[i].Inverted && !yield(&r.Indexes[i]) {
+				return
+			}
+		}
+		r.HeapIndexes()(yield)
+	}
+}
+
+// HeapIndexes yields the ordered indexes that the heap keeps of a table: the Stored ones, and those of its foreign keys.
 func (r *Relation) HeapIndexes() iter.Seq[*Index] {
 	return func(yield func(*Index) bool) {
 		for i := range r.Indexes {

@@ -204,7 +204,7 @@ func (b *Batch) Commit() error {
 		err = s.rows.commit(b, b.ingest)
 		err = errors.Join(err, b.closeScratch())
 	default:
-		err = s.rows.commit(b, func() error { return s.db.Apply(b.b, pebble.NoSync) })
+		err = s.rows.commit(b, func() error { return s.apply(b.b) })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

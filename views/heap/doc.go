@@ -19,6 +19,7 @@
 // (Batch.AddWeight, SplitWeight).
 //
 // Reads of single rows do not take a Pebble snapshot (Store.Get), and may be cached; statements that read more use a Snapshot.
+// Scans remember ranges that hold nothing but tombstones and old versions, such as the head of a queue, and jump over them (gaps.go).
 // Many changes in key order go straight into sorted files (Batch.Load).
 //
 // docs/internals/format/heap.md is the format. The package deliberately knows no types: keys are bytes in order-preserving

@@ -148,7 +148,7 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 	// The mark is part of every write, so the batch that removes it cannot reach the disk before any of them.
 	err := errors.Join(out.Set(metaKey(metaStage, rel), nil, nil), out.Set(metaKey(metaStats, rel), stats.append(nil), nil))
 	if err == nil {
-		err = s.db.Apply(out, pebble.NoSync)
+		err = s.apply(out)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,7 +193,7 @@ func (s *Store) Unstage(rel delta.RelationID) error {
 		err = errors.Join(err, out.DeleteRange(lo, hi, nil))
 	}
 	if err == nil {
-		err = s.db.Apply(out, pebble.NoSync)
+		err = s.apply(out)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -4,18 +4,16 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
 // fillBytes is about how much Fill writes at once: far below the 4 GiB that a batch of Pebble holds.
 const fillBytes = 4 << 20
 
-// Fill gives a new index the entries of a relation's rows; entry makes that of one row, nil: it has none. They are written in batches of
+// Fill gives a new index the entries of a relation's rows; entries makes those of one row. They are written in batches of
 // their own, before b commits, so that an index may be of any size: nobody reads it until its definition holds. After a crash the next Fill
 // of the index goes on where the last one was, for the relation has the same rows then. b must not have written to it.
-func (b *Batch) Fill(index, rel delta.RelationID, entry func(key, row []byte) ([]byte, error)) error {
+func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) ([][]byte, error)) error {
 	mark := binary.BigEndian.AppendUint32(bytes.Clone(metaFill), uint32(index))
 	from, found, err := b.store.get(nil, mark)
 	if err != nil {
@@ -30,16 +28,15 @@ func (b *Batch) Fill(index, rel delta.RelationID, entry func(key, row []byte) ([
 	defer func() { _ = out.Close() }()
 	var full []byte
 	for it.Next() {
-		e, err := entry(it.Key(), it.Value())
+		list, err := entries(it.Key(), it.Value())
 		if err != nil {
 			return err
 		}
-		if e == nil {
-			continue
-		}
-		full = appendKey(full[:0], spaceIndex, index, e)
-		if err := out.Set(full, it.Key(), nil); err != nil {
-			return wrap("fill", err)
+		for _, e := range list {
+			full = appendKey(full[:0], spaceIndex, index, e)
+			if err := out.Set(full, it.Key(), nil); err != nil {
+				return wrap("fill", err)
+			}
 		}
 		if out.Len() < fillBytes {
 			continue
@@ -47,7 +44,7 @@ func (b *Batch) Fill(index, rel delta.RelationID, entry func(key, row []byte) ([
 		if err := out.Set(mark, it.Key(), nil); err != nil {
 			return wrap("fill", err)
 		}
-		if err := b.store.db.Apply(out, pebble.NoSync); err != nil {
+		if err := b.store.apply(out); err != nil {
 			return wrap("fill", err)
 		}
 		out.Reset()
@@ -55,7 +52,7 @@ func (b *Batch) Fill(index, rel delta.RelationID, entry func(key, row []byte) ([
 	if err := it.Err(); err != nil {
 		return err
 	}
-	if err := b.store.db.Apply(out, pebble.NoSync); err != nil {
+	if err := b.store.apply(out); err != nil {
 		return wrap("fill", err)
 	}
 	return b.fail(b.b.Delete(mark, nil))

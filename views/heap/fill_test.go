@@ -36,11 +36,11 @@ func TestFillGoesOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = b.Fill(index, rel, func(key, row []byte) ([]byte, error) {
+		err = b.Fill(index, rel, func(key, row []byte) ([][]byte, error) {
 			if seen++; seen == stopAt {
 				return nil, errors.New("the end")
 			}
-			return append([]byte(long), key...), nil
+			return [][]byte{append([]byte(long), key...)}, nil
 		})
 		if err != nil {
 			b.Discard()

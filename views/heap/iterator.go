@@ -22,7 +22,7 @@ import (
 //
 // It belongs to one goroutine. Key and Value are valid until the next call of Next.
 type Iterator struct {
-	base    *pebble.Iterator
+	base    walker
 	started bool
 	reverse bool
 	onBase  bool // the current entry is base's own
@@ -40,13 +40,12 @@ type overlaid struct {
 	value []byte
 }
 
-func newIterator(g getter, space byte, id delta.RelationID, lower, upper []byte, reverse bool, over map[string][]byte) *Iterator {
+func newIterator(in state, space byte, id delta.RelationID, lower, upper []byte, reverse bool, over map[string][]byte) *Iterator {
 	lo, hi := bounds(space, id, lower, upper)
-	base, err := g.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
-	if err != nil {
+	it := &Iterator{reverse: reverse}
+	if err := it.base.open(in, span{lo, hi}, reverse); err != nil {
 		return &Iterator{err: wrap("scan", err)}
 	}
-	it := &Iterator{base: base, reverse: reverse}
 	for k, v := range over {
 		if k >= string(lo) && k < string(hi) {
 			it.over = append(it.over, overlaid{k, v})
@@ -104,18 +103,12 @@ func (it *Iterator) fetch() {
 
 // Next goes to the next entry; false: there is none, or an error stopped the walk.
 func (it *Iterator) Next() bool {
-	if it.err != nil || it.base == nil {
+	if it.err != nil || it.base.Iterator == nil {
 		return false
 	}
-	if !it.started {
+	if !it.started || it.onBase {
 		it.started = true
-		if it.reverse {
-			it.base.Last()
-		} else {
-			it.base.First()
-		}
-	} else if it.onBase {
-		it.step()
+		it.base.move()
 	}
 	it.onBase = false
 	for {
@@ -124,7 +117,7 @@ func (it *Iterator) Next() bool {
 		}
 		o := it.over[0]
 		order := 1 // base is further on than o
-		if it.base.Valid() {
+		if it.base.valid {
 			order = strings.Compare(string(it.base.Key()), o.key)
 			if it.reverse {
 				order = -order
@@ -143,7 +136,7 @@ func (it *Iterator) Next() bool {
 			}
 		}
 		if order == 0 {
-			it.step()
+			it.base.move()
 		}
 		if o.value != nil {
 			it.key, it.value = []byte(o.key), o.value
@@ -152,16 +145,21 @@ func (it *Iterator) Next() bool {
 	}
 }
 
-func (it *Iterator) step() {
-	if it.reverse {
-		it.base.Prev()
-	} else {
-		it.base.Next()
+// Restart begins another walk in the same state of the store, between other bounds in the same index or relation. upper must not be nil.
+// The iterator must be of a Store or of a Snapshot of the present.
+func (it *Iterator) Restart(lower, upper []byte) {
+	if it.err != nil || it.base.Iterator == nil {
+		return
 	}
+	prefix := it.base.rest.lo[:prefixSize]
+	bounds := span{slices.Concat(prefix, lower), slices.Concat(prefix, upper)}
+	it.base.SetBounds(bounds.lo, bounds.hi)
+	it.base.begin(bounds)
+	it.started = false
 }
 
 func (it *Iterator) takeBase() bool {
-	if !it.base.Valid() {
+	if !it.base.valid {
 		it.err = wrap("scan", it.base.Error())
 		return false
 	}
@@ -185,11 +183,11 @@ func (it *Iterator) Err() error { return it.err }
 
 // Close ends the walk.
 func (it *Iterator) Close() error {
-	if it.base == nil {
+	if it.base.Iterator == nil {
 		return it.err
 	}
 	err := it.base.Close()
-	it.base = nil
+	it.base.Iterator = nil
 	if it.disk != nil {
 		err = errors.Join(err, it.disk.Close())
 	}

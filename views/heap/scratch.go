@@ -112,6 +112,27 @@ func (s *Scratch) Cursor(prefix []byte) (c Cursor, done func()) {
 	}, func() { _ = it.Close() }
 }
 
+// Range calls fn with the keys in [lower, upper) and their values until it returns false. The bytes are valid during the call.
+func (s *Scratch) Range(lower, upper []byte, reverse bool, fn func(key, value []byte) bool) error {
+	if bytes.Compare(lower, upper) >= 0 {
+		return nil
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return scratchError(err)
+	}
+	first, next := it.First, it.Next
+	if reverse {
+		first, next = it.Last, it.Prev
+	}
+	for ok := first(); ok; ok = next() {
+		if v, err := it.ValueAndErr(); err != nil || !fn(it.Key(), v) {
+			break
+		}
+	}
+	return scratchError(it.Close())
+}
+
 // Close removes everything.
 func (s *Scratch) Close() error {
 	close(s.ended)
@@ -132,7 +153,7 @@ const (
 	opSet    = 1
 )
 
-// span is a range of keys that a batch removes.
+// span is a range of full keys: lo is in, hi is out.
 type span struct{ lo, hi []byte }
 
 // spill moves what the batch has gathered to disk, so that it may grow on.
@@ -209,7 +230,7 @@ func (b *Batch) ingest() error {
 		return err
 	})
 	if err == nil && len(paths) > 0 {
-		err = b.store.db.Ingest(context.Background(), append(paths, b.loaded...))
+		err = b.store.gaps.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loaded...)) })
 	}
 	return err
 }

@@ -84,25 +84,28 @@ func (s *Store) GetIndex(index delta.RelationID, entry []byte) (key []byte, foun
 
 // Scan iterates over the rows committed when it was called.
 func (s *Store) Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
-	return newIterator(s.db, spaceRow, rel, lower, upper, reverse, nil)
+	return newIterator(s.newest(), spaceRow, rel, lower, upper, reverse, nil)
 }
 
 // IndexScan iterates over the index entries committed when it was called.
 func (s *Store) IndexScan(index delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
-	return newIterator(s.db, spaceIndex, index, lower, upper, reverse, nil)
+	return newIterator(s.newest(), spaceIndex, index, lower, upper, reverse, nil)
 }
 
 // Snapshot is the store at one Position. It is safe for several goroutines.
 type Snapshot struct {
-	s   *pebble.Snapshot
-	pos delta.Position
+	s     *pebble.Snapshot
+	state state // of s
+	pos   delta.Position
 	// past is set for a snapshot at an earlier Position: per relation asked for, what differs from s.
 	past *past
 }
 
 // Snapshot pins the newest committed state. Close it soon: what it pins cannot be compacted away.
 func (s *Store) Snapshot() (*Snapshot, error) {
-	snap := &Snapshot{s: s.db.NewSnapshot()}
+	snap := &Snapshot{state: s.newest()}
+	snap.s = s.db.NewSnapshot()
+	snap.state.getter = snap.s
 	// The Position is read through the snapshot: s.mu.position may be a batch ahead of or behind it.
 	b, found, err := get(snap.s, nil, metaPosition)
 	if err == nil && found {
@@ -165,7 +168,7 @@ func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool)
 			return &Iterator{err: err}
 		}
 	}
-	return newIterator(s.s, spaceRow, rel, lower, upper, reverse, over)
+	return newIterator(s.state, spaceRow, rel, lower, upper, reverse, over)
 }
 
 // IndexScan iterates over the entries of an index. A snapshot in the past has none: Unsupported.
@@ -173,7 +176,7 @@ func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, revers
 	if s.past != nil {
 		return &Iterator{err: errPastIndex}
 	}
-	return newIterator(s.s, spaceIndex, index, lower, upper, reverse, nil)
+	return newIterator(s.state, spaceIndex, index, lower, upper, reverse, nil)
 }
 
 // Count gives the number of rows of rel: exact at the snapshot's Position, except in the past, where it is the number at
@@ -200,12 +203,12 @@ func (b *Batch) IndexScan(index delta.RelationID, lower, upper []byte, reverse b
 
 func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
 	if b.spilled == nil {
-		return newIterator(b.store.db, space, id, lower, upper, reverse, b.writes(space, id))
+		return newIterator(b.store.newest(), space, id, lower, upper, reverse, b.writes(space, id))
 	}
 	if err := b.spill(); err != nil {
 		return &Iterator{err: err}
 	}
-	it := newIterator(b.store.db, space, id, lower, upper, reverse, nil)
+	it := newIterator(b.store.newest(), space, id, lower, upper, reverse, nil)
 	it.layer(b.spilled, space, id, lower, upper)
 	return it
 }

@@ -68,6 +68,7 @@ type Store struct {
 	db    *pebble.DB
 	cache *pebble.Cache
 	rows  rowCache
+	gaps  gaps
 	ended chan struct{} // closed when the store closes
 
 	opened  atomic.Bool // Open has succeeded

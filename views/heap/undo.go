@@ -216,7 +216,7 @@ func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	if err := s.checkKept(pos); err != nil {
 		return nil, err
 	}
-	return &Snapshot{s: s.s, pos: s.pos, past: &past{of: s, at: pos}}, nil
+	return &Snapshot{s: s.s, state: s.state, pos: s.pos, past: &past{of: s, at: pos}}, nil
 }
 
 // past is what differs from a snapshot at an earlier Position, found per relation when it is first asked for.

@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/binary"
 	"slices"
@@ -46,14 +47,46 @@ func Entry(rel *catalog.Relation, x *catalog.Index, r row.Row) (entry []byte, ok
 	return Order(nil, rel, x.Columns, r), !null
 }
 
-// StoredEntry gives the entry of the row at key as the heap keeps it: a non-unique entry, and a unique one with a NULL, ends with the key.
-// nil: the row is not in the index.
-func StoredEntry(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) []byte {
+// Entries returns all that the row at key has in an index of any kind, as the heap keeps it, distinct and in rising order. An entry ends
+// with the key, unless it is in a table's unique index and has no NULL.
+func Entries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) [][]byte {
+	if x.Inverted {
+		return invertedEntries(rel, x, r, key)
+	}
 	entry, ok := Entry(rel, x, r)
-	if entry != nil && (!x.Unique || !ok) {
+	if entry == nil {
+		return nil
+	}
+	if !x.Unique || !ok || rel.Kind == catalog.MaterializedView {
 		entry = append(entry, key...)
 	}
-	return entry
+	return [][]byte{entry}
+}
+
+// Pair is an entry of an index and the key of its row.
+type Pair struct{ Entry, Key []byte }
+
+// ChangedEntries returns the entries that go and come when the row at key changes. before or after is nil where the row is absent.
+func ChangedEntries(rel *catalog.Relation, x *catalog.Index, before, after row.Row, key []byte) (gone, come [][]byte) {
+	var was, is [][]byte
+	if before != nil {
+		was = Entries(rel, x, before, key)
+	}
+	if after != nil {
+		is = Entries(rel, x, after, key)
+	}
+	gone, come = was[:0], is[:0]
+	for len(was) > 0 && len(is) > 0 {
+		switch order := bytes.Compare(was[0], is[0]); {
+		case order < 0:
+			gone, was = append(gone, was[0]), was[1:]
+		case order > 0:
+			come, is = append(come, is[0]), is[1:]
+		default:
+			was, is = was[1:], is[1:]
+		}
+	}
+	return append(gone, was...), append(come, is...)
 }
 
 // Encode gives a row as the heap keeps it.

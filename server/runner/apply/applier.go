@@ -468,7 +468,7 @@ func (a *Applier) wrote(c *ingest.RecordChange, before row.Row) error {
 	} else {
 		a.changes(rel).Change(c.Key, before, c.Row)
 	}
-	for x := range rel.HeapIndexes() {
+	for x := range rel.IndexesWithEntries() {
 		if err := a.index(x, c, before, a.batch.SetIndex); err != nil {
 			return err
 		}
@@ -481,29 +481,21 @@ func (a *Applier) wrote(c *ingest.RecordChange, before row.Row) error {
 
 // index brings one index in line with a change; set writes the new entry.
 func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
-	rel := c.Relation
-	var was, is []byte
-	if before != nil {
-		was = rows.StoredEntry(rel, x, before, c.Key)
-	}
-	if c.Row != nil {
-		is = rows.StoredEntry(rel, x, c.Row, c.Key)
-	}
-	if string(was) == string(is) {
-		return nil
-	}
-	if was != nil {
-		if err := a.unindex(x, was, c.Key); err != nil {
+	gone, come := rows.ChangedEntries(c.Relation, x, before, c.Row, c.Key)
+	for _, entry := range gone {
+		if err := a.unindex(x, entry, c.Key); err != nil {
 			return err
 		}
-		a.refer(x, was, c.Key, -1)
+		a.refer(x, entry, c.Key, -1)
 	}
-	if is != nil {
+	for _, entry := range come {
 		if x.Unique {
-			a.free(x.ID, is) // others may refer to it
+			a.free(x.ID, entry) // others may refer to it
 		}
-		a.refer(x, is, c.Key, 1)
-		return set(x.ID, is, c.Key)
+		a.refer(x, entry, c.Key, 1)
+		if err := set(x.ID, entry, c.Key); err != nil {
+			return err
+		}
 	}
 	return nil
 }

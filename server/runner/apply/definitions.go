@@ -79,12 +79,12 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 	}
 	was := map[delta.RelationID]bool{}
 	if before != nil {
-		for x := range before.HeapIndexes() {
+		for x := range before.IndexesWithEntries() {
 			was[x.ID] = true
 		}
 	}
 	if after != nil && after.Kind == catalog.Table {
-		for x := range after.HeapIndexes() {
+		for x := range after.IndexesWithEntries() {
 			if was[x.ID] {
 				delete(was, x.ID)
 			} else if err := a.fill(after, x); err != nil {

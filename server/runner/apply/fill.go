@@ -27,13 +27,13 @@ func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
 	}
 	a.filling.Store(p)
 	defer a.filling.Store(nil)
-	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([]byte, error) {
+	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([][]byte, error) {
 		p.done.Add(1)
 		r, err := rows.Decode(rel, encoded)
 		if err != nil {
 			return nil, err
 		}
-		return rows.StoredEntry(rel, x, r, key), nil
+		return rows.Entries(rel, x, r, key), nil
 	})
 }
 

@@ -51,7 +51,7 @@ func (a *Applier) loadStream(tx *txn.Committed, rel *catalog.Relation) error {
 func (a *Applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	a.touched[rel.ID] = rel
 	var indexes []catalog.Index
-	for x := range rel.HeapIndexes() {
+	for x := range rel.IndexesWithEntries() {
 		indexes = append(indexes, *x)
 	}
 	var r row.Row

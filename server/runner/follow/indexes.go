@@ -63,7 +63,7 @@ func indexesOnlyIn(rel, other *catalog.Relation) []*catalog.Index {
 	if rel == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Collect(rel.HeapIndexes()), func(x *catalog.Index) bool {
+	return slices.DeleteFunc(slices.Collect(rel.IndexesWithEntries()), func(x *catalog.Index) bool {
 		return other != nil && slices.ContainsFunc(other.Indexes, func(y catalog.Index) bool { return y.ID == x.ID })
 	})
 }
@@ -88,7 +88,7 @@ func (f *follower) buildIndexes(ctx context.Context, b *heap.Batch, view *catalo
 
 // writeIndexes applies the view's edits, which b has already, to its indexes.
 func (v *view) writeIndexes(b *heap.Batch) (err error) {
-	w := &indexWriter{b: b, rel: v.rel, indexes: slices.Collect(v.rel.HeapIndexes())}
+	w := &indexWriter{b: b, rel: v.rel, indexes: slices.Collect(v.rel.IndexesWithEntries())}
 	for i := 0; i < len(v.edits) && len(w.indexes) > 0 && err == nil; i++ {
 		err = w.edit(&v.edits[i])
 	}
@@ -102,13 +102,6 @@ type indexWriter struct {
 	rel     *catalog.Relation
 	indexes []*catalog.Index
 	faulted bool // it has added or retracted a fault
-}
-
-// indexEntry is what a row has in an index.
-type indexEntry struct {
-	value  []byte // nil: the row is not in the index
-	unique bool   // no other row may have the value
-	err    error  // of the index's expressions
 }
 
 func (w *indexWriter) edit(e *heap.Edit) error {
@@ -130,11 +123,7 @@ func (w *indexWriter) edit(e *heap.Edit) error {
 		return err
 	}
 	for _, x := range w.indexes {
-		before, after := w.entryOf(x, old), w.entryOf(x, now)
-		if before.err == nil && after.err == nil && bytes.Equal(before.value, after.value) {
-			continue
-		}
-		if err := errors.Join(w.put(x, e.Key, old, before, -1, false), w.put(x, e.Key, now, after, 1, true)); err != nil {
+		if err := w.update(x, e.Key, old, now); err != nil {
 			return err
 		}
 	}
@@ -145,55 +134,70 @@ func (w *indexWriter) edit(e *heap.Edit) error {
 func (w *indexWriter) change(key, encoded []byte, weight int64, remains bool) error {
 	r, err := rows.Decode(w.rel, encoded)
 	for i := 0; i < len(w.indexes) && err == nil; i++ {
-		err = w.put(w.indexes[i], key, r, w.entryOf(w.indexes[i], r), weight, remains)
+		err = w.put(w.indexes[i], key, r, weight, remains)
 	}
 	return err
 }
 
-func (w *indexWriter) entryOf(x *catalog.Index, r row.Row) (e indexEntry) {
-	e.err = errs.Guard(func() (err error) {
+// update changes a row in one index. Entries that both versions have stay untouched.
+func (w *indexWriter) update(x *catalog.Index, key []byte, old, now row.Row) error {
+	if expressionFailure(w.rel, x, old) != nil || expressionFailure(w.rel, x, now) != nil {
+		return errors.Join(w.put(x, key, old, -1, false), w.put(x, key, now, 1, true))
+	}
+	gone, come := rows.ChangedEntries(w.rel, x, old, now, key)
+	return errors.Join(w.write(x, key, old, gone, -1, false), w.write(x, key, now, come, 1, true))
+}
+
+// expressionFailure returns the error of an index's expressions on a row of a view.
+func expressionFailure(rel *catalog.Relation, x *catalog.Index, r row.Row) error {
+	return errs.Guard(func() (err error) {
 		try := func(place int) {
 			if place < 0 && err == nil {
-				_, err = plan.ProgramOf(w.rel).Try(-1-place, r)
+				_, err = plan.ProgramOf(rel).Try(-1-place, r)
 			}
 		}
-		if try(x.Where); err != nil || !w.rel.In(x, r) {
+		if try(x.Where); err != nil || !rel.In(x, r) {
 			return err
 		}
 		for _, place := range x.Columns {
 			try(place)
 		}
-		if err == nil {
-			e.value, e.unique = rows.Entry(w.rel, x, r)
-		}
 		return err
 	})
-	e.unique = e.unique && x.Unique
-	return e
 }
 
-func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, e indexEntry, weight int64, remains bool) (err error) {
-	switch {
-	case e.err != nil:
-		cause := &errs.Error{State: codes.Internal}
-		errors.As(e.err, &cause)
-		shown := w.rel.Key
-		if !w.rel.HasVisibleKey() {
-			shown = []int{0}
-		}
-		fault := version.Fault{State: string(cause.State), Message: fmt.Sprintf("index %q: %v", x.Name, e.err), Row: w.describe(shown, r)}
-		return w.fault(x, append([]byte{0}, key...), fault, weight)
-	case e.value == nil:
-		return nil
-	case remains:
-		err = w.b.SetIndex(x.ID, slices.Concat(e.value, key), key)
-	default:
-		err = w.b.DeleteIndex(x.ID, slices.Concat(e.value, key))
+// put adds a row weight times to one index, or the fault that it causes there.
+func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, weight int64, remains bool) error {
+	failure := expressionFailure(w.rel, x, r)
+	if failure == nil {
+		return w.write(x, key, r, rows.Entries(w.rel, x, r, key), weight, remains)
 	}
-	if err != nil || !e.unique {
+	cause := &errs.Error{State: codes.Internal}
+	errors.As(failure, &cause)
+	shown := w.rel.Key
+	if !w.rel.HasVisibleKey() {
+		shown = []int{0}
+	}
+	fault := version.Fault{State: string(cause.State), Message: fmt.Sprintf("index %q: %v", x.Name, failure), Row: w.describe(shown, r)}
+	return w.fault(x, append([]byte{0}, key...), fault, weight)
+}
+
+// write sets or removes entries of a row, and counts its value in a unique index.
+func (w *indexWriter) write(x *catalog.Index, key []byte, r row.Row, entries [][]byte, weight int64, remains bool) (err error) {
+	for i := 0; i < len(entries) && err == nil; i++ {
+		if remains {
+			err = w.b.SetIndex(x.ID, entries[i], key)
+		} else {
+			err = w.b.DeleteIndex(x.ID, entries[i])
+		}
+	}
+	if err != nil || !x.Unique || len(entries) == 0 {
 		return err
 	}
-	return w.count(x, r, e.value, weight)
+	if value, unique := rows.Entry(w.rel, x, r); unique {
+		return w.count(x, r, value, weight)
+	}
+	return nil
 }
 
 // count adds to the rows that have a value of a unique index. Each but the first is a fault.
@@ -246,7 +250,7 @@ func withLivingIndexes(node plan.Node, in *reading) plan.Node {
 			return n
 		}
 		living := map[delta.RelationID]bool{}
-		for x := range now.HeapIndexes() {
+		for x := range now.IndexesWithEntries() {
 			living[x.ID] = !in.undone
 		}
 		scan, rel := *s, *s.Relation

@@ -40,7 +40,7 @@ func (r *Views) Inspect(ctx context.Context, at *version.Version, rel *catalog.R
 		}
 		return err
 	}
-	from, indexes := readingOf(at), slices.Collect(rel.HeapIndexes())
+	from, indexes := readingOf(at), slices.Collect(rel.IndexesWithEntries())
 	columns := digester{rel: rel, schema: rel.RowSchema()}
 	if rel.Kind == catalog.Stream { // the column store has its only rows
 		err := note(version.Finding{Part: version.PartRows}, columns.readColumns(ctx, from))
@@ -87,12 +87,11 @@ func expected(ctx context.Context, from *reading, rel *catalog.Relation, indexes
 			key = encoded
 		}
 		for i, x := range indexes {
-			if rel.Kind != catalog.MaterializedView {
-				if entry := rows.StoredEntry(rel, x, r, key); entry != nil {
-					sums[i].add(entry, key)
-				}
-			} else if e := (&indexWriter{rel: rel}).entryOf(x, r); e.err == nil && e.value != nil {
-				sums[i].add(slices.Concat(e.value, key), key)
+			if rel.Kind == catalog.MaterializedView && expressionFailure(rel, x, r) != nil {
+				continue
+			}
+			for _, entry := range rows.Entries(rel, x, r, key) {
+				sums[i].add(entry, key)
 			}
 		}
 		d.add(r, weight)

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // createIndex checks CREATE INDEX.
@@ -36,7 +37,7 @@ func (a *checker) createIndex(n *pg.IndexStmt) (plan.Statement, error) {
 		return nil, errs.SQL(codes.TooManyColumns, "cannot use more than %d columns in an index", maxKeyColumns)
 	}
 	next := copyOf(r)
-	x := catalog.Index{Name: n.Idxname, Unique: n.Unique, NullsEqual: n.Unique && n.NullsNotDistinct, Method: n.AccessMethod}
+	x := catalog.Index{Name: n.Idxname, Unique: n.Unique, NullsEqual: n.Unique && n.NullsNotDistinct, Method: n.AccessMethod, Inverted: n.AccessMethod == "gin"}
 	if x.Method == "btree" {
 		x.Method = ""
 	}
@@ -209,7 +210,7 @@ func classFor(method string, t row.Type) error {
 		WithHint("You must specify an operator class for the index or define a default operator class for the data type.")
 	switch method {
 	case "gin":
-		if t.OID != row.JSONB && row.ElementOf(t.OID) == 0 {
+		if !rows.HasTerms(t) {
 			return none
 		}
 		return nil

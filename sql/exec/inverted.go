@@ -1,0 +1,151 @@
+package exec
+
+import (
+	"bytes"
+	minheap "container/heap"
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// bufferedKeys bounds the keys that one scan of an inverted index holds for all its terms, beyond fewEntries for each.
+const bufferedKeys = 1 << 16
+
+// terms returns the groups of terms of all matches: see rows.Match.Terms.
+func (q *ScanRequest) terms() (groups [][]rows.Term) {
+	for _, m := range q.Matches {
+		groups = append(groups, m.Terms(q.Relation, q.Index)...)
+	}
+	return groups
+}
+
+// candidates finds the rows that have a term of every group, in key order. The groups take turns to seek the highest key so far, so the
+// work is in proportion to the rarest one.
+type candidates struct {
+	ctx    context.Context
+	index  *catalog.Index
+	it     *heap.Iterator // one for all terms, which so read one state
+	own    OwnRows        // nil: none
+	groups []union
+	most   int    // keys that one term buffers
+	from   []byte // no key below it is left
+}
+
+func newCandidates(ctx context.Context, x *catalog.Index, groups [][]rows.Term, it *heap.Iterator, own OwnRows) *candidates {
+	c, terms := &candidates{ctx: ctx, index: x, it: it, own: own, groups: make([]union, len(groups))}, 1
+	for i, group := range groups {
+		for _, t := range group {
+			c.groups[i] = append(c.groups[i], &postings{term: t, take: fewEntries})
+		}
+		terms += len(group)
+	}
+	c.most = max(fewEntries, min(manyEntries, bufferedKeys/terms))
+	return c
+}
+
+func (c *candidates) next() (hit, bool, error) {
+	for {
+		for i, agreed := 0, 0; agreed < len(c.groups); i = (i + 1) % len(c.groups) {
+			key, err := c.seek(&c.groups[i])
+			if key == nil {
+				return hit{}, false, err
+			}
+			if agreed++; !bytes.Equal(key, c.from) {
+				c.from, agreed = key, 1
+			}
+		}
+		h, changed := hit{key: c.from}, false
+		if c.from = append(slices.Clip(c.from), 0); c.own != nil {
+			h.own, changed = c.own.Row(h.key)
+		}
+		if !changed || h.own != nil {
+			return h, true, nil
+		}
+	}
+}
+
+// postings are the keys of the rows that have one term.
+type postings struct {
+	term  rows.Term
+	keys  [][]byte // the next ones; none before the first read
+	ended bool     // no other follows them
+	take  int      // how many are read at once
+	used  int      // how many seeks those have answered
+}
+
+func (p *postings) head() []byte {
+	if len(p.keys) == 0 {
+		return nil
+	}
+	return p.keys[0]
+}
+
+// union is a min-heap of the terms of a group that have keys left.
+type union []*postings
+
+func (u union) Len() int           { return len(u) }
+func (u union) Less(i, j int) bool { return bytes.Compare(u[i].head(), u[j].head()) < 0 }
+func (u union) Swap(i, j int)      { u[i], u[j] = u[j], u[i] }
+func (u *union) Push(p any)        { *u = append(*u, p.(*postings)) }
+
+func (u *union) Pop() any {
+	p := (*u)[len(*u)-1]
+	*u = (*u)[:len(*u)-1]
+	return p
+}
+
+// seek returns the first key of a group that is not below from; nil if there is none.
+func (c *candidates) seek(u *union) ([]byte, error) {
+	for len(*u) > 0 {
+		p := (*u)[0]
+		if key := p.head(); key != nil && bytes.Compare(key, c.from) >= 0 {
+			return key, nil
+		}
+		passed, _ := slices.BinarySearchFunc(p.keys, c.from, bytes.Compare)
+		p.keys = p.keys[passed:]
+		if p.used++; len(p.keys) == 0 && !p.ended {
+			if err := c.read(p); err != nil {
+				return nil, err
+			}
+		}
+		if len(p.keys) == 0 {
+			minheap.Pop(u)
+		} else {
+			minheap.Fix(u, 0)
+		}
+	}
+	return nil, nil
+}
+
+// read takes a term's next keys: more than last time if those were used, fewer if they were jumped over.
+func (c *candidates) read(p *postings) error {
+	if c.ctx.Err() != nil {
+		return context.Cause(c.ctx)
+	}
+	if 2*p.used > p.take {
+		p.take = min(2*p.take, c.most)
+	} else {
+		p.take = max(p.take/2, fewEntries)
+	}
+	lower, upper := slices.Concat(p.term[:], c.from), p.term.End()
+	p.keys, p.used = make([][]byte, 0, p.take), 0
+	for c.it.Restart(lower, upper); len(p.keys) < p.take && c.it.Next(); {
+		p.keys = append(p.keys, bytes.Clone(c.it.Value()))
+	}
+	if c.own != nil {
+		entries, err := c.own.Entries(c.index, lower, upper, false, p.take)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			p.keys = append(p.keys, e.Key)
+		}
+		slices.SortFunc(p.keys, bytes.Compare)
+		p.keys = slices.CompactFunc(p.keys, bytes.Equal)
+	}
+	p.keys, p.ended = p.keys[:min(len(p.keys), p.take)], len(p.keys) < p.take
+	return c.it.Err()
+}

@@ -1,0 +1,111 @@
+package txn
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// touching counts the rows and entries that a scan asks for. It asks for the own version of every row that it finds in the heap.
+type touching struct {
+	Table
+	n int
+}
+
+func (c *touching) Row(key []byte) (row.Row, bool) {
+	c.n++
+	return c.Table.Row(key)
+}
+
+func (c *touching) Entries(x *catalog.Index, lower, upper []byte, reverse bool, n int) ([]rows.Pair, error) {
+	entries, err := c.Table.Entries(x, lower, upper, reverse, n)
+	c.n += len(entries)
+	return entries, err
+}
+
+// computing counts how often an index's expression, the negated id, is computed.
+type computing struct{ n int }
+
+func (c *computing) Value(_ int, r row.Row) row.Value {
+	c.n++
+	return row.NewInt(-r[0].Int())
+}
+
+// The heap has the even ids and the transaction the odd ones. A statement that reads a few of them costs as much as those.
+func TestScansOfOwnRowsAreLazy(t *testing.T) {
+	const size = 6000
+	program := &computing{}
+	rel := &catalog.Relation{ID: 7, Kind: catalog.Table, Key: []int{0}, Program: program, Exprs: []catalog.Expr{{Type: row.T(row.Int8)}},
+		Columns: []catalog.Column{{Type: row.T(row.Int8)}, {Type: row.T(row.ArrayOf(row.Int8))}},
+		Indexes: []catalog.Index{{ID: 8, Columns: []int{-1}}, {ID: 9, Columns: []int{1}, Method: "gin", Inverted: true}}}
+	tags := func(id int64) row.Value { return row.NewList([]row.Value{row.NewInt(-1), row.NewInt(id / 2)}) }
+	change := func(id int64) Change {
+		r := row.Row{row.NewInt(id), tags(id)}
+		return Change{Relation: rel, Key: rows.Key(nil, rel, r), New: r}
+	}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	store, err := heap.Open(heap.Options{FS: vfs.NewMem(), Dir: "heap"})
+	must(err)
+	defer store.Close()
+	b, err := store.Begin(delta.Position{Sequence: 1})
+	must(err)
+	for id := int64(0); id < size; id += 2 {
+		c := change(id)
+		_, _, err := b.Set(rel.ID, c.Key, rows.Encode(c.New))
+		must(err)
+		for x := range rel.IndexesWithEntries() {
+			for _, entry := range rows.Entries(rel, x, c.New, c.Key) {
+				must(b.SetIndex(x.ID, entry, c.Key))
+			}
+		}
+	}
+	must(b.Commit())
+	for _, spilled := range []bool{false, true} {
+		tx := New(Options{FS: vfs.NewMem(), Dir: "spill"}).Begin(ReadCommitted)
+		for id := int64(1); id < size; id += 2 {
+			if must(tx.Write(change(id))); spilled && id%2000 == 1001 {
+				must(tx.spill())
+			}
+		}
+		for want, q := range map[string]exec.ScanRequest{
+			"0 1":       {},
+			"5999 5998": {Reverse: true},
+			"3001 3002": {Low: &exec.Bound{Value: row.NewInt(3000), Exclusive: true}},
+			"700 699":   {Index: &rel.Indexes[0], Low: &exec.Bound{Value: row.NewInt(-700)}},
+			"701 702":   {Index: &rel.Indexes[0], High: &exec.Bound{Value: row.NewInt(-700), Exclusive: true}, Reverse: true},
+			"4000 4001": {Index: &rel.Indexes[1], Matches: []rows.Match{{Operator: rows.Contains, Value: tags(4000)}}}, // a common and a rare term
+		} {
+			q.Relation, q.Ordered, q.Few = rel, true, true
+			for round := range 3 {
+				tx.Savepoint("s")
+				must(tx.Write(change(2001)))
+				f := tx.Freeze()
+				own := &touching{Table: f.Table(rel)}
+				program.n = 0
+				it, err := (&exec.HeapSource{Reader: store, Own: own}).Scan(t.Context(), &q)
+				must(err)
+				found, err := it.Next()
+				must(err)
+				if got := fmt.Sprint(found[0][0].Int(), found[1][0].Int()); got != want || own.n > 40 || round > 0 && program.n > 20 {
+					t.Errorf("spilled=%v: %s, want %s; %d rows and entries read, %d entries computed", spilled, got, want, own.n, program.n)
+				}
+				must(it.Close())
+				f.Close()
+				must(tx.RollbackTo("s"))
+			}
+		}
+		tx.Rollback()
+	}
+}

@@ -1,0 +1,192 @@
+package heap
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	// maxGaps bounds the gaps of a store. Beyond it the older half is forgotten, and found again by the scans that need it.
+	maxGaps = 4096
+	// gapStages is how many earlier extents a growing gap keeps, for snapshots from before it grew.
+	gapStages = 4
+)
+
+// gaps are ranges of keys that have no row or entry, but many tombstones or old versions. Pebble steps over each of those until a
+// compaction removes it, which it cannot do in a memtable or under a snapshot. Scans find gaps (walker.go), and later scans jump over them.
+// A write shrinks the gaps that it falls into before it becomes visible. They are kept in memory only.
+type gaps struct {
+	// writing is held during a write, and while a gap is added.
+	writing sync.Mutex
+	// version counts the completed writes. A reader loads it before it pins its state, and known afterwards.
+	version atomic.Uint64
+	known   atomic.Pointer[[]*gap] // disjoint and in key order; never changed in place
+}
+
+// extent is a range that has had no key since a version.
+type extent struct {
+	span
+	since uint64
+}
+
+type gap struct {
+	extent
+	earlier []extent // inside it, the newest first
+	steps   int      // about how many it saves
+}
+
+// at returns the widest extent that a reader of a version may skip.
+func (g *gap) at(version uint64) (span, bool) {
+	if g.since <= version {
+		return g.span, true
+	}
+	for _, e := range g.earlier {
+		if e.since <= version {
+			return e.span, true
+		}
+	}
+	return span{}, false
+}
+
+func (s span) empty() bool { return bytes.Compare(s.lo, s.hi) >= 0 }
+
+func (s span) intersect(t span) span {
+	return span{slices.MaxFunc([][]byte{s.lo, t.lo}, bytes.Compare), slices.MinFunc([][]byte{s.hi, t.hi}, bytes.Compare)}
+}
+
+// successor appends the smallest key above key.
+func successor(dst, key []byte) []byte { return append(append(dst, key...), 0) }
+
+// appendPart appends the part of the gap that lies within s, if there is one.
+func (g *gap) appendPart(list []*gap, s span) []*gap {
+	if s.empty() {
+		return list
+	}
+	part := &gap{extent: extent{s, g.since}, steps: g.steps}
+	for _, e := range g.earlier {
+		if e.span = e.intersect(s); !e.empty() {
+			part.earlier = append(part.earlier, e)
+		}
+	}
+	return append(list, part)
+}
+
+func (g *gaps) all() []*gap {
+	if list := g.known.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
+// firstAbove is the index of the first gap that ends above key.
+func firstAbove(list []*gap, key []byte) int {
+	return sort.Search(len(list), func(i int) bool { return bytes.Compare(list[i].hi, key) > 0 })
+}
+
+// firstFrom is the index of the first gap that begins at or above key.
+func firstFrom(list []*gap, key []byte) int {
+	return sort.Search(len(list), func(i int) bool { return bytes.Compare(list[i].lo, key) >= 0 })
+}
+
+// within returns the gaps that overlap a range.
+func (g *gaps) within(s span) []*gap {
+	list := g.all()
+	list = list[firstAbove(list, s.lo):]
+	return list[:firstFrom(list, s.hi)]
+}
+
+// write runs apply, which makes the keys of b visible; nil: any keys. Every write of rows or entries goes through it.
+func (g *gaps) write(b *pebble.Batch, apply func() error) error {
+	g.writing.Lock()
+	defer g.writing.Unlock()
+	defer g.version.Add(1)
+	if b == nil || g.shrink(b) != nil {
+		g.known.Store(nil)
+	}
+	return apply()
+}
+
+// apply writes a batch of Pebble.
+func (s *Store) apply(b *pebble.Batch) error {
+	return s.gaps.write(b, func() error { return s.db.Apply(b, pebble.NoSync) })
+}
+
+// shrink leaves of each gap what lies below and above all the keys that b sets in it.
+func (g *gaps) shrink(b *pebble.Batch) error {
+	list := g.all()
+	if len(list) == 0 {
+		return nil
+	}
+	type extremes struct{ least, greatest []byte }
+	filled := map[int]extremes{}
+	for r := b.Reader(); ; {
+		kind, key, _, ok, err := r.Next()
+		if err != nil {
+			return err
+		}
+		if !ok {
+			break
+		}
+		if kind != pebble.InternalKeyKindSet || key[0] != spaceRow && key[0] != spaceIndex {
+			continue
+		}
+		if i := firstAbove(list, key); i < len(list) && bytes.Compare(list[i].lo, key) <= 0 {
+			e, had := filled[i]
+			if !had || bytes.Compare(key, e.least) < 0 {
+				e.least = key
+			}
+			if bytes.Compare(key, e.greatest) > 0 {
+				e.greatest = key
+			}
+			filled[i] = e
+		}
+	}
+	if len(filled) == 0 {
+		return nil
+	}
+	next := make([]*gap, 0, len(list)+len(filled))
+	for i, old := range list {
+		if e, ok := filled[i]; ok {
+			next = old.appendPart(next, span{old.lo, bytes.Clone(e.least)})
+			next = old.appendPart(next, span{successor(nil, e.greatest), old.hi})
+		} else {
+			next = append(next, old)
+		}
+	}
+	g.publish(next)
+	return nil
+}
+
+func (g *gaps) publish(list []*gap) {
+	if len(list) > maxGaps {
+		slices.SortFunc(list, func(a, b *gap) int { return cmp.Compare(b.since, a.since) })
+		list = slices.Clone(list[:maxGaps/2])
+		slices.SortFunc(list, func(a, b *gap) int { return bytes.Compare(a.lo, b.lo) })
+	}
+	g.known.Store(&list)
+}
+
+// add notes a range that has no key now, and joins it with the gaps that it touches. The caller holds writing.
+func (g *gaps) add(s span, steps int) {
+	list := g.all()
+	from := sort.Search(len(list), func(i int) bool { return bytes.Compare(list[i].hi, s.lo) >= 0 })
+	to := sort.Search(len(list), func(i int) bool { return bytes.Compare(list[i].lo, s.hi) > 0 })
+	joined := &gap{extent: extent{s, g.version.Load()}, steps: steps}
+	if touched := list[from:to]; len(touched) > 0 {
+		joined.lo = slices.MinFunc([][]byte{s.lo, touched[0].lo}, bytes.Compare)
+		joined.hi = slices.MaxFunc([][]byte{s.hi, touched[len(touched)-1].hi}, bytes.Compare)
+		dearest := slices.MaxFunc(touched, func(a, b *gap) int { return cmp.Compare(a.steps, b.steps) })
+		if bytes.Equal(joined.lo, dearest.lo) && bytes.Equal(joined.hi, dearest.hi) {
+			return
+		}
+		joined.earlier = append([]extent{dearest.extent}, dearest.earlier[:min(len(dearest.earlier), gapStages-1)]...)
+		joined.steps += dearest.steps
+	}
+	g.publish(slices.Concat(list[:from], []*gap{joined}, list[to:]))
+}

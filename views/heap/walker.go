@@ -1,0 +1,201 @@
+package heap
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	// gapSteps is how many steps of Pebble one move must take for its range to be noted as a gap.
+	gapSteps = 64
+	// jumpSteps is about what a seek over a gap costs in steps. Many small gaps in a row are thereby joined.
+	jumpSteps = 8
+	// watchedMoves is for how many moves a scan counts its steps. A long scan does not pay for that: its rows outweigh its gaps.
+	watchedMoves = 256
+)
+
+// state is what a reader sees: the newest keys or a snapshot, with at least the writes up to a version of the store's gaps.
+type state struct {
+	getter
+	store   *Store
+	version uint64
+}
+
+func (s *Store) newest() state { return state{s.db, s, s.gaps.version.Load()} }
+
+// walker moves a Pebble iterator in one direction. It jumps over the known gaps, and notes new ones.
+type walker struct {
+	*pebble.Iterator
+	state   state
+	reverse bool
+	known   []*gap // those within the bounds
+	// rest is the part of the bounds that has not been passed. It is kept up only while there are gaps to find or to jump over.
+	rest span
+	edge []byte // memory of the end of rest that moves
+	// stepping says that a step from the iterator's key leads into rest; otherwise that takes a seek.
+	stepping bool
+	valid    bool
+	watched  int // how many more moves are counted
+	steps    int // of Pebble, before the current move
+	jumps    int // in the current move
+}
+
+func (w *walker) open(in state, bounds span, reverse bool) (err error) {
+	if w.Iterator, err = in.NewIter(&pebble.IterOptions{LowerBound: bounds.lo, UpperBound: bounds.hi}); err == nil {
+		w.state, w.reverse = in, reverse
+		w.begin(bounds)
+	}
+	return err
+}
+
+// begin starts a walk over the iterator's bounds.
+func (w *walker) begin(bounds span) {
+	w.rest, w.known, w.stepping, w.valid, w.watched = bounds, w.state.store.gaps.within(bounds), false, false, watchedMoves
+}
+
+// move goes to the next key, and sets valid.
+func (w *walker) move() {
+	if w.watched == 0 && len(w.known) == 0 && w.stepping {
+		if w.reverse {
+			w.valid = w.Prev()
+		} else {
+			w.valid = w.Next()
+		}
+		return
+	}
+	passed := w.rest
+	if w.jumps = 0; w.reverse {
+		w.valid = w.backward()
+	} else {
+		w.valid = w.forward()
+	}
+	if w.watched > 0 {
+		w.watched--
+		w.watch(passed)
+	}
+	switch {
+	case !w.valid:
+	case w.reverse:
+		w.edge = append(w.edge[:0], w.Key()...)
+		w.rest.hi = w.edge
+	default:
+		w.edge = successor(w.edge[:0], w.Key())
+		w.rest.lo = w.edge
+	}
+}
+
+func (w *walker) forward() bool {
+	for from := w.rest.lo; bytes.Compare(from, w.rest.hi) < 0; w.stepping = false {
+		next := w.gapAbove(from)
+		if next.lo == nil || bytes.Compare(from, next.lo) < 0 {
+			var reached pebble.IterValidityState
+			if w.stepping {
+				reached = w.NextWithLimit(next.lo)
+			} else {
+				reached = w.SeekGEWithLimit(from, next.lo)
+			}
+			if w.stepping = true; reached != pebble.IterAtLimit {
+				return reached == pebble.IterValid
+			}
+		}
+		from = next.hi
+		w.jumps++
+	}
+	return false
+}
+
+func (w *walker) backward() bool {
+	for to := w.rest.hi; bytes.Compare(w.rest.lo, to) < 0; {
+		next := w.gapBelow(to)
+		if next.hi == nil || bytes.Compare(next.hi, to) < 0 {
+			var reached pebble.IterValidityState
+			if w.stepping {
+				reached = w.PrevWithLimit(next.hi)
+			} else {
+				reached = w.SeekLTWithLimit(to, next.hi)
+			}
+			if w.stepping = true; reached != pebble.IterAtLimit {
+				return reached == pebble.IterValid
+			}
+		}
+		to, w.stepping = next.lo, false
+		w.jumps++
+		// Backwards, Pebble reaches the newest version of a key last. A gap that begins right after a key names it, for a seek forwards.
+		if key, ok := bytes.CutSuffix(to, []byte{0}); ok && bytes.Compare(w.rest.lo, key) <= 0 {
+			if w.SeekGEWithLimit(key, to) == pebble.IterValid && bytes.Equal(w.Key(), key) {
+				return true
+			}
+			if w.Error() != nil {
+				return false
+			}
+			to = key
+		}
+	}
+	return false
+}
+
+// gapAbove returns the first gap that ends above a key, and forgets those before it. The span is zero if there is none.
+func (w *walker) gapAbove(key []byte) span {
+	for ; len(w.known) > 0; w.known = w.known[1:] {
+		if s, ok := w.known[0].at(w.state.version); ok && bytes.Compare(s.hi, key) > 0 {
+			return s
+		}
+	}
+	return span{}
+}
+
+// gapBelow is gapAbove for the last gap that begins below a key.
+func (w *walker) gapBelow(key []byte) span {
+	for ; len(w.known) > 0; w.known = w.known[:len(w.known)-1] {
+		if s, ok := w.known[len(w.known)-1].at(w.state.version); ok && bytes.Compare(s.lo, key) < 0 {
+			return s
+		}
+	}
+	return span{}
+}
+
+// stepsTaken counts the steps of Pebble since the iterator was opened.
+func (w *walker) stepsTaken() int {
+	stats := w.Stats()
+	return stats.ForwardStepCount[pebble.InternalIterCall] + stats.ReverseStepCount[pebble.InternalIterCall]
+}
+
+// watch notes a gap if the move that has just been made within rest was a long one.
+func (w *walker) watch(rest span) {
+	before := w.steps
+	w.steps = w.stepsTaken()
+	steps, g := w.steps-before+w.jumps*jumpSteps, &w.state.store.gaps
+	if steps < gapSteps || w.Error() != nil || !g.writing.TryLock() { // a scan never waits for a write
+		return
+	}
+	defer g.writing.Unlock()
+	found := w.passed(rest)
+	if !found.empty() && g.version.Load() != w.state.version { // keys may have come since
+		var now walker
+		if now.open(w.state.store.newest(), found, w.reverse) != nil {
+			return
+		}
+		now.watched = 0
+		now.move()
+		if found = now.passed(found); now.Close() != nil {
+			return
+		}
+	}
+	if !found.empty() {
+		g.add(found, steps)
+	}
+}
+
+// passed returns a copy of the part of rest in which the last move found no key.
+func (w *walker) passed(rest span) span {
+	switch {
+	case !w.valid:
+	case w.reverse:
+		rest.lo = successor(nil, w.Key())
+	default:
+		rest.hi = w.Key()
+	}
+	return span{slices.Clone(rest.lo), slices.Clone(rest.hi)}
+}
