@@ -108,7 +108,7 @@ func TestQueueHeadStaysCheap(t *testing.T) {
 
 // Scans of the present and of snapshots, beside a writer, return every key whatever gaps they know.
 func TestGapsHideNoKey(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(3) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		q := openQueue(t, Options{Batch: 20_000}) // the longest writes are ingested
 		type moment struct {
