@@ -106,3 +106,19 @@ func TestOrderedReadsOfOwnWrites(t *testing.T) {
 		run(oneOf(r, "COMMIT", "ROLLBACK"))
 	}
 }
+
+// A small statement after many writes checks a deferrable constraint against the transaction's rows and the stored ones.
+func TestDeferrableUniqueAfterOwnWrites(t *testing.T) {
+	for _, spill := range []limit.Bytes{0, 4000} {
+		c := nodetest.StartWith(t, node.Config{Spill: node.Spill{Transaction: spill}}).Connect(t)
+		nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE DEFERRABLE)", "INSERT INTO t VALUES (0, 0)",
+			"BEGIN", "INSERT INTO t SELECT g, g FROM generate_series(1, 200) g", "UPDATE t SET u = 3 - u WHERE id IN (1, 2)",
+			"UPDATE t SET u = NULL WHERE id IN (7, 8)", "INSERT INTO t VALUES (300, 7)", "SAVEPOINT s")
+		for _, statement := range []string{"UPDATE t SET u = 1 WHERE id = 150", "INSERT INTO t VALUES (301, 0)", "INSERT INTO t VALUES (301, 8), (302, 8)"} {
+			nodetest.Refused(t, c, statement, "23505")
+			nodetest.Exec(t, c, "ROLLBACK TO s")
+		}
+		nodetest.Exec(t, c, "UPDATE t SET u = 8 WHERE id = 150", "COMMIT")
+		nodetest.Expect(t, c, "SELECT count(*), count(DISTINCT u) FROM t", "202|200")
+	}
+}

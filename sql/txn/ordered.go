@@ -206,6 +206,25 @@ func (t Table) Entries(x *catalog.Index, lower, upper []byte, reverse bool, n in
 	return found[:min(n, len(found))], cmp.Or(err, t.f.tx.failure())
 }
 
+// Lookup calls fn with the key of each row that has a value, as rows.Entry encodes it, in an ordered index.
+func (t Table) Lookup(x *catalog.Index, value []byte, fn func(key []byte) error) error {
+	const chunk = 256
+	for lower := value; ; {
+		entries, err := t.Entries(x, lower, row.After(value), false, chunk)
+		for i := 0; i < len(entries) && err == nil; i++ {
+			if r, _ := t.Row(entries[i].Key); r != nil {
+				if entry, _ := rows.Entry(t.rel, x, r); bytes.Equal(entry, value) {
+					err = fn(entries[i].Key)
+				}
+			}
+		}
+		if err != nil || len(entries) < chunk {
+			return err
+		}
+		lower = append(bytes.Clone(entries[chunk-1].Entry), 0)
+	}
+}
+
 func (t Table) inMemory(by order, lower, upper []byte, reverse bool, n int) (found []rows.Pair) {
 	r := t.f.recent
 	i := slices.IndexFunc(r.orders, func(o *memoryOrder) bool { return o.id() == by.id() })

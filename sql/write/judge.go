@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
@@ -163,36 +164,62 @@ func (s *Statement) allReferred(ctx context.Context, c *txn.Change, now due) err
 	return nil
 }
 
-// distinct fails when one of the rows that the transaction has written shares its value in a unique index with another row.
+// distinct fails when one of the rows that the statement has written shares its value in a unique index with another row.
 func (s *Statement) distinct(ctx context.Context, rel *catalog.Relation, x *catalog.Index) error {
-	own := map[string]bool{}
-	return s.tx.Each(rel.ID, func(c txn.Change) error {
-		if c.New == nil {
-			return nil
-		}
-		entry, ok := rows.Entry(rel, x, c.New)
-		if !ok {
-			return nil
-		}
-		key, taken, err := s.tx.Entry(ctx, x.ID, entry)
-		if err != nil {
-			return err
-		}
-		if taken {
-			_, changed := s.tx.Own(rel.ID, key)
-			taken = !changed
-		}
-		if taken { // a commit that the heap lacks may have freed the entry
-			if taken, err = s.holds(ctx, rel, x, key, entry); err != nil {
-				return err
+	if s.before < s.tx.Count()-s.before { // a pass over all changes costs less than their sort
+		seen := map[string]bool{}
+		return s.tx.Each(rel.ID, func(c txn.Change) error {
+			return s.alone(ctx, rel, x, c.New, func(entry []byte) (bool, error) {
+				again := seen[string(entry)]
+				seen[string(entry)] = true
+				return again, nil
+			})
+		})
+	}
+	frozen := s.tx.Freeze()
+	defer frozen.Close()
+	shared := func(entry []byte) (bool, error) {
+		n := 0
+		err := frozen.Table(rel).Lookup(x, entry, func([]byte) error { n++; return nil })
+		return n > 1, err
+	}
+	return s.tx.Since(s.before, func(changes []txn.Change) (err error) {
+		for i := 0; i < len(changes) && err == nil; i++ {
+			if changes[i].Relation.ID == rel.ID {
+				err = s.alone(ctx, rel, x, s.tx.Last(&changes[i]), shared)
 			}
 		}
-		if taken || own[string(entry)] {
-			return duplicate(rel, x.Name, x.Columns, c.New)
-		}
-		own[string(entry)] = true
-		return nil
+		return err
 	})
+}
+
+// alone fails when another row has the value of r, which may be nil, in a unique index. shared reports that for the transaction's own rows.
+func (s *Statement) alone(ctx context.Context, rel *catalog.Relation, x *catalog.Index, r row.Row, shared func(entry []byte) (bool, error)) error {
+	if r == nil {
+		return nil
+	}
+	entry, ok := rows.Entry(rel, x, r)
+	if !ok {
+		return nil
+	}
+	key, taken, err := s.tx.Entry(ctx, x.ID, entry)
+	if err != nil {
+		return err
+	}
+	if taken {
+		_, changed := s.tx.Own(rel.ID, key)
+		taken = !changed
+	}
+	if taken { // a commit that the heap lacks may have freed the entry
+		taken, err = s.holds(ctx, rel, x, key, entry)
+	}
+	if err == nil && !taken {
+		taken, err = shared(entry)
+	}
+	if err == nil && taken {
+		return duplicate(rel, x.Name, x.Columns, r)
+	}
+	return err
 }
 
 // unreferenced fails when a row refers to a key that changes have taken from the parent for good.

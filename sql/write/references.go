@@ -185,29 +185,12 @@ func (s *Statement) ownChildren(ctx context.Context, ref reference, keys loss, f
 	if !s.tx.Changed(ref.child.ID) {
 		return nil
 	}
-	const chunk = 256
 	frozen := s.tx.Freeze()
 	defer frozen.Close()
 	own, index := frozen.Table(ref.child), &catalog.Index{ID: ref.fk.ID, Columns: ref.fk.Key}
 	for key, c := range keys {
-		for lower, more := []byte(key), true; more; {
-			entries, err := own.Entries(index, lower, row.After([]byte(key)), false, chunk)
-			if err = cmp.Or(err, ctx.Err()); err != nil {
-				return err
-			}
-			for _, e := range entries {
-				if r, _ := own.Row(e.Key); r == nil {
-					continue
-				} else if referred, ok := rows.Referred(ref.child, ref.parent, ref.fk, r); !ok || string(referred) != key {
-					continue
-				}
-				if err := fn(e.Key, c); err != nil {
-					return err
-				}
-			}
-			if more = len(entries) == chunk; more {
-				lower = append(bytes.Clone(entries[chunk-1].Entry), 0)
-			}
+		if err := cmp.Or(ctx.Err(), own.Lookup(index, []byte(key), func(child []byte) error { return fn(child, c) })); err != nil {
+			return err
 		}
 	}
 	return nil
