@@ -23,7 +23,7 @@ func TestGinIndexesWithoutEntriesAreFilled(t *testing.T) {
 		nodetest.Expect(t, c, `SELECT id FROM v WHERE doc @> '{"ref": 7.0}'`, "7")
 		nodetest.Expect(t, c, "SELECT id FROM t WHERE tags && '{t3,t20}' AND id > 10 ORDER BY id", "40\n41")
 		nodetest.Expect(t, c, "SELECT check_relation('t'), check_relation('v')", "[]|[]")
-		want, got := map[string]int{"t_doc_idx": 500, "t_name_idx": 0, "t_tags_idx": 490, "v_doc_idx": 1000}, map[string]int{}
+		want, got := map[string]int{"t_doc_idx": 500, "t_name_idx": 0, "t_tags_idx": 490, "v_doc_idx": 1500}, map[string]int{}
 		for _, rel := range s.Catalog.Current().Relations() {
 			for _, x := range rel.Indexes {
 				store := s.Tables

@@ -57,7 +57,7 @@ func (s *HeapSource) Scan(ctx context.Context, q *ScanRequest) (Iterator, error)
 	if q.Index != nil && q.Index.Inverted {
 		if groups := q.terms(); len(groups) > 0 {
 			it.it = s.Reader.IndexScan(q.Index.ID, nil, nil, false)
-			it.rows = newCandidates(ctx, q.Index, groups, it.it, s.Own)
+			it.rows = newCandidates(ctx, &it.q, groups, it.it, s.Own)
 			return it, nil
 		}
 		it.q.Index = nil // every row is a candidate

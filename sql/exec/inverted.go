@@ -2,11 +2,13 @@ package exec
 
 import (
 	"bytes"
+	"cmp"
 	minheap "container/heap"
 	"context"
 	"slices"
 
-	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -22,11 +24,11 @@ func (q *ScanRequest) terms() (groups [][]rows.Term) {
 	return groups
 }
 
-// candidates finds the rows that have a term of every group, in key order. The groups take turns to seek the highest key so far, so the
-// work is in proportion to the rarest one.
+// candidates finds the rows that have a term of every group, in the order of their keys or of the digests of those. The groups take
+// turns to seek the highest key so far, so the work is in proportion to the rarest one.
 type candidates struct {
 	ctx    context.Context
-	index  *catalog.Index
+	q      *ScanRequest
 	it     *heap.Iterator // one for all terms, which so read one state
 	own    OwnRows        // nil: none
 	groups []union
@@ -34,8 +36,8 @@ type candidates struct {
 	from   []byte // no key below it is left
 }
 
-func newCandidates(ctx context.Context, x *catalog.Index, groups [][]rows.Term, it *heap.Iterator, own OwnRows) *candidates {
-	c, terms := &candidates{ctx: ctx, index: x, it: it, own: own, groups: make([]union, len(groups))}, 1
+func newCandidates(ctx context.Context, q *ScanRequest, groups [][]rows.Term, it *heap.Iterator, own OwnRows) *candidates {
+	c, terms := &candidates{ctx: ctx, q: q, it: it, own: own, groups: make([]union, len(groups))}, 1
 	for i, group := range groups {
 		for _, t := range group {
 			c.groups[i] = append(c.groups[i], &postings{term: t, take: fewEntries})
@@ -58,13 +60,25 @@ func (c *candidates) next() (hit, bool, error) {
 			}
 		}
 		h, changed := hit{key: c.from}, false
-		if c.from = append(slices.Clip(c.from), 0); c.own != nil {
+		if c.from = append(slices.Clip(c.from), 0); rows.Digested(c.q.Relation) {
+			return c.locate(h.key)
+		}
+		if c.own != nil {
 			h.own, changed = c.own.Row(h.key)
 		}
 		if !changed || h.own != nil {
 			return h, true, nil
 		}
 	}
+}
+
+// locate finds the row of a digest.
+func (c *candidates) locate(digest []byte) (hit, bool, error) {
+	entry := rows.Locator(digest)
+	if c.it.Restart(entry, row.After(entry)); !c.it.Next() {
+		return hit{}, false, cmp.Or[error](c.it.Err(), errs.New(errs.Corrupt, "index %q lacks the entry %x", c.q.Index.Name, entry))
+	}
+	return hit{key: c.it.Value()}, true, nil
 }
 
 // postings are the keys of the rows that have one term.
@@ -136,7 +150,7 @@ func (c *candidates) read(p *postings) error {
 		p.keys = append(p.keys, bytes.Clone(c.it.Value()))
 	}
 	if c.own != nil {
-		entries, err := c.own.Entries(c.index, lower, upper, false, p.take)
+		entries, err := c.own.Entries(c.q.Index, lower, upper, false, p.take)
 		if err != nil {
 			return err
 		}

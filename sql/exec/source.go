@@ -36,7 +36,7 @@ type ScanRequest struct {
 	Equal []row.Value
 	// Low and High bound the next column; nil: no bound. A bound excludes NULLs.
 	Low, High *Bound
-	// Matches take the place of bounds if Index is inverted. The scan returns at least the rows for which all hold, in key order.
+	// Matches take the place of bounds if Index is inverted. The scan returns at least the rows for which all hold, in no order.
 	Matches []rows.Match
 	// Ordered asks for rows in the order of the key or index (NULLs last), Reverse for the opposite order.
 	Ordered, Reverse bool

@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"slices"
 
@@ -80,6 +81,10 @@ func invertedEntries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []b
 	if !rel.In(x, r) {
 		return nil
 	}
+	if Digested(rel) {
+		digest := sha256.Sum256(key)
+		key = digest[:digestSize]
+	}
 	for column, place := range x.Columns {
 		var hashes, keys []uint64
 		switch t, v := rel.TypeOf(place), rel.Value(place, r); {
@@ -101,7 +106,31 @@ func invertedEntries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []b
 			entries = append(entries, all[from:len(all):len(all)])
 		}
 	}
+	if Digested(rel) && len(entries) > 0 {
+		entries = append(entries, Locator(key))
+	}
 	return entries
+}
+
+// Digested reports whether a relation's inverted entries name a row by a digest of its key. The key of a materialized view may be its whole
+// row, which would be stored again for each of its terms.
+func Digested(rel *catalog.Relation) bool { return rel.Kind == catalog.MaterializedView }
+
+const (
+	digestSize = 16
+	// locatorColumn is above the number of every column.
+	locatorColumn = 0xfe
+)
+
+// Locator is the entry that leads from a digest to its key.
+func Locator(digest []byte) []byte { return append([]byte{locatorColumn}, digest...) }
+
+// EntryValue is what the heap keeps with one of a row's Entries: its key, or the digest of that.
+func EntryValue(rel *catalog.Relation, x *catalog.Index, entry, key []byte) []byte {
+	if x.Inverted && Digested(rel) && entry[0] != locatorColumn {
+		return entry[len(Term{}):]
+	}
+	return key
 }
 
 // Operator is one that an inverted index may serve, with the indexed value on its left.

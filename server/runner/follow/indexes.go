@@ -186,7 +186,7 @@ func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, weight int64,
 func (w *indexWriter) write(x *catalog.Index, key []byte, r row.Row, entries [][]byte, weight int64, remains bool) (err error) {
 	for i := 0; i < len(entries) && err == nil; i++ {
 		if remains {
-			err = w.b.SetIndex(x.ID, entries[i], key)
+			err = w.b.SetIndex(x.ID, entries[i], rows.EntryValue(w.rel, x, entries[i], key))
 		} else {
 			err = w.b.DeleteIndex(x.ID, entries[i])
 		}

@@ -91,7 +91,7 @@ func expected(ctx context.Context, from *reading, rel *catalog.Relation, indexes
 				continue
 			}
 			for _, entry := range rows.Entries(rel, x, r, key) {
-				sums[i].add(entry, key)
+				sums[i].add(entry, rows.EntryValue(rel, x, entry, key))
 			}
 		}
 		d.add(r, weight)
