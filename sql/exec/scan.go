@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/rows"
 )
 
 // scanOp reads a relation within bounds and keeps the rows that pass cond.
@@ -25,8 +24,6 @@ type scanOp struct {
 	ordered, reverse bool
 	few              bool
 	read             *Read
-	inverted         []plan.Inverted
-	values           []expr.Evaluator
 }
 
 // scan compiles a scan with the condition above it. needed are the columns read above; nil: all.
@@ -43,21 +40,6 @@ func (c *compiler) scanBy(n *plan.Scan, cond expr.Expr, a *access) (*scanOp, *ac
 	c.reads = append(c.reads, op.read)
 	rest := cond
 	var err error
-	for i := range n.Relation.Indexes {
-		x, p := &n.Relation.Indexes[i], plan.ProgramOf(n.Relation)
-		if a != nil || cond == nil || op.index != nil || !p.Serves(x) || x.Where != 0 && !plan.Implies(expr.Conjuncts(cond), p.Exprs[-1-x.Where]) {
-			continue
-		}
-		for _, e := range expr.Conjuncts(cond) {
-			if m, ok := plan.InvertedCondition(n.Relation, x, e, fixed); ok {
-				v, err := c.expr(m.Value)
-				if err != nil {
-					return nil, nil, err
-				}
-				op.index, op.read.Index, op.read.Few, op.inverted, op.values = x, x.Name, true, append(op.inverted, m), append(op.values, v)
-			}
-		}
-	}
 	if a != nil {
 		op.read.Few = len(a.equal) > 0 || a.in != nil
 		op.read.List = a.in != nil
@@ -92,13 +74,6 @@ func (op *scanOp) open(x *execution) (cursor, error) {
 	base := ScanRequest{Relation: op.node.Relation, Index: op.index, Ordered: op.ordered, Reverse: op.reverse,
 		Columns: op.columns, Few: op.few, Lock: op.node.Lock, Wait: op.node.Wait}
 	c := &scanCursor{op: op, x: x}
-	for i, m := range op.inverted {
-		v, err := op.values[i](x.ectx, nil)
-		if err != nil {
-			return nil, err
-		}
-		base.Matches = append(base.Matches, rows.Match{Column: m.Column, Operator: m.Operator, Value: v})
-	}
 	for _, e := range op.equal {
 		v, err := e(x.ectx, nil)
 		if err != nil || v.IsNull() { // nothing equals NULL
