@@ -6,6 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/physical"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // rangeOp is a compiled physical.Range.
@@ -14,6 +15,7 @@ type rangeOp struct {
 	// equal has nil for IS NULL and for a subquery.
 	equal     []expr.Evaluator
 	low, high expr.Evaluator
+	contains  []expr.Evaluator
 	cond      expr.Predicate
 }
 
@@ -31,6 +33,13 @@ func (c *compiler) scanRange(r *physical.Range) (op *rangeOp, err error) {
 		if err != nil {
 			return nil, err
 		}
+	}
+	for _, m := range r.Contains {
+		value, err := c.expr(m.Value)
+		if err != nil {
+			return nil, err
+		}
+		op.contains = append(op.contains, value)
 	}
 	if op.low, err = c.bound(r.Low); err == nil {
 		op.high, err = c.bound(r.High)
@@ -69,6 +78,13 @@ func (p *passes) start(x *execution, op *rangeOp, base ScanRequest) error {
 	}
 	if p.base.High, empty, err = p.limit(op.High, op.high); empty || err != nil {
 		return err
+	}
+	for i, m := range op.Contains {
+		v, err := op.contains[i](x.ectx, nil)
+		if err != nil {
+			return err
+		}
+		p.base.Matches = append(p.base.Matches, rows.Match{Column: m.Column, Operator: m.Operator, Value: v})
 	}
 	for i, m := range op.Equal {
 		values := []row.Value{row.Null}

@@ -94,6 +94,8 @@ type Range struct {
 	// Equal has the values of the first columns. Low and High bound the next one, and exclude its NULLs.
 	Equal     []Match
 	Low, High *Bound
+	// Contains takes the place of these if Index is a gin index.
+	Contains []plan.Inverted
 	// Order has the direction of the first columns, those of Equal included; nil: any order.
 	Order []Direction
 	// Rest is the condition that the bounds do not cover; nil: none.
@@ -137,7 +139,7 @@ func (r *Range) Key(rel *catalog.Relation) []int {
 
 // Bounded reports whether the range leaves out rows without reading them.
 func (r *Range) Bounded() bool {
-	return len(r.Equal) > 0 || r.Low != nil || r.High != nil || r.Index != nil && r.Index.Where != 0
+	return len(r.Equal)+len(r.Contains) > 0 || r.Low != nil || r.High != nil || r.Index != nil && r.Index.Where != 0
 }
 
 // IndexNames are the names of the indexes that the path reads, the primary key among them. A plain scan has none.

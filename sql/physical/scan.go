@@ -164,7 +164,7 @@ func (p *planner) bestRange(s *plan.Scan, conjuncts []expr.Expr, w want) (best *
 			}
 		}
 	}
-	return best
+	return best.cheaper(p.bestInverted(s, conjuncts, w))
 }
 
 // predicate returns the conjuncts of a partial index's WHERE.

@@ -14,7 +14,7 @@ const maxSequence = 8
 // union finds the rows of a conjunction that has an OR by one range for each alternative. It returns nil if one of them has no bounds.
 func (p *planner) union(s *plan.Scan, before []expr.Expr, or *expr.Or, after []expr.Expr, w want) *access {
 	branches := alternatives(or)
-	if !s.Relation.Keyed() || plan.Volatile(or) || slices.ContainsFunc(branches, func(b []expr.Expr) bool { return termsOf(s.Relation, b) == nil }) {
+	if !s.Relation.Keyed() || plan.Volatile(or) || slices.ContainsFunc(branches, func(b []expr.Expr) bool { return termsOf(s.Relation, b) == nil && !searches(s, b) }) {
 		return nil
 	}
 	defer p.blindIf(len(branches) > manyValues)()

@@ -2,6 +2,7 @@ package write
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -162,10 +163,10 @@ func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn f
 	}
 	const lookup = 10 // rows that are read while one is looked up
 	tables := s.db.o.Tables
-	if !s.db.Indexed(tables, ref.child, ref.fk.ID) || int64(len(keys))*lookup > tables.Stats(ref.child.ID).Rows {
+	if !s.db.Indexed(tables, ref.child, ref.fk.ID) || int64(len(keys))*lookup > tables.Stats(ref.child.ID).Rows+int64(s.tx.Count()) {
 		return s.Each(ctx, ref.child, match)
 	}
-	if err := s.eachOwn(ref.child, match); err != nil {
+	if err := s.ownChildren(ctx, ref, keys, fn); err != nil {
 		return err
 	}
 	for key, c := range keys {
@@ -173,6 +174,22 @@ func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn f
 			return ctx.Err()
 		}
 		if err := s.lookup(ref, []byte(key), func(child []byte) error { return fn(child, c) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ownChildren is children among the rows that the transaction has written.
+func (s *Statement) ownChildren(ctx context.Context, ref reference, keys loss, fn func(key []byte, c txn.Change) error) error {
+	if !s.tx.Changed(ref.child.ID) {
+		return nil
+	}
+	frozen := s.tx.Freeze()
+	defer frozen.Close()
+	own, index := frozen.Table(ref.child), &catalog.Index{ID: ref.fk.ID, Columns: ref.fk.Key}
+	for key, c := range keys {
+		if err := cmp.Or(ctx.Err(), own.Lookup(index, []byte(key), func(child []byte) error { return fn(child, c) })); err != nil {
 			return err
 		}
 	}
