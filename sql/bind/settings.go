@@ -124,8 +124,8 @@ func (a *analyzer) explain(n *pg.ExplainStmt) (plan.Statement, error) {
 		v, given := parse.DefText(d)
 		if d.Defname == "format" {
 			switch v {
-			case "text":
-			case "json", "xml", "yaml":
+			case "text", "json":
+			case "xml", "yaml":
 				return nil, errs.SQL(codes.FeatureNotSupported, "EXPLAIN format %q is not supported", v).At(a.pos(d.Location))
 			default:
 				return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized value for EXPLAIN option %q: %q", d.Defname, v).At(a.pos(d.Location))

@@ -17,6 +17,8 @@ var ErrDeclined = errors.New("the executor cannot answer exactly")
 type Delegated struct {
 	// Node is the sub-plan. It refers to no outer row.
 	plan.Node
+	// Executor names the other executor for EXPLAIN.
+	Executor string
 	// Start runs it. Columns that the plan above does not read may be NULL.
 	Start func(context.Context) (Rows, error)
 	// Fallback gives the plan to run after ErrDeclined.
@@ -49,7 +51,9 @@ func (op *delegatedOp) open(x *execution) (cursor, error) {
 	if !errors.Is(err, ErrDeclined) {
 		return c, err
 	}
-	fallback, err := op.compiler.compile(op.node.Fallback())
+	byRows := op.node.Fallback()
+	op.compiler.profile.declined(op.node, err, byRows)
+	fallback, err := op.compiler.compile(byRows)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@
 // A recursive UNION and IN (membership.go) look rows up in a hash table that moves to disk (rowset.go). A run without a
 // directory for files ends with 53200 instead.
 //
-// A Delegated leaf (delegated.go) takes its rows from another executor.
+// A Delegated leaf (delegated.go) takes its rows from another executor. A Profile (profile.go, profilereads.go) counts what each node does, for EXPLAIN ANALYZE.
 //
 // The package deliberately knows no transaction, no lock table and no storage format: a Source brings rows, and locks
 // those it is asked to lock. It writes nothing.

@@ -72,12 +72,15 @@ type subplanRows struct {
 type compiler struct {
 	subplans map[expr.Subplan]*subplan
 	reads    []*Read
+	profile  *Profile // nil: nothing is counted
 	traits
 }
 
 // Prepare compiles a plan. Errors: 0A000 for what the row executor cannot run.
-func Prepare(node plan.Node) (*Prepared, error) {
-	c := &compiler{subplans: map[expr.Subplan]*subplan{}}
+func Prepare(node plan.Node) (*Prepared, error) { return prepare(node, nil) }
+
+func prepare(node plan.Node, profile *Profile) (*Prepared, error) {
+	c := &compiler{subplans: map[expr.Subplan]*subplan{}, profile: profile}
 	p := &Prepared{subplans: c.subplans, columns: node.Columns()}
 	var err error
 	if p.point, err = c.pointPlan(lockedPoint(node)); err != nil {
@@ -92,6 +95,10 @@ func Prepare(node plan.Node) (*Prepared, error) {
 
 // compile compiles a node.
 func (c *compiler) compile(node plan.Node) (operator, error) {
+	return c.profile.measure(node, func() (operator, error) { return c.operator(node) })
+}
+
+func (c *compiler) operator(node plan.Node) (operator, error) {
 	switch n := node.(type) {
 	case *plan.Scan:
 		return c.scan(n, nil, nil)
@@ -165,7 +172,8 @@ func (c *compiler) predicate(e expr.Expr) (expr.Predicate, error) {
 	if err := c.subqueries(e); err != nil {
 		return nil, err
 	}
-	return expr.CompilePredicate(e)
+	holds, err := expr.CompilePredicate(e)
+	return c.profile.countRemoved(e, holds), err
 }
 
 func (c *compiler) subqueries(e expr.Expr) error {

@@ -128,10 +128,11 @@ func (c *compiler) project(n *plan.Project) (operator, error) {
 func (c *compiler) inputOf(n plan.Node, reads ...[]expr.Expr) (operator, error) {
 	switch in := n.(type) {
 	case *plan.Scan:
-		return c.scan(in, nil, neededColumns(reads...))
+		return c.profile.measure(n, func() (operator, error) { return c.scan(in, nil, neededColumns(reads...)) })
 	case *plan.Filter:
 		if s, ok := in.Input.(*plan.Scan); ok {
-			return c.scan(s, in.Cond, neededColumns(append(reads, []expr.Expr{in.Cond})...))
+			needed := neededColumns(append(reads, []expr.Expr{in.Cond})...)
+			return c.profile.measure(n, func() (operator, error) { return c.scan(s, in.Cond, needed) })
 		}
 	}
 	return c.compile(n)
@@ -194,7 +195,7 @@ func (c *compiler) limit(n *plan.Limit) (operator, error) {
 	op := &limitOp{}
 	var err error
 	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {
-		op.input, err = c.seeking(s, n)
+		op.input, err = c.profile.measure(s, func() (operator, error) { return c.seeking(s, n) })
 	} else {
 		op.input, err = c.compile(n.Input)
 	}

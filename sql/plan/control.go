@@ -247,7 +247,10 @@ func (s *Utility) Tag() string { return s.Word }
 
 func (*Explain) TakesSnapshot() bool    { return true }
 func (s *Explain) ChangesCatalog() bool { return s.Analyze && s.Statement.ChangesCatalog() }
-func (*Explain) ResultColumns() []Column {
+func (s *Explain) ResultColumns() []Column {
+	if s.Options["format"] == "json" {
+		return []Column{{Name: "QUERY PLAN", Type: row.T(row.JSON)}}
+	}
 	return []Column{{Name: "QUERY PLAN", Type: row.T(row.Text)}}
 }
 

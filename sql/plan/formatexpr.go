@@ -14,11 +14,15 @@ func FormatExpr(e expr.Expr) string { return (&planPrinter{first: 1}).expr(e) }
 func (p *planPrinter) exprs(list []expr.Expr) string { return p.joined(list, ", ") }
 
 func (p *planPrinter) joined(list []expr.Expr, by string) string {
+	return strings.Join(p.texts(list), by)
+}
+
+func (p *planPrinter) texts(list []expr.Expr) []string {
 	out := make([]string, len(list))
 	for i, e := range list {
 		out[i] = p.expr(e)
 	}
-	return strings.Join(out, by)
+	return out
 }
 
 func (p *planPrinter) expr(e expr.Expr) string { // tidy: long: one case for each kind of expression

@@ -51,7 +51,7 @@ type Fill struct {
 	Prev, Next expr.Expr
 }
 
-func (p *planPrinter) gapFill(n *GapFill, detail func(name, text string)) {
+func (p *planPrinter) gapFill(n *GapFill, detail func(name string, values ...string)) {
 	detail("Width", p.expr(n.Width))
 	for _, b := range n.Bounds {
 		detail("Bound", b.Op+" "+p.expr(b.Value))

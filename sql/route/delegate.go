@@ -102,7 +102,7 @@ func projectsScan(n plan.Node) bool {
 // leaf makes the leaf for a translated part. If the engine gives it back, byRows runs instead.
 func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
 	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
-	return &exec.Delegated{Node: part, MayDeclineLate: t.FailsLate,
+	return &exec.Delegated{Node: part, Executor: analyticalEngine, MayDeclineLate: t.FailsLate,
 		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
 		Fallback: func() plan.Node {
 			d.rows.engine = routeName(choice{})
@@ -158,6 +158,9 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 		}
 		if d.s.effort != nil {
 			d.s.effort.Read += rowsIn(sources[i])
+		}
+		if d.rows.profile != nil {
+			d.rows.profile.Offered(rel, rowsIn(sources[i]))
 		}
 	}
 	rows, err := d.s.o.Engine.Query(ctx, t, sources)

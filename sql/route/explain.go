@@ -5,36 +5,65 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
-	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Explain describes how a statement would run: the executor and its reason, the plan, and how the views in it are maintained.
-func (s *Frame) Explain(st plan.Statement, args []row.Value) ([]string, error) {
-	s.shares = &[]share{}
-	switch st := st.(type) {
-	case *plan.Select:
-		return s.explainQuery(st.Query, args)
-	case plan.Modification:
-		source := optimize.Optimize(st.Input())
-		p, err := exec.Prepare(source)
-		if err != nil {
-			return nil, err
-		}
-		title := st.Tag()[:1] + strings.ToLower(st.Tag()[1:]) + " on " + st.Target().Name
-		return append([]string{"Route: row executor, then one append to the log", title}, indent(planLines(source, indexes(p)))...), nil
-	}
-	return []string{"Utility: " + st.Tag()}, nil
+// The names of the executors.
+const (
+	rowExecutor      = "row executor"
+	analyticalEngine = "analytical engine"
+)
+
+// Explanation describes how a statement would run, or with ANALYZE how it has run.
+type Explanation struct {
+	frame   *Frame
+	options ExplainOptions
+	st      plan.Statement
+	// runs are the query of the statement, under nil, and those of its data-modifying WITH clauses.
+	runs map[plan.Statement]*explainedRun
+	// reads says which state the query reads, parts are the sections on other executors, and views those on materialized views.
+	reads  string
+	parts  []string
+	views  []viewCircuit
+	shares []share
+	// Outcome is set by the caller after the statement has run.
+	Outcome Outcome
 }
 
-func (s *Frame) explainQuery(query plan.Node, args []row.Value) (lines []string, err error) {
+// ExplainOptions are the options of EXPLAIN. Without Analyze and Costs, the text shows the plan and no numbers.
+type ExplainOptions struct{ Analyze, Costs, Timing, Summary bool }
+
+// Outcome is the result of a statement that EXPLAIN ANALYZE has run.
+type Outcome struct {
+	Tag string
+	// Rows are those that it returned.
+	Rows                int64
+	Planning, Execution time.Duration
+}
+
+type viewCircuit struct {
+	name  string
+	lines []string
+}
+
+// Explain plans a statement. With Analyze, the queries that the frame runs afterwards are counted for the Explanation.
+func (s *Frame) Explain(st plan.Statement, args []row.Value, o ExplainOptions) (*Explanation, error) {
+	e := &Explanation{frame: s, options: o, st: st, runs: map[plan.Statement]*explainedRun{}}
+	if o.Analyze {
+		s.analysis = e
+	}
+	query := queryOf(st)
+	if query == nil {
+		return e, nil
+	}
 	r, err := Prepare(query)
 	if err != nil {
 		return nil, err
@@ -43,26 +72,93 @@ func (s *Frame) explainQuery(query plan.Node, args []row.Value) (lines []string,
 	if err != nil {
 		return nil, err
 	}
-	lines = append(lines, "Route: "+routeName(c)+" ("+c.reason+")", "Reads: "+s.reads(r, c))
-	var by map[*plan.Scan]string
-	if !c.analytic {
-		by = indexes(r.row)
-	}
-	lines = append(lines, planLines(r.optimized, by)...)
+	e.reads, e.views = s.reads(r, c), s.circuits(r)
 	if c.spread {
 		g := s.split(r, args, &source{s: s})
 		c.delegation = g.delegation
 		for i, part := range g.scattered {
-			lines = append(append(lines, fmt.Sprintf("Part %d, in %s:", i+1, shardsOf(part))), indent(planLines(part.Plan, nil))...)
+			e.parts = append(append(e.parts, fmt.Sprintf("Part %d, in %s:", i+1, shardsOf(part))), indent(lines(plan.Format(part.Plan, nil)))...)
 		}
 	}
 	if !c.analytic && c.delegation != nil {
 		for _, part := range c.delegation.parts {
-			lines = append(append(lines, "In the analytical engine:"), indent(planLines(part, nil))...)
+			e.parts = append(append(e.parts, "In the analytical engine:"), indent(lines(plan.Format(part, nil)))...)
 		}
 	}
-	return append(lines, s.circuits(r)...), nil
+	_, err = e.observe(nil, r, c, &Rows{})
+	return e, err
 }
+
+// queryOf returns the query that finds the rows of a statement, or nil.
+func queryOf(st plan.Statement) plan.Node {
+	var with []*plan.Binding
+	switch st := st.(type) {
+	case *plan.Select:
+		return st.Query
+	case *plan.Insert:
+		with = st.With
+	case *plan.Update:
+		with = st.With
+	case *plan.Delete:
+		with = st.With
+	case *plan.Merge:
+		with = st.With
+	default:
+		return nil
+	}
+	if len(with) > 0 {
+		return &plan.With{Bindings: with, Body: st.(plan.Modification).Input()}
+	}
+	return st.(plan.Modification).Input()
+}
+
+// Text returns the lines of EXPLAIN's default format.
+func (e *Explanation) Text() (out []string) {
+	run := e.runs[nil]
+	m, modifies := e.st.(plan.Modification)
+	switch {
+	case run == nil:
+		out = []string{"Utility: " + e.st.Tag()}
+	case modifies:
+		out = append([]string{"Route: " + routeName(run.choice) + ", then one append to the log", modifyTitle(m)}, indent(e.planLines(run))...)
+	default:
+		out = append([]string{"Route: " + routeName(run.choice) + " (" + run.choice.reason + ")", "Reads: " + e.reads}, e.planLines(run)...)
+	}
+	out = append(out, e.parts...)
+	for _, v := range e.views {
+		out = append(append(out, "Materialized view "+v.name+":"), indent(v.lines)...)
+	}
+	if !e.options.Analyze {
+		return out
+	}
+	for _, w := range e.workers() {
+		out = append(out, fmt.Sprintf("Execution of part %d in shard %v by %s (%s): %d rows read, %d rows sent",
+			w.part, w.Shard, cmp.Or(w.Address, "this node"), w.Executor, w.Read, w.Sent))
+	}
+	if e.options.Summary {
+		out = append(out, fmt.Sprintf("Planning Time: %.3f ms", milliseconds(e.Outcome.Planning)),
+			fmt.Sprintf("Execution Time: %.3f ms", milliseconds(e.Outcome.Execution)),
+			fmt.Sprintf("Execution: %s, %.3f ms", e.Outcome.Tag, milliseconds(e.Outcome.Execution)))
+	}
+	return out
+}
+
+func (e *Explanation) planLines(run *explainedRun) []string {
+	if e.options.Analyze || e.options.Costs {
+		return lines(e.text(e.steps(run)).String())
+	}
+	var by map[*plan.Scan]string
+	if !run.choice.analytic {
+		by = indexes(run.route.row)
+	}
+	return lines(plan.Format(run.route.optimized, by))
+}
+
+func operation(st plan.Statement) string { return st.Tag()[:1] + strings.ToLower(st.Tag()[1:]) }
+
+func modifyTitle(m plan.Modification) string { return operation(m) + " on " + m.Target().Name }
+
+func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
 func shardsOf(part *dist.Part) string {
 	switch {
@@ -84,19 +180,14 @@ func (s *Frame) noteShare(part int, done dist.Share) {
 	for _, warning := range done.Warnings {
 		s.session.Warn(codes.Warning, "%s (shard %v)", warning, done.Shard)
 	}
-	if s.shares != nil {
-		*s.shares = append(*s.shares, share{part, done})
+	if s.analysis != nil {
+		s.analysis.shares = append(s.analysis.shares, share{part, done})
 	}
 }
 
-// Workers describes what the shards have done since Explain.
-func (s *Frame) Workers() (lines []string) {
-	slices.SortStableFunc(*s.shares, func(a, b share) int { return cmp.Compare(a.part, b.part) })
-	for _, w := range *s.shares {
-		lines = append(lines, fmt.Sprintf("Execution of part %d in shard %v by %s (%s): %d rows read, %d rows sent",
-			w.part, w.Shard, cmp.Or(w.Address, "this node"), w.Executor, w.Read, w.Sent))
-	}
-	return lines
+func (e *Explanation) workers() []share {
+	slices.SortStableFunc(e.shares, func(a, b share) int { return cmp.Compare(a.part, b.part) })
+	return e.shares
 }
 
 func routeName(c choice) string {
@@ -104,12 +195,12 @@ func routeName(c choice) string {
 		return "shards and row executor"
 	}
 	if c.analytic {
-		return "analytical engine"
+		return analyticalEngine
 	}
 	if c.delegation != nil {
 		return "analytical engine and row executor"
 	}
-	return "row executor"
+	return rowExecutor
 }
 
 // reads says which state the query would read.
@@ -127,19 +218,17 @@ func (s *Frame) reads(r *Route, c choice) string {
 	return "the newest applied rows"
 }
 
-// circuits tells how the views that a query reads are kept.
-func (s *Frame) circuits(r *Route) []string {
-	var lines []string
+// circuits describes how the views that a query reads are maintained.
+func (s *Frame) circuits(r *Route) (list []viewCircuit) {
 	for _, rel := range r.relations {
 		if rel.Kind != catalog.MaterializedView {
 			continue
 		}
 		if text, ok := s.o.Circuits.Explain(rel.ID); ok {
-			lines = append(lines, "Materialized view "+rel.Name+":")
-			lines = append(lines, indent(strings.Split(strings.TrimRight(text, "\n"), "\n"))...)
+			list = append(list, viewCircuit{rel.Name, lines(text)})
 		}
 	}
-	return lines
+	return list
 }
 
 // indexes names those by which the row executor finds rows.
@@ -151,9 +240,7 @@ func indexes(p *exec.Prepared) map[*plan.Scan]string {
 	return by
 }
 
-func planLines(n plan.Node, by map[*plan.Scan]string) []string {
-	return strings.Split(strings.TrimRight(plan.Format(n, by), "\n"), "\n")
-}
+func lines(text string) []string { return strings.Split(strings.TrimRight(text, "\n"), "\n") }
 
 func indent(lines []string) []string {
 	out := make([]string, len(lines))

@@ -38,8 +38,9 @@ type Frame struct {
 	given exec.Given
 	// effort is set in a worker, which reads its own shard for a coordinator.
 	effort *dist.Effort
-	// shares collects what the workers have done, for EXPLAIN ANALYZE; it may be nil.
-	shares *[]share
+	// analysis collects what the statement does, for EXPLAIN ANALYZE; it may be nil. part is the data-modifying WITH that the frame runs, or nil.
+	analysis *Explanation
+	part     plan.Statement
 }
 
 // Frame starts a statement.
@@ -112,6 +113,11 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 			return nil, errors.Join(err, src.close())
 		}
 	}
+	if s.analysis != nil && check {
+		if program, err = s.analysis.observe(s.part, r, c, rows); err != nil {
+			return nil, errors.Join(err, src.close())
+		}
+	}
 	if src.held != nil {
 		rows.at = src.held.Value.At
 	}
@@ -144,15 +150,19 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	src := rows.src
 	modify := func(ctx context.Context, st plan.Statement, given exec.Given) ([]row.Row, error) {
 		inner := *s
-		inner.around, inner.given = cmp.Or(s.around, src), given
+		inner.around, inner.given, inner.part = cmp.Or(s.around, src), given, st
 		return s.statement.Modify(ctx, inner, st, args)
 	}
 	ectx := s.statement.Expression(args, src.held)
 	o := exec.Options{Modify: modify, Given: s.given, Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite}
+	var from exec.Source = src
+	if rows.profile != nil {
+		from = profiledSource{src, rows.profile}
+	}
 	if src.cut == nil || plan.Modifies(r.node) {
-		rows.rows, err = program.Run(ctx, src, ectx, o)
+		rows.rows, err = program.Run(ctx, from, ectx, o)
 	} else {
-		rows.rows, err = restartable(func() (exec.Rows, error) { return program.Run(ctx, src, ectx, o) })
+		rows.rows, err = restartable(func() (exec.Rows, error) { return program.Run(ctx, from, ectx, o) })
 	}
 	return err
 }
@@ -208,10 +218,11 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 
 // Rows are the rows of a running query. Closing them releases what it reads.
 type Rows struct {
-	rows   exec.Rows
-	src    *source
-	engine string
-	at     log.Position
+	rows    exec.Rows
+	src     *source
+	engine  string
+	at      log.Position
+	profile *exec.Profile // nil unless the query runs for EXPLAIN ANALYZE
 	// ahead says that first and firstErr are the result of the next call of Next.
 	ahead    bool
 	first    []row.Row

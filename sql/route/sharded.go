@@ -171,7 +171,7 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
 	splitter.Leaf = func(part *dist.Part) plan.Node {
 		g.scattered = append(g.scattered, part)
 		number := len(g.scattered)
-		return &exec.Delegated{Node: part.Plan, Repeated: part.Repeated, Start: func(ctx context.Context) (exec.Rows, error) {
+		return &exec.Delegated{Node: part.Plan, Executor: "shards", Repeated: part.Repeated, Start: func(ctx context.Context) (exec.Rows, error) {
 			return src.cut.Run(ctx, src.held, part, g.task, func(share dist.Share) { s.noteShare(number, share) })
 		}}
 	}

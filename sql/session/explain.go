@@ -2,39 +2,51 @@ package session
 
 import (
 	"context"
-	"fmt"
-	"io"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 )
 
-// explain answers EXPLAIN: the route with its reason, the plan, and for views how they are kept. ANALYZE runs the statement
-// and tells rows and time.
-func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args []row.Value) (*result, error) {
-	lines, err := s.reads.Explain(st.Statement, args)
+// explain answers EXPLAIN. With ANALYZE it runs the statement and discards its rows.
+func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args []row.Value) (_ *result, err error) {
+	inner := &prepared{statement: p.statement, plan: st.Statement, columns: s.resultColumns(st.Statement)}
+	if named, ok := st.Statement.(*plan.Execute); ok {
+		if inner, args, err = s.bindNamed(ctx, named, args); err != nil {
+			return nil, err
+		}
+	}
+	asJSON, start := st.Options["format"] == "json", s.db.o.Clock.Now()
+	option := func(name string, unset bool) bool { return st.Options[name] == "on" || st.Options[name] == "" && unset }
+	e, err := s.reads.Explain(inner.plan, args, route.ExplainOptions{Analyze: st.Analyze, Costs: option("costs", st.Analyze || asJSON),
+		Timing: option("timing", true), Summary: option("summary", st.Analyze)})
 	if err != nil {
 		return nil, err
 	}
-	if st.Analyze {
-		start := s.db.o.Clock.Now()
-		r, err := s.execute(ctx, &prepared{statement: p.statement, plan: st.Statement, columns: s.resultColumns(st.Statement)}, args)
+	planned := s.db.o.Clock.Now()
+	if e.Outcome.Planning = planned.Sub(start); st.Analyze {
+		r, err := s.execute(ctx, inner, args)
+		if err == nil {
+			err = drain(ctx, r, func(row.Row) error { return nil })
+		}
 		if err != nil {
 			return nil, err
 		}
-		for {
-			if _, err := r.Next(ctx); err == io.EOF {
-				break
-			} else if err != nil {
-				return nil, err
-			}
+		e.Outcome.Tag, e.Outcome.Rows, e.Outcome.Execution = r.Tag(), r.count, s.db.o.Clock.Now().Sub(planned)
+	}
+	var lines []string
+	if asJSON {
+		document, err := e.JSON()
+		if err != nil {
+			return nil, err
 		}
-		lines = append(lines, s.reads.Workers()...)
-		lines = append(lines, fmt.Sprintf("Execution: %s, %.3f ms", r.Tag(), float64(s.db.o.Clock.Now().Sub(start).Microseconds())/1000))
+		lines = []string{document}
+	} else {
+		lines = e.Text()
 	}
-	out := make([][]string, len(lines))
-	for i, l := range lines {
-		out[i] = []string{l}
+	batch := make([]row.Row, len(lines))
+	for i, line := range lines {
+		batch[i] = row.Row{row.NewText(line)}
 	}
-	return texts("EXPLAIN", []string{"QUERY PLAN"}, out), nil
+	return &result{tag: "EXPLAIN", columns: describe(st.ResultColumns()), rows: &list{batch}}, nil
 }

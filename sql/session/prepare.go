@@ -271,12 +271,21 @@ func (s *Session) keep(name string, p *prepared, source string) error {
 func (s *Session) Forget(name string) { delete(s.statements, name) }
 
 func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.Value) (*result, error) {
+	p, values, err := s.bindNamed(ctx, st, args)
+	if err != nil {
+		return nil, err
+	}
+	return s.execute(ctx, p, values)
+}
+
+// bindNamed returns the current plan of the statement that EXECUTE names, and the values of its parameters.
+func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Value) (*prepared, []row.Value, error) {
 	p := s.statements[st.Name].prepared
 	if p == nil {
-		return nil, errs.SQL(codes.InvalidSQLStatementName, "prepared statement %q does not exist", st.Name)
+		return nil, nil, errs.SQL(codes.InvalidSQLStatementName, "prepared statement %q does not exist", st.Name)
 	}
 	if len(st.Args) != len(p.params) {
-		return nil, errs.SQL(codes.Syntax, "wrong number of parameters for prepared statement %q", st.Name).
+		return nil, nil, errs.SQL(codes.Syntax, "wrong number of parameters for prepared statement %q", st.Name).
 			WithDetail("Expected %d parameters but got %d.", len(p.params), len(st.Args))
 	}
 	values := make([]row.Value, len(st.Args))
@@ -287,23 +296,20 @@ func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.V
 		}
 		f, err := expr.Compile(cast)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if values[i], err = f(s.expression(args), nil); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	if p.stale(s.Session) {
 		fresh, err := s.replan(ctx, p)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		p = fresh
 	}
-	if err := s.catchUp(ctx, p.plan); err != nil {
-		return nil, err
-	}
-	return s.execute(ctx, p, values)
+	return p, values, s.catchUp(ctx, p.plan)
 }
 
 func (s *Session) deallocate(st *plan.Deallocate) error {
