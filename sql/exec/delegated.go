@@ -18,6 +18,8 @@ var ErrDeclined = errors.New("the executor cannot answer exactly")
 type Delegated struct {
 	// Node is the sub-plan. It refers to no outer row.
 	plan.Node
+	// Executor names the other executor for EXPLAIN.
+	Executor string
 	// Start runs it. Columns that the plan above does not read may be NULL.
 	Start func(context.Context) (Rows, error)
 	// Fallback gives the plan to run after ErrDeclined.
@@ -55,6 +57,7 @@ func (op *delegatedOp) open(x *execution) (cursor, error) {
 	}
 	late := *op.compiler
 	late.plan = physical.Choose(op.node.Fallback(), late.env)
+	late.profile.declined(op.node, err, late.plan)
 	fallback, err := late.compile(late.plan.Root)
 	if err != nil {
 		return nil, err

@@ -45,6 +45,7 @@ type compiler struct {
 	subplans map[expr.Subplan]*subplan
 	env      physical.Environment
 	plan     *physical.Plan
+	profile  *Profile // nil: nothing is counted
 }
 
 func (c *compiler) step(n plan.Node) physical.Step { return c.plan.Step(n) }
@@ -53,17 +54,26 @@ func (c *compiler) step(n plan.Node) physical.Step { return c.plan.Step(n) }
 func Prepare(node plan.Node) (*Prepared, error) { return PrepareIn(node, nil) }
 
 // PrepareIn is Prepare with statistics. The result may run only where its Plan holds.
-func PrepareIn(node plan.Node, env physical.Environment) (_ *Prepared, err error) {
-	c := &compiler{subplans: map[expr.Subplan]*subplan{}, env: env, plan: physical.Choose(node, env)}
-	p := &Prepared{subplans: c.subplans, columns: node.Columns(), plan: c.plan}
-	if p.point, err = c.pointPlan(c.plan.Root); err == nil && p.point == nil {
-		p.root, err = c.compile(c.plan.Root)
+func PrepareIn(node plan.Node, env physical.Environment) (*Prepared, error) {
+	return prepare(physical.Choose(node, env), env, nil)
+}
+
+// prepare compiles a plan. env is for planning the fallbacks of its Delegated leaves.
+func prepare(chosen *physical.Plan, env physical.Environment, profile *Profile) (_ *Prepared, err error) {
+	c := &compiler{subplans: map[expr.Subplan]*subplan{}, env: env, plan: chosen, profile: profile}
+	p := &Prepared{subplans: c.subplans, columns: chosen.Root.Columns(), plan: chosen}
+	if p.point, err = c.pointPlan(chosen.Root); err == nil && p.point == nil {
+		p.root, err = c.compile(chosen.Root)
 	}
 	return p, err
 }
 
 // compile compiles a node.
 func (c *compiler) compile(node plan.Node) (operator, error) {
+	return c.profile.measure(node, func() (operator, error) { return c.operator(node) })
+}
+
+func (c *compiler) operator(node plan.Node) (operator, error) {
 	switch n := node.(type) {
 	case *plan.Scan:
 		return c.scan(n, nil)
@@ -136,7 +146,8 @@ func (c *compiler) predicate(e expr.Expr) (expr.Predicate, error) {
 	if err := c.subqueries(e); err != nil {
 		return nil, err
 	}
-	return expr.CompilePredicate(e)
+	holds, err := expr.CompilePredicate(e)
+	return c.profile.countRemoved(e, holds), err
 }
 
 func (c *compiler) subqueries(e expr.Expr) error {

@@ -127,7 +127,7 @@ var belowNull = &Bound{row.Null, true}
 func (p *passes) list(column int) (values []row.Value, err error) {
 	if query, ok := p.op.Equal[column].Value.(*expr.Subquery); ok && query.Kind == expr.AnyOf {
 		err = p.x.runSubplan(p.x.ectx, query.Plan, func(r row.Row) (bool, error) {
-			values = append(values, r[0])
+			values = append(values, r[p.op.Equal[column].Column])
 			return true, p.mem.hold(r.Bytes())
 		})
 	} else {

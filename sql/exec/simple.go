@@ -181,7 +181,7 @@ func (c *compiler) limit(n *plan.Limit) (operator, error) {
 	op := &limitOp{}
 	var err error
 	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {
-		op.input, err = c.sort(s, op)
+		op.input, err = c.profile.measure(s, func() (operator, error) { return c.sort(s, op) })
 	} else {
 		op.input, err = c.compile(n.Input)
 	}

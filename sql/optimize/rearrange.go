@@ -41,7 +41,39 @@ func GroupOf(j *plan.Join) *JoinGroup {
 	if g.columns = g.group.flatten(j); slices.ContainsFunc(g.group.conds, plan.Volatile) {
 		return nil
 	}
+	g.group.chain()
 	return g
+}
+
+// maxChained is the number of conditions from which chain adds no more.
+const maxChained = 64
+
+// chain adds "a = c" where there are "a = b" and "b = c" over columns of three leaves, so that any two of them can be joined first.
+func (g *joinGroup) chain() {
+	columns := func(cond expr.Expr) (call *expr.Call, pair [2]*expr.Column) {
+		call, ok := cond.(*expr.Call)
+		for i := 0; ok && i < 2; i++ {
+			if ok = symmetric(call.Func); ok {
+				pair[i], ok = call.Args[i].(*expr.Column)
+			}
+			ok = ok && pair[i].Depth == 0
+		}
+		if !ok {
+			return nil, pair
+		}
+		return call, pair
+	}
+	for i := 1; i < len(g.conds) && len(g.leaves) > 2; i++ {
+		call, x := columns(g.conds[i])
+		for k := 0; call != nil && k < i; k++ {
+			other, y := columns(g.conds[k])
+			for sides := 0; other != nil && other.Func == call.Func && sides < 4 && len(g.conds) < maxChained; sides++ {
+				if a, c := x[1-sides/2], y[1-sides%2]; x[sides/2].Index == y[sides%2].Index && g.leafOf(a.Index) != g.leafOf(c.Index) {
+					g.addOnce(&expr.Call{Func: call.Func, Args: []expr.Expr{a, c}, Typ: call.Typ})
+				}
+			}
+		}
+	}
 }
 
 // Inputs are the operators that are joined.

@@ -76,6 +76,8 @@ var (
 		"SELECT l.id, m.id FROM {table} l {|LEFT} JOIN {relation} m ON " + link + order + ", m.id" + page,
 		"SELECT l.id, m.id, o.id FROM {relation} l {|LEFT} JOIN {table} m ON " + link + " {|LEFT} JOIN {relation} o ON o.id = m.r WHERE {{test o}|{test m}} AND l.id < 30",
 		"SELECT l.id, o.id FROM {table} o, {table} m, {table} l WHERE l.r = m.id AND o.{r|id} = m.{id|n} AND {test o}" + order + ", o.id, m.id" + page,
+		"SELECT l.id, m.id, o.id FROM {table} l JOIN {relation} m USING (k, n) JOIN {table} o USING (k, n) WHERE {test o} AND m.id < 40",
+		"SELECT id FROM {table} l WHERE (l.{x}, l.{y}) IN (SELECT {x}, {y} FROM {table} m WHERE m.id < 9 ORDER BY id LIMIT 4) OR l.id = 3",
 		"SELECT id FROM {relation} l WHERE {|NOT} EXISTS (SELECT FROM {relation} m WHERE " + link + " AND {test m}) {|AND {test l}}",
 		"SELECT id FROM {table} l WHERE l.{z} IN (SELECT m.{like z} FROM {relation} m WHERE {test m})" + order + page,
 		"SELECT k, n, count(*) FROM {table} l {|WHERE {test l}} GROUP BY k, n ORDER BY {k {|DESC}, n|n " + direction + ", k} LIMIT {2|9}",

@@ -2,6 +2,7 @@ package physical
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -49,6 +50,17 @@ func (p *Plan) Paths() (paths []*Path) {
 		}
 	})
 	return paths
+}
+
+// IndexNames names the indexes of each scan.
+func (p *Plan) IndexNames() map[*plan.Scan]string {
+	names := map[*plan.Scan]string{}
+	for n, s := range p.steps {
+		if s.Path != nil {
+			names[n.(*plan.Scan)] = strings.Join(s.Path.indexNames(), ", ")
+		}
+	}
+	return names
 }
 
 // Adaptive is a join in two forms with one left input. The plan shows the one that is expected to do most of the work.
@@ -106,8 +118,9 @@ type Range struct {
 type Match struct {
 	// Value is nil for IS NULL.
 	Value expr.Expr
-	// List says that Value is an array of values, or the subquery of an IN.
-	List bool
+	// List says that Value is an array of values, or the subquery of an IN with the values in its Column.
+	List   bool
+	Column int
 }
 
 // Bound is one end of a range.
@@ -142,8 +155,8 @@ func (r *Range) Bounded() bool {
 	return len(r.Equal)+len(r.Contains) > 0 || r.Low != nil || r.High != nil || r.Index != nil && r.Index.Where != 0
 }
 
-// IndexNames are the names of the indexes that the path reads, the primary key among them. A plain scan has none.
-func (p *Path) IndexNames() (names []string) {
+// indexNames are the names of the indexes that the path reads, the primary key among them. A plain scan has none.
+func (p *Path) indexNames() (names []string) {
 	for _, r := range p.Ranges {
 		name := p.Of.Relation.KeyName
 		if r.Index != nil {

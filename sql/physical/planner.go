@@ -59,11 +59,18 @@ func (o *option) cheaper(other *option) *option {
 	return o
 }
 
+func newPlanner(env Environment) *planner {
+	return &planner{env: env, answers: map[question]float64{}, values: map[expr.Expr]early{}, counted: map[plan.Node]float64{}, steps: map[plan.Node]*Step{},
+		queries: map[expr.Subplan]*option{}, bindings: map[*plan.Binding][2]*option{}, settled: map[plan.Node]bool{}}
+}
+
+// Rows estimates how many rows an operator returns.
+func Rows(n plan.Node, env Environment) float64 { return newPlanner(env).rows(n) }
+
 // Choose plans an optimized query. Without an environment it assumes relations of middling size and keeps the order of joins, and the plan
 // holds everywhere.
 func Choose(n plan.Node, env Environment) *Plan {
-	p := &planner{env: env, answers: map[question]float64{}, values: map[expr.Expr]early{}, counted: map[plan.Node]float64{}, steps: map[plan.Node]*Step{},
-		queries: map[expr.Subplan]*option{}, bindings: map[*plan.Binding][2]*option{}, settled: map[plan.Node]bool{}}
+	p := newPlanner(env)
 	n = plan.Rewrite(n, func(n plan.Node) plan.Node { // also copies the bindings, which are changed below
 		if f, ok := n.(*plan.Filter); ok {
 			return belowPolicies(f.MapExprs(p.settle).(*plan.Filter))

@@ -185,6 +185,7 @@ type edge struct {
 }
 
 type side struct {
+	key    expr.Expr
 	inputs uint64
 	spread
 }
@@ -208,7 +209,7 @@ func (p *planner) edges(inputs []plan.Node, conds []expr.Expr) []edge {
 		if call, ok := c.(*expr.Call); ok && call.Func.Hashable() && !expr.HasSubquery(c) {
 			for _, arg := range call.Args {
 				mask, input, offset := read(arg)
-				s := side{mask, spread{1, 1}}
+				s := side{arg, mask, spread{1, 1}}
 				if mask == 1<<input {
 					s.spread = p.spread(inputs[input], plan.Shift(arg, -offset))
 				}
@@ -224,12 +225,17 @@ func (p *planner) edges(inputs []plan.Node, conds []expr.Expr) []edge {
 func joinShare(edges []edge, input uint64) (share, keys float64) {
 	share = 1
 	own, others := spread{1, 1}, spread{1, 1}
+	var seen []expr.Expr
 	for _, e := range edges {
 		at := slices.IndexFunc(e.sides, func(s side) bool { return s.inputs == input })
 		if at < 0 || e.sides[1-at].inputs&input != 0 || e.sides[1-at].inputs == 0 {
 			share *= e.share
 			continue
 		}
+		if slices.ContainsFunc(seen, func(key expr.Expr) bool { return expr.Equal(key, e.sides[at].key) }) {
+			continue // the other two sides are equal already
+		}
+		seen = append(seen, e.sides[at].key)
 		own = spread{own.distinct * e.sides[at].distinct, max(own.rows, e.sides[at].rows)}
 		others = spread{others.distinct * e.sides[1-at].distinct, max(others.rows, e.sides[1-at].rows)}
 		keys = min(own.distinct, own.rows)

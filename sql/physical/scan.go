@@ -231,7 +231,7 @@ func (p *planner) bounds(rel *catalog.Relation, x *catalog.Index, terms []term) 
 			break
 		}
 		use(t)
-		r.Equal, left = append(r.Equal, Match{t.Value, t.kind == among}), left*p.matchShare(rel, t)
+		r.Equal, left = append(r.Equal, Match{t.Value, t.kind == among, t.column}), left*p.matchShare(rel, t)
 	}
 	return r, bounding, exact, passes
 }

@@ -15,6 +15,8 @@ type term struct {
 	of    expr.Expr // the conjunct
 	place int
 	kind  termKind
+	// column is that of the subquery of an IN.
+	column int
 	Bound
 }
 
@@ -69,9 +71,14 @@ func termsIn(rel *catalog.Relation, cond expr.Expr) []term {
 			return on(e.Left, among, e.Array, elem)
 		}
 	case *expr.Subquery:
-		if e.Kind == expr.AnyOf && !e.Correlated && len(e.Left) == 1 && e.Ops[0].Hashable() {
-			return on(e.Left[0], among, e, e.Plan.OutputTypes()[0])
+		var terms []term
+		for i := 0; e.Kind == expr.AnyOf && !e.Correlated && i < len(e.Left) && e.Ops[i].Hashable(); i++ {
+			for _, t := range on(e.Left[i], among, e, e.Plan.OutputTypes()[i]) {
+				t.column, t.Loose = i, len(e.Left) > 1
+				terms = append(terms, t)
+			}
 		}
+		return terms
 	case *expr.Call:
 		return callTerms(rel, e)
 	}

@@ -60,7 +60,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	case forced == "row":
 		return choice{reason: "SET miracledb.route = row"}, nil
 	case r.point && len(r.relations) > 0 && forced != "analytic":
-		return choice{reason: "every relation is reached by its key"}, nil
+		return choice{reason: "keys and indexes lead to few rows"}, nil
 	case r.rowOnly:
 		return s.chooseCut(r, args, "system catalogs, raw topics and rejected records are read row by row"), nil
 	case len(s.given) > 0:
@@ -82,7 +82,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	}
 	budget := engineStart*float64(len(r.relations)) + engineRow*float64(total)
 	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.large(p) }) && r.row.Plan().Cost < indexedAllowance*budget && forced != "analytic" {
-		return choice{reason: "indexes lead to few rows"}, nil
+		return choice{reason: "keys and indexes lead to few rows"}, nil
 	}
 	if r.single && listsView(r.optimized) && forced != "analytic" {
 		return choice{reason: "the view's rows are returned as they are read"}, nil

@@ -52,16 +52,9 @@ func summarize(t row.Type, keys []string, sampled, total float64) *Column {
 		}
 		values[len(values)-1].share++
 	}
-	once := 0.0
-	for _, v := range values {
-		if v.share == 1 {
-			once++
-		}
-	}
-	n := float64(len(keys))
-	c.Distinct = max(1, n*float64(len(values))/max(1e-9, n-once+once*sampled/total)) // the estimator of Haas and Stokes
+	c.Distinct = distinctAmong(values, sampled/total)
 	if len(values) > buckets {
-		mean := n / c.Distinct
+		mean := float64(len(keys)) / c.Distinct
 		values = slices.DeleteFunc(values, func(v commonValue) bool { return v.share < mean+4*math.Sqrt(mean)+3 }) // chance explains these
 		slices.SortStableFunc(values, func(a, b commonValue) int { return int(b.share - a.share) })
 		values = values[:min(len(values), buckets)]
@@ -76,6 +69,22 @@ func summarize(t row.Type, keys []string, sampled, total float64) *Column {
 		c.bounds = append(c.bounds, keys[i*(len(keys)-1)/max(1, count)])
 	}
 	return c
+}
+
+// distinctAmong estimates the number of values from their counts in a sample of a fraction of the rows, as Haas and Stokes do. Their
+// estimator assumes little skew, so frequent values are counted apart.
+func distinctAmong(counts []commonValue, fraction float64) float64 {
+	var frequent, values, once, rows float64
+	for _, v := range counts {
+		if v.share > 50 {
+			frequent++
+			continue
+		}
+		if values, rows = values+1, rows+v.share; v.share == 1 {
+			once++
+		}
+	}
+	return max(1, frequent+rows*values/max(1e-9, rows-once+once*fraction))
 }
 
 func (c *Column) find(key string) (int, bool) {

@@ -1,0 +1,144 @@
+package physical_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// wholesale is a small version of TPC-C's schema. Each large table has 12,000 rows or more.
+func wholesale(t *testing.T) *pgx.Conn {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, strings.Split(`CREATE TABLE district (w int, d int, next int, PRIMARY KEY (w, d))
+CREATE TABLE customer (w int, d int, c int, last varchar(16), first text, credit char(2), since timestamp, tags text[], info jsonb, PRIMARY KEY (w, d, c))
+CREATE TABLE orders (w int, d int, o int, c int, entered timestamptz NOT NULL, carrier int, state text, priority int, PRIMARY KEY (w, d, o))
+CREATE TABLE line (w int, d int, o int, n int, item int, amount numeric(6,2), PRIMARY KEY (w, d, o, n))
+CREATE TABLE stock (w int, item int, quantity int, PRIMARY KEY (w, item))
+INSERT INTO district SELECT w, d, 1201 FROM generate_series(1, 2) w, generate_series(1, 5) d
+INSERT INTO customer SELECT w, d, c, 'Name' || c % 400, md5(c::text), CASE WHEN c = 7 THEN 'BC' ELSE 'GC' END, timestamp '2024-01-01' + (c * 10 + w * 5 + d) * interval '1 hour', ARRAY['t' || c, 'all'], jsonb_build_object('ref', c) FROM district, generate_series(1, 1200) c
+INSERT INTO orders SELECT w, d, o, o * 7 % 1200 + 1, timestamptz '2024-01-01 00:00Z' + (o * 10 + w * 5 + d) * interval '1 minute', CASE WHEN o < 1199 THEN o % 10 END, CASE WHEN o = 600 THEN 'open' ELSE 'done' END, o % 3 FROM district, generate_series(1, 1200) o
+INSERT INTO line SELECT w, d, o, n, (o * 13 + n * 31 + d * 977) % 6000, n FROM orders, generate_series(1, 2) n
+INSERT INTO stock SELECT w, i, i % 90 FROM generate_series(1, 2) w, generate_series(0, 5999) i
+CREATE INDEX ON customer (w, d, last, first)
+CREATE INDEX ON customer (lower(first))
+CREATE INDEX ON customer (credit)
+CREATE INDEX ON customer (since)
+CREATE INDEX ON customer USING gin (tags)
+CREATE INDEX ON customer USING gin (info)
+CREATE INDEX ON orders (state)
+CREATE UNIQUE INDEX ON orders (w, d, c, o)
+CREATE INDEX ON orders (entered)
+CREATE INDEX ON orders (carrier)
+CREATE INDEX ON orders (priority DESC, entered) WHERE state = 'done'
+CREATE INDEX ON line (item)
+CREATE VIEW totals AS SELECT w, d, o, sum(amount) AS total FROM line GROUP BY w, d, o
+CREATE VIEW events AS SELECT entered AS at, o AS id FROM orders UNION ALL SELECT entered, -o FROM orders WHERE priority = 1
+CREATE MATERIALIZED VIEW sold AS SELECT item, count(*) AS lines, max(o) AS last FROM line GROUP BY item
+CREATE INDEX ON sold (last)`, "\n")...)
+	return c
+}
+
+// TestRowsRead checks that everyday statements read about as many rows as they need.
+func TestRowsRead(t *testing.T) {
+	c := wholesale(t)
+	statements := []struct {
+		most int64
+		text string
+		args []any
+	}{
+		{100, "SELECT count(DISTINCT s.item) FROM line l, stock s WHERE l.w = $1 AND l.d = $2 AND l.o < $3 AND l.o >= $3 - 20 AND s.w = $1 AND s.item = l.item AND quantity < 15", []any{1, 2, 900}},
+		{2, "SELECT last, next FROM customer k, district t WHERE t.w = $1 AND k.w = t.w AND k.d = t.d AND t.d = 3 AND c = 9", []any{1}},
+		{3, "SELECT c FROM customer WHERE w = 1 AND d = 2 AND last = 'Name7' ORDER BY first", nil},
+		{3, "SELECT min(o), max(o) FROM orders WHERE w = 1 AND d = 2", nil},
+		{2, "SELECT o FROM orders WHERE w = 1 AND d = 2 AND c = 8 ORDER BY o DESC LIMIT 1", nil},
+		{40, "SELECT o FROM orders WHERE (w, d, o) > (1, 5, 1195) ORDER BY w, d, o LIMIT 20", nil},
+		{40, "SELECT o FROM orders WHERE ($1::int IS NULL OR o > $1) AND w = 1 AND d = 1 ORDER BY o LIMIT 20", []any{500}},
+		{40, "SELECT o FROM orders WHERE d IN (2, 3) AND w IN (1, 2) AND o IN (5, 6)", nil},
+		{3, "SELECT c FROM orders WHERE (w, d, o) IN ((1, 1, 1), (2, 2, 2), (1, 5, 77))", nil},
+		{40, "SELECT o FROM orders WHERE carrier IS NULL OR state = 'open'", nil},
+		{40, "SELECT o FROM orders WHERE state = $1 AND entered > '2024-01-09 08:00Z'", []any{"done"}},
+		{10, "SELECT o FROM orders WHERE state = $1 AND entered > '2024-01-02'", []any{"open"}},
+		{20, "SELECT o FROM orders WHERE state = $1 ORDER BY priority DESC, entered LIMIT 5 FOR UPDATE SKIP LOCKED", []any{"done"}},
+		{40, "SELECT o FROM orders ORDER BY entered DESC NULLS LAST, c LIMIT 20", nil},
+		{40, "SELECT o FROM orders WHERE carrier > 0 ORDER BY carrier DESC NULLS LAST LIMIT 20", nil},
+		{70, "SELECT o, last FROM orders JOIN customer USING (w, d, c) ORDER BY entered DESC LIMIT 20", nil},
+		{70, "SELECT o, total FROM orders LEFT JOIN totals USING (w, d, o) WHERE state = 'open'", nil},
+		{120, "SELECT w, d, o, count(*) FROM line GROUP BY w, d, o ORDER BY w, d, o LIMIT 20", nil},
+		{120, "SELECT id FROM events ORDER BY at DESC LIMIT 10", nil},
+		{20, "SELECT last FROM customer JOIN orders USING (w, d, c) JOIN line USING (w, d, o) WHERE item = 44", nil},
+		{20, "SELECT c FROM orders k WHERE EXISTS (SELECT FROM line l WHERE (l.w, l.d, l.o) = (k.w, k.d, k.o) AND item = 44)", nil},
+		{30, "SELECT c FROM orders k WHERE state = 'open' AND NOT EXISTS (SELECT FROM line l WHERE (l.w, l.d, l.o) = (k.w, k.d, k.o))", nil},
+		{70, "SELECT c FROM customer WHERE lower(first) LIKE $1", []any{"c4c%"}},
+		{30, "SELECT c FROM customer WHERE since >= timestamptz '2024-03-01 00:00Z' AND since < date '2024-03-02'", nil},
+		{10, "SELECT c FROM customer WHERE credit = 'BC'", nil},
+		{20, "SELECT c FROM customer WHERE tags @> ARRAY['all', 't9'] OR info @> '{\"ref\": 5}'", nil},
+		{70, "SELECT item, quantity FROM sold JOIN stock USING (item) WHERE w = 1 ORDER BY last DESC LIMIT 10", nil},
+		{5, "UPDATE stock s SET quantity = v.n FROM (VALUES (1, 5, 1), (2, 6, 2)) v (w, item, n) WHERE (s.w, s.item) = (v.w, v.item)", nil},
+		{30, "DELETE FROM line l USING orders k WHERE (l.w, l.d, l.o) = (k.w, k.d, k.o) AND state = 'open'", nil},
+		{20, "DELETE FROM stock WHERE w = 1 AND item IN (SELECT item FROM stock WHERE w = 1 ORDER BY item LIMIT 5 FOR UPDATE SKIP LOCKED)", nil},
+		{20, "DELETE FROM stock WHERE (w, item) IN (SELECT w, item FROM stock ORDER BY w, item LIMIT 5 FOR UPDATE SKIP LOCKED)", nil},
+		{2, "MERGE INTO stock s USING (SELECT 2 AS w, 77 AS item) v ON (s.w, s.item) = (v.w, v.item) WHEN MATCHED THEN UPDATE SET quantity = 0", nil},
+	}
+	for _, writes := range []string{"SELECT 1", "UPDATE orders SET c = 1 WHERE o = 3; UPDATE customer SET first = 'x' WHERE c = 3; UPDATE stock SET quantity = 1 WHERE item = 4000"} {
+		for _, s := range statements {
+			nodetest.Exec(t, c, "BEGIN", writes)
+			if a := nodetest.Analyze(t, c, s.text, s.args...); a.RowsRead > s.most || a.Executor != "row executor" {
+				t.Errorf("after %.10s: %s\nhas read %d rows in the %s, want at most %d: %+v", writes, s.text, a.RowsRead, a.Executor, s.most, a.Plan.Scans())
+			}
+			nodetest.Exec(t, c, "ROLLBACK")
+		}
+	}
+}
+
+// Statistics follow the rows without ANALYZE, and a prepared statement follows its parameters.
+func TestPlansFollowData(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, a int, b int)", "CREATE INDEX by_a ON t (a)", "CREATE INDEX by_b ON t (b)",
+		"INSERT INTO t SELECT i, CASE WHEN i > 100 THEN 0 ELSE i END, i % 50 FROM generate_series(1, 3000) i", "PREPARE q(int) AS SELECT * FROM t WHERE a = $1 AND b = 7")
+	index := func(a int) string {
+		return nodetest.Analyze(t, c, fmt.Sprintf("EXECUTE q(%d)", a)).Plan.Scans()[0].Index
+	}
+	for range 2 {
+		if common, rare := index(0), index(7); common != "by_b" || rare != "by_a" {
+			t.Fatalf("a common value is found by %s, a rare one by %s", common, rare)
+		}
+	}
+	nodetest.Exec(t, c, "UPDATE t SET a = 7 WHERE a = 0")
+	nodetest.Until(t, "new statistics", func() bool { return index(7) == "by_b" && index(0) == "by_a" })
+}
+
+// A join whose left side is far larger than its estimate stops looking rows up, and one that is far smaller builds no hash table.
+func TestJoinsAdapt(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k int)", "CREATE INDEX ON t (k)", "INSERT INTO t SELECT i, i % 1000 FROM generate_series(1, 4000) i", "SET miracledb.route = row")
+	const many, few = " FROM t l LEFT JOIN t r ON r.k = l.id WHERE l.id - l.id = 0", " FROM t l LEFT JOIN t r ON r.k = l.id WHERE abs(l.id) <> abs(l.id + (l.id = 5)::int)"
+	nodetest.Expect(t, c, "SELECT count(*), count(r.id), sum(r.id)"+many, "6997|3996|7992000")
+	scans := nodetest.Analyze(t, c, "SELECT r.id"+many).Plan.Scans()
+	if len(scans) != 3 || scans[1].Loops > 1000 || scans[2].Read != 4000 {
+		t.Errorf("many left rows: %+v", scans)
+	}
+	if a := nodetest.Analyze(t, c, "SELECT r.id"+few); a.Plan.Rows != 4 || a.RowsRead != 4004 {
+		t.Errorf("one left row: %+v", a)
+	}
+}
+
+// Policies do not keep a role from using an index, and estimates do not tell it about hidden rows.
+func TestIndexesBelowPolicies(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, team int, secret text)", "INSERT INTO t SELECT i, i % 2, CASE WHEN i % 2 = 1 THEN 'hidden' ELSE i::text END FROM generate_series(1, 2000) i",
+		"CREATE ROLE reader", "GRANT SELECT ON t TO reader", "ALTER TABLE t ENABLE ROW LEVEL SECURITY", "CREATE POLICY even ON t USING (team = 0)", "SET ROLE reader")
+	if a := nodetest.Analyze(t, c, "SELECT * FROM t WHERE id = 8"); a.RowsRead != 1 || a.Plan.Rows != 1 {
+		t.Errorf("by key: %+v", a)
+	}
+	nodetest.Expect(t, c, "SELECT count(*) FROM t WHERE id = 7 AND secret::int > 0", "0")
+	shown := func(guess string) string {
+		return fmt.Sprint(nodetest.Analyze(t, c, "SELECT * FROM t WHERE secret = '"+guess+"'").Plan)
+	}
+	if right, wrong := shown("hidden"), shown("absent"); right != wrong {
+		t.Errorf("the plan of a hidden value is\n%s\nand that of another\n%s", right, wrong)
+	}
+}

@@ -1,0 +1,230 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/physical"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// explainedRun is one query of an explained statement, compiled with counters.
+type explainedRun struct {
+	route  *Route
+	choice choice
+	env    *environment
+	// plans are the one that runs, with the leaves of other executors, and then the fallbacks of those.
+	plans   []*physical.Plan
+	profile *exec.Profile
+}
+
+// observe compiles a query with counters. A statement that starts again after a conflict is shown with its last attempt.
+func (e *Explanation) observe(ctx context.Context, part plan.Statement, r *Route, c choice, args []row.Value, rows *Rows) (program *exec.Prepared, err error) {
+	run := &explainedRun{route: r, choice: c, env: &environment{s: e.frame, ctx: ctx, route: r, args: args}, plans: []*physical.Plan{r.row.Plan()}}
+	if c.delegation != nil {
+		run.plans[0] = physical.Choose(c.delegation.plan, run.env)
+	}
+	program, run.profile, err = exec.PrepareProfiled(run.plans[0], run.env)
+	e.runs[part], rows.profile = run, run.profile
+	return program, err
+}
+
+// decided returns the planner's step for an operator. One in a part of another executor has an estimate alone.
+func (run *explainedRun) decided(n plan.Node) physical.Step {
+	for _, p := range run.plans {
+		if s := p.Step(n); s.Rows > 0 {
+			return s
+		}
+	}
+	return physical.Step{Rows: physical.Rows(n, run.env)}
+}
+
+// profiledSource counts what is read through it.
+type profiledSource struct {
+	*source
+	profile *exec.Profile
+}
+
+func (s profiledSource) Get(ctx context.Context, rel *catalog.Relation, key []row.Value, want []int, lock plan.LockStrength) (row.Row, bool, error) {
+	return s.profile.Get(rel, func() (row.Row, bool, error) { return s.source.Get(ctx, rel, key, want, lock) })
+}
+
+func (s profiledSource) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
+	return s.profile.Scan(q, func() (exec.Iterator, error) { return s.source.Scan(ctx, q) })
+}
+
+// step is an operator with its numbers, for both formats.
+type step struct {
+	*plan.Step
+	inputs   []*step
+	executor string
+	// handover says that the executor differs from the parent's.
+	handover bool
+	fallback string
+	index    string
+	estimate int64
+	// counted is false without ANALYZE, and inside a part that another executor has run.
+	counted bool
+	// out are the counts after the step's filter, own those of its Node.
+	out, own exec.Counts
+}
+
+// steps describes a run.
+func (e *Explanation) steps(run *explainedRun) *step {
+	d := plan.Display{Indexes: run.plans[0].IndexNames(), Split: run.profile.Split}
+	d.Replace = func(n plan.Node) plan.Node {
+		leaf, ok := n.(*exec.Delegated)
+		if !ok {
+			return nil
+		}
+		fallback := run.profile.Actual(leaf).Fallback
+		if fallback == nil {
+			return leaf.Node
+		}
+		run.plans = append(run.plans, fallback)
+		maps.Copy(d.Indexes, fallback.IndexNames())
+		return fallback.Root
+	}
+	return e.annotate(run, plan.Describe(run.plans[0].Root, d), d, rowExecutor)
+}
+
+// otherMethod describes the right side of a join in the form that the plan does not show, if that has run. Otherwise it returns nil.
+func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
+	a := run.decided(n).Adaptive
+	if a == nil {
+		return nil
+	}
+	other, name := a.Hash, "Hash table for the later rows"
+	if n == plan.Node(a.Hash) {
+		other, name = a.Lookups, "Lookups for the first rows"
+	}
+	if run.profile.Actual(other.Right).Loops == 0 {
+		return nil
+	}
+	s := plan.Describe(other.Right, d)
+	s.Subplan = name
+	return s
+}
+
+func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, executor string) *step {
+	out := &step{Step: s, executor: executor, counted: e.options.Analyze && executor == rowExecutor}
+	if s.Modify != nil {
+		if out.counted = false; e.runs[s.Modify] != nil {
+			out.inputs = []*step{e.steps(e.runs[s.Modify])}
+		}
+		return out
+	}
+	top := s.Node
+	if s.Filter != nil {
+		top = s.Filter
+	}
+	out.out, out.own = run.profile.Actual(top), run.profile.Actual(s.Node)
+	out.estimate = int64(math.Round(min(max(1, run.decided(top).Rows), 1e18)))
+	if scan, ok := s.Node.(*plan.Scan); ok {
+		out.index = d.Indexes[scan]
+	}
+	for _, n := range s.Replaces {
+		switch c, other := run.profile.Actual(n), n.(*exec.Delegated).Executor; {
+		case c.Declined != nil:
+			out.fallback = reasonOf(c.Declined)
+		case other != "":
+			out.executor, out.handover = other, true
+			out.out.Rows, out.out.Loops, out.out.Startup, out.out.Total = c.Rows, c.Loops, c.Startup, c.Total
+		}
+	}
+	if _, joins := s.Node.(*plan.Join); joins && out.counted {
+		if other := otherMethod(run, s.Node, d); other != nil {
+			s.Children = append(s.Children, other)
+		}
+	}
+	for _, child := range s.Children {
+		out.inputs = append(out.inputs, e.annotate(run, child, d, out.executor))
+	}
+	return out
+}
+
+// reasonOf returns why the analytical engine has declined a part.
+func reasonOf(declined error) string {
+	if e, ok := errors.AsType[*errs.Error](declined); ok {
+		return strings.TrimPrefix(e.Message, (&duck.Unsupported{}).Error())
+	}
+	return declined.Error()
+}
+
+// perLoop is an average over the loops, as PostgreSQL reports rows.
+func (s *step) perLoop(n int64) int64 { return (n + s.out.Loops/2) / max(1, s.out.Loops) }
+
+func (s *step) timePerLoop(d time.Duration) float64 {
+	return milliseconds(d / time.Duration(max(1, s.out.Loops)))
+}
+
+// counters are the numbers that only some steps have.
+func (s *step) counters() (list object) {
+	_, scans := s.Node.(*plan.Scan)
+	if scans && s.executor == analyticalEngine && s.own.Offered > 0 {
+		list.add("Rows Read", s.own.Offered)
+	}
+	if !s.counted || s.handover {
+		return list
+	}
+	for _, d := range s.Details {
+		switch d.Name {
+		case "Filter":
+			list.add("Rows Removed by Filter", s.perLoop(s.out.Removed))
+		case "Join Filter":
+			list.add("Rows Removed by Join Filter", s.perLoop(s.own.Removed))
+		}
+	}
+	if scans {
+		list.add("Rows Read", s.own.Read)
+	}
+	if s.index != "" {
+		list.add("Index Searches", s.own.Requests)
+	}
+	return list
+}
+
+// text writes the numbers of the steps into their titles and details.
+func (e *Explanation) text(s *step) *plan.Step {
+	out := *s.Step
+	if e.options.Costs && s.Node != nil {
+		out.Title += fmt.Sprintf("  (rows=%d)", s.estimate)
+	}
+	switch {
+	case !s.counted:
+	case s.out.Loops == 0:
+		out.Title += " (never executed)"
+	case e.options.Timing:
+		out.Title += fmt.Sprintf(" (actual time=%.3f..%.3f rows=%d loops=%d)", s.timePerLoop(s.out.Startup), s.timePerLoop(s.out.Total), s.perLoop(s.out.Rows), s.out.Loops)
+	default:
+		out.Title += fmt.Sprintf(" (actual rows=%d loops=%d)", s.perLoop(s.out.Rows), s.out.Loops)
+	}
+	out.Details, out.Children = slices.Clone(s.Details), nil
+	if s.handover {
+		out.Add("Executor", s.executor)
+	}
+	if s.fallback != "" {
+		out.Add("Fallback", s.fallback)
+	}
+	for _, c := range s.counters() {
+		if n := c.value.(int64); n > 0 || c.name == "Rows Read" && s.out.Loops > 0 {
+			out.Add(c.name, strconv.FormatInt(n, 10))
+		}
+	}
+	for _, in := range s.inputs {
+		out.Children = append(out.Children, e.text(in))
+	}
+	return &out
+}
