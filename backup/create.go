@@ -260,6 +260,10 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 	if err != nil {
 		return err
 	}
+	state.intact = func(p log.Partition) bool {
+		_, err := o.Log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, GivenUp: true})
+		return err == nil
+	}
 	up := o.newUploads(ctx, from)
 	defer up.stop()
 	b := builder{size: o.blockSize, cuts: from.cuts, full: up.add}

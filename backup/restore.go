@@ -170,7 +170,7 @@ func (o *RestoreOptions) build(ctx context.Context, p *plan, r *Result, folder s
 	opts := broker.Options{FS: o.FS, Dir: o.FS.PathJoin(folder, LogFolder)}
 	history := p.history
 	history.Forks = append(history.Forks, log.Fork{Timeline: rand.Text()[:12], At: p.moment, Past: !o.Target.Latest || o.Backup != ""})
-	base := broker.Base{Installed: p.hasLog(), Omitted: r.Omitted.moves(p), History: history, Pins: map[string]log.Position{replayPin: {}}}
+	base := broker.Base{Installed: p.hasLog(), Omitted: r.Omitted.moves(p), Whole: p.wholePartitions(), History: history, Pins: map[string]log.Position{replayPin: {}}}
 	end, err := broker.RestoreOnto(ctx, opts, base, p.entries(ctx, o.Store, progress))
 	if err != nil {
 		return err
@@ -183,6 +183,18 @@ func (o *RestoreOptions) build(ctx context.Context, p *plan, r *Result, folder s
 		return err
 	}
 	return o.Finish(folder, r)
+}
+
+// wholePartitions returns those of which the backup has the beginning.
+func (p *plan) wholePartitions() map[log.Partition]bool {
+	whole := map[log.Partition]bool{}
+	for _, t := range p.manifest.Topics {
+		id, _ := parseTopicID(t.ID) // the manifest was validated
+		for i, r := range t.Partitions {
+			whole[log.Partition{Topic: id, Index: int32(i)}] = r.Start == 0 && r.End > 0
+		}
+	}
+	return whole
 }
 
 // inspect opens the restored log, checks it, lists its topics and clamps the offsets of groups.

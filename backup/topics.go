@@ -23,6 +23,8 @@ type topics struct {
 	gaps gapFinder
 	// points are those that it has seen.
 	points []Point
+	// intact reports whether the log still has the beginning of a partition; nil: that is not known.
+	intact func(log.Partition) bool
 }
 
 func newTopics(from []Topic) (*topics, error) {
@@ -87,7 +89,8 @@ func (t *topics) observe(e *log.Entry) error {
 			}
 		}
 		t.gaps.batch(one, e, b, r.End)
-		if r.End == 0 {
+		// Over Kafka, aborted records and markers take offsets that no append has.
+		if r.End == 0 && b.BaseOffset > 0 && (len(one.Gaps) > 0 || t.intact == nil || !t.intact(b.Partition)) {
 			r.Start = b.BaseOffset
 		}
 		r.End = b.BaseOffset + int64(b.Records)

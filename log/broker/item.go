@@ -34,6 +34,8 @@ type part struct {
 	transactional bool
 	marker        marker
 	read          *keyRead // nil: nobody needs the records' keys and headers
+	// fromZero marks a restored first batch whose partition starts at offset 0.
+	fromZero bool
 }
 
 // producerBatch is the idempotent producer's view of a batch; id -1: none.

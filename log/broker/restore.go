@@ -34,6 +34,8 @@ type Base struct {
 	Installed bool
 	// Omitted are the ends of Prefixes whose files were not installed. They become the starts of their partitions.
 	Omitted []log.StartMove
+	// Whole marks the partitions that start at offset 0 even if their first batch lies higher. Any other starts at its first batch.
+	Whole map[log.Partition]bool
 	// History is that of the restored moment. It sets the properties and the starts of the partitions.
 	History log.History
 	// Pins are the only pins of the new log.
@@ -69,7 +71,7 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 	if err := b.openFiles(snap); err != nil {
 		return end, err
 	}
-	r := restoring{broker: b, begun: snap.state.sequence > 0, index: max(snap.journal.Index, 1) - 1, producerIDs: snap.state.producerIDs}
+	r := restoring{broker: b, whole: base.Whole, begun: snap.state.sequence > 0, index: max(snap.journal.Index, 1) - 1, producerIDs: snap.state.producerIDs}
 	for e, err := range entries {
 		if err == nil {
 			err = ctx.Err()
@@ -103,6 +105,7 @@ func (base *Base) load(opts Options, dirs directories) (*snapshot, error) {
 
 type restoring struct {
 	broker      *Broker
+	whole       map[log.Partition]bool
 	begun       bool
 	index       uint64
 	producerIDs int64
@@ -195,6 +198,8 @@ func (r *restoring) topics(it *item) error {
 		ps := s.partitions[pb.Partition]
 		switch {
 		case ps == nil:
+		case ps.next == 0 && ps.start == 0 && r.whole[pb.Partition]:
+			it.parts[i].fromZero = true
 		case ps.next == 0 && ps.start == 0:
 			ps.start, ps.clean = pb.BaseOffset, pb.BaseOffset // the beginning of what was kept
 		case pb.BaseOffset < ps.next:

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"iter"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
+	"github.com/miracledb/miracledb/log/record"
 )
 
 func sequenceOf(entries []log.Entry) iter.Seq2[log.Entry, error] {
@@ -127,5 +129,48 @@ func TestRestoreKeepsProducers(t *testing.T) {
 	other, err := b.NextProducerID(ctx)
 	if err != nil || other <= id {
 		t.Fatalf("id %d after %d, %v", other, id, err)
+	}
+}
+
+// In a log over Kafka, aborted records take offsets that no append has.
+func TestRestoreOfUnusedFirstOffsets(t *testing.T) {
+	source, _ := start(t, small(vfs.Default, t.TempDir()))
+	topic := logtest.CreateTopic(t, source, "a", 2, nil)
+	whole, cut, created := log.Partition{Topic: topic.ID}, log.Partition{Topic: topic.ID, Index: 1}, source.End()
+	if _, err := log.Commit(t.Context(), source, log.Append{Batches: []log.PartitionBatch{
+		{Partition: whole, Batch: logtest.Batch(t, 1, "x")}, {Partition: cut, Batch: logtest.Batch(t, 1, "y")},
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	all := logtest.Entries(t, source, log.Position{})
+	last := &all[len(all)-1]
+	last.Batches = slices.Clone(last.Batches)
+	for i := range last.Batches {
+		b := &last.Batches[i]
+		b.BaseOffset, b.Batch = 7, slices.Clone(b.Batch)
+		record.SetBaseOffset(b.Batch, 7)
+	}
+	opts := small(vfs.Default, t.TempDir())
+	if _, err := RestoreOnto(t.Context(), opts, Base{Whole: map[log.Partition]bool{whole: true}}, sequenceOf(all)); err != nil {
+		t.Fatal(err)
+	}
+	b, stop := start(t, opts)
+	if got, err := b.Read(t.Context(), whole, 0, log.ReadLimit{}); err != nil || !slices.Equal(got, last.Batches[0].Batch) {
+		t.Errorf("offset 0 gives %d bytes: %v", len(got), err)
+	}
+	if end, err := b.EndAt(whole, created); err != nil || end != 0 {
+		t.Errorf("before its first batch the partition ends at %d: %v", end, err)
+	}
+	if _, err := b.Read(t.Context(), cut, 0, log.ReadLimit{GivenUp: true}); !errors.Is(err, log.ErrOffsetOutOfRange) {
+		t.Errorf("a partition that lacks its beginning gives %v", err)
+	}
+	if got := logtest.Entries(t, b, log.Position{}); !reflect.DeepEqual(got, all) {
+		t.Errorf("the entries are %+v", got)
+	}
+	if err := stop(); err != nil {
+		t.Fatal(err)
+	}
+	if faults := check(t, opts); len(faults) > 0 {
+		t.Fatal(faults)
 	}
 }

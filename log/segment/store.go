@@ -127,6 +127,8 @@ type Batch struct {
 	// append, and as the time between its first batch's records and the ones to come.
 	MaxBytes int64
 	MaxAge   time.Duration
+	// FromZero makes the partition's first file hold the unused offsets below Base too.
+	FromZero bool
 }
 
 // Append puts batches behind the last ones. They can be read after Flush.
@@ -344,6 +346,9 @@ func (s *Store) current() *file {
 func (s *Store) roll(b Batch) (*file, error) {
 	fs := s.opts.FS
 	if s.current() == nil {
+		if b.FromZero {
+			b.Base = 0
+		}
 		if err := fs.MkdirAll(s.opts.Dir, 0o755); err != nil {
 			return nil, fmt.Errorf("segment: %w", err)
 		}
