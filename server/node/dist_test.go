@@ -198,6 +198,8 @@ func TestResultMerge(t *testing.T) {
 				"SELECT url, grouping(url), sum(cents) FROM clicks GROUP BY ROLLUP (url) ORDER BY 1, 2", "SELECT approx_count_distinct(id), approx_percentile(id, 0.5) FROM clicks",
 				"SELECT user_id, array_agg(id ORDER BY id) FROM clicks GROUP BY 1 HAVING sum(cents) > 130 ORDER BY 1 LIMIT 4",
 				"SELECT max(r) FROM (SELECT rank() OVER (PARTITION BY user_id ORDER BY cents) AS r FROM clicks) c")
+			w.pushed(t, 3, "SELECT min("+collatedWord+"), max("+collatedWord+"), count(*) FROM clicks")
+			w.same(t, "SELECT url, "+collatedExtremes+" FROM clicks GROUP BY ROLLUP (url) ORDER BY 1, 2, 3")
 			nodetest.Refused(t, w.conn, "SELECT sum(1 / (id - 700)) FROM clicks", "22012")
 		})
 	}
@@ -227,12 +229,20 @@ func TestResultMerge(t *testing.T) {
 	})
 }
 
+// collatedExtremes differ from those in the order of bytes. Some of their inputs are NULL, and the last has none.
+const (
+	collatedWord     = `((ARRAY['Zoo', 'äpfel', 'Bär', 'öl'])[clicks.id % 7] || clicks.id) COLLATE "de-x-icu"`
+	collatedExtremes = "min(" + collatedWord + ") AS a, max(" + collatedWord + ") AS b, max(ARRAY[" + collatedWord + "]) FILTER (WHERE clicks.id % 7 IN (1, 4)) AS c, " +
+		"min(" + collatedWord + ") FILTER (WHERE clicks.id % 7 = 0) AS d"
+)
+
 func liveViewsOverShards(t *testing.T, w *twins) {
 	views := []string{"SELECT user_id, count(DISTINCT url) AS n FROM clicks GROUP BY 1", "SELECT id, country FROM clicks JOIN users USING (id)",
 		"SELECT url, avg(cents), 1000 / count(*) AS share, max(at) FROM clicks GROUP BY 1 HAVING count(*) > 157",
 		"SELECT country, count(*) FROM clicks JOIN users ON users.id = user_id GROUP BY 1", "SELECT count(*), sum(cents) FROM clicks",
 		"SELECT user_id, sum(cents) FROM clicks GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT 3", "SELECT time_bucket('1 day', at) AS day, count(*) FROM clicks GROUP BY 1",
-		"SELECT window_start, count(*) FROM hop(clicks, at, '1 day', '2 days') GROUP BY 1", "SELECT n, count(*) FROM v0 GROUP BY 1"}
+		"SELECT window_start, count(*) FROM hop(clicks, at, '1 day', '2 days') GROUP BY 1", "SELECT n, count(*) FROM v0 GROUP BY 1",
+		"SELECT country, " + collatedExtremes + " FROM clicks JOIN users ON users.id = user_id GROUP BY 1", "SELECT " + collatedExtremes + " FROM clicks WHERE user_id = 3"}
 	for i, q := range views {
 		if _, err := w.conn.Exec(t.Context(), fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS %s", i, q)); err != nil {
 			t.Errorf("%s: %v", q, err)
@@ -257,6 +267,12 @@ func liveViewsOverShards(t *testing.T, w *twins) {
 		_, err := w.conn.Exec(t.Context(), "CREATE MATERIALIZED VIEW refused AS "+q)
 		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "0A000" || !strings.Contains(e.Hint, "Group by the shard key") {
 			t.Errorf("%s: %v", q, err)
+		}
+	}
+	for _, index := range []string{"v0 (user_id)", "v0 (n)", "v2 (url)", "v2 ((share + 1))"} {
+		_, err := w.conn.Exec(t.Context(), "CREATE UNIQUE INDEX ON "+index)
+		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "0A000" || !strings.HasPrefix(e.Message, "a unique index is not supported for sharded relation") {
+			t.Errorf("a unique index on %s: %v", index, err)
 		}
 	}
 	nodetest.Exec(t, w.conn, "CREATE OR REPLACE MATERIALIZED VIEW v4 AS SELECT count(*), sum(cents), min(id) FROM clicks WHERE id > 5")

@@ -44,12 +44,35 @@ func (p *placer) divide(n plan.Node, place func(plan.Node) placement) *division 
 		}
 	case *plan.Aggregate:
 		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards {
-			if partial, final := optimize.InTwoSteps(n, func(e expr.Expr) bool { return p.relies(in.isKey(e, 0)) }); partial != nil {
+			if partial, final := optimize.InTwoSteps(byCollationKeys(n), func(e expr.Expr) bool { return p.relies(in.isKey(e, 0)) }); partial != nil {
 				return &division{lower: partial, of: in, upper: final}
 			}
 		}
 	}
 	return nil
+}
+
+// endpoints name the aggregate that gives a collated min or max from the values and their collation keys.
+var endpoints = map[string]string{"collated_min": "first", "collated_array_min": "first", "collated_max": "last", "collated_array_max": "last"}
+
+// byCollationKeys replaces min and max in a collation by equal aggregates whose partial results merge.
+func byCollationKeys(n *plan.Aggregate) *plan.Aggregate {
+	keyed := *n
+	keyed.Calls = slices.Clone(n.Calls)
+	for i, c := range n.Calls {
+		name := endpoints[c.Func.Name]
+		if name == "" {
+			continue
+		}
+		if collation, ok := expr.KnownValue(c.Args[1]); ok && !collation.IsNull() {
+			// The merge needs min and max of the key, which bytea lacks.
+			key := expr.Apply("encode", expr.OrderKey(c.Args[0], collation.Str()), &expr.Const{Value: row.NewText("hex"), Typ: row.T(row.Text)})
+			if endpoint := optimize.AggregateOf(name, c.Filter, c.Args[0], key); endpoint.Func != nil {
+				keyed.Calls[i] = endpoint
+			}
+		}
+	}
+	return &keyed
 }
 
 // mayBeSorted reports whether rows may have an order, which decides the ties of a sort above them and which a merge would lose.

@@ -127,7 +127,7 @@ func divideView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot,
 	d := v.below(query)
 	if d == nil {
 		return nil, nil, notSplit(view, "Its joins, subqueries, aggregates or window functions need rows of several shards at once. "+
-			"Aggregates that cannot be merged do, such as a median, or min and max under a locale's collation.")
+			"Aggregates that cannot be merged do, such as a median.")
 	}
 	return &catalog.Spread{Merged: true, ByKey: v.byKey}, d, nil
 }

@@ -231,6 +231,9 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 			return errs.SQL(codes.DuplicateRelation, "relation %q already exists", x.Name)
 		}
 	}
+	if err := s.snapshot().RefuseSharded(rel, "a unique index"); err != nil && st.Index.Unique { // whatever rows it has
+		return err
+	}
 	view := rel.Kind == catalog.MaterializedView
 	next := clone(rel)
 	x := st.Index
