@@ -37,8 +37,10 @@ type commit struct {
 	table  *table.Table
 	fs     iceio.WriteFileIO
 	layout layout
-	// alive postpones the timeout.
-	alive func()
+	// timeout cancels the work.
+	timeout *time.Timer
+	// shards is nil unless other nodes have some of the rows.
+	shards Shards
 
 	added   []ice.DataFile
 	removed map[string]bool
@@ -46,6 +48,9 @@ type commit struct {
 	uploads  []*upload
 	proposed bool
 }
+
+// alive postpones the timeout.
+func (c *commit) alive() { c.timeout.Reset(stallTimeout) }
 
 // upload is a file that is being written.
 type upload struct {

@@ -8,5 +8,7 @@
 // is a mirror (mirror.go): changes become new files and position deletes, for which a local index finds the rows (index.go). When the index
 // or the history of changes is missing, the mirror is written again, so it holds back nothing in the server.
 //
+// Of a sharded stream, one replica of each shard uploads the files, and the Exporter commits them all together (shards.go).
+//
 // The package deliberately knows no privileges and no schedule: connectors/publish has both. See docs/internals/format/iceberg.md.
 package iceberg

@@ -100,14 +100,18 @@ func NewExporter(lake *Lake, changes *feed.Feed, target Target) *Exporter {
 }
 
 // Export brings the table to a version, and returns the number of changes that it wrote. After an error the table is at that version or where
-// it was. A view's rows at the version must be durable.
-func (e *Exporter) Export(ctx context.Context, v *version.Version, rel *catalog.Relation) (changes int64, err error) {
+// it was. A view's rows at the version must be durable. shards is nil if this node has all rows.
+func (e *Exporter) Export(ctx context.Context, v *version.Version, rel *catalog.Relation, shards Shards) (changes int64, err error) {
 	checked := e.checked
-	if e.checked = (time.Time{}); rel == e.rel && time.Since(checked) < recheckEvery && e.unchanged(ctx, v) {
+	if e.checked = (time.Time{}); rel == e.rel && time.Since(checked) < recheckEvery && (v.At == e.at || shards == nil && e.unchanged(ctx, v)) {
 		err = e.mirror.advance(e.target.Dir, v.At)
 	} else {
 		e.rel, checked = rel, time.Now()
-		changes, err = e.export(ctx, v)
+		err = e.withCommit(ctx, func(ctx context.Context, c *commit) (err error) {
+			c.shards = shards
+			changes, err = c.export(ctx, v)
+			return err
+		})
 	}
 	if err == nil {
 		e.at, e.checked = v.At, checked
@@ -126,7 +130,8 @@ func (e *Exporter) unchanged(ctx context.Context, v *version.Version) bool {
 	return err == nil && e.feed.Changes(ctx, v, feed.ShapeOf(e.rel), from, func(feed.Change) error { return errChanged }) == nil
 }
 
-func (e *Exporter) export(ctx context.Context, v *version.Version) (changes int64, err error) {
+// withCommit connects, and calls work with an empty commit. It cancels work that stalls, and removes the uploads that were not proposed.
+func (e *Exporter) withCommit(ctx context.Context, work func(context.Context, *commit) error) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stalled := errs.New(errs.Unavailable, "the Iceberg catalog or its object store does not answer")
@@ -138,19 +143,23 @@ func (e *Exporter) export(ctx context.Context, v *version.Version) (changes int6
 		}
 	}()
 	if ctx, err = e.lake.connect(ctx); err != nil {
-		return 0, err
+		return err
 	}
-	c := &commit{Exporter: e, removed: map[string]bool{}, alive: func() { timeout.Reset(stallTimeout) }}
+	c := &commit{Exporter: e, removed: map[string]bool{}, timeout: timeout}
+	defer c.discard()
+	return work(ctx, c)
+}
+
+func (c *commit) export(ctx context.Context, v *version.Version) (changes int64, err error) {
 	if err := c.open(ctx); err != nil {
 		return 0, err
 	}
-	defer c.discard()
 	c.alive()
 	at, err := c.exported(v)
 	if err != nil {
 		return 0, err
 	}
-	if e.rel.Kind == catalog.Stream {
+	if c.rel.Kind == catalog.Stream {
 		changes, err = c.exportStream(ctx, v, at)
 	} else {
 		changes, err = c.exportMirror(ctx, v)
@@ -179,14 +188,14 @@ func (c *commit) current() bool {
 		c.table.Properties()[fieldsProperty] == c.layout.ids()
 }
 
-// open loads the table, or creates it.
-func (c *commit) open(ctx context.Context) (err error) {
+// load finds the table and its file system. create makes a missing one with the layout.
+func (c *commit) load(ctx context.Context, create bool) (err error) {
 	name := strings.Split(c.target.Member.Table, ".")
-	if c.layout = layoutOf(c.rel, ice.NewSchema(0), nil, 0); len(c.layout) == 0 {
-		return errs.New(errs.Unsupported, "an Iceberg table needs at least one column")
-	}
 	c.table, err = c.lake.catalog.LoadTable(ctx, name)
 	if errors.Is(err, icecatalog.ErrNoSuchTable) || errors.Is(err, icecatalog.ErrNoSuchNamespace) {
+		if !create {
+			return errs.New(errs.Conflict, "this node's catalog lacks table %s: give all nodes the same --iceberg-catalog", c.target.Member.Table)
+		}
 		c.table, err = c.createTable(ctx, name)
 	}
 	if err != nil {
@@ -199,6 +208,17 @@ func (c *commit) open(ctx context.Context) (err error) {
 	var ok bool
 	if c.fs, ok = fs.(iceio.WriteFileIO); !ok {
 		return errs.New(errs.Unsupported, "cannot write to %s", c.table.Location())
+	}
+	return nil
+}
+
+// open loads the table or creates it, and finds its layout.
+func (c *commit) open(ctx context.Context) error {
+	if c.layout = layoutOf(c.rel, ice.NewSchema(0), nil, 0); len(c.layout) == 0 {
+		return errs.New(errs.Unsupported, "an Iceberg table needs at least one column")
+	}
+	if err := c.load(ctx, true); err != nil {
+		return err
 	}
 	var ids map[int]int
 	if text := c.table.Properties()[fieldsProperty]; text != "" && c.is(relationProperty) {

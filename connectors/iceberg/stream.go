@@ -30,16 +30,10 @@ func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.
 			return 0, err
 		}
 	}
-	w, projected := &rowWriter{commit: c}, make(row.Row, len(c.layout))
-	err = c.feed.StreamRows(ctx, v, c.rel, from, c.target.Member.Since, func(stored row.Row) error {
-		for i, column := range c.layout {
-			projected[i] = stored[column.place]
-		}
-		rows++
-		return w.add(projected)
-	})
-	if err == nil {
-		err = w.close()
+	if c.shards != nil {
+		rows, err = c.addFromShards(ctx, from)
+	} else {
+		rows, err = c.addStored(ctx, v, from)
 	}
 	if err != nil || rows == 0 && !from.IsZero() && c.current() {
 		return 0, err
@@ -51,6 +45,22 @@ func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.
 		return 0, err
 	}
 	return rows, c.mergeStream(ctx, v.At)
+}
+
+// addStored adds the rows that this node got after a Position.
+func (c *commit) addStored(ctx context.Context, v *version.Version, after log.Position) (rows int64, err error) {
+	w, projected := &rowWriter{commit: c}, make(row.Row, len(c.layout))
+	err = c.feed.StreamRows(ctx, v, c.rel, after, c.target.Member.Since, func(stored row.Row) error {
+		for i, column := range c.layout {
+			projected[i] = stored[column.place]
+		}
+		rows++
+		return w.add(projected)
+	})
+	if err == nil {
+		err = w.close()
+	}
+	return rows, err
 }
 
 // ownFiles returns the data files that can be copied: those of this package, unless another engine has deleted rows.

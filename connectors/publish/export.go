@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -104,17 +105,22 @@ func (e *exporter) round(ctx context.Context) (defined bool, err error) {
 	if !e.definedBy(v.Catalog) {
 		return false, nil
 	}
+	shards, release := e.holdShards(v)
+	defer release()
 	all, made := time.Since(e.stored) >= storeEvery, map[delta.RelationID]*progress{}
 	var failed error
 	for i, m := range e.members {
 		stored := e.ledger.of(m)
-		err := guarded(ctx, func(ctx context.Context) error { return e.exportMember(ctx, v, i) })
+		err := guarded(ctx, func(ctx context.Context) error { return e.exportMember(ctx, v, i, shards[m.ID]) })
 		if err != nil && failed == nil && ctx.Err() == nil {
 			failed = err
 			e.report(&e.writeFault, err) // the other members may take as long to fail
 		} else if err == nil && (all || e.unsaved[i] > 0 || stored.Place.Snapshot) {
 			made[m.ID] = &progress{Place: feed.Place{After: v.At}, Changes: stored.Changes + e.unsaved[i]}
 			e.unsaved[i] = 0
+		}
+		if err != nil && stored.Version == 0 { // for Awaits
+			made[m.ID] = &stored
 		}
 	}
 	if len(made) > 0 {
@@ -131,7 +137,34 @@ func (e *exporter) round(ctx context.Context) (defined bool, err error) {
 	return true, failed
 }
 
-func (e *exporter) exportMember(ctx context.Context, v *version.Version, i int) error {
+// uploads is what each node of a sharded cluster does for the writer's exports.
+func (p *Publisher) uploads() dist.Service {
+	return dist.Service{Method: "publish.Upload", Answer: func(ctx context.Context, v *version.Version, request []byte) ([]byte, error) {
+		return iceberg.Upload(ctx, p.o.Iceberg, p.o.Bus.Feed, v, request)
+	}}
+}
+
+// holdShards lists the members whose rows are not all on this node. If there are any, the other nodes keep the version until release is called.
+func (e *exporter) holdShards(v *version.Version) (byMember map[delta.RelationID]iceberg.Shards, release func()) {
+	var cut *dist.Cut
+	byMember, release = map[delta.RelationID]iceberg.Shards{}, func() {}
+	for _, m := range e.members {
+		if rel, ok := v.Catalog.ByID(m.Relation); !ok || !e.o.Shards.Partial() || !v.Catalog.Sharded(rel) {
+			continue
+		}
+		if cut == nil {
+			cut = e.o.Shards.At(v.At)
+			cut.HoldAll()
+			release = cut.Release
+		}
+		byMember[m.ID] = func(ctx context.Context, request []byte) ([][]byte, error) {
+			return cut.Call(ctx, v, e.uploads(), request)
+		}
+	}
+	return byMember, release
+}
+
+func (e *exporter) exportMember(ctx context.Context, v *version.Version, i int, shards iceberg.Shards) error {
 	rel, ok := v.Catalog.ByID(e.members[i].Relation)
 	if !ok {
 		return errs.New(errs.Internal, "relation %d of a publication does not exist", e.members[i].Relation)
@@ -142,7 +175,7 @@ func (e *exporter) exportMember(ctx context.Context, v *version.Version, i int) 
 	}
 	if err == nil {
 		var changes int64
-		changes, err = e.tables[i].Export(ctx, v, rel)
+		changes, err = e.tables[i].Export(ctx, v, rel, shards)
 		e.unsaved[i] += changes
 	}
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/schemas"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -42,6 +43,8 @@ type Options struct {
 	// Iceberg is the catalog of exports, and ExportDir a directory for their local files.
 	Iceberg   iceberg.Config
 	ExportDir string
+	// Shards is nil outside a sharded cluster.
+	Shards *dist.Cluster
 	// Allowed fails unless a role may send the changes of a relation to a topic; "": to Iceberg.
 	Allowed func(role uint32, rel *catalog.Relation, topic string) error
 	Logger  *slog.Logger
@@ -90,6 +93,9 @@ type job struct {
 func Open(o Options) (*Publisher, error) {
 	p := &Publisher{o: o}
 	p.ledger.log, p.ledger.mu.entries = o.Log, map[delta.RelationID]progress{}
+	if o.Shards != nil {
+		o.Shards.Serve(p.uploads())
+	}
 	return p, p.ledger.load(context.Background())
 }
 
@@ -152,6 +158,15 @@ func (p *Publisher) Sent(id delta.RelationID) (at log.Position, ok bool) {
 		}
 	}
 	return at, ok
+}
+
+// Awaits reports whether an export has yet to write a relation's rows of a Position. It goes by the stored progress: a node that replays the
+// log has members in its catalog that were dropped since.
+func (p *Publisher) Awaits(id delta.RelationID, at log.Position) bool {
+	return len(p.o.Catalog.Current().Members(func(m *catalog.Member) bool {
+		stored := p.ledger.get(m.ID)
+		return m.Table != "" && m.Relation == id && stored.Version != 0 && (stored.Place.Snapshot || stored.Place.After.Less(at))
+	})) > 0
 }
 
 // Run is Lead for a node that always leads.

@@ -39,9 +39,9 @@ func NewAuthority(t testing.TB) *Authority {
 	return a
 }
 
-// Issue writes a certificate for 127.0.0.1 and localhost, and its key: PEM files named after the subject's common name.
+// Issue writes a certificate for 127.0.0.1, localhost and further hosts, and its key: PEM files named after the subject's common name.
 // Issued again they are replaced.
-func (a *Authority) Issue(subject pkix.Name) (cert, key string) {
+func (a *Authority) Issue(subject pkix.Name, hosts ...net.IP) (cert, key string) {
 	a.t.Helper()
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	if err != nil {
@@ -57,7 +57,7 @@ func (a *Authority) Issue(subject pkix.Name) (cert, key string) {
 	a.write(cert, "CERTIFICATE", a.sign(&x509.Certificate{SerialNumber: serial, Subject: subject,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, &k.PublicKey))
+		DNSNames: []string{"localhost"}, IPAddresses: append([]net.IP{net.IPv4(127, 0, 0, 1)}, hosts...)}, &k.PublicKey))
 	return cert, key
 }
 

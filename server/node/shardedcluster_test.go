@@ -2,8 +2,10 @@ package node_test
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -12,8 +14,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -57,9 +63,13 @@ func insertUntil(ctx context.Context, nodes []*nodetest.Member) (acknowledged []
 
 var acceptLoss = nodetest.NewVariant("accept loss", func(c *node.Config) { c.Cluster.AcceptLoss = true })
 
-// The subtests share one cluster, and each goes on from the one before.
+// The subtests share one cluster, and each goes on from the one before. Its nodes use TLS, and export to Iceberg throughout.
 func TestShardedCluster(t *testing.T) {
-	c := nodetest.StartSharded(t, "1/2", "2/2")
+	lake, c := startLake(t), nodetest.NewSharded(t, kafkatest.Borrow(t))
+	c.Authority = testenv.NewAuthority(t)
+	c.Add(t, "1/2")
+	c.Add(t, "2/2")
+	c.Await(t)
 	k, total := c.Kafka.Client(), 0
 	nodetest.Exec(t, c.Connect(t), "CREATE TABLE events (user_id int, url text) WITH (append_only, partitions = 8, shard_key = 'user_id')",
 		"CREATE TABLE orders (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW per_user AS SELECT user_id, count(*) AS n FROM events GROUP BY user_id")
@@ -72,7 +82,27 @@ func TestShardedCluster(t *testing.T) {
 			t.FailNow()
 		}
 	}
+	aborting := c.Kafka.Client(kgo.TransactionalID("events-" + c.Name)) // so no partition's first row has offset 0
+	mustSucceed(t, aborting.BeginTransaction())
+	produceUsers(t, aborting, "events", 0, 100)
+	mustSucceed(t, aborting.EndTransaction(t.Context(), kgo.TryAbort))
 	produce(t, 3000)
+
+	step("the shards export a stream", func(t *testing.T) {
+		nodetest.Exec(t, c.Connect(t), "CREATE PUBLICATION lake FOR TABLE events, orders WITH (format = 'iceberg', commit_every = '300 ms')")
+		lake.expect(t, c, "events")
+		nodetest.Refused(t, c.Connect(t), "ALTER PUBLICATION lake ADD TABLE per_user", "0A000")
+		nodetest.Refused(t, c.Connect(t), "ALTER PUBLICATION lake SET (format = 'json', topic = 'out.{table}')", "0A000")
+	})
+
+	step("a node needs a certificate", func(t *testing.T) {
+		conn, err := tls.Dial("tcp", c.Nodes[0].Cluster, &tls.Config{RootCAs: c.Authority.Pool()})
+		mustSucceed(t, err)
+		defer func() { _ = conn.Close() }()
+		if _, err := conn.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "certificate required") {
+			t.Errorf("a client without a certificate gets %v", err)
+		}
+	})
 
 	step("a replica is a clone", func(t *testing.T) {
 		for _, shard := range []string{"1/2", "2/2"} {
@@ -90,7 +120,10 @@ func TestShardedCluster(t *testing.T) {
 		}
 	})
 
-	step("another node writes after a pause, a kill and a stop", func(t *testing.T) { total += testWriterFailover(t, c, produce) })
+	step("another node writes after a pause, a kill and a stop", func(t *testing.T) {
+		total += testWriterFailover(t, c, produce)
+		lake.expect(t, c, "events", "orders")
+	})
 
 	var repos []string
 	var before time.Time
@@ -120,11 +153,14 @@ func TestShardedCluster(t *testing.T) {
 		if _, err := node.Open(node.Config{Data: dirs[0]}, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "restored backup of shard 1/2") {
 			t.Fatalf("one shard alone starts with %v", err)
 		}
-		for _, m := range nodetest.StartRestored(t, dirs...) {
+		restored := nodetest.StartRestored(t, dirs...)
+		for _, m := range restored {
 			conn := m.Connect(t)
 			nodetest.Eventually(t, conn, "SELECT count(*), (SELECT sum(n) FROM per_user) FROM events", fmt.Sprintf("%d|%[1]d", rowsBefore))
 			nodetest.Refused(t, conn, "INSERT INTO orders VALUES (-1)", "25006")
 		}
+		nodetest.Expect(t, loadDump(t, restored[1]), "SELECT count(*), (SELECT sum(n) FROM per_user), (SELECT 'shard_key=user_id' = ANY (reloptions) FROM pg_class WHERE relname = 'events') FROM events",
+			fmt.Sprintf("%d|%[1]d|t", rowsBefore))
 	})
 
 	step("from two shards to four", func(t *testing.T) {
@@ -132,6 +168,7 @@ func TestShardedCluster(t *testing.T) {
 		for _, m := range old[2:] {
 			m.Stop(t)
 		}
+		nodetest.Exec(t, c.Connect(t), "ALTER TABLE events ADD note text DEFAULT 'none'")
 		for i := range 4 {
 			c.Add(t, fmt.Sprintf("%d/4", i+1))
 			produce(t, 100)
@@ -145,7 +182,11 @@ func TestShardedCluster(t *testing.T) {
 		total++
 		expectShards(t, c, "events", total)
 		expectEqualReplicas(t, c)
+		lake.expect(t, c, "events")
 	})
+
+	step("an export waits for every shard", func(t *testing.T) { testExportWithoutAShard(t, c, lake, produce) })
+	step("shards keep rows until they are exported", func(t *testing.T) { testExportOfExpiringRows(t, c, lake) })
 
 	step("the wrong shard, and expired records", func(t *testing.T) {
 		expectEnd(t, c.AddOn(t, "2/2", c.Nodes[0].Data), "holds shard 1/2, and cannot become shard 2/2")
@@ -175,6 +216,20 @@ func TestShardedCluster(t *testing.T) {
 	})
 }
 
+// loadDump copies a node's database into a new server with pg_dump and psql.
+func loadDump(t *testing.T, from *nodetest.Member) *pgx.Conn {
+	t.Helper()
+	bin, err := testenv.PostgresBin()
+	mustSucceed(t, err)
+	to, dump := nodetest.Start(t), filepath.Join(t.TempDir(), "dump.sql")
+	for _, args := range [][]string{{"pg_dump", "-f", dump, from.DSN()}, {"psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", dump, to.DSN()}} {
+		if out, err := exec.CommandContext(t.Context(), filepath.Join(bin, args[0]), args[1:]...).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", args[0], err, out)
+		}
+	}
+	return to.Connect(t)
+}
+
 func restoreShard(t *testing.T, repo string, target backup.Target) string {
 	t.Helper()
 	store, err := backup.Open(repo)
@@ -192,8 +247,6 @@ func restoreShard(t *testing.T, repo string, target backup.Target) string {
 func testWriterFailover(t *testing.T, c *nodetest.Sharded, produce func(*testing.T, int)) (added int) {
 	ctx, stop := context.WithCancel(t.Context())
 	var acknowledged []string
-	// A restore from before the first snapshot refuses a partition that begins with an aborted transaction.
-	nodetest.Exec(t, c.Connect(t), "INSERT INTO orders VALUES (-2); INSERT INTO events VALUES (0, 'sql')")
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer stop()
@@ -222,4 +275,15 @@ func testWriterFailover(t *testing.T, c *nodetest.Sharded, produce func(*testing
 		t.Fatal(err)
 	}
 	return added
+}
+
+func TestShardOfAnOlderRelease(t *testing.T) {
+	s := startOverKafka(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	mustSucceed(t, s.Log.ChangeProperties(t.Context(), func(*log.Properties) (map[string][]byte, error) {
+		return map[string][]byte{"kafka/sharded": []byte("1000")}, nil // as the writer of a later release leaves it
+	}))
+	s.Stop(t)
+	c := nodetest.NewSharded(t, s.kafka)
+	c.Name = s.config.Cluster.Name
+	expectEnd(t, c.Add(t, "1/2"), "written by a newer release")
 }

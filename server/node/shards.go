@@ -148,7 +148,7 @@ func (n *Node) expired(missing external.Lack, cause *errs.Error) error {
 	}
 	snap := n.Catalog.Current()
 	if rel, ok := snap.ByTopic(missing.Topic); ok && rel.Retention > 0 && len(snap.Dependents(rel.ID)) == 0 &&
-		missing.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now()) {
+		missing.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now()) && !n.publisher.Awaits(rel.ID, missing.Position) {
 		return nil // their rows have expired too
 	}
 	return cause.WithHint("Start on an empty directory, which copies a running replica of the shard, or on one that `miracledb restore --to-latest` has made. " +

@@ -185,6 +185,16 @@ func TestWorkerOfAnotherShardIsNotUsed(t *testing.T) {
 	}
 }
 
+func TestWorkerOfAnotherReleaseIsNotUsed(t *testing.T) {
+	n := startNodes(t, shard(1, 2))[0]
+	n.publish(t, 1)
+	r := n.request(shard(1, 2), at(1))
+	r.Dialect++
+	if _, _, err := (&worker{c: n.Cluster}).acquireExactly(t.Context(), r.encode()); err == nil || !strings.Contains(err.Error(), "query plans differ") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestUnreadWorkerWaitsAndIsCancelled(t *testing.T) {
 	nodes := startNodes(t, shard(1, 2), shard(2, 2))
 	worker := nodes[1]

@@ -7,6 +7,7 @@
 //	dispatch.go            which nodes hold the statement's version, and which of them are asked
 //	flight.go, worker.go   the two ends of Arrow Flight; ticket.go and batch.go are what they exchange
 //	merge.go               one result from those of the shards
+//	call.go                other work that each shard does at one Position, such as an export
 //
 // Every answer is of one Position, a shared cut. The coordinator asks all replicas of the shards that it needs to hold that version, and
 // statements at the same cut share these holds. A hold is an open stream, so it ends with its coordinator.

@@ -112,6 +112,15 @@ func (w *worker) acquire(ctx context.Context, b []byte) (v Version, r request, r
 	return v, r, b[n:], err
 }
 
+// acquireExactly is acquire without a later version.
+func (w *worker) acquireExactly(ctx context.Context, b []byte) (v Version, rest []byte, err error) {
+	v, r, rest, err := w.acquire(ctx, b)
+	if err == nil && v.Value.At != r.At {
+		return nil, nil, errors.Join(errs.New(errs.Unavailable, "it does not have position %v any more", r.At), v.Release())
+	}
+	return v, rest, err
+}
+
 // DoAction answers a hold with the Position of the version that it keeps.
 func (w *worker) DoAction(action *flight.Action, stream flight.FlightService_DoActionServer) error {
 	if action.Type != holdAction {
@@ -151,14 +160,11 @@ func (w *worker) DoGet(ticket *flight.Ticket, stream flight.FlightService_DoGetS
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
-	v, r, rest, err := w.acquire(stream.Context(), ticket.Ticket)
+	v, rest, err := w.acquireExactly(stream.Context(), ticket.Ticket)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, v.Release()) }()
-	if v.Value.At != r.At {
-		return errs.New(errs.Unavailable, "it does not have position %v any more", r.At)
-	}
 	task, err := decodeTask(rest, v.Value.Catalog, w.c.o.Catalog.Current())
 	if err != nil {
 		return err

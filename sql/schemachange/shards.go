@@ -30,7 +30,7 @@ func (d *definer) keepsShards(r *catalog.Record) error {
 	snap := d.s.snapshot()
 	if r.Member != nil && !r.Dropped {
 		if rel, ok := snap.ByID(r.Member.Relation); ok {
-			return snap.RefuseSharded(rel, "a publication")
+			return mayPublishShards(snap, r.Member, rel)
 		}
 	}
 	rel := r.Relation
@@ -46,8 +46,23 @@ func (d *definer) keepsShards(r *catalog.Record) error {
 		return snap.RefuseSharded(rel, "a foreign key")
 	case rel.Constrained():
 		return snap.RefuseSharded(rel, "a unique index")
-	case len(snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })) > 0:
-		return snap.RefuseSharded(rel, "a publication")
+	}
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID }) {
+		if err := mayPublishShards(snap, m, rel); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// mayPublishShards refuses every publication of a sharded relation but the export of a stream, which a dump restores as an inactive one.
+func mayPublishShards(snap *catalog.Snapshot, m *catalog.Member, rel *catalog.Relation) error {
+	switch {
+	case !snap.Sharded(rel), m.Topic == "" && rel.Kind == catalog.Stream:
+		return nil
+	case rel.Kind == catalog.Stream:
+		return snap.RefuseSharded(rel, "a publication to a topic")
+	}
+	return errs.SQL(codes.FeatureNotSupported, "a publication is not supported for sharded relation %q", rel.Name).
+		WithDetail("Each node has only its shard of the rows.").WithHint("Export the sharded stream itself, with format = 'iceberg'.")
 }

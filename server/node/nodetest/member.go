@@ -34,6 +34,8 @@ type memberSpec struct {
 	Brokers []string
 	Name    string
 	Shard   log.Shard `json:",omitzero"`
+	// Cert, Key and Authority are the files of TLS between the nodes.
+	Cert, Key, Authority string
 }
 
 // Variant names a change of the members' configuration.
@@ -190,6 +192,7 @@ func serveMember(text string) error {
 	if spec.Brokers == nil && !spec.Shard.IsZero() {
 		c.Shard, c.ClusterDial = spec.Shard, nil
 	}
+	c.ClusterTLS.Cert, c.ClusterTLS.Key, c.ClusterTLS.ClientCA = spec.Cert, spec.Key, spec.Authority
 	spill(&c)
 	variants[spec.Variant](&c)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)

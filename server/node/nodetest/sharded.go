@@ -3,7 +3,9 @@ package nodetest
 import (
 	"context"
 	"crypto/rand"
+	"crypto/x509/pkix"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/log"
 )
@@ -24,6 +27,8 @@ type Sharded struct {
 	// Name is the database's in Kafka. Variant configures the nodes that are added from now on.
 	Name    string
 	Variant Variant
+	// Authority, if set, gives those nodes certificates for TLS between them.
+	Authority *testenv.Authority
 
 	dir, subnet string
 }
@@ -60,7 +65,12 @@ func (c *Sharded) AddOn(t testing.TB, shard, data string) *Member {
 	if s.Shard, err = log.ParseShard(shard); err != nil {
 		t.Fatal(err)
 	}
-	m := newMember(t, s, fmt.Sprint(c.subnet, len(c.Nodes)+1))
+	host := fmt.Sprint(c.subnet, len(c.Nodes)+1)
+	if c.Authority != nil {
+		s.Cert, s.Key = c.Authority.Issue(pkix.Name{CommonName: host}, net.ParseIP(host))
+		s.Authority = c.Authority.File
+	}
+	m := newMember(t, s, host)
 	m.Start(t)
 	c.Nodes = append(c.Nodes, m)
 	return m
