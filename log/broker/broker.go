@@ -50,7 +50,10 @@ type shared struct {
 	due      chan struct{} // capacity 1: it is to be prepared
 	prepared atomic.Bool   // it is: the committer begins it
 	unsaved  atomic.Int64  // replayWork since the last one
+	written  atomic.Int64  // bytes of appends since shrinkJournal last looked
 	mending  sync.Mutex    // held by who makes aborted transactions again from records
+	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
+	rollWanted atomic.Bool
 	// publishing is held while the durable state moves, and while a checkpoint is cut and queued: see invariant 5.
 	publishing sync.Mutex
 	closing    sync.Once
@@ -187,6 +190,9 @@ func (b *Broker) Run(ctx context.Context) error {
 	var cleaned sync.WaitGroup
 	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.retention) })
 	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.compaction) })
+	if b.member == nil {
+		cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.shrinkJournal) })
+	}
 	cleaned.Go(func() { b.writeOutLoop(cleaning) })
 	cleaned.Go(func() { b.flusher.remove(cleaning) })
 	cleaned.Go(func() { b.space.run(cleaning) })

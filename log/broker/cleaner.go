@@ -31,6 +31,7 @@ type cleaner struct {
 	fences  map[log.Partition]map[int64]lastWrite
 	thinner thinner
 	seen    log.Position // the log's end at the last pass of retention
+	passes  int          // of shrinkJournal
 }
 
 // run makes a pass at each interval.

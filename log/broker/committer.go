@@ -101,6 +101,7 @@ func (b *Broker) publish(items []*item) {
 	for _, it := range items {
 		b.notify.Send(&it.entry)
 		b.unsaved.Add(replayWork(&it.entry, it.size))
+		b.written.Add(it.size)
 	}
 	b.flusher.poke()
 }
@@ -117,6 +118,9 @@ func (b *Broker) checkpointWanted() {
 	if b.prepared.CompareAndSwap(true, false) {
 		b.wanted.Store(false)              // who asks from here on wants what the cut may not have
 		waiters := b.flusher.takeWaiters() // before the cut, which then has what they have seen
+		if b.rollWanted.Swap(false) {
+			_ = b.journal.Roll() // the file stays in use, and the next write reports an error that is final
+		}
 		b.publishing.Lock()
 		c := b.cut()
 		c.waiters = waiters

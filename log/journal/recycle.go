@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -71,4 +72,27 @@ func (j *Journal) reclaim(n uint64) uint64 {
 		j.mu.first, j.mu.spares = j.mu.first-1, j.mu.spares[:len(j.mu.spares)-1]
 	}
 	return j.mu.first
+}
+
+// Trim gives up all but the newest n of the files that are kept for recycling. Its result is like that of Release, and it too may be called
+// while another goroutine writes.
+func (j *Journal) Trim(n int) (remove []func() error) { return j.release(0, n) }
+
+// Size is what the files take on the disk. It may be called while another goroutine writes.
+func (j *Journal) Size() (size limit.Bytes) {
+	names, _ := j.opts.FS.List(j.opts.Dir) // the next Write reports a directory that cannot be used
+	for _, name := range names {
+		if info, err := j.opts.FS.Stat(j.opts.FS.PathJoin(j.opts.Dir, name)); err == nil {
+			size += limit.Bytes(info.Size())
+		}
+	}
+	return size
+}
+
+// Roll leaves the current file before it is full, so that the next Release can free it. Errors are those of Write.
+func (j *Journal) Roll() error {
+	if j.failed != nil || j.closed || j.end.Offset == fileHeaderSize {
+		return j.failed
+	}
+	return j.roll()
 }
