@@ -144,13 +144,16 @@ func (s *Store) cutRelation(r *relation) (*job, error) {
 		r.tail = nil
 		r.changed = true
 	}
-	fresh := int64(0)
+	var fresh, rows, bytes int64
 	for _, t := range r.frozen {
 		c := source{tail: t, rows: t.rows(), dead: t.dead.share(), arrivals: t.arrivals}
-		fresh += c.living()
+		fresh, rows = fresh+c.living(), rows+c.rows
+		for _, rec := range t.sealed {
+			bytes += recordBytes(rec)
+		}
 		j.sources = append(j.sources, c)
 	}
-	fold := s.foldable(r, fresh)
+	fold := s.foldable(r, fresh, bytes/max(rows, 1))
 	maps.DeleteFunc(fold, func(g *placed, _ bool) bool { return g.damage.Load() != nil })
 	var folded []source
 	for _, g := range r.segments {
@@ -183,8 +186,9 @@ func livingRows(sources []source) (n int64) {
 }
 
 // foldable chooses the segments that are written again together with fresh new rows: those with a quarter of their rows
-// dead, one that is outdated, and small ones where that lowers the number of files.
-func (s *Store) foldable(r *relation, fresh int64) map[*placed]bool {
+// dead, one that is outdated, and small ones where that lowers the number of files. width is the size of a fresh row. A small
+// segment of wide rows waits until the new one has as many, or each flush would write it again.
+func (s *Store) foldable(r *relation, fresh, width int64) map[*placed]bool {
 	fold := map[*placed]bool{}
 	var small []*placed
 	total := fresh
@@ -200,8 +204,8 @@ func (s *Store) foldable(r *relation, fresh int64) map[*placed]bool {
 		}
 	}
 	if len(small) > 1 || total > 0 {
-		for _, g := range small {
-			if live := g.rows - g.dead.count(); total+live <= maxSegmentRows/4 {
+		for _, g := range slices.Backward(small) {
+			if live := g.rows - g.dead.count(); total+live <= maxSegmentRows/4 && (live <= total || live*width <= int64(s.opts.RelationTail)) {
 				fold[g] = true
 				total += live
 			}
@@ -280,7 +284,7 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 	if err != nil {
 		return nil, err
 	}
-	if j.r.keyed {
+	if w.groupBytes = int64(s.opts.RelationTail); j.r.keyed {
 		entries = make([]keyEntry, 0, j.segment.rows)
 	}
 	put := func(first int64, rec arrow.Record, dead *roaring.Bitmap) error {

@@ -27,7 +27,9 @@ type segmentWriter struct {
 	w       *parquet.GenericWriter[any]
 	columns []columnWriter
 	inGroup int // rows of the row group begun
-	rows    int64
+	// groupBytes ends a row group of wide rows early, since writers and readers hold a whole one in memory; 0: no bound.
+	groupBytes, bytesInGroup int64
+	rows                     int64
 }
 
 // columnWriter turns arrays of one column into Parquet values.
@@ -71,8 +73,12 @@ func newSegmentWriter(to io.Writer, schema *arrow.Schema, blooms []int) (*segmen
 
 // write adds the rows of rec.
 func (w *segmentWriter) write(rec arrow.Record) error {
+	width := 1 + recordBytes(rec)/max(rec.NumRows(), 1)
 	for from := int64(0); from < rec.NumRows(); {
 		n := min(rec.NumRows()-from, int64(rowGroupRows-w.inGroup))
+		if w.groupBytes > 0 {
+			n = min(n, 1+(w.groupBytes-w.bytesInGroup)/width)
+		}
 		for i := range w.columns {
 			part := array.NewSlice(rec.Column(i), from, from+n)
 			err := w.columns[i].write(part)
@@ -83,11 +89,12 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 		}
 		from += n
 		w.rows += n
-		if w.inGroup += int(n); w.inGroup == rowGroupRows {
+		w.bytesInGroup += n * width
+		if w.inGroup += int(n); w.inGroup == rowGroupRows || w.groupBytes > 0 && w.bytesInGroup >= w.groupBytes {
 			if err := w.w.Flush(); err != nil {
 				return err
 			}
-			w.inGroup = 0
+			w.inGroup, w.bytesInGroup = 0, 0
 		}
 	}
 	return nil

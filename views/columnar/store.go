@@ -33,7 +33,7 @@ type Options struct {
 	// faster and as good: tails are computed again after a restart.
 	TailDir string
 
-	// RelationTail is the tail memory at which a relation is flushed; 0: 32 MiB.
+	// RelationTail is the tail memory at which a relation is flushed, and the most that a row group takes in memory; 0: 32 MiB.
 	RelationTail limit.Bytes
 	// AllTails is the tail memory at which the largest tails are flushed; 0: 128 MiB. At twice as much Apply waits for
 	// the flush.
