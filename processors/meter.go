@@ -23,6 +23,14 @@ func WithAccount(ctx context.Context, a *limit.Account) context.Context {
 	return context.WithValue(ctx, accountKey{}, a)
 }
 
+type reliefKey struct{}
+
+// WithRelief returns a context under which a step that lacks memory calls relieve before it fails, and again while that reports
+// that other holders may have returned some.
+func WithRelief(ctx context.Context, relieve func() bool) context.Context {
+	return context.WithValue(ctx, reliefKey{}, relieve)
+}
+
 // MeterOf returns the Meter of a step's context.
 func MeterOf(ctx context.Context) Meter {
 	a, _ := ctx.Value(accountKey{}).(*limit.Account)
@@ -37,7 +45,18 @@ func (m Meter) Take(n int) error {
 	if m.account == nil {
 		return nil
 	}
-	return m.account.Take(limit.Bytes(n))
+	err := m.account.Take(limit.Bytes(n))
+	for err != nil && m.relieved() {
+		work := m.account.Work()
+		m.account.SetWork(0) // so that the pool is asked again
+		err = m.account.Take(work)
+	}
+	return err
+}
+
+func (m Meter) relieved() bool {
+	relieve, _ := m.ctx.Value(reliefKey{}).(func() bool)
+	return relieve != nil && m.account.Work() <= m.account.Pool.Size && relieve()
 }
 
 // Taken is the working memory that has been counted.

@@ -25,5 +25,5 @@ type Snapshot interface {
 
 // Remedy is the hint for damage in the store that a folder holds.
 func Remedy(folder string) string {
-	return "Restore a backup, or stop the server and remove the folder " + folder + "; the server refuses to start if the log cannot rebuild it."
+	return "Restore a backup, or stop the server and remove the folder " + folder + "; the server refuses to start if rebuilding it would lose rows."
 }

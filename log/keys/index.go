@@ -330,6 +330,9 @@ func wrap(op string, err error) error {
 	case errs.KindOf(err) != errs.Internal:
 		return err
 	case pebble.IsCorruptionError(err):
+		if info := pebble.ExtractDataCorruptionInfo(err); info != nil { // the error's own text has a placeholder for it
+			err = fmt.Errorf("%s is damaged: %w", info.Path, info.Details)
+		}
 		return corrupt(op, err)
 	}
 	return fmt.Errorf("key index: %s: %w", op, err)

@@ -70,7 +70,7 @@ func serveProcess(t *testing.T, flags ...string) (pid string, connect func() *pg
 	}
 }
 
-// Eight sorts of 200 MB each, two of them forced into the row executor, run beside a view that grows until it stops.
+// Eight sorts of 200 MB each, two of them forced into the row executor, run beside a view that outgrows its memory.
 func TestSortsAndViewWithinBudget(t *testing.T) {
 	if !testenv.Conformance() {
 		t.Skip("takes a minute: set MIRACLEDB_CONFORMANCE=1")
@@ -110,7 +110,8 @@ func TestSortsAndViewWithinBudget(t *testing.T) {
 		peak = max(peak, residentMB(pid))
 		nodetest.Expect(t, c, "SELECT id FROM t WHERE id = 7", "7")
 	}
-	nodetest.Expect(t, c, "SELECT state, error LIKE 'out of memory%' FROM miracledb_views", "stopped|t")
+	nodetest.Eventually(t, c, "SELECT state, state_disk_bytes > 0, error FROM miracledb_views", "live|t|")
+	nodetest.Expect(t, writer, "TABLE growing", "1000000")
 	if t.Logf("the server and its engine had at most %d MB resident", peak); peak >= 1300 {
 		t.Error("that is over 1.3 GB")
 	}

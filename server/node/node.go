@@ -25,6 +25,7 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -60,6 +61,7 @@ type Node struct {
 	Mirrors    *columnar.Store
 	Versions   *views.Latest[*version.Version]
 	Runner     *runner.Runner
+	rebuild    tick.Rebuild // of this start
 	compaction *runner.Compaction
 	Engine     *duck.Engine
 	Schemas    *schemas.Store
@@ -288,7 +290,7 @@ func (n *Node) openSQL() (err error) {
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
-		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace})
+		Rejected: n.metrics.rejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild})
 	if err != nil {
 		return err
 	}

@@ -324,8 +324,8 @@ func TestNoStoreIsRebuiltFromAnIncompleteLog(t *testing.T) {
 		refused              []string
 	}{
 		"deleted":                 {"CREATE TABLE t (n int) WITH (append_only)", `{"n": 1}`, "", []string{"tables", "columnar"}},
-		"deleted under a view":    {"CREATE TABLE t (n int) WITH (append_only); CREATE MATERIALIZED VIEW v AS TABLE t", `{"n": 1}`, "", []string{"views", "circuits"}},
-		"deleted under two views": {"CREATE TABLE t (n int) WITH (append_only); CREATE VIEW p AS TABLE t; CREATE MATERIALIZED VIEW v AS TABLE p", `{"n": 1}`, "", []string{"views"}},
+		"deleted under a view":    {"CREATE TABLE t (n int) WITH (append_only); CREATE MATERIALIZED VIEW v AS TABLE t", `{"n": 1}`, "", []string{"columnar"}},
+		"deleted under two views": {"CREATE TABLE t (n int) WITH (append_only); CREATE VIEW p AS TABLE t; CREATE MATERIALIZED VIEW v AS TABLE p", `{"n": 1}`, "", []string{"tables"}},
 		"dropped parent":          {family, `{"n": 1}`, "DROP TABLE parent CASCADE", []string{"tables"}},
 		"dropped parent and SQL":  {family + "; INSERT INTO t VALUES (1)", "", "DROP TABLE parent CASCADE", nil},
 	} {
@@ -344,6 +344,13 @@ func TestNoStoreIsRebuiltFromAnIncompleteLog(t *testing.T) {
 			s.Stop(t)
 			if c.refused == nil {
 				wantRows(t, nodetest.StartOn(t, copyWithout(t, s.Data, "tables")).Connect(t), "SELECT count(*) FROM t", "1")
+			}
+			for _, folder := range []string{"views", "circuits"} {
+				if strings.Contains(c.create, "VIEW") { // the column store has the stream's rows
+					rebuilt := nodetest.StartOn(t, copyWithout(t, s.Data, folder))
+					rebuilt.ExemptFromReplay("t", "v")
+					wantRows(t, rebuilt.Connect(t), "SELECT count(*) FROM v", "1")
+				}
 			}
 			for _, folder := range c.refused {
 				dir := copyWithout(t, s.Data, folder)

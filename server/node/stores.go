@@ -11,6 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -19,6 +21,9 @@ import (
 // openRowStores opens the stores that follow from the log. Where a missing one cannot be rebuilt alone, it empties them all.
 func (n *Node) openRowStores() error {
 	before := len(n.closers)
+	if err := n.dropUnfinishedColumns(); err != nil {
+		return err
+	}
 	if err := n.openHeapsAndColumns(); err != nil {
 		return err
 	}
@@ -26,6 +31,9 @@ func (n *Node) openRowStores() error {
 		return err
 	}
 	together, err := n.checkStores()
+	if err == nil && !together {
+		err = n.beginRebuild()
+	}
 	if err == nil && len(n.config.Brokers) > 0 && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
 		if n.dir.meta.Rebuilding = true; together || n.Tables.Position().IsZero() {
 			n.dir.meta.Begun, n.dir.meta.Fresh = orSystem(n.config.Log.Clock).Now(), true
@@ -35,11 +43,11 @@ func (n *Node) openRowStores() error {
 	if err != nil || !together {
 		return err
 	}
-	n.slog.Warn("a store is missing and rows expire, so all stores are rebuilt from the log")
+	n.slog.Warn("a store is missing and cannot be rebuilt alone, so all stores are rebuilt from the log")
 	if err := n.closeFrom(before); err != nil {
 		return err
 	}
-	if err := n.removeStores(); err != nil {
+	if err := n.removeStores("circuits", "views", "columnar", "tables"); err != nil {
 		return err
 	}
 	return n.openHeapsAndColumns()
@@ -70,12 +78,12 @@ func (n *Node) unopened(folder string, err error) error {
 }
 
 // removeStores renames each store away first, so that a crash leaves it whole or missing.
-func (n *Node) removeStores() error {
+func (n *Node) removeStores(folders ...string) error {
 	trash := n.dir.dir(linksFolder)
 	if err := os.MkdirAll(trash, 0o700); err != nil {
 		return err
 	}
-	for _, folder := range []string{"circuits", "views", "columnar", "tables"} {
+	for _, folder := range folders {
 		if err := os.Rename(n.dir.dir(folder), filepath.Join(trash, folder)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -83,10 +91,50 @@ func (n *Node) removeStores() error {
 	return errors.Join(vfs.SyncDir(vfs.Default, n.dir.path), os.RemoveAll(trash))
 }
 
-// checkStores refuses a start that would rebuild a store from a log that lacks some of its records. together: see runner.CheckStores.
+// fillingColumns is a file that says, until the next checkpoint, that the column store does not have all rows of the tables yet.
+const fillingColumns = "circuits/filling-columns"
+
+// beginRebuild removes a checkpoint that does not belong to the stores. After a crash it would meet views that lack rows.
+func (n *Node) beginRebuild() error {
+	if saved, _ := follow.HasCheckpoint(vfs.Default, n.dir.dir("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
+		if err := n.removeStores("circuits"); err != nil {
+			return err
+		}
+	}
+	if n.rebuild != tick.ColumnsFromTables {
+		return nil
+	}
+	circuits := n.dir.dir("circuits")
+	return errors.Join(os.MkdirAll(circuits, 0o700), os.WriteFile(n.dir.dir(fillingColumns), nil, 0o600),
+		vfs.SyncDir(vfs.Default, circuits), vfs.SyncDir(vfs.Default, n.dir.path))
+}
+
+// dropUnfinishedColumns removes a column store whose rebuild was interrupted.
+func (n *Node) dropUnfinishedColumns() error {
+	if !n.dir.has(fillingColumns) {
+		return nil
+	}
+	if saved, err := follow.HasCheckpoint(vfs.Default, n.dir.dir("circuits")); saved || err != nil {
+		return err
+	}
+	return n.removeStores("columnar")
+}
+
+// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. together: see runner.CheckStores.
 func (n *Node) checkStores() (together bool, err error) {
-	together, err = runner.CheckStores(context.Background(), runner.Options{FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Clock: orSystem(n.config.Log.Clock),
-		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar})
+	o := runner.Options{FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Clock: orSystem(n.config.Log.Clock), Catalog: newCatalog(),
+		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar}
+	together, err = runner.CheckStores(context.Background(), o)
+	if n.replica == nil && len(n.config.Brokers) == 0 && (together && err == nil || errors.Is(err, runner.ErrIncompleteLog)) {
+		var failed error
+		if n.rebuild, failed = runner.RebuildFromTables(context.Background(), o); failed != nil {
+			return false, failed
+		}
+		if n.rebuild != tick.FromLog {
+			n.slog.Warn("a store is missing, and is rebuilt from the tables")
+			return false, nil
+		}
+	}
 	switch {
 	case !errors.Is(err, runner.ErrIncompleteLog):
 		return together, err

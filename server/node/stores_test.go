@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -14,7 +15,9 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
+	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/runner"
@@ -60,6 +63,99 @@ func TestMissingStoreAfterExpiry(t *testing.T) {
 			_, c := startAt(t, copyWithout(t, s.Data, folder), now)
 			nodetest.Eventually(t, c, query, want)
 		})
+	}
+}
+
+// Neither the log nor the undo records reach back to the first row. The other stores are rebuilt from the tables, also after a crash.
+func TestMissingStoreAfterACut(t *testing.T) {
+	config := node.Config{TableLogRetention: time.Millisecond, History: time.Millisecond, Log: broker.Options{SegmentSize: limit.MiB, CleanInterval: 10 * time.Millisecond}}
+	start := func(t *testing.T, data string) *nodetest.Server {
+		c := config
+		c.Data = data
+		return nodetest.StartWith(t, c)
+	}
+	s := start(t, "")
+	nodetest.Exec(t, s.Connect(t), tableWithView, "CREATE TABLE e (n int) WITH (append_only); INSERT INTO e VALUES (1), (2); CREATE TABLE empty (id int PRIMARY KEY)",
+		"CREATE MATERIALIZED VIEW j AS SELECT id, t.n FROM t JOIN e ON id = e.n; CREATE INDEX ON j (n); CREATE MATERIALIZED VIEW over AS SELECT sum(n) FROM j")
+	rewriteRows(t, s, 2)
+	nodetest.Exec(t, s.Connect(t), "ALTER TABLE t ADD extra int DEFAULT 5", "DELETE FROM t WHERE id > 600", "TABLE over")
+	s.Stop(t)
+	s = start(t, s.Data)
+	nodetest.Eventually(t, s.Connect(t), "SELECT log_bytes < 1e6 FROM miracledb_storage WHERE name = 't' AND kind = 'table'", "t")
+	s.Stop(t)
+	whole := func(t *testing.T, data string, round int) {
+		s := start(t, data)
+		c := s.Connect(t)
+		nodetest.Exec(t, c, "UPDATE t SET n = n + 1 WHERE id = 1", "INSERT INTO e VALUES (0)", "INSERT INTO empty SELECT count(*) FROM e")
+		nodetest.Expect(t, c, "SELECT (TABLE v), (TABLE over), (SELECT count(*) FROM e)", fmt.Sprintf("%d|%d|%d", 1201+round, 5+round, 3+round))
+		nodetest.Expect(t, c, "SELECT string_agg(DISTINCT check_relation(r::regclass)::text, '') FROM unnest('{t,e,empty,v,j,over}'::text[]) r", "[]")
+		nodetest.Exec(t, c, "SET miracledb.route = analytic")
+		nodetest.Expect(t, c, "SELECT count(*), sum(extra) FROM t", "600|3000")
+		s.Stop(t)
+	}
+	for _, pattern := range []string{"views", "columnar", "circuits", "[cv][io][rle]*"} {
+		t.Run(pattern, func(t *testing.T) {
+			data := copyWithout(t, s.Data, pattern)
+			if err := openError(node.Config{Data: data}); err != nil { // a start that ends early
+				t.Fatal(err)
+			}
+			whole(t, data, 0)
+			whole(t, data, 1)
+		})
+	}
+	s = start(t, s.Data)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE r (ts timestamptz) WITH (append_only, retention = '1 day'); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM r")
+	s.Stop(t)
+	for _, pattern := range []string{"views", "columnar", "circuits"} {
+		if err := openError(node.Config{Data: copyWithout(t, s.Data, pattern)}); !errors.Is(err, runner.ErrIncompleteLog) {
+			t.Errorf("a view with a history, without %s: %v", pattern, err)
+		}
+	}
+}
+
+// The log is whole, but a replay from its start would need undo records that are gone.
+func TestMissingStoreAfterUndoHasExpired(t *testing.T) {
+	for name, history := range map[string]string{"from the tables": "SELECT", "from the log": "CREATE TABLE r (ts timestamptz) WITH (append_only, retention = '1 day')"} {
+		t.Run(name, func(t *testing.T) {
+			s := nodetest.Start(t)
+			c := s.Connect(t)
+			nodetest.Exec(t, c, tableWithView, history, "INSERT INTO t SELECT generate_series(1, 50500), 1", "UPDATE t SET n = 2", "TABLE v")
+			if err := s.Runner.Checkpoint(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			s.Tables.SetUndoFloor(s.Tables.Position())
+			nodetest.Exec(t, c, "UPDATE t SET n = 3 WHERE id = 1")
+			s.Stop(t)
+			c = nodetest.StartOn(t, copyWithout(t, s.Data, "columnar")).Connect(t)
+			nodetest.Expect(t, c, "SELECT (TABLE v), check_relation('t')", "101001|[]")
+		})
+	}
+}
+
+// The rows are short, so nearly all of the heap is undo records. The finding names the file.
+func TestCheckFindsDamagedUndoRecords(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), tableWithView)
+	rewriteRows(t, s, 2)
+	nodetest.Exec(t, s.Connect(t), "UPDATE t SET note = ''")
+	s.Stop(t)
+	files, _ := filepath.Glob(filepath.Join(s.Data, "tables", "*.sst"))
+	var largest []byte
+	var path string
+	for _, name := range files {
+		if b, _ := os.ReadFile(name); len(b) > len(largest) {
+			largest, path = b, name
+		}
+	}
+	largest[len(largest)/4*3] ^= 1
+	if err := os.WriteFile(path, largest, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s = nodetest.StartOn(t, s.Data)
+	s.ExemptFromReplay("t", "v")
+	found := nodetest.Text(t, s.Connect(t), "SELECT check_relation('t')")
+	if !strings.Contains(found, `"undo records"`) || !strings.Contains(found, filepath.Base(path)+" is damaged") || strings.Contains(found, "carrier") {
+		t.Error(found)
 	}
 }
 

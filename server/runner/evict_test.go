@@ -29,13 +29,14 @@ func evicted(t *testing.T, c *pgx.Conn, view string) {
 	nodetest.Eventually(t, c, "SELECT state, state_disk_bytes > 0, error FROM miracledb_views WHERE name = '"+view+"'", "live|t|")
 }
 
-// A join of many rows with few holds several times the views' memory, ten times in the long suite. One view grows to that size and one
-// is created at it. Both stay equal to their queries through changes of both sides and kills.
+// A join of many rows with few holds twice the views' memory, and over ten times in the long suite. One view grows to that size, and in
+// the short suite another is created at it. They stay equal to their query through changes of both sides and kills.
 func TestJoinBeyondMemory(t *testing.T) {
-	const perBudget = 45_000 // rows that fill the views' memory
-	rows := 2 * perBudget
+	const perBudget = 48_000 // rows whose notes alone are more than the views' memory
+	rows, views := 2*perBudget, []string{"grown", "filled"}
 	if testenv.Conformance() {
-		rows = 10 * perBudget
+		rows, views = 10*perBudget, views[:1]
+		t.Setenv(nodetest.SteadyEnv, "1") // a hundred flushes a second would take most of the time
 	}
 	owners := rows / 30 // the last ones have no user at first
 	t.Setenv(nodetest.DefaultLogEnv, "1")
@@ -49,7 +50,9 @@ func TestJoinBeyondMemory(t *testing.T) {
 	for from := 0; from < rows; from += 3000 {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO orders SELECT i, i %% %d, %s FROM generate_series(%d, %[3]d + 2999) i", owners, wide("i"), from))
 	}
-	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW filled AS "+query)
+	for _, view := range views[1:] {
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+view+" AS "+query)
+	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	for round := range 3 {
 		for range 10 {
@@ -63,7 +66,7 @@ func TestJoinBeyondMemory(t *testing.T) {
 		c = p.Connect(t)
 		nodetest.Exec(t, c, "SET miracledb.read = latest", "UPDATE users SET name = name || "+strconv.Itoa(round)+" WHERE id % 300 = 1 AND id < 9000")
 		want := nodetest.Text(t, c, query+" ORDER BY 1")
-		for _, view := range []string{"grown", "filled"} {
+		for _, view := range views {
 			answers(t, c, "TABLE "+view+" ORDER BY 1", want)
 			evicted(t, c, view)
 		}
@@ -90,6 +93,31 @@ func TestManyViewsBeyondMemory(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT string_agg(DISTINCT state, ','), bool_or(state_disk_bytes > 0), string_agg(error, '; ') FROM miracledb_views", "live|t|")
 	for i := range queries {
 		nodetest.Expect(t, c, fmt.Sprintf("SELECT check_relation('v%d')", i), "[]")
+	}
+}
+
+// An idle view holds most of the pool. It moves to disk for another view's large step, within a tick or in a backfill.
+func TestAStepEvictsOtherViews(t *testing.T) {
+	const (
+		view = "CREATE MATERIALIZED VIEW large AS SELECT count(*), sum(ascii(note || b.id)) FROM a JOIN b ON a.k = b.k"
+		rows = "INSERT INTO b SELECT generate_series(1, 150), 1"
+	)
+	for name, statements := range map[string][]string{"tick": {view, rows}, "backfill": {rows, view}} {
+		t.Run(name, func(t *testing.T) {
+			c := latest(t, nodetest.StartWith(t, node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}))
+			nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, k int, note text); CREATE TABLE b (id int PRIMARY KEY, k int); CREATE TABLE n (id int PRIMARY KEY)",
+				"INSERT INTO a SELECT i, 1, "+wide("i")+" FROM generate_series(1, 100) i",
+				"CREATE MATERIALIZED VIEW idle AS SELECT count(DISTINCT "+wide("id")+") FROM n")
+			for from := 0; from < 14_000; from += 500 {
+				nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO n SELECT generate_series(%d, %[1]d + 499)", from), "TABLE idle")
+			}
+			answers(t, c, "SELECT state_disk_bytes FROM miracledb_views", "0")
+			nodetest.Exec(t, c, statements...)
+			answers(t, c, "SELECT count FROM large", "15000")
+			nodetest.Exec(t, c, "DELETE FROM n WHERE id < 10")
+			answers(t, c, "TABLE idle", "13990")
+			evicted(t, c, "idle")
+		})
 	}
 }
 

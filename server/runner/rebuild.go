@@ -40,6 +40,7 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	together = !o.Tables.UndoFloor().IsZero() // a replay takes the changes of tables from their undo records
 	for id, rel := range c.alive {
 		together = together || len(empty) < stores && rel.Expires() && (empty["columnar"] || c.viewed[id] || rel.Kind == catalog.MaterializedView)
 	}

@@ -61,8 +61,8 @@ func (s *Spill) options(exists bool) *pebble.Options {
 		FS: vfs.Patient(s.fs, s.ended), DisableWAL: true, FormatMajorVersion: pebble.FormatNewest, ErrorIfNotExists: exists,
 		Merger: sumMerger, CacheSize: int64(3 * s.memTable), MemTableSize: uint64(s.memTable),
 		// Commit waits for flushes itself, so that it can give up.
-		MemTableStopWritesThreshold: 1000, L0CompactionThreshold: 2, L0StopWritesThreshold: 1000,
-		LBaseMaxBytes: 64 << 20, MaxOpenFiles: 200, Logger: logger{fail},
+		MemTableStopWritesThreshold: 1000, L0CompactionThreshold: 8, L0StopWritesThreshold: 1000,
+		LBaseMaxBytes: baseLevel(limit.Bytes(s.memTable)), MaxOpenFiles: 200, Logger: logger{fail},
 		EventListener: &pebble.EventListener{
 			BackgroundError: func(err error) { fail(err); time.Sleep(backgroundPause) }, // Pebble tries again at once
 			DataCorruption:  func(info pebble.DataCorruptionInfo) { fail(info.Details) },
@@ -80,7 +80,7 @@ func spillError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return errs.New(errs.Unavailable, "%v", err)
+	return errs.New(errs.Unavailable, "%v", readable(err))
 }
 
 // Put sets a key.

@@ -146,7 +146,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		MemTableStopWritesThreshold: 3,
 		L0CompactionThreshold:       4,
 		L0StopWritesThreshold:       24,
-		LBaseMaxBytes:               64 << 20,
+		LBaseMaxBytes:               baseLevel(s.opts.MemTable),
 		MaxOpenFiles:                500,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) },
 		Logger:                      logger{s.opts.Fatal},
@@ -170,6 +170,9 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	}
 	return o
 }
+
+// baseLevel is the size of the level that flushes are merged into. Each merge may write all of it again, so it follows the memtable.
+func baseLevel(memTable limit.Bytes) int64 { return int64(min(4*memTable, 64*limit.MiB)) }
 
 // patientFS is the file system for what the store must write: it waits for descriptors and for space.
 func (s *Store) patientFS() vfs.FS { return waitingFS{vfs.Patient(s.opts.FS, s.ended), s} }
@@ -380,9 +383,17 @@ func wrap(op string, err error) error {
 		if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 			folder = filepath.Dir(info.Path)
 		}
-		return errs.New(errs.Corrupt, "heap: %s: %w", op, err).WithHint("%s", views.Remedy(folder))
+		return errs.New(errs.Corrupt, "heap: %s: %w", op, readable(err)).WithHint("%s", views.Remedy(folder))
 	}
 	return errs.New(errs.Internal, "heap: %s: %w", op, err)
+}
+
+// readable names the damaged file in an error of Pebble, whose own text has a placeholder there.
+func readable(err error) error {
+	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
+		return fmt.Errorf("%s is damaged: %w", info.Path, info.Details)
+	}
+	return err
 }
 
 // backgroundPause is between two tries of a flush or compaction that fails, on a full disk say.

@@ -2,6 +2,8 @@ package heap
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -246,6 +248,20 @@ func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	}
 	p.mu.relations[rel] = m
 	return m, nil
+}
+
+// CheckUndo reads all undo records of rel. Errors: Corrupt for a damaged one.
+func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err error) {
+	lo, hi := bounds(spaceUndo, rel, nil, nil)
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	if err != nil {
+		return wrap("read undo", err)
+	}
+	for it.First(); it.Valid() && err == nil; it.Next() {
+		_, _, _, err = splitUndo(it.Key(), it.Value())
+		err = cmp.Or(err, context.Cause(ctx))
+	}
+	return cmp.Or(wrap("read undo", it.Close()), err)
 }
 
 // checkKept reports whether undo records reach back to pos in this snapshot.

@@ -7,6 +7,7 @@ const (
 	PartRows    = "rows"
 	PartIndex   = "index"
 	PartColumns = "column store"
+	PartUndo    = "undo records"
 	PartView    = "view"
 )
 

@@ -97,7 +97,7 @@ func (a *Applier) Cut(entries []log.Entry) int {
 	a.common.follow(a.o)
 	events, room := false, int64(a.o.Memory.Limit()/tickShare)
 	for i := range entries {
-		if room -= a.widths.bytes(&entries[i]); room < 0 && i > 0 {
+		if room -= sumRecords(&entries[i], a.widths.of); room < 0 && i > 0 {
 			return i
 		}
 		if !until.IsZero() && entries[i].Time.After(until) || events && writes(&entries[i], a.temporal.tables) {
@@ -121,15 +121,11 @@ func (a *Applier) Cut(entries []log.Entry) int {
 
 // isLarge reports whether an append is a tick of its own, whose changes nobody holds in memory.
 func (a *Applier) isLarge(e *log.Entry) bool {
-	n := int64(0)
-	for i := range e.Batches {
-		n += int64(e.Batches[i].Records)
-	}
-	for _, r := range e.Commits {
-		n += r.Marker - r.First
-	}
-	return n > a.o.LargeTick
+	return sumRecords(e, func(log.TopicID) int64 { return 1 }) > a.o.LargeTick
 }
+
+// skipsTables reports whether replayed ticks go without the changes of tables, which the log and the undo records may lack.
+func (a *Applier) skipsTables() bool { return a.o.Rebuild == tick.ColumnsFromTables }
 
 func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, error) {
 	to := entries[len(entries)-1].Position
@@ -179,7 +175,9 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			return nil, err
 		}
 	}
-	if a.large {
+	if a.skipsTables() && replaying {
+		clear(a.touched)
+	} else if a.large {
 		t.Large = slices.Collect(maps.Values(a.touched))
 		clear(a.touched)
 	} else if replaying {
@@ -316,7 +314,7 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	snap := a.o.Catalog.Current()
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
-		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream && !bulk)
+		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk)
 	}
 	if a.inHeap(snap, e) {
 		return nil

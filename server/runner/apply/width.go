@@ -23,13 +23,13 @@ func (w widths) of(topic log.TopicID) int64 {
 	return unknownWidth
 }
 
-// bytes estimates the rows that an append gives.
-func (w widths) bytes(e *log.Entry) (n int64) {
+// sumRecords adds up the records that take effect with an append, each with the weight of its topic.
+func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	for i := range e.Batches {
-		n += int64(e.Batches[i].Records) * w.of(e.Batches[i].Partition.Topic)
+		n += int64(e.Batches[i].Records) * weight(e.Batches[i].Partition.Topic)
 	}
 	for _, r := range e.Commits {
-		n += (r.Marker - r.First) * w.of(r.Partition.Topic)
+		n += (r.Marker - r.First) * weight(r.Partition.Topic)
 	}
 	return n
 }

@@ -12,7 +12,7 @@
 //
 // A row on which a view's query fails is a fault. Faults are written with the view's rows (faults.go), and so are its indexes (indexes.go).
 //
-// A view's work is guarded (guard.go): a panic or exhausted memory (memory.go) stops that view alone,
+// A view's work is guarded (guard.go): a panic or exhausted memory (memory.go) stops that view alone, once others have made room (relief.go),
 // and a slow step ends when the log drops or replaces the view (watchdog.go). A start for repairs runs no view (repair.go).
 //
 // The package deliberately checks no constraint and writes no table.

@@ -62,22 +62,33 @@ func (v *view) evictable() limit.Bytes {
 	return v.program.Evictable()
 }
 
-// evictLargest moves the state of one view to disk, and reports whether there was one that can.
-func (f *follower) evictLargest() bool {
-	var v *view
+func (v *view) evict() error {
+	err := v.program.Evict()
+	if err == nil {
+		v.account.SetState(v.memory())
+	}
+	return err
+}
+
+// largestEvictable returns the view among some whose eviction frees the most; nil: there is none.
+func (f *follower) largestEvictable(among func(*view) bool) (largest *view) {
 	most := limit.Bytes(0)
-	for _, other := range f.views {
-		if other.evictable() > most {
-			v, most = other, other.evictable()
+	for _, v := range f.views {
+		if among(v) && v.evictable() > most {
+			largest, most = v, v.evictable()
 		}
 	}
+	return largest
+}
+
+// evictLargest moves the state of one view to disk, and reports whether there was one that can.
+func (f *follower) evictLargest() bool {
+	v := f.largestEvictable(func(*view) bool { return true })
 	if v == nil {
 		return false
 	}
-	if err := v.program.Evict(); err != nil {
+	if err := v.evict(); err != nil {
 		f.breaks(v, err)
-	} else {
-		v.account.SetState(v.memory())
 	}
 	return true
 }

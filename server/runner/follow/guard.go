@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -17,16 +18,22 @@ import (
 func (v *view) guarded(ctx context.Context, work func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(processors.WithAccount(ctx, &v.account))
 	defer cancel(nil)
+	if !v.beside {
+		v.o.relief.begin(v)
+		defer v.o.relief.end(v)
+	}
+	ctx = processors.WithRelief(ctx, func() bool { return v.relieve(ctx) })
 	if !v.strict {
 		ctx = processors.WithFaults(ctx, v.noteFault)
 	}
 	v.watched = v.o.watch.begin(v, cancel)
 	defer v.watched.end()
 	err := errs.Guard(func() error { return work(ctx) })
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
+	if err == nil {
+		return nil
 	}
-	return err
+	v.account.SetWork(0) // another step may be waiting for it
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 // fail stops a view from following: a panic or an exceeded limit must not stop the other views. It returns

@@ -28,7 +28,7 @@ func (s *entrySum) add(entry, key []byte) {
 	s.count, s.sum = s.count+1, s.sum+xxh3.HashSeed(key, xxh3.Hash(entry))
 }
 
-// Inspect reads all rows of a relation at a version, in the caller's goroutine, and compares its indexes and a table's columns with them.
+// Inspect reads all rows and undo records of a relation at a version, in the caller's goroutine, and compares its indexes and a table's columns with them.
 func (r *Views) Inspect(ctx context.Context, at *version.Version, rel *catalog.Relation) (found []version.Finding, _ error) {
 	// note makes a finding of damage, and returns any other error.
 	note := func(f version.Finding, err error) error {
@@ -50,6 +50,13 @@ func (r *Views) Inspect(ctx context.Context, at *version.Version, rel *catalog.R
 	if err != nil {
 		err = note(version.Finding{Part: version.PartRows}, err)
 		return found, err
+	}
+	rowStore := at.Tables
+	if rel.Kind == catalog.MaterializedView {
+		rowStore = at.Views
+	}
+	if err := note(version.Finding{Part: version.PartUndo}, rowStore.CheckUndo(ctx, rel.ID)); err != nil {
+		return nil, err
 	}
 	for i, x := range indexes {
 		has, err := storedEntries(ctx, from.heap(rel), x)
@@ -120,13 +127,15 @@ func rebuildsColumns(t *tick.Tick, rel *catalog.Relation) bool {
 	})
 }
 
-// rebuildColumns writes those tables' rows, as they are at the end of the tick.
+// rebuildColumns writes those tables' rows, as they are at the end of the tick. Under tick.ColumnsFromTables it writes all tables, once
+// the replay has reached their heap.
 func (f *follower) rebuildColumns(ctx context.Context, t *tick.Tick) error {
-	if len(t.Changed) == 0 {
+	all := f.o.Rebuild == tick.ColumnsFromTables && !f.tablesAt.Less(t.To)
+	if all && t.To != f.tablesAt || !all && len(t.Changed) == 0 {
 		return nil
 	}
 	for _, rel := range t.Catalog.Relations() {
-		if rebuildsColumns(t, rel) {
+		if all && rel.Kind == catalog.Table || rebuildsColumns(t, rel) {
 			if err := f.rebuildColumnsOf(ctx, rel, t.To); err != nil {
 				return err
 			}

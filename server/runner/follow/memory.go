@@ -79,6 +79,7 @@ func (f *follower) trimBuffers(v *view) {
 
 // fitState evicts state until the rest fits. When nothing more can be evicted it stops views, first the largest that can be computed again.
 func (f *follower) fitState() {
+	f.stopFailed()
 	pool := f.o.Memory
 	for pool != nil && pool.Used() > pool.Size/2 && f.needsRoom() && f.evictLargest() {
 	}

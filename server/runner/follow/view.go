@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
@@ -57,6 +58,8 @@ type view struct {
 	worked limit.Bytes
 	// beside says that the view is computed beside the follower, by a backfill or to verify it.
 	beside bool
+	// unrelieved says that it has waited in vain for the follower to make room, and does not ask again.
+	unrelieved bool
 	// ahead says that its definition is not in the log yet.
 	ahead bool
 	// account holds the circuit's state and the running step's memory; loaded is the state that came from a checkpoint.
@@ -131,7 +134,7 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 			return err
 		}
 		if size := encodingBytes(v.out); size <= v.o.encodedAtOnce() {
-			if err = v.account.Take(size); err == nil {
+			if err = processors.MeterOf(ctx).Take(int(size)); err == nil {
 				v.encode(v.out)
 			}
 		}

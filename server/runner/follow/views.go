@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -19,6 +20,7 @@ import (
 type options struct {
 	tick.Options
 	watch    *watchdog
+	relief   *relief
 	term     atomic.Pointer[term] // nil unless this node leads a replicated database
 	repaired bool                 // a start without views has come since the newest checkpoint
 }
@@ -48,7 +50,7 @@ func Open(with tick.Options) (r *Views, err error) {
 	r = &Views{o: options{Options: with, watch: newWatchdog(with.Log)}, end: with.Log.End(), ticks: make(chan *tick.Tick, maxTicks),
 		tasks: make(chan func(context.Context)), stopped: make(chan struct{})}
 	o := &r.o
-	if o.Replicated {
+	if o.relief = newRelief(r); o.Replicated {
 		o.Columnar.Align()
 	}
 	if err := errors.Join(o.FS.MkdirAll(o.Dir, 0o700), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, tick.ScratchName)), o.Views.UnstageAll(), o.noteRepair()); err != nil {
@@ -62,7 +64,10 @@ func Open(with tick.Options) (r *Views, err error) {
 		r.start = r.saved.position()
 		r.stores = append(r.stores, r.start)
 	}
-	for _, p := range []log.Position{o.Tables.Position(), o.Views.Position(), o.Columnar.DurablePosition()} {
+	if o.Rebuild != tick.FromLog {
+		r.start, r.declared = o.Tables.Position(), true
+	}
+	for _, p := range []log.Position{o.Tables.Position(), o.Columnar.DurablePosition(), cmp.Or(o.Views.Position(), r.emptyViewsAt())} {
 		if r.end.Less(p) {
 			return nil, errs.New(errs.Corrupt, "a view is at %v, past the log's end at %v: remove the data directory's views and start again", p, r.end)
 		}
@@ -74,6 +79,14 @@ func Open(with tick.Options) (r *Views, err error) {
 	slices.SortFunc(r.stores, log.Position.Compare)
 	r.stores = slices.Compact(r.stores)
 	return r, nil
+}
+
+// emptyViewsAt is where a replay begins for the sake of an empty heap of views.
+func (r *Views) emptyViewsAt() log.Position {
+	if r.o.Rebuild == tick.FromLog {
+		return log.Position{}
+	}
+	return r.start
 }
 
 // Start returns the Position from which the log must be replayed.

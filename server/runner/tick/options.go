@@ -77,7 +77,21 @@ type Options struct {
 	EvictAlways bool
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see follow/repair.go.
 	WithoutViews bool
+	// Rebuild says what missing stores are computed from. Unless it is FromLog, Dir has no checkpoint.
+	Rebuild Rebuild
 }
+
+// Rebuild is how a start replaces the stores that are missing beside the heap of tables.
+type Rebuild uint8
+
+const (
+	// FromLog replays the whole log.
+	FromLog Rebuild = iota
+	// ViewsFromTables replays what the stores that exist lack, and computes all views from their inputs.
+	ViewsFromTables
+	// ColumnsFromTables also fills an empty column store: streams from the log, and tables from their heap.
+	ColumnsFromTables
+)
 
 // MayFollow reports whether another node may be the one that writes the log. No append then comes for this node's sake.
 func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }

@@ -1,0 +1,59 @@
+package runner
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/server/runner/apply"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// RebuildFromTables tells how the heap of tables can replace the stores that are missing beside it, for a log that CheckStores has found
+// unfit for that. It returns tick.FromLog when something would be lost. Of o it uses what CheckStores does, and an empty Catalog.
+func RebuildFromTables(ctx context.Context, o Options) (tick.Rebuild, error) {
+	if o.Tables.Position().IsZero() {
+		return tick.FromLog, nil
+	}
+	if err := apply.ReadCatalog(&o, o.Log.End()); err != nil {
+		return tick.FromLog, err
+	}
+	snap := o.Catalog.Current()
+	for _, rel := range snap.Relations() {
+		if rel.Kind != catalog.MaterializedView {
+			continue
+		}
+		history := rel.Final || rel.Temporal || rel.Expires() || snap.Outlived(rel) != nil
+		// A publication may need changes that only the heap of views had.
+		published := len(snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })) > 0
+		if history || published && o.Views.Position().IsZero() {
+			return tick.FromLog, nil
+		}
+	}
+	if !o.Columnar.DurablePosition().IsZero() {
+		return tick.ViewsFromTables, nil
+	}
+	if whole, err := streamsInLog(ctx, o); !whole || err != nil {
+		return tick.FromLog, err
+	}
+	return tick.ColumnsFromTables, nil
+}
+
+// streamsInLog reports whether a replay gives every stream the rows that it had.
+func streamsInLog(ctx context.Context, o Options) (bool, error) {
+	c, err := readLineage(ctx, o.Log)
+	if err != nil {
+		return false, err
+	}
+	for _, rel := range c.alive {
+		if of := c.alive[rel.Of]; rel.Repaired != nil && of != nil && of.Kind == catalog.Stream {
+			return false, nil
+		}
+		if rel.Kind != catalog.Stream {
+			continue
+		}
+		if why, err := c.missing(ctx, rel.Topic, rel.Kind); why != "" || err != nil || rel.Expires() {
+			return false, err
+		}
+	}
+	return true, nil
+}
