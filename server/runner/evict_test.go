@@ -64,7 +64,7 @@ func TestJoinBeyondMemory(t *testing.T) {
 		}
 		p = p.Restart(t).Await(t)
 		c = p.Connect(t)
-		nodetest.Exec(t, c, "SET miracledb.read = latest", "UPDATE users SET name = name || "+strconv.Itoa(round)+" WHERE id % 300 = 1 AND id < 9000")
+		nodetest.Exec(t, c, "SET miracledb.read = latest", "SET miracledb.route = row", "UPDATE users SET name = name || "+strconv.Itoa(round)+" WHERE id % 300 = 1 AND id < 9000")
 		want := nodetest.Text(t, c, query+" ORDER BY 1")
 		for _, view := range views {
 			answers(t, c, "TABLE "+view+" ORDER BY 1", want)
