@@ -1,13 +1,18 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 func TestArchiveSettings(t *testing.T) {
@@ -70,5 +75,35 @@ func TestKeysAndBranches(t *testing.T) {
 		if code, out, fault := call(t, strings.Fields(strings.ReplaceAll(c.args, "D/", dir+"/"))...); code != c.code || !strings.Contains(out+fault, c.says) {
 			t.Errorf("%s: %d %s%s", c.args, code, out, fault)
 		}
+	}
+}
+
+// With the default settings, a server that is killed under load and loses its disk loses at most ten seconds of commits.
+func TestALostDiskLosesTenSecondsAtMost(t *testing.T) {
+	if !testenv.Conformance() {
+		t.Skip("make conformance runs it")
+	}
+	data, repo := filepath.Join(t.TempDir(), "data"), "s3://bucket/db?endpoint="+testenv.SeaweedFS(t).S3
+	pid, connect := serveProcess(t, "--data", data, "--archive", repo)
+	c := connect()
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY); CREATE MATERIALIZED VIEW v AS SELECT count(*), max(id) FROM t")
+	var committed []time.Time
+	for began := time.Now(); time.Since(began) < 24*time.Second; committed = append(committed, time.Now()) {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t VALUES (%d)", len(committed)+1))
+	}
+	number, _ := strconv.Atoi(pid)
+	if err := syscall.Kill(number, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Until(t, "the directory to be removed", func() bool { return os.RemoveAll(data) == nil })
+	restored := filepath.Join(t.TempDir(), "restored")
+	must(t, "restore", "--repo", repo, "--data", restored, "--to-latest")
+	rows, _ := strconv.Atoi(nodetest.Text(t, nodetest.StartOn(t, restored).Connect(t), "SELECT count FROM v WHERE count = max AND count = (SELECT count(*) FROM t)"))
+	if rows == 0 {
+		t.Fatal("the copy has no prefix of the commits")
+	}
+	lost := committed[len(committed)-1].Sub(committed[rows-1])
+	if t.Logf("%d of %d commits are restored, and %v are lost", rows, len(committed), lost); lost > 10*time.Second {
+		t.Error("that is over ten seconds")
 	}
 }
