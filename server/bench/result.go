@@ -20,6 +20,8 @@ type Figures struct {
 	Size            float64 `json:"size_mb,omitempty"` // MiB on disk
 	// CPU is the processor time that the server with its children took, in seconds: what a busy machine does not change.
 	CPU float64 `json:"cpu_s,omitempty"`
+	// CPUEach is that time for each transaction, in milliseconds.
+	CPUEach float64 `json:"cpu_ms_each,omitempty"`
 	// MiB is an amount of data that the case names.
 	MiB float64 `json:"mib,omitempty"`
 }

@@ -17,7 +17,7 @@ import (
 
 func newBench() *cobra.Command {
 	return parent("bench", "Run a benchmark against a comparable system", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchRestore(),
-		newBenchShards(), newBenchTimeseries(), newBenchTPCH(),
+		newBenchShards(), newBenchTimeseries(), newBenchTPCC(), newBenchTPCH(),
 		newBenchNexmark(), newBenchState(), newBenchTPCHViews())
 }
 

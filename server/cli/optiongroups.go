@@ -23,7 +23,7 @@ var optionGroups = []struct {
 	{"Cluster", []string{"cluster*", "join", "follow", "shard*"}},
 	{"External Kafka as the log", []string{"brokers*", "registry*"}},
 	{"Integrations", []string{"webhook-hosts", "iceberg-*", "llm-*", "ner-model", "sentiment-model", "text-model-key-file", "mcp-*"}},
-	{"Repair and diagnosis", []string{"without-views", "pprof"}},
+	{"Repair and diagnosis", []string{"without-views", "log-min-duration-statement", "pprof"}},
 }
 
 // groupOf returns the title of an option's group, or "" if it has none.

@@ -83,6 +83,7 @@ var serveOptions = []option{
 	{"table-log-retention", "", "how long the topics of tables keep records that are applied and archived, such as 7d, or forever (default: 7d with --archive, otherwise forever)"},
 	{"memory", "", "memory budget of the server and its analytical engine, such as 2GB or 512MiB (default: 80% of the machine's or container's limit)"},
 	{"without-views", "false", "start without computing materialized views, so that a faulty one can be dropped or replaced"},
+	{"log-min-duration-statement", "", "log each SQL statement that runs at least this long, such as 250ms (default: none)"},
 	{"bootstrap-user", "", "user to create at startup if no user has a password"},
 	{"bootstrap-password-file", "", "file whose first line is the password of --bootstrap-user"},
 	{"llm-url", "", "OpenAI-compatible endpoint for questions in English that the built-in rules cannot answer, http://HOST:PORT/v1 (default: none)"},
@@ -299,6 +300,8 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 		if c.KafkaSession, err = time.ParseDuration(e.Value); err != nil || c.KafkaSession < 0 {
 			return usage{fmt.Errorf("--kafka-session %q is not a duration such as 1h", e.Value)}
 		}
+	case "log-min-duration-statement":
+		c.LogMinDuration, err = slowThreshold(e.Value)
 	case "llm-rows":
 		if c.LLM.Rows, err = strconv.Atoi(e.Value); err != nil || c.LLM.Rows < 0 || c.LLM.Rows > 100 {
 			return usage{fmt.Errorf("--llm-rows %q is not a number from 0 to 100", e.Value)}
@@ -363,4 +366,15 @@ func (e setting) rate() (float64, error) {
 		return 0, usage{fmt.Errorf("--%s %q is not a rate per second, such as 100", e.Name, e.Value)}
 	}
 	return rate, nil
+}
+
+func slowThreshold(value string) (*time.Duration, error) {
+	if value == "" || value == "-1" {
+		return nil, nil
+	}
+	least, err := time.ParseDuration(value)
+	if err != nil || least < 0 {
+		return nil, usage{fmt.Errorf("--log-min-duration-statement %q is not a duration such as 250ms", value)}
+	}
+	return &least, nil
 }

@@ -121,6 +121,8 @@ type Config struct {
 	// MCPTools are an operator's own tools for assistants at /mcp; MCPWrites lets assistants change data.
 	MCPTools  []mcp.Tool
 	MCPWrites bool
+	// LogMinDuration is the default of log_min_duration_statement; nil: no statement is logged.
+	LogMinDuration *time.Duration
 	// LLM is a language model that questions in English may be given to; the zero value: none.
 	LLM LLM
 	// TextModels are the models that ner() and sentiment() use on request.

@@ -147,7 +147,7 @@ var functionRules = func() map[string]string {
 		"log_proof":       "SELECT log_proof('vault.cards', 0, 0)",
 		"log_consistency": "SELECT log_consistency(current_setting('test.checkpoint'))",
 	}
-	for _, name := range strings.Fields(`generate_series generate_subscripts pg_get_keywords aclexplode pg_show_all_settings pg_options_to_table unnest
+	for _, name := range strings.Fields(`pg_stat_statements_reset generate_series generate_subscripts pg_get_keywords aclexplode pg_show_all_settings pg_options_to_table unnest
 		pg_timezone_abbrevs regexp_matches regexp_split_to_table pg_timezone_names pg_listening_channels jsonb_each jsonb_array_elements
 		pg_partition_ancestors jsonb_array_elements_text jsonb_object_keys jsonb_each_text json_array_elements json_object_keys json_each json_each_text
 		json_array_elements_text string_to_table _pg_expandarray dicom_frames ner sentiment format_date
@@ -162,7 +162,7 @@ var functionRules = func() map[string]string {
 
 // refusedFunctions are for superusers and owners. Each has an argument.
 var refusedFunctions = map[string]string{"create_restore_point": "'any'", "verify_subscription": "'any'", "resync_table": "1259", "replay_dead_letters": "'outgoing'", "discard_dead_letters": "'outgoing'",
-	"check_relation": "1259", "repair_relation": "1259", "table_transactions": "1259", "undo_table": "1259, '1/1'"}
+	"check_relation": "1259", "repair_relation": "1259", "table_transactions": "1259", "undo_table": "1259, '1/1'", "pg_stat_statements_reset": "0, 0, 0"}
 
 func (v *vault) checkFunctions(t *testing.T) {
 	var own []string

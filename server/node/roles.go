@@ -85,9 +85,12 @@ func (n *Node) openTerm() *term {
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
 		Publisher: n.publisher, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shard: n.config.Shard, Shards: n.shards,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
-		Features: n.dir.dir("features"), Audit: n.auditStatement, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
+		Features: n.dir.dir("features"), Audit: n.auditStatement, Slow: n.logSlow, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
+	}
+	if least := n.config.LogMinDuration; least != nil {
+		o.Settings["log_min_duration_statement"] = strconv.FormatInt(least.Milliseconds(), 10)
 	}
 	if n.replica != nil {
 		o.Replication, o.Settings["miracledb.max_age"] = n.replica, strconv.FormatInt(n.replica.maxAge.Milliseconds(), 10)
@@ -308,4 +311,12 @@ func (w termWriter) Submit(ctx context.Context, a log.Append) (*log.Ticket, erro
 
 func (w termWriter) ChangeProperties(ctx context.Context, decide func(*log.Properties) (map[string][]byte, error)) error {
 	return w.n.term().log.ChangeProperties(ctx, decide)
+}
+
+func (n *Node) logSlow(s session.SlowStatement) {
+	attributes := []any{"duration", s.Duration, "user", s.User, "database", s.Database, "application", s.Application, "pid", s.PID, "queryid", s.QueryID, "query", s.Query}
+	if s.State != "" {
+		attributes = append(attributes, "sqlstate", s.State)
+	}
+	n.slog.Info("slow statement", attributes...)
 }

@@ -2,6 +2,7 @@ package exec
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -239,6 +240,12 @@ func (s *shared) outOfMemory() error {
 	return errs.SQL(codes.OutOfMemory, "out of memory").
 		WithDetail("The query holds more than %s of rows that cannot be written to disk.", limit.Bytes(min(s.budget, s.used+s.spillable))).
 		WithHint("Make its groups, window partitions or recursion smaller, or read fewer rows.")
+}
+
+// OutOfMemory reports whether an error has SQLSTATE 53200, from whichever executor.
+func OutOfMemory(err error) bool {
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && e.State == codes.OutOfMemory
 }
 
 // reservation is what one cursor holds.

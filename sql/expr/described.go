@@ -242,4 +242,6 @@ var viewFuncs = []def{
 	{"undo_transaction(text) jsonb", volatile, described("undo_transaction")},
 	{"undo_table(regclass,text) jsonb", volatile, described("undo_table")},
 	{"create_restore_point(text) text", volatile, described("create_restore_point")},
+	{"pg_stat_statements_reset() void", volatile, described("pg_stat_statements_reset")},
+	{"pg_stat_statements_reset(oid,oid,int8) void", volatile, described("pg_stat_statements_reset")},
 }

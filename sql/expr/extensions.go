@@ -22,7 +22,7 @@ import (
 // pgcrypto is here without crypt(), gen_salt() and its PGP functions.
 func IsExtension(name string) bool {
 	switch name {
-	case "plpgsql", "uuid-ossp", "pgcrypto":
+	case "plpgsql", "uuid-ossp", "pgcrypto", "pg_stat_statements":
 		return true
 	case "unaccent":
 		return HasFunction("unaccent")

@@ -90,6 +90,9 @@ var builders = map[string]builder{
 	"pg_catalog.pg_stat_subscription":    {pgStatSubscription, live},
 	"pg_catalog.miracledb_subscriptions": {miracledbSubscriptions, live},
 
+	"pg_catalog.pg_locks":                      {pgLocks, live},
+	"pg_catalog.pg_stat_statements":            {pgStatStatements, live},
+	"pg_catalog.pg_stat_statements_info":       {pgStatStatementsInfo, live},
 	"pg_catalog.pg_stat_progress_copy":         {pgStatProgressCopy, live},
 	"pg_catalog.pg_stat_progress_create_index": {pgStatProgressCreateIndex, live},
 

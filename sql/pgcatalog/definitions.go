@@ -119,6 +119,17 @@ func indexDefinition(d *describer, args []row.Value) (row.Value, error) {
 	return text(d.indexStatement(x, table, pretty(args, 2))), nil
 }
 
+// collateClause is "" for no collation, and for one that has been dropped: it never ordered the index.
+func (d *describer) collateClause(collation string) string {
+	if own, ok := d.snapshot.CollationOf(collation); ok {
+		return " COLLATE " + d.name(own.Schema, own.Name)
+	}
+	if collation == "" || catalog.CollationID(collation) != 0 {
+		return ""
+	}
+	return " COLLATE " + quote(collation)
+}
+
 // indexStatement is the statement that makes an index.
 func (d *describer) indexStatement(x index, table string, pretty bool) string {
 	unique := ""
@@ -132,6 +143,9 @@ func (d *describer) indexStatement(x index, table string, pretty bool) string {
 	keys := make([]string, len(x.columns))
 	for i := range keys {
 		keys[i] = d.keyText(x, i, pretty)
+		if i < len(x.more.Collations) {
+			keys[i] += d.collateClause(x.more.Collations[i])
+		}
 		if i < len(x.more.Classes) && x.more.Classes[i] != "" {
 			keys[i] += " " + x.more.Classes[i]
 		}

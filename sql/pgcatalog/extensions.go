@@ -8,7 +8,8 @@ import (
 )
 
 // extensions are PostgreSQL's extensions whose functions are built in. Their OIDs follow extensionOID.
-var extensions = []struct{ name, version string }{{"plpgsql", "1.0"}, {"uuid-ossp", "1.1"}, {"pgcrypto", "1.3"}, {"unaccent", "1.1"}}
+var extensions = []struct{ name, version string }{{"plpgsql", "1.0"}, {"uuid-ossp", "1.1"}, {"pgcrypto", "1.3"}, {"unaccent", "1.1"},
+	{"pg_stat_statements", "1.10"}}
 
 // pgExtension has those that were created, and the one that the log's foreign server belongs to. pg_dump leaves out what an extension
 // brings, and by their low OIDs these extensions themselves.
@@ -17,7 +18,7 @@ func pgExtension(c *scan) {
 		"extversion": text("1")})
 	for i, e := range extensions {
 		schema := num(catalog.PublicID)
-		if e.name == "plpgsql" {
+		if e.name == "plpgsql" || e.name == "pg_stat_statements" {
 			schema = num(catalogOID)
 		}
 		if c.created(e.name) {

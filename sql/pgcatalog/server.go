@@ -158,17 +158,7 @@ func pgStatDatabase(c *scan) {
 				sessions++
 			}
 		}
-		f := fields{"datid": num(d.ID), "datname": text(d.Name), "numbackends": num(sessions)}
-		for _, col := range c.rel.Columns[3:] {
-			switch col.Type.OID {
-			case row.Int8:
-				f[col.Name] = num(0)
-			case row.Float8:
-				f[col.Name] = row.NewFloat(0)
-			}
-		}
-		f["checksum_failures"] = row.Null
-		c.add(f)
+		c.add(c.zeroCounters(fields{"datid": num(d.ID), "datname": text(d.Name), "numbackends": num(sessions), "checksum_failures": row.Null}))
 	}
 }
 

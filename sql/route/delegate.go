@@ -164,8 +164,8 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 		}
 	}
 	rows, err := d.s.o.Engine.Query(ctx, t, sources)
-	if e := (*errs.Error)(nil); errors.As(err, &e) && (e.State == codes.OutOfMemory || e.Kind == errs.Unavailable) && ctx.Err() == nil {
-		err = &duck.Unsupported{Reason: e.Error()} // no row has been returned, and the row executor can spill nearly anything
+	if (exec.OutOfMemory(err) || errs.Is(err, errs.Unavailable)) && ctx.Err() == nil {
+		err = &duck.Unsupported{Reason: err.Error()} // no row has been returned, and the row executor can spill nearly anything
 	}
 	if err != nil {
 		return nil, declined(unconfirmed(err))

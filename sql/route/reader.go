@@ -2,7 +2,6 @@ package route
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -127,7 +126,7 @@ func Following(v *version.Version, relations []*catalog.Relation) error {
 		}
 		if err := v.Broken[rel.ID]; err != nil {
 			stopped := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err)
-			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.OutOfMemory {
+			if exec.OutOfMemory(err) {
 				return stopped.WithHint("Raise --memory, or correct the data or the query. Then run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}
 			return stopped.WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")

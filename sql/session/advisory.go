@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 	"encoding/binary"
-	"math"
 	"strings"
 	"time"
 
@@ -20,15 +19,12 @@ type advisoryKey struct {
 	pair bool
 }
 
-// advisorySpace is the id under which advisory locks stand in the lock table: no relation has it.
-const advisorySpace = math.MaxUint32
-
 func (k advisoryKey) resource() txn.Resource {
 	b := binary.BigEndian.AppendUint64(nil, uint64(k.n))
 	if k.pair {
 		b = append(b, 'p')
 	}
-	return txn.Resource{ID: advisorySpace, Key: string(b)}
+	return txn.Resource{ID: txn.AdvisorySpace, Key: string(b)}
 }
 
 // advisoryLocks are a session's advisory locks of one life: its own, or its transaction's. They are held apart from the transaction's
@@ -99,7 +95,7 @@ func (s *Session) advisory(function string, args []row.Value) (row.Value, error)
 	case strings.HasPrefix(function, "pg_advisory_unlock"):
 		ok := locks.give(h)
 		if !ok {
-			s.warn(codes.Warning, "you don't own a lock of type %s", map[txn.Mode]string{txn.Share: "ShareLock", txn.Exclusive: "ExclusiveLock"}[h.mode])
+			s.warn(codes.Warning, "you don't own a lock of type %s", h.mode)
 		}
 		return row.NewBool(ok), nil
 	case s.db.o.Standby: // the lock would exclude nobody on other nodes

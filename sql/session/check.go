@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -96,7 +97,7 @@ func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed
 		missing, extra, err := s.db.o.Circuits.Verify(ctx, v, committed)
 		if errs.Is(err, errs.Corrupt) {
 			f.Problem, f.Repairable = err.Error(), false
-		} else if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.OutOfMemory {
+		} else if exec.OutOfMemory(err) {
 			f.Problem, f.Repairable, f.Unchecked = err.Error(), false, true
 		} else if err != nil || missing+extra == 0 {
 			return committed, findings, err

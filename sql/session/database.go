@@ -2,6 +2,8 @@ package session
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,6 +75,8 @@ type Options struct {
 	Meter Meter
 	// Audit hears of definitions, grants and settings that were changed, and by whom; nil: nobody does.
 	Audit func(kind, user, remote, statement string)
+	// Slow is called for each statement that reaches log_min_duration_statement; it may be nil.
+	Slow func(SlowStatement)
 	// Features is the folder under which functions keep files: see expr.LogEnv.
 	Features string
 	// Disk lets DROP and TRUNCATE work on a full disk; it may be nil.
@@ -102,6 +106,7 @@ type Database struct {
 	started     time.Time
 	exchange    exchange
 	counters    counters
+	statistics  statistics
 	mu          struct {
 		sync.Mutex
 		sessions map[int32]*Session
@@ -130,6 +135,7 @@ func New(o Options) *Database {
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
 		QueryMemory: o.QueryMemory, SpillDir: o.SpillDir, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby})
+	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}
 	d.everybody.store = access.NewStore(o.Log)
 	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
@@ -162,10 +168,17 @@ func (d *Database) forget(s *Session) {
 // Activities lists the open sessions.
 func (d *Database) Activities() []pgcatalog.Activity {
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	sessions := slices.Collect(maps.Values(d.mu.sessions))
+	d.mu.Unlock()
 	var list []pgcatalog.Activity
-	for _, s := range d.mu.sessions {
-		list = append(list, s.activity())
+	for _, s := range sessions {
+		a := s.activity()
+		if a.State == "active" {
+			if wait, waits := d.o.Sequencer.Waiting(s.party); waits {
+				a.WaitType, a.Wait = "Lock", string(wait.Kind)
+			}
+		}
+		list = append(list, a)
 	}
 	return list
 }

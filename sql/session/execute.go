@@ -29,7 +29,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	if len(args) != len(pr.params) {
 		return nil, errs.SQL(codes.ProtocolViolation, "bind message supplies %d parameters, but prepared statement requires %d", len(args), len(pr.params))
 	}
-	began := time.Now()
+	began, role := time.Now(), s.who().Role.OID
 	ctx, done := s.watch(ctx, pr.statement.Text())
 	var r *result
 	err := s.admit(ctx, pr.plan)
@@ -39,7 +39,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	if err != nil {
 		err = s.reason(ctx, err)
 		done()
-		s.measure(began, err)
+		s.measure(pr, role, began, nil, err)
 		s.fail()
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 			s.fail()
 		}
 		done()
-		s.measure(began, err)
+		s.measure(pr, role, began, r, err)
 	}
 	if r.rows == nil && r.copy == nil {
 		r.end(nil)

@@ -114,3 +114,9 @@ func TestExplainAnalyzeRootRows(t *testing.T) {
 		}
 	}
 }
+
+func TestIndexDefinitionHasCollation(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, `CREATE TABLE t (a text, b text COLLATE "C")`, `CREATE INDEX i ON t (a COLLATE "C" text_pattern_ops DESC, b COLLATE "C", b COLLATE "default", lower(a) COLLATE "POSIX")`)
+	nodetest.Expect(t, c, "SELECT pg_get_indexdef('i'::regclass)", `CREATE INDEX i ON public.t USING btree (a COLLATE "C" text_pattern_ops DESC, b, b COLLATE "default", lower(a) COLLATE "POSIX")`)
+}

@@ -47,7 +47,9 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	case "txid_current":
 		return row.NewInt(s.transactionID()), true, s.db.refuseOnStandby("txid_current()")
 	case "pg_blocking_pids":
-		return row.NewList([]row.Value{}), true, nil
+		return s.blockingPIDs(args[0].Int()), true, nil
+	case "pg_stat_statements_reset":
+		return row.NewText(""), true, s.resetStatistics(args)
 	case "pg_notify":
 		if args[0].IsNull() {
 			args = []row.Value{row.NewText(""), args[1]}

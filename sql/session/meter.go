@@ -17,10 +17,3 @@ type noMeter struct{}
 func (noMeter) Ran(time.Duration)       {}
 func (noMeter) Committed(time.Duration) {}
 func (noMeter) Failed(error)            {}
-
-func (s *Session) measure(began time.Time, err error) {
-	s.db.o.Meter.Ran(time.Since(began))
-	if err != nil {
-		s.db.o.Meter.Failed(err)
-	}
-}

@@ -71,6 +71,7 @@ func (d *Database) unlisted(o sql.Options) (*Session, error) {
 	var secret [4]byte
 	_, _ = rand.Read(secret[:])
 	s.secret, s.pid = binary.BigEndian.Uint32(secret[:]), d.nextPID.Add(1)
+	s.party.PID = s.pid
 	s.remote, s.may, s.end, s.waiting = o.Remote, o.Mode, o.End, o.Waiting
 	s.statements, s.cursors = map[string]named{}, map[string]*cursor{}
 	s.running.seen.State, s.running.seen.User = "idle", role.Role.Name

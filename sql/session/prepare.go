@@ -26,6 +26,7 @@ import (
 // prepared is a checked statement. It is shared by sessions and not changed once made, but for what is filled in once.
 type prepared struct {
 	statement *parse.Statement
+	queryID   int64
 	plan      plan.Statement
 	params    []row.Type
 	columns   []sql.Column
@@ -76,7 +77,7 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 	}
 	p, err := s.prepareConfirmed(ctx, func() (*prepared, error) { return s.prepare(ctx, ps, types) })
 	if err != nil && len(types) == 0 && ddl.MayFitLater(ps, err) {
-		return &prepared{statement: ps, plan: &plan.Unbound{}}, nil
+		return &prepared{statement: ps, queryID: ps.QueryID(), plan: &plan.Unbound{}}, nil
 	}
 	if err != nil {
 		s.db.o.Meter.Failed(err)
@@ -102,7 +103,7 @@ func (s *Session) prepare(_ context.Context, st *parse.Statement, types []row.Ty
 	if err != nil {
 		return nil, err
 	}
-	p := &prepared{statement: st, plan: checked, params: params, catalog: snap, path: id.pathText, who: key.who, strict: id.strict}
+	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: snap, path: id.pathText, who: key.who, strict: id.strict}
 	p.columns = s.resultColumns(checked)
 	p.refreshed, p.views = len(s.refreshed), sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
 	if o.Literals.Used {

@@ -140,6 +140,8 @@ type readied struct {
 	readOnly, deferrable bool
 	// literals are the settings by which literals are read.
 	literals string
+	// slow is log_min_duration_statement; negative: nothing is logged.
+	slow time.Duration
 }
 
 // ready returns them. They are computed again when a setting has changed.
@@ -151,6 +153,7 @@ func (s *Session) ready() *readied {
 		}
 		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"), Latest: s.settings.Value("miracledb.read") == "latest"}}
+		s.readied.slow = s.settings.Milliseconds("log_min_duration_statement")
 		s.readied.deferrable = s.settings.Value("default_transaction_deferrable") == "on"
 		s.readied.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle")
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
@@ -251,7 +254,10 @@ func (s *Session) Sync(ctx context.Context) error {
 	}
 	began := time.Now()
 	err := s.commit(ctx)
-	s.db.o.Meter.Committed(time.Since(began))
+	took := time.Since(began)
+	if s.db.o.Meter.Committed(took); s.slow(took) {
+		s.logSlow(took, 0, "COMMIT", err)
+	}
 	if err != nil {
 		s.db.o.Meter.Failed(err)
 	}

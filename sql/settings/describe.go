@@ -17,6 +17,7 @@ var descriptions = map[string]string{
 	"in_hot_standby":                      "Whether this node is a follower.",
 	"IntervalStyle":                       "How intervals are printed.",
 	"lock_timeout":                        "Cancels a statement that waits this long for one lock. 0 means never.",
+	"log_min_duration_statement":          "Logs each statement that runs at least this long, without its values. -1 means none.",
 	"row_security":                        "When off, a query fails if a policy would hide rows from it.",
 	"search_path":                         "The schemas in which unqualified names are looked up and created.",
 	"server_encoding":                     "The encoding of stored text, which is always UTF8.",

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"slices"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -41,6 +42,7 @@ type waiter struct {
 	holder
 	res     Resource
 	granted chan struct{}
+	since   time.Time
 }
 
 // bars reports whether h keeps another holder away.
@@ -96,7 +98,7 @@ func (t *lockTable) acquire(h holder, res Resource) (*waiter, error) {
 		l.grant(h, res)
 		return nil, nil
 	}
-	w := &waiter{holder: h, res: res, granted: make(chan struct{})}
+	w := &waiter{holder: h, res: res, granted: make(chan struct{}), since: time.Now()}
 	if t.leads(w, h.tx.party, map[*Party]bool{}) {
 		return nil, errs.SQL(codes.DeadlockDetected, "deadlock detected").WithHint("Retry the transaction.")
 	}

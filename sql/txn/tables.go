@@ -11,6 +11,8 @@ import (
 
 // Party is who waits: a session, whose transaction and advisory locks are held apart but make one circle.
 type Party struct {
+	// PID identifies it in reports of locks. It is set before the first lock.
+	PID   int32
 	waits *waiter // guarded by the sequencer
 	// viewed is its last commit that was acknowledged early and changes a view. Its next commit waits until that one is applied, so each has a
 	// tick of its own: the past of views is known at the ends of ticks only.

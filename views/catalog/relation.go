@@ -85,6 +85,8 @@ type Index struct {
 	// read both ways and decides no answer: they, too, are part of the definition only.
 	Order   []int16  `json:"order,omitempty"`
 	Classes []string `json:"classes,omitempty"`
+	// Collations has the COLLATE of each key, as Column.Collation spells it, where it differs from the column's. Entries are in the order of bytes.
+	Collations []string `json:"collations,omitempty"`
 	// Method is the access method that was asked for; "": btree.
 	Method string `json:"method,omitempty"`
 	// Constraint is set when the index belongs to a UNIQUE constraint.

@@ -6,12 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -73,8 +72,7 @@ type retry struct {
 
 // retryLater schedules another attempt for a view that has stopped, unless the cause is one that all members have.
 func (f *follower) retryLater(v *view, cause error) {
-	e, _ := errors.AsType[*errs.Error](cause)
-	if !f.o.Replicated || e == nil || e.State != codes.OutOfMemory && e != errBlocking || v.rel.Final || v.rel.Temporal {
+	if !f.o.Replicated || !exec.OutOfMemory(cause) && !errors.Is(cause, errBlocking) || v.rel.Final || v.rel.Temporal {
 		return
 	}
 	now, last := f.o.Clock.Now(), f.retries[v.rel.ID]

@@ -77,7 +77,7 @@ func (a *checker) createExtension(name string) (plan.Statement, error) {
 	}
 	if !expr.IsExtension(name) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "extension %q is not available", name).
-			WithHint("plpgsql, uuid-ossp, pgcrypto and unaccent are built in; there are no others.")
+			WithHint("plpgsql, uuid-ossp, pgcrypto, unaccent and pg_stat_statements are built in; there are no others.")
 	}
 	return a.extensions(word, func(names []string) []string {
 		if slices.Contains(names, name) {

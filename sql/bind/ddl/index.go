@@ -154,8 +154,12 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 	t := r.TypeOf(place)
 	if len(el.Collation) > 0 {
 		// Entries stand in the order of bytes: the index finds equal texts, and another order is sorted.
-		if _, err := a.Collation(el.Collation, -1, t); err != nil {
+		collation, err := a.Collation(el.Collation, -1, t)
+		if err != nil {
 			return "", err
+		}
+		if place < 0 && collation != "" || place >= 0 && collation != r.Columns[place].Collation {
+			x.Collations = append(append(x.Collations, make([]string, n-len(x.Collations))...), orName(collation, "default"))
 		}
 	}
 	x.Columns = append(x.Columns, place)

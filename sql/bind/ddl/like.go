@@ -113,7 +113,7 @@ func (d *definition) likeKeys(src *catalog.Relation, n *pg.TableLikeClause) erro
 		d.keys = append(d.keys, k)
 	}
 	for _, x := range src.Indexes {
-		if x.Where != 0 || len(x.Include)+len(x.Order)+len(x.Classes) > 0 || x.Method != "" || slices.ContainsFunc(x.Columns, func(at int) bool { return at < 0 }) {
+		if x.Where != 0 || len(x.Include)+len(x.Order)+len(x.Classes)+len(x.Collations) > 0 || x.Method != "" || slices.ContainsFunc(x.Columns, func(at int) bool { return at < 0 }) {
 			d.copied = append(d.copied, plan.IndexRef{Table: src, Index: x})
 			continue
 		}

@@ -1,0 +1,86 @@
+package ivm
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// An operator's label is a part of the plan's hash, so it is complete and cannot change. EXPLAIN shows a shorter form in English.
+
+const columnList = `\[[\d ]*\]`
+
+// rewordings apply in this order to a label whose constants are taken out.
+var rewordings = func() (list []rewording) {
+	for _, r := range [][2]string{
+		{`^(scan .*?)#\d+( .*)?$`, "$1"},
+		{`^expand each row: .*`, "expand each row"},
+		{`^(recompute (?:affected groups|\d+ rows around changes)|as-of join) by (` + columnList + `).*`, "$1 by $2"},
+		{`^recompute [A-Z].*`, "recompute the whole query"},
+		{`^elements of .*`, "collect the arguments of an aggregate"},
+		{`^(compute|project) by row `, "$1 (row by row) "},
+		{`^(distinct|union|intersect|except)( all)? ` + columnList, "$1$2"},
+		{`; fold (\w+)[^;]*? distinct (?:true|false) to [^;,]*`, "; fold $1"},
+		{`; sum of numerics by limbs`, "; exact numeric sum"},
+		{` keep ` + columnList + `(, ` + columnList + `)?`, ""},
+		{` on \[\] = \[\]`, " without keys"},
+		{` offset 0 `, " "},
+		{` in groups \[\] of ` + columnList, ""},
+		{` in groups (` + columnList + `) of ` + columnList, " for each value of $1"},
+		{` by \[\]`, ""},
+		{`^temporal filter: key `, "temporal filter: $$"},
+		{`is null true\(`, "is null("},
+		{`is null false\(`, "is not null("},
+		{`\bdistinct true\(`, "is distinct("},
+		{`\bdistinct false\(`, "is not distinct("},
+		{`greatest true\(`, "greatest("},
+		{`greatest false\(`, "least("},
+		{` any true\(`, " any("},
+		{` any false\(`, " all("},
+		{`time_bucket aligned\(`, "time_bucket("},
+		{`: ; `, ": "},
+		{`:? +$`, ""},
+	} {
+		list = append(list, rewording{regexp.MustCompile("(?s)" + r[0]), r[1]})
+	}
+	return list
+}()
+
+type rewording struct {
+	pattern *regexp.Regexp
+	with    string
+}
+
+var (
+	constantPattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"::`)
+	placePattern    = regexp.MustCompile("\x00\\d+\x00")
+	columnsPattern  = regexp.MustCompile(`\$\d+|\[\d[\d ]*\]`)
+)
+
+// readable rewrites an operator's label for people. Columns are those of the operator's input, counted from 1.
+func readable(label string) string {
+	var constants []string
+	label = constantPattern.ReplaceAllStringFunc(label, func(quoted string) string {
+		value := strings.TrimSuffix(quoted, "::")
+		constants = append(constants, "'"+strings.ReplaceAll(value[1:len(value)-1], "'", "''")+"'::")
+		return "\x00" + strconv.Itoa(len(constants)-1) + "\x00"
+	})
+	for _, r := range rewordings {
+		label = r.pattern.ReplaceAllString(label, r.with)
+	}
+	label = columnsPattern.ReplaceAllStringFunc(label, func(list string) string {
+		numbers := strings.Fields(strings.Trim(list, "$[]"))
+		for i, number := range numbers {
+			n, _ := strconv.Atoi(number) // digits
+			numbers[i] = strconv.Itoa(n + 1)
+		}
+		if len(numbers) == 1 {
+			return "column " + numbers[0]
+		}
+		return "columns " + strings.Join(numbers, ", ")
+	})
+	return placePattern.ReplaceAllStringFunc(label, func(place string) string {
+		i, _ := strconv.Atoi(strings.Trim(place, "\x00")) // digits
+		return constants[i]
+	})
+}

@@ -1,0 +1,45 @@
+package session
+
+import (
+	"encoding/binary"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/sql/txn"
+)
+
+// Locks implements pgcatalog.Monitor.
+func (e *environment) Locks() (list []pgcatalog.Lock) {
+	d := e.s.db
+	var parties []*txn.Party
+	databases := map[int32]delta.RelationID{}
+	d.mu.Lock()
+	for pid, s := range d.mu.sessions {
+		parties, databases[pid] = append(parties, s.party), s.database
+	}
+	d.mu.Unlock()
+	for _, l := range d.o.Sequencer.Locks(parties) {
+		out := pgcatalog.Lock{PID: l.PID, Type: string(l.Kind), Mode: l.Mode.String(), Transaction: l.Transaction, WaitStart: l.Since}
+		switch key := l.Resource.Key; {
+		case l.Kind == txn.RelationLock:
+			out.Database, out.Relation = databases[l.PID], l.Resource.ID
+		case l.Kind == txn.AdvisoryLock && len(key) >= 8: // see advisoryKey.resource
+			out.Database, out.Key, out.KeyForm = databases[l.PID], int64(binary.BigEndian.Uint64([]byte(key))), len(key)-7
+		}
+		list = append(list, out)
+	}
+	return list
+}
+
+// blockingPIDs is pg_blocking_pids.
+func (s *Session) blockingPIDs(pid int64) row.Value {
+	list := []row.Value{}
+	if other := s.backend(pid); other != nil {
+		wait, _ := s.db.o.Sequencer.Waiting(other.party)
+		for _, blocker := range wait.Blockers {
+			list = append(list, row.NewInt(int64(blocker)))
+		}
+	}
+	return row.NewList(list)
+}

@@ -1,0 +1,125 @@
+package txn
+
+import (
+	"math"
+	"math/bits"
+	"slices"
+	"time"
+)
+
+// AdvisorySpace is the ID of the resources of advisory locks. No relation has it.
+const AdvisorySpace = math.MaxUint32
+
+// LockKind is what a reported lock is on, with PostgreSQL's name for it.
+type LockKind string
+
+// The kinds. As in PostgreSQL, the row locks of a transaction are reported as one lock on its ID, and a wait for a row as a wait for that.
+const (
+	RelationLock    LockKind = "relation"
+	AdvisoryLock    LockKind = "advisory"
+	TransactionLock LockKind = "transactionid"
+)
+
+// ReportedLock is a lock that a party holds or waits for.
+type ReportedLock struct {
+	PID  int32
+	Kind LockKind
+	// Resource is set for a relation or an advisory key, Transaction for a TransactionLock.
+	Resource    Resource
+	Transaction uint64
+	Mode        Mode
+	// Since is when the wait began; zero if the lock is held.
+	Since time.Time
+	// Blockers are the PIDs of the parties that a wait is for.
+	Blockers []int32
+}
+
+// String is PostgreSQL's name of the mode of a relation or an advisory key.
+func (m Mode) String() string {
+	if m < AccessShare {
+		return "row lock"
+	}
+	return [...]string{"AccessShare", "RowShare", "RowExclusive", "ShareUpdateExclusive", "Share", "ShareRowExclusive", "Exclusive", "AccessExclusive"}[m-AccessShare] + "Lock"
+}
+
+func (r Resource) kind() LockKind {
+	switch {
+	case r.ID == AdvisorySpace:
+		return AdvisoryLock
+	case r.Key == "":
+		return RelationLock
+	}
+	return TransactionLock
+}
+
+// Locks reports the locks that are held and those that the given parties wait for, at one moment.
+func (s *Sequencer) Locks(parties []*Party) (list []ReportedLock) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for tx := s.mu.active; tx != nil; tx = tx.after {
+		list = s.mu.locks.reportHeld(list, tx)
+	}
+	for _, p := range parties {
+		if p.waits != nil {
+			list = append(list, s.mu.locks.reportWait(p.waits))
+		}
+	}
+	return list
+}
+
+// Waiting reports the lock that a party waits for.
+func (s *Sequencer) Waiting(p *Party) (_ ReportedLock, waits bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p.waits == nil {
+		return ReportedLock{}, false
+	}
+	return s.mu.locks.reportWait(p.waits), true
+}
+
+// reportHeld reads tx.party only if tx holds something: Of sets it without the mutex.
+func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
+	held, rows := map[Resource]modes{}, slices.Contains(t.spilled, tx)
+	tx.tables.Lock()
+	for _, have := range tx.tables.list {
+		held[Resource{ID: have.id}] |= have.mode.set()
+	}
+	tx.tables.Unlock()
+	for _, res := range tx.held {
+		if res.kind() == TransactionLock {
+			rows = true
+			continue
+		}
+		for _, h := range t.locks[res].holders {
+			if h.tx == tx {
+				held[res] |= h.modes
+			}
+		}
+	}
+	for res, set := range held {
+		for m := AccessShare; m <= AccessExclusive; m++ {
+			if set&m.set() != 0 {
+				list = append(list, ReportedLock{PID: tx.party.PID, Kind: res.kind(), Resource: res, Mode: m})
+			}
+		}
+	}
+	if rows {
+		list = append(list, ReportedLock{PID: tx.party.PID, Kind: TransactionLock, Transaction: tx.ID, Mode: Exclusive})
+	}
+	return list
+}
+
+func (t *lockTable) reportWait(w *waiter) ReportedLock {
+	l := ReportedLock{PID: w.tx.party.PID, Kind: w.res.kind(), Mode: Share, Since: w.since}
+	for _, h := range t.locks[w.res].holders {
+		if h.bars(w.holder) && !slices.Contains(l.Blockers, h.tx.party.PID) {
+			if l.Blockers = append(l.Blockers, h.tx.party.PID); l.Kind == TransactionLock {
+				l.Transaction = h.tx.ID
+			}
+		}
+	}
+	if l.Kind != TransactionLock {
+		l.Resource, l.Mode = w.res, Mode(bits.TrailingZeros16(uint16(w.modes)))
+	}
+	return l
+}
