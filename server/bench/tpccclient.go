@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jeroenrinzema/psql-wire/codes"
 )
 
 // The transactions, as indexes of tpccMix.
@@ -61,7 +62,7 @@ func (c *tpccClient) transact(ctx context.Context, kind int) (committed bool, er
 		if _, err := c.conn.Exec(ctx, "ROLLBACK"); err != nil || c.err == errUnusedItem {
 			return false, err
 		}
-		if e, ok := errors.AsType[*pgconn.PgError](c.err); !ok || e.Code != "40001" && e.Code != "40P01" {
+		if e, ok := errors.AsType[*pgconn.PgError](c.err); !ok || e.Code != string(codes.SerializationFailure) && e.Code != string(codes.DeadlockDetected) {
 			return false, fmt.Errorf("%s: %w", tpccMix[kind].name, c.err)
 		}
 	}
