@@ -22,6 +22,9 @@ type Statement struct {
 	Tree        *pg.Node
 	// Replace is set by CREATE OR REPLACE MATERIALIZED VIEW, which PostgreSQL's grammar lacks.
 	Replace bool
+	// Shape and Args, the integers of the text, are set by Shapes.Parse. Tree is then that of the Shape.
+	Shape *Shape
+	Args  []int32
 }
 
 // Text is the statement's own text.

@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/schemachange"
@@ -97,6 +98,7 @@ type Options struct {
 type Database struct {
 	o           Options
 	plans       *planCache
+	shapes      parse.Shapes
 	writes      *write.Database
 	stores      *route.Stores
 	definitions *schemachange.Database

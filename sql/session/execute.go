@@ -34,7 +34,8 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	var r *result
 	err := s.admit(ctx, pr.plan)
 	if err == nil {
-		r, err = s.runReplanning(ctx, pr, args)
+		run, args := pr.unshaped(args)
+		r, err = s.runReplanning(ctx, run, args)
 	}
 	if err != nil {
 		err = s.reason(ctx, err)

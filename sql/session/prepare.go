@@ -40,6 +40,9 @@ type prepared struct {
 	until     time.Time
 	refreshed int
 	views     func() []*catalog.Relation // see viewsIn
+	// shared is the plan of the statement's shape, which runs in its place with args; nil: the statement has its own.
+	shared *prepared
+	args   []row.Value
 
 	once struct {
 		sync.Mutex
@@ -75,8 +78,13 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 	if s.failed && !st.EndsBlock() {
 		return nil, errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 	}
-	p, err := s.prepareConfirmed(ctx, func() (*prepared, error) { return s.prepare(ctx, ps, types) })
-	if err != nil && len(types) == 0 && ddl.MayFitLater(ps, err) {
+	p, err := s.prepareConfirmed(ctx, func() (*prepared, error) {
+		if ps.Shape != nil {
+			return s.prepareShaped(ctx, ps, types)
+		}
+		return s.prepare(ctx, ps, types)
+	})
+	if err != nil && len(types) == 0 && ps.Shape == nil && ddl.MayFitLater(ps, err) {
 		return &prepared{statement: ps, queryID: ps.QueryID(), plan: &plan.Unbound{}}, nil
 	}
 	if err != nil {
@@ -303,7 +311,7 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 			return nil, nil, err
 		}
 	}
-	if p.stale(s.Session) {
+	if p, values = p.unshaped(values); p.stale(s.Session) {
 		fresh, err := s.replan(ctx, p)
 		if err != nil {
 			return nil, nil, err

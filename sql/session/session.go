@@ -19,7 +19,6 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/schemachange"
@@ -86,7 +85,7 @@ func (s *Session) Key() (int32, uint32) { return s.pid, s.secret }
 
 // Parse splits a text into its statements.
 func (s *Session) Parse(text string) ([]sql.Statement, error) {
-	list, err := parse.Parse(text)
+	list, err := s.db.shapes.Parse(text)
 	if err != nil {
 		s.db.o.Meter.Failed(err)
 		return nil, err

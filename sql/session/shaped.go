@@ -1,0 +1,70 @@
+package session
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// prepareShaped gives a statement of a known shape the cached plan of that shape, if no value could lead to a better one.
+// Otherwise, and for any error, the statement is planned from its own text.
+func (s *Session) prepareShaped(ctx context.Context, st *parse.Statement, types []row.Type) (*prepared, error) {
+	if len(types) == 0 {
+		shared, err := s.prepare(ctx, st.Shape.Statement, slices.Repeat([]row.Type{row.T(row.Int4)}, len(st.Args)))
+		if err == nil && (len(st.Args) == 0 || sameForAllValues(shared.plan, st.Shape)) {
+			p := &prepared{statement: st, queryID: shared.queryID, plan: shared.plan, columns: shared.columns, shared: shared, args: make([]row.Value, len(st.Args))}
+			for i, n := range st.Args {
+				p.args[i] = row.NewInt(int64(n))
+			}
+			return p, nil
+		}
+	}
+	list, err := parse.Parse(st.Source)
+	if err != nil {
+		return nil, err
+	}
+	return s.prepare(ctx, list[0], types)
+}
+
+// sameForAllValues reports whether a statement inserts a row, or finds its row by primary key. An UPDATE must assign to columns that
+// take any integer: a constant that does not fit may be an error although no row is found.
+func sameForAllValues(st plan.Statement, shape *parse.Shape) bool {
+	switch st := st.(type) {
+	case *plan.Insert:
+		return true
+	case *plan.Update:
+		for _, set := range st.Set {
+			if t := st.Table.Columns[set.Column].Type.OID; t != row.Int4 && t != row.Int8 {
+				return false
+			}
+		}
+	}
+	n := st.Input()
+	if p, ok := n.(*plan.Project); ok {
+		n = p.Input
+	}
+	filter, ok := n.(*plan.Filter)
+	if !ok {
+		return false
+	}
+	scan, ok := filter.Input.(*plan.Scan)
+	if !ok || scan.Relation.Kind != catalog.Table || len(scan.Relation.Key) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(scan.Relation.Key, func(column int) bool {
+		c := &scan.Relation.Columns[column]
+		return !slices.Contains(shape.Equal, c.Name) || c.Type.OID != row.Int4 && c.Type.OID != row.Int8
+	})
+}
+
+// unshaped returns the plan to run and its arguments.
+func (p *prepared) unshaped(args []row.Value) (*prepared, []row.Value) {
+	if p.shared != nil {
+		return p.shared, p.args
+	}
+	return p, args
+}
