@@ -104,6 +104,9 @@ func (c *Circuit) Inputs() []delta.RelationID {
 // Position implements processors.Circuit.
 func (c *Circuit) Position() delta.Position { return c.position }
 
+// Skip moves the circuit to the end of a tick whose Step would change nothing.
+func (c *Circuit) Skip(to delta.Position) { c.position = to }
+
 // View is the relation of the deltas that come out.
 func (c *Circuit) View() delta.RelationID { return c.view }
 

@@ -219,7 +219,6 @@ func compileRecompute(node plan.Node, o Options, reason string) (*Program, error
 	g := circuit.Graph{Variant: o.variant()}
 	var wires []circuit.Wire
 	seen := map[delta.RelationID]bool{}
-	always := false
 	visitNodes(node, func(n plan.Node) {
 		s, ok := n.(*plan.Scan)
 		if !ok || seen[s.Relation.ID] {
@@ -229,15 +228,13 @@ func compileRecompute(node plan.Node, o Options, reason string) (*Program, error
 		wires = append(wires, g.Input(s.Relation.ID, nil, "scan "+s.Relation.Name))
 		p.Inputs = append(p.Inputs, Input{Relation: s.Relation.ID, Name: s.Relation.Name})
 	})
-	if checkFunctions(node) != nil {
-		always = true
-	}
+	p.time.volatile = checkFunctions(node) != nil
 	schema := &row.Schema{}
 	for _, c := range node.Columns() {
 		schema.Columns = append(schema.Columns, row.Column{Name: c.Name, Type: c.Type})
 	}
 	p.Schema = row.ArrowSchema(schema)
-	q, err := op.NewRecompute(p.Schema, queryOf(node, o.Recompute, schema), always)
+	q, err := op.NewRecompute(p.Schema, queryOf(node, o.Recompute, schema), p.time.volatile)
 	if err != nil {
 		return nil, err
 	}

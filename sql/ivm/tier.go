@@ -143,14 +143,20 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 
 // forget removes the hidden groups that no retraction can reach.
 func (t *tier) forget(in *keptInput) {
+	t.forgotten = t.forgettable(in)
+	t.buckets.Forget(t.forgotten)
+}
+
+// forgettable is the bucket before which those groups are.
+func (t *tier) forgettable(in *keptInput) int64 {
 	switch {
 	case !t.forgets:
 	case t.appendOnly:
-		t.forgotten = t.horizon
+		return t.horizon
 	case in != nil && in.finer != nil && t.line.direct && !t.line.loose && t.line.column == in.finer.tier.column:
-		t.forgotten = max(t.forgotten, min(t.horizon, t.open(in.finer.tier.forgotten)))
+		return max(t.forgotten, min(t.horizon, t.open(in.finer.tier.forgotten)))
 	}
-	t.buckets.Forget(t.forgotten)
+	return t.forgotten
 }
 
 // shown takes the hidden rows from what a fill yields.

@@ -55,6 +55,9 @@ type timed struct {
 	// meter is that of the running step, for the functions that the compiler has put into operators.
 	meter processors.Meter
 
+	// volatile says that the view runs a query whose result may change without its inputs.
+	volatile bool
+
 	inputs []delta.RelationID
 	// clocked says that the graph reads the clock, whose row has the time now.
 	clocked    bool
@@ -90,8 +93,7 @@ func (p *Program) At(m Moment, timing catalog.Timing) {
 // Due reports whether a tick without rows would change the view at a time. It is false for what Restless covers.
 func (p *Program) Due(now time.Time) bool {
 	t := p.time
-	return t.tier != nil && t.expires(now) || t.closer != nil && t.closer.due(now.UnixMicro()) ||
-		slices.ContainsFunc(t.thresholds, func(f *op.Threshold) bool { return f.Due(now.UnixMicro()) })
+	return t.tier != nil && t.expires(now) || t.closer != nil && t.closer.due(now.UnixMicro()) || t.thresholdsDue(now.UnixMicro())
 }
 
 // Inputs implements processors.Circuit.

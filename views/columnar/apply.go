@@ -72,7 +72,6 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 		return false, a.failed
 	}
 	if !a.position.Less(pos) {
-		s.measure()
 		return s.full(), nil // maybe it is given again because its flush failed
 	}
 	for i := range changes {
@@ -96,7 +95,7 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 		s.endTick()
 		s.publish()
 	}
-	if kick := s.measure(); kick || a.memory >= int64(s.opts.AllTails) {
+	if len(a.due) > 0 || a.memory >= int64(s.opts.AllTails) {
 		select {
 		case s.kick <- struct{}{}:
 		default:
@@ -105,18 +104,19 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 	return s.full(), nil
 }
 
-// measure takes what the tails hold, and says that one of them is due for a flush. Caller holds apply.
-func (s *Store) measure() (due bool) {
-	s.apply.memory = 0
-	for _, r := range s.apply.relations {
-		m := r.memory()
-		s.apply.memory += m
-		due = due || len(r.frozen) == 0 && m >= int64(s.opts.RelationTail)
+// noteChange counts the memory of a relation's tails again, and has the next version show it as it is now. Caller holds apply.
+func (s *Store) noteChange(r *relation) {
+	a, memory := &s.apply, int64(0)
+	if a.relations[r.id] == r {
+		memory = r.memory()
 	}
-	return due
+	a.changed[r.id], a.memory, r.measured = true, a.memory+memory-r.measured, memory
+	if delete(a.due, r.id); len(r.frozen) == 0 && memory >= int64(s.opts.RelationTail) {
+		a.due[r.id] = true
+	}
 }
 
-// full says that the tails held twice their budget when they were measured last. Caller holds apply.
+// full says that the tails hold twice their budget. Caller holds apply.
 func (s *Store) full() bool { return s.apply.memory >= 2*int64(s.opts.AllTails) }
 
 // newTails are the tails that a tick begins, by relation, made before anything is changed: there may be no descriptor for them.
@@ -221,7 +221,8 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		r = &relation{id: c.Relation, keyed: c.Keys != nil, schema: c.Rows.Schema()}
 		s.apply.relations[r.id] = r
 	}
-	r.changed, r.dirty, r.mark = true, true, c.Mark
+	defer s.noteChange(r)
+	r.dirty, r.mark = true, c.Mark
 	if c.Expire != 0 && s.apply.aligned {
 		r.expire(alignedExpiry(c.Expire, c.Time), c.Time, unheld)
 	} else if c.Expire != 0 {
@@ -242,7 +243,7 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 	if !r.keyed {
 		rest := *c
 		rest.Rows = r.unfinished.take(c.Rows)
-		c = &rest
+		c, s.apply.unfinished[r.id] = &rest, true
 	}
 	if c.Rows.NumRows() == 0 {
 		return nil
@@ -299,6 +300,7 @@ func (s *Store) widen(r *relation, schema *arrow.Schema, tails newTails) error {
 
 func (s *Store) drop(r *relation) {
 	delete(s.apply.relations, r.id)
+	s.noteChange(r)
 	for _, g := range r.segments {
 		s.apply.garbage = append(s.apply.garbage, &g.counted)
 	}

@@ -142,7 +142,7 @@ func (s *Store) cutRelation(r *relation) (*job, error) {
 		}
 		r.frozen = append(r.frozen, r.tail)
 		r.tail = nil
-		r.changed = true
+		s.noteChange(r)
 	}
 	fresh := int64(0)
 	for _, t := range r.frozen {
@@ -457,7 +457,7 @@ func (s *Store) installRelation(j *job) (old []*counted) {
 		}
 	}
 	r.frozen = nil
-	r.changed = true
+	s.noteChange(r)
 	return old
 }
 

@@ -21,9 +21,13 @@ func (u *unfinished) take(rec arrow.Record) arrow.Record {
 
 // endTick notes that the tick at the store's Position has all its rows. Caller holds apply.
 func (s *Store) endTick() {
-	for _, r := range s.apply.relations {
-		if r.unfinished.rows > 0 && r.saved.Position.Less(s.apply.position) {
+	for id := range s.apply.unfinished {
+		if r := s.apply.relations[id]; r != nil && r.unfinished.rows > 0 {
+			if !r.saved.Position.Less(s.apply.position) {
+				continue
+			}
 			r.unfinished, r.dirty = unfinished{}, true
 		}
+		delete(s.apply.unfinished, id)
 	}
 }

@@ -95,9 +95,9 @@ type relation struct {
 	frozen   []*tail // being flushed, oldest first
 	tail     *tail   // nil until the first row after a flush
 
-	live    int64
-	changed bool // since it was last published
-	dirty   bool // since the state that saved lists: its rows are lost by a crash
+	live     int64
+	measured int64 // its part of the store's count of memory
+	dirty    bool  // since the state that saved lists: its rows are lost by a crash
 
 	// saved is the manifest's entry; its Position says up to where ticks are skipped after a restart.
 	saved manifestRelation

@@ -1,6 +1,7 @@
 package columnar
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -44,15 +45,14 @@ func (s *Snapshot) Close() error {
 
 // Relation gives a relation; false: it has had no rows.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
-	r, ok := s.v.relations[id]
-	return r, ok
+	return s.v.relations.get(id)
 }
 
 // Relations gives the ids of all relations, in no order.
 func (s *Snapshot) Relations() []delta.RelationID {
-	ids := make([]delta.RelationID, 0, len(s.v.relations))
-	for id := range s.v.relations {
-		ids = append(ids, id)
+	ids := []delta.RelationID{}
+	for r := range s.v.relations.all() {
+		ids = append(ids, r.ID)
 	}
 	return ids
 }
@@ -135,7 +135,7 @@ type version struct {
 	counted
 	position  delta.Position
 	readable  bool
-	relations map[delta.RelationID]*Relation
+	relations directory
 }
 
 func (v *version) release() {
@@ -176,22 +176,20 @@ func (s *Store) publish() {
 	a := &s.apply
 	old := s.published.acquire()
 	defer old.release()
-	v := &version{position: a.position, readable: !a.position.Less(a.readable), relations: make(map[delta.RelationID]*Relation, len(a.relations))}
-	for id, r := range a.relations {
-		if !r.changed && old != nil && old.relations[id] != nil {
-			v.relations[id] = old.relations[id]
-			v.relations[id].retain()
-			continue
-		}
-		v.relations[id] = s.view(r)
-		r.changed = false
+	before := new(directory)
+	if old != nil {
+		before = &old.relations
 	}
+	v := &version{position: a.position, readable: !a.position.Less(a.readable)}
+	v.relations = before.with(maps.Keys(a.changed), func(id delta.RelationID) *Relation {
+		if r := a.relations[id]; r != nil {
+			return s.view(r)
+		}
+		return nil
+	})
+	clear(a.changed)
 	v.refs.Store(1)
-	v.free = func(bool) {
-		for _, r := range v.relations {
-			r.release()
-		}
-	}
+	v.free = func(bool) { v.relations.release() }
 	s.published.replace(v)
 }
 

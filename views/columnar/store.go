@@ -109,8 +109,14 @@ type Store struct {
 		aligned   bool // see Align
 		failed    error
 		flushErr  error // of the last flush
+
+		// A tick visits only these relations: those that differ from the newest version, whose tails are due for a flush,
+		// and that may have unfinished rows.
+		changed, due, unfinished relationSet
 	}
 }
+
+type relationSet map[delta.RelationID]bool
 
 // fileError gives an error of the file system a kind and says which file.
 func fileError(op, path string, err error) error {
@@ -127,6 +133,7 @@ func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), kick: make(chan struct{}, 1)}
 	s.apply.relations = map[delta.RelationID]*relation{}
+	s.apply.changed, s.apply.due, s.apply.unfinished = relationSet{}, relationSet{}, relationSet{}
 	for _, dir := range []string{opts.Dir, s.dir, opts.TailDir} {
 		if err := makeDir(s.fs, dir); err != nil {
 			return nil, fileError("create", dir, err)
@@ -202,7 +209,8 @@ func (s *Store) load(m *manifest, files []string) error {
 		if err != nil {
 			return err
 		}
-		a.relations[r.id] = r
+		a.relations[r.id], a.unfinished[r.id] = r, true
+		s.noteChange(r)
 		if mr.Position.Less(a.position) {
 			a.position = mr.Position
 		}
@@ -221,7 +229,7 @@ func (s *Store) load(m *manifest, files []string) error {
 }
 
 func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget *int64) (*relation, error) {
-	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, mark: mr.Mark, changed: true, unfinished: unfinished{mr.Unfinished, mr.Unfinished}}
+	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, mark: mr.Mark, unfinished: unfinished{mr.Unfinished, mr.Unfinished}}
 	r.history = historyOf(&mr)
 	r.saved.History = r.savedHistory()
 	schemas := make([]*arrow.Schema, len(mr.Schemas))
@@ -406,7 +414,7 @@ func (s *Store) Stopped() error {
 func (s *Store) Verify(ctx context.Context) error {
 	v := s.published.acquire()
 	defer v.release()
-	for _, r := range v.relations {
+	for r := range v.relations.all() {
 		for _, g := range r.Segments {
 			if ctx.Err() != nil {
 				return nil

@@ -53,23 +53,27 @@ func (f *follower) circuits(ctx context.Context, t *tick.Tick, to log.Position, 
 	return nil
 }
 
-// stepLevel steps the incremental views of one level, side by side where they have much to do. It returns the views that it has stepped,
-// and the rest of the level when their results must be written first to make room.
+// stepLevel steps the incremental views of one level, side by side where they have much to do. A view without new rows is stepped only
+// if the time changes it. It returns the views that it has stepped, and the rest of the level when their results must be written first to
+// make room.
 func (f *follower) stepLevel(ctx context.Context, level []*view, t *tick.Tick, to log.Position, write bool) (stepped, rest []*view) {
 	var g errgroup.Group
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	defer func() { _ = g.Wait() }() // each view keeps its own error
-	shared := false
+	shared, m := false, f.momentOf(t, to)
 	for i, v := range level {
+		if !v.due(t.To) {
+			continue
+		}
 		work := v.work(t.Deltas)
-		if !v.due(t.To) || v.recomputed() || work == 0 && to != t.To {
+		if work == 0 && (to != t.To || v.skip(&m, to)) || v.recomputed() {
 			continue
 		}
 		if len(stepped) > 0 && f.o.Memory.Busy() {
 			return stepped, level[i:]
 		}
 		if stepped = append(stepped, v); work < parallelRows || len(level) == 1 {
-			v.step(ctx, t.Deltas, to, f.momentOf(t, to), write)
+			v.step(ctx, t.Deltas, to, m, write)
 			continue
 		}
 		if !shared {
@@ -77,7 +81,7 @@ func (f *follower) stepLevel(ctx context.Context, level []*view, t *tick.Tick, t
 			shared = true
 		}
 		g.Go(func() error {
-			v.step(ctx, t.Deltas, to, f.momentOf(t, to), write)
+			v.step(ctx, t.Deltas, to, m, write)
 			return nil
 		})
 	}
@@ -164,7 +168,7 @@ func (f *follower) finish(ctx context.Context, v *view, t *tick.Tick, b *heap.Ba
 	case v.due(t.To) && v.recomputed():
 		err = f.read(t, b, func(r *reading) {
 			v.reading = r
-			v.step(ctx, t.Deltas, t.To, t.Moment, true)
+			v.step(ctx, t.Deltas, t.To, f.momentOf(t, t.To), true)
 			v.reading = nil
 		})
 		if err == nil {

@@ -7,6 +7,7 @@
 // A circuit without state is computed from its inputs in pieces (compute.go), and the difference between its result and the
 // heap's rows is applied as a change (difference.go). For a new or replaced view this happens before the commit, beside the
 // follower (backfill.go). Views that do not read each other are stepped in parallel (circuits.go).
+// A view is not stepped in a tick that changes neither its inputs nor what it takes from the time.
 //
 // A view whose inputs have expired keeps the stored rows that it cannot compute (history.go).
 //

@@ -121,6 +121,15 @@ func (v *view) work(deltas map[delta.RelationID]delta.Delta) (n int) {
 	return n
 }
 
+// skip takes a tick without rows for the view, unless that needs a step, and reports whether it has.
+func (v *view) skip(m *ivm.Moment, to log.Position) bool {
+	if !v.program.Skip(m, to) {
+		return false
+	}
+	v.worked /= 2 // as settle does
+	return true
+}
+
 // step runs the circuit and, if asked, encodes an output that is not too large. It touches nothing but the view.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
 	v.failed = v.guarded(ctx, func(ctx context.Context) (err error) {

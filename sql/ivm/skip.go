@@ -1,0 +1,47 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// Skip takes a tick without rows for the view, unless the tick needs a Step, and reports whether it has. The tick ends at a Position and
+// a moment. The first tick after a fill, a restore, a part of a tick or a change of the catalog needs a Step.
+func (p *Program) Skip(m *Moment, to delta.Position) bool {
+	t := p.time
+	last := &t.moment
+	if p.Restless || t.volatile || last.Catalog == nil || last.Catalog != m.Catalog || last.Partial || last.Ahead || !last.Reprieve.Equal(m.Reprieve) {
+		return false
+	}
+	now := m.Now.UnixMicro()
+	if t.closer != nil && !t.closer.still(now) || t.tier != nil && !t.tierStill(m) || len(t.thresholds) > 0 && !t.thresholdsStill(now) {
+		return false
+	}
+	p.graph.Skip(to)
+	return true
+}
+
+// still reports whether all watermarks stay where they are at a time, if no rows arrive.
+func (c *closer) still(now int64) bool {
+	return !c.filling && !slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.reachedAt(now) > s.reached })
+}
+
+// tierStill reports whether no bucket is to be hidden or forgotten at a moment.
+func (t *timed) tierStill(m *Moment) bool {
+	tier := t.tier
+	if tier.horizonAt(t.timing, m.Now) != tier.horizon {
+		return false
+	}
+	return tier.horizon == op.Before || !t.moment.local() && tier.forgettable(t.keptInput(tier.line.relation.ID)) == tier.forgotten
+}
+
+// thresholdsStill reports whether the temporal filters pass the same rows at a time as in the last step, and had no fault in that.
+func (t *timed) thresholdsStill(now int64) bool {
+	return !t.thresholdsDue(t.now) && !t.thresholdsDue(now)
+}
+
+func (t *timed) thresholdsDue(now int64) bool {
+	return slices.ContainsFunc(t.thresholds, func(f *op.Threshold) bool { return f.Due(now) })
+}

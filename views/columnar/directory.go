@@ -1,0 +1,95 @@
+package columnar
+
+import (
+	"iter"
+	"maps"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+const directoryPages = 64
+
+// directory holds the relations of a version. Versions share the pages in which no relation has changed, so publishing one does not
+// visit every relation.
+type directory [directoryPages]*page
+
+// page holds a reference to each of its relations.
+type page struct {
+	counted
+	relations map[delta.RelationID]*Relation
+}
+
+func (d *directory) get(id delta.RelationID) (*Relation, bool) {
+	p := d[id%directoryPages]
+	if p == nil {
+		return nil, false
+	}
+	r, ok := p.relations[id]
+	return r, ok
+}
+
+func (d *directory) all() iter.Seq[*Relation] {
+	return func(yield func(*Relation) bool) {
+		for _, p := range d {
+			if p == nil {
+				continue
+			}
+			for _, r := range p.relations {
+				if !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// with returns a directory in which the changed relations are what current returns for them, whose reference it takes over; nil removes one.
+func (d *directory) with(changed iter.Seq[delta.RelationID], current func(delta.RelationID) *Relation) directory {
+	next := *d
+	for id := range changed {
+		i := id % directoryPages
+		if next[i] == d[i] {
+			next[i] = d[i].clone()
+		}
+		relations := next[i].relations
+		if old := relations[id]; old != nil {
+			old.release()
+			delete(relations, id)
+		}
+		if r := current(id); r != nil {
+			relations[id] = r
+		}
+	}
+	for i, p := range next {
+		if p != nil && p == d[i] {
+			p.retain()
+		}
+	}
+	return next
+}
+
+func (d *directory) release() {
+	for _, p := range d {
+		if p != nil {
+			p.release()
+		}
+	}
+}
+
+// clone of nil is an empty page.
+func (p *page) clone() *page {
+	c := &page{relations: map[delta.RelationID]*Relation{}}
+	if p != nil {
+		maps.Copy(c.relations, p.relations)
+	}
+	for _, r := range c.relations {
+		r.retain()
+	}
+	c.refs.Store(1)
+	c.free = func(bool) {
+		for _, r := range c.relations {
+			r.release()
+		}
+	}
+	return c
+}
