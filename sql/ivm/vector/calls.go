@@ -14,43 +14,70 @@ import (
 var borrowing = map[string]bool{"split_part": true, "replace": true, "length": true, "char_length": true, "lower": true, "upper": true,
 	"substr": true, "left": true, "right": true, "strpos": true, "btrim": true, "starts_with": true}
 
-// compileBorrowing calls such a function on the vectors of its arguments.
-func (p *Program) compileBorrowing(e *expr.Call) (node, error) {
-	nodes, types := make([]node, len(e.Args)), make([]row.Type, len(e.Args))
-	for i, a := range e.Args {
+// boundCall is the call of a strict function on the vectors of its arguments.
+type boundCall struct {
+	nodes  []node
+	types  []row.Type
+	result form
+	eval   func(*expr.Ctx, []row.Value) (row.Value, error)
+	values []row.Value // of one row
+}
+
+func (p *Program) bind(e *expr.Call) (*boundCall, error) {
+	c := &boundCall{result: formOf(e.Typ), values: make([]row.Value, len(e.Args))}
+	for _, a := range e.Args {
 		n, err := p.compile(a)
 		if err != nil {
 			return nil, err
 		}
-		nodes[i], types[i] = n, a.Type()
+		c.nodes, c.types = append(c.nodes, n), append(c.types, a.Type())
 	}
-	eval := e.Func.Bind(types, e.Typ)
-	p.fast = false
-	return func(b *batch, active []bool) (_ *vec, err error) {
-		vecs, args, out := make([]*vec, len(nodes)), make([]row.Value, len(nodes)), newVec(formOf(e.Typ), b.n)
-		for k, n := range nodes {
-			if vecs[k], err = n(b, active); err != nil {
-				return nil, err
-			}
-			out.null = bothNulls(out, vecs[k], b.n)
+	c.eval, p.fast = e.Func.Bind(c.types, e.Typ), false
+	return c, nil
+}
+
+// arguments computes the arguments. The result has only its NULLs so far.
+func (c *boundCall) arguments(b *batch, active []bool) (args []*vec, result *vec, err error) {
+	args, result = make([]*vec, len(c.nodes)), newVec(c.result, b.n)
+	for k, n := range c.nodes {
+		if args[k], err = n(b, active); err != nil {
+			return nil, nil, err
 		}
-		for i := range b.n {
-			if active != nil && !active[i] || out.isNull(i) {
-				continue
+		result.null = bothNulls(result, args[k], b.n)
+	}
+	return args, result, nil
+}
+
+// row calls the function for row i.
+func (c *boundCall) row(b *batch, args []*vec, result *vec, i int) error {
+	for k, v := range args {
+		c.values[k] = v.value(i, c.types[k])
+	}
+	x, err := c.eval(b.ctx, c.values)
+	if clear(c.values); err != nil {
+		return err
+	}
+	result.set(i, x)
+	return b.count(x)
+}
+
+// compileBorrowing calls one of the borrowing functions for each row.
+func (p *Program) compileBorrowing(e *expr.Call) (node, error) {
+	if n, err := p.compileText(e); n != nil || err != nil {
+		return n, err
+	}
+	call, err := p.bind(e)
+	if err != nil {
+		return nil, err
+	}
+	return func(b *batch, active []bool) (*vec, error) {
+		args, out, err := call.arguments(b, active)
+		for i := 0; i < b.n && err == nil; i++ {
+			if (active == nil || active[i]) && !out.isNull(i) {
+				err = call.row(b, args, out, i)
 			}
-			for k, v := range vecs {
-				args[k] = v.value(i, types[k])
-			}
-			x, err := eval(b.ctx, args)
-			if err == nil {
-				err = b.count(x)
-			}
-			if err != nil {
-				return nil, err
-			}
-			out.set(i, x)
 		}
-		return out, nil
+		return out, err
 	}, nil
 }
 
@@ -85,11 +112,28 @@ func matchesRegexp(c *expr.Call) bool {
 // fractions are to_char's patterns for parts of a second.
 var fractions = regexp.MustCompile(`(?i)MS|US|FF`)
 
+// fieldSpans are the times for which fields of a timestamp stay the same, at least.
+var fieldSpans = map[string]int64{"minute": truncations["minute"], "hour": truncations["hour"], "day": microsPerDay, "dow": microsPerDay,
+	"isodow": microsPerDay, "doy": microsPerDay, "week": microsPerDay, "month": microsPerDay, "quarter": microsPerDay, "year": microsPerDay}
+
 // resolution is the length of the spans of time within which e has one value.
 func resolution(e expr.Expr, t row.Type) int64 {
-	if c, ok := e.(*expr.Call); ok && c.Func.Name == "to_char" && t.OID != row.Date {
+	c, ok := e.(*expr.Call)
+	if !ok || len(c.Args) != 2 || t.OID == row.Date {
+		return 1
+	}
+	switch c.Func.Name {
+	case "to_char":
 		_, plain := c.Args[0].(*expr.Column)
-		if template, fixed := c.Args[1].(*expr.Const); plain && fixed && !fractions.MatchString(template.Value.Str()) {
+		if template, fixed := constantText(c.Args[1]); plain && fixed && !fractions.MatchString(template) {
+			return microsPerSecond
+		}
+	case "extract", "date_part":
+		_, plain := c.Args[1].(*expr.Column)
+		field, _ := constantText(c.Args[0])
+		if span := fieldSpans[field]; plain && span > 0 && t.OID == row.Timestamp {
+			return span
+		} else if plain && span > 0 { // a zone's offset is in seconds
 			return microsPerSecond
 		}
 	}

@@ -58,6 +58,9 @@ func constant(v row.Value, t row.Type) *vec {
 		c.bools = []bool{v.Bool()}
 	case texts:
 		c.texts = []string{v.Str()}
+	case numerics:
+		c.decimals = make([]decimal, 1)
+		c.setNumeric(0, v)
 	default:
 		c.values = []row.Value{v}
 	}
@@ -76,6 +79,8 @@ func newVec(f form, n int) *vec {
 		v.bools = make([]bool, n)
 	case texts:
 		v.texts = make([]string, n)
+	case numerics:
+		v.decimals = make([]decimal, n)
 	default:
 		v.values = make([]row.Value, n)
 	}
@@ -86,7 +91,7 @@ func newVec(f form, n int) *vec {
 func (v *vec) set(i int, x row.Value) {
 	if x.IsNull() {
 		if v.null == nil {
-			v.null = make([]bool, max(len(v.ints), len(v.floats), len(v.bools), len(v.texts), len(v.values)))
+			v.null = make([]bool, max(len(v.ints), len(v.floats), len(v.bools), len(v.texts), len(v.decimals), len(v.values)))
 		}
 		v.null[i] = true
 		return
@@ -100,6 +105,8 @@ func (v *vec) set(i int, x row.Value) {
 		v.bools[i] = x.Bool()
 	case texts:
 		v.texts[i] = x.Str()
+	case numerics:
+		v.setNumeric(i, x)
 	default:
 		v.values[i] = x
 	}

@@ -1,7 +1,8 @@
 // Package vector evaluates checked expressions over Arrow records, a column at a time.
 //
 // What circuits meet most (comparison, arithmetic and truncation of numbers, times and text, AND, OR, NOT, IS NULL, CASE, COALESCE, IN a
-// list) has a loop of its own over int64, float64, bool and text columns. Every other expression, and every part of one, is computed row
+// list) has a loop of its own over int64, float64, bool and text columns. So have the sum, difference, product and comparison of numerics
+// whose coefficients fit into 64 bits, and length and replace of text. Every other expression, and every part of one, is computed row
 // by row by expr.Compile's closures; the answer is the same either way, and a test compares the two. A row on which a loop fails
 // (overflow, division by zero) is given to the closure for its error.
 //

@@ -19,6 +19,9 @@ func (p *Program) compileFast(e expr.Expr) (node, error) {
 			return nil, nil
 		}
 		l, r := e.Args[0].Type(), e.Args[1].Type()
+		if step := decimalSteps[e.Func.Name]; step != nil && formOf(l) == numerics && formOf(r) == numerics {
+			return p.compileDecimal(e, step)
+		}
 		if test, ok := comparisons[e.Func.Name]; ok && comparable(l, r) {
 			return p.binary(e, compareLoop(formOf(l), test))
 		}
@@ -93,7 +96,7 @@ var comparisons = map[string][3]bool{"=": {false, true, false}, "<>": {true, fal
 func comparable(l, r row.Type) bool {
 	integer := func(t row.Type) bool { return t.OID == row.Int2 || t.OID == row.Int4 || t.OID == row.Int8 }
 	f := formOf(l)
-	return f != values && f == formOf(r) && (f != ints || l.OID == r.OID || integer(l) && integer(r))
+	return f != values && f != numerics && f == formOf(r) && (f != ints || l.OID == r.OID || integer(l) && integer(r))
 }
 
 func compareLoop(f form, accept [3]bool) binaryLoop {
@@ -280,7 +283,7 @@ func (p *Program) unary(e, arg expr.Expr, f form, run func(out, a *vec, skip fun
 	}, nil
 }
 
-// compileCast has loops for integers among themselves and to float8.
+// compileCast has loops for integers among themselves and to float8 and numeric.
 func (p *Program) compileCast(e *expr.Cast) (node, error) {
 	from, to := width(e.Arg.Type().OID), width(e.To.OID)
 	switch {
@@ -295,6 +298,8 @@ func (p *Program) compileCast(e *expr.Cast) (node, error) {
 			}
 			return -1
 		})
+	case from > 0 && e.To.OID == row.Numeric && e.To.Mod == 0:
+		return p.compileIntegerToNumeric(e)
 	case from > 0 && e.To.OID == row.Float8:
 		return p.unary(e, e.Arg, floats, func(out, a *vec, _ func(int) bool, n int) int {
 			for i := range n {

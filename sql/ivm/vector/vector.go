@@ -23,6 +23,7 @@ const (
 	floats
 	bools
 	texts // text, varchar, name: equal and ordered by bytes
+	numerics
 )
 
 func formOf(t row.Type) form {
@@ -31,6 +32,8 @@ func formOf(t row.Type) form {
 		return bools
 	case row.Float4, row.Float8:
 		return floats
+	case row.Numeric:
+		return numerics
 	case row.Text, row.VarChar, row.Name:
 		return texts
 	case row.Int2, row.Int4, row.Int8, row.Oid, row.Date, row.Time, row.Timestamp, row.TimestampTZ:
@@ -41,14 +44,15 @@ func formOf(t row.Type) form {
 
 // vec is a column of values; entry i is at i&mask, so a constant is one entry with mask 0.
 type vec struct {
-	form   form
-	mask   int
-	ints   []int64
-	floats []float64
-	bools  []bool
-	texts  []string // they refer to the batch's memory
-	values []row.Value
-	null   []bool // nil: none is null
+	form     form
+	mask     int
+	ints     []int64
+	floats   []float64
+	bools    []bool
+	texts    []string // they refer to the batch's memory
+	decimals []decimal
+	values   []row.Value
+	null     []bool // nil: none is null
 }
 
 func (v *vec) isNull(i int) bool { return v.null != nil && v.null[i&v.mask] }
@@ -68,6 +72,8 @@ func (v *vec) value(i int, t row.Type) row.Value {
 		return row.NewBool(v.bools[i])
 	case texts:
 		return row.NewText(v.texts[i])
+	case numerics:
+		return v.numeric(i)
 	}
 	return v.values[i]
 }
@@ -142,7 +148,8 @@ func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
 // Schema is the result's columns: all nullable, of row.ArrowField.
 func (p *Program) Schema() *arrow.Schema { return p.schema }
 
-// Fast reports whether no part is computed row by row.
+// Fast reports whether no part may be computed row by row. It is in the labels of operators and so in the hash of a plan: it must not
+// change for an expression that gets a loop, or checkpoints would not load.
 func (p *Program) Fast() bool { return p.fast }
 
 func (p *Program) batch(rec arrow.Record) *batch {
@@ -183,6 +190,9 @@ func (v *vec) bytes(n int) (size int) {
 	}
 	for _, x := range v.values {
 		size += sizeOf(x)
+	}
+	for _, d := range v.decimals {
+		size += numericBytes + int(d.scale)
 	}
 	if v.mask == 0 {
 		size *= n
@@ -247,7 +257,7 @@ func toArrow(v *vec, n int, t row.Type) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, row.ArrowType(t))
 	defer b.Release()
 	b.Reserve(n)
-	if v.form == values {
+	if v.form == values || v.form == numerics {
 		for i := range n {
 			row.Append(b, t, v.value(i, t))
 		}
@@ -294,6 +304,8 @@ func (v *vec) buffers(t row.Type) []*memory.Buffer {
 			bits[i>>3] |= bit << (i & 7)
 		}
 		return []*memory.Buffer{nil, memory.NewBufferBytes(bits)}
+	case v.form == numerics && row.ArrowType(t).ID() == arrow.STRING:
+		return v.numericTexts()
 	case v.form == texts:
 		ends, size := make([]int32, len(v.texts)+1), 0
 		for i, text := range v.texts {
@@ -329,6 +341,9 @@ func (b *batch) column(i int, t row.Type) *vec {
 
 func fromArrow(a arrow.Array, n int, t row.Type) *vec {
 	v := &vec{form: formOf(t), mask: -1}
+	if v.form == numerics {
+		return numericsFromArrow(a, n, t)
+	}
 	if v.form == values { // also enums and the aliases of oid, whose Arrow type is that of bigint
 		v.peek(a, n, t)
 		return v

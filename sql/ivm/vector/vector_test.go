@@ -2,9 +2,13 @@ package vector
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -18,6 +22,7 @@ var columns = []row.Column{
 	{Name: "f4", Type: row.T(row.Float4)}, {Name: "f8", Type: row.T(row.Float8)}, {Name: "t", Type: row.T(row.Text)},
 	{Name: "b", Type: row.T(row.Bool)}, {Name: "ts", Type: row.T(row.Timestamp)}, {Name: "d", Type: row.T(row.Date)},
 	{Name: "n", Type: row.NumericType(10, 2)}, {Name: "iv", Type: row.T(row.Interval)}, {Name: "tz", Type: row.T(row.TimestampTZ)},
+	{Name: "x", Type: row.T(row.Numeric)}, {Name: "y", Type: row.T(row.Numeric)}, {Name: "big", Type: row.NumericType(30, 4)}, {Name: "s", Type: row.T(row.Text)},
 }
 
 func col(name string) *expr.Column {
@@ -89,7 +94,67 @@ func expressions() []expr.Expr {
 	for _, f := range []string{"second", "minute", "hour", "day", "week", "month", "year"} {
 		es = append(es, call("date_trunc", str(f), col("ts")), call("date_trunc", str(f), col("tz")))
 	}
+	return append(es, kernelExpressions()...)
+}
+
+func numeric(text string) *expr.Const {
+	v, err := row.NumericFromString(text)
+	if err != nil {
+		panic(err)
+	}
+	return &expr.Const{Value: v, Typ: row.T(row.Numeric)}
+}
+
+// kernelExpressions pair each operator of numerics with each kind of operand, and each function of text with each kind of argument.
+func kernelExpressions() (es []expr.Expr) {
+	operands := []expr.Expr{col("x"), col("y"), col("n"), col("big"), cast(col("i8"), row.Numeric), numeric("0.908"), numeric("NaN"),
+		&expr.Const{Typ: row.T(row.Numeric)}, call("*", col("x"), col("n")), call("/", col("n"), col("n")),
+		&expr.Coalesce{Args: []expr.Expr{col("y"), col("big")}, Typ: row.T(row.Numeric)}}
+	for _, op := range slices.Sorted(maps.Keys(decimalSteps)) {
+		for _, other := range operands {
+			es = append(es, call(op, col("x"), other), call(op, other, col("n")))
+		}
+	}
+	es = append(es, cast(col("i2"), row.Numeric), &expr.Cast{Arg: col("i4"), To: row.NumericType(5, 2), Context: expr.Explicit},
+		&expr.Case{Whens: []expr.When{{Cond: call("<>", col("n"), numeric("0")), Then: call("+", call("/", col("big"), col("n")), col("y"))}}, Else: col("x"), Typ: row.T(row.Numeric)},
+		&expr.Case{Whens: []expr.When{{Cond: col("b"), Then: col("big")}}, Typ: col("big").Typ}, call("length", col("s")), call("char_length", str("ä")))
+	texts := []expr.Expr{str(""), str("a"), str("aa"), str("ä"), &expr.Const{Typ: row.T(row.Text)}, col("t")}
+	for _, from := range texts {
+		for _, to := range texts {
+			es = append(es, call("replace", col("s"), from, to), call("char_length", call("replace", str("aaaäa"), from, to)))
+		}
+	}
+	for _, field := range append(slices.Sorted(maps.Keys(fieldSpans)), "second", "epoch", "HOUR", "none") {
+		es = append(es, call("extract", str(field), col("ts")), call("extract", str(field), col("tz")), call("date_part", str(field), col("ts")))
+	}
 	return es
+}
+
+// edgeNumerics are around the bounds of 64 bits, of scales and of the type.
+var edgeNumerics = []string{"0", "0.000", "1", "-1", "1.0", "NaN", "Infinity", "-Infinity", "9223372036854775807", "-9223372036854775808", "9223372036854775808",
+	"922337203685477580.7", "-0.9223372036854775808", "3037000500", "-4294967296", "2147483648", "1e-18", "1e-19", "1e-600", "1e-9000", "1e40"}
+
+func randomNumeric(rng *rand.Rand, t row.Type) row.Value {
+	precision, scale, bounded := t.PrecisionScale()
+	switch {
+	case bounded && precision <= 18:
+		return row.NewNumeric(rng.Int64N(2000)-500, scale)
+	case bounded && rng.IntN(3) == 0:
+		return numeric([]string{"NaN", "922337203685477.5808", "-99999999999999999999999999.9999"}[rng.IntN(3)]).Value
+	case bounded:
+		return row.NewNumeric(int64(rng.Uint64())>>rng.IntN(64), scale)
+	case rng.IntN(2) == 0:
+		return numeric(edgeNumerics[rng.IntN(len(edgeNumerics))]).Value
+	}
+	return row.NewNumeric(int64(rng.Uint64())>>rng.IntN(64), rng.Int32N(21))
+}
+
+func randomText(rng *rand.Rand) string {
+	var text strings.Builder
+	for range rng.IntN(2) * rng.IntN(9) {
+		text.WriteString([]string{"a", "aa", "ä", "😀", "seven b"}[rng.IntN(5)])
+	}
+	return text.String() + []string{"", "a", "b", "c", "ä", "aa"}[rng.IntN(6)]
 }
 
 // randomValue is often an edge of the type.
@@ -111,17 +176,17 @@ func randomValue(rng *rand.Rand, t row.Type) row.Value {
 	case row.Float8:
 		return row.NewFloat([]float64{float64(small), 1.5, math.Inf(-1), math.NaN(), 1e308, 1e-308, math.Copysign(0, -1)}[rng.IntN(7)])
 	case row.Text:
-		return row.NewText([]string{"", "a", "b", "c", "ä", "aa"}[rng.IntN(6)])
+		return row.NewText(randomText(rng))
 	case row.Bool:
 		return row.NewBool(rng.IntN(2) == 0)
 	case row.Timestamp, row.TimestampTZ:
-		return row.NewTimestamp(pick(rng.Int64N(2e15)-1e15, rng.Int64N(1e9), small*4e5, small*4e5, math.MaxInt64, math.MinInt64, leastTimestamp, leastTimestamp+5, 9223371331199999999))
+		return row.NewTimestamp(pick(rng.Int64N(2e15)-1e15, rng.Int64N(1e9), small*4e5, small*4e5, small*microsPerDay/48-rng.Int64N(2), math.MaxInt64, math.MinInt64, leastTimestamp, leastTimestamp+5, 9223371331199999999))
 	case row.Date:
 		return row.NewDate(pick(small, 11000, math.MaxInt32, math.MinInt32))
 	case row.Interval:
 		return row.NewInterval(int32(small), int32(rng.IntN(40)), rng.Int64N(1e11))
 	}
-	return row.NewNumeric(rng.Int64N(2000)-500, 2)
+	return randomNumeric(rng, t)
 }
 
 func randomRecord(rng *rand.Rand, n int) (arrow.Record, []row.Row) {
@@ -141,7 +206,7 @@ func randomRecord(rng *rand.Rand, n int) (arrow.Record, []row.Row) {
 
 // TestColumnsEqualRows: a record's evaluation gives each row's value, and fails exactly when one of its rows does.
 func TestColumnsEqualRows(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 1))
+	rng, zone := rand.New(rand.NewPCG(1, 1)), time.FixedZone("", 1)
 	types := make([]row.Type, len(columns))
 	for i, c := range columns {
 		types[i] = c.Type
@@ -151,6 +216,7 @@ func TestColumnsEqualRows(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v: %v", e, err)
 		}
+		p.InZone(zone)
 		slow, err := expr.Compile(e)
 		if err != nil {
 			t.Fatal(err)
@@ -160,7 +226,7 @@ func TestColumnsEqualRows(t *testing.T) {
 			want := make([]row.Value, len(rows))
 			var wantErr error
 			for i, r := range rows {
-				v, err := slow(&expr.Ctx{}, r)
+				v, err := slow(&expr.Ctx{Location: zone}, r)
 				if err != nil && wantErr == nil {
 					wantErr = err
 				}
@@ -181,6 +247,20 @@ func TestColumnsEqualRows(t *testing.T) {
 					t.Fatalf("%s of %v: %s, want %s", describe(e), rows[i], v.Text(e.Type()), want[i].Text(e.Type()))
 				}
 			}
+		}
+	}
+}
+
+// The result of Fast is in the hash of a plan, by which a view finds its checkpoint.
+func TestLoopsKeepTheHashOfPlans(t *testing.T) {
+	types := make([]row.Type, len(columns))
+	for i, c := range columns {
+		types[i] = c.Type
+	}
+	for _, e := range []expr.Expr{call("*", col("x"), col("n")), call("<", col("x"), col("n")), cast(col("i8"), row.Numeric), call("length", col("s")),
+		call("replace", col("s"), str("a"), str(""))} {
+		if p, err := Compile([]expr.Expr{e}, []string{"x"}, types); err != nil || p.Fast() {
+			t.Errorf("%s counts as fast: %v", describe(e), err)
 		}
 	}
 }

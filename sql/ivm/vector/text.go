@@ -1,0 +1,95 @@
+package vector
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+)
+
+// compileText has loops for the length of a text, and for replace with constants that do not lengthen it; nil for other calls.
+func (p *Program) compileText(e *expr.Call) (node, error) {
+	if e.Func.Args[0] != row.Text || formOf(e.Args[0].Type()) != texts {
+		return nil, nil
+	}
+	switch e.Func.Name {
+	case "length", "char_length":
+		p.fast = false
+		return p.unary(e, e.Args[0], ints, func(out, a *vec, skip func(int) bool, n int) int {
+			for i := range n {
+				if !skip(i) {
+					out.ints[i] = characters(a.texts[i&a.mask])
+				}
+			}
+			return -1
+		})
+	case "replace":
+		from, ok1 := constantText(e.Args[1])
+		to, ok2 := constantText(e.Args[2])
+		if ok1 && ok2 && from != "" && len(to) <= len(from) {
+			return p.compileReplace(e, from, to)
+		}
+	}
+	return nil, nil
+}
+
+func constantText(e expr.Expr) (string, bool) {
+	if c, ok := e.(*expr.Const); ok && !c.Value.IsNull() {
+		return c.Value.Str(), true
+	}
+	return "", false
+}
+
+// characters passes over ASCII eight bytes at a time.
+func characters(s string) int64 {
+	rest := s
+	for len(rest) >= 8 && rest[0]|rest[1]|rest[2]|rest[3]|rest[4]|rest[5]|rest[6]|rest[7] < utf8.RuneSelf {
+		rest = rest[8:]
+	}
+	return int64(len(s) - len(rest) + utf8.RuneCountInString(rest))
+}
+
+// replacedChunk is the size of the buffers that the results of replace share.
+const replacedChunk = 64 << 10
+
+func (p *Program) compileReplace(e *expr.Call, from, to string) (node, error) {
+	call, err := p.bind(e)
+	if err != nil {
+		return nil, err
+	}
+	return func(b *batch, active []bool) (*vec, error) {
+		args, out, err := call.arguments(b, active)
+		if err != nil {
+			return nil, err
+		}
+		var chunk strings.Builder
+		for i, in := 0, args[0]; i < b.n; i++ {
+			if active != nil && !active[i] || out.isNull(i) {
+				continue
+			}
+			s := in.texts[i&in.mask]
+			at := strings.Index(s, from)
+			if out.texts[i] = s; at < 0 {
+				continue
+			}
+			if chunk.Cap()-chunk.Len() < len(s) {
+				size := max(len(s), min(replacedChunk, len(s)*(b.n-i)))
+				if err := b.meter.Take(size); err != nil {
+					return nil, err
+				}
+				chunk.Reset()
+				chunk.Grow(size)
+			}
+			start := chunk.Len()
+			for ; at >= 0; at = strings.Index(s, from) {
+				chunk.WriteString(s[:at])
+				chunk.WriteString(to)
+				s = s[at+len(from):]
+			}
+			chunk.WriteString(s)
+			out.texts[i] = chunk.String()[start:]
+		}
+		return out, nil
+	}, nil
+}
