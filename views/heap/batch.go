@@ -22,6 +22,7 @@ type Batch struct {
 	// overlay holds what the batch wrote, by full key: a hash map, because an indexed Pebble batch costs a skip list
 	// insertion per write and a merging iterator per read.
 	overlay map[string]*written
+	runs    map[delta.RelationID]rowRun // what the overlay lacks
 	stats   map[delta.RelationID]Stats
 	undone  map[delta.RelationID]struct{}
 	undo    int
@@ -58,7 +59,7 @@ func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 		return nil, errs.New(errs.Invalid, "heap: batch at %v, but the store is at %v", pos, at)
 	}
 	return &Batch{
-		store: s, b: s.db.NewBatch(), pos: pos,
+		store: s, b: s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))), pos: pos, runs: map[delta.RelationID]rowRun{},
 		overlay: map[string]*written{}, stats: map[delta.RelationID]Stats{}, undone: map[delta.RelationID]struct{}{},
 	}, nil
 }
@@ -119,10 +120,11 @@ func (b *Batch) Delete(rel delta.RelationID, key []byte) (old []byte, existed bo
 // and after; at zero the row goes. key is the row's identity (the whole encoded row). A multiplicity below zero is kept, as
 // a Z-set would: the caller decides what it means.
 func (b *Batch) AddWeight(rel delta.RelationID, key, row []byte, weight int64) (before, now int64, err error) {
-	old, found, err := b.Get(rel, key)
+	old, w, err := b.read(b.fullKey(spaceRow, rel, key))
 	if err != nil {
 		return 0, 0, err
 	}
+	found := old != nil
 	if found {
 		if before, _, err = SplitWeight(old); err != nil {
 			return 0, 0, err
@@ -141,7 +143,7 @@ func (b *Batch) AddWeight(rel delta.RelationID, key, row []byte, weight int64) (
 	if !found {
 		grown += len(key)
 	}
-	if _, err = b.change(rel, key, value); err != nil {
+	if err = b.replace(rel, key, old, w, value); err != nil {
 		return 0, 0, err
 	}
 	b.count(rel, weight, grown)
@@ -257,21 +259,26 @@ func (b *Batch) seal() error {
 	return nil
 }
 
-// change writes value (nil: delete) at key and, once per key and append, what was there before.
+// change writes value (nil: delete) at key, and returns what was there before.
 func (b *Batch) change(rel delta.RelationID, key, value []byte) (old []byte, err error) {
-	full := b.fullKey(spaceRow, rel, key)
-	old, w, err := b.read(full)
+	old, w, err := b.read(b.fullKey(spaceRow, rel, key))
 	if err != nil {
 		return nil, err
 	}
+	return old, b.replace(rel, key, old, w, value)
+}
+
+// replace writes value at a key for which read has returned old and w. Once per key and append it also writes old, as an undo record.
+func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *written, value []byte) (err error) {
 	if old == nil && value == nil {
-		return nil, nil
+		return nil
 	}
+	full := b.fullKey(spaceRow, rel, key)
 	undone := w != nil && w.undoAt == b.pos
 	if w == nil && b.spilled != nil {
 		_, undone, err = b.spilled.Get(appendUndoKey(nil, rel, b.pos, key))
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if !undone {
@@ -283,7 +290,7 @@ func (b *Batch) change(rel delta.RelationID, key, value []byte) (old []byte, err
 			copy(undo.Value[1:], old)
 		}
 		if err := b.fail(undo.Finish()); err != nil {
-			return nil, err
+			return err
 		}
 		b.undo++
 		b.undone[rel] = struct{}{}
@@ -294,10 +301,10 @@ func (b *Batch) change(rel delta.RelationID, key, value []byte) (old []byte, err
 	w.undoAt = b.pos
 	if value == nil {
 		w.value = nil
-		return old, b.wrote(b.b.Delete(full, nil))
+		return b.wrote(b.b.Delete(full, nil))
 	}
 	w.value = append(make([]byte, 0, len(value)), value...)
-	return old, b.wrote(b.b.Set(full, value, nil))
+	return b.wrote(b.b.Set(full, value, nil))
 }
 
 // wrote ends a write.
@@ -310,6 +317,9 @@ func (b *Batch) wrote(err error) error {
 
 // read gives the value of a full key; nil: absent.
 func (b *Batch) read(full []byte) ([]byte, *written, error) {
+	if len(b.runs) > 0 && full[0] == spaceRow {
+		b.overlayRun(delta.RelationID(binary.BigEndian.Uint32(full[1:])))
+	}
 	if w, ok := b.overlay[string(full)]; ok {
 		return w.value, w, nil
 	}

@@ -98,6 +98,9 @@ func (c *rowCache) commit(b *Batch, apply func() error) error {
 	if c.limit == 0 {
 		return apply()
 	}
+	for rel := range b.runs {
+		b.overlayRun(rel)
+	}
 	c.epoch.Add(1)
 	defer c.epoch.Add(1)
 	err := apply()

@@ -40,11 +40,17 @@ func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
 	return nil
 }
 
-// Rewrite is Edit for a relation with a key, by a caller that knows the Old rows. It reads nothing from the store. Each key stands in
-// edits once. Undo records and rows are written as two runs, which a memtable takes with little searching when edits are sorted.
+// Rewrite is Edit for edits in the order of their keys, each key once. In a relation with a key the caller knows the Old rows, and nothing
+// is read from the store; in one without, Rewrite sets them. Undo records and rows are written as two runs, which a memtable takes with
+// little searching.
 func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	if _, again := b.undone[rel]; again { // some keys may have their undo record already
 		return b.Edit(rel, edits)
+	}
+	if len(edits) > 0 && edits[0].Weight != 0 {
+		if err := b.store.readCounted(rel, edits); err != nil {
+			return err
+		}
 	}
 	return b.rewrite(rel, edits)
 }
@@ -55,6 +61,7 @@ func (b *Batch) Insert(rel delta.RelationID, edits []Edit) (ok bool, err error) 
 	if b.spilled != nil {
 		return false, nil
 	}
+	b.overlayRun(rel)
 	slices.SortFunc(edits, func(x, y Edit) int { return bytes.Compare(x.Key, y.Key) })
 	keys := make([][]byte, len(edits))
 	for i, e := range edits {
@@ -68,42 +75,52 @@ func (b *Batch) Insert(rel delta.RelationID, edits []Edit) (ok bool, err error) 
 	return true, b.rewrite(rel, edits)
 }
 
-// rewrite is Rewrite of keys that the batch has not written.
+// rewrite is Rewrite of keys that the batch has not written, and whose Old rows are known.
 func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	b.undone[rel] = struct{}{}
 	b.undo += len(edits)
-	rows, grown, size := int64(0), 0, 0
-	for _, e := range edits {
+	for i := range edits {
+		e := &edits[i]
 		undo := b.b.SetDeferred(undoSize+len(e.Key), 1+len(e.Old))
 		appendUndoKey(undo.Key[:0], rel, b.pos, e.Key)
 		if undo.Value[0] = 0; e.Old != nil {
 			undo.Value[0] = 1
 			copy(undo.Value[1:], e.Old)
-			rows, grown = rows-1, grown-len(e.Key)-len(e.Old)
 		}
 		if err := b.wrote(undo.Finish()); err != nil {
 			return err
 		}
-		size += len(e.Row)
 	}
-	states, values := make([]written, len(edits)), make([]byte, 0, size)
-	for i, e := range edits {
-		full, w := b.fullKey(spaceRow, rel, e.Key), &states[i]
-		b.overlay[string(full)], w.undoAt = w, b.pos
-		var err error
-		if e.Row == nil {
+	var buf []byte
+	total, grown, from := int64(0), 0, b.b.Len()
+	for i := range edits {
+		e := &edits[i]
+		value, rows, err := e.over(buf[:0], e.Old)
+		if err != nil {
+			return b.fail(err)
+		}
+		if total += rows; e.Old != nil {
+			grown -= len(e.Key) + len(e.Old)
+		}
+		if e.Weight != 0 && value != nil {
+			buf = value
+		}
+		if full := b.fullKey(spaceRow, rel, e.Key); value == nil {
 			err = b.b.Delete(full, nil)
 		} else {
-			values = append(values, e.Row...)
-			w.value = values[len(values)-len(e.Row):]
-			rows, grown = rows+1, grown+len(e.Key)+len(e.Row)
-			err = b.b.Set(full, e.Row, nil)
+			grown, err = grown+len(e.Key)+len(value), b.b.Set(full, value, nil)
 		}
 		if err := b.wrote(err); err != nil {
 			return err
 		}
+		if b.b.Empty() { // it has spilled
+			from = b.b.Len()
+		}
 	}
-	b.count(rel, rows, grown)
+	if from < b.b.Len() {
+		b.runs[rel] = rowRun{from, b.b.Len(), b.pos}
+	}
+	b.count(rel, total, grown)
 	return nil
 }
 
@@ -127,7 +144,7 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 		if err != nil {
 			return err
 		}
-		value, rows, err := e.over(old)
+		value, rows, err := e.over(nil, old)
 		if err != nil {
 			return err
 		}
@@ -156,8 +173,9 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 	return wrap("stage", err)
 }
 
-// over gives the value that an edit leaves in the place of old, and the number of rows that it adds. nil is no value.
-func (e Edit) over(old []byte) (value []byte, rows int64, err error) {
+// over gives the value that an edit leaves in the place of old, and the number of rows that it adds. nil is no value. A counted row
+// is appended to buf.
+func (e *Edit) over(buf, old []byte) (value []byte, rows int64, err error) {
 	if e.Weight == 0 {
 		if old != nil {
 			rows--
@@ -172,7 +190,7 @@ func (e Edit) over(old []byte) (value []byte, rows int64, err error) {
 		weight, _, err = SplitWeight(old)
 	}
 	if weight += e.Weight; weight != 0 {
-		value = append(binary.AppendVarint(nil, weight), e.Key...)
+		value = append(binary.AppendVarint(buf, weight), e.Key...)
 	}
 	return value, e.Weight, err
 }

@@ -53,3 +53,70 @@ func TestEditsAgree(t *testing.T) {
 		t.Errorf("staged rows stay: %v", err)
 	}
 }
+
+// Rewrite of counted rows equals Edit, in the store and as the batch itself reads it.
+func TestRewriteOfCountedRows(t *testing.T) {
+	for _, o := range []Options{{Batch: 3000}, {}, {Rows: 1 << 20}} {
+		o.Dir = t.TempDir()
+		s, err := Open(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		random := rand.New(rand.NewPCG(1, 2))
+		for round := range 24 {
+			rewriteCounted(t, s, random, round)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func rewriteCounted(t *testing.T, s *Store, random *rand.Rand, round int) {
+	const edited, rewritten, keys = 1, 2, 200
+	same := func(what string, read func(rel delta.RelationID) string) {
+		if got, want := read(rewritten), read(edited); got != want {
+			t.Fatalf("round %d, %s: %s, want %s", round, what, got, want)
+		}
+	}
+	from := s.Position()
+	b, err := s.Begin(after(from))
+	for range 1 + round%3/2 {
+		var edits []Edit
+		for i := random.IntN(keys / 2); i < keys; i += 1 + random.IntN(1+round) {
+			edits = append(edits, Edit{Key: []byte{byte(i)}, Weight: []int64{-1, 1, 1, 200}[random.IntN(4)]})
+		}
+		err = errors.Join(err, b.Rewrite(rewritten, edits), b.Edit(edited, edits))
+	}
+	gets := func(get func(delta.RelationID, []byte) ([]byte, bool, error)) func(delta.RelationID) string {
+		return func(rel delta.RelationID) (text string) {
+			for i := range keys {
+				text += fmt.Sprint(get(rel, []byte{byte(i)}))
+			}
+			return text
+		}
+	}
+	switch round % 4 {
+	case 0:
+		same("rows in the batch", gets(b.Get))
+	case 1:
+		same("scan of the batch", func(rel delta.RelationID) (text string) {
+			it := b.Scan(rel, nil, nil, false)
+			for it.Next() {
+				text += fmt.Sprint(it.Key(), it.Value())
+			}
+			return text + fmt.Sprint(it.Err(), it.Close())
+		})
+	}
+	if err = errors.Join(err, b.Commit()); err == nil && round%5 == 4 {
+		err = s.Flush()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	same("rows", gets(s.Get))
+	same("changes", func(rel delta.RelationID) (text string) {
+		err := s.Changes(rel, from, s.Position(), func(d Difference) error { text += fmt.Sprint(d); return nil })
+		return text + fmt.Sprint(s.Stats(rel), err)
+	})
+}

@@ -6,7 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// probeSample is after how many keys anyStored looks again whether they are scattered.
+// probeSample is after how many keys a probe looks again whether they are scattered.
 const probeSample = 32
 
 // AnyRow reports whether a relation has a row at one of some rising keys. It is much cheaper than a Get for each.
@@ -19,31 +19,50 @@ func (s *Store) AnyEntry(index delta.RelationID, entries [][]byte) (bool, error)
 	return s.anyStored(spaceIndex, index, entries)
 }
 
-// anyStored needs one search for all keys that lie between the same two stored ones. When most keys need a search of their own, it asks
-// the files' Bloom filters instead.
 func (s *Store) anyStored(space byte, id delta.RelationID, keys [][]byte) (found bool, err error) {
+	p, err := s.newProbe(space, id)
+	if err != nil {
+		return false, err
+	}
+	for i := 0; i < len(keys) && !found && !p.ended && p.it.Error() == nil; i++ {
+		found = p.find(keys[i])
+	}
+	return found, p.close()
+}
+
+// probe looks for rising keys. It needs one search for all keys that lie between the same two stored ones. When most keys need a search of
+// their own, it asks the files' Bloom filters instead.
+type probe struct {
+	it        *pebble.Iterator
+	limit     []byte // the last full key, and a zero
+	asked     int
+	scattered bool
+	ended     bool // no stored key follows
+}
+
+func (s *Store) newProbe(space byte, id delta.RelationID) (*probe, error) {
 	lo, hi := bounds(space, id, nil, nil)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, UseL6Filters: true})
-	if err != nil {
-		return false, wrap("read", err)
-	}
-	var limit []byte
-	scattered := false
-	for i := 0; i < len(keys) && !found && it.Error() == nil; i++ {
-		if !scattered && i%probeSample == 0 {
-			scattered = it.Stats().ForwardSeekCount[pebble.InternalIterCall] > i/2
-		}
-		limit = append(appendKey(limit[:0], space, id, keys[i]), 0)
-		full := limit[:len(limit)-1]
-		if scattered {
-			found = it.SeekPrefixGE(full)
-			continue
-		}
-		state := it.SeekGEWithLimit(full, limit) // without a limit it would pass over any number of deleted keys
-		if state == pebble.IterExhausted {
-			break
-		}
-		found = state == pebble.IterValid && string(it.Key()) == string(full)
-	}
-	return found, wrap("read", it.Close())
+	return &probe{it: it, limit: appendPrefix(nil, space, id)}, wrap("read", err)
 }
+
+// find reports whether a key is stored. The iterator is then at it.
+func (p *probe) find(key []byte) bool {
+	if p.ended {
+		return false
+	}
+	if !p.scattered && p.asked%probeSample == 0 {
+		p.scattered = p.it.Stats().ForwardSeekCount[pebble.InternalIterCall] > p.asked/2
+	}
+	p.asked++
+	p.limit = append(append(p.limit[:prefixSize], key...), 0)
+	full := p.limit[:len(p.limit)-1]
+	if p.scattered {
+		return p.it.SeekPrefixGE(full)
+	}
+	state := p.it.SeekGEWithLimit(full, p.limit) // without a limit it would pass over any number of deleted keys
+	p.ended = state == pebble.IterExhausted
+	return state == pebble.IterValid && string(p.it.Key()) == string(full)
+}
+
+func (p *probe) close() error { return wrap("read", p.it.Close()) }

@@ -174,6 +174,7 @@ func (b *Batch) spill() error {
 	}
 	b.b.Reset()
 	clear(b.overlay)
+	clear(b.runs)
 	return b.fail(b.spilled.Flush())
 }
 

@@ -214,6 +214,7 @@ func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, r
 func (b *Batch) writes(space byte, id delta.RelationID) map[string][]byte {
 	prefix := string(appendPrefix(nil, space, id))
 	over := map[string][]byte{}
+	b.overlayRun(id)
 	for k, w := range b.overlay {
 		if len(k) >= prefixSize && k[:prefixSize] == prefix {
 			over[k] = w.value

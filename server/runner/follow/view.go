@@ -221,11 +221,7 @@ func byKey(edits []heap.Edit) []sortKey {
 
 // write applies the edits to the heap. A row that the circuit retracts is the row that the heap has.
 func (v *view) write(b *heap.Batch) error {
-	write := b.Edit
-	if v.rel.Keyed() {
-		write = b.Rewrite
-	}
-	if err := write(v.rel.ID, v.edits); err != nil || len(v.rel.Indexes) == 0 {
+	if err := b.Rewrite(v.rel.ID, v.edits); err != nil || len(v.rel.Indexes) == 0 {
 		return err
 	}
 	return v.writeIndexes(b)

@@ -1,0 +1,58 @@
+package heap
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// rowRun is a range of the Pebble batch's bytes that has rows of one relation which are not in the overlay yet. Most batches never read what
+// Rewrite has written, and the overlay would cost more than the writing.
+type rowRun struct {
+	from, to int
+	at       delta.Position // of the rows' undo records
+}
+
+// overlayRun puts a relation's run, if it has one, into the overlay.
+func (b *Batch) overlayRun(rel delta.RelationID) {
+	run, ok := b.runs[rel]
+	if !ok {
+		return
+	}
+	delete(b.runs, rel)
+	for r := batchrepr.Reader(b.b.Repr()[run.from:run.to]); ; {
+		kind, key, value, ok, err := r.Next()
+		if !ok {
+			_ = b.fail(err) // Commit returns it
+			return
+		}
+		w := &written{undoAt: run.at}
+		if kind == pebble.InternalKeyKindSet {
+			w.value = append([]byte{}, value...)
+		}
+		b.overlay[string(key)] = w
+	}
+}
+
+// readCounted sets the Old row of each edit with a Weight, from the store. Rising keys share most of the search.
+func (s *Store) readCounted(rel delta.RelationID, edits []Edit) error {
+	p, err := s.newProbe(spaceRow, rel)
+	if err != nil {
+		return err
+	}
+	for i := 0; i < len(edits) && err == nil; i++ {
+		if e := &edits[i]; e.Weight != 0 {
+			if e.Old = nil; p.find(e.Key) {
+				e.Old, err = p.it.ValueAndErr()
+				e.Old = bytes.Clone(e.Old)
+			} else {
+				err = p.it.Error()
+			}
+		}
+	}
+	return cmp.Or(wrap("read", err), p.close())
+}
