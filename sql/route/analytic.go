@@ -2,7 +2,6 @@ package route
 
 import (
 	"context"
-	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
@@ -44,9 +43,6 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	if err := r.Damage(); err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(r.Tails, func(t columnar.Tail) bool { return t.Incomplete }) {
-		return nil, declined(&duck.Unsupported{Reason: "the disk had no space for the newest rows of the column store"})
-	}
 	ranges := make([]columnar.Range, len(bounds))
 	for i, b := range bounds {
 		ranges[i] = columnar.Range(b)
@@ -61,8 +57,14 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	}
 	for _, t := range r.Tails {
 		if columnar.RecordsMayHold(ranges, t.Batches...) {
+			path, size, err := t.File()
+			if errs.Is(err, errs.Unavailable) {
+				return nil, declined(&duck.Unsupported{Reason: "the disk had no space for the newest rows of the column store"})
+			} else if err != nil {
+				return nil, err
+			}
 			src.NaNColumns = append(src.NaNColumns, t.NaNColumns...)
-			src.Tails = append(src.Tails, duck.Tail{Path: t.Path, Bytes: t.Bytes, Rows: t.Rows, Deleted: dead(t.Deleted)})
+			src.Tails = append(src.Tails, duck.Tail{Path: path, Bytes: size, Rows: t.Rows, Deleted: dead(t.Deleted)})
 		}
 	}
 	open, err := r.Open()

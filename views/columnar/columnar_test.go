@@ -157,11 +157,15 @@ func checkTailFiles(t testing.TB, fs vfs.FS, s *Snapshot) {
 	for _, id := range s.Relations() {
 		r, _ := s.Relation(id)
 		for _, tail := range r.Tails {
-			f, err := fs.Open(tail.Path)
+			path, size, err := tail.File()
 			if err != nil {
 				t.Fatal(err)
 			}
-			b := make([]byte, tail.Bytes)
+			f, err := fs.Open(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b := make([]byte, size)
 			if _, err := io.ReadFull(f, b); err != nil {
 				t.Fatal(err)
 			}
@@ -174,13 +178,13 @@ func checkTailFiles(t testing.TB, fs vfs.FS, s *Snapshot) {
 			for rd.Next() {
 				rec := rd.Record()
 				if rec.NumRows() > sealRows || !array.RecordEqual(rec, tail.Batches[i]) {
-					t.Fatalf("batch %d of %s is not that in memory", i, tail.Path)
+					t.Fatalf("batch %d of %s is not that in memory", i, path)
 				}
 				n += rec.NumRows()
 				i++
 			}
 			if n != tail.Rows || i != len(tail.Batches) {
-				t.Fatalf("%s has %d rows, the snapshot says %d", tail.Path, n, tail.Rows)
+				t.Fatalf("%s has %d rows, the snapshot says %d", path, n, tail.Rows)
 			}
 		}
 	}

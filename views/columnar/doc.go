@@ -1,8 +1,8 @@
 // Package columnar is the column store: what scans, joins and aggregates read.
 //
 // A relation is a list of immutable Parquet segments and a tail. New rows enter the tail as Arrow records; every 2,048
-// of them are sealed, written as one Arrow IPC message to the tail file (which the analytical engine's process maps) and
-// kept in memory; the few that remain open go inline with a query. A flush turns a tail into a segment in the background:
+// of them are sealed as one batch, which the first query that needs it writes to the tail file (the analytical engine's
+// process maps that); the few that remain open go inline with a query. A flush turns a tail into a segment in the background:
 // the tail is frozen, a new one takes over, the live rows of the frozen one are written, the manifest is replaced, and only then the
 // frozen tail goes. Readers are never blocked: they hold versions, and a file is removed when no version names it.
 //

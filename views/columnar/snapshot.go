@@ -97,20 +97,25 @@ type Segment struct {
 	segment *segment
 }
 
-// Tail is a file with an Arrow IPC stream: the schema, then messages of at most 2,048 rows; Bytes of it are the
-// snapshot's. Only read Deleted.
+// Tail is rows in memory that are in no segment yet. Only read Deleted.
 type Tail struct {
-	Path    string
-	Bytes   int64
+	Bytes   int64           // about, in memory
 	Rows    int64           // dead ones among them
 	Deleted *roaring.Bitmap // row numbers in the file, and of rows after Rows; nil: no row is dead
-	// Incomplete says that the disk had no space for the whole file, which must not be read.
-	Incomplete bool
-	// Batches are the same rows in this process's memory.
+	// Batches have at most 2,048 rows each.
 	Batches []arrow.Record
 	Schema  *arrow.Schema
 	// NaNColumns are the decimal columns that may have a NaN, dead rows included.
 	NaNColumns []int
+
+	file *tailFile
+}
+
+// File writes what a file lacks of the tail. Its first size bytes are then an Arrow IPC stream of the Batches, until the snapshot is closed.
+// Errors: Unavailable when the disk has no space; a later call may succeed.
+func (t *Tail) File() (path string, size int64, err error) {
+	size, err = t.file.write(t.Schema, t.Batches)
+	return t.file.path, size, err
 }
 
 // Open gives the newest rows, fewer than 2,048, which are in no file; dead ones are left out. The record is shared: it is
@@ -213,7 +218,7 @@ func (s *Store) view(r *relation) *Relation {
 		}
 		held = append(held, &t.counted)
 		if t.sealedRows > 0 {
-			w.Tails = append(w.Tails, Tail{Path: t.path, Bytes: t.bytes, Incomplete: t.buf.Len() > 0, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
+			w.Tails = append(w.Tails, Tail{file: &t.file, Bytes: t.sealedBytes, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
 		}
 	}
 	for _, c := range held {

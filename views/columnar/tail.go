@@ -1,12 +1,9 @@
 package columnar
 
 import (
-	"bytes"
-
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
-	"github.com/apache/arrow/go/v17/arrow/ipc"
 	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -22,23 +19,18 @@ const openChunks = 16
 
 // tail holds the rows of a relation that are in no segment yet. Rows are numbered from 0 as they come.
 //
-// Its file is an Arrow IPC stream without end marker: the schema, then whole messages. It is for the analytical engine
-// only, never synced, and gone after a restart. Records are in Go's memory, never released by hand: views share them.
+// Records are in Go's memory, never released by hand: views share them.
 type tail struct {
 	counted
 	schema *arrow.Schema
+	file   tailFile
 
-	path  string
-	file  vfs.File
-	ipc   *ipc.Writer
-	buf   bytes.Buffer // what ipc writes goes out in one piece
-	bytes int64        // in file
-
-	sealed     []arrow.Record // each of at most sealRows, all in file
-	sealedRows int64
-	open       []arrow.Record // rows after the sealed ones, fewer than sealRows
-	openRows   int64
-	nan        []int // see AppendNaNColumns
+	sealed      []arrow.Record // each of at most sealRows
+	sealedBytes int64
+	sealedRows  int64
+	open        []arrow.Record // rows after the sealed ones, fewer than sealRows
+	openRows    int64
+	nan         []int // see AppendNaNColumns
 
 	dead   deadRows
 	keys   map[keyHash]uint32 // live rows by key
@@ -54,7 +46,7 @@ func newTail(fs vfs.FS, path string, schema *arrow.Schema, keyed bool) (*tail, e
 	if err != nil {
 		return nil, fileError("create", path, err)
 	}
-	t := &tail{schema: schema, path: path, file: f}
+	t := &tail{schema: schema, file: tailFile{path: path, file: f}}
 	t.counted.free = func(bool) {
 		f.Close()
 		fs.Remove(path)
@@ -63,7 +55,6 @@ func newTail(fs vfs.FS, path string, schema *arrow.Schema, keyed bool) (*tail, e
 	if keyed {
 		t.keys = map[keyHash]uint32{}
 	}
-	t.ipc = ipc.NewWriter(&t.buf, ipc.WithSchema(schema), ipc.WithAllocator(memory.DefaultAllocator))
 	return t, nil
 }
 
@@ -100,7 +91,7 @@ func (t *tail) append(rec arrow.Record) error {
 	return nil
 }
 
-// seal writes the open remainder as one batch.
+// seal makes the open remainder one batch.
 func (t *tail) seal() error {
 	if t.openRows == 0 {
 		return nil
@@ -109,16 +100,7 @@ func (t *tail) seal() error {
 	if err != nil {
 		return err
 	}
-	if err := t.ipc.Write(rec); err != nil {
-		return errs.New(errs.Internal, "columnar: tail batch: %w", err)
-	}
-	// What finds no space stays in buf for the next batch: the rows are in memory too.
-	n, err := t.file.Write(t.buf.Bytes())
-	if err != nil && !vfs.Scarce(err) {
-		return fileError("write", t.path, err)
-	}
-	t.bytes += int64(n)
-	t.buf.Next(n)
+	t.sealedBytes += recordBytes(rec)
 	t.sealed = append(t.sealed, rec)
 	t.sealedRows += rec.NumRows()
 	t.open, t.openRows = nil, 0

@@ -1,0 +1,58 @@
+package columnar
+
+import (
+	"bytes"
+	"sync"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/ipc"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// tailFile has a tail's sealed batches as an Arrow IPC stream without end marker: the schema, then whole messages. It is for the analytical
+// engine only, never synced, and gone after a restart. Queries write it, so rows that none reads before their flush cost nothing here.
+type tailFile struct {
+	path string
+	file vfs.File
+
+	mu struct {
+		sync.Mutex
+		ipc *ipc.Writer
+		// buf has what ipc has encoded and the file lacks.
+		buf     bytes.Buffer
+		written int64
+		ends    []int64 // of each batch that is encoded
+		failed  error
+	}
+}
+
+// write makes the file hold the first batches of its tail, and returns where they end.
+func (f *tailFile) write(schema *arrow.Schema, batches []arrow.Record) (end int64, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	m := &f.mu
+	if m.ipc == nil {
+		m.ipc = ipc.NewWriter(&m.buf, ipc.WithSchema(schema), ipc.WithAllocator(memory.DefaultAllocator))
+	}
+	for m.failed == nil {
+		if last := len(batches) - 1; last < len(m.ends) && m.ends[last] <= m.written {
+			return m.ends[last], nil
+		}
+		if m.buf.Len() == 0 {
+			if err := m.ipc.Write(batches[len(m.ends)]); err != nil {
+				m.failed = errs.New(errs.Internal, "columnar: tail batch: %w", err)
+				break
+			}
+			m.ends = append(m.ends, m.written+int64(m.buf.Len()))
+		}
+		n, err := f.file.Write(m.buf.Bytes())
+		m.written += int64(n)
+		if m.buf.Next(n); err != nil {
+			return 0, fileError("write", f.path, err)
+		}
+	}
+	return 0, m.failed
+}
