@@ -10,7 +10,7 @@ import (
 type Builder struct {
 	schema  *Schema
 	arrow   *arrow.Schema
-	columns []array.Builder
+	columns []columnBuilder
 	rows    int
 }
 
@@ -19,9 +19,9 @@ func NewBuilder(mem memory.Allocator, s *Schema) *Builder {
 	if mem == nil {
 		mem = memory.DefaultAllocator
 	}
-	b := &Builder{schema: s, arrow: ArrowSchema(s)}
+	b := &Builder{schema: s, arrow: ArrowSchema(s), columns: make([]columnBuilder, 0, len(s.Columns))}
 	for _, c := range s.Columns {
-		b.columns = append(b.columns, array.NewBuilder(mem, ArrowType(c.Type)))
+		b.columns = append(b.columns, newColumnBuilder(mem, c.Type))
 	}
 	return b
 }
@@ -32,53 +32,63 @@ func (b *Builder) Schema() *Schema { return b.schema }
 // Len is the number of rows since the last record.
 func (b *Builder) Len() int { return b.rows }
 
-// Column is the builder of one column, for who appends by column; every column must get one value, then RowDone.
-func (b *Builder) Column(i int) array.Builder { return b.columns[i] }
-
-// RowDone counts a row whose values were appended through Column.
-func (b *Builder) RowDone() { b.rows++ }
-
-// Reserve makes room for n more rows.
+// Reserve announces n more rows.
 func (b *Builder) Reserve(n int) {
-	for _, c := range b.columns {
-		c.Reserve(n)
+	for i := range b.columns {
+		if c := b.columns[i].arrow; c != nil {
+			c.Reserve(n)
+		}
+	}
+}
+
+// begin precedes each row.
+func (b *Builder) begin() {
+	if b.rows == 0 {
+		for i := range b.columns {
+			b.columns[i].begin()
+		}
 	}
 }
 
 // AppendRow appends a row of the schema's columns. The values are copied.
 func (b *Builder) AppendRow(r Row) {
-	for i, c := range b.columns {
-		Append(c, b.schema.Columns[i].Type, r[i])
+	b.begin()
+	for i := range b.columns {
+		b.columns[i].add(b.rows, &r[i])
 	}
 	b.rows++
 }
 
 // AppendFrom appends row i of a record of the same schema.
 func (b *Builder) AppendFrom(rec arrow.Record, i int) {
-	for c, col := range b.columns {
-		Copy(col, rec.Column(c), i)
+	b.begin()
+	for c := range b.columns {
+		b.columns[c].copy(b.rows, rec.Column(c), i)
 	}
 	b.rows++
 }
 
-// NewRecord gives the rows so far as a record, which the caller releases, and starts anew with room for as many.
+// NewRecord gives the rows so far as a record, which the caller releases, and starts a new one.
 func (b *Builder) NewRecord() arrow.Record {
 	arrays := make([]arrow.Array, len(b.columns))
-	for i, c := range b.columns {
-		arrays[i] = c.NewArray()
+	for i := range b.columns {
+		arrays[i] = b.columns[i].finish(b.rows)
 	}
 	rec := array.NewRecord(b.arrow, arrays, int64(b.rows))
 	for _, a := range arrays {
 		a.Release()
 	}
-	b.Reserve(min(b.rows, 4096))
 	b.rows = 0
 	return rec
 }
 
-// Release gives back the builders' memory.
+// Release gives back the builder's memory.
 func (b *Builder) Release() {
-	for _, c := range b.columns {
-		c.Release()
+	for i := range b.columns {
+		c := &b.columns[i]
+		if c.release(); c.arrow != nil {
+			c.arrow.Release()
+		}
 	}
+	b.rows = 0
 }

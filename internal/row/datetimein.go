@@ -16,7 +16,7 @@ func (f Format) parseDateTime(oid OID, s string) (Value, error) {
 	if f.Released {
 		return f.releasedDateTime(oid, s)
 	}
-	if v, ok := f.parseISO(oid, s); ok {
+	if v, ok := f.ParseISO(oid, s); ok {
 		return v, nil
 	}
 	room := 129
@@ -51,10 +51,11 @@ func (f Format) parseDateTime(oid OID, s string) (Value, error) {
 	return Null, errs.SQL(codes.DatetimeFieldOverflow, "timestamp out of range: \"%s\"", s)
 }
 
-// parseISO is the shortcut for valid dates and timestamps in the form that programs send.
-func (f Format) parseISO(oid OID, s string) (Value, bool) {
+// ParseISO is the shortcut for valid dates and timestamps in the form that programs send. It reports false for other text, which
+// ParseText may still accept. It applies no precision.
+func (f *Format) ParseISO(oid OID, s string) (Value, bool) {
 	var c calendarFields
-	if oid == Time || oid == TimeTZ || !c.fast(s) || c.m < 1 || c.m > 12 || c.d < 1 || c.d > DaysInMonth(c.y, c.m) {
+	if f.Released || oid == Time || oid == TimeTZ || !c.fast(s) || c.m < 1 || c.m > 12 || c.d < 1 || c.d > DaysInMonth(c.y, c.m) {
 		return Null, false
 	}
 	days := DateFromCivil(c.y, c.m, c.d)

@@ -109,7 +109,7 @@ func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
 		return err
 	}
 	defer result.Close()
-	meter := processors.MeterOf(ctx)
+	meter, shown := processors.MeterOf(ctx), make(row.Row, len(p.shown))
 	for {
 		rows, err := result.Next()
 		if err == io.EOF {
@@ -129,9 +129,9 @@ func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
 		}
 		for _, r := range rows {
 			for i, col := range p.shown {
-				row.Append(b.Column(i), p.output.Columns[i].Type, r[col])
+				shown[i] = r[col]
 			}
-			b.RowDone()
+			b.AppendRow(shown)
 		}
 		if err := op.CheckJoinRows(b.Len()); err != nil {
 			return err

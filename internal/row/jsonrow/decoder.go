@@ -44,6 +44,7 @@ type Decoder struct {
 	seen   []uint32
 	record uint32
 	given  int // columns that the last record named
+	first  int // the column that it began with
 	// lenient accepts escapes that no text can hold in strings that are skipped.
 	lenient bool
 
@@ -62,6 +63,7 @@ type field struct {
 	quoted  string // the name in quotes as JSON writes it
 	notNull bool
 	missing bool // has a default
+	next    int  // the column that followed it in the last record
 }
 
 // former lets records keep the names that an enum's labels had when they were written.
@@ -77,7 +79,7 @@ func NewDecoder(s *row.Schema, o Options) *Decoder {
 	}
 	d.table = make([]uint16, size)
 	for i, c := range s.Columns {
-		d.fields[i] = field{column: compile(c.Type), name: c.Name, notNull: c.NotNull,
+		d.fields[i] = field{column: compile(c.Type), name: c.Name, notNull: c.NotNull, next: i + 1,
 			quoted: string(row.AppendJSONString(nil, c.Name))}
 		if i < len(o.Defaults) && i < len(o.HasDefault) && o.HasDefault[i] {
 			d.SetDefault(i, o.Defaults[i])
@@ -192,12 +194,12 @@ func (d *Decoder) object() (given int, err error) {
 		d.i++
 		return 0, d.end()
 	}
-	expect := 0
+	expect := &d.first
 	for {
 		if d.space(); d.i >= len(d.b) || d.b[d.i] != '"' {
 			return 0, d.unexpected("a field's name")
 		}
-		col := d.field(expect)
+		col := d.field(*expect)
 		if col == badName {
 			return 0, d.unexpected("a field's name")
 		}
@@ -212,16 +214,14 @@ func (d *Decoder) object() (given int, err error) {
 			}
 		} else {
 			f := &d.fields[col]
-			v, err := d.value(&f.column)
-			if err != nil {
+			if err := d.valueInto(&d.values[col], &f.column); err != nil {
 				return 0, d.inColumn(f, err)
 			}
-			d.values[col] = v
 			if d.seen[col] != d.record {
 				d.seen[col] = d.record
 				given++
 			}
-			expect = col + 1
+			*expect, expect = col, &f.next
 		}
 		if d.space(); d.i >= len(d.b) {
 			return 0, d.unexpected("',' or '}'")

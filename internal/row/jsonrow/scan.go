@@ -41,17 +41,20 @@ func special(w uint64) uint64 {
 	return ((quote-ones)&^quote | (back-ones)&^back | (w-ones*0x20)&^w) & highs
 }
 
+// plainEnd passes over the bytes from i on that stand for themselves in a string, but for the last few of b.
+func plainEnd(b []byte, i int) int {
+	for ; len(b)-i >= 8; i += 8 {
+		if m := special(binary.LittleEndian.Uint64(b[i:])); m != 0 {
+			return i + bits.TrailingZeros64(m)/8
+		}
+	}
+	return i
+}
+
 // str reads a string from its opening quote on. It refers to the record, or to the arena when it has escapes.
 func (d *Decoder) str() (string, error) {
-	b, i := d.b, d.i+1
-	for len(b)-i >= 8 {
-		if m := special(binary.LittleEndian.Uint64(b[i:])); m != 0 {
-			i += bits.TrailingZeros64(m) / 8
-			break
-		}
-		i += 8
-	}
-	for ; i < len(b); i++ {
+	b := d.b
+	for i := plainEnd(b, d.i+1); i < len(b); i++ {
 		switch c := b[i]; {
 		case c == '"':
 			s := view(b[d.i+1 : i])
@@ -81,7 +84,8 @@ func (d *Decoder) escaped(i int) (string, error) {
 		case c < 0x20:
 			return "", errs.SQL(codes.InvalidTextRepresentation, "control character 0x%02x in a string at byte %d", c, d.i-1)
 		case c != '\\':
-			d.arena = append(d.arena, c)
+			end := plainEnd(d.b, d.i)
+			d.arena, d.i = append(d.arena, d.b[d.i-1:end]...), end
 			continue
 		}
 		if d.i >= len(d.b) {

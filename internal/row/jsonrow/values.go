@@ -16,10 +16,11 @@ type column struct {
 	typ  row.Type
 	kind row.Kind
 	// min and max bound an integer type.
-	min, max int64
-	json     bool // json or jsonb
-	float4   bool
-	elem     *column // of an array
+	min, max  int64
+	json      bool // json or jsonb
+	float4    bool
+	plainText bool    // any string is a value
+	elem      *column // of an array
 }
 
 func compile(t row.Type) column {
@@ -28,11 +29,32 @@ func compile(t row.Type) column {
 	if row.IsEnum(t.OID) {
 		c.kind = row.KindNull // only its label is a value
 	}
+	c.plainText = c.kind == row.KindText && !c.json && t.Mod == 0 && t.OID != row.Name && t.OID != row.Char
 	if e := t.Element(); e.OID != 0 {
 		elem := compile(e)
 		c.elem = &elem
 	}
 	return c
+}
+
+// valueInto is value with a short way for strings and integers.
+func (d *Decoder) valueInto(v *row.Value, c *column) (err error) {
+	switch {
+	case d.i >= len(d.b):
+	case d.b[d.i] == '"' && !c.json:
+		s, err := d.str()
+		if *v = row.NewText(s); err == nil && !c.plainText {
+			*v, err = d.fromString(c, s)
+		}
+		return err
+	case c.kind == row.KindInt && d.b[d.i]-'0' <= 9:
+		var ok bool
+		if *v, ok = d.smallInt(c); ok {
+			return nil
+		}
+	}
+	*v, err = d.value(c)
+	return err
 }
 
 // value reads one value for a column.
@@ -79,8 +101,13 @@ func (d *Decoder) value(c *column) (row.Value, error) {
 }
 
 func (d *Decoder) fromString(c *column, s string) (row.Value, error) {
-	if c.kind == row.KindText && c.typ.Mod == 0 && c.typ.OID != row.Name && c.typ.OID != row.Char {
+	if c.plainText {
 		return row.NewText(s), nil
+	}
+	if oid := c.typ.OID; c.typ.Mod == 0 && (oid == row.Timestamp || oid == row.TimestampTZ || oid == row.Date) {
+		if v, ok := d.format.ParseISO(oid, s); ok {
+			return v, nil
+		}
 	}
 	return d.format.ParseText(c.typ, s)
 }

@@ -1,0 +1,73 @@
+package row
+
+import (
+	"math/bits"
+	"sync"
+	"unsafe"
+
+	"github.com/apache/arrow/go/v17/arrow/memory"
+)
+
+// Buffers of 1<<leastClass to 1<<mostClass bytes are used again.
+const leastClass, mostClass = 8, 23
+
+// spare has the unused buffers of each size, as pointers to their first byte.
+var spare [mostClass + 1]sync.Pool
+
+// gathered is a list of values in a buffer that is used again. The zero value is empty.
+type gathered[T int64 | int32 | byte] struct {
+	values []T
+	last   int // the length of the list before this one
+}
+
+func (g *gathered[T]) push(x T) {
+	if len(g.values) == cap(g.values) {
+		g.grow(1)
+	}
+	g.values = append(g.values, x)
+}
+
+// grow makes room for n more values, and for as many as the last list had.
+func (g *gathered[T]) grow(n int) {
+	size := int(unsafe.Sizeof(T(0)))
+	class := max(leastClass, bits.Len(uint(max(len(g.values)+n, g.last)*size-1)))
+	var grown []T
+	if class > mostClass {
+		grown = make([]T, 0, max(len(g.values)+n, 2*cap(g.values)))
+	} else {
+		first, ok := spare[class].Get().(*int64)
+		if !ok {
+			first = &make([]int64, 1<<class/8)[0]
+		}
+		grown = unsafe.Slice((*T)(unsafe.Pointer(first)), 1<<class/size)[:0]
+	}
+	grown = append(grown, g.values...)
+	g.release()
+	g.values = grown
+}
+
+func (g *gathered[T]) bytes() []byte {
+	size := int(unsafe.Sizeof(T(0)))
+	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(g.values))), cap(g.values)*size)[:len(g.values)*size]
+}
+
+// take returns the values in memory of their own, and empties the list.
+func (g *gathered[T]) take() *memory.Buffer {
+	own := *g
+	if g.last = min(len(g.values), 1<<mostClass/int(unsafe.Sizeof(T(0)))); cap(g.bytes()) > 1<<mostClass {
+		g.values = nil
+	} else {
+		own.values = append([]T(nil), g.values...)
+		g.release()
+	}
+	b := own.bytes()
+	return memory.NewBufferBytes(b[:len(b):len(b)])
+}
+
+// release empties the list.
+func (g *gathered[T]) release() {
+	if size := cap(g.bytes()); size > 0 && size <= 1<<mostClass {
+		spare[bits.Len(uint(size-1))].Put((*int64)(unsafe.Pointer(unsafe.SliceData(g.values))))
+	}
+	g.values = nil
+}
