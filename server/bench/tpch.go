@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -18,7 +19,7 @@ import (
 type TPCHOptions struct {
 	// Scale is TPC-H's scale factor; 0: 1.
 	Scale float64
-	// Runs is how often each side runs each query after the first run; 0: 3.
+	// Runs is how often each side runs each query once the column cache is filled; 0: 3.
 	Runs int
 	// Pprof is where the server answers the profiler, HOST:PORT; "": nowhere.
 	Pprof    string
@@ -126,14 +127,14 @@ func (r *tpchRun) measure(ctx context.Context) error {
 	queries := tpchQueries()
 	times := make([]tpchTimes, len(queries))
 	var wrong []error
-	for run := range r.o.Runs + 1 {
-		if run == 1 {
+	for run := range earlyRounds + r.o.Runs {
+		if run == earlyRounds {
 			if err := r.warm(ctx, queries); err != nil {
 				return err
 			}
 		}
 		for i, q := range queries {
-			r.o.Progress("queries", int64(run*len(queries)+i), int64((r.o.Runs+1)*len(queries)))
+			r.o.Progress("queries", int64(run*len(queries)+i), int64((earlyRounds+r.o.Runs)*len(queries)))
 			want, onParquet, err := r.onParquet.query(q.sql)
 			if err != nil {
 				return err
@@ -159,8 +160,8 @@ func (r *tpchRun) measure(ctx context.Context) error {
 	return nil
 }
 
-// warmRounds is how often all queries run untimed: the server caches a column only after repeated reads.
-const warmRounds = 7
+// earlyRounds are timed after the restart. In warmRounds all queries then run untimed: the server caches a column only after repeated reads.
+const earlyRounds, warmRounds = 3, 5
 
 func (r *tpchRun) warm(ctx context.Context, queries []tpchQuery) error {
 	for i := range warmRounds * len(queries) {
@@ -179,12 +180,23 @@ func (r *tpchRun) report(queries []tpchQuery, times []tpchTimes) {
 	var first, firstOnParquet, ours, onParquet, onTables time.Duration
 	var ratios []float64
 	for i, t := range times {
-		o, p, n := median(t.ours[1:]), median(t.onParquet[1:]), median(t.onTables[1:])
+		o, p, n := median(t.ours[earlyRounds:]), median(t.onParquet[earlyRounds:]), median(t.onTables[earlyRounds:])
 		first, firstOnParquet = first+t.ours[0], firstOnParquet+t.onParquet[0]
 		ours, onParquet, onTables = ours+o, onParquet+p, onTables+n
 		ratios = append(ratios, o.Seconds()/p.Seconds())
 		r.result.Cases = append(r.result.Cases, compared(queries[i].name+", peer on Parquet", o, p), compared(queries[i].name+", peer on its tables", o, n))
 	}
+	early := func(side func(tpchTimes) []time.Duration) time.Duration {
+		var best []float64
+		for _, t := range times {
+			best = append(best, float64(slices.Min(side(t)[:earlyRounds])))
+		}
+		return time.Duration(geometricMean(best))
+	}
+	const best = "geometric mean of the best of three first runs"
+	oursEarly := early(func(t tpchTimes) []time.Duration { return t.ours })
+	r.result.Cases = append(r.result.Cases, compared(best+", peer on Parquet", oursEarly, early(func(t tpchTimes) []time.Duration { return t.onParquet })),
+		compared(best+", peer on its tables", oursEarly, early(func(t tpchTimes) []time.Duration { return t.onTables })))
 	r.result.Cases = append(r.result.Cases, compared("sum of first runs, peer on Parquet", first, firstOnParquet),
 		compared("sum, peer on Parquet", ours, onParquet), compared("sum, peer on its tables", ours, onTables))
 	r.result.Seconds, r.result.Ratio = seconds(ours), round(geometricMean(ratios))

@@ -20,7 +20,7 @@ func TestTPCH(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Err(); err != nil || len(r.Checks) == 0 || len(r.Cases) != 2*22+3 || r.Ratio <= 0 {
+	if err := r.Err(); err != nil || len(r.Checks) == 0 || len(r.Cases) != 2*22+5 || r.Ratio <= 0 {
 		t.Errorf("%v %+v", err, r)
 	}
 }

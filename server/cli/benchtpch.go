@@ -21,7 +21,7 @@ DuckDB's makes the exit status 1. The generated rows stay in the user's cache di
 		},
 	}
 	cmd.Flags().Float64Var(&o.Scale, "sf", 0, "scale factor (default 1: six million line items)")
-	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each query after the first (default 3)")
+	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each query with a filled cache (default 3)")
 	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
