@@ -1,6 +1,7 @@
 package columnar
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -44,15 +45,14 @@ func (s *Snapshot) Close() error {
 
 // Relation gives a relation; false: it has had no rows.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
-	r, ok := s.v.relations[id]
-	return r, ok
+	return s.v.relations.get(id)
 }
 
 // Relations gives the ids of all relations, in no order.
 func (s *Snapshot) Relations() []delta.RelationID {
-	ids := make([]delta.RelationID, 0, len(s.v.relations))
-	for id := range s.v.relations {
-		ids = append(ids, id)
+	ids := []delta.RelationID{}
+	for r := range s.v.relations.all() {
+		ids = append(ids, r.ID)
 	}
 	return ids
 }
@@ -97,20 +97,25 @@ type Segment struct {
 	segment *segment
 }
 
-// Tail is a file with an Arrow IPC stream: the schema, then messages of at most 2,048 rows; Bytes of it are the
-// snapshot's. Only read Deleted.
+// Tail is rows in memory that are in no segment yet. Only read Deleted.
 type Tail struct {
-	Path    string
-	Bytes   int64
+	Bytes   int64           // about, in memory
 	Rows    int64           // dead ones among them
 	Deleted *roaring.Bitmap // row numbers in the file, and of rows after Rows; nil: no row is dead
-	// Incomplete says that the disk had no space for the whole file, which must not be read.
-	Incomplete bool
-	// Batches are the same rows in this process's memory.
+	// Batches have at most 2,048 rows each.
 	Batches []arrow.Record
 	Schema  *arrow.Schema
 	// NaNColumns are the decimal columns that may have a NaN, dead rows included.
 	NaNColumns []int
+
+	file *tailFile
+}
+
+// File writes what a file lacks of the tail. Its first size bytes are then an Arrow IPC stream of the Batches, until the snapshot is closed.
+// Errors: Unavailable when the disk has no space; a later call may succeed.
+func (t *Tail) File() (path string, size int64, err error) {
+	size, err = t.file.write(t.Schema, t.Batches)
+	return t.file.path, size, err
 }
 
 // Open gives the newest rows, fewer than 2,048, which are in no file; dead ones are left out. The record is shared: it is
@@ -135,7 +140,7 @@ type version struct {
 	counted
 	position  delta.Position
 	readable  bool
-	relations map[delta.RelationID]*Relation
+	relations directory
 }
 
 func (v *version) release() {
@@ -176,22 +181,20 @@ func (s *Store) publish() {
 	a := &s.apply
 	old := s.published.acquire()
 	defer old.release()
-	v := &version{position: a.position, readable: !a.position.Less(a.readable), relations: make(map[delta.RelationID]*Relation, len(a.relations))}
-	for id, r := range a.relations {
-		if !r.changed && old != nil && old.relations[id] != nil {
-			v.relations[id] = old.relations[id]
-			v.relations[id].retain()
-			continue
-		}
-		v.relations[id] = s.view(r)
-		r.changed = false
+	before := new(directory)
+	if old != nil {
+		before = &old.relations
 	}
+	v := &version{position: a.position, readable: !a.position.Less(a.readable)}
+	v.relations = before.with(maps.Keys(a.changed), func(id delta.RelationID) *Relation {
+		if r := a.relations[id]; r != nil {
+			return s.view(r)
+		}
+		return nil
+	})
+	clear(a.changed)
 	v.refs.Store(1)
-	v.free = func(bool) {
-		for _, r := range v.relations {
-			r.release()
-		}
-	}
+	v.free = func(bool) { v.relations.release() }
 	s.published.replace(v)
 }
 
@@ -215,7 +218,7 @@ func (s *Store) view(r *relation) *Relation {
 		}
 		held = append(held, &t.counted)
 		if t.sealedRows > 0 {
-			w.Tails = append(w.Tails, Tail{Path: t.path, Bytes: t.bytes, Incomplete: t.buf.Len() > 0, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
+			w.Tails = append(w.Tails, Tail{file: &t.file, Bytes: t.sealedBytes, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
 		}
 	}
 	for _, c := range held {
