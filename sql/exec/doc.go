@@ -1,11 +1,11 @@
 // Package exec is the row executor: it runs a plan over rows, pulled in batches from below.
 //
-// Prepare compiles a plan once: expressions to closures, conditions over a scan to bounds on its key or an index, an
-// order that a key has already to no sort at all. What comes out is immutable and shared by sessions. Run opens it on a
-// Source, which is one snapshot of the relations, with one session's expr.Ctx.
+// Prepare has sql/physical choose indexes and join methods, and compiles the result: expressions to closures, and nodes to operators.
+// What comes out is immutable and shared by sessions. Run opens it on a Source, which is one snapshot of the relations, with one
+// session's expr.Ctx.
 //
-// File map: source.go is what the package needs from below; prepare.go compiles, run.go runs; access.go chooses bounds;
-// scan.go, simple.go, join.go, aggregate.go, window.go, sort.go, sets.go and with.go are the operators; hash.go holds the
+// File map: source.go is what the package needs from below; prepare.go compiles, run.go runs; ranges.go turns bounds into requests;
+// scan.go, simple.go, join.go, adaptive.go, aggregate.go, window.go, sort.go, sets.go and with.go are the operators; hash.go holds the
 // hash tables over rows. For time series, gapfill.go and fill.go fill gaps, seek.go, presorted.go and skipscan.go find the nearest and the
 // latest rows, and sliding.go keeps moving aggregates.
 //

@@ -58,10 +58,14 @@ func generateOver(g *generator, seed uint64) string {
 	step := func(directive string, lines ...string) {
 		fmt.Fprintf(&b, "%s\n%s\n----\n\n", directive, strings.Join(lines, "\n"))
 	}
+	indexes := &generator{Rand: rand.New(rand.NewPCG(seed, 1))}
 	definitions := eachColumn(func(c column) string { return c.name + " " + c.typ })
 	step("exec", "SET timezone = '"+[]string{"UTC", "UTC", "Europe/Berlin"}[seed%3]+"'", "CREATE TYPE mood AS ENUM ('sad', 'ok', 'glad')",
 		"CREATE TABLE a (id int PRIMARY KEY, "+definitions+")", "CREATE TABLE b (id int PRIMARY KEY, "+definitions+")",
 		g.query("CREATE INDEX ON b ({k, |}{col})", 0))
+	for range 4 * (seed % 3) { // PostgreSQL's answers do not depend on them
+		step("exec", indexes.query("CREATE INDEX ON {a|b} ({col} {|DESC}{|, {col}|, {col} DESC, id}) {|||WHERE ok|WHERE k > 1}", 0))
+	}
 	for i, name := range g.streams() {
 		stream, options := "CREATE TABLE "+name+" (id int, "+definitions+")", "append_only"
 		if g.sharded { // both by the column of most joins, or one by another
