@@ -154,7 +154,7 @@ func (w *rowWriter) convert(b array.Builder, c *column, v row.Value) (int, error
 	if what := lacks(b, v); what != "" && w.target.Nulls {
 		v = row.Null
 	} else if what != "" {
-		return 0, errs.New(errs.Unsupported, "column %q has %s, which Iceberg cannot store: correct the row, or set on_unsupported = 'null'", c.Name, what)
+		return 0, errs.New(errs.Unsupported, "column %q has %s, which Iceberg cannot store: set on_unsupported = 'null', or correct the row if it is a table's", c.Name, what)
 	}
 	return appendValue(b, c.Type, v), nil
 }

@@ -119,9 +119,6 @@ func (e *exporter) round(ctx context.Context) (defined bool, err error) {
 			made[m.ID] = &progress{Place: feed.Place{After: v.At}, Changes: stored.Changes + e.unsaved[i]}
 			e.unsaved[i] = 0
 		}
-		if err != nil && stored.Version == 0 { // for Awaits
-			made[m.ID] = &stored
-		}
 	}
 	if len(made) > 0 {
 		if err := e.ledger.commit(ctx, e.term.Log, newOutput(), made); err != nil {

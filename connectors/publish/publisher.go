@@ -32,9 +32,15 @@ const (
 	pinHolder = "publications"
 )
 
+// Log is a log that tells when an append was made.
+type Log interface {
+	log.Log
+	TimeOf(log.Position) (time.Time, error)
+}
+
 // Options are the parts that a Publisher works with.
 type Options struct {
-	Log     log.Log
+	Log     Log
 	Catalog *catalog.Catalog
 	Views   *heap.Store
 	Bus     *bus.Bus
@@ -160,13 +166,19 @@ func (p *Publisher) Sent(id delta.RelationID) (at log.Position, ok bool) {
 	return at, ok
 }
 
-// Awaits reports whether an export has yet to write a relation's rows of a Position. It goes by the stored progress: a node that replays the
-// log has members in its catalog that were dropped since.
-func (p *Publisher) Awaits(id delta.RelationID, at log.Position) bool {
-	return len(p.o.Catalog.Current().Members(func(m *catalog.Member) bool {
-		stored := p.ledger.get(m.ID)
-		return m.Table != "" && m.Relation == id && stored.Version != 0 && (stored.Place.Snapshot || stored.Place.After.Less(at))
-	})) > 0
+// Awaits returns a publication that has yet to write a relation's rows of a Position; nil: there is none. snap must be the catalog at the
+// log's end, because the progress of members that were dropped since is gone.
+func (p *Publisher) Awaits(snap *catalog.Snapshot, id delta.RelationID, at log.Position) *catalog.Publication {
+	behind := func(m *catalog.Member) bool {
+		place := p.ledger.of(m).Place
+		return place.Snapshot || place.After.Less(at)
+	}
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return (m.Topic != "" || m.Table != "") && m.Relation == id && behind(m) }) {
+		if p.follow(); behind(m) {
+			return snap.PublicationByID(m.Publication)
+		}
+	}
+	return nil
 }
 
 // Run is Lead for a node that always leads.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sort"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -41,7 +42,7 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 	if p.term.Load() == nil { // the leader does not store a place at which nothing was sent
 		s.State = "standby"
 	} else if s.Position.Less(end) {
-		s.Lag = time.Since(p.timeOf(log.Position{Epoch: s.Position.Epoch, Sequence: s.Position.Sequence + 1}))
+		s.Lag = p.ageAfter(s.Position, end)
 	}
 	if topic, ok := p.o.Log.Topic(pub.Option("topic")); ok {
 		if bounds, err := p.o.Log.Bounds(log.Partition{Topic: topic.ID}); err == nil {
@@ -89,14 +90,33 @@ func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 	}
 }
 
-// timeOf is when an append was made, or now where the log does not tell.
-func (p *Publisher) timeOf(at log.Position) time.Time {
-	if timed, ok := p.o.Log.(interface {
-		TimeOf(log.Position) (time.Time, error)
-	}); ok {
-		if t, err := timed.TimeOf(at); err == nil {
-			return t
+// Lag is the age of the oldest commit that a publication has yet to write, also before this node has begun to run it.
+func (p *Publisher) Lag(pub *catalog.Publication) time.Duration {
+	if at, end := p.Status(pub).Position, p.o.Log.End(); pub.Active() && at.Less(end) {
+		return p.ageAfter(at, end)
+	}
+	return 0
+}
+
+// ageAfter is the age of the first append in (after, end] that the log still has.
+func (p *Publisher) ageAfter(after, end log.Position) (age time.Duration) {
+	kept := func(i int) bool {
+		t, err := p.o.Log.TimeOf(log.Position{Epoch: end.Epoch, Sequence: after.Sequence + 1 + uint64(i)})
+		if err == nil {
+			age = max(age, time.Since(t))
 		}
+		return err == nil
+	}
+	if !kept(0) {
+		sort.Search(int(end.Sequence-after.Sequence), kept)
+	}
+	return age
+}
+
+// timeOf is when an append was made, or now if the log has forgotten it.
+func (p *Publisher) timeOf(at log.Position) time.Time {
+	if t, err := p.o.Log.TimeOf(at); err == nil {
+		return t
 	}
 	return time.Now()
 }

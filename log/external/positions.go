@@ -5,6 +5,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/admission"
 	"github.com/miracledb/miracledb/log/record"
@@ -95,6 +96,18 @@ func (l *Log) PositionAt(t time.Time) (_ log.Position, err error) {
 		return err != nil || one[0].time > t.UnixNano()
 	})
 	return position(uint64(n)), err
+}
+
+// TimeOf is when an append was made. Errors: NotFound.
+func (l *Log) TimeOf(p log.Position) (time.Time, error) {
+	if p.Sequence == 0 || p.Sequence > l.End().Sequence {
+		return time.Time{}, errs.New(errs.NotFound, "there is no append at %v", p)
+	}
+	one, err := l.index.commits(p.Sequence-1, p.Sequence)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return unixNano(one[0].time), nil
 }
 
 // OffsetForTime: see log.Log.

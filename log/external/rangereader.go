@@ -124,6 +124,9 @@ func (l *Log) advanceRange(r *rangeRead) error {
 	if r.topic.Name == "" {
 		r.next = r.end()
 	}
+	if r.next < r.end() && r.next >= w.to && l.start(r.partition) >= r.end() { // a new shard passes many such ranges, and need not ask for each
+		r.next, r.removed = r.end(), true
+	}
 	for r.next < r.end() && (r.next < w.from || r.next >= w.to) { // records of ours have their own appends, and are not fetched again
 		own, err := l.index.at(r.partition, classOwn, r.next)
 		if own == nil {
@@ -288,21 +291,26 @@ func mergeByTime(reads []*rangeRead) (out []log.PartitionBatch) {
 
 // lackOfSharded reports records of a sharded topic that the cluster has removed. Errors: that of Options.Expired.
 func (l *Log) lackOfSharded(ctx context.Context, e *log.Entry, r ref, compacted bool) error {
-	if l.follows.Load() && l.running.Load() && l.isSharded(r.partition.Topic) { // the topic may be dropped in an append that is still to be read
-		if err := (&Follower{l}).ConfirmCommits(ctx); err != nil {
-			return err
-		}
-	}
 	lack := Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: compacted}
-	e.Lacking = append(e.Lacking, lack.Topic)
-	t, known := l.TopicByID(lack.Topic)
-	if lack.Dropped = !known; known && l.opts.Expired != nil {
-		cause := errs.New(errs.Corrupt, "the Kafka cluster has removed records of partition %d of topic %s, between offsets %d and %d, before shard %v has read them on this node",
-			r.partition.Index, t.Name, r.base, r.end()-1, l.opts.Shard)
-		if err := l.opts.Expired(lack, cause); err != nil {
-			return err
+	judge := func() (known bool, err error) {
+		t, known := l.TopicByID(lack.Topic)
+		if !known || l.opts.Expired == nil {
+			return known, nil
+		}
+		return true, l.opts.Expired(lack, errs.New(errs.Corrupt,
+			"the Kafka cluster has removed records of partition %d of topic %s, between offsets %d and %d, before shard %v has read them on this node",
+			r.partition.Index, t.Name, r.base, r.end()-1, l.opts.Shard))
+	}
+	known, err := judge()
+	if err != nil && l.follows.Load() && l.running.Load() { // the topic may be dropped in an append that is still to be read
+		if err = (&Follower{l}).ConfirmCommits(ctx); err == nil {
+			known, err = judge()
 		}
 	}
+	if err != nil {
+		return err
+	}
+	lack.Dropped, e.Lacking = !known, append(e.Lacking, lack.Topic)
 	e.Purged, e.Thinned = e.Purged || !known, e.Thinned || known
 	l.opts.Lacks(lack)
 	return nil

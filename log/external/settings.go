@@ -38,8 +38,17 @@ func keepHint(name string) string {
 	return "kafka-configs.sh --alter --entity-type topics --entity-name " + name + " --add-config cleanup.policy=delete,retention.ms=-1,retention.bytes=-1"
 }
 
-// config is the settings of a topic that this log creates: none that matters is left to the brokers' defaults.
+// config is statedConfig, but without a retention while that is suspended: see Retain.
 func (l *Log) config(t log.Topic, replicas int) map[string]string {
+	config := statedConfig(t, replicas)
+	if p := l.Properties(); p != nil && p.Values[retainedPrefix+t.ID.String()] != nil {
+		maps.Copy(config, keeping)
+	}
+	return config
+}
+
+// statedConfig is the settings of a topic that this log creates: none that matters is left to the brokers' defaults.
+func statedConfig(t log.Topic, replicas int) map[string]string {
 	config := maps.Clone(keeping)
 	config["unclean.leader.election.enable"] = "false"
 	if replicas > 0 {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -46,6 +47,8 @@ type lacks struct {
 	noted chan struct{} // capacity 1
 	// needed says why a table needs all records of its topic, by the id of either: see noteDefinition.
 	needed sync.Map
+	// latest is the catalog by which a node that is behind judges what is missing.
+	latest atomic.Pointer[latestCatalog]
 }
 
 // noteLack remembers records that are missing from an append which the stores do not have. The first ones of a topic are stored before
@@ -228,7 +231,7 @@ func (n *Node) judgeLacks(ctx context.Context, lacking map[string]lack, refuse b
 		}
 	}
 	if slices.Sort(lost); refuse && len(lost) > 0 {
-		return errs.New(errs.Corrupt, "cannot rebuild the data directory from the Kafka cluster: %s", strings.Join(lost, "; ")).WithHint(rebuildFromCluster)
+		return errs.New(errs.Corrupt, "cannot rebuild the data directory from the Kafka cluster: %s", strings.Join(lost, "; ")).WithHint("%s", n.remedyForLacks())
 	}
 	return nil
 }
@@ -248,7 +251,15 @@ func (n *Node) decidedByDropped(ctx context.Context, lacking map[string]lack) (m
 	return runner.DecidedByDropped(ctx, n.Log, *first)
 }
 
-const rebuildFromCluster = "Start on the earlier data directory, or on one from `miracledb restore --to-latest`. To continue with what is left, start once with --brokers-accept-loss."
+// remedyForLacks is the hint of a start that is refused for records that the Kafka cluster has removed.
+func (n *Node) remedyForLacks() string {
+	if !n.config.kafkaMember() {
+		return "Start on the earlier data directory, or on one from `miracledb restore --to-latest`. To continue with what is left, start once with --brokers-accept-loss."
+	}
+	return "For an existing shard, start on an empty directory while a replica runs, or on one from `miracledb restore --to-latest`. " +
+		"A new set of shards does without the records of expired rows only: first let their exports catch up, and copy the materialized views over them into tables and drop them. " +
+		"Starting once with --brokers-accept-loss goes on without the records, and the answers of all nodes may then lack them."
+}
 
 // incomplete says why a relation may have other rows for want of records; "": it has the right ones.
 func (n *Node) incomplete(ctx context.Context, rel *catalog.Relation, lacking map[string]lack) (why string, err error) {
@@ -261,9 +272,14 @@ func (n *Node) incomplete(ctx context.Context, rel *catalog.Relation, lacking ma
 		}
 	}
 	missed, ok := lacking[rel.Topic.String()]
-	expired := rel.Retention > 0 && missed.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now())
+	if !ok {
+		return "", nil
+	}
+	newest, err := n.Log.PositionAt(missed.Time)
 	switch {
-	case !ok || rel.Kind == catalog.Stream && expired && len(n.Catalog.Current().Dependents(rel.ID)) == 0:
+	case err != nil:
+		return "", err
+	case n.whyNeeded(n.Catalog.Current(), orSystem(n.config.Log.Clock).Now(), external.Lack{Topic: rel.Topic, Position: newest, Time: missed.Time}) == "":
 		return "", nil
 	case missed.Cut || rel.Kind == catalog.Stream:
 		return "lacks records that the cluster has removed from topic " + rel.TopicName, nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/miracledb/miracledb/backup"
 	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 )
@@ -12,6 +13,7 @@ import (
 // Log is the node's log: its own, or a Kafka cluster.
 type Log interface {
 	doorhttp.Log
+	publish.Log
 	AdmitTxns(log.TxnHook)
 	RefuseUntil(ready <-chan struct{})
 	Run(context.Context) error

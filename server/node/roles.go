@@ -230,6 +230,9 @@ func (n *Node) serveClients(t *term, parts *group) error {
 			n.passOnIfUnfit(ctx)
 			return n.publisher.Lead(ctx, publish.Term{Log: t.log, Schemas: n.Schemas})
 		}))
+		if n.config.kafkaMember() {
+			parts.run("retention for exports", n.retainForExports)
+		}
 		parts.run("archive", n.unlessPaused(n.runArchive))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}

@@ -115,19 +115,48 @@ func testExportWithoutAShard(t *testing.T, c *nodetest.Sharded, l *lake, produce
 
 func testExportOfExpiringRows(t *testing.T, c *nodetest.Sharded, l *lake) {
 	conn := c.Connect(t)
-	c.Kafka.Create("brief", 4) // so Kafka keeps the records, however slow a node is
+	const foreignRetention = "86400000"
+	c.Kafka.Create("brief", 4, "retention.ms="+foreignRetention) // so Kafka keeps the records, however slow a node is
 	const columns = "(k int, n numeric(3)) WITH (append_only, partitions = 4, shard_key = 'k', retention = '1 second')"
-	nodetest.Exec(t, conn, "CREATE TABLE brief "+columns+"; CREATE TABLE twin "+columns+"; ALTER PUBLICATION lake ADD TABLE brief")
+	nodetest.Exec(t, conn, "CREATE TABLE brief "+columns+"; CREATE TABLE twin "+columns+"; CREATE TABLE held "+columns+"; ALTER PUBLICATION lake ADD TABLE brief, held")
 	awaitExport(t, c)
 	nodetest.Exec(t, conn, `INSERT INTO brief SELECT i, CASE WHEN i = 7 THEN 'NaN'::numeric ELSE i END FROM generate_series(1, 40) i;
 		INSERT INTO twin SELECT generate_series(1, 40)`)
 	nodetest.Eventually(t, conn, `SELECT CASE WHEN error LIKE 'brief: shard _/4%column "n" has %Iceberg cannot store%' THEN state ELSE error END FROM miracledb_publications`, "failing")
 	nodetest.Eventually(t, conn, "SELECT count(*) FROM twin", "0")
 	nodetest.Expect(t, conn, "SELECT count(*) FROM brief", "40")
+	c.Kafka.AwaitSetting("held", "retention.ms", "-1")
+	nodetest.Exec(t, conn, "ALTER TABLE held SET (retention = '2 seconds')")
+	if got, theirs := c.Kafka.Setting("held", "retention.ms"), c.Kafka.Setting("brief", "retention.ms"); got != "-1" || theirs != foreignRetention {
+		t.Errorf("while the export is behind, retention.ms is %s on the server's topic and %s on another program's", got, theirs)
+	}
 	c.Kafka.Cut("brief", 0, -1) // a new node would export too few rows
 	expectEnd(t, c.Add(t, "1/8"), "has removed records of partition 0 of topic brief")
 	nodetest.Exec(t, conn, "ALTER PUBLICATION lake SET (on_unsupported = 'null')")
 	nodetest.Eventually(t, conn, "SELECT count(*) FROM brief", "0")
-	nodetest.Exec(t, conn, "INSERT INTO brief SELECT i, i FROM generate_series(41, 60) i", "DROP TABLE brief, twin")
-	l.has(t, "brief", nodetest.Text(t, conn, "SELECT i, coalesce(nullif(i, 7)::text, '') FROM generate_series(1, 60) i"))
+	c.Kafka.AwaitSetting("held", "retention.ms", "2000")
+	testGrowthAfterExpiry(t, c)
+	nodetest.Exec(t, conn, "INSERT INTO brief SELECT i, i FROM generate_series(81, 100) i", "DROP TABLE brief, twin, held")
+	l.has(t, "brief", nodetest.Text(t, conn, "SELECT i, coalesce(nullif(i, 7)::text, '') FROM generate_series(1, 100) i"))
+}
+
+// A new shard does without the records of rows that have expired and are exported, unless a view keeps them.
+func testGrowthAfterExpiry(t *testing.T, c *nodetest.Sharded) {
+	conn := c.Connect(t)
+	nodetest.Exec(t, conn, "ALTER TABLE twin SET (retention = '1 day')", "INSERT INTO brief SELECT i, i FROM generate_series(41, 80) i",
+		"CREATE VIEW plain AS TABLE twin", "CREATE MATERIALIZED VIEW rollup AS SELECT k, count(*) FROM twin GROUP BY k")
+	nodetest.Eventually(t, conn, "SELECT count(*) FROM brief", "0")
+	c.Kafka.Cut("brief", 0, -1)
+	c.Kafka.Cut("twin", 0, -1)
+	nodetest.Exec(t, conn, "INSERT INTO twin SELECT generate_series(1, 40)")
+	expectEnd(t, c.Add(t, "1/8"), "a materialized view keeps its expired rows")
+	nodetest.Exec(t, conn, "DROP MATERIALIZED VIEW rollup")
+	m := c.Add(t, "1/8")
+	defer m.Kill()
+	m.Await(t)
+	if got, want := m.Stored(t, "twin"), c.Holding("1/4")[0].Stored(t, "twin"); got != want || got == 0 {
+		t.Errorf("the new shard has %d rows, want %d", got, want)
+	}
+	m.Stop(t)
+	nodetest.Exec(t, conn, "DROP VIEW plain")
 }

@@ -141,20 +141,6 @@ func (n *Node) beforeRanges(ctx context.Context, topic log.TopicID, defined log.
 	return n.loadSchemas(ctx, nil)
 }
 
-// expired is external.Options.Expired. It stops the node before its stores pass records that they need, since its answers would lack them.
-func (n *Node) expired(missing external.Lack, cause *errs.Error) error {
-	if n.Runner == nil || n.Runner.HasApplied(missing.Position) || n.acceptsLossOfShard() {
-		return nil
-	}
-	snap := n.Catalog.Current()
-	if rel, ok := snap.ByTopic(missing.Topic); ok && rel.Retention > 0 && len(snap.Dependents(rel.ID)) == 0 &&
-		missing.Time.Add(rel.Retention).Before(orSystem(n.config.Log.Clock).Now()) && !n.publisher.Awaits(rel.ID, missing.Position) {
-		return nil // their rows have expired too
-	}
-	return cause.WithHint("Start on an empty directory, which copies a running replica of the shard, or on one that `miracledb restore --to-latest` has made. " +
-		"To go on without those records, start once with --brokers-accept-loss.")
-}
-
 // acceptsLossOfShard is acceptsLoss until the node has caught up for the first time. The writer may name removed records only after the start.
 func (n *Node) acceptsLossOfShard() bool {
 	return n.acceptsLoss() && (!n.config.kafkaMember() || n.replica.applied.Load() == nil)
@@ -162,7 +148,7 @@ func (n *Node) acceptsLossOfShard() bool {
 
 // cloneShard fills an empty directory from a running replica of its shard. Without one, the node reads the Kafka cluster from the beginning.
 func (n *Node) cloneShard(ctx context.Context) error {
-	if !n.config.kafkaMember() || n.dir.has("tables") {
+	if !n.config.kafkaMember() || n.dir.has("tables") || n.Log.End().IsZero() {
 		return nil
 	}
 	defer n.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the node is joining a cluster").WithHint("It answers queries once it has copied the data."))()

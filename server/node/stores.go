@@ -142,7 +142,7 @@ func (n *Node) checkStores() (together bool, err error) {
 		n.slog.Warn("rebuilding from an incomplete log, as "+rebuildSignal+" allows", "error", err)
 		return false, nil
 	case len(n.config.Brokers) > 0:
-		return false, errs.New(errs.Corrupt, "%w", err).WithHint(rebuildFromCluster)
+		return false, errs.New(errs.Corrupt, "%w", err).WithHint("%s", n.remedyForLacks())
 	}
 	return false, errs.New(errs.Corrupt, "%w", err).WithHint("Put the folder back, or restore a backup into a new directory. "+
 		"To lose those rows and rebuild from what is left, remove tables, columnar, views and circuits, create the empty file %s, and start again.", n.dir.dir(rebuildSignal))

@@ -95,8 +95,10 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 			continue
 		}
 		why, err := c.missing(ctx, rel.Topic, rel.Kind)
-		if err == nil && why != "" && rel.Retention > 0 && !c.viewed[id] {
-			if recent, rerr := c.thinnedSince(ctx, now.Add(-rel.Retention)); !recent {
+		if err == nil && why != "" && rel.Expires() {
+			if c.viewed[id] {
+				why += ", and a materialized view keeps its expired rows"
+			} else if recent, rerr := c.thinnedSince(ctx, rel.Topic, time.UnixMicro(rel.Horizon(now))); !recent {
 				why, err = "", rerr // the rows have expired too
 			}
 		}
@@ -309,13 +311,13 @@ func transactional(b log.PartitionBatch) bool {
 	return err == nil && h.Transactional()
 }
 
-// thinnedSince reports whether an append after a time lacks records.
-func (c *lineage) thinnedSince(ctx context.Context, t time.Time) (bool, error) {
+// thinnedSince reports whether an append after a time may lack records of a topic.
+func (c *lineage) thinnedSince(ctx context.Context, topic log.TopicID, t time.Time) (bool, error) {
 	from, err := c.log.PositionAt(t)
 	if err != nil {
 		return true, err
 	}
-	return c.scan(ctx, from, log.Position{}, func(e *log.Entry) bool { return e.Thinned })
+	return c.scan(ctx, from, log.Position{}, func(e *log.Entry) bool { return e.Thinned && (e.Lacking == nil || slices.Contains(e.Lacking, topic)) })
 }
 
 // scan reports whether an append in (from, to] matches; a zero to is the log's end.
