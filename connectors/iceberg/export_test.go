@@ -1,5 +1,14 @@
 package iceberg
 
+import "time"
+
+// AnswerWithin lowers the timeout of new connections until the returned function is called.
+func AnswerWithin(d time.Duration) (restore func()) {
+	old := answerTimeout
+	answerTimeout = d
+	return func() { answerTimeout = old }
+}
+
 // KeepSnapshots lowers the bound on snapshots until the returned function is called.
 func KeepSnapshots(n int) (restore func()) {
 	old := keepSnapshots

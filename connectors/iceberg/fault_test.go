@@ -2,6 +2,7 @@ package iceberg_test
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -10,8 +11,10 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/connectors/iceberg"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/server/node"
@@ -93,6 +96,7 @@ func TestKillAtEachStep(t *testing.T) {
 }
 
 func TestOutages(t *testing.T) {
+	t.Cleanup(iceberg.AnswerWithin(2 * time.Second))
 	l, intercept := interceptedLake(t)
 	_, c := l.start(t, "")
 	refuse := func(method string, status int, takesEffect bool) {
@@ -122,6 +126,17 @@ func TestOutages(t *testing.T) {
 		intercept.Store(nil)
 		l.check(t, c, "t", "e", "v")
 	}
+	var ignored atomic.Bool
+	intercept.Store(new(interception(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
+		if r.Method != http.MethodPut || ignored.Swap(true) {
+			pass(w)
+			return
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-r.Context().Done() // one upload is never answered
+	})))
+	nodetest.Exec(t, c, fmt.Sprintf(changeAll, 9))
+	l.check(t, c, "t", "e", "v")
 	nodetest.Exec(t, c, "ALTER TABLE brief ADD y int DEFAULT 5", "CREATE TABLE all_ever AS SELECT x, 5 y FROM unnest('{1,2,2,2}'::int[]) x")
 	settle(t, c)
 	l.equals(t, c, "shop.brief", "all_ever")

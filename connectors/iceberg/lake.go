@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	ice "github.com/apache/iceberg-go"
 	icecatalog "github.com/apache/iceberg-go/catalog"
@@ -20,6 +21,9 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
+
+// answerTimeout bounds the wait for the answer to a request that the catalog or the object store has received. Tests lower it.
+var answerTimeout = 30 * time.Second
 
 // Config names the catalog that a server exports to. The zero value is none.
 type Config struct {
@@ -128,6 +132,7 @@ func (l *Lake) connectREST(ctx context.Context) error {
 	}
 	client, _ := l.aws.HTTPClient.(*awshttp.BuildableClient)
 	l.transport = cmp.Or(client, awshttp.NewBuildableClient()).GetTransport()
+	l.transport.ResponseHeaderTimeout = answerTimeout
 	l.aws.HTTPClient, l.aws.Region = &http.Client{Transport: l.transport}, cmp.Or(l.aws.Region, p["rest.signing-region"], "us-east-1")
 	headers := map[string]string{}
 	for name, value := range p {

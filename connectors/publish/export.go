@@ -71,7 +71,7 @@ func (j *job) export(ctx context.Context) error {
 			pause = firstPause
 		} else {
 			e.lake.Close()
-			wait, pause = pause+time.Since(began), min(2*pause, max(longestPause, wait))
+			wait, pause = retryAfter(pause, time.Since(began), duration(pub, "commit_every"))
 		}
 		select {
 		case <-time.After(wait):
@@ -80,6 +80,13 @@ func (j *job) export(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// retryAfter returns how long to wait after a round that took so long and failed, and the next pause. A costly round rests longer, but
+// within a bound: it may only have waited for a node or a store.
+func retryAfter(pause, took, every time.Duration) (wait, next time.Duration) {
+	longest := max(longestPause, every)
+	return min(pause+took, longest), min(2*pause, longest)
 }
 
 // source identifies this database to Iceberg tables.

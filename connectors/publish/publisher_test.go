@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -29,5 +30,15 @@ func TestAPanicIsReportedAndRetried(t *testing.T) {
 	}, &j.writeFault)
 	if fault := j.writeFault.Load(); attempts != 2 || fault == nil || !strings.Contains((*fault).Error(), "a bad change") {
 		t.Errorf("%d attempts, fault %v", attempts, fault)
+	}
+}
+
+func TestRetryAfterAStalledRound(t *testing.T) {
+	for _, c := range []struct{ took, every, want time.Duration }{
+		{time.Second, time.Second, firstPause + time.Second}, {5 * time.Minute, time.Second, longestPause}, {5 * time.Minute, time.Minute, time.Minute},
+	} {
+		if wait, _ := retryAfter(firstPause, c.took, c.every); wait != c.want {
+			t.Errorf("after a round of %v, with commits every %v, the export waits %v, want %v", c.took, c.every, wait, c.want)
+		}
 	}
 }

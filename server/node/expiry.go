@@ -40,7 +40,7 @@ func (n *Node) expired(missing external.Lack, cause *errs.Error) error {
 	}
 	n.lacks.latest.Store(&latestCatalog{definitions.Current(), end, now})
 	if why := n.whyNeeded(definitions.Current(), now, missing); why != "" {
-		return cause.WithDetail("They are needed because %s.", why).WithHint("%s", n.remedyForLacks())
+		return errs.New(errs.Corrupt, "%w, and %s", cause, why).WithHint("%s", n.remedyForLacks())
 	}
 	return nil
 }

@@ -131,7 +131,7 @@ func testExportOfExpiringRows(t *testing.T, c *nodetest.Sharded, l *lake) {
 		t.Errorf("while the export is behind, retention.ms is %s on the server's topic and %s on another program's", got, theirs)
 	}
 	c.Kafka.Cut("brief", 0, -1) // a new node would export too few rows
-	expectEnd(t, c.Add(t, "1/8"), "has removed records of partition 0 of topic brief")
+	expectEnd(t, c.Add(t, "1/8"), "has not written their rows")
 	nodetest.Exec(t, conn, "ALTER PUBLICATION lake SET (on_unsupported = 'null')")
 	nodetest.Eventually(t, conn, "SELECT count(*) FROM brief", "0")
 	c.Kafka.AwaitSetting("held", "retention.ms", "2000")
@@ -148,7 +148,9 @@ func testGrowthAfterExpiry(t *testing.T, c *nodetest.Sharded) {
 	nodetest.Eventually(t, conn, "SELECT count(*) FROM brief", "0")
 	c.Kafka.Cut("brief", 0, -1)
 	c.Kafka.Cut("twin", 0, -1)
-	nodetest.Exec(t, conn, "INSERT INTO twin SELECT generate_series(1, 40)")
+	nodetest.Exec(t, conn, "INSERT INTO twin SELECT generate_series(1, 40)",
+		"ALTER PUBLICATION lake SET (commit_every = '200 ms')") // it stores its place now, and not within a minute
+	awaitExport(t, c)
 	expectEnd(t, c.Add(t, "1/8"), "a materialized view keeps its expired rows")
 	nodetest.Exec(t, conn, "DROP MATERIALIZED VIEW rollup")
 	m := c.Add(t, "1/8")
