@@ -12,7 +12,7 @@ import (
 )
 
 // emptyLog has no topics.
-type emptyLog struct{ log.Log }
+type emptyLog struct{ Log }
 
 func (emptyLog) Topic(string) (log.Topic, bool) { return log.Topic{}, false }
 
