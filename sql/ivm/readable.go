@@ -18,6 +18,9 @@ var rewordings = func() (list []rewording) {
 		{`^(recompute (?:affected groups|\d+ rows around changes)|as-of join) by (` + columnList + `).*`, "$1 by $2"},
 		{`^recompute [A-Z].*`, "recompute the whole query"},
 		{`^elements of .*`, "collect the arguments of an aggregate"},
+		{`\border\(`, "sort key("},
+		{`\bnormal\(`, "comparison key("},
+		{`\bfold\(`, "combine("},
 		{`^(compute|project) by row `, "$1 (row by row) "},
 		{`^(distinct|union|intersect|except)( all)? ` + columnList, "$1$2"},
 		{`; fold (\w+)[^;]*? distinct (?:true|false) to [^;,]*`, "; fold $1"},
@@ -54,7 +57,9 @@ type rewording struct {
 var (
 	constantPattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"::`)
 	placePattern    = regexp.MustCompile("\x00\\d+\x00")
-	columnsPattern  = regexp.MustCompile(`\$\d+|\[\d[\d ]*\]`)
+	// directionsPattern matches DESC and NULLS FIRST of each expression of a sort key.
+	directionsPattern = regexp.MustCompile(`\) \[((?:true|false| )*)\] \[(?:true|false| )*\]`)
+	columnsPattern    = regexp.MustCompile(`\$\d+|\[\d[\d ]*\]`)
 )
 
 // readable rewrites an operator's label for people. Columns are those of the operator's input, counted from 1.
@@ -64,6 +69,13 @@ func readable(label string) string {
 		value := strings.TrimSuffix(quoted, "::")
 		constants = append(constants, "'"+strings.ReplaceAll(value[1:len(value)-1], "'", "''")+"'::")
 		return "\x00" + strconv.Itoa(len(constants)-1) + "\x00"
+	})
+	label = directionsPattern.ReplaceAllStringFunc(label, func(lists string) string {
+		descending := directionsPattern.FindStringSubmatch(lists)[1]
+		if !strings.Contains(descending, "true") {
+			return ")"
+		}
+		return ") " + strings.NewReplacer("true", "DESC", "false", "ASC", " ", "/").Replace(descending)
 	})
 	for _, r := range rewordings {
 		label = r.pattern.ReplaceAllString(label, r.with)

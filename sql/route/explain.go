@@ -119,6 +119,8 @@ func (e *Explanation) Text() (out []string) {
 	switch {
 	case run == nil:
 		out = []string{"Utility: " + e.st.Tag()}
+	case queryOf(e.st) == nil: // such as CREATE TABLE AS, which has run a query
+		out = append([]string{"Utility: " + e.st.Tag()}, indent(e.planLines(run))...)
 	case modifies:
 		out = append([]string{"Route: " + routeName(run.choice) + ", then one append to the log", modifyTitle(m)}, indent(e.planLines(run))...)
 	default:

@@ -67,6 +67,9 @@ func TestExplainAnalyzeCounts(t *testing.T) {
 	if a := nodetest.Analyze(t, c, "DELETE FROM c WHERE p = 9 RETURNING id"); a.Plan.Type != "ModifyTable" || a.Plan.Rows != 10 {
 		t.Errorf("the root of a DELETE: %+v", a.Plan)
 	}
+	if text := nodetest.Text(t, c, "EXPLAIN ANALYZE CREATE TABLE copied AS TABLE p"); !strings.HasPrefix(text, "Utility: ") || !strings.Contains(text, "Rows Read: 110") {
+		t.Error(text)
+	}
 	text := nodetest.Text(t, c, "EXPLAIN (ANALYZE, COSTS off, TIMING off, SUMMARY off) SELECT * FROM c WHERE p = 3 AND v > 500")
 	want := "Index Scan using by_p on c (actual rows=5 loops=1)\n  Index Cond: (c.p = 3)\n  Filter: (c.v > 500)\n  Rows Removed by Filter: 5\n  Rows Read: 10\n  Index Searches: 1"
 	if !strings.HasSuffix(text, want) {
