@@ -224,7 +224,7 @@ func (b *Batch) Commit() error {
 		}
 	}
 	for rel := range b.undone {
-		s.undoRelations[rel] = struct{}{}
+		s.undoRelations[rel], s.mu.changed[rel] = struct{}{}, b.pos
 	}
 	s.undoWritten += b.undo
 	return nil

@@ -169,7 +169,7 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.stats[rel] = stats
+	s.mu.stats[rel], s.mu.changed[rel] = stats, since
 	return wrap("stage", err)
 }
 

@@ -2,6 +2,7 @@ package heap
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -119,4 +120,37 @@ func rewriteCounted(t *testing.T, s *Store, random *rand.Rand, round int) {
 		err := s.Changes(rel, from, s.Position(), func(d Difference) error { text += fmt.Sprint(d); return nil })
 		return text + fmt.Sprint(s.Stats(rel), err)
 	})
+}
+
+// A subscriber asks for the changes of its relation at every version, whichever relation was written.
+func TestChangesOfAnIdleRelationReadNothing(t *testing.T) {
+	const idle, busy = 1, 2
+	o := Options{Dir: t.TempDir()}
+	var first delta.Position
+	for round, rels := range [][]delta.RelationID{{idle, busy}, {busy, busy}} {
+		s, err := Open(o)
+		for _, rel := range rels {
+			if err != nil {
+				t.Fatal(err)
+			}
+			b, _ := s.Begin(after(s.Position()))
+			err = errors.Join(b.Edit(rel, []Edit{{Key: []byte("k"), Weight: 1}}), b.Commit())
+			first = cmp.Or(first, s.Position())
+		}
+		changes := func(rel delta.RelationID, from delta.Position) (n int) {
+			err = errors.Join(err, s.Changes(rel, from, s.Position(), func(Difference) error { n++; return nil }))
+			return n
+		}
+		before := s.Position()
+		before.Sequence--
+		if changes(idle, delta.Position{}) != 1 || changes(idle, first) != 0 || changes(busy, before) != 1 {
+			t.Errorf("start %d: wrong changes", round)
+		}
+		if n := testing.AllocsPerRun(10, func() { changes(idle, before) }); n > 1 {
+			t.Errorf("start %d: %v allocations", round, n)
+		}
+		if err = errors.Join(err, s.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

@@ -77,6 +77,9 @@ type Store struct {
 		sync.RWMutex
 		position delta.Position
 		stats    map[delta.RelationID]Stats
+		// changed is the Position of each relation's newest undo record since opened, the Position at Open.
+		changed map[delta.RelationID]delta.Position
+		opened  delta.Position
 		// wanted is the floor last asked for, floor the one whose removal was committed.
 		wanted, floor delta.Position
 		failed        error // of a commit: the state in memory is no longer known to be that on disk
@@ -98,7 +101,7 @@ type Store struct {
 func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, ended: make(chan struct{}), undoRelations: map[delta.RelationID]struct{}{}}
-	s.mu.stats = map[delta.RelationID]Stats{}
+	s.mu.stats, s.mu.changed = map[delta.RelationID]Stats{}, map[delta.RelationID]delta.Position{}
 	s.rows.limit = int(opts.Rows / cacheShards)
 	o := s.pebbleOptions()
 	s.cache = pebble.NewCache(o.CacheSize)
@@ -212,7 +215,7 @@ func (s *Store) load() error {
 			}
 		}
 	}
-	s.mu.wanted = s.mu.floor
+	s.mu.wanted, s.mu.opened = s.mu.floor, s.mu.position
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaStats, UpperBound: []byte{spaceMeta, 's' + 1}})
 	if err != nil {
 		return wrap("open", err)

@@ -73,12 +73,22 @@ type Difference struct {
 // at which an append was applied (Begin, Advance), from not below UndoFloor, to not above Position. The bytes are fn's to keep.
 // Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and what fn returns.
 func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
+	if s.unchanged(rel, from, to) {
+		return nil
+	}
 	snap, err := s.Snapshot()
 	if err != nil {
 		return err
 	}
 	defer snap.Close()
 	return snap.Changes(rel, from, to, fn)
+}
+
+// unchanged reports whether a relation is known to have no change in a range of the kept past.
+func (s *Store) unchanged(rel delta.RelationID, from, to delta.Position) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return !to.Less(from) && !s.mu.position.Less(to) && !from.Less(s.mu.floor) && !from.Less(s.mu.opened) && !from.Less(s.mu.changed[rel])
 }
 
 // Changes is Store.Changes up to the snapshot's Position.
