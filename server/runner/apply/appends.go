@@ -22,8 +22,10 @@ func (a *Applier) notePart(id delta.RelationID, partition int32) {
 // noteAppend tells a tick the time of an append, and how far the deltas of streams with a watermark reach after it.
 func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	t.Moment.Now = e.Time
-	for id := range a.watermarked {
-		a.notePart(id, ivm.Everywhere)
+	for _, c := range a.grown {
+		if a.watermarked[c.Rel.ID] {
+			a.notePart(c.Rel.ID, ivm.Everywhere)
+		}
 	}
 	for i, part := range a.parts {
 		part.Time, part.More = e.Time, i < len(a.parts)-1

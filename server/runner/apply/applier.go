@@ -49,6 +49,8 @@ type Applier struct {
 	parts    []ivm.Append
 	temporal temporalTopics
 	common   commonEnds
+	// active are those among open that the tick may have given rows.
+	active []*tick.Changes
 	// grown are the streams among open that the current append may have given rows.
 	grown []*tick.Changes
 	// referring counts the rows that refer to one, those of the batch less those that it took away, by foreign key and key.
@@ -187,8 +189,9 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			return nil, err
 		}
 	}
-	for id, c := range a.open {
-		if c.Rows.Len() > 0 {
+	for _, c := range a.active {
+		id := c.Rel.ID
+		if c.Active = false; a.open[id] == c && c.Rows.Len() > 0 {
 			if c.Keys != nil {
 				t.Keys[id] = c.Keys
 			}
@@ -196,7 +199,8 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			t.Deltas[id] = c.Delta(t.From, t.To)
 		}
 	}
-	t.Catalog = a.o.Catalog.Current()
+	clear(a.active)
+	t.Catalog, a.active = a.o.Catalog.Current(), a.active[:0]
 	a.widths.learn(t)
 	a.pos = to
 	return t, nil
@@ -239,6 +243,9 @@ func (a *Applier) changes(rel *catalog.Relation) *tick.Changes {
 		if rel.Options["watermark"] != "" {
 			a.watermarked[rel.ID] = true
 		}
+	}
+	if !c.Active {
+		c.Active, a.active = true, append(a.active, c)
 	}
 	a.growing(c)
 	return c

@@ -60,6 +60,7 @@ type Changes struct {
 	// Appends and growing are a stream's: see streamappends.go.
 	Appends []columnar.Append
 	Growing bool
+	Active  bool // the applier has asked for it in the current tick
 }
 
 func NewChanges(rel *catalog.Relation) *Changes {
