@@ -297,6 +297,7 @@ without listeners, subscriptions or publications, and compares its relations wit
 			if err != nil {
 				return err
 			}
+			defer cancelOnSignal(cmd)()
 			p := newProgress(cmd.ErrOrStderr(), "verifying")
 			r, err := node.Verify(cmd.Context(), store, level, func(done, total int64) { p.set("verifying", done, total) })
 			p.end()

@@ -17,6 +17,7 @@ func TestRestoreOfOneTable(t *testing.T) {
 	nodetest.Exec(t, c, `CREATE TYPE mood AS ENUM ('ok'); CREATE SCHEMA "s'"; CREATE TABLE "s'"."T" (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, gone int,
 			note text, m mood[], f float8, at timestamptz, b bytea, n numeric(5, 2)); ALTER TABLE "s'"."T" DROP gone`,
 		`INSERT INTO "s'"."T" (note, m, f, at, b, n) VALUES (E'a",\n\\.\n', '{ok}', 0.1 + 0.2::float8, now(), '\x00', 1.5), ('', NULL, 'NaN', 'infinity', '', NULL), (NULL, NULL, NULL, NULL, NULL, NULL)`)
+	nodetest.Exec(t, c, "CREATE TABLE large AS SELECT generate_series(1, 6000) AS n") // a server would read it with its analytical engine
 	want := nodetest.Text(t, c, `SELECT to_json(t) FROM "s'"."T" t ORDER BY id`)
 	must(t, "backup", "create", "--server", "http://"+s.HTTP, "--repo", repo)
 	nodetest.Exec(t, c, `DROP TABLE "s'"."T"`)
@@ -24,7 +25,9 @@ func TestRestoreOfOneTable(t *testing.T) {
 	must(t, append(restore, `"s'"."T"`, "--into", "Old")...)
 	nodetest.Expect(t, c, "SELECT to_json(t) FROM old t ORDER BY id", want)
 	nodetest.Refused(t, c, "INSERT INTO old (id) VALUES (1)", "23505")
-	for _, wrong := range [][]string{{`"s'"."T"`, "--into", "old"}, {"missing", "--into", "other"}} {
+	must(t, append(restore, "large", "--into", "copied")...)
+	nodetest.Expect(t, c, "SELECT count(DISTINCT n) FROM copied", "6000")
+	for _, wrong := range [][]string{{`"s'"."T"`, "--into", "old"}, {"large", "--into", "pg_temp.gone"}, {"missing", "--into", "other"}} {
 		if code, _, _ := call(t, append(restore, wrong...)...); code == 0 {
 			t.Errorf("%v succeeds", wrong)
 		}

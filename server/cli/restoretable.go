@@ -26,6 +26,10 @@ func restoreTable(cmd *cobra.Command, o backup.RestoreOptions, table, into strin
 	if err != nil {
 		return usage{fmt.Errorf("--into: %w", err)}
 	}
+	if strings.HasPrefix(path[0], "pg_temp") && len(path) > 1 {
+		return usage{errors.New("--into: a temporary table would end with this command")}
+	}
+	defer cancelOnSignal(cmd)()
 	for i := range path {
 		path[i] = sql.Quote(path[i])
 	}

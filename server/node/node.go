@@ -52,6 +52,8 @@ type Node struct {
 	slog   *slog.Logger
 	dir    *dataDir
 	disk   *disk
+	// sandbox says that the node is only opened to be read, and does not run its analytical engine.
+	sandbox bool
 
 	Log        Log
 	Catalog    *catalog.Catalog

@@ -113,6 +113,7 @@ func Query(ctx context.Context, data string, now time.Time, database string, fn 
 // nothing expires and no view moves.
 func inSandbox(ctx context.Context, data string, now time.Time, fn func(context.Context, *Node) error) (err error) {
 	n := newNode(Config{Data: data, Log: broker.Options{Clock: clock.NewManual(now)}}.withDefaults(), slog.New(slog.DiscardHandler))
+	n.sandbox = true
 	defer func() { err = errors.Join(err, n.Close()) }()
 	if n.dir, err = openDataDir(data); err != nil {
 		return err

@@ -89,6 +89,9 @@ func (n *Node) openTerm() *term {
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
 	}
+	if n.sandbox {
+		o.Engine = nil
+	}
 	if least := n.config.LogMinDuration; least != nil {
 		o.Settings["log_min_duration_statement"] = strconv.FormatInt(least.Milliseconds(), 10)
 	}

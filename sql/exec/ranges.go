@@ -174,9 +174,9 @@ func (p *passes) next() (q ScanRequest, ok bool, err error) {
 // combination returns the request for the next values of Equal.
 func (p *passes) combination() ScanRequest {
 	q := p.base
-	q.Equal = make([]row.Value, len(p.lists))
+	q.Equal = slices.Grow(q.Equal, len(p.lists))
 	for i, values := range p.lists {
-		q.Equal[i] = values[p.at[i]]
+		q.Equal = append(q.Equal, values[p.at[i]])
 	}
 	for i := len(p.at) - 1; i >= 0; i-- {
 		if p.at[i]++; p.at[i] < len(p.lists[i]) {

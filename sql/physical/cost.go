@@ -23,7 +23,7 @@ const (
 	defaultList     = 10
 	halfOpenShare   = 0.25  // of a range with one bound
 	betweenShare    = 0.01  // of a range with two
-	searchShare     = 0.001 // of containment and text search
+	rareShare       = 0.001 // of containment and text search
 	// leastScan is the size that a scan of a whole relation is charged for at least, since small relations grow.
 	leastScan = 100
 )

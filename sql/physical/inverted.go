@@ -1,8 +1,10 @@
 package physical
 
 import (
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/statistics"
 )
 
 // bestInverted returns the cheapest way to find candidates in a gin index, or nil. All conjuncts are checked on them.
@@ -16,7 +18,7 @@ func (p *planner) bestInverted(s *plan.Scan, conjuncts []expr.Expr, w want) (bes
 		r, share := &Range{Index: x, Rest: expr.Conjunction(conjuncts)}, 1.0
 		for _, c := range conjuncts {
 			if match, ok := plan.InvertedCondition(rel, x, c, fixed); ok {
-				r.Contains, share = append(r.Contains, match), searchShare
+				r.Contains, share = append(r.Contains, match), min(share, p.searchShare(s, c.(*expr.Call)))
 			}
 		}
 		if r.Contains != nil && p.includes(rel, x, conjuncts) && p.readable(rel, x) {
@@ -24,6 +26,33 @@ func (p *planner) bestInverted(s *plan.Scan, conjuncts []expr.Expr, w want) (bes
 		}
 	}
 	return best
+}
+
+// searchShare is the selectivity of containment and the like. A limit may be reached sooner without the gin index if what is searched
+// for is common, so a query that has one tries the condition on examples of the column.
+func (p *planner) searchShare(in plan.Node, call *expr.Call) float64 {
+	s, ok := in.(*plan.Scan)
+	if !ok || !p.limited || !searches(s, []expr.Expr{call}) {
+		return rareShare
+	}
+	side := int(number(fixed(call.Args[0])))
+	place, _ := placeOf(s.Relation, call.Args[side])
+	value := p.known(call.Args[1-side])
+	if value == nil {
+		return rareShare
+	}
+	holds := call.Func.Bind([]row.Type{call.Args[0].Type(), call.Args[1].Type()}, call.Typ)
+	return p.share(question{rel: s.Relation, place: place, kind: "search", a: call}, rareShare, func(env Environment, c *statistics.Column) (share float64) {
+		args, ok := make([]row.Value, 2), false
+		args[1-side], ok = value(env)
+		for _, args[side] = range c.Examples {
+			if ok && !args[0].IsNull() && !args[1].IsNull() {
+				v, err := holds(env.Context(), args)
+				share += number(err == nil && !v.IsNull() && v.Bool()) / float64(len(c.Examples))
+			}
+		}
+		return max(share, rareShare)
+	})
 }
 
 // searches reports whether a gin index serves one of the conjuncts.

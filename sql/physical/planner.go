@@ -15,7 +15,9 @@ type planner struct {
 	answers     map[question]float64
 	assumptions []assumption
 	// blind says that estimates ignore the values in conditions.
-	blind   bool
+	blind bool
+	// limited says that the query has a LIMIT.
+	limited bool
 	values  map[expr.Expr]early
 	counted map[plan.Node]float64
 	steps   map[plan.Node]*Step
@@ -72,6 +74,8 @@ func Rows(n plan.Node, env Environment) float64 { return newPlanner(env).rows(n)
 func Choose(n plan.Node, env Environment) *Plan {
 	p := newPlanner(env)
 	n = plan.Rewrite(n, func(n plan.Node) plan.Node { // also copies the bindings, which are changed below
+		_, limits := n.(*plan.Limit)
+		p.limited = p.limited || limits
 		if f, ok := n.(*plan.Filter); ok {
 			return belowPolicies(f.MapExprs(p.settle).(*plan.Filter))
 		}

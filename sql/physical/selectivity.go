@@ -246,7 +246,7 @@ func (p *planner) callShare(in plan.Node, call *expr.Call) float64 {
 		if equal.Func == nil {
 			return 0.9
 		}
-		return max(1-p.selectivity(in, []expr.Expr{equal}), searchShare)
+		return max(1-p.selectivity(in, []expr.Expr{equal}), rareShare)
 	case "<", "<=", ">", ">=":
 		return halfOpenShare
 	case "~~", "~~*", "~", "~*":
@@ -254,7 +254,7 @@ func (p *planner) callShare(in plan.Node, call *expr.Call) float64 {
 	case "!~~", "!~~*", "!~", "!~*":
 		return 0.95
 	case "@>", "<@", "&&", "?", "?|", "?&", "@@":
-		return searchShare
+		return p.searchShare(in, call)
 	}
 	return 0.5
 }

@@ -98,6 +98,8 @@ func callTerms(rel *catalog.Relation, call *expr.Call) []term {
 		switch typ := rel.TypeOf(place); {
 		case op == "~~" && plainText(typ):
 			return prefixTerms(place, value, likePrefix)
+		case op == "~" && plainText(typ):
+			return prefixTerms(place, value, regexpPrefix)
 		case (op == "starts_with" || op == "^@") && plainText(typ):
 			return prefixTerms(place, value, func(s string) string { return s })
 		case mirrored[op] == "":
@@ -135,6 +137,23 @@ func likePrefix(pattern string) string {
 		prefix.WriteByte(pattern[i])
 	}
 	return prefix.String()
+}
+
+// regexpPrefix is text that every match of a regular expression begins with: the letters and digits after its ^, but for a last one
+// that may be left out.
+func regexpPrefix(pattern string) string {
+	rest, anchored := strings.CutPrefix(pattern, "^")
+	if !anchored || strings.Contains(rest, "|") {
+		return ""
+	}
+	end := 0
+	for end < len(rest) && strings.IndexByte("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-/:@ ", rest[end]) >= 0 {
+		end++
+	}
+	if end > 0 && end < len(rest) && strings.IndexByte("*?{(", rest[end]) >= 0 { // a comment in parentheses may precede a quantifier
+		end--
+	}
+	return rest[:end]
 }
 
 // timeTerms bound a date or timestamp by a value of another of these types. The bounds may be too wide.

@@ -2,6 +2,7 @@ package statistics
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,7 +55,7 @@ func (c *Cache) ForgetAll() { c.entries.Clear() }
 // finds them outdated takes a new sample, while others go on with the old one.
 func (c *Cache) Column(ctx context.Context, store *heap.Store, rel *catalog.Relation, place int) *Column {
 	size := store.Stats(rel.ID).Rows
-	if size < leastRows || !summarized(rel.TypeOf(place)) {
+	if size < leastRows || !summarized(rel.TypeOf(place)) && !inverted(rel, place) {
 		return nil
 	}
 	e := c.entry(rel.ID)
@@ -119,6 +120,25 @@ func summarized(t row.Type) bool {
 	return kind != row.KindList && kind != row.KindRecord && t.OID != row.JSON && t.OID != row.JSONB
 }
 
+func inverted(rel *catalog.Relation, place int) bool {
+	return !summarized(rel.TypeOf(place)) && slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool { return x.Inverted && slices.Contains(x.Columns, place) })
+}
+
+// Examples are few and small, since a condition is evaluated on them for each statement.
+const maxExamples, exampleBytes = 48, 64 << 10
+
+func examplesOf(rel *catalog.Relation, place int, sample []row.Row) *Column {
+	c := &Column{Type: rel.TypeOf(place), Distinct: float64(len(sample)), other: 1}
+	for i, size := 0, int64(0); i < len(sample); i += 1 + len(sample)/maxExamples {
+		v := rel.Value(place, sample[i])
+		if size += (row.Row{v}).Bytes(); size > exampleBytes {
+			break
+		}
+		c.Examples = append(c.Examples, v)
+	}
+	return c
+}
+
 // sample returns nil if it fails. The query itself then reports what is wrong with the store.
 func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Relation) *table {
 	rel, began := c.committed(asked), time.Now()
@@ -143,7 +163,9 @@ func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Re
 		}
 	}
 	for place := -len(rel.Exprs); place < len(rel.Columns) && len(sample) > 0; place++ {
-		if typ := rel.TypeOf(place); summarized(typ) && (place >= 0 || rel.Program != nil) {
+		if typ := rel.TypeOf(place); inverted(rel, place) {
+			t.columns[place] = examplesOf(rel, place, sample)
+		} else if summarized(typ) && (place >= 0 || rel.Program != nil) {
 			var keys []string
 			for _, r := range sample {
 				if v := rel.Value(place, r); !v.IsNull() {

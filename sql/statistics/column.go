@@ -22,6 +22,8 @@ type Column struct {
 	Type row.Type
 	// Nulls is the share of NULLs, and Distinct the number of other values.
 	Nulls, Distinct float64
+	// Examples, NULLs among them, are all that is kept of a column that a gin index has.
+	Examples []row.Value
 	// common and bounds are in key order. The values that are not common have the share other, evenly divided among the buckets between bounds.
 	common []commonValue
 	bounds []string
