@@ -331,7 +331,7 @@ type joiner struct {
 	inside bool
 }
 
-// add gives the append that it completes, if it does.
+// add returns the append that it completes, if it does.
 func (j *joiner) add(it item) (e log.Entry, whole bool, err error) {
 	if it.flags&continues != 0 != j.inside || j.inside && it.entry.Position != j.entry.Position {
 		return e, false, errs.New(errs.Corrupt, "the pieces of append %v do not follow each other", it.entry.Position)

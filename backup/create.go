@@ -28,8 +28,8 @@ type CreateOptions struct {
 	Shard log.Shard
 	// Tool names the program in the manifest.
 	Tool string
-	// Full reads the whole log again and writes every block anew. It cuts where the newest backup does, so that this
-	// repairs damaged blocks of it, as long as the log is the same.
+	// Full reads the whole log and writes every block again. It uses the block boundaries of the newest backup, so it repairs that backup's
+	// damaged blocks, provided that the log is the same.
 	Full bool
 	// Snapshot takes the snapshot that the backup contains; nil: the backup is the log alone.
 	Snapshot func(context.Context) (*Image, error)
@@ -53,11 +53,11 @@ type CreateOptions struct {
 	maxBytes int
 }
 
-// Create makes a backup: a snapshot, and the log up to it. It takes over the blocks of the newest backup that this log
-// continues, and writes the rest. Until it returns nil the repository's backups are what they were before.
+// Create creates a backup: a snapshot, and the log up to it. It reuses the blocks of the newest backup that this log continues, and writes the
+// rest. Until it returns nil the repository's backups are unchanged.
 //
-// Errors: Conflict (the repository is another cluster's), Unavailable (another writer, disk full), Corrupt (the
-// repository is damaged where the backup would go on), NotFound (the log's beginning is no longer kept).
+// Errors: Conflict (the repository is another cluster's), Unavailable (another writer, disk full), Corrupt (the repository is damaged where
+// the backup would continue), NotFound (the log's beginning is no longer kept).
 func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 	if o.Clock == nil {
 		o.Clock = clock.System{}

@@ -26,7 +26,7 @@ type Directory struct {
 	root string
 }
 
-// NewDirectory gives the store in dir of fs.
+// NewDirectory returns the store in dir of fs.
 func NewDirectory(fs vfs.FS, dir string) *Directory { return &Directory{fs, dir} }
 
 // URL is file:// and the path.

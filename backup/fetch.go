@@ -51,7 +51,7 @@ func memoryFor(b *Block) []byte {
 	return nil
 }
 
-// fetchAll gives the contents of blocks in order, read ahead on all processors.
+// fetchAll returns the contents of blocks in order, read ahead on all processors.
 func fetchAll(ctx context.Context, s Store, blocks []Block) iter.Seq[contents] {
 	return func(yield func(contents) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -80,7 +80,7 @@ func fetchAll(ctx context.Context, s Store, blocks []Block) iter.Seq[contents] {
 	}
 }
 
-// entries gives the appends of blocks in order, whole; progress is told each block that was read.
+// entries returns the appends of blocks in order, whole; progress is told each block that was read.
 func entries(ctx context.Context, s Store, blocks []Block, progress func(*Block)) iter.Seq2[log.Entry, error] {
 	return func(yield func(log.Entry, error) bool) {
 		var j joiner

@@ -45,7 +45,7 @@ type Digest struct {
 	Name string `json:"name"`
 	Rows int64  `json:"rows"`
 	Hash string `json:"hash"`
-	// Inexact is set where a replay may give other rows, so that a difference is no damage.
+	// Inexact is set when a replay may produce different rows, so a difference does not indicate damage.
 	Inexact bool `json:"inexact,omitempty"`
 }
 

@@ -238,7 +238,7 @@ func follow(spans []span, from, to Position) error {
 
 func (m *Manifest) object() string { return manifestFolder + m.ID + manifestSuffix }
 
-// newID gives an id for a backup made at t.
+// newID returns an id for a backup made at t.
 func newID(t time.Time) string {
 	var random [4]byte
 	_, _ = rand.Read(random[:])
@@ -251,7 +251,7 @@ type damagedManifest struct {
 	err error
 }
 
-// List gives the backups and archives of a repository, newest first. When some manifests cannot be read it gives the others and an
+// List returns the backups and archives of a repository, newest first. When some manifests cannot be read it gives the others and an
 // error that names each (Corrupt, Unsupported).
 func List(ctx context.Context, s Store) ([]*Manifest, error) {
 	r, err := readRepository(ctx, s)

@@ -89,7 +89,7 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 	return p, err
 }
 
-// named gives the objects that the backups which stay need.
+// named returns the objects that the backups which stay need.
 func (o *PruneOptions) named(ctx context.Context, whole []*Manifest, doomed map[*Manifest]bool) (map[string]bool, error) {
 	named, lists := map[string]bool{}, newBlockLists(o.Store)
 	for _, m := range whole {

@@ -85,7 +85,7 @@ func (b *Manifest) replayedFrom() uint64 {
 	return b.Snapshot.From.Sequence
 }
 
-// lacks says what the backup does not have between the base and the target.
+// lacks reports what the backup does not have between the base and the target.
 func (p *plan) lacks(topics []Topic, h *log.History, until log.Stamp) (lacks []string) {
 	const mostNames = 10
 	from := p.base.replayedFrom()
@@ -114,7 +114,7 @@ func (p *plan) lacks(topics []Topic, h *log.History, until log.Stamp) (lacks []s
 	return lacks
 }
 
-// ranges says which times of m's history can be restored: from the beginning and from each snapshot, up to the next gap.
+// ranges reports which times of m's history can be restored: from the beginning and from each snapshot, up to the next gap.
 func (q *planner) ranges(m *Manifest, topics []Topic) string {
 	bases := q.snapshots(m)
 	if !m.trimmed() {

@@ -25,7 +25,7 @@ const (
 	numberDigits       = 20
 )
 
-// Link is where an archive stands after one of its segments.
+// Link is the state of an archive after one of its segments.
 type Link struct {
 	Number uint64 `json:"number"`
 	// SHA256 is the digest of the segment, which the next one repeats.

@@ -22,7 +22,7 @@ type Store interface {
 	Get(ctx context.Context, name string, maxBytes int64) ([]byte, error)
 	// Stat describes one object. Errors: NotFound.
 	Stat(ctx context.Context, name string) (Object, error)
-	// List gives the objects below a folder ("blocks/"), by name.
+	// List returns the objects below a folder ("blocks/"), by name.
 	List(ctx context.Context, folder string) ([]Object, error)
 	// Delete removes an object; one that is not there is no error.
 	Delete(ctx context.Context, name string) error
@@ -43,7 +43,7 @@ type Object struct {
 	Modified time.Time
 }
 
-// Open gives the store of a URL: s3://bucket/prefix, file:///path or a plain path. It neither reads nor decrypts: see Unlock.
+// Open returns the store of a URL: s3://bucket/prefix, file:///path or a plain path. It neither reads nor decrypts: see Unlock.
 // Errors: Invalid (no URL), Unsupported (other schemes).
 func Open(rawURL string) (Store, error) {
 	if rawURL == "" {

@@ -93,7 +93,7 @@ func ParseTargetOrPoint(offset, timestamp, point string, latest bool) (Target, e
 		return ParseTarget(offset, timestamp, latest)
 	}
 	if offset != "" || timestamp != "" || latest {
-		return Target{}, errs.New(errs.Invalid, "a restore needs one target, and a restore point is given with another")
+		return Target{}, errs.New(errs.Invalid, "a restore takes one target: a restore point cannot be combined with another")
 	}
 	return Target{Point: point}, nil
 }

@@ -171,7 +171,7 @@ func eachRecord(batches []byte, visit func(record.Record) error) error {
 	return nil
 }
 
-// snapshot gives the topics as a manifest keeps them.
+// snapshot returns the topics as a manifest keeps them.
 func (t *topics) snapshot() []Topic {
 	out := make([]Topic, len(t.list))
 	for i, one := range t.list {

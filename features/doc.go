@@ -22,8 +22,8 @@
 //
 // # Middleware
 //
-// The HTTP listener serves an http.Handler that server/node builds (doors.go). A middleware is a func(http.Handler) http.Handler
-// that server/node puts around it.
+// The HTTP listener serves an http.Handler that server/node builds (listeners.go). A middleware is a func(http.Handler) http.Handler that
+// server/node puts around it.
 //
 // # Commands
 //

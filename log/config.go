@@ -104,7 +104,7 @@ var configs = map[string]ConfigDef{
 // ConfigNames lists the settings that a topic may have.
 func ConfigNames() []string { return slices.Sorted(maps.Keys(configs)) }
 
-// Config gives the definition of a setting.
+// Config returns the definition of a setting.
 func Config(name string) (ConfigDef, bool) {
 	def, ok := configs[name]
 	return def, ok
@@ -160,7 +160,7 @@ func (t *Topic) Number(name string) int64 {
 	return n
 }
 
-// Cleanup tells what cleanup.policy asks: to cut by time and size, to compact. Both are false for a topic that keeps
+// Cleanup reports what cleanup.policy asks: to cut by time and size, to compact. Both are false for a topic that keeps
 // everything (KIP-1161).
 func (t *Topic) Cleanup() (cut, compact bool) {
 	for p := range strings.SplitSeq(t.Setting("cleanup.policy"), ",") {

@@ -4,7 +4,7 @@
 // Three things hold for every implementation, and log/logtest proves them:
 //
 //   - An append is atomic over all the partitions it names, and is acknowledged only once it is durable.
-//   - Every append gets the next Position. Reading from a Position gives whole appends in their first order.
+//   - Every append gets the next Position. Reading from a Position returns whole appends in their original order.
 //   - Within a partition, offsets are dense per append and never change.
 //
 // log/external keeps the contract over a Kafka cluster. log/broker is the embedded implementation: a journal that all partitions share (log/journal, one fsync for all of

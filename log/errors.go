@@ -90,7 +90,7 @@ var (
 // The other errors that an edge tells apart by errors.Is, because Kafka's clients program against the difference. Each
 // comes wrapped with the object it is about; its kind says what a caller without a protocol may do.
 var (
-	// ErrCorruptBatch: bytes that are no whole record batch, or whose CRC does not fit (Kafka CORRUPT_MESSAGE).
+	// ErrCorruptBatch: the bytes are not a complete record batch, or their CRC does not match (Kafka CORRUPT_MESSAGE).
 	ErrCorruptBatch = errs.New(errs.Invalid, "corrupt record batch")
 	// ErrInvalidRecord: a well-formed batch that its topic does not take (Kafka INVALID_RECORD).
 	ErrInvalidRecord = errs.New(errs.Invalid, "invalid record")

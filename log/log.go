@@ -124,8 +124,8 @@ type Entry struct {
 	Time        time.Time
 	Txn         uint64
 	Batches     []PartitionBatch
-	// Commits are the Kafka transactions that the append commits: their records, which stand in older appends, take effect
-	// with it. record.Effects visits them.
+	// Commits are the Kafka transactions that the append commits: their records, which are in older appends, take effect with it. record.Effects
+	// visits them.
 	Commits []TxnRange
 	// Thinned is set when records of the append are no longer kept: retention, a deletion or compaction has removed them.
 	Thinned bool
@@ -183,35 +183,35 @@ type Log interface {
 	// Admit sets the hook of a topic; nil removes it.
 	Admit(topic TopicID, hook AdmissionHook)
 
-	// Read gives durable batches of one partition from the one that holds offset on. An offset at End gives no bytes
+	// Read returns durable batches of one partition from the one that holds offset on. An offset at End gives no bytes
 	// and no error; one outside [Start, End] gives errs.NotFound with the bounds in the message.
 	Read(ctx context.Context, p Partition, offset int64, limit ReadLimit) ([]byte, error)
 
-	// ReadFrom gives whole durable entries after the Position, in order, at least one unless ctx ends first, and about
+	// ReadFrom returns whole durable entries after the Position, in order, at least one unless ctx ends first, and about
 	// maxBytes of them. A position below what is kept gives errs.NotFound ("history thinned").
 	ReadFrom(ctx context.Context, after Position, maxBytes int) ([]Entry, error)
 
 	// Notify sends on ch (never blocking) after records of any of the partitions became durable, until cancel.
 	Notify(ps []Partition, ch chan<- struct{}) (cancel func())
 
-	// Bounds gives the limits of a partition.
+	// Bounds returns the limits of a partition.
 	Bounds(p Partition) (Bounds, error)
 
-	// Aborted lists the aborted transactions with records from offset from to before upTo, by their markers: readers of committed
-	// records leave those out. upTo is to, or lower, and above from, where there are many: who reads on asks again from there. It
-	// is asked after Bounds, with to no higher than Stable, and before what it is asked for is read: compaction takes the records
-	// out, and then their transactions are forgotten. Errors: Corrupt, Unavailable.
+	// Aborted lists the aborted transactions with records in the offsets [from, upTo), ordered by their markers. Readers of committed records skip
+	// those. upTo equals to unless there are many; it is then between from and to, and the caller continues from upTo. Call it after Bounds, with
+	// to no higher than Stable, and before reading the records: compaction removes aborted records, and their transactions are then forgotten.
+	// Errors: Corrupt, Unavailable.
 	Aborted(p Partition, from, to int64) (txns []AbortedTxn, upTo int64, err error)
 
-	// OffsetForTime gives the first offset whose record has a timestamp at or after ms (Unix milliseconds) and that
+	// OffsetForTime returns the first offset whose record has a timestamp at or after ms (Unix milliseconds) and that
 	// timestamp; -1, -1 when there is none.
 	OffsetForTime(p Partition, ms int64) (offset, timestamp int64, err error)
 
-	// PositionOf gives the last append at or below an offset of a partition; PositionAt the last at or before a time.
+	// PositionOf returns the last append at or below an offset of a partition; PositionAt the last at or before a time.
 	PositionOf(p Partition, offset int64) (Position, error)
 	PositionAt(t time.Time) (Position, error)
 
-	// EndAt gives the end of a partition as it was at a Position: the offset after its last record then. In a Kafka cluster that an
+	// EndAt returns the end of a partition as it was at a Position: the offset after its last record then. In a Kafka cluster that an
 	// earlier release wrote, records that were appended later may lie below it.
 	EndAt(p Partition, at Position) (int64, error)
 
@@ -242,7 +242,7 @@ type GivenUpLog interface {
 // KeyReader is a Log with key indexes.
 type KeyReader interface {
 	Log
-	// KeyOffsets gives the offsets of up to n durable records of a partition with a key, below an offset (-1: any), the
+	// KeyOffsets returns the offsets of up to n durable records of a partition with a key, below an offset (-1: any), the
 	// newest first. Records of transactions that were aborted or have not ended are left out. Errors: Invalid (the topic
 	// has no key index), Unavailable (it is being built).
 	KeyOffsets(ctx context.Context, p Partition, key []byte, below int64, n int) ([]int64, error)
@@ -254,8 +254,8 @@ type KeyReader interface {
 // write takes its place in an order of the hook's own. It must call submit at most once and return its ticket.
 type AdmissionHook func(ctx context.Context, a Append, submit func(Append) (*Ticket, error)) (*Ticket, error)
 
-// TxnHook stands between a producer and the commit of its Kafka transaction, as an AdmissionHook stands before an append:
-// batches are the transaction's, of the topics that have admission hooks.
+// TxnHook runs before a producer's Kafka transaction commits, as an AdmissionHook runs before an append. batches are the transaction's batches
+// for the topics that have admission hooks.
 type TxnHook func(ctx context.Context, batches []PartitionBatch, submit func() (*Ticket, error)) (*Ticket, error)
 
 // Ticket is an append on its way to the disk.

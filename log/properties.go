@@ -8,14 +8,14 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// Properties are the named values of the cluster itself: what is no record of a topic and must be wherever the log is, such
-// as credentials, ACLs and quotas. Names are paths ("scram/SCRAM-SHA-256/ann"); what a value says is up to who wrote it.
-// One Properties never changes: each change makes a new one, so that who has made something of it compares pointers.
+// Properties are cluster-wide named values that are not records of a topic but must be replicated with the log, such as credentials, ACLs and
+// quotas. Names are paths ("scram/SCRAM-SHA-256/ann"), and values are opaque to the log. A Properties is immutable: each change creates a new
+// one, so code that caches a derived value can compare pointers.
 type Properties struct {
 	Values map[string][]byte
 }
 
-// With gives the Properties that changes make of p; nil removes.
+// With returns the Properties that changes make of p; nil removes.
 func (p *Properties) With(changes map[string][]byte) *Properties {
 	values := make(map[string][]byte, len(p.Values)+len(changes))
 	maps.Copy(values, p.Values)

@@ -1,6 +1,6 @@
 package log
 
-// Section is whole record batches where they stand in a file, so that a socket can be given them without memory between.
+// Section is a range of a file that holds whole record batches, so they can be sent to a socket without a copy in memory.
 type Section struct {
 	File     uintptr // its descriptor, open until Close
 	At, Size int64   // bytes

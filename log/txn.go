@@ -8,7 +8,7 @@ type TxnProducer struct {
 	Epoch int16
 }
 
-// NoProducer is who has no producer id yet.
+// NoProducer stands for a client that has no producer id yet.
 var NoProducer = TxnProducer{-1, -1}
 
 // TxnOffset is a record that a transaction writes to OffsetsTopic when it commits; its bytes are log/kafka's.
@@ -19,8 +19,8 @@ type TxnOffset struct {
 	At int64
 }
 
-// TxnRange is where the records of one committed transaction stand in one partition: those of its producer from First to
-// before Marker. The built-in log gives a First no lower than where the partition began when the transaction ended.
+// TxnRange locates the records of one committed transaction in one partition: those of its producer in the offsets [First, Marker). In the
+// built-in log, First is never below the partition's start offset at the end of the transaction.
 type TxnRange struct {
 	Partition     Partition
 	Producer      int64

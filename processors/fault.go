@@ -11,7 +11,7 @@ import (
 // Fault is a change of a circuit's errors. They are a Z-set beside its rows: an operator leaves out what it cannot compute and adds
 // a fault, and it retracts the fault when that input goes.
 type Fault struct {
-	// Operator and Identity are equal in a fault and in its retraction. The message is no part of them, so its wording may change.
+	// Operator and Identity are equal in a fault and in its retraction. The message is not part of them, so its wording may change.
 	Operator int
 	Identity [16]byte
 	// Whole says that the operator's whole result is missing, and not the part of one row or group.
@@ -41,7 +41,8 @@ func FaultSinkOf(ctx context.Context) FaultSink {
 	return sink
 }
 
-// DataError returns err if the same rows always cause it, and else nil: exhausted resources, cancellations and internal errors are no data.
+// DataError returns err if the same rows always cause it, and otherwise nil. Exhausted resources, cancellations and internal errors are not
+// data errors.
 func DataError(err error) *errs.Error {
 	var e *errs.Error
 	if !errors.As(err, &e) || e.State == "" {

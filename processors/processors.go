@@ -84,8 +84,8 @@ type Circuit interface {
 	// differently from run to run, as long as each is the whole change of its relation in the range; the first may be a
 	// snapshot: all rows at to, with weight 1.
 	//
-	// The result is the change of the view, owned by the caller. It is consolidated: no row stands in it with opposite
-	// weights, and retractions come before insertions. Equal rows may stand in it more than once.
+	// The result is the change of the view, owned by the caller. It is consolidated: no row appears with opposite weights, and retractions come
+	// before insertions. Equal rows may appear more than once.
 	Step(ctx context.Context, inputs map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error)
 	// Checkpoint writes the state and the Position, between ticks.
 	Checkpoint(w io.Writer) error

@@ -32,7 +32,8 @@ type Options struct {
 	Mode Mode
 	// End ends the client's connection with a last message. Any goroutine may call it; nil: there is none to end.
 	End func(reason error)
-	// Waiting is called within Result.Next before a statement waits for further changes: the door sends the rows that it holds. It may be nil.
+	// Waiting is called within Result.Next before a statement waits for further changes, so that the protocol handler can flush its buffered rows.
+	// It may be nil.
 	Waiting func() error
 }
 
@@ -99,7 +100,7 @@ type Session interface {
 	// Status is the state to report.
 	Status() TxStatus
 
-	// Named gives the prepared statement of a name, whether the protocol or PREPARE made it; nil is the empty statement. Keep gives one
+	// Named returns the prepared statement of a name, whether the protocol or PREPARE made it; nil is the empty statement. Keep gives one
 	// a name (42P05: it is taken) and Forget takes it back. DEALLOCATE and DISCARD ALL forget too.
 	Named(name string) (p Prepared, ok bool)
 	Keep(name string, p Prepared) error
@@ -111,19 +112,19 @@ type Session interface {
 
 	// Setting reads a run-time setting (SHOW).
 	Setting(name string) (string, bool)
-	// Reports gives the settings to be reported (ParameterStatus) that changed since the last call; at first all.
+	// Reports returns the settings to be reported (ParameterStatus) that changed since the last call; at first all.
 	Reports() []Setting
-	// Notices gives the notices raised since the last call.
+	// Notices returns the notices raised since the last call.
 	Notices() []Notice
 	// Bind returns a type with the version of its enum that the next statement sees.
 	Bind(t row.Type) row.Type
 	// Format is what the session's settings and its catalog change in text forms.
 	Format() row.Format
-	// Notifications gives those of LISTEN that came since the last call. There are none in a transaction block.
+	// Notifications returns those of LISTEN that came since the last call. There are none in a transaction block.
 	Notifications() []Notification
 	// Notified has a token when notifications came; nil as long as the session has not listened. Any goroutine may wait for it.
 	Notified() <-chan struct{}
-	// Cursor gives the columns of a cursor that SQL's DECLARE opened: it is a portal of that name.
+	// Cursor returns the columns of a cursor that SQL's DECLARE opened: it is a portal of that name.
 	Cursor(name string) ([]Column, bool)
 	// Close rolls back what is open.
 	Close() error
@@ -132,7 +133,7 @@ type Session interface {
 // Setting is a run-time setting and its value.
 type Setting struct{ Name, Value string }
 
-// Notice is a message that is no error.
+// Notice is a message that is not an error.
 type Notice struct {
 	Severity string // NOTICE, WARNING, INFO
 	State    string
@@ -178,13 +179,14 @@ type Prepared interface {
 type Result interface {
 	// Columns is nil when no rows are returned.
 	Columns() []Column
-	// Next gives the next rows, at least one, or io.EOF. The rows are valid until the next call.
+	// Next returns the next rows, at least one, or io.EOF. The rows are valid until the next call.
 	Next(ctx context.Context) ([]row.Row, error)
 	// Tag is the command tag, complete once Next has given io.EOF: "SELECT 5", "INSERT 0 1", "CREATE TABLE".
 	Tag() string
-	// Answered says who gives the rows (as EXPLAIN names it; "": nobody was asked), and which version they read; zero: the newest rows.
+	// Answered returns the engine that produces the rows, as EXPLAIN names it ("" if none was used), and the version that it reads (zero for the
+	// newest rows).
 	Answered() (engine string, at delta.Position)
-	// Copy is not nil when the statement is a COPY: the door sends (Out) or feeds (In) its rows in the format asked for.
+	// Copy is not nil when the statement is a COPY: the protocol handler sends (Out) or feeds (In) its rows in the requested format.
 	Copy() *Copy
 	// Close ends the statement early; its writes stay in the transaction.
 	Close() error

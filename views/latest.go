@@ -92,7 +92,7 @@ func release[V Snapshot](holds []*Held[V]) (err error) {
 	return err
 }
 
-// Acquire gives the newest version at or after at, waiting for it to be published. The caller releases it.
+// Acquire returns the newest version at or after at, waiting for it to be published. The caller releases it.
 // Errors: Canceled when ctx ends first, Unavailable after Close.
 func (l *Latest[V]) Acquire(ctx context.Context, at delta.Position) (*Held[V], error) {
 	return l.acquire(ctx, at, &l.mu.current)
@@ -160,7 +160,7 @@ func (h *Held[V]) Retain() *Held[V] {
 	return h
 }
 
-// Release gives the hold back; the last one of a version that is no longer the newest closes it.
+// Release releases the hold. Releasing the last hold on a superseded version closes it.
 func (h *Held[V]) Release() error {
 	h.latest.mu.Lock()
 	h.refs--

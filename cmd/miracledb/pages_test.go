@@ -19,7 +19,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/connectors/fault"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/cli"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -30,7 +30,7 @@ var rewrite = flag.Bool("rewrite", false, "regenerate the pages that are generat
 
 // TestPagesFromCode fails when a page of docs/ that is made from the code says something else than the code.
 func TestPagesFromCode(t *testing.T) {
-	api, err := doorhttp.OpenAPI()
+	api, err := httpapi.OpenAPI()
 	if err != nil {
 		t.Fatal(err)
 	}

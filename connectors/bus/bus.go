@@ -112,11 +112,11 @@ func (s *Subscription) Position() log.Position { return s.at }
 // Catalog is the catalog at Position.
 func (s *Subscription) Catalog() *catalog.Snapshot { return s.catalog }
 
-// Place is where a source stands behind the events that Next has given.
+// Place returns the position of a source after the events that Next has returned.
 func (s *Subscription) Place(source int) feed.Place { return s.sources[source].From }
 
-// Next gives the next events, ordered by Position, source and key; none when all up to Position are read. An error ends the subscription: NotFound
-// when the changes are no longer kept, Conflict when a relation was dropped or a view has stopped.
+// Next returns the next events, ordered by Position, source and key; none when all up to Position are read. An error ends the subscription:
+// NotFound when the changes are no longer kept, Conflict when a relation was dropped or a view has stopped.
 func (s *Subscription) Next() (events []Event, err error) {
 	if s.held == nil {
 		return nil, nil

@@ -28,7 +28,8 @@ type Route struct {
 	Backoff  time.Duration
 }
 
-// Deliver returns nil once the sink has the message, or dead has stored it with the reason of the last failure. A message whose ctx ends is no dead letter.
+// Deliver returns nil once the sink has the message, or dead has stored it with the reason of the last failure. A message whose ctx ends does not become a
+// dead letter.
 func (r *Route) Deliver(ctx context.Context, m Message, dead func(reason string) error) error {
 	poison, err := middleware.PoisonQueueWithFilter(deadLetters(dead), "dead letters", func(error) bool { return ctx.Err() == nil })
 	if err != nil {

@@ -36,7 +36,7 @@ func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, sna
 	return &Rows{s, shape, jsonrow.NewEncoder(shape.Schema)}, err
 }
 
-// Next gives the next rows; none when all up to Position are read.
+// Next returns the next rows; none when all up to Position are read.
 func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
 	events, err := r.Subscription.Next()
 	if err != nil {

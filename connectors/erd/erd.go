@@ -102,7 +102,7 @@ func (t *Table) title() string {
 	return t.Schema + "." + t.Name
 }
 
-// Mermaid gives the diagram as Mermaid's erDiagram. Names that Mermaid's grammar cannot hold have _ in them, and stand beside it whole.
+// Mermaid returns the diagram as Mermaid's erDiagram. Names that Mermaid's grammar cannot hold have _ in them, and stand beside it whole.
 func (d *Diagram) Mermaid() string {
 	var b strings.Builder
 	b.WriteString("erDiagram\n")

@@ -55,7 +55,7 @@ type Detail struct {
 	Position int    `json:"position,omitempty" doc:"1-based character position in the request's sql"`
 }
 
-// Of gives an error's parts.
+// Of returns an error's parts.
 func Of(err error) Detail {
 	var e *errs.Error
 	if !errors.As(err, &e) {
@@ -84,7 +84,7 @@ func init() {
 	}
 }
 
-// New gives the answer to an error.
+// New returns the answer to an error.
 func New(err error) *Problem {
 	d, status := Of(err), Status(err)
 	p := &Problem{ErrorModel: huma.ErrorModel{Title: http.StatusText(status), Status: status, Detail: d.Message}, Code: d.Code, Hint: d.Hint, Position: d.Position}

@@ -64,7 +64,7 @@ type Shape struct {
 	visible []int
 }
 
-// ShapeOf gives the shape of a relation's changes.
+// ShapeOf returns the shape of a relation's changes.
 func ShapeOf(rel *catalog.Relation) *Shape {
 	s := &Shape{Relation: rel, Schema: &row.Schema{}}
 	for i, c := range rel.RowSchema().Columns {
@@ -97,7 +97,7 @@ func (s *Shape) Project(r row.Row) row.Row {
 	return out
 }
 
-// Resume gives the place that a client's token stands for; that of a subscription's message inside a transaction stands for the transaction's start.
+// Resume returns the place that a client's token stands for; that of a subscription's message inside a transaction stands for the transaction's start.
 // Errors: Invalid, and NotFound when the relation's state there is not known or its name meant another relation.
 func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (Place, error) {
 	t, err := f.token(ctx, text)

@@ -46,7 +46,7 @@ type channel struct {
 	}
 }
 
-// enter gives the channel of a definition; leave must be called.
+// enter returns the channel of a definition; leave must be called.
 func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 	if c := f.join(of.subject, nil); c != nil {
 		return c, nil
@@ -154,7 +154,7 @@ func (c *channel) run(ctx context.Context) error {
 
 var errLarge = errors.New("too much for one batch")
 
-// read gives what a version has changed; large is set when that is too much for a batch.
+// read returns what a version has changed; large is set when that is too much for a batch.
 func (c *channel) read(ctx context.Context, from log.Position, v *version.Version) (_ *Batch, large bool, err error) {
 	r := c.result
 	if err := cmp.Or(r.valid(ctx), r.running(v)); err != nil {
@@ -201,7 +201,7 @@ func (c *channel) advance(to delta.Position, b *Batch, large bool) {
 	c.mu.news = make(chan struct{})
 }
 
-// place gives where the channel stands, at or after a Position, and the number of the batch after that.
+// place returns where the channel stands, at or after a Position, and the number of the batch after that.
 func (c *channel) place(ctx context.Context, after log.Position) (head log.Position, next uint64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,7 +23,7 @@ import (
 type Query interface {
 	Relation() *catalog.Relation
 	Columns() []sql.Column
-	// Row gives the result's row; ok is false when there is none.
+	// Row returns the result's row; ok is false when there is none.
 	Row(row.Row) (_ row.Row, ok bool, err error)
 	// Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
 	Key() []int

@@ -57,7 +57,7 @@ func (f *Frame) AppendJSON(b []byte) []byte {
 	return append(b, '}')
 }
 
-// Format is how a door frames texts on its connections. Doors have one each, whose address tells it from others.
+// Format is how an endpoint frames messages on its connections. Each endpoint has one Format, which is identified by its address.
 type Format struct {
 	// Append appends a frame's text; id is its token where a client may come back with it, and again is set when it must not.
 	Append func(dst, text []byte, id string, again bool) []byte
@@ -86,7 +86,7 @@ func (b *Batch) add(f *Frame) {
 	b.frames = append(b.frames, piece{len(b.texts), f.Token, f.Type == "must_resnapshot"})
 }
 
-// NewBatch is a batch of frames that a door makes itself.
+// NewBatch returns a batch of frames that an endpoint has created itself.
 func NewBatch(frames ...*Frame) *Batch {
 	b := &Batch{}
 	for _, f := range frames {
@@ -98,7 +98,7 @@ func NewBatch(frames ...*Frame) *Batch {
 // Idle reports whether the batch says only that the subscription lives.
 func (b *Batch) Idle() bool { return len(b.frames) == 0 }
 
-// Encoded gives the frames in a door's format; they are written once, whoever asks.
+// Encoded returns the frames in an endpoint's format. They are encoded once for all callers.
 func (b *Batch) Encoded(f *Format) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -53,7 +53,7 @@ func (s *Subscription) write(ctx context.Context, batches ...*Batch) error {
 	return s.send(batches...)
 }
 
-// progress tells where the subscriber stands.
+// progress reports where the subscriber stands.
 func (s *Subscription) progress() *Frame {
 	return &Frame{Type: "progress", Relation: s.result.rel.Name, Token: s.at.String()}
 }

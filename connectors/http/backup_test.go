@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -19,7 +19,7 @@ func TestBackup(t *testing.T) {
 	}
 	status, body := do(t, s, "POST", "/v1/backups", `{"repo":"`+filepath.Join(t.TempDir(), "repo")+`"}`)
 	lines := strings.Split(strings.TrimSpace(body), "\n")
-	var last doorhttp.BackupEvent
+	var last httpapi.BackupEvent
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &last); err != nil || status != 200 {
 		t.Fatal(status, body, err)
 	}

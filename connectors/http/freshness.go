@@ -17,7 +17,7 @@ type Freshness struct {
 	FreshAt  time.Time `json:"fresh_as_of" doc:"all appends up to this time are visible"`
 }
 
-// FreshnessOf tells how new a version is: as new as the moment, unless there are appends after it, or a follower may lack some.
+// FreshnessOf reports how new a version is: as new as the moment, unless there are appends after it, or a follower may lack some.
 func FreshnessOf(ctx context.Context, l log.Log, at log.Position) Freshness {
 	f := Freshness{at.String(), notAfterCurrent(ctx, time.Now())}
 	if at.Less(l.End()) {

@@ -20,7 +20,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Options are the door's parts.
+// Options are the dependencies and settings of the HTTP API.
 type Options struct {
 	Database sql.Database
 	Catalog  *catalog.Catalog
@@ -54,7 +54,7 @@ type Options struct {
 	Schemas *schemas.Store
 	// LoadSchemas brings schemas into Schemas that only another registry has. It is for a log.SharedLog.
 	LoadSchemas func(ctx context.Context, ids []int32) error
-	// MCP serves assistants, under /mcp: it asks the door's other routes, which it is given.
+	// MCP serves assistants under /mcp. It receives the handler of the other routes, and calls them.
 	MCP func(api http.Handler) http.Handler
 	// Cluster is nil unless the server is a member of one.
 	Cluster Cluster
@@ -64,7 +64,7 @@ type Options struct {
 	Branch func(ctx context.Context, data string, target *backup.Target) (*backup.Result, error)
 }
 
-// New gives the door's handler.
+// New returns the handler of the HTTP API.
 func New(o Options) http.Handler {
 	mux := http.NewServeMux()
 	api := declare(mux, o)

@@ -19,7 +19,7 @@ import (
 // answerBytes bounds the values of one answer.
 const answerBytes = 16 << 20
 
-// Log is what the door asks of the log.
+// Log is what the HTTP API needs from the log.
 type Log interface {
 	log.KeyReader
 	// Txns lists the transactional ids that were used of late.
@@ -130,7 +130,7 @@ func registerKeyOffsets(api huma.API, o Options) {
 		})
 }
 
-// keyRecords gives the newest records with a key, up to n, over all partitions that the request names.
+// keyRecords returns the newest records with a key, up to n, over all partitions that the request names.
 func keyRecords(ctx context.Context, o *Options, in *KeyInput, before int64, n int) ([]recordOut, error) {
 	l := o.Log
 	t, err := o.topic(ctx, in.Topic, access.Read)

@@ -21,7 +21,7 @@ type running struct {
 
 type runningKey struct{ user, id string }
 
-// begin gives the context of a query; end must be called. Without an id nobody can cancel it but its client, by going away.
+// begin returns the context of a query; end must be called. Without an id nobody can cancel it but its client, by going away.
 func (r *running) begin(ctx context.Context, id string) (_ context.Context, end func(), err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if id == "" {

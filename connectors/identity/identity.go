@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// Door is what the gate knows the HTTP door by.
+// Door is the name of the HTTP listener in the gate's audit events and metrics.
 const Door = "http"
 
 // Options are the middleware's parts.
@@ -24,7 +24,7 @@ type Options struct {
 	Gate *access.Gate
 	// Hosts are names that the server is known by beside localhost and the machine's own; "*" is any.
 	Hosts []string
-	// Names are the server's own, as it gives them to clients. Unlike Hosts, they are no trusted origins.
+	// Names are the server's own host names, as advertised to clients. Unlike Hosts, they are not trusted origins.
 	Names []string
 	// Proxies are the senders whose forwarding headers are believed; nil: this machine.
 	Proxies []netip.Prefix
@@ -36,7 +36,7 @@ type Options struct {
 	Server string
 }
 
-type door struct {
+type handler struct {
 	o        Options
 	hosts    map[string]bool
 	origins  *http.CrossOriginProtection
@@ -49,7 +49,7 @@ type door struct {
 
 // New puts the checks before a handler.
 func New(o Options, next http.Handler) http.Handler {
-	d := &door{o: o, hosts: map[string]bool{"localhost": true}, origins: http.NewCrossOriginProtection(), next: next, own: http.NewServeMux()}
+	d := &handler{o: o, hosts: map[string]bool{"localhost": true}, origins: http.NewCrossOriginProtection(), next: next, own: http.NewServeMux()}
 	d.sessions.init()
 	if o.Proxies == nil {
 		d.o.Proxies = thisMachine
@@ -79,7 +79,7 @@ func New(o Options, next http.Handler) http.Handler {
 	return d
 }
 
-func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
 		d.next.ServeHTTP(w, r)
 		return
@@ -125,7 +125,7 @@ func stops(r *http.Request) bool {
 
 // spend takes a request from the rates of its role, and returns why it is refused. One that is refused already counts as nobody's, so
 // that it costs no role its share of the address.
-func (d *door) spend(v access.Visit, who visitor, refused error) error {
+func (d *handler) spend(v access.Visit, who visitor, refused error) error {
 	if refused != nil {
 		return cmp.Or(d.o.Gate.SpendAddress(Door, v.From), refused)
 	}
@@ -135,7 +135,7 @@ func (d *door) spend(v access.Visit, who visitor, refused error) error {
 	return d.o.Gate.SpendShare(Door, who.role.Name, v.From)
 }
 
-func (d *door) route(w http.ResponseWriter, r *http.Request) {
+func (d *handler) route(w http.ResponseWriter, r *http.Request) {
 	if _, own := d.own.Handler(r); own != "" {
 		d.own.ServeHTTP(w, r)
 		return

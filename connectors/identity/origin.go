@@ -13,7 +13,7 @@ import (
 )
 
 // foreign refuses what a page of somebody else has a browser send. Errors: Denied.
-func (d *door) foreign(r *http.Request, v access.Visit) error {
+func (d *handler) foreign(r *http.Request, v access.Visit) error {
 	host := hostName(r.Host)
 	if !v.Proxy.IsValid() && d.o.Gate.Near(v.From) && !d.knows(host) {
 		return errs.New(errs.Denied, "host name %q is not allowed for requests from this machine, because a web page could have sent them", host).
@@ -42,14 +42,14 @@ func (d *door) foreign(r *http.Request, v access.Visit) error {
 }
 
 // portDropped reports whether a request's origin is its own host, one of Options.Hosts, of which a proxy has left the port out.
-func (d *door) portDropped(r *http.Request) bool {
+func (d *handler) portDropped(r *http.Request) bool {
 	u, err := url.Parse(r.Header.Get("Origin"))
 	return err == nil && u.Port() != "" && strings.EqualFold(u.Hostname(), r.Host) &&
 		slices.ContainsFunc(d.o.Hosts, func(h string) bool { return strings.EqualFold(h, r.Host) })
 }
 
 // knows reports whether a host is the server's own: an address, which no name leads to, or a name that somebody on this machine has given it.
-func (d *door) knows(host string) bool {
+func (d *handler) knows(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
 		return true
 	}

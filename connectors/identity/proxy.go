@@ -15,13 +15,13 @@ var forwarding = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X
 // thisMachine is the default of Options.Proxies.
 var thisMachine = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
-func (d *door) trusts(a netip.Addr) bool {
+func (d *handler) trusts(a netip.Addr) bool {
 	return slices.ContainsFunc(d.o.Proxies, func(p netip.Prefix) bool { return p.Contains(a.Unmap().WithZone("")) })
 }
 
 // visit finds out where a request comes from, and removes the forwarding headers of a sender that is no trusted proxy. Each proxy appends
 // the address that it has seen, so the client is the last one that is not a trusted proxy.
-func (d *door) visit(r *http.Request) (access.Visit, access.Client) {
+func (d *handler) visit(r *http.Request) (access.Visit, access.Client) {
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr)
 	v := access.Visit{Door: Door, From: peer.Addr()}
 	if !slices.ContainsFunc(forwarding, func(name string) bool { return len(r.Header[name]) > 0 }) {

@@ -14,7 +14,7 @@ import (
 const recheckEvery = time.Second
 
 // rechecked ends a request's context with access.ErrRevoked when its token or session ends. A password is checked once, as in PostgreSQL.
-func (d *door) rechecked(w http.ResponseWriter, r *http.Request, who visitor) (_ http.ResponseWriter, _ *http.Request, stop func()) {
+func (d *handler) rechecked(w http.ResponseWriter, r *http.Request, who visitor) (_ http.ResponseWriter, _ *http.Request, stop func()) {
 	if who.by != "token" && who.by != "session" {
 		return w, r, func() {}
 	}

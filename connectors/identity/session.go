@@ -57,7 +57,7 @@ func (s *sessions) begin(r *access.Role) (id string) {
 	return id
 }
 
-// find gives the role of a session that goes on.
+// find returns the role of a session that goes on.
 func (s *sessions) find(id string, users *access.Snapshot) (*access.Role, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,9 +81,9 @@ func (s *sessions) end(id string) {
 }
 
 // cookieName is the cookie's: browsers keep those of all ports of a host together.
-func (d *door) cookieName() string { return "miracledb_" + d.o.Server }
+func (d *handler) cookieName() string { return "miracledb_" + d.o.Server }
 
-func (d *door) cookie(r *http.Request) string {
+func (d *handler) cookie(r *http.Request) string {
 	c, err := r.Cookie(d.cookieName())
 	if err != nil {
 		return ""
@@ -91,7 +91,7 @@ func (d *door) cookie(r *http.Request) string {
 	return c.Value
 }
 
-func (d *door) setCookie(w http.ResponseWriter, r *http.Request, value string, age int) {
+func (d *handler) setCookie(w http.ResponseWriter, r *http.Request, value string, age int) {
 	http.SetCookie(w, &http.Cookie{Name: d.cookieName(), Value: value, Path: "/", MaxAge: age, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https"})
 }
@@ -114,7 +114,7 @@ func read(w http.ResponseWriter, r *http.Request, into any) error {
 }
 
 // login begins a session: {"user": …, "password": …}.
-func (d *door) login(w http.ResponseWriter, r *http.Request) {
+func (d *handler) login(w http.ResponseWriter, r *http.Request) {
 	var who struct{ User, Password string }
 	err := read(w, r, &who)
 	var v visitor
@@ -131,12 +131,12 @@ func (d *door) login(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, v.account())
 }
 
-func (d *door) logout(w http.ResponseWriter, r *http.Request) {
+func (d *handler) logout(w http.ResponseWriter, r *http.Request) {
 	d.sessions.end(d.cookie(r))
 	d.setCookie(w, r, "", -1)
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (d *door) me(w http.ResponseWriter, r *http.Request) {
+func (d *handler) me(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, visitorOf(r).account())
 }

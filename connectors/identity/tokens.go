@@ -36,7 +36,7 @@ func (v visitor) may(role string) error {
 	return errs.New(errs.Denied, "only a superuser can manage the tokens of other roles")
 }
 
-func (d *door) listTokens(w http.ResponseWriter, r *http.Request) {
+func (d *handler) listTokens(w http.ResponseWriter, r *http.Request) {
 	users, out := d.o.Gate.Store.Current(), []Token{}
 	for _, t := range users.Tokens() {
 		if role := users.RoleByOID(t.Role); role != nil && visitorOf(r).may(role.Name) == nil {
@@ -46,7 +46,7 @@ func (d *door) listTokens(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, out)
 }
 
-func (d *door) createToken(w http.ResponseWriter, r *http.Request) {
+func (d *handler) createToken(w http.ResponseWriter, r *http.Request) {
 	var want NewToken
 	var lifetime time.Duration
 	who := visitorOf(r)
@@ -73,7 +73,7 @@ func (d *door) createToken(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusCreated, Token{t.ID, want.Role, t.Made, t.Expires, t.Comment, text, t.Parent})
 }
 
-func (d *door) revokeToken(w http.ResponseWriter, r *http.Request) {
+func (d *handler) revokeToken(w http.ResponseWriter, r *http.Request) {
 	users, id := d.o.Gate.Store.Current(), r.PathValue("id")
 	err := visitorOf(r).may("")
 	for _, t := range users.Tokens() {

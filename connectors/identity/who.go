@@ -32,7 +32,7 @@ func visitorOf(r *http.Request) visitor {
 
 // who finds out whose request it is. What is wrong is refused, from this machine too; who says nothing may be the first role. Errors: unknown,
 // Limited, Denied.
-func (d *door) who(r *http.Request, v access.Visit) (visitor, error) {
+func (d *handler) who(r *http.Request, v access.Visit) (visitor, error) {
 	scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	switch {
 	case strings.EqualFold(scheme, "Basic"):
@@ -65,7 +65,7 @@ func (d *door) who(r *http.Request, v access.Visit) (visitor, error) {
 }
 
 // byPassword lets in who knows a user's password, or who needs none.
-func (d *door) byPassword(ctx context.Context, v access.Visit, name, password string) (visitor, error) {
+func (d *handler) byPassword(ctx context.Context, v access.Visit, name, password string) (visitor, error) {
 	v.Name = name
 	if role, open := d.o.Gate.Who(v); open {
 		return visitor{role: role, by: "machine", visit: v}, asUnknown(role.MayLogin())

@@ -19,8 +19,8 @@ import (
 
 const sessionHeader = "Mcp-Session-Id"
 
-// Handler serves /mcp by the protocol's streamable HTTP. Each request stands alone, so any node can answer it. api is asked with the context
-// of the assistant's request, which says who is asking.
+// Handler serves /mcp by the protocol's streamable HTTP. Requests are stateless, so any node can answer it. api is called with the context of
+// the assistant's request, which identifies the caller.
 func Handler(api http.Handler, writes bool, declared []Tool) http.Handler {
 	ask := Local(api)
 	return &handler{next: sdk.NewStreamableHTTPHandler(func(outer *http.Request) *sdk.Server {

@@ -74,7 +74,7 @@ type relation struct {
 	place int
 }
 
-// MarshalJSON gives all that the API tells.
+// MarshalJSON returns all that the API tells.
 func (r *relation) MarshalJSON() ([]byte, error) { return r.all, nil }
 
 type relations []*relation

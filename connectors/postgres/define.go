@@ -41,7 +41,7 @@ func (d *definer) try(ctx context.Context, text string) {
 	}
 }
 
-// schema gives the schema for an object of a source schema, and creates it when it is missing.
+// schema returns the schema for an object of a source schema, and creates it when it is missing.
 func (d *definer) schema(ctx context.Context, name string) (string, error) {
 	name = cmp.Or(d.src.sub.Schema, name)
 	if _, ok := d.Catalog().Namespace(name); ok {
@@ -144,7 +144,7 @@ func (d *definer) createTable(ctx context.Context, name string, def *definition)
 	return nil
 }
 
-// placeOf gives the index of a column in a table's rows, or -1.
+// placeOf returns the index of a column in a table's rows, or -1.
 func placeOf(rel *catalog.Relation, name string) int {
 	return slices.IndexFunc(rel.Columns, func(c catalog.Column) bool { return c.Name == name && !c.Hidden })
 }

@@ -28,7 +28,7 @@ func sameShape(a, b []column) bool {
 	return slices.EqualFunc(a, b, func(x, y column) bool { return x.Name == y.Name && x.Type == y.Type && x.Mod == y.Mod })
 }
 
-// numbered gives the index of the column with a number, or -1.
+// numbered returns the index of the column with a number, or -1.
 func numbered(columns []column, number int16) int {
 	return slices.IndexFunc(columns, func(c column) bool { return c.Number == number })
 }
@@ -158,7 +158,7 @@ func (s *source) describe(ctx context.Context, oid uint32) ([]*definition, error
 	return defs, err
 }
 
-// fingerprints gives the current Fingerprint of those tables that exist.
+// fingerprints returns the current Fingerprint of those tables that exist.
 func (s *source) fingerprints(ctx context.Context, oids ...uint32) (found map[uint32]string, err error) {
 	err = s.QueryRow(ctx, `SELECT coalesce(json_object_agg(oid, `+fingerprintSQL+`), '{}') FROM pg_class c WHERE oid = ANY($2)`, s.sub.Publications, oids).Scan(&found)
 	return found, err
@@ -218,7 +218,7 @@ func (s *source) describeType(ctx context.Context, oid uint32, mod int32) (t sou
 	return t, err
 }
 
-// currentNames gives a table and its attributes as a query must name them now. A dropped table is "", a dropped attribute NULL.
+// currentNames returns a table and its attributes as a query must name them now. A dropped table is "", a dropped attribute NULL.
 func (s *source) currentNames(ctx context.Context, oid uint32) (from string, names []string, err error) {
 	err = s.QueryRow(ctx, `SELECT coalesce((SELECT concat(CASE relkind WHEN 'r' THEN 'ONLY ' END, oid::regclass) FROM pg_class WHERE oid = $1), ''),
 		array(SELECT CASE WHEN attisdropped THEN 'NULL' ELSE quote_ident(attname) END FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 ORDER BY attnum)`, oid).

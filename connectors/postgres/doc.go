@@ -20,5 +20,5 @@
 // has passed a watermark written after that snapshot. From then on a copied row is current unless a transaction that the snapshot does not see
 // has changed it, and the stream has delivered those. A pass can be abandoned at any time: the next one continues after the last stored key.
 //
-// The package does not know how rows are stored or who reads them.
+// The package does not know how rows are stored or what reads them.
 package postgres

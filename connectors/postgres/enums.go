@@ -106,7 +106,7 @@ func (d *definer) enumNamed(ctx context.Context, st sourceType) (*catalog.UserTy
 	return made, err
 }
 
-// matchLabels gives the enum of a link the source's labels, and returns the new link. Labels that the source never had stay.
+// matchLabels returns the enum of a link the source's labels, and returns the new link. Labels that the source never had stay.
 // stale says that rows here may have other labels than on the source, although they are renamed.
 func (d *definer) matchLabels(ctx context.Context, l enumLink, labels []label) (_ enumLink, stale bool, err error) {
 	renames := map[int64]string{}

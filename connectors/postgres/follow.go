@@ -264,7 +264,7 @@ func (a *alteration) checkKey(ctx context.Context, c column, t localType) error 
 			qualified(rel.Schema, rel.Name), c.quoted(), t.name, resyncCall(rel))
 }
 
-// rewritten reports whether the source may have written the table anew since it was copied.
+// rewritten reports whether the source may have rewritten the table since it was copied.
 func (a *alteration) rewritten() bool { return a.def.Partitioned || a.def.File != a.t.File }
 
 // add gives the existing rows the value that the source keeps for its own existing rows. Where there is no such single value, the table is copied again.

@@ -54,7 +54,7 @@ func newLayout(rel *catalog.Relation, columns []column) (l *layout, err error) {
 // sourceFormat reads the text forms that sessionSettings ask for. A backlog may have an enum's label from before a rename.
 var sourceFormat = row.Format{Former: true}
 
-// parse gives a copy of base with a tuple's values, or with those of the replica identity only. An unchanged TOAST value is base's.
+// parse returns a copy of base with a tuple's values, or with those of the replica identity only. An unchanged TOAST value is base's.
 func (to target) parse(base row.Row, tuple []field, identityOnly bool) (row.Row, error) {
 	r := slices.Clone(base)
 	return r, to.parseInto(r, tuple, identityOnly)

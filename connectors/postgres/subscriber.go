@@ -233,7 +233,7 @@ func (s *Subscriber) disable(ctx context.Context, sub catalog.Subscription) erro
 	return r.Commit(ctx)
 }
 
-// Status tells what a subscription is doing.
+// Status reports what a subscription is doing.
 func (s *Subscriber) Status(id delta.RelationID) pgcatalog.SubscriptionStatus {
 	run := s.find(id)
 	if run == nil {

@@ -262,7 +262,7 @@ func plainFields(kind string, names ...string) (out string) {
 	return out
 }
 
-// keySchema and valueSchema return what stands before the payload of a record.
+// keySchema and valueSchema return the text that precedes the payload of a record.
 func (c *connectRows) keySchema(topic string, tagged bool) string {
 	fields := c.fields(c.schema.Key)
 	if tagged {

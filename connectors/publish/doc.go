@@ -1,7 +1,7 @@
 // Package publish runs the publications of the catalog: it writes the changes of their members to topics, and sends a topic on to a webhook.
 //
 // Each publication has a writer (writer.go), which subscribes to the bus. One append holds a batch of records and the places behind them
-// (progress.go), and the same place always gives the same changes, so a crash neither loses nor repeats one. The history of a table follows from
+// (progress.go), and the same position always yields the same changes, so a crash neither loses nor repeats one. The history of a table follows from
 // the log alone. The history of a view also depends on where its ticks ended, which a replay does not repeat: the writer therefore flushes the
 // views' heap before it stores a place in a view.
 //
@@ -12,5 +12,5 @@
 // A publication with format = 'iceberg' has an exporter (export.go) instead of a writer. Its tables know their own Positions, so its stored
 // progress only lets the rows of streams expire.
 //
-// The package deliberately knows no SQL: sql/session defines publications and judges their rights.
+// The package deliberately knows no SQL: sql/session defines publications and checks their privileges.
 package publish

@@ -26,7 +26,7 @@ import (
 // sourceProperty is the property of the log with iceberg.Source.Database.
 const sourceProperty = "iceberg/source"
 
-// CheckExport checks the options of a publication to Iceberg. starts says that the statement gives it that format.
+// CheckExport checks the options of a publication to Iceberg. starts is true if the statement sets that format.
 func (p *Publisher) CheckExport(pub *catalog.Publication, starts bool) error {
 	if starts && p.o.Iceberg.Catalog == "" {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "format = 'iceberg' needs a catalog").

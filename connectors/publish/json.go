@@ -50,7 +50,7 @@ type debeziumEncoder struct {
 	*jsonEncoder
 	// typed is nil when values are those of the format json.
 	typed *connectRows
-	// keySchema and valueSchema stand before the payload; "": schemas.enable=false.
+	// keySchema and valueSchema precede the payload. They are empty with schemas.enable=false.
 	keySchema, valueSchema string
 	// former writes the old row of an update. It is another encoder only at a rewrite.
 	former *debeziumEncoder

@@ -66,7 +66,7 @@ func (l *ledger) load(ctx context.Context) error {
 		case err == nil && r.Value == nil:
 			delete(entries, delta.RelationID(id))
 		case err != nil || json.Unmarshal(r.Value, &p) != nil || p.Version != progressVersion:
-			return errs.New(errs.Corrupt, "record %d of %s is not a progress of version %d", r.Offset, topic.Name, progressVersion)
+			return errs.New(errs.Corrupt, "record %d of %s is not a progress record of version %d", r.Offset, topic.Name, progressVersion)
 		default:
 			entries[delta.RelationID(id)] = p
 		}
@@ -90,7 +90,7 @@ func (l *ledger) get(id delta.RelationID) progress {
 	return l.mu.entries[id]
 }
 
-// of gives a member's progress, or where it begins.
+// of returns a member's progress, or its starting point.
 func (l *ledger) of(m *catalog.Member) progress {
 	p := l.get(m.ID)
 	if p.Version == 0 {
@@ -99,7 +99,7 @@ func (l *ledger) of(m *catalog.Member) progress {
 	return p
 }
 
-// commit writes the records of out and the progress that they make as one append. A nil progress removes its entry.
+// commit writes the records of out and the resulting progress as one append. A nil progress removes its entry.
 func (l *ledger) commit(ctx context.Context, through log.Log, out *output, made map[delta.RelationID]*progress) error {
 	topic, err := findTopic(l.log, catalog.ProgressTopic)
 	if err != nil {

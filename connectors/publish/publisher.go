@@ -99,7 +99,7 @@ func Open(o Options) (*Publisher, error) {
 	return p, p.ledger.load(context.Background())
 }
 
-// Cuts are the Positions that publications go on from. Views that are computed anew from the log must end a tick at each.
+// Cuts are the Positions from which publications resume. Views that are recomputed from the log must end a tick at each.
 func (p *Publisher) Cuts() (cuts []log.Position) {
 	for _, e := range p.ledger.all() {
 		cuts = append(cuts, e.Place.After, e.Place.Within)
@@ -197,7 +197,7 @@ func (p *Publisher) Lead(ctx context.Context, term Term) error {
 			seen = snap
 			p.reconcile(ctx, term, snap)
 			if err := errors.Join(p.sweep(ctx, term, snap), p.sweepExports(snap)); err != nil && ctx.Err() == nil {
-				p.o.Logger.Warn("what dropped publications have left is removed later", "error", err)
+				p.o.Logger.Warn("cleanup after dropped publications failed and will be retried", "error", err)
 			}
 		}
 		versions.Close()
@@ -320,6 +320,6 @@ func (j *job) report(fault *atomic.Pointer[error], err error) {
 	if err == nil {
 		fault.Store(nil)
 	} else if fault.Swap(&err) == nil {
-		j.o.Logger.Warn("a publication fails and tries again", "publication", j.publication.Name, "error", err)
+		j.o.Logger.Warn("a publication failed and will retry", "publication", j.publication.Name, "error", err)
 	}
 }

@@ -54,7 +54,7 @@ func findTopic(l log.Log, name string) (log.Topic, error) {
 	return t, nil
 }
 
-// readRecords calls fn for the committed records of a topic's first partition from an offset on, and gives the offset behind them.
+// readRecords calls fn for the committed records of a topic's first partition from an offset on, and returns the offset after them.
 func readRecords(ctx context.Context, l log.Log, topic log.TopicID, from int64, fn func(record.Record) error) (int64, error) {
 	reader, err := record.ReadCommittedFrom(l, log.Partition{Topic: topic}, from)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 type difference struct {
 	old, new target
 	at       log.Position
-	// only is schemachange.Rewrite.Only, and separate says that one record cannot hold an old and a new row.
+	// only is schemachange.Rewrite.Only. separate is set if one record cannot hold both an old and a new row.
 	only, separate bool
 	oldRows        *jsonEncoder
 	newRows        *jsonEncoder

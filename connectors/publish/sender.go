@@ -166,7 +166,7 @@ func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
 	return err
 }
 
-// deliver sends the batch, or makes dead letters of it, and stores the offset behind it.
+// deliver sends the batch, or stores it as dead letters, and stores the offset after it.
 func (s *sender) deliver(ctx context.Context) error {
 	batch := s.batch
 	s.batch, s.size = nil, 0

@@ -16,7 +16,7 @@ import (
 // drainWithin is how long a statement that ends a relation waits for its publications. It holds the catalog's lock meanwhile.
 const drainWithin = 30 * time.Second
 
-// Status tells what a publication is doing.
+// Status reports what a publication is doing.
 func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus {
 	end, j := p.o.Log.End(), cmp.Or(p.jobs()[pub.ID], &job{})
 	if !pub.Active() {
@@ -81,7 +81,7 @@ func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 	for _, pub := range p.o.Catalog.Current().Publications() {
 		st := p.Status(pub)
 		if st.Error != "" {
-			fn("warning", fmt.Sprintf("publication %q is failing", pub.Name), "Its owner finds the reason in miracledb_publications.")
+			fn("warning", fmt.Sprintf("publication %q is failing", pub.Name), "Its owner can see the reason in miracledb_publications.")
 		}
 		if st.Unsettled > 0 && pub.Endpoint != "" {
 			fn("warning", fmt.Sprintf("publication %q has %d dead letters", pub.Name, st.Unsettled), "Its owner calls replay_dead_letters or discard_dead_letters.")
@@ -89,7 +89,7 @@ func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 	}
 }
 
-// timeOf is when an append was made, or now where the log does not tell.
+// timeOf returns the time of an append, or the current time if the log does not know it.
 func (p *Publisher) timeOf(at log.Position) time.Time {
 	if timed, ok := p.o.Log.(interface {
 		TimeOf(log.Position) (time.Time, error)

@@ -17,7 +17,7 @@ const (
 	gatherFor = 10 * time.Millisecond
 	// flushEvery is that pause after the views' heap was flushed: each flush makes a file that has to be compacted.
 	flushEvery = 500 * time.Millisecond
-	// storeEvery is how often the places of members without changes are stored, so that history behind them can go.
+	// storeEvery is how often the positions of members without changes are stored, so that older history can be removed.
 	storeEvery = time.Minute
 )
 

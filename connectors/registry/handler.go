@@ -23,15 +23,15 @@ const ContentType = "application/vnd.schemaregistry.v1+json"
 // maxBody bounds a request: JSON's escapes may double a schema, references come on top.
 const maxBody = 2*int64(limit.SchemaText) + int64(limit.MiB)
 
-// door serves one registry.
-type door struct {
+// handler serves one registry.
+type handler struct {
 	store     *schemas.Store
 	clusterID string
 }
 
-// New gives the handler of the API's paths, which begin at /. The cluster's id is Kafka's.
+// New returns the handler of the API's paths, which begin at /. The cluster's id is Kafka's.
 func New(store *schemas.Store, clusterID string) http.Handler {
-	d := &door{store, clusterID}
+	d := &handler{store, clusterID}
 	mux := http.NewServeMux()
 	for pattern, h := range map[string]endpoint{
 		"GET /{$}":                                                  d.root,

@@ -30,7 +30,7 @@ const (
 
 // RemoteOptions name another schema registry. The zero value is none.
 type RemoteOptions struct {
-	// URL may have a user, who authenticates with Password.
+	// URL may contain a user name. Password is that user's password.
 	URL, Password string
 }
 

@@ -70,24 +70,24 @@ func storedVersion(r *http.Request, v *schemas.Version) (stored, error) {
 	return s, err
 }
 
-func (d *door) root(*http.Request) (any, error)     { return struct{}{}, nil }
-func (d *door) contexts(*http.Request) (any, error) { return []string{"."}, nil }
+func (d *handler) root(*http.Request) (any, error)     { return struct{}{}, nil }
+func (d *handler) contexts(*http.Request) (any, error) { return []string{"."}, nil }
 
-func (d *door) metadataID(*http.Request) (any, error) {
+func (d *handler) metadataID(*http.Request) (any, error) {
 	return map[string]any{"scope": map[string]any{"path": []string{}, "clusters": map[string]string{
 		"kafka-cluster": d.clusterID, "schema-registry-cluster": "schema-registry"}}, "id": ""}, nil
 }
 
-// metadataVersion says which registry's API is followed.
-func (d *door) metadataVersion(*http.Request) (any, error) {
+// metadataVersion reports which registry's API is followed.
+func (d *handler) metadataVersion(*http.Request) (any, error) {
 	return map[string]string{"version": "7.9.0", "commitId": ""}, nil
 }
 
-func (d *door) types(*http.Request) (any, error) {
+func (d *handler) types(*http.Request) (any, error) {
 	return []schema.Type{schema.JSON, schema.Protobuf, schema.Avro}, nil
 }
 
-func (d *door) schemas(r *http.Request) (any, error) {
+func (d *handler) schemas(r *http.Request) (any, error) {
 	vs, err := d.store.All(r.Context(), r.URL.Query().Get("subjectPrefix"), which(r), is(r, "latestOnly"))
 	if err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func (d *door) schemas(r *http.Request) (any, error) {
 	return out, nil
 }
 
-func (d *door) byID(r *http.Request) (*schemas.Content, int32, error) {
+func (d *handler) byID(r *http.Request) (*schemas.Content, int32, error) {
 	n, err := id(r)
 	if err != nil {
 		return nil, 0, err
@@ -111,7 +111,7 @@ func (d *door) byID(r *http.Request) (*schemas.Content, int32, error) {
 	return d.store.ByID(r.Context(), n)
 }
 
-func (d *door) schemaByID(r *http.Request) (any, error) {
+func (d *handler) schemaByID(r *http.Request) (any, error) {
 	c, maxID, err := d.byID(r)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (d *door) schemaByID(r *http.Request) (any, error) {
 	return s, err
 }
 
-func (d *door) textByID(r *http.Request) (any, error) {
+func (d *handler) textByID(r *http.Request) (any, error) {
 	c, _, err := d.byID(r)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (d *door) textByID(r *http.Request) (any, error) {
 	return raw(s.Schema), err
 }
 
-func (d *door) places(r *http.Request) ([]*schemas.Version, error) {
+func (d *handler) places(r *http.Request) ([]*schemas.Version, error) {
 	n, err := id(r)
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (d *door) places(r *http.Request) ([]*schemas.Version, error) {
 	return d.store.Places(r.Context(), n, is(r, "deleted"))
 }
 
-func (d *door) subjectsByID(r *http.Request) (any, error) {
+func (d *handler) subjectsByID(r *http.Request) (any, error) {
 	vs, err := d.places(r)
 	out := []string{}
 	for _, v := range vs {
@@ -151,7 +151,7 @@ func (d *door) subjectsByID(r *http.Request) (any, error) {
 	return page(r, out), err
 }
 
-func (d *door) versionsByID(r *http.Request) (any, error) {
+func (d *handler) versionsByID(r *http.Request) (any, error) {
 	vs, err := d.places(r)
 	type place struct {
 		Subject string `json:"subject"`
@@ -164,12 +164,12 @@ func (d *door) versionsByID(r *http.Request) (any, error) {
 	return page(r, out), err
 }
 
-func (d *door) subjects(r *http.Request) (any, error) {
+func (d *handler) subjects(r *http.Request) (any, error) {
 	names, err := d.store.Subjects(r.Context(), r.URL.Query().Get("subjectPrefix"), which(r))
 	return page(r, names), err
 }
 
-func (d *door) find(r *http.Request) (any, error) {
+func (d *handler) find(r *http.Request) (any, error) {
 	p, err := readProposal(r)
 	if err != nil {
 		return nil, err
@@ -181,7 +181,7 @@ func (d *door) find(r *http.Request) (any, error) {
 	return storedVersion(r, v)
 }
 
-func (d *door) register(r *http.Request) (any, error) {
+func (d *handler) register(r *http.Request) (any, error) {
 	p, err := readProposal(r)
 	if err != nil {
 		return nil, err
@@ -194,11 +194,11 @@ func (d *door) register(r *http.Request) (any, error) {
 	return map[string]int32{"id": v.ID}, nil
 }
 
-func (d *door) deleteSubject(r *http.Request) (any, error) {
+func (d *handler) deleteSubject(r *http.Request) (any, error) {
 	return d.store.DeleteSubject(r.Context(), subject(r), is(r, "permanent"))
 }
 
-func (d *door) versions(r *http.Request) (any, error) {
+func (d *handler) versions(r *http.Request) (any, error) {
 	vs, err := d.store.Versions(r.Context(), subject(r), which(r))
 	out := []int32{}
 	for _, v := range vs {
@@ -207,7 +207,7 @@ func (d *door) versions(r *http.Request) (any, error) {
 	return page(r, out), err
 }
 
-func (d *door) oneVersion(r *http.Request) (stored, error) {
+func (d *handler) oneVersion(r *http.Request) (stored, error) {
 	n, err := version(r)
 	if err != nil {
 		return stored{}, err
@@ -219,14 +219,14 @@ func (d *door) oneVersion(r *http.Request) (stored, error) {
 	return storedVersion(r, v)
 }
 
-func (d *door) version(r *http.Request) (any, error) { return d.oneVersion(r) }
+func (d *handler) version(r *http.Request) (any, error) { return d.oneVersion(r) }
 
-func (d *door) textByVersion(r *http.Request) (any, error) {
+func (d *handler) textByVersion(r *http.Request) (any, error) {
 	s, err := d.oneVersion(r)
 	return raw(s.Schema), err
 }
 
-func (d *door) users(r *http.Request) (any, error) {
+func (d *handler) users(r *http.Request) (any, error) {
 	n, err := version(r)
 	if err != nil {
 		return nil, err
@@ -234,7 +234,7 @@ func (d *door) users(r *http.Request) (any, error) {
 	return d.store.Users(r.Context(), subject(r), n)
 }
 
-func (d *door) deleteVersion(r *http.Request) (any, error) {
+func (d *handler) deleteVersion(r *http.Request) (any, error) {
 	n, err := version(r)
 	if err != nil {
 		return nil, err

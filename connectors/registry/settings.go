@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/schemas"
 )
 
-func (d *door) compatible(r *http.Request) (any, error) {
+func (d *handler) compatible(r *http.Request) (any, error) {
 	n := int32(0)
 	if r.PathValue("version") != "" {
 		var err error
@@ -36,7 +36,7 @@ func (d *door) compatible(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-func (d *door) level(r *http.Request) (any, error) {
+func (d *handler) level(r *http.Request) (any, error) {
 	return d.store.Config(r.Context(), subject(r), is(r, "defaultToGlobal"))
 }
 
@@ -46,7 +46,7 @@ type configBody struct {
 	Normalize *bool        `json:"normalize,omitempty"`
 }
 
-func (d *door) setLevel(r *http.Request) (any, error) {
+func (d *handler) setLevel(r *http.Request) (any, error) {
 	var body struct {
 		Level     schema.Level `json:"compatibility"`
 		Normalize *bool
@@ -70,7 +70,7 @@ func (d *door) setLevel(r *http.Request) (any, error) {
 	return config, err
 }
 
-func (d *door) resetLevel(r *http.Request) (any, error) {
+func (d *handler) resetLevel(r *http.Request) (any, error) {
 	return d.store.SetConfig(r.Context(), subject(r), schemas.Config{})
 }
 
@@ -78,12 +78,12 @@ type modeBody struct {
 	Mode schemas.Mode `json:"mode"`
 }
 
-func (d *door) mode(r *http.Request) (any, error) {
+func (d *handler) mode(r *http.Request) (any, error) {
 	m, err := d.store.Mode(r.Context(), subject(r), is(r, "defaultToGlobal"))
 	return modeBody{m}, err
 }
 
-func (d *door) setMode(r *http.Request) (any, error) {
+func (d *handler) setMode(r *http.Request) (any, error) {
 	var body modeBody
 	if err := decode(r, &body); err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (d *door) setMode(r *http.Request) (any, error) {
 	return body, err
 }
 
-func (d *door) resetMode(r *http.Request) (any, error) {
+func (d *handler) resetMode(r *http.Request) (any, error) {
 	before, err := d.store.SetMode(r.Context(), subject(r), "", false)
 	return modeBody{before}, err
 }

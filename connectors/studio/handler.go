@@ -84,7 +84,7 @@ func Handler(next http.Handler) http.Handler {
 	})
 }
 
-// find gives the file of a URL's path, nil for one that is not the studio's.
+// find returns the file of a URL's path, nil for one that is not the studio's.
 func find(u *url.URL) *file {
 	if name, ok := strings.CutPrefix(u.Path, "/studio/"); ok {
 		return files()[name]

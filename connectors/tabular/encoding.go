@@ -165,7 +165,7 @@ func (t *text) open() *bufio.Reader {
 	return bufio.NewReaderSize(r, 256<<10)
 }
 
-// start gives the first characters.
+// start returns the first characters.
 func (t *text) start() (string, error) {
 	b, err := t.open().Peek(64 << 10)
 	if err == io.EOF || err == bufio.ErrBufferFull {

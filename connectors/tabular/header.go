@@ -149,7 +149,7 @@ func usualWidth(records []*record) (width, count int) {
 	return width, count
 }
 
-// occupiedColumns says which columns have a value. A few records that are wider than most are faults, and add none.
+// occupiedColumns reports which columns have a value. A few records that are wider than most are faults, and add none.
 func occupiedColumns(records []*record) []bool {
 	split := slices.DeleteFunc(slices.Clone(records), func(r *record) bool { return len(r.cells) < 2 })
 	width, _ := usualWidth(split)
@@ -176,7 +176,7 @@ func filled(r *record, occupied []bool) bool {
 	return n >= width || n == width-1 && r.text(slices.Index(occupied, true)) == "" || n >= 2 && n*10 >= width*6
 }
 
-// typedColumns says which columns have numbers, dates or truth values in most records. Units, totals and notes are the rest.
+// typedColumns reports which columns have numbers, dates or truth values in most records. Units, totals and notes are the rest.
 func typedColumns(records []*record, width int) []bool {
 	out := make([]bool, width)
 	for i := range out {

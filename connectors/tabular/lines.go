@@ -243,7 +243,7 @@ var (
 	rule = regexp.MustCompile(`^[-=:+| ]*(--|==)[-=:+| ]*$`)
 )
 
-// markup says what a record is if it belongs to no table, wherever it is.
+// markup reports what a record is if it belongs to no table, wherever it is.
 func markup(r *record) string {
 	first := r.text(0)
 	switch {

@@ -24,7 +24,7 @@ const (
 	maxRetryAfter = time.Hour
 )
 
-// ErrGone is the answer 410, with which an endpoint asks for no more requests.
+// ErrGone is the answer 410, with which an endpoint asks the sender to stop.
 var ErrGone = errors.New("the webhook answered 410 Gone, and gets no more requests until the publication is altered or the server restarts")
 
 // Client posts to one address.

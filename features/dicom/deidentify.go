@@ -95,7 +95,7 @@ func deidentify(b []byte, o options, check func() error) ([]byte, pixelRisk, err
 // visible light.
 var textClasses = []string{".3", ".6", ".7", ".77"}
 
-// inspect reads the top level of a file and judges its pixels.
+// inspect reads the top level of a file and assesses whether its pixels identify the patient.
 func (d *deidentifier) inspect(f *file) (risk pixelRisk, err error) {
 	again := false // an earlier pass has removed the evidence, such as an overlay
 	err = f.walk(func(_ *cursor, e element) error {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// maxPixels bounds what is inflated of a deflated file: a few bytes can stand for any number of zeros.
+	// maxPixels bounds what is inflated of a deflated file: a few bytes can expand to any number of zeros.
 	maxPixels = 512 * limit.MiB
 	// maxFrames bounds the rows of dicom_frames, since a frame can be a single bit.
 	maxFrames = 1 << 20

@@ -54,7 +54,7 @@ type importer struct {
 // instance is a file that was read.
 type instance struct {
 	uid, path string
-	// digest is that of content. It only tells versions of a file apart.
+	// digest is the hash of content. It is used only to distinguish versions of a file.
 	digest string
 	// fields are the row's values before the content, as text.
 	fields [][]byte
@@ -222,7 +222,7 @@ func (m *importer) store(ctx context.Context, in instance) error {
 	}
 }
 
-// blame makes a fileError of a statement's error that is due to the row's values or size.
+// blame converts a statement's error to a fileError if the row's values or size caused it.
 func (m *importer) blame(err error) error {
 	refused, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok || m.conn.IsClosed() {

@@ -19,7 +19,7 @@ var requiredText string
 // storageClasses begins the UIDs of most SOP classes.
 const storageClasses = "1.2.840.10008.5.1.4.1.1"
 
-// tableLines returns the fields of each line that is no comment.
+// tableLines returns the fields of each line that is not a comment.
 func tableLines(text string) (lines [][]string) {
 	for line := range strings.Lines(text) {
 		if !strings.HasPrefix(line, "#") {

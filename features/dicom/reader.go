@@ -54,7 +54,7 @@ type cursor struct {
 	data  []byte
 	at    int
 	depth int
-	// signed says that pixels are, and with them the elements that are of type US or SS.
+	// signed is set if the pixels are signed. Elements of type "US or SS" are then signed too.
 	signed bool
 }
 
@@ -270,11 +270,11 @@ func (c *cursor) items(e element, f func(*cursor) error) error {
 // file is a file's parts.
 type file struct {
 	syntax string
-	// guessed says that the file names no transfer syntax.
+	// guessed is set if the file names no transfer syntax.
 	guessed bool
 	form
 	deflated bool
-	// data is the dataset; of a deflated file as much as has been inflated, which holds all before the pixel data.
+	// data is the dataset. For a deflated file it is the part inflated so far, which includes everything before the pixel data.
 	data []byte
 	// packed is the deflated dataset.
 	packed []byte

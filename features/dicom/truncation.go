@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/features/dicom/tag"
 )
 
-// ending says what a file ends with. One that was cut between two elements looks like one that was written without the rest.
+// ending describes how a file ends. A file truncated between two elements cannot be distinguished from a shorter complete one.
 type ending uint8
 
 const (

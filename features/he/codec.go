@@ -48,7 +48,7 @@ func (k kind) maxCount() uint32 {
 	return MaxPacked
 }
 
-// keyID tells keys apart; it is no secret.
+// keyID identifies a key. It is not secret.
 type keyID [8]byte
 
 func (id keyID) String() string { return hex.EncodeToString(id[:]) }

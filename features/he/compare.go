@@ -87,7 +87,7 @@ func resultOf(k kind, slots []uint64, count uint32) (values []bool, ok bool) {
 	return values, true
 }
 
-// used reports whether a slot says something in the result of a comparison of count pairs.
+// used reports whether a slot is significant in the result of a comparison of count pairs.
 func used(k kind, slot int, count uint32) bool {
 	if slot >= int(count)*packedStride {
 		return false

@@ -16,8 +16,8 @@ import (
 // the values are.
 const MaxAddends = 1 << 24
 
-// The words of a sum. Each is a sum of what every value brings, so that a value can be taken out as well, and no order leaves a
-// trace. The bits of the keys' ids are counted to tell whether all values have the same.
+// The words of a sum. Each adds up one term per value, so a value can also be subtracted, and the order does not matter. The bits of the key
+// ids are counted to detect values encrypted with different keys.
 const (
 	countWord   = 0                            // of values
 	keyWords    = 1                            // how many of them have the bit set, for each bit of a key's id

@@ -153,7 +153,7 @@ func (l *locale) styleOf(code, symbol string) style {
 
 type scalar = func(*expr.Ctx, []row.Value) (row.Value, error)
 
-// ofFloat makes a function of a numeric take a float of that many bits, with the fewest digits that identify it.
+// ofFloat adapts a function of a numeric to a float of that many bits, converted with the fewest digits that identify it.
 func ofFloat(bits int, f scalar) scalar {
 	return func(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 		n, err := row.NumericFromString(strings.Replace(strconv.FormatFloat(args[0].Float(), 'f', -1, bits), "Inf", "Infinity", 1))

@@ -94,7 +94,7 @@ func runQuestion(ctx *expr.Ctx, args []row.Value) ([]row.Row, error) {
 	case err != nil:
 		return nil, err
 	case a.Changes != "":
-		return nil, errs.SQL(codes.ReadOnlySQLTransaction, "questions only read: %q would change something", a.Changes)
+		return nil, errs.SQL(codes.ReadOnlySQLTransaction, "questions are read-only: %q would change something", a.Changes)
 	case a.SQL == "":
 		return nil, errs.SQL(codes.InvalidParameterValue, "the question is not understood: %s", strings.Join(a.Unexplained, ", ")).
 			WithHint("Questions are about tables and columns, by their names or those in their comments (COMMENT ON).")
@@ -106,7 +106,7 @@ func runQuestion(ctx *expr.Ctx, args []row.Value) ([]row.Row, error) {
 	return objects(ctx, columns, rows)
 }
 
-// objects makes each row a jsonb object, in place. to_jsonb around the query would keep the analytical engine from it.
+// objects converts each row to a jsonb object, in place. to_jsonb around the query would prevent the analytical engine from running it.
 func objects(ctx *expr.Ctx, columns []row.Column, rows []row.Row) ([]row.Row, error) {
 	convert := make([]func(*expr.Ctx, []row.Value) (row.Value, error), len(columns))
 	for i, c := range columns {

@@ -52,7 +52,7 @@ func ask(cmd *cobra.Command, conn *pgconn.PgConn, question string, onlySQL bool)
 	}
 	read := r.Rows[0]
 	if read[0] == nil {
-		// nl_query says why; a language model may answer the second time.
+		// nl_query reports the reason. A language model may answer on this second attempt.
 		if err := conn.ExecParams(ctx, "SELECT nl_query($1)", [][]byte{[]byte(question)}, nil, nil, nil).Read().Err; err != nil {
 			return refused(err)
 		}

@@ -131,7 +131,7 @@ func capitalRuns(text string, taken []bool) [][]word {
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRuneInString(text[i:])
 		if !unicode.IsLetter(r) || taken[i] {
-			// Only a blank, an initial's dot and "&" go on.
+			// Only a blank, an initial's dot and "&" continue a name.
 			after := strings.HasSuffix(text[:i], ".") || r != ' ' && r != '.' && r != '&'
 			short := len(run) > 0 && run[len(run)-1].to-run[len(run)-1].from <= 4
 			if len(run) > 0 && (after && !(r == ' ' && short) || r == '.' && !short) {

@@ -138,8 +138,8 @@ func answer(d *merkle.Document, err error) (row.Value, error) {
 	return row.NewText(string(b)), err
 }
 
-// verifyArguments verifies the proof in args by the log's public key and, if there is a third argument, a set-up's verifying key.
-// invalid says why the proof does not hold.
+// verifyArguments verifies the proof in args by the log's public key and, if there is a third argument, a set-up's verifying key. invalid is
+// the reason if the proof fails.
 func verifyArguments(args []row.Value) (p *proven, invalid, err error) {
 	if len(args[0].Str()) > int(maxFile) {
 		return nil, nil, errs.SQL(codes.ProgramLimitExceeded, "a proof has at most %v", maxFile)

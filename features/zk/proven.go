@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// proven is what a verified document says.
+// proven is the content of a verified document.
 type proven struct {
 	parts []provenPart // at least one
 	claim *claim
@@ -63,7 +63,7 @@ func (p *proven) coverage() (c coverage) {
 	return c
 }
 
-// print writes the report of zk verify. own says that the auditor has supplied the earlier root.
+// print writes the report of zk verify. own is set if the auditor has supplied the earlier root.
 func (p *proven) print(w *lines, own bool) {
 	for _, part := range p.parts {
 		w.print("The root of %s over %d records is signed by the log's key.", part.Origin, part.Records)
@@ -93,7 +93,7 @@ func (p *proven) print(w *lines, own bool) {
 	}
 }
 
-// scope says what a claim leaves out.
+// scope reports what a claim leaves out.
 func (p *proven) scope(c coverage) string {
 	if c.missed > 0 {
 		return fmt.Sprintf("%s The claim is incomplete: it leaves out up to %d removed records.", p.scopeOfRoots(c), c.missed)

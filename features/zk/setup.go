@@ -159,7 +159,7 @@ func (s *setup) read(c *cobra.Command, phase int) ([][]byte, error) {
 	return out, nil
 }
 
-// contribute adds a contribution and says so.
+// contribute adds a contribution and reports it.
 func (s *setup) contribute(c *cobra.Command, phase int, name string) (said string, err error) {
 	switch {
 	case phase == 1 && len(s.phases[2]) > 0:
@@ -205,7 +205,7 @@ func (s *setup) contribute(c *cobra.Command, phase int, name string) (said strin
 	return fmt.Sprintf("%s contributed to phase %d: SHA-256 %x", name, phase, sha256.Sum256(b)), nil
 }
 
-// finish creates the keys, or checks them, and says what they are made of.
+// finish creates the keys, or checks them, and describes what they were derived from.
 func (s *setup) finish(c *cobra.Command) (said string, err error) {
 	ceremony, err := sealed.NewCeremony(s.amounts)
 	if err != nil {

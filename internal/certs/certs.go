@@ -22,7 +22,7 @@ const (
 	ClientNone      ClientAuth = "none"
 	ClientRequested ClientAuth = "requested"
 	ClientRequired  ClientAuth = "required"
-	// ClientOffered takes whatever is shown, strangers' certificates too: who serves the connection verifies it.
+	// ClientOffered accepts any client certificate, including one of an unknown authority. The connection's handler must verify it.
 	ClientOffered ClientAuth = "offered"
 )
 
@@ -133,7 +133,7 @@ func (f *Files) Expires() (at time.Time) {
 // Begins is when the certificate in force becomes valid.
 func (f *Files) Begins() time.Time { return f.current().Certificates[0].Leaf.NotBefore }
 
-// current gives what the files say, or said last when what they say now is of no use.
+// current returns what the files say, or said last when what they say now is of no use.
 func (f *Files) current() *tls.Config {
 	f.mu.Lock()
 	defer f.mu.Unlock()

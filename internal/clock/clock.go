@@ -33,7 +33,7 @@ func NewManual(t time.Time) *Manual {
 	return m
 }
 
-// Now gives the time last set.
+// Now returns the time last set.
 func (m *Manual) Now() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 )
 
-// RelationID is the catalog's object id of a table, stream, view or raw topic; it is also the relation's PostgreSQL OID.
-// Ids are never reused. 0 is no relation.
+// RelationID is the catalog's object id of a table, stream, view or raw topic; it is also the relation's PostgreSQL OID. Ids are never reused.
+// 0 means no relation.
 type RelationID uint32
 
 // Delta is a change of one relation by the appends in (From, To].

@@ -111,7 +111,7 @@ func (e *Error) WithDetail(format string, args ...any) *Error {
 	return e
 }
 
-// KindOf gives the kind of err: that of the first *Error in its chain, Internal when there is none.
+// KindOf returns the kind of err: that of the first *Error in its chain, Internal when there is none.
 func KindOf(err error) Kind {
 	var e *Error
 	if errors.As(err, &e) {

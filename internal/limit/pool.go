@@ -16,7 +16,7 @@ const granule = 256 * KiB
 //
 // Memory is either state, which stays and may fill three quarters of the pool, or working memory, which has the rest. A nil Pool has no limit.
 type Pool struct {
-	// Name says in errors who shares the pool.
+	// Name describes the users of the pool in error messages.
 	Name string
 	Size Bytes
 	// MaxValue bounds one computed value.

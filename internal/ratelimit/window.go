@@ -28,13 +28,13 @@ func NewWindows(length time.Duration, c clock.Clock) *Windows {
 	return &Windows{clock: c, start: c.Now(), length: length, keys: newTable[counts]()}
 }
 
-// Full gives for how long a key has had at least so many events in its window; 0: it has fewer.
+// Full returns for how long a key has had at least so many events in its window; 0: it has fewer.
 func (w *Windows) Full(key string, most int) time.Duration { return w.count(key, most, 0) }
 
 // Take counts an event, unless there are as many as may be; then it gives how long to wait.
 func (w *Windows) Take(key string, most int) time.Duration { return w.count(key, most, 1) }
 
-// Forget lets a key begin anew.
+// Forget resets the window of a key.
 func (w *Windows) Forget(key string) {
 	w.do(key, func(c *counts, _ float64) { c.before, c.here = 0, 0 })
 }

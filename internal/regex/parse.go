@@ -69,7 +69,7 @@ const (
 	preference = longest | shortest
 )
 
-// then gives the traits of a followed by b: the first preference holds.
+// then returns the traits of a followed by b: the first preference holds.
 func (a traits) then(b traits) traits {
 	t := (a | b) &^ preference
 	if (a|b)&preference == preference {

@@ -81,7 +81,7 @@ func ArrowSchema(s *Schema) *arrow.Schema {
 	return arrow.NewSchema(fields, nil)
 }
 
-// FieldType gives the PostgreSQL type of an Arrow field: from its metadata, else the nearest to its Arrow type; false: there
+// FieldType returns the PostgreSQL type of an Arrow field: from its metadata, else the nearest to its Arrow type; false: there
 // is none.
 func FieldType(f arrow.Field) (Type, bool) {
 	if text, ok := f.Metadata.GetValue(TypeKey); ok {

@@ -72,8 +72,8 @@ func appendDecimal(b *array.Decimal128Builder, t Type, v Value) {
 	b.Append(d)
 }
 
-// FromArrow gives entry i of an array of ArrowType(t). The value does not refer to the array's memory. Text that is no value
-// of t (a foreign array) is NULL.
+// FromArrow returns entry i of an array of ArrowType(t). The value does not refer to the array's memory. Text that is not a valid value of t
+// (possible in a foreign array) becomes NULL.
 func FromArrow(arr arrow.Array, i int, t Type) Value {
 	v := PeekArrow(arr, i, t)
 	if v.kind == KindText || v.kind == KindBytes || v.kind == KindUUID {

@@ -16,7 +16,7 @@ const (
 	postgresEpoch = 10957
 )
 
-// DateFromCivil gives days since 1970-01-01 of a proleptic Gregorian date; year 0 is 1 BC. The month may be out of 1…12.
+// DateFromCivil returns days since 1970-01-01 of a proleptic Gregorian date; year 0 is 1 BC. The month may be out of 1…12.
 func DateFromCivil(year, month, day int) int64 {
 	month--
 	year += month / 12
@@ -93,7 +93,7 @@ func ZoneOffset(micros int64, loc *time.Location) int {
 	return off
 }
 
-// LocalToUTC gives the instant at which clocks in loc show the local microseconds since 1970. As in PostgreSQL a time that a
+// LocalToUTC returns the instant at which clocks in loc show the local microseconds since 1970. As in PostgreSQL a time that a
 // clock change skips is read with the offset before it, one that comes twice is taken as the later.
 func LocalToUTC(local int64, loc *time.Location) int64 {
 	if loc == nil || loc == time.UTC || local == math.MaxInt64 || local == math.MinInt64 {
@@ -113,7 +113,7 @@ func LocalToUTC(local int64, loc *time.Location) int64 {
 	return (s-before)*microsPerSecond + rest
 }
 
-// UTCToLocal gives the local microseconds since 1970 that clocks in loc show at an instant.
+// UTCToLocal returns the local microseconds since 1970 that clocks in loc show at an instant.
 func UTCToLocal(micros int64, loc *time.Location) int64 {
 	if micros == math.MaxInt64 || micros == math.MinInt64 {
 		return micros

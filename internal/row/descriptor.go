@@ -197,7 +197,7 @@ func (d *Descriptor) missing() string {
 // Supported reports whether a column, parameter or expression may have the type.
 func Supported(oid OID) bool { return Describe(oid) != nil }
 
-// KindOf says how values of oid are held; KindNull for void and for a type without a descriptor.
+// KindOf reports how values of oid are held; KindNull for void and for a type without a descriptor.
 func KindOf(oid OID) Kind {
 	if d := Describe(oid); d != nil {
 		return d.Kind

@@ -42,7 +42,7 @@ func (g *Growth) add(digits int) error {
 		return nil
 	}
 	if g.digits -= digits; g.digits < 0 {
-		return errs.SQL(codes.ProgramLimitExceeded, "the exponents of these numbers stand for too many digits").
+		return errs.SQL(codes.ProgramLimitExceeded, "the exponents of these numbers expand to too many digits").
 			WithHint("numeric and jsonb store numbers without exponents. Use double precision, json or text.")
 	}
 	return nil

@@ -17,7 +17,7 @@ const (
 	keyEnd = 0x00
 )
 
-// After gives the upper bound of the keys that begin with a prefix: no value of a key begins with 0xff.
+// After returns the upper bound of the keys that begin with a prefix: no value of a key begins with 0xff.
 func After(prefix []byte) []byte { return append(prefix[:len(prefix):len(prefix)], 0xff) }
 
 // AppendKey appends v, of type t, so that the order of bytes is the order of CompareTyped, NULL last; desc turns the order

@@ -43,7 +43,7 @@ const (
 	mostLabel = 1 << 62
 )
 
-// NumberLabels gives the labels of a new enum their numbers.
+// NumberLabels returns the labels of a new enum their numbers.
 func NumberLabels(names []string) []Label {
 	gap := min(int64(labelGap), mostLabel/int64(len(names)+1))
 	out := make([]Label, len(names))

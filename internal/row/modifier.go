@@ -35,7 +35,7 @@ func (t Type) Length() (n int32, ok bool) {
 	return m - varHeader, m >= varHeader
 }
 
-// WithModifiers gives the type oid with the modifiers as written in brackets: numeric(p[,s]), varchar(n), timestamp(p).
+// WithModifiers returns the type oid with the modifiers as written in brackets: numeric(p[,s]), varchar(n), timestamp(p).
 // Errors are PostgreSQL's (22023).
 func WithModifiers(oid OID, mods []int32) (Type, error) {
 	t := T(oid)
@@ -158,7 +158,7 @@ func intervalByName(fields string) (Type, bool) {
 	return Type{}, false
 }
 
-// interval gives the range of fields and the precision of an interval type; 6 when there is none.
+// interval returns the range of fields and the precision of an interval type; 6 when there is none.
 func (t Type) interval() (fields, precision int32) {
 	if t.Mod == 0 {
 		return intervalFull, 6

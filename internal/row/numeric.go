@@ -515,7 +515,7 @@ func (v Value) NumericFloat() float64 {
 	return f
 }
 
-// TrimNumeric gives the numeric equal to v with the least display scale.
+// TrimNumeric returns the numeric equal to v with the least display scale.
 func TrimNumeric(v Value) Value {
 	if v.a == 0 || v.s != "" && v.s[len(v.s)-1] != '0' {
 		return v

@@ -90,7 +90,7 @@ func (t Type) Info() (*TypeInfo, bool) {
 	return info, ok
 }
 
-// ArrayOf gives the array type of an element type; 0: it has none.
+// ArrayOf returns the array type of an element type; 0: it has none.
 func ArrayOf(elem OID) OID {
 	if IsEnum(elem) {
 		return elem + 1
@@ -101,7 +101,7 @@ func ArrayOf(elem OID) OID {
 	return 0
 }
 
-// ElementOf gives the element type of an array or vector type; 0: it is neither.
+// ElementOf returns the element type of an array or vector type; 0: it is neither.
 func ElementOf(oid OID) OID {
 	if isEnumArray(oid) {
 		return oid - 1
@@ -115,7 +115,7 @@ func ElementOf(oid OID) OID {
 // IsArray reports whether oid is an array or vector type.
 func IsArray(oid OID) bool { return ElementOf(oid) != 0 }
 
-// Element is the type of t's elements, with t's modifier; the zero Type when t is no array.
+// Element is the type of t's elements, with t's modifier; the zero Type when t is not an array.
 func (t Type) Element() Type {
 	if e := ElementOf(t.OID); e != 0 && t.shape != opaque {
 		return Type{e, t.Mod, t.enum, t.shape}

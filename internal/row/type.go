@@ -69,7 +69,7 @@ func (t Type) Same(other Type) bool {
 // TypMod is the modifier as PostgreSQL puts it on the wire; -1: none.
 func (t Type) TypMod() int32 { return t.Mod - 1 }
 
-// WithTypMod gives t with PostgreSQL's typmod m (-1: none).
+// WithTypMod returns t with PostgreSQL's typmod m (-1: none).
 func (t Type) WithTypMod(m int32) Type { return Type{t.OID, m + 1, t.enum, t.shape} }
 
 // WithoutMod is t without its modifier.
@@ -98,7 +98,7 @@ type Schema struct {
 	Key []int
 }
 
-// Index gives the index of the named column, -1 when there is none.
+// Index returns the index of the named column, -1 when there is none.
 func (s *Schema) Index(name string) int {
 	for i := range s.Columns {
 		if s.Columns[i].Name == name {

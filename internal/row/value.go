@@ -116,7 +116,7 @@ func NewList(elems []Value) Value { return Value{kind: KindList, list: &elems} }
 // NewRecord makes a composite; fields is kept.
 func NewRecord(fields []Value) Value { return Value{kind: KindRecord, list: &fields} }
 
-// Kind says how v is held.
+// Kind reports how v is held.
 func (v Value) Kind() Kind { return v.kind }
 
 // IsNull reports whether v is NULL.
@@ -142,7 +142,7 @@ func (v Value) List() []Value {
 	return *v.list
 }
 
-// Own gives v with its own copy of any bytes that it borrows (from a record, an Arrow array).
+// Own returns v with its own copy of any bytes that it borrows (from a record, an Arrow array).
 func Own(v Value) Value {
 	switch v.kind {
 	case KindText, KindBytes, KindNumeric, KindUUID, KindInterval, KindExtended:

@@ -47,7 +47,7 @@ var zoneAbbreviations = func() map[string]ZoneAbbreviation {
 	return m
 }()
 
-// AbbreviatedZone gives today's seconds east of Greenwich of a time zone's abbreviation in lower case.
+// AbbreviatedZone returns today's seconds east of Greenwich of a time zone's abbreviation in lower case.
 func AbbreviatedZone(lower string) (east int, ok bool) {
 	a, ok := zoneAbbreviations[lower]
 	return a.East, ok

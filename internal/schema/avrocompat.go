@@ -133,7 +133,7 @@ func (c avroComparison) records(r, w *avro.RecordSchema) []fault {
 	return faults
 }
 
-// setOf gives what a list holds.
+// setOf returns what a list holds.
 func setOf[T comparable](list []T) map[T]bool {
 	set := make(map[T]bool, len(list))
 	for _, x := range list {

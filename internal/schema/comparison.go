@@ -56,7 +56,7 @@ type place struct {
 	within *place
 }
 
-// under gives the faults of a schema as those of the one around it.
+// under returns the faults of a schema as those of the one around it.
 func under(step string, faults []fault) []fault {
 	out := make([]fault, len(faults))
 	for i, f := range faults {

@@ -42,7 +42,7 @@ func (l Level) forward() bool {
 	return l == Forward || l == ForwardTransitive || l == Full || l == FullTransitive
 }
 
-// Follow tells why next may not come after history (oldest first) at a level; none: it may. Errors: Limit, when that takes
+// Follow reports why next may not come after history (oldest first) at a level; none: it may. Errors: Limit, when that takes
 // more than so many steps (MaxSteps), or leads too deep; the context's.
 func Follow(ctx context.Context, steps int, l Level, next *Schema, history []*Schema) (faults []string, err error) {
 	if l == None || len(history) == 0 {
@@ -74,7 +74,7 @@ func why(what string, faults []fault) []string {
 	return out
 }
 
-// reads tells why a reader cannot read what a writer wrote; none: it can. When w.err is set it could not be found out.
+// reads reports why a reader cannot read what a writer wrote; none: it can. When w.err is set it could not be found out.
 func reads(w *work, reader, writer *Schema) []fault {
 	if reader.Type != writer.Type {
 		return []fault{here(fmt.Sprintf("the types are %s and %s", reader.Type, writer.Type))}

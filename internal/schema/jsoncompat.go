@@ -23,7 +23,7 @@ func jsonReads(w *work, reader, writer any) []fault {
 	return under("#", c.allows(reader, writer))
 }
 
-// allows gives the reasons why reader does not allow all that writer does.
+// allows returns the reasons why reader does not allow all that writer does.
 func (c *jsonComparison) allows(reader, writer any) []fault {
 	if c.err != nil {
 		return given
@@ -68,7 +68,7 @@ func (c *jsonComparison) compare(r, w map[string]any) []fault {
 	return faults
 }
 
-// follow gives a schema as an object, its local $refs resolved.
+// follow returns a schema as an object, its local $refs resolved.
 func (c *jsonComparison) follow(root, v any) (m map[string]any) {
 	for range 32 {
 		m, _ = v.(map[string]any)
@@ -188,7 +188,7 @@ func typesOf(m map[string]any) []string {
 	return allTypes
 }
 
-// texts gives what is text in a list: where a $ref leads to need be no schema.
+// texts returns what is text in a list: where a $ref leads to need be no schema.
 func texts(list []any) (out []string) {
 	for _, x := range list {
 		if s, ok := x.(string); ok {

@@ -64,7 +64,7 @@ func importProtobuf(sources map[string]string, imports []Import, depth int) erro
 	return nil
 }
 
-// print gives the source of a descriptor.
+// print returns the source of a descriptor.
 func print(d *descriptorpb.FileDescriptorProto, sources map[string]string) (string, error) {
 	var files protoregistry.Files
 	for _, path := range d.Dependency {

@@ -19,7 +19,7 @@ const (
 	KafkaOldVersion = "3.9.1"
 )
 
-// Kcat gives the path of kcat.
+// Kcat returns the path of kcat.
 func Kcat(t testing.TB) string {
 	t.Helper()
 	path, err := look("kcat", "kcat")
@@ -27,7 +27,7 @@ func Kcat(t testing.TB) string {
 	return path
 }
 
-// Java gives the path of the java launcher.
+// Java returns the path of the java launcher.
 func Java(t testing.TB) string {
 	t.Helper()
 	path, err := look("java", "default-jdk-headless")
@@ -35,7 +35,7 @@ func Java(t testing.TB) string {
 	return path
 }
 
-// Javac gives the path of the Java compiler.
+// Javac returns the path of the Java compiler.
 func Javac(t testing.TB) string {
 	t.Helper()
 	path, err := look("javac", "default-jdk-headless")
@@ -43,7 +43,7 @@ func Javac(t testing.TB) string {
 	return path
 }
 
-// KafkaJars gives a class path ("DIR/*") with Apache Kafka's server and tools of KafkaVersion, from Maven Central.
+// KafkaJars returns a class path ("DIR/*") with Apache Kafka's server and tools of KafkaVersion, from Maven Central.
 func KafkaJars(t testing.TB) string {
 	t.Helper()
 	return KafkaJarsOf(t, KafkaVersion)
@@ -63,7 +63,7 @@ func InstallKafka(version string) (classpath string, err error) {
 		"org.apache.logging.log4j:log4j-slf4j-impl:2.25.4")
 }
 
-// KafkaApplications gives a class path with Kafka Streams, Kafka Connect with its file connectors, and MirrorMaker 2 of
+// KafkaApplications returns a class path with Kafka Streams, Kafka Connect with its file connectors, and MirrorMaker 2 of
 // KafkaVersion, from Maven Central. Only conformance tests ask for it.
 func KafkaApplications(t testing.TB) string {
 	t.Helper()
@@ -79,7 +79,7 @@ func KafkaApplications(t testing.TB) string {
 // DebeziumVersion is the version of the connector that Debezium installs.
 const DebeziumVersion = "3.7.1.Final"
 
-// Debezium gives a class path with Debezium's PostgreSQL connector, from Maven Central. Only conformance tests ask for it.
+// Debezium returns a class path with Debezium's PostgreSQL connector, from Maven Central. Only conformance tests ask for it.
 func Debezium(t testing.TB) string {
 	t.Helper()
 	classpath, err := installJars("debezium-"+DebeziumVersion, "io.debezium:debezium-connector-postgres:"+DebeziumVersion)
@@ -90,7 +90,7 @@ func Debezium(t testing.TB) string {
 // PgjdbcVersion is the version of PostgreSQL's JDBC driver that Pgjdbc installs.
 const PgjdbcVersion = "42.7.14"
 
-// Pgjdbc gives a class path with PostgreSQL's JDBC driver, from Maven Central.
+// Pgjdbc returns a class path with PostgreSQL's JDBC driver, from Maven Central.
 func Pgjdbc(t testing.TB) string {
 	t.Helper()
 	classpath, err := InstallPgjdbc()
@@ -103,7 +103,7 @@ func InstallPgjdbc() (classpath string, err error) {
 	return installJars("pgjdbc-"+PgjdbcVersion, "org.postgresql:postgresql:"+PgjdbcVersion)
 }
 
-// DebeziumConsumers gives a class path with Kafka Connect's JsonConverter, Debezium's transformations and Flink's JSON formats.
+// DebeziumConsumers returns a class path with Kafka Connect's JsonConverter, Debezium's transformations and Flink's JSON formats.
 func DebeziumConsumers(t testing.TB) string {
 	t.Helper()
 	classpath, err := installJars("debezium-consumers-1", "org.apache.kafka:connect-json:3.9.1", "org.apache.kafka:connect-transforms:3.9.1",
@@ -112,7 +112,7 @@ func DebeziumConsumers(t testing.TB) string {
 	return classpath
 }
 
-// installJars gives a class path with artifacts ("group:artifact:version") and all that they need.
+// installJars returns a class path with artifacts ("group:artifact:version") and all that they need.
 func installJars(name string, artifacts ...string) (classpath string, err error) {
 	dir, err := component(name, func(ctx context.Context, dir string) error {
 		mvn, err := look("mvn", "maven")
@@ -138,7 +138,7 @@ const pomHead = `<project xmlns="http://maven.apache.org/POM/4.0.0">
 <dependencies>
 `
 
-// PythonVenv gives the python of a virtual environment that has the named packages ("confluent-kafka==2.16.1"): pin them.
+// PythonVenv returns the python of a virtual environment that has the named packages ("confluent-kafka==2.16.1"): pin them.
 func PythonVenv(t testing.TB, packages ...string) string {
 	t.Helper()
 	python, err := InstallPython(packages...)
@@ -179,7 +179,7 @@ var PythonKafka = []string{"confluent-kafka==2.16.1", "kafka-python==3.0.12", "l
 // PythonRegistry is the Python clients of the schema registry: Confluent's, with all its serializers.
 var PythonRegistry = []string{"confluent-kafka[schemaregistry,avro,json,protobuf]==2.16.1"}
 
-// NodeModules gives node and a directory whose node_modules has the named npm packages ("mermaid@11.12.0"): pin them.
+// NodeModules returns node and a directory whose node_modules has the named npm packages ("mermaid@11.12.0"): pin them.
 func NodeModules(t testing.TB, packages ...string) (node, dir string) {
 	t.Helper()
 	node, err := look("node", "nodejs")
@@ -189,7 +189,7 @@ func NodeModules(t testing.TB, packages ...string) (node, dir string) {
 	return node, dir
 }
 
-// NodeProject gives node and a directory whose node_modules has what a project's package-lock.json names.
+// NodeProject returns node and a directory whose node_modules has what a project's package-lock.json names.
 func NodeProject(t testing.TB, project string) (node, dir string) {
 	t.Helper()
 	node, err := look("node", "nodejs")
@@ -228,7 +228,7 @@ func InstallNodeProject(project string) (dir string, err error) {
 // Studio is the project of the studio's pages, from the root.
 const Studio = "connectors/studio/web"
 
-// Chromium gives the path of a Chromium or Chrome.
+// Chromium returns the path of a Chromium or Chrome.
 func Chromium(t testing.TB) string {
 	t.Helper()
 	path, err := look("chromium", "chromium")

@@ -18,7 +18,7 @@ import (
 // mountsEnv names the test that runs in the process that has mounts of its own.
 const mountsEnv = "MIRACLEDB_TEST_MOUNTS"
 
-// OwnMounts says whether the calling test runs in a process with mounts of its own. If not, it has just run there, and the
+// OwnMounts reports whether the calling test runs in a process with mounts of its own. If not, it has just run there, and the
 // caller returns. Such mounts end with the last process that sees them, however it ends, and their loop devices with them.
 func OwnMounts(t *testing.T) bool {
 	t.Helper()
@@ -104,7 +104,7 @@ func (d *Disk) Mount(options string) error {
 	return run(context.Background(), "/", "mount", "-o", "loop"+options, d.image, d.Dir)
 }
 
-// Unmount waits 10 s for those who still have files open there.
+// Unmount waits up to 10 s for open files on the disk to be closed.
 func (d *Disk) Unmount() error {
 	var err error
 	for range 200 {

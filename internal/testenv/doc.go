@@ -1,4 +1,4 @@
-// Package testenv gives tests the real programs that they run against: a PostgreSQL 15 server, kcat, Apache Kafka's own
+// Package testenv provides tests with the real programs that they run against: a PostgreSQL 15 server, kcat, Apache Kafka's own
 // tools, a Python and a Node.js with pinned packages.
 //
 // What can be installed without root is installed on first use into one cache directory ($MIRACLEDB_TEST_CACHE, else

@@ -116,7 +116,7 @@ func (s ObjectStore) put(ctx context.Context, service, path, body string) error 
 // PythonIceberg is pyiceberg.
 var PythonIceberg = []string{"pyiceberg[pyarrow,rest-sigv4]==0.12.0"}
 
-// Spark gives a Python with pyspark, and a directory with Iceberg's jars for it. Only conformance tests ask for it.
+// Spark returns a Python with pyspark, and a directory with Iceberg's jars for it. Only conformance tests ask for it.
 func Spark(t testing.TB) (python, jars string) {
 	t.Helper()
 	Java(t)

@@ -39,7 +39,7 @@ func CacheDir() (string, error) {
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// FreePort gives a TCP port of the loopback interface that was free a moment ago.
+// FreePort returns a TCP port of the loopback interface that was free a moment ago.
 func FreePort() (int, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -49,7 +49,7 @@ func FreePort() (int, error) {
 	return l.Addr().(*net.TCPAddr).Port, nil
 }
 
-// component gives the directory of an installed component, installing it when it is absent. Installations of several
+// component returns the directory of an installed component, installing it when it is absent. Installations of several
 // processes are serialised by a lock file, and a directory is complete when its ".done" file exists.
 func component(name string, install func(ctx context.Context, dir string) error) (string, error) {
 	cache, err := CacheDir()

@@ -9,7 +9,7 @@ const (
 	patientRetry = 20 * time.Millisecond
 )
 
-// Patient gives fs whose Open, of a file to read, waits for a file descriptor, half a minute at most or until ended is closed. It is
+// Patient returns fs whose Open, of a file to read, waits for a file descriptor, half a minute at most or until ended is closed. It is
 // for libraries that do again what they write, and to whose callers a file that cannot be read is an error for good.
 func Patient(fs FS, ended <-chan struct{}) FS { return patient{fs, ended} }
 

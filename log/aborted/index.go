@@ -88,7 +88,7 @@ func (x *Index) file(st FileState) *file {
 	return &file{name: x.opts.FS.PathJoin(x.opts.Dir, name), state: st, last: -1}
 }
 
-// Open opens the index at a State, and touches no file: who reads finds out what is damaged or missing.
+// Open opens the index at a State without accessing any file. Damaged or missing files are detected when they are read.
 func Open(opts Options, state State) *Index {
 	if opts.SlotsPerFile == 0 {
 		opts.SlotsPerFile = slotsPerFile
@@ -242,7 +242,7 @@ func (x *Index) Forget(below int64) (gone Retired) {
 	return x.giveUpLocked(n)
 }
 
-// Renew gives up all files, because of damage: who calls it appends all transactions again. Their files have other names.
+// Renew retires all files after damage. The caller must append all transactions again, and they go to files with new names.
 func (x *Index) Renew() Retired {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -261,7 +261,7 @@ func (x *Index) giveUpLocked(n int) (gone Retired) {
 	return gone
 }
 
-// lastOf gives a marker that no transaction of the i-th file ended behind: its last, or the first of the next file.
+// lastOf returns a marker that no transaction of the i-th file ended behind: its last, or the first of the next file.
 func (x *Index) lastOf(i int) (int64, error) {
 	f := x.mu.files[i]
 	switch {

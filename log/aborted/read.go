@@ -12,8 +12,8 @@ import (
 
 var strideReaders = sync.Pool{New: func() any { return new(strideReader) }}
 
-// Query gathers the transactions with records from an offset to before another. It is told of them in the order of their
-// markers: by an Index, and after that by who has newer ones.
+// Query collects the transactions that have records in a half-open range of offsets. It receives them in the order of their markers: first
+// from an Index, then from the holder of any newer ones.
 type Query struct {
 	from, to int64
 	room     int
@@ -41,8 +41,7 @@ func (q *Query) Add(t Txn) (more bool) {
 // Answer is what was gathered, and the offset before which it is all: above the one asked from.
 func (q *Query) Answer() (txns []log.AbortedTxn, upTo int64) { return q.txns, q.to }
 
-// Collect tells q of the transactions whose markers stand before an offset. Errors: Corrupt, with the place; NotFound: the Index
-// is closed.
+// Collect passes to q the transactions whose markers precede an offset. Errors: Corrupt, with the location; NotFound if the Index is closed.
 func (x *Index) Collect(q *Query, before int64) error {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -122,7 +121,7 @@ type strideReader struct {
 	txns  [stride]Txn
 }
 
-// read gives the slots of one stride.
+// read returns the slots of one stride.
 func (r *strideReader) read(x *Index, f *file, at int) ([]Txn, error) {
 	first := int64(at) * stride
 	place := headerSize + first*SlotSize

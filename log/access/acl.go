@@ -341,7 +341,7 @@ func (s *Snapshot) MayAny(p Policy, who Principal, host string, op Operation, r 
 	return false
 }
 
-// changeACLs gives the property of a target whose ACLs are those that keep leaves, and more; nil: none are left.
+// changeACLs returns the property of a target whose ACLs are those that keep leaves, and more; nil: none are left.
 func changeACLs(p *log.Properties, t Target, keep func(*ACL) bool, more ...ACL) ([]byte, error) {
 	var list []ACL
 	if value, ok := p.Values[t.property()]; ok {

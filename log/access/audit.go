@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 )
 
-// Event is something that an administrator wants to know of later: who came in, who did not, who changed what.
+// Event is an entry of the audit log: a login, a failed login or a change.
 type Event struct {
 	At      time.Time `json:"at"`
 	Kind    string    `json:"kind"` // login, refusal, token, grant, definition, backup, setting, cluster
@@ -54,8 +54,8 @@ func setsPassword(statement string) bool {
 }
 
 // NoteRequest notes an event of the HTTP request that ctx belongs to.
-func (g *Gate) NoteRequest(ctx context.Context, door, kind, detail string) {
-	g.audit(Visit{Door: door, Name: RoleOf(ctx), From: ClientOf(ctx).Address.Addr()}, kind, detail)
+func (g *Gate) NoteRequest(ctx context.Context, listener, kind, detail string) {
+	g.audit(Visit{Door: listener, Name: RoleOf(ctx), From: ClientOf(ctx).Address.Addr()}, kind, detail)
 }
 
 func (g *Gate) audit(v Visit, kind, detail string) {

@@ -17,8 +17,8 @@ import (
 type RoleChange struct {
 	Name string
 	Role *Role // nil: dropped. An OID of 0 stays what it was; a new role gets one
-	// Password is a new one, from NewPassword, which takes milliseconds and so is called before ChangeRoles. nil: Role.Password
-	// says whether it stays; empty: there is none any more, at the Kafka door neither.
+	// Password is a new password from NewPassword, which takes milliseconds and so is called before ChangeRoles. If it is nil, Role.Password
+	// decides whether the old one is kept. If it is empty, the password is removed, also for Kafka.
 	Password Password
 }
 
@@ -35,7 +35,7 @@ func (s *Store) ChangeRoles(ctx context.Context, decide func(*Snapshot) ([]RoleC
 	})
 }
 
-// changeRoles gives the properties that change.
+// changeRoles returns the properties that change.
 func (s *Snapshot) changeRoles(changes []RoleChange) (map[string][]byte, error) {
 	set := map[string][]byte{}
 	gone := map[uint32]*Role{}
@@ -89,7 +89,7 @@ func (s *Snapshot) setRole(set map[string][]byte, c RoleChange, renamed *Role) e
 		return errs.SQL(codes.FeatureNotSupported, "the bootstrap role %s must have the SUPERUSER attribute", c.Name)
 	}
 	password := Password(s.users[old.Name])
-	r.Doors = old.doors
+	r.Doors = old.mechanisms
 	switch {
 	case c.Password != nil:
 		password = c.Password
@@ -133,7 +133,7 @@ func (s *Snapshot) forget(set map[string][]byte, gone map[uint32]*Role, changed 
 		if gone[r.OID] != nil || changed[name] || !slices.ContainsFunc(r.MemberOf, in) {
 			continue
 		}
-		left := roleRecord{Role: *r.Clone(), Doors: r.doors}
+		left := roleRecord{Role: *r.Clone(), Doors: r.mechanisms}
 		left.MemberOf = slices.DeleteFunc(left.MemberOf, in)
 		if err := left.set(set, name); err != nil {
 			return err

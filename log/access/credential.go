@@ -101,7 +101,7 @@ func FromSalted(m Mechanism, salted, salt []byte, iterations int) (Credential, e
 	return Credential{Salt: salt, Iterations: iterations, StoredKey: k.StoredKey, ServerKey: k.ServerKey}, nil
 }
 
-// Mechanism tells which one the credential is for, by the length of its keys.
+// Mechanism reports which one the credential is for, by the length of its keys.
 func (c Credential) Mechanism() Mechanism {
 	if len(c.StoredKey) == sha512.Size {
 		return ScramSHA512

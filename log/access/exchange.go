@@ -24,7 +24,7 @@ type Exchange struct {
 	user  string
 }
 
-// Begin begins an authentication at the Kafka door, against the users of a Snapshot. Errors: ErrMechanism.
+// Begin starts an authentication on the Kafka listener, against the users of a Snapshot. Errors: ErrMechanism.
 func (s *Snapshot) Begin(m Mechanism) (*Exchange, error) {
 	switch m {
 	case Plain:
@@ -71,7 +71,7 @@ func (e *Exchange) Step(token []byte) (reply []byte, err error) {
 	return []byte(answer), nil
 }
 
-// lookup gives the credential of a user. One that there is not gets keys that no password has, and always the same salt, so that
+// lookup returns the credential of a user. One that there is not gets keys that no password has, and always the same salt, so that
 // nobody learns who there is.
 func (e *Exchange) lookup(user string) (Credential, bool) {
 	m := e.scram.mechanism
@@ -81,9 +81,9 @@ func (e *Exchange) lookup(user string) (Credential, bool) {
 	return e.users.nobody(user, m), false
 }
 
-// opens reports whether a user's credential opens every door.
+// opens reports whether a user's credential is valid for every protocol.
 func (s *Snapshot) opens(user string, m Mechanism) bool {
-	return slices.Contains(s.Role(user).doors, m)
+	return slices.Contains(s.Role(user).mechanisms, m)
 }
 
 // NeedsPlain reports whether a user's newest password can only be checked as such: Kafka's tools have set it for SCRAM-SHA-512 alone.
@@ -111,8 +111,8 @@ func (e *Exchange) plain(token string) (user string, ok bool) {
 // that do not exist: a few milliseconds.
 func (s *Snapshot) proves(user, password string, everywhere bool) bool {
 	mechanisms, valid := []Mechanism{ScramSHA512}, false
-	if r := s.Role(user); r != nil && len(r.doors) > 0 {
-		mechanisms, valid = r.doors[len(r.doors)-1:], true
+	if r := s.Role(user); r != nil && len(r.mechanisms) > 0 {
+		mechanisms, valid = r.mechanisms[len(r.mechanisms)-1:], true
 	} else if r != nil && !everywhere { // a user of an earlier release
 		mechanisms, valid = []Mechanism{ScramSHA256, ScramSHA512}, true
 	}
@@ -130,7 +130,7 @@ func (s *Snapshot) proves(user, password string, everywhere bool) bool {
 	return false
 }
 
-// Claims gives the user whose password the next token is to prove; "": none is proven yet.
+// Claims returns the user whose password the next token is to prove; "": none is proven yet.
 func (e *Exchange) Claims(token []byte) string {
 	if e.scram != nil {
 		return e.scram.user
@@ -139,7 +139,7 @@ func (e *Exchange) Claims(token []byte) string {
 	return parts[min(1, len(parts)-1)]
 }
 
-// User is who has come in; "" before the exchange has ended well.
+// User returns the authenticated user, or "" until the exchange has succeeded.
 func (e *Exchange) User() string { return e.user }
 
 // Role is the role of User, as it was when the exchange began.

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Gate is the one rule for SQL and HTTP: who has a password gives it, everywhere; who has none comes in from this machine alone.
-// Kafka's door has its own.
+// Gate authenticates SQL and HTTP clients by one rule: a role with a password must always present it, and a role without one can log in only
+// from this machine. The Kafka listener has its own rule.
 type Gate struct {
 	Store *Store
 	// Trusted are addresses that count as this machine.
@@ -38,12 +38,13 @@ func NewGate(s *Store, trusted []netip.Prefix) *Gate {
 	return g
 }
 
-// Visit is somebody who wants to come in.
+// Visit is an attempt to authenticate.
 type Visit struct {
 	Door string // kafka, postgresql, http
 	Name string // who it says it is
 	From netip.Addr
-	// Proxy is who has handed the request on, and then From whom it names; invalid: nobody. Who comes by a proxy is never near.
+	// Proxy is the address of the proxy that forwarded the request, or invalid if there is none. From is then the client that the proxy names. A
+	// proxied client never counts as local.
 	Proxy netip.Addr
 	// Renews is set when an authenticated connection proves its password again. Failures of other connections do not refuse it.
 	Renews bool
@@ -79,7 +80,7 @@ func (g *Gate) Near(a netip.Addr) bool {
 // near reports whether a visitor is as good as this machine.
 func (g *Gate) near(v Visit) bool { return !v.Proxy.IsValid() && g.Near(v.From) }
 
-// Who gives the role that a visitor's name means, nil: none. open: it need not prove that it is that role. Near by, no name and one that
+// Who returns the role that a visitor's name means, nil: none. open: it need not prove that it is that role. Near by, no name and one that
 // nobody has mean the first role, as long as that has no password: a laptop needs no set-up.
 func (g *Gate) Who(v Visit) (role *Role, open bool) {
 	now, near := g.Store.Current(), g.near(v)
@@ -114,7 +115,7 @@ func (g *Gate) Closed(v Visit) error {
 var ErrClear = errs.SQL(codes.InvalidAuthorizationSpecification, "this server requires TLS").
 	WithHint("Connect with sslmode=verify-full, or by https://.")
 
-// AnyPassword reports whether any role has a password that opens every door.
+// AnyPassword reports whether any role has a password that is valid for every protocol.
 func (s *Snapshot) AnyPassword() bool { return s.passwords }
 
 // WrongPassword is SQL's and HTTP's word for ErrAuthentication. Errors: 28P01.

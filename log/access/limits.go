@@ -25,7 +25,7 @@ type Limits struct {
 	User float64
 	// Address is how many a second may come from an address (of IPv6: a /64), connections included; 0: any number.
 	Address float64
-	// CountOnly refuses nobody, and counts who would be.
+	// CountOnly counts the requests that exceed a limit, but does not refuse them.
 	CountOnly bool
 }
 
@@ -55,7 +55,7 @@ func (l *limiter) init() {
 // SetLimits changes the limits; they hold from the next request on.
 func (g *Gate) SetLimits(l Limits) { g.limiter.limits.Store(&l) }
 
-// Refused gives how many requests were over a limit.
+// Refused returns how many requests were over a limit.
 func (g *Gate) Refused() map[Refusals]int64 {
 	g.limiter.mu.Lock()
 	defer g.limiter.mu.Unlock()
@@ -81,7 +81,7 @@ func (l *Limited) Error() string { return l.err.Error() }
 // Unwrap gives the error with its SQLSTATE, 53400.
 func (l *Limited) Unwrap() error { return l.err }
 
-// WaitOf gives how long to wait when err is of a limit.
+// WaitOf returns how long to wait when err is of a limit.
 func WaitOf(err error) (l *Limited, ok bool) { return l, errors.As(err, &l) }
 
 func limited(perSecond float64, wait time.Duration, format string, args ...any) *Limited {
@@ -107,19 +107,21 @@ func never() bool  { return false }
 func always() bool { return true }
 
 // SpendUser takes one request from a role's own rate. Errors: Limited.
-func (g *Gate) SpendUser(door, name string) error { return g.byUser(door, name, never).orNil() }
+func (g *Gate) SpendUser(listener, name string) error { return g.byUser(listener, name, never).orNil() }
 
-// SpendAddress takes one request or connection that is no role's yet from an address's rate. Errors: Limited.
-func (g *Gate) SpendAddress(door string, from netip.Addr) error { return g.SpendShare(door, "", from) }
+// SpendAddress charges one unauthenticated request or connection to an address's rate. Errors: Limited.
+func (g *Gate) SpendAddress(listener string, from netip.Addr) error {
+	return g.SpendShare(listener, "", from)
+}
 
 // SpendShare takes one request or connection from a role's share of an address's rate. Errors: Limited.
-func (g *Gate) SpendShare(door, name string, from netip.Addr) error {
-	return g.byAddress(door, name, from, never).orNil()
+func (g *Gate) SpendShare(listener, name string, from netip.Addr) error {
+	return g.byAddress(listener, name, from, never).orNil()
 }
 
 // Charge takes one request that is served in any case, and returns how long its client is not to be listened to afterwards.
-func (g *Gate) Charge(door, name string, from netip.Addr) time.Duration {
-	if over := g.Admit(door, name, from, always); over != nil {
+func (g *Gate) Charge(listener, name string, from netip.Addr) time.Duration {
+	if over := g.Admit(listener, name, from, always); over != nil {
 		return over.Wait
 	}
 	return 0
@@ -127,12 +129,12 @@ func (g *Gate) Charge(door, name string, from netip.Addr) time.Duration {
 
 // Admit takes one request from the rates of a role and of its address, and returns nil if it is within both. Otherwise it calls owes: true
 // takes the request on credit, which is repaid after Wait; false refuses it.
-func (g *Gate) Admit(door, name string, from netip.Addr, owes func() bool) *Limited {
-	over := g.byUser(door, name, owes)
+func (g *Gate) Admit(listener, name string, from netip.Addr, owes func() bool) *Limited {
+	over := g.byUser(listener, name, owes)
 	if over != nil && !owes() {
 		return over
 	}
-	if other := g.byAddress(door, name, from, owes); over == nil || other != nil && other.Wait > over.Wait {
+	if other := g.byAddress(listener, name, from, owes); over == nil || other != nil && other.Wait > over.Wait {
 		return other
 	}
 	return over
@@ -145,7 +147,7 @@ func (l *Limited) orNil() error {
 	return l
 }
 
-func (g *Gate) byUser(door, name string, owes func() bool) *Limited {
+func (g *Gate) byUser(listener, name string, owes func() bool) *Limited {
 	rate := g.userRate(name)
 	if rate == 0 {
 		return nil
@@ -155,7 +157,7 @@ func (g *Gate) byUser(door, name string, owes func() bool) *Limited {
 	if wait == 0 {
 		return nil
 	}
-	if g.limiter.count(Refusals{door, "user", counted}); counted {
+	if g.limiter.count(Refusals{listener, "user", counted}); counted {
 		return nil
 	}
 	if owes() {
@@ -164,7 +166,7 @@ func (g *Gate) byUser(door, name string, owes func() bool) *Limited {
 	return limited(rate, wait, "role %q may send %g statements a second", name, rate)
 }
 
-func (g *Gate) byAddress(door, name string, from netip.Addr, owes func() bool) *Limited {
+func (g *Gate) byAddress(listener, name string, from netip.Addr, owes func() bool) *Limited {
 	l := g.limiter.limits.Load()
 	if l.Address == 0 {
 		return nil
@@ -176,16 +178,16 @@ func (g *Gate) byAddress(door, name string, from netip.Addr, owes func() bool) *
 	if wait == 0 {
 		return nil
 	}
-	if g.limiter.count(Refusals{door, "address", l.CountOnly}); l.CountOnly {
+	if g.limiter.count(Refusals{listener, "address", l.CountOnly}); l.CountOnly {
 		return nil
 	}
 	return limited(l.Address, wait, "%s may send %g requests a second", hostOf(from), l.Address)
 }
 
-func (l *limiter) countFailure(door string) {
+func (l *limiter) countFailure(listener string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.failed[door]++
+	l.mu.failed[listener]++
 }
 
 func (l *limiter) count(r Refusals) {

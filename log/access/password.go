@@ -23,7 +23,7 @@ var md5Secret = regexp.MustCompile(`^md5[0-9a-f]{32}$`)
 func NewPassword(text string) (Password, error) {
 	if c, ok := parseVerifier(text); ok {
 		if c.Iterations > maxForeignIterations || len(c.Salt) > maxSalt {
-			return nil, errs.New(errs.Invalid, "a SCRAM secret has at most %d iterations and %d bytes of salt: set the password itself", maxForeignIterations, maxSalt)
+			return nil, errs.New(errs.Invalid, "a SCRAM secret may have at most %d iterations and %d bytes of salt: set the password itself", maxForeignIterations, maxSalt)
 		}
 		return Password{c.Mechanism(): c}, nil
 	}

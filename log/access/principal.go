@@ -6,10 +6,10 @@ import (
 	"net/netip"
 )
 
-// Principal is who is asking, in Kafka's form: "User:ann", "User:CN=ann,O=shop" by a certificate.
+// Principal identifies a client in Kafka's form: "User:ann", or "User:CN=ann,O=shop" for a certificate.
 type Principal string
 
-// Anonymous is who has not said who it is.
+// Anonymous is the principal of an unauthenticated client.
 const Anonymous Principal = "User:ANONYMOUS"
 
 // User is the principal of a user.
@@ -17,12 +17,12 @@ func User(name string) Principal { return Principal("User:" + name) }
 
 type roleKey struct{}
 
-// WithRole says which role a request is of: the HTTP door's middleware does.
+// WithRole returns a context that carries the role of a request. The HTTP middleware calls it.
 func WithRole(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, roleKey{}, name)
 }
 
-// RoleOf gives the role that a request is of; "": nobody has said.
+// RoleOf returns the role that a request is of; "": nobody has said.
 func RoleOf(ctx context.Context) string {
 	name, _ := ctx.Value(roleKey{}).(string)
 	return name
@@ -46,7 +46,7 @@ func (c Client) Remote() string {
 
 type clientKey struct{}
 
-// WithClient says where a request comes from.
+// WithClient reports where a request comes from.
 func WithClient(ctx context.Context, c Client) context.Context {
 	return context.WithValue(ctx, clientKey{}, c)
 }

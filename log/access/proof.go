@@ -96,7 +96,7 @@ func (p *proofs) remember(hash [32]byte, c *Credential) {
 	p.mu.right[hash] = c
 }
 
-// Wrong is the error that a door tells for err: one for all wrong names and passwords.
+// Wrong returns the error to show a client for err. It is the same for every wrong name and password.
 func Wrong(name string, err error) error {
 	if errors.Is(err, ErrAuthentication) {
 		return WrongPassword(name)

@@ -26,7 +26,7 @@ var QuotaKeys = []string{ProducerByteRate, ConsumerByteRate, RequestPercentage}
 // DefaultEntity stands for every user, or client id, that has no quota of its own.
 const DefaultEntity = "<default>"
 
-// QuotaEntity is whom a quota is for; an empty part is not part of it.
+// QuotaEntity is the user and client that a quota applies to. An empty field is not part of the entity.
 type QuotaEntity struct{ User, ClientID string }
 
 const quotaPrefix = "quota/" // quota/USER/CLIENT, each escaped as in a URL
@@ -58,10 +58,10 @@ func readQuotas(into map[QuotaEntity]map[string]float64, name string, value []by
 	}
 }
 
-// Quotas gives all quotas, by whom they are for.
+// Quotas returns all quotas by entity.
 func (s *Snapshot) Quotas() map[QuotaEntity]map[string]float64 { return s.quotas }
 
-// Quota gives the limit of a user's client, with Kafka's precedence, and who shares it. ok is false when there is none.
+// Quota returns the limit of a user's client, chosen by Kafka's precedence, and the entity that shares it. ok is false when there is none.
 func (s *Snapshot) Quota(key, user, client string) (limit float64, shared QuotaEntity, ok bool) {
 	if len(s.quotas) == 0 {
 		return 0, shared, false

@@ -13,7 +13,7 @@ var ErrRevoked = errs.SQL(codes.InvalidAuthorizationSpecification, "the request'
 
 type recheckKey struct{}
 
-// WithRecheck gives a request a function that fails once its credential has been revoked or has expired.
+// WithRecheck attaches to a request a function that fails once its credential has been revoked or has expired.
 func WithRecheck(ctx context.Context, recheck func() error) context.Context {
 	return context.WithValue(ctx, recheckKey{}, recheck)
 }

@@ -25,8 +25,8 @@ const (
 	userOID  = 1 << 30
 )
 
-// Role is who may come in, and what they are. Rights on objects stand with the objects, in the catalog. A Snapshot's roles
-// never change: who changes one changes its Clone.
+// Role is a user or group with its attributes. Privileges on objects are stored with the objects, in the catalog. A Snapshot's roles are
+// immutable: to change one, change its Clone.
 type Role struct {
 	Name        string `json:"-"`
 	OID         uint32 `json:"oid"`
@@ -41,7 +41,7 @@ type Role struct {
 	ConnectionLimit int `json:"connection_limit"`
 	// ValidUntil is when the password ends; nil: never.
 	ValidUntil *time.Time `json:"valid_until,omitempty"`
-	// Password opens every door; nil: the role comes in from loopback only. Credential.Mechanism tells which it is.
+	// Password is valid for every protocol. If it is nil, the role can log in only from loopback. Credential.Mechanism is its SCRAM mechanism.
 	Password *Credential `json:"-"`
 	// MemberOf are the roles that this one is a direct member of.
 	MemberOf []Membership `json:"member_of,omitempty"`
@@ -53,9 +53,9 @@ type Role struct {
 	// Deletions counts how often the role has lost its last credential to Kafka's admin call. Its Kafka connections end then.
 	Deletions int `json:"deletions,omitempty"`
 
-	doors    []Mechanism // see roleRecord
-	recorded bool
-	rate     *float64 // see rateOf
+	mechanisms []Mechanism // see roleRecord
+	recorded   bool
+	rate       *float64 // see rateOf
 }
 
 // Membership is what GRANT gives a role of another one.
@@ -68,7 +68,7 @@ type Membership struct {
 // NewRole is a role as CREATE ROLE makes it without options; CREATE USER adds Login.
 func NewRole(name string) *Role { return &Role{Name: name, Inherit: true, ConnectionLimit: -1} }
 
-// Clone gives a copy that shares nothing that changes.
+// Clone returns a copy that shares nothing that changes.
 func (r *Role) Clone() *Role {
 	c := *r
 	c.MemberOf, c.Settings, c.DatabaseSettings = slices.Clone(r.MemberOf), maps.Clone(r.Settings), maps.Clone(r.DatabaseSettings)
@@ -82,7 +82,7 @@ func (r *Role) SameUser(o *Role) bool {
 
 // SameLogin reports whether o is this role with all that Kafka's admin call can change unchanged. o may be nil.
 func (r *Role) SameLogin(o *Role) bool {
-	return r.SameUser(o) && r.Login == o.Login && r.Password.Same(o.Password) && slices.Equal(r.doors, o.doors)
+	return r.SameUser(o) && r.Login == o.Login && r.Password.Same(o.Password) && slices.Equal(r.mechanisms, o.mechanisms)
 }
 
 // BecomesSuperuser reports whether a role is a superuser or a member of one.
@@ -120,7 +120,7 @@ type roles struct {
 func (s *Snapshot) complete(records map[string]*roleRecord) {
 	s.roles = roles{map[string]*Role{}, map[uint32]*Role{}}
 	for name, r := range records {
-		r.Name, r.doors, r.recorded, r.rate = name, r.Doors, true, rateOf(r.Settings)
+		r.Name, r.mechanisms, r.recorded, r.rate = name, r.Doors, true, rateOf(r.Settings)
 		for _, m := range []Mechanism{ScramSHA512, ScramSHA256} {
 			if c, ok := s.users[name][m]; ok && slices.Contains(r.Doors, m) {
 				r.Password, s.passwords = &c, true
@@ -163,10 +163,10 @@ func (r *roles) newOID() uint32 {
 	}
 }
 
-// Role gives a role by its name, nil when there is none.
+// Role returns a role by its name, nil when there is none.
 func (s *Snapshot) Role(name string) *Role { return s.roles.byName[name] }
 
-// RoleByOID gives a role by its OID, nil when there is none.
+// RoleByOID returns a role by its OID, nil when there is none.
 func (s *Snapshot) RoleByOID(oid uint32) *Role { return s.roles.byOID[oid] }
 
 // Roles lists the roles, by name.
@@ -178,7 +178,7 @@ func (s *Snapshot) Roles() []*Role {
 	return out
 }
 
-// MayLogin gives why a role may not log in, though it has shown who it is. Errors: 28000, 28P01.
+// MayLogin returns the reason why an authenticated role may not log in, or nil. Errors: 28000, 28P01.
 func (r *Role) MayLogin() error {
 	switch {
 	case r == nil:

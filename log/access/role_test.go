@@ -47,7 +47,7 @@ func TestRoles(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	plain := got.Clone()
-	plain.OID, plain.Password, plain.doors, plain.recorded = 0, nil, nil, false
+	plain.OID, plain.Password, plain.mechanisms, plain.recorded = 0, nil, nil, false
 	if !reflect.DeepEqual(plain, ann) {
 		t.Errorf("%+v, want %+v", plain, ann)
 	}

@@ -25,7 +25,7 @@ func runes(from, to rune) (all []rune) {
 	return all
 }
 
-// Prepare gives a password as PostgreSQL's clients and servers salt it: by SASLprep (RFC 4013), or as it is when SASLprep refuses it.
+// Prepare returns a password as PostgreSQL's clients and servers salt it: by SASLprep (RFC 4013), or as it is when SASLprep refuses it.
 func Prepare(password string) string {
 	if !strings.ContainsFunc(password, func(r rune) bool { return r >= utf8.RuneSelf }) || !utf8.ValidString(password) {
 		return password

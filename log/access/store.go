@@ -50,7 +50,7 @@ type Snapshot struct {
 	quotas    map[QuotaEntity]map[string]float64
 }
 
-// Current is the newest durable Snapshot. Values that cannot be read count as not there: nobody comes in by them.
+// Current returns the newest durable Snapshot. Unreadable values count as absent, so they authenticate nobody.
 func (s *Store) Current() *Snapshot {
 	p := s.log.Properties()
 	s.mu.Lock()
@@ -164,7 +164,7 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		old = NewRole(c.User)
 		old.OID = s.roles.newOID()
 	}
-	r := roleRecord{Role: *old.Clone(), Doors: old.doors}
+	r := roleRecord{Role: *old.Clone(), Doors: old.mechanisms}
 	others := slices.DeleteFunc(slices.Clone(r.Doors), func(m Mechanism) bool { return m == c.Mechanism })
 	ofUser := func(t Token) bool { return t.Role == r.OID }
 	switch {

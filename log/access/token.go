@@ -32,7 +32,7 @@ const (
 	auditUseEvery = time.Hour
 )
 
-// Token lets programs in as a role at the HTTP door. Its text, mdb_ID_SECRET, is shown once; the log has a hash of it.
+// Token authenticates a program as a role over HTTP. Its text, mdb_ID_SECRET, is shown once; the log has a hash of it.
 type Token struct {
 	ID      string    `json:"-"`
 	Role    uint32    `json:"role"`
@@ -81,7 +81,7 @@ func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, l
 		value, err := json.Marshal(t)
 		set[tokenPrefix+t.ID] = value
 		if err == nil && !r.recorded {
-			err = (&roleRecord{Role: *r.Clone(), Doors: r.doors}).set(set, role)
+			err = (&roleRecord{Role: *r.Clone(), Doors: r.mechanisms}).set(set, role)
 		}
 		return set, err
 	})
@@ -140,7 +140,7 @@ func (s *Snapshot) Tokens() []Token {
 	return all
 }
 
-// TokenID is the part of a token's text that is no secret.
+// TokenID returns the part of a token's text that is not secret.
 func TokenID(text string) string {
 	id, _, _ := strings.Cut(strings.TrimPrefix(text, tokenMark), "_")
 	return id

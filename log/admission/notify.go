@@ -42,7 +42,7 @@ func (n *Notifications) Add(ps []log.Partition, ch chan<- struct{}) (cancel func
 	}
 }
 
-// Send tells those who wait for records of the batches' partitions. It never blocks.
+// Send wakes the waiters on the batches' partitions. It never blocks.
 func (n *Notifications) Send(entries ...*log.Entry) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -83,7 +83,7 @@ type history struct {
 	seen   map[Kind]map[int64]bool // values that were reported
 }
 
-// Check gives the anomalies of a history.
+// Check returns the anomalies of a history.
 func Check(ops []Op) []Anomaly {
 	h := &history{ops: ops, writer: map[int64]int{}, at: map[int64]place{}, values: map[place]int64{}, read: map[int64]bool{},
 		order: map[int32][]int64{}, most: map[int32]int64{}, seen: map[Kind]map[int64]bool{}}
@@ -262,7 +262,7 @@ func (h *history) cycles() {
 	}
 }
 
-// findCycle gives the operations of one cycle of edges of these kinds; nil: there is none.
+// findCycle returns the operations of one cycle of edges of these kinds; nil: there is none.
 func findCycle(edges []map[int]int, kinds int) []int {
 	const (
 		fresh = iota

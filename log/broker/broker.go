@@ -25,33 +25,33 @@ type Broker struct {
 
 // shared is what a log and its handles have in common.
 type shared struct {
-	opts     Options
-	dirs     directories
-	lock     io.Closer
-	journal  *journal.Journal // of a single node
-	member   *member          // nil: a single node
-	commits  *commits.Index
-	sequence *sequencer
-	durable  *durable
-	budget   *budget
-	flusher  *flusher
-	notify   admission.Notifications
-	hooks    admission.Hooks
-	pins     *pins
-	cleaner  *cleaner
-	openTxns openTxnLog
-	keys     *keyIndex
-	space    space
-	decoder  entryDecoder // of recovery, and then of a follower
-	replayed int64        // bytes that recovery has not flushed
-	running  atomic.Bool
-	wanted   atomic.Bool   // a checkpoint
-	ended    chan struct{} // closed when Run returns
-	due      chan struct{} // capacity 1: it is to be prepared
-	prepared atomic.Bool   // it is: the committer begins it
-	unsaved  atomic.Int64  // replayWork since the last one
-	written  atomic.Int64  // bytes of appends since shrinkJournal last looked
-	mending  sync.Mutex    // held by who makes aborted transactions again from records
+	opts      Options
+	dirs      directories
+	lock      io.Closer
+	journal   *journal.Journal // of a single node
+	member    *member          // nil: a single node
+	commits   *commits.Index
+	sequence  *sequencer
+	durable   *durable
+	budget    *budget
+	flusher   *flusher
+	notify    admission.Notifications
+	hooks     admission.Hooks
+	pins      *pins
+	cleaner   *cleaner
+	openTxns  openTxnLog
+	keys      *keyIndex
+	space     space
+	decoder   entryDecoder // of recovery, and then of a follower
+	replayed  int64        // bytes that recovery has not flushed
+	running   atomic.Bool
+	wanted    atomic.Bool   // a checkpoint
+	ended     chan struct{} // closed when Run returns
+	due       chan struct{} // capacity 1: it is to be prepared
+	prepared  atomic.Bool   // it is: the committer begins it
+	unsaved   atomic.Int64  // replayWork since the last one
+	written   atomic.Int64  // bytes of appends since shrinkJournal last looked
+	repairing sync.Mutex    // held while aborted transactions are rebuilt from the records
 	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
 	rollWanted atomic.Bool
 	// publishing is held while the durable state moves, and while a checkpoint is cut and queued: see invariant 5.
@@ -173,7 +173,7 @@ func (b *Broker) Unpin(holder string) { b.pins.remove(holder) }
 // the cause when the disk failed: then the process must start again and recover. It may be called once.
 func (b *Broker) Run(ctx context.Context) error {
 	if b.running.Swap(true) {
-		return errs.New(errs.Internal, "the log is run twice")
+		return errs.New(errs.Internal, "the log is already running")
 	}
 	defer close(b.ended)
 	flushed := make(chan error, 1)

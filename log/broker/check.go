@@ -166,7 +166,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 	}
 }
 
-// checkKeys reads the key index. Damage there loses nothing: Open builds it anew.
+// checkKeys reads the key index. Damage there loses nothing: Open rebuilds it.
 func (r *Report) checkKeys(opts Options, dirs directories) {
 	x, err := keys.Open(keys.Options{FS: opts.FS, Dir: dirs.keys, ReadOnly: true})
 	if err == nil {

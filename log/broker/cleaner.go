@@ -145,7 +145,7 @@ func (b *Broker) RetentionMS(t *log.Topic) int64 {
 	return t.Number("retention.ms")
 }
 
-// retained gives the offset from which on a partition keeps its segments by retention.ms and retention.bytes (Kafka's
+// retained returns the offset from which on a partition keeps its segments by retention.ms and retention.bytes (Kafka's
 // UnifiedLog.deleteOldSegments); -1: all of them.
 func retained(age, size int64, infos []segment.Info, now time.Time, kept uint64) int64 {
 	excess := int64(0)
@@ -254,7 +254,7 @@ type openTxnLog struct {
 	noted []openTxns
 }
 
-// at gives the last note that is not after an append: what was open at that is in it, or began later.
+// at returns the last note that is not after an append: what was open at that is in it, or began later.
 func (l *openTxnLog) at(sequence uint64) (_ openTxns, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -265,7 +265,7 @@ func (l *openTxnLog) at(sequence uint64) (_ openTxns, known bool) {
 	return l.noted[i], true
 }
 
-// before gives the index of that note, -1 when there is none.
+// before returns the index of that note, -1 when there is none.
 func (l *openTxnLog) before(sequence uint64) int {
 	return sort.Search(len(l.noted), func(i int) bool { return l.noted[i].sequence > sequence }) - 1
 }
@@ -319,7 +319,7 @@ func (b *Broker) change(ctx context.Context, decide func(s *state) ([]event, err
 	return ticket.Wait(ctx)
 }
 
-// DeleteRecords gives up the records of a partition before an offset (-1: all that are durable) and gives the partition's
+// DeleteRecords removes the records of a partition before an offset (-1: all that are durable) and returns the partition's
 // start. Their bytes go when whole segments are given up that no pin holds. Errors: ErrUnknownPartition,
 // ErrOffsetOutOfRange, Denied (the catalog).
 func (b *Broker) DeleteRecords(ctx context.Context, p log.Partition, before int64) (start int64, err error) {

@@ -121,7 +121,8 @@ func Enlist(opts Options, c Clone) error {
 }
 
 // Reset makes a stopped member's log a single node's, with every append in its journal, committed or not. It returns the last of them. What is
-// appended afterwards is in a new epoch, as after a restore: other members may have had later appends. Errors: Invalid (it is no member's).
+// appended afterwards is in a new epoch, as after a restore: other members may have had later appends. Errors: Invalid (the log is not a
+// cluster member's).
 func Reset(opts Options) (end log.Position, err error) {
 	if member, err := IsMember(opts); err != nil || !member {
 		return end, cmp.Or(err, error(errs.New(errs.Invalid, "the log in %s does not belong to a member of a cluster", opts.Dir)))

@@ -132,7 +132,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	return nil
 }
 
-// compacted tells whether a topic is there and still asks for compaction: between a round's beginning and its end its settings
+// compacted reports whether a topic is there and still asks for compaction: between a round's beginning and its end its settings
 // may change.
 func (c *cleaner) compacted(t *log.Topic) bool {
 	now, ok := c.broker.TopicByID(t.ID)
@@ -171,7 +171,7 @@ type round struct {
 	cleaned   int64     // the clean offset before the round
 	rows      *rowRound // nil: records are told apart by their keys
 
-	files     []segment.Info // to be written anew
+	files     []segment.Info // to be rewritten
 	upTo      int64          // the offset up to which keys are known, the clean one after the round
 	keys      map[[2]uint64]int64
 	room      int // for keys
@@ -266,7 +266,7 @@ func (r *round) fence(id int64, marker lastWrite) {
 	}
 }
 
-// fits tells whether there is room for the keys of a batch; for the first one there is.
+// fits reports whether there is room for the keys of a batch; for the first one there is.
 func (r *round) fits(b record.Batch) bool {
 	return len(r.keys)+int(b.Count) <= r.room || len(r.keys) == 0
 }
@@ -303,7 +303,7 @@ func (r *round) groups() (groups [][]int64) {
 	return groups
 }
 
-// edit gives what is left of a batch: the records that are the newest of their key, none of an aborted transaction. A
+// edit returns what is left of a batch: the records that are the newest of their key, none of an aborted transaction. A
 // tombstone stays until delete.retention.ms after the round that first met it as the newest, a marker as long after the
 // round that found nothing left of its transaction. The last batch of a producer (or the marker that began its epoch) and of the
 // round stay without records, so that sequences and the end are known from the batches alone.
@@ -380,7 +380,7 @@ type lastWrite struct {
 	epoch  int16
 }
 
-// lastWrites gives the last batch of each producer that a partition remembers.
+// lastWrites returns the last batch of each producer that a partition remembers.
 func (d *durable) lastWrites(p log.Partition) map[int64]lastWrite {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

@@ -182,7 +182,7 @@ func (w *rowRound) note(b record.Batch, at log.Position) error {
 	return it.Err()
 }
 
-// drops tells which records of a batch another one has taken the place of; nil: the batch stays as it is. A deletion goes with
+// drops reports which records of a batch another one has taken the place of; nil: the batch stays as it is. A deletion goes with
 // a later round than the one that took away what it deletes, whatever the order of their files.
 func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool, error) {
 	if b.LastOffset() < w.start {

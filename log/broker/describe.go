@@ -6,7 +6,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Producers gives the idempotent producers that a partition remembers, by id.
+// Producers returns the idempotent producers that a partition remembers, by id.
 func (b *Broker) Producers(p log.Partition) []log.ActiveProducer {
 	d := b.durable
 	d.mu.RLock()
@@ -39,7 +39,7 @@ func (b *Broker) Size(p log.Partition) (size int64) {
 	return size
 }
 
-// Volume tells where the log is, and how many bytes its volume has in all and free; -1: not known.
+// Volume reports where the log is, and how many bytes its volume has in all and free; -1: not known.
 func (b *Broker) Volume() (dir string, total, free int64) {
 	usage, err := b.opts.FS.GetDiskUsage(b.opts.Dir)
 	if err != nil {

@@ -28,7 +28,7 @@
 //
 // A failed fsync ends the broker: Run returns the error, the appends in the failed group are of unknown outcome, every
 // other one is refused. A full disk does not: the appends that did not fit are refused with errs.Unavailable and nothing
-// of them remains, reads go on, and appends work again when there is room.
+// of them remains, reads continue, and appends work again when there is room.
 //
 // DESIGN.md in the parent directory has the file map and what is not obvious. The package deliberately knows no Kafka
 // requests, no SQL, and nothing inside a record but those of the catalog topic.

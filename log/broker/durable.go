@@ -136,7 +136,7 @@ func (d *durable) evictLocked() {
 	d.mu.tail = d.mu.tail[n:]
 }
 
-// unflushed gives about maxBytes of the entries that segments do not have.
+// unflushed returns about maxBytes of the entries that segments do not have.
 func (d *durable) unflushed(maxBytes int64) []tailEntry {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -224,7 +224,7 @@ func (d *durable) bounds(p log.Partition) (log.Bounds, error) {
 	return log.Bounds{Start: ps.start, End: ps.next, Clean: clean, Stable: max(ps.stable(), ps.start)}, nil
 }
 
-// store gives the segments of a partition, nil when there are none.
+// store returns the segments of a partition, nil when there are none.
 func (d *durable) store(p log.Partition) *segment.Store {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -234,7 +234,7 @@ func (d *durable) store(p log.Partition) *segment.Store {
 	return nil
 }
 
-// stores gives the segments of every partition that has some.
+// stores returns the segments of every partition that has some.
 func (d *durable) stores() (all []*segment.Store) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -246,12 +246,12 @@ func (d *durable) stores() (all []*segment.Store) {
 	return all
 }
 
-// find gives the index of the tail batch that holds offset, -1 when it is older than the tail.
+// find returns the index of the tail batch that holds offset, -1 when it is older than the tail.
 func (v *partitionView) find(offset int64) int {
 	return sort.Search(len(v.tail), func(i int) bool { return v.tail[i].base > offset }) - 1
 }
 
-// tailForTime gives the first batch in memory from an offset on that says it has a timestamp of ms or later, and the offset to
+// tailForTime returns the first batch in memory from an offset on that says it has a timestamp of ms or later, and the offset to
 // go on at: behind the batch, at from itself when that has left the memory meanwhile, -1 when nothing is left.
 func (d *durable) tailForTime(p log.Partition, from, ms int64) (batch []byte, next int64) {
 	d.mu.RLock()

@@ -84,7 +84,7 @@ func (f abortedForgotten) encode(e *encoder) {
 	e.int(f.below)
 }
 
-// encodeEvents gives the items of a journal payload that are the events.
+// encodeEvents returns the items of a journal payload that are the events.
 func encodeEvents(events []event) []byte {
 	var p []byte
 	for _, ev := range events {

@@ -230,7 +230,7 @@ func (pt *part) transaction() int64 {
 	return -1
 }
 
-// newestFirst gives the entries of a key that are pending, oldest first, among those of the index, newest first; some may come
+// newestFirst returns the entries of a key that are pending, oldest first, among those of the index, newest first; some may come
 // twice. The index may have newer ones than what is pending: those of appends that came when the topic had no index for a while.
 func newestFirst(pending []keys.Entry, index iter.Seq2[keys.Entry, error]) iter.Seq2[keys.Entry, error] {
 	return func(yield func(keys.Entry, error) bool) {
@@ -297,7 +297,7 @@ func (q *sequencer) checkExpectations(o *topics.Overlay, it *item, expect []log.
 	return err
 }
 
-// transactionIn gives the producer whose transaction the append's records of a topic are of.
+// transactionIn returns the producer whose transaction the append's records of a topic are of.
 func (it *item) transactionIn(topic log.TopicID) int64 {
 	for i := range it.parts {
 		if it.entry.Batches[i].Partition.Topic == topic && it.parts[i].transactional {
@@ -363,7 +363,7 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 	return unmet, nil
 }
 
-// pendingKeys gives the entries of a key that may not be in the index yet.
+// pendingKeys returns the entries of a key that may not be in the index yet.
 func (q *sequencer) pendingKeys(p log.Partition, name keys.Name) []keys.Entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -70,7 +70,7 @@ type flusher struct {
 	finishAt func() *checkpoint
 	// given deletes the files that the next snapshot does not name any more.
 	given []func() error
-	// removals counts the times that segments were given up or written anew.
+	// removals counts the times that segments were removed or rewritten.
 	removals atomic.Uint64
 
 	mu struct {
@@ -353,7 +353,7 @@ func (f *flusher) flush() error {
 	return f.commits.Flush()
 }
 
-// store gives the partition's segments, made at its first batch.
+// store returns the partition's segments, made at its first batch.
 func (f *flusher) store(p log.Partition) (*segment.Store, error) {
 	if s := f.stores[p]; s != nil {
 		return s, nil
@@ -458,7 +458,7 @@ func (f *flusher) noteCleaned(s *snapshot, trimmed map[log.Partition]keys.Mark) 
 	f.mu.cleaned = all
 }
 
-// cleanedTo gives what the last snapshot of this run has of cleaned partitions.
+// cleanedTo returns what the last snapshot of this run has of cleaned partitions.
 func (f *flusher) cleanedTo() map[log.Partition]cleaned {
 	f.mu.Lock()
 	defer f.mu.Unlock()

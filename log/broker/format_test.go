@@ -143,7 +143,7 @@ func writeGolden(t *testing.T) {
 	commit(log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: id}, Batch: large}}})
 	goldenTxns(t, b, id, commit)
 	goldenProperties(t, b)
-	if err := b.mendAborted(log.Partition{Topic: id, Index: 1}); err != nil { // what came with version 7
+	if err := b.repairAborted(log.Partition{Topic: id, Index: 1}); err != nil { // what came with version 7
 		t.Fatal(err)
 	}
 	if err := b.Pin("view", log.Position{Epoch: 1, Sequence: 3}); err != nil {

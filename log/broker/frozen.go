@@ -53,7 +53,7 @@ func (p *partitionState) own() {
 	}
 }
 
-// clone gives a state that changes on its own: at the start, and when a full disk undoes what the sequencer had ordered.
+// clone returns a state that changes on its own: at the start, and when a full disk undoes what the sequencer had ordered.
 func (s *state) clone() *state {
 	f := s.freeze()
 	partitions := f.partitions
@@ -67,7 +67,7 @@ func (s *state) clone() *state {
 	return c
 }
 
-// encode gives the bytes that a snapshot has of the state.
+// encode returns the bytes that a snapshot has of the state.
 func (f *frozen) encode() []byte {
 	if f.encoded != nil {
 		return f.encoded

@@ -130,7 +130,7 @@ func (k *keyIndex) beginLocked(p log.Partition, lost bool) error {
 	return nil
 }
 
-// get gives the files, nil when there are none, and the partition's part, nil when it has none.
+// get returns the files, nil when there are none, and the partition's part, nil when it has none.
 func (k *keyIndex) get(p log.Partition) (*keys.Index, *keyed) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -176,7 +176,7 @@ func (k *keyIndex) poke() {
 	}
 }
 
-// unbuilt gives the partitions to be built.
+// unbuilt returns the partitions to be built.
 func (k *keyIndex) unbuilt() map[log.Partition]*keyed {
 	k.mu.RLock()
 	defer k.mu.RUnlock()

@@ -54,18 +54,18 @@ type Options struct {
 
 	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
 	HoldLimit time.Duration
-	// Released is told of a hold that has passed a bound and was released. Default: nobody is told.
+	// Released is told of a hold that has passed a bound and was released. It may be nil.
 	Released func(log.Hold)
 
-	// Uncompacted is told, by one goroutine, which partition could not be compacted and why: once, until the cause is another or is gone.
-	// Partitions with damage are left as they are; the others are tried again. Default: nobody is told.
+	// Uncompacted is called by one goroutine when a partition cannot be compacted: once, until the cause changes or is gone.
+	// Partitions with damage are left as they are; the others are tried again. It may be nil.
 	Uncompacted func(topic string, partition int32, err error)
 
-	// Mended is told, by one goroutine at a time, of damage in the files that remember a partition's aborted transactions: they were made
-	// again from the records, and nobody was told anything wrong. Default: nobody is told.
+	// Mended is called, by one goroutine at a time, after damage in the files of a partition's aborted transactions. They were rebuilt
+	// from the records, and no reader got a wrong result. It may be nil.
 	Mended func(topic string, partition int32, damage error)
 
-	// Cluster makes the log a member of a cluster: the first one, if it is no member yet. Default: a single node.
+	// Cluster makes the log a member of a cluster: the first member, if it has not joined one yet. Default: a single node.
 	Cluster *Cluster
 
 	slotsPerFile int // of the commit index and of aborted transactions, for tests

@@ -65,7 +65,8 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 	return out, d.noteDamage(p, offset, err)
 }
 
-// Section gives what Read gives where it stands in a file. ok is false where only Read can tell, or is as good. lim's memory is free again.
+// Section returns the file range that holds what Read would return. ok is false when only Read can answer, or Read is as fast. The memory
+// taken from lim is released before it returns.
 func (b *Broker) Section(p log.Partition, offset int64, lim log.ReadLimit) (_ log.Section, ok bool) {
 	d := b.durable
 	d.mu.RLock()
@@ -287,7 +288,7 @@ func (rs runs) read(d *durable) error {
 	return nil
 }
 
-// next gives the bytes of r, which must be asked for in the order of add: what is left of them when records were given up
+// next returns the bytes of r, which must be asked for in the order of add: what is left of them when records were given up
 // or cleaned away (thinned), nothing when the topic is gone.
 func (rs runs) next(d *durable, r commits.Ref) (p []byte, thinned bool, err error) {
 	of := rs[r.Partition]
@@ -426,7 +427,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, givenUp bool) (
 	}
 }
 
-// positionOf gives the Position of an append that the commit index has.
+// positionOf returns the Position of an append that the commit index has.
 func (b *Broker) positionOf(sequence uint64) (log.Position, error) {
 	got, err := b.commits.Read(sequence, 1)
 	if err != nil || len(got) == 0 {
@@ -454,8 +455,8 @@ func (b *Broker) EndAt(p log.Partition, at log.Position) (int64, error) {
 	return bounds.Start + int64(n), err
 }
 
-// PositionAt: see log.Log. A time before the first append gives the zero Position, or ErrHistoryThinned when older
-// appends are no longer kept.
+// PositionAt: see log.Log. A time before the first append returns the zero Position, or ErrHistoryThinned when older appends are no longer
+// kept.
 func (b *Broker) PositionAt(t time.Time) (log.Position, error) {
 	d := b.durable
 	d.mu.RLock()

@@ -75,7 +75,7 @@ type producerIDs struct {
 	}
 }
 
-// NextProducerID gives an id for an idempotent producer that was never given before and never will be. It is durable:
+// NextProducerID returns an id for an idempotent producer that was never given before and never will be. It is durable:
 // a restart does not give it again.
 func (b *Broker) NextProducerID(ctx context.Context) (int64, error) {
 	if err := b.sequence.accepts(b.leadership); err != nil {

@@ -253,7 +253,7 @@ func (q *sequencer) dropDuplicates(it *item, offsets []int64) (last rememberedWr
 	return last, nil
 }
 
-// retryLocked gives the ticket of a retry: done when the first write is.
+// retryLocked returns the ticket of a retry: done when the first write is.
 func (q *sequencer) retryLocked(first rememberedWrite, offsets []int64) *log.Ticket {
 	ticket := log.NewTicket(log.Appended{
 		Position: first.position, Time: unixNano(first.time), Offsets: offsets, Duplicate: true,

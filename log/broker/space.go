@@ -37,7 +37,7 @@ func (s *space) run(ctx context.Context) {
 	}
 }
 
-// measure tells what is free, and how much of that is kept. ok is false where the file system does not tell.
+// measure reports what is free, and how much of that is kept. ok is false where the file system does not tell.
 func (s *space) measure() (free, reserve limit.Bytes, ok bool) {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {

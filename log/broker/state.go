@@ -61,7 +61,7 @@ type partitionState struct {
 	shared             bool            // a frozen state has the maps too
 	// aborted are the aborted transactions, by their markers, that ended above what is in segments: the others stand beside those.
 	aborted []abortedTxn
-	// allAborted is set when aborted has those too: their files are damaged, and will be written anew.
+	// allAborted is set when aborted has those too: their files are damaged, and will be rewritten.
 	allAborted bool
 	// forgotten is the offset below which the transactions that ended are to be forgotten: what comes after the last snapshot.
 	forgotten int64
@@ -227,7 +227,7 @@ func (s *state) checkSequence(p log.Partition, b producerBatch) (sequenceCheck, 
 	return sequenceCheck{}, errs.New(errs.Conflict, "%w: producer %d sends sequence %d after %d", log.ErrDuplicateSequence, b.id, b.first, last)
 }
 
-// epochAt gives the epoch of a sequence.
+// epochAt returns the epoch of a sequence.
 func (s *state) epochAt(sequence uint64) uint32 {
 	for _, e := range slices.Backward(s.epochs) {
 		if sequence >= e.First {

@@ -21,8 +21,8 @@ const txnTick = time.Second
 // errNeedsID: a decision needs a producer id that was not allocated before the sequencer's lock was taken.
 var errNeedsID = errors.New("a new producer id is needed")
 
-// InitTxn makes the caller the producer of a transactional id: who was it before is fenced, and its transaction aborted.
-// A current producer (KIP-360) only bumps its own epoch. Errors: ErrProducerFenced, Invalid, Limit.
+// InitTxn makes the caller the producer of a transactional id. The previous producer is fenced, and its transaction aborted. A current
+// producer (KIP-360) only bumps its own epoch. Errors: ErrProducerFenced, Invalid, Limit.
 func (b *Broker) InitTxn(ctx context.Context, id string, timeout time.Duration, current log.TxnProducer) (log.TxnProducer, error) {
 	if err := reserved(id); err != nil {
 		return log.NoProducer, err
@@ -178,7 +178,7 @@ func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, even
 	e.next, e.offsets = e.producer, nil
 	if t := s.txns[e.id]; t != nil && e.bump && t.previous == e.producer && t.status != log.TxnOngoing {
 		if t.status != e.status() {
-			return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has ended as %s", log.ErrTxnState, e.id, t.status)
+			return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has already ended with status %s", log.ErrTxnState, e.id, t.status)
 		}
 		e.next = t.producer // a retry: of what may not be durable yet
 		return nil, []event{txnChanged{t.txnHeader}}, nil
@@ -189,7 +189,7 @@ func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, even
 		return nil, nil, err
 	case t.status == log.TxnOngoing:
 	case !e.bump && t.status != log.TxnEmpty && t.status != e.status():
-		return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has ended as %s", log.ErrTxnState, e.id, t.status)
+		return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has already ended with status %s", log.ErrTxnState, e.id, t.status)
 	case !e.bump:
 		return nil, []event{txnChanged{t.txnHeader}}, nil // a retry, or a transaction without anything
 	}
@@ -284,7 +284,7 @@ func (b *Broker) transact(ctx context.Context, decide func(s *state, now int64) 
 	return ticket, ticket.Wait(ctx)
 }
 
-// order gives what decide makes of the newest state its place.
+// order returns what decide makes of the newest state its place.
 func (b *Broker) order(decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	return b.orderAppend(log.Append{}, decide)
 }
@@ -423,7 +423,7 @@ func (b *Broker) Txns() []log.Txn {
 	return out
 }
 
-// txns gives the transactional ids, or only those that have a transaction under way.
+// txns returns the transactional ids, or only those that have a transaction under way.
 func (b *Broker) txns(ongoing bool) (out []log.Txn) {
 	d := b.durable
 	d.mu.RLock()

@@ -259,7 +259,7 @@ func (s *state) abandonTxns() {
 	}
 }
 
-// txn gives the transaction of an id, asked for by its present producer. Errors: ErrProducerMapping, ErrProducerFenced.
+// txn returns the transaction of an id, asked for by its present producer. Errors: ErrProducerMapping, ErrProducerFenced.
 func (s *state) txn(id string, p log.TxnProducer) (*txn, error) {
 	t := s.txns[id]
 	switch {
@@ -271,7 +271,7 @@ func (s *state) txn(id string, p log.TxnProducer) (*txn, error) {
 	return t, nil
 }
 
-// begin gives the event that begins a transaction, none when it is ongoing.
+// begin returns the event that begins a transaction, none when it is ongoing.
 func (t *txn) begin(now int64) []event {
 	if t.status == log.TxnOngoing {
 		return nil

@@ -274,7 +274,7 @@ func (x *Index) file(f *file, which int) (vfs.File, error) {
 	return f.data[which], nil
 }
 
-// Bounds gives the first sequence kept and the one after the last; equal when there is none.
+// Bounds returns the first sequence kept and the one after the last; equal when there is none.
 func (x *Index) Bounds() (first, next uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -285,7 +285,7 @@ func (x *Index) Bounds() (first, next uint64) {
 	return x.mu.files[0].state.First, last.First + uint64(last.Slots)
 }
 
-// Read gives up to n appends from sequence on, fewer at the end of a file. Of one that has left it tells the Position, and
+// Read returns up to n appends from sequence on, fewer at the end of a file. For a removed one it reports the Position, and
 // the time, term and index of the last one before that is there.
 func (x *Index) Read(sequence uint64, n int) ([]Commit, error) {
 	f, st, end := x.find(sequence)
@@ -300,7 +300,7 @@ func (x *Index) Read(sequence uint64, n int) ([]Commit, error) {
 	return x.readThinned(f, st, sequence, n)
 }
 
-// readSlots gives the appends of n slots from the one with index i on.
+// readSlots returns the appends of n slots from the one with index i on.
 func (x *Index) readSlots(f *file, st FileState, i int64, n int) ([]Commit, error) {
 	at := fileHeaderSize + i*SlotSize
 	p, err := x.readAt(f, 0, at, int64(n)*SlotSize)
@@ -349,7 +349,7 @@ func (x *Index) readOverflow(f *file, st FileState, at, refs int64, out []Ref) (
 	return out, nil
 }
 
-// AtTime gives the last append at or before t; ok is false when the first one kept is after it.
+// AtTime returns the last append at or before t; ok is false when the first one kept is after it.
 func (x *Index) AtTime(t time.Time) (c Commit, ok bool, err error) {
 	first, next := x.Bounds()
 	n := sort.Search(int(next-first), func(i int) bool {
@@ -372,7 +372,7 @@ func (x *Index) AtTime(t time.Time) (c Commit, ok bool, err error) {
 	return got[0], true, nil
 }
 
-// LastFor gives the last append from sequence on that wrote to p at or below offset, looking at count appends; passed is
+// LastFor returns the last append from sequence on that wrote to p at or below offset, looking at count appends; passed is
 // set when one that wrote behind offset was met.
 func (x *Index) LastFor(p log.Partition, offset int64, sequence uint64, count int) (found Commit, ok, passed bool, err error) {
 	for count > 0 {
@@ -436,7 +436,7 @@ func (x *Index) Check(found func(error), visit func(Commit)) {
 	}
 }
 
-// find gives the file that has the append with a sequence, and the sequence after its last; the caller releases it. nil:
+// find returns the file that has the append with a sequence, and the sequence after its last; the caller releases it. nil:
 // there is none.
 func (x *Index) find(sequence uint64) (f *file, st FileState, end uint64) {
 	x.mu.RLock()
@@ -453,7 +453,7 @@ func (x *Index) find(sequence uint64) (f *file, st FileState, end uint64) {
 	return f, f.state, end
 }
 
-// endLocked gives the sequence after the last of the file with index i.
+// endLocked returns the sequence after the last of the file with index i.
 func (x *Index) endLocked(i int) uint64 {
 	if i+1 < len(x.mu.files) {
 		return x.mu.files[i+1].state.First

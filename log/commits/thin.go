@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// thinShare: a file is written anew when no more than one in so many of its slots stay.
+	// thinShare: a file is rewritten when at most 1/thinShare of its slots are kept.
 	thinShare = 2
 	// thinFiles small neighbours become one file, whatever stays of them.
 	thinFiles = 8
@@ -59,7 +59,7 @@ func (x *Index) readThinned(f *file, st FileState, sequence uint64, n int) ([]Co
 	return out, nil
 }
 
-// Thinned is a file that is to stand in the place of others.
+// Thinned is a file that will replace others.
 type Thinned struct {
 	old []*file
 	new *file
@@ -93,12 +93,12 @@ func (x *Index) remove(f *file) error {
 	return nil
 }
 
-// Thin writes a full file, or a few small ones, anew with the slots that keep holds: those of the file that has the
-// append with sequence from, and of its neighbours as long as they make one file. It gives nil when there is little to
-// win, and where to go on: at the sequence next, 0 at the last file. The new file is durable when Thin returns, and the
-// Index's only after Replace. Any goroutine may call it, one at a time.
+// Thin rewrites a full file, or a few small ones, with the slots that keep accepts: those of the file that has the append with sequence from,
+// and of its neighbours as long as they fit in one file. It returns nil when there is little to gain. next is the sequence at which to
+// continue, or 0 after the last file. The new file is durable when Thin returns, and belongs to the Index only after Replace. Any goroutine
+// may call it, one at a time.
 //
-// The first append of a file and of an epoch stay whatever keep says: from them on Read knows the ones that have left.
+// The first append of a file and of an epoch is always kept: Read infers the removed appends from it.
 func (x *Index) Thin(from uint64, keep func(Commit) (bool, error)) (_ *Thinned, next uint64, err error) {
 	t := &Thinned{}
 	if t.old, next = x.group(from); len(t.old) == 0 {
@@ -136,7 +136,7 @@ func (x *Index) Thin(from uint64, keep func(Commit) (bool, error)) (_ *Thinned, 
 	return t, next, nil
 }
 
-// group gives the closed files of one Thin, and where the next one begins.
+// group returns the closed files of one Thin, and where the next one begins.
 func (x *Index) group(from uint64) (files []*file, next uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()

@@ -18,7 +18,7 @@ type span struct {
 	count int64
 }
 
-// sending is one batch for the cluster, with what it is made of.
+// sending is one batch for the cluster, with its parts.
 type sending struct {
 	at        place
 	partition log.Partition
@@ -191,7 +191,8 @@ func cut(b record.Batch, from, to int64, of log.TxnProducer) (out []byte, err er
 	return out, err
 }
 
-// producerOf is whose transaction a foreign batch is shown in. Otherwise its producer does not matter: the cluster has found the retries.
+// producerOf returns the producer in whose transaction a foreign batch appears. Outside a transaction the producer does not matter: the
+// cluster has already removed retries.
 func producerOf(b record.Batch) log.TxnProducer {
 	if b.Transactional() {
 		return log.TxnProducer{ID: b.ProducerID, Epoch: b.ProducerEpoch}

@@ -92,7 +92,7 @@ func (t *transaction) sendBulk(ctx context.Context, k *bulk) error {
 			return nil
 		}
 		if err == nil && time.Since(began) > bulkTime {
-			err = errs.New(errs.Limit, "the transaction is too large: the Kafka cluster has not taken its %d bytes within %v", k.size, bulkTime).
+			err = errs.New(errs.Limit, "the transaction is too large: the Kafka cluster has not accepted its %d bytes within %v", k.size, bulkTime).
 				WithHint("Write the rows in several transactions.")
 		}
 		if err != nil {

@@ -18,7 +18,7 @@ func (l *Log) CatchUp(ctx context.Context, topics ...log.TopicID) error {
 	return l.catchUpRanges(ctx, l.sharded(topics...), len(topics) > 0, true)
 }
 
-// catchUpWith is CatchUp for partitions. strict makes one that cannot be read an error.
+// catchUpWith is CatchUp for partitions. With strict, an unreadable partition is an error.
 func (l *Log) catchUpWith(ctx context.Context, scans []*scan, strict bool) error {
 	if err := l.catchUp(ctx, scans, strict); err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// cluster is the requests that the log makes of the Kafka cluster, each sent to the broker it belongs to.
+// cluster sends the log's requests to the Kafka cluster, each to the responsible broker.
 type cluster struct {
 	client *kgo.Client
 	admin  *kadm.Client
@@ -51,7 +51,7 @@ const (
 	retryPause     = 25 * time.Millisecond
 	// answerTime is how long a broker may be silent before it counts as failed.
 	answerTime = 10 * time.Second
-	// fetchBytes is how much is asked of one partition at once, and responseBytes of all.
+	// fetchBytes limits one fetch of a partition, and responseBytes the whole response.
 	fetchBytes    = 4 << 20
 	responseBytes = 16 << 20
 	fetchByID     = 13
@@ -130,7 +130,7 @@ func (c *cluster) leader(ctx context.Context, at place) (int32, error) {
 	return id, nil
 }
 
-// described is what the cluster says of a topic.
+// described is the cluster's metadata of a topic.
 type described struct {
 	id         log.TopicID // zero where the cluster has no ids
 	partitions int32

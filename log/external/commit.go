@@ -52,7 +52,7 @@ func (w *writer) commit(ctx context.Context) error {
 		case committed:
 			return w.publish(ctx)
 		case errors.Is(cause, kerr.MessageTooLarge):
-			w.discard(errs.New(errs.Limit, "%w: the cluster does not take its record for %s: %w", log.ErrTooLarge, CommitsTopic, cause))
+			w.discard(errs.New(errs.Limit, "%w: the cluster does not accept its record for %s: %w", log.ErrTooLarge, CommitsTopic, cause))
 			return nil
 		case w.hasOwn():
 			w.discard(errAborted(cause))
@@ -62,7 +62,7 @@ func (w *writer) commit(ctx context.Context) error {
 	return w.publish(ctx)
 }
 
-// writeCommits writes records of __commits, commits the Kafka transaction, and moves w.offset behind them.
+// writeCommits writes records of __commits, commits the Kafka transaction, and moves w.offset past them.
 func (w *writer) writeCommits(ctx context.Context, commits []commit) error {
 	defer w.log.status.writing()()
 	at := w.log.opts.commitsPlace()
@@ -149,7 +149,7 @@ func (w *writer) takeOver(ctx context.Context) error {
 // resumption is the claim of any writer after a fault. It ends no other writer: its own stops at the start's claim of a later one.
 const resumption = 2
 
-// claim takes the transactional id and says so in __commits. All that was committed before lies below w.offset afterwards.
+// claim takes the transactional id and records that in __commits. Afterwards, everything committed earlier is below w.offset.
 func (w *writer) claim(ctx context.Context, id uint64) error {
 	if err := w.producer.begin(ctx); err != nil {
 		return err
@@ -207,7 +207,7 @@ func (w *writer) readOwn(ctx context.Context, from, to int64, doubt []commit) (f
 	return found, err
 }
 
-// lookForRival ends this log when another node has become the writer: an idle one would go on serving old rows.
+// lookForRival stops this log when another node has become the writer. Otherwise an idle log would keep serving stale rows.
 func (w *writer) lookForRival(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

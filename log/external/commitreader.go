@@ -17,14 +17,14 @@ import (
 // source is where a record of __commits came from.
 type source struct {
 	producer int64
-	// afterHole says that compaction has removed records before it.
+	// afterHole is set if compaction has removed records before it.
 	afterHole bool
 	// damaged is the offset of a record that a writer of this log has written and that cannot be read; 0: it can. The first record is a claim.
 	damaged int64
 }
 
-// readCommits visits the committed records of __commits from an offset on, at least up to another, and returns the offset behind
-// them. It passes over what no writer of a log can have written.
+// readCommits visits the committed records of __commits from an offset on, at least up to another, and returns the offset after them. It skips
+// records that no writer of a log can have written.
 func (l *Log) readCommits(ctx context.Context, from, to int64, visit func(*commit, source) error) (next int64, err error) {
 	r := commitReader{log: l, next: from, visit: visit}
 	for more := true; more && err == nil; {
@@ -52,7 +52,7 @@ func (l *Log) explainCommits(got fetched, from int64) error {
 		return got.err
 	case got.end < from:
 		return errs.New(errs.Corrupt, "%s ends at offset %d, and this data directory has read it up to %d: the cluster has lost records", name, got.end, from).
-			WithHint("Restore a backup, or start on a new data directory to go on with what the cluster has.")
+			WithHint("Restore a backup, or start on a new data directory to continue with what the cluster has.")
 	case got.start > from:
 		return errs.New(errs.Corrupt, "%s has offsets %d to %d, and offset %d is needed: the cluster has removed records", name, got.start, got.end, from).
 			WithHint("Restore a backup.")
@@ -108,7 +108,7 @@ func (l *Log) visitCommit(r record.Record, from source, visit func(*commit, sour
 	return visit(&c, from)
 }
 
-// abortedSet tells which batches of one fetch of committed records to leave out. It is asked in their order.
+// abortedSet decides which batches of one fetch of committed records to skip. It must be called with the batches in order.
 type abortedSet struct {
 	coming []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	open   map[int64]bool

@@ -17,7 +17,7 @@ import (
 const (
 	// probeBytes is how much a follower fetches of a partition beyond what is ordered, to pass the writer's markers and aborted records.
 	probeBytes = 4 << 10
-	// probePause is the time between two such fetches while somebody waits.
+	// probePause is the time between two such fetches while a caller waits.
 	probePause = 50 * time.Millisecond
 )
 
@@ -137,7 +137,7 @@ func (s *scanner) probed(c *scan, from int64, got fetched) error {
 	return nil
 }
 
-// skip moves a follower's scans behind what __commits has named, and that of __commits behind what was read of it.
+// skip advances a follower's scans past the offsets that __commits has named, and the scan of __commits past what was read.
 func (s *scanner) skip(scanned map[log.Partition]int64, commits int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -3,8 +3,8 @@
 // One writer, fenced by a transactional id, puts what was submitted into one Kafka transaction at a time. The transaction's
 // last records go to the topic __commits, one for each append: which offsets of which partitions it has, and its Position.
 // What __commits does not name was not appended. Records that other clients produce are found by a scanner and named in
-// __commits too: so the order of Positions is the order of __commits, for ever, whoever wrote the records.
+// __commits too: so the order of Positions is the order of __commits, permanently, whichever client wrote the records.
 //
-// DESIGN.md says who orders what, what a crash leaves, and how a rival is noticed. The package deliberately keeps nothing on
-// the disk that the cluster does not have.
+// DESIGN.md describes how appends are ordered, what a crash leaves, and how a second writer is detected. The package deliberately keeps
+// nothing on the disk that the cluster does not have.
 package external

@@ -35,7 +35,7 @@ func (o *Options) groupID() string { return DefaultName + "." + o.Name }
 // candidacy is the user data of a member's metadata: see docs/internals/format/external.md.
 type candidacy struct {
 	log.ShardMember
-	// Fit says that the member could become the writer. Term is the newest that it knows, and Chosen says that it writes in that.
+	// Fit is set if the member could become the writer. Term is the newest term that it knows, and Chosen is set if it is that term's writer.
 	Fit    bool   `json:"fit,omitempty"`
 	Term   uint64 `json:"term,omitempty"`
 	Chosen bool   `json:"chosen,omitempty"`
@@ -97,7 +97,7 @@ type election struct {
 // ProtocolName implements kgo.GroupBalancer.
 func (e *election) ProtocolName() string { return "miracledb-writer" }
 
-// IsCooperative implements kgo.GroupBalancer. The writer goes on during a rebalance, since the transactional id fences it.
+// IsCooperative implements kgo.GroupBalancer. The writer continues during a rebalance, since the transactional id fences it.
 func (e *election) IsCooperative() bool { return false }
 
 func (e *election) candidacy() candidacy {

@@ -39,26 +39,26 @@ type Options struct {
 	AcceptLoss bool
 	// CopiesSchemas keeps log.SchemasTopic apart from the topic of that name in the cluster, which may be another registry's.
 	CopiesSchemas bool
-	// Follow is told which cluster it is, and its id of __commits, before anything is changed there. Where the topic is missing, the id
-	// is zero, and Follow is called again once it exists. Its error is Open's.
+	// Follow is called with the cluster's id and the topic id of __commits, before anything is changed in the cluster. If the topic is missing,
+	// its id is zero, and Follow is called again once it exists. Open returns its error.
 	Follow func(clusterID string, commits log.TopicID) error
-	// Needs is asked before produced records are ordered. Every append waits for it.
+	// Needs is called before produced records are ordered. Every append waits for it.
 	Needs func(context.Context, Produced) log.Need
-	// Grown is told of a topic that has more partitions in the cluster. They are read once an append has raised their number.
+	// Grown is called for a topic that has gained partitions in the cluster. They are read once an append has raised the partition count.
 	Grown func(ctx context.Context, t log.Topic, partitions int32) error
 	// Dropping is called before an append that drops a topic is queued. No pin keeps its records afterwards.
 	Dropping func(context.Context, log.TopicID)
-	// Lacks is told of each append that ReadFrom returns without some of its records; it must not wait.
+	// Lacks is called for each append that ReadFrom returns without some of its records; it must not block.
 	Lacks func(Lack)
 	// Shard selects the partitions of sharded topics that entries have. Default: all.
 	Shard log.Shard
 	// Ranging is called before ranges of a sharded topic are ordered, which wait for it. defined is the last append to the catalog's topic.
 	Ranging func(ctx context.Context, topic log.TopicID, defined log.Position) error
-	// Expired is asked before ReadFrom returns an append without records of a sharded topic. Its error, such as cause, is ReadFrom's.
+	// Expired is called before ReadFrom returns an append without records of a sharded topic. ReadFrom returns its error, which may be cause.
 	Expired func(lack Lack, cause *errs.Error) error
-	// Warn is told what the cluster's settings take from the durability of what is acknowledged, and from topics; it must not wait.
+	// Warn is called when the cluster's settings weaken the durability of acknowledged writes or of topics. It must not block.
 	Warn func(text string)
-	// Clock gives the commit times. Default: the system's.
+	// Clock supplies the commit times. The default is the system clock.
 	Clock clock.Clock
 	// TailBytes bounds the entries kept in memory for readers at the end. Default 64 MiB.
 	TailBytes limit.Bytes
@@ -147,7 +147,7 @@ func Open(ctx context.Context, o Options) (*Log, error) { return open(ctx, o, (*
 func open(ctx context.Context, o Options, recover func(*Log, context.Context) error) (_ *Log, err error) {
 	o = o.withDefaults()
 	if len(o.Brokers) == 0 {
-		return nil, errs.New(errs.Invalid, "no brokers are named")
+		return nil, errs.New(errs.Invalid, "no brokers are specified")
 	}
 	if err := errors.Join(CheckName(o.Name), o.Security.Validate()); err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func open(ctx context.Context, o Options, recover func(*Log, context.Context) er
 		return nil, err
 	}
 	if o.Security.User != "" && o.Security.TLS == nil && o.Security.mechanism() == "PLAIN" {
-		o.Warn("the password of the Kafka cluster's user goes over the network in clear: PLAIN without TLS")
+		o.Warn("the password of the Kafka cluster's user is sent unencrypted: PLAIN without TLS")
 	}
 	if err := recover(l, ctx); err != nil {
 		if l.cluster.close(); l.index != nil {
@@ -173,11 +173,11 @@ func open(ctx context.Context, o Options, recover func(*Log, context.Context) er
 	return l, nil
 }
 
-// Run writes what is submitted until ctx ends, and then what was submitted before. It waits through outages. It returns the cause
-// when this log cannot go on, as when another node has become the writer. It may be called once.
+// Run writes what is submitted until ctx ends, and then what was submitted before. It waits through outages. It returns the cause when this
+// log cannot continue, as when another node has become the writer. It may be called once.
 func (l *Log) Run(ctx context.Context) error {
 	if l.running.Swap(true) {
-		return errs.New(errs.Internal, "the log is run twice")
+		return errs.New(errs.Internal, "the log is already running")
 	}
 	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
@@ -305,7 +305,7 @@ func (l *Log) topicLocked(id log.TopicID) (log.Topic, bool) {
 	return log.Topic{}, false
 }
 
-// bindingLocked says which topic of the cluster a topic is. Version 1 stored that only for those that it created.
+// bindingLocked returns the cluster topic that a topic maps to. Version 1 stored that only for the topics that it created.
 func (l *Log) bindingLocked(id log.TopicID) binding {
 	b, ok := l.mu.Bindings[id]
 	if t := l.mu.topics.ByID[id]; !ok && t != nil {

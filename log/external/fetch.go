@@ -42,7 +42,8 @@ func (c *cluster) fetch(ctx context.Context, via brokers, broker int32, asks []a
 	return c.fetchAfter(ctx, via, broker, asks, nil, committed, wait)
 }
 
-// fetchAfter is fetch with the leader epoch of the batch before each offset, or -1. By that a broker tells when it has lost records that were read.
+// fetchAfter is fetch with the leader epoch of the batch before each offset, or -1. A broker uses it to report that it has lost records that were
+// read.
 func (c *cluster) fetchAfter(ctx context.Context, via brokers, broker int32, asks []ask, epochs []int32, committed bool, wait time.Duration) ([]fetched, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, responseBytes

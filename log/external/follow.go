@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// followBytes bounds the records of __commits that a follower takes in at once, and followWait how long a fetch waits for them.
+	// followBytes bounds the records of __commits that a follower applies at once, and followWait how long a fetch waits for them.
 	followBytes = 1 << 20
 	followWait  = time.Second
 )
@@ -112,10 +112,10 @@ func (l *Log) findOwn(ctx context.Context) (commits, catalog binding, err error)
 	return commits, catalog, l.opts.Follow(id, commits.Cluster)
 }
 
-// Run follows __commits until ctx ends. It waits through outages, and returns the cause when the log cannot go on. It may be called once.
+// Run follows __commits until ctx ends. It waits through outages, and returns the cause when the log cannot continue. It may be called once.
 func (f *Follower) Run(ctx context.Context) error {
 	if f.running.Swap(true) {
-		return errs.New(errs.Internal, "the log is run twice")
+		return errs.New(errs.Internal, "the log is already running")
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -216,7 +216,7 @@ func (l *Log) readTopics(ctx context.Context, all []followed) error {
 	return nil
 }
 
-// applyFollowed lets readers see records of __commits. next is the offset behind them.
+// applyFollowed lets readers see records of __commits. next is the offset after them.
 func (l *Log) applyFollowed(all []followed, next int64) (err error) {
 	var gone []binding
 	scanned, news := map[log.Partition]int64{}, &log.Entry{}

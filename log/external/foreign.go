@@ -119,7 +119,7 @@ func countRecords(batches []byte) (n int64) {
 	return n
 }
 
-// flush gives the run its Position, through the topic's hook when it has one.
+// flush assigns the run a Position, through the topic's hook if it has one.
 func (w *writer) flush(ctx context.Context) {
 	r := w.run
 	if w.run = (foreignRun{}); r.scan == nil {
@@ -139,7 +139,7 @@ func (w *writer) flush(ctx context.Context) {
 	}
 }
 
-// orderEnd gives the end of a foreign transaction its Position: its records take effect with it.
+// orderEnd assigns a Position to the end of a foreign transaction: its records take effect with it.
 func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) error {
 	t := c.open[a.ProducerID]
 	if t == nil {

@@ -16,7 +16,7 @@ const (
 	rangeVersion  = 3
 )
 
-// refKind is what a ref stands for.
+// refKind is the kind of a ref.
 type refKind byte
 
 const (
@@ -29,14 +29,14 @@ const (
 	// refCommit and refAbort are the marker that ends a transaction of another producer.
 	refCommit
 	refAbort
-	// refPiece is records of ours that take effect with a later append, which has a refPiecesEnd behind the last of them.
-	// refPiecesMarker is the offset where the cluster has put the marker.
+	// refPiece is a range of our records that take effect with a later append, which has a refPiecesEnd after the last of them. refPiecesMarker is
+	// the offset where the cluster has put the marker.
 	refPiece
 	refPiecesEnd
 	refPiecesMarker
 	// refUnreadable is a batch of another producer whose records cannot be read.
 	refUnreadable
-	// refScanned says that nothing below its base is left to order.
+	// refScanned means that nothing below its base is left to order.
 	refScanned
 	// refAdopted is where the partition ended when its topic was declared. Our own records below it count as another producer's.
 	refAdopted
@@ -63,7 +63,7 @@ type opening struct{ producer, first int64 }
 func (r *ref) end() int64 { return r.base + r.count }
 func (r *ref) own() bool  { return r.kind == refOwn || r.kind == refOwnAhead || r.kind == refPiece }
 
-// binding says which topic of the cluster a topic of the log is.
+// binding maps a topic of the log to a topic of the cluster.
 type binding struct {
 	ID      log.TopicID
 	Cluster log.TopicID // zero where the cluster has no ids

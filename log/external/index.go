@@ -17,8 +17,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// index is a local copy of what __commits says: every append by its sequence, and by partition where each one is. Entries never
-// change, and those after the saved summary are written again at a start, so nothing here is synced. It can always be rebuilt.
+// index is a local copy of __commits: every append by its sequence, and its offsets by partition. Entries never change, and those after the
+// saved summary are written again at a start, so nothing here is synced. It can always be rebuilt.
 type index struct {
 	db *pebble.DB
 }
@@ -101,7 +101,7 @@ func (x *index) load() (*summary, error) {
 	return s, nil
 }
 
-// save stores a summary, and starts to write it to disk behind the entries that it covers.
+// save stores a summary, and starts to write it to disk after the entries that it covers.
 func (x *index) save(s *summary) (flushed <-chan struct{}, err error) {
 	var b bytes.Buffer
 	if err = gob.NewEncoder(&b).Encode(s); err == nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // errNotWriter is the outcome of a write to a Member that does not lead.
-var errNotWriter = errs.New(errs.Unavailable, "%w: another member writes the Kafka cluster", log.ErrNotLeader).WithHint("`miracledb cluster status` shows the writer.")
+var errNotWriter = errs.New(errs.Unavailable, "%w: another member is the writer of the Kafka cluster", log.ErrNotLeader).WithHint("`miracledb cluster status` shows the writer.")
 
 // Member is the log of one node of a sharded cluster. It follows, and writes for as long as the nodes' consumer group chooses it.
 type Member struct {
@@ -67,10 +67,10 @@ func (m *Member) Others(ctx context.Context) ([]log.ShardMember, error) {
 	}
 }
 
-// Run follows or writes until ctx ends, and returns the cause when the log cannot go on. It may be called once.
+// Run follows or writes until ctx ends, and returns the cause when the log cannot continue. It may be called once.
 func (m *Member) Run(ctx context.Context) (err error) {
 	if m.running.Swap(true) {
-		return errs.New(errs.Internal, "the log is run twice")
+		return errs.New(errs.Internal, "the log is already running")
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -128,7 +128,7 @@ func (m *Member) lead(ctx context.Context) error {
 	case errs.Is(err, errs.Corrupt) || errs.Is(err, errs.Unsupported):
 		return err
 	case err != nil && ctx.Err() == nil:
-		m.opts.Warn(fmt.Sprintf("this node does not write the Kafka cluster, and follows until it is chosen again: %v", err))
+		m.opts.Warn(fmt.Sprintf("this node is not the writer of the Kafka cluster, and follows until it is elected again: %v", err))
 		m.election.lost(!fenced)
 	}
 	return nil
@@ -159,7 +159,7 @@ func (m *Member) takeOver(ctx context.Context) error {
 	return w.commit(ctx)
 }
 
-// stepDown makes the log a follower's again. What the writer left in doubt is read from __commits.
+// stepDown turns the log back into a follower. What the writer left in doubt is read from __commits.
 func (m *Member) stepDown() {
 	m.changeRole(func() { m.role.leads = false })
 	m.queue.close(errNotWriter)

@@ -155,7 +155,8 @@ func isUnknown(err error) bool {
 	return errors.Is(err, kerr.UnknownTopicID) || errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.InconsistentTopicID)
 }
 
-// unreadable returns why a topic cannot be read until somebody acts; nil if its last fault may pass. Errors: NotFound, Denied, Corrupt.
+// unreadable returns why a topic cannot be read until an operator acts, or nil if its last fault may be temporary. Errors: NotFound, Denied,
+// Corrupt.
 func (l *Log) unreadable(b binding, fault error) error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

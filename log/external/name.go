@@ -24,10 +24,10 @@ const maxName = 200
 
 var nameForm = regexp.MustCompile(`^[a-zA-Z0-9._-]+$`)
 
-// CheckName says whether a database can have a name in the cluster: it is part of topics' names. Errors: Invalid.
+// CheckName checks that a database name is valid in the cluster, where it is part of topic names. Errors: Invalid.
 func CheckName(name string) error {
 	if len(name) > maxName || !nameForm.MatchString(name) {
-		return errs.New(errs.Invalid, "a database's name in a Kafka cluster has 1 to %d of a-z, A-Z, 0-9, '.', '_' and '-': not %.40q", maxName, name)
+		return errs.New(errs.Invalid, "a database's name in a Kafka cluster must have 1 to %d characters of a-z, A-Z, 0-9, '.', '_' and '-': not %.40q", maxName, name)
 	}
 	return nil
 }

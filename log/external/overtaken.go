@@ -9,11 +9,11 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Marks that the log gives the topics of tables. Their names are stored.
+// Marks that the log sets on the topics of tables. Their names are stored.
 const (
-	// OvertakenMark says that a transaction has taken effect after a record with the same key and a higher offset. Compaction keeps that one.
+	// OvertakenMark means that a transaction has taken effect after a record with the same key and a higher offset. Compaction keeps that one.
 	OvertakenMark = "overtaken-transaction"
-	// UnreadableMark says that the keys of a batch are not known. Compaction may know them.
+	// UnreadableMark means that the keys of a batch are not known. Compaction may know them.
 	UnreadableMark = "unreadable-batch"
 )
 
@@ -106,7 +106,7 @@ type keyAt struct {
 	offset int64
 }
 
-// visit takes in the next batch. deferred says that its records take effect with a marker.
+// visit processes the next batch. deferred is set if its records take effect with a marker.
 func (k *overtaking) visit(b record.Batch, deferred bool) {
 	if b.Control() {
 		for _, r := range k.pending[b.ProducerID] {

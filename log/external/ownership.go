@@ -54,7 +54,7 @@ func (l *Log) keep(ctx context.Context, name string) error {
 	return nil
 }
 
-// claimTopics tells other databases that this one has created topics. A database without access to its claimsTopic only warns.
+// claimTopics records for other databases that this one has created topics. A database without access to its claimsTopic only warns.
 func (l *Log) claimTopics(ctx context.Context, bindings ...binding) {
 	bindings = slices.DeleteFunc(bindings, func(b binding) bool { return !b.Made || b.Cluster.IsZero() })
 	if len(bindings) == 0 {

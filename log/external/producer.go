@@ -26,13 +26,13 @@ type producer struct {
 	joined  map[place]bool  // partitions in the transaction
 }
 
-// errEpoch says that the transactional id has a newer epoch: another node has taken it, or the cluster has timed a transaction out.
+// errEpoch means that the transactional id has a newer epoch: another node has taken it, or the cluster has timed a transaction out.
 var errEpoch = errors.New("the cluster has ended the producer's epoch")
 
-// fencedError says that another node has taken the transactional id.
+// fencedError reports that another node has taken the transactional id.
 func fencedError(id string) error {
 	return errs.New(errs.Conflict, "%w: another node writes to this cluster with the transactional id %q now: this one must stop", log.ErrProducerFenced, id).
-		WithHint("Only one node can be the writer of a database: end one of the two. Another database on this cluster needs a name of its own: --brokers-name.")
+		WithHint("Only one node can be the writer of a database: stop one of the two. Another database on this cluster needs a name of its own: --brokers-name.")
 }
 
 // begin takes the transactional id, and fences and ends what its last holder left: all that it committed can be read when
@@ -121,8 +121,8 @@ func unlessHopeless(err error, unknown *time.Time) error {
 	return err
 }
 
-// produce writes one batch to each partition in the transaction and gives their base offsets, or what is wrong with each. The
-// batches are changed.
+// produce writes one batch to each partition in the transaction and returns their base offsets, or an error for each. The batches are
+// modified.
 func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[place]produced, error) {
 	out, left, unknown := map[place]produced{}, batches, time.Time{}
 	if err := p.join(ctx, batches, out); err != nil {
@@ -151,7 +151,7 @@ func (p *producer) produce(ctx context.Context, batches map[place][]byte) (map[p
 			}
 		}
 		if left = again; len(left) > 0 && err == nil {
-			err = errs.New(errs.Internal, "the cluster says nothing of %d batches", len(left))
+			err = errs.New(errs.Internal, "the Kafka cluster's response omits %d batches", len(left))
 		}
 		return unlessHopeless(err, &unknown)
 	})

@@ -17,7 +17,7 @@ type item struct {
 	append log.Append
 	topics []log.TopicRecord
 	bulk   *bulk // has its records, if they are not in append
-	// note makes the record of an item that is no append; nil: there is nothing to write.
+	// note builds the record of an item that is not an append. A nil record means that there is nothing to write.
 	note func(*log.Properties) (*commit, error)
 
 	// The writer's.
@@ -164,7 +164,7 @@ func inspect(a log.Append) (*item, error) {
 				err = b.ValidateProduced()
 			}
 			if err == nil && b.Transactional() {
-				err = errs.New(errs.Unsupported, "transactions of Kafka clients are the cluster's own")
+				err = errs.New(errs.Unsupported, "transactions of Kafka clients must be sent to the Kafka cluster")
 			}
 			if err == nil && pb.Partition.Topic == log.CatalogTopicID {
 				it.topics, err = topics.Records(it.topics, b)
@@ -188,7 +188,7 @@ func inspect(a log.Append) (*item, error) {
 // Submit: see log.Log and log.SharedLog. After an error nothing was appended.
 func (l *Log) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) {
 	if len(a.Batches) == 0 {
-		return nil, errs.New(errs.Invalid, "an append names at least one partition")
+		return nil, errs.New(errs.Invalid, "an append must name at least one partition")
 	}
 	it, err := inspect(a)
 	if err != nil {
@@ -244,7 +244,7 @@ func (l *Log) ChangeProperties(ctx context.Context, decide func(p *log.Propertie
 	})
 }
 
-// note writes a record of __commits that is no append, and waits until it is durable.
+// note writes a record of __commits that is not an append, and waits until it is durable.
 func (l *Log) note(ctx context.Context, make func(*log.Properties) (*commit, error)) error {
 	t, err := l.queue.await(ctx, &item{note: make})
 	if err != nil || t == nil {

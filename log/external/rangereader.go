@@ -70,7 +70,7 @@ type rangeRead struct {
 	next   int64
 	window rangeWindow
 	out    []record.Batch
-	// removed says that retention or a deletion has taken some of its records, and compacted that compaction has.
+	// removed is set if retention or a deletion has removed some of its records, and compacted if compaction has.
 	removed, compacted bool
 }
 
@@ -213,7 +213,7 @@ func (l *Log) fetchRanges(ctx context.Context, reads []*rangeRead) (fault error)
 	return cmp.Or(fault, errors.Join(faults...))
 }
 
-// takeFetch makes a fetch from the range's next offset its window, or passes what the cluster has removed.
+// takeFetch uses a fetch from the range's next offset as its window, or skips what the cluster has removed.
 func (l *Log) takeFetch(ctx context.Context, r *rangeRead, got fetched) (err error) {
 	r.window = rangeWindow{}
 	switch outside := errors.Is(got.err, kerr.OffsetOutOfRange); {

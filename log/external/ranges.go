@@ -22,7 +22,7 @@ import (
 const (
 	// rangeEvery is the time between two such questions.
 	rangeEvery = 50 * time.Millisecond
-	// rangeBytes is about what one append gives each shard. The size of records is learned from those that this node reads, and
+	// rangeBytes is roughly how much one append assigns to each shard. The size of records is learned from those that this node reads, and
 	// firstOffsets is the bound until then.
 	rangeBytes   = int64(8 * limit.MiB)
 	firstOffsets = 512
@@ -34,7 +34,7 @@ const (
 
 // ranger holds the stable offsets of sharded topics for the writer.
 type ranger struct {
-	// read is the highest sequence after which somebody has asked for appends.
+	// read is the highest sequence after which a reader has requested appends.
 	read atomic.Uint64
 	// waits is set while the writer waits for that.
 	waits atomic.Bool
@@ -109,7 +109,7 @@ func (l *Log) watchRanges(ctx context.Context) {
 	}
 }
 
-// findRanges gives the writer the stable offsets of a topic's partitions. Those that answer do not wait for the others.
+// findRanges sends the writer the stable offsets of a topic's partitions. Partitions that answer do not wait for the others.
 func (l *Log) findRanges(ctx context.Context, t log.Topic) error {
 	stable, fault := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
 	for p, offset := range stable {
@@ -215,7 +215,7 @@ func (l *Log) takeRanges() (refs []ref, more bool) {
 	return refs, most > 1
 }
 
-// orderRanges gives the new ranges one Position, and reports whether there were any.
+// orderRanges assigns one Position to the new ranges, and reports whether there were any.
 func (w *writer) orderRanges() bool {
 	read := w.log.ranger.read.Load()
 	w.backlog = slices.DeleteFunc(w.backlog, func(sequence uint64) bool { return sequence <= read })
@@ -236,7 +236,7 @@ func (w *writer) orderRanges() bool {
 	return true
 }
 
-// catchUpRanges waits until appends name what producers have committed to sharded topics. strict makes one that cannot be read an error.
+// catchUpRanges waits until appends name what producers have committed to sharded topics. With strict, an unreadable topic is an error.
 // backlog also waits for the records from before a topic was declared.
 func (l *Log) catchUpRanges(ctx context.Context, topics []log.Topic, strict, backlog bool) error {
 	goals := map[log.Partition]int64{}

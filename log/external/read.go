@@ -204,7 +204,7 @@ func takeTail(tail []*log.Entry, maxBytes int) []log.Entry {
 	return out
 }
 
-// window is the fetched batches of a partition from an offset on, so that the next append of it need not be asked for.
+// window holds the fetched batches of a partition from an offset on, so that reading its next append needs no fetch.
 type window struct {
 	from    int64
 	batches []record.Batch

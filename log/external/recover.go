@@ -120,7 +120,7 @@ func (l *Log) takeCommit(c *commit, from source) error {
 	}
 	l.mu.Ours[from.producer], l.mu.Thinned = true, l.mu.Thinned || from.afterHole && !l.mu.Claimed
 	if want := l.mu.Sequence + 1; c.position.Sequence > 0 && (c.position.Sequence != want || c.position.Epoch != epoch) {
-		return errs.New(errs.Corrupt, "%s has position %v where %d is due: the cluster has lost records, or two writers have used it", CommitsTopic, c.position, want).
+		return errs.New(errs.Corrupt, "%s has position %v where %d is expected: the cluster has lost records, or two writers have used it", CommitsTopic, c.position, want).
 			WithHint("Start on the last writer's data directory, or restore a backup and start it without --brokers.")
 	}
 	return l.index.add(l.mu.summary, c)

@@ -56,7 +56,7 @@ type scan struct {
 	cursor         // the writer's
 }
 
-// inbox is what has been fetched of a partition.
+// inbox holds the fetched batches of a partition.
 type inbox struct {
 	arrivals []arrival
 	bytes    int
@@ -69,7 +69,7 @@ type inbox struct {
 	seen     bool // it was fetched since the start
 	// current is the last time when the partition was fetched to its end.
 	current time.Time
-	// polled is when the last poll that has ended began. trusted is the broker whose high watermark cannot lag, if it is set.
+	// polled is the start time of the last completed poll. trusted, if set, is the broker whose high watermark cannot lag.
 	polled  time.Time
 	trusted *int32
 	// err is the fault of the fetches from since on. The next one is due at retry.
@@ -404,7 +404,7 @@ func (s *scanner) popLocked(c *scan) {
 	}
 }
 
-// passed moves a partition's cursor behind records of ours that are ordered. awaits says that their marker needs a note.
+// passed advances a partition's cursor past our ordered records. awaits is set if their marker needs a note.
 func (s *scanner) passed(p log.Partition, end int64, awaits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,11 +13,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Security is how the log comes into the cluster. The zero value is in clear and nobody (Kafka's PLAINTEXT).
+// Security is how the log connects and authenticates to the cluster. The zero value is unencrypted and anonymous (Kafka's PLAINTEXT).
 type Security struct {
 	// TLS is spoken to every broker; nil: none.
 	TLS *tls.Config
-	// User and Password authenticate it; User "": nobody, or who TLS shows.
+	// User and Password are the SASL credentials. If User is empty, the client is anonymous or identified by its TLS certificate.
 	User, Password string
 	// Mechanism is the way, by SASL's name; "": SCRAM-SHA-256.
 	Mechanism string
@@ -39,14 +39,14 @@ func (s Security) mechanism() string {
 	return s.Mechanism
 }
 
-// Validate tells what does not fit together. Errors: Invalid.
+// Validate reports options that contradict each other. Errors: Invalid.
 func (s Security) Validate() error {
 	switch {
 	case mechanisms[s.mechanism()] == nil:
-		return errs.New(errs.Invalid, "a Kafka cluster is entered by PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not %q", s.Mechanism)
+		return errs.New(errs.Invalid, "the SASL mechanism for the Kafka cluster must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not %q", s.Mechanism)
 	case (s.User == "") != (s.Password == ""):
-		return errs.New(errs.Invalid, "a user of the Kafka cluster and the password go together: one of them is missing").
-			WithHint("--brokers-user with --brokers-password-file, or MIRACLEDB_BROKERS_PASSWORD.")
+		return errs.New(errs.Invalid, "the Kafka cluster needs both a user and a password: one of them is missing").
+			WithHint("Use --brokers-user with --brokers-password-file, or MIRACLEDB_BROKERS_PASSWORD.")
 	case s.User == "" && s.Mechanism != "":
 		return errs.New(errs.Invalid, "the mechanism %s needs a user and a password", s.Mechanism)
 	}
@@ -71,10 +71,10 @@ func (s Security) refused(err error) error {
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return errs.New(errs.Denied, "the Kafka cluster refuses user %q: wrong name or password, or none for %s: %w", s.User, s.mechanism(), err)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism), errors.Is(err, kerr.IllegalSaslState):
-		return errs.New(errs.Denied, "the Kafka cluster does not take %s at this address: %w", s.mechanism(), err)
+		return errs.New(errs.Denied, "the Kafka cluster does not accept %s at this address: %w", s.mechanism(), err)
 	case errors.As(err, &certificate):
-		return errs.New(errs.Denied, "the Kafka cluster's certificate is not to be trusted: %w", err).
-			WithHint("Name the authority that signs it.")
+		return errs.New(errs.Denied, "the Kafka cluster's certificate is not trusted: %w", err).
+			WithHint("Specify the certificate authority that signed it.")
 	}
 	return errs.New(errs.Unavailable, "the Kafka cluster does not answer: %w", err).
 		WithHint("Check --brokers, that the cluster runs, and whether it wants TLS (--brokers-tls-ca) or a user (--brokers-user) at this address.")

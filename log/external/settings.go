@@ -20,12 +20,12 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// checkSettings refuses settings that only log/broker gives a meaning: nobody must believe in one that does nothing, or be
-// told by the cluster that there is none of that name. Errors: ErrInvalidConfig.
+// checkSettings refuses settings that only log/broker implements. Otherwise a user would rely on a setting without effect, or get the
+// cluster's error about an unknown name. Errors: ErrInvalidConfig.
 func checkSettings(t log.Topic) error {
 	for _, name := range slices.Sorted(maps.Keys(t.Config)) {
 		if strings.HasPrefix(name, "miracle.") || strings.HasPrefix(name, "confluent.") {
-			return errs.New(errs.Invalid, "%w: topic %q: %s needs the log inside: topics on a Kafka cluster (--brokers) have Kafka's settings", log.ErrInvalidConfig, t.Name, name)
+			return errs.New(errs.Invalid, "%w: topic %q: %s needs the built-in log: topics on a Kafka cluster (--brokers) have Kafka's settings", log.ErrInvalidConfig, t.Name, name)
 		}
 	}
 	return nil

@@ -36,10 +36,10 @@ type summary struct {
 // partition is what is ordered of one partition.
 type partition struct {
 	Start, End int64 // first offset kept, the one after the last record
-	// First is the lowest offset that an append names; Named says that there is one.
+	// First is the lowest offset that an append names; Named is set if there is one.
 	First int64
 	Named bool
-	// Mark is the offset below which everything is ordered. AfterOwn says that a record of ours ends there, so our marker follows.
+	// Mark is the offset below which everything is ordered. AfterOwn is set if a record of ours ends there, so our marker follows.
 	Mark     int64
 	AfterOwn bool
 	Ranged   int64           // replaces Mark in a sharded topic, where only the records of other producers move it
@@ -57,7 +57,7 @@ type awaited struct {
 	Sequence        uint64
 }
 
-// storedHistory is encoded as JSON, which tells an empty value from a missing one.
+// storedHistory is encoded as JSON, which distinguishes an empty value from a missing one.
 type storedHistory struct{ log.History }
 
 func newSummary(commits log.TopicID) *summary {

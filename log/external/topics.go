@@ -18,8 +18,8 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// ensureAll creates, adopts or changes the topics of an append in the cluster, before anything is written to them. When the append is
-// refused after all, an empty topic is left behind, which the next one of its name replaces. begins say where partitions begin.
+// ensureAll creates, adopts or changes the topics of an append in the cluster, before anything is written to them. When the append is refused
+// after all, an empty topic is left behind, which the next one of its name replaces. begins are the start offsets of the partitions.
 func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begins []ref, err error) {
 	last := map[string]log.TopicRecord{}
 	for _, r := range it.topics {
@@ -56,8 +56,8 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 	return bindings, begins, nil
 }
 
-// ensure creates a topic in the cluster, or takes the one that is there. written says that its declaration comes with records.
-// vacant: see log.TopicRecord.
+// ensure creates a topic in the cluster, or adopts the existing one. written is set if its declaration comes with records. vacant: see
+// log.TopicRecord.
 func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b binding, begins []ref, err error) {
 	b = binding{ID: t.ID, Name: l.opts.clusterTopic(t.Name), Made: true}
 	d, err := l.cluster.find(ctx, b.Name)
@@ -80,7 +80,7 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b 
 	}
 	if d.partitions != t.Partitions && (!b.Made || d.partitions > t.Partitions) {
 		return b, nil, errs.New(errs.Invalid, "%w: the cluster has a topic %q with %d partitions, not %d", log.ErrInvalidTopic, t.Name, d.partitions, t.Partitions).
-			WithHint("Say so: WITH (partitions = %d).", d.partitions)
+			WithHint("Specify WITH (partitions = %d).", d.partitions)
 	}
 	var starts, ends map[int32]int64
 	if err = l.cluster.retry(ctx, func() (err error) { starts, ends, err = l.cluster.offsets(ctx, b.Name); return err }); err != nil {
@@ -132,7 +132,7 @@ func (l *Log) isEmpty(ctx context.Context, b binding, partitions int32) bool {
 	return true
 }
 
-// create makes a topic with explicit settings, and waits until the brokers know it.
+// create creates a topic with explicit settings, and waits until the brokers know it.
 func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described, err error) {
 	replicas := l.opts.Replication
 	if replicas == 0 {
@@ -164,7 +164,7 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 				WithHint("Choose a number of replicas that the cluster allows with --brokers-replication-factor, or create the topic there first.")
 		case errors.Is(err, kerr.InvalidTopicException):
 			return errs.New(errs.Invalid, "%w: topic %q: %s", log.ErrInvalidTopic, name, resp.ErrMessage).
-				WithHint("Kafka does not tell '.' from '_' in names. Name another topic with WITH (topic = '...').")
+				WithHint("Kafka treats '.' and '_' in topic names as equal. Name another topic with WITH (topic = '...').")
 		}
 		return errs.New(errs.Invalid, "%w: topic %q: %s: %w", log.ErrInvalidTopic, name, resp.ErrMessage, err)
 	})
@@ -181,7 +181,8 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 	return d, err
 }
 
-// hasSettings reports whether a topic was given exactly some settings. That tells one whose creation was not answered from another program's.
+// hasSettings reports whether a topic was given exactly these settings. That distinguishes a topic whose creation was not answered from
+// another program's.
 func (l *Log) hasSettings(ctx context.Context, name string, config map[string]*string) bool {
 	all, err := l.cluster.admin.DescribeTopicConfigs(ctx, name)
 	if err != nil || len(all) != 1 {
@@ -253,7 +254,7 @@ func (l *Log) grow(ctx context.Context, name string, partitions int32) error {
 	return nil
 }
 
-// removeAll deletes the dropped topics that this log made, but for those whose place another one has taken.
+// removeAll deletes the dropped topics that this log created, except those that another topic has replaced.
 func (l *Log) removeAll(ctx context.Context, gone []binding) {
 	l.mu.RLock()
 	used := map[string]bool{}
@@ -300,7 +301,7 @@ func (l *Log) remove(ctx context.Context, b binding) error {
 	})
 }
 
-// emptyReplaced removes the records of dropped topics whose place the round's new topics have taken, so that consumers do not read them.
+// emptyReplaced removes the records of dropped topics that the round's new topics have replaced, so that consumers do not read them.
 func (w *writer) emptyReplaced(ctx context.Context) {
 	var below kadm.Offsets
 	for _, o := range w.ordered {

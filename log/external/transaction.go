@@ -14,14 +14,14 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// maxTries is how often an append is written behind more foreign records than a round can order, before it fails.
+// maxTries is how often an append is written after more foreign records than a round can order, before it fails.
 const maxTries = 10
 
 var (
-	// errWithdrawn says that the cluster has taken a group's records, and that they must not be committed. The items that have no
-	// answer are written again.
+	// errWithdrawn means that the cluster has accepted a group's records, and that they must not be committed. The items that have no answer are
+	// written again.
 	errWithdrawn = errors.New("an append that was written together with this one was refused")
-	// errBehind says that the foreign records below ours cannot be ordered in this round.
+	// errBehind means that the foreign records below ours cannot be ordered in this round.
 	errBehind = fmt.Errorf("%w: records of other producers must be read first", errWithdrawn)
 )
 
@@ -106,7 +106,7 @@ func (t *transaction) send(ctx context.Context, batches []log.PartitionBatch, mo
 	return nil
 }
 
-// pack makes the batches for the cluster.
+// pack builds the batches for the cluster.
 func (t *transaction) pack(batches []log.PartitionBatch, more []*item) (out []*sending, err error) {
 	packers := map[log.Partition]*packer{}
 	var order []*packer
@@ -141,7 +141,7 @@ func untakable(fault error) bool {
 		kerr.TopicAuthorizationFailed, kerr.InvalidTopicException}, func(e error) bool { return errors.Is(fault, e) })
 }
 
-// blame refuses the appends whose batches the cluster will never take. Those that shared a batch try again alone.
+// blame refuses the appends whose batches the cluster will never accept. Those that shared a batch try again alone.
 func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got map[place]produced) {
 	for at, s := range sent {
 		fault, kind := got[at].err, errs.Invalid
@@ -160,7 +160,7 @@ func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got ma
 			}
 			kind, fault = errs.Limit, fmt.Errorf("%w: %w", log.ErrTooLarge, fault)
 		}
-		refusal := errs.New(kind, "the Kafka cluster does not take a record for topic %s: %w", at.topic, fault)
+		refusal := errs.New(kind, "the Kafka cluster does not accept a record for topic %s: %w", at.topic, fault)
 		if errors.Is(fault, kerr.InvalidRecord) && t.log.settingsOf(at.topic).compact {
 			refusal = refusal.WithHint("The topic is compacted, so it takes only records with keys. SQL writes none for a stream.")
 		}
@@ -172,8 +172,8 @@ func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got ma
 	}
 }
 
-// orderBelow orders the foreign records below each of our batches. An append that has some between its own batches becomes a
-// transaction of pieces, which takes effect behind them all.
+// orderBelow orders the foreign records below each of our batches. An append that has some between its own batches becomes a transaction of
+// pieces, which takes effect after all of them.
 func (t *transaction) orderBelow(ctx context.Context) error {
 	split, ends := map[log.Partition]bool{}, map[log.Partition]int64{}
 	for _, s := range t.sendings {
@@ -235,7 +235,7 @@ func (t *transaction) orderBefore(ctx context.Context, s *sending) error {
 	return t.reach(ctx, scan, s.base)
 }
 
-// checkUnscanned refuses an append that writes behind foreign records of a topic that it declares itself: they could get no earlier Position.
+// checkUnscanned refuses an append that writes after foreign records of a topic that it declares itself: they could get no earlier Position.
 func (t *transaction) checkUnscanned(ctx context.Context, s, before *sending) error {
 	it := s.spans[0].item
 	if isInternal(s.at.topic) || t.log.isSharded(s.partition.Topic) {
@@ -266,7 +266,7 @@ func errHistory(topic string) error {
 		WithHint("Commit the definition first, and write to the relation in a later transaction.")
 }
 
-// orderPiece gives one batch a Position of its own. Its records take effect with the group's append.
+// orderPiece assigns one batch a Position of its own. Its records take effect with the group's append.
 func (t *transaction) orderPiece(ctx context.Context, s *sending) error {
 	if err := t.checkOpenKeys(ctx, s); err != nil {
 		return err
@@ -297,7 +297,7 @@ func (t *transaction) locate(s *sending) {
 	}
 }
 
-// orderOwn gives the group its Positions, if each of its appends still may have one.
+// orderOwn assigns the group its Positions, if each of its appends still may have one.
 func (t *transaction) orderOwn(ctx context.Context) error {
 	refs, batches := map[*item][]ref{}, map[*item][]log.PartitionBatch{}
 	for _, s := range t.sendings {

@@ -15,8 +15,8 @@ func (l *Log) KeyOffsets(context.Context, log.Partition, []byte, int64, int) ([]
 // KeyPartition: see log.KeyReader.
 func (l *Log) KeyPartition(context.Context, log.TopicID, []byte) (int32, error) { return -1, nil }
 
-// Txns lists the transactions of other clients that the log's topics have seen: the newest of each producer. Its transactional
-// id, epoch and timeout are the cluster's to tell (kafka-transactions.sh).
+// Txns lists the transactions of other clients that the log's topics have seen: the newest of each producer. Its transactional id, epoch and
+// timeout are known only to the cluster (kafka-transactions.sh).
 func (l *Log) Txns() []log.Txn {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

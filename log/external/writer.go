@@ -13,7 +13,7 @@ import (
 // stopGrace is how long a stop waits for the cluster to take what was submitted.
 const stopGrace = 5 * time.Second
 
-// writer gives Positions and writes __commits, one Kafka transaction in each round. It belongs to one goroutine.
+// writer assigns Positions and writes __commits, one Kafka transaction in each round. It belongs to one goroutine.
 type writer struct {
 	log       *Log
 	producer  *producer
@@ -21,7 +21,7 @@ type writer struct {
 	offset    int64     // the next one of __commits
 	committed time.Time // when the last Kafka transaction ended
 
-	// What the round has ordered, and the state behind it.
+	// What the round has ordered, and the state after it.
 	ordered    []*ordered
 	bytes      int64 // of the foreign records among them
 	sequence   uint64
@@ -42,7 +42,7 @@ type ordered struct {
 	entry  *log.Entry // nil: a note
 	ticket *log.Ticket
 	topics []log.TopicRecord
-	// own says that the open Kafka transaction has its records; absent that entry lacks them.
+	// own is set if the open Kafka transaction has its records, and absent if entry lacks them.
 	own, absent bool
 }
 
@@ -109,7 +109,7 @@ func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error
 	return busy, w.commit(ctx)
 }
 
-// order gives an entry the next Position.
+// order assigns an entry the next Position.
 func (w *writer) order(e *log.Entry, refs []ref, offsets []int64) *ordered {
 	w.sequence++
 	w.time = max(w.log.opts.Clock.Now().UnixNano(), w.time)
@@ -120,7 +120,7 @@ func (w *writer) order(e *log.Entry, refs []ref, offsets []int64) *ordered {
 	return o
 }
 
-// note adds a record that is no append.
+// note adds a record that is not an append.
 func (w *writer) note(c commit) *log.Ticket {
 	if c.time = w.log.opts.Clock.Now().UnixNano(); c.properties != nil {
 		w.properties = w.properties.With(c.properties)

@@ -27,7 +27,7 @@ type subscribers struct {
 	members []int
 }
 
-// bySubscribers gives the subscribed topics with their members, those with the fewest members first: who has few to choose
+// bySubscribers returns the subscribed topics with their members, those with the fewest members first: who has few to choose
 // from is served before the others are busy.
 func bySubscribers(members []*consumer, topics map[string]Topic) []subscribers {
 	at := map[string]int{}

@@ -28,10 +28,10 @@ type Topic struct {
 	Internal   bool
 }
 
-// Viewer is who a member is, as far as it matters which topics it may see.
+// Viewer is the identity that decides which topics a member may see.
 type Viewer struct{ Principal, Host string }
 
-// Topics tells which topics there are, and who may see which (nil: everybody all). It has no reply.
+// Topics lists the existing topics, and which viewer may see which (nil allows all). It has no reply.
 type Topics struct {
 	All []Topic
 	May func(who Viewer, topic string) bool
@@ -167,7 +167,7 @@ func (m *Machine) consumerBeats(in ConsumerHeartbeat) (ConsumerReply, *Fault) {
 	return r, nil
 }
 
-// consumerGroup gives the group that a heartbeat means; one that joins makes it, or takes over an empty group of the classic
+// consumerGroup returns the group that a heartbeat means; one that joins makes it, or takes over an empty group of the classic
 // protocol with its offsets.
 func (m *Machine) consumerGroup(in ConsumerHeartbeat) (*group, *Fault) {
 	g := m.groups[in.Group]
@@ -193,7 +193,7 @@ func (m *Machine) consumerGroup(in ConsumerHeartbeat) (*group, *Fault) {
 	return g, nil
 }
 
-// consumer gives the member that a heartbeat is of, a new one for one that joins.
+// consumer returns the member that a heartbeat is of, a new one for one that joins.
 func (m *Machine) consumer(g *group, in ConsumerHeartbeat) (*consumer, *Fault) {
 	k := g.consumers
 	c := k.members[in.Member]
@@ -233,7 +233,7 @@ func (m *Machine) consumer(g *group, in ConsumerHeartbeat) (*consumer, *Fault) {
 	return c, nil
 }
 
-// readmit takes a member in again that joins anew: it owns nothing any more, and gets what its target has.
+// readmit handles a member that joins again: it loses what it owned, and is assigned its target.
 func (m *Machine) readmit(g *group, c *consumer, id string) {
 	k := g.consumers
 	k.free(c.assigned)
@@ -269,7 +269,7 @@ func (m *Machine) consumerLeaves(in ConsumerHeartbeat) (ConsumerReply, *Fault) {
 	return ConsumerReply{Member: in.Member, Epoch: in.Epoch, Interval: cmp.Or(in.Interval, m.options.ConsumerHeartbeat)}, nil
 }
 
-// leaver gives the member that wants to go, or that an administrator names by its instance alone.
+// leaver returns the member that wants to go, or that an administrator names by its instance alone.
 func (g *group) leaver(member, instance string) (*consumer, *Fault) {
 	if g == nil || g.consumers == nil {
 		return nil, &Fault{unknownMember, "the group has no such member"}

@@ -165,7 +165,7 @@ func (g *group) instance(instance string) *member {
 	return nil
 }
 
-// find gives the member that a request means, or why there is none.
+// find returns the member that a request means, or why there is none.
 func (g *group) find(id, instance string) (*member, Code) {
 	if g == nil {
 		return nil, unknownMember

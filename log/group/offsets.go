@@ -62,7 +62,7 @@ func (m *Machine) MayCommit(now time.Time, in Commit) []Code {
 	return codes
 }
 
-// mayCommit gives a code for each offset: of the member's right to commit it, and of the offset itself.
+// mayCommit returns a code for each offset: of the member's right to commit it, and of the offset itself.
 func (m *Machine) mayCommit(in Commit) []Code {
 	g, code := m.groups[in.Group], Code(0)
 	switch {
@@ -146,7 +146,7 @@ func characters(s string) (n int) {
 	return n
 }
 
-// MayFetch tells whether a member of a consumer group may know the group's offsets: not under an older epoch, in which it
+// MayFetch reports whether a member of a consumer group may know the group's offsets: not under an older epoch, in which it
 // could go on where another member has been since. Who names no member may.
 func (m *Machine) MayFetch(name, member string, epoch int32) Code {
 	g := m.groups[name]
@@ -173,8 +173,8 @@ func (m *Machine) stored(in Stored) {
 	m.reply(in.Store.Token, CommitReply{in.Store.codes})
 }
 
-// Load takes a durable commit into the state: its record stands at the log offset at. The newest record of a partition
-// wins whatever the order of loading.
+// Load adds a durable commit to the state; at is the log offset of its record. The newest record of a partition wins, whatever the order of
+// loading.
 func (m *Machine) Load(group string, o Offset, at int64) {
 	g := m.groups[group]
 	if g == nil {
@@ -187,7 +187,7 @@ func (m *Machine) Load(group string, o Offset, at int64) {
 	}
 }
 
-// Unload takes a commit out again: a tombstone stands at the log offset at. A commit behind it stays.
+// Unload removes a commit; at is the log offset of the tombstone. A later commit is kept.
 func (m *Machine) Unload(group, topic string, partition int32, at int64) {
 	if g := m.groups[group]; g != nil {
 		if key := (offsetKey{topic, partition}); g.offsets[key].at < at {
@@ -197,7 +197,7 @@ func (m *Machine) Unload(group, topic string, partition int32, at int64) {
 	}
 }
 
-// Offset gives the durable commit of a partition.
+// Offset returns the durable commit of a partition.
 func (m *Machine) Offset(group, topic string, partition int32) (Offset, bool) {
 	if g := m.groups[group]; g != nil {
 		s, ok := g.offsets[offsetKey{topic, partition}]
@@ -206,7 +206,7 @@ func (m *Machine) Offset(group, topic string, partition int32) (Offset, bool) {
 	return Offset{}, false
 }
 
-// Offsets gives all durable commits of a group, by topic and partition.
+// Offsets returns all durable commits of a group, by topic and partition.
 func (m *Machine) Offsets(group string) []Offset {
 	g := m.groups[group]
 	if g == nil {

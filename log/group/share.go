@@ -17,7 +17,7 @@ func (g *group) shares() bool { return g.consumers != nil && g.consumers.share }
 // changes reports whether the group may be of another type from now on: it holds nothing of its present one.
 func (g *group) changes() bool { return !g.consumers.any() && len(g.offsets) == 0 && !g.kept }
 
-// reconcileSharer gives a member of a share group its whole target.
+// reconcileSharer returns a member of a share group its whole target.
 func (m *Machine) reconcileSharer(g *group, c *consumer, _ []TopicPartition) (changed bool) {
 	if c.epoch == g.generation {
 		return false

@@ -74,7 +74,7 @@ type JoinReply struct {
 	Protocol     string
 	Leader       string
 	Member       string
-	// Members is filled for the leader alone, who assigns.
+	// Members is filled only for the leader, which computes the assignment.
 	Members []JoinMember
 	// SkipAssignment tells a leader that the assignment stands (KIP-814).
 	SkipAssignment bool
@@ -122,7 +122,7 @@ type Leave struct {
 	Members []LeaveMember
 }
 
-// LeaveMember names who leaves: by Instance alone (Member empty) an administrator removes a static member.
+// LeaveMember identifies a member that leaves. An administrator removes a static member by Instance alone, with Member empty.
 type LeaveMember struct{ Member, Instance string }
 
 // LeaveReply answers a Leave: one code per member, in order, or one for all.

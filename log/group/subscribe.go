@@ -112,7 +112,7 @@ func (p *pattern) again(names []string) *pattern {
 	return &pattern{re: p.re, matches: matches, seen: map[Viewer][]string{}}
 }
 
-// seen gives those among a pattern's matches that somebody may see, as it was found out before where it was.
+// seen returns those among a pattern's matches that somebody may see, as it was found out before where it was.
 func (m *Machine) seen(before *pattern, matches []string, who Viewer) []string {
 	if names, done := before.seen[who]; done {
 		return names

@@ -186,7 +186,7 @@ func (l *Log) Release(index uint64) (remove []func() error) {
 	return l.journal.Release(Place{File: l.forget(index, l.keep)})
 }
 
-// Shed gives up the released files that are not held, to make room on a full disk.
+// Shed removes the released files that are not held, to make room on a full disk.
 func (l *Log) Shed() (remove []func() error) {
 	return l.journal.release(l.forget(0, 0), 0)
 }

@@ -155,7 +155,7 @@ func (s *scan) run(visit visitor) (current bool, err error) {
 	return current, nil
 }
 
-// list gives the numbers of the files from place on, and keeps the others as spares.
+// list returns the numbers of the files from place on, and keeps the others as spares.
 func (s *scan) list() ([]uint64, error) {
 	names, err := s.opts.FS.List(s.opts.Dir)
 	if err != nil {
@@ -236,7 +236,7 @@ func (s *scan) enter(h fileHeader, first bool) error {
 	return nil
 }
 
-// nextBegins gives the offset at which the next file says that this one ends, -1 when the next one is not in use.
+// nextBegins returns the offset at which the next file says that this one ends, -1 when the next one is not in use.
 func (s *scan) nextBegins(number uint64) (int64, error) {
 	file, err := s.opts.FS.Open(s.opts.name(number))
 	if err != nil {

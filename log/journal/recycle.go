@@ -74,7 +74,7 @@ func (j *Journal) reclaim(n uint64) uint64 {
 	return j.mu.first
 }
 
-// Trim gives up all but the newest n of the files that are kept for recycling. Its result is like that of Release, and it too may be called
+// Trim removes all but the newest n of the files that are kept for recycling. Its result is like that of Release, and it too may be called
 // while another goroutine writes.
 func (j *Journal) Trim(n int) (remove []func() error) { return j.release(0, n) }
 

@@ -21,7 +21,7 @@ var features = []struct {
 	{"transaction.version", 2}, // clients that know it end each transaction with a new epoch (KIP-890 part 2)
 }
 
-// apiVersions tells which keys and versions we serve (KIP-35, KIP-511).
+// apiVersions reports which keys and versions we serve (KIP-35, KIP-511).
 func (s *Server) apiVersions(_ context.Context, r *request, q *kmsg.ApiVersionsRequest) answer {
 	a := kmsg.NewPtrApiVersionsResponse()
 	if r.version >= 3 && (!softwareName.MatchString(q.ClientSoftwareName) || !softwareName.MatchString(q.ClientSoftwareVersion)) {

@@ -32,7 +32,7 @@ type lent struct {
 	class int
 }
 
-// take gives n bytes until the next giveBack.
+// take returns n bytes until the next giveBack.
 func (b *borrowed) take(n int) []byte {
 	class := bufferClass(n)
 	if class == bufferClasses {
@@ -58,7 +58,7 @@ func (b *borrowed) giveBack(keep int) {
 // wasteful is from how many unused bytes on a buffer is not kept for what was read into it.
 const wasteful = 4 << 10
 
-// fit gives p, which was read into buffers taken after the first keep, in memory that is not much larger than p.
+// fit returns p, which was read into buffers taken after the first keep, in memory that is not much larger than p.
 func (b *borrowed) fit(keep int, p []byte) []byte {
 	held := 0
 	for _, l := range b.by[keep:] {

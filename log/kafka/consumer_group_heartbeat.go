@@ -59,7 +59,7 @@ func (s *Server) beat(ctx context.Context, in group.ConsumerHeartbeat) group.Con
 	return got.(group.ConsumerReply)
 }
 
-// checkConsumerHeartbeat tells what is wrong with a heartbeat whatever the group, empty: nothing.
+// checkConsumerHeartbeat reports what is wrong with a heartbeat whatever the group, empty: nothing.
 func checkConsumerHeartbeat(version int16, q *kmsg.ConsumerGroupHeartbeatRequest) string {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	switch {

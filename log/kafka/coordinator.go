@@ -285,7 +285,7 @@ func (c *coordinator) submitTombstones(ctx context.Context, topic log.Topic, nam
 	return gone, ticket, err
 }
 
-// internalTopic gives a topic of the server's own, in which the newest record of a key is what counts; the first use makes it.
+// internalTopic returns a topic of the server's own, in which the newest record of a key is what counts; the first use makes it.
 func internalTopic(ctx context.Context, l log.Log, catalog Catalog, name string) (log.Topic, error) {
 	if topic, ok := l.Topic(name); ok {
 		return topic, nil
@@ -299,7 +299,7 @@ func internalTopic(ctx context.Context, l log.Log, catalog Catalog, name string)
 	return topic, err
 }
 
-// offsets gives the durable offsets of a group; those of a topic that was dropped and made anew since are left out.
+// offsets returns the durable offsets of a group; those of a topic that was dropped and created again since are left out.
 func (c *coordinator) offsets(name string) []group.Offset {
 	c.mu.Lock()
 	all := c.mu.machine.Offsets(name)
@@ -325,7 +325,7 @@ func (c *coordinator) describeConsumers(name string) (group.ConsumerGroup, bool)
 	return c.mu.machine.DescribeConsumers(name)
 }
 
-// mayFetch gives the code with which a member may not know its group's offsets, 0: it may.
+// mayFetch returns the code with which a member may not know its group's offsets, 0: it may.
 func (c *coordinator) mayFetch(want *kmsg.OffsetFetchRequestGroup) int16 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

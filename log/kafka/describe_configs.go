@@ -103,7 +103,7 @@ func (s *Server) resourceConfigs(r *request, want *kmsg.DescribeConfigsRequestRe
 	return nil, &fault{kerr.InvalidRequest, fmt.Sprintf("resources of type %v have no settings here", want.ResourceType)}
 }
 
-// configSource tells where a topic's setting is from.
+// configSource reports where a topic's setting is from.
 func configSource(t *log.Topic, name string) kmsg.ConfigSource {
 	if _, ok := t.Config[name]; ok {
 		return kmsg.ConfigSourceDynamicTopicConfig

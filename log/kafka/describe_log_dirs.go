@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// describeLogDirs tells how large partitions are, and how full their volume is (KIP-113, KIP-827).
+// describeLogDirs reports how large partitions are, and how full their volume is (KIP-113, KIP-827).
 func (s *Server) describeLogDirs(_ context.Context, _ *request, q *kmsg.DescribeLogDirsRequest) answer {
 	a := kmsg.NewPtrDescribeLogDirsResponse()
 	d := kmsg.NewDescribeLogDirsResponseDir()
@@ -38,7 +38,7 @@ func (s *Server) describeLogDirs(_ context.Context, _ *request, q *kmsg.Describe
 	return answer{response: a}
 }
 
-// describeProducers tells which producers partitions remember (KIP-664).
+// describeProducers reports which producers partitions remember (KIP-664).
 func (s *Server) describeProducers(_ context.Context, r *request, q *kmsg.DescribeProducersRequest) answer {
 	a := kmsg.NewPtrDescribeProducersResponse()
 	for i := range q.Topics {

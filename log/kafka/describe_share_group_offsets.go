@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// describeShareGroupOffsets tells where share groups are in partitions: in all of theirs, or in those that are named.
+// describeShareGroupOffsets reports where share groups are in partitions: in all of theirs, or in those that are named.
 func (s *Server) describeShareGroupOffsets(_ context.Context, r *request, q *kmsg.DescribeShareGroupOffsetsRequest) answer {
 	a := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
 	for _, want := range q.Groups {

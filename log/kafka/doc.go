@@ -21,7 +21,7 @@
 // under a budget of the whole server, and decoding has a budget of its own (frame.go). Bad bytes cost their own
 // connection only.
 //
-// Topics are catalog objects: they are created and dropped through the Catalog of the Options, which gives them ids that are
+// Topics are catalog objects: they are created and dropped through the Catalog of the Options, which assigns them ids that are
 // never used twice.
 //
 // Open recovers; Serve owns all goroutines and returns when the last one has ended, so that there is nothing to close.

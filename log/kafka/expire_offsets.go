@@ -45,7 +45,7 @@ func (c *coordinator) expireOffsets(ctx context.Context) error {
 	return nil
 }
 
-// kept tells which offsets of a group have not expired. The caller holds mu.
+// kept reports which offsets of a group have not expired. The caller holds mu.
 func (c *coordinator) kept(d group.Group) func(group.Offset) bool {
 	limit := c.clock.Now().Add(-c.retention)
 	var read []string

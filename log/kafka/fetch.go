@@ -115,7 +115,7 @@ func (f *fetching) refuse(code int16) answer {
 	return f.encode(f.request.Version)
 }
 
-// finish gives the answer: of a session, what is not as it was; of a full request, all.
+// finish returns the answer: of a session, what is not as it was; of a full request, all.
 func (f *fetching) finish() answer {
 	for i := range f.partitions {
 		p := &f.partitions[i]

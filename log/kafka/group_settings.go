@@ -76,7 +76,7 @@ var groupConfigs = []groupConfig{
 	{shareTimeout, "group." + shareTimeout, "45000", kmsg.ConfigTypeInt, 45_000, 60_000},
 }
 
-// notHere tells why groups have no setting of a name: Kafka's may have it.
+// notHere reports why groups have no setting of a name: Kafka's may have it.
 func notHere(name string) string {
 	switch {
 	case strings.HasPrefix(name, "streams."):
@@ -147,7 +147,7 @@ func (g *groupConfig) check(value string) error {
 	return nil
 }
 
-// memberTimes gives what a group says of its members' sessions and heartbeats, 0 where it says nothing.
+// memberTimes returns what a group says of its members' sessions and heartbeats, 0 where it says nothing.
 func (s *Server) memberTimes(name string, share bool) (session, interval time.Duration) {
 	of := s.log.Properties().Values
 	get := func(config string) time.Duration {
@@ -160,7 +160,7 @@ func (s *Server) memberTimes(name string, share bool) (session, interval time.Du
 	return get(consumerTimeout), get(consumerBeat)
 }
 
-// settings gives what a group goes by now.
+// settings returns what a group goes by now.
 func (s *shares) settings(name string) groupSettings {
 	g := groupSettings{Limits: s.limits, renew: true}
 	of := s.log.Properties().Values

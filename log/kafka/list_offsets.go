@@ -72,7 +72,7 @@ func (s *Server) listOffsets(_ context.Context, r *request, q *kmsg.ListOffsetsR
 	return answer{response: a}
 }
 
-// offsetAt gives the offset that a time means, and the timestamp of its record, -1 where that is not said.
+// offsetAt returns the offset that a time means, and the timestamp of its record, -1 where that is not said.
 func (s *Server) offsetAt(p log.Partition, time int64, version int16, isolation int8) (offset, timestamp int64, err error) {
 	bounds, err := s.log.Bounds(p)
 	if err != nil {

@@ -50,7 +50,7 @@ func newMeters() *meters {
 	return m
 }
 
-// topic gives the meter of a topic, of the zero topic the one of those that are not there.
+// topic returns the meter of a topic, of the zero topic the one of those that are not there.
 func (m *meters) topic(id log.TopicID) *topicMeter {
 	if id.IsZero() {
 		return &m.unknown

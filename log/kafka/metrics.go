@@ -83,7 +83,7 @@ const (
 	metricGroupName = 255
 )
 
-// Metrics gives what the server has counted and holds. It costs some microseconds for each partition and group.
+// Metrics returns what the server has counted and holds. It costs some microseconds for each partition and group.
 func (s *Server) Metrics() Metrics {
 	topics := s.log.Topics()
 	out := Metrics{NumTopics: len(topics), Requests: s.meters.requestCounts()}
@@ -146,7 +146,7 @@ func (s *Server) groupMetrics(out *Metrics) {
 	}
 }
 
-// lags gives where a group is in the partitions that there are.
+// lags returns where a group is in the partitions that there are.
 func (s *Server) lags(g group.Group) (out []GroupOffset) {
 	if g.Type == group.Share {
 		for _, o := range s.shares.offsets(g.Name) {
@@ -190,7 +190,7 @@ func (s *Server) listenerCounts() (out [2]ListenerCounts) {
 	return out
 }
 
-// topicCounts gives the counts of the topics that there are, by name, and of all; it drops the meters of topics that are no more.
+// topicCounts returns the counts of the topics that there are, by name, and of all; it drops the meters of topics that are no more.
 func (m *meters) topicCounts(l log.Log) (out []TopicCounts, all TopicCounts) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -232,7 +232,7 @@ func (t *TopicCounts) add(o TopicCounts) {
 	t.FailedFetches += o.FailedFetches
 }
 
-// requestCounts gives the counts of the keys that have been used, by key.
+// requestCounts returns the counts of the keys that have been used, by key.
 func (m *meters) requestCounts() (out []RequestCounts) {
 	for _, key := range slices.Sorted(maps.Keys(m.requests)) {
 		meter := m.requests[key]

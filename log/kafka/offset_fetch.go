@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// offsetFetch gives committed offsets: of one group up to version 7, of many from version 8 on (KIP-709).
+// offsetFetch returns committed offsets: of one group up to version 7, of many from version 8 on (KIP-709).
 func (s *Server) offsetFetch(_ context.Context, r *request, q *kmsg.OffsetFetchRequest) answer {
 	a := kmsg.NewPtrOffsetFetchResponse()
 	if r.version >= 8 {

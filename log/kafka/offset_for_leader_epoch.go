@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// offsetForLeaderEpoch tells where the records of a leader epoch end, so that a consumer finds out whether what it has
+// offsetForLeaderEpoch reports where the records of a leader epoch end, so that a consumer finds out whether what it has
 // read is still there (KIP-320).
 func (s *Server) offsetForLeaderEpoch(ctx context.Context, r *request, q *kmsg.OffsetForLeaderEpochRequest) answer {
 	a := kmsg.NewPtrOffsetForLeaderEpochResponse()
@@ -39,7 +39,7 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, r *request, q *kmsg.O
 	return answer{response: a}
 }
 
-// epochEnd gives the newest epoch with records that is not after the one asked for, and the offset where its records end;
+// epochEnd returns the newest epoch with records that is not after the one asked for, and the offset where its records end;
 // -1, -1 for an epoch to come. The batches carry their epochs, which never fall: halving finds the end.
 func (s *Server) epochEnd(ctx context.Context, p log.Partition, epoch int32) (int32, int64, error) {
 	bounds, err := s.log.Bounds(p)

@@ -55,7 +55,7 @@ func (r *rates) charge(of rateOf, used, limit float64, now time.Time) time.Durat
 	one := r.mu.of[of]
 	if one == nil {
 		if len(r.mu.of) >= maxRates {
-			clear(r.mu.of) // all begin anew: none is worse off
+			clear(r.mu.of) // every quota starts over, which penalizes no client
 		}
 		one = &rate{}
 		r.mu.of[of] = one
@@ -115,7 +115,7 @@ func (s *Server) throttle(r *request, sent int) (wait time.Duration) {
 	return wait.Truncate(time.Millisecond)
 }
 
-// charge takes a request from what its user and address may send, over all doors.
+// charge counts a request against the rates of its user and address, which all protocols share.
 func (s *Server) charge(r *request, user string) time.Duration {
 	if s.options.Gate == nil || r.bare {
 		return 0

@@ -180,7 +180,7 @@ func (s *Server) beginToken(ctx context.Context, r *request) finisher {
 	return func(context.Context) (answer, error) { return a, nil }
 }
 
-// Door is what the gate knows Kafka's door by.
+// Door is the name of the Kafka listener in the gate's audit events and metrics.
 const Door = "kafka"
 
 // prove steps the exchange, unless its user has failed too often, and tells the gate how it has ended.

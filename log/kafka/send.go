@@ -102,7 +102,7 @@ type left struct {
 	header [record.HeaderSize]byte
 }
 
-// remaining gives what is left to be sent of parts when so many bytes of the first were sent.
+// remaining returns what is left to be sent of parts when so many bytes of the first were sent.
 func remaining(parts []part, sent int) ([]left, error) {
 	out := make([]left, len(parts))
 	for i := range parts {

@@ -33,20 +33,20 @@ type Catalog interface {
 // Log is the log that a server serves, with what only Kafka's clients ask of it.
 type Log interface {
 	log.Log
-	// LeaderEpoch is the epoch of this node's leadership of every partition. It never goes back, and stands in the batches.
+	// LeaderEpoch is the epoch of this node's leadership of every partition. It never decreases, and is stored in the batches.
 	LeaderEpoch() int32
-	// DeleteRecords gives up the records of a partition before an offset, -1: all, and gives the partition's start.
+	// DeleteRecords removes the records of a partition before an offset, -1: all, and returns the partition's start.
 	DeleteRecords(ctx context.Context, p log.Partition, before int64) (start int64, err error)
-	// Section gives what Read gives where it stands in a file. ok is false where only Read can tell, or is as good. The memory of limit
-	// is free again.
+	// Section returns the file range that holds what Read would return. ok is false when only Read can answer, or Read is as fast. The memory
+	// taken from limit is released before it returns.
 	Section(p log.Partition, offset int64, limit log.ReadLimit) (_ log.Section, ok bool)
 	Transactions
-	// Producers gives the idempotent producers that a partition remembers, Size the bytes of its records on the disk.
+	// Producers returns the idempotent producers that a partition remembers, Size the bytes of its records on the disk.
 	Producers(p log.Partition) []log.ActiveProducer
 	Size(p log.Partition) int64
-	// Volume tells where the log is, and the bytes of its volume in all and free, -1: not known.
+	// Volume reports where the log is, and the bytes of its volume in all and free, -1: not known.
 	Volume() (dir string, total, free int64)
-	// NextProducerID gives an id for an idempotent producer that is never given again.
+	// NextProducerID returns an id for an idempotent producer that is never given again.
 	NextProducerID(ctx context.Context) (int64, error)
 }
 
@@ -184,9 +184,8 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 // parting is how long requests that were begun may take to be answered when the server is told to end.
 const parting = 3 * time.Second
 
-// Serve accepts connections until ctx ends, or one of the listeners fails: then it closes the listeners, reads no more,
-// answers what it has begun, closes the connections and gives the failure. It is called once. When it returns no goroutine of
-// the server is left.
+// Serve accepts connections until ctx ends, or one of the listeners fails: then it closes the listeners, stops reading, answers the requests
+// in progress, closes the connections and returns the failure. It is called once. When it returns no goroutine of the server is left.
 func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -45,7 +45,7 @@ func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchR
 	return f.encode(err)
 }
 
-// parse gives the partitions that a request adds to its session and those that it forgets, and takes in what it says of records.
+// parse returns the partitions that a request adds to its session and those that it forgets, and takes in what it says of records.
 func (f *sharing) parse(q *kmsg.ShareFetchRequest) (named, forgotten []log.Partition) {
 	f.acked = map[log.Partition]*acked{}
 	for i := range q.Topics {
@@ -85,7 +85,7 @@ type shared struct {
 	got       []share.Delivery
 }
 
-// acksOf gives what a request says of records: its batches are alike in both requests that have them.
+// acksOf returns what a request says of records: its batches are alike in both requests that have them.
 func acksOf[B kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch](batches []B) []share.Ack {
 	out := make([]share.Ack, len(batches))
 	for i, b := range batches {
@@ -150,10 +150,10 @@ func (f *sharing) await(ctx context.Context, wait time.Duration) {
 	}
 }
 
-// read gives the member records of its partitions, and reports whether there is anything to tell.
+// read returns the member records of its partitions, and reports whether there is anything to tell.
 func (f *sharing) read(ctx context.Context) (told bool) {
 	if f.want.Records <= 0 || !f.server.sharers.has(f.who, f.frame.conn) {
-		return true // the member has begun anew elsewhere: there nobody would know of what it got here
+		return true // the member has started over elsewhere, where the records acquired here would be unknown
 	}
 	for _, p := range f.shared {
 		if p.err == nil && f.server.revoked(f.frame, p.partition.Topic) {
@@ -245,7 +245,7 @@ func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, si
 	return records, found, nil
 }
 
-// between gives those of some batches that have records from one offset to another.
+// between returns those of some batches that have records from one offset to another.
 func between(records []byte, first, last int64) []byte {
 	records, _ = below(records, last+1)
 	for {

@@ -36,7 +36,7 @@ func (s *Server) shareGroupHeartbeat(ctx context.Context, r *request, q *kmsg.Sh
 	return answer{response: a}
 }
 
-// checkShareHeartbeat tells what is wrong with a heartbeat whatever the group, empty: nothing.
+// checkShareHeartbeat reports what is wrong with a heartbeat whatever the group, empty: nothing.
 func checkShareHeartbeat(q *kmsg.ShareGroupHeartbeatRequest) string {
 	switch {
 	case q.GroupID == "":

@@ -20,7 +20,7 @@ type shareOffset struct {
 	start, lag int64
 }
 
-// offsets gives the places of a group, by topics and partitions.
+// offsets returns the places of a group, by topics and partitions.
 func (s *shares) offsets(name string) []shareOffset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +63,8 @@ func (s *shares) mayHave(name string, places int) error {
 	return nil
 }
 
-// move has a group without members go on at other offsets, durably; where one is negative it has no place any more, and begins anew.
+// move durably sets the offsets of a group without members. A negative offset removes the group's position in that partition, so it starts
+// over.
 func (s *shares) move(ctx context.Context, name string, to map[log.Partition]int64) error {
 	if len(to) == 0 {
 		return nil

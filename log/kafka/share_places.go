@@ -269,7 +269,7 @@ func (s *shares) begin(ctx context.Context, name string, partitions []log.Partit
 	return nil
 }
 
-// missing gives the partitions in which a group has no place that is durable.
+// missing returns the partitions in which a group has no place that is durable.
 func (s *shares) missing(name string, partitions []log.Partition) (missing []log.Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -306,7 +306,7 @@ type look struct {
 	size     int
 }
 
-// next tells where to look for records of a partition; false: there are none to be had now.
+// next reports where to look for records of a partition; false: there are none to be had now.
 func (s *shares) next(of placeOf, g groupSettings) (l look, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -150,7 +150,7 @@ func (c *coordinator) ending(groups []string, by int) {
 	}
 }
 
-// unstable tells which of a group's offsets a transaction may be about to change.
+// unstable reports which of a group's offsets a transaction may be about to change.
 func (c *coordinator) unstable(name string, l Transactions) func(topic string, partition int32) bool {
 	c.mu.Lock()
 	ending := c.mu.ending[name] > 0

@@ -30,19 +30,19 @@ const (
 // Name stands for a key.
 type Name [sha256.Size]byte
 
-// NameOf gives the name of a key.
+// NameOf returns the name of a key.
 func NameOf(key []byte) Name { return sha256.Sum256(key) }
 
 // Entry is one record with a key.
 type Entry struct {
 	Offset int64
-	// Producer is who wrote it in a transaction, -1: outside of any.
+	// Producer is the id of the transactional producer that wrote the record, or -1 outside a transaction.
 	Producer int64
 	// Sequence is that of its append, which orders the records of different partitions; 0: not known.
 	Sequence uint64
 }
 
-// Mark says that the entries of a partition are complete, and up to where those that are of no more use were removed.
+// Mark says that the entries of a partition are complete, and up to where obsolete entries were removed.
 type Mark struct{ Start, Clean int64 }
 
 // Options say where an Index is.
@@ -51,7 +51,7 @@ type Options struct {
 	Dir string
 	// Fatal is called with a fault after which the process must end and recover; it must not return. nil: panic.
 	Fatal func(error)
-	// ReadOnly changes nothing in the files, and takes no lock: who asks has the log's.
+	// ReadOnly changes no file and takes no lock: the caller holds the log's lock.
 	ReadOnly bool
 }
 
@@ -161,7 +161,7 @@ func (b *Batch) Size() int { return b.b.Len() }
 // Commit lets readers see the entries; they are durable at the next Sync. The batch is used up.
 func (b *Batch) Commit() error { return wrap("commit", b.b.Commit(pebble.NoSync)) }
 
-// Newest gives the entries of a key below an offset, the newest first.
+// Newest returns the entries of a key below an offset, the newest first.
 func (x *Index) Newest(p log.Partition, name Name, below int64) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: entryKey(p, name, 0), UpperBound: entryKey(p, name, max(below, 0))})

@@ -150,7 +150,7 @@ func CreateTopic(t testing.TB, l log.Log, name string, partitions int32, config 
 	return topic
 }
 
-// NewTopicID gives a random id.
+// NewTopicID returns a random id.
 func NewTopicID() (id log.TopicID) {
 	rand.Read(id[:])
 	return id
@@ -220,7 +220,7 @@ func Values(t testing.TB, p []byte) (values []string, first, last int64) {
 	return values, first, last
 }
 
-// ReadAll gives the values of all records of a partition, read from the offset behind what was read before.
+// ReadAll returns the values of all records of a partition, read from the offset behind what was read before.
 func ReadAll(t testing.TB, l log.Log, p log.Partition) []string {
 	t.Helper()
 	bounds, err := l.Bounds(p)

@@ -100,7 +100,7 @@ func recoverCore(o Options, t timing, run uint64) (*core, *journal.Log, error) {
 	return c, l, nil
 }
 
-// apply gives entries to a machine, and returns the index of the last.
+// apply returns entries to a machine, and returns the index of the last.
 func apply(m Machine, entries []*pb.Entry) (last uint64, err error) {
 	list := make([]Entry, len(entries))
 	for i, e := range entries {

@@ -9,7 +9,7 @@ import (
 // Aborted are aborted transactions of a partition by producer, each producer's in the order of their offsets.
 type Aborted map[int64][]log.AbortedTxn
 
-// AllAborted gives the aborted transactions with records from one offset to before another: all of them, in memory.
+// AllAborted returns the aborted transactions with records from one offset to before another: all of them, in memory.
 func AllAborted(l log.Log, p log.Partition, from, to int64) (Aborted, error) {
 	a := Aborted{}
 	for from < to {
@@ -40,8 +40,8 @@ func (a Aborted) Has(producer, offset int64) bool {
 	return i < len(of) && of[i].First <= offset
 }
 
-// AbortedCursor tells what was aborted to who passes over a partition in the order of its offsets. It holds as much of it as
-// log.Log's Aborted lists at once.
+// AbortedCursor reports aborted records to a reader that scans a partition in offset order. It holds the result of one call of log.Log's
+// Aborted at a time.
 type AbortedCursor struct {
 	log       log.Log
 	partition log.Partition
@@ -56,8 +56,8 @@ func NewAbortedCursor(l log.Log, p log.Partition, to int64) *AbortedCursor {
 	return &AbortedCursor{log: l, partition: p, to: to}
 }
 
-// From asks for what was aborted from an offset on, unless that is known, and gives the offset before which it is. What is read
-// after it and stands before that offset can be told apart.
+// From loads the aborted transactions from an offset on, unless they are loaded already, and returns the offset at which they end. The cursor
+// can then classify records below that offset that are read after the call.
 func (c *AbortedCursor) From(offset int64) (upTo int64, err error) {
 	if c.known != nil && c.from <= offset && offset < c.upTo {
 		return c.upTo, nil

@@ -73,7 +73,7 @@ func (b *Builder) Count() int { return int(b.count) }
 // Size is the length of the batch in bytes before compression.
 func (b *Builder) Size() int { return HeaderSize + len(b.body) }
 
-// Build gives the batch and empties the builder. The bytes are the caller's. A batch over limit.Decompressed is refused
+// Build returns the batch and empties the builder. The bytes are the caller's. A batch over limit.Decompressed is refused
 // with ErrTooLarge, one without records with ErrInvalidRecord.
 func (b *Builder) Build() ([]byte, error) {
 	defer b.reset()

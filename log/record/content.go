@@ -35,7 +35,7 @@ func NewContent(key, value []byte) (c Content) {
 	return c
 }
 
-// Bytes gives the key and value that NewContent was given.
+// Bytes returns the key and value that NewContent was given.
 func (c *Content) Bytes() (key, value []byte) {
 	if key = c.KeyBinary; c.Key != nil {
 		key = []byte(*c.Key)

@@ -47,7 +47,7 @@ func Filter(b Batch, it *Iterator, horizon int64, keep func(Record) bool) ([]byt
 	return b.rebuild(body, count, baseTimestamp, maxTimestamp, horizon != 0)
 }
 
-// rebuild makes b anew around other records.
+// rebuild replaces the records of b.
 func (b *Batch) rebuild(body []byte, count int32, baseTimestamp, maxTimestamp int64, stamped bool) ([]byte, error) {
 	p := make([]byte, HeaderSize, HeaderSize+len(body))
 	copy(p, b.Bytes[:HeaderSize])

@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Readable gives a record's bytes as text: what is no UTF-8, or holds a zero byte, which PostgreSQL's text cannot, in bytea's hex form.
+// Readable returns a record's bytes as text. Invalid UTF-8, and bytes with a zero, which PostgreSQL's text cannot hold, are returned in
+// bytea's hex form.
 func Readable(b []byte) string {
 	if utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 {
 		return string(b)
@@ -19,7 +20,7 @@ func Readable(b []byte) string {
 	return `\x` + hex.EncodeToString(b)
 }
 
-// HeaderObject gives headers as a JSON object is: the value of each by its name, a list of them where a name is there more than once.
+// HeaderObject returns headers as a JSON object is: the value of each by its name, a list of them where a name is there more than once.
 // A value is Readable, or nil where the header has none.
 func HeaderObject(hs []Header) map[string]any {
 	var out map[string]any
@@ -66,7 +67,7 @@ func ParseHeaders(object map[string]any) ([]Header, error) {
 	return out, nil
 }
 
-// unreadable gives the bytes that Readable has made text of.
+// unreadable returns the bytes that Readable has made text of.
 func unreadable(text string) []byte {
 	if digits, ok := strings.CutPrefix(text, `\x`); ok {
 		if b, err := hex.DecodeString(digits); err == nil && Readable(b) == text {

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// At gives the record at an offset, in memory of its own; ok is false when compaction has removed it, or the offset is not
+// At returns the record at an offset, in memory of its own; ok is false when compaction has removed it, or the offset is not
 // a record's.
 func At(ctx context.Context, l log.Log, p log.Partition, offset int64) (r Record, ok bool, err error) {
 	data, err := l.Read(ctx, p, offset, log.ReadLimit{MaxBytes: 1})
@@ -39,7 +39,7 @@ type Cut struct {
 	Start, Stable, End int64
 }
 
-// AsOf gives the Position of an instant, and each partition of a topic as it was then. Errors: ErrHistoryThinned.
+// AsOf returns the Position of an instant, and each partition of a topic as it was then. Errors: ErrHistoryThinned.
 func AsOf(ctx context.Context, l log.Log, t log.Topic, at time.Time, transactions bool) (log.Position, []Cut, error) {
 	position, err := l.PositionAt(at)
 	if err != nil {
@@ -75,7 +75,7 @@ func AsOf(ctx context.Context, l log.Log, t log.Topic, at time.Time, transaction
 	return position, cuts, nil
 }
 
-// stable gives the first record of the oldest transaction that is open at end, of those that began at from or later.
+// stable returns the first record of the oldest transaction that is open at end, of those that began at from or later.
 func stable(ctx context.Context, l log.Log, p log.Partition, from, end int64) (int64, error) {
 	open := map[int64]int64{}
 	r := NewReader(l, p, from, end)

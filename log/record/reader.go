@@ -70,7 +70,7 @@ func ReadCommitted(l log.Log, p log.Partition) (*Reader, error) {
 	return readCommitted(l, p, b.Start, b.Stable), nil
 }
 
-// ReadCommittedFrom is ReadCommitted from an offset on, for who has read what is before it.
+// ReadCommittedFrom is ReadCommitted from an offset on, for a caller that has read the earlier records.
 func ReadCommittedFrom(l log.Log, p log.Partition, from int64) (*Reader, error) {
 	b, err := l.Bounds(p)
 	if err != nil {
@@ -169,7 +169,7 @@ func (r *Reader) Until(end int64) { r.end = min(r.end, end) }
 // Within reports whether a record of the batch is one that is to be read: the first and last batch of a range may hold others.
 func (r *Reader) Within(offset int64) bool { return r.from <= offset && offset < r.end }
 
-// Cut gives what of the batch is to be read, as its partition's batch.
+// Cut returns what of the batch is to be read, as its partition's batch.
 func (r *Reader) Cut() (log.PartitionBatch, error) {
 	b := r.batch
 	out := log.PartitionBatch{Partition: r.partition, Batch: b.Bytes, BaseOffset: b.BaseOffset, Records: b.Offsets()}

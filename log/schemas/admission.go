@@ -86,7 +86,7 @@ func (s *Store) validate(ctx context.Context, t *log.Topic, batches []byte) erro
 	return nil
 }
 
-// reason says why bytes name no schema of their subject; "": they do.
+// reason reports why bytes name no schema of their subject; "": they do.
 func (s *Store) reason(ctx context.Context, t *log.Topic, p part, b []byte) (string, error) {
 	if b == nil {
 		return "", nil

@@ -69,7 +69,7 @@ func (s *state) basis(name string, p *Proposal) (*basis, error) {
 	return b, err
 }
 
-// referred gives the bytes of schemas and of all that they refer to, each once. What is more than a schema may refer to is refused.
+// referred returns the bytes of schemas and of all that they refer to, each once. What is more than a schema may refer to is refused.
 func referred(uses []*Content) (texts int, err error) {
 	seen, left := map[*Content]bool{}, slices.Clone(uses)
 	for len(left) > 0 {
@@ -157,7 +157,7 @@ func (b *basis) sameAsReleased(p *Proposal, x *schema.Schema, deleted bool) *Ver
 	return earlier.same(x, deleted)
 }
 
-// follow tells why a schema may not come next.
+// follow reports why a schema may not come next.
 func (s *Store) follow(ctx context.Context, w *turn, b *basis, x *schema.Schema) ([]string, error) {
 	var history []*schema.Schema
 	for _, v := range b.versions {
@@ -185,7 +185,7 @@ func (s *Store) compared(ctx context.Context, w *turn, l schema.Level, x *schema
 	return faults, err
 }
 
-// version gives a live version; -1 is the newest. nil: none.
+// version returns a live version; -1 is the newest. nil: none.
 func (s *state) version(name string, number int32) *Version {
 	x := s.subjects[name]
 	if x == nil {
@@ -202,8 +202,8 @@ func (s *state) version(name string, number int32) *Version {
 // errMoved says that what a decision rests on is another one by now.
 var errMoved = errors.New("the subject has changed meanwhile")
 
-// Register gives the version of a subject that has a schema, writing it when there is none. Schemas are read and compared
-// while others read and write; when the subject changes meanwhile, it is done anew.
+// Register returns the version of a subject that has a schema, writing it when there is none. Schemas are read and compared while others read
+// and write; when the subject changes meanwhile, the comparison is repeated.
 func (s *Store) Register(ctx context.Context, name string, p Proposal) (*Version, error) {
 	if err := checkSubject(name); err != nil {
 		return nil, err
@@ -349,7 +349,7 @@ func (s *state) nextID() int32 {
 // Latest stands for the newest version of a subject.
 const Latest = -1
 
-// Check tells why a schema may not follow a version of a subject (0: all that its level looks at; Latest). Without any version
+// Check reports why a schema may not follow a version of a subject (0: all that its level looks at; Latest). Without any version
 // everything may.
 func (s *Store) Check(ctx context.Context, name string, number int32, p Proposal) (faults []string, err error) {
 	b, err := s.basis(ctx, name, &p)
@@ -382,7 +382,7 @@ func (s *Store) Check(ctx context.Context, name string, number int32, p Proposal
 	return s.compared(ctx, w, b.level, x, []*schema.Schema{old})
 }
 
-// Find gives the version of a subject that has a schema.
+// Find returns the version of a subject that has a schema.
 func (s *Store) Find(ctx context.Context, name string, p Proposal, deleted bool) (*Version, error) {
 	b, err := s.basis(ctx, name, &p)
 	if err != nil {
@@ -409,7 +409,7 @@ func (s *Store) Find(ctx context.Context, name string, p Proposal, deleted bool)
 	return nil, refuse(CodeSchemaNotFound, "Schema not found")
 }
 
-// Has reports whether an id stands in a live version of a subject.
+// Has reports whether an id is used by a live version of a subject.
 func (s *Store) Has(ctx context.Context, name string, id int32) (bool, error) {
 	s.mu.RLock()
 	found := s.mu.has(name, id)

@@ -119,7 +119,7 @@ func (s *Store) take(it *record.Iterator, r *record.Reader) error {
 	return it.Err()
 }
 
-// Writer gives the schema of an id that was registered before the append at a Position (zero: by now). ok is false when there
+// Writer returns the schema of an id that was registered before the append at a Position (zero: by now). ok is false when there
 // is none: an id is known from its registration on, for ever, so the answer for a Position never changes.
 func (s *Store) Writer(ctx context.Context, id int32, before log.Position) (c *Content, ok bool, err error) {
 	s.mu.RLock()

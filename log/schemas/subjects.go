@@ -76,7 +76,7 @@ func (s *Store) Versions(ctx context.Context, name string, w Which) ([]*Version,
 	return vs, nil
 }
 
-// Version gives one version of a subject.
+// Version returns one version of a subject.
 func (s *Store) Version(ctx context.Context, name string, number int32, deleted bool) (*Version, error) {
 	st, done, err := s.read(ctx)
 	if err != nil {
@@ -109,7 +109,7 @@ func (s *Store) Users(ctx context.Context, name string, number int32) ([]int32, 
 	return append([]int32{}, st.users(name, v.Number)...), nil
 }
 
-// ByID gives the schema of an id, and the largest id. It must stand in a version, a deleted one too.
+// ByID returns the schema of an id, and the largest id. The id must be used by a version, which may be a deleted one.
 func (s *Store) ByID(ctx context.Context, id int32) (c *Content, maxID int32, err error) {
 	st, done, err := s.read(ctx)
 	if err != nil {
@@ -272,7 +272,7 @@ func (s *state) modeOf(name string) Mode {
 	return s.mode
 }
 
-// Mode gives the mode of a subject, or of all ("").
+// Mode returns the mode of a subject, or of all ("").
 func (s *Store) Mode(ctx context.Context, name string, orGlobal bool) (Mode, error) {
 	st, done, err := s.read(ctx)
 	if err != nil {
@@ -288,8 +288,8 @@ func (s *Store) Mode(ctx context.Context, name string, orGlobal bool) (Mode, err
 	return "", refuse(CodeModeNotSet, "Subject '%s' does not have subject-level mode configured", name)
 }
 
-// SetMode sets it; "" takes it back. It gives the mode before. Import, where ids are given by who registers, needs a registry
-// or subject without versions, unless forced.
+// SetMode sets the mode, or removes it if m is empty, and returns the previous mode. Import mode, in which the client chooses the ids, needs a
+// registry or subject without versions, unless force is set.
 func (s *Store) SetMode(ctx context.Context, name string, m Mode, force bool) (before Mode, err error) {
 	if m != "" && !m.Known() {
 		return "", refuse(CodeInvalidMode, "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE, and IMPORT")

@@ -332,7 +332,7 @@ func (f *file) rebuildLocked() error {
 	return nil
 }
 
-// search gives the last entry for which before holds, from the first on; the file's beginning when there is none, or no index
+// search returns the last entry for which before holds, from the first on; the file's beginning when there is none, or no index
 // for now.
 func (f *file) search(before func(indexEntry) bool) indexEntry {
 	f.mu.Lock()

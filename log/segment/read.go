@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Read gives whole batches from the one that holds offset on, about maxBytes of them, at least one; where cleaning has
+// Read returns whole batches from the one that holds offset on, about maxBytes of them, at least one; where cleaning has
 // removed the record, from the next one that is there. It gives nothing when offset is not in the Store. memory gives the
 // bytes to read into, nil: they are made.
 func (s *Store) Read(offset int64, maxBytes int, memory func(n int) []byte) ([]byte, error) {
@@ -51,7 +51,7 @@ const (
 	largestInSection = 1 << 20
 )
 
-// Section gives what Read gives, checked, where it stands. ok is false where only Read can tell, or is as good. memory gives the bytes to
+// Section returns what Read gives, checked, where it stands. ok is false where only Read can tell, or is as good. memory gives the bytes to
 // check it in, which are free again.
 func (s *Store) Section(offset int64, maxBytes int, memory func(n int) []byte) (_ log.Section, ok bool) {
 	if maxBytes < leastSection {
@@ -99,7 +99,7 @@ func (f *file) section(offset, size, maxBytes int64, memory func(n int) []byte) 
 	}
 }
 
-// seek gives a piece of the file that begins with the batch which holds offset, or the next one; nil at the file's end.
+// seek returns a piece of the file that begins with the batch which holds offset, or the next one; nil at the file's end.
 func (f *file) seek(offset, size, piece int64, memory func(n int) []byte) (p []byte, at int64, err error) {
 	at = int64(f.search(func(e indexEntry) bool { return e.offset <= offset }).position)
 	if piece = min(piece, size-at); memory != nil {
@@ -157,9 +157,8 @@ func (f *file) whole(p []byte, at, size int64, maxBytes int) (_ []byte, next int
 	return p[:end:end], next, nil
 }
 
-// ReadPlace gives the bytes of batches that one append wrote, checked. Runs of appends that stand behind each other are
-// read at once by giving the sum of their lengths. It gives nil where nothing stands as it was written any more:
-// retention has removed it, or cleaning has written it anew.
+// ReadPlace returns the verified bytes of the batches that one append wrote. To read adjacent appends at once, pass the sum of their lengths.
+// It returns nil if the original bytes are gone: retention has removed them, or cleaning has rewritten them.
 func (s *Store) ReadPlace(base int64, position uint32, length int64) ([]byte, error) {
 	f, size := s.find(base)
 	if f == nil {
@@ -186,7 +185,7 @@ func (s *Store) ReadPlace(base int64, position uint32, length int64) ([]byte, er
 	return p, nil
 }
 
-// ReadRange gives the batches that are there of the offsets from base to before next.
+// ReadRange returns the batches that are there of the offsets from base to before next.
 func (s *Store) ReadRange(base, next int64) ([]byte, error) {
 	f, size := s.find(base)
 	if f == nil {
@@ -222,7 +221,7 @@ func (s *Store) ReadRange(base, next int64) ([]byte, error) {
 	return out, nil
 }
 
-// Left gives the first offset of the batch that holds base or, where that was cleaned away, of the next one that is there.
+// Left returns the first offset of the batch that holds base or, where that was cleaned away, of the next one that is there.
 // ok is false when there is none, or the file that held base was given up.
 func (s *Store) Left(base int64) (left int64, ok bool, err error) {
 	for first := true; ; first = false {
@@ -248,7 +247,7 @@ func (s *Store) Left(base int64) (left int64, ok bool, err error) {
 	}
 }
 
-// OffsetForTime gives the first record from offset start on whose timestamp is at or after ms; ok is false when none is.
+// OffsetForTime returns the first record from offset start on whose timestamp is at or after ms; ok is false when none is.
 func (s *Store) OffsetForTime(ms, start int64) (offset, timestamp int64, ok bool, err error) {
 	type candidate struct {
 		f    *file
@@ -306,7 +305,7 @@ func (f *file) offsetForTime(ms, start, size int64) (offset, timestamp int64, ok
 	return 0, 0, false, nil
 }
 
-// FirstAt gives the first record of the batch in p, from offset start on, whose timestamp is at or after ms.
+// FirstAt returns the first record of the batch in p, from offset start on, whose timestamp is at or after ms.
 func FirstAt(p []byte, ms, start int64) (offset, timestamp int64, ok bool, err error) {
 	b, _, err := record.Parse(p)
 	if err != nil {
@@ -324,7 +323,7 @@ func FirstAt(p []byte, ms, start int64) (offset, timestamp int64, ok bool, err e
 	return 0, 0, false, it.Err()
 }
 
-// Sequence gives a sequence at or below that of the append which wrote offset, at most SequenceStride below it as long
+// Sequence returns a sequence at or below that of the append which wrote offset, at most SequenceStride below it as long
 // as the index holds.
 func (s *Store) Sequence(offset int64) (uint64, bool) {
 	f, _ := s.find(offset)

@@ -73,7 +73,7 @@ func (r Retired) Remove() error {
 	return nil
 }
 
-// Retire gives up the files whose records are all below start and of appends up to sequence last. It belongs to the
+// Retire drops the files whose records are all below start and of appends up to sequence last. It belongs to the
 // appending goroutine, which has flushed.
 func (s *Store) Retire(start int64, last uint64) Retired {
 	s.mu.Lock()

@@ -53,15 +53,14 @@ func (f *file) scan(size int64, visit func(record.Batch) error) error {
 	return nil
 }
 
-// Rewritten is a file that is to stand in the place of others, and more of them where what is left would be too large for one: a batch
-// grows when compaction notes in it when its deletions may go.
+// Rewritten is a file that will replace others. It is several files if the remaining batches are too large for one: a batch grows when
+// compaction records in it the time at which its tombstones may be removed.
 type Rewritten struct {
 	old, new []*file
 }
 
-// Rewrite writes the closed files that begin at the bases anew as one: edit gives what is left of each batch, nil:
-// nothing. It is durable when Rewrite returns, and the Store's only after Replace. Any goroutine may call it, one at
-// a time.
+// Rewrite merges the closed files that begin at bases into one. edit returns what remains of each batch, or nil for nothing. The result is
+// durable when Rewrite returns, and belongs to the Store only after Replace. Any goroutine may call it, one at a time.
 func (s *Store) Rewrite(bases []int64, edit func(record.Batch) ([]byte, error)) (_ *Rewritten, err error) {
 	r := &Rewritten{}
 	defer func() {
@@ -208,7 +207,7 @@ func (s *Store) Replace(r *Rewritten, cleaned int64) (gone Retired, ok bool) {
 	return r.old, true
 }
 
-// GiveUp deletes what was to stand in the place of others. No snapshot names it, and the next one made of them has its name.
+// GiveUp deletes the unused replacement. No snapshot names it, and the next rewrite of the same files reuses its name.
 func (r *Rewritten) GiveUp() (err error) {
 	for _, f := range r.new {
 		err = errors.Join(err, f.release(), f.remove())

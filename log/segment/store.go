@@ -57,7 +57,7 @@ type SegmentState struct {
 	// Last is the sequence of the last append, Created the commit time of the first one; 0: not known.
 	Last    uint64
 	Created int64 // Unix nanoseconds
-	// Generation is how often cleaning has written the file anew.
+	// Generation counts how often cleaning has rewritten the file.
 	Generation int64
 }
 
@@ -371,7 +371,7 @@ func (s *Store) roll(b Batch) (*file, error) {
 	return f, nil
 }
 
-// find gives the segment that holds offset, nil when none does. The caller releases it.
+// find returns the segment that holds offset, nil when none does. The caller releases it.
 func (s *Store) find(offset int64) (f *file, size int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -384,7 +384,7 @@ func (s *Store) find(offset int64) (f *file, size int64) {
 	return f, f.flushed
 }
 
-// after gives the first offset of the segment behind the one that holds offset; ok is false when it is the last.
+// after returns the first offset of the segment behind the one that holds offset; ok is false when it is the last.
 func (s *Store) after(offset int64) (base int64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

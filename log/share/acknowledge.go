@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ErrNotHeld is said to who acknowledges what it does not have, or not any more.
+// ErrNotHeld is returned when a member acknowledges a record that it does not currently hold.
 var ErrNotHeld = errors.New("the member does not have the record")
 
 // Verdict is what a member says of a record that it has, by Kafka's numbers.

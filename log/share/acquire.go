@@ -26,7 +26,7 @@ type Delivery struct {
 // atOnce bounds the records of one delivery whatever the size of a batch: each may get a state of its own.
 const atOnce = 32 << 10
 
-// Acquire gives a member records of the batches that were found from an offset on. What the log does not have any more between
+// Acquire returns a member records of the batches that were found from an offset on. What the log does not have any more between
 // them is archived.
 func (p *Partition) Acquire(now time.Time, from int64, found []Batch, want Want, l Limits) []Delivery {
 	for i := range p.spans {

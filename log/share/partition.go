@@ -71,7 +71,7 @@ func (p *Partition) Done() (n int64) {
 	return n
 }
 
-// Next gives the offset from which to look for records that may be given out; false: there are none before some come back.
+// Next returns the offset from which to look for records that may be given out; false: there are none before some come back.
 func (p *Partition) Next(l Limits) (int64, bool) {
 	for i := range p.spans {
 		if p.spans[i].status == Available {
@@ -131,7 +131,7 @@ func (s *span) become(status Status) {
 	}
 }
 
-// Trim gives up what is below an offset: the log has done so.
+// Trim removes what is below an offset: the log has done so.
 func (p *Partition) Trim(start int64) {
 	if start <= p.start {
 		return
@@ -141,12 +141,12 @@ func (p *Partition) Trim(start int64) {
 	p.settle()
 }
 
-// find gives the index of the span that an offset is in, or of the first behind it.
+// find returns the index of the span that an offset is in, or of the first behind it.
 func (p *Partition) find(offset int64) int {
 	return sort.Search(len(p.spans), func(i int) bool { return p.spans[i].last >= offset })
 }
 
-// cut gives the index of the first span that begins at an offset or behind it, once the one that holds it is cut in two there.
+// cut returns the index of the first span that begins at an offset or behind it, once the one that holds it is cut in two there.
 func (p *Partition) cut(offset int64) int {
 	i := p.find(offset)
 	if i < len(p.spans) && p.spans[i].first < offset {
@@ -158,7 +158,7 @@ func (p *Partition) cut(offset int64) int {
 	return i
 }
 
-// within gives the spans from one offset to another, cut to these.
+// within returns the spans from one offset to another, cut to these.
 func (p *Partition) within(first, last int64) []span {
 	i := p.cut(first)
 	j := p.cut(last + 1)

@@ -16,7 +16,7 @@ type Run struct {
 	Deliveries  int
 }
 
-// State gives the state as it is now.
+// State returns the state as it is now.
 func (p *Partition) State() State {
 	out := State{Start: p.start}
 	for i := range p.spans {

@@ -24,14 +24,14 @@ type Set struct {
 	Names map[string]log.TopicID
 }
 
-// NewSet gives the topics that exist before any record does: the catalog's.
+// NewSet returns the topics that exist before any record does: the catalog's.
 func NewSet() Set {
 	s := Set{map[log.TopicID]*log.Topic{}, map[string]log.TopicID{}}
 	s.put(log.Topic{ID: log.CatalogTopicID, Name: log.CatalogTopic, Partitions: 1, Internal: true})
 	return s
 }
 
-// Clone gives a copy that changes on its own. Topics themselves are never changed, only replaced.
+// Clone returns a copy that changes on its own. Topics themselves are never changed, only replaced.
 func (s Set) Clone() Set { return Set{maps.Clone(s.ByID), maps.Clone(s.Names)} }
 
 func (s Set) put(t log.Topic) { s.ByID[t.ID], s.Names[t.Name] = &t, t.ID }
@@ -122,7 +122,7 @@ func (o *Overlay) Exists(p log.Partition) bool {
 	return t != nil && p.Index >= 0 && p.Index < t.Partitions
 }
 
-// Topic gives a topic that exists as the append leaves it.
+// Topic returns a topic that exists as the append leaves it.
 func (o *Overlay) Topic(id log.TopicID) *log.Topic {
 	if t, ok := o.topics[id]; ok {
 		return &log.Topic{ID: id, Name: t.Name, Partitions: t.Partitions, Config: t.Config}

@@ -279,7 +279,7 @@ func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error
 	return nil
 }
 
-// callWeights gives the weights of a chunk's rows for one call: 0 where the filter is not true or the argument is null.
+// callWeights returns the weights of a chunk's rows for one call: 0 where the filter is not true or the argument is null.
 func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights []int64) []int64 {
 	var arg arrow.Array
 	if c.Arg >= 0 && rec.Column(c.Arg).NullN() > 0 {

@@ -111,7 +111,7 @@ func (b *Buckets) Has(from, to int64) bool {
 // Retract makes the next Step, which must have no input, retract the rows of the groups in [from, to). The groups stay.
 func (b *Buckets) Retract(from, to int64) { b.retracted = b.between(from, to) }
 
-// Forget removes the groups before a time and puts nothing out. A later row of such a group begins it anew.
+// Forget removes the groups before a time and emits nothing. A later row of such a group starts it again.
 func (b *Buckets) Forget(before int64) { b.forget(b.between(Before, before)) }
 
 func (b *Buckets) forget(groups []uint32) {

@@ -24,7 +24,7 @@ func NewConsolidator(schema *arrow.Schema) (*Consolidator, error) {
 	return &Consolidator{codec: codec}, err
 }
 
-// Consolidate gives b without rows that cancel, retractions first. A batch without retractions is given as it is.
+// Consolidate returns b without rows that cancel, retractions first. A batch without retractions is given as it is.
 func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	n := b.Len()
 	if !retracts(b) || n == 0 {

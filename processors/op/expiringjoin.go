@@ -35,8 +35,8 @@ func (x *Expiry) limit(watermark int64) int64 {
 	return open - x.Slack
 }
 
-// ExpiringJoin is a Join of inputs without retractions that forgets the rows which can find no more partners. It drops late rows that
-// might match a forgotten one, so its output does not depend on when it sweeps. Its checkpoint is the Join's.
+// ExpiringJoin is a Join of inputs without retractions that forgets the rows which cannot match any future row. It drops late rows that might
+// match a forgotten one, so its output does not depend on when it sweeps. Its checkpoint is the Join's.
 type ExpiringJoin struct {
 	*Join
 	// Expiry is that of the left and the right side; nil for a side that keeps its rows.

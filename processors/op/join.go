@@ -247,7 +247,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	return j.alone(s, columnsOf(b.Rows, s.cols, lone), selectWeights(b.Weights, lone), len(lone))
 }
 
-// splitNullKeys gives the rows with and without a key; keyless is nil when all have one.
+// splitNullKeys returns the rows with and without a key; keyless is nil when all have one.
 func (s *side) splitNullKeys(rec arrow.Record) (keyed, keyless []int32) {
 	some := false
 	for _, k := range s.keys {

@@ -20,7 +20,7 @@ type MultiplicitySpec struct {
 	Keys, Show []int
 	// Spelling is the number of inputs, from the first on, among whose rows the least spelling is shown. With 0 the first one seen stays.
 	Spelling int
-	// F gives how often a row stands in the output from how often it stands in each input.
+	// F returns a row's multiplicity in the output, given its multiplicity in each input.
 	F func(counts []int64) int64
 }
 

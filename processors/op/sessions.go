@@ -120,7 +120,7 @@ func (s *Sessions) timeAt(set *sortedRows, n uint32) int64 {
 
 func (s *Sessions) startOf(g uint32, t int64) int64 { return s.before(s.starts, g, t+1) }
 
-// within gives a group's rows in [from, to).
+// within returns a group's rows in [from, to).
 func (s *Sessions) within(g uint32, from, to int64) (rows []change) {
 	s.rows.rows.AscendFrom(s.rows.roots[g], appendTime(nil, from), func(n uint32, count int64) bool {
 		entry := s.rows.entry(n)

@@ -19,8 +19,8 @@ type SortedInput struct {
 	Schema *arrow.Schema
 	// Keys name the group, in normal form and of the same Arrow types in all inputs. Nulls are equal. None: one group.
 	Keys []int
-	// Order is a binary column whose bytes order the rows; no value is a prefix of another (row.AppendKey). Rows of equal
-	// order stand in the order of their bytes, so no answer depends on history.
+	// Order is a binary column whose bytes order the rows; no value is a prefix of another (row.AppendKey). Rows of equal order are sorted by
+	// their bytes, so no answer depends on history.
 	Order int
 	// Columns are kept.
 	Columns []int
@@ -121,7 +121,7 @@ func (s *sortedGroups) stageChunk(r *sortedRows, b processors.Batch, from, to in
 	}
 }
 
-// changes gives the changes of touched[slot] in order, equal entries added up. It may be called once for a slot.
+// changes returns the changes of touched[slot] in order, equal entries added up. It may be called once for a slot.
 func (r *sortedRows) changes(slot int) []change {
 	list := r.staged[r.starts[slot]:r.starts[slot+1]]
 	slices.SortFunc(list, func(a, b change) int { return bytes.Compare(a.entry, b.entry) })
@@ -222,7 +222,7 @@ type scratch struct{ block []byte }
 // scratchKept is the largest block that is kept for the next tick: a backfill's memory is given back.
 const scratchKept = 32 << 20
 
-// take gives an empty slice with room for n bytes.
+// take returns an empty slice with room for n bytes.
 func (s *scratch) take(n int) []byte {
 	if cap(s.block)-len(s.block) < n {
 		s.block = make([]byte, 0, max(n, min(2*cap(s.block), 2*scratchKept), 1<<10))

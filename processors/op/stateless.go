@@ -75,7 +75,7 @@ func (f *Filter) Step(_ context.Context, _ delta.Position, in []processors.Batch
 	return subset(in[0], f.kept), nil
 }
 
-// Where gives the rows of a batch that keep accepts.
+// Where returns the rows of a batch that keep accepts.
 func Where(b processors.Batch, keep func(i int) bool) processors.Batch {
 	rows := make([]int32, 0, b.Len())
 	for i := range b.Len() {
@@ -86,7 +86,7 @@ func Where(b processors.Batch, keep func(i int) bool) processors.Batch {
 	return subset(b, rows)
 }
 
-// subset gives the rows of a batch with rising indexes.
+// subset returns the rows of a batch with rising indexes.
 func subset(b processors.Batch, rows []int32) processors.Batch {
 	switch len(rows) {
 	case 0:
@@ -101,7 +101,7 @@ func subset(b processors.Batch, rows []int32) processors.Batch {
 	return out
 }
 
-// Columns gives some columns of a batch that has rows; nil: all.
+// Columns returns some columns of a batch that has rows; nil: all.
 func Columns(b processors.Batch, cols []int) processors.Batch {
 	if cols == nil {
 		return b.Retain()

@@ -7,7 +7,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/memory"
 )
 
-// TakeRecord gives the rows of rec with the given indexes, in that order.
+// TakeRecord returns the rows of rec with the given indexes, in that order.
 func TakeRecord(rec arrow.Record, rows []int32) arrow.Record {
 	cols := make([]arrow.Array, rec.NumCols())
 	for i := range cols {
@@ -16,7 +16,7 @@ func TakeRecord(rec arrow.Record, rows []int32) arrow.Record {
 	return newRecord(rec.Schema(), cols, len(rows))
 }
 
-// Take gives the entries of a with the given indexes; a negative index is a null.
+// Take returns the entries of a with the given indexes; a negative index is a null.
 func Take(a arrow.Array, rows []int32) arrow.Array {
 	valid, nulls := takeNulls(a, rows)
 	d := a.Data()

@@ -100,7 +100,7 @@ func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
 	return processors.Batch{Rows: decodeRows(codec, w.rows), Weights: w.weights}
 }
 
-// crossed gives the rows between the current cut and another.
+// crossed returns the rows between the current cut and another.
 func (t *Threshold) crossed(cut []byte) (rows []change) {
 	from, to := t.cut, cut
 	if bytes.Compare(from, to) > 0 {

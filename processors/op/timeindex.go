@@ -62,7 +62,7 @@ func (x *timeIndex) add(g uint32, weight int64) {
 	x.root = x.entries.Add(x.root, binary.BigEndian.AppendUint32(appendTime(x.key[:0], x.times[g]), g), weight)
 }
 
-// between gives the groups whose time is in [from, to).
+// between returns the groups whose time is in [from, to).
 func (x *timeIndex) between(from, to int64) (groups []uint32) {
 	x.entries.AscendFrom(x.root, appendTime(nil, from), func(n uint32, _ int64) bool {
 		key := x.entries.AppendKey(x.key[:0], n)

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Ref is the place of a byte string in an Arena; 0 is no place.
+// Ref locates a byte string in an Arena. 0 is the null reference.
 type Ref uint32
 
 const (
@@ -33,7 +33,7 @@ type Arena struct {
 	live          int64
 }
 
-// sizeList gives the free list and the reserved bytes of a string of n bytes.
+// sizeList returns the free list and the reserved bytes of a string of n bytes.
 func sizeList(n int) (list, reserved int) {
 	units := max((n+refUnit-1)/refUnit, 1)
 	if units <= exactSizes {
@@ -50,7 +50,7 @@ func (a *Arena) Add(b []byte) Ref {
 	return r
 }
 
-// At gives the n bytes at r; they stay in place until they are freed, except that the Arena's first MiB moves while it
+// At returns the n bytes at r; they stay in place until they are freed, except that the Arena's first MiB moves while it
 // grows: they must not be kept over an Add.
 func (a *Arena) At(r Ref, n int) []byte {
 	c := a.chunks[r>>chunkBits]

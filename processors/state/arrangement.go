@@ -79,10 +79,10 @@ func (a *Arrangement) link(key, e uint32) {
 	a.heads[key] = e + linkOffset
 }
 
-// First gives the first entry of a key id, None when there is none; Next the one after e.
+// First returns the first entry of a key id, None when there is none; Next the one after e.
 func (a *Arrangement) First(key uint32) uint32 { return unlink(a.heads[key]) }
 
-// Next gives the entry after e in its key's chain, or None.
+// Next returns the entry after e in its key's chain, or None.
 func (a *Arrangement) Next(e uint32) uint32 { return unlink(a.next[e]) }
 
 func unlink(l uint32) uint32 {

@@ -6,11 +6,11 @@ import (
 	"encoding/binary"
 )
 
-// Ordered holds many ordered multisets of byte strings, each named by a root that the owner keeps (0: empty). The zero
-// Ordered is empty and ready.
+// Ordered holds many ordered multisets of byte strings, each named by a root that the owner keeps (0: empty). The zero Ordered is empty and
+// ready.
 //
-// Each multiset is a treap whose priorities are a hash of the node's index: expected depth is logarithmic, and the same
-// calls give the same tree. A string's first eight bytes stand in its node, so numbers need no arena.
+// Each multiset is a treap whose priorities are a hash of the node's index: expected depth is logarithmic, and the same calls give the same
+// tree. A string's first eight bytes are stored in its node, so numbers need no arena.
 type Ordered struct {
 	nodes []node // 0 is unused
 	free  []uint32

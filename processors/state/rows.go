@@ -48,7 +48,7 @@ func (r *Rows) Reset(n int) {
 	r.Data = r.Data[:0]
 }
 
-// grow gives a slice of n elements, s's memory if it is enough; its content is undefined.
+// grow returns a slice of n elements, s's memory if it is enough; its content is undefined.
 func grow[T any](s []T, n int) []T {
 	if cap(s) < n {
 		return make([]T, n, n+n/4)

@@ -21,8 +21,8 @@ const (
 
 // Table maps byte strings to dense ids from 0. The zero Table is empty and ready.
 //
-// Keys of up to 15 bytes stand in their 16-byte entry, so that finding one takes two cache misses. A slot is hash<<32 | id+1, where hash is the key hash's upper half: its low bits are also the slot's home, so growing
-// needs no key. The load is at most 3/4; Delete shifts back, so there are no tombstones.
+// Keys of up to 15 bytes are stored in their 16-byte entry, so that finding one takes two cache misses. A slot is hash<<32 | id+1, where hash is the key hash's upper half: its low bits are also the slot's home, so
+// growing needs no key. The load is at most 3/4; Delete shifts back, so there are no tombstones.
 type Table struct {
 	slots   []uint64
 	entries []byte // by id
@@ -128,7 +128,7 @@ func (t *Table) guess(hashes []uint64, ids []uint32) {
 	t.fetched = fetched
 }
 
-// find gives the id of key, or None and the empty slot where it belongs.
+// find returns the id of key, or None and the empty slot where it belongs.
 func (t *Table) find(key []byte, tag uint32) (id uint32, slot uint32) {
 	mask := uint32(len(t.slots) - 1)
 	for at := tag & mask; ; at = (at + 1) & mask {
@@ -267,7 +267,7 @@ func (t *Table) Restore(r *Reader) {
 			continue
 		}
 		if seen++; uint32(s) == 0 || !t.Has(uint32(s)-1) {
-			r.fail("a slot of a table names no key")
+			r.fail("a hash table slot refers to no key")
 			return
 		}
 	}

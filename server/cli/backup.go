@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/server/node"
@@ -176,7 +176,7 @@ func backupRunning(cmd *cobra.Command, repo string, full bool, p *progress) (*ba
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, int(limit.MiB))
 	for lines.Scan() {
-		var e doorhttp.BackupEvent
+		var e httpapi.BackupEvent
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 			return nil, errs.New(errs.Internal, "the response of %s is not JSON lines: %w", server, err)
 		}

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 )
 
 func newBranch() *cobra.Command {
-	var r doorhttp.BranchRequest
+	var r httpapi.BranchRequest
 	cmd := &cobra.Command{
 		Use: "branch", Short: "Copy a running database into a new data directory", Args: noArgs, PreRunE: refuseEmptyTargets,
 		Long: `branch asks a server for a copy of its database, in a directory on the server's machine. On the same volume most files are
@@ -53,7 +53,7 @@ cluster id and a signing key of its own, and starts paused: it runs no subscript
 	return cmd
 }
 
-func askForBranch(cmd *cobra.Command, request doorhttp.BranchRequest) (b doorhttp.Branch, err error) {
+func askForBranch(cmd *cobra.Command, request httpapi.BranchRequest) (b httpapi.Branch, err error) {
 	server, err := serverURL(cmd)
 	if err != nil {
 		return b, err

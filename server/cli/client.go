@@ -196,7 +196,7 @@ func reachable(hostPort string) string {
 	return hostPort
 }
 
-// kafkaClient gives a client whose server has answered. Close it.
+// kafkaClient returns a client whose server has answered. Close it.
 func kafkaClient(cmd *cobra.Command, options ...kgo.Opt) (*kgo.Client, error) {
 	seeds, err := brokers(cmd)
 	if err != nil {
@@ -241,7 +241,7 @@ func notConnected(address string, err error) error {
 		WithHint("If it requires a user, add --user. Give --tls-ca if it uses TLS, and only then. Check that this is its Kafka port.")
 }
 
-// aclHint says what to do about a Kafka authorization error, and is empty for any other error.
+// aclHint reports what to do about a Kafka authorization error, and is empty for any other error.
 func aclHint(err error) string {
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):

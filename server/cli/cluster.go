@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/node"
@@ -81,7 +81,7 @@ func newClusterStatus() *cobra.Command {
 every commit. Warnings name members that are down or behind, stopped views, and flags, versions or clocks that differ.`,
 		Example: "  miracledb cluster status\n  miracledb cluster status --json --server http://db2:8080",
 	}, func(cmd *cobra.Command, server string, _ []string) error {
-		var s doorhttp.ClusterStatus
+		var s httpapi.ClusterStatus
 		if _, err := askCluster(cmd.Context(), server, http.MethodGet, "", nil, &s); err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ every commit. Warnings name members that are down or behind, stopped views, and 
 	})
 }
 
-func writeClusterStatus(w io.Writer, s doorhttp.ClusterStatus) error {
+func writeClusterStatus(w io.Writer, s httpapi.ClusterStatus) error {
 	var b strings.Builder
 	if s.Leader != 0 {
 		fmt.Fprintf(&b, "member %d leads in term %d\n\n", s.Leader, s.Term)
@@ -100,7 +100,7 @@ func writeClusterStatus(w io.Writer, s doorhttp.ClusterStatus) error {
 		fmt.Fprintf(&b, "member %d knows no leader in term %d\n\n", s.Self, s.Term)
 	}
 	t := table{header: []string{"id", "role", "state", "position", "age", "cluster", "postgresql", "kafka", "http", "version"}, right: []bool{true, false, false, true, true}}
-	sharded := slices.ContainsFunc(s.Members, func(m doorhttp.ClusterMember) bool {
+	sharded := slices.ContainsFunc(s.Members, func(m httpapi.ClusterMember) bool {
 		return m.Shard != "" && m.Addresses.Kafka+m.Addresses.KafkaTLS == ""
 	})
 	if sharded {
@@ -157,8 +157,8 @@ func memberID(args []string) uint64 {
 }
 
 // changeCluster sends a request until it has an answer, or done says that the cluster has changed as it should.
-func changeCluster(ctx context.Context, server, method, path string, body any, done func(before, now doorhttp.ClusterStatus) bool) (now doorhttp.ClusterStatus, err error) {
-	var before doorhttp.ClusterStatus
+func changeCluster(ctx context.Context, server, method, path string, body any, done func(before, now httpapi.ClusterStatus) bool) (now httpapi.ClusterStatus, err error) {
+	var before httpapi.ClusterStatus
 	lost, err := askCluster(ctx, server, http.MethodGet, "", nil, &before)
 	for attempt := 0; lost && connectionEnded(err) && attempt < changeAttempts && clock.Sleep(ctx, changePause); attempt++ {
 		lost, err = askCluster(ctx, server, http.MethodGet, "", nil, &before)
@@ -195,7 +195,7 @@ The clients of the old and the new leader are disconnected. No acknowledged writ
 		Example: "  miracledb cluster transfer\n  miracledb cluster transfer 2",
 	}, func(cmd *cobra.Command, server string, args []string) error {
 		to := memberID(args)
-		s, err := changeCluster(cmd.Context(), server, http.MethodPost, "/transfer", map[string]uint64{"to": to}, func(before, now doorhttp.ClusterStatus) bool {
+		s, err := changeCluster(cmd.Context(), server, http.MethodPost, "/transfer", map[string]uint64{"to": to}, func(before, now httpapi.ClusterStatus) bool {
 			return to == 0 && now.Leader != 0 && now.Leader != before.Leader
 		})
 		return tellChange(cmd, s, err, "member %d leads in term %d", s.Leader, s.Term)
@@ -210,7 +210,7 @@ used again, and its machine can return only with an empty directory and --join. 
 		Example: "  miracledb cluster remove 3",
 	}, func(cmd *cobra.Command, server string, args []string) error {
 		id := memberID(args)
-		s, err := changeCluster(cmd.Context(), server, http.MethodDelete, fmt.Sprint("/members/", id), nil, func(_, _ doorhttp.ClusterStatus) bool { return false })
+		s, err := changeCluster(cmd.Context(), server, http.MethodDelete, fmt.Sprint("/members/", id), nil, func(_, _ httpapi.ClusterStatus) bool { return false })
 		return tellChange(cmd, s, err, "member %d is removed", id)
 	})
 }
@@ -232,7 +232,7 @@ func newClusterCheck() *cobra.Command {
 The exit status is 1 if a relation differs, or a member could not be compared.`,
 		Example: "  miracledb cluster check",
 	}, func(cmd *cobra.Command, server string, _ []string) error {
-		var c doorhttp.ClusterCheck
+		var c httpapi.ClusterCheck
 		if _, err := askCluster(cmd.Context(), server, http.MethodPost, "/check", nil, &c); err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ The exit status is 1 if a relation differs, or a member could not be compared.`,
 	})
 }
 
-func describeCheck(c doorhttp.ClusterCheck) string {
+func describeCheck(c httpapi.ClusterCheck) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %s are equal on %s at position %s", c.Relations-len(c.Differences), plural(c.Relations, "relation"), plural(len(c.Compared), "member"), c.Position)
 	for _, m := range c.Skipped {

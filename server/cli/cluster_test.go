@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/peers"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
@@ -106,26 +106,26 @@ func says(t *testing.T, args []string, status int, texts ...string) {
 	}
 }
 
-func awaitStatus(t *testing.T, address, what string, holds func(doorhttp.ClusterStatus) bool) (s doorhttp.ClusterStatus) {
+func awaitStatus(t *testing.T, address, what string, holds func(httpapi.ClusterStatus) bool) (s httpapi.ClusterStatus) {
 	t.Helper()
 	nodetest.Until(t, what, func() bool {
 		code, out, _ := call(t, clusterArgs(address, "status --json")...)
-		s = doorhttp.ClusterStatus{}
+		s = httpapi.ClusterStatus{}
 		return code == 0 && json.Unmarshal([]byte(out), &s) == nil && holds(s)
 	})
 	return s
 }
 
 // healthy is the status of n voters that need no attention.
-func healthy(n int) func(doorhttp.ClusterStatus) bool {
-	return func(s doorhttp.ClusterStatus) bool {
+func healthy(n int) func(httpapi.ClusterStatus) bool {
+	return func(s httpapi.ClusterStatus) bool {
 		return s.Leader != 0 && len(s.Members) == n && len(s.Warnings) == 0 &&
-			!slices.ContainsFunc(s.Members, func(m doorhttp.ClusterMember) bool { return m.Role == raft.RoleLearner || m.Age == nil })
+			!slices.ContainsFunc(s.Members, func(m httpapi.ClusterMember) bool { return m.Role == raft.RoleLearner || m.Age == nil })
 	}
 }
 
-func warns(texts ...string) func(doorhttp.ClusterStatus) bool {
-	return func(s doorhttp.ClusterStatus) bool { return containsAll(fmt.Sprint(s.Warnings), texts) }
+func warns(texts ...string) func(httpapi.ClusterStatus) bool {
+	return func(s httpapi.ClusterStatus) bool { return containsAll(fmt.Sprint(s.Warnings), texts) }
 }
 
 func page(t *testing.T, address, path string) string {
@@ -268,7 +268,7 @@ func TestClusterOverTLS(t *testing.T) {
 	launch(t, t.TempDir(), "", "--join", first.cluster).refused(t, "it requires TLS", "--cluster-tls-cert")
 
 	second := launch(t, t.TempDir(), "", flags(ours, ours, "second", "--join", first.cluster, "--follow", "--history", "2h")...)
-	s := awaitStatus(t, second.http, "one warning", func(s doorhttp.ClusterStatus) bool {
+	s := awaitStatus(t, second.http, "one warning", func(s httpapi.ClusterStatus) bool {
 		return len(s.Warnings) == 1 && warns("--history differs between members: on 1 it is 1h0m0s, on 2 it is 2h0m0s")(s)
 	})
 	if len(s.Members) != 2 || s.Members[1].Role != raft.RoleLearner || s.Members[1].Version != version() {

@@ -109,7 +109,7 @@ type consumption struct {
 	printed int64
 }
 
-// committed tells whether what transactions have not committed is left out.
+// committed reports whether what transactions have not committed is left out.
 func (c *consumption) committed() bool { return c.key != nil || !c.asOf.IsZero() }
 
 // span is the part of a partition that is still to be printed.
@@ -150,7 +150,7 @@ func (c *consumption) run(cmd *cobra.Command) error {
 	return err
 }
 
-// done tells whether all that were asked for are printed.
+// done reports whether all that were asked for are printed.
 func (c *consumption) done() bool { return c.most > 0 && c.printed >= c.most }
 
 // read prints what is left of the spans, and what comes with --follow.
@@ -300,7 +300,7 @@ func (c *consumption) next(ctx context.Context, client *kgo.Client) (fetches kgo
 	return fetches, ctx.Err() == nil && errors.Is(fetches.Err0(), context.DeadlineExceeded)
 }
 
-// asks tells whether a record has the key that was asked for, if any.
+// asks reports whether a record has the key that was asked for, if any.
 func (c *consumption) asks(r *kgo.Record) bool {
 	return c.key == nil || r.Key != nil && *c.key == string(r.Key)
 }

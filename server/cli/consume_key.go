@@ -55,7 +55,7 @@ func (c *consumption) lookUp(cmd *cobra.Command, admin *kadm.Client, client *kgo
 	return out.Flush()
 }
 
-// indexed tells whether the topic says that it has a key index, and its id.
+// indexed reports whether the topic says that it has a key index, and its id.
 func (c *consumption) indexed(ctx context.Context, admin *kadm.Client) (kadm.TopicID, bool) {
 	topics, err := admin.ListTopics(ctx, c.topic)
 	if err != nil || topics[c.topic].Err != nil {
@@ -72,7 +72,7 @@ func (c *consumption) indexed(ctx context.Context, admin *kadm.Client) (kadm.Top
 	return topics[c.topic].ID, err == nil && on
 }
 
-// keyOffsets gives where the records of a span with the key stand, the oldest first.
+// keyOffsets returns where the records of a span with the key stand, the oldest first.
 func (c *consumption) keyOffsets(ctx context.Context, server string, id kadm.TopicID, partition int32, s span) ([]int64, error) {
 	var out []int64
 	for s.next < s.end {
@@ -140,7 +140,7 @@ func (c *consumption) readAt(ctx context.Context, client *kgo.Client, id kadm.To
 	return nil
 }
 
-// fetchAt gives the records from an offset on that the server gives for about size bytes, one batch at least, and the offset behind
+// fetchAt returns the records from an offset on that the server gives for about size bytes, one batch at least, and the offset behind
 // them: the same one where there is nothing.
 func (c *consumption) fetchAt(ctx context.Context, server kmsg.Requestor, id kadm.TopicID, partition int32, offset int64, size int32) ([]*kgo.Record, int64, error) {
 	p := kmsg.NewFetchRequestTopicPartition()

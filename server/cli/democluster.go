@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/raft"
@@ -87,7 +87,7 @@ func (d *clusterDemo) form(ctx context.Context) error {
 	voters := func(n int) func() bool {
 		return func() bool {
 			s := d.status(ctx)
-			return len(slices.DeleteFunc(s.Members, func(m doorhttp.ClusterMember) bool {
+			return len(slices.DeleteFunc(s.Members, func(m httpapi.ClusterMember) bool {
 				return !m.Reachable || m.Role != raft.RoleLeader && m.Role != raft.RoleFollower
 			})) >= n
 		}
@@ -132,9 +132,9 @@ func (d *clusterDemo) await(ctx context.Context, holds func() bool) error {
 }
 
 // status is that of the leader; zero while there is none.
-func (d *clusterDemo) status(ctx context.Context) (newest doorhttp.ClusterStatus) {
+func (d *clusterDemo) status(ctx context.Context) (newest httpapi.ClusterStatus) {
 	for _, n := range d.nodes {
-		var s doorhttp.ClusterStatus
+		var s httpapi.ClusterStatus
 		ctx, cancel := context.WithTimeout(ctx, demoPatience)
 		if n.running() {
 			_, _ = askCluster(ctx, "http://"+reachable(n.http), http.MethodGet, "", nil, &s) // a node that does not answer does not lead

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
@@ -21,9 +21,9 @@ func newBackupHolds() *cobra.Command {
 		Use: "holds", Short: "List what the log keeps for the next backups", Args: noArgs,
 		Example: "  miracledb backup holds",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var holds []doorhttp.Hold
+			var holds []httpapi.Hold
 			err := withHolds(cmd, http.MethodGet, "", &holds, func(l log.Holder) error {
-				holds = doorhttp.HoldsOf(l)
+				holds = httpapi.HoldsOf(l)
 				return nil
 			})
 			if err != nil {

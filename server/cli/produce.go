@@ -201,7 +201,7 @@ func keyOf(line []byte, fields []string) ([]byte, error) {
 }
 
 func produceError(out *produced, err error) error {
-	after := "" // who begins anew writes those twice
+	after := "" // starting over would write those twice
 	if n := out.durable.Load(); n > 0 {
 		after = fmt.Sprintf(", after %s that are durable", plural(int(n), "record"))
 	}

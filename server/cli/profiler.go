@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// startProfiler answers /debug/pprof/ at an address until stop is called; "" starts nothing. It is a door of its own, off
-// unless asked for: a profile tells what the server does.
+// startProfiler answers /debug/pprof/ at an address until stop is called; "" starts nothing. It is a separate listener, off by default,
+// because a profile reveals what the server does.
 func startProfiler(address string) (stop func(), err error) {
 	if address == "" {
 		return func() {}, nil

@@ -38,7 +38,7 @@ type topic struct {
 	Config     map[string]string `json:"config,omitempty"` // what is not the default
 }
 
-// topics gives the named topics, or all, with their offsets.
+// topics returns the named topics, or all, with their offsets.
 func topics(ctx context.Context, admin *kadm.Client, names ...string) ([]topic, error) {
 	details, err := admin.ListTopicsWithInternal(ctx, names...)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
@@ -95,7 +95,7 @@ func (n *Node) runArchive(ctx context.Context) error {
 			n.slog.Warn("a snapshot into the archive has failed", "error", err)
 			return
 		}
-		n.slog.Info("a snapshot is archived", "backup", m.ID, "new", limit.Bytes(m.NewBytes).String())
+		n.slog.Info("archived a snapshot", "backup", m.ID, "new", limit.Bytes(m.NewBytes).String())
 		n.rememberBackup(store.URL(), m)
 		n.backups.released.Delete(store.URL())
 	}
@@ -138,13 +138,13 @@ func (n *Node) finishArchive(ctx context.Context) {
 }
 
 // healthOfArchive raises the archive's alarms. Only roles that monitor see the repository and its errors.
-func (n *Node) healthOfArchive(v doorhttp.Viewer, raise func(severity, message, hint string)) *doorhttp.Archive {
+func (n *Node) healthOfArchive(v httpapi.Viewer, raise func(severity, message, hint string)) *httpapi.Archive {
 	a := n.archiver()
 	if a == nil {
 		return nil
 	}
 	s := a.Status()
-	h := &doorhttp.Archive{From: s.From, Until: s.Until, Snapshot: s.Snapshot.Time, Lag: s.Lag.Seconds(), Encrypted: n.archive.key != nil}
+	h := &httpapi.Archive{From: s.From, Until: s.Until, Snapshot: s.Snapshot.Time, Lag: s.Lag.Seconds(), Encrypted: n.archive.key != nil}
 	if v.Monitors() {
 		h.Repo = n.archive.store.URL()
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
@@ -30,7 +30,7 @@ var archiving = nodetest.NewVariant("archiving", func(c *node.Config) {
 	c.Archive = node.Archive{URL: os.Getenv(archiveEnv), KeyFile: os.Getenv(archiveKeyEnv), Every: 200 * time.Millisecond, SnapshotEvery: 3 * time.Second, Keep: time.Hour}
 })
 
-func healthAt(t *testing.T, address string) (h doorhttp.Health) {
+func healthAt(t *testing.T, address string) (h httpapi.Health) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(mustAsk(t, address, "GET", "/v1/health", "")), &h); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func awaitArchived(t *testing.T, address string, at time.Time) {
 func awaitAlarm(t *testing.T, address, text string, want bool) {
 	t.Helper()
 	nodetest.Until(t, fmt.Sprint("the alarm ", text, " to be ", want), func() bool {
-		return want == slices.ContainsFunc(healthAt(t, address).Alarms, func(a doorhttp.Alarm) bool { return strings.Contains(a.Message, text) })
+		return want == slices.ContainsFunc(healthAt(t, address).Alarms, func(a httpapi.Alarm) bool { return strings.Contains(a.Message, text) })
 	})
 }
 
@@ -199,7 +199,7 @@ func TestBranch(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT count(*) FROM sent", "1")
 	awaitArchived(t, s.HTTP, time.Now())
 	nodetest.Exec(t, c, "SELECT create_restore_point('p')", "UPDATE t SET n = 10")
-	branch := func(data, target string) (b doorhttp.Branch) {
+	branch := func(data, target string) (b httpapi.Branch) {
 		if err := json.Unmarshal([]byte(mustAsk(t, s.HTTP, "POST", "/v1/branches", fmt.Sprintf(`{"data": %q%s}`, data, target))), &b); err != nil {
 			t.Fatal(err)
 		}

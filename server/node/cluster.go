@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/clock"
@@ -172,7 +172,7 @@ func (n *Node) outage() error {
 }
 
 // clusterAlarms raises those of a Kafka cluster that the viewer may see.
-func (n *Node) clusterAlarms(v doorhttp.Viewer, raise func(severity, message, hint string)) {
+func (n *Node) clusterAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
 	l := n.external
 	if l == nil {
 		return

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -85,8 +85,8 @@ func (n *Node) checkCut(parent context.Context, hint string) (at log.Position, e
 	return at, errs.New(errs.Unavailable, "the check needs a leader, and none has answered").WithHint("%s", hint)
 }
 
-// Check: see doorhttp.Cluster.
-func (o operator) Check(ctx context.Context) (c doorhttp.ClusterCheck, err error) {
+// Check: see httpapi.Cluster.
+func (o operator) Check(ctx context.Context) (c httpapi.ClusterCheck, err error) {
 	at, err := o.n.checkCut(ctx, raft.MajorityHint)
 	if err != nil {
 		return c, err
@@ -120,18 +120,18 @@ type memberDigests struct {
 	err       error
 }
 
-func compareDigests(at log.Position, results []memberDigests) doorhttp.ClusterCheck {
+func compareDigests(at log.Position, results []memberDigests) httpapi.ClusterCheck {
 	return compareShards(at, results, func(delta.RelationID) bool { return false })
 }
 
 // compareShards compares a relation for which sharded is true only between the replicas of each shard.
-func compareShards(at log.Position, results []memberDigests, sharded func(delta.RelationID) bool) doorhttp.ClusterCheck {
+func compareShards(at log.Position, results []memberDigests, sharded func(delta.RelationID) bool) httpapi.ClusterCheck {
 	shards := map[uint64]log.Shard{}
-	c := doorhttp.ClusterCheck{Position: at.String(), Compared: []uint64{}, Skipped: []doorhttp.SkippedMember{}, Differences: []doorhttp.ClusterDifference{}}
+	c := httpapi.ClusterCheck{Position: at.String(), Compared: []uint64{}, Skipped: []httpapi.SkippedMember{}, Differences: []httpapi.ClusterDifference{}}
 	relations := map[delta.RelationID]map[uint64]follow.Checked{} // by member
 	for _, r := range results {
 		if r.err != nil {
-			c.Skipped = append(c.Skipped, doorhttp.SkippedMember{ID: r.id, Reason: r.err.Error()})
+			c.Skipped = append(c.Skipped, httpapi.SkippedMember{ID: r.id, Reason: r.err.Error()})
 			continue
 		}
 		c.Compared, shards[r.id] = append(c.Compared, r.id), r.shard
@@ -143,14 +143,14 @@ func compareShards(at log.Position, results []memberDigests, sharded func(delta.
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(relations)) {
-		var d doorhttp.ClusterDifference
+		var d httpapi.ClusterDifference
 		states, differs := map[log.Shard]follow.Checked{}, false
 		for _, member := range c.Compared {
 			rel, present := relations[id][member]
 			if present {
 				d.Relation = rel.Name
 			}
-			d.Members = append(d.Members, doorhttp.MemberDigest{ID: member, Rows: rel.Rows, Hash: rel.Hash, Faults: rel.Faults, Stopped: rel.Stopped})
+			d.Members = append(d.Members, httpapi.MemberDigest{ID: member, Rows: rel.Rows, Hash: rel.Hash, Faults: rel.Faults, Stopped: rel.Stopped})
 			if rel.Stopped != "" {
 				rel.Stopped = "stopped" // the reasons may have sizes in them
 			}

@@ -40,7 +40,7 @@ type meta struct {
 	Format    int    `json:"format"`
 	ClusterID string `json:"cluster_id"` // what Kafka clients know the cluster by
 	origin
-	// Shard is what the stores hold of sharded relations; zero: the node is no member of a sharded cluster.
+	// Shard is what the stores hold of sharded relations. It is zero if the node is not a member of a sharded cluster.
 	Shard log.Shard `json:"shard,omitzero"`
 	// Restored is where the snapshot of a restored directory came from, until a server has started on it.
 	Restored origin `json:"restored,omitzero"`

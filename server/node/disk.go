@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -152,7 +152,7 @@ func (d *disk) watch(ctx context.Context) error {
 }
 
 // alarms reports damage and a full disk. The errors have paths, so they are for roles that monitor the server.
-func (d *disk) alarms(v doorhttp.Viewer, raise func(severity, message, hint string)) {
+func (d *disk) alarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
 	for _, one := range d.damages() {
 		message, path := "the store "+one.folder+" is damaged", one.folder
 		if v.Monitors() {

@@ -7,14 +7,14 @@ import (
 	"strconv"
 	"time"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 )
 
 // ownTopics are the topics in which every node records what its clients do, with their retention.
-var ownTopics = map[string]time.Duration{AuditTopic: auditKept, doorhttp.HistoryTopic: doorhttp.HistoryKept}
+var ownTopics = map[string]time.Duration{AuditTopic: auditKept, httpapi.HistoryTopic: httpapi.HistoryKept}
 
 const (
 	// forwardMethod takes the name of one of ownTopics, a newline, and a record batch.
@@ -25,7 +25,7 @@ const (
 )
 
 // errNoPeers is the answer of a follower over a Kafka cluster, which has no connection to the writer.
-var errNoPeers = errs.New(errs.Unsupported, "a follower over a Kafka cluster writes nothing")
+var errNoPeers = errs.New(errs.Unsupported, "a follower of a Kafka cluster is read-only")
 
 // appendOwn appends a batch to one of ownTopics, through the leader. It tries until ctx ends, so a change of leader may repeat a batch and loses none.
 func (n *Node) appendOwn(ctx context.Context, topic string, batch []byte) error {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -28,14 +28,14 @@ const (
 	lastBackupName = "last-backup.json"
 )
 
-// flow tells what a materialized view does.
-func (n *Node) flow(id delta.RelationID) (doorhttp.Flow, bool) {
+// flow reports what a materialized view does.
+func (n *Node) flow(id delta.RelationID) (httpapi.Flow, bool) {
 	for _, f := range n.Runner.Status() {
 		if f.Relation.ID == id {
-			return doorhttp.Flow{Class: f.Class, Rate: f.Rate, Entries: f.Entries, State: int64(f.Memory)}, true
+			return httpapi.Flow{Class: f.Class, Rate: f.Rate, Entries: f.Entries, State: int64(f.Memory)}, true
 		}
 	}
-	return doorhttp.Flow{}, false
+	return httpapi.Flow{}, false
 }
 
 // backupFor makes a backup for a client, and remembers it.
@@ -55,7 +55,7 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 }
 
 func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
-	b, merr := json.Marshal(doorhttp.Backup{Repo: repo, ID: m.ID, Until: m.ToTime})
+	b, merr := json.Marshal(httpapi.Backup{Repo: repo, ID: m.ID, Until: m.ToTime})
 	if merr == nil {
 		merr = n.dir.write(n.dir.dir(lastBackupName), b)
 	}
@@ -65,21 +65,21 @@ func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
 }
 
 // health is the server's own account of itself, as far as a role may see it.
-func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
+func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	t := n.term()
-	h := doorhttp.Health{Alarms: []doorhttp.Alarm{}, Role: t.role(), Version: tool(), Started: n.started, Groups: []doorhttp.Group{}}
+	h := httpapi.Health{Alarms: []httpapi.Alarm{}, Role: t.role(), Version: tool(), Started: n.started, Groups: []httpapi.Group{}}
 	select {
 	case <-t.ready:
 		h.Ready = t.leads || log.Recovering(n.ready) == nil
 	default:
-		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: "the server is recovering", Hint: "It answers queries once it has read the log."})
+		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "the server is recovering", Hint: "It answers queries once it has read the log."})
 	}
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	h.Memory = int64(m.Sys)
-	n.healthOfDoors(&h, v)
+	n.healthOfListeners(&h, v)
 	raise := func(severity, message, hint string) {
-		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
+		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: severity, Message: message, Hint: hint})
 	}
 	if h.Ready && t.leads {
 		t.subscriber.Alarms(v.Superuser(), raise)
@@ -109,19 +109,19 @@ func (n *Node) health(ctx context.Context, v doorhttp.Viewer) doorhttp.Health {
 			h.Backup.Repo = ""
 		}
 	}
-	slices.SortStableFunc(h.Alarms, func(a, b doorhttp.Alarm) int { return cmp.Compare(a.Severity, b.Severity) })
+	slices.SortStableFunc(h.Alarms, func(a, b httpapi.Alarm) int { return cmp.Compare(a.Severity, b.Severity) })
 	return h
 }
 
-func (n *Node) healthOfDoors(h *doorhttp.Health, v doorhttp.Viewer) {
+func (n *Node) healthOfListeners(h *httpapi.Health, v httpapi.Viewer) {
 	kafkaAt, pg, http := n.Addresses()
 	if k := n.kafka.Load(); k != nil {
 		m := k.Metrics()
 		if kafkaAt != "" {
-			h.Doors = append(h.Doors, doorhttp.Door{Name: "Kafka", Address: kafkaAt, Connections: count(m.Listeners[0].Open)})
+			h.Doors = append(h.Doors, httpapi.Door{Name: "Kafka", Address: kafkaAt, Connections: count(m.Listeners[0].Open)})
 		}
 		if tls := n.KafkaTLSAddress(); tls != "" {
-			h.Doors = append(h.Doors, doorhttp.Door{Name: "Kafka with TLS", Address: tls, Connections: count(m.Listeners[1].Open)})
+			h.Doors = append(h.Doors, httpapi.Door{Name: "Kafka with TLS", Address: tls, Connections: count(m.Listeners[1].Open)})
 		}
 		for _, g := range m.Groups {
 			if group := groupOf(&g, v); len(group.Topics) > 0 || v.Monitors() {
@@ -129,7 +129,7 @@ func (n *Node) healthOfDoors(h *doorhttp.Health, v doorhttp.Viewer) {
 			}
 		}
 	}
-	h.Doors = append(h.Doors, doorhttp.Door{Name: "PostgreSQL", Address: pg, Connections: count(int64(len(n.term().database.Activities())))}, doorhttp.Door{Name: "HTTP", Address: http})
+	h.Doors = append(h.Doors, httpapi.Door{Name: "PostgreSQL", Address: pg, Connections: count(int64(len(n.term().database.Activities())))}, httpapi.Door{Name: "HTTP", Address: http})
 }
 
 func count(n int64) *int {
@@ -137,37 +137,37 @@ func count(n int64) *int {
 	return &c
 }
 
-func groupOf(g *kafka.GroupMetrics, v doorhttp.Viewer) doorhttp.Group {
-	out := doorhttp.Group{Group: g.Name, Members: g.Members, Topics: []doorhttp.GroupLag{}}
+func groupOf(g *kafka.GroupMetrics, v httpapi.Viewer) httpapi.Group {
+	out := httpapi.Group{Group: g.Name, Members: g.Members, Topics: []httpapi.GroupLag{}}
 	for _, o := range g.Offsets {
 		if !v.SeesTopic(o.Topic) {
 			continue
 		}
 		out.Lag += o.Lag
-		i := slices.IndexFunc(out.Topics, func(t doorhttp.GroupLag) bool { return t.Topic == o.Topic })
+		i := slices.IndexFunc(out.Topics, func(t httpapi.GroupLag) bool { return t.Topic == o.Topic })
 		if i < 0 {
 			i = len(out.Topics)
-			out.Topics = append(out.Topics, doorhttp.GroupLag{Topic: o.Topic})
+			out.Topics = append(out.Topics, httpapi.GroupLag{Topic: o.Topic})
 		}
 		out.Topics[i].Lag += o.Lag
 	}
 	return out
 }
 
-func (n *Node) healthOfDisk(h *doorhttp.Health) {
-	h.Disk = doorhttp.Disk{Path: n.dir.path, Total: -1, Free: -1}
+func (n *Node) healthOfDisk(h *httpapi.Health) {
+	h.Disk = httpapi.Disk{Path: n.dir.path, Total: -1, Free: -1}
 	if l, ok := n.Log.(kafka.Log); ok {
 		_, h.Disk.Total, h.Disk.Free = l.Volume()
 	} else if u, err := vfs.Default.GetDiskUsage(n.dir.path); err == nil {
 		h.Disk.Total, h.Disk.Free = int64(u.TotalBytes), int64(u.AvailBytes)
 	}
 	if d := h.Disk; d.Total > 0 && float64(d.Free) < littleSpace*float64(d.Total) {
-		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf("%d %% of the data directory's volume is free", 100*d.Free/d.Total),
+		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("%d %% of the data directory's volume is free", 100*d.Free/d.Total),
 			Hint: "Writes are refused when it is full: free some space, or shorten the retention of topics."})
 	}
 }
 
-func (n *Node) healthOfViews(ctx context.Context, h *doorhttp.Health, v doorhttp.Viewer) {
+func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.Viewer) {
 	if !h.Ready {
 		return
 	}
@@ -176,14 +176,14 @@ func (n *Node) healthOfViews(ctx context.Context, h *doorhttp.Health, v doorhttp
 		return
 	}
 	defer func() { _ = held.Release() }()
-	f := doorhttp.FreshnessOf(ctx, n.Log, held.Value.At)
+	f := httpapi.FreshnessOf(ctx, n.Log, held.Value.At)
 	h.FreshAt = &f.FreshAt
 	if late := time.Since(f.FreshAt); late > lateViews {
-		h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
+		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
 	}
 	for _, s := range n.Runner.Status() {
 		if rel, err := s.Relation, cmp.Or(held.Value.Broken[s.Relation.ID], s.Broken); err != nil && v.Sees(rel) {
-			h.Alarms = append(h.Alarms, doorhttp.Alarm{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
+			h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
 				Hint: "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."})
 		} else if !s.Backfilling && v.Sees(rel) {
 			h.Alarms = append(h.Alarms, faultAlarms(held.Value, rel, v)...)

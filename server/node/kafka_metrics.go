@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
-// kafkaMetrics brings the Kafka door's counts under the names that Kafka's operators know: those that the JMX exporter's rules
-// for Kafka make of the broker's own, and those of kafka_exporter for partitions and groups.
+// kafkaMetrics exports the Kafka listener's counters under the names that Kafka's operators know: those that the JMX exporter's rules for
+// Kafka derive from the broker's own, and those of kafka_exporter for partitions and groups.
 type kafkaMetrics struct{ server *kafka.Server }
 
 // desc describes a series of the given labels.

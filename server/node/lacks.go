@@ -250,7 +250,7 @@ func (n *Node) decidedByDropped(ctx context.Context, lacking map[string]lack) (m
 
 const rebuildFromCluster = "Start on the earlier data directory, or on one from `miracledb restore --to-latest`. To continue with what is left, start once with --brokers-accept-loss."
 
-// incomplete says why a relation may have other rows for want of records; "": it has the right ones.
+// incomplete reports why a relation may have other rows for want of records; "": it has the right ones.
 func (n *Node) incomplete(ctx context.Context, rel *catalog.Relation, lacking map[string]lack) (why string, err error) {
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream {
 		return "", nil

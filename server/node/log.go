@@ -4,14 +4,14 @@ import (
 	"context"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 )
 
 // Log is the node's log: its own, or a Kafka cluster.
 type Log interface {
-	doorhttp.Log
+	httpapi.Log
 	AdmitTxns(log.TxnHook)
 	RefuseUntil(ready <-chan struct{})
 	Run(context.Context) error

@@ -23,7 +23,7 @@ type work struct {
 	busy                bool
 }
 
-// ended says whether a burst has ended in the interval until now, when so many bytes have ever been allocated.
+// ended reports whether a burst has ended in the interval until now, when so many bytes have ever been allocated.
 func (w *work) ended(allocated uint64) bool {
 	busy, idle := allocated-w.allocated > busyAllocations, allocated-w.allocated < idleAllocations
 	ended := w.busy && !busy || idle && allocated-w.returned > busyAllocations

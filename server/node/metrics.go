@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miracledb/miracledb/connectors/fault"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -68,7 +68,7 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value int64, labels ...string) {
 		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
 	}
-	var h doorhttp.Health
+	var h httpapi.Health
 	if n.healthOfDisk(&h); h.Disk.Total > 0 {
 		gauge(diskSizeMetric, h.Disk.Total)
 		gauge(diskFreeMetric, h.Disk.Free)
@@ -104,7 +104,7 @@ func (n *Node) viewsLag() time.Duration {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	return max(0, time.Since(doorhttp.FreshnessOf(ctx, n.Log, at).FreshAt))
+	return max(0, time.Since(httpapi.FreshnessOf(ctx, n.Log, at).FreshAt))
 }
 
 // residentMemory is that of a process on Linux, and 0 when it is not known.

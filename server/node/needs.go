@@ -18,7 +18,7 @@ import (
 // schemaPause is the time between two tries to get schemas that records wait for.
 const schemaPause = time.Second
 
-// needs says what must come before records that were produced to a Kafka cluster: the definitions that judge them, their schemas, and
+// needs reports what must come before records that were produced to a Kafka cluster: the definitions that judge them, their schemas, and
 // their parents. Only the log's writer calls it.
 func (n *Node) needs(ctx context.Context, p external.Produced) (need log.Need) {
 	if log.Recovering(n.recovered) != nil {

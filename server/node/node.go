@@ -359,7 +359,7 @@ func (n *Node) delayed(err error) {
 	n.slog.Warn("the views are waiting for system resources, and will retry", "error", err)
 }
 
-// Addresses are where the doors listen.
+// Addresses returns the addresses of the listeners.
 func (n *Node) Addresses() (kafkaAddr, pgAddr, httpAddr string) {
 	if n.listeners.kafka != nil {
 		kafkaAddr = n.listeners.kafka.Addr().String()
@@ -367,7 +367,7 @@ func (n *Node) Addresses() (kafkaAddr, pgAddr, httpAddr string) {
 	return kafkaAddr, n.listeners.pg.Addr().String(), n.listeners.http.Addr().String()
 }
 
-// KafkaTLSAddress is where Kafka clients that speak TLS connect, "" when there is no such door.
+// KafkaTLSAddress returns the address of the Kafka TLS listener, or "" if there is none.
 func (n *Node) KafkaTLSAddress() string {
 	if n.listeners.kafkaTLS == nil {
 		return ""

@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -32,14 +32,14 @@ const (
 	warnLag = 10 * time.Second
 )
 
-// operator implements doorhttp.Cluster.
+// operator implements httpapi.Cluster.
 type operator struct {
 	n    *Node
 	raft *raft.Node
 }
 
 // clusterRoutes is nil outside a cluster.
-func (n *Node) clusterRoutes() doorhttp.Cluster {
+func (n *Node) clusterRoutes() httpapi.Cluster {
 	if n.config.sharded() {
 		return shardOperator{n}
 	}
@@ -120,12 +120,12 @@ func stoppedViews(m raft.MemberStatus) (names []string) {
 	return names
 }
 
-// Status: see doorhttp.Cluster.
-func (o operator) Status(ctx context.Context) (doorhttp.ClusterStatus, error) {
+// Status: see httpapi.Cluster.
+func (o operator) Status(ctx context.Context) (httpapi.ClusterStatus, error) {
 	s, err := o.raft.Status(ctx)
-	out := doorhttp.ClusterStatus{Leader: s.Leader, Term: s.Term, Self: s.Self, Warnings: []doorhttp.Alarm{}}
+	out := httpapi.ClusterStatus{Leader: s.Leader, Term: s.Term, Self: s.Self, Warnings: []httpapi.Alarm{}}
 	for _, m := range s.Members {
-		member := doorhttp.ClusterMember{ID: m.ID, Role: m.Role, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Shard: "1/1", StoppedViews: stoppedViews(m)}
+		member := httpapi.ClusterMember{ID: m.ID, Role: m.Role, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Shard: "1/1", StoppedViews: stoppedViews(m)}
 		if m.Heard {
 			member.Position, member.Lag = m.Report.Position.String(), new(m.Lag.Round(time.Millisecond).Seconds())
 		}
@@ -135,7 +135,7 @@ func (o operator) Status(ctx context.Context) (doorhttp.ClusterStatus, error) {
 		out.Members = append(out.Members, member)
 	}
 	raise := func(severity, message, hint string) {
-		out.Warnings = append(out.Warnings, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
+		out.Warnings = append(out.Warnings, httpapi.Alarm{Severity: severity, Message: message, Hint: hint})
 	}
 	if s.Leader == 0 {
 		raise("error", "the cluster has no leader that this member knows, so it accepts no writes", raft.MajorityHint)
@@ -214,7 +214,7 @@ func differences(members []raft.MemberStatus) (texts []string) {
 }
 
 // memberAlarms raises the status's warnings in the health report. They have addresses, flags and names, so they are for roles that monitor.
-func (n *Node) memberAlarms(ctx context.Context, v doorhttp.Viewer, raise func(severity, message, hint string)) {
+func (n *Node) memberAlarms(ctx context.Context, v httpapi.Viewer, raise func(severity, message, hint string)) {
 	if node := n.raftNode(); node != nil && v.Monitors() {
 		s, _ := node.Status(ctx) // it asks nobody
 		memberWarnings(s, raise)
@@ -223,7 +223,7 @@ func (n *Node) memberAlarms(ctx context.Context, v doorhttp.Viewer, raise func(s
 	}
 }
 
-// Transfer: see doorhttp.Cluster.
+// Transfer: see httpapi.Cluster.
 func (o operator) Transfer(ctx context.Context, to uint64) error {
 	err := o.raft.Transfer(ctx, to)
 	if err == nil {
@@ -245,7 +245,7 @@ func (n *Node) saveCounters(ctx context.Context) {
 	}
 }
 
-// Remove: see doorhttp.Cluster.
+// Remove: see httpapi.Cluster.
 func (o operator) Remove(ctx context.Context, id uint64) error {
 	err := o.raft.Remove(ctx, id)
 	if err == nil {

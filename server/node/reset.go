@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/log/broker"
 )
 
-// ResetCluster takes the directory of a stopped member out of its cluster, and returns its last append. Its next start with --cluster founds
-// a new cluster, which tells the members of the old one to stop. Errors: Invalid (it is no member's), and those of BackupStopped.
+// ResetCluster takes the directory of a stopped member out of its cluster, and returns its last append. Its next start with --cluster founds a
+// new cluster, which tells the members of the old one to stop. Errors: Invalid (the directory is not a cluster member's), and those of
+// BackupStopped.
 func ResetCluster(data string) (end log.Position, err error) {
 	d, err := openStopped(data)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/kafka"
@@ -65,13 +65,13 @@ func public(ln net.Listener) bool {
 }
 
 // openings lists what a client can do without credentials or TLS. shared says that the server is evidently more than one person's.
-func (n *Node) openings() (open []doorhttp.Alarm, shared bool) {
-	open = []doorhttp.Alarm{}
+func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
+	open = []httpapi.Alarm{}
 	if n.config.Secure {
 		return open, false
 	}
 	warn := func(hint, format string, args ...any) {
-		open = append(open, doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf(format, args...), Hint: hint})
+		open = append(open, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf(format, args...), Hint: hint})
 	}
 	users, l := n.gate.Store.Current(), n.listeners
 	var free, inClear []string
@@ -108,8 +108,8 @@ func (n *Node) openings() (open []doorhttp.Alarm, shared bool) {
 }
 
 // healthOfAccess tells a role that monitors the server what is open, and anybody of certificates that end.
-func (n *Node) healthOfAccess(h *doorhttp.Health, v doorhttp.Viewer) {
-	h.Alarms, h.Open = append(h.Alarms, n.certificateAlarms()...), []doorhttp.Alarm{}
+func (n *Node) healthOfAccess(h *httpapi.Health, v httpapi.Viewer) {
+	h.Alarms, h.Open = append(h.Alarms, n.certificateAlarms()...), []httpapi.Alarm{}
 	if !v.Monitors() {
 		return
 	}
@@ -128,10 +128,10 @@ type certificate struct {
 	files *certs.Files
 }
 
-func (n *Node) certificateAlarms() (alarms []doorhttp.Alarm) {
+func (n *Node) certificateAlarms() (alarms []httpapi.Alarm) {
 	for _, c := range n.certificates {
 		at := c.files.Expires()
-		a := doorhttp.Alarm{Severity: "warning", Message: fmt.Sprintf("the certificate of --%s expires at %s", c.flag, at.UTC().Format(time.RFC3339)),
+		a := httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("the certificate of --%s expires at %s", c.flag, at.UTC().Format(time.RFC3339)),
 			Hint: "Replace its files; no restart is needed."}
 		switch left, begins := time.Until(at), c.files.Begins(); {
 		case time.Until(begins) > 0:

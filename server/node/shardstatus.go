@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -145,19 +145,19 @@ func (n *Node) shardMembers() []log.ShardMember {
 	return members
 }
 
-// shardOperator implements doorhttp.Cluster for a sharded cluster.
+// shardOperator implements httpapi.Cluster for a sharded cluster.
 type shardOperator struct{ n *Node }
 
-// Status: see doorhttp.Cluster.
-func (o shardOperator) Status(context.Context) (doorhttp.ClusterStatus, error) {
-	out, group := doorhttp.ClusterStatus{Warnings: []doorhttp.Alarm{}}, o.n.member()
+// Status: see httpapi.Cluster.
+func (o shardOperator) Status(context.Context) (httpapi.ClusterStatus, error) {
+	out, group := httpapi.ClusterStatus{Warnings: []httpapi.Alarm{}}, o.n.member()
 	if group != nil {
 		term, writer := group.Writer()
 		out.Term, out.Leader = term, writer.ID
 	}
 	for _, m := range o.n.shardMembers() {
 		h := o.n.reports.of(m.ID)
-		member := doorhttp.ClusterMember{ID: m.ID, Role: raft.RoleFollower, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Shard: m.Shard.String(),
+		member := httpapi.ClusterMember{ID: m.ID, Role: raft.RoleFollower, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Shard: m.Shard.String(),
 			StoppedViews: stoppedViews(raft.MemberStatus{Report: h.Report})}
 		if m.Self {
 			out.Self = m.ID
@@ -176,7 +176,7 @@ func (o shardOperator) Status(context.Context) (doorhttp.ClusterStatus, error) {
 		out.Members = append(out.Members, member)
 	}
 	raise := func(severity, message, hint string) {
-		out.Warnings = append(out.Warnings, doorhttp.Alarm{Severity: severity, Message: message, Hint: hint})
+		out.Warnings = append(out.Warnings, httpapi.Alarm{Severity: severity, Message: message, Hint: hint})
 	}
 	if out.Leader == 0 && group != nil {
 		raise("error", "the cluster has no writer that this member knows, so it accepts no writes", noWriterHint)
@@ -227,7 +227,7 @@ func (o shardOperator) warnings(raise func(severity, message, hint string)) {
 }
 
 // shardAlarms names the sharded streams whose topics have got more partitions.
-func (n *Node) shardAlarms(v doorhttp.Viewer, raise func(severity, message, hint string)) {
+func (n *Node) shardAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
 	for _, rel := range n.Catalog.Current().Relations() {
 		if _, sharded := rel.ShardKey(); sharded && !rel.PlacedByKey() && v.Sees(rel) {
 			raise("warning", fmt.Sprintf("sharded stream %q was declared with %d partitions, and its topic has %d: rows with one key may be in several shards", rel.Name, rel.ShardPartitions(), rel.Partitions),
@@ -275,24 +275,24 @@ func missingShards(members []log.ShardMember) (missing []shardList, complete boo
 	return missing, complete
 }
 
-// Transfer: see doorhttp.Cluster.
+// Transfer: see httpapi.Cluster.
 func (shardOperator) Transfer(context.Context, uint64) error {
 	return errs.New(errs.Unsupported, "cluster transfer is not supported in a sharded cluster").WithHint("Stop the writer: another member takes over at once.")
 }
 
-// Remove: see doorhttp.Cluster.
+// Remove: see httpapi.Cluster.
 func (shardOperator) Remove(context.Context, uint64) error {
 	return errs.New(errs.Unsupported, "cluster remove is not supported in a sharded cluster").WithHint("A member leaves the cluster when it stops.")
 }
 
 // Check compares the replicas of each shard, and all members in the relations that are not sharded.
-func (o shardOperator) Check(ctx context.Context) (doorhttp.ClusterCheck, error) {
+func (o shardOperator) Check(ctx context.Context) (httpapi.ClusterCheck, error) {
 	if o.n.config.restoredSet() {
-		return doorhttp.ClusterCheck{}, errs.New(errs.Unsupported, "cluster check is not supported on restored shards").WithHint("Use `miracledb backup verify`.")
+		return httpapi.ClusterCheck{}, errs.New(errs.Unsupported, "cluster check is not supported on restored shards").WithHint("Use `miracledb backup verify`.")
 	}
 	at, err := o.n.checkCut(ctx, noWriterHint)
 	if err != nil {
-		return doorhttp.ClusterCheck{}, err
+		return httpapi.ClusterCheck{}, err
 	}
 	members := o.n.shardMembers()
 	results := o.n.gatherDigests(ctx, at, o.n.member().Members())

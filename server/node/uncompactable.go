@@ -37,7 +37,7 @@ func (n *Node) noteDefinition(before, after *catalog.Relation) {
 	}
 }
 
-// uncompactable says why the last record of each key may not give a table's rows; "": it does.
+// uncompactable reports why the last record of each key may not give a table's rows; "": it does.
 func (n *Node) uncompactable(ctx context.Context, rel *catalog.Relation) (string, error) {
 	if view := readsEarlierRows(n.Catalog.Current(), rel); view != nil {
 		return fmt.Sprintf("materialized view %q has joined events with its rows as they were then", view.Name), nil

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -15,13 +15,13 @@ import (
 )
 
 // faultAlarms returns an error for a view that cannot be read because of faults, and a warning for one that has set rows aside.
-func faultAlarms(at *version.Version, rel *catalog.Relation, v doorhttp.Viewer) []doorhttp.Alarm {
+func faultAlarms(at *version.Version, rel *catalog.Relation, v httpapi.Viewer) []httpapi.Alarm {
 	if reason := v.Failure(at, rel); reason != "" {
-		return []doorhttp.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has an error: %s", rel.Name, reason),
+		return []httpapi.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has an error: %s", rel.Name, reason),
 			Hint: "Correct the rows that miracledb_view_faults lists; the view then resumes by itself."}}
 	}
 	if n, _ := at.Views.Count(version.FaultsOf(rel.ID)); n > 0 {
-		return []doorhttp.Alarm{{Severity: "warning", Message: fmt.Sprintf("view %q has set failing rows aside", rel.Name), Hint: "miracledb_view_faults lists them."}}
+		return []httpapi.Alarm{{Severity: "warning", Message: fmt.Sprintf("view %q has set failing rows aside", rel.Name), Hint: "miracledb_view_faults lists them."}}
 	}
 	return nil
 }

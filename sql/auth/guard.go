@@ -75,7 +75,7 @@ func (g *Guard) RelationOf(topic string) *catalog.Relation {
 	return r
 }
 
-// Topic says what grants and policies say of a topic: see access.Policy.
+// Topic reports what grants and policies say of a topic: see access.Policy.
 func (g *Guard) Topic(who access.Principal, op access.Operation, topic string) (granted, refused bool) {
 	name, isUser := strings.CutPrefix(string(who), "User:")
 	if !isUser || g.Roles().ByName(name) == nil {

@@ -96,7 +96,7 @@ func (w *Who) MayTakeOver(snap *catalog.Snapshot, topic string, raw *catalog.Rel
 		WithHint("Choose another name, or ask for SELECT, INSERT and DELETE on the topic.")
 }
 
-// topicGrants says what grants and policies say of an operation on the topic of r, which may be nil: see access.Policy.
+// topicGrants reports what grants and policies say of an operation on the topic of r, which may be nil: see access.Policy.
 func (w *Who) topicGrants(snap *catalog.Snapshot, op access.Operation, r *catalog.Relation) (granted, refused bool) {
 	if r == nil {
 		return false, false

@@ -69,7 +69,7 @@ func NewRoles(list []*access.Role) *Roles {
 	return r
 }
 
-// With gives the roles with the ACLs of Kafka's tools: what those say of a topic holds for its relation.
+// With returns the roles with the ACLs of Kafka's tools: what those say of a topic holds for its relation.
 func (r *Roles) With(acls *access.Snapshot) *Roles {
 	r.acls = acls
 	return r
@@ -78,13 +78,13 @@ func (r *Roles) With(acls *access.Snapshot) *Roles {
 // ACLs are those of With.
 func (r *Roles) ACLs() *access.Snapshot { return r.acls }
 
-// Reserved tells whether nobody can make a role of the name.
+// Reserved reports whether nobody can make a role of the name.
 func Reserved(name string) bool { return strings.HasPrefix(name, "pg_") }
 
-// ByName gives a role, nil for none.
+// ByName returns a role, nil for none.
 func (r *Roles) ByName(name string) *access.Role { return r.byName[name] }
 
-// ByOID gives a role, nil for none.
+// ByOID returns a role, nil for none.
 func (r *Roles) ByOID(oid uint32) *access.Role { return r.byOID[oid] }
 
 // Name is a role's name; that of PUBLIC is "".
@@ -100,10 +100,10 @@ func (r *Roles) List() []*access.Role {
 	return slices.SortedFunc(maps.Values(r.byOID), func(a, b *access.Role) int { return int(int64(a.OID) - int64(b.OID)) })
 }
 
-// Root is the first role, whom nothing is refused.
+// Root returns the bootstrap role, which has every privilege.
 func (r *Roles) Root() *Who { return r.root }
 
-// Who gives a role with what it inherits in a database; nil when there is no such role. Each call gives the same one.
+// Who returns a role with what it inherits in a database; nil when there is no such role. Each call gives the same one.
 func (r *Roles) Who(oid uint32, database *catalog.Database) *Who {
 	owner := catalog.FirstRole
 	if database != nil {
@@ -124,7 +124,7 @@ func (r *Roles) Who(oid uint32, database *catalog.Database) *Who {
 	return w
 }
 
-// Nobody is who has no role any more: what everybody may do is left.
+// Nobody represents a user whose role does not exist any more. It has only the privileges of PUBLIC.
 func Nobody(r *Roles) *Who {
 	return &Who{Role: access.NewRole(""), Roles: r, inherits: map[uint32]bool{}, memberOf: map[uint32]bool{}}
 }

@@ -16,7 +16,7 @@ type Who struct {
 	inherits, memberOf map[uint32]bool
 }
 
-// Has reports whether the role has all rights of another one (has_privs_of_role).
+// Has reports whether the role has all privileges of another one (has_privs_of_role).
 func (w *Who) Has(role uint32) bool { return w.Super || w.inherits[role] }
 
 // Member reports whether the role may become another one by SET ROLE (is_member_of_role).
@@ -49,10 +49,10 @@ func (w *Who) Administers(role uint32) bool {
 	return false
 }
 
-// Owns reports whether an object is the role's, or of one whose rights it has.
+// Owns reports whether an object is owned by the role, or by a role whose privileges it has.
 func (w *Who) Owns(a *catalog.Access) bool { return w.Super || w.inherits[a.OwnerID()] }
 
-// Held are the rights on an object that the role has of those wanted.
+// Held returns those of the wanted privileges that the role has on an object.
 func (w *Who) Held(a *catalog.Access, c catalog.Class, want catalog.Right) catalog.Right {
 	if w.Super {
 		return want
@@ -77,7 +77,8 @@ func (w *Who) Held(a *catalog.Access, c catalog.Class, want catalog.Right) catal
 // operations are what Kafka calls the rights on a topic's relation.
 var operations = map[access.Operation]catalog.Right{access.Read: catalog.Select, access.Write: catalog.Insert | catalog.Update | catalog.Delete}
 
-// HeldOn is Held for a relation: ACLs on its topic give rights and take them. of is the relation's own access, or that of the one that it belongs to.
+// HeldOn is Held for a relation, where ACLs on its topic also grant and deny privileges. of is the Access of the relation, or of the relation that it
+// belongs to.
 func (w *Who) HeldOn(r *catalog.Relation, of *catalog.Access, want catalog.Right) catalog.Right {
 	have := w.Held(of, r.Class(), want)
 	if w.Super || r.TopicName == "" || w.Roles.acls == nil || w.Role.Name == "" {
@@ -109,7 +110,7 @@ func (w *Who) granted(acl catalog.ACL, of func(*catalog.Grant) catalog.Right) (h
 	return have
 }
 
-// May reports whether the role has all rights wanted on an object.
+// May reports whether the role has all wanted privileges on an object.
 func (w *Who) May(a *catalog.Access, c catalog.Class, want catalog.Right) bool {
 	return w.Super || w.Held(a, c, want) == want
 }
@@ -119,7 +120,8 @@ func (w *Who) MayColumn(c *catalog.Column, want catalog.Right) bool {
 	return w.Super || w.granted(c.ACL, rightsOf)&want == want
 }
 
-// Options are the rights on an object that the role may give to others, and the role as which it gives them (select_best_grantor).
+// Options returns the privileges on an object that the role may grant to others, and the role that counts as their grantor
+// (select_best_grantor).
 func (w *Who) Options(a *catalog.Access, acl catalog.ACL, want catalog.Right) (grantor uint32, may catalog.Right) {
 	if w.Owns(a) {
 		return a.OwnerID(), want

@@ -16,7 +16,7 @@ import (
 
 var changesArguments = []string{"relation", "since", "snapshot", "follow"}
 
-// changesOf gives the call of changes() that an item of FROM begins with, else nil.
+// changesOf returns the call of changes() that an item of FROM begins with, else nil.
 func changesOf(rf *pg.RangeFunction) *pg.FuncCall {
 	if fc := rf.Functions[0].GetList().Items[0].GetFuncCall(); fc != nil && slices.Equal(parse.Names(fc.Funcname), []string{plan.ChangesFunc.Name}) {
 		return fc

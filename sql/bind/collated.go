@@ -150,7 +150,7 @@ func (a *analyzer) collatedPair(op *expr.Func, left, right expr.Expr, column pla
 	return c.Func, c.Args[0], c.Args[1], nil
 }
 
-// orderedBy gives what orders e as the collation does.
+// orderedBy returns what orders e as the collation does.
 func orderedBy(e expr.Expr, collation string) expr.Expr {
 	if !expr.Reorders(e.Type(), collation) {
 		return e

@@ -147,7 +147,7 @@ func (a *analyzer) withCollation(e expr.Expr, name string) expr.Expr {
 	return e
 }
 
-// keepCollation gives a literal or parameter that has got its type the COLLATE of the untyped one, and returns it.
+// keepCollation returns a literal or parameter that has got its type the COLLATE of the untyped one, and returns it.
 func (a *analyzer) keepCollation(typed, untyped expr.Expr) expr.Expr {
 	if c, ok := a.collations[untyped]; ok && c.derivation == explicit && typed != nil && expr.Collatable(typed.Type()) {
 		a.collations[typed] = c

@@ -49,7 +49,7 @@ func (q *selection) groupBy() error {
 	return nil
 }
 
-// add gives the place of a group expression.
+// add returns the place of a group expression.
 func (g *grouping) add(e expr.Expr) int {
 	for i, have := range g.groups {
 		if plan.Same(have, e) {
@@ -193,7 +193,7 @@ func (q *selection) grouped(n plan.Node, exprs []expr.Expr) (plan.Node, []expr.E
 	return n, out, nil
 }
 
-// over gives e over the Aggregate.
+// over returns e over the Aggregate.
 func (g *grouping) over(e expr.Expr) (expr.Expr, error) {
 	out := expr.RewriteDown(e, g.replace)
 	err := g.err
@@ -248,7 +248,7 @@ func (g *grouping) aggregateColumn(e *aggregateRef, depth int) expr.Expr {
 	return &expr.Column{Depth: depth, Index: len(g.groups) + g.call(e.call), Typ: e.call.Typ, Name: e.call.Func.Name}
 }
 
-// call gives the place of an aggregate among the calls; equal ones are computed once.
+// call returns the place of an aggregate among the calls; equal ones are computed once.
 func (g *grouping) call(c *plan.AggregateCall) int {
 	for i := range g.calls {
 		if plan.SameCall(&g.calls[i], c) {

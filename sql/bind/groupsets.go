@@ -65,7 +65,7 @@ func distinctSets(sets [][]int) [][]int {
 	return out
 }
 
-// groupItem gives the sets of one item of GROUP BY.
+// groupItem returns the sets of one item of GROUP BY.
 func (q *selection) groupItem(g *grouping, n *pg.Node) ([][]int, error) {
 	gs := n.GetGroupingSet()
 	if gs == nil {
@@ -124,7 +124,7 @@ func (q *selection) cube(gs *pg.GroupingSet, elements [][]int) ([][]int, error) 
 	return out, nil
 }
 
-// groupElement gives the groups of an expression or, for (a, b), of several.
+// groupElement returns the groups of an expression or, for (a, b), of several.
 func (q *selection) groupElement(g *grouping, n *pg.Node) ([]int, error) {
 	if r := n.GetRowExpr(); r != nil && r.RowFormat == pg.CoercionForm_COERCE_IMPLICIT_CAST {
 		var out []int

@@ -113,7 +113,7 @@ func (q *selection) leaves() []leaf {
 	return out
 }
 
-// eachLeaf gives the plan of a FROM clause with other leaves.
+// eachLeaf returns the plan of a FROM clause with other leaves.
 func eachLeaf(n plan.Node, change func(plan.Node) plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Filter:

@@ -43,7 +43,7 @@ func (q *selection) orderBy() error {
 	return nil
 }
 
-// find gives the target that an expression of ORDER BY, GROUP BY or DISTINCT ON means: by output name, by number (the
+// find returns the target that an expression of ORDER BY, GROUP BY or DISTINCT ON means: by output name, by number (the
 // rules of SQL92), or as an expression, which is added when it is not in the list. Its type is settled.
 func (q *selection) find(n *pg.Node, clause string, in place) (int, error) {
 	q.written = nil

@@ -16,7 +16,7 @@ func outputName(n *pg.Node) string {
 	return "?column?"
 }
 
-// nameOf gives a name and whether it is a good one: better than the name of a type or of CASE around it.
+// nameOf returns a name and whether it is a good one: better than the name of a type or of CASE around it.
 func nameOf(n *pg.Node) (name string, good bool) {
 	if n == nil {
 		return "", false

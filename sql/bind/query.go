@@ -409,7 +409,7 @@ func (a *analyzer) values(sel *pg.SelectStmt, outer *scope, want []row.Type) (*o
 	return q.clauses()
 }
 
-// valuesColumn gives a column of VALUES its type.
+// valuesColumn returns a column of VALUES its type.
 func (a *analyzer) valuesColumn(es []expr.Expr, locs []int32, j int, want []row.Type) ([]expr.Expr, row.Type, error) {
 	open := j < len(want)
 	for _, e := range es {

@@ -95,7 +95,7 @@ func (a *analyzer) through(r *catalog.Relation) {
 	}
 }
 
-// ofView gives columns of a written table as those of the view that it is written through.
+// ofView returns columns of a written table as those of the view that it is written through.
 func (a *analyzer) ofView(columns []int) []int {
 	if a.into == nil || a.wants == nil {
 		return columns
@@ -202,12 +202,12 @@ func (n *need) columns(places []int, right catalog.Right) bool {
 	})
 }
 
-// Denied is the error of who has no right on a relation (42501).
+// Denied returns the error for a missing privilege on a relation (42501).
 func Denied(r *catalog.Relation) error {
 	return errs.SQL(codes.InsufficientPrivilege, "permission denied for %s %s", KindWord(r), r.Name)
 }
 
-// KindWord is what an error about rights calls a relation.
+// KindWord returns the word for a relation's kind in a privilege error.
 func KindWord(r *catalog.Relation) string {
 	switch r.Kind {
 	case catalog.Raw, catalog.Rejected:

@@ -39,7 +39,7 @@ type queryLevel struct {
 // newScope is an empty scope of a new query level.
 func newScope(outer *scope) *scope { return &scope{outer: outer, level: &queryLevel{}} }
 
-// closed gives a chain of scopes in which the left sides of a level's joins cannot be referenced.
+// closed returns a chain of scopes in which the left sides of a level's joins cannot be referenced.
 func closed(s *scope, l *queryLevel) *scope {
 	if s == nil || s.left == notLeft || s.level != l {
 		return s
@@ -108,7 +108,7 @@ func (it *item) label() {
 	}
 }
 
-// shifted gives the item with its columns further right in the input row.
+// shifted returns the item with its columns further right in the input row.
 func (it *item) shifted(by int) *item {
 	if by == 0 {
 		return it

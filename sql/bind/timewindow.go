@@ -157,7 +157,7 @@ func (a *analyzer) windowsOver(n plan.Node, s *scope, fc *pg.FuncCall) (plan.Nod
 	return sessions(n, ts, lengths[0], args[1:]), nil
 }
 
-// windowLength gives a constant interval in microseconds.
+// windowLength returns a constant interval in microseconds.
 func (a *analyzer) windowLength(e expr.Expr, loc int32, what string) (int64, error) {
 	e, err := a.coerce(e, row.T(row.Interval), expr.Implicit, loc, "the "+what)
 	if err != nil {

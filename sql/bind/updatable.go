@@ -128,7 +128,7 @@ func (t *viewTarget) read(a *analyzer, s *scope, sel *pg.SelectStmt) (notUpdatab
 	return "", nil
 }
 
-// simpleView tells why the rows of a query are not those of one relation (view_query_is_auto_updatable).
+// simpleView reports why the rows of a query are not those of one relation (view_query_is_auto_updatable).
 func simpleView(sel *pg.SelectStmt) notUpdatable {
 	one := len(sel.FromClause) == 1 && sel.FromClause[0].GetRangeVar() != nil
 	switch {

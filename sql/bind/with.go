@@ -112,7 +112,7 @@ func setExprs(set []plan.SetColumn) (list []expr.Expr) {
 	return list
 }
 
-// lent gives a data-modifying statement the queries around it that its source and expressions read, since it runs by itself.
+// lent returns a data-modifying statement the queries around it that its source and expressions read, since it runs by itself.
 func lent(own []*plan.Binding, source plan.Node, exprs []expr.Expr, around []*plan.Binding) []*plan.Binding {
 	source = &plan.Project{Input: source, Exprs: exprs}
 	var reads []*plan.Binding

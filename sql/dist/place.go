@@ -39,7 +39,7 @@ func (p placement) hasKey(list []expr.Expr) bool {
 	return slices.ContainsFunc(list, func(e expr.Expr) bool { return p.isKey(e, 0) })
 }
 
-// through gives the placement of rows that are computed from these.
+// through returns the placement of rows that are computed from these.
 func (p placement) through(outputs []expr.Expr) placement {
 	out := p
 	out.keys = nil

@@ -32,7 +32,7 @@ type Splitter struct {
 	Leaf func(*Part) plan.Node
 }
 
-// Split gives a copy of an optimized plan in which no scan of Shards is left.
+// Split returns a copy of an optimized plan in which no scan of Shards is left.
 func (s *Splitter) Split(n plan.Node) plan.Node {
 	c := splitting{placer: &placer{site: s.Site, keyed: s.Keyed, values: s.Values}, leaf: s.Leaf}
 	own := c.withSessionValues(n) // copies the bindings, which split changes in place

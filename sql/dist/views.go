@@ -73,7 +73,7 @@ func Padded(query plan.Node, view *catalog.Relation) plan.Node {
 	return p
 }
 
-// stored gives the rows of the lower half behind a NULL for each column of the query.
+// stored returns the rows of the lower half behind a NULL for each column of the query.
 func stored(query plan.Node, d *division) plan.Node {
 	p := &plan.Project{Output: plan.Output{Cols: slices.Concat(query.Columns(), d.lower.Columns())}, Input: d.lower}
 	for _, c := range query.Columns() {

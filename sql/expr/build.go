@@ -68,7 +68,7 @@ func Conjunction(list []Expr) Expr {
 	return &And{Args: list}
 }
 
-// SetCallOf gives the set-returning call that e is, if any.
+// SetCallOf returns the set-returning call that e is, if any.
 func SetCallOf(e Expr) *Call {
 	if c, ok := e.(*Call); ok && c.Func.Kind == SetFunc {
 		return c

@@ -71,7 +71,7 @@ func castConst(v row.Value, e *Cast, cast CastFunc) Evaluator {
 	}
 }
 
-// NewCast gives the conversion from one type to another with its modifier; nil: the value is taken as it is. Errors:
+// NewCast returns the conversion from one type to another with its modifier; nil: the value is taken as it is. Errors:
 // 42846 when there is no such cast.
 func NewCast(from, to row.Type, context CastContext) (CastFunc, error) {
 	base, err := baseCast(from, to)

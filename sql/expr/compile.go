@@ -355,7 +355,7 @@ func compileBoolTest(e *BoolTest) (Evaluator, error) {
 	}, nil
 }
 
-// equality gives "left = right" as a function of two values.
+// equality returns "left = right" as a function of two values.
 func equality(eq *Func, left, right Expr) func(ctx *Ctx, a, b row.Value) (row.Value, error) {
 	if eq.eval2 != nil {
 		eval := eq.eval2

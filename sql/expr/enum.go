@@ -36,7 +36,7 @@ func enumRange(numbers, args []row.Value) (row.Value, error) {
 	return row.NewList(out), nil
 }
 
-// enumEnd gives the first or last value of an enum.
+// enumEnd returns the first or last value of an enum.
 func enumEnd(last bool) binder {
 	return enumOf(func(numbers, _ []row.Value) (row.Value, error) {
 		switch {

@@ -42,7 +42,7 @@ type Call struct {
 	Pos int
 }
 
-// CastContext says who asked for a cast (pg_cast.castcontext).
+// CastContext is the context in which a cast may be applied (pg_cast.castcontext).
 type CastContext uint8
 
 // The contexts, weakest permission first.

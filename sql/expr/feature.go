@@ -15,7 +15,7 @@ import (
 
 // A Feature is an optional package that adds functions: package features tells its rules.
 type Feature struct {
-	// Name is the package's, as an error names it to who calls a function of a feature that is not linked in.
+	// Name is the package's name, shown in the error for a call to a function of a feature that is not linked in.
 	Name string
 	// FirstOID numbers the functions in their order. Each feature has a range of a hundred of its own, so that deleting
 	// one changes no OID of another.

@@ -109,7 +109,7 @@ func registerBin(t row.Type, v row.Value) uint64 {
 	return hash>>(64-registerBits)<<rankBits | uint64(rank)
 }
 
-// StoreHistogram gives the stored form of bins in rising order; NULL when there is none. Of a HyperLogLog's register it keeps
+// StoreHistogram returns the stored form of bins in rising order; NULL when there is none. Of a HyperLogLog's register it keeps
 // the highest rank alone.
 func StoreHistogram(bins iter.Seq2[uint64, int64]) row.Value {
 	b := []byte{histogramVersion}

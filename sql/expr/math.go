@@ -235,7 +235,7 @@ func factorial(a row.Value) (row.Value, error) {
 	}
 }
 
-// widthBucket gives the bucket of v among count equal ones between lo and hi; less tells the order of its type.
+// widthBucket returns the bucket of v among count equal ones between lo and hi; less tells the order of its type.
 func widthBucket(args []row.Value) (row.Value, error) {
 	v, lo, hi, count := args[0], args[1], args[2], args[3].Int()
 	if count <= 0 {

@@ -31,7 +31,7 @@ func parseNumberTemplate(s string) (*numberTemplate, error) {
 	return t, err
 }
 
-// conflict says why a pattern cannot follow the earlier ones.
+// conflict reports why a pattern cannot follow the earlier ones.
 func (t *numberTemplate) conflict(word string) string {
 	point, signs := word == "." || word == "D", t.sign || t.minus || t.plus
 	switch {

@@ -88,7 +88,7 @@ func numericAdd(a, b row.Value) (row.Value, error) {
 	return fromBig(x.Add(x, y), scale)
 }
 
-// aligned gives the coefficients of a and b at their greater scale.
+// aligned returns the coefficients of a and b at their greater scale.
 func aligned(a, b row.Value) (x, y *big.Int, scale int32) {
 	x, xs := bigOf(a)
 	y, ys := bigOf(b)

@@ -107,7 +107,7 @@ func Overloads(name string) []*Func { return byName[name] }
 // HasFunction reports whether a function of that name exists.
 func HasFunction(name string) bool { return len(byName[name]) > 0 }
 
-// Lookup gives the overload of exactly these argument types; nil: there is none.
+// Lookup returns the overload of exactly these argument types; nil: there is none.
 func Lookup(name string, args ...row.OID) *Func {
 	for _, f := range byName[name] {
 		if f.Variadic == 0 && slices.Equal(f.Args, args) {
@@ -242,7 +242,7 @@ func setColumns(f *Func, text string) []row.Column {
 	return cols
 }
 
-// Bind gives f's Eval for a call's argument types and result: what formats or compares values of any type needs them.
+// Bind returns f's Eval for a call's argument types and result: what formats or compares values of any type needs them.
 func (f *Func) Bind(args []row.Type, result row.Type) func(ctx *Ctx, args []row.Value) (row.Value, error) {
 	if f.bind != nil {
 		return sized(f.Name, f.bind(args, result))
@@ -250,7 +250,7 @@ func (f *Func) Bind(args []row.Type, result row.Type) func(ctx *Ctx, args []row.
 	return sized(f.Name, f.Eval)
 }
 
-// BindSet gives f's Set for a call's argument types and result.
+// BindSet returns f's Set for a call's argument types and result.
 func (f *Func) BindSet(args []row.Type, result row.Type) func(ctx *Ctx, args []row.Value) ([]row.Row, error) {
 	if f.bindSet != nil {
 		return sizedSet(f.Name, args, f.bindSet(args, result))

@@ -334,7 +334,7 @@ func slotCategory(fit []candidate, i int) (cat byte, hasPreferred, ok bool) {
 	return cat, hasPreferred, ok || cat == 'S'
 }
 
-// finish gives the result of choosing c.
+// finish returns the result of choosing c.
 func (c *candidate) finish(args []row.Type) (*Func, []row.Type, row.Type, error) {
 	castTo, result, err := c.unify(args)
 	if err != nil {

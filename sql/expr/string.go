@@ -105,7 +105,7 @@ func concatWS(types []row.Type, _ row.Type) evalFunc {
 	}
 }
 
-// characters gives the byte index of the n-th character (from 0), or len(s).
+// characters returns the byte index of the n-th character (from 0), or len(s).
 func characters(s string, n int64) int {
 	if n >= int64(len(s)) {
 		return len(s)

@@ -44,7 +44,7 @@ func RewriteDown(e Expr, f func(Expr) (Expr, bool)) Expr {
 	return rebuild(e, func(c Expr) Expr { return RewriteDown(c, f) })
 }
 
-// MapChildren gives e with f applied to each of its children; e itself when none changed.
+// MapChildren returns e with f applied to each of its children; e itself when none changed.
 func MapChildren(e Expr, f func(Expr) Expr) Expr { return rebuild(e, f) }
 
 type mapper struct {
@@ -72,7 +72,7 @@ func (m *mapper) list(es []Expr) []Expr {
 	return out
 }
 
-// kept gives e when nothing below it changed, else the copy.
+// kept returns e when nothing below it changed, else the copy.
 func kept[E Expr](m *mapper, e, copied E) Expr {
 	if m.changed {
 		return copied
@@ -232,7 +232,7 @@ func sameHead(a, b Expr) bool {
 	return false
 }
 
-// Conjuncts gives the terms of a condition that must all hold; none for nil.
+// Conjuncts returns the terms of a condition that must all hold; none for nil.
 func Conjuncts(e Expr) (terms []Expr) {
 	switch e := e.(type) {
 	case nil:

@@ -50,7 +50,7 @@ const (
 	byKey
 )
 
-// reach tells how the rows of a filtered scan are found.
+// reach reports how the rows of a filtered scan are found.
 func reach(n plan.Node) reached {
 	f, ok := n.(*plan.Filter)
 	if !ok {
@@ -236,7 +236,7 @@ func liftedJoin(n *plan.Join) (plan.Node, []expr.Expr) {
 	return &j, append(conds, outside...)
 }
 
-// aboveProject gives conditions over a projection's input as ones over its columns.
+// aboveProject returns conditions over a projection's input as ones over its columns.
 func aboveProject(conds, exprs []expr.Expr) (up []expr.Expr, ok bool) {
 	ok = true
 	for _, c := range conds {
@@ -266,7 +266,7 @@ func exprReaches(e expr.Expr) bool {
 	return found
 }
 
-// inJoinRow gives expressions of a subquery, over its row and the one around it, as ones over the joined row of the two:
+// inJoinRow returns expressions of a subquery, over its row and the one around it, as ones over the joined row of the two:
 // the surrounding row has width columns.
 func inJoinRow(list []expr.Expr, width int) []expr.Expr {
 	out := make([]expr.Expr, len(list))

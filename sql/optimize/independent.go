@@ -17,7 +17,7 @@ type Independent struct {
 	Keys, LeftKeys []expr.Expr
 }
 
-// ReplaceIndependent gives the right side of a lateral join with replace's results in the place of its independent parts. It
+// ReplaceIndependent returns the right side of a lateral join with replace's results in the place of its independent parts. It
 // fails when a WITH query depends on the left row.
 func ReplaceIndependent(right plan.Node, replace func(Independent) plan.Node) (_ plan.Node, ok bool) {
 	s := &separator{replace: replace}

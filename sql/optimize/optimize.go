@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Optimize gives a plan of the same columns and rows that takes less work: WITH queries that are read once stand where they
+// Optimize returns a plan of the same columns and rows that takes less work: WITH queries that are read once stand where they
 // are read, conditions stand as far down as they can, joins have their keys, subqueries that ask for existence are joins.
 // The plan given is not changed.
 func Optimize(n plan.Node) plan.Node {
@@ -49,7 +49,7 @@ func finish(n plan.Node, cols []plan.Column) plan.Node {
 	return n
 }
 
-// renamed gives a plan other columns' names and origins.
+// renamed returns a plan other columns' names and origins.
 func renamed(n plan.Node, cols []plan.Column) plan.Node {
 	if p, ok := n.(*plan.Project); ok {
 		c := *p
@@ -75,8 +75,7 @@ func optimizePlan(n plan.Node) plan.Node {
 	})
 }
 
-// markCorrelated tells anew which subqueries depend on the rows around them: an inlined WITH query may have brought such
-// a dependency along.
+// markCorrelated recomputes which subqueries depend on the rows around them: an inlined WITH query may have brought such a dependency along.
 func markCorrelated(n plan.Node) plan.Node {
 	return plan.RewriteExprs(n, func(e expr.Expr, _ int) expr.Expr {
 		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
@@ -141,7 +140,7 @@ func replaceReads(n plan.Node, b *plan.Binding) plan.Node {
 	})
 }
 
-// raiseLevel gives a plan as it reads from by query levels further in.
+// raiseLevel returns a plan as it reads from by query levels further in.
 func raiseLevel(n plan.Node, by int) plan.Node {
 	if by == 0 {
 		return n

@@ -95,7 +95,7 @@ func tracedJoin(n *plan.Join, column int, find func(plan.Node, int) *plan.Partia
 	return n, up
 }
 
-// WithPartials gives the query of a materialized view as the view stores it: the partial states behind its columns follow them.
+// WithPartials returns the query of a materialized view as the view stores it: the partial states behind its columns follow them.
 func WithPartials(query plan.Node) plan.Node {
 	n, _ := withPartials(query)
 	return n
@@ -111,7 +111,7 @@ func withPartials(n plan.Node) (plan.Node, map[int]*plan.Partial) {
 	return n, found
 }
 
-// StorePartials gives a new materialized view the hidden columns of WithPartials, and gives that query.
+// StorePartials returns a new materialized view the hidden columns of WithPartials, and gives that query.
 func StorePartials(rel *catalog.Relation, query plan.Node) plan.Node {
 	n, found := withPartials(query)
 	for _, c := range n.Columns()[len(rel.Columns):] {

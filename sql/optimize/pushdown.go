@@ -105,7 +105,7 @@ func movable(cond expr.Expr, exprs []expr.Expr) bool {
 	return ok && expr.Substitutable([]expr.Expr{cond}, exprs)
 }
 
-// replaced gives conditions with what their columns stand for.
+// replaced returns conditions with what their columns stand for.
 func replaced(conds, exprs []expr.Expr) []expr.Expr {
 	out := make([]expr.Expr, len(conds))
 	for i, c := range conds {

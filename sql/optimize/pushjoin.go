@@ -74,7 +74,7 @@ func pushJoin(j *plan.Join, conds []expr.Expr) plan.Node {
 	return filtered(&out, above)
 }
 
-// intoRight gives a condition on the right side's columns as it reads inside the right side.
+// intoRight returns a condition on the right side's columns as it reads inside the right side.
 func intoRight(c expr.Expr, width int, lateral bool) expr.Expr {
 	c = plan.Shift(c, -width)
 	if !lateral {

@@ -159,7 +159,7 @@ type joinBuilder struct {
 	at   []int       // where their columns begin now
 }
 
-// moved gives a column of the group's row as one of what is joined.
+// moved returns a column of the group's row as one of what is joined.
 func (b *joinBuilder) moved(c *expr.Column) expr.Expr {
 	leaf := b.g.leafOf(c.Index)
 	c.Index += b.at[leaf] - b.g.offsets[leaf]

@@ -89,7 +89,7 @@ func percentileStages(fraction expr.Expr, histogram plan.AggregateCall) *staged 
 	return newStaged(func(state []expr.Expr) expr.Expr { return expr.Apply("approx_percentile", fraction, state[0]) }, histogram)
 }
 
-// merging gives the same aggregate over partial states instead of values.
+// merging returns the same aggregate over partial states instead of values.
 func (s *staged) merging(state []expr.Expr, filter expr.Expr, growing bool) *staged {
 	m := &staged{method: s.method, growing: growing, final: s.final}
 	for i, c := range s.calls {
@@ -155,7 +155,7 @@ func finished(agg *plan.Aggregate, aggregates []*staged, cols []plan.Column) *pl
 	return p
 }
 
-// InStages gives the operators that compute an Aggregate as the query wrote it, with the same columns.
+// InStages returns the operators that compute an Aggregate as the query wrote it, with the same columns.
 func InStages(agg *plan.Aggregate) (plan.Node, error) {
 	if !slices.ContainsFunc(agg.Calls, tiered) {
 		return overWindows(agg), nil

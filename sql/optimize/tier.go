@@ -31,7 +31,7 @@ func DownsampleType(c plan.AggregateCall) (row.Type, error) {
 	return s.final(s.addTo(&plan.Aggregate{})).Type(), nil
 }
 
-// downsampled gives the stages of downsample(value, width, method) over rows whose time is ts. NULL values do not count.
+// downsampled returns the stages of downsample(value, width, method) over rows whose time is ts. NULL values do not count.
 func downsampled(c plan.AggregateCall, ts expr.Expr) (*staged, error) {
 	given, _ := expr.KnownValue(c.Args[2])
 	method, v := strings.ToLower(given.Str()), c.Args[0]
@@ -129,7 +129,7 @@ func tierStages(agg *plan.Aggregate, c plan.AggregateCall) (*staged, error) {
 		WithHint("Write SELECT time_bucket('1 minute', ts), downsample(v, '1 minute', 'mean') FROM ... GROUP BY 1.")
 }
 
-// bucketTime gives the time that e puts into buckets of a width; nil when e is no such bucket.
+// bucketTime returns the time that e puts into buckets of a width; nil when e is no such bucket.
 func bucketTime(e, width expr.Expr) *plan.Partial {
 	call, ok := e.(*expr.Call)
 	if !ok {

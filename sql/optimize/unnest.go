@@ -134,7 +134,7 @@ func isMembership(s *expr.Subquery) bool {
 	return s.Kind == expr.AnyOf && !s.Correlated && len(s.Left) == 1 && s.Ops[0].Hashable() && !expr.HasSubquery(s.Left[0]) && s.Left[0].Type().OID != row.Record
 }
 
-// joinMembership gives the three-valued result of IN by two joins: with the query's distinct values, and with one row that
+// joinMembership returns the three-valued result of IN by two joins: with the query's distinct values, and with one row that
 // says whether they hold a NULL, and is NULL when there are none.
 func joinMembership(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node) {
 	query := s.Plan.(plan.Node)

@@ -99,7 +99,7 @@ func lower(s string) string {
 	return s
 }
 
-// Fingerprint gives a key under which equal statements meet: comments dropped, spaces made one, words in lower case.
+// Fingerprint returns a key under which equal statements meet: comments dropped, spaces made one, words in lower case.
 // Literals and quoted names are kept, so texts of one fingerprint mean the same.
 func Fingerprint(sql string) string {
 	z := scanner{s: sql}

@@ -53,7 +53,7 @@ func (z *scanner) at(i int) byte {
 	return 0
 }
 
-// next gives the next token; spaces and comments are skipped.
+// next returns the next token; spaces and comments are skipped.
 func (z *scanner) next() token {
 	z.skip()
 	start := z.pos

@@ -5,7 +5,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// RoleName is a role as a statement names it: by its name, or as who runs the statement.
+// RoleName is a role as a statement names it: by its name, or as the current user.
 type RoleName struct {
 	Name                     string
 	Current, Session, Public bool
@@ -86,7 +86,7 @@ func (s *GrantRole) Tag() string {
 	return "GRANT ROLE"
 }
 
-// Grant is GRANT and REVOKE of rights on objects, and ALTER DEFAULT PRIVILEGES.
+// Grant is GRANT and REVOKE of privileges on objects, and ALTER DEFAULT PRIVILEGES.
 type Grant struct {
 	definition
 	Revoke bool
@@ -107,14 +107,14 @@ type Grant struct {
 	Schemas  []delta.RelationID
 }
 
-// Object is what a statement about rights names.
+// Object is an object that a statement about privileges names.
 type Object struct {
 	Class catalog.Class
 	ID    delta.RelationID
 	Name  string
 }
 
-// ColumnRights are rights on columns that every object of the statement has.
+// ColumnRights are privileges on columns that every object of the statement has.
 type ColumnRights struct {
 	Rights catalog.Right
 	All    bool

@@ -16,7 +16,7 @@ const (
 // ChangesFunc has no implementation of its own: the row executor asks its source for the rows.
 var ChangesFunc = &expr.Func{Name: "changes", Args: []row.OID{row.Oid, row.Text, row.Bool, row.Bool}, Ret: row.Record, Kind: expr.SetFunc, Volat: expr.Volatile}
 
-// ChangesCall gives the call when n is changes() in FROM, else nil. Its columns are _token, _op, the relation's visible ones, and _before.
+// ChangesCall returns the call when n is changes() in FROM, else nil. Its columns are _token, _op, the relation's visible ones, and _before.
 func ChangesCall(n Node) *expr.Call {
 	if f, ok := n.(*Function); ok && len(f.Calls) == 1 {
 		if call, ok := f.Calls[0].(*expr.Call); ok && call.Func == ChangesFunc {

@@ -29,7 +29,7 @@ func Substitute(e expr.Expr, f func(c *expr.Column) expr.Expr) expr.Expr {
 	})
 }
 
-// Raise gives e as it reads from by query levels further in.
+// Raise returns e as it reads from by query levels further in.
 func Raise(e expr.Expr, by int) expr.Expr {
 	if by == 0 {
 		return e
@@ -86,7 +86,7 @@ func Identity(n Node) []expr.Expr {
 	return out
 }
 
-// Lower gives an expression of a subquery as it reads one query level further out.
+// Lower returns an expression of a subquery as it reads one query level further out.
 func Lower(e expr.Expr) expr.Expr {
 	return RewriteDeep(e, func(e expr.Expr, depth int) expr.Expr {
 		if c, ok := e.(*expr.Column); ok && c.Depth > depth {

@@ -52,7 +52,7 @@ func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) {
 	return p.eval[i](&expr.Ctx{Released: p.released, ReleasedLocales: p.releasedLocales}, r)
 }
 
-// ProgramOf gives a relation's program; nil when its indexes have columns alone.
+// ProgramOf returns a relation's program; nil when its indexes have columns alone.
 func ProgramOf(r *catalog.Relation) *IndexProgram {
 	p, _ := r.Program.(*IndexProgram)
 	return p

@@ -18,7 +18,7 @@ func MarkColumns(need []bool, es ...expr.Expr) {
 	})
 }
 
-// InputNeeds says which columns of each input the row executor reads to give the needed columns of n.
+// InputNeeds reports which columns of each input the row executor reads to give the needed columns of n.
 func InputNeeds(n Node, need []bool) (needs [][]bool) {
 	for _, in := range n.Inputs() {
 		needs = append(needs, AllColumns(in))

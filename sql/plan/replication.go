@@ -79,7 +79,7 @@ func (s *Subscription) Tag() string {
 	return "ALTER SUBSCRIPTION"
 }
 
-// Flag gives a Boolean option, or otherwise when the statement does not name it.
+// Flag returns a Boolean option, or otherwise when the statement does not name it.
 func (s *Subscription) Flag(name string, otherwise bool) bool {
 	if on, named := s.Flags[name]; named {
 		return on

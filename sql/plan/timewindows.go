@@ -16,7 +16,7 @@ func Hop(n Node, ts expr.Expr, slide, size int64) Node {
 	return WithBounds(n, width, start, ShiftedBy(start, size))
 }
 
-// WithBounds gives the first columns of n, window_start and window_end.
+// WithBounds returns the first columns of n, window_start and window_end.
 func WithBounds(n Node, width int, start, end expr.Expr) Node {
 	cols := append(slices.Clone(n.Columns()[:width]), Column{Name: "window_start", Type: start.Type()}, Column{Name: "window_end", Type: end.Type()})
 	return &Project{Output: Output{cols}, Input: n, Exprs: append(Identity(n)[:width], start, end), Bounds: true}

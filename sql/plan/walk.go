@@ -81,11 +81,11 @@ func InputLevel(n Node, input int) int {
 	return 0
 }
 
-// Rewrite rebuilds a plan bottom up: f gets each operator with its inputs already rewritten, and gives what stands in its
-// place. The plan given is not changed; bindings are rewritten in copies that the CTEScans below point to.
+// Rewrite rebuilds a plan bottom up: f gets each operator with its inputs already rewritten, and returns its replacement. The plan given is
+// not changed; bindings are rewritten in copies that the CTEScans below point to.
 func Rewrite(n Node, f func(Node) Node) Node { return newRewriter(nil, f).node(n, 0) }
 
-// RewriteExprs gives a plan with f applied to every root expression of its operators, subqueries' plans included; depth is as in
+// RewriteExprs returns a plan with f applied to every root expression of its operators, subqueries' plans included; depth is as in
 // WalkAll. f is called for an expression after the plans of the subqueries in it.
 func RewriteExprs(n Node, f func(e expr.Expr, depth int) expr.Expr) Node {
 	return newRewriter(f, nil).node(n, 0)

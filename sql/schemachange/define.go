@@ -208,7 +208,7 @@ func (s *Changer) comment(ctx context.Context, st *plan.Comment) error {
 	return d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(next)})
 }
 
-// clone gives a relation whose ids can be set: that of a plan is kept with the plan, and may be defined again after a
+// clone returns a relation whose ids can be set: that of a plan is kept with the plan, and may be defined again after a
 // rollback.
 func clone(rel *catalog.Relation) *catalog.Relation {
 	c := *rel

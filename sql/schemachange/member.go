@@ -17,12 +17,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// setMembers makes relations the members of a publication. Those that are members already go on where they are, unless anew is set.
-func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relations []*catalog.Relation, anew bool) error {
+// setMembers makes relations the members of a publication. Existing members keep their position, unless restart is set.
+func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relations []*catalog.Relation, restart bool) error {
 	kept := map[delta.RelationID]bool{}
 	var leaving []*catalog.Member
 	for _, m := range d.s.snapshot().MembersOf(p) {
-		if !anew && slices.ContainsFunc(relations, func(r *catalog.Relation) bool { return r.ID == m.Relation }) {
+		if !restart && slices.ContainsFunc(relations, func(r *catalog.Relation) bool { return r.ID == m.Relation }) {
 			kept[m.Relation] = true
 		} else {
 			leaving = append(leaving, m)
@@ -46,7 +46,7 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 	return ctx.Err()
 }
 
-// drain gives a member that ends time to send what is committed, and reports whether it has.
+// drain returns a member that ends time to send what is committed, and reports whether it has.
 func (d *definer) drain(ctx context.Context, p *catalog.Publication, m *catalog.Member) bool {
 	if m.Topic == "" && m.Table == "" || m.Since.IsZero() {
 		return false
@@ -193,7 +193,7 @@ func (d *definer) memberTopic(p *catalog.Publication, name string) (log.Topic, e
 	return d.targetTopic(p, t)
 }
 
-// targetTopic gives a topic that a publication may write to. A missing one is made as wanted and belongs to the publication's owner.
+// targetTopic returns a topic that a publication may write to. A missing one is made as wanted and belongs to the publication's owner.
 func (d *definer) targetTopic(p *catalog.Publication, wanted log.Topic) (log.Topic, error) {
 	name := wanted.Name
 	if len(name) > maxTopicName || strings.Trim(name, ".") == "" || strings.HasPrefix(name, "__") || name == log.SchemasTopic || d.reserved(name) ||

@@ -55,7 +55,7 @@ func databaseObjects(snap *catalog.Snapshot) (out []object) {
 	return out
 }
 
-// find gives an object as it is now.
+// find returns an object as it is now.
 func (s *Changer) find(o plan.Object) (object, error) {
 	snap := s.snapshot()
 	for _, have := range append(objects(snap), databaseObjects(snap)...) {

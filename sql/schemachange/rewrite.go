@@ -218,7 +218,7 @@ func (d *definer) renumber(old, next *catalog.Relation) {
 	d.number(next)
 }
 
-// computed gives what makes rows in the shape of next of old's.
+// computed returns what makes rows in the shape of next of old's.
 func (s *Changer) computed(st *plan.Alter, old, next *catalog.Relation) (func(row.Row) (row.Row, error), error) {
 	list := make([]expr.Evaluator, len(st.Compute))
 	for i, c := range st.Compute {

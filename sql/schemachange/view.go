@@ -21,8 +21,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// CompileView compiles a materialized view's query against a catalog. The server follows it for everybody: who reads the view is asked for the right to
-// do so, and so is its owner for what the view reads (plan, liveView).
+// CompileView compiles a materialized view's query against a catalog. The server maintains it once for all roles. A reader needs the privilege to read
+// the view, and the owner needs privileges on what the view reads (plan, liveView).
 func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
 	q, err := viewQuery(rel, snap)
 	if err != nil {

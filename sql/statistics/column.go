@@ -143,7 +143,7 @@ func (c *Column) below(v row.Value, inclusive bool) (share float64) {
 	}
 }
 
-// interpolate says where a key lies between two others, from 0 to 1, by the first bytes in which these differ.
+// interpolate reports where a key lies between two others, from 0 to 1, by the first bytes in which these differ.
 func interpolate(low, high, key string) float64 {
 	same := 0
 	for same < min(len(low), len(high), len(key)) && low[same] == high[same] {

@@ -62,7 +62,7 @@ func (s *Store) Close() error {
 
 func (s *Store) heap() *heap.Store { return s.open.Load() }
 
-// ID gives an id that no other object has. There are a hundred million for one run of the server.
+// ID returns an id that no other object has. There are a hundred million for one run of the server.
 func (s *Store) ID() delta.RelationID { return delta.RelationID(s.next.Add(1)) }
 
 // Prepare opens the heap, so that a table can be made.
@@ -85,7 +85,7 @@ func (s *Store) Prepare() error {
 	return err
 }
 
-// Changed says when a table's rows changed last: two equal answers mean the same rows.
+// Changed reports when a table's rows changed last: two equal answers mean the same rows.
 func (s *Store) Changed(rel delta.RelationID) delta.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,7 +14,7 @@ type Tables struct {
 
 var _ heap.Reader = (*Tables)(nil)
 
-// Of gives the heap that has the rows or entries of an id.
+// Of returns the heap that has the rows or entries of an id.
 func (t *Tables) Of(id delta.RelationID) *heap.Store {
 	if catalog.IsTemporary(id) {
 		if h := t.Temporary.heap(); h != nil {
@@ -44,12 +44,12 @@ func (t *Tables) IndexScan(index delta.RelationID, lower, upper []byte, reverse 
 	return t.Of(index).IndexScan(index, lower, upper, reverse)
 }
 
-// HasIndex tells whether the entries of an index of a temporary table are there: those of a new one come with its transaction's commit.
+// HasIndex reports whether the entries of an index of a temporary table are there: those of a new one come with its transaction's commit.
 func (t *Tables) HasIndex(index delta.RelationID) bool {
 	t.Temporary.mu.Lock()
 	defer t.Temporary.mu.Unlock()
 	return t.Temporary.mu.indexes[index]
 }
 
-// Stats gives what is counted of a table.
+// Stats returns what is counted of a table.
 func (t *Tables) Stats(rel delta.RelationID) heap.Stats { return t.Of(rel).Stats(rel) }

@@ -24,7 +24,7 @@ func action(fk *catalog.ForeignKey, now row.Row) catalog.Action {
 	return fk.OnUpdate
 }
 
-// Consequence gives what a row of child becomes when the one that it refers to by fk becomes now, or goes (nil). The answer is nil when
+// Consequence returns what a row of child becomes when the one that it refers to by fk becomes now, or goes (nil). The answer is nil when
 // it goes too. value gives a column's default.
 func Consequence(child, parent *catalog.Relation, fk *catalog.ForeignKey, r, now row.Row, value func(column int) (row.Value, error)) (row.Row, error) {
 	next := slices.Clone(r)

@@ -61,7 +61,7 @@ func (s *Statement) related() bool {
 	return false
 }
 
-// defers tells whether a deferrable constraint waits for the transaction's end.
+// defers reports whether a deferrable constraint waits for the transaction's end.
 func (t *Transaction) defers(id delta.RelationID, deferred bool) bool {
 	if mode, ok := t.modes[id]; ok {
 		return mode

@@ -33,7 +33,7 @@ type Options struct {
 type Tables interface {
 	heap.Reader
 	Stats(delta.RelationID) heap.Stats
-	// HasIndex tells whether the entries of an index of a temporary table are there.
+	// HasIndex reports whether the entries of an index of a temporary table are there.
 	HasIndex(index delta.RelationID) bool
 }
 
@@ -192,7 +192,7 @@ func (s *Statement) eachOwn(rel *catalog.Relation, fn func(row.Row) error) error
 	})
 }
 
-// Indexed tells whether a heap has the entries of an index. The catalog is ahead of it while they are made, and while they are removed.
+// Indexed reports whether a heap has the entries of an index. The catalog is ahead of it while they are made, and while they are removed.
 func (d *Database) Indexed(r heap.Reader, rel *catalog.Relation, index delta.RelationID) bool {
 	if rel.Temporary() {
 		return d.o.Tables.HasIndex(index)

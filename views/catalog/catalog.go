@@ -32,7 +32,7 @@ type Catalog struct {
 	}
 }
 
-// New gives a catalog with the schema public, the system relations given, and no user objects.
+// New returns a catalog with the schema public, the system relations given, and no user objects.
 func New(system ...*Relation) *Catalog {
 	c := &Catalog{}
 	s := &Snapshot{
@@ -178,7 +178,7 @@ func (s *Snapshot) clone() *Snapshot {
 	return &n
 }
 
-// With gives the snapshot after one more record; s itself when that version of the object is in it already.
+// With returns the snapshot after one more record; s itself when that version of the object is in it already.
 func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	if prev, ok := s.versions.get(r.ID); ok && r.Version <= prev {
 		return s, nil
@@ -233,7 +233,8 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	return n, nil
 }
 
-// Prepare gives a definition that is no part of a snapshot yet the snapshot's enums, and what it needs to compute the keys of its indexes.
+// Prepare binds a definition that is not yet part of a snapshot to the snapshot's enums, and adds what it needs to compute the keys of its
+// indexes.
 func (s *Snapshot) Prepare(r *Relation) (err error) {
 	s.enums.BindRelation(r)
 	if len(r.Exprs) == 0 || r.Program != nil {

@@ -66,7 +66,7 @@ type scopes struct {
 	made map[delta.RelationID]*Snapshot
 }
 
-// In gives the snapshot as sessions of a database see it: names mean that database's objects, and lists have no others. Ids lead to all. Each call
+// In returns the snapshot as sessions of a database see it: names mean that database's objects, and lists have no others. Ids lead to all. Each call
 // for the same database gives the same snapshot.
 func (s *Snapshot) In(database delta.RelationID) *Snapshot {
 	if s.scoped && s.database == within(database) || len(s.databases) == 0 && database == DatabaseID {

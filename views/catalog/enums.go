@@ -49,7 +49,7 @@ func (e *Enums) define(t *UserType, version uint64) *row.Enum {
 	return enum
 }
 
-// BindRelation binds a definition that is no part of a snapshot yet. It does not write to slices, which an older definition may share.
+// BindRelation binds a definition that is not part of a snapshot yet. It does not write to slices, which an older definition may share.
 func (e Enums) BindRelation(r *Relation) {
 	r.Enums = e
 	if slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Type != e.Bind(c.Type) }) {

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// changed gives a map with the object of a record changed, or without it when it is dropped.
+// changed returns a map with the object of a record changed, or without it when it is dropped.
 func changed[T any](old map[delta.RelationID]*T, r *Record, to *T) map[delta.RelationID]*T {
 	out := maps.Clone(old)
 	if out == nil {
@@ -59,7 +59,7 @@ func (s *Snapshot) BeginsWith(role uint32, schema string, c Class) ACL {
 	return acl
 }
 
-// Builtin gives whose a built-in object is and who may use it, with the id of its record; 0: nothing was granted or revoked.
+// Builtin returns the owner and privileges of a built-in object, and the id of its record, which is 0 if nothing was granted or revoked.
 func (s *Snapshot) Builtin(c Class, object uint32) (Access, delta.RelationID) {
 	for id, b := range s.builtins {
 		if b.Class == c && b.Object == object {
@@ -69,13 +69,13 @@ func (s *Snapshot) Builtin(c Class, object uint32) (Access, delta.RelationID) {
 	return Access{}, 0
 }
 
-// HasBuiltins tells whether anything was granted or revoked on a built-in object.
+// HasBuiltins reports whether anything was granted or revoked on a built-in object.
 func (s *Snapshot) HasBuiltins() bool { return len(s.builtins) > 0 }
 
 // databaseOwner is pg_database_owner, to whom the schema public belongs.
 const databaseOwner uint32 = 6171
 
-// given gives a schema that nobody made the rights that it has in PostgreSQL 15: everybody may look into it, and its owner alone makes things there.
+// given returns a schema that nobody made the rights that it has in PostgreSQL 15: everybody may look into it, and its owner alone makes things there.
 func (n *Namespace) given() *Namespace {
 	if n.ID >= FirstID || n.ACL != nil {
 		return n

@@ -47,7 +47,7 @@ func (r *Relation) ColumnIndex(name string) int {
 	return slices.IndexFunc(r.Columns, func(c Column) bool { return c.Name == name && !c.Dropped })
 }
 
-// HasHiddenKey reports whether the relation's key is its RowID, which is no constraint.
+// HasHiddenKey reports whether the relation's key is its RowID, which is not a constraint.
 func (r *Relation) HasHiddenKey() bool { return len(r.Key) == 1 && r.Columns[r.Key[0]].Hidden }
 
 // WhatHasChanges explains HasChanges to users.

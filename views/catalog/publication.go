@@ -73,7 +73,7 @@ func EndpointName(id delta.RelationID, version uint64) string {
 	return fmt.Sprintf(endpointName, id, version)
 }
 
-// ReadEndpoint gives the publication's endpoint. Errors: NotFound.
+// ReadEndpoint returns the publication's endpoint. Errors: NotFound.
 func (p *Publication) ReadEndpoint(from *log.Properties) (e Endpoint, err error) {
 	if json.Unmarshal(from.Values[p.Endpoint], &e) != nil {
 		return e, errs.New(errs.NotFound, "the address of the webhook of publication %q is not stored: set \"webhook\" again", p.Name)
@@ -94,7 +94,7 @@ func (s *Snapshot) StaleEndpoint(property string) bool {
 	return id < s.next
 }
 
-// Member is one relation of one publication. It is never altered: a new topic or format makes a new member, which starts anew.
+// Member is one relation of one publication. It is never altered: a new topic or format creates a new member, which starts from the beginning.
 type Member struct {
 	ID          delta.RelationID `json:"id"`
 	Publication delta.RelationID `json:"publication"`
@@ -106,11 +106,11 @@ type Member struct {
 	Origin delta.RelationID `json:"origin,omitempty"`
 	// Copy sends the rows that exist at Since before the changes.
 	Copy bool `json:"copy,omitempty"`
-	// Tag stands in the keys when other relations share the topic, so that compaction keeps their rows apart.
+	// Tag is included in the keys when other relations share the topic, so that compaction keeps their rows apart.
 	Tag string `json:"tag,omitempty"`
 	// Continues is the committed table that the open transaction has rewritten into Relation, and whose changes are all in the topic.
 	Continues delta.RelationID `json:"-"`
-	// Since is where the member's record stands in the log.
+	// Since is the position of the member's record in the log.
 	Since log.Position `json:"-"`
 }
 

@@ -16,7 +16,7 @@ type Record struct {
 	Relation  *Relation        `json:"relation,omitempty"`
 	Namespace *Namespace       `json:"namespace,omitempty"`
 	Type      *UserType        `json:"type,omitempty"`
-	// Count says how far the sequence of ID is. Such a record is no version of a definition.
+	// Count is the current value of the sequence ID. Such a record is not a version of a definition.
 	Count    *Count    `json:"count,omitempty"`
 	Database *Database `json:"database,omitempty"`
 	// Publication and Member say which changes are sent where.
@@ -24,7 +24,7 @@ type Record struct {
 	Member      *Member      `json:"member,omitempty"`
 	// Subscription is set when ID is a subscription.
 	Subscription *Subscription `json:"subscription,omitempty"`
-	// Defaults and Builtin are rights that stand with no object of the catalog.
+	// Defaults and Builtin are privileges that belong to no object of the catalog.
 	Defaults *DefaultACL `json:"default_acl,omitempty"`
 	Builtin  *BuiltinACL `json:"builtin_acl,omitempty"`
 	// Dropped ends the object of ID.
@@ -52,7 +52,7 @@ func (r *Record) Key() []byte {
 	return strconv.AppendUint(b, r.Version, 10)
 }
 
-// Encode gives the record's value.
+// Encode returns the record's value.
 func (r *Record) Encode() ([]byte, error) { return json.Marshal(r) }
 
 // DecodeRecord reads a record's value. A value that is not ours is Corrupt: only the node writes the catalog.

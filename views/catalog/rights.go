@@ -6,7 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Right is a set of rights on an object, numbered as in PostgreSQL (AclMode).
+// Right is a set of privileges on an object, numbered as in PostgreSQL (AclMode).
 type Right uint16
 
 // The rights.
@@ -29,14 +29,14 @@ const (
 	NoRight Right = 0
 )
 
-// Letters are how an aclitem spells the rights, from the first on.
+// Letters are the privileges as an aclitem spells them, from the lowest bit on.
 const Letters = "arwdDxtXUCTcsA"
 
 // words are how GRANT spells them.
 var words = [...]string{"INSERT", "SELECT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "EXECUTE", "USAGE", "CREATE", "TEMPORARY",
 	"CONNECT", "SET", "ALTER SYSTEM"}
 
-// Words are the rights of a set as GRANT spells them.
+// Words returns the privileges of a set as GRANT spells them.
 func (r Right) Words() (out []string) {
 	for i, w := range words {
 		if r&(1<<i) != 0 {
@@ -60,7 +60,7 @@ func RightNamed(word string) Right {
 // AllRights are all there are.
 const AllRights Right = 1<<14 - 1
 
-// Class is a kind of object that rights are about, by acldefault's letter.
+// Class is a kind of object that has privileges, identified by acldefault's letter.
 type Class byte
 
 // The classes.
@@ -94,7 +94,7 @@ var classRights = map[Class]Right{
 // Rights are those that there are on objects of the class.
 func (c Class) Rights() Right { return classRights[c] }
 
-// Public are the rights that everybody has on an object of the class before a GRANT.
+// Public returns the privileges that every role has on an object of the class by default.
 func (c Class) Public() Right {
 	switch c {
 	case ClassDatabase:
@@ -108,7 +108,7 @@ func (c Class) Public() Right {
 // Everybody is the grantee PUBLIC.
 const Everybody uint32 = 0
 
-// Grant is what one role gave another. Options are the rights that the other may pass on.
+// Grant is the privileges that one role has granted to another. Options are those that the grantee may grant in turn.
 type Grant struct {
 	To      uint32 `json:"to,omitempty"`
 	By      uint32 `json:"by"`
@@ -119,7 +119,7 @@ type Grant struct {
 // ACL are the grants on an object. nil means what the object's class has before the first GRANT: see Access.Grants.
 type ACL []Grant
 
-// Access is whose an object is and who may do what with it.
+// Access is the owner of an object and the privileges on it.
 type Access struct {
 	// Owner is a role's OID; 0: the first role's.
 	Owner uint32 `json:"owner,omitempty"`
@@ -157,7 +157,7 @@ func (c Class) Default(owner uint32) ACL {
 	return acl
 }
 
-// Give gives the ACL with rights added that one role gives another.
+// Give returns the ACL with the privileges added that role by grants to role to.
 func (a ACL) Give(to, by uint32, rights Right, option bool) ACL {
 	out := slices.Clone(a)
 	i := slices.IndexFunc(out, func(g Grant) bool { return g.To == to && g.By == by })
@@ -172,7 +172,7 @@ func (a ACL) Give(to, by uint32, rights Right, option bool) ACL {
 	return out
 }
 
-// Take gives the ACL without rights that one role gave another, or with onlyOption without that to pass them on.
+// Take returns the ACL without the privileges that role by granted to role to. With onlyOption it removes only the grant option.
 func (a ACL) Take(to, by uint32, rights Right, onlyOption bool) ACL {
 	out := ACL{}
 	for _, g := range a {
@@ -189,7 +189,7 @@ func (a ACL) Take(to, by uint32, rights Right, onlyOption bool) ACL {
 	return out
 }
 
-// Of gives the ACL after the object has another owner: what the old one had and gave is the new one's (aclnewowner).
+// Of returns the ACL after the object has another owner: what the old one had and gave is the new one's (aclnewowner).
 func (a ACL) Of(old, owner uint32) ACL {
 	if a == nil {
 		return nil
@@ -212,7 +212,7 @@ func (a ACL) Of(old, owner uint32) ACL {
 	return out
 }
 
-// Names tells whether the ACL mentions a role.
+// Names reports whether the ACL mentions a role.
 func (a ACL) Names(role uint32) bool {
 	return slices.ContainsFunc(a, func(g Grant) bool { return g.To == role || g.By == role })
 }
@@ -252,7 +252,7 @@ type Policy struct {
 	DependsOn []delta.RelationID `json:"depends_on,omitempty"`
 }
 
-// Security says which rows of a table are seen and written by whom.
+// Security is a table's row-level security: which rows each role may read and write.
 type Security struct {
 	// Enabled makes the policies hold, Forced for the table's owner too.
 	Enabled  bool     `json:"row_security,omitempty"`

@@ -49,7 +49,7 @@ func (c *Catalog) count(n Count) {
 	c.mu.counts[n.Counter] = n
 }
 
-// Count gives how far a counter was when its last record was applied; ok is false for one that has given out nothing.
+// Count returns how far a counter was when its last record was applied; ok is false for one that has given out nothing.
 func (c *Catalog) Count(counter uint64) (n Count, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,8 +2,8 @@ package catalog
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// Temporary objects stand in no log: a session adds them to its own snapshots of the catalog, in a schema that nobody else sees. Their ids are
-// given out anew with each start of the server.
+// Temporary objects are not logged: a session adds them to its own snapshots of the catalog, in a schema that nobody else sees. Their ids are
+// assigned again after each start of the server.
 const (
 	FirstTemporaryID delta.RelationID = 1 << 27
 	lastTemporaryID  delta.RelationID = 1<<28 - 1

@@ -43,7 +43,7 @@ type Partial struct {
 	Method string `json:"method"`
 	// Columns hold the state. They are hidden columns, or the column itself.
 	Columns []int `json:"columns"`
-	// Growing is set when no value ever leaves the state: the tiers stand on a stream.
+	// Growing is set when no value ever leaves the state: the tiers are built on a stream.
 	Growing bool `json:"growing,omitempty"`
 }
 
@@ -58,7 +58,7 @@ func (r *Relation) EventTime() int {
 	return slices.IndexFunc(r.Columns, func(c Column) bool { return name != "" && c.Name == name })
 }
 
-// Outlived gives a relation that a view reads and whose rows expire; nil: none.
+// Outlived returns a relation that a view reads and whose rows expire; nil: none.
 func (s *Snapshot) Outlived(view *Relation) *Relation {
 	for _, id := range view.DependsOn {
 		if in, ok := s.ByID(id); ok && in.Expires() {

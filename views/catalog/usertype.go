@@ -135,5 +135,5 @@ type ColumnDomain struct {
 	NullDefault bool `json:"null_default,omitempty"`
 }
 
-// DomainID gives the OID of a new domain of 29 random bits.
+// DomainID returns the OID of a new domain of 29 random bits.
 func DomainID(random uint32) delta.RelationID { return 1<<29 | delta.RelationID(random&(1<<29-1)) }

@@ -46,7 +46,7 @@ func References(snap *catalog.Snapshot, rel *catalog.Relation, r row.Row) iter.S
 	}
 }
 
-// Refers gives what a row of rel refers to by fk; ok is false when it refers to nothing, because of a NULL.
+// Refers returns what a row of rel refers to by fk; ok is false when it refers to nothing, because of a NULL.
 func Refers(snap *catalog.Snapshot, rel *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (to Reference, ok bool) {
 	parent := rel // in a snapshot from before the definition that rel is, it may be missing
 	if fk.Table != rel.ID {
@@ -58,7 +58,7 @@ func Refers(snap *catalog.Snapshot, rel *catalog.Relation, fk *catalog.ForeignKe
 	return Reference{parent, fk.Index, key}, ok
 }
 
-// target gives the columns of the key that fk refers to, in its order.
+// target returns the columns of the key that fk refers to, in its order.
 func target(parent *catalog.Relation, fk *catalog.ForeignKey) []int {
 	for i := range parent.Indexes {
 		if fk.Index != 0 && parent.Indexes[i].ID == fk.Index {
@@ -68,7 +68,7 @@ func target(parent *catalog.Relation, fk *catalog.ForeignKey) []int {
 	return parent.Key
 }
 
-// Referred gives the key in parent that fk names in a row of its table. ok is false when it has a NULL: it refers to nothing then.
+// Referred returns the key in parent that fk names in a row of its table. ok is false when it has a NULL: it refers to nothing then.
 // Each value is encoded by the type of its own column, as in the foreign key's index, so the padding of character(n) does not count.
 func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
 	for _, k := range target(parent, fk) {
@@ -81,7 +81,7 @@ func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row
 	return key, true
 }
 
-// Named gives the key by which others refer to a row of parent through fk; ok is false when it has a NULL: none does.
+// Named returns the key by which others refer to a row of parent through fk; ok is false when it has a NULL: none does.
 func Named(parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
 	columns := target(parent, fk)
 	null := slices.ContainsFunc(columns, func(i int) bool { return r[i].IsNull() })

@@ -37,7 +37,7 @@ func Order(dst []byte, rel *catalog.Relation, columns []int, r row.Row) []byte {
 	return dst
 }
 
-// Entry gives what a row has in an index, without the primary key that a non-unique entry ends with. ok is false when a key is NULL, or
+// Entry returns what a row has in an index, without the primary key that a non-unique entry ends with. ok is false when a key is NULL, or
 // the row is not in the index (entry is nil then): such rows never conflict in a unique index. With NULLS NOT DISTINCT a NULL is a key like any other.
 func Entry(rel *catalog.Relation, x *catalog.Index, r row.Row) (entry []byte, ok bool) {
 	if !rel.In(x, r) {
@@ -89,7 +89,7 @@ func ChangedEntries(rel *catalog.Relation, x *catalog.Index, before, after row.R
 	return append(gone, was...), append(come, is...)
 }
 
-// Encode gives a row as the heap keeps it.
+// Encode returns a row as the heap keeps it.
 func Encode(r row.Row) []byte { return row.EncodeRow(nil, r) }
 
 // Decode reads a row as the heap keeps it, with the values of columns that were added after it was written.
@@ -118,7 +118,7 @@ func DecodeBorrowed(rel *catalog.Relation, encoded []byte, into row.Row) (row.Ro
 	return Widen(rel, r[:min(len(r), len(rel.Columns))])
 }
 
-// Widen gives r the values of the columns that rel got after it was written; nil stays nil. r is not changed, but may
+// Widen adds to r the values of the columns that rel got after it was written; nil stays nil. r is not changed, but may
 // share its memory.
 func Widen(rel *catalog.Relation, r row.Row) (row.Row, error) {
 	if r == nil || len(r) == len(rel.Columns) {
@@ -138,7 +138,7 @@ func Widen(rel *catalog.Relation, r row.Row) (row.Row, error) {
 // IDColumn is the name of the hidden key column of a table without a primary key.
 const IDColumn = "_rowid"
 
-// HasID gives the index of the hidden key column, -1 when the relation has none.
+// HasID returns the index of the hidden key column, -1 when the relation has none.
 func HasID(rel *catalog.Relation) int {
 	return slices.IndexFunc(rel.Columns, func(c catalog.Column) bool { return c.Hidden && c.Name == IDColumn })
 }
@@ -146,8 +146,8 @@ func HasID(rel *catalog.Relation) int {
 // lastID is the time in the newest identity, in 2^-12 ms.
 var lastID atomic.Int64
 
-// NewID is the identity of a row that SQL writes into a table without a primary key: a UUID of version 7 (RFC 9562). The ids of one
-// process rise, so that rows stand in the order in which they were written.
+// NewID is the identity of a row that SQL writes into a table without a primary key: a UUID of version 7 (RFC 9562). The ids of one process
+// increase, so that rows are stored in the order in which they were written.
 func NewID() row.Value {
 	now := time.Now().UnixNano()
 	at := now/1e6<<12 | now%1e6<<12/1e6

@@ -18,7 +18,7 @@ type Finding struct {
 	Index   string           `json:"index,omitempty"`
 	IndexID delta.RelationID `json:"-"`
 	Problem string           `json:"problem"`
-	// Repairable says that the part can be built again without loss. Unchecked says that it could not be compared, which is no damage.
+	// Repairable says that the part can be rebuilt without loss. Unchecked says that it could not be compared, which does not indicate damage.
 	Repairable bool `json:"repairable"`
 	Unchecked  bool `json:"unchecked,omitempty"`
 }

@@ -33,7 +33,7 @@ func (m *Mirrors) Add(id delta.RelationID, snapshot *columnar.Snapshot, read *at
 	m.mu.byID[id] = mirror{snapshot, read}
 }
 
-// Read gives a view's columns, if the version has them.
+// Read returns a view's columns, if the version has them.
 func (m *Mirrors) Read(id delta.RelationID) (*columnar.Relation, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

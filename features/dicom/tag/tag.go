@@ -25,7 +25,7 @@ func (t Tag) Compare(other Tag) int {
 // IsPrivate reports whether a group belongs to a manufacturer: an odd one does.
 func IsPrivate(group uint16) bool { return group%2 == 1 }
 
-// Info is what the standard says of a Tag.
+// Info is the standard's definition of a Tag.
 type Info struct {
 	Keyword string
 	VRs     []string // the value representations that it may have, at least one

@@ -165,7 +165,7 @@ type tensors struct {
 
 const maxHeader = 16 << 20
 
-// readTensors copies the numbers, because a mapped file that somebody replaces would end the process.
+// readTensors copies the numbers, because replacing a mapped file would crash the process.
 func readTensors(path string) (*tensors, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -103,7 +103,7 @@ const (
 	englishPrior = 20
 	// leastPerLetter is below the score of any real word.
 	leastPerLetter = 75
-	// clearlyForeign is a lead over English that an English text rarely gives another language.
+	// clearlyForeign is a margin by which another language rarely outscores English on an English text.
 	clearlyForeign = 130
 )
 

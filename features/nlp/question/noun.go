@@ -112,7 +112,7 @@ func (s sense) orders(c *Column) bool {
 	return c.Kind == Number && !dated
 }
 
-// modified reads the conditions that follow a noun. inner makes those after "and" cost more, as they rather belong to the subject.
+// modified reads the conditions that follow a noun. inner makes those after "and" cost more, as they more likely belong to the subject.
 func (p *parser) modified(s read[rows], inner bool) []read[rows] {
 	out, open := []read[rows]{s}, []read[rows]{s}
 	for first := true; len(open) > 0; first = false {
@@ -138,7 +138,7 @@ func (p *parser) modified(s read[rows], inner bool) []read[rows] {
 	return out
 }
 
-// modifiers reads one condition, two with "or" between them, or a rank. It begins at a, which may be behind an "and".
+// modifiers reads one condition, two with "or" between them, or a rank. It begins at a, which may be after an "and".
 func (p *parser) modifiers(s read[rows], a at) (out []read[rows]) {
 	if n := len(s.v.where); n > 0 && s.v.where[n-1].nested() && a.i == s.i {
 		a = a.pay(0.6) // the nearer noun is preferred

@@ -74,7 +74,7 @@ func converted(number, unit string, c *Column) (string, bool) {
 	return number, unit == c.Unit
 }
 
-// numberTests reads a comparison with numbers. named says that the column has been named, so that "older than" must be about it.
+// numberTests reads a comparison with numbers. named is set if the column has been named, so that "older than" must be about it.
 func (p *parser) numberTests(a at, c *Column, named bool) (out []read[test]) {
 	for _, op := range p.senses(a, "compare") {
 		if op.v.hints != "" && (!named || !c.mentions(op.v.hints) && !strings.HasPrefix(op.v.hints, "distance")) {

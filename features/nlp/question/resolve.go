@@ -91,7 +91,7 @@ func (p *parser) resolve(s read[query]) *resolver {
 	return r
 }
 
-// sortByMeasure makes a rank of "the top 5 customers by number of orders", where no aggregate is shown.
+// sortByMeasure builds a ranking from "the top 5 customers by number of orders", where no aggregate is shown.
 func (r *resolver) sortByMeasure() {
 	main := &r.q.sets[r.q.main]
 	if len(r.q.order) != 1 || r.q.order[0].term == nil || r.q.order[0].term.op == "" || r.q.aggregates() || main.rank != nil || len(r.q.groups) > 0 {
@@ -121,7 +121,7 @@ func (r *resolver) sortByMeasure() {
 	main.rank, r.q.order = &rank{measure: &m, desc: r.q.order[0].desc}, nil
 }
 
-// rankBeforeAggregate makes a rank of the order in "total price of the top 2 products by price", which chooses the rows to aggregate.
+// rankBeforeAggregate builds a ranking from the order in "total price of the top 2 products by price", which chooses the rows to aggregate.
 func (r *resolver) rankBeforeAggregate() {
 	main := &r.q.sets[r.q.main]
 	if main.limit == "" || main.rank != nil || !r.q.aggregates() || len(r.q.groups) > 0 || len(r.q.order) != 1 {
@@ -342,7 +342,7 @@ func (r *resolver) names(o output, way path) bool {
 	return o.op == "" && slices.Equal(o.path, way) && (o.column == nil || o.table(r.base).identifies(o.column))
 }
 
-// gather makes groups of what is shown beside aggregates, and shows the groups.
+// gather groups by the outputs that appear beside aggregates, and adds the group keys to the output.
 func (r *resolver) gather() {
 	if !r.aggregates() {
 		return

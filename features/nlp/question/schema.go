@@ -5,7 +5,7 @@ import "strings"
 // Query runs one read-only statement and returns its rows as text, NULL as "".
 type Query func(text string, params ...string) ([][]string, error)
 
-// Kind is what a column's values can be asked for.
+// Kind classifies a column by the questions that its values can answer.
 type Kind uint8
 
 // The kinds of columns.

@@ -18,7 +18,7 @@ import (
 // A log and its trees are separate files, so a restore or a copy can pair a tree with another history. Before a root is signed, the leaves
 // that this run of the server has not hashed itself are therefore compared with the records that the log still has.
 
-// progress says that the tree with this head equals the log below an offset.
+// progress records that the tree with this head equals the log below an offset.
 type progress struct {
 	head  head
 	below int64
@@ -150,7 +150,7 @@ func (c *comparison) run(ctx context.Context) error {
 	return c.passTo(min(r.Offset(), c.tree.head.Next))
 }
 
-// passTo passes the leaves below an offset, whose records the log does not have. Only a removal explains those.
+// passTo skips the leaves below an offset, whose records are missing from the log. That is valid only if they were removed.
 func (c *comparison) passTo(offset int64) error {
 	for c.leaves.offset() < offset {
 		if !c.compacts {

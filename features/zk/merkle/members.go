@@ -54,7 +54,7 @@ func (s *Store) changeProperties(ctx context.Context, change func(*log.Propertie
 	return err
 }
 
-// shareKey makes this node's key that of the cluster, unless it has one.
+// shareKey stores this node's key as the cluster's key, unless the cluster already has one.
 func (s *Store) shareKey(ctx context.Context) (*Key, error) {
 	own, err := os.ReadFile(s.keyFile())
 	if errors.Is(err, os.ErrNotExist) {

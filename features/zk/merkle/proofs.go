@@ -63,7 +63,7 @@ func checkExtends(p []tlog.Hash, root, old Root) error {
 	return tlog.CheckTree(p, root.Records, root.Hash, old.Records, old.Hash)
 }
 
-// frontier returns the indexes of the roots of the full subtrees that n records make, the largest first.
+// frontier returns the indexes of the roots of the full subtrees over n records, the largest first.
 func frontier(n int64) []int64 {
 	var out []int64
 	for done := int64(0); done < n; {

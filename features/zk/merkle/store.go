@@ -24,11 +24,11 @@ type Store struct {
 	Log log.Log
 	// Dir is the folder of the trees and the key.
 	Dir string
-	// Shared says that the log is a cluster's, whose members must sign the same roots.
+	// Shared is set if the log belongs to a cluster, whose members must sign the same roots.
 	Shared bool
-	// Follows says that this member cannot write to it.
+	// Follows is set if this member cannot write to the log.
 	Follows bool
-	// External says that the log is in a Kafka cluster, which removes records without asking.
+	// External is set if the log is in a Kafka cluster, which removes records without notice.
 	External bool
 }
 

@@ -285,7 +285,7 @@ func (g *growth) add(rec *record.Record) error {
 	return err
 }
 
-// save makes what was added durable, and then the head. Next is the reader's offset, which also passes records without a leaf.
+// save makes what was added durable, and then writes the head. Next is the reader's offset, which also advances over records without a leaf.
 func (g *growth) save(next int64) error {
 	t := g.t
 	g.next.Next = max(g.next.Next, next)

@@ -13,15 +13,16 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A Ceremony creates the keys for proofs of so many amounts: several people add a secret each, twice. The first phase knows only the circuit's
-// size, the second the circuit. What a contribution says is checked against the one before it, so nobody has to trust anybody but himself.
+// A Ceremony creates the keys for proofs over a given number of amounts. Each participant adds a secret in each of two phases: the first
+// depends only on the circuit's size, the second on the circuit. Each contribution is checked against the previous one, so participants need
+// to trust only themselves.
 type Ceremony struct {
 	amounts int
 	system  *cs.R1CS
 	domain  uint64
 }
 
-// NewCeremony begins, or goes on with, the one for so many amounts.
+// NewCeremony starts or resumes the ceremony for a number of amounts.
 func NewCeremony(amounts int) (*Ceremony, error) {
 	system, err := compile(amounts)
 	if err != nil {
@@ -110,7 +111,7 @@ func write(p io.WriterTo) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// challengeSize is that of the hash of the contribution before, behind its length.
+// challengeSize is the size of the previous contribution's hash, including its length byte.
 const challengeSize = 1 + 32
 
 // readFirst reads a contribution of the first phase. Its size is known, and held against the bytes before gnark takes memory for what they say.

@@ -20,15 +20,15 @@ const (
 	maxDomain  = 1 << 16
 )
 
-// longestSum is where a sum of wires gets a wire of its own. Poseidon2's rounds make long ones; cut here, they cost 7 in 100 more constraints and a third
-// of the set-up's time.
+// longestSum is the length at which a sum of wires gets a wire of its own. Poseidon2's rounds produce long sums. Cut at this length, they need 7 % more
+// constraints and a third of the set-up's time.
 const longestSum = 12
 
 // moreBits holds what MaxAmounts amounts can sum to.
 const moreBits = amountBits + 8
 
-// circuit is the one statement that everything proven is a case of: the amounts behind Commitments sum to Value, or to more when Exact is 0.
-// Changing it makes all set-up keys worthless.
+// circuit is the statement that every proof instantiates: the amounts hidden by Commitments sum to Value, or to at least Value when Exact is
+// 0. Changing it invalidates all set-up keys.
 type circuit struct {
 	Commitments []frontend.Variable `gnark:",public"`
 	Value       frontend.Variable   `gnark:",public"`

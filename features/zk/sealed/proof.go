@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Claim is what is said of the amounts behind some commitments.
+// Claim is a statement about the amounts that some commitments hide.
 type Claim struct {
 	Commitments []Commitment
 	// Value is their sum; with AtLeast, a bound that the sum reaches.
@@ -39,7 +39,7 @@ func (c *Claim) inputs(n int) (fr.Vector, error) {
 	seen := map[Commitment]bool{}
 	for _, one := range c.Commitments {
 		if seen[one] {
-			return nil, errs.New(errs.Invalid, "the commitment %s is there twice", one)
+			return nil, errs.New(errs.Invalid, "the commitment %s appears twice", one)
 		}
 		seen[one] = true
 		add(one[:])
@@ -126,7 +126,7 @@ func (k *VerifyingKey) Verify(c *Claim, proof []byte) error {
 	}
 	// gnark takes memory for as many commitments as the bytes say.
 	if len(proof) != proofSize || !bytes.Equal(proof[128:132], make([]byte, 4)) {
-		return errs.New(errs.Invalid, "a proof has %d bytes and no commitments of its own", proofSize)
+		return errs.New(errs.Invalid, "a proof must have %d bytes and no embedded commitments", proofSize)
 	}
 	quiet()
 	var p groth16.Proof

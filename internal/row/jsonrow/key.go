@@ -40,7 +40,7 @@ func AppendKeyObject(dst []byte, s *row.Schema, r row.Row) []byte {
 
 func looksJSON(s []byte) bool { return len(s) != 0 && (s[0] == '"' || s[0] == '{') }
 
-// Canonical gives the one form of all values equal to v.
+// Canonical returns the one form of all values equal to v.
 func Canonical(t row.Type, v row.Value) row.Value {
 	switch v.Kind() {
 	case row.KindNumeric:
@@ -81,7 +81,7 @@ func NewKeyDecoder(s *row.Schema, f row.Format) *KeyDecoder {
 // Schema is the schema of the key's values, in key order.
 func (d *KeyDecoder) Schema() *row.Schema { return d.decoder.Schema() }
 
-// Decode gives the key's values in key order; they are good until the next call and while key is unchanged.
+// Decode returns the key's values in key order; they are good until the next call and while key is unchanged.
 //
 // One column: a JSON object with the column's field, a JSON scalar, or else PostgreSQL's text as it stands. For a text column
 // a scalar counts only when it is a JSON string, so 5 and true are the texts "5" and "true". Several columns: a JSON

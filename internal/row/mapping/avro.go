@@ -201,7 +201,7 @@ func (r *avroReader) take(n int64) []byte {
 func (r *avroReader) branch(s *shape) *shape {
 	i := r.long()
 	if r.err != nil || i < 0 || i >= int64(len(s.branches)) {
-		r.fail(malformed("branch %d of a union of %d", i, len(s.branches)))
+		r.fail(malformed("invalid branch %d of a union with %d branches", i, len(s.branches)))
 		return &shape{kind: kindNull}
 	}
 	return s.branches[i]
@@ -266,7 +266,7 @@ func (m *Mapper) avroValue(r *avroReader, s *shape, d *datum) {
 		n := r.long()
 		name, ok := s.symbols[n]
 		if d.value = row.NewText(name); !ok {
-			r.fail(malformed("symbol %d of an enum of %d", n, len(s.symbols)))
+			r.fail(malformed("invalid symbol %d of an enum with %d symbols", n, len(s.symbols)))
 		}
 	case avroRecord, avroArray, avroMap:
 		from := r.b

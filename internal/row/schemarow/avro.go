@@ -163,7 +163,7 @@ func (r *avroReader) column(i int, n *node) error {
 		r.values[i], r.seen[i] = v, true
 		return nil
 	case n.items != nil || n.kind == avro.Record:
-		return inColumn(c, errs.SQL(codes.InvalidTextRepresentation, "an Avro %s is no value of type %s", n.kind, c.typ))
+		return inColumn(c, errs.SQL(codes.InvalidTextRepresentation, "cannot convert an Avro %s to type %s", n.kind, c.typ))
 	}
 	t, v, err := r.scalar(n)
 	if err != nil {
@@ -183,7 +183,7 @@ func (r *avroReader) branch(n *node) (*node, error) {
 			return nil, err
 		}
 		if i < 0 || i >= int64(len(n.branches)) {
-			return nil, errs.SQL(codes.InvalidBinaryRepresentation, "branch %d of a union of %d", i, len(n.branches))
+			return nil, errs.SQL(codes.InvalidBinaryRepresentation, "invalid branch %d of a union with %d branches", i, len(n.branches))
 		}
 		n = n.branches[i]
 	}
@@ -203,7 +203,7 @@ func (r *avroReader) list(c *column, n *node) (row.Value, error) {
 		}
 		if item.items != nil || item.kind == avro.Record {
 			if !c.elem.json {
-				return errs.SQL(codes.InvalidTextRepresentation, "an Avro %s is no value of type %s", item.kind, c.elem.typ)
+				return errs.SQL(codes.InvalidTextRepresentation, "cannot convert an Avro %s to type %s", item.kind, c.elem.typ)
 			}
 			from := len(r.arena)
 			if err := r.json(item); err != nil {
@@ -310,7 +310,7 @@ func (r *avroReader) scalar(n *node) (row.Type, row.Value, error) {
 	case avro.Enum:
 		i, err := r.long()
 		if err == nil && (i < 0 || i >= int64(len(n.symbols))) {
-			err = errs.SQL(codes.InvalidBinaryRepresentation, "symbol %d of an enum of %d", i, len(n.symbols))
+			err = errs.SQL(codes.InvalidBinaryRepresentation, "invalid symbol %d of an enum with %d symbols", i, len(n.symbols))
 		}
 		if err != nil {
 			return row.Type{}, row.Null, err

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
 
-// convert gives a scalar of type t as a value of the column. Texts are read as PostgreSQL reads them; numbers, times and bytes
+// convert returns a scalar of type t as a value of the column. Texts are read as PostgreSQL reads them; numbers, times and bytes
 // become what holds them without loss but for numeric's scale and float's digits; else it is a fault.
 func convert(c *column, t row.Type, v row.Value) (row.Value, error) {
 	if v.IsNull() {
@@ -39,7 +39,7 @@ func convert(c *column, t row.Type, v row.Value) (row.Value, error) {
 	case isTime(c.kind) && isTime(from):
 		return textFormat.ParseText(c.typ, string(row.AppendText(nil, t, v)))
 	}
-	return row.Null, errs.SQL(codes.InvalidTextRepresentation, "a value of type %s is no value of type %s", t, c.typ)
+	return row.Null, errs.SQL(codes.InvalidTextRepresentation, "cannot convert a value of type %s to type %s", t, c.typ)
 }
 
 func isNumber(k row.Kind) bool {

@@ -75,7 +75,7 @@ func compile(t row.Type) column {
 	return c
 }
 
-// NewAvro compiles a decoder. A writer's schema that is no record is the value of the relation's only column, as a key is.
+// NewAvro compiles a decoder. If the writer's schema is not a record, its value fills the relation's only column, as for a key.
 func NewAvro(s *row.Schema, o jsonrow.Options, writer *schema.Schema) (*Decoder, error) {
 	if writer.Avro == nil {
 		return nil, errs.SQL(codes.InvalidBinaryRepresentation, "the record's schema is of type %s, not AVRO", writer.Type)

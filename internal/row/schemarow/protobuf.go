@@ -258,7 +258,7 @@ func (d *Decoder) protoList(f *protoField, c *column) error {
 		return d.setJSON(f.column, from)
 	}
 	if c.elem == nil {
-		return errs.SQL(codes.InvalidTextRepresentation, "a repeated field is no value of type %s", c.typ)
+		return errs.SQL(codes.InvalidTextRepresentation, "cannot convert a repeated field to type %s", c.typ)
 	}
 	elems := make([]row.Value, 0, len(f.elems))
 	for _, e := range f.elems {
@@ -275,7 +275,7 @@ func (d *Decoder) protoList(f *protoField, c *column) error {
 	return nil
 }
 
-// meaning gives the type and the value of a scalar: an enum's number becomes its name, unless the number is wanted.
+// meaning returns the type and the value of a scalar: an enum's number becomes its name, unless the number is wanted.
 func (d *Decoder) meaning(fd protoreflect.FieldDescriptor, kind protoreflect.Kind, v row.Value, number bool) (row.Type, row.Value, error) {
 	switch kind {
 	case protoreflect.EnumKind:

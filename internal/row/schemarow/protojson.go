@@ -57,7 +57,7 @@ func (d *Decoder) protoMessage(f *protoField, c *column) error {
 		return err
 	}
 	if !c.json {
-		return errs.SQL(codes.InvalidTextRepresentation, "a message is no value of type %s", c.typ)
+		return errs.SQL(codes.InvalidTextRepresentation, "cannot convert a message to type %s", c.typ)
 	}
 	from := len(d.arena)
 	if err := d.messageJSON(m); err != nil {
@@ -88,7 +88,7 @@ func (d *Decoder) protoMessages(f *protoField) error {
 		return d.setJSON(f.column, from)
 	}
 	if c.elem == nil || f.IsMap() {
-		return errs.SQL(codes.InvalidTextRepresentation, "a list of messages or a map is no value of type %s", c.typ)
+		return errs.SQL(codes.InvalidTextRepresentation, "cannot convert a list of messages or a map to type %s", c.typ)
 	}
 	elems := []row.Value{}
 	err := f.each(func(b []byte) error {
@@ -99,7 +99,7 @@ func (d *Decoder) protoMessages(f *protoField) error {
 		t, v, ok, err := d.wellKnown(m)
 		if err == nil && !ok {
 			if !c.elem.json {
-				return errs.SQL(codes.InvalidTextRepresentation, "a message is no value of type %s", c.elem.typ)
+				return errs.SQL(codes.InvalidTextRepresentation, "cannot convert a message to type %s", c.elem.typ)
 			}
 			from := len(d.arena)
 			if err = d.messageJSON(m); err == nil {
@@ -119,7 +119,7 @@ func (d *Decoder) protoMessages(f *protoField) error {
 	return nil
 }
 
-// wellKnown gives the value of a message of Protobuf's own that is a scalar.
+// wellKnown returns the value of a message of Protobuf's own that is a scalar.
 func (d *Decoder) wellKnown(m protoreflect.Message) (t row.Type, v row.Value, ok bool, err error) {
 	fields := m.Descriptor().Fields()
 	number := func(i protowire.Number) int64 {

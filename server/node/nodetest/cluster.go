@@ -96,7 +96,7 @@ func (c *Cluster) Add(t testing.TB, follows bool) *Member {
 
 func newSubnet() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256)) }
 
-// newMember gives a member free ports of a host.
+// newMember returns a member free ports of a host.
 func newMember(t testing.TB, s memberSpec, host string) *Member {
 	t.Helper()
 	var reserved []net.Listener

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/log"
@@ -123,7 +123,7 @@ func (c *Sharded) Await(t testing.TB) {
 					serving++
 				}
 			}
-			return serving == len(nodes) && !slices.ContainsFunc(s.Warnings, func(a doorhttp.Alarm) bool {
+			return serving == len(nodes) && !slices.ContainsFunc(s.Warnings, func(a httpapi.Alarm) bool {
 				return slices.ContainsFunc(nodes, func(m *Member) bool {
 					return strings.HasPrefix(a.Message, "no member") && strings.Contains(a.Message, " "+m.Shard().String())
 				})
@@ -154,7 +154,7 @@ func (c *Sharded) Connect(t testing.TB) (conn *pgx.Conn) {
 func (m *Member) Shard() log.Shard { return m.spec.Shard }
 
 // Status is the member's `cluster status`; zero while it does not answer.
-func (m *Member) Status() (s doorhttp.ClusterStatus) {
+func (m *Member) Status() (s httpapi.ClusterStatus) {
 	_ = get(m.HTTP, "/v1/cluster", probePatience, &s)
 	return s
 }

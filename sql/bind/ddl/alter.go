@@ -138,7 +138,7 @@ func (a *checker) altered(rv *pg.RangeVar, kind pg.ObjectType, missingOK bool) (
 	return r, a.owned(r)
 }
 
-// copyOf gives a relation that can be changed without changing r.
+// copyOf returns a relation that can be changed without changing r.
 func copyOf(r *catalog.Relation) *catalog.Relation {
 	c := *r
 	c.Columns, c.Indexes, c.Checks = slices.Clone(r.Columns), slices.Clone(r.Indexes), slices.Clone(r.Checks)
@@ -246,7 +246,7 @@ func actionWord(t pg.AlterTableType) string {
 	return "this action"
 }
 
-// find gives the index of a shown column (42703).
+// find returns the index of a shown column (42703).
 func (x *alteration) find(name string) (int, error) {
 	i := x.rel.ColumnIndex(name)
 	if i < 0 || x.rel.Columns[i].Hidden {
@@ -484,7 +484,7 @@ func (x *alteration) rekey() error {
 	return nil
 }
 
-// checkAll has the rows, which are computed anew, held against the constraints that were there before.
+// checkAll arranges for the recomputed rows to be checked against the constraints that existed before.
 func (x *alteration) checkAll(checks, foreign int) {
 	for i := range checks {
 		if !x.rel.Checks[i].NotValid && !slices.Contains(x.out.CheckRows, i) {

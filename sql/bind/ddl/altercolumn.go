@@ -63,7 +63,7 @@ func (x *alteration) computedDefault(i int) error {
 	return x.compute(i, e)
 }
 
-// compute has a column written anew in every row.
+// compute arranges for a column to be recomputed in every row.
 func (x *alteration) compute(i int, e expr.Expr) error {
 	if x.rel.Kind != catalog.Table {
 		return errs.SQL(codes.FeatureNotSupported, "the rows of stream %q cannot be changed", x.rel.Name).

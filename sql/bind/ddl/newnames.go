@@ -30,7 +30,7 @@ func (a *checker) findIndex(schema, name string) (ref plan.IndexRef, ok bool) {
 	return plan.IndexRef{}, false
 }
 
-// creation gives the schema that a new object goes to.
+// creation returns the schema that a new object goes to.
 //
 // Errors: 3F000 when there is none, 42501 for the system's.
 func (a *checker) creation(rv *pg.RangeVar) (string, error) {

@@ -126,7 +126,7 @@ func isStream(list []*pg.Node) (bool, error) {
 	return false, nil
 }
 
-// read gives an option's value as the catalog keeps it.
+// read returns an option's value as the catalog keeps it.
 func (o *option) read(d *pg.DefElem) (string, error) {
 	v, given := parse.DefText(d)
 	bad := func(hint string) error {

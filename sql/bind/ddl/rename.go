@@ -120,7 +120,7 @@ func (a *checker) renameConstraint(n *pg.RenameStmt) (plan.Statement, error) {
 	return &plan.Alter{Old: r, New: renamedConstraint(r, n.Subname, n.Newname), What: "ALTER TABLE"}, nil
 }
 
-// renamedConstraint gives the constraint or index of a name another one.
+// renamedConstraint returns the constraint or index of a name another one.
 func renamedConstraint(r *catalog.Relation, from, to string) *catalog.Relation {
 	next := copyOf(r)
 	for _, kind := range []string{"index ", "constraint "} {

@@ -217,7 +217,7 @@ func (a *checker) ownedBy(r *catalog.Relation, e *pg.DefElem) (*plan.ColumnOf, e
 // serials are the types that stand for an integer column with a sequence of its own.
 var serials = map[string]row.OID{"smallserial": row.Int2, "serial2": row.Int2, "serial": row.Int4, "serial4": row.Int4, "bigserial": row.Int8, "serial8": row.Int8}
 
-// serial gives the integer type of a serial one; 0: it is another type.
+// serial returns the integer type of a serial one; 0: it is another type.
 func (d *definition) serial(t *pg.TypeName) (row.OID, error) {
 	if len(t.GetNames()) != 1 {
 		return 0, nil

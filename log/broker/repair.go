@@ -9,19 +9,19 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// abortedIn lists aborted transactions as durable's abortedIn does. What stands beside segments says nothing that the records do
-// not say: where it is damaged, it is made again from them.
+// abortedIn lists aborted transactions as durable's abortedIn does. Their index is derived from the records, so a damaged
+// one is rebuilt from them.
 func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	if txns, upTo, err = b.durable.abortedIn(p, from, to, room); !errs.Is(err, errs.Corrupt) {
 		return txns, upTo, err
 	}
-	b.mending.Lock()
-	defer b.mending.Unlock()
+	b.repairing.Lock()
+	defer b.repairing.Unlock()
 	txns, upTo, damage := b.durable.abortedIn(p, from, to, room)
 	if !errs.Is(damage, errs.Corrupt) {
-		return txns, upTo, damage // mended meanwhile
+		return txns, upTo, damage // repaired meanwhile
 	}
-	if err := b.mendAborted(p); err != nil {
+	if err := b.repairAborted(p); err != nil {
 		return nil, from, errs.New(errs.Corrupt, "%w; they cannot be rebuilt: %w", damage, err)
 	}
 	if topic, ok := b.TopicByID(p.Topic); ok && b.opts.Mended != nil {
@@ -31,9 +31,9 @@ func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []lo
 	return b.durable.abortedIn(p, from, to, room)
 }
 
-// mendAborted reads all records of a partition, and has the state hold all its aborted transactions until the flusher has written
+// repairAborted reads all records of a partition, and has the state hold all its aborted transactions until the flusher has written
 // them to new files.
-func (b *Broker) mendAborted(p log.Partition) error {
+func (b *Broker) repairAborted(p log.Partition) error {
 	known := abortedRecords{open: map[int64]log.AbortedTxn{}}
 	for {
 		b.durable.mu.RLock()
@@ -97,8 +97,8 @@ func (k *abortedRecords) settle(ps *partitionState) {
 	ps.settleAborted()
 }
 
-// setAborted has the state hold all aborted transactions of a partition: those below the offset up to which they are known anew, and
-// its own. ok is false when the flusher may have taken later ones out of it.
+// setAborted stores all aborted transactions of a partition in the state: the rebuilt ones of known, below the offset up to which they were
+// rebuilt, and the state's own. ok is false when the flusher may have removed later ones from the state.
 func (d *durable) setAborted(p log.Partition, known *partitionState) (ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -120,7 +120,7 @@ func (d *durable) setAborted(p log.Partition, known *partitionState) (ok bool) {
 	return true
 }
 
-// allAborted tells whether the state holds all aborted transactions of a partition, because their files are damaged.
+// allAborted reports whether the state holds all aborted transactions of a partition, because their files are damaged.
 func (d *durable) allAborted(p log.Partition) bool {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

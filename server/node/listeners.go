@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/miracledb/miracledb/connectors/feed"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/connectors/mcp"
 	"github.com/miracledb/miracledb/connectors/registry"
@@ -25,7 +25,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The most connections of each door: Kafka's and HTTP's cost two goroutines and their buffers, PostgreSQL's a session.
+// The connection limit of each listener. A Kafka or HTTP connection costs two goroutines and their buffers, and a PostgreSQL one a session.
 const (
 	maxKafka = 10_000
 	maxHTTP  = 10_000
@@ -34,8 +34,8 @@ const (
 	sparePG = 10
 )
 
-// connections is how many connections a door takes: at most so many, and at most a fifth of the process's file descriptors, so
-// that the three doors together leave two fifths to files.
+// connections returns a listener's connection limit: at most most, and at most a fifth of the process's file descriptors, so that the three
+// listeners together leave two fifths for files.
 func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
 // clientLimits are those of the HTTP listener.
@@ -52,9 +52,9 @@ func (n *Node) handler(t *term) http.Handler {
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
 	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connections(maxHTTP), Server: cluster[:min(8, len(cluster))]}
 	if !t.leads {
-		o.Admit = func(next http.Handler) http.Handler { return doorhttp.OnFollower(n.replica, next) }
+		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replica, next) }
 	}
-	h := studio.Handler(doorhttp.CrossOrigin(n.config.HTTPHosts, doorhttp.AfterRecovery(t.ready, identity.New(o, n.routes(t)))))
+	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, httpapi.AfterRecovery(t.ready, identity.New(o, n.routes(t)))))
 	if n.config.Secure {
 		return identity.RequireTLS(h)
 	}
@@ -63,17 +63,17 @@ func (n *Node) handler(t *term) http.Handler {
 
 func (n *Node) routes(t *term) http.Handler {
 	d := t.database
-	return doorhttp.New(doorhttp.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.ready, Unready: n.unready,
+	return httpapi.New(httpapi.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.ready, Unready: n.unready,
 		Backup: n.backupFor, Branch: n.Branch, Flow: n.flow, Health: n.health, Log: t.log, Versions: n.Versions, Size: d.Size, Visible: n.visible,
 		Guard: d.Guard(), Caller: d.Caller, May: d.May, Cluster: n.clusterRoutes(),
-		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, doorhttp.HistoryTopic, batch) },
+		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, httpapi.HistoryTopic, batch) },
 		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), d, n.Log),
 		MCP:           func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
 		Schemas:       n.Schemas, LoadSchemas: n.loadSchemas,
 		Subscribe: websocket.Handler(n.Bus.Feed)})
 }
 
-// unready is doorhttp.Options.Unready.
+// unready is httpapi.Options.Unready.
 func (n *Node) unready(leader bool) error {
 	role, _ := n.role()
 	switch t := n.term(); {
