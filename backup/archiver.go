@@ -37,9 +37,9 @@ type ArchiveOptions struct {
 	MaxLag int64
 	// Confirm returns once the log has everything that was acknowledged before the call. It may be nil.
 	Confirm func(context.Context) error
-	// Snapshotted is told the outcome of each snapshot. It may be nil.
+	// Snapshotted is called with the outcome of each snapshot. It may be nil.
 	Snapshotted func(*Manifest, error)
-	// Changed is told when uploads begin to fail, and nil when they work again. It may be nil.
+	// Changed is called with the error when uploads begin to fail, and with nil when they work again. It may be nil.
 	Changed func(error)
 }
 
@@ -419,7 +419,7 @@ func (a *Archiver) takeSnapshots(ctx context.Context, due <-chan struct{}) {
 	}
 }
 
-// Snapshot takes a snapshot and prunes, while uploads go on. An Upload has succeeded before.
+// Snapshot takes a snapshot and prunes, while uploads continue. An Upload must have succeeded before.
 func (a *Archiver) Snapshot(ctx context.Context) error {
 	a.mu.Lock()
 	o := a.mu.backup

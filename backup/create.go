@@ -39,9 +39,9 @@ type CreateOptions struct {
 	Paused bool
 	// Clock dates the backup. Default: the system's.
 	Clock clock.Clock
-	// Progress is told how many appends are done, of how many. It is called from one goroutine.
+	// Progress receives the number of appends done and their total. It is called from one goroutine.
 	Progress func(done, total int64)
-	// FileProgress is told the same of the snapshot's bytes, which come first.
+	// FileProgress receives the same for the snapshot's bytes, which come first.
 	FileProgress func(done, total int64)
 
 	blockSize, perList int // for tests; 0: the constants

@@ -65,7 +65,7 @@ type Manifest struct {
 	chain  *chain // set for an archive, which has no manifest
 }
 
-// Summary is what people are told of a backup.
+// Summary describes a backup for display.
 type Summary struct {
 	ID        string    `json:"id"` // ids sort by time of creation
 	ClusterID string    `json:"cluster_id"`

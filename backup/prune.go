@@ -21,9 +21,9 @@ type PruneOptions struct {
 	Reach time.Duration
 	// DryRun finds what would go and removes nothing.
 	DryRun bool
-	// Clock tells the age. Default: the system's.
+	// Clock supplies the time for computing ages. The default is the system clock.
 	Clock clock.Clock
-	// Progress is told how many objects are deleted, of how many. It may be nil.
+	// Progress receives the number of objects deleted and their total. It may be nil.
 	Progress func(done, total int64)
 
 	latest *Manifest

@@ -43,8 +43,7 @@ type RestoreOptions struct {
 	Finish func(folder string, r *Result) error
 	// DryRun finds the target and restores nothing.
 	DryRun bool
-	// Progress is told how many bytes of blocks are done, of how many: for a target by offset once while it is looked
-	// for, and again while it is restored.
+	// Progress receives the bytes of blocks done and their total. For a target by offset it runs twice: during the search, and during the restore.
 	Progress func(done, total int64)
 }
 

@@ -26,7 +26,7 @@ type Store interface {
 	List(ctx context.Context, folder string) ([]Object, error)
 	// Delete removes an object; one that is not there is no error.
 	Delete(ctx context.Context, name string) error
-	// Lock keeps other writers out until release, or until the process ends. Errors: Unavailable (somebody has it).
+	// Lock keeps other writers out until release, or until the process ends. Errors: Unavailable (another writer holds it).
 	Lock(ctx context.Context) (release func() error, err error)
 	// Leased reports whether the lock is a lease: it outlasts a killed writer for a while, and a paused writer can lose it.
 	Leased() bool

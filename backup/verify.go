@@ -56,8 +56,8 @@ type Report struct {
 	Faults []error `json:"-"`
 }
 
-// Verify checks a repository. Damage is in the Report; the error says that the check could not be done. progress may be
-// nil; it is told how many bytes are done, of how many.
+// Verify checks a repository. Damage is in the Report; the error says that the check could not be done. progress may be nil; it receives the
+// bytes done and their total.
 func Verify(ctx context.Context, s Store, level Level, progress func(done, total int64)) (Report, error) {
 	return VerifyWith(ctx, VerifyOptions{Store: s, Level: level, Progress: progress})
 }

@@ -21,6 +21,6 @@ type Bulk interface {
 	// Commit orders the end as Submit orders an append: with a's own batches beside it, which may be of the catalog's topic only. The
 	// ticket is done when all is durable.
 	Commit(a Append) (*Ticket, error)
-	// Abort gives up what was written. After Commit it does nothing.
+	// Abort discards what was written. After Commit it does nothing.
 	Abort(ctx context.Context) error
 }

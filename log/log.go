@@ -250,8 +250,8 @@ type KeyReader interface {
 	KeyPartition(ctx context.Context, topic TopicID, key []byte) (int32, error)
 }
 
-// AdmissionHook stands between a foreign writer and a topic: it may refuse a, or hold a lock around submit so that the
-// write takes its place in an order of the hook's own. It must call submit at most once and return its ticket.
+// AdmissionHook intercepts a foreign writer's append to a topic. It may refuse a, or hold a lock around submit so that the write takes its
+// place in an order of the hook's own. It must call submit at most once and return its ticket.
 type AdmissionHook func(ctx context.Context, a Append, submit func(Append) (*Ticket, error)) (*Ticket, error)
 
 // TxnHook runs before a producer's Kafka transaction commits, as an AdmissionHook runs before an append. batches are the transaction's batches

@@ -2,7 +2,7 @@ package processors
 
 // The interfaces in this file make a circuit's first computation cheaper. An operator is correct without them.
 
-// Replayer is a Stateful operator that can tell its whole output from its state. A new circuit may take such state over from an old one.
+// Replayer is a Stateful operator that can reproduce its whole output from its state. A new circuit may take such state over from an old one.
 type Replayer interface {
 	Stateful
 	// Replays reports whether this operator keeps all that Replay needs.

@@ -154,7 +154,7 @@ type Statement interface {
 	Text() string
 	// EndsBlock reports whether it is COMMIT or ROLLBACK: allowed in a failed transaction.
 	EndsBlock() bool
-	// Resets reports whether it only controls the transaction, or gives up state of the session.
+	// Resets reports whether it only controls the transaction, or discards session state.
 	Resets() bool
 }
 
@@ -215,6 +215,6 @@ type Copy struct {
 	Write func(ctx context.Context, rows []row.Row) error
 	Done  func(ctx context.Context) error
 	Fail  func(err error)
-	// Bytes counts what the client has sent; nil: nobody asks.
+	// Bytes counts what the client has sent. It may be nil.
 	Bytes *atomic.Int64
 }

@@ -102,7 +102,8 @@ func (t *Table) title() string {
 	return t.Schema + "." + t.Name
 }
 
-// Mermaid returns the diagram as Mermaid's erDiagram. Names that Mermaid's grammar cannot hold have _ in them, and stand beside it whole.
+// Mermaid returns the diagram as Mermaid's erDiagram. Names that Mermaid's grammar cannot hold are written with _, with the original name
+// beside them.
 func (d *Diagram) Mermaid() string {
 	var b strings.Builder
 	b.WriteString("erDiagram\n")

@@ -26,7 +26,7 @@ text{font:12px ui-monospace,Menlo,Consolas,monospace;fill:#1f2933}
 
 type box struct{ x, y, w, h float64 }
 
-// SVG draws the diagram: a table stands right of those that it refers to.
+// SVG draws the diagram: a table is placed to the right of those that it refers to.
 func (d *Diagram) SVG() string {
 	boxes, width, height := d.layout()
 	var b strings.Builder

@@ -64,7 +64,7 @@ func Of(err error) Detail {
 	return Detail{Code: string(pgwire.State(e)), Message: err.Error(), Detail: e.Detail, Hint: e.Hint, Position: e.Position}
 }
 
-// Problem is an error as a route answers with it (RFC 9457), with what PostgreSQL's clients are told besides.
+// Problem is an error response (RFC 9457), extended by the fields of a PostgreSQL error.
 type Problem struct {
 	huma.ErrorModel
 	Code     string `json:"code,omitempty" doc:"SQLSTATE" example:"42703"`

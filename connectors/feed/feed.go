@@ -51,7 +51,7 @@ type Options struct {
 	Query func(ctx context.Context, user, text string) (Query, error)
 	// Caller gives the search path of a user; nil: it is public.
 	Caller func(user string) (sql.Caller, error)
-	// Idle is how long a subscriber hears nothing at most: what stands between it and the server may end a connection that is silent. 0: 15 s.
+	// Idle is the longest silence toward a subscriber, because a proxy may close an idle connection. The default is 15 s.
 	Idle time.Duration
 }
 

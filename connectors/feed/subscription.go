@@ -24,8 +24,8 @@ type Subscription struct {
 	send          func(...*Batch) error
 }
 
-// Run gives a subscriber its batches, in their order, until ctx ends, send fails, or the subscriber cannot be given the relation's rows. No batches
-// at all are a sign of life. What the client must know while it reads is told in frames; the error says why it ends.
+// Run sends a subscriber its batches in order, until ctx ends, send fails, or the relation's rows cannot be delivered. A call of send without
+// batches is a heartbeat. Notices for the client are sent as frames, and the error is the reason why the subscription ended.
 func (s *Subscription) Run(ctx context.Context, send func(...*Batch) error) error {
 	s.send, s.authenticated = send, time.Now()
 	err := s.begin(ctx)

@@ -33,7 +33,7 @@ type Options struct {
 	Versions *views.Latest[*version.Version]
 	// Size is about how many rows and bytes a relation has.
 	Size func(*catalog.Relation) (rows, bytes int64)
-	// Flow tells what a materialized view does; ok is false when it is not at work.
+	// Flow reports the activity of a materialized view. ok is false when the view is not running.
 	Flow func(delta.RelationID) (_ Flow, ok bool)
 	// Health is the server's account of itself.
 	Health func(context.Context, Viewer) Health

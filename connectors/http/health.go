@@ -8,7 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Health is what the server tells of itself.
+// Health is the server's status report.
 type Health struct {
 	Alarms  []Alarm    `json:"alarms" doc:"problems that need an operator"`
 	Open    []Alarm    `json:"open" doc:"what clients can do without credentials or TLS; alarms too, once the server has a password or a public listener"`
@@ -25,7 +25,7 @@ type Health struct {
 	FreshAt *time.Time `json:"fresh_as_of,omitempty" doc:"tables and views have seen everything until then"`
 }
 
-// Alarm is something that needs somebody.
+// Alarm is a condition that needs an operator's attention.
 type Alarm struct {
 	Severity string `json:"severity" enum:"error,warning"`
 	Message  string `json:"message"`

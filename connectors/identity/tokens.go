@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// Token is a token as this package's routes tell it. Text is there once, when it is made.
+// Token is a token as this package's routes return it. Text is set only in the response that creates it.
 type Token struct {
 	ID      string    `json:"id"`
 	Role    string    `json:"role"`

@@ -36,7 +36,7 @@ type Options struct {
 	ClientAuth ClientAuth
 	// Clock: nil is the machine's.
 	Clock clock.Clock
-	// Report hears of new files that could not be used; nil: nobody does.
+	// Report is called for new files that could not be used. It may be nil.
 	Report func(error)
 }
 
@@ -64,7 +64,7 @@ var clientAuth = map[ClientAuth]tls.ClientAuthType{
 	ClientOffered: tls.RequestClientCert,
 }
 
-// Validate tells what does not fit together. It reads no file.
+// Validate reports contradictory options. It reads no file.
 func (o Options) Validate() error {
 	o = o.withDefaults()
 	_, known := clientAuth[o.ClientAuth]

@@ -19,7 +19,7 @@ type Client struct {
 	Cert, Key string
 }
 
-// Validate tells what does not fit together. It reads no file. Errors: Invalid.
+// Validate reports contradictory options. It reads no file. Errors: Invalid.
 func (c Client) Validate() error {
 	switch {
 	case (c.Cert == "") != (c.Key == ""):

@@ -48,7 +48,7 @@ type Options struct {
 	TLS certs.Options
 	// Dial replaces TCP in tests.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Warn hears of faults that nobody else is told of; nil: nobody does.
+	// Warn is called for errors that are not reported elsewhere. It may be nil.
 	Warn func(error)
 }
 

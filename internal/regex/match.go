@@ -58,7 +58,7 @@ func anchored(n *node) bool {
 // Groups is the number of capturing groups.
 func (re *Regexp) Groups() int { return re.groups }
 
-// Bytes is about what the pattern takes in memory while nobody matches it.
+// Bytes estimates the memory that the pattern takes while no match is running.
 func (re *Regexp) Bytes() int { return 256 + 160*max(re.weight, len(re.sets), len(re.tree.subs)) }
 
 func (re *Regexp) matcher(text string, check func() error) *matcher {
@@ -93,9 +93,9 @@ func (re *Regexp) Match(text string, check func() error) (matched bool, err erro
 	return matched, m.release()
 }
 
-// Each calls yield with each match from the byte offset start on, until that returns false. The search goes on where a match ends, or one
+// Each calls yield with each match from the byte offset start on, until that returns false. The search continues where a match ends, or one
 // character later if the match is empty. A match is the offsets at which it begins and ends, followed with groups by those of each group,
-// which are -1 for a group without part in it. The slice is valid during the call.
+// which are -1 for a group that did not participate. The slice is valid during the call.
 func (re *Regexp) Each(text string, start int, groups bool, check func() error, yield func(match []int) bool) error {
 	m := re.matcher(text, check)
 	var starts positions

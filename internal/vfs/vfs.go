@@ -23,13 +23,13 @@ type (
 	File = vfs.File
 )
 
-// OpenOption is what an opening is told besides.
+// OpenOption is an option for opening a file.
 type OpenOption = vfs.OpenOption
 
 // DiskUsage is what a volume has and what is free of it.
 type DiskUsage = vfs.DiskUsage
 
-// WriteCategory is what Create and ReuseForWrite are told of a write: Pebble counts by it, we do not.
+// WriteCategory is the category to pass to Create and ReuseForWrite. Only Pebble uses categories, for its statistics.
 const WriteCategory = vfs.WriteCategoryUnspecified
 
 // DiskWriteCategory is what WriteCategory is one of.

@@ -224,8 +224,8 @@ func (r Retired) Remove() error {
 	return nil
 }
 
-// Forget lets the transactions go that ended below an offset, and gives up the files that hold no others. One that cannot be
-// read stays until all behind it is forgotten.
+// Forget drops the transactions that ended below an offset, and retires the files that hold no others. An unreadable file is kept until
+// everything after it is forgotten.
 func (x *Index) Forget(below int64) (gone Retired) {
 	if below <= x.mu.forgotten {
 		return nil

@@ -248,8 +248,8 @@ type Policy struct {
 	Super []Principal
 	// Everyone may do what no ACL is about (allow.everyone.if.no.acl.found).
 	Everyone bool
-	// Judge, when not nil, knows what SQL's grants and policies say of a topic: granted is enough where no ACL denies, refused ends it.
-	// Of the topic "" it tells whether there is any that something is granted on.
+	// Judge, if not nil, applies SQL's grants and policies to a topic: granted suffices unless an ACL denies, and refused is final. For the topic
+	// "" it reports whether anything is granted on any topic.
 	Judge func(who Principal, op Operation, topic string) (granted, refused bool)
 }
 

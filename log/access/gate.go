@@ -18,7 +18,7 @@ type Gate struct {
 	Trusted []netip.Prefix
 	// Secure trusts no address, not even loopback, and has the listeners require TLS.
 	Secure bool
-	// Audit hears of every event, and must not wait; nil: nobody does.
+	// Audit is called for every event and must not block. It may be nil.
 	Audit func(Event)
 
 	limiter  limiter
@@ -48,7 +48,8 @@ type Visit struct {
 	Proxy netip.Addr
 	// Renews is set when an authenticated connection proves its password again. Failures of other connections do not refuse it.
 	Renews bool
-	// Repeats, unless it is nil, is asked after a wrong password whether the client has only repeated a login that is counted already.
+	// Repeats, unless it is nil, is called after a wrong password, and reports whether the client has only repeated a login that is counted
+	// already.
 	Repeats func() bool
 }
 
@@ -80,8 +81,8 @@ func (g *Gate) Near(a netip.Addr) bool {
 // near reports whether a visitor is as good as this machine.
 func (g *Gate) near(v Visit) bool { return !v.Proxy.IsValid() && g.Near(v.From) }
 
-// Who returns the role that a visitor's name means, nil: none. open: it need not prove that it is that role. Near by, no name and one that
-// nobody has mean the first role, as long as that has no password: a laptop needs no set-up.
+// Who returns the role for a visitor's name, or nil. open is true if the visitor need not authenticate. For a local client, an empty or
+// unknown name means the bootstrap role as long as that has no password, so a laptop needs no set-up.
 func (g *Gate) Who(v Visit) (role *Role, open bool) {
 	now, near := g.Store.Current(), g.near(v)
 	if role = now.Role(v.Name); role == nil && near && now.Role(Bootstrap).Password == nil {
@@ -134,7 +135,7 @@ func around(a netip.Addr) netip.Prefix {
 	return p
 }
 
-// AddressOf is the address of a connection's other end; the zero Addr is near to nobody.
+// AddressOf is the address of a connection's other end; the zero Addr never counts as local.
 func AddressOf(a net.Addr) netip.Addr {
 	if t, ok := a.(*net.TCPAddr); ok {
 		return t.AddrPort().Addr()

@@ -19,7 +19,7 @@ import (
 // StatementsPerSecond is the setting of a role by which ALTER ROLE … SET limits it. A session's own value counts for nothing.
 const StatementsPerSecond = "miracledb.statements_per_second"
 
-// Limits are how much clients may do: SQL statements, requests of HTTP and Kafka, messages of WebSockets. The zero value limits nobody.
+// Limits are how much clients may do: SQL statements, requests of HTTP and Kafka, messages of WebSockets. The zero value sets no limit.
 type Limits struct {
 	// User is how many a second each role may send, that has no StatementsPerSecond of its own; 0: any number.
 	User float64

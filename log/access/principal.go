@@ -22,7 +22,7 @@ func WithRole(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, roleKey{}, name)
 }
 
-// RoleOf returns the role that a request is of; "": nobody has said.
+// RoleOf returns the role of a request, or "" if none was set.
 func RoleOf(ctx context.Context) string {
 	name, _ := ctx.Value(roleKey{}).(string)
 	return name

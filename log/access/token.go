@@ -44,11 +44,11 @@ type Token struct {
 	Parent string `json:"parent,omitempty"`
 }
 
-// ErrToken is why a token lets nobody in: it is unknown, expired or revoked.
+// ErrToken is the error for a token that is unknown, expired or revoked.
 var ErrToken = errs.SQL(codes.InvalidPassword, "the token is unknown, expired or revoked").
 	WithHint("`miracledb token create` creates one.")
 
-// CreateToken makes a token of a role and gives its text, which nobody can read again. Errors: 42704, Invalid, Limit.
+// CreateToken creates a token for a role and returns its text, which cannot be retrieved later. Errors: 42704, Invalid, Limit.
 func (s *Store) CreateToken(ctx context.Context, role, comment string, lifetime time.Duration) (text string, t Token, err error) {
 	return s.DeriveToken(ctx, "", role, comment, lifetime)
 }

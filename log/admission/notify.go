@@ -16,7 +16,7 @@ type Notifications struct {
 
 type notification struct{ ch chan<- struct{} }
 
-// Add tells ch of new records of any of the partitions, until cancel.
+// Add notifies ch of new records in any of the partitions, until cancel.
 func (n *Notifications) Add(ps []log.Partition, ch chan<- struct{}) (cancel func()) {
 	one := &notification{ch}
 	n.mu.Lock()

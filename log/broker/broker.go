@@ -138,8 +138,7 @@ func (b *Broker) TopicByID(id log.TopicID) (log.Topic, bool) { return b.durable.
 // Bounds: see log.Log.
 func (b *Broker) Bounds(p log.Partition) (log.Bounds, error) { return b.durable.bounds(p) }
 
-// LeaderEpoch is the epoch that Kafka clients are told for every partition: it grows with a restore or a new leader, and
-// never goes back.
+// LeaderEpoch is the epoch reported to Kafka clients for every partition: it grows with a restore or a new leader, and never decreases.
 func (b *Broker) LeaderEpoch() int32 {
 	b.durable.mu.RLock()
 	defer b.durable.mu.RUnlock()

@@ -58,8 +58,8 @@ func (b *Broker) openMember(from *membership) (err error) {
 	return m.node.Replay(func() bool { return m.applied.Load() < from.committed })
 }
 
-// Prove tells a member, before Run, of a Position that one of its stores has applied. That append is committed, although a crash has left no
-// note of it in the journal.
+// Prove informs a member, before Run, that one of its stores has applied a Position. That append is therefore committed, even if a crash has
+// lost the journal's note of it.
 func (b *Broker) Prove(p log.Position) error {
 	if b.member == nil || !b.End().Less(p) {
 		return nil

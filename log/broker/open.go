@@ -69,7 +69,7 @@ func takeLock(fs vfs.FS, dirs directories) (io.Closer, error) {
 	return lock, nil
 }
 
-// Exists tells whether there is a log in opts.Dir, whole or in parts. Errors: NotFound.
+// Exists checks that there is a log in opts.Dir, whole or in parts. Errors: NotFound.
 func Exists(opts Options) error {
 	opts = opts.withDefaults()
 	dirs := opts.directories()

@@ -36,8 +36,8 @@ type Options struct {
 	// 1 GiB; negative: none.
 	Reserve limit.Bytes
 
-	// Rows tells how the records of a topic that asks for compaction are told apart: nil, by their keys; false, not now. Any
-	// goroutine may call it. Default: nothing is compacted, since whoever does not know of tables would compact theirs wrongly.
+	// Rows returns how the records of a compacted topic are identified: nil means by their keys, and false postpones compaction. Any goroutine may
+	// call it. By default nothing is compacted, because code that does not know of tables would compact their topics wrongly.
 	Rows func(context.Context, log.Topic) (log.Rows, bool)
 
 	// Keeps reports whether a topic that states no retention.ms keeps its records instead of taking the default. Any goroutine may call it.
@@ -47,14 +47,14 @@ type Options struct {
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
-	// Cut returns the Position up to which a topic without compaction gives up its segments, whatever its retention; zero: none. Any
-	// goroutine may call it. CutRoll bounds the age of the segments of topics without a cleanup policy, so that a cut finds whole ones.
+	// Cut returns the Position up to which a topic without compaction removes its segments, whatever its retention; zero: none. Any goroutine may
+	// call it. CutRoll bounds the age of the segments of topics without a cleanup policy, so that a cut finds whole ones.
 	Cut     func(log.TopicID) log.Position
 	CutRoll time.Duration
 
 	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
 	HoldLimit time.Duration
-	// Released is told of a hold that has passed a bound and was released. It may be nil.
+	// Released is called for a hold that has exceeded a bound and was released. It may be nil.
 	Released func(log.Hold)
 
 	// Uncompacted is called by one goroutine when a partition cannot be compacted: once, until the cause changes or is gone.

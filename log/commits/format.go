@@ -34,7 +34,7 @@ type Commit struct {
 	Thinned bool
 }
 
-// Ref is where one batch of an append stands. Its segment is the one that holds Base.
+// Ref locates one batch of an append. Its segment is the one that holds Base.
 type Ref struct {
 	Partition log.Partition
 	Base      int64

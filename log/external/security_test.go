@@ -120,7 +120,7 @@ func TestSASLWithTLS(t *testing.T) {
 	trusted := certs.Client{CA: a.File}
 	addScram(t, brokers, security(t, trusted, "admin", "admin-secret", "PLAIN"))
 	for _, m := range []string{"", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"} {
-		if warned, err := use(t, brokers, security(t, trusted, "db", "db-secret", m)); err != nil || strings.Contains(warned, "in clear") {
+		if warned, err := use(t, brokers, security(t, trusted, "db", "db-secret", m)); err != nil || strings.Contains(warned, "unencrypted") {
 			t.Errorf("%q: %v %s", m, err, warned)
 		}
 	}
@@ -133,7 +133,7 @@ func TestSASLWithTLS(t *testing.T) {
 		{"wrong password", security(t, trusted, "db", "wrong", "SCRAM-SHA-512"), errs.Denied, `refuses user "db"`},
 		{"wrong password of PLAIN", security(t, trusted, "db", "wrong", "PLAIN"), errs.Denied, `refuses user "db"`},
 		{"no such user", security(t, trusted, "nobody", "x", ""), errs.Denied, `refuses user "nobody"`},
-		{"another authority", security(t, certs.Client{CA: testenv.NewAuthority(t).File}, "db", "db-secret", ""), errs.Denied, "not to be trusted"},
+		{"another authority", security(t, certs.Client{CA: testenv.NewAuthority(t).File}, "db", "db-secret", ""), errs.Denied, "is not trusted"},
 		{"no user", security(t, trusted, "", "", ""), errs.Unavailable, "does not answer"},
 		{"no TLS", security(t, certs.Client{}, "db", "db-secret", ""), errs.Unavailable, "does not answer"},
 	} {
@@ -149,11 +149,11 @@ func TestSASLWithTLS(t *testing.T) {
 func TestSASLInClear(t *testing.T) {
 	brokers := testenv.Kafka(t, append([]string{protocol("SASL_PLAINTEXT")}, saslSettings...)...)
 	warned, err := use(t, brokers, Security{User: "db", Password: "db-secret", Mechanism: "PLAIN"})
-	if err != nil || !strings.Contains(warned, "in clear") {
+	if err != nil || !strings.Contains(warned, "unencrypted") {
 		t.Fatalf("%v %s", err, warned)
 	}
 	addScram(t, brokers, Security{User: "admin", Password: "admin-secret", Mechanism: "PLAIN"})
-	if warned, err = use(t, brokers, Security{User: "db", Password: "db-secret"}); err != nil || strings.Contains(warned, "in clear") {
+	if warned, err = use(t, brokers, Security{User: "db", Password: "db-secret"}); err != nil || strings.Contains(warned, "unencrypted") {
 		t.Fatalf("%v %s", err, warned)
 	}
 }

@@ -12,8 +12,8 @@ type Options struct {
 	InitialRebalanceDelay time.Duration
 	// MinSession and MaxSession bound a member's session timeout. 0: 6 s and 30 min.
 	MinSession, MaxSession time.Duration
-	// ConsumerSession is how long a member of a consumer group lives without a heartbeat, ConsumerHeartbeat how often it is
-	// told to send one (KIP-848: the server's to say). 0: 45 s and 5 s.
+	// ConsumerSession is how long a member of a consumer group lives without a heartbeat, ConsumerHeartbeat how often it must send one (in KIP-848
+	// the server decides both). 0: 45 s and 5 s.
 	ConsumerSession, ConsumerHeartbeat time.Duration
 	// MaxMembers bounds the members of one group, those that have been given an id and not come back included: each
 	// holds its metadata in memory. 0: 5,000.
@@ -287,7 +287,7 @@ func (m *Machine) expire(g *group) {
 	m.forget(g)
 }
 
-// Group is what Describe tells of a group.
+// Group is Describe's description of a group.
 type Group struct {
 	Name         string
 	Type         Type
@@ -299,14 +299,14 @@ type Group struct {
 	Emptied time.Time
 }
 
-// Member is what Describe tells of a member.
+// Member is Describe's description of a member.
 type Member struct {
 	Member, Instance     string
 	ClientID, ClientHost string
 	Metadata, Assignment []byte
 }
 
-// ConsumerGroup is what DescribeConsumers tells of a group of the consumer protocol, or of a share group.
+// ConsumerGroup describes a group of the consumer protocol, or of a share group.
 type ConsumerGroup struct {
 	Name     string
 	Type     Type
@@ -316,8 +316,8 @@ type ConsumerGroup struct {
 	Members  []ConsumerMember
 }
 
-// ConsumerMember is what DescribeConsumers tells of a member. Topics are by name, Subscribed all that there are of these and of
-// those that Regex matches.
+// ConsumerMember describes a member for DescribeConsumers. Topics are the topics subscribed by name. Subscribed are those of them that exist,
+// and those that Regex matches.
 type ConsumerMember struct {
 	Member, Instance, Rack string
 	ClientID, ClientHost   string
@@ -327,7 +327,7 @@ type ConsumerMember struct {
 	Assigned, Target       []TopicPartition
 }
 
-// DescribeConsumers tells of one group of the consumer protocol, or share group; false: there is none of that name.
+// DescribeConsumers describes one group of the consumer protocol, or share group. It returns false if there is none of that name.
 func (m *Machine) DescribeConsumers(name string) (ConsumerGroup, bool) {
 	g := m.groups[name]
 	if g == nil || g.consumers == nil {
@@ -343,7 +343,7 @@ func (m *Machine) DescribeConsumers(name string) (ConsumerGroup, bool) {
 	return out, true
 }
 
-// Describe tells of one group; one that does not exist is Dead.
+// Describe describes one group; one that does not exist is Dead.
 func (m *Machine) Describe(name string) Group {
 	g := m.groups[name]
 	if g == nil {
@@ -363,7 +363,7 @@ func (m *Machine) Describe(name string) Group {
 	return out
 }
 
-// List tells of all groups, by name, without their members.
+// List returns all groups, by name, without their members.
 func (m *Machine) List() []Group {
 	out := make([]Group, 0, len(m.groups))
 	for name, g := range m.groups {

@@ -44,7 +44,7 @@ func (m *Machine) commit(in Commit) {
 	m.effects = append(m.effects, store)
 }
 
-// MayCommit tells for each offset of a commit whether it may be stored: for one that the driver stores by other means.
+// MayCommit reports for each offset of a commit whether it may be stored. It is for commits that the driver stores by other means.
 func (m *Machine) MayCommit(now time.Time, in Commit) []Code {
 	m.now = now
 	var codes []Code
@@ -146,8 +146,8 @@ func characters(s string) (n int) {
 	return n
 }
 
-// MayFetch reports whether a member of a consumer group may know the group's offsets: not under an older epoch, in which it
-// could go on where another member has been since. Who names no member may.
+// MayFetch reports whether a member of a consumer group may read the group's offsets. A member with an older epoch may not, because another
+// member may have consumed its partitions since. A request without a member may.
 func (m *Machine) MayFetch(name, member string, epoch int32) Code {
 	g := m.groups[name]
 	if member == "" && epoch < 0 || g == nil || g.consumers == nil {

@@ -58,8 +58,8 @@ type Join struct {
 	MemberIDRequired bool
 }
 
-// Protocol is one way of assigning that a member supports, with what it tells the leader. Subscription is the part of that which
-// asks for another assignment when it changes; the rest tells what the member has, and is another one after each restart.
+// Protocol is an assignment strategy that a member supports, with its metadata for the leader. Subscription is the part of the metadata whose
+// change requires a new assignment. The rest describes what the member owns, and differs after each restart.
 type Protocol struct {
 	Name         string
 	Metadata     []byte
@@ -76,7 +76,7 @@ type JoinReply struct {
 	Member       string
 	// Members is filled only for the leader, which computes the assignment.
 	Members []JoinMember
-	// SkipAssignment tells a leader that the assignment stands (KIP-814).
+	// SkipAssignment tells a leader that the assignment remains valid (KIP-814).
 	SkipAssignment bool
 }
 

@@ -74,18 +74,18 @@ type Options struct {
 	NoAutoCreate bool
 	// Authentication says when clients must authenticate; "": AuthenticateWithUsers.
 	Authentication Authentication
-	// Gate limits failed logins, and what users and addresses send; nil: nobody does.
+	// Gate limits failed logins, and what users and addresses send. If it is nil, there are no limits.
 	Gate *access.Gate
 	// SuperUsers may do everything (super.users).
 	SuperUsers []access.Principal
-	// EveryoneWithoutACL lets everyone do what no ACL is about (allow.everyone.if.no.acl.found). nil: as long as nobody must
-	// authenticate.
+	// EveryoneWithoutACL lets everyone do what no ACL is about (allow.everyone.if.no.acl.found). If it is nil, this holds as long as
+	// authentication is not required.
 	EveryoneWithoutACL *bool
 	// Judge says what SQL's grants and policies say of a topic: see access.Policy.
 	Judge func(who access.Principal, op access.Operation, topic string) (granted, refused bool)
 	// SessionLifetime is how long an authentication holds (connections.max.reauth.ms). 0: as long as the connection.
 	SessionLifetime time.Duration
-	// OffsetsRetention is how long committed offsets are kept that nobody uses (offsets.retention.minutes). 0: 7 days.
+	// OffsetsRetention is how long unused committed offsets are kept (offsets.retention.minutes). 0: 7 days.
 	OffsetsRetention time.Duration
 	// Group are the settings of the group coordinator.
 	Group group.Options
@@ -101,7 +101,7 @@ type Options struct {
 	// StallTimeout is how long a client may pause in the midst of a TLS handshake or a frame, and how long one that must authenticate
 	// may take for that. 0: 30 s.
 	StallTimeout time.Duration
-	// Report hears of faults that no client can be told of: a panic that ended a connection. nil: nobody does.
+	// Report is called for errors that cannot be sent to a client, such as a panic that ended a connection. It may be nil.
 	Report func(error)
 }
 

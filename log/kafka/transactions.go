@@ -21,7 +21,7 @@ type Transactions interface {
 	AddTxnPartitions(ctx context.Context, id string, p log.TxnProducer, partitions []log.Partition) error
 	AddTxnOffsets(ctx context.Context, id string, p log.TxnProducer, join bool, offsets []log.TxnOffset) error
 	EndTxn(ctx context.Context, id string, p log.TxnProducer, commit, bump bool) (log.TxnProducer, []log.TxnOffset, error)
-	// Txns lists the transactional ids; TxnGroups and PendingOffsets tell of offsets that ongoing transactions may commit.
+	// Txns lists the transactional ids; TxnGroups and PendingOffsets report the offsets that ongoing transactions may commit.
 	Txns() []log.Txn
 	// TxnProducer is the producer of a transactional id.
 	TxnProducer(id string) (p log.TxnProducer, ok bool)

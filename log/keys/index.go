@@ -214,7 +214,7 @@ func (x *Index) Drop(p log.Partition) error {
 const trimBatch = 1 << 20
 
 // Trim removes the entries of records that are gone: those below start and, where compaction goes by keys, those below clean. The last one of each
-// key stays. Below both, it also removes what took no effect. stop is asked now and then and ends it with its error.
+// key stays. Below both, it also removes what took no effect. stop is called periodically, and an error from it ends the trim.
 func (x *Index) Trim(p log.Partition, start, clean int64, byKeys bool, took func(Entry) (bool, error), stop func() error) error {
 	b := x.db.NewBatch()
 	drop := func(key []byte) error {

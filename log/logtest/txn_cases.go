@@ -35,7 +35,7 @@ func TxnBatch(t testing.TB, p log.TxnProducer, sequence int32, values ...string)
 	return data
 }
 
-// Effects tells the values that take effect with each append after a position, a line for each that has any.
+// Effects lists the values that take effect with each append after a position, a line for each that has any.
 func Effects(t testing.TB, l log.Log, after log.Position) string {
 	t.Helper()
 	var out strings.Builder

@@ -356,13 +356,13 @@ func (n *Node) Adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) 
 	return own, needed, err
 }
 
-// State returns what Machine.Changed is told.
+// State returns the state that is passed to Machine.Changed.
 func (n *Node) State() (s State) {
 	n.locked(func(c *core) { s = c.state() })
 	return s
 }
 
-// Status returns what this member knows. It asks nobody.
+// Status returns what this member knows. It contacts no other member.
 func (n *Node) Status(context.Context) (s Status, err error) {
 	n.locked(func(c *core) { s = c.status() })
 	return s, nil

@@ -41,7 +41,7 @@ type State struct {
 	Level int
 }
 
-// Report is what a member tells the others of its machine.
+// Report is what a member sends the others about its machine.
 type Report struct {
 	// Position is what the member's tables have applied, and Lag how far they are behind its log.
 	Position log.Position  `json:"position"`
@@ -66,7 +66,7 @@ type Options struct {
 	Join []string
 	// Former are the ids of the clusters that this directory has left by a reset. Their members are told to stop.
 	Former []string
-	// Report is asked at each heartbeat; nil: the report is empty.
+	// Report is called at each heartbeat; nil: the report is empty.
 	Report func() Report
 	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller pulls a clone meanwhile.
 	Behind func(leader log.Member)

@@ -21,7 +21,7 @@ const (
 	RoleJoining = "joining"
 )
 
-// Status is what one member knows of its cluster. Every member reports to all others, so any can tell, also without a leader.
+// Status is what one member knows of its cluster. Every member reports to all others, so any member can answer, even without a leader.
 type Status struct {
 	Cluster string
 	// Leader is 0 while it is unknown.

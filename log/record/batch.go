@@ -173,8 +173,8 @@ func SetLeaderEpoch(batch []byte, epoch int32) {
 	binary.BigEndian.PutUint32(batch[atLeaderEpoch:], uint32(epoch))
 }
 
-// SetProducer makes the batch one of a producer's, numbered from sequence on and in its transaction when transactional is set;
-// of nobody's with log.NoProducer and -1. The CRC is made again.
+// SetProducer assigns the batch to a producer, numbered from sequence on, and to its transaction if transactional is set. log.NoProducer and
+// -1 assign it to none. The CRC is recomputed.
 func SetProducer(batch []byte, p log.TxnProducer, sequence int32, transactional bool) {
 	be := binary.BigEndian
 	attributes := be.Uint16(batch[atAttributes:]) &^ transactionalBit

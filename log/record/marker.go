@@ -28,8 +28,8 @@ func BuildMarker(p log.TxnProducer, commit bool, first, timestamp int64) ([]byte
 	return b.Build()
 }
 
-// Marker reads a control batch: how the producer's transaction ended, and where it stands. ok is false for one that has
-// been compacted away or is none of ours.
+// Marker reads a control batch: how the producer's transaction ended, and where the marker is. ok is false for one that has been compacted
+// away or was not written by this log.
 func Marker(b Batch, partition log.Partition) (r log.TxnRange, commit, ok bool) {
 	var it Iterator
 	if !b.Control() || it.Reset(b) != nil || !it.Next() {
@@ -66,8 +66,8 @@ func Committed(ctx context.Context, l log.Log, t log.TxnRange, visit func(log.Pa
 	return r.Err()
 }
 
-// Effects visits the batches of wanted topics that take effect with an append: its own, but for those of a Kafka transaction
-// that goes on, and those of the transactions that it commits, which are read back from the log.
+// Effects visits the batches of wanted topics that take effect with an append: its own, except those of an open Kafka transaction, and those
+// of the transactions that it commits, which are read back from the log.
 func Effects(ctx context.Context, l log.Log, e *log.Entry, wanted func(log.TopicID) bool, visit func(log.PartitionBatch) error) error {
 	for _, b := range e.Effective() {
 		if !wanted(b.Partition.Topic) {

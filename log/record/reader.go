@@ -151,7 +151,7 @@ func (r *Reader) read(ctx context.Context) error {
 	return nil
 }
 
-// Batch is what Next read. Its bytes are nobody else's.
+// Batch returns the batch that Next read. Its bytes are not shared.
 func (r *Reader) Batch() Batch { return r.batch }
 
 // Position is where the batch was appended. It is known as long as the batch is there: else ErrOffsetOutOfRange.
@@ -181,8 +181,8 @@ func (r *Reader) Cut() (log.PartitionBatch, error) {
 	return out, err
 }
 
-// Offset is where the reader stands: behind the last batch. At the end of all that there was it may be before the end that was
-// asked for, where compaction has left nothing.
+// Offset returns the offset after the last batch read. When the reader is exhausted it may be below the requested end, if compaction has
+// removed the remaining records.
 func (r *Reader) Offset() int64 { return r.next }
 
 // Err is what stopped Next before the end: errors of log.Log's Read.

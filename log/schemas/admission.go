@@ -19,7 +19,7 @@ func Validates(t *log.Topic) bool {
 	return t.Setting(log.ConfigValueValidation) == "true" || t.Setting(log.ConfigKeyValidation) == "true"
 }
 
-// Admit is the admission hook of a topic: what its config asks of keys and values is checked, then next (nil: none) is asked. A
+// Admit is the admission hook of a topic: it checks keys and values as the topic's config requires, and then calls next, which may be nil. A
 // batch with a record that names no schema of its subject is refused whole, with each such record (log.RecordErrors). Nulls pass.
 func (s *Store) Admit(topic log.TopicID, next log.AdmissionHook) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {

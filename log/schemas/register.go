@@ -23,7 +23,7 @@ const (
 	maxReferredText = 8 * int(limit.SchemaText)
 )
 
-// Proposal is a schema that somebody sends.
+// Proposal is a schema that a client submits.
 type Proposal struct {
 	Type       schema.Type
 	Text       string

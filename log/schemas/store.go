@@ -42,7 +42,7 @@ type Store struct {
 	}
 }
 
-// New makes a store. What the topic holds is read when something is asked.
+// New creates a store. It reads the topic on first use.
 func New(o Options) *Store {
 	s := &Store{o: o, writing: make(chan struct{}, 1), compare: schema.Follow, lanes: newLanes()}
 	s.mu.state = newState()

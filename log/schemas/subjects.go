@@ -122,7 +122,7 @@ func (s *Store) ByID(ctx context.Context, id int32) (c *Content, maxID int32, er
 	return c, st.maxID, nil
 }
 
-// Places lists the versions in which an id stands.
+// Places lists the versions that use an id.
 func (s *Store) Places(ctx context.Context, id int32, deleted bool) ([]*Version, error) {
 	if _, _, err := s.ByID(ctx, id); err != nil {
 		return nil, err

@@ -51,8 +51,8 @@ const (
 	largestInSection = 1 << 20
 )
 
-// Section returns what Read gives, checked, where it stands. ok is false where only Read can tell, or is as good. memory gives the bytes to
-// check it in, which are free again.
+// Section returns the verified file range that holds what Read would return. ok is false when only Read can answer, or Read is as fast. memory
+// supplies the buffer for the verification, which is free again on return.
 func (s *Store) Section(offset int64, maxBytes int, memory func(n int) []byte) (_ log.Section, ok bool) {
 	if maxBytes < leastSection {
 		return log.Section{}, false

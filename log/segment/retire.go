@@ -18,7 +18,7 @@ type Info struct {
 	Closed bool
 }
 
-// Segments tells of the files, oldest first, and up to which offset they were cleaned.
+// Segments lists the files, oldest first, and up to which offset they were cleaned.
 func (s *Store) Segments() (infos []Info, cleaned int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

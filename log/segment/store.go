@@ -61,7 +61,7 @@ type SegmentState struct {
 	Generation int64
 }
 
-// Place is where a batch stands.
+// Place is the location of a batch.
 type Place struct {
 	Base     int64 // of its segment
 	Position uint32
@@ -115,7 +115,7 @@ func Open(opts Options, state State) (*Store, error) {
 // Aborted is the index of the aborted transactions that ended in the Store. It is synced, closed and removed with it.
 func (s *Store) Aborted() *aborted.Index { return s.aborted }
 
-// Batch is what Append is told of the batches it writes: they stay together in one segment.
+// Batch describes the batches of one call of Append, which stay together in one segment.
 type Batch struct {
 	Bytes        []byte // one or more record batches
 	Base         int64
@@ -228,8 +228,8 @@ func (s *Store) Flush() error {
 	return nil
 }
 
-// WriteOut has the disk write most of what was flushed, and gives how many bytes that was: the next Sync has little left to do, and tells
-// what went wrong here. It is safe beside everything else.
+// WriteOut writes most of the flushed data to disk, and returns the number of bytes. The next Sync then has little to do, and reports any
+// error from here. It is safe for concurrent use.
 func (s *Store) WriteOut() (n int64) {
 	type part struct {
 		f    *file
@@ -270,7 +270,7 @@ func (s *Store) Sync() error {
 // Dirty reports whether Sync has something to do.
 func (s *Store) Dirty() bool { return len(s.dirty) > 0 || s.newFiles || s.aborted.Dirty() }
 
-// Rest closes the files that nobody uses; the next use opens them again. Open is how many there are. Rest is the appending goroutine's.
+// Rest closes the unused files; the next use opens them again. Open counts the open files. Only the appending goroutine may call Rest.
 func (s *Store) Rest() error {
 	for _, f := range s.mu.segments {
 		if err := f.rest(); err != nil {
@@ -329,7 +329,7 @@ func (s *Store) Close() error {
 	return first
 }
 
-// Drop closes the Store and gives up its files.
+// Drop closes the Store and retires its files.
 func (s *Store) Drop() (Retired, error) {
 	gone := s.mu.segments
 	return gone, s.Close()

@@ -29,8 +29,8 @@ type Ack struct {
 	Verdicts    []Verdict
 }
 
-// Check tells what is wrong with acknowledgements whatever the state: they are in the order of offsets and name none twice. Errors:
-// Invalid, ErrNotHeld (what is named twice is over by the second time).
+// Check validates acknowledgements independently of the state: they must be in offset order and name no offset twice. Errors: Invalid,
+// ErrNotHeld (for an offset that is named twice).
 func Check(acks []Ack) error {
 	first, next := int64(0), int64(0)
 	for _, a := range acks {
@@ -50,8 +50,8 @@ func Check(acks []Ack) error {
 	return nil
 }
 
-// Acknowledge takes in what a member says of records: all of it, or nothing. Acks have passed Check. What is below the start is over,
-// and nobody minds. Errors: Invalid (nobody has had such records), ErrNotHeld.
+// Acknowledge applies a member's acknowledgements, all or none. They must have passed Check. Offsets below the start are ignored. Errors:
+// Invalid (the records were never delivered), ErrNotHeld.
 func (p *Partition) Acknowledge(now time.Time, member string, acks []Ack, l Limits) error {
 	for _, a := range acks {
 		if a.Last >= p.start && a.Last >= p.end() {

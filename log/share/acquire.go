@@ -5,7 +5,7 @@ import "time"
 // Batch is a record batch that was found in the partition.
 type Batch struct {
 	First, Last int64
-	// Skip is set when nobody is to get its records: it is a transaction's marker, or was aborted.
+	// Skip is set when its records must not be delivered: it is a transaction's marker, or was aborted.
 	Skip bool
 }
 

@@ -25,7 +25,7 @@ type Limits struct {
 	Deliveries int
 	// Locks is how many records may be on their way at once: no new ones are given out above that.
 	Locks int
-	// Lock is how long a member has a record before it is somebody else's turn.
+	// Lock is how long a member holds a record before it can be delivered to another.
 	Lock time.Duration
 }
 

@@ -5,7 +5,7 @@ import "github.com/miracledb/miracledb/internal/errs"
 // State is what of a Partition must be durable.
 type State struct {
 	Start int64
-	// Runs follow each other from Start on. What a member has is Available in here: after a restart nobody has it.
+	// Runs are contiguous from Start on. Acquired records are stored as Available, because no member holds them after a restart.
 	Runs []Run
 }
 

@@ -73,7 +73,7 @@ func (c *Circuit) Evictable() (sum limit.Bytes) {
 	return sum
 }
 
-// MayExceed reports whether a new circuit may go on although other circuits have filled the pool. That is so while little of its state,
+// MayExceed reports whether a new circuit may continue although other circuits have filled the pool. That is so while little of its state,
 // with other bytes, must stay in memory: the rest is evicted as soon as that is worth it, and theirs when the circuit joins them.
 func (c *Circuit) MayExceed(other limit.Bytes) bool {
 	fixed := c.memory + other

@@ -44,8 +44,7 @@ var callNames = [...]string{"count", "sum", "sum_float", "min", "max", "bool_and
 
 func (k CallKind) String() string { return callNames[k] }
 
-// FoldFunc appends one value to b. each calls f with every value of the group in the order of their bytes; count is how
-// often it stands there.
+// FoldFunc appends one value to b. each calls f with every value of the group in the order of their bytes; count is the value's multiplicity.
 type FoldFunc func(b array.Builder, each func(f func(value []byte, count int64) bool)) error
 
 // Sum is a sum of any sort: words that are 0 at first.

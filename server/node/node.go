@@ -104,7 +104,7 @@ type Node struct {
 	closers      []func() error
 }
 
-// Open opens the data directory and recovers; it listens, and answers nobody yet.
+// Open opens the data directory and recovers. The node listens, but does not serve requests yet.
 func Open(c Config, l *slog.Logger) (*Node, error) { return open(context.Background(), c, l) }
 
 // open is Open with a context that ends the wait of a node that joins a cluster, or whose Kafka cluster is down.

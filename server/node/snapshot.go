@@ -28,8 +28,8 @@ const (
 	signingKey     = featuresFolder + "/zk/key.pem"
 )
 
-// Snapshot is a list of files with lengths that ordinary crash recovery can open. They are hard links to the server's files: whoever
-// installs them copies them. Over a Kafka cluster there are none of the log.
+// Snapshot is a list of files with lengths that ordinary crash recovery can open. They are hard links to the server's files: the code that
+// installs them must copy them. Over a Kafka cluster there are none of the log.
 type Snapshot struct {
 	backup.Image
 	// Term and Index are the place of the log's last journal entry.

@@ -30,7 +30,7 @@ const (
 	readAllSettings = 3374
 	readAllStats    = 3375
 	monitor         = 3373
-	// DatabaseOwner has one member, whoever owns the database.
+	// DatabaseOwner has one member, the owner of the database.
 	DatabaseOwner = 6171
 	readAllData   = 6181
 	writeAllData  = 6182
@@ -78,7 +78,7 @@ func (r *Roles) With(acls *access.Snapshot) *Roles {
 // ACLs are those of With.
 func (r *Roles) ACLs() *access.Snapshot { return r.acls }
 
-// Reserved reports whether nobody can make a role of the name.
+// Reserved reports whether a name is unavailable for new roles.
 func Reserved(name string) bool { return strings.HasPrefix(name, "pg_") }
 
 // ByName returns a role, nil for none.

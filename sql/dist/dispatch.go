@@ -41,7 +41,7 @@ type Version = *views.Held[*version.Version]
 
 // Options are a node's place in a sharded cluster.
 type Options struct {
-	// Database tells this cluster from another one that may use a former member's address.
+	// Database distinguishes this cluster from another one that may use a former member's address.
 	Database string
 	Shard    log.Shard
 	Peers    *peers.Peers

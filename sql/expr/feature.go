@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// A Feature is an optional package that adds functions: package features tells its rules.
+// A Feature is an optional package that adds functions. Package features documents the rules.
 type Feature struct {
 	// Name is the package's name, shown in the error for a call to a function of a feature that is not linked in.
 	Name string

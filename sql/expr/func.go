@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// FuncKind says where a function may stand.
+// FuncKind says where a function may appear.
 type FuncKind uint8
 
 // The kinds (pg_proc.prokind; a set-returning function is a function with proretset).

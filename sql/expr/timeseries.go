@@ -46,7 +46,7 @@ func timeSeriesDefs() []def {
 	return defs
 }
 
-// ErrNoGapFill is the error of a gap-filling function that stands where no gaps are filled.
+// ErrNoGapFill is the error of a gap-filling function that is used where no gaps are filled.
 var ErrNoGapFill = errs.SQL(codes.FeatureNotSupported,
 	"time_bucket_gapfill must be a GROUP BY expression, and gap_fill, locf and interpolate must be applied to the aggregates of such a query")
 

@@ -7,9 +7,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Optimize returns a plan of the same columns and rows that takes less work: WITH queries that are read once stand where they
-// are read, conditions stand as far down as they can, joins have their keys, subqueries that ask for existence are joins.
-// The plan given is not changed.
+// Optimize returns a plan of the same columns and rows that takes less work: WITH queries that are read once are inlined, conditions are
+// pushed down as far as possible, joins have their keys, subqueries that ask for existence are joins. The plan given is not changed.
 func Optimize(n plan.Node) plan.Node {
 	optimized, _ := OptimizeBoth(n)
 	return optimized

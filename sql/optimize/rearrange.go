@@ -9,8 +9,8 @@ import (
 
 // This file has the rewrites of optimized plans that a planner with statistics chooses among.
 
-// Narrowed returns a plan as it reads from some query levels further in, with conditions on its columns as far down as they can stand.
-// No condition calls a volatile function. The plan given is not changed.
+// Narrowed returns a plan as it reads from some query levels further in, with conditions on its columns pushed down as far as possible. No
+// condition calls a volatile function. The plan given is not changed.
 func Narrowed(n plan.Node, levels int, conds []expr.Expr) plan.Node {
 	if levels == 0 {
 		n = plan.Rewrite(n, func(n plan.Node) plan.Node { return n }) // copies the bindings, which push changes in place

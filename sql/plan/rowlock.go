@@ -12,7 +12,8 @@ const (
 	NoWait
 )
 
-// Leaf is one entry of a query's FROM: where its columns stand among those of the query's rows; of a cursor without locks only the key's.
+// Leaf is one entry of a query's FROM, with the positions of its columns in the query's rows. For a cursor without locks it has only the key's
+// columns.
 type Leaf struct {
 	At, Width int
 	// Relation is the table that the entry is, nil for a subquery and the like.
@@ -22,9 +23,9 @@ type Leaf struct {
 	Wait     WaitPolicy
 }
 
-// LockRows locks, for each row of its input, the rows of tables that it was made of. It stands above order and conditions and below the
-// limit, so that no other row is locked. A row that has changed until its lock was granted is made again: Again computes the input's
-// columns from one row of each leaf, and returns no row if the conditions fail (PostgreSQL 13.2.1).
+// LockRows locks, for each row of its input, the rows of tables that it was made of. It is placed above order and conditions and below the
+// limit, so that no other row is locked. A row that has changed before its lock was granted is recomputed: Again computes the input's columns
+// from one row of each leaf, and returns no row if the conditions fail (PostgreSQL 13.2.1).
 type LockRows struct {
 	Input  Node
 	Leaves []*Leaf

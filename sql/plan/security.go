@@ -3,7 +3,7 @@ package plan
 import "github.com/miracledb/miracledb/sql/expr"
 
 // Secured is a table of which policies hide rows: a Filter over its Scan. No condition from above is computed below it, whatever is cheaper: its
-// error, or how long it takes, would tell of rows that are hidden.
+// error, or how long it takes, would reveal hidden rows.
 type Secured struct{ Input Node }
 
 // HasSecured reports whether policies hide rows from a plan.

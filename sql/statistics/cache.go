@@ -50,8 +50,8 @@ func (c *Cache) Forget(id delta.RelationID) { c.entries.Delete(id) }
 // ForgetAll makes later queries sample again.
 func (c *Cache) ForgetAll() { c.entries.Clear() }
 
-// Column returns the statistics of a column or an indexed expression of a relation in a store, or nil if there are none. The caller that
-// finds them outdated takes a new sample, while others go on with the old one.
+// Column returns the statistics of a column or an indexed expression of a relation in a store, or nil if there are none. The caller that finds
+// them outdated takes a new sample, while others continue with the old one.
 func (c *Cache) Column(ctx context.Context, store *heap.Store, rel *catalog.Relation, place int) *Column {
 	size := store.Stats(rel.ID).Rows
 	if size < leastRows || !summarized(rel.TypeOf(place)) {

@@ -25,7 +25,7 @@ const (
 	Connect
 	SetParameter
 	AlterSystem
-	// NoRight is a need that nobody has to be granted: the object is only named.
+	// NoRight requires no privilege: the object is only named.
 	NoRight Right = 0
 )
 

@@ -33,7 +33,7 @@ type Version struct {
 	Of *views.Held[*Version]
 }
 
-// Position is where the version stands.
+// Position returns the log position of the version.
 func (v *Version) Position() log.Position { return v.At }
 
 // Close lets go of the snapshots.

@@ -66,12 +66,12 @@ func TestAvroValues(t *testing.T) {
 		value       any
 		want        string
 	}{
-		{`"int"`, "int", 5, "5"}, {`"int"`, "text", 5, "5"}, {`"int"`, "float8", 5, "5"}, {`"int"`, "numeric(5,2)", 5, "5.00"}, {`"int"`, "bool", 5, "no value of type boolean"},
-		{`"long"`, "int", int64(1) << 40, "out of range"}, {`"long"`, "smallint", int64(-7), "-7"}, {`"long"`, "timestamp", int64(7), "no value of type timestamp"},
+		{`"int"`, "int", 5, "5"}, {`"int"`, "text", 5, "5"}, {`"int"`, "float8", 5, "5"}, {`"int"`, "numeric(5,2)", 5, "5.00"}, {`"int"`, "bool", 5, "to type boolean"},
+		{`"long"`, "int", int64(1) << 40, "out of range"}, {`"long"`, "smallint", int64(-7), "-7"}, {`"long"`, "timestamp", int64(7), "to type timestamp"},
 		{`"double"`, "int", 5.0, "5"}, {`"double"`, "int", 5.5, "invalid input syntax"}, {`"double"`, "real", 1e300, "out of range"}, {`"float"`, "float8", float32(0.5), "0.5"},
 		{`"string"`, "text", "a", "a"}, {`"string"`, "int", "17", "17"}, {`"string"`, "int", "x", "invalid input syntax"}, {`"string"`, "varchar(2)", "abc", "too long"},
 		{`"string"`, "text", "a\x00", "invalid byte sequence"}, {`"string"`, "text", "\xff", "not valid UTF-8"}, {`"string"`, "jsonb", `a"b`, `"a\"b"`}, {`"string"`, "timestamptz", "2001-02-03", "2001-02-03 00:00:00+00"},
-		{`"bytes"`, "bytea", []byte{1, 255}, `\x01ff`}, {`"bytes"`, "text", []byte("é"), "é"}, {`"bytes"`, "int", []byte("1"), "no value of type integer"},
+		{`"bytes"`, "bytea", []byte{1, 255}, `\x01ff`}, {`"bytes"`, "text", []byte("é"), "é"}, {`"bytes"`, "int", []byte("1"), "to type integer"},
 		{`"boolean"`, "bool", true, "t"}, {`"boolean"`, "text", true, "t"}, {`["null","int"]`, "int", nil, "NULL"}, {`["null","int"]`, "json", map[string]any{"int": 3}, "3"},
 		{`{"type":"bytes","logicalType":"decimal","precision":6,"scale":2}`, "numeric", big.NewRat(-1234, 100), "-12.34"},
 		{`{"type":"bytes","logicalType":"decimal","precision":60,"scale":2}`, "numeric", huge, long + ".99"},
@@ -84,7 +84,7 @@ func TestAvroValues(t *testing.T) {
 		{`{"type":"string","logicalType":"uuid"}`, "uuid", "12345678-9abc-def0-1234-56789abcdef0", "12345678-9abc-def0-1234-56789abcdef0"},
 		{`{"type":"fixed","name":"f","size":12,"logicalType":"duration"}`, "interval", avro.LogicalDuration{Months: 1, Days: 2, Milliseconds: 3500}, "1 mon 2 days 00:00:03.5"},
 		{`{"type":"array","items":["null","int"]}`, "int[]", []any{1, nil}, "{1,NULL}"}, {`{"type":"array","items":"int"}`, "jsonb", []int{1, 2}, "[1, 2]"},
-		{`{"type":"array","items":"int"}`, "int", []int{1, 2}, "an Avro array is no value"}, {`{"type":"map","values":"double"}`, "json", map[string]any{"a": 0.5}, `{"a":0.5}`},
+		{`{"type":"array","items":"int"}`, "int", []int{1, 2}, "cannot convert an Avro array"}, {`{"type":"map","values":"double"}`, "json", map[string]any{"a": 0.5}, `{"a":0.5}`},
 		{`{"type":"enum","name":"e","symbols":["A","B"]}`, "text", "B", "B"},
 	} {
 		w := parse(t, schema.Avro, `{"type":"record","name":"r","fields":[{"name":"before","type":"string"},{"name":"c","type":`+c.typ+`},{"name":"after","type":"int"}]}`)
