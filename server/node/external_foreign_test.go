@@ -137,7 +137,7 @@ func TestExternalSettings(t *testing.T) {
 		"--super-users":                {Brokers: brokers, SuperUsers: []access.Principal{"User:a"}},
 		"--allow-everyone-without-acl": {Brokers: brokers, EveryoneWithoutACL: &yes},
 		"name it with --brokers":       {Cluster: node.Cluster{Name: "orders"}},
-		"1 to 200 of":                  {Brokers: brokers, Cluster: node.Cluster{Name: "a/b"}},
+		"1 to 200 characters of":       {Brokers: brokers, Cluster: node.Cluster{Name: "a/b"}},
 		"both a user and a password":   {Brokers: brokers, Cluster: node.Cluster{User: "u"}},
 		"SCRAM-SHA-512":                {Brokers: brokers, Cluster: node.Cluster{User: "u", Password: "p", Mechanism: "GSSAPI"}},
 		"name the cluster with":        {Registry: registry.RemoteOptions{URL: "http://127.0.0.1:1"}},
