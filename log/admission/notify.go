@@ -16,7 +16,7 @@ type Notifications struct {
 
 type notification struct{ ch chan<- struct{} }
 
-// Add tells ch of new records of any of the partitions, until cancel.
+// Add notifies ch of new records in any of the partitions, until cancel.
 func (n *Notifications) Add(ps []log.Partition, ch chan<- struct{}) (cancel func()) {
 	one := &notification{ch}
 	n.mu.Lock()
@@ -42,7 +42,7 @@ func (n *Notifications) Add(ps []log.Partition, ch chan<- struct{}) (cancel func
 	}
 }
 
-// Send tells those who wait for records of the batches' partitions. It never blocks.
+// Send wakes the waiters on the batches' partitions. It never blocks.
 func (n *Notifications) Send(entries ...*log.Entry) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

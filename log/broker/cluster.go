@@ -58,8 +58,8 @@ func (b *Broker) openMember(from *membership) (err error) {
 	return m.node.Replay(func() bool { return m.applied.Load() < from.committed })
 }
 
-// Prove tells a member, before Run, of a Position that one of its stores has applied. That append is committed, although a crash has left no
-// note of it in the journal.
+// Prove informs a member, before Run, that one of its stores has applied a Position. That append is therefore committed, even if a crash has
+// lost the journal's note of it.
 func (b *Broker) Prove(p log.Position) error {
 	if b.member == nil || !b.End().Less(p) {
 		return nil
@@ -121,7 +121,8 @@ func Enlist(opts Options, c Clone) error {
 }
 
 // Reset makes a stopped member's log a single node's, with every append in its journal, committed or not. It returns the last of them. What is
-// appended afterwards is in a new epoch, as after a restore: other members may have had later appends. Errors: Invalid (it is no member's).
+// appended afterwards is in a new epoch, as after a restore: other members may have had later appends. Errors: Invalid (the log is not a
+// cluster member's).
 func Reset(opts Options) (end log.Position, err error) {
 	if member, err := IsMember(opts); err != nil || !member {
 		return end, cmp.Or(err, error(errs.New(errs.Invalid, "the log in %s does not belong to a member of a cluster", opts.Dir)))

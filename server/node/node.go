@@ -106,7 +106,7 @@ type Node struct {
 	closers      []func() error
 }
 
-// Open opens the data directory and recovers; it listens, and answers nobody yet.
+// Open opens the data directory and recovers. The node listens, but does not serve requests yet.
 func Open(c Config, l *slog.Logger) (*Node, error) { return open(context.Background(), c, l) }
 
 // open is Open with a context that ends the wait of a node that joins a cluster, or whose Kafka cluster is down.
@@ -361,7 +361,7 @@ func (n *Node) delayed(err error) {
 	n.slog.Warn("the views are waiting for system resources, and will retry", "error", err)
 }
 
-// Addresses are where the doors listen.
+// Addresses returns the addresses of the listeners.
 func (n *Node) Addresses() (kafkaAddr, pgAddr, httpAddr string) {
 	if n.listeners.kafka != nil {
 		kafkaAddr = n.listeners.kafka.Addr().String()
@@ -369,7 +369,7 @@ func (n *Node) Addresses() (kafkaAddr, pgAddr, httpAddr string) {
 	return kafkaAddr, n.listeners.pg.Addr().String(), n.listeners.http.Addr().String()
 }
 
-// KafkaTLSAddress is where Kafka clients that speak TLS connect, "" when there is no such door.
+// KafkaTLSAddress returns the address of the Kafka TLS listener, or "" if there is none.
 func (n *Node) KafkaTLSAddress() string {
 	if n.listeners.kafkaTLS == nil {
 		return ""
