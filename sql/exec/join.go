@@ -43,7 +43,7 @@ func (u *unhashed) holds(ectx *expr.Ctx, l, r row.Row) (bool, error) {
 }
 
 func (c *compiler) join(n *plan.Join) (operator, error) {
-	left, err := c.compile(n.Left)
+	left, err := c.inputOf(n)
 	if err != nil {
 		return nil, err
 	}

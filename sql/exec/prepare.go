@@ -46,6 +46,7 @@ type compiler struct {
 	env      physical.Environment
 	plan     *physical.Plan
 	profile  *Profile // nil: nothing is counted
+	limits   int      // above the operator that is being compiled
 }
 
 func (c *compiler) step(n plan.Node) physical.Step { return c.plan.Step(n) }

@@ -16,6 +16,8 @@ import (
 type scanOp struct {
 	path   *physical.Path
 	ranges []*rangeOp
+	// singly says that the condition has effects, and is not evaluated beyond a row that passes: see inputOf.
+	singly bool
 }
 
 // scan compiles a scan with the condition above it, which may be nil.
@@ -31,6 +33,7 @@ func (c *compiler) scan(n *plan.Scan, cond expr.Expr) (operator, error) {
 		}
 		op.ranges = append(op.ranges, compiled)
 	}
+	op.singly = c.limits > 0 && cond != nil && plan.Volatile(cond)
 	if op.path.Skip {
 		return skipScanOf(op.path), nil
 	}
@@ -39,7 +42,7 @@ func (c *compiler) scan(n *plan.Scan, cond expr.Expr) (operator, error) {
 
 func (op *scanOp) open(x *execution) (cursor, error) {
 	s := op.path.Of
-	c := &scanCursor{x: x, ranges: op.ranges, base: ScanRequest{Relation: s.Relation, Columns: op.path.Columns, Few: op.path.Few, Lock: s.Lock, Wait: s.Wait}}
+	c := &scanCursor{x: x, ranges: op.ranges, singly: op.singly, base: ScanRequest{Relation: s.Relation, Columns: op.path.Columns, Few: op.path.Few, Lock: s.Lock, Wait: s.Wait}}
 	if op.path.Overlap {
 		c.seen = map[string]struct{}{}
 	}
@@ -54,13 +57,18 @@ type scanCursor struct {
 	passes passes
 	it     Iterator
 	out    []row.Row
+	// untested are the rows of the last batch after the one that was returned, if singly is set.
+	singly   bool
+	untested []row.Row
 	// seen, if not nil, has the keys of the rows that were returned.
 	seen map[string]struct{}
 }
 
 func (c *scanCursor) next() (rows []row.Row, err error) {
 	for {
-		if c.it == nil {
+		if len(c.untested) > 0 {
+			rows, c.untested = c.untested, nil
+		} else if c.it == nil {
 			var more bool
 			if rows, more, err = c.start(); !more {
 				return nil, err
@@ -115,7 +123,7 @@ func (c *scanCursor) keep(in []row.Row) (_ []row.Row, err error) {
 	}
 	var key []byte
 	c.out = c.out[:0]
-	for _, r := range in {
+	for i, r := range in {
 		if c.seen != nil {
 			key = rows.Key(key[:0], c.base.Relation, r)
 			if _, again := c.seen[string(key)]; again {
@@ -134,7 +142,10 @@ func (c *scanCursor) keep(in []row.Row) (_ []row.Row, err error) {
 			return nil, err
 		}
 		if ok {
-			c.out = append(c.out, r)
+			if c.out = append(c.out, r); c.singly {
+				c.untested = in[i+1:]
+				break
+			}
 		}
 	}
 	return c.out, nil

@@ -62,7 +62,7 @@ func (c *compiler) filter(n *plan.Filter) (operator, error) {
 	if s, ok := n.Input.(*plan.Scan); ok {
 		return c.scan(s, n.Cond)
 	}
-	input, err := c.compile(n.Input)
+	input, err := c.inputOf(n)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ type projectOp struct {
 }
 
 func (c *compiler) project(n *plan.Project) (operator, error) {
-	input, err := c.compile(n.Input)
+	input, err := c.inputOf(n)
 	if err != nil {
 		return nil, err
 	}
@@ -178,6 +178,8 @@ type limitOp struct {
 }
 
 func (c *compiler) limit(n *plan.Limit) (operator, error) {
+	c.limits++
+	defer func() { c.limits-- }()
 	op := &limitOp{}
 	var err error
 	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {

@@ -21,7 +21,7 @@ type cte struct {
 	binding          *plan.Binding
 	query, recursive operator
 	types            []row.Type
-	// once says that the rows of a recursive binding are read once, from the first to the last: none is kept.
+	// once says that the rows of the binding are read once, from the first to the last: none is kept.
 	once bool
 }
 
@@ -43,7 +43,7 @@ func (c *compiler) with(n *plan.With) (operator, error) {
 				return nil, err
 			}
 		}
-		e.once = b.Recursive != nil && b.UnionAll && readOnce(n, b)
+		e.once = b.Query != nil && (b.Recursive == nil || b.UnionAll) && readOnce(n, b)
 		op.bindings = append(op.bindings, e)
 	}
 	var err error
@@ -156,6 +156,9 @@ func (op *cteScan) open(x *execution) (cursor, error) {
 	if op.binding.Modify != nil {
 		err := r.modify()
 		return &listCursor{rows: r.rows}, err
+	}
+	if r.cte.once {
+		return r.cte.query.open(r.x)
 	}
 	if r.kept == nil {
 		var err error

@@ -111,6 +111,7 @@ func earlyValue(e expr.Expr, most expr.Volatility) early {
 }
 
 // settle removes the alternatives of a condition that the parameters decide, as in "$1 IS NULL OR id > $1". NULL counts as false.
+// It also moves NOT into comparisons.
 func (p *planner) settle(cond expr.Expr) expr.Expr {
 	switch e := cond.(type) {
 	case *expr.And:
@@ -124,6 +125,10 @@ func (p *planner) settle(cond expr.Expr) expr.Expr {
 		})
 		if settled != cond {
 			return expr.Fold(settled)
+		}
+	case *expr.Not:
+		if opposite := negated(e.Arg); opposite != nil {
+			return p.settle(opposite)
 		}
 	case *expr.Case:
 		if holds, known := p.decided(e.Whens[0].Cond); known && holds {

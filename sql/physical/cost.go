@@ -1,6 +1,10 @@
 package physical
 
-import "math"
+import (
+	"math"
+
+	"github.com/miracledb/miracledb/sql/expr"
+)
 
 // Costs are microseconds of CPU time.
 const (
@@ -31,4 +35,15 @@ const (
 // sortCost is that of keeping the first of some rows in order.
 func sortCost(rows, kept float64) float64 {
 	return rows*probeCost + min(rows, kept)*(hashCost+0.05*math.Log2(2+min(rows, kept)))
+}
+
+// filterCost is that of a condition on one row; nil has none.
+func filterCost(cond expr.Expr) (cost float64) {
+	expr.Walk(cond, func(e expr.Expr) bool {
+		if len(expr.Children(e)) > 0 {
+			cost += exprCost
+		}
+		return true
+	})
+	return cost
 }

@@ -56,7 +56,7 @@ var (
 		"@.{x} {=|=|<|<=|>|>=} {v x}", "@.{x} = {v x} AND @.{y} {=|>|<=} {v y}", "@.{x} IS {|NOT} NULL", "@.{x} IN ({v x}, {v x}, {v x})",
 		"@.{x} IN ({v x}, {v x}) AND @.{y} IN ({v y}, {v y})", "@.{x} BETWEEN {v x} AND {v x}", "(@.{x} = {v x} OR @.{y} {=|<} {v y} OR @.id = 7)",
 		"(@.{x}, @.{y}) {<|<=|>|>=} ({v x}, {v y})", "(@.{x}, @.{y}) IN (({v x}, {v y}), ({v x}, {v y}), ({v x}, {v y}))", "{|NOT} @.ok", "@.ok IS {TRUE|FALSE}",
-		"{@.word|lower(@.word)} LIKE '{a%|a\\_%|ab_|é%|%b|a\\%|}'", "@.word ~ '{^a|^ab?|^ab*c|a|^a.c|^(?:a)|^ab+|^}'", "@.id {=|<|>} {3|20|140}", "({v x} IS NULL OR @.{x} >= {v x})", "@.{x} IS NULL AND @.{y} > {v y}",
+		"{@.word|lower(@.word)} LIKE '{a%|a\\_%|ab_|é%|%b|a\\%|}'", "@.word ~ '{^a|^ab?|^ab*c|a|^a.c|^(?:a)|^ab+|^}'", "NOT (@.{x} {<|>=|<>|=} {v x} {OR|AND} @.{y} IS {|NOT} NULL)", "@.id {=|<|>} {3|20|140}", "({v x} IS NULL OR @.{x} >= {v x})", "@.{x} IS NULL AND @.{y} > {v y}",
 		"@.{x} IN (SELECT s.{like x} FROM {table} s WHERE s.id < {3|9})", "@.{x} = (SELECT {min|max}(s.{like x}::{type x}) FROM {table} s WHERE s.k = 1 AND s.id < 20)",
 		"@.{x} > {v x} AND @.{x} > {v x} AND @.{x} <= {v x}", "@.k = 1 AND @.{x} {=|>} {v x}", "(@.id IN (SELECT r FROM {table} s WHERE s.id < 5) OR @.{x} = {v x})",
 	}

@@ -28,11 +28,11 @@ func (p *planner) bestInverted(s *plan.Scan, conjuncts []expr.Expr, w want) (bes
 	return best
 }
 
-// searchShare is the selectivity of containment and the like. A limit may be reached sooner without the gin index if what is searched
-// for is common, so a query that has one tries the condition on examples of the column.
+// searchShare is the selectivity of containment and the like. Another plan may be faster than the gin index if what is searched
+// for is common, so a query that has alternatives tries the condition on examples of the column.
 func (p *planner) searchShare(in plan.Node, call *expr.Call) float64 {
 	s, ok := in.(*plan.Scan)
-	if !ok || !p.limited || !searches(s, []expr.Expr{call}) {
+	if !ok || !p.alternatives || !searches(s, []expr.Expr{call}) {
 		return rareShare
 	}
 	side := int(number(fixed(call.Args[0])))

@@ -187,8 +187,9 @@ func parameterized(input plan.Node, offset int, conds []expr.Expr) plan.Node {
 func hasIndex(n plan.Node) (found bool) {
 	plan.Walk(n, func(n plan.Node) bool {
 		s, ok := n.(*plan.Scan)
+		_, limits := n.(*plan.Limit) // no condition passes it
 		found = found || ok && searchable(s.Relation)
-		return !found
+		return !found && !limits
 	})
 	return found
 }

@@ -26,7 +26,7 @@ type search struct {
 
 // reordered plans a tree of inner joins in its cheapest order. chosen is false if the order is not open.
 func (p *planner) reordered(j *plan.Join, w want) (_ *option, chosen bool) {
-	if p.env == nil || p.settled[j] || !p.spare(j) {
+	if p.env == nil || p.settled[j] || p.work > 20*maxWork {
 		return nil, false
 	}
 	group := optimize.GroupOf(j)

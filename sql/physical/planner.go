@@ -16,11 +16,11 @@ type planner struct {
 	assumptions []assumption
 	// blind says that estimates ignore the values in conditions.
 	blind bool
-	// limited says that the query has a LIMIT.
-	limited bool
-	values  map[expr.Expr]early
-	counted map[plan.Node]float64
-	steps   map[plan.Node]*Step
+	// alternatives says that the query has a limit, a join or several conditions on a relation, which may serve better than a gin index.
+	alternatives bool
+	values       map[expr.Expr]early
+	counted      map[plan.Node]float64
+	steps        map[plan.Node]*Step
 	// queries are the plans of subqueries, and bindings those of WITH queries. Each is planned once.
 	queries  map[expr.Subplan]*option
 	bindings map[*plan.Binding][2]*option
@@ -28,6 +28,7 @@ type planner struct {
 	recursing *plan.Binding
 	// settled are the inner joins whose order has been chosen.
 	settled map[plan.Node]bool
+	whole   map[wholeRead]planned
 	work    int
 }
 
@@ -63,21 +64,24 @@ func (o *option) cheaper(other *option) *option {
 
 func newPlanner(env Environment) *planner {
 	return &planner{env: env, answers: map[question]float64{}, values: map[expr.Expr]early{}, counted: map[plan.Node]float64{}, steps: map[plan.Node]*Step{},
-		queries: map[expr.Subplan]*option{}, bindings: map[*plan.Binding][2]*option{}, settled: map[plan.Node]bool{}}
+		queries: map[expr.Subplan]*option{}, bindings: map[*plan.Binding][2]*option{}, settled: map[plan.Node]bool{}, whole: map[wholeRead]planned{}}
 }
 
-// Rows estimates how many rows an operator returns.
-func Rows(n plan.Node, env Environment) float64 { return newPlanner(env).rows(n) }
+// Estimator returns a function that estimates how many rows an operator returns.
+func Estimator(env Environment) func(plan.Node) float64 { return newPlanner(env).rows }
 
 // Choose plans an optimized query. Without an environment it assumes relations of middling size and keeps the order of joins, and the plan
 // holds everywhere.
 func Choose(n plan.Node, env Environment) *Plan {
 	p := newPlanner(env)
 	n = plan.Rewrite(n, func(n plan.Node) plan.Node { // also copies the bindings, which are changed below
-		_, limits := n.(*plan.Limit)
-		p.limited = p.limited || limits
-		if f, ok := n.(*plan.Filter); ok {
-			return belowPolicies(f.MapExprs(p.settle).(*plan.Filter))
+		switch n := n.(type) {
+		case *plan.Limit, *plan.Join:
+			p.alternatives = true
+		case *plan.Filter:
+			f := n.MapExprs(p.settle).(*plan.Filter)
+			p.alternatives = p.alternatives || len(expr.Conjuncts(f.Cond)) > 1
+			return belowPolicies(f)
 		}
 		return n
 	})
@@ -126,12 +130,30 @@ func (p *planner) spare(n plan.Node) bool {
 
 // plan returns the cheapest way to run an operator. It returns nil only if an order is wanted.
 func (p *planner) plan(n plan.Node, w want) *option {
+	key, whole := wholeRead{n, p.blind}, w.order == nil && w.fraction == 1 && w.top == nil
+	if earlier, ok := p.whole[key]; ok && whole && slices.Equal(earlier.need, w.need) {
+		return &earlier.option
+	}
 	p.work++
 	o := p.operator(n, w)
 	if o != nil {
 		p.step(o.node).Rows = p.rows(n)
 	}
+	if whole {
+		p.whole[key] = planned{*o, w.need}
+	}
 	return o
+}
+
+// wholeRead is an operator that is read to its end in any order. Alternatives above it ask for that again and again.
+type wholeRead struct {
+	node  plan.Node
+	blind bool
+}
+
+type planned struct {
+	option
+	need []bool
 }
 
 func (p *planner) operator(node plan.Node, w want) *option {
@@ -297,36 +319,4 @@ func (p *planner) with(n *plan.With, w want) *option {
 		o.cost += cost
 	}
 	return o
-}
-
-// belowPolicies moves the comparisons of plain columns below the policies of a table, where they can bound an index. They cannot fail on a
-// row, so they tell nothing about the hidden ones.
-func belowPolicies(f *plan.Filter) plan.Node {
-	secured, ok := f.Input.(*plan.Secured)
-	if !ok {
-		return f
-	}
-	policies, ok := secured.Input.(*plan.Filter)
-	if !ok {
-		return f
-	}
-	s, ok := policies.Input.(*plan.Scan)
-	if !ok {
-		return f
-	}
-	conjuncts := expr.Conjuncts(f.Cond)
-	var safe []expr.Expr
-	for _, t := range termsOf(s.Relation, conjuncts) {
-		if t.place >= 0 && !t.Loose && !expr.HasSubquery(t.of) {
-			safe = append(safe, t.of)
-		}
-	}
-	if safe == nil {
-		return f
-	}
-	out := &plan.Secured{Input: &plan.Filter{Input: s, Cond: expr.Conjunction(slices.Concat(expr.Conjuncts(policies.Cond), safe))}}
-	if rest := without(conjuncts, safe); rest != nil {
-		return &plan.Filter{Input: out, Cond: rest}
-	}
-	return out
 }

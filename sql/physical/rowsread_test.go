@@ -57,6 +57,11 @@ func TestRowsRead(t *testing.T) {
 		{2, "SELECT o FROM orders WHERE w = 1 AND d = 2 AND c = 8 ORDER BY o DESC LIMIT 1", nil},
 		{40, "SELECT o FROM orders WHERE (w, d, o) > (1, 5, 1195) ORDER BY w, d, o LIMIT 20", nil},
 		{40, "SELECT o FROM orders WHERE ($1::int IS NULL OR o > $1) AND w = 1 AND d = 1 ORDER BY o LIMIT 20", []any{500}},
+		{40, "SELECT o FROM orders WHERE (w, d, o) < (2, 4, 1100) ORDER BY w DESC, d DESC, o DESC LIMIT 20", nil},
+		{40, "SELECT o FROM orders WHERE w = 1 AND (d, o) > (1, 700) ORDER BY d, o LIMIT 20", nil},
+		{20, "SELECT o FROM orders WHERE NOT (carrier IS NOT NULL OR w <> 1)", nil},
+		{20, "SELECT c FROM customer WHERE tags @> ARRAY['all'] AND credit = 'BC'", nil},
+		{20, strings.Repeat("SELECT a.* FROM stock a JOIN (", 9) + "SELECT * FROM stock WHERE w = 1 AND item = 5" + strings.Repeat(") b USING (w, item) ORDER BY a.w LIMIT 5", 9), nil},
 		{40, "SELECT o FROM orders WHERE d IN (2, 3) AND w IN (1, 2) AND o IN (5, 6)", nil},
 		{3, "SELECT c FROM orders WHERE (w, d, o) IN ((1, 1, 1), (2, 2, 2), (1, 5, 77))", nil},
 		{40, "SELECT o FROM orders WHERE carrier IS NULL OR state = 'open'", nil},
@@ -137,11 +142,41 @@ func TestIndexesBelowPolicies(t *testing.T) {
 	if a := nodetest.Analyze(t, c, "SELECT * FROM t WHERE id = 8"); a.RowsRead != 1 || a.Plan.Rows != 1 {
 		t.Errorf("by key: %+v", a)
 	}
+	if a := nodetest.Analyze(t, c, "SELECT * FROM t WHERE id = (SELECT 8) AND (id = 8 OR id = 9)"); a.RowsRead != 1 {
+		t.Errorf("by a subquery: %+v", a)
+	}
+	nodetest.Expect(t, c, "SELECT count(*) FROM t WHERE (secret = 'hidden' AND id = 1 / (SELECT 0)) OR id = 8", "1")
 	nodetest.Expect(t, c, "SELECT count(*) FROM t WHERE id = 7 AND secret::int > 0", "0")
 	shown := func(guess string) string {
 		return fmt.Sprint(nodetest.Analyze(t, c, "SELECT * FROM t WHERE secret = '"+guess+"'").Plan)
 	}
 	if right, wrong := shown("hidden"), shown("absent"); right != wrong {
 		t.Errorf("the plan of a hidden value is\n%s\nand that of another\n%s", right, wrong)
+	}
+}
+
+// Job queues lock rows in a condition or a subquery below a LIMIT, and unlock only those that they get.
+func TestLimitLocksNoFurtherRows(t *testing.T) {
+	server := nodetest.Start(t)
+	c, other := server.Connect(t), server.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE jobs (id int PRIMARY KEY, queue int)", "INSERT INTO jobs SELECT i, i % 3 FROM generate_series(1, 300) i")
+	nodetest.Exec(t, other, "SELECT pg_advisory_lock(i) FROM generate_series(1, 4) i")
+	for _, query := range []string{
+		"SELECT id FROM jobs WHERE pg_try_advisory_xact_lock(id) LIMIT 1",
+		"WITH c AS MATERIALIZED (SELECT id FROM jobs ORDER BY id) SELECT id FROM c WHERE pg_try_advisory_xact_lock(id) LIMIT 1",
+		"SELECT id FROM (SELECT id FROM jobs ORDER BY id + 0 LIMIT 100) x WHERE pg_try_advisory_xact_lock(id) LIMIT 1",
+	} {
+		nodetest.Exec(t, c, "BEGIN")
+		nodetest.Expect(t, c, query, "5")
+		nodetest.Expect(t, c, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()", "1")
+		nodetest.Exec(t, c, "ROLLBACK")
+	}
+	for _, query := range []string{
+		"WITH c AS (SELECT id FROM jobs ORDER BY id FOR UPDATE SKIP LOCKED) SELECT * FROM c LIMIT 2",
+		"SELECT x.id FROM generate_series(0, 2) q, LATERAL (SELECT id FROM jobs WHERE queue = q ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) x LIMIT 2",
+	} {
+		nodetest.Exec(t, c, "BEGIN", query)
+		nodetest.Expect(t, other, "SELECT count(*) FROM (SELECT FROM jobs FOR UPDATE SKIP LOCKED) x", "298")
+		nodetest.Exec(t, c, "ROLLBACK")
 	}
 }

@@ -274,10 +274,27 @@ func (p *planner) byIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr.Expr,
 	if r.Rest != nil && fraction < 1 {
 		fraction *= 1 + 2*(1-p.selectivity(s, expr.Conjuncts(r.Rest))) // rows that pass may lie together, far from the start
 	}
+	fraction += p.skipped(s, r)
 	passes += p.jumps(rel, r, entries)
 	fraction = min(1, fraction)
-	a.cost = start*max(1, passes*fraction) + entries*fraction*(each+exprCost*float64(len(expr.Conjuncts(r.Rest))))
+	a.cost = start*max(1, passes*fraction) + entries*fraction*(each+filterCost(r.Rest))
 	return a
+}
+
+// skipped estimates the part of an ordered range that comes before its first row, because an OR tests the column of the order. The
+// condition of a keyset page does that.
+func (p *planner) skipped(s *plan.Scan, r *Range) (part float64) {
+	if len(r.Order) <= len(r.Equal) {
+		return 0
+	}
+	for _, c := range expr.Conjuncts(r.Rest) {
+		if or, ok := c.(*expr.Or); ok && slices.ContainsFunc(termsOf(s.Relation, slices.Concat(alternatives(or)...)), func(t term) bool {
+			return t.place == r.Key(s.Relation)[len(r.Equal)]
+		}) {
+			part = max(part, 0.05, 1-p.otherShare(s, or))
+		}
+	}
+	return part
 }
 
 // jumps estimates the further passes that an order with mixed directions takes: two for each value before a change of direction.

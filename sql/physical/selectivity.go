@@ -13,6 +13,9 @@ import (
 // manyValues is the length from which the values of a list are not looked up one by one.
 const manyValues = 32
 
+// manyBranches is the same for the alternatives of an OR.
+const manyBranches = 300
+
 func sizeIn(env Environment, rel *catalog.Relation) float64 {
 	if rows, ok := env.Rows(rel); ok {
 		return max(1, rows)
@@ -218,7 +221,7 @@ func (p *planner) otherShare(in plan.Node, cond expr.Expr) float64 {
 	}
 	switch e := cond.(type) {
 	case *expr.Or:
-		defer p.blindIf(len(e.Args) > manyValues)()
+		defer p.blindIf(len(e.Args) > manyBranches)()
 		none := 1.0
 		for _, arg := range e.Args {
 			none *= 1 - p.selectivity(in, expr.Conjuncts(arg))

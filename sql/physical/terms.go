@@ -255,3 +255,34 @@ func find(terms []term, place int, kind termKind) *term {
 	}
 	return nil
 }
+
+var opposites = map[string]string{"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
+
+// negated returns NOT e with the NOT further in, or nil.
+func negated(e expr.Expr) expr.Expr {
+	each := func(args []expr.Expr) (out []expr.Expr) {
+		for _, arg := range args {
+			out = append(out, &expr.Not{Arg: arg})
+		}
+		return out
+	}
+	switch e := e.(type) {
+	case *expr.Not:
+		return e.Arg
+	case *expr.And:
+		return &expr.Or{Args: each(e.Args)}
+	case *expr.Or:
+		return &expr.And{Args: each(e.Args)}
+	case *expr.IsNull:
+		if !e.Fields {
+			return &expr.IsNull{Arg: e.Arg, Negated: !e.Negated}
+		}
+	case *expr.Call:
+		if name := opposites[e.Func.Name]; name != "" && len(e.Args) == 2 && row.KindOf(e.Args[0].Type().OID) != row.KindRecord {
+			if f := expr.Lookup(name, e.Func.Args...); f != nil {
+				return &expr.Call{Func: f, Args: e.Args, Typ: e.Typ, Pos: e.Pos}
+			}
+		}
+	}
+	return nil
+}

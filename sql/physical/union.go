@@ -17,7 +17,7 @@ func (p *planner) union(s *plan.Scan, before []expr.Expr, or *expr.Or, after []e
 	if !s.Relation.Keyed() || plan.Volatile(or) || slices.ContainsFunc(branches, func(b []expr.Expr) bool { return termsOf(s.Relation, b) == nil && !searches(s, b) }) {
 		return nil
 	}
-	defer p.blindIf(len(branches) > manyValues)()
+	defer p.blindIf(len(branches) > manyBranches)()
 	a := &access{overlap: true, sorted: len(w.order)}
 	if w.order != nil {
 		common := termsOf(s.Relation, slices.Concat(before, after))

@@ -22,9 +22,9 @@ import (
 
 // explainedRun is one query of an explained statement, compiled with counters.
 type explainedRun struct {
-	route  *Route
-	choice choice
-	env    *environment
+	route    *Route
+	choice   choice
+	estimate func(plan.Node) float64
 	// plans are the one that runs, with the leaves of other executors, and then the fallbacks of those.
 	plans   []*physical.Plan
 	profile *exec.Profile
@@ -32,11 +32,12 @@ type explainedRun struct {
 
 // observe compiles a query with counters. A statement that starts again after a conflict is shown with its last attempt.
 func (e *Explanation) observe(ctx context.Context, part plan.Statement, r *Route, c choice, args []row.Value, rows *Rows) (program *exec.Prepared, err error) {
-	run := &explainedRun{route: r, choice: c, env: &environment{s: e.frame, ctx: ctx, route: r, args: args}, plans: []*physical.Plan{r.row.Plan()}}
+	env := &environment{s: e.frame, ctx: ctx, route: r, args: args}
+	run := &explainedRun{route: r, choice: c, estimate: physical.Estimator(env), plans: []*physical.Plan{r.row.Plan()}}
 	if c.delegation != nil {
-		run.plans[0] = physical.Choose(c.delegation.plan, run.env)
+		run.plans[0] = physical.Choose(c.delegation.plan, env)
 	}
-	program, run.profile, err = exec.PrepareProfiled(run.plans[0], run.env)
+	program, run.profile, err = exec.PrepareProfiled(run.plans[0], env)
 	e.runs[part], rows.profile = run, run.profile
 	return program, err
 }
@@ -48,7 +49,7 @@ func (run *explainedRun) decided(n plan.Node) physical.Step {
 			return s
 		}
 	}
-	return physical.Step{Rows: physical.Rows(n, run.env)}
+	return physical.Step{Rows: run.estimate(n)}
 }
 
 // profiledSource counts what is read through it.

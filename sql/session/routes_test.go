@@ -14,7 +14,7 @@ func TestRouteByForeignKey(t *testing.T) {
 		"CREATE TABLE orders (id int PRIMARY KEY, state int REFERENCES states, buyer int REFERENCES people)",
 		"INSERT INTO states VALUES (0), (1)", "INSERT INTO people SELECT generate_series(0, 999)", "INSERT INTO orders SELECT i, i % 2, i % 1000 FROM generate_series(1, 12000) i")
 	for column, want := range map[string]string{"state": "Route: analytical engine", "buyer": "Route: row executor"} {
-		if got := nodetest.Text(t, c, "EXPLAIN SELECT count(*) FROM orders WHERE "+column+" = 1"); !strings.HasPrefix(got, want) {
+		if got := nodetest.Text(t, c, "EXPLAIN SELECT sum(state + buyer) FROM orders WHERE "+column+" = 1"); !strings.HasPrefix(got, want) {
 			t.Errorf("by %s:\n%s\nwant %s", column, got, want)
 		}
 	}

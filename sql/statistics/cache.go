@@ -18,7 +18,7 @@ const (
 	sampleRows = 5000
 	// leastRows is the size below which a relation is not sampled: any plan is fast.
 	leastRows = 10
-	// After changes that leave a relation's size as it was, the next sample waits this many times as long as the last one took.
+	// After changes to a small part of a relation, the next sample waits this many times as long as the last one took.
 	restFactor = 200
 )
 
@@ -100,7 +100,8 @@ func (c *Cache) committed(rel *catalog.Relation) *catalog.Relation {
 }
 
 func (t *table) outdated(now *catalog.Relation, size, written int64) bool {
-	return now != t.rel || size > 2*t.rows || 2*size < t.rows || written-t.written > 50+t.rows/10 && time.Now().After(t.rests)
+	changes := written - t.written
+	return now != t.rel || size > 2*t.rows || 2*size < t.rows || changes > sampleRows+t.rows/2 || changes > 50+t.rows/10 && time.Now().After(t.rests)
 }
 
 func (t *table) column(rel *catalog.Relation, place int) *Column {

@@ -98,7 +98,10 @@ func TestScansOfOwnRowsAreLazy(t *testing.T) {
 				must(err)
 				found, err := it.Next()
 				must(err)
-				if got := fmt.Sprint(found[0][0].Int(), found[1][0].Int()); got != want || own.n > 40 || round > 0 && program.n > 20 {
+				first := found[0][0].Int()
+				found, err = it.Next() // the first batch has one row
+				must(err)
+				if got := fmt.Sprint(first, found[0][0].Int()); got != want || own.n > 40 || round > 0 && program.n > 20 {
 					t.Errorf("spilled=%v: %s, want %s; %d rows and entries read, %d entries computed", spilled, got, want, own.n, program.n)
 				}
 				must(it.Close())
