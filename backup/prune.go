@@ -21,9 +21,9 @@ type PruneOptions struct {
 	Reach time.Duration
 	// DryRun finds what would go and removes nothing.
 	DryRun bool
-	// Clock tells the age. Default: the system's.
+	// Clock supplies the time for computing ages. The default is the system clock.
 	Clock clock.Clock
-	// Progress is told how many objects are deleted, of how many. It may be nil.
+	// Progress receives the number of objects deleted and their total. It may be nil.
 	Progress func(done, total int64)
 
 	latest *Manifest
@@ -89,7 +89,7 @@ func Prune(ctx context.Context, o PruneOptions) (p Pruned, err error) {
 	return p, err
 }
 
-// named gives the objects that the backups which stay need.
+// named returns the objects that the backups which stay need.
 func (o *PruneOptions) named(ctx context.Context, whole []*Manifest, doomed map[*Manifest]bool) (map[string]bool, error) {
 	named, lists := map[string]bool{}, newBlockLists(o.Store)
 	for _, m := range whole {

@@ -20,7 +20,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Options are the door's parts.
+// Options are the dependencies and settings of the HTTP API.
 type Options struct {
 	Database sql.Database
 	Catalog  *catalog.Catalog
@@ -33,7 +33,7 @@ type Options struct {
 	Versions *views.Latest[*version.Version]
 	// Size is about how many rows and bytes a relation has.
 	Size func(*catalog.Relation) (rows, bytes int64)
-	// Flow tells what a materialized view does; ok is false when it is not at work.
+	// Flow reports the activity of a materialized view. ok is false when the view is not running.
 	Flow func(delta.RelationID) (_ Flow, ok bool)
 	// Health is the server's account of itself.
 	Health func(context.Context, Viewer) Health
@@ -54,7 +54,7 @@ type Options struct {
 	Schemas *schemas.Store
 	// LoadSchemas brings schemas into Schemas that only another registry has. It is for a log.SharedLog.
 	LoadSchemas func(ctx context.Context, ids []int32) error
-	// MCP serves assistants, under /mcp: it asks the door's other routes, which it is given.
+	// MCP serves assistants under /mcp. It receives the handler of the other routes, and calls them.
 	MCP func(api http.Handler) http.Handler
 	// Cluster is nil unless the server is a member of one.
 	Cluster Cluster
@@ -64,7 +64,7 @@ type Options struct {
 	Branch func(ctx context.Context, data string, target *backup.Target) (*backup.Result, error)
 }
 
-// New gives the door's handler.
+// New returns the handler of the HTTP API.
 func New(o Options) http.Handler {
 	mux := http.NewServeMux()
 	api := declare(mux, o)

@@ -17,7 +17,7 @@ import (
 // drainWithin is how long a statement that ends a relation waits for its publications. It holds the catalog's lock meanwhile.
 const drainWithin = 30 * time.Second
 
-// Status tells what a publication is doing.
+// Status reports what a publication is doing.
 func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus {
 	end, j := p.o.Log.End(), cmp.Or(p.jobs()[pub.ID], &job{})
 	if !pub.Active() {
@@ -82,7 +82,7 @@ func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 	for _, pub := range p.o.Catalog.Current().Publications() {
 		st := p.Status(pub)
 		if st.Error != "" {
-			fn("warning", fmt.Sprintf("publication %q is failing", pub.Name), "Its owner finds the reason in miracledb_publications.")
+			fn("warning", fmt.Sprintf("publication %q is failing", pub.Name), "Its owner can see the reason in miracledb_publications.")
 		}
 		if st.Unsettled > 0 && pub.Endpoint != "" {
 			fn("warning", fmt.Sprintf("publication %q has %d dead letters", pub.Name, st.Unsettled), "Its owner calls replay_dead_letters or discard_dead_letters.")
@@ -113,7 +113,7 @@ func (p *Publisher) ageAfter(after, end log.Position) (age time.Duration) {
 	return age
 }
 
-// timeOf is when an append was made, or now if the log has forgotten it.
+// timeOf returns the time of an append, or the current time if the log does not know it.
 func (p *Publisher) timeOf(at log.Position) time.Time {
 	if t, err := p.o.Log.TimeOf(at); err == nil {
 		return t

@@ -22,7 +22,7 @@ const (
 	ClientNone      ClientAuth = "none"
 	ClientRequested ClientAuth = "requested"
 	ClientRequired  ClientAuth = "required"
-	// ClientOffered takes whatever is shown, strangers' certificates too: who serves the connection verifies it.
+	// ClientOffered accepts any client certificate, including one of an unknown authority. The connection's handler must verify it.
 	ClientOffered ClientAuth = "offered"
 )
 
@@ -36,7 +36,7 @@ type Options struct {
 	ClientAuth ClientAuth
 	// Clock: nil is the machine's.
 	Clock clock.Clock
-	// Report hears of new files that could not be used; nil: nobody does.
+	// Report is called for new files that could not be used. It may be nil.
 	Report func(error)
 }
 
@@ -64,7 +64,7 @@ var clientAuth = map[ClientAuth]tls.ClientAuthType{
 	ClientOffered: tls.RequestClientCert,
 }
 
-// Validate tells what does not fit together. It reads no file.
+// Validate reports contradictory options. It reads no file.
 func (o Options) Validate() error {
 	o = o.withDefaults()
 	_, known := clientAuth[o.ClientAuth]
@@ -133,7 +133,7 @@ func (f *Files) Expires() (at time.Time) {
 // Begins is when the certificate in force becomes valid.
 func (f *Files) Begins() time.Time { return f.current().Certificates[0].Leaf.NotBefore }
 
-// current gives what the files say, or said last when what they say now is of no use.
+// current returns what the files say, or said last when what they say now is of no use.
 func (f *Files) current() *tls.Config {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -58,8 +58,8 @@ type Join struct {
 	MemberIDRequired bool
 }
 
-// Protocol is one way of assigning that a member supports, with what it tells the leader. Subscription is the part of that which
-// asks for another assignment when it changes; the rest tells what the member has, and is another one after each restart.
+// Protocol is an assignment strategy that a member supports, with its metadata for the leader. Subscription is the part of the metadata whose
+// change requires a new assignment. The rest describes what the member owns, and differs after each restart.
 type Protocol struct {
 	Name         string
 	Metadata     []byte
@@ -74,9 +74,9 @@ type JoinReply struct {
 	Protocol     string
 	Leader       string
 	Member       string
-	// Members is filled for the leader alone, who assigns.
+	// Members is filled only for the leader, which computes the assignment.
 	Members []JoinMember
-	// SkipAssignment tells a leader that the assignment stands (KIP-814).
+	// SkipAssignment tells a leader that the assignment remains valid (KIP-814).
 	SkipAssignment bool
 }
 
@@ -122,7 +122,7 @@ type Leave struct {
 	Members []LeaveMember
 }
 
-// LeaveMember names who leaves: by Instance alone (Member empty) an administrator removes a static member.
+// LeaveMember identifies a member that leaves. An administrator removes a static member by Instance alone, with Member empty.
 type LeaveMember struct{ Member, Instance string }
 
 // LeaveReply answers a Leave: one code per member, in order, or one for all.

@@ -33,20 +33,20 @@ type Catalog interface {
 // Log is the log that a server serves, with what only Kafka's clients ask of it.
 type Log interface {
 	log.Log
-	// LeaderEpoch is the epoch of this node's leadership of every partition. It never goes back, and stands in the batches.
+	// LeaderEpoch is the epoch of this node's leadership of every partition. It never decreases, and is stored in the batches.
 	LeaderEpoch() int32
-	// DeleteRecords gives up the records of a partition before an offset, -1: all, and gives the partition's start.
+	// DeleteRecords removes the records of a partition before an offset, -1: all, and returns the partition's start.
 	DeleteRecords(ctx context.Context, p log.Partition, before int64) (start int64, err error)
-	// Section gives what Read gives where it stands in a file. ok is false where only Read can tell, or is as good. The memory of limit
-	// is free again.
+	// Section returns the file range that holds what Read would return. ok is false when only Read can answer, or Read is as fast. The memory
+	// taken from limit is released before it returns.
 	Section(p log.Partition, offset int64, limit log.ReadLimit) (_ log.Section, ok bool)
 	Transactions
-	// Producers gives the idempotent producers that a partition remembers, Size the bytes of its records on the disk.
+	// Producers returns the idempotent producers that a partition remembers, Size the bytes of its records on the disk.
 	Producers(p log.Partition) []log.ActiveProducer
 	Size(p log.Partition) int64
-	// Volume tells where the log is, and the bytes of its volume in all and free, -1: not known.
+	// Volume reports where the log is, and the bytes of its volume in all and free, -1: not known.
 	Volume() (dir string, total, free int64)
-	// NextProducerID gives an id for an idempotent producer that is never given again.
+	// NextProducerID returns an id for an idempotent producer that is never given again.
 	NextProducerID(ctx context.Context) (int64, error)
 }
 
@@ -74,18 +74,18 @@ type Options struct {
 	NoAutoCreate bool
 	// Authentication says when clients must authenticate; "": AuthenticateWithUsers.
 	Authentication Authentication
-	// Gate limits failed logins, and what users and addresses send; nil: nobody does.
+	// Gate limits failed logins, and what users and addresses send. If it is nil, there are no limits.
 	Gate *access.Gate
 	// SuperUsers may do everything (super.users).
 	SuperUsers []access.Principal
-	// EveryoneWithoutACL lets everyone do what no ACL is about (allow.everyone.if.no.acl.found). nil: as long as nobody must
-	// authenticate.
+	// EveryoneWithoutACL lets everyone do what no ACL is about (allow.everyone.if.no.acl.found). If it is nil, this holds as long as
+	// authentication is not required.
 	EveryoneWithoutACL *bool
 	// Judge says what SQL's grants and policies say of a topic: see access.Policy.
 	Judge func(who access.Principal, op access.Operation, topic string) (granted, refused bool)
 	// SessionLifetime is how long an authentication holds (connections.max.reauth.ms). 0: as long as the connection.
 	SessionLifetime time.Duration
-	// OffsetsRetention is how long committed offsets are kept that nobody uses (offsets.retention.minutes). 0: 7 days.
+	// OffsetsRetention is how long unused committed offsets are kept (offsets.retention.minutes). 0: 7 days.
 	OffsetsRetention time.Duration
 	// Group are the settings of the group coordinator.
 	Group group.Options
@@ -101,7 +101,7 @@ type Options struct {
 	// StallTimeout is how long a client may pause in the midst of a TLS handshake or a frame, and how long one that must authenticate
 	// may take for that. 0: 30 s.
 	StallTimeout time.Duration
-	// Report hears of faults that no client can be told of: a panic that ended a connection. nil: nobody does.
+	// Report is called for errors that cannot be sent to a client, such as a panic that ended a connection. It may be nil.
 	Report func(error)
 }
 
@@ -184,9 +184,8 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 // parting is how long requests that were begun may take to be answered when the server is told to end.
 const parting = 3 * time.Second
 
-// Serve accepts connections until ctx ends, or one of the listeners fails: then it closes the listeners, reads no more,
-// answers what it has begun, closes the connections and gives the failure. It is called once. When it returns no goroutine of
-// the server is left.
+// Serve accepts connections until ctx ends, or one of the listeners fails: then it closes the listeners, stops reading, answers the requests
+// in progress, closes the connections and returns the failure. It is called once. When it returns no goroutine of the server is left.
 func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

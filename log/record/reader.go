@@ -70,7 +70,7 @@ func ReadCommitted(l log.Log, p log.Partition) (*Reader, error) {
 	return readCommitted(l, p, b.Start, b.Stable), nil
 }
 
-// ReadCommittedFrom is ReadCommitted from an offset on, for who has read what is before it.
+// ReadCommittedFrom is ReadCommitted from an offset on, for a caller that has read the earlier records.
 func ReadCommittedFrom(l log.Log, p log.Partition, from int64) (*Reader, error) {
 	b, err := l.Bounds(p)
 	if err != nil {
@@ -151,7 +151,7 @@ func (r *Reader) read(ctx context.Context) error {
 	return nil
 }
 
-// Batch is what Next read. Its bytes are nobody else's.
+// Batch returns the batch that Next read. Its bytes are not shared.
 func (r *Reader) Batch() Batch { return r.batch }
 
 // Position is where the batch was appended. It is known as long as the batch is there: else ErrOffsetOutOfRange.
@@ -169,7 +169,7 @@ func (r *Reader) Until(end int64) { r.end = min(r.end, end) }
 // Within reports whether a record of the batch is one that is to be read: the first and last batch of a range may hold others.
 func (r *Reader) Within(offset int64) bool { return r.from <= offset && offset < r.end }
 
-// Cut gives what of the batch is to be read, as its partition's batch.
+// Cut returns what of the batch is to be read, as its partition's batch.
 func (r *Reader) Cut() (log.PartitionBatch, error) {
 	b := r.batch
 	out := log.PartitionBatch{Partition: r.partition, Batch: b.Bytes, BaseOffset: b.BaseOffset, Records: b.Offsets()}
@@ -181,8 +181,8 @@ func (r *Reader) Cut() (log.PartitionBatch, error) {
 	return out, err
 }
 
-// Offset is where the reader stands: behind the last batch. At the end of all that there was it may be before the end that was
-// asked for, where compaction has left nothing.
+// Offset returns the offset after the last batch read. When the reader is exhausted it may be below the requested end, if compaction has
+// removed the remaining records.
 func (r *Reader) Offset() int64 { return r.next }
 
 // Err is what stopped Next before the end: errors of log.Log's Read.

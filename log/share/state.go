@@ -5,7 +5,7 @@ import "github.com/miracledb/miracledb/internal/errs"
 // State is what of a Partition must be durable.
 type State struct {
 	Start int64
-	// Runs follow each other from Start on. What a member has is Available in here: after a restart nobody has it.
+	// Runs are contiguous from Start on. Acquired records are stored as Available, because no member holds them after a restart.
 	Runs []Run
 }
 
@@ -16,7 +16,7 @@ type Run struct {
 	Deliveries  int
 }
 
-// State gives the state as it is now.
+// State returns the state as it is now.
 func (p *Partition) State() State {
 	out := State{Start: p.start}
 	for i := range p.spans {

@@ -261,7 +261,7 @@ func (n *Node) remedyForLacks() string {
 		"Starting once with --brokers-accept-loss goes on without the records, and the answers of all nodes may then lack them."
 }
 
-// incomplete says why a relation may have other rows for want of records; "": it has the right ones.
+// incomplete reports why a relation may have other rows for want of records; "": it has the right ones.
 func (n *Node) incomplete(ctx context.Context, rel *catalog.Relation, lacking map[string]lack) (why string, err error) {
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream {
 		return "", nil

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/miracledb/miracledb/backup"
-	doorhttp "github.com/miracledb/miracledb/connectors/http"
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
@@ -12,7 +12,7 @@ import (
 
 // Log is the node's log: its own, or a Kafka cluster.
 type Log interface {
-	doorhttp.Log
+	httpapi.Log
 	publish.Log
 	AdmitTxns(log.TxnHook)
 	RefuseUntil(ready <-chan struct{})

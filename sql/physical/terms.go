@@ -98,6 +98,8 @@ func callTerms(rel *catalog.Relation, call *expr.Call) []term {
 		switch typ := rel.TypeOf(place); {
 		case op == "~~" && plainText(typ):
 			return prefixTerms(place, value, likePrefix)
+		case op == "~" && plainText(typ):
+			return prefixTerms(place, value, regexpPrefix)
 		case (op == "starts_with" || op == "^@") && plainText(typ):
 			return prefixTerms(place, value, func(s string) string { return s })
 		case mirrored[op] == "":
@@ -135,6 +137,23 @@ func likePrefix(pattern string) string {
 		prefix.WriteByte(pattern[i])
 	}
 	return prefix.String()
+}
+
+// regexpPrefix is text that every match of a regular expression begins with: the letters and digits after its ^, but for a last one
+// that may be left out.
+func regexpPrefix(pattern string) string {
+	rest, anchored := strings.CutPrefix(pattern, "^")
+	if !anchored || strings.Contains(rest, "|") {
+		return ""
+	}
+	end := 0
+	for end < len(rest) && strings.IndexByte("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-/:@ ", rest[end]) >= 0 {
+		end++
+	}
+	if end > 0 && end < len(rest) && strings.IndexByte("*?{(", rest[end]) >= 0 { // a comment in parentheses may precede a quantifier
+		end--
+	}
+	return rest[:end]
 }
 
 // timeTerms bound a date or timestamp by a value of another of these types. The bounds may be too wide.
@@ -232,6 +251,37 @@ func find(terms []term, place int, kind termKind) *term {
 	for i, t := range terms {
 		if t.place == place && t.kind == kind {
 			return &terms[i]
+		}
+	}
+	return nil
+}
+
+var opposites = map[string]string{"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
+
+// negated returns NOT e with the NOT further in, or nil.
+func negated(e expr.Expr) expr.Expr {
+	each := func(args []expr.Expr) (out []expr.Expr) {
+		for _, arg := range args {
+			out = append(out, &expr.Not{Arg: arg})
+		}
+		return out
+	}
+	switch e := e.(type) {
+	case *expr.Not:
+		return e.Arg
+	case *expr.And:
+		return &expr.Or{Args: each(e.Args)}
+	case *expr.Or:
+		return &expr.And{Args: each(e.Args)}
+	case *expr.IsNull:
+		if !e.Fields {
+			return &expr.IsNull{Arg: e.Arg, Negated: !e.Negated}
+		}
+	case *expr.Call:
+		if name := opposites[e.Func.Name]; name != "" && len(e.Args) == 2 && row.KindOf(e.Args[0].Type().OID) != row.KindRecord {
+			if f := expr.Lookup(name, e.Func.Args...); f != nil {
+				return &expr.Call{Func: f, Args: e.Args, Typ: e.Typ, Pos: e.Pos}
+			}
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package statistics
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +18,7 @@ const (
 	sampleRows = 5000
 	// leastRows is the size below which a relation is not sampled: any plan is fast.
 	leastRows = 10
-	// After changes that leave a relation's size as it was, the next sample waits this many times as long as the last one took.
+	// After changes to a small part of a relation, the next sample waits this many times as long as the last one took.
 	restFactor = 200
 )
 
@@ -50,11 +51,11 @@ func (c *Cache) Forget(id delta.RelationID) { c.entries.Delete(id) }
 // ForgetAll makes later queries sample again.
 func (c *Cache) ForgetAll() { c.entries.Clear() }
 
-// Column returns the statistics of a column or an indexed expression of a relation in a store, or nil if there are none. The caller that
-// finds them outdated takes a new sample, while others go on with the old one.
+// Column returns the statistics of a column or an indexed expression of a relation in a store, or nil if there are none. The caller that finds
+// them outdated takes a new sample, while others continue with the old one.
 func (c *Cache) Column(ctx context.Context, store *heap.Store, rel *catalog.Relation, place int) *Column {
 	size := store.Stats(rel.ID).Rows
-	if size < leastRows || !summarized(rel.TypeOf(place)) {
+	if size < leastRows || !summarized(rel.TypeOf(place)) && !inverted(rel, place) {
 		return nil
 	}
 	e := c.entry(rel.ID)
@@ -99,7 +100,8 @@ func (c *Cache) committed(rel *catalog.Relation) *catalog.Relation {
 }
 
 func (t *table) outdated(now *catalog.Relation, size, written int64) bool {
-	return now != t.rel || size > 2*t.rows || 2*size < t.rows || written-t.written > 50+t.rows/10 && time.Now().After(t.rests)
+	changes := written - t.written
+	return now != t.rel || size > 2*t.rows || 2*size < t.rows || changes > sampleRows+t.rows/2 || changes > 50+t.rows/10 && time.Now().After(t.rests)
 }
 
 func (t *table) column(rel *catalog.Relation, place int) *Column {
@@ -117,6 +119,25 @@ func (t *table) column(rel *catalog.Relation, place int) *Column {
 func summarized(t row.Type) bool {
 	kind := row.KindOf(t.OID)
 	return kind != row.KindList && kind != row.KindRecord && t.OID != row.JSON && t.OID != row.JSONB
+}
+
+func inverted(rel *catalog.Relation, place int) bool {
+	return !summarized(rel.TypeOf(place)) && slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool { return x.Inverted && slices.Contains(x.Columns, place) })
+}
+
+// Examples are few and small, since a condition is evaluated on them for each statement.
+const maxExamples, exampleBytes = 48, 64 << 10
+
+func examplesOf(rel *catalog.Relation, place int, sample []row.Row) *Column {
+	c := &Column{Type: rel.TypeOf(place), Distinct: float64(len(sample)), other: 1}
+	for i, size := 0, int64(0); i < len(sample); i += 1 + len(sample)/maxExamples {
+		v := rel.Value(place, sample[i])
+		if size += (row.Row{v}).Bytes(); size > exampleBytes {
+			break
+		}
+		c.Examples = append(c.Examples, v)
+	}
+	return c
 }
 
 // sample returns nil if it fails. The query itself then reports what is wrong with the store.
@@ -143,7 +164,9 @@ func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Re
 		}
 	}
 	for place := -len(rel.Exprs); place < len(rel.Columns) && len(sample) > 0; place++ {
-		if typ := rel.TypeOf(place); summarized(typ) && (place >= 0 || rel.Program != nil) {
+		if typ := rel.TypeOf(place); inverted(rel, place) {
+			t.columns[place] = examplesOf(rel, place, sample)
+		} else if summarized(typ) && (place >= 0 || rel.Program != nil) {
 			var keys []string
 			for _, r := range sample {
 				if v := rel.Value(place, r); !v.IsNull() {

@@ -22,6 +22,8 @@ type Column struct {
 	Type row.Type
 	// Nulls is the share of NULLs, and Distinct the number of other values.
 	Nulls, Distinct float64
+	// Examples, NULLs among them, are all that is kept of a column that a gin index has.
+	Examples []row.Value
 	// common and bounds are in key order. The values that are not common have the share other, evenly divided among the buckets between bounds.
 	common []commonValue
 	bounds []string
@@ -143,7 +145,7 @@ func (c *Column) below(v row.Value, inclusive bool) (share float64) {
 	}
 }
 
-// interpolate says where a key lies between two others, from 0 to 1, by the first bytes in which these differ.
+// interpolate reports where a key lies between two others, from 0 to 1, by the first bytes in which these differ.
 func interpolate(low, high, key string) float64 {
 	same := 0
 	for same < min(len(low), len(high), len(key)) && low[same] == high[same] {
