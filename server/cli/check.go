@@ -66,7 +66,8 @@ func checkAll(cmd *cobra.Command, conn *pgconn.PgConn, relations []string, repai
 	for round := 1; ; round++ {
 		var left []finding
 		before := len(repaired)
-		for _, name := range relations {
+		for i, name := range relations {
+			p.set("checking "+name, int64(i), int64(len(relations)))
 			found, err := findings(cmd.Context(), conn, "check_relation", name)
 			if err != nil {
 				return nil, fmt.Errorf("check %s: %w", name, err)
@@ -128,6 +129,10 @@ func reportFindings(cmd *cobra.Command, found []finding, relations int, repair b
 	e := errs.New(errs.Corrupt, "relations checked: %d; damaged parts: %d", relations, damaged)
 	if repairable && !repair {
 		return e.WithHint("Run it again with --repair.")
+	}
+	if slices.ContainsFunc(found, func(f finding) bool { return f.Part == stores.PartRows || f.Part == stores.PartUndo }) {
+		return e.WithHint("--repair cannot replace a damaged file of rows or undo records. Restore a backup, or stop the server and remove the folder that has " +
+			"the file (views, tables or columnar); the server refuses to start if rebuilding it would lose rows.")
 	}
 	return e
 }

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -79,4 +81,15 @@ func TestCheckAndRepair(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT sum(n) FROM t", "25")
 	must(t, "undo", "--transaction", position, "--pg", s.PG)
 	nodetest.Expect(t, c, "SELECT sum(n) FROM t", "30")
+}
+
+func TestDamagedRowsNameTheRemedy(t *testing.T) {
+	cmd := newCheck()
+	cmd.SetOut(new(strings.Builder))
+	damaged := finding{Relation: "v"}
+	damaged.Part = "rows"
+	err := reportFindings(cmd, []finding{damaged}, 1, true)
+	if e, ok := errors.AsType[*errs.Error](err); !ok || !strings.Contains(e.Hint, "remove the folder") {
+		t.Errorf("no remedy in %v", err)
+	}
 }

@@ -103,7 +103,7 @@ func (d *disk) logDamages() []broker.Damage {
 
 func (d *disk) damages() (found []damage) {
 	n := d.n
-	for _, one := range []damage{{"tables", n.Tables.Damage()}, {"views", n.Views.Damage()}, {"columnar", errors.Join(n.Columnar.Damage(), n.Mirrors.Damage())},
+	for _, one := range []damage{{"tables", n.Tables.Damage()}, {"views", n.Views.Damage()}, {"columnar", n.Columnar.Damage()},
 		{"circuits", d.circuits}} {
 		if one.err != nil {
 			found = append(found, one)

@@ -124,11 +124,24 @@ func (n *Node) dropUnfinishedColumns() error {
 func (n *Node) checkStores() (together bool, err error) {
 	o := runner.Options{FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Clock: orSystem(n.config.Log.Clock), Catalog: newCatalog(),
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar}
+	single := n.replica == nil && len(n.config.Brokers) == 0
+	if single && !n.dir.has(rebuildSignal) {
+		if err := runner.CheckAges(context.Background(), o); errors.Is(err, runner.ErrIncompleteLog) {
+			return false, errs.New(errs.Corrupt, "%w", err).WithHint("Restore a backup into a new directory, or move the outdated folder away: " +
+				"the server then rebuilds it if that loses nothing.")
+		} else if err != nil {
+			return false, err
+		}
+	}
 	together, err = runner.CheckStores(context.Background(), o)
-	if n.replica == nil && len(n.config.Brokers) == 0 && (together && err == nil || errors.Is(err, runner.ErrIncompleteLog)) {
+	if single && (together && err == nil || errors.Is(err, runner.ErrIncompleteLog)) {
 		var failed error
-		if n.rebuild, failed = runner.RebuildFromTables(context.Background(), o); failed != nil {
+		var obstacle string
+		if n.rebuild, obstacle, failed = runner.RebuildFromTables(context.Background(), o); failed != nil {
 			return false, failed
+		}
+		if err != nil && obstacle != "" {
+			err = errs.New(errs.Corrupt, "%w; and the tables cannot replace the log, because %s", err, obstacle)
 		}
 		if n.rebuild != tick.FromLog {
 			n.slog.Warn("a store is missing, and is rebuilt from the tables")
@@ -144,7 +157,7 @@ func (n *Node) checkStores() (together bool, err error) {
 	case len(n.config.Brokers) > 0:
 		return false, errs.New(errs.Corrupt, "%w", err).WithHint(rebuildFromCluster)
 	}
-	return false, errs.New(errs.Corrupt, "%w", err).WithHint("Put the folder back, or restore a backup into a new directory. "+
+	return false, errs.New(errs.Corrupt, "%w", err).WithHint("Put the same folder back (an older copy will not do), or restore a backup into a new directory. "+
 		"To lose those rows and rebuild from what is left, remove tables, columnar, views and circuits, create the empty file %s, and start again.", n.dir.dir(rebuildSignal))
 }
 

@@ -77,12 +77,24 @@ func TestMissingStoreAfterACut(t *testing.T) {
 	s := start(t, "")
 	nodetest.Exec(t, s.Connect(t), tableWithView, "CREATE TABLE e (n int) WITH (append_only); INSERT INTO e VALUES (1), (2); CREATE TABLE empty (id int PRIMARY KEY)",
 		"CREATE MATERIALIZED VIEW j AS SELECT id, t.n FROM t JOIN e ON id = e.n; CREATE INDEX ON j (n); CREATE MATERIALIZED VIEW over AS SELECT sum(n) FROM j")
+	s.Stop(t)
+	older := copyWithout(t, s.Data, "log")
+	s = start(t, s.Data)
 	rewriteRows(t, s, 2)
 	nodetest.Exec(t, s.Connect(t), "ALTER TABLE t ADD extra int DEFAULT 5", "DELETE FROM t WHERE id > 600", "TABLE over")
 	s.Stop(t)
 	s = start(t, s.Data)
 	nodetest.Eventually(t, s.Connect(t), "SELECT log_bytes < 1e6 FROM miracledb_storage WHERE name = 't' AND kind = 'table'", "t")
 	s.Stop(t)
+	for _, folder := range []string{"tables", "views", "columnar"} {
+		data := copyWithout(t, s.Data, folder)
+		if err := os.CopyFS(filepath.Join(data, folder), os.DirFS(filepath.Join(older, folder))); err != nil {
+			t.Fatal(err)
+		}
+		if err := openError(node.Config{Data: data}); !errors.Is(err, runner.ErrIncompleteLog) || !strings.Contains(err.Error(), "outdated copy of "+folder) {
+			t.Errorf("an older copy of %s: %v", folder, err)
+		}
+	}
 	whole := func(t *testing.T, data string, round int) {
 		s := start(t, data)
 		c := s.Connect(t)
@@ -107,7 +119,7 @@ func TestMissingStoreAfterACut(t *testing.T) {
 	nodetest.Exec(t, s.Connect(t), "CREATE TABLE r (ts timestamptz) WITH (append_only, retention = '1 day'); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM r")
 	s.Stop(t)
 	for _, pattern := range []string{"views", "columnar", "circuits"} {
-		if err := openError(node.Config{Data: copyWithout(t, s.Data, pattern)}); !errors.Is(err, runner.ErrIncompleteLog) {
+		if err := openError(node.Config{Data: copyWithout(t, s.Data, pattern)}); !errors.Is(err, runner.ErrIncompleteLog) || !strings.Contains(err.Error(), `view "total"`) {
 			t.Errorf("a view with a history, without %s: %v", pattern, err)
 		}
 	}

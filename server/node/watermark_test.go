@@ -110,3 +110,15 @@ func TestWatermarkWaitsForAllParts(t *testing.T) {
 	now.Advance(time.Hour)
 	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
 }
+
+func TestClosedWindowsOutlastTheirCheckpoint(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE s (ts timestamp)"+watermarked,
+		"CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT date_trunc('minute', ts) w, count(*) FROM s GROUP BY 1",
+		"INSERT INTO s VALUES ('2026-01-01 10:00')", "INSERT INTO s VALUES ('2026-01-01 10:05')", "INSERT INTO s VALUES ('2026-01-01 10:00')", "TABLE closed")
+	s.Stop(t)
+	c := nodetest.StartOn(t, copyWithout(t, s.Data, "circuits/*/*.circuit")).Connect(t)
+	nodetest.Exec(t, c, "INSERT INTO s VALUES ('2026-01-01 10:00'), ('2026-01-01 10:09')")
+	wantRows(t, c, "TABLE closed ORDER BY 1", "2026-01-01 10:00:00|1\n2026-01-01 10:05:00|1")
+	nodetest.Eventually(t, c, "SELECT state, warning LIKE '%gap: %' FROM miracledb_views", "live|t")
+}

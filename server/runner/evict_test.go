@@ -121,6 +121,33 @@ func TestAStepEvictsOtherViews(t *testing.T) {
 	}
 }
 
+// Each transaction fits into memory, and all of them in one step do not. The inserts need small ticks, since their result is too large
+// for a fill. The deletes are few enough for one tick, after which the view is computed again.
+func TestReplayStopsNoView(t *testing.T) {
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}
+	s := nodetest.StartWith(t, config)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE a (id int PRIMARY KEY, k int, note text); CREATE TABLE b (id int PRIMARY KEY, k int)",
+		"INSERT INTO a SELECT i, 1, "+wide("i")+" FROM generate_series(1, 40) i",
+		"CREATE MATERIALIZED VIEW large AS SELECT count(*), sum(ascii(note || b.id)) FROM a JOIN b ON a.k = b.k",
+		"CREATE MATERIALIZED VIEW over AS SELECT sum(count) FROM large")
+	replay := func(statement string, times int, want string) {
+		earlier := t.TempDir()
+		s.Stop(t)
+		copyFolder(t, config.Data, earlier, "circuits", "views")
+		s = nodetest.StartWith(t, config)
+		c := latest(t, s)
+		for i := range times {
+			nodetest.Exec(t, c, fmt.Sprintf(statement, i), "TABLE over")
+		}
+		s.Stop(t)
+		copyFolder(t, earlier, config.Data, "circuits", "views")
+		s = nodetest.StartWith(t, config)
+		answers(t, latest(t, s), "TABLE over", want)
+	}
+	replay("INSERT INTO b SELECT 150 * %d + i, 1 FROM generate_series(1, 150) i", 12, "72000")
+	replay("DELETE FROM a WHERE id = %d + 1", 39, "1800")
+}
+
 // files returns the sizes of the files of the views' checkpoint, by inode.
 func files(t *testing.T, s *nodetest.Server) map[uint64]int64 {
 	t.Helper()

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -9,13 +10,14 @@ import (
 )
 
 // RebuildFromTables tells how the heap of tables can replace the stores that are missing beside it, for a log that CheckStores has found
-// unfit for that. It returns tick.FromLog when something would be lost. Of o it uses what CheckStores does, and an empty Catalog.
-func RebuildFromTables(ctx context.Context, o Options) (tick.Rebuild, error) {
+// unfit for that. It returns tick.FromLog when something would be lost, and the obstacle if that is a view.
+// Of o it uses what CheckStores does, and an empty Catalog.
+func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle string, _ error) {
 	if o.Tables.Position().IsZero() {
-		return tick.FromLog, nil
+		return tick.FromLog, "", nil
 	}
 	if err := apply.ReadCatalog(&o, o.Log.End()); err != nil {
-		return tick.FromLog, err
+		return tick.FromLog, "", err
 	}
 	snap := o.Catalog.Current()
 	for _, rel := range snap.Relations() {
@@ -25,17 +27,20 @@ func RebuildFromTables(ctx context.Context, o Options) (tick.Rebuild, error) {
 		history := rel.Final || rel.Temporal || rel.Expires() || snap.Outlived(rel) != nil
 		// A publication may need changes that only the heap of views had.
 		published := len(snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })) > 0
-		if history || published && o.Views.Position().IsZero() {
-			return tick.FromLog, nil
+		if history {
+			return tick.FromLog, fmt.Sprintf("the rows of materialized view %q are history", rel.Name), nil
+		}
+		if published && o.Views.Position().IsZero() {
+			return tick.FromLog, fmt.Sprintf("materialized view %q is in a publication", rel.Name), nil
 		}
 	}
 	if !o.Columnar.DurablePosition().IsZero() {
-		return tick.ViewsFromTables, nil
+		return tick.ViewsFromTables, "", nil
 	}
 	if whole, err := streamsInLog(ctx, o); !whole || err != nil {
-		return tick.FromLog, err
+		return tick.FromLog, "", err
 	}
-	return tick.ColumnsFromTables, nil
+	return tick.ColumnsFromTables, "", nil
 }
 
 // streamsInLog reports whether a replay gives every stream the rows that it had.

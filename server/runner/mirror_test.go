@@ -117,6 +117,19 @@ func TestMirrorsOutlastRestarts(t *testing.T) {
 	restart(3, "circuits", "columnar/views")
 	restart(0, "circuits", "views")
 	s.Stop(t)
+	segments, _ := filepath.Glob(filepath.Join(s.Data, "columnar", "views", "segments", "*.parquet"))
+	for _, path := range segments {
+		b, _ := os.ReadFile(path)
+		b[len(b)/3] ^= 1
+		if err := os.WriteFile(path, b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s = start(s.Data)
+	wantMirrors(t, s, 0) // the damaged ones are dropped, and made again
+	sameInColumns(t, s.Connect(t), views...)
+	wantMirrors(t, s, 3)
+	s.Stop(t)
 	for seed := range uint64(4) {
 		p := nodetest.StartProcess(t, s.Data)
 		stop := write(p.Connect(t), seed)

@@ -51,6 +51,31 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 	return together, err
 }
 
+// CheckAges refuses a store that an older copy has replaced, when the log cannot bring it up to date. Every store was durable at the newest
+// checkpoint. Of o it uses what CheckStores does. Errors: ErrIncompleteLog.
+func CheckAges(ctx context.Context, o Options) error {
+	saved, err := follow.CheckpointAt(o.FS, o.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	old := map[string]log.Position{"tables": o.Tables.Position(), "views": o.Views.Position(), "columnar": o.Columnar.DurablePosition()}
+	if maps.DeleteFunc(old, func(_ string, at log.Position) bool { return at.IsZero() || !at.Less(saved) }); len(old) == 0 {
+		return nil
+	}
+	c, err := readLineage(ctx, o.Log)
+	if err != nil {
+		return err
+	}
+	thinned, err := c.scan(ctx, slices.MinFunc(slices.Collect(maps.Values(old)), log.Position.Compare), saved, func(e *log.Entry) bool { return e.Thinned })
+	if !thinned && !errors.Is(err, log.ErrHistoryThinned) {
+		return err
+	}
+	if err = c.check(ctx, o.Clock.Now(), len(old) > 1 || old["views"].IsZero()); errors.Is(err, ErrIncompleteLog) {
+		return errs.New(errs.Corrupt, "cannot update the outdated copy of %s: %w", strings.Join(slices.Sorted(maps.Keys(old)), ", "), err)
+	}
+	return err
+}
+
 // CheckRebuild tells whether a replay of the whole log gives the rows of now. Errors: ErrIncompleteLog.
 func CheckRebuild(ctx context.Context, l log.Log, now time.Time) error {
 	c, err := readLineage(ctx, l)

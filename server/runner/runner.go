@@ -114,7 +114,7 @@ func (r *Runner) apply(ctx context.Context) error {
 			return err
 		}
 		for rest := entries; len(rest) > 0; {
-			n := r.applier.Cut(rest)
+			n := r.applier.Cut(rest, r.Views.MergeLimit())
 			t, err := r.applier.Apply(ctx, rest[:n])
 			if err != nil {
 				return err

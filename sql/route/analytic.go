@@ -27,7 +27,7 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 		}
 		return columns(src, r, bounds)
 	case catalog.MaterializedView:
-		if r, ok := v.Mirrors.Read(rel.ID); ok {
+		if r, ok := v.Mirrors.Read(rel.ID); ok && r.Damage() == nil { // the next version drops a damaged one
 			return columns(src, r, bounds)
 		}
 		if d.Estimate(rel) > maxImage {

@@ -89,8 +89,8 @@ func (a *Applier) Next(ctx context.Context) (entries []log.Entry, err error) {
 }
 
 // Cut is the number of entries in the next tick: up to a forced cut. A change of the catalog is a tick of its own: the rows of a
-// tick are all of one shape.
-func (a *Applier) Cut(entries []log.Entry) int {
+// tick are all of one shape. Several appends together have at most so many records.
+func (a *Applier) Cut(entries []log.Entry, records int64) int {
 	for len(a.cuts) > 0 && !a.pos.Less(a.cuts[0]) {
 		a.cuts = a.cuts[1:]
 	}
@@ -99,7 +99,8 @@ func (a *Applier) Cut(entries []log.Entry) int {
 	a.common.follow(a.o)
 	events, room := false, int64(a.o.Memory.Limit()/tickShare)
 	for i := range entries {
-		if room -= sumRecords(&entries[i], a.widths.of); room < 0 && i > 0 {
+		records -= sumRecords(&entries[i], func(log.TopicID) int64 { return 1 })
+		if room -= sumRecords(&entries[i], a.widths.of); min(room, records) < 0 && i > 0 {
 			return i
 		}
 		if !until.IsZero() && entries[i].Time.After(until) || events && writes(&entries[i], a.temporal.tables) {
@@ -200,6 +201,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	clear(a.active)
 	t.Catalog, a.active = a.o.Catalog.Current(), a.active[:0]
 	a.widths.learn(t)
+	t.Merged = a.widths.severalWrite(entries)
 	a.pos = to
 	return t, nil
 }

@@ -41,3 +41,14 @@ func (w widths) learn(t *tick.Tick) {
 		}
 	}
 }
+
+// severalWrite reports whether more than one of the appends has rows for a relation. learn has seen their tick.
+func (w widths) severalWrite(entries []log.Entry) bool {
+	writing := 0
+	for i := 0; i < len(entries) && writing < 2; i++ {
+		if sumRecords(&entries[i], func(topic log.TopicID) int64 { return w[topic] }) > 0 {
+			writing++
+		}
+	}
+	return writing > 1
+}

@@ -105,7 +105,14 @@ func (f *follower) take(ctx context.Context, v *view, t *tick.Tick, b *heap.Batc
 	d := v.out
 	v.out = delta.Delta{}
 	if v.failed != nil {
+		if f.outlastMerge(v, t, b != nil && f.present(t)) {
+			d.Release()
+			return nil
+		}
 		return f.fail(ctx, v, v.failed)
+	}
+	if !v.recomputed() {
+		f.merging.note(f.o.Memory, v.account.Work(), t.Records)
 	}
 	defer f.trimBuffers(v)
 	if v.settle(); v.pending != nil {
@@ -156,6 +163,8 @@ func (f *follower) finish(ctx context.Context, v *view, t *tick.Tick, b *heap.Ba
 	case v.broken != nil:
 	case !v.synced:
 		f.describe()
+		for v.origin == stateLost && f.o.Memory != nil && f.needsRoom() && f.evictLargest() { // a fill evicts only its own state
+		}
 		if err := f.prepare(ctx, v); err != nil {
 			return f.fail(ctx, v, err)
 		}

@@ -8,12 +8,22 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
 )
 
 // HasCheckpoint reports whether dir has a checkpoint.
 func HasCheckpoint(fs vfs.FS, dir string) (bool, error) {
 	m, _, err := newestManifest(fs, dir)
 	return m != nil, err
+}
+
+// CheckpointAt returns the Position of the newest checkpoint in dir; zero: there is none.
+func CheckpointAt(fs vfs.FS, dir string) (log.Position, error) {
+	m, _, err := newestManifest(fs, dir)
+	if m == nil {
+		return log.Position{}, err
+	}
+	return m.position(), nil
 }
 
 // CheckpointDamage reads the checkpoints in dir and returns a Corrupt error for the first damaged file; nil: there is none. Open does without such files.

@@ -22,9 +22,10 @@ type follower struct {
 	o   *options
 	pos log.Position
 	// saved is the Position of the newest checkpoint.
-	saved log.Position
-	time  timekeeping
-	cuts  cutting
+	saved   log.Position
+	time    timekeeping
+	cuts    cutting
+	merging merging
 	// checks are the versions that are kept for DigestsAt, the oldest first.
 	checks []check
 	// torn is set when a tick was interrupted: circuits may have parts of it, so no checkpoint must be written.
@@ -63,6 +64,9 @@ func (f *follower) step(ctx context.Context, t *tick.Tick) (err error) {
 		}
 	}
 	f.mark()
+	if t.Records > 0 {
+		f.merging.grow()
+	}
 	defer f.status.stale.Store(true)
 	f.catalog, f.time.moment, f.time.began = t.Catalog, t.Moment, f.o.Clock.Now()
 	var b *heap.Batch

@@ -67,12 +67,14 @@ func (r *reading) expiry(stream *catalog.Relation, column int) (newest int64, so
 const unknownAhead = 24 * time.Hour
 
 // recompute gives a view without state its circuit, and leaves in v.pending what its rows must change by. Stored rows whose input has
-// expired stay.
+// expired stay, and so do closed windows.
 func (f *follower) recompute(ctx context.Context, v *view, t *tick.Tick, from *reading) error {
 	if f.diverges(v, t, from) {
 		return errDiverges
 	}
-	if v.origin == created || !f.preserves(v) || !v.program.Lacks(from.expiry) {
+	// The inputs do not tell which of their rows were late for a closed window.
+	closed := v.rel.Final && v.origin == stateLost && v.program.Continuable() && f.o.Views.Stats(v.rel.ID).Rows > 0
+	if !closed && (v.origin == created || !f.preserves(v) || !v.program.Lacks(from.expiry)) {
 		return v.compare(ctx, from)
 	}
 	if !v.program.Continuable() {

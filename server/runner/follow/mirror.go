@@ -64,16 +64,22 @@ func newMirror(o *options, rel *catalog.Relation) *mirror {
 	return m
 }
 
-// publish adds the mirror to a version, if it is complete.
+// publish adds the mirror to a version, if it is complete. It fails for one with a damaged file.
 func (m *mirror) publish(v *version.Version) error {
 	if !m.complete {
 		return nil
 	}
 	snapshot, err := m.o.Mirrors.Snapshot()
-	if err == nil {
-		v.Mirrors.Add(m.rel.ID, snapshot, &m.read)
+	if err != nil {
+		return err
 	}
-	return err
+	if m.o.Mirrors.Damage() != nil {
+		if columns, ok := snapshot.Relation(m.rel.ID); ok && columns.Damage() != nil {
+			return errors.Join(columns.Damage(), snapshot.Close())
+		}
+	}
+	v.Mirrors.Add(m.rel.ID, snapshot, &m.read)
+	return nil
 }
 
 // follow takes the circuit's output d, which v has encoded and b has been given.

@@ -31,7 +31,9 @@ type Tick struct {
 	// Tables is the heap of tables at to; nil when the heap was ahead of the tick (replay).
 	Tables  *heap.Snapshot
 	Records int64
-	Moment  ivm.Moment
+	// Merged says that several appends have brought the rows.
+	Merged bool
+	Moment ivm.Moment
 	// Orders are those of the shared cut at which the tick ends.
 	Orders Orders
 }
