@@ -248,8 +248,8 @@ type Policy struct {
 	Super []Principal
 	// Everyone may do what no ACL is about (allow.everyone.if.no.acl.found).
 	Everyone bool
-	// Judge, when not nil, knows what SQL's grants and policies say of a topic: granted is enough where no ACL denies, refused ends it.
-	// Of the topic "" it tells whether there is any that something is granted on.
+	// Judge, if not nil, applies SQL's grants and policies to a topic: granted suffices unless an ACL denies, and refused is final. For the topic
+	// "" it reports whether anything is granted on any topic.
 	Judge func(who Principal, op Operation, topic string) (granted, refused bool)
 }
 
@@ -341,7 +341,7 @@ func (s *Snapshot) MayAny(p Policy, who Principal, host string, op Operation, r 
 	return false
 }
 
-// changeACLs gives the property of a target whose ACLs are those that keep leaves, and more; nil: none are left.
+// changeACLs returns the property of a target whose ACLs are those that keep leaves, and more; nil: none are left.
 func changeACLs(p *log.Properties, t Target, keep func(*ACL) bool, more ...ACL) ([]byte, error) {
 	var list []ACL
 	if value, ok := p.Values[t.property()]; ok {

@@ -36,8 +36,8 @@ type Options struct {
 	// 1 GiB; negative: none.
 	Reserve limit.Bytes
 
-	// Rows tells how the records of a topic that asks for compaction are told apart: nil, by their keys; false, not now. Any
-	// goroutine may call it. Default: nothing is compacted, since whoever does not know of tables would compact theirs wrongly.
+	// Rows returns how the records of a compacted topic are identified: nil means by their keys, and false postpones compaction. Any goroutine may
+	// call it. By default nothing is compacted, because code that does not know of tables would compact their topics wrongly.
 	Rows func(context.Context, log.Topic) (log.Rows, bool)
 
 	// Keeps reports whether a topic that states no retention.ms keeps its records instead of taking the default. Any goroutine may call it.
@@ -47,25 +47,25 @@ type Options struct {
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
-	// Cut returns the Position up to which a topic without compaction gives up its segments, whatever its retention; zero: none. Any
-	// goroutine may call it. CutRoll bounds the age of the segments of topics without a cleanup policy, so that a cut finds whole ones.
+	// Cut returns the Position up to which a topic without compaction removes its segments, whatever its retention; zero: none. Any goroutine may
+	// call it. CutRoll bounds the age of the segments of topics without a cleanup policy, so that a cut finds whole ones.
 	Cut     func(log.TopicID) log.Position
 	CutRoll time.Duration
 
 	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
 	HoldLimit time.Duration
-	// Released is told of a hold that has passed a bound and was released. Default: nobody is told.
+	// Released is called for a hold that has exceeded a bound and was released. It may be nil.
 	Released func(log.Hold)
 
-	// Uncompacted is told, by one goroutine, which partition could not be compacted and why: once, until the cause is another or is gone.
-	// Partitions with damage are left as they are; the others are tried again. Default: nobody is told.
+	// Uncompacted is called by one goroutine when a partition cannot be compacted: once, until the cause changes or is gone.
+	// Partitions with damage are left as they are; the others are tried again. It may be nil.
 	Uncompacted func(topic string, partition int32, err error)
 
-	// Mended is told, by one goroutine at a time, of damage in the files that remember a partition's aborted transactions: they were made
-	// again from the records, and nobody was told anything wrong. Default: nobody is told.
+	// Mended is called, by one goroutine at a time, after damage in the files of a partition's aborted transactions. They were rebuilt
+	// from the records, and no reader got a wrong result. It may be nil.
 	Mended func(topic string, partition int32, damage error)
 
-	// Cluster makes the log a member of a cluster: the first one, if it is no member yet. Default: a single node.
+	// Cluster makes the log a member of a cluster: the first member, if it has not joined one yet. Default: a single node.
 	Cluster *Cluster
 
 	slotsPerFile int // of the commit index and of aborted transactions, for tests

@@ -44,7 +44,7 @@ func (m *Machine) commit(in Commit) {
 	m.effects = append(m.effects, store)
 }
 
-// MayCommit tells for each offset of a commit whether it may be stored: for one that the driver stores by other means.
+// MayCommit reports for each offset of a commit whether it may be stored. It is for commits that the driver stores by other means.
 func (m *Machine) MayCommit(now time.Time, in Commit) []Code {
 	m.now = now
 	var codes []Code
@@ -62,7 +62,7 @@ func (m *Machine) MayCommit(now time.Time, in Commit) []Code {
 	return codes
 }
 
-// mayCommit gives a code for each offset: of the member's right to commit it, and of the offset itself.
+// mayCommit returns a code for each offset: of the member's right to commit it, and of the offset itself.
 func (m *Machine) mayCommit(in Commit) []Code {
 	g, code := m.groups[in.Group], Code(0)
 	switch {
@@ -146,8 +146,8 @@ func characters(s string) (n int) {
 	return n
 }
 
-// MayFetch tells whether a member of a consumer group may know the group's offsets: not under an older epoch, in which it
-// could go on where another member has been since. Who names no member may.
+// MayFetch reports whether a member of a consumer group may read the group's offsets. A member with an older epoch may not, because another
+// member may have consumed its partitions since. A request without a member may.
 func (m *Machine) MayFetch(name, member string, epoch int32) Code {
 	g := m.groups[name]
 	if member == "" && epoch < 0 || g == nil || g.consumers == nil {
@@ -173,8 +173,8 @@ func (m *Machine) stored(in Stored) {
 	m.reply(in.Store.Token, CommitReply{in.Store.codes})
 }
 
-// Load takes a durable commit into the state: its record stands at the log offset at. The newest record of a partition
-// wins whatever the order of loading.
+// Load adds a durable commit to the state; at is the log offset of its record. The newest record of a partition wins, whatever the order of
+// loading.
 func (m *Machine) Load(group string, o Offset, at int64) {
 	g := m.groups[group]
 	if g == nil {
@@ -187,7 +187,7 @@ func (m *Machine) Load(group string, o Offset, at int64) {
 	}
 }
 
-// Unload takes a commit out again: a tombstone stands at the log offset at. A commit behind it stays.
+// Unload removes a commit; at is the log offset of the tombstone. A later commit is kept.
 func (m *Machine) Unload(group, topic string, partition int32, at int64) {
 	if g := m.groups[group]; g != nil {
 		if key := (offsetKey{topic, partition}); g.offsets[key].at < at {
@@ -197,7 +197,7 @@ func (m *Machine) Unload(group, topic string, partition int32, at int64) {
 	}
 }
 
-// Offset gives the durable commit of a partition.
+// Offset returns the durable commit of a partition.
 func (m *Machine) Offset(group, topic string, partition int32) (Offset, bool) {
 	if g := m.groups[group]; g != nil {
 		s, ok := g.offsets[offsetKey{topic, partition}]
@@ -206,7 +206,7 @@ func (m *Machine) Offset(group, topic string, partition int32) (Offset, bool) {
 	return Offset{}, false
 }
 
-// Offsets gives all durable commits of a group, by topic and partition.
+// Offsets returns all durable commits of a group, by topic and partition.
 func (m *Machine) Offsets(group string) []Offset {
 	g := m.groups[group]
 	if g == nil {
