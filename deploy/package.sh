@@ -18,6 +18,9 @@ cp deploy/miracledb.service "$root/deb/lib/systemd/system/"
 cp LICENSE "$share/doc/miracledb/copyright"
 deploy/notices.sh > "$share/doc/miracledb/THIRD_PARTY_NOTICES"
 cp -r docs README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md "$share/doc/miracledb/"
+# What the manual links to or tells the reader to load, at the same relative paths.
+cp --parents deploy/alerts.yaml deploy/alerts-cluster.yaml deploy/grafana.json server/bench/nexmark/queries.sql \
+  log/DESIGN.md log/*/DESIGN.md backup/DESIGN.md "$share/doc/miracledb/"
 
 cat > "$root/deb/DEBIAN/control" <<X
 Package: miracledb
@@ -37,7 +40,12 @@ cat > "$root/deb/DEBIAN/postinst" <<'X'
 #!/bin/sh
 set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
-[ "$1" != configure ] || echo "MiracleDB is installed. Start it with: systemctl enable --now miracledb"
+[ "$1" = configure ] || exit 0
+if [ -z "${2:-}" ]; then
+  echo "MiracleDB is installed. Start it with: systemctl enable --now miracledb"
+else
+  echo "MiracleDB is upgraded. A running server keeps the old release until: systemctl restart miracledb"
+fi
 X
 cat > "$root/deb/DEBIAN/prerm" <<'X'
 #!/bin/sh

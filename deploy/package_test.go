@@ -42,7 +42,9 @@ func TestPackage(t *testing.T) {
 		t.Fatalf("%v\n%s", err, text)
 	}
 	for _, file := range []string{"usr/share/man/man1/miracledb-serve.1.gz", "usr/share/bash-completion/completions/miracledb",
-		"usr/share/zsh/vendor-completions/_miracledb", "lib/systemd/system/miracledb.service", "usr/share/doc/miracledb/README.md"} {
+		"usr/share/zsh/vendor-completions/_miracledb", "lib/systemd/system/miracledb.service", "usr/share/doc/miracledb/README.md",
+		"usr/share/doc/miracledb/deploy/alerts.yaml", "usr/share/doc/miracledb/deploy/alerts-cluster.yaml", "usr/share/doc/miracledb/deploy/grafana.json",
+		"usr/share/doc/miracledb/log/raft/DESIGN.md"} {
 		if _, err := os.Stat(filepath.Join(root, file)); err != nil {
 			t.Error(err)
 		}
