@@ -62,10 +62,10 @@
     <p class="dim">{archive.repo}{archive.encrypted ? ' (encrypted)' : ''}</p>
     {#each alarms as alarm (alarm.message)}<p class="bad" role="alert">{[alarm.message, alarm.hint].filter(Boolean).join('\n')}</p>{/each}
   {:else if last}
-    <p class="big">The last backup has everything until <b>{ago(last.until)}</b>.</p>
+    <p class="big">The last backup covers writes up to <b>{ago(last.until)}</b>.</p>
     <p class="dim">{last.id} in {last.repo}</p>
   {:else if health.now}
-    <p class="big">This server has made no backup since it started.</p>
+    <p class="big">No backup yet.</p>
   {/if}
 
   <form onsubmit={make}>
@@ -88,12 +88,13 @@
 
   <h2>List the backups</h2>
   <Command text="miracledb backup list {flags}" />
-  <h2>Verify the newest</h2>
+  <h2>Verify the repository</h2>
   <Command text="miracledb backup verify {flags}" />
   <h2>Restore into a new directory, then serve it</h2>
   <Command text="miracledb restore {flags} --data ./restored --to-latest" />
   {#if archive?.until}<Command text="miracledb restore {flags} --data ./restored --to-timestamp {second(archive.until, Math.floor)}" />{/if}
   <Command text="miracledb serve --data ./restored" />
+  <p class="dim">The copy does not have this server's options. Add those that it needs, such as --secure and --tls-cert.</p>
 </section>
 
 <style>

@@ -19,7 +19,7 @@
       <p class="fine"><span class="dot"></span> No alarms.</p>
     {/each}
     {#each (h.open ?? []).filter((o) => !h.alarms?.some((a) => a.message === o.message)) as o (o.message)}
-      <p class="dim">Open: {o.message}. {o.hint}</p>
+      <p class="dim">Not secured: {o.message}. {o.hint}</p>
     {/each}
 
     <div class="cards">
@@ -64,7 +64,7 @@
               <td class="num">{g.members}</td>
               <td class="num" class:warn={g.lag > 0 && !g.members}>{count(g.lag)} records</td>
               <td>
-                {#each g.topics ?? [] as t (t.topic)}<a href={path('streams', t.topic)}>{t.topic}</a> <span class="dim num">{count(t.lag)}</span>{' '}{/each}
+                {#each g.topics ?? [] as t (t.topic)}<a href={path('streams', t.topic)}>{t.topic}</a> <span class="dim num">(lag {count(t.lag)})</span>{' '}{/each}
               </td>
             </tr>
           {/each}

@@ -84,7 +84,7 @@
             <span class="cut">{r.schema === 'public' ? r.name : r.schema + '.' + r.name}</span>
             {#if r.stopped}<small class="bad" title={r.stopped}>error</small>
             {:else if r.rejected}<small class="warn num">{count(r.rejected)} rejected</small>
-            {:else}<small class="num">{measure(r)}</small>{/if}
+            {:else}<small class="num" title={r.kind === 'materialized view' ? 'Lag' : 'Rows'}>{measure(r)}</small>{/if}
           </a>
         {/each}
         {#if g.relations.length > most}<p class="dim">and {g.relations.length - most} more: type a part of the name</p>{/if}
