@@ -59,10 +59,10 @@ func TestKeysAndBranches(t *testing.T) {
 		code int
 		says string
 	}{
-		{"backup create --repo D/repo --repo-key-file D/a", 0, "appends"},
+		{"backup create --repo D/repo --repo-key-file D/a", 0, " created: "},
 		{"backup create --repo D/repo", 1, "is encrypted"},
 		{"backup create --repo D/repo --repo-key-file D/a --server http://db.invalid", 2, "unencrypted"},
-		{"backup rekey --repo D/repo --repo-key-file D/a --new-key-file D/b", 0, "opens with"},
+		{"backup rekey --repo D/repo --repo-key-file D/a --new-key-file D/b", 0, "changed the key of"},
 		{"backup verify --repo D/repo --repo-key-file D/a", 1, "the key does not open"},
 		{"backup points --repo D/repo --repo-key-file D/b --json", 0, "[]"},
 		{"restore --repo D/repo --repo-key-file D/b --data D/copy --to-point p", 1, `no restore point "p"`},

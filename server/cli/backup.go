@@ -21,6 +21,7 @@ import (
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/server/node"
 )
 
@@ -122,8 +123,8 @@ func tellBackup(cmd *cobra.Command, s *backup.Summary) error {
 	if wantsJSON(cmd) {
 		return writeJSON(cmd.OutOrStdout(), s)
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "backup %s: %s up to %v, committed %s; %s new (%v), %v in all\n", s.ID, plural(int(s.Appends), "append"),
-		s.To, s.ToTime.Format(time.RFC3339), plural(s.NewBlocks, "block"), limit.Bytes(s.NewBytes), limit.Bytes(s.Stored))
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "backup %s created: %s, up to position %v (%s); wrote %v, total %v\n", s.ID, plural(int(s.Appends), "write"),
+		s.To, s.ToTime.Format(time.RFC3339), limit.Bytes(s.NewBytes), limit.Bytes(s.Stored))
 	return err
 }
 
@@ -232,6 +233,9 @@ func refusal(server string, resp *http.Response) error {
 			e.Hint = d.Message
 		}
 	}
+	if told.Detail == access.ErrClear.Message {
+		e.Hint = "Give --server https://HOST:PORT."
+	}
 	return e
 }
 
@@ -264,7 +268,7 @@ func tellBackups(cmd *cobra.Command, whole []*backup.Manifest) error {
 		}
 		return writeJSON(cmd.OutOrStdout(), out)
 	}
-	t := table{header: []string{"backup", "kind", "reaches", "position", "appends", "new", "size", "timeline"}, right: []bool{false, false, false, true, true, true, true, false}}
+	t := table{header: []string{"backup", "kind", "restorable until", "position", "appends", "new", "size", "timeline"}, right: []bool{false, false, false, true, true, true, true, false}}
 	for _, m := range whole {
 		kind := "full"
 		if m.Continuous {

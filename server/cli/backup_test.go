@@ -38,11 +38,11 @@ func TestBackupAndRestore(t *testing.T) {
 	if out := must(t, "backup", "list", "--repo", repo); !strings.Contains(out, first.ID) || !strings.Contains(out, second.ID) || !strings.Contains(out, "incremental") {
 		t.Fatal(out)
 	}
-	if code, _, fault := call(t, "backup", "create", "--repo", repo, "--data", data); code != 1 || !strings.Contains(fault, "hint: Stop it") {
+	if code, _, fault := call(t, "backup", "create", "--repo", repo, "--data", data); code != 1 || !strings.Contains(fault, "hint: Stop it, or leave out --data") {
 		t.Fatal(code, fault)
 	}
 	stop()
-	if out := must(t, "backup", "create", "--repo", repo, "--data", data); !strings.Contains(out, "blocks new") {
+	if out := must(t, "backup", "create", "--repo", repo, "--data", data); !strings.Contains(out, " created: ") {
 		t.Fatal(out)
 	}
 	if out := must(t, "backup", "holds", "--data", data); !strings.Contains(out, repo) {

@@ -29,7 +29,7 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintln(stderr, "miracledb: "+err.Error())
+	fmt.Fprintln(stderr, "miracledb: "+plainDenials.Replace(err.Error()))
 	if hint := cmp.Or(node.Hint(err), aclHint(err)); hint != "" {
 		fmt.Fprintln(stderr, "hint: "+hint)
 	}
@@ -47,7 +47,7 @@ func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "miracledb",
 		Short: "A streaming database with Kafka and PostgreSQL protocols over one log",
-		Long: `MiracleDB is a stream-processing-first, event-sourced database: produce events with any Kafka client,
+		Long: `MiracleDB is a streaming database: produce events with any Kafka client,
 query tables and live views with psql, follow changes over WebSocket, restore to any offset.`,
 		Example:       "  miracledb serve\n  psql -h 127.0.0.1 -U miracledb miracledb",
 		Version:       version(),

@@ -43,7 +43,7 @@ func addUserFlags(cmd *cobra.Command, withoutCA string) {
 
 func addServerFlag(cmd *cobra.Command) {
 	addUserFlags(cmd, "system for an https:// server")
-	cmd.Flags().String("server", "", "URL of the running server (default: from MIRACLEDB_HTTP, else http in the file MIRACLEDB_CONFIG, else http://"+node.DefaultHTTP+")")
+	cmd.Flags().String("server", "", "URL of the running server (default: from MIRACLEDB_HTTP, else from the setting http in the file that MIRACLEDB_CONFIG names, else http://"+node.DefaultHTTP+")")
 }
 
 // serverURL is the address of the HTTP server that this command asks. Its requests come in as the command's user from then on.
@@ -237,19 +237,27 @@ func notConnected(address string, err error) error {
 		return errs.New(errs.Unavailable, "no Kafka server answers at %s: %w", address, err).
 			WithHint("Start one with `miracledb serve`, or name another with --brokers HOST:PORT.")
 	}
+	if strings.Contains(err.Error(), "is TLS missing?") { // the library exports no value for this case
+		err = errors.New("it probably requires TLS")
+	}
 	return errs.New(errs.Unavailable, "the server at %s did not accept the Kafka connection: %w", address, err).
 		WithHint("If it requires a user, add --user. Give --tls-ca if it uses TLS, and only then. Check that this is its Kafka port.")
 }
+
+// plainDenials replaces the Kafka library's descriptions of authorization errors, and keeps their codes.
+var plainDenials = strings.NewReplacer(
+	kerr.TopicAuthorizationFailed.Error(), "permission denied for the topic (TOPIC_AUTHORIZATION_FAILED)",
+	kerr.GroupAuthorizationFailed.Error(), "permission denied for the group (GROUP_AUTHORIZATION_FAILED)")
 
 // aclHint reports what to do about a Kafka authorization error, and is empty for any other error.
 func aclHint(err error) string {
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
-		return "This needs a permission on the cluster. Authenticate as a super user (--user miracledb), or ask one for an ACL."
+		return "This needs a permission on the cluster. Authenticate as a superuser (--user miracledb), or ask one for an ACL."
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return "Check the topic's name, and ask its owner for GRANT SELECT to read it or GRANT INSERT to write it. Other operations need an ACL or a super user."
+		return "Check the topic's name, and ask its owner for GRANT SELECT to read it or GRANT INSERT to write it. Other operations need an ACL or a superuser."
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
-		return "Ask a super user for an ACL on the consumer group: a grant in SQL covers only topics."
+		return "Ask a superuser for an ACL on the consumer group: a grant in SQL covers only topics."
 	}
 	return ""
 }

@@ -40,8 +40,9 @@ func newDemo() *cobra.Command {
 		Long: `demo runs a server like serve, creates a stream of flights, a table of airports and live views over both, and produces the
 sample to the stream through the Kafka port, in a loop, until Ctrl-C.
 
-With --cluster it runs three nodes as processes on this machine, and says how to kill the leader. Their ports are the free ones from
---kafka, --pg and --http on. A killed node starts again after ten seconds. Without --data the cluster's data is removed at the end.`,
+With --cluster it runs three nodes as processes on this machine, and says how to kill the leader. They use the first free ports
+at or above --kafka, --pg and --http. A killed node starts again after ten seconds.
+Without --data the cluster's data is removed at the end.`,
 		Example: "  miracledb demo\n  miracledb demo --cluster\n  miracledb demo --rate 5000 --data /tmp/demo",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -56,6 +57,7 @@ With --cluster it runs three nodes as processes on this machine, and says how to
 			if err := s.apply(&c); err != nil {
 				return err
 			}
+			c.Version = version()
 			c.ClusterAddress = "" // the flag of that name has another meaning here
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
@@ -79,7 +81,23 @@ With --cluster it runs three nodes as processes on this machine, and says how to
 	addServeFlags(&serve)
 	cmd.Flags().AddFlagSet(serve.Flags()) // but for its --cluster
 	cmd.Flags().IntVar(&rate, "rate", 500, "flights per second")
+	cmd.SetUsageFunc(demoUsage)
 	return cmd
+}
+
+// demoUsage prints the demo's own flags and the few of serve that it commonly needs.
+func demoUsage(cmd *cobra.Command) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Usage:\n  %s\n\nExamples:\n%s\n\nFlags:\n", cmd.UseLine(), cmd.Example)
+	writeFlag(&b, "--cluster", cmd.Flags().Lookup("cluster").Usage)
+	for _, name := range []string{"rate", "data", "kafka", "pg", "http"} {
+		f := cmd.Flags().Lookup(name)
+		writeFlag(&b, "--"+name+" VALUE", f.Usage+" (default: "+f.DefValue+")")
+	}
+	writeFlag(&b, "-h, --help", "show this help")
+	b.WriteString("\nThe other flags of serve also apply: see miracledb serve --help.\n")
+	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
+	return err
 }
 
 func demo(ctx context.Context, c node.Config, rate int, stdout, stderr io.Writer) error {

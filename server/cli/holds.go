@@ -32,7 +32,7 @@ func newBackupHolds() *cobra.Command {
 			if wantsJSON(cmd) {
 				return writeJSON(cmd.OutOrStdout(), holds)
 			}
-			t := table{header: []string{"repository", "after", "since", "keeps"}, right: []bool{false, true, false, true}}
+			t := table{header: []string{"repository", "position", "retained since", "retained"}, right: []bool{false, true, false, true}}
 			for _, h := range holds {
 				since := ""
 				if !h.Since.IsZero() {

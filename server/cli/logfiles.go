@@ -98,6 +98,9 @@ func report(cmd *cobra.Command, dir string, r *broker.Report) error {
 		}
 		_, err = fmt.Fprintf(w, "read %s in %s (%d bytes) and %s of the journal; the log ends at %s\n", plural(int(r.Appends), "append"),
 			plural(r.Partitions, "partition"), r.Bytes, plural(r.JournalEntries, "append"), out.End)
+		if err == nil && len(out.Faults) == 0 {
+			_, err = fmt.Fprintln(w, "no damage found")
+		}
 	}
 	if err == nil && len(out.Faults) > 0 {
 		return errs.New(errs.Corrupt, "%s is damaged in %s", dir, plural(len(out.Faults), "place")).WithHint("%s", cure(r.Faults))

@@ -110,7 +110,7 @@ func produce(cmd *cobra.Command, topic string, in io.Reader, parse func(line []b
 	if wantsJSON(cmd) {
 		return writeJSON(cmd.OutOrStdout(), out)
 	}
-	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%s, %d bytes, durable in %s\n", plural(int(out.Records), "record"), out.Bytes, topic)
+	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "wrote %s (%d bytes) to %s\n", plural(int(out.Records), "record"), out.Bytes, topic)
 	return err
 }
 

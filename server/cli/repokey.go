@@ -62,7 +62,7 @@ of the repository from before, with the old key, still decrypts everything: afte
 			if wantsJSON(cmd) {
 				return writeJSON(cmd.OutOrStdout(), map[string]string{"rekeyed": store.URL()})
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s opens with the key in %s\n", store.URL(), path)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "changed the key of %s; use %s from now on\n", store.URL(), path)
 			return err
 		},
 	}

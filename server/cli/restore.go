@@ -59,6 +59,10 @@ snapshot at or before the target, and replays the rest. A target for which the r
 	cmd.Flags().StringVar(&table, "table", "", "copy only this table, stream or view into a running server")
 	cmd.Flags().StringVar(&into, "into", "", "the new table for --table")
 	addConnectFlags(cmd)
+	for _, name := range []string{"pg", "database", "user", "password-file", "tls-ca"} {
+		f := cmd.Flags().Lookup(name)
+		f.Usage = "for --table: " + f.Usage
+	}
 	cmd.Flags().BoolVar(&latest, "to-latest", false, "restore to the newest position in the repository")
 	cmd.Flags().StringVar(&offset, "to-offset", "", "restore to an offset: topic/partition=offset,...")
 	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "restore to a time in RFC 3339, such as 2026-11-22T10:00:00Z")
@@ -101,7 +105,7 @@ func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
 	fmt.Fprintf(w, "%s %s up to %v, committed %s, from backup %s: %s (%v unpacked)\n", verb, plural(int(r.Appends), "append"), r.Position,
 		r.Time.Format(time.RFC3339Nano), r.Backup, plural(r.Blocks, "block"), limit.Bytes(r.Bytes))
 	if o := r.Omitted; o != nil {
-		fmt.Fprintf(w, "without %v of history up to %v: %s of tables begin later\n", limit.Bytes(o.Bytes), o.At, plural(len(o.Starts), "partition"))
+		fmt.Fprintf(w, "left out %v of history up to position %v (%s shortened)\n", limit.Bytes(o.Bytes), o.At, plural(len(o.Starts), "table partition"))
 	}
 	for _, c := range r.Clamped {
 		fmt.Fprintf(w, "group %s was at offset %d of %s/%d, beyond the end: set to %d\n", c.Group, c.From, c.Topic, c.Partition, c.To)

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"log/slog"
+	"os"
 	"os/signal"
 	"sync"
 	"syscall"
@@ -30,6 +31,9 @@ With --brokers the log is in an external Kafka cluster, to which Kafka clients c
 			if err := s.apply(&c); err != nil {
 				return err
 			}
+			if err := c.ValidateSecure(); err != nil {
+				return usage{err} // so that a service manager does not retry it
+			}
 			stopProfiler, err := startProfiler(s.value("pprof"))
 			if err != nil {
 				return err
@@ -48,6 +52,9 @@ With --brokers the log is in an external Kafka cluster, to which Kafka clients c
 // serve opens and runs a node until ctx ends.
 func serve(ctx context.Context, cmd *cobra.Command, c node.Config) error {
 	l := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+	for _, name := range unknownVariables(os.Environ()) {
+		l.Warn("ignoring an unknown environment variable; miracledb serve --help lists the options", "name", name)
+	}
 	c.LimitHeap()
 	c.Version = version()
 	return node.Serve(ctx, c, l, func(n *node.Node) error {

@@ -169,6 +169,10 @@ func connect(cmd *cobra.Command) (*pgconn.PgConn, error) {
 	}
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) {
+		if codes.Code(refused.Code) == codes.InvalidPassword {
+			refused.Hint = "Check --user and --password-file, or MIRACLEDB_USER and MIRACLEDB_PASSWORD. " +
+				"For a lost password, stop the server and run `miracledb user create NAME --data DIR`."
+		}
 		return nil, sqlError(err, "")
 	}
 	if err != nil {

@@ -72,7 +72,7 @@ func newUserCreate() *cobra.Command {
 		Use: "create USER", Short: "Create a user, or set a new password", Args: oneArg("USER"),
 		Long: `create creates a user whose password is the first line of standard input or of --new-password-file. The user can
 authenticate with PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. The server receives salted keys, never the password.
-Once a user has a password, Kafka clients must authenticate, so begin with miracledb, the super user.
+Once a user has a password, Kafka clients must authenticate, so begin with miracledb, the superuser.
 --data changes the directory of a stopped server, which is how to replace a lost password.`,
 		Example: "  miracledb user create miracledb --data /var/lib/miracledb < password.txt\n  miracledb user create miracledb < password.txt\n  miracledb user create ann --new-password-file ann.txt --user miracledb --password-file password.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -167,7 +167,7 @@ func alterUser(cmd *cobra.Command, name string, gone []kadm.DeleteSCRAM, set []k
 			err = altered.Error()
 		}
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-			return errs.New(errs.Denied, "changing a user needs the Alter permission on the cluster, and changing a superuser needs a super user").WithHint("Authenticate as a super user: --user miracledb.")
+			return errs.New(errs.Denied, "changing a user needs the Alter permission on the cluster, and changing a superuser needs one of --super-users").WithHint("Authenticate as a superuser: --user miracledb.")
 		}
 		if err != nil {
 			return errs.New(errs.Invalid, "cannot change user %s: %w", name, err)

@@ -39,7 +39,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 
 // backupOptions adds what a backup needs to know of the running node.
 func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
-	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.dir.meta.ClusterID, tool(), n.dir.paused, n.digests
+	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.dir.meta.ClusterID, n.tool(), n.dir.paused, n.digests
 	if o.Shard = n.config.Shard; n.config.kafkaMember() { // nodes that started together drew ids of their own
 		o.ClusterID = cmp.Or(string(n.external.Properties().Values[clusterIDProperty]), o.ClusterID)
 	}
@@ -54,6 +54,14 @@ func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
 		return &s.Image, nil
 	}
 	return o
+}
+
+// tool is this program with the release that --version prints, if the node was given it.
+func (n *Node) tool() string {
+	if n.config.Version == "" {
+		return tool()
+	}
+	return "miracledb " + n.config.Version
 }
 
 // tool is this program, as a backup's manifest names it.
@@ -108,6 +116,10 @@ func openStopped(data string) (*dataDir, error) {
 // withStopped runs f on the log of a server that does not run.
 func withStopped(ctx context.Context, data string, f func(*broker.Broker, *dataDir) error) (err error) {
 	d, err := openStopped(data)
+	if errors.Is(err, errInUse) {
+		return errs.New(errs.Unavailable, "%w %s", errInUse, data).
+			WithHint("Stop it, or leave out --data to send the command to the running server.")
+	}
 	if err != nil {
 		return err
 	}

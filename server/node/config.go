@@ -247,7 +247,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "--brokers %q is not HOST:PORT", b))
 		}
 	}
-	faults = append(faults, c.validateCluster(), c.validateMembership(), c.validateSecure(), c.LLM.validate(), c.TextModels.validate(), c.WebhookHosts.Validate(), c.Iceberg.Validate())
+	faults = append(faults, c.validateCluster(), c.validateMembership(), c.ValidateSecure(), c.LLM.validate(), c.TextModels.validate(), c.WebhookHosts.Validate(), c.Iceberg.Validate())
 	faults = append(faults, c.validateArchive())
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file must be given together"))

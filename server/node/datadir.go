@@ -18,6 +18,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// errInUse says that another process holds the lock of a data directory. Its path follows.
+var errInUse = errors.New("another miracledb is using")
+
 // FormatVersion is that of the data directory as a whole; each store has its own besides.
 const FormatVersion = 1
 
@@ -99,7 +102,7 @@ func openDataDir(path string) (*dataDir, error) {
 	}
 	if err != nil {
 		_ = d.lock.Close()
-		return nil, errs.New(errs.Unavailable, "another miracledb is using %s", path).
+		return nil, errs.New(errs.Unavailable, "%w %s", errInUse, path).
 			WithHint("Stop it, or choose another directory with --data.")
 	}
 	vfs.MakePrivate(path, append([]string{"LOCK", metaName, lastBackupName, backup.LogFolder, featuresFolder, "engine", "spill", "subscriptions", "temporary", "transactions"},

@@ -67,7 +67,7 @@ func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
 // health is the server's own account of itself, as far as a role may see it.
 func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	t := n.term()
-	h := httpapi.Health{Alarms: []httpapi.Alarm{}, Role: t.role(), Version: tool(), Started: n.started, Groups: []httpapi.Group{}}
+	h := httpapi.Health{Alarms: []httpapi.Alarm{}, Role: t.role(), Version: n.tool(), Started: n.started, Groups: []httpapi.Group{}}
 	select {
 	case <-t.ready:
 		h.Ready = t.leads || log.Recovering(n.ready) == nil

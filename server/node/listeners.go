@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -91,7 +92,12 @@ func (n *Node) unready(leader bool) error {
 
 // live plans a query that subscribers follow.
 func (n *Node) live(ctx context.Context, user, text string) (feed.Query, error) {
-	return n.term().database.Live(ctx, user, text)
+	live, err := n.term().database.Live(ctx, user, text)
+	// The usual hint is to create a materialized view, which row security refuses too.
+	if e, ok := errors.AsType[*errs.Error](err); ok && strings.HasSuffix(e.Message, "policies hide rows of its table") {
+		e.Hint = "Row security hides some of its rows from you, so you cannot subscribe to it. Repeat the query instead."
+	}
+	return live, err
 }
 
 // visible waits until there is a version at or after a Position.

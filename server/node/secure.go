@@ -13,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
-// validateSecure returns what contradicts Secure.
-func (c Config) validateSecure() error {
+// ValidateSecure returns what contradicts Secure.
+func (c Config) ValidateSecure() error {
 	if !c.Secure {
 		return nil
 	}
