@@ -91,7 +91,7 @@ func (c *Column) typed() parquet.Node {
 	case row.Timestamp, row.TimestampTZ:
 		return parquet.TimestampAdjusted(parquet.Microsecond, t.OID == row.TimestampTZ)
 	case row.UUID:
-		return parquet.UUID()
+		return parquet.Encoded(parquet.UUID(), &parquet.RLEDictionary) // with AVX-512, parquet-go gives a plain page wrong bounds
 	case row.JSON, row.JSONB:
 		return parquet.JSON()
 	case row.Text, row.VarChar, row.BPChar:

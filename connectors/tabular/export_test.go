@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/parquet-go/parquet-go"
+
 	"github.com/miracledb/miracledb/internal/row"
 )
 
@@ -43,6 +45,22 @@ func TestExportComesBackEqual(t *testing.T) {
 				t.Errorf("%s %q: %v", scalar, sample, err)
 			}
 		}
+	}
+}
+
+// Readers skip row groups by their bounds.
+func TestExportedUUIDBounds(t *testing.T) {
+	ids := make([]row.Value, 64)
+	for i := range ids {
+		ids[i] = row.NewUUID([16]byte{9: byte(i), 10: byte(len(ids) - i)})
+	}
+	file := exportOf(t, []Column{{Name: "ids", Type: row.T(row.UUID).Array()}}, row.Row{row.NewList(ids)})
+	f, err := parquet.OpenFile(bytes.NewReader(file), int64(len(file)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s := f.Metadata().RowGroups[0].Columns[0].MetaData.Statistics; s.MinValue[9] != 0 || s.MaxValue[9] != 63 {
+		t.Errorf("the bounds are %x and %x", s.MinValue, s.MaxValue)
 	}
 }
 

@@ -186,14 +186,13 @@ func (s *Store) check(pos delta.Position, c *RelationChange) error {
 			return errs.New(errs.Invalid, "columnar: %d keys for %d rows of relation %d", len(c.Keys), c.Rows.NumRows(), c.Relation)
 		}
 		if r == nil {
-			_, err := parquetSchema(c.Rows.Schema())
-			return err
+			return storable(c.Rows.Schema())
 		}
 		if r.keyed != (c.Keys != nil) {
 			return errs.New(errs.Invalid, "columnar: relation %d: keyed is %v", c.Relation, r.keyed)
 		}
 		if !r.schema.Equal(c.Rows.Schema()) {
-			if _, err := parquetSchema(c.Rows.Schema()); err != nil {
+			if err := storable(c.Rows.Schema()); err != nil {
 				return err
 			}
 			_, err := r.checkSchema(c.Rows.Schema())

@@ -280,10 +280,7 @@ func (s *Store) writeSegment(j *job) error {
 
 // writeRows writes the living rows of all sources and gives their keys.
 func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error) {
-	w, err := newSegmentWriter(f, j.segment.schema, s.opts.Blooms(j.r.id, j.schema))
-	if err != nil {
-		return nil, err
-	}
+	w := newSegmentWriter(f, j.segment.schema)
 	if w.groupBytes = int64(s.opts.RelationTail); j.r.keyed {
 		entries = make([]keyEntry, 0, j.segment.rows)
 	}

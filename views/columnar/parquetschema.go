@@ -31,11 +31,11 @@ func (g orderedGroup) Fields() []parquet.Field {
 }
 
 // parquetSchema gives the Parquet schema of an Arrow one: the same columns in the same order, of the types that DuckDB
-// reads back as PostgreSQL's.
-func parquetSchema(schema *arrow.Schema) (*parquet.Schema, error) {
+// reads back as PostgreSQL's. Columns for which plain is true get no dictionary.
+func parquetSchema(schema *arrow.Schema, plain func(column int) bool) (*parquet.Schema, error) {
 	g := orderedGroup{Group: parquet.Group{}}
 	for i, f := range schema.Fields() {
-		node, err := parquetNode(f)
+		node, err := parquetNode(f, plain(i))
 		if err != nil {
 			return nil, err
 		}
@@ -48,17 +48,23 @@ func parquetSchema(schema *arrow.Schema) (*parquet.Schema, error) {
 	return parquet.NewSchema("row", g), nil
 }
 
-func parquetNode(f arrow.Field) (parquet.Node, error) {
+// storable returns an error if a segment cannot have the columns of a schema.
+func storable(schema *arrow.Schema) error {
+	_, err := parquetSchema(schema, func(int) bool { return true })
+	return err
+}
+
+func parquetNode(f arrow.Field, plain bool) (parquet.Node, error) {
 	if list, ok := f.Type.(*arrow.ListType); ok {
 		if _, nested := list.Elem().(*arrow.ListType); !nested {
-			elem, err := leafNode(arrow.Field{Name: f.Name, Type: list.Elem(), Metadata: list.ElemField().Metadata})
+			elem, err := leafNode(arrow.Field{Name: f.Name, Type: list.Elem(), Metadata: list.ElemField().Metadata}, plain)
 			if err != nil {
 				return nil, err
 			}
 			return parquet.Optional(parquet.List(parquet.Optional(elem))), nil
 		}
 	}
-	leaf, err := leafNode(f)
+	leaf, err := leafNode(f, plain)
 	if err != nil {
 		return nil, err
 	}
@@ -68,12 +74,13 @@ func parquetNode(f arrow.Field) (parquet.Node, error) {
 	return leaf, nil
 }
 
-func leafNode(f arrow.Field) (parquet.Node, error) {
+func leafNode(f arrow.Field, plain bool) (parquet.Node, error) {
 	node, dictionary := plainNode(f)
 	if node == nil {
 		return nil, errs.New(errs.Unsupported, "columnar: column %q of type %v cannot be stored", f.Name, f.Type)
 	}
-	if dictionary {
+	// With AVX-512, parquet-go ignores the tenth byte when it finds the bounds of a plain page of 16-byte values other than decimals.
+	if dictionary && (!plain || f.Type.ID() == arrow.FIXED_SIZE_BINARY || f.Type.ID() == arrow.INTERVAL_MONTH_DAY_NANO) {
 		node = parquet.Encoded(node, &parquet.RLEDictionary)
 	}
 	return node, nil

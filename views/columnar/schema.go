@@ -85,8 +85,7 @@ func decodeSchema(fields []manifestField) (*arrow.Schema, error) {
 		}
 	}
 	schema := arrow.NewSchema(all, nil)
-	_, err := parquetSchema(schema)
-	return schema, err
+	return schema, storable(schema)
 }
 
 func decodeField(m manifestField, listAllowed bool) (f arrow.Field, err error) {

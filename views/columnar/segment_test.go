@@ -2,11 +2,13 @@ package columnar
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -126,10 +128,7 @@ func writeSegment(t testing.TB, fs vfs.FS, path string, recs ...arrow.Record) in
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, err := newSegmentWriter(f, recs[0].Schema(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	w := newSegmentWriter(f, recs[0].Schema())
 	for _, rec := range recs {
 		if err := w.write(rec); err != nil {
 			t.Fatal(err)
@@ -181,6 +180,68 @@ func TestSegmentRoundTrip(t *testing.T) {
 	}
 }
 
+// A column of mostly different values gets no dictionary. It has the same values and bounds as with one.
+func TestSegmentWithoutDictionary(t *testing.T) {
+	r, fs := rand.New(rand.NewPCG(1, 3)), vfs.NewMem()
+	b := array.NewRecordBuilder(memory.DefaultAllocator, everyType)
+	for i, f := range everyType.Fields() {
+		for n := range trialRows {
+			if f.Name == "s" {
+				b.Field(i).(*array.StringBuilder).Append(fmt.Sprint([]string{"", "é"}[n%2], n))
+			} else {
+				appendRandom(r, b.Field(i), f.Nullable)
+			}
+		}
+	}
+	rec := b.NewRecord()
+	plain, err := openSegment(fs, "plain", writeSegment(t, fs, "plain", rec), everyType)
+	if err != nil {
+		t.Fatal(err)
+	}
+	repeated := append(slices.Repeat([]arrow.Record{rec.NewSlice(0, 128)}, trialRows/128), rec)
+	coded, err := openSegment(fs, "coded", writeSegment(t, fs, "coded", repeated...), everyType)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := plain.readGroup(plain.pq.RowGroups()[0], allColumns(everyType))
+	if err != nil || !array.RecordEqual(got, rec) {
+		t.Fatalf("other rows are read: %v", err)
+	}
+	var changed []string
+	for i, f := range everyType.Fields() {
+		p, c := plain.pq.Metadata().RowGroups[0].Columns[i].MetaData, coded.pq.Metadata().RowGroups[0].Columns[i].MetaData
+		if (p.DictionaryPageOffset == 0) != (c.DictionaryPageOffset == 0) {
+			changed = append(changed, f.Name)
+		}
+		if !bytes.Equal(p.Statistics.MinValue, c.Statistics.MinValue) || !bytes.Equal(p.Statistics.MaxValue, c.Statistics.MaxValue) {
+			t.Errorf("%s has the bounds %+v, and with a dictionary %+v", f.Name, p.Statistics, c.Statistics)
+		}
+	}
+	changed = slices.DeleteFunc(changed, func(name string) bool { return name == "i16" || name == "d" }) // near the threshold
+	if want := "zz_first i32 i64 u32 u64 s t ts tstz dec9 dec18 dec38"; strings.Join(changed, " ") != want {
+		t.Errorf("no dictionary for %v, want %s", changed, want)
+	}
+}
+
+// Readers skip row groups by their bounds. These uuids differ first in the byte that parquet-go overlooks in a page without a dictionary.
+func TestUUIDBounds(t *testing.T) {
+	schema := arrow.NewSchema([]arrow.Field{everyType.Field(everyType.FieldIndices("uuid")[0])}, nil)
+	b, id := array.NewRecordBuilder(memory.DefaultAllocator, schema), make([]byte, 16)
+	for i := range rowGroupRows {
+		binary.BigEndian.PutUint32(id[9:], uint32(i)<<15)
+		b.Field(0).(*array.FixedSizeBinaryBuilder).Append(id)
+	}
+	rec, fs := b.NewRecord(), vfs.NewMem()
+	copy(rec.Column(0).(*array.FixedSizeBinary).Value(rowGroupRows - 100)[9:], "\xff\x00\x00\x00")
+	s, err := openSegment(fs, "s", writeSegment(t, fs, "s", rec), schema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if most := s.pq.Metadata().RowGroups[0].Columns[0].MetaData.Statistics.MaxValue; most[9] != 0xff {
+		t.Errorf("the maximum is %x", most)
+	}
+}
+
 // Row groups have DuckDB's size, whatever the records' sizes are.
 func TestSegmentRowGroups(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Int64}}, nil)
@@ -228,10 +289,7 @@ func TestSegmentDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec := randomRecord(r, everyType, 300)
-	w, err := newSegmentWriter(f, everyType, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	w := newSegmentWriter(f, everyType)
 	w.write(rec)
 	w.close()
 	sum, err := f.finish()
@@ -291,10 +349,7 @@ func flights(t testing.TB, n int) []arrow.Record {
 func BenchmarkSegmentWrite(b *testing.B) {
 	recs := flights(b, 500_000)
 	for b.Loop() {
-		w, err := newSegmentWriter(discard{}, recs[0].Schema(), nil)
-		if err != nil {
-			b.Fatal(err)
-		}
+		w := newSegmentWriter(discard{}, recs[0].Schema())
 		for _, rec := range recs {
 			if err := w.write(rec); err != nil {
 				b.Fatal(err)

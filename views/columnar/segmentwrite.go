@@ -18,15 +18,20 @@ const (
 	rowGroupRows = 122_880
 	// pageBytes bounds a column's page before compression.
 	pageBytes = 1 << 20
-	// dictionaryBytes is where a column gives up its dictionary: past it, it is not one of few values.
-	dictionaryBytes = 1 << 20
+	// trialRows are the first rows of a file, which decide whether a column gets a dictionary.
+	trialRows = 16_384
 )
 
 // segmentWriter writes Arrow records as one Parquet file.
 type segmentWriter struct {
-	w       *parquet.GenericWriter[any]
-	columns []columnWriter
-	inGroup int // rows of the row group begun
+	to     io.Writer
+	schema *arrow.Schema
+	// trial has the first records. w is nil until they are enough to choose the encodings.
+	trial      []arrow.Record
+	trialBytes int64
+	w          *parquet.GenericWriter[any]
+	columns    []columnWriter
+	inGroup    int // rows of the row group begun
 	// groupBytes ends a row group of wide rows early, since writers and readers hold a whole one in memory; 0: no bound.
 	groupBytes, bytesInGroup int64
 	rows                     int64
@@ -42,37 +47,68 @@ type columnWriter struct {
 	sketch sketch
 }
 
-func newSegmentWriter(to io.Writer, schema *arrow.Schema, blooms []int) (*segmentWriter, error) {
-	ps, err := parquetSchema(schema)
-	if err != nil {
-		return nil, err
-	}
-	var filters []parquet.BloomFilterColumn
-	for _, c := range blooms {
-		filters = append(filters, parquet.SplitBlockFilter(10, schema.Field(c).Name))
-	}
-	w := parquet.NewGenericWriter[any](to, ps,
-		parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest}),
-		parquet.PageBufferSize(pageBytes),
-		parquet.DictionaryMaxBytes(dictionaryBytes),
-		parquet.DataPageStatistics(true),
-		parquet.CreatedBy("MiracleDB", "1", ""),
-		parquet.BloomFilters(filters...),
-	)
-	sw := &segmentWriter{w: w, columns: make([]columnWriter, schema.NumFields())}
-	for i, out := range w.ColumnWriters() {
-		f := schema.Field(i)
-		c := columnWriter{out: out, field: f}
-		if f.Nullable {
-			c.levels = 1
-		}
-		sw.columns[i] = c
-	}
-	return sw, nil
+func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
+	return &segmentWriter{to: to, schema: schema}
 }
 
 // write adds the rows of rec.
 func (w *segmentWriter) write(rec arrow.Record) error {
+	if w.rows += rec.NumRows(); w.w != nil {
+		return w.encode(rec)
+	}
+	rec.Retain()
+	w.trial, w.trialBytes = append(w.trial, rec), w.trialBytes+recordBytes(rec)
+	if w.rows < trialRows && (w.groupBytes == 0 || w.trialBytes < w.groupBytes) {
+		return nil
+	}
+	return w.begin()
+}
+
+// diverse reports whether nearly all values of a column differ in the trial. A dictionary of them costs time and saves no space.
+func (w *segmentWriter) diverse(column int) bool {
+	var seen sketch
+	values := 0
+	for _, rec := range w.trial {
+		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), trialRows))
+		if a.NullN() < a.Len() {
+			seen.add(a)
+		}
+		values += a.Len() - a.NullN()
+		a.Release()
+	}
+	return values >= trialRows/2 && seen.count() >= int64(values)*4/5
+}
+
+// begin starts the file, and writes the trial's records.
+func (w *segmentWriter) begin() error {
+	ps, err := parquetSchema(w.schema, w.diverse)
+	if err != nil {
+		return err
+	}
+	w.w = parquet.NewGenericWriter[any](w.to, ps,
+		parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest}),
+		parquet.PageBufferSize(pageBytes),
+		parquet.DataPageStatistics(true),
+		parquet.CreatedBy("MiracleDB", "1", ""),
+	)
+	for i, out := range w.w.ColumnWriters() {
+		c := columnWriter{out: out, field: w.schema.Field(i)}
+		if c.field.Nullable {
+			c.levels = 1
+		}
+		w.columns = append(w.columns, c)
+	}
+	for _, rec := range w.trial {
+		if err := w.encode(rec); err != nil {
+			return err
+		}
+		rec.Release()
+	}
+	w.trial = nil
+	return nil
+}
+
+func (w *segmentWriter) encode(rec arrow.Record) error {
 	width := 1 + recordBytes(rec)/max(rec.NumRows(), 1)
 	for from := int64(0); from < rec.NumRows(); {
 		n := min(rec.NumRows()-from, int64(rowGroupRows-w.inGroup))
@@ -88,7 +124,6 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 			}
 		}
 		from += n
-		w.rows += n
 		w.bytesInGroup += n * width
 		if w.inGroup += int(n); w.inGroup == rowGroupRows || w.groupBytes > 0 && w.bytesInGroup >= w.groupBytes {
 			if err := w.w.Flush(); err != nil {
@@ -101,6 +136,11 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 }
 
 func (w *segmentWriter) close() error {
+	if w.w == nil {
+		if err := w.begin(); err != nil {
+			return err
+		}
+	}
 	for i := range w.columns {
 		w.w.SetKeyValueMetadata(sketchKey(i), w.columns[i].sketch.encode())
 	}

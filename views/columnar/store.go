@@ -48,8 +48,6 @@ type Options struct {
 	SmallRows int64
 	// Bind binds an enum to the catalog, which knows the label that older rows have in an added column; nil: there are no enums.
 	Bind func(row.Type) row.Type
-	// Blooms gives the columns of a relation that get a bloom filter in its segments; nil: none do.
-	Blooms func(rel delta.RelationID, schema *arrow.Schema) []int
 }
 
 func (o *Options) defaults() {
@@ -73,9 +71,6 @@ func (o *Options) defaults() {
 	}
 	if o.SmallRows == 0 {
 		o.SmallRows = 64 << 10
-	}
-	if o.Blooms == nil {
-		o.Blooms = func(delta.RelationID, *arrow.Schema) []int { return nil }
 	}
 }
 
