@@ -18,15 +18,17 @@ func mapOrder(w want, column func(int) expr.Expr) (order []plan.SortKey, partial
 	}
 	order = []plan.SortKey{}
 	for _, k := range w.order {
+		var sources []expr.Expr
 		ok := !expr.HasSubquery(k.Expr)
-		k.Expr = plan.Substitute(k.Expr, func(c *expr.Column) expr.Expr {
-			if e := column(c.Index); e != nil {
-				return e
-			}
-			ok = false
-			return c
+		plan.EachColumn(k.Expr, func(c *expr.Column) {
+			sources = append(sources, make([]expr.Expr, max(0, c.Index+1-len(sources)))...)
+			sources[c.Index] = column(c.Index)
+			ok = ok && sources[c.Index] != nil
 		})
-		if !ok || plan.Volatile(k.Expr) || expr.HasSubquery(k.Expr) {
+		if !ok || !expr.Substitutable([]expr.Expr{k.Expr}, sources) {
+			return order, true
+		}
+		if k.Expr = plan.Substitute(k.Expr, func(c *expr.Column) expr.Expr { return sources[c.Index] }); plan.Volatile(k.Expr) || expr.HasSubquery(k.Expr) {
 			return order, true
 		}
 		order = append(order, k)

@@ -134,7 +134,7 @@ func (p *planner) plan(n plan.Node, w want) *option {
 	if earlier, ok := p.whole[key]; ok && whole && slices.Equal(earlier.need, w.need) {
 		return &earlier.option
 	}
-	p.work++
+	p.work += workOf(n)
 	o := p.operator(n, w)
 	if o != nil {
 		p.step(o.node).Rows = p.rows(n)
@@ -143,6 +143,18 @@ func (p *planner) plan(n plan.Node, w want) *option {
 		p.whole[key] = planned{*o, w.need}
 	}
 	return o
+}
+
+// workOf counts an operator with large expressions as several. Conditions can grow a thousandfold when they are pushed through projections.
+func workOf(n plan.Node) int {
+	const ordinary, perOperator = 256, 4
+	nodes := 0
+	for _, e := range plan.Exprs(n) {
+		if e != nil {
+			expr.Walk(e, func(expr.Expr) bool { nodes++; return true })
+		}
+	}
+	return 1 + max(0, nodes-ordinary)/perOperator
 }
 
 // wholeRead is an operator that is read to its end in any order. Alternatives above it ask for that again and again.

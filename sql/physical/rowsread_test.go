@@ -180,3 +180,21 @@ func TestLimitLocksNoFurtherRows(t *testing.T) {
 		nodetest.Exec(t, c, "ROLLBACK")
 	}
 }
+
+// A careless planner takes exponential time or memory for these, because conditions and sort keys grow at each level.
+func TestDeepQueriesArePlanned(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE INDEX ON t (v)", "INSERT INTO t SELECT i, i % 10 + 1 FROM generate_series(1, 200) i")
+	for _, level := range []string{
+		"SELECT greatest(id, id + 0) AS id, v FROM (?) s",
+		"SELECT id + id - id AS id, max(v) AS v FROM (SELECT s.id, t.v FROM (?) s JOIN t ON t.id = s.id) s WHERE v > 0 OR id < 0 GROUP BY 1",
+		"SELECT s.id, s.v FROM t JOIN (SELECT id + v - v AS id, v + id - id AS v FROM (?) s) s ON t.id = s.id",
+	} {
+		query := "SELECT id, v FROM t"
+		for range 40 {
+			query = strings.Replace(level, "?", query, 1)
+		}
+		nodetest.Expect(t, c, "SELECT * FROM ("+query+") s ORDER BY id LIMIT 1", "1|2")
+		nodetest.Expect(t, c, "SELECT max(id) FROM ("+query+") s", "200")
+	}
+}
