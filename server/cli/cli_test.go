@@ -92,7 +92,7 @@ func TestCommands(t *testing.T) {
 		{"log check --data /nonexistent", 1, "hint: Name the server's data directory"},
 		{"log dump --data /nonexistent", 1, "there is no log"},
 		{"produce t --file /nonexistent --brokers 127.0.0.1:1", 1, "no such file"},
-		{"serve --data /nonexistent/x --brokers 127.0.0.1:1 --brokers-user u", 1, "hint: --brokers-user with --brokers-password-file"},
+		{"serve --data /nonexistent/x --brokers 127.0.0.1:1 --brokers-user u", 1, "hint: Use --brokers-user with --brokers-password-file"},
 		{"serve --data /nonexistent/x --brokers 127.0.0.1:1 --kafka-auth required", 1, "cannot be used with --kafka-auth"},
 		{"serve --data /nonexistent/x --brokers-user u", 1, "name it with --brokers"},
 		{"config --config /nonexistent", 1, "configuration file"},

@@ -43,15 +43,15 @@ func spillQueries() []string {
 		unordered = append(unordered, "SELECT k FROM a "+op+" SELECT k FROM b")
 	}
 	for on, left := range map[string]string{
-		"a.k = b.k AND a.id % 3 <> b.id % 3 AND a.s <> b.s": "a",
-		"a.id % 3 = b.id % 2 AND b.id + 0 > a.id * 700":     "(SELECT * FROM a WHERE id < 12) a",                        // two keys have all rows
-		"b.id + 0 < 3000 - a.id * 500":                      "(SELECT id, repeat(s, 20) FROM a ORDER BY id LIMIT 11) a", // no key
+		"a.k = b.k AND a.id % 3 <> b.id % 3 AND a.s <> b.s":       "a",
+		"a.id % 3 = b.id % 2 AND b.id + length(b.s) > a.id * 700": "(SELECT * FROM a WHERE id < 12) a",                        // two keys have all rows
+		"b.id + 0 < 3000 - a.id * 500":                            "(SELECT id, repeat(s, 20) FROM a ORDER BY id LIMIT 11) a", // no key
 	} {
 		for _, kind := range []string{"LEFT", "RIGHT"} {
 			unordered = append(unordered, "SELECT a.id, b.s FROM "+left+" "+kind+" JOIN b ON "+on)
 		}
 		for _, not := range []string{"", "NOT"} {
-			unordered = append(unordered, "SELECT id FROM "+left+" WHERE "+not+" EXISTS (SELECT FROM b WHERE "+on+")")
+			unordered = append(unordered, "SELECT id FROM "+left+" WHERE "+not+" EXISTS (SELECT FROM (SELECT * FROM b LIMIT 9999) b WHERE "+on+")") // LIMIT rules out lookups
 		}
 	}
 	for _, q := range append(unordered, "SELECT a.id, b.s FROM a JOIN b USING (k)", "SELECT a.id, b.s FROM a FULL JOIN b USING (k)") {
