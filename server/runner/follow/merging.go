@@ -17,6 +17,8 @@ const (
 	mergedShare = 8
 	// leastMerged records may always be merged: some steps take as much for one record as for many.
 	leastMerged = 256
+	// unknownRecord is how much of the views' memory each record has before a step was measured.
+	unknownRecord = 128 * limit.KiB
 )
 
 // merging bounds the records of a merged tick by the memory that the latest steps took. The bound starts low and grows with each tick.
@@ -24,6 +26,12 @@ type merging struct{ records atomic.Int64 }
 
 // MergeLimit is how many records the appends of one tick may have. A single append is never split.
 func (r *Views) MergeLimit() int64 { return r.follower.merging.limit() }
+
+func (m *merging) start(pool *limit.Pool) {
+	if pool != nil {
+		m.records.Store(int64(pool.Size / unknownRecord))
+	}
+}
 
 func (m *merging) limit() int64 { return max(m.records.Load(), leastMerged) }
 

@@ -109,6 +109,7 @@ func (r *Views) Restore() error {
 	r.follower = &follower{o: o, pos: r.start, saved: r.start, together: r.together, replayEnd: r.end, tablesAt: o.Tables.Position(),
 		catalog: o.Catalog.Current(),
 		history: r.past.floor, changed: map[delta.RelationID]log.Position{}, retries: map[delta.RelationID]retry{}, mirrors: mirrors{o: o}}
+	r.follower.merging.start(o.Memory)
 	for _, rel := range o.Catalog.Current().Relations() {
 		if rel.Kind == catalog.MaterializedView {
 			r.follower.views = append(r.follower.views, r.follower.open(new(view), rel))
