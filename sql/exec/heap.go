@@ -51,6 +51,9 @@ func (s *HeapSource) lock(ctx context.Context, rel *catalog.Relation, key []byte
 // Scan reads rows within bounds.
 func (s *HeapSource) Scan(ctx context.Context, q *ScanRequest) (Iterator, error) {
 	it := &heapIterator{source: s, ctx: ctx, q: *q, size: batchRows}
+	if q.Columns != nil && len(q.Columns) == 0 {
+		it.blank = make(row.Row, len(q.Relation.Columns))
+	}
 	if q.Few {
 		it.size = 1
 	}
@@ -122,6 +125,8 @@ type heapIterator struct {
 	out    []row.Row
 	// covered says that the index entries have all wanted columns.
 	covered bool
+	// blank is every row of a scan that wants no column.
+	blank row.Row
 }
 
 func (h *heapIterator) Next() ([]row.Row, error) {
@@ -149,7 +154,9 @@ func (h *heapIterator) read(found hit) (row.Row, int64, error) {
 		return found.own, 1, nil
 	}
 	rel, key, value := h.q.Relation, found.key, found.stored
-	if h.covered {
+	if h.covered && h.blank != nil {
+		return h.blank, 1, nil
+	} else if h.covered {
 		r, err := rows.DecodeCovered(rel, h.q.Index, h.it.Key(), key, h.q.Columns)
 		return r, 1, err
 	}
@@ -172,6 +179,9 @@ func (h *heapIterator) read(found hit) (row.Row, int64, error) {
 		if times, value, err = heap.SplitWeight(value); err != nil {
 			return nil, 0, err
 		}
+	}
+	if h.blank != nil {
+		return h.blank, times, nil
 	}
 	r, err := rows.DecodeWanted(rel, value, h.q.Columns)
 	return r, times, err

@@ -102,10 +102,7 @@ func mixedTimeDefs(r relation) []def {
 			if leftZoned {
 				local = &b
 			}
-			// An instant out of range still has its place in the order.
-			if *local = dateAsTimestamp(*local); local.Int() < row.EndTimestamp {
-				*local = row.NewTimestamp(row.LocalToUTC(local.Int(), ctx.location()))
-			}
+			*local = asInstant(ctx, *local)
 			return row.NewBool(r.ok(row.Compare(a, b))), nil
 		}
 	}
@@ -117,6 +114,31 @@ func mixedTimeDefs(r relation) []def {
 		{r.op + "(timestamptz,date) bool", stable, zoned(true)},
 		{r.op + "(timestamptz,timestamp) bool", stable, zoned(true)},
 	}
+}
+
+// asInstant converts a date or timestamp for a comparison with a timestamptz. A value out of range still has its place in the order.
+func asInstant(ctx *Ctx, local row.Value) row.Value {
+	if local = dateAsTimestamp(local); local.Int() < row.EndTimestamp {
+		return row.NewTimestamp(row.LocalToUTC(local.Int(), ctx.location()))
+	}
+	return local
+}
+
+var comparedAs = map[row.OID]*Func{
+	row.Timestamp: {Name: "timestamp", Ret: row.Timestamp, Strict: true,
+		Eval: func(_ *Ctx, args []row.Value) (row.Value, error) { return dateAsTimestamp(args[0]), nil }},
+	row.TimestampTZ: {Name: "timestamptz", Ret: row.TimestampTZ, Strict: true, Volat: Stable,
+		Eval: func(ctx *Ctx, args []row.Value) (row.Value, error) { return asInstant(ctx, args[0]), nil }},
+}
+
+// ComparedAs converts e as a comparison with a value of another type of time does, or returns nil if it is the other value that is converted.
+// Unlike a cast it never fails. The result may be out of range, so it must only be compared.
+func ComparedAs(e Expr, other row.OID) Expr {
+	f, from := comparedAs[other], e.Type().OID
+	if f == nil || from != row.Date && from != row.Timestamp {
+		return nil
+	}
+	return &Call{Func: f, Args: []Expr{e}, Typ: row.T(other)}
 }
 
 func compareBinder(r relation) binder {

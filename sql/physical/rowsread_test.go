@@ -79,6 +79,7 @@ func TestRowsRead(t *testing.T) {
 		{30, "SELECT c FROM orders k WHERE state = 'open' AND NOT EXISTS (SELECT FROM line l WHERE (l.w, l.d, l.o) = (k.w, k.d, k.o))", nil},
 		{70, "SELECT c FROM customer WHERE lower(first) LIKE $1", []any{"c4c%"}},
 		{30, "SELECT c FROM customer WHERE since >= timestamptz '2024-03-01 00:00Z' AND since < date '2024-03-02'", nil},
+		{0, "SELECT count(*) FROM orders WHERE entered > date '5874897-12-31'", nil},
 		{10, "SELECT c FROM customer WHERE credit = 'BC'", nil},
 		{20, "SELECT c FROM customer WHERE tags @> ARRAY['all', 't9'] OR info @> '{\"ref\": 5}'", nil},
 		{20, "SELECT c FROM customer WHERE tags @> ARRAY['all'] ORDER BY w, d, c LIMIT 5", nil},
@@ -196,5 +197,26 @@ func TestDeepQueriesArePlanned(t *testing.T) {
 		}
 		nodetest.Expect(t, c, "SELECT * FROM ("+query+") s ORDER BY id LIMIT 1", "1|2")
 		nodetest.Expect(t, c, "SELECT max(id) FROM ("+query+") s", "200")
+	}
+}
+
+// A date or timestamp bounds an index on a finer type exactly, also where a cast would fail.
+func TestBoundsOfOtherTimeTypes(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "SET timezone = 'America/Sao_Paulo'", "CREATE TABLE t (ts timestamp, at timestamptz)", "CREATE INDEX ON t (ts)", "CREATE INDEX ON t (at)",
+		"INSERT INTO t SELECT x, x FROM generate_series(timestamp '2018-11-01', '2018-11-07', '30 minutes') x",
+		"INSERT INTO t SELECT x::timestamp, x::timestamptz FROM unnest('{-infinity,4714-11-24 00:00Z BC,294246-12-31 23:59:59.999999Z,infinity}'::text[]) x")
+	for _, value := range []string{"date '2018-11-04'", "date '294247-01-01'", "date '5874897-12-31'", "date '4714-11-24 BC'", "date 'infinity'", "date '-infinity'",
+		"timestamp '2018-11-04 00:30'", "timestamp '294246-12-31 23:59:59'"} {
+		for _, column := range []string{"ts", "at"} {
+			for _, op := range []string{"<", "<=", "=", ">=", ">"} {
+				cond := column + " " + op + " " + value
+				want := nodetest.Text(t, c, "SELECT count(*) FILTER (WHERE "+cond+") FROM t")
+				query := "SELECT count(*) FROM (SELECT FROM t WHERE " + cond + " ORDER BY " + column + " LIMIT 1000) s"
+				if got, read := nodetest.Text(t, c, query), nodetest.Analyze(t, c, query).RowsRead; got != want || op == "=" && fmt.Sprint(read) != want {
+					t.Errorf("%s: %s rows of %d read, want %s", cond, got, read, want)
+				}
+			}
+		}
 	}
 }

@@ -95,7 +95,11 @@ func callTerms(rel *catalog.Relation, call *expr.Call) []term {
 		if !ok || !fixed(value) {
 			continue
 		}
-		switch typ := rel.TypeOf(place); {
+		typ := rel.TypeOf(place)
+		if converted := expr.ComparedAs(value, typ.OID); converted != nil && value.Type().OID != typ.OID {
+			value = converted
+		}
+		switch {
 		case op == "~~" && plainText(typ):
 			return prefixTerms(place, value, likePrefix)
 		case op == "~" && plainText(typ):
@@ -156,10 +160,10 @@ func regexpPrefix(pattern string) string {
 	return rest[:end]
 }
 
-// timeTerms bound a date or timestamp by a value of another of these types. The bounds may be too wide.
+// timeTerms bound a date or timestamp by a value of a finer type. The bounds may be too wide.
 func timeTerms(place int, column row.Type, op string, value expr.Expr) (terms []term) {
 	times := []row.OID{row.Date, row.Timestamp, row.TimestampTZ}
-	if !slices.Contains(times, column.OID) || !slices.Contains(times, value.Type().OID) {
+	if !slices.Contains(times[:2], column.OID) || !slices.Contains(times, value.Type().OID) {
 		return nil
 	}
 	bound := func(kind termKind) term {
