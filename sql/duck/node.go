@@ -221,9 +221,9 @@ func (t *translator) distinct(n *plan.Distinct, need []bool, outer *scope) *rel 
 			keys[i] = t.groupKey(c)
 		}
 		if slices.ContainsFunc(r.cols, value.varyingPadding) {
-			return t.wrap(r.selectText("SELECT DISTINCT ON ("+join(keys, ", ")+") "), r.cols)
+			return t.wrap(r.selectText("SELECT DISTINCT ON ("+join(keys, ", ")+") ", fenced), r.cols)
 		}
-		return t.wrap(r.selectText("SELECT DISTINCT "), r.cols)
+		return t.wrap(r.selectText("SELECT DISTINCT ", passed), r.cols)
 	}
 	r := t.node(n.Input, inputNeed(n, n.Input, need), outer)
 	if r.limit != "" || r.offset != "" || r.computed {
@@ -234,7 +234,7 @@ func (t *translator) distinct(n *plan.Distinct, need []bool, outer *scope) *rel 
 	for i, e := range n.On {
 		on[i] = t.comparable(t.expr(e, s)).sql
 	}
-	return t.wrap(r.selectText("SELECT DISTINCT ON ("+strings.Join(on, ", ")+") "), r.cols)
+	return t.wrap(r.selectText("SELECT DISTINCT ON ("+strings.Join(on, ", ")+") ", fenced), r.cols)
 }
 
 func (t *translator) setOperation(n *plan.SetOperation, outer *scope) *rel {

@@ -78,7 +78,7 @@ func (t *translator) query(n plan.Node, need []bool) *Translated {
 		}
 		out.Fields = append(out.Fields, f)
 	}
-	sql := withText(t.head, t.recursion) + r.text()
+	sql := withText(t.head, t.recursion) + r.selectText("SELECT ", passed)
 	out.Fallible, out.FailsLate = t.mayRaise || t.mayDecline, t.failsLate(t.root)
 	out.Fragments = strings.Split(sql, scanMark)
 	// A binding that is written twice has its scans once in the text, in the order of the text.
@@ -205,13 +205,22 @@ func (r *rel) physical(i int) int {
 	return n
 }
 
-// text is the whole query.
-func (r *rel) text() string { return r.selectText("SELECT ") }
+// How a query returns a column. DuckDB pushes the keys of a join into the scans of its other side, also below a LIMIT (duckdb/duckdb#22924)
+// or a DISTINCT ON, which then choose other rows. It does not push them through a function.
+const passed, fenced = "%s", "least(%s)"
 
-func (r *rel) selectText(keyword string) string {
+// text is the whole query, as a subquery.
+func (r *rel) text() string {
+	if r.limit != "" || r.offset != "" {
+		return r.selectText("SELECT ", fenced)
+	}
+	return r.selectText("SELECT ", passed)
+}
+
+func (r *rel) selectText(keyword, column string) string {
 	var b strings.Builder
 	b.WriteString(keyword)
-	r.writeColumns(&b)
+	r.writeColumns(&b, column)
 	if r.from != "" {
 		b.WriteString(" FROM " + r.from)
 	}
@@ -222,7 +231,7 @@ func (r *rel) selectText(keyword string) string {
 	return b.String()
 }
 
-func (r *rel) writeColumns(b *strings.Builder) {
+func (r *rel) writeColumns(b *strings.Builder, column string) {
 	n := 0
 	for i, c := range r.cols {
 		if c.sql == "" {
@@ -231,7 +240,7 @@ func (r *rel) writeColumns(b *strings.Builder) {
 		if n++; n > 1 {
 			b.WriteString(", ")
 		}
-		fmt.Fprintf(b, "%s AS x%d", c.sql, i)
+		fmt.Fprintf(b, column+" AS x%d", c.sql, i)
 		if c.num.display != "" {
 			fmt.Fprintf(b, ", %s AS x%dd", c.num.display, i)
 		}
