@@ -3,6 +3,7 @@ package optimize
 import (
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -76,6 +77,8 @@ func (s *Seek) narrowBy(cond expr.Expr) bool {
 	case call.Func.Hashable():
 		s.Keys, s.Probes = append(s.Keys, own), append(s.Probes, probe)
 	case op == "" || op == "=":
+		return false
+	case own.Type().OID == row.Timestamp && probe.Type().OID == row.TimestampTZ: // a later local time can be an earlier instant
 		return false
 	case (op[0] == '<') == s.Order[0].Desc:
 		s.From = append(s.From, cond)

@@ -220,3 +220,12 @@ func TestBoundsOfOtherTimeTypes(t *testing.T) {
 		}
 	}
 }
+
+// 02:30 does not exist on that day, and is a later instant than 03:10. So a search among sorted local times cannot use an instant.
+func TestSeekByInstant(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "SET timezone = 'Europe/Berlin'", "CREATE TABLE t (ts timestamp)",
+		"INSERT INTO t SELECT timestamp '2024-03-31 02:30' FROM generate_series(1, 9) UNION ALL VALUES (timestamp '2024-03-31 03:10'), ('2024-03-31 01:00')")
+	nodetest.Expect(t, c, `SELECT DISTINCT (SELECT ts FROM t WHERE ts <= at ORDER BY ts DESC LIMIT 1)::text
+		FROM generate_series(timestamptz '2024-03-31 01:15Z', '2024-03-31 01:20Z', '10 seconds') at`, "2024-03-31 03:10:00")
+}
