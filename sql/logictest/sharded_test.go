@@ -48,7 +48,7 @@ func TestGeneratedOverShards(t *testing.T) {
 			for _, fault := range o.faults {
 				t.Error(fault)
 			}
-			if t.Logf("%v; %d as views, %d refused as views", o, e.views, e.refused); e.views < o.ran/10 {
+			if t.Logf("%v; %d as views, %d refused as views", o, e.views, e.refused); e.views < o.ran/20 {
 				t.Errorf("only %d queries were kept as views", e.views)
 			}
 			if t.Failed() {

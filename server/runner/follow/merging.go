@@ -18,7 +18,7 @@ const (
 	// leastMerged records may always be merged: some steps take as much for one record as for many.
 	leastMerged = 256
 	// unknownRecord is how much of the views' memory each record has before a step was measured.
-	unknownRecord = 128 * limit.KiB
+	unknownRecord = 256 * limit.KiB
 )
 
 // merging bounds the records of a merged tick by the memory that the latest steps took. The bound starts low and grows with each tick.
