@@ -45,7 +45,8 @@ func startSource(t testing.TB) *source { return openSource(t, t.TempDir(), epoch
 func openSource(t testing.TB, data string, now time.Time) *source {
 	t.Helper()
 	s := &source{t: t, dir: filepath.Join(data, LogFolder), clock: clock.NewManual(now)}
-	l, err := broker.Open(broker.Options{Dir: s.dir, Clock: s.clock, JournalFileSize: 256 * limit.KiB, TailBytes: 256 * limit.KiB, SegmentSize: limit.MiB})
+	// The records have timestamps of 1970, so retention would remove them from a test that waits.
+	l, err := broker.Open(broker.Options{Dir: s.dir, Clock: s.clock, CleanInterval: time.Hour, JournalFileSize: 256 * limit.KiB, TailBytes: 256 * limit.KiB, SegmentSize: limit.MiB})
 	if err != nil {
 		t.Fatal(err)
 	}
