@@ -120,7 +120,7 @@ func (f *firstRows) nearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.Expr
 	for _, c := range expr.Conjuncts(j.Cond) {
 		name, bound := ComparedWith(c, plan.Shift(first.Expr, width))
 		switch {
-		case bound == nil || name == "=" || sidesOf(bound, width) != leftSided:
+		case bound == nil || name == "=" || sidesOf(bound, width) != leftSided || !keepsOrder(first.Expr, bound):
 			return nil, nil
 		case (name[0] == '<') != first.Desc:
 			tolerance = append(tolerance, c)
@@ -140,6 +140,12 @@ func (f *firstRows) nearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.Expr
 	out.Join = *withMarkedRight(j, filtered(f.rows, known))
 	out.Kind, out.Cond = plan.Left, nil
 	return out, tolerance
+}
+
+// keepsOrder reports whether a comparison with bound splits the sorted values of key into two ranges. Where daylight saving time
+// begins, a later local time can be an earlier instant.
+func keepsOrder(key, bound expr.Expr) bool {
+	return key.Type().OID != row.Timestamp || bound.Type().OID != row.TimestampTZ
 }
 
 // ComparedWith reads a condition as "e operator other", for =, <, <=, > and >=; other is nil when it has another form.

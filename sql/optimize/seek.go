@@ -3,7 +3,6 @@ package optimize
 import (
 	"slices"
 
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -76,9 +75,7 @@ func (s *Seek) narrowBy(cond expr.Expr) bool {
 		return false
 	case call.Func.Hashable():
 		s.Keys, s.Probes = append(s.Keys, own), append(s.Probes, probe)
-	case op == "" || op == "=":
-		return false
-	case own.Type().OID == row.Timestamp && probe.Type().OID == row.TimestampTZ: // a later local time can be an earlier instant
+	case op == "" || op == "=" || !keepsOrder(own, probe):
 		return false
 	case (op[0] == '<') == s.Order[0].Desc:
 		s.From = append(s.From, cond)

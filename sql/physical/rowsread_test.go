@@ -229,3 +229,14 @@ func TestSeekByInstant(t *testing.T) {
 	nodetest.Expect(t, c, `SELECT DISTINCT (SELECT ts FROM t WHERE ts <= at ORDER BY ts DESC LIMIT 1)::text
 		FROM generate_series(timestamptz '2024-03-31 01:15Z', '2024-03-31 01:20Z', '10 seconds') at`, "2024-03-31 03:10:00")
 }
+
+// The row that is nearest in local time fails the tolerance, and an earlier one meets it.
+func TestToleranceByInstant(t *testing.T) {
+	const query = `SELECT r.ts::text FROM l LEFT JOIN LATERAL (SELECT ts FROM r WHERE r.k = l.k AND r.ts <= l.ts AND r.ts >= l.since ORDER BY ts DESC LIMIT 1) r ON true`
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "SET timezone = 'Europe/Berlin'", "CREATE TABLE l (k int, ts timestamp, since timestamptz)", "CREATE TABLE r (k int, ts timestamp)",
+		"CREATE MATERIALIZED VIEW v AS "+query,
+		"INSERT INTO l VALUES (1, '2024-03-31 03:20', '2024-03-31 01:20Z')", "INSERT INTO r VALUES (1, '2024-03-31 02:30'), (1, '2024-03-31 03:10')")
+	nodetest.Expect(t, c, query, "2024-03-31 02:30:00")
+	nodetest.Eventually(t, c, "TABLE v", "2024-03-31 02:30:00")
+}
