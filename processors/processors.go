@@ -42,6 +42,15 @@ func (b Batch) Retain() Batch {
 	return b
 }
 
+// Slice returns rows [from, to) without copying them. The caller releases the result.
+func (b Batch) Slice(from, to int) Batch {
+	part := Batch{Rows: b.Rows.NewSlice(int64(from), int64(to))}
+	if b.Weights != nil {
+		part.Weights = b.Weights[from:to:to]
+	}
+	return part
+}
+
 // Release gives one reference to Rows back.
 func (b Batch) Release() {
 	if b.Rows != nil {

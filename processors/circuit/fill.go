@@ -32,7 +32,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	}()
 	c.filling = true
 	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
-		held: map[Wire]*sum{}, waiting: map[Wire]*pieces{}}
+		held: map[Wire]*sum{}, waiting: map[Wire]*pieces{}, paces: map[inputOf]int{}}
 	c.beginStep(ctx)
 	defer c.endStep()
 	for _, n := range c.nodes { // a wire with several readers could bring events to a lookup before its table
@@ -78,6 +78,8 @@ type filler struct {
 	// held is the output of operators that is not final yet.
 	held    map[Wire]*sum
 	waiting map[Wire]*pieces
+	// paces has how many rows of an input the next step of a join or an expansion takes.
+	paces map[inputOf]int
 }
 
 // pieces is input that waits for an operator, by input.
@@ -159,9 +161,14 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 		f.meter.Reset(taken)
 		return f.keep(w)
 	}
+	switch operator.(type) {
+	case *op.Join, *op.Expand:
+		return f.stepPaced(ctx, w, in)
+	}
 	s, stateful := operator.(processors.Stateful)
 	if _, monotone := operator.(processors.Monotone); !stateful || monotone {
-		return f.step(ctx, w, in)
+		_, err := f.step(ctx, w, in)
+		return err
 	}
 	// A step of this operator may cost as much as its whole state. It gets no fewer rows at once than it holds, so the total stays linear.
 	if f.waiting[w] == nil {
@@ -185,22 +192,28 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 			b.Release()
 		}
 	}
-	return f.step(ctx, w, in)
+	_, err := f.step(ctx, w, in)
+	return err
 }
 
-// step runs an operator, and passes its output on or holds it.
-func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) error {
+// step runs an operator, and returns the size of its output in bytes.
+func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (int, error) {
 	taken := f.meter.Taken()
 	defer f.meter.Reset(taken)
 	out, err := f.nodes[w].operator.Step(ctx, f.at, in)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer out.Release()
 	f.meter.Reset(taken)
 	if err := cmp.Or(f.meter.Take(out.Bytes()), f.keep(w)); err != nil {
-		return err
+		return 0, err
 	}
+	return max(out.Bytes(), 8*out.Len()), f.pass(ctx, w, out)
+}
+
+// pass gives an operator's output to its readers, or holds it until it is final.
+func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
 	if out.Len() == 0 || f.held[w] == nil && f.final(w) {
 		return f.push(ctx, w, out)
 	}

@@ -192,11 +192,7 @@ func (s *side) begin() {
 func (j *Join) pass(s, other *side, b processors.Batch, from, to int) error {
 	other.begin()
 	for ; from < to; from += chunkRows {
-		n := min(chunkRows, to-from)
-		chunk := processors.Batch{Rows: b.Rows.NewSlice(int64(from), int64(from+n))}
-		if b.Weights != nil {
-			chunk.Weights = b.Weights[from : from+n]
-		}
+		chunk := b.Slice(from, min(from+chunkRows, to))
 		err := j.changeChunk(s, other, chunk)
 		chunk.Release()
 		if err != nil {

@@ -121,8 +121,21 @@ func TestAStepEvictsOtherViews(t *testing.T) {
 	}
 }
 
-// Each transaction fits into memory, and all of them in one step do not. The inserts need small ticks, since their result is too large
-// for a fill. The deletes are few enough for one tick, after which the view is computed again.
+// The inputs are small, and what a join or a function makes of them is several times the views' memory.
+func TestFillWithLargeFanOut(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, k int, note text); CREATE TABLE b (id int PRIMARY KEY, k int)",
+		"INSERT INTO a SELECT i, 1, "+wide("i")+" FROM generate_series(1, 200) i", "INSERT INTO b SELECT i, 1 FROM generate_series(1, 600) i")
+	for _, from := range []string{"a JOIN b ON a.k = b.k", "b JOIN a ON a.k = b.k", "b LEFT JOIN a ON a.k = b.k", "a JOIN a b ON a.k = b.k", "a, generate_series(1, 600 * a.k) b(id)"} {
+		query := "SELECT count(*), sum(length(a.note || b.id)) FROM " + from
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW v AS "+query)
+		answers(t, c, "TABLE v", nodetest.Text(t, c, query))
+		nodetest.Exec(t, c, "DROP MATERIALIZED VIEW v")
+	}
+}
+
+// Each transaction fits into memory, and all of them in one step do not. The deletes are few enough for one tick, after which the
+// view is computed again.
 func TestReplayStopsNoView(t *testing.T) {
 	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}
 	s := nodetest.StartWith(t, config)
