@@ -59,12 +59,18 @@ type Account struct {
 	// Spared is set for a holder whose failure loses data. It gives way only when it alone needs more than the pool.
 	Spared bool
 
-	state, work, reported Bytes
-	short                 bool
+	state, work, peak, reported Bytes
+	short                       bool
 }
 
 // Work is the account's working memory.
 func (a *Account) Work() Bytes { return a.work }
+
+// Peak is the most working memory since ResetPeak.
+func (a *Account) Peak() Bytes { return a.peak }
+
+// ResetPeak begins a new measurement.
+func (a *Account) ResetPeak() { a.peak = a.work }
 
 // State is the account's state.
 func (a *Account) State() Bytes { return a.state }
@@ -72,7 +78,7 @@ func (a *Account) State() Bytes { return a.state }
 // SetWork records the account's working memory, and reports whether the pool is short and this account should give way. That is an
 // account with at least the average, or any but a very small one once the pool is a quarter over.
 func (a *Account) SetWork(n Bytes) (short bool) {
-	if a.work = n; n-a.reported >= granule || n < a.reported {
+	if a.work, a.peak = n, max(a.peak, n); n-a.reported >= granule || n < a.reported {
 		a.report()
 	}
 	return a.short

@@ -161,6 +161,21 @@ func TestReplayStopsNoView(t *testing.T) {
 	replay("DELETE FROM a WHERE id = %d + 1", 39, "1800")
 }
 
+// The result of a full join is too large to be computed again, so a replay must keep its steps small. Their memory is that of the
+// join's output, which is gone when a step ends.
+func TestReplayBoundsItsSteps(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, k int, note text); CREATE TABLE b (id int PRIMARY KEY, k int)",
+		"INSERT INTO a SELECT i, (i > 20)::int, "+wide("i")+" FROM generate_series(1, 85) i",
+		"CREATE MATERIALIZED VIEW large AS SELECT count(*), sum(ascii(note || b.id)) FROM a FULL JOIN b ON a.k = b.k")
+	for i := range 60 { // the first half has 20 partners for each row, the second 65
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO b SELECT 50 * %d + i, %d FROM generate_series(1, 50) i", i, i/30), "TABLE large")
+	}
+	answers(t, c, "SELECT count FROM large", "127500")
+	s.CheckReplay(t)
+}
+
 // files returns the sizes of the files of the views' checkpoint, by inode.
 func files(t *testing.T, s *nodetest.Server) map[uint64]int64 {
 	t.Helper()

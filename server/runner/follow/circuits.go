@@ -112,7 +112,7 @@ func (f *follower) take(ctx context.Context, v *view, t *tick.Tick, b *heap.Batc
 		return f.fail(ctx, v, v.failed)
 	}
 	if !v.recomputed() {
-		f.merging.note(f.o.Memory, v.account.Work(), t.Records)
+		f.merging.note(f.o.Memory, v.account.Peak(), t.Records)
 	}
 	defer f.trimBuffers(v)
 	if v.settle(); v.pending != nil {

@@ -37,7 +37,7 @@ func (m *merging) limit() int64 { return max(m.records.Load(), leastMerged) }
 
 func (m *merging) grow() { m.records.Store(min(m.limit()+m.limit()/8, math.MaxInt32)) }
 
-// note takes the working memory of one view's step of some records.
+// note takes the peak working memory of one view's step of some records.
 func (m *merging) note(pool *limit.Pool, work limit.Bytes, records int64) {
 	if pool != nil && work > 0 && records > 0 {
 		m.records.Store(min(m.limit(), int64(pool.Size/mergedShare)/max(int64(work)/records, 1)))

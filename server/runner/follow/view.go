@@ -135,6 +135,7 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 
 // step runs the circuit and, if asked, encodes an output that is not too large. It touches nothing but the view.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
+	v.account.ResetPeak()
 	v.failed = v.guarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.ahead
 		m.Shared = m.Shared && !v.ahead && v.agreed != to // a member without a backfill takes no step until after the definition
