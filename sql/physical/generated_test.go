@@ -197,6 +197,8 @@ func TestPlansAgree(t *testing.T) {
 		nodetest.Exec(t, ours, statements...)
 	}
 	both("SET timezone = 'Europe/Berlin'")
+	// Its indexes lose rows when they compare local times with an instant near a change of the offset.
+	nodetest.Exec(t, postgres, "SET enable_indexscan = off", "SET enable_bitmapscan = off", "SET jit = off")
 	for seed := range *seeds {
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 		both("DROP TABLE IF EXISTS a, b")
