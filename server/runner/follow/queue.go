@@ -6,7 +6,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -16,7 +15,7 @@ const (
 	// queuedTicks is how far the applier runs ahead of a follower that is moving, and maxTicks how far ahead of one that is in a slow step.
 	queuedTicks = 64
 	maxTicks    = 8192
-	// queuePoll is how often a waiting applier looks for room.
+	// queuePoll is how often a waiting applier looks for a slow step.
 	queuePoll = 2 * time.Millisecond
 	// blockedPatience is how long writes wait behind a step that has taken taskPatience before its view is stopped.
 	blockedPatience = 10 * time.Second
@@ -32,7 +31,11 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick) error {
 		t.Release()
 		return context.Cause(ctx)
 	}
-	for began := time.Now(); len(ticks) >= queuedTicks; {
+	ahead := queuedTicks
+	if t.Merged && !r.end.Less(t.To) { // the next tick of a replay is sized by the memory of the latest steps
+		ahead = 1
+	}
+	for began := time.Now(); len(ticks) >= ahead; {
 		if r.o.watch.stalled(slowStep, everyView) != nil && len(ticks) < cap(ticks) && r.overflow < r.o.backlogBytes() {
 			r.overflow += tickBytes(t)
 			ticks <- t
@@ -41,7 +44,10 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick) error {
 		if time.Since(began) > blockedPatience && r.end.Less(t.To) { // nobody writes during a replay
 			r.o.watch.interrupt(taskPatience, errBlocking)
 		}
-		if !clock.Sleep(ctx, queuePoll) {
+		select {
+		case <-r.taken:
+		case <-time.After(queuePoll):
+		case <-ctx.Done():
 			t.Release()
 			return context.Cause(ctx)
 		}
@@ -49,6 +55,14 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick) error {
 	r.overflow = 0
 	ticks <- t
 	return nil
+}
+
+// noteTaken wakes an applier that waits in Send.
+func (r *Views) noteTaken() {
+	select {
+	case r.taken <- struct{}{}:
+	default:
+	}
 }
 
 // EndOfTicks says that Send will not be called again.

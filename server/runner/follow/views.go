@@ -38,8 +38,9 @@ type Views struct {
 	end      log.Position   // the log's end at Open: recovery is over once a version at it is published
 	past     past
 	ticks    chan *tick.Tick
-	overflow int64 // bytes of the ticks that were queued behind a slow step: see Send
-	declared bool  // a checkpoint is due for tick.Declared
+	taken    chan struct{} // has a value when a tick has left the queue
+	overflow int64         // bytes of the ticks that were queued behind a slow step: see Send
+	declared bool          // a checkpoint is due for tick.Declared
 	// tasks run in the follower's goroutine between ticks, until stopped is closed.
 	tasks   chan func(context.Context)
 	stopped chan struct{}
@@ -48,7 +49,7 @@ type Views struct {
 // Open finds where the stores and the newest checkpoint are. The caller brings the catalog to Start, and then calls Restore.
 func Open(with tick.Options) (r *Views, err error) {
 	r = &Views{o: options{Options: with, watch: newWatchdog(with.Log)}, end: with.Log.End(), ticks: make(chan *tick.Tick, maxTicks),
-		tasks: make(chan func(context.Context)), stopped: make(chan struct{})}
+		taken: make(chan struct{}, 1), tasks: make(chan func(context.Context)), stopped: make(chan struct{})}
 	o := &r.o
 	if o.relief = newRelief(r); o.Replicated {
 		o.Columnar.Align()
@@ -196,6 +197,7 @@ func (r *Views) Follow(ctx context.Context) error {
 			if !ok {
 				return nil
 			}
+			r.noteTaken()
 			if err := r.step(ctx, t); err != nil {
 				return err
 			}
