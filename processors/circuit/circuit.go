@@ -41,6 +41,8 @@ type node struct {
 	memory    limit.Bytes // of its state, when that was last measured
 	attached  bool        // it may have state on disk
 	resident  limit.Bytes // what stayed in memory at the last eviction
+	// firstRow is where the running step's rows begin in the batch of its input: see stepPaced.
+	firstRow int
 }
 
 // Input adds the changes of a relation, with the given columns of it in that order (nil: all); label names it for EXPLAIN.

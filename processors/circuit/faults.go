@@ -33,7 +33,7 @@ func (c *Circuit) connectFaults() {
 	for i, n := range c.nodes {
 		if o, ok := n.operator.(op.Fallible); ok {
 			f := o.Faults()
-			f.Step, f.Operator, f.Trace = &c.step, i, func(row int) (op.Origin, bool) { return c.trace(n.inputs[0], row) }
+			f.Step, f.Operator, f.Trace = &c.step, i, func(row int) (op.Origin, bool) { return c.trace(n.inputs[0], c.nodes[i].firstRow+row) }
 		}
 	}
 }

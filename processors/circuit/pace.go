@@ -49,5 +49,7 @@ func (f *filler) stepRows(ctx context.Context, w Wire, in []processors.Batch, fr
 			defer part[k].Release()
 		}
 	}
+	f.nodes[w].firstRow = from
+	defer func() { f.nodes[w].firstRow = 0 }()
 	return f.step(ctx, w, part)
 }
