@@ -100,13 +100,13 @@ func TestManyViewsBeyondMemory(t *testing.T) {
 func TestAStepEvictsOtherViews(t *testing.T) {
 	const (
 		view = "CREATE MATERIALIZED VIEW large AS SELECT count(*), sum(ascii(note || b.id)) FROM a JOIN b ON a.k = b.k"
-		rows = "INSERT INTO b SELECT generate_series(1, 150), 1"
+		rows = "INSERT INTO b SELECT generate_series(1, 15000), 1" // partners of one row, so a fill cannot split the step
 	)
 	for name, statements := range map[string][]string{"tick": {view, rows}, "backfill": {rows, view}} {
 		t.Run(name, func(t *testing.T) {
 			c := latest(t, nodetest.StartWith(t, node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}))
 			nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, k int, note text); CREATE TABLE b (id int PRIMARY KEY, k int); CREATE TABLE n (id int PRIMARY KEY)",
-				"INSERT INTO a SELECT i, 1, "+wide("i")+" FROM generate_series(1, 100) i",
+				"INSERT INTO a SELECT 1, 1, "+wide("1"),
 				"CREATE MATERIALIZED VIEW idle AS SELECT count(DISTINCT "+wide("id")+") FROM n")
 			for from := 0; from < 14_000; from += 500 {
 				nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO n SELECT generate_series(%d, %[1]d + 499)", from), "TABLE idle")
