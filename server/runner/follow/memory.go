@@ -35,10 +35,8 @@ func (o *options) inPieces(ctx context.Context, d delta.Delta, yield func(delta.
 	pieces := 1 + int(encodingBytes(d)/o.encodedAtOnce())
 	size := (d.Len() + pieces - 1) / pieces
 	for from := 0; from < d.Len(); from += size {
-		piece, to := d, min(from+size, d.Len())
-		if piece.Rows = d.Rows.NewSlice(int64(from), int64(to)); d.Weights != nil {
-			piece.Weights = d.Weights[from:to]
-		}
+		piece, part := d, processors.Batch{Rows: d.Rows, Weights: d.Weights}.Slice(from, min(from+size, d.Len()))
+		piece.Rows, piece.Weights = part.Rows, part.Weights
 		err := yield(piece)
 		if piece.Release(); err != nil || ctx.Err() != nil {
 			return cmp.Or(err, context.Cause(ctx))
