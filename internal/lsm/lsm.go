@@ -43,6 +43,7 @@ type Options struct {
 type DB struct {
 	*pebble.DB
 	options Options
+	dir     string
 	fs      vfs.FS
 	// waits is set once the DB is open, so that a start on a full disk reports the error.
 	waits   atomic.Bool
@@ -65,11 +66,12 @@ type DB struct {
 
 // Open opens the database in dir, or creates it. It returns Pebble's errors.
 func Open(dir string, o Options) (*DB, error) {
-	db := &DB{options: o, closing: make(chan struct{})}
+	db := &DB{options: o, dir: dir, closing: make(chan struct{})}
 	p := o.Pebble.Clone()
 	db.fs = vfs.Patient(cmp.Or(p.FS, vfs.Default), db.closing)
 	p.FS = pebbleFS{FS: db.fs, db: db, dir: db.fs.PathDir(db.fs.PathJoin(dir, "MANIFEST"))}
 	p.DisableWAL, p.FormatMajorVersion, p.Logger = true, Format, logger{db}
+	p.MaxManifestFileSize = manifestSize
 	p.EventListener = &pebble.EventListener{
 		BackgroundError: db.failedInBackground,
 		DataCorruption:  db.foundDamage,

@@ -36,6 +36,8 @@ const (
 	forOneStream purpose = iota
 	forCalls
 	forServices
+	// forTunnels is the first of tunnelLanes purposes.
+	forTunnels
 )
 
 type sharing struct {
@@ -48,6 +50,8 @@ func (p *Peers) connect(address string, use purpose) (c *connection, err error) 
 	key, streamWindow := sharing{address, use}, int32(window)
 	if use == forServices {
 		streamWindow = serviceWindow
+	} else if use >= forTunnels {
+		streamWindow = tunnelWindow
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

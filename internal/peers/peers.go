@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -58,6 +59,9 @@ type Peers struct {
 	protocol int
 	files    *certs.Files // nil without TLS
 	server   *grpc.Server
+	start    sync.Once
+	served   chan error    // capacity 1: why the server has ended
+	tunnels  atomic.Uint32 // counts those opened
 
 	mu struct {
 		sync.Mutex
@@ -73,7 +77,7 @@ type handler func(s grpc.ServerStream) error
 
 // Open checks the options and reads the certificates. Errors: Invalid, NotFound.
 func Open(o Options) (*Peers, error) {
-	p := &Peers{opts: o, protocol: protocol}
+	p := &Peers{opts: o, protocol: protocol, served: make(chan error, 1)}
 	p.mu.handlers, p.mu.shared, p.mu.open = map[string]handler{}, map[sharing]*connection{}, map[*connection]bool{}
 	switch {
 	case o.TLS.Enabled() || o.TLS.ClientCA != "":
@@ -101,19 +105,30 @@ func Open(o Options) (*Peers, error) {
 	return p, nil
 }
 
-// Run serves until ctx ends or Close is called, and returns when every handler has.
-func (p *Peers) Run(ctx context.Context) error {
+// Start serves before Run, for a node that must answer while it opens. It reports whether there is a listener. Close ends the serving.
+func (p *Peers) Start() bool {
 	l := p.opts.Listener
 	if l == nil {
+		return false
+	}
+	p.start.Do(func() {
+		if p.files != nil {
+			l = tls.NewListener(l, p.files.Config())
+		}
+		go func() { p.served <- p.server.Serve(l) }()
+	})
+	return true
+}
+
+// Run serves until ctx ends or Close is called, and returns when every handler has.
+func (p *Peers) Run(ctx context.Context) error {
+	if !p.Start() {
 		<-ctx.Done()
 		return nil
 	}
-	if p.files != nil {
-		l = tls.NewListener(l, p.files.Config())
-	}
 	defer p.server.Stop()
 	defer context.AfterFunc(ctx, p.server.Stop)()
-	if err := p.server.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+	if err := <-p.served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 		return errs.New(errs.Unavailable, "the cluster listener has failed: %w", err)
 	}
 	return nil

@@ -36,7 +36,7 @@ func must(t *testing.T, err error) {
 func start(t *testing.T, address string, o Options) (_ *Peers, listening string) {
 	t.Helper()
 	if address == "" {
-		address = "127.0.0.1:0"
+		address = testenv.FreeAddress(t)
 	}
 	l, err := net.Listen("tcp", address)
 	must(t, err)

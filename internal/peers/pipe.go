@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
@@ -67,9 +68,7 @@ func (p *Peers) Pipe(ctx context.Context, address, method string, greeting []byt
 	workers.Go(func() {
 		// Pulses are counted, so that a pause of this process is not taken for silence.
 		for missed.Add(1) <= missedPulses {
-			select {
-			case <-time.After(pulse):
-			case <-ctx.Done():
+			if !clock.Sleep(ctx, pulse) {
 				return
 			}
 		}

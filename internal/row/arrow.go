@@ -56,7 +56,9 @@ func Absent(f arrow.Field, n int, bind func(Type) Type) (arrow.Array, error) {
 	if !has || !known {
 		return array.MakeArrayOfNull(memory.DefaultAllocator, f.Type, n), nil
 	}
-	if bind != nil {
+	if t.HoldsRecords() { // the field does not describe them, and a column holds their stored text
+		t = T(Text)
+	} else if bind != nil {
 		t = bind(t)
 	}
 	v, err := ParseStored(t, text)

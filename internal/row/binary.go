@@ -107,7 +107,7 @@ func appendListBinary(dst []byte, t Type, v Value) []byte {
 	}
 	dst = be.AppendUint32(dst, uint32(len(dims)))
 	nulls := len(dst)
-	dst = be.AppendUint32(be.AppendUint32(dst, 0), uint32(e.OID))
+	dst = be.AppendUint32(be.AppendUint32(dst, 0), uint32(e.CatalogOID()))
 	for _, n := range dims {
 		dst = be.AppendUint32(be.AppendUint32(dst, uint32(n)), low)
 	}
@@ -217,7 +217,7 @@ func parseListBinary(t Type, b []byte) (Value, error) {
 	if n > maxArrayDims {
 		return Null, errs.SQL(codes.ProgramLimitExceeded, "number of array dimensions (%d) exceeds the maximum allowed (%d)", n, maxArrayDims)
 	}
-	if got := OID(be.Uint32(b[8:])); got != e.OID && e.OID != 0 {
+	if got := OID(be.Uint32(b[8:])); got != e.CatalogOID() && e.OID != 0 {
 		return Null, errs.SQL(codes.DatatypeMismatch, "binary data has array element type %d (%s) instead of expected %d (%s)", got, T(got), e.OID, e)
 	} else if e.OID == 0 {
 		e = T(got)

@@ -54,20 +54,32 @@ func (f Format) parseDateTime(oid OID, s string) (Value, error) {
 // ParseISO is the shortcut for valid dates and timestamps in the form that programs send. It reports false for other text, which
 // ParseText may still accept. It applies no precision.
 func (f *Format) ParseISO(oid OID, s string) (Value, bool) {
+	switch n, ok := f.ISONumber(oid, s); {
+	case !ok:
+		return Null, false
+	case oid == Date:
+		return NewDate(n), true
+	default:
+		return NewTimestamp(n), true
+	}
+}
+
+// ISONumber is ParseISO, but returns the days of a date or the microseconds of a timestamp.
+func (f *Format) ISONumber(oid OID, s string) (int64, bool) {
 	var c calendarFields
 	if f.Released || oid == Time || oid == TimeTZ || !c.fast(s) || c.m < 1 || c.m > 12 || c.d < 1 || c.d > DaysInMonth(c.y, c.m) {
-		return Null, false
+		return 0, false
 	}
 	days := DateFromCivil(c.y, c.m, c.d)
 	switch local := days*microsPerDay + c.micros; {
 	case oid == Date:
-		return NewDate(days), true
+		return days, true
 	case oid == Timestamp:
-		return NewTimestamp(local), true
+		return local, true
 	case c.hasZone:
-		return NewTimestamp(local - int64(c.east)*microsPerSecond), true
+		return local - int64(c.east)*microsPerSecond, true
 	default:
-		return NewTimestamp(LocalToUTC(local, f.Location)), true
+		return LocalToUTC(local, f.Location), true
 	}
 }
 

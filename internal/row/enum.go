@@ -110,7 +110,7 @@ func (e *Enum) Renames(older *Enum) bool {
 // enumInfo is the row of pg_type of an enum or its array type.
 func enumInfo(oid OID, name string) *TypeInfo {
 	if isEnumArray(oid) {
-		return &TypeInfo{OID: oid, Name: clip("_"+name, 63), Len: -1, Kind: 'b', Category: 'A', Delim: ',', Elem: oid - 1,
+		return &TypeInfo{OID: oid, Name: Clip("_"+name, 63), Len: -1, Kind: 'b', Category: 'A', Delim: ',', Elem: oid - 1,
 			Input: "array_in", Output: "array_out", Receive: "array_recv", Send: "array_send", ModIn: "-", ModOut: "-", Align: 'i', Storage: 'x'}
 	}
 	return &TypeInfo{OID: oid, Name: name, Len: 4, ByVal: true, Kind: 'e', Category: 'E', Delim: ',', Array: oid + 1,
@@ -181,6 +181,9 @@ func ParseStored(t Type, text string) (Value, error) { return storedFormat.Parse
 func (t Type) StoredName() string {
 	if t.OID == RecordArray {
 		return "_record"
+	}
+	if t.OID == Record {
+		return "record"
 	}
 	if t.enum != nil {
 		t.enum = &Enum{Name: t.enum.StoredName}

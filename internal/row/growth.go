@@ -53,7 +53,7 @@ func (g *Growth) Number(text string) error {
 	if g == nil {
 		return nil
 	}
-	i := strings.LastIndexAny(text, "eE")
+	i := max(strings.LastIndexByte(text, 'e'), strings.LastIndexByte(text, 'E'))
 	if i < 0 {
 		return nil
 	}

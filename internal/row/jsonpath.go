@@ -17,8 +17,35 @@ import (
 // maxPathBytes bounds the text of a jsonpath, and with it the depth of its parser.
 const maxPathBytes = 16 << 10
 
+// Path is a parsed jsonpath.
+type Path struct {
+	Strict bool
+	Root   *PathNode
+	// text is the normal form.
+	text string
+}
+
+// PathNode is an operator, an accessor or a leaf of a jsonpath.
+type PathNode struct {
+	// Op is an operator as it is written, a method such as "size()", or "literal", "variable", "$", "@", "last", "member", "*", "**", "[*]", "[]" or "?".
+	Op string
+	// Input gives the items to which an accessor applies. It is nil for other nodes.
+	Input *PathNode
+	// Args are the operands, the condition of a filter, or the first and last index of each subscript.
+	Args []*PathNode
+	// Texts are the JSON of a literal, a name, a template, a pattern and its flags, or the first and last level of "**".
+	Texts []string
+}
+
+func pathLeaf(op string, texts ...string) *PathNode { return &PathNode{Op: op, Texts: texts} }
+
+func pathOperator(op string, args ...*PathNode) *PathNode { return &PathNode{Op: op, Args: args} }
+
+func pathLiteral(json string) pathPart { return pathPart{node: pathLeaf("literal", json), head: json} }
+
 // pathPart is a piece of a jsonpath, written as PostgreSQL writes it.
 type pathPart struct {
+	node *PathNode
 	// head is without the parentheses that an operator may need, and accessors follow those.
 	head, accessors string
 	// binding is higher for an operator that binds more tightly.
@@ -46,7 +73,7 @@ func (p pathPart) within(binding int) string {
 
 func (p pathPart) bare() string { return p.within(-1) }
 
-// pathParser checks a jsonpath (PostgreSQL 9.16.2) and normalizes it. Nothing evaluates one.
+// pathParser checks a jsonpath (PostgreSQL 9.16.2), normalizes its text and builds its tree.
 type pathParser struct {
 	f                   Format
 	s                   string // what is left
@@ -58,13 +85,21 @@ func (f Format) parseJSONPath(s string) (Value, error) {
 	if v, err := anyString(s); err != nil || f.Released {
 		return v, err
 	}
-	if len(s) > maxPathBytes {
-		return Null, errs.SQL(codes.ProgramLimitExceeded, "a jsonpath may have %d bytes", maxPathBytes)
+	path, err := f.parsePath(s, maxPathBytes)
+	return NewText(path.text), err
+}
+
+// ParsePath returns the tree of a jsonpath value. The normal form can be longer than the text that it was read from.
+func ParsePath(v Value) (Path, error) { return Format{}.parsePath(v.Str(), 8*maxPathBytes) }
+
+func (f Format) parsePath(s string, maxBytes int) (Path, error) {
+	if len(s) > maxBytes {
+		return Path{}, errs.SQL(codes.ProgramLimitExceeded, "a jsonpath may have %d bytes", maxPathBytes)
 	}
 	f.Growth = f.Growth.orOwn(len(s))
 	p, mode := pathParser{f: f, s: s}, ""
 	if p.skip(); p.s == "" && p.err == nil {
-		return Null, syntaxError("jsonpath", s)
+		return Path{}, syntaxError("jsonpath", s)
 	}
 	if p.keyword("strict") {
 		mode = "strict "
@@ -73,7 +108,7 @@ func (f Format) parseJSONPath(s string) (Value, error) {
 	}
 	path := p.expression(bindsOr)
 	p.require(p.s == "")
-	return NewText(mode + path.within(bindsTightly)), p.err
+	return Path{Strict: mode != "", Root: path.node, text: mode + path.within(bindsTightly)}, p.err
 }
 
 // fail records the first error and ends the input.
@@ -81,7 +116,7 @@ func (p *pathParser) fail(err error) { p.err, p.s = cmp.Or(p.err, err), "" }
 
 func (p *pathParser) require(ok bool) {
 	if !ok && p.err == nil {
-		p.fail(errs.SQL(codes.Syntax, "syntax error at or near \"%s\" of jsonpath input", clip(p.s, 20)))
+		p.fail(errs.SQL(codes.Syntax, "syntax error at or near \"%s\" of jsonpath input", Clip(p.s, 20)))
 	}
 }
 
@@ -208,7 +243,8 @@ func (p *pathParser) expression(binding int) pathPart {
 		}
 		right, logical := p.expression(binding+1), binding < bindsComparison
 		p.require(left.predicate == logical && right.predicate == logical && (op != "starts with" || !right.operator && right.accessors == "" && right.head != "$"))
-		left = pathPart{head: left.within(binding) + " " + strings.Replace(op, "<>", "!=", 1) + " " + right.within(binding),
+		op = strings.Replace(op, "<>", "!=", 1)
+		left = pathPart{node: pathOperator(op, left.node, right.node), head: left.within(binding) + " " + op + " " + right.within(binding),
 			binding: binding, operator: true, predicate: binding <= bindsComparison}
 	}
 	return left
@@ -237,24 +273,27 @@ func (p *pathParser) likeRegex(left pathPart) pathPart {
 	if flags != "" {
 		head += " flag " + quotePath(flags)
 	}
-	return pathPart{head: head, binding: bindsTightly, operator: true, predicate: true}
+	node := &PathNode{Op: "like_regex", Args: []*PathNode{left.node}, Texts: []string{pattern, flags}}
+	return pathPart{node: node, head: head, binding: bindsTightly, operator: true, predicate: true}
 }
 
 func (p *pathParser) signed() pathPart {
 	sign := p.symbol("+", "-")
 	if sign == "" {
 		part := p.primary()
-		for a := p.accessor(); a != ""; a = p.accessor() {
-			part.accessors, part.predicate = part.accessors+a, false
+		for node, text := p.accessor(); node != nil; node, text = p.accessor() {
+			node.Input = part.node
+			part.node, part.accessors, part.predicate = node, part.accessors+text, false
 		}
 		return part
 	}
 	operand := p.signed()
 	if p.require(!operand.predicate); !operand.number || operand.accessors != "" {
-		return pathPart{head: sign + operand.within(bindsSign), binding: bindsSign, operator: true}
+		return pathPart{node: pathOperator(sign, operand.node), head: sign + operand.within(bindsSign), binding: bindsSign, operator: true}
 	}
 	if sign == "-" && strings.Trim(operand.head, "0.") != "" {
 		operand.head = strings.TrimPrefix("-"+operand.head, "--")
+		operand.node = pathLiteral(operand.head).node
 	}
 	return operand
 }
@@ -276,27 +315,29 @@ func (p *pathParser) primary() pathPart {
 			return inner
 		}
 		p.require(inner.predicate && p.keyword("unknown"))
-		return pathPart{head: "(" + inner.bare() + ") is unknown", predicate: true}
+		return pathPart{node: pathOperator("is unknown", inner.node), head: "(" + inner.bare() + ") is unknown", predicate: true}
 	case p.symbol("!") != "":
 		inner := p.primary()
 		p.require(inner.predicate)
-		return pathPart{head: "!(" + inner.bare() + ")", predicate: true}
+		return pathPart{node: pathOperator("!", inner.node), head: "!(" + inner.bare() + ")", predicate: true}
 	case p.keyword("exists"):
 		p.expect("(")
 		inner := p.enclosed()
 		p.require(!inner.predicate)
-		return pathPart{head: "exists (" + inner.bare() + ")", predicate: true}
+		return pathPart{node: pathOperator("exists", inner.node), head: "exists (" + inner.bare() + ")", predicate: true}
 	case p.s[0] == '"':
-		return pathPart{head: quotePath(p.text())}
+		return pathLiteral(quotePath(p.text()))
 	case p.s[0] == '$' && len(p.s) > 1 && (p.s[1] == '"' || inPathName(p.s[1])):
 		p.s = p.s[1:]
-		return pathPart{head: "$" + quotePath(p.text())}
+		variable := p.text()
+		return pathPart{node: pathLeaf("variable", variable), head: "$" + quotePath(variable)}
 	case p.subscripts > 0 && p.keyword("last"):
-		return pathPart{head: "last"}
+		return pathPart{node: pathLeaf("last"), head: "last"}
 	case p.s[0] == '$', p.s[0] == '@' && p.filters > 0:
-		return pathPart{head: p.symbol(p.s[:1])}
+		symbol := p.symbol(p.s[:1])
+		return pathPart{node: pathLeaf(symbol), head: symbol}
 	case name == "true", name == "false", name == "null":
-		return pathPart{head: p.symbol(name)}
+		return pathLiteral(p.symbol(name))
 	case p.atNumber():
 		return p.number()
 	}
@@ -328,11 +369,13 @@ func (p *pathParser) number() pathPart {
 	}
 	p.require(p.peekName() == "")
 	p.skip()
-	return pathPart{head: v.Text(T(Numeric)), number: true}
+	part := pathLiteral(v.Text(T(Numeric)))
+	part.number = true
+	return part
 }
 
-// accessor returns "" where none follows.
-func (p *pathParser) accessor() string {
+// accessor returns the next accessor and its text, or nil if none follows.
+func (p *pathParser) accessor() (*PathNode, string) {
 	switch {
 	case p.atNumber():
 	case p.symbol("?") != "":
@@ -341,57 +384,66 @@ func (p *pathParser) accessor() string {
 		filter := p.enclosed()
 		p.filters--
 		p.require(filter.predicate)
-		return "?(" + filter.bare() + ")"
+		return pathOperator("?", filter.node), "?(" + filter.bare() + ")"
 	case p.symbol("[") != "":
-		return "[" + p.subscriptList() + "]"
+		return p.subscriptList()
 	case p.symbol(".") != "":
-		return "." + p.member()
+		return p.member()
 	}
-	return ""
+	return nil, ""
 }
 
-func (p *pathParser) subscriptList() string {
+func (p *pathParser) subscriptList() (*PathNode, string) {
+	if p.symbol("*") != "" {
+		p.expect("]")
+		return pathLeaf("[*]"), "[*]"
+	}
+	node, list := pathLeaf("[]"), ""
 	index := func() string {
 		part := p.expression(bindsOr)
 		p.require(!part.predicate)
+		node.Args = append(node.Args, part.node)
 		return part.bare()
 	}
-	list := p.symbol("*")
 	p.subscripts++
-	for more := list == ""; more; more = p.symbol(",") != "" {
+	for more := true; more; more = p.symbol(",") != "" {
 		if list += "," + index(); p.keyword("to") {
 			list += " to " + index()
+		} else {
+			node.Args = append(node.Args, node.Args[len(node.Args)-1])
 		}
 	}
 	p.subscripts--
 	p.expect("]")
-	return strings.TrimPrefix(list, ",")
+	return node, "[" + list[1:] + "]"
 }
 
 var pathMethods = []string{"abs", "ceiling", "datetime", "double", "floor", "keyvalue", "size", "type"}
 
 // member reads what follows a period.
-func (p *pathParser) member() string {
+func (p *pathParser) member() (*PathNode, string) {
 	switch stars := p.symbol("**", "*"); {
 	case stars == "**" && p.symbol("{") != "":
-		return stars + p.levels()
+		return p.levels()
 	case stars != "":
-		return stars
+		return pathLeaf(stars, "0", "last"), "." + stars
 	}
 	p.require(!p.atNumber())
 	method := strings.ToLower(p.peekName())
 	name, argument := p.text(), ""
 	if !slices.Contains(pathMethods, method) || p.symbol("(") == "" {
-		return quotePath(name)
+		return pathLeaf("member", name), "." + quotePath(name)
 	}
+	node := pathLeaf(method + "()")
 	if method == "datetime" && strings.HasPrefix(p.s, `"`) {
-		argument = quotePath(p.text())
+		node.Texts = []string{p.text()}
+		argument = quotePath(node.Texts[0])
 	}
 	p.expect(")")
-	return method + "(" + argument + ")"
+	return node, "." + method + "(" + argument + ")"
 }
 
-func (p *pathParser) levels() string {
+func (p *pathParser) levels() (*PathNode, string) {
 	level := func() string {
 		if p.keyword("last") {
 			return "last"
@@ -406,11 +458,12 @@ func (p *pathParser) levels() string {
 	if p.keyword("to") {
 		to = level()
 	}
+	node := pathLeaf("**", from, to)
 	switch p.expect("}"); {
 	case from == to:
-		return "{" + from + "}"
+		return node, ".**{" + from + "}"
 	case from == "0" && to == "last":
-		return ""
+		return node, ".**"
 	}
-	return "{" + from + " to " + to + "}"
+	return node, ".**{" + from + " to " + to + "}"
 }

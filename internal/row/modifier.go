@@ -117,15 +117,6 @@ var intervalFields = [intervalFieldsN]struct {
 	bit  int32
 }{{"year", fieldYear}, {"month", fieldMonth}, {"day", fieldDay}, {"hour", fieldHour}, {"minute", fieldMinute}, {"second", fieldSecond}}
 
-// IntervalType is interval with the fields that the SQL text names, such as "day", "year to month", "day to second(3)".
-// Empty: plain interval.
-func IntervalType(fields string) (Type, bool) {
-	if fields == "" {
-		return T(Interval), true
-	}
-	return intervalByName(strings.Join(strings.Fields(strings.ToLower(fields)), " "))
-}
-
 func intervalByName(fields string) (Type, bool) {
 	precision := int32(fullPrecision)
 	if open := strings.IndexByte(fields, '('); open >= 0 {

@@ -24,7 +24,7 @@ func init() {
 	register(identifier(Oid, native&^ArrowOrder))
 	register(identifier(XID, ArrowEquality))
 	register(identifier(CID, 0))
-	for _, oid := range []OID{RegProc, RegProcedure, RegOper, RegClass, RegType, RegNamespace, RegRole} {
+	for _, oid := range []OID{RegProc, RegProcedure, RegOper, RegOperator, RegClass, RegType, RegNamespace, RegRole} {
 		d := identifier(oid, NamesObject)
 		d.text = textCodec{parseObject, appendObject}
 		register(d)

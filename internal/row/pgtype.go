@@ -83,6 +83,8 @@ func (t Type) Info() (*TypeInfo, bool) {
 	switch {
 	case t.enum != nil:
 		return enumInfo(t.OID, t.enum.Name), true
+	case t.Composite() != 0:
+		return compositeInfo(t), true
 	case t.EnumOID() != 0:
 		return enumInfo(t.OID, ""), true
 	}
@@ -212,6 +214,8 @@ func (t Type) String() string {
 		return "-"
 	case t.enum != nil:
 		return quoteType(t.enum.Name)
+	case t.Composite() != 0:
+		return quoteType(t.shape.composite.Name)
 	case d == nil:
 	case d.modifier != nil && t.Mod != 0:
 		return d.modifier.name(t)

@@ -12,13 +12,13 @@ import (
 
 func init() {
 	register(Descriptor{OID: Record, Kind: KindRecord, JSON: JSONArray, arrow: arrowText,
-		text: textCodec{Format.parseRecord, Format.appendRecord}, binary: binaryCodec{noBinaryInput, sendRecord}})
+		text: textCodec{Format.parseRecord, Format.appendRecord}, binary: binaryCodec{receiveRecord, sendRecord}})
 }
 
 func sendRecord(dst []byte, t Type, v Value) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(v.List())))
 	for i, f := range FieldsOf(t, v) {
-		dst = appendFieldBinary(binary.BigEndian.AppendUint32(dst, uint32(f.Type.OID)), f.Type, v.List()[i])
+		dst = appendFieldBinary(binary.BigEndian.AppendUint32(dst, uint32(f.Type.CatalogOID())), f.Type, v.List()[i])
 	}
 	return dst
 }

@@ -14,8 +14,15 @@ const rowVersion = 1
 // a column (docs/internals/format/row.md). It needs no schema to be read and keeps every value exactly.
 func EncodeRow(dst []byte, r Row) []byte {
 	dst = binary.AppendUvarint(append(dst, rowVersion), uint64(len(r)))
-	for _, v := range r {
-		dst = appendValue(dst, v)
+	for i := range r {
+		switch v := &r[i]; v.kind { // the commonest kinds are read in place, as in valueInto
+		case KindInt, KindDate, KindTime, KindTimestamp:
+			dst = binary.AppendVarint(append(dst, byte(v.kind)), v.n)
+		case KindText:
+			dst = appendBytes(append(dst, byte(v.kind)), v.s)
+		default:
+			dst = appendValue(dst, *v)
+		}
 	}
 	return dst
 }
@@ -185,6 +192,13 @@ func (r *rowReader) valueInto(v *Value) {
 			r.i++
 			v.kind, v.a, v.n, v.s, v.list = kind, 0, r.varint(), "", nil
 			return
+		case KindNumeric:
+			if r.i+1 < len(r.b) && r.b[r.i+1] < 0x80 { // a scale of one byte
+				scale := int32(r.b[r.i+1])
+				r.i += 2
+				v.kind, v.a, v.n, v.s, v.list = kind, scale, r.varint(), "", nil
+				return
+			}
 		case KindText:
 			r.i++
 			v.kind, v.a, v.n, v.s, v.list = kind, 0, 0, r.text(r.count()), nil

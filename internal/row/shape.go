@@ -26,6 +26,8 @@ type shape struct {
 	id       int64
 	fields   []Field
 	relation bool
+	// composite is set for a type that has a name.
+	composite compositeName
 	// depth, enums, collated and open summarize the fields at all levels, which may share shapes and so be too many to visit.
 	depth                 int
 	enums, collated, open bool
@@ -42,14 +44,18 @@ var shapes = struct {
 }{byKey: map[string]weak.Pointer[shape]{}, byID: map[int64]weak.Pointer[shape]{}}
 
 // RecordOf returns the type of an anonymous record.
-func RecordOf(fields []Field) Type { return Type{OID: Record, shape: intern(fields, false)} }
+func RecordOf(fields []Field) Type {
+	return Type{OID: Record, shape: intern(fields, false, compositeName{})}
+}
 
 // RelationRecordOf returns the type of a whole row of a table or view, which PostgreSQL would name after the relation.
-func RelationRecordOf(fields []Field) Type { return Type{OID: Record, shape: intern(fields, true)} }
+func RelationRecordOf(fields []Field) Type {
+	return Type{OID: Record, shape: intern(fields, true, compositeName{})}
+}
 
-func intern(fields []Field, relation bool) *shape {
-	s := &shape{fields: slices.Clone(fields), relation: relation, depth: 1}
-	text := strconv.AppendBool(nil, relation)
+func intern(fields []Field, relation bool, composite compositeName) *shape {
+	s := &shape{fields: slices.Clone(fields), relation: relation, composite: composite, depth: 1}
+	text := fmt.Appendf(nil, "%t %d %q", relation, composite.OID, composite.Name)
 	for _, f := range fields {
 		text = fmt.Appendf(text, " %q %d %d %p %p %q", f.Name, f.Type.OID, f.Type.Mod, f.Type.enum, f.Type.shape, f.Collation)
 		s.depth = max(s.depth, f.Type.Nesting()+1)
@@ -108,10 +114,10 @@ func (t Type) HasCollatedField() bool { return t.shape != nil && t.shape.collate
 // SameFields reports whether two types have the same fields, or both have none.
 func (t Type) SameFields(other Type) bool {
 	a, b := t.shape, other.shape
-	if a == b || a == nil || b == nil || !a.enums || !b.enums {
+	if a == b || a == nil || b == nil || (!a.enums || !b.enums) && a.composite.OID == 0 {
 		return a == b
 	}
-	return a.relation == b.relation && slices.EqualFunc(a.fields, b.fields, func(x, y Field) bool {
+	return a.relation == b.relation && a.composite.OID == b.composite.OID && slices.EqualFunc(a.fields, b.fields, func(x, y Field) bool {
 		return x.Name == y.Name && x.Collation == y.Collation && x.Type.Same(y.Type)
 	})
 }
@@ -128,7 +134,7 @@ func (t Type) MapEnums(f func(Type) Type) Type {
 	for i := range fields {
 		fields[i].Type = fields[i].Type.MapEnums(f)
 	}
-	t.shape = intern(fields, t.shape.relation)
+	t.shape = intern(fields, t.shape.relation, t.shape.composite)
 	return t
 }
 
@@ -168,17 +174,18 @@ func FieldName(i int) string { return "f" + strconv.Itoa(i+1) }
 
 // storedType is a Type as the catalog stores it.
 type storedType struct {
-	OID      OID
-	Mod      int32
-	Fields   []Field `json:",omitzero"`
-	Relation bool    `json:",omitempty"`
+	OID       OID
+	Mod       int32
+	Fields    []Field       `json:",omitzero"`
+	Relation  bool          `json:",omitempty"`
+	Composite compositeName `json:",omitzero"`
 }
 
 // MarshalJSON writes the type with its fields.
 func (t Type) MarshalJSON() ([]byte, error) {
 	s := storedType{OID: t.OID, Mod: t.Mod, Relation: t.OfRelation()}
 	if fields, known := t.Fields(); known {
-		s.Fields = append([]Field{}, fields...)
+		s.Fields, s.Composite = append([]Field{}, fields...), t.shape.composite
 	}
 	return json.Marshal(s)
 }
@@ -191,7 +198,7 @@ func (t *Type) UnmarshalJSON(b []byte) error {
 	}
 	switch *t = (Type{OID: s.OID, Mod: s.Mod}); {
 	case s.Fields != nil:
-		t.shape = intern(s.Fields, s.Relation)
+		t.shape = intern(s.Fields, s.Relation, s.Composite)
 	case t.HoldsRecords():
 		t.shape = opaque
 	}

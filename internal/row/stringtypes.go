@@ -39,7 +39,7 @@ func init() {
 	}
 	register(d)
 
-	for _, oid := range []OID{Unknown, PgNodeTree, AclItem} {
+	for _, oid := range []OID{Unknown, PgNodeTree, AclItem, RefCursor} {
 		register(characters(oid, 0, anyString))
 	}
 
@@ -82,7 +82,7 @@ func anyString(s string) (Value, error) {
 // clip63 cuts a valid text to the length of a name. It leaves an invalid one for the caller to refuse.
 func clip63(s string) string {
 	if len(s) > 63 && checkUTF8(s) == nil {
-		return clip(s, 63)
+		return Clip(s, 63)
 	}
 	return s
 }

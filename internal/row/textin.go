@@ -43,10 +43,25 @@ func (f *Format) ParseInto(v *Value, t Type, s string) (err error) {
 			v.kind, v.a, v.n, v.s, v.list = KindText, 0, 0, s, nil
 			return nil
 		}
+	case Float8:
+		if n, ok := fewDigits(s); ok {
+			v.kind, v.a, v.n, v.s, v.list = KindFloat, 0, int64(math.Float64bits(float64(n))), "", nil
+			return nil
+		}
+		*v, err = parseFloat(s, 64, "double precision")
+		return err
+	case Date, Timestamp, TimestampTZ:
+		if ok := t.Mod == 0 && !f.Released; ok {
+			if *v, ok = f.ParseISO(t.OID, s); ok {
+				return nil
+			}
+		}
 	case Numeric:
 		var ok bool
 		if *v, ok = numericFast(s); ok {
-			*v, err = applyNumeric(t, *v)
+			if !fitsNumeric(t, v) {
+				*v, err = applyNumeric(t, *v)
+			}
 			return err
 		}
 	}
@@ -100,8 +115,8 @@ func checkUTF8(s string) error {
 	return errs.SQL(codes.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\"")
 }
 
-// clip cuts s to at most n bytes at a character's border.
-func clip(s string, n int) string {
+// Clip cuts s to at most n bytes at a character's border.
+func Clip(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}

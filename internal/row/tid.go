@@ -13,7 +13,14 @@ import (
 // A value of type tid is its block's number, shifted left by 16, and its offset.
 
 func init() {
-	register(Descriptor{OID: TID, Kind: KindInt, JSON: JSONString, text: plainText(parseTID, appendTID), binary: bigEndian(48, false),
+	text := plainText(parseTID, appendTID)
+	text.parse = func(f Format, _ Type, s string) (Value, error) {
+		if !f.Former && !f.Released { // DuckDB sends a ctid in quotes, which PostgreSQL ignores. Such a record stays rejected in every replay.
+			s = strings.Trim(s, "'")
+		}
+		return parseTID(s)
+	}
+	register(Descriptor{OID: TID, Kind: KindInt, JSON: JSONString, text: text, binary: bigEndian(48, false),
 		arrow: arrowAs(arrow.PrimitiveTypes.Int64), Samples: []string{"(0,0)", "(0,65535)", "(4294967295,1)"}})
 }
 

@@ -36,6 +36,7 @@ const (
 	Numeric      OID = 1700
 	RegProcedure OID = 2202
 	RegOper      OID = 2203
+	RegOperator  OID = 2204
 	RegClass     OID = 2205
 	RegType      OID = 2206
 	RegNamespace OID = 4089
@@ -48,6 +49,8 @@ const (
 	AnyArray     OID = 2277
 	Void         OID = 2278
 	AclItem      OID = 1033
+	RefCursor    OID = 1790
+	Trigger      OID = 2279 // only the result type of a function
 )
 
 // Type is a PostgreSQL type with its modifier. The zero modifier means none.

@@ -88,7 +88,7 @@ func applyLength(t Type, v Value, explicitCast bool) (Value, error) {
 
 func applyNumeric(t Type, v Value) (Value, error) {
 	p, s, ok := t.PrecisionScale()
-	if !ok || v.IsNaN() {
+	if !ok || fitsNumeric(t, &v) || v.IsNaN() {
 		return v, nil
 	}
 	if v.IsInf() != 0 {
@@ -148,4 +148,10 @@ func applyInterval(t Type, v Value) Value {
 		micros = micros / hour * hour
 	}
 	return NewInterval(months, days, roundMicros(micros, precision))
+}
+
+// fitsNumeric reports whether a small numeric has the scale of its type already, and no more digits than that allows.
+func fitsNumeric(t Type, v *Value) bool {
+	p, s, ok := t.PrecisionScale()
+	return ok && v.kind == KindNumeric && v.s == "" && v.a == s && p < int32(len(pow10)) && absolute(v.n) < pow10[p]
 }

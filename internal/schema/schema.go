@@ -67,7 +67,7 @@ func Parse(t Type, text string, imports []Import) (*Schema, error) {
 	return read(&Schema{Type: t, Imports: imports}, text)
 }
 
-// ParseReleased reads a schema as releases up to f0cf5dfe8736 did, so that the ids which they gave keep their meaning. They refused some valid schemas,
+// ParseReleased reads a schema as releases up to 0.20261225 did, so that the ids which they gave keep their meaning. They refused some valid schemas,
 // replaced a descriptor with its printed source, and counted the entry types of all map fields in message indexes.
 func ParseReleased(t Type, text string, imports []Import) (*Schema, error) {
 	return read(&Schema{Type: t, Imports: imports, released: true}, text)

@@ -170,8 +170,8 @@ var PythonDuckDB = []string{"duckdb==1.5.6"}
 // PythonSQL is the Python PostgreSQL clients of the client matrix.
 var PythonSQL = []string{"sqlalchemy==2.0.36", "psycopg[binary]==3.2.3", "asyncpg==0.30.0"}
 
-// PythonLint is the linter and the type checker of Python code.
-var PythonLint = []string{"ruff==0.14.8", "mypy==1.19.1"}
+// PythonLint is the linter and the type checker of Python code, with the packages that the Python client needs and is built with.
+var PythonLint = []string{"ruff==0.14.8", "mypy==1.19.1", "websockets==17.4", "flit_core==4.2.0"}
 
 // PythonKafka is the Python Kafka clients of the client matrix.
 var PythonKafka = []string{"confluent-kafka==2.16.1", "kafka-python==3.0.12", "lz4", "zstandard", "python-snappy"}

@@ -2,8 +2,8 @@ package testenv
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"os"
 	"os/exec"
@@ -70,9 +70,6 @@ log.cleaner.enable=false
 auto.create.topics.enable=false
 `
 
-// errEnded is a broker that did not live to be connected to.
-var errEnded = errors.New("kafka ended at once")
-
 // StartKafka starts a broker with the class path of InstallKafka. Close it.
 func StartKafka(java, classpath string, settings ...string) (*KafkaServer, error) {
 	servers, err := startCluster(java, classpath, 1, settings)
@@ -83,28 +80,23 @@ func StartKafka(java, classpath string, settings ...string) (*KafkaServer, error
 }
 
 func startCluster(java, classpath string, n int, settings []string) ([]*KafkaServer, error) {
-	// A port that was free may be taken by the time that Kafka binds it.
-	for try := 1; ; try++ {
-		servers := make([]*KafkaServer, n)
-		for i := range servers {
-			servers[i] = &KafkaServer{java: java, classpath: classpath}
-		}
-		err := format(servers, settings)
-		for _, step := range []func(*KafkaServer) error{(*KafkaServer).Launch, (*KafkaServer).Await} {
-			for i := 0; i < n && err == nil; i++ {
-				err = step(servers[i])
-			}
-		}
-		if err == nil {
-			return servers, nil
-		}
-		for _, s := range servers {
-			s.Close()
-		}
-		if try == 3 || !errors.Is(err, errEnded) {
-			return nil, err
+	servers := make([]*KafkaServer, n)
+	for i := range servers {
+		servers[i] = &KafkaServer{java: java, classpath: classpath}
+	}
+	err := format(servers, settings)
+	for _, step := range []func(*KafkaServer) error{(*KafkaServer).Launch, (*KafkaServer).Await} {
+		for i := 0; i < n && err == nil; i++ {
+			err = step(servers[i])
 		}
 	}
+	if err == nil {
+		return servers, nil
+	}
+	for _, s := range servers {
+		s.Close()
+	}
+	return nil, err
 }
 
 // format gives each broker of a new cluster its ports and its directory.
@@ -118,8 +110,6 @@ func format(servers []*KafkaServer, settings []string) (err error) {
 		}
 		voters[i] = fmt.Sprintf("%d@127.0.0.1:%d", i+1, ports[i][1])
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), kafkaStartTime)
-	defer cancel()
 	for i, s := range servers {
 		if s.dir, err = os.MkdirTemp("", "mdbkafka-"); err != nil {
 			return err
@@ -129,12 +119,31 @@ func format(servers []*KafkaServer, settings []string) (err error) {
 		if err := os.WriteFile(s.properties(), []byte(properties), 0o644); err != nil {
 			return err
 		}
-		err := run(ctx, s.dir, s.java, "-Xmx256m", quickStart, "-cp", s.classpath, "kafka.tools.StorageTool", "format", "--ignore-formatted", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", s.properties())
-		if err != nil {
+		logDir, _, _ := strings.Cut(properties[strings.LastIndex(properties, "log.dirs=")+len("log.dirs="):], "\n") // the last value counts
+		if err := s.copyFormatted(i+1, logDir); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// copyFormatted gives the broker a formatted log directory. Kafka's tool takes seconds, so its result is kept for each node id and version.
+func (s *KafkaServer) copyFormatted(id int, logDir string) error {
+	if _, err := os.Stat(filepath.Join(logDir, "meta.properties")); err == nil {
+		return nil
+	}
+	name := fmt.Sprintf("kafka-formatted-%08x-%d", crc32.ChecksumIEEE([]byte(s.classpath)), id)
+	formatted, err := component(name, func(ctx context.Context, dir string) error {
+		properties := fmt.Sprintf(kafkaProperties, 9092, 9093, dir, id, fmt.Sprint(id, "@127.0.0.1:9093")) // the tool opens no port
+		if err := os.WriteFile(filepath.Join(dir, "server.properties"), []byte(properties), 0o644); err != nil {
+			return err
+		}
+		return run(ctx, dir, s.java, "-Xmx256m", quickStart, "-cp", s.classpath, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", "server.properties")
+	})
+	if err != nil {
+		return err
+	}
+	return os.CopyFS(logDir, os.DirFS(filepath.Join(formatted, "log")))
 }
 
 const (
@@ -147,7 +156,7 @@ func (s *KafkaServer) properties() string { return filepath.Join(s.dir, "server.
 
 // Launch starts the process of a broker that is not running.
 func (s *KafkaServer) Launch() error {
-	cmd, done := exec.Command(s.java, "-Xmx512m", "-Xms256m", "-XX:+UseSerialGC", quickStart, "-cp", s.classpath, "kafka.Kafka", s.properties()), make(chan struct{})
+	cmd, done := exec.Command(s.java, "-Xmx512m", "-Xms256m", "-XX:+UseSerialGC", quickStart, "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", "-cp", s.classpath, "kafka.Kafka", s.properties()), make(chan struct{})
 	cmd.Dir = s.dir
 	cmd.Stdout, cmd.Stderr = &s.out, &s.out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -170,7 +179,7 @@ func (s *KafkaServer) Await() error {
 		}
 		select {
 		case <-s.done:
-			return fmt.Errorf("%w:\n%s", errEnded, s.out.tail(2000))
+			return fmt.Errorf("kafka ended at once:\n%s", s.out.tail(2000))
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/miracledb/miracledb/internal/ports"
 )
 
 // short reports whether tests run with -short, as `make check` runs them. Such a run installs and starts no outside program.
@@ -51,14 +52,17 @@ func CacheDir() (string, error) {
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// FreePort returns a TCP port of the loopback interface that was free a moment ago.
-func FreePort() (int, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+// FreePort returns a TCP port of the loopback interface that stays free for the caller.
+func FreePort() (int, error) { return ports.Reserve() }
+
+// FreeAddress returns the loopback address with such a port.
+func FreeAddress(t testing.TB) string {
+	t.Helper()
+	address, err := ports.Address()
 	if err != nil {
-		return 0, err
+		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port, nil
+	return address
 }
 
 // component returns the directory of an installed component, installing it when it is absent. Installations of several

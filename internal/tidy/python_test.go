@@ -9,13 +9,13 @@ import (
 	"github.com/miracledb/miracledb/internal/testenv"
 )
 
-// TestPython lints all Python code, tests too, and checks the types of what the program itself runs.
+// TestPython lints all Python code, tests too, and checks the types of what the program itself runs, and of the client.
 func TestPython(t *testing.T) {
 	if testing.Short() {
 		t.Skip("installs a linter")
 	}
 	python := testenv.PythonVenv(t, testenv.PythonLint...)
-	for _, check := range []string{"ruff check --line-length 160 .", "mypy --strict --ignore-missing-imports server/bench/duckdb_peer.py"} {
+	for _, check := range []string{"ruff check --line-length 160 .", "mypy --strict --ignore-missing-imports server/bench/duckdb_peer.py connectors/clients/python/miracledb"} {
 		words := strings.Fields(check)
 		cmd := exec.Command(filepath.Join(filepath.Dir(python), words[0]), words[1:]...)
 		cmd.Dir = root

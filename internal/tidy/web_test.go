@@ -13,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/internal/testenv"
 )
 
-// studioSource is type-checked as a whole by connectors/studio, with its own packages.
-const studioSource = "connectors/studio/web/src/"
+// ownProject matches the files that the tests of their directory type-check as a whole, with their own packages.
+var ownProject = regexp.MustCompile(`^connectors/(studio/web/src|clients/typescript)/`)
 
 var (
 	webFile     = regexp.MustCompile(`\.([cm]?ts|tsx|svelte)$`)
@@ -32,7 +32,7 @@ func TestWeb(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case d.Name() == "node_modules" || d.Name() == ".git":
+		case d.IsDir() && (d.Name() == "node_modules" || d.Name() == ".git"): // in a worktree, .git is a file
 			return fs.SkipDir
 		case webFile.MatchString(path) && !slices.Contains(strings.Fields(string(unchecked)), path):
 			text, err := os.ReadFile(filepath.Join(root, path))
@@ -98,7 +98,7 @@ func checkWeb(t *testing.T, files map[string]string) (faults string) {
 	run("node_modules/eslint/bin/eslint.js", "--max-warnings", "0", ".")
 	sources := 0
 	for path := range files {
-		if !webTestFile.MatchString(path) && !strings.HasPrefix(path, studioSource) {
+		if !webTestFile.MatchString(path) && !ownProject.MatchString(path) {
 			sources++
 		} else if err := os.Remove(filepath.Join(dir, path)); err != nil {
 			t.Fatal(err)

@@ -141,10 +141,11 @@ func (d *Decoder) Decode(record []byte) (row.Row, error) {
 		d.record = 1
 	}
 	d.b, d.i, d.depth, d.arena = record, 0, 0, d.arena[:0]
-	if !d.verbatim && !utf8.Valid(record) {
+	plain := isPlain(record)
+	if !plain && !d.verbatim && !utf8.Valid(record) {
 		return nil, errs.SQL(codes.CharacterNotInRepertoire, "the record is not valid UTF-8")
 	}
-	given, err := d.object()
+	given, err := d.object(plain)
 	if d.given = given; err != nil {
 		return nil, err
 	}
@@ -182,8 +183,8 @@ func (d *Decoder) notNull(i int) error {
 	return e
 }
 
-// object reads the record's object into values and gives the number of columns that it named.
-func (d *Decoder) object() (given int, err error) {
+// object reads the record's object into values and gives the number of columns that it named. plain is isPlain of the record.
+func (d *Decoder) object(plain bool) (given int, err error) {
 	d.space()
 	if d.i >= len(d.b) || d.b[d.i] != '{' {
 		return 0, errs.SQL(codes.InvalidTextRepresentation, "the record is not a JSON object")
@@ -196,6 +197,11 @@ func (d *Decoder) object() (given int, err error) {
 	}
 	expect := &d.first
 	for {
+		if ended := false; plain {
+			if expect, given, ended = d.expectedFields(expect, given); ended {
+				return given, d.end()
+			}
+		}
 		if d.space(); d.i >= len(d.b) || d.b[d.i] != '"' {
 			return 0, d.unexpected("a field's name")
 		}

@@ -45,7 +45,13 @@ func (e *Encoder) append(dst []byte, r row.Row, strings bool) []byte {
 		if name == "" {
 			continue
 		}
-		dst = appendValue(append(dst, name...), e.schema.Columns[i].Type, r[i], strings)
+		plain := false
+		if dst = append(dst, name...); !strings {
+			dst, plain = row.AppendPlainJSON(dst, e.schema.Columns[i].Type.OID, &r[i])
+		}
+		if !plain {
+			dst = appendValue(dst, e.schema.Columns[i].Type, r[i], strings)
+		}
 	}
 	return append(dst, '}')
 }
@@ -104,6 +110,9 @@ func appendValue(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 	case row.JSONTimestamp:
 		return appendTimestamp(dst, t, v)
 	case row.JSONArray:
+		if t.OID == row.Record && t.Composite() != 0 {
+			return appendComposite(dst, t, v, strings)
+		}
 		if strings || !ambiguous(t, v) {
 			return appendList(dst, t, v, strings)
 		}

@@ -19,8 +19,10 @@ type column struct {
 	min, max  int64
 	json      bool // json or jsonb
 	float4    bool
-	plainText bool    // any string is a value
-	elem      *column // of an array
+	plainText bool     // any string is a value
+	isoTime   bool     // Format.ParseISO may read it
+	elem      *column  // of an array
+	fields    []column // of a composite type
 }
 
 func compile(t row.Type) column {
@@ -30,9 +32,14 @@ func compile(t row.Type) column {
 		c.kind = row.KindNull // only its label is a value
 	}
 	c.plainText = c.kind == row.KindText && !c.json && t.Mod == 0 && t.OID != row.Name && t.OID != row.Char
+	c.isoTime = t.Mod == 0 && (t.OID == row.Timestamp || t.OID == row.TimestampTZ || t.OID == row.Date)
 	if e := t.Element(); e.OID != 0 {
 		elem := compile(e)
 		c.elem = &elem
+	} else if fields, _ := t.Fields(); t.Composite() != 0 {
+		for _, f := range fields {
+			c.fields = append(c.fields, compile(f.Type))
+		}
 	}
 	return c
 }
@@ -43,13 +50,13 @@ func (d *Decoder) valueInto(v *row.Value, c *column) (err error) {
 	case d.i >= len(d.b):
 	case d.b[d.i] == '"' && !c.json:
 		s, err := d.str()
-		if *v = row.NewText(s); err == nil && !c.plainText {
+		if v.SetText(s); err == nil && !c.plainText {
 			*v, err = d.fromString(c, s)
 		}
 		return err
 	case c.kind == row.KindInt && d.b[d.i]-'0' <= 9:
-		var ok bool
-		if *v, ok = d.smallInt(c); ok {
+		if n, ok := d.smallInt(c); ok {
+			v.SetNumber(row.KindInt, n)
 			return nil
 		}
 	}
@@ -87,6 +94,8 @@ func (d *Decoder) value(c *column) (row.Value, error) {
 	case ch == '[' && c.elem != nil:
 		v, _, err := d.array(c, 0)
 		return v, err
+	case ch == '{' && c.kind == row.KindRecord && c.typ.Composite() != 0:
+		return d.composite(c)
 	case ch == '{' || ch == '[':
 		if err := d.skip(); err != nil {
 			return row.Null, err
@@ -104,8 +113,8 @@ func (d *Decoder) fromString(c *column, s string) (row.Value, error) {
 	if c.plainText {
 		return row.NewText(s), nil
 	}
-	if oid := c.typ.OID; c.typ.Mod == 0 && (oid == row.Timestamp || oid == row.TimestampTZ || oid == row.Date) {
-		if v, ok := d.format.ParseISO(oid, s); ok {
+	if c.isoTime {
+		if v, ok := d.format.ParseISO(c.typ.OID, s); ok {
 			return v, nil
 		}
 	}
@@ -124,8 +133,8 @@ func fromBool(c *column, b bool) (row.Value, error) {
 
 func (d *Decoder) fromNumber(c *column) (row.Value, error) {
 	if c.kind == row.KindInt {
-		if v, ok := d.smallInt(c); ok {
-			return v, nil
+		if n, ok := d.smallInt(c); ok {
+			return row.NewInt(n), nil
 		}
 	}
 	text, whole, err := d.number()
@@ -161,7 +170,7 @@ func (d *Decoder) fromNumber(c *column) (row.Value, error) {
 }
 
 // smallInt reads up to 18 plain digits, the usual integer, in one pass; false leaves the place for the general way.
-func (d *Decoder) smallInt(c *column) (row.Value, bool) {
+func (d *Decoder) smallInt(c *column) (int64, bool) {
 	b, i := d.b, d.i
 	neg := b[i] == '-'
 	if neg {
@@ -174,19 +183,19 @@ func (d *Decoder) smallInt(c *column) (row.Value, bool) {
 		i++
 	}
 	if i == start || i-start > 18 || b[start] == '0' && i > start+1 {
-		return row.Null, false
+		return 0, false
 	}
 	if i < len(b) && (b[i] == '.' || b[i]|0x20 == 'e') {
-		return row.Null, false
+		return 0, false
 	}
 	if neg {
 		n = -n
 	}
 	if n < c.min || n > c.max {
-		return row.Null, false
+		return 0, false
 	}
 	d.i = i
-	return row.NewInt(n), true
+	return n, true
 }
 
 func integer(c *column, text string, whole bool) (row.Value, error) {

@@ -47,6 +47,8 @@ func (m *Mapper) convert(c *column, d *datum) (row.Value, error) {
 		return m.fromScalar(c, d)
 	case d.kind == kindNumber:
 		return m.fromNumber(c, d)
+	case d.hasFields() && c.kind == row.KindRecord:
+		return m.composite(c, *d)
 	case d.kind == kindList && c.elem != nil:
 		return m.array(c, *d, 1)
 	case d.kind == kindRecord && d.shape == nil && isNumber(c.kind):

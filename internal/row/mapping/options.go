@@ -86,6 +86,7 @@ type column struct {
 	min, max int64
 	json     bool
 	elem     *column
+	fields   []column // of a composite type
 
 	unit                 unit
 	binary, jsonStrings  string // "": by the record
@@ -97,6 +98,13 @@ type column struct {
 
 func newColumn(t row.Type, own, relation map[string]string) column {
 	c := column{typ: t, kind: row.KindOf(t.OID), json: t.OID == row.JSON || t.OID == row.JSONB}
+	if fields, _ := t.Fields(); t.OID == row.Record {
+		for _, f := range fields {
+			c.fields = append(c.fields, newColumn(f.Type, own, relation))
+		}
+		c.optioned = slices.ContainsFunc(c.fields, func(f column) bool { return f.optioned })
+		return c
+	}
 	c.min, c.max = row.IntegerRange(t.OID)
 	if row.IsEnum(t.OID) {
 		c.kind = row.KindNull // only its label is a value

@@ -55,6 +55,9 @@ func main() {
 	report("Playwright", path, err)
 	path, err = testenv.InstallNodeProject(testenv.Studio)
 	report("the studio's packages", path, err)
+	path, err = testenv.InstallNodeProject("connectors/clients/typescript")
+	report("the TypeScript client's packages", path, err)
+	report("the Watermill client's modules", "connectors/clients/watermill", testenv.InstallGoModules("connectors/clients/watermill"))
 	if failed {
 		os.Exit(1)
 	}

@@ -1,0 +1,55 @@
+package vfs
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// Replace writes a small file atomically and durably.
+func Replace(fs FS, name string, content []byte) error {
+	f, err := fs.Create(name+".new", WriteCategory)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := fs.Rename(name+".new", name); err != nil {
+		return err
+	}
+	return SyncDir(fs, fs.PathDir(name))
+}
+
+// MakeDir creates a directory and its missing parents durably: a directory that its parent forgets in a power cut takes all its files along.
+func MakeDir(fs FS, dir string) error {
+	if _, err := fs.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	parent := fs.PathDir(dir)
+	if parent != dir && parent != "." && parent != "" {
+		if err := MakeDir(fs, parent); err != nil {
+			return err
+		}
+	}
+	if err := fs.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return SyncDir(fs, parent)
+}
+
+// Sweep removes the files of a directory that have one of the extensions, except those whose paths are in keep. The directory may be missing.
+func Sweep(fs FS, dir string, keep map[string]bool, extensions ...string) error {
+	names, err := fs.List(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		if path := fs.PathJoin(dir, name); err == nil && !keep[path] && slices.Contains(extensions, filepath.Ext(name)) {
+			err = fs.Remove(path)
+		}
+	}
+	return err
+}
