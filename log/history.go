@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -72,6 +73,9 @@ const (
 func (h *History) NoteChange(at Stamp, p *Properties, changes map[string][]byte) {
 	before := map[string][]byte{}
 	for name, value := range changes {
+		if strings.HasPrefix(name, erasuresPrefix) {
+			continue // no restore takes an erasure back
+		}
 		if old := p.Values[name]; (old == nil) != (value == nil) || !bytes.Equal(old, value) {
 			before[name] = old
 		}

@@ -62,7 +62,7 @@ const (
 // here. Other names that begin with "__" are ordinary, such as those of Debezium's heartbeats.
 func IsInternalTopic(name string) bool {
 	switch name {
-	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, "__time", "__publications", "__audit", "__query_history",
+	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, "__time", "__publications", "__partials", "__audit", "__query_history",
 		"__commits", "__topics", "__registry", "__transaction_state", "__cluster_metadata":
 		return true
 	}
@@ -102,6 +102,9 @@ type Expect struct {
 type Append struct {
 	Batches []PartitionBatch
 	Expect  []Expect
+	// Check, if set, may refuse the append in the step that orders it, while all other appends wait. Each earlier append is then either
+	// durable or among pending, which is in order and must not be kept. Check may read the log, and may be called several times.
+	Check func(pending []Entry) error
 	// After are earlier appends that this one builds on. If one of them has failed, this one fails with the same error.
 	After []*Ticket
 	// Txn is the id of the SQL transaction that this append commits, 0: none. Readers trust the records of such an append, so
@@ -112,6 +115,8 @@ type Append struct {
 	JoinTxn bool
 	// Bulk marks a piece of a Bulk. No other append may add records to its transaction, and Produce refuses the mark.
 	Bulk bool
+	// Sparse allows batches from which an admission hook has removed records. Their offsets stay unused.
+	Sparse bool
 	// Reserve lets the append through while the disk is full, because it is small and frees space.
 	Reserve bool
 	// Arrived is the server's time when a Kafka client sent the append. If it is set, Produce refuses timestamps that are further from it than

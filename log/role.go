@@ -49,6 +49,12 @@ func ClusterLevel(members []Member) int {
 	return level
 }
 
+// HasOlderMembers reports whether a member of a log's cluster runs a release before LevelChecked. It is false for a log without members.
+func HasOlderMembers(l Log) bool {
+	cluster, ok := l.(interface{ Members() []Member })
+	return ok && ClusterLevel(cluster.Members()) < LevelChecked
+}
+
 // Role is a node's part in one term.
 type Role struct {
 	// Term is Kafka's leader epoch.

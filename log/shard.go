@@ -72,3 +72,21 @@ func SortShardMembers(members []ShardMember) {
 		return cmp.Or(cmp.Compare(a.Shard.Count, b.Shard.Count), cmp.Compare(a.Shard.Index, b.Shard.Index), cmp.Compare(a.Addresses.Cluster, b.Addresses.Cluster))
 	})
 }
+
+// Contains reports whether every partition of another shard belongs to this one.
+func (s Shard) Contains(other Shard) bool {
+	return s.Whole() || other.Count%s.Count == 0 && s.Holds(other.Index-1)
+}
+
+// Split says that a shard began with the stores of a larger shard. The zero Split is that of a shard which has read the log from its beginning.
+type Split struct {
+	Parent Shard `json:"parent"`
+	// At is the Position of the parent's checkpoint. The stores have the rows of the shard's siblings too until they have passed Until.
+	At    Position `json:"at"`
+	Until Position `json:"until"`
+	// Uneven says that the heir has got state of its siblings' partitions. All children then need this very Split.
+	Uneven bool `json:"uneven,omitempty"`
+}
+
+// Heir reports whether a child gets the parent's state that belongs to no single partition.
+func (s Split) Heir(child Shard) bool { return child.Index == s.Parent.Index }

@@ -78,3 +78,20 @@ func (m Marks) Set(name string) { m.Add(name, SetMark) }
 
 // Has reports whether a mark has any value.
 func (m Marks) Has(name string) bool { return m[name] != "" }
+
+// LastWrite returns a Position after which no append so far has records of a topic, in any shard.
+func LastWrite(l Log, topic TopicID) (last Position) {
+	if shared, ok := l.(interface{ LastWrite(TopicID) Position }); ok {
+		return shared.LastWrite(topic)
+	}
+	t, _ := l.TopicByID(topic)
+	for i := range t.Partitions {
+		p := Partition{Topic: topic, Index: i}
+		if b, err := l.Bounds(p); err == nil && b.Start < b.End {
+			if at, _ := l.PositionOf(p, b.End-1); last.Less(at) { // a record that is gone was written long ago
+				last = at
+			}
+		}
+	}
+	return last
+}

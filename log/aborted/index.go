@@ -5,7 +5,6 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -281,23 +280,11 @@ func (x *Index) lastOf(i int) (int64, error) {
 
 // Sweep deletes the files that the Index does not name: left by a crash, or written after the State that it was opened at.
 func (x *Index) Sweep() error {
-	names, err := x.opts.FS.List(x.opts.Dir)
-	if errors.Is(err, iofs.ErrNotExist) {
-		return nil
+	known := map[string]bool{}
+	for _, f := range x.mu.files {
+		known[f.name] = true
 	}
-	if err != nil {
-		return fmt.Errorf("aborted transactions: %w", err)
-	}
-	for _, name := range names {
-		path := x.opts.FS.PathJoin(x.opts.Dir, name)
-		if !strings.HasSuffix(name, suffix) || slices.ContainsFunc(x.mu.files, func(f *file) bool { return f.name == path }) {
-			continue
-		}
-		if err := x.opts.FS.Remove(path); err != nil {
-			return fmt.Errorf("aborted transactions: remove: %w", err)
-		}
-	}
-	return nil
+	return vfs.Sweep(x.opts.FS, x.opts.Dir, known, suffix)
 }
 
 // Close closes the files.

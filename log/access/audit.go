@@ -31,7 +31,7 @@ func (g *Gate) Note(e Event) {
 	if g.Store.Current().AnyPassword() {
 		g.guarded.Store(true)
 	}
-	if !g.Secure && !g.guarded.Load() && e.Kind != "refusal" && e.Kind != "token" && !setsPassword(e.Detail) {
+	if !g.Secure && !g.guarded.Load() && e.Kind != "refusal" && e.Kind != "token" && e.Kind != "erasure" && !setsPassword(e.Detail) {
 		return
 	}
 	e.Role, e.Detail = asText(e.Role, maxUserName), asText(Redact(e.Detail), maxDetail)

@@ -12,6 +12,9 @@ import (
 
 // Hooks are the admission hooks by topic, and the one of Kafka transactions. The zero Hooks has none.
 type Hooks struct {
+	// Throttle, if set, precedes the hooks of every produced append. It is set before the log runs.
+	Throttle log.AdmissionHook
+
 	mu struct {
 		sync.RWMutex
 		byTopic map[log.TopicID]log.AdmissionHook
@@ -95,6 +98,9 @@ func (h *Hooks) Produce(ctx context.Context, l log.Log, a log.Append) (*log.Tick
 		if hook != nil && !slices.Contains(hooked, topic.ID) {
 			hooks, hooked = append(hooks, hook), append(hooked, topic.ID)
 		}
+	}
+	if h.Throttle != nil {
+		hooks = append(hooks, h.Throttle)
 	}
 	if len(hooks) == 0 {
 		return l.Submit(ctx, a)

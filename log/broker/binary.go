@@ -3,7 +3,7 @@ package broker
 import (
 	"encoding/binary"
 
-	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/varint"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -23,67 +23,17 @@ func (e *encoder) partition(p log.Partition) {
 	e.uint(uint64(p.Index))
 }
 
-// decoder reads them back; its first fault stays.
-type decoder struct {
-	p   []byte
-	err error
-}
+// decoder reads them back.
+type decoder struct{ varint.Decoder }
 
-func (d *decoder) fail() {
-	if d.err == nil {
-		d.err = errs.New(errs.Corrupt, "truncated or malformed")
-	}
-	d.p = nil
-}
-
-func (d *decoder) int() int64 {
-	v, n := binary.Varint(d.p)
-	if n <= 0 {
-		d.fail()
-		return 0
-	}
-	d.p = d.p[n:]
-	return v
-}
-
-func (d *decoder) uint() uint64 {
-	v, n := binary.Uvarint(d.p)
-	if n <= 0 {
-		d.fail()
-		return 0
-	}
-	d.p = d.p[n:]
-	return v
-}
-
-// count reads the length of a list whose elements take at least one byte each.
-func (d *decoder) count() int {
-	n := d.uint()
-	if n > uint64(len(d.p)) {
-		d.fail()
-		return 0
-	}
-	return int(n)
-}
-
-func (d *decoder) take(n int) []byte {
-	if n > len(d.p) {
-		d.fail()
-		return nil
-	}
-	b := d.p[:n]
-	d.p = d.p[n:]
-	return b
-}
-
-func (d *decoder) string() string { return string(d.take(d.count())) }
+func newDecoder(p []byte) *decoder { return &decoder{varint.NewDecoder(p)} }
 
 func (d *decoder) position() log.Position {
-	return log.Position{Epoch: uint32(d.uint()), Sequence: d.uint()}
+	return log.Position{Epoch: uint32(d.Uint()), Sequence: d.Uint()}
 }
 
 func (d *decoder) partition() (p log.Partition) {
-	copy(p.Topic[:], d.take(len(p.Topic)))
-	p.Index = int32(d.uint())
+	copy(p.Topic[:], d.Take(len(p.Topic)))
+	p.Index = int32(d.Uint())
 	return p
 }

@@ -45,23 +45,34 @@ func encodeItem(p []byte, it *item) []byte {
 }
 
 func encodeAppend(p []byte, kind byte, e *log.Entry, batches []log.PartitionBatch) []byte {
+	return AppendBatches(encodeAppendFields(p, kind, e, len(batches)), batches)
+}
+
+// AppendBatches appends batches in the form that the journal and the blocks of a backup share.
+func AppendBatches(p []byte, batches []log.PartitionBatch) []byte {
+	for i := range batches {
+		p = append(encodeBatchFields(p, &batches[i]), batches[i].Batch...)
+	}
+	return p
+}
+
+func encodeAppendFields(p []byte, kind byte, e *log.Entry, batches int) []byte {
 	be := binary.BigEndian
 	p = append(p, kind)
 	p = be.AppendUint32(p, e.Position.Epoch)
 	p = be.AppendUint64(p, e.Position.Sequence)
 	p = be.AppendUint64(p, uint64(e.Time.UnixNano()))
 	p = be.AppendUint64(p, e.Txn)
-	p = be.AppendUint32(p, uint32(len(batches)))
-	for i := range batches {
-		b := &batches[i]
-		p = append(p, b.Partition.Topic[:]...)
-		p = be.AppendUint32(p, uint32(b.Partition.Index))
-		p = be.AppendUint64(p, uint64(b.BaseOffset))
-		p = be.AppendUint32(p, uint32(b.Records))
-		p = be.AppendUint32(p, uint32(len(b.Batch)))
-		p = append(p, b.Batch...)
-	}
-	return p
+	return be.AppendUint32(p, uint32(batches))
+}
+
+func encodeBatchFields(p []byte, b *log.PartitionBatch) []byte {
+	be := binary.BigEndian
+	p = append(p, b.Partition.Topic[:]...)
+	p = be.AppendUint32(p, uint32(b.Partition.Index))
+	p = be.AppendUint64(p, uint64(b.BaseOffset))
+	p = be.AppendUint32(p, uint32(b.Records))
+	return be.AppendUint32(p, uint32(len(b.Batch)))
 }
 
 // decodeBody reads the items of one payload: appends (ev is nil) and events. Batches alias p.
@@ -104,17 +115,24 @@ func decodeAppend(p []byte) (e log.Entry, rest []byte, err error) {
 	e.Position = log.Position{Epoch: be.Uint32(p[1:]), Sequence: be.Uint64(p[5:])}
 	e.Time = time.Unix(0, int64(be.Uint64(p[13:]))).UTC()
 	e.Txn = be.Uint64(p[21:])
-	n := be.Uint32(p[29:])
-	p = p[appendFields:]
+	e.Batches, rest, err = DecodeBatches(p[29:])
+	return e, rest, err
+}
+
+// DecodeBatches reads a count of four bytes, which p must have, and then what AppendBatches has written. The batches refer to p.
+func DecodeBatches(p []byte) (batches []log.PartitionBatch, rest []byte, err error) {
+	be := binary.BigEndian
+	n := be.Uint32(p)
+	p = p[4:]
 	if uint64(n)*batchFields > uint64(len(p)) {
-		return e, nil, errBody
+		return nil, nil, errBody
 	}
-	e.Batches = make([]log.PartitionBatch, n)
-	for i := range e.Batches {
+	batches = make([]log.PartitionBatch, n)
+	for i := range batches {
 		if len(p) < batchFields {
-			return e, nil, errBody
+			return nil, nil, errBody
 		}
-		b := &e.Batches[i]
+		b := &batches[i]
 		copy(b.Partition.Topic[:], p)
 		b.Partition.Index = int32(be.Uint32(p[16:]))
 		b.BaseOffset = int64(be.Uint64(p[20:]))
@@ -122,11 +140,11 @@ func decodeAppend(p []byte) (e log.Entry, rest []byte, err error) {
 		size := be.Uint32(p[32:])
 		p = p[batchFields:]
 		if uint64(size) > uint64(len(p)) {
-			return e, nil, errBody
+			return nil, nil, errBody
 		}
 		b.Batch, p = p[:size:size], p[size:]
 	}
-	return e, p, nil
+	return batches, p, nil
 }
 
 // batchRoom is the largest record batch that fits an entry.

@@ -53,6 +53,7 @@ type shared struct {
 	unsaved   atomic.Int64  // replayWork since the last one
 	written   atomic.Int64  // bytes of appends since shrinkJournal last looked
 	repairing sync.Mutex    // held while aborted transactions are rebuilt from the records
+	rewriting sync.Mutex    // held while compaction or a purge rewrites segments
 	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
 	rollWanted atomic.Bool
 	// publishing is held while the durable state moves, and while a checkpoint is cut and queued: see invariant 5.
@@ -89,6 +90,10 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 			return nil, err
 		}
 		b.member.pace(ctx)
+	} else if b.member != nil && a.Txn != 0 { // a client's DROP; the server's own appends wait for room
+		if err := b.member.node.CheckRoom(true); err != nil {
+			return nil, err
+		}
 	}
 	if err := b.prepare(ctx, it, a.Expect); err != nil {
 		return nil, err
@@ -97,7 +102,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if err := b.budget.acquire(ctx, size); err != nil {
 		return nil, err
 	}
-	ticket, fresh, err := b.sequence.submit(b.leadership, it, a.Expect, a.After)
+	ticket, fresh, err := b.sequence.submit(b.leadership, it, &a)
 	if err != nil || !fresh {
 		b.budget.release(size)
 		return ticket, err
@@ -115,6 +120,9 @@ func (b *Broker) Produce(ctx context.Context, a log.Append) (*log.Ticket, error)
 
 // Admit: see log.Log.
 func (b *Broker) Admit(topic log.TopicID, hook log.AdmissionHook) { b.hooks.Set(topic, hook) }
+
+// Throttle sets a hook that may delay every Produce; nil: none. It must precede Run.
+func (b *Broker) Throttle(hook log.AdmissionHook) { b.hooks.Throttle = hook }
 
 // RefuseUntil makes Produce fail until ready is closed.
 func (b *Broker) RefuseUntil(ready <-chan struct{}) { b.hooks.RefuseUntil(ready) }

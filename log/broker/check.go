@@ -191,7 +191,7 @@ func (r *Report) checkJournal(opts Options, dirs directories, snap *snapshot) {
 		return
 	}
 	var d entryDecoder
-	_, err = journal.Verify(journal.Options{FS: opts.FS, Dir: dirs.journal}, snap.journal, func(je journal.Entry) error {
+	_, err = journal.Verify(journal.Options{FS: opts.FS, Dir: dirs.journal}, snap.journal, opts.resolving(func(je journal.Entry) error {
 		r.JournalEntries++
 		return d.decode(je.Term, je.Index, je.Payload, func(it *item) error {
 			if it.isAppend() {
@@ -199,7 +199,7 @@ func (r *Report) checkJournal(opts Options, dirs directories, snap *snapshot) {
 			}
 			return nil
 		})
-	})
+	}))
 	if err != nil {
 		r.fault(err)
 	}

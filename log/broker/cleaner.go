@@ -36,14 +36,7 @@ type cleaner struct {
 
 // run makes a pass at each interval.
 func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
-	ticker := time.NewTicker(c.every)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for clock.Sleep(ctx, c.every) {
 		// What ends it now (a full disk, the log's end) is tried again or reported elsewhere.
 		_ = pass(ctx)
 	}

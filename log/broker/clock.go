@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"io"
 	"os"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/raft"
 )
@@ -40,15 +40,15 @@ type reading struct {
 // Where the kernel has no such clock, the process's monotonic one stands in for it.
 var processID, processStart = rand.Text(), time.Now()
 
-func readClock() reading {
+func readClock(now func() time.Time) reading {
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	uptime, _ := os.ReadFile("/proc/uptime")
 	first, _, _ := strings.Cut(string(uptime), " ")
 	seconds, err := strconv.ParseFloat(first, 64)
 	if err != nil || len(boot) == 0 {
-		return reading{time.Now(), processID, time.Since(processStart)}
+		return reading{now(), processID, time.Since(processStart)}
 	}
-	return reading{time.Now(), strings.TrimSpace(string(boot)), time.Duration(seconds * float64(time.Second))}
+	return reading{now(), strings.TrimSpace(string(boot)), time.Duration(seconds * float64(time.Second))}
 }
 
 // ClockJump is a large step forward of a lone node's clock. The zero ClockJump is none.
@@ -140,28 +140,13 @@ func (w *watchedClock) saveLocked() error {
 	if err != nil {
 		return err
 	}
-	f, err := w.fs.Create(w.path+".new", vfs.WriteCategory)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(p)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return w.fs.Rename(w.path+".new", w.path)
+	return vfs.Replace(w.fs, w.path, p)
 }
 
 // run saves a reading now and then, until ctx ends.
 func (w *watchedClock) run(ctx context.Context) {
-	ticker := time.NewTicker(saveClockEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			w.check()
-		case <-ctx.Done():
-			return
-		}
+	for clock.Sleep(ctx, saveClockEvery) {
+		w.check()
 	}
 }
 
@@ -193,6 +178,17 @@ func (w *watchedClock) confirm(confirmed func() bool) {
 	if w.mu.skippedAt.Equal(at) {
 		w.mu.skipped = 0
 	}
+}
+
+// Now implements clock.Clock with the log's own, which on a member follows no jump before a majority has.
+func (b *Broker) Now() time.Time { return b.opts.Clock.Now() }
+
+// clockIsLate is raft.Report.Late.
+func (b *Broker) clockIsLate() bool {
+	now := b.Now()
+	b.durable.mu.RLock()
+	defer b.durable.mu.RUnlock()
+	return time.Unix(0, b.durable.mu.state.time).Sub(now) >= raft.MaxSkew
 }
 
 // ClockJump returns the jump of a lone node's clock that holds retention; zero: there is none. The hold lasts as long as the jump was large.

@@ -39,7 +39,7 @@ func (b *Broker) openMember(from *membership) (err error) {
 	b.flusher.release = func(c *checkpoint) []func() error { return m.node.Release(c.member.Checkpoint) }
 	o := *b.opts.Cluster
 	o.Journal, o.From, o.Machine = b.opts.journal(b.dirs), from.Checkpoint, m
-	o.Keep = cmp.Or(o.Keep, b.space.keptForMembers())
+	o.Keep, o.Now = cmp.Or(o.Keep, b.space.keptForMembers()), b.opts.SystemTime
 	o.Report = func() (r raft.Report) {
 		if report := b.opts.Cluster.Report; report != nil {
 			r = report()
@@ -47,7 +47,7 @@ func (b *Broker) openMember(from *membership) (err error) {
 		if damages := b.Damages(); len(damages) > 0 {
 			r.Damage = fmt.Sprintf("partition %d of topic %q", damages[0].Partition, damages[0].Topic)
 		}
-		r.Full = b.space.check() != nil
+		r.Full, r.End, r.Late = b.space.check() != nil, b.End(), b.clockIsLate()
 		return r
 	}
 	if m.node, err = raft.Open(o); err != nil {

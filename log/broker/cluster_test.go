@@ -266,6 +266,9 @@ func TestContractOfThreeMembers(t *testing.T) {
 			o.JournalFileSize, o.SegmentSize, o.TailBytes = s.JournalFileSize, s.SegmentSize, s.TailBytes
 		},
 	} {
+		if tune == nil && testing.Short() {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			logtest.Run(t, logtest.Implementation{Can: logtest.Everything, Open: func(t *testing.T) logtest.Instance {
 				t.Parallel()

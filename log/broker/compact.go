@@ -66,6 +66,8 @@ func (c *cleaner) tell(t *log.Topic, p log.Partition, err error) {
 }
 
 func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Partition) error {
+	c.broker.rewriting.Lock()
+	defer c.broker.rewriting.Unlock()
 	store := c.broker.durable.store(p)
 	if store == nil || !c.compacted(t) {
 		return nil

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -255,7 +256,7 @@ func TestCompactionOfLongTransaction(t *testing.T) {
 // What is left of random records, in transactions and out of them, gives the rows that all of them gave, after each round and
 // each that was cut short.
 func TestCompactionByRows(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range testenv.Repeats(2, 2, 4) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		opts, now := cleaning(t, "data")
 		opts.FS, opts.TailBytes, opts.roundKeys = vfs.NewMem(), 1, 1+rng.IntN(12)

@@ -15,6 +15,7 @@ import (
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
@@ -142,7 +143,9 @@ func TestPowerCut(t *testing.T) {
 		fs := vfs.NewMem()
 		ok := &acked{names: map[string]log.Appended{}}
 		for cut := range 4 {
-			b, err := Open(small(fs, "data"))
+			opts := small(fs, "data")
+			opts.onceFrom = []limit.Bytes{1, 4000, limit.GiB}[(int(seed)+cut)%3]
+			b, err := Open(opts)
 			if err != nil {
 				t.Fatalf("seed %d, cut %d: %v", seed, cut, err)
 			}

@@ -16,14 +16,19 @@ const Remedy = "Check the disk. Stop the server and run `miracledb log check` to
 	"If only one topic is damaged and its data is not needed, drop it instead."
 
 // MemberRemedy is what an operator does about damage that a member of a cluster cannot repair from the others.
-const MemberRemedy = "Check the disk. The other members have the data: stop this one, run `miracledb cluster remove` with its id against another member, " +
-	"and start it with an empty data directory and --join."
+const MemberRemedy = "Check the disk. If the other members have a leader, stop this one, run `miracledb cluster remove` with its id against another member, " +
+	"and start it with an empty data directory and --join. Without a leader, keep the directory and start the others first."
+
+// RepairHint goes with damage that a running member has found.
+const RepairHint = "Try again, or use another member: this one repairs itself from the others. If its alarm stays: " + MemberRemedy
 
 // Damage is the first fault that a read has found in a partition's segments.
 type Damage struct {
 	Topic     string
 	Partition int32
 	Err       error
+	// FailedRepairs counts the attempts to repair it from other members.
+	FailedRepairs int
 
 	offset int64 // at which the read began
 }
@@ -48,8 +53,8 @@ func (d *durable) noteDamage(p log.Partition, offset int64, err error) error {
 	if _, known := d.damages.found[p]; !known {
 		d.damages.found[p] = Damage{Partition: p.Index, Err: err, offset: offset}
 	}
-	if d.damages.replicated.Load() {
-		return errs.New(errs.Corrupt, "%w", err).WithHint("Try again: the member repairs the file from another one. If its alarm stays: %s", MemberRemedy)
+	if d.damages.replicated.Load() { // without log.ErrCorruptBatch, at which Kafka's consumers give up
+		return errs.New(errs.Corrupt, "%v", err).WithHint("%s", RepairHint)
 	}
 	return withRemedy(err)
 }

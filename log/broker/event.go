@@ -118,31 +118,31 @@ func decodeEvent(p []byte) (event, []byte, error) {
 	if uint64(size) > uint64(len(p)-eventFields) {
 		return nil, nil, errBody
 	}
-	d := decoder{p: p[eventFields : eventFields+int(size)]}
+	d := newDecoder(p[eventFields : eventFields+int(size)])
 	var ev event
 	switch eventKind(p[1]) {
 	case eventStart:
-		ev = startMoved{d.partition(), d.int()}
+		ev = startMoved{d.partition(), d.Int()}
 	case eventForgotten:
-		ev = abortedForgotten{d.partition(), d.int()}
+		ev = abortedForgotten{d.partition(), d.Int()}
 	case eventTxn:
-		ev = txnChanged{decodeTxnHeader(&d)}
+		ev = txnChanged{decodeTxnHeader(d)}
 	case eventTxnJoined:
-		ev = decodeTxnJoined(&d)
+		ev = decodeTxnJoined(d)
 	case eventTxnOffsets:
-		ev = decodeTxnOffsets(&d)
+		ev = decodeTxnOffsets(d)
 	case eventProperties:
-		ev = decodePropertiesChanged(&d)
+		ev = decodePropertiesChanged(d)
 	case eventHold:
-		ev = holdChanged{holder: d.string(), at: d.position(), released: d.uint() == 1}
+		ev = holdChanged{holder: d.Text(), at: d.position(), released: d.Uint() == 1}
 	case eventEvicted:
-		ev = decodeTxnsEvicted(&d)
+		ev = decodeTxnsEvicted(d)
 	case eventDated:
-		ev = decodeDated(&d)
+		ev = decodeDated(d)
 	default:
 		return nil, nil, errs.New(errs.Unsupported, "journal event of an unknown kind %d: written by a newer program", p[1])
 	}
-	if d.err != nil || len(d.p) > 0 {
+	if !d.Done() {
 		return nil, nil, errBody
 	}
 	return ev, p[eventFields+int(size):], nil

@@ -24,8 +24,8 @@ func (v txnsEvicted) encode(e *encoder) {
 }
 
 func decodeTxnsEvicted(d *decoder) (v txnsEvicted) {
-	for range d.count() {
-		v = append(v, d.int())
+	for range d.Count() {
+		v = append(v, d.Int())
 	}
 	return v
 }

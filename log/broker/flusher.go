@@ -56,18 +56,21 @@ type flusher struct {
 	// removing has capacity 1: there is something to remove.
 	removing chan struct{}
 
-	// Of the flushing goroutine:
-	stores   map[log.Partition]*segment.Store
-	touched  map[log.Partition]*segment.Store
-	newDirs  bool
-	number   uint64        // of the last snapshot
-	appended uint64        // sequence up to which entries were handed to stores and index
-	refs     []commits.Ref // of the entry after it, whose batches are partly handed over
-	keyBatch *keys.Batch   // nil: nothing to add
-	keyIter  record.Iterator
-	rolls    map[log.TopicID]roll
-	rollsOf  uint64 // state.changes at which rolls was made
-	finishAt func() *checkpoint
+	// working guards the fields up to given. The committer holds it while it writes large batches.
+	working sync.Mutex
+	stores  map[log.Partition]*segment.Store
+	touched map[log.Partition]*segment.Store
+	newDirs bool
+	// wantsFence asks for snapshots of fenceVersion, and fenced says that the last snapshot is such.
+	wantsFence, fenced bool
+	number             uint64        // of the last snapshot
+	appended           uint64        // sequence up to which entries were handed to stores and index
+	refs               []commits.Ref // of the entry after it, whose batches are partly handed over
+	keyBatch           *keys.Batch   // nil: nothing to add
+	keyIter            record.Iterator
+	rolls              map[log.TopicID]roll
+	rollsOf            uint64 // state.changes at which rolls was made
+	finishAt           func() *checkpoint
 	// given deletes the files that the next snapshot does not name any more.
 	given []func() error
 	// removals counts the times that segments were removed or rewritten.
@@ -142,13 +145,19 @@ func (f *flusher) do(ctx context.Context, work func() error) error {
 	}
 }
 
+func (f *flusher) work(do func() error) error {
+	f.working.Lock()
+	defer f.working.Unlock()
+	return do()
+}
+
 func (f *flusher) runTasks() {
 	f.mu.Lock()
 	tasks := f.mu.tasks
 	f.mu.tasks = nil
 	f.mu.Unlock()
 	for _, t := range tasks {
-		t.done <- t.run()
+		t.done <- f.work(t.run)
 	}
 }
 
@@ -200,7 +209,7 @@ func (f *flusher) run() error {
 			<-pace.C
 			_, ended, clean = f.next()
 		}
-		if err := f.step(); err != nil {
+		if err := f.work(f.step); err != nil {
 			if !noRoom(err) {
 				return err
 			}
@@ -208,7 +217,7 @@ func (f *flusher) run() error {
 				return nil // the journal has everything
 			}
 			if vfs.NoDescriptors(err) { // segments may have them all, and what is to be flushed needs one
-				if err := f.sync(nil); err != nil && !noRoom(err) {
+				if err := f.work(func() error { return f.sync(nil) }); err != nil && !noRoom(err) {
 					return err
 				}
 			}
@@ -222,6 +231,7 @@ func (f *flusher) run() error {
 		}
 		if ended {
 			if clean {
+				f.wantsFence = false // no entry follows
 				err := f.save(f.finishAt())
 				if err != nil && noRoom(err) {
 					err = nil
@@ -302,13 +312,8 @@ func (f *flusher) add(t *tailEntry) error {
 			return err
 		}
 		f.touched[pb.Partition] = store
-		roll := f.rolls[pb.Partition.Topic]
-		place, err := store.Append(segment.Batch{
-			Bytes: pb.Batch, Base: pb.BaseOffset, Records: pb.Records,
-			MaxTimestamp: t.parts[i].maxTimestamp, Sequence: e.Position.Sequence,
-			Time: e.Time.UnixNano(), MaxBytes: roll.bytes, MaxAge: roll.age, FromZero: t.parts[i].fromZero, Checked: t.parts[i].checked,
-		})
-		if err == nil && roll.keys {
+		place, err := store.Append(f.segmentBatch(e, t.parts, i))
+		if err == nil && f.rolls[pb.Partition.Topic].keys {
 			err = f.addKeys(pb, e.Position.Sequence)
 		}
 		if err != nil {
@@ -322,6 +327,16 @@ func (f *flusher) add(t *tailEntry) error {
 	return f.commits.Append(commits.Commit{
 		Position: e.Position, Term: e.Term, Index: e.Index, Time: e.Time, Txn: e.Txn, Refs: f.refs,
 	})
+}
+
+// segmentBatch describes batch i of an append.
+func (f *flusher) segmentBatch(e *log.Entry, parts []part, i int) segment.Batch {
+	pb, pt := &e.Batches[i], &parts[i]
+	roll := f.rolls[pb.Partition.Topic]
+	return segment.Batch{
+		Bytes: pb.Batch, Base: pb.BaseOffset, Records: pb.Records, MaxTimestamp: pt.maxTimestamp, Sequence: e.Position.Sequence,
+		Time: e.Time.UnixNano(), MaxBytes: roll.bytes, MaxAge: roll.age, FromZero: pt.fromZero, Checked: pt.checked, Written: pt.written,
+	}
 }
 
 // addKeys adds the keys of a batch to the key index.
@@ -389,6 +404,16 @@ func (f *flusher) sync(gone map[log.TopicID]bool) error {
 	return nil
 }
 
+func (f *flusher) syncNewDirs() error {
+	if f.newDirs {
+		if err := vfs.SyncDir(f.opts.FS, f.dirs.partitions); err != nil {
+			return fmt.Errorf("log: %w", err)
+		}
+		f.newDirs = false
+	}
+	return nil
+}
+
 // save makes the checkpoint durable: files first, then the snapshot that names their sizes, then what it makes
 // unnecessary goes.
 func (f *flusher) save(c *checkpoint) error {
@@ -400,11 +425,8 @@ func (f *flusher) save(c *checkpoint) error {
 	if err := f.sync(gone); err != nil {
 		return err
 	}
-	if f.newDirs {
-		if err := vfs.SyncDir(f.opts.FS, f.dirs.partitions); err != nil {
-			return fmt.Errorf("log: %w", err)
-		}
-		f.newDirs = false
+	if err := f.syncNewDirs(); err != nil {
+		return err
 	}
 	if err := f.commits.Sync(); err != nil {
 		return err
@@ -413,7 +435,7 @@ func (f *flusher) save(c *checkpoint) error {
 	if err != nil {
 		return err
 	}
-	s := snapshot{journal: c.place, pins: f.pins.lasting(), commits: f.commits.State(), segments: map[log.Partition]segment.State{}}
+	s := snapshot{fence: f.wantsFence, journal: c.place, pins: f.pins.lasting(), commits: f.commits.State(), segments: map[log.Partition]segment.State{}}
 	if c.member != nil {
 		s.member = &membership{Checkpoint: c.member.Checkpoint, committed: f.applied()}
 	}
@@ -425,7 +447,7 @@ func (f *flusher) save(c *checkpoint) error {
 	if err := saveSnapshot(f.opts.FS, f.dirs.state, f.number+1, s.encode(c.state.encode())); err != nil {
 		return err
 	}
-	f.number++
+	f.number, f.fenced = f.number+1, s.fence
 	f.noteCleaned(&s, trimmed)
 	f.later(f.release(c)...)
 	f.later(f.given...)

@@ -115,7 +115,7 @@ func TestFlushesWhileSegmentsAreWritten(t *testing.T) {
 // After a burst the disk gets the segments in pieces without a checkpoint, also while small writes go on.
 func TestSegmentsAreWrittenInALull(t *testing.T) {
 	var pieces atomic.Int32
-	b, _ := start(t, Options{Dir: "data", CleanInterval: time.Hour, FS: vfs.WithErrors(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	b, _ := start(t, Options{Dir: "data", onceFrom: 1 << 30, CleanInterval: time.Hour, FS: vfs.WithErrors(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSyncTo {
 			pieces.Add(1)
 		}

@@ -58,7 +58,7 @@ func (s *state) clone() *state {
 	f := s.freeze()
 	partitions := f.partitions
 	f.partitions = nil
-	c := decodeState(&decoder{p: f.encode()}, snapshotVersion)
+	c := decodeState(newDecoder(f.encode()), snapshotVersion)
 	for i := range partitions {
 		ps := &partitions[i].state
 		ps.aborted = slices.Clone(ps.aborted)

@@ -33,7 +33,7 @@ func TestFrozenState(t *testing.T) {
 		txnJoined{id, []log.Partition{p}}.apply(s)
 	}
 	change("a", log.TxnCommitted, 0)
-	want := decodeState(&decoder{p: s.freeze().encode()}, snapshotVersion)
+	want := decodeState(newDecoder(s.freeze().encode()), snapshotVersion)
 	f, c := s.freeze(), s.clone()
 	change("a", log.TxnOngoing, 1)
 	change("bb", log.TxnAborted, 1)
@@ -51,9 +51,9 @@ func TestFrozenState(t *testing.T) {
 		t.Fatalf("%d producers are left after two days", n)
 	}
 	for name, f := range map[string]*frozen{"frozen": f, "cloned": c.freeze()} {
-		d := &decoder{p: f.encode()}
-		if got := decodeState(d, snapshotVersion); d.err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("%s: %v, %+v, want %+v", name, d.err, got.partitions[p], want.partitions[p])
+		d := newDecoder(f.encode())
+		if got := decodeState(d, snapshotVersion); d.Err() != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("%s: %v, %+v, want %+v", name, d.Err(), got.partitions[p], want.partitions[p])
 		}
 	}
 }

@@ -43,14 +43,14 @@ func (d dated) encode(e *encoder) {
 }
 
 func decodeDated(d *decoder) dated {
-	out := dated{time: d.int()}
-	switch d.uint() {
+	out := dated{time: d.Int()}
+	switch d.Uint() {
 	case uint64(eventStart):
-		out.change = startMoved{d.partition(), d.int()}
+		out.change = startMoved{d.partition(), d.Int()}
 	case uint64(eventProperties):
 		out.change = decodePropertiesChanged(d)
 	default:
-		d.fail()
+		d.Fail()
 	}
 	return out
 }
@@ -85,7 +85,7 @@ func (e *encoder) time(t time.Time) {
 }
 
 func (d *decoder) time() time.Time {
-	if ns := d.int(); ns != 0 {
+	if ns := d.Int(); ns != 0 {
 		return unixNano(ns)
 	}
 	return time.Time{}
@@ -96,7 +96,7 @@ func (e *encoder) stamp(s log.Stamp) {
 	e.time(s.Time)
 }
 
-func (d *decoder) stamp() log.Stamp { return log.Stamp{After: d.uint(), Time: d.time()} }
+func (d *decoder) stamp() log.Stamp { return log.Stamp{After: d.Uint(), Time: d.time()} }
 
 func encodeHistory(e *encoder, h *log.History) {
 	e.stamp(h.Unrecorded)
@@ -128,14 +128,14 @@ func encodeHistory(e *encoder, h *log.History) {
 
 func decodeHistory(d *decoder) log.History {
 	h := log.History{Unrecorded: d.stamp(), ChangesCut: d.stamp(), MovesCut: d.stamp()}
-	for range d.count() {
+	for range d.Count() {
 		h.Changes = append(h.Changes, log.PropertyChange{Stamp: d.stamp(), Before: decodePropertiesChanged(d).values()})
 	}
-	for range d.count() {
-		h.Moves = append(h.Moves, log.StartMove{Stamp: d.stamp(), Partition: d.partition(), Start: d.int()})
+	for range d.Count() {
+		h.Moves = append(h.Moves, log.StartMove{Stamp: d.stamp(), Partition: d.partition(), Start: d.Int()})
 	}
-	for range d.count() {
-		h.Forks = append(h.Forks, log.Fork{Timeline: d.string(), At: d.stamp(), Past: d.uint() == 1, Resumed: d.time()})
+	for range d.Count() {
+		h.Forks = append(h.Forks, log.Fork{Timeline: d.Text(), At: d.stamp(), Past: d.Uint() == 1, Resumed: d.time()})
 	}
 	return h
 }

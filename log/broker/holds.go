@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -49,32 +48,8 @@ func (b *Broker) Holds() (holds []log.Hold) {
 
 // heldBytes is the size of the segments that a pin keeps from being removed, as Usage counts them.
 func (b *Broker) heldBytes(pin uint64) (n int64) {
-	now, history := b.opts.Clock.Now(), b.History()
-	for _, t := range b.Topics() {
-		expired := b.expiry(&t, now, &history, math.MaxUint64)
-		for i := range t.Partitions {
-			p := log.Partition{Topic: t.ID, Index: i}
-			store := b.durable.store(p)
-			bounds, err := b.Bounds(p)
-			if store == nil || err != nil {
-				continue
-			}
-			infos, _ := store.Segments()
-			start := max(bounds.Start, expired(infos))
-			for _, s := range infos {
-				if s.Next <= start && s.Last > pin {
-					n += s.Size
-				}
-			}
-		}
-	}
-	b.durable.mu.RLock()
-	dropped := slices.Clone(b.durable.mu.state.dropped)
-	b.durable.mu.RUnlock()
-	for _, d := range dropped {
-		for i := int32(0); i < d.topic.Partitions && d.at.Sequence > pin; i++ {
-			n += b.Size(log.Partition{Topic: d.topic.ID, Index: i})
-		}
+	for _, u := range b.usage("", pin, pin) {
+		n += u.Held
 	}
 	return n
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/log/segment"
 	"github.com/miracledb/miracledb/log/topics"
 )
 
@@ -38,6 +39,8 @@ type part struct {
 	checked bool
 	// fromZero marks a restored first batch whose partition starts at offset 0.
 	fromZero bool
+	// written is where the batch is durable in its segment, or nil: see once.go.
+	written *segment.Place
 }
 
 // producerBatch is the idempotent producer's view of a batch; id -1: none.
@@ -75,8 +78,12 @@ func inspect(a log.Append) (*item, error) {
 		entry: log.Entry{Txn: a.Txn, Batches: a.Batches, Attachment: a.Attachment},
 		parts: make([]part, len(a.Batches)), join: a.JoinTxn, bulk: a.Bulk,
 	}
+	validate := appended
+	if a.Sparse {
+		validate = kept
+	}
 	for i := range a.Batches {
-		if err := it.inspectBatch(i, record.Parse, appended); err != nil {
+		if err := it.inspectBatch(i, record.Parse, validate); err != nil {
 			return nil, err
 		}
 		it.parts[i].checked = true
@@ -88,7 +95,7 @@ func inspect(a log.Append) (*item, error) {
 func recovered(e log.Entry) (*item, error) {
 	it := &item{entry: e, parts: make([]part, len(e.Batches))}
 	for i := range e.Batches {
-		if err := it.inspectBatch(i, record.ParseUnverified, appended); err != nil {
+		if err := it.inspectBatch(i, record.ParseUnverified, kept); err != nil {
 			return nil, errs.New(errs.Corrupt, "append %v: %w", e.Position, err)
 		}
 	}
@@ -171,7 +178,7 @@ func (it *item) place(s *state, now int64) {
 				it.parts[i].maxTimestamp = now / 1e6
 				record.SetLogAppendTime(b.Bytes, now/1e6)
 			}
-			next += int64(b.Count)
+			next += int64(b.Offsets())
 			rest = rest[len(b.Bytes):]
 		}
 		if placed != nil {

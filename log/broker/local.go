@@ -13,8 +13,8 @@ type localWriter struct {
 	unmarked bool
 }
 
-// write makes the first n items durable. On a full disk, or without file descriptors, it refuses all of them.
-func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
+// commit is the part of write that concerns the journal.
+func (w *localWriter) commit(items []*item) (n int, err error) {
 	b, term := w.broker, uint64(w.broker.LeaderEpoch())
 	w.unmarked = true
 	if n, err = w.writeGroup(term, items); err == nil {
@@ -51,6 +51,16 @@ func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) 
 			w.buffer = p
 			return j.Write(term, p)
 		})
+	}
+	if written := countWritten(items[:n]); written > 0 {
+		p, err := encodeReferring(w.begin()[:journal.EntryHeaderSize], items[:n], written)
+		if err != nil {
+			return n, err
+		}
+		if cap(p) <= 4*journal.PieceSize {
+			w.buffer = p
+		}
+		return n, j.Write(term, p)
 	}
 	return n, j.WritePieces(term, journal.EntryHeaderSize+size, func(yield func([]byte) bool) {
 		p := w.begin()

@@ -29,7 +29,11 @@ func Open(opts Options) (*Broker, error) {
 		return nil, err
 	}
 	if _, system := opts.Clock.(clock.System); system && opts.WatchClock {
-		opts.Clock = openClock(opts.FS, dirs.root, time.Now, readClock)
+		now := time.Now
+		if opts.SystemTime != nil {
+			now = opts.SystemTime
+		}
+		opts.Clock = openClock(opts.FS, dirs.root, now, func() reading { return readClock(now) })
 	}
 	b, err := recoverLog(opts, dirs)
 	if err == nil && opts.Cluster != nil && b.member == nil {
@@ -119,7 +123,7 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 	if snap.member != nil {
 		err = b.openMember(snap.member)
 	} else {
-		b.journal, err = journal.Open(opts.journal(dirs), snap.journal, func(e journal.Entry) error { return b.replay(e.Term, e.Index, e.Payload) })
+		b.journal, err = journal.Open(opts.journal(dirs), snap.journal, opts.resolving(func(e journal.Entry) error { return b.replay(e.Term, e.Index, e.Payload) }))
 	}
 	if err != nil {
 		return nil, err
@@ -131,6 +135,13 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 func (b *Broker) endReplay() error {
 	if err := b.flusher.flush(); err != nil {
 		return err
+	}
+	for _, store := range b.flusher.stores {
+		gone, err := store.EndReplay()
+		if err != nil {
+			return err
+		}
+		b.flusher.given = append(b.flusher.given, each(gone)...)
 	}
 	b.durable.mu.flushed = b.durable.mu.state.sequence
 	b.sequence = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, b.keys, b.durable.flushedTo)
@@ -201,7 +212,7 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 	}
 	b.flusher.commits = b.commits
 	for p, st := range snap.segments {
-		store, err := segment.Open(b.opts.segments(b.dirs, p), st)
+		store, err := b.openSegments(p, st, snap.member)
 		if err != nil {
 			return err
 		}
@@ -212,7 +223,7 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 			}
 			b.flusher.newDirs = true
 		}
-		if err := store.Sweep(); err != nil {
+		if err := store.SweepBeforeReplay(); err != nil {
 			return err
 		}
 	}

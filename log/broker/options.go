@@ -25,8 +25,12 @@ type Options struct {
 	Clock clock.Clock
 	// WatchClock keeps a jump of the system's clock from expiring data: see Broker.ClockJump. It has no effect with another Clock.
 	WatchClock bool
+	// SystemTime replaces time.Now as the clock that is watched, and that members compare. Tests make it jump.
+	SystemTime func() time.Time `json:"-"`
 	// JournalFileSize is the size of a journal file, and so about how much is replayed after a crash. Default 64 MiB.
 	JournalFileSize limit.Bytes
+	// onceFrom replaces the size from which batches are written once. It is for tests.
+	onceFrom limit.Bytes
 	// SegmentSize is the size at which a partition begins a new segment. Default 256 MiB.
 	SegmentSize limit.Bytes
 	// TailBytes bounds the entries in memory that are not yet in segments; of those that are, the newest quarter of it is

@@ -55,14 +55,14 @@ func (c propertiesChanged) encode(e *encoder) {
 
 func decodePropertiesChanged(d *decoder) propertiesChanged {
 	var c propertiesChanged
-	for range d.count() {
-		p := property{name: d.string()}
-		switch d.uint() {
+	for range d.Count() {
+		p := property{name: d.Text()}
+		switch d.Uint() {
 		case 0:
 		case 1:
-			p.value = append([]byte{}, d.take(d.count())...)
+			p.value = append([]byte{}, d.Bytes()...)
 		default:
-			d.fail()
+			d.Fail()
 		}
 		c = append(c, p)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/raft"
 	"github.com/miracledb/miracledb/log/segment"
 )
 
@@ -99,7 +100,8 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 
 // mend repairs a member's damaged segments from the other members, until ctx ends.
 func (b *Broker) mend(ctx context.Context) {
-	for pause := mendEvery; clock.Sleep(ctx, pause); {
+	backoff := clock.Backoff{First: mendEvery, Longest: mendPatience}
+	for backoff.Sleep(ctx) {
 		b.Damages() // forgets the damage in files that are gone
 		d := &b.durable.damages
 		d.Lock()
@@ -109,6 +111,10 @@ func (b *Broker) mend(ctx context.Context) {
 		for p, damage := range found {
 			if b.mendPartition(ctx, p, damage.offset) != nil {
 				failed = true
+				damage.FailedRepairs++
+				d.Lock()
+				d.found[p] = damage
+				d.Unlock()
 				continue
 			}
 			d.Lock()
@@ -120,8 +126,8 @@ func (b *Broker) mend(ctx context.Context) {
 				b.repairing.Unlock()
 			}
 		}
-		if pause = min(2*pause, mendPatience); !failed {
-			pause = mendEvery
+		if !failed {
+			backoff.Reset()
 		}
 	}
 }
@@ -167,4 +173,22 @@ func (b *Broker) mendSegment(ctx context.Context, p log.Partition, store *segmen
 		err = verify()
 	}
 	return err
+}
+
+// openSegments opens a partition. A member that can ask others opens it although files are missing or short, and repairs them when it runs.
+func (b *Broker) openSegments(p log.Partition, state segment.State, m *membership) (*segment.Store, error) {
+	options := b.opts.segments(b.dirs, p)
+	store, damage := segment.Open(options, state)
+	if !errs.Is(damage, errs.Corrupt) || m == nil || b.opts.Cluster.Peers == nil {
+		return store, damage
+	}
+	if _, _, members, _ := raft.Describe(m.Checkpoint); len(members) < 2 {
+		return nil, damage
+	}
+	base, err := segment.Pad(options, state)
+	if err != nil {
+		return nil, errors.Join(damage, err)
+	}
+	_ = b.durable.noteDamage(p, base, damage)
+	return segment.Open(options, state)
 }

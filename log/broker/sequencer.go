@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"slices"
 	"sort"
 	"sync"
 
@@ -24,6 +25,8 @@ type sequencer struct {
 		leader  *leadership
 		queue   []*item
 		pending pending // keys of what is queued, and of what the key index does not have yet
+		// undurable has the appends that are ordered and not known to be durable, for log.Append.Check.
+		undurable []log.Entry
 		// durable is the sequence up to which tickets are done; waiting are tickets of duplicates whose first write is
 		// ordered and not yet durable, in order.
 		durable uint64
@@ -47,10 +50,10 @@ func newSequencer(s *state, c clock.Clock, index *keyIndex, flushed func() uint6
 
 // submit checks the append against the state, gives it its place and queues it. fresh is false when nothing of it is
 // new: a retry of an idempotent producer.
-func (q *sequencer) submit(l *leadership, it *item, expect []log.Expect, after []*log.Ticket) (ticket *log.Ticket, fresh bool, err error) {
+func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.Ticket, fresh bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := cmp.Or(q.acceptsLocked(l), log.Failed(after...)); err != nil {
+	if err := cmp.Or(q.acceptsLocked(l), log.Failed(a.After...)); err != nil {
 		return nil, false, err
 	}
 	s := q.mu.state
@@ -66,7 +69,7 @@ func (q *sequencer) submit(l *leadership, it *item, expect []log.Expect, after [
 	if len(it.entry.Batches) == 0 {
 		return q.retryLocked(last, offsets), false, nil
 	}
-	if err := q.checkExpectations(o, it, expect); err != nil {
+	if err := cmp.Or(q.checkExpectations(o, it, a.Expect), q.checkLocked(a)); err != nil {
 		return nil, false, err
 	}
 	now := max(q.clock.Now().UnixNano(), s.time)
@@ -134,6 +137,9 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 	if err := q.acceptsLocked(l); err != nil {
 		return nil, err
 	}
+	if err := q.checkLocked(&a); err != nil {
+		return nil, err
+	}
 	s := q.mu.state
 	now := max(q.clock.Now().UnixNano(), s.time)
 	batches, events, err := decide(s, now)
@@ -180,7 +186,17 @@ func (q *sequencer) applyLocked(it *item) {
 	q.mu.pending.add(it)
 }
 
+func (q *sequencer) checkLocked(a *log.Append) error {
+	if a.Check == nil {
+		return nil
+	}
+	return a.Check(q.mu.undurable)
+}
+
 func (q *sequencer) queueLocked(it *item) {
+	if it.isAppend() {
+		q.mu.undurable = append(q.mu.undurable, it.entry)
+	}
 	q.mu.queue = append(q.mu.queue, it)
 	q.poke()
 }
@@ -279,6 +295,7 @@ func (q *sequencer) take() ([]*item, *leadership) {
 func (q *sequencer) done(sequence uint64) {
 	q.mu.Lock()
 	q.mu.durable = max(q.mu.durable, sequence)
+	q.mu.undurable = slices.DeleteFunc(q.mu.undurable, func(e log.Entry) bool { return e.Position.Sequence <= sequence })
 	var ready []retry
 	rest := q.mu.waiting[:0]
 	for _, f := range q.mu.waiting {
@@ -301,7 +318,7 @@ func (q *sequencer) revert(s *state, cause error, refuse func(queued []*item)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	refuse(q.mu.queue)
-	q.mu.queue = nil
+	q.mu.queue, q.mu.undurable = nil, nil
 	// Ids that were given out stay given out, whatever became of their allocation.
 	s.producerIDs = max(s.producerIDs, q.mu.state.producerIDs)
 	q.mu.state = s

@@ -23,6 +23,7 @@ import (
 // snapshot is all that recovery starts from: the state at a sequence, the sizes that the files had then, and where the
 // journal goes on.
 type snapshot struct {
+	fence    bool // encode writes fenceVersion
 	number   uint64
 	state    *state
 	journal  journal.Place
@@ -43,7 +44,10 @@ const (
 	snapshotMagic   = "MDBSTAT\n"
 	snapshotVersion = 8 // older ones are read too
 	// memberVersion is a snapshot with a membership behind it. A release without replication must not open that.
-	memberVersion  = 9
+	memberVersion = 9
+	// fenceVersion is snapshotVersion, when the journal after the snapshot may refer to segments. An earlier release must not open that: it
+	// would delete the newer segments before it finds that it cannot read the journal.
+	fenceVersion   = 10
 	snapshotHeader = 16
 )
 
@@ -85,14 +89,14 @@ func encodeTopic(e *encoder, t *log.Topic) {
 
 func decodeTopic(d *decoder) log.Topic {
 	var t log.Topic
-	copy(t.ID[:], d.take(len(t.ID)))
-	t.Name = d.string()
-	t.Partitions = int32(d.uint())
-	if n := d.count(); n > 0 {
+	copy(t.ID[:], d.Take(len(t.ID)))
+	t.Name = d.Text()
+	t.Partitions = int32(d.Uint())
+	if n := d.Count(); n > 0 {
 		t.Config = make(map[string]string, n)
 		for range n {
-			k := d.string()
-			t.Config[k] = d.string()
+			k := d.Text()
+			t.Config[k] = d.Text()
 		}
 	}
 	t.Internal = log.IsInternalTopic(t.Name)
@@ -121,19 +125,19 @@ func (p *partitionState) encode(e *encoder) {
 }
 
 func decodePartitionState(d *decoder, version uint32) *partitionState {
-	p := &partitionState{start: d.int(), next: d.int(), clean: d.int()}
-	n := d.count()
+	p := &partitionState{start: d.Int(), next: d.Int(), clean: d.Int()}
+	n := d.Count()
 	if n > 0 {
 		p.producers = make(map[int64]*producer, n)
 	}
 	for range n {
-		id := d.int()
-		k := &producer{epoch: int16(d.int()), time: d.int()}
-		for range d.count() {
-			k.batches = append(k.batches, rememberedWrite{int32(d.int()), int32(d.int()), d.int(), d.position(), d.int()})
+		id := d.Int()
+		k := &producer{epoch: int16(d.Int()), time: d.Int()}
+		for range d.Count() {
+			k.batches = append(k.batches, rememberedWrite{int32(d.Int()), int32(d.Int()), d.Int(), d.position(), d.Int()})
 		}
 		if len(k.batches) == 0 {
-			d.fail()
+			d.Fail()
 			break
 		}
 		p.producers[id] = k
@@ -146,23 +150,23 @@ func decodePartitionState(d *decoder, version uint32) *partitionState {
 
 func decodeState(d *decoder, version uint32) *state {
 	s := newState()
-	s.epoch = uint32(d.uint())
+	s.epoch = uint32(d.Uint())
 	s.epochs = nil
-	for range d.count() {
-		s.epochs = append(s.epochs, epochStart{uint32(d.uint()), d.uint()})
+	for range d.Count() {
+		s.epochs = append(s.epochs, epochStart{uint32(d.Uint()), d.Uint()})
 	}
 	if len(s.epochs) == 0 {
-		d.fail()
+		d.Fail()
 	}
-	s.term, s.sequence, s.time, s.producerIDs = d.uint(), d.uint(), d.int(), d.int()
-	for range d.count() {
+	s.term, s.sequence, s.time, s.producerIDs = d.Uint(), d.Uint(), d.Int(), d.Int()
+	for range d.Count() {
 		t := decodeTopic(d)
 		s.topics.ByID[t.ID], s.topics.Names[t.Name] = &t, t.ID
 	}
-	for range d.count() {
+	for range d.Count() {
 		s.dropped = append(s.dropped, droppedTopic{decodeTopic(d), d.position()})
 	}
-	for range d.count() {
+	for range d.Count() {
 		p := d.partition()
 		s.partitions[p] = decodePartitionState(d, version)
 	}
@@ -170,7 +174,7 @@ func decodeState(d *decoder, version uint32) *state {
 		s.decodeTxns(d)
 	}
 	if version > 3 {
-		if c := decodePropertiesChanged(d); d.err == nil {
+		if c := decodePropertiesChanged(d); d.Err() == nil {
 			s.setProperties(s.properties.With(c.values()))
 		}
 	}
@@ -234,6 +238,9 @@ func (s *snapshot) encode(body []byte) []byte {
 	}
 	encodeSurveys(&e, s.segments)
 	sealSnapshot(e.p)
+	if s.fence {
+		binary.BigEndian.PutUint32(e.p[8:], fenceVersion)
+	}
 	if s.member != nil {
 		binary.BigEndian.PutUint32(e.p[8:], memberVersion)
 	}
@@ -255,58 +262,58 @@ func decodeSnapshot(p []byte) (*snapshot, error) {
 	switch {
 	case len(p) < snapshotHeader || string(p[:8]) != snapshotMagic:
 		return nil, errs.New(errs.Corrupt, "no snapshot header")
-	case version < 1 || version > memberVersion:
+	case version < 1 || version > fenceVersion:
 		return nil, errs.New(errs.Unsupported, "snapshot format version %d is newer than this program", version)
 	case binary.BigEndian.Uint32(p[12:]) != crc32.Checksum(p[snapshotHeader:], castagnoli):
 		return nil, errs.New(errs.Corrupt, "CRC mismatch")
 	}
-	d := &decoder{p: p[snapshotHeader:]}
-	inner := &decoder{p: d.take(d.count())}
+	d := newDecoder(p[snapshotHeader:])
+	inner := newDecoder(d.Bytes())
 	s := &snapshot{state: decodeState(inner, version), pins: map[string]log.Position{}, segments: map[log.Partition]segment.State{}}
-	s.journal = journal.Place{File: d.uint(), Offset: d.int(), Index: d.uint(), Chain: uint32(d.uint())}
-	for range d.count() {
-		holder := d.string()
+	s.journal = journal.Place{File: d.Uint(), Offset: d.Int(), Index: d.Uint(), Chain: uint32(d.Uint())}
+	for range d.Count() {
+		holder := d.Text()
 		s.pins[holder] = d.position()
 	}
-	for range d.count() {
-		f := commits.FileState{First: d.uint(), Slots: d.int(), Overflow: d.int()}
+	for range d.Count() {
+		f := commits.FileState{First: d.Uint(), Slots: d.Int(), Overflow: d.Int()}
 		if version > 4 {
-			f.Generation = d.int()
+			f.Generation = d.Int()
 		}
 		s.commits.Files = append(s.commits.Files, f)
 	}
-	for range d.count() {
+	for range d.Count() {
 		p := d.partition()
 		s.segments[p] = decodeSegments(d, version, s.state.sequence)
 	}
 	if version == memberVersion {
-		s.member = &membership{Checkpoint: raft.Checkpoint{Place: s.journal, Index: d.uint(), Term: d.uint()}, committed: d.uint()}
-		s.member.State = slices.Clone(d.take(d.count()))
+		s.member = &membership{Checkpoint: raft.Checkpoint{Place: s.journal, Index: d.Uint(), Term: d.Uint()}, committed: d.Uint()}
+		s.member.State = slices.Clone(d.Bytes())
 	}
 	decodeSurveys(d, s.segments)
-	return s, cmp.Or(inner.err, d.err)
+	return s, cmp.Or(inner.Err(), d.Err())
 }
 
 // decodeSegments reads the files of one partition; last is the newest append that may be in them.
 func decodeSegments(d *decoder, version uint32, last uint64) segment.State {
-	st := segment.State{End: d.int()}
+	st := segment.State{End: d.Int()}
 	if version > 1 {
-		st.Cleaned = d.int()
+		st.Cleaned = d.Int()
 	}
-	for range d.count() {
-		one := segment.SegmentState{Base: d.int(), Size: d.int(), Indexed: d.int(), MaxTimestamp: d.int(), Sequence: d.uint(), Last: last}
+	for range d.Count() {
+		one := segment.SegmentState{Base: d.Int(), Size: d.Int(), Indexed: d.Int(), MaxTimestamp: d.Int(), Sequence: d.Uint(), Last: last}
 		if version > 1 {
-			one.Last, one.Created, one.Generation = d.uint(), d.int(), d.int()
+			one.Last, one.Created, one.Generation = d.Uint(), d.Int(), d.Int()
 		}
 		st.Segments = append(st.Segments, one)
 	}
 	if version > 5 {
-		st.Aborted.Forgotten = d.int()
+		st.Aborted.Forgotten = d.Int()
 		if version > 6 {
-			st.Aborted.Generation = d.int()
+			st.Aborted.Generation = d.Int()
 		}
-		for range d.count() {
-			st.Aborted.Files = append(st.Aborted.Files, aborted.FileState{First: d.int(), Slots: d.int()})
+		for range d.Count() {
+			st.Aborted.Files = append(st.Aborted.Files, aborted.FileState{First: d.Int(), Slots: d.Int()})
 		}
 	}
 	return st

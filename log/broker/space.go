@@ -8,6 +8,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -27,15 +28,8 @@ type space struct {
 
 // run watches the disk until ctx ends.
 func (s *space) run(ctx context.Context) {
-	t := time.NewTicker(spaceEvery)
-	defer t.Stop()
-	for {
+	for s.look(); clock.Sleep(ctx, spaceEvery); {
 		s.look()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }
 
@@ -81,14 +75,7 @@ func (b *Broker) checkRoom() error {
 	if err := b.space.check(); err != nil || b.member == nil {
 		return err
 	}
-	full := b.member.node.FullVoters()
-	if full == nil {
-		return nil
-	}
-	e := errs.New(errs.Unavailable, "the disk is full on members %v, so no majority can write", full).
-		WithHint("Free space on their volumes, or DROP or TRUNCATE a table; no restart is needed.")
-	e.State = codes.DiskFull
-	return e
+	return b.member.node.CheckRoom(false)
 }
 
 // roomError is the error for what noRoom says of err; format has one %w for it.

@@ -35,7 +35,7 @@ func (b *Broker) newestTime(s *segment.Info) int64 {
 	return s.Created / 1e6
 }
 
-// encodeSurveys appends the surveys of a snapshot's segments. Earlier releases ignore these bytes, and write none.
+// encodeSurveys appends the surveys and stamps of a snapshot's segments. Earlier releases ignore these bytes, and write none.
 func encodeSurveys(e *encoder, segments map[log.Partition]segment.State) {
 	e.uint(uint64(len(segments)))
 	for p, st := range segments {
@@ -47,19 +47,21 @@ func encodeSurveys(e *encoder, segments map[log.Partition]segment.State) {
 			}
 			e.uint(size)
 			e.int(one.Survey.Newest)
+			e.uint(uint64(one.Stamps))
 		}
 	}
 }
 
 func decodeSurveys(d *decoder, segments map[log.Partition]segment.State) {
-	if len(d.p) == 0 {
+	if len(d.Rest()) == 0 {
 		return
 	}
-	for range d.count() {
+	for range d.Count() {
 		files := segments[d.partition()].Segments
 		for i := range files {
-			size := d.uint()
-			files[i].Survey = segment.Survey{Size: int64(size >> 1), Misdated: size&1 == 1, Newest: d.int()}
+			size := d.Uint()
+			files[i].Survey = segment.Survey{Size: int64(size >> 1), Misdated: size&1 == 1, Newest: d.Int()}
+			files[i].Stamps = segment.Stamps(d.Uint())
 		}
 	}
 }

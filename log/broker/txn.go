@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/admission"
@@ -363,15 +364,8 @@ func (b *Broker) expireTxns(ctx context.Context) {
 	for _, t := range b.leadership.abandoned {
 		_ = b.abortLate(ctx, t) // whoever takes its id aborts it too
 	}
-	ticker := time.NewTicker(min(txnTick, b.opts.CleanInterval))
-	defer ticker.Stop()
 	met := map[txnBegun]time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for clock.Sleep(ctx, min(txnTick, b.opts.CleanInterval)) {
 		now, before := b.opts.Clock.Now(), met
 		met = make(map[txnBegun]time.Time, len(before))
 		for _, t := range b.txns(true) {

@@ -63,14 +63,14 @@ func (h *txnHeader) encode(e *encoder) {
 }
 
 func decodeTxnHeader(d *decoder) txnHeader {
-	h := txnHeader{id: d.string(), producer: log.TxnProducer{ID: d.int(), Epoch: int16(d.int())},
-		previous: log.TxnProducer{ID: d.int(), Epoch: int16(d.int())}, timeout: d.int()}
-	if status := d.uint(); status < uint64(len(txnStatuses)) {
+	h := txnHeader{id: d.Text(), producer: log.TxnProducer{ID: d.Int(), Epoch: int16(d.Int())},
+		previous: log.TxnProducer{ID: d.Int(), Epoch: int16(d.Int())}, timeout: d.Int()}
+	if status := d.Uint(); status < uint64(len(txnStatuses)) {
 		h.status = txnStatuses[status]
 	} else {
-		d.fail()
+		d.Fail()
 	}
-	h.started, h.updated = d.int(), d.int()
+	h.started, h.updated = d.Int(), d.Int()
 	return h
 }
 
@@ -111,8 +111,8 @@ func (j txnJoined) encode(e *encoder) {
 }
 
 func decodeTxnJoined(d *decoder) txnJoined {
-	j := txnJoined{id: d.string()}
-	for range d.count() {
+	j := txnJoined{id: d.Text()}
+	for range d.Count() {
 		j.partitions = append(j.partitions, d.partition())
 	}
 	return j
@@ -148,9 +148,9 @@ func (o txnOffsets) encode(e *encoder) {
 }
 
 func decodeTxnOffsets(d *decoder) txnOffsets {
-	o := txnOffsets{id: d.string()}
-	for range d.count() {
-		o.offsets = append(o.offsets, log.TxnOffset{Group: d.string(), Key: []byte(d.string()), Value: []byte(d.string())})
+	o := txnOffsets{id: d.Text()}
+	for range d.Count() {
+		o.offsets = append(o.offsets, log.TxnOffset{Group: d.Text(), Key: []byte(d.Text()), Value: []byte(d.Text())})
 	}
 	return o
 }
@@ -326,9 +326,9 @@ func (t *txn) encode(e *encoder) {
 }
 
 func (s *state) decodeTxns(d *decoder) {
-	for range d.count() {
+	for range d.Count() {
 		for _, ev := range []event{txnChanged{decodeTxnHeader(d)}, decodeTxnJoined(d), decodeTxnOffsets(d)} {
-			if d.err == nil {
+			if d.Err() == nil {
 				ev.apply(s)
 			}
 		}
@@ -345,18 +345,18 @@ func (p *partitionState) encodeTxns(e *encoder) {
 
 // decodeTxns reads what encodeTxns wrote, and before version 6 the aborted transactions: all there were.
 func (p *partitionState) decodeTxns(d *decoder, version uint32) {
-	if n := d.count(); n > 0 {
+	if n := d.Count(); n > 0 {
 		p.open = make(map[int64]int64, n)
 		for range n {
-			producer := d.int()
-			p.open[producer] = d.int()
+			producer := d.Int()
+			p.open[producer] = d.Int()
 		}
 	}
 	if version > 5 {
 		return
 	}
-	for range d.count() {
-		p.aborted = append(p.aborted, abortedTxn{Txn: aborted.Txn{AbortedTxn: log.AbortedTxn{Producer: d.int(), First: d.int(), Last: d.int()}}})
+	for range d.Count() {
+		p.aborted = append(p.aborted, abortedTxn{Txn: aborted.Txn{AbortedTxn: log.AbortedTxn{Producer: d.Int(), First: d.Int(), Last: d.Int()}}})
 	}
 	p.settleAborted()
 }

@@ -51,14 +51,19 @@ type Usage struct {
 }
 
 // Usage describes the topics, and those that were dropped and still have files.
-func (b *Broker) Usage() (all []Usage) {
+func (b *Broker) Usage() []Usage {
 	pins, holder := b.pins.all(), ""
 	for _, name := range slices.Sorted(maps.Keys(pins)) {
 		if holder == "" || pins[name].Less(pins[holder]) {
 			holder = name
 		}
 	}
-	now, history, kept := b.opts.Clock.Now(), b.History(), b.kept()
+	return b.usage(holder, b.kept(), b.pins.kept())
+}
+
+// usage counts as held the expired segments that end after the sequence kept, and the topics that were dropped after the sequence pinned.
+func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
+	now, history := b.opts.Clock.Now(), b.History()
 	for _, t := range b.Topics() {
 		u, expired := Usage{Topic: t}, b.expiry(&t, now, &history, math.MaxUint64)
 		for i := range t.Partitions {
@@ -86,7 +91,7 @@ func (b *Broker) Usage() (all []Usage) {
 		for i := range d.topic.Partitions {
 			u.Bytes += b.Size(log.Partition{Topic: d.topic.ID, Index: i})
 		}
-		if d.at.Sequence > b.pins.kept() {
+		if d.at.Sequence > pinned {
 			u.Held, u.Holder = u.Bytes, holder
 		}
 		all = append(all, u)

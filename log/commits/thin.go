@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"slices"
 	"sort"
-	"strings"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -265,21 +264,9 @@ func (x *Index) Replace(t *Thinned) Retired {
 // Sweep deletes the files that the Index does not name: left by a crash between a snapshot and the removal of what it had
 // given up, or written after it.
 func (x *Index) Sweep() error {
-	names, err := x.opts.FS.List(x.opts.Dir)
-	if err != nil {
-		return fmt.Errorf("commit index: %w", err)
-	}
 	known := map[string]bool{}
 	for _, f := range x.mu.files {
-		known[x.opts.FS.PathBase(x.name(f, 0))], known[x.opts.FS.PathBase(x.name(f, 1))] = true, true
+		known[x.name(f, 0)], known[x.name(f, 1)] = true, true
 	}
-	for _, name := range names {
-		if known[name] || !strings.HasSuffix(name, ".commits") && !strings.HasSuffix(name, ".more") {
-			continue
-		}
-		if err := x.opts.FS.Remove(x.opts.FS.PathJoin(x.opts.Dir, name)); err != nil {
-			return fmt.Errorf("commit index: remove: %w", err)
-		}
-	}
-	return nil
+	return vfs.Sweep(x.opts.FS, x.opts.Dir, known, ".commits", ".more")
 }

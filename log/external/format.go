@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/varint"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -141,74 +142,35 @@ func appendText(p []byte, s string) []byte {
 	return append(binary.AppendUvarint(p, uint64(len(s))), s...)
 }
 
-// decoder reads fields until the first fault.
-type decoder struct {
-	p   []byte
-	bad bool
-}
+// decoder reads the fields of a record of __commits.
+type decoder struct{ varint.Decoder }
 
-func (d *decoder) uint() uint64 {
-	v, n := binary.Uvarint(d.p)
-	if n <= 0 {
-		d.p, d.bad = nil, true
-		return 0
-	}
-	d.p = d.p[n:]
-	return v
-}
+func newDecoder(p []byte) *decoder { return &decoder{varint.NewDecoder(p)} }
 
-func (d *decoder) offset() int64 { return int64(d.uint() &^ (1 << 63)) }
-
-func (d *decoder) int() int64 {
-	v, n := binary.Varint(d.p)
-	if n <= 0 {
-		d.p, d.bad = nil, true
-		return 0
-	}
-	d.p = d.p[n:]
-	return v
-}
-
-func (d *decoder) bytes(n uint64) []byte {
-	if n > uint64(len(d.p)) {
-		d.p, d.bad = nil, true
-		return nil
-	}
-	b := d.p[:n]
-	d.p = d.p[n:]
-	return b
-}
+func (d *decoder) offset() int64 { return int64(d.Uint() &^ (1 << 63)) }
 
 func (d *decoder) id() (id log.TopicID) {
-	copy(id[:], d.bytes(uint64(len(id))))
+	copy(id[:], d.Take(len(id)))
 	return id
 }
 
-// count reads the number of things that take at least size bytes each.
-func (d *decoder) count(size uint64) int {
-	n := d.uint()
-	if n > uint64(len(d.p))/size {
-		d.p, d.bad = nil, true
-		return 0
-	}
-	return int(n)
-}
-
 func (d *decoder) ref(version byte) (r ref) {
-	if k := d.bytes(1); !d.bad {
+	if k := d.Take(1); d.Err() == nil {
 		r.kind = refKind(k[0])
 	}
 	r.partition.Topic = d.id()
-	r.partition.Index = int32(d.uint() & 0x7fffffff)
+	r.partition.Index = int32(d.Uint() & 0x7fffffff)
 	r.base, r.count = d.offset(), d.offset()
 	if version > 1 {
 		r.records = d.offset()
 	}
-	r.producer, r.first = d.int(), d.offset()
-	for range d.count(2) {
-		r.opens = append(r.opens, opening{d.int(), d.offset()})
+	r.producer, r.first = d.Int(), d.offset()
+	for range d.CountOf(2) {
+		r.opens = append(r.opens, opening{d.Int(), d.offset()})
 	}
-	d.bad = d.bad || r.kind > refRange || r.kind == refRange && version < rangeVersion || r.end() < r.base
+	if r.kind > refRange || r.kind == refRange && version < rangeVersion || r.end() < r.base {
+		d.Fail()
+	}
 	return r
 }
 
@@ -221,30 +183,30 @@ func decodeCommit(p []byte) (c commit, err error) {
 		return commit{}, errs.New(errs.Unsupported, "a record of %s has version %d, this program reads up to %d", CommitsTopic, p[0], rangeVersion).
 			WithHint("Start a newer miracledb.")
 	}
-	d := &decoder{p: p[1:]}
-	c.position = log.Position{Epoch: uint32(d.uint()), Sequence: d.uint()}
-	c.time, c.txn = d.int(), d.uint()
-	for range d.count(22) {
+	d := newDecoder(p[1:])
+	c.position = log.Position{Epoch: uint32(d.Uint()), Sequence: d.Uint()}
+	c.time, c.txn = d.Int(), d.Uint()
+	for range d.CountOf(22) {
 		c.refs = append(c.refs, d.ref(c.version))
 	}
-	for range d.count(33) {
-		c.bindings = append(c.bindings, binding{d.id(), d.id(), string(d.bytes(d.uint())), c.version == 1 || d.uint() == 1})
+	for range d.CountOf(33) {
+		c.bindings = append(c.bindings, binding{d.id(), d.id(), string(d.Bytes()), c.version == 1 || d.Uint() == 1})
 	}
-	for range d.count(2) {
-		name := string(d.bytes(d.uint()))
+	for range d.CountOf(2) {
+		name := string(d.Bytes())
 		if c.properties == nil {
 			c.properties = map[string][]byte{}
 		}
-		if set := d.bytes(1); !d.bad && set[0] == 1 {
-			c.properties[name] = append([]byte{}, d.bytes(d.uint())...)
+		if set := d.Take(1); d.Err() == nil && set[0] == 1 {
+			c.properties[name] = append([]byte{}, d.Bytes()...)
 		} else {
 			c.properties[name] = nil
 		}
 	}
 	if c.version > 1 {
-		c.writer = d.uint()
+		c.writer = d.Uint()
 	}
-	if d.bad || len(d.p) > 0 {
+	if !d.Done() {
 		return commit{}, errs.New(errs.Corrupt, "a record of %s is damaged", CommitsTopic)
 	}
 	return c, nil

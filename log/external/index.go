@@ -127,8 +127,8 @@ func (s *stretch) encode() []byte {
 }
 
 func decodeStretch(p []byte) (s stretch) {
-	d := &decoder{p: p}
-	s.sequence, s.stable = d.uint(), d.offset()
+	d := newDecoder(p)
+	s.sequence, s.stable = d.Uint(), d.offset()
 	s.ref = d.ref(rangeVersion)
 	return s
 }
@@ -232,7 +232,7 @@ func (x *index) last(p log.Partition, offset int64) (uint64, error) {
 
 // endAt returns a partition's end as the append with a sequence left it.
 func (x *index) endAt(p log.Partition, sequence uint64) (end int64, err error) {
-	err = x.below(p, classEnd, int64(min(sequence, math.MaxInt64)), func(value []byte) { end = (&decoder{p: value}).offset() })
+	err = x.below(p, classEnd, int64(min(sequence, math.MaxInt64)), func(value []byte) { end = newDecoder(value).offset() })
 	return end, err
 }
 

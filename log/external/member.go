@@ -191,6 +191,12 @@ func (m *Member) Role() (log.Role, <-chan struct{}) {
 	return r, m.role.changed
 }
 
+// Resign ends this node's term as the writer, and has the group choose another member.
+func (m *Member) Resign() {
+	m.election.lost(true)
+	signal(m.news)
+}
+
 // Writer returns the member that the group has chosen, with id 0 if there is none, and the number of that choice.
 func (m *Member) Writer() (term uint64, writer log.Member) {
 	e := m.election

@@ -159,3 +159,10 @@ func (c *cluster) offsetForTime(l log.Log, topic string, p log.Partition, ms int
 	}
 	return -1, -1, r.Err()
 }
+
+// LastWrite implements log.LastWrite.
+func (l *Log) LastWrite(topic log.TopicID) log.Position {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return position(l.mu.Written[topic])
+}

@@ -75,6 +75,28 @@ func (it *item) check() bool {
 	return !done && err == nil
 }
 
+// checkAgainst refuses the item if its log.Append.Check fails behind what is ordered and not yet committed.
+func (it *item) checkAgainst(uncommitted []*ordered) {
+	if it.append.Check == nil {
+		return
+	}
+	var pending []log.Entry
+	for _, o := range uncommitted {
+		if o.entry != nil {
+			pending = append(pending, *o.entry)
+		}
+	}
+	var err error
+	it.mu.Lock()
+	if !it.mu.done {
+		err = it.append.Check(pending)
+	}
+	it.mu.Unlock()
+	if err != nil {
+		it.refuse(err)
+	}
+}
+
 // queue holds the items whose writers wait, so their number bounds it.
 type queue struct {
 	wake chan struct{} // capacity 1: the writer has something to do
@@ -154,6 +176,7 @@ func canceled(ctx context.Context) error {
 
 // inspect parses the batches of a and checks everything about them that does not depend on the log's state.
 func inspect(a log.Append) (*item, error) {
+	a.Turn.First = a.Turn.First || a.Check != nil
 	it := &item{append: a}
 	for i := range a.Batches {
 		pb := &a.Batches[i]

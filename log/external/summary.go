@@ -29,6 +29,7 @@ type summary struct {
 	Ours       map[int64]bool          // producer ids of this log, now and before
 	Ended      map[int64]log.TxnStatus // by foreign producer
 	History    storedHistory
+	Written    map[log.TopicID]uint64 // the sequence of each topic's last append
 
 	properties *log.Properties
 }
@@ -62,7 +63,7 @@ type storedHistory struct{ log.History }
 
 func newSummary(commits log.TopicID) *summary {
 	return &summary{Commits: commits, Partitions: map[log.Partition]*partition{}, Bindings: map[log.TopicID]binding{}, Ours: map[int64]bool{},
-		Ended: map[int64]log.TxnStatus{}, properties: &log.Properties{}}
+		Ended: map[int64]log.TxnStatus{}, Written: map[log.TopicID]uint64{}, properties: &log.Properties{}}
 }
 
 // restore fills in what is not stored.
@@ -112,6 +113,9 @@ func (s *summary) apply(c *commit) {
 // place takes in one ref.
 func (s *summary) place(r *stretch) {
 	p := s.partition(r.partition)
+	if r.kind != refScanned {
+		s.Written[r.partition.Topic] = s.Sequence
+	}
 	for _, o := range r.opens {
 		p.Open[o.producer] = o.first
 	}

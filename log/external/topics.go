@@ -149,6 +149,11 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 	tried := false
 	err = l.cluster.retry(ctx, func() error {
 		resp, err := l.cluster.admin.CreateTopic(ctx, t.Partitions, int16(replicas), config, name)
+		if (errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidConfig)) && isInternal(name) && config["max.message.bytes"] != nil {
+			l.opts.Warn(fmt.Sprintf("topic %s gets the brokers' own limit on the size of a record: %s", name, resp.ErrMessage))
+			delete(config, "max.message.bytes")
+			resp, err = l.cluster.admin.CreateTopic(ctx, t.Partitions, int16(replicas), config, name)
+		}
 		switch {
 		case err == nil, errors.Is(err, kerr.TopicAlreadyExists) && (isInternal(name) || tried && l.hasSettings(ctx, name, config)):
 			return nil
@@ -279,6 +284,7 @@ func (l *Log) forget(gone []binding) {
 	defer l.mu.Unlock()
 	for _, b := range gone {
 		delete(l.mu.Bindings, b.ID)
+		delete(l.mu.Written, b.ID)
 		delete(l.mu.gone, b.ID)
 	}
 }

@@ -326,6 +326,7 @@ func (t *transaction) orderOwn(ctx context.Context) error {
 		if err := t.expectations(it); err != nil {
 			it.refuse(err)
 		}
+		it.checkAgainst(t.ordered)
 		fit = it.check() && fit
 	}
 	for _, it := range t.items {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -57,6 +58,10 @@ type Entry struct {
 
 // Journal is open for appending. Its methods are called by one goroutine at a time, except Release.
 type Journal struct {
+	// retiring is set between Retire and the next write. retired is the last file that it has concerned.
+	retiring atomic.Bool
+	retired  atomic.Uint64
+
 	opts   Options
 	file   vfs.File
 	header fileHeader
@@ -112,6 +117,9 @@ func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 	}
 	if j.closed {
 		return errs.New(errs.Unavailable, "the journal is closed")
+	}
+	if err := j.rollIfRetiring(); err != nil {
+		return err
 	}
 	space := h.space()
 	if j.end.Offset+space > int64(j.opts.FileSize) && j.end.Offset > fileHeaderSize {

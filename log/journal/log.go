@@ -196,6 +196,9 @@ func (l *Log) forget(index, keep uint64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.advance(index)
+	if retired := l.journal.retired.Load(); 0 < retired && retired < l.mu.start.File {
+		keep = min(keep, l.mu.start.File-retired-1)
+	}
 	oldest := slices.Min(append([]uint64{l.mu.start.File - min(keep, l.mu.start.File)}, l.mu.holds...))
 	l.mu.dropBefore(oldest)
 	return oldest

@@ -21,7 +21,7 @@ func (j *Journal) recycle(name string) (vfs.File, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	from := name
-	if len(j.mu.spares) > 0 {
+	if len(j.mu.spares) > 0 && j.mu.spares[0] > j.retired.Load() {
 		from = j.opts.name(j.mu.spares[0])
 	}
 	file, err := j.opts.FS.OpenReadWrite(from, vfs.WriteCategory)
@@ -52,6 +52,9 @@ func (j *Journal) release(first uint64, spares int) (remove []func() error) {
 		j.mu.spares = append(j.mu.spares, j.mu.first)
 	}
 	n := max(0, len(j.mu.spares)-spares)
+	for n < len(j.mu.spares) && j.mu.spares[n] <= j.retired.Load() {
+		n++
+	}
 	for _, number := range j.mu.spares[:n] {
 		remove = append(remove, func() error {
 			if err := vfs.Remove(j.opts.FS, j.opts.name(number)); err != nil {

@@ -22,6 +22,8 @@ const (
 	headerSize = 8
 	// firstChunk is what a frame may take on the word of its length alone; the rest is taken as bytes arrive.
 	firstChunk = 1 << 20
+	// growth is how many times the bytes that have arrived a frame may take.
+	growth = 4
 	// otherRequest bounds the frame of every key but Produce. The largest real ones are the assignments of big groups,
 	// which Kafka keeps under 1 MiB.
 	otherRequest = 4 << 20
@@ -189,7 +191,11 @@ func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, e
 	left := f.stall + time.Duration(size>>20)*time.Second // a client may be slow (1 MiB/s), not asleep
 	for len(body) < size {
 		if len(body) == cap(body) {
-			if err := grow(min(size, max(firstChunk, 2*cap(body)))); err != nil {
+			next := size // the last step is the largest, so that little is copied
+			for next > max(firstChunk, growth*cap(body)) {
+				next = (next + growth - 1) / growth
+			}
+			if err := grow(next); err != nil {
 				return nil, held, err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/log/record"
@@ -57,7 +58,7 @@ func TestIdempotence(t *testing.T) {
 // and the group goes on where it had committed.
 func TestRestart(t *testing.T) {
 	disk := vfs.NewMem()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", testenv.FreeAddress(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -243,10 +243,7 @@ func (s *Server) accept(ctx, answering context.Context, l net.Listener, serving 
 		}
 		if err != nil {
 			// Out of file descriptors, or a client that went away again: neither is the listener's end.
-			select {
-			case <-time.After(50 * time.Millisecond):
-			case <-ctx.Done():
-			}
+			clock.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
 		c := newConn(s, nc)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/record"
 )
@@ -215,7 +216,7 @@ func TestShutdownIsBounded(t *testing.T) {
 // A group of two, of either protocol, goes on when the server comes back, long before a session is over.
 func TestGroupsComeBack(t *testing.T) {
 	disk := vfs.NewMem()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", testenv.FreeAddress(t))
 	if err != nil {
 		t.Fatal(err)
 	}

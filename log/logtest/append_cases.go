@@ -297,6 +297,34 @@ func testExpectations(s *suite) {
 	}
 }
 
+func testCheckSeesEveryEarlierAppend(s *suite) {
+	t := s.topic("c", 1)
+	for range 10 {
+		_, err := s.contract.Submit(s.ctx(), one(t, 0, Batch(s, 1, "earlier")))
+		s.must(err)
+		var seen uint64
+		a := one(t, 0, Batch(s, 1, "checked"))
+		a.Check = func(pending []log.Entry) error {
+			seen = s.contract.End().Sequence
+			for _, e := range pending {
+				if e.Position.Sequence == seen+1 {
+					seen++
+				}
+			}
+			return nil
+		}
+		if at := s.commit(a).Position; at.Sequence != seen+1 {
+			s.Fatalf("the check of %v saw the appends up to %d", at, seen)
+		}
+	}
+	a, refusal := one(t, 0, Batch(s, 1, "refused")), errors.New("refused")
+	a.Check = func([]log.Entry) error { return refusal }
+	end := s.contract.End()
+	if _, err := log.Commit(s.ctx(), s.contract, a); !errors.Is(err, refusal) || s.contract.End() != end {
+		s.Fatalf("a refused append: %v, and the end went from %v to %v", err, end, s.contract.End())
+	}
+}
+
 func numbered(s *suite, id int64, epoch int16, sequence int32, n int) []byte {
 	var b record.Builder
 	b.Producer(id, epoch, sequence)

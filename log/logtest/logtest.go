@@ -87,6 +87,7 @@ var cases = []struct {
 	{"LargeAppend", 0, testLargeAppend},
 	{"Refusals", 0, testRefusals},
 	{"Expectations", NextOffset, testExpectations},
+	{"CheckSeesEveryEarlierAppend", 0, testCheckSeesEveryEarlierAppend},
 	{"Idempotence", Idempotence, testIdempotence},
 	{"TopicLife", Topics, testTopicLife},
 	{"TopicInOneAppend", Topics, testTopicInOneAppend},

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 const (
 	methodJoin     = "raft.Join"
+	methodNonce    = "raft.Nonce"
 	methodCluster  = "raft.Cluster"
 	methodTransfer = "raft.Transfer"
 	methodRemove   = "raft.Remove"
@@ -42,6 +44,8 @@ type joinRequest struct {
 	// Clock is the new member's time in Unix nanoseconds.
 	Clock     int64 `json:"clock"`
 	Forwarded bool  `json:"forwarded,omitempty"`
+	// Answers says that the new member answers methodNonce. Members of level 1 do not.
+	Answers bool `json:"answers,omitempty"`
 }
 
 // Admission is a new member's id, and the members from which it can take its clone.
@@ -58,6 +62,7 @@ func (n *Node) handle() {
 		return
 	}
 	p.HandlePipe(methodMessages, n.accept)
+	p.Handle(methodLocate, n.serveLocate)
 	p.Handle(methodJoin, n.serveJoin)
 	p.Handle(methodCluster, func(context.Context, []byte) ([]byte, error) { return []byte(n.mu.core.cluster), nil }) // it never changes
 	for _, method := range []string{methodTransfer, methodRemove} {
@@ -77,14 +82,15 @@ func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Memb
 	if len(addresses) == 0 {
 		return a, errs.New(errs.Invalid, "joining needs the address of a member")
 	}
-	warned := warned{}
+	p.Handle(methodNonce, func(context.Context, []byte) ([]byte, error) { return []byte(nonce), nil })
+	warned, answers := warned{}, p.Start()
 	for {
 		for _, address := range addresses {
 			if address == self.Addresses.Cluster && len(addresses) > 1 { // all members may be given one list
 				continue
 			}
 			attempt, cancel := context.WithTimeout(ctx, joinAttempt)
-			answer, failure := p.Call(attempt, address, methodJoin, marshal(joinRequest{Self: self, Nonce: nonce, Clock: time.Now().UnixNano()}))
+			answer, failure := p.Call(attempt, address, methodJoin, marshal(joinRequest{Self: self, Nonce: nonce, Clock: time.Now().UnixNano(), Answers: answers}))
 			cancel()
 			switch kind := errs.KindOf(failure); {
 			case failure == nil:
@@ -137,11 +143,31 @@ func (n *Node) serveJoin(ctx context.Context, body []byte) ([]byte, error) {
 		r.Forwarded = true
 		return n.opts.Peers.Call(ctx, a.Leader.Addresses.Cluster, methodJoin, marshal(r))
 	}
+	if err := n.dialBack(ctx, r); err != nil {
+		return nil, err
+	}
 	err := n.persist(ctx, func(c *core) (done bool, err error) {
 		a.ID, err = c.admit(r.Self, r.Nonce, skew)
 		return a.ID != 0, err
 	})
 	return marshal(a), err
+}
+
+// dialBack fails unless this node reaches the sender of a request to join at its address. A node that only calls would copy all data and then
+// never receive an entry.
+func (n *Node) dialBack(ctx context.Context, r joinRequest) error {
+	if !r.Answers {
+		return nil
+	}
+	nonce, err := n.opts.Peers.Call(ctx, r.Self.Addresses.Cluster, methodNonce, nil)
+	if err == nil && string(nonce) != r.Nonce {
+		err = errs.New(errs.Invalid, "another node answers at %s", r.Self.Addresses.Cluster)
+	}
+	if e, ok := errors.AsType[*errs.Error](err); ok {
+		return errs.New(e.Kind, "the leader cannot connect back to this node: %w", err).
+			WithHint("%s", cmp.Or(e.Hint, "The other members must reach this node at the address of --cluster, or of --advertise."))
+	}
+	return err
 }
 
 // persist repeats try, while this node is the leader, until it is done or waiting does not help.

@@ -119,9 +119,7 @@ func (c *core) adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) 
 		return own, false, errs.New(errs.Denied, "the clone comes from another cluster")
 	case s.Membership.removed(c.self.ID):
 		return own, false, removal(c.self.ID)
-	case c.storage.has(clone.id()):
-		return own, false, nil
 	}
 	s.Self, s.Vote = c.self.ID, c.vote.Later(journal.Vote{Term: s.Vote.Term})
-	return s.at(journal.Start{EntryID: clone.id()}), true, nil
+	return s.at(journal.Start{EntryID: clone.id()}), !c.storage.has(clone.id()), nil
 }

@@ -3,7 +3,12 @@ package raft
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
 // MaxSkew is the difference from the majority's clock at which a member may neither join nor lead.
@@ -100,7 +105,7 @@ func (c *core) readClock(now time.Time) {
 }
 
 // judgeClocks chooses the reference: the clock of the live voter that most voters agree with, counting those that are down by their last
-// note. Between equals it is the slowest, which expires nothing early. So one live voter is never Skewed.
+// note. Between equals it is the slowest that is not behind the log, which expires nothing early. So one live voter is never Skewed.
 func (c *core) judgeClocks() {
 	var offsets []time.Duration
 	voters, most := 0, 0
@@ -116,10 +121,13 @@ func (c *core) judgeClocks() {
 			continue
 		}
 		candidate, _ := c.offset(x.ID)
-		agreeing := 0
+		agreeing := 0 // two for each voter, and one for the log
+		if x.ID == c.self.ID && !c.report.Late || x.ID != c.self.ID && !c.peers[x.ID].note.Report.Late {
+			agreeing++
+		}
 		for _, other := range offsets {
 			if (other - candidate).Abs() < MaxSkew {
-				agreeing++
+				agreeing += 2
 			}
 		}
 		if agreeing > most || agreeing == most && candidate < c.reference {
@@ -168,4 +176,21 @@ func (c *core) fullVoters() (ids []uint64) {
 		}
 	}
 	return ids
+}
+
+// shortage returns the error of a write for which no majority has room, or nil. A write that frees space may use the members' reserves.
+func (c *core) shortage(freesSpace bool) error {
+	var names []string
+	for _, id := range c.fullVoters() {
+		names = append(names, fmt.Sprint("member ", id))
+	}
+	reserves := c.majority(func(id uint64) bool { return id == c.self.ID || c.live(id) && !c.peers[id].note.Report.Exhausted })
+	if names == nil || reserves && freesSpace {
+		return nil
+	}
+	e := errs.New(errs.Unavailable, "the disk is full on %s, so no majority can write", strings.Join(names, " and "))
+	if e.State = codes.DiskFull; reserves {
+		return e.WithHint("Free space there, or DROP or TRUNCATE a table; no restart is needed.")
+	}
+	return e.WithHint("Free space there, or start the members that are down. Not even a DROP can be written until then.")
 }

@@ -69,6 +69,10 @@ func TestSlowerOfTwoClocksLeads(t *testing.T) {
 		h[0].skew = month
 		w.until("the slower clock leads", 3, h[1].leading)
 	})
+	scenario(t, 1, 2, func(w *world, h []*host) {
+		h[0].skew, h[0].report.Late = -month, true
+		w.until("the clock that agrees with the log leads", 3, h[1].leading)
+	})
 }
 
 func TestDamagedLeaderHandsOver(t *testing.T) {
@@ -98,5 +102,11 @@ func TestFullVoters(t *testing.T) {
 		want("the other follower, of an earlier release, is full too", 2, 3)
 		h[2].kill()
 		want("the other follower is down", 2)
+		if h[0].shortage(false) == nil || h[0].shortage(true) != nil {
+			t.Error("only a write that frees space may use the reserve")
+		}
+		if h[0].peers[2].note.Report.Exhausted = true; h[0].shortage(true) == nil {
+			t.Error("a write is admitted that no majority can put into its journal")
+		}
 	})
 }

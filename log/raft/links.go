@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/peers"
 )
@@ -92,7 +93,8 @@ func (n *Node) pruneLinks(c *core) {
 
 func (l *link) run(ctx context.Context) {
 	n := l.node
-	for pause := time.Duration(0); ; {
+	backoff := clock.Backoff{First: n.timing.tick, Longest: n.timing.ticks(2 * n.timing.heartbeat)}
+	for {
 		var g greeting
 		n.locked(func(c *core) { g = c.greeting(l.id) })
 		accepted, began := false, time.Now()
@@ -104,8 +106,8 @@ func (l *link) run(ctx context.Context) {
 			return
 		}
 		// A broken connection proves nothing of the member. The failure of the next attempt does, so that follows at once.
-		if pause = min(max(2*pause, n.timing.tick), n.timing.ticks(2*n.timing.heartbeat)); accepted && time.Since(began) > n.timing.tick {
-			pause = 0
+		if backoff.Next(); accepted && time.Since(began) > n.timing.tick {
+			backoff.Reset()
 		}
 		for len(l.queue) > 0 {
 			l.queued.Add(-(<-l.queue).size())
@@ -118,7 +120,7 @@ func (l *link) run(ctx context.Context) {
 			}
 		})
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.Last()):
 		case <-l.retry:
 		case <-ctx.Done():
 			return
@@ -160,7 +162,7 @@ func (n *Node) accept(request []byte) (receive func([]byte) error, err error) {
 	})
 	return func(p []byte) error {
 		m, err := decodeMessage(g.From, g.To, p)
-		if now := time.Now(); err == nil && !n.step(func(c *core) { err = c.receive(m, now) }) {
+		if now := n.opts.Now(); err == nil && !n.step(func(c *core) { err = c.receive(m, now) }) {
 			return errStopped
 		}
 		return err

@@ -40,7 +40,7 @@ func (n *Node) tickLoop(ctx context.Context) error {
 			c.held = held
 			c.tick()
 			n.followerLag.Store(int64(c.followerLag()))
-			n.fullVoters.Store(new(c.fullVoters()))
+			n.short.Store(c.fullVoters() != nil)
 			n.pruneLinks(c)
 		})
 	}
@@ -55,7 +55,7 @@ func (n *Node) announceLoop(ctx context.Context) error {
 		if n.opts.Report != nil {
 			report = n.opts.Report()
 		}
-		n.step(func(c *core) { c.announce(report, time.Now()) })
+		n.step(func(c *core) { c.announce(report, n.opts.Now()) })
 		select {
 		case <-ticker.C:
 		case <-n.toAnnounce:

@@ -25,7 +25,8 @@ type Node struct {
 	toWrite, toApply, toAnnounce signal
 	notifier                     notifier
 	followerLag                  atomic.Int64
-	fullVoters                   atomic.Pointer[[]uint64]
+	// short is set while there are fullVoters.
+	short atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -63,6 +64,9 @@ type waiter struct {
 
 // Open recovers the journal and applies what is known to be committed. It starts nothing.
 func Open(o Options) (*Node, error) {
+	if o.Now == nil {
+		o.Now = time.Now
+	}
 	n := &Node{opts: o, timing: timingOf(cmp.Or(o.Tick, defaultTick)), toWrite: make(signal, 1), toApply: make(signal, 1), toAnnounce: make(signal, 1)}
 	n.notifier.wake, n.mu.links = make(signal, 1), map[uint64]*links{}
 	var err error
@@ -171,6 +175,7 @@ func (n *Node) Run(parent context.Context) error {
 	run(n.announceLoop)
 	run(n.applyLoop)
 	run(n.notifyLoop)
+	run(n.locateLoop)
 	var closing error
 	workers.Go(func() {
 		if closing = n.writeLoop(ctx); closing != nil {
@@ -357,6 +362,17 @@ func (n *Node) Adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) 
 	return own, needed, err
 }
 
+// Replace is Adopt for a member that gives up its damaged data, and does not run. It fails if the local journal continues after the clone.
+func (n *Node) Replace(clone Checkpoint) (own Checkpoint, err error) {
+	n.locked(func(c *core) {
+		var needed bool
+		if own, needed, err = c.adopt(clone); err == nil && !needed && clone.Index < c.storage.last {
+			err = notYet("the clone ends at entry %d, and this member may have acknowledged entry %d", clone.Index, c.storage.last)
+		}
+	})
+	return own, err
+}
+
 // State returns the state that is passed to Machine.Changed.
 func (n *Node) State() (s State) {
 	n.locked(func(c *core) { s = c.state() })
@@ -372,12 +388,12 @@ func (n *Node) Status(context.Context) (s Status, err error) {
 // FollowerLag is the least lag of the tables of the other live voters, and 0 without any.
 func (n *Node) FollowerLag() time.Duration { return time.Duration(n.followerLag.Load()) }
 
-// FullVoters returns the other voters whose disks are full, while no majority can write without them.
-func (n *Node) FullVoters() []uint64 {
-	if ids := n.fullVoters.Load(); ids != nil {
-		return *ids
+// CheckRoom fails while the other voters' full disks leave no majority for a write. A write that frees space may use their reserves.
+func (n *Node) CheckRoom(freesSpace bool) (err error) {
+	if n.short.Load() {
+		n.locked(func(c *core) { err = c.shortage(freesSpace) })
 	}
-	return nil
+	return err
 }
 
 // ClockConfirmed reports whether a majority of the voters is up and has this member's time.

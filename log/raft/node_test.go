@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/peers"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/journal"
@@ -55,7 +56,7 @@ func newTestNode(t testing.TB) *testNode {
 	n := &testNode{t: t}
 	n.opts = Options{
 		Journal: journal.Options{FS: vfs.NewMem(), Dir: "journal", FileSize: 64 * limit.KiB}, Machine: n, Tick: 25 * time.Millisecond,
-		Self:   log.Member{Addresses: log.Addresses{Cluster: "127.0.0.1:0"}, Level: 1, Version: "1.0"},
+		Self:   log.Member{Addresses: log.Addresses{Cluster: testenv.FreeAddress(t)}, Level: 1, Version: "1.0"},
 		Report: func() (r Report) { n.with(func() { r = n.mu.report }); return r },
 		Behind: func(leader log.Member) { n.with(func() { n.mu.behind = leader }) },
 		Warn:   func(err error) { n.with(func() { n.mu.warnings = append(n.mu.warnings, err.Error()) }) },

@@ -65,6 +65,8 @@ type peer struct {
 	heard        int
 	// introduced is the address of a leader that only others know as a member.
 	introduced string
+	// located is the address that a directory has named since its last note.
+	located string
 	// down is why the last attempt to connect has failed.
 	down error
 	// awaited is when a member that has not started last showed a sign of joining.
@@ -103,6 +105,9 @@ func (c *core) member(id uint64) log.Member {
 		x.ID, x.Addresses = id, p.note.Self.Addresses
 	} else if p != nil && x.ID == 0 {
 		x.ID, x.Addresses.Cluster = id, p.introduced
+	}
+	if p := c.peers[id]; p != nil && p.located != "" {
+		x.Addresses.Cluster = p.located
 	}
 	return x.Member
 }
@@ -191,6 +196,7 @@ func (c *core) note(clock time.Time) *note {
 	}
 	v := c.verdict(c.self.ID)
 	n.Report.Unfit, n.Report.Fitness, n.Report.Full = v.Reason, v.Fitness, c.report.Full || c.full
+	n.Report.Exhausted = c.full
 	return n
 }
 
@@ -243,7 +249,7 @@ func (c *core) receive(m message, clock time.Time) error {
 
 func (c *core) noted(id uint64, p *peer, n *note, clock time.Time) {
 	c.readClock(clock)
-	p.note, p.offset = n, time.Duration(n.Clock-clock.UnixNano())
+	p.note, p.located, p.offset = n, "", time.Duration(n.Clock-clock.UnixNano())
 	c.judgeClocks()
 	p.acknowledge(n.Synced)
 	c.learnCommit(n.Synced)

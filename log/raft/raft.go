@@ -47,9 +47,15 @@ type Report struct {
 	Position log.Position  `json:"position"`
 	Lag      time.Duration `json:"lag,omitempty"`
 	Age      time.Duration `json:"age,omitempty"`
+	// End is the end of the member's log. Members of level 1 do not send it.
+	End log.Position `json:"end,omitzero"`
 	// Full says that the member's free space is below its reserve, and Damage describes a file that fails its checksum.
 	Full   bool   `json:"full,omitempty"`
 	Damage string `json:"damage,omitempty"`
+	// Late says that the member's clock is MaxSkew behind the last commit in its log.
+	Late bool `json:"late,omitempty"`
+	// Exhausted says that not even the journal can be written. This package adds it.
+	Exhausted bool `json:"exhausted,omitempty"`
 	// Unfit and Fitness are the member's Verdict on itself, which this package adds. Members of level 1 send and read only Unfit.
 	Unfit   string  `json:"unfit,omitempty"`
 	Fitness Fitness `json:"fitness,omitempty"`
@@ -66,7 +72,8 @@ type Options struct {
 	Peers *peers.Peers
 	// Self has the addresses, Follow, Version and Level as they are now. The leader updates the member's record when they differ.
 	Self log.Member
-	// Join are the addresses that the operator has given for joining. Run refuses to start if they lead to another cluster.
+	// Join are the addresses that the operator has given for joining. Run refuses to start if they lead to another cluster, and asks there for
+	// members that have moved.
 	Join []string
 	// Former are the ids of the clusters that this directory has left by a reset. Their members are told to stop.
 	Former []string
@@ -80,6 +87,8 @@ type Options struct {
 	Warn func(error)
 	// Keep is how much of the released journal stays readable for members that lag. Default 1 GiB.
 	Keep limit.Bytes
+	// Now reads the clock that the members compare. Default time.Now.
+	Now func() time.Time
 	// Tick is the unit of all timeouts. Default 50 ms: a heartbeat every 200 ms, and an election after 2 to 4 s.
 	Tick time.Duration
 }

@@ -30,6 +30,8 @@ type Status struct {
 	// Elections counts the leaders that this process has seen.
 	Elections uint64
 	Members   []MemberStatus
+	// Shortage is the error of writes while the other voters' full disks leave no majority.
+	Shortage error
 }
 
 // MemberStatus is a member as of its last report.
@@ -92,7 +94,7 @@ func (c *core) followerLag() (least time.Duration) {
 }
 
 func (c *core) status() Status {
-	s := Status{Cluster: c.cluster, Self: c.self.ID, Leader: c.leader, Term: c.vote.Term, Level: c.members.Level, Elections: c.elections}
+	s := Status{Cluster: c.cluster, Self: c.self.ID, Leader: c.leader, Term: c.vote.Term, Level: c.members.Level, Elections: c.elections, Shortage: c.shortage(false)}
 	for _, x := range c.members.Members {
 		m := MemberStatus{Member: c.member(x.ID), Role: RoleLearner, Reachable: c.live(x.ID), Verdict: c.verdict(x.ID)}
 		n := c.note(time.Time{})

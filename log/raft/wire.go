@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/varint"
 )
 
 // The kinds of messages.
@@ -45,53 +46,24 @@ func (m message) encode() [][]byte {
 	return append(parts, p)
 }
 
-// decoder reads numbers and bytes. After the first fault it returns zeros.
-type decoder struct {
-	p   []byte
-	bad bool
-}
-
-func (d *decoder) number() uint64 {
-	n, size := binary.Uvarint(d.p)
-	if size <= 0 {
-		d.p, d.bad = nil, true
-		return 0
-	}
-	d.p = d.p[size:]
-	return n
-}
-
-func (d *decoder) bytes() []byte {
-	n := d.number()
-	if n > uint64(len(d.p)) {
-		d.p, d.bad = nil, true
-		return nil
-	}
-	b := d.p[:n:n]
-	d.p = d.p[n:]
-	return b
-}
-
 // decodeMessage returns a message whose entries point into p.
 func decodeMessage(from, to uint64, p []byte) (m message, err error) {
-	d := decoder{p: p}
-	m.from, m.to, m.acknowledged.Index, m.acknowledged.Term = from, to, d.number(), d.number()
-	switch d.number() {
+	d, valid := varint.NewDecoder(p), false
+	m.from, m.to, m.acknowledged.Index, m.acknowledged.Term = from, to, d.Uint(), d.Uint()
+	switch d.Uint() {
 	case wireNote:
 		m.note = &note{}
-		d.bad = json.Unmarshal(d.p, m.note) != nil
+		valid = json.Unmarshal(d.Rest(), m.note) == nil
 	case wireRaft:
 		m.raft = &pb.Message{}
-		d.bad = proto.Unmarshal(d.bytes(), m.raft) != nil || d.bad
-		for m.raft.To = &to; len(d.p) > 0; {
-			kind, id := pb.EntryType(d.number()), [2]uint64{d.number(), d.number()}
-			m.raft.Entries = append(m.raft.Entries, &pb.Entry{Type: &kind, Term: &id[0], Index: &id[1], Data: d.bytes()})
+		valid = proto.Unmarshal(d.Bytes(), m.raft) == nil
+		for m.raft.To = &to; len(d.Rest()) > 0; {
+			kind, id := pb.EntryType(d.Uint()), [2]uint64{d.Uint(), d.Uint()}
+			m.raft.Entries = append(m.raft.Entries, &pb.Entry{Type: &kind, Term: &id[0], Index: &id[1], Data: d.Bytes()})
 		}
-		d.bad = d.bad || !wellFormed(m.raft)
-	default:
-		d.bad = true
+		valid = valid && wellFormed(m.raft)
 	}
-	if d.bad {
+	if !valid || d.Err() != nil {
 		return m, errs.New(errs.Invalid, "member %d has sent an invalid message", from)
 	}
 	return m, nil

@@ -17,6 +17,15 @@ func (b *Batch) DeleteHorizon() (ms int64, ok bool) {
 // sequences and producer are as before. A horizon that is not 0 is stamped as its delete horizon. When all records stay
 // and nothing is stamped it gives b's own bytes. it is where the records are unfolded.
 func Filter(b Batch, it *Iterator, horizon int64, keep func(Record) bool) ([]byte, error) {
+	return rewrite(b, it, horizon, false, func(r *Record) bool { return keep(*r) })
+}
+
+// Edit is Filter with a function that may also change the key, value and headers of the records that it keeps.
+func Edit(b Batch, it *Iterator, edit func(*Record) (keep bool)) ([]byte, error) {
+	return rewrite(b, it, 0, true, edit)
+}
+
+func rewrite(b Batch, it *Iterator, horizon int64, edits bool, keep func(*Record) bool) ([]byte, error) {
 	if err := it.Reset(b); err != nil {
 		return nil, err
 	}
@@ -27,7 +36,7 @@ func Filter(b Batch, it *Iterator, horizon int64, keep func(Record) bool) ([]byt
 	var body []byte
 	count := int32(0)
 	for it.Next() {
-		r := it.Record()
+		r := &it.record
 		if !keep(r) {
 			continue
 		}
@@ -38,7 +47,7 @@ func Filter(b Batch, it *Iterator, horizon int64, keep func(Record) bool) ([]byt
 	if err := it.Err(); err != nil {
 		return nil, err
 	}
-	if count == b.Count && horizon == 0 {
+	if count == b.Count && horizon == 0 && !edits {
 		return b.Bytes, nil
 	}
 	if count == 0 {

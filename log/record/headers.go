@@ -57,7 +57,7 @@ func ParseHeaders(object map[string]any) ([]Header, error) {
 			switch v := v.(type) {
 			case nil:
 			case string:
-				h.Value = unreadable(v)
+				h.Value = Unreadable(v)
 			default:
 				return nil, errs.New(errs.Invalid, "header %q: a value must be a string, null, or a list of those", name)
 			}
@@ -67,8 +67,8 @@ func ParseHeaders(object map[string]any) ([]Header, error) {
 	return out, nil
 }
 
-// unreadable returns the bytes that Readable has made text of.
-func unreadable(text string) []byte {
+// Unreadable returns the bytes that Readable has made text of.
+func Unreadable(text string) []byte {
 	if digits, ok := strings.CutPrefix(text, `\x`); ok {
 		if b, err := hex.DecodeString(digits); err == nil && Readable(b) == text {
 			return b

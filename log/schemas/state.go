@@ -80,7 +80,7 @@ func (c *Content) Schema() (*schema.Schema, error) {
 	return c.parsed, c.err
 }
 
-// ReleasedFault is why releases up to f0cf5dfe8736 could not read the schema, and rejected its records; nil when they could, or never had the id.
+// ReleasedFault is why releases up to 0.20261225 could not read the schema, and rejected its records; nil when they could, or never had the id.
 func (c *Content) ReleasedFault() error {
 	_, err := c.Schema()
 	return cmp.Or(c.releasedFault, err)

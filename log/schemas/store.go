@@ -184,9 +184,7 @@ func (s *Store) change(ctx context.Context, decide func(*state) ([]entry, error)
 		if !errors.Is(err, log.ErrExpectation) {
 			return err
 		}
-		select {
-		case <-time.After(conflictPause):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, conflictPause) {
 			return ctx.Err()
 		}
 	}

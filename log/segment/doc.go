@@ -3,7 +3,8 @@
 //
 // A Store is written behind the journal, from memory, by one goroutine (Append, Flush), and synced before the journal
 // that holds the same bytes is released (Sync). Until then a crash may leave anything in the files; recovery opens the
-// Store at a State that was synced and writes again what came after. Files are therefore never truncated: bytes beyond the State's size are ignored.
+// Store at a State that was synced and writes again what came after. Bytes beyond the State's size are ignored, except for large batches
+// that WriteAhead has synced there and that the journal refers to.
 //
 // Each file of batches has a sparse index: one entry about every IndexInterval bytes, or every SequenceStride
 // appends of the whole log, with the file position, the highest timestamp before it, and the sequence of the append. So

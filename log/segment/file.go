@@ -47,12 +47,15 @@ type file struct {
 	maxTimestamp int64 // of all batches appended
 	first        int64 // highest timestamp of the first batch; noTimestamp: not read yet
 	last         uint64
+	stamps       Stamps
 	written      atomic.Int64 // bytes that the disk was given
 
 	// What readers see, guarded by the Store's mutex:
 	flushed   int64
 	published int64 // maxTimestamp of what is flushed
 	sequence  uint64
+	// flushedStamps are the Stamps of what is flushed.
+	flushedStamps atomic.Uint64
 
 	// times is what is known of the records' timestamps. surveying is held while they are read.
 	times struct {
@@ -71,7 +74,8 @@ type file struct {
 
 func newFile(opts *Options, st SegmentState) *file {
 	f := &file{opts: opts, state: st, flushed: st.Size, maxTimestamp: st.MaxTimestamp, published: st.MaxTimestamp, first: noTimestamp, last: st.Last,
-		sequence: st.Last}
+		sequence: st.Last, stamps: st.Stamps}
+	f.flushedStamps.Store(uint64(st.Stamps))
 	f.times.Survey = st.Survey
 	f.written.Store(st.Size)
 	f.refs.Store(1)
@@ -176,6 +180,7 @@ func (f *file) index(b Batch, position uint32) {
 		f.entries = append(f.entries, indexEntry{position, b.Base, f.maxTimestamp, b.Sequence})
 	}
 	f.maxTimestamp, f.last = max(f.maxTimestamp, b.MaxTimestamp), b.Sequence
+	f.stamps = f.stamps.extend(int64(position), b.Bytes)
 }
 
 // firstTimestamp is the highest timestamp of the first batch, -1 where there is none.
@@ -191,7 +196,10 @@ func (f *file) firstTimestamp() int64 {
 	return f.first
 }
 
-func (f *file) publish(size int64) { f.flushed, f.published, f.sequence = size, f.maxTimestamp, f.last }
+func (f *file) publish(size int64) {
+	f.flushed, f.published, f.sequence = size, f.maxTimestamp, f.last
+	f.flushedStamps.Store(uint64(f.stamps))
+}
 
 // sync writes the index entries that are not on the disk and makes both files durable.
 func (f *file) sync() error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -24,11 +25,7 @@ func (s *Store) Verify(base int64, pace func(size int) error) error {
 		return nil
 	}
 	defer f.release()
-	end, closed := s.after(base)
-	if !closed {
-		end = s.End()
-	}
-	at, next := int64(0), f.state.Base
+	at, next, end := int64(0), f.state.Base, s.endOf(f)
 	return f.scan(0, size, func(b record.Batch) error {
 		if b.BaseOffset < next || b.LastOffset() >= end {
 			return f.damage(at, at+offsetEnd, errs.New(errs.Corrupt, "offset %d is not between %d and %d", b.BaseOffset, next, end-1))
@@ -36,6 +33,33 @@ func (s *Store) Verify(base int64, pace func(size int) error) error {
 		at, next = at+int64(len(b.Bytes)), b.LastOffset()+1
 		return pace(len(b.Bytes))
 	})
+}
+
+// Pad extends the files that are missing or shorter than a State says with zeros, so that Open succeeds and Mend can fill them. Until then
+// reads report the zeros as damage. It returns the base of the last such file.
+func Pad(opts Options, state State) (base int64, err error) {
+	if err := opts.FS.MkdirAll(opts.Dir, 0o700); err != nil {
+		return 0, err
+	}
+	for _, st := range state.Segments {
+		name := newFile(&opts, st).name()
+		if stat, err := opts.FS.Stat(name); err == nil && stat.Size() >= st.Size {
+			continue
+		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return 0, err
+		}
+		data, err := opts.FS.OpenReadWrite(name, vfs.WriteCategory)
+		if err != nil {
+			return 0, err
+		}
+		if base = st.Base; st.Size > 0 {
+			_, err = data.WriteAt([]byte{0}, st.Size-1)
+		}
+		if err := errors.Join(err, data.Sync(), data.Close()); err != nil {
+			return 0, err
+		}
+	}
+	return base, errors.Join(vfs.SyncDir(opts.FS, opts.Dir), vfs.SyncDir(opts.FS, opts.FS.PathDir(opts.Dir)))
 }
 
 // Replica returns another member's verified batches from the one that holds an offset on. original says that compaction has not changed them.
@@ -61,7 +85,7 @@ func (s *Store) Mend(base int64, replica Replica) (err error) {
 		if err != nil {
 			return err
 		}
-		at, next = at+int64(len(b.Bytes)), b.LastOffset()+1
+		at, next, m.epoch = at+int64(len(b.Bytes)), b.LastOffset()+1, b.LeaderEpoch
 	}
 	return nil
 }
@@ -74,15 +98,18 @@ type mending struct {
 	// theirs is the rest of the replica's last answer.
 	theirs   []byte
 	original bool
+	// epoch is the leader epoch of the batch before.
+	epoch int32
 }
 
 // batchAt returns the batch at a position, after mending it if need be. next is the offset after the batch before.
 func (m *mending) batchAt(at, next int64) (record.Batch, error) {
 	own, damage := m.readOwn(at)
-	if damage == nil && own.BaseOffset == next {
+	sameEpoch := at > 0 && damage == nil && own.LeaderEpoch == m.epoch
+	if sameEpoch && own.BaseOffset == next {
 		return own, nil
 	}
-	intact := damage == nil && own.BaseOffset > next // unless the offset is damaged, records were removed here
+	intact := damage == nil && own.BaseOffset >= next // unless the header is damaged, records were removed here or a term began
 	theirs, err := m.readTheirs(next)
 	if err == nil && at+int64(len(theirs.Bytes)) > m.size {
 		err = errs.New(errs.Conflict, "the replica's batch at offset %d does not fit into the file", theirs.BaseOffset)
@@ -92,8 +119,8 @@ func (m *mending) batchAt(at, next int64) (record.Batch, error) {
 		p, unread := m.file.readAt(nil, at, int64(len(theirs.Bytes)))
 		t := theirs.Bytes
 		same = unread == nil && bytes.Equal(p[:offsetEnd], t[:offsetEnd]) && (bytes.Equal(p[crcStart:crcEnd], t[crcStart:crcEnd]) || bytes.Equal(p[crcEnd:], t[crcEnd:]))
-	} else if same && damage == nil { // only its offset can be wrong
-		same = bytes.Equal(own.Bytes[crcStart:], theirs.Bytes[crcStart:]) && own.BaseOffset != theirs.BaseOffset
+	} else if same && damage == nil { // only its offset or its epoch can be wrong
+		same = bytes.Equal(own.Bytes[crcStart:], theirs.Bytes[crcStart:]) && !bytes.Equal(own.Bytes[:stampEnd], theirs.Bytes[:stampEnd])
 	}
 	switch {
 	case same:

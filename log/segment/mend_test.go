@@ -40,7 +40,6 @@ func replicaOf(t *testing.T, drop func(offset int64) bool) *Store {
 
 // Whichever byte is damaged, Mend restores it or fails. It never makes a file that verifies with other records.
 func TestMend(t *testing.T) {
-	const batchSize = 75
 	odd, second := func(offset int64) bool { return offset%2 == 1 && offset < 5 }, func(offset int64) bool { return offset == 2 }
 	for name, c := range map[string]struct {
 		own, theirs func(int64) bool
@@ -64,9 +63,7 @@ func TestMend(t *testing.T) {
 			if err := os.WriteFile(path, damaged, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := verify(); err == nil && 12 <= at%batchSize && at%batchSize < 16 {
-				continue // the leader epoch, which nothing covers
-			} else if !errs.Is(err, errs.Corrupt) {
+			if err := verify(); !errs.Is(err, errs.Corrupt) {
 				t.Fatalf("%s: byte %d is damaged: %v", name, at, err)
 			}
 			err := own.Mend(0, replica)

@@ -20,7 +20,7 @@ func (s *Store) Read(offset int64, maxBytes int, memory func(n int) []byte) ([]b
 		if f == nil {
 			return nil, nil
 		}
-		p, err := f.read(offset, size, maxBytes, memory)
+		p, err := f.read(&offsets{store: s, file: f, size: size}, offset, maxBytes, memory)
 		f.release()
 		if err != nil || p != nil {
 			return p, err
@@ -34,13 +34,12 @@ func (s *Store) Read(offset int64, maxBytes int, memory func(n int) []byte) ([]b
 	}
 }
 
-func (f *file) read(offset, size int64, maxBytes int, memory func(n int) []byte) ([]byte, error) {
-	p, at, err := f.seek(offset, size, int64(maxBytes)+IndexInterval, memory)
+func (f *file) read(o *offsets, offset int64, maxBytes int, memory func(n int) []byte) ([]byte, error) {
+	p, at, err := f.seek(o, offset, int64(maxBytes)+IndexInterval, memory)
 	if err != nil || p == nil {
 		return nil, err
 	}
-	p, _, err = f.whole(p, at, size, maxBytes)
-	return p, err
+	return f.whole(o, p, at, maxBytes)
 }
 
 const (
@@ -62,7 +61,7 @@ func (s *Store) Section(offset int64, maxBytes int, memory func(n int) []byte) (
 	if f == nil {
 		return log.Section{}, false
 	}
-	section, err := f.section(offset, size, int64(maxBytes), memory)
+	section, err := f.section(&offsets{store: s, file: f, size: size}, offset, int64(maxBytes), memory)
 	if err != nil || section.Size < leastSection || section.File == vfs.InvalidFd {
 		f.release()
 		return log.Section{}, false
@@ -71,8 +70,8 @@ func (s *Store) Section(offset int64, maxBytes int, memory func(n int) []byte) (
 	return section, true
 }
 
-func (f *file) section(offset, size, maxBytes int64, memory func(n int) []byte) (section log.Section, err error) {
-	p, at, err := f.seek(offset, size, sectionPiece, memory)
+func (f *file) section(o *offsets, offset, maxBytes int64, memory func(n int) []byte) (section log.Section, err error) {
+	p, at, err := f.seek(o, offset, sectionPiece, memory)
 	if err != nil || p == nil {
 		return section, err
 	}
@@ -86,23 +85,24 @@ func (f *file) section(offset, size, maxBytes int64, memory func(n int) []byte) 
 		if first := record.Size(p); first > largestInSection || section.Size > 0 && first > room {
 			return section, nil
 		}
-		whole, end, err := f.whole(p, at, size, int(room))
+		whole, err := f.whole(o, p, at, int(room))
 		if err != nil {
 			return section, err
 		}
-		section.Size, section.End = section.Size+int64(len(whole)), end
-		if at += int64(len(whole)); size-at < record.HeaderSize { // none, unless the file is damaged
+		section.Size, section.End = section.Size+int64(len(whole)), o.next
+		if at += int64(len(whole)); o.size-at < record.HeaderSize { // none, unless the file is damaged
 			return section, nil
 		}
-		if p, err = f.readAt(p, at, min(sectionPiece, size-at)); err != nil {
+		if p, err = f.readAt(p, at, min(sectionPiece, o.size-at)); err != nil {
 			return section, err
 		}
 	}
 }
 
 // seek returns a piece of the file that begins with the batch which holds offset, or the next one; nil at the file's end.
-func (f *file) seek(offset, size, piece int64, memory func(n int) []byte) (p []byte, at int64, err error) {
-	at = int64(f.search(func(e indexEntry) bool { return e.offset <= offset }).position)
+func (f *file) seek(o *offsets, offset, piece int64, memory func(n int) []byte) (p []byte, at int64, err error) {
+	entry, size := f.search(func(e indexEntry) bool { return e.offset <= offset }), o.size
+	at, o.next = int64(entry.position), entry.offset
 	if piece = min(piece, size-at); memory != nil {
 		p = memory(int(piece))
 	}
@@ -118,13 +118,14 @@ func (f *file) seek(offset, size, piece int64, memory func(n int) []byte) (p []b
 			}
 			skip = 0
 		}
-		b, n, err := f.batchAt(p[skip:], at+int64(skip), size)
+		b, n, err := o.batchAt(p[skip:], at+int64(skip))
 		if err != nil {
 			return nil, 0, err
 		}
 		if b.LastOffset() >= offset {
 			return p[skip:], at + int64(skip), nil
 		}
+		o.pass(b)
 		skip += int(n)
 		if skip > len(p) {
 			at, p, skip = at+int64(skip), p[:0], 0
@@ -133,29 +134,29 @@ func (f *file) seek(offset, size, piece int64, memory func(n int) []byte) (p []b
 	return nil, 0, nil
 }
 
-// whole checks and cuts p, which begins with a batch at position at, to whole batches, and gives the offset behind their last record.
-func (f *file) whole(p []byte, at, size int64, maxBytes int) (_ []byte, next int64, err error) {
+// whole checks and cuts p, which begins with a batch at position at, to whole batches, and moves o behind them.
+func (f *file) whole(o *offsets, p []byte, at int64, maxBytes int) (_ []byte, err error) {
 	if first := record.Size(p); first > int64(len(p)) {
 		if p, err = f.readAt(p, at, first); err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 	}
 	end := 0
 	for end+record.HeaderSize <= len(p) {
-		b, n, err := f.batchAt(p[end:], at+int64(end), size)
+		b, n, err := o.batchAt(p[end:], at+int64(end))
 		if err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		if end+int(n) > len(p) || end > 0 && end+int(n) > maxBytes {
 			break
 		}
 		if _, _, err := record.Parse(p[end : end+int(n)]); err != nil {
-			return nil, 0, f.damage(at+int64(end), at+int64(end)+n, err)
+			return nil, f.damage(at+int64(end), at+int64(end)+n, err)
 		}
 		end += int(n)
-		next = b.LastOffset() + 1
+		o.pass(b)
 	}
-	return p[:end:end], next, nil
+	return p[:end:end], nil
 }
 
 // ReadPlace returns the verified bytes of the batches that one append wrote. To read adjacent appends at once, pass the sum of their lengths.
@@ -177,11 +178,17 @@ func (s *Store) ReadPlace(base int64, position uint32, length int64) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
+	o := offsets{store: s, file: f, size: size, next: base}
 	for rest := p; len(rest) > 0; {
 		begin := at + length - int64(len(rest))
 		if _, rest, err = record.Parse(rest); err != nil {
 			return nil, f.damage(begin, at+length, err)
 		}
+		b, _, err := o.batchAt(p[begin-at:], begin)
+		if err != nil {
+			return nil, err
+		}
+		o.pass(b)
 	}
 	return p, nil
 }
@@ -193,13 +200,14 @@ func (s *Store) ReadRange(base, next int64) ([]byte, error) {
 		return nil, nil
 	}
 	defer f.release()
-	p, at, err := f.seek(base, size, IndexInterval, nil)
+	o := &offsets{store: s, file: f, size: size}
+	p, at, err := f.seek(o, base, IndexInterval, nil)
 	if err != nil || p == nil {
 		return nil, err
 	}
 	var out []byte
 	for at < size {
-		b, n, err := f.batchAt(p, at, size)
+		b, n, err := o.batchAt(p, at)
 		if err != nil {
 			return nil, err
 		}
@@ -212,6 +220,7 @@ func (s *Store) ReadRange(base, next int64) ([]byte, error) {
 		if _, _, err := record.Parse(p); err != nil {
 			return nil, f.damage(at, at+n, err)
 		}
+		o.pass(b)
 		out = append(out, p...)
 		if at += n; at < size {
 			if p, err = f.readAt(p, at, min(record.HeaderSize, size-at)); err != nil {
@@ -233,7 +242,7 @@ func (s *Store) Left(base int64) (left int64, ok bool, err error) {
 			}
 			return base, f != nil, nil
 		}
-		p, _, err := f.seek(base, size, IndexInterval, nil)
+		p, _, err := f.seek(&offsets{store: s, file: f, size: size}, base, IndexInterval, nil)
 		f.release()
 		if err != nil {
 			return 0, false, err

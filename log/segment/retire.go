@@ -1,9 +1,10 @@
 package segment
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
-	"strings"
+
+	"github.com/miracledb/miracledb/internal/vfs"
 )
 
 // Info is what retention and cleaning ask of one file.
@@ -117,22 +118,12 @@ func (s *Store) forget(gone Retired) {
 
 // Sweep deletes the files that the Store does not name: left by a crash between a snapshot and the removal of what it had
 // given up, or written after it.
-func (s *Store) Sweep() error {
-	names, err := s.opts.FS.List(s.opts.Dir)
-	if err != nil {
-		return fmt.Errorf("segment: %w", err)
-	}
-	known := map[string]bool{}
+func (s *Store) Sweep() error { return s.sweep(map[string]bool{}) }
+
+// sweep also keeps the files with the known paths.
+func (s *Store) sweep(known map[string]bool) error {
 	for _, f := range s.mu.segments {
-		known[s.opts.FS.PathBase(f.name())], known[s.opts.FS.PathBase(f.indexName())] = true, true
+		known[f.name()], known[f.indexName()] = true, true
 	}
-	for _, name := range names {
-		if known[name] || !strings.HasSuffix(name, ".log") && !strings.HasSuffix(name, ".index") {
-			continue
-		}
-		if err := s.opts.FS.Remove(s.opts.FS.PathJoin(s.opts.Dir, name)); err != nil {
-			return fmt.Errorf("segment: remove: %w", err)
-		}
-	}
-	return s.aborted.Sweep()
+	return cmp.Or(vfs.Sweep(s.opts.FS, s.opts.Dir, known, ".log", ".index"), s.aborted.Sweep())
 }

@@ -24,9 +24,10 @@ func (s *Store) Scan(base int64, visit func(record.Batch) error) error {
 	return f.scan(0, size, visit)
 }
 
-// scan visits the batches from the one at position from to the end of the first size bytes.
+// scan visits the batches from the one at position from to the end of the first size bytes. A scan of the whole file checks its Stamps.
 func (f *file) scan(from, size int64, visit func(record.Batch) error) error {
 	var p []byte
+	found, want := Stamps(0), Stamps(f.flushedStamps.Load())
 	for at := from; at < size; {
 		var err error
 		if p, err = f.readAt(p, at, min(scanPiece, size-at)); err != nil {
@@ -43,6 +44,9 @@ func (f *file) scan(from, size int64, visit func(record.Batch) error) error {
 			b, next, err := record.Parse(rest)
 			if err != nil {
 				return f.damage(at, at+int64(len(rest)), err)
+			}
+			if found = found.extend(at, b.Bytes); found.size() == want.size() && found != want {
+				return f.damage(0, want.size(), errs.New(errs.Corrupt, "the offset or the leader epoch of a batch has changed"))
 			}
 			if err := visit(b); err != nil {
 				return err
@@ -159,7 +163,7 @@ func (w *rewriting) add(p []byte, sequence uint64) error {
 	w.file.times.add(len(p), newest) // nobody else has the file yet
 	w.file.times.Misdated = w.file.times.Misdated || newest > b.MaxTimestamp
 	last := w.file.last
-	w.file.index(Batch{Base: b.BaseOffset, MaxTimestamp: b.MaxTimestamp, Sequence: sequence}, uint32(w.size))
+	w.file.index(Batch{Bytes: p, Base: b.BaseOffset, MaxTimestamp: b.MaxTimestamp, Sequence: sequence}, uint32(w.size))
 	w.file.last = last // that of the files before, whatever is left of them
 	w.buffer = append(w.buffer, p...)
 	w.size += int64(len(p))

@@ -60,6 +60,7 @@ type SegmentState struct {
 	// Generation counts how often cleaning has rewritten the file.
 	Generation int64
 	Survey     Survey
+	Stamps     Stamps
 }
 
 // Place is the location of a batch.
@@ -78,6 +79,8 @@ type Store struct {
 	newFiles bool   // directory entries to sync
 	dirty    []*file
 	aborted  *aborted.Index
+	named    *file   // the last file whose name WriteAhead has made durable
+	spared   []int64 // the bases of the files that SweepBeforeReplay has left
 
 	mu struct {
 		sync.RWMutex
@@ -132,12 +135,14 @@ type Batch struct {
 	Checked bool
 	// FromZero makes the partition's first file hold the unused offsets below Base too.
 	FromZero bool
+	// Written is where WriteAhead has put the batches, or nil.
+	Written *Place
 }
 
 // Append puts batches behind the last ones. They can be read after Flush.
 func (s *Store) Append(b Batch) (Place, error) {
 	f := s.current()
-	if f == nil || s.full(f, &b) {
+	if f == nil || s.full(f, s.size, &b) {
 		var err error
 		if f, err = s.roll(b); err != nil {
 			return Place{}, err
@@ -147,7 +152,9 @@ func (s *Store) Append(b Batch) (Place, error) {
 		return Place{}, err
 	}
 	place := Place{f.state.Base, uint32(s.size)}
-	if err := s.put(b.Bytes); err != nil {
+	if b.Written != nil && *b.Written == place {
+		s.markDirty(f) // its index is not written yet
+	} else if err := s.put(b.Bytes); err != nil {
 		return Place{}, err
 	}
 	f.index(b, place.Position)
@@ -159,10 +166,10 @@ func (s *Store) Append(b Batch) (Place, error) {
 	return place, nil
 }
 
-// full reports whether a file is to be left before b.
-func (s *Store) full(f *file, b *Batch) bool {
+// full reports whether a file of some size is to be left before b.
+func (s *Store) full(f *file, size int64, b *Batch) bool {
 	room := cmp.Or(b.MaxBytes, int64(s.opts.SegmentSize))
-	return s.size > 0 && (s.mu.sealed || f.state.Generation > 0 || s.size+int64(len(b.Bytes)) > min(room, s.opts.largest) || f.old(b))
+	return size > 0 && (s.mu.sealed || f.state.Generation > 0 || size+int64(len(b.Bytes)) > min(room, s.opts.largest) || f.old(b))
 }
 
 // old reports whether a file is too old for b. Kafka goes by the records' times alone, so that old records which are written in one go
@@ -212,11 +219,15 @@ func (s *Store) write(p []byte, at int64) error {
 	if err != nil {
 		return fmt.Errorf("segment %s: write: %w", f.name(), err)
 	}
+	s.markDirty(f)
+	return nil
+}
+
+func (s *Store) markDirty(f *file) {
 	if !f.dirty {
 		f.dirty = true
 		s.dirty = append(s.dirty, f)
 	}
-	return nil
 }
 
 // Flush lets readers see everything appended.
@@ -229,7 +240,9 @@ func (s *Store) Flush() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.current().publish(s.size)
+	if f := s.current(); f.flushed != s.size { // a rewrite reads a sealed file without the lock
+		f.publish(s.size)
+	}
 	s.mu.end = s.end
 	return nil
 }
@@ -306,6 +319,7 @@ func (s *Store) State() State {
 	for _, f := range s.mu.segments {
 		one := f.state
 		one.Size, one.MaxTimestamp, one.Last = f.flushed, f.published, f.sequence
+		one.Stamps = Stamps(f.flushedStamps.Load())
 		if one.Survey = f.surveyed(); one.Survey.Size > one.Size { // it includes batches that are not flushed
 			one.Survey.Size = one.Size
 		}

@@ -309,7 +309,7 @@ func TestReaderOfRemoved(t *testing.T) {
 		if err := remove(s); err != nil {
 			t.Fatal(err)
 		}
-		if p, err := f.read(0, size, 1<<20, nil); err != nil || len(p) == 0 {
+		if p, err := f.read(&offsets{store: s, file: f, size: size}, 0, 1<<20, nil); err != nil || len(p) == 0 {
 			t.Errorf("%s: %d bytes, %v", name, len(p), err)
 		}
 		if err := f.release(); err != nil || f.open != nil {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miracledb/miracledb/internal/testenv"
 )
 
 const connectProperties = `bootstrap.servers=%s
@@ -84,7 +86,7 @@ func TestKafkaConnect(t *testing.T) {
 	jars := conformance(t)
 	s := newServer(t)
 	topic(t, s.Kafka, "lines", 1)
-	dir, rest := t.TempDir(), freeAddress(t)
+	dir, rest := t.TempDir(), testenv.FreeAddress(t)
 	properties := filepath.Join(dir, "worker.properties")
 	if err := os.WriteFile(properties, fmt.Appendf(nil, connectProperties, s.Kafka, rest), 0o644); err != nil {
 		t.Fatal(err)

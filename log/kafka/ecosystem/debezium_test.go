@@ -47,7 +47,7 @@ func TestDebezium(t *testing.T) {
 	defer func() { _ = source.Close(t.Context()) }()
 	nodetest.Exec(t, source, "CREATE TABLE orders ("+orderColumns+")", "CREATE PUBLICATION dbz_publication FOR ALL TABLES", fmt.Sprintf(someOrders, 1, 100))
 
-	s, dir, rest := newServer(t), t.TempDir(), freeAddress(t)
+	s, dir, rest := newServer(t), t.TempDir(), testenv.FreeAddress(t)
 	properties := filepath.Join(dir, "worker.properties")
 	if err := os.WriteFile(properties, fmt.Appendf(nil, debeziumProperties, s.Kafka, rest, filepath.Join(dir, "offsets")), 0o644); err != nil {
 		t.Fatal(err)

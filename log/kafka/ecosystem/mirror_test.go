@@ -61,7 +61,7 @@ func TestMirrorMaker(t *testing.T) {
 func testMirror(t *testing.T, jars, from, to string, s *server) {
 	topic(t, from, "lines", 2)
 	properties := filepath.Join(t.TempDir(), "mirror.properties")
-	if err := os.WriteFile(properties, fmt.Appendf(nil, mirrorProperties, from, to, freeAddress(t)), 0o644); err != nil {
+	if err := os.WriteFile(properties, fmt.Appendf(nil, mirrorProperties, from, to, testenv.FreeAddress(t)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	mirror := func() *program { return start(t, jars, "org.apache.kafka.connect.mirror.MirrorMaker", properties) }

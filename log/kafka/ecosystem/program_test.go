@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -126,7 +124,7 @@ type server struct {
 
 func newServer(t *testing.T) *server {
 	t.Helper()
-	t.Setenv(nodetest.KafkaEnv, freeAddress(t))
+	t.Setenv(nodetest.KafkaEnv, testenv.FreeAddress(t))
 	s := &server{dir: filepath.Join(t.TempDir(), "data")}
 	s.Process = nodetest.StartProcess(t, s.dir)
 	return s
@@ -137,15 +135,6 @@ func (s *server) crash(t *testing.T) {
 	t.Helper()
 	s.Kill()
 	s.Process = nodetest.StartProcess(t, s.dir)
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	port, err := testenv.FreePort()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 }
 
 func client(t *testing.T, address string, options ...kgo.Opt) *kgo.Client {

@@ -1,0 +1,209 @@
+package broker
+
+import (
+	"cmp"
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/journal"
+	"github.com/miracledb/miracledb/log/segment"
+)
+
+// A single node writes the large batches of a group once: it syncs them in their segments, and the journal's entry refers to them. Meanwhile
+// the committer takes the flusher's place. It does so only while no checkpoint is pending, so every checkpoint that could remove such a
+// segment also ends the need for the entry. A member of a cluster keeps all bytes in its journal, from which Raft sends them.
+
+const (
+	// referringVersion begins a payload with references. docs/internals/format/journal.md draws it.
+	referringVersion = 2
+	// A partition's batches in a group are worth a sync of their own from 1/onceShare of a journal file: 512 KiB by default.
+	onceShare = 128
+	// onceSyncs is how many segments are synced at a time.
+	onceSyncs = 8
+)
+
+// reference stands for the bytes of a log.PartitionBatch. It is stored as encoding/binary writes it.
+type reference struct {
+	// At is where the bytes belong in the rest of the payload.
+	At        uint32
+	Partition log.Partition
+	Place     segment.Place
+	Size, Sum uint32
+}
+
+// batchOf names a batch of an item.
+type batchOf struct {
+	*item
+	index int
+}
+
+// findLarge returns the batches of each partition that has enough bytes in a group.
+func (o *Options) findLarge(items []*item) map[log.Partition][]batchOf {
+	least, total := int64(cmp.Or(o.onceFrom, o.JournalFileSize/onceShare)), int64(0)
+	for _, it := range items {
+		if total += it.size; len(it.topics) > 0 { // new settings may move the batches to other segments
+			return nil
+		}
+	}
+	if total < least {
+		return nil
+	}
+	large, sizes := map[log.Partition][]batchOf{}, map[log.Partition]int64{}
+	for _, it := range items {
+		for i, b := range it.entry.Batches {
+			large[b.Partition] = append(large[b.Partition], batchOf{it, i})
+			sizes[b.Partition] += int64(len(b.Batch))
+		}
+	}
+	maps.DeleteFunc(large, func(p log.Partition, _ []batchOf) bool { return sizes[p] < least })
+	return large
+}
+
+// write makes the first n items durable. On a full disk, or without file descriptors, it refuses all of them.
+func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
+	f := w.broker.flusher
+	n, _ = fitting(items, f.opts.maxPayload())
+	large := f.opts.findLarge(items[:n])
+	if len(large) == 0 || f.hasCheckpoint() {
+		return w.commit(items)
+	}
+	f.working.Lock()
+	defer f.working.Unlock()
+	if f.wantsFence = true; f.number > 0 && !f.fenced {
+		w.broker.requestCheckpoint()
+		return w.commit(items)
+	}
+	if err := f.writeAhead(large); err != nil && !noRoom(err) { // the journal's recycled files may still have room
+		w.broker.refuse(items, errs.New(errs.Unavailable, "the log has stopped: %w", err))
+		return 0, err
+	}
+	if n, err = w.commit(items); err != nil {
+		return n, err
+	}
+	err = f.catchUp() // before a task can seal a segment
+	for p := range large {
+		if store := f.stores[p]; err == nil && store != nil && log.Failed(large[p][0].ticket) != nil {
+			err = store.DiscardAhead()
+		}
+	}
+	if err != nil && !noRoom(err) {
+		w.broker.refuse(items[n:], errs.New(errs.Unavailable, "the log has stopped: %w", err))
+		return n, err
+	}
+	return n, nil
+}
+
+func (f *flusher) hasCheckpoint() bool {
+	c, _, _ := f.next()
+	return c != nil
+}
+
+// catchUp flushes everything that is durable. No checkpoint may be pending.
+func (f *flusher) catchUp() (err error) {
+	for err == nil && f.pending() {
+		err = f.step()
+	}
+	return err
+}
+
+// writeAhead makes batches durable in their segments, and sets part.written of each batch for which that has succeeded.
+func (f *flusher) writeAhead(large map[log.Partition][]batchOf) error {
+	if err := f.catchUp(); err != nil {
+		return err
+	}
+	if err := f.syncNewDirs(); err != nil {
+		return err
+	}
+	partitions := slices.DeleteFunc(slices.Collect(maps.Keys(large)), func(p log.Partition) bool { return f.stores[p] == nil })
+	return workers.EachOn(min(onceSyncs, len(partitions)), len(partitions), func(_, task int) error {
+		own := large[partitions[task]]
+		batches := make([]segment.Batch, len(own))
+		for i, b := range own {
+			batches[i] = f.segmentBatch(&b.entry, b.parts, b.index)
+		}
+		places, err := f.stores[partitions[task]].WriteAhead(batches)
+		for i := 0; i < len(places) && err == nil; i++ {
+			own[i].parts[own[i].index].written = &places[i]
+		}
+		if noRoom(err) {
+			return nil // it must not hide the failed sync of another partition
+		}
+		return err
+	})
+}
+
+// countWritten returns the number of batches that their segments have.
+func countWritten(items []*item) (n int) {
+	for _, it := range items {
+		for i := range it.parts {
+			if it.parts[i].written != nil {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// encodeReferring appends the payload of items, with references for its written batches.
+func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
+	p = binary.BigEndian.AppendUint32(append(p, referringVersion), uint32(written))
+	refs, table := make([]reference, 0, written), len(p)
+	p = append(p, make([]byte, written*binary.Size(reference{}))...)
+	rest := len(p)
+	p = append(p, bodyVersion)
+	for _, it := range items {
+		if p = append(p, it.encoded...); it.isAppend() {
+			p = encodeAppendFields(p, kindAppend, &it.entry, len(it.entry.Batches))
+		}
+		for i, b := range it.entry.Batches {
+			if p = encodeBatchFields(p, &b); it.parts[i].written == nil {
+				p = append(p, b.Batch...)
+			} else {
+				refs = append(refs, reference{uint32(len(p) - rest), b.Partition, *it.parts[i].written, uint32(len(b.Batch)), segment.Checksum(b.Batch)})
+			}
+		}
+	}
+	_, err := binary.Encode(p[table:rest], binary.BigEndian, refs)
+	return p, err
+}
+
+// resolving returns a visitor of a single node's journal that passes on each entry with the bytes that it refers to.
+func (o Options) resolving(visit func(journal.Entry) error) func(journal.Entry) error {
+	var whole []byte
+	return func(e journal.Entry) (err error) {
+		if len(e.Payload) > 0 && e.Payload[0] == referringVersion {
+			if whole, err = o.resolve(whole[:0], e.Payload[1:]); err != nil {
+				return err
+			}
+			e.Payload = whole
+		}
+		return visit(e)
+	}
+}
+
+func (o Options) resolve(whole, p []byte) ([]byte, error) {
+	if len(p) < 4 || int(binary.BigEndian.Uint32(p)) > len(p)/binary.Size(reference{}) {
+		return nil, errBody
+	}
+	refs := make([]reference, binary.BigEndian.Uint32(p))
+	n, err := binary.Decode(p[4:], binary.BigEndian, refs)
+	if err != nil {
+		return nil, errBody
+	}
+	rest, at := p[4+n:], uint32(0)
+	for _, r := range refs {
+		if r.At < at || int(r.At) > len(rest) || len(whole)+int(r.Size) > int(limit.Journal) {
+			return nil, errBody
+		}
+		whole, at = append(append(whole, rest[at:r.At]...), make([]byte, r.Size)...), r.At
+		if err := segment.ReadAhead(o.segments(o.directories(), r.Partition), r.Place, whole[len(whole)-int(r.Size):], r.Sum); err != nil {
+			return nil, err
+		}
+	}
+	return append(whole, rest[at:]...), nil
+}

@@ -1,0 +1,143 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/log/segment"
+)
+
+// purgePause lies between two checkpoints of PurgeJournal.
+const purgePause = 500 * time.Millisecond
+
+// PurgeJournal removes the journal's files with everything that was written before the call. It needs a later append.
+func (b *Broker) PurgeJournal(ctx context.Context) error {
+	retire := b.journal.Retire
+	if b.member != nil {
+		retire = b.member.node.RetireJournal
+	}
+	for gone := retire(); ; {
+		clock.Sleep(ctx, purgePause)
+		if done, err := gone(); done || err != nil {
+			return err
+		}
+		if err := b.Checkpoint(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// PurgeRecords removes the records of a partition below an offset that erased selects. Their offsets stay unused, and their batches stay,
+// so that producers and transactions keep their state. As in compaction, a pin keeps what its holder has yet to read.
+// Errors: Conflict while a pin is in the way.
+func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64, erased func(record.Record) bool) error {
+	b.rewriting.Lock()
+	defer b.rewriting.Unlock()
+	store := b.durable.store(p)
+	if store == nil {
+		return nil
+	}
+	var infos []segment.Info
+	err := b.flusher.do(ctx, func() error {
+		all, _ := store.Segments()
+		if infos = slices.DeleteFunc(all, func(s segment.Info) bool { return s.Base >= below }); len(infos) > 0 && !infos[len(infos)-1].Closed {
+			if err := store.Flush(); err != nil {
+				return err
+			}
+			store.Seal()
+		}
+		return nil
+	})
+	if err != nil || len(infos) == 0 {
+		return err
+	}
+	last := infos[len(infos)-1]
+	if last.Last > b.pins.kept() { // unlike compaction it need not wait for transactions that were open at the pin: they lose no record
+		return errs.New(errs.Conflict, "%s has yet to read the records", b.pins.lowestHolder())
+	}
+	if err := b.beforeRemoval(ctx, p, last.Next); err != nil {
+		return err
+	}
+	b.durable.evictBelow(p, last.Next)
+	for _, s := range infos {
+		if err := b.purgeSegment(ctx, store, s.Base, erased); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// errErased ends the search of a segment.
+var errErased = errors.New("the segment has an erased record")
+
+func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base int64, erased func(record.Record) bool) error {
+	pace := round{rested: time.Now()}
+	edit := func(batch record.Batch) ([]byte, error) {
+		if err := pace.rest(ctx); err != nil || batch.Control() {
+			return batch.Bytes, err
+		}
+		return record.Filter(batch, &pace.it, 0, func(r record.Record) bool { return !erased(r) })
+	}
+	err := store.Scan(base, func(batch record.Batch) error {
+		left, err := edit(batch)
+		if err == nil && !bytes.Equal(left, batch.Bytes) {
+			return errErased
+		}
+		return err
+	})
+	if err != errErased {
+		return err
+	}
+	rewritten, err := store.Rewrite([]int64{base}, edit)
+	if err != nil {
+		return err
+	}
+	ok, err := b.flusher.replace(ctx, store, rewritten, 0, func() bool { return true })
+	if err == nil && !ok {
+		return errs.New(errs.Conflict, "a segment was replaced meanwhile")
+	}
+	return err
+}
+
+// Sweep waits until the segments have everything that is durable, and the files that the log has given up are removed. Errors: Conflict while
+// a pin keeps one of the topics although it was dropped.
+func (b *Broker) Sweep(ctx context.Context, topics ...log.TopicID) error {
+	if err := b.Checkpoint(ctx); err != nil {
+		return err
+	}
+	removed := make(chan struct{})
+	b.flusher.later(func() error { close(removed); return nil })
+	select {
+	case <-removed:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	b.durable.mu.RLock()
+	kept := slices.ContainsFunc(b.durable.mu.state.dropped, func(d droppedTopic) bool { return slices.Contains(topics, d.topic.ID) })
+	b.durable.mu.RUnlock()
+	if kept {
+		return errs.New(errs.Conflict, "%s keeps the dropped topic", b.pins.lowestHolder())
+	}
+	return nil
+}
+
+// lowestHolder describes the holder of the lowest pin.
+func (p *pins) lowestHolder() string {
+	lowest, _ := p.lowest()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for holder, at := range p.mu.byHolder {
+		if name, backup := strings.CutPrefix(holder, log.HoldPrefix); at == lowest && backup {
+			return "the next backup to " + name
+		}
+	}
+	return "a checkpoint or a publication"
+}

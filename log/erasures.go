@@ -1,0 +1,70 @@
+package log
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"slices"
+	"strings"
+)
+
+// Erased identifies the erasure of one key without revealing the key. The log lists all erasures among its properties. A restore to an earlier
+// moment does not take that list back, so the restored server can erase the keys again.
+type Erased struct {
+	Topic  TopicID   `json:"topic"`
+	Digest KeyDigest `json:"digest"`
+	// Time, in Unix nanoseconds, tells two erasures of one key apart.
+	Time int64 `json:"time"`
+}
+
+// KeyDigest stands for a key of one topic.
+type KeyDigest [sha256.Size]byte
+
+// DigestOf returns the digest of an encoded key.
+func DigestOf(topic TopicID, key []byte) KeyDigest {
+	return sha256.Sum256(append(append(make([]byte, 0, 128), topic[:]...), key...))
+}
+
+// erasuresPrefix begins the names of the properties that list erasures. The first byte of their digests follows.
+const erasuresPrefix = "erasures/"
+
+// MaxErasures is how many erasures those properties can list, with room for an uneven spread.
+const MaxErasures = 250_000
+
+// Erasures returns the erasures that properties list.
+func Erasures(properties map[string][]byte) (list []Erased) {
+	for name, value := range properties {
+		if strings.HasPrefix(name, erasuresPrefix) {
+			some := make([]Erased, len(value)/binary.Size(Erased{}))
+			_, _ = binary.Decode(value, binary.BigEndian, some) // value is long enough
+			list = append(list, some...)
+		}
+	}
+	return list
+}
+
+// ListErasures returns the changes after which properties list some erasures too.
+func ListErasures(properties map[string][]byte, list []Erased) map[string][]byte {
+	changes := map[string][]byte{}
+	for _, e := range list {
+		name := erasuresPrefix + hex.EncodeToString(e.Digest[:1])
+		value, changed := changes[name]
+		if !changed {
+			value = slices.Clip(properties[name])
+		}
+		if entry, _ := binary.Append(nil, binary.BigEndian, e); !bytes.Contains(value, entry) {
+			changes[name] = append(value, entry...)
+		}
+	}
+	return changes
+}
+
+// RecordErasures adds erasures to the list of a log.
+func RecordErasures(ctx context.Context, l PropertyStore, list []Erased) error {
+	if len(list) == 0 {
+		return nil
+	}
+	return l.ChangeProperties(ctx, func(p *Properties) (map[string][]byte, error) { return ListErasures(p.Values, list), nil })
+}

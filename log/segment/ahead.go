@@ -1,0 +1,126 @@
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// A large batch is written and synced at its future place ahead of Append, so that the journal needs only a reference to it. A file that
+// was never rewritten has consecutive batches from its base on, so a replay can only put the same bytes at that place, wherever it rolls.
+
+// WriteAhead makes the leading batches durable behind the last file's end, as far as they fit into that file, and returns their places.
+// The Store does not have them before Append. It must be flushed. Errors: Unavailable after a failed sync, which is final.
+func (s *Store) WriteAhead(batches []Batch) (places []Place, err error) {
+	f, size := s.current(), s.size
+	for i := 0; i < len(batches) && f != nil && !s.full(f, size, &batches[i]); i++ {
+		if err := s.write(batches[i].Bytes, size); err != nil {
+			return nil, err
+		}
+		places, size = append(places, Place{f.state.Base, uint32(size)}), size+int64(len(batches[i].Bytes))
+	}
+	if len(places) == 0 {
+		return nil, nil
+	}
+	data, err := f.data()
+	if err == nil {
+		err = data.SyncData()
+	}
+	if err != nil {
+		return nil, errs.New(errs.Unavailable, "segment %s: sync failed, restart to recover: %w", f.name(), err)
+	}
+	f.written.Store(size)
+	if s.newFiles && s.named != f { // newFiles stays set for the index file, which Sync has yet to make
+		if err := vfs.SyncDir(s.opts.FS, s.opts.Dir); err != nil {
+			return nil, fmt.Errorf("segment: %w", err)
+		}
+		s.named = f
+	}
+	return places, nil
+}
+
+// DiscardAhead removes what WriteAhead has written for batches that were never appended: no erasure would find their records.
+func (s *Store) DiscardAhead() error {
+	f := s.current()
+	if f == nil {
+		return nil
+	}
+	f.written.Store(min(f.written.Load(), s.size))
+	return truncate(s.opts.FS, f.name(), s.size)
+}
+
+// ReadAhead fills p from a place that WriteAhead has returned. Errors: Corrupt unless the bytes have the Checksum sum.
+func ReadAhead(opts Options, at Place, p []byte, sum uint32) error {
+	name := Paths(opts, SegmentState{Base: at.Base})[0]
+	f, err := opts.FS.Open(name)
+	if vfs.Scarce(err) {
+		return fmt.Errorf("segment: %w", err)
+	}
+	if err == nil {
+		defer f.Close()
+		_, err = io.ReadFull(io.NewSectionReader(f, int64(at.Position), int64(len(p))), p)
+	}
+	if err == nil && Checksum(p) != sum {
+		err = errors.New("the journal has another checksum of them")
+	}
+	if err != nil {
+		return errs.New(errs.Corrupt, "segment %s is damaged in bytes %d to %d: %w", name, at.Position, int(at.Position)+len(p), err)
+	}
+	return nil
+}
+
+// Checksum returns the CRC of batches, including their offsets.
+func Checksum(p []byte) uint32 { return crc32.Checksum(p, castagnoli) }
+
+// SweepBeforeReplay is Sweep, but leaves the files that were begun after the snapshot, because the journal may refer to them.
+func (s *Store) SweepBeforeReplay() error {
+	names, err := s.opts.FS.List(s.opts.Dir)
+	if err != nil {
+		return fmt.Errorf("segment: %w", err)
+	}
+	paths := map[string]bool{}
+	for _, name := range names {
+		if base, err := strconv.ParseInt(strings.TrimSuffix(name, ".log"), 10, 64); err == nil && base >= s.end {
+			s.spared, paths[s.opts.FS.PathJoin(s.opts.Dir, name)] = append(s.spared, base), true
+		}
+	}
+	return s.sweep(paths)
+}
+
+// EndReplay retires the spared files that the replay has not begun again. The Store must be flushed.
+func (s *Store) EndReplay() (gone Retired, err error) {
+	for _, base := range s.spared {
+		switch f := (&file{opts: &s.opts, state: SegmentState{Base: base}}); {
+		case slices.ContainsFunc(s.mu.segments, func(own *file) bool { return own.state.Base == base }):
+		case base < s.end:
+			gone = append(gone, f)
+		default: // nothing refers to the file, and a later roll may need its name
+			err = errors.Join(err, f.remove())
+		}
+	}
+	s.spared = nil
+	return gone, errors.Join(err, s.DiscardAhead())
+}
+
+// truncate shortens a file that is longer than size, if its file system can.
+func truncate(fs vfs.FS, name string, size int64) error {
+	if stat, err := fs.Stat(name); err != nil || stat.Size() <= size {
+		return err
+	}
+	f, err := fs.OpenReadWrite(name, vfs.WriteCategory)
+	if err != nil {
+		return err
+	}
+	if f.Fd() != vfs.InvalidFd {
+		err = syscall.Ftruncate(int(f.Fd()), size)
+	}
+	return errors.Join(err, f.Close())
+}

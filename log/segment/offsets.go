@@ -1,0 +1,62 @@
+package segment
+
+import (
+	"math"
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+// offsets checks the base offsets of a file's consecutive batches, which their CRCs do not cover.
+type offsets struct {
+	store *Store
+	file  *file
+	size  int64
+	// next is the least offset that the next batch may have.
+	next int64
+}
+
+// batchAt is file.batchAt for the next batch. A batch after a gap must end before its successor begins, since the gap may be damage.
+func (o *offsets) batchAt(p []byte, at int64) (record.Batch, int64, error) {
+	b, n, err := o.file.batchAt(p, at, o.size)
+	if err != nil || b.BaseOffset == o.next {
+		return b, n, err
+	}
+	end, err := o.baseAt(p[min(n, int64(len(p))):], at+n)
+	if err == nil && (b.BaseOffset < o.next || b.LastOffset() >= end) {
+		err = o.file.damage(at, at+offsetEnd, errs.New(errs.Corrupt, "offset %d is not between %d and %d", b.BaseOffset, o.next, end-1))
+	}
+	return b, n, err
+}
+
+// pass moves behind a batch.
+func (o *offsets) pass(b record.Batch) { o.next = b.LastOffset() + 1 }
+
+// baseAt returns the base offset at a position, of which p may have the bytes. At the file's end it is that of the next file.
+func (o *offsets) baseAt(p []byte, at int64) (_ int64, err error) {
+	if at >= o.size {
+		return o.store.endOf(o.file), nil
+	}
+	if len(p) < record.HeaderSize {
+		if p, err = o.file.readAt(nil, at, record.HeaderSize); err != nil {
+			return 0, err
+		}
+	}
+	b, _, err := o.file.batchAt(p, at, o.size)
+	return b.BaseOffset, err
+}
+
+// endOf returns an offset above all those of a file.
+func (s *Store) endOf(f *file) int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	files := s.mu.segments
+	switch i := sort.Search(len(files), func(i int) bool { return files[i].state.Base > f.state.Base }); {
+	case i == 0 || files[i-1] != f: // cleaning has replaced it
+		return math.MaxInt64
+	case i < len(files):
+		return files[i].state.Base
+	}
+	return s.mu.end
+}
