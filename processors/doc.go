@@ -12,7 +12,7 @@
 //
 // Everything here is a stepped state machine: inputs in, effects out. No goroutine, no clock, no file and no random source
 // is inside, so the same history gives the same view under any cut into ticks and across restarts. Time reaches a circuit
-// as rows of a relation.
+// as rows of a relation. The caller may lend Workers, which step the partitions of a large operator side by side.
 //
 // It deliberately knows no SQL and no storage: computations of a query (expressions, conditions) enter operators as
 // functions over Arrow records, and the caller stores checkpoints.

@@ -2,6 +2,7 @@ package processors
 
 import (
 	"context"
+	"sync"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -14,6 +15,23 @@ import (
 type Meter struct {
 	ctx     context.Context
 	account *limit.Account
+	share   *share // nil unless other workers of the step use the account too
+}
+
+// share is one worker's part of a step's working memory.
+type share struct {
+	sync.Locker
+	account *limit.Account
+	taken   int
+}
+
+// WithSharedMeter returns the context for one of several workers of a step. Its Meter holds lock while it uses the step's account, and
+// counts the worker's own memory in Taken and Reset. A worker does not call Keep or Shrink.
+func WithSharedMeter(ctx context.Context, lock sync.Locker) context.Context {
+	if a := MeterOf(ctx).account; a != nil {
+		return context.WithValue(ctx, accountKey{}, &share{Locker: lock, account: a})
+	}
+	return ctx
 }
 
 type accountKey struct{}
@@ -33,8 +51,13 @@ func WithRelief(ctx context.Context, relieve func() bool) context.Context {
 
 // MeterOf returns the Meter of a step's context.
 func MeterOf(ctx context.Context) Meter {
-	a, _ := ctx.Value(accountKey{}).(*limit.Account)
-	return Meter{ctx, a}
+	switch a := ctx.Value(accountKey{}).(type) {
+	case *limit.Account:
+		return Meter{ctx: ctx, account: a}
+	case *share:
+		return Meter{ctx, a.account, a}
+	}
+	return Meter{ctx: ctx}
 }
 
 // Take counts working memory. It fails when the memory is not available, or when the step has been canceled.
@@ -44,6 +67,11 @@ func (m Meter) Take(n int) error {
 	}
 	if m.account == nil {
 		return nil
+	}
+	if s := m.share; s != nil {
+		s.Lock()
+		defer s.Unlock()
+		s.taken += n
 	}
 	err := m.account.Take(limit.Bytes(n))
 	for err != nil && m.relieved() {
@@ -64,11 +92,19 @@ func (m Meter) Taken() int {
 	if m.account == nil {
 		return 0
 	}
+	if m.share != nil {
+		return m.share.taken
+	}
 	return int(m.account.Work())
 }
 
 // Reset returns to an earlier result of Taken.
 func (m Meter) Reset(taken int) {
+	if s := m.share; s != nil {
+		s.Lock()
+		defer s.Unlock()
+		taken, s.taken = max(int(m.account.Work())+taken-s.taken, 0), taken
+	}
 	if m.account != nil {
 		m.account.SetWork(limit.Bytes(taken))
 	}

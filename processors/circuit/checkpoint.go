@@ -43,12 +43,11 @@ func (c *Circuit) hash() uint64 {
 }
 
 // Checkpoint implements processors.Circuit.
-func (c *Circuit) Checkpoint(out io.Writer) error {
+func (c *Circuit) Checkpoint(w io.Writer) error {
 	if c.broken != nil {
 		return c.broken
 	}
-	w := bufio.NewWriterSize(out, 256<<10)
-	if _, err := w.WriteString(magic + string(rune(formatVersion))); err != nil {
+	if _, err := io.WriteString(w, magic+string(rune(formatVersion))); err != nil {
 		return err
 	}
 	head := state.NewWriter(w)
@@ -64,7 +63,7 @@ func (c *Circuit) Checkpoint(out io.Writer) error {
 			}
 		}
 	}
-	return w.Flush()
+	return nil
 }
 
 // Restore implements processors.Circuit.
@@ -92,8 +91,9 @@ func (c *Circuit) Restore(in io.Reader) error {
 	}
 	c.broken = errs.New(errs.Unavailable, "the circuit is half restored")
 	for i, n := range c.nodes {
-		if s, ok := n.operator.(processors.Stateful); ok {
-			if err := s.Restore(r); err != nil {
+		if _, ok := n.operator.(processors.Stateful); ok {
+			c.nodes[i].stepping = false
+			if err := c.nodes[i].restore(r); err != nil {
 				return errs.New(errs.KindOf(err), "operator %d (%s): %w", i, n.label, err)
 			}
 			c.measure(&c.nodes[i])

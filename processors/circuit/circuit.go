@@ -1,7 +1,6 @@
 package circuit
 
 import (
-	"context"
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -44,12 +43,28 @@ type node struct {
 	resident  limit.Bytes // what stayed in memory at the last eviction
 	// firstRow is where the running step's rows begin in the batch of its input: see stepPaced.
 	firstRow int
+	// needsWhole says that an operator after the node must get a tick in one step, and reachesState that an operator after it has state.
+	needsWhole, reachesState bool
+	// stepping is set during the operator's Step, when its state cannot be evicted.
+	stepping bool
+	// hasRight is set once a piece has brought the operator the right input of the running step: see takesRightFirst.
+	hasRight bool
 }
 
 // Input adds the changes of a relation, with the given columns of it in that order (nil: all); label names it for EXPLAIN.
 func (g *Graph) Input(relation delta.RelationID, columns []int, label string) Wire {
 	g.nodes = append(g.nodes, node{relation: relation, columns: columns, label: label})
 	return Wire(len(g.nodes) - 1)
+}
+
+// Scans returns the number of inputs that read a relation.
+func (g *Graph) Scans(relation delta.RelationID) (n int) {
+	for i := range g.nodes {
+		if g.nodes[i].operator == nil && g.nodes[i].relation == relation {
+			n++
+		}
+	}
+	return n
 }
 
 // Add adds an operator. The label describes it wholly (what it computes of which columns): labels make the plan's hash.
@@ -67,6 +82,7 @@ type Circuit struct {
 	variant string
 
 	nodes    []node
+	order    []int // in which the nodes are stepped
 	output   Wire
 	view     delta.RelationID
 	schema   *arrow.Schema
@@ -78,6 +94,7 @@ type Circuit struct {
 	memory   limit.Bytes // of all nodes
 	disk     Disk
 	filling  bool
+	sizes    Sizes
 }
 
 // New opens the circuit of a view: what stands on the output wire, whose columns are schema.
@@ -90,6 +107,7 @@ func New(g *Graph, output Wire, view delta.RelationID, schema *arrow.Schema) (*C
 	c.nodes[output].readers++
 	c.plan = c.hash()
 	c.connectFaults()
+	c.planPieces()
 	return c, nil
 }
 
@@ -119,81 +137,6 @@ func (c *Circuit) Consolidate(b processors.Batch) processors.Batch { return c.me
 // Schema is the view's columns.
 func (c *Circuit) Schema() *arrow.Schema { return c.schema }
 
-// consolidationBytes is about what consolidating takes for a row beside its values.
-const consolidationBytes = 64
-
-// Step implements processors.Circuit.
-func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.Delta, to delta.Position) (out delta.Delta, err error) {
-	if c.broken != nil {
-		return delta.Delta{}, c.broken
-	}
-	if to.Less(c.position) {
-		return delta.Delta{}, errs.New(errs.Invalid, "a tick to %s, but the view is at %s already", to, c.position)
-	}
-	wires := make([]processors.Batch, len(c.nodes))
-	defer func() {
-		for _, b := range wires {
-			b.Release()
-		}
-		if r := recover(); r != nil {
-			err = errs.Recovered(r)
-		}
-		if err != nil {
-			c.broken = err
-		}
-	}()
-	meter := processors.MeterOf(ctx)
-	c.beginStep(ctx)
-	defer c.endStep()
-	sizes := make([]int, len(c.nodes)) // of the wires
-	left := make([]int, len(c.nodes))  // readers that have not read the wire yet
-	laps := startLaps(ctx)
-	for i := range c.nodes {
-		n := &c.nodes[i]
-		left[i] = n.readers
-		if n.operator == nil {
-			if wires[i], err = n.input(inputs); err != nil {
-				return delta.Delta{}, err
-			}
-			n.rows += int64(wires[i].Len())
-			continue
-		}
-		in, changed := make([]processors.Batch, len(n.inputs)), false
-		for k, w := range n.inputs {
-			in[k], changed = wires[w], changed || wires[w].Len() > 0
-		}
-		taken := meter.Taken()
-		if wires[i], err = n.operator.Step(ctx, to, in); err != nil {
-			return delta.Delta{}, err
-		}
-		if meter.Reset(taken); changed || wires[i].Len() > 0 {
-			laps.charge(n)
-			sizes[i] = wires[i].Bytes()
-			if err := c.account(i, sizes[i]); err != nil {
-				return delta.Delta{}, err
-			}
-		}
-		n.rows += int64(wires[i].Len())
-		for _, w := range n.inputs {
-			if left[w]--; left[w] == 0 {
-				wires[w].Release()
-				wires[w] = processors.Batch{}
-				meter.Reset(meter.Taken() - sizes[w])
-			}
-		}
-	}
-	if b := wires[c.output]; b.Weights != nil { // consolidating encodes the rows and puts them into a hash table
-		if err := meter.Take(2*sizes[c.output] + consolidationBytes*b.Len()); err != nil {
-			return delta.Delta{}, err
-		}
-		meter.Reset(meter.Taken() - 2*sizes[c.output] - consolidationBytes*b.Len())
-	}
-	result := c.merge.Consolidate(wires[c.output])
-	from := c.position
-	c.position = to
-	return delta.Delta{Relation: c.view, From: from, To: to, Rows: result.Rows, Weights: result.Weights}, nil
-}
-
 // measure updates the size of a node's state, and returns by how much it has grown.
 func (c *Circuit) measure(n *node) (grown limit.Bytes) {
 	if s, ok := n.operator.(processors.Stateful); ok {
@@ -213,9 +156,8 @@ func (c *Circuit) Discard(reason error) {
 }
 
 // input gives the relation's delta as a batch of the wanted columns.
-func (n *node) input(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
-	d, ok := inputs[n.relation]
-	if !ok || d.Len() == 0 {
+func (n *node) input(d processors.Batch) (processors.Batch, error) {
+	if d.Len() == 0 {
 		return processors.Batch{}, nil
 	}
 	for _, c := range n.columns {
@@ -226,7 +168,7 @@ func (n *node) input(inputs map[delta.RelationID]delta.Delta) (processors.Batch,
 	if n.key != nil {
 		n.key.rows, n.key.places = d.Rows, n.key.columns
 	}
-	return op.Columns(processors.Batch{Rows: d.Rows, Weights: d.Weights}, n.columns), nil
+	return op.Columns(d, n.columns), nil
 }
 
 // Node describes one node for EXPLAIN.

@@ -56,7 +56,7 @@ func (c *Circuit) attach(i int) error {
 
 // evictable is about how much memory an eviction of a node frees. What stayed last time is encoded again, so the node must have outgrown it.
 func (c *Circuit) evictable(n *node) limit.Bytes {
-	if c.disk.Open == nil || n.evictor() == nil || n.inherited && c.filling || n.memory < n.resident+n.resident/2 {
+	if c.disk.Open == nil || n.evictor() == nil || n.stepping || n.inherited && c.filling || n.memory < n.resident+n.resident/2 {
 		return 0
 	}
 	return n.memory - n.resident

@@ -45,6 +45,7 @@ func (c *Circuit) beginStep(ctx context.Context) {
 func (c *Circuit) endStep() {
 	c.step = op.Reporting{}
 	for i := range c.nodes {
+		c.nodes[i].hasRight = false
 		if k := c.nodes[i].key; k != nil {
 			k.rows = nil
 		}

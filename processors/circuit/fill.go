@@ -42,7 +42,10 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 			}
 		}
 	}
-	return f.complete(ctx, c.output)
+	if err := f.complete(ctx, c.output); err != nil {
+		return err
+	}
+	return c.partitionLarge()
 }
 
 // Unread lists the relations that Fill reads, once for each time. Relations that only inherited state depends on are not among them.

@@ -19,12 +19,12 @@ func (c *Circuit) Inherit(old *Circuit) error {
 	}
 	theirs := old.signatures()
 	for i, signature := range c.signatures() {
-		to, ok := c.nodes[i].operator.(processors.Replayer)
+		_, ok := c.nodes[i].operator.(processors.Replayer)
 		at := slices.Index(theirs, signature)
 		if !ok || at < 0 || signature == (xxh3.Uint128{}) || old.nodes[at].attached {
 			continue
 		}
-		if err := copyState(to, old.nodes[at].operator.(processors.Replayer)); err != nil {
+		if err := copyState(&c.nodes[i], old.nodes[at].operator.(processors.Replayer)); err != nil {
 			return fmt.Errorf("taking over the state of %s: %w", c.nodes[i].label, err)
 		}
 		c.nodes[i].inherited = true
@@ -44,14 +44,14 @@ func (c *Circuit) signatures() []xxh3.Uint128 {
 			inputs = append(inputs, out[w])
 		}
 		if (!stateful || ok && r.Replays()) && !slices.Contains(inputs, xxh3.Uint128{}) {
-			out[i] = xxh3.HashString128(fmt.Sprintf("%q %T %q %d %v %v", c.variant, n.operator, n.label, n.relation, n.columns, inputs))
+			out[i] = xxh3.HashString128(fmt.Sprintf("%q %T %q %d %v %v", c.variant, n.kind(), n.label, n.relation, n.columns, inputs))
 		}
 	}
 	return out
 }
 
 // copyState restores one operator from the checkpoint of another, without holding the checkpoint in memory.
-func copyState(to, from processors.Stateful) error {
+func copyState(to *node, from processors.Stateful) error {
 	next, stop := iter.Pull(func(yield func([]byte) bool) {
 		w := bufio.NewWriterSize(yielder(yield), 64<<10)
 		if from.Checkpoint(w) == nil { // else Restore fails on what is missing
@@ -59,7 +59,7 @@ func copyState(to, from processors.Stateful) error {
 		}
 	})
 	defer stop()
-	return to.Restore(&puller{next: next})
+	return to.restore(bufio.NewReader(&puller{next: next}))
 }
 
 // yielder and puller are the two ends of a pipe between coroutines.

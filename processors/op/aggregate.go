@@ -30,6 +30,7 @@ type AggregateSpec struct {
 type Aggregate struct {
 	faults
 	spec   AggregateSpec
+	input  *arrow.Schema
 	schema *arrow.Schema
 	accs   []accumulator
 	slabs  []slab
@@ -72,7 +73,7 @@ func placeOf(word uint64) place { return place{state.Ref(word >> 32), uint32(wor
 
 // NewAggregate makes an Aggregate over input columns of schema.
 func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) {
-	a := &Aggregate{spec: spec, stride: 1}
+	a := &Aggregate{spec: spec, input: schema, stride: 1}
 	var err error
 	if a.keyCodec, err = state.NewKeyCodec(pick(schema, spec.Keys), 0); err != nil {
 		return nil, err
@@ -400,11 +401,10 @@ func (a *Aggregate) Restore(in io.Reader) error {
 const maxWords = 1 << 36
 
 func writePlaces(w *state.Writer, ps []place) {
-	words := make([]uint64, len(ps))
-	for i, p := range ps {
-		words[i] = p.word()
+	w.Uint(uint64(len(ps)))
+	for _, p := range ps {
+		w.Uint(p.word())
 	}
-	state.WriteWords(w, words)
 }
 
 func readPlaces(r *state.Reader) []place {

@@ -138,6 +138,13 @@ func (b *Buckets) forget(groups []uint32) {
 // Watermark is how far event time has come before a Step, and how far after it. The circuit's owner sets it.
 type Watermark struct{ Old, New int64 }
 
+// Waiting is an operator that follows a Watermark.
+type Waiting interface {
+	processors.Operator
+	// StepPiece takes a part of the input of the next Step. It judges late rows as that Step does, and leaves the new watermark to it.
+	StepPiece(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error)
+}
+
 // Closing is an aggregate by window that puts out each group once, when the watermark has closed its window, and then forgets it.
 type Closing struct {
 	// Windows has an entry for each key that is a window, all of one Aggregate. A group closes with the first of its windows.
@@ -154,8 +161,8 @@ type Window struct {
 	Open func(watermark int64) int64
 }
 
-// Step implements processors.Operator.
-func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+// StepPiece implements Waiting.
+func (c *Closing) StepPiece(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	b, rows := c.Windows[0], in[0]
 	for _, w := range c.Windows {
 		if all, open := rows, w.Open(w.Watermark.Old); !c.KeepLate {
@@ -166,9 +173,20 @@ func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batc
 	if err := b.Load([]processors.Batch{rows}); err != nil {
 		return processors.Batch{}, err
 	}
-	var closed []uint32
 	for _, w := range c.Windows {
 		w.list(b.touched)
+	}
+	return processors.Batch{}, nil
+}
+
+// Step implements processors.Operator.
+func (c *Closing) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+	if _, err := c.StepPiece(ctx, to, in); err != nil {
+		return processors.Batch{}, err
+	}
+	b := c.Windows[0]
+	var closed []uint32
+	for _, w := range c.Windows {
 		closed = append(closed, w.between(Before, w.Open(w.Watermark.New))...)
 	}
 	times := b.index.times // a final view is a stream, so earlier windows come first

@@ -71,6 +71,8 @@ type Call struct {
 	AppendOnly bool
 	Fold       FoldFunc
 	Sum        *Sum
+	// Resume, when set, takes the place of Fold.
+	Resume ResumeFunc
 	// Elements, when set, gives what a Fold keeps of value i of a column of any type, with counts.
 	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
 	// Check, when set, fails for the values of a binary column on which Elements would. No call takes such a row.
@@ -156,6 +158,9 @@ func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, e
 	case Additive:
 		return &additive{c.Sum, c.Result.Type}, c.Result.Type, nil
 	case Fold:
+		if c.Resume != nil {
+			return &resumingFold{fold: fold{typ: c.Result.Type}, resume: c.Resume}, c.Result.Type, nil
+		}
 		if _, ok := arg.(*arrow.BinaryType); ok || c.Elements != nil {
 			return &fold{f: c.Fold, elements: c.Elements, typ: c.Result.Type}, c.Result.Type, nil
 		}

@@ -4,8 +4,6 @@ import (
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
-	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/processors"
 )
@@ -141,7 +139,7 @@ func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow
 	})
 	for i, col := range cols {
 		now := Take(col, changed)
-		both, err := array.Concatenate([]arrow.Array{olds[i], now}, memory.DefaultAllocator)
+		both, err := Concatenate([]arrow.Array{olds[i], now})
 		if err != nil { // only for differing types
 			panic(err)
 		}

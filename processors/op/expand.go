@@ -3,6 +3,7 @@ package op
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -28,11 +29,23 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 	}
 	var out []processors.Batch
 	defer func() { releaseAll(out) }()
-	meter, total := processors.MeterOf(ctx), 0
-	for _, w := range slices.Sorted(maps.Keys(byWeight)) {
-		for rows := range slices.Chunk(byWeight[w], chunkRows) {
-			taken := meter.Taken()
-			rec, err := e.expand(ctx, in[0], rows)
+	meter, overflow := processors.MeterOf(ctx), processors.OverflowOf(ctx)
+	weights, size, total, held := slices.Sorted(maps.Keys(byWeight)), chunkRows, 0, 0
+	if overflow.Take != nil {
+		slices.Reverse(weights) // no piece may retract a row that a later piece inserts
+	}
+	for _, w := range weights {
+		if overflow.Take != nil {
+			size = FirstSlice
+		}
+		for rows := byWeight[w]; len(rows) > 0; {
+			taken, n := meter.Taken(), min(size, len(rows))
+			rec, err := e.expand(ctx, in[0], rows[:n], ceilingFactor*overflow.Bytes)
+			if errors.Is(err, errOversized) {
+				meter.Reset(taken)
+				size = max(1, n/FirstSlice)
+				continue
+			}
 			if err != nil {
 				return processors.Batch{}, err
 			}
@@ -40,9 +53,19 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 			if w != 1 {
 				b.Weights = slices.Repeat([]int64{w}, b.Len())
 			}
-			out, total = append(out, b), total+b.Len()
-			meter.Reset(taken)
-			if err := cmp.Or(CheckJoinRows(total), gather(meter, b)); err != nil {
+			rows, out, total, held = rows[n:], append(out, b), total+b.Len(), held+b.Footprint()
+			used := max(b.Footprint(), (meter.Taken()-taken)/2)
+			if meter.Reset(taken); overflow.Take != nil {
+				size = min(NextSlice(n, used, overflow.Bytes), chunkRows)
+			}
+			if overflow.Take == nil || held < overflow.Bytes {
+				err = gather(meter, b)
+			} else { // from now on nothing is kept
+				for ; len(out) > 0 && err == nil; out = out[1:] {
+					err = lend(out[0], overflow.Take)
+				}
+			}
+			if err := cmp.Or(CheckJoinRows(total), err); err != nil {
 				return processors.Batch{}, err
 			}
 		}
@@ -50,20 +73,51 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 	return concat(out)
 }
 
-// expand computes some rows of the input, without those that fail.
-func (e *Expand) expand(ctx context.Context, in processors.Batch, rows []int32) (arrow.Record, error) {
-	run := func(rows []int32) (arrow.Record, error) {
+// FirstSlice is how many rows are taken first of an input whose rows may each take much memory.
+const FirstSlice = 16
+
+// NextSlice returns how many rows to take after some rows have taken bytes, so that they take about as many bytes as wanted.
+func NextSlice(rows, bytes, wanted int) int {
+	return max(1, min(2*rows, wanted/(1+bytes/rows)))
+}
+
+// ceilingFactor is how many pieces the result of a slice may fill before the slice is given up for a smaller slice.
+const ceilingFactor = 4
+
+type ceilingKey struct{}
+
+var errOversized = errors.New("the result of a slice of rows is too large")
+
+// CheckCeiling is called by a GroupFunc with the size of its result so far. It fails when the operator would rather pass fewer rows.
+func CheckCeiling(ctx context.Context, bytes int) error {
+	if ceiling, ok := ctx.Value(ceilingKey{}).(int); ok && bytes > ceiling {
+		return errOversized
+	}
+	return nil
+}
+
+// expand computes some rows of the input, without those that fail. Unless ceiling is 0, it returns errOversized, and reports no fault, if
+// the result of several rows may exceed that size.
+func (e *Expand) expand(ctx context.Context, in processors.Batch, rows []int32, ceiling int) (arrow.Record, error) {
+	run := func(ctx context.Context, rows []int32) (arrow.Record, error) {
 		part := TakeRecord(in.Rows, rows)
 		defer part.Release()
 		return e.F(ctx, []Groups{{part, []int{len(rows)}}})
 	}
-	rec, err := run(rows)
-	if err == nil {
-		return rec, nil
+	first := ctx
+	if ceiling > 0 && len(rows) > 1 {
+		first = context.WithValue(ctx, ceilingKey{}, ceiling)
+	}
+	rec, err := run(first, rows)
+	switch {
+	case !e.takes(err):
+		return rec, err
+	case ceiling > 0 && len(rows) > FirstSlice: // the size of the rows after the failure is unknown
+		return nil, errOversized
 	}
 	var good []int32
 	err = e.isolate(0, len(rows), err, func(from, to int) error {
-		rec, err := run(rows[from:to])
+		rec, err := run(ctx, rows[from:to])
 		if err == nil {
 			good = append(good, rows[from:to]...)
 			rec.Release()
@@ -73,5 +127,5 @@ func (e *Expand) expand(ctx context.Context, in processors.Batch, rows []int32) 
 	if err != nil {
 		return nil, err
 	}
-	return run(good)
+	return run(ctx, good)
 }

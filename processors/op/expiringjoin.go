@@ -43,8 +43,8 @@ type ExpiringJoin struct {
 	Expiry [2]*Expiry
 }
 
-// Step implements processors.Operator.
-func (j *ExpiringJoin) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+// StepPiece implements Waiting.
+func (j *ExpiringJoin) StepPiece(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	punctual := slices.Clone(in)
 	for i, x := range j.Expiry {
 		if other := in[1-i]; x != nil && other.Len() > 0 {
@@ -53,7 +53,12 @@ func (j *ExpiringJoin) Step(ctx context.Context, to delta.Position, in []process
 			defer punctual[1-i].Release()
 		}
 	}
-	out, err := j.Join.Step(ctx, to, punctual)
+	return j.Join.Step(ctx, to, punctual)
+}
+
+// Step implements processors.Operator.
+func (j *ExpiringJoin) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+	out, err := j.StepPiece(ctx, to, in)
 	for i, s := range []*side{&j.left, &j.right} {
 		if x := j.Expiry[i]; x != nil && err == nil && j.Due(i, x.Watermark.New) {
 			x.sweep(s)

@@ -68,6 +68,9 @@ type Join struct {
 	meter processors.Meter
 	out   []processors.Batch
 	rows  int
+	// overflow takes out early. held is the footprint of out, and counted is what the meter has of it.
+	overflow      processors.Overflow
+	held, counted int
 	// pending pairs: entry of the arranged side and row of the changing one.
 	entries []uint32
 	takes   []int32
@@ -79,6 +82,7 @@ type Join struct {
 // side is one input of a Join.
 type side struct {
 	keys, cols []int
+	input      *arrow.Schema
 	schema     *arrow.Schema // of cols
 	keyCodec   *state.Codec
 	rowCodec   *state.Codec
@@ -86,6 +90,8 @@ type side struct {
 	rows       state.Arrangement
 	// preserved sides put out rows without a partner (or, for semi joins, only with one): their entries have degrees.
 	preserved bool
+	// transient says that the side keeps no rows.
+	transient bool
 
 	// The entries whose degree changed in this tick, and what it was.
 	touchedIn []uint32
@@ -126,7 +132,7 @@ func NewJoin(left, right *arrow.Schema, spec JoinSpec) (*Join, error) {
 }
 
 func (s *side) init(schema *arrow.Schema, keys, cols []int) (err error) {
-	s.keys, s.cols, s.schema = keys, cols, pick(schema, cols)
+	s.keys, s.cols, s.input, s.schema = keys, cols, schema, pick(schema, cols)
 	if s.keyCodec, err = state.NewKeyCodec(pick(schema, keys), 0); err == nil {
 		s.rowCodec, err = state.NewCodec(s.schema, state.RowPrefix)
 	}
@@ -145,15 +151,19 @@ func (j *Join) Schema() *arrow.Schema { return j.outSchema }
 // Step implements processors.Operator.
 func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	j.out, j.rows, j.meter = nil, 0, processors.MeterOf(ctx)
+	j.overflow, j.held, j.counted = processors.OverflowOf(ctx), 0, 0
 	defer func() {
 		releaseAll(j.out)
-		j.out = nil
+		j.out, j.overflow = nil, processors.Overflow{}
 	}()
 	left, right := in[0], in[1]
-	if right.Len() > 0 && retracts(left) {
-		left, right = j.left.sums.Consolidate(left), j.right.sums.Consolidate(right) // a row that came and went belongs to neither state
+	// A row that came and went belongs to neither state. In an output that overflows, its retraction could also precede its insertion.
+	if right.Len() > 0 && retracts(left) || j.overflow.Take != nil {
+		left, right = j.left.sums.Consolidate(left), j.right.sums.Consolidate(right)
 		defer left.Release()
 		defer right.Release()
+	}
+	if right.Len() > 0 && retracts(left) {
 		retracted := 0
 		for retracted < left.Len() && left.Weights[retracted] < 0 {
 			retracted++
@@ -230,13 +240,17 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	if err := j.match(s, other, b); err != nil {
 		return err
 	}
-	s.rows.Update(&s.keyRows, &s.encoded, b.Weights, s.ids)
+	if !s.transient {
+		s.rows.Update(&s.keyRows, &s.encoded, b.Weights, s.ids)
+	}
 	if !s.preserved {
 		return nil
 	}
 	var lone []int32
 	for i, e := range s.ids {
-		s.rows.SetDegree(e, j.gained[i])
+		if !s.transient {
+			s.rows.SetDegree(e, j.gained[i])
+		}
 		if (j.gained[i] > 0) == (j.spec.Kind == Semi) {
 			lone = append(lone, int32(i))
 		}
@@ -300,7 +314,7 @@ func (j *Join) match(s, other *side, b processors.Batch) error {
 				continue
 			}
 			j.entries, j.takes, j.weights = append(j.entries, e), append(j.takes, int32(i)), append(j.weights, w)
-			if j.bytes += own + len(other.rows.Row(e)); len(j.entries) >= chunkRows || j.bytes >= chunkBytes {
+			if j.bytes += own + len(other.rows.Row(e)); len(j.entries) >= chunkRows || j.bytes >= chunkBytes || j.overflows(j.bytes) {
 				if err := j.flush(s, other, b); err != nil {
 					return err
 				}
@@ -439,9 +453,24 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 	if len(weights) == 0 {
 		weights = nil
 	}
-	j.out = append(j.out, processors.Batch{Rows: rec, Weights: weights})
-	j.rows += int(rec.NumRows())
-	return cmp.Or(CheckJoinRows(j.rows), gather(j.meter, j.out[len(j.out)-1]))
+	b := processors.Batch{Rows: rec, Weights: weights}
+	j.out, j.rows, j.held = append(j.out, b), j.rows+b.Len(), j.held+b.Footprint()
+	taken := j.meter.Taken()
+	err := cmp.Or(CheckJoinRows(j.rows), gather(j.meter, b))
+	if j.counted += j.meter.Taken() - taken; err != nil || !j.overflows(j.held) {
+		return err
+	}
+	piece, err := concat(j.out)
+	releaseAll(j.out)
+	j.meter.Reset(j.meter.Taken() - j.counted)
+	if j.out, j.held, j.counted = nil, 0, 0; err != nil {
+		return err
+	}
+	return lend(piece, j.overflow.Take)
+}
+
+func (j *Join) overflows(bytes int) bool {
+	return j.overflow.Take != nil && bytes >= j.overflow.Bytes
 }
 
 // CheckJoinRows fails when one operator has made too many rows in one tick.

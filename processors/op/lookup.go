@@ -16,15 +16,60 @@ type Lookup struct{ *Join }
 
 // Step implements processors.Operator.
 func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+	overflow := processors.OverflowOf(ctx)
+	ctx = processors.WithOverflow(ctx, processors.Overflow{}) // the pieces of a Join have no order
 	none, err := l.Join.Step(ctx, to, []processors.Batch{{}, in[1]})
 	if none.Release(); err != nil || in[0].Len() == 0 {
 		return processors.Batch{}, err
 	}
-	defer func() { l.left.rows, l.origins = state.Arrangement{}, nil }()
+	for rest, total := in[0], 0; ; {
+		n, taken := rest.Len(), l.meter.Taken()
+		if overflow.Take != nil {
+			n = l.countFitting(rest, overflow.Bytes)
+		}
+		out, err := l.joinInOrder(ctx, to, rest.Slice(0, n))
+		if err != nil || n == rest.Len() {
+			return out, err
+		}
+		l.meter.Reset(taken)
+		rest, total = rest.Slice(n, rest.Len()), total+out.Len()
+		if err := cmp.Or(CheckJoinRows(total), lend(out, overflow.Take)); err != nil {
+			return processors.Batch{}, err
+		}
+	}
+}
+
+// countFitting returns the number of leading left rows whose pairs first reach a size, or the number of all rows.
+func (l *Lookup) countFitting(b processors.Batch, bytes int) int {
+	s, partners, own := &l.left, &l.right.rows, b.Footprint()/b.Len()
+	for from, size := 0, FirstSlice; from < b.Len(); from, size = from+size, min(2*size, chunkRows) {
+		s.keyCodec.Encode(columns(b.Rows, s.keys), from, min(from+size, b.Len()), &s.keyRows)
+		s.ids = extend(s.ids[:0], s.keyRows.Len())
+		partners.Lookup(&s.keyRows, s.ids)
+		for i, key := range s.ids {
+			if key == state.None {
+				continue
+			}
+			for e := partners.First(key); e != state.None; e = partners.Next(e) {
+				bytes -= own + len(partners.Row(e))
+			}
+			if bytes <= 0 {
+				return from + i + 1
+			}
+		}
+	}
+	return b.Len()
+}
+
+// joinInOrder looks up some left rows, and releases them.
+func (l *Lookup) joinInOrder(ctx context.Context, to delta.Position, b processors.Batch) (processors.Batch, error) {
+	defer b.Release()
+	l.left.transient = true
+	defer func() { l.origins = nil }()
 	if l.spec.Kind == Left { // the Join emits the rows without a partner apart from the others
 		l.origins = &origins{}
 	}
-	out, err := l.Join.Step(ctx, to, []processors.Batch{in[0], {}})
+	out, err := l.Join.Step(ctx, to, []processors.Batch{b, {}})
 	if err != nil || l.origins == nil || slices.IsSorted(l.origins.rows) {
 		return out, err
 	}

@@ -82,21 +82,33 @@ func NewSequence(spec SequenceSpec) (*Sequence, error) {
 
 // Step implements processors.Operator.
 func (s *Sequence) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	s.buildIndex()
-	ordered := s.admit(in[0])
-	defer ordered.Release()
-	s.stage([]processors.Batch{ordered})
+	s.take(in[0])
 	defer s.settle(true)
-	for slot, g := range s.touched {
-		s.rows.apply(g, s.rows.changes(slot))
-		s.schedule(g)
-	}
 	due := s.due.between(Before, s.spec.Watermark.New)
 	if len(due) == 0 {
 		return processors.Batch{}, nil
 	}
 	slices.SortFunc(due, func(a, b uint32) int { return bytes.Compare(s.groups.Key(a), s.groups.Key(b)) })
 	return s.release(ctx, due)
+}
+
+// StepPiece implements Waiting.
+func (s *Sequence) StepPiece(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	s.take(in[0])
+	s.settle(true)
+	return processors.Batch{}, nil
+}
+
+// take adds a change to the waiting rows.
+func (s *Sequence) take(b processors.Batch) {
+	s.buildIndex()
+	ordered := s.admit(b)
+	defer ordered.Release()
+	s.stage([]processors.Batch{ordered})
+	for slot, g := range s.touched {
+		s.rows.apply(g, s.rows.changes(slot))
+		s.schedule(g)
+	}
 }
 
 // admit returns the rows that are not late. Their order column begins with their time.

@@ -65,7 +65,23 @@ func (s *Sessions) Restore(r io.Reader) error {
 
 // Step implements processors.Operator.
 func (s *Sessions) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	ordered := s.withOrder(in[0])
+	if s.take(in[0]); s.spec.Watermark != nil {
+		s.close()
+	}
+	defer s.settle(true)
+	return s.batch(), nil
+}
+
+// StepPiece implements Waiting.
+func (s *Sessions) StepPiece(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	s.take(in[0])
+	defer s.settle(true)
+	return s.batch(), nil
+}
+
+// take applies a change to the rows and sessions of its groups.
+func (s *Sessions) take(b processors.Batch) {
+	ordered := s.withOrder(b)
 	defer ordered.Release()
 	s.stage([]processors.Batch{ordered})
 	for slot, g := range s.touched {
@@ -76,10 +92,8 @@ func (s *Sessions) Step(_ context.Context, _ delta.Position, in []processors.Bat
 		}
 	}
 	if s.spec.Watermark != nil {
-		s.close()
+		s.noteEnds()
 	}
-	defer s.settle(true)
-	return s.batch(), nil
 }
 
 func (s *Sessions) withOrder(b processors.Batch) processors.Batch {
@@ -199,8 +213,8 @@ func (s *Sessions) hold(g uint32, changes []change) {
 	s.apply(g, slices.DeleteFunc(changes, func(c change) bool { return timeOf(c.entry) < open }))
 }
 
-// close puts out and removes the sessions that have ended at the watermark.
-func (s *Sessions) close() {
+// noteEnds brings ends up to date with the touched groups.
+func (s *Sessions) noteEnds() {
 	changed := s.touched
 	if s.ends == nil {
 		s.ends, changed = &timeIndex{}, allGroups(&s.groups)
@@ -208,6 +222,10 @@ func (s *Sessions) close() {
 	for _, g := range changed {
 		s.noteEnd(g)
 	}
+}
+
+// close puts out and removes the sessions that have ended at the watermark.
+func (s *Sessions) close() {
 	open := s.open(s.spec.Watermark.New)
 	for _, g := range s.ends.between(Before, open) {
 		for s.ends.has(g) && s.ends.times[g] < open {

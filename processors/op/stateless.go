@@ -5,7 +5,6 @@ import (
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
-	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
@@ -52,7 +51,7 @@ func (m *Map) Step(_ context.Context, _ delta.Position, in []processors.Batch) (
 	if err != nil || len(m.kept) == 0 {
 		return processors.Batch{}, err
 	}
-	good := subset(in[0], m.kept)
+	good := Select(in[0], m.kept)
 	defer good.Release()
 	rec, err = m.F(good.Rows)
 	return processors.Batch{Rows: rec, Weights: good.Weights}, err
@@ -72,7 +71,7 @@ func (f *Filter) Step(_ context.Context, _ delta.Position, in []processors.Batch
 	if f.kept, err = f.selection(in[0].Rows, f.Keep, f.ofInput(in[0])); err != nil {
 		return processors.Batch{}, err
 	}
-	return subset(in[0], f.kept), nil
+	return Select(in[0], f.kept), nil
 }
 
 // Where returns the rows of a batch that keep accepts.
@@ -83,11 +82,11 @@ func Where(b processors.Batch, keep func(i int) bool) processors.Batch {
 			rows = append(rows, int32(i))
 		}
 	}
-	return subset(b, rows)
+	return Select(b, rows)
 }
 
-// subset returns the rows of a batch with rising indexes.
-func subset(b processors.Batch, rows []int32) processors.Batch {
+// Select returns the rows of a batch with rising indexes.
+func Select(b processors.Batch, rows []int32) processors.Batch {
 	switch len(rows) {
 	case 0:
 		return processors.Batch{}
@@ -162,7 +161,7 @@ func concat(bs []processors.Batch) (processors.Batch, error) {
 		for i, b := range bs {
 			parts[i] = b.Rows.Column(c)
 		}
-		col, err := array.Concatenate(parts, memory.DefaultAllocator)
+		col, err := Concatenate(parts)
 		if err != nil {
 			return processors.Batch{}, err
 		}

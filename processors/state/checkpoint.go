@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"io"
+	"slices"
 	"unsafe"
 
 	"github.com/zeebo/xxh3"
@@ -19,12 +20,15 @@ type Writer struct {
 	err error
 }
 
-// writeBuffer is the size of a Writer's and a Reader's buffer.
+// wordBuffer is the size of a Writer's buffer, which long slices bypass.
+const wordBuffer = 4 << 10
+
+// writeBuffer is how much of a long slice is written or read at once.
 const writeBuffer = 64 << 10
 
 // NewWriter begins a section on w.
 func NewWriter(w io.Writer) *Writer {
-	return &Writer{w: w, sum: xxh3.New(), buf: make([]byte, 0, writeBuffer)}
+	return &Writer{w: w, sum: xxh3.New(), buf: make([]byte, 0, wordBuffer)}
 }
 
 func (w *Writer) flush() {
@@ -55,14 +59,20 @@ func (w *Writer) Bool(b bool) {
 // Bytes writes b with its length.
 func (w *Writer) Bytes(b []byte) {
 	w.Uint(uint64(len(b)))
+	w.write(b)
+}
+
+func (w *Writer) write(b []byte) {
 	if len(b) < cap(w.buf)-len(w.buf) {
 		w.buf = append(w.buf, b...)
 		return
 	}
 	w.flush()
-	if w.err == nil {
-		_, _ = w.sum.Write(b)
-		_, w.err = w.w.Write(b)
+	for part := range slices.Chunk(b, writeBuffer) { // the writer finds each part in the processor's cache
+		if w.err == nil {
+			_, _ = w.sum.Write(part)
+			_, w.err = w.w.Write(part)
+		}
 	}
 }
 
@@ -84,6 +94,10 @@ type word interface {
 func WriteWords[T word](w *Writer, ts []T) {
 	w.Uint(uint64(len(ts)))
 	width := widthOf[T]()
+	if littleEndian := binary.NativeEndian.Uint16([]byte{1, 0}) == 1; littleEndian {
+		w.write(unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(ts))), len(ts)*width))
+		return
+	}
 	for len(ts) > 0 {
 		if len(w.buf)+8 > cap(w.buf) {
 			w.flush()

@@ -241,40 +241,21 @@ func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
 	if len(c.varying) == 0 {
 		return
 	}
-	var cursors []uint32
-	if len(c.varying) > 1 {
-		cursors = make([]uint32, n)
-		for i := range cursors {
-			cursors[i] = dst.Offsets[i] + uint32(c.fixedSize)
-		}
-	}
-	put := func(i int, b []byte) {
-		at := uint32(0)
-		if cursors != nil {
-			at = cursors[i]
-		} else {
-			at = dst.Offsets[i] + uint32(c.fixedSize)
-		}
-		if len(b) < 0x80 {
-			dst.Data[at] = byte(len(b))
-			at++
-		} else {
-			at += uint32(binary.PutUvarint(dst.Data[at:], uint64(len(b))))
-		}
-		copy(dst.Data[at:], b)
-		if cursors != nil {
-			cursors[i] = at + uint32(len(b))
-		}
-	}
-	for _, v := range c.varying {
-		ends, bytes := valueOffsets(cols[v])[from:], bufferBytes(cols[v], 2)
-		nulls := cols[v].NullN() > 0
-		for i := range n {
-			if nulls && cols[v].IsNull(from+i) {
-				put(i, nil)
-				continue
+	const together = 256
+	var cursors [together]uint32
+	for first, data := 0, dst.Data; first < n; first += together {
+		own := cursors[:copy(cursors[:], dst.Offsets[first:n])]
+		for _, v := range c.varying {
+			ends, bytes, nulls := valueOffsets(cols[v])[from+first:], bufferBytes(cols[v], 2), cols[v].NullN() > 0
+			for i, at := range own {
+				var b []byte
+				if !nulls || !cols[v].IsNull(from+first+i) {
+					b = bytes[ends[i]:ends[i+1]]
+				}
+				to := data[int(at)+c.fixedSize:]
+				length := binary.PutUvarint(to, uint64(len(b)))
+				own[i] += uint32(length + copy(to[length:], b))
 			}
-			put(i, bytes[ends[i]:ends[i+1]])
 		}
 	}
 }

@@ -1,0 +1,84 @@
+package circuit
+
+import (
+	"bufio"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// Sizes say when a circuit divides its work. They change no row of its result. A zero size means never.
+type Sizes struct {
+	// Piece is the processors.Batch.Footprint from which an input, or the output of a join, passes through the circuit in pieces.
+	Piece limit.Bytes
+	// Partition is the size of state from which an operator is partitioned by key. That changes the order of the rows within a step.
+	Partition limit.Bytes
+}
+
+// SetSizes applies to the following steps.
+func (c *Circuit) SetSizes(s Sizes) {
+	// A Regroup computes its whole group again for each piece, so its circuit divides only what could hardly fit into memory.
+	const regroupFactor = 8
+	c.sizes = s
+	for i := range c.nodes {
+		if _, regroups := c.nodes[i].operator.(*op.Regroup); regroups {
+			c.sizes.Piece = regroupFactor * s.Piece
+		}
+	}
+}
+
+// partitionLarge partitions the operators whose state has become large, if there is memory for a second copy meanwhile.
+func (c *Circuit) partitionLarge() error {
+	for i := range c.nodes {
+		n, pool := &c.nodes[i], c.step.Meter.Pool()
+		if c.sizes.Partition == 0 || n.memory < c.sizes.Partition || n.attached || pool != nil && pool.Used()+n.memory > pool.Size {
+			continue
+		}
+		if err := n.partition(); err != nil {
+			return err
+		}
+		c.measure(n)
+	}
+	return nil
+}
+
+// partition partitions the node's operator, if that is possible and has not been done.
+func (n *node) partition() error {
+	if !op.CanPartition(n.operator) {
+		return nil
+	}
+	p, err := op.NewPartitioned(n.operator)
+	if err == nil {
+		n.operator = p
+	}
+	return err
+}
+
+// kind returns the node's operator, or one of its partitions.
+func (n *node) kind() processors.Operator {
+	if p, ok := n.operator.(*op.Partitioned); ok {
+		return p.Kind()
+	}
+	return n.operator
+}
+
+// restore reads the state of a stateful node, which is partitioned if the checkpoint's was.
+func (n *node) restore(r *bufio.Reader) error {
+	if start, _ := r.Peek(len(op.PartitionedMagic)); string(start) == op.PartitionedMagic {
+		if err := n.partition(); err != nil {
+			return err
+		}
+	}
+	return n.operator.(processors.Stateful).Restore(r)
+}
+
+// Partitioned returns the operators whose images can be saved in the background.
+func (c *Circuit) Partitioned() (all []*op.Partitioned) {
+	for i := range c.nodes {
+		if p, ok := c.nodes[i].operator.(*op.Partitioned); ok {
+			all = append(all, p)
+		}
+	}
+	return all
+}

@@ -1,0 +1,92 @@
+package circuit
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// planPieces chooses the order in which the nodes are stepped, and sets needsWhole and reachesState of each node.
+func (c *Circuit) planPieces() {
+	places := c.orderNodes()
+	follows := make([]int, len(c.nodes)) // the last place that must have been stepped before the node may push a piece
+	for i := range slices.Backward(c.nodes) {
+		n := &c.nodes[i]
+		n.needsWhole = n.needsWhole || places[i] <= follows[i]
+		_, stateful := n.operator.(processors.Stateful)
+		for k, w := range n.inputs {
+			in := &c.nodes[w]
+			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator, k)
+			in.reachesState = in.reachesState || n.reachesState || stateful
+			if follows[w] = max(follows[w], follows[i]); k == 0 && takesRightFirst(n.operator) {
+				follows[w] = max(follows[w], places[n.inputs[1]])
+			}
+		}
+	}
+}
+
+// orderNodes sets c.order, and returns the place of each node in it, counted from 1. The right inputs of the operators that take them first
+// come first.
+func (c *Circuit) orderNodes() []int {
+	places := make([]int, len(c.nodes))
+	var add func(w Wire)
+	add = func(w Wire) {
+		if places[w] == 0 {
+			for _, in := range c.nodes[w].inputs {
+				add(in)
+			}
+			c.order = append(c.order, int(w))
+			places[w] = len(c.order)
+		}
+	}
+	for _, n := range c.nodes {
+		if takesRightFirst(n.operator) {
+			add(n.inputs[1])
+		}
+	}
+	for i := range c.nodes {
+		add(Wire(i))
+	}
+	return places
+}
+
+// takesRightFirst reports whether an operator must have the whole change of its right input, a table or the clock, before any left row.
+func takesRightFirst(o processors.Operator) bool {
+	switch o.(type) {
+	case *op.Lookup, *op.Threshold:
+		return true
+	}
+	return false
+}
+
+// acceptsPieces reports whether an operator gives the same result when the change of an input comes in pieces.
+func acceptsPieces(o processors.Operator, input int) bool {
+	switch o.(type) {
+	case *op.Map, *op.Filter, op.Union, *op.Expand, *op.Join, *op.Lookup, *op.Aggregate, *op.Buckets, *op.Multiplicity, *op.TopK, *op.Regroup, *op.AsOf, op.Waiting:
+		return true
+	case *op.Threshold:
+		return input == 0
+	}
+	return false
+}
+
+// HoldsFanOut reports whether a step keeps all rows that a join or a table function makes, because they wait for a watermark. With
+// output, the same holds for rows that reach the circuit's output.
+func (c *Circuit) HoldsFanOut(output bool) bool {
+	multiplied := make([]bool, len(c.nodes))
+	for i := range c.nodes {
+		multiplied[i] = slices.ContainsFunc(c.nodes[i].inputs, func(w Wire) bool { return multiplied[w] })
+		switch c.nodes[i].kind().(type) {
+		case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:
+			multiplied[i] = true
+		case *op.Aggregate, *op.Buckets, *op.Closing:
+			multiplied[i] = false
+		case *op.Sequence, *op.Sessions:
+			if multiplied[i] {
+				return true
+			}
+		}
+	}
+	return output && multiplied[c.output]
+}

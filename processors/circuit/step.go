@@ -1,0 +1,282 @@
+package circuit
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// consolidationBytes is about what consolidating takes for a row beside its values.
+const consolidationBytes = 64
+
+// stepper is one run of Step. It steps each operator once, in order. A large input or a large output of a join is instead pushed through
+// its readers piece by piece, as if each piece were a tick. Rows and faults that exist only between two pieces cancel out in the result.
+type stepper struct {
+	*Circuit
+	to       delta.Position
+	inputs   map[delta.RelationID]delta.Delta
+	meter    processors.Meter
+	overflow processors.Overflow
+	// wires are those of the tick itself, as opposed to those of a piece.
+	wires []processors.Batch
+	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
+	outputs         []processors.Batch
+	held, compacted int
+}
+
+// Step implements processors.Circuit.
+func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.Delta, to delta.Position) (out delta.Delta, err error) {
+	if c.broken != nil {
+		return delta.Delta{}, c.broken
+	}
+	if to.Less(c.position) {
+		return delta.Delta{}, errs.New(errs.Invalid, "a tick to %s, but the view is at %s already", to, c.position)
+	}
+	s := &stepper{Circuit: c, to: to, inputs: inputs, meter: processors.MeterOf(ctx), overflow: processors.OverflowOf(ctx)}
+	if s.overflow.Take != nil { // it is for the circuit's output, not for that of an operator
+		ctx = processors.WithOverflow(ctx, processors.Overflow{})
+	}
+	c.beginStep(ctx)
+	defer c.endStep()
+	var result processors.Batch
+	c.broken = errs.Guard(func() error {
+		laps := startLaps(ctx)
+		s.wires = make([]processors.Batch, len(c.nodes))
+		if err := s.run(ctx, s.wires, true, &laps); err != nil {
+			return err
+		}
+		result, err = s.takeOutput()
+		return cmp.Or(err, c.partitionLarge())
+	})
+	if c.broken != nil {
+		return delta.Delta{}, c.broken
+	}
+	from := c.position
+	c.position = to
+	return delta.Delta{Relation: c.view, From: from, To: to, Rows: result.Rows, Weights: result.Weights}, nil
+}
+
+// run steps the operators in order, adds the output to s.outputs, and releases the wires. With whole it reads the tick's inputs and steps
+// every operator. Otherwise it steps only the operators that the rows on the wires reach.
+func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool, laps *laps) (err error) {
+	defer release(wires)
+	sizes := make([]int, len(s.nodes)) // of the wires
+	left := make([]int, len(s.nodes))  // readers that have not read the wire yet
+	for _, i := range s.order {
+		n := &s.nodes[i]
+		left[i] = n.readers
+		changed := slices.ContainsFunc(n.inputs, func(w Wire) bool { return wires[w].Len() > 0 })
+		switch {
+		case !whole && !changed:
+			continue
+		case n.operator == nil:
+			wires[i], err = s.readInput(ctx, i, laps)
+		default:
+			if wires[i], err = s.stepOperator(ctx, i, wires, whole); err == nil && (changed || wires[i].Len() > 0) {
+				laps.charge(n)
+				sizes[i] = wires[i].Bytes()
+				err = s.account(i, sizes[i])
+			}
+		}
+		if err != nil {
+			return err
+		}
+		n.rows += int64(wires[i].Len())
+		for _, w := range n.inputs {
+			if left[w]--; left[w] == 0 {
+				wires[w].Release()
+				wires[w] = processors.Batch{}
+				s.meter.Reset(s.meter.Taken() - sizes[w])
+			}
+		}
+	}
+	if b := wires[s.output]; b.Len() > 0 {
+		s.outputs, s.held = append(s.outputs, b.Retain()), s.held+b.Footprint()
+	}
+	return nil
+}
+
+func release(batches []processors.Batch) {
+	for _, b := range batches {
+		b.Release()
+	}
+}
+
+// takesPieces reports whether the output of a node may be pushed in pieces. A fault between two pieces must not be the step's error.
+func (s *stepper) takesPieces(n *node) bool {
+	return s.sizes.Piece > 0 && !n.needsWhole && s.step.Sink != nil
+}
+
+// readInput returns the rows of an input. Of a large input it pushes all pieces but the last.
+func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.Batch, error) {
+	n := &s.nodes[i]
+	all := processors.Batch{Rows: s.inputs[n.relation].Rows, Weights: s.inputs[n.relation].Weights}
+	b, err := n.input(all)
+	if err != nil || !s.takesPieces(n) || !n.reachesState || b.Footprint() <= int(s.sizes.Piece) {
+		return b, err
+	}
+	size := 1 + all.Len()/(1+b.Footprint()/int(s.sizes.Piece))
+	b.Release()
+	for from := 0; ; from += size {
+		if b, err = n.input(all.Slice(from, min(from+size, all.Len()))); err != nil || from+size >= all.Len() {
+			return b, err
+		}
+		err = s.push(ctx, i, b, laps)
+		if b.Release(); err != nil {
+			return processors.Batch{}, err
+		}
+	}
+}
+
+func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Batch, whole bool) (processors.Batch, error) {
+	n := &s.nodes[i]
+	in := make([]processors.Batch, len(n.inputs))
+	for k, w := range n.inputs {
+		in[k] = wires[w]
+	}
+	if takesRightFirst(n.operator) && (whole || in[0].Len() > 0) {
+		if in[1] = s.wires[n.inputs[1]]; n.hasRight {
+			in[1] = processors.Batch{}
+		}
+		n.hasRight = !whole
+	}
+	if _, joins := n.kind().(*op.Join); joins && n.attached && s.takesPieces(n) {
+		for side := range in {
+			if in[side].Len() > op.FirstSlice && in[1-side].Len() == 0 {
+				return processors.Batch{}, s.stepEvictedJoin(ctx, i, in, side)
+			}
+		}
+	}
+	out, _, err := s.stepOnce(ctx, i, in, whole)
+	return out, err
+}
+
+// stepEvictedJoin takes the change of one side of a join in slices and pushes their output, so that the partners that one slice has read
+// back can be evicted before the next. Insertions come first: then an update leaves no row without a partner in between.
+func (s *stepper) stepEvictedJoin(ctx context.Context, i int, in []processors.Batch, side int) error {
+	n, all := &s.nodes[i], in[side]
+	var inserted, retracted []int32
+	for row := range all.Len() {
+		if all.Weight(row) > 0 {
+			inserted = append(inserted, int32(row))
+		} else {
+			retracted = append(retracted, int32(row))
+		}
+	}
+	for _, rows := range [][]int32{inserted, retracted} {
+		for size := op.FirstSlice; len(rows) > 0; {
+			taken, before, count := s.meter.Taken()-s.held, n.memory, min(size, len(rows))
+			in[side] = op.Select(all, rows[:count])
+			out, pushed, err := s.stepOnce(ctx, i, in, false)
+			if in[side].Release(); err != nil {
+				return err
+			}
+			_, after := n.operator.(processors.Stateful).Size()
+			rows, size = rows[count:], op.NextSlice(count, max(int(after-before), pushed+out.Footprint()), int(s.sizes.Piece))
+			err = s.account(i, out.Bytes())
+			if s.meter.Reset(max(taken+s.held, 0)); err == nil {
+				err = s.push(ctx, i, out, &laps{})
+			}
+			if out.Release(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// stepOnce calls an operator's Step, and also returns the footprint of the output that has been pushed already.
+func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch, whole bool) (out processors.Batch, pushed int, err error) {
+	n, own := &s.nodes[i], ctx
+	switch n.kind().(type) {
+	case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:
+		if s.takesPieces(n) {
+			own = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(s.sizes.Piece), Take: func(b processors.Batch) error {
+				pushed += b.Footprint()
+				return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
+			}})
+		}
+	}
+	taken := s.meter.Taken() - s.held
+	n.stepping = true
+	if w, waits := n.operator.(op.Waiting); waits && !whole {
+		out, err = w.StepPiece(own, s.to, in)
+	} else {
+		out, err = n.operator.Step(own, s.to, in)
+	}
+	n.stepping = false
+	s.meter.Reset(max(taken+s.held, 0))
+	return out, pushed, err
+}
+
+// push passes a piece of a node's output through the rest of the circuit. Afterwards only the result so far is working memory.
+func (s *stepper) push(ctx context.Context, i int, piece processors.Batch, laps *laps) error {
+	wires, taken := make([]processors.Batch, len(s.nodes)), s.meter.Taken()-s.held
+	wires[i] = piece.Retain()
+	s.nodes[i].rows += int64(piece.Len())
+	if err := s.run(ctx, wires, false, laps); err != nil {
+		return err
+	}
+	s.meter.Reset(max(taken+s.held, 0))
+	if err := s.fitState(); err != nil {
+		return err
+	}
+	if err := s.compactOutput(); err != nil {
+		return err
+	}
+	s.meter.Reset(max(taken+s.held, 0))
+	return s.meter.Take(0)
+}
+
+// fitState counts the state between two pieces, and evicts it if it does not fit. State that cannot be evicted may exceed its share until
+// the step has ended, when the circuit's owner can evict other circuits.
+func (s *stepper) fitState() error {
+	if s.meter.Keep(s.memory) != nil && s.Evictable() > 0 {
+		if err := s.Evict(); err != nil {
+			return err
+		}
+	}
+	if err := s.meter.Keep(s.memory); s.memory > s.meter.Pool().Limit() {
+		return err
+	}
+	return nil
+}
+
+// compactOutput consolidates the result so far whenever it has doubled, and lets it overflow if it stays large.
+func (s *stepper) compactOutput() error {
+	if s.held < 2*max(s.compacted, int(s.sizes.Piece)) {
+		return nil
+	}
+	b, err := s.takeOutput()
+	if err != nil {
+		return err
+	}
+	if s.compacted = b.Footprint(); s.overflow.Take != nil && s.compacted >= s.overflow.Bytes {
+		defer b.Release()
+		s.compacted = 0
+		return s.overflow.Take(b)
+	}
+	s.outputs, s.held = []processors.Batch{b}, s.compacted
+	return nil
+}
+
+// takeOutput removes the result so far, and returns it consolidated.
+func (s *stepper) takeOutput() (processors.Batch, error) {
+	b, err := op.Union{}.Step(context.Background(), s.to, s.outputs)
+	defer b.Release()
+	release(s.outputs)
+	s.outputs, s.held = nil, 0
+	if err == nil && b.Weights != nil { // consolidating encodes the rows and puts them into a hash table
+		defer s.meter.Reset(s.meter.Taken())
+		err = s.meter.Take(2*b.Bytes() + consolidationBytes*b.Len())
+	}
+	if err != nil {
+		return processors.Batch{}, err
+	}
+	return s.merge.Consolidate(b), nil
+}

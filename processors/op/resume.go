@@ -1,0 +1,86 @@
+package op
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+)
+
+// ResumeFunc is a FoldFunc that continues from a state, which is nil at the start, and returns the state after the values of each.
+type ResumeFunc func(b array.Builder, from []byte, each func(f func(value []byte, count int64) bool)) (to []byte, err error)
+
+// resumingFold is a fold that reads only the values behind those that it has folded. Any other change of a group starts it again.
+//
+// A group's progress is one more key of its multiset, so checkpoints and eviction carry it along. That key consists of progressTag, the
+// length of the last folded key in four bytes, that key, and the state.
+type resumingFold struct {
+	fold
+	resume     ResumeFunc
+	key, first []byte
+}
+
+// The first byte of a key.
+const (
+	progressTag = iota
+	valueTag
+)
+
+// progress returns the last folded key of a group and the state after it, or nil. It leaves the key that holds them in f.first.
+func (f *resumingFold) progress(root uint32) (last, folded []byte) {
+	var ok bool
+	if f.first, ok = f.values.First(root, f.first[:0]); !ok || f.first[0] != progressTag {
+		return nil, nil
+	}
+	end := 5 + binary.BigEndian.Uint32(f.first[1:])
+	return f.first[5:end], f.first[end:]
+}
+
+func (f *resumingFold) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+	for i, g := range groups {
+		root, w := uint32(s.of(g)[0]), int64(1)
+		if weights != nil {
+			w = weights[i]
+		}
+		if w == 0 {
+			continue
+		}
+		f.key = append(append(f.key[:0], valueTag), stringAt(col, from+i)...)
+		if last, _ := f.progress(root); bytes.Compare(f.key, last) <= 0 {
+			root = f.values.Add(root, f.first, -1)
+		}
+		s.of(g)[0] = int64(f.values.Add(root, f.key, w))
+	}
+	return nil
+}
+
+func (f *resumingFold) result(s *slab, groups []uint32) (arrow.Array, error) {
+	b := array.NewBuilder(memory.DefaultAllocator, f.typ)
+	defer b.Release()
+	for _, g := range groups {
+		root := uint32(s.of(g)[0])
+		last, folded := f.progress(root)
+		f.key = f.key[:0]
+		folded, err := f.resume(b, folded, func(yield func([]byte, int64) bool) {
+			f.values.AscendFrom(root, append(slices.Clip(last), 0), func(n uint32, count int64) bool {
+				f.key = f.values.AppendKey(f.key[:0], n)
+				return yield(f.key[1:], count)
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+		if len(f.key) == 0 {
+			continue
+		}
+		if last != nil {
+			root = f.values.Add(root, f.first, -1)
+		}
+		head := binary.BigEndian.AppendUint32([]byte{progressTag}, uint32(len(f.key)))
+		s.of(g)[0] = int64(f.values.Add(root, slices.Concat(head, f.key, folded), 1))
+	}
+	return b.NewArray(), nil
+}
