@@ -188,3 +188,20 @@ func (l *Latest[V]) Close() error {
 	l.mu.Unlock()
 	return release(old)
 }
+
+// Newest is Acquire without the wait. ok is false before the first Publish and after Close.
+func (l *Latest[V]) Newest() (h *Held[V], ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h = l.mu.current; h != nil {
+		h.refs++
+	}
+	return h, h != nil
+}
+
+// Empty reports whether there is no version to acquire.
+func (l *Latest[V]) Empty() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.current == nil
+}

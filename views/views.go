@@ -1,6 +1,8 @@
 package views
 
 import (
+	"context"
+
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
@@ -13,6 +15,9 @@ type Store interface {
 	// Flush makes everything applied so far durable: afterwards DurablePosition is at least what Position was when
 	// Flush was called.
 	Flush() error
+	// Purge removes from the store's files every byte of what was deleted or replaced before the call. It waits for the snapshots
+	// that are older than the call, and may rewrite the whole store. Writers and readers go on meanwhile.
+	Purge(ctx context.Context) error
 	// Close makes the applied state durable and frees all. Snapshots must be closed before.
 	Close() error
 }

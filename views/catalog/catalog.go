@@ -26,10 +26,12 @@ type Catalog struct {
 	losses  atomic.Pointer[Losses] // nil: none
 	mu      struct {
 		sync.Mutex
-		system  []*Relation
-		counts  map[uint64]Count
-		history history
-		gaps    map[log.TopicID]log.Position
+		system   []*Relation
+		counts   map[uint64]Count
+		history  history
+		erasures []*Erasure
+		layouts  map[log.TopicID][]*Relation
+		gaps     map[log.TopicID]log.Position
 	}
 }
 
@@ -42,6 +44,8 @@ func New(system ...*Relation) *Catalog {
 		byPart:     newHashed[name, relationSet](),
 		versions:   newHashed[delta.RelationID, uint64](),
 		namespaces: map[name]*Namespace{},
+		overloads:  newHashed[name, []*Routine](),
+		successors: newHashed[delta.RelationID, delta.RelationID](),
 		next:       FirstID,
 		scopes:     &scopes{},
 		enums:      Enums{committed: new(sync.Map)},
@@ -98,6 +102,9 @@ func (c *Catalog) ApplyAll(p log.Position, records ...*Record) (changes []Change
 		}
 		if before, after := old.byID.at(r.ID), s.byID.at(r.ID); before != after {
 			changes = append(changes, Change{before, after})
+			for _, id := range partIDs(before, after) {
+				changes = append(changes, Change{old.byID.at(id), s.byID.at(id)})
+			}
 		}
 		if r.Type != nil {
 			for before, after := range s.ReboundSince(old) {
@@ -123,6 +130,10 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 	if r.Type != nil && r.Type.enum != nil {
 		r.Type.enum.Committed.Store(r.Type.enum)
 	}
+	if e := r.Erasure; e != nil {
+		e.At, e.Of = p, s.byTopic.at(e.Topic)
+		c.mu.erasures = append(c.mu.erasures, e)
+	}
 	if r.Member != nil {
 		r.Member.Since = p
 	}
@@ -133,7 +144,14 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 			after.RowsSince = before.RowsSince
 		}
 	}
+	for _, id := range partIDs(before, after) {
+		if part := s.byID.at(id); part != nil {
+			part.Since, part.RowsSince = p, p
+		}
+		c.mu.history.note(old, s, id, p)
+	}
 	c.forget(before, after)
+	c.noteLayout(r, after)
 	c.mu.history.note(old, s, r.ID, p)
 	return s, nil
 }
@@ -155,6 +173,7 @@ type Snapshot struct {
 	builtins   map[delta.RelationID]*BuiltinACL
 	versions   hashed[delta.RelationID, uint64]
 	next       delta.RelationID
+	partials   delta.RelationID // see Partials
 	position   log.Position
 	compile    func(*Relation) (Program, error)
 	// database is where names are looked for. A scoped snapshot lists nothing else.
@@ -164,6 +183,14 @@ type Snapshot struct {
 
 	publications map[delta.RelationID]*Publication
 	members      map[delta.RelationID]*Member
+
+	// builtinTriggers is set once a relation has had a trigger that needs no routine.
+	builtinTriggers bool
+
+	routines  map[delta.RelationID]*Routine
+	overloads hashed[name, []*Routine]
+	// successors leads from a relation to the one that Replaces it.
+	successors hashed[delta.RelationID, delta.RelationID]
 }
 
 type name struct {
@@ -192,6 +219,8 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	}
 	n.reserve(r)
 	switch {
+	case r.Routine != nil:
+		n.withRoutine(r)
 	case r.Defaults != nil:
 		n.defaults = changed(s.defaults, r, r.Defaults)
 	case r.Builtin != nil:
@@ -214,6 +243,7 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	case r.Namespace != nil:
 		n.namespaces[r.Namespace.key()] = r.Namespace.given()
 	case r.Dropped:
+		n.replaceParts(n.byID.at(r.ID), nil)
 		n.remove(n.byID.at(r.ID))
 	case r.Relation != nil:
 		after := r.Relation
@@ -228,8 +258,12 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 		if err := s.Prepare(after); err != nil {
 			return s, err
 		}
+		n.replaceParts(n.byID.at(r.ID), after)
 		n.remove(n.byID.at(r.ID))
 		n.put(after)
+		if after.Replaces != 0 && after.Replaces != r.ID {
+			n.successors.set(after.Replaces, r.ID)
+		}
 	}
 	return n, nil
 }
@@ -237,7 +271,7 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 // Prepare binds a definition that is not yet part of a snapshot to the snapshot's enums, and adds what it needs to compute the keys of its
 // indexes.
 func (s *Snapshot) Prepare(r *Relation) (err error) {
-	s.enums.BindRelation(r)
+	s.Enums().BindRelation(r)
 	if len(r.Exprs) == 0 || r.Program != nil {
 		return nil
 	}
@@ -249,9 +283,13 @@ func (s *Snapshot) Prepare(r *Relation) (err error) {
 }
 
 func (s *Snapshot) put(r *Relation) {
-	s.byName.set(r.key(), r)
-	s.byID.add(r)
-	s.editParts(r, func(set *relationSet) { set.add(r) })
+	s.builtinTriggers = s.builtinTriggers || slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return t.Function == SuppressUpdates })
+	if s.byID.add(r); !r.Internal() {
+		s.byName.set(r.key(), r)
+		s.editParts(r, func(set *relationSet) { set.add(r) })
+	} else if r.Kind == Table {
+		s.partials = r.ID
+	}
 	// A rejected relation is derived from its relation's topic and does not answer for it.
 	if !r.Topic.IsZero() && r.Kind != Rejected {
 		s.byTopic.set(r.Topic, r)
@@ -293,6 +331,9 @@ func (s *Snapshot) reserve(r *Record) {
 	ids := []delta.RelationID{r.ID}
 	if rel := r.Relation; rel != nil {
 		ids = append(ids, rel.KeyID)
+		if rel.Events != nil {
+			ids = append(ids, rel.Events.IndexIDs()...)
+		}
 		for _, x := range rel.Indexes {
 			ids = append(ids, x.ID)
 		}
@@ -300,6 +341,9 @@ func (s *Snapshot) reserve(r *Record) {
 			ids = append(ids, x.ID)
 		}
 		for _, x := range rel.ForeignKeys {
+			ids = append(ids, x.ID)
+		}
+		for _, x := range rel.Triggers {
 			ids = append(ids, x.ID)
 		}
 		for _, x := range rel.Policies {
@@ -366,7 +410,7 @@ const RejectedSuffix = "__rejected"
 
 // Relations lists all relations by id, system ones included.
 func (s *Snapshot) Relations() []*Relation {
-	rs := slices.AppendSeq(make([]*Relation, 0, s.byID.len()), s.byID.all())
+	rs := slices.DeleteFunc(s.WithInternal(), (*Relation).Internal)
 	if s.scoped {
 		rs = slices.DeleteFunc(rs, func(r *Relation) bool { return r.Database != s.database && r.Kind != System })
 	}
@@ -400,7 +444,7 @@ func (s *Snapshot) Namespace(name string) (*Namespace, bool) {
 func (s *Snapshot) Dependents(id delta.RelationID) []*Relation {
 	var rs []*Relation
 	for r := range s.byID.all() {
-		if slices.Contains(r.DependsOn, id) || r.Of == id && id != 0 {
+		if slices.Contains(r.DependsOn, id) && r.PartOf == 0 || r.Of == id && id != 0 {
 			rs = append(rs, r)
 		}
 	}

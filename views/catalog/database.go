@@ -63,7 +63,8 @@ func (s *Snapshot) DatabaseByID(id delta.RelationID) (*Database, bool) {
 // scopes are the snapshots of single databases that were made of one snapshot.
 type scopes struct {
 	sync.Mutex
-	made map[delta.RelationID]*Snapshot
+	made    map[delta.RelationID]*Snapshot
+	derived sync.Map // see Derived
 }
 
 // In returns the snapshot as sessions of a database see it: names mean that database's objects, and lists have no others. Ids lead to all. Each call

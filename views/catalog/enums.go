@@ -18,10 +18,19 @@ type Enums struct {
 	byOID hashed[row.OID, *row.Enum]
 	// committed has each enum's row.Enum.Committed. All snapshots of a Catalog share it, those of transactions too.
 	committed *sync.Map
+	// snapshot has the routines and composite types that stored expressions name. A definition without such names does not keep it alive.
+	snapshot *Snapshot
 }
 
 // Enums returns the snapshot's enums.
-func (s *Snapshot) Enums() Enums { return s.enums }
+func (s *Snapshot) Enums() Enums {
+	e := s.enums
+	e.snapshot = s
+	return e
+}
+
+// Snapshot returns the catalog in which stored expressions find their routines and composite types, or nil.
+func (e Enums) Snapshot() *Snapshot { return e.snapshot }
 
 // Lookup returns an enum, or nil.
 func (e Enums) Lookup(oid row.OID) *row.Enum { return e.byOID.at(oid) }
@@ -51,7 +60,9 @@ func (e *Enums) define(t *UserType, version uint64) *row.Enum {
 
 // BindRelation binds a definition that is not part of a snapshot yet. It does not write to slices, which an older definition may share.
 func (e Enums) BindRelation(r *Relation) {
-	r.Enums = e
+	if r.Enums = e; !r.mentions(`"`+routineQualifier) && !r.mentions(`"1`) {
+		r.Enums.snapshot = nil
+	}
 	if slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Type != e.Bind(c.Type) }) {
 		r.Columns = slices.Clone(r.Columns)
 		for i := range r.Columns {
@@ -68,7 +79,7 @@ func (e Enums) BindRelation(r *Relation) {
 
 // Rebound returns a copy of a definition that is bound to these enums, or nil if the definition does not use the enum oid.
 func (e Enums) Rebound(r *Relation, oid row.OID) *Relation {
-	if !r.usesEnum(oid) {
+	if !r.usesEnum(oid) && !r.mentions(`"`+routineQualifier) { // the body of a routine may use any enum
 		return nil
 	}
 	next := *r
@@ -78,12 +89,16 @@ func (e Enums) Rebound(r *Relation, oid row.OID) *Relation {
 
 // usesEnum reports whether a column has the enum, or a stored expression names it.
 func (r *Relation) usesEnum(oid row.OID) bool {
-	name := `"` + strconv.FormatUint(uint64(oid), 10) + `"`
+	return r.mentions(`"`+strconv.FormatUint(uint64(oid), 10)+`"`) || slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Type.UsesEnum(oid) })
+}
+
+// mentions reports whether a stored expression contains a text.
+func (r *Relation) mentions(name string) bool {
 	names := func(k Check) bool { return strings.Contains(k.Expr, name) }
 	return slices.ContainsFunc(r.Checks, names) ||
 		slices.ContainsFunc(r.Exprs, func(x Expr) bool { return strings.Contains(x.Text, name) }) ||
 		slices.ContainsFunc(r.Columns, func(c Column) bool {
-			return c.Type.UsesEnum(oid) || strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, names)
+			return strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, names)
 		})
 }
 
@@ -94,7 +109,7 @@ func (s *Snapshot) withEnum(t *UserType, version uint64) {
 		return
 	}
 	for r := range s.byID.all() {
-		if next := s.enums.Rebound(r, t.OID()); next != nil {
+		if next := s.Enums().Rebound(r, t.OID()); next != nil {
 			s.remove(r)
 			s.put(next)
 		}

@@ -19,15 +19,12 @@ func (c *Catalog) Gap(r *Relation) (until log.Position) {
 	if len(c.mu.gaps) == 0 {
 		return until
 	}
-	snap, seen := c.Current(), map[*Relation]bool{}
-	for todo := []*Relation{r}; len(todo) > 0; todo = todo[1:] {
-		if at := c.mu.gaps[todo[0].Topic]; until.Less(at) {
-			until = at
+	for _, in := range c.Current().WithSources(r) {
+		if partials, ok := c.Current().Partials(); ok && in.Staged() {
+			in = partials
 		}
-		for _, id := range todo[0].DependsOn {
-			if in, ok := snap.ByID(id); ok && !seen[in] {
-				seen[in], todo = true, append(todo, in)
-			}
+		if at := c.mu.gaps[in.Topic]; until.Less(at) {
+			until = at
 		}
 	}
 	return until

@@ -63,11 +63,11 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	before, after := old.byID.at(id), s.byID.at(id)
 	h.noteWidths(s, before, after)
 	moved := before == nil || after == nil || before.key() != after.key() || before.Kind != after.Kind || !slices.Equal(before.Key, after.Key)
-	if moved && before != nil {
+	if moved && before != nil && before.PartOf == 0 {
 		h.vacated[before.key()] = at
 		delete(h.taken, before.key())
 	}
-	if moved && after != nil {
+	if moved && after != nil && after.PartOf == 0 {
 		h.taken[after.key()] = at
 	}
 	switch {

@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -30,20 +32,15 @@ func (c *Catalog) Incomplete(r *Relation) error {
 	if losses == nil {
 		return nil
 	}
-	snap, seen := c.Current(), map[*Relation]bool{}
-	if !losses.Alone.Whole() && snap.Sharded(r) {
+	snap := c.Current()
+	if !losses.Alone.Whole() && slices.ContainsFunc(snap.WithSources(r), snap.Sharded) {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "this copy has only shard %v of the rows of %q", losses.Alone, r.Name).
 			WithHint("Restore every shard to the same time, start them together with --join, and copy the rows from there.")
 	}
-	for todo := []*Relation{r}; len(todo) > 0; todo = todo[1:] {
-		if what, lost := losses.Topics[todo[0].Topic]; lost && todo[0].Kind == Stream {
-			return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q cannot be read, because a node has lost rows of stream %q", r.Name, todo[0].Name).
+	for _, in := range snap.WithSources(r) {
+		if what, lost := losses.Topics[in.Topic]; lost && in.Kind == Stream {
+			return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q cannot be read, because a node has lost rows of stream %q", r.Name, in.Name).
 				WithDetail("%s.", what).WithHint("%s", LossRemedy)
-		}
-		for _, id := range todo[0].DependsOn {
-			if in, ok := snap.ByID(id); ok && !seen[in] {
-				seen[in], todo = true, append(todo, in)
-			}
 		}
 	}
 	return nil

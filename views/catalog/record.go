@@ -16,6 +16,7 @@ type Record struct {
 	Relation  *Relation        `json:"relation,omitempty"`
 	Namespace *Namespace       `json:"namespace,omitempty"`
 	Type      *UserType        `json:"type,omitempty"`
+	Routine   *Routine         `json:"routine,omitempty"`
 	// Count is the current value of the sequence ID. Such a record is not a version of a definition.
 	Count    *Count    `json:"count,omitempty"`
 	Database *Database `json:"database,omitempty"`
@@ -24,6 +25,8 @@ type Record struct {
 	Member      *Member      `json:"member,omitempty"`
 	// Subscription is set when ID is a subscription.
 	Subscription *Subscription `json:"subscription,omitempty"`
+	// Erasure is set when ID is an erasure.
+	Erasure *Erasure `json:"erasure,omitempty"`
 	// Defaults and Builtin are privileges that belong to no object of the catalog.
 	Defaults *DefaultACL `json:"default_acl,omitempty"`
 	Builtin  *BuiltinACL `json:"builtin_acl,omitempty"`

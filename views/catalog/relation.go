@@ -203,6 +203,8 @@ type Relation struct {
 	ForeignKeys []ForeignKey      `json:"foreign_keys,omitempty"`
 	Options     map[string]string `json:"options,omitempty"` // WITH (...)
 	Comment     string            `json:"comment,omitempty"`
+	// Triggers are in the order of their names, in which they fire.
+	Triggers []TriggerDef `json:"triggers,omitempty"`
 	// Comments are those on its indexes and constraints, by "index NAME" and "constraint NAME".
 	Comments map[string]string `json:"comments,omitempty"`
 	// Topic is the relation's topic (zero for views and system relations).
@@ -215,7 +217,7 @@ type Relation struct {
 	CanonicalKeys int32 `json:"canonical_keys,omitempty"`
 	// Mapping is the version of the rules by which produced records become rows of a table or stream. A replay reads each record by the
 	// definition in force at its Position, so a version changes no stored row. A Rejected relation with Mapping 0 may hold rows that SQL committed.
-	Mapping int `json:"mapping,omitempty"`
+	Mapping Semantics `json:"mapping,omitempty"`
 	// Query is the SQL text of a view; DependsOn the relations it reads.
 	Query     string             `json:"query,omitempty"`
 	DependsOn []delta.RelationID `json:"depends_on,omitempty"`
@@ -248,8 +250,15 @@ type Relation struct {
 	Enums Enums `json:"-"`
 	// Temporal is set for a materialized view that joins events with a table as it was when they arrived, or that reads late rows.
 	Temporal bool `json:"temporal,omitempty"`
-	// Spread is set for a materialized view that reads a sharded relation.
+	// Partitioner is Placement.Partitioner of a sharded stream. Earlier releases stored the option partitioner, and ignored it.
+	Partitioner string `json:"partitioner,omitempty"`
+	// Spread is set for a materialized view of which each shard stores a part.
 	Spread *Spread `json:"spread,omitempty"`
+	// Stage is set for a materialized view that merges the results of the shards, and for its parts. PartOf leads from a part to that view.
+	Stage  *Stage           `json:"stage,omitempty"`
+	PartOf delta.RelationID `json:"part_of,omitempty"`
+	// SharedTime says that the watermarks of a view over sharded streams move only when the writer announces them.
+	SharedTime bool `json:"shared_time,omitempty"`
 	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The
 	// records that the topic has from before are those of that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`
@@ -268,33 +277,14 @@ type Relation struct {
 	Repaired OffsetRanges `json:"repaired,omitempty"`
 	// Truncated is the sequence of the log's last append before the table of a Rejected relation was truncated. It supersedes the records up to there.
 	Truncated uint64 `json:"truncated,omitempty"`
+	// Events is set for a keyed stream. Stream is set in the result of its AsTable, and leads back to it.
+	Events *Events   `json:"events,omitempty"`
+	Stream *Relation `json:"-"`
 	// Sequence is set of a Sequence.
 	Sequence *SequenceInfo `json:"sequence,omitempty"`
 	Access
 	Security
 	Timing
-}
-
-// Semantics is a version of the rules for materialized views.
-type Semantics int
-
-const (
-	// ReleasedSemantics is the version of views that an earlier release has defined, or that were defined while a member of the cluster ran
-	// such a release. Every view is a heap of rows, and all windows of a final view follow one watermark.
-	ReleasedSemantics Semantics = iota
-	// StreamSemantics passes order and event time through views, and never retracts a row of a final view.
-	StreamSemantics
-)
-
-// CurrentMapping is the Mapping of every new definition. Version 3 differs from 2 only in collations and unaccent.
-const CurrentMapping = 3
-
-// Released reports whether an earlier release stored this definition of a table or stream. Its expressions are computed as that release did.
-func (r *Relation) Released() bool { return r.ReleasedLocales() && r.Mapping < 2 }
-
-// ReleasedLocales is Released for the order of collations and for unaccent.
-func (r *Relation) ReleasedLocales() bool {
-	return (r.Kind == Table || r.Kind == Stream) && r.Version > 0 && r.Mapping < 3 && !r.Temporary()
 }
 
 // Class is what its rights are called after.

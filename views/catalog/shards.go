@@ -29,18 +29,45 @@ func (r *Relation) ShardPartitions() int32 {
 	return max(int32(n), 1)
 }
 
+// ByPartition is the partitioner of a stream whose shard key is the hidden column SystemPartition. Every record is in the right partition.
+const ByPartition = "partition"
+
+// Placement maps the values of a shard key to partitions. Relations with equal Placements have equal keys in the same shard.
+type Placement struct {
+	// Partitions is 0 where no column tells a row's partition.
+	Partitions int32
+	// Partitioner is "" for murmur2, "crc32", "fnv1a" or ByPartition.
+	Partitioner string
+}
+
+// Placement returns the column of a sharded relation that tells a row's partition, and how it does.
+func (r *Relation) Placement() (column int, p Placement) {
+	if column, ok := r.ShardKey(); ok {
+		return column, Placement{r.ShardPartitions(), r.Partitioner}
+	}
+	if r.Spread != nil && r.Spread.Partitions > 0 {
+		return r.Spread.Key, Placement{r.Spread.Partitions, r.Spread.Partitioner}
+	}
+	return -1, p
+}
+
 // PlacedByKey reports whether all rows of a sharded stream with one key are in one partition. That ends when partitions are added to its topic.
 func (r *Relation) PlacedByKey() bool {
 	_, sharded := r.ShardKey()
-	return sharded && r.Partitions <= r.ShardPartitions()
+	return sharded && (r.Partitions <= r.ShardPartitions() || r.Partitioner == ByPartition)
 }
 
 // Sharded reports whether a node may have only a part of a relation's rows: it is a sharded stream, has the rejected records of one, or
-// is a view that reads either.
+// is a view over either that has no second stage.
 func (s *Snapshot) Sharded(r *Relation) bool {
-	if _, ok := r.ShardKey(); ok {
-		return true
+	if _, ok := r.ShardKey(); ok || r.Kind == MaterializedView {
+		return ok || r.Spread != nil
 	}
+	return s.ReadsSharded(r)
+}
+
+// ReadsSharded reports whether one of a relation's inputs is Sharded.
+func (s *Snapshot) ReadsSharded(r *Relation) bool {
 	inputs := r.DependsOn
 	if r.Kind == Rejected {
 		inputs = append(inputs[:0:0], r.Of)

@@ -3,7 +3,10 @@ package catalog
 import (
 	"slices"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
 // Spread says how the shards keep a materialized view over sharded relations.
@@ -16,6 +19,8 @@ type Spread struct {
 	// Key is the column that has the shard key of streams with so many Partitions. Without such a column Partitions is 0.
 	Key        int   `json:"key,omitempty"`
 	Partitions int32 `json:"partitions,omitempty"`
+	// Partitioner is that of those streams.
+	Partitioner string `json:"partitioner,omitempty"`
 }
 
 // Merged reports whether a relation is a materialized view whose stored rows are partial results.
@@ -24,11 +29,21 @@ func (r *Relation) Merged() bool { return r.Spread != nil && r.Spread.Merged }
 // PlacedByKey reports whether Relation.PlacedByKey holds now of a sharded stream, or of all those that a view reads.
 func (s *Snapshot) PlacedByKey(id delta.RelationID) bool {
 	r, ok := s.ByID(id)
-	if !ok {
+	if !ok || r.Staged() {
 		return true
 	}
 	if _, sharded := r.ShardKey(); sharded {
 		return r.PlacedByKey()
 	}
 	return !slices.ContainsFunc(r.DependsOn, func(in delta.RelationID) bool { return in != id && !s.PlacedByKey(in) })
+}
+
+// RefuseMerged returns an error if a relation is Merged. what is the subject of "... is not supported". Errors: 0A000.
+func (r *Relation) RefuseMerged(what string) error {
+	if !r.Merged() {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "%s is not supported for materialized view %q", what, r.Name).
+		WithDetail("An earlier release has defined it, and it is merged from its shards only when it is read.").
+		WithHint("Use a new materialized view that selects all its rows.")
 }

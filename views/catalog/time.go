@@ -81,3 +81,16 @@ func (r *Relation) SameRows(other *Relation) bool {
 func (r *Relation) Shown() []Column {
 	return slices.DeleteFunc(slices.Clone(r.Columns), func(c Column) bool { return c.Hidden })
 }
+
+// WithSources returns a relation, and then all relations that it is computed from, the nearest first.
+func (s *Snapshot) WithSources(rel *Relation) []*Relation {
+	list := []*Relation{rel}
+	for i := 0; i < len(list); i++ {
+		for _, id := range list[i].DependsOn {
+			if in, ok := s.ByID(id); ok && !slices.Contains(list, in) {
+				list = append(list, in)
+			}
+		}
+	}
+	return list
+}

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// UserType is a type that a user made: an enum, or a domain. Its id is its OID.
+// UserType is a type that a user made: an enum, a domain or a composite type. Its id is its OID.
 type UserType struct {
 	ID delta.RelationID `json:"-"`
 	// Database is the one that it is in; 0: DatabaseName.
@@ -18,7 +18,9 @@ type UserType struct {
 	Comment  string           `json:"comment,omitempty"`
 	// Labels are those of an enum, in their order.
 	Labels []row.Label `json:"labels,omitempty"`
-	// Domain is nil for an enum.
+	// Fields are those of a composite type, and nil for any other.
+	Fields []row.Field `json:"fields,omitzero"`
+	// Domain is set for a domain.
 	Domain *Domain `json:"domain,omitempty"`
 	// StoredName is an enum's name before its first rename: see row.Enum.
 	StoredName string `json:"stored_name,omitempty"`
@@ -33,6 +35,9 @@ type UserType struct {
 func (t *UserType) Type() row.Type {
 	if t.Domain != nil {
 		return t.Domain.Base
+	}
+	if t.IsComposite() {
+		return row.CompositeOf(t.OID(), t.Name, t.Fields)
 	}
 	return t.enum.Type()
 }
@@ -90,6 +95,10 @@ func (s *Snapshot) withType(r *Record) {
 		return
 	}
 	r.Type.ID = r.ID
+	if r.Type.IsComposite() { // its entry of pg_class has a counted id
+		s.next = max(s.next, delta.RelationID(row.CompositeClass(r.Type.OID()))+1)
+		return
+	}
 	s.withEnum(r.Type, r.Version)
 }
 

@@ -7,7 +7,6 @@ import (
 	"io"
 	"math"
 
-	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -120,16 +119,7 @@ func (s *Store) writeAppends(j *job) error {
 		if err != nil {
 			return err
 		}
-		for _, r := range runs {
-			if c.dead != nil { // a run loses rows only from its front
-				gone := c.dead.Rank(r.first+r.rows-1) - deadBefore(c.dead, r.first)
-				if r.rows -= uint32(gone); !r.at.IsZero() {
-					r.skip += int64(gone)
-				}
-			}
-			if r.rows == 0 {
-				continue
-			}
+		for _, r := range livingRuns(runs, c.dead) {
 			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(r.at.Epoch)), int64(r.at.Sequence-last))
 			b, last = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.skip)), uint64(r.rows)), r.at.Sequence
 			if r.at.Less(file.First) {
@@ -148,13 +138,6 @@ func (s *Store) writeAppends(j *job) error {
 	}
 	g.appends = file
 	return nil
-}
-
-func deadBefore(dead *roaring.Bitmap, row uint32) uint64 {
-	if row == 0 {
-		return 0
-	}
-	return dead.Rank(row - 1)
 }
 
 func (s *Store) runsOf(c *source) ([]run, error) {

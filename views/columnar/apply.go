@@ -2,6 +2,7 @@ package columnar
 
 import (
 	"fmt"
+	"iter"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -23,10 +24,16 @@ type RelationChange struct {
 	Keys [][]byte
 	// Appends divides the Rows of a relation without keys among the appends of the tick; nil: all are of its last one.
 	Appends []Append
-	// New promises that the Keys are distinct and that no live row has one. It saves a search of each segment for each key.
+	// New promises that the Keys are distinct and that no live row has one. It saves a search for each key.
 	New bool
 	// Deletes has the keys whose rows go; missing ones are no error.
 	Deletes [][]byte
+	// Edits change a keyed relation in their order, and Decode decodes their rows, which are never empty. The store copies the rows, and
+	// decodes them when it needs to. Rows and Keys are then empty but not nil, and Rows is the same record for as long as Decode is the same.
+	Edits  iter.Seq[Edit]
+	Decode Decoder
+	// Erase selects rows of a relation without keys that go; nil: none.
+	Erase *Selection
 	// Drop removes the relation and all its rows; nothing else may be set.
 	Drop bool
 	// Time is when the Rows of a stream came, and Expire removes the rows that came up to it. Both are Unix microseconds; 0: none.
@@ -136,13 +143,13 @@ func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails
 		}
 		r := s.apply.relations[c.Relation]
 		if r == nil || r.tail == nil {
-			if c.Rows.NumRows() == 0 {
+			if c.Rows.NumRows() == 0 && c.Edits == nil {
 				continue
 			}
 		} else if r.schema.Equal(c.Rows.Schema()) {
 			continue
 		}
-		t, err := newTail(s.fs, s.tailPath(c.Relation), c.Rows.Schema(), c.Keys != nil)
+		t, err := newTail(s.fs, s.tailPath(c.Relation), c.Rows.Schema())
 		if err != nil {
 			tails.release()
 			return nil, err
@@ -156,7 +163,7 @@ func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails
 func (n newTails) take(s *Store, r *relation) (*tail, error) {
 	t := n[r.id]
 	if t == nil || !t.schema.Equal(r.schema) {
-		return newTail(s.fs, s.tailPath(r.id), r.schema, r.keyed)
+		return newTail(s.fs, s.tailPath(r.id), r.schema)
 	}
 	delete(n, r.id)
 	return t, nil
@@ -212,6 +219,11 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		return nil // has it from before the restart
 	}
 	r := s.apply.relations[c.Relation]
+	if r != nil && (c.Edits == nil || c.Rows != r.backlog.shape) {
+		if err := s.feed(r); err != nil {
+			return err
+		}
+	}
 	if c.Drop {
 		if r != nil {
 			s.drop(r)
@@ -232,12 +244,22 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 	} else if c.Expire != 0 {
 		r.expire(c.Expire, c.Time, s.held(r.id))
 	}
+	if c.Erase != nil {
+		if err := s.erase(r, c.Erase); err != nil {
+			return err
+		}
+	}
 	for _, key := range c.Deletes {
 		r.kill(hashKey(s.apply.seed, key))
 	}
-	if c.Rows == nil {
+	if s.finishKills(r); c.Rows == nil {
 		return nil
 	}
+	return s.addRows(pos, r, c, tails)
+}
+
+// addRows is the part of change for Rows and Edits.
+func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tails newTails) error {
 	if !r.schema.Equal(c.Rows.Schema()) {
 		if err := s.widen(r, c.Rows.Schema(), tails); err != nil {
 			return err
@@ -249,7 +271,7 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		rest.Rows = r.unfinished.take(c.Rows)
 		c, s.apply.unfinished[r.id] = &rest, true
 	}
-	if c.Rows.NumRows() == 0 {
+	if c.Rows.NumRows() == 0 && c.Edits == nil {
 		return nil
 	}
 	if r.tail == nil {
@@ -259,22 +281,22 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		}
 		r.tail = t
 	}
+	if c.Edits != nil {
+		return s.postpone(r, c)
+	}
 	first := uint32(r.tail.rows())
-	for i, key := range c.Keys {
+	for _, key := range c.Keys {
 		h := hashKey(s.apply.seed, key)
 		if !c.New {
 			r.kill(h) // of this very tick, too: a key's last version stays
 		}
-		r.tail.keys[h] = first + uint32(i)
-		r.tail.hashes = append(r.tail.hashes, h)
-		r.live++
+		r.addKey(h)
 	}
+	s.finishKills(r)
 	through := pos
 	if !r.keyed {
 		r.live += c.Rows.NumRows()
 		through = r.tail.place(pos, c, earlier)
-	} else {
-		r.tail.memory += c.Rows.NumRows() * 64 // hashes and map
 	}
 	if c.Time != 0 && s.apply.aligned {
 		r.tail.arriveAligned(c, int64(first), through)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
@@ -79,7 +80,7 @@ func (m *streamModel) check(after, through delta.Position) {
 
 // A stream's rows come back with their appends and in their order, across flushes that fold segments, parts, expiry, links and restarts.
 func TestAppendedRows(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range testenv.Repeats(1, 3, 5) {
 		random, o := rand.New(rand.NewPCG(seed, 0)), columnar.Options{Dir: t.TempDir(), SmallRows: 12}
 		m := &streamModel{t: t, at: delta.Position{Epoch: 1}}
 		open := func() {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -199,7 +200,7 @@ func mustApply(t testing.TB, s *Store, seq int, h []tick) {
 
 // The store equals its model at every tick; older snapshots stay what they were across flushes; files go when they may.
 func TestModel(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range testenv.Repeats(3, 6, 12) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		h := history(r, 120)
 		fs := vfs.NewMem()

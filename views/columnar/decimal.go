@@ -61,7 +61,7 @@ func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
 // outdated reports whether a query has found unsigned bounds in the segment. A flush then writes it anew.
 func (g *placed) outdated() bool {
 	s := g.statistics.Load()
-	return s != nil && s.unsigned
+	return s != nil && s.unsigned || g.purging
 }
 
 // decimalColumns are the columns of decimals and of their lists.

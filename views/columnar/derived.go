@@ -109,7 +109,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 		return s.full(), nil
 	}
 	if r.tail == nil {
-		if r.tail, err = newTail(s.fs, s.tailPath(r.id), r.schema, false); err != nil {
+		if r.tail, err = newTail(s.fs, s.tailPath(r.id), r.schema); err != nil {
 			return false, err
 		}
 	}

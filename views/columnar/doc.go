@@ -10,6 +10,8 @@
 // place. A key's row is located in the tail's hash map or in the segments' key files (sorted hashes, written
 // with the segment, mapped). A key file is part of its segment, so the index is right after every crash by construction; an
 // index in the heap's Pebble would be ahead of or behind the manifest and would need an undo of its own.
+// Among many segments, a table in memory says which key file to search (locator.go). The changes of a table may wait in their
+// caller's encoding until somebody reads the table (backlog.go).
 // A flush folds in small segments and those with many dead rows, so compaction is not a second mechanism.
 //
 // One goroutine, the applier, calls Apply once per tick with everything that changed. The store is at one Position

@@ -16,13 +16,14 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
 // A power cut after operations on files, each rename, sync and removal among them, of a history with flushes: the store
 // opens at its manifest, and a replay of the log from DurablePosition gives the right state at every Position.
 func TestCrashAtEveryStep(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range testenv.Repeats(1, 2, 3) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		h := history(r, 30)
 		mem := vfs.NewMem()

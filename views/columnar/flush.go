@@ -107,7 +107,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 		over := r.memory() >= int64(s.opts.RelationTail) || a.memory >= int64(s.opts.AllTails) && 8*r.memory() >= a.memory
 		switch {
 		case r.dirty && (all || over), all && slices.ContainsFunc(r.segments, (*placed).outdated):
-			j, err := s.cutRelation(r)
+			j, err := s.cutRelation(r, all)
 			if err != nil {
 				a.failed = err
 				return nil, nil, nil, err
@@ -137,7 +137,11 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	return jobs, m, old, nil
 }
 
-func (s *Store) cutRelation(r *relation) (*job, error) {
+func (s *Store) cutRelation(r *relation, all bool) (*job, error) {
+	if err := s.feed(r); err != nil {
+		return nil, err
+	}
+	r.backlog = backlog{} // its buffers may hold erased rows
 	j := &job{r: r, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position, Unfinished: r.unfinished.rows, Mark: r.mark,
 		History: r.savedHistory(), Derived: r.copyDerived()}}
 	if r.tail != nil {
@@ -157,7 +161,7 @@ func (s *Store) cutRelation(r *relation) (*job, error) {
 		}
 		j.sources = append(j.sources, c)
 	}
-	fold := s.foldable(r, fresh, bytes/max(rows, 1))
+	fold := s.foldable(r, fresh, bytes/max(rows, 1), r.keyed && !all)
 	maps.DeleteFunc(fold, func(g *placed, _ bool) bool { return g.damage.Load() != nil })
 	if r.derived != nil {
 		r.keepOrder(fold)
@@ -194,15 +198,16 @@ func livingRows(sources []source) (n int64) {
 
 // foldable chooses the segments that are written again together with fresh new rows: those with a quarter of their rows
 // dead, one that is outdated, and small ones where that lowers the number of files. width is the size of a fresh row. A small
-// segment of wide rows waits until the new one has as many, or each flush would write it again.
-func (s *Store) foldable(r *relation, fresh, width int64) map[*placed]bool {
+// segment of wide rows waits until the new one has as many, or each flush would write it again. While a table is busy
+// enough to fill its tail, the next rows of a segment are about to die too, so the segment waits until three quarters are dead.
+func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed]bool {
 	fold := map[*placed]bool{}
 	var small []*placed
 	total := fresh
 	for _, g := range r.segments {
 		dead := g.dead.count()
 		switch live := g.rows - dead; {
-		case dead > 0 && 4*dead >= g.rows && total+live <= maxSegmentRows/4,
+		case dead > 0 && (4*dead >= g.rows && !busy || 4*live <= g.rows || g.purging) && total+live <= maxSegmentRows/4,
 			g.outdated() && len(fold) == 0 && total+live <= maxSegmentRows:
 			fold[g] = true
 			total += live
@@ -465,6 +470,7 @@ func (s *Store) installRelation(j *job) (old []*counted) {
 		}
 	}
 	r.frozen = nil
+	r.locator.follow(r.segments)
 	s.noteChange(r)
 	return old
 }

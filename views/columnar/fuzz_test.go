@@ -152,3 +152,9 @@ func TestKeyIndex(t *testing.T) {
 		}
 	}
 }
+
+func (k *keyIndex) find(h keyHash) (row uint32, found bool) {
+	searches := []keySearch{k.search(h)}
+	findAll(searches)
+	return searches[0].entry.row, searches[0].found
+}

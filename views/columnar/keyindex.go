@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math/bits"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -50,8 +51,31 @@ const (
 	keyEntrySize  = 16
 )
 
+// sortedByHash returns the entries in order. Hashes are spread evenly, so their first bits put each entry nearly in its place.
+func sortedByHash(entries []keyEntry) []keyEntry {
+	width := bits.Len(uint(len(entries) / 4))
+	next, sorted := make([]uint32, 1<<width+1), make([]keyEntry, len(entries))
+	for i := range entries {
+		next[entries[i].hash.hi>>(64-width)+1]++
+	}
+	for i := 1; i < len(next); i++ {
+		next[i] += next[i-1]
+	}
+	for _, e := range entries {
+		at := &next[e.hash.hi>>(64-width)]
+		sorted[*at] = e
+		*at++
+	}
+	from := uint32(0)
+	for _, to := range next {
+		slices.SortFunc(sorted[from:to], func(a, b keyEntry) int { return a.hash.compare(b.hash) })
+		from = to
+	}
+	return sorted
+}
+
 func writeKeys(to io.Writer, entries []keyEntry) error {
-	slices.SortFunc(entries, func(a, b keyEntry) int { return a.hash.compare(b.hash) })
+	entries = sortedByHash(entries)
 	b := make([]byte, 0, 64<<10)
 	b = append(append(b, keyMagic...), keyVersion, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(entries)))
@@ -91,7 +115,7 @@ func openKeys(fs vfs.FS, path string, rows int64) (*keyIndex, error) {
 	return k, nil
 }
 
-// decodeKeys checks the shape: find relies on it.
+// decodeKeys checks the shape: findAll relies on it.
 func decodeKeys(b []byte, rows int64) (*keyIndex, error) {
 	if len(b) < keyHeaderSize || string(b[:4]) != keyMagic {
 		return nil, errs.New(errs.Corrupt, "not a key file")
@@ -129,28 +153,61 @@ func (k *keyIndex) at(i int) keyEntry {
 	}
 }
 
-// find gives the row of a key. Hashes are spread evenly, so the first guess is within a few entries; a bounded number of guesses
-// and then halving keeps a file made to deceive from costing more than a binary search.
-func (k *keyIndex) find(h keyHash) (row uint32, found bool) {
-	lo, hi := 0, k.len() // the key is in [lo, hi) or nowhere
-	loHash, hiHash := uint64(0), ^uint64(0)
-	for guesses := 0; lo < hi; guesses++ {
-		mid := lo + (hi-lo)/2
-		if guesses < 8 && hiHash > loHash {
-			share := float64(h.hi-loHash) / float64(hiHash-loHash)
-			mid = min(max(lo+int(share*float64(hi-lo)), lo), hi-1)
+// keySearch is the search for a key in a key file.
+type keySearch struct {
+	in   *keyIndex
+	hash keyHash
+	// The key is among the entries [lo, hi), whose hashes are within [loHash, hiHash], or nowhere. entry was read at mid.
+	lo, mid, hi    int
+	loHash, hiHash uint64
+	entry          keyEntry
+	found          bool
+}
+
+func (k *keyIndex) search(h keyHash) keySearch {
+	return keySearch{in: k, hash: h, hi: k.len(), hiHash: ^uint64(0)}
+}
+
+// findAll completes searches. Hashes are spread evenly, so a few interpolations find a key; halving afterwards keeps a file made to deceive
+// from costing more than a binary search. The searches advance in rounds, so that the processor waits for their reads all at once.
+func findAll(searches []keySearch) {
+	for round, open := 0, true; open; round++ {
+		for i := range searches {
+			if s := &searches[i]; s.lo < s.hi {
+				s.guess(round < 8)
+			}
 		}
-		e := k.at(mid)
-		switch c := e.hash.compare(h); {
-		case c == 0:
-			return e.row, true
-		case c < 0:
-			lo, loHash = mid+1, e.hash.hi
-		default:
-			hi, hiHash = mid, e.hash.hi
+		for i := range searches {
+			if s := &searches[i]; s.lo < s.hi {
+				s.entry = s.in.at(s.mid)
+			}
+		}
+		open = false
+		for i := range searches {
+			if s := &searches[i]; s.lo < s.hi {
+				s.narrow()
+				open = open || s.lo < s.hi
+			}
 		}
 	}
-	return 0, false
+}
+
+func (s *keySearch) guess(interpolate bool) {
+	if s.mid = s.lo + (s.hi-s.lo)/2; interpolate && s.hiHash > s.loHash {
+		share := float64(s.hash.hi-s.loHash) / float64(s.hiHash-s.loHash)
+		s.mid = min(max(s.lo+int(share*float64(s.hi-s.lo)), s.lo), s.hi-1)
+	}
+}
+
+func (s *keySearch) narrow() {
+	switch c := s.entry.hash.compare(s.hash); {
+	case c == 0:
+		s.hi, s.found = s.lo, true
+	case c < 0:
+		s.lo, s.loHash = s.mid+1, s.entry.hash.hi
+	default:
+		s.hi, s.hiHash = s.mid, s.entry.hash.hi
+	}
 }
 
 // mapFile gives the bytes of a file: mapped where it can be, else read.

@@ -79,7 +79,7 @@ func leafNode(f arrow.Field, plain bool) (parquet.Node, error) {
 	if node == nil {
 		return nil, errs.New(errs.Unsupported, "columnar: column %q of type %v cannot be stored", f.Name, f.Type)
 	}
-	// With AVX-512, parquet-go ignores the tenth byte when it finds the bounds of a plain page of 16-byte values other than decimals.
+	// Earlier releases gave every fixed-length column and every interval a dictionary too.
 	if dictionary && (!plain || f.Type.ID() == arrow.FIXED_SIZE_BINARY || f.Type.ID() == arrow.INTERVAL_MONTH_DAY_NANO) {
 		node = parquet.Encoded(node, &parquet.RLEDictionary)
 	}

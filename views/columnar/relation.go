@@ -1,6 +1,7 @@
 package columnar
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/RoaringBitmap/roaring/v2"
@@ -19,6 +20,15 @@ type counted struct {
 
 func (c *counted) retain() { c.refs.Add(1) }
 
+// retainIfHeld is retain unless the last holder has let go.
+func (c *counted) retainIfHeld() bool {
+	for {
+		if n := c.refs.Load(); n == 0 || c.refs.CompareAndSwap(n, n+1) {
+			return n > 0
+		}
+	}
+}
+
 func (c *counted) release() {
 	if c.refs.Add(-1) == 0 {
 		c.free(c.obsolete.Load())
@@ -32,13 +42,14 @@ type deadRows struct {
 	shared *roaring.Bitmap // the newest copy; nil: rows changed since
 }
 
-func (d *deadRows) add(row uint32) {
+// add reports whether the row was alive.
+func (d *deadRows) add(row uint32) bool {
 	if d.rows == nil {
 		d.rows = roaring.New()
 		d.rows.SetCopyOnWrite(true)
 	}
-	d.rows.Add(row)
 	d.shared = nil
+	return d.rows.CheckedAdd(row)
 }
 
 func (d *deadRows) has(row uint32) bool { return d.rows != nil && d.rows.Contains(row) }
@@ -83,6 +94,8 @@ type placed struct {
 	*segment
 	dead     deadRows
 	arrivals arrivals
+	purging  bool // Purge waits until it is written again
+	located  int  // its number in the locator; 0: it is not there
 }
 
 // relation is what the applier works on. Guarded by Store.apply.
@@ -94,6 +107,9 @@ type relation struct {
 	segments []*placed
 	frozen   []*tail // being flushed, oldest first
 	tail     *tail   // nil until the first row after a flush
+	backlog  backlog
+	locator  locator
+	doomed   []keyHash // see kill
 
 	live     int64
 	measured int64 // its part of the store's count of memory
@@ -123,30 +139,33 @@ func (r *relation) memory() (n int64) {
 	for _, t := range r.tails() {
 		n += t.memory
 	}
-	return n
+	return n + r.backlog.memory()
 }
 
-// kill marks the live row of a key dead, if there is one.
-func (r *relation) kill(h keyHash) bool {
-	tails := r.tails()
-	for i := len(tails) - 1; i >= 0; i-- {
-		t := tails[i]
-		if row, ok := t.keys[h]; ok {
-			delete(t.keys, h)
+// kill marks the live row of a key dead, if there is one. A row in a segment is marked by Store.finishKills, which must follow.
+func (r *relation) kill(h keyHash) {
+	inTail := func(t *tail) bool {
+		row, ok := t.liveRow(h)
+		if ok {
 			t.dead.add(row)
-			r.live--
-			return true
 		}
+		return ok
 	}
-	for i := len(r.segments) - 1; i >= 0; i-- {
-		s := r.segments[i]
-		if row, ok := s.index.find(h); ok && !s.dead.has(row) {
-			s.dead.add(row)
-			r.live--
-			return true
-		}
+	if r.tail != nil && inTail(r.tail) || slices.ContainsFunc(r.frozen, inTail) {
+		r.live--
+	} else if len(r.segments) > 0 {
+		r.doomed = append(r.doomed, h)
 	}
-	return false
+}
+
+// addKey notes the key of the tail's next row.
+func (r *relation) addKey(h keyHash) {
+	t := r.tail
+	if n := len(t.hashes); n == cap(t.hashes) {
+		t.hashes = slices.Grow(t.hashes, n+1)
+	}
+	t.hashes, t.memory = append(t.hashes, h), t.memory+tailKeyBytes
+	r.live++
 }
 
 // checkSchema says whether rows of schema may follow those of r: the same columns, or more of them at the end. Names may

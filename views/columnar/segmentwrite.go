@@ -1,16 +1,18 @@
 package columnar
 
 import (
+	"cmp"
 	"encoding/binary"
 	"io"
-	"math"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress/zstd"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
 
-	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/workers"
 )
 
 const (
@@ -20,31 +22,27 @@ const (
 	pageBytes = 1 << 20
 	// trialRows are the first rows of a file, which decide whether a column gets a dictionary.
 	trialRows = 16_384
+	// parquetMagic begins and ends a file.
+	parquetMagic = "PAR1"
 )
+
+// compression is shared by all writers, because it keeps its encoders for the next page.
+var compression = &zstd.Codec{Level: zstd.SpeedFastest}
 
 // segmentWriter writes Arrow records as one Parquet file.
 type segmentWriter struct {
 	to     io.Writer
 	schema *arrow.Schema
-	// trial has the first records. w is nil until they are enough to choose the encodings.
+	// trial has the first records. footer is nil until they are enough to choose the encodings.
 	trial      []arrow.Record
 	trialBytes int64
-	w          *parquet.GenericWriter[any]
+	footer     *format.FileMetaData
+	size       int64 // of the file so far
 	columns    []columnWriter
 	inGroup    int // rows of the row group begun
 	// groupBytes ends a row group of wide rows early, since writers and readers hold a whole one in memory; 0: no bound.
 	groupBytes, bytesInGroup int64
 	rows                     int64
-}
-
-// columnWriter turns arrays of one column into Parquet values.
-type columnWriter struct {
-	out    *parquet.ColumnWriter
-	field  arrow.Field
-	levels int // 0 required, 1 optional
-	buf    []parquet.Value
-	bytes  []byte // backs values made for buf
-	sketch sketch
 }
 
 func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
@@ -53,7 +51,7 @@ func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
 
 // write adds the rows of rec.
 func (w *segmentWriter) write(rec arrow.Record) error {
-	if w.rows += rec.NumRows(); w.w != nil {
+	if w.rows += rec.NumRows(); w.footer != nil {
 		return w.encode(rec)
 	}
 	rec.Retain()
@@ -85,18 +83,15 @@ func (w *segmentWriter) begin() error {
 	if err != nil {
 		return err
 	}
-	w.w = parquet.NewGenericWriter[any](w.to, ps,
-		parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest}),
-		parquet.PageBufferSize(pageBytes),
-		parquet.DataPageStatistics(true),
-		parquet.CreatedBy("MiracleDB", "1", ""),
-	)
-	for i, out := range w.w.ColumnWriters() {
-		c := columnWriter{out: out, field: w.schema.Field(i)}
-		if c.field.Nullable {
-			c.levels = 1
-		}
-		w.columns = append(w.columns, c)
+	empty := parquet.NewWriter(io.Discard, ps, parquet.CreatedBy("MiracleDB", "1", "")) // its footer describes the schema
+	if err := cmp.Or(empty.Close(), w.put([]byte(parquetMagic))); err != nil {
+		return err
+	}
+	w.footer = empty.File().Metadata()
+	for i, path := range ps.Columns() {
+		leaf, _ := ps.Lookup(path...)
+		leaf.Path = path // Lookup gives only its end
+		w.columns = append(w.columns, columnWriter{field: w.schema.Field(i), leaf: leaf})
 	}
 	for _, rec := range w.trial {
 		if err := w.encode(rec); err != nil {
@@ -116,205 +111,70 @@ func (w *segmentWriter) encode(rec arrow.Record) error {
 			n = min(n, 1+(w.groupBytes-w.bytesInGroup)/width)
 		}
 		for i := range w.columns {
-			part := array.NewSlice(rec.Column(i), from, from+n)
-			err := w.columns[i].write(part)
-			part.Release()
-			if err != nil {
-				return err
-			}
+			w.columns[i].waiting = append(w.columns[i].waiting, array.NewSlice(rec.Column(i), from, from+n))
 		}
 		from += n
 		w.bytesInGroup += n * width
 		if w.inGroup += int(n); w.inGroup == rowGroupRows || w.groupBytes > 0 && w.bytesInGroup >= w.groupBytes {
-			if err := w.w.Flush(); err != nil {
+			if err := w.endGroup(); err != nil {
 				return err
 			}
-			w.inGroup, w.bytesInGroup = 0, 0
 		}
 	}
 	return nil
 }
 
+// endGroup encodes and compresses the columns of a row group side by side, and writes the group.
+func (w *segmentWriter) endGroup() error {
+	if w.inGroup == 0 {
+		return nil
+	}
+	group := format.RowGroup{NumRows: int64(w.inGroup), FileOffset: w.size, Ordinal: int16(len(w.footer.RowGroups))}
+	w.inGroup, w.bytesInGroup = 0, 0
+	if err := workers.Each(len(w.columns), func(i int) error { return w.columns[i].encodeWaiting() }); err != nil {
+		return err
+	}
+	for i := range w.columns {
+		c := &w.columns[i]
+		if c.meta.DataPageOffset = w.size; c.hasDictionary() {
+			c.meta.DictionaryPageOffset, c.meta.DataPageOffset = w.size, w.size+int64(c.pages[0].Len())
+		}
+		group.Columns = append(group.Columns, format.ColumnChunk{MetaData: c.meta})
+		group.TotalByteSize += c.meta.TotalUncompressedSize
+		group.TotalCompressedSize += c.meta.TotalCompressedSize
+		for _, page := range c.pages {
+			if err := w.put(page.Bytes()); err != nil {
+				return err
+			}
+			pageBuffers.Put(page)
+		}
+		c.pages = nil
+	}
+	w.footer.RowGroups, w.footer.NumRows = append(w.footer.RowGroups, group), w.footer.NumRows+group.NumRows
+	return nil
+}
+
+func (w *segmentWriter) put(b []byte) error {
+	w.size += int64(len(b))
+	_, err := w.to.Write(b)
+	return err
+}
+
 func (w *segmentWriter) close() error {
-	if w.w == nil {
+	if w.footer == nil {
 		if err := w.begin(); err != nil {
 			return err
 		}
 	}
+	if err := w.endGroup(); err != nil {
+		return err
+	}
 	for i := range w.columns {
-		w.w.SetKeyValueMetadata(sketchKey(i), w.columns[i].sketch.encode())
+		w.footer.KeyValueMetadata = append(w.footer.KeyValueMetadata, format.KeyValue{Key: sketchKey(i), Value: w.columns[i].sketch.encode()})
 	}
-	return w.w.Close()
-}
-
-// valuesAtOnce is how many values are handed to the Parquet writer together: 24 bytes each, inside the first cache.
-const valuesAtOnce = 1024
-
-func (c *columnWriter) write(a arrow.Array) error {
-	if c.levels == 0 && a.NullN() > 0 {
-		return errs.New(errs.Internal, "columnar: column %q is NOT NULL and holds a null", c.field.Name)
+	footer, err := thrift.Marshal(new(thrift.CompactProtocol), w.footer)
+	if err != nil {
+		return err
 	}
-	if list, ok := a.(*array.List); ok {
-		return c.writeList(list)
-	}
-	if a.NullN() < a.Len() { // an array of nulls may lack buffers
-		c.sketch.add(a)
-	}
-	for from := 0; from < a.Len(); from += valuesAtOnce {
-		to := min(from+valuesAtOnce, a.Len())
-		c.buf, c.bytes = c.buf[:0], c.bytes[:0]
-		c.appendValues(a, from, to)
-		if c.levels > 0 {
-			c.level(a, from)
-		}
-		if _, err := c.out.WriteRowValues(c.buf); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// level sets the definition levels of buf and its nulls.
-func (c *columnWriter) level(a arrow.Array, from int) {
-	if a.NullN() == 0 {
-		for i := range c.buf {
-			c.buf[i].SetDefinitionLevel(1)
-		}
-		return
-	}
-	for i := range c.buf {
-		if a.IsNull(from + i) {
-			c.buf[i] = parquet.Value{}.Level(0, 0, 0)
-		} else {
-			c.buf[i].SetDefinitionLevel(1)
-		}
-	}
-}
-
-// writeList writes lists of scalars: levels are 0 null, 1 empty, 2 null element, 3 element.
-func (c *columnWriter) writeList(list *array.List) error {
-	elems := list.ListValues()
-	for i := range list.Len() {
-		c.buf, c.bytes = c.buf[:0], c.bytes[:0]
-		start, end := list.ValueOffsets(i)
-		switch {
-		case list.IsNull(i):
-			c.buf = append(c.buf, parquet.Value{}.Level(0, 0, 0))
-		case start == end:
-			c.buf = append(c.buf, parquet.Value{}.Level(0, 1, 0))
-		default:
-			c.appendValues(elems, int(start), int(end))
-			for k := range c.buf {
-				repeated := min(k, 1)
-				if elems.IsNull(int(start) + k) {
-					c.buf[k] = parquet.Value{}.Level(repeated, 2, 0)
-				} else {
-					c.buf[k] = c.buf[k].Level(repeated, 3, 0)
-				}
-			}
-		}
-		if _, err := c.out.WriteRowValues(c.buf); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// appendValues adds the values in [from, to) to buf; nulls as whatever stands in their place.
-func (c *columnWriter) appendValues(a arrow.Array, from, to int) {
-	switch a := a.(type) {
-	case *array.Boolean:
-		for i := from; i < to; i++ {
-			c.buf = append(c.buf, parquet.BooleanValue(a.Value(i)))
-		}
-	case *array.Int8:
-		appendInt32s(c, a.Int8Values()[from:to])
-	case *array.Int16:
-		appendInt32s(c, a.Int16Values()[from:to])
-	case *array.Int32:
-		appendInt32s(c, a.Int32Values()[from:to])
-	case *array.Date32:
-		appendInt32s(c, a.Date32Values()[from:to])
-	case *array.Uint32:
-		appendInt32s(c, a.Uint32Values()[from:to])
-	case *array.Int64:
-		appendInt64s(c, a.Int64Values()[from:to])
-	case *array.Uint64:
-		appendInt64s(c, a.Uint64Values()[from:to])
-	case *array.Time64:
-		appendInt64s(c, a.Time64Values()[from:to])
-	case *array.Timestamp:
-		appendInt64s(c, a.TimestampValues()[from:to])
-	case *array.Float32:
-		for _, v := range a.Float32Values()[from:to] {
-			c.buf = append(c.buf, parquet.FloatValue(v))
-		}
-	case *array.Float64:
-		for _, v := range a.Float64Values()[from:to] {
-			c.buf = append(c.buf, parquet.DoubleValue(v))
-		}
-	case *array.String:
-		offsets, data := a.ValueOffsets(), a.Data().Buffers()[2].Bytes()
-		for i := from; i < to; i++ {
-			c.buf = append(c.buf, parquet.ByteArrayValue(data[offsets[i]:offsets[i+1]]))
-		}
-	case *array.Binary:
-		for i := from; i < to; i++ {
-			c.buf = append(c.buf, parquet.ByteArrayValue(a.Value(i)))
-		}
-	case *array.FixedSizeBinary:
-		width := a.DataType().(*arrow.FixedSizeBinaryType).ByteWidth
-		none := make([]byte, width)
-		for i := from; i < to; i++ {
-			v := a.Value(i)
-			if v == nil {
-				v = none
-			}
-			c.buf = append(c.buf, parquet.FixedLenByteArrayValue(v))
-		}
-	case *array.Decimal128:
-		c.appendDecimals(a, from, to)
-	case *array.MonthDayNanoInterval:
-		c.bytes = make([]byte, 0, 16*(to-from))
-		for i := from; i < to; i++ {
-			v, at := a.Value(i), len(c.bytes)
-			c.bytes = binary.LittleEndian.AppendUint32(c.bytes, uint32(v.Months))
-			c.bytes = binary.LittleEndian.AppendUint32(c.bytes, uint32(v.Days))
-			c.bytes = binary.LittleEndian.AppendUint64(c.bytes, uint64(v.Nanoseconds))
-			c.buf = append(c.buf, parquet.FixedLenByteArrayValue(c.bytes[at:]))
-		}
-	}
-}
-
-func (c *columnWriter) appendDecimals(a *array.Decimal128, from, to int) {
-	precision := a.DataType().(*arrow.Decimal128Type).Precision
-	if precision > 18 {
-		c.bytes = make([]byte, 0, 16*(to-from))
-	}
-	for i := from; i < to; i++ {
-		v := a.Value(i)
-		switch {
-		case precision <= 9:
-			c.buf = append(c.buf, parquet.Int32Value(narrowDecimal[int32](v, math.MinInt32)))
-		case precision <= 18:
-			c.buf = append(c.buf, parquet.Int64Value(narrowDecimal[int64](v, math.MinInt64)))
-		default:
-			at := len(c.bytes)
-			c.bytes = binary.BigEndian.AppendUint64(c.bytes, uint64(v.HighBits()))
-			c.bytes = binary.BigEndian.AppendUint64(c.bytes, v.LowBits())
-			c.buf = append(c.buf, parquet.FixedLenByteArrayValue(c.bytes[at:]))
-		}
-	}
-}
-
-func appendInt32s[T ~int8 | ~int16 | ~int32 | ~uint32](c *columnWriter, values []T) {
-	for _, v := range values {
-		c.buf = append(c.buf, parquet.Int32Value(int32(v)))
-	}
-}
-
-func appendInt64s[T ~int64 | ~uint64](c *columnWriter, values []T) {
-	for _, v := range values {
-		c.buf = append(c.buf, parquet.Int64Value(int64(v)))
-	}
+	return w.put(append(binary.LittleEndian.AppendUint32(footer, uint32(len(footer))), parquetMagic...))
 }

@@ -1,6 +1,7 @@
 package columnar
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -43,9 +44,10 @@ func (s *Snapshot) Close() error {
 	return nil
 }
 
-// Relation gives a relation; false: it has had no rows.
+// Relation gives a relation; false: it has had no rows. It may have to decode the Edits of the latest ticks first.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
-	return s.v.relations.get(id)
+	r, ok := s.v.relations.get(id)
+	return r.complete(), ok
 }
 
 // Relations gives the ids of all relations, in no order.
@@ -76,6 +78,8 @@ type Relation struct {
 
 	counted
 	store    *Store
+	debt     *debt // nil: it lacks nothing
+	failure  error // of decoding its Edits
 	tailRows []tailRows
 	open     []arrow.Record
 	openAt   int64 // the tail row number of the first open row
@@ -134,7 +138,7 @@ func (r *Relation) Open() (arrow.Record, error) {
 		}
 		r.openRec, r.openErr = rec, err
 	})
-	return r.openRec, r.openErr
+	return r.openRec, cmp.Or(r.failure, r.openErr)
 }
 
 // version is the published state of all relations after a tick.
@@ -190,7 +194,7 @@ func (s *Store) publish() {
 	v := &version{position: a.position, readable: !a.position.Less(a.readable)}
 	v.relations = before.with(maps.Keys(a.changed), func(id delta.RelationID) *Relation {
 		if r := a.relations[id]; r != nil {
-			return s.view(r)
+			return r.owe(s.view(r))
 		}
 		return nil
 	})
@@ -228,6 +232,9 @@ func (s *Store) view(r *relation) *Relation {
 	}
 	w.refs.Store(1)
 	w.free = func(bool) {
+		if w.debt != nil && w.debt.paid.Load() != nil {
+			w.debt.paid.Load().release()
+		}
 		for _, c := range held {
 			c.release()
 		}

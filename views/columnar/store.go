@@ -38,6 +38,8 @@ type Options struct {
 	// AllTails is the tail memory at which the largest tails are flushed; 0: 128 MiB. At twice as much Apply waits for
 	// the flush.
 	AllTails limit.Bytes
+	// Locators bounds the memory of the tables that find the segment of a changed row; 0: 128 MiB.
+	Locators limit.Bytes
 	// FlushEvery is the longest time that rows stay in a tail; 0: 30 s. It bounds replay after a crash.
 	FlushEvery time.Duration
 	// VerifyAtOpen bounds the bytes of segments whose checksums Open checks; 0: 1 GiB. Run checks the rest.
@@ -62,6 +64,9 @@ func (o *Options) defaults() {
 	}
 	if o.AllTails == 0 {
 		o.AllTails = 128 * limit.MiB
+	}
+	if o.Locators == 0 {
+		o.Locators = 128 * limit.MiB
 	}
 	if o.FlushEvery == 0 {
 		o.FlushEvery = 30 * time.Second
@@ -135,7 +140,7 @@ func Open(opts Options) (*Store, error) {
 	s.apply.relations = map[delta.RelationID]*relation{}
 	s.apply.changed, s.apply.due, s.apply.unfinished = relationSet{}, relationSet{}, relationSet{}
 	for _, dir := range []string{opts.Dir, s.dir, opts.TailDir} {
-		if err := makeDir(s.fs, dir); err != nil {
+		if err := vfs.MakeDir(s.fs, dir); err != nil {
 			return nil, fileError("create", dir, err)
 		}
 	}
@@ -161,24 +166,6 @@ func Open(opts Options) (*Store, error) {
 	}
 	s.publish()
 	return s, nil
-}
-
-// makeDir makes dir and the ones above it where they are missing, durably: a directory that its parent forgets in a power
-// cut takes everything synced in it along.
-func makeDir(fs vfs.FS, dir string) error {
-	if _, err := fs.Stat(dir); err == nil || !errors.Is(err, stdfs.ErrNotExist) {
-		return err
-	}
-	parent := fs.PathDir(dir)
-	if parent != dir && parent != "." && parent != "" {
-		if err := makeDir(fs, parent); err != nil {
-			return err
-		}
-	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	return vfs.SyncDir(fs, parent)
 }
 
 // create writes the first manifest, so that a store with segments always has one.
@@ -268,6 +255,7 @@ func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget 
 			return nil, damaged(g.path, errors.Join(err, fmt.Errorf("want %d bytes", g.data.Bytes)))
 		}
 	}
+	r.locator.follow(r.segments)
 	if mr.Deleted != nil {
 		path := s.deletedPath(mr.ID, mr.Deleted.Number)
 		named[baseName(s.fs, path)] = true

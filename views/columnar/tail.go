@@ -1,7 +1,6 @@
 package columnar
 
 import (
-	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/apache/arrow/go/v17/arrow/memory"
@@ -32,16 +31,15 @@ type tail struct {
 	openRows    int64
 	nan         []int // see AppendNaNColumns
 
-	dead   deadRows
-	keys   map[keyHash]uint32 // live rows by key
-	hashes []keyHash          // of every row, when keyed
-	memory int64
+	dead     deadRows
+	tailKeys // empty unless the relation is keyed
+	memory   int64
 
 	arrivals arrivals
 	runs     []run // of every row, when not keyed; only appended to, because views share it
 }
 
-func newTail(fs vfs.FS, path string, schema *arrow.Schema, keyed bool) (*tail, error) {
+func newTail(fs vfs.FS, path string, schema *arrow.Schema) (*tail, error) {
 	f, err := fs.Create(path, vfs.WriteCategory)
 	if err != nil {
 		return nil, fileError("create", path, err)
@@ -52,9 +50,6 @@ func newTail(fs vfs.FS, path string, schema *arrow.Schema, keyed bool) (*tail, e
 		fs.Remove(path)
 	}
 	t.counted.refs.Store(1)
-	if keyed {
-		t.keys = map[keyHash]uint32{}
-	}
 	return t, nil
 }
 
@@ -120,7 +115,7 @@ func (t *tail) widenInto(w *tail, o *Options) error {
 		}
 	}
 	w.dead = deadRows{rows: t.dead.rows, shared: t.dead.shared}
-	w.keys, w.hashes, w.arrivals, w.runs = t.keys, t.hashes, t.arrivals, t.runs
+	w.tailKeys, w.arrivals, w.runs = t.tailKeys, t.arrivals, t.runs
 	return nil
 }
 
@@ -159,35 +154,6 @@ func concatenate(schema *arrow.Schema, recs []arrow.Record) (arrow.Record, error
 		columns[c] = a
 	}
 	return array.NewRecord(schema, columns, rows), nil
-}
-
-// living gives rec, whose first row has the number first, without the dead rows; rec itself when none is dead.
-func living(rec arrow.Record, first int64, dead *roaring.Bitmap) (arrow.Record, error) {
-	if dead == nil || dead.IsEmpty() || rec.NumRows() == 0 {
-		return rec, nil
-	}
-	it := dead.Iterator()
-	it.AdvanceIfNeeded(uint32(first))
-	end := first + rec.NumRows()
-	var runs []arrow.Record
-	from := first
-	for it.HasNext() && int64(it.PeekNext()) < end {
-		row := int64(it.Next())
-		if row > from {
-			runs = append(runs, rec.NewSlice(from-first, row-first))
-		}
-		from = row + 1
-	}
-	if from == first {
-		return rec, nil
-	}
-	if from < end {
-		runs = append(runs, rec.NewSlice(from-first, end-first))
-	}
-	if len(runs) == 0 {
-		return rec.NewSlice(0, 0), nil
-	}
-	return concatenate(rec.Schema(), runs)
 }
 
 // recordBytes is about what the rows of rec take, whatever larger buffers they are slices of.

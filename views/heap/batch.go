@@ -26,7 +26,6 @@ type Batch struct {
 	stats   map[delta.RelationID]*counts
 	undone  map[delta.RelationID]struct{}
 	undo    int
-	drops   bool // a relation
 	scratch []byte
 	err     error // first failure: the batch can only be discarded
 
@@ -176,7 +175,7 @@ func (b *Batch) Drop(rel delta.RelationID) error {
 			return err
 		}
 	}
-	b.stats[rel], b.drops = &counts{}, true
+	b.stats[rel] = &counts{}
 	return nil
 }
 
@@ -200,13 +199,13 @@ func (b *Batch) Commit() error {
 		return err
 	}
 	floor, err := b.prune()
+	s.settled.Store(nil)
 	switch {
 	case err != nil:
 	case b.spilled != nil:
-		err = s.rows.commit(b, b.ingest)
-		err = errors.Join(err, b.closeScratch())
+		err = errors.Join(b.ingest(), b.closeScratch())
 	default:
-		err = s.rows.commit(b, func() error { return s.apply(b.b) })
+		err = s.apply(b.b)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -214,6 +213,7 @@ func (b *Batch) Commit() error {
 		s.mu.failed = wrap("commit", err)
 		return s.mu.failed
 	}
+	s.settled.Store(new(b.pos))
 	s.mu.position = b.pos
 	s.mu.floor = floor
 	for rel, st := range b.stats {
@@ -330,7 +330,7 @@ func (b *Batch) read(full []byte) ([]byte, *written, error) {
 			return v, nil, err
 		}
 	}
-	if v, found := b.store.rows.get(nil, full); found {
+	if v, known := b.store.rows.get(nil, full, newestEpoch); known {
 		return v, nil, nil
 	}
 	v, _, err := b.store.get(nil, full)
@@ -358,12 +358,17 @@ type counts struct {
 	written int64
 }
 
-func (b *Batch) count(rel delta.RelationID, rows int64, bytes int) {
+func (b *Batch) countsOf(rel delta.RelationID) *counts {
 	st := b.stats[rel]
 	if st == nil {
 		st = &counts{Stats: b.store.Stats(rel)}
 		b.stats[rel] = st
 	}
+	return st
+}
+
+func (b *Batch) count(rel delta.RelationID, rows int64, bytes int) {
+	st := b.countsOf(rel)
 	st.Rows, st.Bytes, st.written = st.Rows+rows, st.Bytes+int64(bytes), st.written+max(1, rows, -rows)
 }
 

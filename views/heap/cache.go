@@ -2,119 +2,256 @@ package heap
 
 import (
 	"bytes"
-	"hash/maphash"
+	"encoding/binary"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
 )
 
 const (
-	// cacheShards is how many parts a rowCache has. A part that is full is emptied.
 	cacheShards = 256
-	// cachedBytes bounds a row, with its key, that is cached.
-	cachedBytes = 4 << 10
-	// slotBytes is about what the index takes for a row.
+	// cacheChunk is the unit in which a shard grows, and in which it looks for entries to evict. An entry takes at most half a chunk.
+	cacheChunk = 8 << 10
+	// slotBytes is about what a shard's slots take for an entry.
 	slotBytes = 32
 	// slotSlack lets a row's numbers grow in place.
 	slotSlack = 4
 )
 
-// rowCache has the newest committed version of rows that were read by key. A read from Pebble searches the memtables and a block of every
-// level, which is a third of the cost of a SELECT by key. The cache holds no pointers for the garbage collector to follow.
+// rowCache has the newest committed values of the rows and index entries that were read by key, and knows which of those keys are absent.
+// A read from Pebble searches the memtables and a block of every level. The cache holds few pointers for the garbage collector to follow.
+//
+// A write hides the entries of its keys before Pebble shows it, and updates them afterwards, so the write becomes visible all at once. Each
+// entry has the epoch since which its value is unchanged, so it also answers for the snapshots that were taken since then.
 type rowCache struct {
-	limit int // bytes of one shard
-	// epoch is odd while a batch commits. The cache is bypassed then, so the batch becomes visible all at once.
+	limit int // bytes of one shard; 0: there is no cache
+	// epoch is odd during a write. A reader loads it before it reads Pebble or takes a snapshot.
 	epoch  atomic.Uint64
 	shards [cacheShards]cacheShard
+	hidden []Edit // the cached keys of the running write, with their new values
 }
 
+// hiddenEpoch marks an entry whose key is being written. newestEpoch is that of a reader without a snapshot.
+const hiddenEpoch, newestEpoch = math.MaxUint64, math.MaxUint64 - 1
+
+// cacheShard evicts by the clock algorithm: its hand moves from chunk to chunk, and keeps the entries that were read since its last visit.
 type cacheShard struct {
 	sync.Mutex
-	slots map[uint64]slot // by the hash of the full key
-	data  []byte
+	slots  cacheSlots
+	chunks [][]byte
+	hand   int // the chunk that takes new entries
 }
 
-// slot is where a key and its row are in a shard's data; room is how long the row may become there.
-type slot struct {
-	at       uint32
-	key, row uint16
-	room     uint16
+// cacheEntry begins with the fields below. The full key and the room for its value follow.
+type cacheEntry []byte
+
+const (
+	entryEpoch  = 0  // uint64
+	entrySize   = 8  // uint16: of the whole entry
+	entryKey    = 10 // uint16: the key's length
+	entryValue  = 12 // uint16: the value's length plus one; 0: the key is absent
+	entryRead   = 14 // byte: 1 if the entry was read since the hand's last visit
+	entryHeader = 15
+)
+
+func (e cacheEntry) field(at int) int   { return int(binary.LittleEndian.Uint16(e[at:])) }
+func (e cacheEntry) setField(at, n int) { binary.LittleEndian.PutUint16(e[at:], uint16(n)) }
+func (e cacheEntry) epoch() uint64      { return binary.LittleEndian.Uint64(e[entryEpoch:]) }
+func (e cacheEntry) key() []byte        { return e[entryHeader:][:e.field(entryKey)] }
+func (e cacheEntry) room() []byte       { return e[entryHeader+e.field(entryKey) : e.field(entrySize)] }
+
+// set stores a value that fits; nil: the key is absent.
+func (e cacheEntry) set(epoch uint64, value []byte) {
+	binary.LittleEndian.PutUint64(e[entryEpoch:], epoch)
+	if e.setField(entryValue, 0); value != nil {
+		e.setField(entryValue, 1+copy(e.room(), value))
+	}
 }
 
-func (s *cacheShard) keyOf(l slot) []byte { return s.data[l.at:][:l.key] }
-func (s *cacheShard) rowOf(l slot) []byte { return s.data[l.at+uint32(l.key):][:l.row] }
-
-// get appends a cached row to dst.
-func (c *rowCache) get(dst, key []byte) (row []byte, found bool) {
-	h := maphash.Bytes(hashSeed, key)
-	s := &c.shards[h%cacheShards]
+// lock locks the shard of a key, and returns the key's hash and its entry, which may be nil.
+func (c *rowCache) lock(key []byte) (*cacheShard, uint32, cacheEntry) {
+	shard, h := cacheHash(key)
+	s := &c.shards[shard]
 	s.Lock()
-	defer s.Unlock()
-	l, ok := s.slots[h]
-	if !ok || c.epoch.Load()%2 == 1 || !bytes.Equal(s.keyOf(l), key) {
+	if place := s.slots.get(h); place != 0 {
+		if e := cacheEntry(s.chunks[(place-1)/cacheChunk][(place-1)%cacheChunk:]); bytes.Equal(e.key(), key) {
+			return s, h, e
+		}
+	}
+	return s, h, nil
+}
+
+// get appends to dst the value that a key has for a reader of an epoch. value is nil if the key is known to be absent.
+func (c *rowCache) get(dst, key []byte, epoch uint64) (value []byte, known bool) {
+	if c.limit == 0 {
 		return nil, false
 	}
-	return append(dst, s.rowOf(l)...), true
+	s, _, e := c.lock(key)
+	defer s.Unlock()
+	if e == nil || e.epoch() > epoch {
+		return nil, false
+	}
+	e[entryRead] = 1
+	n := e.field(entryValue)
+	if n == 0 {
+		return nil, true
+	}
+	return append(nonNil(dst), e.room()[:n-1]...), true
 }
 
-// add keeps a row that was read from Pebble, unless a commit has run since the epoch was loaded.
-func (c *rowCache) add(epoch uint64, key, row []byte) {
-	size := len(key) + len(row) + slotSlack
-	if epoch%2 == 1 || len(row) == 0 || size > min(cachedBytes, c.limit) {
+// nonNil keeps a value of no bytes apart from an absent value.
+func nonNil(b []byte) []byte {
+	if b == nil {
+		return []byte{}
+	}
+	return b
+}
+
+// add keeps what a reader of an epoch has found in Pebble, unless a write has run since. It reports whether it has added an entry and
+// still has plenty of room.
+func (c *rowCache) add(epoch uint64, key, value []byte) (roomy bool) {
+	if c.limit == 0 || epoch%2 == 1 {
+		return false
+	}
+	s, h, e := c.lock(key)
+	defer s.Unlock()
+	before := s.slots.used
+	if e == nil && c.epoch.Load() == epoch {
+		s.insert(c.limit, h, epoch, key, value)
+	}
+	return s.slots.used > before && len(s.chunks)*cacheChunk+s.slots.used*slotBytes < c.limit/2
+}
+
+// insert adds an entry unless it is too large. The shard may grow to limit bytes.
+func (s *cacheShard) insert(limit int, hash uint32, epoch uint64, key, value []byte) {
+	size, chunkSize := entryHeader+len(key)+len(value)+slotSlack, min(cacheChunk, limit)
+	if size > chunkSize/2 {
 		return
 	}
-	h := maphash.Bytes(hashSeed, key)
-	s := &c.shards[h%cacheShards]
-	s.Lock()
-	defer s.Unlock()
-	if c.epoch.Load() != epoch {
-		return
+	for visited := 0; len(s.chunks) == 0 || len(s.chunks[s.hand])+size > chunkSize; visited++ {
+		if (len(s.chunks)+1)*chunkSize+s.slots.used*slotBytes <= limit {
+			s.hand, s.chunks = len(s.chunks), append(s.chunks, make([]byte, 0, chunkSize))
+		} else if visited == 2 { // all entries are in use, and a read must not pay for a whole round
+			return
+		} else {
+			s.hand = (s.hand + 1) % len(s.chunks)
+			s.evict()
+		}
 	}
-	if s.slots == nil || len(s.data)+size+slotBytes*len(s.slots) > c.limit {
-		s.slots, s.data = map[uint64]slot{}, s.data[:0]
-	}
-	s.slots[h] = slot{uint32(len(s.data)), uint16(len(key)), uint16(len(row)), uint16(len(row) + slotSlack)}
-	s.data = append(append(append(s.data, key...), row...), make([]byte, slotSlack)...)
+	at := len(s.chunks[s.hand])
+	s.slots.set(hash, cachePlace(s.hand, at))
+	s.chunks[s.hand] = s.chunks[s.hand][:at+size]
+	e := cacheEntry(s.chunks[s.hand][at:])
+	e.setField(entrySize, size)
+	e.setField(entryKey, copy(e[entryHeader:], key))
+	e[entryRead] = 0
+	e.set(epoch, value)
 }
 
-// replace gives a cached key its new row, or forgets it. The epoch is odd.
-func (c *rowCache) replace(key string, row []byte) {
-	h := maphash.String(hashSeed, key)
-	s := &c.shards[h%cacheShards]
-	s.Lock()
-	defer s.Unlock()
-	switch l, ok := s.slots[h]; {
-	case !ok:
-	case len(row) == 0 || len(row) > int(l.room) || string(s.keyOf(l)) != key:
-		delete(s.slots, h)
-	default:
-		l.row = uint16(len(row))
-		copy(s.rowOf(l), row)
-		s.slots[h] = l
+// evict removes the unread entries of the chunk under the hand, and moves the other entries to its front.
+func (s *cacheShard) evict() {
+	chunk, kept := s.chunks[s.hand], 0
+	for at := 0; at < len(chunk); {
+		e := cacheEntry(chunk[at:])
+		size := e.field(entrySize)
+		switch _, h := cacheHash(e.key()); {
+		case s.slots.get(h) != cachePlace(s.hand, at): // the key has a newer entry, or none
+		case e[entryRead] == 0:
+			s.slots.remove(h)
+		default:
+			e[entryRead] = 0
+			s.slots.set(h, cachePlace(s.hand, kept))
+			kept += copy(chunk[kept:], e[:size])
+		}
+		at += size
 	}
+	s.chunks[s.hand] = chunk[:kept]
 }
 
-// commit runs apply, which makes b visible in Pebble, and brings the cache in line with it.
-func (c *rowCache) commit(b *Batch, apply func() error) error {
+// write runs apply, which makes the keys of b visible in Pebble; nil: any keys. One write runs at a time.
+func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	if c.limit == 0 {
 		return apply()
 	}
-	for rel := range b.runs {
-		b.overlayRun(rel)
-	}
-	c.epoch.Add(1)
+	next := c.epoch.Add(1) + 1
 	defer c.epoch.Add(1)
-	err := apply()
-	if err == nil && b.spilled == nil && !b.drops {
-		for key, w := range b.overlay {
-			c.replace(key, w.value)
-		}
-		return nil
+	if b == nil || !c.hide(b) {
+		c.clear()
 	}
+	err := apply()
+	for _, changed := range slices.Backward(c.hidden) { // the last value of a key counts
+		s, h, e := c.lock(changed.Key)
+		switch {
+		case e == nil || e.epoch() != hiddenEpoch || err != nil:
+		case len(changed.Row) <= len(e.room()):
+			e.set(next, changed.Row)
+		default:
+			s.slots.remove(h)
+			s.insert(c.limit, h, next, changed.Key, changed.Row)
+		}
+		s.Unlock()
+	}
+	clear(c.hidden)
+	c.hidden = c.hidden[:0]
+	return err
+}
+
+// hide hides the entries of the keys that b writes. It reports false if b does not list those keys one by one.
+func (c *rowCache) hide(b *pebble.Batch) bool {
+	for r := b.Reader(); ; {
+		kind, key, value, ok, err := r.Next()
+		switch {
+		case !ok:
+			return err == nil
+		case key[0] != spaceRow && key[0] != spaceIndex:
+			continue
+		case kind == pebble.InternalKeyKindSet:
+			value = nonNil(value)
+		case kind != pebble.InternalKeyKindDelete:
+			return false
+		}
+		s, _, e := c.lock(key)
+		if e != nil {
+			e.set(hiddenEpoch, nil)
+			c.hidden = append(c.hidden, Edit{Key: key, Row: value})
+		}
+		s.Unlock()
+	}
+}
+
+func (c *rowCache) clear() {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.Lock()
-		s.slots, s.data = nil, nil
+		s.slots, s.chunks = cacheSlots{}, nil
 		s.Unlock()
 	}
-	return err
+}
+
+// getCached appends the value of a row or an index entry to dst. snap is nil for the newest state.
+func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.RelationID, key []byte) (value []byte, found bool, err error) {
+	var stack [128]byte
+	full := appendKey(stack[:0], space, id, key)
+	from, loaded, accepted := getter(s.db), s.rows.epoch.Load(), uint64(newestEpoch)
+	if snap != nil {
+		from, loaded, accepted = snap.s, snap.epoch, snap.epoch
+	}
+	if value, known := s.rows.get(dst, full, accepted); known {
+		return value, value != nil, nil
+	}
+	switch value, found, err = get(from, dst, bytes.Clone(full)); { // the clone keeps stack off the heap
+	case err != nil:
+	case found:
+		if s.rows.add(loaded, full, value[len(dst):]) && space == spaceRow {
+			s.readAhead(loaded, id, key)
+		}
+	default:
+		s.rows.add(loaded, full, nil)
+	}
+	return value, found, err
 }

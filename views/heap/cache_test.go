@@ -2,8 +2,10 @@ package heap
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -113,5 +115,84 @@ func TestCacheShowsWholeBatches(t *testing.T) {
 			}
 			return err
 		})
+	}
+}
+
+// A snapshot reads its own rows, entries and absent keys, whatever newer and older readers have put into the cache.
+func TestCacheServesSnapshots(t *testing.T) {
+	s, commit := cachedStore(t)
+	type held struct {
+		Reader
+		rows [40]string
+	}
+	random, readers := rand.New(rand.NewPCG(8, 1)), []held{{Reader: s}}
+	for range 300 {
+		commit(func(b *Batch) (err error) {
+			for range 5 {
+				key, value := []byte{byte(random.IntN(40))}, bytes.Repeat([]byte{byte(random.Int())}, 1+random.IntN(50))
+				if err = b.SetIndex(8, key, value); random.IntN(3) == 0 {
+					value, err = nil, b.DeleteIndex(8, key)
+				}
+				_, failed := setOrDelete(b, Edit{Key: key, Row: value})
+				readers[0].rows[key[0]], err = string(value), cmp.Or(err, failed)
+			}
+			return err
+		})
+		snap, err := s.Snapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer snap.Close()
+		readers = slices.Insert(readers[:min(len(readers), 4)], 1, held{snap, readers[0].rows})
+		for range 60 {
+			r, key := readers[random.IntN(len(readers))], []byte{byte(random.IntN(40))}
+			row, found, err1 := r.Get(7, key)
+			entry, _, err2 := r.GetIndex(8, key)
+			if want := r.rows[key[0]]; string(row) != want || string(entry) != want || found != (want != "") {
+				t.Fatalf("key %d at %v: row %q and entry %q, want %q (%v, %v)", key, r.Position(), row, entry, want, err1, err2)
+			}
+		}
+	}
+}
+
+// Keys that are read often stay while many other keys pass through a cache of bounded size.
+func TestCacheEvictsSingleEntries(t *testing.T) {
+	c, key := &rowCache{limit: 4 * cacheChunk}, func(i int) []byte { return fmt.Append(nil, i) }
+	const hot = 1000
+	for i := range 200_000 {
+		c.add(0, key(i), bytes.Repeat(key(i), 20))
+		if row, _ := c.get(nil, key(i%hot), newestEpoch); !bytes.Equal(row, bytes.Repeat(key(i%hot), 20)) {
+			t.Fatalf("after %d rows, row %d is %q", i, i%hot, row)
+		}
+	}
+	if _, known := c.get(nil, key(199_999), newestEpoch); !known || len(c.shards[0].chunks) > 4 {
+		t.Errorf("the newest row is cached: %v; a shard has %d chunks", known, len(c.shards[0].chunks))
+	}
+}
+
+// The cache remembers that a key is absent, until a purge removes the key's bytes.
+func TestPurgeForgetsAbsentKeys(t *testing.T) {
+	s, _ := cachedStore(t)
+	_, _, err := s.Get(7, []byte("erased"))
+	for _, want := range []bool{true, false} {
+		if _, known := s.rows.get(nil, appendKey(nil, spaceRow, 7, []byte("erased")), newestEpoch); known != want || err != nil {
+			t.Errorf("the key is cached: %v, want %v (%v)", known, want, err)
+		}
+		err = s.Purge(t.Context())
+	}
+}
+
+// A cache with room warms by ranges, and the rows that it has read ahead follow later writes.
+func TestCacheReadsAhead(t *testing.T) {
+	s, commit := cachedStore(t)
+	s.rows.limit = 8 * cacheChunk
+	for _, value := range []string{"old", "new"} {
+		commit(func(b *Batch) error {
+			return b.Edit(7, []Edit{{Key: []byte("a"), Row: []byte(value)}, {Key: []byte("b"), Row: []byte(value)}})
+		})
+		_, _, err := s.Get(7, []byte("a"))
+		if next, _ := s.rows.get(nil, appendKey(nil, spaceRow, 7, []byte("b")), newestEpoch); string(next) != value || err != nil {
+			t.Errorf("the next row is cached as %q, want %q (%v)", next, value, err)
+		}
 	}
 }

@@ -20,6 +20,7 @@
 //
 // Reads of single rows do not take a Pebble snapshot (Store.Get), and may be cached; statements that read more use a Snapshot.
 // Scans remember ranges that hold nothing but tombstones and old versions, such as the head of a queue, and jump over them (gaps.go).
+// The changes of several appends are cheapest as one Run (Batch.Write).
 // Many changes in key order go straight into sorted files (Batch.Load).
 //
 // docs/internals/format/heap.md is the format. The package deliberately knows no types: keys are bytes in order-preserving

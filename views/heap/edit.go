@@ -4,19 +4,18 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Edit is the change of one key of a view.
+// Edit is the change of one key.
 type Edit struct {
 	Key []byte
 	// Row is the key's new row; nil deletes it.
 	Row []byte
-	// Old is the row that the key has; nil: none. Only Rewrite looks at it.
+	// Old is the row that the key has; nil: none. Batch.Edit ignores it.
 	Old []byte
 	// Weight is set instead of Row in a relation without a key: it is added to the multiplicity of the row Key.
 	Weight int64
@@ -55,41 +54,12 @@ func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	return b.rewrite(rel, edits)
 }
 
-// Insert writes the Rows of edits, which it sorts, if all their keys are distinct and new; otherwise it writes nothing (ok is false). It is
-// much cheaper than a Set for each.
-func (b *Batch) Insert(rel delta.RelationID, edits []Edit) (ok bool, err error) {
-	if b.spilled != nil {
-		return false, nil
-	}
-	b.overlayRun(rel)
-	slices.SortFunc(edits, func(x, y Edit) int { return bytes.Compare(x.Key, y.Key) })
-	keys := make([][]byte, len(edits))
-	for i, e := range edits {
-		if keys[i] = e.Key; e.Row == nil || i > 0 && bytes.Equal(keys[i-1], e.Key) || b.overlay[string(b.fullKey(spaceRow, rel, e.Key))] != nil {
-			return false, nil
-		}
-	}
-	if taken, err := b.store.AnyRow(rel, keys); taken || err != nil {
-		return false, err
-	}
-	return true, b.rewrite(rel, edits)
-}
-
 // rewrite is Rewrite of keys that the batch has not written, and whose Old rows are known.
 func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	b.undone[rel] = struct{}{}
 	b.undo += len(edits)
-	for i := range edits {
-		e := &edits[i]
-		undo := b.b.SetDeferred(undoSize+len(e.Key), 1+len(e.Old))
-		appendUndoKey(undo.Key[:0], rel, b.pos, e.Key)
-		if undo.Value[0] = 0; e.Old != nil {
-			undo.Value[0] = 1
-			copy(undo.Value[1:], e.Old)
-		}
-		if err := b.wrote(undo.Finish()); err != nil {
-			return err
-		}
+	if err := b.writeUndo(rel, edits); err != nil {
+		return err
 	}
 	var buf []byte
 	total, grown, from := int64(0), 0, b.b.Len()
@@ -118,7 +88,7 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		}
 	}
 	if from < b.b.Len() {
-		b.runs[rel] = rowRun{from, b.b.Len(), b.pos}
+		b.runs[rel] = rowRun{from: from, to: b.b.Len(), at: b.pos}
 	}
 	b.count(rel, total, grown)
 	return nil

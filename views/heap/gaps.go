@@ -114,7 +114,12 @@ func (g *gaps) write(b *pebble.Batch, apply func() error) error {
 
 // apply writes a batch of Pebble.
 func (s *Store) apply(b *pebble.Batch) error {
-	return s.gaps.write(b, func() error { return s.db.Apply(b) })
+	return s.write(b, func() error { return s.db.Apply(b) })
+}
+
+// write is gaps.write that also keeps the row cache right.
+func (s *Store) write(b *pebble.Batch, apply func() error) error {
+	return s.gaps.write(b, func() error { return s.rows.write(b, apply) })
 }
 
 // shrink leaves of each gap what lies below and above all the keys that b sets in it.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -108,7 +109,7 @@ func TestQueueHeadStaysCheap(t *testing.T) {
 
 // Scans of the present and of snapshots, beside a writer, return every key whatever gaps they know.
 func TestGapsHideNoKey(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range testenv.Repeats(1, 2, 3) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		q := openQueue(t, Options{Batch: 20_000}) // the longest writes are ingested
 		type moment struct {

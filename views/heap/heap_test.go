@@ -16,6 +16,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -215,7 +216,7 @@ func checkPast(t *testing.T, r *rand.Rand, s *heap.Store, m *model, last uint64)
 // After a power cut at any moment the store opens at a Position between the one that was durable before and the newest,
 // with exactly the rows of that Position (and statistics, indexes and undo that fit them).
 func TestCrash(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range testenv.Repeats(15, 30, 60) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		fs := vfs.NewMem()
 		s := open(t, heap.Options{FS: fs, MemTable: 64 << 10})

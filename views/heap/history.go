@@ -2,6 +2,7 @@ package heap
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 
@@ -14,7 +15,7 @@ import (
 // keeps the versions of a row apart. A history larger than Options.Batch is prepared on disk. The bytes are fn's to keep.
 // Errors: NotFound when the past is no longer kept, and what fn returns.
 func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Position, fn func(delta.Position, Difference) error) (err error) {
-	if err := snap.checkKept(from); err != nil || !from.Less(snap.pos) {
+	if err := cmp.Or(snap.checkKept(from), snap.checkRemembered(metaChangesFrom, rel, from)); err != nil || !from.Less(snap.pos) {
 		return err
 	}
 	it, err := snap.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, after(from), nil), UpperBound: appendUndoKey(nil, rel, after(snap.pos), nil)})
@@ -26,15 +27,13 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	if err := next.link(it); err != nil {
 		return err
 	}
-	for it.First(); it.Valid(); it.Next() {
-		pos, key, old, err := splitUndo(it.Key(), it.Value())
-		if err != nil {
-			return err
-		}
+	var undoKey []byte
+	return scanUndo(it, func(pos delta.Position, key, old []byte) error {
+		undoKey = appendUndoKey(undoKey[:0], rel, pos, key)
 		d := Difference{Key: bytes.Clone(key), Old: bytes.Clone(old)}
-		record, changedAgain, err := next.get(it.Key())
+		record, changedAgain, err := next.get(undoKey)
 		if changedAgain {
-			_, _, d.New, err = splitUndo(it.Key(), record)
+			_, _, d.New, err = splitUndo(undoKey, record)
 		} else if err == nil {
 			d.New, _, err = snap.Get(rel, key)
 		}
@@ -42,13 +41,10 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 			return err
 		}
 		if (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
-			continue
+			return nil
 		}
-		if err := fn(pos, d); err != nil {
-			return err
-		}
-	}
-	return nil
+		return fn(pos, d)
+	})
 }
 
 // historyDir holds the maps that have outgrown memory.
@@ -75,21 +71,21 @@ func (n *successors) link(it *pebble.Iterator) error {
 	if it.Last() && bytes.HasPrefix(it.Key(), first) {
 		return nil // one append has one record for each row
 	}
-	var rowKey []byte
-	for ; it.Valid(); it.Prev() {
-		_, key, _, err := splitUndo(it.Key(), it.Value())
-		if err != nil {
-			return err
-		}
+	var rowKey, undoKey []byte
+	visit := func(_ delta.Position, key, old []byte) error {
 		rowKey = append(append(rowKey[:0], spaceRow), key...)
 		later, found, err := n.get(rowKey)
 		if found {
-			err = n.put(it.Key(), later)
+			undoKey = append(append(undoKey[:0], it.Key()[:undoSize]...), key...)
+			err = n.put(undoKey, later)
 		}
 		if err == nil && !bytes.HasPrefix(it.Key(), first) {
-			err = n.put(rowKey, bytes.Clone(it.Value()))
+			err = n.put(rowKey, appendUndoValue(nil, old))
 		}
-		if err != nil {
+		return err
+	}
+	for ; it.Valid(); it.Prev() {
+		if err := eachUndo(it.Key(), it.Value(), visit); err != nil {
 			return err
 		}
 	}

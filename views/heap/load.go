@@ -18,6 +18,7 @@ type Loader struct {
 	rel        delta.RelationID
 	stored     *pebble.Iterator // at the first stored row that is not before the last key
 	rows, undo sortedQueue
+	blocks     undoWriter // writes to undo
 	last, buf  []byte
 	grown      Stats
 }
@@ -35,7 +36,8 @@ func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
 	stored.First()
 	l := &Loader{batch: b, rel: rel, stored: stored}
 	l.rows.files, l.undo.files = b.sortedFiles(fmt.Sprint("rows-", rel)), b.sortedFiles(fmt.Sprint("undo-", rel))
-	err = errors.Join(fill(l), l.rows.close(), l.undo.close(), stored.Close())
+	l.blocks = b.newUndoWriter(rel, nil, l.undo.put)
+	err = errors.Join(fill(l), l.blocks.flush(), l.rows.close(), l.undo.close(), stored.Close())
 	b.loaded = append(append(b.loaded, l.rows.files.paths...), l.undo.files.paths...)
 	b.count(rel, l.grown.Rows, int(l.grown.Bytes))
 	b.undone[rel] = struct{}{}
@@ -52,17 +54,14 @@ func (l *Loader) Put(key, row []byte) (old []byte, err error) {
 	if old, err = l.read(l.last); err != nil || old == nil && row == nil {
 		return nil, err
 	}
-	l.buf = append(appendUndoKey(l.buf[:0], l.rel, l.batch.pos, key), 0)
-	n := len(l.buf) - 1
 	if old != nil {
-		l.buf = append(append(l.buf[:n], 1), old...)
 		l.grown = Stats{l.grown.Rows - 1, l.grown.Bytes - int64(len(key)+len(old))}
 	}
 	if row != nil {
 		l.grown = Stats{l.grown.Rows + 1, l.grown.Bytes + int64(len(key)+len(row))}
 	}
 	l.batch.undo++
-	if err := l.undo.put(l.buf[:n], l.buf[n:]); err != nil {
+	if err := l.blocks.add(key, old); err != nil {
 		return nil, err
 	}
 	return old, l.rows.put(l.last, row)

@@ -3,11 +3,12 @@ package heap
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 )
 
-// Insert takes exactly the batches whose keys are all new, be they clustered or scattered among stored and deleted rows.
-func TestInsertTakesOnlyNewKeys(t *testing.T) {
+// AnyRow and Write find exactly the keys that are stored, be they clustered or scattered among stored and deleted rows.
+func TestProbesFindStoredKeys(t *testing.T) {
 	s, commit := cachedStore(t)
 	const rel = 7
 	random, model := rand.New(rand.NewPCG(19, 4)), map[int]bool{}
@@ -21,11 +22,23 @@ func TestInsertTakesOnlyNewKeys(t *testing.T) {
 				ids, edits, free = append(ids, i), append(edits, Edit{Key: key(i), Row: key(i)}), free && !model[i]
 			}
 		}
+		var keys [][]byte
+		for _, e := range edits {
+			keys = append(keys, e.Key)
+		}
+		if taken, err := s.AnyRow(rel, keys); taken == free || err != nil {
+			t.Fatalf("round %d: AnyRow returns %v, %v", round, taken, err)
+		}
 		random.Shuffle(len(edits), func(i, j int) { edits[i], edits[j] = edits[j], edits[i] })
 		commit(func(b *Batch) error {
 			for try, want := range []bool{free, false} {
-				if ok, err := b.Insert(rel, edits); ok != want || err != nil {
-					return fmt.Errorf("round %d, try %d: Insert gives %v, %v", round, try, ok, err)
+				var run Run
+				for _, e := range edits {
+					run.Add(b.pos, e, false)
+				}
+				err := b.Write(rel, &run)
+				if ok := !slices.ContainsFunc(run.Edits, func(e Edit) bool { return e.Old != nil }); ok != want || err != nil {
+					return fmt.Errorf("round %d, try %d: all keys are new: %v, %v", round, try, ok, err)
 				}
 			}
 			for _, i := range ids {

@@ -14,7 +14,8 @@ import (
 // Rewrite has written, and the overlay would cost more than the writing.
 type rowRun struct {
 	from, to int
-	at       delta.Position // of the rows' undo records
+	at       delta.Position   // of the rows' undo records
+	each     []delta.Position // replaces at, row by row, unless it is nil
 }
 
 // overlayRun puts a relation's run, if it has one, into the overlay.
@@ -31,6 +32,9 @@ func (b *Batch) overlayRun(rel delta.RelationID) {
 			return
 		}
 		w := &written{undoAt: run.at}
+		if run.each != nil {
+			w.undoAt, run.each = run.each[0], run.each[1:]
+		}
 		if kind == pebble.InternalKeyKindSet {
 			w.value = append([]byte{}, value...)
 		}

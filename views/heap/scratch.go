@@ -94,6 +94,12 @@ func (b *Batch) spill() error {
 		}
 		switch kind {
 		case pebble.InternalKeyKindSet:
+			if isUndoBlock(key, v) {
+				if err := b.spillUndoBlock(key, v); err != nil {
+					return b.fail(err)
+				}
+				continue
+			}
 			value = append(append(value[:0], opSet), v...)
 		case pebble.InternalKeyKindDelete:
 			value = append(value[:0], opDelete)
@@ -145,7 +151,7 @@ func (b *Batch) ingest() error {
 		return err
 	})
 	if err == nil && len(paths) > 0 {
-		err = b.store.gaps.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loaded...)) })
+		err = b.store.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loaded...)) })
 	}
 	return err
 }
@@ -168,4 +174,15 @@ func (b *Batch) writeSorted(w *sortedFiles) error {
 		err = w.remove(ranges[0])
 	}
 	return err
+}
+
+// Fullness returns the batch's size as a share of the largest size that is cheap to commit. A larger batch goes on on disk, or is too large
+// for a memtable, so that Pebble sorts and flushes it alone.
+func (b *Batch) Fullness() float64 {
+	const entryBytes = 200 // what Pebble reserves in a memtable beside key and value
+	if b.spilled != nil {
+		return 1
+	}
+	o := &b.store.opts
+	return max(float64(b.b.Len())/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
 }

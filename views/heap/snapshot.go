@@ -1,7 +1,6 @@
 package heap
 
 import (
-	"bytes"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -65,21 +64,12 @@ func (s *Store) Get(rel delta.RelationID, key []byte) (row []byte, found bool, e
 
 // AppendGet is Get into the memory after dst.
 func (s *Store) AppendGet(dst []byte, rel delta.RelationID, key []byte) (row []byte, found bool, err error) {
-	var stack [128]byte
-	full, epoch := appendKey(stack[:0], spaceRow, rel, key), s.rows.epoch.Load()
-	if row, found = s.rows.get(dst, full); found {
-		return row, true, nil
-	}
-	if row, found, err = s.get(dst, bytes.Clone(full)); found && err == nil { // the clone keeps stack off the heap
-		s.rows.add(epoch, full, row[len(dst):])
-	}
-	return row, found, err
+	return s.getCached(nil, dst, spaceRow, rel, key)
 }
 
 // GetIndex reads the newest committed index entry.
 func (s *Store) GetIndex(index delta.RelationID, entry []byte) (key []byte, found bool, err error) {
-	var stack [128]byte
-	return s.get(nil, appendKey(stack[:0], spaceIndex, index, entry))
+	return s.getCached(nil, nil, spaceIndex, index, entry)
 }
 
 // Scan iterates over the rows committed when it was called.
@@ -95,7 +85,8 @@ func (s *Store) IndexScan(index delta.RelationID, lower, upper []byte, reverse b
 // Snapshot is the store at one Position. It is safe for several goroutines.
 type Snapshot struct {
 	s     *pebble.Snapshot
-	state state // of s
+	state state  // of s
+	epoch uint64 // of the row cache, just before s was taken
 	pos   delta.Position
 	// past is set for a snapshot at an earlier Position: per relation asked for, what differs from s.
 	past *past
@@ -103,10 +94,15 @@ type Snapshot struct {
 
 // Snapshot pins the newest committed state. Close it soon: what it pins cannot be compacted away.
 func (s *Store) Snapshot() (*Snapshot, error) {
-	snap := &Snapshot{state: s.newest()}
+	snap := &Snapshot{state: s.newest(), epoch: s.rows.epoch.Load()}
+	settled := s.settled.Load()
 	snap.s = s.db.NewSnapshot()
 	snap.state.getter = snap.s
-	// The Position is read through the snapshot: s.mu.position may be a batch ahead of or behind it.
+	if settled != nil && settled == s.settled.Load() {
+		snap.pos = *settled
+		return snap, nil
+	}
+	// A commit is under way, and the snapshot may have it or not.
 	b, found, err := get(snap.s, nil, metaPosition)
 	if err == nil && found {
 		snap.pos, err = delta.DecodePosition(b)
@@ -136,17 +132,16 @@ func (s *Snapshot) Close() error {
 
 // Get reads a row.
 func (s *Snapshot) Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error) {
-	full := appendKey(nil, spaceRow, rel, key)
 	if s.past != nil {
 		old, err := s.past.relation(rel)
 		if err != nil {
 			return nil, false, err
 		}
-		if v, ok := old[string(full)]; ok {
+		if v, ok := old[string(appendKey(nil, spaceRow, rel, key))]; ok {
 			return v, v != nil, nil
 		}
 	}
-	return get(s.s, nil, full)
+	return s.state.store.getCached(s, nil, spaceRow, rel, key)
 }
 
 // GetIndex reads an index entry.
@@ -154,7 +149,7 @@ func (s *Snapshot) GetIndex(index delta.RelationID, entry []byte) (key []byte, f
 	if s.past != nil {
 		return nil, false, errPastIndex
 	}
-	return get(s.s, nil, appendKey(nil, spaceIndex, index, entry))
+	return s.state.store.getCached(s, nil, spaceIndex, index, entry)
 }
 
 var errPastIndex = errs.New(errs.Unsupported, "heap: indexes are not kept for the past; scan the relation")

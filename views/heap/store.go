@@ -1,6 +1,7 @@
 package heap
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"runtime"
@@ -27,10 +28,20 @@ type Options struct {
 
 	Cache    limit.Bytes // block cache, memtables come on top; 0: 64 MiB
 	MemTable limit.Bytes // size of one memtable; 0: 64 MiB
-	// Rows is the size of the cache of rows that are read by key; 0: there is none. Stage needs a store without it.
+	// MaxLoan is how much Store.Lend may add to Cache.
+	MaxLoan limit.Bytes
+	// Rows is the size of the cache of rows and index entries that are read by key; 0: there is none.
 	Rows limit.Bytes
+	// Block is the size of the unit in which files are read; 0: 16 KiB. A read of one uncached row decompresses a whole block.
+	Block limit.Bytes
 	// Batch is how much a batch gathers in memory before it goes on on disk; 0: 32 MiB.
 	Batch limit.Bytes
+	// WriteHeavy says that writes far outnumber reads by key. The store then compacts less often, and a read may visit more files.
+	WriteHeavy bool
+	// VerifyOld makes Batch.Write read the old rows that it is told, and fail if they differ. It is for tests.
+	VerifyOld bool
+	// SingleUndo reports whether the store must stay readable for releases that know no blocks of undo records; nil: never.
+	SingleUndo func() bool
 	// UndoBatch is how many undo records are written between two removals of those below the floor; 0: 100,000.
 	UndoBatch int
 
@@ -55,6 +66,9 @@ func (o *Options) defaults() {
 	if o.UndoBatch == 0 {
 		o.UndoBatch = 100_000
 	}
+	if o.SingleUndo == nil {
+		o.SingleUndo = func() bool { return false }
+	}
 	if o.Fatal == nil {
 		o.Fatal = func(err error) { panic(err) }
 	}
@@ -64,11 +78,13 @@ func (o *Options) defaults() {
 type Store struct {
 	opts  Options
 	db    *lsm.DB
-	cache *pebble.Cache
+	cache *blockCache
 	rows  rowCache
 	gaps  gaps
 
 	writing atomic.Bool // a batch is open
+	// settled is the Position that Pebble has. It is nil during a commit, and before the first.
+	settled atomic.Pointer[delta.Position]
 
 	mu struct {
 		sync.RWMutex
@@ -85,6 +101,7 @@ type Store struct {
 
 	// What the applier alone touches.
 	undoRelations map[delta.RelationID]struct{} // have undo records above floor
+	undoBuffer    []byte                        // see writeUndo
 	undoWritten   int                           // since the last removal
 	undoLeft      delta.Position                // up to which that may have left records; zero: it has not
 }
@@ -98,8 +115,8 @@ func Open(opts Options) (*Store, error) {
 	s.mu.changed = map[delta.RelationID]delta.Position{}
 	s.rows.limit = int(opts.Rows / cacheShards)
 	o := s.pebbleOptions()
-	s.cache = pebble.NewCache(o.CacheSize)
-	o.Cache = s.cache
+	s.cache = newBlockCache(&opts)
+	o.Cache = s.cache.Cache
 	db, err := lsm.Open(opts.Dir, lsm.Options{Pebble: o, Fatal: opts.Fatal})
 	if err != nil {
 		s.cache.Unref()
@@ -115,17 +132,6 @@ func Open(opts Options) (*Store, error) {
 		return nil, err
 	}
 	return s, nil
-}
-
-// frugalCache is what stays of the block cache while much is read once.
-const frugalCache = 64 * limit.MiB
-
-// Frugal keeps the block cache small until release is called: for who reads a great part of the store once.
-func (s *Store) Frugal() (release func()) {
-	if s.opts.Cache <= frugalCache {
-		return func() {}
-	}
-	return s.cache.Reserve(int(s.opts.Cache - frugalCache))
 }
 
 // scratchDir is where a batch goes on that has outgrown memory.
@@ -144,11 +150,18 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		MaxOpenFiles:                500,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) },
 	}
+	o.Experimental.SpanPolicyFunc = s.fileEnd
+	// Random updates rewrite a level, and lose its cached blocks, whenever the level above has filled up. Pebble's factor is 10.
+	o.Experimental.LevelMultiplier = 4
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
-		o.Levels[i].BlockSize = 16 << 10
+		o.Levels[i].BlockSize = int(cmp.Or(s.opts.Block, 16*limit.KiB))
 		o.Levels[i].IndexBlockSize = 256 << 10 // one level of index in every table: a point read seeks in one block less
 	}
+	if s.opts.WriteHeavy {
+		o.L0CompactionThreshold, o.L0StopWritesThreshold, o.LBaseMaxBytes = 16, 32, 4*o.LBaseMaxBytes
+	}
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	return o
 }
 
@@ -194,7 +207,9 @@ func (s *Store) load() error {
 		if err != nil {
 			return wrap("open", err)
 		}
-		if s.mu.stats[id], err = decodeStats(v); err != nil {
+		s.mu.Lock() // a compaction may be running: see fileEnd
+		s.mu.stats[id], err = decodeStats(v)
+		if s.mu.Unlock(); err != nil {
 			return err
 		}
 	}

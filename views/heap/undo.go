@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -83,6 +82,9 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 		return err
 	}
 	defer snap.Close()
+	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil {
+		return err
+	}
 	return snap.Changes(rel, from, to, fn)
 }
 
@@ -147,7 +149,12 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 	var current delta.Position
 	rows := int64(0)
 	for it.Last(); it.Valid(); it.Prev() {
-		pos, _, _, err := splitUndo(it.Key(), it.Value())
+		var pos delta.Position
+		records := int64(0)
+		err := eachUndo(it.Key(), it.Value(), func(at delta.Position, _, _ []byte) error {
+			pos, records = at, records+1
+			return nil
+		})
 		if err != nil {
 			return err
 		}
@@ -157,7 +164,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 			}
 			current, rows = pos, 0
 		}
-		rows++
+		rows += records
 	}
 	if rows > 0 && it.Error() == nil {
 		fn(current, rows)
@@ -188,32 +195,41 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 	defer now.Close()
 	now.First()
 	var full []byte
-	for undone.First(); undone.Valid(); undone.Next() {
-		v, err := undone.ValueAndErr()
-		if err != nil {
-			return wrap("read undo", err)
-		}
-		_, key, old, err := splitUndo(undone.Key(), v)
-		if err != nil {
-			return err
-		}
+	var copies slab
+	err = scanUndo(undone, func(_ delta.Position, key, old []byte) error {
 		full = appendKey(full[:0], spaceRow, rel, key)
-		c := Difference{Key: bytes.Clone(key), Old: bytes.Clone(old)}
+		c := Difference{Key: copies.clone(key), Old: copies.clone(old)}
 		var changed bool
 		if c.New, changed = later[string(full)]; !changed && advance(now, full) {
-			if v, err = now.ValueAndErr(); err != nil {
+			v, err := now.ValueAndErr()
+			if err != nil {
 				return wrap("read undo", err)
 			}
-			c.New = append([]byte{}, v...)
+			c.New = copies.clone(nonNil(v))
 		}
 		if (c.Old == nil) == (c.New == nil) && bytes.Equal(c.Old, c.New) {
-			continue
+			return nil
 		}
-		if err := fn(c); err != nil {
-			return err
-		}
+		return fn(c)
+	})
+	return cmp.Or(err, wrap("read undo", now.Error()))
+}
+
+// slab makes many small copies with few allocations.
+type slab []byte
+
+const slabBytes = 32 << 10
+
+func (s *slab) clone(b []byte) []byte {
+	if len(b) == 0 || len(b) > slabBytes/8 {
+		return bytes.Clone(b)
 	}
-	return wrap("read undo", errors.Join(undone.Error(), now.Error()))
+	if len(*s) < len(b) {
+		*s = make(slab, slabBytes)
+	}
+	n := copy(*s, b)
+	b, *s = (*s)[:n:n], (*s)[n:]
+	return b
 }
 
 // AsOf gives the state at an earlier Position, from undo records. It lives on s: close s after the last use of it. Its
@@ -228,7 +244,7 @@ func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	if err := s.checkKept(pos); err != nil {
 		return nil, err
 	}
-	return &Snapshot{s: s.s, state: s.state, pos: s.pos, past: &past{of: s, at: pos}}, nil
+	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, past: &past{of: s, at: pos}}, nil
 }
 
 // past is what differs from a snapshot at an earlier Position, found per relation when it is first asked for.
@@ -249,6 +265,9 @@ func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	if m, ok := p.mu.relations[rel]; ok {
 		return m, nil
 	}
+	if err := p.of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {
+		return nil, err
+	}
 	m, err := p.of.undo(rel, p.at, p.of.pos)
 	if err != nil {
 		return nil, err
@@ -268,7 +287,7 @@ func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err err
 		return wrap("read undo", err)
 	}
 	for it.First(); it.Valid() && err == nil; it.Next() {
-		_, _, _, err = splitUndo(it.Key(), it.Value())
+		err = eachUndo(it.Key(), it.Value(), func(delta.Position, []byte, []byte) error { return nil })
 		err = cmp.Or(err, context.Cause(ctx))
 	}
 	return cmp.Or(wrap("read undo", it.Close()), err)
@@ -303,23 +322,11 @@ func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position) (map[stri
 	defer it.Close()
 	m := map[string][]byte{}
 	var full []byte
-	for it.First(); it.Valid(); it.Next() {
-		v, err := it.ValueAndErr()
-		if err != nil {
-			return nil, wrap("read undo", err)
-		}
-		_, key, old, err := splitUndo(it.Key(), v)
-		if err != nil {
-			return nil, err
-		}
+	return m, scanUndo(it, func(_ delta.Position, key, old []byte) error {
 		full = appendKey(full[:0], spaceRow, rel, key)
-		if _, seen := m[string(full)]; seen {
-			continue // the earliest record holds what was there at from
+		if _, seen := m[string(full)]; !seen { // the earliest record holds what was there at from
+			m[string(full)] = bytes.Clone(old)
 		}
-		if old != nil {
-			old = append(make([]byte, 0, len(old)), old...)
-		}
-		m[string(full)] = old
-	}
-	return m, wrap("read undo", it.Error())
+		return nil
+	})
 }

@@ -27,6 +27,9 @@ func KeyOf(dst []byte, rel *catalog.Relation, values []row.Value) []byte {
 
 // Order appends some of a row's columns in an encoding that compares as they do, NULLs last.
 func Order(dst []byte, rel *catalog.Relation, columns []int, r row.Row) []byte {
+	if dst == nil && len(columns) > 0 {
+		dst = make([]byte, 0, 9*len(columns)) // enough for integers
+	}
 	for _, i := range columns {
 		if i < 0 {
 			dst = row.AppendKey(dst, rel.TypeOf(i), rel.Value(i, r), false)
@@ -90,7 +93,10 @@ func ChangedEntries(rel *catalog.Relation, x *catalog.Index, before, after row.R
 }
 
 // Encode returns a row as the heap keeps it.
-func Encode(r row.Row) []byte { return row.EncodeRow(nil, r) }
+func Encode(r row.Row) []byte {
+	var stack [512]byte
+	return bytes.Clone(row.EncodeRow(stack[:0], r))
+}
 
 // Decode reads a row as the heap keeps it, with the values of columns that were added after it was written.
 func Decode(rel *catalog.Relation, encoded []byte) (row.Row, error) {

@@ -85,7 +85,7 @@ func (v *Version) Failure(view *catalog.Relation) error {
 	}
 	failing, err := FailingOf(v.Views, view.ID)
 	if err != nil || failing.Origin == 0 {
-		return err
+		return cmp.Or(err, v.exchangedFailure(view))
 	}
 	f := &Failure{View: view, catalog: v.Catalog}
 	first, err := Faults(v.Views, failing.Origin, 1)
@@ -135,7 +135,7 @@ func (f *Failure) Cause(reads ReadsAll) string {
 	if of, ok := f.catalog.ByID(fault.Relation); ok {
 		text += fmt.Sprintf(" of %q", of.Name)
 	}
-	if f.Origin.ID != f.View.ID {
+	if f.Origin.ID != f.View.ID && f.Origin.PartOf != f.View.ID {
 		text += fmt.Sprintf(" (through materialized view %q)", f.Origin.Name)
 	}
 	return text

@@ -18,6 +18,8 @@ type Status struct {
 	Read, Total int64
 	// Broken is why the view has stopped following.
 	Broken error
+	// Unavailable is why not all shards that the view needs have answered.
+	Unavailable error
 	// Faults counts the rows on which the view fails. Failure is set while it cannot be read because of faults, its own or those of its inputs.
 	Faults  int64
 	Failure *Failure

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -27,6 +28,8 @@ type Version struct {
 	Broken map[delta.RelationID]error
 	// Readable are the views in Broken whose rows may be read all the same, because they exist nowhere else.
 	Readable map[delta.RelationID]bool
+	// Closing has, for each sharded view that waits for a watermark, what this shard has seen.
+	Closing map[delta.RelationID]Closing
 	// Replicated says that other members compute the same relations: the past of views is then read at shared cuts only.
 	Replicated bool
 	// Of is set of a version of the past: the one that it was made from, whose snapshots it lives on.
@@ -43,3 +46,6 @@ func (v *Version) Close() error {
 	}
 	return errors.Join(v.Tables.Close(), v.Views.Close(), v.Columnar.Close(), v.Mirrors.close())
 }
+
+// ErrRecovering refuses a request that needs a version, and should not wait for the first one.
+var ErrRecovering = errs.New(errs.Unavailable, "the views are still recovering").WithHint("Try again when /v1/health no longer says so.")

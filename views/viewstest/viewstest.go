@@ -41,6 +41,7 @@ type View interface {
 func Run(t *testing.T, open func(fs vfs.FS, dir string) (Subject, error)) {
 	t.Run("Model", func(t *testing.T) { testModel(t, open) })
 	t.Run("Crash", func(t *testing.T) { testCrash(t, open) })
+	t.Run("Purge", func(t *testing.T) { testPurge(t, open) })
 	t.Run("Reopen", func(t *testing.T) { testReopen(t, open) })
 }
 

@@ -1,0 +1,70 @@
+package catalog
+
+import (
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// IsComposite reports whether the type was created by CREATE TYPE … AS (…).
+func (t *UserType) IsComposite() bool { return t.Fields != nil }
+
+// RowType returns the composite type of the relation's visible columns.
+func (r *Relation) RowType() row.Type {
+	var fields []row.Field
+	for i := range r.Columns {
+		if c := &r.Columns[i]; !c.Hidden {
+			fields = append(fields, row.Field{Name: c.Name, Type: c.Type, Collation: c.Collation})
+		}
+	}
+	return row.CompositeOf(row.CompositeOID(uint32(r.ID)), r.Name, fields)
+}
+
+// HasRowType reports whether the relation's name is also that of a type.
+func (r *Relation) HasRowType() bool {
+	return r.Kind != Sequence && r.Kind != Rejected && r.Kind != Raw
+}
+
+// RelationOfType returns the relation that has a row type, or whose rows are the elements of an array type; nil: there is none. A table
+// that was rewritten under another id answers for its earlier row types.
+func (s *Snapshot) RelationOfType(oid TypeRef) *Relation {
+	for id := delta.RelationID(row.CompositeClass(oid)); id != 0; id = s.successors.at(id) {
+		if r, ok := s.ByID(id); ok {
+			return r
+		}
+	}
+	return nil
+}
+
+// UserTypeOf returns the user's type that an OID means, itself or as the type of its elements; nil: there is none.
+func (s *Snapshot) UserTypeOf(oid TypeRef) *UserType {
+	if row.CompositeClass(oid) != 0 || row.T(oid).EnumOID() != 0 {
+		oid &^= 1
+	}
+	return s.types[delta.RelationID(oid)]
+}
+
+// ResolveType returns the type of the values of a type of pg_type. For a domain that is its base type.
+func (s *Snapshot) ResolveType(oid TypeRef) row.Type {
+	var t row.Type
+	if u := s.UserTypeOf(oid); u != nil {
+		if t = s.enums.Bind(u.Type()); u.Domain != nil {
+			return t
+		}
+	} else if r := s.RelationOfType(oid); r != nil {
+		t = r.RowType()
+	} else {
+		return row.T(oid)
+	}
+	if oid&1 == 1 {
+		return t.Array()
+	}
+	return t
+}
+
+// CurrentType returns the OID that a type has now: see RelationOfType.
+func (s *Snapshot) CurrentType(oid TypeRef) TypeRef {
+	if r := s.RelationOfType(oid); r != nil {
+		return row.CompositeOID(uint32(r.ID)) | oid&1
+	}
+	return oid
+}

@@ -1,0 +1,80 @@
+package catalog
+
+import (
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// The options of a keyed stream. Each names a column, as does KeyOption.
+const (
+	EventIDOption = "event_id"
+	TagsOption    = "tags"
+)
+
+// SystemColumnsOption gives a stream without a key the hidden columns. They are stored, and make a narrow stream about a third dearer.
+const SystemColumnsOption = "system_columns"
+
+// The hidden columns of a stream. Only a keyed stream has SystemRevision.
+const (
+	SystemRevision  = "_revision"
+	SystemPartition = "_partition"
+	SystemOffset    = "_offset"
+	SystemTimestamp = "_timestamp"
+	SystemPosition  = "_position"
+)
+
+// Events describes a keyed stream. Views and subscribers read it like any stream, from the column store. The heap of tables has a second
+// copy of its events, by key and revision: see Relation.AsTable.
+type Events struct {
+	// Key, ID, Tags, Revision and Position are the places of columns. ID and Tags may be -1.
+	Key      int `json:"key"`
+	ID       int `json:"id"`
+	Tags     int `json:"tags"`
+	Revision int `json:"revision"`
+	Position int `json:"position"`
+	// These are indexes in the heap. Heads has the last revision of each key. IDs is a unique index of the event ids, and Terms
+	// a gin index of the tags. Arrivals has the events of each tag in the order of their positions.
+	Heads    delta.RelationID `json:"heads"`
+	IDs      delta.RelationID `json:"ids"`
+	Terms    delta.RelationID `json:"terms"`
+	Arrivals delta.RelationID `json:"arrivals"`
+}
+
+// IndexIDs returns the ids of all the stream's indexes.
+func (e *Events) IndexIDs() []delta.RelationID {
+	return []delta.RelationID{e.Heads, e.IDs, e.Terms, e.Arrivals}
+}
+
+// eventTables caches the results of AsTable by relation id.
+var eventTables [1021]atomic.Pointer[Relation]
+
+// AsTable returns a keyed stream as the heap stores it: as a table with the same id, whose primary key is the key and the revision.
+// Transactions and index scans use that definition, so they need no rules of their own for events. Any other relation returns itself.
+func (r *Relation) AsTable() *Relation {
+	if r.Events == nil || r.Stream != nil {
+		return r
+	}
+	slot := &eventTables[uint32(r.ID)%uint32(len(eventTables))]
+	if t := slot.Load(); t != nil && t.Stream == r {
+		return t
+	}
+	t, e := *r, r.Events
+	t.Stream, t.Kind, t.Key, t.KeyName = r, Table, []int{e.Key, e.Revision}, r.Name+"_revision_key"
+	if e.ID >= 0 {
+		t.Indexes = append(t.Indexes, Index{ID: e.IDs, Name: r.Name + "_event_id_key", Columns: []int{e.ID}, Unique: true})
+	}
+	if e.Tags >= 0 {
+		t.Indexes = append(t.Indexes, Index{ID: e.Terms, Name: r.Name + "_tags_idx", Columns: []int{e.Tags}, Method: "gin", Inverted: true})
+	}
+	slot.Store(&t)
+	return &t
+}
+
+// SystemColumn returns the place of a stream's hidden column, or -1.
+func (r *Relation) SystemColumn(name string) int {
+	if i := r.ColumnIndex(name); r.Kind == Stream && i >= 0 && r.Columns[i].Hidden {
+		return i
+	}
+	return -1
+}

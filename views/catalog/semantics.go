@@ -1,0 +1,31 @@
+package catalog
+
+// Semantics is a version of the rules by which stored definitions compute rows. A replay must give the rows that the release which wrote the
+// log gave, so a correction that changes such rows adds a version here, and the earlier behaviour is frozen in a file named released*.go.
+// docs/internals/semantics.md lists those files, and says when one may be deleted.
+type Semantics int
+
+const (
+	// ReleasedSemantics is the version of a definition that names none. A view with it is a heap of rows, and all windows of a final view
+	// follow one watermark.
+	ReleasedSemantics Semantics = iota
+	// RecordSemantics reads records of all formats by the rules of internal/row/mapping.
+	RecordSemantics
+	// TextSemantics reads dates, intervals, arrays, escapes in json and regular expressions as PostgreSQL does.
+	TextSemantics
+	// LocaleSemantics corrects the order of collations, and unaccent.
+	LocaleSemantics
+	// StreamSemantics passes order and event time through views and publications, and never retracts a row of a final view.
+	StreamSemantics
+)
+
+// CurrentMapping is the Mapping of every new definition: the newest version that concerns tables and streams.
+const CurrentMapping = LocaleSemantics
+
+// FirstMissing returns the oldest version that a stored definition of a table or stream lacks, or 0 if the definition is current.
+func (r *Relation) FirstMissing() Semantics {
+	if r.Kind != Table && r.Kind != Stream || r.Version == 0 || r.Temporary() || r.Mapping >= CurrentMapping {
+		return 0
+	}
+	return r.Mapping + 1
+}

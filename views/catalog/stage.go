@@ -1,0 +1,134 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// Stage describes a materialized view that is computed in two stages. The shards maintain its parts, the writer copies their rows into the
+// table of partial results, and every node computes the whole view from that table. See sql/dist/DESIGN.md.
+type Stage struct {
+	Parts []ViewPart `json:"parts"`
+	// Unplaced are the relations whose shard key the division does not rely on, because their topics had got more partitions.
+	Unplaced []delta.RelationID `json:"unplaced,omitempty"`
+	// Finer are the expiring two-stage views whose parts this view's parts read in their place.
+	Finer []delta.RelationID `json:"finer,omitempty"`
+	// Gathers says that some part has a row for each event.
+	Gathers bool `json:"gathers,omitempty"`
+	// Streams says that the parts are append-only views, and the second stage a final view that waits for their watermarks.
+	Streams bool `json:"streams,omitempty"`
+	// EventTimes are the columns whose watermarks such a second stage passes on.
+	EventTimes []int `json:"event_times,omitempty"`
+}
+
+// ViewPart is the first stage of one sub-plan. A Snapshot has it as a materialized view that no name leads to.
+type ViewPart struct {
+	ID      delta.RelationID `json:"id"`
+	Columns []Column         `json:"columns"`
+	Key     []int            `json:"key,omitempty"`
+	// EventTimes is Relation.EventTimes, with Stage.Streams.
+	EventTimes []int `json:"event_times,omitempty"`
+	// Spread is nil for a part that reads no sharded relation.
+	Spread *Spread `json:"spread,omitempty"`
+}
+
+// PartsOf returns the definitions of a view's parts; none for a relation without a Stage, which may be nil.
+func (s *Snapshot) PartsOf(view *Relation) (parts []*Relation) {
+	if !view.Staged() {
+		return nil
+	}
+	inputs := slices.Clip(view.DependsOn)
+	for _, id := range view.Stage.Finer {
+		if finer, ok := s.ByID(id); ok && finer.Staged() {
+			inputs = append(slices.DeleteFunc(slices.Clone(inputs), func(in delta.RelationID) bool { return in == id }), finer.Stage.Parts[0].ID)
+		}
+	}
+	for _, p := range view.Stage.Parts {
+		part := *view
+		part.ID, part.PartOf, part.Columns, part.Key, part.Spread, part.DependsOn = p.ID, view.ID, p.Columns, p.Key, p.Spread, inputs
+		part.Indexes, part.Exprs, part.Program, part.Replaces, part.Security = nil, nil, nil, 0, Security{}
+		part.AppendOnly, part.Interleaved, part.EventTimes = view.Stage.Streams, view.Stage.Streams, p.EventTimes
+		s.Enums().BindRelation(&part)
+		parts = append(parts, &part)
+	}
+	return parts
+}
+
+// Staged reports whether a relation, which may be nil, is the second stage of a view.
+func (r *Relation) Staged() bool { return r != nil && r.Stage != nil && r.PartOf == 0 }
+
+// Exchanged reports whether a view gets partial results from the writer, or watermarks that decide its rows. It then follows its inputs by a
+// later commit.
+func (r *Relation) Exchanged() bool {
+	return r.PartOf == 0 && (r.Stage != nil || r.SharedTime && (r.Final || r.Temporal))
+}
+
+// Internal reports whether a relation is a part of a view or the table of partial results. SQL can neither name nor list them.
+func (r *Relation) Internal() bool {
+	return r.PartOf != 0 || r.TopicName == PartialsTopic && r.Schema == "pg_catalog"
+}
+
+// partIDs returns the ids of the parts of some definitions, each once.
+func partIDs(views ...*Relation) (ids []delta.RelationID) {
+	for _, view := range views {
+		for i := 0; view.Staged() && i < len(view.Stage.Parts); i++ {
+			if id := view.Stage.Parts[i].ID; !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids
+}
+
+// replaceParts follows a new definition of a view. Either definition may be nil.
+func (s *Snapshot) replaceParts(before, after *Relation) {
+	for _, id := range partIDs(before) {
+		s.byID.delete(id)
+		s.versions.set(id, before.Version+1)
+	}
+	for _, part := range s.PartsOf(after) {
+		s.byID.add(part)
+		s.versions.set(part.ID, part.Version)
+		s.next = max(s.next, part.ID+1)
+	}
+}
+
+// PartialsTopic is the topic of the table of partial results: see docs/internals/format/external.md.
+const PartialsTopic = "__partials"
+
+// WatermarksKey is the column key of the row that has the watermarks of an append-only part. It sorts after the part's rows.
+const WatermarksKey = "\xff"
+
+// NewPartials returns the definition of the table of partial results, without an id and a topic id.
+func NewPartials() *Relation {
+	return &Relation{Schema: "pg_catalog", Name: "miracledb_partials", Kind: Table, Key: []int{0, 1}, TopicName: PartialsTopic, Columns: []Column{
+		{Name: "part", Type: row.T(row.Int8), NotNull: true},
+		{Name: "key", Type: row.T(row.Bytea), NotNull: true},
+		{Name: "row", Type: row.T(row.Bytea), NotNull: true},
+	}}
+}
+
+// Partials returns the table of partial results, which the first Exchanged view creates.
+func (s *Snapshot) Partials() (*Relation, bool) { return s.ByID(s.partials) }
+
+// WithInternal lists the relations of all databases by id, Internal relations included.
+func (s *Snapshot) WithInternal() []*Relation {
+	return slices.AppendSeq(make([]*Relation, 0, s.byID.len()), s.byID.all())
+}
+
+// ExchangedSources returns the Exchanged views among some relations and all that they are computed from.
+func (s *Snapshot) ExchangedSources(relations ...*Relation) (views []*Relation) {
+	for _, rel := range relations {
+		if s.partials == 0 || rel.Kind != MaterializedView {
+			continue
+		}
+		for _, in := range s.WithSources(rel) {
+			if in.Exchanged() && !slices.Contains(views, in) {
+				views = append(views, in)
+			}
+		}
+	}
+	return views
+}

@@ -1,0 +1,102 @@
+package catalog
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Event is a set of kinds of statements, with the bits of pg_trigger.tgtype.
+type Event uint8
+
+// The events.
+const (
+	OnInsert Event = 4 << iota
+	OnDelete
+	OnUpdate
+	OnTruncate
+)
+
+// TriggerEvents lists the single events in the order of their bits.
+var TriggerEvents = []Event{OnInsert, OnDelete, OnUpdate, OnTruncate}
+
+var eventNames = []string{"INSERT", "DELETE", "UPDATE", "TRUNCATE"}
+
+// Name returns the keyword of a single event.
+func (e Event) Name() string { return eventNames[slices.Index(TriggerEvents, e)] }
+
+// TriggerTiming is when a trigger fires.
+type TriggerTiming string
+
+// The timings.
+const (
+	Before    TriggerTiming = "BEFORE"
+	After     TriggerTiming = "AFTER"
+	InsteadOf TriggerTiming = "INSTEAD OF"
+)
+
+// The OID and the name of the built-in trigger function that skips updates which change nothing.
+const (
+	SuppressUpdates     delta.RelationID = 1291
+	SuppressUpdatesName                  = "suppress_redundant_updates_trigger"
+)
+
+// TriggerDef is a trigger of a table, stream or view.
+type TriggerDef struct {
+	ID     delta.RelationID `json:"id"`
+	Name   string           `json:"name"`
+	Timing TriggerTiming    `json:"timing"`
+	Events Event            `json:"events"`
+	PerRow bool             `json:"per_row,omitempty"`
+	// Columns are those of UPDATE OF.
+	Columns []string `json:"columns,omitempty"`
+	// When is a stored condition over Relation.TriggerRows, or "".
+	When     string           `json:"when,omitempty"`
+	Function delta.RelationID `json:"function"`
+	Args     []string         `json:"args,omitempty"`
+	// OldTable and NewTable name the transition tables.
+	OldTable string `json:"old_table,omitempty"`
+	NewTable string `json:"new_table,omitempty"`
+	// Enabled is pg_trigger.tgenabled: O, D, R or A.
+	Enabled string `json:"enabled"`
+	// Constraint is set by CREATE CONSTRAINT TRIGGER. For Deferrable and Deferred see Index.
+	Constraint bool   `json:"constraint,omitempty"`
+	Deferrable bool   `json:"deferrable,omitempty"`
+	Deferred   bool   `json:"deferred,omitempty"`
+	Comment    string `json:"comment,omitempty"`
+}
+
+// Level returns ROW or STATEMENT.
+func (t *TriggerDef) Level() string {
+	if t.PerRow {
+		return "ROW"
+	}
+	return "STATEMENT"
+}
+
+// TriggerIndex returns the index of a trigger, or -1.
+func (r *Relation) TriggerIndex(name string) int {
+	return slices.IndexFunc(r.Triggers, func(t TriggerDef) bool { return t.Name == name })
+}
+
+// HasTrigger reports whether the relation has a row trigger for one of some events.
+func (r *Relation) HasTrigger(timing TriggerTiming, events Event) bool {
+	return slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return t.PerRow && t.Timing == timing && t.Events&events != 0 })
+}
+
+// TriggerColumn names a column of TriggerRows. side is old or new, and place the index of a column of the relation, or -1 for the whole row.
+func TriggerColumn(side string, place int) string { return side + "." + strconv.Itoa(place+1) }
+
+// TriggerRows describes what the condition of a trigger sees: the old row as a whole and its columns, and then the same of the new row.
+// The columns are named by their places, so a rename does not concern the condition.
+func (r *Relation) TriggerRows() *Relation {
+	rows := &Relation{Schema: r.Schema, Name: r.Name, Kind: r.Kind, Enums: r.Enums}
+	for _, side := range []string{"old", "new"} {
+		rows.Columns = append(rows.Columns, Column{Name: TriggerColumn(side, -1), Type: r.RowType()})
+		for i, c := range r.Columns {
+			rows.Columns = append(rows.Columns, Column{Name: TriggerColumn(side, i), Type: c.Type, Collation: c.Collation})
+		}
+	}
+	return rows
+}

@@ -1,0 +1,145 @@
+package columnar
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+
+	"github.com/apache/arrow/go/v17/arrow"
+)
+
+// backlogEdits is the number of edits at which a backlog is fed to the columns. Ticks wait meanwhile.
+const backlogEdits = 16 << 10
+
+// Edit is the change of one key, with its row in the caller's encoding.
+type Edit struct {
+	// Row is nil for a deletion.
+	Key, Row []byte
+	// New promises that no live row has the key.
+	New bool
+}
+
+// Decoder makes a record of the rows of Edits. The store calls it from any goroutine, one call at a time.
+type Decoder func(rows [][]byte) (arrow.Record, error)
+
+// backlog holds the Edits that a relation's columns lack. They are fed to the columns when a snapshot's reader asks for the relation, before a
+// flush or any other kind of change, and when they are many. So a small tick builds no arrays, and of a row that changes often only the last
+// version is decoded. A relation with a backlog has a tail, so feeding needs no file.
+type backlog struct {
+	shape  arrow.Record // the Rows that came with decode
+	decode Decoder
+	edits  []waitingEdit
+	rows   []byte
+	// owed are the published forms of the relation that lack edits, oldest first.
+	owed []*Relation
+}
+
+type waitingEdit struct {
+	hash keyHash
+	// from and to are the row's place in backlog.rows. They are equal for a deletion.
+	from, to int
+	isNew    bool
+}
+
+func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
+
+// debt says that a published Relation lacks the first edits of its relation's backlog.
+type debt struct {
+	of    *relation
+	edits int
+	// paid is the relation with those edits; nil until they are fed.
+	paid atomic.Pointer[Relation]
+}
+
+// postpone adds the Edits of a change to the backlog. Caller holds apply.
+func (s *Store) postpone(r *relation, c *RelationChange) error {
+	b := &r.backlog
+	b.shape, b.decode = c.Rows, c.Decode
+	for e := range c.Edits {
+		b.edits = append(b.edits, waitingEdit{hashKey(s.apply.seed, e.Key), len(b.rows), len(b.rows) + len(e.Row), e.New})
+		if b.rows = append(b.rows, e.Row...); len(b.edits) >= backlogEdits || b.memory() >= int64(s.opts.RelationTail/4) {
+			if err := s.feed(r); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// owe notes that w, the newest published form of a relation, lacks the backlog. Caller holds apply.
+func (r *relation) owe(w *Relation) *Relation {
+	if b := &r.backlog; len(b.edits) > 0 {
+		w.debt = &debt{of: r, edits: len(b.edits)}
+		b.owed = append(slices.DeleteFunc(b.owed, func(old *Relation) bool { return old.refs.Load() == 0 }), w)
+	}
+	return w
+}
+
+// feed empties a relation's backlog into its columns. It stops on the way for each snapshot that is still open, so that snapshot gets the
+// rows of its own Position. An error stops the store. Caller holds apply.
+func (s *Store) feed(r *relation) (err error) {
+	b, fed := &r.backlog, 0
+	if len(b.edits) == 0 {
+		return nil
+	}
+	for _, w := range b.owed {
+		if !w.retainIfHeld() {
+			continue
+		}
+		if err == nil {
+			err = s.feedEdits(r, b.edits[fed:w.debt.edits])
+		}
+		paid := s.view(r)
+		paid.failure, fed = err, w.debt.edits
+		w.debt.paid.Store(paid)
+		w.release()
+	}
+	if err == nil {
+		err = s.feedEdits(r, b.edits[fed:])
+	}
+	b.edits, b.rows, b.owed = b.edits[:0], b.rows[:0], nil
+	s.apply.failed = cmp.Or(s.apply.failed, err)
+	s.noteChange(r)
+	return err
+}
+
+// feedEdits removes the rows that some edits replace, and adds the last version of each key to the tail.
+func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
+	t, first := r.tail, uint32(r.tail.rows())
+	rows := make([][]byte, 0, len(edits))
+	for _, e := range edits {
+		encoded := r.backlog.rows[e.from:e.to]
+		if !e.isNew {
+			if at, ok := t.liveRow(e.hash); ok && at >= first && len(encoded) > 0 {
+				rows[at-first] = encoded
+				continue
+			}
+			r.kill(e.hash)
+		}
+		if len(encoded) > 0 {
+			r.addKey(e.hash)
+			rows = append(rows, encoded)
+		}
+	}
+	if s.finishKills(r); len(rows) == 0 {
+		return nil
+	}
+	rec, err := r.backlog.decode(rows)
+	if err != nil {
+		return err
+	}
+	return t.append(rec)
+}
+
+// complete returns the relation with the edits that it lacks.
+func (r *Relation) complete() *Relation {
+	if r == nil || r.debt == nil {
+		return r
+	}
+	if r.debt.paid.Load() == nil {
+		r.store.apply.Lock()
+		defer r.store.apply.Unlock()
+		_ = r.store.feed(r.debt.of) // the result has the error
+	}
+	return r.debt.paid.Load()
+}

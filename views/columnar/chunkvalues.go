@@ -1,0 +1,199 @@
+package columnar
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/encoding"
+	"github.com/zeebo/xxh3"
+)
+
+// valueList has values of one of Parquet's physical types, and no nulls. A boolean takes a byte.
+type valueList struct {
+	// width is the size of each value. If it is 0, value i is data[offsets[i]:offsets[i+1]].
+	width   int
+	data    []byte
+	offsets []int32
+}
+
+func (l *valueList) reset(width int) {
+	l.width, l.data, l.offsets = width, l.data[:0], append(l.offsets[:0], 0)
+}
+
+func (l *valueList) len() int {
+	if l.width == 0 {
+		return len(l.offsets) - 1
+	}
+	return len(l.data) / l.width
+}
+
+func (l *valueList) at(i int) []byte {
+	if l.width == 0 {
+		return l.data[l.offsets[i]:l.offsets[i+1]]
+	}
+	return l.data[i*l.width:][:l.width]
+}
+
+func (l *valueList) add(value []byte) {
+	if l.data = append(l.data, value...); l.width == 0 {
+		l.offsets = append(l.offsets, int32(len(l.data)))
+	}
+}
+
+func (l *valueList) addAll(more valueList) {
+	if l.width == 0 {
+		shift := int32(len(l.data)) - more.offsets[0]
+		for _, end := range more.offsets[1:] {
+			l.offsets = append(l.offsets, end+shift)
+		}
+		more.data = more.data[more.offsets[0]:more.offsets[more.len()]]
+	}
+	l.data = append(l.data, more.data...)
+}
+
+// typed returns the values in the form that the encoders of parquet-go take.
+func (l *valueList) typed(t parquet.Type) encoding.Values {
+	if t.Kind() != parquet.Boolean {
+		return t.NewValues(l.data, arrow.GetData[uint32](arrow.GetBytes(l.offsets)))
+	}
+	bits := make([]byte, (len(l.data)+7)/8)
+	for i, b := range l.data {
+		bits[i/8] |= b << (i % 8)
+	}
+	return encoding.BooleanValues(bits)
+}
+
+// widthOf returns the valueList.width of a type.
+func widthOf(t parquet.Type) int {
+	if t.Kind() == parquet.FixedLenByteArray {
+		return t.Length()
+	}
+	return map[parquet.Kind]int{parquet.Boolean: 1, parquet.Int32: 4, parquet.Float: 4, parquet.Int64: 8, parquet.Double: 8}[t.Kind()]
+}
+
+// isConverted reports whether the values of a type have other bytes in Parquet than in Arrow.
+func isConverted(t arrow.DataType) bool {
+	return slices.Contains([]arrow.Type{arrow.BOOL, arrow.INT8, arrow.INT16, arrow.DECIMAL128}, t.ID())
+}
+
+// borrow returns values [from, to) of an array, none of which is null. They refer to the array, or to l if they had to be converted.
+func (l *valueList) borrow(a arrow.Array, from, to int) valueList {
+	l.data = l.data[:0]
+	switch a := a.(type) {
+	case interface{ ValueOffsets() []int32 }:
+		return valueList{data: a.(arrow.Array).Data().Buffers()[2].Bytes(), offsets: a.ValueOffsets()[from : to+1]}
+	case *array.Boolean:
+		for i := from; i < to; i++ {
+			if l.data = append(l.data, 0); a.Value(i) {
+				l.data[i-from] = 1
+			}
+		}
+	case *array.Int8:
+		l.data = appendInt32s(l.data, a.Int8Values()[from:to])
+	case *array.Int16:
+		l.data = appendInt32s(l.data, a.Int16Values()[from:to])
+	case *array.Decimal128:
+		for _, v := range a.Values()[from:to] {
+			switch l.width {
+			case 4:
+				l.data = binary.LittleEndian.AppendUint32(l.data, uint32(narrowDecimal[int32](v, math.MinInt32)))
+			case 8:
+				l.data = binary.LittleEndian.AppendUint64(l.data, uint64(narrowDecimal[int64](v, math.MinInt64)))
+			default:
+				l.data = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(l.data, uint64(v.HighBits())), v.LowBits())
+			}
+		}
+	default:
+		return valueList{width: l.width, data: a.Data().Buffers()[1].Bytes()[(a.Data().Offset()+from)*l.width:][:(to-from)*l.width]}
+	}
+	return *l
+}
+
+func appendInt32s[T int8 | int16](dst []byte, values []T) []byte {
+	for _, v := range values {
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(v))
+	}
+	return dst
+}
+
+// dictionary numbers the different values of a column chunk.
+type dictionary struct {
+	values valueList
+	// slots is a hash table with linear probing, of 1<<(64-shift) entries. keys has the key of each value, for growing the table.
+	slots []dictionarySlot
+	keys  []uint64
+	shift uint
+	// factor is odd and random, so that no choice of values makes their slots collide.
+	factor uint64
+}
+
+type dictionarySlot struct {
+	// key is a number or a short text itself, and otherwise the hash of the value.
+	key uint64
+	// number is that of the value plus 1; 0: the slot is free.
+	number int32
+}
+
+func (d *dictionary) reset(width int) {
+	d.values.reset(width)
+	d.keys, d.factor = d.keys[:0], rand.Uint64()|1
+	d.resize(10)
+}
+
+func (d *dictionary) resize(bits uint) {
+	d.slots, d.shift = slices.Grow(d.slots[:0], 1<<bits)[:1<<bits], 64-bits
+	clear(d.slots)
+	for i, key := range d.keys {
+		at := d.home(key)
+		for d.slots[at].number != 0 {
+			at = (at + 1) & (len(d.slots) - 1)
+		}
+		d.slots[at] = dictionarySlot{key, int32(i + 1)}
+	}
+}
+
+func (d *dictionary) home(key uint64) int {
+	key *= d.factor
+	return int((key ^ key>>32) * d.factor >> (d.shift & 63))
+}
+
+// appendNumbers appends the number of each value to dst.
+func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
+	for i := range values.len() {
+		value, key, hashed := values.at(i), uint64(0), false
+		switch {
+		case values.width == 8:
+			key = binary.LittleEndian.Uint64(value)
+		case values.width == 4:
+			key = uint64(binary.LittleEndian.Uint32(value))
+		case len(value) < 8:
+			key = 1
+			for _, b := range value {
+				key = key<<8 | uint64(b)
+			}
+		default:
+			key, hashed = xxh3.Hash(value)|1<<63, true
+		}
+		at := d.home(key)
+		s := &d.slots[at]
+		for s.number != 0 && (s.key != key || hashed && !bytes.Equal(d.values.at(int(s.number-1)), value)) {
+			at = (at + 1) & (len(d.slots) - 1)
+			s = &d.slots[at]
+		}
+		if s.number == 0 {
+			d.values.add(value)
+			d.keys = append(d.keys, key)
+			*s = dictionarySlot{key, int32(len(d.keys))}
+		}
+		if dst = append(dst, s.number-1); 2*len(d.keys) > len(d.slots) {
+			d.resize(64 - d.shift + 2)
+		}
+	}
+	return dst
+}

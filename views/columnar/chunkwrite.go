@@ -1,0 +1,268 @@
+package columnar
+
+import (
+	"bytes"
+	"cmp"
+	"hash/crc32"
+	"math/bits"
+	"slices"
+	"sync"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/encoding"
+	"github.com/parquet-go/parquet-go/encoding/rle"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// valuesAtOnce is how many values are handled together. A page ends between such slices.
+const valuesAtOnce = 1024
+
+// columnWriter makes the chunks of one column.
+type columnWriter struct {
+	field  arrow.Field
+	leaf   parquet.LeafColumn
+	sketch sketch
+	// waiting are the column's values in the row group that is begun.
+	waiting []arrow.Array
+	// pages and meta are the last chunk. meta lacks its offsets in the file.
+	pages []*bytes.Buffer
+	meta  format.ColumnMetaData
+}
+
+// chunkEncoder encodes one column chunk straight from Arrow's buffers, with the encoders of parquet-go. That library's own writer takes a
+// parquet.Value for each value, which costs more than encoding and compressing it.
+type chunkEncoder struct {
+	*columnWriter
+	typ      parquet.Type
+	encoding encoding.Encoding
+	// least and most bound the values so far.
+	least, most parquet.Value
+
+	// The open page has so many rows and values that are not null. Its values are in plain, or are numbers in the dictionary.
+	rows, values             int
+	repetitions, definitions []byte
+	plain                    valueList
+	numbers                  []int32
+	dictionary               dictionary
+
+	converted           valueList
+	encoded, compressed []byte
+}
+
+var chunkEncoders = sync.Pool{New: func() any { return new(chunkEncoder) }}
+
+// pageBuffers has the buffers of pages that have been written.
+var pageBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// encodeWaiting makes a chunk of the waiting values.
+func (c *columnWriter) encodeWaiting() error {
+	e := chunkEncoders.Get().(*chunkEncoder)
+	e.begin(c)
+	for _, a := range c.waiting {
+		if err := e.add(a); err != nil {
+			return err
+		}
+		a.Release()
+	}
+	if err := cmp.Or(e.endPage(), e.endDictionary()); err != nil {
+		return err
+	}
+	if s := &c.meta.Statistics; !e.least.IsNull() {
+		s.MinValue, s.MaxValue = e.least.AppendBytes([]byte{}), e.most.AppendBytes([]byte{})
+	}
+	c.waiting, e.columnWriter, e.least, e.most = nil, nil, parquet.Value{}, parquet.Value{}
+	chunkEncoders.Put(e)
+	return nil
+}
+
+func (e *chunkEncoder) begin(c *columnWriter) {
+	e.columnWriter, e.typ, e.encoding = c, c.leaf.Node.Type(), c.leaf.Node.Encoding()
+	width, encodings := widthOf(e.typ), []format.Encoding{format.RLE}
+	switch {
+	case e.hasDictionary():
+		e.dictionary.reset(width)
+		encodings = append(encodings, format.Plain)
+	case width == 0:
+		e.encoding = &parquet.DeltaLengthByteArray
+	default:
+		e.encoding = &parquet.Plain
+	}
+	e.plain.reset(width)
+	e.converted.reset(width)
+	c.meta = format.ColumnMetaData{Type: *e.typ.PhysicalType(), Encoding: append(encodings, e.encoding.Encoding()), PathInSchema: c.leaf.Path, Codec: format.Zstd}
+}
+
+func (c *columnWriter) hasDictionary() bool { return c.leaf.Node.Encoding() == &parquet.RLEDictionary }
+
+// sketchesDictionary reports whether the sketch can take the dictionary instead of every value.
+func (e *chunkEncoder) sketchesDictionary() bool {
+	return e.hasDictionary() && e.leaf.MaxRepetitionLevel == 0 && !isConverted(e.field.Type)
+}
+
+func (e *chunkEncoder) add(a arrow.Array) error {
+	if !e.field.Nullable && a.NullN() > 0 {
+		return errs.New(errs.Internal, "columnar: column %q is NOT NULL and holds a null", e.field.Name)
+	}
+	if a.NullN() < a.Len() && !e.sketchesDictionary() { // an array of nulls may lack buffers
+		e.sketch.add(a)
+	}
+	for from := 0; from < a.Len(); from += valuesAtOnce {
+		to := min(from+valuesAtOnce, a.Len())
+		if list, ok := a.(*array.List); ok {
+			e.addLists(list, from, to)
+		} else {
+			e.addScalars(a, from, to, a.NullN() > 0)
+		}
+		if e.rows += to - from; len(e.plain.data)+4*len(e.numbers) >= pageBytes {
+			if err := e.endPage(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// addLists adds lists of scalars. Their definition levels are 0 for null, 1 for empty, 2 for a null element and 3 for an element.
+func (e *chunkEncoder) addLists(list *array.List, from, to int) {
+	for i := from; i < to; i++ {
+		e.repetitions = append(e.repetitions, 0)
+		switch start, end := list.ValueOffsets(i); {
+		case list.IsNull(i):
+			e.definitions = append(e.definitions, 0)
+		case start == end:
+			e.definitions = append(e.definitions, 1)
+		default:
+			e.repetitions = appendRepeated(e.repetitions, 1, int(end-start-1))
+			e.addScalars(list.ListValues(), int(start), int(end), true)
+		}
+	}
+}
+
+// addScalars adds each run of values, and the null after it.
+func (e *chunkEncoder) addScalars(a arrow.Array, from, to int, mayBeNull bool) {
+	level := byte(e.leaf.MaxDefinitionLevel)
+	for end := to; from < to; from = end + 1 {
+		if mayBeNull {
+			for end = from; end < to && a.IsValid(end); end++ {
+			}
+		}
+		if e.definitions = appendRepeated(e.definitions, level, end-from); end < to {
+			e.definitions = append(e.definitions, level-1)
+		}
+		switch e.values += end - from; {
+		case end == from:
+		case e.encoding == &parquet.RLEDictionary:
+			e.numbers = e.dictionary.appendNumbers(e.numbers, e.converted.borrow(a, from, end))
+		default:
+			e.plain.addAll(e.converted.borrow(a, from, end))
+		}
+	}
+}
+
+func appendRepeated(dst []byte, level byte, n int) []byte {
+	start := len(dst)
+	for dst = append(dst, level); len(dst) < start+n; {
+		dst = append(dst, dst[start:]...)
+	}
+	return dst[:start+n]
+}
+
+func encodeLevels(levels []byte, most int) ([]byte, error) {
+	if most == 0 {
+		return nil, nil
+	}
+	return (&rle.Encoding{BitWidth: bits.Len(uint(most))}).EncodeLevels(nil, levels)
+}
+
+// endPage adds the open page to the chunk.
+func (e *chunkEncoder) endPage() (err error) {
+	if e.rows == 0 {
+		return nil
+	}
+	if e.hasDictionary() {
+		e.encoded, err = e.encoding.EncodeInt32(e.encoded[:0], e.numbers)
+	} else {
+		err = e.encodeValues(&e.plain, e.encoding)
+	}
+	repetitions, err1 := encodeLevels(e.repetitions, e.leaf.MaxRepetitionLevel)
+	definitions, err2 := encodeLevels(e.definitions, e.leaf.MaxDefinitionLevel)
+	if err := cmp.Or(err, err1, err2); err != nil {
+		return err
+	}
+	nulls := int64(len(e.definitions) - e.values)
+	e.meta.NumValues += int64(len(e.definitions))
+	e.meta.Statistics.NullCount += nulls
+	header := format.DataPageHeaderV2{NumValues: int32(len(e.definitions)), NumNulls: int32(nulls), NumRows: int32(e.rows), Encoding: e.encoding.Encoding(),
+		RepetitionLevelsByteLength: int32(len(repetitions)), DefinitionLevelsByteLength: int32(len(definitions)), IsCompressed: thrift.New(true),
+		Statistics: format.Statistics{NullCount: nulls}}
+	e.rows, e.values, e.repetitions, e.definitions, e.numbers = 0, 0, e.repetitions[:0], e.definitions[:0], e.numbers[:0]
+	e.plain.reset(e.plain.width)
+	return e.addPage(len(e.pages), &format.PageHeader{Type: format.DataPageV2, DataPageHeaderV2: thrift.New(header)}, slices.Concat(repetitions, definitions))
+}
+
+// endDictionary puts the dictionary before the other pages, if the column has a dictionary.
+func (e *chunkEncoder) endDictionary() error {
+	values := &e.dictionary.values
+	switch {
+	case !e.hasDictionary():
+		return nil
+	case !e.sketchesDictionary():
+	case values.width == 0:
+		e.sketch.addStrings(values.offsets, values.data)
+	default:
+		e.sketch.addFixed(values.data, values.width)
+	}
+	if err := e.encodeValues(values, &parquet.Plain); err != nil {
+		return err
+	}
+	header := format.DictionaryPageHeader{NumValues: int32(values.len()), Encoding: format.Plain}
+	return e.addPage(0, &format.PageHeader{Type: format.DictionaryPage, DictionaryPageHeader: thrift.New(header)}, nil)
+}
+
+// encodeValues sets e.encoded, and widens the bounds to the values.
+func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err error) {
+	values := l.typed(e.typ)
+	if e.typ.Kind() == parquet.FixedLenByteArray { // with AVX-512, parquet-go ignores the tenth byte in the bounds of a page of 16-byte values
+		for i := range l.len() {
+			e.widen(parquet.FixedLenByteArrayValue(l.at(i)))
+		}
+	} else if least, most, ok := e.typ.NewPage(0, l.len(), values).Bounds(); ok {
+		e.widen(least)
+		e.widen(most)
+	}
+	e.least, e.most = e.least.Clone(), e.most.Clone()
+	e.encoded, err = e.typ.Encode(e.encoded[:0], values, as)
+	return err
+}
+
+func (e *chunkEncoder) widen(v parquet.Value) {
+	if e.least.IsNull() || e.typ.Compare(v, e.least) < 0 {
+		e.least = v
+	}
+	if e.most.IsNull() || e.typ.Compare(v, e.most) > 0 {
+		e.most = v
+	}
+}
+
+// addPage completes a header, and inserts it among the pages with the levels and the compressed e.encoded.
+func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) (err error) {
+	if e.compressed, err = compression.Encode(e.compressed, e.encoded); err != nil {
+		return err
+	}
+	h.UncompressedPageSize, h.CompressedPageSize = int32(len(levels)+len(e.encoded)), int32(len(levels)+len(e.compressed))
+	h.CRC = int32(crc32.Update(crc32.ChecksumIEEE(levels), crc32.IEEETable, e.compressed))
+	header, err := thrift.Marshal(new(thrift.CompactProtocol), h)
+	page := pageBuffers.Get().(*bytes.Buffer)
+	page.Reset()
+	page.Write(append(header, levels...))
+	page.Write(e.compressed)
+	e.pages = slices.Insert(e.pages, at, page)
+	e.meta.TotalUncompressedSize += int64(len(header)) + int64(h.UncompressedPageSize)
+	e.meta.TotalCompressedSize += int64(len(header)) + int64(h.CompressedPageSize)
+	return err
+}

@@ -1,0 +1,185 @@
+package columnar
+
+import (
+	"math/bits"
+	"slices"
+)
+
+const (
+	// A slot of a locator has a segment's number in its low bits, and a part of a key's hash above them. An unused slot is zero.
+	locatorBits = 12
+	locatorMask = 1<<locatorBits - 1
+	// fewSegments are searched in turn as quickly as through a locator.
+	fewSegments = 3
+	// rowsPerSearch is how many rows can enter a locator in the time of one search of a key file.
+	rowsPerSearch = 8
+)
+
+// locator finds the segment with a key's live row, whatever the number of segments. It is a hash table in memory, with about seven bytes for a
+// row. A segment enters it once searches in vain have cost as much as that does, so a table that only grows has no locator.
+type locator struct {
+	slots []uint32
+	used  int64
+	// segments are indexed by the numbers in slots, from 1. A segment that was folded is nil.
+	segments []*placed
+	// outside are the relation's other segments, oldest first. wasted counts the searches of them that found nothing.
+	outside []*placed
+	wasted  int64
+}
+
+// home is the first slot to try. It rises with the hash, so the entries of a key file enter the table in order.
+func (l *locator) home(h keyHash) int {
+	at, _ := bits.Mul64(h.hi, uint64(len(l.slots)))
+	return int(at)
+}
+
+func (l *locator) next(at int) int {
+	if at++; at == len(l.slots) {
+		return 0
+	}
+	return at
+}
+
+// segment returns the segment of a slot; nil: the slot is free.
+func (l *locator) segment(slot uint32) *placed {
+	if n := int(slot & locatorMask); n < len(l.segments) {
+		return l.segments[n]
+	}
+	return nil
+}
+
+// killGroup is how many keys are searched side by side.
+const killGroup = 32
+
+// kill marks the live rows of up to killGroup keys dead, and returns how many of them the segments had.
+func (l *locator) kill(hashes []keyHash) (killed int) {
+	// candidate is a segment that may have the key of hashes[key].
+	type candidate struct {
+		segment *placed
+		key     int
+	}
+	candidates, searches := make([]candidate, 0, killGroup), make([]keySearch, 0, killGroup)
+	var done [killGroup]bool
+	try := func(g *placed, key int) {
+		candidates, searches = append(candidates, candidate{g, key}), append(searches, g.index.search(hashes[key]))
+	}
+	finish := func() {
+		findAll(searches)
+		for i, c := range candidates {
+			if searches[i].found && c.segment.dead.add(searches[i].entry.row) {
+				done[c.key], killed = true, killed+1
+			}
+		}
+		candidates, searches = candidates[:0], searches[:0]
+	}
+	var first [killGroup]uint32 // read in a loop of their own, for the same reason as in findAll
+	for i := 0; i < len(hashes) && len(l.slots) > 0; i++ {
+		first[i] = l.slots[l.home(hashes[i])]
+	}
+	for i, h := range hashes {
+		for at, slot := l.home(h), first[i]; slot != 0; slot = l.slots[at] {
+			if at = l.next(at); (slot^h.lo)&^locatorMask == 0 && l.segment(slot) != nil {
+				try(l.segment(slot), i)
+			}
+		}
+	}
+	finish()
+	for n := len(l.outside) - 1; n >= 0 && killed < len(hashes); n-- {
+		for i := range hashes {
+			if !done[i] {
+				try(l.outside[n], i)
+			}
+		}
+		finish()
+		l.wasted += int64(len(hashes) - killed)
+	}
+	return killed
+}
+
+// follow brings the locator in line with a relation's new list of segments.
+func (l *locator) follow(segments []*placed) {
+	clear(l.segments)
+	l.outside = nil
+	for _, g := range segments {
+		if g.located > 0 {
+			l.segments[g.located] = g
+		} else {
+			l.outside = append(l.outside, g)
+		}
+	}
+}
+
+// fits reports whether so many more rows leave the table sparse enough for short searches.
+func (l *locator) fits(rows int64) bool {
+	return len(l.segments) <= locatorMask && 8*(l.used+rows) <= 7*int64(len(l.slots))
+}
+
+// add enters the live rows of a segment that fits.
+func (l *locator) add(g *placed) {
+	g.located, l.segments = len(l.segments), append(l.segments, g)
+	var dead []uint64
+	if g.dead.rows != nil {
+		dead = g.dead.rows.ToDense()
+	}
+	for i := range g.index.len() {
+		e := g.index.at(i)
+		if word := int(e.row / 64); word < len(dead) && dead[word]>>(e.row%64)&1 != 0 {
+			continue
+		}
+		at := l.home(e.hash)
+		for l.segment(l.slots[at]) != nil {
+			at = l.next(at)
+		}
+		if l.slots[at] == 0 {
+			l.used++
+		}
+		l.slots[at] = e.hash.lo&^locatorMask | uint32(g.located)
+	}
+}
+
+// finishKills searches the segments for the keys that relation.kill has not found in the tails. Caller holds apply.
+func (s *Store) finishKills(r *relation) {
+	for group := range slices.Chunk(r.doomed, killGroup) {
+		r.live -= int64(r.locator.kill(group))
+		s.locate(r)
+	}
+	r.doomed = nil
+}
+
+// locate enters a segment into a relation's locator if that has become worthwhile. Caller holds apply.
+func (s *Store) locate(r *relation) {
+	l := &r.locator
+	for len(r.segments) > fewSegments && len(l.outside) > 0 && l.wasted*rowsPerSearch >= l.outside[0].rows {
+		g := l.outside[0]
+		if l.wasted -= g.rows/rowsPerSearch + 1; !l.fits(g.rows) {
+			s.renewLocator(r)
+			return
+		}
+		l.add(g)
+		l.outside = l.outside[1:]
+	}
+}
+
+// renewLocator replaces a full locator by an empty locator with room to grow. If Options.Locators has no room for all segments, it
+// does so only when that frees many slots, and the segments that do not fit are searched in turn.
+func (s *Store) renewLocator(r *relation) {
+	l, room, rows, located := &r.locator, int64(s.opts.Locators)/4, int64(0), int64(0)
+	for _, other := range s.apply.relations {
+		if other != r {
+			room -= int64(len(other.locator.slots))
+		}
+	}
+	for _, g := range r.segments {
+		if rows += g.rows; g.located > 0 {
+			located += g.rows
+		}
+	}
+	if l.wasted = 0; room < 7*rows/4 && room <= 2*int64(len(l.slots)) && 2*located >= l.used {
+		return
+	}
+	for _, g := range r.segments {
+		g.located = 0
+	}
+	*l = locator{slots: make([]uint32, min(room, 7*rows/4+1)), segments: []*placed{nil}}
+	l.follow(r.segments)
+}

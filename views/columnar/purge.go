@@ -1,0 +1,128 @@
+package columnar
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2"
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// Selection chooses rows by one column, which the relation has had from its beginning.
+type Selection struct {
+	Column int
+	// Has is called with a record of that column alone.
+	Has func(column arrow.Record, row int) bool
+}
+
+// erase marks the selected rows of a relation without keys dead. Caller holds apply.
+func (s *Store) erase(r *relation, selected *Selection) error {
+	mark := func(dead *deadRows, first int64, column arrow.Record) {
+		for i := range int(column.NumRows()) {
+			if n := uint32(first) + uint32(i); selected.Has(column, i) && !dead.has(n) {
+				dead.add(n)
+				r.live--
+			}
+		}
+	}
+	for _, g := range r.segments {
+		err := s.readSegment(g.segment, []int{selected.Column}, func(first int64, column arrow.Record) error {
+			mark(&g.dead, first, column)
+			return nil
+		})
+		if err != nil && !s.outlives(err) { // nothing can read a damaged segment
+			return err
+		}
+	}
+	for _, t := range r.tails() {
+		first, schema := int64(0), arrow.NewSchema([]arrow.Field{t.schema.Field(selected.Column)}, nil)
+		for _, rec := range slices.Concat(t.sealed, t.open) {
+			mark(&t.dead, first, array.NewRecord(schema, []arrow.Array{rec.Column(selected.Column)}, rec.NumRows()))
+			first += rec.NumRows()
+		}
+	}
+	return nil
+}
+
+// livingRuns divides runs at their dead rows, so that each living row keeps its Origin.
+func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {
+	if dead == nil {
+		return runs
+	}
+	it := dead.Iterator()
+	for _, r := range runs {
+		for from, end := r.first, r.first+r.rows; from < end; {
+			to := end
+			if it.HasNext() && it.PeekNext() < end {
+				to = it.Next()
+			}
+			if part := (run{r.at, r.skip, from, to - from}); part.rows > 0 {
+				if !r.at.IsZero() {
+					part.skip += int64(from - r.first)
+				}
+				living = append(living, part)
+			}
+			from = to + 1
+		}
+	}
+	return living
+}
+
+// Purge implements views.Store: it writes the segments with dead rows again, one of each relation at a time.
+func (s *Store) Purge(ctx context.Context) error {
+	err := s.Flush()
+	s.eachSegment(func(r *relation, g *placed) {
+		// A derived relation loses all its rows at once. Its other dead rows have expired, and cannot be folded out of order.
+		g.purging = g.dead.count() > 0 && (r.derived == nil || g.dead.count() == g.rows)
+	})
+	for left := true; left && err == nil; {
+		left, err = false, cmp.Or(s.Flush(), ctx.Err())
+		s.eachSegment(func(_ *relation, g *placed) {
+			if left = left || g.purging; g.purging && g.damage.Load() != nil {
+				err = *g.damage.Load()
+			}
+		})
+	}
+	if err != nil {
+		return err
+	}
+	replaced, err := s.replacedFiles()
+	if err != nil {
+		return err
+	}
+	return vfs.AwaitRemoval(ctx, s.fs, replaced)
+}
+
+func (s *Store) eachSegment(fn func(*relation, *placed)) {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	for _, r := range s.apply.relations {
+		for _, g := range r.segments {
+			fn(r, g)
+		}
+	}
+}
+
+// replacedFiles lists the files with rows that only snapshots still use.
+func (s *Store) replacedFiles() ([]string, error) {
+	s.flushing.Lock()
+	defer s.flushing.Unlock()
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	used := map[string]bool{}
+	for _, r := range s.apply.relations {
+		for _, g := range r.segments {
+			used[g.path] = true
+		}
+		for _, t := range r.tails() {
+			used[t.file.path] = true
+		}
+	}
+	segments, err1 := vfs.Matching(s.fs, s.dir, "*.parquet")
+	tails, err2 := vfs.Matching(s.fs, s.opts.TailDir, "*.tail")
+	return slices.DeleteFunc(append(segments, tails...), func(path string) bool { return used[path] }), cmp.Or(err1, err2)
+}

@@ -1,0 +1,75 @@
+package columnar
+
+import (
+	"context"
+	"errors"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Sift rewrites a derived relation with the rows that keep selects from each record; nil selects none. They get new ordinals from
+// Derived.Next on, and keep their order, Positions and age. Sift returns their number.
+// As after Remove, the caller must discard the store if it crashes before a Flush.
+func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.Record) arrow.Record) (kept int64, err error) {
+	snap, err := s.DerivedSnapshot()
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, snap.Close()) }()
+	old, ok := snap.Relation(id)
+	if !ok || old.Rows == 0 {
+		return 0, nil
+	}
+	ages := s.renew(id)
+	if keep == nil {
+		return 0, nil
+	}
+	var run Extension // of whose Rows those from start to end have been visited
+	var start, end int
+	flush := func() error {
+		if start == end {
+			return nil
+		}
+		if run.Rows, run.First = keep(run.Rows.NewSlice(int64(start), int64(end))), old.Derived.Next+kept; run.Rows == nil {
+			return nil
+		}
+		kept += run.Rows.NumRows()
+		return s.Extend(run)
+	}
+	err = old.RowsAt(ctx, unheld, func(o Origin, rec arrow.Record, i int) (err error) {
+		for len(ages) > 1 && ages[0].End <= o.Index {
+			ages = ages[1:]
+		}
+		if rec != run.Rows || i != end || o.At != run.At || ages[0].Last != run.Time {
+			err = flush()
+			run, start = Extension{Relation: id, Rows: rec, At: o.At, Time: ages[0].Last}, i
+		}
+		end = i + 1
+		return err
+	})
+	if err == nil {
+		err = flush()
+	}
+	return kept, err
+}
+
+// renew replaces a derived relation by an empty relation with the same History. It returns the arrivals of the old rows, whose End is an ordinal.
+func (s *Store) renew(id delta.RelationID) (ages arrivals) {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	old := s.apply.relations[id]
+	ordinal, counted := old.first(), map[*deadRows]int64{}
+	old.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
+		ordinal += a.End - max(from, counted[dead])
+		counted[dead], a.End = a.End, ordinal
+		ages = append(ages, a)
+		return true
+	})
+	s.drop(old)
+	s.publishDerived(old)
+	s.apply.relations[id] = &relation{id: id, schema: old.schema, history: old.history, derived: old.copyDerived()}
+	s.publishDerived(s.apply.relations[id])
+	return ages
+}

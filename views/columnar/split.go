@@ -1,0 +1,28 @@
+package columnar
+
+import (
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Remove erases the selected rows of a relation without keys between two ticks, so that the next Snapshot lacks them. No replay repeats
+// that: the caller must discard the store if it crashes before a Flush.
+func (s *Store) Remove(id delta.RelationID, selected Selection) error {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	r := s.apply.relations[id]
+	if r == nil {
+		return nil
+	}
+	err := s.erase(r, &selected)
+	r.dirty = true
+	s.noteChange(r)
+	s.publish()
+	return err
+}
+
+// Held returns the Position after which a relation's rows must not expire: see Hold.
+func (s *Store) Held(id delta.RelationID) delta.Position {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	return s.held(id)
+}

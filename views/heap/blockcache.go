@@ -1,0 +1,68 @@
+package heap
+
+import (
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/limit"
+)
+
+// frugalCache is how far the block cache may grow while much is read once.
+const frugalCache = 64 * limit.MiB
+
+// blockCache is Pebble's cache with a size that can change. It is created at its largest size, and the part that it must not use is reserved.
+type blockCache struct {
+	*pebble.Cache
+	// own is Options.Cache. Pebble takes up to memTables out of the cache.
+	own, memTables limit.Bytes
+	mu             struct {
+		sync.Mutex
+		loan limit.Bytes
+		// frozenAt bounds the size while there are frugal readers.
+		frugal    int
+		frozenAt  limit.Bytes
+		unreserve func()
+	}
+}
+
+func newBlockCache(o *Options) *blockCache {
+	c := &blockCache{Cache: pebble.NewCache(int64(o.Cache + o.MaxLoan + 2*o.MemTable)), own: o.Cache, memTables: 2 * o.MemTable}
+	c.mu.unreserve = c.Reserve(int(o.MaxLoan))
+	return c
+}
+
+// resize calls change under the mutex, and gives the cache the size that follows from it.
+func (c *blockCache) resize(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+	size := c.own + c.mu.loan
+	if c.mu.frugal > 0 {
+		size = min(size, c.mu.frozenAt)
+	}
+	c.mu.unreserve()
+	c.mu.unreserve = c.Reserve(int(limit.Bytes(c.MaxSize()) - c.memTables - size))
+}
+
+// Frugal keeps the block cache from growing until release is called. It is for a caller that reads a great part of the store once.
+func (s *Store) Frugal() (release func()) {
+	c := s.cache
+	c.resize(func() {
+		if c.mu.frugal++; c.mu.frugal == 1 {
+			c.mu.frozenAt = max(frugalCache, s.Cached()-c.memTables)
+		}
+	})
+	return func() { c.resize(func() { c.mu.frugal-- }) }
+}
+
+// Cached returns the size of the blocks in the cache.
+func (s *Store) Cached() limit.Bytes { return limit.Bytes(s.cache.Size()) }
+
+// Lend lets the block cache exceed Options.Cache by loan, up to Options.MaxLoan. It replaces the previous loan.
+func (s *Store) Lend(loan limit.Bytes) {
+	s.cache.resize(func() { s.cache.mu.loan = min(loan, s.opts.MaxLoan) })
+}
+
+// EmptyCache evicts all blocks. Evicting only some would free few whole pages of memory, because the other blocks lie scattered among them.
+func (s *Store) EmptyCache() { s.cache.Reserve(int(s.cache.MaxSize()))() }

@@ -1,0 +1,31 @@
+package heap
+
+import (
+	"bytes"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// ownFilesBytes is the size from which a relation's rows, and its undo records, share no file with other keys.
+const ownFilesBytes = 8 << 20
+
+// fileEnd returns the key at which a file that begins with start must end; nil: anywhere. Undo records, and often rows, are added at the end
+// of their range. A file that ran on into the next range would overlap all files there, and its compaction would rewrite them for nothing.
+func (s *Store) fileEnd(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for rel, stats := range s.mu.stats {
+		if stats.Bytes < ownFilesBytes {
+			continue
+		}
+		for _, space := range []byte{spaceRow, spaceUndo} {
+			lo, hi := bounds(space, rel, nil, nil)
+			for _, key := range [][]byte{lo, hi} {
+				if bytes.Compare(start, key) < 0 && (end == nil || bytes.Compare(key, end) < 0) {
+					end = key
+				}
+			}
+		}
+	}
+	return pebble.SpanPolicy{}, end, nil
+}

@@ -1,0 +1,158 @@
+package heap
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// Run gathers changes of one keyed relation in the order of their appends, for Batch.Write. A key may change several times.
+type Run struct {
+	Edits   []Edit
+	origins []origin // of each edit
+	order   []SortKey
+	appends []delta.Position
+}
+
+// origin is what Run.Add was told about an edit.
+type origin struct {
+	append   int32 // an index of Run.appends
+	oldKnown bool
+}
+
+// Add adds a change that the append at pos has made. oldKnown says that e.Old is the key's row before the change, which saves a read.
+// The run keeps the bytes of e.
+func (r *Run) Add(pos delta.Position, e Edit, oldKnown bool) {
+	if n := len(r.appends); n == 0 || r.appends[n-1] != pos {
+		r.appends = append(r.appends, pos)
+	}
+	if n := len(r.Edits); n == cap(r.Edits) { // append would grow a large run by a quarter at a time
+		r.Edits, r.origins = slices.Grow(r.Edits, n+8), slices.Grow(r.origins, n+8)
+	}
+	r.origins = append(r.origins, origin{append: int32(len(r.appends) - 1), oldKnown: oldKnown})
+	r.Edits = append(r.Edits, e)
+}
+
+// maxRunBatches is how many times Options.Batch a run may take in a batch, which cannot spill in the middle of a run.
+const maxRunBatches = 2
+
+// Write has the effect of a Set or Delete for each edit of a run, at the edit's Position, and sets the Old row of each edit. It reads the
+// old rows in key order, and writes each key once. The batch must have reached the run's last append, and must not have written to rel
+// since the run began.
+func (b *Batch) Write(rel delta.RelationID, r *Run) error {
+	if err := b.wrote(nil); err != nil || len(r.Edits) == 0 {
+		return err
+	}
+	if r.order = SortByKey(nil, r.Edits); b.spilled != nil {
+		return b.writeSingly(rel, r)
+	}
+	size, err := b.readOld(rel, r)
+	if err != nil {
+		return err
+	}
+	if size > maxRunBatches*int(b.store.opts.Batch) {
+		return b.writeSingly(rel, r)
+	}
+	undo, err := b.writeRows(rel, r)
+	w := b.newUndoWriter(rel, b.store.undoBuffer, func(key, value []byte) error { return b.b.Set(key, value, nil) })
+	for i, edits := range undo {
+		w.pos, b.undo = r.appends[i], b.undo+len(edits)
+		for _, at := range edits {
+			err = cmp.Or(err, w.add(r.Edits[at].Key, r.Edits[at].Old))
+		}
+		err = cmp.Or(err, w.flush())
+	}
+	if cap(w.block) <= 4*undoBlockBytes {
+		b.store.undoBuffer = w.block
+	}
+	return b.fail(err)
+}
+
+// writeSingly is Write for a batch that may spill at any key.
+func (b *Batch) writeSingly(rel delta.RelationID, r *Run) (err error) {
+	defer func(pos delta.Position) { b.pos = pos }(b.pos)
+	for i := 0; i < len(r.order) && err == nil; i++ {
+		e := &r.Edits[r.order[i].Index]
+		if b.pos = r.appends[r.origins[r.order[i].Index].append]; e.Row == nil {
+			e.Old, _, err = b.Delete(rel, e.Key)
+		} else {
+			e.Old, _, err = b.Set(rel, e.Key, e.Row)
+		}
+	}
+	return err
+}
+
+// readOld sets the Old rows of a sorted run, and returns the bytes of its keys and rows.
+func (b *Batch) readOld(rel delta.RelationID, r *Run) (size int, err error) {
+	stored := b.newRisingReader(spaceRow, rel)
+	for entries := range byKey(r.order, r.Edits) {
+		first := &r.Edits[entries[0].Index]
+		row := first.Old
+		if !r.origins[entries[0].Index].oldKnown || b.store.opts.VerifyOld {
+			if row, err = stored.read(first.Key); err != nil {
+				break
+			}
+		}
+		for _, entry := range entries {
+			e := &r.Edits[entry.Index]
+			if b.store.opts.VerifyOld && r.origins[entry.Index].oldKnown && !bytes.Equal(e.Old, row) {
+				return 0, errors.Join(errs.New(errs.Internal, "heap: key %x of relation %d has row %x, and not %x", e.Key, rel, row, e.Old), stored.close())
+			}
+			e.Old, row = row, e.Row
+			size += 2*len(e.Key) + len(e.Old) + len(e.Row)
+		}
+	}
+	return size, cmp.Or(err, stored.close())
+}
+
+// writeRows writes the last row of each key of a sorted run. For each append it returns the edits that need an undo record, in key order.
+func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err error) {
+	undo = make([][]int32, len(r.appends))
+	_, again := b.undone[rel]
+	written := rowRun{from: b.b.Len(), each: make([]delta.Position, 0, len(r.Edits))}
+	var sum counts
+	for entries := range byKey(r.order, r.Edits) {
+		last := &r.Edits[entries[len(entries)-1].Index]
+		full, undoAt, before := b.fullKey(spaceRow, rel, last.Key), delta.Position{}, sum.written
+		if again && b.overlay[string(full)] != nil {
+			undoAt = b.overlay[string(full)].undoAt
+		}
+		for _, entry := range entries {
+			if by := r.origins[entry.Index].append; sum.add(&r.Edits[entry.Index]) && r.appends[by] != undoAt {
+				undoAt, undo[by] = r.appends[by], append(undo[by], int32(entry.Index))
+			}
+		}
+		if sum.written == before {
+			continue
+		}
+		if written.each = append(written.each, undoAt); last.Row == nil {
+			err = cmp.Or(err, b.b.Delete(full, nil))
+		} else {
+			err = cmp.Or(err, b.b.Set(full, last.Row, nil))
+		}
+	}
+	if written.to = b.b.Len(); sum.written > 0 {
+		b.runs[rel], b.undone[rel] = written, struct{}{}
+		st := b.countsOf(rel)
+		st.Rows, st.Bytes, st.written = st.Rows+sum.Rows, st.Bytes+sum.Bytes, st.written+sum.written
+	}
+	return undo, err
+}
+
+// add counts an edit, and reports whether the key has a row before or after it.
+func (c *counts) add(e *Edit) bool {
+	if e.Old == nil && e.Row == nil {
+		return false
+	}
+	if c.written++; e.Old != nil {
+		c.Rows, c.Bytes = c.Rows-1, c.Bytes-int64(len(e.Key)+len(e.Old))
+	}
+	if e.Row != nil {
+		c.Rows, c.Bytes = c.Rows+1, c.Bytes+int64(len(e.Key)+len(e.Row))
+	}
+	return true
+}

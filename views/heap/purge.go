@@ -1,0 +1,86 @@
+package heap
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// Purge implements views.Store. Undo records are not deleted data: see Forget.
+func (s *Store) Purge(ctx context.Context) error {
+	s.rows.clear() // it remembers deleted keys as absent
+	return wrap("purge", s.db.Purge(ctx))
+}
+
+// Each of these keys, followed by a relation's id, has the Position before which the relation's changes, or also its rows, are forgotten.
+var metaChangesFrom, metaRowsFrom = []byte{spaceMeta, 'c'}, []byte{spaceMeta, 'r'}
+
+func relationKey(meta []byte, rel delta.RelationID) []byte {
+	return binary.BigEndian.AppendUint32(slices.Clone(meta), uint32(rel))
+}
+
+// Forget deletes undo records of a relation up to a Position, outside of any batch: those that erased selects, or all if it is nil.
+// The past then looks as if the selected rows had never existed. Store.Changes and History refuse to begin in that past, because their
+// reader may hold such a row and would never learn of its deletion. No replay may begin before the Position.
+func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func(at delta.Position, key []byte) bool) error {
+	lo, hi := appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, after(through), nil)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	if err != nil {
+		return wrap("forget", err)
+	}
+	b := s.db.NewBatch()
+	defer func() { _ = b.Close() }()
+	var last delta.Position
+	if erased == nil && it.Last() {
+		last, err = delta.DecodePosition(it.Key()[prefixSize:])
+		err = cmp.Or(err, b.DeleteRange(lo, hi, nil), b.Set(relationKey(metaRowsFrom, rel), last.AppendBinary(nil), nil))
+	}
+	for ok := erased != nil && it.First(); ok && err == nil; ok = it.Next() {
+		var at delta.Position
+		if at, err = eraseUndo(b, rel, it.Key(), it.Value(), erased); !at.IsZero() {
+			last = at
+		}
+		if err == nil && b.Len() >= int(s.opts.Batch) { // the rewritten blocks may be many
+			err = s.applyForgetting(b, rel, last)
+			_ = b.Close()
+			b = s.db.NewBatch()
+		}
+	}
+	if err = cmp.Or(err, it.Close()); err != nil || b.Empty() {
+		return wrap("forget", err)
+	}
+	return s.applyForgetting(b, rel, last)
+}
+
+// applyForgetting applies a batch that deletes undo records of rel, the newest of which is at last.
+func (s *Store) applyForgetting(b *pebble.Batch, rel delta.RelationID, last delta.Position) error {
+	from := relationKey(metaChangesFrom, rel)
+	before, _, err := s.get(nil, from)
+	if now := last.AppendBinary(nil); err == nil && bytes.Compare(before, now) < 0 {
+		err = b.Set(from, now, nil)
+	}
+	if err == nil {
+		err = s.apply(b)
+	}
+	return wrap("forget", err)
+}
+
+// checkRemembered fails if Forget has removed what a reader at a Position needs.
+func (s *Snapshot) checkRemembered(meta []byte, rel delta.RelationID, at delta.Position) error {
+	b, found, err := get(s.s, nil, relationKey(meta, rel))
+	if err != nil || !found {
+		return err
+	}
+	from, err := delta.DecodePosition(b)
+	if err == nil && at.Less(from) {
+		return errs.New(errs.NotFound, "history thinned: an erasure has removed the relation's past before position %v", from).WithHint("Read from the current state.")
+	}
+	return err
+}

@@ -1,0 +1,80 @@
+package heap
+
+import (
+	"cmp"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// probeAfter is the number of single reads after which an iterator is likely to repay its cost.
+const probeAfter = 4
+
+// risingReader reads what a batch sees at rising keys. It adds nothing to the row cache, which is for the rows that statements read.
+type risingReader struct {
+	batch *Batch
+	space byte
+	id    delta.RelationID
+	reads int
+	probe *probe
+}
+
+func (b *Batch) newRisingReader(space byte, id delta.RelationID) risingReader {
+	b.overlayRun(id)
+	return risingReader{batch: b, space: space, id: id}
+}
+
+// read returns the value of a key, which the caller may keep; nil: there is none.
+func (r *risingReader) read(key []byte) (value []byte, err error) {
+	b := r.batch
+	full := b.fullKey(r.space, r.id, key)
+	if r.reads++; r.reads <= probeAfter || b.spilled != nil {
+		value, _, err = b.read(full)
+		return value, err
+	}
+	if w := b.overlay[string(full)]; w != nil {
+		return w.value, nil
+	}
+	if r.probe != nil && r.probe.ended {
+		return nil, nil
+	}
+	if value, known := b.store.rows.get(nil, full, newestEpoch); known {
+		return value, nil
+	}
+	if r.probe == nil {
+		p, err := b.store.newProbe(r.space, r.id)
+		if err != nil {
+			return nil, err
+		}
+		r.probe = p
+	}
+	if !r.probe.find(key) {
+		return nil, wrap("read", r.probe.it.Error())
+	}
+	value, err = r.probe.it.ValueAndErr()
+	return append([]byte{}, value...), wrap("read", err)
+}
+
+func (r *risingReader) close() error {
+	if r.probe == nil {
+		return nil
+	}
+	return r.probe.close()
+}
+
+// LookUp is GetIndex for the keys of many edits, or Get if index is 0. It calls fn once for each key, in key order, with the edits that have the key.
+// value is nil if the key is absent.
+func (b *Batch) LookUp(rel, index delta.RelationID, edits []Edit, fn func(same []SortKey, value []byte)) error {
+	space := byte(spaceRow)
+	if index != 0 {
+		space, rel = spaceIndex, index
+	}
+	r := b.newRisingReader(space, rel)
+	for same := range byKey(SortByKey(nil, edits), edits) {
+		value, err := r.read(edits[same[0].Index].Key)
+		if err != nil {
+			return cmp.Or(err, r.close())
+		}
+		fn(same, value)
+	}
+	return r.close()
+}

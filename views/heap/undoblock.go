@@ -1,0 +1,221 @@
+package heap
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// The undo records of a sorted run of keys are stored in blocks, because Pebble's cost is mostly per entry. A block is stored under the
+// undo key of its first record. Its value is undoBlockTag, followed by each record as a pair of the row's key and the record's value.
+// Blocks and single records of one append may overlap in their ranges of keys, but no key occurs twice.
+const (
+	undoBlockTag = 2
+	// undoBlockBytes is the size at which a block ends.
+	undoBlockBytes = 32 << 10
+)
+
+// undoWriter gathers the undo records of rising keys of one relation and append into blocks.
+type undoWriter struct {
+	rel delta.RelationID
+	pos delta.Position
+	// put stores an entry of Pebble. It copies its arguments.
+	put        func(key, value []byte) error
+	key, block []byte
+	records    int
+	singly     bool // see Options.SingleUndo
+}
+
+// newUndoWriter returns a writer for the batch's current append. It builds its blocks in buffer, which may be nil.
+func (b *Batch) newUndoWriter(rel delta.RelationID, buffer []byte, put func(key, value []byte) error) undoWriter {
+	return undoWriter{rel: rel, pos: b.pos, block: buffer, put: put, singly: b.store.opts.SingleUndo()}
+}
+
+// add adds the record of a key. old is nil if the key was absent.
+func (w *undoWriter) add(key, old []byte) error {
+	if w.records++; w.records == 1 {
+		w.key, w.block = appendUndoKey(w.key[:0], w.rel, w.pos, key), append(w.block[:0], undoBlockTag)
+	}
+	w.block = binary.AppendUvarint(binary.AppendUvarint(w.block, uint64(len(key))), uint64(1+len(old)))
+	if w.block = appendUndoValue(append(w.block, key...), old); len(w.block) < undoBlockBytes && !w.singly {
+		return nil
+	}
+	return w.flush()
+}
+
+// flush stores the open block. A lone record is stored as a single record.
+func (w *undoWriter) flush() error {
+	records, value := w.records, w.block
+	if w.records = 0; records == 0 {
+		return nil
+	}
+	if records == 1 {
+		_, value, _ = cutPair(value[1:])
+	}
+	return w.put(w.key, value)
+}
+
+func appendUndoValue(b, old []byte) []byte {
+	if old == nil {
+		return append(b, 0)
+	}
+	return append(append(b, 1), old...)
+}
+
+// writeUndo writes the undo records of edits, which are in the order of their keys.
+func (b *Batch) writeUndo(rel delta.RelationID, edits []Edit) error {
+	w := b.newUndoWriter(rel, b.store.undoBuffer, func(key, value []byte) error { return b.wrote(b.b.Set(key, value, nil)) })
+	for i := range edits {
+		if err := w.add(edits[i].Key, edits[i].Old); err != nil {
+			return err
+		}
+	}
+	if cap(w.block) <= 4*undoBlockBytes {
+		b.store.undoBuffer = w.block
+	}
+	return w.flush()
+}
+
+// spillUndoBlock moves a block to the scratch space as single records, where replace can look each one up.
+func (b *Batch) spillUndoBlock(k, block []byte) error {
+	full, value := bytes.Clone(k), []byte{opSet}
+	return eachUndo(k, block, func(_ delta.Position, key, old []byte) error {
+		full, value = append(full[:undoSize], key...), appendUndoValue(value[:1], old)
+		return b.store.db.WaitForSpace(func() error { return b.spilled.Put(full, value) })
+	})
+}
+
+func isUndoBlock(k, v []byte) bool {
+	return len(k) >= undoSize && k[0] == spaceUndo && len(v) > 1 && v[0] == undoBlockTag
+}
+
+// undoVisitor receives an undo record. old is nil if the key was absent. The bytes are valid only during the call.
+type undoVisitor func(pos delta.Position, key, old []byte) error
+
+// undoCursor is at one record of an entry of Pebble. rest has the records that follow in a block.
+type undoCursor struct {
+	pos            delta.Position
+	key, old, rest []byte
+}
+
+// openUndo returns a cursor at the first record of an entry. Errors: Corrupt.
+func openUndo(k, v []byte) (c undoCursor, err error) {
+	if !isUndoBlock(k, v) {
+		c.pos, c.key, c.old, err = splitUndo(k, v)
+		return c, err
+	}
+	if c.pos, err = delta.DecodePosition(k[prefixSize:]); err == nil {
+		c.rest = v[1:]
+		err = c.advance()
+	}
+	return c, err
+}
+
+// advance moves to the first record of rest.
+func (c *undoCursor) advance() error {
+	key, value, rest := cutPair(c.rest)
+	if len(value) == 0 || value[0] > 1 || value[0] == 0 && len(value) > 1 {
+		return errs.New(errs.Corrupt, "heap: a block of undo records at %v is damaged", c.pos)
+	}
+	if c.key, c.old, c.rest = key, nil, rest; value[0] == 1 {
+		c.old = value[1:]
+	}
+	return nil
+}
+
+// eachUndo visits the records of one entry of Pebble.
+func eachUndo(k, v []byte, visit undoVisitor) error {
+	c, err := openUndo(k, v)
+	for ; err == nil; err = c.advance() {
+		if err = visit(c.pos, c.key, c.old); err != nil || len(c.rest) == 0 {
+			break
+		}
+	}
+	return err
+}
+
+// scanUndo visits all records within the bounds of an iterator, ordered by Position and then by key.
+func scanUndo(it *pebble.Iterator, visit undoVisitor) error {
+	var open undoMerge
+	for it.First(); it.Valid(); it.Next() {
+		v, err := it.ValueAndErr()
+		if err != nil {
+			return wrap("read undo", err)
+		}
+		if isUndoBlock(it.Key(), v) {
+			v = bytes.Clone(v) // the block stays open while the iterator moves on
+		}
+		c, err := openUndo(it.Key(), v)
+		if err == nil {
+			err = open.visitBefore(&c, visit)
+		}
+		if err == nil {
+			err = open.visit(c, visit)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if it.Error() != nil {
+		return wrap("read undo", it.Error())
+	}
+	return open.visitBefore(nil, visit)
+}
+
+// undoMerge holds the partly visited blocks of one append, in descending order of their next keys.
+type undoMerge []undoCursor
+
+// visit visits the record at c, and keeps c if it has more records.
+func (m *undoMerge) visit(c undoCursor, visit undoVisitor) error {
+	if err := visit(c.pos, c.key, c.old); err != nil || len(c.rest) == 0 {
+		return err
+	}
+	err := c.advance()
+	i, _ := slices.BinarySearchFunc(*m, c.key, func(other undoCursor, key []byte) int { return bytes.Compare(key, other.key) })
+	*m = slices.Insert(*m, i, c)
+	return err
+}
+
+// visitBefore visits the records that precede next; nil: all.
+func (m *undoMerge) visitBefore(next *undoCursor, visit undoVisitor) error {
+	for len(*m) > 0 {
+		c := (*m)[len(*m)-1]
+		if next != nil && next.pos == c.pos && bytes.Compare(next.key, c.key) < 0 {
+			break
+		}
+		*m = (*m)[:len(*m)-1]
+		if err := m.visit(c, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eraseUndo adds to b the replacement of an entry by its records that erased does not select. It returns the entry's Position if any
+// record is selected, and otherwise zero.
+func eraseUndo(b *pebble.Batch, rel delta.RelationID, k, v []byte, erased func(delta.Position, []byte) bool) (at delta.Position, err error) {
+	var kept []Edit
+	err = eachUndo(k, v, func(pos delta.Position, key, old []byte) error {
+		if erased(pos, key) {
+			at = pos
+		} else {
+			kept = append(kept, Edit{Key: key, Old: old})
+		}
+		return nil
+	})
+	if err != nil || at.IsZero() {
+		return at, err
+	}
+	w := undoWriter{rel: rel, pos: at, put: func(key, value []byte) error { return b.Set(key, value, nil) }}
+	err = b.Delete(k, nil)
+	for _, e := range kept {
+		err = cmp.Or(err, w.add(e.Key, e.Old))
+	}
+	return at, cmp.Or(err, w.flush())
+}

@@ -1,0 +1,51 @@
+package rows
+
+import (
+	"encoding/binary"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Digest returns the digest of the key by which a row is erased.
+func Digest(rel *catalog.Relation, r row.Row) log.KeyDigest {
+	return digest(rel, Order(nil, rel, rel.ErasableKey(), r))
+}
+
+// digest includes the places of the key's columns, so that it matches no row under another primary key.
+func digest(rel *catalog.Relation, key []byte) log.KeyDigest {
+	named := make([]byte, 0, 96)
+	for _, i := range rel.ErasableKey() {
+		named = binary.BigEndian.AppendUint16(named, uint16(i))
+	}
+	return log.DigestOf(rel.Topic, append(named, key...))
+}
+
+// DigestAs returns the digest of some columns of a row of rel, with the types that another definition gives them. A value keeps its text.
+// The result is zero if that is not possible.
+func DigestAs(other, rel *catalog.Relation, columns []int, r row.Row) log.KeyDigest {
+	var key []byte
+	for _, i := range columns {
+		v, from, to := r[i], rel.Columns[i].Type, other.Columns[i].Type
+		if from.OID != to.OID {
+			var err error
+			if v, err = row.ParseStored(to, v.StoredText(from)); err != nil {
+				return log.KeyDigest{}
+			}
+		}
+		key = row.AppendKey(key, to, v, false)
+	}
+	return digest(other, key)
+}
+
+// revisionBytes is the length of the revision that ends an event's key in the heap.
+var revisionBytes = len(row.AppendKey(nil, row.T(row.Int8), row.NewInt(1), false))
+
+// DigestOfKey is Digest for a row's key in the heap.
+func DigestOfKey(rel *catalog.Relation, key []byte) log.KeyDigest {
+	if rel.Events != nil {
+		key = key[:len(key)-revisionBytes]
+	}
+	return digest(rel, key)
+}

@@ -1,0 +1,128 @@
+package version
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// Progress says how far the writer has exchanged the partial results and watermarks of a view. It is a row of the table of partial results.
+type Progress struct {
+	// Through is the Position up to which the view's inputs have taken effect, or have caused its Trouble.
+	Through log.Position `json:"through"`
+	// Copied is the cut up to which the table has got the rows of append-only parts. It moves only with a row.
+	Copied log.Position `json:"copied,omitzero"`
+	// Filled is set once the table has had all rows of the view's parts.
+	Filled  bool    `json:"filled,omitempty"`
+	Trouble Trouble `json:"trouble,omitzero"`
+}
+
+// Trouble is why a view cannot be read in some shard. The zero Trouble is none.
+type Trouble struct {
+	Stopped string `json:"stopped,omitempty"`
+	// Origin has Count faults, of which Fault is the first.
+	Origin delta.RelationID `json:"origin,omitempty"`
+	Fault  Fault            `json:"fault,omitzero"`
+	Count  int64            `json:"count,omitempty"`
+}
+
+// Err returns the error of reading a view that has the trouble, or that is computed from a view that has it.
+func (t Trouble) Err(snap *catalog.Snapshot, view *catalog.Relation) error {
+	if t == (Trouble{}) {
+		return nil
+	}
+	if origin, ok := snap.ByID(t.Origin); ok {
+		return &Failure{View: view, Origin: origin, Fault: t.Fault, Count: t.Count, catalog: snap}
+	}
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query: %s", view.Name, t.Stopped)
+}
+
+// TroubleOf returns why this node's rows of a view cannot be read.
+func (v *Version) TroubleOf(view *catalog.Relation) Trouble {
+	err := cmp.Or(v.Broken[view.ID], v.Failure(view))
+	if f, ok := errors.AsType[*Failure](err); ok {
+		return Trouble{Origin: f.Origin.ID, Fault: f.Fault, Count: f.Count}
+	} else if err != nil {
+		return Trouble{Stopped: err.Error()}
+	}
+	return Trouble{}
+}
+
+// ProgressPart is the value of the column part in the row that has a view's Progress. A view with new parts begins without such a row.
+func ProgressPart(view *catalog.Relation) int64 {
+	if view.Stage != nil {
+		return -int64(view.Stage.Parts[0].ID)
+	}
+	return -int64(view.ID)
+}
+
+// ProgressOf reads the Progress of an Exchanged view from the heap of tables. It is zero before the first exchange.
+func ProgressOf(snap *catalog.Snapshot, tables heap.Reader, view *catalog.Relation) (p Progress, err error) {
+	partials, ok := snap.Partials()
+	if !ok {
+		return p, nil
+	}
+	encoded, found, err := tables.Get(partials.ID, rows.KeyOf(nil, partials, []row.Value{row.NewInt(ProgressPart(view)), row.NewBytes(nil)}))
+	if err != nil || !found {
+		return p, err
+	}
+	r, err := rows.Decode(partials, encoded)
+	if err == nil {
+		err = json.Unmarshal([]byte(r[2].Str()), &p)
+	}
+	return p, err
+}
+
+// exchangedFailure returns the Trouble that the writer has recorded for the first stage of a view, or of a view that it reads.
+func (v *Version) exchangedFailure(view *catalog.Relation) error {
+	for _, source := range v.Catalog.ExchangedSources(view) {
+		p, err := ProgressOf(v.Catalog, v.Tables, source)
+		if err = cmp.Or(err, p.Trouble.Err(v.Catalog, view)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Closing is how far the event time of a sharded view has come, in one shard or in several.
+type Closing struct {
+	// Times has an entry for each stream and shard.
+	Times []EventTime `json:",omitempty"`
+	// Late counts the rows that came behind the watermark.
+	Late int64 `json:",omitempty"`
+	// Watermarks are those that the view passes on, by column.
+	Watermarks map[int]int64 `json:",omitempty"`
+}
+
+// With adds another shard.
+func (c Closing) With(other Closing) Closing {
+	least := maps.Clone(other.Watermarks)
+	for column, at := range least {
+		if own, ok := c.Watermarks[column]; ok {
+			least[column] = min(at, own)
+		}
+	}
+	return Closing{slices.Concat(c.Times, other.Times), c.Late + other.Late, least}
+}
+
+// EventTime is what a view has seen of a stream's event times in one shard. All values are in microseconds.
+type EventTime struct {
+	Stream delta.RelationID
+	// Reached is the time from which the view's watermark follows, and Settled is where silent partitions are.
+	Reached, Settled int64
+	// Whole and Partitions have the newest event time, and the log's time of the last rows.
+	Whole      [2]int64
+	Partitions [][2]int64
+}
