@@ -24,6 +24,8 @@ type Options struct {
 	User     string
 	Database string
 	Remote   string
+	// Claims are those of the user's verified JWT, as JSON; "" for a user who has logged in as the role itself.
+	Claims string
 	// TLS is nil for a connection in clear.
 	TLS *tls.ConnectionState
 	// Settings are the startup parameters by their PostgreSQL names (application_name, TimeZone, options...).

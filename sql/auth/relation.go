@@ -53,7 +53,7 @@ func (w *Who) MayAllRows(snap *catalog.Snapshot, r *catalog.Relation, right cata
 	}
 	if !w.Bypasses(of) {
 		return denied("row-level security of %q hides rows from role %q", of.Name, w.Role.Name).
-			WithHint("Use a SELECT statement, or ask for the attribute BYPASSRLS.")
+			WithHint("This operation needs all rows. Use a statement to which the policies apply, or ask for the attribute BYPASSRLS.")
 	}
 	return nil
 }
@@ -98,8 +98,8 @@ func (w *Who) MayTakeOver(snap *catalog.Snapshot, topic string, raw *catalog.Rel
 
 // topicGrants reports what grants and policies say of an operation on the topic of r, which may be nil: see access.Policy.
 func (w *Who) topicGrants(snap *catalog.Snapshot, op access.Operation, r *catalog.Relation) (granted, refused bool) {
-	if r == nil {
-		return false, false
+	if r == nil || r.Internal() { // the partial results of views have rows that grants and policies hide
+		return false, r != nil && !w.Super
 	}
 	rights, onRecords := operations[op]
 	switch {

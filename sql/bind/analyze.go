@@ -2,6 +2,7 @@ package bind
 
 import (
 	"context"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/routine"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -27,6 +29,8 @@ type Options struct {
 	ParamTypes []row.Type
 	// As is the role that runs the statement. It is required.
 	As *auth.Who
+	// reader is the role that runs the statement while As is the owner of a view, and else nil.
+	reader *auth.Who
 	// Unfiltered refuses the statement where row security would hide rows from it (row_security = off).
 	Unfiltered bool
 	// Stored is set for a text from the catalog. An earlier release may have renamed a label without rewriting the text.
@@ -41,6 +45,10 @@ type Options struct {
 	Refreshed []delta.RelationID
 	// RetypesViews lets a column that views read get another type of its kind. PostgreSQL refuses that, but a subscription must follow its source.
 	RetypesViews bool
+	// Variables are those of the routine that runs the statement, or nil. The statement then has no parameters of its own.
+	Variables *routine.Variables
+	// Calls, unless nil, receives the routines that the statement calls.
+	Calls *Calls
 	// Definitions checks the statements that are neither queries, DML nor about the session: ddl.Analyze. Without it they are refused.
 	Definitions func(*Binder, *pg.Node) (plan.Statement, error)
 }
@@ -53,10 +61,17 @@ func Analyze(st *parse.Statement, o Options) (plan.Statement, []row.Type, error)
 		return nil, nil, errs.New(errs.Internal, "a statement was checked without a role")
 	}
 	a := newAnalyzer(st, o)
+	if takesVariables(st.Tree) {
+		a.variables = o.Variables
+	}
 	defer func() { a.o.Context = nil }() // a definition may bind more when it runs
 	s, err := a.statement(st.Tree)
 	if err != nil {
 		return nil, nil, err
+	}
+	if c := a.o.Calls; c.needsFences(s) {
+		*c, o.Calls = Calls{barriers: barriers{fenced: true}}, c
+		return Analyze(st, o)
 	}
 	if a.undecided != nil {
 		return nil, nil, a.undecided
@@ -155,6 +170,11 @@ type analyzer struct {
 	locking bool
 	// guarding are the relations whose policies are being checked.
 	guarding []delta.RelationID
+	// variables is Options.Variables for the statement itself, and nil for the views and policies that it reads.
+	variables *routine.Variables
+	// called has the routines that the text calls, by location. keepsCalls says that none is inlined.
+	called     map[int32]*catalog.Routine
+	keepsCalls bool
 }
 
 func newAnalyzer(st *parse.Statement, o Options) *analyzer {
@@ -162,8 +182,14 @@ func newAnalyzer(st *parse.Statement, o Options) *analyzer {
 	if o.Catalog != nil {
 		enums = o.Catalog.Enums()
 	}
+	if o.Calls == nil {
+		o.Calls = &Calls{}
+	}
 	var params []row.Type
 	for _, t := range o.ParamTypes {
+		if row.CompositeClass(t.CatalogOID()) != 0 {
+			t = o.Catalog.ResolveType(t.CatalogOID())
+		}
 		params = append(params, enums.Bind(t))
 	}
 	growth := row.StatementGrowth(0)

@@ -83,6 +83,7 @@ const (
 	IndexExpr     = ExprKind(inIndex)
 	PredicateExpr = ExprKind(inPredicate) // WHERE of an index
 	PolicyExpr    = ExprKind(inPolicy)
+	TriggerExpr   = ExprKind(inWhere) // WHEN
 	UsingExpr     = ExprKind(inUsing) // of ALTER COLUMN … TYPE
 )
 
@@ -92,6 +93,8 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	if a.spelled == nil && kind != UsingExpr {
 		a.spelled = map[int32]string{}
 	}
+	a.keepsCalls = true
+	called := len(a.o.Calls.Routines)
 	var s *scope
 	if over != nil {
 		s = relationScope(over, "", nil)
@@ -99,6 +102,8 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	switch kind {
 	case CheckExpr:
 		e, err = a.condition(s, n, inCheck, "argument of CHECK")
+	case TriggerExpr:
+		e, err = a.condition(s, n, inCheck, "argument of WHEN")
 	case PolicyExpr:
 		before := len(*a.demands)
 		e, err = a.condition(s, n, inPolicy, "argument of POLICY")
@@ -110,6 +115,9 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	}
 	if err == nil {
 		err = b.checkOver(e, over, kind == IndexExpr)
+	}
+	if err == nil && kind != UsingExpr && kind != DefaultExpr && kind != PolicyExpr && kind != TriggerExpr {
+		err = a.requireSealed(a.o.Calls.Routines[called:], false)
 	}
 	if err != nil || kind == UsingExpr {
 		return e, err
@@ -185,6 +193,9 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 	}
 	if err == nil {
 		err = a.checkEncrypted(false, func(c *cipherCheck) { c.node(q, nil) })
+	}
+	if err == nil && view.Kind == catalog.MaterializedView {
+		err = a.requireSealed(a.o.Calls.Routines, true)
 	}
 	if err == nil {
 		view.Query, err = a.queryText(n)

@@ -18,6 +18,15 @@ import (
 // call checks a function call of any kind: a scalar or set-returning function, an aggregate, a window function, a cast that
 // is written as a call.
 func (a *analyzer) call(s *scope, fc *pg.FuncCall, in place) (expr.Expr, error) {
+	if list, err := a.routinesNamed(parse.Names(fc.Funcname)); err != nil {
+		return nil, a.at(fc.Location, err)
+	} else if len(list) > 0 {
+		return a.routineCall(s, fc, in, list)
+	}
+	return a.builtinCall(s, fc, in)
+}
+
+func (a *analyzer) builtinCall(s *scope, fc *pg.FuncCall, in place) (expr.Expr, error) {
 	name, err := a.functionName(fc)
 	if err != nil {
 		return nil, err
@@ -41,10 +50,15 @@ func (a *analyzer) call(s *scope, fc *pg.FuncCall, in place) (expr.Expr, error) 
 
 // checked resolves a call whose arguments are known.
 func (c *calling) checked() (expr.Expr, error) {
-	a, fc, in, args := c.a, c.fc, c.in, c.args
 	if err := c.resolve(); err != nil {
 		return nil, err
 	}
+	return c.resolved()
+}
+
+// resolved checks a call whose function is known.
+func (c *calling) resolved() (expr.Expr, error) {
+	a, fc, in, args := c.a, c.fc, c.in, c.args
 	back, err := c.collatedExtreme()
 	if err != nil {
 		return nil, err
@@ -77,7 +91,7 @@ func (c *calling) checked() (expr.Expr, error) {
 			return nil, err
 		}
 	}
-	call := &expr.Call{Func: c.f, Args: c.args, Typ: c.result, VariadicArray: fc.FuncVariadic, Pos: a.pos(fc.Location)}
+	call := &expr.Call{Func: c.f, Args: c.args, Typ: c.result, VariadicArray: fc.FuncVariadic && c.f.Routine == nil, Pos: a.pos(fc.Location)}
 	if c.f.Ret == row.Record && len(c.f.SetColumns) > 1 {
 		call.Typ = recordOf(setColumns(call))
 	}
@@ -162,10 +176,15 @@ var parameterNames = map[string][]parameter{
 	"jsonb_set_lax":             parameters("jsonb_in path replacement create_if_missing=true null_value_treatment=use_json_null"),
 	"jsonb_insert":              parameters("jsonb_in path replacement insert_after=false"),
 	"jsonb_path_exists":         parameters("target path vars={} silent=false"),
+	"jsonb_path_exists_tz":      parameters("target path vars={} silent=false"),
 	"jsonb_path_match":          parameters("target path vars={} silent=false"),
+	"jsonb_path_match_tz":       parameters("target path vars={} silent=false"),
 	"jsonb_path_query":          parameters("target path vars={} silent=false"),
+	"jsonb_path_query_tz":       parameters("target path vars={} silent=false"),
 	"jsonb_path_query_array":    parameters("target path vars={} silent=false"),
+	"jsonb_path_query_array_tz": parameters("target path vars={} silent=false"),
 	"jsonb_path_query_first":    parameters("target path vars={} silent=false"),
+	"jsonb_path_query_first_tz": parameters("target path vars={} silent=false"),
 	"parse_ident":               parameters("str strict=true"),
 	"json_array_elements":       parameters("from_json"),
 	"jsonb_array_elements":      parameters("from_json"),

@@ -38,10 +38,15 @@ func (a *analyzer) coerce(e expr.Expr, to row.Type, ctx expr.CastContext, loc in
 			e = a.keepCollation(p, x)
 		}
 	case *expr.Record:
+		if to.OID == row.Record && to.Composite() != 0 {
+			return a.toComposite(x, to, ctx, loc)
+		}
 		e = a.settle(e)
 	}
 	from := e.Type()
 	switch {
+	case from.Composite() != 0 && to.Composite() != 0 && from.Composite() != to.Composite():
+		return nil, a.at(loc, cannotCoerce(from, to, what))
 	case from.OID == to.OID && from.HoldsRecords():
 		return withFieldsOf(e, to), nil
 	case from == to, from.OID == to.OID && (ctx == expr.Implicit || ctx == expr.Assignment && to.Mod == 0):
@@ -112,9 +117,9 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 
 // moments are sessions that differ in all that a literal may depend on.
 var moments = [3]expr.Ctx{
-	{Now: time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC), Location: time.UTC},
-	{Now: time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), Location: time.FixedZone("", 5*3600+45*60), Dates: row.DayMonthYear},
-	{Now: time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), Location: time.UTC, Dates: row.YearMonthDay, Style: row.Style{Interval: row.IntervalStandard}},
+	*expr.At(time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC), time.UTC),
+	*expr.At(time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), time.FixedZone("", 5*3600+45*60)).WithStyle(row.DayMonthYear, row.Style{}),
+	*expr.At(time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), time.UTC).WithStyle(row.YearMonthDay, row.Style{Interval: row.IntervalStandard}),
 }
 
 // parseLiteral reads the text of a constant. fixed is false for what depends on the session (its time zone, its time, its
@@ -147,7 +152,7 @@ func parseLiteral(text row.Value, to row.Type) (v row.Value, fixed bool, err err
 // named reports whether values of a type are read by the names of a session's objects.
 func named(oid row.OID) bool {
 	switch oid {
-	case row.RegClass, row.RegProc, row.RegType, row.RegNamespace, row.RegRole, row.RegOper, expr.RegProcedure:
+	case row.RegClass, row.RegProc, row.RegType, row.RegNamespace, row.RegRole, row.RegOper, row.RegOperator, expr.RegProcedure:
 		return true
 	}
 	return false

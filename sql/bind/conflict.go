@@ -46,6 +46,9 @@ func (a *analyzer) onConflict(n *pg.InsertStmt, r *catalog.Relation, outer *scop
 	if out.Set, err = a.assignments(s, r, c.TargetList); err != nil {
 		return nil, err
 	}
+	if err := refuseRepeatedRow(out.Set); err != nil {
+		return nil, err
+	}
 	a.wants.and(catalog.Update)
 	a.wants.updates(a.ofView(assigned(out.Set)))
 	if c.WhereClause != nil {
@@ -87,6 +90,9 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 			if x.Constraint && x.Name == infer.Conname {
 				return x.Columns, nil
 			}
+		}
+		if a.trace != nil { // as below
+			return nil, nil
 		}
 		return nil, errs.SQL(codes.UndefinedObject, "constraint %q for table %q does not exist", infer.Conname, r.Name)
 	}
@@ -137,6 +143,9 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 				return x.Columns, nil
 			}
 		}
+	}
+	if a.trace != nil { // a routine's body is being stored, and a dump creates the index later
+		return columns, nil
 	}
 	return nil, errs.SQL(codes.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification")
 }

@@ -84,7 +84,7 @@ func copyColumns(r *catalog.Relation, list []string) ([]int, error) {
 	}
 	for _, name := range list {
 		i := r.ColumnIndex(name)
-		if i < 0 || r.Columns[i].Hidden {
+		if i < 0 || r.Columns[i].Hidden && i != r.SystemColumn(catalog.SystemRevision) {
 			return nil, errs.SQL(codes.UndefinedColumn, "column %q of relation %q does not exist", name, r.Name)
 		}
 		if r.Columns[i].Generated != "" {

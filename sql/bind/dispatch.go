@@ -24,6 +24,12 @@ func (a *analyzer) statement(n *pg.Node) (plan.Statement, error) {
 		return a.copy(t.CopyStmt)
 	case *pg.Node_TruncateStmt:
 		return a.truncate(t.TruncateStmt)
+	case *pg.Node_DoStmt:
+		return a.do(t.DoStmt)
+	case *pg.Node_CallStmt:
+		if parse.LastName(t.CallStmt.Funccall.Funcname) != "retry_rejected" {
+			return a.procedureCall(t.CallStmt.Funccall)
+		}
 	case *pg.Node_TransactionStmt:
 		return a.transaction(t.TransactionStmt)
 	}

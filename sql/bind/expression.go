@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
 )
 
 // expression checks an expression in a scope (nil: no columns). The result is fully typed, except that a string literal is
@@ -141,8 +142,11 @@ func (a *analyzer) constant(c *pg.A_Const) (expr.Expr, error) {
 	case *pg.A_Const_Fval:
 		e, err := a.number(v.Fval.GetFval())
 		return e, a.at(c.Location, err)
+	case *pg.A_Const_Bsval:
+		bits, err := row.ParseText(row.T(row.Bit), v.Bsval.Bsval)
+		return &expr.Const{Value: bits, Typ: row.T(row.Bit)}, a.at(c.Location, err)
 	}
-	return nil, a.at(c.Location, errs.SQL(codes.FeatureNotSupported, "bit strings are not supported"))
+	return nil, a.at(c.Location, errs.SQL(codes.FeatureNotSupported, "this kind of constant is not supported"))
 }
 
 // number is a numeric constant that the grammar did not take as an int4.
@@ -172,13 +176,16 @@ func (a *analyzer) columnRef(s *scope, c *pg.ColumnRef, in place) (expr.Expr, er
 		if len(fields) == 1 {
 			return nil, a.at(c.Location, errs.SQL(codes.Syntax, "row expansion via \"*\" is not supported here"))
 		}
+		if whole := a.starredVariable(s, c); whole != nil {
+			return a.expression(s, whole, in)
+		}
 		it, depth, err := a.starred(s, c)
 		if err != nil {
 			return nil, err
 		}
 		return a.wholeRow(it, depth, c.Location), nil
 	}
-	e, err := a.column(s, parse.Names(fields), c.Location)
+	e, err := a.columnOrVariable(s, parse.Names(fields), c.Location)
 	if err != nil {
 		return nil, a.at(c.Location, err)
 	}
@@ -190,7 +197,12 @@ const maxParams = math.MaxUint16
 
 func (a *analyzer) param(p *pg.ParamRef) (expr.Expr, error) {
 	n := int(p.Number)
-	if n < 1 || n > maxParams {
+	if a.variables != nil {
+		if v := a.variables.Positional(n); v != nil {
+			return a.collatedVariable(v), nil
+		}
+	}
+	if n < 1 || n > maxParams || a.o.Variables != nil {
 		return nil, a.at(p.Location, errs.SQL(codes.UndefinedParameter, "there is no parameter $%d", n))
 	}
 	for len(a.params) < n {
@@ -209,7 +221,7 @@ func (a *analyzer) cast(s *scope, c *pg.TypeCast, in place) (expr.Expr, error) {
 		return nil, err
 	}
 	var e expr.Expr
-	if list := c.Arg.GetAArrayExpr(); list != nil && row.IsArray(to.OID) && (!to.HoldsRecords() || len(list.Elements) == 0) {
+	if list := c.Arg.GetAArrayExpr(); list != nil && row.IsArray(to.OID) && (!to.Open() || len(list.Elements) == 0) {
 		e, err = a.array(s, list, to, in)
 	} else {
 		e, err = a.expression(s, c.Arg, in)
@@ -295,7 +307,7 @@ func (a *analyzer) caseOf(s *scope, c *pg.CaseExpr, in place) (expr.Expr, error)
 		}
 		subject = a.settle(subject)
 	}
-	out := &expr.Case{}
+	out := &expr.Case{SharesSubject: subject != nil && plan.Volatile(subject)}
 	results, locs := make([]expr.Expr, 1), []int32{parse.Location(c.Defresult)} // ELSE decides before the others, as in PostgreSQL
 	for _, n := range c.Args {
 		w := n.GetCaseWhen()

@@ -1,6 +1,8 @@
 package bind
 
 import (
+	"cmp"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"google.golang.org/protobuf/proto"
@@ -202,6 +204,9 @@ func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*sou
 			return a.item(&plan.CTEScan{Output: plan.Output{Cols: b.Cols}, Binding: b}, it, rv.Alias, l)
 		}
 	}
+	if n := a.transitionTable(rv); n != nil {
+		return a.item(n, &item{alias: cmp.Or(alias, rv.Relname)}, rv.Alias, l)
+	}
 	r, err := a.relation(rv)
 	if err != nil {
 		return nil, a.laterHint(around, rv, err)
@@ -219,6 +224,9 @@ func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*sou
 	it := relationItem(r, alias)
 	if r.Kind == catalog.View || a.unfilled(r) || r.Merged() {
 		n, err := a.expandView(r, it.alias)
+		if err == nil {
+			n, err = a.shown(r, n, catalog.PolicySelect)
+		}
 		if err != nil {
 			return nil, err
 		}

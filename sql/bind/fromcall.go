@@ -9,7 +9,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // functionCall checks a call in FROM: a set-returning or scalar call; columns are what it returns (one for a scalar or a
@@ -56,6 +58,9 @@ func (a *analyzer) recordCall(s *scope, fc *pg.FuncCall, defs []*pg.Node) (expr.
 	var columns []row.Column
 	for _, c := range cols {
 		columns = append(columns, row.Column{Name: c.Name, Type: c.Type})
+	}
+	if _, stored := catalog.QualifiedRoutine(parse.Names(fc.Funcname)[0]); stored {
+		return nil, nil, nil
 	}
 	name, err := a.functionName(fc)
 	if err != nil {

@@ -251,7 +251,7 @@ func (g *grouping) aggregateColumn(e *aggregateRef, depth int) expr.Expr {
 // call returns the place of an aggregate among the calls; equal ones are computed once.
 func (g *grouping) call(c *plan.AggregateCall) int {
 	for i := range g.calls {
-		if plan.SameCall(&g.calls[i], c) {
+		if plan.SameCall(&g.calls[i], c) && (slices.Equal(g.calls[i].Args, c.Args) || !slices.ContainsFunc(c.Args, plan.Volatile)) {
 			return i
 		}
 	}

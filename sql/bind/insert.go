@@ -37,9 +37,8 @@ func (a *analyzer) writable(rv *pg.RangeVar, verb writeVerb) (*catalog.Relation,
 		return nil, err
 	}
 	a.wants, a.writing = a.needs(r, verbRights[verb]), verbRights[verb]
-	if f := r.Options["format"]; f != "" && f != "json" && (verb == inserting || verb == updating || verb == copying) {
-		return nil, errs.SQL(codes.FeatureNotSupported, "cannot write rows of %q: its records are %s", r.Name, f).
-			WithHint("Produce them with a Kafka client and its serializer. DELETE works.")
+	if err := RefuseSerialized(r); err != nil && (verb == inserting || verb == updating) {
+		return nil, err
 	}
 	switch r.Kind {
 	case catalog.Table:
@@ -195,7 +194,7 @@ func (a *analyzer) targetColumn(r *catalog.Relation, t *pg.ResTarget, verb write
 	if i < 0 {
 		return targetColumn{}, errs.SQL(codes.UndefinedColumn, "column %q of relation %q does not exist", t.Name, r.Name).At(a.pos(t.Location))
 	}
-	if r.Columns[i].Hidden {
+	if r.Columns[i].Hidden && i != r.SystemColumn(catalog.SystemRevision) {
 		return targetColumn{}, errs.SQL(codes.FeatureNotSupported, "cannot assign to system column %q", t.Name).At(a.pos(t.Location))
 	}
 	if len(t.Indirection) > 0 {
@@ -361,6 +360,7 @@ func (a *analyzer) assign(e expr.Expr, c *catalog.Column, loc int32) (expr.Expr,
 
 // defaults are the defaults of the columns that are not given, one entry per column.
 func (a *analyzer) defaults(r *catalog.Relation, given []int) ([]expr.Expr, error) {
+	a.needsRulesOf(r)
 	out := make([]expr.Expr, len(r.Columns))
 	for i := range r.Columns {
 		if slices.Contains(given, i) {
@@ -450,4 +450,14 @@ func overrideUser(out *plan.Insert) {
 	if len(left) < len(out.Columns) {
 		out.Source, out.Columns = p, left
 	}
+}
+
+// RefuseSerialized fails for a relation whose records SQL cannot write. COPY reports that at its first rows: after an earlier error, psql
+// would run the data of a dump as SQL. Errors: 0A000.
+func RefuseSerialized(r *catalog.Relation) error {
+	if f := r.Options["format"]; f != "" && f != "json" {
+		return errs.SQL(codes.FeatureNotSupported, "cannot write rows of %q: its records are %s", r.Name, f).
+			WithHint("Produce them with a Kafka client and its serializer. DELETE works.")
+	}
+	return nil
 }

@@ -22,7 +22,7 @@ type Literals struct {
 }
 
 // defaultLiterals reads an expression that is computed without a session.
-func defaultLiterals() *Literals { return &Literals{Session: &expr.Ctx{}} }
+func defaultLiterals() *Literals { return &Literals{Session: expr.InZone(nil)} }
 
 // sessionLiteral reads a literal that parseLiteral left open. ok is false if it must be read when the statement runs. A definition reads
 // each literal at once, and records a spelling that means the same in every session.
@@ -72,6 +72,10 @@ func (a *analyzer) relationLiteral(name string, to row.Type, loc int32) {
 // Respell writes the values of the literals into a copy of an expression that Expression has checked, so that no session reads them differently.
 func (b *Binder) Respell(n *pg.Node) {
 	parse.Walk(n.ProtoReflect(), func(m protoreflect.Message) {
+		if fc, ok := m.Interface().(*pg.FuncCall); ok && b.a.called[fc.Location] != nil {
+			r := b.a.called[fc.Location]
+			fc.Funcname = []*pg.Node{pg.MakeStrNode(r.Qualifier()), pg.MakeStrNode(r.Name)}
+		}
 		if c, ok := m.Interface().(*pg.A_Const); ok && c.GetSval() != nil {
 			if text, ok := b.a.spelled[c.Location]; ok {
 				c.GetSval().Sval = text

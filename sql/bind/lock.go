@@ -24,7 +24,7 @@ var lockStrengths = map[pg.LockClauseStrength]struct {
 
 func lockName(c *pg.LockingClause) string { return lockStrengths[c.Strength].name }
 
-// lock applies FOR UPDATE and its kin: to the tables of FROM when the rows are found, to those inside its subqueries when they are read.
+// lock applies FOR UPDATE and its kin: to the tables of FROM and of its subqueries, when the rows are found.
 func (q *selection) lock() error {
 	if q.a.o.Unlocked {
 		return nil
@@ -36,7 +36,7 @@ func (q *selection) lock() error {
 	if len(q.sel.LockingClause) == 0 && !marked {
 		return nil
 	}
-	leaves := q.leaves()
+	leaves := leavesOf(q.node)
 	for _, n := range q.sel.LockingClause {
 		c := n.GetLockingClause()
 		if what := q.merges(); what != "" {
@@ -50,7 +50,7 @@ func (q *selection) lock() error {
 			wait = plan.NoWait
 		}
 		if len(c.LockedRels) == 0 {
-			lockLeaves(leaves, "", strength, wait)
+			lockLeaves(leaves, strength, wait)
 		}
 		for _, r := range c.LockedRels {
 			if err := q.lockOf(c, r.GetRangeVar(), leaves, strength, wait); err != nil {
@@ -58,6 +58,7 @@ func (q *selection) lock() error {
 			}
 		}
 	}
+	q.node, leaves = openLeaves(q.node, leaves)
 	for _, l := range leaves {
 		l.At = len(q.targets)
 		for i, c := range l.node.Columns() {
@@ -92,60 +93,66 @@ type leaf struct {
 	from int
 }
 
-// leaves are the entries of FROM, from left to right.
-func (q *selection) leaves() []leaf {
-	var out []leaf
-	eachLeaf(q.node, func(n plan.Node) plan.Node {
-		l := leaf{Leaf: &plan.Leaf{}, node: n}
-		if len(out) > 0 {
-			last := out[len(out)-1]
-			l.from = last.from + len(last.node.Columns())
-		}
-		if s, ok := n.(*plan.Scan); ok {
-			l.Alias = s.Alias
-			if s.Relation.Kind == catalog.Table {
-				l.Relation = s.Relation
-			}
-		}
-		out = append(out, l)
-		return n
-	})
-	return out
+func (l leaf) locksTable() bool { return l.Lock != plan.NoLock && l.Relation != nil }
+
+// holds reports whether the leaf has a column of an item of FROM.
+func (l leaf) holds(it *item) (found bool) {
+	for _, column := range it.columns {
+		plan.EachColumn(column.expr, func(c *expr.Column) {
+			found = found || l.from <= c.Index && c.Index < l.from+len(l.node.Columns())
+		})
+	}
+	return found
 }
 
-// eachLeaf returns the plan of a FROM clause with other leaves.
-func eachLeaf(n plan.Node, change func(plan.Node) plan.Node) plan.Node {
+// leavesOf returns the entries of the plan of a FROM clause, from left to right.
+func leavesOf(n plan.Node) (leaves []leaf) {
 	switch n := n.(type) {
-	case *plan.Filter:
-		return &plan.Filter{Input: eachLeaf(n.Input, change), Cond: n.Cond}
-	case *plan.Secured:
-		return &plan.Secured{Input: eachLeaf(n.Input, change)}
-	case *plan.Join:
-		left := eachLeaf(n.Left, change)
-		return n.WithInputs([]plan.Node{left, eachLeaf(n.Right, change)})
+	case *plan.Filter, *plan.Secured, *plan.Join:
+		width := 0
+		for _, in := range n.Inputs() {
+			for _, l := range leavesOf(in) {
+				l.from += width
+				leaves = append(leaves, l)
+			}
+			width += len(in.Columns())
+		}
+		return leaves
+	case *plan.Scan:
+		if n.Relation.Kind == catalog.Table {
+			return []leaf{{Leaf: &plan.Leaf{Relation: n.Relation, Alias: n.Alias}, node: n}}
+		}
 	}
-	return change(n)
+	return []leaf{{Leaf: &plan.Leaf{}, node: n}}
+}
+
+// withGivenRows returns a copy of a plan that reads one given row of each leaf.
+func withGivenRows(n plan.Node, leaves []leaf) plan.Node {
+	if i := slices.IndexFunc(leaves, func(l leaf) bool { return l.node == n }); i >= 0 {
+		return &plan.Given{Output: plan.Output{Cols: n.Columns()}, Leaf: leaves[i].Leaf}
+	}
+	var inputs []plan.Node
+	for _, in := range n.Inputs() {
+		inputs = append(inputs, withGivenRows(in, leaves))
+	}
+	return n.WithInputs(inputs)
 }
 
 // locked puts the locks over a query, whose list is exprs.
 func (q *selection) locked(n plan.Node, exprs []expr.Expr) (plan.Node, error) {
-	out := &plan.LockRows{Input: n}
-	any := false
-	for _, l := range q.marks {
-		out.Leaves = append(out.Leaves, l.Leaf)
-		any = any || l.Lock != plan.NoLock && l.Relation != nil
-	}
-	if !any {
+	if !slices.ContainsFunc(q.marks, leaf.locksTable) {
 		return n, nil
 	}
-	i := 0
-	from := eachLeaf(q.node, func(n plan.Node) plan.Node {
-		i++
-		return &plan.Given{Output: plan.Output{Cols: n.Columns()}, Leaf: out.Leaves[i-1]}
-	})
-	var err error
-	out.Again, err = q.projected(from, exprs)
-	return out, err
+	again, err := q.projected(withGivenRows(q.node, q.marks), exprs)
+	return lockRows(n, q.marks, again), err
+}
+
+func lockRows(input plan.Node, leaves []leaf, again plan.Node) *plan.LockRows {
+	out := &plan.LockRows{Input: input, Again: again}
+	for _, l := range leaves {
+		out.Leaves = append(out.Leaves, l.Leaf)
+	}
+	return out
 }
 
 // merges names what makes rows of which nobody can tell the rows of tables behind them; "": nothing does.
@@ -162,7 +169,7 @@ func (q *selection) merges() string {
 		what = "aggregate functions"
 	case q.windows():
 		what = "window functions"
-	case q.node != nil && slices.ContainsFunc(q.leaves(), func(l leaf) bool { _, ok := l.node.(*plan.Match); return ok }):
+	case q.node != nil && slices.ContainsFunc(leavesOf(q.node), func(l leaf) bool { _, ok := l.node.(*plan.Match); return ok }):
 		what = "MATCH_RECOGNIZE"
 	}
 	for _, t := range q.targets {
@@ -174,39 +181,26 @@ func (q *selection) merges() string {
 }
 
 func (q *selection) lockOf(c *pg.LockingClause, rv *pg.RangeVar, leaves []leaf, strength plan.LockStrength, wait plan.WaitPolicy) error {
-	for _, it := range q.s.level.items {
+	for _, it := range slices.Concat(q.s.items, q.s.tables) {
 		if it.alias != rv.Relname {
 			continue
 		}
 		if it.isJoin {
 			return errs.SQL(codes.FeatureNotSupported, "%s cannot be applied to a join", lockName(c)).At(q.a.pos(rv.Location))
 		}
-		lockLeaves(leaves, rv.Relname, strength, wait)
+		for i, l := range leaves {
+			if l.holds(it) {
+				lockLeaves(leaves[i:i+1], strength, wait)
+			}
+		}
 		return nil
 	}
 	return errs.SQL(codes.UndefinedTable, "relation %q in %s clause not found in FROM clause", rv.Relname, lockName(c)).At(q.a.pos(rv.Location))
 }
 
-// lockLeaves sets the lock of tables; alias "" means all. Of several clauses the strongest lock holds, and the least patience.
-func lockLeaves(leaves []leaf, alias string, strength plan.LockStrength, wait plan.WaitPolicy) {
+// lockLeaves sets the lock of leaves. Of several clauses the strongest lock holds, and the least patience.
+func lockLeaves(leaves []leaf, strength plan.LockStrength, wait plan.WaitPolicy) {
 	for _, l := range leaves {
-		if alias != "" && l.Alias != alias && l.Alias != "" {
-			continue
-		}
-		if l.Relation != nil {
-			l.Lock, l.Wait = max(l.Lock, strength), max(l.Wait, wait)
-		} else {
-			lockScans(l.node, strength, wait)
-		}
+		l.Lock, l.Wait = max(l.Lock, strength), max(l.Wait, wait)
 	}
-}
-
-// lockScans sets the lock of the tables inside a subquery. The plan is this query's own, still in the making.
-func lockScans(n plan.Node, strength plan.LockStrength, wait plan.WaitPolicy) {
-	plan.Walk(n, func(n plan.Node) bool {
-		if s, ok := n.(*plan.Scan); ok && s.Relation.Kind == catalog.Table {
-			s.Lock, s.Wait = max(s.Lock, strength), max(s.Wait, wait)
-		}
-		return true
-	})
 }

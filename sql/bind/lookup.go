@@ -1,6 +1,8 @@
 package bind
 
 import (
+	"cmp"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -33,7 +35,8 @@ func (a *analyzer) markedScan(rf *pg.RangeFunction, l *queryLevel, around *scope
 	if rv == nil || len(fc.Args) != 1 || rf.Ordinality || len(rf.Coldeflist) > 0 {
 		return nil, errs.SQL(codes.UndefinedFunction, "function %s does not take these arguments", name).At(a.pos(fc.Location)).WithHint("Write %s(%s).", name, about.takes)
 	}
-	if !a.o.Stored && a.view == nil && a.st.Tree.GetCreateTableAsStmt().GetObjtype() != pg.ObjectType_OBJECT_MATVIEW {
+	statement := cmp.Or(a.st.Tree.GetExplainStmt().GetQuery(), a.st.Tree)
+	if !a.o.Stored && a.view == nil && statement.GetCreateTableAsStmt().GetObjtype() != pg.ObjectType_OBJECT_MATVIEW {
 		return nil, errs.SQL(codes.FeatureNotSupported, "%s() works only in the query of a materialized view", name).At(a.pos(fc.Location)).
 			WithDetail("%s", about.detail).WithHint("%s", about.hint)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
 )
 
 // operator applies a binary (or, with nil left, prefix) operator to checked expressions, coercing them.
@@ -386,6 +387,11 @@ func (a *analyzer) compareRows(op string, left, right []expr.Expr, x *pg.A_Expr)
 	case !ok:
 		return nil, a.at(x.Location, errs.SQL(codes.FeatureNotSupported, "could not determine interpretation of row comparison operator %s", op).
 			WithHint("Row comparison operators must be associated with btree operator families."))
+	}
+	if both := slices.Concat(left, right); !a.keepsCalls && slices.ContainsFunc(both, plan.Volatile) {
+		return a.withEachOnce(both, func(once []expr.Expr) (expr.Expr, error) {
+			return a.compareRows(op, once[:len(left)], once[len(left):], x)
+		})
 	}
 	result := tests[len(tests)-1]
 	for i := len(left) - 2; i >= 0; i-- {

@@ -15,6 +15,7 @@ import (
 // PrintedQuery returns a query that creates the view again. It differs from the stored one where a column list or a rename has given the
 // view's columns other names than the query has.
 func PrintedQuery(view *catalog.Relation, in *catalog.Snapshot) string {
+	view = withExactCalls(view, in)
 	var names []string
 	for _, c := range view.Shown() {
 		names = append(names, c.Name)

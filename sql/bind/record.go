@@ -101,7 +101,9 @@ func (a *analyzer) field(e expr.Expr, name string, loc int32) (expr.Expr, error)
 // expandedRow checks t.* or (record).* in a list, where it stands for the fields; ok is false for anything else.
 func (a *analyzer) expandedRow(s *scope, n *pg.Node, in place) (names []string, values []expr.Expr, ok bool, err error) {
 	ind := n.GetAIndirection()
-	switch {
+	switch whole := a.starredVariable(s, n.GetColumnRef()); {
+	case whole != nil:
+		n = whole
 	case endsInStar(n):
 		it, depth, err := a.starred(s, n.GetColumnRef())
 		if err != nil {

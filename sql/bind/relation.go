@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -103,9 +104,10 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 	if err := inner.inTheNameOf(r); err != nil {
 		return nil, err
 	}
+	barriersRead := a.o.Calls.barriers.read
 	n, err := inner.query(sel, nil, nil)
 	if err != nil {
-		return nil, inView(r, err)
+		return nil, parse.WithoutPosition(err)
 	}
 	if r.Kind == catalog.MaterializedView {
 		if err := a.inItsZone(r, n); err != nil {
@@ -118,7 +120,7 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 	a.exempt(n)
 	a.exempted = append(a.exempted, inner.exempted...)
 	a.hasBytes = a.hasBytes || inner.hasBytes
-	return a.named(n, r)
+	return a.named(a.fenced(n, r, barriersRead), r)
 }
 
 // mergedView reads a materialized view of which the shards store partial results. Its query is bound only for how to merge them, so
@@ -127,7 +129,7 @@ func (a *analyzer) mergedView(r *catalog.Relation, alias string, inner *analyzer
 	inner.o.Stored, inner.o.As, inner.defining = true, auth.NewRoles(nil).Root(), true
 	n, err := inner.query(sel, nil, nil)
 	if err != nil {
-		return nil, inView(r, err)
+		return nil, parse.WithoutPosition(err)
 	}
 	scan := &plan.Scan{Output: plan.Output{Cols: relationColumns(r)}, Relation: r, Alias: alias}
 	if n, err = dist.MergedQuery(scan, optimize.WithPartials(n), a.o.Catalog); err != nil {
@@ -140,16 +142,6 @@ func (a *analyzer) mergedView(r *catalog.Relation, alias string, inner *analyzer
 		}
 	}
 	return a.named(dist.Padded(n, r), r)
-}
-
-// inView takes the position, which is one in the view's text, from an error.
-func inView(r *catalog.Relation, err error) error {
-	if e, ok := err.(*errs.Error); ok {
-		c := *e
-		c.Position = 0
-		return &c
-	}
-	return err
 }
 
 // named gives a view's query the view's column names. Columns that were added to a table since belong to no view: a query

@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -240,7 +241,9 @@ func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
 		return errs.SQL(codes.UndefinedObject, "the owner of %s %q does not exist any more", v.Kind.Word(), v.Name).
 			WithHint("Assign a new owner with ALTER VIEW ... OWNER TO.")
 	}
-	a.o.As = owner
+	if a.o.reader, a.o.As = cmp.Or(a.o.reader, a.o.As), owner; v.Kind == catalog.MaterializedView {
+		a.o.reader = nil
+	}
 	return nil
 }
 

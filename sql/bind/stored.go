@@ -28,6 +28,7 @@ const (
 	DomainCheckPart // the copy of a domain's check in a column
 	IndexPart
 	PolicyPart
+	TriggerPart
 )
 
 // Text is SQL that the catalog stores: the query of a view, or an expression.
@@ -68,6 +69,12 @@ func Texts(r *catalog.Relation) (*catalog.Relation, []Text) {
 	for i := range next.Policies {
 		p := &next.Policies[i]
 		list = append(list, Text{PolicyPart, p.Name, &p.Using, r, nil}, Text{PolicyPart, p.Name, &p.Check, r, nil})
+	}
+	next.Triggers = slices.Clone(r.Triggers)
+	for i := range next.Triggers {
+		if t := &next.Triggers[i]; t.When != "" {
+			list = append(list, Text{TriggerPart, t.Name, &t.When, r.TriggerRows(), nil})
+		}
 	}
 	return &next, slices.DeleteFunc(list, Text.empty)
 }
@@ -146,7 +153,8 @@ func (b *Bound) bindExpr(o Options) error {
 		return err
 	}
 	b.a = binder.a
-	b.a.o, b.a.trace = o, newTrace()
+	o.Calls = b.a.o.Calls
+	b.a.o, b.a.trace, b.a.keepsCalls = o, newTrace(), true
 	b.value, err = b.a.expression(relationScope(b.text.Of, "", nil), n, inPolicy) // which allows the most
 	if err == nil && b.text.into != nil {
 		b.value, err = b.a.assign(b.value, b.text.into, parse.Location(n))

@@ -137,6 +137,9 @@ func (a *analyzer) subscript(s *scope, e expr.Expr, list []*pg.A_Indices, loc in
 		if err != nil {
 			return nil, err
 		}
+		if a.variables.ZeroBased(e) {
+			lower, upper = plusOne(lower), plusOne(upper)
+		}
 		switch {
 		case !out.Slice:
 			out.Lower = append(out.Lower, upper)

@@ -79,7 +79,7 @@ func origin(s *scope, e expr.Expr) (relation uint32, attribute int16) {
 
 // star expands *, t.* and (row).*; ok is false for anything else.
 func (a *analyzer) star(s *scope, rt *pg.ResTarget, in place) (out []target, ok bool, err error) {
-	if rt.Val.GetAIndirection() != nil {
+	if rt.Val.GetAIndirection() != nil || a.starredVariable(s, rt.Val.GetColumnRef()) != nil {
 		names, values, ok, err := a.expandedRow(s, rt.Val, in)
 		for i, e := range values {
 			c := plan.Column{Name: names[i], Type: e.Type(), Collation: a.collationOf(e).ofColumn(e.Type())}

@@ -76,7 +76,9 @@ func (a *analyzer) defaultOf(r *catalog.Relation, c *catalog.Column) (expr.Expr,
 		}
 		return &expr.Const{Value: v, Typ: c.Type}, nil
 	}
+	a.needsCallsIn(c.Default)
 	e, err := analyzeText(c.Default, r.Enums, nil, func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+		own.keepsCalls = true // a session runs the newest definition
 		e, err := own.expression(s, n, inDefault)
 		if err != nil {
 			return nil, err
@@ -138,7 +140,7 @@ func CompileIndexes(r *catalog.Relation) (*plan.IndexProgram, error) {
 			return nil, errs.New(errs.Corrupt, "index expression %q of %q: %w", x.Text, r.Name, err)
 		}
 	}
-	return plan.NewIndexProgram(exprs, r.Released(), r.ReleasedLocales())
+	return plan.NewIndexProgram(r, exprs)
 }
 
 // indexExpr checks an expression whose value must be the same whenever it is computed.

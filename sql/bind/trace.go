@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	pg "github.com/pganalyze/pg_query_go/v6"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -29,13 +31,15 @@ type trace struct {
 	typed map[int32]row.Type
 	// keys are the tables whose primary key lets GROUP BY leave out their other columns.
 	keys []delta.RelationID
+	// converted are the arguments of overloaded routines that were converted implicitly, with their new types.
+	converted map[*pg.Node]row.Type
 	// lastName is the location of the latest relation name in FROM.
 	lastName int32
 }
 
 func newTrace() *trace {
 	return &trace{entries: []entry{{at: -1}}, stars: map[int32]string{}, outputs: map[int32]int{}, literals: map[int32]*catalog.Relation{},
-		typed: map[int32]row.Type{}}
+		typed: map[int32]row.Type{}, converted: map[*pg.Node]row.Type{}}
 }
 
 // entry is an item of FROM. Entry 0 is the relation that a stored expression belongs to.

@@ -23,7 +23,10 @@ func (a *analyzer) typeName(t *pg.TypeName) (row.Type, error) {
 	if u := a.userType(parse.Names(t.Names)); u != nil && !t.Setof && !t.PctType {
 		a.trace.userType(typeUse{at: t.Location, named: u})
 		typ, err := typeOfUser(u, t)
-		return typ, a.at(t.Location, err)
+		return a.enums.Bind(typ), a.at(t.Location, err)
+	}
+	if r := a.rowTypeNamed(parse.Names(t.Names)); r != nil && !t.Setof && !t.PctType {
+		return a.rowType(r, t)
 	}
 	typ, err := typeOf(t)
 	if err != nil {
@@ -132,6 +135,9 @@ func (a *analyzer) userType(path []string) *catalog.UserType {
 		if u := a.enums.EnumType(row.OID(oid)); u != nil {
 			return u
 		}
+		if in := a.enums.Snapshot(); in != nil && row.CompositeClass(row.OID(oid)) != 0 {
+			return in.UserTypeOf(row.OID(oid))
+		}
 	}
 	if a.o.Catalog == nil || len(path) > 2 {
 		return nil
@@ -145,6 +151,9 @@ func (a *analyzer) userType(path []string) *catalog.UserType {
 	for _, s := range schemas {
 		if t, ok := a.o.Catalog.Type(s, name); ok {
 			return t
+		}
+		if r, ok := a.o.Catalog.Lookup(s, name); ok && r.HasRowType() && a.variables != nil {
+			return nil
 		}
 	}
 	return nil

@@ -65,6 +65,9 @@ func (a *analyzer) throughQuery(v *catalog.Relation, sel *pg.SelectStmt) (*viewT
 	switch r.Kind {
 	case catalog.Table:
 	case catalog.View:
+		if r.HasTrigger(catalog.InsteadOf, ^catalog.Event(0)) {
+			return nil, "Views that select from a view with INSTEAD OF triggers are not automatically updatable.", nil
+		}
 		base, why, err := a.throughView(r)
 		if base == nil {
 			return nil, why, err
@@ -241,6 +244,9 @@ func (a *analyzer) writtenScope(r *catalog.Relation, rv *pg.RangeVar, outer *sco
 
 // writtenView makes a view the target of a statement, which then writes its table.
 func (a *analyzer) writtenView(v *catalog.Relation, verb writeVerb) (*catalog.Relation, error) {
+	if v.HasTrigger(catalog.InsteadOf, [...]catalog.Event{inserting: catalog.OnInsert, updating: catalog.OnUpdate, deleting: catalog.OnDelete}[verb]) {
+		return v, nil
+	}
 	t, why, err := a.throughView(v)
 	if err != nil {
 		return nil, err

@@ -33,9 +33,10 @@ func (a *analyzer) update(n *pg.UpdateStmt, outer *scope) (*plan.Update, error) 
 	var s *scope
 	where := n.WhereClause
 	if c := where.GetCurrentOfExpr(); c != nil && len(n.FromClause) == 0 {
-		out.CurrentOf, where = c.CursorName, nil
+		out.CurrentOf, where = a.cursorNamed(c), nil
 	}
-	read := namesColumns(n.WhereClause) || namesColumns(n.ReturningList...) || namesColumns(n.TargetList...) || len(n.FromClause) > 0
+	read := namesColumns(n.WhereClause) || namesColumns(n.ReturningList...) || namesColumns(n.TargetList...) || len(n.FromClause) > 0 ||
+		slices.ContainsFunc(n.TargetList, func(t *pg.Node) bool { return len(t.GetResTarget().Indirection) > 0 })
 	a.hides = hiding(catalog.PolicyUpdate, read)
 	if out.Source, s, err = a.matching(n, n.Relation, n.FromClause, where, outer); err != nil {
 		return nil, err
@@ -68,7 +69,7 @@ func (a *analyzer) delete(n *pg.DeleteStmt, outer *scope) (*plan.Delete, error) 
 	var s *scope
 	where := n.WhereClause
 	if c := where.GetCurrentOfExpr(); c != nil && len(n.UsingClause) == 0 {
-		out.CurrentOf, where = c.CursorName, nil
+		out.CurrentOf, where = a.cursorNamed(c), nil
 	}
 	a.hides = hiding(catalog.PolicyDelete, namesColumns(n.WhereClause) || namesColumns(n.ReturningList...) || len(n.UsingClause) > 0)
 	if out.Source, s, err = a.matching(n, n.Relation, n.UsingClause, where, outer); err != nil {
@@ -122,6 +123,11 @@ func (a *analyzer) pastBindings(target *pg.RangeVar, outer *scope) *pg.RangeVar 
 func (a *analyzer) assignments(s *scope, r *catalog.Relation, list []*pg.Node) ([]plan.SetColumn, error) {
 	var out []plan.SetColumn
 	var rows multiSource
+	a.needsRulesOf(r)
+	list, err := a.wholeAssignments(s, list)
+	if err != nil {
+		return nil, err
+	}
 	for _, n := range list {
 		t := n.GetResTarget()
 		c, err := a.targetColumn(r, t, updating)
@@ -146,7 +152,11 @@ func (a *analyzer) assignments(s *scope, r *catalog.Relation, list []*pg.Node) (
 }
 
 // multiSource keeps the checked subquery of (a, b) = (SELECT ...) for the columns after the first.
-type multiSource struct{ query plan.Node }
+type multiSource struct {
+	query plan.Node
+	// record is the row of a volatile query, which all columns share.
+	record expr.Expr
+}
 
 // multiAssign checks one column of (a, b) = source.
 func (a *analyzer) multiAssign(src *multiSource, s *scope, r *catalog.Relation, column int, m *pg.MultiAssignRef) (expr.Expr, error) {
@@ -173,12 +183,16 @@ func (a *analyzer) multiAssign(src *multiSource, s *scope, r *catalog.Relation, 
 		if src.query, err = a.query(sub.Subselect.GetSelectStmt(), s, nil); err != nil {
 			return nil, err
 		}
+		src.record = volatileRow(src.query)
 	}
 	cols := src.query.Columns()
 	if err := mismatch(len(cols)); err != nil {
 		return nil, err
 	}
 	c := cols[i]
+	if src.record != nil {
+		return a.assign(&expr.Field{Arg: src.record, Index: i, Typ: c.Type}, &r.Columns[column], loc)
+	}
 	// Each column asks the subquery for its own column of the one row.
 	one := &plan.Project{Output: plan.Output{Cols: []plan.Column{c}}, Input: src.query, Exprs: []expr.Expr{&expr.Column{Index: i, Typ: c.Type, Name: c.Name}}}
 	e := &expr.Subquery{Kind: expr.Scalar, Plan: one, Correlated: plan.Outer(one), Typ: c.Type}

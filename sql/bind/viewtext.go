@@ -45,6 +45,11 @@ func (a *analyzer) canonicalEdits(t *textEdits, tree *pg.Node) {
 	w.walk(tree.ProtoReflect(), nil)
 	t.edits = append(t.edits, w.edits...)
 	a.qualifyCollations(t)
+	for at, r := range a.called {
+		if first, last := t.dotted(at); first != nil {
+			t.replace(first.Start, last.Start, parse.QuoteName(r.Qualifier())+".")
+		}
+	}
 	for at, text := range a.spelled {
 		t.literal(at, text)
 	}
@@ -122,10 +127,12 @@ func (w *nameWalker) walk(m protoreflect.Message, hidden []string) {
 		w.typeName(t)
 	case *pg.LockingClause: // OF names aliases
 		return
-	case *pg.SelectStmt:
-		hidden = w.bindings(t.WithClause, hidden)
+	case interface{ GetWithClause() *pg.WithClause }:
+		hidden = w.bindings(t.GetWithClause(), hidden)
 		m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-			if f.Name() != "with_clause" {
+			if f.Name() == "relation" { // no WITH name hides the target of a write
+				w.field(f, v, nil)
+			} else if f.Name() != "with_clause" {
 				w.field(f, v, hidden)
 			}
 			return true

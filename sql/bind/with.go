@@ -125,12 +125,29 @@ func lent(own []*plan.Binding, source plan.Node, exprs []expr.Expr, around []*pl
 		if count == 0 {
 			continue
 		}
+		if b.Query != nil && b.Recursive == nil && unrepeatable(b.Query) { // all its readers must get the same rows, so it runs by itself too
+			q := b.Query
+			if needs := lent(nil, q, nil, around[:i]); len(needs) > 0 {
+				q = &plan.With{Bindings: needs, Body: q}
+			}
+			b.Query, b.Modify = nil, &plan.Select{Query: q}
+		}
 		if b.Modify != nil {
 			continue // it has run by then, and its rows are at hand
 		}
 		reads = append([]*plan.Binding{b}, reads...)
 	}
 	return append(reads, own...)
+}
+
+// unrepeatable reports whether a query locks rows or calls a volatile function.
+func unrepeatable(n plan.Node) (found bool) {
+	plan.EachNode(n, func(n plan.Node) {
+		scan, _ := n.(*plan.Scan)
+		_, locks := n.(*plan.LockRows)
+		found = found || locks || scan != nil && scan.Lock != plan.NoLock || slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
+	})
+	return found
 }
 
 // nameColumns applies the column list of a common table expression.

@@ -15,7 +15,7 @@ func (f *Func) NullsToo() bool {
 	case "rate", "time_weight", "lttb":
 		return true
 	}
-	return false
+	return f.Routine != nil
 }
 
 // OrderedSet reports whether f is an ordered-set aggregate (WITHIN GROUP): its direct arguments come first.

@@ -105,7 +105,7 @@ func arrayDims(a row.Value) (row.Value, error) {
 	return row.NewText(out.String()), nil
 }
 
-func cardinality(a row.Value) (row.Value, error) { return row.NewInt(int64(len(flatten(a)))), nil }
+func cardinality(a row.Value) (row.Value, error) { return row.NewInt(int64(len(Elements(a)))), nil }
 
 func arrayAppend(args []row.Value) (row.Value, error) {
 	list := args[0].List()
@@ -270,8 +270,8 @@ func contains(t row.Type, list []row.Value, x row.Value) bool {
 }
 
 func arrayContains(t row.Type, args []row.Value) (row.Value, error) {
-	all := flatten(args[0])
-	for _, x := range flatten(args[1]) {
+	all := Elements(args[0])
+	for _, x := range Elements(args[1]) {
 		if !contains(t, all, x) {
 			return row.NewBool(false), nil
 		}
@@ -284,8 +284,8 @@ func arrayContained(t row.Type, args []row.Value) (row.Value, error) {
 }
 
 func arrayOverlap(t row.Type, args []row.Value) (row.Value, error) {
-	all := flatten(args[0])
-	for _, x := range flatten(args[1]) {
+	all := Elements(args[0])
+	for _, x := range Elements(args[1]) {
 		if contains(t, all, x) {
 			return row.NewBool(true), nil
 		}
@@ -302,7 +302,7 @@ func arrayToString(types []row.Type, _ row.Type) evalFunc {
 		}
 		out := longText{ctx: ctx}
 		first := true
-		for _, x := range flatten(args[0]) {
+		for _, x := range Elements(args[0]) {
 			s := ""
 			if x.IsNull() {
 				if len(args) < 3 || args[2].IsNull() {
@@ -373,7 +373,7 @@ func unnest(_ *Ctx, args []row.Value) ([]row.Row, error) {
 	if args[0].IsNull() {
 		return nil, nil
 	}
-	return rowsOf(flatten(args[0])), nil
+	return rowsOf(Elements(args[0])), nil
 }
 
 func generateSubscripts(types []row.Type, _ row.Type) func(ctx *Ctx, args []row.Value) ([]row.Row, error) {

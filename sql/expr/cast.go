@@ -53,7 +53,7 @@ func castConst(v row.Value, e *Cast, cast CastFunc) Evaluator {
 		return func(*Ctx, row.Row) (row.Value, error) { return v, nil }
 	}
 	switch e.To.OID {
-	case row.RegClass, row.RegProc, row.RegType, row.RegNamespace, row.RegRole, row.RegOper, RegProcedure:
+	case row.RegClass, row.RegProc, row.RegType, row.RegNamespace, row.RegRole, row.RegOper, row.RegOperator, RegProcedure:
 		return func(ctx *Ctx, _ row.Row) (row.Value, error) { return cast(ctx, v) }
 	}
 	var last atomic.Pointer[castOnce]
@@ -118,6 +118,11 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 	if f, ok := scalarCasts[castPair{from.OID, to.OID}]; ok {
 		return f, nil
 	}
+	if from.OID == row.Bit || to.OID == row.Bit {
+		if f := bitCast(from, to); f != nil {
+			return f, nil
+		}
+	}
 	if f, ok := extendedCast(from.OID, to.OID); ok {
 		return f, nil
 	}
@@ -125,6 +130,9 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 		return nil, nil
 	}
 	if fe, te := from.Element(), to.Element(); fe.OID != 0 && te.OID != 0 {
+		if te.OID == row.Bit { // its length says which bits of an integer are taken
+			return arrayCast(fe, te)
+		}
 		return arrayCast(fe.WithoutMod(), te.WithoutMod())
 	}
 	if category(to.OID) == 'S' || to.OID == row.Char {
@@ -168,7 +176,7 @@ func isInteger(oid row.OID) bool { return oid == row.Int2 || oid == row.Int4 || 
 
 func isOIDLike(oid row.OID) bool {
 	switch oid {
-	case row.Oid, row.XID, row.RegClass, row.RegProc, row.RegType, row.RegNamespace, row.RegRole, row.RegOper, RegProcedure:
+	case row.Oid, row.XID, row.RegClass, row.RegProc, row.RegType, row.RegNamespace, row.RegRole, row.RegOper, row.RegOperator, RegProcedure:
 		return true
 	}
 	return false
@@ -220,6 +228,18 @@ func OutputText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
 		return text.Str(), err
 	}
 	return wireText(ctx, t, v)
+}
+
+// CastByText converts a value through its text form.
+func CastByText(from, to row.Type) (CastFunc, error) {
+	read, err := NewCast(row.T(row.Text), to, Assignment)
+	return func(ctx *Ctx, v row.Value) (row.Value, error) {
+		text, err := wireText(ctx, from, v)
+		if err != nil || read == nil {
+			return row.NewText(text), err
+		}
+		return read(ctx, row.NewText(text))
+	}, err
 }
 
 // wireText is v's text form as a client sees it.

@@ -70,7 +70,7 @@ func CanCast(from, to row.OID, context CastContext) bool {
 		}
 	}
 	if from == row.Record || to == row.Record {
-		return from == row.Record && category(to) == 'S' && context >= Assignment
+		return from == row.Record && category(to) == 'S' && context >= Assignment || category(from) == 'S' && context == Explicit
 	}
 	if !row.Supported(from) && !row.Supported(to) {
 		return false

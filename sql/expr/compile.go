@@ -25,7 +25,7 @@ func Compile(e Expr) (Evaluator, error) {
 		return compileParam(e), nil
 	case *Call:
 		f, err := compileCall(e)
-		if err != nil || !builds(e.Typ) {
+		if err != nil || !builds(e.Typ) && !row.IsArray(e.Typ.OID) {
 			return f, err
 		}
 		return checked(f), nil
@@ -123,6 +123,9 @@ func builds(t row.Type) bool {
 func checked(f Evaluator) Evaluator {
 	return func(ctx *Ctx, r row.Row) (row.Value, error) {
 		v, err := f(ctx, r)
+		if size := int64(len(v.Str()) + len(v.List())*row.ValueBytes); size >= MeteredBytes && err == nil && ctx != nil && ctx.Meter != nil {
+			err = ctx.Meter.Computed(size)
+		}
 		if err != nil || v.IsNull() || len(v.Str()) < largeValue {
 			return v, err
 		}
@@ -393,6 +396,9 @@ func compileDistinct(e *Distinct) (Evaluator, error) {
 }
 
 func compileCase(e *Case) (Evaluator, error) {
+	if e.SharesSubject {
+		return compileSimpleCase(e)
+	}
 	conds := make([]Predicate, len(e.Whens))
 	thens := make([]Evaluator, len(e.Whens))
 	var err error

@@ -42,7 +42,7 @@ func compileAnyAll(e *AnyAll) (Evaluator, error) {
 		if err != nil || list.IsNull() {
 			return row.Null, err
 		}
-		return quantify(ctx, a, flatten(list), test, all)
+		return quantify(ctx, a, Elements(list), test, all)
 	}, nil
 }
 
@@ -50,7 +50,7 @@ func compileAnyAll(e *AnyAll) (Evaluator, error) {
 func constantElements(array Expr) (list []row.Value) {
 	switch e := array.(type) {
 	case *Const:
-		return flatten(e.Value)
+		return Elements(e.Value)
 	case *Array:
 		if e.Nested || !constants(e.Elems) {
 			return nil
@@ -85,19 +85,6 @@ func quantify(ctx *Ctx, a row.Value, list []row.Value, test func(*Ctx, row.Value
 		return row.Null, nil
 	}
 	return row.NewBool(all), nil
-}
-
-// flatten lists the elements of an array of any number of dimensions.
-func flatten(v row.Value) []row.Value {
-	list := v.List()
-	if len(list) == 0 || list[0].Kind() != row.KindList {
-		return list
-	}
-	var out []row.Value
-	for _, x := range list {
-		out = append(out, flatten(x)...)
-	}
-	return out
 }
 
 // compileInSet looks a value up in a long constant list by its hash.

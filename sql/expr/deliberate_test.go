@@ -15,12 +15,14 @@ func isComputed(f *Func) bool {
 	return f.Volat != Volatile && f.Kind != WindowFunc && !slices.ContainsFunc(catalogFuncs, named) && !slices.Contains(ofServer, f.Name) &&
 		(len(f.Args) > 0 || f.Variadic != 0 || f.Volat == Immutable) &&
 		!slices.ContainsFunc(f.Args, func(oid row.OID) bool {
-			return oid == AnyEnum || oid == row.Record || oid == row.CID || oid == row.XID && f.Name == "age"
+			// The script composites of sql/logictest compares bit strings: a literal of type bit has one digit.
+			return oid == row.Bit || oid == row.VarBit || oid == row.XID8 || oid == AnyEnum || oid == row.Record || oid == row.CID || oid == row.XID && f.Name == "age"
 		})
 }
 
 var ofServer = words(`current_setting current_schemas to_regclass to_regtype to_regproc to_regnamespace to_regrole format_type row_security_active
-	pg_is_other_temp_schema aclexplode pg_column_size pg_typeof`)
+	pg_is_other_temp_schema aclexplode pg_column_size pg_typeof to_regprocedure pg_describe_object oidvectortypes
+	json_populate_record jsonb_populate_record json_populate_recordset jsonb_populate_recordset`)
 
 // fromLibrary are the functions whose last digit depends on the mathematical library.
 var fromLibrary = words("log log10 cbrt ||/ sinh cosh tanh asinh acosh atanh")

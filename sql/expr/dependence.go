@@ -25,7 +25,7 @@ func CallReadsZone(f *Func, args []Expr, result row.Type) bool {
 		return true
 	case !hasZone(result) && !slices.ContainsFunc(args, func(e Expr) bool { return hasZone(e.Type()) }):
 		return false
-	case result.OID == row.JSON || result.OID == row.JSONB:
+	case result.OID == row.JSON || result.OID == row.JSONB || f.Routine != nil:
 		return true
 	case f.IsOperator() && result.OID == row.TimestampTZ && slices.ContainsFunc(args, fixedInterval):
 		return false
@@ -98,14 +98,17 @@ func NullWith(e Expr, isNull func(Expr) bool) bool {
 var (
 	sessionNames = strings.Fields(`acldefault aclexplode col_description currval lastval nextval obj_description row_security_active session_user set_config setval
 		create_restore_point shobj_description txid_current verify_view verify_subscription resync_table replay_dead_letters discard_dead_letters
-		check_relation repair_relation table_transactions undo_transaction undo_table undo_tables`)
+		check_relation repair_relation table_transactions undo_transaction undo_table undo_tables expect_no_events erase_key erasure_status erasures`)
 	sessionPrefixes = []string{"current_", "has_", "pg_", "to_reg"}
 	// sessionless are the exceptions to the prefixes.
-	sessionless = strings.Fields("pg_char_to_encoding pg_column_size pg_encoding_to_char pg_get_keywords pg_sleep pg_timezone_abbrevs pg_timezone_names pg_typeof")
+	sessionless = strings.Fields("pg_char_to_encoding pg_column_size pg_encoding_to_char pg_get_keywords pg_sleep pg_timezone_abbrevs pg_timezone_names pg_typeof pg_wal_lsn_diff")
 )
 
 // NeedsSession reports whether a function has no answer without Ctx.Env.
 func (f *Func) NeedsSession() bool {
+	if f.Routine != nil {
+		return !f.Routine.Sealed
+	}
 	if f.Queries || featureFunctions[f.Name] == "zk" && f.Volat != Immutable {
 		return true
 	}

@@ -99,6 +99,8 @@ type Case struct {
 	Whens []When
 	Else  Expr // nil: NULL
 	Typ   row.Type
+	// SharesSubject says that each condition compares one volatile expression, its left operand, which must be computed only once.
+	SharesSubject bool
 }
 
 // Coalesce is the first arg that is not null.

@@ -23,5 +23,11 @@ var families = [][]def{
 	timeSeries,
 	viewFuncs,
 	networks,
+	lsnFuncs,
 	cipherFuncs,
+	eventFuncs,
+	routineFuncs,
+	bitFuncs,
+	xid8Funcs,
+	pathFuncs,
 }

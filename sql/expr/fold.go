@@ -18,7 +18,7 @@ func Fold(e Expr) Expr {
 	folded := MapChildren(e, Fold)
 	switch f := folded.(type) {
 	case *Call:
-		if f.Func.Kind != ScalarFunc || f.Func.Volat != Immutable || !constants(f.Args) || multiplies(f) {
+		if f.Func.Kind != ScalarFunc || f.Func.Volat != Immutable || f.Func.Routine != nil || !constants(f.Args) || multiplies(f) {
 			return folded
 		}
 	case *Cast:

@@ -1,9 +1,6 @@
 package expr
 
 import (
-	"time"
-
-	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 )
 
@@ -29,7 +26,7 @@ const (
 	Volatile
 )
 
-// Func is one overload of a function or operator. Funcs are unique: compare pointers.
+// Func is one overload of a function or operator. Built-in Funcs are unique: compare pointers.
 type Func struct {
 	OID  row.OID // our own or PostgreSQL's pg_proc oid; for pg_proc
 	Name string
@@ -56,6 +53,9 @@ type Func struct {
 	SetColumns []row.Column
 	// Aggregate makes the state of an aggregate or of a window function over a frame.
 	Aggregate func() Accumulator
+
+	// Routine is set for a function that a user created. Each call has its own Func, whose Name includes the schema.
+	Routine *Routine
 
 	// What the registry adds: forms without a slice of arguments, and forms that know a call's types (Bind...).
 	eval1         func(a row.Value) (row.Value, error)
@@ -96,38 +96,6 @@ type Additive interface {
 	AddTo(words []int64, args []row.Value, times int64) error
 	// ResultOf is Result of a sum.
 	ResultOf(words []int64) (row.Value, error)
-}
-
-// Ctx is what evaluation may know beside the row.
-type Ctx struct {
-	// Params are the values of $1...
-	Params []row.Value
-	// Now is the transaction's start, StatementTime the statement's (now(), statement_timestamp()).
-	Now, StatementTime time.Time
-	// Clock gives clock_timestamp(); nil: StatementTime.
-	Clock    func() time.Time
-	Location *time.Location
-	Dates    row.DateOrder
-	Style    row.Style
-	// Outer holds the rows of the surrounding query levels, innermost last: Depth 1 is the last.
-	Outer []row.Row
-	// Check gives an error when the statement is to end. Whatever makes a large value calls it; nil: it never is.
-	Check func() error
-	// MaxValue is what the memory budget allows for one computed value; 0: only the limits of the functions apply.
-	MaxValue limit.Bytes
-	// Run executes a Subplan with the outer rows of this Ctx (and the current row pushed by the caller), calling emit
-	// for each row until it returns false. The executor sets it.
-	Run func(ctx *Ctx, p Subplan, emit func(row.Row) (bool, error)) error
-	// In answers "values IN (p)" from a hash table; known is false when the rows of Run must be compared. It may be nil.
-	In func(p Subplan, values row.Row) (v row.Value, known bool, err error)
-	// Released computes as earlier releases did where their records are replayed: regular expressions, text input and escapes in json.
-	Released bool
-	// ReleasedLocales does the same for the order of collations and for unaccent.
-	ReleasedLocales bool
-	// Places remembers the keys from which ctid values were computed. It may be nil.
-	Places *RowPlaces
-	// Env answers what only a session knows: settings, names, privileges. Nil in views and in constraints.
-	Env Env
 }
 
 // Env is the session as functions see it (current_setting, regclass, pg_get_viewdef...).

@@ -204,7 +204,7 @@ func jsonObject(binary bool) func([]row.Value) (row.Value, error) {
 				return row.Null, errs.SQL(codes.ArraySubscript, "mismatched array dimensions")
 			}
 		} else {
-			flat := flatten(args[0])
+			flat := Elements(args[0])
 			if d := dimensions(args[0]); len(d) > 2 || len(d) == 2 && d[1] != 2 {
 				return row.Null, errs.SQL(codes.ArraySubscript, "array must have two columns")
 			}

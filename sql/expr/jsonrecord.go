@@ -103,6 +103,8 @@ func newJSONReader(t row.Type) (jsonReader, error) {
 		return func(_ *Ctx, part string) (row.Value, error) { return row.NewText(part), nil }, nil
 	case t.OID == row.JSONB:
 		return func(_ *Ctx, part string) (row.Value, error) { return jsonb(part) }, nil
+	case t.OID == row.Record && t.OfRelation():
+		return recordReader(t)
 	case elem.OID != 0:
 		return arrayReader(t, elem)
 	}

@@ -230,7 +230,7 @@ func jsonGetElement(text, binary bool) binaryFunc {
 
 // jsonGetPath is #> and #>>.
 func jsonGetPath(text bool) binaryFunc {
-	return func(a, b row.Value) (row.Value, error) { return jsonWalk(a.Str(), flatten(b), text) }
+	return func(a, b row.Value) (row.Value, error) { return jsonWalk(a.Str(), Elements(b), text) }
 }
 
 func jsonWalk(s string, path []row.Value, text bool) (row.Value, error) {
@@ -377,7 +377,7 @@ func jsonbHasKey(s, key string) bool {
 
 func jsonbHasKeys(all bool) binaryFunc {
 	return func(a, b row.Value) (row.Value, error) {
-		for _, k := range flatten(b) {
+		for _, k := range Elements(b) {
 			if !k.IsNull() && jsonbHasKey(a.Str(), k.Str()) != all {
 				return row.NewBool(!all), nil
 			}

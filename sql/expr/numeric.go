@@ -42,7 +42,13 @@ func fromBig(n *big.Int, scale int32) (row.Value, error) {
 	return row.NumericFromDecimal(&d)
 }
 
-func tenTo(n int32) *big.Int { return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(n)), nil) }
+func tenTo(n int32) *big.Int {
+	if half := n / 2; n >= 0 && int(n-half) < len(powersOf10) { // as for the scale of an average
+		high, low := bits.Mul64(powersOf10[half], powersOf10[n-half])
+		return new(big.Int).SetBits([]big.Word{big.Word(low), big.Word(high)})
+	}
+	return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(n)), nil)
+}
 
 func finite(v row.Value) bool { return !v.IsNaN() && v.IsInf() == 0 }
 

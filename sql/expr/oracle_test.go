@@ -144,7 +144,7 @@ func sampled(quick int) int {
 func TestAgainstPostgres(t *testing.T) {
 	o := newOracle(t)
 	whole := true
-	for name, part := range map[string]func(*testing.T){"functions": o.functions, "casts": o.casts, "input": o.input, "templates": o.templates} {
+	for name, part := range map[string]func(*testing.T){"functions": o.functions, "casts": o.casts, "input": o.input, "templates": o.templates, "paths": o.paths} {
 		ran := false
 		t.Run(name, func(t *testing.T) { ran = true; part(t) })
 		whole = whole && ran

@@ -67,6 +67,10 @@ func compileField(e *Field) (Evaluator, error) {
 func commonRecord(oid row.OID, types []row.Type) row.Type {
 	types = slices.DeleteFunc(slices.Clone(types), func(t row.Type) bool { return t.OID == row.Unknown })
 	common := types[0]
+	if i := slices.IndexFunc(types, func(t row.Type) bool { return t.Composite() != 0 }); i >= 0 &&
+		!slices.ContainsFunc(types, func(t row.Type) bool { return t.OfRelation() && !alike(t, types[i]) }) {
+		return types[i]
+	}
 	for _, t := range types {
 		switch {
 		case t.SameFields(common):

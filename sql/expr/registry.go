@@ -96,6 +96,7 @@ func init() {
 			}
 		}
 	}
+	nameOperators()
 }
 
 // Functions are all functions, operators' functions among them, in no useful order.
@@ -260,5 +261,8 @@ func (f *Func) BindSet(args []row.Type, result row.Type) func(ctx *Ctx, args []r
 
 // NewAccumulator makes f's state for a call's argument types and result.
 func (f *Func) NewAccumulator(args []row.Type, result row.Type) Accumulator {
+	if f.Routine != nil {
+		return f.Aggregate()
+	}
 	return f.bindAggregate(args, result)
 }

@@ -16,7 +16,10 @@ import (
 // A nil f without an error means that the name is a type's and the call is a cast of its one argument to result:
 // date('2020-01-01'). Errors: 42883 when nothing fits, 42725 when several do, 42804 when polymorphic types disagree.
 func Resolve(name string, args []row.Type, variadicArray bool) (f *Func, castTo []row.Type, result row.Type, err error) {
-	matches := candidates(byName[name], args, variadicArray)
+	return resolveAmong(candidates(byName[name], args, variadicArray), name, args, variadicArray)
+}
+
+func resolveAmong(matches []candidate, name string, args []row.Type, variadicArray bool) (*Func, []row.Type, row.Type, error) {
 	for _, c := range matches {
 		if c.exact(args) {
 			return c.finish(args)

@@ -1,9 +1,13 @@
 package expr
 
-import "github.com/miracledb/miracledb/internal/row"
+import (
+	"math"
 
-// RowPlace computes the system column ctid from a row's key: nothing of the kind is stored. It is a hash of 48 bits: the same as long as the row has
-// its key, and that of another row in one of 10^14 pairs.
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// RowPlace computes the system column ctid from a row's key: nothing of the kind is stored. It stays the same as long as the row has
+// its key. Keys of one integer from 0 to 7·10^13 have distinct values. Other keys are hashed, and collide in one of that many pairs.
 func RowPlace() *Func { return byName["row_place"][0] }
 
 // RowVersion computes the system column xmin from a row's key and all its values, so that it changes whenever the row does: programs compare it to
@@ -25,7 +29,12 @@ func rowPlace(ctx *Ctx, args []row.Value) (row.Value, error) {
 	if args[0].IsNull() {
 		return row.Null, nil
 	}
-	place := int64(rowHash(args)>>16 | 1) // an offset is never 0
+	const blocks, offsets = math.MaxInt32, math.MaxInt16 // DuckDB reads both parts as signed numbers
+	n := rowHash(args) % (blocks * offsets)
+	if len(args) == 1 && args[0].Kind() == row.KindInt && uint64(args[0].Int()) < blocks*offsets {
+		n = uint64(args[0].Int())
+	}
+	place := int64(n/offsets<<16 | (n%offsets + 1)) // an offset is never 0
 	if ctx.Places != nil {
 		ctx.Places.remember(place, args)
 	}

@@ -128,7 +128,7 @@ func describedRows(name string) func(*Ctx, []row.Value) ([]row.Row, error) {
 // optionRows is pg_options_to_table: "name=value" elements.
 func optionRows(_ *Ctx, args []row.Value) ([]row.Row, error) {
 	var out []row.Row
-	for _, o := range flatten(args[0]) {
+	for _, o := range Elements(args[0]) {
 		if o.IsNull() {
 			return nil, errs.SQL(codes.NullValueNotAllowed, "null array element not allowed in this context")
 		}

@@ -39,6 +39,7 @@ func sessionUser(env Env, _ []row.Value) (row.Value, error) {
 	}
 	return row.NewText(env.User()), nil
 }
+
 func backendPID(env Env, _ []row.Value) (row.Value, error) {
 	return row.NewInt(int64(env.BackendPID())), nil
 }
@@ -145,7 +146,7 @@ func formatType(ctx *Ctx, args []row.Value) (row.Value, error) {
 }
 
 func typeOf(types []row.Type, _ row.Type) evalFunc {
-	v := row.NewInt(int64(types[0].OID))
+	v := row.NewInt(int64(types[0].CatalogOID()))
 	return func(*Ctx, []row.Value) (row.Value, error) { return v, nil }
 }
 
@@ -347,7 +348,7 @@ var systemFuncs = []def{
 	{"row_version(variadic any) xid", nullable | defaulted, rowVersion},
 	{"name_letter(name,int4) char", defaulted, nameLetter},
 	{"pg_jit_available() bool", volatile, constant(row.NewBool(false))},
-	{"pg_trigger_depth() int4", stable, constant(row.NewInt(0))},
+	{"pg_trigger_depth() int4", stable, described("pg_trigger_depth")},
 	{"pg_my_temp_schema() oid", stable, described("pg_my_temp_schema")},
 	{"pg_notification_queue_usage() float8", volatile, constant(row.NewFloat(0))},
 	{"pg_is_other_temp_schema(oid) bool", stable, constant(row.NewBool(false))},

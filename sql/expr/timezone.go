@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const (
@@ -67,11 +68,11 @@ func (c *Ctx) format() row.Format {
 	if c == nil {
 		return row.Format{}
 	}
-	f := row.Format{Location: c.Location, Dates: c.Dates, Style: c.Style, Released: c.Released}
+	f := row.Format{Location: c.Location, Dates: c.Dates, Style: c.Style, Released: c.released()}
 	if !c.Now.IsZero() {
 		f.Now = c.Now.UnixMicro()
 	}
 	return f
 }
 
-func (c *Ctx) released() bool { return c != nil && c.Released }
+func (c *Ctx) released() bool { return c.Predates(catalog.TextSemantics) }

@@ -21,6 +21,8 @@ type timeReader struct {
 	// spare counts the blanks skipped since the last field, beyond those of the template.
 	spare int
 	exact bool // FX
+	// standard demands that the text match the whole template and its separators, as in a jsonpath.
+	standard bool
 
 	century, year, yearDigits, bc, month, day, yearDay, julian int
 	week, monthWeek, weekday                                   int
@@ -53,8 +55,11 @@ func (r *timeReader) skipCharacter() {
 
 func (r *timeReader) read(template string) error {
 	parts, err := splitTemplate(template, dateWords, true)
-	for i := 0; err == nil && i < len(parts) && r.rest != ""; i++ {
+	for i := 0; err == nil && i < len(parts) && (r.rest != "" || r.standard); i++ {
 		p := parts[i]
+		if r.standard && (r.rest == "" || p.word == "" && !strings.HasPrefix(r.rest, p.text)) {
+			return badFormat("the input does not match \"%s\" of the datetime format", p.text)
+		}
 		if p.word != "FX" && (p.word != "" || i == 0) {
 			r.skipBlanks()
 		}
@@ -67,6 +72,9 @@ func (r *timeReader) read(template string) error {
 		err = r.field(p, fixed)
 		r.spare = 0
 		r.skipBlanks()
+	}
+	if err == nil && r.standard && strings.TrimLeft(r.rest, blanks) != "" {
+		return badFormat("trailing characters remain in input string after datetime format")
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func isString(oid row.OID) bool { return category(oid) == 'S' || oid == row.Unkn
 
 // BaseName is a type's name without its modifier, as messages have it.
 func BaseName(t row.Type) string {
-	if t.Enum() != nil {
+	if t.Enum() != nil || t.Composite() != 0 {
 		return t.String()
 	}
 	return TypeName(t.OID)

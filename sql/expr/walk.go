@@ -104,7 +104,7 @@ func rebuild(e Expr, f func(Expr) Expr) Expr {
 	case *Distinct:
 		return kept(m, e, &Distinct{m.one(e.Left), m.one(e.Right), e.Eq, e.Negated})
 	case *Case:
-		c := &Case{Typ: e.Typ}
+		c := &Case{Typ: e.Typ, SharesSubject: e.SharesSubject}
 		for _, w := range e.Whens {
 			c.Whens = append(c.Whens, When{m.one(w.Cond), m.one(w.Then)})
 		}
@@ -180,7 +180,7 @@ func sameHead(a, b Expr) bool {
 		return ok && x.N == y.N
 	case *Call:
 		y, ok := b.(*Call)
-		return ok && x.Func == y.Func && x.VariadicArray == y.VariadicArray
+		return ok && x.Func.is(y.Func) && x.VariadicArray == y.VariadicArray
 	case *Cast:
 		_, ok := b.(*Cast)
 		return ok

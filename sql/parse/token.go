@@ -1,5 +1,9 @@
 package parse
 
+import (
+	"iter"
+)
+
 // kind is the sort of a token as the guard sees it.
 type kind uint8
 
@@ -273,5 +277,20 @@ func (z *scanner) operator() {
 			return
 		}
 		z.pos++
+	}
+}
+
+// Tokens yields where each token of a text starts and ends. The operator of a range, as in 1..9, is one token.
+func Tokens(text string) iter.Seq2[int, int] {
+	return func(yield func(start, end int) bool) {
+		z := scanner{s: text}
+		for t := z.next(); t.kind != end; t = z.next() {
+			if text[t.start:t.end] == "." && z.at(z.pos) == '.' {
+				z.pos++
+			}
+			if !yield(t.start, z.pos) {
+				return
+			}
+		}
 	}
 }

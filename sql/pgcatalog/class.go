@@ -21,6 +21,11 @@ func methodOID(method string) int {
 }
 
 func pgClass(c *scan) {
+	for _, u := range c.composites() {
+		c.add(fields{"oid": num(row.CompositeClass(u.OID())), "relname": text(u.Name), "relnamespace": num(namespaceNamed(c.snapshot, u.Schema)),
+			"reltype": num(u.ID), "relowner": num(u.OwnerID()), "relpersistence": char('p'), "relkind": char('c'), "relnatts": num(len(u.Fields)),
+			"reltuples": row.NewFloat(-1), "relispopulated": boolean(true), "relreplident": char('n')})
+	}
 	for _, r := range c.over {
 		c.addClass(r)
 		for _, x := range indexesOf(r) {
@@ -40,7 +45,7 @@ func (c *scan) addClass(r *catalog.Relation) {
 		"relispopulated": boolean(true), "relreplident": char('n'), "reltuples": row.NewFloat(-1)}
 	switch relkind(r) {
 	case 'v':
-		f["relhasrules"] = boolean(r.Kind == catalog.View)
+		f["relhasrules"], f["relhastriggers"] = boolean(r.Kind == catalog.View), boolean(len(r.Triggers) > 0)
 	case 'f':
 	case 'S':
 		f["relfilenode"], f["relpages"] = num(r.ID), num(1)
@@ -52,6 +57,9 @@ func (c *scan) addClass(r *catalog.Relation) {
 		f["relhasrules"] = boolean(r.Kind == catalog.MaterializedView)
 	}
 	if r.Kind != catalog.System {
+		if r.HasRowType() {
+			f["reltype"] = num(row.CompositeOID(uint32(r.ID)))
+		}
 		if r.Kind != catalog.Raw {
 			f["reloptions"] = options(r)
 		}
@@ -92,6 +100,11 @@ func (c *scan) stored(r *catalog.Relation) stored {
 }
 
 func pgAttribute(c *scan) {
+	for _, u := range c.composites() {
+		for i, f := range u.Fields {
+			c.addAttribute(&catalog.Relation{ID: delta.RelationID(row.CompositeClass(u.OID()))}, int16(i+1), &catalog.Column{Name: f.Name, Type: f.Type, Collation: f.Collation})
+		}
+	}
 	for _, r := range c.over {
 		for i, col := range visibleColumns(r) {
 			c.addAttribute(r, int16(i+1), col)
@@ -118,6 +131,9 @@ func (c *scan) addAttribute(r *catalog.Relation, attnum int16, col *catalog.Colu
 		dims = 1
 	}
 	typ, mod := num(info.OID), num(col.Type.TypMod())
+	if col.Type.Composite() != 0 {
+		typ = num(col.Type.CatalogOID())
+	}
 	if col.Domain != nil {
 		typ, mod = num(col.Domain.ID), num(-1)
 	}

@@ -98,7 +98,7 @@ func (d *describer) definition(r *catalog.Relation) string {
 	if r.Query == "" {
 		return ""
 	}
-	return " " + strings.TrimRight(strings.TrimSpace(bind.PrintedQuery(r, d.snapshot)), "; \n\t") + ";"
+	return " " + strings.TrimRight(strings.TrimSpace(d.snapshot.WithRoutineNames(bind.PrintedQuery(r, d.snapshot), qualifiedRoutine)), "; \n\t") + ";"
 }
 
 func indexDefinition(d *describer, args []row.Value) (row.Value, error) {

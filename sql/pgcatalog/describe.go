@@ -34,6 +34,9 @@ var functions = func() map[string]function {
 	for _, m := range []map[string]function{definitionFunctions, nameFunctions, visibleFunctions, sizeFunctions, procFunctions, grantFunctions} {
 		maps.Copy(all, m)
 	}
+	for name, own := range routineFunctions {
+		all[name] = orElse(own, all[name])
+	}
 	return all
 }()
 

@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -169,9 +170,9 @@ func listOfVarchar(e *expr.AnyAll) expr.Expr {
 }
 
 func printedType(t row.Type) string {
-	if oid := t.EnumOID(); oid != 0 {
+	if oid := cmp.Or(t.EnumOID(), t.Composite()); oid != 0 {
 		name := `"` + strconv.FormatUint(uint64(oid), 10) + `"`
-		if oid != t.OID {
+		if oid != t.CatalogOID() {
 			name += "[]"
 		}
 		return name
@@ -248,6 +249,8 @@ func (p *exprPrinter) call(c *expr.Call) string {
 	name, word, args := c.Func.Name, p.word(c), c.Args
 	field, _ := append(slices.Clip(args), nil)[0].(*expr.Const)
 	switch {
+	case c.Func.Routine != nil:
+		return c.Func.Routine.StoredName + "(" + p.list(args) + ")"
 	case c.VariadicArray:
 		p.failed = true
 	case c.Func.IsOperator() && len(args) == 1:

@@ -42,5 +42,5 @@ func pgAvailableExtensions(c *scan) {
 
 func (c *scan) created(extension string) bool {
 	d := c.snapshot.OwnDatabase()
-	return d != nil && slices.Contains(d.Extensions, extension)
+	return extension == "plpgsql" || d != nil && slices.Contains(d.Extensions, extension)
 }

@@ -253,6 +253,11 @@ func init() {
 // builtinPrivilege is about functions and types, which the function named in finds by their names.
 func builtinPrivilege(c catalog.Class, in string) function {
 	return objectPrivilege(2, c, func(d *describer, v row.Value) (*catalog.Access, error) {
+		if v.Kind() == row.KindText && c == catalog.ClassFunction {
+			if own, _ := named(d, "regprocedurein", v); !own.IsNull() {
+				v = own
+			}
+		}
 		if v.Kind() == row.KindText {
 			var err error
 			name, _, _ := strings.Cut(v.Str(), "(")
@@ -263,6 +268,9 @@ func builtinPrivilege(c catalog.Class, in string) function {
 		}
 		if u, ok := d.snapshot.TypeByID(row.OID(v.Int())); ok && c == catalog.ClassType {
 			return &u.Access, nil
+		}
+		if r := d.snapshot.Routine(id(v)); r != nil && c == catalog.ClassFunction {
+			return &r.Access, nil
 		}
 		a, _ := d.snapshot.Builtin(c, uint32(v.Int()))
 		return &a, nil

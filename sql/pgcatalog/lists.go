@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -85,6 +86,39 @@ func (c *scan) keysGroupedBy(view *catalog.Relation) (keys []delta.RelationID) {
 	return keys
 }
 
+// keysBefore returns the primary keys that a dump must create before a view. Adding a key computes the table's readers again, which a view
+// with history refuses. pg_dump creates a view that depends on a key after it has loaded all rows.
+func (c *scan) keysBefore(view *catalog.Relation) (keys []delta.RelationID) {
+	sources := c.snapshot.WithSources(view)
+	if view.Kind != catalog.MaterializedView ||
+		!slices.ContainsFunc(sources, func(r *catalog.Relation) bool { return r.Temporal || r.Final || r.Expires() || r.Growing() }) {
+		return c.keysGroupedBy(view)
+	}
+	for _, in := range sources {
+		if in.Kind == catalog.Table && in.KeyID != 0 && in.HasVisibleKey() {
+			keys = append(keys, in.KeyID)
+		}
+	}
+	return keys
+}
+
+// keyDependencies makes a view depend on keysBefore. A dump has a placeholder for a plain view that it must postpone, so a materialized view
+// also waits for the rules of the plain views that it reads.
+func (c *scan) keyDependencies(view *catalog.Relation, depend func(class int, oid delta.RelationID, onClass int, on delta.RelationID, kind byte)) {
+	keys := c.keysBefore(view)
+	for _, key := range keys {
+		depend(rewriteOID, ruleOID(view), constraintOID, constraintOIDs+key, 'n')
+	}
+	if keys == nil || view.Kind != catalog.MaterializedView {
+		return
+	}
+	for _, in := range c.snapshot.WithSources(view) {
+		if in.Kind == catalog.View {
+			depend(rewriteOID, ruleOID(view), rewriteOID, ruleOID(in), 'n')
+		}
+	}
+}
+
 func pgDepend(c *scan) {
 	type object struct {
 		class int
@@ -95,6 +129,11 @@ func pgDepend(c *scan) {
 		c.add(fields{"classid": num(o.class), "objid": num(o.oid), "objsubid": num(o.sub), "refclassid": num(on.class),
 			"refobjid": num(on.oid), "refobjsubid": num(on.sub), "deptype": char(kind)})
 	}
+	wholes := func(class int, oid delta.RelationID, onClass int, on delta.RelationID, kind byte) {
+		depend(object{class, oid, 0}, object{onClass, on, 0}, kind)
+	}
+	c.routineDependencies(wholes)
+	c.foreignKeyDependencies(wholes)
 	extension := object{extensionClassOID, extensionOID, 0}
 	depend(object{wrapperClassOID, wrapperOID, 0}, extension, 'e')
 	depend(object{serverClassOID, serverOID, 0}, extension, 'e')
@@ -141,10 +180,6 @@ func pgDepend(c *scan) {
 		for _, x := range r.Checks {
 			depend(object{constraintOID, x.ID, 0}, relation, 'a')
 		}
-		for _, x := range r.ForeignKeys {
-			depend(object{constraintOID, x.ID, 0}, relation, 'a')
-			depend(object{constraintOID, x.ID, 0}, object{classOID, x.Table, 0}, 'n')
-		}
 		switch r.Kind {
 		case catalog.View, catalog.MaterializedView:
 			rule := object{rewriteOID, ruleOID(r), 0}
@@ -152,9 +187,7 @@ func pgDepend(c *scan) {
 			for _, on := range r.DependsOn {
 				depend(rule, object{classOID, on, 0}, 'n')
 			}
-			for _, key := range c.keysGroupedBy(r) {
-				depend(rule, object{constraintOID, constraintOIDs + key, 0}, 'n')
-			}
+			c.keyDependencies(r, wholes)
 		case catalog.Rejected:
 			depend(relation, object{foreignServerOID, serverOID, 0}, 'n')
 			if _, ok := c.snapshot.ByID(r.Of); ok {
@@ -162,6 +195,18 @@ func pgDepend(c *scan) {
 			}
 		case catalog.Raw:
 			depend(relation, object{foreignServerOID, serverOID, 0}, 'n')
+		}
+	}
+}
+
+func (c *scan) foreignKeyDependencies(depend func(class int, oid delta.RelationID, onClass int, on delta.RelationID, kind byte)) {
+	for _, r := range c.users() {
+		for _, x := range r.ForeignKeys {
+			depend(constraintOID, x.ID, classOID, r.ID, 'a')
+			depend(constraintOID, x.ID, classOID, x.Table, 'n')
+			if parent, ok := c.snapshot.ByID(x.Table); ok {
+				depend(constraintOID, x.ID, classOID, referredIndex(parent, x.Referred), 'n')
+			}
 		}
 	}
 }
@@ -259,6 +304,7 @@ type partComment struct {
 
 // partComments are the comments on schemas, indexes and constraints.
 func partComments(s *catalog.Snapshot) (out []partComment) {
+	out = routineComments(s)
 	for _, n := range s.Namespaces() {
 		if n.Comment != "" {
 			out = append(out, partComment{namespaceOID, n.ID, n.Comment})

@@ -79,6 +79,8 @@ func miracledbViews(c *scan) {
 			f["state"], f["error"], f["lag"] = text("stopped"), text(v.Broken.Error()), row.Null
 		case v.Failure != nil:
 			f["state"], f["error"] = text("failing"), text(v.Failure.Cause(c.readsAll()))
+		case v.Unavailable != nil:
+			f["state"], f["error"], f["lag"] = text("unavailable"), text(v.Unavailable.Error()), row.Null
 		case serving:
 			f["state"] = text("replacing")
 		case v.Backfilling:

@@ -20,7 +20,7 @@ var (
 
 // quote is an identifier as it can be typed.
 func quote(name string) string {
-	v, err := quoteIdent.Eval(&expr.Ctx{}, []row.Value{text(name)})
+	v, err := quoteIdent.Eval(expr.InZone(nil), []row.Value{text(name)})
 	if err != nil {
 		return name
 	}
@@ -29,7 +29,7 @@ func quote(name string) string {
 
 // names splits a qualified name. Error: 42602.
 func names(s string) ([]string, error) {
-	v, err := parseIdent.Eval(&expr.Ctx{}, []row.Value{text(s)})
+	v, err := parseIdent.Eval(expr.InZone(nil), []row.Value{text(s)})
 	if err != nil {
 		return nil, errs.SQL(codes.InvalidName, "invalid name syntax")
 	}
@@ -131,7 +131,7 @@ var nameFunctions = map[string]function{
 		array := strings.HasSuffix(args[0].Str(), "[]")
 		if v := d.typeIn(parts); !v.IsNull() {
 			if array {
-				v = num(row.ArrayOf(row.OID(v.Int())))
+				v = num(d.snapshot.ResolveType(row.OID(v.Int())).Array().CatalogOID())
 			}
 			return v, nil
 		}
@@ -148,10 +148,10 @@ var nameFunctions = map[string]function{
 		}
 		class := classOID
 		if len(args) > 1 && args[1].Str() != "pg_class" {
-			class = map[string]int{"pg_namespace": namespaceOID, "pg_constraint": constraintOID}[args[1].Str()]
+			class = map[string]int{"pg_namespace": namespaceOID, "pg_constraint": constraintOID, "pg_proc": procOID, "pg_trigger": triggerOID}[args[1].Str()]
 		}
 		for _, one := range partComments(d.snapshot) {
-			if one.class == class && one.oid == id(args[0]) {
+			if (one.class == class || len(args) == 1) && one.oid == id(args[0]) {
 				return text(one.text), nil
 			}
 		}
@@ -192,10 +192,10 @@ var visibleFunctions = map[string]function{
 	},
 	"pg_type_is_visible": func(d *describer, args []row.Value) (row.Value, error) {
 		oid := row.OID(args[0].Int())
-		if e := row.ElementOf(oid); e != 0 {
-			oid = e
+		if r := d.snapshot.RelationOfType(oid); r != nil {
+			return boolean(d.visible(r.Schema, r.Name)), nil
 		}
-		if u, ok := d.snapshot.TypeByID(oid); ok {
+		if u := d.snapshot.UserTypeOf(oid); u != nil {
 			return boolean(d.typeVisible(u)), nil
 		}
 		return row.Null, nil

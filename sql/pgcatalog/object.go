@@ -38,6 +38,8 @@ const (
 	attrdefOID        = 2604
 	namespaceOID      = 2615
 	rewriteOID        = 2618
+	triggerOID        = 2620
+	policyClassOID    = 3256
 )
 
 // Owner owns what comes with the server.
@@ -273,7 +275,7 @@ const (
 
 // hasTriggers is relhastriggers: psql looks for foreign keys only where it is set, as PostgreSQL keeps them by triggers.
 func (c *scan) hasTriggers(r *catalog.Relation) bool {
-	return len(r.ForeignKeys) > 0 || objectsOf(c.snapshot).referred[r.ID]
+	return len(r.ForeignKeys)+len(r.Triggers) > 0 || objectsOf(c.snapshot).referred[r.ID]
 }
 
 // defaultOID is the OID of a column's default in pg_attrdef.
@@ -286,7 +288,15 @@ func ruleOID(r *catalog.Relation) delta.RelationID { return ruleOIDs + r.ID }
 func (x *index) constraintID() delta.RelationID { return constraintOIDs + x.id }
 
 // options are reloptions or ftoptions: name=value, by name.
-func options(r *catalog.Relation) row.Value { return optionList(r.Options) }
+func options(r *catalog.Relation) row.Value {
+	if r.Kind != catalog.MaterializedView || !r.Security.Enabled {
+		return optionList(r.Options)
+	}
+	// pg_dump asks only tables for their row security. With this option a restored view shows no rows, instead of all.
+	all := map[string]string{"row_security": "on"}
+	maps.Copy(all, r.Options)
+	return optionList(all)
+}
 
 func optionList(options map[string]string) row.Value {
 	if len(options) == 0 {

@@ -70,8 +70,8 @@ func (r *relation) addColumn(line string) {
 	name, typ, _ := strings.Cut(line, " ")
 	typ, notNull := strings.CutSuffix(typ, " not null")
 	t, ok := row.TypeByName(typ)
-	if !ok || name == "client_addr" { // which was released as text
-		t = row.T(row.Text) // also for pg_lsn and pg_statistic's types, which are not supported
+	if !ok || name == "client_addr" || t.OID == row.LSN && strings.Contains(r.Name, "subscription") { // which were released as text
+		t = row.T(row.Text) // also for pg_statistic's types, which are not supported
 	}
 	r.column[name] = len(r.Columns)
 	r.Columns = append(r.Columns, catalog.Column{Name: name, Type: t, NotNull: notNull})

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -76,6 +77,7 @@ func pgLanguage(c *scan) {
 	for i, name := range []string{"internal", "c", "sql"} {
 		c.add(fields{"oid": num(12 + i), "lanname": text(name), "lanowner": num(ownerOID), "lanpltrusted": boolean(name == "sql")})
 	}
+	c.add(fields{"oid": num(bind.PLpgSQL), "lanname": text("plpgsql"), "lanowner": num(ownerOID), "lanispl": boolean(true), "lanpltrusted": boolean(true)})
 }
 
 func pgTablespace(c *scan) {

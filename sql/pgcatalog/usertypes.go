@@ -1,10 +1,12 @@
 package pgcatalog
 
 import (
+	"cmp"
+	"hash/fnv"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
-	"hash/fnv"
 )
 
 // namespaceNamed is the OID of a schema.
@@ -18,14 +20,14 @@ func namespaceNamed(s *catalog.Snapshot, name string) delta.RelationID {
 // userTypes adds the types that users made to pg_type.
 func (c *scan) userTypes() {
 	procs := procNamed()
+	c.rowTypes(procs)
 	d := c.describer()
 	for _, u := range c.snapshot.Types() {
 		if u.Domain == nil {
 			for _, typ := range []row.Type{u.Type(), u.Type().Array()} {
 				if t, ok := typ.Info(); ok {
 					f := typeRow(procs, t)
-					f["typnamespace"] = num(namespaceNamed(c.snapshot, u.Schema))
-					c.add(f)
+					c.placeType(f, t, u.Schema, &u.Access)
 				}
 			}
 			continue
@@ -58,12 +60,14 @@ func labelOID(u *catalog.UserType, i int) uint32 { return uint32(u.ID)*31 + uint
 
 // typeName is a type's name as it can be typed: qualified when its bare name finds nothing or another.
 func (d *describer) typeName(oid row.OID) (string, bool) {
-	brackets := ""
-	if e := row.ElementOf(oid); e != 0 {
-		oid, brackets = e, "[]"
+	u, brackets := d.snapshot.UserTypeOf(oid), ""
+	if oid&1 == 1 && (u == nil || u.Domain == nil) {
+		brackets = "[]"
 	}
-	u, ok := d.snapshot.TypeByID(oid)
-	if !ok {
+	if r := d.snapshot.RelationOfType(oid); r != nil {
+		return d.name(r.Schema, r.Name) + brackets, true
+	}
+	if u == nil {
 		return "", false
 	}
 	if d.typeVisible(u) {
@@ -93,7 +97,10 @@ func (d *describer) typeIn(parts []string) row.Value {
 			return num(u.ID)
 		}
 		if e, ok := d.snapshot.Type(s, trimArray(parts[len(parts)-1])); ok && e.Domain == nil {
-			return num(row.ArrayOf(e.OID()))
+			return num(e.OID() + 1)
+		}
+		if r, ok := d.snapshot.Lookup(s, parts[len(parts)-1]); ok && r.HasRowType() {
+			return num(row.CompositeOID(uint32(r.ID)))
 		}
 	}
 	return row.Null
@@ -166,7 +173,7 @@ func (c *scan) userTypeFields(t row.Type, f fields) {
 	if e := row.ElementOf(oid); e != 0 {
 		oid = e
 	}
-	u, ok := c.snapshot.TypeByID(oid)
+	u, ok := c.snapshot.TypeByID(cmp.Or(t.Composite(), oid))
 	if !ok {
 		return
 	}
@@ -178,7 +185,7 @@ func (c *scan) userTypeFields(t row.Type, f fields) {
 
 // readable is an expression that the catalog keeps, with the names of the relations and types that it has ids of.
 func (d *describer) readable(s string) string {
-	return catalog.Readable(s, func(id delta.RelationID) (string, bool) {
+	return catalog.Readable(d.snapshot.WithRoutineNames(s, d.routineName), func(id delta.RelationID) (string, bool) {
 		r, ok := d.snapshot.ByID(id)
 		if !ok {
 			return "", false

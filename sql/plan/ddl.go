@@ -59,6 +59,7 @@ type Drop struct {
 	Indexes   []IndexRef
 	Schemas   []string
 	Types     []*catalog.UserType
+	Routines  []*catalog.Routine
 	Missing   []string
 	Cascade   bool
 	// Concurrently is DROP INDEX CONCURRENTLY.
@@ -280,7 +281,7 @@ func (s *CreateSequence) ChangesCatalog() bool { return shared(s.Relation) }
 func (s *AlterSequence) ChangesCatalog() bool  { return shared(s.Old) }
 
 func (s *Drop) ChangesCatalog() bool {
-	return len(s.Relations)+len(s.Indexes) == 0 || slices.ContainsFunc(s.Relations, shared) ||
+	return len(s.Relations)+len(s.Indexes)+len(s.Routines) == 0 || len(s.Schemas) > 0 || slices.ContainsFunc(s.Routines, sharedRoutine) || slices.ContainsFunc(s.Relations, shared) ||
 		slices.ContainsFunc(s.Indexes, func(x IndexRef) bool { return shared(x.Table) })
 }
 

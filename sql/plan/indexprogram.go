@@ -10,9 +10,7 @@ import (
 
 // IndexProgram is a relation's Exprs, checked and compiled: what the catalog computes entries with, and what conditions are compared to.
 type IndexProgram struct {
-	// released and releasedLocales are those of catalog.Relation.
-	released, releasedLocales bool
-
+	ctx   *expr.Ctx
 	Exprs []expr.Expr
 	eval  []expr.Evaluator
 	// local is set for an expression that a session may compute differently, because of its settings.
@@ -26,8 +24,8 @@ func (p *IndexProgram) Serves(x *catalog.Index) bool {
 }
 
 // NewIndexProgram compiles the checked expressions of a relation's indexes.
-func NewIndexProgram(exprs []expr.Expr, released, releasedLocales bool) (*IndexProgram, error) {
-	p := &IndexProgram{Exprs: exprs, released: released, releasedLocales: releasedLocales, eval: make([]expr.Evaluator, len(exprs))}
+func NewIndexProgram(r *catalog.Relation, exprs []expr.Expr) (*IndexProgram, error) {
+	p := &IndexProgram{Exprs: exprs, ctx: expr.ForDefinition(r), eval: make([]expr.Evaluator, len(exprs))}
 	for i, e := range exprs {
 		p.local = append(p.local, expr.ReadsSettings(e))
 		var err error
@@ -49,7 +47,7 @@ func (p *IndexProgram) Value(i int, r row.Row) row.Value {
 
 // Try is Value with the reason why it fails: a row is let in only when it does not.
 func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) {
-	return p.eval[i](&expr.Ctx{Released: p.released, ReleasedLocales: p.releasedLocales}, r)
+	return p.eval[i](new(*p.ctx), r)
 }
 
 // ProgramOf returns a relation's program; nil when its indexes have columns alone.

@@ -121,7 +121,7 @@ func SameCall(a, b *AggregateCall) bool {
 // InputOrder is the order in which an aggregate takes its rows. One that lists DISTINCT values lists them in ascending order, as in
 // PostgreSQL, unless it names another.
 func (c *AggregateCall) InputOrder() []SortKey {
-	if !c.Distinct || len(c.OrderBy) > 0 || !strings.HasSuffix(c.Func.Name, "_agg") {
+	if !c.Distinct || len(c.OrderBy) > 0 || !strings.HasSuffix(c.Func.Name, "_agg") && c.Func.Routine == nil {
 		return c.OrderBy
 	}
 	keys := make([]SortKey, len(c.Args))

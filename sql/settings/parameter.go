@@ -59,6 +59,11 @@ var own = []*Parameter{
 		Category: "MiracleDB", Short: "Which executor answers a query."},
 	// A time, or a Position of the log; "": the present.
 	{Name: "miracledb.as_of", Type: "string", Context: "user", Category: "MiracleDB", Short: "The moment that queries read: a time, or a position of the log."},
+	{Name: "miracledb.claims", Type: "string", Context: "internal", Default: "{}", Category: "MiracleDB", Short: "The claims of the user's JWT, as JSON."},
+	{Name: "miracledb.max_live_queries", Type: "integer", Context: "superuser", Max: 1<<31 - 1, Default: "100", Category: "MiracleDB",
+		Short: "How many different queries a role may subscribe to on one node."},
+	{Name: "miracledb.live_query_memory", Type: "integer", Unit: "kB", Context: "superuser", Max: 1<<31 - 1, Default: "0", Category: "MiracleDB",
+		Short: "The memory of a role's live queries on one node. 0 means half of what all roles may use."},
 	// A language model that features/nlp may ask: the server's flags name it, no session can.
 	{Name: "miracledb.llm_url", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The endpoint of the language model."},
 	{Name: "miracledb.llm_model", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The name of that model."},

@@ -338,3 +338,19 @@ func Negotiated(name string) bool {
 	}
 	return false
 }
+
+// Keep returns a function that gives a setting its present value back, unless a SET without LOCAL has changed it meanwhile.
+func (s *Session) Keep(name string) (restore func()) {
+	low := Key(name)
+	value, had := s.now[low]
+	lasting := s.after[low]
+	return func() {
+		switch {
+		case s.after[low] != lasting:
+		case had:
+			s.put(low, &value, true)
+		default:
+			s.put(low, nil, true)
+		}
+	}
+}

@@ -22,7 +22,7 @@ func (a *checker) alterTable(n *pg.AlterTableStmt) (plan.Statement, error) {
 	case pg.ObjectType_OBJECT_INDEX:
 		return a.alterIndex(n)
 	case pg.ObjectType_OBJECT_TYPE:
-		return nil, errs.SQL(codes.FeatureNotSupported, "composite types are not supported")
+		return a.alterComposite(n)
 	case pg.ObjectType_OBJECT_FOREIGN_TABLE:
 		tag = "ALTER FOREIGN TABLE"
 	}
@@ -45,6 +45,7 @@ func (a *checker) alterTable(n *pg.AlterTableStmt) (plan.Statement, error) {
 			return nil, err
 		}
 		changes = changes || changed
+		x.dropTriggersOf(c.GetAlterTableCmd())
 	}
 	if !changes {
 		x.out.New = nil
@@ -162,9 +163,22 @@ type alteration struct {
 	out *plan.Alter
 }
 
+// appliesTo reports whether a kind of relation has a subcommand.
+func appliesTo(t pg.AlterTableType, kind catalog.Kind) bool {
+	switch t {
+	case pg.AlterTableType_AT_SetRelOptions, pg.AlterTableType_AT_ResetRelOptions:
+		return true
+	case pg.AlterTableType_AT_EnableRowSecurity, pg.AlterTableType_AT_DisableRowSecurity, pg.AlterTableType_AT_ForceRowSecurity, pg.AlterTableType_AT_NoForceRowSecurity:
+		if kind == catalog.MaterializedView {
+			return true
+		}
+	}
+	return kind == catalog.Table || kind == catalog.Stream
+}
+
 // command applies one subcommand; changed is false when there is nothing to do.
 func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
-	if x.rel.Kind != catalog.Table && x.rel.Kind != catalog.Stream && c.Subtype != pg.AlterTableType_AT_SetRelOptions && c.Subtype != pg.AlterTableType_AT_ResetRelOptions {
+	if !appliesTo(c.Subtype, x.rel.Kind) {
 		return false, errs.SQL(codes.WrongObjectType, "ALTER action %s cannot be performed on relation %q", actionWord(c.Subtype), x.rel.Name).
 			WithDetail("This operation is not supported for %ss.", x.rel.Kind.Word())
 	}
@@ -206,8 +220,9 @@ func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
 	case pg.AlterTableType_AT_SetStatistics, pg.AlterTableType_AT_SetStorage, pg.AlterTableType_AT_SetCompression,
 		pg.AlterTableType_AT_ClusterOn, pg.AlterTableType_AT_DropCluster, pg.AlterTableType_AT_ReplicaIdentity:
 		return false, nil // about PostgreSQL's storage; no answer depends on it
-	case pg.AlterTableType_AT_EnableTrigAll, pg.AlterTableType_AT_EnableTrigUser, pg.AlterTableType_AT_DisableTrigAll, pg.AlterTableType_AT_DisableTrigUser:
-		return false, nil // what dumps write around their data: foreign keys are kept all the same
+	case pg.AlterTableType_AT_EnableTrigAll, pg.AlterTableType_AT_EnableTrigUser, pg.AlterTableType_AT_DisableTrigAll, pg.AlterTableType_AT_DisableTrigUser,
+		pg.AlterTableType_AT_EnableTrig, pg.AlterTableType_AT_EnableAlwaysTrig, pg.AlterTableType_AT_EnableReplicaTrig, pg.AlterTableType_AT_DisableTrig:
+		return x.enableTriggers(c)
 	case pg.AlterTableType_AT_SetTableSpace:
 		return false, x.a.defaultStorage("", c.Name)
 	}
@@ -387,7 +402,7 @@ func (x *alteration) dropConstraint(c *pg.AlterTableCmd) (bool, error) {
 }
 
 // fixedOptions are those that say what the topic holds: they stay as the table was created.
-var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption, catalog.ShardKeyOption}
+var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption, catalog.ShardKeyOption, catalog.KeyOption, catalog.EventIDOption, catalog.TagsOption, catalog.SystemColumnsOption}
 
 func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	list := c.Def.GetList().GetItems()

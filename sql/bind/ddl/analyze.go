@@ -29,7 +29,7 @@ func (a *checker) pos(location int32) int { return a.st.Position(location) }
 func Analyze(b *bind.Binder, n *pg.Node) (plan.Statement, error) {
 	a := newChecker(b)
 	for _, check := range []func(*pg.Node) (plan.Statement, error){a.publicationStatement, a.subscriptionStatement, a.databaseStatement, a.roleStatement,
-		a.ownerStatement, a.policyStatement, a.definition} {
+		a.routineStatement, a.triggerStatement, a.ownerStatement, a.policyStatement, a.definition} {
 		if s, err := check(n); s != nil || err != nil {
 			return s, err
 		}
@@ -57,6 +57,9 @@ func (a *checker) definition(n *pg.Node) (plan.Statement, error) {
 	case *pg.Node_AlterTableStmt:
 		return a.alterTable(t.AlterTableStmt)
 	case *pg.Node_RenameStmt:
+		if t.RenameStmt.RenameType == pg.ObjectType_OBJECT_ATTRIBUTE {
+			return a.renameAttribute(t.RenameStmt)
+		}
 		return a.rename(t.RenameStmt)
 	case *pg.Node_AlterObjectSchemaStmt:
 		return a.setSchema(t.AlterObjectSchemaStmt)
@@ -66,6 +69,8 @@ func (a *checker) definition(n *pg.Node) (plan.Statement, error) {
 		return a.refresh(t.RefreshMatViewStmt)
 	case *pg.Node_CreateEnumStmt:
 		return a.createEnum(t.CreateEnumStmt)
+	case *pg.Node_CompositeTypeStmt:
+		return a.createComposite(t.CompositeTypeStmt)
 	case *pg.Node_DefineStmt:
 		return a.createCollation(t.DefineStmt)
 	case *pg.Node_CreateDomainStmt:

@@ -42,7 +42,7 @@ func (a *checker) policyTable(rv *pg.RangeVar) (*catalog.Relation, error) {
 	if err := a.owned(r); err != nil {
 		return nil, err
 	}
-	if r.Kind != catalog.Table && r.Kind != catalog.Stream {
+	if r.Kind != catalog.Table && r.Kind != catalog.Stream && r.Kind != catalog.MaterializedView {
 		return nil, errs.SQL(codes.WrongObjectType, "%q is not a table", r.Name)
 	}
 	return r, nil

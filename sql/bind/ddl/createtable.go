@@ -259,6 +259,9 @@ func (d *definition) columnType(n *pg.ColumnDef) (row.Type, error) {
 	if err != nil {
 		return t, err
 	}
+	if t.Composite() != 0 {
+		return t, cmp.Or(d.a.storableComposite(t), d.a.mayUseType(n.TypeName))
+	}
 	if pseudo(t) {
 		return t, errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", n.Colname, expr.BaseName(t))
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/bind"
-	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -113,9 +112,6 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	if q = optimize.StorePartials(rel, q); plan.HasSecured(q) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would read a table whose policies hide rows from you", rel.Name).
 			WithHint("Create a plain view, or create it as a role that sees all rows.")
-	}
-	if q, err = dist.DefineView(rel, q, a.Options().Catalog); err != nil {
-		return nil, err
 	}
 	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
 }

@@ -33,7 +33,7 @@ func (a *checker) drop(n *pg.DropStmt) (plan.Statement, error) {
 		return out, a.dropTypes(out, n)
 	}
 	if out.What == "" {
-		return a.dropNothing(n)
+		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", a.st.FirstWords())
 	}
 	for _, o := range n.Objects {
 		path := parse.Names(o.GetList().GetItems())
@@ -73,6 +73,12 @@ func (a *checker) along(out *plan.Drop) error {
 			d.list = append(d.list, plan.Dependent{Text: text, Relation: r, On: "schema " + parse.QuoteName(name)})
 			d.relation(r, text)
 		}
+		for _, r := range a.o.Catalog.Routines() {
+			if r.Schema == name {
+				d.list = append(d.list, plan.Dependent{Text: "function " + Signature(a.o.Catalog, r), On: "schema " + parse.QuoteName(name)})
+				out.Routines = append(out.Routines, r)
+			}
+		}
 		for _, u := range a.o.Catalog.TypesAndCollations() {
 			if u.Schema == name {
 				d.list = append(d.list, plan.Dependent{Text: u.Class() + " " + parse.QuoteName(u.Name), On: "schema " + parse.QuoteName(name)})
@@ -89,16 +95,6 @@ func (a *checker) along(out *plan.Drop) error {
 	}
 	out.Along = d.list
 	return nil
-}
-
-// dropNothing answers DROP of the kinds of objects that there are none of: IF EXISTS is true.
-func (a *checker) dropNothing(n *pg.DropStmt) (plan.Statement, error) {
-	word := map[pg.ObjectType]string{pg.ObjectType_OBJECT_FUNCTION: "FUNCTION", pg.ObjectType_OBJECT_PROCEDURE: "PROCEDURE",
-		pg.ObjectType_OBJECT_TRIGGER: "TRIGGER"}[n.RemoveType]
-	if word == "" || !n.MissingOk {
-		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", a.st.FirstWords())
-	}
-	return &plan.Utility{Word: "DROP " + word}, nil
 }
 
 func (a *checker) dropOne(out *plan.Drop, n *pg.DropStmt, path []string) error {

@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -45,6 +46,11 @@ func (a *checker) grant(n *pg.GrantStmt) (*plan.Grant, error) {
 		err = a.grantObjects(out, n)
 	case pg.GrantTargetType_ACL_TARGET_ALL_IN_SCHEMA:
 		err = a.allInSchemas(out, parse.Names(n.Objects))
+		for _, r := range a.o.Catalog.Routines() {
+			if out.Class == catalog.ClassFunction && slices.Contains(parse.Names(n.Objects), r.Schema) && isOfKind(r, n.Objtype) {
+				out.Objects = append(out.Objects, routineObject(r))
+			}
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -138,7 +144,7 @@ func (a *checker) grantObject(class catalog.Class, n *pg.Node) (plan.Object, err
 	case catalog.ClassFunction:
 		return a.grantFunction(n.GetObjectWithArgs())
 	case catalog.ClassLanguage:
-		for oid, known := range map[delta.RelationID]string{12: "internal", 13: "c", 14: "sql"} {
+		for oid, known := range map[delta.RelationID]string{12: "internal", 13: "c", 14: "sql", bind.PLpgSQL: "plpgsql"} {
 			if known == name {
 				return plan.Object{Class: class, ID: oid, Name: name}, nil
 			}

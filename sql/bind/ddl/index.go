@@ -141,7 +141,9 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 		}
 		name = "expr"
 		if call, ok := e.(*expr.Call); ok && el.Expr.GetFuncCall() != nil {
-			name = call.Func.Name
+			if name = call.Func.Name; call.Func.Routine != nil {
+				name = parse.LastName(el.Expr.GetFuncCall().Funcname)
+			}
 		}
 	} else {
 		if place = r.ColumnIndex(el.Name); place < 0 || r.Columns[place].Hidden {

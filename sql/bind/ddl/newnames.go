@@ -3,12 +3,12 @@ package ddl
 import (
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -91,25 +91,14 @@ func objectName(name1, name2, label string) string {
 			n2--
 		}
 	}
-	parts := []string{clip(name1, n1)}
+	parts := []string{row.Clip(name1, n1)}
 	if name2 != "" {
-		parts = append(parts, clip(name2, n2))
+		parts = append(parts, row.Clip(name2, n2))
 	}
 	if label != "" {
 		parts = append(parts, label)
 	}
 	return strings.Join(parts, "_")
-}
-
-// clip cuts s to at most n bytes, between characters.
-func clip(s string, n int) string {
-	if n >= len(s) {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n]
 }
 
 // chooseName makes a name that is not taken: the label gets a number when it is.
@@ -137,7 +126,7 @@ func indexAddition(columns []string) string {
 			break
 		}
 	}
-	return clip(b, 2*(nameBytes+1)-1)
+	return row.Clip(b, 2*(nameBytes+1)-1)
 }
 
 // relationTaken reports whether a schema has a relation or index of the name.

@@ -62,8 +62,13 @@ func (a *checker) relationOwner(r *catalog.Relation, cmds []*pg.Node, tag string
 	return &plan.SetOwner{Object: plan.Object{Class: r.Class(), ID: r.ID, Name: r.Name}, To: roleSpec(cmds[i].GetAlterTableCmd().Newowner), Word: tag}, nil
 }
 
-// grantFunction finds a built-in function by its name and, where several have it, by the types of its arguments.
+// grantFunction finds a function by its name and, where several have it, by the types of its arguments.
 func (a *checker) grantFunction(n *pg.ObjectWithArgs) (plan.Object, error) {
+	if r, err := a.findRoutine(n, pg.ObjectType_OBJECT_ROUTINE); err != nil {
+		return plan.Object{}, err
+	} else if r != nil {
+		return routineObject(r), nil
+	}
 	path := parse.Names(n.GetObjname())
 	name := path[len(path)-1]
 	var args []row.OID

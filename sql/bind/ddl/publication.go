@@ -37,6 +37,7 @@ var publicationOptions = map[string]option{
 	"namespace":                  {kind: optionText},
 	"commit_every":               {kind: optionInterval},
 	"on_unsupported":             {kind: optionText, values: []string{"error", "null"}},
+	"partition_by":               {kind: optionText, values: []string{"none", "day", "hour"}},
 	"take_over":                  {kind: optionText},
 	"timeout":                    {kind: optionInterval},
 	"on_fault":                   {kind: optionText, values: []string{catalog.FailOnFault, catalog.SkipOnFault}},
@@ -192,6 +193,8 @@ func (a *checker) selection(t *pg.PublicationTable, r *catalog.Relation) (_ *cat
 	for _, c := range r.Columns {
 		s.Names = append(s.Names, c.Name)
 	}
-	s.Where, err = a.storedText(t.WhereClause)
+	if s.Where, err = a.storedText(t.WhereClause); catalog.CalledIn(s.Where) != nil {
+		return nil, errs.SQL(codes.FeatureNotSupported, "invalid publication WHERE expression").WithDetail("User-defined functions are not allowed.")
+	}
 	return s, err
 }

@@ -19,8 +19,9 @@ func storable(c plan.Column, kind catalog.Kind) error {
 	case c.Collation == plan.Indeterminate:
 		return errs.SQL(codes.IndeterminateCollation, "could not determine which collation to use for column %q", c.Name).
 			WithHint("Use the COLLATE clause to set the collation explicitly.")
+	case t.Composite() != 0:
 	case t.OfRelation() && kind == catalog.Table:
-		return errs.SQL(codes.FeatureNotSupported, "column %q of a table cannot have a composite type", c.Name).
+		return errs.SQL(codes.FeatureNotSupported, "column %q of a table cannot have the row type of a relation", c.Name).
 			WithHint("Select the fields as columns, or convert the value with to_jsonb.")
 	case pseudo(t) && (!rows || kind == catalog.Table):
 		return errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", c.Name, expr.BaseName(t))

@@ -95,7 +95,7 @@ func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
 // renameIn gives a column another name. Records may go on using the old one.
 func renameIn(r *catalog.Relation, i int, name string) {
 	c := &r.Columns[i]
-	for _, option := range []string{"event_time", catalog.ShardKeyOption} {
+	for _, option := range []string{"event_time", catalog.ShardKeyOption, catalog.KeyOption, catalog.EventIDOption, catalog.TagsOption} {
 		if r.Options[option] == c.Name {
 			r.Options[option] = name
 		}

@@ -60,5 +60,8 @@ func constraintNamed(r *catalog.Relation, name string) (id delta.RelationID, def
 			return x.ID, x.Deferrable, true
 		}
 	}
+	if i := r.TriggerIndex(name); i >= 0 && r.Triggers[i].Constraint {
+		return r.Triggers[i].ID, r.Triggers[i].Deferrable, true
+	}
 	return 0, false, constraintOf(r, name)
 }

@@ -30,6 +30,10 @@ func putInForce(r *catalog.Relation, given map[string]string) error {
 			return invalid("retention", "1 millisecond")
 		}
 	}
+	if text, ok := given["row_security"]; ok { // pg_class.reloptions derives it again
+		r.Security.Enabled = text == "on"
+		delete(r.Options, "row_security")
+	}
 	if text, ok := given["emit"]; ok {
 		r.Final = text == "on_window_close"
 	}

@@ -110,7 +110,7 @@ func (a *checker) alterEnum(n *pg.AlterEnumStmt) (plan.Statement, error) {
 	if err != nil {
 		return nil, err
 	}
-	if u.Domain != nil {
+	if u.Domain != nil || u.IsComposite() {
 		return nil, errs.SQL(codes.WrongObjectType, "%s is not an enum", u.Name)
 	}
 	next := *u

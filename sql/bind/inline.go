@@ -1,0 +1,89 @@
+package bind
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/routine"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Bounds of inlining: the calls of one statement, and the length of a body.
+const (
+	maxInlined     = 200
+	maxInlinedBody = 4096
+)
+
+// inline returns the body of a function in SQL in the place of its call, or nil if that could change a result.
+func (a *analyzer) inline(call *expr.Call, fn *routine.Function, in *catalog.Snapshot) expr.Expr {
+	r, calls := fn.Def, a.o.Calls
+	if a.keepsCalls || a.collating || !inlinable(fn) || calls.inlined >= maxInlined || slices.Contains(calls.inlining, r) {
+		return nil
+	}
+	o := a.o
+	if call.Func.Routine.Sealed {
+		o = sealedOptions(in, r)
+	} else if a.o.Stored || a.view != nil || a.defining { // its names are resolved by the role and the search path of the reader
+		return nil
+	}
+	p, err := routine.Program(r)
+	if err != nil || len(p.SQL) != 1 || p.SQL[0].Statement.Tree.GetSelectStmt() == nil || len(p.SQL[0].Statement.Tree.GetSelectStmt().FromClause) > 0 {
+		return nil
+	}
+	o.Variables, o.Calls, o.ParamTypes = fn.Variables(p, p.SQL[0]), calls, nil
+	calls.inlining, calls.inlined = append(calls.inlining, r), calls.inlined+1
+	st, _, err := Analyze(p.SQL[0].Statement, o)
+	if calls.inlining = calls.inlining[:len(calls.inlining)-1]; err != nil {
+		return nil
+	}
+	body := plan.SoleExpression(st)
+	if body == nil || !expr.CanCast(body.Type().OID, call.Typ.OID, expr.Assignment) || !substitutable(body, call) {
+		return nil
+	}
+	if body.Type() != call.Typ {
+		body = &expr.Cast{Arg: body, To: call.Typ, Context: expr.Assignment}
+	}
+	return expr.RewriteDown(body, func(e expr.Expr) (expr.Expr, bool) {
+		if p, ok := e.(*expr.Param); ok {
+			return call.Args[p.N-1], true
+		}
+		return e, false
+	})
+}
+
+func inlinable(fn *routine.Function) bool {
+	r := fn.Def
+	plain := func(t routine.Type) bool { return t.Check == nil && !t.Open() }
+	return r.Language == "sql" && !r.Set && !r.SecurityDefiner && len(r.Settings) == 0 && len(r.Outputs()) == 0 && len(r.Body) <= maxInlinedBody &&
+		r.Result != row.Void && plain(fn.Result) && fn.Result.OID != row.Record && !slices.ContainsFunc(fn.Params, func(t routine.Type) bool { return !plain(t) })
+}
+
+// substitutable reports whether a body with the arguments of a call in it has the call's volatility and strictness, and computes each
+// argument once.
+func substitutable(body expr.Expr, call *expr.Call) bool {
+	_, bare := body.(*expr.Param) // the call would be taken for a column
+	uses, ok := make([]int, len(call.Args)), !bare
+	expr.Walk(body, func(e expr.Expr) bool {
+		switch e := e.(type) {
+		case *expr.Param:
+			uses[e.N-1]++
+		case *expr.Call:
+			ok = ok && e.Func.Volat <= call.Func.Volat
+		}
+		return ok
+	})
+	for i, arg := range call.Args {
+		switch arg.(type) {
+		case *expr.Column, *expr.Const, *expr.Param:
+		default:
+			ok = ok && uses[i] == 1 && !plan.Volatile(arg) && !expr.HasSet(arg)
+		}
+		ok = ok && (!call.Func.Strict || expr.NullWith(body, func(e expr.Expr) bool {
+			p, is := e.(*expr.Param)
+			return is && p.N == i+1
+		}))
+	}
+	return ok
+}

@@ -1,0 +1,144 @@
+package expr
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// Routine is what planners know of a function that a user created.
+type Routine struct {
+	// StoredName is the name by which a stored text calls it.
+	StoredName string
+	// Sealed says that it computes from its arguments alone, and so can run without a session.
+	Sealed bool
+	// Collation is that of the call's arguments, or "".
+	Collation string
+}
+
+// Resumable is an Accumulator whose state can be stored, so that a live view continues from it.
+type Resumable interface {
+	Accumulator
+	State() row.Row
+	Resume(state row.Row)
+}
+
+// is reports whether two calls are of the same function.
+func (f *Func) is(other *Func) bool {
+	return f == other || f.Routine != nil && other.Routine != nil && f.OID == other.OID && f.Routine.Collation == other.Routine.Collation
+}
+
+// Polymorphic reports whether a declared type stands for a type that the arguments of a call decide.
+func Polymorphic(oid row.OID) bool { return generic(oid) || oid == AnyEnum }
+
+// Instantiate returns the type that a polymorphic type stands for in a call with arguments for the declared types.
+func Instantiate(polymorphic row.OID, declared []row.OID, args []row.Type) (row.Type, error) {
+	_, t, err := (&candidate{&Func{Ret: polymorphic}, declared}).unify(args)
+	return t, err
+}
+
+// ResolveWith is Resolve among the built-in functions of a name and some more, each of which has one parameter for each argument.
+// A built-in function hides another function with the same parameters.
+func ResolveWith(more []*Func, name string, args []row.Type, variadicArray bool) (*Func, error) {
+	builtin := candidates(byName[name], args, variadicArray)
+	matches := builtin
+	for _, f := range more {
+		if !slices.ContainsFunc(builtin, func(c candidate) bool { return slices.Equal(c.args, f.Args) }) {
+			matches = append(matches, candidate{f, f.Args})
+		}
+	}
+	f, _, _, err := resolveAmong(matches, name, args, variadicArray)
+	return f, err
+}
+
+// Repeatable reports whether a call gives the same result wherever it has the same arguments, time zone and styles of output.
+func (f *Func) Repeatable() bool {
+	if f.Routine != nil {
+		return f.Routine.Sealed
+	}
+	return f.Volat == Immutable || f.Volat == Stable && !f.NeedsSession() && (len(f.Args) > 0 || f.Variadic != 0 || strings.Contains(f.Name, "_build_")) &&
+		(f.Name != "age" || len(f.Args) > 1) && f.Name != "format_type" && !strings.HasPrefix(f.Name, "enum_") && !strings.HasPrefix(f.Name, "local") &&
+		!strings.HasPrefix(f.Name, "pg_timezone")
+}
+
+// routineFuncs are the functions that came with routines, triggers and composite types.
+var routineFuncs = []def{
+	{"to_regprocedure(text) regprocedure", stable, toReg(RegProcedure)},
+	{"pg_sequence_last_value(regclass) int8", volatile, described("pg_sequence_last_value")},
+	{"pg_describe_object(oid,oid,int4) text", stable, described("pg_describe_object")},
+	{"uuid_send(uuid) bytea", 0, func(v row.Value) (row.Value, error) { return row.NewBytes([]byte(v.Str())), nil }},
+	{"int4send(int4) bytea", 0, sendInteger(4)},
+	{"int8send(int8) bytea", 0, sendInteger(8)},
+	{"oidvectortypes(oidvector) text", stable, oidVectorTypes},
+	{"json_populate_record(anyelement,json) anyelement", stable | nullable | defaulted, binder(populateRecord)},
+	{"jsonb_populate_record(anyelement,jsonb) anyelement", stable | nullable, binder(populateRecord)},
+	{"json_populate_recordset(anyelement,json) anyelement", stable | nullable | defaulted, setFunc{bind: populateRecordset}},
+	{"jsonb_populate_recordset(anyelement,jsonb) anyelement", stable | nullable, setFunc{bind: populateRecordset}},
+}
+
+func oidVectorTypes(ctx *Ctx, args []row.Value) (row.Value, error) {
+	var names []string
+	for _, oid := range args[0].List() {
+		name, err := formatType(ctx, []row.Value{oid, row.Null})
+		if err != nil {
+			return row.Null, err
+		}
+		names = append(names, name.Str())
+	}
+	return row.NewText(strings.Join(names, ", ")), nil
+}
+
+func sendInteger(bytes int) unaryFunc {
+	return func(v row.Value) (row.Value, error) {
+		return row.NewBytes(binary.BigEndian.AppendUint64(nil, uint64(v.Int()))[8-bytes:]), nil
+	}
+}
+
+var operatorNames = map[string]bool{}
+
+// nameOperators makes some operators callable by the names of their functions in pg_proc, which is how CREATE AGGREGATE refers to them.
+func nameOperators() {
+	alias := func(name, operator string, t row.OID) {
+		f := *Lookup(operator, t, t)
+		f.Name, operatorNames[name] = name, true
+		byName[name] = append(byName[name], &f)
+	}
+	for _, t := range []string{"int2", "int4", "int8", "float4", "float8"} {
+		for suffix, operator := range map[string]string{"pl": "+", "mi": "-", "mul": "*", "div": "/"} {
+			alias(t+suffix, operator, signatureType(t))
+		}
+	}
+	for suffix, operator := range map[string]string{"add": "+", "sub": "-", "mul": "*", "div": "/"} {
+		alias("numeric_"+suffix, operator, row.Numeric)
+	}
+	alias("jsonb_concat", "||", row.JSONB)
+	alias("textcat", "||", row.Text)
+	alias("byteacat", "||", row.Bytea)
+}
+
+// Meter is told the size of each large value that an expression in a routine has computed.
+type Meter interface{ Computed(bytes int64) error }
+
+// MeteredBytes is the least size that a Meter is told.
+const MeteredBytes = 4096
+
+// CameWithRoutines reports whether the releases without routines lack a function or operator of this name.
+func CameWithRoutines(name string) bool {
+	added := 0
+	for _, d := range slices.Concat(routineFuncs, bitFuncs, xid8Funcs, pathFuncs) {
+		if strings.HasPrefix(d.sig, name+"(") {
+			added++
+		}
+	}
+	return added > 0 && added == len(byName[name]) || operatorNames[name]
+}
+
+// OverNoRows returns the result of a user's aggregate without input.
+func OverNoRows(aggregate *Func, result row.Type) Expr {
+	f := *aggregate
+	f.Kind, f.Args = ScalarFunc, nil
+	f.Eval = func(ctx *Ctx, _ []row.Value) (row.Value, error) { return aggregate.Aggregate().Result(ctx) }
+	return &Call{Func: &f, Typ: result}
+}

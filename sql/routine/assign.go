@@ -1,0 +1,159 @@
+package routine
+
+import (
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/plpgsql"
+)
+
+const arraySubscriptError codes.Code = "2202E"
+
+func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
+	c, err := f.compile(q)
+	if err != nil {
+		return err
+	}
+	if v := &f.vars[t.Slot]; c.integer != nil && len(t.Path) == 0 && v.Check == nil && v.OID != row.Bool && widens(c.typ.OID, v.OID) {
+		if n, ok := c.integer(f.ctx.Params); ok {
+			f.ctx.Params[t.Slot] = row.NewInt(n)
+			return nil
+		}
+	}
+	v, from, err := f.compute(c)
+	if err != nil {
+		return err
+	}
+	return f.assign(t, v, from)
+}
+
+// assign assigns a value of any type to a variable or a part of it.
+func (f *frame) assign(t plpgsql.Target, value row.Value, from row.Type) error {
+	if len(t.Path) == 0 {
+		return f.set(t.Slot, value, from)
+	}
+	v, whole := &f.vars[t.Slot], f.ctx.Params[t.Slot]
+	if len(t.Path) == 1 && t.Path[0].Index != nil && row.IsArray(v.OID) && v.Check == nil && !nested(whole) {
+		return f.setElement(t.Slot, t.Path[0].Index, value, from)
+	}
+	whole, err := assignment{f, f.program.Vars[t.Slot].Name, value, from}.into(whole, v.Type.Type, t.Path)
+	if err != nil {
+		return err
+	}
+	return f.set(t.Slot, whole, v.Type.Type)
+}
+
+// assignRow assigns a row to one record, or its values to a list of targets. A nil row has only NULLs.
+func (f *frame) assignRow(targets []plpgsql.Target, r row.Row, t row.Type) (err error) {
+	fields, _ := t.Fields()
+	if r == nil {
+		r = make(row.Row, len(fields))
+	}
+	if first := targets[0]; len(targets) == 1 && first.Path == nil && f.vars[first.Slot].OID == row.Record {
+		return f.set(first.Slot, row.NewRecord(slices.Clone(r)), t)
+	}
+	err = f.checkWidth(len(fields), len(targets))
+	for i := 0; i < len(targets) && err == nil; i++ {
+		if i < len(fields) {
+			err = f.assign(targets[i], r[i], fields[i].Type)
+		} else {
+			err = f.assign(targets[i], row.Null, row.T(row.Text))
+		}
+	}
+	return err
+}
+
+func nested(array row.Value) bool {
+	return len(array.List()) > 0 && array.List()[0].Kind() == row.KindList
+}
+
+// index computes a subscript of an array of n elements, counted from 0.
+func (f *frame) index(q *plpgsql.SQL, n int) (int, error) {
+	i, err := f.required(q, row.Int4, "array subscript in assignment")
+	if err != nil {
+		return 0, err
+	}
+	if i.Int() < 1 || n == 0 && i.Int() > 1 {
+		return 0, errs.SQL(codes.FeatureNotSupported, "arrays with a lower bound other than 1 are not supported").WithHint("Assign to element 1 first.")
+	}
+	return int(i.Int()) - 1, f.ctx.Fits(max(0, i.Int()-int64(n)) * row.ValueBytes)
+}
+
+// setElement assigns to an element of an array of one dimension, in place if nothing else refers to the array.
+func (f *frame) setElement(slot int, subscript *plpgsql.SQL, value row.Value, from row.Type) error {
+	v, list := &f.vars[slot], f.ctx.Params[slot].List()
+	i, err := f.index(subscript, len(list))
+	if err != nil {
+		return err
+	}
+	if value, err = f.convert(value, from, v.Element()); err != nil {
+		return err
+	}
+	added := max(0, i+1-len(list))
+	size := v.bytes + sizeOf(value) + int64(added)*row.ValueBytes
+	if added == 0 {
+		size -= sizeOf(list[i])
+	}
+	if err := f.resize(v, size); err != nil {
+		return err
+	}
+	if v.elements == nil {
+		v.elements = slices.Clone(list)
+		f.stack.steps += size / stepBytes
+	}
+	v.elements = append(v.elements, make([]row.Value, added)...)
+	v.elements[i] = value
+	f.ctx.Params[slot] = row.NewList(slices.Clip(v.elements))
+	return nil
+}
+
+// assignment is a value on its way into a part of a variable.
+type assignment struct {
+	*frame
+	variable string
+	value    row.Value
+	from     row.Type
+}
+
+// into returns a copy of whole, of type t, with the value at the end of a path.
+func (a assignment) into(whole row.Value, t row.Type, path []plpgsql.Step) (row.Value, error) {
+	switch {
+	case len(path) == 0:
+		return a.convert(a.value, a.from, t)
+	case path[0].Index == nil:
+		i, part, err := Field(a.variable, t, path[0].Field)
+		if err != nil {
+			return row.Null, err
+		}
+		fields, _ := t.Fields()
+		values := make([]row.Value, len(fields))
+		copy(values, whole.List())
+		values[i], err = a.into(values[i], part, path[1:])
+		return row.NewRecord(values), err
+	case t.OID == row.JSONB:
+		return row.Null, errs.SQL(codes.FeatureNotSupported, "assignment to a subscript of jsonb is not supported").WithHint("Use jsonb_set.")
+	case !row.IsArray(t.OID):
+		return row.Null, errs.SQL(codes.DatatypeMismatch, "cannot subscript type %s because it does not support subscripting", t)
+	}
+	list := slices.Clone(whole.List())
+	i, err := a.index(path[0].Index, len(list))
+	if err != nil {
+		return row.Null, err
+	}
+	deeper := len(path) > 1 && path[1].Index != nil
+	if len(list) > 0 && deeper != nested(whole) {
+		return row.Null, errs.SQL(arraySubscriptError, "wrong number of array subscripts")
+	}
+	if !deeper {
+		t = t.Element()
+	}
+	list = append(list, make([]row.Value, max(0, i+1-len(list)))...)
+	before := len(list[i].List())
+	if list[i], err = a.into(list[i], t, path[1:]); err == nil && nested(whole) && len(list[i].List()) != before {
+		err = errs.SQL(arraySubscriptError, "array subscript out of range")
+	}
+	return row.NewList(list), err
+}
