@@ -82,6 +82,7 @@ func Open(o Options) *Cluster {
 	c.mu.cuts, c.mu.slow, c.mu.lent = map[log.Position]*Cut{}, map[member]bool{}, map[Version]int{}
 	c.mu.listed = map[member]time.Time{}
 	c.serve()
+	c.ServeStream(statusStream(o.Catalog))
 	return c
 }
 
@@ -303,6 +304,9 @@ func (cut *Cut) Await(ctx context.Context, part *Part) error {
 
 func (cut *Cut) assign(ctx context.Context, part *Part) ([]assignment, error) {
 	sets, began := cut.c.sets(part.Partitions), time.Now()
+	if i := slices.IndexFunc(sets, func(s set) bool { return part.ownSet && s.complete && s.shards[0].Count == cut.c.o.Shard.Count }); i >= 0 {
+		sets = sets[i : i+1]
+	}
 	cut.ask(sets)
 	for {
 		waited := time.Since(began)

@@ -85,7 +85,7 @@ func (r *shardRows) Next() ([]row.Row, error) {
 	}
 	r.done = !r.endless.Load()
 	r.produced.Add(1)
-	return []row.Row{{row.NewInt(int64(r.Shard.Index))}}, r.ctx.Err()
+	return []row.Row{{row.NewInt(int64(r.ShardMember.Shard.Index))}}, r.ctx.Err()
 }
 
 func (r *shardRows) Close() error { r.running.Add(-1); return nil }
@@ -177,7 +177,7 @@ func TestWorkersHaveTheVersion(t *testing.T) {
 
 func TestWorkerOfAnotherShardIsNotUsed(t *testing.T) {
 	nodes := startNodes(t, shard(1, 2), shard(1, 2))
-	nodes[1].Shard = shard(2, 2) // the list of members is out of date
+	nodes[1].ShardMember.Shard = shard(2, 2) // the list of members is out of date
 	nodes[1].publish(t, 1)
 	_, err := nodes[0].ask(t, nodes[0].publish(t, 1))
 	if e, ok := errors.AsType[*errs.Error](err); !ok || e.State != "57P03" || !strings.Contains(e.Detail, "it has shard 1/2") {

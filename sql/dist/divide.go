@@ -18,6 +18,8 @@ type division struct {
 	// order is that of each shard's rows, which upper needs of all together.
 	order []plan.SortKey
 	upper func(rows plan.Node) plan.Node
+	// partial says that upper merges the groups of lower.
+	partial bool
 }
 
 func unchanged(n plan.Node) plan.Node { return n }
@@ -42,10 +44,14 @@ func (p *placer) divide(n plan.Node, place func(plan.Node) placement) *division 
 		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards && !mayBeSorted(n.Input) {
 			return &division{lower: n, of: in, order: n.Keys, upper: unchanged}
 		}
+	case *plan.Filter:
+		if !p.released {
+			return p.divideRanks(n, place)
+		}
 	case *plan.Aggregate:
-		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards {
+		if in := p.evaluated(n, place(n.Input), nil); in.site == Shards && !(p.released && slices.ContainsFunc(n.Calls, optimize.HasMoments)) {
 			if partial, final := optimize.InTwoSteps(byCollationKeys(n), func(e expr.Expr) bool { return p.relies(in.isKey(e, 0)) }); partial != nil {
-				return &division{lower: partial, of: in, upper: final}
+				return &division{lower: partial, of: in, upper: final, partial: true}
 			}
 		}
 	}
@@ -95,7 +101,7 @@ func (p *placer) sortedOrNot(n plan.Node, needsOrder bool, place func(plan.Node)
 	if _, sorts := n.(*plan.Sort); sorts {
 		return p.divide(n, place)
 	}
-	if in := place(n); in.site == Shards && (p.values != nil || !needsOrder) { // the placement of a view's rows ignores their order
+	if in := place(n); in.site == Shards && (!p.released || !needsOrder) { // the placement of a view's rows ignores their order
 		return &division{lower: n, of: in, upper: unchanged}
 	}
 	return nil

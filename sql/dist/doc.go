@@ -3,11 +3,13 @@
 //	place.go, portable.go  where the rows of a sub-plan are, and which expressions a worker can evaluate
 //	shard.go               which partitions a condition on the shard key leaves
 //	split.go, divide.go    the largest sub-plans that run in each shard, and what finishes them at the coordinator
-//	views.go               the same division for materialized views: shards store the lower half, and readers run the upper
+//	reduce.go, small.go    rewrites that keep a stream in its shards, and small results that go back to them
+//	stages.go, fuse.go     the same division for materialized views: see DESIGN.md. views.go is that of earlier releases
+//	status.go, await.go    the state of views in all shards, and how far their second stages have come
 //	dispatch.go            which nodes hold the statement's version, and which of them are asked
 //	flight.go, worker.go   the two ends of Arrow Flight; ticket.go and batch.go are what they exchange
 //	merge.go               one result from those of the shards
-//	call.go                other work that each shard does at one Position, such as an export
+//	call.go, stream.go     other work that each shard does at one Position, such as an export
 //
 // Every answer is of one Position, a shared cut. The coordinator asks all replicas of the shards that it needs to hold that version, and
 // statements at the same cut share these holds. A hold is an open stream, so it ends with its coordinator.

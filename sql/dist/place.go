@@ -22,9 +22,9 @@ const (
 // placement is a Site with what is known of rows in Shards.
 type placement struct {
 	site Site
-	// keys are columns that equal the shard key, by which the rows are in one of so many partitions.
+	// keys are columns that equal the shard key, which partitions maps to the partition of each row.
 	keys       []int
-	partitions int32
+	partitions catalog.Placement
 	// only are the partitions that may have rows; nil: all.
 	only []int32
 }
@@ -60,6 +60,8 @@ type placer struct {
 	values *expr.Ctx
 	// byKey is set once a decision has relied on the shard key.
 	byKey bool
+	// staging is set while a view is divided into two stages, and released while it is divided by the rules for catalog.Spread.Merged.
+	staging, released bool
 }
 
 // relies notes a decision that depends on the shard key.
@@ -99,10 +101,8 @@ func (p *placer) scan(n *plan.Scan) placement {
 	if out.site != Shards || !p.keyed(rel) {
 		return out
 	}
-	if column, ok := rel.ShardKey(); ok {
-		out.keys, out.partitions = []int{column}, rel.ShardPartitions()
-	} else if s := rel.Spread; s != nil && s.Partitions > 0 {
-		out.keys, out.partitions = []int{s.Key}, s.Partitions
+	if column, by := rel.Placement(); column >= 0 {
+		out.keys, out.partitions = []int{column}, by
 	}
 	return out
 }
@@ -154,6 +154,9 @@ func (p *placer) inShards(n plan.Node, in placement, outer []placement) placemen
 	case *plan.Project, *plan.ProjectSet:
 		return in.through(plan.Exprs(n))
 	case *plan.Aggregate:
+		if p.staging && n.Panes && !in.hasKey(n.Groups) { // the windows above merge the panes of each shard
+			return in.through(n.Groups)
+		}
 		local, in = p.relies(n.Sets == nil && in.hasKey(n.Groups)), in.through(n.Groups)
 	case *plan.Window:
 		local = p.relies(!slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return !in.hasKey(c.PartitionBy) }))
@@ -162,7 +165,7 @@ func (p *placer) inShards(n plan.Node, in placement, outer []placement) placemen
 	case *plan.GapFill:
 		local = p.values == nil && p.relies(slices.ContainsFunc(n.Series, func(i int) bool { return slices.Contains(in.keys, i) }))
 	case *plan.Sort:
-		local = p.values == nil
+		local = p.values == nil && !p.staging
 	}
 	if !local {
 		return placement{}

@@ -84,7 +84,7 @@ func namesObjects(t row.Type) bool {
 	if row.IsArray(oid) {
 		oid = row.ElementOf(oid)
 	}
-	return slices.Contains([]row.OID{row.RegClass, row.RegType, row.RegProc, row.RegProcedure, row.RegOper, row.RegNamespace, row.RegRole, row.AclItem}, oid)
+	return slices.Contains([]row.OID{row.RegClass, row.RegType, row.RegProc, row.RegProcedure, row.RegOper, row.RegOperator, row.RegNamespace, row.RegRole, row.AclItem}, oid)
 }
 
 // withSessionValues replaces calls such as current_user and current_setting('app.tenant') by their values, so that workers can apply

@@ -7,6 +7,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // keyClass is one type for all those whose equal values are in the same partition; 0: no shard key has the type.
@@ -64,7 +65,7 @@ func (p *placer) narrow(cond expr.Expr, in placement) (only []int32) {
 }
 
 // partitionsOf returns the partitions of a key, or of the keys in an array.
-func partitionsOf(key row.Type, partitions int32, v row.Value) []int32 {
+func partitionsOf(key row.Type, partitions catalog.Placement, v row.Value) []int32 {
 	only := []int32{}
 	switch {
 	case v.IsNull():
@@ -74,7 +75,7 @@ func partitionsOf(key row.Type, partitions int32, v row.Value) []int32 {
 		}
 		slices.Sort(only)
 	default:
-		only = append(only, ingest.PartitionOf(ingest.AppendShardKey(nil, row.T(keyClass(key)), v), partitions))
+		only = append(only, ingest.PartitionOfKey(partitions, row.T(keyClass(key)), v))
 	}
 	return slices.Compact(only)
 }
@@ -87,7 +88,7 @@ func (p *placer) constant(e expr.Expr) (_ row.Value, ok bool) {
 		case *expr.Column, *expr.Subquery:
 			ok = false
 		case *expr.Call:
-			ok = ok && e.Func.Kind == expr.ScalarFunc && !e.Func.Queries
+			ok = ok && e.Func.Kind == expr.ScalarFunc && !e.Func.Queries && (e.Func.Routine == nil || e.Func.Volat != expr.Volatile)
 		}
 		return ok
 	})

@@ -18,6 +18,12 @@ type Part struct {
 	Partitions []int32
 	// Repeated says that the rest of the plan may read the part many times.
 	Repeated bool
+	// Spread says how the shards keep the part of a view; nil: every node has all its rows.
+	Spread *catalog.Spread
+
+	small smallResults
+	// partial is that of the part's division. ownSet prefers this node's set of shards to a larger set.
+	partial, ownSet bool
 }
 
 // Splitter finds the largest sub-plans that run in the shards. An operator that it does not know stays with the coordinator.
@@ -34,15 +40,61 @@ type Splitter struct {
 
 // Split returns a copy of an optimized plan in which no scan of Shards is left.
 func (s *Splitter) Split(n plan.Node) plan.Node {
-	c := splitting{placer: &placer{site: s.Site, keyed: s.Keyed, values: s.Values}, leaf: s.Leaf}
-	own := c.withSessionValues(n) // copies the bindings, which split changes in place
-	return c.split(own, plan.AllColumns(own))
+	c := splitting{placer: &placer{site: s.Site, keyed: s.Keyed, values: s.Values}, leaf: s.Leaf, small: smallResults{}}
+	return c.splitAll(c.cheapest(c.withSessionValues(n))) // withSessionValues copies the bindings, which split changes in place
 }
 
 type splitting struct {
 	*placer
 	leaf     func(*Part) plan.Node
 	repeated bool
+	small    smallResults
+	// stuck, if set, is told each operator that the shards cannot run.
+	stuck func(plan.Node)
+}
+
+func (c splitting) splitAll(n plan.Node) plan.Node { return c.splitQuery(n, plan.AllColumns(n)) }
+
+// splitQuery is split for a plan whose small results have not been looked for.
+func (c splitting) splitQuery(n plan.Node, need []bool) plan.Node {
+	if !c.staging {
+		n = c.withoutSmall(n, false)
+	}
+	return c.split(n, need)
+}
+
+// delegate returns the operators that stand for n if the shards compute it, or its lower half; nil: its inputs are to be split.
+func (c splitting) delegate(n plan.Node, need []bool) plan.Node {
+	if v, ok := n.(*plan.Values); ok && c.small[v] != nil {
+		return c.splitQuery(c.small[v], need)
+	}
+	c.byKey = false
+	at := c.whole(n)
+	_, sorts := n.(*plan.Sort)
+	switch {
+	case at.site == Anywhere && c.small.within(n):
+		return nil
+	case at.site == Anywhere && !(c.staging && has[*plan.Scan](n, nil)):
+		return n
+	case c.staging && (sorts || at.site != Coordinator && len(n.Inputs()) > 0 && (mayBeSorted(n) || holdsRecords(n, need))):
+		return nil // stored rows have no order
+	case at.site != Coordinator:
+		if c.staging && c.byKey && len(at.keys) > 0 { // the rows can then follow their keys into new shards
+			need = slices.Clone(need)
+			need[slices.Min(at.keys)] = true
+		}
+		return c.gather(&division{lower: n, of: at}, need)
+	}
+	if d := c.divide(n, c.whole); d != nil {
+		return c.finish(d, need)
+	}
+	if reduced := c.reduce(n); reduced != nil {
+		return c.split(reduced, need)
+	}
+	if c.stuck != nil {
+		c.stuck(n)
+	}
+	return nil
 }
 
 func (c splitting) whole(n plan.Node) placement { return c.place(n, nil) }
@@ -55,14 +107,8 @@ func (c splitting) again(repeated bool) splitting {
 
 // split may leave the columns that are not needed NULL.
 func (c splitting) split(n plan.Node, need []bool) plan.Node {
-	switch at := c.whole(n); at.site {
-	case Anywhere:
-		return n
-	case Shards:
-		return c.gather(&division{lower: n, of: at}, need)
-	}
-	if d := c.divide(n, c.whole); d != nil {
-		return c.finish(d, need)
+	if delegated := c.delegate(n, need); delegated != nil {
+		return delegated
 	}
 	if f, ok := n.(*plan.Filter); ok {
 		n = c.withPortableBelow(f)
@@ -70,7 +116,7 @@ func (c splitting) split(n plan.Node, need []bool) plan.Node {
 	if w, ok := n.(*plan.With); ok {
 		for _, b := range w.Bindings {
 			if b.Query != nil {
-				b.Query = c.split(b.Query, plan.AllColumns(b.Query))
+				b.Query = c.splitAll(b.Query)
 			}
 			if b.Recursive != nil {
 				b.Recursive = c.again(true).split(b.Recursive, plan.AllColumns(b.Recursive))
@@ -79,35 +125,31 @@ func (c splitting) split(n plan.Node, need []bool) plan.Node {
 	}
 	inputs := slices.Clone(n.Inputs())
 	_, relocks := n.(*plan.LockRows)
-	for i, needed := range plan.InputNeeds(n, need) {
+	for i, needed := range inputNeeds(n, need) {
 		inputs[i] = c.again(plan.InputLevel(n, i) > 0 || relocks && i > 0).split(inputs[i], needed)
 	}
-	return n.WithInputs(inputs).MapExprs(c.subqueries)
+	return mapSubqueries(n.WithInputs(inputs), c.subquery)
 }
 
 // finish puts the upper half of a division over the gathered rows of the lower.
 func (c splitting) finish(d *division, need []bool) plan.Node {
+	if order, upper := d.order, d.upper; c.staging && order != nil {
+		d.order, d.upper = nil, func(rows plan.Node) plan.Node { return upper(&plan.Sort{Input: rows, Keys: order}) }
+	}
 	var above []plan.Node
 	for n := d.upper(d.lower); n != d.lower; n = n.Inputs()[0] {
-		above, need = append(above, n), plan.InputNeeds(n, need)[0]
+		above, need = append(above, n), inputNeeds(n, need)[0]
 	}
 	rows := c.gather(d, need)
 	for _, n := range slices.Backward(above) {
-		rows = over(n)(rows).MapExprs(c.subqueries)
+		rows = mapSubqueries(over(n)(rows), c.subquery)
 	}
 	return rows
 }
 
-func (c splitting) subqueries(e expr.Expr) expr.Expr {
-	return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
-		s, ok := e.(*expr.Subquery)
-		if !ok {
-			return e
-		}
-		own, n := *s, s.Plan.(plan.Node)
-		own.Plan = c.again(s.Correlated).split(n, plan.AllColumns(n))
-		return &own
-	})
+func (c splitting) subquery(s *expr.Subquery) plan.Node {
+	n := c.reduceSubquery(s)
+	return c.again(s.Correlated).split(n, slices.Repeat([]bool{s.Kind != expr.Exists}, len(n.Columns())))
 }
 
 // withPortableBelow divides a filter into the terms that the shards can apply, and the others above them.
@@ -145,13 +187,17 @@ func (c splitting) gather(d *division, need []bool) plan.Node {
 			wide.Exprs = append(wide.Exprs, &expr.Const{Value: row.Null, Typ: column.Type})
 		}
 	}
-	part := &Part{Plan: sent, Partitions: d.of.only, Repeated: c.repeated}
+	part := &Part{Plan: sent, Partitions: d.of.only, Repeated: c.repeated, small: c.small, partial: d.partial}
 	for _, key := range d.order {
 		key.Expr = send(key.Expr, "sort key")
 		part.Order = append(part.Order, key)
 	}
 	if len(sent.Exprs) == 0 {
 		send(expr.Bigint(1), "row")
+	}
+	if c.staging && d.of.site == Shards {
+		byKey := c.byKey
+		part.Spread = c.whole(sent).spread(byKey)
 	}
 	if len(sent.Exprs) == len(need) && !slices.Contains(need, false) {
 		part.Plan = d.lower

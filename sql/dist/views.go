@@ -17,10 +17,11 @@ import (
 // The queries here are those of materialized views as the binder has made them, with optimize.WithPartials. They are divided
 // before they are optimized, so the stored columns do not depend on the optimizer.
 
-// DefineView decides how the shards keep a new materialized view, sets its Spread, and adds the hidden columns of a merged one. It returns the
+// DefineView defines a view as releases without a second stage do, which merge partial results whenever the view is read.
+// It sets its Spread, and adds the hidden columns of a merged one. It returns the
 // query that each shard stores. A view over no sharded relation stays as it is. Errors: 0A000.
 func DefineView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) (plan.Node, error) {
-	if view.Spread = nil; !snap.Sharded(view) {
+	if view.Spread = nil; !snap.ReadsSharded(view) {
 		return query, nil
 	}
 	spread, d, err := divideView(view, query, snap, func(rel *catalog.Relation) bool { return snap.PlacedByKey(rel.ID) })
@@ -32,7 +33,7 @@ func DefineView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot)
 	}
 	for i, c := range d.lower.Columns() {
 		if c.Type.HoldsRecords() {
-			return nil, notSplit(view, "Its partial results have a column of type record.")
+			return nil, ErrNotSplit(view, "Its partial results have a column of type record.")
 		}
 		view.Columns = append(view.Columns, catalog.Column{Name: fmt.Sprintf("shard state %d", i), Type: c.Type, Hidden: true})
 	}
@@ -41,7 +42,7 @@ func DefineView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot)
 
 // StoredQuery returns the query that each shard stores of a materialized view.
 func StoredQuery(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) (plan.Node, error) {
-	if view.Spread == nil && !snap.Sharded(view) {
+	if view.Spread == nil {
 		return query, nil
 	}
 	d, err := definedDivision(view, query, snap)
@@ -86,15 +87,20 @@ func stored(query plan.Node, d *division) plan.Node {
 // definedDivision divides a view as its definition did. It fails if a relation that the view reads has changed so that this is wrong.
 func definedDivision(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) (*division, error) {
 	was := view.Spread
-	now, d, err := divideView(view, query, snap, func(*catalog.Relation) bool { return was != nil && (was.ByKey || was.Partitions > 0) })
+	now, d, err := divideView(view, query, snap, func(*catalog.Relation) bool { return was.ByKey || was.Partitions > 0 })
 	if err != nil {
 		return nil, err
 	}
-	if was == nil || *now != *was || d != nil && len(query.Columns())+len(d.lower.Columns()) != len(view.Columns) {
-		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "the relations that materialized view %q reads are sharded differently than when it was created", view.Name).
-			WithHint("Drop the view and create it again.")
+	if *now != *was || d != nil && len(query.Columns())+len(d.lower.Columns()) != len(view.Columns) {
+		return nil, ErrRedivided(view)
 	}
 	return d, nil
+}
+
+// ErrRedivided is the error of a view whose query no longer divides as its definition says.
+func ErrRedivided(view *catalog.Relation) error {
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "the relations that materialized view %q reads are sharded differently than when it was created", view.Name).
+		WithHint("Drop the view and create it again.")
 }
 
 // divideView returns no division for a view whose rows are those of all shards together.
@@ -106,33 +112,35 @@ func divideView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot,
 		}
 	})
 	if merged != nil {
-		return nil, nil, notSplit(view, fmt.Sprintf("It reads materialized view %q, whose rows are merged from all shards when they are read.", merged.Name))
+		return nil, nil, ErrNotSplit(view, fmt.Sprintf("It reads materialized view %q, whose rows are merged from all shards when they are read.", merged.Name))
 	}
-	v := viewDivider{placer: &placer{keyed: keyed, site: func(s *plan.Scan) Site {
-		if snap.Sharded(s.Relation) {
-			return Shards
-		}
-		return Anywhere
-	}}}
+	v := viewDivider{placer: viewPlacer(snap, keyed)}
+	v.released = true
 	if at := v.optimized(query); at.site == Shards {
-		spread := &catalog.Spread{ByKey: v.byKey}
-		if len(at.keys) > 0 {
-			spread.Key, spread.Partitions = slices.Min(at.keys), at.partitions
-		}
-		return spread, nil, nil
+		return at.spread(v.byKey), nil, nil
 	}
 	if view.Final {
-		return nil, nil, notSplit(view, "Each shard has its own watermark, so a window that spans shards has no single moment at which it closes.")
+		return nil, nil, ErrNotSplit(view, "Each shard has its own watermark, so a window that spans shards has no single moment at which it closes.")
 	}
 	d := v.below(query)
 	if d == nil {
-		return nil, nil, notSplit(view, "Its joins, subqueries, aggregates or window functions need rows of several shards at once. "+
+		return nil, nil, ErrNotSplit(view, "Its joins, subqueries, aggregates or window functions need rows of several shards at once. "+
 			"Aggregates that cannot be merged do, such as a median.")
 	}
 	return &catalog.Spread{Merged: true, ByKey: v.byKey}, d, nil
 }
 
-func notSplit(view *catalog.Relation, why string) error {
+// spread describes stored rows that have this placement.
+func (p placement) spread(byKey bool) *catalog.Spread {
+	s := &catalog.Spread{ByKey: byKey}
+	if len(p.keys) > 0 {
+		s.Key, s.Partitions, s.Partitioner = slices.Min(p.keys), p.partitions.Partitions, p.partitions.Partitioner
+	}
+	return s
+}
+
+// ErrNotSplit refuses a view.
+func ErrNotSplit(view *catalog.Relation, why string) *errs.Error {
 	return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot be maintained by the shards", view.Name).WithDetail("%s", why).
 		WithHint("Group by the shard key and join sharded streams on it, or use a plain view.")
 }

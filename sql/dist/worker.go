@@ -14,6 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/zeebo/xxh3"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -34,6 +35,8 @@ type Task struct {
 	// Route is miracledb.route.
 	Route         string
 	TempFileLimit int64
+	// Disclosed are the relations of which the session may read every row and column, and so see a row on which a view fails.
+	Disclosed []delta.RelationID
 }
 
 // NewTask returns a task without a plan for a statement's context.
@@ -44,7 +47,9 @@ func NewTask(c *expr.Ctx) Task {
 // Context is the inverse of NewTask.
 func (t *Task) Context() (*expr.Ctx, error) {
 	zone, err := expr.Zone(t.Zone)
-	return &expr.Ctx{Params: t.Params, Now: time.UnixMicro(t.Now), StatementTime: time.UnixMicro(t.StatementTime), Location: zone, Dates: t.Dates, Style: t.Style}, err
+	c := expr.At(time.UnixMicro(t.Now), zone).WithStyle(t.Dates, t.Style)
+	c.Params, c.StatementTime = t.Params, time.UnixMicro(t.StatementTime)
+	return c, err
 }
 
 // Rows are those of a task in one shard.

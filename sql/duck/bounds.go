@@ -84,7 +84,7 @@ func FoldTimes(n plan.Node, ectx *expr.Ctx) plan.Node {
 				if isComparison(e) {
 					return inColumnType(e, ectx)
 				}
-				if e.Func.Kind == expr.ScalarFunc && e.Func.Volat != expr.Volatile && !e.Func.Queries {
+				if e.Func.Kind == expr.ScalarFunc && e.Func.Volat != expr.Volatile && !e.Func.Queries && e.Func.Routine == nil {
 					return foldTime(e, ectx)
 				}
 			}

@@ -49,21 +49,20 @@ func Open(o Options) (*Engine, error) {
 // Run starts the child, and another whenever one dies, until ctx ends. It returns nil then, when the child is gone.
 func (e *Engine) Run(ctx context.Context) error {
 	defer e.set(nil, true)
-	pause := time.Duration(0)
+	backoff := clock.Backoff{First: 10 * time.Millisecond, Longest: 10 * time.Second}
 	for ctx.Err() == nil {
 		p, err := startProcess(ctx, e.options)
 		if err != nil {
 			// A child that cannot start (no memory, no descriptors) is tried again, ever more slowly.
-			if e.fail(err); pause == 0 && ctx.Err() == nil {
+			if e.fail(err); backoff.Last() == 0 && ctx.Err() == nil {
 				e.options.Report(err)
 			}
-			pause = min(max(2*pause, 10*time.Millisecond), 10*time.Second)
-			if !clock.Sleep(ctx, pause) {
+			if !backoff.Sleep(ctx) {
 				return nil
 			}
 			continue
 		}
-		pause = 0
+		backoff.Reset()
 		e.set(p, false)
 		select {
 		case <-p.dead:

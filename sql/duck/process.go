@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/malloc"
 	"github.com/miracledb/miracledb/sql/duck/internal/wire"
 )
 
@@ -99,7 +100,7 @@ func (p *process) supervise(o Options, end *os.File, started chan<- error) {
 	defer runtime.UnlockOSThread()
 	p.cmd = exec.Command(o.Command[0], o.Command[1:]...)
 	p.cmd.Args[0] = "miracledb-duckdb"
-	p.cmd.Env = append(os.Environ(), childMark+"=3")
+	p.cmd.Env = append(malloc.ParallelEnviron(), childMark+"=3")
 	p.cmd.ExtraFiles = []*os.File{end}
 	p.cmd.Stderr = &p.output
 	// A group of its own: the terminal's interrupt is for the parent.

@@ -326,10 +326,8 @@ func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
 func (c *joinCursor) candidates(l row.Row, try func(r row.Row, index int) (bool, error)) error {
 	if c.table == nil {
 		for i, r := range c.rows {
-			if i&0xFFF == 0xFFF {
-				if err := c.x.check(); err != nil {
-					return err
-				}
+			if err := c.x.tick(); err != nil {
+				return err
 			}
 			if more, err := try(r, i); err != nil || !more {
 				return err
@@ -346,6 +344,9 @@ func (c *joinCursor) candidates(l row.Row, try func(r row.Row, index int) (bool,
 		return nil
 	}
 	for _, i := range c.chains[e] {
+		if err := c.x.tick(); err != nil {
+			return err
+		}
 		if more, err := try(c.rows[i], int(i)); err != nil || !more {
 			return err
 		}

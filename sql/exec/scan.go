@@ -210,6 +210,14 @@ func (c *compiler) pointPlan(node plan.Node) (*pointPlan, error) {
 	return p, err
 }
 
+// PrimaryKey returns the key's values and the rest of the condition of a plan that reads one row by its whole primary key, or else nil.
+func (p *Prepared) PrimaryKey() (key []expr.Evaluator, rest expr.Predicate) {
+	if p.point == nil {
+		return nil, nil
+	}
+	return p.point.key, p.point.cond
+}
+
 // columnsOnly gives the columns when all expressions are input columns.
 func columnsOnly(list []expr.Expr) []int {
 	out := make([]int, len(list))

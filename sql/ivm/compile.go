@@ -50,7 +50,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		}
 		return c.join(n, need)
 	case *plan.Aggregate:
-		return c.aggregate(n, ofTier)
+		return c.stagedAggregate(n, ofTier)
 	case *plan.Sort:
 		return c.compile(n.Input, need) // a view has no order
 	case *plan.Limit:
@@ -203,7 +203,7 @@ func constantOf(e expr.Expr, zone *time.Location) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	return f(&expr.Ctx{MaxValue: maxConstant, Location: zone}, nil)
+	return f(expr.InZone(zone).WithMaxValue(maxConstant), nil)
 }
 
 func (c *compiler) filter(n *plan.Filter, need map[int]bool) (*stream, error) {
@@ -211,6 +211,7 @@ func (c *compiler) filter(n *plan.Filter, need map[int]bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.noteSelection(n)
 	return c.where(in, in.local(n.Cond))
 }
 

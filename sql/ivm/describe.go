@@ -38,6 +38,13 @@ func describe(e expr.Expr) string {
 			// A checkpoint with the plain name holds buckets of months that ignore their origin, and must not be used.
 			return args("time_bucket aligned", e.Args...)
 		}
+		if strings.Contains(e.Func.Name, "_to_record") { // the names of its columns choose the fields
+			name := e.Func.Name
+			for _, c := range e.Func.SetColumns {
+				name += fmt.Sprintf(" %q", c.Name)
+			}
+			return args(name, e.Args...)
+		}
 		if e.VariadicArray {
 			return args(e.Func.Name+" variadic", e.Args...)
 		}
@@ -185,6 +192,13 @@ func rewrite(e expr.Expr, f func(expr.Expr) expr.Expr) expr.Expr {
 var zoned = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "timezone": true,
 	"to_timestamp": true, "date": true, "time_bucket": true, "date_bin": true}
 
+// formatting are the stable functions that depend on the time zone and on the styles of output, which are fixed in a view as well.
+// Earlier releases recompute a view that calls them, and such a view keeps its circuit.
+var formatting = []string{"generate_series", "make_timestamptz", "timestamptz", "overlaps", "to_date", "to_number", "format_date",
+	"concat", "concat_ws", "format", "quote_literal", "quote_nullable", "array_to_string", "convert_from", "convert_to",
+	"to_json", "to_jsonb", "row_to_json", "array_to_json", "json_build_array", "jsonb_build_array", "json_build_object", "jsonb_build_object",
+	"json_to_record", "jsonb_to_record", "json_to_recordset", "jsonb_to_recordset"}
+
 // checkFunctions finds what depends on the moment, the session or chance.
 func checkFunctions(node plan.Node, semantics catalog.Semantics) (err error) {
 	visitNodes(node, func(n plan.Node) {
@@ -195,8 +209,7 @@ func checkFunctions(node plan.Node, semantics catalog.Semantics) (err error) {
 					return err == nil
 				}
 				f := c.Func
-				// An earlier release recomputes a view with a series of timestamptz, and such a view keeps its circuit.
-				fixed := zoned[f.Name] || f.Name == "generate_series" && semantics >= catalog.StreamSemantics
+				fixed := zoned[f.Name] || semantics >= catalog.StreamSemantics && slices.Contains(formatting, f.Name)
 				if f.Volat == expr.Volatile || f.Volat == expr.Stable && !fixed && !f.IsOperator() {
 					err = unsupported("function %s depends on more than its arguments", f.Name)
 				}

@@ -32,7 +32,7 @@ type streamRules struct {
 
 func rulesOf(r *catalog.Relation) streamRules {
 	partitions := int64(max(r.Partitions, 1))
-	if r.Mapping == 0 { // a replay must close the windows that an earlier release has
+	if r.Mapping < catalog.RecordSemantics { // a replay must close the windows that an earlier release has
 		partitions = 0
 	}
 	return streamRules{partitions: partitions, maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
@@ -59,10 +59,15 @@ type eventStream struct {
 	// stage says that the relation is a view, which tells its own watermark. announced is the latest that it has told.
 	stage     bool
 	announced int64
+	// shared says that only an Announcement moves reached.
+	shared bool
 	// readsLate says that the graph reads the stream's late rows.
 	readsLate bool
-	// peers are all streams of a view with catalog.StreamSemantics.
-	peers []*eventStream
+	// owner is the view that reads the stream. sources are the streams behind this input, if the view has other inputs: see silent.go.
+	owner   *closer
+	sources []*eventStream
+	// recent has whole as it was before the last step, and after each append of that step.
+	recent []progress
 	// lag is how far the stream must be past a window, because its rows join with earlier ones.
 	lag int64
 	// closes says that windows wait for the stream, joins that its rows are late by its own watermark and not by the view's.
@@ -126,6 +131,9 @@ func (s *eventStream) settledAt(now int64) (settled int64, marks int) {
 
 // partitionsAt is how far the partitions have come at a time, if no more rows arrive.
 func (s *eventStream) partitionsAt(now int64) int64 {
+	if s.shared {
+		return s.reached
+	}
 	settled, _ := s.settledAt(now)
 	least := op.Never
 	if int64(len(s.partitions)) < max(s.rules.partitions, 1) {
@@ -142,21 +150,10 @@ func (s *eventStream) partitionsAt(now int64) int64 {
 
 // reachedAt is reached at a time, if no more rows arrive.
 func (s *eventStream) reachedAt(now int64) int64 {
-	silence := now - s.whole.heard
-	if s.rules.idle == 0 || silence < s.rules.idle {
-		return s.partitionsAt(now)
-	}
-	if s.whole.newest != op.Before {
+	if silence := now - s.whole.heard; s.rules.idle > 0 && !s.shared && s.whole.newest != op.Before && silence >= s.rules.idle {
 		return max(s.reached, s.whole.newest+silence)
 	}
-	// A stream that has never had a record has no time of its own to go on from, so it takes that of the view's other streams.
-	reached := s.partitionsAt(now)
-	for _, other := range s.peers {
-		if other.whole.newest != op.Before {
-			reached = max(reached, other.whole.newest+now-other.whole.heard)
-		}
-	}
-	return reached
+	return max(s.partitionsAt(now), s.borrowedAt(now))
 }
 
 func (s *eventStream) advance(now int64) {
@@ -211,6 +208,9 @@ func (s *eventStream) commit(now int64) {
 			s.marks = append(s.marks, mark)
 		}
 	}
+	if len(s.staged) > 0 {
+		s.recent = append(s.recent, s.whole)
+	}
 	s.staged = s.staged[:0]
 	s.advance(now)
 }
@@ -241,4 +241,5 @@ func (s *eventStream) begin(now int64) {
 		}
 	}
 	s.whole, s.early, s.reached = progress{s.settled, now}, nil, max(s.reached, s.announced)
+	s.recent = append(s.recent[:0], s.whole)
 }

@@ -111,7 +111,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*stream, 
 		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3,
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
-			if p.Drop, p.Wake, err = matcher.Continue(ctx, &expr.Ctx{Location: zone}, p.rows, &progress, p.watermark, p.emit); err != nil {
+			if p.Drop, p.Wake, err = matcher.Continue(ctx, expr.InZone(zone), p.rows, &progress, p.watermark, p.emit); err != nil {
 				return stopOnRunaway(err)
 			}
 			if !numbered {

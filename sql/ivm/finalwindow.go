@@ -67,13 +67,7 @@ func (w *finalWindow) reach(call *plan.WindowCall, zoned bool) bool {
 	bounds := []plan.Bound{frame.Start, frame.End}
 	switch {
 	case name == "lag" || name == "lead":
-		b := plan.Bound{Kind: plan.Following, Offset: expr.Bigint(1)}
-		if name == "lag" {
-			b.Kind = plan.Preceding
-		}
-		if len(call.Args) > 1 {
-			b.Offset = call.Args[1]
-		}
+		b := shiftOf(call)
 		frame.Mode, bounds = plan.Rows, []plan.Bound{b}
 		if rows, ok := distance(b); !ok || call.IgnoreNulls && rows > 0 {
 			return false

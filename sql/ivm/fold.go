@@ -53,7 +53,14 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	e := &elements{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo()}
 	in = g.widen(e, fmt.Sprintf("elements of %v by %s", args, &order))
 	call.Distinct = false // the fold itself leaves repetitions out
-	call.Kind, call.Arg, call.Fold = op.Fold, len(in.types)-1, foldOf(c, codec, types, direct, g.c.time)
+	call.Kind, call.Arg = op.Fold, len(in.types)-1
+	if feed := foldOf(c, codec, types, direct, g.c.time); c.Func.Routine != nil && !c.Distinct {
+		call.Resume = resuming(c, feed)
+	} else {
+		call.Fold = func(b array.Builder, each func(func([]byte, int64) bool)) error {
+			return feed(c.Func.NewAccumulator(types, c.Typ), b, each)
+		}
+	}
 	call.Result = row.ArrowField(row.Column{Type: c.Typ})
 	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, describeTypes(types), c.Distinct, c.Typ.StoredName()))
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
@@ -119,10 +126,29 @@ func (e *elements) build(in arrow.Record) (arrow.Record, error) {
 	return array.NewRecord(e.schema, append(append([]arrow.Array(nil), in.Columns()...), col), in.NumRows()), nil
 }
 
+// feeder adds elements to an accumulator, and appends its result to b.
+type feeder func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error
+
+// resuming lets a user's aggregate continue from its stored state.
+func resuming(c *plan.AggregateCall, feed feeder) op.ResumeFunc {
+	return func(b array.Builder, from []byte, each func(func([]byte, int64) bool)) ([]byte, error) {
+		acc := c.Func.Aggregate().(expr.Resumable)
+		if from != nil {
+			stored, _, err := row.DecodeRow(bytes.Clone(from), nil, nil)
+			if err != nil {
+				return nil, err
+			}
+			acc.Resume(stored)
+		}
+		err := feed(acc, b, each)
+		return row.EncodeRow(nil, acc.State()), err
+	}
+}
+
 // foldOf runs the aggregate's accumulator over a group's elements.
-func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timed) op.FoldFunc {
+func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timed) feeder {
 	first, meter := len(direct), &t.meter
-	return func(b array.Builder, each func(func([]byte, int64) bool)) error {
+	return func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error {
 		var data []byte
 		var ends []int
 		var counts []int64
@@ -142,8 +168,8 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 			}
 			return data[ends[i-1]:ends[i]]
 		})
-		acc := c.Func.NewAccumulator(types, c.Typ)
-		ctx := &expr.Ctx{MaxValue: meter.MaxValue(), Location: t.zone}
+		ctx := expr.InZone(t.zone).WithMaxValue(meter.MaxValue())
+		ctx.Check = func() error { return meter.Take(0) }
 		seen := map[string]bool{}
 		arguments := func(i int) []row.Value {
 			args := make([]row.Value, len(types))

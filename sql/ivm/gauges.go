@@ -2,6 +2,7 @@ package ivm
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -18,6 +19,8 @@ type gauge struct {
 	of     []int
 	least  func(int64) int64
 	lag    int64
+	// evaluating guards least, which the readers of the view call during their parallel steps.
+	evaluating sync.Mutex
 	// due tell whether an operator has work at a value of the gauge.
 	due []func(watermark int64) bool
 }
@@ -38,8 +41,12 @@ func (c *closer) gaugeOf(f *frontier) (_ *gauge, err error) {
 		}
 		g.of = append(g.of, in.index)
 	}
-	if f.least != nil {
-		g.least, err = risingFunction(f.least, c.zone)
+	least := f.least
+	if least != nil && c.zone != nil {
+		least, err = acrossClockChanges(least)
+	}
+	if least != nil && err == nil {
+		g.least, err = risingFunction(least, c.zone)
 	}
 	g.index, c.gauges, c.gaugesByFrontier[f] = len(c.gauges), append(c.gauges, g), g
 	return g, err
@@ -49,7 +56,7 @@ func (c *closer) gaugeOf(f *frontier) (_ *gauge, err error) {
 func risingFunction(least expr.Expr, zone *time.Location) (func(int64) int64, error) {
 	dated := has(least, func(e expr.Expr) bool { return columnOf(e) == 0 && e.Type().OID == row.Date })
 	f, err := expr.Compile(least)
-	env, arg := &expr.Ctx{Location: zone}, make(row.Row, 1)
+	env, arg := expr.InZone(zone), make(row.Row, 1)
 	return func(time int64) int64 {
 		if time == op.Before {
 			return time
@@ -76,7 +83,9 @@ func (c *closer) measure(watermark func(*eventStream) int64) []int64 {
 			v = min(v, values[in])
 		}
 		if g.least != nil {
+			g.evaluating.Lock()
 			v = g.least(v)
+			g.evaluating.Unlock()
 		}
 		if v != op.Before && g.lag >= 0 {
 			v = earlier(v, g.lag)

@@ -387,7 +387,7 @@ func (h *history) warnings() (texts []string) {
 		return nil
 	}
 	if h.gap != 0 {
-		lacking := map[shape]string{groupedRows: "in the groups that had lost input, and where they have expired since", finalRows: "where they have expired since"}[h.shape]
+		lacking := map[shape]string{groupedRows: "in the groups that had lost input, and where they have expired since", finalRows: "where they have expired since, and may count rows that were late"}[h.shape]
 		texts = append(texts, strings.TrimSpace(fmt.Sprintf("gap: the view had stopped and resumed at %s; it may lack the rows that came meanwhile %s",
 			time.UnixMicro(h.gap).UTC().Format(time.RFC3339), lacking)))
 	}

@@ -28,7 +28,7 @@ func newMerger(c *continuation, p *Program) *merger {
 	if !c.merges || c.columns == nil {
 		return nil
 	}
-	m := &merger{rules: map[int]mergeRule{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: &expr.Ctx{Location: p.time.zone}}
+	m := &merger{rules: map[int]mergeRule{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: expr.InZone(p.time.zone)}
 	known := slices.Clone(c.keys)
 	for i := range c.columns {
 		if rule := c.ruleOf(i); rule != nil {

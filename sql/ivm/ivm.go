@@ -57,6 +57,10 @@ type Options struct {
 	Generation uint64
 	// Semantics is catalog.Relation.Semantics.
 	Semantics catalog.Semantics
+	// SharedTime is catalog.Relation.SharedTime.
+	SharedTime bool
+	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams.
+	Arrivals *Arrivals
 
 	// released leaves out the corrections that change the hash of a plan: see Program.Released.
 	released bool
@@ -82,6 +86,8 @@ type Input struct {
 type Program struct {
 	Circuit processors.Circuit
 	Inputs  []Input
+	// Selections has at most one entry for each input.
+	Selections []Selection
 	// Output are the view's columns, Schema the same in Arrow (row.ArrowField).
 	Output []plan.Column
 	Schema *arrow.Schema
@@ -188,7 +194,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if err := cmp.Or(checkFunctions(node, o.Semantics), checkLookups(node, map[*plan.Binding]bool{})); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone)}}
+	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
+	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
 	c.graph.Variant, c.released = o.variant(), o.released
 	if node = pushFunctions(node); o.Final {
 		c.time.closer = c.time.watermarks
@@ -218,6 +225,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if c.time.program = p; c.derived.waits() && !top.appendOnly() {
 		p.NotFinal = fmt.Sprintf("the rows are not final, because they depend on %s: compute that in a view over this one", top.retracts)
 	}
+	p.Selections = c.completeSelections()
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
 	p.Restless, p.Unbounded = len(p.Inputs) < len(c.inputs), warningsOf(node, o, nil)
 	if t := c.time.tier; t != nil {
@@ -258,14 +266,14 @@ func errNothingFinal(node plan.Node, top *properties) error {
 	visitNodes(node, func(n plan.Node) {
 		if s, ok := n.(*plan.Scan); ok && len(eventTimesOf(s).bases) > 0 {
 			timed = true
-		} else if ok && s.Relation.Kind != catalog.Table {
+		} else if ok && s.Relation.Kind != catalog.Table && untimed == nil {
 			untimed = s.Relation
 		}
 	})
 	switch {
-	case timed || untimed == nil:
-	case untimed.Spread != nil:
-		reason = fmt.Sprintf("Materialized view %q is sharded, and a sharded view does not pass on a watermark. Use a plain view or a subquery in its place.", untimed.Name)
+	case untimed == nil || timed:
+	case untimed.Staged():
+		reason = fmt.Sprintf("Materialized view %q merges the results of shards, and passes on a watermark only with closed windows. Use a plain view or a subquery in its place.", untimed.Name)
 	case untimed.Kind == catalog.MaterializedView:
 		reason = fmt.Sprintf("Materialized view %q has no watermark. A view has one if it only adds rows and shows an event time of its input; "+
 			"a view of an earlier release, or one that is older than its stream's watermark, gets it by CREATE OR REPLACE.", untimed.Name)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -304,7 +305,7 @@ func TestViewsEqualRowExecutor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(2) {
 				ticks := randomTicks(rand.New(rand.NewPCG(seed, 5)), 20, 10)
-				for _, every := range []int{1, 4, 20} {
+				for _, every := range []int{4, 1, 20}[:testenv.Repeats(1, 3, 3)] {
 					check(t, q.node, q.class, ticks, every, seed%2 == 1, nil)
 				}
 				check(t, q.node, q.class, ticks, 1+int(seed), seed%2 == 1, newEvicting(t, seed))

@@ -135,7 +135,7 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 		if finer := k.finer; finer != nil && finer.expiring() {
 			finer.meter = processors.Meter{}
 			rows, err := finer.retractions(op.Before, finer.tier.horizon, finer.stepper(ctx, finer.Position()))
-			k.unseen = negated(rows)
+			k.unseen = finer.owned(negated(rows))
 			if rows.Release(); err != nil {
 				return err
 			}

@@ -14,6 +14,9 @@ func (d *deriver) lower(n plan.Node) plan.Node {
 	if d.lowered[n] != nil {
 		return d.lowered[n]
 	}
+	if s, ok := n.(*plan.Secured); ok { // it only keeps rewrites out
+		return d.lower(s.Input)
+	}
 	low := optimize.Unnest(n)
 	if d.waits() {
 		switch x := low.(type) {

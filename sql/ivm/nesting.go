@@ -100,7 +100,7 @@ func (t *timeline) at(zone *time.Location) (func(int64) row.Value, error) {
 		if t.dated() {
 			at = row.NewDate(time)
 		}
-		v, err := least(&expr.Ctx{Location: zone}, row.Row{at})
+		v, err := least(expr.InZone(zone), row.Row{at})
 		if err != nil {
 			return row.Null
 		}

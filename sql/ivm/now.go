@@ -214,7 +214,7 @@ func constantText(e expr.Expr) string {
 func (t *threshold) cut(zone *time.Location) (func(int64) ([]byte, error), error) {
 	limit, err := expr.Compile(t.limit)
 	return func(now int64) ([]byte, error) {
-		v, err := limit(&expr.Ctx{Location: zone}, row.Row{row.NewTimestamp(now)})
+		v, err := limit(expr.InZone(zone), row.Row{row.NewTimestamp(now)})
 		switch {
 		case err != nil || v.IsNull() && t.test[0] == '<': // no row passes a NULL limit
 			return nil, err

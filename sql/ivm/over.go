@@ -95,18 +95,23 @@ func margin(calls []plan.WindowCall) int64 {
 func reach(call *plan.WindowCall) []plan.Bound {
 	switch name := call.Func.Name; {
 	case (name == "lag" || name == "lead") && !call.IgnoreNulls:
-		b := plan.Bound{Kind: plan.Following, Offset: &expr.Const{Value: row.NewInt(1), Typ: row.T(row.Int4)}}
-		if name == "lag" {
-			b.Kind = plan.Preceding
-		}
-		if len(call.Args) > 1 {
-			b.Offset = call.Args[1]
-		}
-		return []plan.Bound{b}
+		return []plan.Bound{shiftOf(call)}
 	case call.Frame.Mode == plan.Rows && readsFrame(call):
 		return []plan.Bound{call.Frame.Start, call.Frame.End}
 	}
 	return []plan.Bound{{Kind: plan.UnboundedPreceding}}
+}
+
+// shiftOf returns the row that a call of lag or lead reads.
+func shiftOf(call *plan.WindowCall) plan.Bound {
+	b := plan.Bound{Kind: plan.Following, Offset: expr.Bigint(1)}
+	if call.Func.Name == "lag" {
+		b.Kind = plan.Preceding
+	}
+	if len(call.Args) > 1 {
+		b.Offset = call.Args[1]
+	}
+	return b
 }
 
 // readsFrame reports whether a call reads only the rows of its frame.

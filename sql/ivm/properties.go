@@ -42,6 +42,8 @@ type deriver struct {
 	known    map[plan.Node]*properties
 	lowered  map[plan.Node]plan.Node
 	warnings []string
+	// onlyWarns is set when nothing but the warnings is used.
+	onlyWarns bool
 }
 
 func newDeriver(o Options) *deriver {
@@ -189,6 +191,11 @@ func (d *deriver) setOperation(n *plan.SetOperation) properties {
 }
 
 func (d *deriver) aggregate(n *plan.Aggregate) properties {
+	if d.onlyWarns && !risesWithTime(n.Input, n.Groups) { // groups by time do grow with the stream
+		if p := d.eagerly(n); p != nil {
+			n = p.Input.(*plan.Aggregate)
+		}
+	}
 	in := d.of(n.Input)
 	p := properties{retracts: "an aggregate whose groups no watermark closes", held: in.held, endless: d.growthOfAggregate(n, in.endless)}
 	if n.Sets != nil {

@@ -16,7 +16,7 @@ func (p *Program) Skip(m *Moment, to delta.Position) bool {
 		return false
 	}
 	now := m.Now.UnixMicro()
-	if t.watermarks != nil && !t.watermarks.still(now) || t.tier != nil && !t.tierStill(m) || len(t.thresholds) > 0 && !t.thresholdsStill(now) {
+	if t.watermarks != nil && (!t.watermarks.still(now) || t.watermarks.announces(m)) || t.tier != nil && !t.tierStill(m) || len(t.thresholds) > 0 && !t.thresholdsStill(now) {
 		return false
 	}
 	p.graph.Skip(to)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
 )
 
@@ -19,6 +18,7 @@ import (
 const (
 	watermarksBit = 1 << 30
 	lateBit       = 1 << 29
+	arrivedBit    = 1 << 28
 )
 
 // watermarksOf names the watermarks of a view.
@@ -69,13 +69,18 @@ func (p *Program) Watermarks() delta.Delta {
 	if c == nil || len(c.runs) == 0 {
 		return delta.Delta{}
 	}
-	b := row.NewBuilder(nil, &row.Schema{Columns: slices.Repeat([]row.Column{{Type: row.T(row.Int8)}}, len(c.runs[0]))})
+	runs := c.runs
+	c.runs = nil
+	return runsDelta(p.graph.View(), runs)
+}
+
+func runsDelta(view delta.RelationID, runs []row.Row) delta.Delta {
+	b := row.NewBuilder(nil, &row.Schema{Columns: slices.Repeat([]row.Column{{Type: row.T(row.Int8)}}, len(runs[0]))})
 	defer b.Release()
-	for _, run := range c.runs {
+	for _, run := range runs {
 		b.AppendRow(run)
 	}
-	c.runs = nil
-	return delta.Delta{Relation: watermarksOf(p.graph.View()), Rows: b.NewRecord()}
+	return delta.Delta{Relation: watermarksOf(view), Rows: b.NewRecord()}
 }
 
 // stageAppends returns the runs of the rows of a view that is an input.
@@ -98,15 +103,25 @@ func (s *eventStream) foresee(now int64, running Running) int64 {
 	if !s.stage {
 		return s.reachedAt(now)
 	}
-	return max(s.reached, s.askView(running, func(c *closer) []int64 { return c.measureAt(now, running) }))
+	return max(s.reachedAt(now), s.askView(running, func(c *closer) []int64 { return c.measureAt(now, running) }))
+}
+
+// findView returns the watermarks of the view behind an input; nil if that view is not running.
+func (s *eventStream) findView(running Running) *closer {
+	if running != nil {
+		if p := running(s.id); p != nil {
+			return p.time.watermarks
+		}
+	}
+	return nil
 }
 
 // askView returns the watermark that the view behind an input has for the input's column, among the values of that view's gauges.
 func (s *eventStream) askView(running Running, measure func(*closer) []int64) int64 {
-	if p := running(s.id); p != nil && p.time.watermarks != nil {
-		for _, e := range p.time.watermarks.exported {
+	if view := s.findView(running); view != nil {
+		for _, e := range view.exported {
 			if e.column == s.column {
-				return measure(p.time.watermarks)[e.gauge.index]
+				return measure(view)[e.gauge.index]
 			}
 		}
 	}
@@ -126,19 +141,4 @@ func (p *Program) StartAt(running Running) {
 			})
 		}
 	}
-}
-
-// unweighted repeats each row of a batch without retractions as often as its weight says. It takes over the batch.
-func unweighted(b processors.Batch) processors.Batch {
-	if !slices.ContainsFunc(b.Weights, func(w int64) bool { return w != 1 }) {
-		return processors.Batch{Rows: b.Rows}
-	}
-	defer b.Release()
-	var rows []int32
-	for i, w := range b.Weights {
-		for range w {
-			rows = append(rows, int32(i))
-		}
-	}
-	return processors.Batch{Rows: op.TakeRecord(b.Rows, rows)}
 }

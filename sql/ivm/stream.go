@@ -36,10 +36,11 @@ type compiler struct {
 	ctx              context.Context
 	depth, operators int
 
-	derived  *deriver
-	graph    circuit.Graph
-	inputs   []Input
-	bindings map[*plan.Binding]*stream
+	derived    *deriver
+	graph      circuit.Graph
+	inputs     []Input
+	selections []Selection
+	bindings   map[*plan.Binding]*stream
 	// regrouped names what is recomputed by whole groups.
 	regrouped []string
 	time      *timed

@@ -115,12 +115,17 @@ func stopOnRunaway(err error) error {
 
 func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
 	meter, shown := processors.MeterOf(ctx), make(row.Row, len(p.shown))
+	total := 0
 	return p.each(ctx, func(rows []row.Row) error {
 		size := int64(0)
 		for _, r := range rows {
 			for _, col := range p.shown {
 				size += r[col : col+1].Bytes()
 			}
+		}
+		total += int(size)
+		if err := op.CheckCeiling(ctx, total); err != nil {
+			return err
 		}
 		if err := meter.Take(int(size)); err != nil {
 			return err
@@ -137,7 +142,7 @@ func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
 
 // each runs the plan over the current group of each input, and yields its rows in batches.
 func (p *subplan) each(ctx context.Context, yield func([]row.Row) error) error {
-	result, err := p.prepared.Run(ctx, p, &expr.Ctx{Location: cmp.Or(p.zone, time.UTC)}, RunOptions(ctx))
+	result, err := p.prepared.Run(ctx, p, expr.InZone(cmp.Or(p.zone, time.UTC)), RunOptions(ctx))
 	if err != nil {
 		return err
 	}

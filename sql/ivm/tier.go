@@ -182,6 +182,7 @@ func (p *Program) Tier() (of delta.RelationID, ok bool) {
 // Expired hands over what the last Step changed in the rows that ExpiredOf names.
 func (p *Program) Expired() (d delta.Delta) {
 	if t := p.time.tier; t != nil {
+		t.expired = p.time.owned(t.expired)
 		d, t.expired = delta.Delta{Relation: ExpiredOf(p.graph.View()), Rows: t.expired.Rows, Weights: t.expired.Weights}, processors.Batch{}
 	}
 	return d

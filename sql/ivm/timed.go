@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/apache/arrow/go/v17/arrow"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
@@ -25,10 +27,14 @@ type Moment struct {
 	Reprieve time.Time
 	// Catalog has the options and partitions of the streams; nil: they are as the view was compiled.
 	Catalog *catalog.Snapshot
+	// Running finds the views that the view reads, which have taken the tick already. It may be nil.
+	Running Running
 	// Ahead says that the view's definition is not in the log yet, so all rows count as older than the view.
 	Ahead bool
 	// Replicated says that other members compute the view with other ticks, and Shared that all of them end one here.
 	Replicated, Shared bool
+	// Announcements are those of the shared cut at which the tick ends.
+	Announcements []Announcement
 }
 
 // Append says that the rows of a stream's delta up to End had been committed at Time.
@@ -76,6 +82,8 @@ type timed struct {
 	kept       []*keptInput
 	history    *history // nil unless the view has rows that its state does not cover
 	program    *Program
+	own        func(arrow.Record, int) bool // see Restrict
+	arrivals   *Arrivals                    // Options.Arrivals
 }
 
 // over completes t with its graph.
@@ -112,12 +120,32 @@ func (p *Program) Due(now time.Time, running Running) bool {
 }
 
 // Inputs implements processors.Circuit.
-func (t *timed) Inputs() []delta.RelationID { return t.inputs }
+func (t *timed) Inputs() []delta.RelationID {
+	if t.arrivals != nil {
+		return []delta.RelationID{t.arrivals.Table}
+	}
+	return t.inputs
+}
 
 // Step implements processors.Circuit.
 func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
-	if t.meter = processors.MeterOf(ctx); !t.clocked && t.watermarks == nil && len(t.kept) == 0 && t.history == nil {
+	if t.meter = processors.MeterOf(ctx); !t.clocked && t.watermarks == nil && len(t.kept) == 0 && t.history == nil && t.own == nil {
 		return t.Circuit.Step(ctx, deltas, to)
+	}
+	if t.holdsOutput() {
+		ctx = processors.WithOverflow(ctx, processors.Overflow{})
+	}
+	if t.watermarks != nil {
+		ctx = t.watermarks.output.begin(ctx)
+	}
+	if t.arrivals != nil {
+		arrived, err := t.arrivals.unpack(deltas[t.arrivals.Table])
+		for _, d := range arrived {
+			defer d.Release()
+		}
+		if deltas = arrived; err != nil {
+			return delta.Delta{}, err
+		}
 	}
 	inputs := map[delta.RelationID]delta.Delta{}
 	for _, id := range t.inputs {
@@ -156,6 +184,7 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 	default:
 		b, err = t.history.continued(step(inputs))
 	}
+	b = t.owned(b)
 	out.Rows, out.Weights = b.Rows, b.Weights
 	return out, err
 }
@@ -229,5 +258,5 @@ func yieldColumns(b processors.Batch, columns []int, yield func(processors.Batch
 
 // exprContext returns a context for the expressions that the running step computes row by row.
 func (t *timed) exprContext() *expr.Ctx {
-	return &expr.Ctx{Location: t.zone, MaxValue: t.meter.MaxValue()}
+	return expr.InZone(t.zone).WithMaxValue(t.meter.MaxValue())
 }

@@ -16,7 +16,7 @@ import (
 // warningsOf warns of each such part of a plan, and says what would bound it. expiring is an Aggregate whose groups a retention removes.
 func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {
 	d := newDeriver(o)
-	d.expiring = expiring
+	d.expiring, d.onlyWarns = expiring, true
 	d.of(n)
 	return d.warnings
 }

@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -16,6 +17,9 @@ import (
 // so the way ticks are cut leaves no trace.
 type closer struct {
 	zone *time.Location
+	// view and shared are Options.View and Options.SharedTime.
+	view   delta.RelationID
+	shared bool
 	// streams has an entry for each event-time column of an input that the view follows.
 	streams []*eventStream
 	// awaited are those that windows wait for.
@@ -33,9 +37,14 @@ type closer struct {
 	// exported are the view's own event times, and runs are their watermarks in the last step.
 	exported []exportedTime
 	runs     []row.Row
+	output   gatheredOutput
 	// dropsLate says that late rows never reach the graph. The rows of a view carry no order among those of another input, so such a
 	// row could not be judged by the other input's watermark in the same way in every replay.
 	dropsLate bool
+	// several says that a view with catalog.StreamSemantics follows more than one relation. sources are then the streams behind them.
+	several bool
+	sources []*eventStream
+	running Running
 
 	// waiting and holds belong to releasedfinal.go. waiting tell whether an operator has work at a time of the log, without any more rows.
 	waiting []func(now int64) bool
@@ -51,18 +60,19 @@ func (c *closer) add(rel *catalog.Relation, column int) *eventStream {
 	i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == rel.ID && s.column == column })
 	if i < 0 {
 		i, c.streams = len(c.streams), append(c.streams, newEventStream(rel, column))
+		c.streams[i].shared = c.shared && !c.streams[i].stage
 	}
 	return c.streams[i]
 }
 
 // complete follows the last add of a view with catalog.StreamSemantics.
 func (c *closer) complete(final bool) {
-	staged, several := false, false
+	staged := false
 	for _, s := range c.streams {
-		s.joins, s.peers, s.followsDelay = true, c.streams, !final
-		staged, several = staged || s.stage, several || s.id != c.streams[0].id
+		s.joins, s.owner, s.followsDelay = true, c, !final
+		staged, c.several = staged || s.stage, c.several || s.id != c.streams[0].id
 	}
-	c.dropsLate = final && staged && several
+	c.dropsLate = final && staged && c.several
 }
 
 func (c *closer) await(s *eventStream, lag int64) {
@@ -128,14 +138,12 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 // append that has late rows, if a watermark has moved.
 func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	c.runs = nil
-	var outs []processors.Batch
 	for _, a := range c.begin(&m, inputs) {
 		if c.see(a) > 0 && c.moved() {
 			out, err := c.advance(inputs, step)
-			if err != nil {
-				return out, err
+			if err := cmp.Or(err, c.output.add(out)); err != nil {
+				return processors.Batch{}, err
 			}
-			outs = append(outs, out)
 		}
 		for _, s := range c.streams {
 			s.pass(a)
@@ -153,18 +161,28 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 		c.filling = false
 		c.commit(now)
 	}
+	c.settleBorrowed()
+	c.obey(&m)
 	out, err := c.advance(inputs, step)
 	if err != nil {
 		return out, err
 	}
+	if c.output.overflowed { // no reader of such a view judges rows by their watermarks
+		c.runs = nil
+	}
 	c.noteRun(0, func(w op.Watermark) int64 { return w.New })
-	return joined(append(outs, out)...)
+	return c.output.finish(out)
 }
 
 // begin gives each stream its rows of a tick, and returns the appends that divide them.
 func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []Append {
 	now, appends := m.Now.UnixMicro(), slices.Clip(m.Appends)
+	if m.Ahead {
+		m.Running = nil
+	}
+	c.link(m.Running)
 	for _, s := range c.streams {
+		s.recent = append(s.recent[:0], s.whole)
 		s.follow(m.Catalog, now)
 		s.rows, s.seen, s.given = inputs[s.id], 0, 0
 		if c.filling && s.rows.Len() > 0 {
@@ -197,6 +215,7 @@ func (c *closer) see(a Append) (late int64) {
 				each.advance(a.Time.UnixMicro())
 			}
 		}
+		s.reached = max(s.reached, s.borrowedAt(a.Time.UnixMicro()))
 		watermark := c.current()
 		if s.joins {
 			watermark = s.behind(s.reached)
@@ -251,11 +270,13 @@ func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) 
 	c.watermark = op.Watermark{Old: c.watermark.New, New: max(c.watermark.New, c.current())}
 	c.moveGauges()
 	out, err := step(inputs)
-	if err == nil && len(c.exported) > 0 {
-		out = unweighted(out)
-		c.noteRun(out.Len(), func(w op.Watermark) int64 { return w.Old })
+	if err != nil || len(c.exported) == 0 {
+		return out, err
 	}
-	return out, err
+	defer out.Release()
+	rows, err := op.Unweighted(out)
+	c.noteRun(rows.Len(), func(w op.Watermark) int64 { return w.Old })
+	return rows, err
 }
 
 // isLate reports whether row i of a relation's rows in a step is behind the watermark of one of its event times.

@@ -9,21 +9,21 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Decorrelate turns what is left of subqueries and lateral joins in an optimized plan into joins, where that gives the same
-// rows: a circuit can follow those, and an executor that runs such a query for each row would rather look it up by key. The
-// plan given is not changed.
+// Decorrelate turns the remaining subqueries and lateral joins of an optimized plan into joins, where that gives the
+// same rows. A circuit can maintain a join, and an executor can look rows up by key instead of running a subquery for
+// each row. The given plan is not changed.
 func Decorrelate(n plan.Node) plan.Node {
 	out := plan.Rewrite(n, func(n plan.Node) plan.Node {
 		switch n := n.(type) {
 		case *plan.Project, *plan.Aggregate:
-			return withoutScalars(n, joinValue)
+			return joinScalars(n, joinValue)
 		case *plan.Filter:
-			return filterWithoutScalars(n, joinValue)
+			return joinFilterScalars(n, joinValue)
 		case *plan.Join:
 			if n.Lateral {
-				return withoutLateral(n)
+				return removeLateral(n)
 			}
-			return joinWithoutScalars(n, joinValue)
+			return liftScalarConditions(n, joinValue)
 		}
 		return n
 	})
@@ -34,28 +34,28 @@ func Decorrelate(n plan.Node) plan.Node {
 func joinScans(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Project, *plan.Aggregate:
-		return withoutScalars(n, joinScan)
+		return joinScalars(n, joinScan)
 	case *plan.Filter:
-		return filterWithoutScalars(n, joinScan)
+		return joinFilterScalars(n, joinScan)
 	case *plan.Join:
-		return joinWithoutScalars(n, joinScan)
+		return liftScalarConditions(n, joinScan)
 	}
 	return n
 }
 
 // joinScan is joinValue for aggregates over rows that are not found by key, unless the left side is one row.
 func joinScan(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
-	if !s.Correlated || s.Kind != expr.Scalar || reach(left) == byKey || byKeys(s.Plan.(plan.Node)) {
+	if !s.Correlated || s.Kind != expr.Scalar || classifyAccess(left) == byKey || findsByKey(s.Plan.(plan.Node)) {
 		return nil, nil, false
 	}
 	return joinValue(left, s)
 }
 
-// byKeys reports whether a table in a plan is found by key with values of the surrounding row.
-func byKeys(n plan.Node) bool {
+// findsByKey reports whether a table in a plan is found by key with values of the surrounding row.
+func findsByKey(n plan.Node) bool {
 	found := false
 	plan.Walk(n, func(n plan.Node) bool {
-		found = found || reach(n) > byScan
+		found = found || classifyAccess(n) > byScan
 		return !found
 	})
 	return found
@@ -64,8 +64,8 @@ func byKeys(n plan.Node) bool {
 // joiner joins a subquery to a left side, and gives its value over the joined row.
 type joiner func(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool)
 
-// joinWithoutScalars computes the conditions of an inner join that have subqueries above it.
-func joinWithoutScalars(j *plan.Join, join joiner) plan.Node {
+// liftScalarConditions moves the conditions of an inner join that have subqueries into a filter above the join.
+func liftScalarConditions(j *plan.Join, join joiner) plan.Node {
 	if j.Kind != plan.Inner || j.Lateral {
 		return j
 	}
@@ -76,14 +76,14 @@ func joinWithoutScalars(j *plan.Join, join joiner) plan.Node {
 	c := *j
 	c.Cond = expr.Conjunction(own)
 	f := &plan.Filter{Input: &c, Cond: expr.Conjunction(above)}
-	if out := filterWithoutScalars(f, join); out != plan.Node(f) {
+	if out := joinFilterScalars(f, join); out != plan.Node(f) {
 		return out
 	}
 	return j
 }
 
-// withoutScalars joins the scalar subqueries in an operator's expressions to its input.
-func withoutScalars(n plan.Node, join joiner) plan.Node {
+// joinScalars joins the scalar subqueries in an operator's expressions to its input.
+func joinScalars(n plan.Node, join joiner) plan.Node {
 	in := n.Inputs()[0]
 	joined := in
 	out := n.MapExprs(func(e expr.Expr) expr.Expr {
@@ -128,7 +128,7 @@ func joinValue(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
 	return value, j.node, true
 }
 
-// joinCount makes EXISTS of a count that is not 0.
+// joinCount rewrites EXISTS as a test that the subquery's row count is not 0.
 func joinCount(left plan.Node, n plan.Node) (expr.Expr, plan.Node, bool) {
 	count := expr.Lookup("count")
 	for {
@@ -156,9 +156,9 @@ func joinKeyed(left plan.Node, n plan.Node) (*single, bool) {
 		if !ok || slices.ContainsFunc(p.Exprs, expr.HasSubquery) {
 			break
 		}
-		exprs, n = replaced(exprs, p.Exprs), p.Input
+		exprs, n = substituteColumns(exprs, p.Exprs), p.Input
 	}
-	if reach(n) != byKey {
+	if classifyAccess(n) != byKey {
 		return nil, false
 	}
 	right, conds, ok := detach(n)
@@ -168,29 +168,31 @@ func joinKeyed(left plan.Node, n plan.Node) (*single, bool) {
 	width := len(left.Columns())
 	j := &plan.Join{Kind: plan.Left, Left: left, Right: right}
 	j.Cols = append(append(j.Cols, left.Columns()...), right.Columns()...)
-	setKeys(j, inJoinRow(conds, width))
+	setKeys(j, rewriteOverJoinedRow(conds, width))
 	scan := n.(*plan.Filter).Input.(*plan.Scan)
 	key := scan.Relation.Key[0]
 	found := &expr.IsNull{Arg: plan.Shift(plan.ColumnAt(scan, key), width), Negated: true}
-	return &single{node: j, exprs: inJoinRow(exprs, width), conds: []expr.Expr{found}}, true
+	return &single{node: j, exprs: rewriteOverJoinedRow(exprs, width), conds: []expr.Expr{found}}, true
 }
 
-func filterWithoutScalars(f *plan.Filter, join joiner) plan.Node {
-	out := withoutScalars(f, join)
+func joinFilterScalars(f *plan.Filter, join joiner) plan.Node {
+	out := joinScalars(f, join)
 	if out == plan.Node(f) {
 		return f
 	}
 	return &plan.Project{Output: plan.Output{Cols: f.Columns()}, Input: out, Exprs: plan.Identity(out)[:len(f.Columns())]}
 }
 
-// single is a left side joined with a query that gives one row for each of its rows, or none where the query has conds.
+// single is a left side joined with a query that returns one row for each left row. The query returns no row where
+// conds do not hold.
 type single struct {
 	node  plan.Node
 	exprs []expr.Expr // the query's outputs over node's columns
-	conds []expr.Expr // over node's columns; without them the row is there
+	conds []expr.Expr // over the columns of node; if empty, the query always returns its row
 }
 
-// joinSingle joins a query of one row, an aggregate without groups, to a left side whose row it may refer to.
+// joinSingle joins an aggregate without groups, which returns one row, to a left side. The aggregate may refer to the
+// left row.
 func joinSingle(left plan.Node, n plan.Node) (*single, bool) {
 	exprs := plan.Identity(n)
 	var conds []expr.Expr
@@ -200,7 +202,7 @@ func joinSingle(left plan.Node, n plan.Node) (*single, bool) {
 			if slices.ContainsFunc(append(slices.Clone(x.Exprs), conds...), expr.HasSubquery) {
 				return nil, false
 			}
-			exprs, conds, n = replaced(exprs, x.Exprs), replaced(conds, x.Exprs), x.Input
+			exprs, conds, n = substituteColumns(exprs, x.Exprs), substituteColumns(conds, x.Exprs), x.Input
 			continue
 		case *plan.Filter:
 			conds, n = append(expr.Conjuncts(x.Cond), conds...), x.Input
@@ -213,13 +215,13 @@ func joinSingle(left plan.Node, n plan.Node) (*single, bool) {
 		return nil, false
 	}
 	width := len(left.Columns())
-	j, ok := groupedJoin(left, agg)
+	j, ok := joinByGroups(left, agg)
 	if !ok {
 		return nil, false
 	}
 	out := &single{node: j}
 	base := width + len(j.Right.Columns()) - len(agg.Calls)
-	over := func(e expr.Expr) expr.Expr { return aggregated(e, agg, base) }
+	over := func(e expr.Expr) expr.Expr { return rewriteOverAggregateJoin(e, agg, base, j) }
 	for _, e := range exprs {
 		out.exprs = append(out.exprs, over(e))
 	}
@@ -229,9 +231,10 @@ func joinSingle(left plan.Node, n plan.Node) (*single, bool) {
 	return out, true
 }
 
-// aggregated gives an expression over an aggregate's columns, and the surrounding row, as one over the joined row, in which
-// the calls begin at base. Where nothing was joined, a count is 0 and everything else NULL, as over no rows.
-func aggregated(e expr.Expr, agg *plan.Aggregate, base int) expr.Expr {
+// rewriteOverAggregateJoin rewrites an expression over an aggregate's columns and the surrounding row into an expression over the
+// joined row, in which the aggregate's calls begin at column base. For a left row without a partner, a count is 0 and
+// every other aggregate is NULL, as over no rows.
+func rewriteOverAggregateJoin(e expr.Expr, agg *plan.Aggregate, base int, j *plan.Join) expr.Expr {
 	return plan.RewriteDeep(e, func(e expr.Expr, depth int) expr.Expr {
 		c, ok := e.(*expr.Column)
 		if !ok || c.Depth < depth {
@@ -243,6 +246,10 @@ func aggregated(e expr.Expr, agg *plan.Aggregate, base int) expr.Expr {
 			return &r
 		}
 		r.Index = base + c.Index
+		if f := agg.Calls[c.Index].Func; f.Routine != nil && len(j.RightKeys) > 0 {
+			unmatched := &expr.IsNull{Arg: &expr.Column{Depth: depth, Index: base - 1, Typ: j.Cols[base-1].Type}}
+			return &expr.Case{Whens: []expr.When{{Cond: unmatched, Then: expr.OverNoRows(f, c.Typ)}}, Else: &r, Typ: c.Typ}
+		}
 		if agg.Calls[c.Index].Func.Name == "count" || agg.Calls[c.Index].Func.Name == "regr_count" {
 			return &expr.Coalesce{Args: []expr.Expr{&r, &expr.Const{Value: row.NewInt(0), Typ: c.Typ}}, Typ: c.Typ}
 		}
@@ -250,11 +257,11 @@ func aggregated(e expr.Expr, agg *plan.Aggregate, base int) expr.Expr {
 	})
 }
 
-// groupedJoin joins an aggregate to a left side by the equalities with which its input depends on the left row: they become
-// its groups.
-func groupedJoin(left plan.Node, agg *plan.Aggregate) (*plan.Join, bool) {
+// joinByGroups joins an aggregate to a left side. The equalities by which the aggregate's input depends on the left row
+// become the aggregate's groups and the join's keys.
+func joinByGroups(left plan.Node, agg *plan.Aggregate) (*plan.Join, bool) {
 	rest, conds, ok := detach(agg.Input)
-	if !ok || slices.ContainsFunc(plan.Exprs(agg), func(e expr.Expr) bool { return e != nil && exprReaches(e) }) {
+	if !ok || slices.ContainsFunc(plan.Exprs(agg), func(e expr.Expr) bool { return e != nil && readsSurroundingRow(e) }) {
 		return nil, false
 	}
 	width := len(left.Columns())
@@ -263,21 +270,21 @@ func groupedJoin(left plan.Node, agg *plan.Aggregate) (*plan.Join, bool) {
 	j := &plan.Join{Kind: plan.Left, Left: left}
 	for _, c := range conds {
 		call, ok := c.(*expr.Call)
-		if !ok || !symmetric(call.Func) {
+		if !ok || !isSymmetric(call.Func) {
 			return nil, false
 		}
 		inner, outside := call.Args[0], call.Args[1]
-		if exprReaches(inner) {
+		if readsSurroundingRow(inner) {
 			inner, outside = outside, inner
 		}
-		if exprReaches(inner) || !outsideOnly(outside) || expr.HasSubquery(inner) || expr.HasSubquery(outside) {
+		if readsSurroundingRow(inner) || !readsOnlyOutside(outside) || expr.HasSubquery(inner) || expr.HasSubquery(outside) {
 			return nil, false
 		}
 		inner = plan.Lower(inner)
 		at := len(right.Groups)
 		right.Groups = append(right.Groups, inner)
 		right.Cols = append(right.Cols, plan.Column{Name: "key", Type: inner.Type()})
-		j.LeftKeys = append(j.LeftKeys, inJoinRow([]expr.Expr{outside}, width)[0])
+		j.LeftKeys = append(j.LeftKeys, rewriteOverJoinedRow([]expr.Expr{outside}, width)[0])
 		j.RightKeys = append(j.RightKeys, &expr.Column{Index: at, Typ: inner.Type(), Name: plan.FormatExpr(inner)})
 		j.Eq = append(j.Eq, call.Func)
 	}
@@ -287,20 +294,20 @@ func groupedJoin(left plan.Node, agg *plan.Aggregate) (*plan.Join, bool) {
 	return j, true
 }
 
-// outsideOnly reports whether an expression reads the surrounding row and not its own.
-func outsideOnly(e expr.Expr) bool {
+// readsOnlyOutside reports whether an expression reads the surrounding row and not its own.
+func readsOnlyOutside(e expr.Expr) bool {
 	own := false
 	plan.EachColumn(e, func(*expr.Column) { own = true })
-	return !own && exprReaches(e)
+	return !own && readsSurroundingRow(e)
 }
 
-// withoutLateral makes a lateral join a plain one: the right side depends on the left row by its conditions only, or is an
-// aggregate over such rows.
-func withoutLateral(j *plan.Join) plan.Node {
-	if !j.Lateral || j.Kind != plan.Inner && j.Kind != plan.Left || volatilePlan(j.Right) || locks(j.Right) {
+// removeLateral turns a lateral join into a plain join. That is possible if the right side depends on the left row
+// only by its conditions, or is an aggregate over rows that do.
+func removeLateral(j *plan.Join) plan.Node {
+	if !j.Lateral || j.Kind != plan.Inner && j.Kind != plan.Left || callsVolatile(j.Right) || locks(j.Right) {
 		return j
 	}
-	if n, ok := lateralConditions(j); ok {
+	if n, ok := liftLateralConditions(j); ok {
 		return n
 	}
 	s, ok := joinSingle(j.Left, j.Right)
@@ -308,12 +315,12 @@ func withoutLateral(j *plan.Join) plan.Node {
 		return j
 	}
 	exprs := append(plan.Identity(j.Left), s.exprs...)
-	conds := append(s.conds, replaced(expr.Conjuncts(j.Cond), exprs)...)
-	return &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: filtered(s.node, conds), Exprs: exprs}
+	conds := append(s.conds, substituteColumns(expr.Conjuncts(j.Cond), exprs)...)
+	return &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: addFilter(s.node, conds), Exprs: exprs}
 }
 
-// lateralConditions moves the conditions by which the right side depends on the left row into the join.
-func lateralConditions(j *plan.Join) (plan.Node, bool) {
+// liftLateralConditions moves the conditions by which the right side depends on the left row into the join.
+func liftLateralConditions(j *plan.Join) (plan.Node, bool) {
 	n := j.Right
 	exprs := plan.Identity(n)
 	for {
@@ -321,9 +328,9 @@ func lateralConditions(j *plan.Join) (plan.Node, bool) {
 		if !ok || slices.ContainsFunc(p.Exprs, expr.HasSubquery) {
 			break
 		}
-		exprs, n = replaced(exprs, p.Exprs), p.Input
+		exprs, n = substituteColumns(exprs, p.Exprs), p.Input
 	}
-	if j.Kind == plan.Left && !plainColumns(exprs) { // a row without a partner has NULLs there
+	if j.Kind == plan.Left && !hasPlainColumns(exprs) { // a row without a partner has NULLs there
 		return nil, false
 	}
 	right, conds, ok := detach(n)
@@ -333,7 +340,7 @@ func lateralConditions(j *plan.Join) (plan.Node, bool) {
 	width := len(j.Left.Columns())
 	out := &plan.Join{Kind: j.Kind, Left: j.Left, Right: right}
 	out.Cols = append(append(out.Cols, j.Left.Columns()...), right.Columns()...)
-	p := &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: out, Exprs: append(plan.Identity(j.Left), inJoinRow(exprs, width)...)}
-	setKeys(out, append(inJoinRow(conds, width), replaced(expr.Conjuncts(j.Cond), p.Exprs)...))
+	p := &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: out, Exprs: append(plan.Identity(j.Left), rewriteOverJoinedRow(exprs, width)...)}
+	setKeys(out, append(rewriteOverJoinedRow(conds, width), substituteColumns(expr.Conjuncts(j.Cond), p.Exprs)...))
 	return p, true
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// existence turns conditions EXISTS, NOT EXISTS and IN (subquery) of a filter into joins that keep each left row at most
+// joinExistenceTests turns conditions EXISTS, NOT EXISTS and IN (subquery) of a filter into joins that keep each left row at most
 // once.
-func existence(n plan.Node) plan.Node {
+func joinExistenceTests(n plan.Node) plan.Node {
 	f, ok := n.(*plan.Filter)
-	if !ok || pointRead(f) {
+	if !ok || isPointRead(f) {
 		return n
 	}
 	var rest []expr.Expr
 	var joins []*plan.Join
 	for _, c := range expr.Conjuncts(f.Cond) {
-		if j := existenceJoin(c, f); j != nil {
+		if j := joinExistenceTest(c, f); j != nil {
 			joins = append(joins, j)
 		} else {
 			rest = append(rest, c)
@@ -28,7 +28,7 @@ func existence(n plan.Node) plan.Node {
 	if len(joins) == 0 {
 		return n
 	}
-	out := filtered(f.Input, rest)
+	out := addFilter(f.Input, rest)
 	for _, j := range joins {
 		j.Left, j.Cols = out, out.Columns()
 		out = j
@@ -36,9 +36,9 @@ func existence(n plan.Node) plan.Node {
 	return out
 }
 
-// pointRead reports whether a filter finds at most one row of a table by its primary key: a subquery that runs once is
+// isPointRead reports whether a filter finds at most one row of a table by its primary key: a subquery that runs once is
 // cheaper than a join.
-func pointRead(f *plan.Filter) bool { return reach(f) == byKey }
+func isPointRead(f *plan.Filter) bool { return classifyAccess(f) == byKey }
 
 // reached says how a scan's rows are found, the best way last.
 type reached uint8
@@ -50,8 +50,8 @@ const (
 	byKey
 )
 
-// reach reports how the rows of a filtered scan are found.
-func reach(n plan.Node) reached {
+// classifyAccess reports how the rows of a filtered scan are found.
+func classifyAccess(n plan.Node) reached {
 	f, ok := n.(*plan.Filter)
 	if !ok {
 		return byScan
@@ -67,7 +67,7 @@ func reach(n plan.Node) reached {
 			continue
 		}
 		for side := range 2 {
-			if col, ok := call.Args[side].(*expr.Column); ok && col.Depth == 0 && fixedValue(call.Args[1-side]) {
+			if col, ok := call.Args[side].(*expr.Column); ok && col.Depth == 0 && isFixedValue(call.Args[1-side]) {
 				fixed[col.Index] = true
 			}
 		}
@@ -96,8 +96,8 @@ func reach(n plan.Node) reached {
 	return best
 }
 
-// existenceJoin makes the join of a condition of a filter; nil when the condition has another form.
-func existenceJoin(c expr.Expr, f *plan.Filter) *plan.Join {
+// joinExistenceTest makes the join of a condition of a filter; nil when the condition has another form.
+func joinExistenceTest(c expr.Expr, f *plan.Filter) *plan.Join {
 	width := len(f.Input.Columns())
 	kind := plan.Semi
 	if not, ok := c.(*expr.Not); ok {
@@ -109,17 +109,17 @@ func existenceJoin(c expr.Expr, f *plan.Filter) *plan.Join {
 	}
 	switch s.Kind {
 	case expr.Exists:
-		return existsJoin(s.Plan.(plan.Node), kind, width)
+		return joinExists(s.Plan.(plan.Node), kind, width)
 	case expr.AnyOf:
-		if kind == plan.Semi || nullSafe(s, f) {
-			return inJoin(s, kind, width)
+		if kind == plan.Semi || isNullSafe(s, f) {
+			return joinIn(s, kind, width)
 		}
 	}
 	return nil
 }
 
-func existsJoin(n plan.Node, kind plan.JoinKind, width int) *plan.Join {
-	for { // what does not change whether there is a row
+func joinExists(n plan.Node, kind plan.JoinKind, width int) *plan.Join {
+	for { // skip the operators that do not change whether the subquery has a row
 		switch x := n.(type) {
 		case *plan.Project:
 			n = x.Input
@@ -142,20 +142,20 @@ func existsJoin(n plan.Node, kind plan.JoinKind, width int) *plan.Join {
 	if !ok || len(conds) == 0 {
 		return nil
 	}
-	return &plan.Join{Kind: kind, Right: right, Cond: expr.Conjunction(inJoinRow(conds, width))}
+	return &plan.Join{Kind: kind, Right: right, Cond: expr.Conjunction(rewriteOverJoinedRow(conds, width))}
 }
 
-// nullSafe reports whether NOT IN is never NULL: neither its left side nor the subquery has NULLs.
-func nullSafe(s *expr.Subquery, f *plan.Filter) bool {
+// isNullSafe reports whether NOT IN is never NULL: neither its left side nor the subquery has NULLs.
+func isNullSafe(s *expr.Subquery, f *plan.Filter) bool {
 	for i, l := range s.Left {
-		if !exprNotNull(l, f) || !notNull(s.Plan.(plan.Node), i) {
+		if !isExprNotNull(l, f) || !isColumnNotNull(s.Plan.(plan.Node), i) {
 			return false
 		}
 	}
 	return true
 }
 
-func inJoin(s *expr.Subquery, kind plan.JoinKind, width int) *plan.Join {
+func joinIn(s *expr.Subquery, kind plan.JoinKind, width int) *plan.Join {
 	if slices.ContainsFunc(s.Ops, func(f *expr.Func) bool { return f.Name != "=" }) {
 		return nil
 	}
@@ -171,43 +171,45 @@ func inJoin(s *expr.Subquery, kind plan.JoinKind, width int) *plan.Join {
 			if !ok || slices.ContainsFunc(p.Exprs, expr.HasSubquery) {
 				break
 			}
-			values, n = replaced(values, p.Exprs), p.Input
+			values, n = substituteColumns(values, p.Exprs), p.Input
 		}
 		var ok bool
 		if right, conds, ok = detach(n); !ok {
 			return nil
 		}
 	}
-	conds = inJoinRow(conds, width)
-	for i, v := range inJoinRow(values, width) {
+	conds = rewriteOverJoinedRow(conds, width)
+	for i, v := range rewriteOverJoinedRow(values, width) {
 		conds = append(conds, &expr.Call{Func: s.Ops[i], Args: []expr.Expr{s.Left[i], v}, Typ: row.T(row.Bool)})
 	}
 	return &plan.Join{Kind: kind, Right: right, Cond: expr.Conjunction(conds)}
 }
 
-// detach takes the conditions that depend on the surrounding row out of a subquery; the rest must not depend on it.
+// detach removes the conditions that depend on the surrounding row from a subquery. ok is false if the rest of the
+// subquery still depends on that row.
 func detach(n plan.Node) (rest plan.Node, conds []expr.Expr, ok bool) {
-	rest, conds = lifted(n)
+	rest, conds = liftCorrelated(n)
 	if plan.Reaches(rest, 1) {
 		return nil, nil, false
 	}
 	return plan.DropLevel(rest), conds, true
 }
 
-// lifted takes such conditions out of filters, also of those below joins and projections where they can be computed above.
-func lifted(n plan.Node) (rest plan.Node, conds []expr.Expr) {
+// liftCorrelated removes the conditions that depend on the surrounding row from filters. It also looks below joins and
+// projections, where the conditions can be computed above those operators.
+func liftCorrelated(n plan.Node) (rest plan.Node, conds []expr.Expr) {
 	switch n := n.(type) {
 	case *plan.Filter:
-		rest, conds = lifted(n.Input)
-		outside, own := split(expr.Conjuncts(n.Cond), exprReaches)
-		return filtered(rest, own), append(conds, outside...)
+		rest, conds = liftCorrelated(n.Input)
+		outside, own := split(expr.Conjuncts(n.Cond), readsSurroundingRow)
+		return addFilter(rest, own), append(conds, outside...)
 	case *plan.Join:
 		if !n.Lateral && n.Kind != plan.Right && n.Kind != plan.Full {
-			return liftedJoin(n)
+			return liftAboveJoin(n)
 		}
 	case *plan.Project:
-		if in, conds := lifted(n.Input); len(conds) > 0 {
-			if up, ok := aboveProject(conds, n.Exprs); ok {
+		if in, conds := liftCorrelated(n.Input); len(conds) > 0 {
+			if up, ok := liftAboveProject(conds, n.Exprs); ok {
 				p := *n
 				p.Input = in
 				return &p, up
@@ -217,27 +219,27 @@ func lifted(n plan.Node) (rest plan.Node, conds []expr.Expr) {
 	return n, nil
 }
 
-func liftedJoin(n *plan.Join) (plan.Node, []expr.Expr) {
+func liftAboveJoin(n *plan.Join) (plan.Node, []expr.Expr) {
 	j := *n
-	left, conds := lifted(n.Left)
+	left, conds := liftCorrelated(n.Left)
 	j.Left = left
 	if n.Kind != plan.Inner {
 		return &j, conds
 	}
-	right, more := lifted(n.Right)
+	right, more := liftCorrelated(n.Right)
 	j.Right = right
 	width := len(left.Columns())
 	for _, c := range more {
 		conds = append(conds, plan.Shift(c, width))
 	}
-	outside, own := split(n.Conditions(), exprReaches)
+	outside, own := split(n.Conditions(), readsSurroundingRow)
 	j.LeftKeys, j.RightKeys, j.Eq, j.Cond = nil, nil, nil, nil
 	setKeys(&j, own)
 	return &j, append(conds, outside...)
 }
 
-// aboveProject returns conditions over a projection's input as ones over its columns.
-func aboveProject(conds, exprs []expr.Expr) (up []expr.Expr, ok bool) {
+// liftAboveProject rewrites conditions over a projection's input into conditions over the projection's output.
+func liftAboveProject(conds, exprs []expr.Expr) (up []expr.Expr, ok bool) {
 	ok = true
 	for _, c := range conds {
 		up = append(up, plan.Substitute(c, func(c *expr.Column) expr.Expr {
@@ -256,8 +258,8 @@ func aboveProject(conds, exprs []expr.Expr) (up []expr.Expr, ok bool) {
 	return up, ok
 }
 
-// exprReaches reports whether an expression reads the row around its own query.
-func exprReaches(e expr.Expr) bool {
+// readsSurroundingRow reports whether an expression reads the row around its own query.
+func readsSurroundingRow(e expr.Expr) bool {
 	found := false
 	plan.WalkExpr(e, 0, func(e expr.Expr, depth int) {
 		c, ok := e.(*expr.Column)
@@ -266,9 +268,9 @@ func exprReaches(e expr.Expr) bool {
 	return found
 }
 
-// inJoinRow returns expressions of a subquery, over its row and the one around it, as ones over the joined row of the two:
-// the surrounding row has width columns.
-func inJoinRow(list []expr.Expr, width int) []expr.Expr {
+// rewriteOverJoinedRow rewrites a subquery's expressions, which read the subquery's row and the surrounding row, into expressions
+// over the join of the two rows. The surrounding row has width columns.
+func rewriteOverJoinedRow(list []expr.Expr, width int) []expr.Expr {
 	out := make([]expr.Expr, len(list))
 	for i, e := range list {
 		out[i] = plan.RewriteDeep(e, func(e expr.Expr, depth int) expr.Expr {
@@ -288,40 +290,40 @@ func inJoinRow(list []expr.Expr, width int) []expr.Expr {
 	return out
 }
 
-// notNull reports whether a column of a plan is never NULL.
-func notNull(n plan.Node, i int) bool {
+// isColumnNotNull reports whether a column of a plan is never NULL.
+func isColumnNotNull(n plan.Node, i int) bool {
 	switch n := n.(type) {
 	case *plan.Scan:
 		return n.Relation.Columns[i].NotNull
 	case *plan.Filter:
-		return notNull(n.Input, i) || slices.ContainsFunc(expr.Conjuncts(n.Cond), func(c expr.Expr) bool {
+		return isColumnNotNull(n.Input, i) || slices.ContainsFunc(expr.Conjuncts(n.Cond), func(c expr.Expr) bool {
 			return rejectsNull(c, func(column int) bool { return column == i })
 		})
 	case *plan.Project:
-		return exprNotNull(n.Exprs[i], n.Input)
+		return isExprNotNull(n.Exprs[i], n.Input)
 	case *plan.Sort:
-		return notNull(n.Input, i)
+		return isColumnNotNull(n.Input, i)
 	case *plan.Limit:
-		return notNull(n.Input, i)
+		return isColumnNotNull(n.Input, i)
 	case *plan.Distinct:
-		return notNull(n.Input, i)
+		return isColumnNotNull(n.Input, i)
 	case *plan.Aggregate:
-		return n.Sets == nil && i < len(n.Groups) && exprNotNull(n.Groups[i], n.Input)
+		return n.Sets == nil && i < len(n.Groups) && isExprNotNull(n.Groups[i], n.Input)
 	case *plan.Join:
 		width := len(n.Left.Columns())
 		if i < width {
-			return n.Kind != plan.Right && n.Kind != plan.Full && notNull(n.Left, i)
+			return n.Kind != plan.Right && n.Kind != plan.Full && isColumnNotNull(n.Left, i)
 		}
-		return (n.Kind == plan.Inner || n.Kind == plan.Right) && !n.Lateral && notNull(n.Right, i-width)
+		return (n.Kind == plan.Inner || n.Kind == plan.Right) && !n.Lateral && isColumnNotNull(n.Right, i-width)
 	}
 	return false
 }
 
-// exprNotNull reports whether an expression over a plan's columns is never NULL.
-func exprNotNull(e expr.Expr, n plan.Node) bool {
+// isExprNotNull reports whether an expression over a plan's columns is never NULL.
+func isExprNotNull(e expr.Expr, n plan.Node) bool {
 	switch e := e.(type) {
 	case *expr.Column:
-		return e.Depth == 0 && notNull(n, e.Index)
+		return e.Depth == 0 && isColumnNotNull(n, e.Index)
 	case *expr.Const:
 		return !e.Value.IsNull()
 	}

@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// factored takes what all branches of an OR have in common out of it: (a AND b) OR (a AND c) is a AND (b OR c).
-func factored(cond expr.Expr) []expr.Expr {
+// factorOr moves the conjuncts that all branches of an OR share out of the OR: (a AND b) OR (a AND c) becomes a AND (b
+// OR c).
+func factorOr(cond expr.Expr) []expr.Expr {
 	or, ok := cond.(*expr.Or)
 	if !ok || len(or.Args) < 2 {
 		return []expr.Expr{cond}
@@ -44,32 +45,32 @@ func factored(cond expr.Expr) []expr.Expr {
 	return append(common, &expr.Or{Args: rest})
 }
 
-// restrict adds for an OR over several leaves what it says of each alone, where every branch says something: it holds for
-// fewer rows of the leaf, which are then joined.
+// restrict derives conditions on single leaves from an OR over several leaves, where every branch of the OR restricts
+// the leaf. Fewer rows of the leaf then reach the join.
 func (g *joinGroup) restrict() {
 	for _, cond := range slices.Clone(g.conds) {
 		or, ok := cond.(*expr.Or)
 		if !ok || expr.HasSubquery(cond) || plan.Volatile(cond) {
 			continue
 		}
-		leaves := g.leavesOf(cond)
+		leaves := g.findLeaves(cond)
 		if len(leaves) < 2 {
 			continue
 		}
 		for _, leaf := range leaves {
-			if c := g.restriction(or, leaf); c != nil {
+			if c := g.deriveRestriction(or, leaf); c != nil {
 				g.conds = append(g.conds, c)
 			}
 		}
 	}
 }
 
-func (g *joinGroup) restriction(or *expr.Or, leaf int) expr.Expr {
+func (g *joinGroup) deriveRestriction(or *expr.Or, leaf int) expr.Expr {
 	var branches []expr.Expr
 	for _, arg := range or.Args {
 		var own []expr.Expr
 		for _, c := range expr.Conjuncts(arg) {
-			if l := g.leavesOf(c); len(l) == 1 && l[0] == leaf {
+			if l := g.findLeaves(c); len(l) == 1 && l[0] == leaf {
 				own = append(own, c)
 			}
 		}

@@ -31,9 +31,9 @@ func matchFirstRows(n plan.Node) (f firstRows, ok bool) {
 	for ; !plan.HasSubquery(n); n = n.Inputs()[0] {
 		switch x := n.(type) {
 		case *plan.Project:
-			f.exprs, f.after = replaced(f.exprs, x.Exprs), replaced(f.after, x.Exprs)
+			f.exprs, f.after = substituteColumns(f.exprs, x.Exprs), substituteColumns(f.after, x.Exprs)
 			for i, k := range f.order {
-				f.order[i].Expr = through(k.Expr, x)
+				f.order[i].Expr = substituteProjection(k.Expr, x)
 			}
 			continue
 		case *plan.Filter:
@@ -42,8 +42,8 @@ func matchFirstRows(n plan.Node) (f firstRows, ok bool) {
 				continue
 			}
 		case *plan.Limit:
-			if f.count == 0 && x.Offset == nil && fixedCount(x) > 0 {
-				f.count = fixedCount(x)
+			if f.count == 0 && x.Offset == nil && findFixedCount(x) > 0 {
+				f.count = findFixedCount(x)
 				continue
 			}
 		case *plan.Sort:
@@ -56,26 +56,27 @@ func matchFirstRows(n plan.Node) (f firstRows, ok bool) {
 	}
 	f.rows, f.conds, ok = detach(n)
 	return f, ok && f.count > 0 && !slices.ContainsFunc(f.conds, expr.HasSubquery) &&
-		!slices.ContainsFunc(f.order, func(k plan.SortKey) bool { return exprReaches(k.Expr) })
+		!slices.ContainsFunc(f.order, func(k plan.SortKey) bool { return readsSurroundingRow(k.Expr) })
 }
 
-// joinFirstRows rewrites a lateral join with the first rows of a key, or with the row nearest in time. Others stay as they are.
+// joinFirstRows rewrites a lateral join with the first rows of a key, or with the row nearest in time. Other joins are
+// returned unchanged.
 func joinFirstRows(j *plan.Join) plan.Node {
 	f, ok := matchFirstRows(j.Right)
 	if !ok || j.Kind != plan.Inner && j.Kind != plan.Left || plan.HasSubquery(j) {
 		return j
 	}
 	width := len(j.Left.Columns())
-	keyed := beside(j.Kind, j.Left, f.rows, false)
-	setKeys(keyed, inJoinRow(f.conds, width))
-	exprs := append(plan.Identity(j.Left), inJoinRow(f.exprs, width)...)
-	conds := append(inJoinRow(f.after, width), replaced(expr.Conjuncts(j.Cond), exprs)...)
+	keyed := joinBeside(j.Kind, j.Left, f.rows, false)
+	setKeys(keyed, rewriteOverJoinedRow(f.conds, width))
+	exprs := append(plan.Identity(j.Left), rewriteOverJoinedRow(f.exprs, width)...)
+	conds := append(rewriteOverJoinedRow(f.after, width), substituteColumns(expr.Conjuncts(j.Cond), exprs)...)
 	var joined plan.Node
 	if keyed.Cond == nil {
 		keyed.Cond, conds = expr.Conjunction(conds), nil
-		joined = withMarkedRight(keyed, f.ranked(keyed.RightKeys))
+		joined = markRightSide(keyed, f.rankRows(keyed.RightKeys))
 	} else {
-		nearest, tolerance := f.nearest(keyed)
+		nearest, tolerance := f.joinNearest(keyed)
 		if nearest == nil {
 			return j
 		}
@@ -83,7 +84,7 @@ func joinFirstRows(j *plan.Join) plan.Node {
 	}
 	conds = append([]expr.Expr{&expr.IsNull{Arg: lastColumn(joined), Negated: true}}, conds...)
 	if j.Kind == plan.Inner {
-		return &plan.Project{Output: j.Output, Input: filtered(joined, conds), Exprs: exprs}
+		return &plan.Project{Output: j.Output, Input: addFilter(joined, conds), Exprs: exprs}
 	}
 	for i, e := range exprs[width:] {
 		if c, plain := e.(*expr.Column); !plain || c.Index < width || len(conds) > 1 {
@@ -93,15 +94,16 @@ func joinFirstRows(j *plan.Join) plan.Node {
 	return &plan.Project{Output: j.Output, Input: joined, Exprs: exprs}
 }
 
-// withMarkedRight gives j another right side, with the old one's columns and a last one that is never NULL.
-func withMarkedRight(j *plan.Join, right plan.Node) *plan.Join {
-	j.Right = computing(right, append(plan.Identity(j.Right), truthValue(true))...)
+// markRightSide replaces the right side of j. The new side has the old side's columns, followed by a marker column
+// that is never NULL.
+func markRightSide(j *plan.Join, right plan.Node) *plan.Join {
+	j.Right = projectExpressions(right, append(plan.Identity(j.Right), makeTruthValue(true))...)
 	j.Cols = slices.Concat(j.Left.Columns(), j.Right.Columns())
 	return j
 }
 
-// ranked is the first rows of every key.
-func (f *firstRows) ranked(keys []expr.Expr) plan.Node {
+// rankRows returns a plan for the first rows of every key.
+func (f *firstRows) rankRows(keys []expr.Expr) plan.Node {
 	big := row.T(row.Int8)
 	w := &plan.Window{Output: plan.Output{Cols: append(slices.Clone(f.rows.Columns()), plan.Column{Type: big})}, Input: f.rows,
 		Calls: []plan.WindowCall{{Func: expr.Lookup("row_number"), PartitionBy: keys, OrderBy: f.order, Frame: plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}, Typ: big}}}
@@ -109,9 +111,9 @@ func (f *firstRows) ranked(keys []expr.Expr) plan.Node {
 	return &plan.Filter{Input: w, Cond: &expr.Call{Func: expr.Lookup("<=", row.Int8, row.Int8), Args: []expr.Expr{lastColumn(w), count}, Typ: row.T(row.Bool)}}
 }
 
-// nearest makes the as-of join of a join whose condition only bounds the first sort key, or gives nil. One bound says where
+// joinNearest makes the as-of join of a join whose condition only bounds the first sort key, or gives nil. One bound says where
 // the search starts. Bounds at the far end are a tolerance: if the nearest row fails them all rows do, so they are checked afterwards.
-func (f *firstRows) nearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.Expr) {
+func (f *firstRows) joinNearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.Expr) {
 	if f.count != 1 || len(f.order) == 0 {
 		return nil, nil
 	}
@@ -120,7 +122,7 @@ func (f *firstRows) nearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.Expr
 	for _, c := range expr.Conjuncts(j.Cond) {
 		name, bound := ComparedWith(c, plan.Shift(first.Expr, width))
 		switch {
-		case bound == nil || name == "=" || sidesOf(bound, width) != leftSided || !keepsOrder(first.Expr, bound):
+		case bound == nil || name == "=" || findSides(bound, width) != leftSided || !keepsOrder(first.Expr, bound):
 			return nil, nil
 		case (name[0] == '<') != first.Desc:
 			tolerance = append(tolerance, c)
@@ -137,7 +139,7 @@ func (f *firstRows) nearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.Expr
 	for _, e := range append([]expr.Expr{first.Expr}, j.RightKeys...) {
 		known = append(known, &expr.IsNull{Arg: e, Negated: true})
 	}
-	out.Join = *withMarkedRight(j, filtered(f.rows, known))
+	out.Join = *markRightSide(j, addFilter(f.rows, known))
 	out.Kind, out.Cond = plan.Left, nil
 	return out, tolerance
 }

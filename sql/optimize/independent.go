@@ -21,7 +21,7 @@ type Independent struct {
 // fails when a WITH query depends on the left row.
 func ReplaceIndependent(right plan.Node, replace func(Independent) plan.Node) (_ plan.Node, ok bool) {
 	s := &separator{replace: replace}
-	out := s.node(right, 1, ColumnsRead(nil, plan.Identity(right)...))
+	out := s.separateNode(right, 1, ColumnsRead(nil, plan.Identity(right)...))
 	return out, !s.failed
 }
 
@@ -40,15 +40,15 @@ type separator struct {
 	failed  bool
 }
 
-// node separates a plan that sees the left row at the given depth, and of which the columns read are used.
-func (s *separator) node(n plan.Node, depth int, read map[int]bool) plan.Node {
+// separateNode separates a plan that sees the left row at the given depth, and of which the columns read are used.
+func (s *separator) separateNode(n plan.Node, depth int, read map[int]bool) plan.Node {
 	if !readsRelations(n) {
 		return n
 	}
 	if _, values := n.(*plan.Values); values {
-		return s.subqueries(n, depth)
+		return s.separateSubqueries(n, depth)
 	}
-	if rest, conds := lifted(n); !plan.Outer(rest) && !Presorted(rest) {
+	if rest, conds := liftCorrelated(n); !plan.Outer(rest) && !Presorted(rest) {
 		if readsRelations(rest) {
 			part := Independent{Query: rest, Read: ColumnsRead(read, conds...)}
 			if depth == 1 {
@@ -59,7 +59,7 @@ func (s *separator) node(n plan.Node, depth int, read map[int]bool) plan.Node {
 		if len(conds) == 0 {
 			return rest
 		}
-		return s.subqueries(&plan.Filter{Input: rest, Cond: expr.Conjunction(conds)}, depth)
+		return s.separateSubqueries(&plan.Filter{Input: rest, Cond: expr.Conjunction(conds)}, depth)
 	}
 	inputs := slices.Clone(n.Inputs())
 	for i, in := range inputs {
@@ -74,13 +74,13 @@ func (s *separator) node(n plan.Node, depth int, read map[int]bool) plan.Node {
 		default:
 			read = ColumnsRead(nil, plan.Identity(in)...)
 		}
-		inputs[i] = s.node(in, depth+plan.InputLevel(n, i), read)
+		inputs[i] = s.separateNode(in, depth+plan.InputLevel(n, i), read)
 	}
-	return s.subqueries(n.WithInputs(inputs), depth)
+	return s.separateSubqueries(n.WithInputs(inputs), depth)
 }
 
-// subqueries separates the subqueries in an operator's expressions.
-func (s *separator) subqueries(n plan.Node, depth int) plan.Node {
+// separateSubqueries separates the subqueries in an operator's expressions.
+func (s *separator) separateSubqueries(n plan.Node, depth int) plan.Node {
 	return n.MapExprs(func(e expr.Expr) expr.Expr {
 		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
 			sub, ok := e.(*expr.Subquery)
@@ -90,9 +90,9 @@ func (s *separator) subqueries(n plan.Node, depth int) plan.Node {
 			c, query := *sub, sub.Plan.(plan.Node)
 			read := ColumnsRead(nil, plan.Identity(query)...)
 			if plan.Reaches(query, 1) {
-				c.Plan = s.node(query, depth+1, read)
-			} else { // conditions are lifted for the next level only, so the unused one is taken away meanwhile
-				c.Plan = raiseLevel(s.node(plan.DropLevel(query), depth, read), 1)
+				c.Plan = s.separateNode(query, depth+1, read)
+			} else { // conditions can be lifted by one query level only, so the unused level is removed meanwhile
+				c.Plan = raiseLevel(s.separateNode(plan.DropLevel(query), depth, read), 1)
 			}
 			return &c
 		})
@@ -106,7 +106,7 @@ func (p *Independent) findKeys(conds []expr.Expr) {
 			continue
 		}
 		for side := range 2 {
-			if own, left := call.Args[side], call.Args[1-side]; !exprReaches(own) && outsideOnly(left) {
+			if own, left := call.Args[side], call.Args[1-side]; !readsSurroundingRow(own) && readsOnlyOutside(left) {
 				p.Keys, p.LeftKeys = append(p.Keys, own), append(p.LeftKeys, plan.Lower(left))
 			}
 		}

@@ -15,8 +15,9 @@ func Optimize(n plan.Node) plan.Node {
 	return optimized
 }
 
-// OptimizeBoth also gives the plan in which the scalar subqueries of conditions are still correlated, for an executor that computes
-// them only for the outer rows that it needs. It is the same plan when there are none. It fails only when ctx ends.
+// OptimizeBoth is Optimize with a second result, in which the scalar subqueries of conditions are still correlated.
+// That form suits an executor that computes a subquery only for the outer rows that it needs. Without scalar
+// subqueries both results are the same plan. OptimizeBoth fails only when ctx ends.
 func OptimizeBoth(ctx context.Context, n plan.Node) (optimized, correlated plan.Node, err error) {
 	err = plan.Cancelable(func() { optimized, correlated = optimizeBoth(ctx, n) })
 	return optimized, correlated, err
@@ -25,7 +26,7 @@ func OptimizeBoth(ctx context.Context, n plan.Node) (optimized, correlated plan.
 func optimizeBoth(ctx context.Context, n plan.Node) (optimized, correlated plan.Node) {
 	out := plan.Rewrite(n, func(n plan.Node) plan.Node { return inline(ctx, n) })
 	out = plan.RewriteExprs(out, func(e expr.Expr, _ int) expr.Expr { return expr.Fold(e) })
-	out = plan.Rewrite(out, existence)
+	out = plan.Rewrite(out, joinExistenceTests)
 	out = finish(ctx, out, n.Columns())
 	inCondition := false
 	optimized = plan.Rewrite(out, func(n plan.Node) plan.Node {
@@ -46,17 +47,17 @@ func optimizeBoth(ctx context.Context, n plan.Node) (optimized, correlated plan.
 	return optimized, optimized
 }
 
-// finish moves conditions down in a rewritten plan, and gives it the columns that it had.
+// finish moves conditions down in a rewritten plan, and restores the plan's original columns.
 func finish(ctx context.Context, n plan.Node, cols []plan.Column) plan.Node {
 	n = markCorrelated(plan.Rewrite(optimizePlan(ctx, n), simplify))
 	if !slices.Equal(n.Columns(), cols) {
-		n = renamed(n, cols)
+		n = renameColumns(n, cols)
 	}
 	return n
 }
 
-// renamed returns a plan other columns' names and origins.
-func renamed(n plan.Node, cols []plan.Column) plan.Node {
+// renameColumns returns the plan with the names and origins of cols.
+func renameColumns(n plan.Node, cols []plan.Column) plan.Node {
 	if p, ok := n.(*plan.Project); ok {
 		c := *p
 		c.Cols = cols
@@ -65,8 +66,8 @@ func renamed(n plan.Node, cols []plan.Column) plan.Node {
 	return &plan.Project{Output: plan.Output{Cols: cols}, Input: n, Exprs: plan.Identity(n)}
 }
 
-// optimizePlan moves conditions down in a plan and in those of the subqueries in its expressions. Bindings are changed in
-// place: the plan is Optimize's own.
+// optimizePlan moves conditions down in a plan and in the plans of its subqueries. It changes bindings in place,
+// because the plan is Optimize's own copy.
 func optimizePlan(ctx context.Context, n plan.Node) plan.Node {
 	return plan.RewriteOwnExprs(push(ctx, n, nil), func(e expr.Expr, _ int) expr.Expr {
 		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
@@ -99,8 +100,8 @@ func markCorrelated(n plan.Node) plan.Node {
 	})
 }
 
-// inline puts the queries of a With where they are read, if that is in one place and running them there changes nothing,
-// and drops those that nobody reads.
+// inline replaces the only read of a WITH query by the query itself, if running the query there changes no result. It
+// drops the WITH queries that are never read.
 func inline(ctx context.Context, n plan.Node) plan.Node {
 	w, ok := n.(*plan.With)
 	if !ok {
@@ -113,13 +114,13 @@ func inline(ctx context.Context, n plan.Node) plan.Node {
 		for _, later := range w.Bindings[i+1:] {
 			reads += plan.CountReads(later.Query, b) + plan.CountReads(later.Recursive, b)
 			if later.Modify != nil {
-				reads += 2 // it may read b out of our sight
+				reads += 2 // the statement may read b where this walk cannot see the read
 			}
 		}
 		switch {
 		case b.Modify != nil, b.Recursive != nil && reads > 0, b.Materialized && reads > 0, reads > 1:
 			kept = append(kept, b)
-		case reads == 1 && (volatilePlan(b.Query) || locks(b.Query)):
+		case reads == 1 && (callsVolatile(b.Query) || locks(b.Query)):
 			kept = append(kept, b)
 		case reads == 1:
 			w.Body = replaceReads(w.Body, b)
@@ -141,13 +142,13 @@ func replaceReads(n plan.Node, b *plan.Binding) plan.Node {
 	}
 	return plan.RewriteInPlace(n, func(n plan.Node, depth int) plan.Node {
 		if s, ok := n.(*plan.CTEScan); ok && s.Binding == b {
-			return renamed(raiseLevel(b.Query, depth), s.Cols)
+			return renameColumns(raiseLevel(b.Query, depth), s.Cols)
 		}
 		return n
 	})
 }
 
-// raiseLevel returns a plan as it reads from by query levels further in.
+// raiseLevel adjusts a plan's outer references for a move of the plan into a subquery that is nested by levels deeper.
 func raiseLevel(n plan.Node, by int) plan.Node {
 	if by == 0 {
 		return n
@@ -164,8 +165,8 @@ func raiseLevel(n plan.Node, by int) plan.Node {
 	})
 }
 
-// volatilePlan reports whether a plan calls a volatile function.
-func volatilePlan(n plan.Node) bool {
+// callsVolatile reports whether a plan calls a volatile function.
+func callsVolatile(n plan.Node) bool {
 	found := false
 	plan.WalkAll(n, func(e expr.Expr, _ int) {
 		if c, ok := e.(*expr.Call); ok && c.Func.Volat == expr.Volatile {
@@ -188,15 +189,15 @@ func locks(n plan.Node) bool {
 	return found
 }
 
-// simplify merges projections, and drops those that change nothing.
+// simplify merges projections, and drops the projections that change nothing.
 func simplify(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Project:
-		if in, ok := n.Input.(*plan.Project); ok && mergeable(n.Exprs, in) {
+		if in, ok := n.Input.(*plan.Project); ok && canMerge(n.Exprs, in) {
 			c := *n
 			c.Input, c.Exprs = in.Input, make([]expr.Expr, len(n.Exprs))
 			for i, e := range n.Exprs {
-				c.Exprs[i] = through(e, in)
+				c.Exprs[i] = substituteProjection(e, in)
 			}
 			return simplify(&c)
 		}
@@ -204,35 +205,36 @@ func simplify(n plan.Node) plan.Node {
 			return n.Input
 		}
 	case *plan.Aggregate:
-		if in, ok := n.Input.(*plan.Project); ok && mergeable(plan.Exprs(n), in) {
+		if in, ok := n.Input.(*plan.Project); ok && canMerge(plan.Exprs(n), in) {
 			c := *n
 			c.Input = in.Input
-			return c.MapExprs(func(e expr.Expr) expr.Expr { return through(e, in) })
+			return c.MapExprs(func(e expr.Expr) expr.Expr { return substituteProjection(e, in) })
 		}
 	}
 	return n
 }
 
-// through gives an expression over a projection's columns as one over its input's.
-func through(e expr.Expr, p *plan.Project) expr.Expr {
+// substituteProjection rewrites an expression over a projection's output into an expression over the projection's input.
+func substituteProjection(e expr.Expr, p *plan.Project) expr.Expr {
 	return expr.Rewrite(plan.Substitute(e, func(c *expr.Column) expr.Expr { return p.Exprs[c.Index] }), func(e expr.Expr) expr.Expr {
-		if f, ok := e.(*expr.Field); ok && recordOfAggregates(f.Arg, p) {
+		if f, ok := e.(*expr.Field); ok && isRecordOfAggregates(f.Arg, p) {
 			return f.Arg.(*expr.Record).Fields[f.Index]
 		}
 		return e
 	})
 }
 
-// recordOfAggregates reports whether e is a record that p makes for each group, as candlestick does. Taking its fields directly
+// isRecordOfAggregates reports whether e is a record that p makes for each group, as candlestick does. Taking its fields directly
 // keeps the record out of circuits and DuckDB, which cannot hold one.
-func recordOfAggregates(e expr.Expr, p *plan.Project) bool {
+func isRecordOfAggregates(e expr.Expr, p *plan.Project) bool {
 	_, record := e.(*expr.Record)
 	_, grouped := p.Input.(*plan.Aggregate)
 	return record && grouped
 }
 
-// mergeable reports whether a projection below can be computed in the expressions above it at no greater cost.
-func mergeable(above []expr.Expr, p *plan.Project) bool {
+// canMerge reports whether the expressions of projection p can be substituted into the expressions above p at no
+// greater cost.
+func canMerge(above []expr.Expr, p *plan.Project) bool {
 	uses := make([]int, len(p.Exprs))
 	for _, e := range above {
 		if e == nil {
@@ -252,7 +254,7 @@ func mergeable(above []expr.Expr, p *plan.Project) bool {
 		case *expr.Column, *expr.Const, *expr.Param:
 			continue
 		}
-		if uses[i] > 1 && !recordOfAggregates(e, p) || plan.Volatile(e) || uses[i] > 0 && expr.HasSubquery(e) {
+		if uses[i] > 1 && !isRecordOfAggregates(e, p) || plan.Volatile(e) || uses[i] > 0 && expr.HasSubquery(e) {
 			return false
 		}
 	}

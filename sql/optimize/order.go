@@ -10,67 +10,67 @@ import (
 
 // ExplicitOrder writes out the order that operators inherit from a sorted subquery: for LIMIT, DISTINCT ON, the ties of a sort,
 // window functions, and aggregates such as array_agg. The row executor passes rows on in their order; circuits and DuckDB do not.
-func ExplicitOrder(n plan.Node) plan.Node { return plan.Rewrite(n, withExplicitOrder) }
+func ExplicitOrder(n plan.Node) plan.Node { return plan.Rewrite(n, makeOrderExplicit) }
 
 // Resorted ends a plan of ExplicitOrder with a sort by the order that its rows inherit, if there is one.
 func Resorted(n plan.Node) plan.Node {
-	rows, keys := inheritedOrder(n)
+	rows, keys := separateOrder(n)
 	if keys == nil {
 		return n
 	}
-	return narrowed(&plan.Sort{Input: rows, Keys: keys}, n)
+	return dropExtraColumns(&plan.Sort{Input: rows, Keys: keys}, n)
 }
 
-func withExplicitOrder(n plan.Node) plan.Node {
+func makeOrderExplicit(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Sort:
-		rows, inherited := inheritedOrder(n.Input)
-		if keys := thenBy(n.Keys, inherited); len(keys) > len(n.Keys) {
-			return narrowed(&plan.Sort{Input: rows, Keys: keys}, n)
+		rows, inherited := separateOrder(n.Input)
+		if keys := appendSortKeys(n.Keys, inherited); len(keys) > len(n.Keys) {
+			return dropExtraColumns(&plan.Sort{Input: rows, Keys: keys}, n)
 		}
 	case *plan.Limit:
 		return limitInOrder(n)
 	case *plan.Distinct:
 		if _, sorted := n.Input.(*plan.Sort); !sorted {
-			if rows, keys := inheritedOrder(n); keys != nil {
-				return narrowed(rows, n)
+			if rows, keys := separateOrder(n); keys != nil {
+				return dropExtraColumns(rows, n)
 			}
 		}
 	case *plan.Aggregate:
 		return aggregateInOrder(n)
 	case *plan.Window:
-		return windowInOrder(n)
+		return orderWindow(n)
 	}
 	return n
 }
 
-// inheritedOrder separates a plan into its rows and their order, which is nil if they have none. The rows have the plan's columns,
-// and then those that only the order needs.
-func inheritedOrder(n plan.Node) (rows plan.Node, keys []plan.SortKey) {
+// separateOrder separates a plan into its rows and their sort keys, which are nil if the rows have no order. The rows
+// have the plan's columns, followed by the columns that only the sort keys need.
+func separateOrder(n plan.Node) (rows plan.Node, keys []plan.SortKey) {
 	switch n := n.(type) {
 	case *plan.Sort:
 		return n.Input, n.Keys
 	case *plan.Filter, *plan.With:
-		rows, keys = inheritedOrder(n.Inputs()[0])
+		rows, keys = separateOrder(n.Inputs()[0])
 		return n.WithInputs([]plan.Node{rows}), keys
 	case *plan.Project:
-		return projectedOrder(n)
+		return separateProjectedOrder(n)
 	case *plan.Limit:
-		if rows, keys = inheritedOrder(n.Input); n.WithTies && keys != nil {
+		if rows, keys = separateOrder(n.Input); n.WithTies && keys != nil {
 			keys = n.Keys // a circuit finds the ties by the keys of the sort
 		}
 		return n.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), keys
 	case *plan.Distinct:
-		if rows, keys = inheritedOrder(n.Input); n.On != nil {
+		if rows, keys = separateOrder(n.Input); n.On != nil {
 			return n.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), keys
 		}
 	case *plan.Join:
 		if n.Kind == plan.Semi || n.Kind == plan.Anti {
-			return existenceOrder(n)
+			return separateExistenceOrder(n)
 		}
 	case *plan.CTEScan:
-		if b := n.Binding; b.Query != nil && b.Recursive == nil && !plan.Outer(b.Query) && !volatilePlan(b.Query) {
-			if rows, keys = inheritedOrder(b.Query); len(rows.Columns()) == len(n.Cols) {
+		if b := n.Binding; b.Query != nil && b.Recursive == nil && !plan.Outer(b.Query) && !callsVolatile(b.Query) {
+			if rows, keys = separateOrder(b.Query); len(rows.Columns()) == len(n.Cols) {
 				rows = n
 			}
 			return rows, keys
@@ -79,8 +79,8 @@ func inheritedOrder(n plan.Node) (rows plan.Node, keys []plan.SortKey) {
 	return n, nil
 }
 
-func projectedOrder(n *plan.Project) (plan.Node, []plan.SortKey) {
-	rows, keys := inheritedOrder(n.Input)
+func separateProjectedOrder(n *plan.Project) (plan.Node, []plan.SortKey) {
+	rows, keys := separateOrder(n.Input)
 	p := &plan.Project{Output: plan.Output{Cols: slices.Clone(n.Cols)}, Input: rows, Exprs: slices.Clone(n.Exprs)}
 	keys = slices.Clone(keys)
 	for i, k := range keys {
@@ -89,7 +89,7 @@ func projectedOrder(n *plan.Project) (plan.Node, []plan.SortKey) {
 	return p, keys
 }
 
-// passOn returns the output column of p that is the input column c, and adds one if there is none.
+// passOn returns the output column of p that equals the input column c, and adds that output column if it is missing.
 func passOn(p *plan.Project, c *expr.Column) *expr.Column {
 	at := slices.IndexFunc(p.Exprs, func(e expr.Expr) bool { return containsColumn([]expr.Expr{e}, c.Index) })
 	if at < 0 {
@@ -98,10 +98,10 @@ func passOn(p *plan.Project, c *expr.Column) *expr.Column {
 	return plan.ColumnAt(p, at)
 }
 
-// existenceOrder is inheritedOrder for a join that only filters its left side.
-func existenceOrder(n *plan.Join) (plan.Node, []plan.SortKey) {
+// separateExistenceOrder is separateOrder for a join that only filters its left side.
+func separateExistenceOrder(n *plan.Join) (plan.Node, []plan.SortKey) {
 	j := *n
-	rows, keys := inheritedOrder(n.Left)
+	rows, keys := separateOrder(n.Left)
 	j.Left, j.Cols = rows, rows.Columns()
 	if width := len(n.Cols); n.Cond != nil {
 		j.Cond = plan.Substitute(n.Cond, func(c *expr.Column) expr.Expr {
@@ -114,8 +114,8 @@ func existenceOrder(n *plan.Join) (plan.Node, []plan.SortKey) {
 	return &j, keys
 }
 
-// thenBy appends those of more that can decide between rows which are equal in keys.
-func thenBy(keys, more []plan.SortKey) []plan.SortKey {
+// appendSortKeys appends the sort keys of more that can decide between rows which are equal in keys.
+func appendSortKeys(keys, more []plan.SortKey) []plan.SortKey {
 	keys = slices.Clip(keys)
 	for _, m := range more {
 		if !slices.ContainsFunc(keys, func(k plan.SortKey) bool { return expr.Equal(k.Expr, m.Expr) }) {
@@ -125,8 +125,8 @@ func thenBy(keys, more []plan.SortKey) []plan.SortKey {
 	return keys
 }
 
-// narrowed drops the columns that wide has beyond those of like.
-func narrowed(wide, like plan.Node) plan.Node {
+// dropExtraColumns drops the trailing columns of wide that the plan like does not have.
+func dropExtraColumns(wide, like plan.Node) plan.Node {
 	cols := like.Columns()
 	if len(wide.Columns()) == len(cols) {
 		return wide
@@ -135,24 +135,24 @@ func narrowed(wide, like plan.Node) plan.Node {
 }
 
 func limitInOrder(n *plan.Limit) plan.Node {
-	rows, keys := inheritedOrder(n)
+	rows, keys := separateOrder(n)
 	if keys == nil {
 		return n
 	}
-	if p, ok := n.Input.(*plan.Project); ok && !n.WithTies { // it is computed only for the rows within the limit
+	if p, ok := n.Input.(*plan.Project); ok && !n.WithTies { // the projection is computed only for the rows within the limit
 		return p.WithInputs([]plan.Node{limitInOrder(n.WithInputs(p.Inputs()).(*plan.Limit))})
 	}
-	return narrowed(rows, n)
+	return dropExtraColumns(rows, n)
 }
 
 // collects reports whether an aggregate's result lists its arguments in the order in which they come.
 func collects(f *expr.Func) bool { return strings.HasSuffix(f.Name, "_agg") }
 
 func aggregateInOrder(n *plan.Aggregate) plan.Node {
-	rows, keys := inheritedOrder(n.Input)
+	rows, keys := separateOrder(n.Input)
 	out := n
 	for i, c := range n.Calls {
-		if order := thenBy(c.OrderBy, keys); collects(c.Func) && !c.Distinct && len(order) > len(c.OrderBy) {
+		if order := appendSortKeys(c.OrderBy, keys); collects(c.Func) && !c.Distinct && len(order) > len(c.OrderBy) {
 			a := *out
 			a.Input, a.Calls = rows, slices.Clone(a.Calls)
 			a.Calls[i].OrderBy, out = order, &a
@@ -161,8 +161,8 @@ func aggregateInOrder(n *plan.Aggregate) plan.Node {
 	return out
 }
 
-func windowInOrder(n *plan.Window) plan.Node {
-	rows, keys := inheritedOrder(n.Input)
+func orderWindow(n *plan.Window) plan.Node {
+	rows, keys := separateOrder(n.Input)
 	if keys == nil {
 		return n
 	}
@@ -171,7 +171,7 @@ func windowInOrder(n *plan.Window) plan.Node {
 	sorts := false
 	for _, c := range n.Calls {
 		sorts = sorts || len(c.PartitionBy)+len(c.OrderBy) > 0
-		w.Calls = append(w.Calls, callInOrder(c, keys))
+		w.Calls = append(w.Calls, orderPeers(c, keys))
 	}
 	var out plan.Node = w
 	if !sorts {
@@ -183,8 +183,8 @@ func windowInOrder(n *plan.Window) plan.Node {
 	return &plan.Project{Output: n.Output, Input: out, Exprs: slices.Delete(plan.Identity(w), width, len(rows.Columns()))}
 }
 
-// callInOrder orders the peers of a window call by keys, where that changes neither its frames nor its ranks.
-func callInOrder(c plan.WindowCall, keys []plan.SortKey) plan.WindowCall {
+// orderPeers orders the peers of a window call by keys, where that changes neither its frames nor its ranks.
+func orderPeers(c plan.WindowCall, keys []plan.SortKey) plan.WindowCall {
 	name, f := c.Func.Name, c.Frame
 	switch {
 	case name == "row_number" || name == "ntile" || name == "lag" || name == "lead":
@@ -198,6 +198,6 @@ func callInOrder(c plan.WindowCall, keys []plan.SortKey) plan.WindowCall {
 	default:
 		return c
 	}
-	c.OrderBy = thenBy(c.OrderBy, keys)
+	c.OrderBy = appendSortKeys(c.OrderBy, keys)
 	return c
 }

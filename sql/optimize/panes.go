@@ -9,13 +9,14 @@ import (
 
 // windowInput is the input of an Aggregate that reads a time window directly.
 type windowInput struct {
-	bounds *plan.Project // withBounds made it
+	bounds *plan.Project // the projection that withBounds made
 	start  int           // the place of window_start; window_end follows
 	where  []expr.Expr
 }
 
-// windowInputOf finds what may be a time window below an Aggregate whose expressions can move.
-func windowInputOf(agg *plan.Aggregate) (w windowInput, ok bool) {
+// findWindowInput finds the operators below an Aggregate that may form a time window. The Aggregate's expressions must
+// be movable.
+func findWindowInput(agg *plan.Aggregate) (w windowInput, ok bool) {
 	n := agg.Input
 	if f, ok := n.(*plan.Filter); ok {
 		n, w.where = f.Input, expr.Conjuncts(f.Cond)
@@ -28,21 +29,21 @@ func windowInputOf(agg *plan.Aggregate) (w windowInput, ok bool) {
 	return w, !slices.ContainsFunc(append(plan.Exprs(agg), w.where...), func(e expr.Expr) bool { return expr.HasSubquery(e) || plan.Volatile(e) })
 }
 
-// ofBounds reports whether e reads the window's bounds and nothing else.
-func (w windowInput) ofBounds(e expr.Expr) bool {
-	return over(e, func(i int) bool { return i >= w.start })
+// readsOnlyBounds reports whether e reads the window's bounds and nothing else.
+func (w windowInput) readsOnlyBounds(e expr.Expr) bool {
+	return readsOnlyColumns(e, func(i int) bool { return i >= w.start })
 }
 
-// byPanes aggregates each row of hop or cumulate once, in its pane, and merges the panes of each window. A pane is as long as the greatest
+// aggregateByPanes aggregates each row of hop or cumulate once, in its pane, and merges the panes of each window. A pane is as long as the greatest
 // common divisor of slide and size. The result has the columns of agg; nil when an aggregate does not merge.
-func byPanes(agg *plan.Aggregate) plan.Node {
-	w, ok := windowInputOf(agg)
+func aggregateByPanes(agg *plan.Aggregate) plan.Node {
+	w, ok := findWindowInput(agg)
 	if !ok {
 		return nil
 	}
 	hop, ok := w.bounds.Input.(*plan.ProjectSet)
-	late, early := split(w.where, w.ofBounds)
-	_, keys := split(agg.Groups, w.ofBounds)
+	late, early := split(w.where, w.readsOnlyBounds)
+	_, keys := split(agg.Groups, w.readsOnlyBounds)
 	if !ok || plan.ReadsFrom(w.start, slices.Concat(early, keys, plan.Exprs(&plan.Aggregate{Calls: agg.Calls}))) {
 		return nil
 	}
@@ -56,20 +57,20 @@ func byPanes(agg *plan.Aggregate) plan.Node {
 	for rest := size; rest != 0; {
 		pane, rest = rest, pane%rest
 	}
-	panes := groupedBy(filtered(hop.Input, early), append(keys, plan.BucketStart(pane, args[0])))
+	panes := beginAggregate(addFilter(hop.Input, early), append(keys, plan.BucketStart(pane, args[0])))
 	panes.Panes = true
 	merges := make([]*staged, len(agg.Calls))
 	for i, c := range agg.Calls {
-		s := stagesOf(c)
+		s := splitIntoStages(c)
 		if s == nil {
 			return nil
 		}
-		merges[i] = s.merging(s.addTo(panes), nil, false)
+		merges[i] = s.mergeStates(s.addTo(panes), nil, false)
 	}
 	windows := expand(panes, plan.Identity(panes)[len(keys)], slide, size)
 	columns := plan.Identity(windows)
 	moved := func(e expr.Expr) expr.Expr {
-		if !w.ofBounds(e) {
+		if !w.readsOnlyBounds(e) {
 			return columns[slices.Index(keys, e)]
 		}
 		return plan.Substitute(e, func(c *expr.Column) expr.Expr { return columns[len(panes.Cols)+c.Index-w.start] })
@@ -80,13 +81,14 @@ func byPanes(agg *plan.Aggregate) plan.Node {
 			list[i] = moved(list[i])
 		}
 	}
-	return finished(groupedBy(filtered(windows, late), groups), merges, agg.Cols)
+	return finishAggregate(beginAggregate(addFilter(windows, late), groups), merges, agg.Cols)
 }
 
-// bySessions computes window_end once for each group where a group is a whole session. Otherwise each new row changes the
-// window_end of all rows of its session. The result has the columns of agg; nil when the groups are others.
-func bySessions(agg *plan.Aggregate) plan.Node {
-	w, ok := windowInputOf(agg)
+// aggregateBySessions computes window_end once for each group, if each group is a whole session. Otherwise each new row would
+// change the window_end of all rows of its session. The result has the columns of agg, and is nil if the groups are
+// not sessions.
+func aggregateBySessions(agg *plan.Aggregate) plan.Node {
+	w, ok := findWindowInput(agg)
 	if !ok {
 		return nil
 	}
@@ -96,10 +98,10 @@ func bySessions(agg *plan.Aggregate) plan.Node {
 	}
 	last := ends.Calls[0] // over the keys and window_start
 	whole := func(i int) bool { return containsColumn(last.PartitionBy, i) }
-	if slices.ContainsFunc(w.where, func(e expr.Expr) bool { return !over(e, whole) }) {
+	if slices.ContainsFunc(w.where, func(e expr.Expr) bool { return !readsOnlyColumns(e, whole) }) {
 		return nil
 	}
-	out := groupedBy(filtered(ends.Input, w.where), last.PartitionBy)
+	out := beginAggregate(addFilter(ends.Input, w.where), last.PartitionBy)
 	p := &plan.Project{Output: agg.Output, Input: out}
 	named := map[int]bool{}
 	for _, g := range agg.Groups {
@@ -109,7 +111,7 @@ func bySessions(agg *plan.Aggregate) plan.Node {
 			p.Exprs = append(p.Exprs, plan.Identity(out)[at])
 		case containsColumn([]expr.Expr{g}, w.start+1):
 			at = len(last.PartitionBy) - 1
-			newest := callColumn(out, plan.AggregateCall{Func: last.Func, Args: last.Args, Typ: last.Typ})
+			newest := addCall(out, plan.AggregateCall{Func: last.Func, Args: last.Args, Typ: last.Typ})
 			p.Exprs = append(p.Exprs, plan.Substitute(w.bounds.Exprs[w.start+1], func(*expr.Column) expr.Expr { return newest }))
 		default:
 			return nil
@@ -120,7 +122,7 @@ func bySessions(agg *plan.Aggregate) plan.Node {
 		return nil
 	}
 	for _, c := range agg.Calls {
-		p.Exprs = append(p.Exprs, callColumn(out, c))
+		p.Exprs = append(p.Exprs, addCall(out, c))
 	}
 	return p
 }

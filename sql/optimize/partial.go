@@ -9,8 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// partialOf is the state that an operator itself has behind a column: over a Scan's columns, or over a Project's input.
-func partialOf(n plan.Node, column int) *plan.Partial {
+// findPartial returns the partial state that an operator itself keeps for a column, as expressions over a Scan's columns
+// or over a Project's input.
+func findPartial(n plan.Node, column int) *plan.Partial {
 	switch n := n.(type) {
 	case *plan.Project:
 		return n.Partials[column]
@@ -26,41 +27,41 @@ func partialOf(n plan.Node, column int) *plan.Partial {
 	return nil
 }
 
-// traced follows a column down to the operator for which find has an answer, and brings the answer's expressions up. It gives n
-// with the columns that they need behind its own, and the answer over those columns. The Node is nil when an operator on the way
-// cannot pass more columns; the answer is nil when there is none.
-func traced(n plan.Node, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
+// tracePartial follows a column down to the operator for which find returns a partial state, and passes the state's
+// expressions up. It returns n, extended by the columns that the state needs, and the state over those columns. The
+// Node is nil if an operator on the way cannot pass more columns on. The state is nil if find returns none.
+func tracePartial(n plan.Node, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
 	var p *plan.Partial
 	switch n := n.(type) {
 	case *plan.Scan:
 		return n, find(n, column)
 	case *plan.Project:
-		return tracedProject(n, column, find)
+		return traceProject(n, column, find)
 	case *plan.Join:
-		return tracedJoin(n, column, find)
+		return traceJoin(n, column, find)
 	case *plan.Filter, *plan.Limit, *plan.Secured, *plan.Sort, *plan.With:
 		var in plan.Node
-		if in, p = traced(n.Inputs()[0], column, find); in != nil && p != nil {
+		if in, p = tracePartial(n.Inputs()[0], column, find); in != nil && p != nil {
 			_, sorts := n.(*plan.Sort)
 			return n.WithInputs([]plan.Node{in}), &plan.Partial{Method: p.Method, Growing: p.Growing && sorts, State: p.State}
 		}
 	case *plan.CTEScan:
 		if n.Binding.Recursive == nil {
-			_, p = traced(n.Binding.Query, column, find)
+			_, p = tracePartial(n.Binding.Query, column, find)
 		}
 	case *plan.Distinct, *plan.SetOperation, *plan.Window:
 		if in := n.Inputs()[0]; column < len(in.Columns()) {
-			_, p = traced(in, column, find)
+			_, p = tracePartial(in, column, find)
 		}
 	}
 	return nil, p
 }
 
-func tracedProject(n *plan.Project, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
+func traceProject(n *plan.Project, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
 	wide := *n
 	p := find(n, column)
 	if c, ok := n.Exprs[column].(*expr.Column); p == nil && ok && c.Depth == 0 {
-		wide.Input, p = traced(n.Input, c.Index, find)
+		wide.Input, p = tracePartial(n.Input, c.Index, find)
 	}
 	if p == nil || wide.Input == nil {
 		return nil, p
@@ -78,13 +79,13 @@ func tracedProject(n *plan.Project, column int, find func(plan.Node, int) *plan.
 	return &wide, up
 }
 
-// tracedJoin passes the columns that a side has already.
-func tracedJoin(n *plan.Join, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
+// traceJoin is tracePartial for a join. It passes on only the columns that a side of the join has already.
+func traceJoin(n *plan.Join, column int, find func(plan.Node, int) *plan.Partial) (plan.Node, *plan.Partial) {
 	side, first := n.Left, 0
 	if width := len(side.Columns()); column >= width {
 		side, first = n.Right, width
 	}
-	in, p := traced(side, column-first, find)
+	in, p := tracePartial(side, column-first, find)
 	if in == nil || p == nil || len(in.Columns()) > len(side.Columns()) {
 		return nil, p
 	}
@@ -95,16 +96,17 @@ func tracedJoin(n *plan.Join, column int, find func(plan.Node, int) *plan.Partia
 	return n, up
 }
 
-// WithPartials returns the query of a materialized view as the view stores it: the partial states behind its columns follow them.
+// WithPartials returns the query of a materialized view as the view stores it: the visible columns, followed by their
+// partial states.
 func WithPartials(query plan.Node) plan.Node {
-	n, _ := withPartials(query)
+	n, _ := appendPartials(query)
 	return n
 }
 
-func withPartials(n plan.Node) (plan.Node, map[int]*plan.Partial) {
+func appendPartials(n plan.Node) (plan.Node, map[int]*plan.Partial) {
 	found := map[int]*plan.Partial{}
 	for i := range n.Columns() {
-		if wide, p := traced(n, i, partialOf); wide != nil && p != nil {
+		if wide, p := tracePartial(n, i, findPartial); wide != nil && p != nil {
 			n, found[i] = wide, p
 		}
 	}
@@ -113,7 +115,7 @@ func withPartials(n plan.Node) (plan.Node, map[int]*plan.Partial) {
 
 // StorePartials returns a new materialized view the hidden columns of WithPartials, and gives that query.
 func StorePartials(rel *catalog.Relation, query plan.Node) plan.Node {
-	n, found := withPartials(query)
+	n, found := appendPartials(query)
 	for _, c := range n.Columns()[len(rel.Columns):] {
 		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type, Hidden: true})
 	}
@@ -133,13 +135,13 @@ func onlyGrows(n plan.Node) bool {
 	case *plan.Scan:
 		return n.Relation.OnlyAdds()
 	case *plan.Filter, *plan.Project:
-		return !slices.ContainsFunc(plan.Exprs(n), changing) && onlyGrows(n.Inputs()[0])
+		return !slices.ContainsFunc(plan.Exprs(n), changesOverTime) && onlyGrows(n.Inputs()[0])
 	}
 	return false
 }
 
-// changing reports whether e may give another value for the same row later.
-func changing(e expr.Expr) bool {
+// changesOverTime reports whether e may give another value for the same row later.
+func changesOverTime(e expr.Expr) bool {
 	found := expr.HasSubquery(e) || plan.Volatile(e)
 	expr.Walk(e, func(e expr.Expr) bool {
 		c, ok := e.(*expr.Call)
@@ -153,6 +155,6 @@ func changing(e expr.Expr) bool {
 func groupsByKey(agg *plan.Aggregate) bool {
 	scan, ok := agg.Input.(*plan.Scan)
 	return ok && !slices.ContainsFunc(agg.Groups, func(e expr.Expr) bool {
-		return changing(e) || !over(e, func(i int) bool { return slices.Contains(scan.Relation.Key, i) })
+		return changesOverTime(e) || !readsOnlyColumns(e, func(i int) bool { return slices.Contains(scan.Relation.Key, i) })
 	})
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// push puts conditions over n's columns as far down in n as they can stand, and does the same with those in n. No condition
-// calls a volatile function.
+// push moves conds, which are over the columns of n, as far down in n as possible, and does the same with the
+// conditions inside n. No condition calls a volatile function.
 func push(ctx context.Context, n plan.Node, conds []expr.Expr) plan.Node {
 	plan.StopIfCanceled(ctx)
 	switch n := n.(type) {
 	case *plan.Filter:
 		return pushFilter(ctx, n, conds)
 	case *plan.Project:
-		down, up := split(conds, func(c expr.Expr) bool { return movable(c, n.Exprs) })
+		down, up := split(conds, func(c expr.Expr) bool { return canMoveBelow(c, n.Exprs) })
 		p := *n
-		p.Input = push(ctx, n.Input, replaced(down, n.Exprs))
-		return filtered(&p, up)
+		p.Input = push(ctx, n.Input, substituteColumns(down, n.Exprs))
+		return addFilter(&p, up)
 	case *plan.ProjectSet:
-		down, up := split(conds, func(c expr.Expr) bool { return movable(c, n.Exprs) })
+		down, up := split(conds, func(c expr.Expr) bool { return canMoveBelow(c, n.Exprs) })
 		p := *n
-		p.Input = push(ctx, n.Input, replaced(down, n.Exprs))
-		return filtered(&p, up)
+		p.Input = push(ctx, n.Input, substituteColumns(down, n.Exprs))
+		return addFilter(&p, up)
 	case *plan.Sort:
 		return &plan.Sort{Input: push(ctx, n.Input, conds), Keys: n.Keys}
 	case *plan.Distinct:
@@ -32,9 +32,9 @@ func push(ctx context.Context, n plan.Node, conds []expr.Expr) plan.Node {
 	case *plan.Limit:
 		l := *n
 		l.Input = push(ctx, n.Input, nil)
-		return filtered(&l, conds)
+		return addFilter(&l, conds)
 	case *plan.LockRows:
-		return filtered(&plan.LockRows{Input: push(ctx, n.Input, nil), Leaves: n.Leaves, Again: push(ctx, n.Again, nil)}, conds)
+		return addFilter(&plan.LockRows{Input: push(ctx, n.Input, nil), Leaves: n.Leaves, Again: push(ctx, n.Again, nil)}, conds)
 	case *plan.Aggregate:
 		return pushAggregate(ctx, n, conds)
 	case *plan.GapFill:
@@ -58,11 +58,11 @@ func push(ctx context.Context, n plan.Node, conds []expr.Expr) plan.Node {
 	case *plan.Join:
 		return pushJoin(ctx, n, conds)
 	}
-	return filtered(n, conds)
+	return addFilter(n, conds)
 }
 
-// filtered puts conditions above an operator.
-func filtered(n plan.Node, conds []expr.Expr) plan.Node {
+// addFilter puts conditions above an operator.
+func addFilter(n plan.Node, conds []expr.Expr) plan.Node {
 	if len(conds) == 0 {
 		return n
 	}
@@ -87,7 +87,7 @@ func split(conds []expr.Expr, down func(expr.Expr) bool) (yes, no []expr.Expr) {
 func pushFilter(ctx context.Context, n *plan.Filter, conds []expr.Expr) plan.Node {
 	own, rest := split(expr.Conjuncts(n.Cond), func(c expr.Expr) bool { return !plan.Volatile(c) })
 	own = slices.DeleteFunc(own, isTrue)
-	return filtered(push(ctx, n.Input, append(own, conds...)), rest)
+	return addFilter(push(ctx, n.Input, append(own, conds...)), rest)
 }
 
 func isTrue(e expr.Expr) bool {
@@ -95,8 +95,8 @@ func isTrue(e expr.Expr) bool {
 	return ok && !c.Value.IsNull() && c.Value.Bool()
 }
 
-// movable reports whether a condition can be computed below a projection.
-func movable(cond expr.Expr, exprs []expr.Expr) bool {
+// canMoveBelow reports whether a condition can be computed below a projection.
+func canMoveBelow(cond expr.Expr, exprs []expr.Expr) bool {
 	plain := !expr.HasSubquery(cond)
 	ok := true
 	plan.EachColumn(cond, func(c *expr.Column) {
@@ -109,8 +109,8 @@ func movable(cond expr.Expr, exprs []expr.Expr) bool {
 	return ok && expr.Substitutable([]expr.Expr{cond}, exprs)
 }
 
-// replaced returns conditions with what their columns stand for.
-func replaced(conds, exprs []expr.Expr) []expr.Expr {
+// substituteColumns substitutes exprs for the columns in conds.
+func substituteColumns(conds, exprs []expr.Expr) []expr.Expr {
 	out := make([]expr.Expr, len(conds))
 	for i, c := range conds {
 		out[i] = expr.Fold(plan.Substitute(c, func(c *expr.Column) expr.Expr { return exprs[c.Index] }))
@@ -118,8 +118,8 @@ func replaced(conds, exprs []expr.Expr) []expr.Expr {
 	return out
 }
 
-// over reports whether all columns that a condition reads satisfy ok; there must be one.
-func over(cond expr.Expr, ok func(i int) bool) bool {
+// readsOnlyColumns reports whether a condition reads at least one column, and all columns that it reads satisfy ok.
+func readsOnlyColumns(cond expr.Expr, ok func(i int) bool) bool {
 	all, some := true, false
 	plan.EachColumn(cond, func(c *expr.Column) {
 		all, some = all && ok(c.Index), true
@@ -129,9 +129,9 @@ func over(cond expr.Expr, ok func(i int) bool) bool {
 
 func pushDistinct(ctx context.Context, n *plan.Distinct, conds []expr.Expr) plan.Node {
 	down, up := split(conds, func(c expr.Expr) bool {
-		return n.On == nil || over(c, func(i int) bool { return containsColumn(n.On, i) })
+		return n.On == nil || readsOnlyColumns(c, func(i int) bool { return containsColumn(n.On, i) })
 	})
-	return filtered(&plan.Distinct{Input: push(ctx, n.Input, down), On: n.On}, up)
+	return addFilter(&plan.Distinct{Input: push(ctx, n.Input, down), On: n.On}, up)
 }
 
 func containsColumn(list []expr.Expr, i int) bool {
@@ -141,51 +141,51 @@ func containsColumn(list []expr.Expr, i int) bool {
 	})
 }
 
-// pushAggregate moves conditions on what all grouping sets have in common below the grouping.
+// pushAggregate moves a condition below the grouping if it reads only groups that all grouping sets share.
 func pushAggregate(ctx context.Context, n *plan.Aggregate, conds []expr.Expr) plan.Node {
 	down, up := split(conds, func(c expr.Expr) bool {
-		grouped := over(c, func(i int) bool {
+		grouped := readsOnlyColumns(c, func(i int) bool {
 			return i < len(n.Groups) && !slices.ContainsFunc(n.Sets, func(s []int) bool { return !slices.Contains(s, i) })
 		})
-		return grouped && movable(c, slices.Concat(n.Groups, make([]expr.Expr, len(n.Cols)-len(n.Groups))))
+		return grouped && canMoveBelow(c, slices.Concat(n.Groups, make([]expr.Expr, len(n.Cols)-len(n.Groups))))
 	})
 	a := *n
-	a.Input = push(ctx, n.Input, replaced(down, n.Groups))
-	return filtered(&a, up)
+	a.Input = push(ctx, n.Input, substituteColumns(down, n.Groups))
+	return addFilter(&a, up)
 }
 
 // pushWindow moves conditions below window functions when they keep or drop whole partitions.
 func pushWindow(ctx context.Context, n *plan.Window, conds []expr.Expr) plan.Node {
 	width := len(n.Input.Columns())
 	down, up := split(conds, func(c expr.Expr) bool {
-		return over(c, func(i int) bool {
+		return readsOnlyColumns(c, func(i int) bool {
 			return i < width && !slices.ContainsFunc(n.Calls, func(call plan.WindowCall) bool { return !containsColumn(call.PartitionBy, i) })
 		})
 	})
 	w := *n
 	w.Input = push(ctx, n.Input, down)
-	return filtered(&w, up)
+	return addFilter(&w, up)
 }
 
 func pushSets(ctx context.Context, n *plan.SetOperation, conds []expr.Expr) plan.Node {
 	down, up := split(conds, func(c expr.Expr) bool { return !expr.HasSubquery(c) })
 	s := *n
 	s.Left, s.Right = push(ctx, n.Left, down), push(ctx, n.Right, down)
-	return filtered(&s, up)
+	return addFilter(&s, up)
 }
 
 // pushGapFill moves conditions below the filling when they keep or drop whole series.
 func pushGapFill(ctx context.Context, n *plan.GapFill, conds []expr.Expr) plan.Node {
 	down, up := split(conds, func(c expr.Expr) bool {
-		return over(c, func(i int) bool { return slices.Contains(n.Series, i) })
+		return readsOnlyColumns(c, func(i int) bool { return slices.Contains(n.Series, i) })
 	})
-	return filtered(n.WithInputs([]plan.Node{push(ctx, n.Input, down)}), up)
+	return addFilter(n.WithInputs([]plan.Node{push(ctx, n.Input, down)}), up)
 }
 
 // pushMatch moves conditions below MATCH_RECOGNIZE when they keep or drop whole partitions.
 func pushMatch(ctx context.Context, n *plan.Match, conds []expr.Expr) plan.Node {
 	down, up := split(conds, func(c expr.Expr) bool {
-		return over(c, func(i int) bool { return containsColumn(n.PartitionBy, i) })
+		return readsOnlyColumns(c, func(i int) bool { return containsColumn(n.PartitionBy, i) })
 	})
-	return filtered(n.WithInputs([]plan.Node{push(ctx, n.Input, down)}), up)
+	return addFilter(n.WithInputs([]plan.Node{push(ctx, n.Input, down)}), up)
 }

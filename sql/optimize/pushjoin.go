@@ -17,7 +17,7 @@ const (
 	bothSided = leftSided | rightSided
 )
 
-func sidesOf(cond expr.Expr, width int) sides {
+func findSides(cond expr.Expr, width int) sides {
 	s := neither
 	plan.EachColumn(cond, func(c *expr.Column) {
 		if c.Index < width {
@@ -29,17 +29,17 @@ func sidesOf(cond expr.Expr, width int) sides {
 	return s
 }
 
-// pushJoin pushes conditions into a join and gives it its keys.
+// pushJoin pushes conditions into a join, and sets the join's keys.
 func pushJoin(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
-	j = reduced(j, conds)
-	if reorderable(j) {
+	j = narrowOuterJoin(j, conds)
+	if canReorder(j) {
 		return pushInner(ctx, j, conds)
 	}
 	width := len(j.Left.Columns())
 	var left, right, own, above []expr.Expr
 	for _, c := range conds { // over the join's output
-		switch s := sidesOf(c, width); {
-		case changing(c) && j.Temporal(): // an event is looked up once, when it arrives
+		switch s := findSides(c, width); {
+		case changesOverTime(c) && j.Temporal(): // an event is looked up once, when it arrives
 			above = append(above, c)
 		case (s == leftSided || s == neither) && j.Kind != plan.Right && j.Kind != plan.Full:
 			left = append(left, c)
@@ -52,7 +52,7 @@ func pushJoin(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 		}
 	}
 	for _, c := range j.Conditions() { // its own
-		s := sidesOf(c, width)
+		s := findSides(c, width)
 		switch {
 		case plan.Volatile(c):
 			own = append(own, c)
@@ -69,15 +69,15 @@ func pushJoin(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 	out.LeftKeys, out.RightKeys, out.Eq, out.Cond = nil, nil, nil, nil
 	out.Left = push(ctx, j.Left, left)
 	for i, c := range right {
-		right[i] = intoRight(c, width, j.Lateral)
+		right[i] = rewriteForRightSide(c, width, j.Lateral)
 	}
 	out.Right = push(ctx, j.Right, right)
 	setKeys(&out, own)
-	return filtered(&out, above)
+	return addFilter(&out, above)
 }
 
-// intoRight returns a condition on the right side's columns as it reads inside the right side.
-func intoRight(c expr.Expr, width int, lateral bool) expr.Expr {
+// rewriteForRightSide rewrites a join condition on the right side's columns for use inside the right side.
+func rewriteForRightSide(c expr.Expr, width int, lateral bool) expr.Expr {
 	c = plan.Shift(c, -width)
 	if !lateral {
 		return c
@@ -97,7 +97,7 @@ func setKeys(j *plan.Join, conds []expr.Expr) {
 	width := len(j.Left.Columns())
 	var rest []expr.Expr
 	for _, c := range conds {
-		l, r, eq := equality(c, width)
+		l, r, eq := splitEquality(c, width)
 		if eq == nil || j.Lateral {
 			rest = append(rest, c)
 			continue
@@ -107,9 +107,9 @@ func setKeys(j *plan.Join, conds []expr.Expr) {
 	j.Cond = expr.Conjunction(rest)
 }
 
-// equality takes "left = right" apart where each argument reads one side only and the operator can be hashed; eq is nil for
+// splitEquality takes "left = right" apart where each argument reads one side only and the operator can be hashed; eq is nil for
 // anything else.
-func equality(c expr.Expr, width int) (l, r expr.Expr, eq *expr.Func) {
+func splitEquality(c expr.Expr, width int) (l, r expr.Expr, eq *expr.Func) {
 	call, ok := c.(*expr.Call)
 	if !ok || !call.Func.Hashable() || plan.Volatile(c) {
 		return nil, nil, nil
@@ -118,20 +118,21 @@ func equality(c expr.Expr, width int) (l, r expr.Expr, eq *expr.Func) {
 	if expr.HasSubquery(l) || expr.HasSubquery(r) {
 		return nil, nil, nil
 	}
-	if sidesOf(l, width) == rightSided {
+	if findSides(l, width) == rightSided {
 		l, r = r, l
 		if eq.Args[0] != eq.Args[1] {
 			eq = expr.Lookup("=", eq.Args[1], eq.Args[0])
 		}
 	}
-	if sidesOf(l, width) != leftSided || sidesOf(r, width) != rightSided || eq == nil || !eq.Hashable() {
+	if findSides(l, width) != leftSided || findSides(r, width) != rightSided || eq == nil || !eq.Hashable() {
 		return nil, nil, nil
 	}
 	return l, r, eq
 }
 
-// reduced turns an outer join into a narrower kind when a condition above drops the rows that only the wider one has.
-func reduced(j *plan.Join, conds []expr.Expr) *plan.Join {
+// narrowOuterJoin turns an outer join into a narrower kind of join, if a condition above the join drops all rows that only the
+// wider kind returns.
+func narrowOuterJoin(j *plan.Join, conds []expr.Expr) *plan.Join {
 	width := len(j.Left.Columns())
 	dropsLeft, dropsRight := false, false // rows in which that side is all NULL
 	for _, c := range conds {
@@ -172,19 +173,19 @@ func rejectsNull(e expr.Expr, in func(i int) bool) bool {
 		}
 		return true
 	case *expr.Not:
-		return nullWith(e.Arg, in)
+		return isNullWith(e.Arg, in)
 	case *expr.IsNull:
-		return e.Negated && nullWith(e.Arg, in)
+		return e.Negated && isNullWith(e.Arg, in)
 	case *expr.BoolTest:
-		return !e.Negated && !e.Value.IsNull() && nullWith(e.Arg, in)
+		return !e.Negated && !e.Value.IsNull() && isNullWith(e.Arg, in)
 	case *expr.AnyAll:
-		return !e.All && e.Op.Strict && nullWith(e.Left, in)
+		return !e.All && e.Op.Strict && isNullWith(e.Left, in)
 	}
-	return nullWith(e, in)
+	return isNullWith(e, in)
 }
 
-// nullWith reports whether an expression is NULL when certain columns are.
-func nullWith(e expr.Expr, in func(i int) bool) bool {
+// isNullWith reports whether an expression is NULL when certain columns are.
+func isNullWith(e expr.Expr, in func(i int) bool) bool {
 	return expr.NullWith(e, func(e expr.Expr) bool {
 		c, ok := e.(*expr.Column)
 		return ok && c.Depth == 0 && in(c.Index)

@@ -10,8 +10,8 @@ import (
 
 // This file has the rewrites of optimized plans that a planner with statistics chooses among.
 
-// Narrowed returns a plan as it reads from some query levels further in, with conditions on its columns pushed down as far as possible. No
-// condition calls a volatile function. The plan given is not changed.
+// Narrowed returns a plan for use in a subquery that is nested some levels deeper, with conditions on the plan's
+// columns pushed down as far as possible. No condition calls a volatile function. The given plan is not changed.
 func Narrowed(n plan.Node, levels int, conds []expr.Expr) plan.Node {
 	if levels == 0 {
 		n = plan.Rewrite(n, func(n plan.Node) plan.Node { return n }) // copies the bindings, which push changes in place
@@ -35,7 +35,7 @@ type JoinGroup struct {
 
 // GroupOf returns nil for a join whose inputs must keep their places.
 func GroupOf(j *plan.Join) *JoinGroup {
-	if !reorderable(j) {
+	if !canReorder(j) {
 		return nil
 	}
 	g := &JoinGroup{output: j.Output}
@@ -54,7 +54,7 @@ func (g *joinGroup) chain() {
 	columns := func(cond expr.Expr) (call *expr.Call, pair [2]*expr.Column) {
 		call, ok := cond.(*expr.Call)
 		for i := 0; ok && i < 2; i++ {
-			if ok = symmetric(call.Func); ok {
+			if ok = isSymmetric(call.Func); ok {
 				pair[i], ok = call.Args[i].(*expr.Column)
 			}
 			ok = ok && pair[i].Depth == 0
@@ -69,7 +69,7 @@ func (g *joinGroup) chain() {
 		for k := 0; call != nil && k < i; k++ {
 			other, y := columns(g.conds[k])
 			for sides := 0; other != nil && other.Func == call.Func && sides < 4 && len(g.conds) < maxChained; sides++ {
-				if a, c := x[1-sides/2], y[1-sides%2]; x[sides/2].Index == y[sides%2].Index && g.leafOf(a.Index) != g.leafOf(c.Index) {
+				if a, c := x[1-sides/2], y[1-sides%2]; x[sides/2].Index == y[sides%2].Index && g.findLeaf(a.Index) != g.findLeaf(c.Index) {
 					g.addOnce(&expr.Call{Func: call.Func, Args: []expr.Expr{a, c}, Typ: call.Typ})
 				}
 			}
@@ -98,5 +98,5 @@ func (g *JoinGroup) InOrder(order []int) plan.Node {
 	for _, next := range order[1:] {
 		n = b.add(n, next)
 	}
-	return b.restored(n, g.output, g.columns)
+	return b.restoreColumns(n, g.output, g.columns)
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// joinGroup is a tree of inner joins taken apart. The row of the group is that of its leaves one after the other.
+// joinGroup is a tree of inner joins taken apart. The group's row has the columns of all leaves, in the order of the
+// leaves.
 type joinGroup struct {
 	leaves  []plan.Node
 	offsets []int // where each leaf's columns begin
@@ -17,13 +18,13 @@ type joinGroup struct {
 	conds   []expr.Expr // over the group's row
 }
 
-func reorderable(j *plan.Join) bool { return j.Kind == plan.Inner && !j.Lateral && !j.Temporal() }
+func canReorder(j *plan.Join) bool { return j.Kind == plan.Inner && !j.Lateral && !j.Temporal() }
 
 // flatten adds the tree below n, and gives n's columns as expressions over the group's row.
 func (g *joinGroup) flatten(n plan.Node) []expr.Expr {
 	switch n := n.(type) {
 	case *plan.Join:
-		if reorderable(n) {
+		if canReorder(n) {
 			cols := append(g.flatten(n.Left), g.flatten(n.Right)...)
 			g.add(n.Conditions(), cols)
 			return cols
@@ -35,8 +36,8 @@ func (g *joinGroup) flatten(n plan.Node) []expr.Expr {
 			return cols
 		}
 	case *plan.Project:
-		if (splits(n.Input) || scansTable(n.Input)) && plainColumns(n.Exprs) {
-			return replaced(n.Exprs, g.flatten(n.Input))
+		if (splits(n.Input) || scansTable(n.Input)) && hasPlainColumns(n.Exprs) {
+			return substituteColumns(n.Exprs, g.flatten(n.Input))
 		}
 	}
 	g.leaves, g.offsets = append(g.leaves, n), append(g.offsets, g.width)
@@ -52,11 +53,11 @@ func (g *joinGroup) flatten(n plan.Node) []expr.Expr {
 func splits(n plan.Node) bool {
 	switch n := n.(type) {
 	case *plan.Join:
-		return reorderable(n)
+		return canReorder(n)
 	case *plan.Filter:
 		return splits(n.Input)
 	case *plan.Project:
-		return (splits(n.Input) || scansTable(n.Input)) && plainColumns(n.Exprs)
+		return (splits(n.Input) || scansTable(n.Input)) && hasPlainColumns(n.Exprs)
 	}
 	return false
 }
@@ -70,7 +71,7 @@ func scansTable(n plan.Node) bool {
 	return ok
 }
 
-func plainColumns(exprs []expr.Expr) bool {
+func hasPlainColumns(exprs []expr.Expr) bool {
 	return !slices.ContainsFunc(exprs, func(e expr.Expr) bool {
 		c, ok := e.(*expr.Column)
 		return !ok || c.Depth != 0
@@ -78,8 +79,8 @@ func plainColumns(exprs []expr.Expr) bool {
 }
 
 func (g *joinGroup) add(conds, cols []expr.Expr) {
-	for _, cond := range replaced(conds, cols) {
-		for _, c := range factored(cond) {
+	for _, cond := range substituteColumns(conds, cols) {
+		for _, c := range factorOr(cond) {
 			if !isTrue(c) {
 				g.conds = append(g.conds, c)
 			}
@@ -87,8 +88,8 @@ func (g *joinGroup) add(conds, cols []expr.Expr) {
 	}
 }
 
-// leafOf is the leaf of a column of the group's row.
-func (g *joinGroup) leafOf(column int) int {
+// findLeaf returns the leaf of a column of the group's row.
+func (g *joinGroup) findLeaf(column int) int {
 	leaf := len(g.leaves) - 1
 	for g.offsets[leaf] > column {
 		leaf--
@@ -96,18 +97,19 @@ func (g *joinGroup) leafOf(column int) int {
 	return leaf
 }
 
-func (g *joinGroup) leavesOf(cond expr.Expr) []int {
+func (g *joinGroup) findLeaves(cond expr.Expr) []int {
 	var out []int
 	plan.EachColumn(cond, func(c *expr.Column) {
-		if leaf := g.leafOf(c.Index); !slices.Contains(out, leaf) {
+		if leaf := g.findLeaf(c.Index); !slices.Contains(out, leaf) {
 			out = append(out, leaf)
 		}
 	})
 	return out
 }
 
-// pushInner takes a tree of inner joins apart, gives each leaf its own conditions, and joins the leaves: first one whose
-// rows are found by key, then in their order as long as an equality connects the next one.
+// pushInner takes a tree of inner joins apart, pushes each leaf's conditions into the leaf, and joins the leaves
+// again. It begins with a leaf whose rows are found by key, and continues in the written order as long as an equality
+// connects the next leaf.
 func pushInner(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 	g := &joinGroup{}
 	cols := g.flatten(j)
@@ -117,7 +119,7 @@ func pushInner(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 	own := make([][]expr.Expr, len(g.leaves))
 	var rest, above []expr.Expr
 	for _, c := range g.conds {
-		switch leaves := g.leavesOf(c); {
+		switch leaves := g.findLeaves(c); {
 		case plan.Volatile(c):
 			above = append(above, c)
 		case len(leaves) == 0:
@@ -133,18 +135,19 @@ func pushInner(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 	}
 	b := &joinBuilder{g: g, rest: rest, at: make([]int, len(g.leaves))}
 	n := b.build(ctx)
-	moved := func(e expr.Expr) expr.Expr { return plan.Substitute(e, b.moved) }
+	moved := func(e expr.Expr) expr.Expr { return plan.Substitute(e, b.translateColumn) }
 	for i, c := range above {
 		above[i] = moved(c)
 	}
-	return b.restored(filtered(n, above), j.Output, cols)
+	return b.restoreColumns(addFilter(n, above), j.Output, cols)
 }
 
-// restored gives the joined leaves the columns of the original join, which are expressions over the group's row.
-func (b *joinBuilder) restored(n plan.Node, output plan.Output, cols []expr.Expr) plan.Node {
+// restoreColumns projects the joined leaves onto the columns of the original join, which are given as expressions over the
+// group's row.
+func (b *joinBuilder) restoreColumns(n plan.Node, output plan.Output, cols []expr.Expr) plan.Node {
 	p := &plan.Project{Output: output, Input: n}
 	for _, c := range cols {
-		p.Exprs = append(p.Exprs, plan.Substitute(c, b.moved))
+		p.Exprs = append(p.Exprs, plan.Substitute(c, b.translateColumn))
 	}
 	if isIdentity(p) {
 		return n
@@ -160,40 +163,41 @@ type joinBuilder struct {
 	at   []int       // where their columns begin now
 }
 
-// moved returns a column of the group's row as one of what is joined.
-func (b *joinBuilder) moved(c *expr.Column) expr.Expr {
-	leaf := b.g.leafOf(c.Index)
+// translateColumn translates a column of the group's row into the matching column of the leaves that are joined so far.
+func (b *joinBuilder) translateColumn(c *expr.Column) expr.Expr {
+	leaf := b.g.findLeaf(c.Index)
 	c.Index += b.at[leaf] - b.g.offsets[leaf]
 	return c
 }
 
 func (b *joinBuilder) build(ctx context.Context) plan.Node {
-	first := b.first()
+	first := b.chooseFirstLeaf()
 	n := b.g.leaves[first]
 	b.done = []int{first}
 	for len(b.done) < len(b.g.leaves) {
 		plan.StopIfCanceled(ctx)
-		n = b.add(n, b.next())
+		n = b.add(n, b.chooseNextLeaf())
 	}
 	return n
 }
 
-// add joins one more leaf, by the conditions that can be computed then.
+// add joins another leaf, by the conditions that become computable with that leaf.
 func (b *joinBuilder) add(n plan.Node, leaf int) plan.Node {
 	b.at[leaf], b.done = len(n.Columns()), append(b.done, leaf)
 	ready, rest := split(b.rest, func(c expr.Expr) bool { return !b.waits(c) })
 	b.rest = rest
 	for i, c := range ready {
-		ready[i] = plan.Substitute(c, b.moved)
+		ready[i] = plan.Substitute(c, b.translateColumn)
 	}
 	return Joined(plan.Inner, n, b.g.leaves[leaf], ready)
 }
 
-// first is the leaf to begin with: the one whose rows are found best, so that the others can be looked up from there.
-func (b *joinBuilder) first() int {
+// chooseFirstLeaf returns the leaf to begin with. It is the leaf whose rows are found most directly, so that the other leaves
+// can be looked up from its rows.
+func (b *joinBuilder) chooseFirstLeaf() int {
 	best := 0
 	for i, leaf := range b.g.leaves {
-		if reach(leaf) > reach(b.g.leaves[best]) {
+		if classifyAccess(leaf) > classifyAccess(b.g.leaves[best]) {
 			best = i
 		}
 	}
@@ -202,11 +206,12 @@ func (b *joinBuilder) first() int {
 
 // waits reports whether a condition reads a leaf that is not joined yet.
 func (b *joinBuilder) waits(c expr.Expr) bool {
-	return slices.ContainsFunc(b.g.leavesOf(c), func(leaf int) bool { return !slices.Contains(b.done, leaf) })
+	return slices.ContainsFunc(b.g.findLeaves(c), func(leaf int) bool { return !slices.Contains(b.done, leaf) })
 }
 
-// next is the first leaf that an equality connects with what is joined, else the first one.
-func (b *joinBuilder) next() int {
+// chooseNextLeaf returns the first remaining leaf that an equality connects with the joined leaves, or else the first remaining
+// leaf.
+func (b *joinBuilder) chooseNextLeaf() int {
 	first := -1
 	for leaf := range b.g.leaves {
 		if slices.Contains(b.done, leaf) {
@@ -222,13 +227,13 @@ func (b *joinBuilder) next() int {
 	return first
 }
 
-// connects reports whether a condition is an equality of a leaf and what is joined.
+// connects reports whether a condition is an equality between a leaf and the leaves that are joined so far.
 func (b *joinBuilder) connects(c expr.Expr, leaf int) bool {
 	call, ok := c.(*expr.Call)
 	if !ok || !call.Func.Hashable() {
 		return false
 	}
-	l, r := b.g.leavesOf(call.Args[0]), b.g.leavesOf(call.Args[1])
+	l, r := b.g.findLeaves(call.Args[0]), b.g.findLeaves(call.Args[1])
 	if slices.Contains(l, leaf) {
 		l, r = r, l
 	}
@@ -240,14 +245,14 @@ func (g *joinGroup) derive(ctx context.Context) {
 	for i := 0; i < len(g.conds); i++ {
 		plan.StopIfCanceled(ctx)
 		known, ok := g.conds[i].(*expr.Call)
-		if !ok || !symmetric(known.Func) {
+		if !ok || !isSymmetric(known.Func) {
 			continue
 		}
 		column, value := known.Args[0], known.Args[1]
-		if fixedValue(column) {
+		if isFixedValue(column) {
 			column, value = value, column
 		}
-		if _, ok := column.(*expr.Column); !ok || !fixedValue(value) {
+		if _, ok := column.(*expr.Column); !ok || !isFixedValue(value) {
 			continue
 		}
 		for _, c := range g.conds {
@@ -267,20 +272,20 @@ func (g *joinGroup) derive(ctx context.Context) {
 	}
 }
 
-// symmetric reports whether f is "=" of one type.
-func symmetric(f *expr.Func) bool {
+// isSymmetric reports whether f is "=" of one type.
+func isSymmetric(f *expr.Func) bool {
 	return f.Name == "=" && len(f.Args) == 2 && f.Args[0] == f.Args[1] && f.Hashable()
 }
 
-// fixedValue reports whether an expression reads nothing of the row and is cheap.
-func fixedValue(e expr.Expr) bool {
+// isFixedValue reports whether an expression reads nothing of the row and is cheap.
+func isFixedValue(e expr.Expr) bool {
 	switch e := e.(type) {
 	case *expr.Const, *expr.Param:
 		return true
 	case *expr.Column:
 		return e.Depth > 0
 	case *expr.Cast:
-		return fixedValue(e.Arg)
+		return isFixedValue(e.Arg)
 	}
 	return false
 }

@@ -24,24 +24,25 @@ type Seek struct {
 
 // SeekOf takes the Sort below a Limit apart; nil when neither keys nor bounds narrow its search.
 func SeekOf(sort *plan.Sort) *Seek {
-	if s := correlatedSort(sort); s != nil && len(s.Keys)+len(s.From)+len(s.Until) > 0 {
+	if s := splitCorrelatedSort(sort); s != nil && len(s.Keys)+len(s.From)+len(s.Until) > 0 {
 		return s
 	}
 	return nil
 }
 
-// correlatedSort takes a Sort apart whose rows depend on the surrounding row only by conditions; nil for any other.
-func correlatedSort(sort *plan.Sort) *Seek {
+// splitCorrelatedSort turns the Sort of a subquery into a Seek, if only the subquery's filters refer to the outer row. It returns nil for
+// any other Sort.
+func splitCorrelatedSort(sort *plan.Sort) *Seek {
 	s := &Seek{Outputs: plan.Identity(sort), Order: slices.Clone(sort.Keys)}
 	in := sort.Input
 	if p, ok := in.(*plan.Project); ok {
 		s.Outputs, in = p.Exprs, p.Input
 		for i := range s.Order {
-			s.Order[i].Expr = through(s.Order[i].Expr, p)
+			s.Order[i].Expr = substituteProjection(s.Order[i].Expr, p)
 		}
 	}
 	var conds []expr.Expr
-	if s.Rows, conds = lifted(in); len(conds) == 0 || plan.Outer(s.Rows) || volatilePlan(sort) || locks(sort) {
+	if s.Rows, conds = liftCorrelated(in); len(conds) == 0 || plan.Outer(s.Rows) || callsVolatile(sort) || locks(sort) {
 		return nil
 	}
 	for _, c := range conds {
@@ -53,14 +54,14 @@ func correlatedSort(sort *plan.Sort) *Seek {
 		return nil
 	}
 	if len(s.From)+len(s.Until) > 0 {
-		s.Rows = filtered(s.Rows, []expr.Expr{expr.IsNotNull(s.Order[0].Expr)})
+		s.Rows = addFilter(s.Rows, []expr.Expr{expr.IsNotNull(s.Order[0].Expr)})
 	}
 	return s
 }
 
 func readsOutside(e expr.Expr) bool { return plan.Outer(&plan.Values{Rows: [][]expr.Expr{{e}}}) }
 
-// narrowBy takes a condition as a key or a bound, if it is one.
+// narrowBy adds a condition to the Seek as a key or a bound, and reports whether the condition has either form.
 func (s *Seek) narrowBy(cond expr.Expr) bool {
 	call := expr.CallOf(cond, "=", "<", "<=", ">", ">=")
 	if call == nil || expr.HasSubquery(cond) {
@@ -71,7 +72,7 @@ func (s *Seek) narrowBy(cond expr.Expr) bool {
 		own, probe = probe, own
 	}
 	switch op, _ := ComparedWith(cond, s.Order[0].Expr); {
-	case readsOutside(own) || !outsideOnly(probe):
+	case readsOutside(own) || !readsOnlyOutside(probe):
 		return false
 	case call.Func.Hashable():
 		s.Keys, s.Probes = append(s.Keys, own), append(s.Probes, probe)

@@ -14,9 +14,9 @@ func JoinSeeks(n plan.Node) plan.Node {
 	joined := plan.Rewrite(n, func(n plan.Node) plan.Node {
 		switch n := n.(type) {
 		case *plan.Project, *plan.Aggregate:
-			return withoutScalars(n, seekValue)
+			return joinScalars(n, seekValue)
 		case *plan.Filter:
-			return filterWithoutScalars(n, seekValue)
+			return joinFilterScalars(n, seekValue)
 		case *plan.Join:
 			return seekLateral(n)
 		}
@@ -32,23 +32,23 @@ func seekValue(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
 	if f, ok := matchFirstRows(s.Plan.(plan.Node)); !ok || f.count != 1 {
 		return nil, nil, false
 	}
-	lateral := beside(plan.Left, left, s.Plan.(plan.Node), true)
+	lateral := joinBeside(plan.Left, left, s.Plan.(plan.Node), true)
 	joined := seekLateral(lateral)
 	return lastColumn(joined), joined, joined != plan.Node(lateral)
 }
 
 func seekLateral(j *plan.Join) plan.Node {
-	if !j.Lateral || plan.Outer(j) || volatilePlan(j) {
+	if !j.Lateral || plan.Outer(j) || callsVolatile(j) {
 		return j
 	}
-	return withAsOf(joinFirstRows(j))
+	return replaceNearestJoin(joinFirstRows(j))
 }
 
-// withAsOf replaces the NearestJoin that joinFirstRows may have made.
-func withAsOf(n plan.Node) plan.Node {
+// replaceNearestJoin replaces the NearestJoin that joinFirstRows may have made.
+func replaceNearestJoin(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Project, *plan.Filter:
-		return n.WithInputs([]plan.Node{withAsOf(n.Inputs()[0])})
+		return n.WithInputs([]plan.Node{replaceNearestJoin(n.Inputs()[0])})
 	case *NearestJoin:
 		j, time := n.Join, n.Order[0]
 		op := map[bool]string{false: "<", true: ">"}[time.Desc]
@@ -58,10 +58,10 @@ func withAsOf(n plan.Node) plan.Node {
 		compare, _, _, _ := expr.ResolveOperator(op, n.Time.Type(), n.Time.Type()) // the query has compared the two
 		j.AsOf, j.Cond = true, &expr.Call{Func: compare, Args: []expr.Expr{n.Time, plan.Shift(time.Expr, len(j.Left.Columns()))}, Typ: row.T(row.Bool)}
 		if len(n.Order) > 1 { // the further keys decide between rows of one time
-			first := (&firstRows{rows: j.Right, order: n.Order[1:], count: 1}).ranked(append(slices.Clone(j.RightKeys), time.Expr))
-			// Nearly every row is alone at its time, so a sort is faster than the groups of firstOfEach, which takes only "<= 1".
+			first := (&firstRows{rows: j.Right, order: n.Order[1:], count: 1}).rankRows(append(slices.Clone(j.RightKeys), time.Expr))
+			// Nearly every row is alone at its time, so a sort is faster than the groups of selectFirstOfEach, which takes only "<= 1".
 			first = &plan.Filter{Input: first.Inputs()[0], Cond: expr.Apply("<", lastColumn(first), expr.Bigint(2))}
-			j.Right = computing(first, plan.Identity(j.Right)...)
+			j.Right = projectExpressions(first, plan.Identity(j.Right)...)
 		}
 		// DuckDB may give a partner to a row whose time is NULL. This key prevents that.
 		j.LeftKeys, j.RightKeys = append(j.LeftKeys, expr.IsNotNull(n.Time)), append(j.RightKeys, expr.IsNotNull(time.Expr))
@@ -71,33 +71,33 @@ func withAsOf(n plan.Node) plan.Node {
 	return n
 }
 
-// narrowFirstOfEach applies atFirstTime below DISTINCT ON, and to row_number() = 1.
+// narrowFirstOfEach applies narrowToFirstTime below DISTINCT ON, and to row_number() = 1.
 func narrowFirstOfEach(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Distinct:
-		if sort, ok := n.Input.(*plan.Sort); ok && n.On != nil && len(sort.Keys) > len(n.On) && !plan.Outer(n) && !volatilePlan(n) {
-			return &plan.Distinct{Input: &plan.Sort{Input: atFirstTime(sort.Input, n.On, sort.Keys[len(n.On)]), Keys: sort.Keys}, On: n.On}
+		if sort, ok := n.Input.(*plan.Sort); ok && n.On != nil && len(sort.Keys) > len(n.On) && !plan.Outer(n) && !callsVolatile(n) {
+			return &plan.Distinct{Input: &plan.Sort{Input: narrowToFirstTime(sort.Input, n.On, sort.Keys[len(n.On)]), Keys: sort.Keys}, On: n.On}
 		}
 	case *plan.Filter:
 		w, ok := n.Input.(*plan.Window)
-		if !ok || len(w.Calls) != 1 || w.Calls[0].Func.Name != "row_number" || len(w.Calls[0].OrderBy) == 0 || plan.Outer(n) || volatilePlan(n) {
+		if !ok || len(w.Calls) != 1 || w.Calls[0].Func.Name != "row_number" || len(w.Calls[0].OrderBy) == 0 || plan.Outer(n) || callsVolatile(n) {
 			return n
 		}
 		if op, rank := ComparedWith(n.Cond, lastColumn(w)); (op == "=" || op == "<=") && expr.FoldedValue(rank).Int() == 1 {
-			return firstOfEach(w)
+			return selectFirstOfEach(w)
 		}
 	}
 	return n
 }
 
-// firstOfEach returns the rows of a window whose row_number is 1, in a form that needs no sort of all rows.
-func firstOfEach(w *plan.Window) plan.Node {
+// selectFirstOfEach returns the rows of a window whose row_number is 1, in a form that needs no sort of all rows.
+func selectFirstOfEach(w *plan.Window) plan.Node {
 	call, one := w.Calls[0], expr.Bigint(1)
 	var keys []plan.SortKey
 	for _, e := range call.PartitionBy {
 		keys = append(keys, plan.SortKey{Expr: e})
 	}
-	sorted := &plan.Sort{Input: atFirstTime(w.Input, call.PartitionBy, call.OrderBy[0]), Keys: append(keys, call.OrderBy...)}
+	sorted := &plan.Sort{Input: narrowToFirstTime(w.Input, call.PartitionBy, call.OrderBy[0]), Keys: append(keys, call.OrderBy...)}
 	var first plan.Node = &plan.Distinct{Input: sorted, On: call.PartitionBy}
 	if len(keys) == 0 {
 		first = &plan.Limit{Input: sorted, Count: one}
@@ -105,11 +105,11 @@ func firstOfEach(w *plan.Window) plan.Node {
 	return &plan.Project{Output: w.Output, Input: first, Exprs: append(plan.Identity(first), one)}
 }
 
-// atFirstTime narrows the rows of one relation to those that have the first time of their key. Finding those times reads few
+// narrowToFirstTime narrows the rows of one relation to those that have the first time of their key. Finding those times reads few
 // columns, and the engine then skips the blocks of other times.
-func atFirstTime(rows plan.Node, keys []expr.Expr, by plan.SortKey) plan.Node {
+func narrowToFirstTime(rows plan.Node, keys []expr.Expr, by plan.SortKey) plan.Node {
 	typ := by.Expr.Type()
-	if kind := row.KindOf(typ.OID); kind != row.KindTimestamp && kind != row.KindDate || !plainScan(rows) {
+	if kind := row.KindOf(typ.OID); kind != row.KindTimestamp && kind != row.KindDate || !isPlainScan(rows) {
 		return rows
 	}
 	width := len(rows.Columns())
@@ -124,7 +124,7 @@ func atFirstTime(rows plan.Node, keys []expr.Expr, by plan.SortKey) plan.Node {
 	}
 	var conds []expr.Expr
 	equal := func(a, b expr.Expr) {
-		eq, _, _ := expr.Equality(a.Type(), a.Type()) // the planner has checked that there is one
+		eq, _, _ := expr.Equality(a.Type(), a.Type()) // the planner has checked that the type has an equality
 		conds = append(conds, &expr.Distinct{Left: a, Right: b, Eq: eq, Negated: true})
 	}
 	for _, k := range keys {
@@ -132,7 +132,7 @@ func atFirstTime(rows plan.Node, keys []expr.Expr, by plan.SortKey) plan.Node {
 	}
 	first := call(map[bool]string{false: "min", true: "max"}[by.Desc], by.Expr)
 	switch {
-	case exprNotNull(by.Expr, rows): // only "=" lets the engine skip blocks
+	case isExprNotNull(by.Expr, rows): // only "=" lets the engine skip blocks
 		conds = append(conds, expr.Apply("=", by.Expr, first))
 	case by.NullsFirst:
 		equal(by.Expr, expr.OnlyIf(call("bool_and", expr.IsNotNull(by.Expr)), first))
@@ -142,11 +142,11 @@ func atFirstTime(rows plan.Node, keys []expr.Expr, by plan.SortKey) plan.Node {
 	return &plan.Join{Output: plan.Output{Cols: rows.Columns()}, Kind: plan.Semi, Left: rows, Right: agg, Cond: expr.Conjunction(conds)}
 }
 
-// plainScan reports whether a plan is cheap to run twice.
-func plainScan(n plan.Node) bool {
+// isPlainScan reports whether a plan is cheap to run twice.
+func isPlainScan(n plan.Node) bool {
 	switch n.(type) {
 	case *plan.Project, *plan.Filter:
-		return !slices.ContainsFunc(plan.Exprs(n), expr.HasSubquery) && plainScan(n.Inputs()[0])
+		return !slices.ContainsFunc(plan.Exprs(n), expr.HasSubquery) && isPlainScan(n.Inputs()[0])
 	case *plan.Scan:
 		return true
 	}

@@ -12,10 +12,12 @@ import (
 // several groups merge into the state of their union. Panes and tiers stand on that.
 type staged struct {
 	calls []plan.AggregateCall
-	// types are those of the state's parts, which a merging call may widen: a sum of counts is a numeric.
+	// types are the types of the state's parts. A merging call may widen them: a sum of counts is a numeric.
 	types []row.Type
 	final func(state []expr.Expr) expr.Expr
-	// method and growing are those of catalog.Partial; method is "" when no tier keeps the state.
+	// merge is set for a state whose parts do not merge one by one. It replaces merging.
+	merge func(state []expr.Expr) *staged
+	// method and growing are the fields of catalog.Partial. method is "" if no tier keeps the state.
 	method  string
 	growing bool
 }
@@ -42,7 +44,8 @@ func AggregateOf(name string, filter expr.Expr, args ...expr.Expr) plan.Aggregat
 	return c
 }
 
-// newStaged is nil when one of the calls has not resolved. Without final the result is that of the first call.
+// newStaged returns nil if a call has not resolved. If final is nil, the aggregate's result is the result of the first
+// call.
 func newStaged(final func([]expr.Expr) expr.Expr, calls ...plan.AggregateCall) *staged {
 	s := &staged{calls: calls, final: final}
 	if final == nil {
@@ -57,8 +60,8 @@ func newStaged(final func([]expr.Expr) expr.Expr, calls ...plan.AggregateCall) *
 	return s
 }
 
-// stagesOf splits an aggregate; nil when its state does not merge.
-func stagesOf(c plan.AggregateCall) *staged {
+// splitIntoStages splits an aggregate; nil when its state does not merge.
+func splitIntoStages(c plan.AggregateCall) *staged {
 	if c.Func == nil || c.Distinct || len(c.OrderBy) > 0 {
 		return nil
 	}
@@ -76,7 +79,7 @@ func stagesOf(c plan.AggregateCall) *staged {
 	case name == "last":
 		return newStaged(nil, c, AggregateOf("max", c.Filter, c.Args[1]))
 	case name == "approx_percentile":
-		return percentileStages(c.Args[1], AggregateOf("percentile_agg", c.Filter, c.Args[0]))
+		return splitPercentile(c.Args[1], AggregateOf("percentile_agg", c.Filter, c.Args[0]))
 	case name == "approx_count_distinct":
 		return newStaged(func(state []expr.Expr) expr.Expr { return expr.Apply("distinct_count", state[0]) }, AggregateOf("hyperloglog", c.Filter, c.Args[0]))
 	case mergedBy[name] != "":
@@ -85,15 +88,18 @@ func stagesOf(c plan.AggregateCall) *staged {
 	return nil
 }
 
-func percentileStages(fraction expr.Expr, histogram plan.AggregateCall) *staged {
+func splitPercentile(fraction expr.Expr, histogram plan.AggregateCall) *staged {
 	return newStaged(func(state []expr.Expr) expr.Expr { return expr.Apply("approx_percentile", fraction, state[0]) }, histogram)
 }
 
-// merging returns the same aggregate over partial states instead of values.
-func (s *staged) merging(state []expr.Expr, filter expr.Expr, growing bool) *staged {
+// mergeStates returns the same aggregate over partial states instead of values.
+func (s *staged) mergeStates(state []expr.Expr, filter expr.Expr, growing bool) *staged {
+	if s.merge != nil {
+		return s.merge(state)
+	}
 	m := &staged{method: s.method, growing: growing, final: s.final}
 	for i, c := range s.calls {
-		args := state[i : i+max(len(c.Args), 1)] // first and last take the time that follows them
+		args := state[i : i+max(len(c.Args), 1)] // first and last also take the next part of the state, which is their time
 		merge := AggregateOf(mergedBy[c.Func.Name], filter, args...)
 		merge.Growing = growing
 		m.calls, m.types = append(m.calls, merge), append(m.types, state[i].Type())
@@ -110,13 +116,13 @@ func (s *staged) merging(state []expr.Expr, filter expr.Expr, growing bool) *sta
 func (s *staged) addTo(agg *plan.Aggregate) []expr.Expr {
 	state := make([]expr.Expr, len(s.calls))
 	for i, c := range s.calls {
-		state[i] = expr.Convert(callColumn(agg, c), s.types[i])
+		state[i] = expr.Convert(addCall(agg, c), s.types[i])
 	}
 	return state
 }
 
-// groupedBy begins an Aggregate; callColumn adds its calls.
-func groupedBy(in plan.Node, groups []expr.Expr) *plan.Aggregate {
+// beginAggregate begins an Aggregate; addCall adds its calls.
+func beginAggregate(in plan.Node, groups []expr.Expr) *plan.Aggregate {
 	agg := &plan.Aggregate{Input: in, Groups: groups}
 	for _, e := range groups {
 		c := plan.Column{Type: e.Type()}
@@ -128,8 +134,8 @@ func groupedBy(in plan.Node, groups []expr.Expr) *plan.Aggregate {
 	return agg
 }
 
-// callColumn returns the column of a call in an Aggregate that is being built. Equal calls are computed once.
-func callColumn(n *plan.Aggregate, c plan.AggregateCall) expr.Expr {
+// addCall returns the column of a call in an Aggregate that is being built. Equal calls are computed once.
+func addCall(n *plan.Aggregate, c plan.AggregateCall) expr.Expr {
 	at := slices.IndexFunc(n.Calls, func(have plan.AggregateCall) bool { return plan.SameCall(&have, &c) && have.Growing == c.Growing })
 	if at < 0 {
 		at = len(n.Calls)
@@ -138,8 +144,8 @@ func callColumn(n *plan.Aggregate, c plan.AggregateCall) expr.Expr {
 	return &expr.Column{Index: len(n.Groups) + at, Typ: c.Typ, Name: c.Func.Name}
 }
 
-// finished adds the aggregates to agg, and gives its groups, their results and the grouping mask as cols.
-func finished(agg *plan.Aggregate, aggregates []*staged, cols []plan.Column) *plan.Project {
+// finishAggregate adds the aggregates to agg, and gives its groups, their results and the grouping mask as cols.
+func finishAggregate(agg *plan.Aggregate, aggregates []*staged, cols []plan.Column) *plan.Project {
 	p := &plan.Project{Output: plan.Output{Cols: cols}, Input: agg, Exprs: plan.Identity(agg), Partials: map[int]*plan.Partial{}}
 	for _, s := range aggregates {
 		state := s.addTo(agg)
@@ -157,22 +163,22 @@ func finished(agg *plan.Aggregate, aggregates []*staged, cols []plan.Column) *pl
 
 // InStages returns the operators that compute an Aggregate as the query wrote it, with the same columns.
 func InStages(agg *plan.Aggregate) (plan.Node, error) {
-	if !slices.ContainsFunc(agg.Calls, tiered) {
-		return overWindows(agg), nil
+	if !slices.ContainsFunc(agg.Calls, isTiered) {
+		return aggregateOverWindows(agg), nil
 	}
-	p, err := asTier(agg)
+	p, err := computeAsTier(agg)
 	if err != nil {
 		return nil, err
 	}
-	p.Input = overWindows(p.Input.(*plan.Aggregate))
+	p.Input = aggregateOverWindows(p.Input.(*plan.Aggregate))
 	return p, nil
 }
 
-func overWindows(agg *plan.Aggregate) plan.Node {
-	if n := byPanes(agg); n != nil {
+func aggregateOverWindows(agg *plan.Aggregate) plan.Node {
+	if n := aggregateByPanes(agg); n != nil {
 		return n
 	}
-	if n := bySessions(agg); n != nil {
+	if n := aggregateBySessions(agg); n != nil {
 		return n
 	}
 	return agg

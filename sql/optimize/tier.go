@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// tiered reports whether a tier keeps the partial state of an aggregate.
-func tiered(c plan.AggregateCall) bool {
+// isTiered reports whether a tier keeps the partial state of an aggregate.
+func isTiered(c plan.AggregateCall) bool {
 	name := c.Func.Name
 	return name == "downsample" || (name == "approx_percentile" || name == "approx_count_distinct") && !c.Distinct && len(c.OrderBy) == 0
 }
@@ -24,15 +24,15 @@ var percentileMethod = regexp.MustCompile(`^p\d\d?(\.\d+)?$`)
 
 // DownsampleType returns the result type of a call of downsample, which depends on its method.
 func DownsampleType(c plan.AggregateCall) (row.Type, error) {
-	s, err := downsampled(c, &expr.Const{Typ: row.T(row.Timestamp)})
+	s, err := splitDownsample(c, &expr.Const{Typ: row.T(row.Timestamp)})
 	if err != nil {
 		return row.Type{}, err
 	}
 	return s.final(s.addTo(&plan.Aggregate{})).Type(), nil
 }
 
-// downsampled returns the stages of downsample(value, width, method) over rows whose time is ts. NULL values do not count.
-func downsampled(c plan.AggregateCall, ts expr.Expr) (*staged, error) {
+// splitDownsample returns the stages of downsample(value, width, method) over rows whose time is ts. NULL values do not count.
+func splitDownsample(c plan.AggregateCall, ts expr.Expr) (*staged, error) {
 	given, _ := expr.KnownValue(c.Args[2])
 	method, v := strings.ToLower(given.Str()), c.Args[0]
 	if method == "median" {
@@ -42,19 +42,19 @@ func downsampled(c plan.AggregateCall, ts expr.Expr) (*staged, error) {
 	switch {
 	case method == "mean" || method == "avg":
 		if method = "mean"; expr.CanCast(v.Type().OID, row.Float8, expr.Implicit) {
-			s = stagesOf(AggregateOf("avg", c.Filter, expr.Convert(v, row.T(row.Float8))))
+			s = splitIntoStages(AggregateOf("avg", c.Filter, expr.Convert(v, row.T(row.Float8))))
 		}
 	case method == "sum" || method == "count" || method == "min" || method == "max":
-		s = stagesOf(AggregateOf(method, c.Filter, v))
+		s = splitIntoStages(AggregateOf(method, c.Filter, v))
 	case method == "first" || method == "last":
 		present := []expr.Expr{&expr.IsNull{Arg: v, Negated: true}}
 		if c.Filter != nil {
 			present = append(present, c.Filter)
 		}
-		s = stagesOf(AggregateOf(method, expr.Conjunction(present), v, ts))
+		s = splitIntoStages(AggregateOf(method, expr.Conjunction(present), v, ts))
 	case percentileMethod.MatchString(method):
 		fraction, _ := strconv.ParseFloat(method[1:]+"e-2", 64)
-		s = percentileStages(&expr.Const{Value: row.NewFloat(fraction), Typ: row.T(row.Float8)}, AggregateOf("exact_percentile_agg", c.Filter, v))
+		s = splitPercentile(&expr.Const{Value: row.NewFloat(fraction), Typ: row.T(row.Float8)}, AggregateOf("exact_percentile_agg", c.Filter, v))
 		method = "percentiles"
 	default:
 		return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized method of downsample: %q", given.Str()).
@@ -67,28 +67,28 @@ func downsampled(c plan.AggregateCall, ts expr.Expr) (*staged, error) {
 	return s, nil
 }
 
-// asTier computes the tiered aggregates of agg in stages. Where one reads a column that has a partial state of its own method,
-// it merges those states.
-func asTier(agg *plan.Aggregate) (*plan.Project, error) {
-	out := groupedBy(agg.Input, agg.Groups)
+// computeAsTier computes the tiered aggregates of agg in stages. An aggregate that reads a column with a partial state of the
+// same method merges the column's states.
+func computeAsTier(agg *plan.Aggregate) (*plan.Project, error) {
+	out := beginAggregate(agg.Input, agg.Groups)
 	out.Sets = agg.Sets
 	stages := make([]*staged, len(agg.Calls))
 	for i, c := range agg.Calls {
-		if !tiered(c) {
+		if !isTiered(c) {
 			stages[i] = newStaged(nil, c)
 			continue
 		}
-		s, err := tierStages(out, c)
+		s, err := splitTierCall(out, c)
 		if err != nil {
 			return nil, err
 		}
-		s.growing = onlyGrows(agg.Input) && !slices.ContainsFunc(plan.Exprs(agg), changing)
+		s.growing = onlyGrows(agg.Input) && !slices.ContainsFunc(plan.Exprs(agg), changesOverTime)
 		stages[i] = s
 		col, ok := c.Args[0].(*expr.Column)
 		if !ok || col.Depth != 0 {
 			continue
 		}
-		in, p := traced(out.Input, col.Index, partialOf)
+		in, p := tracePartial(out.Input, col.Index, findPartial)
 		if p == nil || p.Method != s.method {
 			continue
 		}
@@ -97,23 +97,23 @@ func asTier(agg *plan.Aggregate) (*plan.Project, error) {
 				WithHint("Read the finer tier directly or through a subquery, without WITH, DISTINCT, UNION or window functions between.")
 		}
 		out.Input = in
-		stages[i] = s.merging(p.State, c.Filter, p.Growing && c.Filter == nil && groupsByKey(agg))
+		stages[i] = s.mergeStates(p.State, c.Filter, p.Growing && c.Filter == nil && groupsByKey(agg))
 	}
-	return finished(out, stages, agg.Cols), nil
+	return finishAggregate(out, stages, agg.Cols), nil
 }
 
-// tierStages splits one tiered aggregate of agg. It widens the input of agg where that hides the time of downsample.
-func tierStages(agg *plan.Aggregate, c plan.AggregateCall) (*staged, error) {
+// splitTierCall splits one tiered aggregate of agg. It widens the input of agg where that hides the time of downsample.
+func splitTierCall(agg *plan.Aggregate, c plan.AggregateCall) (*staged, error) {
 	if c.Func.Name != "downsample" {
-		s := stagesOf(c)
+		s := splitIntoStages(c)
 		s.method = c.Func.Name
 		return s, nil
 	}
-	bucketed := func(e expr.Expr) *plan.Partial { return bucketTime(e, c.Args[1]) }
+	bucketed := func(e expr.Expr) *plan.Partial { return findBucketTime(e, c.Args[1]) }
 	for _, g := range agg.Groups {
 		in, p := agg.Input, bucketed(g)
 		if col, ok := g.(*expr.Column); ok && col.Depth == 0 {
-			in, p = traced(in, col.Index, func(n plan.Node, i int) *plan.Partial {
+			in, p = tracePartial(in, col.Index, func(n plan.Node, i int) *plan.Partial {
 				if project, ok := n.(*plan.Project); ok {
 					return bucketed(project.Exprs[i])
 				}
@@ -122,15 +122,15 @@ func tierStages(agg *plan.Aggregate, c plan.AggregateCall) (*staged, error) {
 		}
 		if in != nil && p != nil {
 			agg.Input = in
-			return downsampled(c, p.State[0])
+			return splitDownsample(c, p.State[0])
 		}
 	}
 	return nil, errs.SQL(codes.Grouping, "downsample needs a bucket of its own interval in GROUP BY").
 		WithHint("Write SELECT time_bucket('1 minute', ts), downsample(v, '1 minute', 'mean') FROM ... GROUP BY 1.")
 }
 
-// bucketTime returns the time that e puts into buckets of a width; nil when e is no such bucket.
-func bucketTime(e, width expr.Expr) *plan.Partial {
+// findBucketTime returns the time that e puts into buckets of a width; nil when e is no such bucket.
+func findBucketTime(e, width expr.Expr) *plan.Partial {
 	call, ok := e.(*expr.Call)
 	if !ok {
 		return nil
@@ -138,7 +138,7 @@ func bucketTime(e, width expr.Expr) *plan.Partial {
 	var own row.Value
 	switch call.Func.Name {
 	case "+": // window_end
-		return bucketTime(call.Args[0], width)
+		return findBucketTime(call.Args[0], width)
 	case "time_bucket", "time_bucket_gapfill", "date_bin":
 		own, _ = expr.KnownValue(call.Args[0])
 	case "date_trunc":

@@ -18,23 +18,23 @@ func BreakTies(n plan.Node) plan.Node {
 			return n
 		}
 		if p, ok := l.Input.(*plan.Project); ok {
-			if l := withoutTies(l.WithInputs(p.Inputs()).(*plan.Limit)); l != nil {
+			if l := breakTies(l.WithInputs(p.Inputs()).(*plan.Limit)); l != nil {
 				return p.WithInputs([]plan.Node{l})
 			}
-		} else if l := withoutTies(l); l != nil {
+		} else if l := breakTies(l); l != nil {
 			return l
 		}
 		return n
 	})
 }
 
-// withoutTies returns nil if l is not the right side of an as-of join, or has no ties to break.
-func withoutTies(l *plan.Limit) plan.Node {
+// breakTies returns nil if l is not the right side of an as-of join, or has no ties to break.
+func breakTies(l *plan.Limit) plan.Node {
 	sort, ok := l.Input.(*plan.Sort)
 	if !ok {
 		return nil
 	}
-	s := correlatedSort(sort)
+	s := splitCorrelatedSort(sort)
 	if s == nil || len(s.From) == 0 && !slices.ContainsFunc(s.Rest, s.boundsConverted) {
 		return nil
 	}
@@ -52,15 +52,15 @@ func withoutTies(l *plan.Limit) plan.Node {
 		plan.EachColumn(e, func(c *expr.Column) {
 			if !containsColumn(fixed, c.Index) {
 				desc := s.Order[0].Desc
-				ties = append(ties, plan.SortKey{Expr: orderable(passOn(p, plan.ColumnAt(p.Input, c.Index))), Desc: desc, NullsFirst: desc})
+				ties = append(ties, plan.SortKey{Expr: makeOrderable(passOn(p, plan.ColumnAt(p.Input, c.Index))), Desc: desc, NullsFirst: desc})
 			}
 		})
 	}
-	keys := thenBy(sort.Keys, ties)
+	keys := appendSortKeys(sort.Keys, ties)
 	if len(keys) == len(sort.Keys) {
 		return nil
 	}
-	return narrowed(l.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), l)
+	return dropExtraColumns(l.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), l)
 }
 
 // boundsConverted reports whether a condition bounds the first sort key after converting it to another type.
@@ -72,8 +72,8 @@ func (s *Seek) boundsConverted(cond expr.Expr) bool {
 	})
 }
 
-// orderable returns e, or its text if its type has no order.
-func orderable(e expr.Expr) expr.Expr {
+// makeOrderable returns e, or its text if its type has no order.
+func makeOrderable(e expr.Expr) expr.Expr {
 	if expr.Ordered(e.Type()) {
 		return e
 	}

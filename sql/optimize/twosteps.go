@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// InTwoSteps divides an Aggregate whose input lies in several places. partial runs in each place, and final gives the Aggregate's rows from
-// those of all places. apart reports whether equal values of an expression are always in one place. partial is nil when a call does not merge.
+// InTwoSteps divides an Aggregate whose input lies in several places. partial runs in each place, and final computes
+// the Aggregate's rows from the partial rows of all places. apart reports whether equal values of an expression are
+// always in one place. partial is nil if a call does not merge.
 func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.Aggregate, final func(partials plan.Node) plan.Node) {
 	groups := slices.Clone(agg.Groups)
 	grouped := func(e expr.Expr) expr.Expr {
@@ -22,12 +23,12 @@ func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.
 		return &expr.Column{Index: at, Typ: e.Type()}
 	}
 	// Counts of distinct values add up over places, but not over finer groups, which can share a value.
-	if agg.Sets != nil || slices.ContainsFunc(agg.Calls, func(c plan.AggregateCall) bool { return mergeableStages(c, apart) == nil }) {
+	if agg.Sets != nil || slices.ContainsFunc(agg.Calls, func(c plan.AggregateCall) bool { return splitMergeable(c, apart) == nil }) {
 		apart = func(expr.Expr) bool { return false }
 	}
 	first, second := make([]*staged, len(agg.Calls)), make([]*staged, len(agg.Calls))
 	for i, c := range agg.Calls {
-		if first[i] = mergeableStages(c, apart); first[i] != nil {
+		if first[i] = splitMergeable(c, apart); first[i] != nil {
 			continue
 		}
 		if !c.Distinct || len(c.OrderBy)+len(c.Direct) > 0 {
@@ -39,33 +40,35 @@ func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.
 		}
 		second[i] = newStaged(nil, c)
 	}
-	partial = groupedBy(agg.Input, groups)
+	partial = beginAggregate(agg.Input, groups)
 	for i, s := range first {
 		if s == nil {
 			continue
 		}
-		second[i] = s.merging(s.addTo(partial), nil, false)
+		second[i] = s.mergeStates(s.addTo(partial), nil, false)
 		if slices.ContainsFunc(second[i].calls, func(c plan.AggregateCall) bool { return c.Func == nil }) {
 			return nil, nil
 		}
 	}
 	return partial, func(partials plan.Node) plan.Node {
-		merge := groupedBy(partials, plan.Identity(partial)[:len(agg.Groups)])
+		merge := beginAggregate(partials, plan.Identity(partial)[:len(agg.Groups)])
 		merge.Sets = agg.Sets
-		return finished(merge, second, agg.Cols)
+		return finishAggregate(merge, second, agg.Cols)
 	}
 }
 
-// mergeableStages is stagesOf for a state that any grouping can merge.
-func mergeableStages(c plan.AggregateCall, apart func(expr.Expr) bool) *staged {
+// splitMergeable is splitIntoStages for a state that any grouping can merge.
+func splitMergeable(c plan.AggregateCall, apart func(expr.Expr) bool) *staged {
 	name := c.Func.Name
 	if c.Distinct && name == "count" && len(c.Args) == 1 && len(c.OrderBy) == 0 && apart(c.Args[0]) {
 		return newStaged(nil, c)
 	}
 	switch {
+	case HasMoments(c):
+		return splitMoments(c)
 	case len(c.Args) < 2, name == "first", name == "last":
 	case name != "approx_percentile" || plan.ReadsFrom(0, c.Args[1:]):
 		return nil
 	}
-	return stagesOf(c)
+	return splitIntoStages(c)
 }

@@ -8,38 +8,39 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Unnest rewrites the top operator of a decorrelated plan for a circuit: subqueries in its expressions become joins below it,
-// lateral ones unless a plain one serves, and a lateral join of the first rows in an order becomes a ranking or a NearestJoin.
-// It gives n itself when nothing is to be done. A circuit calls it for each operator on its way down.
+// Unnest rewrites the top operator of a decorrelated plan for a circuit. Subqueries in the operator's expressions
+// become joins below the operator, which are lateral unless a plain join serves. A lateral join of the first rows in
+// an order becomes a ranking or a NearestJoin. Unnest returns n itself if nothing is to be done. The compiler of
+// circuits calls it for each operator, from the top down.
 func Unnest(n plan.Node) plan.Node {
 	if j, ok := n.(*plan.Join); ok && j.Lateral {
 		return joinFirstRows(j)
 	}
 	if a, ok := n.(*plan.Aggregate); ok {
-		n = withInputOrder(a)
+		n = makeInputOrderExplicit(a)
 	}
 	if !plan.HasSubquery(n) {
 		return n
 	}
 	switch n := n.(type) {
 	case *plan.Project, *plan.ProjectSet, *plan.Aggregate:
-		return subqueriesBelow(n)
+		return joinSubqueries(n)
 	case *plan.Filter:
 		nested, plain := split(expr.Conjuncts(n.Cond), expr.HasSubquery)
-		first := subqueriesBelow(&plan.Filter{Input: filtered(n.Input, plain), Cond: nested[0]})
-		return Unnest(filtered(&plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: first, Exprs: plan.Identity(n)}, nested[1:]))
+		first := joinSubqueries(&plan.Filter{Input: addFilter(n.Input, plain), Cond: nested[0]})
+		return Unnest(addFilter(&plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: first, Exprs: plan.Identity(n)}, nested[1:]))
 	case *plan.Join:
 		if nested, plain := split(expr.Conjuncts(n.Cond), expr.HasSubquery); n.Kind == plan.Inner && len(nested) > 0 {
 			j := *n
 			j.Cond = expr.Conjunction(plain)
-			return Unnest(filtered(&j, nested))
+			return Unnest(addFilter(&j, nested))
 		}
 	}
 	return n
 }
 
-// withInputOrder writes out the order that array_agg and its kin get from a sorted subquery, in a released plan without ExplicitOrder.
-func withInputOrder(a *plan.Aggregate) *plan.Aggregate {
+// makeInputOrderExplicit writes out the order that array_agg and its kin get from a sorted subquery, in a released plan without ExplicitOrder.
+func makeInputOrderExplicit(a *plan.Aggregate) *plan.Aggregate {
 	in := a.Input
 	if l, ok := in.(*plan.Limit); ok {
 		in = l.Input
@@ -58,8 +59,8 @@ func withInputOrder(a *plan.Aggregate) *plan.Aggregate {
 	return a
 }
 
-// subqueriesBelow joins the values of an operator's subqueries to its input.
-func subqueriesBelow(n plan.Node) plan.Node {
+// joinSubqueries joins the values of an operator's subqueries to its input.
+func joinSubqueries(n plan.Node) plan.Node {
 	in := n.Inputs()[0]
 	out := n.MapExprs(func(e expr.Expr) expr.Expr {
 		return expr.RewriteDown(e, func(e expr.Expr) (expr.Expr, bool) {
@@ -70,11 +71,11 @@ func subqueriesBelow(n plan.Node) plan.Node {
 			case ok && isMembership(s):
 				e, in = joinMembership(in, s)
 				return e, true
-			case ok && s.Kind == expr.Scalar && s.Typ.OID != row.Record && limitedToOne(s.Plan.(plan.Node)):
-				in = beside(plan.Left, in, s.Plan.(plan.Node), s.Correlated)
+			case ok && s.Kind == expr.Scalar && s.Typ.OID != row.Record && isLimitedToOne(s.Plan.(plan.Node)):
+				in = joinBeside(plan.Left, in, s.Plan.(plan.Node), s.Correlated)
 			default:
 				value := &plan.Values{Output: plan.Output{Cols: []plan.Column{{Name: "value", Type: e.Type()}}}, Rows: [][]expr.Expr{{plan.Raise(e, 1)}}}
-				in = beside(plan.Inner, in, markCorrelated(value), true)
+				in = joinBeside(plan.Inner, in, markCorrelated(value), true)
 			}
 			return lastColumn(in), true
 		})
@@ -88,38 +89,38 @@ func guardsSubquery(e expr.Expr) (found bool) {
 	case *expr.Case, *expr.Coalesce, *expr.And, *expr.Or:
 		expr.Walk(e, func(e expr.Expr) bool {
 			s, ok := e.(*expr.Subquery)
-			found = found || ok && s.Kind == expr.Scalar && !limitedToOne(s.Plan.(plan.Node))
+			found = found || ok && s.Kind == expr.Scalar && !isLimitedToOne(s.Plan.(plan.Node))
 			return !found
 		})
 	}
 	return found
 }
 
-func limitedToOne(n plan.Node) bool {
+func isLimitedToOne(n plan.Node) bool {
 	if p, ok := n.(*plan.Project); ok {
-		return limitedToOne(p.Input)
+		return isLimitedToOne(p.Input)
 	}
 	l, ok := n.(*plan.Limit)
-	return ok && fixedCount(l) == 1
+	return ok && findFixedCount(l) == 1
 }
 
-// fixedCount is the constant number of rows that a limit lets pass, or 0.
-func fixedCount(l *plan.Limit) int64 {
+// findFixedCount returns the constant number of rows that a limit lets pass, or 0.
+func findFixedCount(l *plan.Limit) int64 {
 	if c, ok := l.Count.(*expr.Const); ok && !l.WithTies && !c.Value.IsNull() {
 		return max(c.Value.Int(), 0)
 	}
 	return 0
 }
 
-// beside joins two plans without a condition.
-func beside(kind plan.JoinKind, left, right plan.Node, lateral bool) *plan.Join {
+// joinBeside joins two plans without a condition.
+func joinBeside(kind plan.JoinKind, left, right plan.Node, lateral bool) *plan.Join {
 	return &plan.Join{Output: plan.Output{Cols: slices.Concat(left.Columns(), right.Columns())}, Kind: kind, Left: left, Right: right, Lateral: lateral}
 }
 
 func lastColumn(n plan.Node) expr.Expr { return plan.ColumnAt(n, len(n.Columns())-1) }
 
-// computing projects expressions as columns without names.
-func computing(n plan.Node, exprs ...expr.Expr) *plan.Project {
+// projectExpressions projects expressions as columns without names.
+func projectExpressions(n plan.Node, exprs ...expr.Expr) *plan.Project {
 	p := &plan.Project{Input: n, Exprs: exprs}
 	for _, e := range exprs {
 		p.Cols = append(p.Cols, plan.Column{Type: e.Type()})
@@ -127,25 +128,28 @@ func computing(n plan.Node, exprs ...expr.Expr) *plan.Project {
 	return p
 }
 
-func truthValue(b bool) expr.Expr { return &expr.Const{Value: row.NewBool(b), Typ: row.T(row.Bool)} }
+func makeTruthValue(b bool) expr.Expr {
+	return &expr.Const{Value: row.NewBool(b), Typ: row.T(row.Bool)}
+}
 
 // isMembership reports whether a subquery is "value IN (a query that is the same for all rows)".
 func isMembership(s *expr.Subquery) bool {
 	return s.Kind == expr.AnyOf && !s.Correlated && len(s.Left) == 1 && s.Ops[0].Hashable() && !expr.HasSubquery(s.Left[0]) && s.Left[0].Type().OID != row.Record
 }
 
-// joinMembership returns the three-valued result of IN by two joins: with the query's distinct values, and with one row that
-// says whether they hold a NULL, and is NULL when there are none.
+// joinMembership computes the three-valued result of IN by two joins. The first is with the subquery's distinct
+// values. The second is with a single row that says whether the values include a NULL, and that is NULL if the
+// subquery is empty.
 func joinMembership(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node) {
 	query := s.Plan.(plan.Node)
 	values := &plan.CTEScan{Output: plan.Output{Cols: query.Columns()}, Binding: &plan.Binding{Name: "in", Cols: query.Columns(), Query: &plan.Distinct{Input: query}}}
-	matched := beside(plan.Left, left, values, false)
+	matched := joinBeside(plan.Left, left, values, false)
 	setKeys(matched, []expr.Expr{&expr.Call{Func: s.Ops[0], Args: []expr.Expr{s.Left[0], lastColumn(matched)}, Typ: row.T(row.Bool)}})
 	anyNull := plan.AggregateCall{Func: expr.Lookup("bool_or", row.Bool), Args: []expr.Expr{&expr.IsNull{Arg: lastColumn(values)}}, Typ: row.T(row.Bool)}
-	j := beside(plan.Inner, matched, &plan.Aggregate{Output: plan.Output{Cols: []plan.Column{{Type: row.T(row.Bool)}}}, Input: values, Calls: []plan.AggregateCall{anyNull}}, false)
-	return &expr.Case{Typ: row.T(row.Bool), Else: truthValue(false), Whens: []expr.When{
-		{Cond: &expr.IsNull{Arg: lastColumn(matched), Negated: true}, Then: truthValue(true)},
-		{Cond: &expr.IsNull{Arg: lastColumn(j)}, Then: truthValue(false)},
+	j := joinBeside(plan.Inner, matched, &plan.Aggregate{Output: plan.Output{Cols: []plan.Column{{Type: row.T(row.Bool)}}}, Input: values, Calls: []plan.AggregateCall{anyNull}}, false)
+	return &expr.Case{Typ: row.T(row.Bool), Else: makeTruthValue(false), Whens: []expr.When{
+		{Cond: &expr.IsNull{Arg: lastColumn(matched), Negated: true}, Then: makeTruthValue(true)},
+		{Cond: &expr.IsNull{Arg: lastColumn(j)}, Then: makeTruthValue(false)},
 		{Cond: &expr.Or{Args: []expr.Expr{lastColumn(j), &expr.IsNull{Arg: s.Left[0]}}}, Then: &expr.Const{Typ: row.T(row.Bool)}},
 	}}, j
 }

@@ -1,8 +1,11 @@
 package physical
 
 import (
+	"slices"
+
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/statistics"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -39,6 +42,22 @@ func (p *Plan) Holds(env Environment) bool {
 		}
 	}
 	return true
+}
+
+// forgetEstimates removes the estimates from a plan that only reads one row by its primary key. No statistics lead to a better plan.
+func (p *Plan) forgetEstimates() {
+	byKey := true
+	plan.EachNode(p.Root, func(n plan.Node) {
+		switch n.(type) {
+		case *plan.Project, *plan.Filter, *plan.LockRows:
+			byKey = byKey && !plan.HasSubquery(n)
+		default:
+			byKey = byKey && p.Step(n).Path != nil && p.Step(n).Path.Point()
+		}
+	})
+	if byKey {
+		p.assumptions = slices.DeleteFunc(p.assumptions, func(a assumption) bool { return !a.exact })
+	}
 }
 
 // question identifies a measurement, so that it is recorded once.
@@ -82,8 +101,8 @@ func number(b bool) float64 {
 // early computes a value before the statement runs; ok is false if that fails.
 type early func(Environment) (v row.Value, ok bool)
 
-// earlyValue returns nil for an expression that needs a row, a query or more than the given volatility.
-func earlyValue(e expr.Expr, most expr.Volatility) early {
+// compileEarlyValue returns nil for an expression that needs a row, a query or more than the given volatility.
+func compileEarlyValue(e expr.Expr, most expr.Volatility) early {
 	if c, ok := e.(*expr.Const); ok {
 		return func(Environment) (row.Value, bool) { return c.Value, true }
 	}
@@ -93,7 +112,7 @@ func earlyValue(e expr.Expr, most expr.Volatility) early {
 		case *expr.Column, *expr.Subquery:
 			possible = false
 		case *expr.Call:
-			possible = possible && (e.Func.Volat == expr.Immutable || e.Func.Volat == most) && !e.Func.Queries && e.Func.Kind == expr.ScalarFunc
+			possible = possible && (e.Func.Volat == expr.Immutable || e.Func.Volat == most) && !e.Func.Queries && e.Func.Routine == nil && e.Func.Kind == expr.ScalarFunc
 		}
 		return possible
 	})
@@ -118,7 +137,7 @@ func (p *planner) settle(cond expr.Expr) expr.Expr {
 		return expr.MapChildren(e, p.settle)
 	case *expr.Or:
 		settled := expr.MapChildren(e, func(arg expr.Expr) expr.Expr {
-			if holds, known := p.decided(arg); known {
+			if holds, known := p.isDecided(arg); known {
 				return &expr.Const{Value: row.NewBool(holds), Typ: row.T(row.Bool)}
 			}
 			return p.settle(arg)
@@ -127,11 +146,11 @@ func (p *planner) settle(cond expr.Expr) expr.Expr {
 			return expr.Fold(settled)
 		}
 	case *expr.Not:
-		if opposite := negated(e.Arg); opposite != nil {
+		if opposite := negate(e.Arg); opposite != nil {
 			return p.settle(opposite)
 		}
 	case *expr.Case:
-		if holds, known := p.decided(e.Whens[0].Cond); known && holds {
+		if holds, known := p.isDecided(e.Whens[0].Cond); known && holds {
 			return p.settle(e.Whens[0].Then)
 		} else if known && len(e.Whens) == 1 && e.Else != nil {
 			return p.settle(e.Else)
@@ -140,8 +159,8 @@ func (p *planner) settle(cond expr.Expr) expr.Expr {
 	return cond
 }
 
-func (p *planner) decided(cond expr.Expr) (holds, known bool) {
-	value := earlyValue(cond, expr.Immutable)
+func (p *planner) isDecided(cond expr.Expr) (holds, known bool) {
+	value := compileEarlyValue(cond, expr.Immutable)
 	if value == nil {
 		return false, false
 	}

@@ -14,14 +14,14 @@ import (
 // A band is a range whose bounds come from another row, as in a join on "b.at BETWEEN a.at AND a.at + interval '5 minutes'". Its position
 // is not known when the query is planned, but often its width is.
 
-// bandShare is the fraction of a relation's rows in a band.
-func (p *planner) bandShare(rel *catalog.Relation, place int, low, high expr.Expr) float64 {
+// estimateBandShare returns the fraction of a relation's rows in a band.
+func (p *planner) estimateBandShare(rel *catalog.Relation, place int, low, high expr.Expr) float64 {
 	lowBase, lowOffset := splitOffset(low)
 	highBase, highOffset := splitOffset(high)
 	if !expr.Equal(lowBase, highBase) || !plan.SameOrder(rel.TypeOf(place), lowBase.Type()) {
 		return betweenShare
 	}
-	return p.share(question{rel: rel, place: place, kind: "band", a: low, b: high}, betweenShare, func(_ Environment, c *statistics.Column) float64 {
+	return p.estimateShare(question{rel: rel, place: place, kind: "band", a: low, b: high}, betweenShare, func(_ Environment, c *statistics.Column) float64 {
 		if share, known := c.Band(highOffset - lowOffset); known {
 			return share
 		}
@@ -59,7 +59,7 @@ func (p *planner) pairBounds(edges []edge, resolve func(expr.Expr) (plan.Node, e
 		for side := 0; call != nil && side < 2 && !paired[i]; side++ {
 			bounded := call.Args[side]
 			op, low := optimize.ComparedWith(call, bounded)
-			if _, isColumn := columnOf(bounded); !isColumn || op[0] != '>' {
+			if _, isColumn := findColumn(bounded); !isColumn || op[0] != '>' {
 				continue
 			}
 			var high expr.Expr
@@ -71,16 +71,16 @@ func (p *planner) pairBounds(edges []edge, resolve func(expr.Expr) (plan.Node, e
 				continue
 			}
 			paired[i], paired[j], edges[i].share, edges[j].share = true, true, betweenShare, 1
-			if rel, place := storedColumn(resolve(bounded)); rel != nil {
-				edges[i].share = p.bandShare(rel, place, low, high)
+			if rel, place := findStoredColumn(resolve(bounded)); rel != nil {
+				edges[i].share = p.estimateBandShare(rel, place, low, high)
 			}
 		}
 	}
 }
 
-// storedColumn follows a column of an operator down to the relation that stores it. rel is nil if the column is computed.
-func storedColumn(n plan.Node, e expr.Expr) (rel *catalog.Relation, place int) {
-	column, ok := columnOf(e)
+// findStoredColumn follows a column of an operator down to the relation that stores it. rel is nil if the column is computed.
+func findStoredColumn(n plan.Node, e expr.Expr) (rel *catalog.Relation, place int) {
+	column, ok := findColumn(e)
 	if !ok {
 		return nil, 0
 	}
@@ -88,7 +88,7 @@ func storedColumn(n plan.Node, e expr.Expr) (rel *catalog.Relation, place int) {
 	case *plan.Scan:
 		return n.Relation, column
 	case *plan.Filter:
-		return storedColumn(n.Input, e)
+		return findStoredColumn(n.Input, e)
 	}
-	return storedColumn(origin(n, column))
+	return findStoredColumn(findOrigin(n, column))
 }

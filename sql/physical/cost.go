@@ -20,7 +20,7 @@ const (
 	openCost   = 0.7  // to start an operator again
 )
 
-// Estimates for what has no statistics.
+// Estimates for relations and expressions without statistics.
 const (
 	defaultRows     = 1000
 	defaultDistinct = 200
@@ -32,13 +32,13 @@ const (
 	leastScan = 100
 )
 
-// sortCost is that of keeping the first of some rows in order.
-func sortCost(rows, kept float64) float64 {
+// estimateSort estimates the cost of sorting rows of which only the first kept rows are needed.
+func estimateSort(rows, kept float64) float64 {
 	return rows*probeCost + min(rows, kept)*(hashCost+0.05*math.Log2(2+min(rows, kept)))
 }
 
-// filterCost is that of a condition on one row; nil has none.
-func filterCost(cond expr.Expr) (cost float64) {
+// estimateFilter estimates the cost of evaluating a condition on one row. A nil condition costs nothing.
+func estimateFilter(cond expr.Expr) (cost float64) {
 	expr.Walk(cond, func(e expr.Expr) bool {
 		if len(expr.Children(e)) > 0 {
 			cost += exprCost

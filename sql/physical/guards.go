@@ -21,9 +21,9 @@ func isGuarded(e expr.Expr) (found bool) {
 	return found
 }
 
-// withGuards adds to the ranges the guarded conditions that their bounds have replaced, and the guarded keys of the order that they provide.
-// Before them it puts the probes of their indexes.
-func withGuards(rel *catalog.Relation, ranges []*Range, conjuncts []expr.Expr, order []plan.SortKey) []*Range {
+// addGuards adds two kinds of guards to the ranges: the guarded conditions that the ranges' bounds have replaced, and
+// the guarded keys of the order that the ranges provide. The result begins with the probes of the ranges' indexes.
+func addGuards(rel *catalog.Relation, ranges []*Range, conjuncts []expr.Expr, order []plan.SortKey) []*Range {
 	var guards []expr.Expr
 	for _, c := range conjuncts {
 		if isGuarded(c) && !plan.Volatile(c) {
@@ -40,7 +40,7 @@ func withGuards(rel *catalog.Relation, ranges []*Range, conjuncts []expr.Expr, o
 	}
 	var probes []*Range
 	for _, r := range ranges {
-		probes = append(probes, r.probes(rel, expr.Conjunction(guards))...)
+		probes = append(probes, r.makeProbes(rel, expr.Conjunction(guards))...)
 		for _, guard := range guards {
 			if rest := expr.Conjuncts(r.Rest); !slices.Contains(rest, guard) {
 				r.Rest = expr.Conjunction(append(rest, guard))
@@ -50,11 +50,11 @@ func withGuards(rel *catalog.Relation, ranges []*Range, conjuncts []expr.Expr, o
 	return append(probes, ranges...)
 }
 
-// probes returns a range for each guarded column that bounds r. Such a range has no rows, but fails if the index has an encrypted value
+// makeProbes returns a range for each guarded column that bounds r. Such a range has no rows, but fails if the index has an encrypted value
 // in that column, which the bounds would skip without an error. All encrypted values begin alike, so it takes one seek. A read by the
 // whole primary key has no probe.
-func (r *Range) probes(rel *catalog.Relation, guards expr.Expr) (probes []*Range) {
-	if r.Index == nil && r.unique(rel) {
+func (r *Range) makeProbes(rel *catalog.Relation, guards expr.Expr) (probes []*Range) {
+	if r.Index == nil && r.isUnique(rel) {
 		return nil
 	}
 	bounded := r.Key(rel)[:len(r.Equal)+int(number(r.Low != nil || r.High != nil))]

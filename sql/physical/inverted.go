@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/statistics"
 )
 
-// bestInverted returns the cheapest way to find candidates in a gin index, or nil. All conjuncts are checked on them.
-func (p *planner) bestInverted(s *plan.Scan, conjuncts []expr.Expr, w want) (best *access) {
+// chooseInverted returns the cheapest way to find candidate rows in a gin index, or nil. All conjuncts are checked on
+// the candidates.
+func (p *planner) chooseInverted(s *plan.Scan, conjuncts []expr.Expr, w want) (best *access) {
 	rel := s.Relation
 	for i := range rel.Indexes {
 		x := &rel.Indexes[i]
@@ -17,32 +18,33 @@ func (p *planner) bestInverted(s *plan.Scan, conjuncts []expr.Expr, w want) (bes
 		}
 		r, share := &Range{Index: x, Rest: expr.Conjunction(conjuncts)}, 1.0
 		for _, c := range conjuncts {
-			if match, ok := plan.InvertedCondition(rel, x, c, fixed); ok {
-				r.Contains, share = append(r.Contains, match), min(share, p.searchShare(s, c.(*expr.Call)))
+			if match, ok := plan.InvertedCondition(rel, x, c, isFixed); ok {
+				r.Contains, share = append(r.Contains, match), min(share, p.estimateSearchShare(s, c.(*expr.Call)))
 			}
 		}
-		if r.Contains != nil && p.includes(rel, x, conjuncts) && p.readable(rel, x) {
-			best = best.cheaper(&access{ranges: []*Range{r}, cost: 2*seekCost + p.size(rel)*share*w.fraction*(entryCost+fetchCost)})
+		if r.Contains != nil && p.includes(rel, x, conjuncts) && p.isReadable(rel, x) {
+			best = best.pickCheaper(&access{ranges: []*Range{r}, cost: 2*seekCost + p.estimateSize(rel)*share*w.fraction*(entryCost+fetchCost)})
 		}
 	}
 	return best
 }
 
-// searchShare is the selectivity of containment and the like. Another plan may be faster than the gin index if what is searched
-// for is common, so a query that has alternatives tries the condition on examples of the column.
-func (p *planner) searchShare(in plan.Node, call *expr.Call) float64 {
+// estimateSearchShare estimates the selectivity of an operator that a gin index serves, such as containment. If the searched
+// value is common, another plan may be faster than the index. So where a query has alternatives, the condition is
+// tried on sample values of the column.
+func (p *planner) estimateSearchShare(in plan.Node, call *expr.Call) float64 {
 	s, ok := in.(*plan.Scan)
 	if !ok || !p.alternatives || !searches(s, []expr.Expr{call}) {
 		return rareShare
 	}
-	side := int(number(fixed(call.Args[0])))
-	place, _ := placeOf(s.Relation, call.Args[side])
-	value := p.known(call.Args[1-side])
+	side := int(number(isFixed(call.Args[0])))
+	place, _ := findPlace(s.Relation, call.Args[side])
+	value := p.compileKnown(call.Args[1-side])
 	if value == nil {
 		return rareShare
 	}
 	holds := call.Func.Bind([]row.Type{call.Args[0].Type(), call.Args[1].Type()}, call.Typ)
-	return p.share(question{rel: s.Relation, place: place, kind: "search", a: call}, rareShare, func(env Environment, c *statistics.Column) (share float64) {
+	return p.estimateShare(question{rel: s.Relation, place: place, kind: "search", a: call}, rareShare, func(env Environment, c *statistics.Column) (share float64) {
 		args, ok := make([]row.Value, 2), false
 		args[1-side], ok = value(env)
 		for _, args[side] = range c.Examples {
@@ -59,7 +61,7 @@ func (p *planner) searchShare(in plan.Node, call *expr.Call) float64 {
 func searches(s *plan.Scan, conjuncts []expr.Expr) bool {
 	for i := range s.Relation.Indexes {
 		for _, c := range conjuncts {
-			if _, ok := plan.InvertedCondition(s.Relation, &s.Relation.Indexes[i], c, fixed); ok {
+			if _, ok := plan.InvertedCondition(s.Relation, &s.Relation.Indexes[i], c, isFixed); ok {
 				return true
 			}
 		}

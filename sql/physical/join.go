@@ -8,35 +8,36 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-func (p *planner) join(j *plan.Join, w want) *option {
+func (p *planner) planJoin(j *plan.Join, w want) *option {
 	w.top = nil
-	if o, chosen := p.reordered(j, w); chosen {
+	if o, chosen := p.reorderJoins(j, w); chosen {
 		return o
 	}
-	best := p.leftFirst(j, w)
-	if p.env == nil || j.Lateral || !p.spare(j) || j.Kind != plan.Right && j.Kind != plan.Semi || !hasIndex(j.Left) {
+	best := p.planLeftFirst(j, w)
+	if p.env == nil || j.Lateral || !p.canAffordAlternative(j) || j.Kind != plan.Right && j.Kind != plan.Semi || !hasIndex(j.Left) {
 		return best
 	}
 	var other plan.Node
 	if j.Kind == plan.Right {
-		other = swapped(j, plan.Left, j.Right, len(j.Cols))
-	} else if best == nil || clearlyLess(p.rows(j.Right)*w.fraction*getCost, best.cost) {
-		other = p.fromDistinctKeys(j)
+		other = swapSides(j, plan.Left, j.Right, len(j.Cols))
+	} else if best == nil || isClearlyLess(p.estimateRows(j.Right)*w.fraction*getCost, best.cost) {
+		other = p.joinFromDistinctKeys(j)
 	}
 	if other == nil {
 		return best
 	}
-	if o := p.plan(other, w); o != nil && (best == nil || clearlyLess(o.cost, best.cost)) {
+	if o := p.plan(other, w); o != nil && (best == nil || isClearlyLess(o.cost, best.cost)) {
 		return o
 	}
 	return best
 }
 
-// clearlyLess reports whether a cost justifies leaving the order in which a query was written.
-func clearlyLess(cost, written float64) bool { return cost < 0.8*written-2*seekCost }
+// isClearlyLess reports whether a cost justifies leaving the order in which a query was written.
+func isClearlyLess(cost, written float64) bool { return cost < 0.8*written-2*seekCost }
 
-// swapped joins a new left side to the left side of j, and returns the first columns of j's order. The new side replaces j's right one.
-func swapped(j *plan.Join, kind plan.JoinKind, side plan.Node, columns int) plan.Node {
+// swapSides replaces the right side of j by side, and makes side the left input of the new join. The result has the
+// given number of j's leading columns, in j's order.
+func swapSides(j *plan.Join, kind plan.JoinKind, side plan.Node, columns int) plan.Node {
 	width, sideWidth := len(j.Left.Columns()), len(side.Columns())
 	moved := func(c *expr.Column) expr.Expr {
 		if c.Index < width {
@@ -57,8 +58,8 @@ func swapped(j *plan.Join, kind plan.JoinKind, side plan.Node, columns int) plan
 	return out
 }
 
-// fromDistinctKeys turns a semi join into an inner join that starts from the distinct keys of its right side, or returns nil.
-func (p *planner) fromDistinctKeys(j *plan.Join) plan.Node {
+// joinFromDistinctKeys turns a semi join into an inner join that starts from the distinct keys of its right side, or returns nil.
+func (p *planner) joinFromDistinctKeys(j *plan.Join) plan.Node {
 	if j.Cond != nil || len(j.RightKeys) == 0 || optimize.Presorted(j.Left) || slices.ContainsFunc(j.Eq, func(f *expr.Func) bool { return !f.Hashable() }) {
 		return nil
 	}
@@ -68,13 +69,13 @@ func (p *planner) fromDistinctKeys(j *plan.Join) plan.Node {
 	}
 	byKeys := *j
 	byKeys.Right, byKeys.RightKeys = keys, plan.Identity(keys)
-	out := swapped(&byKeys, plan.Inner, &plan.Distinct{Input: keys}, len(j.Cols))
+	out := swapSides(&byKeys, plan.Inner, &plan.Distinct{Input: keys}, len(j.Cols))
 	p.settled[out.Inputs()[0]] = true
 	return out
 }
 
-// leftFirst plans a join that reads its left side once, and for each of its rows a hash table of the right side or the right side itself.
-func (p *planner) leftFirst(j *plan.Join, w want) *option {
+// planLeftFirst plans a join that reads its left side once, and for each of its rows a hash table of the right side or the right side itself.
+func (p *planner) planLeftFirst(j *plan.Join, w want) *option {
 	width, outer := len(j.Left.Columns()), j.Kind == plan.Right || j.Kind == plan.Full
 	needs := plan.InputNeeds(j, w.need)
 	lw := want{need: needs[0], fraction: w.fraction}
@@ -85,30 +86,30 @@ func (p *planner) leftFirst(j *plan.Join, w want) *option {
 		return nil
 	})
 	ordered := w.order != nil
-	if ordered && (len(lw.order) == 0 || outer || !j.Lateral && !repeatable(j.Right)) {
+	if ordered && (len(lw.order) == 0 || outer || !j.Lateral && !isRepeatable(j.Right)) {
 		return nil
 	}
 	left := p.plan(j.Left, lw)
 	if left == nil {
 		return nil
 	}
-	probes, made := max(1, p.rows(j.Left)*w.fraction), p.rows(j)*w.fraction
+	probes, made := max(1, p.estimateRows(j.Left)*w.fraction), p.estimateRows(j)*w.fraction
 	if j.Lateral {
 		right := p.plan(j.Right, all(needs[1]))
 		right.cost = probes * (openCost + right.cost)
-		o := p.over(j, made, joinedCost, left, right)
+		o := p.placeOver(j, made, joinedCost, left, right)
 		o.sorted = left.sorted
 		return o
 	}
 	right := p.plan(j.Right, all(needs[1]))
-	build := right.cost + p.rows(j.Right)*hashCost
-	hash := p.over(j, made, joinedCost, left, right)
-	hash.cost += build - right.cost + probes*probeEach(len(j.LeftKeys) > 0, p.rows(j.Right))
+	build := right.cost + p.estimateRows(j.Right)*hashCost
+	hash := p.placeOver(j, made, joinedCost, left, right)
+	hash.cost += build - right.cost + probes*estimateProbe(len(j.LeftKeys) > 0, p.estimateRows(j.Right))
 	hash.sorted = left.sorted
-	if outer || !ordered && !(hasIndex(j.Right) && p.spare(j.Right) && repeatable(j.Right)) {
+	if outer || !ordered && !(hasIndex(j.Right) && p.canAffordAlternative(j.Right) && isRepeatable(j.Right)) {
 		return hash
 	}
-	lookups, each := p.lookups(j, w.need, left, probes, made)
+	lookups, each := p.planLookups(j, w.need, left, probes, made)
 	if each > build/2 && !ordered {
 		return hash
 	}
@@ -122,21 +123,21 @@ func (p *planner) leftFirst(j *plan.Join, w want) *option {
 	if len(j.LeftKeys) == 0 && best == lookups {
 		return lookups // without keys, the other method compares all pairs
 	}
-	p.step(lookups.node).Rows, p.step(hash.node).Rows = p.rows(j), p.rows(j)
+	p.step(lookups.node).Rows, p.step(hash.node).Rows = p.estimateRows(j), p.estimateRows(j)
 	p.step(best.node).Adaptive = a
 	return best
 }
 
-// probeEach is the cost of finding one row's partners among rows in memory.
-func probeEach(hashed bool, rows float64) float64 {
+// estimateProbe returns the cost of finding one row's partners among rows in memory.
+func estimateProbe(hashed bool, rows float64) float64 {
 	if hashed {
 		return probeCost
 	}
 	return rows * (joinedCost + exprCost)
 }
 
-// lookups makes the lateral form of a join, and returns the cost of one lookup too.
-func (p *planner) lookups(j *plan.Join, need []bool, left *option, probes, made float64) (o *option, each float64) {
+// planLookups makes the lateral form of a join, and returns the cost of one lookup too.
+func (p *planner) planLookups(j *plan.Join, need []bool, left *option, probes, made float64) (o *option, each float64) {
 	width := len(j.Left.Columns())
 	var inner, rest []expr.Expr
 	for _, c := range j.Conditions() {
@@ -148,21 +149,21 @@ func (p *planner) lookups(j *plan.Join, need []bool, left *option, probes, made 
 	}
 	lateral := &plan.Join{Output: j.Output, Kind: j.Kind, Left: j.Left, Right: j.Right, Cond: expr.Conjunction(rest)}
 	w := all(plan.InputNeeds(lateral, need)[1])
-	lateral.Lateral, lateral.Right = true, parameterized(j.Right, width, inner)
+	lateral.Lateral, lateral.Right = true, parameterize(j.Right, width, inner)
 	if (j.Kind == plan.Semi || j.Kind == plan.Anti) && rest == nil {
-		w.fraction = 1 / p.rows(lateral.Right)
+		w.fraction = 1 / p.estimateRows(lateral.Right)
 	}
 	right := p.plan(lateral.Right, w)
 	each = openCost + right.cost
 	right.cost = probes * each
-	o = p.over(lateral, made, joinedCost, left, right)
+	o = p.placeOver(lateral, made, joinedCost, left, right)
 	o.sorted = left.sorted
 	return o, each
 }
 
-// parameterized gives an input of a join as the right side of a lateral join, with the conditions inside it. These are over a row that has
-// the input's columns from offset on, and have no subquery.
-func parameterized(input plan.Node, offset int, conds []expr.Expr) plan.Node {
+// parameterize turns an input of a join into the right side of a lateral join, with conds pushed into that side. The
+// conditions have no subquery, and read a row in which the input's columns begin at offset.
+func parameterize(input plan.Node, offset int, conds []expr.Expr) plan.Node {
 	end := offset + len(input.Columns())
 	inside := make([]expr.Expr, len(conds))
 	for i, cond := range conds {
@@ -187,15 +188,15 @@ func parameterized(input plan.Node, offset int, conds []expr.Expr) plan.Node {
 func hasIndex(n plan.Node) (found bool) {
 	plan.Walk(n, func(n plan.Node) bool {
 		s, ok := n.(*plan.Scan)
-		_, limits := n.(*plan.Limit) // no condition passes it
-		found = found || ok && searchable(s.Relation)
+		_, limits := n.(*plan.Limit) // no condition can be pushed below a limit
+		found = found || ok && isSearchable(s.Relation.AsTable())
 		return !found && !limits
 	})
 	return found
 }
 
-// repeatable reports whether a plan may run any number of times, or not at all.
-func repeatable(n plan.Node) bool {
+// isRepeatable reports whether a plan may run any number of times, or not at all.
+func isRepeatable(n plan.Node) bool {
 	ok := !plan.Volatile(&expr.Subquery{Plan: n})
 	plan.EachNode(n, func(n plan.Node) {
 		_, locks := n.(*plan.LockRows)

@@ -13,19 +13,22 @@ import (
 // maxReordered is the most inputs and conditions whose order is chosen by cost.
 const maxReordered = 32
 
-// search compares the orders of a group of inner joins. It starts once from each input, and adds the cheapest next one until all are joined.
+// search compares the orders of a group of inner joins. It starts once from each input, and adds the cheapest next
+// input until all inputs are joined.
 type search struct {
 	*planner
 	inputs  []plan.Node
 	offsets []int
 	edges   []edge
-	// whole is the cost of reading all of each input; lookups that of reading an input for one row, by a set of edges.
+	// whole has the cost of reading each input completely. lookups has the cost of reading an input for one row, by a set
+	// of edges.
 	whole   []float64
 	lookups map[[2]uint64]float64
 }
 
-// reordered plans a tree of inner joins in its cheapest order. chosen is false if the order is not open.
-func (p *planner) reordered(j *plan.Join, w want) (_ *option, chosen bool) {
+// reorderJoins plans a tree of inner joins in its cheapest order. chosen is false if the planner may not choose the
+// order.
+func (p *planner) reorderJoins(j *plan.Join, w want) (_ *option, chosen bool) {
 	if p.env == nil || p.settled[j] || p.work > 20*maxWork {
 		return nil, false
 	}
@@ -34,13 +37,13 @@ func (p *planner) reordered(j *plan.Join, w want) (_ *option, chosen bool) {
 		return nil, false
 	}
 	s := &search{planner: p, inputs: group.Inputs(), lookups: map[[2]uint64]float64{}}
-	s.edges = p.edges(s.inputs, group.Conditions())
+	s.edges = p.describeEdges(s.inputs, group.Conditions())
 	offset := 0
 	for _, in := range s.inputs {
 		s.offsets, offset = append(s.offsets, offset), offset+len(in.Columns())
 		s.whole = append(s.whole, p.plan(in, all(plan.AllColumns(in))).cost)
 	}
-	order := s.best(group, w)
+	order := s.chooseOrder(group, w)
 	if order == nil {
 		return nil, true
 	}
@@ -61,8 +64,8 @@ func readsCatalog(n plan.Node) (found bool) {
 	return found
 }
 
-// best returns the cheapest order, or nil if none provides the wanted order of rows.
-func (s *search) best(group *optimize.JoinGroup, w want) (order []int) {
+// chooseOrder returns the cheapest order, or nil if none provides the wanted order of rows.
+func (s *search) chooseOrder(group *optimize.JoinGroup, w want) (order []int) {
 	least := math.Inf(1)
 	for first, in := range s.inputs {
 		if first > 0 && optimize.Presorted(s.inputs[0]) {
@@ -85,17 +88,17 @@ func (s *search) best(group *optimize.JoinGroup, w want) (order []int) {
 			}
 			start = o.cost
 		}
-		if from, cost := s.from(first, w.fraction); order == nil || clearlyLess(start+cost, least) {
+		if from, cost := s.orderFrom(first, w.fraction); order == nil || isClearlyLess(start+cost, least) {
 			order, least = from, start+cost
 		}
 	}
 	return order
 }
 
-// from returns the order that starts with an input, and the cost of its joins.
-func (s *search) from(first int, fraction float64) (order []int, total float64) {
+// orderFrom returns the order that starts with an input, and the cost of its joins.
+func (s *search) orderFrom(first int, fraction float64) (order []int, total float64) {
 	order = []int{first}
-	done, rows := uint64(1)<<first, s.rows(s.inputs[first])
+	done, rows := uint64(1)<<first, s.estimateRows(s.inputs[first])
 	for len(order) < len(s.inputs) {
 		next, least, cost, after := -1, 0.0, 0.0, 0.0
 		for i := range s.inputs {
@@ -104,10 +107,10 @@ func (s *search) from(first int, fraction float64) (order []int, total float64) 
 			}
 			c, r, connected := s.add(done, i, rows, fraction)
 			rank := c + r*fraction*getCost*float64(len(s.inputs)-len(order)-1) // later joins pay for each row
-			if !connected && s.rows(s.inputs[i]) > 1 {
+			if !connected && s.estimateRows(s.inputs[i]) > 1 {
 				rank = rank*1e3 + 1e6
 			}
-			if next < 0 || clearlyLess(rank, least) {
+			if next < 0 || isClearlyLess(rank, least) {
 				next, least, cost, after = i, rank, c, r
 			}
 		}
@@ -118,7 +121,7 @@ func (s *search) from(first int, fraction float64) (order []int, total float64) 
 
 // add estimates the join of one more input to some rows.
 func (s *search) add(done uint64, input int, rows, fraction float64) (cost, after float64, connected bool) {
-	bit, size := uint64(1)<<input, s.rows(s.inputs[input])
+	bit, size := uint64(1)<<input, s.estimateRows(s.inputs[input])
 	var edges []edge
 	var set uint64
 	for i, e := range s.edges {
@@ -126,30 +129,30 @@ func (s *search) add(done uint64, input int, rows, fraction float64) (cost, afte
 			edges, set = append(edges, e), set|1<<i
 		}
 	}
-	share, keys := joinShare(edges, bit)
+	share, keys := estimateJoinShare(edges, bit)
 	probes := max(1, rows*fraction)
-	cost = s.whole[input] + size*hashCost + probes*probeEach(keys > 0, size)
+	cost = s.whole[input] + size*hashCost + probes*estimateProbe(keys > 0, size)
 	if edges != nil && probes*getCost < cost {
-		cost = min(cost, probes*s.lookup(input, set, edges))
+		cost = min(cost, probes*s.estimateLookup(input, set, edges))
 	}
 	after = min(max(1, rows*size*share), 1e18)
 	return cost + after*fraction*joinedCost, after, edges != nil
 }
 
-func (s *search) lookup(input int, set uint64, edges []edge) float64 {
+func (s *search) estimateLookup(input int, set uint64, edges []edge) float64 {
 	key, in := [2]uint64{uint64(input), set}, s.inputs[input]
 	cost, known := s.lookups[key]
 	if known {
 		return cost
 	}
-	if cost = math.Inf(1); hasIndex(in) && s.spare(in) && repeatable(in) {
+	if cost = math.Inf(1); hasIndex(in) && s.canAffordAlternative(in) && isRepeatable(in) {
 		var conds []expr.Expr
 		for _, e := range edges {
 			if !expr.HasSubquery(e.cond) {
 				conds = append(conds, e.cond)
 			}
 		}
-		cost = openCost + s.plan(parameterized(in, s.offsets[input], conds), all(plan.AllColumns(in))).cost
+		cost = openCost + s.plan(parameterize(in, s.offsets[input], conds), all(plan.AllColumns(in))).cost
 	}
 	s.lookups[key] = cost
 	return cost

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// mapOrder gives the first keys of a wanted order over an operator's input. column returns nil for a column that the input lacks.
-// The result is empty, and not nil, if an order is wanted and none of it can be asked for.
+// mapOrder rewrites the leading keys of a wanted order over an operator's input. column returns nil for a column that
+// the input lacks. The result is empty but not nil if an order is wanted and the input can provide none of its keys.
 func mapOrder(w want, column func(int) expr.Expr) (order []plan.SortKey, partial bool) {
 	if w.order == nil {
 		return nil, false
@@ -36,14 +36,14 @@ func mapOrder(w want, column func(int) expr.Expr) (order []plan.SortKey, partial
 	return order, w.partial
 }
 
-func (p *planner) sort(n *plan.Sort, w want) *option {
-	need, rows := plan.InputNeeds(n, w.need)[0], p.rows(n)
+func (p *planner) planSort(n *plan.Sort, w want) *option {
+	need, rows := plan.InputNeeds(n, w.need)[0], p.estimateRows(n)
 	kept := rows
 	if w.top != nil {
 		kept *= w.fraction
 	}
-	best := p.over(n, rows, sortCost(rows, kept)/rows, p.plan(n.Input, all(need)))
-	if !p.spare(n) {
+	best := p.placeOver(n, rows, estimateSort(rows, kept)/rows, p.plan(n.Input, all(need)))
+	if !p.canAffordAlternative(n) {
 		return best
 	}
 	w.need, w.order = need, n.Keys
@@ -53,29 +53,29 @@ func (p *planner) sort(n *plan.Sort, w want) *option {
 	}
 	if in.sorted < len(n.Keys) {
 		sorted := in.sorted
-		in = p.over(n, rows*w.fraction, openCost+hashCost, in)
+		in = p.placeOver(n, rows*w.fraction, openCost+hashCost, in)
 		p.step(in.node).Runs = n.Keys[:sorted]
 	}
 	in.sorted = 0
-	return in.cheaper(best)
+	return in.pickCheaper(best)
 }
 
-func (p *planner) limit(n *plan.Limit, w want) *option {
-	count, offset := p.amount(n.Count, math.Inf(1)), p.amount(n.Offset, 0)
-	rows := p.rows(n.Input)
+func (p *planner) planLimit(n *plan.Limit, w want) *option {
+	count, offset := p.estimateAmount(n.Count, math.Inf(1)), p.estimateAmount(n.Offset, 0)
+	rows := p.estimateRows(n.Input)
 	in := want{need: plan.InputNeeds(n, w.need)[0], fraction: min(1, max(1, offset+min(count, rows)*w.fraction)/rows)}
-	if n.Count != nil && !n.WithTies && fixed(n.Count) && !expr.HasSubquery(n.Count) {
+	if n.Count != nil && !n.WithTies && isFixed(n.Count) && !expr.HasSubquery(n.Count) {
 		if n.Offset == nil {
 			in.top = n.Count
-		} else if fixed(n.Offset) && !expr.HasSubquery(n.Offset) {
-			in.top = expr.Fold(expr.Apply("+", rowCount(n.Count, manyRows), rowCount(n.Offset, 0)))
+		} else if isFixed(n.Offset) && !expr.HasSubquery(n.Offset) {
+			in.top = expr.Fold(expr.Apply("+", clampRowCount(n.Count, manyRows), clampRowCount(n.Offset, 0)))
 		}
 	}
 	o := p.plan(n.Input, in)
 	if sorted, ok := n.Input.(*plan.Sort); ok && n.Count != nil && !n.WithTies {
 		p.addSeek(sorted, o)
 	}
-	return p.over(n, 1, 0, o)
+	return p.placeOver(n, 1, 0, o)
 }
 
 func bigint(e expr.Expr) expr.Expr { return expr.Convert(e, row.T(row.Int8)) }
@@ -83,8 +83,8 @@ func bigint(e expr.Expr) expr.Expr { return expr.Convert(e, row.T(row.Int8)) }
 // manyRows is more rows than any input has. Three such counts can be added without overflow.
 const manyRows = 1 << 61
 
-// rowCount returns a number of rows as a bigint from 0 to manyRows. A NULL becomes ifNull.
-func rowCount(e expr.Expr, ifNull int64) expr.Expr {
+// clampRowCount returns a number of rows as a bigint from 0 to manyRows. A NULL becomes ifNull.
+func clampRowCount(e expr.Expr, ifNull int64) expr.Expr {
 	if v, known := expr.KnownValue(e); known {
 		return expr.Bigint(min(max(v.Int(), 0), manyRows))
 	}
@@ -100,27 +100,27 @@ func (p *planner) addSeek(sorted *plan.Sort, written *option) {
 		return
 	}
 	s := optimize.SeekOf(sorted)
-	if s == nil || !p.spare(sorted) {
+	if s == nil || !p.canAffordAlternative(sorted) {
 		return
 	}
 	need := make([]bool, len(s.Rows.Columns()))
 	plan.MarkColumns(need, slices.Concat(s.Keys, plan.SortExprs(s.Order), s.From, s.Until, s.Rest, s.Outputs)...)
-	rows, source := p.rows(s.Rows), p.plan(s.Rows, all(need))
+	rows, source := p.estimateRows(s.Rows), p.plan(s.Rows, all(need))
 	s.Rows = source.node
 	for _, list := range [][]expr.Expr{s.Rest, s.Outputs} {
 		if slices.ContainsFunc(list, expr.HasSubquery) {
-			copy(list, plan.Exprs(p.over(&plan.Values{Rows: [][]expr.Expr{list}}, 0, 0).node))
+			copy(list, plan.Exprs(p.placeOver(&plan.Values{Rows: [][]expr.Expr{list}}, 0, 0).node))
 		}
 	}
 	patience := 1.0
 	if written.cost < source.cost/2 {
-		patience = (source.cost + sortCost(rows, rows)) / written.cost
+		patience = (source.cost + estimateSort(rows, rows)) / written.cost
 	}
 	p.step(written.node).Seek = &Seek{*s, int(min(patience, math.MaxInt32))}
 }
 
-// mergedUnion provides the first rows of a UNION ALL in an order from the first rows of each side.
-func (p *planner) mergedUnion(n *plan.SetOperation, w want) *option {
+// planMergedUnion provides the first rows of a UNION ALL in an order from the first rows of each side.
+func (p *planner) planMergedUnion(n *plan.SetOperation, w want) *option {
 	if w.top == nil || w.partial || slices.ContainsFunc(plan.SortExprs(w.order), func(e expr.Expr) bool { return plan.Volatile(e) || expr.HasSubquery(e) }) {
 		return nil
 	}
@@ -128,13 +128,13 @@ func (p *planner) mergedUnion(n *plan.SetOperation, w want) *option {
 		return &plan.Limit{Input: &plan.Sort{Input: side, Keys: w.order}, Count: w.top}
 	}
 	both := n.WithInputs([]plan.Node{first(n.Left), first(n.Right)})
-	o := p.over(&plan.Sort{Input: both, Keys: w.order}, p.rows(both), hashCost, p.plan(both, all(plan.AllColumns(both))))
+	o := p.placeOver(&plan.Sort{Input: both, Keys: w.order}, p.estimateRows(both), hashCost, p.plan(both, all(plan.AllColumns(both))))
 	o.sorted = len(w.order)
 	return o
 }
 
-// inRuns plans a grouping over an input in the order of some of its keys, so that it returns groups before it has read all rows.
-func (p *planner) inRuns(n plan.Node, w want, column func(int) expr.Expr, each float64) *option {
+// planInRuns plans a grouping over an input in the order of some of its keys, so that it returns groups before it has read all rows.
+func (p *planner) planInRuns(n plan.Node, w want, column func(int) expr.Expr, each float64) *option {
 	input := n.Inputs()[0]
 	order, _ := mapOrder(w, column)
 	if len(order) == 0 {
@@ -144,16 +144,16 @@ func (p *planner) inRuns(n plan.Node, w want, column func(int) expr.Expr, each f
 	if in == nil {
 		return nil
 	}
-	o := p.over(n, p.rows(input)*w.fraction, each, in)
-	o.cost, o.sorted = o.cost+p.rows(n)*w.fraction*2*openCost, in.sorted
+	o := p.placeOver(n, p.estimateRows(input)*w.fraction, each, in)
+	o.cost, o.sorted = o.cost+p.estimateRows(n)*w.fraction*2*openCost, in.sorted
 	p.step(o.node).Runs = order[:in.sorted]
 	return o
 }
 
-func (p *planner) aggregate(n *plan.Aggregate, w want) *option {
+func (p *planner) planAggregate(n *plan.Aggregate, w want) *option {
 	each := exprCost*float64(len(n.Calls)) + probeCost*float64(len(n.Groups))
 	if w.order != nil {
-		return p.inRuns(n, w, func(column int) expr.Expr {
+		return p.planInRuns(n, w, func(column int) expr.Expr {
 			if column < len(n.Groups) && n.Sets == nil {
 				return n.Groups[column]
 			}
@@ -161,17 +161,18 @@ func (p *planner) aggregate(n *plan.Aggregate, w want) *option {
 		}, each)
 	}
 	need := plan.InputNeeds(n, w.need)[0]
-	best := p.over(n, p.rows(n.Input), each, p.plan(n.Input, all(need)))
-	if ends := extremes(n); ends != nil && p.spare(n) && hasIndex(n.Input) && repeatable(n.Input) {
-		if o := p.over(n, float64(len(n.Calls)), each, p.plan(ends, all(need))); o.cost < best.cost/2 {
+	best := p.placeOver(n, p.estimateRows(n.Input), each, p.plan(n.Input, all(need)))
+	if ends := selectExtremes(n); ends != nil && p.canAffordAlternative(n) && hasIndex(n.Input) && isRepeatable(n.Input) {
+		if o := p.placeOver(n, float64(len(n.Calls)), each, p.plan(ends, all(need))); o.cost < best.cost/2 {
 			return o
 		}
 	}
 	return best
 }
 
-// extremes returns the rows that an aggregate of min and max alone needs: the first one in the order of each call. Otherwise it returns nil.
-func extremes(n *plan.Aggregate) (ends plan.Node) {
+// selectExtremes returns the rows that an aggregate needs if it has only min and max: the first row in the order of each
+// call. For any other aggregate it returns nil.
+func selectExtremes(n *plan.Aggregate) (ends plan.Node) {
 	if len(n.Groups) > 0 || n.Sets != nil {
 		return nil
 	}
@@ -193,20 +194,20 @@ func extremes(n *plan.Aggregate) (ends plan.Node) {
 	return ends
 }
 
-func (p *planner) distinct(n *plan.Distinct, w want) *option {
+func (p *planner) planDistinct(n *plan.Distinct, w want) *option {
 	if w.order != nil {
 		if n.On != nil {
 			return nil
 		}
-		return p.inRuns(n, w, func(column int) expr.Expr { return plan.ColumnAt(n, column) }, probeCost)
+		return p.planInRuns(n, w, func(column int) expr.Expr { return plan.ColumnAt(n, column) }, probeCost)
 	}
 	in := p.plan(n.Input, want{need: plan.AllColumns(n), fraction: w.fraction})
-	return p.over(n, p.rows(n.Input)*w.fraction, hashCost, in).cheaper(p.skipScan(n))
+	return p.placeOver(n, p.estimateRows(n.Input)*w.fraction, hashCost, in).pickCheaper(p.planSkipScan(n))
 }
 
-// skipScan answers DISTINCT ON (k) … ORDER BY k, ts DESC over a whole relation with an index (k, ts), in time proportional to the number of
+// planSkipScan answers DISTINCT ON (k) … ORDER BY k, ts DESC over a whole relation with an index (k, ts), in time proportional to the number of
 // values of k. That column must be NOT NULL: a jump is a bound, and bounds exclude NULLs.
-func (p *planner) skipScan(n *plan.Distinct) *option {
+func (p *planner) planSkipScan(n *plan.Distinct) *option {
 	sorted, ok := n.Input.(*plan.Sort)
 	if !ok || len(n.On) != 1 || len(sorted.Keys) < 2 {
 		return nil
@@ -226,18 +227,18 @@ func (p *planner) skipScan(n *plan.Distinct) *option {
 		return nil
 	}
 	keys[0].Desc = keys[1].Desc
-	for _, x := range indexesOf(s.Relation) {
+	for _, x := range listUsableIndexes(s.Relation) {
 		r := &Range{Index: x}
-		if r.sortBy(s.Relation, nil, keys) < len(keys) || len(r.Order) < 2 || !Uniform(r.Order, keys[0].Desc) || r.Bounded() || !p.readable(s.Relation, x) {
+		if r.sortBy(s.Relation, nil, keys) < len(keys) || len(r.Order) < 2 || !Uniform(r.Order, keys[0].Desc) || r.Bounded() || !p.isReadable(s.Relation, x) {
 			continue
 		}
-		own, values := *s, p.distinctAt(s.Relation, first.Index)
-		o := &option{node: &own, cost: min(values*(seekCost+16*rowCost), p.size(s.Relation)*rowCost) * (1 + 3*number(x != nil))}
+		own, values := *s, p.estimateDistinct(s.Relation, first.Index)
+		o := &option{node: &own, cost: min(values*(seekCost+16*rowCost), p.estimateSize(s.Relation)*rowCost) * (1 + 3*number(x != nil))}
 		*p.step(o.node) = Step{Rows: values, Path: &Path{Of: s, Ranges: []*Range{r}, Few: true, Skip: true, Cost: o.cost}}
 		if project != nil {
-			o = p.over(project, values, exprCost, o)
+			o = p.placeOver(project, values, exprCost, o)
 		}
-		return p.over(n, values, probeCost, p.over(sorted, values, hashCost, o))
+		return p.placeOver(n, values, probeCost, p.placeOver(sorted, values, hashCost, o))
 	}
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// predicate returns the conjuncts of a partial index's WHERE.
-func predicate(rel *catalog.Relation, x *catalog.Index) []expr.Expr {
+// splitPredicate returns the conjuncts of a partial index's WHERE.
+func splitPredicate(rel *catalog.Relation, x *catalog.Index) []expr.Expr {
 	if x == nil || x.Where == 0 {
 		return nil
 	}
@@ -18,8 +18,8 @@ func predicate(rel *catalog.Relation, x *catalog.Index) []expr.Expr {
 
 // includes reports whether an index has all rows that pass the conjuncts, with the statement's parameters.
 func (p *planner) includes(rel *catalog.Relation, x *catalog.Index, conjuncts []expr.Expr) bool {
-	for _, part := range predicate(rel, x) {
-		related := relatedTo(rel, part, conjuncts)
+	for _, part := range splitPredicate(rel, x) {
+		related := findRelated(rel, part, conjuncts)
 		if !plan.Implies(related, part) && !slices.ContainsFunc(related, func(c expr.Expr) bool { return p.impliesNow(c, part) }) {
 			return false
 		}
@@ -27,8 +27,8 @@ func (p *planner) includes(rel *catalog.Relation, x *catalog.Index, conjuncts []
 	return true
 }
 
-// relatedTo returns the conjuncts that read a column which part reads.
-func relatedTo(rel *catalog.Relation, part expr.Expr, conjuncts []expr.Expr) []expr.Expr {
+// findRelated returns the conjuncts that read a column which part reads.
+func findRelated(rel *catalog.Relation, part expr.Expr, conjuncts []expr.Expr) []expr.Expr {
 	read := make([]bool, len(rel.Columns))
 	plan.MarkColumns(read, part)
 	return slices.DeleteFunc(slices.Clone(conjuncts), func(c expr.Expr) bool {
@@ -47,7 +47,7 @@ func (p *planner) impliesNow(cond, part expr.Expr) bool {
 	values := map[expr.Expr]early{}
 	expr.Walk(cond, func(e expr.Expr) bool {
 		if _, constant := e.(*expr.Const); !constant {
-			if value := earlyValue(e, expr.Immutable); value != nil {
+			if value := compileEarlyValue(e, expr.Immutable); value != nil {
 				values[e] = value
 			}
 		}

@@ -22,7 +22,7 @@ type Plan struct {
 
 // Step says how one operator runs.
 type Step struct {
-	// Rows is the estimated number of rows that it returns each time that it is read to its end.
+	// Rows is the estimated number of rows that the operator returns each time that it is read to its end.
 	Rows float64
 	// Path is set for a Scan. It covers the Filter directly above the Scan.
 	Path *Path
@@ -42,7 +42,7 @@ func (p *Plan) Step(n plan.Node) Step {
 	return Step{}
 }
 
-// Paths are those of the scans that are expected to run.
+// Paths returns the paths of the scans that are expected to run.
 func (p *Plan) Paths() (paths []*Path) {
 	plan.EachNode(p.Root, func(n plan.Node) {
 		if path := p.Step(n).Path; path != nil {
@@ -57,13 +57,14 @@ func (p *Plan) IndexNames() map[*plan.Scan]string {
 	names := map[*plan.Scan]string{}
 	for n, s := range p.steps {
 		if s.Path != nil {
-			names[n.(*plan.Scan)] = strings.Join(s.Path.indexNames(), ", ")
+			names[n.(*plan.Scan)] = strings.Join(s.Path.listIndexNames(), ", ")
 		}
 	}
 	return names
 }
 
-// Adaptive is a join in two forms with one left input. The plan shows the one that is expected to do most of the work.
+// Adaptive is a join in two forms with the same left input. The plan shows the form that is expected to do most of the
+// work.
 type Adaptive struct {
 	// Lookups is lateral, and runs first. Hash takes the remaining left rows once the lookups have cost Patience.
 	Lookups, Hash *plan.Join
@@ -90,27 +91,27 @@ type Path struct {
 	Ranges []*Range
 	// Overlap says that a row may be in several ranges. It is returned once.
 	Overlap bool
-	// Columns are those that are read, in rising order; nil: all.
+	// Columns lists the columns that are read, in rising order; nil: all.
 	Columns []int
 	// Few says that reading may stop after few rows.
 	Few bool
 	// Skip says that only the first row for each value of the index's first column is needed.
 	Skip bool
-	// Cost is that of one scan.
+	// Cost is the estimated cost of one scan.
 	Cost float64
 }
 
 // Range is a part of the primary key or an index. Its expressions do not depend on the row.
 type Range struct {
 	Index *catalog.Index // nil: the primary key
-	// Equal has the values of the first columns. Low and High bound the next one, and exclude its NULLs.
+	// Equal has the values of the leading columns. Low and High bound the next column, and exclude its NULLs.
 	Equal     []Match
 	Low, High *Bound
 	// Contains takes the place of these if Index is a gin index.
 	Contains []plan.Inverted
 	// Places takes their place if the rows are found by their ctid.
 	Places *Places
-	// Order has the direction of the first columns, those of Equal included; nil: any order.
+	// Order has the directions of the leading columns, including the columns of Equal; nil: any order.
 	Order []Direction
 	// Rest is the condition that the bounds do not cover; nil: none.
 	Rest expr.Expr
@@ -160,8 +161,8 @@ func (r *Range) Bounded() bool {
 	return len(r.Equal)+len(r.Contains) > 0 || r.Places != nil || r.Low != nil || r.High != nil || r.Index != nil && r.Index.Where != 0
 }
 
-// indexNames are the names of the indexes that the path reads, the primary key among them. A plain scan has none.
-func (p *Path) indexNames() (names []string) {
+// listIndexNames returns the names of the indexes that the path reads, the primary key among them. A plain scan has none.
+func (p *Path) listIndexNames() (names []string) {
 	for _, r := range p.Ranges {
 		name := p.Of.Relation.KeyName
 		if r.Index != nil {
@@ -188,11 +189,11 @@ func (p *Path) OneRequest() bool {
 // Point reports whether the path reads one row by its primary key.
 func (p *Path) Point() bool {
 	r := p.Ranges[0]
-	return len(p.Ranges) == 1 && r.Index == nil && r.unique(p.Of.Relation)
+	return len(p.Ranges) == 1 && r.Index == nil && r.isUnique(p.Of.Relation)
 }
 
-// unique reports whether the range has at most one row.
-func (r *Range) unique(rel *catalog.Relation) bool {
+// isUnique reports whether the range has at most one row.
+func (r *Range) isUnique(rel *catalog.Relation) bool {
 	return len(r.Equal) > 0 && len(r.Equal) == len(r.Key(rel)) && (r.Index == nil || r.Index.Unique && !r.Index.Deferrable) &&
 		!slices.ContainsFunc(r.Equal, func(m Match) bool { return m.List || m.Value == nil })
 }

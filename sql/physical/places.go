@@ -15,17 +15,17 @@ type Places struct {
 	Test expr.Expr
 }
 
-// placesIn returns the ctid values that a condition asks for, or nil.
-func placesIn(rel *catalog.Relation, cond expr.Expr) *Places {
+// findPlaces returns the ctid values that a condition asks for, or nil.
+func findPlaces(rel *catalog.Relation, cond expr.Expr) *Places {
 	switch e := cond.(type) {
 	case *expr.Call:
 		for side := 0; e.Func.Name == "=" && side < len(e.Args); side++ {
-			if isPlace(rel, e.Args[side]) && fixed(e.Args[1-side]) {
+			if isPlace(rel, e.Args[side]) && isFixed(e.Args[1-side]) {
 				return &Places{Match{Value: e.Args[1-side]}, cond}
 			}
 		}
 	case *expr.AnyAll:
-		if !e.All && e.Op.Name == "=" && isPlace(rel, e.Left) && fixed(e.Array) {
+		if !e.All && e.Op.Name == "=" && isPlace(rel, e.Left) && isFixed(e.Array) {
 			return &Places{Match{Value: e.Array, List: true}, cond}
 		}
 	case *expr.Subquery:
@@ -39,26 +39,26 @@ func placesIn(rel *catalog.Relation, cond expr.Expr) *Places {
 // isPlace reports whether an expression is the ctid of a relation that has a key.
 func isPlace(rel *catalog.Relation, e expr.Expr) bool {
 	call, ok := e.(*expr.Call)
-	return ok && call.Func == expr.RowPlace() && searchable(rel) && !rel.OnlyAdds() && slices.EqualFunc(call.Args, rel.Key, func(arg expr.Expr, column int) bool {
+	return ok && call.Func == expr.RowPlace() && isSearchable(rel) && !rel.OnlyAdds() && slices.EqualFunc(call.Args, rel.Key, func(arg expr.Expr, column int) bool {
 		c, ok := arg.(*expr.Column)
 		return ok && c.Depth == 0 && c.Index == column
 	})
 }
 
-// placeCount estimates how many ctid values a condition asks for.
-func (p *planner) placeCount(places *Places) float64 {
+// estimatePlaces estimates how many ctid values a condition asks for.
+func (p *planner) estimatePlaces(places *Places) float64 {
 	if places.List {
-		return p.listLength(places.Value)
+		return p.estimateListLength(places.Value)
 	}
 	return 1
 }
 
-// byPlaces returns the cheapest way to find rows by a condition on their ctid, or nil.
-func (p *planner) byPlaces(s *plan.Scan, conjuncts []expr.Expr, w want) (best *access) {
+// accessByPlaces returns the cheapest way to find rows by a condition on their ctid, or nil.
+func (p *planner) accessByPlaces(s *plan.Scan, conjuncts []expr.Expr, w want) (best *access) {
 	for _, c := range conjuncts {
-		if places := placesIn(s.Relation, c); places != nil && w.order == nil {
-			r := &Range{Places: places, Rest: without(conjuncts, []expr.Expr{c})}
-			best = best.cheaper(&access{ranges: []*Range{r}, cost: getCost * max(1, p.placeCount(places)*w.fraction)})
+		if places := findPlaces(s.Relation, c); places != nil && w.order == nil {
+			r := &Range{Places: places, Rest: removeConjuncts(conjuncts, []expr.Expr{c})}
+			best = best.pickCheaper(&access{ranges: []*Range{r}, cost: getCost * max(1, p.estimatePlaces(places)*w.fraction)})
 		}
 	}
 	return best

@@ -23,7 +23,7 @@ type planner struct {
 	values       map[expr.Expr]early
 	counted      map[plan.Node]float64
 	steps        map[plan.Node]*Step
-	// queries are the plans of subqueries, and bindings those of WITH queries. Each is planned once.
+	// queries has the plans of subqueries, and bindings the plans of WITH queries. Each query is planned once.
 	queries  map[expr.Subplan]*option
 	bindings map[*plan.Binding][2]*option
 	// recursing is the binding whose recursive term is being planned.
@@ -56,8 +56,8 @@ type option struct {
 	sorted int
 }
 
-// cheaper returns the better of two options, either of which may be nil. The first one wins a tie.
-func (o *option) cheaper(other *option) *option {
+// pickCheaper returns the better of two options, either of which may be nil. The first one wins a tie.
+func (o *option) pickCheaper(other *option) *option {
 	if o == nil || other != nil && other.cost < o.cost {
 		return other
 	}
@@ -71,7 +71,7 @@ func newPlanner(ctx context.Context, env Environment) *planner {
 
 // Estimator returns a function that estimates how many rows an operator returns.
 func Estimator(env Environment) func(plan.Node) float64 {
-	return newPlanner(context.Background(), env).rows
+	return newPlanner(context.Background(), env).estimateRows
 }
 
 // Choose plans an optimized query. Without an environment it assumes relations of middling size and keeps the order of joins, and the plan
@@ -94,7 +94,7 @@ func (p *planner) choose(n plan.Node) *Plan {
 		case *plan.Filter:
 			f := n.MapExprs(p.settle).(*plan.Filter)
 			p.alternatives = p.alternatives || len(expr.Conjuncts(f.Cond)) > 1
-			return belowPolicies(belowRank(f))
+			return pushBelowPolicies(limitBelowRank(f))
 		}
 		return n
 	})
@@ -106,10 +106,12 @@ func (p *planner) choose(n plan.Node) *Plan {
 	}
 	out := &Plan{Root: best.node, Cost: best.cost, steps: map[plan.Node]*Step{}, assumptions: p.assumptions}
 	p.keep(out, out.Root)
+	out.forgetEstimates()
 	return out
 }
 
-// keep copies the steps of the chosen operators, so that the plan does not hold the others.
+// keep copies the steps of the chosen operators, so that the plan does not hold the steps of the rejected
+// alternatives.
 func (p *planner) keep(out *Plan, root plan.Node) {
 	plan.EachNode(root, func(n plan.Node) {
 		s := p.steps[n]
@@ -133,8 +135,8 @@ func (p *planner) step(n plan.Node) *Step {
 	return p.steps[n]
 }
 
-// spare reports whether the planner can afford to plan an operator in one more way.
-func (p *planner) spare(n plan.Node) bool {
+// canAffordAlternative reports whether the planner can afford to plan an operator in one more way.
+func (p *planner) canAffordAlternative(n plan.Node) bool {
 	for len(n.Inputs()) == 1 {
 		n = n.Inputs()[0]
 	}
@@ -148,10 +150,10 @@ func (p *planner) plan(n plan.Node, w want) *option {
 	if earlier, ok := p.whole[key]; ok && whole && slices.Equal(earlier.need, w.need) {
 		return &earlier.option
 	}
-	p.work += workOf(n)
-	o := p.operator(n, w)
+	p.work += countWork(n)
+	o := p.planOperator(n, w)
 	if o != nil {
-		p.step(o.node).Rows = p.rows(n)
+		p.step(o.node).Rows = p.estimateRows(n)
 	}
 	if whole {
 		p.whole[key] = planned{*o, w.need}
@@ -159,8 +161,8 @@ func (p *planner) plan(n plan.Node, w want) *option {
 	return o
 }
 
-// workOf counts an operator with large expressions as several. Conditions can grow a thousandfold when they are pushed through projections.
-func workOf(n plan.Node) int {
+// countWork counts an operator with large expressions as several. Conditions can grow a thousandfold when they are pushed through projections.
+func countWork(n plan.Node) int {
 	const ordinary, perOperator = 256, 4
 	nodes := 0
 	for _, e := range plan.Exprs(n) {
@@ -171,7 +173,8 @@ func workOf(n plan.Node) int {
 	return 1 + max(0, nodes-ordinary)/perOperator
 }
 
-// wholeRead is an operator that is read to its end in any order. Alternatives above it ask for that again and again.
+// wholeRead identifies an operator that is read to its end in any order. The alternatives above an operator ask for
+// that plan repeatedly.
 type wholeRead struct {
 	node  plan.Node
 	blind bool
@@ -182,40 +185,40 @@ type planned struct {
 	need []bool
 }
 
-func (p *planner) operator(node plan.Node, w want) *option {
+func (p *planner) planOperator(node plan.Node, w want) *option {
 	switch n := node.(type) {
 	case *plan.Scan:
-		return p.scan(n, nil, w)
+		return p.planScan(n, nil, w)
 	case *plan.Filter:
 		if s, ok := n.Input.(*plan.Scan); ok {
-			return p.scan(s, n, w)
+			return p.planScan(s, n, w)
 		}
-		if below := belowPolicies(n); below != node {
+		if below := pushBelowPolicies(n); below != node {
 			return p.plan(below, w)
 		}
 		w.top = nil
-		return p.passing(n, w)
+		return p.planPassing(n, w)
 	case *plan.Project:
 		w.order, w.partial = mapOrder(w, func(column int) expr.Expr { return n.Exprs[column] })
-		return p.passing(n, w)
+		return p.planPassing(n, w)
 	case *plan.Secured:
 		defer p.blindIf(true)()
-		return p.passing(n, w)
+		return p.planPassing(n, w)
 	case *plan.With:
-		return p.with(n, w)
+		return p.planWith(n, w)
 	case *plan.Join:
-		return p.join(n, w)
+		return p.planJoin(n, w)
 	case *plan.Aggregate:
-		return p.aggregate(n, w)
+		return p.planAggregate(n, w)
 	case *plan.Distinct:
-		return p.distinct(n, w)
+		return p.planDistinct(n, w)
 	case *plan.Window:
-		if o := p.firstWindowRows(n, w); o != nil {
+		if o := p.planFirstWindowRows(n, w); o != nil {
 			return o
 		}
 	case *plan.SetOperation:
 		if n.Kind == plan.Union && n.All && w.order != nil {
-			return p.mergedUnion(n, w)
+			return p.planMergedUnion(n, w)
 		}
 	}
 	if w.order != nil {
@@ -223,15 +226,16 @@ func (p *planner) operator(node plan.Node, w want) *option {
 	}
 	switch n := node.(type) {
 	case *plan.Sort:
-		return p.sort(n, w)
+		return p.planSort(n, w)
 	case *plan.Limit:
-		return p.limit(n, w)
+		return p.planLimit(n, w)
 	}
-	return p.plain(node, w)
+	return p.planPlain(node, w)
 }
 
-// passing plans an operator that keeps the order of its input, and reads it as far as it is read itself.
-func (p *planner) passing(n plan.Node, w want) *option {
+// planPassing plans an operator that keeps the order of its input, and reads only as much input as its own reader asks
+// for.
+func (p *planner) planPassing(n plan.Node, w want) *option {
 	if w.order != nil && len(w.order) == 0 {
 		return nil
 	}
@@ -243,13 +247,13 @@ func (p *planner) passing(n plan.Node, w want) *option {
 	if in == nil {
 		return nil
 	}
-	o := p.over(n, p.rows(n.Inputs()[0])*w.fraction, exprCost*float64(len(plan.Exprs(n))), in)
+	o := p.placeOver(n, p.estimateRows(n.Inputs()[0])*w.fraction, exprCost*float64(len(plan.Exprs(n))), in)
 	o.sorted = in.sorted
 	return o
 }
 
-// plain plans an operator that has no choice of its own.
-func (p *planner) plain(n plan.Node, w want) *option {
+// planPlain plans an operator that has no choice of its own.
+func (p *planner) planPlain(n plan.Node, w want) *option {
 	fraction, each := 1.0, hashCost
 	switch n := n.(type) {
 	case *plan.Values, *plan.Function, *plan.CTEScan, *plan.ProjectSet, *plan.LockRows:
@@ -259,33 +263,34 @@ func (p *planner) plain(n plan.Node, w want) *option {
 			fraction, each = w.fraction, 0
 		}
 	case *plan.Window:
-		each = sortCost(p.rows(n), p.rows(n)) / p.rows(n)
+		each = estimateSort(p.estimateRows(n), p.estimateRows(n)) / p.estimateRows(n)
 	}
 	var inputs []*option
 	for i, need := range plan.InputNeeds(n, w.need) {
 		inputs = append(inputs, p.plan(n.Inputs()[i], want{need: need, fraction: fraction}))
 	}
-	return p.over(n, p.rows(n)*fraction, each, inputs...)
+	return p.placeOver(n, p.estimateRows(n)*fraction, each, inputs...)
 }
 
-// over puts an operator above planned inputs. It evaluates its expressions for some rows, at a cost for each.
-func (p *planner) over(n plan.Node, rows, each float64, inputs ...*option) *option {
+// placeOver puts an operator above its planned inputs. The operator evaluates its expressions for the given number of rows,
+// at the cost each for a row.
+func (p *planner) placeOver(n plan.Node, rows, each float64, inputs ...*option) *option {
 	o := &option{}
 	var nodes []plan.Node
 	for _, in := range inputs {
 		nodes, o.cost = append(nodes, in.node), o.cost+in.cost
 	}
 	var queries subqueryCost
-	o.node = n.WithInputs(nodes).MapExprs(func(e expr.Expr) expr.Expr { return p.subqueries(e, &queries) })
+	o.node = n.WithInputs(nodes).MapExprs(func(e expr.Expr) expr.Expr { return p.planSubqueries(e, &queries) })
 	o.cost += queries.once + rows*(each+queries.each)
 	return o
 }
 
-// subqueryCost is the cost of the subqueries that run once, and of those that run for each row.
+// subqueryCost has the cost of the subqueries that run once, and the cost of the subqueries that run for each row.
 type subqueryCost struct{ once, each float64 }
 
-// subqueries plans those of an expression.
-func (p *planner) subqueries(e expr.Expr, cost *subqueryCost) expr.Expr {
+// planSubqueries plans the subqueries of an expression, and adds their cost to cost.
+func (p *planner) planSubqueries(e expr.Expr, cost *subqueryCost) expr.Expr {
 	if e == nil {
 		return nil
 	}
@@ -296,7 +301,7 @@ func (p *planner) subqueries(e expr.Expr, cost *subqueryCost) expr.Expr {
 		}
 		o := p.queries[s.Plan]
 		if o == nil {
-			o = p.subquery(s)
+			o = p.planSubquery(s)
 			p.queries[s.Plan] = o
 		}
 		if s.Correlated {
@@ -310,7 +315,7 @@ func (p *planner) subqueries(e expr.Expr, cost *subqueryCost) expr.Expr {
 	})
 }
 
-func (p *planner) subquery(s *expr.Subquery) *option {
+func (p *planner) planSubquery(s *expr.Subquery) *option {
 	n := s.Plan.(plan.Node)
 	if s.Kind == expr.Exists {
 		if sorted, ok := n.(*plan.Sort); ok {
@@ -320,11 +325,11 @@ func (p *planner) subquery(s *expr.Subquery) *option {
 		return p.plan(n, all(make([]bool, len(n.Columns()))))
 	}
 	o := p.plan(n, all(plan.AllColumns(n)))
-	p.counted[o.node] = p.rows(n)
+	p.counted[o.node] = p.estimateRows(n)
 	return o
 }
 
-func (p *planner) with(n *plan.With, w want) *option {
+func (p *planner) planWith(n *plan.With, w want) *option {
 	cost := 0.0
 	for _, b := range n.Bindings {
 		if b.Query == nil {
@@ -344,7 +349,7 @@ func (p *planner) with(n *plan.With, w want) *option {
 			cost += defaultList * planned[1].cost
 		}
 	}
-	o := p.passing(n, w)
+	o := p.planPassing(n, w)
 	if o != nil {
 		o.cost += cost
 	}

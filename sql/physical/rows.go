@@ -15,8 +15,8 @@ type Opaque interface {
 	Replaced() plan.Node
 }
 
-// rows estimates how many rows an operator returns.
-func (p *planner) rows(n plan.Node) float64 {
+// estimateRows estimates how many rows an operator returns.
+func (p *planner) estimateRows(n plan.Node) float64 {
 	rows, known := p.counted[n]
 	if !known {
 		plan.StopIfCanceled(p.ctx)
@@ -29,60 +29,60 @@ func (p *planner) rows(n plan.Node) float64 {
 func (p *planner) count(node plan.Node) float64 {
 	switch n := node.(type) {
 	case *plan.Scan:
-		return p.size(n.Relation)
+		return p.estimateSize(n.Relation)
 	case *plan.Filter:
 		conjuncts := expr.Conjuncts(n.Cond)
-		if s, ok := n.Input.(*plan.Scan); ok && uniqueRange(s.Relation, conjuncts) != nil {
+		if s, ok := n.Input.(*plan.Scan); ok && findUniqueRange(s.Relation, conjuncts) != nil {
 			return 1
 		}
-		return p.rows(n.Input) * p.selectivity(n.Input, conjuncts)
+		return p.estimateRows(n.Input) * p.estimateSelectivity(n.Input, conjuncts)
 	case *plan.Secured:
 		defer p.blindIf(true)()
-		return p.rows(n.Input)
+		return p.estimateRows(n.Input)
 	case *plan.Values:
 		return float64(len(n.Rows))
 	case *plan.Function:
-		return p.setRows(n.Calls)
+		return p.estimateSetRows(n.Calls)
 	case *plan.ProjectSet:
-		return p.rows(n.Input) * p.setRows(n.Exprs)
+		return p.estimateRows(n.Input) * p.estimateSetRows(n.Exprs)
 	case *plan.Join:
-		return p.joinRows(n)
+		return p.estimateJoinRows(n)
 	case *plan.Aggregate:
-		return p.groups(n.Input, n.Groups) * float64(max(1, len(n.Sets)))
+		return p.estimateGroups(n.Input, n.Groups) * float64(max(1, len(n.Sets)))
 	case *plan.Distinct:
 		if n.On == nil {
-			return p.groups(n.Input, plan.Identity(n.Input))
+			return p.estimateGroups(n.Input, plan.Identity(n.Input))
 		}
-		return p.groups(n.Input, n.On)
+		return p.estimateGroups(n.Input, n.On)
 	case *plan.Limit:
-		return min(p.rows(n.Input)-p.amount(n.Offset, 0), p.amount(n.Count, math.Inf(1)))
+		return min(p.estimateRows(n.Input)-p.estimateAmount(n.Offset, 0), p.estimateAmount(n.Count, math.Inf(1)))
 	case *plan.SetOperation:
 		if n.Kind == plan.Union {
-			return p.rows(n.Left) + p.rows(n.Right)
+			return p.estimateRows(n.Left) + p.estimateRows(n.Right)
 		}
 	case *plan.CTEScan:
 		if n.Binding.Query == nil {
 			return defaultList
 		}
-		return p.rows(n.Binding.Query) * (1 + (defaultList-1)*number(n.Binding.Recursive != nil && p.recursing != n.Binding))
+		return p.estimateRows(n.Binding.Query) * (1 + (defaultList-1)*number(n.Binding.Recursive != nil && p.recursing != n.Binding))
 	case Opaque:
-		return p.rows(n.Replaced())
+		return p.estimateRows(n.Replaced())
 	}
 	if inputs := node.Inputs(); len(inputs) > 0 {
-		return p.rows(inputs[0])
+		return p.estimateRows(inputs[0])
 	}
 	return 1
 }
 
-// amount is the value of a LIMIT or an OFFSET; absent is that of none.
-func (p *planner) amount(e expr.Expr, absent float64) float64 {
+// estimateAmount estimates the value of a LIMIT or an OFFSET. It returns absent if the clause is missing.
+func (p *planner) estimateAmount(e expr.Expr, absent float64) float64 {
 	if e == nil {
 		return absent
 	}
 	if c, ok := e.(*expr.Const); ok && !c.Value.IsNull() {
 		return float64(max(0, c.Value.Int()))
 	}
-	value := earlyValue(e, expr.Stable)
+	value := compileEarlyValue(e, expr.Stable)
 	if value == nil {
 		return defaultList
 	}
@@ -94,16 +94,16 @@ func (p *planner) amount(e expr.Expr, absent float64) float64 {
 	})
 }
 
-// setRows estimates the rows of set-returning functions that are called side by side.
-func (p *planner) setRows(calls []expr.Expr) float64 {
+// estimateSetRows estimates the rows of set-returning functions that are called side by side.
+func (p *planner) estimateSetRows(calls []expr.Expr) float64 {
 	most := 1.0
 	for _, e := range calls {
 		switch call := expr.SetCallOf(e); {
 		case call == nil:
 		case call.Func.Name == "unnest" && row.KindOf(call.Args[0].Type().OID) == row.KindList:
-			most = max(most, p.listLength(call.Args[0]))
+			most = max(most, p.estimateListLength(call.Args[0]))
 		case call.Func.Name == "generate_series" && len(call.Args) == 2 && row.KindOf(call.Typ.OID) == row.KindInt:
-			most = max(most, 1+p.amount(call.Args[1], 0)-p.amount(call.Args[0], 0))
+			most = max(most, 1+p.estimateAmount(call.Args[1], 0)-p.estimateAmount(call.Args[0], 0))
 		default:
 			most = max(most, 100)
 		}
@@ -111,12 +111,12 @@ func (p *planner) setRows(calls []expr.Expr) float64 {
 	return most
 }
 
-// groups estimates the number of different combinations of some values among an operator's rows.
-func (p *planner) groups(n plan.Node, keys []expr.Expr) float64 {
-	rows, combinations := p.rows(n), 1.0
+// estimateGroups estimates the number of different combinations of some values among an operator's rows.
+func (p *planner) estimateGroups(n plan.Node, keys []expr.Expr) float64 {
+	rows, combinations := p.estimateRows(n), 1.0
 	for _, e := range keys {
 		if combinations < 100*rows && rows > 1 {
-			combinations *= p.spread(n, e).distinct
+			combinations *= p.estimateSpread(n, e).distinct
 		}
 	}
 	return max(1, min(rows, combinations))
@@ -125,37 +125,37 @@ func (p *planner) groups(n plan.Node, keys []expr.Expr) float64 {
 // spread describes the values of an expression in the relation that they come from, before conditions on other columns.
 type spread struct{ distinct, rows float64 }
 
-func (p *planner) spread(node plan.Node, e expr.Expr) spread {
-	if fixed(e) {
+func (p *planner) estimateSpread(node plan.Node, e expr.Expr) spread {
+	if isFixed(e) {
 		return spread{1, 1}
 	}
 	if s, ok := node.(*plan.Scan); ok {
-		if place, ok := placeOf(s.Relation, e); ok {
-			return spread{p.distinctAt(s.Relation, place), p.size(s.Relation)}
+		if place, ok := findPlace(s.Relation, e); ok {
+			return spread{p.estimateDistinct(s.Relation, place), p.estimateSize(s.Relation)}
 		}
 	}
 	if f, ok := node.(*plan.Filter); ok {
 		if slices.ContainsFunc(expr.Conjuncts(f.Cond), func(c expr.Expr) bool { return fixes(c, e) }) {
 			return spread{1, 1}
 		}
-		return p.spread(f.Input, e)
+		return p.estimateSpread(f.Input, e)
 	}
-	if column, ok := columnOf(e); ok {
-		if in, from := origin(node, column); in != nil {
-			return p.spread(in, from)
+	if column, ok := findColumn(e); ok {
+		if in, from := findOrigin(node, column); in != nil {
+			return p.estimateSpread(in, from)
 		}
 	}
-	return spread{p.rows(node), p.rows(node)}
+	return spread{p.estimateRows(node), p.estimateRows(node)}
 }
 
 // fixes reports whether a condition gives e one value.
 func fixes(cond, e expr.Expr) bool {
 	call := expr.CallOf(cond, "=")
-	return call != nil && (expr.Equal(call.Args[0], e) && fixed(call.Args[1]) || expr.Equal(call.Args[1], e) && fixed(call.Args[0]))
+	return call != nil && (expr.Equal(call.Args[0], e) && isFixed(call.Args[1]) || expr.Equal(call.Args[1], e) && isFixed(call.Args[0]))
 }
 
-// origin returns the input of an operator that a column comes from, and the column over that input; nil if there is none.
-func origin(node plan.Node, column int) (plan.Node, expr.Expr) {
+// findOrigin returns the input of an operator that a column comes from, and the column over that input; nil if there is none.
+func findOrigin(node plan.Node, column int) (plan.Node, expr.Expr) {
 	switch n := node.(type) {
 	case *plan.Project:
 		return n.Input, n.Exprs[column]
@@ -191,8 +191,8 @@ type side struct {
 	spread
 }
 
-// edges describes conditions over the columns of several inputs, one after the other.
-func (p *planner) edges(inputs []plan.Node, conds []expr.Expr) []edge {
+// describeEdges describes conditions over the columns of several inputs, one after the other.
+func (p *planner) describeEdges(inputs []plan.Node, conds []expr.Expr) []edge {
 	read := func(e expr.Expr) (mask uint64, last, offset int) {
 		plan.EachColumn(e, func(c *expr.Column) {
 			for last, offset = 0, 0; c.Index >= offset+len(inputs[last].Columns()); last++ {
@@ -205,14 +205,14 @@ func (p *planner) edges(inputs []plan.Node, conds []expr.Expr) []edge {
 	edges := make([]edge, len(conds))
 	for i, c := range conds {
 		e := &edges[i]
-		e.cond, e.share = c, p.otherShare(nil, c)
+		e.cond, e.share = c, p.estimateOtherShare(nil, c)
 		e.inputs, _, _ = read(c)
 		if call, ok := c.(*expr.Call); ok && call.Func.Hashable() && !expr.HasSubquery(c) {
 			for _, arg := range call.Args {
 				mask, input, offset := read(arg)
 				s := side{arg, mask, spread{1, 1}}
 				if mask == 1<<input {
-					s.spread = p.spread(inputs[input], plan.Shift(arg, -offset))
+					s.spread = p.estimateSpread(inputs[input], plan.Shift(arg, -offset))
 				}
 				e.sides = append(e.sides, s)
 			}
@@ -225,9 +225,9 @@ func (p *planner) edges(inputs []plan.Node, conds []expr.Expr) []edge {
 	return edges
 }
 
-// joinShare is the fraction of all pairs that pass some conditions, when one input is joined to others. keys is the number of
-// different join keys in that input, and 0 if no condition can be hashed.
-func joinShare(edges []edge, input uint64) (share, keys float64) {
+// estimateJoinShare estimates the fraction of all pairs that pass some conditions when one input is joined to other inputs.
+// keys is the number of different join keys in that input, and 0 if no condition can be hashed.
+func estimateJoinShare(edges []edge, input uint64) (share, keys float64) {
 	share = 1
 	own, others := spread{1, 1}, spread{1, 1}
 	var seen []expr.Expr
@@ -248,9 +248,9 @@ func joinShare(edges []edge, input uint64) (share, keys float64) {
 	return share / max(1, keys, min(others.distinct, others.rows)), keys
 }
 
-func (p *planner) joinRows(j *plan.Join) float64 {
-	left, right := p.rows(j.Left), p.rows(j.Right)
-	share, keys := joinShare(p.edges(j.Inputs(), j.Conditions()), 2)
+func (p *planner) estimateJoinRows(j *plan.Join) float64 {
+	left, right := p.estimateRows(j.Left), p.estimateRows(j.Right)
+	share, keys := estimateJoinShare(p.describeEdges(j.Inputs(), j.Conditions()), 2)
 	pairs := left * right * share
 	if keys > 0 {
 		right = min(right, keys)
@@ -263,9 +263,9 @@ func (p *planner) joinRows(j *plan.Join) float64 {
 	case plan.Left:
 		return max(pairs, left)
 	case plan.Right:
-		return max(pairs, p.rows(j.Right))
+		return max(pairs, p.estimateRows(j.Right))
 	case plan.Full:
-		return max(pairs, left, p.rows(j.Right))
+		return max(pairs, left, p.estimateRows(j.Right))
 	}
 	return pairs
 }

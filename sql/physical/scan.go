@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// searchable reports whether a relation has a key or an index to read by. A materialized view may have indexes and no key.
-func searchable(rel *catalog.Relation) bool {
+// isSearchable reports whether a relation has a key or an index to read by. A materialized view may have indexes and no key.
+func isSearchable(rel *catalog.Relation) bool {
 	return (rel.Kind == catalog.Table || rel.Kind == catalog.MaterializedView) && rel.Keyed() && !rel.OnlyAdds() || len(rel.Indexes) > 0
 }
 
@@ -23,30 +23,37 @@ type access struct {
 	sorted  int
 }
 
-// cheaper returns the better of two candidates, either of which may be nil. The first one wins a tie.
-func (a *access) cheaper(b *access) *access {
+// pickCheaper returns the better of two candidates, either of which may be nil. The first one wins a tie.
+func (a *access) pickCheaper(b *access) *access {
 	if a == nil || b != nil && b.cost < a.cost {
 		return b
 	}
 	return a
 }
 
-// scan plans a scan with the filter above it, which may be nil.
-func (p *planner) scan(s *plan.Scan, filter *plan.Filter, w want) *option {
+// planScan plans a scan with the filter above it, which may be nil.
+func (p *planner) planScan(s *plan.Scan, filter *plan.Filter, w want) *option {
+	if table := s.Relation.AsTable(); table != s.Relation && filter != nil { // a keyed stream has indexes in the heap
+		byKey := *s
+		byKey.Relation = table
+		if o := p.planScan(&byKey, filter, w); o != nil && p.step(o.node.Inputs()[0]).Path.Ranges[0].Bounded() {
+			return o
+		}
+	}
 	var conjuncts []expr.Expr
 	var queries subqueryCost
 	if filter != nil {
-		conjuncts = expr.Conjuncts(p.subqueries(filter.Cond, &queries))
+		conjuncts = expr.Conjuncts(p.planSubqueries(filter.Cond, &queries))
 	}
 	var best *access
-	if r := uniqueRange(s.Relation, conjuncts); r != nil && p.readable(s.Relation, r.Index) {
+	if r := findUniqueRange(s.Relation, conjuncts); r != nil && p.isReadable(s.Relation, r.Index) {
 		best = &access{ranges: []*Range{r}, cost: getCost + seekCost*number(r.Index != nil), sorted: len(w.order)}
-	} else if best = p.bestAccess(s, conjuncts, w); best == nil {
+	} else if best = p.chooseAccess(s, conjuncts, w); best == nil {
 		return nil
 	}
-	best.ranges = withGuards(s.Relation, best.ranges, conjuncts, w.order[:best.sorted])
+	best.ranges = addGuards(s.Relation, best.ranges, conjuncts, w.order[:best.sorted])
 	path := &Path{Of: s, Ranges: best.ranges, Overlap: best.overlap, Few: w.fraction < 0.5, Cost: best.cost}
-	path.Columns = columnsRead(w.need, best.ranges...)
+	path.Columns = listColumnsRead(w.need, best.ranges...)
 	if best.overlap {
 		path.Columns = nil
 	}
@@ -55,21 +62,21 @@ func (p *planner) scan(s *plan.Scan, filter *plan.Filter, w want) *option {
 	p.step(o.node).Path = path
 	if filter != nil {
 		o.node = &plan.Filter{Input: o.node, Cond: expr.Conjunction(conjuncts)}
-		o.cost += queries.each * p.rowsBefore(s, conjuncts, queries) * w.fraction
+		o.cost += queries.each * p.estimateRowsBefore(s, conjuncts, queries) * w.fraction
 	}
 	return o
 }
 
-// rowsBefore estimates the rows for which a filter runs its correlated subqueries.
-func (p *planner) rowsBefore(s *plan.Scan, conjuncts []expr.Expr, queries subqueryCost) float64 {
+// estimateRowsBefore estimates the rows for which a filter runs its correlated subqueries.
+func (p *planner) estimateRowsBefore(s *plan.Scan, conjuncts []expr.Expr, queries subqueryCost) float64 {
 	if queries.each == 0 {
 		return 0
 	}
-	return p.rows(&plan.Filter{Input: s, Cond: expr.Conjunction(slices.DeleteFunc(slices.Clone(conjuncts), expr.HasSubquery))})
+	return p.estimateRows(&plan.Filter{Input: s, Cond: expr.Conjunction(slices.DeleteFunc(slices.Clone(conjuncts), expr.HasSubquery))})
 }
 
-// columnsRead lists the needed columns and those that the ranges' conditions read; nil: all.
-func columnsRead(need []bool, ranges ...*Range) []int {
+// listColumnsRead lists the needed columns and the columns that the ranges' conditions read; nil: all.
+func listColumnsRead(need []bool, ranges ...*Range) []int {
 	need = slices.Clone(need)
 	for _, r := range ranges {
 		if r.Rest != nil {
@@ -91,10 +98,10 @@ func columnsRead(need []bool, ranges ...*Range) []int {
 	return columns
 }
 
-// indexesOf returns the indexes of a relation that a query may use, after nil for the primary key.
-func indexesOf(rel *catalog.Relation) []*catalog.Index {
+// listUsableIndexes returns the indexes of a relation that a query may use, after nil for the primary key.
+func listUsableIndexes(rel *catalog.Relation) []*catalog.Index {
 	indexes := []*catalog.Index{nil}
-	if searchable(rel) {
+	if isSearchable(rel) {
 		for x := range rel.HeapIndexes() {
 			if plan.ProgramOf(rel).Serves(x) {
 				indexes = append(indexes, x)
@@ -104,13 +111,13 @@ func indexesOf(rel *catalog.Relation) []*catalog.Index {
 	return indexes
 }
 
-// uniqueRange returns the range of one row that the conjuncts name by a unique key, or nil. It needs no statistics.
-func uniqueRange(rel *catalog.Relation, conjuncts []expr.Expr) *Range {
-	if len(conjuncts) == 0 || !searchable(rel) {
+// findUniqueRange returns the range of one row that the conjuncts name by a unique key, or nil. It needs no statistics.
+func findUniqueRange(rel *catalog.Relation, conjuncts []expr.Expr) *Range {
+	if len(conjuncts) == 0 || !isSearchable(rel) {
 		return nil
 	}
-	terms := termsOf(rel, conjuncts)
-	for _, x := range indexesOf(rel) {
+	terms := collectTerms(rel, conjuncts)
+	for _, x := range listUsableIndexes(rel) {
 		if x != nil && (!x.Unique || x.Where != 0) {
 			continue
 		}
@@ -121,78 +128,79 @@ func uniqueRange(rel *catalog.Relation, conjuncts []expr.Expr) *Range {
 				r.Equal, used = append(r.Equal, Match{Value: t.Value}), append(used, t.of)
 			}
 		}
-		if r.unique(rel) {
-			r.Rest = without(conjuncts, used)
+		if r.isUnique(rel) {
+			r.Rest = removeConjuncts(conjuncts, used)
 			return r
 		}
 	}
 	return nil
 }
 
-func without(conjuncts, used []expr.Expr) expr.Expr {
+func removeConjuncts(conjuncts, used []expr.Expr) expr.Expr {
 	return expr.Conjunction(slices.DeleteFunc(slices.Clone(conjuncts), func(c expr.Expr) bool { return slices.Contains(used, c) }))
 }
 
-// readable reports whether the statement finds an index's entries. Without them, each pass over the index reads the whole relation.
-func (p *planner) readable(rel *catalog.Relation, x *catalog.Index) bool {
+// isReadable reports whether the statement can see an index's entries. Without the entries, each pass over the index
+// reads the whole relation.
+func (p *planner) isReadable(rel *catalog.Relation, x *catalog.Index) bool {
 	return x == nil || p.require(question{rel: rel, place: int(x.ID), kind: "indexed"}, 1, func(env Environment) float64 { return number(env.Indexed(rel, x)) }) == 1
 }
 
-// bestAccess returns the cheapest way to find the rows that pass the conjuncts, or nil if none gives any of the order that is wanted.
-func (p *planner) bestAccess(s *plan.Scan, conjuncts []expr.Expr, w want) *access {
-	best := p.bestRange(s, conjuncts, w)
-	if !searchable(s.Relation) {
+// chooseAccess returns the cheapest way to find the rows that pass the conjuncts, or nil if none gives any of the order that is wanted.
+func (p *planner) chooseAccess(s *plan.Scan, conjuncts []expr.Expr, w want) *access {
+	best := p.chooseRange(s, conjuncts, w)
+	if !isSearchable(s.Relation) {
 		return best
 	}
 	for i, c := range conjuncts {
 		if or, ok := c.(*expr.Or); ok {
-			best = best.cheaper(p.union(s, conjuncts[:i], or, conjuncts[i+1:], w))
+			best = best.pickCheaper(p.accessByUnion(s, conjuncts[:i], or, conjuncts[i+1:], w))
 		}
 	}
 	return best
 }
 
-// bestRange is bestAccess for one range.
-func (p *planner) bestRange(s *plan.Scan, conjuncts []expr.Expr, w want) (best *access) {
+// chooseRange is chooseAccess for one range.
+func (p *planner) chooseRange(s *plan.Scan, conjuncts []expr.Expr, w want) (best *access) {
 	plan.StopIfCanceled(p.ctx)
 	var terms []term
-	if searchable(s.Relation) {
-		terms = termsOf(s.Relation, conjuncts)
+	if isSearchable(s.Relation) {
+		terms = collectTerms(s.Relation, conjuncts)
 	}
-	for _, x := range indexesOf(s.Relation) {
+	for _, x := range listUsableIndexes(s.Relation) {
 		if x != nil && !slices.ContainsFunc(terms, func(t term) bool { return t.place == x.Columns[0] }) && x.Where == 0 && w.order == nil {
 			continue
 		}
 		if x == nil || p.includes(s.Relation, x, conjuncts) {
-			if a := p.byIndex(s, x, conjuncts, terms, w); best.cheaper(a) != best && p.readable(s.Relation, x) {
+			if a := p.accessByIndex(s, x, conjuncts, terms, w); best.pickCheaper(a) != best && p.isReadable(s.Relation, x) {
 				best = a
 			}
 		}
 	}
-	return best.cheaper(p.bestInverted(s, conjuncts, w)).cheaper(p.byPlaces(s, conjuncts, w))
+	return best.pickCheaper(p.chooseInverted(s, conjuncts, w)).pickCheaper(p.accessByPlaces(s, conjuncts, w))
 }
 
-// bounds makes the range that the terms give in an index. It also returns the conjuncts that bound it, those among them that it
-// covers exactly, and the number of passes over the index.
-func (p *planner) bounds(rel *catalog.Relation, x *catalog.Index, terms []term) (r *Range, bounding, exact []expr.Expr, passes float64) {
+// makeRange makes the range that the terms select in an index. It also returns the conjuncts that bound the range, the
+// conjuncts that the range covers exactly, and the number of passes over the index.
+func (p *planner) makeRange(rel *catalog.Relation, x *catalog.Index, terms []term) (r *Range, bounding, exact []expr.Expr, passes float64) {
 	r, passes = &Range{Index: x}, 1
 	use := func(t *term) {
 		if bounding = append(bounding, t.of); !t.Loose {
 			exact = append(exact, t.of)
 		}
 	}
-	left := p.size(rel)
+	left := p.estimateSize(rel)
 	for _, place := range r.Key(rel) {
-		t := matchOf(terms, place)
+		t := findMatch(terms, place)
 		if t != nil && t.kind == among {
-			if length := p.listLength(t.Value); passes == 1 || passes*length < left {
+			if length := p.estimateListLength(t.Value); passes == 1 || passes*length < left {
 				passes *= length
 			} else {
 				break // more passes than rows
 			}
 		}
 		if t == nil {
-			low, high := p.tightest(rel, terms, place)
+			low, high := p.findTightestBounds(rel, terms, place)
 			if low != nil {
 				use(low)
 				r.Low = &low.Bound
@@ -204,27 +212,27 @@ func (p *planner) bounds(rel *catalog.Relation, x *catalog.Index, terms []term) 
 			break
 		}
 		use(t)
-		r.Equal, left = append(r.Equal, Match{t.Value, t.kind == among, t.column}), left*p.matchShare(rel, t)
+		r.Equal, left = append(r.Equal, Match{t.Value, t.kind == among, t.column}), left*p.estimateMatchShare(rel, t)
 	}
 	return r, bounding, exact, passes
 }
 
-// byIndex estimates a scan of one index, or of the relation itself.
-func (p *planner) byIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr.Expr, terms []term, w want) *access {
+// accessByIndex estimates a scan of one index, or of the relation itself.
+func (p *planner) accessByIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr.Expr, terms []term, w want) *access {
 	rel := s.Relation
-	r, bounding, exact, passes := p.bounds(rel, x, terms)
+	r, bounding, exact, passes := p.makeRange(rel, x, terms)
 	a := &access{ranges: []*Range{r}}
 	if w.order != nil {
 		if a.sorted = r.sortBy(rel, terms, w.order); a.sorted == 0 {
 			return nil
 		}
 	}
-	for _, part := range predicate(rel, x) {
+	for _, part := range splitPredicate(rel, x) {
 		bounding = append(bounding, part)
 		exact = append(exact, slices.DeleteFunc(slices.Clone(conjuncts), func(c expr.Expr) bool { return !expr.Equal(c, part) })...)
 	}
-	r.Rest = without(conjuncts, exact)
-	entries := p.size(rel) * p.selectivity(s, bounding)
+	r.Rest = removeConjuncts(conjuncts, exact)
+	entries := p.estimateSize(rel) * p.estimateSelectivity(s, bounding)
 	whole := len(r.Equal) == len(r.Key(rel)) && len(r.Equal) > 0
 	if whole && (x == nil || x.Unique) && !slices.Contains(r.Equal, Match{}) {
 		entries = min(entries, passes)
@@ -232,7 +240,7 @@ func (p *planner) byIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr.Expr,
 		entries = max(entries, leastScan)
 	}
 	each, start := rowCost, seekCost
-	switch columns := columnsRead(w.need, r); {
+	switch columns := listColumnsRead(w.need, r); {
 	case x == nil && whole:
 		start = getCost
 	case x != nil && rows.Covers(rel, x, columns):
@@ -242,54 +250,54 @@ func (p *planner) byIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr.Expr,
 	}
 	fraction := w.fraction
 	if w.order != nil && (w.partial || a.sorted < len(w.order)) { // the run that the last row is in is read to its end
-		fraction += 1 / p.groups(&plan.Filter{Input: s, Cond: expr.Conjunction(conjuncts)}, plan.SortExprs(w.order[:a.sorted]))
+		fraction += 1 / p.estimateGroups(&plan.Filter{Input: s, Cond: expr.Conjunction(conjuncts)}, plan.SortExprs(w.order[:a.sorted]))
 	}
 	if r.Rest != nil && fraction < 1 {
-		fraction *= 1 + 2*(1-p.selectivity(s, expr.Conjuncts(r.Rest))) // rows that pass may lie together, far from the start
+		fraction *= 1 + 2*(1-p.estimateSelectivity(s, expr.Conjuncts(r.Rest))) // rows that pass may lie together, far from the start
 	}
-	fraction += p.skipped(s, r)
-	passes += p.jumps(rel, r, entries)
+	fraction += p.estimateSkipped(s, r)
+	passes += p.estimateJumps(rel, r, entries)
 	fraction = min(1, fraction)
-	a.cost = start*max(1, passes*fraction) + entries*fraction*(each+filterCost(r.Rest))
+	a.cost = start*max(1, passes*fraction) + entries*fraction*(each+estimateFilter(r.Rest))
 	return a
 }
 
-// skipped estimates the part of an ordered range that comes before its first row, because an OR tests the column of the order. The
+// estimateSkipped estimates the part of an ordered range that comes before its first row, because an OR tests the column of the order. The
 // condition of a keyset page does that.
-func (p *planner) skipped(s *plan.Scan, r *Range) (part float64) {
+func (p *planner) estimateSkipped(s *plan.Scan, r *Range) (part float64) {
 	if len(r.Order) <= len(r.Equal) {
 		return 0
 	}
 	for _, c := range expr.Conjuncts(r.Rest) {
-		if or, ok := c.(*expr.Or); ok && slices.ContainsFunc(termsOf(s.Relation, slices.Concat(alternatives(or)...)), func(t term) bool {
+		if or, ok := c.(*expr.Or); ok && slices.ContainsFunc(collectTerms(s.Relation, slices.Concat(splitAlternatives(or)...)), func(t term) bool {
 			return t.place == r.Key(s.Relation)[len(r.Equal)]
 		}) {
-			part = max(part, 0.05, 1-p.otherShare(s, or))
+			part = max(part, 0.05, 1-p.estimateOtherShare(s, or))
 		}
 	}
 	return part
 }
 
-// jumps estimates the further passes that an order with mixed directions takes: two for each value before a change of direction.
-func (p *planner) jumps(rel *catalog.Relation, r *Range, entries float64) float64 {
+// estimateJumps estimates the further passes that an order with mixed directions takes: two for each value before a change of direction.
+func (p *planner) estimateJumps(rel *catalog.Relation, r *Range, entries float64) float64 {
 	values := 0.0
 	for i := len(r.Equal); i+1 < len(r.Order) && !Uniform(r.Order[i+1:], r.Order[i].Desc); i++ {
-		values = min(entries, max(1, values)*p.distinctAt(rel, r.Key(rel)[i]))
+		values = min(entries, max(1, values)*p.estimateDistinct(rel, r.Key(rel)[i]))
 	}
 	return 2 * values
 }
 
 // sortBy sets the range's order, and returns how many of the first keys that provides.
 func (r *Range) sortBy(rel *catalog.Relation, terms []term, keys []plan.SortKey) int {
-	if !searchable(rel) {
+	if !isSearchable(rel) {
 		return 0
 	}
 	index := r.Key(rel)
 	constant := func(place int) bool { return find(terms, place, equals) != nil }
 	unique := len(index) > 0 && (r.Index == nil || r.Index.Unique && !r.Index.Deferrable)
 	for i, k := range keys {
-		place, ok := placeOf(rel, k.Expr)
-		if fixed(k.Expr) || ok && (constant(place) || slices.Contains(index[:len(r.Order)], place)) {
+		place, ok := findPlace(rel, k.Expr)
+		if isFixed(k.Expr) || ok && (constant(place) || slices.Contains(index[:len(r.Order)], place)) {
 			continue
 		}
 		order := r.Order

@@ -16,34 +16,34 @@ const manyValues = 32
 // manyBranches is the same for the alternatives of an OR.
 const manyBranches = 300
 
-func sizeIn(env Environment, rel *catalog.Relation) float64 {
+func measureSize(env Environment, rel *catalog.Relation) float64 {
 	if rows, ok := env.Rows(rel); ok {
 		return max(1, rows)
 	}
 	return defaultRows
 }
 
-// size is the number of rows of a relation.
-func (p *planner) size(rel *catalog.Relation) float64 {
-	return p.assume(question{rel: rel, kind: "size"}, defaultRows, func(env Environment) float64 { return sizeIn(env, rel) })
+// estimateSize returns the number of rows of a relation.
+func (p *planner) estimateSize(rel *catalog.Relation) float64 {
+	return p.assume(question{rel: rel, kind: "size"}, defaultRows, func(env Environment) float64 { return measureSize(env, rel) })
 }
 
-// share estimates a fraction of a relation's rows from the statistics of one place.
-func (p *planner) share(q question, otherwise float64, of func(Environment, *statistics.Column) float64) float64 {
-	size := p.size(q.rel)
+// estimateShare estimates a fraction of a relation's rows from the statistics of one place.
+func (p *planner) estimateShare(q question, otherwise float64, of func(Environment, *statistics.Column) float64) float64 {
+	size := p.estimateSize(q.rel)
 	return p.assume(q, size*otherwise, func(env Environment) float64 {
 		share := otherwise
 		if c := env.Column(q.rel, q.place); c != nil {
 			share = of(env, c)
 		}
-		return share * sizeIn(env, q.rel)
+		return share * measureSize(env, q.rel)
 	}) / size
 }
 
-// distinctAt is the number of different values at a place of a relation.
-func (p *planner) distinctAt(rel *catalog.Relation, place int) float64 {
+// estimateDistinct returns the number of different values at a place of a relation.
+func (p *planner) estimateDistinct(rel *catalog.Relation, place int) float64 {
 	if _, _, unique := rel.UniqueKey([]int{place}); unique {
-		return p.size(rel)
+		return p.estimateSize(rel)
 	}
 	otherwise := float64(defaultDistinct)
 	if rel.TypeOf(place).OID == row.Bool {
@@ -57,26 +57,26 @@ func (p *planner) distinctAt(rel *catalog.Relation, place int) float64 {
 	})
 }
 
-// known returns nil if the planner may not or cannot know a value.
-func (p *planner) known(e expr.Expr) early {
+// compileKnown returns nil if the planner may not or cannot know a value.
+func (p *planner) compileKnown(e expr.Expr) early {
 	if array, ok := e.(*expr.Array); p.blind || p.env == nil || ok && len(array.Elems) > manyValues {
 		return nil
 	}
 	if _, compiled := p.values[e]; !compiled {
-		p.values[e] = earlyValue(e, expr.Stable)
+		p.values[e] = compileEarlyValue(e, expr.Stable)
 	}
 	return p.values[e]
 }
 
-// listLength is the number of values of an array or a subquery.
-func (p *planner) listLength(list expr.Expr) float64 {
+// estimateListLength returns the number of values of an array or a subquery.
+func (p *planner) estimateListLength(list expr.Expr) float64 {
 	switch e := list.(type) {
 	case *expr.Array:
 		return float64(len(e.Elems))
 	case *expr.Subquery:
-		return p.rows(e.Plan.(plan.Node))
+		return p.estimateRows(e.Plan.(plan.Node))
 	}
-	value := earlyValue(list, expr.Stable)
+	value := compileEarlyValue(list, expr.Stable)
 	if value == nil {
 		return defaultList
 	}
@@ -89,27 +89,27 @@ func (p *planner) listLength(list expr.Expr) float64 {
 	})
 }
 
-// matchShare is the fraction of a relation's rows that an equality or a list selects.
-func (p *planner) matchShare(rel *catalog.Relation, t *term) float64 {
+// estimateMatchShare returns the fraction of a relation's rows that an equality or a list selects.
+func (p *planner) estimateMatchShare(rel *catalog.Relation, t *term) float64 {
 	q := question{rel: rel, place: t.place, kind: "match", a: t.Value}
 	if t.Value == nil {
-		return p.share(q, 1.0/defaultDistinct, func(_ Environment, c *statistics.Column) float64 { return c.Equal(row.Null) })
+		return p.estimateShare(q, 1.0/defaultDistinct, func(_ Environment, c *statistics.Column) float64 { return c.Equal(row.Null) })
 	}
 	count := 1.0
 	if t.kind == among {
-		count = p.listLength(t.Value)
+		count = p.estimateListLength(t.Value)
 	}
-	typical, value := count/p.distinctAt(rel, t.place), p.known(t.Value)
+	typical, value := count/p.estimateDistinct(rel, t.place), p.compileKnown(t.Value)
 	if _, _, unique := rel.UniqueKey([]int{t.place}); unique {
 		return min(1, typical)
 	}
 	if value == nil {
 		q.a = nil
 		q.kind = "typical"
-		return min(1, count*p.share(q, typical/count, func(_ Environment, c *statistics.Column) float64 { return c.Typical() }))
+		return min(1, count*p.estimateShare(q, typical/count, func(_ Environment, c *statistics.Column) float64 { return c.Typical() }))
 	}
 	list := t.kind == among
-	return min(1, p.share(q, typical, func(env Environment, c *statistics.Column) (share float64) {
+	return min(1, p.estimateShare(q, typical, func(env Environment, c *statistics.Column) (share float64) {
 		v, ok := value(env)
 		values := []row.Value{v}
 		if list && v.Kind() == row.KindList {
@@ -127,14 +127,14 @@ func (p *planner) matchShare(rel *catalog.Relation, t *term) float64 {
 	}))
 }
 
-// rangeShare is the fraction of a relation's rows between two bounds, of which one may be nil.
-func (p *planner) rangeShare(rel *catalog.Relation, place int, low, high *term) float64 {
+// estimateRangeShare returns the fraction of a relation's rows between two bounds, of which one may be nil.
+func (p *planner) estimateRangeShare(rel *catalog.Relation, place int, low, high *term) float64 {
 	var bounds [2]Bound
 	var values [2]early
 	otherwise, known := 1.0, true
 	for i, t := range []*term{low, high} {
 		if t != nil && t.Value != nil {
-			bounds[i], values[i], otherwise = t.Bound, p.known(t.Value), otherwise*halfOpenShare
+			bounds[i], values[i], otherwise = t.Bound, p.compileKnown(t.Value), otherwise*halfOpenShare
 			known = known && values[i] != nil
 		}
 	}
@@ -142,12 +142,12 @@ func (p *planner) rangeShare(rel *catalog.Relation, place int, low, high *term) 
 		otherwise = betweenShare
 	}
 	if !known && otherwise == betweenShare {
-		return p.bandShare(rel, place, low.Value, high.Value)
+		return p.estimateBandShare(rel, place, low.Value, high.Value)
 	} else if !known {
 		return otherwise
 	}
 	q := question{rel: rel, place: place, kind: "range", a: bounds[0].Value, b: bounds[1].Value}
-	return p.share(q, otherwise, func(env Environment, c *statistics.Column) float64 {
+	return p.estimateShare(q, otherwise, func(env Environment, c *statistics.Column) float64 {
 		var limits [2]statistics.Limit
 		for i, value := range values {
 			if value == nil {
@@ -166,64 +166,64 @@ func (p *planner) rangeShare(rel *catalog.Relation, place int, low, high *term) 
 	})
 }
 
-// tightest returns the most selective lower and upper bound on a place. Either may be nil.
-func (p *planner) tightest(rel *catalog.Relation, terms []term, place int) (low, high *term) {
+// findTightestBounds returns the most selective lower and upper bound on a place. Either may be nil.
+func (p *planner) findTightestBounds(rel *catalog.Relation, terms []term, place int) (low, high *term) {
 	for i := range terms {
 		switch t := &terms[i]; {
 		case t.place != place:
-		case t.kind == above && (low == nil || p.rangeShare(rel, place, t, nil) < p.rangeShare(rel, place, low, nil)):
+		case t.kind == above && (low == nil || p.estimateRangeShare(rel, place, t, nil) < p.estimateRangeShare(rel, place, low, nil)):
 			low = t
-		case t.kind == below && (high == nil || high.Value == nil || p.rangeShare(rel, place, nil, t) < p.rangeShare(rel, place, nil, high)):
+		case t.kind == below && (high == nil || high.Value == nil || p.estimateRangeShare(rel, place, nil, t) < p.estimateRangeShare(rel, place, nil, high)):
 			high = t
 		}
 	}
 	return low, high
 }
 
-// selectivity is the fraction of an operator's rows that pass all conjuncts. Different columns count as independent.
-func (p *planner) selectivity(in plan.Node, conjuncts []expr.Expr) float64 {
+// estimateSelectivity returns the fraction of an operator's rows that pass all conjuncts. Different columns count as independent.
+func (p *planner) estimateSelectivity(in plan.Node, conjuncts []expr.Expr) float64 {
 	share := 1.0
 	var terms []term
 	if s, ok := in.(*plan.Scan); ok {
-		terms = termsOf(s.Relation, conjuncts)
+		terms = collectTerms(s.Relation, conjuncts)
 		for i, t := range terms {
 			if slices.ContainsFunc(terms[:i], func(earlier term) bool { return earlier.place == t.place }) {
 				continue
 			}
-			if match := matchOf(terms, t.place); match != nil {
-				share *= p.matchShare(s.Relation, match)
+			if match := findMatch(terms, t.place); match != nil {
+				share *= p.estimateMatchShare(s.Relation, match)
 			} else {
-				low, high := p.tightest(s.Relation, terms, t.place)
-				share *= p.rangeShare(s.Relation, t.place, low, high)
+				low, high := p.findTightestBounds(s.Relation, terms, t.place)
+				share *= p.estimateRangeShare(s.Relation, t.place, low, high)
 			}
 		}
 	}
 	for _, c := range conjuncts {
 		if !slices.ContainsFunc(terms, func(t term) bool { return t.of == c }) {
-			share *= p.otherShare(in, c)
+			share *= p.estimateOtherShare(in, c)
 		}
 	}
 	return min(1, max(share, 1e-12))
 }
 
-// matchOf returns an equality on a place, else a list, else nil.
-func matchOf(terms []term, place int) *term {
+// findMatch returns an equality on a place, else a list, else nil.
+func findMatch(terms []term, place int) *term {
 	if t := find(terms, place, equals); t != nil {
 		return t
 	}
 	return find(terms, place, among)
 }
 
-// otherShare is the selectivity of a condition that is no term. in may be nil.
-func (p *planner) otherShare(in plan.Node, cond expr.Expr) float64 {
+// estimateOtherShare returns the selectivity of a condition that is no term. in may be nil.
+func (p *planner) estimateOtherShare(in plan.Node, cond expr.Expr) float64 {
 	if c, ok := cond.(*expr.Const); ok {
 		return number(!c.Value.IsNull() && c.Value.Bool())
-	} else if fixed(cond) {
+	} else if isFixed(cond) {
 		return 1
 	}
 	if s, ok := in.(*plan.Scan); ok {
-		if places := placesIn(s.Relation, cond); places != nil {
-			return min(1, p.placeCount(places)/p.size(s.Relation))
+		if places := findPlaces(s.Relation, cond); places != nil {
+			return min(1, p.estimatePlaces(places)/p.estimateSize(s.Relation))
 		}
 	}
 	switch e := cond.(type) {
@@ -231,23 +231,23 @@ func (p *planner) otherShare(in plan.Node, cond expr.Expr) float64 {
 		defer p.blindIf(len(e.Args) > manyBranches)()
 		none := 1.0
 		for _, arg := range e.Args {
-			none *= 1 - p.selectivity(in, expr.Conjuncts(arg))
+			none *= 1 - p.estimateSelectivity(in, expr.Conjuncts(arg))
 		}
 		return 1 - none
 	case *expr.Not:
-		return max(1-p.selectivity(in, expr.Conjuncts(e.Arg)), 1.0/defaultDistinct)
+		return max(1-p.estimateSelectivity(in, expr.Conjuncts(e.Arg)), 1.0/defaultDistinct)
 	case *expr.AnyAll:
 		if !e.All && e.Op.Name == "=" {
-			return min(1, p.listLength(e.Array)/defaultDistinct)
+			return min(1, p.estimateListLength(e.Array)/defaultDistinct)
 		}
 		return 0.9
 	case *expr.Call:
-		return p.callShare(in, e)
+		return p.estimateCallShare(in, e)
 	}
 	return 0.5
 }
 
-func (p *planner) callShare(in plan.Node, call *expr.Call) float64 {
+func (p *planner) estimateCallShare(in plan.Node, call *expr.Call) float64 {
 	switch call.Func.Name {
 	case "=":
 		return 1.0 / defaultDistinct
@@ -256,7 +256,7 @@ func (p *planner) callShare(in plan.Node, call *expr.Call) float64 {
 		if equal.Func == nil {
 			return 0.9
 		}
-		return max(1-p.selectivity(in, []expr.Expr{equal}), rareShare)
+		return max(1-p.estimateSelectivity(in, []expr.Expr{equal}), rareShare)
 	case "<", "<=", ">", ">=":
 		return halfOpenShare
 	case "~~", "~~*", "~", "~*":
@@ -264,7 +264,7 @@ func (p *planner) callShare(in plan.Node, call *expr.Call) float64 {
 	case "!~~", "!~~*", "!~", "!~*":
 		return 0.95
 	case "@>", "<@", "&&", "?", "?|", "?&", "@@":
-		return p.searchShare(in, call)
+		return p.estimateSearchShare(in, call)
 	}
 	return 0.5
 }

@@ -15,7 +15,7 @@ type term struct {
 	of    expr.Expr // the conjunct
 	place int
 	kind  termKind
-	// column is that of the subquery of an IN.
+	// column is the output column of the subquery of an IN.
 	column int
 	Bound
 }
@@ -31,9 +31,9 @@ const (
 
 var mirrored = map[string]string{"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
-func termsOf(rel *catalog.Relation, conjuncts []expr.Expr) (terms []term) {
+func collectTerms(rel *catalog.Relation, conjuncts []expr.Expr) (terms []term) {
 	for _, c := range conjuncts {
-		for _, t := range termsIn(rel, c) {
+		for _, t := range deriveTerms(rel, c) {
 			t.of = c
 			terms = append(terms, t)
 		}
@@ -41,9 +41,9 @@ func termsOf(rel *catalog.Relation, conjuncts []expr.Expr) (terms []term) {
 	return terms
 }
 
-func termsIn(rel *catalog.Relation, cond expr.Expr) []term {
+func deriveTerms(rel *catalog.Relation, cond expr.Expr) []term {
 	on := func(e expr.Expr, kind termKind, value expr.Expr, typ row.Type) []term {
-		if place, ok := placeOf(rel, e); ok && plan.SameOrder(rel.TypeOf(place), typ) {
+		if place, ok := findPlace(rel, e); ok && plan.SameOrder(rel.TypeOf(place), typ) {
 			return []term{{place: place, kind: kind, Bound: Bound{Value: value, Exclusive: kind == below}}}
 		}
 		return nil
@@ -67,7 +67,7 @@ func termsIn(rel *catalog.Relation, cond expr.Expr) []term {
 			return on(e.Arg, equals, nil, e.Arg.Type())
 		}
 	case *expr.AnyAll:
-		if elem := e.Array.Type().Element().WithoutMod(); !e.All && e.Op.Name == "=" && fixed(e.Array) {
+		if elem := e.Array.Type().Element().WithoutMod(); !e.All && e.Op.Name == "=" && isFixed(e.Array) {
 			return on(e.Left, among, e.Array, elem)
 		}
 	case *expr.Subquery:
@@ -80,19 +80,19 @@ func termsIn(rel *catalog.Relation, cond expr.Expr) []term {
 		}
 		return terms
 	case *expr.Call:
-		return callTerms(rel, e)
+		return deriveCallTerms(rel, e)
 	}
 	return nil
 }
 
-func callTerms(rel *catalog.Relation, call *expr.Call) []term {
+func deriveCallTerms(rel *catalog.Relation, call *expr.Call) []term {
 	if len(call.Args) != 2 {
 		return nil
 	}
 	for side, op := range []string{call.Func.Name, mirrored[call.Func.Name]} {
-		place, ok := placeOf(rel, call.Args[side])
+		place, ok := findPlace(rel, call.Args[side])
 		value := call.Args[1-side]
-		if !ok || !fixed(value) {
+		if !ok || !isFixed(value) {
 			continue
 		}
 		typ := rel.TypeOf(place)
@@ -101,14 +101,14 @@ func callTerms(rel *catalog.Relation, call *expr.Call) []term {
 		}
 		switch {
 		case op == "~~" && plan.PlainText(typ):
-			return prefixTerms(place, value, likePrefix)
+			return derivePrefixTerms(place, value, findLikePrefix)
 		case op == "~" && plan.PlainText(typ):
-			return prefixTerms(place, value, regexpPrefix)
+			return derivePrefixTerms(place, value, findRegexpPrefix)
 		case (op == "starts_with" || op == "^@") && plan.PlainText(typ):
-			return prefixTerms(place, value, func(s string) string { return s })
+			return derivePrefixTerms(place, value, func(s string) string { return s })
 		case mirrored[op] == "":
 		case !plan.SameOrder(typ, value.Type()):
-			return timeTerms(place, typ, op, value)
+			return deriveTimeTerms(place, typ, op, value)
 		case op == "=":
 			return []term{{place: place, kind: equals, Bound: Bound{Value: value}}}
 		case row.KeysInOrder(typ):
@@ -118,8 +118,8 @@ func callTerms(rel *catalog.Relation, call *expr.Call) []term {
 	return nil
 }
 
-// prefixTerms bound the texts that begin with a prefix. No text has the byte 0xff.
-func prefixTerms(place int, pattern expr.Expr, prefix func(string) string) []term {
+// derivePrefixTerms bound the texts that begin with a prefix. No text has the byte 0xff.
+func derivePrefixTerms(place int, pattern expr.Expr, prefix func(string) string) []term {
 	if c, ok := pattern.(*expr.Const); ok && prefix(c.Value.Str()) == "" {
 		return nil
 	}
@@ -129,8 +129,8 @@ func prefixTerms(place int, pattern expr.Expr, prefix func(string) string) []ter
 	return []term{bound(above, ""), bound(below, "\xff")}
 }
 
-// likePrefix is the text before the first wildcard of a LIKE pattern.
-func likePrefix(pattern string) string {
+// findLikePrefix returns the text before the first wildcard of a LIKE pattern.
+func findLikePrefix(pattern string) string {
 	var prefix strings.Builder
 	for i := 0; i < len(pattern) && pattern[i] != '%' && pattern[i] != '_'; i++ {
 		if pattern[i] == '\\' {
@@ -143,9 +143,9 @@ func likePrefix(pattern string) string {
 	return prefix.String()
 }
 
-// regexpPrefix is text that every match of a regular expression begins with: the letters and digits after its ^, but for a last one
-// that may be left out.
-func regexpPrefix(pattern string) string {
+// findRegexpPrefix returns text with which every match of a regular expression begins: the letters and digits after the
+// pattern's ^, without a last character that a quantifier makes optional.
+func findRegexpPrefix(pattern string) string {
 	rest, anchored := strings.CutPrefix(pattern, "^")
 	if !anchored || strings.Contains(rest, "|") {
 		return ""
@@ -160,8 +160,8 @@ func regexpPrefix(pattern string) string {
 	return rest[:end]
 }
 
-// timeTerms bound a date or timestamp by a value of a finer type. The bounds may be too wide.
-func timeTerms(place int, column row.Type, op string, value expr.Expr) (terms []term) {
+// deriveTimeTerms bound a date or timestamp by a value of a finer type. The bounds may be too wide.
+func deriveTimeTerms(place int, column row.Type, op string, value expr.Expr) (terms []term) {
 	times := []row.OID{row.Date, row.Timestamp, row.TimestampTZ}
 	if !slices.Contains(times[:2], column.OID) || !slices.Contains(times, value.Type().OID) {
 		return nil
@@ -169,7 +169,7 @@ func timeTerms(place int, column row.Type, op string, value expr.Expr) (terms []
 	bound := func(kind termKind) term {
 		at := value
 		if value.Type().OID == row.TimestampTZ {
-			at = localTime(value, kind == above)
+			at = boundLocalTime(value, kind == above)
 		}
 		return term{place: place, kind: kind, Bound: Bound{Value: expr.Convert(at, row.T(column.OID)), Loose: true}}
 	}
@@ -182,8 +182,8 @@ func timeTerms(place int, column row.Type, op string, value expr.Expr) (terms []
 	return terms
 }
 
-// localTime is the earliest or latest local time of a moment, under the offsets that the session's zone has within two days of it.
-func localTime(moment expr.Expr, earliest bool) expr.Expr {
+// boundLocalTime returns the earliest or latest local time of a moment, under the offsets that the session's zone has within two days of it.
+func boundLocalTime(moment expr.Expr, earliest bool) expr.Expr {
 	local := row.T(row.Timestamp)
 	span := &expr.Const{Value: row.NewInterval(0, 0, 48*3600e6), Typ: row.T(row.Interval)}
 	shifted := func(there, back string) expr.Expr {
@@ -192,9 +192,9 @@ func localTime(moment expr.Expr, earliest bool) expr.Expr {
 	return &expr.MinMax{Args: []expr.Expr{expr.Convert(moment, local), shifted("-", "+"), shifted("+", "-")}, Least: earliest, Typ: local}
 }
 
-// placeOf says which column or indexed expression of a relation e is.
-func placeOf(rel *catalog.Relation, e expr.Expr) (int, bool) {
-	if column, ok := columnOf(e); ok {
+// findPlace says which column or indexed expression of a relation e is.
+func findPlace(rel *catalog.Relation, e expr.Expr) (int, bool) {
+	if column, ok := findColumn(e); ok {
 		return column, true
 	}
 	if plan.ProgramOf(rel) == nil {
@@ -204,8 +204,8 @@ func placeOf(rel *catalog.Relation, e expr.Expr) (int, bool) {
 	return place, place != 0
 }
 
-// columnOf is the column that an expression is, seen through casts and guards that change nothing.
-func columnOf(e expr.Expr) (int, bool) {
+// findColumn returns the column that an expression is, seen through casts and guards that change nothing.
+func findColumn(e expr.Expr) (int, bool) {
 	if guard, ok := e.(*expr.Call); ok && guard.Func == expr.NotEncrypted {
 		e = guard.Args[0]
 	}
@@ -216,8 +216,8 @@ func columnOf(e expr.Expr) (int, bool) {
 	return c.Index, true
 }
 
-// fixed reports whether an expression has one value for a whole scan.
-func fixed(e expr.Expr) bool {
+// isFixed reports whether an expression has one value for a whole scan.
+func isFixed(e expr.Expr) bool {
 	ok := true
 	expr.Walk(e, func(e expr.Expr) bool {
 		switch e := e.(type) {
@@ -245,8 +245,8 @@ func find(terms []term, place int, kind termKind) *term {
 
 var opposites = map[string]string{"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
 
-// negated returns NOT e with the NOT further in, or nil.
-func negated(e expr.Expr) expr.Expr {
+// negate returns NOT e with the NOT further in, or nil.
+func negate(e expr.Expr) expr.Expr {
 	each := func(args []expr.Expr) (out []expr.Expr) {
 		for _, arg := range args {
 			out = append(out, &expr.Not{Arg: arg})

@@ -11,24 +11,25 @@ import (
 // maxSequence is the most alternatives that are checked for an order among them.
 const maxSequence = 8
 
-// union finds the rows of a conjunction that has an OR by one range for each alternative. It returns nil if one of them has no bounds.
-func (p *planner) union(s *plan.Scan, before []expr.Expr, or *expr.Or, after []expr.Expr, w want) *access {
-	branches := alternatives(or)
-	if !s.Relation.Keyed() || plan.Volatile(or) || slices.ContainsFunc(branches, func(b []expr.Expr) bool { return termsOf(s.Relation, b) == nil && !searches(s, b) }) {
+// accessByUnion finds the rows of a conjunction that has an OR by one range for each alternative. It returns nil if any
+// alternative has no bounds.
+func (p *planner) accessByUnion(s *plan.Scan, before []expr.Expr, or *expr.Or, after []expr.Expr, w want) *access {
+	branches := splitAlternatives(or)
+	if !s.Relation.Keyed() || plan.Volatile(or) || slices.ContainsFunc(branches, func(b []expr.Expr) bool { return collectTerms(s.Relation, b) == nil && !searches(s, b) }) {
 		return nil
 	}
 	defer p.blindIf(len(branches) > manyBranches)()
 	a := &access{overlap: true, sorted: len(w.order)}
 	if w.order != nil {
-		common := termsOf(s.Relation, slices.Concat(before, after))
-		if a.overlap = false; len(branches) > maxSequence || !sequence(s.Relation, common, branches, w.order) {
+		common := collectTerms(s.Relation, slices.Concat(before, after))
+		if a.overlap = false; len(branches) > maxSequence || !sortAlternatives(s.Relation, common, branches, w.order) {
 			return nil
 		}
 	} else {
 		w.need = plan.AllColumns(s)
 	}
 	for _, branch := range branches {
-		part := p.bestRange(s, slices.Concat(before, branch, after), w)
+		part := p.chooseRange(s, slices.Concat(before, branch, after), w)
 		if part == nil || !part.ranges[0].Bounded() {
 			return nil
 		}
@@ -37,11 +38,11 @@ func (p *planner) union(s *plan.Scan, before []expr.Expr, or *expr.Or, after []e
 	return a
 }
 
-// alternatives takes an OR apart into lists of conjuncts. It also takes apart an OR that ends an alternative, as in a comparison of rows.
-func alternatives(e expr.Expr) (branches [][]expr.Expr) {
+// splitAlternatives takes an OR apart into lists of conjuncts. It also takes apart an OR that ends an alternative, as in a comparison of rows.
+func splitAlternatives(e expr.Expr) (branches [][]expr.Expr) {
 	if or, ok := e.(*expr.Or); ok {
 		for _, arg := range or.Args {
-			branches = append(branches, alternatives(arg)...)
+			branches = append(branches, splitAlternatives(arg)...)
 		}
 		return branches
 	}
@@ -50,17 +51,17 @@ func alternatives(e expr.Expr) (branches [][]expr.Expr) {
 	if last <= 0 {
 		return [][]expr.Expr{conjuncts}
 	}
-	for _, branch := range alternatives(conjuncts[last]) {
+	for _, branch := range splitAlternatives(conjuncts[last]) {
 		branches = append(branches, slices.Concat(conjuncts[:last], branch))
 	}
 	return branches
 }
 
-// sequence sorts alternatives so that all rows of each come before those of the next in an order. It reports whether that is possible,
-// as it is for the "a > x OR a = x AND b > y" of a keyset page.
-func sequence(rel *catalog.Relation, common []term, branches [][]expr.Expr, order []plan.SortKey) bool {
+// sortAlternatives sorts alternatives so that, in the given order, all rows of each alternative precede the rows of the next.
+// It reports whether that is possible, as it is for the "a > x OR a = x AND b > y" of a keyset page.
+func sortAlternatives(rel *catalog.Relation, common []term, branches [][]expr.Expr, order []plan.SortKey) bool {
 	compare := func(a, b []expr.Expr) int {
-		return compareBranches(rel, append(termsOf(rel, a), common...), append(termsOf(rel, b), common...), order)
+		return compareBranches(rel, append(collectTerms(rel, a), common...), append(collectTerms(rel, b), common...), order)
 	}
 	slices.SortFunc(branches, compare)
 	for i, a := range branches {
@@ -71,16 +72,17 @@ func sequence(rel *catalog.Relation, common []term, branches [][]expr.Expr, orde
 	return true
 }
 
-// compareBranches is negative if all rows with the terms a sort strictly before those with b, positive if after, and 0 if that is not known.
+// compareBranches is negative if all rows that pass the terms a sort strictly before all rows that pass the terms b,
+// positive if they sort after, and 0 if that is not known.
 func compareBranches(rel *catalog.Relation, a, b []term, order []plan.SortKey) int {
 	for _, k := range order {
-		place, ok := placeOf(rel, k.Expr)
+		place, ok := findPlace(rel, k.Expr)
 		if !ok {
 			return 0
 		}
 		sign := 1 - 2*int(number(k.Desc))
 		x, y := find(a, place, equals), find(b, place, equals)
-		if c := beyond(b, x) - beyond(a, y); c != 0 {
+		if c := compareWithEquality(b, x) - compareWithEquality(a, y); c != 0 {
 			return -c * sign
 		}
 		if x == nil || y == nil || x.Value == nil || y.Value == nil || !expr.Equal(x.Value, y.Value) {
@@ -90,8 +92,8 @@ func compareBranches(rel *catalog.Relation, a, b []term, order []plan.SortKey) i
 	return 0
 }
 
-// beyond is 1 if the terms keep their rows above the value of an equality, -1 if below, and else 0.
-func beyond(terms []term, equality *term) int {
+// compareWithEquality is 1 if the terms keep their rows above the value of an equality, -1 if below, and else 0.
+func compareWithEquality(terms []term, equality *term) int {
 	for _, t := range terms {
 		if equality != nil && equality.Value != nil && t.place == equality.place && t.Exclusive && t.Value != nil && expr.Equal(t.Value, equality.Value) {
 			return 1 - 2*int(number(t.kind == below))

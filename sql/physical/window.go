@@ -16,20 +16,21 @@ import (
 type prefix struct {
 	// order is the PARTITION BY and then the ORDER BY of all calls.
 	order []plan.SortKey
-	// ahead is how many rows a call reads beyond the current one. peers says that a call reads the rows that tie with the current one.
+	// ahead is how many rows a call reads beyond the current row. peers says that a call reads the rows that tie with the
+	// current row.
 	ahead int64
 	peers bool
 }
 
-// prefixOf returns nil if the calls have different windows, or if one of them may read its whole partition.
-func prefixOf(n *plan.Window) *prefix {
+// findPrefix returns nil if the calls have different windows, or if one of them may read its whole partition.
+func findPrefix(n *plan.Window) *prefix {
 	if optimize.Presorted(n.Input) { // its order decides among peers
 		return nil
 	}
-	f := &prefix{order: windowOrder(&n.Calls[0])}
+	f := &prefix{order: findWindowOrder(&n.Calls[0])}
 	for i := range n.Calls {
 		call := &n.Calls[i]
-		if !slices.EqualFunc(windowOrder(call), f.order, sameKey) || !f.include(call) {
+		if !slices.EqualFunc(findWindowOrder(call), f.order, isSameKey) || !f.include(call) {
 			return nil
 		}
 	}
@@ -39,18 +40,18 @@ func prefixOf(n *plan.Window) *prefix {
 	return f
 }
 
-func windowOrder(call *plan.WindowCall) (order []plan.SortKey) {
+func findWindowOrder(call *plan.WindowCall) (order []plan.SortKey) {
 	for _, e := range call.PartitionBy {
 		order = append(order, plan.SortKey{Expr: e})
 	}
 	return append(order, call.OrderBy...)
 }
 
-func sameKey(a, b plan.SortKey) bool {
+func isSameKey(a, b plan.SortKey) bool {
 	return a.Desc == b.Desc && a.NullsFirst == b.NullsFirst && expr.Equal(a.Expr, b.Expr)
 }
 
-// include widens the prefix to what a call reads, and reports whether that is bounded.
+// include widens the prefix to the rows that a call reads, and reports whether their number is bounded.
 func (f *prefix) include(call *plan.WindowCall) bool {
 	readAhead := func(rows expr.Expr, sign int64) bool {
 		v, known := expr.KnownValue(rows)
@@ -79,13 +80,13 @@ func (f *prefix) include(call *plan.WindowCall) bool {
 	return false
 }
 
-// limited returns a Window over the rows that its first count rows need. With ties, the rows that tie with the last of them are right too.
-// It returns nil if that cannot be expressed as a LIMIT.
-func (f *prefix) limited(n *plan.Window, count expr.Expr, ties bool) plan.Node {
+// limitInput returns a Window over only the input that the Window's first count rows need. With ties, the results are
+// also right for the rows that tie with row number count. It returns nil if that input cannot be expressed as a LIMIT.
+func (f *prefix) limitInput(n *plan.Window, count expr.Expr, ties bool) plan.Node {
 	if ties && (f.ahead > 0 || f.order == nil) {
 		return nil
 	}
-	limit := &plan.Limit{Input: n.Input, Count: expr.Fold(expr.Apply("+", rowCount(count, manyRows), expr.Bigint(f.ahead)))}
+	limit := &plan.Limit{Input: n.Input, Count: expr.Fold(expr.Apply("+", clampRowCount(count, manyRows), expr.Bigint(f.ahead)))}
 	if f.order != nil {
 		limit.Input = &plan.Sort{Input: n.Input, Keys: f.order}
 	}
@@ -95,43 +96,43 @@ func (f *prefix) limited(n *plan.Window, count expr.Expr, ties bool) plan.Node {
 	return n.WithInputs([]plan.Node{limit})
 }
 
-// firstWindowRows plans a Window of which only the first w.top rows are read. It returns nil if the whole input is needed.
-func (p *planner) firstWindowRows(n *plan.Window, w want) *option {
-	f := prefixOf(n)
+// planFirstWindowRows plans a Window of which only the first w.top rows are read. It returns nil if the whole input is needed.
+func (p *planner) planFirstWindowRows(n *plan.Window, w want) *option {
+	f := findPrefix(n)
 	if f == nil || w.top == nil || w.partial {
 		return nil
 	}
 	common := min(len(w.order), len(f.order))
-	if !slices.EqualFunc(w.order[:common], f.order[:common], sameKey) {
+	if !slices.EqualFunc(w.order[:common], f.order[:common], isSameKey) {
 		return nil
 	}
-	limited := f.limited(n, w.top, len(w.order) > common)
+	limited := f.limitInput(n, w.top, len(w.order) > common)
 	if limited == nil {
 		return nil
 	}
 	w.fraction = 1
-	o := p.plain(limited, w)
+	o := p.planPlain(limited, w)
 	o.sorted = common // the operator returns its rows in the window's order
 	return o
 }
 
-// belowRank limits the input of a Window when the filter above it keeps only the first row numbers or ranks.
-func belowRank(filter *plan.Filter) *plan.Filter {
+// limitBelowRank limits the input of a Window when the filter above it keeps only the first row numbers or ranks.
+func limitBelowRank(filter *plan.Filter) *plan.Filter {
 	n, ok := filter.Input.(*plan.Window)
 	if !ok {
 		return filter
 	}
-	f := prefixOf(n)
+	f := findPrefix(n)
 	for i, call := range n.Calls {
 		if f == nil || len(call.PartitionBy) > 0 || call.Func.Name != "row_number" && call.Func.Name != "rank" {
 			continue
 		}
 		for _, c := range expr.Conjuncts(filter.Cond) {
 			op, most := optimize.ComparedWith(c, plan.ColumnAt(n, len(n.Input.Columns())+i))
-			if most == nil || op[0] == '>' || earlyValue(most, expr.Immutable) == nil || row.KindOf(most.Type().OID) != row.KindInt {
+			if most == nil || op[0] == '>' || compileEarlyValue(most, expr.Immutable) == nil || row.KindOf(most.Type().OID) != row.KindInt {
 				continue
 			}
-			if limited := f.limited(n, most, call.Func.Name == "rank"); limited != nil {
+			if limited := f.limitInput(n, most, call.Func.Name == "rank"); limited != nil {
 				return &plan.Filter{Input: limited, Cond: filter.Cond}
 			}
 		}

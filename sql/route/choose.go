@@ -66,6 +66,8 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 		return choice{reason: "SET miracledb.route = row"}, nil
 	case r.point && len(r.relations) > 0 && forced != "analytic":
 		return choice{reason: "keys and indexes lead to few rows"}, nil
+	case !r.views && !r.columns && forced != "analytic" && s.o.Versions.Empty():
+		return choice{reason: "the column store is still recovering"}, nil
 	case r.rowOnly:
 		return s.chooseCut(r, args, "system catalogs, raw topics and rejected records are read row by row"), nil
 	case len(s.given) > 0:

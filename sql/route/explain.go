@@ -79,7 +79,7 @@ func (s *Frame) Explain(st plan.Statement, args []row.Value, o ExplainOptions) (
 		g := s.split(r, args, &source{s: s})
 		c.delegation = g.delegation
 		for i, part := range g.scattered {
-			e.parts = append(append(e.parts, fmt.Sprintf("Part %d, in %s:", i+1, shardsOf(part))), indent(lines(plan.Format(part.Plan, nil)))...)
+			e.parts = append(append(e.parts, fmt.Sprintf("Part %d, in %s:", i+1, shardsOf(part))), indent(lines(plan.Format(part.Shown(), nil)))...)
 		}
 	}
 	if !c.analytic && c.delegation != nil {
@@ -240,6 +240,11 @@ func (s *Frame) circuits(r *Route) (list []viewCircuit) {
 	for _, rel := range r.relations {
 		if rel.Kind != catalog.MaterializedView {
 			continue
+		}
+		for i, part := range s.o.Catalog.Current().PartsOf(rel) {
+			if text, ok := s.o.Circuits.Explain(part.ID); ok {
+				list = append(list, viewCircuit{fmt.Sprintf("%s, part %d in this shard", rel.Name, i+1), lines(text)})
+			}
 		}
 		if text, ok := s.o.Circuits.Explain(rel.ID); ok {
 			list = append(list, viewCircuit{rel.Name, lines(text)})

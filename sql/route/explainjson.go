@@ -209,6 +209,9 @@ func (s *step) identity() object {
 	typed := func(name string, more ...member) object { return append(object{{"Node Type", name}}, more...) }
 	switch n := s.Node.(type) {
 	case nil:
+		if _, reads := s.Modify.(*plan.Select); reads {
+			return typed("Materialize")
+		}
 		return typed("ModifyTable", member{"Operation", operation(s.Modify)}, member{"Relation Name", s.Modify.(plan.Modification).Target().Name})
 	case *plan.Scan:
 		o := typed("Seq Scan")

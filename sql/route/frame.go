@@ -34,6 +34,8 @@ type Frame struct {
 	outer Version
 	// around is what the statement reads whose WITH this is, or nil. All parts of one statement read the same (PostgreSQL 7.8.4).
 	around *source
+	// moment is what the queries of a stable function and its caller read, or nil.
+	moment *Moment
 	// given are the rows of the earlier data-modifying parts of that WITH.
 	given exec.Given
 	// effort is set in a worker, which reads its own shard for a coordinator.
@@ -74,7 +76,10 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	if err := s.awaitDefinitions(ctx, r.relations); err != nil {
 		return nil, err
 	}
-	r, err := s.Plan(ctx, r, args)
+	r, err := s.mergedAtRead(ctx, r)
+	if err == nil {
+		r, err = s.Plan(ctx, r, args)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -135,9 +140,9 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	if src.held != nil {
 		rows.at = src.held.Value.At
 	}
-	switch {
-	case s.around != nil:
-		src.newest, src.own, src.lent = s.around.newest, s.around.own, true
+	switch around := s.shared(r); {
+	case around != nil:
+		src.newest, src.own, src.lent = around.newest, around.own, true
 	case s.session.Tx() != nil && s.session.Modes().AsOf == "":
 		src.own = s.session.Tx().Freeze()
 	}
@@ -185,7 +190,7 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 // version gives the version that a statement must read; nil when the newest rows of tables will do: with miracledb.read = latest
 // once they have everything that was durable when the statement began.
 func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
-	h, err := s.anyVersion(ctx, r)
+	h, err := s.exchangedVersion(ctx, r)
 	if err == nil {
 		err = s.checkLosses(r, h)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -37,7 +38,8 @@ const longestTick = time.Second
 
 // Moment reads a time in the session's zone, or a Position. name is the setting or function that was given it.
 func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, error) {
-	if p, err := delta.ParsePosition(text); err == nil {
+	position, _, _ := strings.Cut(text, "~") // a subscriber's token may have a mark after its Position
+	if p, err := delta.ParsePosition(position); err == nil {
 		reached, err := version.Reached(ctx, s.o.Log, p)
 		if err == nil && !reached {
 			err = errs.SQL(codes.InvalidParameterValue, "%s: position %s is in the future", name, text)

@@ -23,11 +23,11 @@ func (s *Frame) Plan(ctx context.Context, r *Route, args []row.Value) (_ *Route,
 	if r.row != nil {
 		return r, nil
 	}
-	env := &environment{s: s, ctx: ctx, route: r, args: args}
 	var kept []*Route
 	if list := r.plans.Load(); list != nil {
 		kept = *list
 	}
+	env := &environment{s: s, ctx: ctx, route: r, args: args}
 	for _, planned := range kept {
 		if !planned.point {
 			env.catchUp()
@@ -81,7 +81,7 @@ func (e *environment) Rows(rel *catalog.Relation) (float64, bool) {
 		e.catchUp()
 	}
 	var rows int64
-	switch rel.Kind {
+	switch rel.AsTable().Kind {
 	case catalog.Table, catalog.Rejected:
 		rows = e.s.o.Tables.Stats(rel.ID).Rows
 	case catalog.MaterializedView, catalog.Stream:
@@ -96,7 +96,7 @@ func (e *environment) Rows(rel *catalog.Relation) (float64, bool) {
 }
 
 func (e *environment) Column(rel *catalog.Relation, place int) *statistics.Column {
-	switch rel.Kind {
+	switch rel = rel.AsTable(); rel.Kind {
 	case catalog.Table:
 		return e.s.statistics.Column(e.ctx, e.s.o.Tables.Of(rel.ID), rel, place)
 	case catalog.MaterializedView:
@@ -121,7 +121,7 @@ func (e *environment) Indexed(rel *catalog.Relation, index *catalog.Index) bool 
 	if !ok || e.s.session.Modes().AsOf != "" {
 		return false
 	}
-	return now == rel || slices.ContainsFunc(now.Indexes, func(x catalog.Index) bool { return x.ID == index.ID }) ||
+	return now == rel || slices.ContainsFunc(now.AsTable().Indexes, func(x catalog.Index) bool { return x.ID == index.ID }) ||
 		slices.ContainsFunc(now.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.ID == index.ID })
 }
 

@@ -51,9 +51,19 @@ func (c *readConditions) addPlan(ctx context.Context, root plan.Node) {
 		case *plan.Filter:
 			above[n.Input] = n.Cond
 		case *plan.Scan:
-			c.addScan(ctx, n.Relation, slices.DeleteFunc(terms, func(e expr.Expr) bool { return !checkableAtCommit(e) }))
+			c.addScan(ctx, n.Relation, slices.DeleteFunc(terms, func(e expr.Expr) bool { return !checkableAtCommit(e) || readsPlace(n.Relation, e) }))
 		}
 	})
+}
+
+// readsPlace reports whether a term reads a hidden column of a stream, which the rows of a concurrent commit do not have yet.
+func readsPlace(rel *catalog.Relation, term expr.Expr) (reads bool) {
+	expr.Walk(term, func(e expr.Expr) bool {
+		c, ok := e.(*expr.Column)
+		reads = reads || ok && rel.Kind == catalog.Stream && rel.Columns[c.Index].Hidden
+		return !reads
+	})
+	return reads
 }
 
 // addScan notes a scan of the rows that meet all terms.
@@ -69,14 +79,14 @@ func (c *readConditions) addScan(ctx context.Context, rel *catalog.Relation, ter
 			return
 		}
 	}
-	for _, from := range withSources(c.catalog, rel) {
+	for _, from := range c.catalog.WithSources(rel) {
 		c.filters[from.ID] = append(c.filters[from.ID], nil)
 	}
 }
 
 // expand returns the plan of the rows of a materialized view that meet all terms, or nil if its query alone does not determine them.
 func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, terms []expr.Expr) plan.Node {
-	if c.expanded++; c.expanded > maxExpanded || view.Expires() || slices.ContainsFunc(withSources(c.catalog, view), dependsOnArrival) {
+	if c.expanded++; c.expanded > maxExpanded || view.Expires() || slices.ContainsFunc(c.catalog.WithSources(view), dependsOnArrival) {
 		return nil
 	}
 	query, err := c.viewQuery(view, c.catalog)
@@ -96,19 +106,6 @@ func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, ter
 func dependsOnArrival(rel *catalog.Relation) bool {
 	_, hasWatermark := plan.Watermark(rel)
 	return hasWatermark || rel.Final || rel.Temporal
-}
-
-// withSources returns a relation, and all relations that it is computed from.
-func withSources(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Relation {
-	list := []*catalog.Relation{rel}
-	for i := 0; i < len(list); i++ {
-		for _, id := range list[i].DependsOn {
-			if from, ok := snap.ByID(id); ok && !slices.Contains(list, from) {
-				list = append(list, from)
-			}
-		}
-	}
-	return list
 }
 
 // cheapFunctions may be evaluated while other commits wait.
@@ -144,7 +141,8 @@ func (c *readConditions) matcher(rel delta.RelationID, args []row.Value) func(ro
 	if len(filters) == 0 || slices.ContainsFunc(filters, func(f expr.Predicate) bool { return f == nil }) {
 		return nil
 	}
-	ectx := &expr.Ctx{Params: slices.Clone(args)}
+	ectx := expr.InZone(nil)
+	ectx.Params = slices.Clone(args)
 	return func(r row.Row) bool {
 		return slices.ContainsFunc(filters, func(passes expr.Predicate) bool {
 			ok, err := passes(ectx, r)

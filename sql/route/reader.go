@@ -58,6 +58,8 @@ type Reader struct {
 	session Session
 	// seen is the newest Position that the session has written or read. Views are read at or after it.
 	seen log.Position
+	// exchanged is what the last read of a view with two stages has needed, and seen after that read.
+	exchanged struct{ needed, seen log.Position }
 	// pinned is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
 	pinned Version
 	// exports name the versions that the transaction lets others read.

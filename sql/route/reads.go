@@ -34,7 +34,7 @@ func (s *source) read(ctx context.Context, rel *catalog.Relation) {
 	if s.route != nil {
 		conditions = s.s.readConditions(ctx, s.route)
 	}
-	for _, from := range withSources(s.s.session.Catalog(), rel) {
+	for _, from := range s.s.session.Catalog().WithSources(rel) {
 		if matches := conditions.matcher(from.ID, s.args); matches != nil {
 			tx.ReadRange(from, matches)
 		} else {

@@ -104,6 +104,10 @@ func (r *Route) reads(rel *catalog.Relation) {
 func (r *Route) with(program *exec.Prepared) *Route {
 	c := *r
 	c.row, c.paths = program, program.Plan().Paths()
+	// A keyed stream that is read by its indexes alone needs no version, as a table needs none.
+	c.columns = slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool {
+		return rel.Kind == catalog.Stream && (rel.Events == nil || slices.ContainsFunc(c.paths, func(p *physical.Path) bool { return p.Of.Relation == rel }))
+	})
 	c.point = program.Plan().Cost < engineStart && !slices.ContainsFunc(c.paths, (*physical.Path).Whole)
 	c.single = len(c.paths) == 1 && c.paths[0].OneRequest() && overScan(program.Plan().Root)
 	return &c

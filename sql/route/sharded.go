@@ -139,10 +139,10 @@ func (s *Frame) checkSpread(r *Route) error {
 			what = "isolation level SERIALIZABLE"
 		case !s.uncommitted(rel) && s.redefined(rel):
 			what = "a query in the transaction that has altered it"
-		case rel.Spread != nil && rel.Spread.ByKey && !s.o.Catalog.Current().PlacedByKey(rel.ID):
-			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q relies on the shard key of a stream whose topic has got more partitions", rel.Name).
-				WithHint("Drop the view and create it again.")
 		default:
+			if err := dist.CheckPlacement(s.o.Catalog.Current(), rel); err != nil {
+				return err
+			}
 			continue
 		}
 		return s.Whole(rel, what)
@@ -181,18 +181,55 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
 	g.task = dist.NewTask(ectx)
 	g.task.Route, g.task.TempFileLimit = s.session.Modes().Route, int64(s.session.Modes().TempFileLimit)
 	now := s.o.Catalog.Current()
+	for _, rel := range r.relations {
+		for _, source := range now.WithSources(rel)[1:] {
+			if s.session.ReadsAll(source) {
+				g.task.Disclosed = append(g.task.Disclosed, source.ID)
+			}
+		}
+	}
 	splitter := dist.Splitter{Site: s.site, Values: ectx, Keyed: func(rel *catalog.Relation) bool { return now.PlacedByKey(rel.ID) }}
 	splitter.Leaf = func(part *dist.Part) plan.Node {
 		g.scattered = append(g.scattered, part)
 		number := len(g.scattered)
 		return &exec.Delegated{Node: part.Plan, Executor: "shards", Repeated: part.Repeated, Start: func(ctx context.Context) (exec.Rows, error) {
-			return src.cut.Run(ctx, src.held, part, g.task, func(share dist.Share) { s.noteShare(number, share, r.secured) })
+			filled, err := part.Filled(func(n plan.Node) ([]row.Row, error) { return s.fetch(ctx, n, args, src) })
+			if err != nil {
+				return nil, err
+			}
+			return src.cut.Run(ctx, src.held, filled, g.task, func(share dist.Share) { s.noteShare(number, share, r.secured) })
 		}}
 	}
 	if g.plan = splitter.Split(s.withOwnRows(r.optimized, src)); g.task.Route != "row" && !r.secured && len(s.given) == 0 && s.cuttable(r) {
 		g.plan = g.cut(g.plan, false)
 	}
 	return g
+}
+
+// fetch returns the few rows of a sub-plan, from the state that a running statement reads.
+func (s *Frame) fetch(ctx context.Context, n plan.Node, args []row.Value, src *source) (all []row.Row, err error) {
+	inner := *s
+	inner.outer, inner.around = src.held, src
+	rows, err := inner.OpenByRow(ctx, prepare(n, n, n), args)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for {
+		batch, err := rows.Next(ctx)
+		if err == io.EOF {
+			return all, nil
+		} else if err != nil {
+			return nil, err
+		}
+		for _, r := range batch {
+			own := make(row.Row, len(r))
+			for i, v := range r {
+				own[i] = row.Own(v)
+			}
+			all = append(all, own)
+		}
+	}
 }
 
 // distribute splits a plan and waits for its workers. A statement that may choose its version moves on to a later one that they have.

@@ -215,6 +215,11 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 		}
 		return newRawIterator(ctx, s.s.o.Log, rel)
 	}
+	if rel.Events != nil && rel.OnlyAdds() && (s.held == nil || s.own.Erases()) { // the heap has the same events
+		byKey := *q
+		byKey.Relation = rel.AsTable()
+		return s.scan(ctx, &byKey)
+	}
 	if rel.OnlyAdds() && q.Index == nil {
 		return s.stream(ctx, q)
 	}

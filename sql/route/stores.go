@@ -44,6 +44,10 @@ type Options struct {
 	Indexed func(in heap.Reader, rel *catalog.Relation, index delta.RelationID) bool
 	// ViewQuery binds the query of a materialized view.
 	ViewQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
+	// MergedQuery returns the query of a view with two stages over the scans of its parts.
+	MergedQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
+	// Frozen says that the log never grows.
+	Frozen bool
 	// QueryMemory is what the row executor holds for one statement before it spills to SpillDir.
 	QueryMemory limit.Bytes
 	SpillDir    string
@@ -101,7 +105,7 @@ func (d *Stores) Estimate(rel *catalog.Relation) int64 {
 	case rel.Kind == catalog.MaterializedView && !rel.AppendOnly:
 		return d.o.Views.Stats(rel.ID).Rows
 	case rel.OnlyAdds():
-		if h, err := d.o.Versions.Acquire(context.Background(), log.Position{}); err == nil {
+		if h, ok := d.o.Versions.Newest(); ok {
 			defer func() { _ = h.Release() }()
 			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
 				return r.Rows
@@ -119,7 +123,7 @@ func (d *Stores) Size(rel *catalog.Relation) int64 {
 	case rel.Kind == catalog.MaterializedView && !rel.AppendOnly:
 		return d.o.Views.Stats(rel.ID).Bytes
 	case rel.OnlyAdds():
-		if h, err := d.o.Versions.Acquire(context.Background(), log.Position{}); err == nil {
+		if h, ok := d.o.Versions.Newest(); ok {
 			defer func() { _ = h.Release() }()
 			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
 				n := d.o.Views.Stats(rel.ID).Bytes // the copy for the indexes of a view
@@ -146,6 +150,9 @@ func (d *Stores) tableStats(rel *catalog.Relation) heap.Stats {
 }
 
 func (d *Stores) awaitSizes(ctx context.Context, tables ...*catalog.Relation) {
+	if !d.o.Sequencer.Behind() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, statsWait)
 	defer cancel()
 	_ = d.o.Sequencer.AwaitAcknowledged(ctx, tables...)

@@ -3,10 +3,12 @@ package route
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
@@ -25,7 +27,7 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 	if err != nil {
 		return nil, err
 	}
-	w := &work{ctx: ctx, ectx: ectx, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
+	w := &work{ctx: ctx, ectx: ectx, disclosed: task.Disclosed, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
 	s := &Frame{Reader: d.Reader(w), statement: w, outer: v, effort: &w.effort}
 	r, err := s.Plan(ctx, prepare(task.Plan, task.Plan, task.Plan), task.Params)
 	if err != nil {
@@ -47,12 +49,13 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 
 // work is a running task. It replaces the Session and the Statement, which are on the coordinator.
 type work struct {
-	ctx     context.Context
-	ectx    *expr.Ctx
-	catalog *catalog.Snapshot
-	modes   Modes
-	rows    *Rows
-	effort  dist.Effort
+	ctx       context.Context
+	ectx      *expr.Ctx
+	catalog   *catalog.Snapshot
+	modes     Modes
+	rows      *Rows
+	disclosed []delta.RelationID
+	effort    dist.Effort
 }
 
 var errNoSession = errs.New(errs.Internal, "a worker was given a plan that needs its session")
@@ -77,7 +80,7 @@ func (*work) Tx() *txn.Tx                                 { return nil }
 func (*work) Begin() *txn.Tx                              { return nil }
 func (*work) InBlock() bool                               { return false }
 func (*work) LockTimeout() time.Duration                  { return 0 }
-func (*work) ReadsAll(*catalog.Relation) bool             { return false }
+func (w *work) ReadsAll(rel *catalog.Relation) bool       { return slices.Contains(w.disclosed, rel.ID) }
 func (*work) Format() row.Format                          { return row.Format{} }
 
 func (*work) Lock(context.Context, *catalog.Relation, txn.Mode) error { return errNoSession }

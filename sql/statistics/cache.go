@@ -153,7 +153,7 @@ func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Re
 	}
 	sample := make([]row.Row, len(values))
 	for i, value := range values {
-		if !rel.Keyed() {
+		if !rel.AsTable().Keyed() {
 			_, value, err = heap.SplitWeight(value)
 		}
 		if err == nil {

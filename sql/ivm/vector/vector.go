@@ -156,6 +156,9 @@ func (p *Program) batch(rec arrow.Record) *batch {
 	b := &batch{rec: rec, n: int(rec.NumRows()), cols: make([]*vec, len(p.types)), ctx: &p.ctx}
 	if p.Meter != nil {
 		b.meter, p.ctx.MaxValue = *p.Meter, p.Meter.MaxValue()
+		if p.ctx.Check == nil {
+			p.ctx.Check = func() error { return p.Meter.Take(0) }
+		}
 	}
 	return b
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
@@ -221,7 +222,7 @@ func TestColumnsEqualRows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for round := range 60 {
+		for round := range int(testenv.Repeats(12, 30, 60)) {
 			rec, rows := randomRecord(rng, 1+round%3*20)
 			want := make([]row.Value, len(rows))
 			var wantErr error

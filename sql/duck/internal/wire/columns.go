@@ -3,7 +3,6 @@ package wire
 import (
 	"encoding/binary"
 	"math"
-	"math/bits"
 	"unsafe"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -261,14 +260,4 @@ func (v *Vector) Str(i int) string {
 // Range is the place of list i in Children[0].
 func (v *Vector) Range(i int) (from, count int) {
 	return int(binary.LittleEndian.Uint64(v.data[i*16:])), int(binary.LittleEndian.Uint64(v.data[i*16+8:]))
-}
-
-// Negate128 gives the magnitude of a two's complement number.
-func Negate128(lo uint64, hi int64) (mlo, mhi uint64, neg bool) {
-	if hi >= 0 {
-		return lo, uint64(hi), false
-	}
-	mlo, carry := bits.Add64(^lo, 1, 0)
-	mhi, _ = bits.Add64(^uint64(hi), 0, carry)
-	return mlo, mhi, true
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/varint"
 )
 
 // Config is what a child is told in Hello.
@@ -130,81 +131,44 @@ func (q *Query) Append(dst []byte) []byte {
 	return *e
 }
 
-type decoder struct {
-	b   []byte
-	bad bool
-}
+type decoder struct{ varint.Decoder }
 
-func (d *decoder) uint() uint64 {
-	n, w := binary.Uvarint(d.b)
-	if w <= 0 {
-		d.bad, d.b = true, nil
-		return 0
-	}
-	d.b = d.b[w:]
-	return n
-}
-
-func (d *decoder) int() int64 {
-	n := int64(d.uint())
+// natural reads an unsigned varint that fits an int64.
+func (d *decoder) natural() int64 {
+	n := int64(d.Uint())
 	if n < 0 {
-		d.bad, n = true, 0
+		d.Fail()
 	}
-	return n
+	return max(n, 0)
 }
 
-func (d *decoder) bytes() []byte {
-	n := d.uint()
-	if n > uint64(len(d.b)) {
-		d.bad, d.b = true, nil
-		return nil
-	}
-	v := d.b[:n:n]
-	d.b = d.b[n:]
-	return v
-}
-
-func (d *decoder) str() string { return string(d.bytes()) }
-
-// list reads a counted list. Every element takes at least one byte, so the count is bounded by what is left.
-func list[T any](d *decoder, f func(*decoder) T) []T {
-	n := d.uint()
-	if n > uint64(len(d.b)) {
-		d.bad = true
-		return nil
-	}
-	if n == 0 {
-		return nil
-	}
-	s := make([]T, 0, n)
-	for range n {
+// list reads a counted list.
+func list[T any](d *decoder, f func(*decoder) T) (s []T) {
+	for n := d.Count(); n > 0 && d.Err() == nil; n-- {
 		s = append(s, f(d))
-		if d.bad {
-			return nil
-		}
 	}
 	return s
 }
 
 // DecodeQuery reads what Append wrote. Blob data share b.
 func DecodeQuery(b []byte) (*Query, error) {
-	d := &decoder{b: b}
-	q := &Query{Fragments: list(d, (*decoder).str)}
+	d := &decoder{varint.NewDecoder(b)}
+	q := &Query{Fragments: list(d, (*decoder).Text)}
 	q.Scans = list(d, func(d *decoder) Scan {
-		return Scan{int(d.int()), list(d, func(d *decoder) int { return int(d.int()) }), d.int()}
+		return Scan{int(d.natural()), list(d, func(d *decoder) int { return int(d.natural()) }), d.natural()}
 	})
 	q.Relations = list(d, func(d *decoder) Relation {
 		return Relation{
-			ID:      d.uint(),
-			Columns: list(d, func(d *decoder) Column { return Column{d.str(), d.str(), d.str()} }),
+			ID:      d.Uint(),
+			Columns: list(d, func(d *decoder) Column { return Column{d.Text(), d.Text(), d.Text()} }),
 			Segments: list(d, func(d *decoder) Segment {
-				return Segment{d.str(), d.int(), list(d, (*decoder).str), d.str()}
+				return Segment{d.Text(), d.natural(), list(d, (*decoder).Text), d.Text()}
 			}),
-			Batches: list(d, func(d *decoder) Batches { return Batches{d.str(), d.int(), d.str(), d.int(), d.str()} }),
+			Batches: list(d, func(d *decoder) Batches { return Batches{d.Text(), d.natural(), d.Text(), d.natural(), d.Text()} }),
 		}
 	})
-	q.Blobs = list(d, func(d *decoder) Blob { return Blob{d.str(), d.bytes()} })
-	if d.bad || len(d.b) != 0 {
+	q.Blobs = list(d, func(d *decoder) Blob { return Blob{d.Text(), d.Bytes()} })
+	if !d.Done() {
 		return nil, errs.New(errs.Internal, "analytical engine: malformed query message")
 	}
 	return q, q.check()
@@ -241,9 +205,9 @@ func AppendStrings(dst []byte, s []string) []byte {
 
 // DecodeStrings reads what AppendStrings wrote.
 func DecodeStrings(b []byte) ([]string, error) {
-	d := &decoder{b: b}
-	s := list(d, (*decoder).str)
-	if d.bad || len(d.b) != 0 {
+	d := &decoder{varint.NewDecoder(b)}
+	s := list(d, (*decoder).Text)
+	if !d.Done() {
 		return nil, errs.New(errs.Internal, "analytical engine: malformed key list")
 	}
 	return s, nil
@@ -259,6 +223,6 @@ func (f Failure) Append(dst []byte) []byte {
 
 // DecodeFailure reads what Append wrote.
 func DecodeFailure(b []byte) Failure {
-	d := &decoder{b: b}
-	return Failure{uint32(d.uint()), d.str()}
+	d := &decoder{varint.NewDecoder(b)}
+	return Failure{uint32(d.Uint()), d.Text()}
 }

@@ -1,0 +1,95 @@
+package dist
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// maxExchangeWait is how long a statement waits for the writer's exchange while all shards answer.
+	maxExchangeWait = time.Minute
+	// probeEvery is how often it then looks whether they still do.
+	probeEvery = 500 * time.Millisecond
+)
+
+// LastInput returns a Position after which nothing has been appended so far that a view is computed from.
+func LastInput(l log.Log, snap *catalog.Snapshot, view *catalog.Relation) (last log.Position) {
+	sources := snap.WithSources(view)
+	for i := 0; i < len(sources); i++ {
+		in := sources[i]
+		last = slices.MaxFunc([]log.Position{last, in.Since, log.LastWrite(l, in.Topic)}, log.Position.Compare)
+		causes := []delta.RelationID{in.Of}
+		for _, fk := range in.ForeignKeys { // a record of the referred table may change this one
+			causes = append(causes, fk.Table)
+		}
+		for _, id := range causes {
+			if cause, ok := snap.ByID(id); ok && !slices.Contains(sources, cause) {
+				sources = append(sources, cause)
+			}
+		}
+	}
+	return last
+}
+
+// Behind returns an Exchanged view among the sources of some relations that lacks, in a version, input up to a Position; nil: none does.
+func Behind(l log.Log, v *version.Version, relations []*catalog.Relation, needed log.Position) (*catalog.Relation, error) {
+	for _, view := range v.Catalog.ExchangedSources(relations...) {
+		p, err := version.ProgressOf(v.Catalog, v.Tables, view)
+		if err != nil || p.Through.Less(needed) && p.Through.Less(LastInput(l, v.Catalog, view)) {
+			return view, err
+		}
+	}
+	return nil, nil
+}
+
+// Overdue returns the Position up to which every reader of a view waits for the exchange, so that a missing shard cannot go unnoticed.
+func Overdue(l log.Log, now time.Time) log.Position {
+	at, _ := l.PositionAt(now.Add(-maxWait)) // zero in a log that is younger
+	return at
+}
+
+// AwaitExchange waits until Behind finds no view, and returns the Position of that version. Errors: 57P03, and the cause of ctx.
+func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.Latest[*version.Version], relations []*catalog.Relation, needed log.Position) (log.Position, error) {
+	began := time.Now()
+	for probed := began; ; {
+		held, err := versions.Acquire(ctx, needed)
+		if err != nil {
+			return needed, err
+		}
+		at := held.Value.At
+		view, err := Behind(l, held.Value, relations, needed)
+		if err = errors.Join(err, held.Release()); err != nil || view == nil {
+			return at, err
+		}
+		if time.Since(began) > maxExchangeWait {
+			return at, errs.SQL(codes.CannotConnectNow, "materialized view %q has not received the results of the shards within %v", view.Name, maxExchangeWait).
+				WithHint("Check the writer with `miracledb cluster status`, and retry.")
+		}
+		if c.Partial() && time.Since(probed) >= probeEvery {
+			team, err := c.Convene(ctx, versions, log.Position{})
+			if err != nil {
+				return at, err
+			}
+			team.Release()
+			probed = time.Now()
+		}
+		patient, cancel := context.WithTimeout(ctx, probeEvery)
+		if next, err := versions.Acquire(patient, log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}); err == nil {
+			_ = next.Release() // nothing is written through it
+		}
+		if cancel(); ctx.Err() != nil {
+			return at, errs.New(errs.Canceled, "waiting for materialized view %q: %w", view.Name, ctx.Err())
+		}
+	}
+}

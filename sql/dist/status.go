@@ -1,0 +1,109 @@
+package dist
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// ViewStatus is the state of a sharded view, or of a part of a view, in all shards together.
+type ViewStatus struct {
+	Trouble version.Trouble `json:",omitzero"`
+	// Faults counts the faults, also those that are set aside. Listed are the first faults of each shard.
+	Faults int64           `json:",omitempty"`
+	Listed []version.Fault `json:",omitempty"`
+	version.Closing
+}
+
+// StatusRequest asks for so many faults of a view and its parts, beside the state of all views.
+type StatusRequest struct {
+	View   delta.RelationID
+	Faults int
+}
+
+// Unreadable returns why this node's rows of a sharded relation are not those of its shard, apart from the Trouble of a view. Errors: 55000.
+func Unreadable(c *catalog.Catalog, snap *catalog.Snapshot, rel *catalog.Relation) error {
+	return cmp.Or(CheckPlacement(snap, rel), c.Incomplete(rel))
+}
+
+// CheckPlacement fails if a relation is, or is computed from, a view whose keys may by now be in several shards. Errors: 55000.
+func CheckPlacement(snap *catalog.Snapshot, rel *catalog.Relation) error {
+	for _, view := range snap.WithSources(rel) {
+		if view.Spread != nil && view.Spread.ByKey && !snap.PlacedByKey(view.ID) {
+			return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q relies on the shard key of a stream whose topic has got more partitions", view.Name).
+				WithHint("Drop the view and create it again.")
+		}
+	}
+	return nil
+}
+
+// Stopped returns why a view does not follow its query, as far as a node knows without asking: on this node, or in the exchange.
+func Stopped(v *version.Version, view *catalog.Relation) error {
+	if err := cmp.Or(v.Broken[view.ID], CheckPlacement(v.Catalog, view)); err != nil {
+		return err
+	}
+	for _, source := range v.Catalog.ExchangedSources(view) {
+		if p, _ := version.ProgressOf(v.Catalog, v.Tables, source); p.Trouble.Stopped != "" { // reading the view reports damage
+			return errors.New(p.Trouble.Stopped)
+		}
+	}
+	return nil
+}
+
+func statusStream(c *catalog.Catalog) Stream {
+	return Stream{Method: "dist.Status", Answer: func(_ context.Context, v *version.Version, body []byte, send func([]byte) error) (err error) {
+		var request StatusRequest
+		if err := json.Unmarshal(body, &request); err != nil {
+			return err
+		}
+		all := map[delta.RelationID]ViewStatus{}
+		for _, rel := range v.Catalog.WithInternal() {
+			if rel.Spread == nil && rel.PartOf == 0 {
+				continue
+			}
+			s := ViewStatus{Trouble: v.TroubleOf(rel), Closing: v.Closing[rel.ID]}
+			if err := Unreadable(c, v.Catalog, rel); err != nil {
+				s.Trouble = version.Trouble{Stopped: err.Error()}
+			}
+			if s.Faults, err = v.Views.Count(version.FaultsOf(rel.ID)); s.Faults > 0 && request.View == cmp.Or(rel.PartOf, rel.ID) {
+				s.Listed, err = version.Faults(v.Views, rel.ID, request.Faults)
+			}
+			if all[rel.ID] = s; err != nil {
+				return err
+			}
+		}
+		answer, _ := json.Marshal(all) // numbers and texts
+		return send(answer)
+	}}
+}
+
+// Status asks all shards for the state of their views. c is this node's catalog.
+func (t *Team) Status(ctx context.Context, c *catalog.Catalog, request StatusRequest) (map[delta.RelationID]ViewStatus, error) {
+	body, _ := json.Marshal(request) // numbers
+	all := map[delta.RelationID]ViewStatus{}
+	for shard := range t.Size() {
+		var own map[delta.RelationID]ViewStatus
+		if err := t.Ask(ctx, shard, statusStream(c), body, func(answer []byte) error { return json.Unmarshal(answer, &own) }); err != nil {
+			return nil, err
+		}
+		for id, s := range own {
+			if rel, ok := t.Version.Catalog.ByID(id); !ok || rel.Spread == nil && shard > 0 { // the first shard speaks for what all have
+				continue
+			}
+			sum := all[id]
+			if sum.Trouble.Origin == id && s.Trouble.Origin == id {
+				sum.Trouble.Count += s.Trouble.Count
+			}
+			all[id] = ViewStatus{cmp.Or(sum.Trouble, s.Trouble), sum.Faults + s.Faults, append(sum.Listed, s.Listed...), sum.With(s.Closing)}
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,92 @@
+package ivm
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// The second stage of a final view over shards is an ordinary final view over its append-only parts. Their rows and watermarks reach it as
+// inserts into the table of partial results. A delete from that table only frees its space.
+
+// Arrivals names the table of partial results, and the relations that a plan reads from it.
+type Arrivals struct {
+	Table delta.RelationID
+	// Parts are results of Arrived.
+	Parts []*catalog.Relation
+}
+
+// Arrived returns the relation that has the rows of an append-only part from all shards. It is in no catalog.
+func Arrived(part *catalog.Relation) *catalog.Relation {
+	return &catalog.Relation{ID: part.ID | arrivedBit, Name: "partial results", Kind: catalog.MaterializedView, Columns: part.Columns,
+		AppendOnly: true, Interleaved: true, EventTimes: part.EventTimes}
+}
+
+// decodeArrived returns a part's new rows among changes of the table, and the watermarks that follow them, by column.
+func decodeArrived(part *catalog.Relation, changes processors.Batch) (_ processors.Batch, watermarks map[int]int64, err error) {
+	b := row.NewBuilder(nil, part.RowSchema())
+	defer b.Release()
+	value := func(column, i int) string {
+		return row.PeekArrow(changes.Rows.Column(column), i, row.T(row.Bytea)).Str()
+	}
+	for i := 0; i < changes.Len() && err == nil; i++ {
+		var one row.Row
+		switch {
+		case changes.Weight(i) <= 0 || row.PeekArrow(changes.Rows.Column(0), i, row.T(row.Int8)).Int() != int64(part.ID&^arrivedBit):
+		case value(1, i) == catalog.WatermarksKey:
+			err = json.Unmarshal([]byte(value(2, i)), &watermarks)
+		default:
+			if one, _, err = row.DecodeRow([]byte(value(2, i)), nil, nil); err == nil {
+				b.AppendRow(one)
+			}
+		}
+	}
+	return processors.Batch{Rows: b.NewRecord()}, watermarks, err
+}
+
+// unpack returns the deltas of the parts and of their watermarks. The caller releases them.
+func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta, error) {
+	deltas := map[delta.RelationID]delta.Delta{}
+	for _, part := range a.Parts {
+		added, watermarks, err := decodeArrived(part, batchOf(changes))
+		if deltas[part.ID] = (delta.Delta{Relation: part.ID, Rows: added.Rows}); err != nil {
+			return deltas, err
+		}
+		before, after := row.Row{row.NewInt(int64(added.Len()))}, row.Row{row.NewInt(0)}
+		for column, at := range watermarks {
+			before = append(before, row.NewInt(int64(column)), row.NewInt(op.Before))
+			after = append(after, row.NewInt(int64(column)), row.NewInt(at))
+		}
+		deltas[watermarksOf(part.ID)] = runsDelta(part.ID, []row.Row{before, after})
+	}
+	return deltas, nil
+}
+
+// withArrived makes a fill read the parts from the table, and gives their watermarks to the view.
+func (t *timed) withArrived(read circuit.Source) circuit.Source {
+	if t.arrivals == nil {
+		return read
+	}
+	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		part := t.arrivals.Parts[slices.IndexFunc(t.arrivals.Parts, func(r *catalog.Relation) bool { return r.ID == id })]
+		return read(t.arrivals.Table, nil, func(stored processors.Batch) error {
+			added, watermarks, err := decodeArrived(part, stored)
+			defer added.Release()
+			for _, s := range t.watermarks.streams {
+				if at, ok := watermarks[s.column]; ok && s.id == id {
+					s.announced = at
+				}
+			}
+			if err != nil || added.Len() == 0 {
+				return err
+			}
+			return yieldColumns(added, columns, yield)
+		})
+	}
+}

@@ -1,0 +1,64 @@
+package ivm
+
+import (
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+)
+
+// A local time, and a time plus whole days, rise with their argument except where the clocks change: there they fall back. The frontier of
+// such a value must wait at the value to which it will fall.
+
+// shiftedArgument returns the argument of an expression that adds to a timestamp an amount which depends on the time zone; else nil.
+func shiftedArgument(e expr.Expr) expr.Expr {
+	arg, buckets := rising(e)
+	if arg == nil || buckets || arg.Type().OID == row.Date {
+		return nil
+	}
+	if rest, _ := withoutShift(e); rest != e || e.Type().OID == row.Timestamp && arg.Type().OID == row.Timestamp {
+		return nil
+	}
+	return arg
+}
+
+// acrossClockChanges rewrites a function of a time, so that it returns the least value that it has for that time or any later time.
+func acrossClockChanges(least expr.Expr) (_ expr.Expr, err error) {
+	least = expr.Rewrite(least, func(e expr.Expr) expr.Expr {
+		arg := shiftedArgument(e)
+		if arg == nil || err != nil {
+			return e
+		}
+		var shift expr.Evaluator
+		shift, err = expr.Compile(rewrite(e, func(x expr.Expr) expr.Expr {
+			if x == arg {
+				return &expr.Column{Typ: arg.Type()}
+			}
+			return nil
+		}))
+		return &expr.Call{Func: &expr.Func{Name: "least_from", Strict: true, Eval: leastFrom(shift)}, Args: []expr.Expr{arg}, Typ: e.Type()}
+	})
+	return least, err
+}
+
+// leastFrom returns the least value of a shift from its argument on.
+func leastFrom(shift expr.Evaluator) func(*expr.Ctx, []row.Value) (row.Value, error) {
+	return func(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
+		now, err := shift(ctx, args)
+		if err != nil || now.IsNull() {
+			return now, err
+		}
+		after := func(micros int) int64 {
+			if v, err := shift(ctx, row.Row{row.NewTimestamp(later(args[0].Int(), int64(micros)))}); err == nil {
+				return v.Int()
+			}
+			return op.Never
+		}
+		fallen := func(micros int) bool { return after(micros) < later(now.Int(), int64(micros)) }
+		if span := int(clockChange.Microseconds()); fallen(span) {
+			return row.NewTimestamp(min(now.Int(), after(sort.Search(span, fallen)))), nil
+		}
+		return now, nil
+	}
+}

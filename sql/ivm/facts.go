@@ -1,0 +1,18 @@
+package ivm
+
+import (
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// KeyOf returns the columns of an optimized plan whose values name a row, as Program.Key does. The plan may have parameters.
+func KeyOf(node plan.Node) []int {
+	return newDeriver(Options{Semantics: catalog.StreamSemantics}).of(optimize.Decorrelate(node)).key()
+}
+
+// Describe writes a plan with all its relations, expressions and constants.
+func Describe(node plan.Node) string { return describeNode(node) }
+
+// CallsNow reports whether the rows of a plan depend on the current time.
+func CallsNow(node plan.Node) bool { return callsNow(node) }

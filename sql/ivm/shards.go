@@ -1,0 +1,142 @@
+package ivm
+
+import (
+	"slices"
+	"time"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// A shard sees only its own partitions of a stream. The writer therefore collects what each shard has seen, applies the rules of eventStream to all
+// partitions together, and announces the result at a shared cut.
+
+// Announcement says how far the event time of a stream has come for a view, in all shards.
+type Announcement struct {
+	View    delta.RelationID `json:"view"`
+	Stream  delta.RelationID `json:"stream"`
+	Reached int64            `json:"reached"`
+}
+
+// SeenTimes returns what the view has seen of its streams, at a time of the log.
+func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
+	if p.time.watermarks == nil {
+		return seen
+	}
+	c := p.time.watermarks
+	seen.Late, seen.Watermarks = c.late, map[int]int64{}
+	values := c.measure(func(in *eventStream) int64 { return in.watermark.New })
+	for _, e := range c.exported {
+		seen.Watermarks[e.column] = values[e.gauge.index]
+	}
+	for _, s := range c.streams {
+		if s.stage {
+			continue
+		}
+		t := version.EventTime{Stream: s.id, Reached: s.reached, Whole: [2]int64{s.whole.newest, s.whole.heard}}
+		t.Settled, _ = s.settledAt(now.UnixMicro())
+		for _, partition := range s.partitions {
+			t.Partitions = append(t.Partitions, [2]int64{partition.newest, partition.heard})
+		}
+		seen.Times = append(seen.Times, t)
+	}
+	return seen
+}
+
+// clockStep is the least advance that is announced of a time that goes on by the clock alone.
+const clockStep = int64(time.Second / time.Microsecond)
+
+// Announce merges the SeenTimes of all shards for a view. waits reports that the passing of time may bring more announcements.
+func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time) (list []Announcement, waits bool) {
+	c, now := newCloser(nil), at.UnixMicro()
+	lowest := map[*eventStream]int64{}
+	for _, t := range seen {
+		rel, ok := snap.ByID(t.Stream)
+		if !ok {
+			continue
+		}
+		s := c.add(rel, rel.EventTime())
+		if reached, known := lowest[s]; !known || t.Reached < reached {
+			lowest[s] = t.Reached
+		}
+		s.settled, s.whole = max(s.settled, t.Settled), s.whole.with(t.Whole)
+		for i, partition := range t.Partitions {
+			if i == len(s.partitions) {
+				s.partitions = append(s.partitions, noProgress)
+			}
+			s.partitions[i] = s.partitions[i].with(partition)
+		}
+		s.recent = []progress{s.whole}
+	}
+	c.sources = c.streams
+	for _, s := range c.streams {
+		reached := max(s.reachedAt(now), c.lend(s, now))
+		if reached > lowest[s] && (reached <= s.whole.newest || reached-clockStep >= lowest[s]) {
+			list = append(list, Announcement{view, s.id, reached})
+		}
+		waits = waits || reached < s.whole.newest || s.rules.idle > 0
+	}
+	return list, waits
+}
+
+func (p progress) with(other [2]int64) progress {
+	return progress{max(p.newest, other[0]), max(p.heard, other[1])}
+}
+
+// announces reports whether a tick has an announcement for the view.
+func (c *closer) announces(m *Moment) bool {
+	return slices.ContainsFunc(m.Announcements, func(a Announcement) bool { return a.View == c.view })
+}
+
+// obey applies the announcements of a tick, after its rows.
+func (c *closer) obey(m *Moment) {
+	for _, a := range m.Announcements {
+		for _, s := range c.streams {
+			if a.View == c.view && a.Stream == s.id {
+				s.reached = max(s.reached, a.Reached)
+			}
+		}
+	}
+}
+
+// TakeWatermarks gives a view, before its Fill, the watermarks of another Program of the same definition.
+func (p *Program) TakeWatermarks(from *Program) {
+	for i := 0; p.time.watermarks != nil && from.time.watermarks != nil && i < len(p.time.watermarks.streams); i++ {
+		s := p.time.watermarks.streams[i]
+		for _, old := range from.time.watermarks.streams {
+			if old.id == s.id && old.column == s.column {
+				s.reached = old.reached
+			}
+		}
+	}
+}
+
+// ForgetLate resets the count of late rows, which another shard has inherited too.
+func (p *Program) ForgetLate() {
+	if c := p.time.watermarks; c != nil {
+		c.late = 0
+	}
+}
+
+// Restrict makes the view emit only the rows that own accepts. A shard that has inherited the state of a larger shard uses it to leave out
+// the keys of its siblings.
+func (p *Program) Restrict(own func(rows arrow.Record, i int) bool) { p.time.own = own }
+
+// owned takes over a batch of the view's rows, and returns those that Restrict leaves.
+func (t *timed) owned(b processors.Batch) processors.Batch {
+	if t.own == nil {
+		return b
+	}
+	defer b.Release()
+	return op.Where(b, func(i int) bool { return t.own(b.Rows, i) })
+}
+
+// HoldsHidden reports whether a tier may yet retract rows that its retention hides.
+func (p *Program) HoldsHidden() bool {
+	return p.time.tier != nil && p.time.tier.forgotten < p.time.tier.horizon
+}

@@ -1,0 +1,99 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// A stream with an idle_timeout that has never had a record has no event time to go on from. It borrows the time of the other streams
+// that the same view reads, directly or through other views. Those views have already taken the whole tick, so each stream keeps its
+// recent progress, and the borrowed time is a function of the log's times alone.
+
+// link finds the streams behind the inputs of a view, before a step. running is nil while the view is computed in the background.
+func (c *closer) link(running Running) {
+	c.running, c.sources = running, c.sources[:0]
+	for _, s := range c.streams {
+		if s.sources = s.sources[:0]; c.several {
+			s.sources = s.appendSources(s.sources, running)
+			c.sources = append(c.sources, s.sources...)
+		}
+	}
+}
+
+// appendSources appends the streams from which the watermark of an input is computed.
+func (s *eventStream) appendSources(list []*eventStream, running Running) []*eventStream {
+	if !s.stage {
+		if slices.Contains(list, s) {
+			return list
+		}
+		return append(list, s)
+	}
+	if view := s.findView(running); view != nil {
+		for _, in := range view.streams {
+			list = in.appendSources(list, running)
+		}
+	}
+	return list
+}
+
+// wasSilent reports whether a stream has an idle_timeout, and had no record before its last step.
+func (s *eventStream) wasSilent() bool {
+	return s.rules.idle > 0 && len(s.recent) > 0 && s.recent[0].newest == op.Before && s.recent[0].heard != op.Before
+}
+
+// borrowedAt returns how far an input has come at a time of the log by borrowing, which ends with its first record.
+func (s *eventStream) borrowedAt(now int64) int64 {
+	if len(s.sources) == 0 || s.owner.shared || slices.ContainsFunc(s.sources, func(source *eventStream) bool { return !source.wasSilent() }) {
+		return op.Before
+	}
+	for _, source := range s.sources {
+		if len(source.recent) > 1 {
+			now = min(now, source.recent[1].heard)
+		}
+	}
+	return s.owner.lend(s, now)
+}
+
+// lend returns how far a silent input has come at a time of the log, if its streams take the time of the view's other streams.
+func (c *closer) lend(s *eventStream, now int64) int64 {
+	if s.stage {
+		return s.askView(c.running, func(view *closer) []int64 {
+			return view.measure(func(in *eventStream) int64 { return in.behind(c.lend(in, now)) })
+		})
+	}
+	reached := op.Before
+	for _, other := range c.sources {
+		if s.wasSilent() {
+			reached = max(reached, other.extrapolate(s.recent[0].heard+s.rules.idle, now))
+		}
+	}
+	return reached
+}
+
+// extrapolate returns the latest event time that a stream has between two times of the log, if its time goes on by the clock after each
+// append. Appends at the later time are left out, because their order among the appends of other streams is not known.
+func (s *eventStream) extrapolate(from, until int64) int64 {
+	reached := op.Before
+	for i, p := range s.recent {
+		end := until
+		if i+1 < len(s.recent) {
+			end = min(end, s.recent[i+1].heard)
+		}
+		if p.newest != op.Before && p.heard < end && from <= end {
+			reached = max(reached, p.newest+end-p.heard)
+		}
+	}
+	return reached
+}
+
+// settleBorrowed lets the silent inputs borrow up to the last append of the view's streams, whose recent progress the next step forgets.
+func (c *closer) settleBorrowed() {
+	last := op.Before
+	for _, source := range c.sources {
+		last = max(last, source.whole.heard)
+	}
+	for _, s := range c.streams {
+		s.reached = max(s.reached, s.borrowedAt(last))
+	}
+}

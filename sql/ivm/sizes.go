@@ -1,0 +1,67 @@
+package ivm
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// SetSizes says when the view's circuit divides its work. No operator is partitioned where the order of rows matters.
+func (p *Program) SetSizes(s circuit.Sizes) {
+	if t := p.time; p.AppendOnly || t.watermarks != nil || t.sequenced || len(t.lookingUp) > 0 {
+		s.Partition = 0
+	}
+	p.graph.SetSizes(s)
+}
+
+// Partitioned returns the operators whose state can be saved while the view runs.
+func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned() }
+
+// HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make. overflows says that the steps
+// get a processors.Overflow.
+func (p *Program) HoldsFanOut(overflows bool) bool {
+	return p.graph.HoldsFanOut(!overflows || p.time.holdsOutput())
+}
+
+// holdsOutput reports whether the output of the graph must not overflow, because it is not yet the output of the view.
+func (t *timed) holdsOutput() bool {
+	return t.tier != nil || t.history != nil || t.own != nil || t.watermarks != nil && t.watermarks.shared
+}
+
+// gatheredOutput holds the results of the graph's steps in one tick, and lets them overflow in their order.
+type gatheredOutput struct {
+	overflow   processors.Overflow
+	batches    []processors.Batch
+	bytes      int
+	overflowed bool
+}
+
+// begin starts a tick, and returns the context for the steps of the graph.
+func (g *gatheredOutput) begin(ctx context.Context) context.Context {
+	if *g = (gatheredOutput{overflow: processors.OverflowOf(ctx)}); g.overflow.Take == nil {
+		return ctx
+	}
+	return processors.WithOverflow(ctx, processors.Overflow{Bytes: g.overflow.Bytes, Take: func(b processors.Batch) error { return g.add(b.Retain()) }})
+}
+
+// add takes over a result.
+func (g *gatheredOutput) add(b processors.Batch) (err error) {
+	g.batches, g.bytes = append(g.batches, b), g.bytes+b.Footprint()
+	if g.overflow.Take == nil || g.bytes < g.overflow.Bytes {
+		return nil
+	}
+	for ; len(g.batches) > 0 && err == nil; g.batches = g.batches[1:] {
+		err = g.overflow.Take(g.batches[0])
+		g.batches[0].Release()
+	}
+	g.batches, g.bytes, g.overflowed = nil, 0, true
+	return err
+}
+
+// finish returns what has not overflowed, followed by the last result.
+func (g *gatheredOutput) finish(last processors.Batch) (processors.Batch, error) {
+	defer func() { *g = gatheredOutput{} }()
+	return joined(append(g.batches, last)...)
+}

@@ -1,0 +1,147 @@
+package parametric
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// Query is a plan whose parameters are the arguments of a subscriber.
+type Query struct {
+	// Plan has the query's columns, and then one column for each key of Order.
+	Plan  plan.Node
+	Order []plan.SortKey
+	Types []row.Type // of the arguments
+}
+
+// ofSubscriber are the functions whose result stays the same until the roles or the catalog change.
+var ofSubscriber = []string{"current_user", "session_user", "current_setting", "current_database", "current_schema", "pg_has_role"}
+
+// Extract splits a bound query into a Query and the arguments that it has in a session's context. With ordered, the plan also computes the keys of
+// the query's own ORDER BY. Errors are those of computing an argument.
+func Extract(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) {
+	q, x := &Query{}, &extractor{ctx: ctx}
+	if ordered {
+		n, q.Order = withSortKeys(n)
+	}
+	n = plan.RewriteExprs(n, func(e expr.Expr, _ int) expr.Expr { return expr.Rewrite(e, unwrapScalar) })
+	q.Plan = plan.Rewrite(n, func(n plan.Node) plan.Node {
+		_, inline := n.(*plan.Limit) // its count decides the shape of a circuit
+		return n.MapExprs(func(e expr.Expr) expr.Expr {
+			return expr.RewriteDown(e, func(e expr.Expr) (expr.Expr, bool) {
+				if !isArgument(e) {
+					return nil, false
+				} else if inline {
+					return &expr.Const{Value: x.compute(e), Typ: e.Type()}, true
+				}
+				return x.parameter(e), true
+			})
+		})
+	})
+	for _, e := range x.exprs {
+		q.Types = append(q.Types, e.Type())
+	}
+	return q, x.values, x.err
+}
+
+// With returns the query for one set of arguments, as constants. Its circuit keeps only the rows that those arguments select.
+func (q Query) With(arguments row.Row) *Query {
+	q.Plan = plan.RewriteExprs(q.Plan, func(e expr.Expr, _ int) expr.Expr {
+		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
+			if p, ok := e.(*expr.Param); ok {
+				return &expr.Const{Value: arguments[p.N-1], Typ: p.Typ}
+			}
+			return e
+		})
+	})
+	return &q
+}
+
+type extractor struct {
+	ctx    *expr.Ctx
+	exprs  []expr.Expr
+	values row.Row
+	err    error
+}
+
+func (x *extractor) compute(e expr.Expr) (v row.Value) {
+	f, err := expr.Compile(e)
+	if err == nil {
+		v, err = f(x.ctx, nil)
+	}
+	x.err = cmp.Or(x.err, err)
+	return v
+}
+
+func (x *extractor) parameter(e expr.Expr) expr.Expr {
+	i := slices.IndexFunc(x.exprs, func(other expr.Expr) bool { return expr.Equal(e, other) })
+	if i < 0 {
+		i, x.exprs, x.values = len(x.exprs), append(x.exprs, e), append(x.values, x.compute(e))
+	}
+	return &expr.Param{N: i + 1, Typ: e.Type()}
+}
+
+// isArgument reports whether an expression depends on the subscriber and on nothing else.
+func isArgument(e expr.Expr) bool {
+	depends, fixed := false, true
+	expr.Walk(e, func(e expr.Expr) bool {
+		switch e := e.(type) {
+		case *expr.Param:
+			depends = true
+		case *expr.Call:
+			own := slices.Contains(ofSubscriber, e.Func.Name)
+			depends, fixed = depends || own, fixed && e.Func.Kind == expr.ScalarFunc && (own || e.Func.Volat == expr.Immutable && e.Func.Repeatable())
+		case *expr.Const, *expr.Cast, *expr.And, *expr.Or, *expr.Not, *expr.IsNull, *expr.Coalesce, *expr.NullIf, *expr.Case, *expr.Array, *expr.AnyAll, *expr.MinMax:
+		default:
+			fixed = false
+		}
+		return fixed
+	})
+	return depends && fixed
+}
+
+// unwrapScalar replaces (SELECT argument), a common idiom of policies, by the argument.
+func unwrapScalar(e expr.Expr) expr.Expr {
+	if s, ok := e.(*expr.Subquery); ok && s.Kind == expr.Scalar {
+		if p, ok := s.Plan.(*plan.Project); ok && len(p.Exprs) == 1 && isArgument(p.Exprs[0]) {
+			if from, ok := p.Input.(*plan.Values); ok && len(from.Rows) == 1 {
+				return p.Exprs[0]
+			}
+		}
+	}
+	return e
+}
+
+// withSortKeys appends the keys of a plan's order to its columns.
+func withSortKeys(n plan.Node) (plan.Node, []plan.SortKey) {
+	if w, ok := n.(*plan.With); ok {
+		body, keys := withSortKeys(w.Body)
+		return &plan.With{Bindings: w.Bindings, Body: body}, keys
+	}
+	rows, keys := orderOf(n)
+	return project(rows, slices.Concat(plan.Identity(n), plan.SortExprs(keys))...), keys
+}
+
+// orderOf returns the order of a plan's rows, over a plan that may have more columns.
+func orderOf(n plan.Node) (plan.Node, []plan.SortKey) {
+	sorted := optimize.Resorted(n)
+	if sorted == n {
+		return n, nil
+	}
+	if p, ok := sorted.(*plan.Project); ok {
+		sorted = p.Input
+	}
+	return sorted.Inputs()[0], sorted.(*plan.Sort).Keys
+}
+
+func project(in plan.Node, exprs ...expr.Expr) *plan.Project {
+	p := &plan.Project{Input: in, Exprs: exprs}
+	for _, e := range exprs {
+		p.Cols = append(p.Cols, plan.Column{Type: e.Type()})
+	}
+	return p
+}

@@ -1,0 +1,39 @@
+package route
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+)
+
+// Direct reports whether the statement may do without a query: it runs alone, on the newest rows of tables, and no setting asks for a
+// version or an executor.
+func (s *Frame) Direct() bool {
+	m := s.session.Modes()
+	return s.outer == nil && s.around == nil && s.analysis == nil && !s.needsSnapshot() && !m.Latest && m.AsOf == "" &&
+		m.Route != "row" && m.Route != "analytic"
+}
+
+// Evaluate calls fn while ectx has the limits that a query would give its expressions.
+func (s *Frame) Evaluate(ctx context.Context, ectx *expr.Ctx, fn func() error) error {
+	check, most, places := ectx.Check, ectx.MaxValue, ectx.Places
+	defer func() { ectx.Check, ectx.MaxValue, ectx.Places = check, most, places }()
+	if ectx.Check, ectx.Places = ctx.Err, &s.places; s.o.Memory != nil {
+		ectx.MaxValue = s.o.Memory.MaxValue
+	}
+	return fn()
+}
+
+// PrimaryKey returns the values of the whole primary key by which a query finds its one row, and the rest of its condition, which may
+// be nil. key is nil for any other query.
+func (s *Frame) PrimaryKey(ctx context.Context, r *Route, args []row.Value) (key []expr.Evaluator, rest expr.Predicate, err error) {
+	if err := s.awaitDefinitions(ctx, r.relations); err != nil || r.queries || r.secured {
+		return nil, nil, err
+	}
+	if r, err = s.Plan(ctx, r, args); err != nil {
+		return nil, nil, err
+	}
+	key, rest = r.row.PrimaryKey()
+	return key, rest, nil
+}

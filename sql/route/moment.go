@@ -1,0 +1,49 @@
+package route
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Moment is the rows of tables, with the transaction's own changes, as a statement has found them. The queries of a stable function read it.
+type Moment struct{ src source }
+
+// FixMoment fixes the present state. The caller must close it.
+func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
+	if err := s.o.Sequencer.AwaitAcknowledged(ctx); err != nil {
+		return nil, err
+	}
+	if s.session.Modes().Latest {
+		if err := s.o.WaitApplied(ctx, s.o.Log.End()); err != nil {
+			return nil, err
+		}
+	}
+	m = &Moment{}
+	if m.src.newest, err = s.o.Tables.Snapshot(); err == nil && s.session.Modes().AsOf == "" {
+		m.src.own = s.session.Begin().Freeze()
+	}
+	return m, err
+}
+
+// Open reports whether the moment can be read. m may be nil.
+func (m *Moment) Open() bool { return m != nil && m.src.newest != nil }
+
+// Close releases the state.
+func (m *Moment) Close() { _ = m.src.close() }
+
+// ReadAt makes the frame's queries read a moment, unless one of their relations was defined after it.
+func (s *Frame) ReadAt(m *Moment) { s.moment = m }
+
+// shared returns the source whose state a query must read, or nil.
+func (s *Frame) shared(r *Route) *source {
+	if s.around != nil || !s.moment.Open() {
+		return s.around
+	}
+	at := s.moment.src.newest.Position()
+	if slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool { return at.Less(rel.RowsSince) }) {
+		return nil
+	}
+	return &s.moment.src
+}

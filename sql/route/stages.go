@@ -1,0 +1,158 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// The stored rows of a view with two stages follow its inputs by a later commit. A statement that could notice this merges the view's
+// parts at its own version instead. Where that is impossible or costly, it waits for the commit.
+
+// readsExchanged reports whether a statement reads a view that depends on the writer's exchange.
+func (s *Frame) readsExchanged(r *Route) bool {
+	return r.views && s.effort == nil && s.o.Catalog.Current().ExchangedSources(r.relations...) != nil
+}
+
+// neededInput returns the Position up to which such a view must have its input. Having read the view does not raise it, or a session
+// would wait for another exchange in each statement.
+func (s *Reader) neededInput() log.Position {
+	needed := s.wanted(true)
+	if s.o.Frozen {
+		return s.o.Log.End()
+	} else if needed == s.exchanged.seen && !s.session.Modes().Latest {
+		needed = s.exchanged.needed
+	}
+	return slices.MaxFunc([]log.Position{needed, s.o.Catalog.Current().Position(), dist.Overdue(s.o.Log, s.o.Clock.Now())}, log.Position.Compare)
+}
+
+// findBehind is dist.Behind for the newest version.
+func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, error) {
+	held, err := s.o.Versions.Acquire(ctx, s.o.Catalog.Current().Position())
+	if err != nil {
+		return nil, err
+	}
+	view, err := dist.Behind(s.o.Log, held.Value, r.relations, s.neededInput())
+	return view, errors.Join(err, held.Release())
+}
+
+// mergedAtRead returns the route in which views are replaced by queries over their parts, as far as the statement needs that.
+func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
+	if !s.readsExchanged(r) || plan.Modifies(r.node) || len(s.given) > 0 || s.session.Modes().AsOf != "" {
+		return r, nil
+	}
+	snap := s.o.Catalog.Current()
+	exact := s.outer != nil || s.needsSnapshot() || compares(snap, r.relations)
+	if !exact {
+		if view, err := s.findBehind(ctx, r); view == nil || err != nil {
+			return r, err
+		}
+	}
+	replaced := false
+	var merge func(plan.Node) plan.Node
+	merge = func(n plan.Node) plan.Node {
+		scan, ok := n.(*plan.Scan)
+		if !ok || !exact && !s.o.Frozen && (!scan.Relation.Staged() || scan.Relation.Stage.Gathers) {
+			return n
+		}
+		query := s.equalQuery(snap, scan.Relation)
+		if query == nil {
+			return n
+		}
+		replaced = true
+		return &plan.Project{Output: scan.Output, Input: plan.Rewrite(query, merge), Exprs: plan.Identity(query)}
+	}
+	node := plan.Rewrite(r.node, merge)
+	if !replaced {
+		return r, nil
+	}
+	merged, err := Prepare(ctx, node)
+	if err == nil {
+		merged.pinned = r.pinned
+	}
+	return merged, err
+}
+
+// compares reports whether a statement reads, beside a view with two stages, another relation with sharded sources or a source of that view.
+func compares(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
+	var seen []*catalog.Relation
+	for _, rel := range relations {
+		sources := snap.WithSources(rel)
+		if slices.ContainsFunc(sources, snap.Sharded) && slices.ContainsFunc(seen, snap.Sharded) ||
+			slices.ContainsFunc(sources, func(in *catalog.Relation) bool { return slices.Contains(seen, in) }) {
+			return true
+		}
+		seen = append(seen, sources...)
+	}
+	return false
+}
+
+// equalQuery returns a query that gives this session the rows of a view with two stages, or of a view over one; nil: there is none.
+func (s *Frame) equalQuery(snap *catalog.Snapshot, view *catalog.Relation) (query plan.Node) {
+	var err error
+	switch {
+	case view.Spread != nil, view.PartOf != 0, view.SharedTime, view.SkipsFaults(), s.redefined(view), snap.ExchangedSources(view) == nil:
+		return nil
+	case view.Staged():
+		query, err = s.o.MergedQuery(view, snap)
+	case view.Final, view.Temporal, view.KeepsRows, view.Expires(), snap.Outlived(view) != nil:
+		return nil
+	default:
+		if query, err = s.o.ViewQuery(view, snap); err == nil {
+			query = optimize.WithPartials(query)
+		}
+	}
+	// A view whose query does not bind has stopped, and reading its rows says so.
+	if err != nil || plan.ReadsZone(query) && bind.ZoneOfView(s.session.Modes().Location) != view.TimeZone {
+		return nil
+	}
+	return query
+}
+
+// exchangedVersion is anyVersion that first waits for the exchange.
+func (s *Frame) exchangedVersion(ctx context.Context, r *Route) (Version, error) {
+	if !s.readsExchanged(r) {
+		return s.anyVersion(ctx, r)
+	}
+	needed := s.neededInput()
+	if err := s.awaitExchange(ctx, r, needed); err != nil {
+		return nil, err
+	}
+	h, err := s.anyVersion(ctx, r)
+	if len(r.relations) == 1 { // else the session has seen later input, and the stored rows must not take it back in time
+		s.exchanged.needed, s.exchanged.seen = needed, s.seen
+	}
+	return h, err
+}
+
+func (s *Frame) awaitExchange(ctx context.Context, r *Route, needed log.Position) error {
+	view := s.o.Catalog.Current().ExchangedSources(r.relations...)[0]
+	switch tx := s.session.Tx(); {
+	case s.session.Modes().AsOf != "":
+		return errs.SQL(codes.FeatureNotSupported, "miracledb.as_of is not supported for materialized view %q, which reads a sharded stream", view.Name)
+	case tx != nil && tx.Isolation == txn.Serializable:
+		return errs.SQL(codes.FeatureNotSupported, "isolation level SERIALIZABLE is not supported for materialized view %q, which reads a sharded stream", view.Name)
+	case s.outer != nil || s.pinned != nil:
+		return nil
+	case s.o.Frozen:
+		behind, err := s.findBehind(ctx, r)
+		if behind != nil {
+			s.session.Warn(codes.Warning, "materialized view %q had not received the last results of the shards at the restored position", behind.Name)
+		}
+		return err
+	}
+	at, err := s.o.Shards.AwaitExchange(ctx, s.o.Log, s.o.Versions, r.relations, needed)
+	s.Saw(at)
+	return err
+}
