@@ -6,6 +6,8 @@ import (
 	"math"
 	"unsafe"
 
+	"github.com/apache/arrow/go/v17/arrow"
+
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
@@ -57,12 +59,15 @@ type RecordChange struct {
 	Relation *catalog.Relation
 	// Key is the heap key; nil for append-only relations.
 	Key []byte
-	// Row is the new row; nil is a delete.
+	// Row is the new row; nil is a delete. DecodeEncoded leaves it empty.
 	Row row.Row
 	// Encoded is Row as the heap keeps it; nil is a delete.
 	Encoded []byte
+	// Old is the row that the heap has at Key before the change, or nil if it has none. It counts only if OldKnown is set.
+	Old []byte
 	// Index is the record's place in its batch.
-	Index int32
+	Index    int32
+	OldKnown bool
 	// Generated is set when the key was made of the record's place.
 	Generated bool
 }
@@ -82,6 +87,9 @@ type Fault struct {
 type Decoded struct {
 	Changes []RecordChange
 	Faults  []Fault
+	// Columns are rows of Stream, in place of Changes.
+	Columns []arrow.Record
+	Stream  *catalog.Relation
 	// Placed is set by an Encoder: the changes are those of all batches of the append, validated before it.
 	Placed bool
 	// Incomplete is set by an Encoder that wrote Rejections or RawRecords: their effects are known only by decoding the records.
@@ -126,8 +134,11 @@ type Codec struct {
 	rowID    int // the hidden _rowid, -1: none
 	// generated says that the row decoded last has a _rowid made of its place.
 	generated bool
+	// borrowed is the memory of every decoded row during DecodeEncoded, and otherwise nil.
+	borrowed  row.Row
 	retried   []Retried
 	placement placement
+	system    *systemColumns
 	canonical []byte // scratch
 	it        record.Iterator
 }
@@ -139,6 +150,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 		rules = &Rules{}
 	}
 	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.HasID(rel), placement: placementOf(rel), format: formatOf(rel.Options["format"])}
+	c.system = systemColumnsOf(rel)
 	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: releasedText}
 	for i, col := range rel.Columns {
 		switch {
@@ -204,7 +216,7 @@ func isNow(def string) bool {
 // Placed says that what a record means depends on the offset or the timestamp that the log gives it: it can be decoded for
 // good only once it is there.
 func (c *Codec) Placed() bool {
-	return c.rowID >= 0 || len(c.arrival) > 0 || c.mapped != nil && c.mapped.metadata != nil
+	return c.rowID >= 0 || c.system != nil || len(c.arrival) > 0 || c.mapped != nil && c.mapped.metadata != nil
 }
 
 // Final reports whether what was decoded before the append will be what is decoded after it: not when a fault may be for want
@@ -222,6 +234,9 @@ func (c *Codec) Decode(batches []byte, at Place) (*Decoded, error) {
 // DecodeWithin is Decode for batches that can still be refused. Errors: also errs.Limit, when the result takes more than most bytes.
 func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decoded, error) {
 	d, size := &Decoded{}, limit.Bytes(0)
+	if first, err := record.ParseHeader(batches); err == nil { // the count is the client's word, so the bytes bound it
+		d.Changes = make([]RecordChange, 0, max(0, min(int(first.Count), len(batches)/32)))
+	}
 	err := c.each(batches, at, func(index int32, r record.Record) error {
 		if size > most {
 			return errs.New(errs.Limit, "the rows of this batch for %q take more than %v of memory", c.Relation.Name, most).
@@ -232,7 +247,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decod
 			return nil
 		}
 		if reason == "" {
-			reason = cmp.Or(c.misplaced(row, r.Key, at), c.placement.fault(row, at.Partition))
+			reason = cmp.Or(c.misplaced(row, r.Key, at), c.placement.fault(row, at.Partition), c.system.fill(row, &r, at))
 		}
 		if reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
@@ -240,18 +255,28 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decod
 			return nil
 		}
 		ch := RecordChange{Relation: c.Relation, Index: index, Generated: c.generated}
-		if c.Relation.Keyed() {
-			ch.Key = rows.Key(nil, c.Relation, row)
+		if table := c.Relation.AsTable(); table.Keyed() {
+			ch.Key = rows.Key(nil, table, row)
 		}
 		if does == writes {
-			ch.Row, ch.Encoded = row, rows.Encode(row)
+			if ch.Row, ch.Encoded = row, rows.Encode(row); c.borrowed != nil {
+				ch.Row = c.borrowed[:0:0]
+			}
+			size += valueBytes(row) // a replay decodes it
 		}
 		d.Changes = append(d.Changes, ch)
-		size += changeBytes + valueBytes(ch.Row) + limit.Bytes(len(ch.Key)+2*len(ch.Encoded))
+		size += changeBytes + limit.Bytes(len(ch.Key)+2*len(ch.Encoded))
 		return nil
 	})
 	d.Retried, d.provisional = c.retried, c.mapped != nil && c.mapped.provisional
 	return d, err
+}
+
+// DecodeEncoded is DecodeWithin for a caller that needs only the Encoded form of rows, which takes a fraction of their memory.
+func (c *Codec) DecodeEncoded(batches []byte, at Place, most limit.Bytes) (*Decoded, error) {
+	c.borrowed = make(row.Row, len(c.schema.Columns))
+	defer func() { c.borrowed = nil }()
+	return c.DecodeWithin(batches, at, most)
 }
 
 // changeBytes is about what a RecordChange or Fault takes beside its contents.
@@ -283,7 +308,9 @@ func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults 
 			row, reason = c.released.direct(&r, at)
 		}
 		if reason == "" && row != nil {
-			reason = c.placement.fault(row, at.Partition)
+			if reason = c.placement.fault(row, at.Partition); reason == "" {
+				reason = c.system.fill(row, &r, at)
+			}
 		}
 		if reason != "" {
 			faults = append(faults, NewFault(index, r, reason))
@@ -300,14 +327,19 @@ func (c *Codec) each(batches []byte, at Place, fn func(index int32, r record.Rec
 		c.mapped.begin(at)
 	}
 	return eachRecord(&c.it, batches, func(index int32, r record.Record) error {
-		return cmp.Or(fn(index, r), c.broken())
+		err, broken := fn(index, r), c.broken()
+		if err != nil {
+			return err
+		}
+		return broken
 	})
 }
 
 // broken gives the fault of the log that kept a record from being judged, once.
 func (c *Codec) broken() (err error) {
 	if m := c.mapped; m != nil {
-		if err = cmp.Or(m.valueSchemas.broken, m.keySchemas.broken); err != nil {
+		if m.valueSchemas.broken != nil || m.keySchemas.broken != nil { // cmp.Or is slow for each record
+			err = cmp.Or(m.valueSchemas.broken, m.keySchemas.broken)
 			m.valueSchemas.broken, m.keySchemas.broken = nil, nil
 		}
 		return err

@@ -34,6 +34,7 @@ type Committed struct {
 	// placement is for the raw records that a transaction may have beside its rows.
 	placement placement
 	metadata  *Metadata
+	system    *systemColumns
 }
 
 // NewCommitted compiles the reader of one version of a relation.
@@ -48,7 +49,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 		}
 	}
 	c := &Committed{Relation: rel, text: jsonrow.NewVerbatimDecoder(text, opts), carried: carriedColumns(text), placement: placementOf(rel),
-		metadata: MetadataOf(rel)}
+		metadata: MetadataOf(rel), system: systemColumnsOf(rel)}
 	if len(c.carried) > 0 {
 		beside := &row.Schema{Columns: slices.Clone(text.Columns)}
 		for _, i := range c.carried {
@@ -66,7 +67,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 	d := &Decoded{}
 	return d, eachRecord(&c.it, batches, func(index int32, r record.Record) error {
-		ch, reason := c.change(r, at.Partition)
+		ch, reason := c.change(r, at)
 		if ch.Index = index; reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
 		} else {
@@ -77,16 +78,18 @@ func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 }
 
 // Change returns what one record of a table does, or the reason why it is a fault.
-func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) { return c.change(r, 0) }
+func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) {
+	return c.change(r, Place{})
+}
 
-func (c *Committed) change(r record.Record, partition int32) (_ RecordChange, reason string) {
-	borrowed, reason := c.row(r, partition)
+func (c *Committed) change(r record.Record, at Place) (_ RecordChange, reason string) {
+	borrowed, reason := c.row(r, at)
 	if reason != "" {
 		return RecordChange{}, reason
 	}
 	ch := RecordChange{Relation: c.Relation}
-	if c.Relation.Keyed() {
-		ch.Key = rows.Key(nil, c.Relation, borrowed)
+	if table := c.Relation.AsTable(); table.Keyed() {
+		ch.Key = rows.Key(nil, table, borrowed)
 	}
 	if r.Value != nil {
 		ch.Row, ch.Encoded = make(row.Row, len(borrowed)), rows.Encode(borrowed)
@@ -100,13 +103,13 @@ func (c *Committed) change(r record.Record, partition int32) (_ RecordChange, re
 // DecodeColumns implements Reader.
 func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
 	err = eachRecord(&c.it, batches, func(index int32, r record.Record) error {
-		borrowed, reason := c.row(r, at.Partition)
+		borrowed, reason := c.row(r, at)
 		if reason == "" {
 			reason = c.placement.fault(borrowed, at.Partition)
 		}
 		if reason != "" {
 			faults = append(faults, NewFault(index, r, reason))
-		} else {
+		} else if r.Value != nil { // the tombstone of an erased event adds no row
 			b.AppendRow(borrowed)
 		}
 		return nil
@@ -116,7 +119,7 @@ func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (fau
 
 // row reads a record's row, or a tombstone's key columns, into memory that the next call reuses. Besides what the writer has
 // rejected, only a record from a release without valuesHeader can be a fault.
-func (c *Committed) row(r record.Record, partition int32) (into row.Row, reason string) {
+func (c *Committed) row(r record.Record, at Place) (into row.Row, reason string) {
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, reason
 	}
@@ -125,7 +128,8 @@ func (c *Committed) row(r record.Record, partition int32) (into row.Row, reason 
 	case err != nil:
 	case r.Value != nil:
 		if into, err = c.value(r, values); err == nil {
-			c.metadata.fillPlace(into, partition, r.Offset)
+			c.metadata.fillPlace(into, at.Partition, r.Offset)
+			return into, c.system.fill(into, &r, at)
 		}
 	case values != nil:
 		into = values

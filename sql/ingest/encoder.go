@@ -1,7 +1,9 @@
 package ingest
 
 import (
+	"cmp"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +35,7 @@ type Encoder struct {
 	decoded    Decoded
 	buf, key   []byte
 	size       int
+	dealt      int64 // rows without a key that were spread over partitions in turn
 }
 
 // shape is how rows of a relation are written.
@@ -48,6 +51,7 @@ type shape struct {
 	// carried and carriedKey are the columns that valuesHeader has of a row and of a tombstone.
 	carried, carriedKey []int
 	metadata            *Metadata
+	system              *systemColumns
 }
 
 // shapes caches shapes by relation id: to make one costs more than to encode a small transaction.
@@ -57,9 +61,10 @@ func shapeOf(rel *catalog.Relation) *shape {
 	slot := &shapes[uint32(rel.ID)%uint32(len(shapes))]
 	s := slot.Load()
 	if s == nil || s.rel != rel {
-		schema := rel.RowSchema()
-		shardKey, _ := rel.ShardKey()
-		s = &shape{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema), MetadataOf(rel)}
+		system := systemColumnsOf(rel)
+		schema := system.hide(rel.RowSchema())
+		shardKey := hashedColumn(rel)
+		s = &shape{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema), MetadataOf(rel), system}
 		if s.keyFormat != "" { // Committed reads only canonical keys
 			s.carriedKey = schema.Key
 		}
@@ -75,6 +80,9 @@ type stream struct {
 	records int32
 }
 
+// idleStreams are empty. A builder keeps its buffer, which would otherwise grow step by step for each commit.
+var idleStreams = sync.Pool{New: func() any { return new(stream) }}
+
 // NewEncoder starts an encoder whose records have the timestamp now; partitions tells how many a topic has, rows about how
 // many rows come.
 func NewEncoder(now time.Time, partitions func(log.TopicID) int32, rows int) *Encoder {
@@ -89,7 +97,8 @@ func (e *Encoder) add(p log.Partition, key, value []byte, headers ...record.Head
 func (e *Encoder) addAt(timestamp int64, p log.Partition, key, value []byte, headers ...record.Header) (index int32, err error) {
 	s := e.streams[p]
 	if s == nil {
-		s = &stream{builder: record.Builder{Codec: e.Codec}}
+		s = idleStreams.Get().(*stream)
+		s.builder.Codec = e.Codec
 		e.streams[p] = s
 		e.order = append(e.order, p)
 	}
@@ -139,6 +148,12 @@ func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
 	return err
 }
 
+// Replaces says what the heap has at the key of the last Row; nil: nothing.
+func (e *Encoder) Replaces(old []byte) {
+	c := &e.decoded.Changes[len(e.decoded.Changes)-1]
+	c.Old, c.OldKnown = old, true
+}
+
 // Record is Row without the typed form: it keeps nothing of old and r. It gives the record's index in its partition's batches.
 func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, err error) {
 	if rel == Rejections {
@@ -146,10 +161,14 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	} else if rel == RawRecords {
 		return e.raw(r)
 	}
-	if e.shape == nil || e.shape.rel != rel {
+	if rel = cmp.Or(rel.Stream, rel); e.shape == nil || e.shape.rel != rel {
 		e.shape, e.width = shapeOf(rel), e.partitions(rel.Topic)
 	}
 	s := e.shape
+	e.decoded.Incomplete = e.decoded.Incomplete || s.system != nil
+	if rel.Events != nil && r == nil {
+		return e.eraseEvent(old)
+	}
 	var recordKey, value []byte
 	var headers []record.Header
 	if rel.Keyed() {
@@ -166,12 +185,18 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	p.Index = PartitionBy(s.partitioner, recordKey, e.width)
 	if s.shardKey >= 0 && r != nil {
 		e.key = AppendShardKey(e.key[:0], s.schema.Columns[s.shardKey].Type, r[s.shardKey])
-		recordKey, p.Index = e.key, PartitionOf(e.key, s.shardPartitions)
+		recordKey, p.Index = e.key, PartitionBy(rel.Partitioner, e.key, s.shardPartitions)
+	} else if rel.Partitioner == catalog.ByPartition {
+		e.dealt++
+		p.Index = int32((e.now + e.dealt) % int64(max(e.width, 1)))
 	}
 	if r != nil {
 		e.buf = s.json.AppendJSON(e.buf[:0], r)
 		value = e.buf
 		headers = withValues(jsonNulls(s.schema, r), s.carried, r)
+		if rel.Events != nil {
+			headers = withRevision(headers, r[rel.Events.Revision].Int())
+		}
 		if e.Rewritten[rel.ID] {
 			headers = append(headers, mark(rewrittenHeader))
 		}
@@ -184,7 +209,7 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	return e.add(p, recordKey, value, headers...)
 }
 
-// Finish gives the batches and their typed form.
+// Finish gives the batches and their typed form. It is the last call.
 func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 	batches := make([]log.PartitionBatch, 0, len(e.order))
 	for _, p := range e.order {
@@ -193,8 +218,12 @@ func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 			return nil, nil, err
 		}
 		batches = append(batches, log.PartitionBatch{Partition: p, Batch: join(s.batches)})
+		if delete(e.streams, p); e.size <= batchBytes {
+			s.batches, s.records = nil, 0
+			idleStreams.Put(s)
+		}
 	}
-	return batches, &e.decoded, nil
+	return batches, new(e.decoded), nil // the log keeps it, and should not keep the encoder
 }
 
 // Size is about how many bytes of records there are.

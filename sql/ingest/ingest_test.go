@@ -306,7 +306,7 @@ func FuzzDecodeFramed(f *testing.F) {
 			for _, sequence := range []uint64{5, 6, 20, 21} {
 				at := ingest.Place{Topic: log.TopicID{1}, Position: log.Position{Sequence: sequence}}
 				stream, table := relation(catalog.Stream, nil, columns(t)), relation(catalog.Table, []int{0}, columns(t))
-				stream.Mapping, table.Mapping = int(sequence%2), int(sequence%2)
+				stream.Mapping, table.Mapping = catalog.Semantics(sequence%2), catalog.Semantics(sequence%2)
 				stream.Options, table.Options = map[string]string{"format": format}, map[string]string{"format": format}
 				c, err := ingest.New(table, nil, writers{})
 				if err != nil {

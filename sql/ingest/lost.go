@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Lost is a change that SQL committed and that a release up to f0cf5dfe8736 rejected when it replayed the log.
+// Lost is a change that SQL committed and that a release up to 0.20261225 rejected when it replayed the log.
 type Lost struct {
 	RecordChange
 	Partition int32

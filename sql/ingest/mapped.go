@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/internal/schema"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // mapped reads records by versions 1 and 2 of the rules: docs/guides/records.md.
@@ -32,11 +33,14 @@ type mapped struct {
 
 func newMapped(c *Codec, defaults row.Row, w Writers) *mapped {
 	rel := c.Relation
-	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping == 1}
+	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping < catalog.TextSemantics}
 	m := &mapped{Codec: c}
 	for i, col := range rel.Columns {
 		if o.Columns = append(o.Columns, col.Options); col.NotNull {
 			m.notNull = append(m.notNull, i)
+		}
+		if c.system.has(i) {
+			o.Columns[i] = c.system.options(i)
 		}
 		if col.Generated != "" {
 			o.Generated = append(o.Generated, i)
@@ -164,7 +168,11 @@ func (m *mapped) change(r record.Record, at Place, anyJSON bool) (into row.Row, 
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, false, reason
 	}
-	into = make(row.Row, len(m.schema.Columns))
+	if into = m.borrowed; into == nil {
+		into = make(row.Row, len(m.schema.Columns))
+	} else {
+		clear(into)
+	}
 	if r.Value == nil {
 		key := r.Key
 		if m.keys != nil && m.keys.Format == "auto" {
@@ -176,8 +184,9 @@ func (m *mapped) change(r record.Record, at Place, anyJSON bool) (into row.Row, 
 	if err != nil {
 		return nil, false, err.Error()
 	}
-	for i := range v.Row {
-		into[i] = row.Own(v.Row[i])
+	copy(into, v.Row)
+	for i := 0; m.borrowed == nil && i < len(into); i++ {
+		into[i] = row.Own(into[i])
 	}
 	for _, h := range r.Headers {
 		if string(h.Key) == jsonNull {
@@ -191,6 +200,9 @@ func (m *mapped) change(r record.Record, at Place, anyJSON bool) (into row.Row, 
 	}
 	for _, i := range m.volatile {
 		if into[i].Kind() == missing.Kind() {
+			if catalog.CalledIn(m.Relation.Columns[i].Default) != nil {
+				return nil, false, "column \"" + m.schema.Columns[i].Name + "\" is missing and its default calls a function, which only SQL does"
+			}
 			return nil, false, "column \"" + m.schema.Columns[i].Name + "\" is missing and its default is volatile"
 		}
 	}

@@ -62,6 +62,10 @@ func MetadataOf(rel *catalog.Relation) *Metadata {
 			key = append(key, i)
 		}
 	}
+	if e := rel.Events; e != nil && key == nil && rel.Options[mapping.KeyFormat] != "none" { // the stream's key is the record's too
+		c := &rel.Columns[e.Key]
+		columns, key = append(columns, MetadataColumn{mapping.Source{Part: mapping.Key, Default: true}, e.Key, c.Name, c.Type}), []int{e.Key}
+	}
 	if columns == nil {
 		return nil
 	}
@@ -123,7 +127,7 @@ func (m *Metadata) placed() bool {
 func NeedRecords(snap *catalog.Snapshot, relations []delta.RelationID) bool {
 	return slices.ContainsFunc(relations, func(id delta.RelationID) bool {
 		rel, _ := snap.ByID(id)
-		return id == Rejections.ID || MetadataOf(rel).placed()
+		return id == Rejections.ID || MetadataOf(rel).placed() || systemColumnsOf(rel) != nil
 	})
 }
 
@@ -243,7 +247,7 @@ func isInternal(h record.Header) bool {
 	case jsonNull, valuesHeader, textKeyHeader, rewrittenHeader, retriedHeader:
 		return true
 	}
-	return false
+	return isEventHeader(h)
 }
 
 // headersValue returns headers as a jsonb object; NULL if there are none.

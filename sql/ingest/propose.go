@@ -168,7 +168,7 @@ var quoteIdent = expr.Lookup("quote_ident", row.Text)
 
 // quote returns a name in quotes where SQL needs them.
 func quote(name string) string {
-	v, err := quoteIdent.Eval(&expr.Ctx{}, []row.Value{row.NewText(name)})
+	v, err := quoteIdent.Eval(expr.InZone(nil), []row.Value{row.NewText(name)})
 	if err != nil {
 		return sql.Quote(name)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
@@ -262,10 +263,8 @@ func (r *retry) copy(ctx context.Context, list []candidate) error {
 		if !errors.Is(err, log.ErrExpectation) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, retryPause) {
 			return ctx.Err()
-		case <-time.After(retryPause):
 		}
 	}
 	return errs.SQL(codes.SerializationFailure, "other writers keep appending to topic %q", r.codec.Relation.TopicName).

@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -27,46 +28,68 @@ func AppendShardKey(dst []byte, t row.Type, v row.Value) []byte {
 	return row.AppendText(dst, t, v)
 }
 
-// ShardPartition returns the partition of a sharded stream's rows whose key is v, a value of that column's type. It says where all
-// of them are only while rel.PlacedByKey.
+// PartitionOfKey returns the partition of the rows whose shard key is v, a value of type t.
+func PartitionOfKey(p catalog.Placement, t row.Type, v row.Value) int32 {
+	if p.Partitioner == catalog.ByPartition {
+		return int32(v.Int() & math.MaxInt32)
+	}
+	return PartitionBy(p.Partitioner, AppendShardKey(nil, t, v), p.Partitions)
+}
+
+// ShardPartition is PartitionOfKey for a relation that has a Placement. It says where all such rows are only while rel.PlacedByKey.
 func ShardPartition(rel *catalog.Relation, v row.Value) int32 {
-	column, _ := rel.ShardKey()
-	return PartitionOf(AppendShardKey(nil, rel.Columns[column].Type, v), rel.ShardPartitions())
+	column, p := rel.Placement()
+	return PartitionOfKey(p, rel.Columns[column].Type, v)
 }
 
 // placement checks that produced rows of a sharded stream are in the partitions of their keys. The zero placement accepts all.
 type placement struct {
-	column     int
-	of         row.Type
-	partitions int32
-	key        []byte // scratch
+	catalog.Placement
+	column int
+	of     row.Type
+	key    []byte // scratch
+}
+
+// hashedColumn returns the column whose hash chooses the partition of a sharded stream's row; -1: none.
+func hashedColumn(rel *catalog.Relation) int {
+	if column, ok := rel.ShardKey(); ok && rel.Partitioner != catalog.ByPartition {
+		return column
+	}
+	return -1
 }
 
 func placementOf(rel *catalog.Relation) placement {
-	if !rel.PlacedByKey() {
+	if !rel.PlacedByKey() || hashedColumn(rel) < 0 {
 		return placement{}
 	}
-	column, _ := rel.ShardKey()
-	return placement{column: column, of: rel.Columns[column].Type, partitions: rel.ShardPartitions()}
+	column, p := rel.Placement()
+	return placement{Placement: p, column: column, of: rel.Columns[column].Type}
+}
+
+// partitionerAdvice names each partitioner for the authors of producers.
+var partitionerAdvice = map[string]string{
+	"":      "the murmur2 partitioner (librdkafka needs partitioner=murmur2_random)",
+	"crc32": "the crc32 partitioner (librdkafka's default)",
+	"fnv1a": "the fnv1a partitioner (Sarama's default)",
 }
 
 // fault says why a row cannot come from a partition; "": it can.
 func (p *placement) fault(r row.Row, partition int32) string {
-	if p.partitions <= 1 {
+	if p.Partitions <= 1 {
 		return ""
 	}
 	p.key = AppendShardKey(p.key[:0], p.of, r[p.column])
-	if want := PartitionOf(p.key, p.partitions); want != partition {
-		return fmt.Sprintf("the record is in partition %d, and its shard key %.200q belongs in partition %d of %d: produce it with that text as its key "+
-			"and the murmur2 partitioner (librdkafka needs partitioner=murmur2_random)", partition, p.key, want, p.partitions)
+	if want := PartitionBy(p.Partitioner, p.key, p.Partitions); want != partition {
+		return fmt.Sprintf("the record is in partition %d, and its shard key %.200q belongs in partition %d of %d: produce it with that text as its key and %s",
+			partition, p.key, want, p.Partitions, partitionerAdvice[p.Partitioner])
 	}
 	return ""
 }
 
 // Route returns the partition in which a record becomes a row of the codec's sharded stream. ok is false if it would be rejected in any.
 func (c *Codec) Route(r record.Record) (partition int32, ok bool) {
-	column, sharded := c.Relation.ShardKey()
-	if !sharded || c.mapped == nil {
+	column := hashedColumn(c.Relation)
+	if column < 0 || c.mapped == nil {
 		return 0, false
 	}
 	c.mapped.begin(Place{})

@@ -45,7 +45,7 @@ func (c *conn) enter(ctx context.Context, name string) (*access.Role, error) {
 	}
 	role, open := gate.Who(v)
 	audited := false
-	if !open && (role == nil || c.certified != role.Name) {
+	if (!open || c.untrusted) && (role == nil || c.certified != role.Name) {
 		var err error
 		if role, audited, err = c.prove(ctx, gate, v); err != nil {
 			return nil, err

@@ -14,6 +14,9 @@ func (c *conn) flush() error {
 	if len(c.out) == 0 {
 		return nil
 	}
+	if c.ending.reason() != nil { // the outcome of a commit may come long after the termination
+		c.ending.limitWrite()
+	}
 	_, err := c.net.Write(c.out)
 	c.out = c.out[:0]
 	if cap(c.out) > 1<<20 {
@@ -36,7 +39,7 @@ func (c *conn) read(most limit.Bytes) (tag byte, body []byte, err error) {
 			return 0, nil, err
 		}
 	}
-	var head [5]byte
+	head := &c.head
 	if _, err := io.ReadFull(c.in, head[:]); err != nil {
 		return 0, nil, err
 	}

@@ -36,6 +36,7 @@ type conn struct {
 	// binding is what a password can be bound to, nil: nothing; certified whom the client's certificate names, "": nobody.
 	binding   []byte
 	certified string
+	untrusted bool                 // see Origin
 	role      *access.Role         // nil before the client has come in
 	encrypted *tls.ConnectionState // nil: in clear
 	spent     spending
@@ -46,6 +47,7 @@ type conn struct {
 	portals map[string]*portal
 	// skipping is set after an error in the extended protocol: messages are ignored until Sync.
 	skipping bool
+	head     [5]byte
 	body     []byte // of the last message; reused
 	messages messages
 	ending   ending
@@ -466,7 +468,7 @@ func (c *conn) describe(context.Context) error {
 		c.begin('t')
 		c.int16(int16(len(params)))
 		for _, t := range params {
-			c.int32(int32(t.OID))
+			c.int32(int32(t.CatalogOID()))
 		}
 		c.end()
 	} else {

@@ -71,12 +71,15 @@ type copyLoad struct {
 	format  row.Format
 	reader  rowReader
 	serial  bool // values of reg* types are looked up in the session
-	batches [copyBatches]copyBatch
+	batches *[copyBatches]copyBatch
 	turn    int // the batch that is being filled
 }
 
+// idleBatches keep their buffers for the next COPY: loaders send many small ones.
+var idleBatches = sync.Pool{New: func() any { return new([copyBatches]copyBatch) }}
+
 func (c *conn) newCopyLoad(cp *sql.Copy) *copyLoad {
-	return &copyLoad{cp: cp, format: c.format, reader: copyReader(cp),
+	return &copyLoad{cp: cp, format: c.format, reader: copyReader(cp), batches: idleBatches.Get().(*[copyBatches]copyBatch),
 		serial: slices.ContainsFunc(cp.Columns, func(c sql.Column) bool { return c.Type.NamesObjects() })}
 }
 
@@ -117,6 +120,11 @@ func (l *copyLoad) write(ctx context.Context, b *copyBatch) (err error) {
 // close waits for the goroutines.
 func (l *copyLoad) close() {
 	for i := range l.batches {
-		l.batches[i].parsing.Wait()
+		b := &l.batches[i]
+		b.parsing.Wait()
+		clear(b.fields[:cap(b.fields)])
+		clear(b.values[:cap(b.values)])
+		*b = copyBatch{fields: b.fields[:0], values: b.values[:0]}
 	}
+	idleBatches.Put(l.batches)
 }

@@ -147,7 +147,7 @@ func (c *conn) rowDescription(cols []sql.Column, formats []int16) {
 		c.string(col.Name)
 		c.int32(int32(col.Table))
 		c.int16(col.Attribute)
-		c.int32(int32(col.Type.OID))
+		c.int32(int32(col.Type.CatalogOID()))
 		size := int16(-1)
 		if info, ok := row.Info(col.Type.OID); ok {
 			size = int16(info.Len)

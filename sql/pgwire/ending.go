@@ -52,7 +52,13 @@ func (c *conn) terminate(reason error) {
 	defer c.ending.mu.Unlock()
 	c.ending.err = reason
 	_ = c.ending.socket.SetReadDeadline(past)
+	c.ending.limitWrite()
 }
+
+// lastWrites is how long each write of a terminated connection may take. A client that reads nothing would otherwise keep its locks.
+const lastWrites = time.Second
+
+func (e *ending) limitWrite() { _ = e.socket.SetWriteDeadline(time.Now().Add(lastWrites)) }
 
 // limitRead bounds how long the next bytes may take; the zero Time: for ever.
 func (c *conn) limitRead(until time.Time) {

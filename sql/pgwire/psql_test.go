@@ -73,3 +73,17 @@ func golden(t *testing.T, file string, got []byte) {
 
 // volatile are sizes, which depend on what was flushed.
 var volatile = regexp.MustCompile(`[0-9]+ (bytes|kB|MB) *`)
+
+func TestADumpGoesOnAfterAnAvroStream(t *testing.T) {
+	psql, err := exec.LookPath("psql")
+	testenv.Need(t, "psql", err)
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE events (s text) WITH (append_only, format = 'avro')", "CREATE TABLE later (n int)")
+	cmd := exec.Command(psql, "-X", s.DSN())
+	cmd.Stdin = strings.NewReader("COPY events FROM stdin;\nit's data\n\\.\nCOPY later FROM stdin;\n1\n\\.\n")
+	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("its records are avro")) {
+		t.Errorf("%v\n%s", err, out)
+	}
+	nodetest.Expect(t, c, "SELECT (SELECT count(*) FROM events) || ' ' || count(*) FROM later", "0 1")
+}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
@@ -29,6 +30,8 @@ type Options struct {
 	Gate *access.Gate
 	// TLS serves clients that ask for TLS; nil: they are told that there is none.
 	TLS *tls.Config
+	// Relay, unless it is nil, connects to the node that runs the sessions of this server's clients.
+	Relay func(context.Context, Origin) (net.Conn, error)
 	// Report hears of faults that no client can be told of; nil: nobody does.
 	Report func(error)
 }
@@ -88,10 +91,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 				return err
 			}
 			// Out of file descriptors, or a client that went away again: neither is the listener's end.
-			select {
-			case <-time.After(acceptPause):
-			case <-ctx.Done():
-			}
+			clock.Sleep(ctx, acceptPause)
 			continue
 		}
 		if err := s.add(c); err != nil {
@@ -116,7 +116,7 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	if t, ok := c.(*net.TCPConn); ok {
 		_ = t.SetNoDelay(true)
 	}
-	cn := newConn(s, c)
+	cn := newConn(s, direct(c))
 	defer cn.close()
 	// The connection learns why it ends before its statement fails.
 	working, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -125,6 +125,10 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 		cn.terminate(shutdownReason(ctx))
 		cancel(shutdownReason(ctx))
 	})()
+	if relayed, ok := c.(Relayed); ok {
+		cn.adopt(relayed.Origin())
+		defer context.AfterFunc(relayed.Gone(), func() { cancel(nil) })()
+	}
 	if err := cn.startup(working); err != nil {
 		return
 	}

@@ -48,6 +48,8 @@ func (c *conn) startup(ctx context.Context) error {
 				return err
 			}
 			continue
+		case c.server.o.Relay != nil:
+			return c.relay(ctx, code, body)
 		case code == codeCancel:
 			if len(body) == 8 {
 				c.server.o.Database.Cancel(int32(binary.BigEndian.Uint32(body)), binary.BigEndian.Uint32(body[4:]))

@@ -54,6 +54,10 @@ func (s *Changer) execute(ctx context.Context, st plan.Statement) error {
 		return s.drop(ctx, st)
 	case *plan.Alter:
 		return s.alter(ctx, st)
+	case *plan.DefineRoutine:
+		return s.defineRoutine(ctx, st)
+	case *plan.SetTriggers:
+		return s.setTriggers(ctx, st)
 	case *plan.CreateType:
 		return s.createType(ctx, st)
 	case *plan.AlterType:
@@ -126,6 +130,9 @@ func (s *Changer) RollbackTo(name string) error {
 	}
 	return s.rebuildOverlay()
 }
+
+// Rewind undoes the definitions that the transaction has lost by a rollback of one statement.
+func (s *Changer) Rewind() error { return s.rebuildOverlay() }
 
 // EndTransaction forgets what the transaction has defined.
 func (s *Changer) EndTransaction() { s.pending = pending{} }

@@ -64,7 +64,7 @@ func (s *Changer) recomputeCorrected(ctx context.Context) error {
 		if view.Kind != catalog.MaterializedView || view.Final || all.Outlived(view) != nil {
 			continue
 		}
-		query, err := viewQuery(view, all)
+		query, err := ViewQuery(view, all)
 		if err != nil { // the view is stopped with that error
 			continue
 		}

@@ -50,7 +50,7 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		if s.db.upgraded() {
 			rel.Semantics = catalog.StreamSemantics
 		}
-		if err := deriveProperties(ctx, rel, c.Query); err != nil {
+		if err := d.distribute(ctx, rel, c.Query); err != nil {
 			return nil, false, err
 		}
 	}
@@ -88,6 +88,9 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 	}
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream || d.temporary {
 		return rel, true, d.add(&catalog.Record{ID: rel.ID, Relation: rel})
+	}
+	if err := d.completeStream(rel); err != nil {
+		return nil, false, err
 	}
 	if err := d.addWithTopic(rel); err != nil {
 		return nil, false, err

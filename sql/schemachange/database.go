@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql/auth"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
@@ -57,8 +56,3 @@ type Database struct {
 
 // New returns the Database of a server.
 func New(o Options) *Database { return &Database{o: o, naming: make(chan struct{}, 1)} }
-
-// ViewQuery binds the query of a materialized view, without regard to privileges.
-func ViewQuery(view *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error) {
-	return viewQuery(view, snap)
-}

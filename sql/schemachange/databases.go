@@ -130,6 +130,11 @@ func (s *Changer) dropDatabase(ctx context.Context, d *definer, old *catalog.Dat
 			return err
 		}
 	}
+	for _, r := range s.snapshot().In(old.ID).Routines() {
+		if err := d.add(&catalog.Record{ID: r.ID, Routine: r, Dropped: true}); err != nil {
+			return err
+		}
+	}
 	for _, t := range s.snapshot().In(old.ID).TypesAndCollations() {
 		if err := d.add(&catalog.Record{ID: t.ID, Type: t, Dropped: true}); err != nil {
 			return err

@@ -262,6 +262,9 @@ func (s *Changer) RaiseMappings(ctx context.Context) error {
 
 // checkMetadata keeps the columns and formats that an earlier release would read differently out of a cluster that still has such a member.
 func (d *definer) checkMetadata(r *catalog.Record) error {
+	if err := d.checkTypes(r); err != nil {
+		return err
+	}
 	rel := r.Relation
 	if rel == nil || r.Dropped || rel.Kind != catalog.Stream || d.s.db.upgraded() {
 		return nil

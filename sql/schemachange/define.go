@@ -1,6 +1,7 @@
 package schemachange
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -34,6 +35,10 @@ type definer struct {
 	replaced delta.RelationID
 	// vacant are the names under which a Kafka cluster had no topic of another program: see log.TopicRecord.
 	vacant []string
+	// doomed are the relations that the statement drops.
+	doomed []delta.RelationID
+	// retargeting is set while routines get the new OID of a row type, which does not change what they do.
+	retargeting bool
 }
 
 // define starts the records of a statement about single objects, shared or temporary.
@@ -90,23 +95,29 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.keepsReferred(r.Relation); err != nil {
 			return err
 		}
-		if err := d.keepsShards(r); err != nil {
+		if err := cmp.Or(d.keepsShards(r), d.keepsWatermarks(r), d.placeKeptRows(r.Relation)); err != nil {
 			return err
 		}
 		if err := d.mayShadow(r.Relation); err != nil {
 			return err
 		}
-		if err := d.checkMetadata(r); err != nil {
+		if err := cmp.Or(d.s.db.checkViewSecurity(r.Relation), d.checkMetadata(r), d.keepsEvents(r)); err != nil {
 			return err
 		}
 		r.Owner = d.s.who().Role.Name
 		if d.place(r); r.Relation != nil && hasRecords(r.Relation) {
 			r.Relation.Mapping = catalog.CurrentMapping
 		}
+		if err := d.completeStages(r); err != nil {
+			return err
+		}
 		if err := d.timed(r); err != nil {
 			return err
 		}
 		if err := d.lockRecord(r); err != nil {
+			return err
+		}
+		if err := d.keepsRoutines(r); err != nil {
 			return err
 		}
 		r.Version = d.s.snapshot().Version(r.ID) + 1
@@ -118,6 +129,9 @@ func (d *definer) add(rs ...*catalog.Record) error {
 			return err
 		}
 		d.s.overlay = next
+		if err := d.checkStagedReaders(r); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -176,6 +190,8 @@ func (d *definer) begin(r *catalog.Record) {
 		made(&r.Relation.Access, r.Relation.Schema, r.Relation.Class())
 	case r.Namespace != nil:
 		made(&r.Namespace.Access, "", catalog.ClassSchema)
+	case r.Routine != nil:
+		made(&r.Routine.Access, r.Routine.Schema, catalog.ClassFunction)
 	case r.Type != nil:
 		made(&r.Type.Access, r.Type.Schema, catalog.ClassType)
 	case r.Database != nil && r.ID != catalog.DatabaseID:

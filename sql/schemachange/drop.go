@@ -24,6 +24,10 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 	for _, name := range st.Missing {
 		s.notice(codes.SuccessfulCompletion, "%s %q does not exist, skipping", strings.ToLower(st.What), name)
 	}
+	routines, err := d.droppedRoutines(st)
+	if err != nil {
+		return err
+	}
 	if err := d.dropAlong(ctx, st.Along); err != nil {
 		return err
 	}
@@ -36,6 +40,9 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 		if err := d.dropIndex(x); err != nil {
 			return err
 		}
+	}
+	if err := d.dropRoutines(ctx, routines, st.Cascade); err != nil {
+		return err
 	}
 	if err := d.dropTypes(ctx, st.Types, st.Cascade); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 )
 
 // exportOptions belong to format = 'iceberg' alone.
-var exportOptions = []string{"namespace", "commit_every", "on_unsupported", "take_over"}
+var exportOptions = []string{"namespace", "commit_every", "on_unsupported", "partition_by", "take_over"}
 
 var validNamespace = regexp.MustCompile(`^[\pL\pN_-]{1,63}(\.[\pL\pN_-]{1,63}){0,7}$`)
 
@@ -30,6 +30,9 @@ func (d *definer) defineExport(p *catalog.Publication, given map[string]string) 
 			delete(p.Options, name)
 		}
 		return nil
+	}
+	if given["partition_by"] != "" && !d.s.db.upgraded() {
+		return notUpgraded("partition_by")
 	}
 	plain := &catalog.Publication{}
 	for _, name := range slices.Sorted(maps.Keys(p.Options)) {
@@ -59,6 +62,9 @@ func (d *definer) aimExport(p *catalog.Publication, m *catalog.Member, r *catalo
 	name := r.Name
 	if r.Schema != "public" {
 		name = r.Schema + "_" + name
+	}
+	if by := p.Option("partition_by"); by != "" && by != "none" && r.OnlyAdds() && r.EventTime() < 0 {
+		d.s.warn(codes.Warning, "the Iceberg table of %q is not partitioned, because the relation has no event_time", r.Name)
 	}
 	m.Table, m.Origin, m.Copy = p.Option("namespace")+"."+icebergName(name), r.ID, true
 	if len(d.s.snapshot().Members(func(o *catalog.Member) bool { return strings.EqualFold(o.Table, m.Table) })) > 0 {

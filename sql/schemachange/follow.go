@@ -40,7 +40,8 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 		case r.ID == old.ID:
 			next.Policies, _, err = followPolicies(c, old, next.Policies)
 		case slices.ContainsFunc(r.Policies, func(p catalog.Policy) bool { return len(p.DependsOn) > 0 }):
-			other, changed := clone(r), false
+			current, _ := d.s.snapshot().ByID(r.ID) // the query of a materialized view may have been rewritten above
+			other, changed := clone(cmp.Or(current, r)), false
 			if other.Policies, changed, err = followPolicies(c, r, r.Policies); changed && err == nil {
 				err = d.add(&catalog.Record{ID: r.ID, Relation: other, Topic: d.s.topicOf(r)})
 			}

@@ -109,7 +109,6 @@ func (g *granting) object(o object) error {
 	return g.store(&before, o)
 }
 
-// orNone is an ACL of columns, which begins with no grant: an empty one is none.
 // store writes an object's new privileges. A role that could change none of them must not get the object's lock by trying.
 func (g *granting) store(before *object, o object) error {
 	same := slices.Equal(before.access.Grants(o.class), o.access.Grants(o.class)) && (o.relation == nil ||
@@ -120,6 +119,7 @@ func (g *granting) store(before *object, o object) error {
 	return g.d.store(o)
 }
 
+// orNone is an ACL of columns, which begins with no grant: an empty one is none.
 func orNone(acl catalog.ACL) catalog.ACL {
 	if len(acl) == 0 {
 		return nil

@@ -87,7 +87,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 	if in == nil && coarser == nil || !successor && rel.SameRows(old) {
 		return nil
 	}
-	if in != nil && (old.Merged() || rel.Merged()) {
+	if in != nil && (hasPartials(old) || hasPartials(rel)) {
 		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: they are partial results of the shards.")
 	}
 	was := programOf(old)

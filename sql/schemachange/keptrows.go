@@ -41,9 +41,13 @@ func (d *definer) stored(rel *catalog.Relation, test func(v *version.Version, co
 	return test(held.Value, columns)
 }
 
-// hasEmitted reports whether a materialized view has rows or, if it is append-only, has ever had any.
+// hasEmitted reports whether a materialized view has rows or, if it is append-only, has ever had any. A sharded view may
+// have them in another shard.
 func (d *definer) hasEmitted(view *catalog.Relation) bool {
 	return d.stored(view, func(v *version.Version, columns *columnar.Relation) bool {
+		if view.Spread != nil && d.s.db.shared() {
+			return true
+		}
 		if view.AppendOnly {
 			return columns != nil && columns.Derived.Next > 0
 		}
@@ -102,7 +106,7 @@ func findMembers(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Membe
 	return snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })
 }
 
-// isReliedOn reports whether something would be lost or sent twice if a materialized view, and so the views that read it, began anew.
+// isReliedOn reports whether something would be lost or sent twice if a materialized view, and so the views that read it, were computed again.
 func (d *definer) isReliedOn(view *catalog.Relation) bool {
 	snap := d.s.snapshot()
 	programOf := d.programs(snap)
@@ -146,10 +150,15 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		rel.AppendOnly, rel.Interleaved, rel.KeepsRows, rel.EventTimes = old.AppendOnly, old.Interleaved, old.KeepsRows, old.EventTimes
 		return true, nil
 	}
+	if same.Semantics = old.Semantics; !streams && rel.Stage == nil && same.SameRows(old) && len(old.Columns) == len(rel.Columns) {
+		if snap := d.s.snapshot(); ivm.Preserves(old, snap, d.programs(snap)) != nil { // only the old circuit has the state of expired events
+			rel.Semantics = old.Semantics
+		}
+	}
 	if old.AppendOnly && rel.SameRows(old) { // its input has got a watermark, which only a new circuit passes on
 		rel.Generation++
 	}
-	fits := extendsColumns(old, rel) && holdsKey(old, rel.Key) && old.AppendOnly == rel.AppendOnly &&
+	fits := extendsColumns(old, rel) && holdsKey(old, rel.Key) && old.AppendOnly == rel.AppendOnly && (old.Spread == nil) == (rel.Spread == nil) &&
 		(old.Final == rel.Final || rel.Semantics < catalog.StreamSemantics)
 	if grows := len(rel.Columns) > len(old.Columns); old.AppendOnly {
 		sameID = fits && reliedOn
@@ -180,7 +189,7 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 		reason = "a member of the cluster runs an earlier release"
 	case was == nil:
 		reason = "the old query no longer compiles"
-	case old.Merged() || rel.Merged():
+	case hasPartials(old) || hasPartials(rel):
 		reason = "they are partial results of the shards"
 	case old.AppendOnly && !rel.AppendOnly:
 		reason = "the new query does not only add rows"

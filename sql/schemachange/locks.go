@@ -300,7 +300,7 @@ func alterLocks(snap *catalog.Snapshot, st *plan.Alter) []txn.TableLock {
 		return locks
 	}
 	rest := clone(st.New)
-	rest.ForeignKeys, rest.Options, rest.Timing = nil, st.Old.Options, st.Old.Timing
+	rest.ForeignKeys, rest.Options, rest.Timing, rest.Triggers = nil, st.Old.Options, st.Old.Timing, st.Old.Triggers
 	for _, fk := range st.New.ForeignKeys {
 		if slices.ContainsFunc(st.Old.ForeignKeys, func(old catalog.ForeignKey) bool { return old.ID == fk.ID }) {
 			rest.ForeignKeys = append(rest.ForeignKeys, fk)

@@ -306,7 +306,7 @@ func (d *definer) targetTopic(p *catalog.Publication, wanted log.Topic) (log.Top
 			return wanted, err
 		}
 		return wanted, d.addRawTopic(wanted, p.OwnerID())
-	case rel.Kind == catalog.Table:
+	case rel.AsTable().Kind == catalog.Table:
 		return wanted, errs.SQL(codes.DuplicateRelation, "topic %q belongs to table %q", name, rel.Name).WithHint("Name another topic.")
 	case rel.OwnerID() != p.OwnerID():
 		if err := d.s.db.o.Guard.May(d.s.roles().Name(p.OwnerID()), access.Write, name); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -40,6 +41,9 @@ func objects(snap *catalog.Snapshot) (out []object) {
 		if n.Name != catalog.TemporarySchema { // it ends with the session
 			out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil})
 		}
+	}
+	for _, r := range snap.Routines() {
+		out = append(out, object{catalog.ClassFunction, r.ID, "function " + ddl.Signature(snap, r), r.Name, r.Access, nil})
 	}
 	for _, t := range snap.TypesAndCollations() {
 		out = append(out, object{catalog.ClassType, t.ID, t.Class() + " " + t.Name, t.Name, t.Access, nil})
@@ -102,6 +106,11 @@ func (d *definer) store(o object) error {
 		next := *t
 		next.Access = o.access
 		return d.add(&catalog.Record{ID: o.id, Type: &next})
+	}
+	if r := snap.Routine(o.id); r != nil {
+		next := *r
+		next.Access = o.access
+		return d.add(&catalog.Record{ID: o.id, Routine: &next})
 	}
 	_, id := snap.Builtin(o.class, uint32(o.id))
 	if id == 0 {
@@ -214,6 +223,10 @@ func (s *Changer) mayOwn(o object, to *access.Role) error {
 	case s.who().Super:
 	case o.relation != nil:
 		if ns, ok := snap.Namespace(o.relation.Schema); ok && !who.May(&ns.Access, catalog.ClassSchema, catalog.Create) {
+			return denied("permission denied for schema %s", ns.Name)
+		}
+	case snap.Routine(o.id) != nil:
+		if ns, ok := snap.Namespace(snap.Routine(o.id).Schema); ok && !who.May(&ns.Access, catalog.ClassSchema, catalog.Create) {
 			return denied("permission denied for schema %s", ns.Name)
 		}
 	case o.class == catalog.ClassSchema, o.class == catalog.ClassPublication:
@@ -336,7 +349,7 @@ func dropOrder(list []object) []object {
 			return 4
 		case o.class == catalog.ClassType:
 			return 3
-		case o.class == catalog.ClassSequence:
+		case o.class == catalog.ClassSequence, o.class == catalog.ClassFunction:
 			return 2
 		case o.class == catalog.ClassPublication:
 			return -1
@@ -374,6 +387,14 @@ func (s *Changer) dropOwned(ctx context.Context, st *plan.DropOwned) error {
 		}
 		if _, err := s.find(plan.Object{Class: o.class, ID: o.id}); err != nil {
 			continue // it went with another one
+		}
+		if o.class == catalog.ClassFunction || o.relation != nil { // a routine goes after the relations that call it, and before one whose rows it takes
+			own := slices.DeleteFunc(append(routinesOfRows(s.snapshot(), o.id), s.snapshot().Routine(o.id)), func(r *catalog.Routine) bool { return r == nil || !of[r.OwnerID()] })
+			if err := d.dropRoutines(ctx, own, st.Cascade); err != nil {
+				return err
+			} else if o.relation == nil {
+				continue
+			}
 		}
 		if err := s.session.Run(ctx, "drop "+o.dropName(s.snapshot())+behaviour); err != nil {
 			return err

@@ -26,11 +26,12 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		return err
 	}
 	rel.Access, rel.Comment, rel.Columns = old.Access, old.Comment, slices.Clone(rel.Columns)
+	rel.Security = catalog.Security{Enabled: old.Security.Enabled || rel.Security.Enabled, Forced: old.Forced, Policies: old.Policies}
 	for i, c := range old.Columns[:min(len(old.Columns), len(rel.Columns))] {
 		rel.Columns[i].ACL, rel.Columns[i].Comment = c.ACL, c.Comment
 	}
 	if rel.Kind == catalog.View {
-		rel.ID = old.ID
+		rel.ID, rel.Triggers = old.ID, old.Triggers
 		if rel.Query == old.Query {
 			return nil
 		}
@@ -39,7 +40,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if reads(snap, rel, old.ID, map[delta.RelationID]bool{}) {
 		return errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", old.Name)
 	}
-	if m := followerOf(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
+	if m := findMaterializedReader(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot replace %s %q because materialized view %q reads it", old.Kind, old.Name, m.Name).
 			WithHint("Drop materialized view %q first, and create it again afterwards.", m.Name)
 	}
@@ -103,8 +104,8 @@ func holdsKey(view *catalog.Relation, key []int) bool {
 	return !view.Keyed() || len(key) > 0 && !slices.ContainsFunc(key, func(c int) bool { return !slices.Contains(view.Key, c) })
 }
 
-// rekeyFollowers replaces the materialized views that read rel and whose key came from a key that rel had in the catalog before.
-func (d *definer) rekeyFollowers(ctx context.Context, rel *catalog.Relation, before *catalog.Snapshot) error {
+// rekeyReaders replaces the materialized views that read rel and whose key came from a key that rel had in the catalog before.
+func (d *definer) rekeyReaders(ctx context.Context, rel *catalog.Relation, before *catalog.Snapshot) error {
 	for _, reader := range d.s.snapshot().Dependents(rel.ID) {
 		v, ok := d.s.snapshot().ByID(reader.ID) // it may have been replaced by way of another reader
 		if ok && v.Kind == catalog.MaterializedView {
@@ -114,7 +115,7 @@ func (d *definer) rekeyFollowers(ctx context.Context, rel *catalog.Relation, bef
 			}
 		}
 		if v != nil && (v.Kind == catalog.View || v.ID != reader.ID) {
-			if err := d.rekeyFollowers(ctx, v, before); err != nil {
+			if err := d.rekeyReaders(ctx, v, before); err != nil {
 				return err
 			}
 		}
@@ -143,8 +144,8 @@ func (d *definer) rekey(ctx context.Context, v *catalog.Relation, before *catalo
 	return next, d.add(&catalog.Record{ID: next.ID, Relation: next})
 }
 
-// checkFollowers fails when a materialized view that reads rel cannot follow rel's new definition.
-func checkFollowers(snap *catalog.Snapshot, rel *catalog.Relation) error {
+// checkMaterializedReaders fails when a materialized view that reads rel cannot follow rel's new definition.
+func checkMaterializedReaders(snap *catalog.Snapshot, rel *catalog.Relation) error {
 	for _, v := range snap.Dependents(rel.ID) {
 		if v.Kind != catalog.MaterializedView {
 			continue
@@ -181,9 +182,9 @@ func reads(snap *catalog.Snapshot, view *catalog.Relation, id delta.RelationID, 
 	return false
 }
 
-// followerOf finds a materialized view that reads a relation, through other views too; nil: none does. Views may name each other in
+// findMaterializedReader finds a materialized view that reads a relation, through other views too; nil: none does. Views may name each other in
 // a circle: seen are those that were looked at.
-func followerOf(snap *catalog.Snapshot, id delta.RelationID, seen map[delta.RelationID]bool) *catalog.Relation {
+func findMaterializedReader(snap *catalog.Snapshot, id delta.RelationID, seen map[delta.RelationID]bool) *catalog.Relation {
 	for _, v := range snap.Dependents(id) {
 		if v.Kind == catalog.MaterializedView {
 			return v
@@ -192,7 +193,7 @@ func followerOf(snap *catalog.Snapshot, id delta.RelationID, seen map[delta.Rela
 			continue
 		}
 		seen[v.ID] = true
-		if m := followerOf(snap, v.ID, seen); m != nil {
+		if m := findMaterializedReader(snap, v.ID, seen); m != nil {
 			return m
 		}
 	}

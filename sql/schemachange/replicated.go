@@ -2,11 +2,14 @@ package schemachange
 
 import (
 	"context"
+	"encoding/json"
+	"regexp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -41,6 +44,35 @@ func (d *definer) replicable(view *catalog.Relation) error {
 	return p.Replicable()
 }
 
+// Unreplicable returns the materialized views of a single node that would stop in a cluster, each with the reason.
+func Unreplicable(snap *catalog.Snapshot) map[*catalog.Relation]error {
+	reasons := map[*catalog.Relation]error{}
+	for _, rel := range snap.Relations() {
+		if rel.Kind != catalog.MaterializedView {
+			continue
+		}
+		if p, err := CompileView(rel, snap, neverRun); err == nil && p.Replicable() != nil { // a view that does not compile has stopped already
+			reasons[rel] = p.Replicable()
+		}
+	}
+	return reasons
+}
+
+// namesLSN matches an encoded definition whose SQL has the type pg_lsn, or one of its functions.
+var namesLSN = regexp.MustCompile(`(?i)\bpg_(lsn|wal_lsn_diff|(current|last)_wal_\w*lsn|last_xact_replay_timestamp)\b`)
+
+// checkTypes keeps the type pg_lsn out of a cluster that still has a member without it.
+func (d *definer) checkTypes(r *catalog.Record) error {
+	if r.Dropped || d.s.db.upgraded() {
+		return nil
+	}
+	isLSN := func(c catalog.Column) bool { return c.Type.OID == row.LSN || c.Type.OID == row.ArrayOf(row.LSN) }
+	if encoded, _ := json.Marshal(r); namesLSN.Match(encoded) || r.Relation != nil && slices.ContainsFunc(r.Relation.Columns, isLSN) {
+		return notUpgraded("the type pg_lsn")
+	}
+	return nil
+}
+
 // restartEverywhere makes the replacement of a view that has stopped on the leader a new computation on all members, even with the same query.
 // Those on which it still runs would otherwise keep other rows.
 func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relation) error {
@@ -58,7 +90,4 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 }
 
 // upgraded reports whether every member of the cluster reads the definitions that only this release writes. It is true on a single node.
-func (d *Database) upgraded() bool {
-	cluster, ok := d.o.Log.(interface{ Members() []log.Member })
-	return !ok || log.ClusterLevel(cluster.Members()) >= log.LevelChecked
-}
+func (d *Database) upgraded() bool { return !log.HasOlderMembers(d.o.Log) }

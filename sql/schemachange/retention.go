@@ -72,7 +72,10 @@ func (d *definer) timed(r *catalog.Record) error {
 			return nil
 		}
 	}
-	next.Retention = 0
+	if next.Retention = 0; next.Staged() {
+		d.s.warn(codes.Warning, "retention has no effect on materialized view %q: a view that merges the results of shards expires only as a tier, or as a stream of closed windows", next.Name)
+		return nil
+	}
 	d.s.warn(codes.Warning, "retention has no effect on %s %q: only streams expire, views that only add rows, and views that group by a time bucket, show it and emit on change", next.Kind, next.Name)
 	return nil
 }

@@ -32,7 +32,7 @@ func (d *definer) retypeViews(ctx context.Context, table delta.RelationID) error
 }
 
 func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error {
-	q, err := viewQuery(view, d.s.snapshot())
+	q, err := ViewQuery(view, d.s.snapshot())
 	if err != nil {
 		return err
 	}
@@ -49,11 +49,16 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 			return err
 		}
 	}
+	if view.Staged() {
+		if err := d.retypeParts(ctx, next, q); err != nil {
+			return err
+		}
+	}
 	// A running circuit has left out casts that had no effect under the old type. A view that keeps history continues unless it has such a cast.
 	keepsHistory := view.Temporal || view.Final || view.KeepsRows || view.AppendOnly && view.Expires() || d.s.snapshot().Outlived(view) != nil
 	if view.Kind == catalog.MaterializedView && (!keepsHistory || strings.Contains(strings.ToLower(view.Query), "char")) {
 		next.Generation++
-	} else if slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {
+	} else if next.Stage == view.Stage && slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {
 		return nil
 	}
 	storedAlike := slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type || isText(a.Type) && isText(b.Type) })

@@ -62,6 +62,9 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	if err := d.alterSequences(ctx, st, next); err != nil {
 		return err
 	}
+	if err := followTriggers(old, next); err != nil {
+		return err
+	}
 	if err := d.follow(old, next); err != nil {
 		return err
 	}
@@ -199,11 +202,14 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if err := d.passPublications(ctx, old, next, old.Kind == catalog.Table); err != nil {
 		return err
 	}
+	if err := d.retargetRoutines(old, next); err != nil {
+		return err
+	}
 	if err := d.succeed(old, next); err != nil {
 		return err
 	}
 	if rekeyed {
-		if err := d.rekeyFollowers(ctx, next, before); err != nil {
+		if err := d.rekeyReaders(ctx, next, before); err != nil {
 			return err
 		}
 	}
@@ -377,14 +383,6 @@ func (s *Changer) fits() error {
 
 // duplicates is the 23505 of a key that is there twice when its index is made.
 func duplicates(rel *catalog.Relation, name string, columns []int, r row.Row) error {
-	var names, values []byte
-	for n, i := range columns {
-		if n > 0 {
-			names, values = append(names, ", "...), append(values, ", "...)
-		}
-		names = append(names, rel.NameOf(i)...)
-		values = row.AppendText(values, rel.TypeOf(i), rel.Value(i, r))
-	}
 	return &errs.Error{Kind: errs.Constraint, State: codes.UniqueViolation, Schema: rel.Schema, Table: rel.Name, Constraint: name,
-		Message: "could not create unique index \"" + name + "\"", Detail: "Key (" + string(names) + ")=(" + string(values) + ") is duplicated."}
+		Message: "could not create unique index \"" + name + "\"", Detail: write.KeyText(rel, columns, r) + " is duplicated."}
 }

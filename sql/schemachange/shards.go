@@ -1,6 +1,7 @@
 package schemachange
 
 import (
+	"cmp"
 	"maps"
 	"strconv"
 
@@ -26,6 +27,14 @@ func (d *definer) shardTopic(rel *catalog.Relation, topic *log.TopicRecord, befo
 			d.s.warn(codes.Warning, "sharded stream %q has one partition, so one shard holds all its rows: declare it with the option partitions", rel.Name)
 		}
 		rel.Options["partitions"] = strconv.Itoa(int(topic.Partitions))
+		if key, _ := rel.ShardKey(); rel.Columns[key].Hidden {
+			rel.Partitioner = catalog.ByPartition
+		} else if name := rel.Options[mapping.Partitioner]; name != "murmur2" {
+			rel.Partitioner = name
+		}
+		if rel.Partitioner != "" && !d.s.db.upgraded() {
+			return notUpgraded("sharding by partition, or by another partitioner than murmur2,")
+		}
 		d.warnOfMisplaced(rel, topic.Name)
 	}
 	return nil
@@ -41,22 +50,21 @@ func (d *definer) warnOfMisplaced(rel *catalog.Relation, topic string) {
 	if l, t, err := shared.Peek(ctx, topic); err == nil { // followExisting has reported any other fault than a missing topic
 		if misplaced, sampled := ingest.CountMisplaced(ctx, l, t, rel); misplaced > 0 {
 			d.s.warn(codes.Warning, "%d of the newest %d records of topic %q are not in the partition of their shard key, and are rejected: "+
-				"producers need that key as the record's key, and the murmur2 partitioner", misplaced, sampled, topic)
+				"declare the producers' partitioner, or shard_key = '_partition' to take records where they are", misplaced, sampled, topic)
 		}
 	}
 }
 
-// checkPartitioner refuses to give a sharded stream a partitioner that would be ignored. A stream of an earlier release may keep its option.
+// checkPartitioner refuses to change the partitioner by which a sharded stream's rows were placed.
 func (d *definer) checkPartitioner(rel *catalog.Relation) error {
+	before, altered := d.s.snapshot().ByID(rel.ID)
 	name := rel.Options[mapping.Partitioner]
-	if _, sharded := rel.ShardKey(); !sharded || name == "" || name == "murmur2" {
+	if !altered || before.Options[mapping.Partitioner] == name || rel.Partitioner == catalog.ByPartition ||
+		cmp.Or(name, "murmur2") == cmp.Or(rel.Partitioner, "murmur2") {
 		return nil
 	}
-	if before, ok := d.s.db.o.Catalog.Current().ByID(rel.ID); ok && before.Options[mapping.Partitioner] == name {
-		return nil
-	}
-	return errs.SQL(codes.FeatureNotSupported, "partitioner %q is not supported for sharded stream %q", name, rel.Name).
-		WithHint("Its rows are placed by murmur2. Set partitioner=murmur2_random in producers that use librdkafka.")
+	return errs.SQL(codes.FeatureNotSupported, "cannot change the partitioner of sharded stream %q", rel.Name).
+		WithHint("Create another stream, and copy the rows with INSERT ... SELECT.")
 }
 
 // keepsShards refuses a definition that needs all rows of a sharded stream in one place.
@@ -64,7 +72,7 @@ func (d *definer) keepsShards(r *catalog.Record) error {
 	snap := d.s.snapshot()
 	if r.Member != nil && !r.Dropped {
 		if rel, ok := snap.ByID(r.Member.Relation); ok {
-			return mayPublishShards(snap, r.Member, rel)
+			return d.mayPublishShards(r.Member, rel)
 		}
 	}
 	rel := r.Relation
@@ -85,21 +93,49 @@ func (d *definer) keepsShards(r *catalog.Record) error {
 		return snap.RefuseSharded(rel, "a unique index")
 	}
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID }) {
-		if err := mayPublishShards(snap, m, rel); err != nil {
+		if err := d.mayPublishShards(m, rel); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// mayPublishShards refuses every publication of a sharded relation but the export of a stream, which a dump restores as an inactive one.
-func mayPublishShards(snap *catalog.Snapshot, m *catalog.Member, rel *catalog.Relation) error {
+// mayPublishShards refuses the publications for which the shards' changes of a relation are not enough.
+func (d *definer) mayPublishShards(m *catalog.Member, rel *catalog.Relation) error {
 	switch {
-	case !snap.Sharded(rel), m.Topic == "" && rel.Kind == catalog.Stream:
+	case !d.s.snapshot().Sharded(rel), m.Topic == "" && rel.Kind == catalog.Stream:
 		return nil
-	case rel.Kind == catalog.Stream:
-		return snap.RefuseSharded(rel, "a publication to a topic")
+	case !d.s.db.upgraded():
+		return notUpgraded("a publication of a sharded relation")
+	case m.Table != "":
+		return errs.SQL(codes.FeatureNotSupported, "an export to Iceberg is not supported for sharded relation %q", rel.Name).
+			WithDetail("Each node has only its shard of the rows.").WithHint("Export the sharded stream itself, or publish to a topic.")
 	}
-	return errs.SQL(codes.FeatureNotSupported, "a publication is not supported for sharded relation %q", rel.Name).
-		WithDetail("Each node has only its shard of the rows.").WithHint("Export the sharded stream itself, with format = 'iceberg'.")
+	return rel.RefuseMerged("a publication")
+}
+
+// placeKeptRows follows a new definition of a materialized view that keeps stored rows. They stay in their shards, so the view cannot
+// gain a column that tells a row's shard.
+func (d *definer) placeKeptRows(view *catalog.Relation) error {
+	if view == nil || view.Kind != catalog.MaterializedView || !d.s.db.shared() {
+		return nil
+	}
+	committed := d.s.db.o.Catalog.Current()
+	old, ok := committed.ByID(view.ID)
+	if !ok {
+		old, ok = committed.ByID(view.Replaces)
+	}
+	if !ok || !view.KeepsRows && !d.continued[old.ID] {
+		return nil
+	}
+	oldKey, was := old.Placement()
+	switch key, is := view.Placement(); {
+	case (old.Spread == nil) != (view.Spread == nil):
+	case key < 0, key == oldKey && is == was && (committed.PlacedByKey(old.ID) || view.SameRows(old)):
+		return nil
+	case !view.Spread.ByKey:
+		view.Spread = &catalog.Spread{}
+		return nil
+	}
+	return settledError(old, "stored rows must be kept").WithDetail("The new query would place them in other shards.")
 }

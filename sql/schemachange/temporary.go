@@ -1,6 +1,7 @@
 package schemachange
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -65,5 +66,6 @@ func (s *Changer) DropTemporary(ctx context.Context) error {
 			}
 		}
 	}
-	return ctx.Err()
+	own := slices.DeleteFunc(s.snapshot().Routines(), func(r *catalog.Routine) bool { return !catalog.IsTemporary(r.ID) })
+	return cmp.Or(d.dropRoutines(ctx, own, true), ctx.Err())
 }

@@ -29,7 +29,10 @@ func (s *Changer) createType(ctx context.Context, st *plan.CreateType) error {
 	if _, taken := find(next.Schema, next.Name); taken {
 		return errs.SQL(codes.DuplicateObject, "%s %q already exists", next.Class(), next.Name)
 	}
-	for next.ID = 0; next.ID == 0 || s.snapshot().Version(next.ID) != 0; {
+	if next.ID = 0; next.IsComposite() {
+		next.ID = delta.RelationID(row.CompositeOID(uint32(d.id())))
+	}
+	for next.ID == 0 || s.snapshot().Version(next.ID) != 0 {
 		if next.ID = delta.RelationID(row.EnumOID(rand.Uint32())); next.Domain != nil {
 			next.ID = catalog.DomainID(rand.Uint32())
 		}
@@ -94,6 +97,9 @@ func (d *definer) dropTypes(ctx context.Context, types []*catalog.UserType, casc
 		if _, ok := d.s.snapshot().TypeByID(t.OID()); !ok {
 			continue // gone with another one
 		}
+		if err := d.dropDeclaredWith(ctx, t, types, cascade); err != nil {
+			return err
+		}
 		if err := d.dropDomainsOf(ctx, t, cascade); err != nil {
 			return err
 		}
@@ -141,15 +147,19 @@ func (d *definer) dropTextsOf(ctx context.Context, t *catalog.UserType, cascade 
 // typeUser finds an object whose stored text names a type, and the statement that drops it; "" if there is none.
 func (d *definer) typeUser(u *catalog.UserType) (what, drop string) {
 	snap := d.s.snapshot()
-	uses := func(t bind.Text) bool {
-		if t.Part == bind.DomainCheckPart || t.Part == bind.IndexPart && t.Name == "" {
-			return false
-		}
+	return textUser(snap, u.ID, func(t bind.Text) bool {
 		b, err := t.Bind(snap)
 		return err == nil && b.UsesType(u)
+	})
+}
+
+// textUser is typeUser for any property of a text. It passes over the domain except.
+func textUser(snap *catalog.Snapshot, except delta.RelationID, property func(bind.Text) bool) (what, drop string) {
+	uses := func(t bind.Text) bool {
+		return t.Part != bind.DomainCheckPart && (t.Part != bind.IndexPart || t.Name != "") && property(t)
 	}
 	for _, domain := range snap.Types() {
-		if domain.Domain == nil || domain.ID == u.ID {
+		if domain.Domain == nil || domain.ID == except {
 			continue
 		}
 		_, texts := bind.DomainTexts(domain, snap.Enums())
@@ -185,6 +195,8 @@ func ownerOfText(t bind.Text) (what, drop string) {
 		return "constraint " + t.Name + " on " + of, "ALTER TABLE " + relation + " DROP CONSTRAINT " + part
 	case bind.IndexPart:
 		return "index " + t.Name, "DROP INDEX " + schema + part
+	case bind.TriggerPart:
+		return "trigger " + t.Name + " on " + of, "DROP TRIGGER " + part + " ON " + relation
 	case bind.PolicyPart:
 		return "policy " + t.Name + " on " + of, "DROP POLICY " + part + " ON " + relation
 	}
@@ -222,7 +234,7 @@ func (d *definer) typeColumn(t *catalog.UserType) (*catalog.Relation, *catalog.C
 func typeColumn(rel *catalog.Relation, t *catalog.UserType) *catalog.Column {
 	for i := range rel.Columns {
 		if c := &rel.Columns[i]; !c.Dropped && (c.Type.OID == t.OID() || c.Type.Element().OID == t.OID() || c.Domain != nil && c.Domain.ID == t.ID ||
-			catalog.CollationID(c.Collation) == t.ID) {
+			c.Type.Composite() == t.OID() || catalog.CollationID(c.Collation) == t.ID) {
 			return c
 		}
 	}

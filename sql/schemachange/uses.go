@@ -166,6 +166,8 @@ func rolesOf(r *catalog.Record) (roles []uint32) {
 		}
 	case r.Namespace != nil:
 		access = r.Namespace.Access
+	case r.Routine != nil:
+		access = r.Routine.Access
 	case r.Type != nil:
 		access = r.Type.Access
 	case r.Database != nil:

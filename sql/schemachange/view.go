@@ -26,7 +26,7 @@ import (
 // CompileView compiles a materialized view's query against a catalog. The server maintains it once for all roles. A reader needs the privilege to read
 // the view, and the owner needs privileges on what the view reads (plan, liveView).
 func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
-	q, err := viewQuery(rel, snap)
+	q, err := ViewQuery(rel, snap)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 
 // circuitOptions returns the options with which the query of a materialized view is compiled.
 func circuitOptions(rel *catalog.Relation, query ivm.Query) (o ivm.Options, err error) {
-	o = ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final, Generation: rel.Generation, Semantics: rel.Semantics}
+	o = ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final, Generation: rel.Generation, Semantics: rel.Semantics, SharedTime: rel.SharedTime}
 	if rel.TimeZone != "" {
 		o.Zone, err = expr.Zone(rel.TimeZone)
 	}
@@ -51,12 +51,12 @@ func circuitOptions(rel *catalog.Relation, query ivm.Query) (o ivm.Options, err 
 
 // RunsIn reports whether a session in a time zone can run the query of a materialized view to get the view's rows.
 func RunsIn(rel *catalog.Relation, snap *catalog.Snapshot, zone *time.Location) bool {
-	q, err := viewQuery(rel, snap)
+	q, err := ViewQuery(rel, snap)
 	return err == nil && (bind.ZoneOfView(zone) == rel.TimeZone || !plan.ReadsZone(q))
 }
 
-// viewQuery binds the query of a materialized view.
-func viewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error) {
+// ViewQuery binds the query of a materialized view, without regard to privileges.
+func ViewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error) {
 	list, err := parse.Parse(rel.Query)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,13 @@ func deriveProperties(ctx context.Context, view *catalog.Relation, query plan.No
 		return err
 	}
 	view.Key, view.AppendOnly, view.EventTimes, view.Interleaved = p.Key, storesAsStream(view, p, query), nil, false
-	if view.AppendOnly {
+	switch {
+	case !view.AppendOnly:
+	case view.Staged():
+		view.EventTimes, view.Interleaved = view.Stage.EventTimes, true
+	case view.Spread != nil && !view.SharedTime: // each shard would pass on another watermark
+		view.Interleaved = p.Interleaved
+	default:
 		view.EventTimes, view.Interleaved = p.EventTimes, p.Interleaved
 	}
 	return nil
@@ -120,8 +126,8 @@ func storesAsStream(view *catalog.Relation, p *ivm.Program, query plan.Node) boo
 			events, retracted = events || s.Relation.OnlyAdds(), retracted || s.Relation.Kind == catalog.Rejected // a repair removes its rows
 		}
 	})
-	return view.Semantics >= catalog.StreamSemantics && view.Spread == nil && p.IsStream() && (events && !retracted || view.Final) &&
-		columnar.Storable(p.Schema) && !slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Type.Nesting() > 0 })
+	return view.Semantics >= catalog.StreamSemantics && !view.Merged() && (view.Stage == nil || view.Stage.Streams) && p.IsStream() &&
+		(events && !retracted || view.Final) && columnar.Storable(p.Schema) && !slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Type.Nesting() > 0 })
 }
 
 // neverRun is the ivm.Query of a program that is compiled for its shape.
@@ -143,7 +149,7 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	if err := d.add(&catalog.Record{ID: rel.ID, Relation: rel}); err != nil {
 		return err
 	}
-	return checkFollowers(d.s.snapshot(), rel)
+	return cmp.Or(checkMaterializedReaders(d.s.snapshot(), rel), d.checkDistributed(rel))
 }
 
 // triedRows bounds the rows over which a new view's query is tried before the view is made.

@@ -28,10 +28,10 @@ func (d *definer) changeWatermark(old, next *catalog.Relation) error {
 			}
 		}
 	}
+	if !lost {
+		return nil
+	}
 	for _, v := range reached[1:] {
-		if !lost {
-			break
-		}
 		untimed := clone(v)
 		untimed.EventTimes = nil
 		if err := d.add(&catalog.Record{ID: v.ID, Relation: untimed}); err != nil {
@@ -42,6 +42,6 @@ func (d *definer) changeWatermark(old, next *catalog.Relation) error {
 }
 
 func readsLateRows(view *catalog.Relation, snap *catalog.Snapshot) bool {
-	q, err := viewQuery(view, snap)
+	q, err := ViewQuery(view, snap)
 	return err == nil && plan.ReadsLateRows(q)
 }

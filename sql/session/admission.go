@@ -2,11 +2,13 @@ package session
 
 import (
 	"context"
+	"maps"
 	"sync"
 
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // changing are the names of the functions that may change something.
@@ -20,10 +22,23 @@ var changing = sync.OnceValue(func() map[string]bool {
 	return names
 })
 
+type changingKey struct{}
+
+// changingIn is changing with the volatile functions that users have created.
+func changingIn(snap *catalog.Snapshot) map[string]bool {
+	return catalog.Derived(snap, changingKey{}, func() map[string]bool {
+		names := maps.Clone(changing())
+		for _, r := range snap.Routines() {
+			names[r.Name] = names[r.Name] || r.Volatility == "volatile"
+		}
+		return names
+	})
+}
+
 // OnlyReads implements sql.Session. It judges by the syntax, because a statement cannot be planned before those in front of it have run.
 func (s *Session) OnlyReads(st sql.Statement) bool {
 	ps, ok := st.(*parse.Statement)
-	return ok && ps.OnlyReads(changing())
+	return ok && ps.OnlyReads(changingIn(s.snapshot()))
 }
 
 // Wait implements sql.Session.

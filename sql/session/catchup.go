@@ -4,9 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -61,14 +58,4 @@ func (r *Replica) LargestBatch(table *catalog.Relation) int {
 		return shared.LargestBatch(table.Topic)
 	}
 	return 0
-}
-
-// boundCommit applies statement_timeout to a commit over a Kafka cluster, which may be down for any time. An implicit commit runs after
-// its statement's own timer has stopped.
-func (s *Session) boundCommit(ctx context.Context) (context.Context, context.CancelFunc) {
-	d := s.settings.Milliseconds("statement_timeout")
-	if _, shared := s.db.o.Log.(log.SharedLog); !shared || d <= 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeoutCause(ctx, d, errs.SQL(codes.QueryCanceled, "canceling statement due to statement timeout"))
 }

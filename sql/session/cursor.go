@@ -21,8 +21,10 @@ import (
 
 // cursor is a query that SQL's DECLARE opened. Its rows are computed as they are fetched, from what was there when it was declared.
 type cursor struct {
-	st      *plan.DeclareCursor
-	columns []sql.Column
+	// buffered is the memory of the latest batch.
+	buffered limit.Bytes
+	st       *plan.DeclareCursor
+	columns  []sql.Column
 	// rows is what is still to come; nil: nothing.
 	rows batches
 	rest []row.Row // of the last batch
@@ -119,7 +121,10 @@ func (c *cursor) next(ctx context.Context) (row.Row, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.rest = batch
+		c.rest, c.buffered = batch, 0
+		for _, r := range batch {
+			c.buffered += limit.Bytes(r.Bytes())
+		}
 	}
 	r := c.rest[0]
 	c.rest = c.rest[1:]

@@ -36,6 +36,9 @@ import (
 
 // Options are the parts that sessions work with.
 type Options struct {
+	// Purges follows the erasures.
+	Purges Purges
+
 	Log       log.Log
 	Catalog   *catalog.Catalog
 	Tables    *temporary.Tables
@@ -84,10 +87,14 @@ type Options struct {
 	Disk Disk
 	// Recovered is closed when the log is replayed. Until then no session opens. nil: from the start.
 	Recovered <-chan struct{}
+	// RecoveryPatience is how long Start waits for the views; 0: until they have recovered.
+	RecoveryPatience time.Duration
 	// Replication is nil on a node that is alone.
 	Replication Replication
 	// Standby makes the sessions those of a follower, which only read. It needs Replication.
 	Standby bool
+	// Frozen says that the log never grows.
+	Frozen bool
 	// Shard is the node's part of each sharded relation.
 	Shard log.Shard
 	// Shards is nil outside a sharded cluster.
@@ -136,7 +143,8 @@ func New(o Options) *Database {
 	d := &Database{o: o, plans: newPlanCache(), writes: writes, started: o.Clock.Now()}
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
-		QueryMemory: o.QueryMemory, SpillDir: o.SpillDir, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery})
+		QueryMemory: o.QueryMemory, SpillDir: o.SpillDir, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
+		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen})
 	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}
 	d.everybody.store = access.NewStore(o.Log)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -63,9 +64,7 @@ func (s defining) AwaitUnused(ctx context.Context, old *catalog.Database, force 
 			return errs.SQL(codes.ObjectInUse, "database %q is being accessed by other users", old.Name).
 				WithDetail("%d other sessions are using the database.", len(others))
 		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, 20*time.Millisecond) {
 			return context.Cause(ctx)
 		}
 	}

@@ -30,7 +30,7 @@ func (s defining) Notice(n sql.Notice)              { s.notices = append(s.notic
 func (s defining) Commit(ctx context.Context) error { return s.commit(ctx) }
 func (s defining) ReadOnly() bool                   { return s.inReadOnly() }
 func (s defining) InExplicitBlock() bool            { return s.block }
-func (s defining) Writes() *write.Statement         { return s.changes() }
+func (s defining) Writes() *write.Statement         { return s.changes(write.Rewrite) }
 func (s defining) Expression() *expr.Ctx            { return s.expression(nil) }
 
 func (s defining) Identity() schemachange.Identity {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -13,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -21,6 +23,7 @@ import (
 type compiledWrite struct {
 	source    plan.Node        // finds the rows
 	defaults  []expr.Evaluator // per column; nil: NULL or given
+	values    []expr.Evaluator // see compileValues
 	conflict  *onConflict
 	set       []expr.Evaluator
 	returning []expr.Evaluator
@@ -30,9 +33,11 @@ type compiledWrite struct {
 	// again on a row that changed while its lock was waited for. simple is false when the source is something else.
 	recheck expr.Predicate
 	simple  bool
-	lock    plan.LockStrength // of the rows found
-	merge   []mergeAction
-	checks  []viewCheck
+	// repeatable says that the source is simple, and that evaluating its condition has no effect.
+	repeatable bool
+	lock       plan.LockStrength // of the rows found
+	merge      []mergeAction
+	checks     []viewCheck
 	// policies are what row security demands of new rows.
 	policies []rowPolicy
 	cursor   string // WHERE CURRENT OF it; "": the source finds the rows
@@ -127,6 +132,7 @@ func (r *returned) result(p *prepared, tag string) *result {
 
 func (s *Session) compileInsert(st *plan.Insert) (*compiledWrite, error) {
 	c := &compiledWrite{source: bound(st.With, st.Source)}
+	c.values = compileValues(c.source)
 	var err1, err2, err3, err4 error
 	c.defaults, err1 = compileDefaults(st.Defaults)
 	c.conflict, err2 = compileConflict(st.Conflict, &c.subqueries)
@@ -150,7 +156,7 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 		return nil, err
 	}
 	ret := &returned{fs: c.returning, w: w}
-	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.insertRows(ctx, p, st, c, ret, args) })
+	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.insertRows(ctx, p, st, c, ret) })
 	if err != nil {
 		return nil, err
 	}
@@ -161,13 +167,16 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 }
 
 // insertRows writes the rows of the source, and counts those that were inserted or updated.
-func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c *compiledWrite, ret *returned, args []row.Value) (n int64, err error) {
+func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c *compiledWrite, ret *returned) (n int64, err error) {
 	w, ectx, updated := ret.w, ret.w.ectx, false
 	conflict := c.conflict.with(ctx, s, st.Table, ectx, &updated)
+	if err := s.announce(w, st); err != nil {
+		return 0, err
+	}
 	complete := late(st.Table)
-	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0
+	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0 && len(p.calls.Routines) == 0
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
-	err = s.before(ctx, p, c.source, args, func(in row.Row, _ txn.Sight) error {
+	err = s.eachInserted(ctx, p, c, ectx, func(in row.Row, _ txn.Sight) error {
 		if plain && n >= loadAfter {
 			n++
 			return l.add(ctx, in)
@@ -185,8 +194,11 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		if r, err = w.Insert(ctx, r, conflict); err != nil || r == nil {
 			return err
 		}
-		if complete {
-			if err := s.permits(ctx, st.Table, c.policies, ectx, r, false); err != nil {
+		if policies := c.policies; complete {
+			if updated && w.Fires() {
+				policies = c.conflict.policies
+			}
+			if err := s.permits(ctx, st.Table, policies, ectx, r, false); err != nil {
 				return err
 			}
 		}
@@ -201,7 +213,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	if err == nil && len(l.rows) > 0 {
 		err = l.flush(ctx)
 	}
-	return n, err
+	return n - l.skipped, err
 }
 
 // before runs a plan and calls fn with every row, as they are before fn changes any: so INSERT ... SELECT from the same table ends. Few rows
@@ -236,16 +248,6 @@ func (s *frame) before(ctx context.Context, p *prepared, n plan.Node, args []row
 	return err
 }
 
-// collect runs a plan and keeps its rows.
-func (s *frame) collect(ctx context.Context, p *prepared, n plan.Node, args []row.Value) ([]row.Row, error) {
-	var all []row.Row
-	err := s.each(ctx, p, n, args, func(r row.Row) error {
-		all = append(all, append(row.Row(nil), r...))
-		return nil
-	})
-	return all, err
-}
-
 // assemble makes a whole row from the columns given and the defaults of the others.
 func (w *writer) assemble(columns []int, defaults []expr.Evaluator, in row.Row) (row.Row, error) {
 	r := make(row.Row, len(w.Relation.Columns))
@@ -254,12 +256,15 @@ func (w *writer) assemble(columns []int, defaults []expr.Evaluator, in row.Row) 
 
 // assembleInto is assemble into a row of NULLs.
 func (w *writer) assembleInto(r row.Row, columns []int, defaults []expr.Evaluator, in row.Row) (err error) {
-	given := make([]bool, len(r))
 	for i, col := range columns {
-		r[col], given[col] = in[i], true
+		r[col] = in[i]
 	}
 	if len(columns) == len(r) {
 		return nil
+	}
+	given := make([]bool, len(r))
+	for _, col := range columns {
+		given[col] = true
 	}
 	if i := rows.HasID(w.Relation); i >= 0 && !given[i] {
 		r[i], given[i] = rows.NewID(), true
@@ -299,7 +304,7 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 		return nil, err
 	}
 	return s.change(ctx, p, c, st.Table, args, func(w *writer, key []byte, now, source row.Row) (row.Row, error) {
-		in := append(append(row.Row{}, now...), source[len(st.Table.Columns):]...)
+		in := append(slices.Clip(now), source[len(st.Table.Columns):]...)
 		next := append(row.Row{}, now...)
 		for i, set := range st.Set {
 			v, err := c.set[i](w.ectx, in)
@@ -308,12 +313,16 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 			}
 			next[set.Column] = v
 		}
+		if s.tx.Count() > w.changesAtRow && s.tx.Touched(st.Table.ID, key, w.changesAtRow) { // by a function in SET
+			return nil, write.ErrTriggeredChange
+		}
 		if !late(st.Table) {
 			if err := s.permits(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
 				return nil, err
 			}
 		}
-		if err := w.Update(ctx, key, now, next); err != nil {
+		skipped := w.Skipped
+		if err := w.Update(ctx, key, now, next); err != nil || w.Skipped > skipped {
 			return nil, err
 		}
 		if late(st.Table) {
@@ -349,8 +358,10 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 	ret := &returned{fs: c.returning, w: w}
 	width := len(table.Columns)
 	each := func(key []byte, now, source row.Row) error {
+		skipped := w.Skipped
+		w.changesAtRow = s.tx.Count()
 		r, err := fn(w, key, now, source)
-		if err != nil {
+		if err != nil || w.Skipped > skipped {
 			return err
 		}
 		return ret.add(append(r[:width:width], source[width:]...))
@@ -358,19 +369,29 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 	if !table.Keyed() {
 		return nil, errs.SQL(codes.FeatureNotSupported, "cannot change rows of append-only relation %q", table.Name)
 	}
-	var n int64
-	err = s.attempts(ctx, func() (err error) {
-		ret.rows = nil
-		n, err = s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.found(ctx, p, w, c, args, each) })
-		return err
-	})
+	n := int64(1)
+	key, now, err := s.lockByKey(ctx, p, c, w, args)
+	if now != nil {
+		if err = s.announce(w, p.plan); err == nil {
+			err = each(key, now, now)
+		}
+	} else if err == nil {
+		err = s.attempts(ctx, func() (err error) {
+			ret.rows = nil
+			if err := s.announce(w, p.plan); err != nil {
+				return err
+			}
+			n, err = s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.found(ctx, p, w, c, args, each) })
+			return err
+		})
+	}
 	if err != nil {
 		return nil, err
 	}
 	if err := s.judge(ctx, w); err != nil {
 		return nil, err
 	}
-	return ret.result(p, p.plan.Tag()+" "+strconv.FormatInt(n, 10)), nil
+	return ret.result(p, p.plan.Tag()+" "+strconv.FormatInt(n-w.Skipped, 10)), nil
 }
 
 // bound puts WITH in front of a statement's source.
@@ -402,6 +423,18 @@ func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	for i, c := range cols {
 		add(c, &expr.Column{Index: i, Typ: c.Type, Name: c.Name})
 	}
+	for _, shared := range plan.SharedRows(set) {
+		column := add(plan.Column{Name: "row", Type: shared.Type()}, shared)
+		for i := range list {
+			list[i] = expr.RewriteDown(list[i], func(e expr.Expr) (expr.Expr, bool) {
+				if e == shared {
+					return column, true
+				}
+				_, other := e.(*expr.Subquery)
+				return e, other
+			})
+		}
+	}
 	for i, e := range list {
 		if expr.HasSubquery(e) {
 			list[i] = add(plan.Column{Name: "set", Type: e.Type()}, e)
@@ -430,6 +463,7 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 	for _, cond := range conds {
 		c.simple = c.simple && !expr.HasSubquery(cond)
 	}
+	c.repeatable = c.simple && len(with) == 0 && !slices.ContainsFunc(conds, plan.Volatile)
 	if c.simple && len(conds) > 0 {
 		var err error
 		if c.recheck, err = expr.CompilePredicate(&expr.And{Args: conds}); err != nil {
@@ -447,7 +481,7 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 // source saw it is checked again (READ COMMITTED) or ends the transaction (40001).
 func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
 	fn func(key []byte, now, source row.Row) error) (n int64, err error) {
-	before, done := s.tx.Count(), map[string]bool{}
+	before, done, nestedWrites := s.tx.Count(), map[string]bool{}, s.routines.writes
 	change := func(r row.Row, sight txn.Sight) error {
 		key := rows.Key(nil, w.Relation, r)
 		if !c.simple { // a join may find a row again
@@ -457,6 +491,9 @@ func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWr
 			if len(done) < maxDone {
 				done[string(key)] = true
 			}
+		}
+		if s.routines.writes > nestedWrites && s.tx.Touched(w.Relation.ID, key, before) {
+			return write.ErrTriggeredChange
 		}
 		now, err := s.relock(ctx, w, c, key, r, sight)
 		if err != nil {
@@ -475,7 +512,7 @@ func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWr
 		err = s.before(ctx, p, c.source, args, change)
 		return n, err
 	}
-	found, err := s.current(ctx, c.cursor, w.Relation)
+	found, err := s.current(ctx, p.cursorName(c.cursor, args), w.Relation)
 	for i := 0; i < len(found) && err == nil; i++ {
 		err = change(found[i], s.tx.SightNow())
 	}

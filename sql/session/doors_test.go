@@ -61,6 +61,10 @@ func TestRightsAtDoors(t *testing.T) {
 				role + "', oid, 'delete')")
 			for _, d := range doors {
 				cells++
+				reads := reads
+				if d.name == "websocket" { // a subscription applies policies, as a query does
+					reads = answers(t.Context(), c, "select has_table_privilege('"+role+"', 'rights."+relation+"', 'select')")[0] == 't'
+				}
 				if got := d.read(t, s, role, "rights."+relation); got != reads {
 					t.Errorf("%s: %s reads %s: %v, by SQL %v", d.name, role, relation, got, reads)
 				}
@@ -159,7 +163,7 @@ func socketReads(t *testing.T, s *nodetest.Server, role, relation string) bool {
 	if err == nil {
 		return c.CloseNow() == nil
 	}
-	if a == nil || a.StatusCode != http.StatusForbidden && a.StatusCode != http.StatusNotFound { // 404: policies hide rows, so it cannot be followed
+	if a == nil || a.StatusCode != http.StatusForbidden {
 		t.Fatal(a, err)
 	}
 	return false

@@ -23,6 +23,11 @@ type environment struct {
 	held route.Version
 	// nested is set in the query of a function.
 	nested bool
+	// moment is what stable functions read, or nil. commits says that a procedure may end the transaction.
+	moment  *route.Moment
+	commits bool
+	// noShards is why the shards have not answered an earlier question of the same scan.
+	noShards error
 }
 
 func (e *environment) Database() string                   { return e.s.databaseName() }
@@ -63,7 +68,7 @@ func (e *environment) Settings() *settings.Session {
 }
 
 // Activities are the rows of pg_stat_activity.
-func (e *environment) Activities() []pgcatalog.Activity { return e.s.db.Activities() }
+func (e *environment) Activities() []pgcatalog.Activity { return e.s.visibleActivities() }
 
 // Statements are the rows of pg_prepared_statements.
 func (e *environment) Statements() (out []pgcatalog.Statement) {

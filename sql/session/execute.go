@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -15,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/routine"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -34,6 +36,9 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	ctx, done := s.watch(ctx, pr.statement.Text())
 	var r *result
 	err := s.admit(ctx, pr.plan)
+	if err == nil && s.tx != nil && !pr.EndsBlock() {
+		err = s.tx.Unpack()
+	}
 	if err == nil {
 		run, args := pr.unshaped(args)
 		r, err = s.runReplanning(ctx, run, args)
@@ -112,14 +117,20 @@ func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*
 	if err := s.catchUp(ctx, p.plan); err != nil {
 		return nil, err
 	}
+	if len(p.calls.Routines) > 0 {
+		s.begin()
+	}
 	s.startStatement(p.plan)
 	s.noteOldViews(p)
+	if s.inRoutine() || s.snapshot().HasRoutines() {
+		return s.runWithRoutines(ctx, p, args)
+	}
 	return s.newFrame().run(ctx, p, args)
 }
 
 // replan plans a statement again. Its result columns must stay what the client was told.
 func (s *Session) replan(ctx context.Context, p *prepared) (*prepared, error) {
-	fresh, err := s.prepare(ctx, p.statement, p.params)
+	fresh, err := s.prepareWith(ctx, p.statement, p.params, p.variables)
 	if err == nil && !sameColumns(fresh.columns, p.columns) {
 		err = errs.SQL(codes.FeatureNotSupported, "cached plan must not change result type")
 	}
@@ -159,7 +170,12 @@ func (s *Session) reason(ctx context.Context, err error) error {
 	if changed := leaderChanged(err); changed != nil {
 		return changed
 	}
-	err = s.conceal(err)
+	if errors.Is(err, syscall.ENOSPC) && !errs.Is(err, errs.Unknown) {
+		if e, ok := errors.AsType[*errs.Error](err); !ok || e.State == "" {
+			err = &errs.Error{Kind: errs.Unavailable, State: codes.DiskFull, Message: err.Error()}
+		}
+	}
+	err = s.db.withRemedy(s.conceal(routine.ForClient(err)))
 	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // a commit that may have happened was not canceled
 		if cause := context.Cause(ctx); cause != nil && errs.KindOf(cause) != errs.Internal {
 			return cause
@@ -177,7 +193,12 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	if s.inReadOnly() && !p.plan.ReadOnly() {
 		return nil, s.refuseWrite(plan.WriteName(p.plan))
 	}
+	if m, ok := p.plan.(plan.Modification); ok && m.Target().Kind == catalog.View {
+		return s.writeView(ctx, p, m, args)
+	}
 	switch st := p.plan.(type) {
+	case *plan.Call:
+		return s.callProcedure(p, st, args)
 	case *plan.Select:
 		return s.query(ctx, p, st.Query, args)
 	case *plan.Insert:
@@ -195,7 +216,7 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	case *plan.CreateRelation:
 		return s.create(ctx, p, st, args)
 	case *plan.Truncate:
-		return s.done(p, s.truncate(ctx, st))
+		return s.done(p, s.truncateFiring(ctx, st))
 	case *plan.Set:
 		return s.done(p, s.set(st))
 	case *plan.Show:

@@ -22,6 +22,9 @@ type frame struct {
 	changesBefore int
 	// restarts is set while attempts runs the statement.
 	restarts bool
+	// firing runs the statement's triggers, and is nil if the catalog has no routines. moment is what its stable functions read, or nil.
+	firing *firing
+	moment *route.Moment
 }
 
 func (s *Session) newFrame() *frame {
@@ -34,7 +37,7 @@ func (s *Session) newFrame() *frame {
 func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	r, err := s.executeWhole(ctx, p, args)
 	if err == nil && s.modifies {
-		if err = s.written().StatementSince(s.changesBefore).End(ctx); err != nil {
+		if err = s.endWrites(ctx, s.written().StatementSince(s.changesBefore)); err != nil {
 			_ = r.Close()
 		}
 	}
@@ -43,8 +46,15 @@ func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result
 
 // Expression implements route.Statement.
 func (s *frame) Expression(args []row.Value, held route.Version) *expr.Ctx {
-	return s.expressionIn(args, &environment{s: s.Session, held: held, nested: s.nested})
+	ctx := s.expressionIn(args, &environment{s: s.Session, held: held, nested: s.nested, moment: s.moment})
+	if s.inRoutine() {
+		ctx.Meter = &s.routines.stack
+	}
+	return ctx
 }
+
+// expression is Session.expression for the running statement.
+func (s *frame) expression(args []row.Value) *expr.Ctx { return s.Expression(args, nil) }
 
 // Modify implements route.Statement.
 func (s *frame) Modify(ctx context.Context, inner route.Frame, st plan.Statement, args []row.Value) (all []row.Row, err error) {

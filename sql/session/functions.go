@@ -25,6 +25,8 @@ func (s *Session) statementContext() context.Context {
 // call answers the functions that are about sessions; ok is false for others.
 func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool, err error) {
 	switch function {
+	case "pg_trigger_depth":
+		return row.NewInt(s.routines.triggerDepth), true, nil
 	case "pg_sleep":
 		return row.NewText(""), true, s.sleep(args[0].Float())
 	case "pg_cancel_backend":
@@ -46,6 +48,9 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 		return row.NewText(s.running.seen.Query), true, nil
 	case "txid_current":
 		return row.NewInt(s.transactionID()), true, s.db.refuseOnStandby("txid_current()")
+	case "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_last_xact_replay_timestamp":
+		v, err := s.db.logProgress(function)
+		return v, true, err
 	case "pg_blocking_pids":
 		return s.blockingPIDs(args[0].Int()), true, nil
 	case "pg_stat_statements_reset":
@@ -87,6 +92,10 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 		id, err := s.reader.ExportSnapshot(s.pid)
 		return row.NewText(id), true, err
 	}
+	if f := eventFunction(function); f != nil {
+		v, err := f(s, args)
+		return v, true, err
+	}
 	if v, ok, err := s.sequenceFunction(function, args); ok || err != nil {
 		return v, ok && !v.IsNull(), err
 	}
@@ -105,7 +114,7 @@ func (s *Session) maySignal(pid int64, what, whose, done string) error {
 	}
 	role := s.roles().ByName(other.activity().User)
 	switch {
-	case s.who().MaySignal(role):
+	case s.who().MaySignal(role) && !s.hasClaims:
 		return nil
 	case role != nil && role.Superuser:
 		return denied("must be a superuser to %s superuser %s", what, whose)

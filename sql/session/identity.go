@@ -123,6 +123,9 @@ func (s *Session) identify() *identity {
 	}
 	id.session = find(id.login, s.settings.Value("session_authorization"))
 	id.now = find(id.session.Role.OID, s.settings.Value("role"))
+	if s.routines.definer != 0 {
+		id.now = find(s.routines.definer, "")
+	}
 	id.strict = s.settings.Value("row_security") == "off"
 	id.path = s.settings.SearchPath(id.now.Role.Name)
 	id.pathText = strings.Join(id.path, "\x00")

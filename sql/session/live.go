@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -13,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -28,6 +30,7 @@ type Live struct {
 	named []*catalog.Relation
 	path  []string
 	key   []int
+	owner string
 	grant liveGrant
 }
 
@@ -72,7 +75,7 @@ func (l *Live) Row(r row.Row) (_ row.Row, ok bool, err error) {
 }
 
 // Live checks and plans a query for a user, who must be allowed to run it. ORDER BY says nothing about changes: it is left out.
-// Errors: those of a query, and 0A000 with the reason for one whose rows do not stand for themselves.
+// Errors: those of a query, and ErrNeedsState.
 func (d *Database) Live(ctx context.Context, user, text string) (*Live, error) {
 	return d.live(ctx, user, text, func(o sql.Options) (sql.Session, error) { return d.Open(ctx, o) })
 }
@@ -85,7 +88,34 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 	}
 	s := opened.(*Session)
 	defer func() { err = errors.Join(err, s.Close()) }()
-	list, err := s.Parse(text)
+	p, err := s.prepareLive(ctx, text)
+	if err != nil {
+		return nil, err
+	} else if len(p.params) > 0 || len(p.calls.Routines) > 0 {
+		return nil, ErrNeedsState
+	}
+	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login, role: s.who().Role.OID}}
+	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
+	l.path = s.identify().path
+	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
+	if err := l.compile(optimize.Optimize(p.plan.Input())); err != nil {
+		if i := slices.IndexFunc(l.named, (*catalog.Relation).Merged); i >= 0 {
+			return nil, errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: materialized view %q is merged from its shards when it is read", l.named[i].Name).
+				WithHint("An earlier release has defined it. Subscribe to a new materialized view that selects all its rows.")
+		}
+		return nil, err
+	}
+	slices.Reverse(l.steps)
+	l.key, l.grant.meaning = l.shownKey(), l.meaningIn(s)
+	if l.dependsOnRole(p.plan.Input()) {
+		l.owner = fmt.Sprintln(s.identity.login, s.who().Role.Name)
+	}
+	return l, nil
+}
+
+// prepareLive prepares a text that must be one query.
+func (s *Session) prepareLive(ctx context.Context, text string) (*prepared, error) {
+	list, err := parse.Parse(text) // Session.Parse may turn literals into parameters
 	if err != nil {
 		return nil, err
 	}
@@ -97,27 +127,19 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 		return nil, err
 	}
 	p := prep.(*prepared)
-	sel, ok := p.plan.(*plan.Select)
-	switch {
-	case !ok:
+	if _, ok := p.plan.(*plan.Select); !ok {
 		return nil, errs.SQL(codes.FeatureNotSupported, "%s cannot be kept live, only a query can", p.plan.Tag())
-	case len(p.params) > 0:
-		return nil, errs.SQL(codes.FeatureNotSupported, "a live query cannot have parameters")
 	}
-	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login, role: s.who().Role.OID}}
-	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
-	l.path = s.identify().path
-	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
-	if err := l.compile(optimize.Optimize(sel.Query)); err != nil {
-		if i := slices.IndexFunc(l.named, (*catalog.Relation).Merged); i >= 0 {
-			return nil, errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: materialized view %q is merged from its shards when it is read", l.named[i].Name).
-				WithHint("Views over sharded streams have no subscriptions. Repeat the query instead.")
-		}
-		return nil, err
-	}
-	slices.Reverse(l.steps)
-	l.key, l.grant.meaning = l.shownKey(), l.meaningIn(s)
-	return l, nil
+	return p, nil
+}
+
+// Owner identifies the role if the same request can give another role other rows, and is "" otherwise.
+func (l *Live) Owner() string { return l.owner }
+
+// dependsOnRole reports whether a query reads the role's name, or something that the role's own search path or time zone decides.
+func (l *Live) dependsOnRole(query plan.Node) bool {
+	return plan.SessionNeed(query) != "" || plan.ReadsZone(query) && bind.ZoneOfView(l.ctx.Location) != "" ||
+		slices.ContainsFunc(l.named, func(r *catalog.Relation) bool { return r.Schema != "public" && slices.Contains(l.path, r.Schema) })
 }
 
 // compile adds the steps from the query's end to its relation.
@@ -125,13 +147,11 @@ func (l *Live) compile(n plan.Node) error {
 	for {
 		switch at := n.(type) {
 		case *plan.Scan:
-			if at.Lock != plan.NoLock {
-				return notLive("it locks rows")
+			if at.Lock != plan.NoLock || at.Relation.Kind == catalog.System {
+				return ErrNeedsState
 			}
 			l.relation = at.Relation
 			return nil
-		case *plan.Secured:
-			return notLive("policies hide rows of its table")
 		case *plan.Sort:
 			n = at.Input
 		case *plan.Filter:
@@ -153,7 +173,7 @@ func (l *Live) compile(n plan.Node) error {
 			}
 			l.steps, n = append(l.steps, liveStep{exprs: exprs, copies: copiedColumns(at.Exprs)}), at.Input
 		default:
-			return notLive(reasonNotLive(n))
+			return ErrNeedsState
 		}
 	}
 }
@@ -185,32 +205,8 @@ func (l *Live) shownKey() []int {
 	return key
 }
 
-func notLive(reason string) error {
-	return errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: %s", reason).
-		WithHint("Create a materialized view of it, and follow SELECT * of that.")
-}
-
-func reasonNotLive(n plan.Node) string {
-	switch n.(type) {
-	case *plan.Join:
-		return "it joins relations"
-	case *plan.Aggregate:
-		return "it aggregates rows"
-	case *plan.Window:
-		return "it has window functions"
-	case *plan.Match:
-		return "it has MATCH_RECOGNIZE"
-	case *plan.Limit:
-		return "it has a LIMIT"
-	case *plan.Distinct:
-		return "it has DISTINCT"
-	case *plan.SetOperation:
-		return "it combines several queries"
-	case *plan.Values, *plan.Function:
-		return "it reads no table or view"
-	}
-	return "a row of its result does not follow from one row of a table or view"
-}
+// ErrNeedsState refuses a query whose rows do not each follow from one stored row. Database.Standing plans such a query.
+var ErrNeedsState = errs.SQL(codes.FeatureNotSupported, "the query cannot be followed row by row")
 
 // settled are functions that are stable for PostgreSQL, as they depend on settings, and whose answer lasts as long as the live query does.
 var settled = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "to_timestamp": true, "to_date": true, "timezone": true,
@@ -223,10 +219,10 @@ func lasting(list ...expr.Expr) (err error) {
 		expr.Walk(e, func(e expr.Expr) bool {
 			switch e := e.(type) {
 			case *expr.Subquery:
-				err = notLive("it has a subquery")
+				err = ErrNeedsState
 			case *expr.Call:
 				if e.Func.Volat != expr.Immutable && !settled[e.Func.Name] {
-					err = notLive(e.Func.Name + "() changes by itself")
+					err = ErrNeedsState
 				}
 			}
 			return err == nil

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -66,7 +67,9 @@ func (l *Live) Check(ctx context.Context) error {
 	}
 	// A server or a role that is at its connection limit keeps its subscriptions.
 	now, err := g.db.live(ctx, g.user, g.text, func(o sql.Options) (sql.Session, error) { return g.db.unlisted(o) })
-	if err != nil {
+	if errors.Is(err, ErrNeedsState) { // policies now apply, for example
+		return ErrRedefined
+	} else if err != nil {
 		return err
 	}
 	if now.grant.login != g.login {

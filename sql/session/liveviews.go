@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -48,6 +49,9 @@ func (b backfills) release() {
 // backfill computes the materialized views that a transaction is about to commit, while all other views keep following. It leaves out
 // a view whose inputs the same transaction defines: the runner computes that one when it applies the commit.
 func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (started backfills, err error) {
+	if s.tx != nil && len(s.tx.Erasures()) > 0 {
+		return nil, nil // a backfill would read the erased rows
+	}
 	for _, r := range defined {
 		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || s.starting {
 			continue
@@ -66,8 +70,15 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 			old = rel
 		}
 		watched, done := s.watch(ctx, s.activity().Query)
-		release, err := s.db.o.Circuits.Backfill(watched, rel, snap, old.ID)
-		started = append(started, release)
+		first, err := []*catalog.Relation{rel}, error(nil)
+		if rel.Staged() { // the second stage is computed when the rows of the parts arrive
+			first = snap.PartsOf(rel)
+		}
+		for i := 0; i < len(first) && err == nil; i++ {
+			var release func()
+			release, err = s.db.o.Circuits.Backfill(watched, first[i], snap, old.ID)
+			started = append(started, release)
+		}
 		// The backfill does not see the transaction's own rows, which may mend what the query fails on.
 		if watched.Err() == nil && slices.ContainsFunc(rel.DependsOn, s.tx.Changed) {
 			err = nil
@@ -91,11 +102,12 @@ func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
 	defer func() { _ = held.Release() }()
 	for i := range list {
 		if v := &list[i]; v.Broken == nil && !v.Backfilling {
-			v.Broken = held.Value.Broken[v.Relation.ID] // a view that it reads has stopped
+			v.Broken = dist.Stopped(held.Value, v.Relation)
 			v.Faults, _ = held.Value.Views.Count(version.FaultsOf(v.Relation.ID))
 			errors.As(held.Value.Failure(v.Relation), &v.Failure)
 		}
 	}
+	e.addShardStatus(held.Value.Catalog, list)
 	if appended, ok := e.s.reader.TimeOf(held.Value.At); ok {
 		lag = max(0, o.Clock.Now().Sub(appended))
 	}
@@ -110,7 +122,7 @@ func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fau
 	}
 	defer func() { _ = held.Release() }()
 	list, _ := version.Faults(held.Value.Views, view.ID, most) // reading the view reports damage
-	return list
+	return e.withShardFaults(view, list, most)
 }
 
 // ReadsAll implements route.Session.
@@ -144,10 +156,15 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if err := route.Following(held.Value, []*catalog.Relation{committed}); err != nil {
 		return row.Null, version.Disclose(err, s.readsAll)
 	}
-	if s.reader.Whole(rel, "") != nil {
+	if s.reader.Whole(rel, "") != nil || rel.Staged() && s.db.o.Shards.Partial() {
 		s.warn(codes.Warning, "verify_view checks only this node's shard of materialized view %q", rel.Name)
 	}
 	missing, extra, err := s.db.o.Circuits.Verify(ctx, held.Value, committed)
+	for _, part := range held.Value.Catalog.PartsOf(committed) {
+		if err == nil && missing+extra == 0 {
+			missing, extra, err = s.db.o.Circuits.Verify(ctx, held.Value, part)
+		}
+	}
 	if err == nil && missing+extra > 0 {
 		s.warn(codes.Warning, "materialized view %q differs from its query at position %v: %d rows are missing, %d are extra", rel.Name, held.Value.At, missing, extra)
 	}

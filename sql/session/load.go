@@ -14,11 +14,11 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/rows"
 )
 
 // truncate is TRUNCATE. It only hides the committed rows: the commit deletes them.
@@ -88,6 +88,13 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 	if err != nil {
 		return nil, err
 	}
+	if err := s.announce(w, st); err != nil {
+		return nil, err
+	}
+	// A routine in a default could use the transaction between two rows.
+	if computes := len(st.Columns) < len(st.Table.Columns); s.ready().Route != "row" && len(s.cursors) == 0 && (s.firing == nil || !computes) {
+		w.LoadsAt = s.txStart
+	}
 	r := &result{}
 	columns := make([]sql.Column, len(st.Columns))
 	for i, col := range st.Columns {
@@ -102,6 +109,9 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 			if err := statement.Err(); err != nil {
 				return s.reason(statement, err)
 			}
+			if err := bind.RefuseSerialized(st.Table); err != nil && len(rows) > 0 {
+				return err
+			}
 			for _, in := range rows {
 				if err := l.add(ctx, in); err != nil {
 					return l.atLine(err, format.Header)
@@ -112,7 +122,7 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 		},
 		Done: func(ctx context.Context) error {
 			err := s.judge(ctx, w)
-			r.tag = "COPY " + strconv.FormatInt(c.rows.Load(), 10)
+			r.tag = "COPY " + strconv.FormatInt(c.rows.Load()-w.Skipped, 10)
 			s.copying.Store(nil)
 			r.end(err)
 			return err
@@ -145,10 +155,20 @@ type loader struct {
 	rows     []row.Row // those behind its length are used again
 	bytes    int64
 	inserted int
+	// skipped counts the rows that triggers have left out.
+	skipped int64
+	// singly is set if a routine may read the table between two rows.
+	singly bool
 }
 
 // add takes the values of the loader's columns.
 func (l *loader) add(ctx context.Context, in row.Row) error {
+	if l.inserted+len(l.rows) == 0 {
+		l.singly = l.isObserved()
+	}
+	if l.singly {
+		return l.insertOne(ctx, in)
+	}
 	next := slices.Grow(l.rows, 1)[:len(l.rows)+1]
 	r := &next[len(l.rows)]
 	if clear(*r); *r == nil {
@@ -168,8 +188,9 @@ func (l *loader) add(ctx context.Context, in row.Row) error {
 func (l *loader) flush(ctx context.Context) error {
 	rs := l.rows
 	l.rows, l.bytes = l.rows[:0], 0
+	skipped := l.w.Skipped
 	n, err := l.w.InsertAll(ctx, rs)
-	l.inserted += n
+	l.inserted, l.skipped = l.inserted+n, l.skipped+l.w.Skipped-skipped
 	return err
 }
 
@@ -189,9 +210,9 @@ func (l *loader) atLine(err error, header bool) error {
 
 // fill inserts the rows of a query (CREATE TABLE AS).
 func (s *frame) fill(ctx context.Context, w *writer, p *prepared, query plan.Node, args []row.Value) (n int64, err error) {
-	l, rowID := &loader{w: w}, rows.HasID(w.Relation)
+	l := &loader{w: w}
 	for i := range w.Relation.Columns {
-		if i != rowID {
+		if !w.Relation.Columns[i].Hidden {
 			l.columns = append(l.columns, i)
 		}
 	}

@@ -1,7 +1,9 @@
 package session
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"strconv"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -11,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -69,38 +72,46 @@ func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []r
 }
 
 func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value) (n int64, err error) {
-	all, err := s.collect(ctx, p, c.source, args)
-	if err != nil {
+	if err := s.announce(w, p.plan); err != nil {
 		return 0, err
 	}
-	done, sight := map[string]bool{}, s.tx.SightNow()
-	for _, r := range all {
-		matched := !r[w.Relation.Key[0]].IsNull()
-		for i := range c.merge {
-			m := &c.merge[i]
-			if m.Matched != matched {
-				continue
+	done := map[string]bool{}
+	err = s.before(ctx, p, c.source, args, func(r row.Row, sight txn.Sight) error {
+		for {
+			m, err := c.chooseAction(w, r)
+			if err != nil || m == nil || m.Do == plan.MergeNothing {
+				return err
 			}
-			if m.cond != nil {
-				ok, err := m.cond(w.ectx, r)
-				if err != nil {
-					return n, err
-				}
-				if !ok {
-					continue
-				}
+			if err := s.mergeRow(ctx, w, m, r, sight, done); err != errTargetDeleted {
+				n++
+				return err
 			}
-			if m.Do == plan.MergeNothing {
-				break
-			}
-			if err := s.mergeRow(ctx, w, m, r, sight, done); err != nil {
-				return n, err
-			}
-			n++
-			break
+			width := len(w.Relation.Columns)
+			r = append(make(row.Row, width, len(r)), r[width:]...)
+		}
+	})
+	return n - w.Skipped, err
+}
+
+// errTargetDeleted says that a source row is no longer matched. Another row that has taken the target's key is no match either.
+var errTargetDeleted = errors.New("the target of MERGE was deleted")
+
+// chooseAction returns the first WHEN clause that applies to a row of the join; nil if none does.
+func (c *compiledWrite) chooseAction(w *writer, r row.Row) (*mergeAction, error) {
+	matched := !r[w.Relation.Key[0]].IsNull()
+	for i := range c.merge {
+		m := &c.merge[i]
+		if m.Matched != matched {
+			continue
+		}
+		if m.cond == nil {
+			return m, nil
+		}
+		if ok, err := m.cond(w.ectx, r); ok || err != nil {
+			return m, err
 		}
 	}
-	return n, nil
+	return nil, nil
 }
 
 // mergeRow does what one WHEN clause says; done has the rows that others have changed.
@@ -124,7 +135,6 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 		return errs.SQL(codes.CardinalityViolation, "MERGE command cannot affect row a second time").
 			WithHint("Ensure that not more than one source row matches any one target row.")
 	}
-	done[string(key)] = true
 	strength := plan.ForNoKeyUpdate
 	if m.Do == plan.MergeDelete {
 		strength = plan.ForUpdate
@@ -133,9 +143,16 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 	if err != nil {
 		return err
 	}
+	if locked.Row == nil {
+		return cmp.Or(s.tx.AwaitSeen(ctx), errTargetDeleted)
+	}
+	if locked.Changed && locked.Own && s.firing != nil {
+		return write.ErrTriggeredChange
+	}
 	if locked.Changed {
 		return txn.ErrChanged
 	}
+	done[string(key)] = true
 	now := locked.Row
 	if m.Do == plan.MergeDelete {
 		return w.Delete(ctx, key, now)

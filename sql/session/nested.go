@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -78,6 +79,11 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 	if err := onlyReads(p.plan); err != nil {
 		return nil, nil, err
 	}
+	for _, r := range p.calls.Routines {
+		if !bind.ReachOf(p.catalog, r).Sealed() {
+			return nil, nil, readOnlyError("%s()", r.Name)
+		} // even a stable function can call a volatile one
+	}
 	if len(params) != len(p.params) {
 		return nil, nil, errs.SQL(codes.ProtocolViolation, "the query has %d parameters, not %d", len(p.params), len(params))
 	}
@@ -93,6 +99,11 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 
 // allowed checks a statement against the session's mode.
 func (s *Session) allowed(st plan.Statement) error {
+	if s.hasClaims {
+		if err := s.allowedWithClaims(st); err != nil {
+			return err
+		}
+	}
 	if s.may == sql.ReadsWrites {
 		return nil
 	}

@@ -46,6 +46,8 @@ type signals struct {
 	marks   []signalMark
 	// notified has the notifications among pending.
 	notified map[signal]bool
+	// bytes is the memory of pending.
+	bytes limit.Bytes
 }
 
 // signal is a step of a transaction.
@@ -53,6 +55,8 @@ type signal struct {
 	kind          signalKind
 	channel, text string
 }
+
+func (x signal) bytes() limit.Bytes { return limit.Bytes(len(x.channel) + len(x.text) + 40) }
 
 type signalKind uint8
 
@@ -78,6 +82,8 @@ func (s *Session) notify(channel, payload string) error {
 		return errs.SQL(codes.InvalidParameterValue, "channel name too long")
 	case len(payload) >= maxPayload:
 		return errs.SQL(codes.InvalidParameterValue, "payload string too long")
+	case s.signals.bytes > maxWaiting && len(s.signals.pending) > 0:
+		return errs.SQL(codes.ProgramLimitExceeded, "the notifications of the transaction need more than %v", maxWaiting).WithHint("Commit in parts.")
 	}
 	s.ask(signal{notify, channel, payload})
 	return nil
@@ -96,7 +102,10 @@ func (s *Session) ask(x signal) {
 		}
 		g.notified[x] = true
 	}
-	g.pending = append(g.pending, x)
+	if len(g.pending) == 0 {
+		g.bytes = 0
+	}
+	g.pending, g.bytes = append(g.pending, x), g.bytes+x.bytes()
 }
 
 // savepoint, release and rollbackTo keep a place in what is pending.
@@ -114,6 +123,7 @@ func (g *signals) rollbackTo(name string) {
 	if i := g.marked(name); i >= 0 {
 		for _, x := range g.pending[g.marks[i].pending:] {
 			delete(g.notified, x)
+			g.bytes -= x.bytes()
 		}
 		g.pending = g.pending[:g.marks[i].pending]
 		g.marks = g.marks[:i+1]

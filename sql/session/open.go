@@ -27,7 +27,7 @@ const ReservedSessions = 3
 // Open starts a session. Every protocol opens its sessions here.
 func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error) {
 	if d.o.Standby {
-		if err := d.o.Replication.MayLogIn(); err != nil {
+		if err := d.o.Replication.MayQuery(o.User); err != nil {
 			return nil, err
 		}
 	}
@@ -67,6 +67,9 @@ func (d *Database) unlisted(o sql.Options) (*Session, error) {
 	role := s.identify().session
 	if !role.May(&database.Access, catalog.ClassDatabase, catalog.Connect) {
 		return nil, denied("permission denied for database \"%s\"", database.Name).WithDetail("User does not have CONNECT privilege.")
+	}
+	if s.hasClaims = o.Claims != ""; s.hasClaims {
+		s.settings.Fix("miracledb.claims", o.Claims)
 	}
 	var secret [4]byte
 	_, _ = rand.Read(secret[:])

@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/routine"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -42,6 +43,9 @@ type prepared struct {
 	// modifiesInWith says that it has a data-modifying WITH.
 	modifiesInWith bool
 	views          func() []*catalog.Relation // see viewsIn
+	// variables are those of the routine that the statement is part of, or nil. calls are the routines that it calls.
+	variables *routine.Variables
+	calls     bind.Calls
 	// shared is the plan of the statement's shape, which runs in its place with args; nil: the statement has its own.
 	shared *prepared
 	args   []row.Value
@@ -115,10 +119,15 @@ func (s *Session) watchLong(ctx context.Context, text string) (context.Context, 
 }
 
 func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.Type) (*prepared, error) {
+	return s.prepareWith(ctx, st, types, nil)
+}
+
+// prepareWith plans a statement. A plan with variables is kept by its routine, and not by its text.
+func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
 	id := s.identify()
 	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: id.planner(), strict: id.strict}
 	snap := id.catalog
-	if p := s.db.plans.get(key, snap); p != nil && p.suits(s) {
+	if p := s.db.plans.get(key, snap); p != nil && p.suits(s) && variables == nil {
 		return p, nil
 	}
 	ctx, done := s.watchLong(ctx, key.text)
@@ -128,6 +137,7 @@ func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.
 	if s.changer.Catalog() != nil {
 		o.Before = s.db.o.Catalog.Current()
 	}
+	o.Variables, o.Calls = variables, &bind.Calls{}
 	checked, params, err := bind.Analyze(st, o)
 	if err != nil {
 		return nil, err
@@ -135,13 +145,14 @@ func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.
 	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: snap, path: id.pathText, who: key.who, strict: id.strict}
 	p.columns, p.modifiesInWith = s.resultColumns(checked), modifiesInWith(checked)
 	p.refreshed, p.views = len(s.refreshed), sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
+	p.variables, p.calls = variables, *o.Calls
 	if o.Literals.Used {
 		p.literals = s.ready().literals
 	}
 	if o.Literals.Timed || p.refreshed > 0 {
 		p.until = o.Literals.Session.Now
 	}
-	if p.until.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
+	if variables == nil && p.until.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
 		s.db.plans.put(key, p)
 	}
 	return p, nil
@@ -214,7 +225,7 @@ func typesKey(types []row.Type) string {
 	}
 	var b strings.Builder
 	for _, t := range types {
-		fmt.Fprintf(&b, "%d:%d,", t.OID, t.Mod)
+		fmt.Fprintf(&b, "%d:%d,", t.CatalogOID(), t.Mod)
 	}
 	return b.String()
 }
@@ -321,7 +332,7 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 	values := make([]row.Value, len(st.Args))
 	for i, a := range st.Args {
 		cast := a
-		if a.Type().OID != p.params[i].OID {
+		if a.Type().CatalogOID() != p.params[i].CatalogOID() {
 			cast = &expr.Cast{Arg: a, To: s.Bind(p.params[i]), Context: expr.Assignment}
 		}
 		f, err := expr.Compile(cast)

@@ -16,7 +16,7 @@ import (
 // removes those records from the rejected relation. It returns their number. A row that breaks a constraint by now stays rejected.
 func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64, error) {
 	rejected, ok := s.snapshot().RejectedOf(rel.ID)
-	if !ok || rejected.Mapping != 0 {
+	if !ok || rejected.Mapping >= catalog.RecordSemantics {
 		return 0, nil
 	}
 	err := s.changer.Lock(ctx)
@@ -40,7 +40,7 @@ func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64,
 	}
 	lenient := *rel // the rows may be older than these checks
 	lenient.Checks = slices.DeleteFunc(slices.Clone(rel.Checks), func(c catalog.Check) bool { return c.NotValid })
-	table, err := s.changes().Table(&lenient)
+	table, err := s.changes(write.Repair).Table(&lenient)
 	if err != nil {
 		return 0, err
 	}

@@ -57,7 +57,7 @@ func (r *Replica) Table(ctx context.Context, rel *catalog.Relation) (_ *write.Ta
 	if t := r.table; t != nil && t.Relation == rel && t.Transaction == r.s.writes {
 		return t, nil
 	}
-	st := r.s.changes()
+	st := r.s.changes(write.CDC)
 	if err := r.s.use(ctx, rel, txn.RowExclusive); err != nil {
 		return nil, err
 	}

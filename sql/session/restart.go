@@ -31,8 +31,11 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 	tx := s.begin()
 	tx.SavepointKeepingLocks(statementStart)
 	s.restarts = true
+	deferred := s.deferred.events
+	s.signals.savepoint(statementStart)
 	defer func() {
 		s.restarts = false
+		s.signals.release(statementStart)
 		_ = tx.Release(statementStart)
 	}()
 	for attempt := 1; ; attempt++ {
@@ -44,9 +47,16 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 		if !again && !errors.Is(err, route.ErrRedefined) {
 			return err
 		}
-		if undo := tx.RollbackTo(statementStart); undo != nil || !again {
+		undo := tx.RollbackTo(statementStart)
+		s.signals.rollbackTo(statementStart)
+		s.firing.reset()
+		if s.rewindWrites(deferred); undo != nil || !again {
 			return cmp.Or(undo, err) // runReplanning takes over
 		}
+		if err := s.changer.Rewind(); err != nil {
+			return err
+		}
+		s.moment = nil
 		if _, err := s.db.o.Sequencer.Settle(ctx); err != nil { // a commit releases its locks before queries see its rows
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -19,8 +20,8 @@ func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*r
 	if s.block || s.tx != nil && s.tx.Dirty() {
 		return nil, errs.SQL(codes.ActiveSQLTransaction, "retry_rejected cannot run inside a transaction block")
 	}
-	if err := s.snapshot().RefuseSharded(st.Table, "retry_rejected"); err != nil {
-		return nil, err
+	if s.snapshot().Sharded(st.Table) {
+		return s.retrySharded(ctx, st)
 	}
 	repaired, err := s.repairLost(ctx, st.Table)
 	if err != nil {
@@ -64,7 +65,7 @@ func (s *Session) rejectedOffsets(ctx context.Context, rejected *catalog.Relatio
 		return nil, 0, err
 	}
 	offsets = map[int32][]int64{}
-	err = s.changes().Each(ctx, rejected, func(r row.Row) error {
+	err = s.changes(write.Record).Each(ctx, rejected, func(r row.Row) error {
 		p := int32(r[catalog.RejectedKey[0]].Int())
 		offsets[p], n = append(offsets[p], r[catalog.RejectedKey[1]].Int()), n+1
 		return nil

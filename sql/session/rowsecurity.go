@@ -86,7 +86,7 @@ func (s *frame) found1(ctx context.Context, r *route.Route, args row.Row) (bool,
 
 // late reports whether a row is complete only once it is written.
 func late(rel *catalog.Relation) bool {
-	return slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" })
+	return slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" }) || rel.HasTrigger(catalog.Before, catalog.OnInsert|catalog.OnUpdate)
 }
 
 // conceal takes from an error of a constraint the values of rows that the role may not see.

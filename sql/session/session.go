@@ -34,6 +34,8 @@ type Session struct {
 	replicates bool
 	// starting is set for the session of Database.Start. It backfills no view: there is no version yet, and a failing view must not stop the start.
 	starting bool
+	// hasClaims is set for the session of an identity provider's user: see claims.go.
+	hasClaims bool
 
 	db       *Database
 	database delta.RelationID
@@ -61,6 +63,7 @@ type Session struct {
 	grouped     bool // see Group
 	signals     signals
 	temporaries temporaries
+	routines    routines
 
 	// advisoryOwn and advisoryTx are the advisory locks of the session and of its transaction.
 	advisoryOwn, advisoryTx advisoryLocks
@@ -114,10 +117,10 @@ func (s *Session) Status() sql.TxStatus {
 // Notices gives the notices raised since the last call.
 func (s *Session) Notices() []sql.Notice {
 	n := s.notices
-	s.notices = nil
+	s.notices, s.routines.noticeBytes = nil, 0
 	return slices.DeleteFunc(n, func(n sql.Notice) bool {
 		least := s.settings.Value("client_min_messages")
-		return least == "error" || least == "warning" && n.Severity == "NOTICE"
+		return least == "error" && n.Severity != "INFO" || least == "warning" && n.Severity == "NOTICE"
 	})
 }
 
@@ -144,6 +147,9 @@ type readied struct {
 	literals string
 	// slow is log_min_duration_statement; negative: nothing is logged.
 	slow time.Duration
+	// The timeouts are 0 for none.
+	statementTimeout, lockTimeout, idleTimeout, idleInTxTimeout time.Duration
+	application, isolation                                      string
 }
 
 // ready returns them. They are computed again when a setting has changed.
@@ -156,6 +162,9 @@ func (s *Session) ready() *readied {
 		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"), Latest: s.settings.Value("miracledb.read") == "latest"}}
 		s.readied.slow = s.settings.Milliseconds("log_min_duration_statement")
+		s.readied.statementTimeout, s.readied.lockTimeout = s.settings.Milliseconds("statement_timeout"), s.settings.Milliseconds("lock_timeout")
+		s.readied.idleTimeout, s.readied.idleInTxTimeout = s.settings.Milliseconds("idle_session_timeout"), s.settings.Milliseconds("idle_in_transaction_session_timeout")
+		s.readied.application, s.readied.isolation = s.settings.Value("application_name"), s.settings.Value("default_transaction_isolation")
 		s.readied.deferrable = s.settings.Value("default_transaction_deferrable") == "on"
 		s.readied.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle")
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
@@ -187,7 +196,7 @@ func (s *Session) interrupt(err error) {
 
 // watch makes the context of one statement: Cancel and statement_timeout end it. done must be called.
 func (s *Session) watch(ctx context.Context, query string) (context.Context, func()) {
-	return s.watchFor(ctx, query, s.settings.Milliseconds("statement_timeout"))
+	return s.watchFor(ctx, query, s.ready().statementTimeout)
 }
 
 // watchFor is watch with a timeout of its own; 0: none.
@@ -201,7 +210,7 @@ func (s *Session) watchFor(ctx context.Context, query string, timeout time.Durat
 	s.running.Lock()
 	s.running.cancel, s.running.ctx = cancel, ctx
 	a := &s.running.seen
-	a.Application, a.User = s.settings.Value("application_name"), s.who().Role.Name
+	a.Application, a.User = s.ready().application, s.who().Role.Name
 	a.State, a.Query, a.QueryStarted = "active", query, s.db.o.Clock.Now()
 	if s.tx == nil {
 		a.TxStarted = a.QueryStarted
@@ -277,7 +286,7 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	s.party.SetWorking(true)
 	if s.writes != nil {
-		if err := cmp.Or(s.writes.End(ctx), s.checkUndone(ctx)); err != nil {
+		if err := cmp.Or(s.fireDeferred(ctx, true), s.writes.End(ctx), s.checkUndone(ctx)); err != nil {
 			s.endTx(false)
 			return err
 		}
@@ -298,22 +307,24 @@ func (s *Session) commit(ctx context.Context) error {
 		s.endTx(false)
 		return err
 	}
-	undo, err := s.changer.CommitRoles(ctx)
+	// An implicit commit runs after its statement's watch has ended. The client may cancel its wait too.
+	watched := ctx
+	if tx.Large() || (tx.MayWait() || s.changer.Roles() != nil) && s.statementContext().Done() == nil {
+		var done func()
+		watched, done = s.watch(ctx, s.activity().Query)
+		defer done()
+	}
+	undo, err := s.commitRoles(watched)
 	if err != nil {
 		s.endTx(false)
 		return cmp.Or(leaderChanged(err), err)
 	}
-	if tx.Large() { // it takes its time: the client may still cancel it
-		var done func()
-		ctx, done = s.watch(ctx, "COMMIT")
-		defer done()
-	}
-	pos, err := s.append(ctx)
+	pos, err := s.append(watched)
 	if s.changer.Roles() != nil && leaderChanged(err) != nil {
 		err = halfCommitted()
 	}
-	err = s.reason(ctx, err)
-	if err != nil {
+	err = s.reason(watched, err)
+	if err != nil && !errs.Is(err, errs.Unknown) { // a commit that may take effect needs its roles
 		undo()
 	}
 	if err == nil {
@@ -325,6 +336,7 @@ func (s *Session) commit(ctx context.Context) error {
 		return err
 	}
 	s.reader.Saw(pos)
+	defer s.awaitStages(ctx, defined, pos)
 	return s.awaitDefined(ctx, defined, pos)
 }
 
@@ -348,12 +360,10 @@ func (s *Session) append(ctx context.Context) (log.Position, error) {
 	if err != nil {
 		return log.Position{}, err
 	}
-	defer unlock()
+	defer s.tx.AfterOutcome(unlock)
 	if s.tx.UsesReserve() && s.db.o.Disk != nil {
 		s.db.o.Disk.Release()
 	}
-	ctx, stop := s.boundCommit(ctx)
-	defer stop()
 	return s.tx.Commit(ctx, s.txStart)
 }
 
@@ -403,7 +413,8 @@ func (s *Session) expressionIn(args []row.Value, env *environment) *expr.Ctx {
 	if now.IsZero() || s.tx == nil {
 		now = s.db.o.Clock.Now()
 	}
-	dates, style := s.settings.Style()
-	return &expr.Ctx{Dates: dates, Style: style, Params: args, Now: now, StatementTime: s.db.o.Clock.Now(), Clock: s.db.o.Clock.Now,
-		Location: s.Location(), Env: env}
+	c := expr.At(now, s.Location()).WithStyle(s.settings.Style())
+	c.Params, c.Env = args, env
+	c.StatementTime, c.Clock = s.db.o.Clock.Now(), s.db.o.Clock.Now
+	return c
 }

@@ -39,6 +39,8 @@ func (s *Session) setOne(st *plan.Set) (err error) {
 	switch {
 	case key == "transaction_snapshot":
 		return s.reader.ImportSnapshot(st.Value)
+	case namesRole(key) && s.routines.definer != 0:
+		err = denied("cannot set parameter %q within security-definer function", key)
 	case namesRole(key) && !st.Default:
 		err = s.assume(key, st.Value)
 	default:
@@ -119,7 +121,7 @@ func (s *Session) Format() row.Format {
 
 // Bind implements sql.Session.
 func (s *Session) Bind(t row.Type) row.Type {
-	if t.EnumOID() == 0 {
+	if t.EnumOID() == 0 && t.Composite() == 0 {
 		return t
 	}
 	return s.snapshot().Enums().Bind(t)

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -26,8 +27,15 @@ type Replication interface {
 	Confirm(context.Context) error
 	// Age is the time since the heap last had everything.
 	Age() time.Duration
-	// MayLogIn fails while the node's roles and passwords may be out of date. Errors: Unavailable.
-	MayLogIn() error
+	// MayQuery fails while the node's roles and passwords may be out of date, unless the user is a superuser and the cluster has lost its
+	// majority. Errors: Unavailable.
+	MayQuery(user string) error
+	// Replayed returns the Position of the tables' heap, and when that was committed; zero: the time is not known.
+	Replayed() (log.Position, time.Time)
+	// Standbys lists the other members that are reachable.
+	Standbys() []pgcatalog.Standby
+	// Remedy returns the hint for damage on this node, given the hint for a node without other members.
+	Remedy(alone string) string
 }
 
 // UnknownAge is the age of a node that has not caught up with a leader since it started.
@@ -141,6 +149,33 @@ func (s *Session) checkUsed() error {
 		}
 	}
 	return nil
+}
+
+// withRemedy gives an error that reports damage the hint that fits this node. The stores know only of backups.
+func (d *Database) withRemedy(err error) error {
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok || e.Kind != errs.Corrupt || d.o.Replication == nil {
+		return err
+	}
+	told := *e
+	told.Message, told.Err, told.Hint = err.Error(), nil, d.o.Replication.Remedy(e.Hint)
+	if told.Hint == e.Hint {
+		return err
+	}
+	return &told
+}
+
+// commitRoles is Changer.CommitRoles, whose wait for the log ends as that of a commit does.
+func (s *Session) commitRoles(ctx context.Context) (undo func(), err error) {
+	if s.changer.Roles() == nil {
+		return func() {}, nil
+	}
+	graced, cancel := txn.WithGrace(ctx)
+	defer cancel()
+	if undo, err = s.changer.CommitRoles(graced); err != nil && graced.Err() != nil {
+		err = txn.Undecided(s.db.o.Log).WithDetail("Only the transaction's changes of roles may take effect.")
+	}
+	return undo, err
 }
 
 // leaderChanged gives the error of a write that the log has refused for a change of leader its SQLSTATE; nil: err is another error.

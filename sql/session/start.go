@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -10,7 +11,9 @@ import (
 
 // Start waits until recovery has reached the log's end, and marks the start in the log: from then on there is a version
 // to read, even of an empty database. A follower that is promoted has a version already, and waits for its tables alone.
+// So does a server whose views take longer than Options.RecoveryPatience.
 func (d *Database) Start(ctx context.Context) error {
+	began := time.Now()
 	if err := d.o.WaitApplied(ctx, d.o.Log.End()); err != nil {
 		return err
 	}
@@ -41,7 +44,16 @@ func (d *Database) Start(ctx context.Context) error {
 	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil {
 		return d.o.WaitApplied(ctx, ticket.Position)
 	}
-	held, err := d.o.Versions.Acquire(ctx, ticket.Position)
+	patient := ctx
+	if d.o.RecoveryPatience > 0 {
+		var cancel context.CancelFunc
+		patient, cancel = context.WithDeadline(ctx, began.Add(d.o.RecoveryPatience))
+		defer cancel()
+	}
+	held, err := d.o.Versions.Acquire(patient, ticket.Position)
+	if err != nil && patient.Err() != nil && ctx.Err() == nil {
+		return d.o.WaitApplied(ctx, ticket.Position)
+	}
 	if err != nil {
 		return err
 	}

@@ -86,6 +86,9 @@ func (t *statistics) reset(key pgcatalog.StatementKey, now time.Time) {
 
 // Statistics implements pgcatalog.Monitor.
 func (e *environment) Statistics() pgcatalog.Statistics {
+	if e.s.hasClaims { // the statements of its role are those of other users too
+		return pgcatalog.Statistics{}
+	}
 	t := &e.s.db.statistics
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -143,7 +143,7 @@ func (d *Database) dropTemporary(list ...*catalog.Relation) error {
 
 // discardTemporary is DISCARD TEMP. In a transaction block it is undone by a rollback.
 func (s *Session) discardTemporary(ctx context.Context) error {
-	if !s.block {
+	if !s.block && !s.inRoutine() {
 		return s.dropTemporary()
 	}
 	return s.changer.DropTemporary(ctx)

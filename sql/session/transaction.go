@@ -36,18 +36,19 @@ type transaction struct {
 	refreshed      []delta.RelationID
 	toldOfOldViews bool
 	used           []*catalog.Relation // see noteUsed
+	deferred       deferredTriggers
 }
 
 // Group says that the statements up to the next Sync came as one text: see sql.Session.
 func (s *Session) Group() { s.grouped = true }
 
 // inBlock reports whether the next statement shares its transaction with others.
-func (s *Session) inBlock() bool { return s.block || s.grouped }
+func (s *Session) inBlock() bool { return s.block || s.grouped || s.inRoutine() }
 
 // begin makes sure that a transaction is open.
 func (s *Session) begin() *txn.Tx {
 	if s.tx == nil {
-		s.level = s.settings.Value("default_transaction_isolation")
+		s.level = s.ready().isolation
 		s.tx = s.db.o.Sequencer.Begin(isolation(s.level)).Of(s.party)
 		s.txStart = s.db.o.Clock.Now()
 		s.readOnly, s.deferrable = s.ready().readOnly, s.ready().deferrable
@@ -97,9 +98,15 @@ func (s *Session) control(ctx context.Context, st *plan.Transaction) (*result, e
 	if !s.block {
 		return nil, errs.SQL(codes.NoActiveSQLTransaction, "%s can only be used in transaction blocks", st.Tag())
 	}
+	return s.savepoint(st)
+}
+
+// savepoint is SAVEPOINT, RELEASE and ROLLBACK TO.
+func (s *Session) savepoint(st *plan.Transaction) (*result, error) {
 	switch st.Kind {
 	case plan.Savepoint:
 		s.tx.Savepoint(st.Name)
+		s.deferred.savepoint(s.tx.Savepoints(), s.written().Timing)
 		s.settings.Savepoint(st.Name)
 		s.signals.savepoint(st.Name)
 		s.changer.Savepoint(st.Name)
@@ -120,6 +127,9 @@ func (s *Session) control(ctx context.Context, st *plan.Transaction) (*result, e
 		}
 		s.settings.RollbackTo(st.Name)
 		s.signals.rollbackTo(st.Name)
+		saved := s.deferred.saved[s.tx.Savepoints()]
+		s.written().Timing = saved.timing
+		s.rewindWrites(saved.events)
 		s.advisoryTx.rollbackTo(s.tx.Savepoints())
 		s.failed = false
 		s.endReadOnly(s.tx.Savepoints())
@@ -298,7 +308,7 @@ var (
 // Patience is how long the client may say nothing: see sql.Session.
 func (s *Session) Patience() (time.Duration, error) {
 	if s.block {
-		return s.settings.Milliseconds("idle_in_transaction_session_timeout"), errIdleInTx
+		return s.ready().idleInTxTimeout, errIdleInTx
 	}
-	return s.settings.Milliseconds("idle_session_timeout"), errIdle
+	return s.ready().idleTimeout, errIdle
 }

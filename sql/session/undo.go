@@ -92,7 +92,7 @@ func (s *Session) undoTables(function string, named row.Value, moment string) (r
 				return row.Null, err
 			}
 		}
-		return s.undo(ctx, tables, func(rel *catalog.Relation, yield func(heap.Difference) error) error {
+		return s.undoExceptErased(ctx, tables, log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}, func(rel *catalog.Relation, yield func(heap.Difference) error) error {
 			return v.Tables.Changes(rel.ID, at, v.At, yield)
 		})
 	})
@@ -145,7 +145,7 @@ func (s *Session) undoTransaction(position string) (row.Value, error) {
 		if err != nil {
 			return row.Null, err
 		}
-		return s.undo(ctx, tables, changes)
+		return s.undoExceptErased(ctx, tables, at, changes)
 	})
 }
 
@@ -185,7 +185,7 @@ func (s *Session) writtenAt(ctx context.Context, v *version.Version, at log.Posi
 // undo gives the changed rows their earlier values, as one statement: it deletes, then updates, and then inserts, so that a unique value
 // is free before a row gets it back. Foreign keys are checked at the end and cascade to nothing.
 func (s *Session) undo(ctx context.Context, tables []*catalog.Relation, changes differences) (row.Value, error) {
-	st := s.changes()
+	st := s.changes(write.Undo)
 	counts, writers := make([]undone, len(tables)), make([]*write.Table, len(tables))
 	var conflicts []string
 	for i, rel := range tables {

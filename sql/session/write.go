@@ -19,6 +19,8 @@ import (
 type writer struct {
 	*write.Table
 	ectx *expr.Ctx
+	// changesAtRow is how many changes the transaction had when an UPDATE came to its current row.
+	changesAtRow int
 }
 
 // written is what the session's transaction writes.
@@ -34,10 +36,10 @@ func (s *Session) written() *write.Transaction {
 }
 
 // changes begins a statement that changes rows.
-func (s *Session) changes() *write.Statement { return s.written().Statement() }
+func (s *Session) changes(origin write.Origin) *write.Statement { return s.written().Statement(origin) }
 
 func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error) {
-	st := s.changes()
+	st := s.changes(write.SQL)
 	if s.inReadOnly() && !rel.Temporary() {
 		return nil, errs.SQL(codes.ReadOnlySQLTransaction, "cannot change %q in a read-only transaction", rel.Name)
 	}
@@ -48,7 +50,7 @@ func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error)
 		return nil, err
 	}
 	t, err := st.Table(rel)
-	return &writer{t, ectx}, err
+	return &writer{Table: t, ectx: ectx}, err
 }
 
 // judge holds what a statement wrote against the constraints, but of one with a data-modifying WITH: that is judged together.
@@ -56,12 +58,12 @@ func (s *frame) judge(ctx context.Context, w *writer) error {
 	if s.modifies {
 		return nil
 	}
-	return w.End(ctx)
+	return s.endWrites(ctx, w.Statement)
 }
 
 // setConstraints is SET CONSTRAINTS.
 func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) error {
-	if !s.block {
+	if !s.block && !s.inRoutine() {
 		s.warn(codes.NoActiveSQLTransaction, "SET CONSTRAINTS can only be used in transaction blocks")
 		return nil
 	}
@@ -70,10 +72,13 @@ func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) e
 			return err
 		}
 	}
-	return s.written().Defer(ctx, st.List, st.Deferred)
+	if err := s.written().Defer(ctx, st.List, st.Deferred); err != nil {
+		return err
+	}
+	return s.fireDeferred(ctx, false)
 }
 
-func (s *Session) lockTimeout() time.Duration { return s.settings.Milliseconds("lock_timeout") }
+func (s *Session) lockTimeout() time.Duration { return s.ready().lockTimeout }
 
 // onConflict is INSERT ... ON CONFLICT, compiled.
 type onConflict struct {
@@ -128,7 +133,9 @@ func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, 
 			}
 			next[set.Column] = v
 		}
-		*updated = true
+		if *updated = true; rel.HasTrigger(catalog.Before, catalog.OnUpdate) {
+			return next, nil
+		} // insertRows checks what the trigger makes of it
 		return next, s.permits(ctx, rel, c.policies, ectx, next, false)
 	}}
 }

@@ -17,89 +17,148 @@ import (
 // Admit is the admission hook of a table's topic: a produced batch is an upsert in the order of all writes. With
 // refuse, a record that does not decode fails the batch (log.RecordError) instead of standing in t__rejected. Batches of Kafka
 // transactions take their place in the order when they are committed (AdmitTxn), and are refused now.
+// An append to several topics passes several hooks. The first of them orders all its batches.
 func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-		var one [1]*catalog.Relation
-		var applied log.Position // the catalog that decodes the batch has at least this
-		current := func() []*catalog.Relation {
-			s.mu.Lock()
-			applied = s.mu.applied
-			s.mu.Unlock()
-			if one[0] = rel(); one[0] == nil && len(a.Batches) > 0 { // a rewrite has given the topic to a successor
-				one[0], _ = s.o.Catalog.Current().ByTopic(a.Batches[0].Partition.Topic)
-			}
-			return one[:]
+		if _, ordered := a.Attachment.(admitted); ordered {
+			return submit(a)
 		}
-		return s.admitInTurn(ctx, current, func() (*log.Ticket, error) { return s.admit(one[0], applied, a, submit) })
+		in := admission{seq: s, sent: a, submit: submit}
+		return s.admitInTurn(ctx, func() []*catalog.Relation { return in.resolve(rel()) }, func() (*log.Ticket, error) { return in.admit(ctx) })
 	}
 }
 
-// admit decodes a batch by the definition r, which may be nil, and submits it.
-func (s *Sequencer) admit(r *catalog.Relation, applied log.Position, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-	transactional := ofTransaction(a)
-	if r == nil {
-		return submit(a)
+// admitted is the attachment of an append that a hook has ordered already.
+type admitted struct{}
+
+// admission is one produced append on its way through the sequencer.
+type admission struct {
+	seq    *Sequencer
+	sent   log.Append
+	submit func(log.Append) (*log.Ticket, error)
+	// applied is a Position that the catalog has which the parts are decoded by.
+	applied log.Position
+	parts   []part
+	// relations are those whose rows the append changes.
+	relations []*catalog.Relation
+}
+
+// part is a batch of a table or stream.
+type part struct {
+	batch int // its index in the append
+	rel   *catalog.Relation
+	// rows is nil for a batch that need not be decoded. final says that the applier can use them.
+	rows   *ingest.Decoded
+	final  bool
+	events []ingest.Event
+}
+
+// resolve looks up the present definitions of the append's topics. hooked is the relation of the hook, or nil once a rewrite has replaced it.
+func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
+	s := in.seq
+	s.mu.Lock()
+	in.applied = s.mu.applied
+	s.mu.Unlock()
+	in.parts, in.relations = in.parts[:0], in.relations[:0]
+	for i, b := range in.sent.Batches {
+		r, ok := s.o.Catalog.Current().ByTopic(b.Partition.Topic)
+		if !ok && hooked != nil && hooked.Topic == b.Partition.Topic {
+			r = hooked
+		}
+		if r == nil || r.Kind == catalog.Raw {
+			continue
+		}
+		in.parts = append(in.parts, part{batch: i, rel: r})
+		if (r.Kind == catalog.Stream || !ofTransaction(in.sent)) && !slices.Contains(in.relations, r) {
+			in.relations = append(in.relations, r)
+		}
 	}
-	if (r.Kind != catalog.Table || transactional) && r.Options["on_fault"] != "refuse" {
-		return s.admitUndecoded(r, a, submit)
-	}
-	codec, err := s.o.Codec(r)
-	if err != nil {
-		return nil, err
-	}
-	// Attachments stand only for appends of a single batch: what Kafka clients send to one partition at once.
-	var rows *ingest.Decoded
-	var changes []ingest.RecordChange
-	for i := range a.Batches {
-		d, err := codec.DecodeWithin(a.Batches[i].Batch, ingest.Place{Topic: r.Topic, Partition: a.Batches[i].Partition.Index}, max(s.o.Memory.Limit(), leastBatchRows))
-		if err != nil {
+	return in.relations
+}
+
+// admit decodes the batches and submits them.
+func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
+	for i := range in.parts {
+		if err := in.decode(&in.parts[i]); err != nil {
 			return nil, err
 		}
-		if f := d.FirstFault(); f != nil && r.Options["on_fault"] == "refuse" {
-			return nil, errs.New(errs.Constraint, "%q refuses the record: %w", r.Name, &log.RecordError{Index: int(f.Index), Message: f.Reason})
+	}
+	switch {
+	case len(in.relations) == 0:
+		return in.submit(in.sent)
+	case slices.ContainsFunc(in.relations, func(r *catalog.Relation) bool { return r.Events != nil }):
+		return in.admitEvents(ctx)
+	}
+	in.seq.mu.Lock()
+	defer in.seq.mu.Unlock()
+	return in.order(in.sent)
+}
+
+// decode decodes a batch if it changes rows of a table now, or if a fault refuses it.
+func (in *admission) decode(p *part) error {
+	r, b := p.rel, &in.sent.Batches[p.batch]
+	kind, refuses := errs.Constraint, r.Options["on_fault"] == "refuse"
+	if r.Events != nil {
+		kind, refuses = errs.Invalid, true // a client retries a conflict, so a misfit must not look like one
+	}
+	refuse := func(cause error) error { return errs.New(kind, "%q refuses the record: %w", r.Name, cause) }
+	switch transactional := ofTransaction(in.sent); {
+	case transactional && r.Events != nil: // an abort would leave a gap in the revisions
+		return refuse(&log.RecordError{Message: "a keyed stream does not support Kafka transactions"})
+	case !refuses && (transactional || r.Kind != catalog.Table):
+		return nil
+	}
+	codec, err := in.seq.o.Codec(r)
+	if err == nil {
+		decode := codec.DecodeWithin
+		if r.Kind == catalog.Table && !r.Constrained() {
+			decode = codec.DecodeEncoded
 		}
-		rows = d
-		changes = append(changes, d.Changes...)
+		p.rows, err = decode(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, max(in.seq.o.Memory.Limit(), leastBatchRows))
 	}
-	if transactional || r.Kind != catalog.Table {
-		return s.admitUndecoded(r, a, submit)
+	if err != nil {
+		return err
 	}
-	if len(a.Batches) == 1 && codec.Final(rows) {
-		a.Attachment = rows
+	if f := p.rows.FirstFault(); f != nil && refuses {
+		return refuse(&log.RecordError{Index: int(f.Index), Message: f.Reason})
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.mayAdmit(r) {
+	if p.final = r.Kind == catalog.Table && codec.Final(p.rows); r.Events != nil {
+		if p.events, err = codec.Events(b.Batch, p.rows); err != nil {
+			return refuse(err)
+		}
+	}
+	return nil
+}
+
+// order submits the append, and shows its rows to the writers that follow. The caller holds mu.
+func (in *admission) order(a log.Append) (*log.Ticket, error) {
+	s := in.seq
+	if !s.mayAdmit(in.relations...) {
 		return nil, errAdmitAgain
 	}
-	if applied.Less(s.mu.written[0]) {
-		a.Attachment = nil // decoded when it is applied, with the definitions then in force: the table's, and those of its types
+	// Rows are attached only to a single batch, which is what Kafka clients send. After a new definition, of the table or of its types,
+	// the applier decodes the batch again.
+	if a.Attachment = nil; len(a.Batches) > 1 {
+		a.Attachment = admitted{}
+	} else if in.parts[0].final && !in.applied.Less(s.mu.written[0]) {
+		a.Attachment = in.parts[0].rows
 	}
-	t, err := submit(a)
-	if err != nil || t.Duplicate || rows == nil {
+	t, err := in.submit(a)
+	if err != nil || t.Duplicate {
 		return t, err
 	}
 	s.mu.last = t
-	s.produced(r, changes, t)
+	if rows, ok := a.Attachment.(*ingest.Decoded); ok {
+		s.mu.attached = append(s.mu.attached, attachment{rows, t})
+	}
+	for _, p := range in.parts {
+		if p.rel.Kind == catalog.Stream {
+			s.producedTo(p.rel, t)
+		} else if !ofTransaction(a) {
+			s.produced(p.rel, p.rows.Changes, t)
+		}
+	}
 	return t, nil
-}
-
-// admitUndecoded submits a batch that changes no row of a table now: one of a stream, or of a Kafka transaction.
-func (s *Sequencer) admitUndecoded(r *catalog.Relation, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-	if r.Kind != catalog.Stream {
-		return submit(a)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.mayAdmit(r) {
-		return nil, errAdmitAgain
-	}
-	t, err := submit(a)
-	if err == nil && !t.Duplicate {
-		s.mu.last = t
-		s.producedTo(r, t)
-	}
-	return t, err
 }
 
 // producedTo notes an append of a foreign writer to a relation. The caller holds mu.
@@ -125,6 +184,11 @@ func ofTransaction(a log.Append) bool {
 // produced makes changes pending that a foreign writer has appended. The caller holds mu.
 func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange, t *log.Ticket) {
 	s.producedTo(r, t)
+	defer s.setBarrier(t.Position)
+	if s.mu.producedAt = t.Position; s.concernsNobody(r, changes) {
+		s.mu.unlisted[r.ID] = append(s.mu.unlisted[r.ID], producedRows{changes, t})
+		return
+	}
 	removable, referred := false, false // referred: by values that a new version of the row may lack
 	for _, fk := range rows.Referring(s.o.Catalog.Current(), r) {
 		removable, referred = true, referred || fk.Index != 0
@@ -153,7 +217,6 @@ func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange,
 	if cascades {
 		s.mayCascade(r, t.Position)
 	}
-	s.setBarrier(t.Position)
 }
 
 // mayCascade notes that the actions of foreign keys may change the tables that refer to r, directly or not. The caller holds mu.

@@ -80,6 +80,9 @@ func (w *walk) next() ([]Change, error) {
 // Relations are the definitions that changes were made by; one may come several times.
 func (tx *Tx) Relations() iter.Seq[*catalog.Relation] {
 	return func(yield func(*catalog.Relation) bool) {
+		if tx.columns != nil && !yield(tx.columns.rel) {
+			return
+		}
 		if tx.disk != nil {
 			for _, r := range tx.disk.relations {
 				if !tx.disk.dropped[r.ID] && !yield(r) {

@@ -15,8 +15,11 @@ import (
 // Define notes catalog records to be appended with the data. Rows written before them get the columns they add, or go with their
 // relation.
 func (tx *Tx) Define(rs ...*catalog.Record) error {
+	if err := tx.Unpack(); err != nil {
+		return err
+	}
 	for _, r := range rs {
-		if r.Dropped {
+		if tx.erases = tx.erases || r.Erasure != nil; r.Dropped {
 			tx.forget(r.ID)
 		} else if err := tx.widen(r); err != nil {
 			return err
@@ -63,7 +66,7 @@ func (tx *Tx) widen(r *catalog.Record) (err error) {
 		if c.Relation.ID != r.ID {
 			continue
 		}
-		c.Relation = r.Relation
+		c.Relation = r.Relation.AsTable()
 		if c.Old, err = rows.Widen(r.Relation, slices.Clip(c.Old)); err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, err
 		return log.Position{}, err
 	}
 	rows := &Committed{tx.disk}
-	defer func() { rows.disk = nil }() // the log keeps attachments for a while
+	defer tx.AfterOutcome(func() { rows.disk = nil }) // the log keeps attachments for a while
 	made, err := tx.makeTopics(ctx)
 	if err != nil {
 		return log.Position{}, err
@@ -50,11 +50,11 @@ func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (
 	if err := tx.write(ctx, k, now); err != nil {
 		return nil, err
 	}
-	return tx.end(k, rows, now)
+	return tx.end(ctx, k, rows, now)
 }
 
 // end orders the transaction's end.
-func (tx *Tx) end(k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
+func (tx *Tx) end(ctx context.Context, k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
 	enc := ingest.NewEncoder(now, tx.partitions(), 0)
 	for _, r := range tx.records {
 		if err := enc.Catalog(r); err != nil {
@@ -65,9 +65,11 @@ func (tx *Tx) end(k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, erro
 	if err != nil {
 		return nil, err
 	}
-	return tx.order(log.Append{Txn: tx.ID, Batches: batches, Attachment: rows}, k.Commit, func(t *log.Ticket) {
+	return tx.order(ctx, log.Append{Txn: tx.ID, Batches: batches, Attachment: rows}, k.Commit, func(t *log.Ticket) {
 		for r := range tx.Relations() {
-			tx.seq.wroteUntracked(r.ID, t.Position)
+			if tx.seq.wroteUntracked(r.ID, t.Position); r.Events != nil {
+				tx.seq.mu.written[r.Events.Arrivals] = t.Position
+			}
 		}
 		for _, id := range tx.moved {
 			tx.seq.mu.departures.unlisted[id] = t.Position

@@ -102,7 +102,7 @@ func (d *spilled) findLoaded(full []byte) (e entry, found bool, err error) {
 // fails as each row demands.
 func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (ok bool, err error) {
 	delete(tx.rewritten, rel.ID)
-	if !tx.spills() || len(rs) == 0 || rel.Temporary() {
+	if !tx.spills() || len(rs) == 0 || rel.Temporary() || rel.Events != nil || tx.erases {
 		return false, nil
 	}
 	sets, distinct := newKeys(rel, indexes, rs)

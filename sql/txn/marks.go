@@ -58,6 +58,7 @@ func (tx *Tx) ReleaseLocks(since LockMark) {
 
 // unlock releases some modes of a lock. The modes that a large transaction has on disk were taken earlier, and stay.
 func (tx *Tx) unlock(l heldLock) {
+	tx.locked = lastLocked{}
 	if l.isRow() && tx.disk != nil {
 		e, _, err := tx.disk.get(l.Resource)
 		if tx.fail(err) != nil {

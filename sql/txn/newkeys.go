@@ -113,7 +113,7 @@ func (tx *Tx) anyUsed(sets []keySet) (used bool, err error) {
 // lockAll calls lock under the sequencer's mutex, unless one of the keys is locked or pending.
 func (tx *Tx) lockAll(sets []keySet, lock func()) bool {
 	s := tx.seq
-	s.mu.Lock()
+	s.lockListed(sets[0].id)
 	defer s.mu.Unlock()
 	if tx.doomed != nil || tx.broken != nil {
 		return false
@@ -154,17 +154,17 @@ func (tx *Tx) anyStored(sets []keySet) (found bool, err error) {
 // InsertAll inserts copies of rows with their locks and claims, all or none like Load. It uses Load once the transaction has so many changes
 // that this is likely to repay its cost.
 func (tx *Tx) InsertAll(rel *catalog.Relation, rs []row.Row) (ok bool, err error) {
-	if tx.spills() && (tx.disk != nil || tx.size >= int64(tx.seq.o.Spill)/4) {
+	if err := tx.Unpack(); err != nil {
+		return false, err
+	}
+	if tx.repaysLoad(tx.size) {
 		return tx.Load(rel, rel.Indexes, rs)
 	}
 	if len(rs) == 0 || !rel.Keyed() || rel.Temporary() {
 		return false, nil
 	}
-	sets, distinct := newKeys(rel, rel.Indexes, rs)
-	if used, err := tx.anyUsed(sets); !distinct || used || err != nil || !tx.lockAll(sets, func() { tx.grantAll(sets) }) {
-		return false, err
-	}
-	if taken, err := tx.anyStored(sets); taken || err != nil {
+	sets, err := tx.lockNewKeys(rel, rs)
+	if sets == nil {
 		return false, err
 	}
 	for i, key := range sets[0].keys {
@@ -176,11 +176,28 @@ func (tx *Tx) InsertAll(rel *catalog.Relation, rs []row.Row) (ok bool, err error
 				return false, err
 			}
 		}
-		if err := tx.Write(Change{Relation: rel, Key: key, New: slices.Clone(rs[i])}); err != nil {
+		if err := tx.Write(Change{Relation: rel, Key: key, New: slices.Clone(rs[i]), replaced: replaced{known: !tx.Truncated(rel.ID)}}); err != nil {
 			return false, err
 		}
 	}
 	return true, nil
+}
+
+// repaysLoad reports whether a transaction with changes of some size should insert further rows by Load.
+func (tx *Tx) repaysLoad(size int64) bool {
+	return tx.spills() && (tx.disk != nil || size >= int64(tx.seq.o.Spill)/4)
+}
+
+// lockNewKeys locks the keys and unique values of a table's new rows in the lock table. It returns nil unless all are free.
+func (tx *Tx) lockNewKeys(rel *catalog.Relation, rs []row.Row) ([]keySet, error) {
+	sets, distinct := newKeys(rel, rel.Indexes, rs)
+	if used, err := tx.anyUsed(sets); !distinct || used || err != nil || !tx.lockAll(sets, func() { tx.grantAll(sets) }) {
+		return nil, err
+	}
+	if taken, err := tx.anyStored(sets); taken || err != nil {
+		return nil, err
+	}
+	return sets, nil
 }
 
 // grantAll takes the locks of free keys. The caller holds the sequencer's mutex.

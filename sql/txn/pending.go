@@ -45,6 +45,11 @@ func (p *pendingRow) valid() *pendingRow {
 
 // setPending notes the newest version of a row. The caller holds mu.
 func (s *Sequencer) setPending(p *pendingRow) {
+	s.listAll(p.res.ID)
+	s.addPending(p)
+}
+
+func (s *Sequencer) addPending(p *pendingRow) {
 	p.older = s.mu.pending[p.res]
 	s.mu.pending[p.res] = p
 	s.mu.queue = append(s.mu.queue, p)
@@ -58,6 +63,8 @@ func (s *Sequencer) Applied(at log.Position) {
 	s.behind.Store(at.Less(s.mu.early))
 	s.mu.history.prune(at)
 	s.pruneDepartures()
+	s.dropUnlisted()
+	s.releaseAttached()
 	for len(s.mu.queue) > 0 {
 		p := s.mu.queue[0]
 		if at.Less(p.ticket.Position) && !p.refused() {
@@ -72,7 +79,7 @@ func (s *Sequencer) Applied(at log.Position) {
 }
 
 func (s *Sequencer) pending(res Resource) *pendingRow {
-	s.mu.Lock()
+	s.lockListed(res.ID)
 	defer s.mu.Unlock()
 	return s.mu.pending[res].valid()
 }
@@ -179,6 +186,9 @@ func (s *Sequencer) setBarrier(pos log.Position) {
 	}
 }
 
+// Behind reports whether the heap may lack an acknowledged commit.
+func (s *Sequencer) Behind() bool { return s.behind.Load() }
+
 // AwaitAcknowledged waits until the heap has every acknowledged commit that changed one of the tables; without tables, every one at all.
 // It comes before a read of the heap.
 func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Relation) error {
@@ -210,6 +220,9 @@ func earlier(a, b log.Position) log.Position {
 // Acknowledged gives a row's newest durable version where the heap may lack it; encoded is nil for a deleted row. When pending is false,
 // the heap has every acknowledged change of the row.
 func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, key []byte) (encoded []byte, pending bool, err error) {
+	if table.Events != nil { // a pending event lacks its offset and position
+		return nil, false, s.AwaitAcknowledged(ctx, table)
+	}
 	if !s.behind.Load() {
 		return nil, false, nil
 	}

@@ -139,8 +139,13 @@ func (set *readSet) checkOutside(encoded []byte) error {
 		return nil
 	}
 	r, err := rows.Decode(set.rel, encoded)
-	if err == nil && slices.ContainsFunc(set.ranges, func(within func(row.Row) bool) bool { return within(r) }) {
+	if err == nil && set.covers(r) {
 		return errReadChanged
 	}
 	return err
+}
+
+// covers reports whether a row, which may be nil, lies in one of the ranges.
+func (set *readSet) covers(r row.Row) bool {
+	return r != nil && slices.ContainsFunc(set.ranges, func(within func(row.Row) bool) bool { return within(r) })
 }

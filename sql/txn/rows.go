@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -47,7 +48,7 @@ func (v *Version) Row(rel *catalog.Relation) (row.Row, error) {
 	if v.Own || !v.Exists {
 		return v.row, nil
 	}
-	return rows.Decode(rel, v.encoded)
+	return rows.DecodeBorrowed(rel, v.encoded, nil) // nobody changes those bytes
 }
 
 // LockNewest locks the row at key, whether it exists or not, and returns its newest version without regard to a snapshot. Constraints
@@ -57,7 +58,39 @@ func (tx *Tx) LockNewest(ctx context.Context, rel delta.RelationID, key []byte, 
 	if _, err := tx.lock(ctx, res, modes(intent), timeout); err != nil {
 		return Version{}, err
 	}
-	return tx.version(ctx, res)
+	v, err := tx.version(ctx, res)
+	if err == nil {
+		tx.noteLocked(res, intent, &v)
+	}
+	return v, err
+}
+
+// TryLock locks the row at key and returns its newest version, for a transaction without a snapshot that has not read the row. It returns nil
+// and leaves no lock if it would have to wait, if the row does not exist, or if wanted refuses the row. wanted may be nil.
+func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, intent Intent, wanted func(row.Row) bool) (r row.Row, err error) {
+	res := Resource{rel.ID, string(key)}
+	var seen Version
+	if wanted != nil { // even a short lock on an unwanted row could fail another transaction's NOWAIT
+		if seen, err = tx.version(ctx, res); err == nil {
+			r, err = seen.Row(rel)
+		}
+		if r == nil || !wanted(r) {
+			return nil, err
+		}
+	}
+	added, err := tx.lock(ctx, res, modes(intent), -1)
+	if err != nil {
+		return nil, nil // Lock reports the reason, if the statement gets that far
+	}
+	v, err := tx.version(ctx, res)
+	if err != nil || !v.Exists || wanted != nil && !bytes.Equal(v.encoded, seen.encoded) {
+		tx.unlock(heldLock{res, added})
+		return nil, err
+	}
+	if tx.noteLocked(res, intent, &v); r != nil {
+		return r, nil
+	}
+	return v.Row(rel)
 }
 
 // Peek returns the newest version of a row once no other transaction is changing it, and takes no lock.
@@ -100,7 +133,7 @@ func (tx *Tx) lockedVersion(ctx context.Context, rel *catalog.Relation, key []by
 	if err != nil {
 		return v, err
 	}
-	if !v.Exists && !v.Own {
+	if tx.noteLocked(granted.Resource, intent, &v); !v.Exists && !v.Own {
 		tx.unlock(granted)
 	}
 	if err = tx.CheckVisible(rel, key, &v); err != ErrChanged || intent != ToRead(plan.ForKeyShare) || !v.Exists {
@@ -192,12 +225,16 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 
 // compareSeen describes the newest version of a row in relation to the version that a statement has seen.
 func compareSeen(rel *catalog.Relation, key []byte, v *Version, seen row.Row, intent Intent) (Locked, error) {
+	var a, b [512]byte
+	before := row.EncodeRow(b[:0], seen)
+	if bytes.Equal(before, v.encoded) {
+		return Locked{Row: slices.Clone(seen), Key: key}, nil
+	}
 	now, err := v.Row(rel)
 	if err != nil || now == nil {
 		return Locked{Changed: true, Own: v.Own}, err
 	}
-	var a, b [256]byte
-	changed := !bytes.Equal(row.EncodeRow(a[:0], now), row.EncodeRow(b[:0], seen))
+	changed := !bytes.Equal(row.EncodeRow(a[:0], now), before)
 	if changed && !v.Own && intent == ToRead(plan.ForKeyShare) && sameKeys(rel, seen, now) {
 		now, changed = seen, false
 	}

@@ -9,13 +9,14 @@ import (
 )
 
 type savepoint struct {
-	name      string
-	at        place // in the file; changes and claimed come after it
-	changes   []Change
-	records   int
-	claimed   []claim
-	size      int64
-	truncated int
+	name       string
+	at         place // in the file; changes and claimed come after it
+	changes    []Change
+	records    int
+	claimed    []claim
+	size       int64
+	truncated  int
+	boundaries int
 	// locks is zero for the savepoint of a statement, which keeps its locks.
 	locks LockMark
 	// redefined says that a later definition has dropped or widened changes, so a spill does not write those of the savepoint. It keeps them
@@ -31,7 +32,7 @@ func (tx *Tx) Savepoint(name string) {
 
 // SavepointKeepingLocks is Savepoint for a statement that may start again: the locks stay, so that the next attempt need not wait for them.
 func (tx *Tx) SavepointKeepingLocks(name string) {
-	sp := savepoint{name: name, changes: tx.changes, records: len(tx.records), claimed: tx.claimed, size: tx.size, truncated: len(tx.truncated)}
+	sp := savepoint{name: name, changes: tx.changes, records: len(tx.records), claimed: tx.claimed, size: tx.size, truncated: len(tx.truncated), boundaries: len(tx.boundaries)}
 	if tx.disk != nil {
 		sp.at = tx.disk.end()
 	}
@@ -70,6 +71,7 @@ func (tx *Tx) RollbackTo(name string) error {
 		return err
 	}
 	tx.keepSavepoints(i + 1)
+	tx.boundaries = tx.boundaries[:tx.savepoints[i].boundaries]
 	if err := tx.undo(tx.savepoints[i]); err != nil {
 		return err
 	}
@@ -109,7 +111,7 @@ func (tx *Tx) undo(sp savepoint) error {
 	}
 	all := tx.changes
 	tx.changes, tx.records, tx.size = sp.changes, tx.records[:sp.records], sp.size
-	if tx.frozen > 0 || sp.redefined {
+	if tx.frozen > 0 && len(all) > len(sp.changes) || sp.redefined {
 		tx.changes = slices.Clip(tx.changes) // what comes next must not take the place of what is read
 		tx.indexChanges()
 	} else {

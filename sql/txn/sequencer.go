@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
 )
 
 // Rows are the newest applied rows of the heap, as bytes.
@@ -29,6 +30,8 @@ type Rows interface {
 type Options struct {
 	Log  log.Log
 	Rows Rows
+	// Heap is the heap of tables, in which the conditions on events are checked.
+	Heap heap.Reader
 	// Catalog tells what a foreign key refers to.
 	Catalog *catalog.Catalog
 	// WaitApplied waits until the heap has applied position p.
@@ -44,6 +47,8 @@ type Options struct {
 	Spill limit.Bytes
 	// Memory is what transactions share with queries. They spill early when it is short. nil: there is no such limit.
 	Memory *limit.Pool
+	// DiskFull, if set, reports whether the applier may be waiting for space.
+	DiskFull func() bool
 	// OrderStream makes Admit the hook of a stream's topic, and waits until the batches that were appended without it are durable.
 	OrderStream func(context.Context, *catalog.Relation) error
 	// Patience is how long a produced batch waits for a transaction that holds it back without working; 0: five seconds.
@@ -61,16 +66,20 @@ type Sequencer struct {
 	mu     struct {
 		sync.Mutex
 		locks      lockTable
-		pending    map[Resource]*pendingRow          // rows appended and not yet applied
-		queue      []*pendingRow                     // the same, in order of position
-		written    map[delta.RelationID]log.Position // of the last change of each relation since the start; 0: of the catalog
-		applied    log.Position                      // what the heap has
-		defined    map[delta.RelationID]uint64       // the last version of each relation defined since the start
-		reshaped   map[delta.RelationID]uint64       // the last of those versions that writers had to wait for
+		pending    map[Resource]*pendingRow            // rows appended and not yet applied
+		queue      []*pendingRow                       // the same; those of one table are in order of position
+		unlisted   map[delta.RelationID][]producedRows // pending rows that are in neither yet
+		attached   []attachment                        // in order of position
+		producedAt log.Position                        // of the last record that a client has produced into a table
+		written    map[delta.RelationID]log.Position   // of the last change of each relation since the start; 0: of the catalog
+		applied    log.Position                        // what the heap has
+		defined    map[delta.RelationID]uint64         // the last version of each relation defined since the start
+		reshaped   map[delta.RelationID]uint64         // the last of those versions that writers had to wait for
 		stamps     stamps
 		history    history
 		departures departures
 		last       *log.Ticket               // of the newest append that was ordered here
+		defining   *log.Ticket               // of the newest append with definitions
 		early      log.Position              // of the newest commit that does not wait for the heap
 		barrier    log.Position              // see setBarrier
 		viewed     map[delta.RelationID]bool // the relations that views of viewedIn read
@@ -96,7 +105,7 @@ func New(o Options) *Sequencer {
 	}
 	s := &Sequencer{o: o}
 	s.mu.locks.locks = map[Resource]*lock{}
-	s.mu.pending = map[Resource]*pendingRow{}
+	s.mu.pending, s.mu.unlisted = map[Resource]*pendingRow{}, map[delta.RelationID][]producedRows{}
 	s.mu.written = map[delta.RelationID]log.Position{}
 	s.mu.defined = map[delta.RelationID]uint64{}
 	s.mu.reshaped = map[delta.RelationID]uint64{}
@@ -111,6 +120,8 @@ type Change struct {
 	Old, New row.Row
 	// Moved is what a deleted row goes on as under another key, which has a change of its own; nil: it is gone.
 	Moved row.Row
+
+	replaced replaced
 }
 
 // Settle waits until everything that was ordered before the call is applied. A transaction's locks are free before its append is

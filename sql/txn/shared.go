@@ -3,7 +3,6 @@ package txn
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -11,12 +10,12 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// outcomeGrace is how long a canceled commit still waits for a Kafka cluster, before its outcome counts as unknown.
-const outcomeGrace = 2 * time.Second
-
 // order validates tx, submits a, and calls ordered, all in one step of the sequencer. A log.SharedLog chooses the moment of that
 // step, so tx keeps its locks until the produced records below its own have passed their hooks.
-func (tx *Tx) order(a log.Append, submit func(log.Append) (*log.Ticket, error), ordered func(*log.Ticket)) (*log.Ticket, error) {
+func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error), ordered func(*log.Ticket)) (_ *log.Ticket, err error) {
+	if a.Check, err = tx.checkProduced(ctx); err != nil {
+		return nil, err
+	}
 	s := tx.seq
 	take := func(_ context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		s.mu.Lock()
@@ -24,7 +23,14 @@ func (tx *Tx) order(a log.Append, submit func(log.Append) (*log.Ticket, error), 
 		if err := tx.validate(); err != nil {
 			return nil, err
 		}
+		rows, attached := a.Attachment.(*ingest.Decoded)
+		if attached {
+			tx.checkReplaced(rows)
+		}
 		t, err := submit(a)
+		if err == nil && attached {
+			s.mu.attached = append(s.mu.attached, attachment{rows, t})
+		}
 		if err == nil {
 			tx.ordered(t)
 			ordered(t)
@@ -32,7 +38,7 @@ func (tx *Tx) order(a log.Append, submit func(log.Append) (*log.Ticket, error), 
 		return t, err
 	}
 	if _, shared := s.o.Log.(log.SharedLog); !shared {
-		return take(context.Background(), a, submit)
+		return take(ctx, a, submit)
 	}
 	a.Turn = log.Turn{Take: take, First: len(tx.reads) > 0 || tx.holdsProducers(), Check: func() error {
 		s.mu.Lock()
@@ -40,25 +46,6 @@ func (tx *Tx) order(a log.Append, submit func(log.Append) (*log.Ticket, error), 
 		return tx.validate()
 	}}
 	return submit(a)
-}
-
-// gaveUp waits for an append to a log.SharedLog, and reports whether ctx ended well before it did.
-func (tx *Tx) gaveUp(ctx context.Context, t *log.Ticket) bool {
-	if _, shared := tx.seq.o.Log.(log.SharedLog); !shared || t.Wait(ctx) == nil {
-		return false
-	}
-	select {
-	case <-t.Done():
-		return false
-	case <-time.After(outcomeGrace):
-	}
-	s, records := tx.seq, tx.records
-	go func() { // the log completes every ticket, at the latest when it stops
-		if <-t.Done(); t.Err() != nil {
-			s.refused(records)
-		}
-	}()
-	return true
 }
 
 // CatchUp waits until the heap has every record that a log.SharedLog's cluster has acknowledged for the topics; without topics, for all.

@@ -176,7 +176,7 @@ func (d *spilled) define(records []*catalog.Record) {
 		}
 		for i, rel := range d.relations {
 			if rel.ID == r.ID && r.Relation != nil {
-				d.relations[i] = r.Relation
+				d.relations[i] = r.Relation.AsTable()
 			}
 		}
 	}

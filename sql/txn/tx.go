@@ -40,6 +40,7 @@ type Tx struct {
 
 	changes    []Change      // those after what is on disk
 	disk       *spilled      // nil: all are in memory
+	columns    *columnLoad   // if it is not nil, there are no changes
 	temporary  bool          // some are of temporary tables: those go to no disk but their own
 	reserve    bool          // see UseReserve
 	early      bool          // the commit does not wait for the heap
@@ -48,7 +49,8 @@ type Tx struct {
 	size       int64         // see Size
 	memory     limit.Account // see bound
 	recent     *recent       // of changes
-	frozen     int           // how many read the changes as they were: see Freeze
+	locked     lastLocked
+	frozen     int // how many read the changes as they were: see Freeze
 	records    []*catalog.Record
 	savepoints []savepoint
 	claims     map[Resource][]byte // unique index entries taken by changes
@@ -67,7 +69,12 @@ type Tx struct {
 	defines    bool // it has called LockDefinition
 	taken      takenLocks
 	streamEnds map[delta.RelationID]streamEnd
+	boundaries []boundary
+	forbidden  map[delta.RelationID]error
+	erases     bool   // it has defined an erasure
 	party      *Party // who waits: the transaction alone, or its session
+	// decided is nil unless Commit has given up waiting. It is closed when the outcome is known.
+	decided chan struct{}
 
 	held          []Resource // guarded by the sequencer
 	doomed        error      // guarded by the sequencer
@@ -121,8 +128,17 @@ func overtaken(r *catalog.Relation) error {
 
 // Write notes a row's change; the caller holds the row's lock. Errors are Unavailable, when a large transaction finds no space.
 func (tx *Tx) Write(c Change) error {
+	if err := cmp.Or(tx.Unpack(), tx.checkNotErased(&c)); err != nil {
+		return err
+	}
 	delete(tx.rewritten, c.Relation.ID)
+	if l := &tx.locked; l.known && l.res.ID == c.Relation.ID && l.res.Key == string(c.Key) {
+		c.replaced = l.replaced
+	}
 	tx.recent.add(&c)
+	if n := len(tx.changes); n == cap(tx.changes) { // append would grow many changes by a quarter at a time
+		tx.changes = slices.Grow(tx.changes, n+1)
+	}
 	tx.changes = append(tx.changes, c)
 	tx.size += int64(len(c.Key))
 	for _, r := range []row.Row{c.Old, c.New} {
@@ -217,14 +233,22 @@ func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
 }
 
 // Dirty reports whether there is something to commit.
-func (tx *Tx) Dirty() bool { return tx.Count()+len(tx.records)+len(tx.truncated) > 0 }
+func (tx *Tx) Dirty() bool {
+	return tx.Count()+len(tx.records)+len(tx.truncated) > 0 || tx.columns != nil
+}
 
-// Rollback lets go of everything. It may be called again.
+// Rollback lets go of everything. It may be called again. It leaves a commit alone whose outcome is not known yet.
 func (tx *Tx) Rollback() {
+	if tx.decided == nil {
+		tx.release()
+	}
+}
+
+func (tx *Tx) release() {
 	tx.seq.mu.Lock()
 	tx.seq.mu.locks.release(tx)
 	tx.seq.leave(tx)
-	tx.changes, tx.records, tx.truncated = nil, nil, nil
+	tx.changes, tx.records, tx.truncated, tx.columns = nil, nil, nil, nil
 	disk := tx.disk
 	tx.disk = nil
 	tx.seq.mu.Unlock()
@@ -235,8 +259,8 @@ func (tx *Tx) Rollback() {
 
 // Commit appends the changes as one atomic append, waits until it is durable, and returns its Position; zero when there was nothing
 // to write. The heap may not have a small commit yet: its readers call Sequencer.AwaitAcknowledged or Acknowledged first.
-// Once the append has been submitted the wait is not cut short by ctx:
-// an answer "cancelled" would be a lie. Errors: 40001, those of log.Submit, 08007 when the outcome is not known.
+// Once the append has been submitted the end of ctx cannot undo it, and ends the wait only with 08007.
+// Errors: 40001, those of log.Submit, 08007 when the outcome is not known.
 func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if !tx.Dirty() {
 		tx.Rollback()
@@ -272,17 +296,16 @@ func (tx *Tx) checkBeforeCommit() error {
 	if tx.Truncates() {
 		return errs.New(errs.Internal, "a transaction commits without having deleted the rows that it has truncated")
 	}
-	return cmp.Or(tx.checkStreams(), tx.CheckReads())
+	return cmp.Or(tx.checkStreams(), tx.checkForbidden(), tx.CheckReads())
 }
 
 // keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
 func (tx *Tx) keepsLocks() bool { return len(tx.strong) > 0 || tx.defines }
 
-// settled waits until the append is durable, and applied unless it is acknowledged early: no cancel cuts that short.
+// settled waits until the append is durable, and applied unless it is acknowledged early.
 func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) {
 	if tx.gaveUp(ctx, t) {
-		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown,
-			Message: "the outcome of the commit is not known: the Kafka cluster does not answer"}
+		return log.Position{}, Undecided(tx.seq.o.Log)
 	}
 	wait := context.WithoutCancel(ctx)
 	if err := t.Wait(wait); err != nil {
@@ -292,34 +315,11 @@ func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) 
 		}
 		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known", Err: err}
 	}
+	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures()) // the next term lists those that are missing
 	if tx.early {
 		return t.Position, nil
 	}
-	return t.Position, tx.seq.o.WaitApplied(wait, t.Position)
-}
-
-// encode turns the changes into record batches, one per partition, and their typed form beside them.
-func (tx *Tx) encode(now time.Time) (log.Append, *ingest.Decoded, error) {
-	a := log.Append{Txn: tx.ID, After: tx.bases, Reserve: tx.UsesReserve()}
-	enc := ingest.NewEncoder(now, tx.partitions(), len(tx.changes))
-	enc.Rewritten = tx.rewritten
-	for _, r := range tx.records {
-		if err := enc.Catalog(r); err != nil {
-			return a, nil, err
-		}
-	}
-	// Only a row's last version in the transaction is an event.
-	for i, c := range tx.changes {
-		if c.Relation.Keyed() && tx.recent.latest[Resource{c.Relation.ID, string(c.Key)}] != i {
-			continue
-		}
-		if err := enc.Row(c.Relation, c.Key, c.Old, c.New); err != nil {
-			return a, nil, err
-		}
-	}
-	batches, decoded, err := enc.Finish()
-	a.Batches, a.Attachment = batches, decoded
-	return a, decoded, err
+	return t.Position, tx.awaitApplied(ctx, t)
 }
 
 // partitions tells how many a topic has once the transaction is over.
@@ -343,8 +343,8 @@ func (tx *Tx) partitions() func(log.TopicID) int32 {
 
 func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded) (*log.Ticket, error) {
 	s, departures := tx.seq, tx.departures()
-	t, err := tx.order(a, func(a log.Append) (*log.Ticket, error) { return s.o.Log.Submit(ctx, a) }, func(t *log.Ticket) {
-		for i := range decoded.Changes {
+	t, err := tx.order(ctx, a, func(a log.Append) (*log.Ticket, error) { return s.o.Log.Submit(ctx, a) }, func(t *log.Ticket) {
+		for i := 0; i < len(decoded.Changes) && tx.columns == nil; i++ {
 			c := &decoded.Changes[i]
 			if c.Relation.Keyed() {
 				s.wroteRow(&pendingRow{res: Resource{c.Relation.ID, string(c.Key)}, row: c.Encoded, ticket: t})
@@ -354,7 +354,11 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 				s.mu.written[c.Relation.ID] = t.Position
 			} else if i == 0 || c.Relation != decoded.Changes[i-1].Relation {
 				s.wroteUntracked(c.Relation.ID, t.Position)
+				s.mu.producedAt = t.Position // raw records may be for any topic
 			}
+		}
+		if tx.columns != nil {
+			s.wroteColumns(tx.columns, decoded.Changes, t)
 		}
 		tx.setEntriesPending(decoded, t)
 		s.mu.departures.add(departures, t)
@@ -374,7 +378,7 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 
 // validate fails when tx cannot come after what was ordered before. The caller holds the sequencer's mutex.
 func (tx *Tx) validate() error {
-	if err := cmp.Or(tx.doomed, tx.broken); err != nil {
+	if err := cmp.Or(tx.doomed, tx.broken, tx.checkBoundaries()); err != nil {
 		return err
 	}
 	if len(tx.reads) > 0 {
@@ -401,7 +405,7 @@ func (tx *Tx) ordered(t *log.Ticket) {
 	}
 	for _, r := range tx.records {
 		s.mu.defined[r.ID] = r.Version
-		s.mu.written[0] = t.Position
+		s.mu.written[0], s.mu.defining = t.Position, t
 		if tx.ExcludesWriters(r.ID) {
 			s.mu.reshaped[r.ID] = r.Version
 		}
@@ -421,6 +425,9 @@ func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 		c := &decoded.Changes[i]
 		if c.Row == nil {
 			continue
+		}
+		if c.Relation.Events != nil {
+			tx.seq.setEventPending(c, t)
 		}
 		for x, entry := range rows.Unique(c.Relation, c.Row) {
 			tx.seq.setPending(&pendingRow{res: Resource{x.ID, string(entry)}, row: bytes.Clone(c.Key), ticket: t})

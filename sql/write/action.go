@@ -71,7 +71,7 @@ func cascaded(v row.Value, from, to row.Type) (row.Value, error) {
 	if err != nil || cast == nil {
 		return v, err
 	}
-	return cast(&expr.Ctx{}, v)
+	return cast(expr.InZone(nil), v)
 }
 
 // fits reports whether an integer column of one width holds a value from another's.
@@ -101,7 +101,9 @@ func (t *Table) value(column int) (row.Value, error) {
 // act does to the rows that refer to changed ones what their foreign keys say. What it does may have such consequences too: changes go on
 // until there are none.
 func (s *Statement) act(ctx context.Context) error {
+	first := s.before
 	return s.tx.Since(s.before, func(changes []txn.Change) error {
+		changes, first = s.withoutEnded(changes, first), first+len(changes)
 		return s.referred(ctx, changes, func(ref reference) error {
 			if ref.fk.OnDelete == catalog.NoAction && ref.fk.OnUpdate == catalog.NoAction {
 				return nil
@@ -118,6 +120,19 @@ func (s *Statement) act(ctx context.Context) error {
 			child, err := s.Table(ref.child)
 			if err != nil {
 				return err
+			}
+			if s.triggers != nil && (child.Fires() || ref.fk.OnDelete == catalog.SetDefault || ref.fk.OnUpdate == catalog.SetDefault) {
+				defer s.triggers.ActAsOwner(ref.child)()
+			}
+			for _, c := range keys {
+				if a := action(ref.fk, c.New); a == catalog.Cascade && c.New == nil {
+					err = child.Announce(catalog.OnDelete, nil)
+				} else if a != catalog.Restrict {
+					err = child.Announce(catalog.OnUpdate, ref.fk.Columns)
+				}
+				if err != nil {
+					return err
+				}
 			}
 			return s.children(ctx, ref, keys, func(key []byte, c txn.Change) error {
 				if action(ref.fk, c.New) == catalog.Restrict {
@@ -147,8 +162,21 @@ func (t *Table) follow(ctx context.Context, ref reference, key []byte, c txn.Cha
 	if err != nil {
 		return err
 	}
+	skipped := t.Skipped
 	if next == nil {
-		return t.Delete(ctx, key, r)
+		err = t.Delete(ctx, key, r)
+	} else {
+		err = t.Update(ctx, key, r, next)
 	}
-	return t.Update(ctx, key, r, next)
+	if err == nil && t.Fires() { // a trigger must not leave the row without its parent
+		if t.Skipped > skipped {
+			next = r
+		}
+		if next != nil && action(ref.fk, c.New) != catalog.SetDefault {
+			if is, ok := rows.Referred(ref.child, ref.parent, ref.fk, next); ok && string(is) == string(was) {
+				return t.refuse(ctx, ref, key, c)
+			}
+		}
+	}
+	return err
 }

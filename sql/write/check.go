@@ -91,7 +91,7 @@ func TryIndexes(rel *catalog.Relation, p *plan.IndexProgram, r row.Row) error {
 
 // newCheck makes a Check of a condition. local says that it depends on the settings of a session.
 func newCheck(rel *catalog.Relation, name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
-	defaults := &expr.Ctx{Released: rel.Released(), ReleasedLocales: rel.ReleasedLocales()}
+	defaults := expr.ForDefinition(rel)
 	c := ingest.Check{Name: name, Holds: func(r row.Row) (bool, error) { return holds(defaults, r) }}
 	if local {
 		c.InSession = holds
@@ -105,7 +105,7 @@ func (t *Transaction) Holds(c ingest.Check, r row.Row) (bool, error) {
 		return c.Holds(r)
 	}
 	session := t.o.Expr()
-	return c.InSession(&expr.Ctx{Location: session.Location, Dates: session.Dates, Style: session.Style}, r)
+	return c.InSession(expr.InZone(session.Location).WithStyle(session.Dates, session.Style), r)
 }
 
 // Rules compiles what a relation's definition says of single rows.
@@ -127,7 +127,7 @@ func Rules(rel *catalog.Relation) (*ingest.Rules, error) {
 		if err != nil {
 			return nil, err
 		}
-		ectx := &expr.Ctx{Released: rel.Released(), ReleasedLocales: rel.ReleasedLocales()}
+		ectx := expr.ForDefinition(rel)
 		rules.Generated = append(rules.Generated, ingest.Generated{Column: i, Value: func(r row.Row) (row.Value, error) { return f(ectx, r) }})
 	}
 	return rules, nil

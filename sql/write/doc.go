@@ -2,7 +2,7 @@
 // statements use it, and so does everything else that writes rows.
 //
 //	all := db.Transaction(tx, write.Settings{Catalog: catalog.Current, Lock: lockTable})
-//	st := all.Statement()
+//	st := all.Statement(write.SQL)
 //	t, err := st.Table(rel)
 //	_, err = t.Insert(ctx, r, nil)
 //	err = st.End(ctx)

@@ -14,15 +14,18 @@ import (
 
 // insert adds a row that is valid by itself.
 func (t *Table) insert(ctx context.Context, r row.Row, conflict *Conflict) (row.Row, error) {
+	if t.Relation.Events != nil {
+		return t.appendEvent(ctx, r, conflict)
+	}
 	if !t.Relation.Keyed() {
-		return r, t.write(txn.Change{Relation: t.Relation, New: r})
+		return r, t.fireAfter(nil, r, t.write(txn.Change{Relation: t.Relation, New: r}))
 	}
 	key := rows.Key(nil, t.Relation, r)
 	if conflict == nil {
 		if err := t.lockFreeKey(ctx, key, r); err != nil {
 			return nil, err
 		}
-		return r, t.place(ctx, key, nil, r)
+		return r, t.fireAfter(nil, r, t.place(ctx, key, nil, r))
 	}
 	for {
 		result, settled, err := t.upsert(ctx, key, r, conflict)
@@ -101,7 +104,7 @@ func (t *Table) upsert(ctx context.Context, key []byte, r row.Row, c *Conflict) 
 	case hit.index != nil:
 		return nil, false, t.duplicate(hit.index, r)
 	}
-	return r, true, t.writeClaiming(claims, txn.Change{Relation: t.Relation, Key: key, New: r})
+	return r, true, t.fireAfter(nil, r, t.writeClaiming(claims, txn.Change{Relation: t.Relation, Key: key, New: r}))
 }
 
 // resolveEntry resolves a conflict in a unique index, if the other row still has the entry.
@@ -145,12 +148,20 @@ func (t *Table) resolve(ctx context.Context, c *Conflict, key []byte, there *txn
 	if err != nil {
 		return nil, false, err
 	}
+	changes := t.tx.Count()
 	next, err := c.Resolve(old, excluded)
 	if err != nil {
 		return nil, false, err
 	}
+	if t.tx.Count() > changes && t.tx.Touched(t.Relation.ID, key, changes) {
+		return nil, false, ErrTriggeredChange
+	}
 	if next == nil {
 		return nil, true, t.db.o.Sequencer.AwaitReadable(ctx, t.Relation.ID, key)
 	}
-	return next, true, t.Update(ctx, key, old, next)
+	skipped := t.Skipped
+	if err = t.Update(ctx, key, old, next); t.Skipped > skipped {
+		next = nil
+	}
+	return next, true, err
 }

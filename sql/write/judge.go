@@ -18,6 +18,9 @@ func (s *Statement) End(ctx context.Context) error {
 	if s.tx.Count() == s.before {
 		return nil
 	}
+	if s.triggers != nil {
+		defer s.noteEnded()
+	}
 	if s.removes {
 		if err := s.db.o.Sequencer.Current(ctx, 0); err != nil { // what refers to removed rows may be new
 			return err
@@ -61,6 +64,13 @@ func (s *Statement) related() bool {
 	return false
 }
 
+// Timing is what SET CONSTRAINTS has said. A copy stays valid, so that a savepoint can restore it.
+type Timing struct {
+	// modes says whether single constraints are deferred, and all says so for the other constraints; nil: as they were declared.
+	modes map[delta.RelationID]bool
+	all   *bool
+}
+
 // defers reports whether a deferrable constraint waits for the transaction's end.
 func (t *Transaction) defers(id delta.RelationID, deferred bool) bool {
 	if mode, ok := t.modes[id]; ok {
@@ -74,7 +84,7 @@ func (t *Transaction) defers(id delta.RelationID, deferred bool) bool {
 
 // Defer is SET CONSTRAINTS, for all of them when there is no list. Those that no longer wait are judged at once; when one does not hold, they wait on.
 func (t *Transaction) Defer(ctx context.Context, list []delta.RelationID, deferred bool) error {
-	all, modes := t.all, t.modes
+	before := t.Timing
 	if list == nil {
 		t.all, t.modes = &deferred, nil
 	} else {
@@ -93,7 +103,7 @@ func (t *Transaction) Defer(ctx context.Context, list []delta.RelationID, deferr
 		return deferrable && !t.defers(id, deferred)
 	})
 	if err != nil {
-		t.all, t.modes = all, modes
+		t.Timing = before
 	}
 	return err
 }

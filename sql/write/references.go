@@ -69,7 +69,7 @@ func (s *Statement) refers(ctx context.Context, rel *catalog.Relation, fk *catal
 func unreferred(rel, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) error {
 	return &errs.Error{Kind: errs.Constraint, State: codes.ForeignKeyViolation, Schema: rel.Schema, Table: rel.Name, Constraint: fk.Name,
 		Message: "insert or update on table \"" + rel.Name + "\" violates foreign key constraint \"" + fk.Name + "\"",
-		Detail:  keyText(rel, fk.Columns, r) + " is not present in table \"" + parent.Name + "\"."}
+		Detail:  KeyText(rel, fk.Columns, r) + " is not present in table \"" + parent.Name + "\"."}
 }
 
 // CheckReferences fails unless every row of rel refers by fk to one that is there. Either nobody else can write to the two tables, or fk is
@@ -305,5 +305,5 @@ func (s *Statement) refuse(ctx context.Context, ref reference, key []byte, c txn
 	}
 	return &errs.Error{Kind: errs.Constraint, State: codes.ForeignKeyViolation, Schema: ref.parent.Schema, Table: ref.child.Name, Constraint: ref.fk.Name,
 		Message: "update or delete on table \"" + ref.parent.Name + "\" violates foreign key constraint \"" + ref.fk.Name + "\" on table \"" + ref.child.Name + "\"",
-		Detail:  keyText(ref.parent, ref.fk.Referred, c.Old) + " is still referenced from table \"" + ref.child.Name + "\"."}
+		Detail:  KeyText(ref.parent, ref.fk.Referred, c.Old) + " is still referenced from table \"" + ref.child.Name + "\"."}
 }

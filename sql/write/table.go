@@ -51,6 +51,9 @@ func (c *Conflict) takes(columns []int) bool {
 // Insert adds a row, whose generated columns it fills; conflict says what to do when its key is there (nil: 23505). It gives the row as it is afterwards, nil
 // when nothing was done.
 func (t *Table) Insert(ctx context.Context, r row.Row, conflict *Conflict) (row.Row, error) {
+	if proceed, err := t.fireBefore(nil, nil, r); !proceed {
+		return nil, err
+	}
 	if err := t.validate(r); err != nil {
 		return nil, err
 	}
@@ -60,12 +63,18 @@ func (t *Table) Insert(ctx context.Context, r row.Row, conflict *Conflict) (row.
 // InsertAll is Insert of many rows without a conflict clause. It keeps their values but not their memory, which the caller may use again.
 // n counts the inserted rows, so rs[n] is the one that broke a constraint.
 func (t *Table) InsertAll(ctx context.Context, rs []row.Row) (n int, err error) {
+	if t.Fires() {
+		return t.insertFiring(ctx, rs)
+	}
 	var invalid error // the rows before an invalid one may fail first
 	for i, r := range rs {
 		if invalid = t.validate(r); invalid != nil {
 			rs = rs[:i]
 			break
 		}
+	}
+	if invalid == nil && (len(rs) == 0 || !t.LoadsAt.IsZero() && t.tx.LoadColumns(t.Relation, rs, t.LoadsAt)) {
+		return len(rs), nil
 	}
 	if invalid == nil && !hasDeferrable(t.Relation) {
 		if ok, err := t.tx.InsertAll(t.Relation, rs); err != nil {
@@ -84,7 +93,7 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) (n int, err error) 
 
 // Load is the fast way of InsertAll alone, for a caller that knows of many rows to come. It inserts all rows or none (ok is false).
 func (t *Table) Load(rs []row.Row) (ok bool, err error) {
-	if hasDeferrable(t.Relation) || slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
+	if t.Fires() || hasDeferrable(t.Relation) || slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
 		return false, nil
 	}
 	return t.tx.Load(t.Relation, t.Relation.Indexes, rs)
@@ -97,6 +106,13 @@ func hasDeferrable(rel *catalog.Relation) bool {
 
 // Update replaces the row at key, whose newest version is old.
 func (t *Table) Update(ctx context.Context, key []byte, old, r row.Row) error {
+	if proceed, err := t.fireBefore(key, old, r); !proceed {
+		return err
+	}
+	return t.fireAfter(old, r, t.update(ctx, key, old, r))
+}
+
+func (t *Table) update(ctx context.Context, key []byte, old, r row.Row) error {
 	if err := t.validate(r); err != nil {
 		return err
 	}
@@ -124,7 +140,10 @@ func (t *Table) lockToRemove(ctx context.Context, key []byte) error {
 
 // Delete removes the row at key, whose newest version is old.
 func (t *Table) Delete(ctx context.Context, key []byte, old row.Row) error {
-	return t.remove(ctx, txn.Change{Relation: t.Relation, Key: key, Old: old})
+	if proceed, err := t.fireBefore(key, old, nil); !proceed {
+		return err
+	}
+	return t.fireAfter(old, nil, t.remove(ctx, txn.Change{Relation: t.Relation, Key: key, Old: old}))
 }
 
 func (t *Table) remove(ctx context.Context, c txn.Change) error {

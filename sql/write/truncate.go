@@ -30,7 +30,7 @@ func (t *Transaction) DeleteTruncated(ctx context.Context) error {
 		if !ok {
 			continue // dropped or rewritten since
 		}
-		table := &Table{Statement: t.Statement(), Relation: rel}
+		table := &Table{Statement: t.Statement(SQL), Relation: rel}
 		err := table.scan(ctx, rel, true, func(key []byte, r row.Row) error {
 			return table.write(txn.Change{Relation: rel, Key: bytes.Clone(key), Old: r})
 		})

@@ -15,8 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// keyText prints columns of a row as PostgreSQL's error details do.
-func keyText(rel *catalog.Relation, columns []int, r row.Row) string {
+// KeyText prints columns of a row as PostgreSQL's error details do.
+func KeyText(rel *catalog.Relation, columns []int, r row.Row) string {
 	var names, values []byte
 	for n, i := range columns {
 		if n > 0 {
@@ -32,7 +32,7 @@ func keyText(rel *catalog.Relation, columns []int, r row.Row) string {
 func duplicate(rel *catalog.Relation, name string, columns []int, r row.Row) error {
 	return &errs.Error{Kind: errs.Constraint, State: codes.UniqueViolation, Schema: rel.Schema, Table: rel.Name, Constraint: name,
 		Message: "duplicate key value violates unique constraint \"" + name + "\"",
-		Detail:  keyText(rel, columns, r) + " already exists."}
+		Detail:  KeyText(rel, columns, r) + " already exists."}
 }
 
 // duplicate is the error of a row that collides in a unique index, or with x nil in the primary key. A SERIALIZABLE transaction whose

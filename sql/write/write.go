@@ -70,11 +70,11 @@ type Transaction struct {
 	db *Database
 	tx *txn.Tx
 	o  Settings
-	// modes is what SET CONSTRAINTS said of single constraints, all of the others; nil: nothing.
-	modes map[delta.RelationID]bool
-	all   *bool
+	Timing
 	// putOff says that a constraint waits for the transaction's end.
 	putOff bool
+	// ended are the changes of the statements that have ended, in ascending order: see withoutEnded.
+	ended []span
 }
 
 // Transaction writes in tx.
@@ -85,7 +85,7 @@ func (d *Database) Transaction(tx *txn.Tx, o Settings) *Transaction {
 	if o.Expr == nil {
 		o.Expr = func() *expr.Ctx {
 			now := time.Now()
-			return &expr.Ctx{Now: now, StatementTime: now, Location: time.UTC}
+			return expr.At(now, time.UTC)
 		}
 	}
 	return &Transaction{db: d, tx: tx, o: o}
@@ -94,8 +94,10 @@ func (d *Database) Transaction(tx *txn.Tx, o Settings) *Transaction {
 // Statement is what changes rows together: its constraints hold for all of them once End has returned nil.
 type Statement struct {
 	*Transaction
-	wait   time.Duration
-	before int // how many changes the transaction had when the statement began
+	origin   Origin
+	triggers Triggers // nil: none fire
+	wait     time.Duration
+	before   int // how many changes the transaction had when the statement began
 	// removes says that rows may have gone.
 	removes bool
 	tables  []*catalog.Relation // that were opened for writing
@@ -104,8 +106,9 @@ type Statement struct {
 }
 
 // Statement begins one.
-func (t *Transaction) Statement() *Statement {
-	return &Statement{Transaction: t, wait: t.o.LockTimeout(), before: t.tx.Count()}
+func (t *Transaction) Statement(origin Origin) *Statement {
+	t.Rewind()
+	return &Statement{Transaction: t, origin: origin, wait: t.o.LockTimeout(), before: t.tx.Count()}
 }
 
 // StatementSince begins one that answers for all changes after the first n.
@@ -118,6 +121,11 @@ type Table struct {
 	*Statement
 	Relation *catalog.Relation
 	rules    *ingest.Rules
+	// Assigned are the columns that an UPDATE names, and Skipped counts the rows that triggers have left alone.
+	Assigned []int
+	Skipped  int64
+	// LoadsAt, if it is not zero, lets InsertAll use txn.Tx.LoadColumns with that time.
+	LoadsAt time.Time
 }
 
 // Table opens a relation for writing; 42809 when its rows are computed from others.
@@ -210,7 +218,7 @@ func (d *Database) Indexed(r heap.Reader, rel *catalog.Relation, index delta.Rel
 	if since.IsZero() { // this transaction's definition
 		since = now.Since
 	}
-	for x := range now.IndexesWithEntries() {
+	for x := range now.AsTable().IndexesWithEntries() {
 		if x.ID == index {
 			return !r.Position().Less(since)
 		}

@@ -19,9 +19,13 @@ type program struct {
 	name   string
 	python []string // packages; their python is $PYTHON
 	node   []string // packages; node is $NODE, and its folder $NODE_PATH's
+	// module is set if the folder is a Go module; its program is $PROGRAM.
+	module bool
 	// sample ones run in every test, the others in the long suite.
 	sample bool
 }
+
+const psycopg = "psycopg[binary,pool]==3.3.11"
 
 var programs = []program{
 	{name: "pgbench", sample: true},
@@ -29,6 +33,14 @@ var programs = []program{
 	{name: "alembic", python: []string{"sqlalchemy==2.0.36", "alembic==1.14.0", "psycopg[binary]==3.2.3"}},
 	{name: "dbt", python: []string{"dbt-core==1.9.4", "dbt-postgres==1.9.0"}},
 	{name: "pg_dump"},
+	{name: "pg_dump_routines"},
+	{name: "graphile-worker", node: []string{"graphile-worker@0.16.6"}},
+	{name: "procrastinate", python: []string{"procrastinate==3.10.0", psycopg}},
+	{name: "pgqueuer", python: []string{"pgqueuer==1.6.0", psycopg}},
+	{name: "river", module: true},
+	{name: "dbos", python: []string{"dbos==3.9.0", psycopg}},
+	{name: "eventsourcing", python: []string{"eventsourcing==9.5.6", psycopg}},
+	{name: "langgraph", python: []string{"langgraph-checkpoint-postgres==3.2.0", psycopg}},
 }
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
@@ -72,6 +84,11 @@ func (p program) install(t *testing.T) (env []string) {
 	env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
 	if p.python != nil {
 		env = append(env, "PYTHON="+testenv.PythonVenv(t, p.python...))
+	}
+	if p.module {
+		dir := filepath.Join("testdata", p.name)
+		testenv.GoModules(t, dir)
+		env = append(env, "PROGRAM="+testenv.Build(t, dir, "github.com/miracledb/miracledb/sql/pgwire/programs/testdata/"+p.name))
 	}
 	if p.node != nil {
 		node, dir := testenv.NodeModules(t, p.node...)

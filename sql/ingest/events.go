@@ -1,0 +1,138 @@
+package ingest
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// The headers of a keyed stream's records.
+const (
+	// revisionHeader has the event's revision as a decimal number. The server writes it before the append, so every replay finds the same revision.
+	revisionHeader = "miracledb.revision"
+	// ExpectedRevisionHeader has the revision that the key must have before the event; 0: it has no events.
+	ExpectedRevisionHeader = "miracle-expected-revision"
+	// ExpectNoEventsHeader has a Boundary as JSON. It may be repeated.
+	ExpectNoEventsHeader = "miracle-expect-no-events"
+)
+
+// Boundary is the condition that no event with all of some tags has arrived after a position.
+type Boundary struct {
+	Tags  []string `json:"tags" minItems:"1"`
+	After int64    `json:"after" minimum:"0" doc:"a value of _position"`
+}
+
+// Event is a produced record of a keyed stream before its append.
+type Event struct {
+	// Row has the revision that the event must get, or NULL.
+	Row        row.Row
+	Boundaries []Boundary
+	Receipt
+}
+
+// Receipt is the outcome of appending an event.
+type Receipt struct {
+	Revision int64
+	// Duplicate says that the stream had the event's id already. Revision is then that of the stored event.
+	Duplicate bool
+}
+
+// Receipts may be the attachment of a produced append. The admission hook then adds the receipts of each batch of a keyed stream.
+type Receipts map[log.Partition][]Receipt
+
+// Events returns the events of produced batches that have decoded into d without a fault. Errors: *log.RecordError.
+func (c *Codec) Events(batches []byte, d *Decoded) ([]Event, error) {
+	events := make([]Event, len(d.Changes))
+	return events, eachRecord(&c.it, batches, func(index int32, r record.Record) error {
+		e := &events[index]
+		e.Row = d.Changes[index].Row
+		for _, h := range r.Headers {
+			if want := e.readCondition(h, &e.Row[c.system.revision]); want != "" {
+				return &log.RecordError{Index: int(index), Message: fmt.Sprintf("header %s is %.100q: want %s", h.Key, h.Value, want)}
+			}
+		}
+		return nil
+	})
+}
+
+// readCondition takes the condition that a header may have. It returns what an invalid header should have been.
+func (e *Event) readCondition(h record.Header, revision *row.Value) (want string) {
+	switch string(h.Key) {
+	case ExpectedRevisionHeader:
+		n, err := strconv.ParseUint(string(h.Value), 10, 62)
+		if err != nil {
+			return "a revision as a decimal number"
+		}
+		if !revision.IsNull() && revision.Int() != int64(n)+1 {
+			return "the revision before the event's own " + catalog.SystemRevision
+		}
+		*revision = row.NewInt(int64(n) + 1)
+	case ExpectNoEventsHeader:
+		var b Boundary
+		decoder := json.NewDecoder(bytes.NewReader(h.Value))
+		if decoder.DisallowUnknownFields(); decoder.Decode(&b) != nil {
+			return `{"tags": [...], "after": POSITION}`
+		}
+		e.Boundaries = append(e.Boundaries, b)
+	}
+	return ""
+}
+
+func isEventHeader(h record.Header) bool {
+	name := string(h.Key)
+	return name == revisionHeader || name == ExpectedRevisionHeader || name == ExpectNoEventsHeader
+}
+
+func withRevision(headers []record.Header, revision int64) []record.Header {
+	return append(headers, record.Header{Key: []byte(revisionHeader), Value: strconv.AppendInt(nil, revision, 10)})
+}
+
+// Stamp returns produced batches as they are to be stored: with the events' revisions in place of their conditions, and without duplicates.
+// A duplicate leaves its offset unused, because an idempotent producer has counted it.
+func Stamp(batches []byte, events []Event) (stamped []byte, _ error) {
+	var it record.Iterator
+	for b, err := range record.Batches(batches) {
+		if err := cmp.Or(err, b.ValidateProduced()); err != nil {
+			return nil, err
+		}
+		edited, err := record.Edit(b, &it, func(r *record.Record) bool {
+			e := &events[0]
+			events, r.Headers = events[1:], withRevision(slices.DeleteFunc(r.Headers, isEventHeader), e.Revision)
+			return !e.Duplicate
+		})
+		if err != nil {
+			return nil, err
+		}
+		stamped = append(stamped, edited...)
+	}
+	return stamped, nil
+}
+
+// EventKey returns the record key that SQL would give the event of a record; nil: the record is no event.
+func (c *Codec) EventKey(r record.Record) []byte {
+	c.mapped.begin(Place{})
+	event, _, reason := c.decode(r, Place{})
+	if reason != "" || event == nil {
+		return nil
+	}
+	key, _ := c.mapped.metadata.AppendKey(nil, event) // nil after an error
+	return key
+}
+
+// eraseEvent adds the tombstone of an erased event.
+func (e *Encoder) eraseEvent(event row.Row) (index int32, err error) {
+	s := e.shape
+	key, err := s.metadata.AppendKey(nil, event)
+	if err != nil {
+		return 0, err
+	}
+	return e.add(log.Partition{Topic: s.rel.Topic, Index: PartitionBy(s.partitioner, key, e.width)}, key, nil, withValues(nil, s.rel.AsTable().Key, event)...)
+}

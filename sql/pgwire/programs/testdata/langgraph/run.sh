@@ -1,0 +1,1 @@
+"$PYTHON" work.py

@@ -1,0 +1,94 @@
+package pgwire
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"io"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/miracledb/miracledb/log/access"
+)
+
+// Origin is what the node at which a client has connected knows of it. TLS ends there, and the node that runs the session authenticates
+// the client as if it had connected directly.
+type Origin struct {
+	Address netip.AddrPort
+	// TLS is nil for a client in clear. It has the client's certificates only if they are verified.
+	TLS *tls.ConnectionState
+	// Binding is the hash of the certificate that the client has seen, for SCRAM's channel binding.
+	Binding []byte
+	// Untrusted says that the first node admits nobody from this address without credentials.
+	Untrusted bool
+}
+
+// Relayed is a connection that another node's Options.Relay has opened. Its RemoteAddr is the client's.
+type Relayed interface {
+	net.Conn
+	Origin() Origin
+	// Gone ends when the client has disconnected.
+	Gone() context.Context
+}
+
+// adopt makes a relayed connection stand for the client's own.
+func (c *conn) adopt(o Origin) {
+	c.encrypted, c.binding, c.untrusted = o.TLS, o.Binding, o.Untrusted
+	if o.TLS != nil && len(o.TLS.PeerCertificates) > 0 {
+		c.certified = o.TLS.PeerCertificates[0].Subject.CommonName
+	}
+}
+
+// relay passes a startup or cancel message to another node, and then all bytes in both directions. It never connects a second time, so no
+// statement is repeated. It returns an error when the connection is over.
+func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
+	o := Origin{TLS: c.encrypted, Binding: c.binding}
+	o.Address, _ = netip.ParseAddrPort(c.net.RemoteAddr().String())
+	if gate := c.server.o.Gate; gate != nil {
+		if gate.Secure && c.encrypted == nil && code != codeCancel {
+			params, _, _ := parseParameters(body)
+			gate.Failed(access.Visit{Door: Door, Name: params["user"], From: o.Address.Addr()}, access.ErrClear)
+			return c.fatal(access.ErrClear)
+		}
+		o.Untrusted = !gate.Near(o.Address.Addr())
+	}
+	other, err := c.server.o.Relay(ctx, o)
+	if err != nil {
+		return c.fatal(err)
+	}
+	c.limitRead(time.Time{}) // the other node limits the login
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		head := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(body)+8)), code)
+		_, _ = other.Write(append(head, body...)) // the other direction notices a failure
+		_, _ = c.in.WriteTo(other)
+		// The last bytes may be a cancel request, and an answer under way the outcome of a commit.
+		_ = other.SetReadDeadline(time.Now().Add(c.server.o.Parting))
+	}()
+	if c.relayLogin(other) == nil {
+		c.server.started(c.ending.socket)
+		_, _ = io.Copy(c.net, other)
+	}
+	_, _ = other.Close(), c.net.Close()
+	<-sent
+	return io.EOF
+}
+
+// relayLogin passes on the other node's messages up to its first ReadyForQuery. Until then the connection gives way to newer ones.
+func (c *conn) relayLogin(other net.Conn) error {
+	for {
+		head := make([]byte, 5)
+		if _, err := io.ReadFull(other, head); err != nil {
+			return err
+		}
+		body, err := io.ReadAll(io.LimitReader(other, int64(binary.BigEndian.Uint32(head[1:]))-4))
+		if err == nil {
+			_, err = c.net.Write(append(head, body...))
+		}
+		if err != nil || head[0] == 'Z' {
+			return err
+		}
+	}
+}

@@ -1,0 +1,152 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// LockForErasure checks that the database can erase keys, and takes the catalog lock, so that no view is created from the rows meanwhile.
+func (s *Changer) LockForErasure(ctx context.Context) error {
+	switch {
+	case s.db.shared():
+		return errs.SQL(codes.FeatureNotSupported, "erase_key is not supported with --brokers").
+			WithDetail("The server cannot remove records from the Kafka cluster's files.")
+	case !s.db.upgraded():
+		return notUpgraded("erase_key")
+	case len(s.db.o.Catalog.Erasures()) >= log.MaxErasures:
+		return errs.SQL(codes.ProgramLimitExceeded, "the database has recorded %d erasures, which is the limit", log.MaxErasures)
+	}
+	return s.Lock(ctx)
+}
+
+// RecordErasure adds an erasure from a relation to the transaction, and has the relation's views computed again with the commit. A retraction
+// would not do: the circuits over a stream take none, and any circuit's memory and checkpoint may keep the bytes of a retracted row.
+func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *catalog.Erasure) error {
+	d, err := s.defineAlone(ctx)
+	if err != nil {
+		return err
+	}
+	snap := s.snapshot()
+	isErased := func(r *catalog.Relation) bool { return r.ID == rel.ID || r.Of == rel.ID }
+	unreached := func(kind, name string) {
+		if c := (catalog.Copy{Kind: kind, Name: name}); name != "" && !slices.Contains(e.Unreached, c) {
+			e.Unreached = append(e.Unreached, c)
+		}
+	}
+	kept := map[delta.RelationID]string{}
+	derived := slices.DeleteFunc(snap.Relations(), func(r *catalog.Relation) bool { return !slices.ContainsFunc(snap.WithSources(r), isErased) })
+	for _, r := range derived {
+		kept[r.ID] = d.keptAs(r)
+		for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == r.ID }) {
+			unreached("published topic", m.Topic)
+			unreached("export", m.Table)
+			if p := snap.PublicationByID(m.Publication); p.Endpoint != "" {
+				unreached("webhook", p.Name)
+				unreached("published topic", p.Options["dead_letter_topic"])
+			}
+		}
+	}
+	for _, r := range derived {
+		if kept[r.ID] != "" {
+			keepInputs(snap, r, kept)
+		}
+	}
+	for _, view := range derived {
+		if view.Kind != catalog.MaterializedView {
+			continue
+		}
+		if slices.ContainsFunc(snap.WithSources(view), func(r *catalog.Relation) bool { return kept[r.ID] != "" }) {
+			unreached(cmp.Or(kept[view.ID], "view of an unreached view"), view.Schema+"."+view.Name)
+		}
+		if kept[view.ID] == "" {
+			e.Views, err = append(e.Views, view.ID), cmp.Or(err, d.nextGeneration(view))
+		}
+	}
+	for _, child := range snap.Referring(rel.ID) {
+		unreached("referencing table", child.Schema+"."+child.Name)
+	}
+	if history, ok := s.db.o.Log.Topic("__query_history"); ok { // the texts of statements over HTTP
+		unreached("query history", history.Name)
+	}
+	e.ID, e.Role = d.id(), s.who().Role.Name
+	return cmp.Or(err, d.add(&catalog.Record{ID: e.ID, Erasure: e}))
+}
+
+// keepInputs leaves the append-only views alone that a kept view reads. Replacing their rows would empty its circuit, which would then miss
+// or repeat rows of other keys.
+func keepInputs(snap *catalog.Snapshot, view *catalog.Relation, kept map[delta.RelationID]string) {
+	for _, id := range view.DependsOn {
+		in, _ := snap.ByID(id)
+		if kind, derived := kept[id]; derived && in.AppendOnly && kind == "" {
+			kept[id] = "input of an unreached view"
+			keepInputs(snap, in, kept)
+		}
+	}
+}
+
+// quiesce waits until the publications of an append-only view have sent all its rows, and keeps new rows out until the commit. They could
+// not tell unsent rows from sent ones once the rows are replaced.
+func (d *definer) quiesce(view *catalog.Relation) error {
+	snap := d.s.snapshot()
+	members := snap.Members(func(m *catalog.Member) bool {
+		return m.Relation == view.ID && m.Topic+m.Table != "" && !m.Since.IsZero()
+	})
+	if !view.AppendOnly || len(members) == 0 {
+		return nil
+	}
+	for _, source := range snap.WithSources(view) {
+		if source.Kind != catalog.Stream {
+			continue
+		}
+		if err := d.freeze(source.ID); err != nil {
+			return err
+		}
+		d.s.session.Tx().ForbidNewRows(source.ID, errs.SQL(codes.FeatureNotSupported, "cannot erase a key and append to %q in one transaction, because view %q is published", source.Name, view.Name))
+	}
+	for _, m := range members {
+		if !d.s.db.o.Publisher.Drain(d.ctx, m) {
+			return errs.SQL(codes.ObjectInUse, "cannot erase the key while publication %q has yet to send rows of %q", snap.PublicationByID(m.Publication).Name, view.Name).
+				WithHint("Enable the publication and let it catch up.")
+		}
+	}
+	return nil
+}
+
+// keptAs returns the kind of a materialized view that would lose other rows if it were computed again; otherwise "".
+func (d *definer) keptAs(view *catalog.Relation) string {
+	switch {
+	case view.Kind != catalog.MaterializedView:
+		return ""
+	case view.Final:
+		return "final view"
+	case !view.Temporal && d.s.snapshot().Outlived(view) == nil && d.recomputable(view) == nil:
+		return ""
+	}
+	if p, err := InspectView(view, d.s.snapshot()); err == nil {
+		if _, ok := p.Tier(); ok {
+			return "tier"
+		}
+	}
+	return "view with history"
+}
+
+// nextGeneration gives a view another Generation, once in a transaction.
+func (d *definer) nextGeneration(view *catalog.Relation) error {
+	if committed, ok := d.s.db.o.Catalog.Current().ByID(view.ID); !ok || committed.Generation != view.Generation {
+		return nil
+	}
+	if err := d.quiesce(view); err != nil {
+		return err
+	}
+	next := clone(view)
+	next.Generation++
+	return d.add(&catalog.Record{ID: next.ID, Relation: next})
+}

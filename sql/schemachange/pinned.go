@@ -1,0 +1,304 @@
+package schemachange
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A materialized or published view, an index, a generated column and a check store or guarantee what a function has computed. They pin all that the
+// function reaches: no record may change what a name in its body means, or a replay would compute something else.
+
+// pinnedBy returns the reach of each routine whose results a stored text pins.
+func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {
+	var ids []delta.RelationID
+	switch {
+	case t.Part == bind.GeneratedPart, t.Part == bind.CheckPart, t.Part == bind.IndexPart:
+		ids = catalog.CalledIn(*t.SQL)
+	case t.Part == bind.QueryPart && (t.Of.Kind == catalog.MaterializedView || len(snap.Members(func(m *catalog.Member) bool { return m.View == t.Of.ID })) > 0):
+		for _, source := range snap.WithSources(t.Of) {
+			ids = append(ids, catalog.CalledIn(source.Query)...)
+		}
+	}
+	for _, id := range ids {
+		if r := snap.Routine(id); r != nil {
+			list = append(list, bind.ReachOf(snap, r))
+		}
+	}
+	return list
+}
+
+func reaches(x *bind.Reach, r *catalog.Routine) bool {
+	_, called := x.Callees[r]
+	return called || r != nil && x.Functions[[2]string{r.Schema, r.Name}]
+}
+
+// keepsRoutines locks and checks what a record has to do with routines and composite types.
+func (d *definer) keepsRoutines(r *catalog.Record) error {
+	if !catalog.IsTemporary(r.ID) && !d.s.db.upgraded() {
+		if what := newKind(r); what != "" {
+			return errs.SQL(codes.FeatureNotSupported, "cannot create %s while a member of the cluster runs an earlier release", what).WithHint("Upgrade all members first.")
+		}
+	}
+	if err := d.lockCalled(r); err != nil || d.retargeting {
+		return err
+	}
+	snap := d.s.snapshot()
+	switch old := snap.Routine(r.ID); {
+	case r.Type != nil:
+		return d.keepsType(snap.UserTypeOf(r.Type.OID()), r)
+	case r.Routine == nil:
+		return d.keepsRowType(r)
+	case r.Dropped, old != nil && old.SameBehavior(r.Routine):
+		return nil
+	default:
+		return d.unpinned(d.describeRoutine(r.Routine), func(x *bind.Reach) bool { return reaches(x, old) || reaches(x, r.Routine) })
+	}
+}
+
+// newKind names what a record defines that earlier releases cannot read, or returns "".
+func newKind(r *catalog.Record) string {
+	var types []row.Type
+	var texts []bind.Text
+	switch {
+	case r.Routine != nil:
+		return "a function"
+	case r.Relation != nil && len(r.Relation.Triggers) > 0:
+		return "a trigger"
+	case r.Type != nil && r.Type.IsComposite():
+		return "a composite type"
+	case r.Type != nil && r.Type.Domain != nil:
+		types = append(types, r.Type.Domain.Base)
+		_, texts = bind.DomainTexts(r.Type, catalog.Enums{})
+	case r.Relation != nil:
+		_, texts = bind.Texts(r.Relation)
+		for i := range r.Relation.Columns {
+			types = append(types, r.Relation.Columns[i].Type)
+		}
+	}
+	for _, t := range types {
+		if slices.Contains(bind.RecentTypes, cmp.Or(row.ElementOf(t.OID), t.OID)) {
+			return "a column of type " + t.String()
+		}
+	}
+	for _, t := range texts {
+		if name := bind.RecentName(*t.SQL); name != "" && !r.Dropped {
+			return "a definition that uses " + name
+		}
+	}
+	return ""
+}
+
+func cannotChange(what, user string) error {
+	if user == "" {
+		return nil
+	}
+	return errs.SQL(codes.DependentObjectsStillExist, "cannot change %s because other objects depend on it", what).
+		WithDetail("%s depends on %s", user, what).WithHint("Drop the dependent object, and create it again after the change.")
+}
+
+// unpinned fails if a pinned routine reaches something that is about to change.
+func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error {
+	snap := d.s.snapshot()
+	if !slices.ContainsFunc(snap.Routines(), func(r *catalog.Routine) bool { return r.Volatility == "immutable" && concerned(bind.ReachOf(snap, r)) }) {
+		return nil
+	}
+	user, _ := textUser(snap, 0, func(t bind.Text) bool {
+		return !slices.Contains(d.doomed, t.Of.ID) && slices.ContainsFunc(pinnedBy(snap, t), concerned)
+	})
+	return cannotChange(what, user)
+}
+
+// callerWithRows names a stored text that calls a routine which takes or returns the rows of an entry of pg_class, or returns "".
+func (d *definer) callerWithRows(class delta.RelationID) (user string) {
+	for _, r := range routinesOfRows(d.s.snapshot(), class) {
+		if user, _ = textUser(d.s.snapshot(), 0, func(t bind.Text) bool { return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) }); user != "" {
+			break
+		}
+	}
+	return user
+}
+
+// keepsType checks a record of a type whose last version is old, or nil.
+func (d *definer) keepsType(old *catalog.UserType, r *catalog.Record) error {
+	next, was := r.Type, cmp.Or(old, r.Type)
+	if next.Database != d.s.snapshot().Within() {
+		return nil
+	}
+	if err := d.keepsTypeNames(was, next); err != nil {
+		return err
+	}
+	extended := len(was.Labels) < len(next.Labels)
+	if !slices.Equal(was.Fields, next.Fields) && !r.Dropped {
+		user, _ := d.typeUser(old)
+		if rel, c := d.typeColumn(old); rel != nil {
+			user = "column " + c.Name + " of " + rel.Name
+		} else if u, _ := fieldOfType(d.s.snapshot(), old); u != nil {
+			user = "type " + u.Name
+		}
+		if user = cmp.Or(user, d.callerWithRows(delta.RelationID(row.CompositeClass(old.OID())))); user != "" {
+			return errs.SQL(codes.FeatureNotSupported, "cannot alter type %q because %s uses it", old.Name, user)
+		}
+	} else if old != nil && !r.Dropped && old.Schema == next.Schema && old.Name == next.Name && reflect.DeepEqual(old.Domain, next.Domain) &&
+		reflect.DeepEqual(old.Labels, next.Labels) {
+		return nil
+	}
+	return d.unpinned("type "+was.Name, func(x *bind.Reach) bool {
+		return (!extended || x.Catches) && (x.Types[[2]string{was.Schema, was.Name}] || x.Types[[2]string{next.Schema, next.Name}])
+	})
+}
+
+// keepsRowType checks a record that may be of a relation.
+func (d *definer) keepsRowType(r *catalog.Record) error {
+	snap, next := d.s.snapshot(), r.Relation
+	old, _ := snap.ByID(r.ID)
+	if next != nil && !r.Dropped {
+		if err := checkComposites(snap, next); err != nil {
+			return err
+		}
+		if forgetDroppedIndexes(next); old == nil {
+			old, _ = snap.Lookup(next.Schema, next.Name)
+		}
+	} else if old != nil {
+		if named, _ := snap.Lookup(old.Schema, old.Name); named != old {
+			return nil
+		} // it was rewritten under another id
+	}
+	was, is := cmp.Or(old, next), cmp.Or(next, old)
+	if was == nil || !snap.HasRoutines() || was.Database != snap.Within() {
+		return nil
+	}
+	if err := d.keepsBodies(was, is); err != nil {
+		return err
+	}
+	what := was.Kind.Word() + " " + was.Name
+	before, after := was.Shown(), is.Shown()
+	extends := len(after) >= len(before) && slices.EqualFunc(before, after[:len(before)], func(a, b catalog.Column) bool { return a.Name == b.Name && a.Type.Same(b.Type) })
+	if !extends {
+		if err := cannotChange(what, d.callerWithRows(was.ID)); err != nil {
+			return err
+		}
+	} else if old != nil && !r.Dropped && len(before) == len(after) && was.Schema == is.Schema && was.Name == is.Name {
+		return nil
+	}
+	return d.unpinned(what, func(x *bind.Reach) bool {
+		return x.Types[[2]string{was.Schema, was.Name}] || x.Types[[2]string{is.Schema, is.Name}]
+	})
+}
+
+// checkComposites refuses the columns of composite types that cannot be stored.
+func checkComposites(snap *catalog.Snapshot, rel *catalog.Relation) error {
+	for i := range rel.Columns {
+		t := rel.Columns[i].Type
+		if t.Composite() != 0 && rel.Kind == catalog.Table && slices.Contains(rel.Key, i) {
+			return errs.SQL(codes.FeatureNotSupported, "a primary key cannot have a column of composite type %s", t).WithHint("Use a UNIQUE constraint.")
+		}
+		if err := ddl.StorableType(snap, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// forgetDroppedIndexes empties the expressions of dropped indexes that need a routine or a composite type, which may be dropped next.
+func forgetDroppedIndexes(rel *catalog.Relation) {
+	for i, x := range rel.Exprs {
+		used := slices.ContainsFunc(rel.Indexes, func(index catalog.Index) bool { return index.Where == -1-i || slices.Contains(index.Columns, -1-i) })
+		if !used && (catalog.CalledIn(x.Text) != nil || strings.Contains(x.Text, `::"1`)) {
+			rel.Exprs, rel.Program = slices.Clone(rel.Exprs), nil
+			rel.Exprs[i].Text = "NULL"
+		}
+	}
+}
+
+func (d *definer) lockRoutine(r *catalog.Routine) error {
+	if r == nil || catalog.IsTemporary(r.ID) {
+		return nil
+	}
+	return d.take(definitionLocks{routineLock(r.Database, r.Schema, r.Name): true, schemaLock(r.Database, r.Schema): false})
+}
+
+// lockCalled locks the routine of a record, and shares the locks of the routines and types that the record needs.
+func (d *definer) lockCalled(r *catalog.Record) error {
+	if d.unlocked || catalog.IsTemporary(r.ID) || r.Dropped {
+		return nil
+	}
+	snap, needs := d.s.snapshot(), definitionLocks{}
+	var ids []delta.RelationID
+	var types []catalog.TypeRef
+	var texts []bind.Text
+	switch {
+	case r.Routine != nil:
+		if err := cmp.Or(d.lockRoutine(snap.Routine(r.ID)), d.lockRoutine(r.Routine)); err != nil {
+			return err
+		}
+		ids, types = r.Routine.Needs(), r.Routine.Types()
+		for _, id := range r.Routine.Uses.Types {
+			types = append(types, row.OID(id))
+		}
+		for _, rel := range cmp.Or(d.s.planned, snap).RelationsUsedBy(r.Routine) {
+			needs.share(shapeLock(rel.ID))
+		}
+	case r.Relation != nil:
+		_, texts = bind.Texts(r.Relation)
+		for _, t := range r.Relation.Triggers {
+			ids = append(ids, t.Function)
+		}
+	case r.Type != nil && r.Type.Domain != nil:
+		_, texts = bind.DomainTexts(r.Type, snap.Enums())
+	case r.Type != nil:
+		for _, f := range r.Type.Fields {
+			types = append(types, f.Type.CatalogOID())
+		}
+	}
+	for _, in := range []*catalog.Snapshot{snap, cmp.Or(d.s.planned, snap)} { // a routine may have been dropped since the plan
+		for i := 0; i < len(texts) && in.HasRoutines(); i++ {
+			ids = append(ids, catalog.CalledIn(*texts[i].SQL)...)
+			for _, x := range pinnedBy(in, texts[i]) {
+				needs.shareReach(in, x)
+			}
+		}
+		for _, id := range ids {
+			if f := in.Routine(id); f != nil {
+				needs.share(routineLock(f.Database, f.Schema, f.Name))
+			}
+		}
+		for _, t := range types {
+			if u := in.UserTypeOf(t); u != nil {
+				needs.shareType(in, u)
+			} else if rel := in.RelationOfType(t); rel != nil {
+				needs.share(shapeLock(rel.ID))
+			}
+		}
+	}
+	if len(needs) == 0 {
+		return nil
+	}
+	return d.take(needs)
+}
+
+func (l definitionLocks) shareReach(snap *catalog.Snapshot, x *bind.Reach) {
+	for r := range x.Callees {
+		l.share(routineLock(r.Database, r.Schema, r.Name))
+	}
+	for name := range x.Functions {
+		l.share(routineLock(snap.Within(), name[0], name[1]))
+	}
+	for name := range x.Types {
+		if u, ok := snap.Type(name[0], name[1]); ok {
+			l.shareType(snap, u)
+		} else if rel, ok := snap.Lookup(name[0], name[1]); ok {
+			l.share(shapeLock(rel.ID))
+		}
+	}
+}

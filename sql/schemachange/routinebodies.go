@@ -1,0 +1,49 @@
+package schemachange
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A RETURN or BEGIN ATOMIC body keeps the meaning that it had at its creation. Changes that would give it another are refused.
+
+// routinesUsing lists the routines whose standard bodies or defaults name a relation.
+func routinesUsing(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Routine {
+	return slices.DeleteFunc(snap.Routines(), func(r *catalog.Routine) bool {
+		return !slices.ContainsFunc(snap.RelationsUsedBy(r), func(used *catalog.Relation) bool { return used.ID == rel.ID })
+	})
+}
+
+// keepsBodies checks the next definition of a relation.
+func (d *definer) keepsBodies(old, next *catalog.Relation) error {
+	for _, r := range d.s.snapshot().Routines() {
+		use := r.Uses.Of(old)
+		if use == nil {
+			continue
+		}
+		lost := func(name string) bool {
+			was, is := old.ColumnIndex(name), next.ColumnIndex(name)
+			return was >= 0 && (is < 0 || !old.Columns[was].Type.Same(next.Columns[is].Type) || is != was && old.ID == next.ID && old.Query == "")
+		}
+		captured := func(name string) bool { return old.ColumnIndex(name) < 0 && next.ColumnIndex(name) >= 0 }
+		if r.Uses.Of(next) != use || slices.ContainsFunc(use.Columns, lost) || slices.ContainsFunc(r.Uses.BareNames, captured) {
+			return cannotChange(old.Kind.Word()+" "+old.Name, d.describeRoutine(r))
+		}
+	}
+	return nil
+}
+
+// keepsTypeNames checks the next definition of a type.
+func (d *definer) keepsTypeNames(old, next *catalog.UserType) error {
+	if old.Schema == next.Schema && old.Name == next.Name && (len(old.Labels) < len(next.Labels) || reflect.DeepEqual(old.Labels, next.Labels)) {
+		return nil
+	}
+	for _, r := range d.s.snapshot().Routines() {
+		if slices.Contains(r.Uses.Types, old.ID) {
+			return cannotChange("type "+old.Name, d.describeRoutine(r))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,86 @@
+package session
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+)
+
+// This file has the two writes that applications run most, without a query beneath them: an UPDATE or DELETE by primary key, and an INSERT of
+// one row of values. Both only replace the way in which the row is found or computed, and leave every unusual case to the general way before
+// they have had any effect. SET miracledb.route = row turns them off.
+
+// lockByKey locks the one row that an UPDATE or DELETE names by its primary key, and returns its newest version. The row is nil if the
+// statement is of another kind, would have to wait, or finds no row.
+func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w *writer, args []row.Value) (key []byte, now row.Row, err error) {
+	rel := w.Relation
+	if !c.repeatable || c.cursor != "" || c.subqueries.deferred != nil || len(p.calls.Routines)+len(rel.Triggers)+len(c.policies) > 0 || !s.reads.Direct() {
+		return nil, nil, nil
+	}
+	r, err := p.route(ctx, c.source)
+	if err != nil {
+		return nil, nil, err
+	}
+	values, rest, err := s.reads.PrimaryKey(ctx, r, args)
+	if values == nil {
+		return nil, nil, err
+	}
+	err = s.reads.Evaluate(ctx, w.ectx, func() (err error) {
+		key = make([]byte, 0, 32)
+		for i, value := range values {
+			v, err := value(w.ectx, nil)
+			if err != nil || v.IsNull() {
+				return err
+			}
+			key = row.AppendKey(key, rel.Columns[rel.Key[i]].Type, v, false)
+		}
+		var wanted func(row.Row) bool
+		if rest != nil {
+			wanted = func(r row.Row) bool {
+				ok, err := rest(w.ectx, r)
+				return ok && err == nil
+			}
+		}
+		now, err = s.tx.TryLock(ctx, rel, key, txn.ToWrite(c.lock), wanted)
+		return err
+	})
+	return key, now, err
+}
+
+// compileValues compiles the source of an INSERT if it is one row of expressions that need no executor, and otherwise returns nil.
+func compileValues(source plan.Node) []expr.Evaluator {
+	values, ok := source.(*plan.Values)
+	if !ok || len(values.Rows) != 1 || plan.HasSubquery(values) {
+		return nil
+	}
+	plan.WalkAll(values, func(e expr.Expr, _ int) {
+		if call, is := e.(*expr.Call); is && (call.Func.Queries || call.Func.Series != nil) {
+			ok = false
+		}
+	})
+	if compiled, err := compileDefaults(values.Rows[0]); ok && err == nil {
+		return compiled
+	}
+	return nil
+}
+
+// eachInserted calls fn with the rows of an INSERT's source.
+func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.Sight) error) error {
+	if c.values == nil || len(p.calls.Routines) > 0 || !s.reads.Direct() {
+		return s.before(ctx, p, c.source, ectx.Params, fn)
+	}
+	r := make(row.Row, len(c.values))
+	err := s.reads.Evaluate(ctx, ectx, func() (err error) {
+		for i := 0; i < len(r) && err == nil; i++ {
+			r[i], err = c.values[i](ectx, nil)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return fn(r, txn.Sight{})
+}

@@ -1,0 +1,51 @@
+package session
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// eventFunction returns the function of keyed streams or erasure that has a name, or nil.
+func eventFunction(name string) func(*Session, []row.Value) (row.Value, error) {
+	switch name {
+	case "expect_no_events":
+		return (*Session).expectNoEvents
+	case "erase_key":
+		return (*Session).eraseKey
+	case "erasure_status":
+		return (*Session).erasureStatus
+	case "erasures":
+		return (*Session).erasures
+	}
+	return nil
+}
+
+// expectNoEvents is expect_no_events(stream, tags, position). A NULL position, which is max(_position) of no events, is the start of the log.
+func (s *Session) expectNoEvents(args []row.Value) (row.Value, error) {
+	if args[0].IsNull() || args[1].IsNull() || slices.ContainsFunc(args[1].List(), func(v row.Value) bool { return v.Kind() != row.KindText }) {
+		return row.Null, errs.SQL(codes.InvalidParameterValue, "expect_no_events needs a stream and a one-dimensional array of tags, without nulls")
+	}
+	rel, err := s.relationOf(delta.RelationID(args[0].Int()))
+	if err == nil {
+		err = s.who().MayAllRows(s.snapshot(), rel, catalog.Select)
+	}
+	if err != nil {
+		return row.Null, err
+	}
+	var condition ingest.Boundary
+	if !args[2].IsNull() {
+		condition.After = args[2].Int()
+	}
+	for _, tag := range args[1].List() {
+		condition.Tags = append(condition.Tags, strings.Clone(tag.Str()))
+	}
+	return row.NewText(""), s.begin().ExpectNoEvents(s.statementContext(), rel, condition)
+}

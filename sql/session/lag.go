@@ -1,0 +1,37 @@
+package session
+
+import (
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+)
+
+// logProgress answers PostgreSQL's functions for the progress of a primary and a standby. An LSN is the sequence of a Position.
+func (d *Database) logProgress(function string) (row.Value, error) {
+	switch current := function == "pg_current_wal_lsn"; {
+	case current && d.o.Standby:
+		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "recovery is in progress").
+			WithHint("On a follower, call pg_last_wal_replay_lsn().")
+	case !current && !d.o.Standby:
+		return row.Null, nil
+	case current || function == "pg_last_wal_receive_lsn":
+		return row.NewLSN(d.o.Log.End().Sequence), nil
+	}
+	switch at, committed := d.o.Replication.Replayed(); {
+	case function == "pg_last_wal_replay_lsn":
+		return row.NewLSN(at.Sequence), nil
+	case !committed.IsZero():
+		return row.NewTimestamp(committed.UnixMicro()), nil
+	}
+	return row.Null, nil
+}
+
+// Standbys: see pgcatalog.Leading.
+func (e *environment) Standbys() []pgcatalog.Standby {
+	if o := &e.s.db.o; o.Replication != nil && !o.Standby {
+		return o.Replication.Standbys()
+	}
+	return nil
+}

@@ -1,0 +1,320 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/parse"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/routine"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// host is the session as one running routine sees it. It implements routine.Session.
+type host struct {
+	environment
+	// readOnly is set for a function that is not volatile, and mayCommit where COMMIT and ROLLBACK are allowed.
+	readOnly, mayCommit bool
+	// changes is how many changes the transaction had at the call.
+	changes int
+	// restore undoes what Enter has done to the session.
+	restore []func()
+}
+
+var _ routine.Session = (*host)(nil)
+
+// Host implements routine.Env.
+func (e *environment) Host() routine.Host { return &host{environment: *e} }
+
+func (h *host) Stack() *routine.Stack { return h.s.routineStack() }
+
+func (s *Session) routineStack() *routine.Stack {
+	stack := &s.routines.stack
+	if stack.MaxBytes == 0 {
+		stack.MaxBytes, stack.Account.Pool = cmp.Or(s.db.o.QueryMemory, exec.MemoryBudget), s.db.o.Memory
+	}
+	return stack
+}
+
+func (h *host) Enter(called *catalog.Routine) (routine.Host, *catalog.Routine, error) {
+	s, r := h.s, called
+	if snap := s.snapshot(); r.ID != 0 {
+		if r = snap.Routine(r.ID); r == nil || !slices.EqualFunc(r.Params, called.Params, func(a, b catalog.Param) bool { return a.Mode == b.Mode }) {
+			return nil, nil, errs.SQL(codes.UndefinedFunction, "%s %s was dropped or changed", called.Kind, called.Name)
+		}
+		if r.Volatility == "immutable" && bind.ReachOf(snap, r).Sealed() {
+			return bind.SealedHost(snap, h).Enter(r)
+		}
+	}
+	callee := &host{environment: environment{s: s, nested: h.nested}, readOnly: r.Volatility != "volatile", changes: s.begin().Count(),
+		mayCommit: h.commits && r.Kind == catalog.Procedure && !r.SecurityDefiner && len(r.Settings) == 0}
+	if callee.readOnly {
+		callee.moment = h.moment
+	}
+	if r.SecurityDefiner {
+		outer := s.routines.definer
+		s.actAs(r.OwnerID())
+		callee.restore = append(callee.restore, func() { s.actAs(outer) })
+	}
+	for _, setting := range r.Settings {
+		name, value, _ := strings.Cut(setting, "=")
+		callee.restore = append(callee.restore, s.settings.Keep(name), s.settings.Keep("role"))
+		if err := s.setOne(&plan.Set{Name: name, Value: value, Local: true}); err != nil {
+			callee.Leave()
+			return nil, nil, err
+		}
+	}
+	return callee, r, nil
+}
+
+func (s *Session) actAs(definer uint32) { s.routines.definer, s.identity.now = definer, nil }
+
+func (h *host) Leave() {
+	for _, restore := range slices.Backward(h.restore) {
+		restore()
+	}
+}
+
+func (h *host) Refresh(ctx *expr.Ctx) *routine.Scope {
+	s := h.s
+	ctx.Dates, ctx.Style = s.settings.Style()
+	if ctx.Env, ctx.Location = &h.environment, s.Location(); s.tx != nil {
+		ctx.Now = s.txStart
+	}
+	if ctx.Check == nil {
+		ctx.Check = s.checkCanceled
+	}
+	if pool := s.db.o.Memory; pool != nil {
+		ctx.MaxValue = pool.MaxValue
+	}
+	return &s.routineScope().Scope
+}
+
+func (s *Session) checkCanceled() error {
+	ctx := s.statementContext()
+	return s.reason(ctx, ctx.Err())
+}
+
+func (h *host) Type(name *routine.TypeName) (routine.Type, error) {
+	id := h.s.identify()
+	t, _, err := bind.DeclaredType(name, bind.Options{Catalog: id.catalog, SearchPath: id.path, As: id.planner()})
+	return t, err
+}
+
+func (h *host) Prepare(st *parse.Statement, vars *routine.Variables) (routine.Statement, error) {
+	if err := h.s.changer.Refresh(); err != nil {
+		return nil, err
+	}
+	p, err := h.s.prepareWith(h.s.statementContext(), st, nil, vars)
+	if err != nil {
+		return nil, err
+	}
+	_, selects := p.plan.(*plan.Select)
+	switch p.plan.(type) {
+	case *plan.Transaction, *plan.Copy, *plan.Subscription:
+		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not allowed in a function", p.plan.Tag())
+	case *plan.DeclareCursor, *plan.Show:
+		selects = true
+	}
+	if h.readOnly && (!selects || !p.plan.ReadOnly() || p.modifiesInWith) {
+		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not allowed in a non-volatile function", plan.WriteName(p.plan))
+	}
+	return p, h.s.allowed(p.plan) // an expression is evaluated without a further check
+}
+
+func (h *host) Control(st plan.Statement) routine.Statement {
+	return &prepared{plan: st, columns: h.s.resultColumns(st)}
+}
+
+func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, each func(row.Row) error) (n int64, err error) {
+	ctx := h.s.statementContext()
+	r, err := h.start(ctx, st.(*prepared), args)
+	if err != nil {
+		return 0, h.s.reason(ctx, err)
+	}
+	counting := func(r row.Row) error {
+		n++
+		return each(r)
+	}
+	if interleaved && h.mayCommit {
+		err = h.spooled(ctx, r, counting)
+	} else {
+		err = drain(ctx, r, counting)
+	}
+	if err != nil && err != routine.ErrEnough {
+		return n, h.s.reason(ctx, err)
+	}
+	if r.tag != "" {
+		n, _ = strconv.ParseInt(r.tag[strings.LastIndexByte(r.tag, ' ')+1:], 10, 64)
+	}
+	return n, nil
+}
+
+// start runs a statement up to its first row.
+func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
+	s := h.s
+	if p.statement == nil {
+		return s.newFrame().execute(ctx, p, nil)
+	}
+	if h.readOnly && !h.moment.Open() {
+		if h.moment, err = s.reader.FixMoment(ctx); err != nil {
+			return nil, err
+		}
+		h.restore = append(h.restore, h.moment.Close)
+	}
+	if err := s.admit(ctx, p.plan); err != nil {
+		return nil, err
+	}
+	outer, changes, defined := s.routines.caller, s.begin().Count(), len(s.tx.Records())
+	s.routines.caller = h
+	defer func() { s.routines.caller = outer }()
+	if r, err = s.runReplanning(ctx, p, args); err != nil {
+		return nil, err
+	}
+	if s.audit(r.tag, p.statement.Text()); s.tx.Count() > changes {
+		s.routines.writes++
+	}
+	if s.writes != nil {
+		s.writes.Rewind()
+	}
+	if err := h.checkUndisturbed(p.plan, defined); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+// checkUndisturbed fails if a statement has redefined or truncated a relation that a statement around it is changing, or has dropped
+// earlier changes, by whose number that statement knows its own. defined counts the definitions from before.
+func (h *host) checkUndisturbed(st plan.Statement, defined int) error {
+	truncate, _ := st.(*plan.Truncate)
+	for _, rel := range h.s.routines.writing {
+		if slices.ContainsFunc(h.s.tx.Records()[defined:], func(r *catalog.Record) bool { return r.ID == rel.ID }) || h.s.tx.Count() < h.changes ||
+			truncate != nil && slices.ContainsFunc(truncate.Tables, func(t *catalog.Relation) bool { return t.ID == rel.ID }) {
+			return errs.SQL(codes.ObjectInUse, "cannot %s while %q is being used by active queries in this session", st.Tag(), rel.Name)
+		}
+	}
+	return nil
+}
+
+// spooled is drain for a loop that may end the transaction of its query.
+func (h *host) spooled(ctx context.Context, rows batches, each func(row.Row) error) error {
+	spool, n := exec.NewSpool(cursorMemory, h.s.reader.Spill()), int64(0)
+	defer spool.Close()
+	err := drain(ctx, rows, func(r row.Row) error {
+		n++
+		return spool.Add(slices.Clone(r))
+	})
+	for i := int64(0); i < n && err == nil; i++ {
+		var r row.Row
+		if r, err = spool.At(i); err == nil {
+			err = each(r)
+		}
+	}
+	return err
+}
+
+// exceptionBlock names the savepoint of a block with handlers. SQL cannot spell it.
+const exceptionBlock = "\x00exception"
+
+func (h *host) Try(body func() error) (undone bool, _ error) {
+	control := func(kind plan.TransactionKind) error {
+		_, err := h.s.savepoint(&plan.Transaction{Kind: kind, Name: exceptionBlock})
+		return err
+	}
+	if err := control(plan.Savepoint); err != nil {
+		return false, err
+	}
+	mayCommit := h.mayCommit
+	h.mayCommit = false
+	err := body()
+	h.mayCommit = mayCommit
+	undone = err != nil && control(plan.RollbackTo) == nil
+	return undone, cmp.Or(err, control(plan.ReleaseSavepoint))
+}
+
+func (h *host) Open(name string, declare routine.Statement, args []row.Value) (string, error) {
+	if len(h.s.cursors) >= maxPrepared {
+		return "", errs.SQL(codes.InsufficientResources, "more than %d open cursors", maxPrepared)
+	}
+	var held limit.Bytes
+	for _, c := range h.s.cursors {
+		held += c.buffered + min(c.bytes, cursorMemory)
+	}
+	if most := h.Stack().MaxBytes; held > most {
+		return "", errs.SQL(codes.OutOfMemory, "the rows of open cursors need more than %v of memory", most).WithHint("Close the cursors that are no longer needed.")
+	}
+	if name == "" {
+		h.s.routines.portals++
+		name = fmt.Sprintf("<unnamed portal %d>", h.s.routines.portals)
+	}
+	st := *declare.Plan().(*plan.DeclareCursor)
+	st.Name = name
+	_, err := h.s.newFrame().execute(h.s.statementContext(), &prepared{plan: &st, statement: declare.(*prepared).statement}, args)
+	return name, err
+}
+
+func (h *host) EndTransaction(commit, chain bool) (err error) {
+	s := h.s
+	if !h.mayCommit {
+		return errs.SQL("2D000", "invalid transaction termination").WithHint("Only a procedure or DO can end its transaction, and not inside a transaction block or a block with EXCEPTION.")
+	}
+	s.running.Lock()
+	ctx, cancel, seen := s.running.ctx, s.running.cancel, s.running.seen
+	s.running.Unlock()
+	level, readOnly := s.level, s.readOnly
+	if commit {
+		err = s.commit(s.statementContext())
+	} else {
+		s.endTx(false)
+	}
+	s.running.Lock() // a long commit is watched as a statement of its own
+	s.running.ctx, s.running.cancel, s.running.seen = ctx, cancel, seen
+	s.running.Unlock()
+	if s.begin(); chain {
+		s.tx.Isolation, s.level, s.readOnly = isolation(level), level, readOnly
+	}
+	return err
+}
+
+// maxNotices bounds the notices that wait for the end of a statement. Each counts with noticeOverhead bytes beside its texts.
+const (
+	maxNotices     = 16 * limit.MiB
+	noticeOverhead = 128
+)
+
+func (h *host) Notice(n sql.Notice) {
+	s := h.s
+	least := s.settings.Value("client_min_messages")
+	debugging := strings.HasPrefix(least, "debug")
+	if n.Severity == "DEBUG" && !debugging || n.Severity == "LOG" && !debugging && least != "log" || s.routines.noticeBytes > int(maxNotices) {
+		return
+	}
+	s.notices = append(s.notices, n)
+	if s.routines.noticeBytes += noticeOverhead + len(n.Message) + len(n.Detail) + len(n.Hint); s.routines.noticeBytes > int(maxNotices) {
+		s.warn(codes.Warning, "the statement has raised more than %v of notices: further notices are dropped", maxNotices)
+	}
+}
+
+// cursorName resolves the name after WHERE CURRENT OF, which in a routine may be a variable's.
+func (p *prepared) cursorName(name string, args []row.Value) string {
+	if p.variables != nil {
+		if v, _ := p.variables.Lookup([]string{name}); v != nil && v.Typ.OID == row.RefCursor && v.N <= len(args) {
+			return args[v.N-1].Str()
+		}
+	}
+	return name
+}

@@ -1,0 +1,120 @@
+package session
+
+import (
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/routine"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// routines is the session's state for users' functions, procedures and triggers.
+type routines struct {
+	stack routine.Stack
+	// scopes have what was planned against catalog. last is the scope that was used last.
+	catalog *catalog.Snapshot
+	scopes  map[scopeKey]*routineScope
+	last    *routineScope
+	// caller is the routine whose statement is starting, or nil.
+	caller *host
+	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
+	definer uint32
+	// writing are the relations that running statements change, and writes counts the statements of routines that have changed rows.
+	writing              []*catalog.Relation
+	writes               int
+	triggerDepth         int64
+	portals, noticeBytes int
+}
+
+// scopeKey is what plans depend on besides the catalog.
+type scopeKey struct {
+	who            *auth.Who
+	path, literals string
+	strict         bool
+}
+
+type routineScope struct {
+	routine.Scope
+	key      scopeKey
+	triggers map[*catalog.Relation]*relationTriggers
+}
+
+// maxScopes bounds the roles and search paths for which a session keeps the plans of routines.
+const maxScopes = 16
+
+func (s *Session) inRoutine() bool { return s.routines.stack.Depth() > 0 }
+
+func (s *Session) routineScope() *routineScope {
+	r, id := &s.routines, s.identify()
+	key := scopeKey{id.planner(), id.pathText, s.ready().literals, id.strict}
+	if r.catalog != id.catalog || len(r.scopes) > maxScopes {
+		r.catalog, r.scopes = id.catalog, map[scopeKey]*routineScope{}
+	} else if r.last.key == key {
+		return r.last
+	}
+	if r.last = r.scopes[key]; r.last == nil {
+		r.last = &routineScope{key: key, triggers: map[*catalog.Relation]*relationTriggers{}}
+		r.scopes[key] = r.last
+	}
+	return r.last
+}
+
+// runWithRoutines runs a statement that may call functions and fire triggers, or is part of a routine.
+func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
+	f, ownsMoment := s.newFrame(), false
+	f.firing = &firing{s: s}
+	if h := s.routines.caller; h != nil {
+		f.nested, f.moment = h.nested, h.moment
+	}
+	if _, calls := p.plan.(*plan.Call); p.calls.Stable && !f.moment.Open() && !calls {
+		if f.moment, err = s.reader.FixMoment(ctx); err != nil {
+			return nil, err
+		}
+		ownsMoment = true
+	}
+	moment, outer := f.moment, len(s.routines.writing)
+	if _, selects := p.plan.(*plan.Select); selects && p.plan.ReadOnly() && !p.modifiesInWith {
+		f.reads.ReadAt(moment)
+	} else if _, modifies := p.plan.(plan.Modification); modifies {
+		s.begin() // so that defaults and triggers have one now()
+	}
+	finish := func(error) {
+		if f.firing.reset(); ownsMoment {
+			moment.Close()
+		}
+	}
+	r, err = f.run(ctx, p, args)
+	if s.routines.writing = s.routines.writing[:outer]; err != nil || r.rows == nil && r.copy == nil {
+		finish(err)
+	} else {
+		r.finish = finish
+	}
+	return r, err
+}
+
+// callProcedure is CALL and DO.
+func (s *frame) callProcedure(p *prepared, st *plan.Call, args []row.Value) (*result, error) {
+	call, err := expr.Compile(st.Procedure)
+	if err != nil {
+		return nil, err
+	}
+	s.begin()
+	env := &environment{s: s.Session, commits: !s.inBlock() || s.routines.caller != nil && s.routines.caller.mayCommit}
+	v, err := call(s.expressionIn(args, env), nil)
+	if err != nil || st.Columns == nil {
+		return s.done(p, err)
+	}
+	if v.IsNull() {
+		return nil, errs.SQL(codes.NullValueNotAllowed, "procedure returned null record")
+	}
+	return &result{tag: st.Tag(), columns: p.columns, rows: &list{[]row.Row{v.List()}}}, nil
+}
+
+// Plan implements routine.Statement.
+func (p *prepared) Plan() plan.Statement { return p.plan }

@@ -1,0 +1,106 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// statusPatience is how long a status table waits for the other shards.
+const statusPatience = 5 * time.Second
+
+// askShards returns the state of the views in all shards. Without an answer it warns once, and returns nil.
+func (e *environment) askShards(request dist.StatusRequest) (all map[delta.RelationID]dist.ViewStatus) {
+	if e.noShards != nil {
+		return nil
+	}
+	s := e.s
+	ctx, cancel := context.WithTimeout(s.statementContext(), statusPatience)
+	defer cancel()
+	o := &s.db.o
+	team, err := o.Shards.Convene(ctx, o.Versions, o.Log.End())
+	if err == nil {
+		defer team.Release()
+		all, err = team.Status(ctx, o.Catalog, request)
+	}
+	if e.noShards = err; err != nil {
+		s.warn(codes.Warning, "the state of views over sharded streams is that of this node alone: %v", err)
+	}
+	return all
+}
+
+// inShards returns the relations that the shards maintain for a view.
+func inShards(snap *catalog.Snapshot, view *catalog.Relation) []*catalog.Relation {
+	if view.Spread != nil {
+		return []*catalog.Relation{view}
+	}
+	return snap.PartsOf(view)
+}
+
+// addShardStatus gives each view the faults and late rows of all shards, and the worst of their states.
+func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Status) {
+	ask := sync.OnceValue(func() map[delta.RelationID]dist.ViewStatus { return e.askShards(dist.StatusRequest{}) })
+	for i := range list {
+		v := &list[i]
+		if slices.ContainsFunc(snap.WithSources(v.Relation), snap.Sharded) && ask() == nil {
+			v.Unavailable = e.noShards
+		}
+		late := int64(0)
+		for _, rel := range inShards(snap, v.Relation) {
+			all, known := ask()[rel.ID]
+			if !known || v.Broken != nil {
+				continue
+			}
+			if rel == v.Relation {
+				v.Faults = 0
+			}
+			late += all.Late
+			v.Faults, v.Late = v.Faults+all.Faults, late
+			if err := all.Trouble.Err(snap, v.Relation); err != nil {
+				if v.Backfilling = false; !errors.As(err, &v.Failure) {
+					v.Broken = errors.New(all.Trouble.Stopped)
+				}
+			}
+		}
+	}
+}
+
+// withShardFaults returns the first faults of a view in all shards. own are those that this node has under the view's id.
+func (e *environment) withShardFaults(view *catalog.Relation, own []version.Fault, most int) []version.Fault {
+	relations := inShards(e.s.snapshot(), view)
+	if relations == nil {
+		return own
+	}
+	all := e.askShards(dist.StatusRequest{View: view.ID, Faults: most})
+	if all != nil && view.Spread != nil {
+		own = nil
+	}
+	for _, rel := range relations {
+		own = append(own, all[rel.ID].Listed...)
+	}
+	return own[:min(len(own), most)]
+}
+
+// awaitStages waits until the views that a commit has defined have the results of the shards. The commit stands even if they do not
+// arrive, and readers then get the reason.
+func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at log.Position) {
+	for _, r := range defined {
+		if rel, ok := s.db.o.Catalog.Current().ByID(r.ID); ok && rel.Exchanged() && !s.starting {
+			filled, err := s.db.o.Shards.AwaitExchange(ctx, s.db.o.Log, s.db.o.Versions, []*catalog.Relation{rel}, at)
+			if err != nil {
+				return
+			}
+			s.reader.Saw(filled)
+		}
+	}
+}

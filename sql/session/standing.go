@@ -1,0 +1,232 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/parametric"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// StandingRequest is a query whose result a subscriber wants to follow.
+type StandingRequest struct {
+	User, Claims, Text string
+	// Params reads the values of the query's parameters, once their types are known.
+	Params func(row.Format, []row.Type) ([]row.Value, error)
+}
+
+// Standing is one subscriber's use of a query. It keeps no plan, because there may be very many. It is safe for concurrent use.
+type Standing struct {
+	// Shape is equal for subscribers that have the same StandingPlan, and Binding for those of one role that also have the same result.
+	Shape, Binding [sha256.Size]byte
+	Arguments      row.Row
+	// Login is the role that has logged in, and MaxQueries, MaxMemory and Timeout are its limits.
+	Login      uint32
+	MaxQueries int
+	MaxMemory  limit.Bytes
+	Timeout    time.Duration
+
+	db      *Database
+	request StandingRequest
+	role    uint32
+	// checked has the roles and the catalog under which the query was last planned.
+	checked atomic.Pointer[planningInputs]
+}
+
+type planningInputs struct {
+	roles   *auth.Roles
+	catalog *catalog.Snapshot
+}
+
+// StandingPlan is what the subscribers of one Shape share.
+type StandingPlan struct {
+	*parametric.Query
+	Columns   []sql.Column
+	Relations []*catalog.Relation // those that the plan scans
+	Zone      *time.Location
+	// NeedsSession says that no circuit can compute the query. Untracked says that its result can also change without a change of its stored rows.
+	NeedsSession, Untracked bool
+}
+
+// ErrRedefined says that a subscriber's query has another meaning than when it was planned.
+var ErrRedefined = errs.New(errs.NotFound, "the relations, policies or settings of the query have changed")
+
+// Standing checks and plans a query for a subscriber. Errors: those of a query, and 0A000 for what cannot be followed.
+func (d *Database) Standing(ctx context.Context, r StandingRequest) (q *Standing, p *StandingPlan, err error) {
+	err = d.planStanding(ctx, r, func(_ context.Context, _ *Session, planned *Standing, shared *StandingPlan) error {
+		q, p = planned, shared
+		return nil
+	})
+	return q, p, err
+}
+
+// planStanding plans a request in a session that takes no connection's place, and calls use while that session is open.
+func (d *Database) planStanding(ctx context.Context, r StandingRequest, use func(context.Context, *Session, *Standing, *StandingPlan) error) (err error) {
+	q := &Standing{db: d, request: r}
+	q.checked.Store(new(d.planningInputs()))
+	s, err := d.unlisted(sql.Options{User: r.User, Claims: r.Claims, Mode: sql.ReadsOnly, Settings: map[string]string{"application_name": "subscription"}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	prep, err := s.prepareLive(ctx, r.Text)
+	if err != nil {
+		return err
+	}
+	params, err := r.Params(s.Format(), prep.params)
+	if err != nil {
+		return err
+	}
+	ctx, done := s.watch(ctx, r.Text)
+	defer done()
+	return s.reason(ctx, errs.Guard(func() (err error) {
+		p := &StandingPlan{Columns: prep.columns, Zone: s.Location()}
+		// The order that a view gives its rows may be by columns that the subscriber must not read.
+		ordered := len(prep.statement.Tree.GetSelectStmt().GetSortClause()) > 0
+		ectx := s.expression(params)
+		ectx.Check, ectx.MaxValue = ctx.Err, maxArgument
+		if p.Query, q.Arguments, err = parametric.Extract(prep.plan.Input(), ordered, ectx); err != nil {
+			return err
+		}
+		if err := p.inspect(s, prep); err != nil {
+			return err
+		}
+		q.identify(s, prep, p)
+		return use(ctx, s, q, p)
+	}))
+}
+
+// maxArgument bounds a value that is computed from parameters alone, which each subscriber keeps.
+const maxArgument = limit.MiB
+
+func (d *Database) planningInputs() planningInputs {
+	return planningInputs{d.everybody.current(), d.o.Catalog.Current()}
+}
+
+// inspect finds what the plan reads, and refuses what cannot be followed.
+func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
+	err := readsNode(p.Plan)
+	p.Untracked = plan.SessionNeed(p.Plan) != ""
+	p.NeedsSession = !strings.HasPrefix(s.settings.Value("DateStyle"), "ISO, MDY") || s.settings.Value("IntervalStyle") != "postgres"
+	plan.EachNode(p.Plan, func(n plan.Node) {
+		if plan.ChangesCall(n) != nil {
+			err = errs.SQL(codes.FeatureNotSupported, "changes() cannot be kept live").WithHint("Subscribe to its relation.")
+		}
+		scan, ok := n.(*plan.Scan)
+		if !ok {
+			return
+		}
+		rel := scan.Relation
+		p.NeedsSession = p.NeedsSession || scan.Lookup || scan.Late
+		if rel.Kind != catalog.Table && rel.Kind != catalog.Stream && rel.Kind != catalog.MaterializedView {
+			p.Untracked = true
+		} else if !slices.ContainsFunc(p.Relations, func(r *catalog.Relation) bool { return r.ID == rel.ID }) {
+			p.Relations = append(p.Relations, rel)
+		}
+		err = cmp.Or(err, prep.catalog.RefuseSharded(rel, "a live query that does more than filter rows and compute columns"))
+	})
+	p.NeedsSession = p.NeedsSession || p.Untracked
+	return err
+}
+
+// identify fills in who the subscriber is, and what it may share with others.
+func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
+	q.Login, q.role = s.identity.login, s.who().Role.OID
+	q.MaxQueries, _ = strconv.Atoi(s.settings.Value("miracledb.max_live_queries"))
+	kilobytes, _ := strconv.Atoi(s.settings.Value("miracledb.live_query_memory"))
+	q.MaxMemory, q.Timeout = limit.Bytes(kilobytes)*limit.KiB, s.settings.Milliseconds("statement_timeout")
+	redefined := s.db.o.Catalog.Redefined(p.Relations, nil, p.Plan.OutputTypes())
+	shape := fmt.Appendf(nil, "%q %q %q %v", q.request.Text, ivm.Describe(p.Plan), plan.Format(p.Plan, nil), redefined)
+	for _, name := range []string{"TimeZone", "DateStyle", "IntervalStyle"} {
+		shape = strconv.AppendQuote(shape, s.settings.Value(name))
+	}
+	for _, c := range prep.columns {
+		shape = fmt.Appendf(shape, "%q %s", c.Name, c.Type.String())
+	}
+	for _, rel := range p.Relations { // the optimizer relies on keys and NOT NULL
+		shape = fmt.Append(shape, rel.Key)
+		for i := range rel.Columns {
+			shape = strconv.AppendBool(shape, rel.Columns[i].NotNull)
+		}
+	}
+	plan.WalkAll(p.Plan, func(e expr.Expr, _ int) { // enum_range lists labels, and sort keys rank them
+		if enum := prep.catalog.Enums().Lookup(e.Type().EnumOID()); enum != nil {
+			shape = fmt.Appendln(shape, enum.Version)
+		}
+	})
+	if len(prep.calls.Routines) > 0 { // a function resolves the functions that it calls only when it runs
+		for _, r := range prep.catalog.Routines() {
+			shape = fmt.Appendln(shape, r.ID, prep.catalog.Version(r.ID))
+		}
+	}
+	binding := fmt.Appendln(nil, q.Login, q.role)
+	if p.NeedsSession {
+		binding = strconv.AppendQuote(binding, q.request.Claims)
+	}
+	q.Shape, q.Binding = sha256.Sum256(shape), sha256.Sum256(row.EncodeRow(binding, q.Arguments))
+}
+
+// replan plans the query again, and calls use if it still has its meaning.
+func (q *Standing) replan(ctx context.Context, use func(context.Context, *Session, *StandingPlan) error) error {
+	return q.db.planStanding(ctx, q.request, func(ctx context.Context, s *Session, now *Standing, p *StandingPlan) error {
+		if now.Login != q.Login {
+			return errs.SQL(codes.InvalidAuthorizationSpecification, "role %q was dropped or renamed", q.request.User)
+		} else if now.Shape != q.Shape || now.Binding != q.Binding {
+			return ErrRedefined
+		}
+		q.checked.Store(now.checked.Load())
+		return use(ctx, s, p)
+	})
+}
+
+// Check fails when the user could not subscribe to the query now, or with ErrRedefined. It is cheap while the roles and the catalog stay the same.
+func (q *Standing) Check(ctx context.Context) error {
+	if *q.checked.Load() == q.db.planningInputs() {
+		return nil
+	}
+	return q.replan(ctx, func(context.Context, *Session, *StandingPlan) error { return nil })
+}
+
+// ReadsAll reports whether the user may now read every row and column of a relation.
+func (q *Standing) ReadsAll(rel *catalog.Relation) bool { return q.db.readsAll(q.role)(rel) }
+
+// Run computes the rows of the StandingPlan as the user's SELECT would: in a version or, if that is nil, at a Position of the past.
+func (q *Standing) Run(ctx context.Context, held route.Version, past log.Position, yield func(row.Row) error) error {
+	return q.replan(ctx, func(ctx context.Context, s *Session, p *StandingPlan) error {
+		f := s.newFrame()
+		if f.reads.Finite = true; held == nil {
+			s.settings.Fix("miracledb.as_of", past.String())
+		} else if _, err := f.reads.Within(ctx, held); err != nil { // it takes no hold of its own
+			return err
+		}
+		r, err := route.Prepare(ctx, p.Plan)
+		if err != nil {
+			return err
+		}
+		rows, err := f.reads.OpenByRow(ctx, r, q.Arguments)
+		if err != nil {
+			return err
+		}
+		return drain(ctx, &result{rows: rows}, yield)
+	})
+}

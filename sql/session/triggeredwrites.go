@@ -1,0 +1,186 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+func assignedColumns(list []plan.SetColumn) (columns []int) {
+	for _, set := range list {
+		columns = append(columns, set.Column)
+	}
+	return columns
+}
+
+// eventsOf returns what a statement may do to its target, and the columns that it may update.
+func eventsOf(st plan.Statement) (events catalog.Event, assigned []int) {
+	switch st := st.(type) {
+	case *plan.Insert:
+		if st.Conflict != nil && !st.Conflict.Nothing {
+			return catalog.OnInsert | catalog.OnUpdate, assignedColumns(st.Conflict.Set)
+		}
+	case *plan.Update:
+		return catalog.OnUpdate, assignedColumns(st.Set)
+	case *plan.Delete:
+		return catalog.OnDelete, nil
+	case *plan.Merge:
+		for _, action := range st.Actions {
+			events |= [...]catalog.Event{plan.MergeInsert: catalog.OnInsert, plan.MergeUpdate: catalog.OnUpdate, plan.MergeDelete: catalog.OnDelete}[action.Do]
+			if action.Do == plan.MergeUpdate {
+				assigned = append(assigned, assignedColumns(action.Set)...)
+			}
+		}
+		return events, assigned
+	}
+	return catalog.OnInsert, nil
+}
+
+// announce begins an attempt of a statement to change rows, with the triggers that come before it.
+func (s *frame) announce(w *writer, st plan.Statement) (err error) {
+	if s.firing == nil {
+		return nil
+	}
+	w.Fire(s.firing)
+	w.Skipped, s.routines.writing = 0, append(s.routines.writing, w.Relation)
+	events, assigned := eventsOf(st)
+	for _, event := range []catalog.Event{catalog.OnInsert, catalog.OnUpdate, catalog.OnDelete} {
+		if events&event != 0 && err == nil {
+			err = w.Announce(event, assigned)
+		}
+	}
+	return err
+}
+
+// endWrites checks the constraints of a whole statement, and then runs its AFTER triggers.
+func (s *frame) endWrites(ctx context.Context, st *write.Statement) error {
+	if s.firing == nil {
+		return st.End(ctx)
+	}
+	st.Fire(s.firing)
+	if err := st.End(ctx); err != nil {
+		return err
+	}
+	return s.firing.finish()
+}
+
+// truncateFiring is TRUNCATE with its triggers.
+func (s *frame) truncateFiring(ctx context.Context, st *plan.Truncate) (err error) {
+	if s.firing == nil {
+		return s.truncate(ctx, st)
+	}
+	for i := 0; i < len(st.Tables) && err == nil; i++ {
+		err = s.firing.Announce(st.Tables[i], catalog.OnTruncate, nil)
+	}
+	if err == nil {
+		err = s.truncate(ctx, st)
+	}
+	if err != nil {
+		return err
+	}
+	return s.firing.finish()
+}
+
+// compileViewWrite compiles a statement whose target is a view. Its set computes the assigned or inserted columns.
+func compileViewWrite(m plan.Modification) (c *compiledWrite, err error) {
+	c = &compiledWrite{}
+	switch st := m.(type) {
+	case *plan.Insert:
+		if st.Conflict == nil {
+			return c, c.compileFound(st.With, st.Source, st.Returning)
+		}
+	case *plan.Update:
+		source, sets := computed(st.Source, st.Set)
+		if c.set, err = expr.CompileAll(sets); st.CurrentOf == "" {
+			return c, cmp.Or(err, c.compileFound(st.With, source, st.Returning))
+		}
+	case *plan.Delete:
+		if st.CurrentOf == "" {
+			return c, c.compileFound(st.With, st.Source, st.Returning)
+		}
+	}
+	return nil, errs.SQL(codes.FeatureNotSupported, "MERGE, ON CONFLICT and WHERE CURRENT OF are not supported on a view with INSTEAD OF triggers")
+}
+
+// writeView hands the rows of a statement to the INSTEAD OF triggers of a view.
+func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification, args []row.Value) (*result, error) {
+	c, err := p.compiled(func() (*compiledWrite, error) { return compileViewWrite(m) })
+	if err != nil {
+		return nil, err
+	}
+	view, w := m.Target(), &writer{ectx: s.expression(args)}
+	event, assigned := eventsOf(m)
+	if err := s.firing.Announce(view, event, assigned); err != nil {
+		return nil, err
+	}
+	ret, width, tag := &returned{fs: c.returning, w: w}, len(view.Columns), m.Tag()
+	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
+		err = s.before(ctx, p, c.source, args, func(in row.Row, _ txn.Sight) (err error) {
+			var old, next row.Row
+			out := slices.Clone(in)
+			if st, inserts := m.(*plan.Insert); inserts {
+				out = make(row.Row, width)
+				for i, column := range st.Columns {
+					out[column] = in[i]
+				}
+			} else {
+				old = in[:width]
+			}
+			for i, column := range assigned {
+				if out[column], err = c.set[i](w.ectx, in); err != nil {
+					return err
+				}
+			}
+			if event != catalog.OnDelete {
+				next = out[:width]
+			}
+			if done, err := s.firing.Before(view, assigned, old, next); !done {
+				return err
+			}
+			n++
+			return ret.add(out)
+		})
+		return n, err
+	})
+	if err == nil && !s.modifies {
+		err = s.firing.finish()
+	}
+	if event == catalog.OnInsert {
+		tag += " 0"
+	}
+	return ret.result(p, tag+" "+strconv.FormatInt(n, 10)), err
+}
+
+// isObserved reports whether a trigger, or the function of a default, must see each row before the next is computed.
+func (l *loader) isObserved() bool {
+	for i, computed := range l.defaults {
+		if computed != nil && catalog.CalledIn(l.w.Relation.Columns[i].Default) != nil {
+			return true
+		}
+	}
+	return l.w.ObservesInserts()
+}
+
+// insertOne is add without a batch.
+func (l *loader) insertOne(ctx context.Context, in row.Row) error {
+	r, err := l.w.assemble(l.columns, l.defaults, in)
+	if err != nil {
+		return err
+	}
+	skipped := l.w.Skipped
+	if _, err = l.w.Insert(ctx, r, nil); err == nil {
+		l.inserted, l.skipped = l.inserted+1, l.skipped+l.w.Skipped-skipped
+	}
+	return err
+}

@@ -1,0 +1,175 @@
+package txn
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// admitEvents admits an append with events of keyed streams. Unlike the records of tables they wait for locks, in a transaction of their own,
+// because an open SQL transaction has already told its client the revisions that it has taken.
+func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
+	tx := in.seq.Begin(ReadCommitted)
+	defer tx.Rollback()
+	t, err := in.appendEvents(ctx, tx)
+	if err == errAdmitAgain {
+		return nil, cmp.Or(in.seq.Current(ctx, 0), err)
+	}
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok {
+		return t, err
+	}
+	switch e.State {
+	case codes.LockNotAvailable, codes.DeadlockDetected, codes.SerializationFailure:
+		return nil, errs.New(errs.Unavailable, "an open transaction is in the way of the events: %v", err)
+	case codes.UniqueViolation:
+		if t, err := in.repeated(); t != nil || err != nil {
+			return t, err
+		}
+	}
+	return nil, err
+}
+
+func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, error) {
+	if err := in.lockKeys(ctx, tx); err != nil {
+		return nil, err
+	}
+	s, a := in.seq, in.sent
+	a.Batches = slices.Clone(a.Batches)
+	var added ingest.Decoded
+	for _, p := range in.parts {
+		if p.rel.Events == nil {
+			continue
+		}
+		b := &a.Batches[p.batch]
+		wanted, together := a.Attachment.(ingest.Receipts)
+		receipts, err := tx.numberAll(ctx, p, together, &added)
+		if err == nil {
+			b.Batch, err = ingest.Stamp(b.Batch, p.events)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if together {
+			wanted[b.Partition] = receipts
+		}
+		a.Sparse = a.Sparse || slices.ContainsFunc(receipts, func(r ingest.Receipt) bool { return r.Duplicate })
+	}
+	others := len(in.parts) < len(a.Batches) || slices.ContainsFunc(in.parts, func(p part) bool { return p.rel.Events == nil })
+	if len(added.Changes) == 0 && others { // a retry would repeat the records that have no id
+		return nil, cmp.Or(tx.AwaitSeen(ctx), error(errs.New(errs.Exists, "the events are stored already, so the other records were not appended again")))
+	}
+	a.After = slices.Concat(a.After, tx.bases)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if defining := s.mu.defining; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil { // the applier must accept every event that has a revision
+		return nil, errAdmitAgain
+	}
+	if err := tx.validate(); err != nil {
+		return nil, refusal(0, err)
+	}
+	t, err := in.order(a)
+	if err != nil || t.Duplicate {
+		return t, err
+	}
+	for _, c := range added.Changes {
+		s.mu.history.add(Resource{c.Relation.ID, string(c.Key)}, c.Encoded, t.Position)
+	}
+	tx.setEntriesPending(&added, t)
+	s.mu.early = t.Position // readers of the heap wait for acknowledged events
+	s.behind.Store(true)
+	return t, nil
+}
+
+// lockKeys locks the streams and the keys of all events in one order, so that producers do not deadlock with each other.
+func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
+	s := in.seq
+	var keys []Resource
+	for _, p := range in.parts {
+		if p.rel.Events == nil {
+			continue
+		}
+		if err := tx.LockTable(ctx, p.rel.ID, RowExclusive, s.o.Patience); err != nil {
+			return err
+		}
+		for _, e := range p.events {
+			keys = append(keys, Resource{p.rel.Events.Heads, string(rows.HeadEntry(p.rel, e.Row))})
+		}
+	}
+	slices.SortFunc(keys, func(a, b Resource) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Key, b.Key)) })
+	for _, key := range slices.Compact(keys) {
+		if _, err := tx.lock(ctx, key, newEntryLock, s.o.Patience); err != nil {
+			return err
+		}
+	}
+	if end := s.o.Log.End(); end.Sequence > in.applied.Sequence+earlyAppends { // bounds the pending entries
+		return s.o.WaitApplied(ctx, end)
+	}
+	return nil
+}
+
+// numberAll gives the events of a batch their revisions, and adds those that are no duplicates to added. together says that the events are one
+// transaction. A Kafka producer may batch independent commands, so there a condition counts the earlier events of the batch too.
+func (tx *Tx) numberAll(ctx context.Context, p part, together bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
+	table, earlier := p.rel.AsTable(), map[string][][]byte{}
+	for i := range p.events {
+		e := &p.events[i]
+		if e.Receipt, err = tx.number(ctx, table, e.Row, tx.seq.o.Patience); err != nil {
+			return nil, refusal(i, err)
+		}
+		if receipts = append(receipts, e.Receipt); e.Duplicate {
+			continue // its conditions held the first time
+		}
+		for _, b := range e.Boundaries {
+			err := tx.ExpectNoEvents(ctx, p.rel, b)
+			for n := 0; err == nil && !together && n < len(earlier[b.Tags[0]]); n++ {
+				err = (&boundary{stream: p.rel, Boundary: b}).check(earlier[b.Tags[0]][n])
+			}
+			if err != nil {
+				return nil, refusal(i, err)
+			}
+		}
+		encoded := rows.Encode(e.Row)
+		for _, tag := range rows.Tags(table, e.Row) {
+			earlier[tag] = append(earlier[tag], encoded)
+		}
+		added.Changes = append(added.Changes, ingest.RecordChange{Relation: table, Key: rows.Key(nil, table, e.Row), Row: e.Row, Encoded: encoded})
+	}
+	return receipts, nil
+}
+
+// refusal names the record that an SQL error is about, so that a Kafka producer does not send it again.
+func refusal(index int, err error) error {
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok || e.State == "" {
+		return err
+	}
+	refused := errs.New(e.Kind, "%w", errors.Join(&log.RecordError{Index: index, Message: e.Error()}, e.Err))
+	refused.Message, refused.State, refused.Hint = e.Error(), e.State, e.Hint
+	return refused
+}
+
+// repeated returns the log's answer if an idempotent producer has sent the batch before, or out of order; otherwise nothing. Such a batch
+// conflicts with its own first copy. The log checks sequences before expectations, so an expectation that never holds only asks the question.
+func (in *admission) repeated() (*log.Ticket, error) {
+	a := in.sent
+	if b, err := record.ParseHeader(a.Batches[0].Batch); err != nil || b.ProducerID < 0 {
+		return nil, err
+	}
+	a.Attachment, a.Expect = admitted{}, []log.Expect{{Partition: a.Batches[0].Partition, NextOffset: math.MaxInt64}}
+	t, err := in.submit(a)
+	if errors.Is(err, log.ErrExpectation) {
+		return nil, nil
+	}
+	return t, err
+}

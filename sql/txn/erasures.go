@@ -1,0 +1,58 @@
+package txn
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// Erasures returns the erasures that the transaction has defined.
+func (tx *Tx) Erasures() (list []log.Erased) {
+	for i := 0; tx.erases && i < len(tx.records); i++ {
+		if e := tx.records[i].Erasure; e != nil {
+			list = append(list, e.Listed()...)
+		}
+	}
+	return list
+}
+
+// Erases reports whether the transaction may have erased a key.
+func (f *Frozen) Erases() bool { return f.tx != nil && f.tx.erases }
+
+// checkNotErased refuses a new row of a key that the transaction has erased: the erasure removes all records of the key up to its own append.
+func (tx *Tx) checkNotErased(c *Change) error {
+	if !tx.erases || c.New == nil || c.Relation.ErasableKey() == nil {
+		return nil
+	}
+	digest := rows.Digest(c.Relation, c.New)
+	if slices.ContainsFunc(tx.Erasures(), func(e log.Erased) bool { return e.Digest == digest }) {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "this transaction has erased the key from %q", c.Relation.Name).WithHint("Commit first.")
+	}
+	return nil
+}
+
+// ForbidNewRows makes the commit fail with refusal if the transaction adds a row to a relation, before or after the call.
+func (tx *Tx) ForbidNewRows(rel delta.RelationID, refusal error) {
+	if tx.forbidden == nil {
+		tx.forbidden = map[delta.RelationID]error{}
+	}
+	tx.forbidden[rel] = refusal
+}
+
+func (tx *Tx) checkForbidden() (err error) {
+	for rel, refusal := range tx.forbidden {
+		err = cmp.Or(err, tx.Each(rel, func(c Change) error {
+			if c.New != nil {
+				return refusal
+			}
+			return nil
+		}))
+	}
+	return err
+}

@@ -1,0 +1,127 @@
+package txn
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// This file has the one rule by which an event of a keyed stream gets its revision, for SQL and for produced records alike. The writer locks
+// the key until its append is ordered, and continues from the key's newest revision: its own, a pending one, or the heap's.
+
+const (
+	// maxEventKey bounds the bytes of a key, an event id or a tag, which locks and indexes repeat.
+	maxEventKey = 8 << 10
+	// maxTags bounds the tags of an event or a condition.
+	maxTags = 1000
+)
+
+// StaleRevision is the cause of the error for an event that has expected another revision. It is the key's current revision.
+type StaleRevision int64
+
+func (r StaleRevision) Error() string {
+	return fmt.Sprintf("the key's current revision is %d", int64(r))
+}
+
+// AppendEvent appends an event to a keyed stream and sets its revision, unless the stream has its id already.
+// Errors: 23505 if the event states another revision, 54000, and those of locks.
+func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
+	table := stream.AsTable()
+	receipt, err := tx.number(ctx, table, event, timeout)
+	if err != nil || receipt.Duplicate {
+		return receipt, err
+	}
+	return receipt, tx.Write(Change{Relation: table, Key: rows.Key(nil, table, event), New: event})
+}
+
+// number claims the next revision of an event's key, and the event's id. table is the stream's AsTable.
+func (tx *Tx) number(ctx context.Context, table *catalog.Relation, event row.Row, timeout time.Duration) (_ ingest.Receipt, err error) {
+	e, head := table.Events, rows.HeadEntry(table, event)
+	var id []byte
+	if e.ID >= 0 && !event[e.ID].IsNull() {
+		id = rows.Order(nil, table, []int{e.ID}, event)
+	}
+	if err := cmp.Or(checkLength("key", len(head)), checkLength("id", len(id)), checkTags(rows.Tags(table, event))); err != nil {
+		return ingest.Receipt{}, err
+	}
+	var stored []byte
+	last, err := tx.lockNewestEntry(ctx, e.Heads, head, timeout)
+	if err == nil && id != nil {
+		stored, err = tx.lockNewestEntry(ctx, e.IDs, id, timeout)
+	}
+	current, stated := rows.DecodeRevision(last), event[e.Revision]
+	switch {
+	case err != nil:
+		return ingest.Receipt{}, err
+	case bytes.HasPrefix(stored, head):
+		revision, _, err := row.DecodeKey(stored[len(head):], row.T(row.Int8), false)
+		return ingest.Receipt{Revision: revision.Int(), Duplicate: true}, err
+	case stored != nil:
+		return ingest.Receipt{}, tx.conflict(ctx, table, table.Indexes[0].Name, errs.New(errs.Conflict, "an event of another key in %q has the same id", table.Name))
+	case !stated.IsNull() && stated.Int() != current+1:
+		return ingest.Receipt{}, tx.conflict(ctx, table, table.KeyName,
+			errs.New(errs.Conflict, "cannot append revision %d to %q: %w", stated.Int(), table.Name, StaleRevision(current)).WithHint(decideAgain))
+	}
+	if event[e.Revision] = row.NewInt(current + 1); id != nil {
+		err = tx.Claim(e.IDs, id, rows.Key(nil, table, event))
+	}
+	return ingest.Receipt{Revision: current + 1}, cmp.Or(err, tx.Claim(e.Heads, head, rows.EncodeRevision(current+1)))
+}
+
+const decideAgain = "Read the newer events, and decide again."
+
+// conflict returns e as a 23505 once the events that have caused it are durable, so that the client finds them when it reads again.
+func (tx *Tx) conflict(ctx context.Context, table *catalog.Relation, constraint string, e *errs.Error) error {
+	e.State, e.Schema, e.Table, e.Constraint = codes.UniqueViolation, table.Schema, table.Name, constraint
+	return cmp.Or(tx.AwaitSeen(ctx), error(e))
+}
+
+// lockNewestEntry locks an entry of a unique index, and returns its newest value; nil: it has none.
+func (tx *Tx) lockNewestEntry(ctx context.Context, index delta.RelationID, entry []byte, timeout time.Duration) ([]byte, error) {
+	if value, own := tx.Claimed(index, entry); own {
+		return value, nil
+	}
+	if err := tx.LockEntry(ctx, index, entry, timeout); err != nil {
+		return nil, err
+	}
+	value, _, err := tx.Entry(ctx, index, entry)
+	return value, err
+}
+
+func checkLength(what string, length int) error {
+	if length > maxEventKey {
+		return errs.SQL(codes.ProgramLimitExceeded, "the event's %s takes %d bytes, and the limit is %d", what, length, maxEventKey)
+	}
+	return nil
+}
+
+func checkTags(tags []string) (err error) {
+	if len(tags) > maxTags {
+		return errs.SQL(codes.ProgramLimitExceeded, "there are %d tags, and the limit is %d", len(tags), maxTags)
+	}
+	for _, tag := range tags {
+		err = cmp.Or(err, checkLength("tag", len(tag)))
+	}
+	return err
+}
+
+// setEventPending notes the revision and the tags of an event that the heap does not have yet. The caller holds mu.
+func (s *Sequencer) setEventPending(c *ingest.RecordChange, t *log.Ticket) {
+	e := c.Relation.Events
+	s.setPending(&pendingRow{res: Resource{e.Heads, string(rows.HeadEntry(c.Relation, c.Row))}, row: rows.EncodeRevision(c.Row[e.Revision].Int()), ticket: t})
+	for _, tag := range rows.Tags(c.Relation, c.Row) {
+		s.setPending(&pendingRow{res: Resource{e.Arrivals, tag}, row: c.Encoded, ticket: t})
+	}
+}

@@ -1,0 +1,181 @@
+package txn
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ingest"
+)
+
+// Beyond these limits, a stream that has grown counts as changed.
+const (
+	// maxScanned bounds the bytes of the log that a commit searches for produced records.
+	maxScanned = 256 * limit.MiB
+	// maxEnding bounds the offsets of a Kafka transaction that are read while the log waits.
+	maxEnding = 10_000
+)
+
+// producedCheck compares the reads of a SERIALIZABLE transaction with the records that clients have produced since its snapshot into
+// streams without a key and into raw topics. Such records bypass the sequencer and its history, so the check finds them in the log, and
+// producers pay nothing for it.
+type producedCheck struct {
+	seq     *Sequencer
+	reads   map[log.TopicID]*readSet
+	codecs  map[log.TopicID]*ingest.Codec
+	checked log.Position
+	scanned limit.Bytes
+}
+
+// checkProduced checks the records that are durable now. It returns the log.Append.Check for later records, or nil if none can conflict.
+func (tx *Tx) checkProduced(ctx context.Context) (func([]log.Entry) error, error) {
+	var c *producedCheck
+	var topics []log.TopicID
+	for id, set := range tx.reads {
+		rel, ok := tx.seq.o.Catalog.Current().ByID(id)
+		if !ok || rel.Topic.IsZero() {
+			continue
+		}
+		if topics = append(topics, rel.Topic); rel.AsTable().Keyed() {
+			continue
+		}
+		if c == nil {
+			c = &producedCheck{seq: tx.seq, reads: map[log.TopicID]*readSet{}, codecs: map[log.TopicID]*ingest.Codec{}, checked: tx.snapshot.at}
+		}
+		c.reads[rel.Topic] = set
+	}
+	if topics != nil { // a Kafka cluster may have acknowledged records that this node has not seen yet
+		if err := tx.seq.CatchUp(ctx, topics...); err != nil {
+			return nil, err
+		}
+	}
+	if c == nil {
+		return nil, nil
+	}
+	if end := c.seq.o.Log.End(); !c.mayHaveGrown() {
+		c.checked = end
+	}
+	// The log waits for the last check, so the second pass takes what has arrived during the first.
+	for range 2 {
+		if err := c.checkDurable(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return func(pending []log.Entry) error { return c.checkLast(ctx, pending) }, nil
+}
+
+// mayHaveGrown reports whether a topic may have durable records that are not checked yet.
+func (c *producedCheck) mayHaveGrown() bool {
+	l := c.seq.o.Log
+	for id := range c.reads {
+		topic, _ := l.TopicByID(id)
+		for i := range topic.Partitions {
+			p := log.Partition{Topic: id, Index: i}
+			bounds, err := l.Bounds(p)
+			var last log.Position
+			if err == nil && bounds.End > 0 {
+				last, err = l.PositionOf(p, bounds.End-1)
+			}
+			if err != nil || c.checked.Less(last) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (c *producedCheck) wasRead(topic log.TopicID) bool { return c.reads[topic] != nil }
+
+// checkDurable checks the appends up to the log's present end.
+func (c *producedCheck) checkDurable(ctx context.Context) error {
+	for end := c.seq.o.Log.End(); c.checked.Less(end); {
+		entries, err := c.seq.o.Log.ReadFrom(ctx, c.checked, 0)
+		if errors.Is(err, log.ErrHistoryThinned) || c.scanned > maxScanned {
+			return errReadChanged
+		}
+		for i := 0; err == nil && i < len(entries); i++ {
+			err = c.checkAppend(ctx, &entries[i])
+			c.checked = entries[i].Position
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkLast runs in the step in which the log orders the commit.
+func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) error {
+	err := c.checkDurable(ctx)
+	for i := 0; err == nil && i < len(pending); i++ {
+		if e := pending[i]; e.Txn == 0 && c.checked.Less(e.Position) {
+			e.Commits = nil // checkEnding reads their records, which may not be durable either
+			err = c.checkAppend(ctx, &e)
+			for _, b := range e.Batches {
+				err = cmp.Or(err, c.checkEnding(ctx, b, pending[:i]))
+			}
+		}
+	}
+	return err
+}
+
+// checkEnding checks the records of the Kafka transaction that a pending batch commits, if any. earlier are the pending appends before the batch.
+func (c *producedCheck) checkEnding(ctx context.Context, b log.PartitionBatch, earlier []log.Entry) error {
+	header, _ := record.ParseHeader(b.Batch) // the log has parsed it
+	txn, commits, _ := record.Marker(header, b.Partition)
+	if !commits || !c.wasRead(b.Partition.Topic) {
+		return nil
+	}
+	bounds, err := c.seq.o.Log.Bounds(b.Partition)
+	if err != nil || txn.Marker-txn.First > maxEnding {
+		return errReadChanged
+	}
+	if txn.Marker = min(txn.Marker, bounds.End); txn.First < txn.Marker {
+		err = record.Committed(ctx, c.seq.o.Log, txn, c.checkBatch)
+	}
+	for _, e := range earlier {
+		for _, own := range e.Batches {
+			if h, _ := record.ParseHeader(own.Batch); own.Partition == b.Partition && h.ProducerID == txn.Producer && own.BaseOffset >= txn.First && !h.Control() {
+				err = cmp.Or(err, c.checkBatch(own))
+			}
+		}
+	}
+	return err
+}
+
+func (c *producedCheck) checkAppend(ctx context.Context, e *log.Entry) error {
+	for _, b := range e.Batches {
+		c.scanned += limit.Bytes(len(b.Batch))
+	}
+	switch {
+	case e.Txn != 0: // the history has the rows of SQL's commits
+		return nil
+	case slices.ContainsFunc(e.Lacking, c.wasRead):
+		return errReadChanged
+	}
+	return record.Effects(ctx, c.seq.o.Log, e, c.wasRead, c.checkBatch)
+}
+
+func (c *producedCheck) checkBatch(b log.PartitionBatch) (err error) {
+	topic := b.Partition.Topic
+	set := c.reads[topic]
+	if set.all {
+		return errReadChanged
+	}
+	if c.codecs[topic] == nil {
+		if c.codecs[topic], err = c.seq.o.Codec(set.rel); err != nil {
+			return err
+		}
+	}
+	decoded, err := c.codecs[topic].DecodeWithin(b.Batch, ingest.Place{Topic: topic, Partition: b.Partition.Index}, leastBatchRows)
+	// After a concurrent definition, the applier may read the records differently.
+	redefined := set.rel.Version < c.seq.o.Catalog.Current().Version(set.rel.ID)
+	if err != nil || redefined || slices.ContainsFunc(decoded.Changes, func(change ingest.RecordChange) bool { return set.covers(change.Row) }) {
+		return errReadChanged
+	}
+	return nil
+}

@@ -1,0 +1,113 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+)
+
+const (
+	// outcomeGrace is how long a canceled commit still waits for the log, before its outcome counts as unknown.
+	outcomeGrace = 2 * time.Second
+	// shutdownGrace replaces it when the session is terminated. It outlasts a deposed leader's wait for the outcome of its writes.
+	shutdownGrace = 6 * time.Second
+)
+
+// WithGrace returns the context in which to wait for a write that cannot be taken back. It ends some time after ctx, so that a cancellation
+// leaves the outcome unknown only if the log hangs.
+func WithGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	graced, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		grace := outcomeGrace
+		if e, ok := errors.AsType[*errs.Error](context.Cause(ctx)); ok && e.State == codes.AdminShutdown {
+			grace = shutdownGrace
+		}
+		time.AfterFunc(grace, cancel)
+	})
+	return graced, func() {
+		stop()
+		cancel()
+	}
+}
+
+// Undecided returns the error of a commit whose wait for l was canceled.
+func Undecided(l log.Log) *errs.Error {
+	reason := "it was canceled while it waited for the disk, or for a majority of the members"
+	if _, shared := l.(log.SharedLog); shared {
+		reason = "the Kafka cluster does not answer"
+	}
+	return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known: " + reason,
+		Hint: "It may still take effect: check before you retry."}
+}
+
+// MayWait reports whether Commit may wait for the log.
+func (tx *Tx) MayWait() bool { return tx.Dirty() || len(tx.bases) > 0 }
+
+// gaveUp waits for an append, and reports whether ctx ended well before it did.
+func (tx *Tx) gaveUp(ctx context.Context, t *log.Ticket) bool {
+	if t.Wait(ctx) == nil {
+		return false
+	}
+	graced, cancel := WithGrace(ctx)
+	defer cancel()
+	select {
+	case <-t.Done():
+		return false
+	case <-graced.Done():
+	}
+	tx.detach(ctx, t)
+	return true
+}
+
+// awaitApplied waits until the heap has a durable append. The end of ctx cannot undo the append, so it ends the wait only while the
+// applier may be waiting for disk space.
+func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
+	o := &tx.seq.o
+	err := o.WaitApplied(ctx, t.Position)
+	for canceled := ctx.Err() != nil; err != nil && canceled; {
+		graced, cancel := WithGrace(ctx)
+		err = o.WaitApplied(graced, t.Position)
+		canceled = graced.Err() != nil
+		if cancel(); err != nil && canceled && o.DiskFull != nil && o.DiskFull() {
+			tx.detach(ctx, t)
+			return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the commit is in the log, but cannot take effect while the disk is full",
+				Hint: "Free some space, and do not repeat the transaction."}
+		}
+	}
+	return err
+}
+
+// detach lets the transaction outlive its session's interest: it keeps its locks and files until its append has failed or is applied.
+func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
+	s := tx.seq
+	s.mu.Lock()
+	tx.party = &Party{PID: tx.party.PID} // the session's next transaction must wait for these locks too
+	s.mu.Unlock()
+	tx.decided = make(chan struct{})
+	go func() { // the log completes every ticket, at the latest when it stops
+		defer close(tx.decided)
+		if <-t.Done(); t.Err() != nil {
+			s.refused(tx.records)
+		} else {
+			_ = s.o.WaitApplied(context.WithoutCancel(ctx), t.Position) // it fails only when the node stops
+		}
+		tx.release()
+	}()
+}
+
+// AfterOutcome calls f at once, unless Commit has returned without knowing the outcome: then when that is known.
+func (tx *Tx) AfterOutcome(f func()) {
+	if tx.decided == nil {
+		f()
+		return
+	}
+	go func() {
+		<-tx.decided
+		f()
+	}()
+}

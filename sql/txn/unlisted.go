@@ -1,0 +1,74 @@
+package txn
+
+import (
+	"runtime"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// producedRows are changes that are pending, but not yet listed by key. Most tables that clients produce into have no other writer, so their
+// rows are listed only when a transaction asks for one of them.
+type producedRows struct {
+	changes []ingest.RecordChange
+	ticket  *log.Ticket
+}
+
+// concernsNobody reports whether produced changes meet no constraint, snapshot or lock. The caller holds mu.
+func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordChange) bool {
+	if r.Constrained() || len(s.o.Catalog.Current().Referring(r.ID))+len(s.mu.history.readers)+len(s.mu.locks.spilled) > 0 {
+		return false
+	}
+	for i := 0; i < len(changes) && len(s.mu.locks.locks) > 0; i++ {
+		if s.mu.locks.locks[Resource{r.ID, string(changes[i].Key)}] != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// listBatch lists the oldest unlisted rows of a table, and reports whether there were any. The caller holds mu.
+func (s *Sequencer) listBatch(table delta.RelationID) bool {
+	batches := s.mu.unlisted[table]
+	if len(batches) == 0 {
+		return false
+	}
+	for i := range batches[0].changes {
+		if c := &batches[0].changes[i]; !c.Generated {
+			s.addPending(&pendingRow{res: Resource{table, string(c.Key)}, row: c.Encoded, ticket: batches[0].ticket})
+		}
+	}
+	batches[0], s.mu.unlisted[table] = producedRows{}, batches[1:]
+	return true
+}
+
+// listAll lists all pending rows of a table. The caller holds mu.
+func (s *Sequencer) listAll(table delta.RelationID) {
+	for s.listBatch(table) {
+	}
+}
+
+// lockListed locks mu at a moment when all pending rows of a table are listed. Other commits may pass while it lists a long backlog.
+func (s *Sequencer) lockListed(table delta.RelationID) {
+	s.mu.Lock()
+	for n := len(s.mu.unlisted[table]); n > 1 && s.listBatch(table); n-- {
+		s.mu.Unlock()
+		runtime.Gosched()
+		s.mu.Lock()
+	}
+	s.listAll(table)
+}
+
+// dropUnlisted forgets the unlisted rows that the heap has. The caller holds mu.
+func (s *Sequencer) dropUnlisted() {
+	for table, batches := range s.mu.unlisted {
+		for len(batches) > 0 && s.isOver(batches[0].ticket) {
+			batches[0], batches = producedRows{}, batches[1:]
+		}
+		if s.mu.unlisted[table] = batches; len(batches) == 0 {
+			delete(s.mu.unlisted, table)
+		}
+	}
+}

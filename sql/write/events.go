@@ -1,0 +1,23 @@
+package write
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// appendEvent is insert for a keyed stream. It returns nil for an event whose id the stream has already.
+func (t *Table) appendEvent(ctx context.Context, event row.Row, conflict *Conflict) (row.Row, error) {
+	receipt, err := t.tx.AppendEvent(ctx, t.Relation, event, t.wait)
+	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.UniqueViolation && conflict != nil {
+		return nil, nil // ON CONFLICT DO NOTHING
+	}
+	if err != nil || receipt.Duplicate {
+		return nil, err
+	}
+	return event, t.fireAfter(nil, event, t.checkSize())
+}

@@ -1,0 +1,176 @@
+package write
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Origin is where a statement's changes come from.
+type Origin uint8
+
+// The origins.
+const (
+	SQL    Origin = iota // INSERT, UPDATE, DELETE, MERGE, COPY and TRUNCATE, with the actions of foreign keys
+	Record               // a produced record that is tried again
+	CDC                  // a subscription
+	Undo
+	Repair
+	Rewrite // DDL that checks or copies rows
+)
+
+// Triggers runs the triggers of one statement. In its methods, old is nil for an insert and next for a delete.
+type Triggers interface {
+	// Announce says that the statement may cause an event, whether or not it finds rows.
+	Announce(rel *catalog.Relation, event catalog.Event, assigned []int) error
+	// Before may change next. It reports whether the change is to be made.
+	Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error)
+	// After notes a change that was made.
+	After(rel *catalog.Relation, assigned []int, old, next row.Row) error
+	// ObservesInserts reports whether a trigger of an announced relation may notice which rows the statement has inserted so far.
+	ObservesInserts(rel *catalog.Relation) bool
+	// ActAsOwner runs functions as the owner of a relation, for the action of one of its foreign keys.
+	ActAsOwner(rel *catalog.Relation) (restore func())
+}
+
+// Fire makes the statement run triggers, if its origin is SQL. Every other origin repeats or reverses changes whose triggers have run.
+func (s *Statement) Fire(t Triggers) {
+	if s.origin == SQL {
+		s.triggers = t
+	}
+}
+
+// Fires reports whether changes of the table may run triggers.
+func (t *Table) Fires() bool { return t.triggers != nil && len(t.Relation.Triggers) > 0 }
+
+// Announce comes before the changes of one kind. assigned are the columns of an update.
+func (t *Table) Announce(event catalog.Event, assigned []int) error {
+	if !t.Fires() {
+		return nil
+	}
+	if event == catalog.OnUpdate {
+		t.Assigned = assigned
+	}
+	return t.triggers.Announce(t.Relation, event, assigned)
+}
+
+// ErrTriggeredChange says that a function or trigger has changed a row that its statement was about to change.
+var ErrTriggeredChange = errs.SQL("27000", "tuple to be updated was already modified by an operation triggered by the current command").
+	WithHint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
+
+// fireBefore runs the BEFORE triggers of a row. key is that of old.
+func (t *Table) fireBefore(key []byte, old, next row.Row) (proceed bool, err error) {
+	if !t.Fires() {
+		return true, nil
+	}
+	changes := t.tx.Count()
+	switch proceed, err = t.triggers.Before(t.Relation, t.Assigned, old, next); {
+	case err != nil:
+		return false, err
+	case !proceed:
+		t.Skipped++
+	case old != nil && t.tx.Count() > changes && t.tx.Touched(t.Relation.ID, key, changes):
+		return false, ErrTriggeredChange
+	}
+	return proceed, nil
+}
+
+// fireAfter notes a change for the AFTER triggers, unless it has failed with err.
+func (t *Table) fireAfter(old, next row.Row, err error) error {
+	if err != nil || !t.Fires() {
+		return err
+	}
+	return t.triggers.After(t.Relation, t.Assigned, old, next)
+}
+
+// ObservesInserts reports whether a trigger may notice which rows the statement has inserted so far.
+func (t *Table) ObservesInserts() bool { return t.Fires() && t.triggers.ObservesInserts(t.Relation) }
+
+// minFiringBatch is the least number of rows that insertFiring writes together.
+const minFiringBatch = 100
+
+// insertFiring is InsertAll for a table with triggers. Where no trigger can tell, it runs all BEFORE triggers first and writes the rows together.
+func (t *Table) insertFiring(ctx context.Context, rs []row.Row) (n int, err error) {
+	if len(rs) < minFiringBatch || t.Relation.Kind != catalog.Table || hasDeferrable(t.Relation) || t.ObservesInserts() {
+		for ; n < len(rs); n++ {
+			if _, err := t.Insert(ctx, slices.Clone(rs[n]), nil); err != nil {
+				return n, err
+			}
+		}
+		return n, nil
+	}
+	kept, places := make([]row.Row, 0, len(rs)), make([]int, 0, len(rs))
+	var invalid error // the rows before an invalid one may fail first
+	for ; n < len(rs); n++ {
+		var proceed bool
+		if proceed, invalid = t.fireBefore(nil, nil, rs[n]); proceed {
+			invalid = t.validate(rs[n])
+		}
+		if invalid != nil {
+			break
+		}
+		if proceed {
+			kept, places = append(kept, rs[n]), append(places, n)
+		}
+	}
+	written, err := t.tx.InsertAll(t.Relation, kept)
+	if err != nil {
+		return 0, err
+	}
+	for i, r := range kept {
+		if written {
+			err = t.fireAfter(nil, r, nil)
+		} else {
+			_, err = t.insert(ctx, slices.Clone(r), nil)
+		}
+		if err != nil {
+			return places[i], err
+		}
+	}
+	return n, cmp.Or(invalid, t.checkSize())
+}
+
+// span is the changes in [from, to) of a transaction.
+type span struct{ from, to int }
+
+// Rewind follows a rollback to a savepoint.
+func (t *Transaction) Rewind() {
+	for n := len(t.ended); n > 0 && t.ended[n-1].to > t.tx.Count(); n = len(t.ended) {
+		if t.ended[n-1].to = t.tx.Count(); t.ended[n-1].from >= t.tx.Count() {
+			t.ended = t.ended[:n-1]
+		}
+	}
+}
+
+func (s *Statement) noteEnded() {
+	own, n := span{s.before, s.tx.Count()}, len(s.ended)
+	for ; n > 0 && s.ended[n-1].to >= own.from; n-- {
+		own.from = min(own.from, s.ended[n-1].from)
+	}
+	s.ended = append(s.ended[:n], own)
+}
+
+// withoutEnded returns changes, which begin at number first, without those of statements that functions have run inside this one.
+// Their foreign keys have acted already, and must not act on rows that were written since.
+func (s *Statement) withoutEnded(changes []txn.Change, first int) (own []txn.Change) {
+	if n := len(s.ended); n == 0 || s.ended[n-1].to <= first {
+		return changes
+	}
+	for i, c := range changes {
+		at, _ := slices.BinarySearchFunc(s.ended, first+i+1, func(x span, to int) int { return x.to - to })
+		if at == len(s.ended) || s.ended[at].from > first+i {
+			own = append(own, c)
+		}
+	}
+	return own
+}
+
+// Defers reports whether a trigger waits for the transaction's end.
+func (t *Transaction) Defers(trigger *catalog.TriggerDef) bool {
+	return trigger.Deferrable && t.defers(trigger.ID, trigger.Deferred)
+}
