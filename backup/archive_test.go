@@ -14,7 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
@@ -86,7 +88,7 @@ func (f *flaky) Delete(ctx context.Context, name string) error {
 // Two leaders take turns, and are killed in uploads, snapshots and prunes. Every time and offset of the advertised range restores exactly.
 func TestArchiveAtRandom(t *testing.T) {
 	const keep = 60 * time.Second
-	for seed := range uint64(2) {
+	for seed := range testenv.Repeats(1, 2, 2) {
 		rng := rand.New(rand.NewPCG(seed, 11))
 		plain, _ := repository(t)
 		store, s := &flaky{Store: plain}, startSource(t)
@@ -403,5 +405,25 @@ func TestIdleArchive(t *testing.T) {
 	}
 	if n := archiver.mu.chain.Number; n > 25 {
 		t.Errorf("%d segments", n)
+	}
+}
+
+func TestASnapshotFromTheFutureDelaysNoOther(t *testing.T) {
+	store, _ := repository(t)
+	s := startSource(t)
+	s.fill(3)
+	archiver, wrong := s.archiver(store, 0), clock.NewManual(s.clock.Now().Add(30*24*time.Hour))
+	archiver.o.Backup.Clock = wrong
+	if err := archiver.step(); err != nil || archiver.snapshotDue() {
+		t.Fatalf("after the first snapshot: %v, due %v", err, archiver.snapshotDue())
+	}
+	if wrong.Advance(-30 * 24 * time.Hour); archiver.snapshotDue() {
+		t.Fatal("a snapshot is due at once")
+	}
+	if wrong.Advance(time.Hour); !archiver.snapshotDue() {
+		t.Fatal("no snapshot is due an hour after the clock was corrected")
+	}
+	if err := errors.Join(archiver.Snapshot(ctx), archiver.step()); err != nil || archiver.snapshotDue() {
+		t.Errorf("after the second snapshot: %v, due %v", err, archiver.snapshotDue())
 	}
 }

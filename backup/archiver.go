@@ -86,6 +86,10 @@ type Archiver struct {
 		// rebuild makes the next chain begin with a full backup.
 		rebuild bool
 		active  time.Time // of the last segment that had anything
+		// agingSince is from when the age of the snapshot agingID counts. After a wrong clock was corrected, snapshots are dated in the future,
+		// and their age counts from when that was noticed.
+		agingID    string
+		agingSince time.Time
 	}
 }
 
@@ -148,18 +152,18 @@ func (a *Archiver) Run(ctx context.Context) error {
 		a.report(upkeep, err)
 		a.boundLag(upkeep)
 	})
-	for pause := a.o.Every; ctx.Err() == nil; {
+	backoff := clock.Backoff{First: a.o.Every, Longest: longestRetry}
+	for ctx.Err() == nil {
 		err := a.Upload(ctx)
 		if errs.Is(err, errs.NotFound) {
 			if err = a.begin(ctx); err == nil {
 				continue
 			}
 			a.report(ctx, err)
-			clock.Sleep(ctx, pause)
-			pause = min(2*pause, longestRetry)
+			backoff.Sleep(ctx)
 			continue
 		}
-		if pause = a.o.Every; err != nil {
+		if backoff.Reset(); err != nil {
 			a.boundLag(ctx)
 		} else if a.snapshotDue() {
 			select {
@@ -425,7 +429,15 @@ func (a *Archiver) publish() {
 func (a *Archiver) snapshotDue() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	c := a.mu.chain
-	return c != nil && (a.now().Sub(c.base.Created) >= a.o.SnapshotEvery || c.Number-c.base.Archive.Number >= segmentsPerSnapshot ||
-		lastGap(c.Topics).To > c.base.replayedFrom())
+	c, now := a.mu.chain, a.now()
+	if c == nil {
+		return false
+	}
+	if a.mu.agingID != c.base.ID {
+		a.mu.agingID, a.mu.agingSince = c.base.ID, c.base.Created
+	}
+	if now.Before(a.mu.agingSince) {
+		a.mu.agingSince = now
+	}
+	return now.Sub(a.mu.agingSince) >= a.o.SnapshotEvery || c.Number-c.base.Archive.Number >= segmentsPerSnapshot || lastGap(c.Topics).To > c.base.replayedFrom()
 }

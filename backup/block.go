@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/broker"
 )
 
 const (
@@ -68,16 +69,7 @@ func appendItem(p []byte, flags byte, e *log.Entry, batches []log.PartitionBatch
 	p = be.AppendUint64(p, e.Term)
 	p = be.AppendUint64(p, e.Index)
 	p = be.AppendUint32(p, uint32(len(batches)))
-	for i := range batches {
-		b := &batches[i]
-		p = append(p, b.Partition.Topic[:]...)
-		p = be.AppendUint32(p, uint32(b.Partition.Index))
-		p = be.AppendUint64(p, uint64(b.BaseOffset))
-		p = be.AppendUint32(p, uint32(b.Records))
-		p = be.AppendUint32(p, uint32(len(b.Batch)))
-		p = append(p, b.Batch...)
-	}
-	return p
+	return broker.AppendBatches(p, batches)
 }
 
 var errBlock = errs.New(errs.Corrupt, "block is malformed")
@@ -114,29 +106,10 @@ func decodeItem(p []byte) (it item, rest []byte, err error) {
 	e.Position = log.Position{Epoch: be.Uint32(p[1:]), Sequence: be.Uint64(p[5:])}
 	e.Time = time.Unix(0, int64(be.Uint64(p[13:]))).UTC()
 	e.Txn, e.Term, e.Index = be.Uint64(p[21:]), be.Uint64(p[29:]), be.Uint64(p[37:])
-	n := be.Uint32(p[45:])
-	p = p[itemFields:]
-	if uint64(n)*uint64(batchFields) > uint64(len(p)) {
+	if e.Batches, rest, err = broker.DecodeBatches(p[45:]); err != nil {
 		return it, nil, errBlock
 	}
-	e.Batches = make([]log.PartitionBatch, n)
-	for i := range e.Batches {
-		if len(p) < batchFields {
-			return it, nil, errBlock
-		}
-		b := &e.Batches[i]
-		copy(b.Partition.Topic[:], p)
-		b.Partition.Index = int32(be.Uint32(p[16:]))
-		b.BaseOffset = int64(be.Uint64(p[20:]))
-		b.Records = int32(be.Uint32(p[28:]))
-		size := be.Uint32(p[32:])
-		p = p[batchFields:]
-		if uint64(size) > uint64(len(p)) {
-			return it, nil, errBlock
-		}
-		b.Batch, p = p[:size:size], p[size:]
-	}
-	return it, p, nil
+	return it, rest, nil
 }
 
 // Block describes one block of a repository.

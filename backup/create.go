@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -35,6 +36,11 @@ type CreateOptions struct {
 	Snapshot func(context.Context) (*Image, error)
 	// Digest returns the digests of all relations at one Position, which is not before the given one. The backup ends there. It may be nil.
 	Digest func(context.Context, log.Position) (log.Position, []Digest, error)
+	// Set names the backups that all shards take together; "": this backup stands alone.
+	Set string
+	// Join waits until all shards have taken their snapshots for a Set. It gets the Position of this backup's snapshot, and returns Summary.Common
+	// and a Position that is not before that time. It is nil outside a sharded cluster.
+	Join func(ctx context.Context, set string, snapshot log.Position) (time.Time, log.Position, error)
 	// Paused marks the backup as one of a rehearsal.
 	Paused bool
 	// Clock dates the backup. Default: the system's.
@@ -63,6 +69,9 @@ type CreateOptions struct {
 func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
 	if o.Clock == nil {
 		o.Clock = clock.System{}
+	}
+	if o.Set != "" && o.Join == nil {
+		return nil, errs.New(errs.Invalid, "only a member of a sharded cluster can take part in a set of backups")
 	}
 	o.blockSize, o.perList = cmp.Or(o.blockSize, blockSize), cmp.Or(o.perList, blocksPerList)
 	if _, unlocked := o.Store.(*encrypted); !unlocked {

@@ -77,6 +77,8 @@ type Summary struct {
 	Created   time.Time `json:"created"`
 	// Shard is the part of the sharded relations that the backup has; zero: it is not of a sharded cluster.
 	Shard log.Shard `json:"shard,omitzero"`
+	// Common is the time to which all shards' backups of one set can be restored; zero: the backup belongs to no set.
+	Common time.Time `json:"common,omitzero"`
 	// Previous is the backup whose blocks this one took over; empty: a full one.
 	Previous string `json:"previous,omitempty"`
 	// Timeline names the restore that the log came from last; empty: none. Paused says that the server was a paused copy.

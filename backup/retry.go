@@ -36,7 +36,8 @@ func NotifyRetries(ctx context.Context, notify func(error)) context.Context {
 // Each attempt has a time limit, which allow extends for a number of bytes.
 func (b *Bucket) request(ctx context.Context, doing, name string, f func(ctx context.Context, allow func(bytes int64)) error) error {
 	var failingSince time.Time
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	backoff := clock.Backoff{First: firstPause, Longest: longestPause}
+	for {
 		raw := b.attempt(ctx, f)
 		if raw == nil || statusOf(raw) != 0 || errors.Is(raw, errBrokeOff) {
 			b.answered.Store(true)
@@ -55,7 +56,7 @@ func (b *Bucket) request(ctx context.Context, doing, name string, f func(ctx con
 		if notify, ok := ctx.Value(retryObserver{}).(func(error)); ok && waited >= quietRetries {
 			notify(err)
 		}
-		if !clock.Sleep(ctx, pause/2+rand.N(pause/2)) {
+		if pause := backoff.Next(); !clock.Sleep(ctx, pause/2+rand.N(pause/2)) {
 			return b.describeFailure(ctx, doing, name, raw)
 		}
 	}

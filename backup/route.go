@@ -43,6 +43,7 @@ func (q *planner) route(ctx context.Context, p *plan, force bool) error {
 			WithHint("Choose a target in that range, or restore what is left with --allow-incomplete.")
 	}
 	p.incomplete, p.warnings, p.history = len(lacks) > 0, append(p.warnings, lacks...), x.History.Until(until)
+	q.addErasures(p)
 	if x.History.Unrecorded.Later(until) {
 		p.warnings = append(p.warnings, "roles, passwords and ACLs are newer than the target: the release that wrote the log kept no history of them")
 	}

@@ -115,6 +115,11 @@ func (o *CreateOptions) copySnapshot(ctx context.Context, m *Manifest, x *Index,
 	}
 	defer func() { err = errors.Join(err, image.Close()) }()
 	m.Snapshot, end = &image.Snapshot, image.At.Position
+	if o.Set != "" {
+		if m.Common, end, err = o.Join(ctx, o.Set, end); err != nil {
+			return end, err
+		}
+	}
 	if o.Digest != nil {
 		if end, x.Digests, err = o.Digest(ctx, end); err != nil {
 			return end, err

@@ -23,7 +23,8 @@ const upkeepEvery = time.Hour
 func (a *Archiver) keepUp(ctx context.Context, due <-chan struct{}) {
 	prunes := time.NewTicker(min(a.o.SnapshotEvery, upkeepEvery))
 	defer prunes.Stop()
-	for pause := a.o.Every; ; {
+	backoff := clock.Backoff{First: a.o.Every, Longest: longestRetry}
+	for {
 		share, shares, wait := a.nextShare()
 		select {
 		case <-ctx.Done():
@@ -34,10 +35,9 @@ func (a *Archiver) keepUp(ctx context.Context, due <-chan struct{}) {
 			_ = a.ReadBack(ctx, share, shares) // likewise
 		case <-due:
 			if err := a.Snapshot(ctx); err == nil {
-				pause = a.o.Every
+				backoff.Reset()
 			} else {
-				clock.Sleep(ctx, pause)
-				pause = min(2*pause, longestRetry)
+				backoff.Sleep(ctx)
 			}
 		}
 	}
@@ -91,11 +91,23 @@ func damagedRepository(err error) bool {
 	return errs.Is(err, errs.Corrupt) && !errors.Is(err, errDamagedSource)
 }
 
+// clockJumped reports whether the window has moved by a jump of the clock, which holds pruning as it holds the log's retention.
+func (a *Archiver) clockJumped() bool {
+	jumped := a.o.Backup.Log.History().Jumped
+	since := a.now().Sub(jumped)
+	return !jumped.IsZero() && since >= 0 && (a.o.Keep == 0 || since < a.o.Keep)
+}
+
 // Prune removes what has left the window of each timeline.
 func (a *Archiver) Prune(ctx context.Context) error {
 	o := a.unlocked()
-	if o.Store == nil {
+	if o.Store == nil || a.clockJumped() {
 		return nil
+	}
+	if a.o.Confirm != nil {
+		if err := a.o.Confirm(ctx); err != nil {
+			return err
+		}
 	}
 	a.writing.Lock()
 	gone, err := Prune(ctx, PruneOptions{Store: o.Store, Reach: a.o.Keep, Clock: o.Clock})
