@@ -100,11 +100,11 @@ func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
 	return ctx.Err()
 }
 
-// hasView reports whether a source is a materialized view, whose changes the members of a replicated database read up to shared cuts.
+// hasView reports whether a source is a materialized view or is sharded, whose changes the members of a replicated database read up to shared cuts.
 func (s *Subscription) hasView(snap *catalog.Snapshot) bool {
 	return slices.ContainsFunc(s.sources, func(source Source) bool {
 		rel, ok := snap.ByID(source.Relation)
-		return ok && rel.Kind == catalog.MaterializedView
+		return ok && (rel.Kind == catalog.MaterializedView || snap.Sharded(rel))
 	})
 }
 

@@ -59,7 +59,7 @@ func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place
 			}
 		}
 		span := func(fn visitor) error { return of.Appended(ctx, after, cut, r.inserted(fn)) }
-		if err := r.inSharedOrder(v, span, func(_ origin, _, one row.Row) error { return fn(origin{at: cut}, nil, one) }); err != nil {
+		if err := r.inSharedOrder(v, span, func(o origin, _, one row.Row) error { return fn(origin{cut, o.key, o.n}, nil, one) }); err != nil {
 			return err
 		}
 		after = cut
@@ -71,10 +71,17 @@ var errFound = errs.New(errs.Internal, "the scan has found a row")
 
 // inSharedOrder visits the rows of read in an order that is the same on all members of a cluster, so that a place among them stays valid
 // after a failover. That is the stored order, except for a view that interleaves several inputs or closes windows: its rows are sorted by
-// their timestamps, their key and their encoding.
+// their timestamps, their key and their encoding. The order of a sharded view must not depend on the number of shards either. Its rows
+// come by partition if they show the shard key, and are sorted otherwise.
 func (r *reader) inSharedOrder(v *version.Version, read func(visitor) error, fn visitor) error {
-	if !r.rel.Interleaved || !r.atCuts(v) {
+	sharded := r.rel.Spread != nil
+	if !r.rel.Interleaved && !sharded || !r.atCuts(v) {
 		return read(fn)
+	}
+	if !r.rel.Interleaved && r.rel.Spread.Partitions > 0 {
+		return r.byPartition(func(fn visitor) error {
+			return read(func(_ origin, _, one row.Row) error { return fn(origin{}, nil, one) }) // the replicas' ticks differ
+		}, fn)
 	}
 	var times []int
 	for i, c := range r.rel.Columns {
@@ -106,7 +113,7 @@ func (r *reader) inSharedOrder(v *version.Version, read func(visitor) error, fn 
 		end := len(entry) - 4
 		one, err := rows.Decode(r.rel, bytes.Clone(entry[8*len(times)+int(binary.BigEndian.Uint32(entry[end:])):end]))
 		for ; count > 0 && err == nil; count-- {
-			err = fn(origin{n: ordinal}, nil, one)
+			err = fn(origin{key: entry, n: ordinal}, nil, one)
 			ordinal++
 		}
 		return err

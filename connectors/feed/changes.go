@@ -48,6 +48,8 @@ type Change struct {
 	Shape *Shape
 	// Before is nil for Insert and Snapshot, After for Delete.
 	Before, After row.Row
+	// Stored is After with a stream's hidden columns; nil if there are none.
+	Stored row.Row
 	// Position is that of the transaction; for a view, that of the last transaction in the tick, or of a shared cut.
 	Position log.Position
 	// Resume is the place behind this change. Its Skip is 0 for the last change at a Position.
@@ -122,7 +124,7 @@ func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (
 // same changes again. Errors: NotFound when they are no longer kept, and what fn returns.
 func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, from Place, fn func(Change) error) error {
 	r, n := &reader{o: &f.o, rel: shape.Relation}, &numbering{shape: shape, place: from, skip: from.Skip, fn: fn}
-	if err := cmp.Or(v.Catalog.RefuseSharded(r.rel, "reading changes"), r.running(v), f.Continues(r.rel, from)); err != nil {
+	if err := cmp.Or(r.rel.RefuseMerged("reading changes"), r.running(v), f.Continues(r.rel, from)); err != nil {
 		return err
 	}
 	if n.place.Skip = 0; from.Reread {
@@ -154,7 +156,7 @@ func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, fr
 			return err
 		}
 	}
-	if err := r.history(ctx, v, from, func(o origin, before, after row.Row) error { return n.add(o.at, before, after) }); err != nil {
+	if err := r.history(ctx, v, from, n.addChange); err != nil {
 		return err
 	}
 	return n.endPosition()
@@ -180,6 +182,11 @@ func (n *numbering) add(at log.Position, before, after row.Row) error {
 		return nil
 	}
 	c := Change{Op: Update, Shape: n.shape, Before: n.shape.Project(before), After: n.shape.Project(after), Position: at, Resume: n.place}
+	if n.shape.Relation.Kind == catalog.Stream && len(c.After) < len(after) {
+		for _, v := range after {
+			c.Stored = append(c.Stored, row.Own(v))
+		}
+	}
 	switch {
 	case n.place.Snapshot:
 		c.Op = Snapshot

@@ -160,10 +160,10 @@ func (c *channel) read(ctx context.Context, from log.Position, v *version.Versio
 	if err := cmp.Or(r.valid(ctx), r.running(v)); err != nil {
 		return nil, false, err
 	}
-	if changed, known := v.Changed[r.rel.ID]; known && !from.Less(changed) {
+	if changed, known := v.Changed[r.rel.ID]; known && !from.Less(changed) && !r.gathers(v) {
 		return nil, false, nil
 	}
-	w := &writer{span: token{from: from, to: v.At}, most: largeBytes, full: func(*Batch) error { return errLarge }}
+	w := &writer{span: token{from: from, to: v.At}, mark: r.mark, most: largeBytes, full: func(*Batch) error { return errLarge }}
 	switch err := r.difference(ctx, v, from, v.At, r.rendered(w.row)); {
 	case errors.Is(err, errLarge), errs.Is(err, errs.NotFound): // each subscriber reads it, or finds that it is gone
 		return nil, true, nil

@@ -17,7 +17,7 @@ import (
 
 // acquire returns a version at or after a Position, up to which the changes of a relation may be sent.
 func (o *Options) acquire(ctx context.Context, rel *catalog.Relation, at log.Position) (*views.Held[*version.Version], error) {
-	if rel.Kind == catalog.MaterializedView {
+	if rel.Kind == catalog.MaterializedView || o.Catalog.Current().Sharded(rel) {
 		return o.Versions.AcquireShared(ctx, at)
 	}
 	return o.Versions.Acquire(ctx, at)

@@ -36,7 +36,10 @@ func (f *Feed) plan(ctx context.Context, user, text string) (*result, log.Positi
 			_, err = follow(query.Relation())
 		}
 		if err == nil {
-			err = before.RefuseSharded(query.Relation(), "a subscription to changes")
+			err = query.Relation().RefuseMerged("a subscription to changes")
+		}
+		if err == nil && !f.o.Frozen && before.ExchangedSources(query.Relation()) != nil {
+			_, err = f.o.Shards.AwaitExchange(ctx, f.o.Log, f.o.Versions, []*catalog.Relation{query.Relation()}, f.o.Log.End())
 		}
 		if err != nil {
 			return nil, log.Position{}, err

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -31,6 +32,8 @@ type Query interface {
 	Named() (relations []*catalog.Relation, path []string)
 	// Meaning is equal for two plans of one text that compute the same result for the same role.
 	Meaning() string
+	// Owner identifies the role if the same request can give another role other rows, and is "" otherwise.
+	Owner() string
 	// Check fails when the user may not follow the query any more, and with NotFound when it has another Meaning. It is cheap while nothing has
 	// changed, and safe for concurrent use.
 	Check(context.Context) error
@@ -53,6 +56,11 @@ type Options struct {
 	Caller func(user string) (sql.Caller, error)
 	// Tally returns an empty tally, with which a replicated database sorts rows: see inSharedOrder.
 	Tally func() *heap.Tally
+	// Shards is nil outside a sharded cluster. Split is that of the node's shard.
+	Shards *dist.Cluster
+	Split  log.Split
+	// Frozen says that the log never grows.
+	Frozen bool
 	// Idle is the longest silence toward a subscriber, because a proxy may close an idle connection. The default is 15 s.
 	Idle time.Duration
 }
@@ -75,6 +83,7 @@ func New(o Options) *Feed {
 	}
 	f := &Feed{o: o}
 	f.mu.channels = map[subject]*channel{}
+	o.Shards.ServeStream(f.o.shardStream())
 	return f
 }
 
@@ -91,20 +100,9 @@ type Request struct {
 
 // Open checks a request. Errors: NotFound for an unknown relation, Invalid for a bad token, Unsupported for what cannot be followed.
 func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
-	text := q.Query
-	switch {
-	case q.Relation != "" && text != "":
-		return nil, errs.New(errs.Invalid, "relation and query cannot be used together")
-	case text == "":
-		c, err := f.o.Caller(q.User)
-		if err != nil {
-			return nil, err
-		}
-		rel, err := find(f.o.Catalog.Current().In(catalog.DatabaseID), c.SearchPath, q.Relation)
-		if err != nil {
-			return nil, err
-		}
-		text = "SELECT * FROM " + sql.Quote(rel.Schema) + "." + sql.Quote(rel.Name)
+	text, err := f.QueryOf(q)
+	if err != nil {
+		return nil, err
 	}
 	result, at, err := f.plan(ctx, q.User, text)
 	if err != nil {
@@ -123,6 +121,27 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	return s, nil
 }
 
+// QueryOf returns the request's query, or one that selects all of its relation.
+func (f *Feed) QueryOf(q Request) (string, error) {
+	if q.Relation != "" && q.Query != "" {
+		return "", errs.New(errs.Invalid, "relation and query cannot be used together")
+	} else if q.Query != "" {
+		return q.Query, nil
+	}
+	c, err := f.o.Caller(q.User)
+	if err != nil {
+		return "", err
+	}
+	rel, err := find(f.o.Catalog.Current().In(catalog.DatabaseID), c.SearchPath, q.Relation)
+	if err == nil && rel.Kind != catalog.View {
+		_, err = follow(rel)
+	}
+	if err != nil {
+		return "", err
+	}
+	return "SELECT * FROM " + sql.Quote(rel.Schema) + "." + sql.Quote(rel.Name), nil
+}
+
 // find looks a relation up by [schema.]name.
 func find(snap *catalog.Snapshot, searchPath []string, name string) (*catalog.Relation, error) {
 	if name == "" {
@@ -130,12 +149,12 @@ func find(snap *catalog.Snapshot, searchPath []string, name string) (*catalog.Re
 	}
 	for _, schema := range searchPath {
 		if rel, ok := snap.Lookup(schema, name); ok {
-			return follow(rel)
+			return rel, nil
 		}
 	}
 	if schema, rest, ok := strings.Cut(name, "."); ok {
 		if rel, ok := snap.Lookup(schema, rest); ok {
-			return follow(rel)
+			return rel, nil
 		}
 	}
 	return nil, errs.New(errs.NotFound, "relation %q does not exist", name)

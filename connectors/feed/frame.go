@@ -9,18 +9,23 @@ import (
 
 // Frame is one message to a subscriber, as JSON text.
 type Frame struct {
-	Type string // snapshot, change, progress, must_resnapshot, error
-	Op   string // insert, update, delete
+	Type string // snapshot, change, progress, commit, must_resnapshot, error
+	// ID names the subscription on a connection that has several.
+	ID string
+	Op string // insert, update, delete
 	// Before and After are rows as JSON objects; int8 and numeric are strings.
 	Before, After []byte
 	// Key identifies the row in the result: JSON.
 	Key []byte
+	// Sort compares with that of other rows as the query's ORDER BY does.
+	Sort string
 	// End is set on the last frame of a "snapshot" or a "transaction".
 	End string
 	// Code is an error's SQLSTATE.
 	Code     string
 	Token    string
 	Message  string
+	Hint     string
 	Relation string
 	// Columns describe a query's rows, in its first frame: JSON.
 	Columns []byte
@@ -30,7 +35,7 @@ type Frame struct {
 func (f *Frame) AppendJSON(b []byte) []byte {
 	b = append(b, `{"type":"`...)
 	b = append(append(b, f.Type...), '"')
-	for _, field := range []struct{ name, text string }{{"relation", f.Relation}, {"op", f.Op}, {"code", f.Code}} {
+	for _, field := range []struct{ name, text string }{{"id", f.ID}, {"relation", f.Relation}, {"op", f.Op}, {"code", f.Code}, {"sort", f.Sort}} {
 		if field.text != "" {
 			b = append(append(append(b, `,"`...), field.name...), `":`...)
 			b = row.AppendJSONString(b, field.text)
@@ -47,6 +52,9 @@ func (f *Frame) AppendJSON(b []byte) []byte {
 	}
 	if f.Message != "" {
 		b = row.AppendJSONString(append(b, `,"message":`...), f.Message)
+	}
+	if f.Hint != "" {
+		b = row.AppendJSONString(append(b, `,"hint":`...), f.Hint)
 	}
 	if f.End != "" {
 		b = row.AppendJSONString(append(b, `,"end":`...), f.End)
@@ -81,7 +89,11 @@ type piece struct {
 	again bool
 }
 
-func (b *Batch) add(f *Frame) {
+// Size is the length of the frames' texts.
+func (b *Batch) Size() int { return len(b.texts) }
+
+// Add appends a frame to a batch that has not been sent yet.
+func (b *Batch) Add(f *Frame) {
 	b.texts = f.AppendJSON(b.texts)
 	b.frames = append(b.frames, piece{len(b.texts), f.Token, f.Type == "must_resnapshot"})
 }
@@ -90,7 +102,7 @@ func (b *Batch) add(f *Frame) {
 func NewBatch(frames ...*Frame) *Batch {
 	b := &Batch{}
 	for _, f := range frames {
-		b.add(f)
+		b.Add(f)
 	}
 	return b
 }

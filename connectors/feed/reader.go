@@ -22,6 +22,8 @@ import (
 type reader struct {
 	o   *Options
 	rel *catalog.Relation
+	// ownShard limits the reader of a sharded relation to this node's rows.
+	ownShard bool
 }
 
 // origin identifies a stored row: in a heap by its key and, in a view without a key, as the n-th of its equal rows; in a stream or raw topic as the
@@ -99,6 +101,9 @@ func (r *reader) behindGap(at log.Position) error {
 
 // difference visits the net changes between two Positions, neither of which is after the version.
 func (r *reader) difference(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
+	if r.gathers(v) {
+		return r.gather(ctx, shardRequest{Kind: readDifference, From: Place{After: from}, To: to}, fn)
+	}
 	store := r.store()
 	if store == nil {
 		if err := Restarted(v, r.rel, from); err != nil {
@@ -116,6 +121,8 @@ func (r *reader) history(ctx context.Context, v *version.Version, from Place, fn
 	}
 	changed := func(at log.Position, d heap.Difference) error { return r.changed(at, d, fn) }
 	switch {
+	case r.gathers(v):
+		return r.gather(ctx, shardRequest{Kind: readHistory, From: from, To: v.At}, fn)
 	case r.rel.AppendOnly:
 		return r.viewHistory(ctx, v, from, fn)
 	case r.store() == nil:
@@ -128,6 +135,9 @@ func (r *reader) history(ctx context.Context, v *version.Version, from Place, fn
 
 // rowsAt visits the rows that the relation had at a Position, which is not after the version.
 func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position, fn visitor) (err error) {
+	if r.gathers(v) {
+		return r.gather(ctx, shardRequest{Kind: readRows, To: at}, fn)
+	}
 	if r.rel.OnlyAdds() {
 		if err := Restarted(v, r.rel, at); err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Releases up to f0cf5dfe8736 stored a stream's rows without their Positions. For a token or a publication's place among those rows, and only for
+// Releases up to 0.20261225 stored a stream's rows without their Positions. For a token or a publication's place among those rows, and only for
 // that, the records are decoded again, each under the definition of its time.
 
 // released calls fn with the rows that the appends in (from, to] brought to a stream.

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -21,35 +21,23 @@ import (
 type result struct {
 	reader
 	*definition
-	encoder *jsonrow.Encoder
-	columns []byte
-	// keyEncoder is nil when the result does not show the relation's key. A key is then a string, made with secret.
-	keyEncoder *jsonrow.Encoder
-	secret     []byte
+	*Encoding
+	// secret makes the keys of a result that does not show the relation's key.
+	secret []byte
+	mark   string // of its tokens
 }
 
 func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err error) {
-	schema, key := &row.Schema{}, &row.Schema{}
-	columns := []byte{'['}
-	names := jsonrow.DistinctNames(d.query.Columns(), func(c sql.Column) string { return c.Name })
-	for i, c := range d.query.Columns() {
-		c.Name = names[i]
-		schema.Columns = append(schema.Columns, row.Column{Name: c.Name, Type: c.Type})
-		if i > 0 {
-			columns = append(columns, ',')
-		}
-		columns = row.AppendJSONString(append(columns, `{"name":`...), c.Name)
-		columns = append(row.AppendJSONString(append(columns, `,"type":`...), c.Type.String()), '}')
+	r := &result{reader: reader{o: o, rel: d.query.Relation()}, definition: d, Encoding: NewEncoding(d.query.Columns(), d.query.Key())}
+	owner := d.query.Owner()
+	if numberedByShard(r.rel) {
+		owner += " in shards: " + strconv.Itoa(int(o.Shards.Shard().Count))
 	}
-	r := &result{reader: reader{o: o, rel: d.query.Relation()}, definition: d, encoder: jsonrow.NewEncoder(schema), columns: append(columns, ']')}
-	for _, i := range d.query.Key() {
-		key.Columns = append(key.Columns, schema.Columns[i])
+	if owner != "" {
+		r.mark = MarkSeparator + strconv.FormatUint(xxh3.HashString(owner), 36)
 	}
-	switch {
-	case len(key.Columns) > 0:
-		r.keyEncoder = jsonrow.NewEncoder(key)
-	case r.store() != nil && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()): // a _rowid says nothing about its row
-		r.secret, err = keySecret(ctx, o.Log)
+	if len(d.query.Key()) == 0 && r.store() != nil && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
+		r.secret, err = Secret(ctx, o.Log)
 		r.secret = binary.BigEndian.AppendUint64(slices.Clip(r.secret), uint64(r.rel.ID)) // else guesses could be tried in another table
 	}
 	return r, err
@@ -60,12 +48,12 @@ const secretProperty = "subscription-key"
 
 // CreateSecret creates that property ahead of its first use, which may be on a follower.
 func CreateSecret(ctx context.Context, l log.Log) error {
-	_, err := keySecret(ctx, l)
+	_, err := Secret(ctx, l)
 	return err
 }
 
-// keySecret returns that property, which its first use creates.
-func keySecret(ctx context.Context, l log.Log) (secret []byte, err error) {
+// Secret returns that property, which its first use creates. It also signs the cookies of logins.
+func Secret(ctx context.Context, l log.Log) (secret []byte, err error) {
 	if secret = l.Properties().Values[secretProperty]; secret != nil {
 		return secret, nil
 	}
@@ -114,22 +102,21 @@ func (r *result) render(o origin, of row.Row) (key, object []byte, err error) {
 	if err != nil || !ok {
 		return nil, nil, err
 	}
-	return r.key(o, out), r.encoder.AppendJSONStrings(nil, out), nil
+	return r.key(o, out), r.Object(out), nil
 }
 
 // keyBytes is how much of a hash a string key has: no two of 2³² rows are likely to share one.
 const keyBytes = 12
 
 func (r *result) key(o origin, out row.Row) []byte {
-	b := make([]byte, 0, 32)
-	if r.keyEncoder != nil {
-		values := make(row.Row, 0, 4)
-		for _, i := range r.query.Key() {
-			values = append(values, out[i])
-		}
-		return r.keyEncoder.AppendJSONStrings(b, values)
+	if key := r.Key(out); key != nil {
+		return key
 	}
+	b := make([]byte, 0, 32)
 	if b = append(b, '"'); r.rel.AppendOnly { // the members of a cluster agree on a row's ordinal, but not on its Position
+		if r.rel.Spread != nil { // see gather
+			b = append(append(b, o.at.String()...), ':')
+		}
 		return append(strconv.AppendInt(b, o.n, 10), '"')
 	} else if r.store() == nil {
 		b = append(b, o.at.String()...)

@@ -7,6 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -29,3 +30,6 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 	}
 	return of.Appended(ctx, after, v.At, visit)
 }
+
+// Tally returns an empty tally, with which a reader sorts more rows than fit into memory.
+func (f *Feed) Tally() *heap.Tally { return f.o.Tally() }

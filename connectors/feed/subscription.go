@@ -33,10 +33,15 @@ func (s *Subscription) Run(ctx context.Context, send func(...*Batch) error) erro
 		err = s.follow(ctx)
 	}
 	if ctx.Err() == nil && errs.Is(err, errs.NotFound) {
-		err = fmt.Errorf("%w: subscribe again with snapshot=true", err)
-		return errors.Join(send(NewBatch(&Frame{Type: "must_resnapshot", Relation: s.result.rel.Name, Message: err.Error()})), err)
+		return Resnapshot(s.result.rel.Name, err, send)
 	}
 	return version.Disclose(err, s.result.query.ReadsAll)
+}
+
+// Resnapshot tells a subscriber that its rows cannot be brought up to date, and returns the error that ends the subscription.
+func Resnapshot(relation string, why error, send func(...*Batch) error) error {
+	why = fmt.Errorf("%w: subscribe again with snapshot=true", why)
+	return errors.Join(send(NewBatch(&Frame{Type: "must_resnapshot", Relation: relation, Message: why.Error()})), why)
 }
 
 // write sends batches unless the subscriber's access or the definition has ended: a snapshot or a backlog can outlast both.
@@ -55,14 +60,14 @@ func (s *Subscription) write(ctx context.Context, batches ...*Batch) error {
 
 // progress reports where the subscriber stands.
 func (s *Subscription) progress() *Frame {
-	return &Frame{Type: "progress", Relation: s.result.rel.Name, Token: s.at.String()}
+	return &Frame{Type: "progress", Relation: s.result.rel.Name, Token: s.at.String() + s.result.mark}
 }
 
 // begin sends the first frame, and the snapshot or the rest of the span that the subscriber's token is in.
 func (s *Subscription) begin(ctx context.Context) error {
 	first, resumed := s.progress(), s.request.From != "" && !s.request.Snapshot
 	if s.request.Query != "" {
-		first.Columns = s.result.columns
+		first.Columns = s.result.Columns
 	}
 	return s.reading(ctx, s.at.end(), func(v *version.Version) (err error) {
 		if s.request.Snapshot {
@@ -86,7 +91,10 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if oldest.IsZero() { // the client began with no rows
 		oldest = s.at.end()
 	}
-	if !oldest.IsZero() && oldest.Less(r.since) {
+	if _, mark := cutMark(s.request.From); mark != r.mark && !oldest.IsZero() {
+		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
+	}
+	if !oldest.IsZero() && oldest.Less(s.feed.readableSince(r.rel, r.since)) {
 		return redefined(r.rel)
 	}
 	return cmp.Or(r.known(ctx, s.at.from), r.known(ctx, s.at.end()))
@@ -107,11 +115,11 @@ func (s *Subscription) reading(ctx context.Context, at log.Position, fn func(*ve
 // finish sends this subscriber alone the rest of the span that it is in.
 func (s *Subscription) finish(ctx context.Context, v *version.Version) (err error) {
 	r := s.result
-	w := &writer{span: s.at, relation: r.rel.Name, most: chunkBytes, full: func(b *Batch) error { return s.write(ctx, b) }}
+	w := &writer{span: s.at, relation: r.rel.Name, mark: r.mark, most: chunkBytes, full: func(b *Batch) error { return s.write(ctx, b) }}
 	if s.at.snapshot {
 		err = r.rowsAt(ctx, v, s.at.from, r.rendered(w.row))
 	} else {
-		err = r.difference(ctx, v, s.at.from, s.at.to, r.rendered(w.row))
+		err = r.difference(ctx, v, s.at.from, s.at.to, w.byAppend(r.rel, r.rendered(w.row)))
 	}
 	if err != nil {
 		return cmp.Or(s.checked.valid(ctx), err) // rows of another definition may be the cause

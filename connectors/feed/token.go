@@ -56,7 +56,27 @@ func (t token) String() string {
 // InSnapshot reports whether a token is that of a snapshot's row other than the last.
 func InSnapshot(token string) bool { return strings.Contains(token, ".s.") }
 
+// MarkSeparator begins the mark that ends a token if its rows are those of one role. Only that role can resume from the token.
+const MarkSeparator = "~"
+
+func cutMark(text string) (place, mark string) {
+	place, _, _ = strings.Cut(text, MarkSeparator)
+	return place, text[len(place):]
+}
+
+// PartialToken returns a token for the inside of a span that cannot be read again. A resume from it gets must_resnapshot.
+func PartialToken(at log.Position) string {
+	return token{from: at, snapshot: true, sent: 1}.String() + MarkSeparator
+}
+
+// PositionOf returns the Position of a client's token, once this node's log has it. Errors: Invalid, Unavailable.
+func (f *Feed) PositionOf(ctx context.Context, text string) (log.Position, error) {
+	t, err := f.token(ctx, text)
+	return t.end(), err
+}
+
 func parseToken(text string) (t token, err error) {
+	text, _ = cutMark(text)
 	parts := strings.SplitN(text, ".", 4)
 	if t.from, err = delta.ParsePosition(parts[0]); err != nil || len(parts) == 1 {
 		return t, err

@@ -15,6 +15,7 @@ type writer struct {
 	// span is what is written. Its first span.sent rows are left out, because the subscriber has them.
 	span     token
 	relation string // named by the progress frame that ends a span without rows
+	mark     string // follows each token
 	// full takes a batch that has grown to most bytes.
 	most int
 	full func(*Batch) error
@@ -38,7 +39,7 @@ func (w *writer) row(key, before, after []byte) error {
 	}
 	at := w.span
 	at.sent, at.sum = w.rows, w.sum
-	f := Frame{Type: "change", Token: at.String(), Key: key, Before: before, After: after}
+	f := Frame{Type: "change", Token: at.String() + w.mark, Key: key, Before: before, After: after}
 	switch {
 	case w.span.snapshot && w.span.sent == 0: // the rest of a snapshot comes as inserts: a client may clear its rows when a snapshot begins
 		f.Type = "snapshot"
@@ -57,7 +58,7 @@ func (w *writer) put(f Frame) error {
 		w.batch = &Batch{}
 	}
 	if w.pending.Type != "" {
-		w.batch.add(&w.pending)
+		w.batch.Add(&w.pending)
 	}
 	w.pending = f
 	if len(w.batch.texts) < w.most {
@@ -80,9 +81,9 @@ func (w *writer) end() (*Batch, error) {
 		w.batch, w.pending = &Batch{}, Frame{Type: "progress", Relation: w.relation}
 	}
 	w.batch.to, w.pending.End = w.span.end(), "transaction"
-	if w.pending.Token = w.batch.to.String(); w.span.snapshot {
+	if w.pending.Token = w.batch.to.String() + w.mark; w.span.snapshot {
 		w.pending.End = "snapshot"
 	}
-	w.batch.add(&w.pending)
+	w.batch.Add(&w.pending)
 	return w.batch, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
+	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row/mapping"
@@ -41,6 +42,9 @@ type recordIn struct {
 	record.Content
 	Headers   map[string]any `json:"headers,omitempty" doc:"strings by name; a list repeats a header"`
 	Timestamp time.Time      `json:"timestamp,omitempty" doc:"default: now"`
+
+	ExpectedRevision *int64            `json:"expected_revision,omitempty" minimum:"0" doc:"for a keyed stream: the revision that the key must have before this event; 0: it has no events"`
+	ExpectNoEvents   []ingest.Boundary `json:"expect_no_events,omitempty" doc:"for a keyed stream: no event with all the tags may have arrived after the position"`
 }
 
 type expectIn struct {
@@ -62,6 +66,8 @@ type placeOut struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
+	Revision  int64  `json:"revision,omitempty" doc:"of an event of a keyed stream"`
+	Duplicate bool   `json:"duplicate,omitempty" doc:"the stream had the event's id already, with this revision; the offset stays unused"`
 }
 
 type appendOutput struct {
@@ -122,7 +128,8 @@ func (a *appending) run(ctx context.Context, in *appendInput) (*appendOutput, er
 		}
 		out.Body.Records = append(out.Body.Records, place)
 	}
-	var app log.Append
+	receipts := ingest.Receipts{}
+	app := log.Append{Attachment: receipts}
 	for i, p := range a.order {
 		data, err := a.builders[i].Build()
 		if err != nil {
@@ -147,7 +154,11 @@ func (a *appending) run(ctx context.Context, in *appendInput) (*appendOutput, er
 	out.Body.Position, out.Body.Time = ticket.Position.String(), ticket.Time
 	for i := range out.Body.Records {
 		r := &out.Body.Records[i]
-		r.Offset += ticket.Offsets[a.batch[log.Partition{Topic: a.topics[r.Topic].ID, Index: r.Partition}]]
+		p := log.Partition{Topic: a.topics[r.Topic].ID, Index: r.Partition}
+		if events := receipts[p]; events != nil {
+			r.Revision, r.Duplicate = events[r.Offset].Revision, events[r.Offset].Duplicate
+		}
+		r.Offset += ticket.Offsets[a.batch[p]]
 	}
 	return out, nil
 }
@@ -201,18 +212,18 @@ func (a *appending) add(r *recordIn) (placeOut, error) {
 	if t := a.topics[r.Topic]; time.Until(at).Milliseconds() > t.Number(after) { // retention would keep everything behind it
 		return placeOut{}, errs.New(errs.Invalid, "timestamp %s is further ahead than topic %s allows: %s", at.Format(time.RFC3339), r.Topic, after)
 	}
-	headers, err := record.ParseHeaders(r.Headers)
+	headers, err := a.headersOf(r)
 	if err != nil {
 		return placeOut{}, err
 	}
 	a.builders[i].Add(at.UnixMilli(), key, value, headers...)
-	return placeOut{r.Topic, p.Index, int64(a.builders[i].Count() - 1)}, nil
+	return placeOut{Topic: r.Topic, Partition: p.Index, Offset: int64(a.builders[i].Count() - 1)}, nil
 }
 
-// routed returns the partition of a record's shard key if the topic is a sharded stream's, and otherwise p's.
+// routed returns the partition of a record's key column if the topic is a sharded or keyed stream's, and otherwise p's.
 func (a *appending) routed(p log.Partition, r record.Record) int32 {
 	rel, ok := a.catalog.ByTopic(p.Topic)
-	if !ok || !rel.PlacedByKey() {
+	if !ok || !rel.PlacedByKey() && rel.Events == nil {
 		return p.Index
 	}
 	if a.codecs[p.Topic] == nil {
@@ -221,6 +232,11 @@ func (a *appending) routed(p log.Partition, r record.Record) int32 {
 			return p.Index // its records are rejected
 		}
 		a.codecs[p.Topic] = codec
+	}
+	if rel.Events != nil {
+		if key := a.codecs[p.Topic].EventKey(r); key != nil {
+			return partitionOf(a.catalog, new(a.topics[a.names[p.Topic]]), key)
+		}
 	}
 	if index, ok := a.codecs[p.Topic].Route(r); ok {
 		return index
@@ -284,6 +300,9 @@ func partitionOf(snap *catalog.Snapshot, t *log.Topic, key []byte) int32 {
 // topic finds a topic that the request's role may do something with.
 func (o *Options) topic(ctx context.Context, name string, op access.Operation) (log.Topic, error) {
 	if err := o.May(caller(ctx), op, name); err != nil {
+		if rel := o.Guard.RelationOf(name); rel != nil && rel.Security.Enabled && errs.Is(err, errs.Denied) && o.Guard.Sees(caller(ctx), rel) {
+			err = errs.SQL(codes.InsufficientPrivilege, "%v", err).WithHint("Its relation has row security, which applies only to SQL: use INSERT or SELECT.")
+		}
 		return log.Topic{}, err
 	}
 	t, ok := o.Log.Topic(name)
@@ -297,7 +316,7 @@ func (o *Options) topic(ctx context.Context, name string, op access.Operation) (
 func (a *appending) failure(err error) error {
 	var unmet *log.ExpectationError
 	if !errors.As(err, &unmet) {
-		return failure(err)
+		return eventFailure(err)
 	}
 	var details []error
 	for _, u := range unmet.Unmet {

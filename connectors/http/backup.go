@@ -24,6 +24,7 @@ type backupInput struct {
 		Repo string `json:"repo" doc:"the repository's address on the server" example:"file:///var/backups/miracledb" minLength:"1"`
 		Full bool   `json:"full,omitempty" doc:"read the whole log again and rewrite every block"`
 		Key  []byte `json:"key,omitempty" doc:"the 32 bytes that open an encrypted repository, or encrypt a new one"`
+		Set  string `json:"set,omitempty" doc:"a new name, sent to one replica of each shard at the same time, so that their backups share a restore point" maxLength:"64"`
 	}
 }
 
@@ -57,7 +58,7 @@ func registerBackup(api huma.API, o Options) {
 			return &huma.StreamResponse{Body: func(h huma.Context) {
 				h.SetHeader("Content-Type", "application/x-ndjson")
 				s := backupStream{out: h}
-				m, err := o.Backup(h.Context(), in.Body.Repo, backup.CreateOptions{Store: store, Key: in.Body.Key, Full: in.Body.Full,
+				m, err := o.Backup(h.Context(), in.Body.Repo, backup.CreateOptions{Store: store, Key: in.Body.Key, Full: in.Body.Full, Set: in.Body.Set,
 					Progress:     func(done, total int64) { s.progress(BackupEvent{Done: done, Total: total}) },
 					FileProgress: func(done, total int64) { s.progress(BackupEvent{BytesDone: done, BytesTotal: total}) }})
 				s.end(m, err)

@@ -28,7 +28,7 @@ type exportInput struct {
 }
 
 func registerExport(api huma.API, o *Options) {
-	q := &queries{database: o.Database}
+	q := &queries{database: o.Database, catalog: o.Catalog}
 	huma.Register(api, huma.Operation{OperationID: "export", Method: http.MethodPost, Path: "/v1/export", Summary: "A query's rows as a Parquet file", MaxBodyBytes: 16 << 20,
 		Description: "Numbers, dates, times, bytes, UUIDs, JSON and arrays of them keep their types. A column of another type is text, and so is one with a value " +
 			"that Parquet cannot hold, such as an infinite date or a numeric of more than 38 digits.",

@@ -2,9 +2,8 @@ package http
 
 import (
 	"context"
-	"errors"
+	"net"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -23,6 +22,13 @@ type Follower interface {
 	Age() time.Duration
 	// MayLogIn fails while the node's data, and so its roles and passwords, may be out of date.
 	MayLogIn() error
+	// MayQuery is MayLogIn, except that it admits a superuser to a cluster that has lost its majority.
+	MayQuery(user string) error
+	// DialLeader connects to the leader's HTTP server, which takes the address and the TLS state of the request's client for the connection's.
+	// Errors: Unsupported (the client must go there itself), Unavailable.
+	DialLeader(*http.Request) (net.Conn, error)
+	// Confirm waits until the node has every commit that was acknowledged before the call.
+	Confirm(context.Context) error
 }
 
 // OnFollower serves authenticated requests on a follower. A route is the leader's unless it is listed here, so a new one cannot write by mistake.
@@ -35,12 +41,13 @@ func OnFollower(f Follower, next http.Handler) http.Handler {
 		}
 	}
 	// An operator needs these most when there is no leader.
-	serve(s.always, "GET /v1/health", "GET /metrics", "GET /v1/me", "POST /v1/logout", "DELETE /v1/query/{id}")
+	serve(s.always, "GET /v1/health", "GET /metrics", "GET /v1/me", "POST /v1/logout")
+	serve(s.cancel, "DELETE /v1/query/{id}")
 	serve(s.always, "GET /v1/cluster", "GET /v1/cluster/", "POST /v1/cluster/", "DELETE /v1/cluster/")
 	serve(s.read, "GET /", "POST /v1/login", "POST /registry/subjects/{subject}", "POST /registry/compatibility/")
 	serve(s.read, "POST /v1/backups", "POST /v1/branches", "DELETE /v1/backups/holds") // the log forwards holds to the leader
 	serve(s.try, "POST /v1/query", "POST /v1/export", "POST /mcp")
-	serve(s.redirect, "/")
+	serve(s.forward, "/")
 	return mux
 }
 
@@ -79,6 +86,15 @@ func (s *standby) read(w http.ResponseWriter, r *http.Request) {
 	})))
 }
 
+// query serves a request that runs SQL, whose session applies miracledb.max_age.
+func (s *standby) query(w http.ResponseWriter, r *http.Request) {
+	if s.MayLogIn() != nil && s.MayQuery(caller(r.Context())) == nil {
+		s.always(w, r)
+	} else {
+		s.read(w, r)
+	}
+}
+
 // redirect sends the client to the leader, or answers 503 when there is none to name.
 func (s *standby) redirect(w http.ResponseWriter, r *http.Request) {
 	leader, origin := s.Leader().Addresses, ""
@@ -99,60 +115,3 @@ func (s *standby) redirect(w http.ResponseWriter, r *http.Request) {
 	p.Title = http.StatusText(p.Status)
 	p.Write(w)
 }
-
-// try serves a request whose SQL decides where it belongs. Nothing has an effect on a follower, so the client can repeat all of it at the leader.
-func (s *standby) try(w http.ResponseWriter, r *http.Request) {
-	a := &attempt{ResponseWriter: w, redirect: func() { s.redirect(w, r) }}
-	s.read(a, r.WithContext(context.WithValue(r.Context(), attemptKey{}, a)))
-}
-
-// attempt replaces an answer by a redirect if a statement has needed the leader before the answer began.
-type attempt struct {
-	http.ResponseWriter
-	redirect          func()
-	needed            atomic.Bool
-	begun, redirected bool
-}
-
-type attemptKey struct{}
-
-// leftToLeader reports whether err means that the leader must run the request, and tells its attempt.
-func leftToLeader(ctx context.Context, err error) bool {
-	a, ok := ctx.Value(attemptKey{}).(*attempt)
-	if ok = ok && errors.Is(err, sql.ErrNeedsLeader); ok {
-		a.needed.Store(true)
-	}
-	return ok
-}
-
-// passes reports whether what the handler writes reaches the client.
-func (a *attempt) passes() bool {
-	if !a.begun && a.needed.Load() {
-		a.redirected = true
-		a.redirect()
-	}
-	a.begun = true
-	return !a.redirected
-}
-
-func (a *attempt) WriteHeader(status int) {
-	if a.passes() {
-		a.ResponseWriter.WriteHeader(status)
-	}
-}
-
-func (a *attempt) Write(b []byte) (int, error) {
-	if !a.passes() {
-		return len(b), nil
-	}
-	return a.ResponseWriter.Write(b)
-}
-
-func (a *attempt) Flush() {
-	if a.passes() {
-		_ = http.NewResponseController(a.ResponseWriter).Flush()
-	}
-}
-
-// Unwrap: see http.ResponseController.
-func (a *attempt) Unwrap() http.ResponseWriter { return a.ResponseWriter }

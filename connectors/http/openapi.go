@@ -22,10 +22,11 @@ func describeOthers(doc *huma.OpenAPI) {
 		return map[string]*huma.Response{"200": {Description: description, Content: map[string]*huma.MediaType{kind: {Schema: &huma.Schema{Type: huma.TypeString}}}}}
 	}
 	doc.AddOperation(&huma.Operation{OperationID: "subscribe", Method: http.MethodGet, Path: "/v1/subscribe",
-		Summary: "Follow the changes of a relation, or of a query over one",
+		Summary: "Follow the changes of a relation, or of a query",
 		Description: "As WebSocket, or else as server-sent events. Each message is a JSON object: type is snapshot, change (op insert, update or delete, with before and after), " +
 			"progress, must_resnapshot or error. key identifies the row, end marks the last message of a snapshot or a transaction, and token is where to resume.",
-		Parameters: []*huma.Param{text("relation", "[schema.]name of a table, stream, materialized view or topic"), text("query", "instead of relation: a query that filters and projects one relation"),
+		Parameters: []*huma.Param{text("relation", "[schema.]name of a table, stream, materialized view or topic"), text("query", "instead of relation: a query"),
+			text("params", "the values of the query's $1, $2..., as a JSON array"),
 			{Name: "snapshot", In: "query", Description: "send the existing rows first", Schema: &huma.Schema{Type: huma.TypeBoolean}}, text("from", "a token to resume from")},
 		Responses: answer("text/event-stream", "events, until either side disconnects")})
 	for _, one := range []struct{ id, path, summary, kind string }{

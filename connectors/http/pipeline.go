@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // rateWindow is the time over which rates are told.
@@ -60,9 +61,9 @@ func registerPipeline(api huma.API, o Options) {
 			if err != nil {
 				return nil, failure(err)
 			}
-			held, err := o.Versions.Acquire(ctx, log.Position{})
-			if err != nil {
-				return nil, failure(err)
+			held, ok := o.Versions.Newest()
+			if !ok {
+				return nil, failure(version.ErrRecovering)
 			}
 			defer func() { _ = held.Release() }()
 			out := &pipelineOutput{}

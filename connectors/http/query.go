@@ -19,6 +19,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const (
@@ -75,7 +76,7 @@ type answers struct {
 }
 
 func registerQuery(api huma.API, o Options) {
-	r := &queries{database: o.Database, history: &historian{log: o.Log, commit: o.AppendHistory}}
+	r := &queries{database: o.Database, catalog: o.Catalog, history: &historian{log: o.Log, commit: o.AppendHistory}}
 	schemas := api.OpenAPI().Components.Schemas
 	huma.Register(api, huma.Operation{OperationID: "query", Method: http.MethodPost, Path: "/v1/query",
 		Summary: "Run SQL", MaxBodyBytes: 16 << 20,
@@ -125,6 +126,7 @@ type taker interface {
 // queries runs the requests' statements.
 type queries struct {
 	database sql.Database
+	catalog  *catalog.Catalog
 	running  running
 	history  *historian
 }
@@ -136,7 +138,8 @@ func (q *queries) run(ctx context.Context, in *queryBody, to taker) error {
 		return err
 	}
 	defer end()
-	began := time.Now()
+	began, definitions := time.Now(), q.catalog.Current()
+	redefined := func() bool { return q.catalog.Current() != definitions }
 	o := sessionOf(ctx, "http")
 	o.Mode, o.Waiting = in.mode(), to.flush
 	s, err := q.database.Open(ctx, o)
@@ -150,7 +153,7 @@ func (q *queries) run(ctx context.Context, in *queryBody, to taker) error {
 		err = runStatements(ctx, s, in, to)
 	}
 	err = errors.Join(err, s.Close())
-	if !leftToLeader(ctx, err) && !in.Unnoted {
+	if !leftToLeader(ctx, err, redefined) && !in.Unnoted && o.Claims == "" && !strings.Contains(strings.ToLower(in.SQL), "erase_key") {
 		e := &historyEntry{SQL: in.SQL, At: began.UTC(), Ms: float64(time.Since(began).Microseconds()) / 1000, Rows: to.count()}
 		if err != nil {
 			e.Error = err.Error()
@@ -174,6 +177,9 @@ func runStatements(ctx context.Context, s sql.Session, in *queryBody, to taker) 
 	if err != nil {
 		return err
 	}
+	if len(list) > 1 {
+		holdAnswer(ctx)
+	}
 	for _, st := range list {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -182,7 +188,7 @@ func runStatements(ctx context.Context, s sql.Session, in *queryBody, to taker) 
 		if err != nil {
 			return err
 		}
-		args, err := arguments(s.Format(), p.Params(), in.Params)
+		args, err := tabular.Arguments(s.Format(), p.Params(), in.Params)
 		if err != nil {
 			return err
 		}
@@ -205,38 +211,6 @@ func runStatements(ctx context.Context, s sql.Session, in *queryBody, to taker) 
 			Message: "the transaction was rolled back because its request ended", Hint: "Send BEGIN, the statements and COMMIT together."}})
 	}
 	return s.Sync(ctx)
-}
-
-// arguments reads the JSON values of parameters as PostgreSQL texts.
-func arguments(format row.Format, types []row.Type, params []json.RawMessage) ([]row.Value, error) {
-	if len(types) != len(params) {
-		return nil, errs.SQL(codes.ProtocolViolation, "the statement has %d parameters, but the request has %d", len(types), len(params))
-	}
-	values, size := make([]row.Value, len(types)), 0
-	for _, raw := range params {
-		size += len(raw)
-	}
-	format.Growth = new(row.StatementGrowth(size))
-	for i, raw := range params {
-		text := string(raw)
-		if text == "null" {
-			continue
-		}
-		var s string
-		if json.Unmarshal(raw, &s) == nil {
-			text = s
-		} else if row.IsArray(types[i].OID) {
-			text = tabular.ArrayText(text, types[i])
-		} else if whole, fraction, _ := strings.Cut(text, "."); row.KindOf(types[i].OID) == row.KindInt && strings.Trim(fraction, "0") == "" {
-			text = whole // JSON does not tell 2.0 from 2
-		}
-		v, err := format.ParseText(types[i], text)
-		if err != nil {
-			return nil, err
-		}
-		values[i] = v
-	}
-	return values, nil
 }
 
 // columnsOf describes a result's columns.

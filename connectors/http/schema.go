@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"regexp"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 type relation struct {
@@ -75,9 +77,9 @@ func registerSchema(api huma.API, o Options) {
 		out := &schemaOutput{}
 		out.Body.SearchPath = append([]string{}, v.SearchPath...)
 		out.Body.Relations = []relation{}
-		held, err := o.Versions.Acquire(ctx, log.Position{})
-		if err != nil {
-			return nil, failure(err)
+		held, ok := o.Versions.Newest()
+		if !ok {
+			return nil, failure(version.ErrRecovering)
 		}
 		defer func() { _ = held.Release() }()
 		out.Body.Freshness = FreshnessOf(ctx, o.Log, held.Value.At)
@@ -101,7 +103,7 @@ func registerSchema(api huma.API, o Options) {
 
 // describe is what a relation's definition says.
 func describe(snap *catalog.Snapshot, rel *catalog.Relation) relation {
-	r := relation{Schema: rel.Schema, Name: rel.Name, Kind: rel.Kind, Topic: rel.TopicName, Query: rel.Query, Comment: rel.Comment,
+	r := relation{Schema: rel.Schema, Name: rel.Name, Kind: rel.Kind, Topic: rel.TopicName, Query: storedQualifier.ReplaceAllString(rel.Query, ""), Comment: rel.Comment,
 		Internal: log.IsInternalTopic(rel.TopicName)}
 	names := func(places []int) []string {
 		out := make([]string, len(places))
@@ -170,3 +172,6 @@ func (r *relation) measure(o *Options, snap *catalog.Snapshot, rel *catalog.Rela
 		r.Rejected = &rows
 	}
 }
+
+// storedQualifier matches a catalog.Routine.Qualifier, which means nothing to a reader.
+var storedQualifier = regexp.MustCompile(`"routine [0-9]+"\.`)

@@ -165,7 +165,7 @@ func (c *commit) writeManifests(id int64, schema *ice.Schema) (list []ice.Manife
 		}
 	}
 	for _, f := range c.added {
-		g := group{content: ice.ManifestContentData}
+		g := group{int(f.SpecID()), ice.ManifestContentData}
 		if f.ContentType() != ice.EntryContentData {
 			g.content = ice.ManifestContentDeletes
 		}
@@ -283,6 +283,9 @@ func (c *commit) propose(ctx context.Context, operation table.Operation, at log.
 		table.NewSetPropertiesUpdate(properties))
 	requirements := []table.Requirement{table.AssertTableUUID(meta.TableUUID()), table.AssertRefSnapshotID(table.MainBranch, s.ParentSnapshotID),
 		table.AssertCurrentSchemaID(c.table.Schema().ID), table.AssertLastAssignedFieldID(meta.LastColumnID())}
+	if err := c.lake.confirm(ctx); err != nil {
+		return err
+	}
 	c.proposed = true
 	next, location, err := c.lake.catalog.CommitTable(ctx, c.table.Identifier(), requirements, updates)
 	if err != nil {

@@ -74,7 +74,7 @@ func (f *parquetFile) flush() error {
 }
 
 // close completes the upload. deletesFrom is the data file that a delete file is about.
-func (f *parquetFile) close(deletesFrom *string) (ice.DataFile, error) {
+func (f *parquetFile) close(in partition, deletesFrom *string) (ice.DataFile, error) {
 	if err := f.flush(); err != nil {
 		return nil, err
 	}
@@ -88,7 +88,8 @@ func (f *parquetFile) close(deletesFrom *string) (ice.DataFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := table.DataFileArgs{Schema: f.schema, Format: ice.ParquetFile, Metadata: footer, FilePath: f.out.path, FileSize: f.out.size, FormatVersion: formatVersion}
+	args := table.DataFileArgs{Schema: f.schema, Format: ice.ParquetFile, Metadata: footer, FilePath: f.out.path, FileSize: f.out.size, FormatVersion: formatVersion,
+		Spec: in.spec, PartitionValues: in.values}
 	if deletesFrom != nil {
 		args.Content, args.ReferencedDataFile = ice.EntryContentPosDeletes, deletesFrom
 	}
@@ -109,7 +110,7 @@ func (c *commit) addDeletes(data string, dead *roaring.Bitmap) (string, error) {
 			return "", err
 		}
 	}
-	described, err := f.close(&data)
+	described, err := f.close(partition{}, &data)
 	if err != nil {
 		return "", err
 	}
@@ -120,7 +121,8 @@ func (c *commit) addDeletes(data string, dead *roaring.Bitmap) (string, error) {
 // rowWriter adds rows to a commit, in as many data files as they need.
 type rowWriter struct {
 	*commit
-	open *parquetFile
+	open      *parquetFile
+	partition partition
 	// closed is told of each complete file. It may be nil.
 	closed func(ice.DataFile) error
 }
@@ -165,7 +167,7 @@ func (w *rowWriter) close() error {
 	if w.open = nil; f == nil {
 		return nil
 	}
-	described, err := f.close(nil)
+	described, err := f.close(w.partition, nil)
 	if err != nil {
 		return err
 	}

@@ -73,6 +73,8 @@ type Target struct {
 	TakeOver string
 	// Nulls writes NULL for a value that Iceberg cannot store, instead of failing.
 	Nulls bool
+	// PartitionBy is "day" or "hour" if the files of a stream with an event time are partitioned by that.
+	PartitionBy string
 	// Dir is a local directory for this member alone. Losing it costs one export of all rows.
 	Dir string
 }
@@ -231,6 +233,9 @@ func (c *commit) open(ctx context.Context) error {
 }
 
 func (c *commit) createTable(ctx context.Context, name table.Identifier) (*table.Table, error) {
+	if err := c.lake.confirm(ctx); err != nil {
+		return nil, err
+	}
 	var refused error
 	for depth := 1; depth < len(name); depth++ { // a catalog may refuse this although the namespace exists
 		if refused = c.lake.catalog.CreateNamespace(ctx, name[:depth], nil); errors.Is(refused, icecatalog.ErrNamespaceAlreadyExists) {

@@ -35,6 +35,8 @@ type lake struct {
 
 // exported is what a reader finds in a table.
 type exported struct {
+	// Files has the partition and the number of rows of each data file.
+	Files        []string
 	Names, Types []string
 	Rows         [][]*string
 	Snapshots    int

@@ -95,10 +95,19 @@ func (c Config) properties() (ice.Properties, error) {
 // Lake is a connection to the catalog and its object store. It connects on first use, and is for one goroutine at a time.
 type Lake struct {
 	Config Config
+	// Confirm, unless it is nil, precedes each change of the catalog, and fails if this node may no longer export.
+	Confirm func(context.Context) error
 
 	catalog   icecatalog.Catalog
 	aws       *aws.Config
 	transport *http.Transport
+}
+
+func (l *Lake) confirm(ctx context.Context) error {
+	if l.Confirm == nil {
+		return nil
+	}
+	return l.Confirm(ctx)
 }
 
 // connect returns a context in which all S3 clients share one pool of connections.
@@ -168,5 +177,5 @@ func (l *Lake) Close() {
 	if l.transport != nil {
 		l.transport.CloseIdleConnections()
 	}
-	*l = Lake{Config: l.Config}
+	*l = Lake{Config: l.Config, Confirm: l.Confirm}
 }

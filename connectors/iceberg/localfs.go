@@ -27,18 +27,7 @@ func (f syncedFile) Close() error {
 	return errors.Join(f.Sync(), f.File.Close(), vfs.SyncDir(vfs.Default, filepath.Dir(f.Name())))
 }
 
-func (s syncedFS) MkdirAll(name string) error {
-	if _, err := os.Stat(name); err == nil || name == filepath.Dir(name) {
-		return err
-	}
-	if err := s.MkdirAll(filepath.Dir(name)); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(name, 0o755); err != nil {
-		return err
-	}
-	return vfs.SyncDir(vfs.Default, filepath.Dir(name))
-}
+func (s syncedFS) MkdirAll(name string) error { return vfs.MakeDir(vfs.Default, name) }
 
 func (s syncedFS) Create(name string) (iceio.FileWriter, error) {
 	if err := s.MkdirAll(filepath.Dir(name)); err != nil {

@@ -55,6 +55,9 @@ func (c *commit) expire(ctx context.Context) error {
 	if err := tx.ExpireSnapshots(table.WithRetainLast(keep), table.WithOlderThan(time.Millisecond)); err != nil {
 		return err
 	}
+	if err := c.lake.confirm(ctx); err != nil {
+		return err
+	}
 	before := c.table.Metadata()
 	next, err := tx.Commit(ctx)
 	if err != nil {

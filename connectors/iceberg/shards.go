@@ -23,9 +23,10 @@ type Shards func(ctx context.Context, request []byte) (answers [][]byte, err err
 
 // uploadRequest asks a shard for data files with its rows of a stream. The answer is a list of their encoded manifest entries.
 type uploadRequest struct {
-	Member delta.RelationID
-	Nulls  bool
-	After  log.Position
+	Member      delta.RelationID
+	Nulls       bool
+	PartitionBy string
+	After       log.Position
 	// Table, Schema and Fields are those of the commit that the files are for. See fieldsProperty for Fields.
 	Table  uuid.UUID
 	Schema *ice.Schema
@@ -34,7 +35,7 @@ type uploadRequest struct {
 
 // addFromShards adds the rows that all shards got after a Position.
 func (c *commit) addFromShards(ctx context.Context, after log.Position) (rows int64, err error) {
-	request, err := json.Marshal(uploadRequest{Member: c.target.Member.ID, Nulls: c.target.Nulls, After: after,
+	request, err := json.Marshal(uploadRequest{Member: c.target.Member.ID, Nulls: c.target.Nulls, PartitionBy: c.target.PartitionBy, After: after,
 		Table: c.table.Metadata().TableUUID(), Schema: c.layout.schema(0), Fields: json.RawMessage(c.layout.ids())})
 	if err != nil {
 		return 0, err
@@ -42,13 +43,14 @@ func (c *commit) addFromShards(ctx context.Context, after log.Position) (rows in
 	c.timeout.Stop() // each shard has its own
 	answers, err := c.shards(ctx, request)
 	c.alive()
+	spec, _ := c.spec()
 	for _, answer := range answers {
 		var entries [][]byte
 		if len(answer) > 0 {
 			err = errors.Join(err, json.Unmarshal(answer, &entries))
 		}
 		for _, entry := range entries {
-			f, invalid := codec.DecodeDataFile(entry, *ice.UnpartitionedSpec, c.layout.fileSchema(), formatVersion)
+			f, invalid := codec.DecodeDataFile(entry, spec, c.layout.fileSchema(), formatVersion)
 			if invalid != nil {
 				return 0, invalid
 			}
@@ -66,7 +68,7 @@ func Upload(ctx context.Context, config Config, changes *feed.Feed, v *version.V
 	if err := errors.Join(json.Unmarshal(request, &r), json.Unmarshal(r.Fields, &ids)); err != nil {
 		return nil, err
 	}
-	e := &Exporter{lake: &Lake{Config: config}, feed: changes, target: Target{Member: v.Catalog.MemberByID(r.Member), Nulls: r.Nulls}}
+	e := &Exporter{lake: &Lake{Config: config}, feed: changes, target: Target{Member: v.Catalog.MemberByID(r.Member), Nulls: r.Nulls, PartitionBy: r.PartitionBy}}
 	if e.target.Member != nil {
 		e.rel, _ = v.Catalog.ByID(e.target.Member.Relation)
 	}
@@ -89,9 +91,10 @@ func Upload(ctx context.Context, config Config, changes *feed.Feed, v *version.V
 		if _, err := c.addStored(ctx, v, r.After); err != nil {
 			return err
 		}
+		spec, _ := c.spec()
 		entries := make([][]byte, len(c.added))
 		for i, f := range c.added {
-			if entries[i], err = codec.EncodeDataFile(f, *ice.UnpartitionedSpec, c.layout.fileSchema(), formatVersion); err != nil {
+			if entries[i], err = codec.EncodeDataFile(f, spec, c.layout.fileSchema(), formatVersion); err != nil {
 				return err
 			}
 		}

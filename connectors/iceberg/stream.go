@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -17,7 +18,7 @@ import (
 
 // exportStream appends the rows after a Position. The table may have rows that exist nowhere else, so it is replaced only while none has expired.
 func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.Position) (rows int64, err error) {
-	if err := c.readManifests(); err != nil {
+	if err := cmp.Or(c.evolveSpec(ctx), c.readManifests()); err != nil {
 		return 0, err
 	}
 	operation := table.OpAppend
@@ -51,14 +52,18 @@ func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.
 // addStored adds the rows that this node got after a Position.
 func (c *commit) addStored(ctx context.Context, v *version.Version, after log.Position) (rows int64, err error) {
 	w, projected := &rowWriter{commit: c}, make(row.Row, len(c.layout))
-	err = c.feed.StreamRows(ctx, v, c.rel, after, c.target.Member.Since, func(stored row.Row) error {
-		for i, column := range c.layout {
-			projected[i] = stored[column.place]
-		}
-		rows++
-		return w.add(projected)
-	})
-	if err == nil {
+	read := func(add func(row.Row) error) error {
+		return c.feed.StreamRows(ctx, v, c.rel, after, c.target.Member.Since, func(stored row.Row) error {
+			for i, column := range c.layout {
+				projected[i] = stored[column.place]
+			}
+			rows++
+			return add(projected)
+		})
+	}
+	if c.timeColumn() >= 0 {
+		err = c.addPartitioned(read)
+	} else if err = read(w.add); err == nil {
 		err = w.close()
 	}
 	return rows, err
@@ -88,7 +93,10 @@ func (c *commit) mergeStream(ctx context.Context, at log.Position) error {
 	if err := c.readManifests(); err != nil {
 		return err
 	}
-	files := toMerge(c.ownFiles(), func(f ice.DataFile) (int64, int64) { return f.Count(), f.FileSizeBytes() })
+	var files []ice.DataFile
+	for _, group := range byPartition(c.ownFiles()) {
+		files = append(files, toMerge(group, func(f ice.DataFile) (int64, int64) { return f.Count(), f.FileSizeBytes() })...)
+	}
 	if len(files) == 0 {
 		return nil
 	}
@@ -98,12 +106,20 @@ func (c *commit) mergeStream(ctx context.Context, at log.Position) error {
 	return c.propose(ctx, table.OpReplace, at)
 }
 
-func (c *commit) copyFiles(ctx context.Context, files []ice.DataFile) error {
-	w := &rowWriter{commit: c}
-	for _, f := range files {
-		if err := w.copyFile(ctx, f.FilePath(), func(int) bool { return true }); err != nil {
+// copyFiles writes files again, each into its own partition.
+func (c *commit) copyFiles(ctx context.Context, files []ice.DataFile) (err error) {
+	for _, group := range byPartition(files) {
+		w := &rowWriter{commit: c}
+		w.partition, err = c.partitionOf(group[0])
+		for i := 0; i < len(group) && err == nil; i++ {
+			err = w.copyFile(ctx, group[i].FilePath(), func(int) bool { return true })
+		}
+		if err == nil {
+			err = w.close()
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return w.close()
+	return nil
 }

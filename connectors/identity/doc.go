@@ -6,6 +6,8 @@
 //	origin.go    foreign host names and foreign pages
 //	who.go       Authorization: Basic and Bearer, and the session's cookie
 //	session.go   /v1/login, /v1/logout and /v1/me, for pages
+//	cookie.go    signed cookies, and the logouts that the log keeps
+//	provider.go  the JWTs of an identity provider
 //	tokens.go    /v1/tokens, for programs
 //
 // A browser sends requests for any page that it shows. A page of another site therefore may not change anything. Requests from this

@@ -21,7 +21,10 @@ const Door = "http"
 
 // Options are the middleware's parts.
 type Options struct {
-	Gate *access.Gate
+	Gate     *access.Gate
+	Sessions *Sessions
+	// Provider verifies JWTs. It may be nil.
+	Provider *Provider
 	// Hosts are names that the server is known by beside localhost and the machine's own; "*" is any.
 	Hosts []string
 	// Names are the server's own host names, as advertised to clients. Unlike Hosts, they are not trusted origins.
@@ -32,15 +35,12 @@ type Options struct {
 	Connections int
 	// Admit, unless it is nil, wraps what serves a login and an authenticated request.
 	Admit func(http.Handler) http.Handler
-	// Server keeps the cookies of several servers on one machine apart.
-	Server string
 }
 
 type handler struct {
 	o        Options
 	hosts    map[string]bool
 	origins  *http.CrossOriginProtection
-	sessions sessions
 	places   places
 	own      *http.ServeMux
 	next     http.Handler
@@ -50,7 +50,6 @@ type handler struct {
 // New puts the checks before a handler.
 func New(o Options, next http.Handler) http.Handler {
 	d := &handler{o: o, hosts: map[string]bool{"localhost": true}, origins: http.NewCrossOriginProtection(), next: next, own: http.NewServeMux()}
-	d.sessions.init()
 	if o.Proxies == nil {
 		d.o.Proxies = thisMachine
 	}
@@ -87,7 +86,7 @@ func (d *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v, client := d.visit(r)
 	ctx := access.WithClient(r.Context(), client)
 	err := d.foreign(r, v)
-	if _, own := d.own.Handler(r); err == nil && own == "POST /v1/login" {
+	if _, own := d.own.Handler(r); err == nil && (own == "POST /v1/login" || own == "POST /v1/logout" && d.cookie(r) != "") { // both replace an invalid cookie
 		d.admitted.ServeHTTP(w, r.WithContext(withVisitor(ctx, visitor{visit: v})))
 		return
 	}
@@ -111,6 +110,9 @@ func (d *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		defer release()
+	}
+	if who.by == "session" && who.session.age() > renewAfter {
+		d.setCookie(w, r, d.o.Sessions.issue(ctx, who.session, who.role))
 	}
 	w, r, stop := d.rechecked(w, r.WithContext(access.WithRole(withVisitor(ctx, who), who.role.Name)), who)
 	defer stop()

@@ -45,7 +45,10 @@ type test struct {
 }
 
 func start(t *testing.T, o Options, trusted ...netip.Prefix) *test {
-	o.Gate = access.NewGate(access.NewStore(&properties{now: &log.Properties{}}), trusted)
+	store := &properties{now: &log.Properties{}}
+	o.Gate = access.NewGate(access.NewStore(store), trusted)
+	o.Sessions = &Sessions{Cluster: func() string { return "" }, Store: store, Secret: func(context.Context) ([]byte, error) { return []byte("secret"), nil },
+		Share: func(ctx context.Context, logout []byte) error { return RecordLogout(ctx, store, logout) }}
 	return &test{t, o.Gate, New(o, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(access.RoleOf(r.Context()))) }))}
 }
 
@@ -191,7 +194,7 @@ func TestTokens(t *testing.T) {
 }
 
 func TestSessions(t *testing.T) {
-	d := start(t, Options{Server: "s1"})
+	d := start(t, Options{})
 	d.role("ann", "ä :1", nil)
 	login := func() string {
 		t.Helper()

@@ -67,7 +67,7 @@ func TestRequestEndsWithItsToken(t *testing.T) {
 		t.Fatalf("%+v of %+v", child, parent)
 	}
 	var cause error
-	d.Handler = New(Options{Gate: d.gate}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	d.Handler = New(Options{Sessions: d.Handler.(*handler).o.Sessions, Gate: d.gate}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		d.want(d.ask(here, "DELETE", "/v1/tokens/"+parent.ID, ""), 204, "")
 		select {
 		case <-r.Context().Done():
@@ -88,7 +88,7 @@ func TestBodyAfterRevocation(t *testing.T) {
 	d := start(t, Options{})
 	var token Token
 	_ = json.Unmarshal(d.ask(here, "POST", "/v1/tokens", `{"expires":"1h"}`).Body.Bytes(), &token)
-	d.Handler = New(Options{Gate: d.gate}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	d.Handler = New(Options{Sessions: d.Handler.(*handler).o.Sessions, Gate: d.gate}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d.want(d.ask(here, "DELETE", "/v1/tokens/"+token.ID, ""), 204, "")
 		if b, err := io.ReadAll(r.Body); err == nil || len(b) > 0 {
 			t.Errorf("the route has read %q, %v", b, err)
@@ -105,7 +105,7 @@ func TestNoRoleTakesAllConnections(t *testing.T) {
 	d.role("ann", "", nil)
 	const flood, ann = "Authorization: Basic Zmxvb2Q6", "Authorization: Basic YW5uOg=="
 	open := 0
-	d.Handler = New(Options{Gate: d.gate, Connections: 50}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	d.Handler = New(Options{Sessions: d.Handler.(*handler).o.Sessions, Gate: d.gate, Connections: 50}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if access.RoleOf(r.Context()) != "flood" {
 			return
 		}

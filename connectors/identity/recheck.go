@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log/access"
 )
 
@@ -15,29 +16,19 @@ const recheckEvery = time.Second
 
 // rechecked ends a request's context with access.ErrRevoked when its token or session ends. A password is checked once, as in PostgreSQL.
 func (d *handler) rechecked(w http.ResponseWriter, r *http.Request, who visitor) (_ http.ResponseWriter, _ *http.Request, stop func()) {
-	if who.by != "token" && who.by != "session" {
+	if who.by == "machine" || who.by == "password" {
 		return w, r, func() {}
 	}
-	cookie := d.cookie(r)
 	check := func() error {
-		users := d.o.Gate.Store.Current()
-		if who.by == "session" {
-			if _, ok := d.sessions.find(cookie, users); ok {
-				return nil
-			}
-		} else if _, err := users.TokenRole(who.token); err == nil {
-			return nil
+		if !d.stillValid(who) {
+			return access.ErrRevoked
 		}
-		return access.ErrRevoked
+		return nil
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	watch := time.AfterFunc(recheckEvery, func() {
-		tick := time.NewTicker(recheckEvery)
-		defer tick.Stop()
 		for check() == nil {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
+			if !clock.Sleep(ctx, recheckEvery) {
 				return
 			}
 		}
@@ -49,6 +40,19 @@ func (d *handler) rechecked(w http.ResponseWriter, r *http.Request, who visitor)
 		w, r.Body = u, u
 	}
 	return w, r, func() { watch.Stop(); cancel(nil) }
+}
+
+// stillValid reports whether the credential of a running request has neither expired nor been revoked.
+func (d *handler) stillValid(who visitor) bool {
+	users := d.o.Gate.Store.Current()
+	switch role := users.RoleByOID(who.role.OID); who.by {
+	case "session":
+		return role.MayLogin() == nil && role.Password.Same(who.role.Password) && !d.o.Sessions.ended(who.session)
+	case "jwt":
+		return takesClaims(role) && time.Now().Before(who.expires)
+	}
+	_, err := users.TokenRole(who.token)
+	return err == nil
 }
 
 // upload is the body of a request and the writer of its answer. No route gets bytes that arrive after the token has ended, and whatever

@@ -16,7 +16,7 @@ const (
 	maxPendingBytes   = int64(8 * limit.MiB)
 )
 
-// commits is a worker's state of committing. Many source transactions share one fsync and still are an append each.
+// commits is a worker's state of committing. Many commits share one fsync.
 type commits struct {
 	chain txn.Chain
 	// size is about the bytes of the open transaction, and changed are the tables whose state it must store.

@@ -204,12 +204,15 @@ type sourceType struct {
 	BaseMod       int32
 	// Rules are a domain's default and constraints, as clauses of ALTER DOMAIN.
 	Rules []string
+	// Attributes are the names in a composite type.
+	Attributes []string
 }
 
 func (s *source) describeType(ctx context.Context, oid uint32, mod int32) (t sourceType, err error) {
 	err = s.QueryRow(ctx, `SELECT coalesce((SELECT json_build_object('oid', t.oid::int8, 'schema', nspname, 'name', typname, 'text', format_type(t.oid, $2),
 		'enum', typtype = 'e', 'labels', array(SELECT json_build_object('oid', oid::int8, 'name', enumlabel) FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
 		'element', (SELECT e.oid::int8 FROM pg_type e WHERE e.oid = t.typelem AND e.typarray = t.oid), 'base', typbasetype::int8, 'basemod', typtypmod,
+		'attributes', array(SELECT attname FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
 		'rules', array(SELECT 'SET NOT NULL' WHERE typnotnull
 			UNION ALL SELECT 'SET DEFAULT ' || pg_get_expr(typdefaultbin, 0) WHERE typdefaultbin IS NOT NULL
 			UNION ALL SELECT format('ADD CONSTRAINT %I %s', conname, pg_get_constraintdef(oid)) FROM pg_constraint

@@ -12,7 +12,7 @@
 //	monitor.go     lag, and the alarms of a subscription
 //	alarm.go       the lasting alarm of a table; coverage.go finds what the source did not send; verify.go and resync.go end it
 //
-// Exactly once: each source transaction is one transaction here, which also writes the source's position to the subscription's progress
+// Exactly once: each source transaction is within one transaction here (group.go), which also writes the source's position to the subscription's progress
 // table. A position is confirmed to the source only when it is durable. A worker that meets an error is discarded with its open transaction,
 // and the next one starts from the progress table, exactly as after a crash.
 //

@@ -45,14 +45,15 @@ type monitor struct {
 
 // run drops errors: the worker meets and reports the same ones.
 func (m *monitor) run(ctx context.Context, sub *catalog.Subscription, connection string) {
-	for wait := monitorEvery; ctx.Err() == nil; wait = min(2*wait, monitorTimeout) {
+	backoff := clock.Backoff{First: monitorEvery, Longest: monitorTimeout}
+	for ctx.Err() == nil {
 		if src, err := connect(ctx, sub, connection); err == nil {
 			for m.look(ctx, src) == nil && clock.Sleep(ctx, monitorEvery) {
-				wait = monitorEvery
+				backoff.Reset()
 			}
 			hangUp(src)
 		}
-		clock.Sleep(ctx, wait)
+		backoff.Sleep(ctx)
 	}
 }
 

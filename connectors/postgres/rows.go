@@ -67,7 +67,7 @@ func (to target) parseInto(r row.Row, tuple []field, identityOnly bool) (err err
 		case f.kind == fieldNull:
 			r[place] = row.Null
 		case f.kind == fieldText:
-			if r[place], err = sourceFormat.ParseText(to.rel.Columns[place].Type, f.text); err != nil {
+			if err = sourceFormat.ParseInto(&r[place], to.rel.Columns[place].Type, f.text); err != nil {
 				return fmt.Errorf("column %q: %w", to.columns[i].Name, err)
 			}
 		}

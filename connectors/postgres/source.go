@@ -220,11 +220,12 @@ func (n snapshot) sees(xid uint32) bool {
 
 // awaitVisible waits until queries see a transaction. The stream has it earlier, by as long as a synchronous standby takes.
 func (s *source) awaitVisible(ctx context.Context, xid uint32) error {
-	for wait := time.Millisecond; ; wait = min(2*wait, time.Second) {
+	backoff := clock.Backoff{First: time.Millisecond, Longest: time.Second}
+	for {
 		if n, err := s.snapshot(ctx); err != nil || n.sees(xid) {
 			return err
 		}
-		clock.Sleep(ctx, wait)
+		backoff.Sleep(ctx)
 	}
 }
 

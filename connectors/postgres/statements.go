@@ -65,10 +65,10 @@ func (s *Subscriber) Execute(ctx context.Context, r *session.Replica, st *plan.S
 	return x.notices, nil
 }
 
-// reachSource fails on a paused copy, which must not touch the original's slot. Each step that connects calls it first.
-func (x *statement) reachSource() error {
+// reachSource fails on a paused copy and on a former leader, which must not touch the slot. Each step that connects calls it first.
+func (x *statement) reachSource(ctx context.Context) error {
 	if !x.subscriber.o.Paused {
-		return nil
+		return x.subscriber.o.Confirm(ctx)
 	}
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "a paused copy cannot connect to the source of subscription %q", x.Name).
 		WithHint("To drop it and leave its slot: ALTER SUBSCRIPTION %s DISABLE; ALTER SUBSCRIPTION %[1]s SET (slot_name = NONE); DROP SUBSCRIPTION %[1]s; "+
@@ -183,7 +183,7 @@ func (x *statement) alter(ctx context.Context) error {
 		return x.store(ctx, func(p *progress) error { return x.accept(ctx, p) })
 	}
 	if on, named := x.Flags["failover"]; named && x.sub.Slot != "" {
-		if err := x.reachSource(); err != nil {
+		if err := x.reachSource(ctx); err != nil {
 			return err
 		}
 		if err := setFailover(ctx, &x.sub, x.connection, on); err != nil {
@@ -222,7 +222,7 @@ func (x *statement) store(ctx context.Context, change func(*progress) error) err
 
 // refresh stores the subscription with the tables that its publications have now.
 func (x *statement) refresh(ctx context.Context, createsSlot bool) error {
-	if err := x.reachSource(); err != nil {
+	if err := x.reachSource(ctx); err != nil {
 		return err
 	}
 	src, err := connect(ctx, &x.sub, x.connection)
@@ -385,7 +385,7 @@ func (x *statement) dropSlotHint() string {
 
 func (x *statement) drop(ctx context.Context) error {
 	if x.sub.Slot != "" {
-		if err := x.reachSource(); err != nil {
+		if err := x.reachSource(ctx); err != nil {
 			return err
 		}
 		dropped, err := dropSlot(ctx, &x.sub, x.connection)

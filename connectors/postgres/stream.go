@@ -36,12 +36,17 @@ type stream struct {
 	conn    *pgconn.PgConn
 	status  *status
 	batches chan []frame
+	// confirmTerm is Options.Confirm.
+	confirmTerm func(context.Context) error
 
 	received, reported        lsn
 	sent, receipt, reportedAt time.Time
 }
 
-func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscription, from lsn, st *status) (*stream, error) {
+func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscription, from lsn, st *status, confirmTerm func(context.Context) error) (*stream, error) {
+	if err := confirmTerm(ctx); err != nil { // a former leader would keep the slot from its successor
+		return nil, err
+	}
 	args := []string{"proto_version '2'", "publication_names " + sql.Literal(list(sub.Publications, sql.Quote))}
 	if sub.Streaming {
 		args = append(args, "streaming 'on'")
@@ -53,7 +58,7 @@ func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscrip
 	if stateOf(err) == codes.ObjectInUse {
 		err = explain(err).WithHint("If this lasts, another client reads the slot, or a former leader that hangs. On the source: SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s;", sql.Literal(sub.Slot))
 	}
-	return &stream{conn: conn, status: st, batches: make(chan []frame, queuedBatches), receipt: time.Now()}, err
+	return &stream{conn: conn, status: st, confirmTerm: confirmTerm, batches: make(chan []frame, queuedBatches), receipt: time.Now()}, err
 }
 
 func (s *stream) run(ctx context.Context) error {
@@ -152,6 +157,11 @@ func (s *stream) report(ctx context.Context) error {
 	ping := time.Since(s.reportedAt) >= pingEvery
 	if at == s.reported && !ping {
 		return nil
+	}
+	if at != s.reported {
+		if err := s.confirmTerm(ctx); err != nil {
+			return err
+		}
 	}
 	s.reported, s.reportedAt = at, time.Now()
 	if err := s.conn.Conn().SetWriteDeadline(time.Now().Add(connectTimeout)); err != nil {

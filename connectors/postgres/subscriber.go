@@ -37,6 +37,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Paused says that Run is not called. Statements that would reach the source are refused.
 	Paused bool
+	// Confirm precedes each change of a slot on the source, and fails if another node has taken the lead.
+	Confirm func(context.Context) error
 }
 
 // Subscriber runs all subscriptions. It implements session.Subscriber.
@@ -176,15 +178,18 @@ func (s *Subscriber) resume(ctx context.Context, id delta.RelationID) {
 // supervise runs one worker after another.
 func (s *Subscriber) supervise(ctx context.Context, sub *catalog.Subscription, st *status, logger *slog.Logger) {
 	logged := ""
-	for wait := minRetry; ; wait = min(2*wait, maxRetry) {
+	backoff := clock.Backoff{First: minRetry, Longest: maxRetry}
+	for {
 		before := st.read().Durable
 		e := explain(s.work(ctx, sub, st, logger))
 		if ctx.Err() != nil {
 			return
 		}
 		if st.update(func(v *statusValues) { v.verified = false }); st.read().Durable != before {
-			wait, logged = minRetry, ""
+			backoff.Reset()
+			logged = ""
 		}
+		wait := backoff.Next()
 		// A lost race with a user's transaction, or a slot that our last connection still holds, is an error only when it lasts.
 		race := strings.HasPrefix(string(e.State), "40") || e.State == codes.ObjectInUse
 		if race && wait < time.Second {
@@ -222,7 +227,7 @@ func (s *Subscriber) work(ctx context.Context, sub *catalog.Subscription, st *st
 		return err
 	}
 	defer hangUp(src)
-	w := &worker{progress: p, src: src, status: st, logger: logger, dir: s.o.Dir, spools: map[uint32]*spool{}}
+	w := &worker{progress: p, src: src, status: st, logger: logger, dir: s.o.Dir, confirmTerm: s.o.Confirm, spools: map[uint32]*spool{}}
 	return w.run(ctx)
 }
 

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -18,6 +19,10 @@ type localType struct {
 	source string
 	// lacking says that values are kept in their text form.
 	lacking bool
+	// readable is a type whose existing columns can take the text form of a lacking type, or 0. For a composite type or its array,
+	// they must have these attributes.
+	readable   row.OID
+	attributes []string
 }
 
 type typeKey struct {
@@ -41,7 +46,13 @@ func (d *definer) typeOf(ctx context.Context, oid uint32, mod int32) (localType,
 		// An array of a domain over an array has no counterpart here.
 		if e, err = d.typeOf(ctx, st.Element, mod); !e.lacking && !strings.HasSuffix(e.base, "[]") {
 			t = localType{name: e.base + "[]", base: e.base + "[]", oid: row.T(e.oid).Array().OID}
+		} else if e.readable != 0 {
+			t.readable, t.attributes = row.ArrayOf(e.readable), e.attributes
 		}
+	case len(st.Attributes) > 0:
+		t.readable, t.attributes = row.Record, st.Attributes
+	case slices.Contains([]row.OID{row.Bit, row.VarBit, row.XID8}, row.OID(oid)):
+		t.readable = row.OID(oid)
 	case st.Enum:
 		t, err = d.enum(ctx, st)
 	case st.Base != 0:
@@ -96,6 +107,10 @@ func (t localType) translate(expression string) string {
 
 // fits reports whether a column of an existing table can take values of the type. Single values may still be too large for it.
 func (t localType) fits(column row.Type) bool {
+	if column.OID == t.readable {
+		fields, _ := cmp.Or(column.Element(), column).Fields()
+		return slices.EqualFunc(fields, t.attributes, func(f row.Field, name string) bool { return f.Name == name })
+	}
 	return related(column.OID, t.oid) || column.OID == row.Text || column.OID == row.VarChar || row.IsEnum(column.OID) && row.IsEnum(t.oid)
 }
 

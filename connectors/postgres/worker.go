@@ -31,6 +31,8 @@ type worker struct {
 	status *status
 	logger *slog.Logger
 	dir    string
+	// confirmTerm is Options.Confirm.
+	confirmTerm func(context.Context) error
 	// fail ends the worker from another goroutine.
 	fail context.CancelCauseFunc
 
@@ -47,6 +49,7 @@ type worker struct {
 	// root is the table that the stream has just announced. A partition whose changes it sends under that name is announced next.
 	root *table
 
+	group group
 	commits
 	copies
 }
@@ -85,7 +88,7 @@ func (w *worker) run(ctx context.Context) error {
 	if w.verifying = w.position.last >= confirmed; w.verifying {
 		from = w.position.last
 	}
-	if w.stream, err = startStream(ctx, repl, w.sub, from, w.status); err != nil {
+	if w.stream, err = startStream(ctx, repl, w.sub, from, w.status, w.confirmTerm); err != nil {
 		return err
 	}
 	if !w.verifying {
@@ -163,7 +166,7 @@ func (w *worker) loop(ctx context.Context) (err error) {
 
 // takeFrames applies the frames that have arrived, and waits for more until a transaction is whole.
 func (w *worker) takeFrames(ctx context.Context) error {
-	for n := 0; w.tx.open || n < framesPerTurn && len(w.queue)+len(w.stream.batches) > 0; n++ {
+	for n := 0; w.tx.open || w.group.open || n < framesPerTurn && len(w.queue)+len(w.stream.batches) > 0; n++ {
 		if len(w.queue) == 0 {
 			select {
 			case w.queue = <-w.stream.batches:
@@ -278,9 +281,12 @@ func (w *worker) begin(m *message) error {
 
 func (w *worker) end(ctx context.Context, at lsn) error {
 	w.tx.open, w.reached = false, max(w.reached, at)
-	if w.tx.changes == 0 {
+	if w.tx.changes == 0 && !w.group.open {
 		return nil
 	}
 	w.position.last, w.position.lastTime = w.tx.commit, w.tx.at.UnixMicro()
+	if w.group.open = w.joinsNext(); w.group.open {
+		return nil
+	}
 	return w.commit(ctx)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/connectors/iceberg"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -54,13 +55,15 @@ func (j *job) export(ctx context.Context) error {
 		return err
 	}
 	pub := j.publication
-	e := &exporter{job: j, lake: &iceberg.Lake{Config: j.o.Iceberg}, unsaved: make([]int64, len(j.members))}
+	e := &exporter{job: j, lake: &iceberg.Lake{Config: j.o.Iceberg, Confirm: j.term.Confirm}, unsaved: make([]int64, len(j.members))}
 	defer e.lake.Close()
 	for _, m := range j.members {
 		e.tables = append(e.tables, iceberg.NewExporter(e.lake, j.o.Bus.Feed, iceberg.Target{Member: m, Source: source, Owner: pub.OwnerID(),
-			TakeOver: pub.Option("take_over"), Nulls: pub.Option("on_unsupported") == "null", Dir: filepath.Join(j.o.ExportDir, fmt.Sprint(m.ID))}))
+			TakeOver: pub.Option("take_over"), Nulls: pub.Option("on_unsupported") == "null", PartitionBy: pub.Option("partition_by"),
+			Dir: filepath.Join(j.o.ExportDir, fmt.Sprint(m.ID))}))
 	}
-	for pause := firstPause; ; {
+	backoff := clock.Backoff{First: firstPause}
+	for {
 		began := time.Now()
 		defined, err := e.round(ctx)
 		if !defined || ctx.Err() != nil {
@@ -68,10 +71,10 @@ func (j *job) export(ctx context.Context) error {
 		}
 		wait := duration(pub, "commit_every") - time.Since(began)
 		if j.report(&j.writeFault, err); err == nil {
-			pause = firstPause
+			backoff.Reset()
 		} else {
 			e.lake.Close()
-			wait, pause = retryAfter(pause, time.Since(began), duration(pub, "commit_every"))
+			wait = retryAfter(&backoff, time.Since(began), duration(pub, "commit_every"))
 		}
 		select {
 		case <-time.After(wait):
@@ -82,11 +85,11 @@ func (j *job) export(ctx context.Context) error {
 	}
 }
 
-// retryAfter returns how long to wait after a round that took so long and failed, and the next pause. A costly round rests longer, but
+// retryAfter returns how long to wait after a round that took so long and failed. A costly round rests longer, but
 // within a bound: it may only have waited for a node or a store.
-func retryAfter(pause, took, every time.Duration) (wait, next time.Duration) {
-	longest := max(longestPause, every)
-	return min(pause+took, longest), min(2*pause, longest)
+func retryAfter(backoff *clock.Backoff, took, every time.Duration) time.Duration {
+	backoff.Longest = max(longestPause, every)
+	return min(backoff.Next()+took, backoff.Longest)
 }
 
 // source identifies this database to Iceberg tables.

@@ -80,8 +80,9 @@ func TestEventsOverAFailover(t *testing.T) {
 	checkNumbered(t, c)
 }
 
-func TestShardedStreamIsRefused(t *testing.T) {
+func TestViewOfShardedStream(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE e (k int) WITH (append_only, partitions = 2, shard_key = 'k')", "CREATE VIEW v AS SELECT k FROM e")
-	nodetest.Refused(t, c, "CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')", "0A000")
+	nodetest.Exec(t, c, "CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')", "INSERT INTO e SELECT generate_series(1, 9)")
+	nodetest.Eventually(t, c, "SELECT count(*), count(DISTINCT _value) FROM out", "9|9")
 }

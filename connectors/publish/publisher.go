@@ -65,6 +65,8 @@ type Options struct {
 type Term struct {
 	Log     log.Log
 	Schemas *schemas.Store
+	// Confirm precedes each effect outside the log, and fails if another node has taken the lead.
+	Confirm func(context.Context) error
 }
 
 // Publisher runs all publications.
@@ -188,7 +190,7 @@ func (p *Publisher) Awaits(snap *catalog.Snapshot, id delta.RelationID, at log.P
 
 // Run is Lead for a node that always leads.
 func (p *Publisher) Run(ctx context.Context) error {
-	return p.Lead(ctx, Term{Log: p.o.Log, Schemas: p.o.Schemas})
+	return p.Lead(ctx, Term{Log: p.o.Log, Schemas: p.o.Schemas, Confirm: context.Context.Err})
 }
 
 // Lead runs the publications of the catalog until ctx ends, from the places that the log has. Recovery must be over.
@@ -309,7 +311,8 @@ func (j *job) stop() {
 
 // repeat starts work again from the stored progress whenever it fails.
 func (j *job) repeat(ctx context.Context, work func(context.Context) error, fault *atomic.Pointer[error]) {
-	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, longestPause) {
+	backoff := clock.Backoff{First: firstPause, Longest: longestPause}
+	for ctx.Err() == nil {
 		err := j.ledger.load(ctx)
 		if err == nil {
 			err = guarded(ctx, work)
@@ -318,7 +321,7 @@ func (j *job) repeat(ctx context.Context, work func(context.Context) error, faul
 			return
 		}
 		j.report(fault, err)
-		clock.Sleep(ctx, pause)
+		backoff.Sleep(ctx)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -37,7 +38,7 @@ func TestRetryAfterAStalledRound(t *testing.T) {
 	for _, c := range []struct{ took, every, want time.Duration }{
 		{time.Second, time.Second, firstPause + time.Second}, {5 * time.Minute, time.Second, longestPause}, {5 * time.Minute, time.Minute, time.Minute},
 	} {
-		if wait, _ := retryAfter(firstPause, c.took, c.every); wait != c.want {
+		if wait := retryAfter(&clock.Backoff{First: firstPause}, c.took, c.every); wait != c.want {
 			t.Errorf("after a round of %v, with commits every %v, the export waits %v, want %v", c.took, c.every, wait, c.want)
 		}
 	}

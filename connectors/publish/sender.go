@@ -108,6 +108,9 @@ func (j *job) send(ctx context.Context) error {
 		if !clock.Sleep(ctx, time.Until(client.NotBefore())) {
 			return ctx.Err()
 		}
+		if err := j.term.Confirm(ctx); err != nil {
+			return err
+		}
 		err := client.Post(ctx, m.ID, m.Payload)
 		if ctx.Err() == nil {
 			j.report(&j.sendFault, err)

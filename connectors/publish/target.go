@@ -67,6 +67,7 @@ type destination struct {
 	// checked is the batch in which the topic was last found writable.
 	checked   int64
 	compacted bool
+	shardKey  shardKey
 	// past and future are how far a record's timestamp may be from now, in milliseconds.
 	past, future int64
 }
@@ -203,6 +204,7 @@ func (t *target) destination(ctx context.Context, name string) (*destination, er
 	if d.topic, err = findTopic(t.o.Log, name); err != nil {
 		return nil, err
 	}
+	d.shardKey = t.findShardKey(d.topic)
 	_, d.compacted = d.topic.Cleanup()
 	d.past, d.future = d.topic.Number("message.timestamp.before.max.ms"), d.topic.Number("message.timestamp.after.max.ms")
 	d.checked, t.destinations[name] = t.batch, d
@@ -247,7 +249,7 @@ func (t *target) address(ctx context.Context, r row.Row) (a address, err error) 
 		return a, faultf(codes.NullValueNotAllowed, "the key is NULL, and topic %q is compacted", name)
 	}
 	if t.publication.Endpoint == "" { // a webhook's records stay in one partition, also when the topic gets more
-		a.partition = ingest.PartitionOf(a.key, a.topic.Partitions)
+		a.partition = t.partitionOf(&a, r)
 	}
 	if t.records.Partition < 0 {
 		return a, nil
@@ -310,6 +312,7 @@ func (t *target) send(ctx context.Context, add recordWriter, c *feed.Change, now
 		return err
 	}
 	if t.query != nil || t.records.InputKey != nil || t.records.InputTime >= 0 {
+		copy(t.input, c.Stored)
 		for n, v := range c.Row() {
 			t.input[t.sourceColumns[n]] = v
 		}

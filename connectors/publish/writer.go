@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -48,6 +49,7 @@ type writer struct {
 	warned time.Time
 	// stored is when the places of all members were stored last, flushed when the views' heap was flushed last.
 	stored, flushed time.Time
+	storedAt        log.Position
 }
 
 // write runs until it fails; nil: the publication has another definition.
@@ -216,9 +218,13 @@ func (w *writer) encode(ctx context.Context, batch []bus.Event) (part, error) {
 
 // commit appends the records together with the places of the members that they are of. whole says that they end the batch that was read last.
 func (w *writer) commit(ctx context.Context, p part, whole bool) error {
-	all := whole && time.Since(w.stored) >= storeEvery
+	var erased log.Position // the purge of an erasure waits until the stored places have passed it
+	if list := w.o.Catalog.Erasures(); len(list) > 0 {
+		erased = list[len(list)-1].At
+	}
+	all := whole && (time.Since(w.stored) >= storeEvery || w.storedAt.Less(erased) && !w.events.Position().Less(erased))
 	if all {
-		w.stored = time.Now()
+		w.stored, w.storedAt = time.Now(), w.events.Position()
 	}
 	made, views := map[delta.RelationID]*progress{}, false
 	for i, m := range w.members {

@@ -17,8 +17,12 @@ func TestBuiltFilesAreNew(t *testing.T) {
 		t.Skip("builds the pages")
 	}
 	node, modules := testenv.NodeProject(t, "web")
-	dir := t.TempDir()
-	for _, name := range []string{"src", "public", "index.html", "package.json", "svelte.config.js", "tsconfig.json", "vite.config.ts"} {
+	dir := filepath.Join(t.TempDir(), "studio", "web")
+	const client = "../../clients/typescript"
+	if err := os.CopyFS(filepath.Join(dir, client, "src"), os.DirFS(filepath.Join("web", client, "src"))); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"src", "public", "index.html", "package.json", "svelte.config.js", "tsconfig.json", "vite.config.ts", client + "/package.json", client + "/tsconfig.json"} {
 		from := filepath.Join("web", name)
 		info, err := os.Stat(from)
 		if err == nil && info.IsDir() {

@@ -39,7 +39,7 @@ func familyOf(t row.Type) family {
 	case row.JSON, row.JSONB:
 		return documents
 	}
-	if info, ok := t.Info(); t.OID == row.Bytea || row.IsEnum(t.OID) || ok && info.Category == 'S' {
+	if info, ok := t.Info(); t.OID == row.Bytea || t.OID == row.VarBit || t.OID == row.RefCursor || row.IsEnum(t.OID) || ok && info.Category == 'S' {
 		return texts
 	}
 	return others

@@ -53,6 +53,9 @@ func TestSubscriptionEndsWithAccess(t *testing.T) {
 			if one.name != "nologin" {
 				nodetest.Exec(t, c, names("INSERT INTO $s.t VALUES (2, 'later')"))
 			}
+			if strings.Contains(one.give+one.take, "ROW LEVEL SECURITY") { // the user can go on with the rows that policies show
+				sub.want("must_resnapshot  null null")
+			}
 			sub.want("error  null null")
 		})
 	}

@@ -23,11 +23,14 @@ var eventFormat = &feed.Format{Append: func(dst, text []byte, id string, again b
 	return append(dst, '\n')
 }}
 
-func serveEvents(w http.ResponseWriter, r *http.Request, relation string, s *feed.Subscription) {
-	h := w.Header()
+func setEventHeaders(h http.Header) {
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no")
+}
+
+func serveEvents(w http.ResponseWriter, r *http.Request, relation string, run runner) {
+	setEventHeaders(w.Header())
 	c := http.NewResponseController(w)
 	write := func(batches ...*feed.Batch) error {
 		_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -43,7 +46,7 @@ func serveEvents(w http.ResponseWriter, r *http.Request, relation string, s *fee
 		}
 		return c.Flush()
 	}
-	if err := s.Run(r.Context(), write); revoked(r) {
+	if err := run(r.Context(), write); revoked(r) {
 		_ = write(failure(relation, access.ErrRevoked))
 	} else if r.Context().Err() == nil && err != nil {
 		_ = write(failure(relation, err))

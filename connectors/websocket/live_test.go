@@ -38,14 +38,11 @@ func TestLiveQuery(t *testing.T) {
 		sub.want(`change delete {"id":1,"twice":"62"} null`)
 	}
 	for query, reason := range map[string]string{
-		"SELECT count(*) FROM t":                "it aggregates rows",
-		"SELECT * FROM t a JOIN t b USING (id)": "it joins relations",
-		"SELECT * FROM t LIMIT 1":               "it has a LIMIT",
-		"SELECT now(), id FROM t":               "now() changes by itself",
-		"SELECT 1":                              "it reads no table or view",
-		"SELECT nope FROM t":                    `column \"nope\" does not exist`,
-		"DELETE FROM t":                         "DELETE cannot be kept live",
-		"SELECT DISTINCT name FROM t":           "it has DISTINCT",
+		"SELECT * FROM t FOR UPDATE":    "SELECT FOR UPDATE",
+		"SELECT pg_sleep(1)":            "pg_sleep()",
+		"SELECT * FROM t WHERE id = $1": "has 1 parameters",
+		"SELECT nope FROM t":            `column \"nope\" does not exist`,
+		"DELETE FROM t":                 "DELETE cannot be kept live",
 	} {
 		_, resp, err := websocket.Dial(t.Context(), "ws://"+s.HTTP+"/v1/subscribe?query="+url.QueryEscape(query), nil)
 		if err == nil || resp == nil || resp.StatusCode < 400 {
@@ -108,7 +105,7 @@ func quiet(t *testing.T, s *nodetest.Server) string {
 		Query: func(ctx context.Context, user, text string) (feed.Query, error) {
 			return s.Database().Live(ctx, user, text)
 		}})
-	server := httptest.NewServer(door.Handler(f))
+	server := httptest.NewServer(door.Handler(f, nil))
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String()
 }
@@ -181,7 +178,7 @@ func TestRightsOfSubscribers(t *testing.T) {
 		Query: func(ctx context.Context, user, text string) (feed.Query, error) {
 			return s.Database().Live(ctx, user, text)
 		}})
-	h := door.Handler(f)
+	h := door.Handler(f, nil)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r.WithContext(access.WithRole(r.Context(), "bob")))
 	}))

@@ -1,6 +1,7 @@
 package websocket
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/fault"
 	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/connectors/live"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/access"
 )
@@ -29,34 +31,37 @@ const (
 )
 
 // Handler serves /v1/subscribe over both protocols.
-func Handler(f *feed.Feed) http.Handler {
+func Handler(f *feed.Feed, hub *live.Hub) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if multiplexed(r) {
+			serveMultiplexed(w, r, hub)
+			return
+		}
 		q, err := request(r)
-		var s *feed.Subscription
+		var run runner
 		if err == nil {
-			s, err = f.Open(r.Context(), q)
+			run, err = open(r, f, hub, q)
 		}
 		socket := strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 		switch {
 		case err != nil && socket && q.From != "" && errs.Is(err, errs.Invalid):
 			refuseSocket(w, r, q.Relation, err) // a token that is no good: a page can read frames, not a handshake's status
 		case err != nil:
-			fault.Write(w, err)
+			refuse(w, q, err)
 		case socket:
-			serveSocket(w, r, q.Relation, s)
+			serveSocket(w, r, q.Relation, run)
 		default:
-			serveEvents(w, r, q.Relation, s)
+			serveEvents(w, r, q.Relation, run)
 		}
 	})
 }
 
+func user(ctx context.Context) string { return cmp.Or(access.RoleOf(ctx), access.Bootstrap) }
+
 func request(r *http.Request) (feed.Request, error) {
 	v := r.URL.Query()
-	q := feed.Request{User: access.RoleOf(r.Context()), Relation: v.Get("relation"), Query: v.Get("query"), From: v.Get("from"),
+	q := feed.Request{User: user(r.Context()), Relation: v.Get("relation"), Query: v.Get("query"), From: v.Get("from"),
 		Authenticated: access.RecheckOf(r.Context())}
-	if q.User == "" {
-		q.User = "miracledb"
-	}
 	if text := v.Get("snapshot"); text != "" {
 		snapshot, err := strconv.ParseBool(text)
 		if err != nil {
@@ -86,7 +91,7 @@ var socketFormat = &feed.Format{Append: func(dst, text []byte, _ string, _ bool)
 
 func accept(w http.ResponseWriter, r *http.Request) (*websocket.Conn, *frameConn, error) {
 	h := &hijacker{ResponseWriter: w}
-	conn, err := websocket.Accept(h, r, &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled})
+	conn, err := websocket.Accept(h, r, &websocket.AcceptOptions{Subprotocols: []string{subprotocol}, CompressionMode: websocket.CompressionDisabled})
 	if err == nil {
 		conn.SetReadLimit(maxClientFrame)
 	}
@@ -99,35 +104,46 @@ func refuseSocket(w http.ResponseWriter, r *http.Request, relation string, why e
 	}
 }
 
-func serveSocket(w http.ResponseWriter, r *http.Request, relation string, s *feed.Subscription) {
+func serveSocket(w http.ResponseWriter, r *http.Request, relation string, run runner) {
 	conn, raw, err := accept(w, r)
-	if err != nil {
-		return // Accept has answered
+	if err != nil { // Accept has answered
+		_ = run(r.Context(), func(...*feed.Batch) error { return err })
+		return
 	}
-	// The client's frames are read so that its close and pings are seen. Reading goes on until our own close was answered.
+	converse(r, conn, raw, relation, func(context.Context, []byte) {}, func(ctx context.Context) error {
+		return run(ctx, func(batches ...*feed.Batch) error {
+			if len(batches) == 0 {
+				return raw.ping()
+			}
+			return raw.send(batches)
+		})
+	})
+}
+
+// converse passes the client's messages to read while serve runs, and then closes the connection.
+func converse(r *http.Request, conn *websocket.Conn, raw *frameConn, relation string, read func(context.Context, []byte), serve func(context.Context) error) {
+	// Reading also sees the client's close and pings, so it goes on until our own close was answered.
 	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
 	go func() {
 		defer cancel()
 		for {
-			if _, _, err := conn.Read(context.WithoutCancel(ctx)); err != nil {
+			_, message, err := conn.Read(context.WithoutCancel(ctx))
+			if err != nil {
 				return
 			}
+			read(ctx, message)
 		}
 	}()
-	err = s.Run(ctx, func(batches ...*feed.Batch) error {
-		if len(batches) == 0 {
-			return raw.ping()
-		}
-		return raw.send(batches)
-	})
+	err := serve(ctx)
+	gone := ctx.Err() != nil
+	cancel()
 	switch {
 	case revoked(r):
 		err = access.ErrRevoked
 	case r.Context().Err() != nil:
 		err = errs.New(errs.Unavailable, "the server is stopping")
-	case ctx.Err() != nil:
-		_ = conn.CloseNow() // the client has gone
+	case gone:
+		_ = conn.CloseNow()
 		return
 	}
 	part(conn, raw, relation, err)
@@ -138,16 +154,16 @@ func revoked(r *http.Request) bool { return errors.Is(context.Cause(r.Context())
 // failure is the message that says why a subscription ends.
 func failure(relation string, why error) *feed.Batch {
 	f := fault.Of(why)
-	return feed.NewBatch(&feed.Frame{Type: "error", Relation: relation, Code: f.Code, Message: f.Message})
+	return feed.NewBatch(&feed.Frame{Type: "error", Relation: relation, Code: f.Code, Message: f.Message, Hint: f.Hint})
 }
 
 // part tells the client why the subscription ends, in a frame and in the close.
 func part(conn *websocket.Conn, raw *frameConn, relation string, why error) {
 	code := websocket.StatusPolicyViolation
-	switch errs.KindOf(why) {
-	case errs.Unavailable, errs.Canceled:
+	switch {
+	case transient(why):
 		code = websocket.StatusGoingAway
-	case errs.Internal, errs.Corrupt:
+	case errs.KindOf(why) == errs.Internal, errs.KindOf(why) == errs.Corrupt:
 		code = websocket.StatusInternalError
 	}
 	if code != websocket.StatusGoingAway {

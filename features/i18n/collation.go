@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const suffix = "-x-icu" // as PostgreSQL names ICU's collations
@@ -73,7 +74,7 @@ func key(s, collation string) ([]byte, error) {
 
 func collationKey(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	k, err := key(args[0].Str(), args[1].Str())
-	if err == nil && ctx != nil && ctx.ReleasedLocales {
+	if err == nil && ctx.Predates(catalog.LocaleSemantics) {
 		k = releasedKey(args[0].Str(), args[1].Str())
 	}
 	return row.NewBytes(k), err

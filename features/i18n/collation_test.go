@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 func postgres(t *testing.T) func(sql string, args ...any) []string {
@@ -126,7 +127,8 @@ func TestUnaccent(t *testing.T) {
 // TestReleasedResults: the definitions of earlier releases are replayed with the results of those.
 func TestReleasedResults(t *testing.T) {
 	for released, want := range map[bool]string{true: "true чаиныи", false: "false чайный"} {
-		ctx, name := &expr.Ctx{ReleasedLocales: released}, row.NewText("nb-x-icu")
+		mapping := map[bool]catalog.Semantics{true: catalog.TextSemantics, false: catalog.CurrentMapping}[released]
+		ctx, name := expr.ForDefinition(&catalog.Relation{Kind: catalog.Table, Version: 1, Mapping: mapping}), row.NewText("nb-x-icu")
 		a, _ := collationKey(ctx, []row.Value{row.NewText("Ås"), name})
 		b, _ := collationKey(ctx, []row.Value{row.NewText("Berg"), name})
 		bare, _ := unaccent(ctx, []row.Value{row.NewText("чайный")})

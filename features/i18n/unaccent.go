@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // unaccentRules is the table of PostgreSQL 15's extension, which derives it from Unicode and CLDR: a character, and what replaces it.
@@ -38,7 +39,7 @@ func unaccent(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 	if !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		return args[len(args)-1], nil
 	}
-	if ctx != nil && ctx.ReleasedLocales {
+	if ctx.Predates(catalog.LocaleSemantics) {
 		return row.NewText(releasedUnaccent(s)), nil
 	}
 	var out strings.Builder

@@ -60,6 +60,8 @@ def with_pyiceberg():
         snapshot = table.current_snapshot()
         details = {"types": [str(f.field_type) for f in table.schema().fields], "snapshots": len(table.snapshots()),
                    "summary": snapshot.summary.additional_properties if snapshot else {}}
+        files = [(table.specs()[task.file.spec_id].fields, task.file) for task in table.scan().plan_files()]
+        details["files"] = sorted(f"{spec[0].transform}[{f.partition[0]}]:{f.record_count}" if spec else f"[]:{f.record_count}" for spec, f in files)
         return table.scan().to_arrow(), details
 
     return read

@@ -122,6 +122,8 @@ const tests = {
     await grid.getByText('4,321').waitFor()
     const took = Date.now() - began
     if (took > 1000 * (Number(process.env.SLOWER) || 1)) throw new Error(`it took ${took} ms`)
+    same(await page.getByText('polled').count(), 0)
+    await shot('live')
     await page.keyboard.press('Escape')
   },
 

@@ -59,7 +59,7 @@ func newKey(file string) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := makeDir(vfs.Default, filepath.Dir(file)); err != nil {
+	if err := vfs.MakeDir(vfs.Default, filepath.Dir(file)); err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(file+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)

@@ -69,7 +69,7 @@ type Tree struct {
 // Open opens the tree in a folder; a missing one is empty. Errors: Corrupt, when the files do not match the head.
 func Open(fs vfs.FS, dir string) (*Tree, error) {
 	t := &Tree{fs: fs, dir: dir}
-	if err := makeDir(fs, dir); err != nil {
+	if err := vfs.MakeDir(fs, dir); err != nil {
 		return nil, err
 	}
 	err := t.open()
@@ -310,47 +310,11 @@ func (g *growth) save(next int64) error {
 	if err != nil {
 		return err
 	}
-	if err := writeFile(t.fs, t.path(headFile), append(b, '\n')); err != nil {
+	if err := vfs.Replace(t.fs, t.path(headFile), append(b, '\n')); err != nil {
 		return err
 	}
 	t.head, t.stored = g.next, g.next
 	return nil
-}
-
-// makeDir durably creates a folder and its parents.
-func makeDir(fs vfs.FS, dir string) error {
-	if _, err := fs.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	above := filepath.Dir(dir)
-	if above != dir {
-		if err := makeDir(fs, above); err != nil {
-			return err
-		}
-	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	return vfs.SyncDir(fs, above)
-}
-
-// writeFile replaces a small file atomically and durably.
-func writeFile(fs vfs.FS, name string, b []byte) error {
-	f, err := fs.Create(name+".new", vfs.WriteCategory)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := fs.Rename(name+".new", name); err != nil {
-		return err
-	}
-	return vfs.SyncDir(fs, filepath.Dir(name))
 }
 
 // run reads one run.

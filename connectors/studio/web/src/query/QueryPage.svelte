@@ -2,7 +2,7 @@
   import { untrack } from 'svelte'
   import { told } from '../lib/api'
   import { copy, csv, json, markdown, parquet, save } from '../lib/export'
-  import { duration, lag, plural } from '../lib/format'
+  import { duration, plural } from '../lib/format'
   import { past } from '../lib/past.svelte'
   import { root } from '../lib/root'
   import { go, route } from '../lib/router.svelte'
@@ -199,7 +199,7 @@
     <button class="wide" title="How the statement under the cursor runs" onclick={explain}>Explain</button>
     {#if run?.live}
       <button class="plain live" aria-pressed="true" title="Stop following (Esc)" onclick={() => run.cancel()}><span class="dot"></span> Live</button>
-      <span class="dim num cut">{run.waiting ? 'waiting for the server' : `${run.rate < 10 ? run.rate.toFixed(1) : Math.round(run.rate)} changes/s, ${lag(run.behind)} behind`}</span>
+      <span class="dim num cut" title={run.polled}>{run.waiting ? 'waiting for the server' : `${run.rate < 10 ? run.rate.toFixed(1) : Math.round(run.rate)} changes/s${run.polled && ', polled'}`}</span>
     {:else if followable}
       <button aria-pressed="false" title="Keep this result up to date" onclick={() => run!.follow()}>Keep live</button>
     {/if}

@@ -2,6 +2,7 @@
 
 import { ServerError, ask } from '../lib/api'
 import { follow } from '../lib/follow'
+import { cells, client } from '../lib/live'
 import { statements } from '../lib/sqltext'
 import type { Cell, Column, Fault, Notice, Stats } from '../lib/api'
 
@@ -15,8 +16,9 @@ export interface Answer {
 // The most rows that a page holds: more than anybody scrolls through, and a few hundred megabytes.
 const mostRows = 1_000_000
 
-// A live answer is read whole at each change.
+// A live answer is compared whole with the one before, at most once in so many milliseconds.
 const mostLive = 5_000
+const redraw = 100
 
 export class Run {
   answers = $state.raw<Answer[]>([])
@@ -80,6 +82,7 @@ export class Run {
 
   cancel(): void {
     this.live = false
+    this.unsubscribe()
     if (this.running) this.abort.abort()
   }
 
@@ -87,22 +90,49 @@ export class Run {
   live = $state(false)
   /** changed rows a second, while live */
   rate = $state(0)
-  /** how many milliseconds the page is behind the database, while live */
-  behind = $state(0)
+  /** why the query is repeated instead of subscribed to, while live */
+  polled = $state('')
   /** says that the server is away, while live */
   waiting = $state(false)
   /** the rows that have just changed, by their index */
   changed = $state.raw(new Set<number>())
 
-  /** follow asks again whenever the database has changed, and marks the rows that are new. */
-  async follow(): Promise<void> {
+  /** follow subscribes to the query. */
+  follow(): void {
     if (this.live) return
     this.live = true
-    let known = new Set(this.answers[0]?.rows.map((r) => JSON.stringify(r)))
-    let first = !this.answers.length
-    await follow(
-      () => this.live,
-      async (since) => {
+    this.polled = ''
+    if (this.asOf || this.arrived > mostLive) return void this.poll('the result is large, or of the past')
+    let draw: (() => void) | undefined
+    const timer = setInterval(() => {
+      if (draw && !document.hidden) draw()
+      else this.measure(0)
+    }, redraw)
+    const end = client.subscribe<Record<string, Cell>>(this.sql, [], ({ status, rows, columns, error }) => {
+      this.waiting = status === 'reconnecting'
+      if (error) return void this.poll(error.message)
+      if (status !== 'live') return
+      draw = () => {
+        draw = undefined
+        this.show({ columns: [...columns], rows: rows.slice(0, mostLive).map((row) => cells(row, columns)), stats: { truncated: rows.length > mostLive } })
+      }
+      if (this.running) draw()
+    })
+    this.unsubscribe = () => {
+      clearInterval(timer)
+      end()
+    }
+  }
+
+  /** poll asks again whenever the database has changed. It is for what the server refuses to follow, such as a sharded stream. */
+  private poll(reason: string): Promise<void> {
+    this.unsubscribe()
+    this.polled = reason
+    let on = true
+    this.unsubscribe = () => (on = false)
+    return follow(
+      () => on,
+      async () => {
         const next: Answer = { columns: [], rows: [] }
         await ask(
           { sql: this.sql, max_rows: mostLive, as_of: this.asOf, no_history: true },
@@ -112,33 +142,40 @@ export class Run {
             end: (stats) => (next.stats = stats),
           },
         )
-        if (!this.live) return
-        const before = this.answers[0]
-        if (JSON.stringify(before?.columns) === JSON.stringify(next.columns)) next.columns = before.columns
-        const now = performance.now()
-        const changed = new Set<number>()
-        const keys = next.rows.map((r) => JSON.stringify(r))
-        keys.forEach((k, i) => known.has(k) || changed.add(i))
-        known = new Set(keys)
-        if (!first) this.changed = changed
-        this.rate = this.rate * 0.7 + (changed.size / Math.max(0.2, (now - this.lastLive) / 1000)) * 0.3
-        this.lastLive = now
-        this.behind = now - since
-        first = false
-        this.fault = null
-        this.answers = [next]
-        this.arrived = next.rows.length
-        this.running = false
+        if (on) this.show(next)
       },
       (err) => {
         this.waiting = err !== null && !(err instanceof ServerError)
         if (err instanceof ServerError) {
           this.fault = err.fault
-          this.live = this.running = false
+          this.live = this.running = on = false
         }
       },
     )
   }
 
+  /** show replaces the live answer, and marks the rows that are new. */
+  private show(next: Answer): void {
+    const before = this.answers[0]
+    if (before) {
+      if (JSON.stringify(before.columns) === JSON.stringify(next.columns)) next.columns = before.columns
+      const known = new Set(before.rows.map((r) => JSON.stringify(r)))
+      this.changed = new Set(next.rows.flatMap((r, i) => (known.has(JSON.stringify(r)) ? [] : [i])))
+      this.measure(this.changed.size)
+    }
+    this.fault = null
+    this.answers = [next]
+    this.arrived = next.rows.length
+    this.running = false
+  }
+
+  /** measure adds changed rows to the rate, which is an average over about two seconds. */
+  private measure(rows: number): void {
+    const now = performance.now()
+    this.rate = this.rate * Math.exp((this.lastLive - now) / 2000) + rows / 2
+    this.lastLive = now
+  }
+
   private lastLive = performance.now()
+  private unsubscribe = () => {}
 }

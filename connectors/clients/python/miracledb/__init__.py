@@ -1,0 +1,50 @@
+"""Queries, appends and live results of MiracleDB."""
+
+from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import closing
+from typing import Any
+
+from ._live import Query, follow
+from ._server import Error, Row, Server
+
+__all__ = ["Client", "Error", "Query", "Row"]
+
+
+class Client:
+    """A client of one server, or of all members of a cluster. Threads may share it.
+
+    token is a token or a JWT, or a function that returns one for each request and connection.
+    auth is a user and a password. timeout bounds the wait for the answer to a request, in seconds.
+    """
+
+    def __init__(
+        self,
+        url: str | Sequence[str],
+        *,
+        token: str | Callable[[], str] | None = None,
+        auth: tuple[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        self._server = Server([u.rstrip("/") for u in ([url] if isinstance(url, str) else url)], token, auth, timeout)
+
+    def query(self, sql: str, params: Sequence[object] = ()) -> list[Row]:
+        """Run statements as one transaction, and return the rows of the last."""
+        answer = self._server.post("/v1/query", {"sql": sql, "params": params, "max_rows": 100_000, "no_history": True})
+        last = (answer["results"] or [{}])[-1]
+        if last.get("truncated"):
+            raise Error("the result exceeds 100,000 rows or 64 MiB", "54000")
+        return list(last.get("rows", ()))
+
+    def append(self, records: Sequence[Mapping[str, object]], expect: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
+        """Append records, all or none, with the fields of POST /v1/append. An unmet expectation is an Error with status 409."""
+        return self._server.post("/v1/append", {"records": records, "expect": expect})
+
+    def live(self, sql: str, params: Sequence[object] = ()) -> Generator[list[Row], None, None]:
+        """Yield the rows of a query, and again after each change. While no server answers, it waits."""
+        with closing(self.live_together((sql, params))) as results:
+            for (rows,) in results:
+                yield rows
+
+    def live_together(self, *queries: Query) -> Generator[list[list[Row]], None, None]:
+        """Like live, but yield the rows of several (sql, params) pairs, all at one position of the log."""
+        return follow(self._server, queries)

@@ -1,0 +1,84 @@
+import { Connection } from './live.js'
+import type { Live } from './live.js'
+import { MiracleError, Server } from './server.js'
+import type { Options, Row } from './server.js'
+
+export { MiracleError }
+export type { Column, Options, Row } from './server.js'
+export type { Live }
+
+export interface NewRecord {
+  topic: string
+  key?: string
+  value: unknown
+  partition?: number
+  headers?: Record<string, string | string[]>
+  timestamp?: Date
+}
+
+/** A condition of an append, with the fields of POST /v1/append. */
+export interface Expectation {
+  topic: string
+  key?: string
+  partition?: number
+  last_offset?: number
+  next_offset?: number
+}
+
+export interface Appended {
+  position: string
+  time: string
+  records: { topic: string; partition: number; offset: number }[]
+}
+
+export class Client {
+  private readonly server: Server
+  private readonly connection: Connection
+
+  constructor(options: Options) {
+    this.server = new Server(options)
+    this.connection = new Connection(this.server)
+  }
+
+  /** Runs statements as one transaction, and returns the rows of the last. */
+  async query<T = Row>(sql: string, params: readonly unknown[] = []): Promise<T[]> {
+    const body = { sql, params, max_rows: 100_000, no_history: true }
+    const last = (await this.server.post<{ results: { rows?: T[]; truncated?: boolean }[] | null }>('/v1/query', body)).results?.at(-1)
+    if (last?.truncated) throw new MiracleError('the result exceeds 100,000 rows or 64 MiB', '54000')
+    return last?.rows ?? []
+  }
+
+  /** Appends records to topics, all or none. An unmet expectation is an error with status 409. */
+  append(records: readonly NewRecord[], expect: readonly Expectation[] = []): Promise<Appended> {
+    return this.server.post('/v1/append', { records, expect })
+  }
+
+  /**
+   * Calls listener with a query's result and after each change, until the returned function is called. The listeners of all results that
+   * a transaction changes are called in one task, so a page never shows half of it.
+   */
+  subscribe<T = Row>(sql: string, params: readonly unknown[], listener: (state: Live<T>) => void): () => void {
+    return this.connection.subscribe(sql, params, listener as (state: Live) => void)
+  }
+
+  /** Signs a browser in as a role. Running subscriptions begin again as that role. */
+  async login(user: string, password: string): Promise<void> {
+    await this.server.post('/v1/login', { user, password })
+    this.connection.reset()
+  }
+
+  async logout(): Promise<void> {
+    await this.server.post('/v1/logout', {})
+    this.connection.reset()
+  }
+
+  /** Returns the role, and how it was authenticated. */
+  async me(): Promise<{ user: string; by: 'machine' | 'password' | 'session' | 'token' | 'jwt' }> {
+    return this.server.request((await this.server.leader()) + '/v1/me', {})
+  }
+
+  /** Ends all subscriptions. */
+  close(): void {
+    this.connection.close()
+  }
+}

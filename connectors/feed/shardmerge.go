@@ -1,0 +1,155 @@
+package feed
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// A sharded relation is read by asking one replica of each shard (shardread.go), and merging the answers by Position and key.
+
+// gathers reports whether the reader needs all shards. A relation's rows have the same order on a node that holds all of them.
+func (r *reader) gathers(v *version.Version) bool { return !r.ownShard && v.Catalog.Sharded(r.rel) }
+
+// numberedByShard reports whether equal rows of a relation may be in several shards. Their identities then depend on the number of shards.
+func numberedByShard(rel *catalog.Relation) bool {
+	if _, sharded := rel.ShardKey(); sharded {
+		return !rel.PlacedByKey()
+	}
+	return rel.Spread != nil && rel.Spread.Partitions == 0 && !rel.Keyed() && !rel.AppendOnly
+}
+
+// gather visits the merged answers of all shards. It asks other replicas if one is lost, and leaves out what it has visited.
+func (r *reader) gather(ctx context.Context, q shardRequest, fn visitor) (err error) {
+	q.Relation, q.Columns = r.rel.ID, len(r.rel.Columns)
+	visited := 0
+	for range dist.Retries + 1 {
+		seen := 0
+		err = r.merge(ctx, &q, func(o origin, before, after row.Row) error {
+			if seen++; seen <= visited {
+				return nil
+			}
+			if visited++; r.rel.AppendOnly && q.Kind != readHistory { // no later change names the row, so its place in the answer identifies it
+				o = origin{at: q.To, n: int64(seen)}
+			}
+			return fn(o, before, after)
+		})
+		if !errors.Is(err, dist.ErrLost) || visited > 0 && q.Kind == readRows && r.rel.Expires() { // the first rows may have expired since
+			break
+		}
+	}
+	return err
+}
+
+// shardAnswer is the rest of one shard's changes.
+type shardAnswer struct {
+	shard int
+	head  ShardChange
+	next  func() (ShardChange, bool)
+	err   error
+}
+
+func compareHeads(a, b *shardAnswer) int {
+	if a.head.At == b.head.At && len(a.head.Key)+len(b.head.Key) == 0 {
+		return cmp.Or(cmp.Compare(a.head.N, b.head.N), a.shard-b.shard)
+	}
+	return cmp.Or(a.head.At.Compare(b.head.At), bytes.Compare(a.head.Key, b.head.Key), a.shard-b.shard)
+}
+
+var errUnread = errors.New("the rest of the answer is not read")
+
+func (r *reader) merge(ctx context.Context, q *shardRequest, fn visitor) error {
+	team, err := r.o.convene(ctx, q.To)
+	if err != nil {
+		return err
+	}
+	defer team.Release()
+	if own := r.o.Shards.Shard().Count; team.Size() != int(own) && numberedByShard(r.rel) {
+		return errs.SQL(codes.CannotConnectNow, "the changes of %q need all %d shards of this node's set", r.rel.Name, own)
+	}
+	var open []*shardAnswer // by their heads
+	advance := func(a *shardAnswer) error {
+		var more bool
+		if a.head, more = a.next(); more {
+			i, _ := slices.BinarySearchFunc(open, a, compareHeads)
+			open = slices.Insert(open, i, a)
+		}
+		return a.err
+	}
+	for shard := 0; shard < team.Size() && err == nil; shard++ {
+		a := &shardAnswer{shard: shard}
+		var stop func()
+		a.next, stop = iter.Pull(func(yield func(ShardChange) bool) {
+			a.err = r.o.ask(ctx, team, shard, q, func(c ShardChange) error {
+				if !yield(c) {
+					return errUnread
+				}
+				return nil
+			})
+		})
+		defer stop()
+		err = advance(a)
+	}
+	for err == nil && len(open) > 0 {
+		first := open[0]
+		open = slices.Delete(open, 0, 1)
+		if err = r.visit(first, team.Size(), fn); err == nil {
+			err = advance(first)
+		}
+	}
+	return err
+}
+
+// convenePatience bounds the wait for a shared cut and for the shards. No cut comes while there is no writer.
+const convenePatience = 30 * time.Second
+
+func (o *Options) convene(ctx context.Context, at log.Position) (*dist.Team, error) {
+	ctx, cancel := context.WithTimeout(ctx, convenePatience)
+	defer cancel()
+	return o.Shards.Convene(ctx, o.Versions, at)
+}
+
+func (r *reader) visit(a *shardAnswer, shards int, fn visitor) (err error) {
+	o := origin{a.head.At, a.head.Key, a.head.N}
+	if r.rel.Spread != nil && numberedByShard(r.rel) {
+		o.n = o.n*int64(shards) + int64(a.shard)
+	}
+	var both [2]row.Row
+	for i, encoded := range [2][]byte{a.head.Before, a.head.After} {
+		if len(encoded) > 0 {
+			if both[i], err = r.decode(encoded); err != nil {
+				return err
+			}
+		}
+	}
+	return fn(o, both[0], both[1])
+}
+
+func (o *Options) ask(ctx context.Context, team *dist.Team, shard int, q *shardRequest, fn func(ShardChange) error) error {
+	body, _ := json.Marshal(q) // numbers
+	return team.Ask(ctx, shard, o.shardStream(), body, func(message []byte) error { return eachChange(message, fn) })
+}
+
+// ShardChanges calls fn with one shard's net changes of a view, from a shared cut up to the Team's version; from the zero Position, with
+// its rows. fn borrows the change. Errors: NotFound when the shard does not know its rows at that cut.
+func (f *Feed) ShardChanges(ctx context.Context, team *dist.Team, shard int, view *catalog.Relation, from log.Position, fn func(ShardChange) error) error {
+	q := &shardRequest{Relation: view.ID, Columns: len(view.Columns), Kind: readDifference, From: Place{After: from}, To: team.Version.At}
+	if from.IsZero() {
+		q.Kind = readRows
+	}
+	return f.o.ask(ctx, team, shard, q, fn)
+}

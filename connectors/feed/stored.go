@@ -1,0 +1,52 @@
+package feed
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Stored reads one table, stream or materialized view for a circuit. The rows that it yields last until the function returns.
+type Stored struct{ r reader }
+
+// Stored returns the reader of a relation.
+func (f *Feed) Stored(rel *catalog.Relation) Stored { return Stored{reader{o: &f.o, rel: rel}} }
+
+// Readable fails when a query could not read the relation in a version.
+func (s Stored) Readable(v *version.Version) error {
+	return cmp.Or(s.r.o.Catalog.Incomplete(s.r.rel), s.r.running(v))
+}
+
+// Rows yields the rows of a version, each with the weight 1.
+func (s Stored) Rows(ctx context.Context, v *version.Version, yield func(row.Row, int64) error) error {
+	return s.r.rowsAt(ctx, v, v.At, func(_ origin, _, one row.Row) error { return yield(one, 1) })
+}
+
+// Difference yields the weighted rows by which two versions differ. It fails with NotFound when those are not all known, as after rows have expired.
+func (s Stored) Difference(ctx context.Context, from, to *version.Version, yield func(row.Row, int64) error) error {
+	added := int64(0)
+	err := s.r.difference(ctx, to, from.At, to.At, func(_ origin, before, after row.Row) (err error) {
+		if before != nil {
+			err = yield(before, -1)
+		}
+		if after != nil && err == nil {
+			added, err = added+1, yield(after, 1)
+		}
+		return err
+	})
+	if err == nil && s.r.rel.OnlyAdds() && s.living(from)+added != s.living(to) {
+		return errs.New(errs.NotFound, "rows of %q have been removed", s.r.rel.Name)
+	}
+	return cmp.Or(err, s.r.behindGap(from.At))
+}
+
+func (s Stored) living(v *version.Version) int64 {
+	if of, ok := v.Columnar.Relation(s.r.rel.ID); ok {
+		return of.Rows
+	}
+	return 0
+}

@@ -1,0 +1,44 @@
+package http
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strconv"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn"
+)
+
+// headersOf returns the headers of a record, with its conditions as a Kafka producer would send them.
+func (a *appending) headersOf(r *recordIn) ([]record.Header, error) {
+	headers, err := record.ParseHeaders(r.Headers)
+	if err != nil || r.ExpectedRevision == nil && len(r.ExpectNoEvents) == 0 {
+		return headers, err
+	}
+	if rel, ok := a.catalog.ByTopic(a.topics[r.Topic].ID); !ok || rel.Events == nil {
+		return nil, errs.New(errs.Invalid, "expected_revision and expect_no_events need a keyed stream, and topic %s belongs to none", r.Topic)
+	}
+	if r.ExpectedRevision != nil {
+		headers = append(headers, record.Header{Key: []byte(ingest.ExpectedRevisionHeader), Value: strconv.AppendInt(nil, *r.ExpectedRevision, 10)})
+	}
+	for _, b := range r.ExpectNoEvents {
+		value, _ := json.Marshal(b) // texts and a number always encode
+		headers = append(headers, record.Header{Key: []byte(ingest.ExpectNoEventsHeader), Value: value})
+	}
+	return headers, nil
+}
+
+// eventFailure is failure with the current revision of a key whose event has expected another.
+func eventFailure(err error) error {
+	current, stale := errors.AsType[txn.StaleRevision](err)
+	if !stale {
+		return failure(err)
+	}
+	return huma.NewError(http.StatusConflict, err.Error(),
+		&huma.ErrorDetail{Message: current.Error(), Location: "records", Value: map[string]int64{"actual": int64(current)}})
+}

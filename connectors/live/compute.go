@@ -1,0 +1,254 @@
+package live
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// admitAtOnce bounds the arguments that one step adds to a circuit, and so the step's working memory.
+	admitAtOnce = 256
+	// maxRebuilds bounds the search for the arguments that exhaust a circuit, each try of which reads all inputs again.
+	maxRebuilds = 24
+	// readmitAfter is how long a result whose arguments have caused a fault stays outside the circuit.
+	readmitAfter = 5 * time.Second
+	// newcomerWait, and newcomerWaitEach for each result, is how long the others wait for the first computation of new results.
+	newcomerWait     = 2 * time.Second
+	newcomerWaitEach = 20 * time.Millisecond
+	// restFactor is the multiple of its duration that a group rests between two computations from scratch, within two bounds.
+	restFactor   = 3
+	shortestRest = 20 * time.Millisecond
+	longestRest  = 10 * time.Second
+)
+
+// computation is how a group computes its results.
+type computation struct {
+	joined  plan.Node // the plan of the circuit; nil if the query has none
+	circuit *circuit  // nil until it is needed, and after it has failed
+	timed   bool      // the result can change while no stored row does
+	// outside are the results whose arguments are not in the circuit, and leaving the dropped ones whose arguments may still be.
+	outside map[*result]bool
+	leaving []*result
+
+	computed, restUntil time.Time
+}
+
+// shares reports whether the group computes results for different arguments.
+func (g *group) shares() bool { return len(g.plan.Types) > 0 && g.key == groupKey{shape: g.key.shape} }
+
+// newComputation plans the circuit. arguments are those of the group's first subscriber.
+func (g *group) newComputation(arguments row.Row) computation {
+	p, query := g.plan, g.plan.Query
+	if !g.shares() {
+		query = query.With(arguments)
+	}
+	c := computation{outside: map[*result]bool{}, timed: p.Untracked || ivm.CallsNow(p.Plan)}
+	if !p.NeedsSession && !samples(p.Plan) {
+		c.joined = query.Join()
+	}
+	return c
+}
+
+// samples reports whether a query takes any few rows of one relation. Reading those again is cheap, while a circuit would keep all rows.
+func samples(n plan.Node) (limited bool) {
+	for ; !plan.HasSubquery(n); n = n.Inputs()[0] {
+		switch n := n.(type) {
+		case *plan.Scan:
+			return limited
+		case *plan.Limit:
+			limited = n.Count != nil
+		case *plan.Project:
+		default:
+			return false
+		}
+	}
+	return false
+}
+
+// compute brings the pending changes of all results to a version. Its error ends the group.
+func (g *group) compute(ctx context.Context, from *version.Version, to held) error {
+	for _, rel := range g.plan.Relations {
+		if err := g.hub.o.Feed.Stored(rel).Readable(to.Value); err != nil {
+			return err
+		}
+	}
+	changed := g.follow(ctx, from, to.Value)
+	if len(g.outside) == 0 {
+		return nil
+	}
+	// New results are outside too, and their first computation earns no rest.
+	waiting := slices.Collect(maps.Keys(g.outside))
+	if changed && slices.ContainsFunc(waiting, func(r *result) bool { return r.computed }) {
+		clock.Sleep(ctx, time.Until(g.restUntil))
+		began := time.Now()
+		defer func() {
+			g.restUntil = time.Now().Add(min(max(restFactor*time.Since(began), shortestRest), longestRest))
+		}()
+	}
+	if err := g.admit(ctx, to.Value, waiting); err != nil {
+		return err
+	}
+	for r := range g.outside {
+		if changed || !r.computed {
+			g.hub.reruns.Add(1)
+			g.touched[r] = true
+			if err := g.impatiently(ctx, []*result{r}, func(ctx context.Context) error { return g.runWhole(ctx, r, to, log.Position{}) }); err != nil {
+				g.fail(err, r)
+			}
+		}
+	}
+	return nil
+}
+
+// errExpensive makes a subscription begin again in a group of its own.
+var errExpensive = errs.SQL(codes.QueryCanceled, "the result takes too much time or memory to share a circuit")
+
+// impatiently computes results. If they are new and may hold up others, it gives up soon, with errExpensive.
+func (g *group) impatiently(ctx context.Context, results []*result, compute func(context.Context) error) error {
+	if !g.shares() || slices.ContainsFunc(results, func(r *result) bool { return r.published }) {
+		return compute(ctx)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, newcomerWait+time.Duration(len(results))*newcomerWaitEach, errExpensive)
+	defer cancel()
+	if err := compute(ctx); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+// follow steps the circuit from one version to the next, and reports whether results may have changed. After a failure all results are outside.
+func (g *group) follow(ctx context.Context, from, to *version.Version) (changed bool) {
+	inputs, err := readDifferences(ctx, g.hub.o.Feed, g.plan.Relations, from, to)
+	defer release(inputs)
+	if changed = err != nil || len(inputs) > 0 || g.timed && time.Since(g.computed) >= beat; changed {
+		g.computed = time.Now()
+	}
+	c, leaving := g.circuit, g.leaving
+	if g.leaving = nil; c == nil {
+		return changed
+	}
+	if err == nil {
+		err = c.remove(ctx, leaving)
+	}
+	if err == nil && changed {
+		err = c.advance(ctx, inputs, to.At)
+	}
+	if err == nil && c.faults > 0 {
+		err = c.remove(ctx, g.evictAll())
+	}
+	if err != nil {
+		g.discard()
+	}
+	return changed || err != nil
+}
+
+// evictAll marks the results of the circuit as outside it, and returns them.
+func (g *group) evictAll() (evicted []*result) {
+	for _, r := range g.results {
+		if !g.outside[r] {
+			g.outside[r], evicted = true, append(evicted, r)
+		}
+	}
+	return evicted
+}
+
+// discard frees the circuit, and returns the results that it had.
+func (g *group) discard() []*result {
+	if g.circuit == nil {
+		return nil
+	}
+	g.circuit.account.Close()
+	g.circuit = nil
+	g.refundCircuit()
+	return g.evictAll()
+}
+
+// exhausted reports whether a circuit has failed for lack of memory or time. After any other failure the row executor has the last word.
+func exhausted(err error) bool {
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && (e.State == codes.OutOfMemory || e.State == codes.QueryCanceled)
+}
+
+// admit adds results to the circuit, which it builds if necessary. It halves a batch that fails until the results that cause the failure are found.
+func (g *group) admit(ctx context.Context, v *version.Version, waiting []*result) error {
+	now := time.Now()
+	waiting = slices.DeleteFunc(waiting, func(r *result) bool { return now.Before(r.readmit) })
+	slices.SortFunc(waiting, func(a, b *result) int { return cmp.Compare(a.id, b.id) }) // a limit refuses the newest
+	batches := slices.Collect(slices.Chunk(waiting, admitAtOnce))
+	for rebuilds := 0; len(batches) > 0 && g.joined != nil && ctx.Err() == nil; {
+		var err error
+		if g.circuit == nil {
+			if g.circuit, err = buildCircuit(ctx, g, v); exhausted(err) && g.shares() {
+				return errExpensive
+			} else if exhausted(err) {
+				return err
+			} else if err != nil {
+				g.joined = nil
+				break
+			}
+		}
+		if g.circuit.faults > 0 { // a row fails whatever the arguments are
+			break
+		}
+		batch := batches[0]
+		batches = batches[1:]
+		added := false
+		err = g.impatiently(ctx, batch, func(ctx context.Context) (err error) {
+			added, err = g.circuit.add(ctx, batch)
+			return err
+		})
+		switch {
+		case added:
+			for _, r := range batch {
+				delete(g.outside, r)
+			}
+		case len(batch) > 1 && rebuilds < maxRebuilds:
+			batches = append(batches, batch[:len(batch)/2], batch[len(batch)/2:])
+		case exhausted(err):
+			g.fail(err, batch...)
+		default:
+			for _, r := range batch {
+				r.readmit = now.Add(readmitAfter)
+			}
+		}
+		if err != nil {
+			rebuilds++
+			batches = append(slices.Collect(slices.Chunk(g.discard(), admitAtOnce)), batches...)
+		}
+	}
+	return ctx.Err()
+}
+
+// runWhole computes a result with the row executor, in a version or else at a Position of the past. Any goroutine may call it for a result of its own.
+func (g *group) runWhole(ctx context.Context, r *result, v held, past log.Position) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, longestStep, errSlow)
+	defer cancel()
+	g.hub.mu.Lock()
+	room := max(r.usage.room(), 0) + r.bytes
+	g.hub.mu.Unlock()
+	work := limit.Account{Pool: g.hub.o.Memory}
+	defer work.Close()
+	r.restart()
+	return r.query.Run(ctx, v, past, func(values row.Row) error {
+		e := g.renderer.render(values)
+		if r.add(e, 1); work.Work() > room {
+			return errMemory
+		}
+		return work.Take(e.bytes())
+	})
+}

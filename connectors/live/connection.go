@@ -1,0 +1,208 @@
+package live
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/log"
+)
+
+const (
+	// idleAfter is the longest silence toward a subscriber, because a proxy may close an idle connection.
+	idleAfter = 15 * time.Second
+	// batchBytes is about how much a connection encodes before it sends.
+	batchBytes = 32 << 10
+	// maxStops bounds the versions that connections queue at a slow group. The connections that wait then ask for the same version.
+	maxStops = 2
+)
+
+// Connection sends the changes of its subscriptions so that they all advance to the same Positions. One goroutine uses it.
+type Connection struct {
+	hub           *Hub
+	o             ConnectionOptions
+	subscriptions []*Subscription
+	wake          chan struct{}
+	sent          time.Time
+}
+
+// ConnectionOptions tie a Connection to its client.
+type ConnectionOptions struct {
+	Send func(...*feed.Batch) error
+	// Ended is told of a subscription that has failed and is closed. Its error ends the connection.
+	Ended func(id string, why error) error
+	// Authenticated fails when the client's credential has been revoked or has expired. It may be nil.
+	Authenticated func() error
+	// Commits ends the frames of each Position with a frame of type commit.
+	Commits bool
+	// Calls are run between two Positions, and may use Add and Remove. An error ends the connection.
+	Calls <-chan func() error
+}
+
+// Connect returns a connection without subscriptions.
+func (h *Hub) Connect(o ConnectionOptions) *Connection {
+	return &Connection{hub: h, o: o, wake: make(chan struct{}, 1), sent: time.Now()}
+}
+
+// Add takes over a subscription.
+func (c *Connection) Add(s *Subscription) {
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
+	c.subscriptions, s.shared.wake = append(c.subscriptions, s), c.wake
+	signal(c.wake)
+}
+
+// Remove closes the subscription with an id, if there is one.
+func (c *Connection) Remove(id string) {
+	if i := slices.IndexFunc(c.subscriptions, func(s *Subscription) bool { return s.id == id }); i >= 0 {
+		c.subscriptions[i].Close()
+		c.subscriptions = slices.Delete(c.subscriptions, i, i+1)
+	}
+}
+
+// Run serves the connection until ctx ends or a function of its options fails. It then closes the subscriptions.
+func (c *Connection) Run(ctx context.Context) (err error) {
+	defer func() {
+		for _, s := range c.subscriptions {
+			s.Close()
+		}
+	}()
+	beats := time.NewTicker(beat)
+	defer beats.Stop()
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		case call := <-c.o.Calls:
+			err = call()
+		case <-c.wake:
+			err = c.advance(ctx)
+		case <-beats.C:
+			if c.o.Authenticated != nil {
+				err = c.o.Authenticated()
+			}
+			if time.Since(c.sent) >= idleAfter || slices.ContainsFunc(c.subscriptions, func(s *Subscription) bool { return s.query.Check(ctx) != nil }) {
+				signal(c.wake)
+			}
+		}
+	}
+	return err
+}
+
+// advance sends what has changed up to the next common Position.
+func (c *Connection) advance(ctx context.Context) error {
+	at, failed, err := c.align(ctx)
+	if err != nil {
+		return err
+	}
+	// The catalog is never behind a version, so rows that were computed before a successful check are of the checked definition.
+	for _, s := range c.subscriptions {
+		if err := s.query.Check(ctx); err != nil {
+			failed[s] = err
+		}
+	}
+	for s, why := range failed {
+		c.Remove(s.id)
+		if err := c.o.Ended(s.id, s.explain(ctx, why)); err != nil {
+			return err
+		}
+	}
+	return c.send(ctx, at)
+}
+
+func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
+	idle := time.Since(c.sent) >= idleAfter
+	batch := feed.NewBatch()
+	for _, s := range c.subscriptions {
+		s.write(at, idle, func(f *feed.Frame) {
+			if err == nil && batch.Size() >= batchBytes { // a large snapshot can outlast a privilege
+				if err = cmp.Or(context.Cause(ctx), s.query.Check(ctx)); err == nil {
+					err, batch = c.o.Send(batch), feed.NewBatch()
+				}
+			}
+			if err == nil {
+				batch.Add(f)
+			}
+		})
+	}
+	if err != nil || batch.Idle() && !idle {
+		return err
+	}
+	if c.sent = time.Now(); c.o.Commits {
+		batch.Add(&feed.Frame{Type: "commit", Token: at.String()})
+	}
+	return c.o.Send(batch)
+}
+
+// align returns a Position that the groups of all subscriptions have computed, and dequeues the changes up to it. Groups skip versions as they
+// please, so it asks those that are behind to stop at the version of the one that is furthest.
+func (c *Connection) align(ctx context.Context) (at log.Position, failed map[*Subscription]error, err error) {
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
+	if g := c.findGroup(func(*group) bool { return true }); g != nil {
+		at = g.shared.at.Value.At
+	}
+	if c.findGroup(func(g *group) bool { return g.shared.at.Value.At != at }) != nil {
+		if err = c.waitWhile(ctx, func(g *group) bool { return len(g.shared.stops) > maxStops }); err == nil {
+			at = c.requestStop()
+			err = c.waitWhile(ctx, func(g *group) bool { return g.shared.at.Value.At.Less(at) })
+		}
+	}
+	failed = map[*Subscription]error{}
+	for _, s := range c.subscriptions {
+		if s.dequeue(at); s.shared.err != nil {
+			failed[s] = s.shared.err
+		}
+	}
+	return at, failed, err
+}
+
+// groups yields the group of each subscription that has not ended. Here and below, the caller holds the hub's mutex.
+func (c *Connection) groups(yield func(*group) bool) {
+	for _, s := range c.subscriptions {
+		if s.shared.err == nil && !yield(s.group) {
+			return
+		}
+	}
+}
+
+func (c *Connection) findGroup(test func(*group) bool) *group {
+	for g := range c.groups {
+		if test(g) {
+			return g
+		}
+	}
+	return nil
+}
+
+func (c *Connection) requestStop() (at log.Position) {
+	var furthest held
+	for g := range c.groups {
+		if v := g.furthest(); at.Less(v.Value.At) {
+			furthest, at = v, v.Value.At
+		}
+	}
+	for g := range c.groups {
+		if g.furthest().Value.At.Less(at) {
+			g.shared.stops = append(g.shared.stops, furthest.Retain())
+			g.shared.interrupt()
+		}
+	}
+	return at
+}
+
+// waitWhile releases the mutex until no group passes a test.
+func (c *Connection) waitWhile(ctx context.Context, test func(*group) bool) error {
+	for g := c.findGroup(test); g != nil && ctx.Err() == nil; g = c.findGroup(test) {
+		moved := g.shared.moved
+		c.hub.mu.Unlock()
+		select {
+		case <-moved:
+		case <-ctx.Done():
+		}
+		c.hub.mu.Lock()
+	}
+	return context.Cause(ctx)
+}

@@ -1,0 +1,151 @@
+package live
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+)
+
+// One user of an identity provider gets these fractions of the limits of its role, which is that of a whole application.
+const userQueriesDivisor, userMemoryDivisor = 4, 2
+
+// holder is a role, or one user of an identity provider within it.
+type holder struct {
+	login uint32
+	user  string // the claim sub as JSON; "" for the role itself
+}
+
+// usage is what the subscriptions of one holder take. The hub's mutex guards it.
+type usage struct {
+	holder
+	role       *usage // of a user; nil for a role
+	maxQueries int
+	most       limit.Bytes
+	held       limit.Bytes    // by results and subscriptions
+	groups     map[*group]int // with the number of the holder's subscriptions
+}
+
+// usageOf returns the usage of a subscriber, with its present limits. The caller holds the hub's mutex.
+func (h *Hub) usageOf(s *Subscription) *usage {
+	find := func(of holder) *usage {
+		return cmp.Or(h.mu.usages[of], &usage{holder: of, groups: map[*group]int{}})
+	}
+	role := find(holder{login: s.query.Login})
+	role.maxQueries, role.most = s.query.MaxQueries, cmp.Or(s.query.MaxMemory, h.o.Memory.MaxState()/2)
+	if s.subject == "" {
+		return role
+	}
+	u := find(holder{s.query.Login, s.subject})
+	u.role, u.maxQueries, u.most = role, max(role.maxQueries/userQueriesDivisor, 1), role.most/userMemoryDivisor
+	return u
+}
+
+// levels yields the usage, and that of its role.
+func (u *usage) levels(yield func(*usage) bool) {
+	if yield(u) && u.role != nil {
+		yield(u.role)
+	}
+}
+
+func (u *usage) hold(n limit.Bytes) {
+	for level := range u.levels {
+		level.held += n
+	}
+}
+
+// room is what is left of the holder's limit.
+func (u *usage) room() limit.Bytes {
+	left := u.most - u.held
+	for g := range u.groups {
+		left -= g.share(u)
+	}
+	if u.role != nil {
+		return min(left, u.role.room())
+	}
+	return left
+}
+
+// admits fails if one more subscription of a size exceeds a limit. g is nil for a new query.
+func (u *usage) admits(g *group, size limit.Bytes) error {
+	for level := range u.levels {
+		if level.groups[g] == 0 && len(level.groups) >= level.maxQueries {
+			return errs.SQL(codes.ConfigurationLimitExceeded, "this user or role already follows the %d different queries that miracledb.max_live_queries allows", level.maxQueries).
+				WithHint("Pass values as parameters: subscriptions that differ only in parameters count as one query.")
+		}
+	}
+	if role := cmp.Or(u.role, u); g != nil && role.groups[g] == 0 {
+		size += g.share(role)
+	}
+	if size > u.room() {
+		return errMemory
+	}
+	return nil
+}
+
+var errMemory = errs.SQL(codes.OutOfMemory, "the live queries of this user or role need more memory than miracledb.live_query_memory allows").
+	WithHint("Subscribe to fewer rows, or to a materialized view. A superuser can raise the limit with ALTER ROLE.")
+
+// charge counts the growth of a result against its role's limit and the pool.
+func (g *group) charge(r *result, grown limit.Bytes) error {
+	g.hub.mu.Lock()
+	defer g.hub.mu.Unlock()
+	r.bytes += grown
+	r.usage.hold(grown)
+	switch fits := g.rows.SetState(g.rows.State() + grown); {
+	case grown <= 0:
+	case r.usage.room() < 0:
+		return errMemory
+	case !fits:
+		return g.rows.Pool.Exhausted("a live result", r.bytes)
+	}
+	return nil
+}
+
+// chargeCircuit records the size of the circuit's state, and fails if it has grown beyond the limits of all its roles.
+func (g *group) chargeCircuit(state limit.Bytes) error {
+	g.hub.mu.Lock()
+	defer g.hub.mu.Unlock()
+	for u := range g.shared.roles {
+		if grown := state - g.shared.state; grown <= 0 || grown <= u.room() {
+			g.shared.state = state
+			return nil
+		}
+	}
+	return errMemory
+}
+
+// share is the part of the circuit that counts against a role: all but what other roles have caused. The caller holds the hub's mutex.
+func (g *group) share(u *usage) limit.Bytes {
+	return min(max(g.shared.state-g.shared.allCaused+g.shared.caused[u], 0), g.shared.state)
+}
+
+// attribute divides a growth of the circuit among the roles of the results that have caused it, and fails if that exceeds a role's limit.
+func (g *group) attribute(grown limit.Bytes, results []*result) error {
+	g.hub.mu.Lock()
+	defer g.hub.mu.Unlock()
+	each := grown / limit.Bytes(len(results))
+	for _, r := range results {
+		for level := range r.usage.levels {
+			if level.role == nil || level.groups[g] > 0 { // users come and go, and leave no entry behind
+				g.shared.caused[level] += each
+			}
+		}
+		g.shared.allCaused += each
+	}
+	if each > 0 && slices.ContainsFunc(results, func(r *result) bool { return r.usage.room() < 0 }) {
+		return errMemory
+	}
+	return nil
+}
+
+// refundCircuit records that the group has no circuit.
+func (g *group) refundCircuit() {
+	g.hub.mu.Lock()
+	defer g.hub.mu.Unlock()
+	g.shared.state, g.shared.allCaused = 0, 0
+	clear(g.shared.caused)
+}

@@ -1,0 +1,212 @@
+package live
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/session"
+)
+
+// entry is a row as subscribers get it. key and value are JSON, and sort compares as ORDER BY does.
+type entry struct{ key, value, sort string }
+
+// entryBytes is about what an entry takes in a result and its snapshot, beside its texts.
+const entryBytes = 160
+
+func (e entry) bytes() limit.Bytes {
+	return limit.Bytes(entryBytes + len(e.key) + len(e.value) + len(e.sort))
+}
+
+func (e entry) hash() uint64 {
+	return xxh3.HashStringSeed(e.key, xxh3.HashStringSeed(e.value, xxh3.HashString(e.sort)))
+}
+
+// numbered gives the n-th of some equal rows a key, in a result that shows none.
+func (e entry) numbered(n int64) entry {
+	if e.key == "" {
+		sum := sha256.Sum256([]byte(e.value + e.sort))
+		e.key = `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + ":" + strconv.FormatInt(n, 10) + `"`
+	}
+	return e
+}
+
+// renderer turns the rows of a plan into entries. It is safe for concurrent use.
+type renderer struct {
+	*feed.Encoding
+	plan *session.StandingPlan
+}
+
+func newRenderer(p *session.StandingPlan) *renderer {
+	key := ivm.KeyOf(optimize.Optimize(p.Plan))
+	if slices.ContainsFunc(key, func(column int) bool { return column >= len(p.Columns) }) {
+		key = nil
+	}
+	return &renderer{feed.NewEncoding(p.Columns, key), p}
+}
+
+func (r *renderer) render(values row.Row) entry {
+	shown := len(r.plan.Columns)
+	var sort []byte
+	for i, k := range r.plan.Order {
+		switch v := values[shown+i]; {
+		case !v.IsNull():
+			sort = row.AppendKey(append(sort, 1), k.Expr.Type(), v, k.Desc)
+		case k.NullsFirst:
+			sort = append(sort, 0)
+		default:
+			sort = append(sort, 2)
+		}
+	}
+	return entry{string(r.Key(values)), string(r.Object(values[:shown])), hex.EncodeToString(sort)}
+}
+
+// change leads from one state of a result to a later one. It is immutable, and shared by the result's subscriptions.
+type change struct {
+	at             log.Position
+	removed, added []entry
+	digest         uint64 // of the later state
+	bytes          limit.Bytes
+}
+
+// result is the rows of a query for one set of arguments. The goroutine of its group owns the fields outside shared.
+type result struct {
+	id    int64
+	query *session.Standing // of its first subscriber
+	usage *usage
+
+	// rows has the multiplicity of each row, and pending its change in the present step.
+	rows, pending       map[entry]int64
+	digest              uint64 // the sum of the rows' hashes
+	bytes               limit.Bytes
+	sorted              *change // the snapshot, if one was taken since the last change
+	computed, published bool
+	readmit             time.Time // see readmitAfter
+
+	shared struct{ subscriptions map[*Subscription]bool }
+}
+
+func newResult(id int64, q *session.Standing, u *usage) *result {
+	r := &result{id: id, query: q, usage: u, rows: map[entry]int64{}}
+	r.shared.subscriptions = map[*Subscription]bool{}
+	return r
+}
+
+func (r *result) add(e entry, weight int64) {
+	if r.pending == nil {
+		r.pending = map[entry]int64{}
+	}
+	if r.pending[e] += weight; r.pending[e] == 0 {
+		delete(r.pending, e)
+	}
+}
+
+// restart retracts all rows, before the result is computed from scratch.
+func (r *result) restart() {
+	r.pending, r.computed = nil, true
+	for e, n := range r.rows {
+		r.add(e, -n)
+	}
+}
+
+// growth is what commit will add to the result's size. Joins multiply weights, so the sum may be beyond any integer.
+func (r *result) growth() limit.Bytes {
+	sum := 0.0
+	for e, n := range r.pending {
+		sum += float64(n) * float64(e.bytes())
+	}
+	return limit.Bytes(min(sum, 1<<53))
+}
+
+// commit applies the pending changes and returns them; nil if there are none.
+func (r *result) commit(at log.Position) *change {
+	pending := r.pending
+	if r.pending = nil; len(pending) == 0 {
+		return nil
+	}
+	c := &change{at: at}
+	for e, weight := range pending {
+		was := r.rows[e]
+		is := was + weight
+		for n := min(was, is); n < max(was, is); n++ {
+			one := e.numbered(n)
+			if c.bytes += one.bytes(); weight > 0 {
+				c.added, r.digest = append(c.added, one), r.digest+one.hash()
+			} else {
+				c.removed, r.digest = append(c.removed, one), r.digest-one.hash()
+			}
+		}
+		if r.rows[e] = is; is == 0 {
+			delete(r.rows, e)
+		}
+	}
+	c.digest, r.sorted = r.digest, nil
+	return c
+}
+
+// snapshot returns the change from no rows to the present rows, in their order.
+func (r *result) snapshot() *change {
+	if r.sorted == nil {
+		r.sorted = &change{digest: r.digest}
+		for e, count := range r.rows {
+			for n := range count {
+				r.sorted.added = append(r.sorted.added, e.numbered(n))
+			}
+		}
+		slices.SortFunc(r.sorted.added, compareEntries)
+	}
+	return r.sorted
+}
+
+// compareEntries breaks ties by the key, so that the id 9 comes before 10.
+func compareEntries(a, b entry) int {
+	return cmp.Or(strings.Compare(a.sort, b.sort), cmp.Compare(len(a.key), len(b.key)), strings.Compare(a.key, b.key))
+}
+
+// netChanges yields the row before and after some changes, for each key at which the two differ. The zero entry is no row.
+func netChanges(changes []*change) iter.Seq2[entry, entry] {
+	return func(yield func(before, after entry) bool) {
+		if len(changes) == 1 && len(changes[0].removed) == 0 { // a snapshot is not copied for each subscriber
+			for _, e := range changes[0].added {
+				if !yield(entry{}, e) {
+					return
+				}
+			}
+			return
+		}
+		type pair struct{ before, after entry }
+		pairs := map[string]pair{}
+		for _, c := range changes {
+			for _, e := range c.removed {
+				if p, seen := pairs[e.key]; seen {
+					pairs[e.key] = pair{before: p.before}
+				} else {
+					pairs[e.key] = pair{before: e}
+				}
+			}
+			for _, e := range c.added {
+				pairs[e.key] = pair{pairs[e.key].before, e}
+			}
+		}
+		for _, p := range slices.SortedFunc(maps.Values(pairs), func(a, b pair) int { return compareEntries(a.after, b.after) }) {
+			if p.before != p.after && !yield(p.before, p.after) {
+				return
+			}
+		}
+	}
+}

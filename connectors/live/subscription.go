@@ -1,0 +1,273 @@
+package live
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/connectors/tabular"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// maxBacklog is by how much the unsent changes of a subscription may exceed twice its result, which is one change of every row.
+	maxBacklog = 4 * limit.MiB
+	// resumeWithin bounds the reading of the past for a resume. A snapshot is the cheaper way then.
+	resumeWithin = 5 * time.Second
+)
+
+var (
+	errBehind    = errs.New(errs.NotFound, "the subscriber has not read its messages, and is too far behind")
+	errOtherRows = errs.New(errs.NotFound, "the token is of another user or query, or its rows are no longer known")
+)
+
+// Request is what a subscriber asks for.
+type Request struct {
+	// ID names the subscription in its frames; "" for the only subscription of a connection.
+	ID           string
+	User, Claims string
+	Query        string
+	Params       []json.RawMessage
+	Snapshot     bool   // the rows there are, before the changes
+	From         string // a token; "": from now on
+}
+
+// Subscription is one subscriber's.
+type Subscription struct {
+	id, user  string
+	subject   string // see holder.user
+	query     *session.Standing
+	group     *group
+	usage     *usage
+	bytes     limit.Bytes
+	notBefore log.Position // what was committed when it began
+
+	// Its connection owns these fields. unsent are the changes of the next message, and digest is that of the subscriber's rows.
+	unsent               []*change
+	digest               uint64
+	begun, wantsSnapshot bool
+
+	shared struct {
+		result   *result
+		snapshot *change // the rows with which it begins; nil until they are computed
+		queue    []*change
+		backlog  limit.Bytes
+		wake     chan struct{}
+		err      error // why it has ended
+	}
+}
+
+// Open plans a query and waits for its first result. The caller closes the subscription, or adds it to a Connection.
+// Errors: those of the query, 53200 and 53400 for the role's limits, and those for which MustResnapshot holds.
+func (h *Hub) Open(ctx context.Context, r Request) (*Subscription, error) {
+	s, err := h.open(ctx, r, false)
+	if errors.Is(err, errExpensive) {
+		return h.open(ctx, r, true)
+	}
+	return s, err
+}
+
+func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, error) {
+	var from log.Position
+	resumes := r.From != "" && !r.Snapshot
+	q, p, err := h.o.Database.Standing(ctx, session.StandingRequest{User: r.User, Claims: r.Claims, Text: r.Query,
+		Params: func(f row.Format, types []row.Type) ([]row.Value, error) {
+			return tabular.Arguments(f, types, r.Params)
+		}})
+	if err == nil && resumes {
+		if from, err = h.o.Feed.PositionOf(ctx, r.From); errs.Is(err, errs.Invalid) && strings.Contains(r.From, feed.MarkSeparator) {
+			err = errOtherRows // such as the token of a database that was replaced by an older copy
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := &Subscription{id: r.ID, user: r.User, query: q, notBefore: h.o.Log.End(), wantsSnapshot: r.Snapshot}
+	s.bytes = subscriptionBytes + limit.Bytes(len(r.Query)+len(r.Claims)) + limit.Bytes(q.Arguments.Bytes())
+	for _, value := range r.Params {
+		s.bytes += limit.Bytes(len(value))
+	}
+	var claims map[string]json.RawMessage
+	if json.Unmarshal([]byte(r.Claims), &claims) == nil {
+		s.subject = string(claims["sub"])
+	}
+	s.shared.wake = make(chan struct{}, 1)
+	if err := h.enter(ctx, s, p, apart); err != nil {
+		return nil, err
+	}
+	present, err := s.await(ctx)
+	if err == nil {
+		if s.digest = present.digest; r.Snapshot || resumes && from.IsZero() {
+			s.unsent = []*change{present}
+		} else if resumes {
+			err = s.resume(ctx, r.From, from, present)
+		}
+	}
+	if err != nil {
+		s.Close()
+		return nil, s.explain(ctx, err)
+	}
+	return s, nil
+}
+
+// await returns the rows with which the subscription begins.
+func (s *Subscription) await(ctx context.Context) (*change, error) {
+	var timeout <-chan time.Time
+	if s.query.Timeout > 0 {
+		timeout = time.After(s.query.Timeout)
+	}
+	select {
+	case <-s.shared.wake:
+	case <-timeout:
+		return nil, errs.SQL(codes.QueryCanceled, "canceling statement due to statement timeout")
+	case <-ctx.Done():
+		return nil, errs.New(errs.Unavailable, "the subscription has not begun: %v", context.Cause(ctx))
+	}
+	s.group.hub.mu.Lock()
+	defer s.group.hub.mu.Unlock()
+	snapshot := s.shared.snapshot
+	s.shared.snapshot = &change{}
+	return snapshot, s.shared.err
+}
+
+// resume finds the rows that a token stands for, and queues their difference from the present rows.
+func (s *Subscription) resume(ctx context.Context, token string, at log.Position, present *change) error {
+	if token == s.token(at, present.digest) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, resumeWithin)
+	defer cancel()
+	select {
+	case s.group.hub.resuming <- struct{}{}:
+		defer func() { <-s.group.hub.resuming }()
+	case <-ctx.Done():
+		return errOtherRows
+	}
+	past := newResult(0, s.query, s.usage)
+	if s.group.runWhole(ctx, past, nil, at) != nil {
+		return errOtherRows
+	}
+	if past.commit(at); token != s.token(at, past.digest) {
+		return errOtherRows
+	}
+	s.unsent = []*change{{removed: past.snapshot().added}, present}
+	return nil
+}
+
+// token names the rows with a digest, for this role only.
+func (s *Subscription) token(at log.Position, digest uint64) string {
+	return at.String() + feed.MarkSeparator + strconv.FormatUint(xxh3.HashStringSeed(s.user, digest), 36)
+}
+
+// explain returns the error that the subscriber is told. A lost privilege or a new definition comes first, since it may be the cause.
+func (s *Subscription) explain(ctx context.Context, err error) error {
+	return cmp.Or(s.query.Check(ctx), version.Disclose(err, s.query.ReadsAll))
+}
+
+// MustResnapshot reports whether a subscription that has ended with an error can begin again with a snapshot.
+func MustResnapshot(err error) bool {
+	return errors.Is(err, session.ErrRedefined) || errors.Is(err, errBehind) || errors.Is(err, errOtherRows) || errors.Is(err, errExpensive)
+}
+
+// Close ends the subscription, and with the last one its group.
+func (s *Subscription) Close() {
+	if g := s.group; g.hub.leave(s) {
+		g.cancel()
+		<-g.done
+	}
+}
+
+// enqueue adds a change of a result that has a size. The caller holds the hub's mutex.
+func (s *Subscription) enqueue(c *change, size limit.Bytes) {
+	switch {
+	case s.shared.snapshot == nil: // it will include the change
+	case s.shared.backlog > maxBacklog+2*size:
+		s.end(errBehind)
+	default:
+		s.shared.queue, s.shared.backlog = append(s.shared.queue, c), s.shared.backlog+c.bytes
+		signal(s.shared.wake)
+	}
+}
+
+// dequeue moves the changes up to a Position to unsent. The caller holds the hub's mutex.
+func (s *Subscription) dequeue(at log.Position) {
+	n := 0
+	for ; n < len(s.shared.queue) && !at.Less(s.shared.queue[n].at); n++ {
+		s.shared.backlog -= s.shared.queue[n].bytes
+	}
+	s.unsent = append(s.unsent, s.shared.queue[:n]...)
+	if s.shared.queue = slices.Delete(s.shared.queue, 0, n); len(s.shared.queue) > 0 {
+		signal(s.shared.wake)
+	}
+}
+
+// end detaches the subscription from its result. The caller holds the hub's mutex.
+func (s *Subscription) end(why error) {
+	if s.shared.err != nil {
+		return
+	}
+	s.shared.err, s.shared.queue = why, nil
+	if r := s.shared.result; r != nil {
+		delete(r.shared.subscriptions, s)
+		s.group.shared.abandoned = append(s.group.shared.abandoned, r)
+		s.group.nudge()
+	}
+	signal(s.shared.wake)
+}
+
+// write puts out the frames that bring the subscriber to a Position. With idle it reports the Position even if no row has changed.
+func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) {
+	first, changes, end := !s.begun, s.unsent, "transaction"
+	if s.begun, s.unsent = true, nil; len(changes) > 0 {
+		s.digest = changes[len(changes)-1].digest
+	} else if !first && !idle {
+		return
+	}
+	if first {
+		if put(&feed.Frame{Type: "progress", ID: s.id, Columns: s.group.renderer.Columns}); s.wantsSnapshot {
+			end = "snapshot"
+		}
+	}
+	last := feed.Frame{Type: "progress", ID: s.id}
+	for before, after := range netChanges(changes) {
+		if last.Key != nil {
+			put(&last)
+		}
+		if last = changeFrame(before, after); end == "snapshot" {
+			last.Type, last.Op = "snapshot", ""
+		}
+		if last.ID = s.id; s.id == "" { // a client that applies each frame at once must not resume from the token before
+			last.Token = feed.PartialToken(at)
+		} else if last.Key[0] == '{' { // a client's JSON parser may round the numbers of two keys to one
+			last.Key = row.AppendJSONString(nil, string(last.Key))
+		}
+	}
+	if last.Token = s.token(at, s.digest); first || last.Key != nil {
+		last.End = end
+	}
+	put(&last)
+}
+
+func changeFrame(before, after entry) feed.Frame {
+	f := feed.Frame{Type: "change", Op: "update", Key: []byte(cmp.Or(after.key, before.key)), Before: []byte(before.value), After: []byte(after.value), Sort: after.sort}
+	if before.key == "" {
+		f.Op, f.Before = "insert", nil
+	} else if after.key == "" {
+		f.Op, f.After = "delete", nil
+	}
+	return f
+}
