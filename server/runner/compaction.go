@@ -120,6 +120,10 @@ func (c *Compaction) advanceLocked(ctx context.Context) error {
 func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 	table := c.mu.tables[r.ID]
 	switch {
+	case r.Routine != nil, r.Namespace != nil: // checks and generated columns may call functions
+		var err error
+		c.mu.types, err = c.mu.types.With(r)
+		return err
 	case r.Type != nil:
 		return c.retypeLocked(r, at)
 	case table != nil && r.Dropped:

@@ -3,7 +3,7 @@
 // Two goroutines share the work, so that a write is acknowledged without waiting for the views:
 //
 //   - The applier (runner/apply) reads whole appends in order, applies tables to their heap, and cuts ticks.
-//   - The view maintainer (runner/follow) takes the ticks one by one, steps the column store, the circuits and the
+//   - The view maintainer (runner/maintain) takes the ticks one by one, steps the column store, the circuits and the
 //     views' heap, and publishes a Version: everything that a statement may read at one Position.
 //
 // The two meet only in runner/tick. Every store keeps its own Position and skips what it has. After a crash they may all be

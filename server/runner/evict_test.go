@@ -17,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -104,7 +105,8 @@ func TestAStepEvictsOtherViews(t *testing.T) {
 	)
 	for name, statements := range map[string][]string{"tick": {view, rows}, "backfill": {rows, view}} {
 		t.Run(name, func(t *testing.T) {
-			c := latest(t, nodetest.StartWith(t, node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}))
+			whole := node.Spill{Circuit: circuit.Sizes{Piece: limit.GiB}} // in pieces the step would need no room
+			c := latest(t, nodetest.StartWith(t, node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory, Spill: whole}))
 			nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, k int, note text); CREATE TABLE b (id int PRIMARY KEY, k int); CREATE TABLE n (id int PRIMARY KEY)",
 				"INSERT INTO a SELECT 1, 1, "+wide("1"),
 				"CREATE MATERIALIZED VIEW idle AS SELECT count(DISTINCT "+wide("id")+") FROM n")

@@ -64,7 +64,7 @@ func TestBadViewStopsAlone(t *testing.T) {
 		"cycle":                      {"WITH RECURSIVE r(n) AS (SELECT id FROM t UNION ALL SELECT n FROM r WHERE n = 100) SELECT count(*) FROM r", one, "has not ended"},
 		"recursion that grows":       {"WITH RECURSIVE r(s) AS (SELECT 'x' FROM t WHERE id = 100 UNION SELECT s || s FROM r) SELECT count(*) FROM r", one, memory},
 		"recursion that branches":    {"WITH RECURSIVE r(n) AS (SELECT id FROM t WHERE id = 100 UNION ALL SELECT n FROM r, generate_series(1, 1000)) SELECT count(*) FROM r", one, memory},
-		"exploding join":             {"SELECT a.id, b.id AS other FROM t a JOIN t b USING (k)", many, memory},
+		"exploding join":             {"SELECT a.id, b.id AS other, lpad('', 2000 + a.v + b.v) FROM t a JOIN t b USING (k)", strings.Replace(many, "3000", "270", 1), memory},
 		"join with one wide row":     {"SELECT a.id, b.wide FROM t a JOIN (SELECT DISTINCT k, repeat('x', 1000000 + k) AS wide FROM t) b USING (k)", many, memory},
 		"series":                     {"SELECT id, generate_series(1, CASE id WHEN 100 THEN 2000000000 END) FROM t", one, memory},
 		"series in a recomputation":  {"SELECT random() < 2, generate_series(1, CASE id WHEN 100 THEN 2000000000 END) FROM t", one, memory},

@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/apply"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -26,7 +26,7 @@ var ErrIncompleteLog = errors.New("the log no longer has all records that the ro
 // rebuilt with it: a replay beside stores that have dropped expired rows neither sees those rows nor expires them. Of o it uses FS, Dir, Log,
 // Clock, Tables, Views and Columnar. Errors: ErrIncompleteLog.
 func CheckStores(ctx context.Context, o Options) (together bool, err error) {
-	saved, err := follow.HasCheckpoint(o.FS, o.Dir)
+	saved, err := maintain.HasCheckpoint(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
@@ -55,7 +55,7 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 // CheckAges refuses a store that an older copy has replaced, when the log cannot bring it up to date. The log keeps every append after the
 // newest checkpoint, at which every store was durable, so only an older copy can be followed by an append that lacks records. Of o it uses what CheckStores does. Errors: ErrIncompleteLog.
 func CheckAges(ctx context.Context, o Options) error {
-	saved, err := follow.CheckpointAt(o.FS, o.Dir)
+	saved, err := maintain.CheckpointAt(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -128,13 +128,13 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	var lost []string
 	for _, id := range slices.Sorted(maps.Keys(c.alive)) {
 		rel := c.alive[id]
-		if of := c.alive[rel.Of]; all && rel.Repaired != nil && of != nil && of.Kind == catalog.Stream {
+		if of := c.alive[rel.Of]; all && rel.Repaired != nil && of != nil && of.Kind == catalog.Stream && of.Options[catalog.ShardKeyOption] == "" {
 			lost = append(lost, fmt.Sprintf("stream %q would get the rows twice that retry_rejected has repaired", of.Name))
 		}
 		if rel.Kind != catalog.Table && rel.Kind != catalog.Stream || !all && !c.viewed[id] {
 			continue
 		}
-		why, err := c.missing(ctx, rel.Topic, rel.Kind)
+		why, err := c.missing(ctx, rel.Topic, rel.AsTable().Kind) // only erasures rewrite the segments of a keyed stream
 		if err == nil && why != "" && rel.Expires() {
 			if c.viewed[id] {
 				why += ", and a materialized view keeps its expired rows"

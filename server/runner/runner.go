@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -11,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/apply"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -23,10 +24,11 @@ type Options = tick.Options
 type Runner struct {
 	stop context.CancelFunc // ends Options.Stopping
 	// Views answers for the materialized views, and makes checkpoints.
-	*follow.Views
+	*maintain.Views
 	o       Options
 	applier *apply.Applier
 	hurry   chan struct{} // capacity 1: see Hurry
+	waiters atomic.Int32  // in WaitApplied
 
 	mu struct {
 		sync.Mutex
@@ -53,7 +55,7 @@ func Open(o Options) (_ *Runner, err error) {
 		}
 	}()
 	o.Stopping = stopping
-	views, err := follow.Open(o)
+	views, err := maintain.Open(o)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +78,7 @@ func Open(o Options) (_ *Runner, err error) {
 // Stored returns the version that the stores of a stopped server hold, or nil unless all of them are at the log's end. Of o it uses
 // FS, Dir, Log, an empty Catalog, Tables, Views and Columnar.
 func Stored(o Options) (*version.Version, error) {
-	return follow.StoredVersion(o, func(end log.Position) error { return apply.ReadCatalog(&o, end) })
+	return maintain.StoredVersion(o, func(end log.Position) error { return apply.ReadCatalog(&o, end) })
 }
 
 func orDefault[T comparable](v, def T) T {
@@ -130,7 +132,7 @@ func (r *Runner) apply(ctx context.Context) error {
 			}
 			rest = rest[n:]
 			r.setApplied(t.To)
-			if err := r.Views.Send(ctx, t); err != nil {
+			if err := r.Views.Send(ctx, t, func() bool { return r.waiters.Load() > 0 }); err != nil {
 				return err
 			}
 		}
@@ -169,9 +171,12 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 			return errs.New(errs.Unavailable, "the views have stopped: %w", err)
 		}
 		r.Hurry()
+		r.waiters.Add(1)
 		select {
 		case <-changed:
 		case <-ctx.Done():
+		}
+		if r.waiters.Add(-1); ctx.Err() != nil && !r.HasApplied(p) {
 			return ctx.Err()
 		}
 	}

@@ -13,8 +13,8 @@ import (
 
 // notePart assigns the new rows of a stream with a watermark to a partition.
 func (a *Applier) notePart(id delta.RelationID, partition int32) {
-	if c := a.open[id]; c != nil && c.Rows.Len() > a.noted[id] {
-		a.noted[id] = c.Rows.Len()
+	if c := a.open[id]; c != nil && c.Len() > a.noted[id] {
+		a.noted[id] = c.Len()
 		a.parts = append(a.parts, ivm.Append{Relation: id, Partition: partition, End: a.noted[id]})
 	}
 }
@@ -57,8 +57,8 @@ func (a *Applier) growing(c *tick.Changes) {
 // endAppend assigns the streams' new rows to an append.
 func (a *Applier) endAppend(e *log.Entry) {
 	for _, c := range a.grown {
-		if n := len(c.Appends); c.Rows.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Rows.Len()) {
-			c.Appends = append(c.Appends, columnar.Append{At: e.Position, End: c.Rows.Len(), Time: e.Time.UnixMicro()})
+		if n := len(c.Appends); c.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Len()) {
+			c.Appends = append(c.Appends, columnar.Append{At: e.Position, End: c.Len(), Time: e.Time.UnixMicro()})
 		}
 		c.Growing = false
 	}

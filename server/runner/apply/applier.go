@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -42,6 +43,11 @@ type Applier struct {
 	open      map[delta.RelationID]*tick.Changes
 	touched   map[delta.RelationID]*catalog.Relation // keyed tables changed while replaying
 	batch     *heap.Batch
+	// runs have about gathered bytes of changes that the batch lacks. edits are the tick's Edits.
+	runs     map[delta.RelationID]*tableRun
+	gathered int
+	edits    map[delta.RelationID][]heap.Edit
+	decoder  tick.EditDecoder
 	// watermarked are the streams among open that have a watermark.
 	watermarked map[delta.RelationID]bool
 	// noted is how many rows of each of those the tick's Appends cover; parts are the Appends of the current append.
@@ -70,19 +76,22 @@ type Applier struct {
 	// newUnique are the unique indexes that the append has filled from stored rows.
 	newUnique []newUnique
 	widths    widths
+	decoders  decoders
 }
 
 // New returns an applier that continues after start, and ends a tick at each of the cuts.
 func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 	return &Applier{o: o, pos: start, cuts: cuts, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
 		committed: map[delta.RelationID]*ingest.Committed{}, open: map[delta.RelationID]*tick.Changes{}, touched: map[delta.RelationID]*catalog.Relation{},
-		referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}, widths: widths{}}
+		referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}, widths: widths{}, runs: map[delta.RelationID]*tableRun{}}
 }
 
 // Next reads what is there, at least one entry.
-func (a *Applier) Next(ctx context.Context) (entries []log.Entry, err error) {
+func (a *Applier) Next(ctx context.Context) ([]log.Entry, error) { return a.read(ctx, ReadBytes) }
+
+func (a *Applier) read(ctx context.Context, bytes int) (entries []log.Entry, err error) {
 	err = a.o.Patient(ctx, vfs.Scarce, func() (err error) {
-		entries, err = a.o.Log.ReadFrom(ctx, a.pos, ReadBytes)
+		entries, err = a.o.Log.ReadFrom(ctx, a.pos, bytes)
 		return err
 	})
 	return entries, err
@@ -108,14 +117,10 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 		}
 		events = events || writes(&entries[i], a.temporal.events)
 		until = a.arrivesBy(&entries[i], until)
-		defines := slices.ContainsFunc(entries[i].Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == log.CatalogTopicID })
-		if defines && i > 0 {
-			return i
-		}
-		if a.isLarge(&entries[i]) {
+		if a.standsAlone(&entries[i]) {
 			return max(i, 1)
 		}
-		if defines || writes(&entries[i], a.common.topics) || len(a.cuts) > 0 && !entries[i].Position.Less(a.cuts[0]) {
+		if a.endsTick(&entries[i]) {
 			return i + 1
 		}
 	}
@@ -132,7 +137,7 @@ func (a *Applier) skipsTables() bool { return a.o.Rebuild == tick.ColumnsFromTab
 
 func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, error) {
 	to := entries[len(entries)-1].Position
-	t := &tick.Tick{From: a.pos, To: to, Deltas: map[delta.RelationID]delta.Delta{}, Keys: map[delta.RelationID][][]byte{}}
+	t := &tick.Tick{From: a.pos, To: to, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}
 	replaying := !a.o.Tables.Position().Less(to)
 	if a.large = a.isLarge(&entries[0]); a.large {
 		defer a.o.Tables.Frugal()()
@@ -153,7 +158,8 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			}
 		}()
 	}
-	a.noted = map[delta.RelationID]int{}
+	a.noted, a.edits = map[delta.RelationID]int{}, t.Edits
+	a.decoders.decodeAhead(a.o, a.o.Catalog.Current(), entries)
 	for i := range entries {
 		if a.batch != nil && i > 0 {
 			if err := a.batch.Advance(entries[i].Position); err != nil {
@@ -165,6 +171,9 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 		}
 		a.noteAppend(t, &entries[i])
 		a.endAppend(&entries[i])
+	}
+	if err := a.writeRuns(); err != nil {
+		return nil, err
 	}
 	if a.batch != nil {
 		err := a.batch.Commit()
@@ -188,43 +197,30 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			return nil, err
 		}
 	}
+	a.takeChanges(t)
+	a.widths.learn(t)
+	t.Merged, t.Span = a.widths.severalWrite(entries), a.spanOf(t, entries)
+	a.pos = to
+	return t, nil
+}
+
+// takeChanges moves the gathered rows of streams to the tick.
+func (a *Applier) takeChanges(t *tick.Tick) {
 	for _, c := range a.active {
-		id := c.Rel.ID
-		if c.Active = false; a.open[id] == c && c.Rows.Len() > 0 {
-			if c.Keys != nil {
-				t.Keys[id] = c.Keys
-			}
-			t.TakeAppends(c)
-			t.Deltas[id] = c.Delta(t.From, t.To)
+		if c.Active = false; a.open[c.Rel.ID] == c && c.Len() > 0 {
+			t.TakeStream(c)
 		}
 	}
 	clear(a.active)
 	t.Catalog, a.active = a.o.Catalog.Current(), a.active[:0]
-	a.widths.learn(t)
-	t.Merged = a.widths.severalWrite(entries)
-	a.pos = to
-	return t, nil
 }
 
 // replayed takes the changes of the keyed tables of a replayed tick from the heap's undo records.
 func (a *Applier) replayed(t *tick.Tick) error {
 	a.touchReferring()
-	for id, rel := range a.touched {
-		c := a.changes(rel)
+	for id := range a.touched {
 		err := a.o.Tables.Changes(id, t.From, t.To, func(ch heap.Difference) error {
-			for _, side := range []struct {
-				row    []byte
-				weight int64
-			}{{ch.Old, -1}, {ch.New, 1}} {
-				if side.row == nil {
-					continue
-				}
-				r, err := rows.Decode(rel, side.row)
-				if err != nil {
-					return err
-				}
-				c.Add(ch.Key, r, side.weight)
-			}
+			t.Edits[id] = append(t.Edits[id], heap.Edit{Key: ch.Key, Row: ch.New, Old: ch.Old})
 			return nil
 		})
 		if err != nil {
@@ -285,8 +281,9 @@ func (a *Applier) reader(rel *catalog.Relation) ingest.Reader {
 func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	for _, b := range e.Batches {
 		t.Records += int64(b.Records)
+		t.LogBytes += len(b.Batch)
 	}
-	if err := a.define(t, e); err != nil {
+	if err := cmp.Or(a.splitRejected(e.Position), a.define(t, e)); err != nil {
 		return err
 	}
 	a.judged = false              // what a topic has from its past was produced
@@ -299,13 +296,14 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 			delete(a.loading, topic)
 			continue
 		}
-		if ok && rel.Replaces == 0 && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+		if ok && rel.Replaces == 0 && rel.Events == nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
 			if err := a.history(t, rel, e.Position); err != nil {
 				return fmt.Errorf("reading the past of %q: %w", rel.Name, err)
 			}
 		}
 	}
 	a.at, a.judged = e.Position, e.Txn != 0
+	t.Produced = t.Produced || !a.judged
 	bulk := a.large && a.judged && len(e.Commits) > 0
 	if bulk {
 		t.Bulk = *e
@@ -318,12 +316,13 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 		attached = nil
 	}
 	if attached != nil && attached.Placed {
+		a.attachedColumns(attached)
 		return a.attachedRows(attached.Changes) // what its batches say
 	}
 	snap := a.o.Catalog.Current()
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
-		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk)
+		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk || rel.Events != nil)
 	}
 	if a.inHeap(snap, e) {
 		return nil
@@ -335,6 +334,9 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 		case catalog.Table:
 			return a.table(rel, b, attached)
 		case catalog.Stream:
+			if rel.Events != nil {
+				return a.events(t, rel, b)
+			}
 			return a.stream(snap, rel, b)
 		}
 		return nil
@@ -363,13 +365,12 @@ func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
 }
 
 func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
-	reader := a.reader(rel)
-	faults, err := reader.DecodeColumns(a.changes(rel).Rows, b.Batch, a.place(b))
+	faults, retried, err := a.decodeStream(rel, b)
 	if a.watermarked[rel.ID] && !a.judged {
 		a.notePart(rel.ID, b.Partition.Index)
 	}
-	if c, ok := reader.(*ingest.Codec); ok && err == nil {
-		err = a.unreject(rel, c.Retried())
+	if err == nil {
+		err = a.unreject(rel, retried)
 	}
 	if err != nil {
 		return err
@@ -416,72 +417,36 @@ func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.D
 
 // rows applies row changes. b is where they stand when a record that breaks a constraint is to be rejected; what SQL
 // attached was validated before it was appended.
-func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) error {
-	before := len(a.waiting)
+func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
+	before, produced := len(a.waiting), b.Batch != nil && !a.judged
+	var passes []bool
+	if produced {
+		if passes, err = a.screen(cs); err != nil {
+			return err
+		}
+	}
 	for i := range cs {
 		c := &cs[i]
 		if !c.Relation.Keyed() {
-			a.changes(c.Relation).Add(nil, c.Row, 1)
+			a.changes(c.Relation).Add(c.Row, 1)
 			continue
 		}
 		if a.batch == nil {
 			a.touch(c.Relation)
 			continue
 		}
-		if b.Batch != nil && !a.judged {
+		if a.supersede(c); produced && (passes == nil || !passes[i]) && a.mayReject(c) {
 			if err := a.judge(c, b.Partition.Index); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := a.row(c); err != nil {
+		if err := a.gather(c); err != nil {
 			return err
 		}
 	}
 	if len(a.waiting) > before {
 		return a.recall(a.waiting[before:], b)
-	}
-	return nil
-}
-
-// row writes one change of a keyed table to the heap, with its index entries, and notes its delta.
-func (a *Applier) row(c *ingest.RecordChange) error {
-	rel := c.Relation
-	var old []byte
-	var existed bool
-	var err error
-	if c.Encoded == nil {
-		old, existed, err = a.batch.Delete(rel.ID, c.Key)
-	} else {
-		old, existed, err = a.batch.Set(rel.ID, c.Key, c.Encoded)
-	}
-	if err != nil {
-		return err
-	}
-	var before row.Row
-	if existed {
-		if before, err = rows.Decode(rel, old); err != nil {
-			return err
-		}
-	}
-	return a.wrote(c, before)
-}
-
-// wrote notes the delta of a row that is in the batch, and writes its index entries.
-func (a *Applier) wrote(c *ingest.RecordChange, before row.Row) error {
-	rel := c.Relation
-	if a.large {
-		a.touched[rel.ID] = rel
-	} else {
-		a.changes(rel).Change(c.Key, before, c.Row)
-	}
-	for x := range rel.IndexesWithEntries() {
-		if err := a.index(x, c, before, a.batch.SetIndex); err != nil {
-			return err
-		}
-	}
-	if c.Row != nil {
-		a.free(rel.ID, c.Key)
 	}
 	return nil
 }

@@ -81,11 +81,21 @@ func (a *Applier) settle() error {
 	return nil
 }
 
-// judge applies a change that was produced unless a constraint speaks against it: then it waits.
-func (a *Applier) judge(c *ingest.RecordChange, partition int32) error {
+// supersede ends the wait of an earlier change of the same row.
+func (a *Applier) supersede(c *ingest.RecordChange) {
 	if len(a.waiting) > 0 {
 		if i, ok := a.waits[place(c.Relation.ID, c.Key)]; ok {
 			a.waiting[i].over = true
+		}
+	}
+}
+
+// judge applies a change that was produced unless a constraint speaks against it: then it waits.
+func (a *Applier) judge(c *ingest.RecordChange, partition int32) (err error) {
+	if c.Row != nil && len(c.Row) == 0 {
+		c = new(*c) // the sequencer shares it
+		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
+			return err
 		}
 	}
 	o, err := a.admit(c)
@@ -137,6 +147,9 @@ func (a *Applier) recall(ws []waiting, b log.PartitionBatch) error {
 
 // admit applies a change with all that follows of it, or tells why it cannot stand.
 func (a *Applier) admit(c *ingest.RecordChange) (*obstacle, error) {
+	if err := a.writeRuns(); err != nil {
+		return nil, err
+	}
 	o, err := a.conflict(c, nil)
 	if err != nil || o != nil {
 		return o, err

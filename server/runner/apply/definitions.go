@@ -44,7 +44,7 @@ func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
 			return err
 		}
 	}
-	return nil
+	return a.noteErasures(t, records)
 }
 
 // appendDefinitions appends the records of one batch of the catalog's topic.
@@ -72,10 +72,13 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 		delete(a.codecs, before.ID)
 		delete(a.committed, before.ID)
 	} else if after.Repaired != nil {
-		return a.removeRepaired(after)
+		return a.removeRejected(after, after.Repaired)
 	}
 	if a.batch == nil {
 		return nil
+	}
+	if after == nil && before.Events != nil {
+		return a.dropEvents(before)
 	}
 	was := map[delta.RelationID]bool{}
 	if before != nil {

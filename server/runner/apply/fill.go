@@ -60,6 +60,9 @@ func (a *Applier) noteVacated(index delta.RelationID, key []byte) error {
 
 // endFills completes the new unique indexes of an append, unless it has failed with err.
 func (a *Applier) endFills(err error) error {
+	if err == nil && len(a.newUnique) > 0 {
+		err = a.writeRuns()
+	}
 	for _, u := range a.newUnique {
 		if u.vacated == nil {
 			continue

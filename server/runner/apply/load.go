@@ -12,6 +12,9 @@ import (
 
 // load applies a large transaction of SQL from its own file. A replay decodes its records instead.
 func (a *Applier) load(tx *txn.Committed) (err error) {
+	if err := a.writeRuns(); err != nil {
+		return err
+	}
 	snap := a.o.Catalog.Current()
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
@@ -22,11 +25,7 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 			err = a.loadSorted(tx, rel)
 		default:
 			err = tx.Sorted(id, func(key, encoded []byte) error {
-				r, err := decodeOrNil(rel, encoded)
-				if err != nil {
-					return err
-				}
-				return a.row(&ingest.RecordChange{Relation: rel, Key: key, Row: r, Encoded: encoded})
+				return a.gather(&ingest.RecordChange{Relation: rel, Key: key, Encoded: encoded})
 			})
 		}
 		if err != nil {
@@ -41,7 +40,7 @@ func (a *Applier) loadStream(tx *txn.Committed, rel *catalog.Relation) error {
 	c := a.changes(rel)
 	return tx.Appended(rel.ID, func(encoded []byte) (err error) {
 		if r, err = rows.DecodeBorrowed(rel, encoded, r); err == nil {
-			c.Add(nil, r, 1)
+			c.Add(r, 1)
 		}
 		return err
 	})
@@ -50,36 +49,17 @@ func (a *Applier) loadStream(tx *txn.Committed, rel *catalog.Relation) error {
 // loadSorted writes a table's rows straight into sorted files. They are decoded only for its indexes.
 func (a *Applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	a.touched[rel.ID] = rel
-	var indexes []catalog.Index
-	for x := range rel.IndexesWithEntries() {
-		indexes = append(indexes, *x)
-	}
-	var r row.Row
+	indexes := indexesOf(rel)
 	return a.batch.Load(rel.ID, func(l *heap.Loader) error {
 		return tx.Sorted(rel.ID, func(key, encoded []byte) error {
 			old, err := l.Put(key, encoded)
 			if err != nil || len(indexes) == 0 {
 				return err
 			}
-			before, err := decodeOrNil(rel, old)
-			if err != nil {
-				return err
-			}
-			c := ingest.RecordChange{Relation: rel, Key: key}
-			if encoded != nil {
-				r, err = rows.DecodeBorrowed(rel, encoded, r)
-				c.Row = r
-			}
-			for i := 0; i < len(indexes) && err == nil; i++ {
-				err = a.index(&indexes[i], &c, before, l.SetIndex)
-			}
-			return err
+			return a.indexEdit(rel, indexes, &heap.Edit{Key: key, Row: encoded, Old: old}, l.SetIndex)
 		})
 	})
 }
-
-// minInserts is the fewest changes of a table that repay the attempt to insert them together.
-const minInserts = 256
 
 // attachedRows applies the changes that SQL attached to its append, table by table as they come.
 func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
@@ -94,11 +74,7 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 				cs[i].Relation = now
 			}
 		}
-		ok, err := a.insertAll(cs[0].Relation, cs[:n])
-		if !ok && err == nil {
-			err = a.rows(cs[:n], log.PartitionBatch{})
-		}
-		if err != nil {
+		if err := a.rows(cs[:n], log.PartitionBatch{}); err != nil {
 			return err
 		}
 		cs = cs[n:]
@@ -106,29 +82,19 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 	return nil
 }
 
-// insertAll applies many changes of a table if all are new rows; otherwise it applies none (ok is false).
-func (a *Applier) insertAll(rel *catalog.Relation, cs []ingest.RecordChange) (ok bool, err error) {
-	if len(cs) < minInserts || a.batch == nil || !rel.Keyed() {
-		return false, nil
+// attachedColumns applies the rows of a stream that COPY has attached as columns.
+func (a *Applier) attachedColumns(d *ingest.Decoded) {
+	for _, rec := range d.Columns {
+		switch now, ok := a.o.Catalog.Current().ByID(d.Stream.ID); {
+		case !ok:
+		case now == d.Stream:
+			rec.Retain() // the sequencer may still read it
+			a.changes(now).AddPiece(rec)
+		default: // a comment, a privilege or an enum has changed meanwhile, and the tick's rows must have one schema
+			c := a.changes(now)
+			for i := range int(rec.NumRows()) {
+				c.Rows.AppendFrom(rec, i)
+			}
+		}
 	}
-	if _, found, err := a.batch.Get(rel.ID, cs[0].Key); found || err != nil { // an UPDATE or DELETE is not sorted in vain
-		return false, err
-	}
-	edits := make([]heap.Edit, len(cs))
-	for i := range cs {
-		edits[i] = heap.Edit{Key: cs[i].Key, Row: cs[i].Encoded}
-	}
-	ok, err = a.batch.Insert(rel.ID, edits)
-	for i := 0; ok && err == nil && i < len(cs); i++ {
-		err = a.wrote(&cs[i], nil)
-	}
-	return ok, err
-}
-
-// decodeOrNil decodes a row that may be absent.
-func decodeOrNil(rel *catalog.Relation, encoded []byte) (row.Row, error) {
-	if encoded == nil {
-		return nil, nil
-	}
-	return rows.Decode(rel, encoded)
 }

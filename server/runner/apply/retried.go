@@ -1,7 +1,10 @@
 package apply
 
 import (
+	"cmp"
+
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
@@ -40,13 +43,26 @@ func (a *Applier) unreject(rel *catalog.Relation, copies []ingest.Retried) error
 	return nil
 }
 
-// removeRepaired removes the records that a new version of a rejected relation lists as repaired.
-func (a *Applier) removeRepaired(rejected *catalog.Relation) error {
+// noteErasures passes the erasures among an append's definitions on to the tick, and removes their rejected records.
+func (a *Applier) noteErasures(t *tick.Tick, records []*catalog.Record) (err error) {
+	for _, r := range records {
+		if e := r.Erasure; e != nil && e.Of != nil {
+			t.Erasures = append(t.Erasures, e)
+			if rejected, ok := a.o.Catalog.Current().RejectedOf(e.Of.ID); ok {
+				err = cmp.Or(err, a.removeRejected(rejected, e.Rejected))
+			}
+		}
+	}
+	return err
+}
+
+// removeRejected removes rejected records that were repaired or erased.
+func (a *Applier) removeRejected(rejected *catalog.Relation, records catalog.OffsetRanges) error {
 	if a.batch == nil {
 		a.touched[rejected.ID] = rejected
 		return nil
 	}
-	for _, r := range rejected.Repaired {
+	for _, r := range records {
 		for offset := r.From; offset < r.To; offset++ {
 			if err := a.row(&ingest.RecordChange{Relation: rejected, Key: rejectedKey(rejected, r.Partition, offset)}); err != nil {
 				return err

@@ -24,7 +24,7 @@ type commonEnds struct {
 
 func (c *commonEnds) follow(o *tick.Options) {
 	snap := o.Catalog.Current()
-	if !o.Replicated || c.of == snap {
+	if c.of == snap || !o.Replicated && !hasPartials(snap) {
 		return
 	}
 	known := c.triggers
@@ -32,8 +32,11 @@ func (c *commonEnds) follow(o *tick.Options) {
 	if t, ok := o.Log.Topic(catalog.TimeTopic); ok {
 		c.time, c.topics[t.ID] = t.ID, true
 	}
-	for _, view := range snap.Relations() {
-		if !view.Final && !view.Temporal || o.WithoutViews {
+	for _, view := range snap.WithInternal() {
+		if partials, ok := snap.Partials(); ok && view.Staged() && view.Stage.Streams { // a later delete must not cancel a row that has arrived
+			c.topics[partials.Topic] = true
+		}
+		if !view.Final && !view.Temporal || o.WithoutViews || !o.Replicated {
 			continue
 		}
 		streams, ok := known[view]
@@ -43,8 +46,10 @@ func (c *commonEnds) follow(o *tick.Options) {
 		c.triggers[view] = streams
 		for _, id := range streams {
 			if in, ok := snap.ByID(id); ok {
-				for _, source := range sourcesOf(snap, in) {
-					c.topics[source.Topic] = true
+				for _, source := range snap.WithSources(in) {
+					if source.Kind != catalog.MaterializedView && source.Kind != catalog.View {
+						c.topics[source.Topic] = true
+					}
 				}
 			}
 		}
@@ -66,7 +71,7 @@ func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot)
 // noteCut tells a tick whether its last append is a shared cut, and the leader's orders.
 func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	if t.Moment.Replicated = a.o.Replicated; !a.o.Replicated {
-		return nil
+		return a.noteAnnouncements(t, last)
 	}
 	t.Moment.Shared = a.o.Frozen && last.Position == a.o.Log.End()
 	for _, b := range last.Batches {
@@ -76,7 +81,25 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 		case a.common.time:
 			t.Moment.Shared = true
 			t.Orders, err = tick.ReadOrders(b.Batch)
+			t.Moment.Announcements = t.Orders.Announcements
 		}
 	}
 	return err
+}
+
+func hasPartials(snap *catalog.Snapshot) bool {
+	_, ok := snap.Partials()
+	return ok
+}
+
+// noteAnnouncements is noteCut for a node outside a cluster, whose views may have been defined for shards.
+func (a *Applier) noteAnnouncements(t *tick.Tick, last *log.Entry) error {
+	for _, b := range last.Batches {
+		if b.Partition.Topic == a.common.time {
+			orders, err := tick.ReadOrders(b.Batch)
+			t.Moment.Announcements = orders.Announcements
+			return err
+		}
+	}
+	return nil
 }

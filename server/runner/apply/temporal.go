@@ -15,6 +15,8 @@ import (
 type temporalTopics struct {
 	of             *catalog.Snapshot
 	events, tables map[log.TopicID]bool
+	// merged are the streams behind a view that merges watermarks. Each append to them is a tick of its own.
+	merged map[log.TopicID]bool
 }
 
 // follow finds them in a catalog.
@@ -22,27 +24,51 @@ func (t *temporalTopics) follow(snap *catalog.Snapshot) {
 	if t.of == snap {
 		return
 	}
-	*t = temporalTopics{of: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}}
+	*t = temporalTopics{of: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, merged: map[log.TopicID]bool{}}
 	for _, view := range snap.Relations() {
 		if view.Temporal || view.Final {
-			t.addInputs(view)
+			for _, in := range t.inputsOf(view) {
+				t.add(in, in.OnlyAdds())
+			}
 		}
 	}
 }
 
-func (t *temporalTopics) addInputs(view *catalog.Relation) {
+// inputsOf returns the stored relations that a view reads, directly or through plain views.
+func (t *temporalTopics) inputsOf(view *catalog.Relation) (inputs []*catalog.Relation) {
 	for _, id := range view.DependsOn {
 		if in, ok := t.of.ByID(id); ok && in.Kind == catalog.View {
-			t.addInputs(in)
+			inputs = append(inputs, t.inputsOf(in)...)
 		} else if ok {
-			t.add(in, in.OnlyAdds())
+			inputs = append(inputs, in)
 		}
 	}
+	return inputs
+}
+
+// mergesWatermarks reports whether a view passes on late rows, with a watermark that depends on a view and another input. Within a tick,
+// the rows of a view have no order among those of the other input.
+func (t *temporalTopics) mergesWatermarks(view *catalog.Relation) bool {
+	if view.Final || len(view.EventTimes) == 0 {
+		return false
+	}
+	inputs := slices.DeleteFunc(t.inputsOf(view), func(in *catalog.Relation) bool { return !in.OnlyAdds() })
+	return len(inputs) > 1 && slices.ContainsFunc(inputs, func(in *catalog.Relation) bool { return in.AppendOnly })
 }
 
 // add adds the topics behind an input of a temporal join. events says that the input's rows are events.
 func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
-	for _, in := range sourcesOf(t.of, rel) {
+	for _, in := range t.of.WithSources(rel) {
+		if partials, ok := t.of.Partials(); ok && in.Staged() {
+			t.addTable(partials)
+		}
+		if t.mergesWatermarks(in) {
+			for _, source := range t.of.WithSources(in) {
+				if source.Kind == catalog.Stream {
+					t.merged[source.Topic] = true
+				}
+			}
+		}
 		if events && in.Kind == catalog.Stream {
 			t.events[in.Topic] = true
 		} else if in.Kind == catalog.Stream {
@@ -51,21 +77,6 @@ func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
 			t.addTable(in)
 		}
 	}
-}
-
-// sourcesOf returns the tables and streams that a relation is computed from, or else the relation itself.
-func sourcesOf(snap *catalog.Snapshot, rel *catalog.Relation) (sources []*catalog.Relation) {
-	for list, i := []*catalog.Relation{rel}, 0; i < len(list); i++ {
-		if kind := list[i].Kind; kind != catalog.MaterializedView && kind != catalog.View {
-			sources = append(sources, list[i])
-		}
-		for _, id := range list[i].DependsOn {
-			if in, ok := snap.ByID(id); ok && !slices.Contains(list, in) {
-				list = append(list, in)
-			}
-		}
-	}
-	return sources
 }
 
 func (t *temporalTopics) addTable(rel *catalog.Relation) {

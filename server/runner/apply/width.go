@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -35,9 +36,18 @@ func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 }
 
 func (w widths) learn(t *tick.Tick) {
-	for id, d := range t.Deltas {
-		if rel, ok := t.Catalog.ByID(id); ok && d.Len() > 0 {
-			w[rel.Topic] = int64(processors.Batch{Rows: d.Rows}.Bytes() / d.Len())
+	for id, edits := range t.Edits {
+		if rel, ok := t.Catalog.ByID(id); ok { // a NULL takes one byte in an edit, and more in a delta
+			w[rel.Topic] = tick.EditBytes(edits...)/int64(len(edits)) + 8*int64(len(rel.Columns))
+		}
+	}
+	sizes := map[delta.RelationID][2]int64{}
+	for id, rec := range t.EachRecord {
+		sizes[id] = [2]int64{sizes[id][0] + int64(processors.Batch{Rows: rec}.Bytes()), sizes[id][1] + rec.NumRows()}
+	}
+	for id, size := range sizes {
+		if rel, ok := t.Catalog.ByID(id); ok {
+			w[rel.Topic] = size[0] / size[1]
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ivm"
 )
 
 // cutHeader is the header in which a record of catalog.TimeTopic has its Orders: docs/internals/format/cut.md.
@@ -23,6 +24,8 @@ type Orders struct {
 	Old      delta.RelationID `json:"old,omitempty"`
 	// Abandon is a view whose announced backfill has ended.
 	Abandon delta.RelationID `json:"abandon,omitempty"`
+	// Announcements move the watermarks of views over sharded streams.
+	Announcements []ivm.Announcement `json:"announcements,omitempty"`
 	// Start is set for the first cut of a leader. It is the key of the record.
 	Start bool `json:"-"`
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views"
@@ -42,8 +43,13 @@ type Options struct {
 	// Replicated says that other members apply the same log and must give the same answers. The runner then appends only through the handle
 	// that Lead gives it.
 	Replicated bool
+	// LocalLog says that the log is cheap to read twice, so that waiting ticks may shed the rows of streams.
+	LocalLog bool
 	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut.
 	Frozen bool
+	// Shard is the node's, and Split says from which larger shard its stores have come.
+	Shard log.Shard
+	Split log.Split
 	// MarkTime submits an event that carries the time into a log that is not Replicated, and does not wait for it; nil: another node writes the log.
 	MarkTime func(context.Context) error
 
@@ -77,7 +83,14 @@ type Options struct {
 	Memory *limit.Pool
 	// EvictAlways moves all state of views to disk after every step. It is for tests.
 	EvictAlways bool
-	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see follow/repair.go.
+	// Sizes say when circuits divide their work; zero: as suits Memory.
+	Sizes circuit.Sizes
+	// OlderMembers reports whether checkpoints must stay readable for a release that knows no partitioned operators. It may be nil.
+	OlderMembers func() bool
+	// RecoveryPatience is how long a start keeps the tables waiting for the views. If it is not 0, the applier may also pass a backlog of
+	// produced events when somebody waits for the tables: see maintain.Views.Send. The log must then be cheap to read twice.
+	RecoveryPatience time.Duration
+	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see maintain/repair.go.
 	WithoutViews bool
 	// Rebuild says what missing stores are computed from. Unless it is FromLog, Dir has no checkpoint.
 	Rebuild Rebuild
@@ -108,9 +121,7 @@ func (o *Options) Patient(ctx context.Context, again func(error) bool, do func()
 		if !told {
 			o.ReportDelay(err)
 		}
-		select {
-		case <-time.After(retryAfter):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, retryAfter) {
 			return ctx.Err()
 		}
 	}
@@ -131,12 +142,13 @@ const ScratchName = "scratch"
 
 // Tally returns a tally for work that must not fail on a full disk. The tally waits for space until the runner stops.
 func (o *Options) Tally() *heap.Tally {
-	return o.Views.NewTally(o.scratchDir(), func(write func() error) error { return o.Patient(o.Stopping, vfs.Scarce, write) })
+	return o.Views.NewTally(o.ScratchDir(), func(write func() error) error { return o.Patient(o.Stopping, vfs.Scarce, write) })
 }
 
 // StatementTally returns a tally for a statement's own work, which fails on a full disk.
 func (o *Options) StatementTally() *heap.Tally {
-	return o.Views.NewTally(o.scratchDir(), func(write func() error) error { return write() })
+	return o.Views.NewTally(o.ScratchDir(), func(write func() error) error { return write() })
 }
 
-func (o *Options) scratchDir() string { return o.FS.PathJoin(o.Dir, ScratchName, rand.Text()) }
+// ScratchDir returns a new name in the scratch folder.
+func (o *Options) ScratchDir() string { return o.FS.PathJoin(o.Dir, ScratchName, rand.Text()) }

@@ -1,6 +1,8 @@
 package tick
 
 import (
+	"github.com/apache/arrow/go/v17/arrow"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -13,10 +15,17 @@ import (
 // Tick is what the appends in (from, to] did.
 type Tick struct {
 	From, To log.Position
-	// Deltas has one entry per changed table, stream and rejected relation.
+	// Deltas has one entry per changed stream. The view maintainer adds the Edits that views read, and the changes of views.
 	Deltas map[delta.RelationID]delta.Delta
-	// Keys holds the heap key of each row of a table's delta.
-	Keys map[delta.RelationID][][]byte
+	// Edits has the changes of tables and rejected relations, in their order, with the rows as the heap stores them.
+	Edits map[delta.RelationID][]heap.Edit
+	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas.
+	Streams map[delta.RelationID][]arrow.Record
+	// Unread counts the rows that Shed has taken from Streams. LogBytes is the size of the tick's appends.
+	Unread   map[delta.RelationID]int
+	LogBytes int
+	// UnreadEdits are the relations whose Edits ShedEdits has taken.
+	UnreadEdits []delta.RelationID
 	// Appends divides the rows of a stream's delta among the appends that brought them.
 	Appends map[delta.RelationID][]columnar.Append
 	// Large are the keyed tables whose changes are in the heap alone: too many for memory. The tick is one append.
@@ -26,6 +35,8 @@ type Tick struct {
 	// Catalog is the catalog at to; changed lists what its records did, which only the last append of a tick has.
 	Catalog *catalog.Snapshot
 	Changed []Definition
+	// Erasures are among those records.
+	Erasures []*catalog.Erasure
 	// Declared says that a relation got rows from the history of its topic. No pin keeps those records for a replay.
 	Declared bool
 	// Tables is the heap of tables at to; nil when the heap was ahead of the tick (replay).
@@ -33,7 +44,10 @@ type Tick struct {
 	Records int64
 	// Merged says that several appends have brought the rows.
 	Merged bool
-	Moment ivm.Moment
+	// Produced says that some of the appends are not commits of SQL.
+	Produced bool
+	Span     Span
+	Moment   ivm.Moment
 	// Orders are those of the shared cut at which the tick ends.
 	Orders Orders
 }
@@ -55,22 +69,24 @@ type Changes struct {
 	Rel     *catalog.Relation
 	Rows    *row.Builder
 	weights []int64
-	Keys    [][]byte // of a keyed relation
 	// retracts is set once a row has another weight than +1: until then weights are all +1 and not kept.
 	retracts bool
-	Decoded  row.Row // scratch
+	decoder  EditDecoder
 	// Appends and growing are a stream's: see streamappends.go.
 	Appends []columnar.Append
 	Growing bool
-	Active  bool // the applier has asked for it in the current tick
+	// pieces precede Rows, and have inPieces rows.
+	pieces   []arrow.Record
+	inPieces int
+	Active   bool // the applier has asked for it in the current tick
 }
 
 func NewChanges(rel *catalog.Relation) *Changes {
 	return &Changes{Rel: rel, Rows: row.NewBuilder(nil, rel.RowSchema())}
 }
 
-// Add notes one row; key is its heap key, nil for an append-only relation.
-func (c *Changes) Add(key []byte, r row.Row, weight int64) {
+// Add notes one row.
+func (c *Changes) Add(r row.Row, weight int64) {
 	if weight != 1 && !c.retracts {
 		c.retracts = true
 		for range c.Rows.Len() {
@@ -78,37 +94,13 @@ func (c *Changes) Add(key []byte, r row.Row, weight int64) {
 		}
 	}
 	c.Rows.AppendRow(r)
-	if key != nil {
-		c.Keys = append(c.Keys, key)
-	}
 	if c.retracts {
 		c.weights = append(c.weights, weight)
 	}
 }
 
-// Change notes that a row became another; nil: there is none.
-func (c *Changes) Change(key []byte, before, now row.Row) {
-	if before != nil {
-		c.Add(key, before, -1)
-	}
-	if now != nil {
-		c.Add(key, now, 1)
-	}
-}
-
 func (c *Changes) Delta(from, to log.Position) delta.Delta {
 	d := delta.Delta{Relation: c.Rel.ID, From: from, To: to, Rows: c.Rows.NewRecord(), Weights: c.weights}
-	c.weights, c.retracts, c.Keys = nil, false, nil
+	c.weights, c.retracts = nil, false
 	return d
-}
-
-// TakeAppends moves the appends of a stream's rows to the tick.
-func (t *Tick) TakeAppends(c *Changes) {
-	if len(c.Appends) == 0 {
-		return
-	}
-	if t.Appends == nil {
-		t.Appends = map[delta.RelationID][]columnar.Append{}
-	}
-	t.Appends[c.Rel.ID], c.Appends = c.Appends, nil
 }

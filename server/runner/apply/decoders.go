@@ -1,0 +1,113 @@
+package apply
+
+import (
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// What a produced batch of a stream means depends only on its records, its place and the stream's definition. The batches of a tick are
+// therefore decoded side by side before the tick is applied, and the applier takes the results in the log's order.
+const (
+	// leastPooledBatch is the number of records from which a batch is worth an Arrow record of its own.
+	leastPooledBatch = 32
+	// leastPooledTick is the number of records in such batches from which workers are started.
+	leastPooledTick = 2048
+)
+
+// decodedBatch is a batch of a stream, and what a worker has made of it.
+type decodedBatch struct {
+	rel   *catalog.Relation
+	batch []byte
+	place ingest.Place
+
+	rows    arrow.Record // nil: the applier decodes the batch itself, and meets the worker's error again
+	faults  []ingest.Fault
+	retried []ingest.Retried
+}
+
+type batchID struct {
+	partition log.Partition
+	offset    int64
+}
+
+// decoders is the pool that decodes streams.
+type decoders struct {
+	// byWorker has each worker's decoders for the catalog of.
+	byWorker []map[delta.RelationID]*streamDecoder
+	of       *catalog.Snapshot
+	decoded  map[batchID]*decodedBatch
+}
+
+type streamDecoder struct {
+	codec *ingest.Codec
+	rows  *row.Builder
+}
+
+// decodeAhead decodes the large produced batches of streams among the appends of a tick.
+func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries []log.Entry) {
+	if d.of != snap {
+		*d = decoders{of: snap, decoded: map[batchID]*decodedBatch{}}
+	}
+	clear(d.decoded)
+	var batches []*decodedBatch
+	records := 0
+	for i := range entries {
+		e := &entries[i]
+		if e.Txn != 0 || e.Attachment != nil || definesRelations(e) {
+			continue
+		}
+		for _, b := range e.Effective() {
+			if rel, ok := d.of.ByTopic(b.Partition.Topic); ok && rel.Kind == catalog.Stream && rel.Events == nil && b.Records >= leastPooledBatch {
+				one := &decodedBatch{rel: rel, batch: b.Batch, place: ingest.Place{Topic: rel.Topic, Partition: b.Partition.Index, Position: e.Position}}
+				d.decoded[batchID{b.Partition, b.BaseOffset}] = one
+				batches, records = append(batches, one), records+int(b.Records)
+			}
+		}
+	}
+	n := workers.Count(len(batches))
+	if n < 2 || records < leastPooledTick {
+		return
+	}
+	for len(d.byWorker) < n {
+		d.byWorker = append(d.byWorker, map[delta.RelationID]*streamDecoder{})
+	}
+	_ = workers.EachOn(n, len(batches), func(worker, i int) error { return batches[i].decode(o, d.byWorker[worker]) }) // see decodedBatch.rows
+}
+
+func (b *decodedBatch) decode(o *tick.Options, own map[delta.RelationID]*streamDecoder) (err error) {
+	d := own[b.rel.ID]
+	if d == nil {
+		d = &streamDecoder{rows: row.NewBuilder(nil, b.rel.RowSchema())}
+		if d.codec, err = o.Codec(b.rel); err != nil {
+			return err
+		}
+	}
+	delete(own, b.rel.ID) // after a failure its builder has a part of the batch
+	if b.faults, err = d.codec.DecodeColumns(d.rows, b.batch, b.place); err == nil {
+		b.rows, b.retried, own[b.rel.ID] = d.rows.NewRecord(), d.codec.Retried(), d
+	}
+	return err
+}
+
+// decodeStream adds the rows of a batch to the changes of a stream.
+func (a *Applier) decodeStream(rel *catalog.Relation, b log.PartitionBatch) (faults []ingest.Fault, retried []ingest.Retried, err error) {
+	id := batchID{b.Partition, b.BaseOffset}
+	ahead := a.decoders.decoded[id]
+	if delete(a.decoders.decoded, id); ahead != nil && ahead.rows != nil {
+		a.changes(rel).AddPiece(ahead.rows)
+		return ahead.faults, ahead.retried, nil
+	}
+	reader := a.reader(rel)
+	faults, err = reader.DecodeColumns(a.changes(rel).Rows, b.Batch, a.place(b))
+	if c, ok := reader.(*ingest.Codec); ok {
+		retried = c.Retried()
+	}
+	return faults, retried, err
+}

@@ -1,0 +1,74 @@
+package apply
+
+import (
+	"cmp"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// events applies a batch of a keyed stream: to the tick as the rows of a stream, and to the heap as those of a table.
+func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBatch) error {
+	d, err := a.reader(rel).Decode(b.Batch, a.place(b))
+	if err != nil {
+		return err
+	}
+	for i := range d.Changes {
+		c := &d.Changes[i]
+		if c.Relation = rel.AsTable(); c.Row != nil && len(t.Bulk.Commits) == 0 { // the view maintainer reads a bulk from the log
+			a.changes(rel).Add(c.Row, 1)
+		}
+		if a.batch != nil {
+			if err := a.storeEvent(c); err != nil {
+				return err
+			}
+		}
+	}
+	if a.watermarked[rel.ID] && !a.judged {
+		a.notePart(rel.ID, b.Partition.Index)
+	}
+	return cmp.Or(a.unreject(rel, d.Retried), a.reject(a.o.Catalog.Current(), rel, b.Partition.Index, d.Faults))
+}
+
+// storeEvent writes an event and its index entries to the heap, or removes an erased event. An erasure removes all events of a key.
+func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
+	table, event, write := c.Relation, c.Row, a.batch.SetIndex
+	if event != nil {
+		c.OldKnown = true // a revision is new
+		err = a.gather(c)
+	} else if err = a.writeRuns(); err == nil {
+		var old []byte
+		if old, _, err = a.batch.Delete(table.ID, c.Key); old == nil {
+			return err
+		}
+		write = func(index delta.RelationID, entry, _ []byte) error { return a.batch.DeleteIndex(index, entry) }
+		event, err = rows.Decode(table, old)
+	}
+	if err != nil {
+		return err
+	}
+	e := table.Events
+	err = write(e.Heads, rows.HeadEntry(table, event), rows.EncodeRevision(event[e.Revision].Int()))
+	for x := range table.IndexesWithEntries() {
+		for _, entry := range rows.Entries(table, x, event, c.Key) {
+			err = cmp.Or(err, write(x.ID, entry, c.Key))
+		}
+	}
+	for _, tag := range rows.Tags(table, event) {
+		err = cmp.Or(err, write(e.Arrivals, rows.ArrivalEntry(tag, uint64(event[e.Position].Int()), c.Key), c.Key))
+	}
+	return err
+}
+
+// dropEvents removes a dropped keyed stream from the heap.
+func (a *Applier) dropEvents(rel *catalog.Relation) error {
+	err := a.batch.Drop(rel.ID)
+	for _, id := range rel.Events.IndexIDs() {
+		err = cmp.Or(err, a.batch.DropIndex(id))
+	}
+	return err
+}

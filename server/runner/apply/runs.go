@@ -1,0 +1,115 @@
+package apply
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// runBytes bounds the rows that wait in runs. It matters for a tick that is too large for memory.
+const runBytes = 16 << 20
+
+// tableRun holds changes of a table that the batch lacks. Changes that no constraint can reject wait there until the end of the tick, or until
+// a constraint reads the batch. They are then sorted by key, which makes both reading their old rows and writing them much cheaper.
+type tableRun struct {
+	heap.Run
+	rel *catalog.Relation
+}
+
+// gather adds a change to the run of its table.
+func (a *Applier) gather(c *ingest.RecordChange) error {
+	r := a.runs[c.Relation.ID]
+	if r != nil && r.rel.Version != c.Relation.Version || a.gathered > runBytes {
+		if err := a.writeRuns(); err != nil {
+			return err
+		}
+		r = nil
+	}
+	if r == nil {
+		r = &tableRun{rel: c.Relation}
+		a.runs[r.rel.ID] = r
+	}
+	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
+	if a.gathered += len(c.Key) + len(c.Encoded); a.large {
+		a.gathered += unknownWidth // for the old row
+	}
+	return nil
+}
+
+// mayReject reports whether a constraint between rows could reject a produced change, or make it change other rows.
+func (a *Applier) mayReject(c *ingest.RecordChange) bool {
+	return c.Relation.Constrained() || c.Row == nil && len(a.o.Catalog.Current().Referring(c.Relation.ID)) > 0
+}
+
+// writeRuns writes all gathered changes to the batch.
+func (a *Applier) writeRuns() error {
+	for id, r := range a.runs {
+		if err := a.batch.Write(id, &r.Run); err != nil {
+			return err
+		}
+		if r.rel.Events != nil { // storeEvent has done the rest
+			continue
+		}
+		if err := a.wrote(r.rel, r.Edits); err != nil {
+			return err
+		}
+	}
+	clear(a.runs)
+	a.gathered = 0
+	return nil
+}
+
+// row writes one change to the batch at once. Its relation must have no run.
+func (a *Applier) row(c *ingest.RecordChange) (err error) {
+	e := heap.Edit{Key: c.Key, Row: c.Encoded}
+	if e.Row == nil {
+		e.Old, _, err = a.batch.Delete(c.Relation.ID, e.Key)
+	} else {
+		e.Old, _, err = a.batch.Set(c.Relation.ID, e.Key, e.Row)
+		a.free(c.Relation.ID, e.Key)
+	}
+	if err != nil {
+		return err
+	}
+	return a.wrote(c.Relation, []heap.Edit{e})
+}
+
+// wrote passes edits that are in the batch on to the tick, and writes their index entries. It keeps the slice.
+func (a *Applier) wrote(rel *catalog.Relation, edits []heap.Edit) error {
+	edits = slices.DeleteFunc(edits, func(e heap.Edit) bool { return e.Old == nil && e.Row == nil })
+	switch earlier := a.edits[rel.ID]; {
+	case a.large:
+		a.touched[rel.ID] = rel
+	case earlier != nil:
+		a.edits[rel.ID] = append(earlier, edits...)
+	case len(edits) > 0:
+		a.edits[rel.ID] = edits
+	}
+	indexes := indexesOf(rel)
+	for i := 0; i < len(edits) && len(indexes) > 0; i++ {
+		if err := a.indexEdit(rel, indexes, &edits[i], a.batch.SetIndex); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func indexesOf(rel *catalog.Relation) (indexes []catalog.Index) {
+	for x := range rel.IndexesWithEntries() {
+		indexes = append(indexes, *x)
+	}
+	return indexes
+}
+
+// indexEdit brings indexes in line with an edit; set writes a new entry.
+func (a *Applier) indexEdit(rel *catalog.Relation, indexes []catalog.Index, e *heap.Edit, set func(index delta.RelationID, entry, key []byte) error) error {
+	before, now, err := a.decoder.Decode(rel, e)
+	c := ingest.RecordChange{Relation: rel, Key: e.Key, Row: now}
+	for i := 0; i < len(indexes) && err == nil; i++ {
+		err = a.index(&indexes[i], &c, before, set)
+	}
+	return err
+}

@@ -1,0 +1,101 @@
+package apply
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// Judging a produced record costs a read for each of its constraints, and a write of its own. A batch is therefore screened first, with reads
+// in key order. A change that would pass whatever becomes of the batch's other changes joins its table's sorted run. Only the rest is judged.
+
+// leastScreened is the number of changes from which screening is cheaper than judging.
+const leastScreened = 8
+
+// lookups are the keys that one constraint looks up for a batch.
+type lookups struct {
+	// table has the keys: as its primary keys if index is 0.
+	table, index delta.RelationID
+	// unique says that no other row may have a key. Otherwise some row must have it.
+	unique  bool
+	keys    []heap.Edit
+	changes []int // for each key, the change that needs it
+}
+
+// screen returns for each change of one produced batch whether it is sure to pass its table's constraints, and to change no other row. It
+// returns nil if it has not looked.
+func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
+	if len(cs) < leastScreened || !cs[0].Relation.Constrained() || !a.screenable(cs) {
+		return nil, nil
+	}
+	rel, snap, all := cs[0].Relation, a.o.Catalog.Current(), map[delta.RelationID]*lookups{}
+	need := func(constraint delta.RelationID, where lookups, key []byte, change int) {
+		l := all[constraint]
+		if l == nil {
+			l = &lookups{where.table, where.index, where.unique, make([]heap.Edit, 0, len(cs)), make([]int, 0, len(cs))}
+			all[constraint] = l
+		}
+		l.keys, l.changes = append(l.keys, heap.Edit{Key: key}), append(l.changes, change)
+	}
+	passes = slices.Repeat([]bool{true}, len(cs))
+	for i := range cs {
+		if cs[i].Row == nil {
+			continue
+		}
+		for x, entry := range rows.Unique(rel, cs[i].Row) {
+			need(x.ID, lookups{table: rel.ID, index: x.ID, unique: true}, entry, i)
+		}
+		for fk, to := range rows.References(snap, rel, cs[i].Row) {
+			if to.Parent == nil || fk.ID == 0 {
+				return nil, nil
+			}
+			need(fk.ID, lookups{table: to.Parent.ID, index: to.Index}, to.Key, i)
+		}
+	}
+	for _, l := range all {
+		if err := a.lookUp(l, cs, passes); err != nil {
+			return nil, err
+		}
+	}
+	return passes, nil
+}
+
+// screenable reports whether changes have their decoded rows, and none can remove a value that a foreign key refers to.
+func (a *Applier) screenable(cs []ingest.RecordChange) bool {
+	referred := false
+	for _, fk := range rows.Referring(a.o.Catalog.Current(), cs[0].Relation) {
+		if referred = true; fk.Index != 0 {
+			return false
+		}
+	}
+	for i := range cs {
+		if r := cs[i].Row; len(r) == 0 && (r != nil || referred) {
+			return false
+		}
+	}
+	return true
+}
+
+// lookUp clears passes for the changes that one constraint might reject.
+func (a *Applier) lookUp(l *lookups, cs []ingest.RecordChange, passes []bool) error {
+	if a.runs[l.table] != nil {
+		if err := a.writeRuns(); err != nil {
+			return err
+		}
+	}
+	return a.batch.LookUp(l.table, l.index, l.keys, func(same []heap.SortKey, value []byte) {
+		sure := value != nil
+		if l.unique { // all these changes must be of one row, which may have the entry already
+			row := cs[l.changes[same[0].Index]].Key
+			sure = (value == nil || bytes.Equal(value, row)) &&
+				!slices.ContainsFunc(same[1:], func(k heap.SortKey) bool { return !bytes.Equal(cs[l.changes[k.Index]].Key, row) })
+		}
+		for i := 0; i < len(same) && !sure; i++ {
+			passes[l.changes[same[i].Index]] = false
+		}
+	})
+}

@@ -1,0 +1,245 @@
+package runner_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// produce appends one batch for each list of values to the first partition of a topic.
+func produce(ctx context.Context, s *nodetest.Server, name string, batches ...[]string) (log.Position, error) {
+	topic, _ := s.Log.Topic(name)
+	var a log.Append
+	for _, values := range batches {
+		var b record.Builder
+		for _, v := range values {
+			b.Add(time.Now().UnixMilli(), nil, []byte(v))
+		}
+		batch, err := b.Build()
+		if err != nil {
+			return log.Position{}, err
+		}
+		a.Batches = append(a.Batches, log.PartitionBatch{Partition: log.Partition{Topic: topic.ID}, Batch: batch})
+	}
+	ticket, err := s.Log.Produce(ctx, a)
+	if err == nil {
+		err = ticket.Wait(ctx)
+	}
+	if err != nil {
+		return log.Position{}, err
+	}
+	return ticket.Position, s.Runner.WaitApplied(ctx, ticket.Position)
+}
+
+const createEvents = "CREATE TABLE e (id int, k int, site varchar(9), ts timestamptz) WITH (append_only, partitions = 1, event_time = 'ts', watermark = '2 seconds')"
+
+// events generates records for createEvents, 100 for each second. Some are late, some have nulls, and one in 1,000 is invalid.
+func events(from, n int) (values []string) {
+	random := rand.New(rand.NewPCG(uint64(from), 1))
+	for id := from; id < from+n; id++ {
+		at := time.Unix(int64(1e9+id/100-random.IntN(60)/59*random.IntN(30)), 0).UTC().Format(time.RFC3339)
+		switch {
+		case id%1000 == 999:
+			values = append(values, "{")
+		case id%700 == 5:
+			values = append(values, fmt.Sprintf(`{"id":%d,"ts":%q}`, id, at))
+		default:
+			values = append(values, fmt.Sprintf(`{"id":%d,"k":%d,"site":"s%d","ts":%q}`, id, random.IntN(9), random.IntN(9), at))
+		}
+	}
+	return values
+}
+
+// viewsOfEvents loads events into views, and returns their rows and the number of appends at which a tick has ended. With behind, the views
+// take nothing until all is applied, so the ticks are shed and merged. Otherwise each append is a tick.
+func viewsOfEvents(t *testing.T, behind bool, spill node.Spill) (rows []string, ticks int) {
+	s := nodetest.StartWith(t, node.Config{Spill: spill})
+	c := latest(t, s)
+	held, open := gate(t, 0)
+	nodetest.Exec(t, c, createEvents, "CREATE TABLE p (k int PRIMARY KEY, price int)", "INSERT INTO p SELECT i, i FROM generate_series(0, 7) i")
+	plain := []string{"SELECT id % 5000 AS g, count(*), count(DISTINCT site) AS sites FROM e GROUP BY 1", "SELECT site, sum(price) FROM e LEFT JOIN p USING (k) GROUP BY 1",
+		"SELECT k, sum(id) FROM e WHERE site = 's1' GROUP BY k", "SELECT id FROM e WHERE k > 6 AND site IN ('s1', 's2', '')", "SELECT count(*) FROM e WHERE k = 0",
+		"SELECT max(id) FROM e WHERE k IN (0, 3)", "SELECT k FROM p WHERE price = 3", "SELECT k FROM p WHERE price = 4", "SELECT count(*) FROM e WHERE " + held}
+	views := []string{"WITH (emit = 'on_window_close') AS SELECT time_bucket('5 seconds', ts), k, sum(id) FROM e GROUP BY 1, 2", "AS SELECT id FROM late_rows(e)",
+		"AS SELECT sum(price) FROM e JOIN lookup(p) p ON p.k = e.k", "AS SELECT id, ts FROM e WHERE k = 1",
+		"WITH (emit = 'on_window_close') AS SELECT time_bucket('3 seconds', ts), sum(id) FROM v3 GROUP BY 1"}
+	for _, query := range plain {
+		views = append(views, "AS "+query)
+	}
+	for i, view := range views {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d %s", i, view))
+	}
+	var ends []log.Position
+	id := 0
+	for i := range 100 {
+		n := []int{1100, 330, 330, 10, 330, 330}[i%6]
+		end, err := produce(t.Context(), s, "e", events(id, n), events(id+n, 5), events(id+n+5, n))
+		if ends, id = append(ends, end), id+2*n+5; err != nil {
+			t.Fatal(err)
+		}
+		if i%40 == 39 {
+			nodetest.Exec(t, c, "UPDATE p SET price = price + 1")
+		}
+		if !behind {
+			open()
+			nodetest.Exec(t, c, "TABLE v2")
+		}
+	}
+	open()
+	answers(t, c, "SELECT count(DISTINCT id), (SELECT count(*) FROM e__rejected) FROM e", fmt.Sprint(id-id/1000, "|", id/1000))
+	for i, query := range plain[:len(plain)-1] {
+		equals(t, c, fmt.Sprint("v", len(views)-len(plain)+i), query)
+	}
+	for i := range views {
+		rows = append(rows, nodetest.Text(t, c, fmt.Sprintf("SELECT count(*), md5(string_agg(v::text, '' ORDER BY v::text)) FROM v%d v", i)))
+	}
+	for _, end := range ends {
+		if _, found, _ := s.Views.Marked(end); found {
+			ticks++
+		}
+	}
+	nodetest.Exec(t, c, "SET miracledb.route = row")
+	return append(rows, nodetest.Text(t, c, "SELECT md5(string_agg(id::text, '')) FROM e")), ticks
+}
+
+func TestMergedTicksEqualSingleTicks(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	want, single := viewsOfEvents(t, false, node.Spill{})
+	runtime.GOMAXPROCS(4)
+	got, merged := viewsOfEvents(t, true, node.Spill{Checkpoint: 1000, Circuit: circuit.Sizes{Piece: 200 * limit.KiB, Partition: 1}})
+	if !slices.Equal(got, want) || slices.Contains(want, "0|") || merged >= single {
+		t.Errorf("%d ticks give\n%q, and %d give\n%q", merged, got, single, want)
+	}
+}
+
+// The views are more than their memory behind, and cannot move.
+func TestTablesAreServedWhileViewsRecover(t *testing.T) {
+	if nodetest.OverKafka() {
+		t.Skip("only a single node serves early")
+	}
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory, RecoveryPatience: time.Millisecond}
+	held, open := gate(t, 0)
+	s := nodetest.StartWith(t, config)
+	c := s.Connect(t)
+	table(t, c, 20_000)
+	nodetest.Exec(t, c, "CREATE TABLE e (id int, note text) WITH (append_only)", "CREATE MATERIALIZED VIEW m AS "+sums,
+		"CREATE MATERIALIZED VIEW v AS SELECT count(*), sum(length(note)) FROM e WHERE "+held)
+	s.Stop(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	for range 2 {
+		config.WithoutViews = !config.WithoutViews
+		s = nodetest.StartWith(t, config)
+		for range 50 {
+			if _, err := produce(ctx, s, "e", slices.Repeat([]string{`{"id":0,"note":"` + strings.Repeat("x", 1000) + `"}`}, 500)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if config.WithoutViews {
+			s.Stop(t)
+		}
+	}
+	t.Cleanup(open) // before the server stops
+	c = latest(t, s)
+	nodetest.Exec(t, c, "UPDATE t SET v = 0 WHERE id < 11", "INSERT INTO e VALUES (1, 'y')", "CREATE TABLE u AS SELECT relname FROM pg_class", "SET statement_timeout = '200ms'")
+	fails(t, c, "TABLE v", "57014")
+	c = latest(t, s)
+	answers(t, c, "SELECT count(DISTINCT v) FROM t", "19991")
+	for path, want := range map[string]string{"/metrics": "miracledb_", "/v1/health": "recovering", "/v1/schema": "recovering", "/v1/pipeline": "recovering"} {
+		answer, err := (&http.Client{Timeout: time.Minute}).Get("http://" + s.HTTP + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if body, _ := io.ReadAll(answer.Body); answer.Body.Close() != nil || !strings.Contains(string(body), want) || strings.Contains(string(body), "views_lag_seconds 0\n") {
+			t.Errorf("%s answers %s", path, body)
+		}
+	}
+	time.AfterFunc(time.Second, open) // a stop cannot interrupt the call that holds the view
+	s.Stop(t)
+	c = latest(t, nodetest.StartWith(t, config))
+	answers(t, c, "TABLE v", "50001|50000001")
+	equals(t, c, "m", sums)
+}
+
+// The records of shed ticks have left the log's memory, and their topics lose them before the views read them again.
+func TestShedTicksOutliveTheirTopics(t *testing.T) {
+	if nodetest.OverKafka() {
+		t.Skip("only a single node sheds ticks")
+	}
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Log: broker.Options{SegmentSize: limit.MiB, CleanInterval: 20 * time.Millisecond}})
+	c, l := latest(t, s), s.Log.(*broker.Broker)
+	held, open := gate(t, 0)
+	names := []string{"deleted", "dropped", "altered", "expired"}
+	for _, name := range names {
+		nodetest.Exec(t, c, "CREATE TABLE "+name+" (id int, note text) WITH (append_only, partitions = 1)")
+	}
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM deleted WHERE "+held, "ALTER TABLE expired SET (retention = '1 second')")
+	for _, name := range slices.Repeat(names, 10) {
+		if _, err := produce(t.Context(), s, name, slices.Repeat([]string{`{"id":0,"note":"` + strings.Repeat("x", 1000) + `"}`}, 500)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodetest.Exec(t, c, "DROP TABLE dropped", "ALTER TABLE altered ADD n int", "ALTER TABLE altered RENAME note TO text")
+	fails(t, c, "TRUNCATE altered", "0A000")
+	topic, _ := l.Topic("deleted")
+	_, err := l.DeleteRecords(t.Context(), log.Partition{Topic: topic.ID}, -1)
+	time.Sleep(1500 * time.Millisecond) // the retention passes
+	err = errors.Join(err, l.Checkpoint(t.Context()), l.Checkpoint(t.Context()))
+	if open(); err != nil {
+		t.Fatal("removing the records:", err)
+	}
+	answers(t, c, "SELECT (TABLE v), (SELECT count(text) FROM altered)", "5000|5000")
+}
+
+func TestProducersWaitForViews(t *testing.T) {
+	if nodetest.OverKafka() {
+		t.Skip("the producers of a Kafka cluster cannot be slowed")
+	}
+	s := nodetest.StartWith(t, node.Config{MaxViewLag: time.Second})
+	c := latest(t, s)
+	held, open := gate(t, 0)
+	nodetest.Exec(t, c, createEvents, "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e WHERE "+held)
+	_, first := produce(t.Context(), s, "e", events(0, 2000))
+	impatient, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
+	_, second := produce(impatient, s, "e", events(2000, 10))
+	open()
+	if _, third := produce(t.Context(), s, "e", events(2000, 10)); first != nil || !errors.Is(second, context.DeadlineExceeded) || third != nil {
+		t.Fatal(first, second, third)
+	}
+	answers(t, c, "TABLE v", "2008")
+}
+
+func TestLargeWritesDoNotKeepOutTheDropOfASlowView(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	c := s.Connect(t)
+	held, open := gate(t, 0)
+	defer time.AfterFunc(time.Minute, func() { t.Error("the statements wait for the view"); open() }).Stop()
+	nodetest.Exec(t, c, createEvents, "CREATE TABLE t (id serial PRIMARY KEY, note text)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e WHERE "+held)
+	if _, err := produce(t.Context(), s, "e", events(0, 1)); err != nil {
+		t.Fatal(err)
+	}
+	for range 15 {
+		nodetest.Exec(t, c, "INSERT INTO t (note) SELECT repeat('x', 5000) FROM generate_series(1, 200)")
+	}
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW v")
+	open()
+	answers(t, latest(t, s), "SELECT count(*) FROM t", "3000")
+}

@@ -1,0 +1,39 @@
+package exchange
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// appendPart adds the new rows of an append-only part to the table, and then its watermarks. The second stage takes each insert as an event,
+// so the view's Progress records how far the rows are copied, for any later writer and any number of shards.
+func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before version.Progress, now *version.Progress) error {
+	v, id := c.survey.Version, int64(part.ID)
+	if v.At.Less(before.Copied) {
+		return errs.New(errs.Unavailable, "the views of this node are behind the last exchange")
+	}
+	prefix, count := binary.BigEndian.AppendUint64(timeKey(v.Time.UnixMicro()), v.At.Sequence), uint64(0)
+	err := c.readPart(ctx, part, before.Copied, func(_, added []byte) error {
+		count, now.Copied = count+1, v.At
+		return c.put(id, binary.BigEndian.AppendUint64(prefix, count), added)
+	})
+	if errs.Is(err, errs.NotFound) { // no later round could read them either, so the view must not hold up the others
+		return errs.New(errs.Corrupt, "a shard does not know its rows since position %v: %v", before.Copied, err)
+	}
+	if err == nil && part.Expires() {
+		err = c.scan(c.keyOf(id, nil), c.keyOf(id, timeKey(part.Horizon(v.Time))), c.remove)
+	}
+	if err != nil {
+		return err
+	}
+	watermarks, _ := json.Marshal(c.survey.status[part.ID].Watermarks) // numbers
+	return c.put(id, []byte(catalog.WatermarksKey), watermarks)
+}
+
+// timeKey begins the keys of the rows that were copied at a time, in Unix microseconds.
+func timeKey(micros int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(max(micros, 0))) }

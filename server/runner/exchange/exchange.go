@@ -1,0 +1,203 @@
+package exchange
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// lookEvery is how often an idle exchange looks for its first view, and how long it pauses after a failed round.
+	lookEvery = 200 * time.Millisecond
+	// clockEvery is how often the log's time moves while a watermark waits for a silent partition.
+	clockEvery = 500 * time.Millisecond
+	// Every node applies each exchanged row. The pause after a round grows by rowPause for each row, up to maxPause, so that a group that
+	// changes all the time is sent less often.
+	minPause, rowPause, maxPause = 20 * time.Millisecond, 200 * time.Microsecond, 3 * time.Second
+	// A large row counts once more for each rowBytes.
+	rowBytes = 1 << 10
+	// retryEvery is how long the rounds leave out a view whose rows the log has refused.
+	retryEvery = 3 * time.Second
+)
+
+// Options are the parts of the writer that the exchange works with. Log and Sequencer are those of its term.
+type Options struct {
+	Log       log.Log
+	Sequencer *txn.Sequencer
+	Catalog   *catalog.Catalog
+	Tables    *heap.Store
+	Versions  *views.Latest[*version.Version]
+	// Shards is nil on a node that is no member of a sharded cluster.
+	Shards *dist.Cluster
+	Feed   *feed.Feed
+	Tally  func() *heap.Tally
+	Clock  clock.Clock
+	// Failed is told why a round has failed, or nil after one that has not.
+	Failed func(error)
+}
+
+type exchange struct {
+	Options
+	// copied has the cut at which the table last got the rows of each part, from a set of so many shards.
+	copied map[delta.RelationID]log.Position
+	shards int
+	// refused has those views, by version.ProgressPart, whose rows the log has lately refused.
+	refused map[int64]refusal
+	// swept is the last catalog for which the table had no rows of dropped views.
+	swept *catalog.Snapshot
+	// at is the cut of the last round, and written counts that round's rows. waits says that time alone may move a watermark.
+	at      log.Position
+	written int
+	waits   bool
+}
+
+// Run exchanges until ctx ends.
+func Run(ctx context.Context, o Options) error {
+	e := &exchange{Options: o, copied: map[delta.RelationID]log.Position{}, refused: map[int64]refusal{}}
+	var snap *catalog.Snapshot
+	for needed := false; ctx.Err() == nil; {
+		if now := o.Catalog.Current(); now != snap {
+			snap, needed = now, slices.ContainsFunc(now.Relations(), func(r *catalog.Relation) bool {
+				return r.Staged() || r.SharedTime || r.Spread != nil && r.Final && o.Shards != nil
+			})
+		}
+		var err error
+		_, sweeps := snap.Partials()
+		active := needed || sweeps && e.swept != snap
+		if active {
+			err = errs.Guard(func() error { return e.round(ctx) })
+		}
+		if o.Failed(err); err != nil || !active {
+			clock.Sleep(ctx, lookEvery)
+			continue
+		}
+		clock.Sleep(ctx, min(minPause+time.Duration(e.written)*rowPause, maxPause))
+		e.awaitNews(ctx)
+	}
+	o.Failed(nil)
+	return nil
+}
+
+// awaitNews returns when there is a later cut.
+func (e *exchange) awaitNews(ctx context.Context) {
+	patient := ctx
+	if e.waits {
+		var cancel context.CancelFunc
+		patient, cancel = context.WithTimeout(ctx, clockEvery)
+		defer cancel()
+	}
+	if held, err := e.Versions.AcquireShared(patient, log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}); err == nil {
+		_ = held.Release() // nothing is written through it
+	} else if at, err := AppendCut(ctx, e.Log, e.Clock.Now(), nil); err == nil { // the next round reports a log that fails
+		e.at = at
+	}
+}
+
+// AppendCut appends a shared cut, and waits until it is durable.
+func AppendCut(ctx context.Context, l log.Log, now time.Time, announcements []ivm.Announcement) (at log.Position, err error) {
+	topic, _ := l.Topic(catalog.TimeTopic)
+	batch, err := (&tick.Orders{Announcements: announcements}).Batch(now)
+	if err != nil {
+		return at, err
+	}
+	ticket, err := l.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
+	if err != nil {
+		return at, err
+	}
+	err = ticket.Wait(ctx)
+	return ticket.Position, err
+}
+
+// survey is the state of all shards at one cut.
+type survey struct {
+	*dist.Team
+	status map[delta.RelationID]dist.ViewStatus
+}
+
+func (e *exchange) survey(ctx context.Context) (s survey, err error) {
+	if s.Team, err = e.Shards.Convene(ctx, e.Versions, e.at); err != nil {
+		return s, err
+	}
+	if e.at = s.Version.At; s.Size() != e.shards {
+		e.shards = s.Size()
+		clear(e.copied)
+	}
+	if s.status, err = s.Status(ctx, e.Catalog, dist.StatusRequest{}); err != nil {
+		s.Release()
+	}
+	return s, err
+}
+
+func (e *exchange) round(ctx context.Context) error {
+	s, err := e.survey(ctx)
+	if err != nil {
+		return err
+	}
+	// The watermarks are those of the first survey, so that is how far the input has taken effect.
+	through, err := e.findThrough(s.Version)
+	if list := e.announcements(s); err == nil && list != nil && !log.HasOlderMembers(e.Log) { // they would not obey
+		s.Release()
+		at, err := AppendCut(ctx, e.Log, e.Clock.Now(), list)
+		if err != nil {
+			return err
+		}
+		e.at = at
+		if s, err = e.survey(ctx); err != nil {
+			return err
+		}
+	}
+	defer s.Release()
+	if err != nil {
+		return err
+	}
+	return e.copyViews(ctx, s, through)
+}
+
+func (e *exchange) announcements(s survey) (all []ivm.Announcement) {
+	e.waits = false
+	for _, id := range slices.Sorted(maps.Keys(s.status)) {
+		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
+			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time)
+			all, e.waits = append(all, list...), e.waits || waits
+		}
+	}
+	return all
+}
+
+// findThrough returns the Position up to which the first stage of each Exchanged view has its input, by version.ProgressPart. That is
+// before the version for a view that reads another such view.
+func (e *exchange) findThrough(v *version.Version) (map[int64]log.Position, error) {
+	all := map[int64]log.Position{}
+	for _, view := range v.Catalog.Relations() {
+		if !view.Exchanged() {
+			continue
+		}
+		through := v.At
+		for _, in := range v.Catalog.ExchangedSources(view)[1:] {
+			p, err := version.ProgressOf(v.Catalog, v.Tables, in)
+			if err != nil {
+				return nil, err
+			}
+			if p.Through.Less(through) && p.Through.Less(dist.LastInput(e.Log, v.Catalog, in)) {
+				through = p.Through
+			}
+		}
+		all[version.ProgressPart(view)] = through
+	}
+	return all, nil
+}

@@ -1,0 +1,95 @@
+package runner
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+// lagPoll is how often a waiting producer looks again.
+const lagPoll = 5 * time.Millisecond
+
+// Throttle bounds the lag of the views by delaying producers. It bounds the waiting records by the number that the views have taken in the
+// last half of the allowed lag. Their age alone would not do: by the time the oldest is too old, a fast producer has added hours of work.
+type Throttle struct {
+	lag time.Duration
+	// published returns the Position of the views.
+	published func() log.Position
+
+	mu struct {
+		sync.Mutex
+		// waiting are the admitted appends that the views lack, and taken those that they have taken lately, with the sums of their records.
+		waiting, taken               []admitted
+		waitingRecords, takenRecords int64
+	}
+}
+
+type admitted struct {
+	ticket  *log.Ticket
+	records int64
+	// at is when the append was admitted, or when it was found to be taken.
+	at time.Time
+}
+
+// NewThrottle returns a Throttle for an allowed lag.
+func NewThrottle(lag time.Duration, published func() log.Position) *Throttle {
+	return &Throttle{lag: lag, published: published}
+}
+
+// Admit is a log.AdmissionHook that waits for the views.
+func (t *Throttle) Admit(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (ticket *log.Ticket, err error) {
+	records := countRecords(a)
+	for !t.reserve(records, time.Now()) {
+		if !clock.Sleep(ctx, lagPoll) {
+			return nil, ctx.Err()
+		}
+	}
+	defer func() { t.note(ticket, records, time.Now()) }()
+	return submit(a)
+}
+
+func countRecords(a log.Append) (n int64) {
+	for _, pb := range a.Batches {
+		for b := range record.Batches(pb.Batch) { // they have been checked
+			n += int64(b.Count)
+		}
+	}
+	return n
+}
+
+// reserve counts records as waiting if there is room for more.
+func (t *Throttle) reserve(records int64, now time.Time) bool {
+	published, s := t.published(), &t.mu
+	s.Lock()
+	defer s.Unlock()
+	for len(s.waiting) > 0 && (!published.Less(s.waiting[0].ticket.Position) || log.Failed(s.waiting[0].ticket) != nil) {
+		// After a pause of the producers nobody has seen when the views took it.
+		done := admitted{records: s.waiting[0].records, at: slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)}
+		s.waiting, s.taken = s.waiting[1:], append(s.taken, done)
+		s.waitingRecords, s.takenRecords = s.waitingRecords-done.records, s.takenRecords+done.records
+	}
+	for len(s.taken) > 0 && now.Sub(s.taken[0].at) > t.lag/2 {
+		s.taken, s.takenRecords = s.taken[1:], s.takenRecords-s.taken[0].records
+	}
+	if s.waitingRecords >= max(s.takenRecords, 1) || len(s.waiting) > 0 && now.Sub(s.waiting[0].at) > t.lag {
+		return false
+	}
+	s.waitingRecords += records
+	return true
+}
+
+// note follows reserve. The ticket is nil if the append was refused.
+func (t *Throttle) note(ticket *log.Ticket, records int64, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if ticket == nil {
+		t.mu.waitingRecords -= records
+	} else {
+		t.mu.waiting = append(t.mu.waiting, admitted{ticket, records, now})
+	}
+}

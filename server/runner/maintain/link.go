@@ -1,0 +1,120 @@
+package maintain
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Folders are the directories of the stores that a Runner drives.
+type Folders struct{ Tables, Views, Columnar, Circuits string }
+
+// Checkpoint makes every store durable at the view maintainer's Position.
+func (r *Views) Checkpoint(ctx context.Context) error {
+	return r.doUnlessStalled(ctx, func(context.Context) error { return r.maintainer.checkpoint() })
+}
+
+// Link writes a checkpoint and links the files of all stores into new folders. It returns the Position from which a
+// server that starts on those folders replays the log.
+func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err error) {
+	err = r.doUnlessStalled(ctx, func(context.Context) error {
+		mt, fs := r.maintainer, r.o.FS
+		if err := mt.checkpoint(); err != nil {
+			return err
+		}
+		m, dir, err := findNewestManifest(fs, mt.o.Dir)
+		if m == nil {
+			return errors.Join(err, errs.New(errs.Unavailable, "the checkpoint in %s cannot be read", mt.o.Dir))
+		}
+		folder := fs.PathJoin(to.Circuits, fs.PathBase(dir))
+		for name := range m.Files {
+			// The file is gone if its view has stopped since the checkpoint.
+			if _, err := fs.Stat(fs.PathJoin(dir, name)); errors.Is(err, os.ErrNotExist) {
+				continue
+			}
+			if err := linkSaved(fs, fs.PathJoin(dir, name), folder); err != nil {
+				return err
+			}
+		}
+		from = m.position()
+		return errors.Join(vfs.LinkInto(fs, folder, fs.PathJoin(dir, manifestName)),
+			mt.o.Tables.Link(to.Tables), mt.o.Views.Link(to.Views), mt.o.Columnar.Link(to.Columnar))
+	})
+	return from, err
+}
+
+// StoredVersion returns the version that the stores of a stopped server hold, or nil unless all stores are at the log's
+// end. readCatalog must advance o.Catalog to the Position end.
+func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*version.Version, error) {
+	m, _, err := findNewestManifest(o.FS, o.Dir)
+	end := o.Log.End()
+	if m == nil || m.position() != end || o.Tables.Position() != end || o.Views.Position() != end || o.Columnar.DurablePosition() != end {
+		return nil, err
+	}
+	if err := readCatalog(end); err != nil {
+		return nil, err
+	}
+	v := &version.Version{At: end, Catalog: o.Catalog.Current(), Broken: map[delta.RelationID]error{}}
+	var stopped func(*catalog.Relation) bool
+	stopped = func(rel *catalog.Relation) bool {
+		_, saved := m.Files[strconv.FormatUint(uint64(rel.ID), 10)+".circuit"]
+		for _, id := range rel.DependsOn {
+			if in, ok := v.Catalog.ByID(id); ok && stopped(in) {
+				return true
+			}
+		}
+		return rel.Kind == catalog.MaterializedView && !saved
+	}
+	for _, rel := range v.Catalog.Relations() {
+		if stopped(rel) {
+			v.Broken[rel.ID] = errStateLost
+		}
+	}
+	var faults [3]error
+	v.Tables, faults[0] = o.Tables.Snapshot()
+	v.Views, faults[1] = o.Views.Snapshot()
+	v.Columnar, faults[2] = o.Columnar.Snapshot()
+	return v, errors.Join(faults[:]...)
+}
+
+// The first start after a restore ends a tick at each of the last restoredAppends appends, and before those once in
+// each of the last restoredSeconds seconds that had an append. The reason is that miracledb.as_of can read views only
+// at the ends of ticks.
+const (
+	restoredAppends = 100
+	restoredSeconds = 600
+)
+
+// findRestoredCuts returns the Positions after from at which the first start after a restore ends a tick, newest first.
+// It returns nil for any other start.
+func (o *options) findRestoredCuts(from log.Position) (cuts []log.Position) {
+	forks := o.Log.History().Forks
+	l, dated := o.Log.(datedLog)
+	if len(forks) == 0 || !forks[len(forks)-1].Resumed.IsZero() || !dated {
+		return nil
+	}
+	for at := o.Log.End(); from.Less(at) && len(cuts) < restoredAppends+restoredSeconds; {
+		cuts = append(cuts, at)
+		t, err := l.TimeOf(at)
+		if len(cuts) >= restoredAppends {
+			t = t.Truncate(time.Second)
+		}
+		if err == nil {
+			at, err = o.Log.PositionAt(t.Add(-1))
+		}
+		if err != nil {
+			break // the replay reports what cannot be read
+		}
+	}
+	return cuts
+}

@@ -1,0 +1,52 @@
+package maintain
+
+import (
+	"errors"
+	"io"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// With Options.WithoutViews, tables and the column store advance, but the heap of views, the checkpoint and the log's
+// pin stay where they are, and streams do not expire. A crash can leave the same state, so the next normal start is an
+// ordinary replay.
+
+// errWithoutViews is the reason why every view is stopped under Options.WithoutViews.
+var errWithoutViews = errs.New(errs.Unavailable, "the server was started with --without-views")
+
+// repairedName is a marker file that a start without views leaves in the folder of checkpoints. The next checkpoint
+// removes it.
+const repairedName = "repaired"
+
+// noteRepair creates the marker file in a start without views. In a normal start it sets o.repaired if the file exists,
+// so that the replay does not run the views that the repair has dropped or replaced.
+func (o *options) noteRepair() error {
+	path := o.FS.PathJoin(o.Dir, repairedName)
+	if !o.WithoutViews {
+		_, err := o.FS.Stat(path)
+		o.repaired = err == nil
+		return nil
+	}
+	_, err := writeSummed(o.FS, path, func(io.Writer) error { return nil })
+	return errors.Join(err, vfs.SyncDir(o.FS, o.Dir))
+}
+
+// checkWithheld returns the reason why a view must not even be compiled, or nil if the view may run.
+func (mt *maintainer) checkWithheld(rel *catalog.Relation) error {
+	switch {
+	case mt.o.WithoutViews:
+		return errWithoutViews
+	case mt.o.repaired && mt.pos.Less(mt.replayEnd) && mt.o.watch.isSuperseded(rel):
+		return errSuperseded
+	}
+	return nil
+}
+
+// flushTables replaces the checkpoint under Options.WithoutViews: it flushes only the heap of tables and the column
+// store.
+func (mt *maintainer) flushTables() error {
+	mt.records = 0
+	return errors.Join(mt.o.Tables.Flush(), mt.o.Columnar.Flush())
+}

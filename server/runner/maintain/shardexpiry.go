@@ -1,0 +1,51 @@
+package maintain
+
+import (
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// expirySteps is how often within one retention the leader expires a sharded stream of which it has no such rows itself.
+const expirySteps = 32
+
+// expirableInShards is columnar.Store.Expirable for all shards. The leader does not have the rows of other shards, so it judges those by the
+// times of the log's appends.
+func (mt *maintainer) expirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
+	l, dated := mt.o.Log.(datedLog)
+	if mt.o.Shard.Whole() || !dated || !mt.catalog.Sharded(rel) {
+		return mt.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
+	}
+	last := mt.lastArrival(rel)
+	if held := mt.o.Columnar.Held(rel.ID); held.Less(last) {
+		read, err := l.TimeOf(held)
+		if err != nil {
+			return until, false
+		}
+		until = min(until, read.UnixMicro()-1)
+	}
+	until, due = mt.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
+	step, ordered := max(time.Second, rel.Retention/expirySteps).Microseconds(), mt.cuts.expired[rel.ID]
+	if due || until < ordered+step {
+		return until, due
+	}
+	written, err := l.TimeOf(last) // the stores round an order down by a fraction of its age
+	return until, err == nil && ordered < written.Add(max(rel.Retention, 5*time.Second)).UnixMicro()
+}
+
+// lastArrival returns a Position after which a sharded stream or append-only view has got no row in any shard.
+func (mt *maintainer) lastArrival(rel *catalog.Relation) (last log.Position) {
+	for _, in := range mt.catalog.WithSources(rel) {
+		at := log.LastWrite(mt.o.Log, in.Topic)
+		if in.Kind == catalog.MaterializedView {
+			if p := mt.runningProgram(in.ID); p == nil || !p.Stateless { // any append may close a window
+				return mt.pos
+			}
+			at = in.Since
+		}
+		last = slices.MaxFunc([]log.Position{last, at}, log.Position.Compare)
+	}
+	return last
+}

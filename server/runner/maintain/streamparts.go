@@ -1,0 +1,51 @@
+package maintain
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// partBatches limits the record batches in one part, and so the size of a part with wide rows: SQL writes record
+// batches of at most 1 MiB.
+const partBatches = 32
+
+// applyStreamParts does the work of applyParts for the rows that a large SQL transaction has appended to streams. It
+// reads those rows from the log.
+func (mt *maintainer) applyStreamParts(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
+	for _, r := range t.Bulk.Commits {
+		if rel, ok := t.Catalog.ByTopic(r.Partition.Topic); ok && rel.Kind == catalog.Stream && t.Deltas[rel.ID].Rows == nil {
+			if err := mt.applyStreamInParts(ctx, t, rel, b); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (mt *maintainer) applyStreamInParts(ctx context.Context, t *tick.Tick, rel *catalog.Relation, b *heap.Batch) error {
+	reader, c, batches := ingest.NewCommitted(rel), tick.NewChanges(rel), 0
+	err := record.Effects(ctx, mt.o.Log, &t.Bulk, func(topic log.TopicID) bool { return topic == rel.Topic }, func(in log.PartitionBatch) error {
+		batches++
+		if c.Rows.Len() >= partRows || batches > partBatches {
+			batches = 1
+			if err := mt.applyPart(ctx, t, c, b); err != nil {
+				return err
+			}
+		}
+		faults, err := reader.DecodeColumns(c.Rows, in.Batch, ingest.Place{Partition: in.Partition.Index, Position: t.To})
+		if len(faults) > 0 && mt.o.Rejected != nil { // none are expected: SQL has validated the rows
+			mt.o.Rejected(rel, len(faults))
+		}
+		return err
+	})
+	if err == nil {
+		t.Deltas[rel.ID] = c.Delta(t.From, t.To)
+	}
+	return err
+}

@@ -1,0 +1,47 @@
+package tick
+
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// EditDecoder decodes the rows of edits into memory that it reuses.
+type EditDecoder struct{ old, now row.Row }
+
+// Decode returns a key's row before and after an edit; nil: it has none. The rows refer to the edit, and are valid until the next call.
+func (d *EditDecoder) Decode(rel *catalog.Relation, e *heap.Edit) (before, now row.Row, err error) {
+	if e.Old != nil {
+		d.old, err = rows.DecodeBorrowed(rel, e.Old, d.old)
+		before = d.old
+	}
+	if e.Row != nil && err == nil {
+		d.now, err = rows.DecodeBorrowed(rel, e.Row, d.now)
+		now = d.now
+	}
+	return before, now, err
+}
+
+// AddEdit notes that a row became another.
+func (c *Changes) AddEdit(e *heap.Edit) error {
+	before, now, err := c.decoder.Decode(c.Rel, e)
+	if before != nil {
+		c.Add(before, -1)
+	}
+	if now != nil {
+		c.Add(now, 1)
+	}
+	return err
+}
+
+// editOverhead is the size of a heap.Edit.
+const editOverhead = 80
+
+// EditBytes estimates the memory of edits.
+func EditBytes(edits ...heap.Edit) (n int64) {
+	for i := range edits {
+		n += int64(editOverhead + len(edits[i].Key) + len(edits[i].Row) + len(edits[i].Old))
+	}
+	return n
+}
