@@ -122,7 +122,7 @@ type machine struct {
 
 func newMachine(t *testing.T, bin string, containers []container) *machine {
 	m := &machine{bin, t.TempDir(), fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256)), containers, map[string]string{}}
-	for _, port := range []string{":5432", ":7400", ":8080", ":9092"} {
+	for _, port := range []string{":5432", ":5433", ":7400", ":8080", ":9092"} {
 		free, err := testenv.FreePort()
 		if err != nil {
 			t.Fatal(err)

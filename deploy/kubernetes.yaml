@@ -5,7 +5,7 @@
 #   kubectl create configmap miracledb-first-start --from-literal=founder=miracledb-0
 #   kubectl apply -f deploy/kubernetes.yaml && kubectl rollout status statefulset/miracledb
 #   kubectl delete configmap miracledb-first-start     # or miracledb-0 would found another cluster if it lost its volume
-# Give clients all three names, miracledb-0.miracledb.NS.svc and so on. The service miracledb-read reaches any node that answers queries.
+# The service miracledb-leader takes writes, and miracledb-read reaches any node that answers queries.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,6 +29,18 @@ spec:
   selector: {app: miracledb}
   ports:
     - {name: postgresql, port: 5432}
+    - {name: http, port: 8080}
+---
+# Any ready pod passes SQL sessions and HTTP writes to the leader, and names it to Kafka clients, so a failover changes no label.
+apiVersion: v1
+kind: Service
+metadata:
+  name: miracledb-leader
+spec:
+  selector: {app: miracledb}
+  ports:
+    - {name: kafka, port: 9092}
+    - {name: postgresql, port: 5432, targetPort: pg-leader}
     - {name: http, port: 8080}
 ---
 apiVersion: policy/v1
@@ -87,6 +99,7 @@ spec:
             - {name: MIRACLEDB_CLUSTER, value: "0.0.0.0:7400"}
             - {name: MIRACLEDB_KAFKA, value: "0.0.0.0:9092"}
             - {name: MIRACLEDB_PG, value: "0.0.0.0:5432"}
+            - {name: MIRACLEDB_PG_LEADER, value: "0.0.0.0:5433"}
             - {name: MIRACLEDB_HTTP, value: "0.0.0.0:8080"}
             - {name: MIRACLEDB_CLUSTER_TLS_CA, value: /run/secrets/miracledb/ca.pem}
             - {name: MIRACLEDB_CLUSTER_TLS_CERT, value: /run/secrets/miracledb/member.pem}
@@ -98,6 +111,7 @@ spec:
             - {name: cluster, containerPort: 7400}
             - {name: kafka, containerPort: 9092}
             - {name: postgresql, containerPort: 5432}
+            - {name: pg-leader, containerPort: 5433}
             - {name: http, containerPort: 8080}
           resources:
             requests: {cpu: "1", memory: 4Gi}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds a Debian package and an archive: deploy/package.sh [FOLDER], which is bin if you name none. VERSION names the release; without
-# it the commit's date and name do. BINARY takes a program that is built already.
+# it the commit's date and name do. BINARY takes a program that is built already, and GZIP_LEVEL=1 packs faster.
 set -euo pipefail
 out=$(mkdir -p "${1:-bin}" && cd "${1:-bin}" && pwd)
 cd "$(dirname "$0")/.."
@@ -56,10 +56,10 @@ chmod 755 "$root/deb/DEBIAN/postinst" "$root/deb/DEBIAN/prerm"
 
 name=miracledb_${version}_$arch
 if command -v dpkg-deb >/dev/null; then
-  dpkg-deb --root-owner-group -Zgzip --build "$root/deb" "$out/$name.deb" >/dev/null
+  dpkg-deb --root-owner-group -Zgzip -z"${GZIP_LEVEL:-9}" --build "$root/deb" "$out/$name.deb" >/dev/null
   echo "$out/$name.deb"
 fi
 mv "$root/deb/usr" "$root/$name"
 mv "$root/deb/lib/systemd/system/miracledb.service" "$root/$name/share/"
-tar -C "$root" --owner=0 --group=0 -czf "$out/$name.tar.gz" "$name"
+tar -C "$root" --owner=0 --group=0 -I "gzip -${GZIP_LEVEL:-9}" -cf "$out/$name.tar.gz" "$name"
 echo "$out/$name.tar.gz"

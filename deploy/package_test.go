@@ -28,7 +28,7 @@ func TestPackage(t *testing.T) {
 	testenv.Need(t, "dpkg-deb", err)
 	out := t.TempDir()
 	build := exec.Command("./package.sh", out)
-	build.Env = append(os.Environ(), "VERSION=1.2.3", "BINARY="+testenv.Build(t, "..", "./cmd/miracledb"))
+	build.Env = append(os.Environ(), "VERSION=1.2.3", "GZIP_LEVEL=1", "BINARY="+testenv.Build(t, "..", "./cmd/miracledb"))
 	if text, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}

@@ -39,12 +39,8 @@ const rootPassword = "root-password"
 
 func unusedPort(t *testing.T) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = ln.Close() }()
-	return fmt.Sprint(ln.Addr().(*net.TCPAddr).Port)
+	_, port, _ := net.SplitHostPort(testenv.FreeAddress(t))
+	return port
 }
 
 func newSite(t *testing.T, ca *testenv.Authority) *site {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"go/ast"
@@ -110,7 +111,12 @@ func configPage() string {
 var codeLine = regexp.MustCompile(`(?m)^\s*(\w+)\s+Code = "(\w{5})"`)
 
 // literalCodes are the SQLSTATEs that the library has no constant for.
-var literalCodes = map[string]string{"2202K": "skip_to_non_existent_row", "2202L": "skip_to_first_row_of_match", "25P03": "idle_in_transaction_session_timeout", "428C9": "generated_always", "55P04": "unsafe_new_enum_value_usage", "57P01": "admin_shutdown", "57P05": "idle_session_timeout", "72000": "snapshot_too_old"}
+var literalCodes = map[string]string{"22031": "invalid_argument_for_sql_json_datetime_function", "22033": "invalid_sql_json_subscript", "22036": "non_numeric_sql_json_item",
+	"22038": "singleton_sql_json_item_required", "22039": "sql_json_array_not_found", "2203A": "sql_json_member_not_found",
+	"2203B": "sql_json_number_not_found", "2203C": "sql_json_object_not_found",
+	"2202K": "skip_to_non_existent_row", "2202L": "skip_to_first_row_of_match", "25P03": "idle_in_transaction_session_timeout", "428C9": "generated_always", "55P04": "unsafe_new_enum_value_usage", "57P01": "admin_shutdown", "57P05": "idle_session_timeout", "72000": "snapshot_too_old",
+	"0Z002": "stacked_diagnostics_accessed_without_active_handler", "2F005": "function_executed_no_return_statement", "2D000": "invalid_transaction_termination",
+	"20000": "case_not_found", "2202E": "array_subscript_error", "27000": "triggered_data_change_violation", "22005": "error_in_assignment"}
 
 // literalCode finds a SQLSTATE that is written as a string: with a letter in it, as a codes.Code, or as the first argument of errs.SQL.
 var literalCode = regexp.MustCompile(`(?:codes\.Code = |errs\.SQL\()("[0-9][0-9A-Z]{4}")|= ("[0-9]{2}(?:[A-Z][0-9]{2}|[0-9][A-Z][0-9])")`)
@@ -143,7 +149,7 @@ func errorsPage(t *testing.T) string {
 			}
 		}
 		if state := names[name]; state > "02" { // those below are no errors
-			used[state] = snake(name)
+			used[state] = cmp.Or(literalCodes[state], snake(name))
 		}
 	}
 	var b strings.Builder

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -38,12 +36,12 @@ func (o CDCOptions) Validate() error {
 // cdc is one run: a subscription of ours to a PostgreSQL.
 type cdc struct {
 	CDCOptions
-	ours, source *side
-	dir          string
-	result       *Result
+	// peer is a second database of the source, which subscribes too.
+	ours, source, peer *side
+	result             *Result
 }
 
-// CDC measures a subscription to PostgreSQL 15: the first copy beside its own subscriber, backlogs beside pg_recvlogical, and the delay from the source's
+// CDC measures a subscription to PostgreSQL 15: the first copy and two backlogs beside its own subscriber, and the delay from the source's
 // commit to a view here. Ratios are of rates. The top level has the first backlog's rate and the delay.
 func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
@@ -53,8 +51,15 @@ func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 		o.Progress = func(string, int64, int64) {}
 	}
 	r := &Result{Bench: "cdc"}
-	err := besidePostgres(ctx, o.Pprof, func(sides [2]*side, dir string) error {
-		c := &cdc{o, sides[0], sides[1], dir, r}
+	err := besidePostgres(ctx, o.Pprof, func(sides [2]*side, _ string) (err error) {
+		c := &cdc{o, sides[0], sides[1], &side{name: sides[1].name}, r}
+		if err = c.source.exec(ctx, "CREATE DATABASE peer"); err == nil {
+			c.peer.conn, err = pgx.Connect(ctx, strings.Replace(c.dsn(), "/postgres?", "/peer?", 1))
+		}
+		if err != nil {
+			return err
+		}
+		defer func() { _ = c.peer.conn.Close(ctx) }()
 		if err := c.delay(ctx); err != nil { // first, while no compaction is left over from the other parts
 			return err
 		}
@@ -70,7 +75,7 @@ func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 		}
 		r.EventsPerSecond, r.Peer, r.Ratio, r.PeakRSS = backlog.EventsPerSecond, backlog.Peer, backlog.Ratio, c.ours.memory.peakMiB()
 		return nil
-	}, "wal_level=logical", "autovacuum=off")
+	}, "wal_level=logical", "autovacuum=off", "wal_retrieve_retry_interval=10ms") // the peer would wait 5 s between two starts of a worker
 	if err != nil {
 		return nil, err
 	}
@@ -120,6 +125,12 @@ func (c *cdc) compare(ctx context.Context, name string, events int64, peer, ours
 	if err != nil {
 		return err
 	}
+	if err := c.awaitPeer(ctx, "bool_and(srsubstate IN ('s', 'r')) FROM pg_subscription_rel"); err != nil {
+		return err
+	}
+	if err := c.awaitPeer(ctx, "bool_and(pid IS NULL) FROM pg_stat_subscription", "ALTER SUBSCRIPTION peer DISABLE"); err != nil {
+		return err
+	}
 	own, err := timed(c.ours, ours)
 	if err != nil {
 		return err
@@ -136,31 +147,25 @@ const insertOrders = `INSERT INTO orders SELECT i, i % 9973, 'new', i % 100000 /
 
 func (c *cdc) snapshot(ctx context.Context) error {
 	c.Progress("filling the source", 0, 0)
-	if err := c.source.exec(ctx, createOrders, insertOrders+fmt.Sprintf("(1, %d) i", c.Rows), "VACUUM ANALYZE orders", "CREATE DATABASE peer", "CHECKPOINT",
+	if err := c.source.exec(ctx, createOrders, insertOrders+fmt.Sprintf("(1, %d) i", c.Rows), "VACUUM ANALYZE orders", "CHECKPOINT",
 		"ALTER PUBLICATION p SET TABLE orders", "SELECT pg_create_logical_replication_slot('peer', 'pgoutput')"); err != nil {
 		return err
 	}
-	conn, err := pgx.Connect(ctx, strings.Replace(c.dsn(), "/postgres?", "/peer?", 1))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(ctx) }()
-	peer := &side{name: c.source.name, conn: conn}
-	if err := c.compare(ctx, "snapshot", c.Rows, func() error {
-		err := peer.exec(ctx, createOrders, "CREATE SUBSCRIPTION peer CONNECTION '"+c.dsn()+"' PUBLICATION p WITH (create_slot = false)")
-		for copied := false; err == nil && !copied; time.Sleep(10 * time.Millisecond) {
-			err = conn.QueryRow(ctx, "SELECT bool_and(srsubstate IN ('f', 's', 'r')) FROM pg_subscription_rel").Scan(&copied)
-		}
-		if err != nil {
-			return err
-		}
-		return peer.exec(ctx, "DROP SUBSCRIPTION peer")
+	return c.compare(ctx, "snapshot", c.Rows, func() error {
+		return c.awaitPeer(ctx, "bool_and(srsubstate IN ('f', 's', 'r')) FROM pg_subscription_rel",
+			createOrders, "CREATE SUBSCRIPTION peer CONNECTION '"+c.dsn()+"' PUBLICATION p WITH (create_slot = false)")
 	}, func() error {
 		return c.subscribe(ctx)
-	}); err != nil {
-		return err
+	})
+}
+
+// awaitPeer is await for PostgreSQL's subscriber.
+func (c *cdc) awaitPeer(ctx context.Context, condition string, statements ...string) error {
+	err := c.peer.exec(ctx, statements...)
+	for done := false; err == nil && !done; time.Sleep(10 * time.Millisecond) {
+		err = c.peer.conn.QueryRow(ctx, "SELECT "+condition).Scan(&done)
 	}
-	return peer.exec(ctx, "DROP TABLE orders")
+	return err
 }
 
 func (c *cdc) subscribe(ctx context.Context) error {
@@ -173,7 +178,7 @@ func (c *cdc) backlog(ctx context.Context, first, n, size int64) error {
 	if err := c.ours.exec(ctx, "ALTER SUBSCRIPTION s DISABLE"); err != nil {
 		return err
 	}
-	if err := c.source.exec(ctx, "SELECT pg_copy_logical_replication_slot('s', 'peer')", "SET synchronous_commit = off",
+	if err := c.source.exec(ctx, "SET synchronous_commit = off",
 		fmt.Sprintf(`DO $$ DECLARE n bigint = %d; more bigint = %d; top bigint = %d; BEGIN FOR k IN %d..%d BY %d LOOP
 			UPDATE orders SET status = 'paid', amount = amount + 1 WHERE id = ANY(array(SELECT generate_series(k, k + more))); COMMIT;
 			DELETE FROM orders WHERE id = ANY(array(SELECT generate_series(n + k, n + k + more))); COMMIT;
@@ -181,23 +186,12 @@ func (c *cdc) backlog(ctx context.Context, first, n, size int64) error {
 		END LOOP; END $$`, n, size-1, c.Rows, first+1, first+n, size, insertOrders), "CHECKPOINT"); err != nil {
 		return err
 	}
-	var end string
-	if err := c.source.conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end); err != nil {
-		return err
-	}
-	if err := c.compare(ctx, fmt.Sprintf("backlog in transactions of %d", size), 3*n, func() error {
-		out, err := exec.CommandContext(ctx, filepath.Join(postgresBin, "pg_recvlogical"), "-d", c.dsn(), "--slot", "peer", "--start", "--no-loop", "--endpos", end,
-			"-o", "proto_version=2", "-o", "publication_names=p", "-f", filepath.Join(c.dir, "received")).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("pg_recvlogical: %w: %s", err, out)
-		}
-		return nil
+	arrived := fmt.Sprintf("EXISTS (SELECT FROM orders WHERE id = %d)", c.Rows+first+n)
+	return c.compare(ctx, fmt.Sprintf("backlog in transactions of %d", size), 3*n, func() error {
+		return c.awaitPeer(ctx, arrived, "ALTER SUBSCRIPTION peer ENABLE")
 	}, func() error {
-		return c.await(ctx, fmt.Sprintf("EXISTS (SELECT FROM orders WHERE id = %d)", c.Rows+first+n), "ALTER SUBSCRIPTION s ENABLE")
-	}); err != nil {
-		return err
-	}
-	return c.source.exec(ctx, "SELECT pg_drop_replication_slot('peer')")
+		return c.await(ctx, arrived, "ALTER SUBSCRIPTION s ENABLE")
+	})
 }
 
 // delay counts from the source's answer to a write, and also from the moment at which the write was due.

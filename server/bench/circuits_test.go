@@ -1,6 +1,7 @@
 package bench_test
 
 import (
+	"os"
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -39,6 +40,7 @@ func TestNexmarkBesideFlink(t *testing.T) {
 	jars, err := testenv.InstallFlink()
 	testenv.Need(t, "Apache Flink", err)
 	passes(t, 2, 29+2)(bench.Nexmark(t.Context(), bench.NexmarkOptions{Events: 10_000, Parts: []string{"flink"}, FlinkJars: jars}))
+	passes(t, 2, 1+1)(bench.Nexmark(t.Context(), bench.NexmarkOptions{Events: 10_000, Parts: []string{"pipeline"}, Queries: []string{"q5"}, FlinkJars: jars}))
 }
 
 func TestTPCHViews(t *testing.T) {
@@ -47,4 +49,19 @@ func TestTPCHViews(t *testing.T) {
 
 func TestState(t *testing.T) {
 	passes(t, 1, 4)(bench.State(t.Context(), bench.StateOptions{Keys: []int{1000, 60_000}, Ticks: 2}))
+}
+
+func TestViewsBesideAnotherProgram(t *testing.T) {
+	verify := passes(t, 1, 2)
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := bench.Views(t.Context(), bench.ViewsOptions{Events: 20_000, ServerOptions: bench.ServerOptions{Against: self}})
+	verify(r, err)
+	for _, c := range r.Cases {
+		if c.Peer == nil || min(c.BytesPerEvent, c.Peer.BytesPerEvent) < 40 {
+			t.Errorf("%s: %+v beside %+v, but each event is written at least once", c.Name, c.Figures, c.Peer)
+		}
+	}
 }

@@ -139,12 +139,20 @@ func ownProcessorTime() time.Duration {
 
 // onFreshServer runs f against an empty server, in a session whose reads wait until the views have all that is durable.
 func onFreshServer(ctx context.Context, pprof string, f func(*server, *pgx.Conn) error) error {
+	return (&server{pprof: pprof}).runFresh(ctx, f)
+}
+
+// runFresh is onFreshServer for a server that has not been started.
+func (s *server) runFresh(ctx context.Context, f func(*server, *pgx.Conn) error) error {
 	dir, err := os.MkdirTemp("", "miracledb-bench-")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	s, _, err := startServer(ctx, dir, pprof)
+	s.dir = dir
+	if s.kafka, err = freeAddress(); err == nil {
+		_, err = s.launch(ctx)
+	}
 	if err != nil {
 		return err
 	}

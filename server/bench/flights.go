@@ -20,11 +20,15 @@ import (
 
 // FlightsOptions are those of Flights.
 type FlightsOptions struct {
+	ServerOptions
 	// DataFile is a Parquet file of flights: date, delay, distance, origin, destination. AirportsFile is a CSV file of
 	// airports with iata and state; "": airports.csv beside DataFile. Without DataFile both are generated.
 	DataFile, AirportsFile string
 	// Rows bounds the flights; 0: all.
 	Rows int64
+	// LoadOnly measures nothing but the load, Runs times (0: once). Against implies it.
+	LoadOnly bool
+	Runs     int
 	// KafkaJars is the class path of an Apache Kafka to repeat the main figure over; without one that is left out.
 	KafkaJars string
 	// Pprof is where the server answers the profiler, HOST:PORT; "": nowhere.
@@ -35,6 +39,9 @@ type FlightsOptions struct {
 // Validate gives every fault at once.
 func (o FlightsOptions) Validate() error {
 	var faults []error
+	if o.Runs < 0 {
+		faults = append(faults, errs.New(errs.Invalid, "--runs is %d", o.Runs))
+	}
 	if o.Rows < 0 {
 		faults = append(faults, errs.New(errs.Invalid, "--rows is %d", o.Rows))
 	}
@@ -109,7 +116,7 @@ func Flights(ctx context.Context, o FlightsOptions) (*Result, error) {
 	data := "the flights of " + o.DataFile
 	if o.DataFile == "" {
 		data = "generated flights"
-		if o.DataFile, err = flights.Generate(dir, cmp.Or(o.Rows, flights.Rows)); err != nil {
+		if o.DataFile, err = flights.Generate(dir, cmp.Or(o.Rows, steadyEvents)); err != nil {
 			return nil, err
 		}
 	}
@@ -119,7 +126,15 @@ func Flights(ctx context.Context, o FlightsOptions) (*Result, error) {
 		return nil, err
 	}
 	defer r.duck.close()
-	if r.server, _, err = startServer(ctx, filepath.Join(dir, "data"), o.Pprof); err != nil {
+	if o.LoadOnly || o.Against != "" {
+		return r.compareLoads(ctx)
+	}
+	r.server = o.newServer("", o.Pprof)
+	r.server.dir = filepath.Join(dir, "data")
+	if r.server.kafka, err = freeAddress(); err != nil {
+		return nil, err
+	}
+	if _, err := r.server.launch(ctx); err != nil {
 		return nil, err
 	}
 	defer func() { r.server.kill() }()
@@ -131,6 +146,23 @@ func Flights(ctx context.Context, o FlightsOptions) (*Result, error) {
 			return nil, fmt.Errorf("%w\nthe server's last output: %s", err, r.server.output.String())
 		}
 	}
+	return &r.result, nil
+}
+
+// compareLoads measures the load alone, on fresh servers.
+func (r *flightsRun) compareLoads(ctx context.Context) (*Result, error) {
+	c, err := r.o.compare(ctx, "produce until views equal", r.o.Pprof, cmp.Or(r.o.Runs, 1), func(s *server, _ *pgx.Conn) (Figures, error) {
+		r.server = s
+		if err := r.defineAs(ctx, "json"); err != nil {
+			return Figures{}, err
+		}
+		defer func() { _ = r.conn.Close(ctx) }()
+		return r.load(ctx, "views equal DuckDB")
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.result.Cases, r.result.Figures, r.result.Peer, r.result.Ratio = []Case{c}, c.Figures, c.Peer, c.Ratio
 	return &r.result, nil
 }
 
@@ -199,17 +231,10 @@ const equalTimeout = 2 * time.Minute
 
 // ingest is the main figure.
 func (r *flightsRun) ingest(ctx context.Context) error {
-	began, cpu := time.Now(), r.server.cpu()
-	produced, err := r.produce(ctx)
+	figures, produced, faults, err := r.measureLoad(ctx)
 	if err != nil {
 		return err
 	}
-	r.o.Progress("waiting for the views", 0, 0)
-	equal, faults, err := r.awaitViews(ctx)
-	if err != nil {
-		return err
-	}
-	r.result.CPU = seconds(r.server.cpu() - cpu)
 	for i, v := range flightViews {
 		r.result.check(v.name+" equals DuckDB", faults[i])
 	}
@@ -221,13 +246,28 @@ func (r *flightsRun) ingest(ctx context.Context) error {
 		err = fmt.Errorf("%s rows, want %d", rows[0][0], r.events.count)
 	}
 	r.result.check("every flight is in the stream", err)
-	total := equal.Sub(began)
-	r.result.Seconds = seconds(total)
-	r.result.EventsPerSecond = round(float64(r.events.count) / total.Seconds())
+	r.result.Figures = figures
 	r.result.Cases = append(r.result.Cases,
 		Case{Name: "produce until durable", Figures: Figures{Seconds: seconds(produced), EventsPerSecond: round(float64(r.events.count) / produced.Seconds())}},
-		Case{Name: "produce until views equal", Figures: Figures{Seconds: r.result.Seconds, EventsPerSecond: r.result.EventsPerSecond, PeakRSS: r.server.memory.peakMiB(), CPU: r.result.CPU}})
+		Case{Name: "produce until views equal", Figures: figures})
 	return nil
+}
+
+// measureLoad produces all flights and waits for the views. It also returns the time until all flights were durable, and how each view
+// differs from DuckDB's answer.
+func (r *flightsRun) measureLoad(ctx context.Context) (f Figures, produced time.Duration, faults []error, err error) {
+	var equal time.Time
+	began := time.Now()
+	f, err = r.server.measure(ctx, r.events.count, func() (err error) {
+		if produced, err = r.produce(ctx); err == nil {
+			r.o.Progress("waiting for the views", 0, 0)
+			equal, faults, err = r.awaitViews(ctx)
+		}
+		return err
+	})
+	total := equal.Sub(began) // without the comparison of the rows
+	f.Seconds, f.EventsPerSecond = seconds(total), round(float64(r.events.count)/total.Seconds())
+	return f, produced, faults, err
 }
 
 // bulkProducer is a client that sends large batches without compression.

@@ -112,21 +112,25 @@ func isMicros(t format.LogicalTypeValue) bool {
 }
 
 func (e *events) add(r parquet.Row, c flightColumns, encode flightEncoder) error {
+	origin, destination := r[c.origin].ByteArray(), r[c.destination].ByteArray()
+	if !isCode(origin) || !isCode(destination) {
+		return errs.New(errs.Invalid, "row %d: %q to %q are not airport codes", e.count, origin, destination)
+	}
+	e.addValue(func(b []byte) []byte { return encode(b, r, c) })
+	return nil
+}
+
+// addValue adds the value that encode appends to its argument.
+func (e *events) addValue(encode func([]byte) []byte) {
 	last := len(e.pieces) - 1
 	if last < 0 || len(e.pieces[last])+longestLine > pieceSize {
 		e.pieces = append(e.pieces, make([]byte, 0, pieceSize))
 		e.ends = append(e.ends, make([]uint32, 0, pieceSize/80))
 		last++
 	}
-	origin, destination := r[c.origin].ByteArray(), r[c.destination].ByteArray()
-	if !isCode(origin) || !isCode(destination) {
-		return errs.New(errs.Invalid, "row %d: %q to %q are not airport codes", e.count, origin, destination)
-	}
-	b := encode(e.pieces[last], r, c)
-	e.pieces[last] = b
-	e.ends[last] = append(e.ends[last], uint32(len(b)))
+	e.pieces[last] = encode(e.pieces[last])
+	e.ends[last] = append(e.ends[last], uint32(len(e.pieces[last])))
 	e.count++
-	return nil
 }
 
 // flightEncoder appends a flight as a record's value.

@@ -1,10 +1,10 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
-	"time"
 )
 
 // overKafka repeats the main figure on a new server in dir, whose log is an Apache Kafka of one node. The peer is the embedded log.
@@ -40,16 +40,7 @@ func (r *flightsRun) overKafka(ctx context.Context, dir string) error {
 
 // load produces all flights, waits until the views equal DuckDB's answers, and notes that under the name of a check.
 func (r *flightsRun) load(ctx context.Context, check string) (Figures, error) {
-	began, cpu := time.Now(), r.server.cpu()
-	if _, err := r.produce(ctx); err != nil {
-		return Figures{}, err
-	}
-	equal, faults, err := r.awaitViews(ctx)
-	if err != nil {
-		return Figures{}, err
-	}
-	total := equal.Sub(began)
-	r.result.check(check, errors.Join(faults...))
-	return Figures{Seconds: seconds(total), EventsPerSecond: round(float64(r.events.count) / total.Seconds()), PeakRSS: r.server.memory.peakMiB(),
-		CPU: seconds(r.server.cpu() - cpu)}, nil
+	figures, _, faults, err := r.measureLoad(ctx)
+	r.result.checkCase(check, cmp.Or(r.server.program, "this program"), errors.Join(faults...))
+	return figures, err
 }

@@ -32,14 +32,14 @@ type flink struct {
 }
 
 // startFlink compiles the peer's program into dir and starts it on the tables there. Empty jars are those that this project's
-// tests install. Close it.
-func startFlink(ctx context.Context, jars, dir string) (_ *flink, err error) {
+// tests install. options are for the JVM. Close it.
+func startFlink(ctx context.Context, jars, dir string, options ...string) (_ *flink, err error) {
 	if jars == "" {
 		cache, err := os.UserCacheDir()
 		if err != nil {
 			return nil, err
 		}
-		jars = filepath.Join(cache, "miracledb-test", "flink-"+flinkVersion, "lib", "*")
+		jars = filepath.Join(cache, "miracledb-test", "flink-kafka-"+flinkVersion, "lib", "*")
 	}
 	if found, _ := filepath.Glob(filepath.Join(filepath.Dir(jars), "flink-table-*.jar")); len(found) == 0 {
 		return nil, errs.New(errs.Unavailable, "Apache Flink %s, the peer, is not in %s", flinkVersion, jars).
@@ -53,8 +53,8 @@ func startFlink(ctx context.Context, jars, dir string) (_ *flink, err error) {
 	if out, err := exec.CommandContext(ctx, "javac", "-proc:none", "-cp", jars, source).CombinedOutput(); err != nil {
 		return nil, errs.New(errs.Unavailable, "compiling Flink's program: %w %s", err, out).WithHint("It needs a JDK 17 or later.")
 	}
-	f := &flink{cmd: exec.CommandContext(ctx, "java", "-Xms6g", "-Xmx6g", "-XX:+UseParallelGC", "-Djava.io.tmpdir="+dir, "-cp", dir+":"+jars,
-		"FlinkPeer", dir, strconv.Itoa(runtime.NumCPU()))}
+	f := &flink{cmd: exec.CommandContext(ctx, "java", append(options, "-XX:+UseParallelGC", "-Djava.io.tmpdir="+dir, "-cp", dir+":"+jars,
+		"FlinkPeer", dir, strconv.Itoa(runtime.NumCPU()))...)}
 	f.cmd.Stderr = &f.output
 	if f.in, err = f.cmd.StdinPipe(); err != nil {
 		return nil, err

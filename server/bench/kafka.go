@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
@@ -150,10 +151,8 @@ func waitKafka(ctx context.Context, address string) error {
 			_ = c.Close() // only that somebody listens counts
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, 50*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))

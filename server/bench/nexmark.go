@@ -4,18 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -25,11 +23,12 @@ import (
 
 // NexmarkOptions are those of Nexmark.
 type NexmarkOptions struct {
-	// Events is their number; 0: a million.
+	ServerOptions
+	// Events is their number; 0: five million for the part server alone, otherwise a million.
 	Events int
-	// Runs is how often the engine and Flink run each query after a first run that warms them up; 0: 1.
+	// Runs is how often each query is measured; 0: 1. A first run warms up the engine and Flink.
 	Runs int
-	// Queries are names such as q4, Parts are of engine, flink and server; none: all. Flink runs beside the engine only.
+	// Queries are names such as q4, Parts are of engine, flink and server; none: all. The part pipeline runs alone.
 	Queries, Parts []string
 	// FlinkJars is Flink's class path, DIR/*; "": where this project's tests install it.
 	FlinkJars string
@@ -47,7 +46,10 @@ func (o NexmarkOptions) Validate() error {
 	for _, q := range nexmarkQueries() {
 		names = append(names, q.name)
 	}
-	faults := []error{checkChoices("--queries", o.Queries, names...), checkChoices("--parts", o.Parts, "engine", "flink", "server")}
+	faults := []error{checkChoices("--queries", o.Queries, names...), checkChoices("--parts", o.Parts, "engine", "flink", "server", pipelinePart)}
+	if slices.Contains(o.Parts, pipelinePart) && (len(o.Parts) > 1 || o.Against != "") {
+		faults = append(faults, errs.New(errs.Invalid, "the part %s takes no other part and no --against", pipelinePart))
+	}
 	if o.Events != 0 && (o.Events < epochEvents || o.Events > maxNexmarkEvents) {
 		faults = append(faults, errs.New(errs.Invalid, "--events is %d: give %d to %d", o.Events, epochEvents, maxNexmarkEvents))
 	}
@@ -59,16 +61,20 @@ func (o NexmarkOptions) Validate() error {
 
 // nexmarkRun is one run of Nexmark.
 type nexmarkRun struct {
-	o       NexmarkOptions
-	dir     string
-	engine  *engine
-	ticks   []tick
-	records []kgo.Record // the events as JSON
-	duck    *duckDB
-	flink   *flink // nil: not asked for
-	result  Result
+	o        NexmarkOptions
+	dir      string
+	engine   *engine
+	ticks    []tick
+	values   events  // as JSON
+	tables   []uint8 // the index of the table of each value
+	duck     *duckDB
+	flink    *flink         // nil: not asked for
+	pipeline *flinkPipeline // likewise
+	result   Result
 	// The rates of the queries: in the engine, in the engine where Flink ran them too, in Flink, and end to end.
 	inEngine, besideFlink, inFlink, endToEnd []float64
+	// The CPU time per event end to end, of this program and of the program Against.
+	costs, peerCosts []float64
 }
 
 // Nexmark runs each query alone as a live view: in the engine beside Flink SQL, both from rows in memory into a sink that
@@ -77,11 +83,18 @@ func Nexmark(ctx context.Context, o NexmarkOptions) (_ *Result, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	var pipeline *flinkPipeline
+	if slices.Contains(o.Parts, pipelinePart) {
+		pipeline, o.Parts = &flinkPipeline{}, []string{"server"}
+	}
+	if slices.Equal(o.Parts, []string{"server"}) {
+		o.Events = cmp.Or(o.Events, steadyEvents)
+	}
 	o.Events, o.Runs = cmp.Or(o.Events, 1_000_000), cmp.Or(o.Runs, 1)
 	if o.Progress == nil {
 		o.Progress = func(string, int64, int64) {}
 	}
-	r := &nexmarkRun{o: o, result: Result{Bench: "nexmark"}}
+	r := &nexmarkRun{o: o, pipeline: pipeline, result: Result{Bench: "nexmark"}}
 	if r.dir, err = os.MkdirTemp("", "miracledb-bench-"); err != nil {
 		return nil, err
 	}
@@ -91,7 +104,7 @@ func Nexmark(ctx context.Context, o NexmarkOptions) (_ *Result, err error) {
 	}
 	defer r.duck.close()
 	if chosen(o.Parts, "flink") {
-		if r.flink, err = startFlink(ctx, o.FlinkJars, r.dir); err != nil {
+		if r.flink, err = startFlink(ctx, o.FlinkJars, r.dir, "-Xms6g", "-Xmx6g"); err != nil {
 			return nil, err
 		}
 		defer r.flink.close()
@@ -99,7 +112,13 @@ func Nexmark(ctx context.Context, o NexmarkOptions) (_ *Result, err error) {
 	if err := r.prepare(); err != nil {
 		return nil, err
 	}
-	queries := slices.DeleteFunc(nexmarkQueries(), func(q nexmarkQuery) bool { return !chosen(o.Queries, q.name) })
+	if pipeline != nil {
+		defer pipeline.close()
+		if err := pipeline.start(ctx, r); err != nil {
+			return nil, err
+		}
+	}
+	queries := slices.DeleteFunc(nexmarkQueries(), func(q nexmarkQuery) bool { return !chosen(o.Queries, q.name) || pipeline != nil && !q.inFlinkSuite() })
 	for i, q := range queries {
 		o.Progress(q.name, int64(i), int64(len(queries)))
 		want, err := r.batchAnswer(q)
@@ -107,7 +126,7 @@ func Nexmark(ctx context.Context, o NexmarkOptions) (_ *Result, err error) {
 			err = r.measureEngine(ctx, q, want)
 		}
 		if err == nil && chosen(o.Parts, "server") {
-			err = onFreshServer(ctx, o.Pprof, func(s *server, conn *pgx.Conn) error { return r.measureServer(ctx, s, conn, q, want) })
+			err = r.measureServer(ctx, q, want)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", q.name, err)
@@ -143,7 +162,10 @@ func (r *nexmarkRun) prepare() (err error) {
 		}
 	}
 	if chosen(r.o.Parts, "server") {
-		return r.encodeRecords()
+		r.encodeRecords()
+	}
+	if !chosen(r.o.Parts, "engine") && r.flink == nil {
+		r.ticks = nil
 	}
 	return nil
 }
@@ -153,25 +175,28 @@ func duckLines(path string) string {
 	return "'" + strings.ReplaceAll(path, "'", "''") + "' (FORMAT csv, DELIMITER '\t', HEADER false, QUOTE '')"
 }
 
-func (r *nexmarkRun) encodeRecords() error {
+func (r *nexmarkRun) encodeRecords() {
 	for _, changes := range r.ticks {
-		for _, t := range r.engine.tables {
+		for i, t := range r.engine.tables {
 			for _, event := range row.AppendRecord(nil, changes[t.id].Rows, t.schema) {
-				fields := map[string]any{}
-				for i, c := range t.schema.Columns {
-					if fields[c.Name] = event[i].Int(); c.Type.OID != row.Int8 {
-						fields[c.Name] = event[i].Text(c.Type)
-					}
-				}
-				value, err := json.Marshal(fields)
-				if err != nil {
-					return err
-				}
-				r.records = append(r.records, kgo.Record{Topic: t.name, Value: value})
+				r.values.addValue(func(b []byte) []byte { return appendEvent(b, event, t.schema) })
+				r.tables = append(r.tables, uint8(i))
 			}
 		}
 	}
-	return nil
+}
+
+// appendEvent appends an event as a JSON object. The generator's texts need no escapes.
+func appendEvent(b []byte, event row.Row, schema *row.Schema) []byte {
+	for i, c := range schema.Columns {
+		b = append(append(append(b, "{,"[min(i, 1)], '"'), c.Name...), `":`...)
+		if c.Type.OID == row.Int8 {
+			b = strconv.AppendInt(b, event[i].Int(), 10)
+		} else {
+			b = append(append(append(b, '"'), event[i].Text(c.Type)...), '"')
+		}
+	}
+	return append(b, '}')
 }
 
 // digest stands for a multiset of rows: their number and the sum of their hashes.
@@ -253,7 +278,7 @@ func (r *nexmarkRun) measureEngine(ctx context.Context, q nexmarkQuery, want dig
 	c := Case{Name: q.name + ", engine", Figures: medianElapsed(runs).figures(r.o.Events)}
 	r.inEngine = append(r.inEngine, c.EventsPerSecond)
 	if r.flink != nil && q.inFlinkSuite() {
-		if c.Peer, err = r.measureFlink(q, want); err != nil {
+		if c.Peer, err = r.measureFlink(r.flink.run, q, want); err != nil {
 			return err
 		}
 		c.Ratio = round(c.EventsPerSecond / c.Peer.EventsPerSecond)
@@ -263,10 +288,10 @@ func (r *nexmarkRun) measureEngine(ctx context.Context, q nexmarkQuery, want dig
 	return nil
 }
 
-func (r *nexmarkRun) measureFlink(q nexmarkQuery, want digest) (*Figures, error) {
+func (r *nexmarkRun) measureFlink(run func(sql string) (elapsed, int64, error), q nexmarkQuery, want digest) (*Figures, error) {
 	var runs []elapsed
 	for range r.o.Runs + 1 {
-		took, rows, err := r.flink.run(flinkDialect.translate(q.sql))
+		took, rows, err := run(flinkDialect.translate(q.sql))
 		if err != nil {
 			return nil, err
 		}
@@ -278,38 +303,30 @@ func (r *nexmarkRun) measureFlink(q nexmarkQuery, want digest) (*Figures, error)
 }
 
 // measureServer takes the time from the first produce until the view can be read with all events in it.
-func (r *nexmarkRun) measureServer(ctx context.Context, s *server, conn *pgx.Conn, q nexmarkQuery, want digest) error {
-	const read = "SELECT * FROM answer LIMIT 1"
-	for _, sql := range []string{nexmarkSchema, "CREATE MATERIALIZED VIEW answer AS " + q.sql, read} {
-		if _, err := answerRows(ctx, conn, sql); err != nil {
-			return err
+func (r *nexmarkRun) measureServer(ctx context.Context, q nexmarkQuery, want digest) error {
+	statements := []string{nexmarkSchema, "CREATE MATERIALIZED VIEW answer AS " + q.sql}
+	topicOf := func(i int) string { return r.engine.tables[r.tables[i]].name }
+	c, err := r.o.compare(ctx, q.name+", end to end", r.o.Pprof, r.o.Runs, func(s *server, conn *pgx.Conn) (Figures, error) {
+		f, err := s.measureProduce(ctx, conn, statements, "SELECT * FROM answer LIMIT 1", &r.values, topicOf)
+		if err != nil {
+			return f, err
+		}
+		var text bytes.Buffer
+		_, err = conn.PgConn().CopyTo(ctx, &text, "COPY (SELECT * FROM answer) TO STDOUT (NULL '')")
+		r.result.checkCase("the server's views equal DuckDB's answers", q.name, digestOfLines(text.Bytes()).differs(want))
+		return f, err
+	})
+	if err == nil && r.pipeline != nil {
+		if c.Peer, err = r.measureFlink(r.pipeline.run, q, want); err == nil {
+			c.Peer.CPUPerEvent, c.Ratio = round(c.Peer.CPU*1e6/float64(r.values.count)), round(c.CPU/c.Peer.CPU)
 		}
 	}
-	client, err := bulkProducer(s.kafka)
-	if err != nil {
-		return err
+	r.result.Cases, r.result.PeakRSS = append(r.result.Cases, c), max(r.result.PeakRSS, c.PeakRSS)
+	r.endToEnd, r.costs = append(r.endToEnd, c.EventsPerSecond), append(r.costs, c.CPUPerEvent)
+	if c.Peer != nil {
+		r.peerCosts = append(r.peerCosts, c.Peer.CPUPerEvent)
 	}
-	defer client.Close()
-	var produced kgo.FirstErrPromise
-	began, cpu := time.Now(), s.cpu()
-	for _, record := range r.records {
-		client.Produce(ctx, &record, produced.Promise())
-	}
-	if err := produced.Err(); err != nil {
-		return err
-	}
-	if _, err := answerRows(ctx, conn, read); err != nil {
-		return err
-	}
-	c := Case{Name: q.name + ", end to end", Figures: elapsed{time.Since(began), s.cpu() - cpu}.figures(r.o.Events)}
-	c.PeakRSS = s.memory.peakMiB()
-	r.result.Cases, r.endToEnd, r.result.PeakRSS = append(r.result.Cases, c), append(r.endToEnd, c.EventsPerSecond), max(r.result.PeakRSS, c.PeakRSS)
-	var text bytes.Buffer
-	if _, err := conn.PgConn().CopyTo(ctx, &text, "COPY (SELECT * FROM answer) TO STDOUT (NULL '')"); err != nil {
-		return err
-	}
-	r.result.checkCase("the server's views equal DuckDB's answers", q.name, digestOfLines(text.Bytes()).differs(want))
-	return nil
+	return err
 }
 
 // summarize adds the geometric means. The result's own figures are the last of them.
@@ -327,6 +344,13 @@ func (r *nexmarkRun) summarize() {
 		r.result.EventsPerSecond, r.result.Seconds, r.result.Peer, r.result.Ratio = c.EventsPerSecond, c.Seconds, c.Peer, c.Ratio
 	}
 	add("end to end", r.endToEnd, nil)
+	if cost := geometricMean(r.costs); cost > 0 {
+		c := &r.result.Cases[len(r.result.Cases)-1]
+		c.CPUPerEvent = round(cost)
+		if peer := geometricMean(r.peerCosts); peer > 0 {
+			c.Peer, c.Ratio = &Figures{CPUPerEvent: round(peer)}, round(cost/peer)
+		}
+	}
 	add("engine", r.inEngine, nil)
 	add("engine, Flink's queries", r.besideFlink, r.inFlink)
 }

@@ -24,7 +24,7 @@ type PgbenchOptions struct {
 	Rows     int64         // of accounts; default 1,000,000
 	Runs     int           // of each side, in turn; default 3
 	Duration time.Duration // of a run; default 10 s
-	Scripts  []string      // select-only (the default), tpcb-like
+	Scripts  []string      // select-only (the default), simple-update, tpcb-like
 	Clients  []int         // default 8
 	Pprof    string        // as in FlightsOptions
 	Progress Progress
@@ -44,7 +44,7 @@ func (o PgbenchOptions) Validate() error {
 	}
 	for _, script := range o.Scripts {
 		if pgbenchScripts[script] == "" {
-			faults = append(faults, errs.New(errs.Invalid, "--scripts has %q, want select-only or tpcb-like", script))
+			faults = append(faults, errs.New(errs.Invalid, "--scripts has %q, want select-only, simple-update or tpcb-like", script))
 		}
 	}
 	for _, n := range o.Clients {
@@ -80,10 +80,19 @@ func (o PgbenchOptions) withDefaults() PgbenchOptions {
 // maxClients is below the connections that the peer is started with.
 const maxClients = 200
 
-// pgbenchScripts are pgbench's built-in scripts of the same names, for any number of accounts.
+// pgbenchScripts are pgbench's built-in scripts of the same names, for any number of accounts. simple-update changes no teller, and records teller 0.
 var pgbenchScripts = map[string]string{
 	"select-only": `\set aid random(1, :accounts)
 SELECT abalance FROM accounts WHERE aid = :aid;
+`,
+	"simple-update": `\set aid random(1, :accounts)
+\set bid random(1, :branches)
+\set delta random(-5000, 5000)
+BEGIN;
+UPDATE accounts SET abalance = abalance + :delta WHERE aid = :aid;
+SELECT abalance FROM accounts WHERE aid = :aid;
+INSERT INTO history (tid, bid, aid, delta, mtime) VALUES (0, :bid, :aid, :delta, CURRENT_TIMESTAMP);
+END;
 `,
 	"tpcb-like": `\set aid random(1, :accounts)
 \set bid random(1, :branches)
@@ -153,7 +162,7 @@ type pgbench struct {
 	o         PgbenchOptions
 	sides     [2]*side
 	dir       string
-	transfers [2]int64 // transactions of tpcb-like that each side has acknowledged
+	transfers [2]int64 // writing transactions that each side has acknowledged
 }
 
 func (b *pgbench) compare(ctx context.Context, script string, clients int) (Case, error) {
@@ -166,7 +175,7 @@ func (b *pgbench) compare(ctx context.Context, script string, clients int) (Case
 			if err != nil {
 				return Case{}, err
 			}
-			if runs[i] = append(runs[i], run); script == "tpcb-like" {
+			if runs[i] = append(runs[i], run); script != "select-only" {
 				b.transfers[i] += run.transactions
 			}
 		}
@@ -178,12 +187,12 @@ func (b *pgbench) compare(ctx context.Context, script string, clients int) (Case
 // balanced checks TPC-B's conditions of consistency: history has a row for each transfer, and all three kinds of balance have its sum.
 func balanced(ctx context.Context, c *pgx.Conn, transfers int64) error {
 	got, err := answerRows(ctx, c, `SELECT count(*), sum(delta), (SELECT sum(abalance) FROM accounts), (SELECT sum(tbalance) FROM tellers),
-		(SELECT sum(bbalance) FROM branches) FROM history`)
+		(SELECT sum(bbalance) FROM branches), coalesce(sum(delta) FILTER (WHERE tid > 0), 0) FROM history`)
 	if err != nil {
 		return err
 	}
-	sum := got[0][1]
-	return same(got, [][]string{{strconv.FormatInt(transfers, 10), sum, sum, sum, sum}}, 0)
+	sum, byTellers := got[0][1], got[0][5]
+	return same(got, [][]string{{strconv.FormatInt(transfers, 10), sum, sum, byTellers, byTellers, byTellers}}, 0)
 }
 
 // fillRows is how many rows one COPY, a transaction, loads.

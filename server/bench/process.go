@@ -2,9 +2,9 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/ports"
 )
 
 // readyTimeout is how long a server may take to start.
@@ -26,6 +27,7 @@ const readyTimeout = 2 * time.Minute
 
 // server is this program's serve in a process of its own.
 type server struct {
+	program         string // the binary; "": this program
 	dir             string
 	kafka, pg, http string
 	pprof           string   // "": off
@@ -67,7 +69,7 @@ func (s *server) start(ctx context.Context) (time.Duration, error) {
 	if s.external {
 		kafka = "--brokers"
 	}
-	s.cmd = exec.Command(self, "serve", "--data", s.dir, kafka, s.kafka, "--pg", s.pg, "--http", s.http)
+	s.cmd = exec.Command(cmp.Or(s.program, self), "serve", "--data", s.dir, kafka, s.kafka, "--pg", s.pg, "--http", s.http)
 	if s.cmd.Args = append(s.cmd.Args, s.flags...); s.pprof != "" {
 		s.cmd.Args = append(s.cmd.Args, "--pprof", s.pprof)
 	}
@@ -134,23 +136,16 @@ func (s *server) connect(ctx context.Context) (*pgx.Conn, error) {
 	return pgx.Connect(ctx, "postgres://miracledb@"+s.pg+"/miracledb?sslmode=disable")
 }
 
-// freeAddress is one of the loopback interface that was free a moment ago.
-func freeAddress() (string, error) {
-	found, err := freeAddresses(1)
-	return strings.Join(found, ""), err
-}
+// freeAddress returns an address of the loopback interface for a server to listen on.
+func freeAddress() (string, error) { return ports.Address() }
 
-// freeAddresses returns n different ones.
+// freeAddresses returns n different addresses.
 func freeAddresses(n int) (found []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = l.Close() }() // nobody has connected
-		found = append(found, l.Addr().String())
+	found = make([]string, n)
+	for i := 0; i < n && err == nil; i++ {
+		found[i], err = freeAddress()
 	}
-	return found, nil
+	return found, err
 }
 
 // until waits for a condition, at most as long as for a start.

@@ -22,6 +22,9 @@ type Figures struct {
 	CPU float64 `json:"cpu_s,omitempty"`
 	// CPUEach is that time for each transaction, in milliseconds.
 	CPUEach float64 `json:"cpu_ms_each,omitempty"`
+	// CPUPerEvent is that time for each event until the server is idle, in microseconds. BytesPerEvent is what it wrote meanwhile.
+	CPUPerEvent   float64 `json:"cpu_us_per_event,omitempty"`
+	BytesPerEvent float64 `json:"written_bytes_per_event,omitempty"`
 	// MiB is an amount of data that the case names.
 	MiB float64 `json:"mib,omitempty"`
 }

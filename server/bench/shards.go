@@ -112,7 +112,8 @@ type shardsBench struct {
 	dir, broker string
 	result      *Result
 	// alone are the figures of the run with one shard, by what they measure.
-	alone map[string]Figures
+	alone   map[string]Figures
+	flights shardFlights
 }
 
 // Shards gives 1, 2 and 4 shards the same records and queries, and measures what each node uses and how long small queries take.
@@ -133,6 +134,9 @@ func Shards(ctx context.Context, o ShardsOptions) (_ *Result, err error) {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(b.dir) }()
+	if err := b.generateFlights(ctx); err != nil {
+		return nil, err
+	}
 	o.Progress("starting Kafka", 0, 0)
 	k, err := startKafka(ctx, o.Jars, b.dir)
 	if err != nil {
@@ -185,7 +189,10 @@ func (b *shardsBench) run(ctx context.Context, count int) error {
 		b.add("node "+shards[i], "fetched", Figures{MiB: round(float64(fetched[i].read-before[i].read) / (1 << 20))})
 		b.add("node "+shards[i], "disk", Figures{MiB: round(float64(after.disk-before[i].disk) / (1 << 20))})
 	}
-	return b.latencies(ctx, conn, count)
+	if err := b.latencies(ctx, conn, count); err != nil {
+		return err
+	}
+	return b.runFlights(ctx, set, conn, shards)
 }
 
 func (b *shardsBench) define(ctx context.Context, conn *pgx.Conn, stream string) error {

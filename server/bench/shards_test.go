@@ -103,7 +103,7 @@ func TestShards(t *testing.T) {
 	}
 	r, err := Shards(t.Context(), ShardsOptions{Records: 20_000, Jars: testenv.KafkaJars(t)})
 	must(t, err)
-	if err := r.Err(); err != nil || len(r.Checks) != 1 || len(r.Cases) != 7*3+3*2 {
+	if err := r.Err(); err != nil || len(r.Checks) != 2+len(flightViews) || len(r.Cases) != 7*4+3*2 {
 		t.Errorf("%v %+v", err, r)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -62,11 +63,12 @@ func openRepository(cmd *cobra.Command) (backup.Store, error) {
 		return nil, err
 	}
 	tellRetries(cmd)
+	warnOfShardFolders(cmd, repo)
 	return backup.Unlock(cmd.Context(), store, key, false)
 }
 
 func newBackupCreate() *cobra.Command {
-	var full bool
+	var full, allShards bool
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a backup",
@@ -83,6 +85,9 @@ server receives the request over HTTP and writes to the repository itself. --dat
 			if err != nil {
 				return err
 			}
+			if allShards {
+				return backupShards(cmd, repo, full)
+			}
 			p := newProgress(cmd.ErrOrStderr(), "backing up")
 			var s *backup.Summary
 			if offline {
@@ -94,6 +99,9 @@ server receives the request over HTTP and writes to the repository itself. --dat
 			if err != nil {
 				return err
 			}
+			if !s.Shard.Whole() {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: this backup of shard %v may share no restore point with those of the other shards: use --all-shards\n", s.Shard)
+			}
 			return tellBackup(cmd, s)
 		},
 	}
@@ -101,6 +109,8 @@ server receives the request over HTTP and writes to the repository itself. --dat
 	addStoppedFlags(cmd)
 	addServerFlag(cmd)
 	cmd.Flags().BoolVar(&full, "full", false, "read the whole log again and rewrite every block, which repairs damaged ones")
+	cmd.Flags().BoolVar(&allShards, "all-shards", false, "back up each shard of a sharded cluster into REPO/shard-I-of-N, with a common restore point")
+	cmd.MarkFlagsMutuallyExclusive("all-shards", "data")
 	return cmd
 }
 
@@ -157,7 +167,11 @@ func backupRunning(cmd *cobra.Command, repo string, full bool, p *progress) (*ba
 	if err != nil {
 		return nil, err
 	}
-	request := map[string]any{"repo": repo, "full": full}
+	return requestBackup(cmd, server, map[string]any{"repo": repo, "full": full}, p)
+}
+
+// requestBackup sends the body of POST /v1/backups with the repository's key, and follows the answer.
+func requestBackup(cmd *cobra.Command, server string, request map[string]any, p *progress) (*backup.Summary, error) {
 	if key, err := keyForServer(cmd, server); err != nil {
 		return nil, err
 	} else if key != nil {
@@ -271,6 +285,10 @@ func tellBackups(cmd *cobra.Command, whole []*backup.Manifest) error {
 	}
 	t := table{header: []string{"backup", "kind", "restorable until", "position", "appends", "new", "size", "timeline", "state"},
 		right: []bool{false, false, false, true, true, true, true, false, false}}
+	sets := slices.ContainsFunc(whole, func(m *backup.Manifest) bool { return !m.Common.IsZero() })
+	if sets {
+		t.header, t.right = append(t.header, "common to all shards"), append(t.right, false)
+	}
 	for _, m := range whole {
 		kind := "full"
 		if m.Continuous {
@@ -278,8 +296,14 @@ func tellBackups(cmd *cobra.Command, whole []*backup.Manifest) error {
 		} else if m.Previous != "" {
 			kind = "incremental"
 		}
-		t.add(m.ID, kind, m.Covered.Format(time.RFC3339), m.To.String(), strconv.FormatUint(m.Appends, 10),
-			limit.Bytes(m.NewBytes).String(), limit.Bytes(m.Stored).String(), backup.TimelineName(m.Timeline), m.State)
+		cells := []string{m.ID, kind, m.Covered.Format(time.RFC3339), m.To.String(), strconv.FormatUint(m.Appends, 10),
+			limit.Bytes(m.NewBytes).String(), limit.Bytes(m.Stored).String(), backup.TimelineName(m.Timeline), m.State}
+		if !m.Common.IsZero() {
+			cells = append(cells, m.Common.Format(time.RFC3339Nano))
+		} else if sets {
+			cells = append(cells, "")
+		}
+		t.add(cells...)
 	}
 	return t.write(cmd.OutOrStdout())
 }

@@ -17,8 +17,8 @@ import (
 
 func newBench() *cobra.Command {
 	return parent("bench", "Run a benchmark against a comparable system", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchRestore(),
-		newBenchShards(), newBenchTimeseries(), newBenchTPCC(), newBenchTPCH(),
-		newBenchNexmark(), newBenchState(), newBenchTPCHViews())
+		newBenchShards(), newBenchTimeseries(), newBenchTPCC(), newBenchTPCH(), newBenchEvents(), newBenchProduce(),
+		newBenchNexmark(), newBenchState(), newBenchTPCHViews(), newBenchViews())
 }
 
 func newBenchFlights() *cobra.Command {
@@ -40,10 +40,13 @@ Apache Kafka (--brokers), if that is installed, and into another as Avro. The ex
 			return runBench(cmd, &o, &o.Progress, bench.Flights)
 		},
 	}
-	cmd.Flags().StringVar(&o.DataFile, "data-file", "", "Parquet file of flights (default: 3,000,000 generated ones)")
+	cmd.Flags().StringVar(&o.DataFile, "data-file", "", "Parquet file of flights (default: 5,000,000 generated ones)")
 	cmd.Flags().StringVar(&o.AirportsFile, "airports-file", "", "CSV file of airports (default: airports.csv beside the flights)")
 	cmd.Flags().StringVar(&o.KafkaJars, "kafka-jars", "", "class path of Apache Kafka, DIR/* (default: where this project's tests install it)")
-	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "use only the first rows of the file")
+	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "use only the first rows of the file, or generate this many")
+	cmd.Flags().BoolVar(&o.LoadOnly, "load-only", false, "measure only the load into the views, as --against does")
+	cmd.Flags().IntVar(&o.Runs, "runs", 0, "with --load-only or --against, runs of which the median is reported (default 1)")
+	addCostFlags(cmd, &o.ServerOptions)
 	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)
 	return cmd
@@ -88,7 +91,7 @@ The ratio is ours to PostgreSQL's rate.`,
 		},
 	}
 	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "accounts; there is a branch for every 100000 (default 1000000)")
-	cmd.Flags().StringSliceVar(&o.Scripts, "scripts", nil, "select-only, tpcb-like, or both (default select-only)")
+	cmd.Flags().StringSliceVar(&o.Scripts, "scripts", nil, "any of select-only, simple-update and tpcb-like (default select-only)")
 	cmd.Flags().IntSliceVar(&o.Clients, "clients", nil, "numbers of clients (default 8)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().DurationVar(&o.Duration, "duration", 0, "length of a run (default 10s)")
@@ -160,6 +163,9 @@ func printBench(cmd *cobra.Command, r *bench.Result) error {
 	}
 	out := cmd.OutOrStdout()
 	if err := t.write(out); err != nil {
+		return err
+	}
+	if err := printCosts(out, cases); err != nil {
 		return err
 	}
 	if r.PeakRSS > 0 {

@@ -10,9 +10,9 @@ func newBenchCDC() *cobra.Command {
 	var o bench.CDCOptions
 	cmd := &cobra.Command{
 		Use:   "cdc",
-		Short: "A subscription to PostgreSQL 15, beside COPY TO and pg_recvlogical",
-		Long: `cdc subscribes a server to a PostgreSQL 15 cluster of its own. It times the first copy beside COPY TO, two backlogs beside
-pg_recvlogical, and the delay from the source's commit to a view at 2,000 changes a second. A ratio is ours to the peer's rate.`,
+		Short: "A subscription to PostgreSQL 15, beside its own subscriber",
+		Long: `cdc subscribes a server to a PostgreSQL 15 cluster of its own. It times the first copy and two backlogs beside PostgreSQL's own
+subscriber, and the delay from the source's commit to a view at 2,000 changes a second. A ratio is ours to the peer's rate.`,
 		Example: "  miracledb bench cdc\n  miracledb bench cdc --rows 100000 --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

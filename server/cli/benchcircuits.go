@@ -21,10 +21,11 @@ exit status 1.`,
 			return runBench(cmd, &o, &o.Progress, bench.Nexmark)
 		},
 	}
-	cmd.Flags().IntVar(&o.Events, "events", 0, "events for each query (default 1000000)")
-	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of the engine and of Flink after the first (default 1)")
+	cmd.Flags().IntVar(&o.Events, "events", 0, "events for each query (default 1000000; with --parts server, 5000000)")
+	addCostFlags(cmd, &o.ServerOptions)
+	cmd.Flags().IntVar(&o.Runs, "runs", 0, "measured runs of each query, of which the median is reported (default 1)")
 	cmd.Flags().StringSliceVar(&o.Queries, "queries", nil, "run only these, such as q4,q101")
-	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: engine, flink (with the engine), server")
+	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: engine, flink (with the engine), server; or pipeline: the server beside Flink over Apache Kafka, by CPU time")
 	cmd.Flags().StringVar(&o.FlinkJars, "flink-jars", "", "class path of Apache Flink, DIR/* (default: where this project's tests install it)")
 	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
 	addJSONFlag(cmd)

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -54,26 +52,6 @@ cluster id and a signing key of its own, and starts paused: it runs no subscript
 }
 
 func askForBranch(cmd *cobra.Command, request httpapi.BranchRequest) (b httpapi.Branch, err error) {
-	server, err := serverURL(cmd)
-	if err != nil {
-		return b, err
-	}
-	body, err := json.Marshal(request)
-	if err != nil {
-		return b, err
-	}
-	r, err := http.NewRequestWithContext(cmd.Context(), http.MethodPost, server+"/v1/branches", bytes.NewReader(body))
-	if err != nil {
-		return b, usage{err}
-	}
-	r.Header.Set("Content-Type", "application/json")
-	resp, err := do(r)
-	if err != nil {
-		return b, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return b, refusal(server, resp)
-	}
-	return b, json.NewDecoder(resp.Body).Decode(&b)
+	err = callRoute(cmd, http.MethodPost, "/v1/branches", request, &b)
+	return b, err
 }

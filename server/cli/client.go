@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -113,24 +114,49 @@ func followToLeader(next *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// get asks the HTTP server for JSON.
-func get(ctx context.Context, server, path string, into any) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)
-	if err != nil {
-		return usage{err}
+// exchangeJSON sends a request to an address of the server, and decodes the answer. body and answer may be nil. lost says that no answer has arrived.
+func exchangeJSON(ctx context.Context, server, method, address string, body, answer any) (lost bool, err error) {
+	var content []byte
+	if body != nil {
+		if content, err = json.Marshal(body); err != nil {
+			return false, err
+		}
 	}
+	r, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(content))
+	if err != nil {
+		return false, usage{err}
+	}
+	r.Header.Set("Content-Type", "application/json")
 	resp, err := do(r)
 	if err != nil {
-		return err
+		return true, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return refusal(server, resp)
+	if resp.StatusCode >= http.StatusMultipleChoices {
+		return false, refusal(server, resp)
 	}
-	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
-		return errs.New(errs.Internal, "the response of %s is not JSON: %w", server, err)
+	if answer == nil {
+		return false, nil
 	}
-	return nil
+	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
+		return true, errs.New(errs.Unavailable, "the answer of %s is not complete JSON: %w", server, err)
+	}
+	return false, nil
+}
+
+// callRoute is exchangeJSON with the command's server.
+func callRoute(cmd *cobra.Command, method, path string, body, answer any) error {
+	server, err := serverURL(cmd)
+	if err == nil {
+		_, err = exchangeJSON(cmd.Context(), server, method, server+path, body, answer)
+	}
+	return err
+}
+
+// get asks an address of the server for JSON.
+func get(ctx context.Context, server, address string, answer any) error {
+	_, err := exchangeJSON(ctx, server, http.MethodGet, address, nil, answer)
+	return err
 }
 
 func addJSONFlag(cmd *cobra.Command) { cmd.Flags().Bool("json", false, "print JSON") }

@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -49,29 +47,7 @@ func askingMember(cmd *cobra.Command, run func(cmd *cobra.Command, server string
 
 // askCluster sends a request and decodes its answer. lost says that none has arrived.
 func askCluster(ctx context.Context, server, method, path string, body, answer any) (lost bool, err error) {
-	var content []byte
-	if body != nil {
-		if content, err = json.Marshal(body); err != nil {
-			return false, err
-		}
-	}
-	r, err := http.NewRequestWithContext(ctx, method, server+"/v1/cluster"+path, bytes.NewReader(content))
-	if err != nil {
-		return false, usage{err}
-	}
-	r.Header.Set("Content-Type", "application/json")
-	resp, err := do(r)
-	if err != nil {
-		return true, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return false, refusal(server, resp)
-	}
-	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
-		return true, errs.New(errs.Unavailable, "the answer of %s is not complete JSON: %w", server, err)
-	}
-	return false, nil
+	return exchangeJSON(ctx, server, method, server+"/v1/cluster"+path, body, answer)
 }
 
 func newClusterStatus() *cobra.Command {
@@ -233,14 +209,18 @@ The exit status is 1 if a relation differs, or a member could not be compared.`,
 		Example: "  miracledb cluster check",
 	}, func(cmd *cobra.Command, server string, _ []string) error {
 		var c httpapi.ClusterCheck
-		if _, err := askCluster(cmd.Context(), server, http.MethodPost, "/check", nil, &c); err != nil {
+		if _, err := askCluster(cmd.Context(), server, http.MethodPost, "/check", nil, &c); errors.Is(err, io.EOF) {
+			return errs.New(errs.Unavailable, "the member has closed the connection during the check").
+				WithHint("It does so when it finds damage and repairs itself, or its role changes. Run the check again.")
+		} else if err != nil {
 			return err
 		}
 		if err := tellChange(cmd, c, nil, "%s", describeCheck(c)); err != nil || c.Equal {
 			return err
 		}
 		if len(c.Differences) == 0 {
-			return errs.New(errs.Unavailable, "%s could not be compared", plural(len(c.Skipped), "member")).WithHint("`miracledb cluster status` shows their state.")
+			return errs.New(errs.Unavailable, "%s could not be compared", plural(len(c.Skipped), "member")).
+				WithHint("A member with a damaged file now repairs itself. Run the check again when `miracledb cluster status` has no warning.")
 		}
 		return errs.New(errs.Corrupt, "the members differ in %s", plural(len(c.Differences), "relation")).
 			WithHint("Remove the member that disagrees with the others, and let it join again with an empty directory.")

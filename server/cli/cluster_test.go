@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -37,22 +36,12 @@ type served struct {
 	done              chan struct{}
 }
 
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = ln.Close() }()
-	return ln.Addr().String()
-}
-
 // launch starts a member at a cluster address, or with "" at a new one.
 func launch(t *testing.T, data, cluster string, flags ...string) *served {
 	t.Helper()
-	s := &served{cluster: cluster, http: freeAddress(t), pg: freeAddress(t), done: make(chan struct{})}
+	s := &served{cluster: cluster, http: testenv.FreeAddress(t), pg: testenv.FreeAddress(t), done: make(chan struct{})}
 	if cluster == "" {
-		s.cluster = freeAddress(t)
+		s.cluster = testenv.FreeAddress(t)
 	}
 	s.cmd = exec.Command(os.Args[0], append([]string{"serve", "--data", data, "--cluster", s.cluster, "--http", s.http, "--pg", s.pg, "--kafka", "127.0.0.1:0"}, flags...)...)
 	s.cmd.Env, s.cmd.Stdout, s.cmd.Stderr, s.cmd.WaitDelay = append(os.Environ(), programEnv+"=1"), &s.output, &s.output, time.Second
@@ -242,7 +231,7 @@ func TestWrongDirectoriesAreRefused(t *testing.T) {
 	defer func() { _ = older.Close() }()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	self := log.Member{Addresses: log.Addresses{Cluster: freeAddress(t)}, Version: "older", Level: c.Members[1].View().Members[0].Level - 1}
+	self := log.Member{Addresses: log.Addresses{Cluster: testenv.FreeAddress(t)}, Version: "older", Level: c.Members[1].View().Members[0].Level - 1}
 	if _, err := raft.Join(ctx, older, []string{c.Members[1].Cluster}, self, "nonce"); err == nil || !strings.Contains(err.Error(), "older than the cluster") {
 		t.Errorf("an older program joins: %v", err)
 	}

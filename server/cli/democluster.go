@@ -44,7 +44,7 @@ type clusterDemo struct {
 func sharedDemoFlags(cmd *cobra.Command, s settings) (flags []string, err error) {
 	for _, e := range s {
 		switch {
-		case e.Source != "default" && slices.Contains([]string{"brokers", "shard", "join", "follow", "kafka-tls", "pprof"}, e.Name):
+		case e.Source != "default" && slices.Contains([]string{"brokers", "shard", "join", "follow", "kafka-tls", "pg-leader", "pprof"}, e.Name):
 			return nil, usage{fmt.Errorf("demo --cluster cannot be used with --%s", e.Name)}
 		case e.Source == "flag" && !slices.Contains([]string{"data", "kafka", "pg", "http", "cluster"}, e.Name):
 			flags = append(flags, "--"+e.Name+"="+e.Value)

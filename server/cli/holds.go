@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -91,24 +90,5 @@ func withHolds(cmd *cobra.Command, method, query string, out any, offline func(l
 		}
 		return node.WithStoppedHolds(cmd.Context(), settings.value("data"), offline)
 	}
-	server, err := serverURL(cmd)
-	if err != nil {
-		return err
-	}
-	r, err := http.NewRequestWithContext(cmd.Context(), method, server+"/v1/backups/holds"+query, nil)
-	if err != nil {
-		return usage{err}
-	}
-	resp, err := do(r)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode >= http.StatusMultipleChoices {
-		return refusal(server, resp)
-	}
-	if out == nil {
-		return nil
-	}
-	return json.NewDecoder(resp.Body).Decode(out)
+	return callRoute(cmd, method, "/v1/backups/holds"+query, nil, out)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/server/node"
 )
@@ -28,14 +29,7 @@ func followLimits(ctx context.Context, cmd *cobra.Command, now access.Limits, li
 		}
 		return at
 	}
-	look := time.NewTicker(configInterval)
-	defer look.Stop()
-	for seen := changed(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
-		}
+	for seen := changed(); clock.Sleep(ctx, configInterval); {
 		at := changed()
 		if at.Equal(seen) {
 			continue

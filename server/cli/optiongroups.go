@@ -15,10 +15,10 @@ var optionGroups = []struct {
 	title    string
 	patterns []string
 }{
-	{"Data and resources", []string{"data", "memory", "history", "offsets-retention-minutes"}},
+	{"Data and resources", []string{"data", "memory", "history", "max-view-lag", "offsets-retention-minutes"}},
 	{"Archive", []string{"archive*", "snapshot-every", "repo-key-file", "table-log-retention"}},
-	{"Listeners", []string{"kafka", "kafka-tls", "pg", "http", "advertise", "http-hosts", "trusted-proxies"}},
-	{"Authentication and TLS", []string{"secure", "bootstrap-*", "trust", "tls-*", "kafka-auth", "kafka-session", "super-users", "allow-everyone-without-acl"}},
+	{"Listeners", []string{"kafka", "kafka-tls", "pg", "pg-leader", "http", "advertise", "http-hosts", "trusted-proxies"}},
+	{"Authentication and TLS", []string{"secure", "bootstrap-*", "trust", "tls-*", "jwt-*", "kafka-auth", "kafka-session", "super-users", "allow-everyone-without-acl"}},
 	{"Rate limits", []string{"*-rate", "rate-limits"}},
 	{"Cluster", []string{"cluster*", "join", "follow", "shard*"}},
 	{"External Kafka as the log", []string{"brokers*", "registry*"}},

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/ingest"
 )
 
@@ -33,25 +32,9 @@ CREATE TABLE for them. It creates nothing.`,
 }
 
 func propose(cmd *cobra.Command, topic string) error {
-	server, err := serverURL(cmd)
-	if err != nil {
-		return err
-	}
-	r, err := http.NewRequestWithContext(cmd.Context(), http.MethodGet, server+"/v1/topics/"+url.PathEscape(topic)+"/proposal", nil)
-	if err != nil {
-		return usage{err}
-	}
-	resp, err := do(r)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return refusal(server, resp)
-	}
 	var p ingest.Proposal
-	if err := json.NewDecoder(resp.Body).Decode(&p); err != nil {
-		return errs.New(errs.Internal, "the answer of %s is not JSON: %w", server, err)
+	if err := callRoute(cmd, http.MethodGet, "/v1/topics/"+url.PathEscape(topic)+"/proposal", nil, &p); err != nil {
+		return err
 	}
 	if wantsJSON(cmd) {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(p)
@@ -59,6 +42,6 @@ func propose(cmd *cobra.Command, topic string) error {
 	if p.Unreadable > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d of the %d newest records cannot be read, and will be rejected\n", p.Unreadable, p.Sampled)
 	}
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), p.SQL)
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), p.SQL)
 	return err
 }

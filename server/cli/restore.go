@@ -110,7 +110,10 @@ func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
 	for _, c := range r.Clamped {
 		fmt.Fprintf(w, "group %s was at offset %d of %s/%d, beyond the end: set to %d\n", c.Group, c.From, c.Topic, c.Partition, c.To)
 	}
-	if !r.Shard.Whole() {
+	if latest, _ := cmd.Flags().GetBool("to-latest"); latest && !r.Shard.Whole() {
+		fmt.Fprintf(w, "this is shard %v: start it with --data %s and its usual flags, and it continues from Kafka\n"+
+			"to read all shards without Kafka, restore each with the --to-timestamp that `miracledb backup list` shows as common\n", r.Shard, data)
+	} else if !r.Shard.Whole() {
 		fmt.Fprintf(w, "this is shard %v: restore the other shards with --to-timestamp %s, and read them together with\n"+
 			"  miracledb serve --data %s --cluster HOST:PORT --shard %[1]v --follow --join OTHERS\n", r.Shard, r.Time.Format(time.RFC3339Nano), data)
 	} else if !r.DryRun {

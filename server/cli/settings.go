@@ -52,10 +52,15 @@ var serveOptions = []option{
 	{"registry", "", "URL of the schema registry that the producers of --brokers use; it is only read (default: the topic _schemas in --brokers)"},
 	{"registry-password-file", "", "file whose first line is the password of the user in --registry"},
 	{"pg", node.DefaultPG, "PostgreSQL listener, HOST:PORT"},
+	{"pg-leader", "", "second PostgreSQL listener, whose sessions run on the cluster's leader, HOST:PORT (default: none)"},
 	{"http", node.DefaultHTTP, "HTTP and WebSocket listener, HOST:PORT"},
 	{"secure", "false", "require TLS and credentials on every listener, and trust no address, loopback included"},
 	{"trusted-proxies", "127.0.0.0/8,::1", "proxies whose forwarding headers are trusted: CIDR,..., or none"},
 	{"trust", "", "networks whose PostgreSQL and HTTP clients need no password, as on this machine: CIDR,... (default: none)"},
+	{"jwt-keys", "", "file or https URL of the key set (JWKS) of an identity provider whose tokens HTTP accepts"},
+	{"jwt-issuer", "", "the iss that those tokens must have"},
+	{"jwt-audience", "", "the aud that those tokens must have"},
+	{"jwt-roles", "", "roles that a token's role claim may name: ROLE,...; a token without that claim gets the first"},
 	{"http-hosts", "", "host names allowed in requests from this machine, and web origins allowed to use the API: NAME[:PORT],... (default: localhost and the machine's name)"},
 	{"webhook-hosts", "", "hosts that the webhooks of publications may call: HOST, HOST:PORT or *.DOMAIN,... (default: none)"},
 	{"iceberg-catalog", "", "catalog that publications with format = 'iceberg' write to: the URL of a REST catalog, or file:///path (default: none)"},
@@ -74,6 +79,7 @@ var serveOptions = []option{
 	{"kafka-session", "0", "time after which a Kafka client must authenticate again, such as 1h; 0 is never"},
 	{"offsets-retention-minutes", "10080", "minutes until unused committed offsets expire, as in Kafka's offsets.retention.minutes"},
 	{"history", "1h", "how far back queries can read with miracledb.as_of, such as 24h; the previous versions of rows are kept this long"},
+	{"max-view-lag", "", "slow producers down so that materialized views stay about this close to the log, such as 10s (default: no limit)"},
 	{"archive", "", "repository that the log is archived to continuously: file:///path or s3://bucket/prefix (default: none)"},
 	{"archive-every", "5s", "time between two uploads to --archive; if the disk is lost, so are the writes since the last upload"},
 	{"archive-keep", "30d", "how far back --archive can restore, such as 30d, or forever"},
@@ -222,6 +228,8 @@ func (s settings) apply(c *node.Config) error {
 			c.KafkaTLS = node.Address{HostPort: e.Value, Asked: true}
 		case "pg":
 			c.PG = node.Address{HostPort: e.Value, Asked: asked}
+		case "pg-leader":
+			c.PGLeader = node.Address{HostPort: e.Value, Asked: true}
 		case "http":
 			c.HTTP = node.Address{HostPort: e.Value, Asked: asked}
 		case "brokers":
@@ -259,6 +267,14 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 	switch e.Name {
 	case "http-hosts":
 		c.HTTPHosts = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
+	case "jwt-keys":
+		c.JWT.Keys = e.Value
+	case "jwt-issuer":
+		c.JWT.Issuer = e.Value
+	case "jwt-audience":
+		c.JWT.Audience = e.Value
+	case "jwt-roles":
+		c.JWT.Roles = strings.FieldsFunc(e.Value, func(r rune) bool { return r == ',' || r == ' ' })
 	case "user-rate":
 		c.Limits.User, err = e.rate()
 	case "address-rate":
@@ -306,6 +322,10 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 	case "llm-rows":
 		if c.LLM.Rows, err = strconv.Atoi(e.Value); err != nil || c.LLM.Rows < 0 || c.LLM.Rows > 100 {
 			return usage{fmt.Errorf("--llm-rows %q is not a number from 0 to 100", e.Value)}
+		}
+	case "max-view-lag":
+		if c.MaxViewLag, err = time.ParseDuration(cmp.Or(e.Value, "0")); err != nil || c.MaxViewLag != 0 && c.MaxViewLag < 100*time.Millisecond {
+			return usage{fmt.Errorf("--max-view-lag %q is not a duration of 100ms or more, such as 10s", e.Value)}
 		}
 	case "history":
 		if c.History, err = time.ParseDuration(e.Value); err != nil || c.History < time.Minute {

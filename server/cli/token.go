@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -105,28 +103,5 @@ func parseLifetime(text string) (time.Duration, error) {
 
 // tokens asks a route under /v1/tokens.
 func tokens(cmd *cobra.Command, method, path string, body, into any) error {
-	server, err := serverURL(cmd)
-	if err != nil {
-		return err
-	}
-	b, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
-	r, err := http.NewRequestWithContext(cmd.Context(), method, server+"/v1/tokens"+path, bytes.NewReader(b))
-	if err != nil {
-		return usage{err}
-	}
-	resp, err := do(r)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode >= http.StatusBadRequest {
-		return refusal(server, resp)
-	}
-	if into == nil {
-		return nil
-	}
-	return json.NewDecoder(resp.Body).Decode(into)
+	return callRoute(cmd, method, "/v1/tokens"+path, body, into)
 }

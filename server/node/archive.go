@@ -12,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/backup"
 	httpapi "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
@@ -83,12 +84,15 @@ func (n *Node) runArchive(ctx context.Context) error {
 	}
 	o := backup.ArchiveOptions{Backup: n.backupOptions(backup.CreateOptions{Store: store, Key: n.archive.key}), Keep: c.Keep, MaxLag: int64(c.MaxLag),
 		Every: cmp.Or(c.Every, defaultArchiveEvery), SnapshotEvery: cmp.Or(c.SnapshotEvery, defaultSnapshotEvery), ReadBackEvery: c.ReadBackEvery}
+	if watched, ok := n.Log.(clock.Clock); ok {
+		o.Backup.Clock = watched
+	}
 	o.Notice = func(text string) { n.slog.Warn(text) }
+	confirm := n.confirmTerm(n.term())
 	o.Confirm = func(ctx context.Context) error { // unlike a reader, it does not wait for the stores
 		ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 		defer cancel()
-		_, err := n.roles.Confirm(ctx)
-		return err
+		return confirm(ctx)
 	}
 	o.Snapshotted = func(m *backup.Manifest, err error) {
 		if err != nil {
@@ -210,7 +214,7 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 	if a := n.archiver(); a != nil {
 		s = a.Status()
 	}
-	if cmp.Or(s.Err, s.SnapshotErr, s.PruneErr, s.Damage) != nil || s.Retired || s.SupersededBy != "" || s.Rival != "" {
+	if cmp.Or(s.Err, s.SnapshotErr, s.PruneErr, s.Damage) != nil || s.Retired || s.SupersededBy != "" || s.Rival != "" || archiveStopped(n.raftStatus()) {
 		failing = 1
 	}
 	to <- prometheus.MustNewConstMetric(archiveLagMetric, prometheus.GaugeValue, s.Lag.Seconds())

@@ -19,6 +19,8 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 	if err := n.catchUp(ctx); err != nil { // a backup has every record that was acknowledged before it began
 		return nil, err
 	}
+	n.backups.running.Add(1)
+	defer n.backups.running.Add(-1)
 	m, err := backup.Create(ctx, n.backupOptions(o))
 	if err != nil {
 		return nil, err
@@ -33,7 +35,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 // backupOptions adds what a backup needs to know of the running node.
 func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
 	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.databaseID(), n.tool(), n.dir.paused, n.digests
-	o.Shard = n.config.Shard
+	o.Shard, o.Join = n.config.Shard, n.joinBackupSet
 	if o.Clock == nil {
 		o.Clock = n.config.Log.Clock
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"os"
 	"runtime/debug"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -38,7 +39,7 @@ func (b budget) engine() limit.Bytes { return b.total / 4 }
 // tables are the sizes of the heap of tables.
 func (b budget) tables(o heap.Options) heap.Options {
 	o = b.viewRows(o)
-	o.Cache, o.Rows = b.total/16, b.total/128
+	o.Cache, o.MaxLoan, o.Rows, o.Block = b.total/16, b.maxLoan(), b.total/40, 8*limit.KiB
 	return o
 }
 
@@ -50,7 +51,7 @@ func (b budget) viewRows(o heap.Options) heap.Options {
 
 // columns are the sizes of a column store's rows that are not in files yet.
 func (b budget) columns(o columnar.Options) columnar.Options {
-	o.RelationTail, o.AllTails = b.share(64, 32*limit.MiB), b.share(32, 128*limit.MiB)
+	o.RelationTail, o.AllTails, o.Locators = b.share(64, 32*limit.MiB), b.share(32, 128*limit.MiB), b.total/40
 	return o
 }
 
@@ -78,4 +79,7 @@ func (c Config) LimitHeap() {
 	tables, views := b.tables(heap.Options{}), b.viewRows(heap.Options{})
 	outside := b.engine() + tables.Cache + views.Cache + 2*(tables.MemTable+views.MemTable)
 	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), int64(b.total-outside)))
+	if os.Getenv("GOGC") == "" {
+		keepHeadroom(b.share(16, 128*limit.MiB))
+	}
 }

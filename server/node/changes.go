@@ -18,8 +18,10 @@ import (
 // openChanges opens the change feed and what stands on it. It comes before the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
+		Shards: n.shards, Frozen: n.traits.frozen, Split: n.dir.meta.Split,
 		Tally:  func() *heap.Tally { return n.Runner.Tally() },
 		Caller: func(user string) (sql.Caller, error) { return n.term().database.Caller(user) }})
+	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}
 	n.publisher, err = publish.Open(publish.Options{Log: n.Log, Catalog: n.Catalog, Views: n.Views, Bus: n.Bus, Schemas: n.Schemas, Hosts: n.config.WebhookHosts, Logger: n.slog,
 		Iceberg: n.config.Iceberg, ExportDir: filepath.Join(n.dir.path, "iceberg"), Shards: n.shards, Paused: n.dir.paused,
@@ -32,7 +34,7 @@ func (n *Node) openChanges() (err error) {
 			}
 			return n.term().database.MayPublish(role, rel, topic)
 		}})
-	n.Columnar.Hold(n.publisher.Sent)
+	n.Columnar.Hold(n.readUpTo)
 	return err
 }
 

@@ -52,6 +52,8 @@ type clone struct {
 	Shard  log.Shard               `json:"shard,omitzero"`
 	Origin origin                  `json:"origin,omitzero"`
 	Gaps   map[string]log.Position `json:"gaps,omitempty"`
+	// Split is that of the receiver's stores.
+	Split log.Split `json:"split,omitzero"`
 	// Checked says that the sender verifies the stored checksums, and ends the stream with an error if one fails. Earlier releases do not.
 	Checked bool `json:"checked,omitempty"`
 	// Files have paths within the data directory.
@@ -74,10 +76,11 @@ func (r *raftMember) sendClone(ctx context.Context, request []byte, send func([]
 	if err := log.Recovering(r.recovered); err != nil {
 		return err
 	}
-	// A follower may not have the receiver's admission yet.
+	// A follower may not have the receiver's admission yet. A damaged voter also gets a clone without a leader, which may need its vote.
+	voter := slices.ContainsFunc(r.roles.Members(), func(m log.Member) bool { return m.ID == receiver && m.Voter })
 	confirming, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
-	if err := r.raft.Confirm(confirming); err != nil {
+	if err := r.raft.Confirm(confirming); err != nil && !voter {
 		return err
 	}
 	release := sync.OnceFunc(r.raft.Hold())
@@ -88,18 +91,13 @@ func (r *raftMember) sendClone(ctx context.Context, request []byte, send func([]
 	}
 	if err = r.sendSnapshot(ctx, s, clone{Log: s.linked.Member}, send, release); err != nil {
 		release()
-		r.noteCopyDamage(ctx, err)
+		if errs.Is(err, errs.Corrupt) && len(r.files.Damages()) == 0 && r.storeDamage() == "" {
+			_ = r.verifyFiles(ctx) // which makes this member unfit, and begins the repair
+		}
 	} else {
 		r.cloning.await(receiver, cloneHold{release: release, index: s.Index, moved: time.Now()})
 	}
 	return errors.Join(err, s.Close())
-}
-
-// noteCopyDamage makes this member unfit if a clone has failed for damage. The log repairs the damage that is its own.
-func (r *raftMember) noteCopyDamage(ctx context.Context, failure error) {
-	if errs.Is(failure, errs.Corrupt) && len(r.files.Damages()) == 0 && r.files.Verify(ctx) == nil && r.copyDamage.Swap(&failure) == nil {
-		r.slog.Error("a file is damaged", "error", failure, "remedy", broker.MemberRemedy)
-	}
 }
 
 // cloneHold keeps the sender's journal until the receiver of a clone has caught up.
@@ -210,7 +208,12 @@ func sendFile(path string, size int64, buffer []byte, send func([]byte) error) e
 }
 
 // pullClone copies a member's clone into cloneFolder, durably. The node's own data stays as it is.
-func (p *peerSet) pullClone(ctx context.Context, self uint64, from log.Member) (_ *clone, err error) {
+func (p *peerSet) pullClone(ctx context.Context, self uint64, from log.Member) (*clone, error) {
+	return p.pull(ctx, from, cloneMethod, binary.AppendUvarint(nil, self))
+}
+
+// pull is pullClone for any method that answers with a clone.
+func (p *peerSet) pull(ctx context.Context, from log.Member, method string, request []byte) (_ *clone, err error) {
 	r := cloneReceiver{dir: p.dir.dir(cloneFolder)}
 	if err := os.RemoveAll(r.dir); err != nil {
 		return nil, err
@@ -221,7 +224,7 @@ func (p *peerSet) pullClone(ctx context.Context, self uint64, from log.Member) (
 	defer stall.Stop()
 	began := time.Now()
 	p.slog.Info("copying a clone", "from", from.Addresses.Cluster)
-	err = p.peers.Stream(ctx, from.Addresses.Cluster, cloneMethod, binary.AppendUvarint(nil, self), func(message []byte) error {
+	err = p.peers.Stream(ctx, from.Addresses.Cluster, method, request, func(message []byte) error {
 		stall.Reset(cloneStall)
 		return r.take(message)
 	})
@@ -381,6 +384,7 @@ func (p *peerSet) pauseAfter(ctx context.Context, failure error) {
 }
 
 // watchClones pulls a clone when the leader's journal lacks what this member needs, and then ends the node. The member votes meanwhile.
+// It also ends a node whose damaged data must be replaced.
 func (r *raftMember) watchClones(ctx context.Context) error {
 	ticker := time.NewTicker(confirmEvery)
 	defer ticker.Stop()
@@ -389,6 +393,9 @@ func (r *raftMember) watchClones(ctx context.Context) error {
 		case <-ticker.C:
 			s, _ := r.raft.Status(ctx)
 			r.cloning.releaseHolds(s.Members)
+			if err := r.lastingDamage(s); err != nil {
+				return err
+			}
 		case <-ctx.Done():
 			return nil
 		case leader := <-r.cloning.behind:

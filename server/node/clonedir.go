@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -31,14 +32,14 @@ func (d *dataDir) completeClone(c *clone) error {
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(clone{ClusterID: c.ClusterID, Paused: c.Paused, Gaps: c.Gaps})
+	b, err := json.Marshal(clone{ClusterID: c.ClusterID, Paused: c.Paused, Gaps: c.Gaps, Split: c.Split})
 	if err != nil {
 		return err
 	}
 	if err := vfs.SyncDir(vfs.Default, d.path); err != nil {
 		return err
 	}
-	return staged.write(staged.dir(cloneComplete), b)
+	return vfs.Replace(vfs.Default, staged.dir(cloneComplete), b)
 }
 
 // installClone moves a complete clone into place, and removes one that is not. It continues where a crash has left it.
@@ -66,13 +67,14 @@ func (d *dataDir) installClone() error {
 		}
 	}
 	if c.Paused {
-		if err := d.write(d.dir(pausedSignal), nil); err != nil {
+		if err := vfs.Replace(vfs.Default, d.dir(pausedSignal), nil); err != nil {
 			return err
 		}
 		d.paused = true
 	}
-	d.meta.ClusterID, d.meta.Gaps = c.ClusterID, c.Gaps
-	if err := d.writeMeta(); err != nil { // which syncs the directory
+	d.meta.ClusterID, d.meta.Gaps, d.meta.Split = c.ClusterID, c.Gaps, c.Split
+	d.meta.Lacks, d.meta.Lost, d.meta.Begun, d.meta.Fresh, d.meta.Rebuilding = nil, nil, time.Time{}, false, false // they describe the stores that were replaced
+	if err := d.writeMeta(); err != nil {                                                                          // which syncs the directory
 		return err
 	}
 	if err := os.RemoveAll(staged.path); err != nil {

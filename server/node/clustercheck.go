@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/internal/peers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/raft"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 )
 
 const (
@@ -56,7 +56,7 @@ func (p *peerSet) call(ctx context.Context, m log.Member, method string, request
 	return json.Unmarshal(body, answer)
 }
 
-func (p *peerSet) checkedAt(ctx context.Context, at log.Position) ([]follow.Checked, error) {
+func (p *peerSet) checkedAt(ctx context.Context, at log.Position) ([]maintain.Checked, error) {
 	waiting, cancel := context.WithTimeout(ctx, reachCutWithin)
 	defer cancel()
 	if _, err := p.visible(waiting, at); err != nil {
@@ -66,7 +66,7 @@ func (p *peerSet) checkedAt(ctx context.Context, at log.Position) ([]follow.Chec
 	if err != nil {
 		return nil, err
 	}
-	return digests, p.files.Verify(ctx) // the records of topics are in no digest
+	return digests, p.verify(ctx) // the records of topics are in no digest
 }
 
 // checkCut has the leader append the position of a check. It waits for a leader as a statement does.
@@ -95,7 +95,14 @@ func (o raftOperator) Check(ctx context.Context) (c httpapi.ClusterCheck, err er
 	if err != nil {
 		return c, err
 	}
-	return compareDigests(at, o.gatherDigests(ctx, at, o.replica.log.Members())), ctx.Err()
+	// A leader that finds damage hands over at once, which may end this request's role. The answers that have arrived still tell the damage.
+	results := o.gatherDigests(ctx, at, o.replica.log.Members())
+	for i := range results {
+		if r := &results[i]; ctx.Err() != nil && r.err != nil && !errs.Is(r.err, errs.Corrupt) {
+			r.err = errs.New(errs.Unavailable, "the check was interrupted by a stop or a change of leader, which follows when a leader finds damage: run the check again")
+		}
+	}
+	return compareDigests(at, results), nil
 }
 
 // gatherDigests asks all members at once.
@@ -120,7 +127,7 @@ func (p *peerSet) gatherDigests(ctx context.Context, at log.Position, members []
 type memberDigests struct {
 	id        uint64
 	shard     log.Shard
-	relations []follow.Checked
+	relations []maintain.Checked
 	err       error
 }
 
@@ -132,7 +139,7 @@ func compareDigests(at log.Position, results []memberDigests) httpapi.ClusterChe
 func compareShards(at log.Position, results []memberDigests, sharded func(delta.RelationID) bool) httpapi.ClusterCheck {
 	shards := map[uint64]log.Shard{}
 	c := httpapi.ClusterCheck{Position: at.String(), Compared: []uint64{}, Skipped: []httpapi.SkippedMember{}, Differences: []httpapi.ClusterDifference{}}
-	relations := map[delta.RelationID]map[uint64]follow.Checked{} // by member
+	relations := map[delta.RelationID]map[uint64]maintain.Checked{} // by member
 	for _, r := range results {
 		if r.err != nil {
 			c.Skipped = append(c.Skipped, httpapi.SkippedMember{ID: r.id, Reason: r.err.Error()})
@@ -141,14 +148,14 @@ func compareShards(at log.Position, results []memberDigests, sharded func(delta.
 		c.Compared, shards[r.id] = append(c.Compared, r.id), r.shard
 		for _, rel := range r.relations {
 			if relations[rel.ID] == nil {
-				relations[rel.ID] = map[uint64]follow.Checked{}
+				relations[rel.ID] = map[uint64]maintain.Checked{}
 			}
 			relations[rel.ID][r.id] = rel
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(relations)) {
 		var d httpapi.ClusterDifference
-		states, differs := map[log.Shard]follow.Checked{}, false
+		states, differs := map[log.Shard]maintain.Checked{}, false
 		for _, member := range c.Compared {
 			rel, present := relations[id][member]
 			if present {

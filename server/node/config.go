@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/iceberg"
+	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/connectors/mcp"
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/connectors/webhook"
@@ -23,6 +24,7 @@ import (
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/processors/circuit"
 )
 
 // Address is where a door listens. One that nobody asked for moves to the next free port when it is taken.
@@ -39,6 +41,8 @@ type Config struct {
 	KafkaTLS Address
 	PG       Address
 	HTTP     Address
+	// PGLeader is a second PostgreSQL listener, whose sessions run on the leader; "": none.
+	PGLeader Address
 	// TLS is the certificate of KafkaTLS, and of PostgreSQL clients that ask for TLS; they may show certificates of their own, where
 	// those of KafkaTLS must.
 	TLS certs.Options
@@ -50,6 +54,8 @@ type Config struct {
 	TrustedProxies []netip.Prefix
 	// HTTPHosts are names that HTTP clients on this machine may call the server by, beside localhost and the machine's own.
 	HTTPHosts []string
+	// JWT names the identity provider whose tokens HTTP accepts.
+	JWT identity.JWT
 	// WebhookHosts are the hosts that webhooks may call; none by default.
 	WebhookHosts webhook.Hosts
 	// Iceberg is the catalog that publications export to; none by default.
@@ -110,6 +116,10 @@ type Config struct {
 	Memory limit.Bytes
 	// WithoutViews starts for repairs: no materialized view is computed or can be read.
 	WithoutViews bool
+	// MaxViewLag is how far the views may be behind before producers are slowed; 0: any distance.
+	MaxViewLag time.Duration
+	// RecoveryPatience is how long a single node waits for its views before it serves the tables and the log; 0: three seconds.
+	RecoveryPatience time.Duration
 	// MaxTransaction bounds what one transaction changes where it cannot spill; 0: an eighth of Memory.
 	MaxTransaction limit.Bytes
 	// Spill says from when on what is gathered goes to disk. Tests lower it.
@@ -129,15 +139,22 @@ type Config struct {
 	TextModels TextModels
 	// EngineCommand starts the analytical engine's process; nil: this binary.
 	EngineCommand []string
+
+	// replacement is set by Serve.
+	replacement *replacement
+	// VerifyReplacedRows stops the node if a commit carries another old row than the heap has. It is for tests.
+	VerifyReplacedRows bool
 }
 
 // Spill is how much is held in memory; zero values are for servers.
 type Spill struct {
-	Transaction limit.Bytes // of a transaction's changes: see txn.Options
-	Tick        int64       // records that take effect at once: see runner.Options
-	Batch       limit.Bytes // of what is written to a heap at once: see heap.Options
-	Query       limit.Bytes // of the rows that a query sorts, joins or groups: see exec.Options
-	State       bool        // views keep no state in memory between steps: see runner.Options
+	Transaction limit.Bytes   // of a transaction's changes: see txn.Options
+	Tick        int64         // records that take effect at once: see runner.Options
+	Batch       limit.Bytes   // of what is written to a heap at once: see heap.Options
+	Query       limit.Bytes   // of the rows that a query sorts, joins or groups: see exec.Options
+	State       bool          // views keep no state in memory between steps: see runner.Options
+	Checkpoint  int64         // records after which the views are saved: see runner.Options
+	Circuit     circuit.Sizes // of the pieces and partitions of circuits: see runner.Options
 }
 
 // Cluster is what a Kafka cluster knows a node by.
@@ -226,7 +243,7 @@ func (c Config) withDefaults() Config {
 // Validate gives every fault at once.
 func (c Config) Validate() error {
 	var faults []error
-	for name, a := range map[string]Address{"--kafka": c.Kafka, "--kafka-tls": c.KafkaTLS, "--pg": c.PG, "--http": c.HTTP} {
+	for name, a := range map[string]Address{"--kafka": c.Kafka, "--kafka-tls": c.KafkaTLS, "--pg": c.PG, "--pg-leader": c.PGLeader, "--http": c.HTTP} {
 		if a.HostPort == "" {
 			continue
 		}
@@ -234,7 +251,7 @@ func (c Config) Validate() error {
 			faults = append(faults, errs.New(errs.Invalid, "%s %q is not HOST:PORT", name, a.HostPort))
 		}
 	}
-	if err := c.TLS.Validate(); err != nil {
+	if err := errors.Join(c.TLS.Validate(), c.JWT.Validate(context.Background())); err != nil {
 		faults = append(faults, err)
 	}
 	if c.KafkaTLS.HostPort != "" && !c.TLS.Enabled() {
@@ -252,6 +269,9 @@ func (c Config) Validate() error {
 	}
 	faults = append(faults, c.validateCluster(), c.validateMembership(), c.ValidateSecure(), c.LLM.validate(), c.TextModels.validate(), c.WebhookHosts.Validate(), c.Iceberg.Validate())
 	faults = append(faults, c.validateArchive())
+	if c.MaxViewLag != 0 && len(c.Brokers) > 0 {
+		faults = append(faults, errs.New(errs.Invalid, "--max-view-lag cannot be used with --brokers, whose producers do not pass through this server"))
+	}
 	if (c.BootstrapUser == "") != (c.BootstrapPassword == "") {
 		faults = append(faults, errs.New(errs.Invalid, "--bootstrap-user and --bootstrap-password-file must be given together"))
 	}

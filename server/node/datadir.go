@@ -46,6 +46,8 @@ type meta struct {
 	origin
 	// Shard is what the stores hold of sharded relations. It is zero if the node is not a member of a sharded cluster.
 	Shard log.Shard `json:"shard,omitzero"`
+	// Split is set if the stores began as those of a larger shard.
+	Split log.Split `json:"split,omitzero"`
 	// Restored is where the snapshot of a restored directory came from, until a server has started on it.
 	Restored origin `json:"restored,omitzero"`
 	// FormerClusters are the ids of the Raft clusters that the directory has left by a reset.
@@ -145,7 +147,7 @@ func (d *dataDir) readMeta() error {
 		if err != nil {
 			return err
 		}
-		return d.write(file, append(b, '\n'))
+		return vfs.Replace(vfs.Default, file, append(b, '\n'))
 	case err != nil:
 		return err
 	}
@@ -184,27 +186,7 @@ func (d *dataDir) writeMeta() error {
 	if err != nil {
 		return err
 	}
-	return d.write(d.dir(metaName), append(b, '\n'))
-}
-
-// write makes a small file durable.
-func (d *dataDir) write(file string, b []byte) error {
-	fs := vfs.Default
-	f, err := fs.Create(file+".new", "meta")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := fs.Rename(file+".new", file); err != nil {
-		return err
-	}
-	return vfs.SyncDir(fs, d.path)
+	return vfs.Replace(vfs.Default, d.dir(metaName), append(b, '\n'))
 }
 
 func (d *dataDir) dir(name string) string { return filepath.Join(d.path, name) }

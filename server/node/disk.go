@@ -10,11 +10,12 @@ import (
 	"time"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/broker"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views"
 )
 
@@ -30,6 +31,8 @@ const (
 	resumeWithin = 500 * time.Millisecond
 	// fatalGrace is how long a fatal fault leaves the server to stop in order.
 	fatalGrace = 5 * time.Second
+	// stopPatience is how long a stop waits for a store that has no space.
+	stopPatience = 20 * time.Second
 )
 
 // disk watches the data directory's volume and the stores on it. It implements session.Disk.
@@ -42,7 +45,7 @@ type disk struct {
 
 // openDisk comes before the stores open. It refuses a start for which they have no space.
 func (n *Node) openDisk() error {
-	n.disk = &disk{n: n, circuits: follow.CheckpointDamage(vfs.Default, n.dir.dir("circuits"))}
+	n.disk = &disk{n: n, circuits: maintain.CheckpointDamage(vfs.Default, n.dir.dir("circuits"))}
 	n.disk.removeBallast()
 	if u, err := vfs.Default.GetDiskUsage(n.dir.path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
 		return fmt.Errorf("startup needs %v, and %v are free: %w", startSpace, limit.Bytes(u.AvailBytes), syscall.ENOSPC)
@@ -57,6 +60,26 @@ func (d *disk) Room() limit.Bytes { return d.n.files.Room() }
 func (d *disk) Release() {
 	if d.removeBallast() {
 		time.Sleep(resumeWithin)
+	}
+}
+
+// isExhausted reports whether so little space is free that the stores may be unable to write a file.
+func (d *disk) isExhausted() bool {
+	u, err := vfs.Default.GetDiskUsage(d.n.dir.path)
+	return d.Room() < 0 || err == nil && limit.Bytes(u.AvailBytes) < 2*ballastSize
+}
+
+// boundStop ends the process if its stop, which begins when serving ends, waits for a store that has no space. The log has every commit, so
+// the next start recovers as after a crash.
+func (d *disk) boundStop(serving, running context.Context) {
+	select {
+	case <-serving.Done():
+	case <-running.Done():
+	}
+	for clock.Sleep(running, stopPatience) {
+		if err := errors.Join(d.n.Tables.Err(), d.n.Views.Err()); err != nil && d.isExhausted() {
+			d.n.fatal(err)
+		}
 	}
 }
 
@@ -101,7 +124,7 @@ func (d *disk) damages() (found []damage) {
 // remedy is a member's remedy in a cluster, whose other members have the data, and otherwise that of a lone node.
 func (d *disk) remedy(alone string) string {
 	if !d.n.traits.externalLog && len(d.n.roles.Members()) > 1 {
-		return broker.MemberRemedy
+		return broker.RepairHint
 	}
 	return alone
 }
@@ -119,8 +142,6 @@ func (d damage) remedy(path string) string {
 // watch logs damage, once for each store and partition, and keeps the ballast in place.
 func (d *disk) watch(ctx context.Context) error {
 	logged := map[string]bool{}
-	ticker := time.NewTicker(watchEvery)
-	defer ticker.Stop()
 	for {
 		for _, one := range d.damages() {
 			if !logged[one.folder] {
@@ -137,10 +158,8 @@ func (d *disk) watch(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		select {
-		case <-ticker.C:
+		if clock.Sleep(ctx, watchEvery) {
 			d.createBallast()
-		case <-ctx.Done():
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/apply"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -140,11 +140,14 @@ func (k *kafkaShard) deleteExpired(ctx context.Context, snap *catalog.Snapshot, 
 	return err
 }
 
-// storedEverywhere returns the Position that every member has in a checkpoint. It is zero while a member does not answer, or no set of
-// shards is complete.
+// storedEverywhere returns the Position that every member has in a checkpoint. It is zero while a member does not answer, or the set of any
+// member lacks a shard, whose node may return.
 func (k *kafkaShard) storedEverywhere(ctx context.Context) log.Position {
 	members := k.set.shardMembers()
-	if _, complete := missingShards(members); !complete {
+	for i, m := range members { // a replica that is down may be the only one with the rows that this member has lost
+		members[i].Serving = m.Serving && !m.Damaged
+	}
+	if missing, _ := missingShards(members); missing != nil {
 		return log.Position{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, silentAfter)
@@ -165,8 +168,17 @@ func (k *kafkaShard) storedEverywhere(ctx context.Context) log.Position {
 	return lowest
 }
 
+// stored returns the Position up to which this node needs no record any more.
 func (k *kafkaShard) stored() (log.Position, error) {
-	return follow.CheckpointAt(vfs.Default, k.dir.dir("circuits"))
+	at, err := maintain.CheckpointAt(vfs.Default, k.dir.dir("circuits"))
+	k.lacks.Lock()
+	fresh := k.dir.meta.Fresh
+	k.lacks.Unlock()
+	// The next start may replace fresh stores, and a backup reads the log after it has uploaded its snapshot.
+	if fresh || k.backups.running.Load() > 0 {
+		return log.Position{}, err
+	}
+	return k.splits.oldestKept(at), err
 }
 
 func (k *kafkaShard) answerStored(context.Context, []byte) ([]byte, error) {

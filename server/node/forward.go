@@ -8,6 +8,7 @@ import (
 	"time"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
+	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -64,6 +65,9 @@ func (n *Node) appendOwnAsLeader(ctx context.Context, t *term, name string, batc
 // takeForwarded answers forwardToLeader.
 func (n *Node) takeForwarded(ctx context.Context, request []byte) ([]byte, error) {
 	topic, batch, _ := bytes.Cut(request, []byte("\n"))
+	if string(topic) == logoutSubject {
+		return nil, identity.RecordLogout(ctx, n.term().log, batch)
+	}
 	if _, own := ownTopics[string(topic)]; !own {
 		return nil, errs.New(errs.Invalid, "members do not forward records of topic %.100q", topic)
 	}

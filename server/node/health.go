@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/sql/dist"
 )
 
 const (
@@ -68,7 +69,7 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
 	b, merr := json.Marshal(httpapi.Backup{Repo: repo, ID: m.ID, Until: m.ToTime})
 	if merr == nil {
-		merr = n.dir.write(n.dir.dir(lastBackupName), b)
+		merr = vfs.Replace(vfs.Default, n.dir.dir(lastBackupName), b)
 	}
 	if merr != nil {
 		n.slog.Warn("the backup succeeded, but /v1/health will not show it", "error", merr)
@@ -180,6 +181,11 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 	if !h.Ready {
 		return
 	}
+	if n.Runner.Recovering() {
+		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "the views are recovering",
+			Hint: "Producers, consumers and tables are served. Reads of streams and views wait until they have caught up with the log."})
+		return
+	}
 	held, err := n.Versions.Acquire(ctx, log.Position{})
 	if err != nil {
 		return
@@ -191,7 +197,7 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
 	}
 	for _, s := range n.Runner.Status() {
-		if rel, err := s.Relation, cmp.Or(held.Value.Broken[s.Relation.ID], s.Broken); err != nil && v.Sees(rel) {
+		if rel, err := s.Relation, cmp.Or(dist.Stopped(held.Value, s.Relation), s.Broken); err != nil && v.Sees(rel) {
 			h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
 				Hint: "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."})
 		} else if !s.Backfilling && v.Sees(rel) {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -25,6 +26,7 @@ const (
 type backupState struct {
 	digests  digestCache
 	released sync.Map // by repository, when its hold passed a bound
+	running  atomic.Int32
 }
 
 // keeps is broker.Options.Keeps: a stream without a retention keeps its log. Until recovery ends any topic may be such a stream's.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/miracledb/miracledb/internal/clock"
 )
 
 // httpLimits bound what HTTP clients may hold by doing nothing.
@@ -148,8 +150,6 @@ func (l *limitedListener) closeUnused() {
 
 // part waits until every connection has ended, those too that Shutdown does not know (WebSockets), and closes what is left when ctx ends.
 func (l *limitedListener) part(ctx context.Context) {
-	look := time.NewTicker(5 * time.Millisecond)
-	defer look.Stop()
 	for {
 		l.mu.Lock()
 		left := len(l.mu.open)
@@ -163,10 +163,7 @@ func (l *limitedListener) part(ctx context.Context) {
 		if left == 0 {
 			return
 		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, 5*time.Millisecond)
 	}
 }
 

@@ -218,7 +218,7 @@ func (k *overKafka) judgeLacks(ctx context.Context, lacking map[string]lack, ref
 		return err
 	}
 	var lost []string
-	for _, rel := range k.Catalog.Current().Relations() {
+	for _, rel := range k.Catalog.Current().WithInternal() {
 		why, err := k.incomplete(ctx, rel, lacking)
 		if dropped, ok := decided[rel.Topic]; ok && rel.Kind == catalog.Table {
 			why = fmt.Sprintf("has records that were checked without the dropped table %q, to which a foreign key connected it", dropped)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,9 +40,12 @@ func (l *lentListener) Close() error {
 
 // closeListeners closes the sockets of the clients' listeners. It may be called again.
 func (n *Node) closeListeners() {
-	for _, ln := range []net.Listener{n.listeners.kafka, n.listeners.kafkaTLS, n.listeners.pg, n.listeners.http} {
-		if ln != nil {
-			_ = ln.Close()
-		}
+	for _, ln := range n.clientListeners() {
+		_ = ln.Close()
 	}
+}
+
+func (n *Node) clientListeners() []net.Listener {
+	l := n.listeners
+	return slices.DeleteFunc([]net.Listener{l.kafka, l.kafkaTLS, l.pg, l.pgLeader, l.http}, func(ln net.Listener) bool { return ln == nil })
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -50,13 +49,16 @@ func maxSessions() int { return max(connections(maxPG), 2*session.ReservedSessio
 
 // handler serves HTTP for one term.
 func (n *Node) handler(t *term) http.Handler {
-	cluster := n.dir.meta.ClusterID
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
-	o := identity.Options{Gate: n.gate, Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connections(maxHTTP), Server: cluster[:min(8, len(cluster))]}
-	if !t.leads {
+	o := identity.Options{Gate: n.gate, Sessions: n.sessions, Provider: n.provider,
+		Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connections(maxHTTP)}
+	if o.Admit = requireSameRole; !t.leads {
 		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replica, next) }
 	}
-	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, httpapi.AfterRecovery(t.ready, identity.New(o, n.routes(t)))))
+	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, websocket.Reconnecting(httpapi.AfterRecovery(t.ready, identity.New(o, n.routes(t))))))
+	if !t.leads {
+		h = httpapi.KeepHeader(h)
+	}
 	if n.config.Secure {
 		return identity.RequireTLS(h)
 	}
@@ -72,7 +74,7 @@ func (n *Node) routes(t *term) http.Handler {
 		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), d, n.Log),
 		MCP:           func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
 		Schemas:       n.Schemas, LoadSchemas: n.loadSchemas,
-		Subscribe: websocket.Handler(n.Bus.Feed)})
+		Subscribe: websocket.Handler(n.Bus.Feed, t.hub)})
 }
 
 // unready is httpapi.Options.Unready.
@@ -93,12 +95,7 @@ func (n *Node) unready(leader bool) error {
 
 // live plans a query that subscribers follow.
 func (n *Node) live(ctx context.Context, user, text string) (feed.Query, error) {
-	live, err := n.term().database.Live(ctx, user, text)
-	// The usual hint is to create a materialized view, which row security refuses too.
-	if e, ok := errors.AsType[*errs.Error](err); ok && strings.HasSuffix(e.Message, "policies hide rows of its table") {
-		e.Hint = "Row security hides some of its rows from you, so you cannot subscribe to it. Repeat the query instead."
-	}
-	return live, err
+	return n.term().database.Live(ctx, user, text)
 }
 
 // visible waits until there is a version at or after a Position.
@@ -145,6 +142,7 @@ func (m *metrics) observe(n *Node) {
 	m.addGauge("miracledb_views_sequence", "Sequence up to which the published version of the views has followed.",
 		func() float64 { return float64(n.Runner.Published().Sequence) })
 	m.registry.MustRegister(viewFaults{n}, viewUsage{n}, changeMetrics{n}, resources{n})
+	m.observeLiveQueries(n)
 	m.addGauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().database.Activities())) })
 }
 

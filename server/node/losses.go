@@ -21,6 +21,7 @@ type streamFaults struct {
 	sync.Mutex
 	lost     map[log.TopicID]string
 	rejected map[delta.RelationID]rejections
+	exchange exchangeFault
 }
 
 // rejections counts the records that a sharded stream has rejected since the node started.
@@ -113,7 +114,7 @@ func (r streamReport) raise(snap *catalog.Snapshot, v httpapi.Viewer, where stri
 	for _, id := range slices.Sorted(maps.Keys(r.Rejected)) {
 		if rel, ok := snap.ByID(id); ok && v.Sees(rel) {
 			raise("warning", fmt.Sprintf("sharded stream %q has rejected %d records on %s", rel.Name, r.Rejected[id], where),
-				fmt.Sprintf("%s__rejected has them, with the reasons. Producers need the shard key as the record's key, and the murmur2 partitioner.", rel.Name))
+				fmt.Sprintf("%s__rejected has them, with the reasons. CALL retry_rejected brings in those that were only in the wrong partition.", rel.Name))
 		}
 	}
 }

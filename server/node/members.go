@@ -23,8 +23,8 @@ type raftMember struct {
 	local   *single
 	raft    *raft.Node
 	cloning cloning
-	// copyDamage is the damage that sending a clone has found, and that the log cannot repair.
-	copyDamage atomic.Pointer[error]
+	// fileDamage is the damage that verifyStores has found, and that the log cannot repair.
+	fileDamage atomic.Pointer[error]
 	passedOn   bool // see passOnIfUnfit
 }
 
@@ -33,7 +33,11 @@ func newRaftMember(n *Node) *raftMember {
 	r.cloning.behind, r.cloning.mu.holds = make(chan log.Member, 1), map[uint64]cloneHold{}
 	n.traits = traits{servesKafka: true, failsOver: true, sharedTicks: true}
 	n.forward, n.beforePublishing, n.handOver = r.forwardToLeader, r.passOnIfUnfit, r.transferLead
-	n.unfit = r.checkFitness
+	n.unfit, n.dialLeader, n.verify, n.afterFailure = r.checkFitness, r.tunnelToLeader, r.verifyFiles, r.afterDamage
+	n.raftStatus = func() raft.Status {
+		s, _ := r.raft.Status(context.Background()) // it asks nobody
+		return s
+	}
 	return r
 }
 
@@ -46,13 +50,16 @@ func (r *raftMember) enter(ctx context.Context) error {
 	return r.enterCluster(ctx)
 }
 
-func (r *raftMember) openLog(context.Context) error {
+func (r *raftMember) openLog(ctx context.Context) error {
 	l, err := r.local.openBroker(r.clusterOptions())
 	if err != nil {
 		return err
 	}
 	r.useReplica(l, raftAdvice)
 	r.raft, r.operator, r.kafkaCluster = l.Raft(), raftOperator{r}, r.describeToKafka()
+	if p := r.config.replacement; p != nil && p.due {
+		return r.replaceData(ctx)
+	}
 	return nil
 }
 
@@ -61,7 +68,8 @@ func (r *raftMember) attach() error { return nil }
 func (r *raftMember) run(ground, stores *group) {
 	r.metrics.registry.MustRegister(raftOperator{r})
 	r.servePeers(ground)
-	stores.run("clone", r.watchClones)
+	stores.run("the member's data", r.watchClones)
+	stores.run("verification of the stores", r.scrubStores)
 }
 
 func (r *raftMember) beginTerm(ctx context.Context, t *term) error { return r.local.beginTerm(ctx, t) }
@@ -72,8 +80,7 @@ func (r *raftMember) finish() error                                { return r.ad
 func (r *raftMember) alarms(ctx context.Context, v httpapi.Viewer, raise raiseAlarm) {
 	r.local.alarms(ctx, v, raise)
 	if v.Monitors() {
-		s, _ := r.raft.Status(ctx) // it asks nobody
-		memberWarnings(s, raise)
+		memberWarnings(r.raftStatus(), raise)
 	}
 }
 
@@ -88,7 +95,7 @@ func (r *raftMember) enterCluster(ctx context.Context) error {
 	case len(r.config.Join) == 0 && r.config.Follow:
 		return errs.New(errs.Invalid, "the first member of a cluster cannot run with --follow").WithHint("Add --join, or leave out --follow.")
 	case len(r.config.Join) == 0:
-		return nil
+		return r.checkFounder()
 	case r.dir.has(backup.LogFolder) || slices.ContainsFunc(storeFolders, r.dir.has):
 		return errs.New(errs.Invalid, "--join needs an empty directory, and %s has a database that is not a member of a cluster", r.dir.path).
 			WithHint("Choose another directory with --data. To make this database the first member of a new cluster, leave out --join.")
@@ -135,14 +142,13 @@ func (r *raftMember) clusterOptions() *broker.Cluster {
 		}}
 }
 
-// storeDamage is raft.Report.Damage. The log adds its own. A damaged checkpoint of the circuits does not count, since the views are computed again.
+// storeDamage is raft.Report.Damage. The log adds its own. A checkpoint of the circuits counts too: a view over expired rows cannot be
+// computed again.
 func (r *raftMember) storeDamage() string {
-	for _, d := range r.disk.damages() {
-		if d.folder != "circuits" {
-			return "the store " + d.folder
-		}
+	if found := r.disk.damages(); len(found) > 0 {
+		return "the store " + found[0].folder
 	}
-	if err := r.copyDamage.Load(); err != nil {
+	if err := r.fileDamage.Load(); err != nil {
 		return (*err).Error()
 	}
 	return ""
@@ -150,7 +156,7 @@ func (r *raftMember) storeDamage() string {
 
 // checkFitness returns an error if this member has damage or a wrong clock, and clients can go to a fit member instead.
 func (r *raftMember) checkFitness() error {
-	s, _ := r.raft.Status(context.Background())
+	s := r.raftStatus()
 	i := slices.IndexFunc(s.Members, func(m raft.MemberStatus) bool { return m.ID == s.Self })
 	if i < 0 || !slices.ContainsFunc(s.Members, func(m raft.MemberStatus) bool { return m.Reachable && m.Verdict.Fitness == raft.Fit }) {
 		return nil

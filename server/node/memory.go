@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 	runtimemetrics "runtime/metrics"
 	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
 )
 
 const (
@@ -37,18 +39,12 @@ func (w *work) ended(allocated uint64) bool {
 // returnMemory gives what a burst of work has left behind back to the system when it has ended. Go would keep it until its next
 // collection, two minutes later when nothing else happens.
 func returnMemory(ctx context.Context) error {
-	tick := time.NewTicker(memoryInterval)
-	defer tick.Stop()
 	sample := []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	for w := (work{}); ; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
+	for w := (work{}); clock.Sleep(ctx, memoryInterval); {
 		runtimemetrics.Read(sample)
 		if w.ended(sample[0].Value.Uint64()) {
 			debug.FreeOSMemory()
 		}
 	}
+	return nil
 }

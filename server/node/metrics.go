@@ -99,8 +99,11 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 
 func (n *Node) viewsLag() time.Duration {
 	at := n.Runner.Published()
-	if at == (log.Position{}) || !at.Less(n.Log.End()) {
+	if !at.Less(n.Log.End()) {
 		return 0
+	}
+	if at == (log.Position{}) { // the views are recovering
+		return time.Since(n.started)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"math"
+	"net"
 	"time"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
@@ -11,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/log/raft"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -91,6 +93,8 @@ type modeParts struct {
 	incompleteLogHint string
 	// databaseID identifies the database in backups.
 	databaseID func() string
+	// joinBackupSet is backup.CreateOptions.Join.
+	joinBackupSet func(context.Context, string, log.Position) (time.Time, log.Position, error)
 	// outage returns why a leader cannot write; nil: it can.
 	outage func() error
 	// unfit returns why a follower should get no clients, although it answers; nil: it is fit.
@@ -99,6 +103,14 @@ type modeParts struct {
 	relationDefined func(before, after *catalog.Relation)
 	// forward appends a batch to one of ownTopics through the leader.
 	forward func(ctx context.Context, topic string, batch []byte) error
+	// dialLeader opens a tunnel to the leader for a client of this node. Errors: Unsupported (this node or the leader has no tunnels), Unavailable.
+	dialLeader func(context.Context, tunneledClient) (net.Conn, error)
+	// raftStatus is empty outside a Raft cluster.
+	raftStatus func() raft.Status
+	// verify checks the stored checksums, for a check of the cluster.
+	verify func(context.Context) error
+	// afterFailure gets the error that ends the node, and returns it or ErrReopen.
+	afterFailure func(error) error
 	// beforePublishing runs before a leader starts its publications, and handOver before a leader stops in order.
 	beforePublishing, handOver func(context.Context)
 }
@@ -112,6 +124,10 @@ func newModeParts(n *Node) modeParts {
 		unfit:            func() error { return nil },
 		relationDefined:  func(_, _ *catalog.Relation) {},
 		forward:          func(context.Context, string, []byte) error { return errNoPeers },
+		dialLeader:       func(context.Context, tunneledClient) (net.Conn, error) { return nil, errNoPeers },
+		raftStatus:       func() raft.Status { return raft.Status{} },
+		verify:           func(ctx context.Context) error { return n.files.Verify(ctx) },
+		afterFailure:     func(err error) error { return err },
 		beforePublishing: func(context.Context) {},
 		handOver:         func(context.Context) {},
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/bus"
+	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/certs"
@@ -69,6 +70,7 @@ type Node struct {
 	Schemas    *schemas.Store
 	Bus        *bus.Bus
 	publisher  *publish.Publisher
+	purger     *purger
 	backups    backupState
 	archive    archiveState
 
@@ -82,14 +84,17 @@ type Node struct {
 	started      time.Time
 	running      time.Time // since Run was called
 	announced    sync.Once
-	kafka        atomic.Pointer[kafka.Server]                     // nil while no Kafka server runs
-	listeners    struct{ kafka, kafkaTLS, pg, http net.Listener } // kafkaTLS may be nil
-	tls          struct{ kafka, pg, http *certs.Files }           // nil: none
+	kafka        atomic.Pointer[kafka.Server]                               // nil while no Kafka server runs
+	listeners    struct{ kafka, kafkaTLS, pg, pgLeader, http net.Listener } // kafkaTLS and pgLeader may be nil
+	tls          struct{ kafka, pg, http *certs.Files }                     // nil: none
 	certificates []certificate
 	recovered    chan struct{} // closed when sessions and appends are admitted
 	ready        chan struct{}
 	failed       chan error
 	closers      []func() error
+
+	sessions *identity.Sessions
+	provider *identity.Provider
 }
 
 // Open opens the data directory and recovers. The node listens, but does not serve requests yet.
@@ -104,7 +109,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	n := newNode(c, l)
 	defer func() {
 		if err != nil {
-			err = errors.Join(n.explainFullDisk(err), n.Close())
+			err = errors.Join(n.afterFailure(n.explainFullDisk(err)), n.Close())
 		}
 	}()
 	if n.dir, err = openDataDir(c.Data); err != nil {
@@ -138,6 +143,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 func newNode(c Config, l *slog.Logger) *Node {
 	n := &Node{config: c, slog: l, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), audited: make(chan access.Event, auditPending), metrics: newMetrics(), started: time.Now()}
 	n.divideMemory()
+	n.purger = &purger{Node: n}
 	n.modeParts = newModeParts(n)
 	n.mode = chooseMode(n)
 	return n
@@ -157,7 +163,8 @@ func (n *Node) listen() error {
 		a    Address
 		ln   *net.Listener
 	}{{"Kafka", plain, &n.listeners.kafka}, {"Kafka with TLS", encrypted, &n.listeners.kafkaTLS},
-		{"PostgreSQL", n.config.PG, &n.listeners.pg}, {"HTTP", n.config.HTTP, &n.listeners.http}} {
+		{"PostgreSQL", n.config.PG, &n.listeners.pg}, {"PostgreSQL on the leader", n.config.PGLeader, &n.listeners.pgLeader},
+		{"HTTP", n.config.HTTP, &n.listeners.http}} {
 		if d.a.HostPort == "" {
 			continue
 		}
@@ -271,12 +278,13 @@ func (n *Node) openSQL() (err error) {
 	if n.traits.failsOver {
 		markTime = nil // a leader's runner gets the term's handle
 	}
-	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.sharedTicks,
+	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.sharedTicks, LocalLog: !n.traits.externalLog,
 		EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: vfs.Default, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
-		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild})
+		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.meta.Shard, Split: n.dir.meta.Split,
+		OlderMembers: n.hasOlderMembers, CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
 		return err
 	}
@@ -306,7 +314,7 @@ func (n *Node) codec(rel *catalog.Relation) (*ingest.Codec, error) {
 
 // compile compiles a view against the catalog as it was when the view was made.
 func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
-	return schemachange.CompileView(rel, snap, query)
+	return schemachange.CompileStored(rel, snap, query)
 }
 
 // defined keeps a table's topic under the sequencer's order, and topics that want schemas under the registry's.
@@ -318,7 +326,7 @@ func (n *Node) defined(before, after *catalog.Relation) {
 		return
 	}
 	n.relationDefined(before, after)
-	n.setHook(after, after.Kind == catalog.Table || after.Options["on_fault"] == "refuse")
+	n.setHook(after, after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse")
 }
 
 // orderStream puts a stream's topic under the sequencer's order until the stream's next definition: see txn.Options.OrderStream.
@@ -414,8 +422,10 @@ func (n *Node) Run(ctx context.Context) error {
 	base := context.WithoutCancel(ctx)
 	ground, stores, records := newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel))
 	ground.run("memory", returnMemory)
+	stores.run("block cache", n.lendMemory)
 	ground.run("log", n.Log.Run)
 	ground.run("disk", n.disk.watch)
+	ground.run("stop", func(running context.Context) error { n.disk.boundStop(ctx, running); return nil })
 	stores.run("analytical engine", n.Engine.Run)
 	stores.run("column store", n.Columnar.Run)
 	stores.run("mirrors of views", n.Mirrors.Run)
@@ -432,7 +442,9 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.mode.run(ground, stores)
 	records.run("audit", n.writeAudit)
+	records.run("erasures", n.purger.run)
 	n.metrics.observe(n)
+	context.AfterFunc(ctx, n.Runner.BeginStop)
 	n.serveTerms(ctx, cancel0(cancel))
 	records.stop()
 	n.finishArchive(ctx)

@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/log/raft"
 	"github.com/miracledb/miracledb/sql/session"
 )
@@ -88,7 +89,7 @@ func (o raftOperator) Status(ctx context.Context) (httpapi.ClusterStatus, error)
 
 // fitnessHints say what to do about a member that is not fit.
 var fitnessHints = map[raft.Fitness]string{
-	raft.Damaged: "It repairs segments of the log from the others. If this warning stays, see its /v1/health.",
+	raft.Damaged: "It repairs itself from the others. If this warning stays: " + broker.MemberRemedy,
 	raft.Unable:  "",
 	raft.Skewed:  raft.ClockHint,
 }
@@ -136,6 +137,9 @@ func memberWarnings(s raft.Status, raise func(severity, message, hint string)) {
 		if names := stoppedViews(m); names != nil {
 			warn("Its /v1/health has the reasons.", "has stopped the views %q", names)
 		}
+	}
+	if s.Shortage != nil {
+		raise("error", s.Shortage.Error(), Hint(s.Shortage))
 	}
 	if voters == 2 {
 		raise("warning", "the cluster has two voters, and stops when either fails", "Add a third node with --join.")

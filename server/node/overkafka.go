@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -162,7 +163,7 @@ func (k *overKafka) openCluster(ctx context.Context, connect connector) error {
 	}
 	if key := l.Properties().Values[signingKeyProperty]; key != nil && err == nil && !k.dir.has(signingKey) {
 		if err = os.MkdirAll(filepath.Dir(k.dir.dir(signingKey)), 0o700); err == nil {
-			err = k.dir.write(k.dir.dir(signingKey), key)
+			err = vfs.Replace(vfs.Default, k.dir.dir(signingKey), key)
 		}
 	}
 	return err
@@ -205,6 +206,9 @@ func (k *overKafka) alarms(_ context.Context, v httpapi.Viewer, raise raiseAlarm
 	alarm := func(err error) { raise("error", err.Error(), Hint(err)) }
 	if err := l.Outage(); err != nil {
 		alarm(err)
+	}
+	if v.Monitors() {
+		k.raiseExchangeFault(raise)
 	}
 	if k.remote != nil && v.Monitors() {
 		if err := k.remote.Fault(); err != nil {

@@ -15,7 +15,7 @@ import (
 
 // level is the newest kind of records and definitions that this release reads in a Kafka cluster. A release that adds a kind raises it, which
 // keeps older shards from starting. Members of a Raft cluster have log.Level.
-const level = 1
+const level = 2
 
 // peerSet is a node's connection to the other members of its cluster, which Raft members and shards share.
 type peerSet struct {
@@ -36,6 +36,7 @@ func (p *peerSet) listenForPeers() error {
 		return errors.Join(err, ln.Close())
 	}
 	p.onClose(p.peers.Close)
+	p.peers.HandleTunnel(tunnelMethod, p.acceptTunnel)
 	return nil
 }
 
@@ -43,6 +44,7 @@ func (p *peerSet) listenForPeers() error {
 func (p *peerSet) servePeers(ground *group) {
 	p.peers.Handle(forwardMethod, p.takeForwarded)
 	p.serveChecks()
+	p.servePurges()
 	ground.run("cluster", p.peers.Run)
 }
 

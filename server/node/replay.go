@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -19,7 +19,7 @@ import (
 
 // Replay applies the node's log up to a Position to empty stores in dir, as a start without stores would, and returns the digests
 // of the result. It changes neither the log nor the node's own stores.
-func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]follow.Digest, err error) {
+func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]maintain.Digest, err error) {
 	var opened Node // for its closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
 	o := runner.Options{Replicated: n.Runner.Replicated(), FS: vfs.Default, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: newCatalog(), LargeTick: n.config.Spill.Tick,
@@ -52,7 +52,7 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
 	defer func() { err = errors.Join(err, held.Release()) }()
-	return follow.Digests(ctx, held.Value)
+	return maintain.Digests(ctx, held.Value)
 }
 
 // logPrefix is a log as a restart at a Position would read it: without attachments. It takes no pins.

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/settings"
 )
@@ -89,11 +90,48 @@ func (r *replica) MayLogIn() error {
 	switch age := since(r.logged.Load()); {
 	case age == session.UnknownAge:
 		return errs.SQL(codes.CannotConnectNow, "this follower has not caught up with a leader yet").WithHint("%s", hint)
+	case age > r.maxAge && r.n.disk.Room() < 0:
+		return errs.SQL(codes.CannotConnectNow, "this follower's disk is full, and it is %v behind", age.Round(time.Second)).WithHint("%s", hint)
 	case age > r.maxAge:
 		return errs.SQL(codes.CannotConnectNow, "this follower has had no contact with a leader for %v", age.Round(100*time.Millisecond)).WithHint("%s", hint)
 	}
 	return nil
 }
+
+// MayQuery: see session.Replication. A member that has just started is given the time to find its leader.
+func (r *replica) MayQuery(user string) error {
+	err := r.MayLogIn()
+	if err == nil {
+		return nil
+	}
+	s, role := r.n.raftStatus(), r.n.gate.Store.Current().Role(user)
+	if s.Self != 0 && s.Leader == 0 && time.Since(r.n.running) > r.maxAge && role != nil && role.Superuser {
+		return nil
+	}
+	return err
+}
+
+// Replayed: see session.Replication.
+func (r *replica) Replayed() (log.Position, time.Time) {
+	at := r.n.Tables.Position()
+	committed, _ := r.n.Log.TimeOf(at)
+	return at, committed
+}
+
+// Standbys: see session.Replication.
+func (r *replica) Standbys() (list []pgcatalog.Standby) {
+	s := r.n.raftStatus()
+	for _, m := range s.Members {
+		if m.Reachable && m.ID != s.Self {
+			list = append(list, pgcatalog.Standby{Member: m.Member, Flushed: cmp.Or(m.Report.End, m.Report.Position), Replayed: m.Report.Position,
+				FlushLag: m.Lag - m.Report.Lag, ReplayLag: m.Lag, Reported: time.Now().Add(-m.Contact)})
+		}
+	}
+	return list
+}
+
+// Remedy: see session.Replication.
+func (r *replica) Remedy(alone string) string { return r.n.disk.remedy(alone) }
 
 // Confirm: see session.Replication.
 func (r *replica) Confirm(ctx context.Context) error {

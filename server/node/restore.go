@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/runner"
@@ -50,7 +51,7 @@ func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 			if err := d.readMeta(); err != nil {
 				return err
 			}
-			if m.Lost = d.meta.Lost; o.Target.Latest && r.Omitted == nil {
+			if m.Lost, m.Split = d.meta.Lost, d.meta.Split; o.Target.Latest && r.Omitted == nil {
 				m.Restored = d.meta.origin
 			}
 		}
@@ -63,10 +64,10 @@ func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 		}
 		for signal, set := range map[string]bool{pausedSignal: o.Paused, rebuildSignal: r.Incomplete} {
 			if set {
-				err = errors.Join(err, d.write(d.dir(signal), nil))
+				err = errors.Join(err, vfs.Replace(vfs.Default, d.dir(signal), nil))
 			}
 		}
-		return errors.Join(err, d.write(d.dir(metaName), append(b, '\n')))
+		return errors.Join(err, vfs.Replace(vfs.Default, d.dir(metaName), append(b, '\n')))
 	}
 	return o
 }

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"errors"
+	"net"
+	"net/http"
 	"strconv"
 	"sync"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/connectors/live"
 	"github.com/miracledb/miracledb/connectors/postgres"
 	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/internal/clock"
@@ -51,8 +54,13 @@ type term struct {
 
 	sequencer  *txn.Sequencer
 	database   *session.Database
+	hub        *live.Hub
 	subscriber *postgres.Subscriber // nil on a follower
 	ready      chan struct{}        // closed when clients are served
+	// handler returns the HTTP handler, which the listener and the tunnels share.
+	handler func() http.Handler
+	// tunnels take the clients of followers, by protocol. They are set before ready is closed.
+	tunnels map[string]*tunnelListener
 }
 
 // continues reports whether the term goes on under a role.
@@ -76,26 +84,53 @@ func (n *Node) lostLead(err error) bool {
 	return n.traits.failsOver && (errors.Is(err, log.ErrNotLeader) || errors.Is(err, log.ErrUndecided))
 }
 
+// staleConfirmation is the duration of a confirmation above which the process may have been paused after the majority had answered.
+const staleConfirmation = time.Second
+
+// confirmTerm returns the function that precedes every effect of a leader outside the log. The log refuses a former leader's writes, but a
+// webhook, a repository or a source cannot. The function waits until a majority has confirmed the term, and fails when the term or ctx is over.
+func (n *Node) confirmTerm(t *term) func(context.Context) error {
+	confirm := func(ctx context.Context) error {
+		_, err := n.roles.Confirm(ctx)
+		return err
+	}
+	if n.replica != nil && n.replica.confirmCommits != nil { // it does not wait for the records of producers
+		confirm = n.replica.confirmCommits
+	}
+	return func(ctx context.Context) error {
+		began := time.Now()
+		err := confirm(ctx)
+		if err == nil && time.Since(began) > staleConfirmation {
+			err = confirm(ctx)
+		}
+		if role, _ := n.role(); !t.continues(role) { // a successor confirms too
+			return log.ErrNotLeader
+		}
+		return err
+	}
+}
+
 // openTerm replaces the present term, whose work has ended. It starts nothing.
 func (n *Node) openTerm() *term {
 	role, _ := n.role()
 	t := &term{log: role.Log.(Log), number: role.Term, leads: role.Leads, ready: make(chan struct{})}
+	t.handler = sync.OnceValue(func() http.Handler { return n.handler(t) })
 	tables := &temporary.Tables{Store: n.Tables, Temporary: n.temporaries}
 	hurry := n.Runner.Hurry
 	if n.traits.externalLog {
 		hurry = nil // the cluster's clients write to tables past the sequencer
 	}
-	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Catalog: n.Catalog, Codec: n.codec, Dir: n.dir.dir("transactions"), Spill: n.config.Spill.Transaction,
-		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, OrderStream: n.orderStream})
+	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Dir: n.dir.dir("transactions"), Spill: n.config.Spill.Transaction,
+		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
-		Publisher: n.publisher, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shard: n.config.Shard, Shards: n.shards,
+		Publisher: n.publisher, Purges: n.purger, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shard: n.config.Shard, Shards: n.shards, Frozen: n.traits.frozen || n.sandbox,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillDir: n.dir.dir("spill"),
 		Features: n.dir.dir("features"), Audit: n.auditStatement, Slow: n.logSlow, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
 	}
-	if n.sandbox {
+	if o.RecoveryPatience = n.recoveryPatience(); n.sandbox {
 		o.Engine = nil
 	}
 	if least := n.config.LogMinDuration; least != nil {
@@ -105,8 +140,10 @@ func (n *Node) openTerm() *term {
 		o.Replication, o.Settings["miracledb.max_age"] = n.replica, strconv.FormatInt(n.replica.maxAge.Milliseconds(), 10)
 	}
 	t.database = session.New(o)
+	t.hub = n.newHub(t.database)
 	if t.leads {
-		t.subscriber = postgres.New(postgres.Options{Database: t.database, Catalog: n.Catalog, Secrets: t.log, Paused: n.dir.paused, Dir: n.dir.dir("subscriptions"), Logger: n.slog})
+		t.subscriber = postgres.New(postgres.Options{Database: t.database, Catalog: n.Catalog, Secrets: t.log, Paused: n.dir.paused, Dir: n.dir.dir("subscriptions"), Logger: n.slog,
+			Confirm: n.confirmTerm(t)})
 		t.database.SetSubscriber(t.subscriber)
 	}
 	n.present.Store(t)
@@ -152,7 +189,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	parts.run("HTTP", func(ctx context.Context) error { // health is answered while recovery goes on
 		ln := lend(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		return serveHTTP(ctx, n.sniffing(ln), n.handler(t), clientLimits(n.parting(t)))
+		return serveHTTP(ctx, n.sniffing(ln), t.handler(), clientLimits(n.parting(t)))
 	})
 	err := n.startTerm(lasts, t)
 	if err == nil {
@@ -191,7 +228,7 @@ func (n *Node) parting(t *term) time.Duration {
 func (n *Node) startTerm(ctx context.Context, t *term) error {
 	steps := []func(context.Context) error{func(ctx context.Context) error { return n.Runner.WaitApplied(ctx, n.Log.End()) }}
 	if t.leads {
-		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.prepareFeeds)
+		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, t.database.ReconcileErasures, n.prepareFeeds)
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -223,20 +260,13 @@ func (n *Node) serveClients(t *term, parts *group) error {
 		}
 		parts.run("publications", n.unlessPaused(func(ctx context.Context) error {
 			n.beforePublishing(ctx)
-			return n.publisher.Lead(ctx, publish.Term{Log: t.log, Schemas: n.Schemas})
+			return n.publisher.Lead(ctx, publish.Term{Log: t.log, Schemas: n.Schemas, Confirm: n.confirmTerm(t)})
 		}))
+		parts.run("exchange", func(ctx context.Context) error { return n.runExchange(ctx, t) })
 		parts.run("archive", n.unlessPaused(n.runArchive))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}
-	o := pgwire.Options{Database: t.database, Gate: n.gate, Report: n.report, MaxConnections: maxSessions() + max(1, maxSessions()/sparePG), Parting: n.parting(t)}
-	if n.tls.pg != nil {
-		o.TLS = n.tls.pg.Config()
-	}
-	parts.run("PostgreSQL", func(ctx context.Context) error {
-		ln := lend(n.listeners.pg)
-		defer func() { _ = ln.Close() }()
-		return pgwire.New(o).Serve(ctx, ln)
-	})
+	n.servePostgreSQL(t, parts)
 	n.mode.runTerm(t, parts)
 	close(t.ready)
 	if t.leads {
@@ -246,6 +276,30 @@ func (n *Node) serveClients(t *term, parts *group) error {
 		n.slog.Info("serving as "+t.role(), "term", t.number)
 	}
 	return nil
+}
+
+// servePostgreSQL starts a term's PostgreSQL listeners, and a leader's servers for the clients of followers.
+func (n *Node) servePostgreSQL(t *term, parts *group) {
+	serve := func(listener net.Listener, o pgwire.Options) {
+		parts.run("PostgreSQL", func(ctx context.Context) error {
+			ln := lend(listener)
+			defer func() { _ = ln.Close() }()
+			return pgwire.New(o).Serve(ctx, ln)
+		})
+	}
+	o := pgwire.Options{Database: t.database, Gate: n.gate, Report: n.report, MaxConnections: maxSessions() + max(1, maxSessions()/sparePG), Parting: n.parting(t)}
+	if n.tls.pg != nil {
+		o.TLS = n.tls.pg.Config()
+	}
+	serve(n.listeners.pg, o)
+	if !t.leads {
+		o.Relay = n.relaySession
+	} else if n.traits.failsOver {
+		n.serveTunnels(t, parts, o)
+	}
+	if n.listeners.pgLeader != nil {
+		serve(n.listeners.pgLeader, o)
+	}
 }
 
 func (t *term) role() string {

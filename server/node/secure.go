@@ -94,9 +94,9 @@ func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
 	if (l.kafka != nil || l.kafkaTLS != nil && n.config.TLS.ClientCA == "") && (auth == kafka.AuthenticateNever || auth != kafka.AuthenticateAlways && !users.HasUsers()) {
 		warn("Create a user and leave --kafka-auth at auto, or start with --secure.", "Kafka clients need no credentials")
 	}
-	for name, ln := range []net.Listener{l.kafka, l.pg, l.http} {
+	for name, ln := range []net.Listener{l.kafka, l.pg, l.pgLeader, l.http} {
 		if public(ln) {
-			inClear = append(inClear, []string{"Kafka", "PostgreSQL", "HTTP"}[name])
+			inClear = append(inClear, []string{"Kafka", "PostgreSQL", "--pg-leader", "HTTP"}[name])
 		}
 	}
 	if len(inClear) > 0 {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,10 +16,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const (
-	// shardedProperty marks a database that a sharded cluster writes. It has the level of the newest writer.
+	// shardedProperty marks a database that a sharded cluster writes. It has the level that a member needs.
 	shardedProperty = "kafka/sharded"
 	// fitLag is how far behind a member may be to become the writer.
 	fitLag = 5 * time.Second
@@ -30,20 +33,27 @@ type kafkaShard struct {
 	*overKafka
 	set    *shardSet
 	member *external.Member
+	// split is that of the data directory, and splits are those of this shard's children.
+	split  log.Split
+	splits keptSplits
+	// backupSets has the Position of this node's snapshot for each recent set of backups, by its name.
+	backupSets sync.Map
 	// trimFault is why the writer could not suspend or apply the retention of a topic at its last attempt.
 	trimFault atomic.Pointer[error]
 }
 
 func newKafkaShard(n *Node) *kafkaShard {
-	k := &kafkaShard{overKafka: newOverKafka(n)}
+	k := &kafkaShard{overKafka: newOverKafka(n), splits: keptSplits{of: map[int32]*keptSplit{}}}
 	k.set = newShardSet(n, func() []log.ShardMember { return k.member.Shards() }, sameShard)
 	n.traits = traits{externalLog: true, failsOver: true, sharedTicks: true, fenceDelay: time.Second}
 	n.forward, n.operator = k.set.forwardToLeader, kafkaShardOperator{shardOperator{k.set}, k}
+	n.dialLeader, n.joinBackupSet = k.set.tunnelToLeader, k.awaitBackupSet
 	n.databaseID = func() string { // nodes that started together drew ids of their own
 		return cmp.Or(string(k.external.Properties().Values[clusterIDProperty]), n.dir.meta.ClusterID)
 	}
 	n.incompleteLogHint = "For an existing shard, start on an empty directory while a replica runs, or on one from `miracledb restore --to-latest`. " +
-		"A new set of shards does without the records of expired rows only: first let their exports catch up, and copy the materialized views over them into tables and drop them. " +
+		"A new set takes the stores of a running set if its number of shards is a multiple of that set's. " +
+		"Any other set does without the records of expired rows only: first let their exports catch up, and copy the materialized views over them into tables and drop them. " +
 		"Starting once with --brokers-accept-loss goes on without the records, and the answers of all nodes may then lack them."
 	k.admits = func() bool {
 		role, _ := n.role()
@@ -69,7 +79,10 @@ func (k *kafkaShard) enter(context.Context) error {
 		return err
 	}
 	k.set.peers.HandleStream(cloneMethod, k.sendClone)
+	k.set.peers.HandleStream(splitMethod, k.sendSplit)
+	k.set.peers.Handle(recordSplitMethod, k.recordSplit)
 	k.set.peers.Handle(storedMethod, k.answerStored)
+	k.set.peers.Handle(backupSetMethod, k.answerBackupSet)
 	return nil
 }
 
@@ -77,7 +90,7 @@ func (k *kafkaShard) openLog(ctx context.Context) error {
 	var lag lagMeter
 	mayWrite := func() bool {
 		return log.Recovering(k.recovered) == nil && log.Recovering(k.term().ready) == nil && k.replica.MayLogIn() == nil &&
-			lag.measure(time.Now(), k.Log.End(), k.Tables.Position()) < fitLag
+			lag.measure(time.Now(), k.Log.End(), k.Tables.Position()) < fitLag && !k.leavesWritingToOthers()
 	}
 	err := k.openCluster(ctx, func(ctx context.Context, o external.Options) (_ Log, _ *external.Log, err error) {
 		if k.member, err = external.OpenMember(ctx, o, k.set.shardSelf(), mayWrite); err != nil {
@@ -89,7 +102,13 @@ func (k *kafkaShard) openLog(ctx context.Context) error {
 		return err
 	}
 	k.followWriter(k.member, k.member.ConfirmCommits, kafkaAdvice("`miracledb cluster status`"))
-	return k.cloneShard(ctx)
+	if err := k.dropUnfinishedSplit(); err != nil {
+		return err
+	}
+	if err := k.cloneShard(ctx); err != nil {
+		return err
+	}
+	return k.settleSplit()
 }
 
 func (k *kafkaShard) attach() error {
@@ -97,11 +116,14 @@ func (k *kafkaShard) attach() error {
 	return k.overKafka.attach()
 }
 
-func (k *kafkaShard) run(ground, stores *group) { k.set.serveMembers(ground, stores) }
+func (k *kafkaShard) run(ground, stores *group) {
+	k.set.serveMembers(ground, stores)
+	stores.run("splits", k.watchSplits)
+}
 
 func (k *kafkaShard) beginTerm(ctx context.Context, t *term) error {
 	if t.leads {
-		if err := k.markSharded(ctx); err != nil {
+		if err := k.markSharded(ctx, 1); err != nil {
 			return err
 		}
 		if err := k.storeIdentity(ctx); err != nil {
@@ -114,8 +136,39 @@ func (k *kafkaShard) beginTerm(ctx context.Context, t *term) error {
 func (k *kafkaShard) runTerm(t *term, parts *group) {
 	if t.leads {
 		parts.run("retention of streams", k.trimStreams)
+		parts.run("level", k.raiseLevel)
+		parts.run("own set", k.watchOwnSet)
 	}
 	k.overKafka.runTerm(t, parts)
+}
+
+// leavesWritingToOthers reports whether this node's set lacks a shard, while a member of a complete set could write. Only such a member can
+// publish the changes of every sharded view.
+func (k *kafkaShard) leavesWritingToOthers() bool {
+	members := k.set.shardMembers()
+	return !isComplete(members, k.config.Shard.Count) &&
+		slices.ContainsFunc(members, func(m log.ShardMember) bool {
+			return m.Serving && !m.Follow && k.set.reports.of(m.ID).Lag < fitLag && isComplete(members, m.Shard.Count)
+		})
+}
+
+// isComplete reports whether a member serves each shard of the set with so many shards.
+func isComplete(members []log.ShardMember, count int32) bool {
+	_, complete := missingShards(slices.DeleteFunc(slices.Clone(members), func(m log.ShardMember) bool { return m.Shard.Count != count }))
+	return complete
+}
+
+// watchOwnSet gives up the writer's role once leavesWritingToOthers has held for longer than a report counts.
+func (k *kafkaShard) watchOwnSet(ctx context.Context) error {
+	for since := time.Now(); clock.Sleep(ctx, reportEvery); {
+		if !k.leavesWritingToOthers() {
+			since = time.Now()
+		} else if time.Since(since) > silentAfter {
+			k.slog.Info("this node's set of shards is incomplete, so a member of a complete set becomes the writer")
+			k.member.Resign()
+		}
+	}
+	return nil
 }
 
 func (k *kafkaShard) alarms(ctx context.Context, v httpapi.Viewer, raise raiseAlarm) {
@@ -141,37 +194,66 @@ func (k *kafkaShard) sendClone(ctx context.Context, _ []byte, send func([]byte) 
 	if err := log.Recovering(k.ready); err != nil { // it may be reading the same records as the receiver would
 		return err
 	}
-	s, err := k.Snapshot(ctx)
+	s, c, err := k.takeClone(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := k.settleLacks(ctx, false); err != nil {
-		return err
+	return errors.Join(k.set.sendSnapshot(ctx, s, c, send, func() {}), s.Close())
+}
+
+// takeClone takes a snapshot of stores that lack nothing. The caller closes it.
+func (k *kafkaShard) takeClone(ctx context.Context) (*Snapshot, clone, error) {
+	s, err := k.Snapshot(ctx)
+	if err != nil {
+		return nil, clone{}, err
 	}
-	if len(k.reportStreams().Lost) > 0 {
-		return errs.New(errs.Corrupt, "it has lost rows of a stream")
+	if err = k.settleLacks(ctx, false); err == nil && len(k.reportStreams().Lost) > 0 {
+		err = errs.New(errs.Corrupt, "it has lost rows of a stream")
+	}
+	if err != nil {
+		return nil, clone{}, errors.Join(err, s.Close())
 	}
 	k.lacks.Lock()
-	c := clone{At: s.At.Position, Shard: k.config.Shard, Origin: k.dir.meta.origin, Gaps: maps.Clone(k.dir.meta.Gaps)}
-	k.lacks.Unlock()
-	return k.set.sendSnapshot(ctx, s, c, send, func() {})
+	defer k.lacks.Unlock()
+	return s, clone{At: s.At.Position, Shard: k.config.Shard, Origin: k.dir.meta.origin, Gaps: maps.Clone(k.dir.meta.Gaps), Split: k.split}, nil
 }
 
 // markSharded keeps servers without --cluster, and older releases, from writing the database.
-func (k *kafkaShard) markSharded(ctx context.Context) error {
+func (k *kafkaShard) markSharded(ctx context.Context, needed int) error {
 	return k.term().log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
-		if before, _ := strconv.Atoi(string(p.Values[shardedProperty])); before >= level {
+		if before, _ := strconv.Atoi(string(p.Values[shardedProperty])); before >= needed {
 			return nil, nil
 		}
-		return map[string][]byte{shardedProperty: []byte(strconv.Itoa(level))}, nil
+		return map[string][]byte{shardedProperty: []byte(strconv.Itoa(needed))}, nil
 	})
 }
 
-// cloneShard fills an empty directory from a running replica of its shard. Without one, the node reads the Kafka cluster from the beginning.
+// raiseLevel keeps older releases from joining once the database has a definition that they would read wrongly.
+func (k *kafkaShard) raiseLevel(ctx context.Context) error {
+	for checked := (*catalog.Snapshot)(nil); clock.Sleep(ctx, retainEvery); {
+		if snap := k.Catalog.Current(); snap == checked {
+			continue
+		} else if !slices.ContainsFunc(snap.Relations(), func(r *catalog.Relation) bool {
+			return r.Staged() || r.SharedTime || r.AppendOnly || r.Partitioner != ""
+		}) {
+			checked = snap
+		} else if k.markSharded(ctx, level) == nil {
+			break
+		}
+	}
+	<-ctx.Done()
+	return nil
+}
+
+// cloneShard fills an empty directory from a running replica of its shard, or else from a parent. It also replaces stores that began
+// empty and have never caught up, so that a start which was refused can be repeated.
 func (k *kafkaShard) cloneShard(ctx context.Context) error {
-	if k.dir.has("tables") || k.Log.End().IsZero() {
+	if k.dir.has("tables") && !k.dir.meta.Fresh || k.Log.End().IsZero() {
 		return nil
+	}
+	k.dir.meta.Fresh = true
+	if err := k.dir.writeMeta(); err != nil {
+		return err
 	}
 	defer k.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the node is joining a cluster").WithHint("It answers queries once it has copied the data."))()
 	others, err := k.member.Others(ctx)
@@ -190,16 +272,24 @@ func (k *kafkaShard) cloneShard(ctx context.Context) error {
 		if c.Shard != k.config.Shard || c.Origin != k.dir.meta.origin {
 			return errs.New(errs.Invalid, "the node at %s holds shard %v of %s, which is not this node's", other.Addresses.Cluster, c.Shard, c.Origin.Log)
 		}
-		if err := k.dir.completeClone(c); err != nil {
-			return err
-		}
-		if err := k.dir.installClone(); err != nil {
-			return err
-		}
-		for err = k.external.ReadCommitted(ctx); err == nil && k.Log.End().Less(c.At); err = k.external.ReadCommitted(ctx) {
-			clock.Sleep(ctx, admitPause) // the markers of the sender's last append are on their way
-		}
+		return k.install(ctx, c)
+	}
+	if err != nil {
 		return err
+	}
+	return k.splitFromParent(ctx, others)
+}
+
+// install makes a clone the node's stores, and reads the log's index up to the clone's Position.
+func (k *kafkaShard) install(ctx context.Context, c *clone) (err error) {
+	if err := k.dir.completeClone(c); err != nil {
+		return err
+	}
+	if err := k.dir.installClone(); err != nil {
+		return err
+	}
+	for err = k.external.ReadCommitted(ctx); err == nil && k.Log.End().Less(c.At); err = k.external.ReadCommitted(ctx) {
+		clock.Sleep(ctx, admitPause) // the markers of the sender's last append are on their way
 	}
 	return err
 }

@@ -67,6 +67,7 @@ func (s *shardSet) shardSelf() log.Member {
 type shardReport struct {
 	raft.Report
 	Shard   log.Shard    `json:"shard"`
+	Split   log.Split    `json:"split,omitzero"`
 	Serving bool         `json:"serving"`
 	Streams streamReport `json:"streams"`
 	// Member, ClusterID and End are for restored shards, which have no consumer group.
@@ -93,7 +94,7 @@ type reports struct {
 }
 
 func (s *shardSet) ownReport(ctx context.Context) shardReport {
-	r := shardReport{Shard: s.config.Shard, Member: s.shardSelf(), ClusterID: s.dir.meta.ClusterID, End: s.Log.End(),
+	r := shardReport{Shard: s.config.Shard, Split: s.dir.meta.Split, Member: s.shardSelf(), ClusterID: s.dir.meta.ClusterID, End: s.Log.End(),
 		Report: raft.Report{Age: s.replica.Age(), Notes: s.memberNotes()}, Streams: s.reportStreams()}
 	if log.Recovering(s.recovered) != nil {
 		return r
@@ -104,6 +105,7 @@ func (s *shardSet) ownReport(ctx context.Context) shardReport {
 	}
 	r.Lag = s.reports.lag.measure(time.Now(), s.Log.End(), r.Position)
 	r.Serving = log.Recovering(s.ready) == nil && s.replica.MayLogIn() == nil && r.Lag <= s.replica.maxAge
+	r.Serving = r.Serving && (s.traits.frozen || !s.awaitsPublications(s.dir.meta.Split))
 	return r
 }
 

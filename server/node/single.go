@@ -61,6 +61,7 @@ func (s *single) openBroker(cluster *broker.Cluster) (*broker.Broker, error) {
 		return nil, err
 	}
 	s.useLog(l)
+	l.Throttle(s.newThrottle())
 	s.files, s.broker = l, l
 	return l, nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 )
 
 // storeFolders are the stores of a data directory.
@@ -46,7 +46,7 @@ func (n *Node) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	s, err := n.dir.snapshot(ctx, n.Log, n.config.Log.Clock, func(ctx context.Context, to *dataDir) (log.Position, error) {
-		return n.Runner.Link(ctx, follow.Folders{Tables: to.dir("tables"), Views: to.dir("views"), Columnar: to.dir("columnar"), Circuits: to.dir("circuits")})
+		return n.Runner.Link(ctx, maintain.Folders{Tables: to.dir("tables"), Views: to.dir("views"), Columnar: to.dir("columnar"), Circuits: to.dir("circuits")})
 	})
 	if err != nil {
 		return nil, err

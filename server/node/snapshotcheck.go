@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/commits"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -22,7 +22,7 @@ import (
 // checkFiles is backup.Image.Check. It skips the indexes of segments and keys, which a server rebuilds when they are damaged.
 func (s *Snapshot) checkFiles(ctx context.Context, copied func(path string) bool) error {
 	in := func(folder string) string { return filepath.Join(s.Dir, folder) }
-	err := errors.Join(columnar.CheckFiles(ctx, in("columnar"), copied), follow.CheckpointDamage(vfs.Default, in("circuits")))
+	err := errors.Join(columnar.CheckFiles(ctx, in("columnar"), copied), maintain.CheckpointDamage(vfs.Default, in("circuits")))
 	if err == nil { // a server outlives damage in the mirrors of views, except in their manifest
 		err = columnar.CheckFiles(ctx, in("columnar/views"), func(string) bool { return false })
 	}

@@ -111,6 +111,8 @@ func tellTLS(h http.Handler) http.Handler {
 				state := s.ConnectionState()
 				r.TLS = &state
 			}
+		} else if c, ok := r.Context().Value(connKey{}).(*tunneledConn); ok {
+			r.TLS = c.Origin().TLS
 		}
 		h.ServeHTTP(w, r)
 	})

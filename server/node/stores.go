@@ -7,13 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -56,11 +57,11 @@ func (n *Node) openRowStores() error {
 }
 
 func (n *Node) openHeapsAndColumns() (err error) {
-	if n.Tables, err = heap.Open(n.budget.tables(heap.Options{Dir: n.dir.dir("tables"), Batch: n.config.Spill.Batch, Fatal: n.fatal})); err != nil {
+	if n.Tables, err = heap.Open(n.budget.tables(heap.Options{Dir: n.dir.dir("tables"), VerifyOld: n.config.VerifyReplacedRows, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, Fatal: n.fatal})); err != nil {
 		return n.unopened("tables", err)
 	}
 	n.onClose(n.Tables.Close)
-	if n.Views, err = heap.Open(n.budget.viewRows(heap.Options{Dir: n.dir.dir("views"), Batch: n.config.Spill.Batch, Fatal: n.fatal})); err != nil {
+	if n.Views, err = heap.Open(n.budget.viewRows(heap.Options{Dir: n.dir.dir("views"), WriteHeavy: true, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, Fatal: n.fatal})); err != nil {
 		return n.unopened("views", err)
 	}
 	n.onClose(n.Views.Close)
@@ -76,7 +77,11 @@ func (n *Node) unopened(folder string, err error) error {
 	if _, denied := errors.AsType[*fs.PathError](err); denied && !errors.Is(err, fs.ErrNotExist) || vfs.Scarce(err) {
 		return err
 	}
-	return errs.New(errs.KindOf(err), "opening %s: %w", folder, err).WithHint("%s", views.Remedy(n.dir.dir(folder)))
+	kind := errs.KindOf(err)
+	if errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "object size mismatch") { // Pebble does not mark these as corruption
+		kind = errs.Corrupt
+	}
+	return errs.New(kind, "opening %s: %w", folder, err).WithHint("%s", views.Remedy(n.dir.dir(folder)))
 }
 
 // removeStores renames each store away first, so that a crash leaves it whole or missing.
@@ -98,7 +103,7 @@ const fillingColumns = "circuits/filling-columns"
 
 // beginRebuild removes a checkpoint that does not belong to the stores. After a crash it would meet views that lack rows.
 func (n *Node) beginRebuild() error {
-	if saved, _ := follow.HasCheckpoint(vfs.Default, n.dir.dir("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
+	if saved, _ := maintain.HasCheckpoint(vfs.Default, n.dir.dir("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
 		if err := n.removeStores("circuits"); err != nil {
 			return err
 		}
@@ -116,7 +121,7 @@ func (n *Node) dropUnfinishedColumns() error {
 	if !n.dir.has(fillingColumns) {
 		return nil
 	}
-	if saved, err := follow.HasCheckpoint(vfs.Default, n.dir.dir("circuits")); saved || err != nil {
+	if saved, err := maintain.HasCheckpoint(vfs.Default, n.dir.dir("circuits")); saved || err != nil {
 		return err
 	}
 	return n.removeStores("columnar")
@@ -181,3 +186,6 @@ func (n *Node) proveCommits() error {
 
 // acceptsLoss reports whether the operator lets this start go on with what is left.
 func (n *Node) acceptsLoss() bool { return n.config.Cluster.AcceptLoss || n.dir.has(rebuildSignal) }
+
+// hasOlderMembers reports whether a member of the cluster runs an earlier release, which may copy this node's stores.
+func (n *Node) hasOlderMembers() bool { return log.HasOlderMembers(n.Log) }

@@ -113,8 +113,17 @@ func (k *overKafka) keyMarks(ctx context.Context, rel *catalog.Relation, t log.T
 
 // readsEarlierRows returns a view over a relation, or over its views, whose rows depend on what the relation held in the past; nil: none.
 func readsEarlierRows(snap *catalog.Snapshot, rel *catalog.Relation) *catalog.Relation {
-	seen := map[*catalog.Relation]bool{}
-	for todo := snap.Dependents(rel.ID); len(todo) > 0; todo = todo[1:] {
+	seen, todo := map[*catalog.Relation]bool{}, snap.Dependents(rel.ID)
+	for _, view := range snap.Relations() {
+		switch {
+		case !rel.Internal() || !view.Staged(): // a second stage reads the table of partial results
+		case view.AppendOnly && view.Expires():
+			return view
+		default:
+			todo = append(todo, snap.Dependents(view.ID)...)
+		}
+	}
+	for ; len(todo) > 0; todo = todo[1:] {
 		view := todo[0]
 		if view.Temporal || view.Final {
 			return view

@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicLong;
+import org.apache.flink.api.common.functions.OpenContext;
 import org.apache.flink.configuration.ConfigOption;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.legacy.table.connector.source.SourceFunctionProvider;
@@ -34,6 +35,7 @@ import org.apache.flink.types.RowKind;
 /**
  * Flink SQL over rows in memory. Arguments: the directory of TABLE.tsv, and the parallelism. Each line of input is a statement;
  * its answer is a line "nanoseconds cpu-nanoseconds rows". The time runs from the first row read to the end of the last sink.
+ * With another connector's source it runs from the opening of the first sink. A property flink.NAME sets an option.
  */
 public class FlinkPeer implements DynamicTableSourceFactory, DynamicTableSinkFactory {
   static final Map<String, List<RowData>> tables = new HashMap<>();
@@ -54,6 +56,11 @@ public class FlinkPeer implements DynamicTableSourceFactory, DynamicTableSinkFac
         "table.optimizer.distinct-agg.split.enabled", "true"));
     for (String address : List.of("rest.address", "rest.bind-address", "jobmanager.bind-host", "taskmanager.bind-host", "taskmanager.host")) {
       settings.setString(address, "127.0.0.1");
+    }
+    for (String name : System.getProperties().stringPropertyNames()) {
+      if (name.startsWith("flink.")) {
+        settings.setString(name.substring("flink.".length()), System.getProperty(name));
+      }
     }
     TableEnvironment flink = TableEnvironment.create(settings);
     BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
@@ -151,6 +158,12 @@ public class FlinkPeer implements DynamicTableSourceFactory, DynamicTableSinkFac
     public SinkRuntimeProvider getSinkRuntimeProvider(DynamicTableSink.Context context) { return SinkFunctionProvider.of(this); }
     public DynamicTableSink copy() { return this; }
     public String asSummaryString() { return "sink"; }
+
+    public void open(OpenContext context) {
+      if (tables.isEmpty() && began.compareAndSet(0, System.nanoTime())) {
+        cpuBegan = cpu();
+      }
+    }
 
     public void invoke(RowData row) {
       count += row.getRowKind() == RowKind.INSERT || row.getRowKind() == RowKind.UPDATE_AFTER ? 1 : -1;

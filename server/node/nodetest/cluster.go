@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 )
 
 // patience bounds every wait for a cluster. It is for loaded machines: no test measures time by it.
@@ -94,13 +94,24 @@ func (c *Cluster) Add(t testing.TB, follows bool) *Member {
 	return m
 }
 
+// Move kills all members, and starts them on new addresses. Each has those before it in --join.
+func (c *Cluster) Move(t testing.TB) {
+	t.Helper()
+	old := c.Members
+	killAll(t, old)
+	c.Members, c.subnet = nil, newSubnet()
+	for _, m := range old {
+		c.Add(t, m.spec.Follow)
+	}
+}
+
 func newSubnet() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256)) }
 
 // newMember returns a member free ports of a host.
 func newMember(t testing.TB, s memberSpec, host string) *Member {
 	t.Helper()
 	var reserved []net.Listener
-	for _, address := range []*string{&s.Cluster, &s.Kafka, &s.PG, &s.HTTP, &s.Control} {
+	for _, address := range []*string{&s.Cluster, &s.Kafka, &s.PG, &s.PGLeader, &s.HTTP, &s.Control} {
 		ln, err := net.Listen("tcp", host+":0")
 		if err != nil {
 			t.Fatal(err)
@@ -207,7 +218,7 @@ func (c *Cluster) Check(t testing.TB) {
 		}
 		m.Signal(syscall.SIGCONT)
 	}
-	digests := make([][]follow.Checked, len(members))
+	digests := make([][]maintain.Checked, len(members))
 	Until(t, "the digests of all members", func() bool {
 		for _, m := range members {
 			m.Await(t)
@@ -224,8 +235,8 @@ func (c *Cluster) Check(t testing.TB) {
 	})
 	for i, m := range members {
 		if !slices.Equal(digests[i], digests[0]) {
-			only := func(a, b []follow.Checked) []follow.Checked {
-				return slices.DeleteFunc(slices.Clone(a), func(d follow.Checked) bool { return slices.Contains(b, d) })
+			only := func(a, b []maintain.Checked) []maintain.Checked {
+				return slices.DeleteFunc(slices.Clone(a), func(d maintain.Checked) bool { return slices.Contains(b, d) })
 			}
 			t.Errorf("the %v has %+v, and the %v has %+v", m, only(digests[i], digests[0]), members[0], only(digests[0], digests[i]))
 		}

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
@@ -26,6 +28,7 @@ const memberEnv = "MIRACLEDB_NODETEST_MEMBER"
 type memberSpec struct {
 	Data, Messages                    string
 	Cluster, Kafka, PG, HTTP, Control string
+	PGLeader                          string
 	Proxy                             string
 	Join                              []string
 	Follow                            bool
@@ -34,6 +37,8 @@ type memberSpec struct {
 	Brokers []string
 	Name    string
 	Shard   log.Shard `json:",omitzero"`
+	// Lake is the Iceberg catalog, unless the Variant names another.
+	Lake string
 	// Cert, Key and Authority are the files of TLS between the nodes.
 	Cert, Key, Authority string
 }
@@ -63,6 +68,15 @@ type Member struct {
 }
 
 func (m *Member) String() string { return "member at " + m.Cluster }
+
+// LeaderDSN names the member's --pg-leader.
+func (m *Member) LeaderDSN() string { return dsn(m.spec.PGLeader) }
+
+// ConnectToLeader opens a connection to the member's --pg-leader, which is closed when the test ends.
+func (m *Member) ConnectToLeader(t testing.TB) *pgx.Conn {
+	t.Helper()
+	return connect(t, m.spec.PGLeader)
+}
 
 // Start launches a member that is not running, and does not wait until it is ready.
 func (m *Member) Start(t testing.TB) {
@@ -191,8 +205,11 @@ func serveMember(text string) error {
 	}
 	if spec.Brokers == nil && !spec.Shard.IsZero() {
 		c.Shard, c.ClusterDial = spec.Shard, nil
+	} else {
+		c.PGLeader = at(spec.PGLeader)
 	}
 	c.ClusterTLS.Cert, c.ClusterTLS.Key, c.ClusterTLS.ClientCA = spec.Cert, spec.Key, spec.Authority
+	c.Iceberg.Catalog = spec.Lake
 	spill(&c)
 	variants[spec.Variant](&c)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)

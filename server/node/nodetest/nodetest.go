@@ -25,6 +25,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
+	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/sql/duck"
 )
@@ -52,7 +53,17 @@ func Main(m *testing.M) {
 // spillEnv makes servers of tests put to disk what others hold in memory, so that any test is one of large transactions too.
 const spillEnv = "MIRACLEDB_TEST_SPILL"
 
+// DividedEnv makes the circuits of all servers take each change in pieces, partition any state, and save it after a few records.
+// The servers are also ready before their views.
+const DividedEnv = "MIRACLEDB_TEST_DIVIDED"
+
 func spill(c *node.Config) {
+	c.VerifyReplacedRows = true
+	if os.Getenv(DividedEnv) != "" && c.Spill == (node.Spill{}) {
+		c.Spill = node.Spill{Checkpoint: 20, Circuit: circuit.Sizes{Piece: 2000, Partition: 1}}
+		c.RecoveryPatience = time.Nanosecond
+	}
+	c.RecoveryPatience = cmp.Or(c.RecoveryPatience, time.Hour) // what a test finds after a start must not depend on the machine's load
 	if os.Getenv(spillEnv) != "" && c.Spill == (node.Spill{}) {
 		c.Spill = node.Spill{Transaction: 1, Tick: 1, Batch: 1000, State: true}
 	}

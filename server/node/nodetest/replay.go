@@ -10,7 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -33,7 +33,7 @@ func (s *Server) CheckReplay(t testing.TB) {
 		return
 	}
 	at, snap := held.Value.At, held.Value.Catalog
-	live, err := follow.Digests(ctx, held.Value)
+	live, err := maintain.Digests(ctx, held.Value)
 	if err := errors.Join(err, held.Release()); err != nil {
 		t.Errorf("reading the server's relations: %v", err)
 		return
@@ -80,7 +80,7 @@ func (s *Server) replayable(snap *catalog.Snapshot, rel *catalog.Relation) bool 
 	for i := range topic.Partitions {
 		b, err := s.Log.Bounds(log.Partition{Topic: topic.ID, Index: i})
 		declared := int(i) < len(rel.Starts) && b.Start == rel.Starts[i]
-		if err != nil || b.Start > 0 && !declared || b.Clean > b.Start && rel.Kind == catalog.Stream {
+		if err != nil || b.Start > 0 && !declared || b.Clean > b.Start && rel.AsTable().Kind == catalog.Stream {
 			return false
 		}
 	}

@@ -29,6 +29,8 @@ type Sharded struct {
 	Variant Variant
 	// Authority, if set, gives those nodes certificates for TLS between them.
 	Authority *testenv.Authority
+	// Lake is their Iceberg catalog.
+	Lake string
 
 	dir, subnet string
 }
@@ -60,7 +62,7 @@ func (c *Sharded) Add(t testing.TB, shard string) *Member {
 // AddOn is Add on a given directory.
 func (c *Sharded) AddOn(t testing.TB, shard, data string) *Member {
 	t.Helper()
-	s := memberSpec{Data: data, Messages: filepath.Join(c.dir, fmt.Sprint("messages", len(c.Nodes)+1)), Variant: c.Variant, Brokers: c.Kafka.Brokers, Name: c.Name}
+	s := memberSpec{Data: data, Messages: filepath.Join(c.dir, fmt.Sprint("messages", len(c.Nodes)+1)), Variant: c.Variant, Brokers: c.Kafka.Brokers, Name: c.Name, Lake: c.Lake}
 	var err error
 	if s.Shard, err = log.ParseShard(shard); err != nil {
 		t.Fatal(err)

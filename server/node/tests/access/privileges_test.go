@@ -153,7 +153,7 @@ var functionRules = func() map[string]string {
 		pg_timezone_abbrevs regexp_matches regexp_split_to_table pg_timezone_names pg_listening_channels jsonb_each jsonb_array_elements
 		pg_partition_ancestors jsonb_array_elements_text jsonb_object_keys jsonb_each_text json_array_elements json_object_keys json_each json_each_text
 		json_array_elements_text string_to_table _pg_expandarray dicom_frames ner sentiment format_date
-		uuid_generate_v1 uuid_generate_v1mc uuid_generate_v4 gen_random_bytes undo_transaction`) {
+		uuid_generate_v1 uuid_generate_v1mc uuid_generate_v4 gen_random_bytes jsonb_populate_recordset jsonb_path_query jsonb_path_query_tz undo_transaction expect_no_events`) {
 		rules[name] = ""
 	}
 	for name := range refusedFunctions {
@@ -164,6 +164,7 @@ var functionRules = func() map[string]string {
 
 // refusedFunctions are for superusers and owners. Each has an argument.
 var refusedFunctions = map[string]string{"create_restore_point": "'any'", "verify_subscription": "'any'", "resync_table": "1259", "replay_dead_letters": "'outgoing'", "discard_dead_letters": "'outgoing'",
+	"erase_key": "1259, 'x'", "erasures": "1259", "erasure_status": "1",
 	"check_relation": "1259", "repair_relation": "1259", "table_transactions": "1259", "undo_table": "1259, '1/1'", "undo_tables": "'{1259}', '1/1'", "pg_stat_statements_reset": "0, 0, 0"}
 
 func (v *vault) checkFunctions(t *testing.T) {

@@ -87,17 +87,18 @@ var leaderStatements = []string{"INSERT INTO keyless VALUES (2)", "UPDATE keyles
 	"CREATE TABLE u (n int)", "CREATE TEMP TABLE u (n int)", "SELECT 1 INTO u", "CREATE INDEX ON keyless (n)", "ALTER TABLE keyless ADD m int", "DROP TABLE keyless",
 	"CREATE MATERIALIZED VIEW u AS TABLE keyless", "REFRESH MATERIALIZED VIEW vault.live", "COMMENT ON TABLE keyless IS 'x'", "CREATE TYPE u AS ENUM ('a')",
 	"CREATE ROLE u", "ALTER ROLE nobody PASSWORD 'x'", "ALTER ROLE nobody SET work_mem = 100", "GRANT SELECT ON keyless TO nobody", "GRANT reader TO nobody",
+	"CREATE FUNCTION u() RETURNS int RETURN 1", "CREATE TYPE u AS (n int)", "DO 'BEGIN DELETE FROM keyless; END'",
 	"CREATE DATABASE u", "ALTER SEQUENCE vault.serial RESTART", "CREATE PUBLICATION u FOR TABLE keyless", "CALL retry_rejected('vault.cards')",
 	"CREATE SUBSCRIPTION u CONNECTION 'host=source.invalid' PUBLICATION p WITH (connect = false)", "LISTEN c", "NOTIFY c"}
 
 var followerStatements = []string{"TABLE vault.live", "SELECT count(*) FROM vault.payments", "TABLE vault.serial", "TABLE pg_sequences", "TABLE miracledb_subscriptions",
 	"TABLE miracledb_publications", "EXPLAIN DELETE FROM keyless", "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK keyless IN ACCESS SHARE MODE; TABLE keyless; COMMIT",
 	"BEGIN; DECLARE c CURSOR FOR TABLE keyless; FETCH c; COMMIT", "UNLISTEN *", "DISCARD ALL", "SELECT * FROM changes('vault.cards', snapshot => true, follow => false)",
-	"BEGIN; SET LOCAL miracledb.read = latest; TABLE keyless; COMMIT", "SELECT verify_view('vault.live')"}
+	"DO 'BEGIN PERFORM FROM keyless; END'", "BEGIN; SET LOCAL miracledb.read = latest; TABLE keyless; COMMIT", "SELECT verify_view('vault.live')"}
 
 func needsLeader(call string) bool {
 	return slices.ContainsFunc([]string{"nextval", "setval", "pg_notify", "txid_current(", "pg_current_xact_id(", "advisory_lock", "advisory_xact_lock", "log_root()", "log_consistency(",
-		"resync_table", "verify_subscription", "create_restore_point", "repair_relation", "undo_table", "undo_tables", "undo_transaction"},
+		"resync_table", "verify_subscription", "create_restore_point", "repair_relation", "erase_key", "undo_table", "undo_tables", "undo_transaction"},
 		func(name string) bool { return strings.Contains(call, name) })
 }
 
@@ -114,7 +115,7 @@ func volatileCalls(t *testing.T, c *pgx.Conn) (calls []string) {
 				args = append(args, "NULL")
 			}
 		}
-		if name != "pg_is_wal_replay_paused" { // an error on the leader alone
+		if name != "pg_is_wal_replay_paused" && !strings.HasPrefix(name, "pg_current_wal_") { // errors in one role alone, as in PostgreSQL
 			calls = append(calls, `SELECT `+name+"("+strings.Join(args, ", ")+")")
 		}
 	}

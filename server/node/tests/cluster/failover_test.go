@@ -120,9 +120,9 @@ func TestLogReplication(t *testing.T) {
 	nodetest.Expect(t, followers[0].Connect(t), fixture.ReadsLatest+"; SELECT n || 'x' FROM retyped", "1x")
 	nodetest.Refused(t, reader, "TABLE retyped", "40001")
 
-	// An HTTP client is sent on to the leader.
+	// A follower answers an HTTP write without a redirect.
 	resp, err := http.Post("http://"+followers[1].HTTP+"/v1/query", "application/json", strings.NewReader(`{"sql": "INSERT INTO written VALUES (-3)"}`))
-	if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusOK || resp.Request.URL.Host != leader.HTTP {
+	if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusOK || resp.Request.URL.Host != followers[1].HTTP {
 		t.Errorf("a write through a follower: %v, %v", resp, err)
 	}
 
@@ -130,7 +130,7 @@ func TestLogReplication(t *testing.T) {
 	replica := cluster.Add(t, true)
 	replica.Await(t)
 	followers[0].Kill()
-	nodetest.Exec(t, c, "INSERT INTO written VALUES (-4)")
+	nodetest.Exec(t, c, "CREATE USER plain", "INSERT INTO written VALUES (-4)")
 	nodetest.Expect(t, replica.Connect(t), fixture.ReadsLatest+"; TABLE written_count", "4")
 	followers[1].Kill()
 	if _, err := c.Exec(t.Context(), "INSERT INTO written VALUES (-5)"); nodetest.OutcomeOf(err) == nodetest.Acknowledged {
@@ -143,7 +143,7 @@ func TestLogReplication(t *testing.T) {
 		status, answer := fixture.Ask(leader.HTTP, "GET", "/v1/health", "")
 		return status == http.StatusOK && strings.Contains(answer, "has no leader") && strings.Contains(answer, "has not caught up")
 	})
-	if _, err := pgx.Connect(t.Context(), leader.DSN()); fixture.StateOfError(err) != "57P03" {
+	if _, err := pgx.Connect(t.Context(), leader.DSN()+"&user=plain"); fixture.StateOfError(err) != "57P03" {
 		t.Errorf("a login without a leader: %v", err)
 	}
 	followers[0].Start(t)
@@ -157,7 +157,7 @@ func TestTermAdvancement(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Variant: briefAge})
 	old := cluster.Leader(t)
 	open, committing, reading, term := old.Connect(t), old.Connect(t), old.Connect(t), old.View().Term
-	nodetest.Exec(t, open, createWritten, "BEGIN; INSERT INTO written VALUES (1)")
+	nodetest.Exec(t, open, createWritten, "CREATE USER plain", "BEGIN; INSERT INTO written VALUES (1)")
 	nodetest.Exec(t, reading, fixture.ReadsLatest)
 	cluster.Isolate(old)
 	var cutOff sync.WaitGroup
@@ -175,7 +175,7 @@ func TestTermAdvancement(t *testing.T) {
 		t.Fatalf("after term %d the old leader sees %+v, and the new one %+v", term, v, next.View())
 	}
 	nodetest.Until(t, "the old leader to refuse logins", func() bool {
-		c, err := pgx.Connect(t.Context(), old.DSN())
+		c, err := pgx.Connect(t.Context(), old.DSN()+"&user=plain")
 		if err == nil {
 			_ = c.Close(t.Context())
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
-	"github.com/miracledb/miracledb/server/runner/follow"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -58,7 +58,7 @@ func (p leaderAndShadow) stopped(at log.Position, view string) string {
 	p.t.Helper()
 	list, err := p.shadow.runner.DigestsAt(p.t.Context(), at)
 	fixture.MustSucceed(p.t, err)
-	return list[slices.IndexFunc(list, func(c follow.Checked) bool { return c.ID == p.relation(view).ID })].Stopped
+	return list[slices.IndexFunc(list, func(c maintain.Checked) bool { return c.ID == p.relation(view).ID })].Stopped
 }
 
 const (
@@ -78,7 +78,7 @@ func TestMemberRetriesAStoppedView(t *testing.T) {
 	p.shadow.memory = &limit.Pool{Name: "views", Size: 2 * limit.MiB}
 	p.shadow.start(t)
 	before := p.cut()
-	during := p.cut("INSERT INTO t SELECT i, repeat(i::text, 300) FROM generate_series(1000, 4000) i")
+	during := p.cut("INSERT INTO t VALUES (1000, 'b'), (1001, 'c'), (1002, repeat('d', 3600000))") // one row cannot be taken in pieces
 	if why := p.stopped(during, "m"); !strings.Contains(why, "out of memory") {
 		t.Fatalf("the view is stopped by %q", why)
 	}

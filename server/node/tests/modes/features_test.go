@@ -2,8 +2,11 @@ package modes_test
 
 import (
 	"fmt"
+	"net/http"
 	"path/filepath"
+	"strings"
 
+	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
@@ -26,6 +29,23 @@ var features = []feature{
 		x.expect("1", "SELECT id FROM @ WHERE v = 'c'")
 		x.expect("2", "SELECT count(*) FROM @")
 	}},
+	{name: "serializable reads", run: func(x *trial) {
+		x.write("CREATE TABLE @ (k int) WITH (append_only)", "CREATE TABLE @_notes (n int)")
+		c := x.writer.Connect(x.t)
+		for range 5 {
+			for value, outcome := range map[string]string{`{"k": 1}`: "40001", `{"k": 2}`: ""} {
+				nodetest.Exec(x.t, c, "BEGIN ISOLATION LEVEL SERIALIZABLE", x.expand("INSERT INTO @_notes SELECT count(*) FROM @ WHERE k = 1"))
+				x.produce("", value)
+				fixture.WantOutcomes(x.t, c, "COMMIT", outcome)
+			}
+		}
+	}},
+	{name: "aggregates before a join", run: func(x *trial) {
+		x.write("CREATE TABLE @ (k int, n int) WITH (append_only)", "CREATE TABLE @_d (k int PRIMARY KEY, g int)", "INSERT INTO @_d VALUES (1, 1), (2, 2)",
+			"CREATE MATERIALIZED VIEW @_v AS SELECT g, sum(n), max(n) FROM @ JOIN @_d USING (k) GROUP BY g", "INSERT INTO @ VALUES (1, 1), (1, 2), (2, 4), (3, 8)",
+			"UPDATE @_d SET g = 1")
+		x.expect("1|7|4", "SELECT * FROM @_v")
+	}},
 	{name: "sequences", run: func(x *trial) {
 		x.write("CREATE TABLE @ (id serial PRIMARY KEY)", "INSERT INTO @ DEFAULT VALUES", "INSERT INTO @ DEFAULT VALUES")
 		x.expect("1\n2", "SELECT id FROM @ ORDER BY id")
@@ -39,10 +59,31 @@ var features = []feature{
 			"BEGIN", "TRUNCATE @", "INSERT INTO @ VALUES (2, 'c')", "COMMIT")
 		x.expect("2|c|1", "SELECT * FROM @, @_count")
 	}},
+	{name: "triggers", run: func(x *trial) {
+		x.write(createTable, "CREATE FUNCTION @_mark() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN NEW.v := NEW.v || '!'; RETURN NEW; END$$",
+			"CREATE TRIGGER mark BEFORE INSERT ON @ FOR EACH ROW EXECUTE FUNCTION @_mark()", "INSERT INTO @ VALUES (1, 'sql')")
+		x.produce("2", `{"id": 2, "v": "record"}`)
+		x.await("sql!\nrecord", "SELECT v FROM @ ORDER BY id")
+	}},
+	{name: "functions in views", run: func(x *trial) {
+		x.write(createStream, "CREATE FUNCTION @_step(s int, n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN n - s; END'",
+			"CREATE AGGREGATE @_fold(int) (SFUNC = @_step, STYPE = int, INITCOND = 0)",
+			"CREATE MATERIALIZED VIEW @_states AS SELECT k, @_fold(n ORDER BY n) AS s FROM @ GROUP BY k", fillStream)
+		x.expect("320", "SELECT sum(s) FROM @_states")
+		x.expect("3080|40", "SELECT sum(@_step(1, n)), @_fold(n ORDER BY n) FROM @")
+	}},
 	{name: "produced rows", run: func(x *trial) {
 		x.write(createTable)
 		x.produce("1", `{"id": 1, "v": "old"}`, "1", `{"id": 1, "v": "new"}`)
 		x.await("1|new", "TABLE @")
+	}},
+	{name: "copies and writes by key", run: func(x *trial) {
+		x.write(createStream, strings.Replace(createTable, "@", "@_t", 1), "INSERT INTO @_t SELECT i, 'a' FROM generate_series(1, 6000) i", "UPDATE @_t SET v = 'bb' WHERE id = 7", "DELETE FROM @_t WHERE id = 8")
+		x.copyIn("COPY @ FROM STDIN", strings.Repeat("a\t1\t2026-01-01\nb\t2\t2026-01-01\n", 1000))
+		x.expect("3000", "SELECT sum(n) FROM @")
+		x.expect("5999|6000", "SELECT count(*), sum(length(v)) FROM @_t")
+		x.copyIn("COPY @_t FROM STDIN", "0\tc\n-1\td\n")
+		x.expect("-1|d\n0|c", "SELECT * FROM @_t WHERE id < 1 ORDER BY id")
 	}},
 	{name: "produced events", run: func(x *trial) {
 		x.write(createStream)
@@ -54,11 +95,28 @@ var features = []feature{
 		x.request(x.writer, "POST /v1/append", `{"records": [{"topic": "@", "key": "a", "value": {"k": "a", "n": 5, "ts": "2026-01-01T00:00:00Z"}}]}`, "position")
 		x.expect("a|5", "SELECT k, n FROM @")
 	}},
+	{name: "writes through a follower", refusals: map[string]string{kafkaFollower: "needs the leader"}, run: func(x *trial) {
+		x.request(x.reader, "POST /v1/query", `{"sql": "CREATE TABLE @ AS SELECT pg_current_wal_lsn() AS lsn"}`, "SELECT 1")
+		x.expect("t", "SELECT coalesce(pg_last_wal_replay_lsn(), pg_current_wal_lsn()) > lsn FROM @")
+	}},
+	{name: "hidden columns of streams", run: func(x *trial) {
+		x.write(strings.Replace(createStream, "append_only", "append_only, system_columns", 1), fillStream)
+		x.expect("80|80|1", "SELECT count(DISTINCT _offset * 4 + _partition), count(_timestamp), count(DISTINCT _position) FROM @")
+	}},
+	{name: "keyed streams", refusals: map[string]string{kafkaFollower: "not supported with --brokers", shards: "not supported with --brokers"}, run: func(x *trial) {
+		x.write("CREATE TABLE @ (k text, n int) WITH (append_only, key = 'k')", "INSERT INTO @ VALUES ('a', 1)")
+		x.produce("a", `{"n": 2}`)
+		x.await("1|1\n2|2", "SELECT n, _revision FROM @ WHERE k = 'a' ORDER BY 2")
+	}},
+	{name: "erasure", refusals: map[string]string{kafkaFollower: "not supported with --brokers", shards: "not supported with --brokers"}, run: func(x *trial) {
+		x.write(createTable, "INSERT INTO @ VALUES (1, 'a'), (2, 'b')", "SELECT erase_key('@', 1)")
+		x.expect("2|1", "SELECT id, erasures('@')->0->>'rows' FROM @")
+	}},
 	{name: "views of streams", run: func(x *trial) {
 		x.write(createStream, createTotals, "CREATE MATERIALIZED VIEW @_all AS SELECT count(*) FROM @", fillStream)
 		x.expect("8|3160|80", "SELECT count(*), sum(n), (TABLE @_all) FROM @_totals")
 	}},
-	{name: "views over merged views", refusals: map[string]string{shards: "cannot be maintained by the shards"}, run: func(x *trial) {
+	{name: "views over merged views", run: func(x *trial) {
 		x.write(createStream, "CREATE MATERIALIZED VIEW @_parity AS SELECT n % 2 AS odd, count(*) FROM @ GROUP BY 1",
 			"CREATE MATERIALIZED VIEW @_most AS SELECT max(count) FROM @_parity", fillStream)
 		x.expect("40", "TABLE @_most")
@@ -67,15 +125,24 @@ var features = []feature{
 		x.write(createStream, fmt.Sprintf(fixture.CreateFinal, "@_minutes", "SELECT k, window_start, count(*) FROM tumble(@, ts, '1 minute') GROUP BY 1, 2"), fillStream, passFirstMinute)
 		x.await("60", "SELECT sum(count) FROM @_minutes")
 	}},
+	{name: "final windows over all keys", run: func(x *trial) {
+		x.write(createStream, fmt.Sprintf(fixture.CreateFinal, "@_minutes", "SELECT window_start, count(*) FROM tumble(@, ts, '1 minute') GROUP BY 1"))
+		x.subscribe("@_minutes", func() { x.write(fillStream, passFirstMinute) }, `"60"`)
+	}},
 	{name: "final window functions", run: func(x *trial) {
 		x.write(createStream, fmt.Sprintf(fixture.CreateFinal, "@_steps", "SELECT k, n - lag(n) OVER (PARTITION BY k ORDER BY ts) AS step FROM @"), fillStream, passFirstMinute)
 		x.await("72|8", "SELECT count(step), max(step) FROM @_steps")
 	}},
-	{name: "chains of final views", refusals: map[string]string{shards: "needs windows that a watermark closes"}, run: func(x *trial) {
+	{name: "chains of final views", run: func(x *trial) {
 		x.write(createStream, "CREATE MATERIALIZED VIEW @_even AS SELECT * FROM @ WHERE n % 2 = 0",
 			fmt.Sprintf(fixture.CreateFinal, "@_tens", "SELECT k, window_start AS ts, count(*) FROM tumble(@_even, ts, '10 seconds') GROUP BY 1, 2"),
 			fmt.Sprintf(fixture.CreateFinal, "@_minutes", "SELECT k, window_start, sum(count) FROM tumble(@_tens, ts, '1 minute') GROUP BY 1, 2"), fillStream, passFirstMinute)
 		x.await("30", "SELECT sum(sum) FROM @_minutes")
+	}},
+	{name: "views that select by one column", run: func(x *trial) {
+		x.write(createStream, "CREATE MATERIALIZED VIEW @_one AS SELECT sum(n) FROM @ WHERE k = 'k1'",
+			"CREATE MATERIALIZED VIEW @_two AS SELECT sum(n) FROM @ WHERE k IN ('k1', 'k2')", fillStream)
+		x.expect("370|750", "SELECT * FROM @_one, @_two")
 	}},
 	{name: "late rows", run: func(x *trial) {
 		x.write(createStream, "CREATE MATERIALIZED VIEW @_late AS SELECT * FROM late_rows(@)", passFirstMinute)
@@ -86,15 +153,38 @@ var features = []feature{
 		x.write(createTable)
 		x.subscribe("@", func() { x.write("INSERT INTO @ VALUES (1, 'changed')") }, "changed")
 	}},
-	{name: "subscriptions to views of streams", refusals: map[string]string{shards: ofShardedRelations}, run: func(x *trial) {
+	{name: "subscriptions to views of streams", run: func(x *trial) {
 		x.write(createStream, createTotals)
 		x.subscribe("@_totals", func() { x.write(fillStream) }, `"k7"`)
+	}},
+	{name: "logins of pages", run: func(x *trial) {
+		x.expect("1", "SELECT 1") // the reader has caught up
+		login, err := http.Post("http://"+x.writer.HTTP+"/v1/login", "application/json", strings.NewReader(`{"user": "miracledb"}`))
+		fixture.MustSucceed(x.t, err)
+		defer login.Body.Close()
+		cookie, _, _ := strings.Cut(login.Header.Get("Set-Cookie"), ";")
+		if me := fixture.MustAsk(x.t, x.reader.HTTP, "GET", "/v1/me", "", "Cookie", cookie); !strings.Contains(me, "session") {
+			x.t.Errorf("the reader takes the writer's cookie for %s", me)
+		}
+	}},
+	{name: "live queries of tables", run: func(x *trial) {
+		x.write(createTable, "CREATE VIEW @_pairs AS SELECT count(*) FROM @ a, @ b")
+		x.subscribe("@_pairs", func() { x.write("INSERT INTO @ VALUES (1, 'a'), (2, 'b')") }, `{"count":"4"}`)
+	}},
+	{name: "live queries of views of streams", refusals: map[string]string{shards: ofShardedRelations}, run: func(x *trial) {
+		x.write(createStream, createTotals, "CREATE VIEW @_keys AS SELECT DISTINCT k FROM @_totals")
+		x.subscribe("@_keys", func() { x.write(fillStream) }, `"k7"`)
+	}},
+	{name: "policies of materialized views", run: func(x *trial) {
+		x.write(createStream, "CREATE MATERIALIZED VIEW @_keys AS SELECT upper(k) AS k, count(*) FROM @ GROUP BY 1", fillStream, "CREATE ROLE @", "GRANT SELECT ON @_keys TO @",
+			"ALTER MATERIALIZED VIEW @_keys ENABLE ROW LEVEL SECURITY", "CREATE POLICY p ON @_keys USING (k = 'K7' AND count > 0)")
+		x.expect("K7", "SELECT FROM @_keys", "SET ROLE @", "SELECT k FROM @_keys")
 	}},
 	{name: "publications of tables", run: func(x *trial) {
 		x.write(createTable, "CREATE PUBLICATION @ FOR TABLE @ WITH (topic = '@_out')", "INSERT INTO @ VALUES (1, 'published')")
 		x.consume("@_out", "published")
 	}},
-	{name: "publications of views of streams", refusals: map[string]string{shards: ofShardedRelations}, run: func(x *trial) {
+	{name: "publications of views of streams", run: func(x *trial) {
 		x.write(createStream, createTotals, "CREATE PUBLICATION @ FOR TABLE @_totals WITH (topic = '@_out')", fillStream)
 		x.consume("@_out", `"k7"`)
 	}},
@@ -107,6 +197,12 @@ var features = []feature{
 	{name: "row security", run: func(x *trial) {
 		x.write(createStream, fillStream, "CREATE ROLE @", "GRANT SELECT ON @ TO @", "ALTER TABLE @ ENABLE ROW LEVEL SECURITY", "CREATE POLICY p ON @ USING (n < 10)")
 		x.expect("10", "TABLE @", "SET ROLE @", "SELECT count(*) FROM @")
+	}},
+	{name: "watermarks through views", run: func(x *trial) {
+		x.write(createStream, "CREATE MATERIALIZED VIEW @_even AS SELECT n, ts FROM @ WHERE n % 2 = 0",
+			"CREATE MATERIALIZED VIEW @_minutes WITH (emit = 'on_window_close') AS SELECT window_start, count(*) FROM tumble(@_even, ts, '1 minute') GROUP BY 1",
+			fillStream, passFirstMinute)
+		x.await("30", "SELECT count FROM @_minutes")
 	}},
 	{name: "backups", run: func(x *trial) {
 		x.request(x.reader, "POST /v1/backups", fmt.Sprintf(`{"repo": %q}`, "file://"+x.t.TempDir()), `"backup":`)

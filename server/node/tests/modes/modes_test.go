@@ -202,3 +202,10 @@ func (x *trial) consume(topic, part string) {
 		return found
 	})
 }
+
+// copyIn runs a COPY FROM STDIN on the writer.
+func (x *trial) copyIn(statement, data string) {
+	if x.err == nil {
+		_, x.err = x.writer.Connect(x.t).PgConn().CopyFrom(x.t.Context(), strings.NewReader(data), x.expand(statement))
+	}
+}

@@ -254,3 +254,39 @@ func wantDamage(t *testing.T, c *pgx.Conn, query, folder string) {
 		t.Errorf("%s: %s", query, fixture.ErrorText(err))
 	}
 }
+
+func TestFullDiskDuringIndexFillAndSpill(t *testing.T) {
+	t.Parallel()
+	disk := mountSmallDisk(t)
+	config := disk.config()
+	config.Spill = node.Spill{Transaction: 64 * limit.KiB, Batch: 64 * limit.KiB}
+	s := nodetest.StartWith(t, config)
+	c, other := s.Connect(t), s.Connect(t)
+	const load = "INSERT INTO big SELECT i, repeat(md5(i::text), 3) FROM generate_series(1, 100000) i"
+	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, v text)", load, "CHECKPOINT", "BEGIN")
+	awaitBallast(t, s)
+	empty := disk.fill(t, 0)
+	fixture.WantOutcomes(t, c, "UPDATE big SET v = v || '!'", "53100", "ROLLBACK", "")
+	empty()
+	until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "UPDATE big SET v = 'y' WHERE id = 1") == "" })
+
+	// The log's reserve leaves room for the commit, and none for the entries.
+	empty = disk.fill(t, 18*limit.MiB)
+	defer empty()
+	outcome := make(chan error, 1)
+	go func() {
+		_, err := c.Exec(t.Context(), "CREATE INDEX ON big ((v || encode(sha512(v::bytea), 'hex') || encode(sha384(v::bytea), 'hex')))")
+		outcome <- err
+	}()
+	nodetest.Eventually(t, other, "SELECT count(*) FROM pg_stat_progress_create_index", "1")
+	until(t, "the cancel request has ended the wait", func() bool {
+		_ = c.PgConn().CancelRequest(t.Context())
+		return len(outcome) > 0
+	})
+	if err := <-outcome; err == nil || !strings.Contains(err.Error(), "while the disk is full") {
+		t.Errorf("the canceled CREATE INDEX: %v", err)
+	}
+	empty()
+	until(t, "writes go on", func() bool { return fixture.Outcome(t, other, "DELETE FROM big WHERE id = 1") == "" })
+	nodetest.Expect(t, other, "SELECT count(*), (SELECT count(*) FROM pg_indexes WHERE tablename = 'big') FROM big", "99999|2")
+}

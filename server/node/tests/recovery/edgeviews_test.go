@@ -83,6 +83,7 @@ var setArguments = map[row.OID][][2]string{
 	row.Bool:        {{"true", "false"}},
 	row.JSONPath:    {{"'$.*'::jsonpath", "'$.a'::jsonpath"}},
 	row.AnyArray:    {{"ARRAY[1, 2]", "ARRAY[3, 3, 4]"}},
+	expr.AnyElement: {{"ROW(1, 2)::pair", "ROW(3, 4)::pair"}},
 }
 
 func setArgument(f *expr.Func, place int) ([2]string, bool) {
@@ -108,7 +109,7 @@ func setArgument(f *expr.Func, place int) ([2]string, bool) {
 func TestEverySetFunctionOverSubqueries(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
-	nodetest.Exec(t, c, "SET miracledb.read = latest")
+	nodetest.Exec(t, c, "SET miracledb.read = latest", "CREATE TYPE pair AS (a int, b int)")
 	for i, f := range expr.Functions() {
 		// The others read the catalog, the log or the session, which no view may, or need an image.
 		if f.Kind != expr.SetFunc || len(f.Args) == 0 || f.Name == "dicom_frames" || f.Volat != expr.Immutable && f.Name != "generate_series" && !strings.HasPrefix(f.Name, "json") {

@@ -64,16 +64,18 @@ const (
 // cuts is a server on a disk whose power is cut, and its clients.
 type cuts struct {
 	*testing.T
-	disk   *testenv.Disk
-	dir    string
-	server *nodetest.Process
-	kafka  atomic.Pointer[string] // the server's address
-	jepsen *fixture.Workload
-	acked  *acknowledged
-	steady []*kgo.Client // produce events; none has a record given up
-	next   []int         // its next event, by client
-	count  int           // of cuts
-	replay int           // journal entries that recoveries replayed
+	disk       *testenv.Disk
+	dir        string
+	server     *nodetest.Process
+	kafka      atomic.Pointer[string] // the server's address
+	jepsen     *fixture.Workload
+	acked      *acknowledged
+	steady     []*kgo.Client  // produce events; none has a record given up
+	next       []int          // its next event, by client
+	count      int            // of cuts
+	large      map[int64]byte // by offset, the filling of each large record that was acknowledged in the last round
+	largeTopic string
+	replay     int // journal entries that recoveries replayed
 }
 
 func newCuts(t *testing.T) *cuts {
@@ -161,7 +163,10 @@ func (c *cuts) load(round int) {
 		clients.Go(func() { c.jepsen.Transact(ctx, c.server, fmt.Sprintf("t%d", i)) })
 	}
 	clients.Go(func() { c.jepsen.Consume(ctx, c.server) })
+	flowing := make(chan struct{})
+	clients.Go(func() { c.produceLarge(ctx, round, sync.OnceFunc(func() { close(flowing) })) })
 	clients.Go(func() { c.changeModel(ctx, rand.New(rand.NewPCG(uint64(round), 2))) })
+	<-flowing
 	c.jepsen.UnderLoad()
 	c.cut(c.server)
 	cancel()
@@ -230,6 +235,7 @@ func (c *cuts) check(when string) {
 	}
 	conn := c.server.Connect(c)
 	c.acked.check(c.T, conn, when)
+	c.checkLarge(ctx, when)
 	checkModel(c.T, conn, when)
 	_ = conn.Close(ctx)
 	if c.Failed() {

@@ -21,12 +21,13 @@ import (
 // twins are a sharded cluster and a single node that get the same statements.
 type twins struct {
 	*nodetest.Sharded
+	server       *nodetest.Server
 	conn, single *pgx.Conn
 }
 
 func startTwins(t *testing.T, shards ...string) *twins {
-	w := &twins{Sharded: nodetest.StartSharded(t, shards...), single: nodetest.Start(t).Connect(t)}
-	w.conn = w.Connect(t)
+	w := &twins{Sharded: nodetest.StartSharded(t, shards...), server: nodetest.Start(t)}
+	w.conn, w.single = w.Connect(t), w.server.Connect(t)
 	w.exec(t, createClicks+"; CREATE TABLE users (id int PRIMARY KEY, country text)",
 		`INSERT INTO users SELECT i, (ARRAY['de', 'fr', NULL])[i % 3 + 1] FROM generate_series(20, 60) i; `+moreClicks(1, 1000))
 	return w
@@ -135,7 +136,7 @@ func TestFanoutDispatch(t *testing.T) {
 		if _, part, _ := strings.Cut(plan, "Part 1, in every shard:"); !strings.Contains(part, "Aggregate") || strings.Count(part, "Execution of part 1 in shard") != 2 {
 			t.Error(plan)
 		}
-		w.pushed(t, 2, "TABLE total")
+		w.same(t, "TABLE total")
 		nodetest.Refused(t, w.conn, "SELECT count(*) FROM clicks", "42501")
 	})
 
@@ -227,7 +228,6 @@ func TestResultMerge(t *testing.T) {
 		w.exec(t, `CREATE TABLE readings (device int, at timestamptz, v int)
 			WITH (append_only, partitions = 3, shard_key = 'device', event_time = 'at', watermark = '1 second', idle_timeout = '200 milliseconds')`)
 		const windows = "window_start, count(*) FROM tumble(readings, at, '1 hour') GROUP BY window_start, window_end"
-		nodetest.Refused(t, w.conn, "CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT "+windows, "0A000")
 		w.exec(t, "CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT device, "+windows+", device;"+
 			"CREATE MATERIALIZED VIEW hourly WITH (retention = '100 years') AS SELECT time_bucket('1 hour', at) AS hour, downsample(v, '1 hour', 'mean') AS v FROM readings GROUP BY 1",
 			"INSERT INTO readings SELECT i % 9, timestamptz '2020-01-01Z' + i * interval '1 min' * (1 + i / 300), i FROM generate_series(0, 599) i",
@@ -254,7 +254,8 @@ func liveViewsOverShards(t *testing.T, w *twins) {
 		"SELECT window_start, count(*) FROM hop(clicks, at, '1 day', '2 days') GROUP BY 1", "SELECT n, count(*) FROM v0 GROUP BY 1",
 		"SELECT country, " + collatedExtremes + " FROM clicks JOIN users ON users.id = user_id GROUP BY 1", "SELECT " + collatedExtremes + " FROM clicks WHERE user_id = 3",
 		"SELECT * FROM clicks MATCH_RECOGNIZE (PARTITION BY user_id ORDER BY id MEASURES A.id AS a, count(*) AS n PATTERN (A B+) DEFINE B AS url > PREV(url))",
-		"SELECT window_end, count(*) FROM cumulate(clicks, at, '1 day', '2 days') GROUP BY 1"}
+		"SELECT window_end, count(*) FROM cumulate(clicks, at, '1 day', '2 days') GROUP BY 1",
+		"SELECT users.id, url FROM users LEFT JOIN clicks ON user_id = users.id", "SELECT id, rank() OVER (ORDER BY cents) FROM clicks"}
 	for i, q := range views {
 		if _, err := w.conn.Exec(t.Context(), fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS %s", i, q)); err != nil {
 			t.Errorf("%s: %v", q, err)
@@ -271,18 +272,16 @@ func liveViewsOverShards(t *testing.T, w *twins) {
 	if f := fanoutOf(t, w.conn, "SELECT n FROM v0 WHERE user_id = 7"); len(f.shards) != 1 || f.read != 1 {
 		t.Errorf("a view by its shard key: %+v", f)
 	}
-	if f := fanoutOf(t, w.conn, "SELECT count FROM v3 WHERE country = 'it'"); len(f.shards) != 3 || f.read > 3 {
-		t.Errorf("a merged view by its group: %+v", f)
-	}
+	nodetest.Exec(t, w.conn, "CREATE UNIQUE INDEX ON v2 (url)")
+	nodetest.Until(t, "a merged view to be read without the shards", func() bool { return fanoutOf(t, w.conn, "SELECT count FROM v3 WHERE country = 'it'").shards == nil })
 	for _, q := range []string{"SELECT url, percentile_cont(0.5) WITHIN GROUP (ORDER BY id) FROM clicks GROUP BY 1", "SELECT a.id FROM clicks a JOIN clicks b USING (id)",
-		"SELECT users.id, url FROM users LEFT JOIN clicks ON user_id = users.id", "SELECT url FROM v2", "SELECT id, rank() OVER (ORDER BY cents) FROM clicks",
 		"SELECT * FROM clicks MATCH_RECOGNIZE (PARTITION BY url ORDER BY id MEASURES count(*) AS n PATTERN (A+))"} {
 		_, err := w.conn.Exec(t.Context(), "CREATE MATERIALIZED VIEW refused AS "+q)
-		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "0A000" || !strings.Contains(e.Hint, "Group by the shard key") {
+		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "0A000" || !strings.Contains(e.Hint, "CREATE PUBLICATION") {
 			t.Errorf("%s: %v", q, err)
 		}
 	}
-	for _, index := range []string{"v0 (user_id)", "v0 (n)", "v2 (url)", "v2 ((share + 1))"} {
+	for _, index := range []string{"v0 (user_id)", "v0 (n)"} {
 		_, err := w.conn.Exec(t.Context(), "CREATE UNIQUE INDEX ON "+index)
 		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "0A000" || !strings.HasPrefix(e.Message, "a unique index is not supported for sharded relation") {
 			t.Errorf("a unique index on %s: %v", index, err)
@@ -322,7 +321,8 @@ func TestCrossShardJoin(t *testing.T) {
 		"SELECT count(*) FROM (SELECT id FROM clicks UNION ALL SELECT id FROM users) u")
 
 	t.Run("after partitions were added, a key may be in any shard", func(t *testing.T) {
-		nodetest.Exec(t, w.conn, "CREATE MATERIALIZED VIEW by_key AS SELECT user_id, count(*) FROM orders GROUP BY 1; CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM orders")
+		nodetest.Exec(t, w.conn, "CREATE MATERIALIZED VIEW by_key AS SELECT user_id, count(*) FROM orders GROUP BY 1; CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM orders",
+			"CREATE MATERIALIZED VIEW buyers AS SELECT count(*) FROM by_key; CREATE MATERIALIZED VIEW regulars AS SELECT user_id FROM by_key WHERE count > 1")
 		k := w.Kafka.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		if _, err := kadm.NewClient(k).CreatePartitions(t.Context(), 1, "orders"); err != nil {
 			t.Fatal(err)
@@ -335,7 +335,9 @@ func TestCrossShardJoin(t *testing.T) {
 		}
 		nodetest.Eventually(t, w.conn, "TABLE n", "122")
 		nodetest.Expect(t, w.conn, "SELECT user_id, count(*) FROM orders JOIN clicks USING (user_id) WHERE user_id = 1 GROUP BY 1", "1|40")
-		nodetest.Refused(t, w.conn, "TABLE by_key", "55000")
+		for _, view := range []string{"by_key", "buyers", "regulars"} {
+			nodetest.Refused(t, w.conn, "TABLE "+view, "55000")
+		}
 	})
 }
 
@@ -427,8 +429,8 @@ func TestNodeKillRecovery(t *testing.T) {
 	t.Run("a killed worker returns with what it has missed", func(t *testing.T) {
 		worker := w.Nodes[1-slices.Index(w.Nodes, writer)]
 		worker.Kill()
-		nodetest.Refused(t, w.conn, "TABLE by_url", "57P03")
 		nodetest.Exec(t, w.conn, moreClicks(1001, 1200))
+		nodetest.Refused(t, w.conn, "TABLE by_url", "57P03")
 		worker.Start(t)
 		w.Await(t)
 		nodetest.Expect(t, w.conn, totals, "1200|720600|1200")

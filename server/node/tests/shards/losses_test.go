@@ -57,7 +57,6 @@ func TestNothingIsLostInSilence(t *testing.T) {
 		"CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM clicks", "INSERT INTO other SELECT generate_series(1, 20)")
 
 	t.Run("declarations", func(t *testing.T) {
-		nodetest.Refused(t, conn, "CREATE TABLE taps "+sharded+", partitioner = 'crc32')", "0A000")
 		nodetest.Refused(t, conn, "ALTER TABLE clicks SET (partitioner = 'fnv1a')", "0A000")
 		for topic, key := range map[string]func(int) []byte{"keyed": func(i int) []byte { return fmt.Append(nil, i) }, "stray": func(int) []byte { return []byte("one") }} {
 			c.Kafka.Create(topic, 4)
@@ -153,6 +152,7 @@ func TestNothingIsLostInSilence(t *testing.T) {
 		replica.Stop(t)
 		worker.Start(t)
 		c.Await(t)
+		produceUsers(t, k, "clicks", 100, 101) // until then the merged total, which the whole replica has supplied, is still right
 		for _, m := range []*nodetest.Member{writer, worker} {
 			conn := latest(t, m)
 			nodetest.Eventually(t, conn, "SELECT count(*) FROM other", "20")

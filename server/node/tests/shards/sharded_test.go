@@ -213,16 +213,13 @@ func TestShardKeyExtraction(t *testing.T) {
 			"ALTER TABLE s ALTER k TYPE text":                                                 "0A000",
 			"ALTER TABLE s SET (format = 'avro')":                                             "0A000",
 			"CREATE UNIQUE INDEX ON s (k)":                                                    "0A000",
-			"CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out')":                           "0A000",
-			"TRUNCATE s":                         "0A000",
-			"ALTER TABLE s ALTER n SET NOT NULL": "0A000",
-			"SELECT * FROM changes('s')":         "0A000",
-			"CALL retry_rejected('s')":           "0A000",
-			"SELECT repair_relation('s')":        "0A000",
+			"TRUNCATE s":                                                                      "0A000",
+			"ALTER TABLE s ALTER n SET NOT NULL":                                              "0A000",
+			"SELECT repair_relation('s')":                                                     "0A000",
 		} {
 			nodetest.Refused(t, conn, statement, state)
 		}
-		if status, answer := askNode(t, writer, "GET", "/v1/subscribe?relation=s", ""); status == 200 || !strings.Contains(answer, `sharded relation \"s\"`) {
+		if status, answer := askNode(t, writer, "GET", "/v1/subscribe?query=SELECT+count(*)+FROM+s", ""); status == 200 || !strings.Contains(answer, `sharded relation \"s\"`) {
 			t.Errorf("a subscription gives %d: %s", status, answer)
 		}
 	})

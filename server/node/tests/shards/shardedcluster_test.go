@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -66,8 +65,9 @@ var acceptLoss = nodetest.NewVariant("accept loss", func(c *node.Config) { c.Clu
 
 // The subtests share one cluster, and each goes on from the one before. Its nodes use TLS, and export to Iceberg throughout.
 func TestShardedCluster(t *testing.T) {
+	t.Parallel()
 	lake, c := startLake(t), nodetest.NewSharded(t, kafkatest.Borrow(t))
-	c.Authority = testenv.NewAuthority(t)
+	c.Authority, c.Lake = testenv.NewAuthority(t), lake.catalog
 	c.Add(t, "1/2")
 	c.Add(t, "2/2")
 	c.Await(t)
@@ -89,11 +89,11 @@ func TestShardedCluster(t *testing.T) {
 	fixture.MustSucceed(t, aborting.EndTransaction(t.Context(), kgo.TryAbort))
 	produce(t, 3000)
 
+	step("the shards export by day", func(t *testing.T) { testPartitionedExport(t, c, lake) })
 	step("the shards export a stream", func(t *testing.T) {
 		nodetest.Exec(t, c.Connect(t), "CREATE PUBLICATION lake FOR TABLE events, orders WITH (format = 'iceberg', commit_every = '300 ms')")
 		lake.expect(t, c, "events")
 		nodetest.Refused(t, c.Connect(t), "ALTER PUBLICATION lake ADD TABLE per_user", "0A000")
-		nodetest.Refused(t, c.Connect(t), "ALTER PUBLICATION lake SET (format = 'json', topic = 'out.{table}')", "0A000")
 	})
 
 	step("a node needs a certificate", func(t *testing.T) {
@@ -160,7 +160,9 @@ func TestShardedCluster(t *testing.T) {
 			nodetest.Eventually(t, conn, "SELECT count(*), (SELECT sum(n) FROM per_user) FROM events", fmt.Sprintf("%d|%[1]d", rowsBefore))
 			nodetest.Refused(t, conn, "INSERT INTO orders VALUES (-1)", "25006")
 		}
-		nodetest.Expect(t, loadDump(t, restored[1]), "SELECT count(*), (SELECT sum(n) FROM per_user), (SELECT 'shard_key=user_id' = ANY (reloptions) FROM pg_class WHERE relname = 'events') FROM events",
+		loaded := nodetest.Start(t)
+		loadDump(t, restored[1].DSN(), loaded.DSN())
+		nodetest.Expect(t, loaded.Connect(t), "SELECT count(*), (SELECT sum(n) FROM per_user), (SELECT 'shard_key=user_id' = ANY (reloptions) FROM pg_class WHERE relname = 'events') FROM events",
 			fmt.Sprintf("%d|%[1]d|t", rowsBefore))
 	})
 
@@ -196,7 +198,7 @@ func TestShardedCluster(t *testing.T) {
 			t.Errorf("a server without --cluster starts with %v", err)
 		}
 		c.Kafka.Cut("events", 0, 5)
-		expectEnd(t, c.Add(t, "1/8"), "lacks records from offset 0 to before 5 of partition 0")
+		expectEnd(t, c.Add(t, "1/7"), "lacks records from offset 0 to before 5 of partition 0")
 		restored := c.AddOn(t, "1/2", restoreShard(t, repos[0], backup.Target{Latest: true}))
 		restored.Await(t)
 		if got, want := restored.Stored(t, "events"), c.Holding("1/4")[0].Stored(t, "events")+c.Holding("3/4")[0].Stored(t, "events"); got != want {
@@ -217,20 +219,6 @@ func TestShardedCluster(t *testing.T) {
 		defer m.Kill()
 		m.Await(t)
 	})
-}
-
-// loadDump copies a node's database into a new server with pg_dump and psql.
-func loadDump(t *testing.T, from *nodetest.Member) *pgx.Conn {
-	t.Helper()
-	bin, err := testenv.PostgresBin()
-	fixture.MustSucceed(t, err)
-	to, dump := nodetest.Start(t), filepath.Join(t.TempDir(), "dump.sql")
-	for _, args := range [][]string{{"pg_dump", "-f", dump, from.DSN()}, {"psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", dump, to.DSN()}} {
-		if out, err := exec.CommandContext(t.Context(), filepath.Join(bin, args[0]), args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", args[0], err, out)
-		}
-	}
-	return to.Connect(t)
 }
 
 func restoreShard(t *testing.T, repo string, target backup.Target) string {

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miracledb/miracledb/connectors/iceberg"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -23,12 +22,13 @@ import (
 type lake struct {
 	names   io.Writer
 	answers *bufio.Reader
+	catalog string
+	// files has the partition and the number of rows of each data file of the last table that was read.
+	files []string
 }
 
 func startLake(t *testing.T) *lake {
 	folder := t.TempDir()
-	config, _ := json.Marshal(iceberg.Config{Catalog: "file://" + folder})
-	t.Setenv(nodetest.IcebergEnv, string(config))
 	python, jars := testenv.PythonVenv(t, testenv.PythonIceberg...), ""
 	if testenv.Conformance() {
 		python, jars = testenv.Spark(t)
@@ -40,7 +40,7 @@ func startLake(t *testing.T) *lake {
 	out, _ := cmd.StdoutPipe()
 	fixture.MustSucceed(t, cmd.Start())
 	t.Cleanup(func() { _ = in.Close(); _ = cmd.Wait() })
-	return &lake{in, bufio.NewReader(out)}
+	return &lake{names: in, answers: bufio.NewReader(out), catalog: "file://" + folder}
 }
 
 // has compares a table of the publication "lake" with the lines of nodetest.Text, in any order. NULL is an empty text.
@@ -50,8 +50,8 @@ func (l *lake) has(t *testing.T, table, text string) (columns []string) {
 	line, err := l.answers.ReadBytes('\n')
 	fixture.MustSucceed(t, err)
 	var read struct {
-		Names []string
-		Rows  [][]string
+		Names, Files []string
+		Rows         [][]string
 	}
 	fixture.MustSucceed(t, json.Unmarshal(line, &read))
 	var got []string
@@ -63,6 +63,7 @@ func (l *lake) has(t *testing.T, table, text string) (columns []string) {
 	if slices.Sort(want); !slices.Equal(got, want) {
 		t.Fatalf("Iceberg table %s has %d rows, want %d:\n%.300s\n%.300s", table, len(got), len(want), fmt.Sprint(got), fmt.Sprint(want))
 	}
+	l.files = read.Files
 	return read.Names
 }
 
@@ -80,6 +81,19 @@ func awaitExport(t *testing.T, c *nodetest.Sharded) {
 	t.Helper()
 	nodetest.Eventually(t, c.Connect(t), fmt.Sprintf(`SELECT CASE WHEN state = 'streaming' AND split_part(position, '/', 2)::bigint >= %d THEN 'exported'
 		ELSE concat(state, ' ', error) END FROM miracledb_publications`, c.Writer(t).View().End.Sequence), "exported")
+}
+
+func testPartitionedExport(t *testing.T, c *nodetest.Sharded, l *lake) {
+	conn := c.Connect(t)
+	nodetest.Exec(t, conn, "CREATE TABLE dated (at timestamp) WITH (append_only, partitions = 2, shard_key = '_partition', event_time = 'at')",
+		"INSERT INTO dated VALUES ('1970-01-02'), ('1970-01-02 23:00'), ('1969-12-31'), ('1969-12-31'), (NULL), (NULL)",
+		"CREATE PUBLICATION lake FOR TABLE dated WITH (format = 'iceberg', commit_every = '100 ms', partition_by = 'day')")
+	awaitExport(t, c)
+	l.has(t, "dated", nodetest.Text(t, conn, "SELECT coalesce(at::text, '') FROM dated"))
+	if got := strings.Join(l.files, " "); !testenv.Conformance() && got != "day[-1]:1 day[-1]:1 day[1]:1 day[1]:1 day[None]:1 day[None]:1" { // Spark lists none
+		t.Errorf("the files are %s, want one for each day and shard", got)
+	}
+	nodetest.Exec(t, conn, "DROP PUBLICATION lake")
 }
 
 var ownCatalog = nodetest.NewVariant("own catalog", func(c *node.Config) { c.Iceberg.Catalog = "file://" + c.Data + "-lake" })
@@ -132,7 +146,7 @@ func testExportOfExpiringRows(t *testing.T, c *nodetest.Sharded, l *lake) {
 		t.Errorf("while the export is behind, retention.ms is %s on the server's topic and %s on another program's", got, theirs)
 	}
 	c.Kafka.Cut("brief", 0, -1) // a new node would export too few rows
-	expectEnd(t, c.Add(t, "1/8"), "has not written their rows")
+	expectEnd(t, c.Add(t, "1/7"), "has not written their rows")
 	nodetest.Exec(t, conn, "ALTER PUBLICATION lake SET (on_unsupported = 'null')")
 	nodetest.Eventually(t, conn, "SELECT count(*) FROM brief", "0")
 	testGrowthAfterExpiry(t, c)
@@ -151,9 +165,9 @@ func testGrowthAfterExpiry(t *testing.T, c *nodetest.Sharded) {
 	nodetest.Exec(t, conn, "INSERT INTO twin SELECT generate_series(1, 40)",
 		"ALTER PUBLICATION lake SET (commit_every = '200 ms')") // it stores its place now, and not within a minute
 	awaitExport(t, c)
-	expectEnd(t, c.Add(t, "1/8"), "a materialized view keeps its expired rows")
+	expectEnd(t, c.Add(t, "1/7"), "a materialized view keeps its expired rows")
 	nodetest.Exec(t, conn, "DROP MATERIALIZED VIEW rollup")
-	m := c.Add(t, "1/8")
+	m := c.Add(t, "1/7")
 	defer m.Kill()
 	m.Await(t)
 	if got, want := m.Stored(t, "twin"), c.Holding("1/4")[0].Stored(t, "twin"); got != want || got == 0 {

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +18,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed of TestChains")
-	seeds     = flag.Uint64("seeds", 1, "the number of seeds of TestChains")
+	seeds     = flag.Uint64("seeds", 0, "the number of seeds of TestChains")
 )
 
 // stage is a query over the relations $in and $b. Both have the columns id, k, v and ts, and so has its result.
@@ -84,20 +85,21 @@ type checked struct {
 }
 
 // createChain creates a view for each stage, and one view of all stages together.
-func createChain(t *testing.T, c *pgx.Conn, name string, chain []stage) (views []checked) {
-	view, batch, nested, text := "a", "a", "a", ""
+func createChain(t *testing.T, d *deployment, name string, chain []stage) (views []checked) {
+	view, batch, nested, text, stored := "a", "a", "a", "", true
 	for i, s := range chain {
 		next, options, b := fmt.Sprintf("%s_%d", name, i), "", "b"
 		if s.final {
 			batch, b, options = "(SELECT * FROM "+batch+onTime+")", "(SELECT * FROM b"+onTime+")", final
 		}
 		text += "\n" + s.over(view, "b")
-		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+next+options+" AS "+s.over(view, "b"), "CREATE VIEW "+next+"_batch AS "+s.over(batch, b))
+		nodetest.Exec(t, d.writer, "CREATE VIEW "+next+"_batch AS "+s.over(batch, b))
+		if stored = stored && d.create(t, "CREATE MATERIALIZED VIEW "+next+options+" AS "+s.over(view, "b")); stored {
+			views = append(views, checked{next, next + "_batch", text, s.final})
+		}
 		view, batch, nested = next, next+"_batch", "("+s.over(nested, "b")+")"
-		views = append(views, checked{view, batch, text, s.final})
 	}
-	if chain[len(chain)-1].final {
-		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+final+" AS "+nested)
+	if chain[len(chain)-1].final && d.create(t, "CREATE MATERIALIZED VIEW "+name+final+" AS "+nested) {
 		views = append(views, checked{name, batch, nested, true})
 	}
 	return views
@@ -149,24 +151,51 @@ func flush(t *testing.T, c *pgx.Conn) {
 }
 
 // Every stage of a generated chain equals the batch query over the rows that were not late. It never retracts a row, and its state does
-// not grow with the events. That holds through kills, and in a replay of the log, which divides it into other ticks.
+// not grow with the events. That holds in each deployment, also on a server that divides the log into other ticks.
 func TestChains(t *testing.T) {
 	t.Parallel()
-	count := *seeds
-	if testenv.Conformance() {
-		count = max(count, 20)
-	}
-	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
-		t.Run(fmt.Sprint("seed_", seed), func(t *testing.T) { testChains(t, rand.New(rand.NewPCG(seed, 0))) })
+	for name, deploy := range deployments {
+		t.Run(name, func(t *testing.T) {
+			count := uint64(20)
+			if name != "kill" {
+				if count = 2; !testenv.Conformance() {
+					t.Skip("make conformance: it repeats the chains in another deployment")
+				}
+			}
+			eachSeed(t, count, func(t *testing.T, r *rand.Rand) { testChains(t, r, deploy(t)) })
+		})
 	}
 }
 
-func testChains(t *testing.T, r *rand.Rand) {
-	dir := t.TempDir()
-	p := nodetest.StartProcess(t, dir)
-	c, e := p.Connect(t), &events{Rand: r}
+// Rows that are a little late count or not by the exact watermark of their append, which a replay must find within its larger ticks.
+func TestChainsJudgeLateRowsAlikeInAReplay(t *testing.T) {
+	t.Parallel()
+	eachSeed(t, 10, func(t *testing.T, r *rand.Rand) {
+		s, e := nodetest.Start(t), &events{Rand: r}
+		c := s.Connect(t)
+		for _, name := range []string{"a", "b"} {
+			nodetest.Exec(t, c, "CREATE TABLE raw_"+name+" (id int, k int, v int, ts timestamptz)"+timed, "CREATE MATERIALIZED VIEW "+name+" AS TABLE raw_"+name)
+		}
+		// A stored union makes every append a tick, so the other chains get their rows before it exists.
+		union, windows := stages[2], stages[4]
+		others := slices.DeleteFunc(generateChains(r), func(chain []stage) bool { return slices.Contains(chain, union) })
+		for round, chains := range [][][]stage{others, {{union, windows}}} {
+			for i, chain := range chains {
+				createChain(t, &deployment{writer: c}, fmt.Sprint("chain", round, "_", i), chain)
+			}
+			for range 80 {
+				e.second += r.IntN(8) - 3
+				nodetest.Exec(t, c, e.insert(fixture.Choose(r, "raw_a", "raw_b"), false))
+			}
+		}
+		s.CheckReplay(t)
+	})
+}
+
+func testChains(t *testing.T, r *rand.Rand, d deployment) {
+	c, e := d.writer, &events{Rand: r}
 	for _, stream := range []string{"a", "b"} {
-		nodetest.Exec(t, c, "CREATE TABLE "+stream+" (id int, k int, v int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '5 s')")
+		nodetest.Exec(t, c, "CREATE TABLE "+stream+" (id int, k int, v int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '5 s'"+d.sharding+")")
 	}
 	write := func(steps int, late bool) {
 		for range steps {
@@ -177,29 +206,31 @@ func testChains(t *testing.T, r *rand.Rand) {
 	write(8, false)
 	var views []checked
 	for i, chain := range generateChains(r) {
-		views = append(views, createChain(t, c, fmt.Sprint("chain", i), chain)...)
+		views = append(views, createChain(t, &d, fmt.Sprint("chain", i), chain)...)
+	}
+	if len(views) < 5 {
+		t.Fatalf("only %d views were accepted", len(views))
 	}
 	write(20, true)
 	for _, v := range views {
 		nodetest.Exec(t, c, "CREATE TABLE "+v.name+"_early AS TABLE "+v.name)
 	}
-	p.Kill()
-	p = nodetest.StartProcess(t, dir)
-	c = p.Connect(t)
+	c = d.interrupt()
 	write(20, true)
 	flush(t, c)
 	checkChains(t, c, views)
-	checkChains(t, fixture.RestartFromLog(t, p, dir).Connect(t), views)
+	checkChains(t, d.second(), views)
 }
 
 func checkChains(t *testing.T, c *pgx.Conn, views []checked) {
 	t.Helper()
+	nodetest.Exec(t, c, fixture.ReadsLatest)
 	difference := func(a, b string) string {
-		return nodetest.Text(t, c, fmt.Sprintf("(TABLE %s) EXCEPT ALL (TABLE %s) ORDER BY 4, 1 LIMIT 3", a, b))
+		return nodetest.Text(t, c, fmt.Sprintf("(SELECT * FROM %s) EXCEPT ALL (SELECT * FROM %s) ORDER BY 4, 1 LIMIT 3", a, b))
 	}
 	for _, v := range views {
-		nodetest.Exec(t, c, "CREATE OR REPLACE TEMPORARY VIEW got AS SELECT * FROM "+v.name+compared, "CREATE OR REPLACE TEMPORARY VIEW want AS SELECT * FROM "+v.batch+compared)
-		if extra, missing := difference("got", "want"), difference("want", "got"); extra+missing != "" {
+		got, want := v.name+compared, v.batch+compared
+		if extra, missing := difference(got, want), difference(want, got); extra+missing != "" {
 			t.Errorf("%s: %s\nhas too much:\n%s\nand lacks:\n%s", v.name, v.text, extra, missing)
 		}
 		if gone := difference(v.name+"_early", v.name); gone != "" {

@@ -1,6 +1,7 @@
 package streams_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -76,20 +77,95 @@ func TestChangedWatermark(t *testing.T) {
 func TestIdleStreams(t *testing.T) {
 	t.Parallel()
 	now := clock.NewManual(fixture.NextHour())
-	_, c := fixture.StartAt(t, t.TempDir(), now)
+	s, c := fixture.StartAt(t, t.TempDir(), now)
 	for _, stream := range []string{"jobs", "answers"} {
 		nodetest.Exec(t, c, "CREATE TABLE "+stream+" (job int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 s', idle_timeout = '10 s')")
 	}
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW copied AS TABLE jobs",
 		"CREATE MATERIALIZED VIEW minutes"+final+" AS SELECT time_bucket('1 min', ts), count(*) FROM copied GROUP BY 1",
-		"CREATE MATERIALIZED VIEW unanswered"+final+" AS SELECT job FROM jobs j WHERE NOT EXISTS "+
-			"(SELECT FROM answers a WHERE a.job = j.job AND a.ts BETWEEN j.ts AND j.ts + interval '5 min')")
+		"CREATE MATERIALIZED VIEW answered AS TABLE answers", "CREATE MATERIALIZED VIEW relayed AS TABLE answered",
+		"CREATE MATERIALIZED VIEW hours"+final+" AS SELECT time_bucket('1 hour', ts) AS ts, count(*) FROM answers GROUP BY 1",
+		"CREATE MATERIALIZED VIEW both_kinds"+final+" AS SELECT time_bucket('1 hour', ts), count(*) FROM (SELECT ts FROM hours UNION ALL SELECT ts FROM copied) u GROUP BY 1")
+	var alarms []string
+	for _, jobs := range []string{"jobs", "copied"} {
+		for _, answers := range []string{"answers", "relayed"} {
+			alarms = append(alarms, "TABLE "+jobs+"_"+answers)
+			nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+jobs+"_"+answers+final+" AS SELECT job FROM "+jobs+" j WHERE NOT EXISTS "+
+				"(SELECT FROM "+answers+" a WHERE a.job = j.job AND a.ts BETWEEN j.ts AND j.ts + interval '5 min')")
+		}
+	}
+	nodetest.Exec(t, c, "CREATE VIEW unanswered AS "+strings.Join(alarms, " UNION ALL "))
 	now.Advance(time.Hour)
 	nodetest.Exec(t, c, "INSERT INTO jobs VALUES (1, "+at("10:00")+")")
 	now.Advance(2 * time.Minute)
 	nodetest.Eventually(t, c, "SELECT count, (SELECT count(*) FROM unanswered) FROM minutes", "1|0")
 	now.Advance(4 * time.Minute)
-	nodetest.Eventually(t, c, "TABLE unanswered", "1")
+	nodetest.Eventually(t, c, "TABLE unanswered", "1\n1\n1\n1")
+
+	// The first answer is late in every replay, and the hour that it opens is not.
+	nodetest.Exec(t, c, "INSERT INTO answers VALUES (1, "+at("10:01")+")")
+	now.Advance(2 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count FROM both_kinds", "2")
+	s.CheckReplay(t)
+}
+
+// An event time that falls back when the clocks change makes no row late.
+func TestClockChanges(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "SET TIME ZONE 'Europe/Berlin'", "CREATE TABLE s (ts timestamptz)"+timed)
+	times := []string{"ts + interval '1 day'", "ts - interval '1 day'", "ts::timestamp", "(ts::timestamp + interval '1 day')::timestamptz"}
+	for i, e := range times {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW shifted%d AS SELECT %s AS ts FROM s", i, e),
+			fmt.Sprintf("CREATE MATERIALIZED VIEW counted%d%s AS SELECT window_start, count(*) FROM tumble(shifted%[1]d, ts, '5 min') GROUP BY 1", i, final))
+	}
+	for _, day := range []string{"03-29", "03-30", "03-31", "10-25", "10-26", "10-27"} {
+		for minute := 0; minute < 200; minute += 25 {
+			nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO s VALUES (timestamptz '2025-%s 00:00+00' + interval '%d min')", day, minute))
+		}
+	}
+	nodetest.Exec(t, c, "INSERT INTO s VALUES ('2025-10-27 03:01+00')")
+	for i := range times {
+		nodetest.Expect(t, c, fmt.Sprint("SELECT sum(count) FROM counted", i), "48")
+	}
+}
+
+// Functions that format values leave a view a stream, and give what they give in a query.
+func TestFormattingKeepsAStream(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "SET TIME ZONE 'Asia/Kolkata'", "CREATE TYPE mood AS ENUM ('sad')", "CREATE TABLE s (k int, m mood, doc jsonb, ts timestamptz)"+timed)
+	queries := []string{
+		"SELECT to_jsonb(s), row_to_json(s)::text, jsonb_build_object('m', m, 'at', ts), json_build_array(k, doc)::text FROM s",
+		"SELECT concat(k, m, ts), concat_ws('-', k, m), format('%s %L', ts, m), array_to_string(ARRAY[ts], ','), quote_nullable(ts) FROM s",
+		"SELECT to_date(doc->>'day', 'YYYY-MM-DD'), make_timestamptz(2026, k, 1, 0, 0, 0), convert_from(convert_to(m::text, 'UTF8'), 'UTF8') FROM s",
+		"SELECT k, r.day FROM s, jsonb_to_record(doc) r (day timestamptz)",
+	}
+	for i, query := range queries {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS %s", i, query))
+	}
+	for _, change := range []string{"SELECT", "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'", "ALTER TABLE s ADD extra int DEFAULT 3"} {
+		nodetest.Exec(t, c, change, `INSERT INTO s VALUES (1, enum_first(NULL::mood), '{"day": "2026-02-03"}', `+at("10:00")+"), (NULL, NULL, NULL, NULL)")
+		for i, query := range queries {
+			if v, _ := s.Node.Catalog.Current().Lookup("public", fmt.Sprint("v", i)); !v.AppendOnly {
+				t.Fatalf("%s is not append-only", query)
+			}
+			nodetest.Expect(t, c, fmt.Sprintf("TABLE v%d ORDER BY 1", i), nodetest.Text(t, c, query+" ORDER BY 1"))
+		}
+	}
+}
+
+func TestExplainOfTemporalViews(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (k int, ts timestamptz)"+timed, "CREATE TABLE t (k int PRIMARY KEY)")
+	for query, want := range map[string]string{"SELECT k FROM s JOIN lookup(t) USING (k)": "lookup", "SELECT k FROM late_rows(s)": "late"} {
+		if got := nodetest.Text(t, c, "EXPLAIN CREATE MATERIALIZED VIEW v AS "+query); !strings.Contains(got, want) {
+			t.Errorf("the circuit of %s lacks %q:\n%s", query, want, got)
+		}
+		nodetest.Refused(t, c, "EXPLAIN ANALYZE "+query, "0A000")
+	}
 }
 
 // Closed windows keep the values that a joined table had when they closed.

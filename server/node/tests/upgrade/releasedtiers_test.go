@@ -30,6 +30,10 @@ func TestTiersOfARelease(t *testing.T) {
 		query, rows, _ := strings.Cut(paragraph, "\n")
 		nodetest.Expect(t, c, query, rows)
 	}
+	for _, view := range []string{"totals", "hops"} { // as a deployment tool does
+		query := nodetest.Text(t, c, "SELECT definition FROM pg_matviews WHERE matviewname = '"+view+"'")
+		nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW "+view+" AS "+query)
+	}
 	// A late row joins the states of the expired ones.
 	nodetest.Exec(t, c, "INSERT INTO cpu VALUES ('h0', '2020-01-01 22:00:50+00', 1, 1000, 15, 'low')")
 	nodetest.Expect(t, c, "SELECT total FROM days ORDER BY ts", "1963\n1027")

@@ -2,6 +2,7 @@ package upgrade_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -113,7 +114,7 @@ func executeOnLeader(ctx context.Context, members []*member, statement string) e
 	return err
 }
 
-// A cluster of the released program takes the new program one member at a time, while SQL and a Kafka producer write. Each member leads at
+// A cluster of the released program takes the new program one member at a time, while SQL, HTTP and a Kafka producer write. Each member leads at
 // each stage, and changes definitions that the members of the other release must follow.
 func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	released, current := buildRelease(t), testenv.Build(t, moduleRoot, "./cmd/miracledb")
@@ -127,11 +128,18 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 		fixture.MustSucceed(t, executeOnLeader(t.Context(), members, statement))
 	}
 	define(`CREATE TABLE inserted (id bigint PRIMARY KEY, n bigserial); CREATE TABLE produced (id bigint PRIMARY KEY);
-		CREATE MATERIALIZED VIEW counts AS SELECT count(*) FROM produced`)
+		CREATE TABLE posted (id bigint PRIMARY KEY); CREATE MATERIALIZED VIEW counts AS SELECT count(*) FROM produced`)
 	producer := fixture.NewKafkaClient(t, members[0].kafka, kgo.SeedBrokers(members[0].kafka, members[1].kafka, members[2].kafka), kgo.MetadataMinAge(100*time.Millisecond))
 	writers := []*writer{
 		{table: "inserted", write: func(ctx context.Context, id int64) error {
 			return executeOnLeader(ctx, members, fmt.Sprintf("INSERT INTO inserted (id) VALUES (%d) ON CONFLICT DO NOTHING", id))
+		}},
+		{table: "posted", write: func(_ context.Context, id int64) error { // a follower forwards it, or redirects it to an earlier release
+			body := fmt.Sprintf(`{"sql": "INSERT INTO posted VALUES (%d) ON CONFLICT DO NOTHING"}`, id)
+			if status, answer := fixture.Ask(members[id%3].http, "POST", "/v1/query", body); status != http.StatusOK {
+				return errors.New(answer)
+			}
+			return nil
 		}},
 		{table: "produced", write: func(ctx context.Context, id int64) error {
 			return producer.ProduceSync(ctx, &kgo.Record{Topic: "produced", Value: fmt.Appendf(nil, `{"id": %d}`, id)}).FirstErr()
@@ -152,6 +160,11 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 				return exec.Command(current, "cluster", "transfer", fmt.Sprint(leader), "--server", "http://"+members[leader-1].http).Run() == nil
 			})
 			awaitProgress(t, writers)
+			for _, unreadable := range newDefinitions {
+				if stage < len(members)-1 && executeOnLeader(t.Context(), members, unreadable) == nil {
+					t.Fatalf("a cluster with the earlier release accepts %s", unreadable)
+				}
+			}
 			define(fmt.Sprintf(`CREATE TABLE t%[1]d_%[2]d (id int PRIMARY KEY, v int); INSERT INTO t%[1]d_%[2]d VALUES (1, 1), (2, 2);
 				CREATE UNIQUE INDEX ON t%[1]d_%[2]d (v) WHERE v > 0; TRUNCATE t%[1]d_%[2]d; INSERT INTO t%[1]d_%[2]d VALUES (2, 1)`, stage, leader))
 		}
@@ -164,6 +177,23 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	for _, m := range members {
 		checkRows(t, m, writers)
 	}
+	for _, definition := range newDefinitions {
+		define(definition)
+	}
+}
+
+// newDefinitions are refused until every member can read them.
+var newDefinitions = []string{
+	"CREATE TABLE marks (at pg_lsn)",
+	"CREATE VIEW mark AS SELECT pg_current_wal_lsn()::text",
+	"CREATE FUNCTION one() RETURNS int RETURN 1",
+	"CREATE AGGREGATE product(numeric) (SFUNC = numeric_mul, STYPE = numeric)",
+	"CREATE TYPE pair AS (a int, b int)",
+	"CREATE TABLE flags (bits bit(8))",
+	"CREATE TABLE quiet (n int); CREATE TRIGGER z BEFORE UPDATE ON quiet FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()",
+	"CREATE TABLE documents (d jsonb CHECK (d @? '$.id'))",
+	"CREATE TABLE numbers (n bigint CHECK (int8send(n) <> ''))",
+	"CREATE TABLE squares (n numeric CHECK (numeric_mul(n, n) > 0))",
 }
 
 func awaitProgress(t *testing.T, writers []*writer) {

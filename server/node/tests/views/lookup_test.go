@@ -57,8 +57,8 @@ func TestTemporalJoins(t *testing.T) {
 	check()
 	c = fixture.RestartFromLog(t, p, dir).Connect(t)
 	check()
-	// One view joins the events with names in the ordinary way.
-	nodetest.Expect(t, c, "SELECT count(*) FILTER (WHERE state_entries > 8), count(warning) FROM miracledb_views", "1|1")
+	// One view joins the events with names in the ordinary way. It sums them first, so its state is bounded.
+	nodetest.Expect(t, c, "SELECT count(*) FILTER (WHERE state_entries > 8), count(warning) FROM miracledb_views", "1|0")
 }
 
 func TestMisplacedLookups(t *testing.T) {

@@ -1,0 +1,134 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// EventsOptions configure Events. The zero value is the default.
+type EventsOptions struct {
+	// Events are stored before the measurements, eventsPerKey for each key.
+	Events, Clients int
+	Duration        time.Duration
+	Pprof           string
+	Progress        Progress
+}
+
+// Validate reports options that are out of range.
+func (o EventsOptions) Validate() error {
+	if o.Events < 0 || 0 < o.Events && o.Events < 1000 || o.Clients < 0 || o.Clients > 90 || o.Duration < 0 {
+		return errs.New(errs.Invalid, "events must be at least 1000, clients at most 90, and the duration positive")
+	}
+	return nil
+}
+
+const (
+	eventsPerKey = 10
+	// eventsPerLoad is the size of a transaction that loads events.
+	eventsPerLoad = 20_000
+)
+
+// eventTables are the same event store in MiracleDB and in PostgreSQL.
+var eventTables = [2]string{
+	"CREATE TABLE events (k bigint, type text, data jsonb) WITH (append_only, key = 'k')",
+	"CREATE TABLE events (k bigint NOT NULL, type text, data jsonb, _revision bigint NOT NULL, UNIQUE (k, _revision))",
+}
+
+// Events measures reads of one key's history and appends with an expected revision, beside PostgreSQL.
+func Events(ctx context.Context, o EventsOptions) (*Result, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	o.Events, o.Clients, o.Duration = cmp.Or(o.Events, 10_000_000), cmp.Or(o.Clients, 32), cmp.Or(o.Duration, 10*time.Second)
+	if o.Progress == nil {
+		o.Progress = func(string, int64, int64) {}
+	}
+	r, keys := &Result{Bench: "events"}, o.Events/eventsPerKey
+	read := func(ctx context.Context, conn *pgx.Conn, _, _ int) error {
+		tag, err := conn.Exec(ctx, "SELECT _revision, type, data FROM events WHERE k = $1 ORDER BY _revision", rand.IntN(keys))
+		if err == nil && tag.RowsAffected() != eventsPerKey {
+			return fmt.Errorf("a key has %d events, want %d", tag.RowsAffected(), eventsPerKey)
+		}
+		return err
+	}
+	add := func(ctx context.Context, conn *pgx.Conn, client, n int) error {
+		const stride = 1_000_000_007 // a prime, so each round visits all of the client's keys, in a scattered order
+		own := keys / o.Clients
+		_, err := conn.Exec(ctx, "INSERT INTO events (k, _revision, type, data) VALUES ($1, $2, 'ItemAdded', $3)",
+			client*own+n*stride%own, eventsPerKey+1+n/own, `{"item": 7, "quantity": 1}`)
+		return err
+	}
+	return r, besidePostgres(ctx, o.Pprof, func(sides [2]*side, _ string) (err error) {
+		for i, s := range sides {
+			if err := o.load(ctx, s, eventTables[i], keys); err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
+			}
+		}
+		r.check("the events are equal", agree(ctx, sides, "SELECT _revision, count(*), sum(k) FROM events GROUP BY 1", 1))
+		for c, operation := range []eventOperation{read, add} {
+			name, figures := []string{"read one key", "conditional append"}[c], [2]Figures{}
+			for i, s := range sides {
+				o.Progress(name+" in "+s.name, 0, 0)
+				if figures[i], err = o.measure(ctx, s, operation); err != nil {
+					return fmt.Errorf("%s: %w", s.name, err)
+				}
+			}
+			r.Cases = append(r.Cases, Case{Name: name, Figures: figures[0], Peer: &figures[1], Ratio: round(figures[0].QPS / figures[1].QPS)})
+		}
+		r.summarizeSides(sides)
+		return nil
+	})
+}
+
+// load stores the events revision by revision, so that those of one key are far apart in time.
+func (o EventsOptions) load(ctx context.Context, s *side, create string, keys int) error {
+	_, err := s.conn.Exec(ctx, create)
+	for first, all := 0, keys*eventsPerKey; first < all && err == nil; first += eventsPerLoad {
+		o.Progress("loading "+s.name, int64(first), int64(all))
+		_, err = s.conn.Exec(ctx, `INSERT INTO events (k, _revision, type, data)
+			SELECT i % $1, i / $1 + 1, 'ItemAdded', ('{"item": ' || i || ', "quantity": 1}')::jsonb FROM generate_series($2::int8, $3::int8) i`,
+			keys, first, min(first+eventsPerLoad, all)-1)
+	}
+	if err == nil {
+		_, err = s.conn.Exec(ctx, "VACUUM ANALYZE events")
+	}
+	return err
+}
+
+// eventOperation is a client's n-th request.
+type eventOperation func(ctx context.Context, conn *pgx.Conn, client, n int) error
+
+func (o EventsOptions) measure(ctx context.Context, s *side, operation eventOperation) (_ Figures, err error) {
+	conns, took := make([]*pgx.Conn, o.Clients), make([][]time.Duration, o.Clients)
+	for i := range conns {
+		if conns[i], err = pgx.ConnectConfig(ctx, s.conn.Config()); err != nil {
+			return Figures{}, err
+		}
+		defer func() { _ = conns[i].Close(ctx) }()
+	}
+	var clients errgroup.Group
+	cpu, began := s.cpu(), time.Now()
+	for i, conn := range conns {
+		clients.Go(func() (err error) {
+			for n := 0; err == nil && (n == 0 || time.Since(began) < o.Duration); n++ {
+				sent := time.Now()
+				err = operation(ctx, conn, i, n)
+				took[i] = append(took[i], time.Since(sent))
+			}
+			return err
+		})
+	}
+	err = clients.Wait()
+	all := slices.Concat(took...)
+	return Figures{QPS: round(float64(len(all)) / time.Since(began).Seconds()), CPUEach: milliseconds((s.cpu() - cpu) / time.Duration(len(all))),
+		P50: milliseconds(median(all)), P99: milliseconds(quantile(all, 0.99))}, err
+}

@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/exchange"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// exchangeAlarm is how long the writer's exchange may fail before that is an alarm.
+const exchangeAlarm = 5 * time.Second
+
+// exchangeFault is why the rounds of the exchange have failed since a time.
+type exchangeFault struct {
+	err   error
+	since time.Time
+}
+
+// runExchange carries the results of the shards into the log while the node leads. A node that holds all rows runs it too, because a
+// database keeps the stages of its views wherever it is restored.
+func (n *Node) runExchange(ctx context.Context, t *term) error {
+	return exchange.Run(ctx, exchange.Options{Log: t.log, Sequencer: t.sequencer, Catalog: n.Catalog, Tables: n.Tables, Versions: n.Versions,
+		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.Runner.Tally, Clock: orSystem(n.config.Log.Clock),
+		Failed: func(err error) {
+			n.streams.Lock()
+			defer n.streams.Unlock()
+			if n.streams.exchange.err == nil {
+				n.streams.exchange.since = time.Now()
+			}
+			n.streams.exchange.err = err
+		}})
+}
+
+func (n *Node) raiseExchangeFault(raise raiseAlarm) {
+	n.streams.Lock()
+	fault := n.streams.exchange
+	n.streams.Unlock()
+	if fault.err != nil && time.Since(fault.since) > exchangeAlarm {
+		raise("error", "views that merge the results of shards, and their watermarks, stand still: "+fault.err.Error(), Hint(fault.err))
+	}
+}
+
+// readUpTo is the function of columnar.Store.Hold. The exchange reads the parts of views, and publications read all other relations.
+func (n *Node) readUpTo(id delta.RelationID) (log.Position, bool) {
+	snap := n.Catalog.Current()
+	if part, ok := snap.ByID(id); ok && part.PartOf != 0 {
+		p, _ := version.ProgressOf(snap, n.Tables, part) // with an error nothing expires
+		return p.Copied, true
+	}
+	return n.publisher.Sent(id)
+}

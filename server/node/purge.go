@@ -1,0 +1,240 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// purgeEvery is how often a node looks for new erasures. After a failure it waits longer, up to purgeAtLeastEvery.
+	purgeEvery, purgeAtLeastEvery = 500 * time.Millisecond, 15 * time.Second
+	// purgedFile has the Position of the last erasure that is complete. It lies in the log's folder, so a clone or a restore begins without it.
+	purgedFile = "purged"
+	// purgesMethod answers with a member's progress, within purgesPatience.
+	purgesMethod   = "node.Purges"
+	purgesPatience = 3 * time.Second
+)
+
+// purgeableLog is a log in the data directory: see broker.Broker.
+type purgeableLog interface {
+	PurgeRecords(ctx context.Context, p log.Partition, below int64, erased func(record.Record) bool) error
+	PurgeJournal(context.Context) error
+	Sweep(context.Context, ...log.TopicID) error
+}
+
+// purger removes the bytes of erased keys from a node's files. Every member runs its own, and each step may be repeated after a crash.
+type purger struct {
+	*Node
+	// members asks all members for their progress; nil: the node is alone.
+	members func(context.Context) []session.PurgeProgress
+	// computed is a Position by which the views of the erasures in the checkpoint were computed.
+	computed log.Position
+	mu       struct {
+		sync.Mutex
+		progress [len(purgeParts)]session.PurgeProgress
+	}
+}
+
+// purgeParts are purged in this order. The checkpoint comes first, because no replay may need what the others remove.
+var purgeParts = [...]string{"checkpoints", "stores", "journal", "segments"}
+
+func (p *purger) path() string { return filepath.Join(p.dir.dir(backup.LogFolder), purgedFile) }
+
+// run purges until ctx ends.
+func (p *purger) run(ctx context.Context) error {
+	text, _ := os.ReadFile(p.path())
+	done, _ := delta.ParsePosition(string(text)) // without it, everything is purged again
+	for i := range purgeParts {
+		p.note(i, done, nil)
+	}
+	backoff := clock.Backoff{First: purgeEvery, Longest: purgeAtLeastEvery}
+	for clock.Sleep(ctx, purgeEvery) {
+		all := p.Catalog.Erasures()
+		if len(all) == 0 || !done.Less(all[len(all)-1].At) || p.Runner.Published().Less(all[len(all)-1].At) {
+			continue
+		}
+		began := time.Now()
+		if p.round(ctx, all) != nil {
+			backoff.Sleep(ctx)
+			continue
+		}
+		backoff.Reset()
+		done = all[len(all)-1].At
+		_ = os.WriteFile(p.path(), []byte(done.String()), 0o600)
+		clock.Sleep(ctx, time.Since(began)) // a round rewrites much, so the next erasures gather
+	}
+	return nil
+}
+
+// round purges each part of the erasures that it has yet to complete.
+func (p *purger) round(ctx context.Context, all []*catalog.Erasure) error {
+	_ = p.markTime(ctx) // also if the round fails at once: an append lets publications store their places
+	ctx, stop := context.WithCancel(ctx)
+	var ticking sync.WaitGroup
+	defer ticking.Wait()
+	defer stop()
+	ticking.Go(func() { // only an append replaces the newest version, which holds old files, and makes the journal begin a file
+		for clock.Sleep(ctx, purgeEvery) {
+			_ = p.markTime(ctx) // a follower gets the leader's cuts
+		}
+	})
+	journal := func(ctx context.Context, _ []*catalog.Erasure) error { return p.Log.(purgeableLog).PurgeJournal(ctx) }
+	for i, purge := range [len(purgeParts)]func(context.Context, []*catalog.Erasure) error{p.purgeCheckpoints, p.purgeStores, journal, p.purgeSegments} {
+		through := p.own()[i].Through
+		if first := slices.IndexFunc(all, func(e *catalog.Erasure) bool { return through.Less(e.At) }); first >= 0 {
+			if err := purge(ctx, all[first:]); err != nil {
+				p.note(i, through, err)
+				return err
+			}
+			p.note(i, all[len(all)-1].At, nil)
+		}
+	}
+	return nil
+}
+
+func (p *purger) purgeCheckpoints(ctx context.Context, erasures []*catalog.Erasure) error {
+	var computed []delta.RelationID
+	for _, e := range erasures {
+		computed = append(computed, e.Views...)
+	}
+	at, err := p.Runner.SaveCheckpoint(ctx, computed)
+	if p.computed.Less(at) && err == nil {
+		p.computed = at
+	}
+	return err
+}
+
+// purgeStores removes the undo records that may have erased data, once publications have read them, and then purges the stores.
+func (p *purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (err error) {
+	snap, last := p.Catalog.Current(), map[delta.RelationID]log.Position{}
+	for _, e := range erasures {
+		last[e.Of.ID] = e.At
+		for _, id := range e.Views {
+			last[id] = p.computed
+		}
+		if rejected, ok := snap.RejectedOf(e.Of.ID); ok {
+			last[rejected.ID] = e.At
+		}
+	}
+	for id, at := range last {
+		rel, ok := snap.ByID(id)
+		switch pub := p.publisher.Awaits(snap, id, at); {
+		case !ok:
+		case pub != nil && !rel.OnlyAdds() && !pub.Exports():
+			return errs.New(errs.Conflict, "publication %q has yet to send the deletions", pub.Name)
+		case rel.Kind == catalog.MaterializedView:
+			err = cmp.Or(err, p.Views.Forget(id, at, nil), p.Views.Forget(version.FaultsOf(id), at, nil))
+		case rel.Kind == catalog.Rejected:
+			err = cmp.Or(err, p.Tables.Forget(id, at, nil))
+		}
+	}
+	for rel, keys := range catalog.KeysByRelation(erasures) {
+		err = cmp.Or(err, p.Tables.Forget(rel.ID, last[rel.ID], func(at log.Position, key []byte) bool { return !keys[rows.DigestOfKey(rel, key)].Less(at) }))
+	}
+	for _, store := range []views.Store{p.Tables, p.Views, p.Columnar, p.Mirrors} {
+		err = cmp.Or(err, store.Purge(ctx))
+	}
+	return err
+}
+
+// purgeSegments removes each key's records up to its erasure, with the tombstones that the erasure has written.
+func (p *purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure) error {
+	l := p.Log.(purgeableLog)
+	if err := cmp.Or(p.purgeCheckpoints(ctx, nil), l.Sweep(ctx)); err != nil { // a checkpoint moves the pins
+		return err
+	}
+	var topics []log.TopicID
+	var failed error
+	for rel, keys := range catalog.KeysByRelation(erasures) {
+		topic, exists := p.Log.TopicByID(rel.Topic)
+		if topics = append(topics, rel.Topic); !exists {
+			continue
+		}
+		finder, err := ingest.NewKeyFinder(p.Log, p.Catalog, rel, p.codec)
+		if err != nil {
+			return err
+		}
+		for i := range topic.Partitions {
+			partition, ends, below := log.Partition{Topic: rel.Topic, Index: i}, map[log.KeyDigest]int64{}, int64(0)
+			for digest, at := range keys {
+				if ends[digest], err = p.Log.EndAt(partition, at); err != nil {
+					return err
+				}
+				below = max(below, ends[digest])
+			}
+			failed = cmp.Or(failed, l.PurgeRecords(ctx, partition, below, func(r record.Record) bool { return r.Offset < ends[finder.Digest(i, r)] }))
+		}
+	}
+	return cmp.Or(failed, l.Sweep(ctx, topics...))
+}
+
+func (p *purger) note(part int, through log.Position, obstacle error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.progress[part] = (session.PurgeProgress{Part: purgeParts[part], Through: through}); obstacle != nil {
+		p.mu.progress[part].Reason = obstacle.Error()
+	}
+}
+
+func (p *purger) own() []session.PurgeProgress {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.mu.progress[:])
+}
+
+// Progress implements session.Purges.
+func (p *purger) Progress(ctx context.Context) []session.PurgeProgress {
+	if p.members == nil {
+		return p.own()
+	}
+	return p.members(ctx)
+}
+
+// Backups implements session.Purges.
+func (p *purger) Backups() (names []string) {
+	for _, h := range p.files.Holds() {
+		names = append(names, h.Repo)
+	}
+	return names
+}
+
+// servePurges lets the members of a cluster ask each other for their progress.
+func (p *peerSet) servePurges() {
+	p.peers.Handle(purgesMethod, func(context.Context, []byte) ([]byte, error) { return answerOf(p.purger.own(), nil) })
+	p.purger.members = func(ctx context.Context) (all []session.PurgeProgress) {
+		role, _ := p.role()
+		for _, m := range p.roles.Members() {
+			var parts []session.PurgeProgress
+			asking, cancel := context.WithTimeout(ctx, purgesPatience)
+			if m.ID == role.Self {
+				parts = p.purger.own()
+			} else if p.call(asking, m, purgesMethod, nil, &parts) != nil {
+				parts = []session.PurgeProgress{{Part: "replica", Reason: "the member does not answer"}}
+			}
+			cancel()
+			for _, part := range parts {
+				part.Member = m.ID
+				all = append(all, part)
+			}
+		}
+		return all
+	}
+}
