@@ -32,18 +32,24 @@ lint: ## format, vet and staticcheck, over tests too
 	@test -z "$$(gofmt -l cmd connectors backup features internal log processors server sql views deploy 2>/dev/null | tee /dev/stderr)" || (echo "run gofmt"; exit 1)
 	@$(GO) vet ./...
 	@$(GO) run $(STATICCHECK) ./...
+	@cd connectors/clients/watermill && $(GO) vet . && $(GO) run $(STATICCHECK) .
 
 lint-web: ## ESLint and the type checker, over the TypeScript and Svelte files that internal/tidy/web/unchecked.txt does not list
 	@$(GO) test -count=1 -run '^TestWeb' ./internal/tidy
 
+# Many tests wait for servers or timers, so twice as many packages run as there are cores, and at most eight. vet is part of lint.
+# Compiler and linker spend much of their time collecting garbage at the default GOGC.
+PACKAGES_AT_ONCE ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 2 * n : 8)))
+GOTEST = $(GO) test -vet=off -toolexec 'env GOGC=400' -p $(PACKAGES_AT_ONCE)
+
 # These packages test through a whole server or an outside program, and take minutes. Of them, only the SQL scripts are in the quick loop.
 SLOW := /log/kafka/ecosystem|/sql/(duck|historytest|ingest|isolationtest|logictest|physical|pgwire|pgwire/programs|session)
 check: ## the quick loop: house rules, the tests of the core packages, and the SQL scripts as queries and as live views
-	@$(GO) test -short $$($(GO) list ./internal/... ./log/... ./processors/... ./views/... ./sql/... ./backup/... ./server/runner/*/ | grep -vE '($(SLOW))$$')
-	@$(GO) test -short -run '^TestScripts$$//^(row|view)$$' ./sql/logictest
+	@GOGC=400 $(GOTEST) -short $$($(GO) list ./internal/... ./log/... ./processors/... ./views/... ./sql/... ./backup/... ./server/runner/*/ | grep -vE '($(SLOW))$$')
+	@$(GOTEST) -short -parallel 4 -run '^TestScripts$$//^(row|view)$$' ./sql/logictest
 
 test: ## everything a clean machine can run; ends by listing what it skipped
-	@$(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GO) test -json -timeout 40m ./...
+	@$(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GOTEST) -json -timeout 40m ./...
 	@$(OVER_KAFKA) -run '^(TestScripts|TestRecomputedViewsOverKill|TestEventStream|TestLiveReplayedRestored)$$/^(references|seed_0)$$/^row$$' ./sql/logictest ./connectors/websocket ./server/node/tests/recovery
 
 conformance: ## the long suite: kills, cuts, thousands of generated queries, every client
@@ -52,7 +58,7 @@ conformance: ## the long suite: kills, cuts, thousands of generated queries, eve
 
 # server/node/nodetest/kafka.txt lists the exceptions. Each test that runs at a time needs a broker of its own.
 # The scripts leave out the configurations that differ only in who reads the stores.
-OVER_KAFKA = MIRACLEDB_TEST_LOG=kafka $(GO) test -p 1 -parallel 1 -timeout 60m
+OVER_KAFKA = MIRACLEDB_TEST_LOG=kafka $(GOTEST) -p 1 -parallel 1 -timeout 60m
 conformance-kafka: ## the SQL, feed, view, backup and replay suites with Apache Kafka as the log
 	@$(OVER_KAFKA) -skip '//^(memory|segments|postgres)$$' ./sql/logictest
 	@$(OVER_KAFKA) ./sql/session ./connectors/websocket ./connectors/bus

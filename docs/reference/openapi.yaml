@@ -212,8 +212,31 @@ components:
             - file:///var/backups/miracledb
           minLength: 1
           type: string
+        set:
+          description: a new name, sent to one replica of each shard at the same time, so that their backups share a restore point
+          maxLength: 64
+          type: string
       required:
         - repo
+      type: object
+    Boundary:
+      additionalProperties: false
+      properties:
+        after:
+          description: a value of _position
+          format: int64
+          minimum: 0
+          type: integer
+        tags:
+          items:
+            type: string
+          minItems: 1
+          type:
+            - array
+            - "null"
+      required:
+        - tags
+        - after
       type: object
     Branch:
       additionalProperties: false
@@ -1153,11 +1176,18 @@ components:
     PlaceOut:
       additionalProperties: false
       properties:
+        duplicate:
+          description: the stream had the event's id already, with this revision; the offset stays unused
+          type: boolean
         offset:
           format: int64
           type: integer
         partition:
           format: int32
+          type: integer
+        revision:
+          description: of an event of a keyed stream
+          format: int64
           type: integer
         topic:
           type: string
@@ -1378,6 +1408,18 @@ components:
     RecordIn:
       additionalProperties: false
       properties:
+        expect_no_events:
+          description: "for a keyed stream: no event with all the tags may have arrived after the position"
+          items:
+            $ref: "#/components/schemas/Boundary"
+          type:
+            - array
+            - "null"
+        expected_revision:
+          description: "for a keyed stream: the revision that the key must have before this event; 0: it has no events"
+          format: int64
+          minimum: 0
+          type: integer
         headers:
           additionalProperties: {}
           description: strings by name; a list repeats a header
@@ -1696,6 +1738,9 @@ components:
           minimum: 0
           type: integer
         cluster_id:
+          type: string
+        common:
+          format: date-time
           type: string
         continuous:
           type: boolean
@@ -2611,9 +2656,14 @@ paths:
           name: relation
           schema:
             type: string
-        - description: "instead of relation: a query that filters and projects one relation"
+        - description: "instead of relation: a query"
           in: query
           name: query
+          schema:
+            type: string
+        - description: the values of the query's $1, $2..., as a JSON array
+          in: query
+          name: params
           schema:
             type: string
         - description: send the existing rows first
@@ -2633,7 +2683,7 @@ paths:
               schema:
                 type: string
           description: events, until either side disconnects
-      summary: Follow the changes of a relation, or of a query over one
+      summary: Follow the changes of a relation, or of a query
   /v1/topics:
     get:
       operationId: topics
