@@ -110,7 +110,7 @@ type circuit struct {
 // buildCircuit returns a circuit that has read a version, and has no arguments yet.
 func buildCircuit(ctx context.Context, g *group, v *version.Version) (*circuit, error) {
 	c := &circuit{group: g, account: limit.Account{Pool: g.hub.o.Memory}, results: map[int64]*result{}}
-	err := c.metered(ctx, func(ctx context.Context) (err error) {
+	err := c.metered(ctx, nil, func(ctx context.Context) (err error) {
 		if c.program, err = ivm.Compile(ctx, g.joined, ivm.Options{Zone: g.plan.Zone, Semantics: catalog.StreamSemantics}); err != nil {
 			return err
 		}
@@ -142,7 +142,7 @@ func (c *circuit) read(ctx context.Context, v *version.Version, id delta.Relatio
 		defer d.Release()
 		b := op.Columns(processors.Batch{Rows: d.Rows}, columns)
 		defer b.Release()
-		return cmp.Or(yield(b), c.group.chargeCircuit(c.program.Memory()))
+		return cmp.Or(yield(b), c.group.chargeCircuit(c.program.Memory(), nil))
 	}
 	if err := c.group.hub.o.Feed.Stored(piece.rel).Rows(ctx, v, func(r row.Row, weight int64) error {
 		if piece.add(r, weight); piece.bytes < pieceBytes {
@@ -155,8 +155,8 @@ func (c *circuit) read(ctx context.Context, v *version.Version, id delta.Relatio
 	return flush()
 }
 
-// metered runs work on the program, and counts its memory and its faults.
-func (c *circuit) metered(ctx context.Context, work func(context.Context) error) error {
+// metered runs work on the program, and counts its memory and its faults. The roles of causes pay for the growth of its state.
+func (c *circuit) metered(ctx context.Context, causes []*result, work func(context.Context) error) error {
 	defer c.account.SetWork(0)
 	ctx = processors.WithFaults(processors.WithAccount(ctx, &c.account), func(f processors.Fault) error {
 		c.faults += f.Weight
@@ -165,14 +165,14 @@ func (c *circuit) metered(ctx context.Context, work func(context.Context) error)
 	if err := errs.Guard(func() error { return work(ctx) }); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	return c.group.chargeCircuit(c.program.Memory())
+	return c.group.chargeCircuit(c.program.Memory(), causes)
 }
 
 // step runs the program, and adds its output to the results that the circuit has.
-func (c *circuit) step(ctx context.Context, inputs deltas, to log.Position) error {
+func (c *circuit) step(ctx context.Context, inputs deltas, to log.Position, causes []*result) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, longestStep, errSlow)
 	defer cancel()
-	return c.metered(ctx, func(ctx context.Context) error {
+	return c.metered(ctx, causes, func(ctx context.Context) error {
 		out, err := c.program.Circuit.Step(ctx, inputs, to)
 		defer out.Release()
 		values := make(row.Row, len(c.program.Output))
@@ -193,7 +193,7 @@ func (c *circuit) step(ctx context.Context, inputs deltas, to log.Position) erro
 // advance steps the circuit with the changes of its relations, and moves its clock. If it then has faults, its results are out of date.
 func (c *circuit) advance(ctx context.Context, inputs deltas, to log.Position) error {
 	c.program.At(ivm.Moment{Now: time.Now()}, catalog.Timing{})
-	return c.step(ctx, inputs, to)
+	return c.step(ctx, inputs, to, nil)
 }
 
 func (c *circuit) stepArguments(ctx context.Context, results []*result, weight int64) error {
@@ -206,11 +206,7 @@ func (c *circuit) stepArguments(ctx context.Context, results []*result, weight i
 	}
 	d := arguments.take()
 	defer d.Release()
-	before := c.program.Memory()
-	if err := c.step(ctx, deltas{d.Relation: d}, c.program.Circuit.Position()); err != nil {
-		return err
-	}
-	return c.group.attribute(c.program.Memory()-before, results)
+	return c.step(ctx, deltas{d.Relation: d}, c.program.Circuit.Position(), results)
 }
 
 // add computes results from scratch, and follows them from now on. If that causes a fault, it adds none of them.

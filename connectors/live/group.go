@@ -194,9 +194,10 @@ func (g *group) commit(at log.Position, arrived []*Subscription) map[*result]*ch
 	changes := map[*result]*change{}
 	for r := range g.touched {
 		if err := g.charge(r, r.growth()); err != nil {
-			if g.fail(err, r); r.bytes > limit.MiB { // a circuit keeps the memory of retracted rows
+			if r.bytes > limit.MiB { // a circuit keeps the memory of retracted rows
 				g.discard()
 			}
+			g.fail(err, r) // last, so that the subscriber finds its role's memory free
 		} else if c := r.commit(at); c != nil {
 			changes[r] = c
 		}

@@ -105,15 +105,23 @@ func (g *group) charge(r *result, grown limit.Bytes) error {
 	return nil
 }
 
-// chargeCircuit records the size of the circuit's state, and fails if it has grown beyond the limits of all its roles.
-func (g *group) chargeCircuit(state limit.Bytes) error {
+// chargeCircuit records the size of the circuit's state. causes are the results whose arguments have changed that size, if any.
+// It fails if the growth exceeds the limits of all the circuit's roles, or that of a cause's role. It then records nothing, because
+// a subscriber that is told of the failure may subscribe again before the circuit is discarded.
+func (g *group) chargeCircuit(state limit.Bytes, causes []*result) error {
 	g.hub.mu.Lock()
 	defer g.hub.mu.Unlock()
+	grown := state - g.shared.state
 	for u := range g.shared.roles {
-		if grown := state - g.shared.state; grown <= 0 || grown <= u.room() {
-			g.shared.state = state
+		if grown > 0 && grown > u.room() {
+			continue
+		}
+		g.grow(grown, causes)
+		if grown <= 0 || !slices.ContainsFunc(causes, func(r *result) bool { return r.usage.room() < 0 }) {
 			return nil
 		}
+		g.grow(-grown, causes)
+		break
 	}
 	return errMemory
 }
@@ -123,12 +131,11 @@ func (g *group) share(u *usage) limit.Bytes {
 	return min(max(g.shared.state-g.shared.allCaused+g.shared.caused[u], 0), g.shared.state)
 }
 
-// attribute divides a growth of the circuit among the roles of the results that have caused it, and fails if that exceeds a role's limit.
-func (g *group) attribute(grown limit.Bytes, results []*result) error {
-	g.hub.mu.Lock()
-	defer g.hub.mu.Unlock()
-	each := grown / limit.Bytes(len(results))
-	for _, r := range results {
+// grow adds to the size of the circuit, and divides the growth among the roles of its causes. The caller holds the hub's mutex.
+func (g *group) grow(grown limit.Bytes, causes []*result) {
+	g.shared.state += grown
+	for _, r := range causes {
+		each := grown / limit.Bytes(len(causes))
 		for level := range r.usage.levels {
 			if level.role == nil || level.groups[g] > 0 { // users come and go, and leave no entry behind
 				g.shared.caused[level] += each
@@ -136,10 +143,6 @@ func (g *group) attribute(grown limit.Bytes, results []*result) error {
 		}
 		g.shared.allCaused += each
 	}
-	if each > 0 && slices.ContainsFunc(results, func(r *result) bool { return r.usage.room() < 0 }) {
-		return errMemory
-	}
-	return nil
 }
 
 // refundCircuit records that the group has no circuit.
