@@ -114,6 +114,11 @@ func followToLeader(next *http.Request, via []*http.Request) error {
 	return nil
 }
 
+// notReady is the refusal of a server that asks for the request again later.
+type notReady struct{ error }
+
+func (e notReady) Unwrap() error { return e.error }
+
 // exchangeJSON sends a request to an address of the server, and decodes the answer. body and answer may be nil. lost says that no answer has arrived.
 func exchangeJSON(ctx context.Context, server, method, address string, body, answer any) (lost bool, err error) {
 	var content []byte
@@ -132,6 +137,9 @@ func exchangeJSON(ctx context.Context, server, method, address string, body, ans
 		return true, err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" {
+		return false, notReady{refusal(server, resp)}
+	}
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		return false, refusal(server, resp)
 	}

@@ -135,14 +135,10 @@ func memberID(args []string) uint64 {
 // changeCluster sends a request until it has an answer, or done says that the cluster has changed as it should.
 func changeCluster(ctx context.Context, server, method, path string, body any, done func(before, now httpapi.ClusterStatus) bool) (now httpapi.ClusterStatus, err error) {
 	var before httpapi.ClusterStatus
-	lost, err := askCluster(ctx, server, http.MethodGet, "", nil, &before)
-	for attempt := 0; lost && connectionEnded(err) && attempt < changeAttempts && clock.Sleep(ctx, changePause); attempt++ {
-		lost, err = askCluster(ctx, server, http.MethodGet, "", nil, &before)
-	}
-	if err != nil {
+	if _, err := askPatiently(ctx, server, http.MethodGet, "", nil, &before); err != nil {
 		return now, err
 	}
-	lost, err = askCluster(ctx, server, method, path, body, &now)
+	lost, err := askPatiently(ctx, server, method, path, body, &now)
 	for attempt := 0; lost && attempt < changeAttempts && clock.Sleep(ctx, changePause); attempt++ {
 		if _, unavailable := askCluster(ctx, server, http.MethodGet, "", nil, &now); unavailable != nil {
 			continue
@@ -150,12 +146,23 @@ func changeCluster(ctx context.Context, server, method, path string, body any, d
 		if done(before, now) {
 			return now, nil
 		}
-		lost, err = askCluster(ctx, server, method, path, body, &now)
+		lost, err = askPatiently(ctx, server, method, path, body, &now)
 	}
 	if lost {
 		err = errs.New(errs.Unknown, "the outcome is not known: %w", err).WithHint("Run `miracledb cluster status` against another member.")
 	}
 	return now, err
+}
+
+// askPatiently is askCluster for a member whose role may be changing. It repeats a request that cannot have had an effect.
+func askPatiently(ctx context.Context, server, method, path string, body, answer any) (lost bool, err error) {
+	for attempt := 0; ; attempt++ {
+		lost, err = askCluster(ctx, server, method, path, body, answer)
+		harmless := errors.As(err, new(notReady)) || method == http.MethodGet && connectionEnded(err)
+		if !harmless || attempt == changeAttempts || !clock.Sleep(ctx, changePause) {
+			return lost, err
+		}
+	}
 }
 
 // connectionEnded reports whether a server has accepted a request's connection and closed it, as it does when its role changes.

@@ -8,15 +8,18 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/connectors/fault"
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/peers"
 	"github.com/miracledb/miracledb/internal/testenv"
@@ -90,8 +93,8 @@ func clusterArgs(address string, args ...any) []string {
 // says runs a command, which must end with a status and print all the texts.
 func says(t *testing.T, args []string, status int, texts ...string) {
 	t.Helper()
-	if code, out, fault := call(t, args...); code != status || !containsAll(out+fault, texts) {
-		t.Fatalf("%v: exit status %d, want %d and %q:\n%s%s", args, code, status, texts, out, fault)
+	if code, out, told := call(t, args...); code != status || !containsAll(out+told, texts) {
+		t.Fatalf("%v: exit status %d, want %d and %q:\n%s%s", args, code, status, texts, out, told)
 	}
 }
 
@@ -299,4 +302,22 @@ func TestLostMajority(t *testing.T) {
 	if out := must(t, "sql", "--pg", joined.pg, "SELECT sum(id) * 111 FROM t"); !strings.Contains(out, "666") {
 		t.Error(out)
 	}
+}
+
+// A member whose role changes twice in quick succession refuses the requests that have waited for the role in between.
+func TestTransferOutlastsAChangeOfRole(t *testing.T) {
+	var requests, transfers atomic.Int32
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if requests.Add(1)%2 == 1 {
+			w.Header().Set("Retry-After", "1")
+			fault.Write(w, log.Recovering(make(chan struct{})))
+			return
+		}
+		if r.Method == http.MethodPost {
+			transfers.Add(1)
+		}
+		_ = json.NewEncoder(w).Encode(httpapi.ClusterStatus{Leader: 1 + uint64(transfers.Load())})
+	}))
+	defer member.Close()
+	says(t, clusterArgs(member.Listener.Addr().String(), "transfer", 2), 0, "member 2 leads")
 }
