@@ -77,6 +77,10 @@ func TestRetentionOfOldRecords(t *testing.T) {
 		for i := range int64(40) {
 			h.write("", []record.Record{{Timestamp: now + (i-40)*halfDay + 60_000, Value: []byte("x")}})
 		}
+		// Segments are written after the acknowledgement. A segment that still lacks its young records would rightly expire.
+		if err := l.Checkpoint(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		h.set("retention.ms", fmt.Sprint(14*halfDay))
 		h.wait("retention", func() bool { return h.start() == 24 })
 		time.Sleep(100 * time.Millisecond)
