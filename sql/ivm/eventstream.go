@@ -73,6 +73,8 @@ type eventStream struct {
 	// closes says that windows wait for the stream, joins that its rows are late by its own watermark and not by the view's.
 	closes, joins bool
 	watermark     op.Watermark
+	// pinned is nil unless the watermark is given: see Program.PinWatermarks.
+	pinned *int64
 
 	rules      streamRules
 	whole      progress
@@ -162,7 +164,12 @@ func (s *eventStream) advance(now int64) {
 }
 
 // behind is the watermark that belongs to a time reached.
-func (s *eventStream) behind(reached int64) int64 { return earlier(reached, s.delay) }
+func (s *eventStream) behind(reached int64) int64 {
+	if s.pinned != nil {
+		return *s.pinned
+	}
+	return earlier(reached, s.delay)
+}
 
 // see reads the rows of a part of an append, and counts those behind a watermark. A row that is late, or too far ahead, is no sign of
 // life from its partition: one wrong clock must not hold the others back.

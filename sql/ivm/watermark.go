@@ -294,3 +294,23 @@ func (p *Program) Watermark() (at, late int64, ok bool) {
 	}
 	return 0, 0, false
 }
+
+// InputWatermarks returns the watermark of each event time that a view with final rows follows, and nil for any other view.
+func (p *Program) InputWatermarks() (watermarks []int64) {
+	if c := p.time.closer; c != nil {
+		for _, s := range c.streams {
+			watermarks = append(watermarks, s.watermark.New)
+		}
+	}
+	return watermarks
+}
+
+// PinWatermarks makes Fill end at the InputWatermarks of another Program of the same definition, whatever the stored rows suggest.
+// The view must not be stepped afterwards.
+func (p *Program) PinWatermarks(watermarks []int64) {
+	if c := p.time.closer; c != nil && len(c.streams) == len(watermarks) {
+		for i, s := range c.streams {
+			s.pinned = &watermarks[i]
+		}
+	}
+}

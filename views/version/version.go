@@ -30,6 +30,8 @@ type Version struct {
 	Readable map[delta.RelationID]bool
 	// Closing has, for each sharded view that waits for a watermark, what this shard has seen.
 	Closing map[delta.RelationID]Closing
+	// Watermarks has, for each running view with final rows, the watermarks of its inputs.
+	Watermarks map[delta.RelationID][]int64
 	// Replicated says that other members compute the same relations: the past of views is then read at shared cuts only.
 	Replicated bool
 	// Of is set of a version of the past: the one that it was made from, whose snapshots it lives on.

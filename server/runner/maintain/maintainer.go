@@ -344,7 +344,7 @@ func (mt *maintainer) findUncomputed() (stale []*view, err error) {
 // publish publishes a version at the view maintainer's Position. The version takes ownership of the snapshot tables.
 func (mt *maintainer) publish(tables *heap.Snapshot) error {
 	v := &version.Version{At: mt.pos, Time: mt.time.moment.Now, Catalog: mt.catalog, Tables: tables, Changed: maps.Clone(mt.changed), Replicated: mt.o.Replicated}
-	v.Closing = mt.seenTimes()
+	v.Closing, v.Watermarks = mt.seenTimes(), mt.inputWatermarks()
 	uncomputed, err := mt.findUncomputed()
 	if err == nil && mt.mirrors.byID == nil && !mt.o.WithoutViews {
 		err = mt.mirrors.resume(mt.catalog)

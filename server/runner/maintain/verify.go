@@ -6,6 +6,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -33,8 +34,8 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
 		}
 	}
-	err = v.compare(ctx, readingOf(at))
-	if err != nil {
+	v.program.PinWatermarks(at.Watermarks[rel.ID])
+	if err := v.compare(ctx, readingOf(at)); err != nil {
 		return 0, 0, err
 	}
 	unequal := r.o.StatementTally()
@@ -50,6 +51,20 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 		return nil
 	})
 	return missing, extra, err
+}
+
+// inputWatermarks is version.Version.Watermarks.
+func (mt *maintainer) inputWatermarks() map[delta.RelationID][]int64 {
+	all := map[delta.RelationID][]int64{}
+	for _, v := range mt.views {
+		if !v.synced || v.broken != nil {
+			continue
+		}
+		if watermarks := v.program.InputWatermarks(); watermarks != nil {
+			all[v.rel.ID] = watermarks
+		}
+	}
+	return all
 }
 
 // floatDigits is the number of significant digits in which two floating-point results must agree.

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -256,4 +258,42 @@ func TestReplacedFinalViews(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT count(*) FROM pairs", "2")
 	nodetest.Expect(t, c, "SELECT count(warning) FROM miracledb_views", "0")
 	nodetest.Refused(t, c, replace+totals+", v FROM s", "55000")
+}
+
+// The stored rows do not tell how far a watermark has come: a filter, the clock or a slow partition may have decided that.
+func TestVerifyViewUsesTheViewsWatermarks(t *testing.T) {
+	t.Parallel()
+	now := clock.NewManual(fixture.NextHour())
+	s, c := fixture.StartAt(t, t.TempDir(), now)
+	const count = " AS SELECT window_start, count(*) AS n FROM tumble(%s, ts, '1 min') GROUP BY 1"
+	nodetest.Exec(t, c, fixture.ReadsLatest, "CREATE TABLE s (v int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 s', idle_timeout = '10 s', partitions = 2)",
+		"CREATE MATERIALIZED VIEW positive AS SELECT * FROM s WHERE v > 0",
+		"CREATE MATERIALIZED VIEW direct"+final+fmt.Sprintf(count, "s"), "CREATE MATERIALIZED VIEW staged"+final+fmt.Sprintf(count, "positive"),
+		"CREATE MATERIALIZED VIEW coarse"+final+" AS SELECT time_bucket('2 min', window_start), sum(n) FROM staged GROUP BY 1",
+		"CREATE MATERIALIZED VIEW previous"+final+" AS SELECT ts, lag(v) OVER (ORDER BY ts) FROM positive")
+	wantVerified := func(windows string) {
+		t.Helper()
+		nodetest.Eventually(t, c, "SELECT count(*) FROM staged", windows)
+		nodetest.Expect(t, c, "SELECT count(*) FROM miracledb_views WHERE NOT verify_view(name::text::regclass)", "0")
+	}
+	nodetest.Exec(t, c, "INSERT INTO s SELECT 1, timestamptz "+at("10:00")+" + i * interval '7 s' FROM generate_series(1, 50) i")
+	wantVerified("5")
+	nodetest.Exec(t, c, "INSERT INTO s VALUES (0, "+at("10:10")+")")
+	wantVerified("6")
+	nodetest.Exec(t, c, "INSERT INTO s VALUES (1, "+at("10:11")+")")
+	now.Advance(5 * time.Minute)
+	wantVerified("7")
+
+	// The first partition holds the watermark back.
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	fixture.MustSucceed(t, err)
+	defer client.Close()
+	for partition, minute := range []int{20, 30} {
+		value := fmt.Appendf(nil, `{"v": 1, "ts": "2026-01-01T10:%d:00Z"}`, minute)
+		fixture.MustSucceed(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "s", Partition: int32(partition), Value: value}).FirstErr())
+	}
+	wantVerified("7")
+
+	nodetest.Exec(t, c, "INSERT INTO s VALUES (1, "+at("10:00")+")")
+	nodetest.Expect(t, c, "SELECT verify_view('direct'), verify_view('staged')", "f|f") // they have dropped the late row
 }
