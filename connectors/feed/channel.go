@@ -51,7 +51,7 @@ func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 	if c := f.join(of.subject, nil); c != nil {
 		return c, nil
 	}
-	result, at, err := f.plan(ctx, of.user, of.text) // a query is for one goroutine
+	result, at, err := f.plan(ctx, of.request) // a query is for one goroutine
 	if err == nil && result.subject != of.subject {
 		err = redefined(result.rel)
 	}

@@ -22,16 +22,17 @@ type subject struct {
 type definition struct {
 	subject
 	catalog *catalog.Catalog
+	request Request
 	query   Query
 	// held is the last catalog in which the definition was found to hold.
 	held atomic.Pointer[catalog.Snapshot]
 }
 
 // plan plans a query, and returns a Position at which its definition holds and all that was committed before is visible.
-func (f *Feed) plan(ctx context.Context, user, text string) (*result, log.Position, error) {
+func (f *Feed) plan(ctx context.Context, request Request) (*result, log.Position, error) {
 	for {
 		before := f.o.Catalog.Current()
-		query, err := f.o.Query(ctx, user, text)
+		query, err := f.o.Query(ctx, request)
 		if err == nil {
 			_, err = follow(query.Relation())
 		}
@@ -52,7 +53,7 @@ func (f *Feed) plan(ctx context.Context, user, text string) (*result, log.Positi
 		if err := held.Release(); err != nil {
 			return nil, at, err
 		}
-		d := &definition{subject: subject{user: user, text: text, meaning: query.Meaning()}, catalog: f.o.Catalog, query: query}
+		d := &definition{subject: subject{user: request.User, text: request.Query, meaning: query.Meaning()}, request: request, catalog: f.o.Catalog, query: query}
 		// A plan made while the definition changed, even between two records of one transaction, may be of either.
 		if d.since = d.redefinedAt(); d.since.IsZero() || d.since.Less(before.Position()) || f.o.Catalog.Current() == before {
 			r, err := newResult(ctx, &f.o, d)

@@ -3,6 +3,7 @@ package feed
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,8 +51,8 @@ type Options struct {
 	Versions *views.Latest[*version.Version]
 	// Codec gives a record codec of a stream, for the caller alone: see released.go.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
-	// Query plans a query for a user. Its errors say why it cannot be followed, or that the user may not read it.
-	Query func(ctx context.Context, user, text string) (Query, error)
+	// Query plans the Query of a request. Its errors say why it cannot be followed, or that the user may not read it.
+	Query func(context.Context, Request) (Query, error)
 	// Caller gives the search path of a user; nil: it is public.
 	Caller func(user string) (sql.Caller, error)
 	// Tally returns an empty tally, with which a replicated database sorts rows: see inSharedOrder.
@@ -92,6 +93,8 @@ type Request struct {
 	User     string
 	Relation string // [schema.]name, or
 	Query    string // over one relation
+	Params   []json.RawMessage
+	Claims   string // of the user's JWT
 	Snapshot bool   // the rows there are, before the changes
 	From     string // a token; "": from now on
 	// Authenticated fails when the subscriber's credential has been revoked or has expired. It may be nil.
@@ -104,7 +107,7 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, at, err := f.plan(ctx, q.User, text)
+	result, at, err := f.plan(ctx, Request{User: q.User, Claims: q.Claims, Query: text, Params: q.Params})
 	if err != nil {
 		return nil, err
 	}

@@ -91,7 +91,9 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if oldest.IsZero() { // the client began with no rows
 		oldest = s.at.end()
 	}
-	if _, mark := cutMark(s.request.From); mark != r.mark && !oldest.IsZero() {
+	_, mark := cutMark(s.request.From)
+	fromPosition := mark == "" && r.rel.Events != nil // the client asks for the events after it, and claims to hold no rows
+	if mark != r.mark && !oldest.IsZero() && !fromPosition {
 		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
 	}
 	if !oldest.IsZero() && oldest.Less(s.feed.readableSince(r.rel, r.since)) {

@@ -155,6 +155,7 @@ func (r *result) commit(at log.Position) *change {
 			delete(r.rows, e)
 		}
 	}
+	slices.SortFunc(c.added, compareEntries)
 	c.digest, r.sorted = r.digest, nil
 	return c
 }

@@ -250,6 +250,9 @@ func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) 
 		if last = changeFrame(before, after); end == "snapshot" {
 			last.Type, last.Op = "snapshot", ""
 		}
+		if s.group.plan.ByArrival { // the subscriber may not be allowed to read the revisions
+			last.Sort = ""
+		}
 		if last.ID = s.id; s.id == "" { // a client that applies each frame at once must not resume from the token before
 			last.Token = feed.PartialToken(at)
 		} else if last.Key[0] == '{' { // a client's JSON parser may round the numbers of two keys to one

@@ -102,8 +102,8 @@ func TestManySubscribers(t *testing.T) {
 func quiet(t *testing.T, s *nodetest.Server) string {
 	t.Helper()
 	f := feed.New(feed.Options{Log: s.Log, Catalog: s.Catalog, Tables: s.Tables, Views: s.Views, Versions: s.Versions, Idle: 50 * time.Millisecond,
-		Query: func(ctx context.Context, user, text string) (feed.Query, error) {
-			return s.Database().Live(ctx, user, text)
+		Query: func(ctx context.Context, q feed.Request) (feed.Query, error) {
+			return s.Database().Live(ctx, q.User, q.Query)
 		}})
 	server := httptest.NewServer(door.Handler(f, nil))
 	t.Cleanup(server.Close)
@@ -175,8 +175,8 @@ func TestRightsOfSubscribers(t *testing.T) {
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE ROLE bob LOGIN", "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE hidden (id int PRIMARY KEY)", "GRANT SELECT ON t TO bob")
 	f := feed.New(feed.Options{Log: s.Log, Catalog: s.Catalog, Tables: s.Tables, Views: s.Views, Versions: s.Versions,
-		Query: func(ctx context.Context, user, text string) (feed.Query, error) {
-			return s.Database().Live(ctx, user, text)
+		Query: func(ctx context.Context, q feed.Request) (feed.Query, error) {
+			return s.Database().Live(ctx, q.User, q.Query)
 		}})
 	h := door.Handler(f, nil)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

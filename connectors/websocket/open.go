@@ -22,20 +22,18 @@ type runner func(ctx context.Context, send func(...*feed.Batch) error) error
 // open opens the one subscription that a URL names. The feed serves it if it needs no state, and the hub otherwise.
 func open(r *http.Request, f *feed.Feed, hub *live.Hub, q feed.Request) (runner, error) {
 	ctx := r.Context()
-	var params []json.RawMessage
-	if text := r.URL.Query().Get("params"); text != "" && json.Unmarshal([]byte(text), &params) != nil {
+	q.Claims = identity.ClaimsOf(ctx)
+	if text := r.URL.Query().Get("params"); text != "" && json.Unmarshal([]byte(text), &q.Params) != nil {
 		return nil, errs.New(errs.Invalid, "params must be a JSON array")
 	}
-	if len(params) == 0 {
-		if s, err := f.Open(ctx, q); !errors.Is(err, session.ErrNeedsState) {
-			return s.Run, err
-		}
+	if s, err := f.Open(ctx, q); !errors.Is(err, session.ErrNeedsState) {
+		return s.Run, err
 	}
 	text, err := f.QueryOf(q)
 	if err != nil {
 		return nil, err
 	}
-	s, err := hub.Open(ctx, live.Request{User: q.User, Claims: identity.ClaimsOf(ctx), Query: text, Params: params, Snapshot: q.Snapshot, From: q.From})
+	s, err := hub.Open(ctx, live.Request{User: q.User, Claims: q.Claims, Query: text, Params: q.Params, Snapshot: q.Snapshot, From: q.From})
 	if err != nil && !live.MustResnapshot(err) {
 		return nil, err
 	}

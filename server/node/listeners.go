@@ -17,8 +17,10 @@ import (
 	"github.com/miracledb/miracledb/connectors/mcp"
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/connectors/studio"
+	"github.com/miracledb/miracledb/connectors/tabular"
 	"github.com/miracledb/miracledb/connectors/websocket"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/session"
@@ -94,8 +96,14 @@ func (n *Node) unready(leader bool) error {
 }
 
 // live plans a query that subscribers follow.
-func (n *Node) live(ctx context.Context, user, text string) (feed.Query, error) {
-	return n.term().database.Live(ctx, user, text)
+func (n *Node) live(ctx context.Context, q feed.Request) (feed.Query, error) {
+	r := session.StandingRequest{User: q.User, Claims: q.Claims, Text: q.Query}
+	if len(q.Params) > 0 {
+		r.Params = func(f row.Format, types []row.Type) ([]row.Value, error) {
+			return tabular.Arguments(f, types, q.Params)
+		}
+	}
+	return n.term().database.LiveWith(ctx, r)
 }
 
 // visible waits until there is a version at or after a Position.

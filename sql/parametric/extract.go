@@ -15,7 +15,9 @@ type Query struct {
 	// Plan has the query's columns, and then one column for each key of Order.
 	Plan  plan.Node
 	Order []plan.SortKey
-	Types []row.Type // of the arguments
+	// ByArrival says that the query has no ORDER BY, and that Order is that of the events of a keyed stream.
+	ByArrival bool
+	Types     []row.Type // of the arguments
 }
 
 // ofSubscriber are the functions whose result stays the same until the roles or the catalog change.
@@ -27,6 +29,11 @@ func Extract(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) 
 	q, x := &Query{}, &extractor{ctx: ctx}
 	if ordered {
 		n, q.Order = withSortKeys(n)
+	} else if events, order := withEventOrder(n); order != nil {
+		n, q.ByArrival = project(events, slices.Concat(plan.Identity(n), order)...), true
+		for _, e := range order {
+			q.Order = append(q.Order, plan.SortKey{Expr: e})
+		}
 	}
 	n = plan.RewriteExprs(n, func(e expr.Expr, _ int) expr.Expr { return expr.Rewrite(e, unwrapScalar) })
 	q.Plan = plan.Rewrite(n, func(n plan.Node) plan.Node {

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/parametric"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -77,28 +78,41 @@ func (l *Live) Row(r row.Row) (_ row.Row, ok bool, err error) {
 // Live checks and plans a query for a user, who must be allowed to run it. ORDER BY says nothing about changes: it is left out.
 // Errors: those of a query, and ErrNeedsState.
 func (d *Database) Live(ctx context.Context, user, text string) (*Live, error) {
-	return d.live(ctx, user, text, func(o sql.Options) (sql.Session, error) { return d.Open(ctx, o) })
+	return d.LiveWith(ctx, StandingRequest{User: user, Text: text})
 }
 
-func (d *Database) live(ctx context.Context, user, text string, open func(sql.Options) (sql.Session, error)) (_ *Live, err error) {
+// LiveWith is Live for a request that may have claims and parameters; Params is nil without parameters. They count only for the events of a
+// keyed stream, whose subscribers must be able to begin at any position. Other such queries are cheaper in a shared circuit.
+func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, error) {
+	if r.Params != nil {
+		return d.live(ctx, r, d.openUnlisted)
+	}
+	return d.live(ctx, r, func(o sql.Options) (sql.Session, error) { return d.Open(ctx, o) })
+}
+
+func (d *Database) openUnlisted(o sql.Options) (sql.Session, error) { return d.unlisted(o) }
+
+func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Options) (sql.Session, error)) (_ *Live, err error) {
 	roles, snap := d.everybody.current(), d.o.Catalog.Current()
-	opened, err := open(sql.Options{User: user, Settings: map[string]string{"application_name": "subscription"}})
+	opened, err := open(sql.Options{User: r.User, Claims: r.Claims, Settings: map[string]string{"application_name": "subscription"}})
 	if err != nil {
 		return nil, err
 	}
 	s := opened.(*Session)
 	defer func() { err = errors.Join(err, s.Close()) }()
-	p, err := s.prepareLive(ctx, text)
+	p, err := s.prepareLive(ctx, r.Text)
 	if err != nil {
 		return nil, err
-	} else if len(p.params) > 0 || len(p.calls.Routines) > 0 {
-		return nil, ErrNeedsState
 	}
-	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, user: user, text: text, login: s.identity.login, role: s.who().Role.OID}}
+	query, binding, err := s.bindLive(ctx, p, r)
+	if err != nil {
+		return nil, err
+	}
+	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, request: r, login: s.identity.login, role: s.who().Role.OID}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
 	l.path = s.identify().path
 	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
-	if err := l.compile(optimize.Optimize(p.plan.Input())); err != nil {
+	if err := l.compile(optimize.Optimize(query), binding != ""); err != nil {
 		if i := slices.IndexFunc(l.named, (*catalog.Relation).Merged); i >= 0 {
 			return nil, errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: materialized view %q is merged from its shards when it is read", l.named[i].Name).
 				WithHint("An earlier release has defined it. Subscribe to a new materialized view that selects all its rows.")
@@ -107,10 +121,41 @@ func (d *Database) live(ctx context.Context, user, text string, open func(sql.Op
 	}
 	slices.Reverse(l.steps)
 	l.key, l.grant.meaning = l.shownKey(), l.meaningIn(s)
-	if l.dependsOnRole(p.plan.Input()) {
-		l.owner = fmt.Sprintln(s.identity.login, s.who().Role.Name)
+	if binding != "" { // a changed policy may read other claims, so only subscribers with equal claims share their checks
+		l.grant.meaning += binding + r.Claims
+	}
+	if binding != "" || l.dependsOnRole(p.plan.Input()) {
+		l.owner = fmt.Sprintln(s.identity.login, s.who().Role.Name) + binding
 	}
 	return l, nil
+}
+
+// bindLive returns the plan of a query, with the subscriber's arguments as constants. binding describes the arguments and the policies, and
+// is "" if the query has neither.
+func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, err error) {
+	query = p.plan.Input()
+	var params []row.Value
+	switch events := parametric.SelectsEvents(query); {
+	case len(p.calls.Routines) > 0, r.Params == nil && len(p.params) > 0, r.Params != nil && !events:
+		return nil, "", ErrNeedsState
+	case !events:
+		return query, "", nil
+	case r.Params != nil:
+		if params, err = r.Params(s.Format(), p.params); err != nil {
+			return nil, "", err
+		}
+	}
+	ctx, done := s.watch(ctx, r.Text)
+	defer done()
+	err = errs.Guard(func() error {
+		q, arguments, err := s.extractArguments(ctx, p, params)
+		if err == nil && (len(arguments) > 0 || plan.HasSecured(query)) {
+			binding = fmt.Sprintf("%q %x", plan.Format(q.Plan, nil), row.EncodeRow(nil, arguments))
+			query = &plan.Project{Output: plan.Output{Cols: query.Columns()}, Input: q.With(arguments).Plan, Exprs: plan.Identity(query)}
+		}
+		return err
+	})
+	return query, binding, s.reason(ctx, err)
 }
 
 // prepareLive prepares a text that must be one query.
@@ -142,8 +187,8 @@ func (l *Live) dependsOnRole(query plan.Node) bool {
 		slices.ContainsFunc(l.named, func(r *catalog.Relation) bool { return r.Schema != "public" && slices.Contains(l.path, r.Schema) })
 }
 
-// compile adds the steps from the query's end to its relation.
-func (l *Live) compile(n plan.Node) error {
+// compile adds the steps from the query's end to its relation. withPolicies says that the Meaning covers policies.
+func (l *Live) compile(n plan.Node, withPolicies bool) error {
 	for {
 		switch at := n.(type) {
 		case *plan.Scan:
@@ -152,6 +197,10 @@ func (l *Live) compile(n plan.Node) error {
 			}
 			l.relation = at.Relation
 			return nil
+		case *plan.Secured:
+			if n = at.Input; !withPolicies {
+				return ErrNeedsState
+			}
 		case *plan.Sort:
 			n = at.Input
 		case *plan.Filter:

@@ -9,7 +9,6 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -17,11 +16,11 @@ import (
 
 // liveGrant is a user's permission to follow a query.
 type liveGrant struct {
-	db         *Database
-	user, text string
-	login      uint32 // a new role of the same name is another user
-	role       uint32 // under which the query was planned
-	meaning    string
+	db      *Database
+	request StandingRequest
+	login   uint32 // a new role of the same name is another user
+	role    uint32 // under which the query was planned
+	meaning string
 
 	// mu has the roles and the catalog under which the query was last planned.
 	mu struct {
@@ -66,14 +65,14 @@ func (l *Live) Check(ctx context.Context) error {
 		return nil
 	}
 	// A server or a role that is at its connection limit keeps its subscriptions.
-	now, err := g.db.live(ctx, g.user, g.text, func(o sql.Options) (sql.Session, error) { return g.db.unlisted(o) })
+	now, err := g.db.live(ctx, g.request, g.db.openUnlisted)
 	if errors.Is(err, ErrNeedsState) { // policies now apply, for example
 		return ErrRedefined
 	} else if err != nil {
 		return err
 	}
 	if now.grant.login != g.login {
-		return errs.SQL(codes.InvalidAuthorizationSpecification, "role %q was dropped or renamed", g.user)
+		return errs.SQL(codes.InvalidAuthorizationSpecification, "role %q was dropped or renamed", g.request.User)
 	}
 	if now.Meaning() != g.meaning {
 		return errs.New(errs.NotFound, "the query reads other relations or has other settings than when the subscription began")

@@ -101,11 +101,7 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, use func
 	defer done()
 	return s.reason(ctx, errs.Guard(func() (err error) {
 		p := &StandingPlan{Columns: prep.columns, Zone: s.Location()}
-		// The order that a view gives its rows may be by columns that the subscriber must not read.
-		ordered := len(prep.statement.Tree.GetSelectStmt().GetSortClause()) > 0
-		ectx := s.expression(params)
-		ectx.Check, ectx.MaxValue = ctx.Err, maxArgument
-		if p.Query, q.Arguments, err = parametric.Extract(prep.plan.Input(), ordered, ectx); err != nil {
+		if p.Query, q.Arguments, err = s.extractArguments(ctx, prep, params); err != nil {
 			return err
 		}
 		if err := p.inspect(s, prep); err != nil {
@@ -114,6 +110,15 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, use func
 		q.identify(s, prep, p)
 		return use(ctx, s, q, p)
 	}))
+}
+
+// extractArguments splits a subscriber's query into a shared plan and the subscriber's arguments.
+func (s *Session) extractArguments(ctx context.Context, prep *prepared, params []row.Value) (*parametric.Query, row.Row, error) {
+	// The order that a view gives its rows may be by columns that the subscriber must not read.
+	ordered := len(prep.statement.Tree.GetSelectStmt().GetSortClause()) > 0
+	ectx := s.expression(params)
+	ectx.Check, ectx.MaxValue = ctx.Err, maxArgument
+	return parametric.Extract(prep.plan.Input(), ordered, ectx)
 }
 
 // maxArgument bounds a value that is computed from parameters alone, which each subscriber keeps.
