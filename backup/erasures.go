@@ -26,6 +26,7 @@ func (q *planner) addErasures(p *plan) {
 		maps.Copy(p.history.Properties, log.ListErasures(p.history.Properties, log.Erasures(known)))
 	}
 	if slices.ContainsFunc(log.Erasures(p.history.Properties), func(e log.Erased) bool { return e.Time > p.time.UnixNano() }) {
-		p.warnings = append(p.warnings, "keys were erased after the target: the first start erases them again, with the rows that cascade from them")
+		p.warnings = append(p.warnings, "keys were erased after the target: the first start erases them again, with the rows that cascade from them, "+
+			"except from a table that got its declaration or its primary key after the target")
 	}
 }

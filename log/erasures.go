@@ -19,6 +19,14 @@ type Erased struct {
 	Time int64 `json:"time"`
 }
 
+// Effect is what decides, beside a record's bytes, which row the record changes.
+type Effect struct {
+	Partition Partition
+	// Position is that of the record's append, or of the end of its Kafka transaction. BySQL says that this append has a Txn.
+	Position Position
+	BySQL    bool
+}
+
 // KeyDigest stands for a key of one topic.
 type KeyDigest [sha256.Size]byte
 

@@ -140,7 +140,9 @@ func churn(ctx context.Context, t *testing.T, b *Broker, rounds *atomic.Int32) {
 			built, _ := batch.Build()
 			switch commit(t, b, oneBatch(topic, built)); i % 20 {
 			case 5:
-				_ = b.PurgeRecords(ctx, p, i, func(r record.Record) bool { return r.Key[0] == 0 })
+				_ = b.PurgeRecords(ctx, p, i, func(b record.Batch, _ log.Effect) ([]byte, error) {
+					return record.Filter(b, new(record.Iterator), 0, func(r record.Record) bool { return r.Key[0] != 0 })
+				})
 			case 15:
 				_, _ = b.DeleteRecords(ctx, p, -1)
 			}

@@ -35,10 +35,11 @@ func (b *Broker) PurgeJournal(ctx context.Context) error {
 	}
 }
 
-// PurgeRecords removes the records of a partition below an offset that erased selects. Their offsets stay unused, and their batches stay,
-// so that producers and transactions keep their state. As in compaction, a pin keeps what its holder has yet to read.
+// PurgeRecords replaces each data batch in the segments that begin below an offset by the result of remove, which calls record.Filter.
+// Empty batches stay, so that producers and transactions keep their state. The records of open transactions stay too.
+// As in compaction, a pin keeps what its holder has yet to read.
 // Errors: Conflict while a pin is in the way.
-func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64, erased func(record.Record) bool) error {
+func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64, remove func(record.Batch, log.Effect) ([]byte, error)) error {
 	b.rewriting.Lock()
 	defer b.rewriting.Unlock()
 	store := b.durable.store(p)
@@ -67,8 +68,19 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 		return err
 	}
 	b.durable.evictBelow(p, last.Next)
+	pace, found := round{rested: time.Now()}, effects{broker: b, partition: p, store: store, segments: infos}
+	edit := func(batch record.Batch) ([]byte, error) {
+		if err := pace.rest(ctx); err != nil || batch.Control() || batch.Count == 0 {
+			return batch.Bytes, err
+		}
+		effect, ended, err := found.of(batch)
+		if err != nil || !ended {
+			return batch.Bytes, err
+		}
+		return remove(batch, effect)
+	}
 	for _, s := range infos {
-		if err := b.purgeSegment(ctx, store, s.Base, erased); err != nil {
+		if err := b.purgeSegment(ctx, store, s.Base, edit); err != nil {
 			return err
 		}
 	}
@@ -78,14 +90,7 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 // errErased ends the search of a segment.
 var errErased = errors.New("the segment has an erased record")
 
-func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base int64, erased func(record.Record) bool) error {
-	pace := round{rested: time.Now()}
-	edit := func(batch record.Batch) ([]byte, error) {
-		if err := pace.rest(ctx); err != nil || batch.Control() {
-			return batch.Bytes, err
-		}
-		return record.Filter(batch, &pace.it, 0, func(r record.Record) bool { return !erased(r) })
-	}
+func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base int64, edit func(record.Batch) ([]byte, error)) error {
 	err := store.Scan(base, func(batch record.Batch) error {
 		left, err := edit(batch)
 		if err == nil && !bytes.Equal(left, batch.Bytes) {

@@ -35,7 +35,7 @@ const (
 
 // purgeableLog is a log in the data directory: see broker.Broker.
 type purgeableLog interface {
-	PurgeRecords(ctx context.Context, p log.Partition, below int64, erased func(record.Record) bool) error
+	PurgeRecords(ctx context.Context, p log.Partition, below int64, remove func(record.Batch, log.Effect) ([]byte, error)) error
 	PurgeJournal(context.Context) error
 	Sweep(context.Context, ...log.TopicID) error
 }
@@ -155,7 +155,7 @@ func (p *purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (
 	return err
 }
 
-// purgeSegments removes each key's records up to its erasure, with the tombstones that the erasure has written.
+// purgeSegments removes the erased records from their topics.
 func (p *purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure) error {
 	l := p.Log.(purgeableLog)
 	if err := cmp.Or(p.purgeCheckpoints(ctx, nil), l.Sweep(ctx)); err != nil { // a checkpoint moves the pins
@@ -163,24 +163,20 @@ func (p *purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure)
 	}
 	var topics []log.TopicID
 	var failed error
-	for rel, keys := range catalog.KeysByRelation(erasures) {
-		topic, exists := p.Log.TopicByID(rel.Topic)
-		if topics = append(topics, rel.Topic); !exists {
+	for _, e := range erasures {
+		if slices.Contains(topics, e.Topic) {
 			continue
 		}
-		finder, err := ingest.NewKeyFinder(p.Log, p.Catalog, rel, p.codec)
-		if err != nil {
-			return err
-		}
+		topics = append(topics, e.Topic)
+		topic, _ := p.Log.TopicByID(e.Topic) // a dropped topic has no partitions
+		erased := ingest.ErasedFrom(e.Topic, erasures, p.Catalog, p.codec)
 		for i := range topic.Partitions {
-			partition, ends, below := log.Partition{Topic: rel.Topic, Index: i}, map[log.KeyDigest]int64{}, int64(0)
-			for digest, at := range keys {
-				if ends[digest], err = p.Log.EndAt(partition, at); err != nil {
-					return err
-				}
-				below = max(below, ends[digest])
+			partition := log.Partition{Topic: topic.ID, Index: i}
+			below, err := p.Log.EndAt(partition, erased.Last)
+			if err != nil {
+				return err
 			}
-			failed = cmp.Or(failed, l.PurgeRecords(ctx, partition, below, func(r record.Record) bool { return r.Offset < ends[finder.Digest(i, r)] }))
+			failed = cmp.Or(failed, l.PurgeRecords(ctx, partition, below, erased.Remove))
 		}
 	}
 	return cmp.Or(failed, l.Sweep(ctx, topics...))

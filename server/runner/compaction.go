@@ -197,7 +197,7 @@ func (t *compactedTable) define(at log.Position) {
 		d.era = last.era
 		if d.constrained != last.constrained || !reflect.DeepEqual(keyTypes(d.rel), keyTypes(last.rel)) {
 			d.era++
-		} else if readAlike(d.rel, last.rel) {
+		} else if d.rel.ReadsAlike(last.rel) {
 			return
 		}
 		if last.from == at { // one append defines several relations
@@ -213,11 +213,6 @@ func keyTypes(rel *catalog.Relation) (columns []catalog.Column) {
 		columns = append(columns, catalog.Column{Name: rel.Columns[i].Name, Type: row.Type{OID: t.OID, Mod: t.Mod}})
 	}
 	return columns
-}
-
-func readAlike(a, b *catalog.Relation) bool {
-	return reflect.DeepEqual(a.Columns, b.Columns) && reflect.DeepEqual(a.Key, b.Key) && reflect.DeepEqual(a.Checks, b.Checks) &&
-		reflect.DeepEqual(a.Options, b.Options) && a.CanonicalKeys == b.CanonicalKeys && a.Mapping == b.Mapping
 }
 
 // tableRows are the rows of a table's topic, for one round of the cleaner.

@@ -322,10 +322,15 @@ func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults 
 	return faults, err
 }
 
-func (c *Codec) each(batches []byte, at Place, fn func(index int32, r record.Record) error) error {
+// begin prepares for the records of one append.
+func (c *Codec) begin(at Place) {
 	if c.retried = nil; c.mapped != nil {
 		c.mapped.begin(at)
 	}
+}
+
+func (c *Codec) each(batches []byte, at Place, fn func(index int32, r record.Record) error) error {
+	c.begin(at)
 	return eachRecord(&c.it, batches, func(index int32, r record.Record) error {
 		err, broken := fn(index, r), c.broken()
 		if err != nil {

@@ -1,162 +1,181 @@
 package ingest
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
-	"strconv"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// KeyFinder tells which key of a table or keyed stream a record belongs to, for an erasure. It reads a record by the definition of its time,
-// and reads only the key's columns, so it also finds the key of a rejected record. One goroutine uses it at a time.
-type KeyFinder struct{ layouts []*layoutKeys }
-
-// NewKeyFinder compiles the finder of a relation. compile returns the codec of a definition.
-func NewKeyFinder(l log.Log, c *catalog.Catalog, rel *catalog.Relation, compile func(*catalog.Relation) (*Codec, error)) (*KeyFinder, error) {
-	f := &KeyFinder{}
-	for n, then := range c.Layouts(rel) {
-		keys, err := newLayoutKeys(then, rel, compile)
-		for i := int32(0); n > 0 && i < then.Partitions && err == nil; i++ {
-			var first int64
-			first, err = l.EndAt(log.Partition{Topic: rel.Topic, Index: i}, log.Position{Epoch: then.Since.Epoch, Sequence: then.Since.Sequence - 1})
-			keys.first = append(keys.first, first)
-		}
-		if err != nil {
-			return nil, err
-		}
-		f.layouts = append(f.layouts, keys)
-	}
-	return f, nil
+// KeyFinder tells which key of a table or keyed stream a record belongs to, for an erasure. It reads a record as the applier did: by the
+// definition of the record's time, and with the reader for its writer. Only the key of a record that became no row is searched for in
+// other ways. One goroutine uses a KeyFinder at a time.
+type KeyFinder struct {
+	rel     *catalog.Relation
+	layouts []catalog.Layout
+	// readers has an element for each layout, which is nil until it is needed.
+	readers []*keyReader
+	compile func(*catalog.Relation) (*Codec, error)
+	ends    map[log.Effect]int64
+	err     error
 }
 
+// NewKeyFinder returns the finder of a relation. compile returns a codec of a definition, for the caller alone.
+func NewKeyFinder(c *catalog.Catalog, rel *catalog.Relation, compile func(*catalog.Relation) (*Codec, error)) *KeyFinder {
+	layouts := c.Layouts(rel)
+	return &KeyFinder{rel: rel, layouts: layouts, readers: make([]*keyReader, len(layouts)), compile: compile, ends: map[log.Effect]int64{}}
+}
+
+// Err returns the first failure that has kept a record from being read. The digests must not be used then.
+func (f *KeyFinder) Err() error { return f.err }
+
 // Digest returns the digest of a record's key; zero: it has none.
-func (f *KeyFinder) Digest(partition int32, r record.Record) log.KeyDigest {
+func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
+	at := effect.Position
+	if declared := f.layouts[0].From; at.Less(declared) { // the declaration reads such a record by its own rules, whoever wrote it
+		at, effect.BySQL = declared, false
+	}
 	i := len(f.layouts) - 1
-	for int(partition) < len(f.layouts[i].first) && r.Offset < f.layouts[i].first[partition] {
+	for at.Less(f.layouts[i].From) {
 		i--
 	}
-	return f.layouts[i].digest(r)
+	then, key := f.layouts[i].Relation, f.rel.ErasableKey()
+	if f.err != nil || slices.Max(key) >= len(then.Columns) {
+		return log.KeyDigest{}
+	}
+	if f.readers[i] == nil {
+		if f.readers[i], f.err = newKeyReader(then, key, f.compile); f.err != nil {
+			return log.KeyDigest{}
+		}
+	}
+	reader := f.readers[i]
+	found := reader.read(r, effect)
+	if f.err = cmp.Or(reader.produced.broken(), reader.lenient.broken()); !reader.hasKey(found) {
+		return log.KeyDigest{}
+	}
+	return rows.DigestAs(f.rel, then, key, found)
 }
 
 // DigestOfRejected is Digest for a row of the relation's rejected records.
-func (f *KeyFinder) DigestOfRejected(rejected row.Row) log.KeyDigest {
+func (f *KeyFinder) DigestOfRejected(l log.Log, rejected row.Row) log.KeyDigest {
 	original := func(v row.Value) []byte {
 		if v.IsNull() {
 			return nil
 		}
 		return record.Unreadable(v.Str())
 	}
-	return f.Digest(int32(rejected[3].Int()), record.Record{Key: original(rejected[1]), Value: original(rejected[2]), Offset: rejected[4].Int()})
+	r := record.Record{Key: original(rejected[1]), Value: original(rejected[2]), Offset: rejected[4].Int()}
+	effect := log.Effect{Partition: log.Partition{Topic: f.rel.Topic, Index: int32(rejected[3].Int())}, Position: l.End()}
+	for _, later := range slices.Backward(f.layouts[1:]) {
+		before := log.Position{Epoch: later.From.Epoch, Sequence: later.From.Sequence - 1}
+		if r.Offset >= f.endAt(l, log.Effect{Partition: effect.Partition, Position: before}) {
+			break
+		}
+		effect.Position = before
+	}
+	return f.Digest(r, effect)
 }
 
-// layoutKeys finds the keys of the relation now in the records of its earlier definition rel.
-type layoutKeys struct {
-	// first has the offset from which the definition holds in each partition that the topic had then.
-	first     []int64
-	now       *catalog.Relation
-	rel       *catalog.Relation
+// endAt is log.Log.EndAt with a cache, because it searches the log.
+func (f *KeyFinder) endAt(l log.Log, at log.Effect) int64 {
+	end, known := f.ends[at]
+	if !known && f.err == nil {
+		end, f.err = l.EndAt(at.Partition, at.Position)
+		f.ends[at] = end
+	}
+	return end
+}
+
+// keyReader reads some columns from the records of one definition.
+type keyReader struct {
 	key       []int
-	produced  *mapped
+	produced  *Codec
 	committed *Committed
-	// fields find the key's columns in a value that is not valid JSON.
+	// lenient reads a value whose other fields do not fit their columns.
+	lenient *mapped
+	// fields find the columns in a value that is not valid JSON.
 	fields []*regexp.Regexp
 }
 
-func newLayoutKeys(rel, now *catalog.Relation, compile func(*catalog.Relation) (*Codec, error)) (*layoutKeys, error) {
-	f, bare := &layoutKeys{rel: rel, now: now, key: now.ErasableKey()}, *rel
-	if slices.Max(f.key) >= len(rel.Columns) {
-		return f, nil // its records lack the key
-	}
-	bare.Columns, bare.Checks, bare.Indexes, bare.Exprs, bare.Program = slices.Clone(rel.Columns), nil, nil, nil, nil
-	bare.Mapping = max(rel.Mapping, catalog.RecordSemantics)
-	computed := slices.ContainsFunc(f.key, func(i int) bool { return rel.Columns[i].Generated != "" })
-	for i, c := range rel.Columns {
-		if slices.Contains(f.key, i) || slices.Contains(rel.Key, i) || computed || c.Hidden {
-			continue
-		}
-		bare.Columns[i] = catalog.Column{Name: "\xff" + strconv.Itoa(i), Type: c.Type, Dropped: true}
-		if c.Generated != "" || mapping.SourceOf(c.Options).Part != "" { // it takes no field of a CSV line
-			bare.Columns[i].Options = map[string]string{mapping.Metadata: "none"}
-		}
-	}
-	for _, i := range f.key {
-		f.fields = append(f.fields, regexp.MustCompile(`"`+regexp.QuoteMeta(rel.Columns[i].Name)+`"\s*:\s*(?:"([^"]*)"|([^\s,}]+))`))
-	}
-	codec, err := compile(&bare)
-	if err != nil {
+func newKeyReader(rel *catalog.Relation, key []int, compile func(*catalog.Relation) (*Codec, error)) (*keyReader, error) {
+	newer := *rel
+	newer.Mapping = max(rel.Mapping, catalog.RecordSemantics)
+	produced, err1 := compile(rel)
+	lenient, err2 := compile(&newer)
+	if err := cmp.Or(err1, err2); err != nil {
 		return nil, err
 	}
-	f.produced, f.committed = codec.mapped, NewCommitted(&bare)
-	f.committed.system = nil
-	f.produced.begin(Place{})
-	return f, nil
+	k := &keyReader{key: key, produced: produced, committed: NewCommitted(rel), lenient: lenient.mapped}
+	k.lenient.values.Lenient = true
+	k.lenient.begin(Place{})
+	for _, i := range key {
+		k.lenient.values.SetDefault(i, row.Null) // the record's own key says more than a default
+		k.fields = append(k.fields, regexp.MustCompile(`"`+regexp.QuoteMeta(rel.Columns[i].Name)+`"\s*:\s*(?:"([^"]*)"|([^\s,}]+))`))
+	}
+	return k, nil
 }
 
-// digest is KeyFinder.Digest. A key in the value comes before the record's own key.
-func (f *layoutKeys) digest(r record.Record) log.KeyDigest {
-	if f.produced == nil {
-		return log.KeyDigest{}
-	}
-	readers := []func(record.Record) row.Row{f.fromValue, f.fromSQL, f.fromKey, f.fromText}
-	if marked(r, valuesHeader) { // it has the exact values
-		readers[0], readers[1] = readers[1], readers[0]
-	}
-	for _, read := range readers {
-		if found := read(r); found != nil && !slices.ContainsFunc(f.key, func(i int) bool { return found[i].IsNull() || found[i].Kind() == missing.Kind() }) {
-			return rows.DigestAs(f.now, f.rel, f.key, found)
+func (k *keyReader) hasKey(found row.Row) bool {
+	return found != nil && !slices.ContainsFunc(k.key, func(i int) bool { return found[i].IsNull() || found[i].Kind() == missing.Kind() })
+}
+
+// read returns a row with as much of a record's key as can be found.
+func (k *keyReader) read(r record.Record, effect log.Effect) row.Row {
+	at := Place{Topic: effect.Partition.Topic, Partition: effect.Partition.Index, Position: effect.Position}
+	if effect.BySQL {
+		if found, reason := k.committed.row(r, at); reason == "" {
+			return found
 		}
+	} else if found := k.readProduced(r, at); found != nil {
+		return found
 	}
-	return log.KeyDigest{}
+	r = record.Record{Key: r.Key, Value: r.Value} // a row of the rejected records has no more than that, and must get the same key
+	if found := k.readProduced(r, at); found != nil {
+		return found
+	}
+	return k.search(r)
 }
 
-func (f *layoutKeys) fromValue(r record.Record) row.Row {
-	if r.Value == nil {
-		return nil
+// readProduced returns nil for a record that becomes no row.
+func (k *keyReader) readProduced(r record.Record, at Place) row.Row {
+	k.produced.begin(at)
+	if found, _, reason := k.produced.decode(r, at); reason == "" {
+		return found
 	}
-	v, err := f.produced.read(&r, 0, true)
-	if err != nil || f.produced.Generate(v.Row) != nil {
-		return nil
-	}
-	return v.Row
+	return nil
 }
 
-func (f *layoutKeys) fromSQL(r record.Record) row.Row {
-	if r.Value == nil && !marked(r, valuesHeader) {
-		return nil
-	}
-	found, _ := f.committed.row(r, Place{})
-	return found
-}
-
-func (f *layoutKeys) fromKey(r record.Record) row.Row {
-	m, found := f.produced, make(row.Row, len(f.rel.Columns))
-	if r.Key == nil {
-		return nil
-	}
-	if m.keys != nil && m.identify(found, tombstoneKey(r)) != "" {
-		found, _ = f.committed.tombstone(r.Key)
-	} else if m.metadata != nil && m.fillMetadata(found, &r, 0) != nil {
-		return nil
-	}
-	return found
-}
-
-func (f *layoutKeys) fromText(r record.Record) row.Row {
-	found := make(row.Row, len(f.rel.Columns))
-	for n, i := range f.key {
-		match := f.fields[n].FindSubmatch(r.Value)
-		if match == nil {
-			return nil
+// search takes each column from the first place that has it: the value's fields, the record's key, or the text of the value.
+func (k *keyReader) search(r record.Record) row.Row {
+	m := k.lenient
+	found, ofKey := make(row.Row, len(m.schema.Columns)), make(row.Row, len(m.schema.Columns))
+	if v, err := m.read(&r, 0, true); err == nil {
+		for i, value := range v.Row {
+			if value.Kind() != missing.Kind() {
+				found[i] = row.Own(value)
+			}
 		}
-		var err error
-		if found[i], err = row.ParseText(f.rel.Columns[i].Type, string(match[1])+string(match[2])); err != nil {
-			return nil
+		_ = m.Generate(found) // the key may not need the column that fails
+	}
+	if m.keys != nil {
+		m.identify(ofKey, r.Key)
+	}
+	for n, i := range k.key {
+		if found[i].IsNull() {
+			found[i] = ofKey[i]
+		}
+		if !found[i].IsNull() {
+			continue
+		}
+		if match := k.fields[n].FindSubmatch(r.Value); match != nil {
+			if v, err := row.ParseText(m.schema.Columns[i].Type, string(match[1])+string(match[2])); err == nil {
+				found[i] = v
+			}
 		}
 	}
 	return found

@@ -148,6 +148,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		owner, has := s.snapshot().ByTopic(t.ID)
 		topic.ID, topic.Partitions, topic.Config = t.ID.String(), max(t.Partitions, partitions), t.Config
 		rel.Topic, rel.Starts = t.ID, log.Starts(s.db.o.Log, t)
+		s.inheritErasures(rel, name)
 		if has {
 			s.beginAtRekey(rel, owner.Rekeyed)
 			// The raw relation gives way; its topic stays.

@@ -80,6 +80,27 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 	return cmp.Or(err, d.add(&catalog.Record{ID: e.ID, Erasure: e}))
 }
 
+// RecordSkipped adds erasures to the transaction that a restore cannot repeat.
+func (s *Changer) RecordSkipped(ctx context.Context, erasures []*catalog.Erasure) error {
+	d, err := s.defineAlone(ctx)
+	for i := 0; i < len(erasures) && err == nil; i++ {
+		e := erasures[i]
+		e.ID, e.Skipped = d.id(), true
+		err = d.add(&catalog.Record{ID: e.ID, Erasure: e})
+	}
+	return err
+}
+
+// inheritErasures prepares a relation that is declared over an existing topic.
+func (s *Changer) inheritErasures(rel *catalog.Relation, topic string) {
+	if s.db.upgraded() {
+		rel.KeyEra = s.db.o.Catalog.KeyEraOf(rel)
+	}
+	if slices.ContainsFunc(s.db.o.Catalog.SkippedErasures(), func(e *catalog.Erasure) bool { return e.Topic == rel.Topic }) {
+		s.warn(codes.Warning, "a restore has brought erased keys back into topic %q: erase them again", topic)
+	}
+}
+
 // keepInputs leaves the append-only views alone that a kept view reads. Replacing their rows would empty its circuit, which would then miss
 // or repeat rows of other keys.
 func keepInputs(snap *catalog.Snapshot, view *catalog.Relation, kept map[delta.RelationID]string) {

@@ -63,12 +63,16 @@ func (s *Session) eraseKey(args []row.Value) (row.Value, error) {
 // newErasure begins the erasure of a row's key, with what the earlier definitions of the relation add.
 func (s *Session) newErasure(rel *catalog.Relation, key row.Row) *catalog.Erasure {
 	e, columns := &catalog.Erasure{Erased: log.Erased{Topic: rel.Topic, Digest: rows.Digest(rel, key), Time: time.Now().UnixNano()}}, rel.ErasableKey()
-	for _, then := range s.db.o.Catalog.Layouts(rel) {
+	layouts := s.db.o.Catalog.Layouts(rel)
+	for _, then := range layouts {
 		if !slices.Equal(then.ErasableKey(), columns) {
 			e.Unreached = []catalog.Copy{{Kind: "earlier primary key", Name: rel.TopicName}}
-		} else if d := rows.DigestAs(then, rel, columns, key); d != e.Digest && d != (log.KeyDigest{}) && !slices.Contains(e.Former, d) {
+		} else if d := rows.DigestAs(then.Relation, rel, columns, key); d != e.Digest && d != (log.KeyDigest{}) && !slices.Contains(e.Former, d) {
 			e.Former = append(e.Former, d)
 		}
+	}
+	if layouts[0].Starts != nil && rel.Events == nil && len(s.db.o.Purges.Backups()) > 0 {
+		e.Unreached = append(e.Unreached, catalog.Copy{Kind: "topic before its table", Name: rel.TopicName})
 	}
 	return e
 }
@@ -145,12 +149,9 @@ func (s *Session) erase(ctx context.Context, w *writer, erasures []*catalog.Eras
 
 // findRecords notes the rejected records of each key with its erasure. It fails if a key may have a record in an open Kafka transaction,
 // which would take effect after the erasure and yet be removed from the log.
-func (s *Session) findRecords(ctx context.Context, w *writer, erasures map[log.KeyDigest]*catalog.Erasure) error {
+func (s *Session) findRecords(ctx context.Context, w *writer, erasures map[log.KeyDigest]*catalog.Erasure) (err error) {
 	rel := w.Relation
-	finder, err := ingest.NewKeyFinder(s.db.o.Log, s.db.o.Catalog, rel, s.db.o.Codec)
-	if err != nil {
-		return err
-	}
+	finder := ingest.NewKeyFinder(s.db.o.Catalog, rel, s.db.o.Codec)
 	var it record.Iterator
 	for i := range rel.Partitions {
 		p := log.Partition{Topic: rel.Topic, Index: i}
@@ -159,22 +160,22 @@ func (s *Session) findRecords(ctx context.Context, w *writer, erasures map[log.K
 		for open.Next(ctx) {
 			b := open.Batch()
 			for ok := b.Transactional() && !b.Control() && it.Reset(b) == nil; ok && it.Next(); {
-				if erasures[finder.Digest(i, it.Record())] != nil {
+				if erasures[finder.Digest(it.Record(), log.Effect{Partition: p, Position: s.db.o.Log.End()})] != nil {
 					return errs.SQL(codes.ObjectInUse, "an open Kafka transaction has written the key to %q", rel.Name).WithHint("Try again when it has ended.")
 				}
 			}
 		}
-		err = cmp.Or(err, open.Err())
+		err = cmp.Or(err, open.Err(), finder.Err())
 	}
 	rejected, ok := s.snapshot().RejectedOf(rel.ID)
 	if err != nil || !ok {
 		return err
 	}
 	return w.EachCommitted(ctx, rejected, func(_ []byte, r row.Row) error {
-		if e := erasures[finder.DigestOfRejected(r)]; e != nil {
+		if e := erasures[finder.DigestOfRejected(s.db.o.Log, r)]; e != nil {
 			e.Rejected = e.Rejected.With(int32(r[rejected.Key[0]].Int()), r[rejected.Key[1]].Int())
 		}
-		return nil
+		return finder.Err()
 	})
 }
 
@@ -182,13 +183,13 @@ func (s *Session) findRecords(ctx context.Context, w *writer, erasures map[log.K
 // keys are erased again. It has fewer after a crash right behind an erasure's commit.
 func (d *Database) ReconcileErasures(ctx context.Context) error {
 	unlisted, missing := map[log.Erased]bool{}, map[*catalog.Relation][]*catalog.Erasure{}
-	for _, e := range d.o.Catalog.Erasures() {
+	for _, e := range slices.Concat(d.o.Catalog.Erasures(), d.o.Catalog.SkippedErasures()) {
 		for _, entry := range e.Listed() {
 			unlisted[entry] = true
 		}
 	}
 	for _, e := range log.Erasures(d.o.Log.Properties().Values) {
-		if rel, ok := d.o.Catalog.Current().ByTopic(e.Topic); ok && !unlisted[e] && rel.ErasableKey() != nil {
+		if rel, ok := d.o.Catalog.Current().ByTopic(e.Topic); ok && !unlisted[e] {
 			missing[rel] = append(missing[rel], &catalog.Erasure{Erased: e})
 		}
 		delete(unlisted, e)
@@ -205,6 +206,12 @@ func (d *Database) eraseAgain(ctx context.Context, rel *catalog.Relation, erasur
 	s := d.blankSession(max(rel.Database, catalog.DatabaseID))
 	s.identity.login, s.starting = access.BootstrapOID, true
 	defer func() { _ = s.Close() }()
+	if rel.ErasableKey() == nil {
+		if err := s.changer.RecordSkipped(ctx, erasures); err != nil {
+			return err
+		}
+		return s.commit(ctx)
+	}
 	w, err := s.lockToErase(ctx, int64(rel.ID))
 	if err == nil {
 		err = s.erase(ctx, w, erasures, nil)

@@ -30,7 +30,8 @@ type Catalog struct {
 		counts   map[uint64]Count
 		history  history
 		erasures []*Erasure
-		layouts  map[log.TopicID][]*Relation
+		skipped  []*Erasure
+		layouts  map[log.TopicID][]Layout
 		gaps     map[log.TopicID]log.Position
 	}
 }
@@ -108,6 +109,7 @@ func (c *Catalog) ApplyAll(p log.Position, records ...*Record) (changes []Change
 		}
 		if r.Type != nil {
 			for before, after := range s.ReboundSince(old) {
+				c.noteLayout(r, after, p)
 				changes = append(changes, Change{before, after})
 			}
 		}
@@ -130,7 +132,9 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 	if r.Type != nil && r.Type.enum != nil {
 		r.Type.enum.Committed.Store(r.Type.enum)
 	}
-	if e := r.Erasure; e != nil {
+	if e := r.Erasure; e != nil && e.Skipped {
+		c.mu.skipped = append(c.mu.skipped, e)
+	} else if e != nil {
 		e.At, e.Of = p, s.byTopic.at(e.Topic)
 		c.mu.erasures = append(c.mu.erasures, e)
 	}
@@ -151,7 +155,7 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 		c.mu.history.note(old, s, id, p)
 	}
 	c.forget(before, after)
-	c.noteLayout(r, after)
+	c.noteLayout(r, after, p)
 	c.mu.history.note(old, s, r.ID, p)
 	return s, nil
 }

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -21,6 +20,9 @@ type Erasure struct {
 	// Views are the materialized views that the same append has computed again.
 	Views     []delta.RelationID `json:"views,omitempty"`
 	Unreached []Copy             `json:"unreached,omitempty"`
+	// Skipped is set if a restore could not repeat the erasure, because the topic had no relation with a key at the restored time.
+	// Such a record removes nothing. It keeps a later start from erasing the rows that the key has got since.
+	Skipped bool `json:"skipped,omitempty"`
 
 	// At is the Position of the record, and Of the relation's definition there. A Catalog sets them.
 	At log.Position `json:"-"`
@@ -32,44 +34,6 @@ func (e *Erasure) Listed() []log.Erased {
 	list := []log.Erased{e.Erased}
 	for _, digest := range e.Former {
 		list = append(list, log.Erased{Topic: e.Topic, Digest: digest, Time: e.Time})
-	}
-	return list
-}
-
-// noteLayout keeps the definitions by which a topic's records were read. The caller holds mu.
-func (c *Catalog) noteLayout(r *Record, rel *Relation) {
-	if r.Topic != nil && r.Topic.Dropped {
-		id, _ := ParseTopicID(r.Topic.ID) // the log has checked it
-		delete(c.mu.layouts, id)
-	}
-	if rel == nil || rel.Kind != Table && rel.Events == nil {
-		return
-	}
-	if c.mu.layouts == nil {
-		c.mu.layouts = map[log.TopicID][]*Relation{}
-	}
-	list := c.mu.layouts[rel.Topic]
-	if n := len(list); n > 0 && list[n-1].ID != rel.ID && rel.Replaces == 0 { // a new declaration reads the whole topic again
-		list = nil
-	} else if n > 0 && sameLayout(list[n-1], rel) {
-		return
-	}
-	c.mu.layouts[rel.Topic] = append(list, rel)
-}
-
-func sameLayout(a, b *Relation) bool {
-	return a.ID == b.ID && maps.Equal(a.Options, b.Options) && slices.EqualFunc(a.Columns, b.Columns, func(x, y Column) bool {
-		return x.Name == y.Name && x.Type == y.Type && maps.Equal(x.Options, y.Options)
-	})
-}
-
-// Layouts returns the definitions by which the records of a table or keyed stream were read, oldest first. Each holds from its Since.
-func (c *Catalog) Layouts(rel *Relation) []*Relation {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	list := slices.DeleteFunc(slices.Clone(c.mu.layouts[rel.Topic]), func(r *Relation) bool { return !rel.Since.IsZero() && rel.Since.Less(r.Since) })
-	if len(list) == 0 {
-		return []*Relation{rel}
 	}
 	return list
 }
@@ -91,7 +55,14 @@ func (r *Relation) ErasableKey() []int {
 	return nil
 }
 
-// Erasures returns all erasures in the order of the log. The caller must not change the list.
+// SkippedErasures returns the erasures that restores could not repeat. The caller must not change the list.
+func (c *Catalog) SkippedErasures() []*Erasure {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clip(c.mu.skipped)
+}
+
+// Erasures returns all other erasures in the order of the log. The caller must not change the list.
 func (c *Catalog) Erasures() []*Erasure {
 	c.mu.Lock()
 	defer c.mu.Unlock()

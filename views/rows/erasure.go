@@ -13,9 +13,12 @@ func Digest(rel *catalog.Relation, r row.Row) log.KeyDigest {
 	return digest(rel, Order(nil, rel, rel.ErasableKey(), r))
 }
 
-// digest includes the places of the key's columns, so that it matches no row under another primary key.
+// digest includes the era and the places of the key's columns, so that it matches no row under another primary key.
 func digest(rel *catalog.Relation, key []byte) log.KeyDigest {
 	named := make([]byte, 0, 96)
+	if rel.KeyEra != 0 {
+		named = binary.BigEndian.AppendUint32(named, ^rel.KeyEra) // no column has so high a place
+	}
 	for _, i := range rel.ErasableKey() {
 		named = binary.BigEndian.AppendUint16(named, uint16(i))
 	}

@@ -26,6 +26,9 @@ type Record struct {
 //
 // Its errors are faults of the record: an *errs.Error with PostgreSQL's SQLSTATE, whose text names the column. It does not check NOT NULL.
 type Mapper struct {
+	// Lenient reads a field that does not fit its column as NULL.
+	Lenient bool
+
 	schema  *row.Schema
 	columns []column
 	visible int // columns that are not dropped, a row id or filled from the record's metadata
@@ -226,7 +229,9 @@ func (m *Mapper) single(d datum) (Record, error) {
 }
 
 func (m *Mapper) set(i int, d *datum) (err error) {
-	if m.values[i], err = m.convert(&m.columns[i], d); err != nil {
+	if m.values[i], err = m.convert(&m.columns[i], d); err != nil && m.Lenient {
+		m.values[i] = row.Null
+	} else if err != nil {
 		return m.inColumn(i, err)
 	}
 	return nil

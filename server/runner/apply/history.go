@@ -3,10 +3,12 @@ package apply
 import (
 	"context"
 	"errors"
+	"sort"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -47,7 +49,7 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 		}
 		parts = append(parts, p)
 	}
-	snap := a.o.Catalog.Current()
+	snap, erased := a.o.Catalog.Current(), ingest.ErasedFrom(rel.Topic, a.erasuresUpTo(pos), a.o.Catalog, a.o.Codec)
 	for {
 		// The log's order decides between partitions.
 		var first *pastRecords
@@ -64,10 +66,12 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 				return err
 			}
 		}
-		b := *first.current
+		b, err := first.without(erased)
+		if err != nil {
+			return err
+		}
 		t.Records += int64(b.Records)
 		a.at = first.at
-		var err error
 		if rel.Kind == catalog.Table {
 			err = a.table(rel, b, nil)
 		} else {
@@ -82,6 +86,11 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 	}
 }
 
+func (a *Applier) erasuresUpTo(pos log.Position) []*catalog.Erasure {
+	all := a.o.Catalog.Erasures()
+	return all[:sort.Search(len(all), func(i int) bool { return pos.Less(all[i].At) })]
+}
+
 // pastRecords reads the batches of one partition that were appended before a Position, one by one.
 type pastRecords struct {
 	log       log.Log
@@ -93,6 +102,32 @@ type pastRecords struct {
 
 	current *log.PartitionBatch // nil: no more
 	at      log.Position
+	effect  log.Effect // of the last batch that may have had erased records
+}
+
+// without returns the current batch as the purge leaves it. Each member purges at its own time, and a backup has the records from before.
+func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
+	left := *p.current
+	if erased.Last.IsZero() || erased.Last.Less(p.at) {
+		return left, nil
+	}
+	if p.effect.Position != p.at {
+		p.effect = log.Effect{Partition: p.partition, Position: p.at}
+		for epoch := p.at.Epoch; epoch > 0; epoch-- { // the append before may be from before a restore
+			entries, err := p.log.ReadFrom(context.Background(), log.Position{Epoch: epoch, Sequence: p.at.Sequence - 1}, 1)
+			if err == nil {
+				p.effect.BySQL = entries[0].Txn != 0
+				break
+			} else if !errors.Is(err, log.ErrHistoryThinned) {
+				return left, err
+			}
+		}
+	}
+	b, _, err := record.Parse(left.Batch)
+	if err == nil {
+		left.Batch, err = erased.Remove(b, p.effect)
+	}
+	return left, err
 }
 
 func (p *pastRecords) advance() error {

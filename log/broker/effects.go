@@ -1,0 +1,92 @@
+package broker
+
+import (
+	"errors"
+	"slices"
+	"sort"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/commits"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/log/segment"
+)
+
+// effects finds where the batches of some closed segments of a partition took effect.
+type effects struct {
+	broker    *Broker
+	partition log.Partition
+	store     *segment.Store
+	segments  []segment.Info
+	// markers has the offsets of each producer's markers, rising. It is read when the first batch of a transaction needs it.
+	markers map[int64][]int64
+	// recent are the partition's appends in a stretch of the commit index. Searching that index for each batch would take far longer.
+	recent []appendedRange
+}
+
+// appendedRange is the offsets from first to before end, which one append has written.
+type appendedRange struct {
+	first, end int64
+	log.Effect
+}
+
+// of returns the effect of a data batch. ended is false if its transaction has no marker in the segments.
+func (e *effects) of(b record.Batch) (_ log.Effect, ended bool, err error) {
+	offset := b.LastOffset()
+	if b.Transactional() {
+		if err := e.readMarkers(); err != nil {
+			return log.Effect{}, false, err
+		}
+		markers := e.markers[b.ProducerID]
+		i, _ := slices.BinarySearch(markers, offset)
+		if i == len(markers) {
+			return log.Effect{}, false, nil
+		}
+		offset = markers[i]
+	}
+	effect, err := e.appendOf(offset)
+	return effect, true, err
+}
+
+func (e *effects) readMarkers() (err error) {
+	if e.markers != nil {
+		return nil
+	}
+	e.markers = map[int64][]int64{}
+	for i := 0; i < len(e.segments) && err == nil; i++ {
+		err = e.store.Scan(e.segments[i].Base, func(b record.Batch) error {
+			if b.Control() {
+				e.markers[b.ProducerID] = append(e.markers[b.ProducerID], b.BaseOffset)
+			}
+			return nil
+		})
+	}
+	return err
+}
+
+// appendOf describes the append that has written an offset.
+func (e *effects) appendOf(offset int64) (log.Effect, error) {
+	if i := sort.Search(len(e.recent), func(i int) bool { return offset < e.recent[i].end }); i < len(e.recent) && e.recent[i].first <= offset {
+		return e.recent[i].Effect, nil
+	}
+	at, err := e.broker.PositionOfGivenUp(e.partition, offset)
+	if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrHistoryThinned) { // it is older than all that a replay reads
+		return log.Effect{Partition: e.partition}, nil
+	} else if err != nil {
+		return log.Effect{}, err
+	}
+	header, err1 := e.broker.headerOf(at.Sequence)
+	following, err2 := e.broker.commits.Read(at.Sequence, segment.SequenceStride)
+	e.remember(following)
+	return log.Effect{Partition: e.partition, Position: at, BySQL: header.Txn != 0}, errors.Join(err1, err2)
+}
+
+func (e *effects) remember(appends []commits.Commit) {
+	e.recent = e.recent[:0]
+	for _, c := range appends {
+		for _, r := range c.Refs {
+			if r.Partition == e.partition {
+				e.recent = append(e.recent, appendedRange{r.Base, r.Base + int64(r.Records), log.Effect{Partition: e.partition, Position: c.Position, BySQL: c.Txn != 0}})
+			}
+		}
+	}
+}

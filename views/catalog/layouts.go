@@ -1,0 +1,79 @@
+package catalog
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/miracledb/miracledb/log"
+)
+
+// Layout is a definition by which the records of a table or keyed stream are read that take effect at From or later.
+type Layout struct {
+	*Relation
+	From log.Position
+	// declares is set for the first layout of a declaration, which also reads the earlier records of the topic.
+	declares bool
+}
+
+// ReadsAlike reports whether two definitions give every record the same meaning.
+func (r *Relation) ReadsAlike(other *Relation) bool {
+	return reflect.DeepEqual(r.Columns, other.Columns) && slices.Equal(r.Key, other.Key) && slices.Equal(r.Checks, other.Checks) &&
+		maps.Equal(r.Options, other.Options) && r.CanonicalKeys == other.CanonicalKeys && r.Mapping == other.Mapping
+}
+
+// noteLayout keeps a definition that a record at a Position has made. rel may be nil. The caller holds mu.
+func (c *Catalog) noteLayout(r *Record, rel *Relation, at log.Position) {
+	if r.Topic != nil && r.Topic.Dropped {
+		id, _ := ParseTopicID(r.Topic.ID) // the log has checked it
+		delete(c.mu.layouts, id)
+	}
+	if rel == nil || rel.Kind != Table && rel.Events == nil {
+		return
+	}
+	if c.mu.layouts == nil {
+		c.mu.layouts = map[log.TopicID][]Layout{}
+	}
+	list := c.mu.layouts[rel.Topic]
+	continues := len(list) > 0 && list[len(list)-1].ID == rel.ID
+	if !continues || r.Type != nil || !rel.ReadsAlike(list[len(list)-1].Relation) {
+		c.mu.layouts[rel.Topic] = append(list, Layout{rel, at, !continues && rel.Replaces == 0})
+	}
+}
+
+// Layouts returns the layouts of the declaration that a definition belongs to, oldest first. The caller must not change the list.
+func (c *Catalog) Layouts(rel *Relation) []Layout {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	list := c.mu.layouts[rel.Topic]
+	first := slices.IndexFunc(list, func(l Layout) bool { return l.ID == rel.ID })
+	if first < 0 && rel.Replaces != 0 { // an open transaction has rewritten the table
+		first = len(list) - 1
+	}
+	if first < 0 {
+		return []Layout{{Relation: rel}}
+	}
+	end := first + 1
+	for end < len(list) && !list[end].declares {
+		end++
+	}
+	for first > 0 && !list[first].declares {
+		first--
+	}
+	return list[first:end:end]
+}
+
+// KeyEraOf returns the KeyEra of a relation that is being declared over an existing topic.
+func (c *Catalog) KeyEraOf(rel *Relation) uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	list := c.mu.layouts[rel.Topic]
+	if len(list) == 0 {
+		return 0
+	}
+	last := list[len(list)-1]
+	if slices.EqualFunc(last.ErasableKey(), rel.ErasableKey(), func(a, b int) bool { return last.Columns[a].Name == rel.Columns[b].Name }) {
+		return last.KeyEra
+	}
+	return last.KeyEra + 1
+}
