@@ -13,17 +13,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Rows gives the events of one relation as the rows of SQL's changes(): token, operation, the row's columns, and the row before an update.
+// Rows gives the events of one relation as the rows of SQL's changes(): token, operation, the row's columns, the row before an update,
+// and the hidden columns of a stream.
 type Rows struct {
 	*Subscription
 	shape  *feed.Shape
 	before *jsonrow.Encoder
+	hidden []int
 }
 
 // Rows subscribes to a relation behind a token or, without one, from now on. columns are the types that the statement expects.
 func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, snapshot bool, columns []row.Type) (_ *Rows, err error) {
-	shape := feed.ShapeOf(rel)
-	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1], func(c row.Column, t row.Type) bool { return c.Type.Same(t) }) {
+	shape, hidden := feed.ShapeOf(rel), rel.SystemColumns()
+	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1-len(hidden)], func(c row.Column, t row.Type) bool { return c.Type.Same(t) }) {
 		return nil, redefined(rel)
 	}
 	source := Source{Relation: rel.ID, Now: token == "", Exact: true, From: feed.Place{Snapshot: snapshot}}
@@ -33,7 +35,7 @@ func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, sna
 		}
 	}
 	s, err := b.Subscribe(ctx, source)
-	return &Rows{s, shape, jsonrow.NewEncoder(shape.Schema)}, err
+	return &Rows{s, shape, jsonrow.NewEncoder(shape.Schema), hidden}, err
 }
 
 // Next returns the next rows; none when all up to Position are read.
@@ -55,6 +57,9 @@ func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
 			before = row.NewText(string(r.before.AppendJSON(nil, e.Before)))
 		}
 		rows[i] = slices.Concat(row.Row{token, row.NewText(string(e.Op))}, e.Row(), row.Row{before})
+		for _, column := range r.hidden {
+			rows[i] = append(rows[i], e.Stored[column])
+		}
 	}
 	return rows, ctx.Err()
 }

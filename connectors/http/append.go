@@ -234,8 +234,8 @@ func (a *appending) routed(p log.Partition, r record.Record) int32 {
 		a.codecs[p.Topic] = codec
 	}
 	if rel.Events != nil {
-		if key := a.codecs[p.Topic].EventKey(r); key != nil {
-			return partitionOf(a.catalog, new(a.topics[a.names[p.Topic]]), key)
+		if index, ok := a.codecs[p.Topic].PartitionOfEvent(r, a.topics[a.names[p.Topic]].Partitions); ok {
+			return index
 		}
 	}
 	if index, ok := a.codecs[p.Topic].Route(r); ok {

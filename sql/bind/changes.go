@@ -74,7 +74,14 @@ func (a *analyzer) changes(rf *pg.RangeFunction, l *queryLevel, around *scope) (
 		}
 	}
 	f.Cols = append(f.Cols, plan.Column{Name: "_before", Type: row.T(row.JSON)})
-	it := &item{alias: plan.ChangesFunc.Name}
+	listed := len(f.Cols)
+	for _, i := range r.SystemColumns() {
+		f.Cols = append(f.Cols, plan.Column{Name: r.Columns[i].Name, Type: r.Columns[i].Type})
+	}
+	it := &item{alias: plan.ChangesFunc.Name, columns: namedColumns(f.Cols)}
+	for i := listed; i < len(it.columns); i++ {
+		it.columns[i].unlisted = true
+	}
 	if rf.Alias != nil {
 		it.alias = rf.Alias.Aliasname
 	}

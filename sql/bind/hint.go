@@ -1,12 +1,17 @@
 package bind
 
 import (
+	"slices"
 	"unicode/utf8"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/views/catalog"
 )
+
+// optionalColumns are the hidden columns of catalog.SystemColumnsOption.
+var optionalColumns = []string{catalog.SystemPartition, catalog.SystemOffset, catalog.SystemTimestamp, catalog.SystemPosition}
 
 // missingColumn is the error for a column that does not exist, with PostgreSQL's guess at what was meant.
 func (a *analyzer) missingColumn(s *scope, relation, name string, loc int32) error {
@@ -19,6 +24,9 @@ func (a *analyzer) missingColumn(s *scope, relation, name string, loc int32) err
 		for _, it := range l.items {
 			if it.isJoin {
 				continue
+			}
+			if r := it.relation; r != nil && r.Kind == catalog.Stream && r.ColumnIndex(name) < 0 && slices.Contains(optionalColumns, name) {
+				return e.WithHint("A stream without a key stores this column if it is created WITH (system_columns).")
 			}
 			penalty := 0
 			if relation != "" {

@@ -9,9 +9,11 @@ import (
 	"strconv"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // The headers of a keyed stream's records.
@@ -116,15 +118,29 @@ func Stamp(batches []byte, events []Event) (stamped []byte, _ error) {
 	return stamped, nil
 }
 
-// EventKey returns the record key that SQL would give the event of a record; nil: the record is no event.
-func (c *Codec) EventKey(r record.Record) []byte {
-	c.mapped.begin(Place{})
+// isKeyOf reports whether the record's key is the key of a keyed stream. e may be nil.
+func (m *Metadata) isKeyOf(e *catalog.Events) bool {
+	return e != nil && m.HasKey() && slices.Equal(m.keySchema.Key, []int{e.Key})
+}
+
+// placingKey returns the bytes whose hash chooses the partition of a row with a record key. The events of a key must share a partition
+// even if their records have other keys, because the batches of one append take effect one after the other.
+func (m *Metadata) placingKey(rel *catalog.Relation, r row.Row, recordKey []byte) []byte {
+	if rel.Events == nil || !m.HasKey() || m.isKeyOf(rel.Events) {
+		return recordKey
+	}
+	return rows.HeadEntry(rel, r)
+}
+
+// PartitionOfEvent returns the partition, of n, in which SQL would put the event of a record. ok is false if the record is no event.
+func (c *Codec) PartitionOfEvent(r record.Record, n int32) (_ int32, ok bool) {
+	c.begin(Place{})
 	event, _, reason := c.decode(r, Place{})
 	if reason != "" || event == nil {
-		return nil
+		return 0, false
 	}
-	key, _ := c.mapped.metadata.AppendKey(nil, event) // nil after an error
-	return key
+	key, err := c.mapped.metadata.AppendKey(nil, event)
+	return PartitionBy(c.Relation.Options[mapping.Partitioner], c.mapped.metadata.placingKey(c.Relation, event, key), n), err == nil
 }
 
 // eraseEvent adds the tombstone of an erased event.
@@ -134,5 +150,5 @@ func (e *Encoder) eraseEvent(event row.Row) (index int32, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return e.add(log.Partition{Topic: s.rel.Topic, Index: PartitionBy(s.partitioner, key, e.width)}, key, nil, withValues(nil, s.rel.AsTable().Key, event)...)
+	return e.add(log.Partition{Topic: s.rel.Topic, Index: PartitionBy(s.partitioner, s.metadata.placingKey(s.rel, event, key), e.width)}, key, nil, withValues(nil, s.rel.AsTable().Key, event)...)
 }

@@ -22,6 +22,8 @@ type mapped struct {
 	// metadata is nil unless the relation is a stream with columns that come from outside the value. keyColumns reads those of the key.
 	metadata   *Metadata
 	keyColumns *mapping.Keys
+	// keyDefault is the default of a keyed stream's key, which holds only for records without a key of their own.
+	keyDefault row.Value
 	// line reads a value of the formats text and csv, and is nil for the others.
 	line func([]byte) (mapping.Record, error)
 	// valueSchemas and keySchemas find the readers of records that name a schema.
@@ -62,6 +64,9 @@ func newMapped(c *Codec, defaults row.Row, w Writers) *mapped {
 		m.keyColumns = mapping.NewKeys(m.metadata.keySchema, o)
 		m.keySchemas = registered{writers: w, mapper: m.keyColumns.Mapper}
 	}
+	if m.metadata.isKeyOf(rel.Events) {
+		m.keyDefault = defaults[rel.Events.Key]
+	}
 	m.valueSchemas = registered{writers: w, mapper: m.values}
 	if rel.Keyed() && c.rowID < 0 {
 		m.keys = mapping.NewKeys(c.schema, o)
@@ -99,6 +104,11 @@ func (m *mapped) read(r *record.Record, partition int32, anyJSON bool) (mapping.
 func (m *mapped) value(r *record.Record, anyJSON bool) (out mapping.Record, err error) {
 	for _, i := range m.arrival {
 		m.values.SetDefault(i, arrivalTime(m.schema.Columns[i].Type, r.Timestamp))
+	}
+	if e := m.Relation.Events; m.metadata.isKeyOf(e) && r.Key != nil {
+		m.values.SetDefault(e.Key, row.Null)
+	} else if !m.keyDefault.IsNull() {
+		m.values.SetDefault(e.Key, m.keyDefault)
 	}
 	_, payload, framed := schema.Frame(r.Value)
 	switch {

@@ -307,7 +307,7 @@ func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte,
 			return 0, err
 		}
 		if s.shardKey < 0 {
-			p.Index = PartitionBy(s.partitioner, key, e.width)
+			p.Index = PartitionBy(s.partitioner, s.metadata.placingKey(s.rel, r, key), e.width)
 		}
 	}
 	var named []record.Header
@@ -329,7 +329,7 @@ func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte,
 				err = errs.SQL(codes.DatetimeFieldOverflow, "column %q is the record's timestamp, which must be between 1970 and an hour from now", c.Name)
 			}
 		case c.Part == mapping.Partition:
-			if n := v.Int(); n >= 0 && n < int64(e.width) && (s.shardKey < 0 || n == int64(p.Index)) {
+			if n := v.Int(); n >= 0 && n < int64(e.width) && (s.shardKey < 0 && s.rel.Events == nil || n == int64(p.Index)) {
 				p.Index = int32(n)
 			} else if !c.Default {
 				err = errs.SQL(codes.InvalidParameterValue, "column %q is the record's partition, and the row cannot be in partition %d of %q", c.Name, n, s.rel.Name)

@@ -146,6 +146,7 @@ func (g *granting) rightsOn(o *object) (catalog.Right, error) {
 func (g *granting) columns(o *object, c plan.ColumnRights) error {
 	for _, name := range c.Names {
 		i := slices.IndexFunc(o.relation.Columns, func(c catalog.Column) bool { return c.Name == name && !c.Hidden })
+		i = max(i, o.relation.SystemColumn(name))
 		if i < 0 {
 			return errs.SQL(codes.UndefinedColumn, "column %q of relation %q does not exist", name, o.relation.Name)
 		}

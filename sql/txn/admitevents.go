@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 
@@ -94,7 +95,8 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 // lockKeys locks the streams and the keys of all events in one order, so that producers do not deadlock with each other.
 func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 	s := in.seq
-	var keys []Resource
+	_, together := in.sent.Attachment.(ingest.Receipts)
+	batchOf := map[Resource]int{}
 	for _, p := range in.parts {
 		if p.rel.Events == nil {
 			continue
@@ -103,11 +105,16 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 			return err
 		}
 		for _, e := range p.events {
-			keys = append(keys, Resource{p.rel.Events.Heads, string(rows.HeadEntry(p.rel, e.Row))})
+			key := Resource{p.rel.Events.Heads, string(rows.HeadEntry(p.rel, e.Row))}
+			if batch, seen := batchOf[key]; seen && batch != p.batch && together { // the order of an HTTP request is known only within a batch
+				return errs.New(errs.Invalid, "the append puts the events of one key of %q into several partitions", p.rel.Name).
+					WithHint("Give the events of a key the same partition, or none.")
+			}
+			batchOf[key] = p.batch
 		}
 	}
-	slices.SortFunc(keys, func(a, b Resource) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Key, b.Key)) })
-	for _, key := range slices.Compact(keys) {
+	keys := slices.SortedFunc(maps.Keys(batchOf), func(a, b Resource) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Key, b.Key)) })
+	for _, key := range keys {
 		if _, err := tx.lock(ctx, key, newEntryLock, s.o.Patience); err != nil {
 			return err
 		}

@@ -39,6 +39,9 @@ func (r StaleRevision) Error() string {
 // Errors: 23505 if the event states another revision, 54000, and those of locks.
 func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	table := stream.AsTable()
+	if err := tx.checkNotErased(&Change{Relation: table, New: event}); err != nil { // the heap still has the ids of the erased events
+		return ingest.Receipt{}, err
+	}
 	receipt, err := tx.number(ctx, table, event, timeout)
 	if err != nil || receipt.Duplicate {
 		return receipt, err

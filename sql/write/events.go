@@ -17,6 +17,7 @@ func (t *Table) appendEvent(ctx context.Context, event row.Row, conflict *Confli
 		return nil, nil // ON CONFLICT DO NOTHING
 	}
 	if err != nil || receipt.Duplicate {
+		t.Skipped++
 		return nil, err
 	}
 	return event, t.fireAfter(nil, event, t.checkSize())

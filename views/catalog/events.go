@@ -71,6 +71,16 @@ func (r *Relation) AsTable() *Relation {
 	return &t
 }
 
+// SystemColumns returns the places of a stream's hidden columns.
+func (r *Relation) SystemColumns() (places []int) {
+	for i := range r.Columns {
+		if c := &r.Columns[i]; r.Kind == Stream && c.Hidden && !c.Dropped {
+			places = append(places, i)
+		}
+	}
+	return places
+}
+
 // SystemColumn returns the place of a stream's hidden column, or -1.
 func (r *Relation) SystemColumn(name string) int {
 	if i := r.ColumnIndex(name); r.Kind == Stream && i >= 0 && r.Columns[i].Hidden {

@@ -213,3 +213,33 @@ func TestCatchUpBeyondHistory(t *testing.T) {
 		fixture.AwaitLine(t, events, fmt.Sprintf(`{"id":%q,"_revision":"%d"}`, id, i+2))
 	}
 }
+
+func TestRecordKeyComesBeforeTheDefault(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE fixed (k text DEFAULT 'none', n int) WITH (append_only, key = 'k')",
+		"CREATE TABLE drawn (k text DEFAULT gen_random_uuid(), n int) WITH (append_only, key = 'k')")
+	post(t, s, `{"topic": "fixed", "key": "a", "value": {"n": 1}}, {"topic": "fixed", "value": {"n": 2}}, {"topic": "drawn", "key": "b", "value": {"n": 3}}`, 200, "")
+	nodetest.Expect(t, c, "TABLE fixed UNION ALL TABLE drawn ORDER BY n", "a|1\nnone|2\nb|3")
+}
+
+func TestRepeatedEventIDs(t *testing.T) {
+	t.Parallel()
+	_, c := start(t)
+	copied, err := c.PgConn().CopyFrom(t.Context(), strings.NewReader("a,1\na,1\na,2\n"), "COPY e (k, id) FROM STDIN CSV")
+	fixture.MustSucceed(t, err)
+	inserted, err := c.Exec(t.Context(), "INSERT INTO e SELECT 'a', i % 1500 FROM generate_series(1, 2000) i")
+	if fixture.MustSucceed(t, err); copied.RowsAffected() != 2 || inserted.RowsAffected() != 1498 {
+		t.Errorf("%s and %s count duplicates", copied, inserted)
+	}
+	nodetest.Refused(t, c, "SELECT erase_key('e', 'a'); INSERT INTO e VALUES ('a', '1')", "55000")
+}
+
+func TestRevisionInGrantsAndChanges(t *testing.T) {
+	t.Parallel()
+	_, c := start(t)
+	nodetest.Exec(t, c, "CREATE ROLE clerk", "GRANT INSERT (k, _revision), SELECT (_revision) ON e TO clerk", "SET ROLE clerk")
+	nodetest.Expect(t, c, "INSERT INTO e (k, _revision) VALUES ('a', 1), ('a', 2) RETURNING _revision", "1\n2")
+	nodetest.Exec(t, c, "RESET ROLE", "REVOKE ALL ON e FROM clerk", "DROP ROLE clerk")
+	nodetest.Expect(t, c, "SELECT _revision, _offset, to_jsonb(c) ? '_revision' FROM changes('e', '0/0', follow => false) c", "1|0|f\n2|1|f")
+}
