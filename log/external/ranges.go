@@ -22,6 +22,9 @@ import (
 const (
 	// rangeEvery is the time between two such questions.
 	rangeEvery = 50 * time.Millisecond
+	// A step of a view costs each shard as much as the groups that it changes, however few of the records that shard has. So above 100,000
+	// records a second the writer makes fewer, larger appends: it asks again after offsetPause for each new offset, up to longestRangePause.
+	offsetPause, longestRangePause = 10 * time.Microsecond, 500 * time.Millisecond
 	// rangeBytes is roughly how much one append assigns to each shard. The size of records is learned from those that this node reads, and
 	// firstOffsets is the bound until then.
 	rangeBytes   = int64(8 * limit.MiB)
@@ -38,7 +41,9 @@ type ranger struct {
 	read atomic.Uint64
 	// waits is set while the writer waits for that.
 	waits atomic.Bool
-	mu    struct {
+	// awaited counts the statements of this node that wait for ranges, and so end a longer pause.
+	awaited atomic.Int32
+	mu      struct {
 		sync.Mutex
 		stable map[log.Partition]int64
 		sizes  map[log.TopicID]int64 // bytes of an offset
@@ -102,15 +107,23 @@ func (l *Log) listOffsets(ctx context.Context, t log.Topic, list func(context.Co
 
 // watchRanges follows the stable offsets until ctx ends.
 func (l *Log) watchRanges(ctx context.Context) {
-	for clock.Sleep(ctx, rangeEvery) {
-		for _, t := range l.sharded() {
-			l.ranger.fail(t.ID, l.findRanges(ctx, t))
+	for next := time.Now(); clock.Sleep(ctx, rangeEvery); {
+		if time.Now().Before(next) && l.ranger.awaited.Load() == 0 {
+			continue
 		}
+		offsets := int64(0)
+		for _, t := range l.sharded() {
+			found, err := l.findRanges(ctx, t)
+			offsets += found
+			l.ranger.fail(t.ID, err)
+		}
+		next = time.Now().Add(min(time.Duration(offsets)*offsetPause, longestRangePause))
 	}
 }
 
-// findRanges sends the writer the stable offsets of a topic's partitions. Partitions that answer do not wait for the others.
-func (l *Log) findRanges(ctx context.Context, t log.Topic) error {
+// findRanges sends the writer the stable offsets of a topic's partitions, and returns how many offsets have no Position yet.
+// Partitions that answer do not wait for the others.
+func (l *Log) findRanges(ctx context.Context, t log.Topic) (offsets int64, _ error) {
 	stable, fault := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
 	for p, offset := range stable {
 		ps, _, err := l.state(p)
@@ -119,24 +132,26 @@ func (l *Log) findRanges(ctx context.Context, t log.Topic) error {
 		}
 		if err != nil || offset <= ps.Ranged {
 			delete(stable, p)
+		} else {
+			offsets += offset - ps.Ranged
 		}
 	}
 	if len(stable) == 0 {
-		return fault
+		return 0, fault
 	}
 	if err := l.awaitsGrowth(ctx, t); err != nil {
-		return err
+		return 0, err
 	}
 	if l.opts.Ranging != nil {
 		if err := l.opts.Ranging(ctx, t.ID, l.defined()); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	l.ranger.mu.Lock()
 	defer l.ranger.mu.Unlock()
 	maps.Copy(l.ranger.mu.stable, stable)
 	signal(l.queue.wake)
-	return fault
+	return offsets, fault
 }
 
 // awaitsGrowth fails while the cluster has more partitions of a topic than the log. Producers may have placed the records that were just
@@ -257,6 +272,8 @@ func (l *Log) catchUpRanges(ctx context.Context, topics []log.Topic, strict, bac
 			}
 		}
 	}
+	l.ranger.awaited.Add(1)
+	defer l.ranger.awaited.Add(-1)
 	for {
 		l.mu.RLock()
 		maps.DeleteFunc(goals, func(p log.Partition, goal int64) bool {
